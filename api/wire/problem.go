@@ -22,6 +22,7 @@ const (
 	CodeIDTaken              Code = "id_taken"
 	CodeTooLarge             Code = "too_large"
 	CodeRateLimited          Code = "rate_limited"
+	CodeQuotaExceeded        Code = "quota_exceeded"
 	CodeMailboxFull          Code = "mailbox_full"
 	CodeInternal             Code = "internal"
 	CodeNoLeader             Code = "no_leader"
@@ -49,6 +50,7 @@ type Problem struct {
 	OldestRevision uint64       `json:"oldest_revision,omitempty"`
 	Holder         *Holder      `json:"holder,omitempty"`
 	LimitBytes     int64        `json:"limit_bytes,omitempty"`
+	Reason         string       `json:"reason,omitempty"` // why a caller is not admitted, such as ReasonExpiredToken
 }
 
 // Holder describes the lease that holds an id, in the answer to a registration with
@@ -121,6 +123,7 @@ var kinds = map[Code]kind{
 	CodeIDTaken:              {http.StatusPreconditionFailed, "The id is already held"},
 	CodeTooLarge:             {http.StatusRequestEntityTooLarge, "The body is too large"},
 	CodeRateLimited:          {http.StatusTooManyRequests, "Too many requests"},
+	CodeQuotaExceeded:        {http.StatusTooManyRequests, "The namespace has used its quota"},
 	CodeMailboxFull:          {http.StatusTooManyRequests, "The mailbox is full"},
 	CodeInternal:             {http.StatusInternalServerError, "The node failed"},
 	CodeNoLeader:             {http.StatusServiceUnavailable, "No quorum is reachable"},

@@ -8,6 +8,7 @@ const (
 
 // Values of "op" in the frames that a client sends.
 const (
+	OpAuth       = "auth" // carries the token, as the first frame
 	OpRegister   = "register"
 	OpHeartbeat  = "heartbeat"
 	OpHeartbeats = "heartbeats"

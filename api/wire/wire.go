@@ -225,6 +225,7 @@ type Certificate struct {
 	OverdueMS     uint64 `json:"overdue_ms"`
 	Missed        uint64 `json:"missed"`
 	JudgeStallMS  uint64 `json:"judge_stall_ms"`
+	EvictedBy     string `json:"evicted_by,omitempty"` // id of the token that evicted the lease
 }
 
 // Patch is the body of PATCH /v1/leases/{id}. A field that is nil leaves its value
