@@ -13,13 +13,12 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// defaultPort is the port of an endpoint that has neither a scheme nor a port, unless a CA
-// certificate says that it is https: then it is 443, as of a proxy.
+// defaultPort is the port of an endpoint that has neither a scheme nor a port.
 const defaultPort = "7700"
 
 // parseEndpoint parses the base URL of a node. The text may also be HOST or HOST:PORT; then
-// it gets the given scheme.
-func parseEndpoint(text, scheme string) (*url.URL, error) {
+// it gets the given scheme, and HOST gets the given port unless that is "".
+func parseEndpoint(text, scheme, port string) (*url.URL, error) {
 	hasScheme := strings.Contains(text, "://")
 	if !hasScheme {
 		if ip, err := netip.ParseAddr(text); err == nil && ip.Is6() {
@@ -46,8 +45,8 @@ func parseEndpoint(text, scheme string) (*url.URL, error) {
 		if _, err := parsePort(u.Port()); err != nil {
 			return nil, err
 		}
-	} else if !hasScheme && scheme == "http" {
-		u.Host = net.JoinHostPort(u.Hostname(), defaultPort)
+	} else if !hasScheme && port != "" {
+		u.Host = net.JoinHostPort(u.Hostname(), port)
 	}
 	u.Path = strings.TrimRight(u.Path, "/")
 	u.RawPath = ""

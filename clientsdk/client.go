@@ -27,6 +27,10 @@ type Client struct {
 	meter     *meter // has the round trips of all requests
 	log       *slog.Logger
 
+	credentials *Credentials
+
+	// proxy is http.ProxyFromEnvironment, or a replacement in tests.
+	proxy func(*http.Request) (*url.URL, error)
 	// ownAddress is addressTowards, or a replacement in tests.
 	ownAddress func(context.Context, *url.URL) string
 
@@ -47,52 +51,29 @@ type Client struct {
 // New makes a client. It sends no request. An error means that the configuration is wrong.
 func New(config Config) (*Client, error) {
 	config = config.withDefaults()
-	list, err := config.endpoints()
+	credentials, err := config.Credentials()
 	if err != nil {
 		return nil, fmt.Errorf("rollcall client: %w", err)
 	}
+	config.Token = "" // so that printing the client does not show it
 	c := &Client{
 		config:    config,
-		endpoints: newRotation(newNodeList(list)),
+		endpoints: newRotation(newNodeList(credentials.endpoints)),
 		clock:     clock{boot: sinceBoot},
 		meter:     newMeter(config.Warning, config.Critical),
 		log:       config.Logger,
 
-		ownAddress: addressTowards,
+		credentials: credentials,
+		proxy:       http.ProxyFromEnvironment,
+		ownAddress:  addressTowards,
 	}
-	if c.http, err = c.newHTTP(config.MaxConns); err != nil {
-		return nil, fmt.Errorf("rollcall client: %w", err)
-	}
-	if c.waiting, err = c.newHTTP(0); err != nil {
-		return nil, fmt.Errorf("rollcall client: %w", err)
-	}
+	c.http, c.waiting = c.newHTTP(config.MaxConns), c.newHTTP(0)
 	if config.Session {
-		if c.session, err = newSession(c); err != nil {
-			return nil, fmt.Errorf("rollcall client: %w", err)
-		}
+		c.session = newSession(c)
 	}
 	c.base, c.stop = context.WithCancelCause(context.Background())
 	return c, nil
 }
-
-// newHTTP returns an HTTP client that uses Config.Transport. If that is not set, the client
-// gets its own connections, at most this many to one node; 0 means no limit.
-func (c *Client) newHTTP(most int) (*http.Client, error) {
-	transport := c.config.Transport
-	if transport == nil {
-		own, err := newTransport(c.config, most)
-		if err != nil {
-			return nil, err
-		}
-		c.owned = append(c.owned, own)
-		transport = own
-	}
-	return &http.Client{Transport: transport, CheckRedirect: noRedirect}, nil
-}
-
-// noRedirect refuses to follow redirects. Nodes forward requests among themselves, so a
-// redirect comes from another server, which must not get the token.
-func noRedirect(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 
 // Close stops keeping all leases and gateways alive, waits for the client's goroutines, and
 // closes its connections. The leases expire after T. To end them at once, call

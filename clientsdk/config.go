@@ -2,12 +2,9 @@ package clientsdk
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"net/url"
 	"os"
@@ -18,7 +15,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// DefaultEndpoint is used if Config names no endpoint.
+// DefaultEndpoint is used if Config names no endpoint. With a token that pins a CA, its
+// scheme is https.
 const DefaultEndpoint = "http://127.0.0.1:7700"
 
 // DefaultRequestTimeout is the default of Config.RequestTimeout.
@@ -26,17 +24,19 @@ const DefaultRequestTimeout = 6 * time.Second
 
 // The environment variables that [ConfigFromEnv] reads.
 const (
-	EnvAddr   = "ROLLCALL_ADDR"   // endpoints, comma-separated
-	EnvToken  = "ROLLCALL_TOKEN"  // bearer token
-	EnvCACert = "ROLLCALL_CACERT" // path of a PEM file
+	EnvAddr      = "ROLLCALL_ADDR"       // endpoints, comma-separated
+	EnvToken     = "ROLLCALL_TOKEN"      // bearer token
+	EnvTokenFile = "ROLLCALL_TOKEN_FILE" // path of a file with the token
+	EnvCACert    = "ROLLCALL_CACERT"     // path of a PEM file
 )
 
 // Config says how to reach a cluster. The zero value uses a node on this machine.
 type Config struct {
 	// Endpoints are the base URLs of the nodes, in any order, such as "http://n1:7700". An
-	// endpoint without a scheme gets https if CACert is set, else http, and port 7700
-	// unless it names a port. So "n1" is enough. An entry may contain several endpoints,
-	// separated by commas. Default: DefaultEndpoint.
+	// endpoint without a scheme gets port 7700 unless it names a port, and https if the token
+	// pins a CA, else http. So "n1" is enough. With CACert and no such token it gets https and
+	// port 443. An entry may contain several endpoints, separated by commas. Default:
+	// DefaultEndpoint.
 	Endpoints []string
 
 	// Namespace is the namespace of all requests. "" is the default namespace of the
@@ -45,14 +45,24 @@ type Config struct {
 
 	// Token is sent as "Authorization: Bearer" with every request; "" sends none. The
 	// client follows no redirects, so the token reaches no other server.
+	//
+	// The token of a secured cluster pins the cluster's CA, which the client then trusts in
+	// addition to CACert. New refuses such a token if it is mistyped, or if an endpoint on
+	// another machine is not https.
 	Token string
+
+	// TokenFile is the path of a file with the token, in place of Token. The client reads it
+	// again every second while it sends requests, and when the token is refused. So a token
+	// is replaced without a restart.
+	TokenFile string
 
 	// CACert is the path of a PEM file with the certificate authorities that the client
 	// trusts. "" means the authorities of the system.
 	CACert string
 
-	// Transport replaces the client's own connections. Then CACert, DialTimeout and
-	// MaxConns have no effect on it, and the client does not close it. If it limits the
+	// Transport replaces the client's own connections. Then the token's pin, CACert,
+	// DialTimeout and MaxConns have no effect on it (see [Credentials.TLSConfig]), and the
+	// client does not close it. It must not follow redirects. If it limits the
 	// connections to a node, watches and inboxes can use up all of them, so that heartbeats
 	// are not sent and leases are lost.
 	Transport http.RoundTripper
@@ -63,7 +73,7 @@ type Config struct {
 	// messages without asking for them.
 	//
 	// The first such request opens the WebSocket. It has a connection of its own, which
-	// uses CACert, DialTimeout and the system's proxy. If its node goes away, the client
+	// uses the pin, CACert, DialTimeout and the system's proxy. If its node goes away, the client
 	// connects to another one. While there is no WebSocket, requests go over HTTP, and so
 	// do further tries of a request that failed on it.
 	Session bool
@@ -103,12 +113,13 @@ type Config struct {
 }
 
 // ConfigFromEnv returns a configuration from the environment variables ROLLCALL_ADDR
-// (endpoints separated by commas), ROLLCALL_TOKEN and ROLLCALL_CACERT. It does not check
-// them; [New] does.
+// (endpoints separated by commas), ROLLCALL_TOKEN, ROLLCALL_TOKEN_FILE and ROLLCALL_CACERT.
+// It does not check them; [New] does.
 func ConfigFromEnv() Config {
 	return Config{
 		Endpoints: splitList(os.Getenv(EnvAddr)),
 		Token:     strings.TrimSpace(os.Getenv(EnvToken)),
+		TokenFile: os.Getenv(EnvTokenFile),
 		CACert:    os.Getenv(EnvCACert),
 	}
 }
@@ -125,9 +136,6 @@ func splitList(s string) []string {
 
 // withDefaults returns c with defaults in place of fields that are not set.
 func (c Config) withDefaults() Config {
-	if len(c.Endpoints) == 0 {
-		c.Endpoints = []string{DefaultEndpoint}
-	}
 	if c.Namespace == wire.DefaultNS {
 		c.Namespace = ""
 	}
@@ -150,11 +158,18 @@ func orDefault[T int | int64 | float64 | time.Duration](field *T, value T) {
 	}
 }
 
-// endpoints parses Config.Endpoints.
-func (c Config) endpoints() ([]*url.URL, error) {
-	scheme := "http"
-	if c.CACert != "" {
-		scheme = "https"
+// endpoints parses Config.Endpoints. pinned says that the token pins a CA, so the nodes
+// themselves speak HTTPS.
+func (c Config) endpoints(pinned bool) ([]*url.URL, error) {
+	scheme, port, local := "http", defaultPort, DefaultEndpoint
+	switch {
+	case pinned:
+		scheme, local = "https", strings.TrimPrefix(DefaultEndpoint, "http://")
+	case c.CACert != "":
+		scheme, port = "https", "" // 443, as of a proxy
+	}
+	if len(c.Endpoints) == 0 {
+		c.Endpoints = []string{local}
 	}
 	list := make([]*url.URL, 0, len(c.Endpoints))
 	for _, entry := range c.Endpoints {
@@ -163,7 +178,7 @@ func (c Config) endpoints() ([]*url.URL, error) {
 			return nil, fmt.Errorf("endpoint %q: it is empty", entry)
 		}
 		for _, text := range texts {
-			u, err := parseEndpoint(text, scheme)
+			u, err := parseEndpoint(text, scheme, port)
 			if err != nil {
 				return nil, fmt.Errorf("endpoint %q: %w", text, err)
 			}
@@ -238,62 +253,4 @@ func sleepContext(ctx context.Context, d time.Duration) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-}
-
-const (
-	// keepAlive is the time of silence before the first TCP keep-alive probe, and the
-	// interval between probes. After four probes without an answer the connection is
-	// closed.
-	keepAlive = 15 * time.Second
-	// idleTimeout is shorter than that of common servers. So a request seldom uses a
-	// connection that the server is closing at that moment.
-	idleTimeout   = 30 * time.Second
-	maxHeaderSize = 64 << 10
-)
-
-// newTransport returns a transport for at most this many connections to one node; 0 means
-// no limit. It uses HTTP/1.1, because there a broken connection fails only one request.
-// With HTTP/2 it would fail all of them.
-func newTransport(c Config, most int) (*http.Transport, error) {
-	roots, err := loadRoots(c.CACert)
-	if err != nil {
-		return nil, err
-	}
-	return &http.Transport{
-		Proxy:                  http.ProxyFromEnvironment,
-		DialContext:            newDialer(c).DialContext,
-		TLSClientConfig:        &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
-		TLSHandshakeTimeout:    c.DialTimeout,
-		ExpectContinueTimeout:  time.Second,
-		MaxConnsPerHost:        most,
-		MaxIdleConnsPerHost:    c.MaxConns,
-		IdleConnTimeout:        idleTimeout,
-		MaxResponseHeaderBytes: maxHeaderSize,
-	}, nil
-}
-
-func newDialer(c Config) *net.Dialer {
-	return &net.Dialer{
-		Timeout: c.DialTimeout,
-		KeepAliveConfig: net.KeepAliveConfig{
-			Enable: true, Idle: keepAlive, Interval: keepAlive, Count: 4,
-		},
-	}
-}
-
-// loadRoots reads the certificate authorities in the file at path. If path is "", it
-// returns nil, and the authorities of the system are used.
-func loadRoots(path string) (*x509.CertPool, error) {
-	if path == "" {
-		return nil, nil
-	}
-	pem, err := os.ReadFile(path)
-	if err != nil {
-		return nil, fmt.Errorf("read CA certificates: %w", err)
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("read CA certificates: %s contains no certificate", path)
-	}
-	return pool, nil
 }

@@ -71,7 +71,7 @@ func TestEndpointsAsPeopleWriteThem(t *testing.T) {
 		"n1:7700 , n2:7700,":              "http://n1:7700 http://n2:7700",
 		"http://n1:7700/, http://n2:7700": "http://n1:7700 http://n2:7700",
 	} {
-		list, err := Config{Endpoints: []string{text}}.endpoints()
+		list, err := Config{Endpoints: []string{text}}.endpoints(false)
 		var got []string
 		for _, u := range list {
 			got = append(got, u.String())
@@ -128,7 +128,7 @@ func TestPauses(t *testing.T) {
 }
 
 func TestRotationMovesOncePerFailure(t *testing.T) {
-	list, err := Config{Endpoints: endpoints}.endpoints()
+	list, err := Config{Endpoints: endpoints}.endpoints(false)
 	if err != nil {
 		t.Fatal(err)
 	}

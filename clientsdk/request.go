@@ -394,9 +394,7 @@ func (c *Client) newRequest(ctx context.Context, endpoint *url.URL, k call) (*ht
 	if k.body != nil {
 		req.Header.Set("Content-Type", mediaOr(k.media, wire.TypeJSON))
 	}
-	if c.config.Token != "" {
-		req.Header.Set("Authorization", "Bearer "+c.config.Token)
-	}
+	c.credentials.current().authorize(req.Header)
 	return req, nil
 }
 
@@ -421,9 +419,12 @@ func (c *Client) withNamespace(path string, query url.Values) url.Values {
 }
 
 // isNamespaced reports whether a path belongs to a namespace. That is so for all paths
-// under /v1, except those of the cluster. Of these, only the release of held leases has a
-// namespace.
+// under /v1, except those of tokens and of the cluster. Of these, only the release of held
+// leases has a namespace.
 func isNamespaced(path string) bool {
+	if strings.HasPrefix(path, wire.PathTokens) || strings.HasPrefix(path, wire.PathAccess) {
+		return false
+	}
 	return strings.HasPrefix(path, "/v1/") && (!strings.HasPrefix(path, wire.PathCluster) || path == wire.PathRelease)
 }
 

@@ -2,7 +2,6 @@ package clientsdk
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"net"
@@ -36,24 +35,18 @@ type session struct {
 	lastQuietCheck time.Time
 }
 
-func newSession(c *Client) (*session, error) {
-	roots, err := loadRoots(c.config.CACert)
-	if err != nil {
-		return nil, err
-	}
+func newSession(c *Client) *session {
 	return &session{
 		client: c, endpoints: newRotation(c.endpoints.list), firstTried: make(chan struct{}),
 		keepers: map[uint64]*keeper{}, inboxes: map[string][]*inbox{},
 		dialer: &websocket.Dialer{
-			Proxy:            http.ProxyFromEnvironment,
 			NetDialContext:   newDialer(c.config).DialContext,
-			TLSClientConfig:  &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
 			HandshakeTimeout: 2 * c.config.DialTimeout,
 			Subprotocols:     []string{wire.SessionJSON},
 			ReadBufferSize:   frameBuffer,
 			WriteBufferSize:  frameBuffer,
 		},
-	}, nil
+	}
 }
 
 // awaitLink returns the link for a new request, or nil if there is none. The first call
@@ -105,11 +98,10 @@ func (s *session) dialNode(ctx context.Context, endpoint *url.URL) (*link, error
 	target.Scheme = map[string]string{"http": "ws", "https": "wss"}[endpoint.Scheme]
 	target.Path += wire.PathSession
 	header := http.Header{"User-Agent": {userAgent}}
-	if token := s.client.config.Token; token != "" {
-		header.Set("Authorization", "Bearer "+token)
-	}
+	s.client.credentials.current().authorize(header)
 	var conn *batchedConn
 	dialer := *s.dialer
+	dialer.Proxy, dialer.TLSClientConfig = s.client.proxy, s.client.credentials.TLSConfig(endpoint.Hostname())
 	dialer.NetDialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		plain, err := s.dialer.NetDialContext(ctx, network, addr)
 		conn = &batchedConn{Conn: plain}

@@ -77,10 +77,7 @@ func inSession(t *testing.T, f func(t *testing.T, b *bench, s *sessions)) {
 // join gives a client a session.
 func (s *sessions) join(t *testing.T, c *Client) {
 	t.Helper()
-	var err error
-	if c.session, err = newSession(c); err != nil {
-		t.Fatal(err)
-	}
+	c.session = newSession(c)
 	c.session.dialer.NetDialContext, c.session.dialer.Proxy = s.dial, nil
 	c.session.endpoints.position.Store(0)
 }

@@ -1,0 +1,113 @@
+package clientsdk
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+const (
+	// keepAlive is the time of silence before the first TCP keep-alive probe, and the
+	// interval between probes. After four probes without an answer the connection is
+	// closed.
+	keepAlive = 15 * time.Second
+	// idleTimeout is shorter than that of common servers. So a request seldom uses a
+	// connection that the server is closing at that moment.
+	idleTimeout   = 30 * time.Second
+	maxHeaderSize = 64 << 10
+)
+
+// newHTTP returns an HTTP client that uses Config.Transport. If that is not set, the client
+// gets its own connections, at most this many to one node; 0 means no limit.
+func (c *Client) newHTTP(most int) *http.Client {
+	transport := c.config.Transport
+	if transport == nil {
+		own := hostTransports{}
+		for _, endpoint := range c.endpoints.list.urls {
+			if host := endpoint.Hostname(); own[host] == nil {
+				own[host] = c.newTransport(host, most)
+				c.owned = append(c.owned, own[host])
+			}
+		}
+		transport = own
+	}
+	return &http.Client{Transport: transport, CheckRedirect: noRedirect}
+}
+
+// noRedirect refuses to follow redirects. Nodes forward requests among themselves, so a
+// redirect comes from another server, which must not get the token.
+func noRedirect(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+
+// hostTransports has a transport for each host, because a TLS configuration verifies one
+// host, and a transport uses the same configuration for all hosts behind a proxy.
+type hostTransports map[string]*http.Transport
+
+func (h hostTransports) RoundTrip(req *http.Request) (*http.Response, error) {
+	if transport := h[req.URL.Hostname()]; transport != nil {
+		return transport.RoundTrip(req)
+	}
+	if req.Body != nil {
+		req.Body.Close()
+	}
+	return nil, fmt.Errorf("%s is not an endpoint of the client", req.URL.Host)
+}
+
+// newTransport returns a transport for at most this many connections to one node; 0 means
+// no limit. It uses HTTP/1.1, because there a broken connection fails only one request.
+// With HTTP/2 it would fail all of them, and nodes take longer to answer a heartbeat.
+func (c *Client) newTransport(host string, most int) *http.Transport {
+	return &http.Transport{
+		Proxy:                  func(req *http.Request) (*url.URL, error) { return c.proxy(req) },
+		DialContext:            newDialer(c.config).DialContext,
+		DialTLSContext:         c.dialTLS,
+		TLSClientConfig:        c.credentials.TLSConfig(host), // in the tunnel of a proxy
+		TLSHandshakeTimeout:    c.config.DialTimeout,
+		ExpectContinueTimeout:  time.Second,
+		MaxConnsPerHost:        most,
+		MaxIdleConnsPerHost:    c.config.MaxConns,
+		IdleConnTimeout:        idleTimeout,
+		MaxResponseHeaderBytes: maxHeaderSize,
+	}
+}
+
+// dialTLS connects to a node, or to a proxy that speaks HTTPS itself.
+func (c *Client) dialTLS(ctx context.Context, network, address string) (net.Conn, error) {
+	plain, err := newDialer(c.config).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.config.DialTimeout)
+	defer cancel()
+	host, _, _ := net.SplitHostPort(address)
+	conn := tls.Client(plain, c.credentials.TLSConfig(host))
+	if err := conn.HandshakeContext(ctx); err != nil {
+		plain.Close()
+		return nil, &handshakeError{err}
+	}
+	return conn, nil
+}
+
+// handshakeError says that a TLS handshake failed, so no request was sent.
+type handshakeError struct{ cause error }
+
+func (e *handshakeError) Error() string {
+	if isUntrusted(e.cause) {
+		return e.cause.Error()
+	}
+	return "TLS handshake: " + e.cause.Error()
+}
+
+func (e *handshakeError) Unwrap() error { return e.cause }
+
+func newDialer(c Config) *net.Dialer {
+	return &net.Dialer{
+		Timeout: c.DialTimeout,
+		KeepAliveConfig: net.KeepAliveConfig{
+			Enable: true, Idle: keepAlive, Interval: keepAlive, Count: 4,
+		},
+	}
+}
