@@ -75,6 +75,7 @@ func showCertificate(c *registry.Certificate) *wire.Certificate {
 		OverdueMS:        c.OverdueMS,
 		Missed:           c.Missed,
 		JudgeStallMS:     uint64(c.JudgeStallMS),
+		EvictedBy:        c.EvictedBy,
 	}
 }
 

@@ -10,6 +10,7 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	if at.Index <= s.index {
 		return s.replayEntry(at, e)
 	}
+	before := s.clusterMS
 	s.stampEntry(at, e)
 	out := Outcome{Index: at.Index, Results: s.entry.makeResults(len(e.Commands))}
 	for i, c := range e.Commands {
@@ -20,6 +21,7 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	s.forgetEvents()
 	s.forgetHolds()
 	s.ageMail()
+	s.ageTokens(before)
 	out.Revision = s.revision
 	out.Events, s.entry.events = s.entry.events, nil
 	out.Holds, s.entry.begun = s.entry.begun, 0
@@ -79,6 +81,12 @@ func (s *State) applyCommand(c Command) Result {
 		return s.applyRequeue(c)
 	case *SetRules:
 		return s.applySetRules(c)
+	case *CreateToken:
+		return s.unchangedResult(s.applyCreateToken(c))
+	case *RevokeToken:
+		return s.unchangedResult(s.applyRevokeToken(c))
+	case *SetQuotas:
+		return s.unchangedResult(s.applySetQuotas(c))
 	case *Check:
 		s.check = checkpoint{s.index, s.Digest()}
 	}

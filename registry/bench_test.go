@@ -191,7 +191,7 @@ func newGrants(beyond, n int) (grants, ends []Command) {
 	for i := range n {
 		g := typicalGrant(beyond+i, 10_000)
 		grants = append(grants, g)
-		ends = append(ends, &Evict{g.NS, g.ID})
+		ends = append(ends, &Evict{NS: g.NS, ID: g.ID})
 	}
 	return grants, ends
 }

@@ -424,13 +424,16 @@ func (r *reader) lease() Lease {
 	return l
 }
 
-// certificateRenewed is a bit in the byte of a certificate's cause. It says that
-// RenewedAt follows, which is so from rules level 1 on.
-const certificateRenewed = 0x80
+// Bits in the byte of a certificate's cause, which say what follows its other fields.
+const (
+	certificateRenewed   = 0x80 // RenewedAt, from rules level 1 on
+	certificateEvictedBy = 0x40 // EvictedBy, from rules level 2 on
+)
 
 func appendCertificate(dst []byte, c *Certificate) []byte {
 	dst = appendString(appendString(appendString(dst, c.NS), c.ID), c.Service)
-	dst = appendString(append(dst, byte(c.Cause)|boolBit(c.RenewedAt != 0, certificateRenewed)), c.Judge)
+	follows := boolBit(c.RenewedAt != 0, certificateRenewed) | boolBit(c.EvictedBy != "", certificateEvictedBy)
+	dst = appendString(append(dst, byte(c.Cause)|follows), c.Judge)
 	dst = binary.AppendVarint(dst, c.At)
 	for _, v := range [...]uint64{
 		c.Epoch, c.Revision, c.Term, c.LastSeq, c.LastRenewalAgeMS,
@@ -441,19 +444,25 @@ func appendCertificate(dst []byte, c *Certificate) []byte {
 	if c.RenewedAt != 0 {
 		dst = binary.AppendVarint(dst, c.At-c.RenewedAt)
 	}
+	if c.EvictedBy != "" {
+		dst = appendString(dst, c.EvictedBy)
+	}
 	return dst
 }
 
 func (r *reader) certificate() Certificate {
 	c := Certificate{NS: r.string(), ID: r.string(), Service: r.string(), Cause: Cause(r.byte()), Judge: r.string()}
-	renewed := c.Cause&certificateRenewed != 0
-	c.Cause &^= certificateRenewed
+	renewed, evictedBy := c.Cause&certificateRenewed != 0, c.Cause&certificateEvictedBy != 0
+	c.Cause &^= certificateRenewed | certificateEvictedBy
 	c.At = r.varint()
 	c.Epoch, c.Revision, c.Term = r.uvarint(), r.uvarint(), r.uvarint()
 	c.LastSeq, c.LastRenewalAgeMS, c.TTL = r.uvarint(), r.uvarint(), r.uvarint32()
 	c.OverdueMS, c.Missed, c.JudgeStallMS = r.uvarint(), r.uvarint(), r.uvarint32()
 	if renewed {
 		c.RenewedAt = c.At - r.varint()
+	}
+	if evictedBy {
+		c.EvictedBy = r.string()
 	}
 	return c
 }

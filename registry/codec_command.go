@@ -25,7 +25,11 @@ const (
 	kindAck
 	kindNack
 	kindRequeue
-	kindSetRules // from rules level 1 on
+	kindSetRules    // from rules level 1 on
+	kindCreateToken // this and the following from rules level 2 on
+	kindRevokeToken
+	kindSetQuotas
+	kindEvictBy
 )
 
 // commandHead is the length of a command's length and kind.
@@ -69,6 +73,9 @@ func appendCommand(dst []byte, c Command) []byte {
 	case *Leave:
 		return c.append(append(dst, byte(kindLeave)))
 	case *Evict:
+		if c.By != "" {
+			return appendString(appendString(appendString(append(dst, byte(kindEvictBy)), c.NS), c.ID), c.By)
+		}
 		return appendString(appendString(append(dst, byte(kindEvict)), c.NS), c.ID)
 	case *Expire:
 		return c.append(append(dst, byte(kindExpire)))
@@ -90,6 +97,12 @@ func appendCommand(dst []byte, c Command) []byte {
 		return append(appendString(appendString(append(dst, byte(kindRequeue)), c.NS), c.ID), c.Message[:]...)
 	case *SetRules:
 		return c.append(append(dst, byte(kindSetRules)))
+	case *CreateToken:
+		return appendToken(append(dst, byte(kindCreateToken)), &c.Token)
+	case *RevokeToken:
+		return c.append(append(dst, byte(kindRevokeToken)))
+	case *SetQuotas:
+		return c.Quotas.append(append(dst, byte(kindSetQuotas)))
 	}
 	panic("registry: a command without a codec") // the set is closed
 }
@@ -174,6 +187,14 @@ func (r *reader) command() Command {
 		return &Requeue{NS: r.string(), ID: r.string(), Message: r.messageID()}
 	case kindSetRules:
 		return r.setRules()
+	case kindCreateToken:
+		return &CreateToken{Token: r.token()}
+	case kindRevokeToken:
+		return r.revokeToken()
+	case kindSetQuotas:
+		return &SetQuotas{Quotas: r.quotas()}
+	case kindEvictBy:
+		return &Evict{NS: r.string(), ID: r.string(), By: r.string()}
 	}
 	return nil
 }

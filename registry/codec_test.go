@@ -108,7 +108,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		&Grant{NS: "a", ID: "x", TTL: 500, Key: "k", Spec: Spec{Tags: []string{"t"}, Meta: []Pair{{"k", "v"}}}},
 		&Renew{Beats: Beats{}.Append(1, 1)}, &RenewNamed{"a", "x", 1, 2}, &Patch{NS: "a", ID: "x", Epoch: 1, Port: new(uint16(1))},
 		newSend(1), &Nack{NS: "ns", ID: "m", Messages: messageIDs(1)}, &Ack{NS: "ns", ID: "m", UpTo: 1}, &Requeue{"ns", "m", messageID(1)},
-		&Leave{"a", "x", 1}, &Evict{"a", "x"}, &Expire{Term: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Serve{Term: 1, ClusterID: "c"}, &Check{},
+		&Leave{"a", "x", 1}, &Evict{NS: "a", ID: "x"}, &Expire{Term: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Serve{Term: 1, ClusterID: "c"}, &Check{},
 		&Hold{Term: 1, NS: "a", Service: "web", Reason: "1 of 1", MaxMS: 1, RestMS: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Release{"a", "web"},
 	}}).Append(nil))
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -153,7 +153,7 @@ func FuzzDecodeResults(f *testing.F) {
 func FuzzDecodeEvent(f *testing.F) {
 	b := newBench(f)
 	spec := Spec{Service: "web", Tags: []string{"t"}, Meta: []Pair{{"k", "v"}}}
-	b.entry(&Grant{NS: "a", ID: "x", TTL: 500, Spec: spec}, &Grant{NS: "a", ID: "x", TTL: 500, Spec: spec}, &Evict{"a", "x"})
+	b.entry(&Grant{NS: "a", ID: "x", TTL: 500, Spec: spec}, &Grant{NS: "a", ID: "x", TTL: 500, Spec: spec}, &Evict{NS: "a", ID: "x"})
 	for i := range b.r.events.count {
 		f.Add(uint64(i)+1, string(b.r.events.at(i).record))
 	}
@@ -178,7 +178,7 @@ func FuzzDecodeEvent(f *testing.F) {
 // Either the load fails, or the state can be used.
 func FuzzLoad(f *testing.F) {
 	s := newState()
-	s.apply(Position{1, 1}, &Entry{Proposer: "n1", Commands: []Command{&Serve{Term: 1, Retention: Retention{EventMax: 1}}, &Grant{NS: "a", ID: "x", TTL: 500, Key: "k"}, &Evict{"a", "x"}, typicalGrant(1, 500)}})
+	s.apply(Position{1, 1}, &Entry{Proposer: "n1", Commands: []Command{&Serve{Term: 1, Retention: Retention{EventMax: 1}}, &Grant{NS: "a", ID: "x", TTL: 500, Key: "k"}, &Evict{NS: "a", ID: "x"}, typicalGrant(1, 500)}})
 	s.apply(Position{2, 1}, &Entry{Commands: []Command{&Renew{Beats: Beats{}.Append(3, 2)}}})
 	var args [][]byte
 	s.Flush(func(_ Kind, key, value []byte) { args = append(args, key, value) })
@@ -199,7 +199,7 @@ func FuzzLoad(f *testing.F) {
 		if err := audit(r.State); err != nil {
 			t.Fatal(err)
 		}
-		r.Apply(Position{r.Index() + 1, 1}, &Entry{Commands: []Command{typicalGrant(1, 500), &Evict{"default", typicalGrant(1, 1).ID}}}, 0)
+		r.Apply(Position{r.Index() + 1, 1}, &Entry{Commands: []Command{typicalGrant(1, 500), &Evict{NS: "default", ID: typicalGrant(1, 1).ID}}}, 0)
 	})
 }
 

@@ -65,7 +65,10 @@ type Leave struct {
 }
 
 // Evict ends the lease of an id because an operator asked for it, whatever its epoch.
-type Evict struct{ NS, ID string }
+type Evict struct {
+	NS, ID string
+	By     string // id of the operator's token, or ""; it must be "" below TokenRules
+}
 
 // Expire buries leases, that is, ends those that fell silent. It has no effect on a
 // lease that was renewed since the judge decided (its seq has changed), and none at all
@@ -248,6 +251,10 @@ const (
 	NoMessage           // message_not_found
 	MailboxFull         // mailbox_full: a limit of the mailbox or of all mail
 	BeyondEnd           // an Ack up to an offset that was not given yet
+	OverQuota           // quota_exceeded: a Grant or a Send beyond the Quotas
+	TooManyTokens       // MaxTokens tokens are valid
+	NoOtherAdmin        // the first token is the only one that can create tokens
+	RulesTooOld         // the command needs a higher rules level: no effect
 )
 
 // MaxJump is the most by which a seq may exceed the last one.

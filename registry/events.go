@@ -267,9 +267,10 @@ const (
 	eventLease = 1 << iota
 	eventBefore
 	eventCertificate
-	eventSameSpec // Before and Lease have the same Spec, which is there once
-	eventRenewed  // the certificate has RenewedAt; from rules level 1 on
-	eventAll      = 1<<iota - 1
+	eventSameSpec  // Before and Lease have the same Spec, which is there once
+	eventRenewed   // the certificate has RenewedAt; from rules level 1 on
+	eventEvictedBy // the certificate has EvictedBy; from rules level 2 on
+	eventAll       = 1<<iota - 1
 )
 
 // eventHead is the beginning of a record, which can be read without decoding the rest.
@@ -313,6 +314,9 @@ func appendEvent(dst []byte, ev *Event, cluster uint64) []byte {
 			dst = binary.AppendUvarint(dst, v)
 		}
 	}
+	if carried&eventEvictedBy != 0 {
+		dst = appendString(dst, ev.Certificate.EvictedBy)
+	}
 	return dst
 }
 
@@ -320,7 +324,8 @@ func (ev *Event) carried() byte {
 	same := ev.Lease != nil && ev.Before != nil && ev.Lease.Spec.equal(&ev.Before.Spec)
 	return boolBit(ev.Lease != nil, eventLease) | boolBit(ev.Before != nil, eventBefore) |
 		boolBit(ev.Certificate != nil, eventCertificate) | boolBit(same, eventSameSpec) |
-		boolBit(ev.Certificate != nil && ev.Certificate.RenewedAt != 0, eventRenewed)
+		boolBit(ev.Certificate != nil && ev.Certificate.RenewedAt != 0, eventRenewed) |
+		boolBit(ev.Certificate != nil && ev.Certificate.EvictedBy != "", eventEvictedBy)
 }
 
 // appendLease appends a lease without its Spec. Revisions and times are differences to
@@ -354,6 +359,9 @@ func (e eventRecord) decode(revision uint64) (Event, error) {
 		if carried&eventRenewed != 0 {
 			ev.Certificate.RenewedAt = ev.Before.RenewedAt
 		}
+		if carried&eventEvictedBy != 0 {
+			ev.Certificate.EvictedBy = r.string()
+		}
 	}
 	return ev, r.err()
 }
@@ -363,6 +371,9 @@ func (t EventType) mayCarry(carried byte) bool {
 	const both = eventLease | eventBefore
 	if carried&eventCertificate != 0 {
 		carried &^= eventRenewed
+	}
+	if t == EventEvicted {
+		carried &^= eventEvictedBy
 	}
 	switch parts := carried &^ eventSameSpec; t {
 	case EventRegistered:

@@ -231,7 +231,7 @@ func drawCommand(t *rapid.T, revision uint64) Command {
 	case 9:
 		return &Leave{ns, id, drawEpoch(t, revision)}
 	case 10:
-		return &Evict{ns, id}
+		return &Evict{NS: ns, ID: id}
 	case 11:
 		return drawExpire(t, revision)
 	case 12, 13:

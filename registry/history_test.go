@@ -196,7 +196,7 @@ func TestPagesOfThePastAreComplete(t *testing.T) {
 	for i := 0; i < n; i++ {
 		switch i % 3 {
 		case 0:
-			b.entry(&Evict{"ns", id(i)})
+			b.entry(&Evict{NS: "ns", ID: id(i)})
 		case 1:
 			b.entry(&Grant{NS: "ns", ID: id(i), TTL: 1000, Spec: Spec{Service: "db"}})
 		}
@@ -257,7 +257,7 @@ func TestAPageOfThePastOutlivesChangesBetweenItsSteps(t *testing.T) {
 			}
 			break
 		}
-		b.applyOne(&Evict{"ns", id(steps)})
+		b.applyOne(&Evict{NS: "ns", ID: id(steps)})
 		b.grant(id(steps) + "x")
 	}
 	if steps < 3 {

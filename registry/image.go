@@ -32,6 +32,7 @@ type image struct {
 	gone         []record
 	services     map[serviceName]bool // true: the image holds a record of it
 	holds        map[serviceName]bool // the same
+	tokens       map[string]bool      // the same, by id
 	bytes        int
 	mail         mailImage
 }
@@ -46,6 +47,7 @@ type serviceName struct{ ns, service string }
 
 func (m *image) init() {
 	m.services, m.holds = make(map[serviceName]bool), make(map[serviceName]bool)
+	m.tokens = make(map[string]bool)
 	m.mail.init()
 }
 
@@ -110,6 +112,7 @@ func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 		out.putHold(name, kept)
 	}
 	out.putMail()
+	out.putTokens()
 	put(KindMeta, []byte(metaKey), s.appendMeta(nil))
 	s.image = image{}
 	s.image.init()
@@ -249,7 +252,11 @@ func (s *State) appendMeta(dst []byte) []byte {
 	dst = binary.AppendVarint(binary.AppendUvarint(dst, s.events.dropped.revision), s.events.dropped.wall)
 	if s.rules > 0 {
 		dst = append(dst, metaRules|boolBit(s.unserved, metaUnserved))
-		return binary.AppendUvarint(binary.AppendUvarint(dst, uint64(s.rules)), s.first)
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(s.rules)), s.first)
+		if s.rules >= TokenRules {
+			dst = s.policy.appendMeta(dst)
+		}
+		return dst
 	}
 	if s.unserved {
 		dst = append(dst, metaUnserved)
@@ -260,7 +267,7 @@ func (s *State) appendMeta(dst []byte) []byte {
 // Bits at the end of the record of the state.
 const (
 	metaUnserved = 1 << iota
-	metaRules    // level and first revision follow
+	metaRules    // level and first revision follow, and from TokenRules on the policy
 	metaAll      = 1<<iota - 1
 )
 
@@ -281,6 +288,9 @@ func (s *State) loadMeta(r *reader) {
 			r.newer = s.rules
 		}
 		s.first = r.uvarint()
+	}
+	if s.rules >= TokenRules {
+		s.loadPolicyMeta(r)
 	}
 }
 

@@ -151,7 +151,7 @@ func TestFlushHandsOutOnlyWhatChanged(t *testing.T) {
 	if got := count(); !reflect.DeepEqual(got, map[Kind][2]int{KindMeta: {1, 0}}) {
 		t.Errorf("flush after a renewal: %v", got)
 	}
-	b.applyOne(&Evict{"ns", "stays"})
+	b.applyOne(&Evict{NS: "ns", ID: "stays"})
 	want = map[Kind][2]int{KindMeta: {1, 1}, KindLease: {0, 1}, KindCertificate: {1, 0}, KindEvent: {1, 0}}
 	if got := count(); !reflect.DeepEqual(got, want) {
 		t.Errorf("flush after the end: %v, want %v", got, want)

@@ -110,6 +110,7 @@ type Certificate struct {
 	OverdueMS    uint64
 	Missed       uint64
 	JudgeStallMS uint32
+	EvictedBy    string // id of the token that evicted the lease, or ""
 }
 
 // lease is one live lease in the slab. It has 88 bytes and a single pointer, so that a

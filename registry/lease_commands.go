@@ -19,6 +19,9 @@ func (s *State) applyGrant(c *Grant) Result {
 	if alive {
 		return s.takeOver(c, old)
 	}
+	if s.overLeaseQuota(c.NS) {
+		return s.unchangedResult(OverQuota)
+	}
 	s.nextRevision()
 	l := s.addLease(c, s.revision, 0)
 	s.emitEvent(EventRegistered, nil, l, nil)

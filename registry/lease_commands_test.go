@@ -78,7 +78,7 @@ func TestIdempotencyKey(t *testing.T) {
 	if r, _ := b.applyOne(keyed("k")); r.Code != Superseded || r.CurrentEpoch != newer {
 		t.Errorf("replaced since: %+v", r)
 	}
-	b.applyOne(&Evict{"ns", "a"})
+	b.applyOne(&Evict{NS: "ns", ID: "a"})
 	if r, _ := b.applyOne(keyed("k")); r.Code != Ended || r.Certificate.Epoch != epoch || r.Certificate.Cause != CauseReplaced {
 		t.Errorf("ended: %+v", r)
 	}
@@ -199,16 +199,16 @@ func TestLeaveAndEvictAnswerTheSameAgain(t *testing.T) {
 		}
 	}
 	again(&Leave{"ns", "a", epoch}, left)
-	again(&Evict{"ns", "a"}, Result{Code: Ended, Revision: 2, Certificate: left.Certificate})
+	again(&Evict{NS: "ns", ID: "a"}, Result{Code: Ended, Revision: 2, Certificate: left.Certificate})
 	newer := b.grant("a")
 	again(&Leave{"ns", "a", epoch}, left)
-	evicted, ev := b.applyOne(&Evict{"ns", "a"})
+	evicted, ev := b.applyOne(&Evict{NS: "ns", ID: "a"})
 	if evicted.Certificate.Cause != CauseEvicted || ev.Type != EventEvicted {
 		t.Errorf("evict: %+v", evicted)
 	}
-	again(&Evict{"ns", "a"}, evicted)
+	again(&Evict{NS: "ns", ID: "a"}, evicted)
 	again(&Leave{"ns", "a", newer}, Result{Code: Ended, Revision: b.r.Revision(), Certificate: evicted.Certificate})
-	again(&Evict{"ns", "nobody"}, Result{Code: NotFound, Revision: b.r.Revision()})
+	again(&Evict{NS: "ns", ID: "nobody"}, Result{Code: NotFound, Revision: b.r.Revision()})
 	b.check()
 }
 
@@ -313,7 +313,7 @@ func TestCertificatesAreForgotten(t *testing.T) {
 		for i := range n {
 			id := fmt.Sprint("id", i)
 			epochs = append(epochs, b.grant(id))
-			b.applyOne(&Evict{"ns", id})
+			b.applyOne(&Evict{NS: "ns", ID: id})
 		}
 		return epochs
 	}
@@ -340,7 +340,7 @@ func TestForgettingIsBounded(t *testing.T) {
 	b := newBench(t)
 	const n = 2*forgetFloor + 10
 	for i := range n {
-		b.entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 1}, &Evict{"ns", fmt.Sprint(i)})
+		b.entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 1}, &Evict{NS: "ns", ID: fmt.Sprint(i)})
 	}
 	b.applyOne(&Serve{Term: 1, Retention: Retention{CertificateMax: 1}})
 	if left := len(b.r.certificates.byEpoch); left != n-forgetFloor {

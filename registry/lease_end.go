@@ -8,6 +8,7 @@ type ending struct {
 	ageMS     uint32
 	overdueMS uint32
 	stallMS   uint32
+	evictedBy string
 }
 
 // endLease removes a live lease from every index and adds its certificate, which has the
@@ -58,7 +59,7 @@ func (s *State) newCertificate(slot uint32, how ending) *certificate {
 			NS: g.ns.name, ID: l.packed.id(), Service: g.service, Epoch: l.epoch, Cause: how.cause,
 			At: s.wall, Revision: s.revision, Judge: s.entry.proposer, Term: s.term, LastSeq: l.seq,
 			LastRenewalAgeMS: age, TTL: l.ttl, OverdueMS: uint64(how.overdueMS), Missed: l.missed(),
-			JudgeStallMS: how.stallMS, RenewedAt: renewed,
+			JudgeStallMS: how.stallMS, RenewedAt: renewed, EvictedBy: how.evictedBy,
 		},
 		key: l.packed.origin().key, ended: s.clusterMS,
 	}
@@ -68,7 +69,7 @@ func (s *State) newCertificate(slot uint32, how ending) *certificate {
 func (s *State) applyLeave(c *Leave) Result {
 	slot, alive := s.findID(c.NS, c.ID)
 	if alive && (s.leases.at(slot).epoch == c.Epoch || planted && s.faults.OldEpochLeaves) {
-		return s.endByCommand(slot, CauseLeft, EventLeft)
+		return s.endByCommand(slot, ending{cause: CauseLeft}, EventLeft)
 	}
 	if old := s.endedCertificate(c.NS, c.ID, c.Epoch); old != nil && old.Cause == CauseLeft {
 		return Result{Revision: old.Revision, Certificate: &old.Certificate}
@@ -79,7 +80,11 @@ func (s *State) applyLeave(c *Leave) Result {
 // applyEvict ends the live lease of an id. A repeated Evict gets the same certificate.
 func (s *State) applyEvict(c *Evict) Result {
 	if slot, alive := s.findID(c.NS, c.ID); alive {
-		return s.endByCommand(slot, CauseEvicted, EventEvicted)
+		how := ending{cause: CauseEvicted}
+		if s.rules >= TokenRules {
+			how.evictedBy = c.By
+		}
+		return s.endByCommand(slot, how, EventEvicted)
 	}
 	old := s.certificates.newest[Identity{c.NS, c.ID}]
 	switch {
@@ -93,9 +98,9 @@ func (s *State) applyEvict(c *Evict) Result {
 	return r
 }
 
-func (s *State) endByCommand(slot uint32, cause Cause, kind EventType) Result {
+func (s *State) endByCommand(slot uint32, how ending, kind EventType) Result {
 	s.nextRevision()
-	before, c := s.endLease(slot, ending{cause: cause})
+	before, c := s.endLease(slot, how)
 	s.emitEvent(kind, before, nil, c)
 	return Result{Revision: s.revision, Certificate: c}
 }
@@ -134,7 +139,7 @@ func (s *State) buryLease(b Burial, stallMS uint32) bool {
 		return false
 	}
 	s.nextRevision()
-	before, c := s.endLease(slot, ending{CauseExpired, true, b.AgeMS, b.OverdueMS, stallMS})
+	before, c := s.endLease(slot, ending{cause: CauseExpired, measured: true, ageMS: b.AgeMS, overdueMS: b.OverdueMS, stallMS: stallMS})
 	s.emitEvent(EventExpired, before, nil, c)
 	return true
 }

@@ -116,7 +116,7 @@ func TestHeldLeasesEndAsOthersDo(t *testing.T) {
 		event   EventType
 	}{
 		"left":     {func(epoch uint64) Command { return &Leave{"ns", "a", epoch} }, EventLeft},
-		"evicted":  {func(uint64) Command { return &Evict{"ns", "a"} }, EventEvicted},
+		"evicted":  {func(uint64) Command { return &Evict{NS: "ns", ID: "a"} }, EventEvicted},
 		"replaced": {func(uint64) Command { return &Grant{NS: "ns", ID: "a", TTL: 500} }, EventReplaced},
 		"expired":  {func(epoch uint64) Command { return &Expire{Term: 1, Burials: []Burial{{Epoch: epoch}}} }, EventExpired},
 	} {

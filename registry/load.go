@@ -21,6 +21,7 @@ type replay struct {
 	certificates []*certificate
 	events       []loggedEvent
 	kept         uint64 // how many events the image must have
+	tokens       uint64 // and how many tokens
 	entered      int    // leases that can be found by epoch and id
 	mail         mailReplay
 	from         uint64 // index of the packed renewals
@@ -80,6 +81,9 @@ func (s *State) loadNamed(key string, r *reader) error {
 	if len(key) == len(gapPrefix)+8 && strings.HasPrefix(key, gapPrefix) {
 		return s.loadGap(key, r)
 	}
+	if id, ok := strings.CutPrefix(key, tokenPrefix); ok {
+		return s.loadToken(id, r)
+	}
 	if name, ok := cutName(key, holdPrefix); ok {
 		s.putHold(r.holdRecord(name))
 		return r.err()
@@ -115,7 +119,7 @@ func (s *State) loadCertificate(revision uint64, r *reader) error {
 // together. The error is [ErrInconsistent].
 func (s *State) Loaded() error {
 	for _, step := range [...]func() error{
-		s.settleMeta, s.settleLeases, s.settleServices, s.settleHolds, s.settleCertificates, s.settleEvents, s.settleMail,
+		s.settleMeta, s.settleLeases, s.settleServices, s.settleHolds, s.settleCertificates, s.settleEvents, s.settleMail, s.settleTokens,
 	} {
 		if err := step(); err != nil {
 			return fmt.Errorf("finish load: %w", err)
@@ -353,6 +357,7 @@ type Restoration struct {
 	Wall      int64    // the least wall time
 	ClusterID string   // the cluster whose state it becomes
 	Rules     uint32   // the least rules level
+	Policy    *Policy  // of the state that the backup replaces; nil if it replaces none
 }
 
 // Restart makes a loaded replica the state of a cluster. The replica must not have applied
@@ -366,6 +371,7 @@ type Restoration struct {
 //   - All events are forgotten, so that older watches are told `compacted`.
 //   - No lease is buried or held before the next Serve. Earlier decisions to do so were made
 //     about the state before.
+//   - The cluster keeps its tokens and quotas, and no token that it has revoked comes back.
 func (r *Replica) Restart(c Restoration) {
 	r.restart(c)
 	r.version.applied++
@@ -382,6 +388,9 @@ func (s *State) restart(c Restoration) {
 	s.forgetAllEvents()
 	s.capBirthMoments()
 	s.jumpOffsets()
+	if c.Policy != nil {
+		s.mergePolicy(c.Policy)
+	}
 	for number := range s.groups.list {
 		if s.groups.at(uint32(number)).leases > 0 {
 			s.markGroupChanged(uint32(number))

@@ -18,6 +18,9 @@ func (s *State) applySend(c *Send) Result {
 	if s.mailboxFull(b, uint64(len(c.Body.Data)), false) {
 		return s.unchangedResult(MailboxFull)
 	}
+	if s.overMailQuota(c.NS, uint64(len(c.Body.Data))) {
+		return s.unchangedResult(OverQuota)
+	}
 	s.nextRevision()
 	if b == nil {
 		b = s.openMailbox(c.NS, c.ID)
@@ -47,7 +50,7 @@ func (s *State) addMessage(b *mailbox, c *Send) uint32 {
 	s.enqueue(b, slot)
 	s.sum += s.mail.digest(slot)
 	s.mail.deadlines.add(slot)
-	s.mail.bodies += uint64(m.size)
+	s.mail.countBody(slot)
 	s.entry.sent++
 	s.image.mail.messageChanged(slot, m)
 	s.image.mail.keepBody(s.mail.bodyKey(slot), appendBody(&c.Body, s.wall))

@@ -48,7 +48,7 @@ func (s *State) makeTombstone(b *mailbox, slot uint32, state MessageState) {
 	s.mail.deadlines.remove(slot)
 	s.forgetReason(slot)
 	s.image.mail.dropBody(s.mail.bodyKey(slot), s.mail.at(slot))
-	s.mail.bodies -= uint64(s.mail.at(slot).size)
+	s.mail.uncountBody(slot)
 	s.mail.recordOccupied(b)
 	s.changeMessage(slot, func(m *message) {
 		m.state, m.until, m.due, m.place = state, s.clusterMS, s.revision, 0

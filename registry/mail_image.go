@@ -431,7 +431,7 @@ func (s *State) settlePending(b *mailbox, slot uint32) {
 }
 
 func (s *State) settleLive(slot uint32) {
-	s.mail.bodies += uint64(s.mail.at(slot).size)
+	s.mail.countBody(slot)
 	s.mail.deadlines.add(slot)
 }
 

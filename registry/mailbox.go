@@ -177,9 +177,10 @@ type mailroom struct {
 	first     map[uint32]uint64 // the first offsets of requeued messages
 	floor     uint64            // the highest offset of all forgotten mailboxes; new ones begin above it
 	gaps      forgottenGaps
-	bodies    uint64 // size of the bodies of pending messages and dead letters
-	occupied  int    // mailboxes with pending messages or dead letters
-	seed      uint64 // so that nobody can choose ids that collide
+	bodies    uint64            // size of the bodies of pending messages and dead letters
+	used      map[string]uint64 // what each namespace with mail uses of Quotas.MailBytes
+	occupied  int               // mailboxes with pending messages or dead letters
+	seed      uint64            // so that nobody can choose ids that collide
 }
 
 // What a message, and a mailbox with messages, counts for MailLimits.TotalBytes in addition
@@ -228,6 +229,7 @@ func (r *mailroom) recordOccupied(b *mailbox) {
 
 func (r *mailroom) init() {
 	r.names, r.first = make(map[Identity]uint32), make(map[uint32]uint64)
+	r.used = make(map[string]uint64)
 	r.gaps.init()
 	r.seed = maphash.String(maphash.MakeSeed(), "")
 	r.ids.hash = func(slot uint32) uint64 { return r.hash(r.at(slot).box, r.at(slot).id) }

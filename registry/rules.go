@@ -21,7 +21,8 @@ import (
 //     were given back; tombstones do not count against MailLimits.TotalBytes, and
 //     mailboxes do; a mailbox that is forgotten leaves its gap behind; certificates
 //     say when the lease was last renewed.
-const LatestRules = 1
+//   - Level 2: tokens; quotas of namespaces; the certificate of an eviction names a token.
+const LatestRules = 2
 
 // ErrNewerRules is returned for entries and records of a rules level that this
 // program does not know. Only a newer program can read them.
@@ -58,7 +59,8 @@ func (r *reader) setRules() Command {
 // Rules returns the rules level.
 func (s *State) Rules() uint32 { return s.rules }
 
-// Unchanged tells whether nothing has happened since the cluster began.
+// Unchanged tells whether nothing has happened since the cluster began. Tokens and
+// quotas do not count.
 func (s *State) Unchanged() bool { return s.revision == s.first }
 
 // revisionsPerMilli is how many revisions a new cluster, and a restored one, skips for each

@@ -92,7 +92,7 @@ func TestTimeComesBackFromAWrongClock(t *testing.T) {
 	b.grant("after")
 	noon := b.wall
 	b.wall += 60_000
-	b.applyOne(&Evict{"ns", "after"})
+	b.applyOne(&Evict{NS: "ns", ID: "after"})
 	if got := b.r.wall; got != b.wall {
 		t.Errorf("the time is %d, want %d", got, b.wall)
 	}
@@ -120,7 +120,7 @@ func TestACertificateSaysWhenTheLeaseWasRenewed(t *testing.T) {
 	b.beat(epoch, 1)
 	renewed := b.wall
 	b.passTime(time.Minute)
-	b.applyOne(&Evict{"ns", "a"})
+	b.applyOne(&Evict{NS: "ns", ID: "a"})
 	if c, ok := b.r.Certificate("ns", "a"); !ok || c.RenewedAt != renewed {
 		t.Errorf("renewed at %d, want %d", c.RenewedAt, renewed)
 	}

@@ -33,6 +33,7 @@ type State struct {
 	holds        map[serviceName]*hold
 	events       eventLog
 	mail         mailroom
+	policy       Policy
 
 	image  image
 	replay replay
@@ -89,6 +90,7 @@ func newState() *State {
 	}
 	s.events.init(s.hashID)
 	s.mail.init()
+	s.policy.tokens = make(map[string]*keptToken)
 	s.image.init()
 	s.setRetention(Retention{})
 	return s
@@ -186,8 +188,8 @@ func (s *State) leaseCopy(slot uint32) Lease {
 func (l *lease) missed() uint64 { return l.seq - l.renewals }
 
 // The digest is a sum of hashes, one for each live lease, certificate, hold, kept event,
-// message and mailbox. So a change has to hash only what changed, and the order does not
-// matter. The fields that a renewal changes have a hash of their own.
+// message, mailbox and token. So a change has to hash only what changed, and the order does
+// not matter. The fields that a renewal changes have a hash of their own.
 
 // Digest returns the incremental digest of the logical state.
 func (s *State) Digest() uint64 {
@@ -201,6 +203,9 @@ func (s *State) Digest() uint64 {
 	}
 	if s.rules > 0 {
 		h = mix(mix(h, uint64(s.rules)), s.first)
+	}
+	if s.rules >= TokenRules {
+		h = mixString(h, string(s.policy.appendMeta(nil)))
 	}
 	for _, v := range s.retention.values() {
 		h = mix(h, v)
@@ -233,6 +238,9 @@ func digestCertificate(c *certificate) uint64 {
 	}
 	if c.RenewedAt != 0 {
 		h = mix(h, uint64(c.RenewedAt))
+	}
+	if c.EvictedBy != "" {
+		h = mixString(h, c.EvictedBy)
 	}
 	return h
 }

@@ -293,7 +293,12 @@ func commandSize(c registry.Command) int {
 	case *registry.Leave:
 		return namedSize(c.NS, c.ID)
 	case *registry.Evict:
-		return namedSize(c.NS, c.ID)
+		return namedSize(c.NS, c.ID) + len(c.By)
+	case *registry.CreateToken:
+		t := &c.Token
+		return namedSize(t.ID, t.Name) + len(t.Role) + len(t.Hash) + len(t.CreatedBy) + tagsSize(t.Namespaces) + tagsSize(t.IDs)
+	case *registry.RevokeToken:
+		return commandOverhead + len(c.ID) + len(c.FirstTokens)*len(registry.Token{}.Hash)
 	case *registry.Release:
 		return namedSize(c.NS, c.Service)
 	case *registry.Expire:
@@ -307,7 +312,7 @@ func commandSize(c registry.Command) int {
 
 func namedSize(ns, id string) int { return commandOverhead + len(ns) + len(id) }
 
-// mailSize is commandSize for commands about mailboxes, and for Serve and Check.
+// mailSize is commandSize for commands about mailboxes, and for those of a fixed size.
 func mailSize(c registry.Command) int {
 	switch c := c.(type) {
 	case *registry.Send:
@@ -318,7 +323,7 @@ func mailSize(c registry.Command) int {
 		return namedSize(c.NS, c.ID) + messageSize*len(c.Messages) + len(c.Reason)
 	case *registry.Requeue:
 		return namedSize(c.NS, c.ID)
-	default: // Serve and Check
+	default: // Serve, Check, SetRules and SetQuotas
 		return 4 * commandOverhead
 	}
 }

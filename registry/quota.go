@@ -1,0 +1,70 @@
+package registry
+
+import "encoding/binary"
+
+// Quotas limits what each namespace may have; 0 is no limit. A quota refuses only new ids
+// and new messages, with OverQuota. It never refuses a renewal, a takeover, a repeated
+// request or a Requeue, and a lower one ends nothing.
+type Quotas struct {
+	Leases uint32 // live leases
+	// MailBytes limits pending messages and dead letters. Each counts with its body and
+	// 128 bytes, so that empty messages are limited, too.
+	MailBytes uint64
+}
+
+// SetQuotas sets the quotas. It is no part of Serve, because the cluster may reach
+// TokenRules in the middle of a term. The codes are OK and RulesTooOld.
+type SetQuotas struct{ Quotas Quotas }
+
+func (*SetQuotas) command() {}
+
+func (q Quotas) append(dst []byte) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(dst, uint64(q.Leases)), q.MailBytes)
+}
+
+func (r *reader) quotas() Quotas { return Quotas{Leases: r.uvarint32(), MailBytes: r.uvarint()} }
+
+// Quotas returns the quotas that are in force.
+func (s *State) Quotas() Quotas { return s.policy.quotas }
+
+func (s *State) applySetQuotas(c *SetQuotas) Code {
+	if s.rules < TokenRules {
+		return RulesTooOld
+	}
+	s.policy.quotas = c.Quotas
+	return OK
+}
+
+// overLeaseQuota tells whether a namespace has no room for one more lease.
+func (s *State) overLeaseQuota(ns string) bool {
+	quota := s.policy.quotas.Leases
+	if quota == 0 {
+		return false
+	}
+	n := s.groups.namespaces[ns]
+	return n != nil && n.leases >= quota
+}
+
+// overMailQuota tells whether a namespace has no room for a message with a body of that size.
+func (s *State) overMailQuota(ns string, size uint64) bool {
+	quota := s.policy.quotas.MailBytes
+	return quota != 0 && s.mail.used[ns]+size+messageOverhead > quota
+}
+
+// countBody counts a pending message or a dead letter for the limit of all mail and for the
+// quota of its namespace.
+func (r *mailroom) countBody(slot uint32) {
+	m := r.at(slot)
+	r.bodies += uint64(m.size)
+	r.used[r.boxes[m.box].NS] += uint64(m.size) + messageOverhead
+}
+
+// uncountBody undoes countBody.
+func (r *mailroom) uncountBody(slot uint32) {
+	m := r.at(slot)
+	ns := r.boxes[m.box].NS
+	r.bodies -= uint64(m.size)
+	if r.used[ns] -= uint64(m.size) + messageOverhead; r.used[ns] == 0 {
+		delete(r.used, ns)
+	}
+}
