@@ -3,10 +3,12 @@ package api
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,90 +17,22 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// Listener wraps l for the server of HTTPServer. A hotLoop serves each new connection
-// first, and Accept returns a connection only when a request arrives that loops do not
-// know. When package http cannot parse a request, it answers in plain text without calling
-// a handler; these connections send a problem in JSON instead.
-//
-// The first Accept starts a goroutine, which Close ends.
-func (s *Server) Listener(l net.Listener) net.Listener {
-	return &listener{Listener: l, server: s, passed: make(chan arrival), closed: make(chan struct{})}
-}
+var resetAnswered = noteConnState
 
-// listener accepts connections and passes those that package http serves to Accept.
-type listener struct {
-	net.Listener
-	server *Server
-	begin  sync.Once
-	end    sync.Once
-	passed chan arrival
-	closed chan struct{}
-}
-
-// arrival is a result of Accept.
-type arrival struct {
-	conn net.Conn
-	err  error
-}
-
-// Accept returns the next connection that package http has to serve.
-func (l *listener) Accept() (net.Conn, error) {
-	l.begin.Do(func() { go l.acceptLoop() })
-	select {
-	case a := <-l.passed:
-		return a.conn, a.err
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-// Close stops accepting, and closes connections that Accept has not returned yet.
-func (l *listener) Close() error {
-	l.end.Do(func() { close(l.closed) })
-	return l.Listener.Close()
-}
-
-// acceptLoop accepts connections until the listener is closed. Accept returns its errors,
-// and the loop goes on when Accept is called again.
-func (l *listener) acceptLoop() {
-	for {
-		c, err := l.Listener.Accept()
-		if err == nil {
-			l.assign(&conn{Conn: c, server: l.server, from: l})
-			continue
+// noteConnState is the ConnState hook of package http.
+func noteConnState(c net.Conn, state http.ConnState) {
+	switch own := c.(type) {
+	case *conn:
+		switch state {
+		case http.StateActive: // the head of a request was read
+			own.place.finish()
+		case http.StateIdle: // the next write may be a complaint about the next request
+			own.answers.Store(false)
 		}
-		select {
-		case l.passed <- arrival{err: err}:
-		case <-l.closed:
-			return
+	case *tls.Conn:
+		if s, ok := own.NetConn().(*socket); ok {
+			s.noteHTTP2State(state)
 		}
-	}
-}
-
-// assign starts a loop for a new connection. Package http gets the connection when loops
-// are off or closing.
-func (l *listener) assign(c *conn) {
-	if l.server.plain || l.server.loops.enter() != nil {
-		l.passOn(c)
-		return
-	}
-	go l.server.newHotLoop(c).serveConnection()
-}
-
-// passOn makes Accept return a connection.
-func (l *listener) passOn(c *conn) {
-	select {
-	case l.passed <- arrival{conn: c}:
-	case <-l.closed:
-		c.Close()
-	}
-}
-
-// resetAnswered is a ConnState hook of package http. After a whole answer, the next write
-// may be a complaint of package http about the next request.
-func resetAnswered(c net.Conn, state http.ConnState) {
-	if own, ok := c.(*conn); ok && state == http.StateIdle {
-		own.answers.Store(false)
 	}
 }
 
@@ -108,6 +42,9 @@ type conn struct {
 	net.Conn
 	server  *Server
 	from    *listener
+	addr    netip.Addr  // of the client
+	socket  *socket     // beneath Conn if that is a *tls.Conn, otherwise nil
+	place   *place      // among the unfinished connections of addr
 	answers atomic.Bool // something was written since the last read
 
 	rest  []byte // was read already and comes first; owned by the reader
@@ -137,6 +74,19 @@ func (c *conn) Write(b []byte) (int, error) {
 		}
 	}
 	return c.Conn.Write(b)
+}
+
+// isEncrypted tells whether the connection is encrypted.
+func (c *conn) isEncrypted() bool { return c.socket != nil }
+
+// Close closes the connection. With TLS it first tells the client that nothing was cut off,
+// which takes closeNotifyWithin at most.
+func (c *conn) Close() error {
+	c.place.abandon()
+	if c.isEncrypted() {
+		defer time.AfterFunc(closeNotifyWithin, func() { abortConn(c) }).Stop()
+	}
+	return c.Conn.Close()
 }
 
 // CloseWrite lets package http close its side first, so that the client receives the answer
@@ -169,7 +119,11 @@ func unreadComplaint(b []byte) (complaint string, ok bool) {
 
 // unreadAnswer returns the whole answer to a request that package http could not parse.
 func (s *Server) unreadAnswer(complaint string) []byte {
-	p := invalid("request", "the request could not be read: %s", complaint)
+	return s.closingAnswer(invalid("request", "the request could not be read: %s", complaint))
+}
+
+// closingAnswer returns a whole answer with a problem, after which the connection is closed.
+func (s *Server) closingAnswer(p *wire.Problem) []byte {
 	s.none.observe(p.Status, 0)
 	body, err := encodeJSON(p)
 	if err != nil {
@@ -249,7 +203,7 @@ func (s *Server) comeBack(r *request, a *answer) *hotLoop {
 // isHot tells whether a loop could have answered this request, and so may answer the next
 // ones of this client. It writes the request out again and reads it as a loop does.
 func (r *request) isHot(most int64) bool {
-	if r.http.TLS != nil || len(r.body) > loopBuffer {
+	if len(r.body) > loopBuffer {
 		return false
 	}
 	var text bytes.Buffer

@@ -11,23 +11,32 @@ import (
 
 // gate refuses requests whose Host or Origin is not this node's. Otherwise a web page
 // could write to a node on loopback, from its own origin or by a name that resolves to
-// 127.0.0.1 (DNS rebinding). Headers that proxies add, such as X-Forwarded-For, are
-// not trusted.
+// 127.0.0.1 (DNS rebinding). Headers that proxies add, such as X-Forwarded-Host, never
+// let in a name that the operator has not listed.
 type gate struct {
-	names   map[string]bool
-	origins map[string]bool // scheme and host:port of pages that may write, whatever the Host is
+	names map[string]bool
+
+	// The keys of these are made by originKey.
+	origins map[string]bool // of this node, whatever the Host is
+	proxied map[string]bool // of this node, if the request came through a proxy
+	shared  map[string]bool // of other sites whose pages may use this node
 }
 
 // newGate returns a gate for these names of the node. A name with a scheme, such as
 // https://rollcall.example.com, is also an origin whose pages may write: a proxy may
-// replace their Host.
+// replace their Host. A name without a scheme is such an origin only for requests that
+// have a header of a proxy.
 func newGate(names []string) gate {
-	g := gate{names: map[string]bool{"localhost": true}, origins: make(map[string]bool)}
+	g := gate{names: map[string]bool{"localhost": true}, origins: make(map[string]bool), proxied: make(map[string]bool)}
 	for _, name := range names {
 		name = strings.TrimSpace(name)
 		if scheme, host, ok := parseOrigin(name); ok {
-			g.origins[scheme+host] = true
+			g.origins[originKey(scheme, host)] = true
 			name = host
+		} else if name != "" {
+			for _, scheme := range []string{"http", "https"} {
+				g.proxied[originKey(scheme, withDefaultPort(name, scheme))] = true
+			}
 		}
 		if name = plainHost(hostOf(name)); name != "" {
 			g.names[name] = true
@@ -43,19 +52,38 @@ func (g gate) refuse(r *http.Request) *wire.Problem {
 			"the Host "+quote(r.Host)+" is not an IP address, localhost, an advertised name or one of allowed-hosts: "+
 				"add it to that setting of every node, or let the proxy in between pass on the Host of the client")
 	}
-	if origins := r.Header["Origin"]; len(origins) > 0 && (len(origins) > 1 || !g.admits(origins[0], r.Host)) {
+	if origins := r.Header["Origin"]; len(origins) > 0 && (len(origins) > 1 || !g.admits(origins[0], r)) {
 		return wire.NewProblem(wire.CodeForbidden,
 			"the Origin "+quote(strings.Join(origins, ", "))+" does not match the Host "+quote(r.Host)+": "+
-				"if it is the address of this node behind a proxy, add it to allowed-hosts, or let the proxy pass on the Host of the client")
+				"if it is the address of this node behind a proxy, add it to allowed-hosts, or let the proxy pass on the Host of the client; "+
+				"if it is another site, add it to allowed-origins")
 	}
 	return nil
 }
 
-// admits tells whether pages of an Origin may use this node by that Host.
-func (g gate) admits(origin, host string) bool {
+// admits tells whether pages of an Origin may send this request.
+func (g gate) admits(origin string, r *http.Request) bool {
 	scheme, own, ok := parseOrigin(origin)
-	return ok && (g.origins[scheme+own] || own == withDefaultPort(host, scheme))
+	if !ok {
+		return false
+	}
+	key := originKey(scheme, own)
+	return own == withDefaultPort(r.Host, scheme) || g.origins[key] || g.proxied[key] && cameThroughProxy(r) || g.sharesWith(origin)
 }
+
+// cameThroughProxy tells whether a request has a header that proxies add. A page of another
+// origin cannot add one: no preflight allows it.
+func cameThroughProxy(r *http.Request) bool {
+	for _, name := range []string{"Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip"} {
+		if len(r.Header[name]) > 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// originKey joins the results of parseOrigin.
+func originKey(scheme, hostport string) string { return scheme + "://" + hostport }
 
 // knows tells whether a Host header names this node.
 func (g gate) knows(hostport string) bool {

@@ -321,6 +321,7 @@ func (l *hotLoop) registerLease(dst []byte) (int, []byte, error) {
 
 // answerRequest answers the request that was read. It returns hot when the loop goes on.
 func (l *hotLoop) answerRequest() verdict {
+	l.conn.place.finish()
 	if !l.checkHost() {
 		return foreign
 	}

@@ -1,0 +1,245 @@
+package api
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"sync/atomic"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+const (
+	// handshakeWithin is how long a handshake may take after its first byte.
+	handshakeWithin = 15 * time.Second
+	// closeNotifyWithin is how long Close waits to send the last record of TLS. It waits at
+	// all only when the client has stopped reading.
+	closeNotifyWithin = 50 * time.Millisecond
+	// maxRefusedBytes is how much is read of a request in plain text that is refused.
+	maxRefusedBytes = 2 << 20
+	// maxHTTP2Streams is how many requests, watches included, one connection of HTTP/2 has at once.
+	maxHTTP2Streams = 250
+
+	// handshakeRecord is the first byte of TLS (RFC 8446 section 5.1). No method of HTTP begins with it.
+	handshakeRecord = 0x16
+	protocolHTTP2   = "h2"
+)
+
+// http2Config returns the limits of a connection of HTTP/2.
+func http2Config() *http.HTTP2Config {
+	return &http.HTTP2Config{
+		MaxConcurrentStreams:          maxHTTP2Streams,
+		MaxReadFrameSize:              16 << 10,
+		MaxReceiveBufferPerConnection: 1 << 20,
+		MaxReceiveBufferPerStream:     512 << 10, // less, so that one unread body does not hold up heartbeats
+		SendPingTimeout:               time.Minute,
+		WriteByteTimeout:              writePieceTimeout,
+	}
+}
+
+// isEncrypted tells whether a request came over TLS. Request.TLS is not enough: package http does
+// not see the TLS beneath a conn.
+func isEncrypted(r *http.Request) bool {
+	c, ok := r.Context().Value(connKey{}).(*conn)
+	return r.TLS != nil || ok && c.isEncrypted()
+}
+
+// serverTLS returns the configuration with which the listener shakes hands over a socket.
+func serverTLS(given *tls.Config) *tls.Config {
+	config := withProtocols(given)
+	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if err := hello.Conn.(*socket).awaitTurn(hello.Context()); err != nil || given.GetConfigForClient == nil {
+			return nil, err
+		}
+		chosen, err := given.GetConfigForClient(hello)
+		if chosen == nil || err != nil {
+			return nil, err
+		}
+		return withProtocols(chosen), nil
+	}
+	return config
+}
+
+func withProtocols(given *tls.Config) *tls.Config {
+	config := given.Clone()
+	config.NextProtos = []string{protocolHTTP2, "http/1.1", "http/1.0"}
+	config.MinVersion = max(config.MinVersion, tls.VersionTLS12)
+	return config
+}
+
+// openConn finds out what the client of a port with TLS speaks, and gives the connection to
+// a loop or to package http.
+func (l *listener) openConn(c *conn) {
+	raw := c.Conn
+	keep := context.AfterFunc(l.open, func() { raw.Close() })
+	ok := l.negotiate(c)
+	if !keep() || !ok {
+		abortConn(c)
+		return
+	}
+	_ = raw.SetDeadline(time.Time{}) // a closed connection fails at the next read
+	if c.isEncrypted() && c.socket.http2 {
+		l.passOn(c.Conn) // package http speaks HTTP/2 only on a *tls.Conn
+		return
+	}
+	l.assign(c)
+}
+
+// negotiate reads the first byte, and shakes hands if that begins TLS. It returns false when
+// the connection is to be closed.
+func (l *listener) negotiate(c *conn) bool {
+	defer l.server.logPanic("the handshake of a connection")
+	first := make([]byte, 1)
+	_ = c.SetDeadline(time.Now().Add(headWithin))
+	if _, err := io.ReadFull(c.Conn, first); err != nil {
+		return false // such as a health check, which only connects
+	}
+	if first[0] != handshakeRecord {
+		if c.rest = first; !l.allowPlain {
+			l.refusePlain(c)
+		}
+		return l.allowPlain
+	}
+	err := l.shakeHands(c, first)
+	if err != nil && l.open.Err() == nil && !errors.Is(err, net.ErrClosed) {
+		l.warnOfHandshake(c, err)
+	}
+	return err == nil
+}
+
+// shakeHands puts TLS beneath c. first is what was read already.
+func (l *listener) shakeHands(c *conn, first []byte) error {
+	c.socket = &socket{Conn: c.Conn, from: l, place: c.place, first: first}
+	defer c.socket.endTurn()
+	_ = c.SetDeadline(time.Time{}) // the context also bounds the wait for a turn
+	ctx, cancel := context.WithTimeout(l.open, handshakeWithin)
+	defer cancel()
+	secured := tls.Server(c.socket, l.tls)
+	if err := secured.HandshakeContext(ctx); err != nil {
+		return err
+	}
+	c.place.noteStep()
+	c.Conn, c.socket.http2 = secured, secured.ConnectionState().NegotiatedProtocol == protocolHTTP2
+	return nil
+}
+
+// warnOfHandshake logs why a handshake failed.
+func (l *listener) warnOfHandshake(c *conn, err error) {
+	message := "the TLS handshake of a client failed"
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
+		message = "a client refused the TLS handshake: check that it has a token or the CA of this cluster, and its clock"
+	}
+	const most = 200 // bytes; the error may quote the client's hello
+	text := err.Error()
+	l.warn(message, c.addr, "error", text[:min(len(text), most)])
+}
+
+// refusePlain tells a client in plain HTTP that the port takes only HTTPS. It reads on until
+// the client closes, because unread input would make TCP reset the connection before the
+// client has the answer.
+func (l *listener) refusePlain(c *conn) {
+	l.warn("refused a client that speaks plain text: this node takes only HTTPS", c.addr)
+	// A client expects no answer before it has sent the head. Every head gets the same one.
+	_, _ = http.ReadRequest(bufio.NewReader(io.LimitReader(c, loopBuffer)))
+	p := invalid("request", "this node takes only HTTPS, and the request came in plain text: use an address with https://")
+	p.Reason = wire.ReasonPlainText
+	_ = c.SetDeadline(time.Now().Add(closeTimeout))
+	if _, err := c.Conn.Write(l.server.closingAnswer(p)); err == nil && c.CloseWrite() == nil {
+		_, _ = io.CopyN(io.Discard, c, maxRefusedBytes)
+	}
+}
+
+// socket is the connection beneath TLS.
+type socket struct {
+	net.Conn
+	from  *listener
+	place *place
+
+	// Only the goroutine of the handshake changes these three.
+	first   []byte // was read already
+	hasTurn bool
+	http2   bool
+
+	prefaced atomic.Bool // the preface of HTTP/2 has arrived
+}
+
+// awaitTurn waits until the handshake may compute its keys and signature. Without turns, Raft
+// and heartbeats would wait for a processor behind thousands of handshakes. A turn begins when
+// the client's hello is complete and ends before the answer is written, so no client can hold it.
+func (s *socket) awaitTurn(ctx context.Context) error {
+	s.place.awaitNode()
+	select {
+	case s.from.turns <- struct{}{}:
+		s.hasTurn = true
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (s *socket) endTurn() {
+	if s.hasTurn {
+		s.hasTurn = false
+		<-s.from.turns
+		s.place.noteStep()
+	}
+}
+
+func (s *socket) Read(b []byte) (int, error) {
+	if len(s.first) == 0 {
+		return s.Conn.Read(b)
+	}
+	n := copy(b, s.first)
+	s.first = s.first[n:]
+	return n, nil
+}
+
+func (s *socket) Write(b []byte) (int, error) {
+	s.endTurn()
+	return s.Conn.Write(b)
+}
+
+// SetWriteDeadline shortens the deadlines of HTTP/2 once the listener is closed. Package http
+// then closes connections one by one, and package tls waits 5 s for a client that does not read.
+func (s *socket) SetWriteDeadline(end time.Time) error {
+	if s.http2 && s.from.open.Err() != nil && time.Until(end) > closingWriteTimeout {
+		end = time.Now().Add(closingWriteTimeout)
+	}
+	return s.Conn.SetWriteDeadline(end)
+}
+
+func (s *socket) Close() error {
+	s.place.abandon()
+	return s.Conn.Close()
+}
+
+// noteHTTP2State finds the first request of a connection. Package http reports active and
+// idle for the preface, and active again when a stream opens.
+func (s *socket) noteHTTP2State(state http.ConnState) {
+	switch {
+	case state == http.StateIdle:
+		s.prefaced.Store(true)
+	case state == http.StateActive && s.prefaced.Load():
+		s.place.finish()
+	}
+}
+
+// abortConn closes a connection without the last record of TLS, so it never waits.
+func abortConn(c net.Conn) {
+	switch own := c.(type) {
+	case *burst:
+		abortConn(own.Conn)
+	case *conn:
+		own.place.abandon()
+		abortConn(own.Conn)
+	case *tls.Conn:
+		own.NetConn().Close()
+	default:
+		c.Close()
+	}
+}
