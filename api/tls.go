@@ -243,3 +243,26 @@ func abortConn(c net.Conn) {
 		c.Close()
 	}
 }
+
+// hurryOnClose gives an answer that package http keeps closingWriteTimeout from when done is
+// closed, as longLived does for hijacked connections. The handler must call stop before it returns.
+func hurryOnClose(control *http.ResponseController, done <-chan struct{}) (stop func()) {
+	stopped, ended := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(ended)
+		select {
+		case <-stopped:
+			return
+		case <-done:
+		}
+		select {
+		case <-stopped:
+		case <-time.After(closingWriteTimeout):
+			_ = control.SetWriteDeadline(time.Unix(1, 0)) // a deadline that has passed resets the stream
+		}
+	}()
+	return func() {
+		close(stopped)
+		<-ended
+	}
+}
