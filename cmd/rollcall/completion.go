@@ -22,6 +22,9 @@ var flagValues = map[string][]string{
 	"state":       {"alive", "draining", "held"},
 	"log-level":   {"debug", "info", "warn", "error"},
 	"log-format":  {"text", "json"},
+	"role":        wire.Roles(),
+	"expires":     {"24h", "30d", "90d", "365d", neverExpires},
+	"secret-mode": {"permit", "prefer", "require"},
 }
 
 // addCompletions makes the shell offer ids, services and the values of flags, for a command
@@ -64,6 +67,12 @@ func completeFirst(names func(r *clusterClient, cmd *cobra.Command, begin string
 		if f := cmd.Flags().Lookup("ns"); f != nil && f.Changed {
 			config.Namespace = f.Value.String()
 		}
+		if f := cmd.Flags().Lookup("cacert"); f != nil && f.Changed {
+			config.CACert = f.Value.String()
+		}
+		if f := cmd.Flags().Lookup("token-file"); f != nil && f.Changed {
+			config.Token, config.TokenFile = "", f.Value.String()
+		}
 		config.RequestTimeout, config.Retry = completionTimeout, clientsdk.Retry{Tries: 1}
 		r, err := newClusterClient(config)
 		if err != nil {
@@ -82,6 +91,19 @@ func completeIDs(r *clusterClient, cmd *cobra.Command, begin string) (ids []stri
 	}
 	for i := range page.Alive {
 		ids = append(ids, page.Alive[i].ID+"\t"+page.Alive[i].Service)
+	}
+	return ids
+}
+
+func completeTokens(r *clusterClient, cmd *cobra.Command, begin string) (ids []string) {
+	tokens, err := r.Tokens(cmd.Context())
+	if err != nil {
+		return nil
+	}
+	for _, token := range tokens {
+		if token.State == wire.TokenActive && strings.HasPrefix(token.ID, begin) {
+			ids = append(ids, token.ID+"\t"+printable(strings.TrimSpace(token.Role+" "+token.Name)))
+		}
 	}
 	return ids
 }

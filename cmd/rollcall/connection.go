@@ -21,24 +21,44 @@ import (
 )
 
 // connection holds the flags by which a command finds the cluster. Each is also
-// an environment variable. The token is an environment variable only, so that no
-// process list shows it.
+// an environment variable. The token itself is no flag, so that no process list
+// shows it.
 type connection struct {
-	addr    []string
-	ns      string
-	caCert  string
-	timeout time.Duration
+	addr      []string
+	ns        string
+	caCert    string
+	token     string
+	tokenFile string
+	timeout   time.Duration
+
+	// clusterWide is set before addFlags by commands that work in no namespace. They get no
+	// flag --ns from it, and ignore ROLLCALL_NS.
+	clusterWide bool
 }
 
 func (c *connection) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringSliceVar(&c.addr, "addr", []string{clientsdk.DefaultEndpoint}, "endpoints of the cluster, separated by commas (ROLLCALL_ADDR)")
-	f.StringVar(&c.ns, "ns", wire.DefaultNS, "namespace (ROLLCALL_NS)")
+	names := []string{"addr", "cacert", "token-file", "timeout"}
+	if !c.clusterWide {
+		f.StringVar(&c.ns, "ns", wire.DefaultNS, "namespace (ROLLCALL_NS)")
+		names = append(names, "ns")
+	}
+	f.StringVar(&c.tokenFile, "token-file", "", "file with the token (ROLLCALL_TOKEN_FILE); or set ROLLCALL_TOKEN to the token itself")
 	f.StringVar(&c.caCert, "cacert", "", "file with the CA certificates that https endpoints are checked against (ROLLCALL_CACERT)")
 	f.DurationVar(&c.timeout, "timeout", clientsdk.DefaultRequestTimeout, "time limit of each attempt of a request (ROLLCALL_TIMEOUT)")
 	addPreRun(cmd, func(cmd *cobra.Command) error {
-		if err := applyEnvironment(cmd.Flags(), "addr", "ns", "cacert", "timeout"); err != nil {
+		if !f.Changed("token-file") { // a flag overrides the environment
+			c.token = strings.TrimSpace(os.Getenv(clientsdk.EnvToken))
+		}
+		if err := applyEnvironment(f, names...); err != nil {
 			return err
+		}
+		if err := c.readTokenPipe(); err != nil {
+			return err
+		}
+		if !f.Changed("addr") && c.hasPin() {
+			c.addr = []string{withHTTPS(clientsdk.DefaultEndpoint)}
 		}
 		if c.addr = trimAll(c.addr); len(c.addr) == 0 {
 			return usageErrorf("addr is empty: name the endpoints of the cluster, or leave out --addr and ROLLCALL_ADDR for %s", clientsdk.DefaultEndpoint)
@@ -46,6 +66,33 @@ func (c *connection) addFlags(cmd *cobra.Command) {
 		return nil
 	})
 }
+
+// readTokenPipe takes the token out of a token file that is a pipe, as in --token-file
+// <(COMMAND). A pipe can be read only once, and a command may open several clients.
+func (c *connection) readTokenPipe() error {
+	if info, err := os.Stat(c.tokenFile); err != nil || info.Mode().IsRegular() {
+		return nil // openClient reports a missing file
+	}
+	credentials, err := clientsdk.Config{Token: c.token, TokenFile: c.tokenFile}.Credentials()
+	if err != nil {
+		return &exitError{exitUsage, err}
+	}
+	c.token, c.tokenFile = credentials.Token(), ""
+	return nil
+}
+
+// hasPin reports whether the token names a CA, so that its cluster speaks HTTPS.
+func (c *connection) hasPin() bool {
+	credentials, err := clientsdk.Config{Token: c.token, TokenFile: c.tokenFile}.Credentials()
+	if err != nil {
+		return false // openClient reports it
+	}
+	credential, err := wire.ParseCredential(credentials.Token())
+	return err == nil && !credential.Pin.IsZero()
+}
+
+// withHTTPS turns an http URL into an https one.
+func withHTTPS(endpoint string) string { return strings.Replace(endpoint, "http://", "https://", 1) }
 
 // trimAll removes the spaces around each text, and drops empty texts.
 func trimAll(list []string) (kept []string) {
@@ -75,7 +122,8 @@ func (c *connection) clientConfig() clientsdk.Config {
 	return clientsdk.Config{
 		Endpoints:      c.addr,
 		Namespace:      c.ns,
-		Token:          strings.TrimSpace(os.Getenv(clientsdk.EnvToken)),
+		Token:          c.token,
+		TokenFile:      c.tokenFile,
 		CACert:         c.caCert,
 		RequestTimeout: c.timeout,
 		Retry:          clientsdk.Retry{Tries: max(3, len(c.addr))},

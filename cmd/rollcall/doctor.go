@@ -8,7 +8,9 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -98,20 +100,33 @@ func (c *doctorCommand) queryNodes(ctx context.Context, clients map[string]*clus
 		e.addReport(queryEndpoint(ctx, addr, clients[addr]))
 		clients[addr].close()
 	}
+	scheme := "http://"
+	if c.hasPin() || slices.ContainsFunc(e.reports, c.reachedOverTLS) {
+		scheme = "https://"
+	}
 	for _, n := range e.unaskedNodes() {
-		addr := "http://" + n.HTTPAddr
+		addr := scheme + n.HTTPAddr
+		if clients[addr] != nil { // it has a finding already
+			continue
+		}
 		r, err := c.openEndpoint(addr)
 		if err != nil {
 			continue
 		}
 		v := queryEndpoint(ctx, addr, r)
 		v.knownAs = n.ID
-		if v.err == nil || n.Gossip == "alive" { // that a dead node does not answer is no finding of its own
+		if v.err == nil || n.Gossip == "alive" || explainRefusal(v.err) != nil { // that a dead node does not answer is no finding of its own
 			e.addReport(v)
 		}
 		r.close()
 	}
 	return e
+}
+
+// reachedOverTLS reports whether a node with a secret has answered over TLS. Without a secret
+// the TLS is most likely that of a proxy.
+func (c *doctorCommand) reachedOverTLS(v *endpointReport) bool {
+	return v.hasSecret() && (c.caCert != "" || strings.HasPrefix(v.addr, "https://"))
 }
 
 func (c *doctorCommand) printFindings(w io.Writer, findings []finding) error {
@@ -159,6 +174,10 @@ type endpointReport struct {
 	staleness int64         // how far the node is behind the leader, in milliseconds
 	cluster   *wire.Cluster // the cluster as the node sees it; nil if it did not say
 	unseen    error         // why cluster is nil
+
+	access    *wire.Access          // nil if the node did not say
+	unsecured wire.UnsecuredClients // of a node that does not require tokens yet
+	unlisted  error                 // why unsecured is missing
 }
 
 // queryEndpoint asks a node how stale, how ready and in which cluster it is.
@@ -167,7 +186,12 @@ func queryEndpoint(ctx context.Context, addr string, r *clusterClient) *endpoint
 	started := time.Now()
 	_, header, err := r.sendRequest(ctx, clientRequest{path: wire.PathServices, query: url.Values{"limit": {"1"}}})
 	v.took = time.Since(started)
-	if header == nil || isFromProxy(err) || clientsdk.CodeOf(err) == wire.CodeForbidden {
+	if header == nil || isFromProxy(err) || explainRefusal(err) != nil {
+		v.err = err
+		return v
+	}
+	v.queryAccess(ctx, r)
+	if clientsdk.IsDenied(err) {
 		v.err = err
 		return v
 	}

@@ -40,14 +40,20 @@ func (e *examination) findings() []finding {
 		out = append(out, checkDisks(c)...)
 		out = append(out, e.checkMembers(c)...)
 	}
-	return append(out, e.checkClocks())
+	out = append(out, e.checkClocks())
+	return append(out, e.checkSecurity()...)
 }
 
 func (v *endpointReport) checkReachable() finding {
+	if refused := explainRefusal(v.err); refused != nil {
+		return v.checkRefusal(refused)
+	}
 	answer, fromProxy := errors.AsType[*clientsdk.StatusError](v.err)
 	switch {
 	case fromProxy:
 		return finding{verdictFail, "endpoint", fmt.Sprintf("a proxy answers at %s, not a node: %v", v.addr, v.err), adviceForProxy(answer.Status)}
+	case v.err != nil && v.access != nil:
+		return finding{verdictFail, "token", fmt.Sprintf("the node at %s knows the token, but refuses to answer: %v", v.addr, v.err), "name a namespace of the token with --ns or ROLLCALL_NS"}
 	case clientsdk.CodeOf(v.err) == wire.CodeForbidden:
 		return finding{
 			verdictFail, "endpoint", fmt.Sprintf("the node at %s refuses requests that come this way: %v", v.addr, v.err),
@@ -108,12 +114,14 @@ func (e *examination) checkClusterID() finding {
 		if v.cluster != nil && v.cluster.ClusterID != "" {
 			ids[v.cluster.ClusterID] = true
 		}
-		if isFromProxy(v.unseen) {
+		if isFromProxy(v.unseen) || clientsdk.IsDenied(v.unseen) {
 			hidden = v.unseen
 		}
 	}
 	names := slices.Sorted(maps.Keys(ids))
 	switch {
+	case len(names) == 0 && clientsdk.IsDenied(hidden):
+		return finding{verdictWarn, "cluster", "the token may not see the state of the cluster", adviceOperatorToken}
 	case len(names) == 0 && hidden != nil:
 		return finding{verdictWarn, "cluster", fmt.Sprintf("a proxy hides the state of the cluster: %v", hidden), askNodes}
 	case len(names) == 0:
@@ -286,7 +294,7 @@ func (e *examination) checkClocks() finding {
 	if apart := most.skew - least.skew; apart > maxClockSkew {
 		return finding{
 			verdictWarn, "clocks", fmt.Sprintf("the clock of %s is about %s ahead of that of %s", most.node, apart.Round(time.Second), least.node),
-			"synchronize them with NTP; no lease depends on them, but the times in answers do",
+			"synchronize them with NTP; no lease depends on them, but the times in answers, TLS certificates and the expiry of tokens do",
 		}
 	}
 	return finding{verdictOK, "clocks", "the nodes' clocks agree", ""}

@@ -53,8 +53,10 @@ func notAliveErrorf(format string, args ...any) error {
 func reportError(w io.Writer, err error) int {
 	var exit *exitError
 	if err != nil && (!errors.As(err, &exit) || exit.err != nil) {
-		fmt.Fprintln(w, "rollcall:", errorText(err))
-		if clientsdk.IsUnreachable(err) {
+		fmt.Fprintln(w, "rollcall:", hideCredentials(errorText(err)))
+		if refused := refusalsByReason[reasonOf(err)]; refused != nil {
+			fmt.Fprintf(w, "The node %s: %s.\n", refused.found, refused.advice)
+		} else if clientsdk.IsUnreachable(err) && explainRefusal(err) == nil { // errors of TLS have their advice
 			fmt.Fprintln(w, "Is a node running? Start one here with rollcall dev, or name the endpoints of a cluster with --addr or ROLLCALL_ADDR.")
 		}
 		if answer, ok := errors.AsType[*clientsdk.StatusError](err); ok {
@@ -105,7 +107,7 @@ func exitCode(err error) int {
 		return exit.code
 	case errors.As(err, &problem) && problem.Code == wire.CodeNoLeader:
 		return exitNoQuorum
-	case problem != nil && problem.Code == wire.CodeInvalidRequest:
+	case problem != nil && problem.Code == wire.CodeInvalidRequest && problem.Reason != wire.ReasonPlainText:
 		return exitUsage
 	case problem != nil && (problem.Status == http.StatusNotFound || problem.Code == wire.CodeLeaseEnded):
 		return exitNotAlive
@@ -119,7 +121,7 @@ func exitCode(err error) int {
 // of the cluster; the same command may succeed later, so its usage is not wrong.
 // For the same reason the message has the detail only, not the code.
 func refusalToFailure(err error) error {
-	if problem, ok := errors.AsType[*wire.Problem](err); ok && problem.Code == wire.CodeInvalidRequest {
+	if problem, ok := errors.AsType[*wire.Problem](err); ok && problem.Code == wire.CodeInvalidRequest && problem.Reason != wire.ReasonPlainText {
 		return &exitError{exitFailed, errors.New(problem.Detail)}
 	}
 	return err

@@ -1,13 +1,17 @@
 package main
 
 import (
+	"cmp"
+	"crypto/tls"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 )
 
@@ -41,12 +45,31 @@ func (c *healthcheckCommand) checkHealth(cmd *cobra.Command) error {
 	if c.ready && c.live {
 		return usageErrorf("--ready and --live exclude each other")
 	}
-	if own := localEndpoint(os.Getenv("ROLLCALL_HTTP_ADDR")); own != "" && !cmd.Flags().Changed("addr") {
-		c.addr = []string{own}
-	}
 	config := c.clientConfig()
 	config.Retry.Tries = 1
 	config.DialTimeout = c.timeout
+	if cmd.Flags().Changed("addr") {
+		return c.requestHealth(cmd, config)
+	}
+	return c.askLocalNode(cmd, config)
+}
+
+// askLocalNode asks the node on this machine, over HTTPS if the environment or the node says
+// so. It sends no token and learns only what plain HTTP would tell, so it checks the
+// certificate only if it was given a CA: a container's health check has none, and a
+// certificate of the user's own does not name the loopback address.
+func (c *healthcheckCommand) askLocalNode(cmd *cobra.Command, config clientsdk.Config) error {
+	endpoint := cmp.Or(localEndpoint(os.Getenv("ROLLCALL_HTTP_ADDR")), clientsdk.DefaultEndpoint)
+	config.Endpoints, config.Token, config.TokenFile = []string{endpoint}, "", ""
+	if os.Getenv("ROLLCALL_SECRET_FILE") == "" && os.Getenv("ROLLCALL_TLS_CERT") == "" {
+		if err := c.requestHealth(cmd, config); reasonOf(err) != wire.ReasonPlainText {
+			return err
+		}
+	}
+	config.Endpoints = []string{withHTTPS(endpoint)}
+	if config.CACert == "" {
+		config.Transport = &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
+	}
 	return c.requestHealth(cmd, config)
 }
 

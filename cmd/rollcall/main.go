@@ -39,6 +39,7 @@ func newRootCmd() *cobra.Command {
 		Long: "rollcall is a registry of who is alive. Processes, devices or players hold leases and renew them. A Raft cluster\n" +
 			"keeps the leases, ends silent ones on time, and never ends a lease that is renewed.\n\n" +
 			"Commands find the cluster by ROLLCALL_ADDR (comma-separated endpoints, " + clientsdk.DefaultEndpoint + " unless set).\n" +
+			"A cluster with a secret wants a token, in ROLLCALL_TOKEN or in the file that ROLLCALL_TOKEN_FILE names.\n" +
 			"Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found or not alive, 4 no quorum.",
 		Version:       strings.TrimPrefix(versionLine(), "rollcall "), // a template of our own would link text/template, and 6 MB with it
 		SilenceErrors: true,
@@ -50,6 +51,7 @@ func newRootCmd() *cobra.Command {
 		newAliveCmd(), newServicesCmd(), newWatchCmd(), newWhyCmd(), newHistoryCmd(),
 		newRegisterCmd(), newHeartbeatCmd(), newLeaveCmd(), newDrainCmd(), newEvictCmd(),
 		newSendCmd(), newRecvCmd(), newMailboxCmd(),
+		newSecretCmd(), newTokenCmd(),
 		newClusterCmd(), newDoctorCmd(), newBenchCmd(), newHealthcheckCmd(), newVersionCmd(),
 	)
 	addCompletions(root)

@@ -213,6 +213,12 @@ func (c *runCommand) startChild(ctx context.Context, lease *clientsdk.Lease) (in
 	child.Args[0] = c.args[0]
 	child.Stdin, child.Stdout, child.Stderr = os.Stdin, os.Stdout, os.Stderr
 	child.Env = append(os.Environ(), "ROLLCALL_ADDR="+strings.Join(c.addr, ","))
+	if c.tokenFile != "" {
+		child.Env = append(child.Env, clientsdk.EnvToken+"=", clientsdk.EnvTokenFile+"="+c.tokenFile)
+	}
+	if c.caCert != "" {
+		child.Env = append(child.Env, clientsdk.EnvCACert+"="+c.caCert)
+	}
 	if id := lease.ID(); id != "" {
 		child.Env = append(child.Env, "ROLLCALL_ID="+id)
 	}

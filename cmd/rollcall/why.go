@@ -171,6 +171,9 @@ func explainDeadline(l *wire.Lease, renewal string) string {
 func explainEnd(c *wire.Certificate, wide bool) []string {
 	lines := []string{c.ID + " is not alive: " + causeText(c.Cause) + "."}
 	lines = append(lines, fmt.Sprintf("%s ended at %s%s.", itOrEpoch(c.Epoch, wide), formatTime(c.At), ifWide(wide, ", revision %d", c.Revision)))
+	if c.EvictedBy != "" {
+		lines = append(lines, "It was evicted with token "+c.EvictedBy+".")
+	}
 	if c.LastSeq == 0 {
 		lines = append(lines, fmt.Sprintf("It was registered %s before that, and never renewed.", formatMilliseconds(int64(c.LastRenewalAgeMS))))
 	} else {

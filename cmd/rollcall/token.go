@@ -1,0 +1,220 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+func newTokenCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "token", Short: "Create, list and revoke the tokens that admit clients to a cluster with a secret"}
+	requireSubcommand(cmd)
+	cmd.AddCommand(newTokenCreateCmd(), newTokenListCmd(), newTokenRevokeCmd(), newTokenRepinCmd())
+	return cmd
+}
+
+// tokenCreateCommand is rollcall token create.
+type tokenCreateCommand struct {
+	connection
+	output
+	token   wire.NewToken
+	expires string
+}
+
+func newTokenCreateCmd() *cobra.Command {
+	c := tokenCreateCommand{connection: connection{clusterWide: true}}
+	cmd := &cobra.Command{
+		Use:   "create",
+		Short: "Create a token and print it; it cannot be shown again",
+		Long: "Create a token and print it. The cluster keeps only its hash, so it cannot be shown again. The roles:\n\n" +
+			"  reader    lists and watches who is alive\n" +
+			"  service   reader; holds the leases and reads the mail of its ids, and sends messages\n" +
+			"  gateway   service; renews many leases in one request\n" +
+			"  operator  reader; evicts, drains, releases held leases and sees the cluster's status\n" +
+			"  admin     everything; tokens, backups and nodes only if it has neither --ns nor --id",
+		Example: "  rollcall token create --role service --id 'web-*' --expires 90d\n  rollcall token create --role reader --ns shop --name dashboard",
+		Args:    requireArgs(0, 0, ""),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return c.createToken(cmd) },
+	}
+	c.connection.addFlags(cmd)
+	c.output.addFlags(cmd)
+	f := cmd.Flags()
+	f.StringVar(&c.token.Role, "role", "", "what the token may do: "+strings.Join(wire.Roles(), ", "))
+	f.StringVar(&c.token.Name, "name", "", "what the token is for, shown by token list")
+	f.StringSliceVar(&c.token.IDs, "id", nil, "id that the token may write and whose mail it may read, or a prefix that ends in *; may be repeated (default: all)")
+	f.StringSliceVar(&c.token.Namespaces, "ns", nil, "namespace that the token is bound to; may be repeated (default: all, whatever ROLLCALL_NS says)")
+	f.StringVar(&c.expires, "expires", neverExpires, "how long the token is valid, such as 90d or 12h")
+	return cmd
+}
+
+func (c *tokenCreateCommand) createToken(cmd *cobra.Command) error {
+	if !slices.Contains(wire.Roles(), c.token.Role) {
+		return usageErrorf("--role %q: want one of %s", c.token.Role, strings.Join(wire.Roles(), ", "))
+	}
+	// A shell variable that is not set must not make a token for everything.
+	for flag, values := range map[string][]string{"id": c.token.IDs, "ns": c.token.Namespaces} {
+		if cmd.Flags().Changed(flag) && (len(values) == 0 || slices.Contains(values, "")) {
+			return usageErrorf("--%s is empty: give it a value, or leave it out for a token that is not bound", flag)
+		}
+	}
+	lifetime, err := parseLifetime(c.expires)
+	if err != nil {
+		return err
+	}
+	c.token.ExpiresInMS = ceilMilliseconds(lifetime)
+	r, err := c.openClient()
+	if err != nil {
+		return err
+	}
+	defer r.close()
+	created, err := r.CreateToken(cmd.Context(), c.token)
+	if err != nil {
+		return err
+	}
+	if c.wantsJSON() {
+		return printJSON(cmd.OutOrStdout(), created)
+	}
+	return printText(cmd.OutOrStdout(), []byte(printable(created.Token)+"\n"))
+}
+
+const (
+	neverExpires = "never"
+	day          = 24 * time.Hour
+)
+
+// parseLifetime parses a positive duration that may begin with whole days, such as 90d or
+// 1d12h. It returns 0 for neverExpires only.
+func parseLifetime(text string) (time.Duration, error) {
+	if text == neverExpires {
+		return 0, nil
+	}
+	inHours := text
+	if days, rest, ok := strings.Cut(text, "d"); ok {
+		if n, err := strconv.ParseUint(days, 10, 32); err == nil {
+			inHours = fmt.Sprintf("%dh%s", 24*n, rest)
+		}
+	}
+	lifetime, err := time.ParseDuration(inHours)
+	if err != nil || lifetime <= 0 {
+		return 0, usageErrorf("--expires %q: want a time such as 90d, 12h or 30m, or never", text)
+	}
+	return lifetime, nil
+}
+
+func newTokenListCmd() *cobra.Command {
+	c := &clusterCommand{connection: connection{clusterWide: true}}
+	return c.newCmd("list", "List the tokens by their ids, with role, bindings and state", requireArgs(0, 0, ""),
+		func(cmd *cobra.Command, r *clusterClient, _ []string) error {
+			list, body, err := requestJSON[wire.Tokens](cmd.Context(), r, clientRequest{path: wire.PathTokens})
+			if err != nil {
+				return err
+			}
+			if c.wantsJSON() {
+				return printBody(cmd.OutOrStdout(), body)
+			}
+			return printTokens(cmd.OutOrStdout(), list.Tokens, c.wantsWide())
+		})
+}
+
+func printTokens(w io.Writer, tokens []wire.Token, wide bool) error {
+	columns := []string{"ID", "NAME", "ROLE", "NAMESPACES", "IDS", "STATE", "EXPIRES"}
+	if wide {
+		columns = append(columns, "CREATED", "CREATED BY", "REVOKED")
+	}
+	t := newTable(w, columns...)
+	for _, token := range tokens {
+		cells := []string{
+			token.ID, token.Name, token.Role, formatBinding(token.Namespaces), formatBinding(token.IDs), token.State,
+			cmp.Or(formatMinute(token.ExpiresAt), neverExpires), formatMinute(token.CreatedAt), token.CreatedBy, formatMinute(token.RevokedAt),
+		}
+		t.addRow(cells[:len(columns)]...)
+	}
+	return t.print()
+}
+
+func formatBinding(values []string) string { return cmp.Or(strings.Join(values, ","), "*") }
+
+// formatMinute formats a time without its seconds, and the zero time as "".
+func formatMinute(t wire.Time) string {
+	if t == 0 {
+		return ""
+	}
+	return t.Time().Format("2006-01-02 15:04 UTC")
+}
+
+func newTokenRevokeCmd() *cobra.Command {
+	c := &clusterCommand{connection: connection{clusterWide: true}}
+	cmd := c.newCmd("revoke ID", "Revoke a token for good, and end its watches and sessions", requireArgs(1, 1, "ID"),
+		func(cmd *cobra.Command, r *clusterClient, args []string) error {
+			id, err := tokenIDOf(args[0])
+			if err != nil {
+				return err
+			}
+			body, _, err := r.sendRequest(cmd.Context(), clientRequest{method: http.MethodDelete, path: wire.PathTokens + "/" + id})
+			return c.printDone(cmd, body, err, "Token %s is revoked.\n", id)
+		})
+	cmd.Long = cmd.Short + ". ID is what rollcall token list shows.\n\n" +
+		"The id " + wire.FirstTokenID + " is the admin token that is derived from the secret. It can be revoked once another admin token exists."
+	cmd.ValidArgsFunction = completeFirst(completeTokens)
+	return cmd
+}
+
+// tokenIDOf returns the id of an argument that is an id or a whole token. The error does not
+// quote the argument, which may be most of a token.
+func tokenIDOf(arg string) (string, error) {
+	arg = strings.TrimSpace(arg)
+	if credential, err := wire.ParseCredential(arg); err == nil {
+		return credential.ID, nil
+	}
+	if !wire.IsTokenID(arg) {
+		return "", usageErrorf("the argument is not the id of a token: rollcall token list shows the ids")
+	}
+	return arg, nil
+}
+
+func newTokenRepinCmd() *cobra.Command {
+	var file secretFile
+	cmd := &cobra.Command{
+		Use:   "repin",
+		Short: "Rewrite the token on standard input so that it trusts the CA of a new secret",
+		Long: "Read a token from standard input, and print it with the pin of the first secret in the file. It stays the same token,\n" +
+			"with its id, role and expiry. Clients need this before the old secret leaves the nodes. No node is asked.",
+		Example: "  rollcall token repin --secret-file cluster.secret < web.token > web.token.new",
+		Args:    requireArgs(0, 0, ""),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return repinToken(cmd, &file) },
+	}
+	file.addFlags(cmd)
+	return cmd
+}
+
+func repinToken(cmd *cobra.Command, file *secretFile) error {
+	keys, err := file.loadKeys()
+	if err != nil {
+		return err
+	}
+	if isTerminal(cmd.InOrStdin()) {
+		return usageErrorf("token repin reads the token from a file or a pipe: add < FILE")
+	}
+	text, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), 8*wire.MaxTokenText))
+	if err != nil {
+		return fmt.Errorf("read standard input: %w", err)
+	}
+	credential, err := wire.ParseCredential(strings.TrimSpace(string(text)))
+	if err != nil {
+		return usageErrorf("standard input: %w", err)
+	}
+	if credential.ID == wire.FirstTokenID {
+		return usageErrorf("the first admin token ends with its secret: rollcall secret show admin-token prints that of the new one")
+	}
+	credential.Pin = keys.Pin()
+	return printText(cmd.OutOrStdout(), []byte(credential.Text()+"\n"))
+}
