@@ -168,6 +168,7 @@ func (s *State) revokeFirstTokens(hashes [][32]byte) Code {
 func (s *State) keepRevokedFirst(f revokedFirst) {
 	list := append(slices.DeleteFunc(s.policy.revokedFirst, func(o revokedFirst) bool { return o.hash == f.hash }), f)
 	s.policy.revokedFirst = list[max(0, len(list)-maxRevokedFirst):]
+	s.image.bytes += recordOverhead // so that the record of the state is flushed soon
 }
 
 // hasAdminToken tells whether a stored token can create others.

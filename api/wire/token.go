@@ -11,6 +11,7 @@ import (
 	"hash/crc32"
 	"io"
 	"strings"
+	"time"
 )
 
 // Paths of tokens and of what they admit.
@@ -60,13 +61,20 @@ const (
 // FirstTokenID is the id of the admin token that is derived from the cluster's secret.
 const FirstTokenID = "first"
 
+// The limits of a NewToken.
+const (
+	MaxTokenName     = 64 // bytes
+	MaxTokenBindings = 16 // namespaces, and as many id patterns
+	MaxTokenLife     = 100 * 365 * 24 * time.Hour
+)
+
 // NewToken is the body of POST /v1/tokens.
 type NewToken struct {
 	Role       string   `json:"role"`
 	Name       string   `json:"name,omitempty"`       // says what the token is for
 	Namespaces []string `json:"namespaces,omitempty"` // empty: all
 	// IDs are the ids that the token may write and whose mail it may read: exact ones, or
-	// prefixes that end in *. Empty means all.
+	// prefixes that end in *. Empty means all, and is refused for RoleService.
 	IDs         []string `json:"ids,omitempty"`
 	ExpiresInMS int64    `json:"expires_in_ms,omitempty"` // 0: never
 }

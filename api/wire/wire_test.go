@@ -15,7 +15,7 @@ func TestEveryCodeHasAStatusAndATitle(t *testing.T) {
 		"lease_not_found": 404, "message_not_found": 404, "not_found": 404,
 		"superseded": 409, "stale_sequence": 409, "lease_ended": 410, "compacted": 410,
 		"method_not_allowed": 405, "unsupported_media_type": 415, "id_taken": 412, "too_large": 413,
-		"rate_limited": 429, "mailbox_full": 429, "internal": 500, "no_leader": 503, "too_stale": 503, "overloaded": 503,
+		"rate_limited": 429, "quota_exceeded": 429, "mailbox_full": 429, "internal": 500, "no_leader": 503, "too_stale": 503, "overloaded": 503,
 	}
 	codes := wire.Codes()
 	if len(codes) != len(want) {
