@@ -124,11 +124,12 @@ func (d *delegate) NotifyMsg(message []byte) {
 // records.
 type logAdapter struct {
 	logger  *slog.Logger
-	observe func(line string) // is called with every line first; may be nil
+	observe func(line string) (handled bool) // is called with every line first; may be nil
 }
 
-// newLogAdapter returns a *log.Logger that writes to logger.
-func newLogAdapter(logger *slog.Logger, observe func(line string)) *log.Logger {
+// newLogAdapter returns a *log.Logger that writes to logger the lines that observe has not
+// handled.
+func newLogAdapter(logger *slog.Logger, observe func(line string) (handled bool)) *log.Logger {
 	return log.New(&logAdapter{logger, observe}, "", 0)
 }
 
@@ -176,8 +177,8 @@ func lowerLevel(level slog.Level, line string) slog.Level {
 func (a *logAdapter) Write(line []byte) (int, error) {
 	n := len(line)
 	line = bytes.TrimRight(line, "\n")
-	if a.observe != nil {
-		a.observe(string(line))
+	if a.observe != nil && a.observe(string(line)) {
+		return n, nil
 	}
 	level := slog.LevelInfo
 	for _, l := range levels {

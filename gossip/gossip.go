@@ -51,6 +51,8 @@ type Config struct {
 	Join []string
 	// Local is what this node tells the others about itself. Update changes it.
 	Local Local
+	// Encryption holds the keys. Default: plain text.
+	Encryption Encryption
 	// Calm multiplies the intervals between probes and between gossip messages. A higher
 	// value means less work, and that a crash is noticed later. Default 1.
 	Calm int
@@ -137,6 +139,7 @@ type Gossip struct {
 	addr          string // advertised ip:port
 	table         *processTable
 	warn          *loglimit.Limiter
+	mismatches    *mismatchLog
 	list          *memberlist.Memberlist
 	joinAttempted atomic.Bool
 
@@ -195,18 +198,29 @@ func (g *Gossip) startMemberlist() error {
 	d := &delegate{self: g.name, encodedMeta: g.encodedMeta, table: g.table, logger: g.config.Logger, warn: g.warn}
 	mc := memberlistConfig(g.name, &g.config)
 	mc.Delegate, mc.Events, mc.Alive = d, d, d
-	mc.Logger = newLogAdapter(g.config.Logger, d.recordSuspicion)
+	if err := g.config.Encryption.configure(mc); err != nil {
+		return err
+	}
+	g.mismatches = newMismatchLog(g.config.Logger, mc.EncryptionEnabled())
+	mc.Logger = newLogAdapter(g.config.Logger, func(line string) bool {
+		d.recordSuspicion(line)
+		return g.mismatches.explainLine(line)
+	})
 	if g.config.Transport == nil {
 		if err := g.resolveAddrs(mc); err != nil {
 			return err
 		}
 	}
-	list, err := memberlist.Create(mc)
+	var err error
+	if mc.EncryptionEnabled() && mc.GossipVerifyIncoming {
+		g.list, err = createGuarded(mc, g.config.Transport)
+	} else {
+		g.list, err = memberlist.Create(mc)
+	}
 	if err != nil {
 		return err
 	}
-	g.list = list
-	n := list.LocalNode()
+	n := g.list.LocalNode()
 	g.addr = net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
 	return nil
 }
@@ -224,7 +238,7 @@ func (g *Gossip) resolveAddrs(mc *memberlist.Config) error {
 func (g *Gossip) newJoiner() *joiner {
 	return &joiner{
 		addrs: g.config.Join, resolver: g.config.Resolver, self: g.addr,
-		table: g.table, join: g.list.Join, warn: g.warn, config: &g.config,
+		table: g.table, join: g.list.Join, warn: g.warn, mismatches: g.mismatches, config: &g.config,
 		onAttempted: func() {
 			g.joinAttempted.Store(true)
 			g.table.notifyChanged()

@@ -120,7 +120,10 @@ func TestOpenRefuses(t *testing.T) {
 func TestBridgeKeepsLevels(t *testing.T) {
 	var j journal
 	var seen []string
-	l := newLogAdapter(j.logger(), func(line string) { seen = append(seen, line) })
+	l := newLogAdapter(j.logger(), func(line string) bool {
+		seen = append(seen, line)
+		return false
+	})
 	for _, line := range []string{"[DEBUG] memberlist: one", "[INFO] two", "[WARN] memberlist: three", "[ERR] memberlist: four", "five"} {
 		l.Print(line)
 	}

@@ -37,6 +37,7 @@ type joiner struct {
 	table       *processTable
 	join        func(addrs []string) (int, error) // Memberlist.Join
 	warn        *loglimit.Limiter
+	mismatches  *mismatchLog
 	config      *Config
 	onAttempted func() // called after every address was tried once
 }
@@ -129,7 +130,7 @@ func (j *joiner) joinAddrs(ctx context.Context, addrs []string) {
 		if addr == j.self {
 			continue // --join may include this node
 		}
-		if _, err := j.join([]string{placeholder + "/" + addr}); err != nil {
+		if _, err := j.join([]string{placeholder + "/" + addr}); err != nil && !j.mismatches.explainError(addr, err.Error()) {
 			j.logUnjoined(addr, err)
 		}
 	}
