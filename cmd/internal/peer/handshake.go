@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -101,6 +102,9 @@ type helloBody struct {
 	From Identity `json:"from"`
 	Want string   `json:"want,omitempty"` // expected server id
 	Rules
+	// A dialler that refuses a certificate sends an answer, which is read as a hello.
+	Reason string `json:"reason,omitempty"`
+	Fault  fault  `json:"fault,omitempty"`
 }
 
 // answer is the accepting node's answer to a hello.
@@ -112,6 +116,7 @@ type answer struct {
 type answerBody struct {
 	From   Identity `json:"from"`
 	Reason string   `json:"reason,omitempty"` // why it was refused
+	Fault  fault    `json:"fault,omitempty"`  // for the log of the refused node
 	Rules
 }
 
@@ -192,31 +197,52 @@ func readGreeting(r io.Reader, body any) (mark byte, err error) {
 	return mark, nil
 }
 
-// answerHello reads the hello of a new connection and answers it. On success the
-// connection has no deadline.
-func (p *Port) answerHello(conn net.Conn) (hello, error) {
-	_ = conn.SetDeadline(time.Now().Add(helloTimeout))
+// greetAccepted secures a new connection and answers its hello. The connection that it
+// returns has no deadline.
+func (p *Port) greetAccepted(raw net.Conn) (net.Conn, hello, error) {
+	_ = raw.SetDeadline(time.Now().Add(helloTimeout))
+	self := p.identity() // the cluster id must not change between certificate and answer
+	conn, err := p.secureAccepted(raw, self)
+	if err != nil {
+		return nil, hello{}, err
+	}
+	h, err := p.answerHello(conn, self)
+	if err != nil {
+		return nil, hello{}, err
+	}
+	return conn, h, raw.SetDeadline(time.Time{})
+}
+
+// answerHello reads the hello of a new connection and answers it.
+func (p *Port) answerHello(conn net.Conn, self Identity) (hello, error) {
 	h, err := readHello(conn)
 	if unknown := (versionError{}); errors.As(err, &unknown) {
-		return h, errors.Join(err, p.replyHello(conn, unknown.Error()))
+		return h, errors.Join(err, p.replyHello(conn, self, "", unknown.Error()))
 	}
 	if err != nil {
 		return h, err
 	}
-	reason := p.refusalReason(h)
+	if err := checkProven(conn, h.From); err != nil {
+		p.sendRefusal(conn, self, faultCertificate, err.Error())
+		return h, err
+	}
+	if byte(h.kind) == verdictRefused {
+		return h, &faultError{h.Fault, fmt.Errorf("%s refused this node: %s", h.From.ServerID(), h.Reason)}
+	}
+	reason := p.refusalReason(h, self)
 	p.rules.noteRules(h.From, h.Rules)
-	if err := p.replyHello(conn, reason); err != nil {
+	if err := p.replyHello(conn, self, "", reason); err != nil {
 		return h, err
 	}
 	if reason != "" {
-		return h, fmt.Errorf("refused %s of %s: %s", h.kind, h.From.ServerID(), reason)
+		return h, &faultError{clusterFault(h.From, self), fmt.Errorf("refused %s of %s: %s", h.kind, h.From.ServerID(), reason)}
 	}
-	return h, conn.SetDeadline(time.Time{})
+	return h, nil
 }
 
 // replyHello accepts a hello, or refuses it if there is a reason.
-func (p *Port) replyHello(conn net.Conn, reason string) error {
-	a := answer{accepted: reason == "", answerBody: answerBody{From: p.identity(), Reason: reason, Rules: p.rules.own()}}
+func (p *Port) replyHello(conn net.Conn, self Identity, f fault, reason string) error {
+	a := answer{accepted: reason == "", answerBody: answerBody{From: self, Reason: reason, Fault: f, Rules: p.rules.own()}}
 	encoded, err := a.append(nil)
 	if err != nil {
 		return err
@@ -226,8 +252,7 @@ func (p *Port) replyHello(conn net.Conn, reason string) error {
 }
 
 // refusalReason returns why a hello is refused, "" if it is accepted.
-func (p *Port) refusalReason(h hello) string {
-	self := p.identity()
+func (p *Port) refusalReason(h hello, self Identity) string {
 	if h.Want != "" && h.Want != self.ServerID() {
 		return fmt.Sprintf("you expect %s, but this is %s", h.Want, self.ServerID())
 	}
@@ -279,31 +304,42 @@ func (p *Port) dial(ctx context.Context, k kind, addr, want string) (net.Conn, I
 	if err != nil {
 		return nil, Identity{}, fmt.Errorf("dial %s: %w", addr, err)
 	}
-	conn, ok := p.conns.add(raw)
+	owned, ok := p.conns.add(raw)
 	if !ok {
 		return nil, Identity{}, ErrClosed
 	}
-	from, err := p.sayHello(ctx, conn, k, addr, want)
+	conn, from, err := p.sayHello(ctx, owned, k, addr, want)
 	if err != nil {
-		_ = conn.Close()
+		_ = owned.Close()
+		p.logFault(addr, err)
 		return nil, Identity{}, err
 	}
 	return conn, from, nil
 }
 
-// sayHello sends a hello and checks the answer.
-func (p *Port) sayHello(ctx context.Context, conn net.Conn, k kind, addr, want string) (Identity, error) {
-	bound := bindConn(ctx, conn)
+// sayHello secures a dialled connection, sends a hello and checks the answer.
+func (p *Port) sayHello(ctx context.Context, raw net.Conn, k kind, addr, want string) (net.Conn, Identity, error) {
+	bound := bindConn(ctx, raw)
 	h := hello{kind: k, helloBody: helloBody{From: p.identity(), Want: want, Rules: p.rules.own()}}
-	a, err := exchangeHello(conn, h)
-	if err := bound.release(); err != nil {
-		return Identity{}, fmt.Errorf("say hello to %s: %w", addr, err)
+	var a answer
+	conn, err := p.secureDialled(raw, h.From)
+	if err == nil {
+		a, err = exchangeHello(conn, h)
+	}
+	if err == nil {
+		err = checkProven(conn, a.From)
+	}
+	if cause := bound.release(); cause != nil {
+		err = cause
 	}
 	if err != nil {
-		return Identity{}, fmt.Errorf("say hello to %s: %w", addr, err)
+		return nil, Identity{}, fmt.Errorf("say hello to %s: %w", addr, err)
 	}
 	p.rules.noteRules(a.From, a.Rules)
-	return a.From, checkAnswer(a, h, addr)
+	if err := checkAnswer(a, h, addr); err != nil {
+		return nil, Identity{}, &faultError{cmp.Or(a.Fault, clusterFault(h.From, a.From)), err}
+	}
+	return conn, a.From, nil
 }
 
 func exchangeHello(conn net.Conn, h hello) (answer, error) {

@@ -26,8 +26,12 @@
 //
 // # Trust
 //
-// The hello names the node; it does not prove it. The proof belongs to the
-// Network underneath, which may wrap every connection in mutual TLS.
+// Without a secret, the hello names the node but does not prove it. With one, mutual
+// TLS 1.3 comes first. Each side verifies the other's certificate before it reads anything,
+// and the hello and the answer must name the node and the cluster of that certificate.
+// Either side refuses a certificate by an answer, which the dialler sends in place of
+// its hello. The first bytes of a connection tell TLS from plain text; secret.Mode says
+// which of the two a port sends and accepts.
 package peer
 
 import (
@@ -38,6 +42,9 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/rollcall/rollcall/cmd/internal/secret"
+	"github.com/rollcall/rollcall/internal/loglimit"
 )
 
 // ErrClosed is returned after this side has closed the port, the Raft layer or the
@@ -71,8 +78,7 @@ type RemoteError struct {
 
 func (e *RemoteError) Error() string { return "remote " + e.Method + ": " + e.Message }
 
-// Network opens the connections of a port: TCP, or Memory in tests. An implementation
-// may wrap another one, for example to add TLS.
+// Network opens the connections of a port: TCP, or Memory in tests.
 type Network interface {
 	// Listen binds addr, host:port.
 	Listen(addr string) (net.Listener, error)
@@ -121,6 +127,10 @@ type Config struct {
 	Identity  func() Identity // returns the identity of this node; the cluster id may be set later
 	Rules     func() Rules    // returns the rules levels of this node; default: none
 	Logger    *slog.Logger    // default: discard all messages
+	Keys      *secret.Keys    // default: no secret, and only plain text
+	Mode      secret.Mode     // has an effect only with Keys; default: secret.Require
+
+	wallClock func() time.Time // for certificates; default: time.Now
 }
 
 // Port holds all connections of this node to other nodes.
@@ -130,6 +140,10 @@ type Port struct {
 	advertise string
 	identity  func() Identity
 	log       *slog.Logger
+	warn      *loglimit.Limiter
+	peers     *secret.Peers // nil without a secret
+	mode      secret.Mode
+	wallClock func() time.Time
 
 	ctx        context.Context // ends with Close
 	cancel     context.CancelFunc
@@ -173,9 +187,18 @@ func newPort(c Config, listener net.Listener) *Port {
 		advertise:  c.Advertise,
 		identity:   c.Identity,
 		log:        c.Logger,
+		warn:       loglimit.New(warnInterval, maxWarnSubjects),
+		mode:       c.Mode,
+		wallClock:  c.wallClock,
 		handshakes: make(chan struct{}, handshakesMax),
 		calls:      make(map[string]CallHandler),
 		rules:      rulesBook{own: c.Rules, known: make(map[string]uint32)},
+	}
+	if c.Keys != nil {
+		p.peers = c.Keys.NewPeers()
+	}
+	if c.wallClock == nil {
+		p.wallClock = time.Now
 	}
 	if c.Rules == nil {
 		p.rules.own = func() Rules { return Rules{} }
@@ -243,12 +266,12 @@ func (p *Port) admitConn(conn net.Conn) {
 	select {
 	case p.handshakes <- struct{}{}:
 	default:
-		p.log.Warn("too many peers connect at the same time", "limit", handshakesMax, "closed", conn.RemoteAddr())
+		p.warnAbout(conn.RemoteAddr().String(), "too many peers connect at the same time", "limit", handshakesMax)
 		_ = conn.Close()
 		return
 	}
 	if p.conns.count() >= connsMax {
-		p.log.Warn("too many connections of peers", "limit", connsMax, "closed", conn.RemoteAddr())
+		p.warnAbout(conn.RemoteAddr().String(), "too many connections of peers", "limit", connsMax)
 		_ = conn.Close()
 		<-p.handshakes
 		return
@@ -276,12 +299,13 @@ func (p *Port) startGoroutine(f func()) bool {
 }
 
 // serveConn reads the hello and serves the connection according to its kind.
-func (p *Port) serveConn(conn net.Conn) {
-	h, err := p.answerHello(conn)
+func (p *Port) serveConn(raw net.Conn) {
+	conn, h, err := p.greetAccepted(raw)
 	<-p.handshakes
 	if err != nil {
-		p.log.Debug("a peer's hello failed", "from", conn.RemoteAddr(), "error", err)
-		_ = conn.Close()
+		p.log.Debug("a peer's hello failed", "from", raw.RemoteAddr(), "error", err)
+		p.logFault(raw.RemoteAddr().String(), err)
+		_ = raw.Close()
 		return
 	}
 	switch h.kind {
