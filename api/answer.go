@@ -75,7 +75,12 @@ func encodeJSON(body any) ([]byte, error) {
 func (s *Server) writeAnswer(w http.ResponseWriter, r *request, a answer) {
 	h := r.header
 	if r.route.Kind == Read {
-		h["Vary"], h["Cache-Control"] = varyAccept, noCache
+		if h["Vary"] == nil {
+			h["Vary"] = varyAccept
+		}
+		if h["Cache-Control"] == nil {
+			h["Cache-Control"] = noCache
+		}
 	}
 	if a.stream != nil {
 		a.stream(w)
@@ -98,13 +103,24 @@ func writeBody(w http.ResponseWriter, status int, body []byte) {
 	w.Write(body)
 }
 
+// bearerChallenge returns the WWW-Authenticate header of a 401 (RFC 6750 section 3).
+func bearerChallenge(reason string) string {
+	if reason == wire.ReasonNoToken {
+		return `Bearer realm="rollcall"`
+	}
+	return `Bearer realm="rollcall", error="invalid_token"`
+}
+
 // answerProblem writes a problem and returns its status. Problems are JSON
 // whatever Accept asks for.
 func (s *Server) answerProblem(w http.ResponseWriter, r *http.Request, p *wire.Problem) int {
 	h := w.Header()
 	h["Content-Type"] = typeProblem
-	if p.Retryable {
+	if p.Retryable && h["Retry-After"] == nil {
 		h["Retry-After"] = oneSecond
+	}
+	if p.Code == wire.CodeUnauthenticated {
+		h.Set("WWW-Authenticate", bearerChallenge(p.Reason))
 	}
 	if p.Code == wire.CodeTooLarge {
 		h.Set("Connection", "close") // the rest of the body is not read

@@ -6,6 +6,9 @@
 //	             sessions            session*.go: requests over a WebSocket
 //	             streams             watch.go, stream.go, snapshot.go
 //	                 |
+//	access       access.go           admits a request, on each transport
+//	             authenticate.go, permissions.go, audit.go
+//	                 |
 //	operations   operations.go       the table: what a token has to grant for each
 //	             leaseops.go, heartbeat.go, mailops.go
 //	                 |               decode the members, commit, encode the answer
@@ -16,8 +19,9 @@
 // metric. Only serve.go knows echo.
 //
 // The package opens no port. Its goroutines belong to streams, sessions and loops,
-// which [Server.Close] ends, and one accepts connections. Round-trip times that clients
-// report are the only thing that it remembers between requests.
+// which [Server.Close] ends, and one accepts connections. Between requests it remembers only
+// the round-trip times that clients report, their tokens and rates, and which clients are
+// unsecured.
 package api
 
 import (
@@ -27,6 +31,7 @@ import (
 	"log/slog"
 	"math"
 	"net/http"
+	"net/netip"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -42,6 +47,10 @@ type Config struct {
 	// AllowedHosts are the names, beside IP addresses and localhost, that a Host
 	// header may have: the node's advertised names and what its operator allows.
 	AllowedHosts []string
+	// AllowedOrigins are the other origins whose pages may use this node.
+	AllowedOrigins []string
+	Access         AccessConfig
+	Rates          Rates
 	// Registry takes this package's metrics, and is what /metrics shows; a new
 	// one when nil.
 	Registry *prometheus.Registry
@@ -55,6 +64,7 @@ type Limits struct {
 	MaxBody                    int64         // bytes of a request body; 1 MiB
 	MaxMessage                 int           // bytes of a message's body; 64 KiB
 	Watches                    int           // open at once, streams and long polls; 20,000
+	NamespaceWatches           int           // open at once in one namespace, those of sessions included; no limit
 	Sessions                   int           // open at once; 20,000
 	MinTTL, MaxTTL, DefaultTTL time.Duration // whole milliseconds; 500 ms, 24 h, 10 s
 }
@@ -95,7 +105,7 @@ const mostMessage = 1 << 20
 const longestTTL = (1<<32 - 1) * time.Millisecond // what the registry can hold
 
 func (l *Limits) validate() error {
-	if l.MaxBody < 1 || l.Watches < 1 || l.Sessions < 1 || l.MinTTL < time.Millisecond || l.DefaultTTL < l.MinTTL || l.MaxTTL < l.DefaultTTL || l.MaxTTL > longestTTL {
+	if l.MaxBody < 1 || l.Watches < 1 || l.Sessions < 1 || l.NamespaceWatches < 0 || l.MinTTL < time.Millisecond || l.DefaultTTL < l.MinTTL || l.MaxTTL < l.DefaultTTL || l.MaxTTL > longestTTL {
 		return fmt.Errorf("limits %+v: want a positive body, watches, sessions, and 1ms <= min <= default <= max <= %v", *l, longestTTL)
 	}
 	if l.MaxMessage < 1 || l.MaxMessage > mostMessage {
@@ -120,6 +130,15 @@ type Server struct {
 	streams *longLived
 	pages   *pages
 
+	access      AccessConfig
+	rates       *rateLimits
+	knownTokens knownTokens
+	tokenUses   tokenUses
+	catchUps    catchUps
+	refusalLogs map[string]*refusalLog
+	unsecured   unsecuredClients
+	watchQuota  watchQuota
+
 	snapshots *snapshots
 	bodies    *bodies
 
@@ -128,6 +147,7 @@ type Server struct {
 	plain      bool // there are no loops
 
 	sessions    *longLived
+	lobby       *lobby
 	leaseOwners *leaseOwners
 
 	backups, restores exclusive
@@ -150,11 +170,19 @@ func New(c Config) (*Server, error) {
 	if err := c.Limits.validate(); err != nil {
 		return nil, err
 	}
+	for _, origin := range c.AllowedOrigins {
+		if err := CheckOrigin(origin); err != nil {
+			return nil, err
+		}
+	}
 	if c.Registry == nil {
 		c.Registry = prometheus.NewRegistry()
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Access.Audit == nil {
+		c.Access.Audit = slog.New(slog.DiscardHandler)
 	}
 	m, err := newMetrics(c.Registry)
 	if err != nil {
@@ -162,13 +190,18 @@ func New(c Config) (*Server, error) {
 	}
 	s := &Server{
 		node: c.Node, version: c.Version, limits: c.Limits, log: c.Logger,
-		gate: newGate(c.AllowedHosts), ids: newRequestIDs(), rtts: newRTTHints(maxRTTHints),
+		gate: newGate(c.AllowedHosts).withOrigins(c.AllowedOrigins), ids: newRequestIDs(), rtts: newRTTHints(maxRTTHints),
 		metrics: m, streams: newLongLived("watches", c.Limits.Watches), pages: newPages(maxCachedPageBytes), bodies: newBodies(c.Limits.MaxBody),
 		loops: newLongLived("connections", math.MaxInt), plain: c.plain,
 		sessions: newLongLived("sessions", c.Limits.Sessions), leaseOwners: newLeaseOwners(maxOwnedLeases),
 		backups: newExclusive("makes a backup"), restores: newExclusive("restores a backup"),
 		scrape:     promhttp.HandlerFor(c.Registry, promhttp.HandlerOpts{}),
 		nodeHeader: []string{c.Node.ID()},
+
+		access: c.Access, rates: newRateLimits(c.Rates), refusalLogs: newRefusalLogs(m), lobby: newLobby(),
+		catchUps:   catchUps{turn: make(chan struct{}, 1)},
+		unsecured:  unsecuredClients{byAddress: make(map[netip.Addr]*wire.UnsecuredClient)},
+		watchQuota: watchQuota{limit: c.Limits.NamespaceWatches, open: make(map[string]int)},
 	}
 	s.snapshots = newSnapshots(s)
 	s.streams.lastWriteTimeout, s.sessions.lastWriteTimeout = closingWriteTimeout, drainTimeout
@@ -192,7 +225,7 @@ func (s *Server) Handler() http.Handler { return http.HandlerFunc(s.handleReques
 // their connections away, waits for 2 s at most and returns its error. Then the
 // owner shuts the HTTP server down.
 func (s *Server) Close(ctx context.Context) error {
-	all := []*longLived{s.streams, s.sessions, s.loops}
+	all := []*longLived{s.streams, s.sessions, s.lobby.room, s.loops}
 	ended := make(chan error, len(all))
 	for _, st := range all {
 		go func() { ended <- st.close(ctx) }()
@@ -217,7 +250,8 @@ func (s *Server) HTTPServer() *http.Server {
 		IdleTimeout:       idleWithin,
 		MaxHeaderBytes:    16 << 10,
 		ConnContext:       withConn,
-		ConnState:         resetAnswered,
+		ConnState:         noteConnState,
+		HTTP2:             http2Config(),
 		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
 	}
 	h.RegisterOnShutdown(s.loops.beginClose)

@@ -31,7 +31,9 @@ func (s *Server) getSnapshot(_ context.Context, r *request) (answer, error) {
 	if err != nil {
 		return answer{}, err
 	}
+	r.extendDeadlines(restoreWithin) // the copy may take long
 	b, err := s.node.Backup()
+	s.audit(r, "backup", err)
 	if err != nil {
 		done()
 		return answer{}, err
@@ -55,6 +57,9 @@ func (s *Server) sendBackup(w http.ResponseWriter, r *request, b io.Reader) {
 	for {
 		_ = control.SetWriteDeadline(time.Now().Add(answerWithin))
 		_, err := io.CopyN(w, b, backupPart)
+		if err == nil {
+			err = s.checkCaller(r.caller)
+		}
 		switch {
 		case errors.Is(err, io.EOF):
 			return
@@ -79,8 +84,12 @@ func (s *Server) postRestore(ctx context.Context, r *request) (answer, error) {
 		return answer{}, err
 	}
 	defer done()
-	body := &upload{r: r, control: http.NewResponseController(r.writer)}
+	body := &upload{server: s, r: r, control: http.NewResponseController(r.writer)}
 	got, err := s.node.Restore(ctx, body, force)
+	s.audit(r, "restore", err, "force", force)
+	if refusal, ok := errors.AsType[*wire.Problem](body.err); ok {
+		return answer{}, refusal
+	}
 	if body.err != nil && !errors.Is(body.err, io.EOF) {
 		return answer{}, unreadableBody(body.err)
 	}
@@ -104,6 +113,7 @@ func (r *request) checkUpload() error {
 // upload is a body that may take long, as long as it goes on. Then the request
 // has the time that a restore may take.
 type upload struct {
+	server  *Server
 	r       *request
 	control *http.ResponseController
 	err     error // of the body; io.EOF at its end
@@ -114,6 +124,9 @@ func (u *upload) Read(p []byte) (n int, err error) {
 	_ = u.control.SetReadDeadline(now.Add(answerWithin))
 	_ = u.control.SetWriteDeadline(now.Add(restoreWithin + waitSlack))
 	n, u.err = u.r.http.Body.Read(p[:min(len(p), backupPart)])
+	if err := u.server.checkCaller(u.r.caller); err != nil {
+		n, u.err = 0, err
+	}
 	return n, u.err
 }
 

@@ -227,7 +227,7 @@ func fitsDocument(req *http.Request, body []byte, r *reply) error {
 	}
 	input := &openapi3filter.RequestValidationInput{
 		Request: again, PathParams: params, Route: route,
-		Options: &openapi3filter.Options{IncludeResponseStatus: true, SkipSettingDefaults: true},
+		Options: &openapi3filter.Options{AuthenticationFunc: openapi3filter.NoopAuthenticationFunc, IncludeResponseStatus: true, SkipSettingDefaults: true},
 	}
 	if r.StatusCode < 400 {
 		if err := openapi3filter.ValidateRequest(context.Background(), input); err != nil {

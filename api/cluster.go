@@ -13,10 +13,11 @@ import (
 )
 
 // getCluster describes the cluster.
-func (s *Server) getCluster(ctx context.Context, _ *request) (answer, error) {
+func (s *Server) getCluster(ctx context.Context, r *request) (answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, writeWithin)
 	defer cancel()
 	c, err := s.node.Cluster(ctx)
+	c.Protection = r.caller.visibleProtection(c.Protection)
 	if c.Nodes == nil {
 		c.Nodes = []wire.Node{}
 	}
@@ -26,6 +27,7 @@ func (s *Server) getCluster(ctx context.Context, _ *request) (answer, error) {
 // deleteNode takes a node out of the cluster.
 func (s *Server) deleteNode(ctx context.Context, r *request) (answer, error) {
 	err := s.node.RemoveNode(ctx, r.param)
+	s.audit(r, "remove_node", err, "subject", r.param)
 	return answer{status: http.StatusOK, body: wire.NodeRemoved{ID: r.param}}, err
 }
 
@@ -35,7 +37,9 @@ func (s *Server) postTransfer(ctx context.Context, r *request) (answer, error) {
 	if err != nil {
 		return answer{}, err
 	}
-	if err := s.node.Transfer(ctx, to); err != nil {
+	err = s.node.Transfer(ctx, to)
+	s.audit(r, "transfer", err, "to", to)
+	if err != nil {
 		return answer{}, err
 	}
 	return answer{status: http.StatusOK, body: wire.Transferred{Leader: s.node.Status().Leader}}, nil
@@ -48,6 +52,7 @@ func (s *Server) postRelease(ctx context.Context, r *request) (answer, error) {
 		return answer{}, err
 	}
 	result, err := s.commit(ctx, &registry.Release{NS: r.ns, Service: service})
+	s.audit(r, "release", err, "ns", r.ns, "service", service)
 	return answer{status: http.StatusOK, body: wire.Released{Released: result.Buried, Revision: result.Revision}}, err
 }
 

@@ -206,8 +206,12 @@ func (s *Server) refusedBeat(ns, id string, b beat, result registry.BeatResult) 
 }
 
 // renewBatch renews the leases of a batch and counts the outcomes.
-func (s *Server) renewBatch(ctx context.Context, ns string, beats registry.Beats) (wire.HeartbeatsResult, []registry.BeatResult, error) {
-	results, revision, err := s.renewAll(ctx, ns, beats)
+func (s *Server) renewBatch(ctx context.Context, who caller, ns string, beats registry.Beats) (wire.HeartbeatsResult, []registry.BeatResult, error) {
+	admitted, err := s.authorizeBatch(ctx, who, ns, beats)
+	if err != nil {
+		return wire.HeartbeatsResult{}, nil, err
+	}
+	results, revision, err := s.renewAll(ctx, ns, admitted)
 	if err != nil {
 		s.metrics.lostBeats.Add(float64(beats.Len()))
 		return wire.HeartbeatsResult{}, nil, err

@@ -60,16 +60,22 @@ func (s *Server) registerLease(ctx context.Context, l *newLease, f *fields) (gra
 }
 
 // updateLease changes what f, a wire.Patch, names.
-func (s *Server) updateLease(ctx context.Context, ns, id string, f *fields) (wire.Lease, error) {
+func (s *Server) updateLease(ctx context.Context, who caller, ns, id string, f *fields) (wire.Lease, error) {
 	patch := f.patch(ns, id)
 	if err := f.done(); err != nil {
 		return wire.Lease{}, err
 	}
-	result, err := s.commit(ctx, patch)
-	if err != nil {
+	if err := s.authorizePatch(who, patch); err != nil {
 		return wire.Lease{}, err
 	}
-	if err := refused(&result, ns, id, patch.Epoch); err != nil {
+	result, err := s.commit(ctx, patch)
+	if err == nil {
+		err = refused(&result, ns, id, patch.Epoch)
+	}
+	if patch.State != nil && who.mayDrain() {
+		s.auditAction(who, "drain", err, "ns", ns, "id", id, "state", patch.State.String())
+	}
+	if err != nil {
 		return wire.Lease{}, err
 	}
 	shown := showLease(result.Lease, result.RemainingMS, s.rtts.of(result.Lease.Epoch))
@@ -85,8 +91,12 @@ func (s *Server) leaveLease(ctx context.Context, ns, id string, epoch uint64) (*
 }
 
 // evictLease ends a lease for an operator, whichever epoch lives.
-func (s *Server) evictLease(ctx context.Context, ns, id string) (*wire.Certificate, error) {
-	return s.endLease(ctx, &registry.Evict{NS: ns, ID: id}, ns, id, 0)
+func (s *Server) evictLease(ctx context.Context, who caller, ns, id string) (*wire.Certificate, error) {
+	cmd := &registry.Evict{NS: ns, ID: id}
+	if who.token != nil && s.followsTokenRules() { // older nodes could not decode the command
+		cmd.By = who.token.ID
+	}
+	return s.endLease(ctx, cmd, ns, id, 0)
 }
 
 func (s *Server) endLease(ctx context.Context, cmd registry.Command, ns, id string, epoch uint64) (*wire.Certificate, error) {

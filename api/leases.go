@@ -90,7 +90,7 @@ func (s *Server) patchLease(ctx context.Context, r *request) (answer, error) {
 	if err != nil {
 		return answer{}, err
 	}
-	lease, err := s.updateLease(ctx, r.ns, r.param, f)
+	lease, err := s.updateLease(ctx, r.caller, r.ns, r.param, f)
 	return answer{status: http.StatusOK, body: lease}, err
 }
 
@@ -102,7 +102,8 @@ func (s *Server) deleteLease(ctx context.Context, r *request) (answer, error) {
 	}
 	var certificate *wire.Certificate
 	if evicts {
-		certificate, err = s.evictLease(ctx, r.ns, r.param)
+		certificate, err = s.evictLease(ctx, r.caller, r.ns, r.param)
+		s.audit(r, "evict", err, "ns", r.ns, "id", r.param)
 	} else {
 		certificate, err = s.leaveLease(ctx, r.ns, r.param, epoch)
 	}
@@ -202,7 +203,7 @@ func (s *Server) postHeartbeats(ctx context.Context, r *request) (answer, error)
 	if err != nil {
 		return answer{}, err
 	}
-	batch, _, err := s.renewBatch(ctx, r.ns, beats)
+	batch, _, err := s.renewBatch(ctx, r.caller, r.ns, beats)
 	if err != nil {
 		return answer{}, err
 	}

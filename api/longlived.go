@@ -6,6 +6,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
 )
 
 // longLived keeps track of work that goes on after its HTTP handler, or that waits long
@@ -63,7 +65,7 @@ func (st *longLived) trackConn(c net.Conn) {
 	defer st.mu.Unlock()
 	st.conns[c] = struct{}{}
 	if st.forced {
-		c.Close()
+		abortConn(c)
 	}
 }
 
@@ -135,6 +137,40 @@ func (st *longLived) closeConns() {
 	defer st.mu.Unlock()
 	st.forced = true
 	for c := range st.conns {
-		c.Close()
+		abortConn(c)
+	}
+}
+
+// watchQuota limits the watches of each namespace on this node.
+type watchQuota struct {
+	limit int // 0 for none
+
+	mu   sync.Mutex     // guards open
+	open map[string]int // by namespace, without those that have none
+}
+
+// enter takes one of the places of a namespace, and leave gives it back.
+func (q *watchQuota) enter(ns string) error {
+	if q.limit == 0 {
+		return nil
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.open[ns] >= q.limit {
+		return wire.NewProblem(wire.CodeQuotaExceeded,
+			fmt.Sprintf("namespace %q has %d watches open on this node: close some, or raise namespace-watches", ns, q.limit))
+	}
+	q.open[ns]++
+	return nil
+}
+
+func (q *watchQuota) leave(ns string) {
+	if q.limit == 0 {
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.open[ns]--; q.open[ns] == 0 {
+		delete(q.open, ns)
 	}
 }

@@ -15,7 +15,7 @@ func (s *Server) postMessage(ctx context.Context, r *request) (answer, error) {
 	if err != nil {
 		return answer{}, err
 	}
-	sent, err := s.sendMessage(ctx, r.ns, r.param, f)
+	sent, err := s.sendMessage(ctx, r.caller, r.ns, r.param, f)
 	if err != nil {
 		return answer{}, err
 	}

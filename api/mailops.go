@@ -11,9 +11,12 @@ import (
 )
 
 // sendMessage puts the message that f, a wire.NewMessage, describes into a mailbox.
-func (s *Server) sendMessage(ctx context.Context, ns, to string, f *fields) (wire.Sent, error) {
+func (s *Server) sendMessage(ctx context.Context, who caller, ns, to string, f *fields) (wire.Sent, error) {
 	c := f.message(s.limits.MaxMessage)
 	if err := f.done(); err != nil {
+		return wire.Sent{}, err
+	}
+	if err := s.authorizeSender(who, ns, c.Body.From); err != nil {
 		return wire.Sent{}, err
 	}
 	c.NS, c.ID = ns, to

@@ -179,8 +179,14 @@ func (s *Server) awaitMail(ctx context.Context, r *request, q *mailQuery) (regis
 	r.extendDeadlines(q.wait)
 	ctx, cancel := context.WithTimeout(ctx, q.wait)
 	defer cancel()
+	if r.caller.token != nil {
+		defer s.onTokenEnd(r.caller, func(error) { cancel() })()
+	}
 	for over := false; ; over = s.waitMail(ctx, listener.C(), page.DueMS) {
 		listener.Take() // before the view: a bell rings again only after it was taken
+		if err := s.checkCaller(r.caller); err != nil {
+			return page, err
+		}
 		if err := s.judgeStaleness(r); err != nil {
 			return page, err
 		}

@@ -41,6 +41,10 @@ const (
 	pushedHelp    = "Mail pushed to sessions; what is pushed again counts again."
 	slowName      = "rollcall_session_cut_off_total"
 	slowHelp      = "Sessions that were cut off because their client did not read."
+	refusalsName  = "rollcall_access_refusals_total"
+	refusalsHelp  = "Callers that were refused, by reason: no_token, unknown_token, expired_token, revoked_token, token_in_url, forbidden (the token lacks a permission) or rate_limited (too many unknown tokens from one address)."
+	unsecuredName = "rollcall_unsecured_requests_total"
+	unsecuredHelp = "Requests that this node admitted and would refuse under secret-mode require, by reason: plain_text or no_token. One request may count for both."
 	cutOffName    = "rollcall_watch_cut_off_total"
 	cutOffHelp    = "Streams, and watches of sessions, that this node ended before their client did, by reason: slow (its client did not read), compacted (it fell behind what is kept) or stale (no leader vouched for this node)."
 )
@@ -66,6 +70,9 @@ type metrics struct {
 	pushed              prometheus.Counter
 	slowSessions        prometheus.Counter
 
+	refusals, unsecured *prometheus.CounterVec
+	plainText, noToken  prometheus.Counter // of unsecured
+
 	byCode    [registry.Jump + 1]prometheus.Counter // of beats, found once
 	lostBeats prometheus.Counter
 }
@@ -82,12 +89,14 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 		sessions:  prometheus.NewGauge(prometheus.GaugeOpts{Name: sessionsName, Help: sessionsHelp}),
 		frames:    prometheus.NewCounterVec(prometheus.CounterOpts{Name: framesName, Help: framesHelp}, []string{labelDirection}),
 		pushed:    prometheus.NewCounter(prometheus.CounterOpts{Name: pushedName, Help: pushedHelp}),
+		refusals:  prometheus.NewCounterVec(prometheus.CounterOpts{Name: refusalsName, Help: refusalsHelp}, []string{labelReason}),
+		unsecured: prometheus.NewCounterVec(prometheus.CounterOpts{Name: unsecuredName, Help: unsecuredHelp}, []string{labelReason}),
 		beats:     prometheus.NewCounterVec(prometheus.CounterOpts{Name: beatsName, Help: beatsHelp}, []string{labelOutcome}),
 	}
 	m.slowSessions = prometheus.NewCounter(prometheus.CounterOpts{Name: slowName, Help: slowHelp})
 	for _, c := range []prometheus.Collector{
 		m.requests, m.durations, m.inFlight, m.beats, m.watches, m.events, m.cutOff,
-		m.pages, m.sessions, m.frames, m.pushed, m.slowSessions,
+		m.pages, m.sessions, m.frames, m.pushed, m.slowSessions, m.refusals, m.unsecured,
 	} {
 		if err := reg.Register(c); err != nil {
 			return nil, err
@@ -99,6 +108,7 @@ func newMetrics(reg prometheus.Registerer) (*metrics, error) {
 	m.slow, m.compacted, m.stale = m.cutOff.WithLabelValues("slow"), m.cutOff.WithLabelValues("compacted"), m.cutOff.WithLabelValues("stale")
 	m.encoded, m.shared = m.pages.WithLabelValues("encoded"), m.pages.WithLabelValues("shared")
 	m.framesIn, m.framesOut = m.frames.WithLabelValues("in"), m.frames.WithLabelValues("out")
+	m.plainText, m.noToken = m.unsecured.WithLabelValues(wire.ReasonPlainText), m.unsecured.WithLabelValues(wire.ReasonNoToken)
 	m.lostBeats = m.beats.WithLabelValues("lost")
 	return m, nil
 }

@@ -15,9 +15,8 @@ import (
 // members of the request, commits the command and returns the answer
 // (leaseops.go, heartbeat.go, mailops.go).
 type operation struct {
-	// permission is what a token has to grant for the operation, "" for none. Requests
-	// meet it in three places: Server.callHandler, hotLoop.answerRequest and
-	// session.handleFrame.
+	// permission is what a token has to grant for the operation. Requests meet it in three
+	// places: Server.authorizeRequest, Server.admitHot and session.admitCall.
 	permission string
 	// commits is true for operations that commit a command through the log.
 	// A session commits its commands in the order of its frames.
@@ -26,24 +25,32 @@ type operation struct {
 
 // The table of operations.
 var (
-	opRegister = operation{"lease:grant", true}
-	opRenew    = operation{"lease:renew", false} // in batches, which have no order among themselves
-	opUpdate   = operation{"lease:renew", true}
-	opLeave    = operation{"lease:release", true} // evict=true will need ns:admin instead
-	opFind     = operation{"lease:read", false}
-	opWatch    = operation{"watch", false}
+	opRegister   = operation{PermissionRegister, true}
+	opRenew      = operation{PermissionRenew, false} // in batches, which have no order among themselves
+	opRenewBatch = operation{PermissionRenewBatch, false}
+	opUpdate     = operation{PermissionRenew, true} // or PermissionDrain: see caller.permissionFor
+	opLeave      = operation{PermissionLeave, true}
+	opEvict      = operation{PermissionEvict, true} // the route of opLeave, with evict=true
+	opRelease    = operation{PermissionRelease, true}
+	opFind       = operation{PermissionFind, false}
+	opWatch      = operation{PermissionWatch, false}
 
-	opSend        = operation{"msg:send", true}
-	opReceive     = operation{"msg:receive", false}
-	opAcknowledge = operation{"msg:receive", true}
-	opReadDead    = operation{"msg:admin", false}
-	opRequeue     = operation{"msg:admin", true}
+	opSend        = operation{PermissionSend, true}
+	opReceive     = operation{PermissionReceive, false}
+	opAcknowledge = operation{PermissionReceive, true}
+	opCountMail   = operation{PermissionCountMail, false}
+	opReadDead    = operation{PermissionDeadLetters, false}
+	opRequeue     = operation{PermissionDeadLetters, true}
 
-	opSession = operation{"session", false} // each frame needs the permission of its own operation, too
+	opSession = operation{PermissionSession, false} // each frame needs the permission of its own operation, too
 
-	opReadCluster = operation{"cluster:read", false}
-	opRunCluster  = operation{"cluster:admin", true}
-	opReadMetrics = operation{"metrics:read", false}
+	opReadCluster = operation{PermissionReadCluster, false}
+	opRunCluster  = operation{PermissionRunCluster, true}
+	opReadMetrics = operation{PermissionReadMetrics, false}
+
+	opReadAccess    = operation{PermissionReadAccess, false}
+	opReadUnsecured = operation{PermissionReadUnsecured, false}
+	opManageTokens  = operation{PermissionManageTokens, true}
 )
 
 // turn keeps the commands of a session in the order of their frames, though
@@ -137,6 +144,9 @@ func (r *refusal) problem() error {
 		return noMessage(r.ns, r.id)
 	case registry.MailboxFull:
 		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf("the mailbox of %q in namespace %q, or this cluster's room for messages, is full", r.id, r.ns))
+	case registry.OverQuota:
+		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
+			"namespace %q has used its quota: end leases or acknowledge mail, or raise namespace-leases or namespace-mail-bytes", r.ns))
 	case registry.BeyondEnd:
 		return invalid("up_to", "up_to: no message of that offset was sent to %q yet", r.id)
 	}

@@ -136,8 +136,8 @@ func BenchmarkEncodeEvent(b *testing.B) {
 	}
 }
 
-// list asks the handler for a page again and again.
-func list(b *testing.B, n *pageNode, path string, header http.Header, status int, between func()) {
+// listAlive asks the handler for a page again and again.
+func listAlive(b *testing.B, n *pageNode, path string, header http.Header, status int, between func()) {
 	b.Helper()
 	s, err := New(Config{Node: n})
 	if err != nil {
@@ -193,12 +193,12 @@ func BenchmarkAlive(b *testing.B) {
 		n.apply(&registry.Renew{Beats: registry.Beats(nil).Append(first[seq%1000].Epoch, seq)})
 	}
 	for name, between := range map[string]func(){"again": func() {}, "renewed": renew} {
-		b.Run("full/"+name, func(b *testing.B) { list(b, n, page1000, http.Header{}, 200, between) })
-		b.Run("fields/"+name, func(b *testing.B) { list(b, n, page1000+"&fields=id,address,port", http.Header{}, 200, between) })
+		b.Run("full/"+name, func(b *testing.B) { listAlive(b, n, page1000, http.Header{}, 200, between) })
+		b.Run("fields/"+name, func(b *testing.B) { listAlive(b, n, page1000+"&fields=id,address,port", http.Header{}, 200, between) })
 		b.Run("cbor/"+name, func(b *testing.B) {
-			list(b, n, page1000, http.Header{"Accept": {"application/cbor"}}, 200, between)
+			listAlive(b, n, page1000, http.Header{"Accept": {"application/cbor"}}, 200, between)
 		})
-		b.Run("unchanged/"+name, func(b *testing.B) { list(b, n, page1000, http.Header{"If-None-Match": {"*"}}, 304, between) })
+		b.Run("unchanged/"+name, func(b *testing.B) { listAlive(b, n, page1000, http.Header{"If-None-Match": {"*"}}, 304, between) })
 	}
 }
 

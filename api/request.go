@@ -26,6 +26,9 @@ type request struct {
 	route  *endpoint
 	start  time.Time
 
+	caller  caller
+	refused bool // the caller was not admitted, so the answer says nothing of the replica
+
 	ns      string
 	param   string             // {id} in the path, unescaped and checked
 	message registry.MessageID // {msg} in the path
@@ -75,15 +78,20 @@ type answer struct {
 	stream func(http.ResponseWriter)
 }
 
-// checkAgainstRoute reads the query and the body, and checks both against the row of
-// the route.
-func (r *request) checkAgainstRoute(limits Limits, room *bodies) (err error) {
+// takeURL reads the path and the query, and checks them against the row of the route.
+func (r *request) takeURL(in escaped) (err error) {
+	if err := r.takePath(in); err != nil {
+		return err
+	}
 	if r.query, err = parseQuery(r.http.URL.RawQuery, r.route.Query); err != nil {
 		return err
 	}
-	if r.ns, err = r.query.namespace(); err != nil {
-		return err
-	}
+	r.ns, err = r.query.namespace()
+	return err
+}
+
+// takeBody reads the body, and checks it against the row of the route.
+func (r *request) takeBody(limits Limits, room *bodies) error {
 	if r.route.Body == noBody {
 		return nil
 	}

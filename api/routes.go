@@ -50,6 +50,7 @@ type Route struct {
 	Always    bool     // answered even while too many renewals wait, or before the node has caught up
 	Renews    bool     // renews leases: the Node bounds its time, which costs less than a context with a deadline
 	Checked   bool     // load balancers may ask it with OPTIONS, too, which HAProxy does by default
+	Public    bool     // needs no token; any other route without a permission admits no token
 	id        rule     // of {id} in the path
 	message   bool     // {msg} is in the path
 	operation operation
@@ -106,7 +107,7 @@ func Routes() []Route {
 			Query: inNS, Body: requiredBody, Loop: hotHeartbeat, Renews: true, id: isID, handle: (*Server).postHeartbeat,
 		},
 		{
-			Method: http.MethodPost, Path: wire.PathHeartbeats, operation: opRenew, Kind: Write,
+			Method: http.MethodPost, Path: wire.PathHeartbeats, operation: opRenewBatch, Kind: Write,
 			Query: inNS, Body: requiredBody, Beats: true, Renews: true, handle: (*Server).postHeartbeats,
 		},
 
@@ -156,7 +157,7 @@ func Routes() []Route {
 			Query: inNS, Body: emptyBody, id: isID, message: true, handle: (*Server).postRequeue,
 		},
 		{
-			Method: http.MethodGet, Path: wire.PathMailboxes + slashID, operation: opReceive, Kind: Read,
+			Method: http.MethodGet, Path: wire.PathMailboxes + slashID, operation: opCountMail, Kind: Read,
 			Query: slices.Concat(inNS, freshness), id: isID, handle: (*Server).getMailbox,
 		},
 		{
@@ -177,7 +178,7 @@ func Routes() []Route {
 			Query: []string{paramTo}, Body: emptyBody, handle: (*Server).postTransfer,
 		},
 		{
-			Method: http.MethodPost, Path: wire.PathRelease, operation: opRunCluster, Kind: Write,
+			Method: http.MethodPost, Path: wire.PathRelease, operation: opRelease, Kind: Write,
 			Query: slices.Concat(inNS, []string{paramService}), Body: emptyBody, handle: (*Server).postRelease,
 		},
 		{
@@ -189,14 +190,35 @@ func Routes() []Route {
 			Query: []string{paramForce}, Upload: true, handle: (*Server).postRestore,
 		},
 
-		{Method: http.MethodGet, Path: wire.PathHealth, Kind: Ops, Checked: true, handle: (*Server).getHealth},
-		{Method: http.MethodGet, Path: wire.PathReady, Kind: Ops, Checked: true, handle: (*Server).getReady},
+		{
+			Method: http.MethodPost, Path: wire.PathTokens, operation: opManageTokens, Kind: Write,
+			Body: requiredBody, handle: (*Server).postToken,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathTokens, operation: opManageTokens, Kind: Read,
+			Query: freshness, handle: (*Server).getTokens,
+		},
+		{
+			Method: http.MethodDelete, Path: wire.PathTokens + slashID, operation: opManageTokens, Kind: Write,
+			id: isTokenID, handle: (*Server).deleteToken,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathAccess, operation: opReadAccess, Kind: Read,
+			Query: freshness, Always: true, handle: (*Server).getAccess,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathUnsecured, operation: opReadUnsecured, Kind: Read,
+			Query: freshness, Always: true, handle: (*Server).getUnsecured,
+		},
+
+		{Method: http.MethodGet, Path: wire.PathHealth, Kind: Ops, Public: true, Checked: true, handle: (*Server).getHealth},
+		{Method: http.MethodGet, Path: wire.PathReady, Kind: Ops, Public: true, Checked: true, handle: (*Server).getReady},
 		{
 			Method: http.MethodGet, Path: wire.PathMetrics, operation: opReadMetrics, Kind: Ops,
 			handle: (*Server).getMetrics,
 		},
-		{Method: http.MethodGet, Path: wire.PathOpenAPI, Kind: Ops, handle: (*Server).getOpenAPI},
-		{Method: http.MethodGet, Path: "/", Kind: Ops, handle: (*Server).getWelcome},
+		{Method: http.MethodGet, Path: wire.PathOpenAPI, Kind: Ops, Public: true, handle: (*Server).getOpenAPI},
+		{Method: http.MethodGet, Path: "/", Kind: Ops, Public: true, handle: (*Server).getWelcome},
 	}
 }
 

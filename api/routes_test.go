@@ -128,7 +128,7 @@ func checkResponse(t *testing.T, name string, route api.Route, r *openapi3.Respo
 func TestEveryRouteHasARow(t *testing.T) {
 	open := []string{wire.PathHealth, wire.PathReady, wire.PathOpenAPI, "/"}
 	for _, route := range api.Routes() {
-		if (route.Permission() == "") != slices.Contains(open, route.Path) {
+		if (route.Permission() == "") != slices.Contains(open, route.Path) || route.Public != slices.Contains(open, route.Path) {
 			t.Errorf("%s %s: permission %q", route.Method, route.Path, route.Permission())
 		}
 		if (route.Kind == api.Ops) == strings.HasPrefix(route.Path, "/v1/") {

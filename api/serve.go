@@ -36,6 +36,13 @@ func (s *Server) handleRequest(w http.ResponseWriter, r *http.Request) {
 		s.answerRefusal(w, r, problem)
 		return
 	}
+	if s.gate.answerCORS(w, r) {
+		return
+	}
+	if problem := s.refuseTokenInURL(r); problem != nil {
+		s.answerRefusal(w, r, problem)
+		return
+	}
 	keepEscapes(r.URL)
 	s.handler.ServeHTTP(w, r)
 }
@@ -58,13 +65,14 @@ func (s *Server) serveRoute(ep *endpoint, w http.ResponseWriter, hr *http.Reques
 		}
 	}()
 	a, err := s.callHandler(r, in)
-	if ep.Kind == Read {
+	if ep.Kind == Read && !r.refused {
 		s.describeView(r)
 	}
 	if err == nil {
 		err = s.encodeAnswer(r, &a)
 	}
 	if err != nil {
+		r.describeRefusal(err)
 		status = s.answerProblem(w, hr, s.problemOf(err, askedBy(hr, w.Header())))
 		return
 	}
@@ -82,10 +90,10 @@ func (s *Server) callHandler(r *request, in escaped) (a answer, err error) {
 			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
 		}
 	}()
-	if err := r.takePath(in); err != nil {
+	if err := s.admitRequest(r, in); err != nil {
 		return answer{}, err
 	}
-	if err := r.checkAgainstRoute(s.limits, s.bodies); err != nil {
+	if err := r.takeBody(s.limits, s.bodies); err != nil {
 		return answer{}, err
 	}
 	if r.route.Kind == Read {
@@ -94,12 +102,54 @@ func (s *Server) callHandler(r *request, in escaped) (a answer, err error) {
 		}
 		return r.route.handle(s, r.http.Context(), r)
 	}
-	if r.route.Renews || r.route.Upload {
+	if r.route.Renews {
+		if err := s.checkCaller(r.caller); err != nil { // again, since the body may have taken long
+			return answer{}, err
+		}
 		return r.route.handle(s, r.http.Context(), r)
 	}
 	ctx, cancel := context.WithTimeout(r.http.Context(), writeWithin)
 	defer cancel()
+	if r.route.operation.commits {
+		if err := s.confirmToken(ctx, r.caller); err != nil {
+			return answer{}, err
+		}
+	}
+	if r.route.Upload {
+		ctx = r.http.Context()
+	}
 	return r.route.handle(s, ctx, r)
+}
+
+// admitRequest reads the URL and decides whether the caller may send the request. It does
+// not read the body.
+func (s *Server) admitRequest(r *request, in escaped) error {
+	if !s.guards(r.route) {
+		return r.takeURL(in)
+	}
+	if err := s.authenticateRequest(r); err != nil {
+		r.refused = true
+		return err
+	}
+	if err := r.takeURL(in); err != nil {
+		return err
+	}
+	err := s.authorizeRequest(r)
+	r.refused = err != nil
+	return err
+}
+
+// describeRefusal sets the headers of a problem that its code does not determine.
+func (r *request) describeRefusal(err error) {
+	if limited, ok := errors.AsType[*rateLimitError](err); ok {
+		seconds := max(1, (limited.wait+time.Second-1)/time.Second)
+		r.header.Set("Retry-After", strconv.FormatInt(int64(seconds), 10))
+	}
+	// To keep a connection, package http reads the body before it answers. That is cheaper
+	// than a new handshake only for a small one.
+	if length := r.http.ContentLength; r.refused && r.http.ProtoMajor == 1 && (length < 0 || length > smallBody) {
+		r.header.Set("Connection", "close")
+	}
 }
 
 // serveNone answers a request that matches no route.
@@ -158,13 +208,14 @@ func (s *Server) problemOf(err error, by asked) *wire.Problem {
 	case errors.Is(err, ErrNoLeader), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return wire.NewProblem(wire.CodeNoLeader, noQuorum(by.method)+": "+err.Error())
 	}
-	s.log.Error("request failed", "request_id", by.requestID, "method", by.method, "path", by.path, "error", err)
+	s.log.Error("request failed", "request_id", redactTokens(by.requestID), "method", by.method, "path", by.path, "error", err)
 	return wire.NewProblem(wire.CodeInternal, "the node failed; its log has why under this answer's "+wire.HeaderRequestID)
 }
 
-// quote quotes a text of a client for a message: valid UTF-8, and not too long.
+// quote quotes a text of a client for a message: valid UTF-8, not too long, and without tokens.
 func quote(text string) string {
 	const most = 100
+	text = redactTokens(text)
 	if len(text) > most {
 		text = text[:most] + "…"
 	}

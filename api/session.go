@@ -37,6 +37,10 @@ type session struct {
 	format    *frameFormat // the encoding that the subprotocol names
 	requestID string       // X-Request-Id of the handshake, for the log
 
+	caller       caller // the reader may set its token, before any request begins
+	hadFrame     bool   // only the reader uses it
+	stopTokenUse func() // nil without a token; only the reader uses it
+
 	wake       chan struct{}  // of capacity 1: wakes the writer
 	writerDone chan struct{}  // closed when the writer has returned
 	workers    sync.WaitGroup // goroutines of requests and of snapshot parts
@@ -88,9 +92,9 @@ const (
 	maxWeight = wire.MaxInFlight
 )
 
-func newSession(s *Server, ws *websocket.Conn, format *frameFormat, requestID string) *session {
+func newSession(s *Server, ws *websocket.Conn, format *frameFormat, requestID string, who caller) *session {
 	c := &session{
-		server: s, ws: ws, conn: ws.NetConn(), format: format, requestID: requestID,
+		server: s, ws: ws, conn: ws.NetConn(), format: format, requestID: requestID, caller: who,
 		wake: make(chan struct{}, 1), writerDone: make(chan struct{}),
 	}
 	c.weightFreed.L = &c.mu
@@ -201,11 +205,12 @@ func (s *Server) getSession(_ context.Context, r *request) (answer, error) {
 	if s.node.Status().NeverCaughtUp {
 		return answer{}, errNeverCaughtUp
 	}
-	if err := s.sessions.enter(); err != nil {
+	room := s.sessionRoom(r.caller)
+	if err := room.enter(); err != nil {
 		return answer{}, err
 	}
 	if err := s.openSession(r, protocol); err != nil {
-		s.sessions.leave()
+		room.leave()
 		return answer{}, err
 	}
 	return answer{status: http.StatusSwitchingProtocols, stream: func(http.ResponseWriter) {}}, nil
@@ -274,28 +279,26 @@ func (s *Server) openSession(r *request, protocol string) error {
 		return invalid(headerUpgrade, "%s: %v", headerUpgrade, *refusal)
 	}
 	if err != nil {
-		s.sessions.leave() // the connection is gone, so an error could not be answered
+		s.sessionRoom(r.caller).leave() // the connection is gone, so an error could not be answered
 		return nil
 	}
 	format := jsonFrames
 	if protocol == wire.SessionCBOR {
 		format = cborFrames
 	}
-	s.startSession(newSession(s, ws, format, strings.Clone(r.header.Get(wire.HeaderRequestID))))
+	s.startSession(newSession(s, ws, format, strings.Clone(r.header.Get(wire.HeaderRequestID)), r.caller))
 	return nil
 }
 
 // startSession starts the reader and the writer of a session. They return when the
 // client disconnects, on an error, or after Server.Close.
 func (s *Server) startSession(c *session) {
-	s.sessions.trackConn(c.conn)
+	s.sessionRoom(c.caller).trackConn(c.conn)
 	s.metrics.sessions.Inc()
 	s.leaseOwners.start(s)
 	go c.runWriter()
 	go func() {
-		defer s.sessions.leave()
-		defer s.metrics.sessions.Dec()
-		defer s.sessions.closeConn(c.conn)
+		defer c.endAccess()
 		c.runReader()
 	}()
 }
@@ -306,7 +309,11 @@ var incomingBuffers = sync.Pool{New: func() any { return new([]byte) }}
 // runReader reads frames until the session closes, waits for the writer and all
 // requests, and releases what the session holds.
 func (c *session) runReader() {
-	c.ws.SetReadLimit(max(wire.MaxFrame, c.server.limits.MaxBody))
+	if c.inLobby() {
+		c.enterLobby()
+	} else {
+		c.beginServing()
+	}
 	c.ws.SetPingHandler(c.handlePing)
 	c.ws.SetPongHandler(c.handlePong)
 	c.ws.SetCloseHandler(func(int, string) error { return nil })
@@ -339,17 +346,23 @@ func (c *session) readFrames() (reason *closeReason) {
 				tooBig := websocket.FormatCloseMessage(websocket.CloseMessageTooBig, "")
 				_ = c.ws.WriteControl(websocket.CloseMessage, tooBig, time.Now().Add(closeTimeout))
 			}
+			if late, ok := errors.AsType[net.Error](err); ok && late.Timeout() && c.inLobby() {
+				return missingAuth
+			}
 			return closeReasonFor(err)
+		}
+		if !c.hadFrame {
+			c.endFirstFrame()
 		}
 	}
 }
 
 // extendReadDeadline gives the client maxSilence from now for its next frame, unless
-// the session is closing.
+// the session is closing or has yet to show a token.
 func (c *session) extendReadDeadline(now time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closing == nil {
+	if c.closing == nil && !c.inLobby() {
 		_ = c.conn.SetReadDeadline(now.Add(maxSilence))
 	}
 }

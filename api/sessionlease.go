@@ -291,6 +291,7 @@ func (c *session) releaseAll() {
 	for _, w := range c.watches {
 		w.releasePart(c.server)
 		w.sub.Close()
+		c.server.watchQuota.leave(w.ns)
 		c.server.metrics.watches.Dec()
 	}
 	c.leases, c.watches, c.writerTasks = sessionLeases{}, nil, nil
@@ -337,6 +338,9 @@ func (c *session) readEpoch(id registry.Identity) uint64 {
 // with the result, so no goroutine waits.
 func (c *session) renewLease(f *beatFrame, weight int) {
 	q := call{rid: f.rid, op: wire.OpHeartbeat, weight: weight, ns: f.ns, id: f.id, beat: f.beat}
+	if !c.admitCall(&q, opRenew, q.id) {
+		return
+	}
 	if token, ok := c.beginCall(q); ok {
 		c.server.node.BeatLater(q.ns, q.id, q.beat.epoch, q.beat.seq, c, token)
 	}
@@ -429,7 +433,7 @@ func (c *session) renewLeases(ctx context.Context, q *call, f *fields) (any, fun
 	if err != nil {
 		return nil, nil, err
 	}
-	batch, results, err := c.server.renewBatch(ctx, q.ns, beats)
+	batch, results, err := c.server.renewBatch(ctx, c.caller, q.ns, beats)
 	if err != nil {
 		return nil, nil, err
 	}

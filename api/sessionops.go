@@ -20,20 +20,21 @@ type sessionOp struct {
 	perform func(*session, context.Context, *call, *fields) (body any, then func(), err error)
 }
 
-// sessionOps has the operations of a session by the op member of a frame. Two of them
+// sessionOps has the operations of a session by the op member of a frame. Three of them
 // have no perform, because beginRequest handles them: a heartbeat needs no goroutine,
-// and an unwatch may have the rid of its watch.
+// an unwatch may have the rid of its watch, and later frames must wait for an auth.
 var sessionOps = map[string]sessionOp{
+	wire.OpAuth:       {opSession, nil},
 	wire.OpRegister:   {opRegister, (*session).registerLease},
 	wire.OpHeartbeat:  {opRenew, nil},
-	wire.OpHeartbeats: {opRenew, (*session).renewLeases},
+	wire.OpHeartbeats: {opRenewBatch, (*session).renewLeases},
 	wire.OpUpdate:     {opUpdate, (*session).updateLease},
 	wire.OpLeave:      {opLeave, (*session).leaveLease},
 	wire.OpSend:       {opSend, (*session).sendMessage},
 	wire.OpAck:        {opAcknowledge, (*session).ackMessages},
 	wire.OpNack:       {opAcknowledge, (*session).nackMessages},
 	wire.OpWatch:      {opWatch, (*session).openWatch},
-	wire.OpUnwatch:    {opWatch, nil},
+	wire.OpUnwatch:    {opSession, nil}, // it names no namespace
 }
 
 // handleFrame begins the request in a frame. A frame of the wrong type, or one that is
@@ -92,11 +93,21 @@ func (c *session) beginRequest(f *fields, weight int) {
 	}
 	q := call{rid: r, op: name.Text, weight: weight, ns: f.namespace()}
 	switch q.op {
+	case wire.OpAuth:
+		c.answerAuth(&q, f)
+		return
 	case wire.OpHeartbeat:
 		c.renewDecoded(&q, f)
 		return
-	case wire.OpUnwatch:
-		c.sendAnswer(&q, emptyAnswer{}, c.closeWatch(&q, f))
+	case wire.OpUnwatch: // is not charged, so that a client at its rate can still close watches
+		err := c.server.checkCaller(c.caller)
+		if err == nil {
+			err = c.closeWatch(&q, f)
+		}
+		c.sendAnswer(&q, emptyAnswer{}, err)
+		return
+	}
+	if !c.admitCall(&q, op.operation, f.targetID(q.op)) {
 		return
 	}
 	if token, ok := c.beginCall(q); ok {
@@ -153,6 +164,11 @@ func (c *session) performOp(ctx context.Context, q *call, op sessionOp, f *field
 			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
 		}
 	}()
+	if op.commits {
+		if err := c.server.confirmToken(ctx, c.caller); err != nil {
+			return nil, nil, err
+		}
+	}
 	return op.perform(c, ctx, q, f)
 }
 
@@ -202,12 +218,12 @@ func (c *session) problemFor(err error, op string) *wire.Problem {
 }
 
 func (c *session) updateLease(ctx context.Context, q *call, f *fields) (any, func(), error) {
-	lease, err := c.server.updateLease(ctx, q.ns, f.leaseID("id"), f)
+	lease, err := c.server.updateLease(ctx, c.caller, q.ns, f.leaseID("id"), f)
 	return lease, nil, err
 }
 
 func (c *session) sendMessage(ctx context.Context, q *call, f *fields) (any, func(), error) {
-	sent, err := c.server.sendMessage(ctx, q.ns, f.leaseID("to"), f)
+	sent, err := c.server.sendMessage(ctx, c.caller, q.ns, f.leaseID("to"), f)
 	return sent, nil, err
 }
 

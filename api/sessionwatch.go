@@ -15,6 +15,7 @@ import (
 // subscription, only the writer uses it.
 type sessionWatch struct {
 	rid rid
+	ns  string
 	sub *watch.Subscription
 	// snapshot is nil if the client named a revision, and once all its parts are sent.
 	snapshot *snapshot
@@ -44,7 +45,7 @@ func (c *session) openWatch(_ context.Context, q *call, f *fields) (any, func(),
 	if err := c.server.awaitPosition(context.Background(), after); err != nil {
 		return nil, nil, err
 	}
-	w := &sessionWatch{rid: q.rid}
+	w := &sessionWatch{rid: q.rid, ns: q.ns}
 	var err error
 	if !named {
 		if w.snapshot, err = c.server.beginSnapshot(filter, c.format == cborFrames); err != nil {
@@ -102,6 +103,9 @@ func (c *session) addWatch(w *sessionWatch) error {
 	}
 	if len(c.watches) >= wire.MaxSessionWatches {
 		return fmt.Errorf("%w: a session has at most %d watches", ErrOverloaded, wire.MaxSessionWatches)
+	}
+	if err := c.server.watchQuota.enter(w.ns); err != nil {
+		return err
 	}
 	w.closed = true // until its answer is queued
 	c.watches = append(c.watches, w)
@@ -173,6 +177,7 @@ func (c *session) removeWatch(w *sessionWatch) {
 			w.releasePart(c.server)
 			w.sub.Close()
 			c.calls.releaseRID(w.rid)
+			c.server.watchQuota.leave(w.ns)
 			c.server.metrics.watches.Dec()
 			return
 		}

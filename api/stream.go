@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -32,6 +33,7 @@ func (s *Server) streamWatch(rw http.ResponseWriter, r *request, w *httpWatch) {
 		rw.WriteHeader(http.StatusOK)
 		_ = control.Flush() // if this fails, so does the first write
 		defer w.close()
+		defer hurryOnClose(control, s.streams.done)()
 		w.sendAll(newFlushWriter(rw, r.http))
 		return
 	}
@@ -157,6 +159,8 @@ func (w *httpWatch) followEvents(out streamWriter) error {
 			return errClosing
 		case <-out.gone():
 			return errClosing
+		case <-w.admitted.Done():
+			return context.Cause(w.admitted)
 		case <-idle.C:
 			quiet = true
 		case <-w.Wait():
@@ -204,6 +208,8 @@ func (w *httpWatch) reportCutOff(out streamWriter, err error) {
 		return
 	}
 	switch {
+	case w.admitted.Err() != nil && errors.Is(err, context.Cause(w.admitted)):
+		_ = out.write(appendComment(nil, err.Error()))
 	case errors.Is(err, ErrTooStale):
 		m.stale.Inc()
 		_ = out.write(appendComment(nil, string(wire.CodeTooStale)+": "+err.Error()))
@@ -313,5 +319,8 @@ func (f flushWriter) write(b []byte) error {
 	if err := writePieces(b, f.control.SetWriteDeadline, f.Write); err != nil {
 		return err
 	}
-	return f.control.Flush()
+	err := f.control.Flush()
+	// HTTP/2 resets a stream at its write deadline, even if nothing is being written.
+	_ = f.control.SetWriteDeadline(time.Now().Add(answerWithin))
+	return err
 }

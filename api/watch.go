@@ -83,6 +83,10 @@ type httpWatch struct {
 	events   []watch.Event // read, and not sent yet
 	upTo     uint64        // the revision up to which events were read
 
+	ns           string
+	admitted     context.Context // ends with the token of the caller
+	stopTokenUse func()
+
 	maxStaleMS uint64 // the staleness that the client allows; wire.Unknown if it set none
 }
 
@@ -131,7 +135,12 @@ func (s *Server) openWatch(r *request, q *watchQuery, limit int) (w *httpWatch, 
 	if err := s.streams.enter(); err != nil {
 		return nil, err
 	}
-	w = &httpWatch{server: s, upTo: q.after, maxStaleMS: r.reading.maxStaleMS}
+	if err := s.watchQuota.enter(q.NS); err != nil {
+		s.streams.leave()
+		return nil, err
+	}
+	w = &httpWatch{server: s, ns: q.NS, upTo: q.after, maxStaleMS: r.reading.maxStaleMS}
+	w.admitted, w.stopTokenUse = s.tokenContext(r.caller)
 	defer func() {
 		if err != nil {
 			w.close()
@@ -167,12 +176,18 @@ func (w *httpWatch) beginSnapshot(r *request, f watch.Filter, cbor bool) (err er
 func (w *httpWatch) nextPart() (err error) {
 	w.server.snapshots.release(w.part)
 	w.part = nil
+	if err := context.Cause(w.admitted); err != nil {
+		return err
+	}
 	w.part, err = w.snapshot.next()
 	return err
 }
 
 // readEvents reads the next events, if there are any.
 func (w *httpWatch) readEvents(limit int) (err error) {
+	if err := context.Cause(w.admitted); err != nil {
+		return err
+	}
 	w.events, w.upTo, err = w.Next(limit)
 	return err
 }
@@ -184,6 +199,8 @@ func (w *httpWatch) close() {
 		w.Subscription.Close()
 		w.server.metrics.watches.Dec()
 	}
+	w.stopTokenUse()
+	w.server.watchQuota.leave(w.ns)
 	w.server.streams.leave()
 }
 
@@ -249,6 +266,8 @@ func (w *httpWatch) awaitEvents(ctx context.Context, r *request, wait time.Durat
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
+		case <-w.admitted.Done():
+			return context.Cause(w.admitted)
 		case <-w.server.streams.done:
 			over = true
 		case now := <-timer.C:

@@ -1,0 +1,325 @@
+package api
+
+import (
+	"context"
+	"crypto/subtle"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+const (
+	// tokenCheckAge is how long loops and sessions rely on a look at the replica.
+	tokenCheckAge = 250 * time.Millisecond
+	// tokenSweepEvery is how often the tokens of watches, long polls and sessions are checked.
+	tokenSweepEvery = 500 * time.Millisecond
+	// maxKnownTokens limits knownTokens.byHash, which is emptied when it is full.
+	maxKnownTokens = 20_000
+)
+
+// knownToken is a token whose key a client has shown. All connections with the token share
+// it, so that one look at the replica serves them all.
+type knownToken struct {
+	registry.Token // never changes; checked tells of a later revocation
+	checked        atomic.Pointer[tokenCheck]
+}
+
+// tokenCheck is the result of a look at the replica.
+type tokenCheck struct {
+	at     time.Time // taken before the look
+	reason string    // why the token is refused, "" if it is not
+}
+
+// knownTokens holds the tokens that clients have shown. A wrong token never gets in.
+type knownTokens struct {
+	mu     sync.Mutex // guards byHash
+	byHash map[[32]byte]*knownToken
+}
+
+// share returns the one knownToken for a stored token.
+func (k *knownTokens) share(stored *registry.Token) *knownToken {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	t := k.byHash[stored.Hash]
+	if t == nil {
+		if k.byHash == nil || len(k.byHash) >= maxKnownTokens {
+			k.byHash = make(map[[32]byte]*knownToken)
+		}
+		t = &knownToken{Token: *stored}
+		k.byHash[stored.Hash] = t
+	}
+	return t
+}
+
+func equalHashes(a, b [32]byte) bool { return subtle.ConstantTimeCompare(a[:], b[:]) == 1 }
+
+// readToken looks a token up in the replica. reason says whether it is unknown or revoked.
+// stored is empty if no token has the id.
+func (s *Server) readToken(id string, hash [32]byte) (stored registry.Token, reason string) {
+	var matches, revoked bool
+	s.node.View(func(r *registry.Replica, _ time.Duration) {
+		if id == wire.FirstTokenID {
+			stored = registry.Token{ID: id, Role: wire.RoleAdmin, Hash: hash}
+			matches = slices.ContainsFunc(s.access.FirstTokens, func(first [32]byte) bool { return equalHashes(first, hash) })
+			revoked = matches && r.FirstTokenRevoked(hash)
+		} else if t, found := r.Token(id); found {
+			stored, matches, revoked = t, equalHashes(t.Hash, hash), t.RevokedAt != 0
+		}
+	})
+	switch {
+	case !matches:
+		return stored, wire.ReasonUnknownToken
+	case revoked:
+		return stored, wire.ReasonRevokedToken
+	}
+	return stored, ""
+}
+
+// findToken returns the token that has this text, even if it is revoked or has expired, or
+// nil. mayBeNew is true if a replica that is further ahead might know the token.
+func (s *Server) findToken(text string) (t *knownToken, mayBeNew bool) {
+	credential, err := wire.ParseCredential(text)
+	if err != nil {
+		return nil, false
+	}
+	now := time.Now()
+	stored, reason := s.readToken(credential.ID, credential.Hash())
+	if reason == wire.ReasonUnknownToken {
+		return nil, stored.ID == ""
+	}
+	t = s.knownTokens.share(&stored)
+	t.checked.Store(&tokenCheck{now, reason})
+	return t, false
+}
+
+// recheckToken looks at the replica again.
+func (s *Server) recheckToken(t *knownToken) *tokenCheck {
+	check := &tokenCheck{at: time.Now()}
+	_, check.reason = s.readToken(t.ID, t.Hash)
+	t.checked.Store(check)
+	return check
+}
+
+// whyInvalid returns the reason for which a token is refused by now, or "".
+func (s *Server) whyInvalid(t *knownToken) string {
+	now, check := time.Now(), t.checked.Load()
+	if now.Sub(check.at) >= tokenCheckAge {
+		check = s.recheckToken(t)
+	}
+	if check.reason == "" && t.ExpiresAt != 0 && now.UnixMilli() >= t.ExpiresAt {
+		return wire.ReasonExpiredToken
+	}
+	return check.reason
+}
+
+// authenticate returns the caller with the token that has this text.
+//
+// The token may have been created a moment ago, so the node catches up with the leader
+// before it calls a token unknown. An address that has sent too many unknown tokens is told
+// to try again instead, which costs nothing.
+func (s *Server) authenticate(ctx context.Context, who caller, text string) (caller, error) {
+	var mayBeNew bool
+	if who.token, mayBeNew = s.findToken(text); who.token != nil {
+		return who, s.checkCaller(who)
+	}
+	if wait, ok := s.rates.allowRefusal(who.address); !ok {
+		s.auditRefusal(who, string(wire.CodeRateLimited))
+		return who, rateLimited(wait, "this address has sent too many tokens that this node does not know, and this is another: check the token")
+	}
+	if mayBeNew {
+		if err := s.catchUp(ctx); err != nil {
+			return who, fmt.Errorf("this node does not know the token, which may be new: %w", err)
+		}
+		if who.token, _ = s.findToken(text); who.token != nil {
+			return who, s.checkCaller(who)
+		}
+	}
+	return who, s.refuseCaller(who, wire.ReasonUnknownToken)
+}
+
+// checkCaller refuses a caller whose token is no longer valid, or who needs one and has none.
+func (s *Server) checkCaller(who caller) error {
+	if who.token == nil {
+		if s.access.Mode == AccessOpen || s.access.Mode == AccessOptional {
+			return nil
+		}
+		return s.refuseCaller(who, wire.ReasonNoToken)
+	}
+	if reason := s.whyInvalid(who.token); reason != "" {
+		return s.refuseCaller(who, reason)
+	}
+	return nil
+}
+
+// refuseCaller records that a caller is not authenticated, and returns the problem.
+func (s *Server) refuseCaller(who caller, reason string) *wire.Problem {
+	s.auditRefusal(who, reason)
+	detail := "this cluster does not know the token: it is mistyped, or belongs to another cluster"
+	switch reason {
+	case wire.ReasonNoToken:
+		detail = "this node requires a token: set ROLLCALL_TOKEN, or send the header Authorization: Bearer TOKEN"
+	case wire.ReasonExpiredToken:
+		expired := time.UnixMilli(who.token.ExpiresAt).UTC().Format(time.RFC3339)
+		detail = "token " + who.token.ID + " expired at " + expired + ": get a new one with rollcall token create"
+	case wire.ReasonRevokedToken:
+		detail = "token " + who.token.ID + " was revoked: get a new one with rollcall token create"
+	}
+	p := wire.NewProblem(wire.CodeUnauthenticated, detail)
+	p.Reason = reason
+	return p
+}
+
+// maxWriteLag is how stale a replica may be to vouch for the token of a command.
+const maxWriteLag = time.Second - tokenCheckAge
+
+// mayMissRevocations reports whether the replica is staler than maxWriteLag.
+func (s *Server) mayMissRevocations() bool {
+	status := s.node.Status()
+	return status.NeverCaughtUp || !status.StalenessKnown || status.Staleness > maxWriteLag
+}
+
+// confirmToken is called before a command is committed. A node that lags, or that began
+// with an empty disk, still forwards commands, and must not do so for a token whose
+// revocation it has yet to apply.
+func (s *Server) confirmToken(ctx context.Context, who caller) error {
+	if who.token != nil && s.mayMissRevocations() {
+		if err := s.catchUp(ctx); err != nil {
+			return err
+		}
+		s.recheckToken(who.token)
+	}
+	return s.checkCaller(who)
+}
+
+const (
+	// catchUpEvery is the least time between two questions of catchUp to the leader.
+	catchUpEvery = 2 * time.Millisecond
+	// maxCatchingUp is how many requests may wait in catchUp.
+	maxCatchingUp = 4096
+)
+
+// catchUps lets the requests that wait in catchUp share their questions to the leader.
+type catchUps struct {
+	waiting atomic.Int32
+	begun   atomic.Uint64 // number of the latest question
+
+	turn     chan struct{} // of capacity 1; a lock on the fields below, held during a question
+	answered uint64        // number of the latest question that succeeded
+	askedAt  time.Time
+}
+
+// catchUp returns when the replica has everything that was committed before the call, within
+// writeWithin. One question to the leader is under way at a time, and it serves all callers
+// that arrived before it began.
+func (s *Server) catchUp(ctx context.Context) error {
+	c := &s.catchUps
+	defer c.waiting.Add(-1)
+	if c.waiting.Add(1) > maxCatchingUp {
+		return fmt.Errorf("%w: too many requests wait for this node to catch up; ask another", ErrOverloaded)
+	}
+	ctx, cancel := context.WithTimeout(ctx, writeWithin)
+	defer cancel()
+	before := c.begun.Load()
+	select {
+	case c.turn <- struct{}{}:
+		defer func() { <-c.turn }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if c.answered > before {
+		return nil
+	}
+	time.Sleep(catchUpEvery - time.Since(c.askedAt))
+	c.askedAt = time.Now()
+	question := c.begun.Add(1)
+	if err := s.node.Await(ctx, Leader); err != nil {
+		return err
+	}
+	c.answered = question
+	return nil
+}
+
+// tokenUse is a watch, long poll or session that must end when its token does.
+type tokenUse struct {
+	who caller
+	end func(error)
+}
+
+// tokenUses holds all uses. One timer checks their tokens, and the last use stops it.
+type tokenUses struct {
+	mu      sync.Mutex // guards the fields below
+	byToken map[*knownToken]map[*tokenUse]struct{}
+	timer   *time.Timer
+}
+
+// onTokenEnd calls end with the problem once the caller's token is revoked or has expired.
+// end must not block. The caller must call stop, and may do so more than once.
+func (s *Server) onTokenEnd(who caller, end func(error)) (stop func()) {
+	u, t, use := &s.tokenUses, who.token, &tokenUse{who, end}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if len(u.byToken) == 0 {
+		u.byToken = make(map[*knownToken]map[*tokenUse]struct{})
+		u.timer = time.AfterFunc(tokenSweepEvery, s.sweepTokens)
+	}
+	if u.byToken[t] == nil {
+		u.byToken[t] = make(map[*tokenUse]struct{})
+	}
+	u.byToken[t][use] = struct{}{}
+	return func() {
+		u.mu.Lock()
+		defer u.mu.Unlock()
+		if delete(u.byToken[t], use); len(u.byToken[t]) == 0 {
+			u.removeToken(t)
+		}
+	}
+}
+
+// removeToken removes all uses of a token. The caller holds mu.
+func (u *tokenUses) removeToken(t *knownToken) {
+	if delete(u.byToken, t); len(u.byToken) == 0 {
+		u.timer.Stop()
+	}
+}
+
+// sweepTokens ends the uses of tokens that are no longer valid.
+func (s *Server) sweepTokens() {
+	u := &s.tokenUses
+	u.mu.Lock()
+	tokens := slices.Collect(maps.Keys(u.byToken))
+	u.mu.Unlock()
+	for _, t := range tokens {
+		reason := s.whyInvalid(t)
+		if reason == "" {
+			continue
+		}
+		u.mu.Lock()
+		ended := u.byToken[t]
+		u.removeToken(t)
+		u.mu.Unlock()
+		for use := range ended {
+			use.end(s.refuseCaller(use.who, reason))
+		}
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if len(u.byToken) > 0 {
+		u.timer.Reset(tokenSweepEvery)
+	}
+}
+
+// tokenContext returns a context that ends with the caller's token, and has the problem as
+// its cause. The caller must call stop.
+func (s *Server) tokenContext(who caller) (ctx context.Context, stop func()) {
+	if who.token == nil {
+		return context.Background(), func() {}
+	}
+	ctx, cancel := context.WithCancelCause(context.Background())
+	return ctx, s.onTokenEnd(who, cancel)
+}
