@@ -89,7 +89,7 @@ func (c *Client) bulkOnce(ctx context.Context, endpoint *url.URL, k call, body *
 	if r.body, err = io.ReadAll(io.LimitReader(res.Body, maxHeaderSize)); err != nil {
 		return nil, &NoAnswerError{Endpoint: endpoint.Host, Err: err}
 	}
-	return nil, problemOf(endpoint, res.StatusCode, r)
+	return nil, c.problemOf(endpoint, res.StatusCode, r)
 }
 
 // bulkAnswer is the body of a large answer. A read fails if it has to wait too long,

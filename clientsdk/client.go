@@ -28,6 +28,7 @@ type Client struct {
 	log       *slog.Logger
 
 	credentials *Credentials
+	refusals    refusalLog
 
 	// proxy is http.ProxyFromEnvironment, or a replacement in tests.
 	proxy func(*http.Request) (*url.URL, error)
@@ -64,6 +65,7 @@ func New(config Config) (*Client, error) {
 		log:       config.Logger,
 
 		credentials: credentials,
+		refusals:    refusalLog{logged: map[string]time.Time{}},
 		proxy:       http.ProxyFromEnvironment,
 		ownAddress:  addressTowards,
 	}

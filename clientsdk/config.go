@@ -107,8 +107,8 @@ type Config struct {
 	Warning, Critical Thresholds
 
 	// Logger gets a line for each event that no caller is told about: a registration or a
-	// watch that has to wait, a panic in a callback, and a callback that is too slow. nil:
-	// nothing is logged.
+	// watch that has to wait, a refused token, a panic in a callback, and a callback that is
+	// too slow. nil: nothing is logged.
 	Logger *slog.Logger
 }
 

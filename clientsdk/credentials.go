@@ -23,6 +23,7 @@ import (
 const (
 	tokenFileEvery = time.Second // how often Config.TokenFile is read while the token is in use
 	maxTokenFile   = 16 << 10    // bytes; the token of a proxy may be much longer than that of a cluster
+	secretPrefix   = "rcsecret_" // of the nodes' secret, which a client must never send
 	hiddenToken    = "[hidden]"
 )
 
@@ -166,6 +167,9 @@ func hideTokens(text string) string { return clusterToken.ReplaceAllLiteralStrin
 // for a proxy, and is sent as it is.
 func parseToken(text string) (*bearerToken, error) {
 	trimmed := strings.TrimSpace(text)
+	if strings.Contains(text, secretPrefix) {
+		return nil, errors.New("this is the secret of the nodes, not a token: rollcall secret show admin-token prints the first token")
+	}
 	if !clusterToken.MatchString(trimmed) {
 		return &bearerToken{text: text}, nil
 	}

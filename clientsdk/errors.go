@@ -130,7 +130,7 @@ func isUntrusted(err error) bool {
 // hadNoEffect reports whether the request was certainly not carried out.
 func hadNoEffect(err error) bool {
 	switch CodeOf(err) {
-	case wire.CodeOverloaded, wire.CodeRateLimited, wire.CodeTooStale:
+	case wire.CodeOverloaded, wire.CodeRateLimited, wire.CodeQuotaExceeded, wire.CodeTooStale:
 		return true
 	}
 	lost, ok := errors.AsType[*NoAnswerError](err)

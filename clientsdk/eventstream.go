@@ -65,7 +65,7 @@ func (c *Client) openEventStream(ctx context.Context, endpoint *url.URL, k call)
 	}
 	f.body = res.Body
 	f.heard = func() { c.heardFrom(endpoint) }
-	if err = f.acceptAnswer(res, c.config.MaxAnswer); err == nil && c.isOutdated(endpoint, res.Header) {
+	if err = f.acceptAnswer(c, res); err == nil && c.isOutdated(endpoint, res.Header) {
 		err = errStaleView
 	}
 	c.noteOpened(ctx, endpoint, sent, res.Header, err)
@@ -85,14 +85,15 @@ func (c *Client) noteOpened(ctx context.Context, endpoint *url.URL, sent time.Ti
 
 // acceptAnswer prepares to read events from an answer, or returns the error that the answer
 // contains.
-func (f *eventStream) acceptAnswer(res *http.Response, limit int64) error {
+func (f *eventStream) acceptAnswer(c *Client, res *http.Response) error {
+	limit := c.config.MaxAnswer
 	if res.StatusCode/100 != 2 {
 		r := reply{header: res.Header}
 		var err error
 		if r.body, err = io.ReadAll(io.LimitReader(res.Body, limit)); err != nil {
 			return f.causeOf(err)
 		}
-		return problemOf(f.endpoint, res.StatusCode, r)
+		return c.problemOf(f.endpoint, res.StatusCode, r)
 	}
 	if media, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")); media != wire.TypeEvents {
 		return f.causeOf(fmt.Errorf("this is not an answer of a rollcall node: %w", errOtherAnswer))
@@ -157,7 +158,7 @@ func (f *eventStream) close() {
 // endpoint.
 func withoutURL(err error) error {
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
-		return wrapped.Err
+		return explainNotHTTPS(wrapped.Err)
 	}
 	return err
 }

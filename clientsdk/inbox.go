@@ -56,7 +56,8 @@ func (c InboxConfig) withDefaults() (InboxConfig, error) {
 //
 // Inbox returns the cause of ctx's end, the reason why the lease has ended, or the error if
 // the cluster refuses for good to return messages, because a field or the token is wrong.
-// If nodes cannot be reached or have no leader, it keeps trying.
+// If nodes cannot be reached or have no leader, it keeps trying. With Config.TokenFile, it
+// also waits for a token that has expired or was revoked to be replaced.
 func (c *Client) Inbox(ctx context.Context, l *Lease, config InboxConfig, handler func(context.Context, Received) error) error {
 	if err := c.checkUsable(); err != nil {
 		return err
@@ -189,6 +190,9 @@ type readPosition struct {
 	failed int    // failed requests in a row
 	empty  int    // answers in a row that came at once and had no new message
 	begun  bool   // at least one request was answered
+
+	asked   time.Duration // the pause that the last answer asked for
+	denials denials
 }
 
 // readMessages passes messages to the workers until ctx ends or the cluster refuses to
@@ -196,7 +200,7 @@ type readPosition struct {
 func (b *inbox) readMessages(ctx context.Context) error {
 	var r readPosition
 	for {
-		if err := sleepContext(ctx, max(b.client.config.Retry.pauseBefore(r.failed), emptyPause.pauseBefore(r.empty))); err != nil {
+		if err := sleepContext(ctx, max(b.client.config.Retry.pauseBefore(r.failed), emptyPause.pauseBefore(r.empty), r.asked)); err != nil {
 			return err
 		}
 		if err := b.awaitRoom(ctx); err != nil {
@@ -205,16 +209,18 @@ func (b *inbox) readMessages(ctx context.Context) error {
 		b.goBack(&r)
 		began := time.Now()
 		page, err := b.nextPage(ctx, r.after)
+		r.asked = RetryAfter(err)
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case errors.Is(err, errReadAgain):
 			continue
 		case err == nil:
-			r.failed, r.begun = 0, true
-		case isDefinite(err) && (!r.begun || CodeOf(err) != ""):
+			r.failed, r.denials, r.begun = 0, 0, true
+		case b.isFinal(&r, err):
 			return err
 		default:
+			b.client.reportRefusal("inbox", err)
 			r.failed++
 			continue
 		}
@@ -222,6 +228,14 @@ func (b *inbox) readMessages(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// isFinal reports whether the inbox ends because a request for messages failed with err.
+func (b *inbox) isFinal(r *readPosition, err error) bool {
+	if b.client.credentials.awaitsToken(err) || r.begun && r.denials.tolerate(err) {
+		return false
+	}
+	return isDefinite(err) && (!r.begun || CodeOf(err) != "")
 }
 
 // goBack makes the reader read a message again that could not be settled. It has to request

@@ -5,6 +5,7 @@ import (
 	"math"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 )
@@ -192,10 +193,11 @@ const refusalTries = 5
 // retrySettling repeats settle until a node gives a final answer. If the epoch has ended,
 // it waits for the next epoch of the lease, which may settle the messages too.
 func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle settleFunc) (uint64, error) {
-	var refused uint64 // the last epoch that the cluster refused because it has ended
+	var refused uint64      // the last epoch that the cluster refused because it has ended
+	var asked time.Duration // the pause that a node has asked for
 	refusals := 0
 	for n := 0; ; n++ {
-		if err := sleepContext(ctx, b.client.config.Retry.pauseBefore(n)); err != nil {
+		if err := sleepContext(ctx, max(b.client.config.Retry.pauseBefore(n), asked)); err != nil {
 			return 0, err
 		}
 		epoch := b.lease.Epoch()
@@ -209,6 +211,8 @@ func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle
 			epoch = 0 // see ackMessages
 		}
 		revision, err := settle(ctx, epoch, some)
+		asked = RetryAfter(err)
+		b.client.reportRefusal("ack", err)
 		switch {
 		case err == nil:
 			return revision, nil
@@ -216,6 +220,7 @@ func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle
 			return 0, nil // the messages have ended, and the cluster has forgotten them
 		case lostBy(err, b.id, epoch) != nil:
 			refused = epoch
+		case b.client.credentials.awaitsToken(err):
 		case isDefinite(err) && CodeOf(err) != "": // an error without a code may come from a proxy
 			if refusals++; refusals == refusalTries {
 				return 0, err

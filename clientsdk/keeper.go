@@ -232,8 +232,9 @@ type grantRequest struct {
 // of ctx's end.
 func (k *keeper) acquireLease(ctx context.Context) error {
 	k.newRequest()
+	var asked time.Duration // the pause that a node has asked for
 	for n := 0; ; n++ {
-		if err := k.wait(ctx, &k.request.operation, k.pace.registerPause(n)); err != nil {
+		if err := k.wait(ctx, &k.request.operation, max(k.pace.registerPause(n), asked)); err != nil {
 			return err
 		}
 		if k.request.answered {
@@ -244,6 +245,7 @@ func (k *keeper) acquireLease(ctx context.Context) error {
 		}
 		k.leaveDisconnected()
 		endpoint := k.client.nextEndpoint(k.endpoints)
+		token := k.client.credentials.token.Load()
 		err := k.tryAcquire(ctx, k.request)
 		if err == nil {
 			break
@@ -253,6 +255,9 @@ func (k *keeper) acquireLease(ctx context.Context) error {
 				k.setState(s.State, &NoAnswerError{Endpoint: endpoint.Host, Err: context.Cause(ctx)})
 			}
 			return context.Cause(ctx)
+		}
+		if asked = RetryAfter(err); k.client.credentials.wasReplaced(token, err) {
+			continue
 		}
 		again, err := k.handleRefusal(ctx, err)
 		if err != nil {
@@ -362,6 +367,9 @@ func (k *keeper) handleRefusal(ctx context.Context, err error) (again bool, _ er
 		return false, k.lossToHolder(err)
 	case !k.wasGranted && isDefinite(err):
 		return false, err
+	}
+	if k.wasGranted { // else reportDelay logs it
+		k.client.reportRefusal("register", err)
 	}
 	k.setState(k.lease.Status().State, err)
 	return false, nil

@@ -151,9 +151,10 @@ func (c *Client) keepGivingBack(h unreleased) {
 	began := c.clock.now()
 	for n := 1; c.clock.since(began) < h.ttl; n++ {
 		closed := c.base.Err() != nil
-		if _, err := c.giveBack(ctx, h); closed || !IsRetryable(err) {
+		_, err := c.giveBack(ctx, h)
+		if closed || !IsRetryable(err) {
 			return
 		}
-		_ = sleepContext(c.base, giveBackRetry.pauseBefore(n))
+		_ = sleepContext(c.base, max(giveBackRetry.pauseBefore(n), RetryAfter(err)))
 	}
 }

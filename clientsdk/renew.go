@@ -54,13 +54,22 @@ func (k *keeper) nextAfter(ctx context.Context, err error, taken time.Duration) 
 	switch {
 	case err != nil:
 		k.setState(Reconnecting, err)
-		return heartbeatTime{k.client.clock.now(), k.pace.pauseAfterFailure(valid, taken)}
+		return heartbeatTime{k.client.clock.now(), max(k.pace.pauseAfterFailure(valid, taken), k.pauseAskedBy(err))}
 	case !valid: // it was renewed, but too long ago to count
 		return heartbeatTime{k.client.clock.now(), k.pace.pauseBefore(1)}
 	}
 	k.setConnected()
 	k.drainAgain(ctx)
 	return k.nextHeartbeat()
+}
+
+// pauseAskedBy returns the Retry-After of a refused heartbeat. While the lease is valid, that
+// is cut to a third of what is left of T, so that waiting never costs the lease.
+func (k *keeper) pauseAskedBy(err error) time.Duration {
+	if left := k.lease.Remaining(); left > 0 {
+		return min(RetryAfter(err), left/3)
+	}
+	return RetryAfter(err)
 }
 
 // heartbeatTime is the time of the next heartbeat: the time after from, by the client's
@@ -135,7 +144,7 @@ func (k *keeper) sendHeartbeat(ctx context.Context) (err error) {
 	b := &beat{seq: k.seq}
 	began := time.Now()
 	for n := range heartbeatTries {
-		if err := k.wait(ctx, &b.operation, k.pace.pauseBefore(n)-time.Since(began)); err != nil || b.answered {
+		if err := k.wait(ctx, &b.operation, max(k.pace.pauseBefore(n)-time.Since(began), k.pauseAskedBy(err))); err != nil || b.answered {
 			return err
 		}
 		began = time.Now()
@@ -145,6 +154,7 @@ func (k *keeper) sendHeartbeat(ctx context.Context) (err error) {
 		if gone := lostBy(err, k.lease.ID(), k.lease.currentHold().epoch); gone != nil {
 			return gone
 		}
+		k.client.reportRefusal("heartbeat", err)
 		if k.skipSeq(err) {
 			b = &beat{seq: k.seq}
 		}

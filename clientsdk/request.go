@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"mime"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -33,8 +32,8 @@ import (
 // not count as an answer; if there is no other, the error is one for which IsTooStale is
 // true.
 //
-// The error is a *wire.Problem, a *StatusError, a *NoAnswerError or the cause of ctx's end.
-// The functions whose names begin with Is tell them apart.
+// The error is or wraps a *wire.Problem, a *StatusError, a *NoAnswerError or the cause of
+// ctx's end. The functions whose names begin with Is tell them apart.
 func (c *Client) Do(ctx context.Context, method, path string, query url.Values, body, out any) ([]byte, http.Header, error) {
 	k := call{method: method, path: path, query: query, repeat: isRepeatable(method, query)}
 	return c.sendCall(ctx, k, body, out)
@@ -94,6 +93,7 @@ func (c *Client) retryCall(ctx context.Context, k call, out any) (reply, error) 
 		if failed.stale != nil && !k.query.Has(paramWait) {
 			k.limit = min(c.limitOf(k), checkLimit) // there is an answer already, if an old one
 		}
+		token := c.credentials.token.Load()
 		r, err := c.tryNextNode(ctx, c.endpoints, k, out)
 		if err == nil {
 			return r, nil
@@ -105,6 +105,9 @@ func (c *Client) retryCall(ctx context.Context, k call, out any) (reply, error) 
 			return failed.result(k, out, context.Cause(ctx))
 		}
 		failed.note(r, err, c.config.Retry)
+		if c.credentials.wasReplaced(token, err) {
+			continue
+		}
 		if !IsRetryable(err) || !k.repeat && !hadNoEffect(err) {
 			break
 		}
@@ -181,7 +184,7 @@ type failedTries struct {
 }
 
 func (t *failedTries) note(r reply, err error, retry Retry) {
-	t.wait = retry.retryAfter(r.header)
+	t.wait = max(retry.retryAfter(r.header), min(RetryAfter(err), retry.Max))
 	if errors.Is(err, errStaleView) && !isBlank(r.header) &&
 		(t.stale == nil || originOf(t.stale.header).Revision < originOf(r.header).Revision) {
 		t.stale = &r
@@ -305,7 +308,7 @@ func (c *Client) tryNode(ctx context.Context, endpoint *url.URL, k call) (reply,
 	case err != nil:
 		err = &NoAnswerError{Endpoint: endpoint.Host, Err: err}
 	case status/100 != 2:
-		err = problemOf(endpoint, status, r)
+		err = c.problemOf(endpoint, status, r)
 	}
 	if err != nil || !k.query.Has(paramWait) {
 		c.meter.addTry(r.rtt, isFailure(err)) // the time that a long poll waited is not a round trip
@@ -428,17 +431,6 @@ func isNamespaced(path string) bool {
 	return strings.HasPrefix(path, "/v1/") && (!strings.HasPrefix(path, wire.PathCluster) || path == wire.PathRelease)
 }
 
-// problemOf returns the error that an answer with an error status contains.
-func problemOf(endpoint *url.URL, status int, r reply) error {
-	media, _, _ := mime.ParseMediaType(r.header.Get("Content-Type"))
-	var p wire.Problem
-	if media == wire.TypeProblem && json.Unmarshal(r.body, &p) == nil && p.Code != "" {
-		p.Status = status
-		return &p
-	}
-	return &StatusError{Endpoint: endpoint.Host, Status: status, Body: string(r.body[:min(len(r.body), 200)])}
-}
-
 // decodeJSON decodes an answer. If it is not the expected JSON, the answer does not come
 // from a rollcall node.
 func decodeJSON(end string, body []byte, out any) error {
@@ -458,7 +450,7 @@ func isFailure(err error) bool {
 		return false
 	}
 	p, ok := errors.AsType[*wire.Problem](err)
-	return !ok || p.Retryable || p.Status/100 != 4 || IsDenied(err) || p.Code == wire.CodeNotFound
+	return !ok || p.Retryable || p.Status/100 != 4 || isLockedOut(err) || p.Code == wire.CodeNotFound
 }
 
 const (

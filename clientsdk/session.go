@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -85,10 +86,11 @@ func (s *session) keepConnected(ctx context.Context) {
 			s.useLink(ctx, made, first)
 		} else {
 			first()
+			s.client.reportRefusal("session", err)
 			s.client.log.Debug("the session could not connect", "endpoint", endpoint.Host, "error", err)
 		}
 		s.endpoints.skipEndpoint(position)
-		l.recordEnd(nil, sessionRetry)
+		l.recordEnd(nil, err, sessionRetry)
 	}
 }
 
@@ -98,7 +100,8 @@ func (s *session) dialNode(ctx context.Context, endpoint *url.URL) (*link, error
 	target.Scheme = map[string]string{"http": "ws", "https": "wss"}[endpoint.Scheme]
 	target.Path += wire.PathSession
 	header := http.Header{"User-Agent": {userAgent}}
-	s.client.credentials.current().authorize(header)
+	token := s.client.credentials.current()
+	token.authorize(header)
 	var conn *batchedConn
 	dialer := *s.dialer
 	dialer.Proxy, dialer.TLSClientConfig = s.client.proxy, s.client.credentials.TLSConfig(endpoint.Hostname())
@@ -107,12 +110,17 @@ func (s *session) dialNode(ctx context.Context, endpoint *url.URL) (*link, error
 		conn = &batchedConn{Conn: plain}
 		return conn, err
 	}
-	ws, _, err := dialer.DialContext(ctx, target.String(), header)
+	ws, res, err := dialer.DialContext(ctx, target.String(), header)
+	if err != nil && res != nil && res.StatusCode >= http.StatusBadRequest {
+		body, _ := io.ReadAll(res.Body) // the dialer has read its beginning into memory
+		return nil, s.client.problemOf(endpoint, res.StatusCode, reply{header: res.Header, body: body})
+	}
 	if err != nil {
-		return nil, err
+		return nil, explainNotHTTPS(err)
 	}
 	ws.SetReadLimit(s.client.config.MaxAnswer)
 	l := newLink(endpoint, ws, conn)
+	l.token = token
 	if !s.client.spawn(l.writeFrames) || !s.client.spawn(func() { l.readFrames(func(op string, frame []byte) { s.handlePush(l, op, frame) }) }) {
 		l.breakWith(ErrClosed)
 		return nil, ErrClosed
@@ -180,10 +188,17 @@ func (c *Client) askSession(ctx context.Context, endpoints *rotation, k call, ou
 	if l == nil {
 		return reply{}, false, nil
 	}
+	if l.token != c.credentials.current() { // the next link gets the new token
+		l.stopRequests()
+		return reply{}, false, nil
+	}
 	defer c.limitPatience(&k, l.endpoint, func() { l.leaveLink(endpoints) })()
 	r, err = c.tryLink(ctx, l, k)
 	if err == nil {
 		err = k.decodeAnswer(l.endpoint, r.body, out)
+	}
+	if IsDenied(err) {
+		c.credentials.refresh(0)
 	}
 	if IsUnreachable(err) || IsNoLeader(err) {
 		l.leaveLink(endpoints)

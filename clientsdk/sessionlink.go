@@ -33,6 +33,7 @@ var (
 // order, and what the node pushes. One goroutine reads from it, another one writes.
 type link struct {
 	endpoint *url.URL
+	token    *bearerToken // with which the link was opened
 	ws       *websocket.Conn
 	conn     *batchedConn
 	out      chan []byte
@@ -202,7 +203,12 @@ func (l *link) dispatchFrame(frame []byte, pushed func(op string, frame []byte))
 		l.stopRequests()
 	case wire.OpOK, wire.OpError:
 		if head.RID == nil {
-			return fmt.Errorf("the node refused a frame: %w", problemIn(l.endpoint, frame))
+			err := problemIn(l.endpoint, frame)
+			if IsDenied(err) {
+				// Not wrapped, because the requests in flight were not refused and may take effect.
+				return fmt.Errorf("the node ended the session: %v", err)
+			}
+			return fmt.Errorf("the node refused a frame: %w", err)
 		}
 		l.deliverAnswer(*head.RID, linkAnswer{head.Op, frame})
 	default:
@@ -264,7 +270,7 @@ func problemIn(endpoint *url.URL, frame []byte) error {
 	if err := json.Unmarshal(frame, &p); err != nil || p.Code == "" {
 		return &NoAnswerError{Endpoint: endpoint.Host, Err: fmt.Errorf("this is not an answer of a rollcall node: %.100q", frame)}
 	}
-	return &p
+	return explainProblem(&p, frameRetryAfter)
 }
 
 // writeTimeout is how long one write to a link may take.

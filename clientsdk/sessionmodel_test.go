@@ -78,7 +78,7 @@ func inSession(t *testing.T, f func(t *testing.T, b *bench, s *sessions)) {
 func (s *sessions) join(t *testing.T, c *Client) {
 	t.Helper()
 	c.session = newSession(c)
-	c.session.dialer.NetDialContext, c.session.dialer.Proxy = s.dial, nil
+	c.session.dialer.NetDialContext, c.proxy = s.dial, nil
 	c.session.endpoints.position.Store(0)
 }
 

@@ -48,7 +48,8 @@ func (cr *Credentials) verifyChain(host string, chain []*x509.Certificate) error
 	if host == "" || len(chain) == 0 {
 		return errors.New("the host or its certificate is missing")
 	}
-	pin := cr.current().pin
+	cr.refresh(0) // costs far less than the handshake
+	pin := cr.token.Load().pin
 	options := x509.VerifyOptions{DNSName: host, Roots: x509.NewCertPool(), Intermediates: x509.NewCertPool()}
 	hasPinned := false
 	for _, cert := range chain[1:] {

@@ -68,7 +68,8 @@ type Change struct {
 //
 // The last value has the error that ended the watch: the cause of ctx's end, together with
 // the last failure if there was no connection, or a refusal for good, because a field or
-// the token is wrong. There is no such value if the caller leaves the loop.
+// the token is wrong. There is no such value if the caller leaves the loop. With
+// Config.TokenFile, a running watch whose token has expired or was revoked waits for a new one.
 //
 // Watch runs on the goroutine of the caller and holds one connection. Changes wait in the
 // network until the caller takes them. A watch that falls too far behind begins again with
@@ -103,6 +104,9 @@ type watcher struct {
 	heard bool    // after is the revision of a change that was delivered
 	begun bool    // changes were delivered before, so a new snapshot makes them void
 
+	admitted bool // a connection was made before
+	denials  denials
+
 	failures int   // how many connections in a row could not be made
 	failure  error // why the last of them could not be made; nil while there is a connection
 }
@@ -121,6 +125,8 @@ func (w *watcher) followNodes(ctx context.Context, yield func(Change) bool) erro
 		if err := l.wait(ctx, w.client.config.Retry); err != nil {
 			return w.withFailure(err)
 		}
+		credentials := w.client.credentials
+		token := credentials.token.Load()
 		header, err := w.followNode(ctx, yield)
 		switch {
 		case errors.Is(err, errEnough):
@@ -129,10 +135,12 @@ func (w *watcher) followNodes(ctx context.Context, yield func(Change) bool) erro
 			return w.withFailure(context.Cause(ctx))
 		case IsCompacted(err) || w.isAhead(header, l.began, err):
 			w.after, w.heard = nil, false
+		case credentials.wasReplaced(token, err):
+		case w.admitted && (credentials.awaitsToken(err) || w.denials.tolerate(err)):
 		case isDefinite(err) && (!w.begun || CodeOf(err) != ""):
 			return err
 		}
-		l.recordEnd(header, w.client.config.Retry)
+		l.recordEnd(header, err, w.client.config.Retry)
 	}
 }
 
@@ -168,7 +176,7 @@ func (w *watcher) followNode(ctx context.Context, yield func(Change) bool) (http
 func (w *watcher) noteOpened(ctx context.Context, endpoint *url.URL, err error) {
 	switch {
 	case err == nil:
-		w.failures, w.failure = 0, nil
+		w.failures, w.failure, w.denials, w.admitted = 0, nil, 0, true
 	case ctx.Err() == nil:
 		if w.failures++; w.failures == reportAfter+1 {
 			w.client.log.Warn("the watch has no connection, the client tries again", "error", err)
@@ -304,10 +312,10 @@ func (l *reconnectPause) wait(ctx context.Context, retry Retry) error {
 
 // recordEnd notes that a connection has ended. If it lasted longer than the longest pause,
 // the pauses start again from the shortest.
-func (l *reconnectPause) recordEnd(h http.Header, retry Retry) {
+func (l *reconnectPause) recordEnd(h http.Header, err error, retry Retry) {
 	if time.Since(l.began) > retry.Max {
 		l.n = 0
 	}
 	l.n++
-	l.asked = retry.retryAfter(h)
+	l.asked = max(retry.retryAfter(h), RetryAfter(err))
 }

@@ -300,6 +300,9 @@ func (o *Outbox) noteFailure(key uint64, r *record, cause error) error {
 	default:
 		o.queues.noteUnclear(r.To, now, o.config)
 	}
+	if until := time.Now().Add(clientsdk.RetryAfter(cause)); until.After(pause.until) {
+		pause.until = until
+	}
 	if pause.failures == reportAfter {
 		o.config.Logger.Warn("the outbox cannot send a message, it tries again", "to", r.To, "pending", o.counts.Pending, "error", cause)
 	}
@@ -317,16 +320,19 @@ func (c Config) pauseAfter(failures int) time.Duration {
 
 // isRefusal reports whether the cluster, or a proxy in front of it, refused the message
 // itself. An unknown token is no such refusal: the message can be sent as soon as the token
-// is right.
+// is right. Nor is a node that takes only HTTPS.
 func isRefusal(err error) bool {
 	if s, ok := errors.AsType[*clientsdk.StatusError](err); ok {
 		return s.Status == http.StatusRequestEntityTooLarge
 	}
 	p, ok := errors.AsType[*wire.Problem](err)
-	return ok && p.Status/100 == 4 && !p.Retryable && p.Status != http.StatusUnauthorized
+	return ok && p.Status/100 == 4 && !p.Retryable && p.Status != http.StatusUnauthorized && p.Reason != wire.ReasonPlainText
 }
 
-func isFull(err error) bool { return clientsdk.CodeOf(err) == wire.CodeMailboxFull }
+func isFull(err error) bool {
+	code := clientsdk.CodeOf(err)
+	return code == wire.CodeMailboxFull || code == wire.CodeQuotaExceeded
+}
 
 // isAway reports whether every other message would have failed with this error too. A
 // broken connection, a timeout or an error of the server may be due to this one message, so

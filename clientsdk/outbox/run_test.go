@@ -181,6 +181,8 @@ func TestWhatCountsAsATry(t *testing.T) {
 		{wire.NewProblem(wire.CodeNoLeader, ""), false, false},
 		{wire.NewProblem(wire.CodeInternal, ""), false, false},
 		{wire.NewProblem(wire.CodeRateLimited, ""), false, false},
+		{wire.NewProblem(wire.CodeQuotaExceeded, ""), false, false},
+		{&wire.Problem{Status: 400, Code: wire.CodeInvalidRequest, Reason: wire.ReasonPlainText}, false, false},
 		{errFull, false, false},
 		{errAway, false, false},
 		{&clientsdk.StatusError{Status: 404}, false, false},

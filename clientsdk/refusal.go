@@ -1,0 +1,142 @@
+package clientsdk
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"mime"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+const (
+	maxRetryAfter   = time.Minute // a longer Retry-After is cut to this
+	frameRetryAfter = time.Second // stands in for Retry-After on a session, which has no headers
+	reportEvery     = time.Minute // how often refusals of one kind are logged
+
+	// maxDenials is how often in a row a running watch or inbox is denied before it ends. In a
+	// cluster of three nodes, each was asked once by then.
+	maxDenials = 3
+)
+
+// problemOf returns the error that an answer with an error status contains.
+func (c *Client) problemOf(endpoint *url.URL, status int, r reply) error {
+	// Some proxies quote the request. A very short token would match ordinary words.
+	if token := c.credentials.token.Load().text; len(token) >= 16 {
+		r.body = bytes.ReplaceAll(r.body, []byte(token), []byte(hiddenToken))
+	}
+	body := hideTokens(string(r.body[:min(len(r.body), maxHeaderSize)]))
+	if status == http.StatusUnauthorized || status == http.StatusForbidden {
+		c.credentials.refresh(0)
+	}
+	media, _, _ := mime.ParseMediaType(r.header.Get("Content-Type"))
+	var p wire.Problem
+	if media == wire.TypeProblem && json.Unmarshal(r.body, &p) == nil && p.Code != "" {
+		p.Status = status
+		return explainProblem(&p, Retry{Max: maxRetryAfter}.retryAfter(r.header))
+	}
+	return &StatusError{Endpoint: endpoint.Host, Status: status, Body: strings.Clone(body[:min(len(body), 200)])}
+}
+
+// explainProblem returns the error for a problem of a node that asked for this pause. The
+// node's detail says what to do, but need not name the settings of this client.
+func explainProblem(p *wire.Problem, pause time.Duration) error {
+	switch {
+	case p.Code == wire.CodeRateLimited || p.Code == wire.CodeQuotaExceeded:
+		return &limitError{p, pause}
+	case strings.Contains(p.Detail, EnvToken):
+	case p.Reason == wire.ReasonNoToken || p.Reason == wire.ReasonPlainText:
+		p.Detail += " (set " + EnvToken + " or " + EnvTokenFile + ")"
+	}
+	return p
+}
+
+// limitError is a problem of a rate limit or a quota, with its Retry-After.
+type limitError struct {
+	*wire.Problem
+	pause time.Duration
+}
+
+func (e *limitError) Unwrap() error { return e.Problem }
+
+// RetryAfter returns how long to wait after a request was refused because of a rate limit or
+// a quota, at most a minute. It returns 0 for other errors.
+func RetryAfter(err error) time.Duration {
+	if limit, ok := errors.AsType[*limitError](err); ok {
+		return limit.pause
+	}
+	return 0
+}
+
+// isLockedOut reports whether a node refuses the client for its token, or for coming in plain
+// text. The request had no effect, and may succeed at another node or with another token.
+func isLockedOut(err error) bool {
+	p, ok := errors.AsType[*wire.Problem](err)
+	return ok && (IsDenied(p) || p.Reason == wire.ReasonPlainText)
+}
+
+// wasReplaced reports whether err denies a request that began with the token sent, and the
+// token file has another one by now.
+func (cr *Credentials) wasReplaced(sent *bearerToken, err error) bool {
+	return IsDenied(err) && cr.token.Load() != sent
+}
+
+// awaitsToken reports whether err will pass when somebody puts a valid token into the token
+// file.
+func (cr *Credentials) awaitsToken(err error) bool {
+	return cr.file != "" && CodeOf(err) == wire.CodeUnauthenticated
+}
+
+// denials counts how often a watch or an inbox was locked out since its last success.
+type denials int
+
+// tolerate counts err, and reports whether it is a denial after which the reader goes on.
+func (d *denials) tolerate(err error) bool {
+	if !isLockedOut(err) {
+		return false
+	}
+	*d++
+	return *d < maxDenials
+}
+
+// refusalLog keeps the leases of a client from all logging the same refusal.
+type refusalLog struct {
+	mu     sync.Mutex
+	logged map[string]time.Time // by the messages of reportRefusal
+}
+
+// reportRefusal logs err if it is a refusal that needs somebody to act. It is for work in the
+// background, whose errors no caller gets.
+func (c *Client) reportRefusal(work string, err error) {
+	var message string
+	switch {
+	case err == nil:
+		return
+	case isLockedOut(err):
+		message = "the cluster does not admit the client, which tries again"
+	case errors.As(err, new(*limitError)):
+		message = "the client has reached a limit of the cluster, and tries again"
+	case isUntrusted(err) || errors.Is(err, ErrNotHTTPS):
+		message = "the client cannot verify a node, and tries again"
+	default:
+		return
+	}
+	if c.refusals.isDue(message) {
+		c.log.Warn(message, "request", work, "error", err)
+	}
+}
+
+func (l *refusalLog) isDue(message string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if time.Since(l.logged[message]) < reportEvery {
+		return false
+	}
+	l.logged[message] = time.Now()
+	return true
+}
