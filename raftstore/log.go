@@ -407,7 +407,8 @@ const (
 // logWindow holds the newest entries of the log, without a gap. It is bounded by their
 // number and by the bytes of their data and extensions.
 type logWindow struct {
-	entries []raft.Log
+	entries []raft.Log // a part of room
+	room    []raft.Log // allocated once, so that its size does not depend on when the log was cut
 	bytes   int
 }
 
@@ -429,11 +430,23 @@ func (w *logWindow) get(index uint64, l *raft.Log) bool {
 
 // push adds the next entry, and removes old ones if there are too many.
 func (w *logWindow) push(l *raft.Log) {
+	if len(w.entries) == cap(w.entries) {
+		w.moveToFront()
+	}
 	w.entries = append(w.entries, *l)
 	w.bytes += payloadSize(l)
 	for len(w.entries) > windowEntries || (w.bytes > windowBytes && len(w.entries) > 1) {
 		w.dropOldest()
 	}
+}
+
+// moveToFront moves the entries to the beginning of their array, which makes room behind them.
+func (w *logWindow) moveToFront() {
+	if w.room == nil {
+		w.room = make([]raft.Log, windowEntries+windowEntries/4)
+	}
+	w.entries = w.room[:copy(w.room, w.entries)]
+	clear(w.room[len(w.entries):])
 }
 
 // dropOldest removes the oldest entry.

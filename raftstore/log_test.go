@@ -251,6 +251,21 @@ func compareLogs(t *testing.T, s *logStore, model *raft.InmemStore) {
 	}
 }
 
+func TestLogWindowAllocatesOnce(t *testing.T) {
+	var w logWindow
+	var entry, got raft.Log
+	allocations := testing.AllocsPerRun(10, func() {
+		for range 3 * windowEntries {
+			entry.Index++
+			w.push(&entry)
+		}
+		w.cutFront(entry.Index - 10)
+	})
+	if !w.get(entry.Index-10, &got) || got.Index != entry.Index-10 || allocations != 0 {
+		t.Fatalf("entry %d reads as %d, after %v allocations a round", entry.Index-10, got.Index, allocations)
+	}
+}
+
 func TestLogWindowIsBounded(t *testing.T) {
 	var w logWindow
 	for i := uint64(1); i <= 3*windowEntries; i++ {

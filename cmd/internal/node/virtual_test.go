@@ -220,7 +220,7 @@ type steadyWork struct {
 const (
 	roundInterval = time.Minute // between two rounds
 	steadyHours   = 4           // in the first hour the histories reach their limits
-	firstLeases   = 2_240       // leases that come and go at the beginning, since 4,096 events are kept encoded
+	firstLeases   = 2_240       // leases that come and go an hour before a measurement, since 4,096 events are kept
 	leasesAtATime = 56          // how many of these are registered at once
 )
 
@@ -241,7 +241,11 @@ func TestHoursOfTheSameLeaveNothing(t *testing.T) {
 		r.fillEvents()
 		r.runHours(1)
 		early := r.measureUsage()
-		r.runHours(steadyHours - 1)
+		// An event is encoded when a watch first reads it. Both measurements follow the same
+		// hour, so that the same share of the kept events is encoded.
+		r.runHours(steadyHours - 2)
+		r.fillEvents()
+		r.runHours(1)
 		late := r.measureUsage()
 		for _, f := range comparedFigures {
 			c.t.Logf("%s: %.0f, then %.0f", f.name, early[f.name], late[f.name])
