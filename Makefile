@@ -22,6 +22,7 @@ SCRATCH     := $(shell test -w /dev/shm && ! grep -q ' /dev/shm .*noexec' /proc/
 	&& test "$$(df -k --output=avail /dev/shm 2>/dev/null | tail -1)" -gt 4194304 2>/dev/null && echo /dev/shm || echo $${TMPDIR:-/tmp})
 LDFLAGS     := -s -w -X main.version=$(VERSION)
 COMPOSING   := ROLLCALL_IMAGE=$(IMAGE) $(COMPOSE) -p $(PROJECT) -f deploy/compose.yaml
+SECURED     := $(COMPOSING) -f deploy/compose.secured.yaml
 
 .DEFAULT_GOAL := build
 
@@ -156,6 +157,10 @@ up: image ## three nodes in containers, and wait until they are healthy
 	@deploy/wait-healthy.sh $$($(COMPOSING) ps -q)
 	@echo 'Try: ROLLCALL_ADDR=http://127.0.0.1:7700,http://127.0.0.1:7710,http://127.0.0.1:7720 go run ./cmd/rollcall cluster status'
 
+.PHONY: up-secured
+up-secured: image ## the same with a secret, TLS and tokens; prints the line that lets the CLI in
+	@deploy/up-secured.sh env $(SECURED)
+
 .PHONY: down
 down: ## stop them and forget their data
-	$(COMPOSING) down --volumes --timeout 15
+	$(SECURED) down --volumes --timeout 15

@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -57,7 +58,7 @@ func runDev(cmd *cobra.Command, s *nodeSettings) (err error) {
 
 func runDevNode(ctx context.Context, cfg node.Config, debugAddr string, log *slog.Logger, out io.Writer) error {
 	warnOfOpenPorts(log, &cfg)
-	err := runNode(ctx, cfg, debugAddr, func(n *node.Node) { printBanner(out, n.HTTPAddr(), cfg.DataDir) })
+	err := runNode(ctx, cfg, debugAddr, func(n *node.Node) { printBanner(out, n.HTTPAddr(), &cfg) })
 	if err == nil {
 		fmt.Fprintln(out, "rollcall has stopped.")
 	}
@@ -65,22 +66,24 @@ func runDevNode(ctx context.Context, cfg node.Config, debugAddr string, log *slo
 }
 
 // printBanner says that the node is ready, and which commands to try first.
-func printBanner(w io.Writer, addr, dataDir string) {
+func printBanner(w io.Writer, addr string, cfg *node.Config) {
 	endpoint := localEndpoint(addr)
+	if cfg.Security.ServesTLS() {
+		endpoint = strings.Replace(endpoint, "http:", "https:", 1)
+	}
 	environment := ""
 	if endpoint != clientsdk.DefaultEndpoint {
 		environment = "ROLLCALL_ADDR=" + endpoint + " "
 	}
-	fmt.Fprintf(w, `rollcall is READY at %s (data in %s, Ctrl-C ends it)
-
-In another terminal, hold a lease for as long as a command runs:
-
-    %[3]srollcall run --service web --id web-1 -- sleep 60
-
-and ask who is alive:
-
-    %[3]srollcall alive web
-    curl '%[1]s/v1/alive?service=web'
-
-`, endpoint, dataDir, environment)
+	fmt.Fprintf(w, "rollcall is READY at %s (data in %s, Ctrl-C ends it)\n\n", endpoint, cfg.DataDir)
+	fmt.Fprint(w, "In another terminal, hold a lease for as long as a command runs:\n\n")
+	if file := cfg.Security.SecretFile; file != "" {
+		fmt.Fprintf(w, "    export ROLLCALL_TOKEN=$(rollcall secret show admin-token --secret-file '%s')\n", strings.ReplaceAll(file, "'", `'\''`))
+	}
+	fmt.Fprintf(w, "    %srollcall run --service web --id web-1 -- sleep 60\n\n", environment)
+	fmt.Fprintf(w, "and ask who is alive:\n\n    %srollcall alive web\n", environment)
+	if cfg.Security.SecretFile == "" {
+		fmt.Fprintf(w, "    curl '%s/v1/alive?service=web'\n", endpoint)
+	}
+	fmt.Fprintln(w)
 }

@@ -87,13 +87,21 @@ func runNode(ctx context.Context, cfg node.Config, debugAddr string, ready func(
 }
 
 // warnOfOpenPorts logs a warning for every port that other machines can reach,
-// because the traffic is neither encrypted nor authenticated.
+// unless the node requires encryption and authentication.
 func warnOfOpenPorts(log *slog.Logger, cfg *node.Config) {
+	switch {
+	case cfg.Security.Required():
+		return
+	case cfg.Security.SecretFile != "":
+		log.Warn("this node still takes plain text, and requests without a token have all rights: go on to --secret-mode require",
+			"mode", cfg.Security.SecretMode)
+		return
+	}
 	for _, bound := range []struct{ setting, addr string }{
 		{"http-addr", cfg.HTTPAddr}, {"raft-addr", cfg.RaftAddr}, {"gossip-addr", cfg.GossipAddr},
 	} {
 		if !isLoopback(bound.addr) {
-			log.Warn("other machines can reach this port, and it has no encryption or authentication: let only a trusted network reach it",
+			log.Warn("other machines can reach this port, and it has no encryption or authentication: let only a trusted network reach it, or set --secret-file",
 				"setting", bound.setting, "address", bound.addr)
 		}
 	}

@@ -53,6 +53,7 @@ func (s *nodeSettings) addFlags(cmd *cobra.Command) {
 	f.IntVar(&c.MaxWatches, "max-watches", d.MaxWatches, "largest number of watches that this node serves at once")
 	f.IntVar(&c.MaxSessions, "max-sessions", d.MaxSessions, "largest number of WebSocket sessions that this node serves at once")
 	addMailFlags(f, &c.Mail, &d.Mail)
+	addSecurityFlags(f, c, &d)
 	f.Var(ruleList{&c.Protection}, "protection", "rule that holds the leases of a service or namespace instead of ending them when too many fall silent at once, "+
 		"such as namespace=default,service=web,threshold=0.3,min_population=20,max_hold=2m,rate=5; may be repeated")
 	f.StringVar(&s.debugAddr, "debug-addr", "", "loopback address on which to serve Go profiles, under /debug/pprof; not served unless set")
@@ -73,10 +74,29 @@ func addMailFlags(f *pflag.FlagSet, m, d *node.Mail) {
 	f.DurationVar(&m.DeadAge, "dead-letter-age", d.DeadAge, "how long to keep dead letters")
 }
 
+func addSecurityFlags(f *pflag.FlagSet, c, d *node.Config) {
+	s := &c.Security
+	f.StringVar(&s.SecretFile, "secret-file", "", "file with the cluster's secret, from rollcall secret new; turns on encryption and tokens")
+	f.StringVar(&s.SecretMode, "secret-mode", "", "permit, prefer or require: the steps by which a running cluster is secured (default require, with a secret)")
+	f.StringVar(&s.TLSCert, "tls-cert", "", "PEM file with your own certificate for the HTTP port; read again when it changes")
+	f.StringVar(&s.TLSKey, "tls-key", "", "PEM file with the key of --tls-cert")
+	f.StringVar(&s.AuditLog, "audit-log", "", "file to which audit records are appended as JSON lines (default: the log, with a secret)")
+	f.StringSliceVar(&s.AllowedOrigins, "allowed-origins", nil, "origins of other web pages that may use the API, such as https://app.example.com")
+	f.Float64Var(&c.Rates.Requests, "token-rate", 0, "requests a second that one token may send to this node, heartbeats not counted; 0 means no limit")
+	f.Float64Var(&c.Rates.Renewals, "token-renewal-rate", 0, "heartbeats a second that one token may send to this node; 0 means no limit")
+	f.Float64Var(&c.Rates.Refusals, "refusal-rate", d.Rates.Refusals, "unknown tokens a second that one address may send before they get 429; -1 means no limit")
+	f.IntVar(&c.Rates.Unfinished, "max-unfinished", d.Rates.Unfinished, "connections of one address that may stall before their first request; -1 means no limit")
+	f.IntVar(&c.Quotas.Leases, "namespace-leases", 0, "largest number of leases in one namespace; 0 means no limit")
+	f.Int64Var(&c.Quotas.MailBytes, "namespace-mail-bytes", 0, "largest total size of the messages of one namespace, in bytes; 0 means no limit")
+	f.IntVar(&c.Quotas.Watches, "namespace-watches", 0, "largest number of watches of one namespace that this node serves at once; 0 means no limit")
+}
+
 func (s *nodeSettings) nodeConfig() node.Config {
 	cfg := s.node
 	cfg.Version = versionText()
-	cfg.DataDir = expandHome(cfg.DataDir)
+	for _, path := range []*string{&cfg.DataDir, &cfg.Security.SecretFile, &cfg.Security.TLSCert, &cfg.Security.TLSKey, &cfg.Security.AuditLog} {
+		*path = expandHome(*path)
+	}
 	return cfg
 }
 

@@ -3,15 +3,17 @@ package main
 import (
 	"cmp"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/rollcall/rollcall/cmd/internal/node"
+	"github.com/rollcall/rollcall/cmd/internal/secret"
 )
 
 // checkConfig checks the settings of a server and prints those in force, each with the
-// place where it was set. It opens no port and no file.
+// place where it was set. It opens no port and writes no file.
 func checkConfig(cmd *cobra.Command, s *nodeSettings) error {
 	if _, err := s.newLogger(io.Discard); err != nil {
 		return err
@@ -29,7 +31,11 @@ func printSettings(w io.Writer, flags *pflag.FlagSet) error {
 	t := newTable(w, "SETTING", "VALUE", "FROM")
 	flags.VisitAll(func(f *pflag.Flag) {
 		if isSetting(f.Name) {
-			t.addRow(f.Name, f.Value.String(), settingSource(f))
+			value := f.Value.String()
+			if strings.Contains(value, secret.Prefix) { // given by mistake instead of its file
+				value = "(a secret)"
+			}
+			t.addRow(f.Name, value, settingSource(f))
 		}
 	})
 	return t.print()

@@ -54,6 +54,10 @@ type Config struct {
 
 	AllowedHosts []string // names that Host headers may have, besides IPs, localhost and advertised names
 
+	Security Security
+	Rates    api.Rates
+	Quotas   Quotas
+
 	MinTTL, MaxTTL, DefaultTTL time.Duration // of leases; 500 ms, 24 h, 10 s
 	MaxBody                    int64         // largest body of a request, in bytes; 1 MiB
 
@@ -152,6 +156,9 @@ func (c *Config) withDefaults() {
 	setDefaultNumber(&c.EventBytes, int64(kept.EventBytes))
 	setDefaultNumber(&c.MaxWatches, api.DefaultWatches)
 	setDefaultNumber(&c.MaxSessions, api.DefaultSessions)
+	setDefaultNumber(&c.Rates.Refusals, api.DefaultRefusalRate)
+	setDefaultNumber(&c.Rates.Unfinished, api.DefaultUnfinished)
+	c.Security.AllowedOrigins = splitHosts(c.Security.AllowedOrigins)
 	c.Mail.withDefaults(kept.Mail)
 	c.Protection = withRuleDefaults(c.Protection)
 	if c.Logger == nil {
@@ -205,10 +212,15 @@ func setDefaultNumber[N int | int64 | float64 | time.Duration](p *N, value N) {
 	}
 }
 
-// CheckConfig returns what [Open] would say against the settings, or nil. It opens nothing.
+// CheckConfig returns what [Open] would say against the settings, or nil. It reads the
+// secret and the certificate, and opens nothing else.
 func CheckConfig(c Config) error {
 	c.withDefaults()
-	return c.validate()
+	if err := c.validate(); err != nil {
+		return err
+	}
+	_, err := c.loadCredentials()
+	return err
 }
 
 func (c *Config) validate() error {
@@ -235,6 +247,7 @@ func (c *Config) validate() error {
 		requiref(c.MaxWatches >= 1 && c.MaxWatches <= 1_000_000, "max-watches %d: want 1 to 1,000,000", c.MaxWatches),
 		requiref(c.MaxSessions >= 1 && c.MaxSessions <= 1_000_000, "max-sessions %d: want 1 to 1,000,000", c.MaxSessions),
 		c.Mail.validate(),
+		c.validateSecurity(),
 		checkProtection(c.Protection),
 	)
 }

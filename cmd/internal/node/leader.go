@@ -105,8 +105,12 @@ func (n *Node) proposeServe(lead *leader) {
 		ClusterID: n.dir.Identity().ClusterID,
 		Retention: n.cfg.retention(),
 	}}
+	rules := n.store.Rules()
 	if rise := n.nextRules(); rise != nil {
-		commands = append([]registry.Command{rise}, commands...)
+		commands, rules = append([]registry.Command{rise}, commands...), rise.Level
+	}
+	if quotas := n.nextQuotas(rules); quotas != nil {
+		commands = append(commands, quotas)
 	}
 	proposal := lead.log.proposeCommands(commands)
 	n.workers.Go(func() {
@@ -212,14 +216,18 @@ func (n *Node) proposeCheck(lead *leader, overdue bool) {
 	n.workers.Go(func() {
 		ctx, cancel := context.WithTimeout(n.ctx, checkEvery)
 		defer cancel()
-		if _, _, err := n.collector.Propose(ctx, &registry.Check{}); err != nil && ctx.Err() == nil {
-			n.log.Debug("check was not committed", "error", err)
+		propose := func(name string, cmd registry.Command) {
+			if _, _, err := n.collector.Propose(ctx, cmd); err != nil && ctx.Err() == nil {
+				n.log.Debug("a command of the leader was not committed", "command", name, "error", err)
+			}
 		}
+		propose("check", &registry.Check{})
 		if rise := n.nextRules(); rise != nil {
 			n.log.Info("all nodes know newer rules: the cluster follows them from here on", "level", rise.Level)
-			if _, _, err := n.collector.Propose(ctx, rise); err != nil && ctx.Err() == nil {
-				n.log.Debug("the new rules were not committed", "error", err)
-			}
+			propose("rules", rise)
+		}
+		if quotas := n.nextQuotas(n.store.Rules()); quotas != nil {
+			propose("quotas", quotas)
 		}
 	})
 }

@@ -33,6 +33,8 @@ type Node struct {
 	serverID string
 	raftAddr string // advertised
 
+	credentials credentials
+
 	// The parts, in the order in which they are opened.
 	listener    net.Listener
 	dir         *raftstore.Dir
@@ -90,6 +92,9 @@ func Open(cfg Config) (_ *Node, err error) {
 		newLeader: make(chan string, 1),
 		serveDone: make(chan serveDone),
 	}
+	if n.credentials, err = cfg.loadCredentials(); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.stopping = n.ctx.Done()
 	defer func() {
@@ -131,6 +136,8 @@ func (n *Node) openPeerPort() (err error) {
 	n.port, err = peer.Open(peer.Config{
 		Network:  n.cfg.Network,
 		Addr:     n.cfg.RaftAddr,
+		Keys:     n.credentials.keys,
+		Mode:     n.credentials.mode,
 		Identity: func() peer.Identity { return peer.Identity(n.dir.Identity()) },
 		Rules:    func() peer.Rules { return peer.Rules{Knows: registry.LatestRules, Follows: n.dir.Rules()} },
 		Logger:   n.log.With("part", "peer"),
@@ -163,12 +170,13 @@ func (n *Node) openGossip() error {
 	}
 	id := n.dir.Identity()
 	n.gossip, err = gossip.Open(gossip.Config{
-		Bind:      n.cfg.GossipAddr,
-		Advertise: gossipHost,
-		Join:      n.cfg.Join,
-		Calm:      n.cfg.calm,
-		Transport: n.cfg.GossipTransport,
-		Logger:    n.log.With("part", "gossip"),
+		Bind:       n.cfg.GossipAddr,
+		Advertise:  gossipHost,
+		Join:       n.cfg.Join,
+		Calm:       n.cfg.calm,
+		Transport:  n.cfg.GossipTransport,
+		Encryption: n.credentials.gossipEncryption(),
+		Logger:     n.log.With("part", "gossip"),
 		Local: gossip.Local{
 			Node: id.Node, Incarnation: id.Incarnation, ClusterID: id.ClusterID,
 			HTTPAddr: withPort(httpHost, n.listener.Addr().String()),
@@ -244,22 +252,30 @@ func (n *Node) openMembers() (err error) {
 }
 
 func (n *Node) openAPI() error {
+	access, err := n.accessConfig()
+	if err != nil {
+		return err
+	}
 	server, err := api.New(api.Config{
 		Node:    n,
 		Version: n.cfg.Version,
 		Limits: api.Limits{
 			MaxBody: n.cfg.MaxBody, MinTTL: n.cfg.MinTTL, MaxTTL: n.cfg.MaxTTL, DefaultTTL: n.cfg.DefaultTTL,
 			MaxMessage: n.cfg.Mail.MaxMessage, Watches: n.cfg.MaxWatches, Sessions: n.cfg.MaxSessions,
+			NamespaceWatches: n.cfg.Quotas.Watches,
 		},
-		AllowedHosts: append([]string{n.cfg.Advertise, n.cfg.NodeID}, n.cfg.AllowedHosts...),
-		Registry:     n.cfg.Registry,
-		Logger:       n.log.With("part", "api"),
+		AllowedHosts:   n.cfg.hostNames(),
+		AllowedOrigins: n.cfg.Security.AllowedOrigins,
+		Access:         access,
+		Rates:          n.cfg.Rates,
+		Registry:       n.cfg.Registry,
+		Logger:         n.log.With("part", "api"),
 	})
 	if err != nil {
 		return fmt.Errorf("prepare api: %w", err)
 	}
 	n.api, n.http = server, server.HTTPServer()
-	n.listener = server.Listener(n.listener)
+	n.listener = server.ListenerWith(n.listener, n.credentials.listenerConfig())
 	return n.registerGauges()
 }
 

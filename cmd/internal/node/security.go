@@ -1,0 +1,169 @@
+package node
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"os"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/cmd/internal/secret"
+	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Security holds the settings that secure a node. With none of them the node speaks plain
+// text and admits every client.
+type Security struct {
+	SecretFile string // holds the cluster's secrets; read at the start
+	SecretMode string // permit, prefer or require; require
+	// TLSCert and TLSKey are PEM files that replace the derived certificate of the HTTP port.
+	// Without a secret they encrypt that port, which still admits every client.
+	TLSCert, TLSKey string
+	AuditLog        string   // file to which audit records are appended; the node's log
+	AllowedOrigins  []string // origins of other web pages that may use the API
+}
+
+// Quotas holds the limits of each namespace; 0 is no limit.
+type Quotas struct {
+	Leases    int   // live leases in the cluster
+	MailBytes int64 // size of the messages and dead letters in the cluster
+	Watches   int   // watches that this node serves at once
+}
+
+// ServesTLS tells whether the HTTP port speaks TLS.
+func (s *Security) ServesTLS() bool { return s.SecretFile != "" || s.TLSCert != "" }
+
+// Required tells whether all ports refuse plain text and callers without credentials.
+func (s *Security) Required() bool {
+	mode, err := secret.ParseMode(s.SecretMode)
+	return s.SecretFile != "" && err == nil && !mode.AcceptsPlain()
+}
+
+func (c *Config) validateSecurity() error {
+	s, r, q := &c.Security, &c.Rates, &c.Quotas
+	_, wrongMode := secret.ParseMode(s.SecretMode)
+	secured := s.SecretFile != ""
+	mistakes := []error{
+		wrongMode,
+		requiref(secured || s.SecretMode == "", "secret-mode is set, but no secret: make one with rollcall secret new, and name it with --secret-file"),
+		requiref((s.TLSCert == "") == (s.TLSKey == ""), "tls-cert and tls-key belong together: set both or neither"),
+		requiref(r.Requests >= 0 && r.Requests <= maxRate, "token-rate %v: want requests a second, or 0 for no limit", r.Requests),
+		requiref(r.Renewals >= 0 && r.Renewals <= maxRate, "token-renewal-rate %v: want heartbeats a second, or 0 for no limit", r.Renewals),
+		requiref(r.Refusals <= maxRate, "refusal-rate %v: want refusals a second, or -1 for no limit", r.Refusals),
+		requiref(secured || r.Requests == 0 && r.Renewals == 0, "token-rate and token-renewal-rate limit tokens, which need --secret-file"),
+		requiref(q.Leases >= 0 && q.Leases <= math.MaxInt32, "namespace-leases %d: want a number of leases, or 0 for no limit", q.Leases),
+		requiref(q.MailBytes >= 0, "namespace-mail-bytes %d: want a number of bytes, or 0 for no limit", q.MailBytes),
+		requiref(q.Watches >= 0, "namespace-watches %d: want a number of watches, or 0 for no limit", q.Watches),
+	}
+	for _, origin := range s.AllowedOrigins {
+		if err := api.CheckOrigin(origin); err != nil {
+			mistakes = append(mistakes, fmt.Errorf("allowed-origins: %w", err))
+		}
+	}
+	return errors.Join(mistakes...)
+}
+
+// maxRate is the largest rate that a setting takes, far above what a node can serve.
+const maxRate = 1e9
+
+// credentials holds what a node has read from the files that Security names.
+type credentials struct {
+	keys  *secret.Keys // nil without a secret
+	mode  secret.Mode
+	https *tls.Config // nil if the HTTP port speaks only plain text
+}
+
+// loadCredentials reads the secret and the certificate of a valid configuration.
+func (c *Config) loadCredentials() (cr credentials, err error) {
+	s := &c.Security
+	if cr.mode, err = secret.ParseMode(s.SecretMode); err != nil {
+		return cr, err
+	}
+	if s.SecretFile != "" {
+		if cr.keys, err = secret.Load(s.SecretFile); err != nil {
+			return cr, err
+		}
+		cr.https = cr.keys.HTTPConfig(c.hostNames())
+	}
+	if s.TLSCert != "" {
+		cr.https, err = secret.OwnCertificate(s.TLSCert, s.TLSKey, c.Logger.With("part", "api"))
+	}
+	return cr, err
+}
+
+// hostNames returns the names by which clients may call this node.
+func (c *Config) hostNames() []string {
+	return append([]string{c.Advertise, c.NodeID}, c.AllowedHosts...)
+}
+
+func (cr *credentials) gossipEncryption() gossip.Encryption {
+	return gossip.Encryption{Keys: cr.keys.GossipKeys, AcceptPlain: cr.mode.AcceptsPlain(), SendPlain: cr.mode.SendsPlain()}
+}
+
+func (cr *credentials) listenerConfig() api.ListenerConfig {
+	return api.ListenerConfig{TLS: cr.https, AllowPlain: cr.mode.AcceptsPlain()}
+}
+
+// accessConfig returns which clients the API admits, and where it records what they did.
+func (n *Node) accessConfig() (api.AccessConfig, error) {
+	access := api.AccessConfig{Mode: api.AccessOpen}
+	if keys := n.credentials.keys; keys != nil {
+		access = api.AccessConfig{Mode: api.AccessRequired, Pin: keys.Pin(), Audit: n.log.With("part", "audit")}
+		if n.credentials.mode.AcceptsPlain() {
+			access.Mode = api.AccessOptional
+		}
+		for _, token := range keys.AdminTokens() {
+			access.FirstTokens = append(access.FirstTokens, token.Hash())
+		}
+		n.log.Info("this node has a secret", "mode", n.credentials.mode.String(), "ca", keys)
+	}
+	if path := n.cfg.Security.AuditLog; path != "" {
+		file := &auditFile{path: path, log: n.log}
+		if err := file.appendRecord(nil); err != nil {
+			return access, fmt.Errorf("%w: audit-log: %w", ErrConfig, err)
+		}
+		access.Audit = slog.New(slog.NewJSONHandler(file, nil)).With("node", n.cfg.NodeID)
+	}
+	return access, nil
+}
+
+// auditFile appends audit records to a file. It opens the file for each record, so that a
+// program such as logrotate can rename it without telling the node. Records are rare.
+type auditFile struct {
+	path string
+	log  *slog.Logger
+}
+
+// Write appends one record. A record that the file does not take goes to the node's log.
+func (a *auditFile) Write(record []byte) (int, error) {
+	if err := a.appendRecord(record); err != nil {
+		a.log.Error("cannot write the audit log", "error", err, "record", string(record))
+		return 0, err
+	}
+	return len(record), nil
+}
+
+func (a *auditFile) appendRecord(record []byte) error {
+	f, err := os.OpenFile(a.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(record)
+	return errors.Join(err, f.Close())
+}
+
+// nextQuotas returns the command that puts this leader's quotas in force, or nil if they are
+// in force or the cluster has no quotas at that rules level.
+func (n *Node) nextQuotas(rules uint32) *registry.SetQuotas {
+	want := registry.Quotas{Leases: uint32(n.cfg.Quotas.Leases), MailBytes: uint64(n.cfg.Quotas.MailBytes)}
+	var have registry.Quotas
+	n.View(func(r *registry.Replica, _ time.Duration) { have = r.Quotas() })
+	if rules < registry.TokenRules || have == want {
+		return nil
+	}
+	return &registry.SetQuotas{Quotas: want}
+}
