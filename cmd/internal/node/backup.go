@@ -329,7 +329,10 @@ func (r *Recovery) probeVoters(ctx context.Context, network peer.Network, others
 	for i, s := range others {
 		asking.Go(func() {
 			err := port.Call(ctx, s.Addr, s.ID, methodProbe, nil, nil)
-			answers[i] = err == nil || errors.As(err, new(*peer.RemoteError))
+			// A secured voter refuses this probe, which has no secret, and names itself.
+			refusal, refused := errors.AsType[*peer.RefusedError](err)
+			answers[i] = err == nil || errors.As(err, new(*peer.RemoteError)) ||
+				refused && refusal.By.ServerID() == s.ID && refusal.By.ClusterID == id.ClusterID
 		})
 	}
 	asking.Wait()
