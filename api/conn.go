@@ -17,8 +17,6 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-var resetAnswered = noteConnState
-
 // noteConnState is the ConnState hook of package http.
 func noteConnState(c net.Conn, state http.ConnState) {
 	switch own := c.(type) {

@@ -39,7 +39,7 @@ func (s *Server) ListenerWith(l net.Listener, c ListenerConfig) net.Listener {
 		turns: make(chan struct{}, runtime.GOMAXPROCS(0)), warnings: loglimit.New(warnEvery, maxWarnings),
 	}
 	own.open, own.cancel = context.WithCancel(context.Background())
-	own.unfinished = newUnfinished(DefaultUnfinished, func(addr netip.Addr, closed int) {
+	own.unfinished = newUnfinished(s.rates.unfinished, func(addr netip.Addr, closed int) {
 		own.warn("closed connections that sent no whole request: their address has more than max-unfinished", addr, "closed", closed)
 	})
 	if c.TLS != nil {

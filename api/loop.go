@@ -67,6 +67,8 @@ type hotLoop struct {
 	requestID    []byte // of this answer
 	made         []byte // memory for the id of a request that has none
 
+	access hotAccess // what is known of the last token
+
 	answered chan struct{} // of capacity 1: BeatDone has set the three fields below
 	result   registry.BeatResult
 	revision uint64
@@ -322,7 +324,7 @@ func (l *hotLoop) registerLease(dst []byte) (int, []byte, error) {
 // answerRequest answers the request that was read. It returns hot when the loop goes on.
 func (l *hotLoop) answerRequest() verdict {
 	l.conn.place.finish()
-	if !l.checkHost() {
+	if !l.checkHost() || !l.checkAccess() {
 		return foreign
 	}
 	s, route, start := l.server, l.server.loopRoutes[l.asked.kind], time.Now()
@@ -360,6 +362,13 @@ func (l *hotLoop) checkHost() bool {
 		l.requestID = l.made
 	}
 	return true
+}
+
+// checkAccess tells whether the request's token and its rate allow the request. When they do
+// not, package http answers, so that refusals are written and audited in one place.
+func (l *hotLoop) checkAccess() bool {
+	c, q := l.conn, &l.asked
+	return l.server.admitHot(&l.access, c.RemoteAddr(), c.isEncrypted(), q.kind, q.authorization, l.ns, l.id)
 }
 
 // reuseString returns text as a string: last when they are equal, to avoid a copy.

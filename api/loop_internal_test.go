@@ -90,6 +90,11 @@ func TestPanicInALoop(t *testing.T) {
 
 func serveTCP(t testing.TB, c Config) (addr string) {
 	t.Helper()
+	return serveTCPWith(t, c, ListenerConfig{})
+}
+
+func serveTCPWith(t testing.TB, c Config, port ListenerConfig) (addr string) {
+	t.Helper()
 	s, err := New(c)
 	if err != nil {
 		t.Fatal(err)
@@ -99,7 +104,7 @@ func serveTCP(t testing.TB, c Config) (addr string) {
 		t.Fatal(err)
 	}
 	h, ended := s.HTTPServer(), make(chan error, 1)
-	go func() { ended <- h.Serve(s.Listener(l)) }()
+	go func() { ended <- h.Serve(s.ListenerWith(l, port)) }()
 	t.Cleanup(func() {
 		if err := errors.Join(s.Close(context.Background()), h.Close()); err != nil {
 			t.Error(err)
@@ -119,6 +124,12 @@ func exchangeTCP(b *testing.B, c Config, asked string) {
 	if err != nil {
 		b.Fatal(err)
 	}
+	exchangeOn(b, conn, asked)
+}
+
+// exchangeOn measures a request on a connection, which it closes.
+func exchangeOn(b *testing.B, conn net.Conn, asked string) {
+	b.Helper()
 	defer conn.Close()
 	in, request := bufio.NewReader(conn), []byte(asked)
 	b.ReportAllocs()

@@ -25,7 +25,7 @@ const (
 // with CR LF (section 2.2), a colon follows the name at once (section 5.1), no line is
 // folded (section 5.2), values are printable ASCII, one Content-Length of plain digits
 // gives the length of the body (section 6), and readField lists all headers that may occur.
-// Package http therefore answers requests with Origin, Authorization, Expect or
+// Package http therefore answers requests with Origin, Cookie, Expect or
 // Transfer-Encoding, requests that close the connection, and registrations with
 // If-None-Match or without a body.
 type hotRequest struct {
@@ -33,6 +33,7 @@ type hotRequest struct {
 	path, id, ns    []byte
 	host, requestID []byte
 	key             []byte // of a registration
+	authorization   []byte // nil without the header
 	body            []byte
 	size            int // of all of it
 
@@ -151,6 +152,8 @@ func (q *hotRequest) readField(name, value []byte) bool {
 		return setOnce(&q.requestID, value) && len(value) <= wire.MaxRequestID
 	case "idempotency-key":
 		return q.kind == hotRegistration && setOnce(&q.key, value) && len(value) <= wire.MaxKey
+	case "authorization":
+		return setOnce(&q.authorization, value)
 	case "connection":
 		return bytes.EqualFold(value, []byte("keep-alive"))
 	case "user-agent", "accept-encoding", "accept-language", "traceparent", "tracestate",
