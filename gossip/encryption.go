@@ -106,6 +106,9 @@ func (l *mismatchLog) explainError(addr, text string) bool {
 // explainLine is explainError for a line of memberlist's log, which names the other node
 // by address, by member name, or not at all.
 func (l *mismatchLog) explainLine(line string) bool {
+	if strings.HasPrefix(line, "[DEBUG]") {
+		return false // a failed join, which the joiner reports with its address
+	}
 	from := "unknown"
 	if i := strings.LastIndex(line, " from="); i >= 0 {
 		from = line[i+len(" from="):]
