@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/tools/loadgen"
 )
 
@@ -44,7 +42,8 @@ func newBenchRenewCmd(use string) *cobra.Command {
 		Long: "Register leases, renew them for a while over keep-alive connections, and print how fast that was. Each connection\n" +
 			"sends its next request when the last one was answered. With --rate requests are sent on a fixed schedule instead, and\n" +
 			"latency counts from the time when a request was due. Progress goes to standard error, the result to standard output.\n" +
-			"Ctrl-C ends the run early and prints the result so far. The leases are ended afterwards.",
+			"Ctrl-C ends the run early and prints the result so far. The leases are ended afterwards.\n" +
+			"A secured cluster needs a token: rollcall token create --role gateway --id 'bench*'.",
 		Example: "  rollcall bench --leases 100000 --workers 512 --duration 30s \\\n" +
 			"    --endpoints http://127.0.0.1:7700,http://127.0.0.1:7710,http://127.0.0.1:7720\n" +
 			"  rollcall bench renew --mode batch --batch 1000 --codec binary --runs 5 -o json\n" +
@@ -101,6 +100,7 @@ func (c *benchCommand) runRenew(cmd *cobra.Command) error {
 // withTarget returns the configuration with the endpoints and settings of a target.
 func withTarget(c loadgen.Config, t loadgen.Target) loadgen.Config {
 	c.Endpoints, c.Token, c.NS, c.Prefix, c.Timeout, c.Watch = t.Endpoints, t.Token, t.NS, t.Prefix, t.Timeout, t.Watch
+	c.TLS = t.TLS
 	return c
 }
 
@@ -118,13 +118,20 @@ func (d *benchTarget) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&d.endpoints, "endpoints", nil, "endpoints to spread the connections over (default: those of --addr)")
 }
 
-func (d *benchTarget) loadTarget() loadgen.Target {
-	t := loadgen.Target{Endpoints: trimAll(d.endpoints), NS: d.ns, Timeout: d.timeout, Token: os.Getenv(clientsdk.EnvToken)}
-	if len(t.Endpoints) == 0 {
-		t.Endpoints = d.addr
+// loadTarget reads the endpoints, the token and the CA as every other command does.
+func (d *benchTarget) loadTarget() (loadgen.Target, error) {
+	config := d.clientConfig()
+	if endpoints := trimAll(d.endpoints); len(endpoints) > 0 {
+		config.Endpoints = endpoints
 	}
-	t.Prefix = benchPrefix()
-	return t
+	credentials, err := config.Credentials()
+	if err != nil {
+		return loadgen.Target{}, &exitError{exitUsage, err}
+	}
+	return loadgen.Target{
+		Endpoints: credentials.Endpoints(), Token: credentials.Token(), TLS: credentials.TLSConfig,
+		NS: d.ns, Prefix: benchPrefix(), Timeout: d.timeout,
+	}, nil
 }
 
 // benchPrefix returns a random prefix for the ids of a run, so that two runs at the
@@ -135,8 +142,11 @@ func benchPrefix() string { return "bench-" + strings.ToLower(rand.Text()[:8]) +
 // then its result. It returns an error if the result says that a promise of the
 // cluster was broken.
 func runLoad[R interface{ Failed() error }](cmd *cobra.Command, d *benchTarget, run func(loadgen.Target) (R, error), print func(io.Writer, R) error) error {
+	target, err := d.loadTarget()
+	if err != nil {
+		return err
+	}
 	return runWithProgress(cmd, &d.output, func(watch func(loadgen.Progress)) (R, error) {
-		target := d.loadTarget()
 		target.Watch = watch
 		return run(target)
 	}, print)

@@ -14,6 +14,7 @@
 package loadgen
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/url"
@@ -46,7 +47,7 @@ const maxRuns = 100
 // Config says what to drive and how hard. A comment ends with the default that a zero
 // value stands for.
 type Config struct {
-	Endpoints []string      // base URLs or host:port, http only; the connections use them in turn
+	Endpoints []string      // base URLs or host:port (http); the connections use them in turn
 	Token     string        // sent as a bearer token unless it is empty
 	Mode      string        // one of the modes above; ModeSingle
 	Leases    int           // number of leases; 10,000
@@ -63,6 +64,8 @@ type Config struct {
 	Rate      float64       // requests a second over all connections, at most 10,000,000, in an open loop; 0: a closed loop
 	Runs      int           // how often to measure, one run after the other, at most 100; 1
 	Keep      bool          // let the leases end by their TTL instead of ending them after the run
+
+	TLS func(host string) *tls.Config // see Target
 
 	// Timeout is the time limit of one request, from the first byte sent to the last
 	// byte read; 10 s. It is exact to a second. Granting gives up if the cluster has
@@ -101,7 +104,7 @@ func (c Config) template() *leaseTemplate {
 }
 
 func (c Config) target() Target {
-	return Target{Endpoints: c.Endpoints, Token: c.Token, NS: c.NS, Prefix: c.Prefix, Timeout: c.Timeout, Watch: c.Watch}
+	return Target{Endpoints: c.Endpoints, Token: c.Token, TLS: c.TLS, NS: c.NS, Prefix: c.Prefix, Timeout: c.Timeout, Watch: c.Watch}
 }
 
 // limitWorkers reduces the number of workers so that each has as many leases as it
@@ -147,11 +150,15 @@ func checkRuns(n int) error {
 // Target holds the settings that all scenarios share: the cluster, and the callback for
 // progress. A comment ends with the default that a zero value stands for.
 type Target struct {
-	Endpoints []string      // base URLs or host:port, http only; the connections use them in turn
+	Endpoints []string      // base URLs or host:port (http); the connections use them in turn
 	Token     string        // sent as a bearer token unless it is empty
 	NS        string        // namespace; "default"
 	Prefix    string        // of all ids; "bench-"
 	Timeout   time.Duration // of one request, exact to a second; 10 s
+
+	// TLS returns the configuration for the host of an https endpoint. nil trusts the
+	// authorities of the system.
+	TLS func(host string) *tls.Config
 
 	// Watch is called from time to time with the progress of the run, always by one
 	// goroutine. It may be nil.
@@ -217,8 +224,8 @@ func checkEndpoints(endpoints []string) error {
 		if err != nil {
 			return fmt.Errorf("endpoint %q: %w", e, err)
 		}
-		if u.Scheme != "http" || u.Host == "" || (u.Path != "" && u.Path != "/") {
-			return fmt.Errorf("endpoint %q: want http://host:port", e)
+		if (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" || (u.Path != "" && u.Path != "/") {
+			return fmt.Errorf("endpoint %q: want http://host:port or https://host:port", e)
 		}
 	}
 	return nil

@@ -2,8 +2,10 @@ package loadgen
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -27,6 +29,7 @@ const lastMoments = 500 * time.Millisecond
 type conn struct {
 	ctx         context.Context // of the run; when it ends, requests in flight have gracePeriod left
 	hosts       []string        // host:port
+	secured     []*tls.Config   // for each host; nil for plain text
 	hostIndex   int             // index in hosts
 	fields      []byte          // header fields that follow Host in every request
 	timeout     time.Duration
@@ -43,7 +46,8 @@ type conn struct {
 func newConn(ctx context.Context, t *Target, number int) *conn {
 	c := &conn{ctx: ctx, hostIndex: number % len(t.Endpoints), timeout: t.Timeout, buffer: 4 << 10, gracePeriod: lastMoments}
 	for _, e := range t.Endpoints {
-		c.hosts = append(c.hosts, hostPort(e))
+		host, config := t.addressOf(e)
+		c.hosts, c.secured = append(c.hosts, host), append(c.secured, config)
 	}
 	if t.Token != "" {
 		c.fields = append(c.fields, "Authorization: Bearer "+t.Token+"\r\n"...)
@@ -51,15 +55,20 @@ func newConn(ctx context.Context, t *Target, number int) *conn {
 	return c
 }
 
-func hostPort(endpoint string) string {
+// addressOf returns the host:port of an endpoint, and its TLS configuration if it is https.
+func (t *Target) addressOf(endpoint string) (string, *tls.Config) {
 	u, err := url.Parse(endpoint)
 	if err != nil { // cannot happen, because the endpoints were validated
-		return endpoint
+		return endpoint, nil
 	}
-	if u.Port() == "" {
-		return net.JoinHostPort(u.Hostname(), "80")
+	if u.Scheme != "https" {
+		return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "80")), nil
 	}
-	return u.Host
+	address := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443"))
+	if t.TLS == nil {
+		return address, &tls.Config{}
+	}
+	return address, t.TLS(u.Hostname())
 }
 
 // exchange sends one request and returns the status and the body of the answer. The
@@ -136,7 +145,11 @@ func (c *conn) resetReadDeadline() {
 
 func (c *conn) dial() error {
 	dialer := net.Dialer{Timeout: min(c.timeout, 5*time.Second)}
-	nc, err := dialer.DialContext(c.ctx, "tcp", c.hosts[c.hostIndex])
+	dial := dialer.DialContext
+	if config := c.secured[c.hostIndex]; config != nil {
+		dial = (&tls.Dialer{NetDialer: &dialer, Config: config}).DialContext
+	}
+	nc, err := dial(c.ctx, "tcp", c.hosts[c.hostIndex])
 	if err != nil {
 		c.hostIndex = (c.hostIndex + 1) % len(c.hosts)
 		return fmt.Errorf("connect: %w", err)
@@ -162,6 +175,9 @@ func (c *conn) close() {
 		return
 	}
 	c.release()
+	if secured, ok := c.nc.(*tls.Conn); ok {
+		c.nc = secured.NetConn() // the closing alert would wait for a node that hangs
+	}
 	_ = c.nc.Close()
 	c.nc = nil
 }

@@ -2,6 +2,7 @@ package loadgen
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -220,6 +221,9 @@ func (w *worker) noteRefusedGrant(start time.Time, p *wire.Problem) error {
 // request, so that another retry is pointless. start is when the failed registration
 // began.
 func (w *worker) stuckError(start time.Time, failure error) error {
+	if errors.As(failure, new(*tls.CertificateVerificationError)) || errors.As(failure, new(tls.RecordHeaderError)) {
+		return fmt.Errorf("register a lease over HTTPS: %w", failure) // no retry changes this
+	}
 	if w.failingSince.IsZero() {
 		w.failingSince = start
 	}

@@ -404,7 +404,7 @@ func newRenewed(t *tally, s driver.Schedule, took time.Duration, used Usage) Ren
 // beside what it measures. They are renewed in binary batches of 1,000.
 func newFullCohort(t Target, leases int, ttl time.Duration) *cohort {
 	cfg := Config{
-		Endpoints: t.Endpoints, Token: t.Token, NS: t.NS, Prefix: t.Prefix, Timeout: t.Timeout, Watch: t.Watch,
+		Endpoints: t.Endpoints, Token: t.Token, TLS: t.TLS, NS: t.NS, Prefix: t.Prefix, Timeout: t.Timeout, Watch: t.Watch,
 		Mode: ModeBatch, Codec: CodecBinary, Leases: leases, TTL: ttl, Service: serviceOf(t.Prefix), Full: true,
 	}
 	return newCohort(cfg.withDefaults())

@@ -328,7 +328,7 @@ func TestSilentServerTimesOut(t *testing.T) {
 func TestConfigIsChecked(t *testing.T) {
 	for want, cfg := range map[string]Config{
 		"no endpoint":         {},
-		"want http://host":    {Endpoints: []string{"https://x"}},
+		"want http://host":    {Endpoints: []string{"ftp://x"}},
 		`mode "other"`:        {Endpoints: []string{"http://x"}, Mode: "other"},
 		"pipeline 1025":       {Endpoints: []string{"http://x"}, Mode: ModeSession, Pipeline: 1025},
 		`codec "xml"`:         {Endpoints: []string{"http://x"}, Codec: "xml"},

@@ -1,0 +1,36 @@
+package loadgen
+
+import (
+	"crypto/tls"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+func TestRunOverTLSWithAToken(t *testing.T) {
+	cluster := newFakeCluster()
+	cluster.refuse = func(r *http.Request) *wire.Problem {
+		if r.Header.Get("Authorization") != "Bearer right" {
+			return wire.NewProblem(wire.CodeUnauthenticated, "as the test says")
+		}
+		return nil
+	}
+	server := httptest.NewTLSServer(cluster)
+	defer server.Close()
+	config := Config{Endpoints: []string{server.URL}, Token: "right", Leases: 8, Workers: 2}
+	if _, err := RunGrant(t.Context(), config); !errors.As(err, new(*tls.CertificateVerificationError)) {
+		t.Errorf("with an unknown CA: %v", err)
+	}
+	config.TLS = func(string) *tls.Config { return server.Client().Transport.(*http.Transport).TLSClientConfig }
+	config.Duration = 100 * time.Millisecond
+	for _, config.Mode = range []string{ModeSingle, ModeBatch} {
+		got, err := Run(t.Context(), config)
+		if err != nil || got.Grants != 8 || got.Errors != 0 || got.LeasesLeft != 0 {
+			t.Errorf("%s: %+v, %v", config.Mode, got, err)
+		}
+	}
+}
