@@ -262,3 +262,18 @@ func ExampleNew_session() {
 	}
 	defer client.Close()
 }
+
+func ExampleClient_CreateToken() {
+	ctx := context.Background()
+	client, _ := clientsdk.New(clientsdk.ConfigFromEnv())
+	defer client.Close()
+
+	created, err := client.CreateToken(ctx, wire.NewToken{Role: wire.RoleService, IDs: []string{"web-*"}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	err = os.WriteFile("/etc/web/token", []byte(created.Token), 0o600)
+	if err != nil {
+		log.Fatal(err)
+	}
+}
