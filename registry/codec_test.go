@@ -110,6 +110,7 @@ func FuzzDecodeEntry(f *testing.F) {
 		newSend(1), &Nack{NS: "ns", ID: "m", Messages: messageIDs(1)}, &Ack{NS: "ns", ID: "m", UpTo: 1}, &Requeue{"ns", "m", messageID(1)},
 		&Leave{"a", "x", 1}, &Evict{NS: "a", ID: "x"}, &Expire{Term: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Serve{Term: 1, ClusterID: "c"}, &Check{},
 		&Hold{Term: 1, NS: "a", Service: "web", Reason: "1 of 1", MaxMS: 1, RestMS: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Release{"a", "web"},
+		&SetRules{Level: TokenRules}, createToken("t", AdminRole), revokeFirst(1), &SetQuotas{Quotas{1, 1}}, &Evict{NS: "a", ID: "x", By: "t"},
 	}}).Append(nil))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		e, err := DecodeEntry(data)

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -160,6 +161,9 @@ func (s *State) recount() (sum uint64) {
 	for i := range s.events.count {
 		e := s.events.at(i)
 		sum += digestEvent(e.revision, e.record)
+	}
+	for _, t := range s.policy.tokens {
+		sum += t.digest()
 	}
 	return sum + s.mail.sumDigests()
 }
@@ -360,14 +364,19 @@ func drawMailLimits(t *rapid.T) MailLimits {
 func auditMail(s *State) error {
 	r := &s.mail
 	bytes, ids, occupied := uint64(0), 0, 0
+	used := make(map[string]uint64)
 	r.each(func(slot uint32, m *message) {
 		ids++
 		if m.state == MessagePending || m.state == MessageDead {
 			bytes += uint64(m.size)
+			used[r.boxes[m.box].NS] += uint64(m.size) + messageOverhead
 		}
 	})
 	if bytes != r.bodies || ids != r.live {
 		return fmt.Errorf("%d messages of %d bytes, counted %d of %d", ids, bytes, r.live, r.bodies)
+	}
+	if !maps.Equal(used, r.used) {
+		return fmt.Errorf("the mail of namespaces is %v, counted %v", used, r.used)
 	}
 	listed := 0
 	for n, b := range r.boxes {

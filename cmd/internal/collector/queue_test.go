@@ -34,7 +34,13 @@ func heaviest() []registry.Command {
 		&registry.Renew{Beats: registry.Beats(nil).Append(math.MaxUint64, math.MaxUint64)},
 		&registry.RenewNamed{NS: ns, ID: id, Epoch: math.MaxUint64, Seq: math.MaxUint64},
 		&registry.Leave{NS: ns, ID: id, Epoch: math.MaxUint64},
-		&registry.Evict{NS: ns, ID: id},
+		&registry.Evict{NS: ns, ID: id, By: text},
+		&registry.CreateToken{Token: registry.Token{
+			ID: id, Name: text, Role: text, Namespaces: tags, IDs: tags, CreatedBy: id,
+			CreatedAt: math.MaxInt64, ExpiresAt: math.MaxInt64, RevokedAt: math.MaxInt64,
+		}},
+		&registry.RevokeToken{ID: id, FirstTokens: make([][32]byte, 8)},
+		&registry.SetQuotas{Quotas: registry.Quotas{Leases: math.MaxUint32, MailBytes: math.MaxUint64}},
 		&registry.Expire{Term: math.MaxUint64, StallMS: math.MaxUint32, Burials: burials},
 		&registry.Serve{Term: math.MaxUint64, ClusterID: ns, Retention: registry.Retention{
 			CertificateMS: math.MaxUint64, CertificateMax: math.MaxUint32, EventMS: math.MaxUint64, EventMax: math.MaxUint32, EventBytes: math.MaxUint64,

@@ -1,0 +1,275 @@
+package registry
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+const dayMS = 24 * 60 * 60 * 1000
+
+func newTokenBench(t testing.TB) *bench {
+	b := newBench(t)
+	b.entry(&SetRules{Level: TokenRules})
+	return b
+}
+
+func createToken(id, role string) *CreateToken {
+	return &CreateToken{Token{ID: id, Role: role, Hash: sha256.Sum256([]byte(id))}}
+}
+
+func revokeFirst(secrets ...byte) *RevokeToken {
+	c := &RevokeToken{ID: "first"}
+	for _, s := range secrets {
+		c.FirstTokens = append(c.FirstTokens, [32]byte{s})
+	}
+	return c
+}
+
+// wantCode applies commands as one entry. Each must have that code.
+func (b *bench) wantCode(want Code, commands ...Command) {
+	b.t.Helper()
+	for i, r := range b.entry(commands...).Results {
+		if r.Code != want {
+			b.t.Fatalf("%+v has code %d, want %d", commands[i], r.Code, want)
+		}
+	}
+}
+
+// wantTokens compares the ids of all tokens, with a minus before the revoked ones.
+func (b *bench) wantTokens(want string) {
+	b.t.Helper()
+	var ids []string
+	for _, t := range b.r.Tokens() {
+		if t.RevokedAt != 0 {
+			t.ID = "-" + t.ID
+		}
+		ids = append(ids, t.ID)
+	}
+	if got := strings.Join(ids, " "); got != want {
+		b.t.Fatalf("the tokens are %q, want %q", got, want)
+	}
+	b.check()
+}
+
+func (b *bench) passDays(days int) {
+	for range int64(days) * dayMS / advanceMax {
+		b.at.Index++
+		b.wall += advanceMax
+		b.r.Apply(b.at, &Entry{Wall: b.wall, Advance: advanceMax}, b.mono)
+	}
+}
+
+func TestATokenIsCreatedAndRevokedOnce(t *testing.T) {
+	b := newTokenBench(t)
+	want := Token{
+		ID: "a", Name: "web", Role: "service", Hash: [32]byte{1, 31: 2}, Namespaces: []string{"prod"},
+		IDs: []string{"web-*", "db"}, ExpiresAt: 9_000_000, CreatedBy: "first",
+	}
+	b.wantCode(OK, &CreateToken{want})
+	want.CreatedAt = b.wall
+	b.wantCode(Taken, createToken("a", AdminRole))
+	b.wantCode(NotFound, &RevokeToken{ID: "b"})
+	valid := b.r.sum
+	b.wantCode(OK, &RevokeToken{ID: "a"})
+	want.RevokedAt = b.wall
+	b.wantCode(Duplicate, &RevokeToken{ID: "a"}, &CreateToken{want})
+	if got, _ := b.r.Token("a"); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+	if b.r.sum == valid {
+		t.Error("the digest does not show a revocation")
+	}
+	if !b.r.Unchanged() {
+		t.Error("a cluster that has only tokens does not count as new")
+	}
+}
+
+func TestNothingOfLevel2IsWrittenBelowIt(t *testing.T) {
+	for level := range uint32(TokenRules) {
+		with, without := newBench(t), newBench(t)
+		for _, b := range []*bench{with, without} {
+			b.entry(&SetRules{Level: level})
+			b.grant("a")
+		}
+		with.wantCode(RulesTooOld, createToken("a", AdminRole), revokeFirst(1), &SetQuotas{Quotas{Leases: 1}})
+		with.entry(&Evict{NS: "ns", ID: "a", By: "first"})
+		without.entry()
+		without.entry(&Evict{NS: "ns", ID: "a"})
+		if with.r.Digest() != without.r.Digest() || !reflect.DeepEqual(with.saved(), without.saved()) {
+			t.Errorf("commands of level 2 changed a state of level %d", level)
+		}
+	}
+	if got := string(appendCommand(nil, &Evict{NS: "n", ID: "i"})); got != "\x06\x01n\x01i" {
+		t.Errorf("older nodes cannot read the eviction %q", got)
+	}
+}
+
+func TestTheFirstTokenIsRevokedOnlyBesideAnotherAdmin(t *testing.T) {
+	b := newTokenBench(t)
+	inNS, ofIDs, expired := createToken("ns", AdminRole), createToken("ids", AdminRole), createToken("expired", AdminRole)
+	inNS.Token.Namespaces, ofIDs.Token.IDs, expired.Token.ExpiresAt = []string{"a"}, []string{"a*"}, b.wall
+	b.wantCode(OK, inNS, ofIDs, expired, createToken("op", "operator"), createToken("gone", AdminRole), &RevokeToken{ID: "gone"})
+	b.wantCode(NoOtherAdmin, revokeFirst(1, 2))
+	b.wantCode(OK, createToken("admin", AdminRole))
+	b.saved()
+	b.wantCode(OK, revokeFirst(1, 2))
+	if b.r.FlushSize() == 0 {
+		t.Error("the revocation does not ask for a flush")
+	}
+	b.wantCode(Duplicate, revokeFirst(2))
+	if !b.r.FirstTokenRevoked([32]byte{1}) || !b.r.FirstTokenRevoked([32]byte{2}) || b.r.FirstTokenRevoked([32]byte{3}) {
+		t.Errorf("revoked are %v", b.r.policy.revokedFirst)
+	}
+	for i := range maxRevokedFirst {
+		b.wantCode(OK, &RevokeToken{FirstTokens: [][32]byte{{9, byte(i)}, {1}}})
+	}
+	if n := len(b.r.policy.revokedFirst); n != maxRevokedFirst || !b.r.FirstTokenRevoked([32]byte{1}) {
+		t.Errorf("%d revocations are kept; want the limit, with the secret that is still in use", n)
+	}
+}
+
+func TestEndedTokensAreKeptFor30Days(t *testing.T) {
+	b := newTokenBench(t)
+	expires := createToken("b", "reader")
+	expires.Token.ExpiresAt = b.wall + 10*dayMS
+	b.wantCode(OK, createToken("a", "reader"), expires, createToken("c", "reader"), &RevokeToken{ID: "c"})
+	d := b.saved()
+	b.passDays(29)
+	b.wantTokens("a b -c")
+	b.passDays(10)
+	b.wantTokens("a b")
+	b.passDays(2)
+	d.flush(b.r.State)
+	b.restart(d, Restoration{})
+	b.wantTokens("a")
+}
+
+func TestAWrongClockDestroysNoToken(t *testing.T) {
+	const wrong = 3000 * dayMS
+	b := newTokenBench(t)
+	c := createToken("a", "reader")
+	c.Token.ExpiresAt = b.wall + 40*dayMS
+	b.wantCode(OK, c)
+	b.wall += wrong
+	b.passDays(1)
+	b.wall -= wrong
+	b.passDays(60)
+	b.wantTokens("a")
+}
+
+func TestTokensHaveALimit(t *testing.T) {
+	b := newTokenBench(t)
+	for i := range MaxTokens {
+		b.wantCode(OK, createToken(fmt.Sprint(i), "reader"))
+	}
+	b.wantCode(TooManyTokens, createToken("more", "reader"))
+	b.wantCode(OK, &RevokeToken{ID: "7"}, createToken("more", "reader"))
+	if _, kept := b.r.Token("7"); kept {
+		t.Error("the revoked token did not give way")
+	}
+	other := newTokenBench(t)
+	other.wantCode(OK, createToken("own", AdminRole))
+	other.restart(b.saved(), Restoration{Policy: other.r.Policy()})
+	if _, kept := other.r.Token("own"); !kept || len(other.r.Tokens()) != MaxTokens {
+		t.Errorf("a restore left %d tokens; the cluster's own is among them: %v", len(other.r.Tokens()), kept)
+	}
+}
+
+func TestARestoreBringsBackNoRevokedToken(t *testing.T) {
+	b := newTokenBench(t)
+	b.wantCode(OK, createToken("a", AdminRole), createToken("b", "reader"), createToken("c", "reader"))
+	backup := b.saved()
+	b.wantCode(OK, &RevokeToken{ID: "b"})
+	b.passDays(31) // b is forgotten
+	b.wantCode(OK, &RevokeToken{ID: "c"}, createToken("d", "reader"), revokeFirst(1), &SetQuotas{Quotas{Leases: 5}})
+	for range 2 {
+		b.restart(backup, Restoration{Policy: b.r.Policy()})
+		b.wantTokens("a -c d")
+		if !b.r.FirstTokenRevoked([32]byte{1}) || b.r.Quotas().Leases != 5 {
+			t.Fatalf("the policy is %+v", b.r.policy)
+		}
+	}
+	b.passDays(31)
+	b.wantTokens("a d")
+}
+
+func TestANewClusterGetsTheTokensOfABackup(t *testing.T) {
+	lost, b := newTokenBench(t), newTokenBench(t)
+	lost.wantCode(OK, createToken("a", AdminRole), createToken("b", "reader"), &RevokeToken{ID: "b"}, revokeFirst(1))
+	b.passDays(1)
+	b.wantCode(OK, createToken("own", AdminRole), createToken("typo", "reader"), &RevokeToken{ID: "typo"})
+	b.restart(lost.saved(), Restoration{Policy: b.r.Policy()})
+	b.wantTokens("a -b own -typo")
+	if !b.r.FirstTokenRevoked([32]byte{1}) {
+		t.Error("the first token came back")
+	}
+}
+
+func TestALostTokenRecordIsNoticed(t *testing.T) {
+	b := newTokenBench(t)
+	b.wantCode(OK, createToken("a", "reader"))
+	d := b.saved()
+	delete(d.records, string(rune(KindMeta))+tokenPrefix+"a")
+	if _, err := d.load(); !errors.Is(err, ErrInconsistent) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestAnEvictionNamesItsToken(t *testing.T) {
+	b := newTokenBench(t)
+	epoch := b.grant("a")
+	out := b.entry(&Evict{NS: "ns", ID: "a", By: "op"}, &Evict{NS: "ns", ID: "a", By: "late"})
+	forwarded, err := DecodeResults(AppendResults(nil, out.Results))
+	if err != nil {
+		t.Fatal(err)
+	}
+	loaded, err := b.saved().load()
+	if err != nil {
+		t.Fatal(err)
+	}
+	stored, _ := loaded.CertificateOf(epoch)
+	events, _ := loaded.EventsAfter(epoch, 1)
+	for where, c := range map[string]*Certificate{
+		"result": forwarded[0].Certificate, "repeated result": forwarded[1].Certificate, "record": &stored, "event": events[0].Certificate,
+	} {
+		if c.EvictedBy != "op" || c.Cause != CauseEvicted {
+			t.Errorf("the %s has %+v", where, c)
+		}
+	}
+}
+
+func drawPolicyCommand(t *rapid.T) Command {
+	id := someID.Draw(t, "token")
+	create := createToken(id, AdminRole)
+	create.Token.ExpiresAt = rapid.Int64Range(0, 100_000).Draw(t, "expires")
+	return rapid.SampledFrom([]Command{
+		create, &RevokeToken{ID: id}, revokeFirst(id[0]), &Evict{NS: "a", ID: id, By: id},
+		&SetRules{Level: TokenRules}, &SetQuotas{}, &SetQuotas{Quotas{Leases: 2, MailBytes: 300}},
+	}).Draw(t, "policy")
+}
+
+// Tokens and quotas, among all other commands, survive a kill at any moment.
+func TestImageAndLogMakeTheSamePolicy(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		d, r := &disk{records: make(map[string][]byte)}, NewReplica("n1")
+		for i := range rapid.Uint64Range(1, 40).Draw(t, "entries") {
+			e, at := drawEntry(t, r.Revision()), Position{Index: i + 1, Term: 1}
+			e.Advance *= 20
+			e.Commands = append(e.Commands, drawPolicyCommand(t))
+			r.Apply(at, &e, 0)
+			d.log = append(d.log, logged{at, e.Append(nil), r.Digest(), services(r.State)})
+			if rapid.Bool().Draw(t, "flush") {
+				d.flush(r.State)
+			}
+			if loaded, err := d.load(); err != nil || !reflect.DeepEqual(loaded.policy, r.policy) {
+				t.Fatalf("another policy after entry %d: %v", at.Index, err)
+			}
+		}
+	})
+}
