@@ -261,7 +261,7 @@ func (s *Server) admitHot(a *hotAccess, remote net.Addr, encrypted bool, kind ho
 			return false
 		}
 	case s.whyInvalid(t) != "", t.whyForbidden(op.permission, ns, id) != "",
-		op.commits && s.mayMissRevocations(), s.chargeRequest(t, op) != nil:
+		op.commits && s.isLagging(), s.chargeRequest(t, op) != nil:
 		return false
 	}
 	s.noteUnsecured(a.who, id)

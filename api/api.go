@@ -205,6 +205,7 @@ func New(c Config) (*Server, error) {
 	}
 	s.snapshots = newSnapshots(s)
 	s.streams.lastWriteTimeout, s.sessions.lastWriteTimeout = closingWriteTimeout, drainTimeout
+	s.lobby.room.lastWriteTimeout = closingWriteTimeout
 	s.loops.wakeReaders = true
 	s.none = newEndpoint(Route{Path: "none"}, m)
 	for _, route := range Routes() {

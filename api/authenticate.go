@@ -129,6 +129,9 @@ func (s *Server) authenticate(ctx context.Context, who caller, text string) (cal
 		return who, s.checkCaller(who)
 	}
 	if wait, ok := s.rates.allowRefusal(who.address); !ok {
+		if mayBeNew && s.isLagging() {
+			return who, fmt.Errorf("%w: this node lags and does not know the token, which may be new; ask another", ErrTooStale)
+		}
 		s.auditRefusal(who, string(wire.CodeRateLimited))
 		return who, rateLimited(wait, "this address has sent too many tokens that this node does not know, and this is another: check the token")
 	}
@@ -178,8 +181,8 @@ func (s *Server) refuseCaller(who caller, reason string) *wire.Problem {
 // maxWriteLag is how stale a replica may be to vouch for the token of a command.
 const maxWriteLag = time.Second - tokenCheckAge
 
-// mayMissRevocations reports whether the replica is staler than maxWriteLag.
-func (s *Server) mayMissRevocations() bool {
+// isLagging reports whether the replica is staler than maxWriteLag.
+func (s *Server) isLagging() bool {
 	status := s.node.Status()
 	return status.NeverCaughtUp || !status.StalenessKnown || status.Staleness > maxWriteLag
 }
@@ -188,7 +191,7 @@ func (s *Server) mayMissRevocations() bool {
 // with an empty disk, still forwards commands, and must not do so for a token whose
 // revocation it has yet to apply.
 func (s *Server) confirmToken(ctx context.Context, who caller) error {
-	if who.token != nil && s.mayMissRevocations() {
+	if who.token != nil && s.isLagging() {
 		if err := s.catchUp(ctx); err != nil {
 			return err
 		}

@@ -216,6 +216,7 @@ func fitsDocument(req *http.Request, body []byte, r *reply) error {
 	_, router := document()
 	again := req.Clone(context.Background())
 	again.Body = io.NopCloser(bytes.NewReader(asDocumented(body)))
+	again.GetBody = nil // the validator would get the original body from it
 	route, params, err := router.FindRoute(again)
 	if err != nil {
 		return undocumented(req, r)

@@ -40,6 +40,8 @@ type node struct {
 	panics  bool
 	hub     *watch.Hub
 
+	unapplied []registry.Command // applied by the next Await that succeeds
+
 	missing   int    // so many records are not found
 	onMissing func() // what happens then
 
@@ -204,6 +206,10 @@ func (n *node) Await(ctx context.Context, level api.Consistency) error {
 		return errors.New("a wait without an end")
 	}
 	n.seen = append(n.seen, level)
+	if n.await == nil && n.unapplied != nil {
+		n.apply(n.unapplied...)
+		n.unapplied = nil
+	}
 	return n.await
 }
 
