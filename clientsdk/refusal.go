@@ -38,20 +38,15 @@ func (c *Client) problemOf(endpoint *url.URL, status int, r reply) error {
 	var p wire.Problem
 	if media == wire.TypeProblem && json.Unmarshal(r.body, &p) == nil && p.Code != "" {
 		p.Status = status
-		return explainProblem(&p, Retry{Max: maxRetryAfter}.retryAfter(r.header))
+		return withRetryAfter(&p, Retry{Max: maxRetryAfter}.retryAfter(r.header))
 	}
 	return &StatusError{Endpoint: endpoint.Host, Status: status, Body: strings.Clone(body[:min(len(body), 200)])}
 }
 
-// explainProblem returns the error for a problem of a node that asked for this pause. The
-// node's detail says what to do, but need not name the settings of this client.
-func explainProblem(p *wire.Problem, pause time.Duration) error {
-	switch {
-	case p.Code == wire.CodeRateLimited || p.Code == wire.CodeQuotaExceeded:
+// withRetryAfter returns the error for a problem of a node that asked for this pause.
+func withRetryAfter(p *wire.Problem, pause time.Duration) error {
+	if p.Code == wire.CodeRateLimited || p.Code == wire.CodeQuotaExceeded {
 		return &limitError{p, pause}
-	case strings.Contains(p.Detail, EnvToken):
-	case p.Reason == wire.ReasonNoToken || p.Reason == wire.ReasonPlainText:
-		p.Detail += " (set " + EnvToken + " or " + EnvTokenFile + ")"
 	}
 	return p
 }
@@ -74,7 +69,7 @@ func RetryAfter(err error) time.Duration {
 }
 
 // isLockedOut reports whether a node refuses the client for its token, or for coming in plain
-// text. The request had no effect, and may succeed at another node or with another token.
+// text. The request may succeed at another node, or with another token.
 func isLockedOut(err error) bool {
 	p, ok := errors.AsType[*wire.Problem](err)
 	return ok && (IsDenied(p) || p.Reason == wire.ReasonPlainText)

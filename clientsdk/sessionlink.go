@@ -270,7 +270,7 @@ func problemIn(endpoint *url.URL, frame []byte) error {
 	if err := json.Unmarshal(frame, &p); err != nil || p.Code == "" {
 		return &NoAnswerError{Endpoint: endpoint.Host, Err: fmt.Errorf("this is not an answer of a rollcall node: %.100q", frame)}
 	}
-	return explainProblem(&p, frameRetryAfter)
+	return withRetryAfter(&p, frameRetryAfter)
 }
 
 // writeTimeout is how long one write to a link may take.
