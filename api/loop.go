@@ -185,6 +185,9 @@ func (l *hotLoop) readMore() verdict {
 	switch {
 	case n > 0 || err == nil:
 		return partial
+	case l.held == 0 && l.conn.place.forgivesTimeout(err):
+		l.readWithin(time.Now(), headWithin, 0)
+		return partial
 	case l.held == 0 || l.serverCloses():
 		return gone
 	case l.tooShort() && errors.Is(err, io.EOF):

@@ -15,8 +15,11 @@ import (
 )
 
 const (
-	// handshakeWithin is how long a handshake may take after its first byte.
-	handshakeWithin = 15 * time.Second
+	// handshakeStepWithin is how long a client may take for its hello after the first byte,
+	// and again for the rest of the handshake.
+	handshakeStepWithin = 10 * time.Second
+	// handshakeWithin bounds a whole handshake in a burst, the wait for a turn included.
+	handshakeWithin = 2 * time.Minute
 	// closeNotifyWithin is how long Close waits to send the last record of TLS. It waits at
 	// all only when the client has stopped reading.
 	closeNotifyWithin = 50 * time.Millisecond
@@ -95,8 +98,8 @@ func (l *listener) openConn(c *conn) {
 func (l *listener) negotiate(c *conn) bool {
 	defer l.server.logPanic("the handshake of a connection")
 	first := make([]byte, 1)
-	_ = c.SetDeadline(time.Now().Add(headWithin))
-	if _, err := io.ReadFull(c.Conn, first); err != nil {
+	_ = c.SetReadDeadline(time.Now().Add(headWithin))
+	if _, err := c.place.readPatiently(c.Conn, first); err != nil {
 		return false // such as a health check, which only connects
 	}
 	if first[0] != handshakeRecord {
@@ -116,7 +119,7 @@ func (l *listener) negotiate(c *conn) bool {
 func (l *listener) shakeHands(c *conn, first []byte) error {
 	c.socket = &socket{Conn: c.Conn, from: l, place: c.place, first: first}
 	defer c.socket.endTurn()
-	_ = c.SetDeadline(time.Time{}) // the context also bounds the wait for a turn
+	_ = c.SetReadDeadline(time.Now().Add(handshakeStepWithin))
 	ctx, cancel := context.WithTimeout(l.open, handshakeWithin)
 	defer cancel()
 	secured := tls.Server(c.socket, l.tls)
@@ -124,6 +127,7 @@ func (l *listener) shakeHands(c *conn, first []byte) error {
 		return err
 	}
 	c.place.noteStep()
+	c.socket.secured = true
 	c.Conn, c.socket.http2 = secured, secured.ConnectionState().NegotiatedProtocol == protocolHTTP2
 	return nil
 }
@@ -160,9 +164,10 @@ type socket struct {
 	from  *listener
 	place *place
 
-	// Only the goroutine of the handshake changes these three.
+	// Only the goroutine of the handshake changes these four.
 	first   []byte // was read already
 	hasTurn bool
+	secured bool // the handshake is over
 	http2   bool
 
 	prefaced atomic.Bool // the preface of HTTP/2 has arrived
@@ -187,12 +192,16 @@ func (s *socket) endTurn() {
 		s.hasTurn = false
 		<-s.from.turns
 		s.place.noteStep()
+		_ = s.SetReadDeadline(time.Now().Add(handshakeStepWithin))
 	}
 }
 
 func (s *socket) Read(b []byte) (int, error) {
-	if len(s.first) == 0 {
+	if s.secured {
 		return s.Conn.Read(b)
+	}
+	if len(s.first) == 0 {
+		return s.place.readPatiently(s.Conn, b)
 	}
 	n := copy(b, s.first)
 	s.first = s.first[n:]

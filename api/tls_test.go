@@ -217,7 +217,7 @@ func TestHandshakesEnd(t *testing.T) {
 			sent     string
 			shutDown bool
 			want     time.Duration
-		}{{"", false, 5 * time.Second}, {"\x16\x03", false, 15 * time.Second}, {"\x16\x03", true, 0}} {
+		}{{"", false, 5 * time.Second}, {"\x16\x03", false, 10 * time.Second}, {"\x16\x03", true, 0}} {
 			conn, start := p.dialPlain(), time.Now()
 			sendText(t, conn, c.sent)
 			if c.shutDown {

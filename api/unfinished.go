@@ -2,8 +2,10 @@ package api
 
 import (
 	"container/list"
+	"errors"
 	"net"
 	"net/netip"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +22,8 @@ const (
 	// other connections made lately. A proxy that opens thousands at once is slow with each
 	// of them, but gets on with some all the time.
 	roomPerStep = 32
+	// burstStepWithin is how long such a proxy may take for a step, in place of the usual timeouts.
+	burstStepWithin = time.Minute
 	// shedAtOnce is how many connections of an address shedOldest closes.
 	shedAtOnce = 32
 )
@@ -38,10 +42,11 @@ type unfinished struct {
 
 // backlog holds the unfinished connections of one address.
 type backlog struct {
-	key    netip.Addr
-	places list.List   // of *place, in the order of since
-	steps  int         // made while over the limit; each sweep halves it
-	sweep  *time.Timer // nil unless a sweep is due
+	key      netip.Addr
+	places   list.List   // of *place, in the order of since
+	steps    int         // made while over the limit; each sweep halves it
+	lastStep time.Time   // of those steps
+	sweep    *time.Timer // nil unless a sweep is due
 }
 
 // place is the entry of a connection in a backlog. The methods of a nil *place do nothing.
@@ -174,6 +179,31 @@ func (p *place) noteStep() {
 	p.backlog.places.MoveToBack(p.element) // does nothing if it was removed meanwhile
 	if p.backlog.sweep != nil {
 		p.backlog.steps++
+		p.backlog.lastStep = p.since
+	}
+}
+
+// forgivesTimeout tells whether a read that failed with err should be tried again, because the
+// connection is part of a burst that is still getting on.
+func (p *place) forgivesTimeout(err error) bool {
+	if p == nil || p.left.Load() || !errors.Is(err, os.ErrDeadlineExceeded) {
+		return false
+	}
+	p.owner.mu.Lock()
+	defer p.owner.mu.Unlock()
+	return time.Since(p.backlog.lastStep) < stalledAfter && time.Since(p.since) < burstStepWithin
+}
+
+// readPatiently reads from c, and moves a deadline that the connection's burst makes it miss.
+func (p *place) readPatiently(c net.Conn, b []byte) (int, error) {
+	for {
+		n, err := c.Read(b)
+		if n > 0 || err != nil && !p.forgivesTimeout(err) || len(b) == 0 {
+			return n, err
+		}
+		if err != nil {
+			_ = c.SetReadDeadline(time.Now().Add(headWithin))
+		}
 	}
 }
 

@@ -65,26 +65,31 @@ func TestStalledConnectionsAreClosedOldestFirst(t *testing.T) {
 				honest.beat("a", g.Epoch, uint64(2+i)).is(200)
 			}
 			f.bookmark()
+			time.Sleep(3 * time.Minute)
+			checkOldestClosed(t, flood, c.conns)
 		})
 	}
 }
 
-// TestSlowBurstIsServed: a proxy opens all its connections at once, and takes 4.5 s to send a
-// request on each.
+// TestSlowBurstIsServed: a proxy opens all its connections at once, and takes longer to send a
+// request on each than a single connection may stay silent.
 func TestSlowBurstIsServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := serveHTTPS(t, listenOnPipes(), api.Config{}, true)
 		conns := make([]net.Conn, 2000)
 		for i := range conns {
-			conns[i] = p.dialPlain()
+			if i%200 == 0 {
+				conns[i] = p.dialTLS() // waits in a loop, while the others wait in the listener
+			} else {
+				conns[i] = p.dialPlain()
+			}
 		}
 		for i, conn := range conns {
-			time.Sleep(4500 * time.Millisecond / time.Duration(len(conns)))
+			time.Sleep(10 * time.Millisecond)
 			sendText(t, conn, "GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
 			if resp, err := http.ReadResponse(bufio.NewReader(conn), nil); err != nil || resp.StatusCode != 200 {
 				t.Fatalf("connection %d: %v, %v", i, resp, err)
 			}
-			conn.Close()
 		}
 	})
 }
