@@ -110,6 +110,10 @@ torture: build ## all that breaks it on purpose, at length, as root: SEEDS, HOUR
 bench: build ## how many heartbeats a second, on three processes on this machine (docs/benchmarks.md)
 	deploy/bench.sh
 
+.PHONY: bench-secured
+bench-secured: build ## heartbeats without and with TLS and tokens, in turns; ROUNDS=, DURATION=
+	deploy/bench-secured.sh
+
 .PHONY: soak
 soak: build ## three processes under a mixed load for DURATION (1h); fails where memory, files or goroutines of one grow
 	DURATION='$(or $(DURATION),1h)' deploy/soak.sh

@@ -18,7 +18,7 @@ start() {
 # ready N waits until node N is.
 ready() {
 	tries=0
-	until "$rollcall" healthcheck --addr "http://127.0.0.1:${ports}${1}0" >/dev/null 2>&1; do
+	until "$rollcall" healthcheck --addr "${scheme:-http}://127.0.0.1:${ports}${1}0" >/dev/null 2>&1; do
 		tries=$((tries + 1))
 		test "$tries" -lt 1200 || { echo "n$1 is not ready within 60 s" >&2; exit 1; }
 		sleep 0.05
