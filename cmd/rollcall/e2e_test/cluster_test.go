@@ -55,6 +55,7 @@ type process struct {
 	args             []string
 	binary           string   // rollcall unless set
 	env              []string // beside that of the test
+	token            string   // with which clients come, by https; none and http unless set
 
 	cmd    *exec.Cmd
 	ended  chan struct{} // closed when cmd has ended
@@ -77,7 +78,12 @@ func newProcess(t *testing.T, id string, args ...string) *process {
 	return p
 }
 
-func (p *process) endpoint() string { return "http://" + p.http }
+func (p *process) endpoint() string {
+	if p.token != "" {
+		return "https://" + p.http
+	}
+	return "http://" + p.http
+}
 
 func (p *process) log() string {
 	text, _ := os.ReadFile(p.logFile)
@@ -258,8 +264,22 @@ func (c cluster) others(than *process) (out cluster) {
 
 // command runs a client command against the cluster.
 func (c cluster) command(args ...string) (out string, code int) {
+	return outputOf(c.clientCommand(args...))
+}
+
+// clientCommand prepares a client command. Variables that the caller adds replace these.
+func (c cluster) clientCommand(args ...string) *exec.Cmd {
 	cmd := exec.Command(rollcall, args...)
 	cmd.Env = append(os.Environ(), "ROLLCALL_ADDR="+strings.Join(c.endpoints(), ","))
+	if len(c) > 0 && c[0].token != "" {
+		cmd.Env = append(cmd.Env, "ROLLCALL_TOKEN="+c[0].token)
+	}
+	return cmd
+}
+
+// outputOf runs a command with further variables, and returns all that it prints.
+func outputOf(cmd *exec.Cmd, env ...string) (out string, code int) {
+	cmd.Env = append(cmd.Env, env...)
 	var text bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &text, &text
 	_ = cmd.Run()

@@ -26,9 +26,9 @@ type compose struct {
 	project string
 }
 
-// up builds the image and brings the cluster up as `make up` does then. The engine
+// newCompose builds the image, and takes the cluster down when the test ends. The engine
 // is the one that DOCKER_HOST names.
-func up(t *testing.T) *compose {
+func newCompose(t *testing.T) *compose {
 	t.Helper()
 	root, err := filepath.Abs("../../..")
 	if err != nil {
@@ -37,6 +37,13 @@ func up(t *testing.T) *compose {
 	c := &compose{t: t, root: root, project: fmt.Sprintf("rollcall-e2e-%d", os.Getpid())}
 	c.make("image")
 	t.Cleanup(func() { c.make("down") })
+	return c
+}
+
+// up brings the cluster up as `make up` does.
+func up(t *testing.T) *compose {
+	t.Helper()
+	c := newCompose(t)
 	started := time.Now()
 	c.make("up", "--old-file=image") // which is not built anew
 	took := time.Since(started)
@@ -58,9 +65,9 @@ func (c *compose) run(name string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-func (c *compose) make(args ...string) {
+func (c *compose) make(args ...string) string {
 	c.t.Helper()
-	c.run("make", append(args, "PROJECT="+c.project, "IMAGE="+c.project+":test")...)
+	return c.run("make", append(args, "PROJECT="+c.project, "IMAGE="+c.project+":test")...)
 }
 
 // container finds the container of a service.

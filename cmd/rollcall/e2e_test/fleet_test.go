@@ -109,6 +109,16 @@ func (f *fleet) died(h *holder, a answer) {
 		h.id, h.seq, time.Since(h.acked), a, a.problem.Certificate))
 }
 
+// restartAt lets the holders go on with their leases at other endpoints.
+func (f *fleet) restartAt(endpoints []string) {
+	f.land()
+	ctx, cancel := context.WithCancel(context.Background())
+	f.endpoints, f.cancel = endpoints, cancel
+	for i, h := range f.holders {
+		f.running.Go(func() { f.keep(ctx, h, i) })
+	}
+}
+
 // land ends the renewing.
 func (f *fleet) land() {
 	f.cancel()

@@ -16,7 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-var web = &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 4_096}}
+var web = &http.Client{Transport: webTransport{plain: &http.Transport{MaxIdleConnsPerHost: 4_096}}}
 
 // answer is what a node said. A node that said nothing has status 0.
 type answer struct {

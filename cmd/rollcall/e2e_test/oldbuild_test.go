@@ -21,11 +21,15 @@ const firstRelease = "459531a"
 func oldBuild(t *testing.T) (binary, version string) {
 	t.Helper()
 	commit := oldCommit(t)
-	source, binary := t.TempDir(), filepath.Join(t.TempDir(), "rollcall")
+	version = "old-" + commit[:12]
+	binary = filepath.Join(filepath.Dir(rollcall), version)
+	if _, err := os.Stat(binary); err == nil { // an earlier test has built it
+		return binary, version
+	}
+	source := t.TempDir()
 	archive := filepath.Join(source, "source.tar")
 	mustRun(t, repository, "git", "archive", "--output", archive, commit)
 	mustRun(t, source, "tar", "-xf", archive)
-	version = "old-" + commit[:12]
 	mustRun(t, source, "go", "build", "-ldflags", "-s -w -X main.version="+version, "-o", binary, "./cmd/rollcall")
 	return binary, version
 }

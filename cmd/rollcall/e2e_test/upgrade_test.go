@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
 )
 
 // TestRollingUpgradeUnderClients replaces an older build by this one, one node after
@@ -47,18 +48,21 @@ func TestRollingUpgradeUnderClients(t *testing.T) {
 	u.replace(last, rollcall)
 	c.versions(t, is, c...)
 	u.probe(last, "new nodes only")
-	u.awaitRules()
+	c.awaitRules(t)
 	u.check()
 	u.refuse(followers[0], old)
 }
 
+// latestRules is the rules level of this build.
+const latestRules = 2
+
 // awaitRules waits until the cluster follows the rules that only the new build knows.
-func (u *upgrade) awaitRules() {
-	u.t.Helper()
-	eventually(u.t, 30*time.Second, "all nodes follow the new rules", func() bool {
-		for _, p := range u.c {
+func (c cluster) awaitRules(t *testing.T) {
+	t.Helper()
+	eventually(t, 30*time.Second, "all nodes follow the new rules", func() bool {
+		for _, p := range c {
 			var view wire.Cluster
-			if !get(p.endpoint(), wire.PathCluster, &view).ok() || view.RulesLevel == 0 {
+			if !get(p.endpoint(), wire.PathCluster, &view).ok() || view.RulesLevel < latestRules {
 				return false
 			}
 		}
@@ -106,7 +110,7 @@ func newUpgrade(t *testing.T, c cluster) *upgrade {
 		u.watchers = append(u.watchers, v)
 	}
 	for i := range 6 {
-		u.carried = append(u.carried, carry(t, at, fmt.Sprint("carried-", i), i%2 == 0))
+		u.carried = append(u.carried, carry(t, clientsdk.Config{Endpoints: at, Session: i%2 == 0}, fmt.Sprint("carried-", i)))
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var working sync.WaitGroup

@@ -118,9 +118,9 @@ type carried struct {
 	session bool
 }
 
-func carry(t *testing.T, endpoints []string, id string, session bool) *carried {
+func carry(t *testing.T, config clientsdk.Config, id string) *carried {
 	t.Helper()
-	client, err := clientsdk.New(clientsdk.Config{Endpoints: endpoints, Session: session})
+	client, err := clientsdk.New(config)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,7 +135,7 @@ func carry(t *testing.T, endpoints []string, id string, session bool) *carried {
 		<-lease.Done()
 		client.Close()
 	})
-	return &carried{lease: lease, epoch: lease.Epoch(), session: session}
+	return &carried{lease: lease, epoch: lease.Epoch(), session: config.Session}
 }
 
 // check wants the lease of the beginning.
