@@ -185,6 +185,7 @@ func newClusterRestoreCmd() *cobra.Command {
 	cmd.Long = "Replace everything that the cluster has by a backup. Every lease in the backup is alive again, with its old epoch and a\n" +
 		"fresh TTL; all later changes are lost. New revisions, epochs and offsets are greater than all that were ever used, and\n" +
 		"every watch begins again. The command and the node both check the file first; if it is damaged, nothing changes.\n" +
+		"The cluster keeps its tokens and revocations, and gets the tokens that only the backup has.\n" +
 		"If standard input is a terminal, the command asks first. Otherwise it goes on, unless standard input has a line other\n" +
 		"than yes."
 	c.confirmation.addFlags(cmd)
@@ -216,6 +217,9 @@ func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *clusterClient, nam
 	var got wire.Restored
 	if err := json.Unmarshal(body, &got); err != nil {
 		return fmt.Errorf("decode the answer: %w", err)
+	}
+	if got.Backup.ClusterID != current.ClusterID && c.hasPin() {
+		fmt.Fprintln(cmd.ErrOrStderr(), "The tokens of the backup are valid here, also those that were revoked after it was made: check rollcall token list.")
 	}
 	return c.printDone(cmd, body, nil, "Restored: %s and %s%s.\n",
 		formatCount(got.Backup.Leases, "lease"), formatCount(got.Backup.Messages, "message"), ifWide(c.wantsWide(), "; the cluster goes on at revision %d", got.Revision))

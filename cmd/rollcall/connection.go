@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
@@ -30,6 +31,7 @@ type connection struct {
 	token     string
 	tokenFile string
 	timeout   time.Duration
+	log       *slog.Logger // of the SDK; nil logs nothing
 
 	// clusterWide is set before addFlags by commands that work in no namespace. They get no
 	// flag --ns from it, and ignore ROLLCALL_NS.
@@ -56,6 +58,9 @@ func (c *connection) addFlags(cmd *cobra.Command) {
 		}
 		if err := c.readTokenPipe(); err != nil {
 			return err
+		}
+		if c.tokenFile != "" { // the SDK waits for a new token in the file, and only its log says so
+			c.log = slog.New(slog.NewTextHandler(newImpatientWriter(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: slog.LevelWarn}))
 		}
 		if !f.Changed("addr") && c.hasPin() {
 			c.addr = []string{withHTTPS(clientsdk.DefaultEndpoint)}
@@ -126,6 +131,7 @@ func (c *connection) clientConfig() clientsdk.Config {
 		TokenFile:      c.tokenFile,
 		CACert:         c.caCert,
 		RequestTimeout: c.timeout,
+		Logger:         c.log,
 		Retry:          clientsdk.Retry{Tries: max(3, len(c.addr))},
 	}
 }

@@ -106,21 +106,27 @@ func (c *doctorCommand) queryNodes(ctx context.Context, clients map[string]*clus
 	}
 	for _, n := range e.unaskedNodes() {
 		addr := scheme + n.HTTPAddr
-		if clients[addr] != nil { // it has a finding already
-			continue
-		}
 		r, err := c.openEndpoint(addr)
 		if err != nil {
 			continue
 		}
 		v := queryEndpoint(ctx, addr, r)
 		v.knownAs = n.ID
-		if v.err == nil || n.Gossip == "alive" || explainRefusal(v.err) != nil { // that a dead node does not answer is no finding of its own
+		e.refused[n.ID] = explainRefusal(v.err) != nil
+		switch {
+		case e.refused[n.ID] && c.namesEndpoint(addr): // it has its finding already
+		case v.err == nil || n.Gossip == "alive" || e.refused[n.ID]: // that a dead node does not answer is no finding of its own
 			e.addReport(v)
 		}
 		r.close()
 	}
 	return e
+}
+
+// namesEndpoint reports whether the user named this URL, with or without scheme and port.
+func (c *doctorCommand) namesEndpoint(addr string) bool {
+	credentials, err := c.clientConfig().Credentials()
+	return err == nil && slices.Contains(credentials.Endpoints(), addr)
 }
 
 // reachedOverTLS reports whether a node with a secret has answered over TLS. Without a secret
@@ -229,9 +235,12 @@ func (v *endpointReport) readHeader(h http.Header, at time.Time) {
 type examination struct {
 	reports []*endpointReport
 	nodes   map[string]*endpointReport // by node id
+	refused map[string]bool            // by node id: it answers, but TLS or the token fails
 }
 
-func newExamination() *examination { return &examination{nodes: make(map[string]*endpointReport)} }
+func newExamination() *examination {
+	return &examination{nodes: make(map[string]*endpointReport), refused: make(map[string]bool)}
+}
 
 func (e *examination) addReport(v *endpointReport) {
 	e.reports = append(e.reports, v)

@@ -234,6 +234,8 @@ func (e *examination) checkMembers(c *wire.Cluster) (out []finding) {
 		}
 		found := fmt.Sprintf("gossip sees %s (%s) as %s", n.ID, n.Role, n.Gossip)
 		switch {
+		case e.refused[n.ID]:
+			out = append(out, finding{verdictWarn, "node", found, "check that it has the secret of the others, and the right time"})
 		case e.isRunning(n):
 			out = append(out, finding{verdictWarn, "node", found + ", but it runs", "let its gossip port through, for TCP and for UDP"})
 		case e.lacksLeader(): // without a quorum no node can be removed

@@ -54,9 +54,7 @@ func reportError(w io.Writer, err error) int {
 	var exit *exitError
 	if err != nil && (!errors.As(err, &exit) || exit.err != nil) {
 		fmt.Fprintln(w, "rollcall:", hideCredentials(errorText(err)))
-		if refused := refusalsByReason[reasonOf(err)]; refused != nil {
-			fmt.Fprintf(w, "The node %s: %s.\n", refused.found, refused.advice)
-		} else if clientsdk.IsUnreachable(err) && explainRefusal(err) == nil { // errors of TLS have their advice
+		if clientsdk.IsUnreachable(err) && explainRefusal(err) == nil { // errors of TLS have their advice
 			fmt.Fprintln(w, "Is a node running? Start one here with rollcall dev, or name the endpoints of a cluster with --addr or ROLLCALL_ADDR.")
 		}
 		if answer, ok := errors.AsType[*clientsdk.StatusError](err); ok {

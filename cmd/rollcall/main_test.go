@@ -18,6 +18,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/rollcall/rollcall/cmd/internal/node"
+	"github.com/rollcall/rollcall/cmd/internal/secret"
 )
 
 func TestMain(m *testing.M) {
@@ -28,12 +29,22 @@ func TestMain(m *testing.M) {
 
 // TestScripts runs the scripts in testdata/script with the real commands. Each
 // script has a node of its own.
-func TestScripts(t *testing.T) {
+func TestScripts(t *testing.T) { runScripts(t, "testdata/script", "") }
+
+// TestSecuredScripts does the same with nodes that have the secret in cluster.secret. $NODE is
+// the address of the node, without a scheme.
+func TestSecuredScripts(t *testing.T) {
+	for _, mode := range []string{"require", "permit"} {
+		t.Run(mode, func(t *testing.T) { runScripts(t, "testdata/secured/"+mode, mode) })
+	}
+}
+
+func runScripts(t *testing.T, dir, secretMode string) {
 	testscript.Run(t, testscript.Params{
-		Dir:                 "testdata/script",
+		Dir:                 dir,
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
-		Setup:               startNode,
+		Setup:               func(env *testscript.Env) error { return startNode(env, secretMode) },
 		Cmds:                map[string]func(*testscript.TestScript, bool, []string){"await": awaitSuccess, "capture": captureOutput},
 	})
 }
@@ -69,11 +80,19 @@ func awaitSuccess(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-func startNode(env *testscript.Env) error {
+// startNode starts the node of a script. It has no secret if secretMode is empty.
+func startNode(env *testscript.Env, secretMode string) error {
+	scheme, security := "http://", node.Security{}
+	if secretMode != "" {
+		scheme, security = "https://", node.Security{SecretFile: env.WorkDir + "/cluster.secret", SecretMode: secretMode}
+		if err := createSecretFile(security.SecretFile, []byte(secret.New())); err != nil {
+			return err
+		}
+	}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	n, err := node.Open(node.Config{
-		Registry: registry, NodeID: "dev", DataDir: env.WorkDir + "/.node", Version: "test",
+		Registry: registry, NodeID: "dev", DataDir: env.WorkDir + "/.node", Version: "test", Security: security,
 		HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0",
 	})
 	if err != nil {
@@ -86,7 +105,8 @@ func startNode(env *testscript.Env) error {
 		cancel()
 		<-stopped
 	})
-	env.Setenv("ROLLCALL_ADDR", "http://"+n.HTTPAddr())
+	env.Setenv("ROLLCALL_ADDR", scheme+n.HTTPAddr())
+	env.Setenv("NODE", n.HTTPAddr())
 	env.Setenv("GORACE", "atexit_sleep_ms=20") // under the race detector each of many programs would wait a second
 	ready, done := context.WithTimeout(ctx, 30*time.Second)
 	defer done()

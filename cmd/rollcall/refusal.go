@@ -13,8 +13,8 @@ import (
 	"github.com/rollcall/rollcall/cmd/internal/secret"
 )
 
-// refusal explains why a node and this program do not accept each other. Failed commands
-// print its advice, and doctor makes a finding of it.
+// refusal explains why a node and this program do not accept each other. Doctor makes
+// a finding of it.
 type refusal struct {
 	check  string // name of doctor's check
 	found  string // a sentence about the node, without its subject
