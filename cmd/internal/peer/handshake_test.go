@@ -114,23 +114,49 @@ func TestSilentDiallersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, n1, n2 := pair(t)
 		n1.HandleCall("echo", echoCall)
-		for range handshakesMax {
+		for range 2 * handshakesMax {
 			raw(t, m.Host("h3"), n1.Addr())
+			synctest.Wait()
 		}
-		synctest.Wait()
-		if err := n2.Call(t.Context(), n1.Addr(), "", "echo", nil, nil); err == nil {
-			t.Error("one more hello was heard")
+		if n := n1.conns.count(); n != handshakesMax {
+			t.Errorf("%d connections are open", n)
+		}
+		if err := n2.Call(t.Context(), n1.Addr(), "", "echo", nil, nil); err != nil {
+			t.Errorf("silent diallers keep a node out: %v", err)
 		}
 		<-time.After(helloTimeout)
 		synctest.Wait()
-		if err := n2.Call(t.Context(), n1.Addr(), "", "echo", nil, nil); err != nil {
-			t.Errorf("silent diallers still hold their places: %v", err)
-		}
-		synctest.Wait() // the connection of the caller has been closed by now
 		if left := n1.conns.count(); left != 0 {
 			t.Errorf("%d connections are left", left)
 		}
 	})
+}
+
+func TestASlowHelloOutlastsManyStalledOnes(t *testing.T) {
+	for name, stalled := range map[string]struct{ host, sends string }{
+		"silent on the same host": {"h2", ""},
+		"begun on another host":   {"h3", helloMagic},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m, n1, _ := pair(t)
+				text, err := hello{kind: kindCall, helloBody: helloBody{From: identity("n2")}}.append(nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				slow := raw(t, m.Host("h2"), n1.Addr())
+				say(t, slow, string(text[:helloHeader]))
+				for range 2 * handshakesMax {
+					synctest.Wait()
+					_, _ = io.WriteString(raw(t, m.Host(stalled.host), n1.Addr()), stalled.sends)
+				}
+				say(t, slow, string(text[helloHeader:]))
+				if a, err := readAnswer(slow); err != nil || !a.accepted {
+					t.Errorf("answer %+v, error %v", a, err)
+				}
+			})
+		})
+	}
 }
 
 func TestDialGivesUpOnASilentAcceptor(t *testing.T) {

@@ -109,7 +109,7 @@ const (
 	// helloTimeout is how long each side waits for the hello of the other.
 	helloTimeout = 5 * time.Second
 	// handshakesMax is how many connections may exchange hellos at the same time.
-	// Further incoming ones are closed.
+	// A further one displaces one of them; see arrivals.
 	handshakesMax = 200
 	// connsMax is how many connections a port may have, including those that it has
 	// dialled. Further incoming ones are closed.
@@ -149,6 +149,7 @@ type Port struct {
 	cancel     context.CancelFunc
 	running    sync.WaitGroup
 	handshakes chan struct{} // one element for each handshake in progress
+	arrivals   arrivals
 	conns      connSet
 	raft       *raftLayer
 	rules      rulesBook
@@ -261,31 +262,6 @@ func (p *Port) pauseAccept(last time.Duration, cause error) time.Duration {
 	return next
 }
 
-// admitConn serves a connection in a goroutine, or closes it if there are too many.
-func (p *Port) admitConn(conn net.Conn) {
-	select {
-	case p.handshakes <- struct{}{}:
-	default:
-		p.warnAbout(conn.RemoteAddr().String(), "too many peers connect at the same time", "limit", handshakesMax)
-		_ = conn.Close()
-		return
-	}
-	if p.conns.count() >= connsMax {
-		p.warnAbout(conn.RemoteAddr().String(), "too many connections of peers", "limit", connsMax)
-		_ = conn.Close()
-		<-p.handshakes
-		return
-	}
-	owned, ok := p.conns.add(conn)
-	if !ok {
-		<-p.handshakes
-		return
-	}
-	if !p.startGoroutine(func() { p.serveConn(owned) }) {
-		<-p.handshakes
-	}
-}
-
 // startGoroutine starts a goroutine that Close waits for. It returns false if the port
 // is closed.
 func (p *Port) startGoroutine(f func()) bool {
@@ -301,7 +277,7 @@ func (p *Port) startGoroutine(f func()) bool {
 // serveConn reads the hello and serves the connection according to its kind.
 func (p *Port) serveConn(raw net.Conn) {
 	conn, h, err := p.greetAccepted(raw)
-	<-p.handshakes
+	p.endHandshake(raw)
 	if err != nil {
 		p.log.Debug("a peer's hello failed", "from", raw.RemoteAddr(), "error", err)
 		p.logFault(raw.RemoteAddr().String(), err)

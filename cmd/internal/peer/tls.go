@@ -46,6 +46,7 @@ func (p *Port) secureAccepted(raw net.Conn, self Identity) (net.Conn, error) {
 	if _, err := io.ReadFull(raw, conn.peeked); err != nil {
 		return nil, fmt.Errorf("read hello: %w", err)
 	}
+	p.arrivals.markBegun(raw)
 	isTLS := string(conn.peeked[:len(tlsRecordStart)]) == tlsRecordStart
 	switch {
 	case isTLS && p.peers != nil:
