@@ -155,8 +155,13 @@ func rateLimited(wait time.Duration, detail string) error {
 }
 
 // bearerToken returns the token in an Authorization header, and false for another scheme.
-func bearerToken(header string) (string, bool) {
+// While tokens are optional, it also returns false for a token that is not rollcall's: a
+// client that sends one for its proxy must keep its leases when the nodes get their secret.
+func (s *Server) bearerToken(header string) (string, bool) {
 	scheme, token, _ := strings.Cut(header, " ")
+	if s.access.Mode == AccessOptional && !strings.HasPrefix(strings.TrimSpace(token), wire.TokenPrefix) && !containsToken(token) {
+		return "", false
+	}
 	return strings.TrimSpace(token), strings.EqualFold(scheme, "Bearer")
 }
 
@@ -171,7 +176,7 @@ func (s *Server) authenticateRequest(r *request) (err error) {
 	if len(headers) > 1 {
 		return invalid("Authorization", "Authorization: want it once")
 	}
-	if text, ok := bearerToken(r.http.Header.Get("Authorization")); ok {
+	if text, ok := s.bearerToken(r.http.Header.Get("Authorization")); ok {
 		r.caller, err = s.authenticate(r.http.Context(), r.caller, text)
 		return err
 	}
@@ -235,9 +240,9 @@ type hotAccess struct {
 	header     []byte // the Authorization header that who.token came in
 }
 
-// admitHot is authenticate and authorize for a loop. While the header stays the same it does
-// not allocate, and looks at the replica only every tokenCheckAge. It never waits and records
-// no refusal: when it returns false, package http answers the request.
+// admitHot is authenticate and authorize for a loop. While the header stays the same, a heartbeat
+// does not allocate, and looks at the replica only every tokenCheckAge. It never waits for a leader
+// and records no refusal: when it returns false, package http answers the request.
 func (s *Server) admitHot(a *hotAccess, remote net.Addr, encrypted bool, kind hotKind, authorization []byte, ns, id string) bool {
 	if s.access.Mode == AccessOpen {
 		return true
@@ -248,7 +253,7 @@ func (s *Server) admitHot(a *hotAccess, remote net.Addr, encrypted bool, kind ho
 	// In constant time, because the clients behind a proxy share connections.
 	if subtle.ConstantTimeCompare(authorization, a.header) != 1 {
 		a.who.token, a.header = nil, append(a.header[:0], authorization...)
-		if text, ok := bearerToken(string(authorization)); ok {
+		if text, ok := s.bearerToken(string(authorization)); ok {
 			a.who.token, _ = s.findToken(text)
 		}
 	}
@@ -261,7 +266,7 @@ func (s *Server) admitHot(a *hotAccess, remote net.Addr, encrypted bool, kind ho
 			return false
 		}
 	case s.whyInvalid(t) != "", t.whyForbidden(op.permission, ns, id) != "",
-		op.commits && s.isLagging(), s.chargeRequest(t, op) != nil:
+		op.commits && (s.isLagging() || s.recheckToken(t).reason != ""), s.chargeRequest(t, op) != nil:
 		return false
 	}
 	s.noteUnsecured(a.who, id)

@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// tokenCheckAge is how long loops and sessions rely on a look at the replica.
+	// tokenCheckAge is how long renewals and open watches rely on a look at the replica.
 	tokenCheckAge = 250 * time.Millisecond
 	// tokenSweepEvery is how often the tokens of watches, long polls and sessions are checked.
 	tokenSweepEvery = 500 * time.Millisecond
@@ -195,7 +195,17 @@ func (s *Server) confirmToken(ctx context.Context, who caller) error {
 		if err := s.catchUp(ctx); err != nil {
 			return err
 		}
-		s.recheckToken(who.token)
+	}
+	return s.recheckCaller(who)
+}
+
+// recheckCaller is checkCaller with a new look at the replica. The node may have caught up
+// since the last one, however recent that is, and applied a revocation of any age.
+func (s *Server) recheckCaller(who caller) error {
+	if who.token != nil {
+		if reason := s.recheckToken(who.token).reason; reason != "" {
+			return s.refuseCaller(who, reason)
+		}
 	}
 	return s.checkCaller(who)
 }

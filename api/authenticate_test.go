@@ -138,6 +138,42 @@ func (g *guardedServer) authorizeCode(token, id string) wire.Code {
 	return ""
 }
 
+func TestReadThatCatchesUpSeesTheRevocationOfItsToken(t *testing.T) {
+	testGuarded(t, api.Config{}, func(_ *testing.T, g *guardedServer) {
+		for _, path := range []string{wire.PathTokens, wire.PathAlive, "/v1/mailboxes/a/messages", wire.PathSnapshot} {
+			token := g.addRole(wire.RoleAdmin)
+			g.node.lagBehind(&registry.RevokeToken{ID: token.ID})
+			g.do("GET", path+"?consistency=leader", "", showing(token)).refusesCaller(wire.ReasonRevokedToken)
+		}
+	})
+}
+
+// A node that has just caught up may have applied a revocation that is months old.
+func TestCommandReliesOnNoEarlierLookAtItsToken(t *testing.T) {
+	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
+		token := g.addRole(wire.RoleAdmin)
+		g.do("PUT", "/v1/leases/a", "{}", showing(token)).is(201)
+		s := g.dialSession(showing(token))
+		g.node.do(&registry.RevokeToken{ID: token.ID})
+		s.request(wire.OpRegister, object{"id": "a"}).refused(t, wire.CodeUnauthenticated, "")
+
+		token = g.addRole(wire.RoleAdmin)
+		g.do("PUT", "/v1/leases/b", "{}", showing(token)).is(201)
+		g.node.do(&registry.RevokeToken{ID: token.ID})
+		g.do("PUT", "/v1/leases/b", "{}", showing(token)).refusesCaller(wire.ReasonRevokedToken)
+	})
+}
+
+func TestTokenOfAProxyCostsNoLeaseWhileTokensAreOptional(t *testing.T) {
+	testGuarded(t, api.Config{Access: api.AccessConfig{Mode: api.AccessOptional}}, func(t *testing.T, g *guardedServer) {
+		ofProxy, epoch := header("Authorization", "Bearer for-the-proxy"), g.addLease("a")
+		g.do("POST", "/v1/leases/a/heartbeat", fmt.Sprintf(`{"epoch":%d,"seq":1}`, epoch), ofProxy).is(200)
+		g.expectMetric(`rollcall_unsecured_requests_total{reason="no_token"} 1`)
+		g.dialSession(ofProxy).request(wire.OpHeartbeat, object{"id": "a", "epoch": epoch, "seq": 2}).ok(t)
+		g.do("GET", wire.PathAlive, "", header("Authorization", "Bearer rc_mistyped")).refusesCaller(wire.ReasonUnknownToken)
+	})
+}
+
 func TestUnknownTokensShareTheirQuestionsToTheLeader(t *testing.T) {
 	testGuarded(t, api.Config{Rates: api.Rates{Refusals: -1}}, func(t *testing.T, g *guardedServer) {
 		var callers sync.WaitGroup

@@ -152,7 +152,7 @@ func TestOptionalTokensNameUnsecuredClients(t *testing.T) {
 		g.dialSession().register("b")
 		g.do("GET", "/healthz", "").is(200)
 		g.do("PUT", "/v1/leases/c", "", showing(g.addRole(wire.RoleReader))).is(403)
-		g.do("PUT", "/v1/leases/c", "", header("Authorization", "Bearer wrong")).is(401)
+		g.do("PUT", "/v1/leases/c", "", header("Authorization", "Bearer rc_wrong")).is(401)
 		g.expectMetric(`rollcall_unsecured_requests_total{reason="no_token"} 3`)
 		list := func() wire.UnsecuredClients {
 			return into[wire.UnsecuredClients](g.do("GET", wire.PathUnsecured, "", showing(g.first)).is(200))

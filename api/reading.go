@@ -65,7 +65,12 @@ func (s *Server) prepareReading(r *request) error {
 	if err := s.awaitRevision(r.http.Context(), r.reading.minRevision); err != nil {
 		return err
 	}
-	return s.judgeStaleness(r)
+	if err := s.judgeStaleness(r); err != nil {
+		return err
+	}
+	err := s.recheckCaller(r.caller)
+	r.refused = err != nil
+	return err
 }
 
 // refuseWhenCrowded returns ErrOverloaded while renewals leave no time for other requests.
