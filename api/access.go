@@ -204,8 +204,11 @@ func (s *Server) authorizeRequest(r *request) error {
 	return s.authorize(r.caller, op, r.ns, r.param)
 }
 
-// tokenPattern matches the text of a token, also one whose end is cut off.
-var tokenPattern = regexp.MustCompile(wire.TokenPrefix + `[a-z0-9]{1,16}_[a-z2-7]{40}[a-z0-9_]*`)
+// secretPrefix begins the secret of the nodes, which a user may mistake for a token.
+const secretPrefix = "rcsecret_"
+
+// tokenPattern matches the text of a token or a secret, also one whose end is cut off.
+var tokenPattern = regexp.MustCompile(`(?:` + wire.TokenPrefix + `[a-z0-9]{1,16}_|` + secretPrefix + `)[a-z2-7]{40}[a-z0-9_]*`)
 
 // redactTokens removes tokens from a text that a client has sent.
 func redactTokens(text string) string { return tokenPattern.ReplaceAllLiteralString(text, "[token]") }
@@ -224,7 +227,7 @@ func (s *Server) refuseTokenInURL(r *http.Request) *wire.Problem {
 		return nil
 	}
 	s.auditRefusal(caller{address: clientAddress(r.RemoteAddr)}, reasonTokenInURL)
-	const detail = "a token must not be in a URL, which proxies and browsers record: revoke it, and send a new one as Authorization: Bearer TOKEN"
+	const detail = "a token must not be in a URL, nor a secret, since proxies and browsers record it: replace it, and send tokens as Authorization: Bearer TOKEN"
 	if s.access.Mode == AccessOptional || r.Header.Get("Authorization") != "" {
 		return invalid(fieldQuery, detail)
 	}
@@ -274,7 +277,7 @@ func (s *Server) admitHot(a *hotAccess, remote net.Addr, encrypted bool, kind ho
 }
 
 func containsToken(text string) bool {
-	return strings.Contains(text, wire.TokenPrefix) && tokenPattern.MatchString(text)
+	return (strings.Contains(text, wire.TokenPrefix) || strings.Contains(text, secretPrefix)) && tokenPattern.MatchString(text)
 }
 
 // getAccess tells callers who they are and what they may do.
