@@ -80,6 +80,7 @@ func TestTokenInURLIsRefusedAndNeverEchoed(t *testing.T) {
 			{"GET", "/v1/alive?prefix=" + strings.ReplaceAll(text, "_", "%5F")},
 			{"PUT", "/v1/leases/" + text},
 			{"DELETE", "/v1/tokens/" + text},
+			{"DELETE", "/v1/tokens/rcsecret_" + strings.TrimPrefix(text, "rc_first_")},
 		} {
 			g.http.CloseIdleConnections() // a loop reads the first request of a connection
 			said.Write(g.do(request[0], request[1], "", showing(g.first)).is(400).body)
@@ -91,6 +92,17 @@ func TestTokenInURLIsRefusedAndNeverEchoed(t *testing.T) {
 			t.Errorf("the token was repeated:\n%s", all)
 		}
 		g.addLease("rc_worker_1")
+	})
+}
+
+func TestNewTokenStoresNoTextOfAnother(t *testing.T) {
+	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
+		text := g.first.Text()
+		for _, body := range []string{`{"role":"reader","name":%q}`, `{"role":"service","ids":[%q]}`} {
+			if got := g.do("POST", wire.PathTokens, fmt.Sprintf(body, text), showing(g.first)).is(400).body; strings.Contains(string(got), text[10:30]) {
+				t.Errorf("the token was repeated: %s", got)
+			}
+		}
 	})
 }
 

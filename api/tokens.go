@@ -214,10 +214,21 @@ func isRole(text string) string {
 	return ""
 }
 
-func isTokenName(text string) string { return isWords(text, 0, wire.MaxTokenName) }
+// pastedToken is the complaint about a token or a secret in a member that is stored.
+const pastedToken = "this is a token or a secret, which lists and backups would show: leave it out"
+
+func isTokenName(text string) string {
+	if containsToken(text) {
+		return pastedToken
+	}
+	return isWords(text, 0, wire.MaxTokenName)
+}
 
 // isIDPattern is the rule of what a token is bound to: an id, or a prefix of ids and a star.
 func isIDPattern(text string) string {
+	if containsToken(text) {
+		return pastedToken
+	}
 	if prefix, star := strings.CutSuffix(text, "*"); star && isPrefix(prefix) == "" || isID(text) == "" {
 		return ""
 	}
