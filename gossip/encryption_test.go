@@ -158,7 +158,9 @@ type damagingConn struct{ net.Conn }
 
 func (c damagingConn) Write(b []byte) (int, error) {
 	if len(b) > labelHeader { // the label is a write of its own
-		b[streamHeader] = 0
+		damaged := append([]byte(nil), b...)
+		damaged[streamHeader] = 0
+		return c.Conn.Write(damaged)
 	}
 	return c.Conn.Write(b)
 }

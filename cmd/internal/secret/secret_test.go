@@ -163,7 +163,7 @@ func TestKeysPrintNothingSecret(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, key := range [][]byte{private.admin, private.gossip, scalar, []byte(golden)} {
-		for _, form := range []string{string(key), fmt.Sprint(key), hex.EncodeToString(key), base64.StdEncoding.EncodeToString(key)} {
+		for _, form := range []string{string(key), fmt.Sprintf("%d", key), hex.EncodeToString(key), base64.StdEncoding.EncodeToString(key)} {
 			if strings.Contains(out.String(), form) {
 				t.Errorf("%q was printed", form)
 			}
