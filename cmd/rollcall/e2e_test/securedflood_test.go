@@ -27,17 +27,10 @@ func TestLeasesAreRenewedDuringFloods(t *testing.T) {
 	p := startSecured(t, 1, s)[0]
 	f := launch(t, []string{p.endpoint()}, 50, 10*time.Second, 500*time.Millisecond)
 
-	t.Run("headers that never end", func(t *testing.T) {
-		conns := openUnfinished(t, p.http, trustCA(t, s.caPEM), 2_000)
-		f.checkAlive(t)
-		deadline := time.Now().Add(time.Minute)
-		for i, conn := range conns {
-			conn.SetDeadline(deadline)
-			if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Fatalf("the node keeps connection %d open", i)
-			}
-		}
-	})
+	unfinished := openUnfinished(t, p.http, trustCA(t, s.caPEM), 2_000)
+	f.checkAlive(t)
+	cluster{p}.must(t, "register", "newcomer") // on a new connection
+
 	t.Run("wrong tokens", func(t *testing.T) {
 		var slowed atomic.Bool
 		floodDuringRenewals(t, f, 100_000, func(ctx context.Context) error {
@@ -63,6 +56,13 @@ func TestLeasesAreRenewedDuringFloods(t *testing.T) {
 			return nil
 		})
 	})
+	deadline := time.Now().Add(3 * time.Minute)
+	for i, conn := range unfinished {
+		conn.SetDeadline(deadline)
+		if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Fatalf("the node keeps the unfinished connection %d open", i)
+		}
+	}
 	f.checkAlive(t)
 	if lines := strings.Count(p.log(), "\n"); lines > 5_000 {
 		t.Errorf("the floods made the node log %d lines", lines)
