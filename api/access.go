@@ -71,10 +71,14 @@ func clientAddress(remote string) netip.Addr {
 // error is a *wire.Problem. It may wait for a leader. PermissionRenewBatch covers no ids:
 // ask for PermissionRenew for each lease.
 func (s *Server) Authorize(ctx context.Context, from netip.Addr, token, permission, ns, id string) (tokenID string, err error) {
+	return s.authorizeToken(ctx, caller{address: from.Unmap()}, token, permission, ns, id)
+}
+
+// authorizeToken is Authorize for a caller whose connection is known.
+func (s *Server) authorizeToken(ctx context.Context, who caller, token, permission, ns, id string) (tokenID string, err error) {
 	if s.access.Mode == AccessOpen {
 		return "", nil
 	}
-	who := caller{address: from.Unmap()}
 	if token != "" {
 		who, err = s.authenticate(ctx, who, token)
 	}

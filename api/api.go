@@ -243,8 +243,14 @@ func (s *Server) Close(ctx context.Context) error {
 // hold connections for ever. Its owner serves it on a [Server.Listener], and
 // shuts it down.
 func (s *Server) HTTPServer() *http.Server {
-	h := &http.Server{
-		Handler:           s.Handler(),
+	h := s.newHTTPServer(s.Handler())
+	h.RegisterOnShutdown(s.loops.beginClose)
+	return h
+}
+
+func (s *Server) newHTTPServer(handler http.Handler) *http.Server {
+	return &http.Server{
+		Handler:           handler,
 		ReadHeaderTimeout: headWithin,
 		ReadTimeout:       bodyWithin,
 		WriteTimeout:      answerWithin,
@@ -255,6 +261,4 @@ func (s *Server) HTTPServer() *http.Server {
 		HTTP2:             http2Config(),
 		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
 	}
-	h.RegisterOnShutdown(s.loops.beginClose)
-	return h
 }

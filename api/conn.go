@@ -66,7 +66,7 @@ func (c *conn) Read(b []byte) (n int, err error) {
 
 func (c *conn) Write(b []byte) (int, error) {
 	if !c.answers.Swap(true) {
-		if complaint, ok := unreadComplaint(b); ok {
+		if complaint, ok := unreadComplaint(b); ok && !c.from.integration {
 			_, err := c.Conn.Write(c.server.unreadAnswer(complaint))
 			return len(b), err
 		}

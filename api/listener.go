@@ -34,6 +34,10 @@ func (s *Server) Listener(l net.Listener) net.Listener { return s.ListenerWith(l
 //
 // The first Accept starts a goroutine, which starts one for each handshake. Close ends them.
 func (s *Server) ListenerWith(l net.Listener, c ListenerConfig) net.Listener {
+	return s.newListener(l, c)
+}
+
+func (s *Server) newListener(l net.Listener, c ListenerConfig) *listener {
 	own := &listener{
 		Listener: l, server: s, allowPlain: c.AllowPlain, passed: make(chan arrival),
 		turns: make(chan struct{}, runtime.GOMAXPROCS(0)), warnings: loglimit.New(warnEvery, maxWarnings),
@@ -58,6 +62,8 @@ type listener struct {
 	unfinished *unfinished
 	warnings   *loglimit.Limiter
 	passed     chan arrival
+
+	integration bool // the port does not serve the routes of this package
 
 	begin   sync.Once
 	open    context.Context // ends with Close
@@ -126,7 +132,7 @@ func (l *listener) admitConn(raw net.Conn) {
 // assign starts a loop for a new connection. Package http gets the connection when loops
 // are off or closing.
 func (l *listener) assign(c *conn) {
-	if l.server.plain || l.server.loops.enter() != nil {
+	if l.integration || l.server.plain || l.server.loops.enter() != nil {
 		l.passOn(c)
 		return
 	}

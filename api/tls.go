@@ -152,8 +152,12 @@ func (l *listener) refusePlain(c *conn) {
 	_, _ = http.ReadRequest(bufio.NewReader(io.LimitReader(c, loopBuffer)))
 	p := invalid("request", "this node takes only HTTPS, and the request came in plain text: use an address with https://")
 	p.Reason = wire.ReasonPlainText
+	refusal := closingText(p.Detail)
+	if !l.integration {
+		refusal = l.server.closingAnswer(p)
+	}
 	_ = c.SetDeadline(time.Now().Add(closeTimeout))
-	if _, err := c.Conn.Write(l.server.closingAnswer(p)); err == nil && c.CloseWrite() == nil {
+	if _, err := c.Conn.Write(refusal); err == nil && c.CloseWrite() == nil {
 		_, _ = io.CopyN(io.Discard, c, maxRefusedBytes)
 	}
 }
