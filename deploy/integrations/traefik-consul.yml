@@ -1,0 +1,12 @@
+providers:
+  consulCatalog:
+    watch: true
+    stale: true
+    exposedByDefault: false # only instances with the tag traefik.enable=true
+    strictChecks: [passing]
+    endpoint:
+      address: 127.0.0.1:8500
+      # With a secret:
+      #scheme: https
+      #token: READER_TOKEN
+      #tls: {ca: ca.pem}

@@ -1,0 +1,9 @@
+//go:build pinned
+
+package interop
+
+// No build has this file. It keeps the modules of the published tests in go.mod.
+import (
+	_ "github.com/hashicorp/consul/api"
+	_ "github.com/hashicorp/consul/sdk/testutil"
+)

@@ -1,0 +1,42 @@
+package interop
+
+import (
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// TestPublished runs each test that published.txt names against a node of its own. Each runs in
+// its own process, because a test that panics would end the others.
+func TestPublished(t *testing.T) {
+	dir := programDir(t)
+	tests := filepath.Join(dir, "api.test")
+	runGo(t, "test", "-vet=off", "-c", "-o", tests, "github.com/hashicorp/consul/api")
+	runGo(t, "build", "-o", dir, "./consul")
+	rollcall := findRollcall(t)
+
+	for line := range strings.Lines(readFile(t, "published.txt")) {
+		name, reason, _ := strings.Cut(strings.TrimSpace(line), ": ")
+		if name == "" || strings.HasPrefix(name, "#") {
+			continue
+		}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cmd := exec.Command(tests, "-test.v", "-test.timeout=3m", "-test.run=^"+name+"$")
+			cmd.Env = []string{"PATH=" + dir, "ROLLCALL_BIN=" + rollcall, "TMPDIR=" + t.TempDir()}
+			output, err := cmd.CombinedOutput()
+			says := func(text string) bool { return strings.Contains(string(output), text) }
+			switch passed := err == nil && says("--- PASS: "+name+" "); {
+			case says("--- SKIP"), says("Failed to start server"), !passed && !says("--- FAIL: "+name+" "):
+				t.Errorf("the test was skipped, is missing or could not run (%v):\n%s", err, output)
+			case passed && reason != "":
+				t.Error("the test passes: remove its reason from published.txt and docs/reference/consul.md")
+			case !passed && reason == "":
+				t.Errorf("the test fails:\n%s", output)
+			case !passed:
+				t.Log("fails as listed:", reason)
+			}
+		})
+	}
+}
