@@ -56,7 +56,7 @@ func (s *State) applyCommand(c Command) Result {
 	case *RenewNamed:
 		return s.applyRenewNamed(c)
 	case *Grant:
-		return s.applyGrant(c)
+		return s.grantLease(c, true)
 	case *Patch:
 		return s.applyPatch(c)
 	case *Leave:
@@ -87,6 +87,8 @@ func (s *State) applyCommand(c Command) Result {
 		return s.unchangedResult(s.applyRevokeToken(c))
 	case *SetQuotas:
 		return s.unchangedResult(s.applySetQuotas(c))
+	case *Txn:
+		return s.unchangedResult(s.applyTxn(c))
 	case *Check:
 		s.check = checkpoint{s.index, s.Digest()}
 	}

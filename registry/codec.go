@@ -274,7 +274,7 @@ func (c *Grant) append(dst []byte) []byte {
 	return appendString(append(dst, boolBit(c.IfAbsent, 1)), c.Key)
 }
 
-func (r *reader) grant() Command {
+func (r *reader) grant() *Grant {
 	c := &Grant{NS: r.string(), ID: r.string(), Spec: r.spec(), TTL: r.uvarint32()}
 	c.IfAbsent = r.flags(1) != 0
 	c.Key = r.string()

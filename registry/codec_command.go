@@ -30,6 +30,8 @@ const (
 	kindRevokeToken
 	kindSetQuotas
 	kindEvictBy
+	kindGrantDraining
+	kindTxn
 )
 
 // commandHead is the length of a command's length and kind.
@@ -63,6 +65,9 @@ func beatBytes(commands []Command) (n int) {
 func appendCommand(dst []byte, c Command) []byte {
 	switch c := c.(type) {
 	case *Grant:
+		if c.Draining {
+			return c.append(append(dst, byte(kindGrantDraining)))
+		}
 		return c.append(append(dst, byte(kindGrant)))
 	case *Renew:
 		return append(appendString(append(dst, byte(kindRenew)), c.NS), c.Beats...)
@@ -101,6 +106,8 @@ func appendCommand(dst []byte, c Command) []byte {
 		return appendToken(append(dst, byte(kindCreateToken)), &c.Token)
 	case *RevokeToken:
 		return c.append(append(dst, byte(kindRevokeToken)))
+	case *Txn:
+		return c.append(append(dst, byte(kindTxn)))
 	case *SetQuotas:
 		return c.Quotas.append(append(dst, byte(kindSetQuotas)))
 	}
@@ -193,6 +200,12 @@ func (r *reader) command() Command {
 		return r.revokeToken()
 	case kindSetQuotas:
 		return &SetQuotas{Quotas: r.quotas()}
+	case kindGrantDraining:
+		c := r.grant()
+		c.Draining = true
+		return c
+	case kindTxn:
+		return r.txn()
 	case kindEvictBy:
 		return &Evict{NS: r.string(), ID: r.string(), By: r.string()}
 	}

@@ -27,6 +27,8 @@ type Grant struct {
 	TTL    uint32 // milliseconds
 	// IfAbsent refuses to take over a live id (If-None-Match: *).
 	IfAbsent bool
+	// Draining makes the lease begin in that state. It must be false below TxnRules.
+	Draining bool
 	// Key is the Idempotency-Key, "" for none. It is checked before anything else.
 	Key string
 }

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// applyGrant creates a lease, or takes over the live lease of the id.
-func (s *State) applyGrant(c *Grant) Result {
+// grantLease creates a lease, or takes over the live lease of the id.
+func (s *State) grantLease(c *Grant, checkQuota bool) Result {
 	old, alive := s.findID(c.NS, c.ID)
 	if c.Key != "" {
 		if r, known := s.repeatedGrant(c, old, alive); known {
@@ -19,7 +19,7 @@ func (s *State) applyGrant(c *Grant) Result {
 	if alive {
 		return s.takeOver(c, old)
 	}
-	if s.overLeaseQuota(c.NS) {
+	if checkQuota && s.overLeaseQuota(c.NS) {
 		return s.unchangedResult(OverQuota)
 	}
 	s.nextRevision()
@@ -77,11 +77,15 @@ func (s *State) presentLease(code Code, slot uint32) Result {
 // addLease adds a new lease to the slab and to every index. replaced is the epoch that it
 // took over, or 0.
 func (s *State) addLease(c *Grant, epoch, replaced uint64) *Lease {
+	state := Alive
+	if c.Draining && s.rules >= TxnRules {
+		state = Draining
+	}
 	slot := s.leases.takeSlot()
 	*s.leases.at(slot) = lease{
 		packed: pack(c.ID, origin{c.Key, replaced}, &c.Spec), epoch: epoch, granted: s.wall, renewed: s.wall,
-		revision: s.revision, born: s.entry.moment, ttl: c.TTL, group: s.groups.countLease(c.NS, c.Spec.Service, Alive),
-		port: c.Spec.Port, state: Alive, box: s.mail.mailboxNumber(c.NS, c.ID),
+		revision: s.revision, born: s.entry.moment, ttl: c.TTL, group: s.groups.countLease(c.NS, c.Spec.Service, state),
+		port: c.Spec.Port, state: state, box: s.mail.mailboxNumber(c.NS, c.ID),
 	}
 	s.indexLease(slot)
 	s.postings.addLease(slot)

@@ -21,7 +21,8 @@ import (
 //     were given back; tombstones do not count against MailLimits.TotalBytes, and
 //     mailboxes do; a mailbox that is forgotten leaves its gap behind; certificates
 //     say when the lease was last renewed.
-//   - Level 2: tokens; quotas of namespaces; the certificate of an eviction names a token.
+//   - Level 2: tokens; quotas of namespaces; the certificate of an eviction names a token;
+//     transactions; leases that drain from their grant on.
 const LatestRules = 2
 
 // ErrNewerRules is returned for entries and records of a rules level that this

@@ -292,6 +292,15 @@ func commandSize(c registry.Command) int {
 		return namedSize(c.NS, c.ID)
 	case *registry.Leave:
 		return namedSize(c.NS, c.ID)
+	case *registry.Txn:
+		size := commandOverhead
+		for _, want := range c.If {
+			size += commandOverhead + len(want.NS) + len(want.ID)
+		}
+		for _, step := range c.Then {
+			size += commandSize(step)
+		}
+		return size
 	case *registry.Evict:
 		return namedSize(c.NS, c.ID) + len(c.By)
 	case *registry.CreateToken:

@@ -1,0 +1,92 @@
+package registry
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+// TxnRules is the rules level from which Txn and Grant.Draining may be proposed.
+const TxnRules = 2
+
+// Txn changes several leases at once, if none that its proposer has read changed since. The
+// codes are OK and, without any effect, Superseded (a condition is false), OverQuota and
+// RulesTooOld. A namespace that has room for one lease takes all grants of a Txn.
+type Txn struct {
+	If []Condition
+	// Then has commands of the types Grant, Patch and Leave. Their results are dropped, so
+	// the conditions must make sure that they succeed.
+	Then []Command
+}
+
+// Condition is true if the live lease of an id has that Lease.Revision, or with 0 if the id
+// has no live lease.
+type Condition struct {
+	NS, ID   string
+	Revision uint64
+}
+
+func (*Txn) command() {}
+
+// Grants tells whether the transaction has a Grant.
+func (c *Txn) Grants() bool {
+	return slices.ContainsFunc(c.Then, func(step Command) bool { _, ok := step.(*Grant); return ok })
+}
+
+func (s *State) applyTxn(c *Txn) Code {
+	if s.rules < TxnRules {
+		return RulesTooOld
+	}
+	for _, want := range c.If {
+		var revision uint64
+		if slot, alive := s.findID(want.NS, want.ID); alive {
+			revision = s.leases.at(slot).revision
+		}
+		if revision != want.Revision {
+			return Superseded
+		}
+	}
+	for _, step := range c.Then {
+		if g, ok := step.(*Grant); ok && s.overLeaseQuota(g.NS) {
+			if _, alive := s.findID(g.NS, g.ID); !alive {
+				return OverQuota
+			}
+		}
+	}
+	for _, step := range c.Then {
+		if g, ok := step.(*Grant); ok {
+			s.grantLease(g, false)
+		} else {
+			s.applyCommand(step)
+		}
+	}
+	return OK
+}
+
+func (c *Txn) append(dst []byte) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(c.If)))
+	for _, want := range c.If {
+		dst = binary.AppendUvarint(appendString(appendString(dst, want.NS), want.ID), want.Revision)
+	}
+	dst = binary.AppendUvarint(dst, uint64(len(c.Then)))
+	for _, step := range c.Then {
+		dst = appendCommand(dst, step)
+	}
+	return dst
+}
+
+// txnKinds are the kinds of the commands in a Txn.
+var txnKinds = []commandKind{kindGrant, kindGrantDraining, kindPatch, kindLeave}
+
+func (r *reader) txn() Command {
+	c := &Txn{}
+	for n := r.count(3); n > 0 && !r.bad; n-- {
+		c.If = append(c.If, Condition{NS: r.string(), ID: r.string(), Revision: r.uvarint()})
+	}
+	for n := r.count(4); n > 0 && !r.bad; n-- {
+		if len(r.data) == 0 || !slices.Contains(txnKinds, commandKind(r.data[0])) {
+			return nil
+		}
+		c.Then = append(c.Then, r.command())
+	}
+	return c
+}
