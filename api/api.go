@@ -129,6 +129,7 @@ type Server struct {
 	metrics *metrics
 	streams *longLived
 	pages   *pages
+	targets *targetLists
 
 	access      AccessConfig
 	rates       *rateLimits
@@ -203,7 +204,7 @@ func New(c Config) (*Server, error) {
 		unsecured:  unsecuredClients{byAddress: make(map[netip.Addr]*wire.UnsecuredClient)},
 		watchQuota: watchQuota{limit: c.Limits.NamespaceWatches, open: make(map[string]int)},
 	}
-	s.snapshots = newSnapshots(s)
+	s.snapshots, s.targets = newSnapshots(s), newTargetLists()
 	s.streams.lastWriteTimeout, s.sessions.lastWriteTimeout = closingWriteTimeout, drainTimeout
 	s.lobby.room.lastWriteTimeout = closingWriteTimeout
 	s.loops.wakeReaders = true

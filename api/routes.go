@@ -75,6 +75,7 @@ var (
 	freshness = []string{paramConsistency, paramMinRevision, paramMaxStale}
 	aliveOnly = []string{paramService, paramTag, paramMeta, paramPrefix, paramState, paramFlapping, paramFields, paramAt, paramAtRevision}
 	watchOnly = []string{paramService, paramID, paramPrefix, paramTag, paramAfter, paramWait, paramRestart, paramLastEventID}
+	targeted  = []string{paramService, paramTag, paramState}
 	paged     = []string{paramLimit, paramCursor}
 )
 
@@ -126,6 +127,14 @@ func Routes() []Route {
 		{
 			Method: http.MethodGet, Path: wire.PathServices, operation: opFind, Kind: Read,
 			Query: slices.Concat(inNS, freshness, paged), handle: (*Server).getServices,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathPrometheus, operation: opFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, targeted), handle: (*Server).getPrometheusTargets,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathTraefik, operation: opFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, targeted), handle: (*Server).getTraefikServices,
 		},
 
 		{

@@ -11,6 +11,8 @@ const (
 	PathHeartbeats = "/v1/heartbeats"
 	PathAlive      = "/v1/alive"
 	PathServices   = "/v1/services"
+	PathPrometheus = "/v1/sd/prometheus"
+	PathTraefik    = "/v1/sd/traefik"
 	PathCluster    = "/v1/cluster"
 	PathNodes      = "/v1/cluster/nodes"
 	PathTransfer   = "/v1/cluster/transfer"

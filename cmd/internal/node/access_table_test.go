@@ -67,6 +67,8 @@ var routeRows = []accessRow{
 	{"GET /v1/leases/{id}/history?ns=shop", "", allRoles, inNamespace, 200},
 	{"GET /v1/watch?ns=shop&after=0&wait_ms=0", "", allRoles, inNamespace, 200},
 	{"GET /v1/services?ns=shop", "", allRoles, inNamespace, 200},
+	{"GET /v1/sd/prometheus?ns=shop", "", allRoles, inNamespace, 200},
+	{"GET /v1/sd/traefik?ns=shop", "", allRoles, inNamespace, 200},
 
 	{"POST /v1/mailboxes/{id}/messages?ns=shop", `{"body":1}`, holderRoles, inNamespace, 201},
 	{"POST /v1/mailboxes/{id}/messages?ns=shop", `{"body":1,"from":"web-2"}`, holderRoles, ownID, 201},
