@@ -1,0 +1,244 @@
+package dns
+
+import (
+	"encoding/binary"
+	"net/netip"
+	"time"
+
+	"github.com/miekg/dns"
+)
+
+// Sizes on the wire. Those of records are lower bounds, which say how many can fit at most.
+const (
+	headerSize     = 12
+	aRecordSize    = 16
+	aaaaRecordSize = 28
+	srvRecordSize  = 21
+)
+
+// The priorities of SRV records. Clients prefer the lower one.
+const (
+	readyPriority   = 1
+	unreadyPriority = 2
+)
+
+type transport string
+
+const (
+	overUDP transport = "udp"
+	overTCP transport = "tcp"
+)
+
+// answerPacket returns the answer to a packet, or nil if the packet is not a query. Two
+// servers that answered answers could keep each other busy for ever.
+func (s *Server) answerPacket(packet []byte, over transport) []byte {
+	const responseBit = 0x80
+	if len(packet) < headerSize || packet[2]&responseBit != 0 {
+		return nil
+	}
+	began := time.Now()
+	var query, reply dns.Msg
+	if err := query.Unpack(packet); err != nil {
+		reply.MsgHdr = dns.MsgHdr{Id: binary.BigEndian.Uint16(packet), Response: true, Rcode: dns.RcodeFormatError}
+	} else {
+		s.answerQuery(&reply, &query, over)
+	}
+	packed, err := reply.Pack()
+	if err != nil {
+		s.logFailure("cannot encode a DNS answer", err)
+		return nil
+	}
+	s.metrics.countAnswer(&reply, over, time.Since(began))
+	return packed
+}
+
+func (s *Server) answerQuery(reply, query *dns.Msg, over transport) {
+	reply.SetReply(query)
+	opt := query.IsEdns0()
+	size := dns.MinMsgSize
+	if over == overTCP {
+		size = dns.MaxMsgSize
+	} else if opt != nil {
+		size = max(size, min(int(opt.UDPSize()), s.cfg.UDPSize))
+	}
+	switch {
+	case query.Opcode != dns.OpcodeQuery:
+		reply.Rcode = dns.RcodeNotImplemented
+	case !isWellFormed(query):
+		reply.Rcode = dns.RcodeFormatError
+	case opt != nil && opt.Version() != 0:
+		reply.Rcode = dns.RcodeBadVers
+	default:
+		reply.Rcode = s.answerQuestion(reply, query.Question[0], size)
+	}
+	reply.Authoritative = reply.Rcode == dns.RcodeSuccess || reply.Rcode == dns.RcodeNameError
+	if reply.Authoritative && len(reply.Answer) == 0 {
+		reply.Ns = []dns.RR{s.soaRecord(s.cfg.Zone)}
+	}
+	if opt != nil {
+		reply.SetEdns0(uint16(s.cfg.UDPSize), opt.Do())
+	}
+	truncateReply(reply, size, over)
+}
+
+// isWellFormed tells whether a query has one whole question and at most one OPT record.
+func isWellFormed(query *dns.Msg) bool {
+	options := 0
+	for _, rr := range query.Extra {
+		if rr.Header().Rrtype == dns.TypeOPT {
+			options++
+		}
+	}
+	return len(query.Question) == 1 && query.Question[0].Qclass != 0 && options <= 1
+}
+
+// truncateReply cuts a reply to size, glue first. Missing glue does not set TC (RFC 2181,
+// section 9). Nothing sets it over TCP, where clients take it for a failure.
+func truncateReply(reply *dns.Msg, size int, over transport) {
+	required := len(reply.Answer) + len(reply.Ns)
+	reply.Truncate(size)
+	reply.Truncated = over == overUDP && len(reply.Answer)+len(reply.Ns) < required
+	reply.Compress = true
+}
+
+// answerQuestion adds the records to reply and returns the response code.
+func (s *Server) answerQuestion(reply *dns.Msg, q dns.Question, size int) int {
+	if q.Qclass != dns.ClassINET && q.Qclass != dns.ClassANY || q.Qtype == dns.TypeAXFR || q.Qtype == dns.TypeIXFR {
+		return dns.RcodeRefused
+	}
+	switch name := parseName(q.Name, s.zone); name.kind {
+	case outsideZone:
+		return dns.RcodeRefused
+	case unknownName:
+		return dns.RcodeNameError
+	case serviceName:
+		return s.answerService(reply, q, name, size)
+	case zoneApex:
+		s.answerApex(reply, q)
+	case addressName:
+		if rr := s.addressRecord(q.Name, name.addr); q.Qtype == rr.Header().Rrtype || q.Qtype == dns.TypeANY {
+			reply.Answer = []dns.RR{rr}
+		}
+	case emptyName:
+	}
+	return dns.RcodeSuccess
+}
+
+func (s *Server) answerApex(reply *dns.Msg, q dns.Question) {
+	switch q.Qtype {
+	case dns.TypeSOA, dns.TypeANY:
+		reply.Answer = []dns.RR{s.soaRecord(q.Name)}
+	case dns.TypeNS:
+		name := nameOfAddress(s.self, s.cfg.Zone)
+		reply.Answer = []dns.RR{&dns.NS{Hdr: s.recordHeader(q.Name, dns.TypeNS), Ns: name}}
+		reply.Extra = []dns.RR{s.addressRecord(name, s.self)}
+	}
+}
+
+func (s *Server) answerService(reply *dns.Msg, q dns.Question, name parsedName, size int) int {
+	if !s.catalog.servesNamespace(name.namespace) {
+		return dns.RcodeRefused
+	}
+	// The status is read first: a later one could vouch for a replica that was still behind.
+	status := s.cfg.Node.Status()
+	if status.CheckDiscovery(false) != nil {
+		return dns.RcodeServerFailure
+	}
+	found, isParent := s.catalog.findEndpoints(name)
+	switch {
+	case found != nil:
+		s.addRecords(reply, q, found, size)
+	case name.parentOfSRV: // says nothing about who is alive
+	case status.CheckDiscovery(true) != nil:
+		return dns.RcodeServerFailure
+	case !isParent:
+		return dns.RcodeNameError
+	}
+	return dns.RcodeSuccess
+}
+
+// addRecords adds the records of a service. Of a large one it adds more than fit into size,
+// so that truncateReply sets TC, but a number that depends on size alone.
+func (s *Server) addRecords(reply *dns.Msg, q dns.Question, e *endpoints, size int) {
+	switch chooseType(q.Qtype, e) {
+	case dns.TypeA:
+		s.addAddresses(reply, q.Name, e.a.drawInstances(size/aRecordSize))
+	case dns.TypeAAAA:
+		s.addAddresses(reply, q.Name, e.aaaa.drawInstances(size/aaaaRecordSize+1))
+	case dns.TypeSRV:
+		s.addSRV(reply, q.Name, e.srv.drawInstances(size/srvRecordSize+1))
+	case dns.TypeCNAME:
+		for _, in := range e.cname.drawInstances(1) {
+			// The TTL is 0, because a cached CNAME would hide the SRV records of its name.
+			header := dns.RR_Header{Name: q.Name, Rrtype: dns.TypeCNAME, Class: dns.ClassINET}
+			reply.Answer = append(reply.Answer, &dns.CNAME{Hdr: header, Target: in.host})
+		}
+	}
+}
+
+// chooseType returns the type of the records that answer a question. ANY gets one type
+// (RFC 8482). A CNAME cannot stand beside addresses, so it is used only where there are none.
+func chooseType(asked uint16, e *endpoints) uint16 {
+	switch asked {
+	case dns.TypeA, dns.TypeAAAA, dns.TypeCNAME, dns.TypeANY:
+	default:
+		return asked
+	}
+	switch {
+	case e.a.isEmpty() && e.aaaa.isEmpty():
+		return dns.TypeCNAME
+	case asked == dns.TypeCNAME:
+		return dns.TypeNone
+	case asked != dns.TypeANY:
+		return asked
+	case e.a.isEmpty():
+		return dns.TypeAAAA
+	}
+	return dns.TypeA
+}
+
+func (s *Server) addAddresses(reply *dns.Msg, name string, instances []*instance) {
+	for _, in := range instances {
+		reply.Answer = append(reply.Answer, s.addressRecord(name, in.addr))
+	}
+}
+
+// addSRV adds SRV records, and as glue the address of each target in the zone.
+func (s *Server) addSRV(reply *dns.Msg, name string, instances []*instance) {
+	glued := make(map[netip.Addr]bool, len(instances))
+	for _, in := range instances {
+		srv := &dns.SRV{Hdr: s.recordHeader(name, dns.TypeSRV), Priority: readyPriority, Weight: in.weight, Port: in.port, Target: in.host}
+		if !in.ready {
+			srv.Priority = unreadyPriority
+		}
+		if in.addr.IsValid() {
+			srv.Target = nameOfAddress(in.addr, s.cfg.Zone)
+			if !glued[in.addr] {
+				glued[in.addr] = true
+				reply.Extra = append(reply.Extra, s.addressRecord(srv.Target, in.addr))
+			}
+		}
+		reply.Answer = append(reply.Answer, srv)
+	}
+}
+
+func (s *Server) recordHeader(name string, rrtype uint16) dns.RR_Header {
+	return dns.RR_Header{Name: name, Rrtype: rrtype, Class: dns.ClassINET, Ttl: uint32(s.cfg.TTL / time.Second)}
+}
+
+func (s *Server) addressRecord(name string, addr netip.Addr) dns.RR {
+	if addr.Is4() {
+		return &dns.A{Hdr: s.recordHeader(name, dns.TypeA), A: addr.AsSlice()}
+	}
+	return &dns.AAAA{Hdr: s.recordHeader(name, dns.TypeAAAA), AAAA: addr.AsSlice()}
+}
+
+// soaRecord has a TTL and a minimum of 0, so that no resolver remembers that a service was
+// missing. The other numbers are for secondary servers, of which there are none.
+func (s *Server) soaRecord(name string) dns.RR {
+	return &dns.SOA{
+		Hdr: dns.RR_Header{Name: name, Rrtype: dns.TypeSOA, Class: dns.ClassINET},
+		Ns:  nameOfAddress(s.self, s.cfg.Zone), Mbox: "hostmaster." + s.cfg.Zone,
+		Serial: 1, Refresh: 3600, Retry: 600, Expire: 86400,
+	}
+}

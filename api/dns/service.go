@@ -1,0 +1,177 @@
+package dns
+
+import (
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/miekg/dns"
+
+	"github.com/rollcall/rollcall/registry"
+)
+
+// weightKey is the key in a lease's meta for the weight of its SRV record.
+const weightKey = "weight"
+
+// target is where an instance listens. It has addr or host, or neither if DNS cannot
+// express the address of the lease.
+type target struct {
+	addr netip.Addr
+	host string // fully qualified
+	port uint16
+}
+
+// parseTarget reads the address of a lease, which is free text. A port in the address
+// counts if the lease has none.
+func parseTarget(address string, port uint16) target {
+	if host, text, err := net.SplitHostPort(address); err == nil {
+		if n, err := strconv.ParseUint(text, 10, 16); err == nil {
+			address = host
+			if port == 0 {
+				port = uint16(n)
+			}
+		}
+	}
+	if addr, err := netip.ParseAddr(strings.Trim(address, "[]")); err == nil {
+		return target{addr: addr.Unmap().WithZone(""), port: port}
+	}
+	if isHostName(address) {
+		return target{host: dns.CanonicalName(address), port: port}
+	}
+	return target{}
+}
+
+type instance struct {
+	target
+	weight uint16
+	ready  bool
+}
+
+// service is a copy of the listed instances of a service. Queries share it.
+type service struct {
+	byTag      map[string]*tagged // by the tag in lower case; "" has all instances
+	tagParents map[string]bool    // "2" if there is a tag "v1.2"
+	size       int                // leases and tags that were read
+}
+
+// tagged has the instances with one tag. The first query for the tag sorts them.
+type tagged struct {
+	instances []*instance
+	once      sync.Once
+	sorted    *endpoints
+}
+
+func newService() *service {
+	return &service{byTag: make(map[string]*tagged), tagParents: make(map[string]bool)}
+}
+
+func (s *service) addInstance(spec *registry.Spec, ready bool) {
+	in := &instance{target: parseTarget(spec.Address, spec.Port), weight: 1, ready: ready}
+	for _, pair := range spec.Meta {
+		if pair.Key == weightKey {
+			if weight, err := strconv.ParseUint(pair.Value, 10, 16); err == nil {
+				in.weight = uint16(weight)
+			}
+		}
+	}
+	s.addToTag("", in)
+	for _, tag := range spec.Tags {
+		s.addToTag(foldCase(tag), in)
+	}
+	s.size += len(spec.Tags)
+}
+
+func (s *service) addToTag(tag string, in *instance) {
+	t := s.byTag[tag]
+	if t == nil {
+		t = new(tagged)
+		s.byTag[tag] = t
+		for parent := range parentNames(tag) {
+			s.tagParents[parent] = true
+		}
+	}
+	t.instances = append(t.instances, in)
+}
+
+// endpointsWithTag returns nil if no instance has the tag.
+func (s *service) endpointsWithTag(tag string) *endpoints {
+	t := s.byTag[tag]
+	if t == nil {
+		return nil
+	}
+	t.once.Do(func() { t.sorted = sortEndpoints(t.instances) })
+	return t.sorted
+}
+
+// endpoints has one instance for each distinct record of a name, by the type of the record.
+type endpoints struct{ a, aaaa, cname, srv pool }
+
+func sortEndpoints(instances []*instance) *endpoints {
+	e := new(endpoints)
+	seen := make(map[target]bool, len(instances))
+	addOnce := func(p *pool, key target, in *instance) {
+		if !seen[key] {
+			seen[key] = true
+			p.addInstance(in)
+		}
+	}
+	for _, ready := range []bool{true, false} { // of two equal records the ready one stays
+		for _, in := range instances {
+			if in.ready != ready {
+				continue
+			}
+			switch {
+			case in.addr.Is4():
+				addOnce(&e.a, target{addr: in.addr}, in)
+			case in.addr.Is6():
+				addOnce(&e.aaaa, target{addr: in.addr}, in)
+			case in.host != "":
+				addOnce(&e.cname, target{host: in.host}, in)
+			}
+			if in.port != 0 {
+				addOnce(&e.srv, in.target, in)
+			}
+		}
+	}
+	return e
+}
+
+// pool has the instances from which the records of an answer are drawn.
+type pool struct{ ready, unready []*instance }
+
+func (p *pool) addInstance(in *instance) {
+	if in.ready {
+		p.ready = append(p.ready, in)
+	} else {
+		p.unready = append(p.unready, in)
+	}
+}
+
+func (p *pool) isEmpty() bool { return len(p.ready)+len(p.unready) == 0 }
+
+// drawInstances returns at most limit instances in random order, the ready ones first.
+func (p *pool) drawInstances(limit int) []*instance {
+	drawn := sampleInstances(p.ready, limit)
+	return append(drawn, sampleInstances(p.unready, limit-len(drawn))...)
+}
+
+// sampleInstances does the first steps of a Fisher-Yates shuffle. It keeps the swaps in a
+// map, so the shared slice stays as it is and the cost does not depend on its length.
+func sampleInstances(from []*instance, limit int) []*instance {
+	sample := make([]*instance, min(limit, len(from)))
+	swapped := make(map[int]*instance, len(sample))
+	at := func(i int) *instance {
+		if in := swapped[i]; in != nil {
+			return in
+		}
+		return from[i]
+	}
+	for i := range sample {
+		j := i + rand.IntN(len(from)-i)
+		sample[i], swapped[j] = at(j), at(i)
+	}
+	return sample
+}
