@@ -148,7 +148,7 @@ func (s *Server) answerService(reply *dns.Msg, q dns.Question, name parsedName, 
 	switch {
 	case found != nil:
 		s.addRecords(reply, q, found, size)
-	case name.parentOfSRV: // says nothing about who is alive
+	case name.isProtocol(): // says nothing about who is alive
 	case status.CheckDiscovery(true) != nil:
 		return dns.RcodeServerFailure
 	case !isParent:

@@ -91,7 +91,7 @@ func parseService(labels []string, namespace string) parsedName {
 	if last := len(labels) - 1; hasUnderscore(labels[last]) {
 		if last > 0 && hasUnderscore(labels[0]) {
 			tag := labels[last][1:]
-			if tag == "tcp" || tag == "udp" {
+			if isProtocolLabel(labels[last]) {
 				tag = ""
 			}
 			p.addSelector(strings.Join(labels[:last], ".")[1:], tag)
@@ -112,6 +112,13 @@ func (p *parsedName) addSelector(service, tag string) {
 		p.selectors = append(p.selectors, selector{service, tag})
 	}
 }
+
+// isProtocol tells whether the name is _tcp.service or _udp.service.
+func (p *parsedName) isProtocol() bool {
+	return len(p.selectors) == 1 && p.selectors[0].tag == "" && isProtocolLabel(p.selectors[0].service)
+}
+
+func isProtocolLabel(label string) bool { return label == "_tcp" || label == "_udp" }
 
 func hasUnderscore(label string) bool { return len(label) > 1 && label[0] == '_' }
 
