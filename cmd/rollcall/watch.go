@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -21,6 +22,7 @@ type watchCommand struct {
 	id, prefix string
 	tags       []string
 	after      uint64
+	hook       hookFlags
 }
 
 func newWatchCmd() *cobra.Command {
@@ -31,10 +33,13 @@ func newWatchCmd() *cobra.Command {
 		Long: "Print who is alive, and then a line for every change as it happens, each once and in order, until Ctrl-C.\n" +
 			"If the connection breaks or its node fails, the watch continues with another node and misses nothing. If the cluster\n" +
 			"no longer keeps the missed events, or was founded anew, the command says so and begins again with who is alive.\n" +
-			"-o wide also prints epochs and revisions; -o json prints one snapshot or event a line.",
-		Example: "  rollcall watch web --tag eu\n  rollcall watch --id web-1 -o json\n  rollcall watch --after 3681569004873729",
-		Args:    requireArgs(0, 1, "[SERVICE]"),
-		RunE:    func(cmd *cobra.Command, args []string) error { return c.watchRegistry(cmd, args) },
+			"-o wide also prints epochs and revisions; -o json prints one snapshot or event a line.\n\n" +
+			"With --exec or --post it hands each event to a command or a URL as JSON, one at a time, and tries again if that fails.\n" +
+			"With --state it goes on after a restart where it stopped. These flags and --on leave out the list of who is alive.",
+		Example: "  rollcall watch web --tag eu\n  rollcall watch --id web-1 -o json\n  rollcall watch --after 3681569004873729\n" +
+			"  rollcall watch web --on expired,evicted,gap --exec ./page-me --state web.state",
+		Args: requireArgs(0, 1, "[SERVICE]"),
+		RunE: func(cmd *cobra.Command, args []string) error { return c.watchRegistry(cmd, args) },
 	}
 	c.connection.addFlags(cmd)
 	c.output.addFlags(cmd)
@@ -43,10 +48,14 @@ func newWatchCmd() *cobra.Command {
 	f.StringVar(&c.prefix, "prefix", "", "only ids that begin with this text")
 	f.StringArrayVar(&c.tags, "tag", nil, "only leases that have this tag before or after the change; may be repeated")
 	f.Uint64Var(&c.after, "after", 0, "begin with the first change after this revision instead of who is alive; 0 begins with the oldest event")
+	c.hook.addFlags(cmd)
 	return cmd
 }
 
 func (c *watchCommand) watchRegistry(cmd *cobra.Command, args []string) error {
+	if c.hook.isUsed() && c.log == nil { // nobody sits in front of a hook, so its log must show a lost connection
+		c.log = slog.New(slog.NewTextHandler(newImpatientWriter(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	}
 	r, err := c.openClient()
 	if err != nil {
 		return err
@@ -62,6 +71,9 @@ func (c *watchCommand) watchRegistry(cmd *cobra.Command, args []string) error {
 	printChange := newChangePrinter(cmd.OutOrStdout(), c.wantsWide()).printChange
 	if c.wantsJSON() {
 		printChange = func(change *clientsdk.Change) error { return printChangeJSON(cmd.OutOrStdout(), change) }
+	}
+	if c.hook.isUsed() {
+		return c.runHook(cmd, r, q, printChange)
 	}
 	return r.watchChanges(cmd.Context(), cmd.ErrOrStderr(), q, printChange)
 }
