@@ -1,0 +1,178 @@
+package consul
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+)
+
+const (
+	maxCheckID = 2 * maxName
+	// minDeregisterAfter is Consul's documented minimum. Clients that ask for less rely on it
+	// for the time until their first pass.
+	minDeregisterAfter = time.Minute
+)
+
+// checkDefinition is a check as clients register it.
+type checkDefinition struct {
+	ID, CheckID, Name, ServiceID        string
+	Status, Notes, Output               string
+	TTL, DeregisterCriticalServiceAfter duration
+
+	HTTP, TCP, UDP, GRPC, H2PING, Script, OSService, AliasNode, AliasService string
+	Args, ScriptArgs                                                         []string
+}
+
+// probes tells whether the agent would have to find out the status by itself.
+func (d checkDefinition) probes() bool {
+	return cmp.Or(d.HTTP, d.TCP, d.UDP, d.GRPC, d.H2PING, d.Script, d.OSService, d.AliasNode, d.AliasService) != "" ||
+		len(d.Args)+len(d.ScriptArgs) > 0
+}
+
+func (d checkDefinition) isEmpty() bool {
+	return d.TTL == 0 && d.DeregisterCriticalServiceAfter == 0 && !d.probes() && cmp.Or(d.CheckID, d.Name, d.Status) == ""
+}
+
+func (s *Server) parseTTLCheck(d checkDefinition) (check, error) {
+	c := check{ID: d.CheckID, Name: d.Name, Status: d.Status, Notes: d.Notes, Type: "ttl", TTL: time.Duration(d.TTL)}
+	if d.DeregisterCriticalServiceAfter > 0 {
+		c.DeregisterAfter = max(time.Duration(d.DeregisterCriticalServiceAfter), minDeregisterAfter)
+	}
+	switch {
+	case d.probes():
+		return c, badRequest("Invalid check: rollcall does not probe services: register a check with only a TTL, and pass it")
+	case c.TTL < s.cfg.MinTTL || c.TTL > s.cfg.MaxTTL:
+		return c, badRequest("Invalid check: TTL must be from %v to %v", s.cfg.MinTTL, s.cfg.MaxTTL)
+	case c.ID == serfHealth || strings.HasPrefix(c.ID, maintenancePrefix):
+		return c, badRequest("Invalid check: the ID %q is reserved", c.ID)
+	}
+	return c, c.validate()
+}
+
+func (c *check) validate() error {
+	if !isText(c.ID, maxCheckID) {
+		return badRequest("Invalid check ID: want 1 to %d bytes without control characters", maxCheckID)
+	}
+	return validateStatus(cmp.Or(c.Status, critical))
+}
+
+func validateStatus(status string) error {
+	if !slices.Contains(statuses, status) {
+		return badRequest("Invalid check status %q: want passing, warning or critical", status)
+	}
+	return nil
+}
+
+func cutOutput(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxOutput)], "") }
+
+func unknownCheck(id string) error {
+	return refuse(http.StatusNotFound, "Unknown check ID %q. Ensure that the check ID is passed, not the check name.", id)
+}
+
+func (s *Server) registerCheck(r *request) error {
+	var d checkDefinition
+	if err := r.decodeBody(&d); err != nil {
+		return err
+	}
+	if d.Name == "" {
+		return badRequest("Missing check name")
+	}
+	d.CheckID = cmp.Or(d.ID, d.CheckID, d.Name)
+	c, err := s.parseTTLCheck(d)
+	if err != nil {
+		return err
+	}
+	key := checkPrefix + leaseID(c.ID)
+	if d.ServiceID != "" {
+		key = serviceKey("", d.ServiceID)
+	}
+	if err := s.admitWrite(r, api.PermissionRegister, idOfKey(key)); err != nil {
+		return err
+	}
+	return s.putRecord(r.Context(), key, func(u *update) error {
+		if u.record == nil && d.ServiceID != "" {
+			return unknownService(d.ServiceID)
+		}
+		u.record, u.restart = cmp.Or(u.record, &record{}), []string{c.ID}
+		u.record.putCheck(c)
+		return nil
+	})
+}
+
+// admitCheckWrite admits a write to the check that the path names, and returns the key of its record.
+func (s *Server) admitCheckWrite(r *request, permission string) (key string, err error) {
+	err = s.admitWriteOn(r, permission, func() (string, bool) {
+		key = s.findCheckKey("", r.name)
+		return idOfKey(key), key != ""
+	})
+	if err == nil && key == "" {
+		err = unknownCheck(r.name)
+	}
+	return key, err
+}
+
+func (s *Server) deregisterCheck(r *request) error {
+	key, err := s.admitCheckWrite(r, api.PermissionLeave)
+	if err != nil {
+		return err
+	}
+	return s.removeCheck(r.Context(), key, r.name)
+}
+
+func (s *Server) removeCheck(ctx context.Context, key, id string) error {
+	return s.updateRecord(ctx, key, func(u *update) error {
+		if strings.HasPrefix(key, checkPrefix) {
+			u.record = nil
+		} else if u.record != nil {
+			u.record.removeCheck(id)
+		}
+		return nil
+	})
+}
+
+func (s *Server) reportWithNote(status string) handler {
+	return func(r *request) error { return s.reportStatus(r, status, r.params.Get("note")) }
+}
+
+func (s *Server) updateCheck(r *request) error {
+	var body struct{ Status, Output string }
+	if err := r.decodeBody(&body); err != nil {
+		return err
+	}
+	if err := validateStatus(body.Status); err != nil {
+		return err
+	}
+	return s.reportStatus(r, body.Status, body.Output)
+}
+
+// reportStatus sets the status of a TTL check and restarts its TTL. If status and output stay the
+// same, that is one renewal and nothing else.
+func (s *Server) reportStatus(r *request, status, output string) error {
+	key, err := s.admitCheckWrite(r, api.PermissionRenew)
+	if err != nil {
+		return err
+	}
+	var first *check // as the first attempt found it
+	return s.updateRecord(r.Context(), key, func(u *update) error {
+		c := u.record.findCheck(r.name)
+		switch {
+		case c == nil:
+			return unknownCheck(r.name)
+		case c.TTL == 0:
+			return badRequest("Check %q has no TTL", r.name)
+		case first == nil:
+			first = new(*c)
+		}
+		u.restart = []string{c.ID}
+		// If a concurrent report of the same status won, this one counts as the earlier of the two.
+		if overtaken := !c.Expired && c.Status == status && c.Output != first.Output; !overtaken {
+			c.Status, c.Output, c.Expired = status, cutOutput(output), false
+		}
+		return nil
+	})
+}

@@ -1,0 +1,132 @@
+// Package consul serves a subset of the HashiCorp Consul HTTP API from the registry. It is
+// written from the public documentation of that API; docs/reference/consul.md lists the subset.
+//
+//	request.go, routes.go    admit a request and find its handler
+//	register.go, checks.go   writes, each a change of one record (record.go)
+//	update.go                commits a record together with its leases
+//	upkeep.go                updates records when time has passed or a lease has changed
+//	mirror.go                follows the registry's events, and has the indexes
+//	query.go, filter.go      blocking queries, shared answers and filters
+//	reads.go, shapes.go      what the answers contain
+//
+// All state is in leases of the registry, so every node can take every request. The package
+// opens no port, and its goroutines belong to [Server.Run].
+package consul
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// The defaults of Config.
+const (
+	DefaultDatacenter = "dc1"
+	DefaultNodeName   = "rollcall"
+)
+
+// Node is the part of api.Node that this package uses.
+type Node interface {
+	Do(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, error)
+	Beat(ctx context.Context, ns, id string, epoch, seq uint64) (registry.BeatResult, uint64, error)
+	View(func(r *registry.Replica, mono time.Duration))
+	Await(ctx context.Context, level api.Consistency) error
+	AwaitRevision(ctx context.Context, revision uint64) error
+	Status() api.Status
+	Cluster(ctx context.Context) (wire.Cluster, error)
+}
+
+// Access admits requests. An *api.Server is one.
+type Access interface {
+	AuthorizeRequest(ctx context.Context, r *http.Request, token, permission, ns, id string) (tokenID string, err error)
+}
+
+// Config configures a Server. A field that is zero takes the default beside it. The three
+// names must be the same on all nodes.
+type Config struct {
+	Node   Node
+	Access Access
+
+	Datacenter string // DefaultDatacenter
+	Namespace  string // whose leases are served; wire.DefaultNS
+	// NodeName names the shared node: the catalog node of all leases and of everything that
+	// is registered under /v1/agent. DefaultNodeName.
+	NodeName string
+
+	MinTTL, MaxTTL time.Duration // of checks; wire.MinTTL, wire.MaxTTL
+	MaxWaiters     int           // blocking queries at once, each with a connection; api.DefaultWatches
+	Logger         *slog.Logger  // discarded
+}
+
+// Validate checks the names.
+func (c Config) Validate() error {
+	for _, s := range [][2]string{{"datacenter", c.Datacenter}, {"namespace", c.Namespace}, {"node", c.NodeName}} {
+		if s[1] != "" && !namePattern.MatchString(s[1]) {
+			return fmt.Errorf("consul-%s is %q: want %s", s[0], s[1], nameRule)
+		}
+	}
+	return nil
+}
+
+// Server is the http.Handler of the Consul API.
+type Server struct {
+	cfg     Config
+	node    Node
+	mirror  *mirror
+	answers *answers
+	mux     *http.ServeMux
+	waiters chan struct{} // has an element for each query that blocks
+	writers chan struct{} // has an element for each write under way
+	stopped chan struct{} // closed when the context of Run has ended
+}
+
+// New returns a server. Its owner has to call Run.
+func New(c Config) (*Server, error) {
+	if c.Node == nil || c.Access == nil {
+		return nil, errors.New("consul: Config needs Node and Access")
+	}
+	if err := c.Validate(); err != nil {
+		return nil, err
+	}
+	c.Datacenter, c.NodeName = cmp.Or(c.Datacenter, DefaultDatacenter), cmp.Or(c.NodeName, DefaultNodeName)
+	c.Namespace = cmp.Or(c.Namespace, wire.DefaultNS)
+	c.MinTTL, c.MaxTTL = cmp.Or(c.MinTTL, wire.MinTTL), cmp.Or(c.MaxTTL, wire.MaxTTL)
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	s := &Server{
+		cfg: c, node: c.Node, answers: newAnswers(), stopped: make(chan struct{}),
+		waiters: make(chan struct{}, cmp.Or(c.MaxWaiters, api.DefaultWatches)), writers: make(chan struct{}, maxWriters),
+	}
+	s.mirror = newMirror(&s.cfg)
+	s.mux = s.newMux()
+	return s, nil
+}
+
+// Run follows the registry and keeps registrations up to date until ctx ends. Then queries
+// stop blocking. Call it once.
+func (s *Server) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	running.Go(func() { s.mirror.followRegistry(ctx) })
+	running.Go(func() { s.runUpkeep(ctx) })
+	<-ctx.Done()
+	close(s.stopped)
+	running.Wait()
+}
+
+// sleep waits for d, and returns false if ctx ended first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,304 @@
+package consul
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+const (
+	maxName = 255 // bytes of the id of a service or the name of a node
+	maxTags = 256
+	maxMeta = 64
+)
+
+func unknownService(id string) error {
+	return refuse(http.StatusNotFound, "Unknown service ID %q. Ensure that the service ID is passed, not the service name.", id)
+}
+
+// normalize checks a service that a client sent, and fills in its defaults.
+func (s *service) normalize() error {
+	s.ID, s.Weights = cmp.Or(s.ID, s.Service), cmp.Or(s.Weights, defaultWeights)
+	s.Tags, s.Meta, s.Datacenter, s.indexes = listOrEmpty(s.Tags), mapOrEmpty(s.Meta), "", indexes{}
+	switch {
+	case s.Service == "":
+		return badRequest("Missing service name")
+	case !namePattern.MatchString(s.Service):
+		return badRequest("Invalid service name %q: want %s", s.Service, nameRule)
+	case !isText(s.ID, maxName):
+		return badRequest("Invalid service ID: want at most %d bytes without control characters", maxName)
+	case s.Address != "" && !isAddress(s.Address):
+		return badRequest("Invalid service address: want a host that clients can reach")
+	case s.Kind != "":
+		return badRequest("Invalid service kind %q: rollcall has no service mesh", s.Kind)
+	case s.Weights.Passing < 1 || s.Weights.Warning < 0:
+		return badRequest("Invalid Weights: want Passing of at least 1, and Warning of at least 0")
+	case len(s.Tags) > maxTags || len(s.Meta) > maxMeta:
+		return badRequest("Invalid service: want at most %d tags and %d pairs of meta", maxTags, maxMeta)
+	}
+	return nil
+}
+
+func isAddress(text string) bool {
+	return isText(text, wire.MaxAddress) && text != "[::]" && !net.ParseIP(text).IsUnspecified()
+}
+
+// serviceRegistration is the body of /v1/agent/service/register.
+type serviceRegistration struct {
+	service
+	Name, Namespace, Partition string
+	Check                      checkDefinition
+	Checks                     []checkDefinition
+}
+
+func (s *Server) registerService(r *request) error {
+	var body serviceRegistration
+	if err := r.decodeBody(&body); err != nil {
+		return err
+	}
+	body.Service = body.Name
+	replace, err := r.flag("replace-existing-checks")
+	if err := cmp.Or(err, body.normalize(), s.checkScope("", body.Namespace, body.Partition)); err != nil {
+		return err
+	}
+	checks, err := s.parseServiceChecks(r, &body)
+	if err != nil {
+		return err
+	}
+	key := serviceKey("", body.ID)
+	if err := s.admitWrite(r, api.PermissionRegister, idOfKey(key)); err != nil {
+		return err
+	}
+	return s.putRecord(r.Context(), key, func(u *update) error {
+		u.putService("", &body.service)
+		if body.Address == "" {
+			u.record.Host, _, _ = net.SplitHostPort(r.RemoteAddr)
+		}
+		for _, c := range checks {
+			u.record.putCheck(c)
+			u.restart = append(u.restart, c.ID)
+		}
+		if replace {
+			u.record.Checks = slices.DeleteFunc(u.record.Checks, func(c check) bool {
+				return !slices.Contains(u.restart, c.ID) && c.ID != maintenancePrefix+body.ID
+			})
+		}
+		return nil
+	})
+}
+
+// putService sets the service of the record, which keeps its checks.
+func (u *update) putService(onNode string, s *service) {
+	u.record = cmp.Or(u.record, &record{})
+	u.record.OnNode, u.record.Service, u.record.Host = onNode, s, ""
+}
+
+// parseServiceChecks returns the TTL checks of a registration. Beside one of them it ignores
+// checks that would need probing, as Fabio registers both.
+func (s *Server) parseServiceChecks(r *request, body *serviceRegistration) (checks []check, err error) {
+	given := slices.DeleteFunc(append([]checkDefinition{body.Check}, body.Checks...), checkDefinition.isEmpty)
+	if len(given) > maxChecks {
+		return nil, badRequest("Invalid service: want at most %d checks", maxChecks)
+	}
+	hasTTL := slices.ContainsFunc(given, func(d checkDefinition) bool { return d.TTL != 0 })
+	for i, d := range given {
+		if hasTTL && d.TTL == 0 && d.probes() {
+			r.w.Header().Set("Warning", `299 rollcall "checks without a TTL are ignored"`)
+			continue
+		}
+		id := "service:" + body.ID
+		if len(given) > 1 {
+			id = fmt.Sprintf("%s:%d", id, i+1)
+		}
+		d.CheckID, d.Name = cmp.Or(d.CheckID, id), cmp.Or(d.Name, body.checkName())
+		c, err := s.parseTTLCheck(d)
+		if err != nil {
+			return nil, err
+		}
+		checks = append(checks, c)
+	}
+	return checks, nil
+}
+
+func (s *Server) deregisterService(r *request) error {
+	key := serviceKey("", r.name)
+	if err := s.admitWrite(r, api.PermissionLeave, idOfKey(key)); err != nil {
+		return err
+	}
+	found, err := s.removeRecord(r.Context(), key)
+	if err == nil && !found {
+		return unknownService(r.name)
+	}
+	return err
+}
+
+func (s *Server) setMaintenance(r *request) error {
+	if r.params.Get("enable") == "" {
+		return badRequest("Missing value for enable")
+	}
+	enable, err := r.flag("enable")
+	if err != nil {
+		return err
+	}
+	key := serviceKey("", r.name)
+	if err := s.admitWrite(r, api.PermissionRenew, idOfKey(key)); err != nil {
+		return err
+	}
+	return s.updateRecord(r.Context(), key, func(u *update) error {
+		if u.record == nil {
+			return unknownService(r.name)
+		}
+		id := maintenancePrefix + u.record.Service.ID
+		if enable {
+			reason := cmp.Or(cutOutput(r.params.Get("reason")), "No reason was given")
+			u.record.putCheck(check{ID: id, Name: "Service Maintenance Mode", Status: critical, Type: "maintenance", Notes: reason})
+		} else {
+			u.record.removeCheck(id)
+		}
+		return nil
+	})
+}
+
+// catalogRegistration is the body of /v1/catalog/register.
+type catalogRegistration struct {
+	ID, Node, Address, Datacenter, Partition string
+	TaggedAddresses, NodeMeta                map[string]string
+	Locality                                 locality
+	SkipNodeUpdate                           bool
+	Service                                  *service
+	Check                                    *checkDefinition
+	Checks                                   []checkDefinition
+}
+
+// parse checks a registration, and returns its checks by the id of their service.
+func (b *catalogRegistration) parse() (map[string][]check, error) {
+	switch {
+	case !isText(b.Node, maxName):
+		return nil, badRequest("Must provide node: a name of at most %d bytes", maxName)
+	case !isAddress(b.Address) && (b.Address != "" || !b.SkipNodeUpdate):
+		return nil, badRequest("Must provide address if SkipNodeUpdate is not set: a host that clients can reach")
+	case len(b.NodeMeta) > maxMeta:
+		return nil, badRequest("Invalid NodeMeta: want at most %d pairs", maxMeta)
+	}
+	byService := make(map[string][]check)
+	if b.Service != nil {
+		if err := b.Service.normalize(); err != nil {
+			return nil, err
+		}
+		byService[b.Service.ID] = nil
+	}
+	if b.Check != nil {
+		b.Checks = append(b.Checks, *b.Check)
+	}
+	for _, d := range b.Checks {
+		c := check{ID: cmp.Or(d.CheckID, d.Name), Name: d.Name, Status: cmp.Or(d.Status, critical), Notes: d.Notes, Output: cutOutput(d.Output)}
+		if err := c.validate(); err != nil {
+			return nil, err
+		}
+		byService[d.ServiceID] = append(byService[d.ServiceID], c)
+	}
+	return byService, nil
+}
+
+// onNode returns how records name a node.
+func (s *Server) onNode(name string) string {
+	if name == s.cfg.NodeName {
+		return ""
+	}
+	return name
+}
+
+func (s *Server) registerInCatalog(r *request) error {
+	var body catalogRegistration
+	if err := r.decodeBody(&body); err != nil {
+		return err
+	}
+	checks, err := body.parse()
+	if err := cmp.Or(err, s.checkScope(body.Datacenter, "", body.Partition)); err != nil {
+		return err
+	}
+	if err := s.admitWrite(r, api.PermissionRegister, anyID); err != nil {
+		return err
+	}
+	if err := s.putCatalogNode(r.Context(), &body, checks[""]); err != nil {
+		return err
+	}
+	delete(checks, "")
+	for id := range checks {
+		if err := s.putCatalogService(r.Context(), &body, id, checks[id]); err != nil {
+			return err
+		}
+	}
+	return r.writeJSON(true)
+}
+
+func (s *Server) putCatalogNode(ctx context.Context, b *catalogRegistration, checks []check) error {
+	onNode := s.onNode(b.Node)
+	return s.putRecord(ctx, nodeKey(onNode), func(u *update) error {
+		if u.record == nil && onNode == "" {
+			u.record = &record{Node: defaultSharedNode.Node}
+		}
+		if u.record == nil || !b.SkipNodeUpdate {
+			u.record = cmp.Or(u.record, &record{OnNode: onNode})
+			u.record.Node = &catalogNode{ID: b.ID, Address: b.Address, TaggedAddresses: b.TaggedAddresses, Meta: b.NodeMeta, Locality: b.Locality}
+		}
+		for _, c := range checks {
+			u.record.putCheck(c)
+		}
+		return nil
+	})
+}
+
+func (s *Server) putCatalogService(ctx context.Context, b *catalogRegistration, id string, checks []check) error {
+	onNode := s.onNode(b.Node)
+	return s.putRecord(ctx, serviceKey(onNode, id), func(u *update) error {
+		if b.Service != nil && b.Service.ID == id {
+			if u.putService(onNode, b.Service); onNode == "" {
+				u.record.Host = b.Address
+			}
+		}
+		if u.record == nil {
+			return unknownService(id)
+		}
+		for _, c := range checks {
+			u.record.putCheck(c)
+		}
+		return nil
+	})
+}
+
+func (s *Server) deregisterFromCatalog(r *request) error {
+	var body struct{ Node, Datacenter, Namespace, Partition, ServiceID, CheckID string }
+	if err := r.decodeBody(&body); err != nil {
+		return err
+	}
+	if body.Node == "" {
+		return badRequest("Must provide node")
+	}
+	if err := s.checkScope(body.Datacenter, body.Namespace, body.Partition); err != nil {
+		return err
+	}
+	ctx, onNode := r.Context(), s.onNode(body.Node)
+	err := s.admitWrite(r, api.PermissionLeave, anyID)
+	switch {
+	case err != nil:
+	case body.ServiceID != "":
+		_, err = s.removeRecord(ctx, serviceKey(onNode, body.ServiceID))
+	case body.CheckID != "":
+		err = s.removeCheck(ctx, s.findCheckKey(onNode, body.CheckID), body.CheckID)
+	default:
+		if _, err = s.removeRecord(ctx, nodeKey(onNode)); err == nil {
+			err = s.settleRecords(ctx, s.mirror.servicesOnNode(onNode))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return r.writeJSON(true)
+}

@@ -1,0 +1,237 @@
+package consul
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+const (
+	writeWithin = 5 * time.Second // for the cluster to commit a write
+	maxWriters  = 4096            // writes under way
+	plainText   = "text/plain; charset=utf-8"
+)
+
+// request is a request with its parsed parts.
+type request struct {
+	*http.Request
+	w      http.ResponseWriter
+	params url.Values
+	name   string // the end of the path
+	body   []byte // only of writes
+}
+
+// handler serves a request. If it returns an error, it has written nothing.
+type handler func(*request) error
+
+// refusal is an error with its status and its text for the client.
+type refusal struct {
+	status int
+	text   string
+}
+
+func (r *refusal) Error() string { return r.text }
+
+func refuse(status int, format string, args ...any) error {
+	return &refusal{status, fmt.Sprintf(format, args...)}
+}
+
+func badRequest(format string, args ...any) error {
+	return refuse(http.StatusBadRequest, format, args...)
+}
+
+// ServeHTTP answers one request. The caller checks Host and Origin.
+func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	s.mux.ServeHTTP(w, r)
+}
+
+func (s *Server) handlerOf(serve handler) http.HandlerFunc {
+	return func(w http.ResponseWriter, hr *http.Request) {
+		r := &request{Request: hr, w: w, params: hr.URL.Query(), name: hr.PathValue("name")}
+		err := s.checkScope(r.params.Get("dc"), r.params.Get("ns"), r.params.Get("partition"))
+		if err == nil && r.name == "" && strings.HasSuffix(r.Pattern, "}") {
+			err = badRequest("Missing name or ID at the end of the path")
+		}
+		if err == nil {
+			err = serve(r)
+		}
+		if err != nil {
+			status, text := explainError(err)
+			r.write(status, plainText, []byte(text))
+		}
+	}
+}
+
+// checkScope refuses a request for another datacenter, namespace or partition.
+func (s *Server) checkScope(datacenter, namespace, partition string) error {
+	if datacenter != "" && !strings.EqualFold(datacenter, s.cfg.Datacenter) {
+		return refuse(http.StatusInternalServerError, "No path to datacenter")
+	}
+	for _, name := range []string{namespace, partition} {
+		if name != "" && name != "default" {
+			return badRequest("Invalid namespace or partition %q: leave it out; the setting consul-namespace selects the leases", name)
+		}
+	}
+	return nil
+}
+
+// explainError returns the answer to an error. Clients retry on 500, and recognize the first
+// words of the texts.
+func explainError(err error) (status int, text string) {
+	if r, ok := errors.AsType[*refusal](err); ok {
+		return r.status, r.text
+	}
+	if p, ok := errors.AsType[*wire.Problem](err); ok {
+		switch {
+		case p.Reason == wire.ReasonUnknownToken, p.Reason == wire.ReasonExpiredToken, p.Reason == wire.ReasonRevokedToken:
+			return http.StatusForbidden, "ACL not found: " + p.Detail
+		case p.Status == http.StatusUnauthorized, p.Status == http.StatusForbidden:
+			return http.StatusForbidden, "Permission denied: " + p.Detail
+		}
+		return min(p.Status, http.StatusInternalServerError), p.Detail
+	}
+	switch {
+	case errors.Is(err, api.ErrOverloaded):
+		return http.StatusTooManyRequests, "Try again later: " + err.Error()
+	case errors.Is(err, api.ErrNoLeader), errors.Is(err, api.ErrTooStale), errors.Is(err, context.DeadlineExceeded):
+		return http.StatusInternalServerError, "No cluster leader: " + err.Error()
+	}
+	return http.StatusInternalServerError, err.Error()
+}
+
+// anyID is the id of a request that only a token without a binding to ids may send.
+const anyID = ""
+
+func (s *Server) authorize(r *request, permission, id string) error {
+	token := r.Header.Get("X-Consul-Token")
+	if scheme, rest, _ := strings.Cut(r.Header.Get("Authorization"), " "); token == "" && strings.EqualFold(scheme, "Bearer") {
+		token = strings.TrimSpace(rest)
+	}
+	_, err := s.cfg.Access.AuthorizeRequest(r.Context(), r.Request, token, permission, s.cfg.Namespace, id)
+	return err
+}
+
+// admitWrite authorizes a write, and lets the replica catch up for it.
+func (s *Server) admitWrite(r *request, permission, id string) error {
+	if err := s.authorize(r, permission, id); err != nil {
+		return err
+	}
+	return s.catchUp(r.Context())
+}
+
+// admitWriteOn is admitWrite for an id that has to be looked up in the replica. If it is not
+// found, any valid token may learn that.
+func (s *Server) admitWriteOn(r *request, permission string, lookUp func() (id string, found bool)) error {
+	before, foundBefore := lookUp()
+	first := permission
+	if !foundBefore {
+		first = api.PermissionFind
+	}
+	if err := s.admitWrite(r, first, before); err != nil {
+		return err
+	}
+	if id, found := lookUp(); found && (!foundBefore || id != before) {
+		return s.authorize(r, permission, id)
+	}
+	return nil
+}
+
+// serveWrite reads the body, and calls serve with a deadline.
+func (s *Server) serveWrite(r *request, serve handler) (err error) {
+	// Any page can make a browser send a GET, which has no Origin.
+	fromBrowser := r.Header.Get("Sec-Fetch-Site") != "" || strings.HasPrefix(r.UserAgent(), "Mozilla/")
+	if r.Method == http.MethodHead || r.Method == http.MethodGet && fromBrowser {
+		r.w.Header().Set("Allow", http.MethodPut)
+		return refuse(http.StatusMethodNotAllowed, "Method %s not allowed: use PUT", r.Method)
+	}
+	r.body, err = io.ReadAll(http.MaxBytesReader(r.w, r.Body, maxRecordBytes))
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return refuse(http.StatusRequestEntityTooLarge, "Request body too large: want at most %d bytes", maxRecordBytes)
+	} else if err != nil {
+		return badRequest("Request decode failed: %v", err)
+	}
+	select {
+	case s.writers <- struct{}{}:
+		defer func() { <-s.writers }()
+	default:
+		return fmt.Errorf("%w: %d writes are under way", api.ErrOverloaded, maxWriters)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), writeWithin)
+	defer cancel()
+	r.Request = r.WithContext(ctx)
+	return serve(r)
+}
+
+// decodeBody decodes the body, if there is one. Keys may have any case; unknown ones are ignored.
+func (r *request) decodeBody(into any) error {
+	if len(bytes.TrimSpace(r.body)) == 0 {
+		return nil
+	}
+	if err := json.Unmarshal(r.body, into); err != nil {
+		return badRequest("Request decode failed: %v", err)
+	}
+	return nil
+}
+
+// flag returns a boolean parameter, which is also true without a value.
+func (r *request) flag(name string) (bool, error) {
+	if r.params.Get(name) == "" {
+		return r.params.Has(name), nil
+	}
+	on, err := strconv.ParseBool(r.params.Get(name))
+	if err != nil {
+		return false, badRequest("Invalid value for ?%s", name)
+	}
+	return on, nil
+}
+
+func (r *request) encodeJSON(value any) ([]byte, error) {
+	if r.params.Has("pretty") {
+		body, err := json.MarshalIndent(value, "", "    ")
+		return append(body, '\n'), err
+	}
+	return json.Marshal(value)
+}
+
+func (r *request) writeJSON(value any) error {
+	body, err := r.encodeJSON(value)
+	if err == nil {
+		r.write(http.StatusOK, "application/json", body)
+	}
+	return err
+}
+
+func (r *request) write(status int, contentType string, body []byte) {
+	r.w.Header().Set("Content-Type", contentType)
+	r.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	r.w.WriteHeader(status)
+	r.w.Write(body)
+}
+
+// duration is a time.Duration that JSON has as a text such as "10s", or as nanoseconds.
+type duration time.Duration
+
+func (d *duration) UnmarshalJSON(data []byte) error {
+	var text string
+	if json.Unmarshal(data, &text) != nil {
+		return json.Unmarshal(data, (*int64)(d))
+	}
+	if text == "" {
+		return nil
+	}
+	parsed, err := time.ParseDuration(text)
+	*d = duration(parsed)
+	return err
+}

@@ -1,0 +1,77 @@
+package consul
+
+import "net/http"
+
+// newMux returns the table of routes. The rest of a path is one name, which may have slashes.
+func (s *Server) newMux() *http.ServeMux {
+	mux := http.NewServeMux()
+	for path, q := range queries {
+		mux.Handle("GET /v1/"+path, s.handlerOf(func(r *request) error { return s.serveQuery(r, q) }))
+	}
+	for path, serve := range map[string]handler{
+		"status/leader": s.getLeader,
+		"status/peers":  s.getPeers,
+		"agent/members": s.getMembers,
+	} {
+		mux.Handle("GET /v1/"+path, s.handlerOf(serve))
+	}
+	for _, route := range []struct {
+		path    string
+		serve   handler
+		alsoGet bool // old clients, such as python-consul, send GET
+	}{
+		{"agent/service/register", s.registerService, false},
+		{"agent/service/deregister/{name...}", s.deregisterService, true},
+		{"agent/service/maintenance/{name...}", s.setMaintenance, false},
+		{"agent/check/register", s.registerCheck, false},
+		{"agent/check/deregister/{name...}", s.deregisterCheck, true},
+		{"agent/check/pass/{name...}", s.reportWithNote(passing), true},
+		{"agent/check/warn/{name...}", s.reportWithNote(warning), true},
+		{"agent/check/fail/{name...}", s.reportWithNote(critical), true},
+		{"agent/check/update/{name...}", s.updateCheck, false},
+		{"catalog/register", s.registerInCatalog, false},
+		{"catalog/deregister", s.deregisterFromCatalog, false},
+		{"session/create", s.createSession, false},
+		{"session/renew/{name...}", s.renewSession, false},
+		{"session/destroy/{name...}", s.destroySession, false},
+	} {
+		h := s.handlerOf(func(r *request) error { return s.serveWrite(r, route.serve) })
+		mux.Handle("PUT /v1/"+route.path, h)
+		if route.alsoGet {
+			mux.Handle("GET /v1/"+route.path, h)
+		}
+	}
+	for pattern, why := range map[string]string{
+		"PUT /v1/kv/":               "rollcall has no key-value store",
+		"DELETE /v1/kv/":            "rollcall has no key-value store",
+		"PUT /v1/agent/maintenance": "All clients share one node: use /v1/agent/service/maintenance for each service",
+	} {
+		mux.Handle(pattern, s.handlerOf(func(*request) error { return refuse(http.StatusNotImplemented, "%s", why) }))
+	}
+	return mux
+}
+
+// queries are the routes that answer from the mirror.
+var queries = map[string]query{
+	"catalog/datacenters":                 {topic: topicNothing, render: listDatacenters},
+	"catalog/nodes":                       {topic: topicNodes, render: listNodes},
+	"catalog/node/{name...}":              {topic: topicAll, render: showNodeWithServiceMap},
+	"catalog/node-services/{name...}":     {topic: topicAll, render: showNodeWithServiceList},
+	"catalog/services":                    {topic: topicNames, render: listServiceNames},
+	"catalog/service/{name...}":           {render: listCatalogServices},
+	"health/service/{name...}":            {render: listServiceEntries},
+	"health/checks/{name...}":             {render: listChecksOfService},
+	"health/node/{name...}":               {topic: topicAll, render: listChecksOfNode},
+	"health/state/{name...}":              {topic: topicAll, render: listChecksInState},
+	"agent/self":                          {topic: topicNothing, render: showAgent},
+	"agent/services":                      {topic: topicAll, render: listAgentServices},
+	"agent/checks":                        {topic: topicAll, render: listAgentChecks},
+	"agent/service/{name...}":             {topic: topicAll, byID: true, render: showAgentService},
+	"agent/health/service/id/{name...}":   {topic: topicAll, byID: true, render: showHealthByID},
+	"agent/health/service/name/{name...}": {render: showHealthByName},
+	"session/list":                        {topic: topicSessions, render: listSessions},
+	"session/info/{name...}":              {topic: topicSessions, render: listSessionWithID},
+	"session/node/{name...}":              {topic: topicSessions, render: listSessionsOfNode},
+	"operator/segment":                    {topic: topicNothing, render: listSegments},
+	"kv/":                                 {topic: topicNothing, render: showMissingKey},
+}

@@ -1,0 +1,150 @@
+package consul
+
+import (
+	"cmp"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/rollcall/rollcall/api"
+)
+
+const (
+	minSessionTTL    = 10 * time.Second
+	maxSessionTTL    = 24 * time.Hour
+	defaultLockDelay = 15 * time.Second
+)
+
+// session is a session of the Consul API. The lease of its record is its timer.
+type session struct {
+	ID, Name, Node string
+	LockDelay      duration
+	Behavior, TTL  string
+	NodeChecks     []string
+	ServiceChecks  []struct{ ID string }
+	indexes
+}
+
+// lifetime returns how long a session lives without a renewal: twice its TTL, as in Consul. It
+// is 0 without a TTL, and if s is nil.
+func (s *session) lifetime() time.Duration {
+	if s == nil {
+		return 0
+	}
+	ttl, _ := time.ParseDuration(s.TTL) // validate has refused all errors but that of ""
+	return 2 * ttl
+}
+
+func (s *session) validate(sharedNode string) error {
+	ttl, err := time.ParseDuration(cmp.Or(s.TTL, "0"))
+	switch {
+	case err != nil || ttl != 0 && (ttl < minSessionTTL || ttl > maxSessionTTL):
+		return badRequest("Invalid Session TTL %q: want %v to %v", s.TTL, minSessionTTL, maxSessionTTL)
+	case s.Behavior != "release" && s.Behavior != "delete":
+		return badRequest("Invalid Behavior setting %q: want release or delete", s.Behavior)
+	case s.Node != sharedNode:
+		return badRequest("Invalid Node %q: sessions are on the node %q", s.Node, sharedNode)
+	case len(s.ServiceChecks) > 0 || slices.ContainsFunc(s.NodeChecks, func(id string) bool { return id != serfHealth }):
+		return badRequest("Invalid checks: a session cannot depend on a check: give it a TTL")
+	}
+	return nil
+}
+
+func (s *Server) createSession(r *request) error {
+	var body struct {
+		session
+		Checks []string // the older name of NodeChecks
+	}
+	body.LockDelay = duration(defaultLockDelay)
+	if err := r.decodeBody(&body); err != nil {
+		return err
+	}
+	if body.NodeChecks == nil && body.Checks == nil {
+		body.NodeChecks = []string{serfHealth}
+	}
+	body.NodeChecks = append(body.NodeChecks, body.Checks...)
+	body.ID, body.Node, body.Behavior = uuid.NewString(), cmp.Or(body.Node, s.cfg.NodeName), cmp.Or(body.Behavior, "release")
+	if err := body.validate(s.cfg.NodeName); err != nil {
+		return err
+	}
+	if err := s.admitWrite(r, api.PermissionRegister, leaseID(body.Name)); err != nil {
+		return err
+	}
+	err := s.putRecord(r.Context(), sessionPrefix+body.ID, func(u *update) error {
+		u.record = &record{Session: &body.session}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return r.writeJSON(map[string]string{"ID": body.ID})
+}
+
+// admitSessionWrite admits a write to the session that the path names, if that is found. For
+// a token that is bound to ids, the name of a session is its id.
+func (s *Server) admitSessionWrite(r *request, permission string) (found bool, err error) {
+	err = s.admitWriteOn(r, permission, func() (string, bool) {
+		stored := s.beginUpdate(sessionPrefix + r.name).stored
+		if found = stored != nil; !found {
+			return "", false
+		}
+		return leaseID(stored.Session.Name), true
+	})
+	return found, err
+}
+
+func (s *Server) renewSession(r *request) error {
+	found, err := s.admitSessionWrite(r, api.PermissionRenew)
+	if err != nil {
+		return err
+	}
+	var renewed session
+	err = s.updateRecord(r.Context(), sessionPrefix+r.name, func(u *update) error {
+		if !found || u.record == nil {
+			return refuse(http.StatusNotFound, "Session id '%s' not found", r.name)
+		}
+		l := u.readLease(u.hidden(u.key))
+		u.renewals, renewed = append(u.renewals, l), *u.record.Session
+		renewed.indexes = indexes{l.Epoch, l.Revision}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return r.writeJSON([]session{renewed})
+}
+
+func (s *Server) destroySession(r *request) error {
+	found, err := s.admitSessionWrite(r, api.PermissionLeave)
+	if err == nil && found {
+		_, err = s.removeRecord(r.Context(), sessionPrefix+r.name)
+	}
+	if err != nil {
+		return err
+	}
+	return r.writeJSON(true)
+}
+
+func listSessions(_ *request, v *view) (result, error) {
+	return v.selectSessions(func(session) bool { return true })
+}
+
+func listSessionWithID(r *request, v *view) (result, error) {
+	return v.selectSessions(func(s session) bool { return s.ID == r.name })
+}
+
+func listSessionsOfNode(r *request, v *view) (result, error) {
+	return v.selectSessions(func(s session) bool { return s.Node == r.name })
+}
+
+func (v *view) selectSessions(wanted func(session) bool) (result, error) {
+	var sessions []session
+	for _, r := range v.records {
+		if s := *r.Session; wanted(s) {
+			s.indexes = r.indexes
+			sessions = append(sessions, s)
+		}
+	}
+	return listResult(sessions, nil)
+}

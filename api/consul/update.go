@@ -1,0 +1,317 @@
+package consul
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// errConflict says that a lease changed after an update had read it.
+var errConflict = errors.New("other requests keep changing this registration: try again")
+
+// maxBackoff is the longest pause between two attempts of an update.
+const maxBackoff = 20 * time.Millisecond
+
+// update is one attempt to change a record. Every lease that it reads becomes a condition of
+// its transaction.
+type update struct {
+	cfg    *Config
+	key    string
+	now    uint64  // cluster time
+	rules  uint32  // rules level
+	stored *record // as it was read; nil if there is none
+	record *record // as it shall be; nil removes it
+	// restart has the ids of the checks whose TTL begins anew.
+	restart []string
+
+	read     map[registry.Identity]*registry.Lease
+	txn      registry.Txn
+	renewals []*registry.Lease
+}
+
+// updateRecord lets change edit a record, and commits it with its leases. It calls change again
+// after a conflict. The replica must have caught up with the leader since the request began.
+func (s *Server) updateRecord(ctx context.Context, key string, change func(*update) error) error {
+	for {
+		u := s.beginUpdate(key)
+		if err := change(u); err != nil {
+			return err
+		}
+		if err := u.planCommands(); err != nil {
+			return err
+		}
+		err := s.commitUpdate(ctx, u)
+		if !errors.Is(err, errConflict) || !sleep(ctx, rand.N(maxBackoff)) {
+			return err
+		}
+	}
+}
+
+// beginUpdate reads a record, and applies to it what has happened to its leases.
+func (s *Server) beginUpdate(key string) *update {
+	u := &update{cfg: &s.cfg, key: key, read: make(map[registry.Identity]*registry.Lease)}
+	s.node.View(func(r *registry.Replica, mono time.Duration) { u.now, u.rules = r.ClusterNow(mono), r.Rules() })
+	l := u.readLease(u.hidden(key))
+	u.stored, u.record = decodeRecord(l), decodeRecord(l)
+	r := u.record
+	if r == nil {
+		return u
+	}
+	for i := range r.Checks {
+		if c := &r.Checks[i]; c.hasTimer() && u.readLease(u.timerOf(r, c.ID)) == nil {
+			c.expire()
+		}
+	}
+	if r.Service != nil && (r.isDisplaced(u.readLease(u.public())) || r.OnNode != "" && u.readNode() == nil) {
+		u.record = nil
+	}
+	return u
+}
+
+func (u *update) hidden(id string) registry.Identity {
+	return registry.Identity{NS: u.cfg.recordNS(), ID: id}
+}
+
+// public names the lease of the service.
+func (u *update) public() registry.Identity {
+	return registry.Identity{NS: u.cfg.Namespace, ID: idOfKey(u.key)}
+}
+
+func (u *update) timerOf(r *record, checkID string) registry.Identity {
+	if r.mainCheck().ID == checkID {
+		return u.public()
+	}
+	return u.hidden(timerID(u.key, checkID))
+}
+
+// readLease returns a live lease or nil, and the same on every call.
+func (u *update) readLease(id registry.Identity) *registry.Lease {
+	l, known := u.read[id]
+	if known {
+		return l
+	}
+	u.cfg.Node.View(func(r *registry.Replica, _ time.Duration) {
+		found, alive := r.Lease(id.NS, id.ID)
+		if alive {
+			l = &found
+		}
+		u.txn.If = append(u.txn.If, registry.Condition{NS: id.NS, ID: id.ID, Revision: found.Revision})
+	})
+	u.read[id] = l
+	return l
+}
+
+// readNode returns the record of the service's node, or nil for the shared node.
+func (u *update) readNode() *record {
+	if u.record.OnNode == "" {
+		return nil
+	}
+	return decodeRecord(u.readLease(u.hidden(nodeKey(u.record.OnNode))))
+}
+
+// planCommands finds the commands and renewals that make the leases agree with the record.
+func (u *update) planCommands() error {
+	if strings.HasPrefix(u.key, servicePrefix) {
+		u.planServiceLease()
+	}
+	u.planTimers()
+	if u.record == nil {
+		u.endLease(u.hidden(u.key))
+		return nil
+	}
+	return u.planRecord()
+}
+
+func (u *update) planServiceLease() {
+	r, l := u.record, u.readLease(u.public())
+	main := r.mainCheck()
+	if r == nil || main.Expired {
+		if u.stored != nil && isOurs(l) {
+			u.endLease(u.public())
+		}
+		return
+	}
+	node, host := u.readNode(), r.Host
+	if node != nil {
+		host = node.Node.Address
+	}
+	byOperator := isOurs(l) && drains(l) && !r.Drained
+	r.Drained = !byOperator && (r.isCritical() || node.isCritical())
+	g := newGrant(u.public(), r.Service.leaseSpec(host), main.TTL)
+	g.Draining = byOperator || r.Drained
+	if !isOurs(l) || main.ID != u.stored.mainCheck().ID {
+		u.txn.Then = append(u.txn.Then, g)
+		return
+	}
+	u.ensureLease(g, slices.Contains(u.restart, main.ID))
+}
+
+// planTimers grants and ends the timers of all checks but the main one.
+func (u *update) planTimers() {
+	wanted := u.record.hiddenTimers()
+	for _, c := range wanted {
+		g := newGrant(u.timerOf(u.record, c.ID), registry.Spec{Address: u.key}, c.TTL)
+		u.ensureLease(g, slices.Contains(u.restart, c.ID))
+	}
+	for _, old := range u.stored.hiddenTimers() {
+		if !slices.ContainsFunc(wanted, func(c check) bool { return c.ID == old.ID }) {
+			u.endLease(u.timerOf(u.stored, old.ID))
+		}
+	}
+}
+
+// hiddenTimers returns the checks that have a timer in recordNS. r may be nil.
+func (r *record) hiddenTimers() []check {
+	if r == nil {
+		return nil
+	}
+	main := r.mainCheck()
+	return slices.DeleteFunc(slices.Clone(r.Checks), func(c check) bool { return !c.hasTimer() || c.ID == main.ID })
+}
+
+func (u *update) planRecord() error {
+	r := u.record
+	var spec registry.Spec
+	for i := range r.Checks {
+		c := &r.Checks[i]
+		spec.Tags = append(spec.Tags, checkTag(r.OnNode, c.ID))
+		if c.Status == critical && c.DeregisterAfter > 0 {
+			c.CriticalSince = cmp.Or(c.CriticalSince, u.now, 1)
+		} else {
+			c.CriticalSince = 0
+		}
+	}
+	data, err := json.Marshal(r)
+	if err != nil {
+		return fmt.Errorf("encode %s: %w", u.key, err)
+	}
+	spec.Address = string(data)
+	u.ensureLease(newGrant(u.hidden(u.key), spec, r.Session.lifetime()), false)
+	return nil
+}
+
+// newGrant returns a grant. A ttl of 0 stands for lastingTTL.
+func newGrant(id registry.Identity, spec registry.Spec, ttl time.Duration) *registry.Grant {
+	return &registry.Grant{NS: id.NS, ID: id.ID, Spec: spec, TTL: uint32(cmp.Or(ttl, lastingTTL).Milliseconds())}
+}
+
+// ensureLease makes a lease what g would grant, and keeps its epoch if a patch is enough.
+func (u *update) ensureLease(g *registry.Grant, renew bool) {
+	l, to := u.readLease(registry.Identity{NS: g.NS, ID: g.ID}), &g.Spec
+	if l == nil || l.TTL != g.TTL || l.Spec.Service != to.Service {
+		u.txn.Then = append(u.txn.Then, g)
+		return
+	}
+	if renew {
+		u.renewals = append(u.renewals, l)
+	}
+	if is := &l.Spec; drains(l) == g.Draining && is.Address == to.Address && is.Port == to.Port &&
+		slices.Equal(is.Tags, to.Tags) && slices.Equal(is.Meta, to.Meta) {
+		return
+	}
+	state := registry.Alive
+	if g.Draining {
+		state = registry.Draining
+	}
+	u.txn.Then = append(u.txn.Then, &registry.Patch{
+		NS: l.NS, ID: l.ID, Epoch: l.Epoch, State: &state, Address: &to.Address, Port: &to.Port, Tags: &to.Tags, Meta: &to.Meta,
+	})
+}
+
+func (u *update) endLease(id registry.Identity) {
+	if l := u.readLease(id); l != nil {
+		u.txn.Then = append(u.txn.Then, &registry.Leave{NS: l.NS, ID: l.ID, Epoch: l.Epoch})
+	}
+}
+
+// commitUpdate sends the renewals first, because an overloaded node takes them longest.
+func (s *Server) commitUpdate(ctx context.Context, u *update) error {
+	for _, l := range u.renewals {
+		if err := s.renewLease(ctx, l); err != nil {
+			return err
+		}
+	}
+	if len(u.txn.Then) == 0 {
+		return nil
+	}
+	if u.rules < registry.TxnRules { // older nodes could not decode the command
+		return errors.New("the cluster has nodes of an older version: upgrade them to register through the Consul API")
+	}
+	result, err := s.node.Do(ctx, &u.txn, func() {})
+	switch {
+	case err != nil || result.Code == registry.OK:
+		return err
+	case result.Code == registry.OverQuota:
+		return refuse(http.StatusTooManyRequests, "Namespace %q has reached its quota of leases: deregister something, or raise the quota", s.cfg.Namespace)
+	}
+	return errConflict
+}
+
+// renewLease renews a lease that was read after the request began. If its next seq is used
+// already, another renewal was committed since, which extends the lease just as well.
+func (s *Server) renewLease(ctx context.Context, l *registry.Lease) error {
+	result, _, err := s.node.Beat(ctx, l.NS, l.ID, l.Epoch, l.Seq+1)
+	if err != nil || result.Code == registry.OK || result.Code == registry.Duplicate || result.Code == registry.StaleSequence {
+		return err
+	}
+	return errConflict
+}
+
+// putRecord is updateRecord for changes that add something, which have to keep the limits. A
+// change of status is never refused for its size.
+func (s *Server) putRecord(ctx context.Context, key string, change func(*update) error) error {
+	return s.updateRecord(ctx, key, func(u *update) error {
+		if err := change(u); err != nil {
+			return err
+		}
+		after, err := json.Marshal(u.record)
+		if err != nil {
+			return fmt.Errorf("encode %s: %w", key, err)
+		}
+		if len(after) > maxRecordBytes || len(u.record.Checks) > maxChecks {
+			return badRequest("Registration too large: want at most %d bytes and %d checks", maxRecordBytes, maxChecks)
+		}
+		if old := u.readLease(u.hidden(key)); (old == nil || len(after) > len(old.Spec.Address)) && s.mirror.isFull() {
+			return refuse(http.StatusTooManyRequests, "The limit of %d registrations or %d MiB is reached: deregister some", maxRecords, maxTotalBytes>>20)
+		}
+		for _, c := range u.record.Checks {
+			if other := s.findCheckKey(u.record.OnNode, c.ID); other != "" && other != key && u.stored.findCheck(c.ID) == nil {
+				return badRequest("Check ID %q belongs to %s: all clients share one node, so choose a unique ID", c.ID, other)
+			}
+		}
+		return nil
+	})
+}
+
+// removeRecord removes a record with its leases, and tells whether there was one.
+func (s *Server) removeRecord(ctx context.Context, key string) (found bool, err error) {
+	err = s.updateRecord(ctx, key, func(u *update) error {
+		found = found || u.record != nil
+		u.record = nil
+		return nil
+	})
+	return found, err
+}
+
+// findCheckKey returns the key of the record that has a check, or "".
+func (s *Server) findCheckKey(onNode, id string) (key string) {
+	s.node.View(func(r *registry.Replica, _ time.Duration) {
+		for _, l := range r.List(registry.Query{NS: s.cfg.recordNS(), Tags: []string{checkTag(onNode, id)}, Limit: 1}).Leases {
+			key = l.ID
+		}
+	})
+	return key
+}
+
+// catchUp returns when the replica has every write that was acknowledged before the call.
+func (s *Server) catchUp(ctx context.Context) error { return s.node.Await(ctx, api.Leader) }
