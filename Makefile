@@ -57,6 +57,15 @@ scratch:
 e2e: ## real processes: crashes, pauses, partitions
 	$(GO) test -tags e2e -count 1 -timeout 20m ./cmd/rollcall/e2e_test
 
+.PHONY: test-clients
+test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers; as root
+	$(GO) test -tags e2e,clients -count 1 -timeout 10m -v -run '^TestIntegrations' ./cmd/rollcall/e2e_test
+
+.PHONY: interop
+interop: build ## clients built from source: the tests of consul/api, consul-template, Traefik's providers, grpc-go
+	CGO_ENABLED=0 $(GO) test -C deploy/interop -count 1 -parallel 4 -timeout 30m -v .
+	$(GO) test -C grpcresolver -count 1 -v ./...
+
 .PHONY: powercut
 powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (needs root and loop devices)
 	ROLLCALL_POWERCUTS=$(CUTS) ROLLCALL_POWERCUT_SEED=$(SEED) $(GO) test -tags e2e -count 1 -timeout 24h -v -run '^TestPowerCut' ./cmd/rollcall/e2e_test
@@ -145,9 +154,11 @@ test-peers: ## tests of what bench-peers runs, against those of rollcall, etcd a
 
 .PHONY: lint
 lint: ## golangci-lint, with vet, staticcheck and gofumpt in it; .golangci.yml says what it checks
-	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker
-	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,failpoint,planted ./raftstore ./registry/... ./cmd/...
+	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients
+	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients,failpoint,planted ./raftstore ./registry/... ./cmd/...
 	cd deploy/peers && $(GO) run $(GOLANGCI) run
+	cd deploy/interop && $(GO) run $(GOLANGCI) run
+	cd grpcresolver && $(GO) run $(GOLANGCI) run
 
 .PHONY: image
 image: ## the container image, without pulling anything; a binary that is up to date is not linked anew

@@ -99,8 +99,9 @@ func warnOfOpenPorts(log *slog.Logger, cfg *node.Config) {
 	}
 	for _, bound := range []struct{ setting, addr string }{
 		{"http-addr", cfg.HTTPAddr}, {"raft-addr", cfg.RaftAddr}, {"gossip-addr", cfg.GossipAddr},
+		{"consul-addr", cfg.Consul.Addr},
 	} {
-		if !isLoopback(bound.addr) {
+		if bound.addr != "" && !isLoopback(bound.addr) {
 			log.Warn("other machines can reach this port, and it has no encryption or authentication: let only a trusted network reach it, or set --secret-file",
 				"setting", bound.setting, "address", bound.addr)
 		}

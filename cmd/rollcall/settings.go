@@ -54,6 +54,7 @@ func (s *nodeSettings) addFlags(cmd *cobra.Command) {
 	f.IntVar(&c.MaxSessions, "max-sessions", d.MaxSessions, "largest number of WebSocket sessions that this node serves at once")
 	addMailFlags(f, &c.Mail, &d.Mail)
 	addSecurityFlags(f, c, &d)
+	addIntegrationFlags(f, c, &d)
 	f.Var(ruleList{&c.Protection}, "protection", "rule that holds the leases of a service or namespace instead of ending them when too many fall silent at once, "+
 		"such as namespace=default,service=web,threshold=0.3,min_population=20,max_hold=2m,rate=5; may be repeated")
 	f.StringVar(&s.debugAddr, "debug-addr", "", "loopback address on which to serve Go profiles, under /debug/pprof; not served unless set")
@@ -89,6 +90,19 @@ func addSecurityFlags(f *pflag.FlagSet, c, d *node.Config) {
 	f.IntVar(&c.Quotas.Leases, "namespace-leases", 0, "largest number of leases in one namespace; 0 means no limit")
 	f.Int64Var(&c.Quotas.MailBytes, "namespace-mail-bytes", 0, "largest total size of the messages of one namespace, in bytes; 0 means no limit")
 	f.IntVar(&c.Quotas.Watches, "namespace-watches", 0, "largest number of watches of one namespace that this node serves at once; 0 means no limit")
+}
+
+func addIntegrationFlags(f *pflag.FlagSet, c, d *node.Config) {
+	f.StringVar(&c.DNS.Addr, "dns-addr", "", "address on which to answer DNS queries, UDP and TCP, such as 127.0.0.1:8600; off unless set")
+	f.StringVar(&c.DNS.Zone, "dns-zone", d.DNS.Zone, "zone of the DNS names")
+	f.DurationVar(&c.DNS.TTL, "dns-ttl", 0, "how long resolvers may cache an answer")
+	f.StringSliceVar(&c.DNS.Namespaces, "dns-namespaces", nil, "namespaces that DNS shows to everybody; required with a secret (default: all)")
+	f.StringVar(&c.DNS.Unready, "dns-unready", d.DNS.Unready, "omit or last: what DNS does with draining and held instances")
+	f.IntVar(&c.DNS.UDPSize, "dns-udp-size", d.DNS.UDPSize, "largest DNS answer over UDP, in bytes")
+	f.StringVar(&c.Consul.Addr, "consul-addr", "", "address on which to serve a subset of the Consul HTTP API, such as 127.0.0.1:8500; off unless set")
+	f.StringVar(&c.Consul.Datacenter, "consul-datacenter", d.Consul.Datacenter, "datacenter that the Consul API names")
+	f.StringVar(&c.Consul.Namespace, "consul-namespace", d.Consul.Namespace, "namespace whose leases the Consul API shows")
+	f.StringVar(&c.Consul.Node, "consul-node", d.Consul.Node, "catalog node on which the Consul API shows instances; the same on all nodes")
 }
 
 func (s *nodeSettings) nodeConfig() node.Config {

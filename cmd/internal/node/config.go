@@ -58,6 +58,9 @@ type Config struct {
 	Rates    api.Rates
 	Quotas   Quotas
 
+	DNS    DNS
+	Consul Consul
+
 	MinTTL, MaxTTL, DefaultTTL time.Duration // of leases; 500 ms, 24 h, 10 s
 	MaxBody                    int64         // largest body of a request, in bytes; 1 MiB
 
@@ -159,6 +162,7 @@ func (c *Config) withDefaults() {
 	setDefaultNumber(&c.Rates.Refusals, api.DefaultRefusalRate)
 	setDefaultNumber(&c.Rates.Unfinished, api.DefaultUnfinished)
 	c.Security.AllowedOrigins = splitHosts(c.Security.AllowedOrigins)
+	c.withIntegrationDefaults()
 	c.Mail.withDefaults(kept.Mail)
 	c.Protection = withRuleDefaults(c.Protection)
 	if c.Logger == nil {
@@ -248,6 +252,7 @@ func (c *Config) validate() error {
 		requiref(c.MaxSessions >= 1 && c.MaxSessions <= 1_000_000, "max-sessions %d: want 1 to 1,000,000", c.MaxSessions),
 		c.Mail.validate(),
 		c.validateSecurity(),
+		c.validateIntegrations(),
 		checkProtection(c.Protection),
 	)
 }

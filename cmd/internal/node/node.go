@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/cmd/internal/collector"
 	"github.com/rollcall/rollcall/cmd/internal/membership"
 	"github.com/rollcall/rollcall/cmd/internal/peer"
@@ -49,6 +50,8 @@ type Node struct {
 	route       route
 	api         *api.Server
 	http        *http.Server
+	dns         *dns.Server // nil unless it is configured
+	consul      *consulPort // likewise
 
 	leading    atomic.Uint64 // the term in which this node is Raft leader, else 0
 	serving    atomic.Uint64 // the term in which it serves, as its judge too, else 0
@@ -105,6 +108,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	}()
 	for _, open := range []func() error{
 		n.openHTTP, n.openDir, n.openPeerPort, n.openGossip, n.openHub, n.openStore, n.openMembers, n.openAPI,
+		n.openDNS, n.openConsul,
 	} {
 		if err := open(); err != nil {
 			return nil, err
@@ -355,6 +359,8 @@ func (n *Node) Run(ctx context.Context) error {
 	parts.Go(func() { n.members.Run(n.ctx) })
 	parts.Go(func() { n.hub.Run(n.ctx) })
 	parts.Go(n.serveHTTP)
+	parts.Go(n.serveDNS)
+	parts.Go(n.serveConsul)
 	select {
 	case <-ctx.Done():
 		n.stopGracefully()

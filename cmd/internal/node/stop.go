@@ -37,7 +37,7 @@ func (n *Node) stopGracefully() {
 	if err := withTimeout(partWithin, n.api.Close); err != nil {
 		n.log.Warn("watches and sessions were cut off", "error", err)
 	}
-	if err := withTimeout(finishWithin, n.http.Shutdown); err != nil {
+	if err := withTimeout(finishWithin, n.finishRequests); err != nil {
 		n.log.Warn("requests were cut off", "error", err)
 	}
 	if n.store.IsLeader() && n.store.Term() != tried { // elected again meanwhile
@@ -112,8 +112,9 @@ func (n *Node) closeParts() error {
 			errs = append(errs, fmt.Errorf("close %s: %w", what, err))
 		}
 	}
-	if n.http == nil && n.listener != nil {
-		closing("HTTP listener", n.listener.Close())
+	n.closeIntegrations()
+	if n.listener != nil {
+		n.listener.Close() // the HTTP server has closed it already, if it was served
 	}
 	if n.store != nil {
 		closing("store", n.store.Close())

@@ -1,0 +1,157 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/api/consul"
+	"github.com/rollcall/rollcall/api/dns"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// DNS holds the settings of the DNS server.
+type DNS struct {
+	Addr       string        // host:port to bind, UDP and TCP; no server
+	Zone       string        // rollcall.
+	TTL        time.Duration // of records; 0
+	Namespaces []string      // that are served; all, but a node with a secret must name them
+	Unready    string        // omit or last: what becomes of draining and held instances; omit
+	UDPSize    int           // largest answer over UDP, in bytes; 1,232
+}
+
+// Consul holds the settings of the Consul API.
+type Consul struct {
+	Addr       string // host:port to bind; no server
+	Datacenter string // dc1
+	Namespace  string // whose leases it shows; default
+	Node       string // the one catalog node that all instances are on; rollcall
+}
+
+func (c *Config) withIntegrationDefaults() {
+	c.DNS.Namespaces = splitHosts(c.DNS.Namespaces)
+	setDefault(&c.DNS.Zone, dns.DefaultZone)
+	setDefault(&c.DNS.Unready, dns.UnreadyOmit)
+	setDefaultNumber(&c.DNS.UDPSize, dns.DefaultUDPSize)
+	setDefault(&c.Consul.Datacenter, consul.DefaultDatacenter)
+	setDefault(&c.Consul.Namespace, wire.DefaultNS)
+	setDefault(&c.Consul.Node, consul.DefaultNodeName)
+}
+
+func (c *Config) validateIntegrations() error {
+	var mistakes []error
+	if c.DNS.Addr != "" {
+		config := c.dnsConfig()
+		mistakes = append(mistakes, config.Validate())
+	}
+	if c.Consul.Addr != "" {
+		config := c.consulConfig()
+		mistakes = append(mistakes, requireHostPort("consul-addr", c.Consul.Addr), config.Validate())
+	}
+	return errors.Join(mistakes...)
+}
+
+func (c *Config) dnsConfig() dns.Config {
+	advertised, _ := netip.ParseAddr(c.Advertise) // a host name gives none
+	return dns.Config{
+		Addr: c.DNS.Addr, Zone: c.DNS.Zone, TTL: c.DNS.TTL, Namespaces: c.DNS.Namespaces, Unready: c.DNS.Unready, UDPSize: c.DNS.UDPSize,
+		Secured: c.Security.SecretFile != "", Advertise: advertised, Registry: c.Registry, Logger: c.Logger.With("part", "dns"),
+	}
+}
+
+func (c *Config) consulConfig() consul.Config {
+	return consul.Config{
+		Datacenter: c.Consul.Datacenter, Namespace: c.Consul.Namespace, NodeName: c.Consul.Node,
+		MinTTL: c.MinTTL, MaxTTL: c.MaxTTL, MaxWaiters: c.MaxWatches, Logger: c.Logger.With("part", "consul"),
+	}
+}
+
+func (n *Node) openDNS() (err error) {
+	if n.cfg.DNS.Addr == "" {
+		return nil
+	}
+	config := n.cfg.dnsConfig()
+	config.Node = n
+	if n.dns, err = dns.Listen(config); err != nil {
+		return err
+	}
+	n.log.Info("listening for DNS", "address", n.dns.Addr(), "zone", config.Zone)
+	return nil
+}
+
+// consulPort is the Consul API with its listener.
+type consulPort struct {
+	api      *consul.Server
+	listener net.Listener
+	http     *http.Server
+}
+
+func (n *Node) openConsul() error {
+	if n.cfg.Consul.Addr == "" {
+		return nil
+	}
+	config := n.cfg.consulConfig()
+	config.Node, config.Access = n, n.api
+	server, err := consul.New(config)
+	if err != nil {
+		return fmt.Errorf("prepare the Consul API: %w", err)
+	}
+	listener, err := net.Listen("tcp", n.cfg.Consul.Addr)
+	if err != nil {
+		return fmt.Errorf("listen for the Consul API on %s: %w; stop what uses it, or choose another --consul-addr", n.cfg.Consul.Addr, err)
+	}
+	n.consul = &consulPort{
+		api:      server,
+		listener: n.api.IntegrationListener(listener, n.credentials.listenerConfig()),
+		http:     n.api.IntegrationServer(server),
+	}
+	n.log.Info("listening for the Consul API", "address", listener.Addr().String())
+	return nil
+}
+
+// serveDNS answers queries until the node stops.
+func (n *Node) serveDNS() {
+	if n.dns != nil {
+		n.dns.Run(n.ctx)
+	}
+}
+
+// serveConsul answers requests until the port is shut down, and then releases the blocking
+// queries.
+func (n *Node) serveConsul() {
+	if n.consul == nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(n.ctx)
+	var running sync.WaitGroup
+	running.Go(func() { n.consul.api.Run(ctx) })
+	if err := n.consul.http.Serve(n.consul.listener); !errors.Is(err, http.ErrServerClosed) {
+		n.stopWithError(fmt.Errorf("serve the Consul API: %w", err))
+	}
+	cancel()
+	running.Wait()
+}
+
+// finishRequests stops accepting requests on both HTTP ports, and waits for those that have begun.
+func (n *Node) finishRequests(ctx context.Context) error {
+	if n.consul == nil {
+		return n.http.Shutdown(ctx)
+	}
+	return errors.Join(n.consul.http.Shutdown(ctx), n.http.Shutdown(ctx))
+}
+
+// closeIntegrations closes the ports of DNS and of the Consul API, whether they were served or not.
+func (n *Node) closeIntegrations() {
+	if n.consul != nil {
+		_ = n.consul.http.Close()
+		n.consul.listener.Close()
+	}
+	if n.dns != nil {
+		n.dns.Close()
+	}
+}
