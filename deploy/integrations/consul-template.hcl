@@ -1,5 +1,5 @@
 consul {
-  address = "127.0.0.1:8500"
+  address = "rollcall.example:8500"
   retry {
     attempts    = 0 # never give up
     max_backoff = "2s"

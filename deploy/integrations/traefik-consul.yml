@@ -5,7 +5,7 @@ providers:
     exposedByDefault: false # only instances with the tag traefik.enable=true
     strictChecks: [passing]
     endpoint:
-      address: 127.0.0.1:8500
+      address: rollcall.example:8500
       # With a secret:
       #scheme: https
       #token: READER_TOKEN

@@ -3,17 +3,19 @@
 // unchanged.
 //
 // It adds two fixtures. It answers the request for Connect's root certificates, for which the
-// harness waits before each test. And it registers the service "consul" with the node, because
-// the tests expect a new server to have it.
+// harness waits before each test. And it writes into the catalog what a Consul server registers
+// about itself: its node and the service "consul". The tests read these back from rollcall.
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httputil"
@@ -21,15 +23,18 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 )
 
+const consulVersion = "1.16.0"
+
 // agentConfig is the part of the harness's configuration that a node can follow.
 type agentConfig struct {
-	NodeName string `json:"node_name"`
-	DataDir  string `json:"data_dir"`
+	NodeName string            `json:"node_name"`
+	NodeID   string            `json:"node_id"`
+	NodeMeta map[string]string `json:"node_meta"`
+	DataDir  string            `json:"data_dir"`
 	// The tests ask at HTTP. The node takes Server, which the harness has reserved too.
 	Ports struct{ HTTP, Server int }
 }
@@ -37,7 +42,7 @@ type agentConfig struct {
 func main() {
 	switch args := os.Args[1:]; {
 	case len(args) > 0 && args[0] == "version":
-		fmt.Println(`{"Version":"1.16.0"}`)
+		fmt.Println(`{"Version":"` + consulVersion + `"}`)
 	case len(args) == 3 && args[0] == "agent" && args[1] == "-config-file":
 		if err := runAgent(args[2]); err != nil {
 			log.Fatal(err)
@@ -68,7 +73,7 @@ func runAgent(path string) error {
 	context.AfterFunc(ctx, func() { listener.Close() })
 
 	target := &url.URL{Scheme: "http", Host: fmt.Sprintf("127.0.0.1:%d", config.Ports.Server)}
-	node := exec.CommandContext(ctx, os.Getenv("ROLLCALL_BIN"), "dev", "--node-id", config.NodeName,
+	node := exec.CommandContext(ctx, os.Getenv("ROLLCALL_BIN"), "dev", "--consul-node", config.NodeName,
 		"--data-dir", config.DataDir, "--http-addr", "127.0.0.1:0", "--consul-addr", target.Host)
 	node.Stderr = os.Stderr
 	if err := node.Start(); err != nil {
@@ -86,7 +91,7 @@ func runAgent(path string) error {
 	}()
 
 	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(25 * time.Millisecond) {
-		if err = registerConsulService(ctx, target); err == nil {
+		if err = registerServer(ctx, target, config); err == nil {
 			break
 		}
 		if ctx.Err() != nil || time.Now().After(deadline) {
@@ -105,9 +110,22 @@ func runAgent(path string) error {
 	return nil
 }
 
-func registerConsulService(ctx context.Context, node *url.URL) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPut, node.String()+"/v1/agent/service/register",
-		strings.NewReader(`{"Name":"consul","Port":`+node.Port()+`}`))
+func registerServer(ctx context.Context, node *url.URL, config agentConfig) error {
+	ip := node.Hostname()
+	meta := map[string]string{"consul-network-segment": "", "consul-version": consulVersion}
+	maps.Copy(meta, config.NodeMeta)
+	body, err := json.Marshal(map[string]any{
+		"Node":            config.NodeName,
+		"ID":              config.NodeID,
+		"Address":         ip,
+		"TaggedAddresses": map[string]string{"lan": ip, "lan_ipv4": ip, "wan": ip, "wan_ipv4": ip},
+		"NodeMeta":        meta,
+		"Service":         map[string]any{"Service": "consul", "Port": config.Ports.Server},
+	})
+	if err != nil {
+		return err
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodPut, node.String()+"/v1/catalog/register", bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
