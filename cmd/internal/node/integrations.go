@@ -78,7 +78,7 @@ func (n *Node) openDNS() (err error) {
 	config := n.cfg.dnsConfig()
 	config.Node = n
 	if n.dns, err = dns.Listen(config); err != nil {
-		return err
+		return fmt.Errorf("%w; stop what uses it, or choose another --dns-addr", err)
 	}
 	n.log.Info("listening for DNS", "address", n.dns.Addr(), "zone", config.Zone)
 	return nil

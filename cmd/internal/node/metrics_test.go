@@ -67,7 +67,7 @@ const metricsHead = `# Metrics
 
 Every node serves these at ` + "`/metrics`" + ` in Prometheus' text format. No identity of a client is a label. Beside them come what
 hashicorp/raft (` + "`rollcall_raft_…`" + `) and hashicorp/memberlist (` + "`rollcall_memberlist_…`" + `) measure themselves, and the Go
-runtime and the process (` + "`go_…`, `process_…`" + `).
+runtime and the process (` + "`go_…`, `process_…`" + `). A node that serves [DNS](dns.md) has further ones.
 
 Durations of this table are in seconds. **The summaries of hashicorp/raft and hashicorp/memberlist are in milliseconds**, such as
 ` + "`rollcall_raft_commitTime`, `rollcall_raft_leader_lastContact` and `rollcall_memberlist_probeNode`. Only `rollcall_raft_fsm_applyBatchNum`" + `, a number of

@@ -55,6 +55,18 @@ func (n *Node) refreshStatus() {
 	}
 	n.reportLeader(s)
 	n.noteCaughtUp()
+	n.noteOwnFreshness(s)
+}
+
+// noteOwnFreshness records on a leader what pulses record on its followers, so that it knows
+// the age of its replica after it is deposed.
+func (n *Node) noteOwnFreshness(s *raftStatus) {
+	if n.serving.Load() == 0 {
+		return
+	}
+	if since, ok := n.contacts.quorumSince(s.voters, n.serverID); ok {
+		n.freshness.noteCommit(since, n.store.Committed())
+	}
 }
 
 // leaderReport is what the log said last about the leader. Only the goroutine of runJudge

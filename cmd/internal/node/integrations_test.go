@@ -1,0 +1,46 @@
+package node
+
+import (
+	"net"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestADeposedLeaderKnowsTheAgeOfItsView: for the length of a failover it answers the
+// integrations as a follower does, and after that it refuses to say that nobody is alive.
+func TestADeposedLeaderKnowsTheAgeOfItsView(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		old := c.awaitLeader()
+		sleep(time.Minute)
+		c.isolateNode(old)
+		sleep(2 * time.Second)
+		if s := old.Status(); old.store.IsLeader() || s.Staleness < 2*time.Second || s.CheckDiscovery(true) != nil {
+			c.t.Errorf("2 s after it was cut off: %+v", s)
+		}
+		sleep(4 * time.Second)
+		if s := old.Status(); s.CheckDiscovery(true) == nil {
+			c.t.Errorf("6 s after it was cut off: %+v", s)
+		}
+	})
+}
+
+func TestATakenPortOfAnIntegrationIsNamed(t *testing.T) {
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	dir := t.TempDir() // the same for both, so the first must have released it
+	for setting, cfg := range map[string]Config{
+		"--dns-addr":    {DNS: DNS{Addr: taken.Addr().String()}},
+		"--consul-addr": {Consul: Consul{Addr: taken.Addr().String()}},
+	} {
+		cfg.NodeID, cfg.DataDir = "n1", dir
+		cfg.HTTPAddr, cfg.RaftAddr, cfg.GossipAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+		if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), setting) {
+			t.Errorf("want an error that names %s, got %v", setting, err)
+		}
+	}
+}
