@@ -86,6 +86,9 @@ func runUntil(t *testing.T, text string, args ...string) (out, errOut string) {
 	if err := root.ExecuteContext(ctx); err != nil {
 		t.Fatalf("rollcall %s: %v", strings.Join(args, " "), err)
 	}
+	if !strings.Contains(o.String(), text) {
+		t.Fatalf("rollcall %s never printed %q:\n%s", strings.Join(args, " "), text, o)
+	}
 	return o.String(), e.String()
 }
 
@@ -115,7 +118,7 @@ func TestWatchPrintsJSONLines(t *testing.T) {
 func TestWatchReportsThatItBeginsAgain(t *testing.T) {
 	lost := []string{changes[0], changes[1], `event: error` + "\n" + `data: {"status":410,"code":"compacted","oldest_revision":9}`}
 	asked := serveStream(t, lost, changes)
-	_, errOut := runUntil(t, "buried", "watch")
+	_, errOut := runUntil(t, "ended", "watch")
 	if !strings.Contains(errOut, "begins again") || asked.Load() != 2 {
 		t.Errorf("stderr %q after %d streams", errOut, asked.Load())
 	}
@@ -130,7 +133,7 @@ func TestWatchFailsIfNoNodeAnswers(t *testing.T) {
 
 func TestAliveWatchPrintsTheTableAndThenLines(t *testing.T) {
 	serveStream(t, changes)
-	out, _ := runUntil(t, "buried", "alive", "web", "--watch")
+	out, _ := runUntil(t, "ended", "alive", "web", "--watch")
 	if !strings.HasPrefix(out, "ID     SERVICE") || strings.Count(out, "\n") != 4 || !strings.Contains(out, "expired     web-1") {
 		t.Errorf("stdout:\n%s", out)
 	}
