@@ -1,0 +1,1 @@
+dig @rollcall.example -p 8600 +timeout=1 web.service.rollcall. SRV

@@ -1,0 +1,10 @@
+scrape_configs:
+  - job_name: web
+    http_sd_configs:
+      - url: https://rollcall.example:7700/v1/sd/prometheus?service=web&state=alive
+        refresh_interval: 1s
+        authorization: {type: Bearer, credentials_file: reader.token}
+        tls_config: {ca_file: ca.pem}
+    relabel_configs:
+      - source_labels: [__meta_rollcall_id]
+        target_label: instance
