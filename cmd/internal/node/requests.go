@@ -109,7 +109,9 @@ func (n *Node) checkDiskRoom(cmd registry.Command) error {
 }
 
 func growsState(cmd registry.Command) bool {
-	switch cmd.(type) {
+	switch cmd := cmd.(type) {
+	case *registry.Txn:
+		return cmd.Grants()
 	case *registry.Grant, *registry.Send, *registry.Requeue:
 		return true
 	}
