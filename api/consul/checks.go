@@ -48,7 +48,7 @@ func (s *Server) parseTTLCheck(d checkDefinition) (check, error) {
 		return c, badRequest("Invalid check: rollcall does not probe services: register a check with only a TTL, and pass it")
 	case c.TTL < s.cfg.MinTTL || c.TTL > s.cfg.MaxTTL:
 		return c, badRequest("Invalid check: TTL must be from %v to %v", s.cfg.MinTTL, s.cfg.MaxTTL)
-	case c.ID == serfHealth || strings.HasPrefix(c.ID, maintenancePrefix):
+	case c.ID == serfHealth || c.ID == nodeMaintenance || strings.HasPrefix(c.ID, maintenancePrefix):
 		return c, badRequest("Invalid check: the ID %q is reserved", c.ID)
 	}
 	return c, c.validate()
@@ -91,7 +91,7 @@ func (s *Server) registerCheck(r *request) error {
 	if d.ServiceID != "" {
 		key = serviceKey("", d.ServiceID)
 	}
-	if err := s.admitWrite(r, api.PermissionRegister, idOfKey(key)); err != nil {
+	if err := s.admitRegistration(r, key, d.ServiceID, c); err != nil {
 		return err
 	}
 	return s.putRecord(r.Context(), key, func(u *update) error {
@@ -102,6 +102,19 @@ func (s *Server) registerCheck(r *request) error {
 		u.record.putCheck(c)
 		return nil
 	})
+}
+
+// admitRegistration admits the registration of a record with checks. A check with the default
+// ID of another service's check would keep that service out, so the token must cover it, too.
+func (s *Server) admitRegistration(r *request, key, serviceID string, checks ...check) error {
+	for _, c := range checks {
+		if other, ok := strings.CutPrefix(c.ID, "service:"); ok && !strings.HasPrefix(other+":", serviceID+":") {
+			if err := s.authorize(r, api.PermissionRegister, leaseID(other)); err != nil {
+				return err
+			}
+		}
+	}
+	return s.admitWrite(r, api.PermissionRegister, idOfKey(key))
 }
 
 // admitCheckWrite admits a write to the check that the path names, and returns the key of its record.

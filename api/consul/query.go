@@ -22,6 +22,7 @@ const (
 	answerWithin   = 30 * time.Second      // after the wait
 	askLeaderFor   = 500 * time.Millisecond
 	turnWithin     = 10 * time.Second // for the turn to render an answer
+	unknownContact = 24 * time.Hour   // X-Consul-LastContact until a restarted node has met a leader
 	maxCachedBytes = 64 << 20
 	answerOverhead = 256 // bytes that a cached answer takes beside its key and body
 )
@@ -155,6 +156,9 @@ func (r *request) setReadHeaders(index uint64, status api.Status, consistency st
 	var lastContact time.Duration
 	if consistency == "stale" {
 		lastContact = status.Staleness
+		if !status.StalenessKnown {
+			lastContact = unknownContact
+		}
 	}
 	h := r.w.Header()
 	h.Set("X-Consul-Index", strconv.FormatUint(index, 10))
@@ -177,7 +181,9 @@ func (s *Server) findAnswer(r *request, q query, status api.Status) (*answer, er
 	if err != nil {
 		return nil, err
 	}
-	return a, status.CheckDiscovery(a.empty)
+	// A list of all services says "nobody" about each service that it lacks.
+	listsAll := q.topic == topicNames || q.topic == topicAll && !q.byID
+	return a, status.CheckDiscovery(a.empty || listsAll)
 }
 
 func (s *Server) renderAnswer(r *request, q query) (*answer, error) {

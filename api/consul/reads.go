@@ -148,14 +148,14 @@ func showHealthByName(r *request, v *view) (result, error) {
 	}
 	worst := worstStatus(v.registeredChecks())
 	if r.wantsText() {
-		return result{value: worst, status: healthCodes[worst]}, nil
+		return result{value: worst, status: healthCodes[worst], empty: worst == critical}, nil
 	}
 	var list []serviceHealth
 	for _, in := range v.instances {
 		checks := v.checksOf(in)
 		list = append(list, serviceHealth{worstStatus(checks), v.serviceOf(in), checks})
 	}
-	return result{value: list, status: healthCodes[worst]}, nil
+	return result{value: list, status: healthCodes[worst], empty: worst == critical}, nil
 }
 
 func showHealthByID(r *request, v *view) (result, error) {

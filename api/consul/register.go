@@ -72,7 +72,7 @@ func (s *Server) registerService(r *request) error {
 		return err
 	}
 	key := serviceKey("", body.ID)
-	if err := s.admitWrite(r, api.PermissionRegister, idOfKey(key)); err != nil {
+	if err := s.admitRegistration(r, key, body.ID, checks...); err != nil {
 		return err
 	}
 	return s.putRecord(r.Context(), key, func(u *update) error {

@@ -13,6 +13,7 @@ import (
 const (
 	serfHealth        = "serfHealth" // the check that clients expect every agent's node to have
 	maintenancePrefix = "_service_maintenance:"
+	nodeMaintenance   = "_node_maintenance" // clients take a check of this id for the end of all services
 	sharedAddress     = "127.0.0.1"
 )
 

@@ -1,0 +1,138 @@
+package consul
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// testNode is a cluster of one replica without Raft and without a judge. The tests of
+// cmd/internal/node have both.
+type testNode struct {
+	*Server
+	t *testing.T
+
+	mu      sync.Mutex
+	replica *registry.Replica
+	status  api.Status
+	behind  time.Duration // of the wall time of entries
+}
+
+func newTestNode(t *testing.T) *testNode {
+	n := &testNode{t: t, replica: registry.NewReplica("n1"), status: api.Status{Leader: "n1", StalenessKnown: true}}
+	n.apply(&registry.SetRules{Level: registry.LatestRules, FirstRevision: 100})
+	var err error
+	if n.Server, err = New(Config{Node: n, Access: n, MaxWaiters: 2}); err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+// runNode calls f with a running server, in virtual time.
+func runNode(t *testing.T, f func(*testNode)) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestNode(t)
+		go n.Run(t.Context())
+		f(n)
+	})
+}
+
+func (n *testNode) apply(cmd registry.Command) registry.Result {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	e := &registry.Entry{Wall: time.Now().Add(-n.behind).UnixMilli(), Commands: []registry.Command{cmd}}
+	return n.replica.Apply(registry.Position{Index: n.replica.Index() + 1, Term: 1}, e, 0).Results[0]
+}
+
+func (n *testNode) Do(_ context.Context, cmd registry.Command, _ func()) (registry.Result, error) {
+	return n.apply(cmd), nil
+}
+
+func (n *testNode) Beat(_ context.Context, ns, id string, epoch, seq uint64) (registry.BeatResult, uint64, error) {
+	r := n.apply(&registry.RenewNamed{NS: ns, ID: id, Epoch: epoch, Seq: seq})
+	return r.Beats[0], r.Revision, nil
+}
+
+func (n *testNode) View(f func(*registry.Replica, time.Duration)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	f(n.replica, 0)
+}
+
+func (n *testNode) AwaitRevision(ctx context.Context, _ uint64) error {
+	<-ctx.Done()
+	return api.ErrTooStale
+}
+
+func (n *testNode) Await(context.Context, api.Consistency) error  { return nil }
+func (n *testNode) Status() api.Status                            { return n.status }
+func (n *testNode) Cluster(context.Context) (wire.Cluster, error) { return wire.Cluster{}, nil }
+
+func (n *testNode) AuthorizeRequest(_ context.Context, _ *http.Request, _, _, _, _ string) (string, error) {
+	return "", nil
+}
+
+// send sends a request that is written as "METHOD path body", without /v1/.
+func (n *testNode) send(request string) *httptest.ResponseRecorder {
+	parts := strings.SplitN(request+" ", " ", 3)
+	w := httptest.NewRecorder()
+	n.ServeHTTP(w, httptest.NewRequest(parts[0], "/v1/"+parts[1], strings.NewReader(parts[2])))
+	return w
+}
+
+// want checks that the answer has a status and contains the texts, and returns its index.
+func (n *testNode) want(request string, status int, texts ...string) string {
+	n.t.Helper()
+	w := n.send(request)
+	for _, text := range append(texts, "") {
+		if w.Code != status || !strings.Contains(w.Body.String(), text) {
+			n.t.Errorf("%.200s: %d %s\nwant %d %s", request, w.Code, w.Body, status, text)
+			break
+		}
+	}
+	if status >= 400 && !strings.Contains(request, "agent/health") && w.Header().Get("Content-Type") != plainText {
+		n.t.Errorf("%.200s: the error is no plain text", request)
+	}
+	return w.Header().Get("X-Consul-Index")
+}
+
+func (n *testNode) wantInstances(query string, count int) {
+	n.t.Helper()
+	if w := n.send("GET health/service/" + query); w.Code != 200 || strings.Count(w.Body.String(), `"Service":{`) != count {
+		n.t.Errorf("%s: %d %s\nwant %d instances", query, w.Code, w.Body, count)
+	}
+}
+
+// wantLease lets the upkeep work, and checks the state of a lease; 0 stands for none.
+func (n *testNode) wantLease(id string, state registry.LeaseState) (l registry.Lease) {
+	n.t.Helper()
+	sleep(n.t.Context(), 2*time.Second)
+	n.View(func(r *registry.Replica, _ time.Duration) { l, _ = r.Lease(wire.DefaultNS, id) })
+	if l.State != state {
+		n.t.Errorf("lease %s is %q, want %q", id, l.State, state)
+	}
+	return l
+}
+
+func (n *testNode) wantNoLeases() {
+	n.t.Helper()
+	n.View(func(r *registry.Replica, _ time.Duration) {
+		if r.Len() > 0 {
+			n.t.Errorf("%d leases are left", r.Len())
+		}
+	})
+}
+
+func (n *testNode) grant(id, service string, port uint16) uint64 {
+	spec := registry.Spec{Service: service, Address: "10.0.0.9", Port: port, Tags: []string{"prod"}}
+	return n.apply(&registry.Grant{NS: wire.DefaultNS, ID: id, TTL: 10_000, Spec: spec}).Lease.Epoch
+}

@@ -1,0 +1,36 @@
+package registry
+
+import (
+	"reflect"
+	"testing"
+)
+
+func TestATxnHasAllOfItsEffectsOrNone(t *testing.T) {
+	b := newTokenBench(t)
+	epoch := b.grant("a")
+	steps := []Command{&Leave{"ns", "a", epoch}, &Grant{NS: "ns", ID: "b", TTL: 1000, Draining: true}}
+	b.wantCode(Superseded, &Txn{[]Condition{{"ns", "a", 0}}, steps}, &Txn{[]Condition{{"ns", "a", epoch}, {"ns", "b", epoch}}, steps})
+
+	txn := &Txn{[]Condition{{"ns", "a", epoch}, {"ns", "b", 0}}, steps}
+	b.wantCode(OK, &SetQuotas{Quotas{Leases: 1}})
+	b.wantCode(OverQuota, txn)
+	b.wantCode(OK, &SetQuotas{}, &RenewNamed{"ns", "a", epoch, 1}) // a renewal breaks no condition
+	if events := b.entry(txn).Events; len(events) != 2 || events[0].Type != EventLeft || events[1].Lease.State != Draining {
+		t.Fatalf("events: %+v", events)
+	}
+	b.wantCode(Superseded, txn)
+	b.check()
+	newBenchAt(t, &SetRules{Level: 1}).wantCode(RulesTooOld, txn)
+}
+
+func TestATxnDecodesOnlyWithGrantsPatchesAndLeaves(t *testing.T) {
+	txn := &Txn{[]Condition{{"ns", "a", 7}}, []Command{&Grant{ID: "b", Draining: true}, &Patch{ID: "c", State: new(Alive)}, &Leave{}}}
+	r := reader{data: appendCommand(nil, txn)}
+	if got := r.command(); r.err() != nil || !reflect.DeepEqual(got, txn) {
+		t.Errorf("decoded %+v: %v", got, r.err())
+	}
+	r = reader{data: appendCommand(nil, &Txn{Then: []Command{txn}})}
+	if got := r.command(); got != nil {
+		t.Errorf("decoded a nested transaction: %+v", got)
+	}
+}
