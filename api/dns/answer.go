@@ -146,12 +146,12 @@ func (s *Server) answerService(reply *dns.Msg, q dns.Question, name parsedName, 
 	}
 	found, isParent := s.catalog.findEndpoints(name)
 	switch {
-	case found != nil:
+	case found != nil && !found.saysNobody(q.Qtype):
 		s.addRecords(reply, q, found, size)
 	case name.isProtocol(): // says nothing about who is alive
 	case status.CheckDiscovery(true) != nil:
 		return dns.RcodeServerFailure
-	case !isParent:
+	case found == nil && !isParent:
 		return dns.RcodeNameError
 	}
 	return dns.RcodeSuccess

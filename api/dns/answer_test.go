@@ -254,3 +254,23 @@ func BenchmarkAnswer(b *testing.B) {
 		}
 	}
 }
+
+func TestAStaleNodeDoesNotSayThatNobodyHasAnAddress(t *testing.T) {
+	f := startServer(t, Config{})
+	f.register("default", "web", "")
+	f.expect("web.service.rollcall SRV", "NODATA")
+	f.setStatus(api.Status{})
+	f.expect("web.service.rollcall SRV", "SERVFAIL")
+	f.expect("web.service.rollcall A", "SERVFAIL")
+	f.register("default", "web", "10.0.0.1")
+	f.expect("web.service.rollcall AAAA", "NODATA")
+}
+
+func TestAddressesThatOnlyTheHolderCanUseAreLeftOut(t *testing.T) {
+	f := startServer(t, Config{})
+	for _, address := range []string{"10.0.0.1", "0.0.0.0", "[::]:80", "::ffff:0.0.0.0", "fe80::1%eth0"} {
+		f.register("default", "web", address)
+	}
+	f.expect("web.service.rollcall SRV", "+10.0.0.1, 1 1 80 0a000001.addr.rollcall.")
+	f.expect("web.service.rollcall AAAA", "NODATA")
+}

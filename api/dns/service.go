@@ -36,7 +36,11 @@ func parseTarget(address string, port uint16) target {
 		}
 	}
 	if addr, err := netip.ParseAddr(strings.Trim(address, "[]")); err == nil {
-		return target{addr: addr.Unmap().WithZone(""), port: port}
+		// A zone has no meaning on another machine, and 0.0.0.0 leads to the client's own.
+		if addr.Zone() != "" || addr.Unmap().IsUnspecified() {
+			return target{}
+		}
+		return target{addr: addr.Unmap(), port: port}
 	}
 	if isHostName(address) {
 		return target{host: dns.CanonicalName(address), port: port}
@@ -108,6 +112,15 @@ func (s *service) endpointsWithTag(tag string) *endpoints {
 
 // endpoints has one instance for each distinct record of a name, by the type of the record.
 type endpoints struct{ a, aaaa, cname, srv pool }
+
+// saysNobody tells whether the answer to a question of that type means that no instance can
+// be reached. A missing AAAA record beside an A record does not.
+func (e *endpoints) saysNobody(qtype uint16) bool {
+	if qtype == dns.TypeSRV {
+		return e.srv.isEmpty()
+	}
+	return e.a.isEmpty() && e.aaaa.isEmpty() && e.cname.isEmpty()
+}
 
 func sortEndpoints(instances []*instance) *endpoints {
 	e := new(endpoints)
