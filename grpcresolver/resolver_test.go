@@ -154,3 +154,13 @@ func TestEmptySnapshotNeedsGraceAndQuorum(t *testing.T) {
 		p.checkUpdates(2*maxPause, "[]")
 	})
 }
+
+func TestOnlyAddressesThatOthersCanDialGetCalls(t *testing.T) {
+	for address, want := range map[string]string{
+		"web": "web:80", "fd00::1": "[fd00::1]:80", "[fd00::1]": "[fd00::1]:80", "0.0.0.0": "", "[::]": "",
+	} {
+		if got := readyAddress(&wire.Lease{Address: address, Port: 80}); got != want {
+			t.Errorf("%s: got %q, want %q", address, got, want)
+		}
+	}
+}

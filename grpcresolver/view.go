@@ -5,6 +5,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -69,10 +70,11 @@ func (v *serviceView) nextAddress(l *wire.Lease) string {
 // readyAddress returns HOST:PORT, or "" if the instance should get no calls. A held instance
 // gets calls: it may only be cut off from the registry, and gRPC skips servers that are down.
 func readyAddress(l *wire.Lease) string {
-	if l.State == "draining" || l.Address == "" || l.Port == 0 {
+	host := strings.Trim(l.Address, "[]")
+	if l.State == "draining" || host == "" || l.Port == 0 || net.ParseIP(host).IsUnspecified() {
 		return ""
 	}
-	return net.JoinHostPort(l.Address, strconv.Itoa(l.Port))
+	return net.JoinHostPort(host, strconv.Itoa(l.Port))
 }
 
 // listAddresses returns the addresses that get calls. An empty list is certain only if the
