@@ -204,3 +204,12 @@ func TestLongListsArePagedSharedAndLimited(t *testing.T) {
 		t.Errorf("%d groups, want 2500", got)
 	}
 }
+
+func TestAHoldDoesNotBringADrainedServerBackToTraefik(t *testing.T) {
+	n, c := newServer(t)
+	a := c.register("a", webAt("a"))
+	c.do("PATCH", "/v1/leases/a", fmt.Sprintf(`{"epoch":%d,"state":"draining"}`, a.Epoch)).is(200)
+	n.do(&registry.Hold{Term: 1, NS: "default", Service: "web", Reason: "1 of 1", MaxMS: 1000, Burials: []registry.Burial{{Epoch: a.Epoch}}})
+	c.expectTargets("?state=held", "a:80")
+	c.expectTraefik("", "web")
+}

@@ -169,7 +169,7 @@ func (f *traefikFormat) addLease(row *registry.Row, spec *registry.Spec) int {
 	switch {
 	case f.statesChosen || row.State == registry.Alive:
 		service.ready = append(service.ready, url)
-	case row.State == registry.Held:
+	case row.State == registry.Held && row.Resumes != registry.Draining:
 		service.held = append(service.held, url)
 	}
 	f.services[row.Service] = service

@@ -187,6 +187,7 @@ type Row struct {
 	TTL         uint32 // milliseconds
 	Port        uint16
 	State       LeaseState
+	Resumes     LeaseState // with Held: its state after a renewal
 	Flapping    bool
 }
 
@@ -239,6 +240,6 @@ func (s *State) fillRow(row *Row, slot uint32) {
 	row.GrantedAt, row.RenewedAt = l.granted, l.renewed
 	row.TTL, row.Port, row.State = l.ttl, l.port, l.state
 	if l.state == Held {
-		row.HeldReason = s.heldReason(l.group)
+		row.HeldReason, row.Resumes = s.heldReason(l.group), l.resumes()
 	}
 }
