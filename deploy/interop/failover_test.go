@@ -43,7 +43,7 @@ func followService(t *testing.T, secured bool) {
 	web.expect("it registers again", web.register("a", 8005, time.Hour), all, 8005)
 	web.expect("the last instance expires", web.register("a", 8005, shortTTL).Add(shortTTL), all)
 
-	// Traefik drops a whole answer if it cannot decode one name.
+	// Traefik drops a whole answer if it cannot decode or look up one name.
 	for i, name := range []string{"a.b", "123", "true", "null", "-", "_", ".", "..", "Api", "api"} {
 		c.call(follower, "PUT", fmt.Sprint("/v1/leases/odd", i), fmt.Sprintf(
 			`{"service":%q,"address":"::1","port":8000,"tags":["traefik.enable=true"],"ttl_ms":3600000}`, name), nil)

@@ -31,7 +31,7 @@ func TestPublished(t *testing.T) {
 			case says("--- SKIP"), says("Failed to start server"), !passed && !says("--- FAIL: "+name+" "):
 				t.Errorf("the test was skipped, is missing or could not run (%v):\n%s", err, output)
 			case passed && reason != "":
-				t.Error("the test passes: remove its reason from published.txt and docs/reference/consul.md")
+				t.Error("the test passes: remove its reason from published.txt")
 			case !passed && reason == "":
 				t.Errorf("the test fails:\n%s", output)
 			case !passed:

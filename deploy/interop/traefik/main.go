@@ -10,6 +10,7 @@ import (
 	"log"
 	"os"
 
+	"github.com/rs/zerolog"
 	"github.com/traefik/paerser/file"
 	"github.com/traefik/traefik/v3/pkg/config/dynamic"
 	"github.com/traefik/traefik/v3/pkg/provider"
@@ -47,8 +48,9 @@ func printConfigurations(path string) error {
 	if err := source.Init(); err != nil {
 		return err
 	}
+	ctx := zerolog.New(os.Stderr).WithContext(context.Background()) // providers log through it
 	messages := make(chan dynamic.Message)
-	if err := source.Provide(messages, safe.NewPool(context.Background())); err != nil {
+	if err := source.Provide(messages, safe.NewPool(ctx)); err != nil {
 		return err
 	}
 	for {
