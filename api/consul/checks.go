@@ -48,6 +48,8 @@ func (s *Server) parseTTLCheck(d checkDefinition) (check, error) {
 		return c, badRequest("Invalid check: rollcall does not probe services: register a check with only a TTL, and pass it")
 	case c.TTL < s.cfg.MinTTL || c.TTL > s.cfg.MaxTTL:
 		return c, badRequest("Invalid check: TTL must be from %v to %v", s.cfg.MinTTL, s.cfg.MaxTTL)
+	case !fitsPath(c.ID):
+		return c, badRequest("Invalid check ID: %s", pathRule)
 	case c.ID == serfHealth || c.ID == nodeMaintenance || strings.HasPrefix(c.ID, maintenancePrefix):
 		return c, badRequest("Invalid check: the ID %q is reserved", c.ID)
 	}

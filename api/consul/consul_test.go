@@ -252,6 +252,9 @@ func TestBadInputIsRefusedInPlainText(t *testing.T) {
 	n.want(`PUT session/create {"TTL":"1s"}`, 400, "Invalid Session TTL")
 	n.want(`PUT agent/check/update/service:a {"Status":"fine"}`, 400)
 	n.want(`PUT agent/check/register {"Name":"_node_maintenance","TTL":"1s"}`, 400, "reserved")
+	n.grant("dot", ".", 80)
+	n.want(register+`{"Name":".."}`, 400, "URL")
+	n.want(register+`{"Name":"b","ID":"a//b"}`, 400, "URL")
 	n.want(register+`{`, 400, "Request decode failed")
 	n.want(register+`{}`, 400, "Missing service name")
 	n.want(register+`{"Name":"b","Port":70000}`, 400)
@@ -274,7 +277,7 @@ func TestBadInputIsRefusedInPlainText(t *testing.T) {
 // Whatever is registered can be read, and leaves the upkeep nothing to change.
 func FuzzRegistration(f *testing.F) {
 	f.Add(strings.TrimPrefix(registerWeb, register), "Checks.Status == passing")
-	f.Add(`{"Name":"web","ID":"..","Checks":[{"TTL":2000000000},{"TTL":"1s","DeregisterCriticalServiceAfter":"1s"}]}`, `"/" in Node`)
+	f.Add(`{"Name":"web","ID":"a b","Checks":[{"TTL":2000000000},{"TTL":"1s","DeregisterCriticalServiceAfter":"1s"}]}`, `"/" in Node`)
 	f.Fuzz(func(t *testing.T, body, filter string) {
 		n := newTestNode(t)
 		if w := n.send(register + body); w.Code >= 500 {

@@ -203,6 +203,19 @@ func isText(text string, limit int) bool {
 	return text != "" && len(text) <= limit && !strings.ContainsFunc(text, unicode.IsControl)
 }
 
+// fitsPath tells whether a name can be the end of a path. Clients and http.ServeMux drop
+// empty segments and dots, and Traefik stops at a listed service that it cannot ask for.
+func fitsPath(name string) bool {
+	for segment := range strings.SplitSeq(name, "/") {
+		if segment == "" || segment == "." || segment == ".." {
+			return false
+		}
+	}
+	return true
+}
+
+const pathRule = `it becomes part of a URL, so no part between slashes may be empty, "." or ".."`
+
 const nameRule = `[A-Za-z0-9._-]{1,64}`
 
 var (

@@ -33,6 +33,8 @@ func (s *service) normalize() error {
 		return badRequest("Invalid service name %q: want %s", s.Service, nameRule)
 	case !isText(s.ID, maxName):
 		return badRequest("Invalid service ID: want at most %d bytes without control characters", maxName)
+	case !fitsPath(s.Service) || !fitsPath(s.ID):
+		return badRequest("Invalid service name or ID: %s", pathRule)
 	case s.Address != "" && !isAddress(s.Address):
 		return badRequest("Invalid service address: want a host that clients can reach")
 	case s.Kind != "":

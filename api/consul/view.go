@@ -59,7 +59,7 @@ func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
 
 // describeLease returns a lease as an instance with one check, or nil if it offers no service.
 func describeLease(l *registry.Lease) *instance {
-	if l == nil || l.Spec.Service == "" || l.Spec.Address == "" {
+	if l == nil || !fitsPath(l.Spec.Service) || l.Spec.Address == "" {
 		return nil
 	}
 	s := service{ID: l.ID, Service: l.Spec.Service, Tags: listOrEmpty(l.Spec.Tags), Address: l.Spec.Address, Port: l.Spec.Port, Weights: defaultWeights}
