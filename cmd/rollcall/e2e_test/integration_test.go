@@ -15,6 +15,7 @@ import (
 
 // TestIntegrationsFollowFailovers kills the leader before each change, and leaves it dead
 // until all clients know of the change. web-1 lives throughout, so no list may ever lack it.
+// Each step has a list of its own, so that an old answer cannot pass for a new one.
 func TestIntegrationsFollowFailovers(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -22,12 +23,8 @@ func TestIntegrationsFollowFailovers(t *testing.T) {
 	first := s.leader(t) // the clients begin at the node that is killed first
 	s.writeResolverFiles(append(cluster{first}, s.others(first)...)...)
 
-	const ttl = 5 * time.Second
 	s.addInstance("web-1", time.Hour)
-	mortal := &fleet{ttl: ttl, every: ttl / 10, cancel: func() {}}
-	mortal.holders = []*holder{{id: "web-2", epoch: s.addInstance("web-2", ttl), acked: time.Now()}}
-	mortal.restartAt(s.endpoints())
-	t.Cleanup(mortal.land)
+	s.addInstance("web-2", time.Hour)
 
 	consumers, vmagentURL := s.startClients("")
 	for _, p := range s.cluster {
@@ -38,19 +35,23 @@ func TestIntegrationsFollowFailovers(t *testing.T) {
 	v.require("web-1")
 
 	s.killLeader()
-	s.addInstance("web-3", time.Hour)
+	const ttl = 5 * time.Second
+	mortal := &fleet{ttl: ttl, every: ttl / 10, cancel: func() {}}
+	mortal.holders = []*holder{{id: "web-3", epoch: s.addInstance("web-3", ttl), acked: time.Now()}}
+	mortal.restartAt(s.endpoints())
+	t.Cleanup(mortal.land)
 	v.await("appears", "web-1 web-2 web-3")
 
-	s.killLeader().must(t, "drain", "web-3")
-	v.await("drains", "web-1 web-2")
+	s.killLeader().must(t, "drain", "web-2")
+	v.await("drains", "web-1 web-3")
 
 	mortal.checkAlive(t)
 	mortal.land()
 	survivor := s.killLeader()[0]
-	eventually(t, 40*time.Second, "web-2 expires", func() bool {
+	eventually(t, 40*time.Second, "web-3 expires", func() bool {
 		var page wire.AlivePage
 		return get(survivor.endpoint(), wire.PathAlive, &page).ok() &&
-			!slices.ContainsFunc(page.Alive, func(l wire.Lease) bool { return l.ID == "web-2" })
+			!slices.ContainsFunc(page.Alive, func(l wire.Lease) bool { return l.ID == "web-3" })
 	})
 	v.await("dies", "web-1")
 
