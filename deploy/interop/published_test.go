@@ -1,11 +1,16 @@
 package interop
 
 import (
+	"errors"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 )
+
+// noPorts is the panic of the harness, before it starts a node, when other processes hold the
+// blocks of ports that it tried. A machine has about 15 blocks. No other failure is tried again.
+const noPorts = "freeport: cannot allocate port block"
 
 // TestPublished runs each test that published.txt names against a node of its own. Each runs in
 // its own process, because a test that panics would end the others.
@@ -23,10 +28,17 @@ func TestPublished(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cmd := exec.Command(tests, "-test.v", "-test.timeout=3m", "-test.run=^"+name+"$")
-			cmd.Env = []string{"PATH=" + dir, "ROLLCALL_BIN=" + rollcall, "TMPDIR=" + t.TempDir()}
-			output, err := cmd.CombinedOutput()
+			var output []byte
+			var err error
 			says := func(text string) bool { return strings.Contains(string(output), text) }
+			waitFor(t, func() error {
+				cmd := exec.Command(tests, "-test.v", "-test.timeout=3m", "-test.run=^"+name+"$")
+				cmd.Env = []string{"PATH=" + dir, "ROLLCALL_BIN=" + rollcall, "TMPDIR=" + t.TempDir()}
+				if output, err = cmd.CombinedOutput(); says(noPorts) {
+					return errors.New(noPorts)
+				}
+				return nil
+			})
 			switch passed := err == nil && says("--- PASS: "+name+" "); {
 			case says("--- SKIP"), says("Failed to start server"), !passed && !says("--- FAIL: "+name+" "):
 				t.Errorf("the test was skipped, is missing or could not run (%v):\n%s", err, output)
