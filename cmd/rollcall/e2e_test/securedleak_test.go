@@ -85,7 +85,7 @@ func (l *leakSearch) mark(name, text string) {
 		"bytes":          string(key[:9]),
 		"hex":            hex.EncodeToString(key[:9]),
 		"base64":         base64.StdEncoding.EncodeToString(key[:9]),
-		"numbers":        strings.Trim(fmt.Sprint(key[:9]), "[]"),
+		"numbers":        strings.Trim(fmt.Sprintf("%d", key[:9]), "[]"),
 		"a machine word": fmt.Sprintf("%#x", binary.LittleEndian.Uint64(key)),
 		"an argument":    fmt.Sprintf("{%#x, %#x, %#x, %#x, %#x", key[0], key[1], key[2], key[3], key[4]),
 	} {
