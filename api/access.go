@@ -205,6 +205,9 @@ func (s *Server) authorizeRequest(r *request) error {
 	if _, evicts := r.query.get(paramEvict); evicts && op == opLeave {
 		op = opEvict
 	}
+	if t := r.caller.token; r.route.filtered && t != nil {
+		return s.authorize(r.caller, op, r.ns, t.ownID())
+	}
 	return s.authorize(r.caller, op, r.ns, r.param)
 }
 

@@ -294,6 +294,7 @@ var leaseFields = map[string]func(*wire.Lease) any{
 	"meta":          func(l *wire.Lease) any { return l.Meta },
 	"state":         func(l *wire.Lease) any { return l.State },
 	"held_reason":   func(l *wire.Lease) any { return l.HeldReason },
+	"was_draining":  func(l *wire.Lease) any { return l.WasDraining },
 	"epoch":         func(l *wire.Lease) any { return l.Epoch },
 	"seq":           func(l *wire.Lease) any { return l.Seq },
 	"ttl_ms":        func(l *wire.Lease) any { return l.TTLMS },

@@ -20,8 +20,8 @@
 //
 // The package opens no port. Its goroutines belong to streams, sessions and loops,
 // which [Server.Close] ends, and one accepts connections. Between requests it remembers only
-// the round-trip times that clients report, their tokens and rates, and which clients are
-// unsecured.
+// the round-trip times that clients report, their tokens and rates, which clients are
+// unsecured, and lists that requests share.
 package api
 
 import (
@@ -51,6 +51,8 @@ type Config struct {
 	AllowedOrigins []string
 	Access         AccessConfig
 	Rates          Rates
+	// Describe adds to the answer of GET /v1/node what else the node serves; may be nil.
+	Describe func(*wire.NodeInfo)
 	// Registry takes this package's metrics, and is what /metrics shows; a new
 	// one when nil.
 	Registry *prometheus.Registry
@@ -118,10 +120,11 @@ func milliseconds(d time.Duration) uint32 { return uint32(d.Milliseconds()) }
 
 // Server answers the requests of one node's clients.
 type Server struct {
-	node    Node
-	version string
-	limits  Limits
-	log     *slog.Logger
+	node     Node
+	version  string
+	describe func(*wire.NodeInfo)
+	limits   Limits
+	log      *slog.Logger
 
 	gate    gate
 	ids     *requestIDs
@@ -130,6 +133,9 @@ type Server struct {
 	streams *longLived
 	pages   *pages
 	targets *targetLists
+
+	silent    sharedScan[silentLeases]
+	mailboxes sharedScan[mailboxLists]
 
 	access      AccessConfig
 	rates       *rateLimits
@@ -190,7 +196,7 @@ func New(c Config) (*Server, error) {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
 	s := &Server{
-		node: c.Node, version: c.Version, limits: c.Limits, log: c.Logger,
+		node: c.Node, version: c.Version, describe: c.Describe, limits: c.Limits, log: c.Logger,
 		gate: newGate(c.AllowedHosts).withOrigins(c.AllowedOrigins), ids: newRequestIDs(), rtts: newRTTHints(maxRTTHints),
 		metrics: m, streams: newLongLived("watches", c.Limits.Watches), pages: newPages(maxCachedPageBytes), bodies: newBodies(c.Limits.MaxBody),
 		loops: newLongLived("connections", math.MaxInt), plain: c.plain,
@@ -205,6 +211,7 @@ func New(c Config) (*Server, error) {
 		watchQuota: watchQuota{limit: c.Limits.NamespaceWatches, open: make(map[string]int)},
 	}
 	s.snapshots, s.targets = newSnapshots(s), newTargetLists()
+	s.silent.scan, s.mailboxes.scan = scanSilent, scanMailboxes
 	s.streams.lastWriteTimeout, s.sessions.lastWriteTimeout = closingWriteTimeout, drainTimeout
 	s.lobby.room.lastWriteTimeout = closingWriteTimeout
 	s.loops.wakeReaders = true

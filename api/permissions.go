@@ -99,11 +99,24 @@ const anyID = ""
 
 func (t *knownToken) coversID(id string) bool {
 	for _, pattern := range t.IDs {
-		if prefix, isPrefix := strings.CutSuffix(pattern, "*"); pattern == id || isPrefix && strings.HasPrefix(id, prefix) {
+		if matchesID(pattern, id) {
 			return true
 		}
 	}
 	return len(t.IDs) == 0
+}
+
+func matchesID(pattern, id string) bool {
+	prefix, isPrefix := strings.CutSuffix(pattern, "*")
+	return pattern == id || isPrefix && strings.HasPrefix(id, prefix)
+}
+
+// ownID returns an id that the token covers.
+func (t *knownToken) ownID() string {
+	if len(t.IDs) == 0 {
+		return anyID
+	}
+	return t.IDs[0] // a pattern matches itself
 }
 
 // whyForbidden returns why the token may not use a permission on an id, or "" if it may.
@@ -147,8 +160,8 @@ func (t *knownToken) canUse(permission string) bool {
 	if len(t.Namespaces) > 0 {
 		ns = t.Namespaces[0]
 	}
-	if len(t.IDs) > 0 && permission != PermissionRelease {
-		id = t.IDs[0] // a pattern matches itself
+	if permission != PermissionRelease {
+		id = t.ownID()
 	}
 	return t.whyForbidden(permission, ns, id) == ""
 }

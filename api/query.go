@@ -32,6 +32,7 @@ const (
 	paramFields      = "fields"
 	paramLimit       = "limit"
 	paramCursor      = "cursor"
+	paramOrder       = "order"
 	paramAfter       = "after"
 	paramID          = "id"
 	paramFlapping    = "flapping"

@@ -53,6 +53,7 @@ type Route struct {
 	Public    bool     // needs no token; any other route without a permission admits no token
 	id        rule     // of {id} in the path
 	message   bool     // {msg} is in the path
+	filtered  bool     // the handler leaves out the ids that the caller's token does not cover
 	operation operation
 	handle    handler
 }
@@ -63,8 +64,9 @@ func (r *Route) Permission() string { return r.operation.permission }
 type handler func(*Server, context.Context, *request) (answer, error)
 
 const (
-	slashID  = "/{id}"
-	slashMsg = "/{msg}"
+	slashID   = "/{id}"
+	slashMsg  = "/{msg}"
+	slashFile = "/{file}" // the rest of the path
 
 	pathMessages = wire.PathMailboxes + slashID + "/messages"
 	pathDead     = wire.PathMailboxes + slashID + "/dead"
@@ -129,6 +131,10 @@ func Routes() []Route {
 			Query: slices.Concat(inNS, freshness, paged), handle: (*Server).getServices,
 		},
 		{
+			Method: http.MethodGet, Path: wire.PathSilent, operation: opFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness), handle: (*Server).getSilent,
+		},
+		{
 			Method: http.MethodGet, Path: wire.PathPrometheus, operation: opFind, Kind: Read,
 			Query: slices.Concat(inNS, freshness, targeted), handle: (*Server).getPrometheusTargets,
 		},
@@ -170,10 +176,18 @@ func Routes() []Route {
 			Query: slices.Concat(inNS, freshness), id: isID, handle: (*Server).getMailbox,
 		},
 		{
+			Method: http.MethodGet, Path: wire.PathMailboxes, operation: opCountMail, Kind: Read,
+			Query: slices.Concat(inNS, freshness, paged, []string{paramOrder}), filtered: true, handle: (*Server).getMailboxes,
+		},
+		{
 			Method: http.MethodGet, Path: wire.PathSession, operation: opSession, Kind: Write,
 			handle: (*Server).getSession,
 		},
 
+		{
+			Method: http.MethodGet, Path: wire.PathNode, operation: opReadAccess, Kind: Read,
+			Query: freshness, Always: true, handle: (*Server).getNode,
+		},
 		{
 			Method: http.MethodGet, Path: wire.PathCluster, operation: opReadCluster, Kind: Read,
 			Query: freshness, Always: true, handle: (*Server).getCluster,
@@ -227,7 +241,8 @@ func Routes() []Route {
 			handle: (*Server).getMetrics,
 		},
 		{Method: http.MethodGet, Path: wire.PathOpenAPI, Kind: Ops, Public: true, handle: (*Server).getOpenAPI},
-		{Method: http.MethodGet, Path: "/", Kind: Ops, Public: true, handle: (*Server).getWelcome},
+		{Method: http.MethodGet, Path: "/", Kind: Ops, Public: true, handle: (*Server).getRoot},
+		{Method: http.MethodGet, Path: pathDashboard + slashFile, Kind: Ops, Public: true, handle: (*Server).getDashboardFile},
 	}
 }
 

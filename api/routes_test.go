@@ -126,7 +126,7 @@ func checkResponse(t *testing.T, name string, route api.Route, r *openapi3.Respo
 
 // TestEveryRouteHasARow checks what the table itself promises.
 func TestEveryRouteHasARow(t *testing.T) {
-	open := []string{wire.PathHealth, wire.PathReady, wire.PathOpenAPI, "/"}
+	open := []string{wire.PathHealth, wire.PathReady, wire.PathOpenAPI, "/", "/dashboard/{file}"}
 	for _, route := range api.Routes() {
 		if (route.Permission() == "") != slices.Contains(open, route.Path) || route.Public != slices.Contains(open, route.Path) {
 			t.Errorf("%s %s: permission %q", route.Method, route.Path, route.Permission())

@@ -222,7 +222,7 @@ func quote(text string) string {
 	return `"` + strings.ToValidUTF8(text, "?") + `"`
 }
 
-var echoParams = strings.NewReplacer(slashID, "/:id", slashMsg, "/:msg")
+var echoParams = strings.NewReplacer(slashID, "/:id", slashMsg, "/:msg", slashFile, "/*")
 
 // newRouter returns the router of the table of routes. It is echo's, which only this
 // file knows: echo finds the route for a method and an escaped path, and the methods

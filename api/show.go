@@ -32,6 +32,7 @@ func showLease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 		Meta:        showMeta(l.Spec.Meta),
 		State:       l.State.String(),
 		HeldReason:  l.HeldReason,
+		WasDraining: l.Resumes == registry.Draining,
 		Epoch:       l.Epoch,
 		Seq:         l.Seq,
 		TTLMS:       int64(l.TTL),
@@ -198,6 +199,7 @@ var leaseColumns = [...]leaseColumn{
 	newColumn("meta", func(dst []byte, t *leaseText) []byte { return appendMeta(dst, t.spec.Meta) }),
 	newColumn("state", func(dst []byte, t *leaseText) []byte { return appendString(dst, t.row.State.String()) }),
 	newColumn(heldReason, func(dst []byte, t *leaseText) []byte { return appendString(dst, t.row.HeldReason) }),
+	newColumn(wasDraining, func(dst []byte, t *leaseText) []byte { return strconv.AppendBool(dst, t.wasDraining()) }),
 	newColumn("epoch", func(dst []byte, t *leaseText) []byte { return strconv.AppendUint(dst, t.row.Epoch, 10) }),
 	newColumn("seq", func(dst []byte, t *leaseText) []byte { return strconv.AppendUint(dst, t.row.Seq, 10) }),
 	newColumn("ttl_ms", func(dst []byte, t *leaseText) []byte { return strconv.AppendUint(dst, uint64(t.row.TTL), 10) }),
@@ -212,7 +214,18 @@ var leaseColumns = [...]leaseColumn{
 	newColumn("revision", func(dst []byte, t *leaseText) []byte { return strconv.AppendUint(dst, t.row.Revision, 10) }),
 }
 
-const heldReason = "held_reason" // left out of a whole lease when it is empty
+// These fields are left out of a whole lease when they are empty.
+const (
+	heldReason  = "held_reason"
+	wasDraining = "was_draining"
+)
+
+func (t *leaseText) wasDraining() bool { return t.row.Resumes == registry.Draining }
+
+// omits reports whether a field is left out of the whole lease.
+func (t *leaseText) omits(name string) bool {
+	return name == heldReason && t.row.HeldReason == "" || name == wasDraining && !t.wasDraining()
+}
 
 func newColumn(name string, f func([]byte, *leaseText) []byte) leaseColumn {
 	return leaseColumn{name: name, key: `,"` + name + `":`, append: f}
@@ -240,7 +253,7 @@ func (t *leaseText) setRow(row *registry.Row, rtt *wire.RTT) {
 func (t *leaseText) appendAll(dst []byte) []byte {
 	start := len(dst)
 	for i := range leaseColumns {
-		if c := &leaseColumns[i]; t.row.HeldReason != "" || c.name != heldReason {
+		if c := &leaseColumns[i]; !t.omits(c.name) {
 			dst = c.append(append(dst, c.key...), t)
 		}
 	}

@@ -200,10 +200,10 @@ func (r *Row) Spec(spec *Spec) {
 	spec.Service, spec.Port = r.Service, r.Port
 }
 
-// Lease returns the row as a Lease, without Slot and Resumes.
+// Lease returns the row as a Lease, without Slot.
 func (r *Row) Lease() Lease {
 	l := Lease{
-		NS: r.NS, ID: r.ID(), State: r.State, HeldReason: r.HeldReason, Epoch: r.Epoch, Seq: r.Seq, TTL: r.TTL,
+		NS: r.NS, ID: r.ID(), State: r.State, HeldReason: r.HeldReason, Resumes: r.Resumes, Epoch: r.Epoch, Seq: r.Seq, TTL: r.TTL,
 		GrantedAt: r.GrantedAt, RenewedAt: r.RenewedAt, Renewals: r.Renewals, Missed: r.Missed, Revision: r.Revision,
 	}
 	r.Spec(&l.Spec)

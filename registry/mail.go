@@ -92,11 +92,19 @@ func (s *State) Mailbox(ns, id string, now uint64) Mailbox {
 		Bytes: b.bytes, DeadBytes: b.deadBytes, Last: b.last, Revision: b.revision,
 	}
 	if len(b.pending) > 0 {
-		m := s.mail.at(b.pending[0])
 		v.Oldest = new(s.mail.messageCopy(b.pending[0]))
-		v.OldestAgeMS = now - min(now, m.until-min(m.until, uint64(m.ttl)))
+		v.OldestAgeMS = s.mail.oldestAge(b, now)
 	}
 	return v
+}
+
+// oldestAge returns the age of the oldest pending message in milliseconds, 0 if there is none.
+func (r *mailroom) oldestAge(b *mailbox, now uint64) uint64 {
+	if len(b.pending) == 0 {
+		return 0
+	}
+	m := r.at(b.pending[0])
+	return now - min(now, m.until-min(m.until, uint64(m.ttl)))
 }
 
 // LastOffset returns an offset that is at least as high as every offset ever given in the

@@ -119,6 +119,29 @@ type Mailbox struct {
 	LastOffset  uint64 `json:"last_offset"`
 }
 
+// MailboxesPage is one page of GET /v1/mailboxes.
+type MailboxesPage struct {
+	Mailboxes  []MailboxCount `json:"mailboxes"`
+	Totals     MailboxTotals  `json:"totals"` // of all pages
+	AgeMS      int64          `json:"age_ms"` // time since the node computed the list
+	NextCursor string         `json:"next_cursor,omitempty"`
+}
+
+// MailboxCount has the counts of a mailbox with pending messages or dead letters.
+type MailboxCount struct {
+	ID          string `json:"id"`
+	Pending     int    `json:"pending"`
+	Dead        int    `json:"dead"`
+	OldestAgeMS uint64 `json:"oldest_age_ms"` // age of the oldest pending message; 0 if there is none
+}
+
+// MailboxTotals is the sum of a list of mailboxes.
+type MailboxTotals struct {
+	Mailboxes int `json:"mailboxes"`
+	Pending   int `json:"pending"`
+	Dead      int `json:"dead"`
+}
+
 // MessageStatus is the answer of GET /v1/mailboxes/{id}/messages/{msg}.
 type MessageStatus struct {
 	ID       string `json:"id"`

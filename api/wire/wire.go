@@ -11,6 +11,8 @@ const (
 	PathHeartbeats = "/v1/heartbeats"
 	PathAlive      = "/v1/alive"
 	PathServices   = "/v1/services"
+	PathSilent     = "/v1/silent"
+	PathNode       = "/v1/node"
 	PathPrometheus = "/v1/sd/prometheus"
 	PathTraefik    = "/v1/sd/traefik"
 	PathCluster    = "/v1/cluster"
@@ -168,6 +170,7 @@ type Lease struct {
 	Meta        map[string]string `json:"meta"`
 	State       string            `json:"state"`
 	HeldReason  string            `json:"held_reason,omitempty"`
+	WasDraining bool              `json:"was_draining,omitempty"` // the lease is held, and drains again when it is renewed
 	Epoch       uint64            `json:"epoch"`
 	Seq         uint64            `json:"seq"`
 	TTLMS       int64             `json:"ttl_ms"`
@@ -249,6 +252,21 @@ type AlivePage struct {
 	NextCursor string  `json:"next_cursor,omitempty"`
 }
 
+// SilentLeases is the answer of GET /v1/silent.
+type SilentLeases struct {
+	Silent []SilentLease `json:"silent"` // by id; at most MaxLimit
+	Total  int           `json:"total"`  // with those that are not listed
+	AgeMS  int64         `json:"age_ms"` // time since the node computed the list
+}
+
+// SilentLease is a lease that was not renewed for more than half its TTL, and is not held.
+type SilentLease struct {
+	ID          string `json:"id"`
+	Epoch       uint64 `json:"epoch"`
+	TTLMS       int64  `json:"ttl_ms"`
+	ExpiresInMS int64  `json:"expires_in_ms"`
+}
+
 // ServicesPage is one page of GET /v1/services.
 type ServicesPage struct {
 	Services   []Service `json:"services"`
@@ -325,6 +343,29 @@ type Node struct {
 	Version       string `json:"version"`
 	DiskFull      bool   `json:"disk_full,omitempty"` // less than 5 % of the node's disk is free
 	DiskSlow      bool   `json:"disk_slow,omitempty"` // writes to the node's disk take more than 200 ms
+	// StalenessMS is how old the node's replica may be, or Unknown. Nodes of the first
+	// release do not send it.
+	StalenessMS *int64 `json:"staleness_ms,omitempty"`
+}
+
+// NodeInfo is the answer of GET /v1/node: the node that answers, and what else it serves.
+type NodeInfo struct {
+	ID      string      `json:"id"`
+	Version string      `json:"version"`
+	DNS     *DNSInfo    `json:"dns,omitempty"`    // nil without a DNS server
+	Consul  *ConsulInfo `json:"consul,omitempty"` // nil without the Consul API
+	Demo    bool        `json:"demo,omitempty"`   // the node belongs to rollcall dev --demo
+}
+
+// DNSInfo describes the DNS server of a node.
+type DNSInfo struct {
+	Port int    `json:"port"`
+	Zone string `json:"zone"` // ends in a dot
+}
+
+// ConsulInfo describes the Consul API of a node.
+type ConsulInfo struct {
+	Port int `json:"port"`
 }
 
 // Time is a time in Unix milliseconds. In JSON it is a string in the format of RFC 3339, in

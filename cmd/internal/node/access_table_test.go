@@ -67,6 +67,7 @@ var routeRows = []accessRow{
 	{"GET /v1/leases/{id}/history?ns=shop", "", allRoles, inNamespace, 200},
 	{"GET /v1/watch?ns=shop&after=0&wait_ms=0", "", allRoles, inNamespace, 200},
 	{"GET /v1/services?ns=shop", "", allRoles, inNamespace, 200},
+	{"GET /v1/silent?ns=shop", "", allRoles, inNamespace, 200},
 	{"GET /v1/sd/prometheus?ns=shop", "", allRoles, inNamespace, 200},
 	{"GET /v1/sd/traefik?ns=shop", "", allRoles, inNamespace, 200},
 
@@ -79,7 +80,9 @@ var routeRows = []accessRow{
 	{"GET /v1/mailboxes/{id}/dead?ns=shop", "", holderRoles, ownID, 200},
 	{"POST /v1/mailboxes/{id}/dead/{msg}/requeue?ns=shop", "", holderRoles, ownID, 201},
 	{"GET /v1/mailboxes/{id}?ns=shop", "", writerRoles, ownID, 200},
+	{"GET /v1/mailboxes?ns=shop", "", writerRoles, inNamespace, 200}, // lists only the ids of the token
 
+	{"GET /v1/node", "", allRoles, anyBinding, 200},
 	{"GET /v1/cluster", "", operatorRoles, anyBinding, 200},
 	{"DELETE /v1/cluster/nodes/{id}", "", adminRole, wholeCluster, 404},
 	{"POST /v1/cluster/transfer?to=nobody", "", adminRole, wholeCluster, 404},
@@ -97,6 +100,7 @@ var routeRows = []accessRow{
 	{"GET /healthz", "", allRoles, withoutToken, 200},
 	{"GET /readyz", "", allRoles, withoutToken, 200},
 	{"GET /openapi.yaml", "", allRoles, withoutToken, 200},
+	{"GET /dashboard/{file}", "", allRoles, withoutToken, 200},
 	{"GET /", "", allRoles, withoutToken, 200},
 }
 

@@ -85,6 +85,8 @@ type Config struct {
 	// own rules, so all voters should have the same.
 	Protection []registry.Protection
 
+	Demo bool // the node belongs to rollcall dev --demo, whose controls the dashboard then shows
+
 	Version  string
 	Logger   *slog.Logger         // nothing is logged if nil
 	Registry *prometheus.Registry // for metrics; a new one if nil

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"strings"
 	"sync"
 	"time"
 
@@ -112,6 +113,22 @@ func (n *Node) openConsul() error {
 	}
 	n.log.Info("listening for the Consul API", "address", listener.Addr().String())
 	return nil
+}
+
+// describeNode adds the ports that were bound, and whether this is a demo.
+func (n *Node) describeNode(info *wire.NodeInfo) {
+	info.Demo = n.cfg.Demo
+	if n.dns != nil {
+		info.DNS = &wire.DNSInfo{Port: boundPort(n.dns.Addr()), Zone: strings.TrimSuffix(n.cfg.DNS.Zone, ".") + "."}
+	}
+	if n.consul != nil {
+		info.Consul = &wire.ConsulInfo{Port: boundPort(n.consul.listener.Addr().String())}
+	}
+}
+
+func boundPort(address string) int {
+	bound, _ := netip.ParseAddrPort(address) // a listener has an IP address and a port
+	return int(bound.Port())
 }
 
 // serveDNS answers queries until the node stops.

@@ -272,6 +272,7 @@ func (n *Node) openAPI() error {
 		AllowedOrigins: n.cfg.Security.AllowedOrigins,
 		Access:         access,
 		Rates:          n.cfg.Rates,
+		Describe:       n.describeNode,
 		Registry:       n.cfg.Registry,
 		Logger:         n.log.With("part", "api"),
 	})

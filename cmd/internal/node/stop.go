@@ -45,6 +45,9 @@ func (n *Node) stopGracefully() {
 	}
 }
 
+// Kill makes Run return without a graceful stop. To clients and other nodes it looks like a crash.
+func (n *Node) Kill() { n.cancel(errStopped) }
+
 func withTimeout(d time.Duration, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	defer cancel()
