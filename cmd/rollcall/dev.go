@@ -25,9 +25,16 @@ func newDevCmd() *cobra.Command {
 		Use:   "dev",
 		Short: "Run one node on this machine, ready at once",
 		Long: "Run one node on this machine, on loopback, ready at once. It keeps its data in a temporary directory and removes\n" +
-			"that at the end, unless --data-dir names a directory.",
+			"that at the end, unless --data-dir names a directory.\n\n" +
+			"With --demo it runs three nodes and thirty example clients, and takes only --http-addr, --log-level and --log-format.",
 		Args: requireArgs(0, 0, ""),
-		RunE: func(cmd *cobra.Command, _ []string) error { return runDev(cmd, &s) },
+	}
+	withDemo := cmd.Flags().Bool("demo", false, "run three nodes and thirty example clients, with buttons on the dashboard to break them")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *withDemo {
+			return runDemo(cmd, &s)
+		}
+		return runDev(cmd, &s)
 	}
 	s.addFlags(cmd)
 	for flag, value := range map[string]string{
@@ -71,11 +78,8 @@ func printBanner(w io.Writer, addr string, cfg *node.Config) {
 	if cfg.Security.ServesTLS() {
 		endpoint = strings.Replace(endpoint, "http:", "https:", 1)
 	}
-	environment := ""
-	if endpoint != clientsdk.DefaultEndpoint {
-		environment = "ROLLCALL_ADDR=" + endpoint + " "
-	}
-	fmt.Fprintf(w, "rollcall is READY at %s (data in %s, Ctrl-C ends it)\n\n", endpoint, cfg.DataDir)
+	environment := environmentFor(endpoint)
+	printReady(w, endpoint, cfg.DataDir)
 	fmt.Fprint(w, "In another terminal, hold a lease for as long as a command runs:\n\n")
 	if file := cfg.Security.SecretFile; file != "" {
 		fmt.Fprintf(w, "    export ROLLCALL_TOKEN=$(rollcall secret show admin-token --secret-file '%s')\n", strings.ReplaceAll(file, "'", `'\''`))
@@ -86,4 +90,17 @@ func printBanner(w io.Writer, addr string, cfg *node.Config) {
 		fmt.Fprintf(w, "    curl '%s/v1/alive?service=web'\n", endpoint)
 	}
 	fmt.Fprintln(w)
+}
+
+func printReady(w io.Writer, endpoint, dataDir string) {
+	fmt.Fprintf(w, "rollcall is READY at %s (data in %s, Ctrl-C ends it)\n\n", endpoint, dataDir)
+	fmt.Fprintf(w, "Open the dashboard: %s/\n\n", endpoint)
+}
+
+// environmentFor returns what must stand before a command so that it uses this endpoint.
+func environmentFor(endpoint string) string {
+	if endpoint == clientsdk.DefaultEndpoint {
+		return ""
+	}
+	return "ROLLCALL_ADDR=" + endpoint + " "
 }

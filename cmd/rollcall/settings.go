@@ -131,6 +131,15 @@ func expandHome(path string) string {
 // newLogger returns the logger of the node. Every line names the node, because the lines of
 // a whole cluster are often read together.
 func (s *nodeSettings) newLogger(w io.Writer) (*slog.Logger, error) {
+	log, err := s.newProcessLogger(w)
+	if err != nil {
+		return nil, err
+	}
+	return log.With("node", s.node.NodeID), nil
+}
+
+// newProcessLogger returns a logger that names no node.
+func (s *nodeSettings) newProcessLogger(w io.Writer) (*slog.Logger, error) {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(s.logLevel)); err != nil {
 		return nil, usageErrorf("log-level %q: want debug, info, warn or error", s.logLevel)
@@ -145,7 +154,7 @@ func (s *nodeSettings) newLogger(w io.Writer) (*slog.Logger, error) {
 	default:
 		return nil, usageErrorf("log-format %q: want text or json", s.logFormat)
 	}
-	return slog.New(handler).With("node", s.node.NodeID), nil
+	return slog.New(handler), nil
 }
 
 func isLoopback(addr string) bool {

@@ -59,7 +59,9 @@ func applyEnvironment(flags *pflag.FlagSet, names ...string) error {
 	return nil
 }
 
-func isSetting(flag string) bool { return flag != "config" && flag != "check-config" && flag != "help" }
+func isSetting(flag string) bool {
+	return !slices.Contains([]string{"config", "check-config", "demo", "help"}, flag)
+}
 
 // sourceAnnotation is the annotation of a flag that says which variable or line of the file
 // set it.

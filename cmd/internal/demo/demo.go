@@ -1,0 +1,160 @@
+// Package demo runs rollcall dev --demo: three nodes and thirty clients in one process,
+// behind a front that forwards to a running node and has controls to break things.
+//
+// The nodes and the SDK are the real ones, and talk over loopback sockets. The controls
+// need no token, so the caller must listen on loopback only.
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+)
+
+const (
+	startWithin = time.Minute
+	jobEvery    = time.Second
+	jobTTL      = 10 * time.Minute // limits the mail of a worker that stays away
+	sampleTTL   = 7 * 24 * time.Hour
+)
+
+// Config is the configuration of a demo. All fields are required.
+type Config struct {
+	Listener net.Listener // of the front; Run closes it
+	DataDir  string       // an empty directory; each node makes its own in it
+	Version  string
+	Logger   *slog.Logger
+	OnReady  func() // called once, when three nodes vote and all clients are alive
+}
+
+// Run runs a demo until ctx ends, and returns when all its parts have stopped.
+func Run(ctx context.Context, cfg Config) error {
+	defer cfg.Listener.Close()
+	nodes := newCluster(cfg)
+	defer nodes.close()
+	clients := newFleet(nodes)
+	defer clients.close()
+	operator, err := newProcess(nodes, 0)
+	if err != nil {
+		return err
+	}
+	defer operator.kill()
+	if err := populate(ctx, nodes, clients, operator.sdk); err != nil {
+		if ctx.Err() != nil {
+			return nil
+		}
+		return fmt.Errorf("start the demo: %w", err)
+	}
+
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	tasks.Go(func() { clients.find(flappingID).comeAndGo(ctx) })
+	tasks.Go(func() { sendJobs(ctx, operator.sdk, cfg.Logger) })
+	cfg.OnReady()
+	return serveFront(ctx, cfg, nodes, clients)
+}
+
+// populate starts the nodes and the clients, and fills the mailboxes.
+func populate(ctx context.Context, nodes *cluster, clients fleet, sdk *clientsdk.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	if err := nodes.start(ctx); err != nil {
+		return err
+	}
+	if err := retry(ctx, func() error { return checkVoters(ctx, sdk) }); err != nil {
+		return err
+	}
+	// Before the workers run, which would handle the message that is to become a dead letter.
+	if err := retry(ctx, func() error { return sendSampleMail(ctx, sdk) }); err != nil {
+		return fmt.Errorf("send the sample mail: %w", err)
+	}
+	return clients.start(ctx)
+}
+
+// retry calls try until it succeeds. If ctx ends first, it returns the last error.
+func retry(ctx context.Context, try func() error) error {
+	for {
+		if err := try(); err == nil || !sleep(ctx, 50*time.Millisecond) {
+			return err
+		}
+	}
+}
+
+// sleep waits for d, and returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+		return false
+	case <-timer.C:
+		return true
+	}
+}
+
+// checkVoters returns an error until all nodes vote. Before that, the cluster would not
+// survive the kill of its leader.
+func checkVoters(ctx context.Context, sdk *clientsdk.Client) error {
+	status, err := sdk.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	voters := 0
+	for _, n := range status.Nodes {
+		if n.Role == "leader" || n.Role == "voter" {
+			voters++
+		}
+	}
+	if voters < nodeCount {
+		return fmt.Errorf("only %d of %d nodes vote", voters, nodeCount)
+	}
+	return nil
+}
+
+// sendSampleMail leaves messages for sensors, which read none, and one dead letter. The
+// ids of the messages are fixed, so a second call adds nothing.
+func sendSampleMail(ctx context.Context, sdk *clientsdk.Client) error {
+	messageID := func(n int) string { return fmt.Sprintf("6f1c2a9e-52b7-4d03-9a41-%012d", n) }
+	for i, m := range []struct {
+		to, from string
+		body     map[string]any
+	}{
+		{"worker-3", "billing", map[string]any{"job": "send-invoice", "invoice": 1207}},
+		{"sensor-2", "fleet", map[string]any{"set": "interval", "seconds": 30}},
+		{"sensor-2", "fleet", map[string]any{"calibrate": true}},
+		{"sensor-2", "fleet", map[string]any{"firmware": "2.4.1"}},
+		{"sensor-5", "fleet", map[string]any{"firmware": "2.4.1"}},
+	} {
+		message := clientsdk.Message{ID: messageID(i), From: m.from, Body: m.body, TTL: sampleTTL}
+		if _, err := sdk.Send(ctx, m.to, message); err != nil {
+			return err
+		}
+	}
+	for attempt := range uint32(maxAttempts) {
+		nack := wire.Nack{IDs: []string{messageID(0)}, Attempt: attempt + 1, Reason: "the mail server did not answer"}
+		if _, err := sdk.Nack(ctx, "worker-3", nack); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// sendJobs sends jobs to the workers in turn, so that mail piles up for one that is away.
+func sendJobs(ctx context.Context, sdk *clientsdk.Client, log *slog.Logger) {
+	for n := 0; sleep(ctx, jobEvery); n++ {
+		to := fmt.Sprintf("worker-%d", n%workerCount+1)
+		job := clientsdk.Message{From: "scheduler", Body: map[string]any{"job": "resize-image", "image": n + 1}, TTL: jobTTL}
+		if _, err := sdk.Send(ctx, to, job); err != nil && !errors.Is(err, context.Canceled) {
+			log.Debug("a job was not sent", "to", to, "error", err)
+		}
+	}
+}
