@@ -1,0 +1,220 @@
+// The client of the node's HTTP API. It keeps the token, in this module's memory only,
+// and follows the node's clock.
+
+import { redraw } from './ui.js';
+
+/**
+ * @typedef {Record<string, string | number | boolean | null | undefined>} Query
+ * @typedef {{query?: Query, method?: string, body?: unknown, signal?: AbortSignal, timeoutMs?: number}} Options
+ */
+
+/** The API's value for a duration that is not known. */
+export const UNKNOWN_MS = Number.MAX_SAFE_INTEGER;
+
+const REQUEST_TIMEOUT_MS = 15_000;
+/** A node sends a bookmark every 15 s, so a stream that misses two is broken. */
+const STREAM_TIMEOUT_MS = 35_000;
+
+let token = '';
+let clockOffsetMs = 0;
+/** @type {(error: ApiError) => void} */
+let handleUnauthenticated = () => {};
+
+/** A refusal, or with status 0 a request that got no usable answer. */
+export class ApiError extends Error {
+  /**
+   * @param {number} status
+   * @param {import('./wire.js').Problem} problem
+   */
+  constructor(status, problem = {}, nodeId = '') {
+    super(problem.detail ?? (status ? `the answer has status ${status}` : 'the node does not answer'));
+    this.status = status;
+    this.code = problem.code ?? '';
+    this.problem = problem;
+    this.nodeId = nodeId;
+  }
+}
+
+/**
+ * Returns a caught ApiError. Any other error is a bug, and is thrown again.
+ * @param {unknown} error
+ */
+export function asApiError(error) {
+  if (error instanceof ApiError) return error;
+  throw error;
+}
+
+/** @returns {never} */
+function throwNoAnswer() {
+  throw new ApiError(0);
+}
+
+/** @param {string} value */
+export function setToken(value) {
+  token = value;
+}
+
+/** @param {(error: ApiError) => void} handler is called for each 401 */
+export function onUnauthenticated(handler) {
+  handleUnauthenticated = handler;
+}
+
+/** Returns the time on the node's clock, by which events are dated. */
+export const now = () => Date.now() + clockOffsetMs;
+
+/**
+ * Corrects the offset by as little as the Date header demands. The header has whole
+ * seconds, and may have been made a second before it was sent.
+ * @param {Headers} headers
+ * @param {number} sentAt
+ */
+function adjustClock(headers, sentAt) {
+  const date = Date.parse(headers.get('Date') ?? '');
+  if (date) clockOffsetMs = Math.min(Math.max(clockOffsetMs, date - Date.now()), date + 2000 - sentAt);
+}
+
+/**
+ * @param {string} path
+ * @param {string} accept
+ * @param {Options} options
+ */
+async function sendRequest(path, accept, { query = {}, method = 'GET', body, signal }) {
+  const url = new URL(path, location.origin + location.pathname);
+  for (const [name, value] of Object.entries(query)) {
+    if (value !== undefined && value !== null && value !== '') url.searchParams.set(name, String(value));
+  }
+  const headers = new Headers({ Accept: accept });
+  if (token) headers.set('Authorization', `Bearer ${token}`);
+  if (body !== undefined) headers.set('Content-Type', 'application/json');
+  const sentAt = Date.now();
+  const response = await fetch(url, { method, headers, signal, body: JSON.stringify(body), cache: 'no-store', redirect: 'error' })
+    .catch(throwNoAnswer);
+  if (response.ok) {
+    adjustClock(response.headers, sentAt);
+    return response;
+  }
+  const problem = await response.json().catch(() => null); // A proxy's error page is not JSON.
+  const error = new ApiError(response.status, problem ?? {}, response.headers.get('Rollcall-Node') ?? '');
+  if (error.status === 401 && !signal?.aborted) handleUnauthenticated(error);
+  throw error;
+}
+
+/**
+ * Returns a signal that aborts with its parent, after a time, or at end. Unlike
+ * AbortSignal.timeout it leaves no timer behind.
+ * @param {AbortSignal | undefined} parent
+ * @param {number} ms
+ */
+function startDeadline(parent, ms) {
+  const controller = new AbortController();
+  let timer = setTimeout(end, ms);
+  function end() {
+    clearTimeout(timer);
+    parent?.removeEventListener('abort', end);
+    controller.abort();
+  }
+  function extend() {
+    clearTimeout(timer);
+    timer = setTimeout(end, ms);
+  }
+  parent?.addEventListener('abort', end);
+  if (parent?.aborted) end();
+  return { signal: controller.signal, extend, end };
+}
+
+/**
+ * @param {string} path relative to the page, such as "v1/alive"
+ * @param {Options} options
+ * @returns {Promise<{body: any, headers: Headers}>}
+ */
+export async function requestWithHeaders(path, options = {}) {
+  const deadline = startDeadline(options.signal, options.timeoutMs ?? REQUEST_TIMEOUT_MS);
+  try {
+    const response = await sendRequest(path, 'application/json', { ...options, signal: deadline.signal });
+    const body = response.status === 204 ? null : await response.json().catch(throwNoAnswer);
+    if (options.signal?.aborted) throwNoAnswer();
+    return { body, headers: response.headers };
+  } finally {
+    deadline.end();
+  }
+}
+
+/**
+ * Returns the body of the answer, or throws an ApiError.
+ * @param {string} path
+ * @param {Options} options
+ */
+export async function request(path, options = {}) {
+  return (await requestWithHeaders(path, options)).body;
+}
+
+/**
+ * Yields the events of a watch in batches, the first of them empty, as soon as the stream
+ * is open. EventSource cannot send a token. A node writes each event as one data line.
+ * @param {Query} query
+ * @param {AbortSignal} signal
+ * @returns {AsyncGenerator<import('./wire.js').LeaseEvent[]>}
+ */
+export async function* watchEvents(query, signal) {
+  const deadline = startDeadline(signal, STREAM_TIMEOUT_MS);
+  try {
+    const response = await sendRequest('v1/watch', 'text/event-stream', { query, signal: deadline.signal });
+    const reader = response.body?.getReader() ?? throwNoAnswer();
+    const decoder = new TextDecoder();
+    let unfinished = '';
+    yield [];
+    for (;;) {
+      const { done, value } = await reader.read().catch(throwNoAnswer);
+      if (done || signal.aborted) return;
+      deadline.extend();
+      const lines = (unfinished + decoder.decode(value, { stream: true })).split('\n');
+      unfinished = lines.pop() ?? '';
+      yield lines.filter((line) => line.startsWith('data:')).map(parseDataLine);
+    }
+  } finally {
+    deadline.end();
+  }
+}
+
+/** @param {string} line */
+function parseDataLine(line) {
+  try {
+    return JSON.parse(line.slice('data:'.length));
+  } catch {
+    throw new ApiError(0, { detail: 'an event is not JSON' });
+  }
+}
+
+/**
+ * Runs a task at once, and again a while after each run, until the signal aborts. It pauses
+ * while the tab is hidden; the task's own signal aborts then too. A task that fails with
+ * an ApiError is simply repeated, since the band reports a node in trouble.
+ * @param {AbortSignal} signal
+ * @param {number} everyMs
+ * @param {(signal: AbortSignal) => Promise<unknown>} task
+ */
+export function poll(signal, everyMs, task) {
+  let visible = new AbortController();
+  let timer = 0;
+  /** @param {AbortSignal} turn */
+  async function runTask(turn) {
+    try {
+      await task(turn);
+    } catch (error) {
+      if (!(error instanceof ApiError)) reportError(error);
+    }
+    if (turn.aborted) return;
+    redraw();
+    timer = window.setTimeout(() => runTask(turn), everyMs);
+  }
+  function startOrStop() {
+    visible.abort();
+    clearTimeout(timer);
+    if (document.hidden || signal.aborted) return;
+    visible = new AbortController();
+    runTask(visible.signal);
+  }
+  document.addEventListener('visibilitychange', startOrStop, { signal });
+  signal.addEventListener('abort', startOrStop);
+  startOrStop();
+}

@@ -1,0 +1,102 @@
+// The band above every view while the page does not show the present. It says what is
+// shown, why, and what to do.
+
+import { now } from './api.js';
+import { askForToken, currentTrouble, nodeName, store } from './store.js';
+import { announce, html, nothing } from './ui.js';
+import { formatDuration, formatTime, joinWords } from './words.js';
+
+/** @typedef {{headline: string, notes: [title: unknown, text: unknown][]}} Report */
+
+const doctor = html`<code>rollcall doctor</code> says what is wrong.`;
+
+/** @type {Record<NonNullable<ReturnType<typeof currentTrouble>>, () => Report>} */
+const REPORTS = {
+  'no-quorum': reportNoQuorum,
+  refused: reportRefusal,
+  'no-answer': () => ({
+    headline: `${nodeName()} does not answer since ${formatTime(store.statusFailure?.since ?? now())}. Trying again.`,
+    notes: [
+      ['The cluster may be well.', 'This page reads from one node, and goes on by itself when that node is back.'],
+      ['Open the address of another node.', html`Each one has this page. ${doctor}`],
+    ],
+  }),
+  'catching-up': () => ({
+    headline: `${nodeName()} has not caught up with a leader yet.`,
+    notes: [
+      ['It cannot know who is alive.', 'This page goes on by itself as soon as it does.'],
+      ['Start the other nodes.', html`If they do run, ${doctor}`],
+    ],
+  }),
+  behind: () => ({
+    headline: `${nodeName()} is ${formatSeconds(store.stalenessMs)} behind ${store.leader}. What you see may have changed.`,
+    notes: [[`Open the address of ${store.leader}.`, html`If this lasts, ${doctor}`]],
+  }),
+  'no-stream': () => ({
+    headline: `${nodeName()} sends no events since ${formatTime(store.streamFailure?.since ?? now())}. Trying again.`,
+    notes: [['What you see may have changed.', `The last attempt failed: ${store.streamFailure?.error.message}.`]],
+  }),
+};
+
+/** @type {string | null} */
+let announcedTrouble = null;
+
+/** @param {number} ms */
+const formatSeconds = (ms) => formatDuration(Math.round(ms / 1000) * 1000);
+
+export function troubleBand() {
+  const trouble = currentTrouble();
+  const report = trouble && REPORTS[trouble]();
+  // The band is no live region, since its numbers change every second.
+  if (trouble !== announcedTrouble) announce(report?.headline ?? 'The page is up to date again.');
+  announcedTrouble = trouble;
+  if (!report) return nothing;
+  return html`<section class="band" aria-label="State of the node">
+    <p class="band-headline">${report.headline}</p>
+    ${report.notes.map(([title, text]) => html`<p><b>${title}</b> ${text}</p>`)}
+  </section>`;
+}
+
+/** @returns {Report} */
+function reportNoQuorum() {
+  const voters = store.cluster?.nodes.filter(({ role }) => role === 'voter' || role === 'leader') ?? [];
+  const missing = voters.filter(({ id, gossip }) => id !== store.nodeId && gossip !== 'alive').map(({ id }) => id);
+  const majority = Math.floor(voters.length / 2) + 1;
+  const needed = voters.length > 1 ? `${majority} of ${voters.length} are needed.` : 'A majority of the nodes is needed.';
+  const oneIsEnough = voters.length - missing.length + 1 >= majority;
+  const shown = store.currentAt
+    ? `You see ${formatTime(store.currentAt)}, not now: ${formatSeconds(now() - store.currentAt)} ago.`
+    : `You see what ${store.nodeId} knew before it started.`;
+  return {
+    headline: `No quorum. ${shown}`,
+    notes: [
+      [`${nodeName()} ${missingWords(missing)}.`, `${needed} Until then no lease expires; heartbeats are refused, and their senders try again.`],
+      [
+        `Start ${joinWords(missing, oneIsEnough ? 'or' : 'and') || 'the missing nodes'} again.`,
+        html`All goes on from where it stood. If they do run, ${doctor}`,
+      ],
+    ],
+  };
+}
+
+/** @param {string[]} missing */
+function missingWords(missing) {
+  if (missing.length === 0) return 'knows no leader';
+  return missing.length === 1 ? `does not hear ${missing[0]}` : `hears neither ${joinWords(missing, 'nor')}`;
+}
+
+/** @returns {Report} */
+function reportRefusal() {
+  const error = store.statusFailure?.error;
+  const allowed = store.access?.token?.namespaces;
+  if (error?.status === 403 && allowed && !allowed.includes(store.ns)) {
+    return {
+      headline: 'This token may not read this namespace.',
+      notes: [[
+        `It may read ${joinWords(allowed)}.`,
+        html`Change the namespace above, or <button type="button" class="link" @click=${askForToken}>use another token</button>.`,
+      ]],
+    };
+  }
+  return { headline: `${nodeName()} refuses to answer. Trying again.`, notes: [['It says:', error?.message]] };
+}

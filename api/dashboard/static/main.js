@@ -1,0 +1,100 @@
+// Starts the page, and opens the view that the address names.
+
+import { onUnauthenticated, setToken } from './api.js';
+import { troubleBand } from './band.js';
+import { openCluster } from './cluster.js';
+import { openConnect } from './connect.js';
+import { openDemo } from './demo.js';
+import { openLease } from './lease.js';
+import { openMail } from './mail.js';
+import { openOverview } from './overview.js';
+import { DEFAULT_NAMESPACE, currentRoute, href } from './router.js';
+import { closeFind, openFind, pageHeader, pageTitle } from './shell.js';
+import { showPrompt, store } from './store.js';
+import { startSync, stopSync } from './sync.js';
+import { explainRefusal, tokenPrompt } from './token.js';
+import { html, isShortcut, mountPage, redraw } from './ui.js';
+
+/** @import { Route, View } from './router.js' */
+
+/**
+ * Opening a view starts its requests, which end with the signal, and returns its template.
+ * @type {Record<View, (route: Route, signal: AbortSignal) => () => unknown>}
+ */
+const VIEWS = { alive: openOverview, lease: openLease, mail: openMail, cluster: openCluster, connect: openConnect };
+
+let route = currentRoute();
+let viewLifetime = new AbortController();
+/** @type {{view: () => unknown, demo: (() => unknown) | null} | null} */
+let opened = null;
+
+function page() {
+  if (store.prompt) return html`${pageHeader(route)}<main tabindex="-1">${tokenPrompt(useToken)}</main>`;
+  return html`${pageHeader(route)}${troubleBand()}
+    <main tabindex="-1">${opened?.demo?.()}${opened?.view() ?? html`<h1 class="soft">Asking the node…</h1>`}</main>`;
+}
+
+function closeView() {
+  viewLifetime.abort();
+  opened = null;
+  redraw();
+}
+
+function openView() {
+  closeView();
+  viewLifetime = new AbortController();
+  const { signal } = viewLifetime;
+  opened = { view: VIEWS[route.view](route, signal), demo: store.node?.demo ? openDemo(signal) : null };
+  document.title = pageTitle(route);
+}
+
+/** @param {() => void} onAdmitted */
+function connect(onAdmitted) {
+  closeView();
+  store.ns = route.ns;
+  store.prompt = null;
+  startSync(onAdmitted);
+}
+
+/** @param {string} token */
+function useToken(token) {
+  setToken(token);
+  connect(() => {
+    // Unless the address names a namespace, a bound token begins in one that it may read.
+    const allowed = store.access?.token?.namespaces;
+    if (route.ns === DEFAULT_NAMESPACE && allowed?.length && !allowed.includes(route.ns)) {
+      history.replaceState(null, '', href(route.view, route.id, allowed[0]));
+      route = currentRoute();
+      store.ns = route.ns;
+    }
+    openView();
+  });
+}
+
+onUnauthenticated((error) => {
+  store.nodeId = error.nodeId || store.nodeId;
+  const refusal = explainRefusal(error);
+  setToken('');
+  closeView();
+  stopSync();
+  showPrompt(refusal);
+});
+
+addEventListener('hashchange', () => {
+  route = currentRoute();
+  if (store.prompt && !store.access) return;
+  store.prompt = null;
+  if (route.ns !== store.ns) connect(openView);
+  else if (store.access) openView();
+  const searching = route.view === 'alive' && store.find && document.activeElement?.id === 'find';
+  if (!searching) closeFind();
+});
+
+addEventListener('keydown', (event) => {
+  if (event.key !== '/' || !isShortcut(event)) return;
+  event.preventDefault();
+  openFind();
+});
+
+connect(openView);
+mountPage(page);
