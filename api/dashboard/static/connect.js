@@ -1,0 +1,66 @@
+// The view that says how to register. It is also the overview of an empty namespace.
+
+import { bar } from './lines.js';
+import { stateShape, viewHead } from './parts.js';
+import { href } from './router.js';
+import { credentialsNote, curlCommand, rollcallCommand, snippet } from './snippets.js';
+import { stateOf, store } from './store.js';
+import { contentWidth, html } from './ui.js';
+
+/** The id of all examples. It is unlikely to take over the lease of a real instance. */
+const EXAMPLE_ID = 'hello';
+
+/** openConnect opens the view "Connect". */
+export function openConnect() {
+  return () => connectView('Connect a process');
+}
+
+/** emptyView is the overview while no lease is known. */
+export function emptyView() {
+  return connectView('Nobody is registered yet');
+}
+
+/** @param {string} title */
+function connectView(title) {
+  return html`${viewHead(title, 'Give something a lease and it appears on this line at once. No reload is needed.')}
+    ${exampleLine()}
+    <div class="snippets">
+      ${snippet(
+        'With curl, to try it',
+        'Nobody renews it, so it lives for one TTL, 10 s by default. Then you can read here why it died.',
+        curlCommand('-X PUT', `v1/leases/${EXAMPLE_ID}`),
+        'primary',
+      )}
+      ${snippet(
+        'Around a command',
+        'The lease is renewed for exactly as long as the command runs. Put your server in the place of sleep.',
+        rollcallCommand(`run --service web --id ${EXAMPLE_ID} \\\n  -- sleep 600`),
+      )}
+      ${snippet('From Go', 'The client reads ROLLCALL_ADDR, renews the lease until the context ends, and finds another node by itself.', goExample())}
+    </div>
+    ${credentialsNote()}`;
+}
+
+/** exampleLine shows the state of the id that the examples register. */
+function exampleLine() {
+  const state = stateOf(EXAMPLE_ID);
+  const width = contentWidth() - 92;
+  const lifeStart = width - (state ? 80 : 24);
+  return html`<div class="example-line">
+    ${state ? html`<a href=${href('lease', EXAMPLE_ID)}>${EXAMPLE_ID}</a>` : html`<span class="soft">${EXAMPLE_ID}</span>`}
+    <svg height="24" role="img" aria-label="${EXAMPLE_ID}: ${state ?? 'not registered'}">
+      ${bar('absent', 0, lifeStart, 12)} ${state ? bar('alive', lifeStart, width - 22, 12) : ''}
+      <g transform="translate(${width - 11} 12) scale(1.35)">${stateShape(state, 0, 0)}</g>
+    </svg>
+  </div>`;
+}
+
+function goExample() {
+  return [
+    'cfg := clientsdk.ConfigFromEnv()',
+    ...(store.ns === 'default' ? [] : [`cfg.Namespace = ${JSON.stringify(store.ns)}`]),
+    'client, err := clientsdk.New(cfg)',
+    'lease, err := client.Register(ctx,',
+    `  clientsdk.Registration{ID: "${EXAMPLE_ID}"})`,
+  ].join('\n');
+}

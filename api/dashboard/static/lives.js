@@ -1,0 +1,214 @@
+// The past of one id: its lives as a line, and its events as a list.
+
+import { now } from './api.js';
+import { certificateFigure } from './certificate.js';
+import { bar, endMark, ring, timeTicks } from './lines.js';
+import { stateIcon } from './parts.js';
+import { store } from './store.js';
+import { contentWidth, copyButton, html, nothing, repeat, svg } from './ui.js';
+import { certificateSentence, formatCount, formatDuration, formatMinute, formatTime, shortHoldReason, spanWords } from './words.js';
+
+/** @typedef {import('./wire.js').Lease} Lease */
+/** @typedef {import('./wire.js').LeaseEvent} LeaseEvent */
+/** @typedef {'alive' | 'draining' | 'held'} LivingState */
+
+/**
+ * Life is one epoch of an id.
+ * @typedef {object} Life
+ * @property {number} epoch
+ * @property {number | null} start null if no event that tells it is kept
+ * @property {number | null} end null while it lasts
+ * @property {string} cause why it ended
+ * @property {{from: number, state: LivingState}[]} phases
+ */
+
+/**
+ * livesOf returns the lives of an id, the oldest first.
+ * @param {LeaseEvent[]} events newest first
+ * @param {Lease} current which may be older than all kept events
+ */
+export function livesOf(events, current) {
+  /** @type {Map<number, Life>} */
+  const lives = new Map();
+  const lifeOf = (/** @type {number} */ epoch, /** @type {number | null} */ start, /** @type {number} */ from) => {
+    const life = lives.get(epoch) ?? { epoch, start, end: null, cause: '', phases: [{ from, state: 'alive' }] };
+    lives.set(epoch, life);
+    return life;
+  };
+  const addPhase = (/** @type {Lease} */ lease, /** @type {string} */ at) => {
+    const start = Date.parse(lease.granted_at);
+    const { phases } = lifeOf(lease.epoch, start, start);
+    const state = /** @type {LivingState} */ (lease.state);
+    if (phases.at(-1)?.state !== state) phases.push({ from: Date.parse(at), state });
+  };
+  const addEnd = (/** @type {import('./wire.js').Certificate} */ certificate) => {
+    const end = Date.parse(certificate.at);
+    Object.assign(lifeOf(certificate.epoch, null, end - certificate.last_renewal_age_ms), { end, cause: certificate.cause });
+  };
+  for (const event of [...events].reverse()) {
+    if (event.certificate) addEnd(event.certificate);
+    if (event.lease) addPhase(event.lease, event.at);
+  }
+  if (current.certificate) addEnd(current.certificate);
+  else if (!lives.has(current.epoch)) addPhase(current, current.granted_at);
+  return [...lives.values()];
+}
+
+/**
+ * lifeLength says how long a life lasted, or returns '' if that is not known.
+ * @param {Life | undefined} life
+ */
+export function lifeLength(life) {
+  return life?.start && life.end ? formatDuration(life.end - life.start) : '';
+}
+
+/** The vertical middle of the line of lives. */
+const LINE_Y = 32;
+
+/**
+ * livesLine draws the lives within the chosen span.
+ * @param {Life[]} lives
+ * @param {object} present
+ * @param {LivingState | 'silent' | 'unknown' | null} present.state null if the id is gone
+ * @param {number} present.left the part of the TTL that is left
+ * @param {number | null} present.unknownFrom since when the page does not know what happens
+ * @param {boolean} present.truncated whether there are older events than those of lives
+ */
+export function livesLine(lives, { state, left, unknownFrom, truncated }) {
+  const to = now();
+  const from = to - store.spanMs;
+  const right = contentWidth() - 22;
+  const xOf = (/** @type {number} */ time) => Math.round(Math.max(0, Math.min(1, (time - from) / store.spanMs)) * right);
+  const veil = (/** @type {number} */ x1, /** @type {number} */ x2) =>
+    svg`<rect class="fill-veil" x=${x1} width=${x2 - x1} y=${LINE_Y - 7} height="14"/>`;
+  const shown = lives.filter((life) => (life.end ?? to) > from);
+  const ticks = timeTicks(from, to, Math.min(7, Math.floor(right / 70))).filter((tick) => xOf(tick) > 20 && xOf(tick) < right - 30);
+  return html`<svg class="lives" height="76" role="img" aria-label="${formatCount(shown.length, 'life', 'lives')} ${spanWords(store.spanMs)}">
+    ${ticks.map(
+      (tick) => svg`<rect class="fill-grid" x=${xOf(tick)} y="20" width="1" height="36"/>
+        <text x=${xOf(tick)} y="72" text-anchor="middle">${formatMinute(tick)}</text>`,
+    )}
+    <text x="100%" y="72" text-anchor="end">now</text>
+    ${bar('absent', 0, right, LINE_Y)}
+    ${truncated || lives[0]?.start === null ? veil(0, xOf(lives[0]?.phases[0]?.from ?? to)) : nothing}
+    ${shown.map((life) => lifeBar(life, xOf, unknownFrom ?? to))}
+    ${unknownFrom === null ? nothing : veil(xOf(unknownFrom), right)}
+    ${shown.map(({ cause, end }) =>
+      end && (cause === 'expired' || cause === 'evicted')
+        ? svg`<rect class="fill-ground" x=${xOf(end)} y=${LINE_Y - 7} width="16" height="14"/>${enlarged(endMark(cause, 0, 0), xOf(end) + 8)}`
+        : nothing,
+    )}
+    ${state ? enlarged(ring(state, 0, 0, state === 'silent' ? left : 1), right + 11) : nothing}
+  </svg>`;
+}
+
+/**
+ * enlarged puts a shape of the overview's size on the thicker line of lives.
+ * @param {unknown} shape
+ * @param {number} x
+ */
+function enlarged(shape, x) {
+  return svg`<g transform="translate(${x} ${LINE_Y}) scale(1.35)">${shape}</g>`;
+}
+
+/**
+ * lifeBar draws one life, with its length above it if there is room.
+ * @param {Life} life
+ * @param {(time: number) => number} xOf
+ * @param {number} knownUntil
+ */
+function lifeBar(life, xOf, knownUntil) {
+  const x1 = xOf(life.phases[0]?.from ?? knownUntil);
+  const x2 = Math.max(x1 + 1, xOf(life.end ?? knownUntil) - (life.end ? 2 : 0));
+  let label = lifeLength(life);
+  if (life.start && !life.end) label = `${formatDuration(Math.max(0, knownUntil - life.start))} so far`;
+  if (label && life.cause === 'left') label += ', then it left';
+  const phases = life.phases.map((phase, index) => {
+    const next = life.phases[index + 1];
+    return bar(phase.state, Math.min(x2, xOf(phase.from)), next ? xOf(next.from) : x2, LINE_Y, 14);
+  });
+  return svg`${phases}<text x=${(x1 + x2) / 2} y="16" text-anchor="middle">${label.length * 7 < x2 - x1 ? label : ''}</text>`;
+}
+
+/**
+ * eventList lists events. One that ended a life opens to its certificate.
+ * @param {LeaseEvent[]} events
+ * @param {Life[]} lives
+ * @param {number} opened the revision of the open event, or 0
+ * @param {(revision: number) => void} open
+ */
+export function eventList(events, lives, opened, open) {
+  const item = (/** @type {LeaseEvent} */ event) => {
+    const { certificate, revision } = event;
+    const isOpen = revision === opened;
+    const cells = html`<time class="soft" datetime=${event.at} title=${event.at}>${formatTime(event.at)}</time>
+      ${stateIcon(event.lease?.state ?? event.type)} <span>${eventWords(event, lives, isOpen)}</span>
+      <span class="event-aside">${eventAside(event, lives)}</span>`;
+    if (!certificate) return html`<li><div class="event">${cells}</div></li>`;
+    const closeOnEscape = (/** @type {KeyboardEvent} */ press) => {
+      if (press.key !== 'Escape') return;
+      /** @type {HTMLElement} */ (press.currentTarget).querySelector('button')?.focus();
+      open(0);
+    };
+    return html`<li class=${isOpen ? 'opened' : ''} @keydown=${closeOnEscape}>
+      <button class="event" aria-expanded=${isOpen} @click=${() => open(isOpen ? 0 : revision)}>${cells}</button>
+      ${isOpen ? certificateDetails(certificate) : nothing}
+    </li>`;
+  };
+  return html`<ol class="events">${repeat(events, (/** @type {LeaseEvent} */ event) => event.revision, item)}</ol>`;
+}
+
+/**
+ * certificateDetails explains an end by a sentence and a figure.
+ * @param {import('./wire.js').Certificate} certificate
+ */
+export function certificateDetails(certificate) {
+  const sentence = certificateSentence(certificate);
+  return html`<div class="end-details">
+    <p class="sentence">${sentence}</p>
+    <div class="end-figure">${certificateFigure(certificate)}</div>
+    <div>${copyButton(sentence, 'Copy sentence', '')}</div>
+  </div>`;
+}
+
+/**
+ * @param {LeaseEvent} event
+ * @param {Life[]} lives
+ * @param {boolean} isOpen
+ */
+function eventWords({ type, epoch, at, lease, certificate }, lives, isOpen) {
+  switch (type) {
+    case 'registered': {
+      const lastEnd = lives[lives.findIndex((life) => life.epoch === epoch) - 1]?.end;
+      return html`<b>registered</b>${lastEnd ? ` again after ${formatDuration(Math.max(0, Date.parse(at) - lastEnd))}` : ''}`;
+    }
+    case 'expired':
+      if (isOpen || !certificate) return html`<b class="end">fell silent</b>`;
+      return html`<b class="end">fell silent</b>: expired ${formatDuration(certificate.last_renewal_age_ms)} after
+        ${certificate.last_seq ? 'its last heartbeat' : 'it registered'}, ${formatDuration(certificate.overdue_ms)} past its TTL`;
+    case 'left':
+      return html`<b>left</b> by itself`;
+    case 'evicted':
+      return html`<b class="end">evicted</b> by an operator`;
+    case 'replaced':
+      return html`<b>taken over</b> by a newer registration`;
+    case 'draining':
+      return html`<b>began to drain</b>`;
+    case 'held':
+      return html`<b class="held">held</b> past its TTL${lease?.held_reason ? `: ${shortHoldReason(lease.held_reason)}` : ''}`;
+    case 'released':
+      return html`<b>heard again</b>, which ended its hold`;
+    default:
+      return html`<b>${type}</b>`;
+  }
+}
+
+/**
+ * @param {LeaseEvent} event
+ * @param {Life[]} lives
+ */
+function eventAside({ type, epoch, certificate }, lives) {
+  if (type === 'registered') return `epoch ${epoch}`;
+  const length = lifeLength(lives.find((life) => life.epoch === certificate?.epoch));
+  return length && `lived ${length}`;
+}

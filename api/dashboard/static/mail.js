@@ -1,0 +1,218 @@
+// The view of the mailboxes of a namespace: how much waits, and for how long.
+
+import { now, poll, request } from './api.js';
+import { Letters } from './letters.js';
+import { timeTicks } from './lines.js';
+import { Reading, forbiddenView, outdatedNote, stateIcon, viewHead, waitingView } from './parts.js';
+import { href } from './router.js';
+import { credentialsNote, rollcallCommand, snippet } from './snippets.js';
+import { may, stateOf } from './store.js';
+import { contentWidth, html, isPhone, nothing, redraw, redrawAndFocus, repeat, svg } from './ui.js';
+import { formatCount, formatDuration, formatMinute, formatNumber } from './words.js';
+
+/** @typedef {{id: string, pending: number, dead: number, oldest_age_ms: number}} Mailbox */
+/** @typedef {{mailboxes: Mailbox[], totals: {mailboxes: number, pending: number, dead: number}, next_cursor?: string}} MailboxPage */
+
+const PAGE_SIZE = 100;
+
+/** The spans of the time axis. The shortest one that has the oldest message is used. */
+const SPANS_MS = [5, 15, 60, 6 * 60, 24 * 60].map((minutes) => minutes * 60_000);
+
+/** The percentage of the axis that stays free on the left, for the age of the oldest message. */
+const LABEL_ROOM = 20;
+
+/**
+ * openMail opens the list of mailboxes, and the mailbox that the route names.
+ * @param {import('./router.js').Route} route
+ * @param {AbortSignal} signal
+ */
+export function openMail({ id, ns }, signal) {
+  const view = new MailView(ns, signal);
+  view.select(id);
+  poll(signal, 3000, () => view.read());
+  return () => view.render();
+}
+
+class MailView {
+  /** @type {Reading<MailboxPage>} */
+  page = new Reading();
+  /** @type {string[]} The cursors that led to the shown page. */
+  cursors = [];
+  /** @type {Letters | null} */
+  letters = null;
+
+  /**
+   * @param {string} ns
+   * @param {AbortSignal} signal
+   */
+  constructor(ns, signal) {
+    this.ns = ns;
+    this.signal = signal;
+  }
+
+  async read() {
+    if (!may('msg:count')) return;
+    const query = { ns: this.ns, limit: PAGE_SIZE, cursor: this.cursors.at(-1) };
+    await Promise.all([this.page.update(request('v1/mailboxes', { query, signal: this.signal })), this.letters?.read()]);
+    redraw();
+  }
+
+  /** @param {string} id of the mailbox to open, or '' for none */
+  select(id) {
+    this.letters = id ? new Letters(id, this.ns, this.signal, () => this.read()) : null;
+  }
+
+  /**
+   * toggle opens or closes a mailbox. It passes by the router, so that the list keeps its page.
+   * @param {string} id
+   */
+  toggle(id) {
+    const opens = id !== this.letters?.id;
+    this.select(opens ? id : '');
+    history.replaceState(null, '', href('mail', this.letters?.id));
+    redrawAndFocus(opens ? '.letters h2' : `.mailboxes [data-id="${CSS.escape(id)}"] a`);
+    this.letters?.read().then(redraw);
+  }
+
+  /** @param {string[]} cursors */
+  turnPage(cursors) {
+    this.cursors = [...new Set(cursors)];
+    this.read();
+  }
+
+  render() {
+    if (!may('msg:count')) return forbiddenView('This token may not see mail', 'service, gateway, operator or admin');
+    const { value: page, error } = this.page;
+    if (!page) return waitingView('Mail', error);
+    const { letters } = this;
+    if (!page.totals.pending && !page.totals.dead && !letters) return [noMailView(), outdatedNote(error)];
+    const mailboxes = [...page.mailboxes].sort((a, b) => b.oldest_age_ms - a.oldest_age_ms);
+    const complete = !page.next_cursor && this.cursors.length === 0;
+    const close = () => letters && this.toggle(letters.id);
+    return html`${viewHead(mailTitle(page, complete), mailLead(mailboxes, page.totals.dead, complete))} ${outdatedNote(error)}
+      <div class="mail-columns" @keydown=${(/** @type {KeyboardEvent} */ press) => press.key === 'Escape' && close()}>
+        <div>${this.renderTable(mailboxes)} ${complete ? nothing : this.renderPager(page)}</div>
+        ${letters?.render(close)}
+      </div>`;
+  }
+
+  /** @param {Mailbox[]} mailboxes the oldest first */
+  renderTable(mailboxes) {
+    const span = SPANS_MS.find((ms) => ms >= (mailboxes[0]?.oldest_age_ms ?? 0)) ?? Math.max(...SPANS_MS);
+    const percentOf = (/** @type {number} */ age) => 100 - Math.min(1, age / span) * (100 - LABEL_ROOM);
+    const ticks = timeTicks(now() - span, now(), 5)
+      .map((time) => ({ time, x: percentOf(now() - time) }))
+      .filter(({ x }) => x < 88);
+    const hasLines = contentWidth() >= 740;
+    const axis = html`<span class="visually-hidden">Oldest</span>
+      <svg height="18" aria-hidden="true">
+        ${ticks.map(({ time, x }) => svg`<text x="${x}%" y="14" text-anchor="middle">${formatMinute(time)}</text>`)}
+        <text x="100%" y="14" text-anchor="end">now</text>
+      </svg>`;
+    const row = (/** @type {Mailbox} */ mailbox) => {
+      const age = mailbox.pending ? formatDuration(mailbox.oldest_age_ms) : '';
+      return this.renderRow(mailbox, hasLines ? waitingLine(mailbox.pending, age, percentOf(mailbox.oldest_age_ms), ticks) : age);
+    };
+    return html`<table class="mailboxes" aria-label="Mailboxes">
+      <thead>
+        <tr>
+          <th scope="col">Mailbox</th>
+          <th scope="col">Waiting</th>
+          <th scope="col">${hasLines ? axis : 'Oldest'}</th>
+          <th scope="col">${isPhone() ? 'Dead' : 'Dead letters'}</th>
+        </tr>
+      </thead>
+      <tbody>${repeat(mailboxes, (/** @type {Mailbox} */ mailbox) => mailbox.id, row)}</tbody>
+    </table>`;
+  }
+
+  /**
+   * @param {Mailbox} mailbox
+   * @param {unknown} oldest
+   */
+  renderRow({ id, pending, dead }, oldest) {
+    const isOpen = id === this.letters?.id;
+    const toggle = (/** @type {MouseEvent} */ click) => {
+      if (click.ctrlKey || click.metaKey || click.shiftKey) return;
+      click.preventDefault();
+      this.toggle(id);
+    };
+    return html`<tr class=${isOpen ? 'chosen' : ''} data-id=${id} @click=${toggle}>
+      <th scope="row">
+        ${stateIcon(stateOf(id))}<a href=${href('mail', id)} aria-expanded=${isOpen}>${id}</a>
+        <span class="visually-hidden">${stateOf(id) ?? 'not registered'}</span>
+      </th>
+      <td><b>${formatNumber(pending)}</b></td>
+      <td>${oldest}</td>
+      <td>${dead ? html`<b class="end">${formatNumber(dead)}</b>` : html`<span class="soft">0</span>`}</td>
+    </tr>`;
+  }
+
+  /** @param {MailboxPage} page */
+  renderPager({ next_cursor: next, totals }) {
+    const { cursors } = this;
+    return html`<div class="actions view-actions">
+      <button aria-disabled=${cursors.length === 0} @click=${() => this.turnPage(cursors.slice(0, -1))}>Previous</button>
+      <button aria-disabled=${!next} @click=${() => next && this.turnPage([...cursors, next])}>Next</button>
+      <span class="note">Page ${cursors.length + 1}. The ${formatNumber(totals.mailboxes)} mailboxes are divided into pages by id.</span>
+    </div>`;
+  }
+}
+
+/**
+ * waitingLine begins when the oldest message came, and is thicker the more messages wait.
+ * @param {number} pending
+ * @param {string} age
+ * @param {number} x in percent
+ * @param {{x: number}[]} ticks
+ */
+function waitingLine(pending, age, x, ticks) {
+  const half = Math.min(10, Math.round(2 + 2 * Math.log10(pending || 1)));
+  const line = svg`<rect class="fill-past" x="${x}%" width="${100 - x}%" y=${22 - half} height=${2 * half}/>
+    <rect class="fill-ink" x="${x}%" width="2" y=${19 - half} height=${2 * half + 6}/>
+    <text x="${x}%" dx="-8" y="27" text-anchor="end">${age}</text>`;
+  return html`<svg height="43" role="img" aria-label=${age || 'none'}>
+    ${ticks.map((tick) => svg`<rect class="fill-grid" x="${tick.x}%" width="1" height="43"/>`)} ${pending ? line : nothing}
+  </svg>`;
+}
+
+/**
+ * @param {MailboxPage} page
+ * @param {boolean} complete whether the page has all mailboxes
+ */
+function mailTitle({ totals, mailboxes }, complete) {
+  if (!totals.pending) return 'No message waits';
+  const count = complete ? mailboxes.filter((mailbox) => mailbox.pending).length : totals.mailboxes;
+  return `${formatCount(totals.pending, 'message waits', 'messages wait')} in ${formatCount(count, 'mailbox', 'mailboxes')}`;
+}
+
+/**
+ * @param {Mailbox[]} mailboxes the oldest first
+ * @param {number} dead
+ * @param {boolean} complete
+ */
+function mailLead(mailboxes, dead, complete) {
+  const sentences = [];
+  const oldest = mailboxes[0];
+  if (oldest?.pending) {
+    const state = stateOf(oldest.id);
+    const gone = ['expired', 'left', 'evicted'].includes(state ?? '') ? ', which is gone' : '';
+    sentences.push(html`The oldest ${complete ? '' : 'on this page'} has waited ${formatDuration(oldest.oldest_age_ms)} for
+      <a href=${href('lease', oldest.id)}>${oldest.id}</a>${state ? gone : ', which is not registered'}. `);
+  }
+  if (dead) {
+    const first = mailboxes.find((mailbox) => mailbox.dead);
+    const count = formatCount(dead, 'dead letter');
+    sentences.push(html`${first ? html`<a href=${href('mail', first.id)}>${count}</a>` : count} ${dead === 1 ? 'was' : 'were'} given back too often.`);
+  }
+  return sentences;
+}
+
+function noMailView() {
+  return html`${viewHead('No message waits', 'Each id has a mailbox. A message waits there until it is acknowledged, also while its reader is gone.')}
+    <div class="snippets">
+      ${snippet('Send one', 'It appears here within seconds.', rollcallCommand(`send hello '{"invoice":12}'`), 'primary')}
+      ${snippet('Receive it', 'The acknowledgement takes it out of the mailbox.', rollcallCommand('recv hello --ack'))}
+    </div>
+    ${credentialsNote()}`;
+}

@@ -1,0 +1,179 @@
+// Commands and configuration that are ready to copy. They name the node as the browser
+// reaches it, and never contain the token.
+
+import { store } from './store.js';
+import { copyButton, html } from './ui.js';
+
+/** @typedef {import('./wire.js').Lease} Lease */
+
+/**
+ * shellQuote returns text as one word of a POSIX shell.
+ * @param {string} text
+ */
+export function shellQuote(text) {
+  return /^[\w@:./-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
+}
+
+/** needsToken reports whether clients of this node should send a token. */
+export function needsToken() {
+  return store.access?.mode === 'required' || Boolean(store.access?.token);
+}
+
+/** needsCA reports whether clients need the cluster's CA file to trust this node. */
+function needsCA() {
+  return location.protocol === 'https:' && store.access?.mode !== 'open';
+}
+
+/** nodeAddress returns the URL of this node, with the path that a proxy puts before it. */
+function nodeAddress() {
+  return location.origin + location.pathname.replace(/\/[^/]*$/, '');
+}
+
+/**
+ * apiURL returns the URL of a route in the current namespace, without empty parameters.
+ * @param {string} path
+ * @param {Record<string, string>} query
+ */
+function apiURL(path, query = {}) {
+  const pairs = Object.entries({ ns: store.ns === 'default' ? '' : store.ns, ...query });
+  const search = new URLSearchParams(pairs.filter(([, value]) => value)).toString();
+  return `${nodeAddress()}/${path}${search && '?'}${search}`;
+}
+
+/**
+ * curlCommand returns a request to this node. The token goes through a pipe, because other
+ * users of a machine can read arguments.
+ * @param {string} flags
+ * @param {string} path
+ */
+export function curlCommand(flags, path) {
+  const curl = needsToken() ? 'echo "Authorization: Bearer $ROLLCALL_TOKEN" |\n  curl -H @-' : 'curl';
+  return `${curl}${needsCA() ? ' --cacert ca.pem' : ''} ${flags} \\\n  ${shellQuote(apiURL(path))}`;
+}
+
+/**
+ * rollcallCommand returns a command for this node and namespace.
+ * @param {string} words the arguments, quoted
+ */
+export function rollcallCommand(words) {
+  const namespace = store.ns === 'default' ? '' : `export ROLLCALL_NS=${shellQuote(store.ns)}\n`;
+  return `export ROLLCALL_ADDR=${shellQuote(nodeAddress())}\n${namespace}rollcall ${words}`;
+}
+
+/**
+ * snippet is one column of a row of the class "snippets".
+ * @param {string} title
+ * @param {unknown} explanation
+ * @param {string} code
+ * @param {string} buttonClass
+ */
+export function snippet(title, explanation, code, buttonClass = '') {
+  return html`<section class="snippet" aria-label=${title}>
+    <h2>${title}</h2>
+    <p class="soft">${explanation}</p>
+    <pre>${code}</pre>
+    <div>${copyButton(code, 'Copy', buttonClass)}</div>
+  </section>`;
+}
+
+/** credentialsNote says where the token and the files that snippets name come from. */
+export function credentialsNote() {
+  if (!needsToken() && !needsCA()) return '';
+  return html`<p class="credentials soft">
+    This cluster is secured. <code>rollcall token create</code> makes a token, which commands read from
+    <code>ROLLCALL_TOKEN</code>. <code>rollcall secret show ca --secret-file cluster.secret > ca.pem</code>
+    writes the CA file; leave it out if this address has a certificate that your machine trusts.
+  </p>`;
+}
+
+/**
+ * hostAndPort returns the address of a lease as people write it.
+ * @param {Lease} lease
+ */
+export function hostAndPort({ address, port }) {
+  if (!port) return address;
+  return isIPv6(address) ? `[${address}]:${port}` : `${address}:${port}`;
+}
+
+/** @param {string} address */
+function isIPv6(address) {
+  return /^[\da-f]*:[\da-f]*:[\da-f:.]*$/i.test(address);
+}
+
+/**
+ * isHost reports whether an address is an IP address or a host name that others can dial.
+ * @param {string} address
+ */
+function isHost(address) {
+  return !/^[0.:]*$/.test(address) && (isIPv6(address) || /^[\w-]{1,63}(\.[\w-]{1,63})*\.?$/.test(address));
+}
+
+/**
+ * lookupSnippets shows how Prometheus, DNS and curl find a lease.
+ * @param {Lease} lease
+ */
+export function lookupSnippets(lease) {
+  const answer = lease.certificate ? 'The answer has the certificate of its end' : 'The answer is the lease';
+  return html`<div class="snippets">
+      ${snippet('In Prometheus', prometheusSentence(lease), prometheusJob(lease.service))}
+      ${dnsSnippet(lease)}
+      ${snippet('With curl', `${answer}, as JSON.`, curlCommand('-sS', `v1/leases/${encodeURIComponent(lease.id)}`))}
+    </div>
+    ${credentialsNote()}`;
+}
+
+/** @param {Lease} lease */
+function prometheusSentence(lease) {
+  if (lease.certificate) return 'It is no target, because its lease has ended.';
+  if (!lease.port || !isHost(lease.address)) return 'It is no target until it registers with a host and a port.';
+  if (lease.state !== 'alive') return `This job leaves it out while it is ${lease.state}. Without state=alive it stays a target.`;
+  return `This job scrapes ${hostAndPort(lease)}, with the label instance="${lease.id}".`;
+}
+
+/** @param {string} service */
+function prometheusJob(service) {
+  return [
+    'scrape_configs:',
+    `  - job_name: ${JSON.stringify(service || 'rollcall')}`,
+    '    http_sd_configs:',
+    `      - url: ${apiURL('v1/sd/prometheus', { service, state: 'alive' })}`,
+    '        refresh_interval: 1s',
+    ...(needsToken() ? ['        authorization: {type: Bearer, credentials_file: reader.token}'] : []),
+    ...(needsCA() ? ['        tls_config: {ca_file: ca.pem}'] : []),
+    '    relabel_configs:',
+    '      - source_labels: [__meta_rollcall_id]',
+    '        target_label: instance',
+  ].join('\n');
+}
+
+/** @param {Lease} lease */
+function dnsSnippet(lease) {
+  const { port, zone } = store.node?.dns ?? { port: 8600, zone: 'rollcall.' };
+  const namespace = store.ns === 'default' ? '' : `${store.ns}.ns.`;
+  const name = `${lease.service || 'SERVICE'}.service.${namespace}${zone.replace(/\.?$/, '.')}`;
+  const server = location.hostname.replace(/^\[|\]$/g, '');
+  // Without -q, dig would take a name that begins with a hyphen for a flag.
+  const question = `${name.startsWith('-') ? '-q ' : ''}${shellQuote(name)}`;
+  const { type, sentence } = dnsRecord(lease);
+  let condition = '';
+  if (!store.node?.dns) condition += ' This node serves no DNS: start it with --dns-addr :8600.';
+  if (store.access?.mode !== 'open') condition += ` --dns-namespaces must name ${store.ns}.`;
+  return snippet('In DNS', sentence + condition, `dig ${shellQuote(`@${server}`)} -p ${port} \\\n  ${question} ${type}`);
+}
+
+/**
+ * dnsRecord returns the type of record to ask for, and says whether the lease has one.
+ * @param {Lease} lease
+ */
+function dnsRecord(lease) {
+  const srv = (/** @type {string} */ sentence) => ({ type: 'SRV', sentence });
+  if (lease.certificate) return srv('It has no record, because its lease has ended.');
+  // Unlike the targets for Prometheus, DNS accepts a port within the address.
+  const parts = /^(?:\[(.+)\]|([^:]+)):(\d+)$/.exec(lease.address);
+  const host = parts?.[1] ?? parts?.[2] ?? lease.address;
+  const port = lease.port || parts?.[3];
+  if (!lease.service || !isHost(host)) return srv('It has no record until it registers with a service and a host.');
+  if (lease.state !== 'alive') return srv(`By default it is left out while it is ${lease.state}.`);
+  if (port) return srv(`Its SRV record leads to ${host}, port ${port}.`);
+  return { type: isIPv6(host) ? 'AAAA' : 'A', sentence: `Its address is ${host}. Without a port it has no SRV record.` };
+}
