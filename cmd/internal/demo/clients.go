@@ -13,6 +13,7 @@ import (
 
 const (
 	workerCount = 12
+	updatePause = 250 * time.Millisecond // after a failed update of a lease
 
 	flappingID   = "worker-12"
 	flappingUp   = 12 * time.Second
@@ -37,7 +38,7 @@ type client struct {
 	registration clientsdk.Registration
 	run          atomic.Pointer[clientRun] // nil while killed
 
-	mu     sync.Mutex // serialises actions, which may wait for the cluster; guards the rest
+	mu     sync.Mutex // serialises actions; guards the rest
 	manual bool       // a control was used on this client, so comeAndGo leaves it alone
 	closed bool
 }
@@ -47,6 +48,7 @@ type clientRun struct {
 	*process
 	lease    *clientsdk.Lease
 	draining atomic.Bool
+	changed  chan struct{} // wakes publishDraining
 }
 
 func newFleet(nodes *cluster) fleet {
@@ -86,7 +88,7 @@ func (f fleet) find(id string) *client {
 // start starts all clients and waits until they hold their leases.
 func (f fleet) start(ctx context.Context) error {
 	for _, c := range f {
-		if err := c.revive(ctx); err != nil {
+		if err := c.revive(); err != nil {
 			return err
 		}
 	}
@@ -130,7 +132,7 @@ func (c *client) state() string {
 }
 
 // control carries out an action of the user. Repeating an action changes nothing.
-func (c *client) control(ctx context.Context, action string) (err error) {
+func (c *client) control(action string) (err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -142,9 +144,9 @@ func (c *client) control(ctx context.Context, action string) (err error) {
 	case "kill":
 		c.kill()
 	case "drain":
-		err = c.drain(ctx)
+		err = c.drain()
 	case "revive":
-		err = c.revive(ctx)
+		err = c.revive()
 	default:
 		err = wire.NewProblem(wire.CodeNotFound, "a client has no such action: use freeze, kill, drain or revive")
 	}
@@ -170,42 +172,54 @@ func (c *client) kill() {
 	}
 }
 
-func (c *client) drain(ctx context.Context) error {
+func (c *client) drain() error {
 	if state := c.state(); state == stateKilled || state == stateFrozen {
 		return c.refuseIn(state)
 	}
-	return c.setDraining(ctx, true)
+	c.run.Load().setDraining(true)
+	return nil
 }
 
-// setDraining changes the state of the lease. It tries until ctx ends, since a client that
-// was just revived may not hold its lease yet.
-func (c *client) setDraining(ctx context.Context, draining bool) error {
-	run, state := c.run.Load(), "alive"
-	if draining {
-		state = "draining"
+func (r *clientRun) setDraining(draining bool) {
+	if r.draining.Swap(draining) == draining {
+		return
 	}
-	err := retry(ctx, func() error {
-		_, err := run.lease.Update(ctx, wire.Patch{State: &state})
-		return err
-	})
-	if err != nil {
-		return wire.NewProblem(wire.CodeNoLeader, c.registration.ID+" could not change its lease: try again when at least two nodes run")
+	select {
+	case r.changed <- struct{}{}:
+	default:
 	}
-	run.draining.Store(draining)
-	return nil
+}
+
+// publishDraining keeps the state of the lease in step with r.draining. It tries until
+// the cluster confirms: an update that fails for lack of a quorum may still take effect.
+func (r *clientRun) publishDraining() {
+	for {
+		select {
+		case <-r.ctx.Done():
+			return
+		case <-r.changed:
+		}
+		for r.lease.Err() == nil {
+			state := "alive"
+			if r.draining.Load() {
+				state = "draining"
+			}
+			if _, err := r.lease.Update(r.ctx, wire.Patch{State: &state}); err == nil || !sleep(r.ctx, updatePause) {
+				break
+			}
+		}
+	}
 }
 
 // revive makes a client run. A frozen one goes on with the lease that it remembers, a
 // killed one registers anew, and a draining one takes work again.
-func (c *client) revive(ctx context.Context) error {
+func (c *client) revive() error {
 	if c.state() == stateKilled {
 		return c.restart()
 	}
 	run := c.run.Load()
 	run.thaw()
-	if run.draining.Load() {
-		return c.setDraining(ctx, false)
-	}
+	run.setDraining(false)
 	return nil
 }
 
@@ -215,7 +229,8 @@ func (c *client) restart() error {
 	if err != nil {
 		return err
 	}
-	run := &clientRun{process: p, lease: p.sdk.Start(p.ctx, c.registration)}
+	run := &clientRun{process: p, lease: p.sdk.Start(p.ctx, c.registration), changed: make(chan struct{}, 1)}
+	p.tasks.Go(run.publishDraining)
 	if c.registration.Service == "worker" {
 		p.handleJobs(run.lease)
 	}

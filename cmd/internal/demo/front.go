@@ -17,9 +17,6 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// controlWithin is how long a control waits for the cluster.
-const controlWithin = 5 * time.Second
-
 // front is the one address of the demo. It serves the controls under /demo/ and forwards
 // all other requests to a node, so that a page outlives the node that served it.
 type front struct {
@@ -111,9 +108,7 @@ func (f *front) controlClient(r *http.Request) error {
 	if c == nil {
 		return wire.NewProblem(wire.CodeNotFound, "the demo has no such client: GET /demo/state lists them")
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), controlWithin)
-	defer cancel()
-	return c.control(ctx, r.PathValue("action"))
+	return c.control(r.PathValue("action"))
 }
 
 func (f *front) controlNode(r *http.Request) error {

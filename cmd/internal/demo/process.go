@@ -25,7 +25,7 @@ type process struct {
 
 	ctx    context.Context // ends with kill
 	cancel context.CancelFunc
-	inbox  sync.WaitGroup
+	tasks  sync.WaitGroup
 }
 
 // newProcess returns a process whose list of endpoints begins at the node with index first.
@@ -93,7 +93,7 @@ func (p *process) thaw() {
 
 // handleJobs acknowledges the mail of a lease until the lease or the process ends.
 func (p *process) handleJobs(lease *clientsdk.Lease) {
-	p.inbox.Go(func() {
+	p.tasks.Go(func() {
 		// The error only says which of the two has ended.
 		_ = p.sdk.Inbox(p.ctx, lease, clientsdk.InboxConfig{}, func(context.Context, clientsdk.Received) error { return nil })
 	})
@@ -103,6 +103,6 @@ func (p *process) handleJobs(lease *clientsdk.Lease) {
 func (p *process) kill() {
 	p.cancel()
 	p.sdk.Close()
-	p.inbox.Wait()
+	p.tasks.Wait()
 	p.transport.CloseIdleConnections()
 }
