@@ -98,7 +98,9 @@ func warnOfOpenPorts(log *slog.Logger, cfg *node.Config) {
 		return
 	}
 	for _, bound := range []struct{ setting, addr string }{
-		{"http-addr", cfg.HTTPAddr}, {"raft-addr", cfg.RaftAddr}, {"gossip-addr", cfg.GossipAddr},
+		{"http-addr", cfg.HTTPAddr},
+		{"raft-addr", cfg.RaftAddr},
+		{"gossip-addr", cfg.GossipAddr},
 		{"consul-addr", cfg.Consul.Addr},
 	} {
 		if bound.addr != "" && !isLoopback(bound.addr) {
