@@ -104,6 +104,20 @@ func (c *cluster) expect(g *Gossip, limit time.Duration, want string) time.Durat
 	return time.Since(start)
 }
 
+// expectAllJoined waits until each of n nodes sees all. The nodes of the join list are
+// contacted directly. The others hear of each other by messages to random nodes, which can
+// miss one; then the next exchange of whole states tells it, and memberlist delays the first
+// of these by up to another interval.
+func (c *cluster) expectAllJoined(n int) {
+	c.t.Helper()
+	for _, contacted := range c.join {
+		c.expect(c.nodes[contacted], 10*time.Second, everyone(n, StatusAlive))
+	}
+	for _, g := range c.nodes {
+		c.expect(g, 2*pushPullInterval+time.Second, everyone(n, StatusAlive))
+	}
+}
+
 func bubble(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
 	synctest.Test(t, f)
@@ -132,9 +146,7 @@ func TestJoinInAnyOrder(t *testing.T) {
 						c.start(i, addr(i))
 						pass(700 * time.Millisecond)
 					}
-					for _, g := range c.nodes {
-						c.expect(g, 10*time.Second, everyone(n, StatusAlive))
-					}
+					c.expectAllJoined(n)
 				})
 			})
 		}
@@ -213,7 +225,7 @@ func TestLeaveDoesNotWaitForTheDead(t *testing.T) {
 			for i := 1; i <= 7; i++ {
 				c.start(i, addr(i))
 			}
-			c.expect(c.nodes[addr(1)], time.Minute, everyone(7, StatusAlive))
+			c.expectAllJoined(7)
 			for i := 4; i <= 7; i++ {
 				c.net.Split([]string{addr(i)}, []string{addr(1), addr(2), addr(3), addr(4), addr(5), addr(6), addr(7)})
 			}
@@ -241,9 +253,7 @@ func TestCrashIsSuspectedThenDead(t *testing.T) {
 				for i := 1; i <= n; i++ {
 					c.start(i, addr(i))
 				}
-				for _, g := range c.nodes {
-					c.expect(g, 10*time.Second, everyone(n, StatusAlive))
-				}
+				c.expectAllJoined(n)
 				c.nodes[addr(n)].Close()
 				for i := 1; i < n; i++ {
 					g := c.nodes[addr(i)]
@@ -307,9 +317,7 @@ func TestPartitionHeals(t *testing.T) {
 				for i := 1; i <= 5; i++ {
 					c.start(i, addr(i))
 				}
-				for _, g := range c.nodes {
-					c.expect(g, 10*time.Second, everyone(5, StatusAlive))
-				}
+				c.expectAllJoined(5)
 				left, right := []string{addr(1), addr(2), addr(3)}, []string{addr(4), addr(5)}
 				c.net.Split(left, right)
 				c.expect(c.nodes[addr(1)], 15*time.Second, "n1=alive n2=alive n3=alive n4=dead n5=dead")
