@@ -23,6 +23,10 @@ SCRATCH     := $(shell test -w /dev/shm && ! grep -q ' /dev/shm .*noexec' /proc/
 LDFLAGS     := -s -w -X main.version=$(VERSION)
 COMPOSING   := ROLLCALL_IMAGE=$(IMAGE) $(COMPOSE) -p $(PROJECT) -f deploy/compose.yaml
 SECURED     := $(COMPOSING) -f deploy/compose.secured.yaml
+BROWSER_DIR := api/dashboard/browser
+
+# As the program is released. With one value everywhere, each package is compiled only once.
+export CGO_ENABLED := 0
 
 .DEFAULT_GOAL := build
 
@@ -32,14 +36,14 @@ help: ## this list
 
 .PHONY: build
 build: ## the binary, in bin/
-	CGO_ENABLED=0 $(GO) build -ldflags '$(LDFLAGS)' -o bin/rollcall ./cmd/rollcall
+	$(GO) build -ldflags '$(LDFLAGS)' -o bin/rollcall ./cmd/rollcall
 
 .PHONY: cross
 cross: ## compile for the other systems
-	GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 $(GO) build -o /dev/null ./cmd/rollcall
-	GOOS=windows GOARCH=amd64 CGO_ENABLED=0 $(GO) build -o /dev/null ./cmd/rollcall
-	GOOS=linux GOARCH=arm64 CGO_ENABLED=0 $(GO) build -o /dev/null ./cmd/rollcall
-	GOOS=linux GOARCH=arm CGO_ENABLED=0 $(GO) build -o /dev/null ./cmd/rollcall
+	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/rollcall
+	GOOS=windows GOARCH=amd64 $(GO) build -o /dev/null ./cmd/rollcall
+	GOOS=linux GOARCH=arm64 $(GO) build -o /dev/null ./cmd/rollcall
+	GOOS=linux GOARCH=arm $(GO) build -o /dev/null ./cmd/rollcall
 
 .PHONY: test
 test: ## every test that needs nothing but Go
@@ -47,7 +51,7 @@ test: ## every test that needs nothing but Go
 
 .PHONY: race
 race: ## the same under the race detector; RACED= are the packages
-	TMPDIR=$(SCRATCH) $(GO) test -race $(RACED)
+	TMPDIR=$(SCRATCH) CGO_ENABLED=1 $(GO) test -race $(RACED)
 
 .PHONY: scratch
 scratch:
@@ -63,8 +67,23 @@ test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service th
 
 .PHONY: interop
 interop: build ## clients built from source: the tests of consul/api, consul-template, Traefik's providers, grpc-go
-	CGO_ENABLED=0 $(GO) test -C deploy/interop -count 1 -parallel 4 -timeout 30m -v .
+	$(GO) test -C deploy/interop -count 1 -parallel 4 -timeout 30m -v .
 	$(GO) test -C grpcresolver -count 1 -v ./...
+
+$(BROWSER_DIR)/node_modules: $(BROWSER_DIR)/package-lock.json
+	cd $(BROWSER_DIR) && npm ci && touch node_modules
+
+.PHONY: test-dashboard
+test-dashboard: build $(BROWSER_DIR)/node_modules ## the dashboard's types, then Chromium against real nodes; needs Node.js 20 and chromium (or CHROMIUM=)
+	cd $(BROWSER_DIR) && npm run -s types && TMPDIR=$(SCRATCH) npm -s test
+
+.PHONY: bench-dashboard
+bench-dashboard: build $(BROWSER_DIR)/node_modules ## frames a second with 5,000 leases, and what 20 dashboards cost a node; Linux
+	cd $(BROWSER_DIR) && npm run -s bench
+
+.PHONY: pictures
+pictures: build $(BROWSER_DIR)/node_modules ## take docs/images/*.png from real nodes; five minutes
+	cd $(BROWSER_DIR) && npm run -s pictures
 
 .PHONY: powercut
 powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (needs root and loop devices)
@@ -144,7 +163,7 @@ benchstat: ## compare two files of make benchmarks: OLD=… NEW=…
 
 .PHONY: bench-peers
 bench-peers: build ## the same work against etcd and Redis; writes the table of docs/benchmarks.md. PEERS=, WORKS=, ROUNDS=, DURATION=, PORTS=
-	CGO_ENABLED=0 $(GO) build -C deploy/peers -o ../../bin/peers .
+	$(GO) build -C deploy/peers -o ../../bin/peers .
 	bin/peers --write docs/benchmarks.md $(if $(PEERS),--peers $(PEERS)) $(if $(WORKS),--works $(WORKS)) \
 		$(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(DURATION),--duration $(DURATION)) $(if $(PORTS),--ports $(PORTS))
 
@@ -163,7 +182,7 @@ lint: ## golangci-lint, with vet, staticcheck and gofumpt in it; .golangci.yml s
 .PHONY: image
 image: ## the container image, without pulling anything; a binary that is up to date is not linked anew
 	mkdir -p dist/image/tree/data
-	CGO_ENABLED=0 GOOS=linux $(GO) build -ldflags '$(LDFLAGS)' -o dist/image/tree/rollcall ./cmd/rollcall
+	GOOS=linux $(GO) build -ldflags '$(LDFLAGS)' -o dist/image/tree/rollcall ./cmd/rollcall
 	docker build --quiet --tag $(IMAGE) --file deploy/Dockerfile dist/image
 
 .PHONY: up
