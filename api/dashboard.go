@@ -16,7 +16,9 @@ const (
 
 // getRoot answers browsers with the dashboard, and other clients with a few lines of text.
 func (s *Server) getRoot(ctx context.Context, r *request) (answer, error) {
-	r.header.Add("Vary", "Accept")
+	if r.header["Vary"] == nil { // that of CORS names Accept, too
+		r.header["Vary"] = varyAccept
+	}
 	if preferred(r.http.Header["Accept"], typeHTML, "text/plain") == typeHTML {
 		return r.answerFile(dashboard.Page()), nil
 	}

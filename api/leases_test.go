@@ -218,3 +218,26 @@ func TestHeadersOfHead(t *testing.T) {
 	}
 	c.do(http.MethodHead, "/v1/leases/b", "").is(404)
 }
+
+func TestAHeldLeaseSaysThatItWasDraining(t *testing.T) {
+	n, c := newServer(t)
+	a, b := n.grantFor("default", "a", 10_000), n.grantFor("default", "b", 10_000)
+	c.do("PATCH", "/v1/leases/a", fmt.Sprintf(`{"epoch":%d,"state":"draining"}`, a)).is(200)
+	n.holdLeases(a, b)
+	past := fmt.Sprint("/v1/alive?at_revision=", n.revision())
+	check := func(path string, want int) {
+		t.Helper()
+		for media, member := range map[string]string{wire.TypeJSON: `"was_draining":true`, wire.TypeCBOR: "was_draining\xf5"} {
+			body := string(c.do("GET", path, "", header("Accept", media)).is(200).body)
+			if strings.Count(body, member) != want || strings.Count(body, "was_draining") != want {
+				t.Errorf("%s: want the member %d times in %q", path, want, body)
+			}
+		}
+	}
+	for _, path := range []string{"/v1/leases/a", "/v1/leases/a/history", "/v1/alive", "/v1/alive?prefix=a&fields=was_draining", "/v1/watch", past} {
+		check(path, 1)
+	}
+	c.beat("a", a, 1).is(200)
+	check("/v1/alive", 0)
+	check(past, 1)
+}

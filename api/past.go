@@ -138,7 +138,7 @@ var presentFields = []string{"seq", "expires_in_ms", "renewed_at", "renewals", "
 // pastFields are all other fields that every lease has.
 var pastFields = func() (names []string) {
 	for name := range leaseFields {
-		if !slices.Contains(presentFields, name) && name != "held_reason" {
+		if !slices.Contains(presentFields, name) && name != heldReason && name != wasDraining {
 			names = append(names, name)
 		}
 	}
@@ -150,7 +150,10 @@ func projectWhole(page wire.AlivePage) projected {
 	p := project(page, pastFields)
 	for i := range page.Alive {
 		if reason := page.Alive[i].HeldReason; reason != "" {
-			p.Alive[i]["held_reason"] = reason
+			p.Alive[i][heldReason] = reason
+		}
+		if page.Alive[i].WasDraining {
+			p.Alive[i][wasDraining] = true
 		}
 	}
 	return p

@@ -137,6 +137,17 @@ func TestHeldInstancesStayUnlessTheyDrained(t *testing.T) {
 	})
 }
 
+func TestSnapshotLeavesOutHeldInstancesThatDrained(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := startScripted(t)
+		p.sendFrame(wire.EventSnapshot, wire.Snapshot{Type: wire.EventSnapshot, Revision: 1, Leases: []wire.Lease{
+			{ID: "a", Address: "a", Port: 1, State: "held", WasDraining: true},
+			{ID: "b", Address: "b", Port: 1, State: "held"},
+		}})
+		p.checkUpdates(0, "[b:1]")
+	})
+}
+
 func TestEmptySnapshotNeedsGraceAndQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := startScripted(t)

@@ -60,6 +60,7 @@ func (v *serviceView) applySnapshotPart(c *clientsdk.Change) {
 }
 
 // nextAddress is readyAddress, except that a hold does not bring back an instance that drained.
+// Nodes of the first release do not say so in the lease.
 func (v *serviceView) nextAddress(l *wire.Lease) string {
 	if before, known := v.current[l.ID]; known && before == "" && l.State == "held" {
 		return ""
@@ -71,7 +72,7 @@ func (v *serviceView) nextAddress(l *wire.Lease) string {
 // gets calls: it may only be cut off from the registry, and gRPC skips servers that are down.
 func readyAddress(l *wire.Lease) string {
 	host := strings.Trim(l.Address, "[]")
-	if l.State == "draining" || host == "" || l.Port == 0 || net.ParseIP(host).IsUnspecified() {
+	if l.State == "draining" || l.WasDraining || host == "" || l.Port == 0 || net.ParseIP(host).IsUnspecified() {
 		return ""
 	}
 	return net.JoinHostPort(host, strconv.Itoa(l.Port))

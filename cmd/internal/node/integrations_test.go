@@ -2,6 +2,7 @@ package node
 
 import (
 	"net"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -42,5 +43,30 @@ func TestATakenPortOfAnIntegrationIsNamed(t *testing.T) {
 		if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), setting) {
 			t.Errorf("want an error that names %s, got %v", setting, err)
 		}
+	}
+}
+
+func TestANodeNamesThePortsThatItBound(t *testing.T) {
+	const free = "127.0.0.1:0"
+	n, err := Open(Config{
+		NodeID: "n1", DataDir: t.TempDir(), HTTPAddr: free, RaftAddr: free, GossipAddr: free, Version: "v9", Demo: true,
+		DNS: DNS{Addr: free, Zone: "example"}, Consul: Consul{Addr: free},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error)
+	go func() { ended <- n.Run(t.Context()) }()
+	w := httptest.NewRecorder()
+	n.api.Handler().ServeHTTP(w, httptest.NewRequest("GET", "http://localhost/v1/node", nil))
+	_, dnsPort, _ := net.SplitHostPort(n.dns.Addr())
+	_, consulPort, _ := net.SplitHostPort(n.consul.listener.Addr().String())
+	want := `{"id":"n1","version":"v9","dns":{"port":` + dnsPort + `,"zone":"example."},"consul":{"port":` + consulPort + `},"demo":true}`
+	if got := strings.TrimSpace(w.Body.String()); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+	n.Kill()
+	if err := <-ended; err != nil {
+		t.Errorf("after Kill: %v", err)
 	}
 }

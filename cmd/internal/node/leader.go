@@ -333,7 +333,8 @@ func (n *Node) sendPulses(ctx context.Context) {
 }
 
 func (n *Node) sendPulse(term uint64) {
-	p := pulse{Term: term, Committed: n.vouchedIndex(term), N: n.contacts.nextPulse(term)}
+	p := pulse{Term: term, Committed: n.vouchedIndex(term)}
+	p.N = n.contacts.nextPulse(term, p.Committed)
 	if n.refusing.Load() {
 		p.SpaceLow = 1
 	}

@@ -70,28 +70,31 @@ type contact struct {
 	applied    uint64
 	checkIndex uint64
 	digest     uint64
+	freshness  *freshness // of its replica
 }
 
 // contacts holds the last answer of each server in the present term.
 type contacts struct {
-	mu   sync.Mutex
-	n    uint64
-	sent [64]time.Time // by pulse number, a ring of 3.2 s
-	term uint64
-	from uint64             // the last pulse of the term before
-	of   map[string]contact // by server id
+	mu        sync.Mutex
+	n         uint64
+	sent      [64]time.Time // by pulse number, a ring of 3.2 s
+	committed [64]uint64    // likewise: pulse.Committed
+	term      uint64
+	from      uint64             // the last pulse of the term before
+	of        map[string]contact // by server id
 }
 
 // nextPulse returns the number of a new pulse. The first one of a term forgets the
 // answers of the term before.
-func (c *contacts) nextPulse(term uint64) uint64 {
+func (c *contacts) nextPulse(term, committed uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.term != term {
 		c.term, c.from, c.of = term, c.n, make(map[string]contact)
 	}
 	c.n++
-	c.sent[c.n%uint64(len(c.sent))] = time.Now()
+	i := c.n % uint64(len(c.sent))
+	c.sent[i], c.committed[i] = time.Now(), committed
 	return c.n
 }
 
@@ -101,7 +104,15 @@ func (c *contacts) noteAck(server string, a pulseAck) {
 	if a.Term != c.term || a.N > c.n || a.N+uint64(len(c.sent)) <= c.n || c.of == nil {
 		return
 	}
-	c.of[server] = contact{a.N, c.sent[a.N%uint64(len(c.sent))], a.Applied, a.CheckIndex, a.Digest}
+	i, fresh := a.N%uint64(len(c.sent)), c.of[server].freshness
+	if fresh == nil {
+		fresh = new(freshness)
+	}
+	if c.committed[i] != 0 {
+		fresh.noteCommit(c.sent[i], c.committed[i])
+	}
+	fresh.staleness(a.Applied) // drops the notes that are applied
+	c.of[server] = contact{a.N, c.sent[i], a.Applied, a.CheckIndex, a.Digest, fresh}
 }
 
 func (c *contacts) lastContact(server string) (contact, bool) {

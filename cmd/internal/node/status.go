@@ -220,6 +220,11 @@ func (n *Node) Cluster(ctx context.Context) (wire.Cluster, error) {
 		defer cancel()
 		var c wire.Cluster
 		if err := link.Ask(asking, askCluster, nil, &c); err == nil {
+			for i := range c.Nodes {
+				if c.Nodes[i].StalenessMS == nil { // the leader is of the first release
+					c.Nodes[i].StalenessMS = new(int64(wire.Unknown))
+				}
+			}
 			return c, nil
 		}
 	}
@@ -247,6 +252,7 @@ func (n *Node) clusterView() (wire.Cluster, error) {
 			ID: v.ID, HTTPAddr: v.HTTPAddr, RaftAddr: v.RaftAddr, GossipAddr: v.GossipAddr,
 			Role: v.Role, Gossip: v.Gossip, Version: v.Version,
 			Applied: applied, LastContactMS: since, DiskFull: disk == membership.DiskFull, DiskSlow: disk == membership.DiskSlow,
+			StalenessMS: new(n.serverStaleness(v.ServerID)),
 		})
 	}
 	return c, err
@@ -273,6 +279,21 @@ func (n *Node) serverProgress(server string) (applied uint64, since int64) {
 		return got.applied, time.Since(got.sent).Milliseconds()
 	}
 	return 0, wire.Unknown
+}
+
+// serverStaleness returns how old the replica of a server may be, in milliseconds. Only the
+// leader knows that of other servers, from their answers to its pulses.
+func (n *Node) serverStaleness(server string) int64 {
+	if server == n.serverID {
+		if s := n.Status(); s.StalenessKnown {
+			return s.Staleness.Milliseconds()
+		}
+	} else if got, ok := n.contacts.lastContact(server); ok && n.leading.Load() != 0 {
+		if stale, known := got.freshness.staleness(got.applied); known {
+			return stale.Milliseconds()
+		}
+	}
+	return wire.Unknown
 }
 
 // RemoveNode takes a node out of Raft's configuration.
