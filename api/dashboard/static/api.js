@@ -5,7 +5,14 @@ import { redraw } from './ui.js';
 
 /**
  * @typedef {Record<string, string | number | boolean | null | undefined>} Query
- * @typedef {{query?: Query, method?: string, body?: unknown, signal?: AbortSignal, timeoutMs?: number}} Options
+ *
+ * @typedef {object} Options
+ * @property {Query} [query] empty values are left out
+ * @property {string} [method]
+ * @property {unknown} [body]
+ * @property {AbortSignal} [signal]
+ * @property {number} [timeoutMs]
+ * @property {(this: any, key: string, value: any, context?: any) => any} [reviver] is passed to JSON.parse
  */
 
 /** The API's value for a duration that is not known. */
@@ -131,7 +138,7 @@ export async function requestWithHeaders(path, options = {}) {
   const deadline = startDeadline(options.signal, options.timeoutMs ?? REQUEST_TIMEOUT_MS);
   try {
     const response = await sendRequest(path, 'application/json', { ...options, signal: deadline.signal });
-    const body = response.status === 204 ? null : await response.json().catch(throwNoAnswer);
+    const body = await response.text().then((text) => JSON.parse(text, options.reviver)).catch(throwNoAnswer);
     if (options.signal?.aborted) throwNoAnswer();
     return { body, headers: response.headers };
   } finally {

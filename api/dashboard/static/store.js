@@ -2,6 +2,7 @@
 // up to date.
 
 import { UNKNOWN_MS, now } from './api.js';
+import { isLive } from './roster.js';
 import { redrawAndFocus } from './ui.js';
 import { HOUR_MS, MINUTE_MS } from './words.js';
 
@@ -125,4 +126,22 @@ export function partOfTTLLeft(instance) {
   const silence = store.silent.get(instance.id);
   if (silence?.epoch !== instance.epoch || (instance.state !== 'alive' && instance.state !== 'draining')) return null;
   return Math.min(1, Math.max(0, (silence.expiresAt - now()) / instance.ttlMs));
+}
+
+/**
+ * Returns the state that the page shows: that of the instance, "silent" or "unknown".
+ * @param {Instance} instance
+ */
+export function shownState(instance) {
+  if (isLive(instance) && currentTrouble()) return 'unknown';
+  return partOfTTLLeft(instance) === null ? instance.state : 'silent';
+}
+
+/**
+ * Returns the shown state of an id, if the page knows the id.
+ * @param {string} id
+ */
+export function stateOf(id) {
+  const instance = store.roster?.instances.get(id);
+  return instance && shownState(instance);
 }
