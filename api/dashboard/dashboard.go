@@ -14,7 +14,7 @@ import (
 	"sync"
 )
 
-//go:embed all:static
+//go:embed static
 var static embed.FS
 
 // policy is the Content-Security-Policy. The page loads and connects only to its own origin,

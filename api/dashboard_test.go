@@ -1,0 +1,68 @@
+package api_test
+
+import (
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+func TestRootIsThePageOnlyForBrowsers(t *testing.T) {
+	_, c := newServer(t)
+	for accept, want := range map[string]string{
+		"text/html,application/xhtml+xml,*/*;q=0.8": "<!doctype html>",
+
+		"":              "rollcall test",
+		"*/*":           "rollcall test",
+		"text/*":        "rollcall test",
+		"text/html;q=0": "rollcall test",
+	} {
+		r := c.do("GET", "/", "", header("Accept", accept)).is(200)
+		if !strings.HasPrefix(strings.ToLower(string(r.body)), want) || r.Header.Get("Vary") != "Accept" {
+			t.Errorf("Accept %q: %.40q with %v", accept, r.body, r.Header)
+		}
+	}
+}
+
+func TestDashboardFilesHaveTypesTagsAndThePolicy(t *testing.T) {
+	_, c := newServer(t)
+	get := func(path, tag string) *httptest.ResponseRecorder {
+		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", c.base+path, nil)
+		r.Header.Set("Accept", "text/html")
+		r.Header.Set("If-None-Match", tag)
+		c.api.Handler().ServeHTTP(w, r)
+		return w
+	}
+	tag := "" // of the file before, which must not match
+	for _, tt := range []struct{ path, media string }{
+		{"/", "text/html"},
+		{"/dashboard/main.js", "text/javascript"},
+		{"/dashboard/base.css", "text/css"},
+		{"/dashboard/third_party/SHA256SUMS", "text/plain"},
+	} {
+		w := get(tt.path, tag)
+		if w.Code != 200 || w.Header().Get("Content-Type") != tt.media+"; charset=utf-8" || w.Header().Get("Cache-Control") != "no-cache" {
+			t.Errorf("%s: %d %v", tt.path, w.Code, w.Header())
+		}
+		policy := w.Header().Get("Content-Security-Policy")
+		for _, want := range []string{"default-src 'none';", "connect-src 'self';", "frame-ancestors 'none';", "require-trusted-types-for 'script';"} {
+			if !strings.Contains(policy, want) || strings.Contains(policy, "unsafe") {
+				t.Errorf("%s: want %s and nothing unsafe in %q", tt.path, want, policy)
+			}
+		}
+		tag = w.Header().Get("Etag")
+		if again := get(tt.path, tag); again.Code != 304 || again.Body.Len() > 0 {
+			t.Errorf("%s with its ETag: %d", tt.path, again.Code)
+		}
+	}
+}
+
+func TestOnlyFilesAreUnderDashboard(t *testing.T) {
+	_, c := newServer(t)
+	for _, name := range []string{"", "none.js", "index.html", "third_party", "third_party/", "../dashboard.go", "..%2Fdashboard.go"} {
+		c.do("GET", "/dashboard/"+name, "").refuses(wire.CodeNotFound)
+	}
+	c.do("HEAD", "/dashboard/main.js", "").is(200)
+	c.do("POST", "/dashboard/main.js", "").refuses(wire.CodeMethodNotAllowed)
+}
