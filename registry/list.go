@@ -100,6 +100,9 @@ type listing struct {
 
 // visitPostings visits the leases with that hash, beginning at the start of the page.
 func (l *listing) visitPostings(hash uint32) {
+	if wanted := l.query.Flapping; wanted != nil && *wanted && l.state.events.flaps == 0 {
+		return // no lease can match, which is the usual answer to dashboards
+	}
 	start, beyond := l.query.pageStart()
 	l.state.postings.visitFrom(hash, start, beyond, l.visitLease)
 }
