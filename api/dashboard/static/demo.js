@@ -63,7 +63,7 @@ class ControlGroup {
    * @param {string} invitation the sentence before any action
    */
   sentence(controls, invitation) {
-    const previewed = controls.find((control) => control.enabled && control.label === this.previewed);
+    const previewed = controls.find((control) => control.label === this.previewed);
     return html`<p class="demo-hint soft">${previewed?.hint || this.outcome || invitation}</p>`;
   }
 }
@@ -202,6 +202,6 @@ function nodeControl({ id, running }, nodes) {
   let hint = `Without ${id} the others are still a majority, so every line goes on. Cluster shows it as missing.`;
   if (leads) hint = `Without ${id} the others elect a new leader within seconds, and no client loses its lease.`;
   if (others < majority) hint = `Without ${id} there is no majority: no lease begins or expires, and this page says what it cannot know.`;
-  if (others === 0) hint = `Without ${id} no node answers. This page keeps what it saw last, and tries again.`;
-  return { label: `Kill ${id}`, path: `${path}/kill`, hint, enabled: true, icon: leads ? 'leader' : 'alive' };
+  if (others === 0) hint = `${id} is the last node, and serves this page. Revive another one first.`;
+  return { label: `Kill ${id}`, path: `${path}/kill`, hint, enabled: others > 0, icon: leads ? 'leader' : 'alive' };
 }

@@ -36,7 +36,7 @@ export function openMail({ id, ns }, signal) {
 class MailView {
   /** @type {Reading<MailboxPage>} */
   page = new Reading();
-  /** @type {string[]} The cursors that led to the shown page. */
+  /** @type {string[]} The cursors that led to the shown page of the list by id. Without any, the oldest mail is shown. */
   cursors = [];
   /** @type {Letters | null} */
   letters = null;
@@ -52,7 +52,7 @@ class MailView {
 
   async read() {
     if (!may('msg:count')) return;
-    const query = { ns: this.ns, limit: PAGE_SIZE, cursor: this.cursors.at(-1) };
+    const query = { ns: this.ns, limit: PAGE_SIZE, cursor: this.cursors.at(-1), order: this.cursors.length ? '' : 'oldest' };
     await Promise.all([this.page.update(request('v1/mailboxes', { query, signal: this.signal })), this.letters?.read()]);
     redraw();
   }
@@ -86,19 +86,20 @@ class MailView {
     if (!page) return waitingView('Mail', error);
     const { letters } = this;
     if (!page.totals.pending && !page.totals.dead && !letters) return [noMailView(), outdatedNote(error)];
-    const mailboxes = [...page.mailboxes].sort((a, b) => b.oldest_age_ms - a.oldest_age_ms);
-    const complete = !page.next_cursor && this.cursors.length === 0;
+    const { mailboxes, totals } = page;
+    const byAge = this.cursors.length === 0;
+    const complete = byAge && mailboxes.length >= totals.mailboxes;
     const close = () => letters && this.toggle(letters.id);
-    return html`${viewHead(mailTitle(page, complete), mailLead(mailboxes, page.totals.dead, complete))} ${outdatedNote(error)}
+    return html`${viewHead(mailTitle(page, complete), mailLead(mailboxes, totals.dead, byAge))} ${outdatedNote(error)}
       <div class="mail-columns" @keydown=${(/** @type {KeyboardEvent} */ press) => press.key === 'Escape' && close()}>
         <div>${this.renderTable(mailboxes)} ${complete ? nothing : this.renderPager(page)}</div>
         ${letters?.render(close)}
       </div>`;
   }
 
-  /** @param {Mailbox[]} mailboxes the oldest first */
+  /** @param {Mailbox[]} mailboxes */
   renderTable(mailboxes) {
-    const span = SPANS_MS.find((ms) => ms >= (mailboxes[0]?.oldest_age_ms ?? 0)) ?? Math.max(...SPANS_MS);
+    const span = SPANS_MS.find((ms) => mailboxes.every((mailbox) => mailbox.oldest_age_ms <= ms)) ?? Math.max(...SPANS_MS);
     const percentOf = (/** @type {number} */ age) => 100 - Math.min(1, age / span) * (100 - LABEL_ROOM);
     const ticks = timeTicks(now() - span, now(), 5)
       .map((time) => ({ time, x: percentOf(now() - time) }))
@@ -140,7 +141,7 @@ class MailView {
     return html`<tr class=${isOpen ? 'chosen' : ''} data-id=${id} @click=${toggle}>
       <th scope="row">
         ${stateIcon(stateOf(id))}<a href=${href('mail', id)} aria-expanded=${isOpen}>${id}</a>
-        <span class="visually-hidden">${stateOf(id) ?? 'not registered'}</span>
+        <span class="visually-hidden">${stateOf(id) ?? 'not seen'}</span>
       </th>
       <td><b>${formatNumber(pending)}</b></td>
       <td>${oldest}</td>
@@ -151,10 +152,15 @@ class MailView {
   /** @param {MailboxPage} page */
   renderPager({ next_cursor: next, totals }) {
     const { cursors } = this;
+    const byAge = cursors.length === 0;
+    const forward = byAge ? '' : next;
+    const all = formatCount(totals.mailboxes, 'mailbox', 'mailboxes');
     return html`<div class="actions view-actions">
-      <button aria-disabled=${cursors.length === 0} @click=${() => this.turnPage(cursors.slice(0, -1))}>Previous</button>
-      <button aria-disabled=${!next} @click=${() => next && this.turnPage([...cursors, next])}>Next</button>
-      <span class="note">Page ${cursors.length + 1}. The ${formatNumber(totals.mailboxes)} mailboxes are divided into pages by id.</span>
+      <button aria-disabled=${byAge} @click=${() => this.turnPage(cursors.slice(0, -1))}>${cursors.length > 1 ? 'Previous' : 'Oldest first'}</button>
+      <button aria-disabled=${forward === undefined} @click=${() => forward !== undefined && this.turnPage([...cursors, forward])}>
+        ${byAge ? 'List all by id' : 'Next'}
+      </button>
+      <span class="note">${byAge ? `The ${PAGE_SIZE} of ${all} whose mail has waited longest.` : `${all} by id, page ${cursors.length}.`}</span>
     </div>`;
   }
 }
@@ -187,18 +193,18 @@ function mailTitle({ totals, mailboxes }, complete) {
 }
 
 /**
- * @param {Mailbox[]} mailboxes the oldest first
+ * @param {Mailbox[]} mailboxes
  * @param {number} dead
- * @param {boolean} complete
+ * @param {boolean} byAge whether the first mailbox has the oldest message
  */
-function mailLead(mailboxes, dead, complete) {
+function mailLead(mailboxes, dead, byAge) {
   const sentences = [];
   const oldest = mailboxes[0];
-  if (oldest?.pending) {
+  if (byAge && oldest?.pending) {
     const state = stateOf(oldest.id);
     const gone = ['expired', 'left', 'evicted'].includes(state ?? '') ? ', which is gone' : '';
-    sentences.push(html`The oldest ${complete ? '' : 'on this page'} has waited ${formatDuration(oldest.oldest_age_ms)} for
-      <a href=${href('lease', oldest.id)}>${oldest.id}</a>${state ? gone : ', which is not registered'}. `);
+    sentences.push(html`The oldest has waited ${formatDuration(oldest.oldest_age_ms)} for
+      <a href=${href('lease', oldest.id)}>${oldest.id}</a>${gone}. `);
   }
   if (dead) {
     const first = mailboxes.find((mailbox) => mailbox.dead);
