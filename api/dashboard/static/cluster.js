@@ -206,9 +206,15 @@ function majoritySentence(cluster) {
   }
   if (voters.length === 1) return 'It is the only voter, so it must not fail.';
   const heard = voters.filter(isHeard).length;
-  const spare = heard > majority ? heard - majority : 'no';
-  if (heard < voters.length) return `The leader hears ${heard} of ${voters.length} voters, so ${spare} more may fail.`;
-  return `${heard === cluster.nodes.length ? 'All ' : ''}${heard} vote, so ${spare === 'no' ? 'none' : spare} may fail.`;
+  const spare = Math.max(0, heard - majority);
+  if (heard < voters.length) return `The leader hears ${spell(heard)} of ${spell(voters.length)} voters, so ${spare ? spell(spare) : 'no'} more may fail.`;
+  const vote = heard > 2 && heard === cluster.nodes.length ? `All ${spell(heard)} vote` : `There are ${spell(heard)} voters`;
+  return `${vote}, so ${spell(spare)} may fail.`;
+}
+
+/** @param {number} count of voters */
+function spell(count) {
+  return ['none', 'one', 'two', 'three', 'four', 'five'][count] ?? String(count);
 }
 
 /** @param {Cluster} cluster */

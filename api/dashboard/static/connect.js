@@ -27,7 +27,7 @@ function connectView(title) {
     <div class="snippets">
       ${snippet(
         'With curl, to try it',
-        'Nobody renews it, so it lives for one TTL, 10 s by default. Then you can read here why it died.',
+        'Nobody renews it, so it lives for one TTL, 10\u00a0s by default. Then you can read here why it died.',
         curlCommand('-X PUT', `v1/leases/${EXAMPLE_ID}`),
         'primary',
       )}

@@ -1,7 +1,7 @@
 // The controls of `rollcall dev --demo`. Each comes with a sentence on what to watch for.
 
 import { poll, request } from './api.js';
-import { Reading, errorSentence, refusalOf, stateIcon } from './parts.js';
+import { Reading, errorSentence, refusalOf } from './parts.js';
 import { store } from './store.js';
 import { announce, html, nothing, redraw } from './ui.js';
 
@@ -16,7 +16,6 @@ import { announce, html, nothing, redraw } from './ui.js';
  * @property {string} hint what to watch for; it reads right before the click and after it
  * @property {boolean} enabled
  * @property {boolean} [primary]
- * @property {string} [icon]
  */
 
 /** ControlGroup is the state of a row of buttons that share the place of their sentence. */
@@ -54,7 +53,7 @@ class ControlGroup {
     return controls.map(
       (control) => html`<button class=${control.primary ? 'primary' : ''} aria-disabled=${!control.enabled || this.pending === control.path}
         @click=${() => this.act(control)} @pointerenter=${preview(control.label)} @focus=${preview(control.label)}
-        @pointerleave=${preview('')} @blur=${preview('')}>${control.icon ? stateIcon(control.icon) : nothing}${control.label}</button>`,
+        @pointerleave=${preview('')} @blur=${preview('')}>${control.label}</button>`,
     );
   }
 
@@ -196,12 +195,11 @@ function nodeControl({ id, running }, nodes) {
     let hint = `${id} starts from its disk and catches up. Watch it under Cluster.`;
     if (others + 1 === majority) hint = `With ${id} a majority is back. It elects a leader, and the lines go on.`;
     if (others + 1 < majority) hint = `${id} answers again, but cannot elect a leader alone. Revive another node.`;
-    return { label: `Revive ${id}`, path: `${path}/revive`, hint, enabled: true, icon: 'expired' };
+    return { label: `Revive ${id}`, path: `${path}/revive`, hint, enabled: true, primary: true };
   }
-  const leads = id === store.leader;
   let hint = `Without ${id} the others are still a majority, so every line goes on. Cluster shows it as missing.`;
-  if (leads) hint = `Without ${id} the others elect a new leader within seconds, and no client loses its lease.`;
+  if (id === store.leader) hint = `Without ${id} the others elect a new leader within seconds, and no client loses its lease.`;
   if (others < majority) hint = `Without ${id} there is no majority: no lease begins or expires, and this page says what it cannot know.`;
   if (others === 0) hint = `${id} is the last node, and serves this page. Revive another one first.`;
-  return { label: `Kill ${id}`, path: `${path}/kill`, hint, enabled: others > 0, icon: leads ? 'leader' : 'alive' };
+  return { label: `Kill ${id}`, path: `${path}/kill`, hint, enabled: others > 0 };
 }

@@ -115,7 +115,7 @@ class LeaseView {
         <section>
           <h2>${lease.certificate || state === 'unknown' ? 'Last known' : 'Now'}</h2>
           <dl class="facts">
-            ${lease.certificate ? goneFacts(lease.certificate) : livingFacts(lease, state, this.intervals)}
+            ${lease.certificate ? goneFacts(lease.certificate) : livingFacts(lease, state, this.intervals, this.readAt)}
             ${fact('Mailbox', this.mailbox.value && mailboxWords(this.mailbox.value))}
           </dl>
         </section>
@@ -255,11 +255,12 @@ function fact(name, value) {
  * @param {Lease} lease
  * @param {ShownState} state
  * @param {number[]} intervals
+ * @param {number} readAt when the lease was read
  */
-function livingFacts(lease, state, intervals) {
+function livingFacts(lease, state, intervals, readAt) {
   const { rtt_ms: rtt, ttl_ms: ttl, expires_in_ms: remaining } = lease;
   const runsDown = state !== 'unknown' && remaining > 0;
-  const renewed = runsDown ? `${formatDuration(Math.max(0, now() - Date.parse(lease.renewed_at)))} ago` : `at ${formatTime(lease.renewed_at)}`;
+  const renewed = runsDown ? `${formatDuration(Math.max(0, readAt - Date.parse(lease.renewed_at)))} ago` : `at ${formatTime(lease.renewed_at)}`;
   const tags = (lease.tags ?? []).map((tag) => html`<span class="lease-tag">${tag}</span> `);
   return [
     fact('Last renewed', lease.renewals ? `${renewed}, ${formatCount(lease.renewals, 'time')} in all` : 'never'),

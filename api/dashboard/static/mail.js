@@ -103,12 +103,12 @@ class MailView {
     const percentOf = (/** @type {number} */ age) => 100 - Math.min(1, age / span) * (100 - LABEL_ROOM);
     const ticks = timeTicks(now() - span, now(), 5)
       .map((time) => ({ time, x: percentOf(now() - time) }))
-      .filter(({ x }) => x < 88);
+      .filter(({ x }) => x < 90);
     const hasLines = contentWidth() >= 740;
     const axis = html`<span class="visually-hidden">Oldest</span>
       <svg height="18" aria-hidden="true">
-        ${ticks.map(({ time, x }) => svg`<text x="${x}%" y="14" text-anchor="middle">${formatMinute(time)}</text>`)}
-        <text x="100%" y="14" text-anchor="end">now</text>
+        ${ticks.map(({ time, x }) => svg`<text x="${x}%" y="13" text-anchor="middle">${formatMinute(time)}</text>`)}
+        <text x="100%" y="13" text-anchor="end">now</text>
       </svg>`;
     const row = (/** @type {Mailbox} */ mailbox) => {
       const age = mailbox.pending ? formatDuration(mailbox.oldest_age_ms) : '';

@@ -153,7 +153,7 @@ export function addSample(samples, sample) {
 export function sampleStrip(samples, { rule, ruleLabel, alarm, description }) {
   const floor = 52;
   const ruleY = 18;
-  const step = 100 / STRIP_SAMPLES;
+  const step = 100 / Math.max(STRIP_SAMPLES / 3, samples.length);
   const columns = samples.map((sample, index) => {
     const height = Math.max(2, Math.min(floor, (sample / rule) * (floor - ruleY)));
     const fromRight = samples.length - index;
@@ -165,6 +165,6 @@ export function sampleStrip(samples, { rule, ruleLabel, alarm, description }) {
     <rect class="fill-line" y=${ruleY} width="100%" height="1" />
     <rect class="fill-line" y=${floor} width="100%" height="1" />
     ${columns}
-    <text y=${ruleY - 5}>${ruleLabel}</text>
+    <text x="100%" y=${ruleY - 5} text-anchor="end">${ruleLabel}</text>
   </svg>`;
 }

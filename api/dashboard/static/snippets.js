@@ -61,7 +61,7 @@ export function rollcallCommand(words) {
 }
 
 /**
- * snippet is one column of a row of the class "snippets".
+ * snippet is one entry of a list of the class "snippets".
  * @param {string} title
  * @param {unknown} explanation
  * @param {string} code
@@ -71,7 +71,7 @@ export function snippet(title, explanation, code, buttonClass = '') {
   return html`<section class="snippet" aria-label=${title}>
     <h2>${title}</h2>
     <p class="soft">${explanation}</p>
-    <pre>${code}</pre>
+    <pre tabindex="0">${code}</pre>
     <div>${copyButton(code, 'Copy', buttonClass)}</div>
   </section>`;
 }
@@ -156,7 +156,7 @@ function dnsSnippet(lease) {
   const question = `${name.startsWith('-') ? '-q ' : ''}${shellQuote(name)}`;
   const { type, sentence } = dnsRecord(lease);
   let condition = '';
-  if (!store.node?.dns) condition += ' This node serves no DNS: start it with --dns-addr :8600.';
+  if (!store.node?.dns) condition += ` The command needs a node with --dns-addr :8600, which ${store.node?.demo ? 'the demo' : 'this one'} lacks.`;
   if (store.access?.mode !== 'open') condition += ` --dns-namespaces must name ${store.ns}.`;
   return snippet('In DNS', sentence + condition, `dig ${shellQuote(`@${server}`)} -p ${port} \\\n  ${question} ${type}`);
 }
