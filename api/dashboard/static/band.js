@@ -65,7 +65,7 @@ function reportNoQuorum() {
   const needed = voters.length > 1 ? `${majority} of ${voters.length} are needed.` : 'A majority of the nodes is needed.';
   const oneIsEnough = voters.length - missing.length + 1 >= majority;
   const shown = store.currentAt
-    ? `You see ${formatTime(store.currentAt)}, not now: ${formatSeconds(now() - store.currentAt)} ago.`
+    ? `You see ${formatTime(store.currentAt)},\nnot now: ${formatSeconds(now() - store.currentAt)} ago.`
     : `You see what ${store.nodeId} knew before it started.`;
   return {
     headline: `No quorum. ${shown}`,

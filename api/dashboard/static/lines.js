@@ -172,14 +172,17 @@ function periodBars(periods, scale, knownFrom) {
 }
 
 /**
- * Draws the mark and the time of a death. The time stands before the mark until it has room after it.
+ * Draws the mark and the time of a death. The time stands above the line until it has room after the mark.
  * @param {Instance} instance
  * @param {Scale} scale
  */
 function lastEnd({ state, endedAt }, scale) {
   if (state === 'left') return nothing;
   const x = scale.x(endedAt) + 6;
-  const labelX = x + 7 + TIME_LABEL_WIDTH <= scale.width ? x + 7 : x - 8 - TIME_LABEL_WIDTH;
+  const labelX = x + 7;
+  if (labelX + TIME_LABEL_WIDTH > scale.width) {
+    return svg`${endMark(state, x, 0)}<text class="end above" x=${x - 8} y="-5" text-anchor="end">${formatMinute(endedAt)}</text>`;
+  }
   return svg`<rect class="line-label" x=${labelX - 2} y="-4" width=${TIME_LABEL_WIDTH + 4} height="8" />
     <text class="end" x=${labelX + TIME_LABEL_WIDTH / 2} y="4.5" text-anchor="middle">${formatMinute(endedAt)}</text>
     ${endMark(state, x, 0)}`;

@@ -48,7 +48,8 @@ class Overview {
     const { roster } = store;
     const trouble = currentTrouble();
     if (!roster?.instances.size && trouble) return html`<h1>Who is alive is not known</h1>`;
-    if (!roster) return html`<h1 class="soft">Reading who is alive…</h1>`;
+    // Until the node has said how old its view is, the roster cannot be called the present.
+    if (!roster || (!trouble && !store.currentAt)) return html`<h1 class="soft">Reading who is alive…</h1>`;
     if (!roster.instances.size && !roster.truncated && !store.find && !store.spanChosen) return emptyView();
     if (store.silent.size && !trouble && !reducedMotion()) redrawWithin(ARC_REDRAW_MS);
 

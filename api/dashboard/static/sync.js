@@ -2,7 +2,7 @@
 // request a second. A hidden tab closes the stream, and resumes it when it is shown.
 
 import { ApiError, UNKNOWN_MS, asApiError, now, poll, request, requestWithHeaders, watchEvents } from './api.js';
-import { LEASE_FIELDS, MAX_IDS, Roster, isLive } from './roster.js';
+import { LEASE_FIELDS, MAX_IDS, Roster, isGone, isLive } from './roster.js';
 import { SPANS_MS, currentTrouble, emptyState, may, publishEvent, store, unknownSince } from './store.js';
 import { redraw, redrawWithin } from './ui.js';
 import { HOUR_MS, MINUTE_MS } from './words.js';
@@ -22,6 +22,7 @@ const MAX_SERVICE_PAGES = 20;
 
 let session = new AbortController();
 let stream = new AbortController();
+let details = new AbortController();
 /** How far back the roster reaches. */
 let loadedSpanMs = 0;
 let flappingDueAt = 0;
@@ -30,6 +31,7 @@ let flappingDueAt = 0;
 export function stopSync() {
   session.abort();
   stream.abort();
+  details.abort();
   Object.assign(store, emptyState());
 }
 
@@ -47,7 +49,6 @@ export function startSync(onAdmitted) {
         onAdmitted();
         if (signal.aborted) return;
         restartStream();
-        poll(session.signal, DETAILS_EVERY_MS, readDetails);
       }
       await readStatus(signal);
       if (store.statusFailure) await readAccess(signal); // The node may have restarted with other settings.
@@ -74,10 +75,13 @@ export function chooseSpan(spanMs) {
 
 /** Drops what no span shows, and shows a short past at a scale where it can be seen. */
 function fitSpan() {
-  if (!store.roster || currentTrouble()) return;
-  store.roster.forgetBefore(now() - loadedSpanMs);
+  const { roster } = store;
+  if (!roster) return;
+  roster.forgetBefore((unknownSince() ?? now()) - loadedSpanMs);
+  if (store.spanChosen) return;
   const [shortest] = SPANS_MS;
-  if (!store.spanChosen) store.spanMs = now() - store.roster.earliest < 2 * shortest ? shortest : HOUR_MS;
+  const hidesDeath = () => roster.sorted().some((instance) => isGone(instance) && instance.endedAt < now() - shortest);
+  store.spanMs = now() - roster.earliest > 2 * shortest || hidesDeath() ? HOUR_MS : shortest;
 }
 
 /** @param {AbortSignal} signal */
@@ -117,8 +121,12 @@ async function readDetails(signal) {
   const needsCluster = currentTrouble() === 'no-quorum' || roster.sorted().some(({ state }) => state === 'held');
   store.cluster = needsCluster && may('cluster:read') ? await request('v1/cluster', { signal }) : null;
   store.clusterReadAt = now();
-  if (now() >= flappingDueAt) await readFlapping(signal);
-  if (roster.truncated) await readServices(roster, signal);
+  if (roster.truncated) {
+    store.flapping = new Set(); // To find these, the node would visit every lease of a huge namespace.
+    await readServices(roster, signal);
+  } else if (now() >= flappingDueAt) {
+    await readFlapping(signal);
+  }
 }
 
 /** @param {AbortSignal} signal */
@@ -169,20 +177,28 @@ function restartStream(withPast = true) {
       if (!roster) {
         nextLoadAt = performance.now() + RELOAD_PAUSE_MS;
         roster = await (withPast ? loadKeptPast(signal) : loadPresent(signal));
-        store.roster = roster;
-        store.services = null;
-        flappingDueAt = 0;
-        fitSpan();
-        redraw();
+        showRoster(roster);
       }
       await followEvents(roster, signal);
     } catch (caught) {
       error = asApiError(caught);
     }
     if (signal.aborted) return;
-    if (error.code === 'compacted') roster = null;
+    if (error.code === 'compacted') store.roster = roster = null;
     store.streamFailure = { error, since: store.streamFailure?.since ?? unknownSince() ?? now() };
   });
+}
+
+/** @param {Roster} roster */
+function showRoster(roster) {
+  store.roster = roster;
+  store.services = null;
+  flappingDueAt = 0;
+  details.abort();
+  details = new AbortController();
+  poll(details.signal, DETAILS_EVERY_MS, readDetails);
+  fitSpan();
+  redraw();
 }
 
 /**
