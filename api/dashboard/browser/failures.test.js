@@ -1,0 +1,118 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { register } from './clients.js';
+import { openTab } from './fixture.js';
+import { eventually, startCluster, startDev } from './nodes.js';
+
+test('the words change when the leader is killed, the quorum is lost, and it returns', async (t) => {
+  const nodes = await startCluster({ size: 3 });
+  const [reader, second, third] = nodes;
+  const tab = await openTab(t, ...nodes);
+  tab.expectedFailures = /status of 503/;
+  await register(reader, 'web-1');
+  await tab.visit('#/cluster', /leads/);
+  await eventually(async () => {
+    const { leader } = await reader.request('GET', '/v1/cluster');
+    if (leader !== 'n2') await reader.request('POST', '/v1/cluster/transfer', { to: 'n2' });
+    assert.equal(await tab.page.locator('h1').innerText(), 'n2 leads, n1 and n3 follow');
+  });
+
+  await second.kill();
+  await tab.expectText('h1', /^n[13] leads, n[13] follows.* n2 /);
+  await tab.expectAccessible();
+
+  await tab.visit('#/', /^1 alive$/);
+  await third.kill();
+  await tab.expectText('.band', /No quorum\. You see \d\d:\d\d:\d\d.*2 of 3/);
+  await tab.expectText('h1', /^1 was alive$/);
+  await tab.row('web-1', 'unknown').waitFor();
+  await tab.page.reload(); // people open the page when the trouble has begun
+  await tab.expectText('.band', 'No quorum');
+  await tab.expectText('h1', /^1 was alive$/);
+  await tab.expectAccessible();
+
+  await second.start();
+  await register(reader, 'web-2');
+  await tab.expectText('h1', /^2 alive$/);
+  await tab.page.locator('.band').waitFor({ state: 'hidden' });
+});
+
+test('the page recovers from a restarted node', async (t) => {
+  const [node] = await startCluster();
+  const tab = await openTab(t, node);
+  tab.expectedFailures = /net::ERR_|status of 503/;
+  await register(node, 'web-1');
+  await tab.visit('#/', /^1 alive$/);
+
+  await node.kill();
+  await tab.expectText('.band', /n1 .*not answer.* since \d\d:\d\d:\d\d/);
+  await node.start();
+  await register(node, 'web-2');
+  await tab.expectText('h1', /^2 alive$/);
+  await tab.page.locator('.band').waitFor({ state: 'hidden' });
+  await eventually(() => assert.equal(tab.openStreams.size, 1));
+});
+
+test('the page forgets the leases of a cluster that was founded anew', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  tab.expectedFailures = /net::ERR_|status of (410|503)/;
+  await register(node, 'old-1');
+  await tab.visit('#/', /^1 alive$/);
+
+  await tab.setHidden(true); // people restart rollcall dev in another window
+  await node.kill();
+  await node.start();
+  for (const id of ['new-1', 'new-2', 'new-3']) await register(node, id);
+  await tab.setHidden(false);
+  await tab.row('new-1', 'alive').waitFor();
+  await tab.expectText('h1', /^3 alive$/);
+  assert.equal(await tab.row('old-1').count(), 0);
+});
+
+test('the page recovers from a position that is no longer kept', async (t) => {
+  const node = await startDev('--event-max=10');
+  const tab = await openTab(t, node);
+  tab.expectedFailures = /status of 410/;
+  await register(node, 'web-1');
+  await tab.visit('#/', /^1 alive$/);
+
+  await tab.setHidden(true);
+  await eventually(() => assert.equal(tab.openStreams.size, 0));
+  await node.request('DELETE', '/v1/leases/web-1?evict=true');
+  const { revision } = await register(node, 'web-2');
+  await eventually(async () => {
+    await register(node, 'web-3');
+    await assert.rejects(node.request('GET', `/v1/watch?after=${revision}`), /compacted/);
+  });
+  await tab.setHidden(false);
+
+  await tab.row('web-2', 'alive').waitFor();
+  await tab.expectText('main', /What happened before .* is no longer kept/);
+  assert.equal(await tab.row('web-1', 'alive').count(), 0);
+  await register(node, 'web-4');
+  await tab.expectText('h1', /^3 alive$/);
+});
+
+test('the buttons of the demo drain and kill a client, and kill and revive the leader', async (t) => {
+  const demo = await startDev('--demo');
+  const tab = await openTab(t, demo);
+  tab.expectedFailures = /net::ERR_|status of 50[23]/;
+  await tab.visit('#/', /alive/);
+  const notice = tab.page.locator('.notice');
+  await tab.row('web-1', 'alive').click();
+  await notice.getByRole('button', { name: 'Kill' }).click();
+  await tab.row('web-2', 'alive').click();
+  await tab.expectText('.notice', 'web-2');
+  await notice.getByRole('button', { name: 'Drain' }).click();
+  await tab.row('web-2', 'draining').waitFor();
+  await tab.expectAccessible();
+  await tab.row('web-1', 'expired').waitFor();
+
+  await tab.visit('#/cluster', /leads/);
+  const [leader] = (await tab.expectText('h1', /^n\d leads/)).split(' ');
+  await tab.button(new RegExp(`^Kill ${leader}`)).click();
+  await tab.expectText('h1', new RegExp(`^(?!${leader})n\\d leads`));
+  await tab.button(new RegExp(`^Revive ${leader}`)).click();
+  await tab.expectText('h1', /leads, n\d and n\d follow$/);
+});

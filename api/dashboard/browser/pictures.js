@@ -1,0 +1,192 @@
+// Takes the pictures in docs/images from real nodes. The clients live through five minutes first,
+// which fill the dashboard's shortest span. `node pictures.js demo many` takes only those scenes.
+
+import { execFileSync, spawnSync } from 'node:child_process';
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { drain, Fleet, numberIds, sendDeadLetter, sendMessage } from './clients.js';
+import { startCluster, startDev } from './nodes.js';
+import { DESKTOP, launchChromium, Tab } from './tab.js';
+
+/** @typedef {import('./nodes.js').RollcallNode} RollcallNode */
+/** @typedef {[second: number, action: () => unknown]} Step */
+
+if (spawnSync('pngquant', ['--version']).error) throw new Error('pngquant is not in PATH: install it, it makes the files small');
+
+const directory = new URL('../../../docs/images/', import.meta.url);
+const browser = await launchChromium();
+
+/**
+ * @param {RollcallNode} node
+ * @param {string} route
+ * @param {RegExp} headline
+ * @param {import('./tab.js').TabOptions} [options]
+ */
+async function openView(node, route, headline, options) {
+  const tab = await Tab.create(browser, node, { viewport: { ...DESKTOP, height: 620 }, deviceScaleFactor: 1.5, ...options });
+  tab.expectedFailures = /status of (401|503)/;
+  await tab.visit(route, headline);
+  return tab;
+}
+
+/**
+ * @param {Tab} tab
+ * @param {string} name
+ */
+async function takePicture(tab, name) {
+  await tab.page.mouse.move(0, 0);
+  await sleep(500); // the requests that follow the headline
+  const input = await tab.page.screenshot({ fullPage: true, caret: 'initial' });
+  const small = execFileSync('pngquant', ['--nofs', '--strip', '--speed=8', '96', '-'], { input });
+  writeFileSync(new URL(`${name}.png`, directory), small);
+  console.log(`docs/images/${name}.png, ${Math.round(small.length / 1024)} KiB`);
+}
+
+/**
+ * Runs each action at its second.
+ * @param {Step[]} steps
+ */
+function playSteps(steps) {
+  return Promise.all(steps.map(([second, action]) => sleep(second * 1000).then(action)));
+}
+
+/**
+ * Returns the steps of a rolling restart, deaths, a client that comes and goes, a hold, and mail that piles up.
+ * @param {Fleet} fleet
+ * @returns {Step[]}
+ */
+function planHistory(fleet) {
+  const { node } = fleet;
+  /** @type {(id: string, second: number) => Step[]} */
+  const restart = (id, second) => [[second, () => fleet.leave(id)], [second + 4, () => fleet.join(id)]];
+  /** @type {(second: number) => Step[]} */
+  const flap = (second) => [[second, () => fleet.freeze('worker-12')], [second + 19, () => fleet.join('worker-12')]];
+  /** @type {(to: string, count: number) => () => unknown} */
+  const mail = (to, count) => () => Promise.all(numberIds('order', count).map((order) => sendMessage(node, to, { order })));
+  /** @type {(invoice: number, reason: string) => () => unknown} */
+  const deadLetter = (invoice, reason) => () => sendDeadLetter(node, 'worker-5', { invoice, amount: '129.00 EUR' }, reason);
+  return [
+    ...restart('web-3', 35),
+    ...numberIds('worker', 24).flatMap((id, index) => restart(id, 40 + index * 2)),
+    ...[90, 132, 178, 220].flatMap(flap),
+    [25, () => fleet.freeze('sensor-2')],
+    [40, mail('sensor-2', 22)],
+    [125, () => fleet.freeze('web-7')],
+    [140, mail('web-7', 212)],
+    [150, deadLetter(8012, 'no such customer')],
+    [190, () => fleet.freeze('worker-19')],
+    [200, () => fleet.join('web-22', 'web-23', 'web-24')],
+    [205, mail('worker-19', 41)],
+    [210, deadLetter(8840, 'the ledger did not answer within 30 s')],
+    [215, () => drain(node, 'web-15')],
+    [220, deadLetter(8841, 'the ledger did not answer within 30 s')],
+    [220, () => fleet.freeze('sensor-4', 'sensor-5', 'sensor-8', 'sensor-9')],
+    [235, mail('sensor-4', 9)],
+    [245, mail('worker-5', 18)],
+    [250, () => fleet.thaw('sensor-5')],
+    [260, mail('worker-12', 4)],
+  ];
+}
+
+async function pictureViews() {
+  const nodes = await startCluster({ size: 3, flags: ['--protection=service=sensor,threshold=0.1,max_hold=15m,window=2m'] });
+  const fleet = new Fleet(nodes[0]);
+  await fleet.join(...numberIds('web', 21), ...numberIds('worker', 24), ...numberIds('sensor', 12));
+  // The cluster view draws only what it has seen itself.
+  const [cluster] = await Promise.all([
+    sleep(120_000).then(() => openView(nodes[0], '#/cluster', /leads/)),
+    playSteps(planHistory(fleet)),
+  ]);
+
+  const phone = await openView(nodes[0], '#/', /alive/, { viewport: { width: 360, height: 740 }, deviceScaleFactor: 2, hasTouch: true });
+  const tab = await openView(nodes[0], '#/', /alive/);
+  await tab.button('5 minutes').click();
+  await phone.row('web-7').click();
+  await takePicture(phone, 'phone');
+  await takePicture(cluster, 'cluster');
+  await Promise.all([phone.close(), cluster.close()]);
+
+  await tab.row('web-7').click();
+  fleet.freeze('web-18');
+  await tab.row('web-18', 'silent').waitFor();
+  await takePicture(tab, 'overview-light');
+  fleet.thaw('web-18');
+  await tab.page.emulateMedia({ colorScheme: 'dark' });
+  await takePicture(tab, 'overview-dark');
+  await tab.page.emulateMedia({ colorScheme: 'light' });
+  await tab.visit('#/lease/worker-12', /worker-12 is/);
+  await takePicture(tab, 'lease');
+  await tab.visit('#/mail/worker-5', /messages wait/);
+  await tab.expectText('main', 'no such customer');
+  await takePicture(tab, 'mail');
+
+  await tab.visit('#/', /alive/);
+  await fleet.stop();
+  await Promise.all([nodes[1].kill(), nodes[2].kill()]);
+  await sleep(20_000); // the veil grows
+  await tab.expectText('.band', 'No quorum');
+  await takePicture(tab, 'degraded');
+  await tab.close();
+  await nodes[0].kill();
+}
+
+async function pictureMany() {
+  const [node] = await startCluster();
+  const fleet = new Fleet(node);
+  const jobs = numberIds('job', 4200);
+  await fleet.join(...jobs, ...numberIds('web', 650), ...numberIds('sensor', 150));
+  const dying = ['job-118', 'job-902', 'sensor-2', 'job-1377', 'job-2210', 'job-3068', 'job-4011'];
+  await playSteps(dying.map((id, index) => [25 + index * 32, () => fleet.freeze(id)]));
+  await sleep(12_000);
+  const tab = await openView(node, '#/', /alive/);
+  fleet.freeze(...jobs.slice(2520, 2564));
+  await tab.expectText('.lead', /\b4\d\b.* silent/);
+  await takePicture(tab, 'many');
+  await tab.close();
+  await fleet.stop();
+  await node.kill();
+}
+
+async function pictureDemo() {
+  const demo = await startDev('--demo');
+  /** @type {(id: string, action: string) => () => unknown} */
+  const press = (id, action) => () => demo.request('POST', `/demo/clients/${id}/${action}`);
+  await playSteps([
+    [50, press('worker-2', 'kill')],
+    [85, press('worker-2', 'revive')],
+    [110, press('web-6', 'kill')],
+    [130, press('web-6', 'revive')],
+    [170, press('web-3', 'freeze')],
+    [210, press('worker-7', 'kill')],
+    [240, press('web-9', 'drain')],
+  ]);
+  await sleep(50_000);
+  const tab = await openView(demo, '#/', /alive/);
+  await tab.button('5 minutes').click();
+  await tab.row('web-3').click();
+  await press('worker-5', 'freeze')();
+  await tab.row('worker-5', 'silent').waitFor();
+  await takePicture(tab, 'demo');
+  await tab.close();
+  await demo.kill();
+}
+
+async function pictureFirstVisit() {
+  for (const secured of [false, true]) {
+    const [node] = await startCluster({ secured });
+    const tab = await openView(node, '#/', secured ? /token/ : /Nobody/);
+    await takePicture(tab, secured ? 'token' : 'empty');
+    await tab.close();
+    await node.kill();
+  }
+}
+
+/** @type {Record<string, () => Promise<void>>} */
+const scenes = { views: pictureViews, many: pictureMany, demo: pictureDemo, first: pictureFirstVisit };
+const chosen = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(scenes);
+if (!chosen.every((name) => name in scenes)) throw new Error(`the scenes are: ${Object.keys(scenes).join(', ')}`);
+
+mkdirSync(directory, { recursive: true });
+const results = await Promise.allSettled(chosen.map((name) => scenes[name]()));
+await browser.close();
+for (const result of results) if (result.status === 'rejected') throw result.reason;
