@@ -13,7 +13,7 @@ test('the words change when the leader is killed, the quorum is lost, and it ret
   await tab.visit('#/cluster', /leads/);
   await eventually(async () => {
     const { leader } = await reader.request('GET', '/v1/cluster');
-    if (leader !== 'n2') await reader.request('POST', '/v1/cluster/transfer', { to: 'n2' });
+    if (leader !== 'n2') await reader.request('POST', '/v1/cluster/transfer?to=n2');
     assert.equal(await tab.page.locator('h1').innerText(), 'n2 leads, n1 and n3 follow');
   });
 

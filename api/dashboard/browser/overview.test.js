@@ -51,7 +51,7 @@ test('a client appears, is frozen, runs out, and its death is explained as by ro
   assert.match(why, /fell silent and expired.* Node dev, the leader/s);
   assert.deepEqual(readFacts(sentence), readFacts(why));
   assert.equal(readFacts(why).durationsMs[1], 9000);
-  await tab.expectText('[aria-live]', 'web-1');
+  await tab.expectText('[role=status]', 'web-1');
 });
 
 test('the keyboard reaches lines, deaths and an instance', async (t) => {
@@ -118,7 +118,7 @@ test('all views share one stream, and none works in a hidden tab', async (t) => 
   const views = Object.entries({ '#/lease/web-1': /web-1/, '#/mail': /No message/, '#/cluster': /leads/, '#/': /alive/ });
   for (const [route, headline] of views) await tab.visit(route, headline);
   await eventually(() => assert.equal(tab.openStreams.size, 1));
-  assert.equal(tab.requestedUrls.filter((url) => url.includes('/v1/watch')).length, 1);
+  assert.equal(tab.streamsOpened, 1);
 
   for (const [index, [route, headline]] of views.entries()) {
     await tab.visit(route, headline);

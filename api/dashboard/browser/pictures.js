@@ -100,7 +100,7 @@ async function pictureViews() {
 
   const phone = await openView(nodes[0], '#/', /alive/, { viewport: { width: 360, height: 740 }, deviceScaleFactor: 2, hasTouch: true });
   const tab = await openView(nodes[0], '#/', /alive/);
-  await tab.button('5 minutes').click();
+  await tab.expectText('.lead', 'comes and goes');
   await phone.row('web-7').click();
   await takePicture(phone, 'phone');
   await takePicture(cluster, 'cluster');
@@ -162,7 +162,6 @@ async function pictureDemo() {
   ]);
   await sleep(50_000);
   const tab = await openView(demo, '#/', /alive/);
-  await tab.button('5 minutes').click();
   await tab.row('web-3').click();
   await press('worker-5', 'freeze')();
   await tab.row('worker-5', 'silent').waitFor();

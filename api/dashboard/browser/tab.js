@@ -54,6 +54,7 @@ export class Tab {
   requestedUrls = [];
   /** @type {Set<import('playwright-core').Request>} */
   openStreams = new Set();
+  streamsOpened = 0;
 
   /**
    * Makes an empty tab that shares nothing with others.
@@ -93,7 +94,10 @@ export class Tab {
       const url = new URL(request.url());
       this.requestedUrls.push(url.href);
       if (url.origin !== origin) this.faults.push(`request to another host: ${url}`);
-      if (url.pathname === '/v1/watch') this.openStreams.add(request);
+      if (request.headers().accept?.includes('text/event-stream')) {
+        this.openStreams.add(request);
+        this.streamsOpened++;
+      }
     });
     page.on('requestfinished', (request) => this.openStreams.delete(request));
     page.on('requestfailed', (request) => this.openStreams.delete(request));
@@ -162,7 +166,7 @@ export class Tab {
   async expectAccessible() {
     if (!(await this.page.evaluate('"axe" in window'))) await this.page.evaluate(axeSource);
     await this.page.emulateMedia({ colorScheme: 'dark', reducedMotion: 'reduce' });
-    await this.#expectNoViolations('dark');
+    await this.#expectNoViolations('dark', ['cat.color']); // only the colours differ
     await this.page.emulateMedia({ colorScheme: 'light' });
     await this.#expectNoViolations('light');
     await this.page.setViewportSize({ width: 320, height: 640 });
@@ -173,14 +177,16 @@ export class Tab {
     await this.page.setViewportSize(DESKTOP);
   }
 
-  /** @param {string} scheme */
-  #expectNoViolations(scheme) {
+  /**
+   * @param {string} scheme
+   * @param {string[]} [runOnly] the tags of the rules to run, instead of all
+   */
+  #expectNoViolations(scheme, runOnly) {
+    const options = JSON.stringify({ runOnly, preload: false, resultTypes: ['violations'] });
     // The page is live, and axe-core misjudges an element that changes under it. A real violation stays.
     return eventually(async () => {
       /** @type {import('axe-core').Result[]} */
-      const violations = await this.page.evaluate(
-        'axe.run({preload: false, resultTypes: ["violations"]}).then((result) => result.violations)',
-      );
+      const violations = await this.page.evaluate(`axe.run(${options}).then((result) => result.violations)`);
       const serious = violations
         .filter(({ impact }) => impact === 'serious' || impact === 'critical')
         .map(({ id, nodes }) => `${id} at ${nodes[0].target}: ${nodes[0].failureSummary}`);
