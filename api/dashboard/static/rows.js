@@ -29,6 +29,7 @@ const GUTTER = 36;
 const MIN_COLUMN_WIDTH = 394;
 const MIN_ID_WIDTH = 92;
 const ID_LETTER_WIDTH = 7.4;
+const ID_TAIL_LETTERS = 6;
 
 /**
  * Divides the page into columns. Long ids take room from the lines, up to a limit.
@@ -105,9 +106,18 @@ function lineContent(instance, scale) {
   const left = partOfTTLLeft(instance) ?? 1;
   const flapping = store.flapping.has(instance.id);
   return guard([instance, instance.version, scale.key, ringState, arcStep(left), flapping], () => html`
-    <span title=${instance.id}>${instance.id}</span>
+    ${idLabel(instance.id)}
     ${flapping ? html`<svg width="14" height="16" aria-hidden="true">${zigzag}</svg>` : nothing}
     <svg class="row-line" width=${scale.width} aria-hidden="true">${lifeLine(instance, scale, ringState, left)}</svg>`);
+}
+
+/**
+ * An id that is too long loses its middle, since the ids of a service differ at their ends.
+ * @param {string} id
+ */
+function idLabel(id) {
+  if (id.length <= 2 * ID_TAIL_LETTERS) return html`<span class="row-id"><span>${id}</span></span>`;
+  return html`<span class="row-id" title=${id}><span>${id.slice(0, -ID_TAIL_LETTERS)}</span>${id.slice(-ID_TAIL_LETTERS)}</span>`;
 }
 
 /**

@@ -2,7 +2,7 @@
 // request a second. A hidden tab closes the stream, and resumes it when it is shown.
 
 import { ApiError, UNKNOWN_MS, asApiError, now, poll, request, requestWithHeaders, watchEvents } from './api.js';
-import { LEASE_FIELDS, MAX_IDS, Roster, isGone, isLive } from './roster.js';
+import { LEASE_FIELDS, MAX_IDS, Roster, isGone } from './roster.js';
 import { SPANS_MS, currentTrouble, emptyState, may, publishEvent, store, unknownSince } from './store.js';
 import { redraw, redrawWithin } from './ui.js';
 import { HOUR_MS, MINUTE_MS } from './words.js';
@@ -157,9 +157,8 @@ async function readServices(roster, signal) {
   const total = services.reduce((sum, { alive, draining, held }) => sum + alive + draining + held, 0);
   if (cursor || total > 0.9 * MAX_IDS) return;
   // All would fit again. The past would overflow once more, so only the present is read.
-  if (total !== roster.sorted().filter(isLive).length) restartStream(false);
-  roster.truncated = false;
-  store.services = null;
+  details.abort();
+  restartStream(false);
 }
 
 /** Reads a new roster and follows it. The old one is shown until the new one is complete. */
@@ -177,6 +176,7 @@ function restartStream(withPast = true) {
       if (!roster) {
         nextLoadAt = performance.now() + RELOAD_PAUSE_MS;
         roster = await (withPast ? loadKeptPast(signal) : loadPresent(signal));
+        withPast = true;
         showRoster(roster);
       }
       await followEvents(roster, signal);
