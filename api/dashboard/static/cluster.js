@@ -202,7 +202,7 @@ function majoritySentence(cluster) {
   if (voters.length === 0) return 'This node has not founded or joined a cluster yet.';
   if (!answeringLeader(cluster)) {
     const found = voters.filter((node) => node.gossip === 'alive').length;
-    return `A leader needs ${majority} of ${formatCount(voters.length, 'voter')}, and gossip finds ${found}. Without one, no lease begins or expires.`;
+    return `A leader needs ${majority} of ${formatCount(voters.length, 'voter')}, and gossip finds ${found}. Without a leader, no lease begins or expires.`;
   }
   if (voters.length === 1) return 'It is the only voter, so it must not fail.';
   const heard = voters.filter(isHeard).length;

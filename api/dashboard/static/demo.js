@@ -62,8 +62,9 @@ class ControlGroup {
    * @param {string} invitation the sentence before any action
    */
   sentence(controls, invitation) {
-    const previewed = controls.find((control) => control.label === this.previewed);
-    return html`<p class="demo-hint soft">${previewed?.hint || this.outcome || invitation}</p>`;
+    const previewed = controls.find((control) => control.hint && control.label === this.previewed);
+    const sentence = previewed ? html`<b>${previewed.label}:</b> ${previewed.hint}` : this.outcome || invitation;
+    return html`<p class="demo-hint soft">${sentence}</p>`;
   }
 }
 

@@ -77,10 +77,12 @@ const LINE_Y = 32;
 export function livesLine(lives, { state, left, unknownFrom, truncated }) {
   const to = now();
   const from = to - store.spanMs;
-  const right = contentWidth() - 22;
+  const right = Math.max(0, contentWidth() - 22);
   const xOf = (/** @type {number} */ time) => Math.round(Math.max(0, Math.min(1, (time - from) / store.spanMs)) * right);
   const veil = (/** @type {number} */ x1, /** @type {number} */ x2) =>
     svg`<rect class="fill-veil" x=${x1} width=${x2 - x1} y=${LINE_Y - 7} height="14"/>`;
+  const firstKnown = lives[0]?.phases[0]?.from ?? to;
+  const knownFrom = truncated || lives[0]?.start === null ? firstKnown : Math.min(firstKnown, store.roster?.keptSince ?? 0);
   const shown = lives.filter((life) => (life.end ?? to) > from);
   const ticks = timeTicks(from, to, Math.min(7, Math.floor(right / 70))).filter((tick) => xOf(tick) > 20 && xOf(tick) < right - 30);
   return html`<svg class="lives" height="76" role="img" aria-label="${formatCount(shown.length, 'life', 'lives')} ${spanWords(store.spanMs)}">
@@ -90,7 +92,7 @@ export function livesLine(lives, { state, left, unknownFrom, truncated }) {
     )}
     <text x="100%" y="72" text-anchor="end">now</text>
     ${bar('absent', 0, right, LINE_Y)}
-    ${truncated || lives[0]?.start === null ? veil(0, xOf(lives[0]?.phases[0]?.from ?? to)) : nothing}
+    ${veil(0, xOf(knownFrom))}
     ${shown.map((life) => lifeBar(life, xOf, unknownFrom ?? to))}
     ${unknownFrom === null ? nothing : veil(xOf(unknownFrom), right)}
     ${shown.map(({ cause, end }) =>

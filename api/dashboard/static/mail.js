@@ -188,8 +188,11 @@ function waitingLine(pending, age, x, ticks) {
  */
 function mailTitle({ totals, mailboxes }, complete) {
   if (!totals.pending) return 'No message waits';
+  const waiting = formatCount(totals.pending, 'message waits', 'messages wait');
+  // The total also counts mailboxes that have only dead letters.
+  if (!complete && totals.dead) return waiting;
   const count = complete ? mailboxes.filter((mailbox) => mailbox.pending).length : totals.mailboxes;
-  return `${formatCount(totals.pending, 'message waits', 'messages wait')} in ${formatCount(count, 'mailbox', 'mailboxes')}`;
+  return `${waiting} in ${formatCount(count, 'mailbox', 'mailboxes')}`;
 }
 
 /**

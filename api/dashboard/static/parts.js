@@ -165,6 +165,6 @@ export function sampleStrip(samples, { rule, ruleLabel, alarm, description }) {
     <rect class="fill-line" y=${ruleY} width="100%" height="1" />
     <rect class="fill-line" y=${floor} width="100%" height="1" />
     ${columns}
-    <text x="100%" y=${ruleY - 5} text-anchor="end">${ruleLabel}</text>
+    <text y=${ruleY - 5}>${ruleLabel}</text>
   </svg>`;
 }

@@ -81,8 +81,9 @@ export function credentialsNote() {
   if (!needsToken() && !needsCA()) return '';
   return html`<p class="credentials soft">
     This cluster is secured. <code>rollcall token create</code> makes a token, which commands read from
-    <code>ROLLCALL_TOKEN</code>. <code>rollcall secret show ca --secret-file cluster.secret > ca.pem</code>
-    writes the CA file; leave it out if this address has a certificate that your machine trusts.
+    <code>ROLLCALL_TOKEN</code>.<br />
+    The CA file comes from <code>rollcall secret show ca --secret-file cluster.secret > ca.pem</code>.<br />
+    Leave it out if this address has a certificate that your machine trusts.
   </p>`;
 }
 
@@ -157,7 +158,7 @@ function dnsSnippet(lease) {
   const { type, sentence } = dnsRecord(lease);
   let condition = '';
   if (!store.node?.dns) condition += ` The command needs a node with --dns-addr :8600, which ${store.node?.demo ? 'the demo' : 'this one'} lacks.`;
-  if (store.access?.mode !== 'open') condition += ` --dns-namespaces must name ${store.ns}.`;
+  if (store.access?.mode !== 'open') condition += ` The node's --dns-namespaces must name ${store.ns}.`;
   return snippet('In DNS', sentence + condition, `dig ${shellQuote(`@${server}`)} -p ${port} \\\n  ${question} ${type}`);
 }
 
