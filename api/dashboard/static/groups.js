@@ -73,7 +73,7 @@ export function groupInstances(roster, choice) {
 }
 
 /** @param {Instance[]} instances */
-function countStates(instances) {
+export function countStates(instances) {
   const counts = newCounts();
   for (const instance of instances) counts[isGone(instance) ? 'gone' : /** @type {keyof Counts} */ (instance.state)]++;
   return counts;

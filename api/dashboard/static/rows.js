@@ -90,7 +90,7 @@ export function lineGrid(lines, { columns, scale }, selection) {
     const area = `grid-area: ${row} / ${Math.floor(index / rows) + 1}`;
     const open = instance.id === selection.openId;
     return html`<button type="button" class="row" .style=${area} data-id=${instance.id} data-state=${shownState(instance)}
-        aria-label="${instance.id}, ${stateWords(instance)}" aria-expanded=${open} tabindex=${instance === tabStop ? 0 : -1}
+        aria-expanded=${open} tabindex=${instance === tabStop ? 0 : -1}
         @click=${() => selection.toggle(instance)} @focus=${() => (selection.focusId = instance.id)}>${lineContent(instance, scale)}</button>
       ${open ? notice(instance, row + 1) : nothing}`;
   };
@@ -106,7 +106,8 @@ function lineContent(instance, scale) {
   const left = partOfTTLLeft(instance) ?? 1;
   const flapping = store.flapping.has(instance.id);
   return guard([instance, instance.version, scale.key, ringState, arcStep(left), flapping], () => html`
-    ${idLabel(instance.id)}
+    <span class="visually-hidden">${instance.id}, ${stateWords(instance)}</span>
+    <span class="row-id" title=${instance.id} aria-hidden="true">${idLabel(instance.id)}</span>
     ${flapping ? html`<svg width="14" height="16" aria-hidden="true">${zigzag}</svg>` : nothing}
     <svg class="row-line" width=${scale.width} aria-hidden="true">${lifeLine(instance, scale, ringState, left)}</svg>`);
 }
@@ -116,8 +117,8 @@ function lineContent(instance, scale) {
  * @param {string} id
  */
 function idLabel(id) {
-  if (id.length <= 2 * ID_TAIL_LETTERS) return html`<span class="row-id"><span>${id}</span></span>`;
-  return html`<span class="row-id" title=${id}><span>${id.slice(0, -ID_TAIL_LETTERS)}</span>${id.slice(-ID_TAIL_LETTERS)}</span>`;
+  if (id.length <= 2 * ID_TAIL_LETTERS) return html`<span>${id}</span>`;
+  return html`<span>${id.slice(0, -ID_TAIL_LETTERS)}</span>${id.slice(-ID_TAIL_LETTERS)}`;
 }
 
 /**

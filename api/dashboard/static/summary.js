@@ -43,7 +43,7 @@ function liveCounts({ alive, draining, held }, service) {
  */
 export function summary(roster, { counts, deaths }, reveal) {
   const past = currentTrouble() !== null;
-  const partial = roster.truncated && !store.services;
+  const partial = roster.truncated;
   const words = countWords(liveCounts(counts), past);
   const withoutCounts = past || partial ? 'Who is alive is not known' : 'Nobody is alive';
   /** @param {Iterable<string>} ids */

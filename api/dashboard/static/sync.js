@@ -2,6 +2,7 @@
 // request a second. A hidden tab closes the stream, and resumes it when it is shown.
 
 import { ApiError, UNKNOWN_MS, asApiError, now, poll, request, requestWithHeaders, watchEvents } from './api.js';
+import { countStates } from './groups.js';
 import { LEASE_FIELDS, MAX_IDS, Roster, isGone } from './roster.js';
 import { SPANS_MS, currentTrouble, emptyState, may, publishEvent, store, unknownSince } from './store.js';
 import { redraw, redrawWithin } from './ui.js';
@@ -153,10 +154,12 @@ async function readServices(roster, signal) {
     if (!cursor) break;
   }
   if (roster !== store.roster) return;
+  // The node does not count leases without a service, so those of the roster stand in for them.
+  services.push({ service: '', revision: 0, ...countStates(roster.sorted().filter(({ service }) => !service)) });
   store.services = cursor ? null : services;
   const total = services.reduce((sum, { alive, draining, held }) => sum + alive + draining + held, 0);
   if (cursor || total > 0.9 * MAX_IDS) return;
-  // All would fit again. The past would overflow once more, so only the present is read.
+  // All may fit again. The past would overflow once more, so only the present is read.
   details.abort();
   restartStream(false);
 }
