@@ -1,9 +1,11 @@
 // Takes the pictures in docs/images from real nodes. The clients live through five minutes first,
 // which fill the dashboard's shortest span. `node pictures.js demo many` takes only those scenes.
 
-import { execFileSync, spawnSync } from 'node:child_process';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { execFile, spawnSync } from 'node:child_process';
+import { statSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import { drain, Fleet, numberIds, sendDeadLetter, sendMessage } from './clients.js';
 import { startCluster, startDev } from './nodes.js';
 import { DESKTOP, launchChromium, Tab } from './tab.js';
@@ -36,10 +38,12 @@ async function openView(node, route, headline, options) {
 async function takePicture(tab, name) {
   await tab.page.mouse.move(0, 0);
   await sleep(500); // the requests that follow the headline
-  const input = await tab.page.screenshot({ fullPage: true, caret: 'initial' });
-  const small = execFileSync('pngquant', ['--nofs', '--strip', '--speed=8', '96', '-'], { input });
-  writeFileSync(new URL(`${name}.png`, directory), small);
-  console.log(`docs/images/${name}.png, ${Math.round(small.length / 1024)} KiB`);
+  const path = fileURLToPath(new URL(`${name}.png`, directory));
+  await tab.page.screenshot({ path, fullPage: true, caret: 'initial' });
+  // The heartbeats of the other scenes have to go on meanwhile.
+  const env = { ...process.env, OMP_NUM_THREADS: '1' };
+  await promisify(execFile)('pngquant', ['--nofs', '--strip', '--force', '--ext=.png', '96', path], { env });
+  console.log(`docs/images/${name}.png, ${Math.round(statSync(path).size / 1024)} KiB`);
 }
 
 /**
@@ -185,7 +189,13 @@ const scenes = { views: pictureViews, many: pictureMany, demo: pictureDemo, firs
 const chosen = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(scenes);
 if (!chosen.every((name) => name in scenes)) throw new Error(`the scenes are: ${Object.keys(scenes).join(', ')}`);
 
-mkdirSync(directory, { recursive: true });
-const results = await Promise.allSettled(chosen.map((name) => scenes[name]()));
+await Promise.all(
+  chosen.map((name) =>
+    scenes[name]().catch((error) => {
+      console.error(`the scene "${name}" failed:`, error);
+      process.exitCode = 1;
+    }),
+  ),
+);
 await browser.close();
-for (const result of results) if (result.status === 'rejected') throw result.reason;
+process.exit(); // a scene that failed has left its nodes running
