@@ -9,6 +9,7 @@ import { spanPicker } from './shell.js';
 import { hostAndPort, lookupSnippets } from './snippets.js';
 import { may, onEvent, stateOf, store, unknownSince } from './store.js';
 import { html, nothing, redraw, reducedMotion, svg } from './ui.js';
+import { whyNote } from './why.js';
 import { formatCount, formatDuration, formatNumber, formatTime, joinWords, shortHoldReason, spanWords } from './words.js';
 
 /** @typedef {import('./wire.js').Lease} Lease */
@@ -185,7 +186,7 @@ function goneHead(certificate, lives) {
   return html`<div class="gone-head">
     <h1>${certificate.id} ${verbs[certificate.cause] ?? 'is gone'}</h1>
     <p class="lead">It has been gone for ${gone}${length && `, after a life of ${length}`}. ${flapSentences(lives, 'Before that it')}</p>
-    <div class="opened">${certificateDetails(certificate)}</div>
+    <div class="opened">${certificateDetails(certificate)}${whyNote(certificate)}</div>
   </div>`;
 }
 

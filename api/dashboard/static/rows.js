@@ -10,6 +10,7 @@ import { href } from './router.js';
 import { partOfTTLLeft, shownState, store, unknownSince } from './store.js';
 import { instanceSentence, stateWords } from './summary.js';
 import { contentWidth, copyButton, guard, html, isPhone, nothing, repeat, svg } from './ui.js';
+import { whyNote } from './why.js';
 import { formatMinute } from './words.js';
 
 /** @import { Group } from './groups.js' */
@@ -136,6 +137,7 @@ function notice(instance, row) {
       <a class="button" href=${href('lease', id)}>${isPhone() ? 'History' : `History of ${id}`}</a>
       ${store.node?.demo ? demoClientButtons(id) : nothing}
     </div>
+    ${certificate && !isLive(instance) ? whyNote(certificate) : nothing}
   </div>`;
 }
 

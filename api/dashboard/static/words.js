@@ -6,7 +6,7 @@ export const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;
 
 /** An expiry this long after the TTL needs an explanation, as in `rollcall why`. */
-const LATE_EXPIRY_MS = 1000;
+export const LATE_EXPIRY_MS = 1000;
 
 const numberFormat = new Intl.NumberFormat('en-US');
 
