@@ -2,7 +2,7 @@
 // shown, why, and what to do.
 
 import { now } from './api.js';
-import { askForToken, currentTrouble, nodeName, store } from './store.js';
+import { askForToken, currentTrouble, nodeName, store, unansweredSince } from './store.js';
 import { announce, html, nothing } from './ui.js';
 import { formatDuration, formatTime, joinWords } from './words.js';
 
@@ -15,7 +15,7 @@ const REPORTS = {
   'no-quorum': reportNoQuorum,
   refused: reportRefusal,
   'no-answer': () => ({
-    headline: `${nodeName()} does not answer since ${formatTime(store.statusFailure?.since ?? now())}. Trying again.`,
+    headline: `${nodeName()} does not answer since ${formatTime(unansweredSince())}. Trying again.`,
     notes: [
       ['The cluster may be well.', 'This page reads from one node, and goes on by itself when that node is back.'],
       ['Open the address of another node.', html`Each one has this page. ${doctor}`],
@@ -28,9 +28,13 @@ const REPORTS = {
       ['Start the other nodes.', html`If they do run, ${doctor}`],
     ],
   }),
-  behind: () => ({
-    headline: `${nodeName()} is ${formatSeconds(store.stalenessMs)} behind ${store.leader}. What you see may have changed.`,
-    notes: [[`Open the address of ${store.leader}.`, html`If this lasts, ${doctor}`]],
+  behind: reportBehind,
+  'stuck-stream': () => ({
+    headline: `No events reach this page since ${formatTime(store.awaited?.since ?? now())}. What you see may have changed.`,
+    notes: [
+      [`${nodeName()} answers, and has newer events.`, 'Reload the page to see them.'],
+      ['A proxy may hold them back.', html`Turn off its buffering for <code>/v1/watch</code>, or open the address of the node itself.`],
+    ],
   }),
   'no-stream': () => ({
     headline: `${nodeName()} sends no events since ${formatTime(store.streamFailure?.since ?? now())}. Trying again.`,
@@ -55,6 +59,18 @@ export function troubleBand() {
     <p class="band-headline">${report.headline}</p>
     ${report.notes.map(([title, text]) => html`<p><b>${title}</b> ${text}</p>`)}
   </section>`;
+}
+
+/** @returns {Report} */
+function reportBehind() {
+  const age = formatSeconds(store.stalenessMs);
+  const [state, other] = store.leader === store.nodeId
+    ? [`leads, but its view is ${age} old`, 'another node']
+    : [`is ${age} behind ${store.leader}`, store.leader];
+  return {
+    headline: `${nodeName()} ${state}. What you see may have changed.`,
+    notes: [[`Open the address of ${other}.`, html`If this lasts, ${doctor}`]],
+  };
 }
 
 /** @returns {Report} */

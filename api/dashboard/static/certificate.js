@@ -69,11 +69,12 @@ function ttlLabels(ttlMs, ttlPart) {
 
 /**
  * A certificate says how long the leader stalled but not when, so the gap is in the middle.
+ * The TTL did not run during the stall.
  * @param {Certificate} certificate
  * @param {number} leastPart
  */
 function leaderLine({ judge_stall_ms: stallMs, ttl_ms, overdue_ms }, leastPart) {
-  const stallPart = stallMs && Math.min(1, Math.max(leastPart, stallMs / (ttl_ms + overdue_ms)));
+  const stallPart = stallMs && Math.max(leastPart, stallMs / (ttl_ms + overdue_ms + stallMs));
   return svg`${bar('alive', -20, 1, LEADER_Y)}
     <rect class="bar-alive" y=${LEADER_Y - 3} width="100%" height="6" />
     <rect class="line-veil" x=${percent((1 - stallPart) / 2)} y=${LEADER_Y - 3} width=${percent(stallPart)} height="6" />

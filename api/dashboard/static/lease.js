@@ -10,7 +10,7 @@ import { hostAndPort, lookupSnippets } from './snippets.js';
 import { may, onEvent, stateOf, store, unknownSince } from './store.js';
 import { html, nothing, redraw, reducedMotion, svg } from './ui.js';
 import { whyNote } from './why.js';
-import { formatCount, formatDuration, formatNumber, formatTime, joinWords, shortHoldReason, spanWords } from './words.js';
+import { formatCount, formatDuration, formatMoment, formatNumber, formatTime, joinWords, shortHoldReason, spanWords } from './words.js';
 
 /** @typedef {import('./wire.js').Lease} Lease */
 /** @typedef {import('./lives.js').Life} Life */
@@ -93,13 +93,7 @@ class LeaseView {
 
   render() {
     const { value: lease, error } = this.lease;
-    if (error?.status === 404) {
-      return viewHead(
-        `Nobody is called ${this.id}`,
-        html`Nobody was within a day, either, in the namespace ${this.ns}. It appears here when it
-          <a href=${href('connect')}>registers</a>.`,
-      );
-    }
+    if (error?.status === 404) return notFoundView(this.id, this.ns);
     if (!lease) return waitingView(this.id, error);
     const lives = livesOf(this.history.value?.events ?? [], lease);
     const unknownFrom = unknownSince() ?? (error ? this.readAt : null);
@@ -107,7 +101,7 @@ class LeaseView {
     const state = unknownFrom === null ? shownState(lease, left) : 'unknown';
     const truncated = !this.history.value || Boolean(this.history.value.next_cursor);
     return html`<p class="crumbs soft"><a href=${href('alive')}>Alive</a> / ${lease.service || 'no service'}</p>
-      ${lease.certificate ? goneHead(lease.certificate, lives) : livingHead(lease, state, left, lives)} ${outdatedNote(error)}
+      ${lease.certificate ? goneHead(lease.certificate, lives, state) : livingHead(lease, state, left, lives)} ${outdatedNote(error)}
       <div class="lease-lives">
         ${spanPicker()} ${livesLine(lives, { state: lease.certificate ? null : state, left, unknownFrom, truncated })}
       </div>
@@ -116,7 +110,7 @@ class LeaseView {
         <section>
           <h2>${lease.certificate || state === 'unknown' ? 'Last known' : 'Now'}</h2>
           <dl class="facts">
-            ${lease.certificate ? goneFacts(lease.certificate) : livingFacts(lease, state, this.intervals, this.readAt)}
+            ${lease.certificate ? goneFacts(lease.certificate) : livingFacts(lease, state, this.intervals)}
             ${fact('Mailbox', this.mailbox.value && mailboxWords(this.mailbox.value))}
           </dl>
         </section>
@@ -149,6 +143,19 @@ class LeaseView {
 }
 
 /**
+ * @param {string} id
+ * @param {string} ns
+ */
+function notFoundView(id, ns) {
+  if (unknownSince() !== null) return viewHead(`This page does not know ${id}`, 'It may have registered since the page was last up to date.');
+  return viewHead(
+    `Nobody is called ${id}`,
+    html`The cluster remembers no earlier lease of it, either, in the namespace ${ns}. It appears here when it
+      <a href=${href('connect')}>registers</a>.`,
+  );
+}
+
+/**
  * @param {Lease} lease
  * @param {number} left
  */
@@ -177,15 +184,19 @@ function livingHead(lease, state, left, lives) {
 /**
  * @param {import('./wire.js').Certificate} certificate
  * @param {Life[]} lives
+ * @param {ShownState} state
  */
-function goneHead(certificate, lives) {
+function goneHead(certificate, lives, state) {
   /** @type {Record<string, string>} */
   const verbs = { expired: 'went silent', left: 'has left', evicted: 'was evicted' };
   const gone = formatDuration(Math.max(0, now() - Date.parse(certificate.at)));
   const length = lifeLength(lives.at(-1));
+  const absence = state === 'unknown'
+    ? 'This page cannot tell whether it has come back.'
+    : `It has been gone for ${gone}${length && `, after a life of ${length}`}.`;
   return html`<div class="gone-head">
     <h1>${certificate.id} ${verbs[certificate.cause] ?? 'is gone'}</h1>
-    <p class="lead">It has been gone for ${gone}${length && `, after a life of ${length}`}. ${flapSentences(lives, 'Before that it')}</p>
+    <p class="lead">${absence} ${flapSentences(lives, 'Before that it')}</p>
     <div class="opened">${certificateDetails(certificate)}${whyNote(certificate)}</div>
   </div>`;
 }
@@ -256,12 +267,11 @@ function fact(name, value) {
  * @param {Lease} lease
  * @param {ShownState} state
  * @param {number[]} intervals
- * @param {number} readAt when the lease was read
  */
-function livingFacts(lease, state, intervals, readAt) {
+function livingFacts(lease, state, intervals) {
   const { rtt_ms: rtt, ttl_ms: ttl, expires_in_ms: remaining } = lease;
   const runsDown = state !== 'unknown' && remaining > 0;
-  const renewed = runsDown ? `${formatDuration(Math.max(0, readAt - Date.parse(lease.renewed_at)))} ago` : `at ${formatTime(lease.renewed_at)}`;
+  const renewed = runsDown ? `${formatDuration(ttl - remaining)} ago` : `at ${formatTime(lease.renewed_at)}`;
   const tags = (lease.tags ?? []).map((tag) => html`<span class="lease-tag">${tag}</span> `);
   return [
     fact('Last renewed', lease.renewals ? `${renewed}, ${formatCount(lease.renewals, 'time')} in all` : 'never'),
@@ -272,7 +282,7 @@ function livingFacts(lease, state, intervals, readAt) {
     fact('Address', hostAndPort(lease)),
     fact('Tags', tags.length && tags),
     Object.entries(lease.meta ?? {}).map(([key, value]) => fact(key, value || html`<span class="soft">empty</span>`)),
-    fact('Epoch', `${lease.epoch}, since ${formatTime(lease.granted_at)}`),
+    fact('Epoch', `${lease.epoch}, since ${formatMoment(lease.granted_at, now())}`),
   ];
 }
 
@@ -295,7 +305,7 @@ function intervalFigure(lease, intervals) {
 
 /** @param {import('./wire.js').Certificate} certificate */
 function goneFacts(certificate) {
-  const renewedAt = Date.parse(certificate.at) - certificate.last_renewal_age_ms;
+  const renewedAt = certificate.last_renewed_at ?? Date.parse(certificate.at) - certificate.last_renewal_age_ms;
   return [
     fact('Last renewed', certificate.last_seq ? `at ${formatTime(renewedAt)}, with seq ${formatNumber(certificate.last_seq)}` : 'never'),
     fact('TTL', formatDuration(certificate.ttl_ms)),

@@ -1,11 +1,11 @@
 // The panel of an opened mailbox, with its dead letters.
 
-import { request } from './api.js';
+import { now, request } from './api.js';
 import { Reading, anotherTokenButton, errorSentence, outdatedNote, refusalOf } from './parts.js';
 import { href } from './router.js';
 import { may } from './store.js';
 import { copyButton, html, nothing, redraw, redrawAndFocus, repeat } from './ui.js';
-import { formatCount, formatDuration, formatTime } from './words.js';
+import { formatCount, formatDuration, formatMoment } from './words.js';
 
 /** @typedef {{id: string, from: string, body?: unknown, body_b64?: string, enqueued_at: string, attempts: number, reason?: string}} Letter */
 
@@ -127,7 +127,7 @@ export class Letters {
     return html`<li>
       <button class="letter" aria-expanded=${isOpen} @click=${toggle}>
         <span>${letter.reason ? `“${letter.reason}”` : 'No reason was given'}</span>
-        <span class="soft">${sender}sent at ${formatTime(letter.enqueued_at)}, given back ${formatCount(letter.attempts, 'time')}</span>
+        <span class="soft">${sender}sent at ${formatMoment(letter.enqueued_at, now())}, given back ${formatCount(letter.attempts, 'time')}</span>
       </button>
       ${isOpen ? this.renderBody(letter) : nothing}
     </li>`;

@@ -178,5 +178,5 @@ function findResult(roster, found) {
   if (found) return `${formatCount(found, 'id matches', 'ids match')} “${text}”.`;
   const complete = !roster.truncated && !currentTrouble() && roster.keptSince < now() - store.spanMs;
   const words = complete ? `Nobody is called ${text}, and nobody was ${spanWords(store.spanMs)}.` : `This page does not know ${text}.`;
-  return html`${words} <a href=${href('lease', text)}>Ask ${store.nodeId} about the last day</a>`;
+  return html`${words} <a href=${href('lease', text)}>Ask ${store.nodeId} about it</a>`;
 }

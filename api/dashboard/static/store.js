@@ -17,6 +17,8 @@ export const SPANS_MS = [5 * MINUTE_MS, HOUR_MS, 6 * HOUR_MS, 24 * HOUR_MS];
 const NO_QUORUM_MS = 2000;
 /** A view or a broken stream that is older than this is reported. */
 const BEHIND_MS = 5000;
+/** A tab that is shown again passes for current this long while it waits for an answer. */
+const ANSWER_WITHIN_MS = 1000;
 
 /** Returns the part of the store that is void after a change of namespace or token. */
 export function emptyState() {
@@ -35,6 +37,10 @@ export function emptyState() {
     clusterReadAt: 0,
     statusFailure: /** @type {Failure | null} */ (null),
     streamFailure: /** @type {Failure | null} */ (null),
+    /** When the status request that has no answer yet was sent, by performance.now. */
+    statusAskedAt: Infinity,
+    /** A revision that the node has and the stream has not brought. overdueAt is by performance.now. */
+    awaited: /** @type {{revision: number, since: number, overdueAt: number, overdue: boolean} | null} */ (null),
   };
 }
 
@@ -109,13 +115,20 @@ export function currentTrouble() {
   if (store.stalenessMs === UNKNOWN_MS) return 'catching-up';
   if (store.stalenessMs > BEHIND_MS) return 'behind';
   if (store.streamFailure && now() - store.streamFailure.since > BEHIND_MS) return 'no-stream';
+  if (store.awaited?.overdue) return 'stuck-stream';
+  const unanswered = performance.now() - store.statusAskedAt > ANSWER_WITHIN_MS;
+  if (unanswered && store.currentAt && now() - store.currentAt > BEHIND_MS) return 'no-answer';
   return null;
 }
+
+/** Returns the time of the first status request that failed or still waits. */
+export const unansweredSince = () => store.statusFailure?.since ?? now() - Math.max(0, performance.now() - store.statusAskedAt);
 
 /** Returns the time after which nothing is known, or null if the page shows the present. */
 export function unknownSince() {
   if (!currentTrouble()) return null;
-  return Math.min(store.currentAt || now() - store.spanMs, store.streamFailure?.since ?? Infinity);
+  const stuckSince = store.awaited?.overdue ? store.awaited.since : Infinity;
+  return Math.min(store.currentAt || now() - store.spanMs, store.streamFailure?.since ?? Infinity, stuckSince);
 }
 
 /**

@@ -6,7 +6,7 @@ import { MAX_IDS, isLive } from './roster.js';
 import { currentTrouble, onEvent, partOfTTLLeft, shownState, store } from './store.js';
 import { announce, html, nothing } from './ui.js';
 import {
-  certificateSentence, countWords, formatDuration, formatMinute, formatNumber, formatTime, joinWords, shortHoldReason, spanWords,
+  certificateSentence, countWords, formatDuration, formatMinute, formatMoment, formatNumber, formatTime, joinWords, shortHoldReason, spanWords,
 } from './words.js';
 
 /** @import { Counts, Group, Grouping } from './groups.js' */
@@ -159,10 +159,7 @@ export function instanceSentence(instance) {
   const state = `${id} ${livingWords(instance)}.`;
   if (currentTrouble()) return `${state} What has happened since is not known.`;
   if (heldReason) return `${state} Its TTL has passed, but the cluster holds it instead of ending it: ${shortHoldReason(heldReason)}.`;
-  /** @param {number} time */
-  const dayOf = (time) => new Date(time).toISOString().slice(0, 10);
-  const day = dayOf(grantedAt) === dayOf(store.currentAt) ? '' : ` on ${dayOf(grantedAt)}`;
-  return `${state} It registered${day} at ${formatTime(grantedAt)} with a TTL of ${formatDuration(ttlMs)}.`;
+  return `${state} It registered at ${formatMoment(grantedAt, store.currentAt)} with a TTL of ${formatDuration(ttlMs)}.`;
 }
 
 /**

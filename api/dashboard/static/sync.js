@@ -4,7 +4,7 @@
 import { ApiError, UNKNOWN_MS, asApiError, now, poll, request, requestWithHeaders, watchEvents } from './api.js';
 import { countStates } from './groups.js';
 import { LEASE_FIELDS, MAX_IDS, Roster, isGone } from './roster.js';
-import { SPANS_MS, currentTrouble, emptyState, may, publishEvent, store, unknownSince } from './store.js';
+import { SPANS_MS, currentTrouble, emptyState, may, publishEvent, store, unansweredSince, unknownSince } from './store.js';
 import { redraw, redrawWithin } from './ui.js';
 import { HOUR_MS, MINUTE_MS } from './words.js';
 
@@ -17,6 +17,8 @@ const DETAILS_EVERY_MS = 3000;
 const RECONNECT_MS = 1000;
 /** Reading the past costs the node most, so a failed attempt is not repeated sooner. */
 const RELOAD_PAUSE_MS = 3000;
+/** The revision of another namespace's event comes only with a bookmark, after up to 15 s. */
+const REVISION_WITHIN_MS = 20_000;
 const EVENTS_DRAWN_WITHIN_MS = 150;
 const PAGE_SIZE = 1000;
 const MAX_SERVICE_PAGES = 20;
@@ -58,7 +60,7 @@ export function startSync(onAdmitted) {
       const error = asApiError(caught);
       if (signal.aborted) return;
       store.nodeId = error.nodeId || store.nodeId;
-      store.statusFailure = { error, since: store.statusFailure?.since ?? now() };
+      store.statusFailure = { error, since: unansweredSince() };
     }
   });
 }
@@ -98,8 +100,11 @@ async function readAccess(signal) {
  * @param {AbortSignal} signal
  */
 async function readStatus(signal) {
+  store.statusAskedAt = performance.now();
   /** @type {{body: SilentPage, headers: Headers}} */
   const { body, headers } = await requestWithHeaders('v1/silent', { query: { ns: store.ns }, signal, timeoutMs: STATUS_TIMEOUT_MS });
+  store.statusAskedAt = Infinity;
+  checkStream(Number(headers.get('Rollcall-Revision')));
   const time = now();
   store.nodeId = headers.get('Rollcall-Node') ?? '';
   store.leader = headers.get('Rollcall-Leader') ?? '';
@@ -110,6 +115,22 @@ async function readStatus(signal) {
   store.silent = new Map(body.silent.map(({ id, epoch, expires_in_ms }) => [id, { epoch, expiresAt: time + expires_in_ms }]));
   store.silentTotal = body.total;
   fitSpan();
+}
+
+/**
+ * Notices a stream that is open but brings nothing, as behind a proxy that buffers. The
+ * dead would otherwise stay alive on the page.
+ * @param {number} revision the node's
+ */
+function checkStream(revision) {
+  const reached = store.roster?.revision ?? Infinity;
+  if (store.awaited && reached < store.awaited.revision) {
+    store.awaited.overdue ||= !store.streamFailure && performance.now() > store.awaited.overdueAt;
+  } else if (reached < revision) {
+    store.awaited = { revision, since: store.currentAt || now(), overdueAt: performance.now() + REVISION_WITHIN_MS, overdue: false };
+  } else {
+    store.awaited = null;
+  }
 }
 
 /**
@@ -196,6 +217,7 @@ function restartStream(withPast = true) {
 function showRoster(roster) {
   store.roster = roster;
   store.services = null;
+  store.awaited = null;
   flappingDueAt = 0;
   details.abort();
   details = new AbortController();
@@ -287,6 +309,7 @@ async function replayEvents(roster, signal) {
  * @param {AbortSignal} signal
  */
 async function followEvents(roster, signal) {
+  if (store.awaited) store.awaited.overdueAt = performance.now() + REVISION_WITHIN_MS; // A new stream has its first bookmark later.
   for await (const events of watchEvents({ ns: store.ns, after: roster.revision }, signal)) {
     store.streamFailure = null;
     for (const event of events) {

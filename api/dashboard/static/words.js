@@ -26,6 +26,16 @@ export const formatTime = (time) => new Date(time).toISOString().slice(11, 19);
 export const formatMinute = (time) => formatTime(time).slice(0, 5);
 
 /**
+ * Returns a time of day, with its date unless that is today's.
+ * @param {number | string} time
+ * @param {number} today
+ */
+export function formatMoment(time, today) {
+  const [day, currentDay] = [time, today].map((each) => new Date(each).toISOString().slice(0, 10));
+  return formatTime(time) + (day === currentDay ? '' : ` on ${day}`);
+}
+
+/**
  * Returns "102 ms", "5.1 s", "7 min 35 s", "2 h" or "1 day 3 h".
  * @param {number} ms
  */
@@ -105,7 +115,7 @@ function explainExpiry({ id, at, judge, last_seq, last_renewal_age_ms, ttl_ms, o
 
 /** @param {Certificate} certificate */
 function explainLeader({ id, judge, judge_stall_ms, overdue_ms }) {
-  if (judge_stall_ms) return `${judge} itself had not run for ${formatDuration(judge_stall_ms)}, which was not counted against ${id}.`;
+  if (judge_stall_ms) return `${judge} itself had not run for another ${formatDuration(judge_stall_ms)}, which was not counted against ${id}.`;
   if (overdue_ms > LATE_EXPIRY_MS) {
     return `${judge} had not stalled: a lease gets more time after a change of leader or a restart, and while it is held.`;
   }

@@ -1,0 +1,74 @@
+// The page must not pass an old view off as the present.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { register, registerAndFallSilent } from './clients.js';
+import { openTab } from './fixture.js';
+import { eventually, startDev } from './nodes.js';
+
+/**
+ * Puts both clocks of the page forward. No timer fires sooner for it, so no request times out.
+ * @param {import('./tab.js').Tab} tab
+ * @param {number} ms
+ */
+function skipTime(tab, ms) {
+  return tab.page.evaluate((skipped) => {
+    for (const clock of [Date, performance]) {
+      const read = clock.now.bind(clock);
+      clock.now = () => read() + skipped;
+    }
+  }, ms);
+}
+
+test('the dead do not stay alive behind a stream that brings nothing', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  await tab.page.route('**/v1/watch?*', async (route) => {
+    if (route.request().headers().accept !== 'text/event-stream') await route.continue();
+  });
+  await register(node, 'web-1');
+  await tab.visit('#/', /^1 alive$/);
+  await node.request('DELETE', '/v1/leases/web-1?evict=true');
+  await eventually(async () => {
+    await skipTime(tab, 20_000);
+    assert.match((await tab.page.locator('.band').allInnerTexts()).join(), /No events reach this page/);
+  });
+  await tab.row('web-1', 'unknown').waitFor();
+
+  await tab.setHidden(true);
+  await tab.page.unroute('**/v1/watch?*');
+  await tab.setHidden(false);
+  await tab.row('web-1', 'evicted').waitFor();
+  await tab.page.locator('.band').waitFor({ state: 'hidden' });
+});
+
+test('a tab that is shown again does not wait for a time-out to doubt its view', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  await register(node, 'web-1');
+  await tab.visit('#/', /^1 alive$/);
+  await tab.setHidden(true);
+  await tab.page.evaluate(() => {
+    window.fetch = () => new Promise(() => {});
+  });
+  await skipTime(tab, 600_000);
+  await tab.setHidden(false);
+  await tab.expectText('h1', /^1 was alive$/);
+  await tab.expectText('.band', 'not answer');
+});
+
+test('a node that is behind does not say who is alive, gone or unknown', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  tab.expectedFailures = /status of 404/;
+  await Promise.all([register(node, 'web-1'), registerAndFallSilent(node, 'web-2')]);
+  const headers = { 'Rollcall-Node': 'dev', 'Rollcall-Leader': 'n2', 'Rollcall-Staleness-Ms': '8000' };
+  await tab.page.route('**/v1/silent?*', (route) => route.fulfill({ headers, json: { silent: [], total: 0 } }));
+  await tab.visit('#/', /^1 was alive$/);
+  await tab.expectText('.band', 'dev is 8 s behind n2.');
+  headers['Rollcall-Leader'] = 'dev';
+  await tab.expectText('.band', 'dev leads, but its view is 8 s old.');
+  await tab.visit('#/lease/web-2', /went silent/);
+  await tab.expectText('.lead', 'cannot tell whether it has come back');
+  await tab.visit('#/lease/web-3', /^This page does not know web-3$/);
+});
