@@ -38,6 +38,7 @@ async function openView(node, route, headline, options) {
 async function takePicture(tab, name) {
   await tab.page.mouse.move(0, 0);
   await sleep(500); // the requests that follow the headline
+  await tab.page.evaluate(() => scrollTo({ top: 0, behavior: 'instant' })); // or the sticky axis covers a line
   const path = fileURLToPath(new URL(`${name}.png`, directory));
   await tab.page.screenshot({ path, fullPage: true, caret: 'initial' });
   // The heartbeats of the other scenes have to go on meanwhile.
@@ -93,11 +94,13 @@ function planHistory(fleet) {
 }
 
 async function pictureViews() {
-  const nodes = await startCluster({ size: 3, flags: ['--protection=service=sensor,threshold=0.1,max_hold=15m,window=2m'] });
+  const nodes = await startCluster({ size: 3, flags: ['--protection=service=sensor,threshold=0.1,max_hold=15m'] });
   const fleet = new Fleet(nodes[0]);
   await fleet.join(...numberIds('web', 21), ...numberIds('worker', 24), ...numberIds('sensor', 12));
-  // The cluster view draws only what it has seen itself.
-  const [cluster] = await Promise.all([
+  await sleep(40_000);
+  // The charts of these two views show only what the page has seen itself.
+  const [lease, cluster] = await Promise.all([
+    sleep(200_000).then(() => openView(nodes[0], '#/lease/worker-12', /worker-12/)),
     sleep(120_000).then(() => openView(nodes[0], '#/cluster', /leads/)),
     playSteps(planHistory(fleet)),
   ]);
@@ -118,8 +121,8 @@ async function pictureViews() {
   await tab.page.emulateMedia({ colorScheme: 'dark' });
   await takePicture(tab, 'overview-dark');
   await tab.page.emulateMedia({ colorScheme: 'light' });
-  await tab.visit('#/lease/worker-12', /worker-12 is/);
-  await takePicture(tab, 'lease');
+  await takePicture(lease, 'lease');
+  await lease.close();
   await tab.visit('#/mail/worker-5', /messages wait/);
   await tab.expectText('main', 'no such customer');
   await takePicture(tab, 'mail');
@@ -140,8 +143,8 @@ async function pictureMany() {
   const jobs = numberIds('job', 4200);
   await fleet.join(...jobs, ...numberIds('web', 650), ...numberIds('sensor', 150));
   const dying = ['job-118', 'job-902', 'sensor-2', 'job-1377', 'job-2210', 'job-3068', 'job-4011'];
-  await playSteps(dying.map((id, index) => [25 + index * 32, () => fleet.freeze(id)]));
-  await sleep(12_000);
+  await playSteps(dying.map((id, index) => [70 + index * 30, () => fleet.freeze(id)]));
+  await sleep(75_000);
   const tab = await openView(node, '#/', /alive/);
   fleet.freeze(...jobs.slice(2520, 2564));
   await tab.expectText('.lead', /\b4\d\b.* silent/);
