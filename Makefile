@@ -82,7 +82,7 @@ bench-dashboard: build $(BROWSER_DIR)/node_modules ## frames a second with 5,000
 	cd $(BROWSER_DIR) && npm run -s bench
 
 .PHONY: pictures
-pictures: build $(BROWSER_DIR)/node_modules ## take docs/images/*.png from real nodes; five minutes
+pictures: build $(BROWSER_DIR)/node_modules ## take docs/images/*.png from real nodes; six minutes, needs pngquant
 	cd $(BROWSER_DIR) && npm run -s pictures
 
 .PHONY: powercut

@@ -133,3 +133,10 @@ test('all views share one stream, and none works in a hidden tab', async (t) => 
   await tab.expectText('h1', /^5 alive$/);
   await eventually(() => assert.equal(tab.openStreams.size, 1));
 });
+
+test('an empty overview leads to the deaths of a whole day', async (t) => {
+  const tab = await openTab(t, await startDev());
+  await tab.visit('#/', /Nobody is registered yet/);
+  await tab.page.getByRole('button', { name: 'Show who was alive within 24 hours' }).click();
+  await tab.expectText('.spans [aria-pressed=true]', '24 hours');
+});

@@ -4,7 +4,8 @@ import { bar } from './lines.js';
 import { stateShape, viewHead } from './parts.js';
 import { href } from './router.js';
 import { credentialsNote, curlCommand, rollcallCommand, snippet } from './snippets.js';
-import { stateOf, store } from './store.js';
+import { SPANS_MS, stateOf, store } from './store.js';
+import { chooseSpan } from './sync.js';
 import { contentWidth, html } from './ui.js';
 
 /** The id of all examples. It is unlikely to take over the lease of a real instance. */
@@ -17,7 +18,9 @@ export function openConnect() {
 
 /** emptyView is the overview while no lease is known. */
 export function emptyView() {
-  return connectView('Nobody is registered yet');
+  return html`${connectView('Nobody is registered yet')}
+    <p class="note">This page looks back for an hour.
+      <button type="button" class="link" @click=${() => chooseSpan(Math.max(...SPANS_MS))}>Show who was alive within 24 hours</button></p>`;
 }
 
 /** @param {string} title */
