@@ -6,6 +6,7 @@ IMAGE       ?= rollcall:local
 PROJECT     ?= rollcall
 COMPOSE     ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 FUZZTIME    ?= 10s
+FUZZJOBS    ?= 1
 SEEDS       ?= 100000
 HOURS       ?= 100
 BENCH       ?= .
@@ -119,10 +120,9 @@ virtual: ## whole nodes under faults for HOURS of virtual time; what clients wer
 	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test $(HOURS)
 
 .PHONY: fuzz
-fuzz: ## every fuzz target for FUZZTIME
-	@for package in $$(grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n 1 dirname | sort -u); do \
-		TMPDIR=$(SCRATCH) GO='$(GO)' .ci/fuzz $$package $(FUZZTIME) || exit 1; \
-	done
+fuzz: ## every fuzz target for FUZZTIME, FUZZJOBS packages at once
+	@grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n 1 dirname | sort -u | \
+		TMPDIR=$(SCRATCH) GO='$(GO)' xargs -P $(FUZZJOBS) -I PACKAGE .ci/fuzz PACKAGE $(FUZZTIME)
 
 .PHONY: torture
 torture: build ## all that breaks it on purpose, at length, as root: SEEDS, HOURS, CUTS, SEED, FUZZTIME; the nemesis in pairs for DURATION (30m)

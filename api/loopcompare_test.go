@@ -231,11 +231,16 @@ func each(request func(string) string, texts ...string) []string {
 // TestMixturesCutAnywhere: one connection, cut in two at every byte.
 func TestMixturesCutAnywhere(t *testing.T) {
 	w := newTwins(t)
-	for i := range len(mixture) {
-		w.same(t, []byte(mixture[:i]), []byte(mixture[i:]))
+	step, cuts := 1, 0
+	if raceDetector { // every byte would take a minute, with the same goroutines each time
+		step = 7
 	}
-	if n := w.nodes[0].unbrought.Load(); n != int64(5*len(mixture)) {
-		t.Errorf("the loop registered %d times, of %d mixtures", n, len(mixture))
+	for i := 0; i < len(mixture); i += step {
+		w.same(t, []byte(mixture[:i]), []byte(mixture[i:]))
+		cuts++
+	}
+	if n := w.nodes[0].unbrought.Load(); n != int64(5*cuts) {
+		t.Errorf("the loop registered %d times, of %d mixtures", n, cuts)
 	}
 }
 
