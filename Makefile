@@ -177,6 +177,7 @@ lint: ## golangci-lint, with vet, staticcheck and gofumpt in it; .golangci.yml s
 	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients,failpoint,planted ./raftstore ./registry/... ./cmd/...
 	cd deploy/peers && $(GO) run $(GOLANGCI) run
 	cd deploy/interop && $(GO) run $(GOLANGCI) run
+	cd deploy/interop/traefik && $(GO) run $(GOLANGCI) fmt --diff # its types would need all of Traefik compiled
 	cd grpcresolver && $(GO) run $(GOLANGCI) run
 
 .PHONY: image
