@@ -8,10 +8,8 @@
 package secret
 
 import (
-	"bytes"
 	"crypto/rand"
 	"encoding/base32"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -20,9 +18,9 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"unicode/utf16"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/textfile"
 )
 
 const (
@@ -59,7 +57,8 @@ func (s *seed) text() string {
 }
 
 // Load reads a secret file. It refuses a file that every user may read or write. Access
-// for a group is allowed, since containers get their secrets that way.
+// for a group is allowed, and so is any mode on a read-only mount, since containers get
+// their secrets in those ways.
 func Load(path string) (*Keys, error) {
 	if isCredential(path) {
 		return nil, errors.New("a secret or a token was given in place of the name of the secret file: save the secret in a file, and give that file's name")
@@ -73,6 +72,12 @@ func Load(path string) (*Keys, error) {
 		return nil, fmt.Errorf("secret file %s: %w", path, err)
 	}
 	return keys, nil
+}
+
+// IsSharedMount reports whether Load accepts the file only because it is mounted read-only.
+func IsSharedMount(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.Mode().IsRegular() && info.Mode()&0o006 != 0 && isMountedReadOnly(path)
 }
 
 // isCredential reports whether path names no file and looks like a secret or a token.
@@ -104,8 +109,10 @@ func readPrivateFile(path string) ([]byte, error) {
 		return nil, errors.New("it is a directory: name the file that holds the secret")
 	case runtime.GOOS == "windows" || !mode.IsRegular():
 		// The mode says nothing about access on Windows, or about who can read a pipe.
+	case isMountedReadOnly(path):
+		// Kubernetes mounts secrets with mode 0644 and Docker with 0444, and chmod fails there.
 	case mode&0o004 != 0:
-		return nil, fmt.Errorf("it is readable by everybody (mode %04o): run chmod 600 on it, or chmod 640 for a group", mode.Perm())
+		return nil, fmt.Errorf("it is readable by everybody (mode %04o): run chmod 600 on it, or chmod 640 for a group; in a container, mount it read-only", mode.Perm())
 	case mode&0o002 != 0:
 		return nil, fmt.Errorf("it is writable by everybody (mode %04o): run chmod 600 on it, or chmod 640 for a group", mode.Perm())
 	}
@@ -119,7 +126,7 @@ func Parse(content []byte) (*Keys, error) {
 		return nil, fmt.Errorf("it is larger than %d KiB, so it is not a secret file: %s", maxFileSize>>10, adviceCreate)
 	}
 	var seeds []*seed
-	for i, line := range strings.Split(decodeText(content), "\n") {
+	for i, line := range strings.Split(string(textfile.Normalize(content)), "\n") {
 		line, _, _ = strings.Cut(line, "#")
 		if line = strings.TrimSpace(line); line == "" {
 			continue
@@ -139,27 +146,6 @@ func Parse(content []byte) (*Keys, error) {
 		return nil, fmt.Errorf("it holds %d secrets, and at most %d are allowed: remove the oldest ones", len(seeds), MaxSecrets)
 	}
 	return deriveKeys(seeds)
-}
-
-// decodeText returns content as UTF-8 with line feeds. Windows PowerShell redirects output
-// as UTF-16, and files that were joined with cat have byte order marks in the middle.
-func decodeText(content []byte) string {
-	text := string(content)
-	switch {
-	case bytes.HasPrefix(content, []byte{0xff, 0xfe}):
-		text = decodeUTF16(content, binary.LittleEndian)
-	case bytes.HasPrefix(content, []byte{0xfe, 0xff}):
-		text = decodeUTF16(content, binary.BigEndian)
-	}
-	return strings.NewReplacer("\ufeff", "", "\r\n", "\n", "\r", "\n").Replace(text)
-}
-
-func decodeUTF16(content []byte, order binary.ByteOrder) string {
-	units := make([]uint16, len(content)/2)
-	for i := range units {
-		units[i] = order.Uint16(content[2*i:])
-	}
-	return string(utf16.Decode(units))
 }
 
 // parseSeed reads the text of one secret. Its errors continue the words "line 3".
@@ -225,3 +211,5 @@ func (m Mode) AcceptsPlain() bool { return m == Permit || m == Prefer }
 
 // SendsPlain reports whether a node in this mode contacts others in plain text.
 func (m Mode) SendsPlain() bool { return m == Permit }
+
+func decodeText(content []byte) string { return string(textfile.Normalize(content)) }
