@@ -87,9 +87,10 @@ type Config struct {
 
 	Demo bool // the node belongs to rollcall dev --demo, whose controls the dashboard then shows
 
-	Version  string
-	Logger   *slog.Logger         // nothing is logged if nil
-	Registry *prometheus.Registry // for metrics; a new one if nil
+	Version    string
+	Logger     *slog.Logger         // must not block; nothing is logged if nil
+	LogDropped func() uint64        // counts the records that Logger has dropped; may be nil
+	Registry   *prometheus.Registry // for metrics; a new one if nil
 
 	// Network and GossipTransport replace TCP and UDP in tests. HTTPListener
 	// replaces the listener at HTTPAddr.
@@ -170,6 +171,9 @@ func (c *Config) withDefaults() {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
+	if c.LogDropped == nil {
+		c.LogDropped = func() uint64 { return 0 }
+	}
 	if c.Registry == nil {
 		c.Registry = prometheus.NewRegistry()
 	}
@@ -218,15 +222,18 @@ func setDefaultNumber[N int | int64 | float64 | time.Duration](p *N, value N) {
 	}
 }
 
-// CheckConfig returns what [Open] would say against the settings, or nil. It reads the
-// secret and the certificate, and opens nothing else.
+// CheckConfig returns what [Open] would say against the settings, and the entries of lists
+// that can never work. It logs the same warnings, opens no port and writes no file.
 func CheckConfig(c Config) error {
+	advertise := c.Advertise
 	c.withDefaults()
-	if err := c.validate(); err != nil {
-		return err
+	c.warnOfAdvertised(advertise)
+	c.warnOfLikelyMistakes()
+	err := c.validate()
+	if err == nil {
+		_, err = c.loadCredentials()
 	}
-	_, err := c.loadCredentials()
-	return err
+	return errors.Join(append(c.unusableEntries(), err)...)
 }
 
 func (c *Config) validate() error {
@@ -236,13 +243,13 @@ func (c *Config) validate() error {
 		requireHostPort("http-addr", c.HTTPAddr),
 		requireHostPort("raft-addr", c.RaftAddr),
 		requireHostPort("gossip-addr", c.GossipAddr),
-		requiref(!strings.ContainsAny(c.Advertise, "/ []"), "advertise %q: want a host name or an IP, for example n1.example", c.Advertise),
+		requireHost("advertise", c.Advertise, c.Advertise),
 		requiref(c.BootstrapExpect >= 0 && c.BootstrapExpect <= 5, "bootstrap-expect %d: want 1 to 5", c.BootstrapExpect),
 		requiref(c.MaxVoters == 1 || c.MaxVoters == 3 || c.MaxVoters == 5, "max-voters %d: want 1, 3 or 5", c.MaxVoters),
 		requiref(c.BootstrapExpect <= c.MaxVoters, "bootstrap-expect %d is more than max-voters %d", c.BootstrapExpect, c.MaxVoters),
 		requiref(c.TimeoutMultiplier >= 0.5 && c.TimeoutMultiplier <= 50, "raft-multiplier %v: want 0.5 to 50", c.TimeoutMultiplier),
 		requiref(c.MinTTL >= 100*time.Millisecond && c.MinTTL <= c.DefaultTTL && c.DefaultTTL <= c.MaxTTL && c.MaxTTL <= 1000*time.Hour,
-			"TTL bounds: want 100ms <= min %v <= default %v <= max %v <= 1000h", c.MinTTL, c.DefaultTTL, c.MaxTTL),
+			"TTL bounds: want 100ms <= min-ttl %v <= default-ttl %v <= max-ttl %v <= 1000h", c.MinTTL, c.DefaultTTL, c.MaxTTL),
 		requiref(c.MaxBody >= 1024 && c.MaxBody <= 64<<20, "max-body %d: want 1024 to 67108864 bytes", c.MaxBody),
 		requiref(c.CertificateAge >= time.Minute, "certificate-age %v: want at least 1m", c.CertificateAge),
 		requiref(c.CertificateMax >= 1 && c.CertificateMax <= 100_000_000, "certificate-max %d: want 1 to 100,000,000", c.CertificateMax),
@@ -282,14 +289,14 @@ func requiref(ok bool, format string, args ...any) error {
 }
 
 func requireHostPort(setting, addr string) error {
-	_, port, err := net.SplitHostPort(addr)
+	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return fmt.Errorf("%s %q: want host:port, for example 127.0.0.1:7700: %w", setting, addr, err)
 	}
 	if _, err := net.LookupPort("tcp", port); err != nil {
 		return fmt.Errorf("%s %q: %s is no port: want 0 to 65535", setting, addr, port)
 	}
-	return nil
+	return requireHost(setting, addr, host)
 }
 
 // Protection is one rule that holds leases when too many fall silent at once.
@@ -376,7 +383,9 @@ func (c *Config) retention() registry.Retention {
 func splitHosts(list []string) []string {
 	var hosts []string
 	for _, element := range list {
-		hosts = append(hosts, strings.Fields(element)...)
+		for host := range strings.FieldsSeq(element) {
+			hosts = append(hosts, unbracket(host))
+		}
 	}
 	if len(hosts) == 0 && len(list) > 0 {
 		return list // it names nobody, which is not the same as no list

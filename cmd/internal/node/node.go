@@ -35,6 +35,7 @@ type Node struct {
 	raftAddr string // advertised
 
 	credentials credentials
+	audit       auditLog
 
 	// The parts, in the order in which they are opened.
 	listener    net.Listener
@@ -88,6 +89,10 @@ func Open(cfg Config) (_ *Node, err error) {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	cfg.warnOfAdvertised(advertise)
+	cfg.warnOfLikelyMistakes()
+	for _, mistake := range cfg.unusableEntries() {
+		cfg.Logger.Warn("an entry of a setting has no effect", "error", mistake)
+	}
 	n := &Node{
 		cfg:       cfg,
 		log:       cfg.Logger,
@@ -107,8 +112,8 @@ func Open(cfg Config) (_ *Node, err error) {
 		}
 	}()
 	for _, open := range []func() error{
-		n.openHTTP, n.openDir, n.openPeerPort, n.openGossip, n.openHub, n.openStore, n.openMembers, n.openAPI,
-		n.openDNS, n.openConsul,
+		n.openLogs, n.openHTTP, n.openDir, n.rememberSecured, n.openPeerPort, n.openGossip, n.openHub, n.openStore,
+		n.openMembers, n.openAPI, n.openDNS, n.openConsul,
 	} {
 		if err := open(); err != nil {
 			return nil, err
@@ -256,10 +261,6 @@ func (n *Node) openMembers() (err error) {
 }
 
 func (n *Node) openAPI() error {
-	access, err := n.accessConfig()
-	if err != nil {
-		return err
-	}
 	server, err := api.New(api.Config{
 		Node:    n,
 		Version: n.cfg.Version,
@@ -270,7 +271,7 @@ func (n *Node) openAPI() error {
 		},
 		AllowedHosts:   n.cfg.hostNames(),
 		AllowedOrigins: n.cfg.Security.AllowedOrigins,
-		Access:         access,
+		Access:         n.accessConfig(),
 		Rates:          n.cfg.Rates,
 		Describe:       n.describeNode,
 		Registry:       n.cfg.Registry,
@@ -372,6 +373,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	n.cancel(errStopped)
 	closed := n.closeAndWait(&parts)
+	n.audit.queue.Flush(auditFileTimeout)
 	if cause := context.Cause(n.ctx); !errors.Is(cause, errStopped) {
 		return errors.Join(cause, closed)
 	}

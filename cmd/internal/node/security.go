@@ -4,14 +4,13 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math"
-	"os"
 	"time"
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/cmd/internal/secret"
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -20,6 +19,8 @@ import (
 type Security struct {
 	SecretFile string // holds the cluster's secrets; read at the start
 	SecretMode string // permit, prefer or require; require
+	// AllowNoSecret lets a node without a secret open a data directory that ran under require.
+	AllowNoSecret bool
 	// TLSCert and TLSKey are PEM files that replace the derived certificate of the HTTP port.
 	// Without a secret they encrypt that port, which still admits every client.
 	TLSCert, TLSKey string
@@ -49,6 +50,7 @@ func (c *Config) validateSecurity() error {
 	secured := s.SecretFile != ""
 	mistakes := []error{
 		wrongMode,
+		c.checkSecretIsKept(),
 		requiref(secured || s.SecretMode == "", "secret-mode is set, but no secret: make one with rollcall secret new, and name it with --secret-file"),
 		requiref((s.TLSCert == "") == (s.TLSKey == ""), "tls-cert and tls-key belong together: set both or neither"),
 		requiref(r.Requests >= 0 && r.Requests <= maxRate, "token-rate %v: want requests a second, or 0 for no limit", r.Requests),
@@ -84,6 +86,9 @@ func (c *Config) loadCredentials() (cr credentials, err error) {
 		return cr, err
 	}
 	if s.SecretFile != "" {
+		if secret.IsSharedMount(s.SecretFile) {
+			c.Logger.Warn("every user who sees this mount can read the secret; outside a container, give the file mode 0400 or 0440", "secret-file", s.SecretFile)
+		}
 		if cr.keys, err = secret.Load(s.SecretFile); err != nil {
 			return cr, err
 		}
@@ -109,10 +114,10 @@ func (cr *credentials) listenerConfig() api.ListenerConfig {
 }
 
 // accessConfig returns which clients the API admits, and where it records what they did.
-func (n *Node) accessConfig() (api.AccessConfig, error) {
+func (n *Node) accessConfig() api.AccessConfig {
 	access := api.AccessConfig{Mode: api.AccessOpen}
 	if keys := n.credentials.keys; keys != nil {
-		access = api.AccessConfig{Mode: api.AccessRequired, Pin: keys.Pin(), Audit: n.log.With("part", "audit")}
+		access = api.AccessConfig{Mode: api.AccessRequired, Pin: keys.Pin()}
 		if n.credentials.mode.AcceptsPlain() {
 			access.Mode = api.AccessOptional
 		}
@@ -121,39 +126,34 @@ func (n *Node) accessConfig() (api.AccessConfig, error) {
 		}
 		n.log.Info("this node has a secret", "mode", n.credentials.mode.String(), "ca", keys)
 	}
-	if path := n.cfg.Security.AuditLog; path != "" {
-		file := &auditFile{path: path, log: n.log}
-		if err := file.appendRecord(nil); err != nil {
-			return access, fmt.Errorf("%w: audit-log: %w", ErrConfig, err)
-		}
-		access.Audit = slog.New(slog.NewJSONHandler(file, nil)).With("node", n.cfg.NodeID)
-	}
-	return access, nil
+	access.Audit = n.audit.logger
+	return access
 }
 
-// auditFile appends audit records to a file. It opens the file for each record, so that a
-// program such as logrotate can rename it without telling the node. Records are rare.
-type auditFile struct {
-	path string
-	log  *slog.Logger
+// checkSecretIsKept refuses to serve the data of a secured node without a secret.
+func (c *Config) checkSecretIsKept() error {
+	if c.Security.SecretFile != "" || c.Security.AllowNoSecret {
+		return nil
+	}
+	// A directory that cannot be read cannot be opened either, and is reported then.
+	secured, _ := raftstore.IsSecured(c.DataDir)
+	return requiref(!secured, "the data in %s belongs to a secured cluster, but this node has no secret: name it with --secret-file, "+
+		"or start once with --allow-no-secret to serve the data to everybody", c.DataDir)
 }
 
-// Write appends one record. A record that the file does not take goes to the node's log.
-func (a *auditFile) Write(record []byte) (int, error) {
-	if err := a.appendRecord(record); err != nil {
-		a.log.Error("cannot write the audit log", "error", err, "record", string(record))
-		return 0, err
+// rememberSecured records in the data directory whether later starts need a secret.
+func (n *Node) rememberSecured() error {
+	s := &n.cfg.Security
+	if s.AllowNoSecret {
+		n.log.Warn("--allow-no-secret lets this node serve secured data to everybody: remove it before the next start")
 	}
-	return len(record), nil
-}
-
-func (a *auditFile) appendRecord(record []byte) error {
-	f, err := os.OpenFile(a.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
-	if err != nil {
-		return err
+	if !s.Required() && (s.SecretFile != "" || !s.AllowNoSecret) {
+		return nil
 	}
-	_, err = f.Write(record)
-	return errors.Join(err, f.Close())
+	if err := n.dir.SetSecured(s.Required()); err != nil {
+		return fmt.Errorf("record in the data directory whether it needs a secret: %w", err)
+	}
+	return nil
 }
 
 // nextQuotas returns the command that puts this leader's quotas in force, or nil if they are

@@ -1,0 +1,127 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/internal/logqueue"
+)
+
+const (
+	// auditWriteTimeout is how long a successful action waits for its record, so that a
+	// healthy file has the record before the client has the response.
+	auditWriteTimeout = 50 * time.Millisecond
+	// auditFileTimeout is how long a node waits for the file when it starts or stops.
+	auditFileTimeout = 2 * time.Second
+)
+
+// auditLog is the destination of audit records: a file, the node's log, or nothing.
+type auditLog struct {
+	logger *slog.Logger    // nil if nothing is recorded
+	queue  *logqueue.Queue // in front of the file; stays empty without one
+}
+
+func openAuditLog(c *Config) (auditLog, error) {
+	file := &auditFile{path: c.Security.AuditLog, log: c.Logger}
+	a := auditLog{queue: logqueue.New(file)}
+	a.queue.OnResume = func(dropped uint64) {
+		c.Logger.Error("records are missing from the audit log because its file did not accept them", "records", dropped)
+	}
+	switch {
+	case file.path != "":
+		if err := file.check(); err != nil {
+			return a, fmt.Errorf("%w: audit-log: %w", ErrConfig, err)
+		}
+		a.logger = slog.New(auditHandler{slog.NewJSONHandler(a.queue, nil), a.queue}).With("node", c.NodeID)
+	case c.Security.SecretFile != "":
+		a.logger = slog.New(auditHandler{c.Logger.Handler(), a.queue}).With("part", "audit")
+	}
+	return a, nil
+}
+
+// openLogs opens the audit log, and exports how many records each log has dropped.
+func (n *Node) openLogs() (err error) {
+	if n.audit, err = openAuditLog(&n.cfg); err != nil {
+		return err
+	}
+	register := func(name, help string, dropped func() uint64) error {
+		return n.cfg.Registry.Register(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help},
+			func() float64 { return float64(dropped()) }))
+	}
+	return errors.Join(
+		register("rollcall_log_dropped_total", "Log records that were lost because standard error was blocked or failed.", n.cfg.LogDropped),
+		register("rollcall_audit_dropped_total", "Records that are missing from the file of --audit-log because it was blocked or failed.", n.audit.queue.Dropped),
+	)
+}
+
+// auditHandler passes on every record, whatever the level of the handler that it wraps.
+type auditHandler struct {
+	slog.Handler
+	queue *logqueue.Queue
+}
+
+func (auditHandler) Enabled(context.Context, slog.Level) bool { return true }
+
+func (h auditHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return auditHandler{h.Handler.WithAttrs(attrs), h.queue}
+}
+
+func (h auditHandler) WithGroup(name string) slog.Handler {
+	return auditHandler{h.Handler.WithGroup(name), h.queue}
+}
+
+func (h auditHandler) Handle(ctx context.Context, r slog.Record) error {
+	if r.Level == slog.LevelInfo && h.queue.Idle() { // nobody waits for a file that is behind
+		defer h.queue.Flush(auditWriteTimeout)
+	}
+	return h.Handler.Handle(ctx, r)
+}
+
+// auditFile appends audit records to a file. It opens the file for each record, so that a
+// program such as logrotate can rename it without telling the node.
+type auditFile struct {
+	path string
+	log  *slog.Logger
+}
+
+// check returns an error if the path is wrong. A file that is only full or blocked, such as
+// a named pipe without a reader, does not keep a node from starting.
+func (a *auditFile) check() error {
+	result := make(chan error, 1)
+	go func() { result <- a.appendRecord(nil) }() // cannot be canceled; ends with the process at the latest
+	var err error
+	select {
+	case err = <-result:
+		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+			return err
+		}
+	case <-time.After(auditFileTimeout):
+		err = os.ErrDeadlineExceeded
+	}
+	a.log.Warn("the audit log does not accept records yet", "path", a.path, "error", err)
+	return nil
+}
+
+// Write appends one record. A record that the file does not take goes to the node's log.
+func (a *auditFile) Write(record []byte) (int, error) {
+	if err := a.appendRecord(record); err != nil {
+		a.log.Error("cannot write the audit log", "error", err, "record", string(record))
+		return 0, err
+	}
+	return len(record), nil
+}
+
+func (a *auditFile) appendRecord(record []byte) error {
+	f, err := os.OpenFile(a.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(record)
+	return errors.Join(err, f.Close())
+}
