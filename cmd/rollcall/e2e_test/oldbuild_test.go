@@ -3,7 +3,6 @@
 package e2e_test
 
 import (
-	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,16 +10,17 @@ import (
 	"testing"
 )
 
-// firstRelease is the commit whose data directories, and whose nodes beside them, every
-// later build has to get on with.
-const firstRelease = "459531a"
+// Every later build must open the data directories of these commits, and work beside their nodes.
+const (
+	firstRelease  = "459531a"
+	secondRelease = "e59425b"
+)
 
-// oldBuild builds what a cluster is upgraded from, from the history of this tree:
-// the commit or tag that ROLLCALL_UPGRADE_FROM names, else the last tag before this
-// commit, else firstRelease. It returns the binary and the version that it says.
-func oldBuild(t *testing.T) (binary, version string) {
+// oldBuild builds a commit or tag from the history of this tree. It returns the binary and
+// the version that it reports.
+func oldBuild(t *testing.T, from string) (binary, version string) {
 	t.Helper()
-	commit := oldCommit(t)
+	commit := oldCommit(t, from)
 	version = "old-" + commit[:12]
 	binary = filepath.Join(filepath.Dir(rollcall), version)
 	if _, err := os.Stat(binary); err == nil { // an earlier test has built it
@@ -40,14 +40,12 @@ const repository = "../../.."
 // oldCommit returns the commit to build. Without it the test is skipped where it
 // cannot be had, and fails where it should be: in CI with the whole history, or
 // where somebody asked for it.
-func oldCommit(t *testing.T) string {
+func oldCommit(t *testing.T, from string) string {
 	t.Helper()
 	if _, err := os.Stat(filepath.Join(repository, ".git")); err != nil {
 		t.Skip("this is no git clone: there is no older build to upgrade from")
 	}
 	asked := os.Getenv("ROLLCALL_UPGRADE_FROM")
-	tag, _ := run(repository, "git", "describe", "--tags", "--abbrev=0", "HEAD^")
-	from := cmp.Or(asked, tag, firstRelease)
 	commit, err := run(repository, "git", "rev-parse", "--verify", "--quiet", from+"^{commit}")
 	if err == nil {
 		t.Logf("upgraded from %s (%s)", from, commit)

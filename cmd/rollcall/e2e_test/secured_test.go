@@ -161,7 +161,7 @@ func carryBothWays(t *testing.T, config clientsdk.Config) (check func()) {
 // TestReleasedClusterBecomesSecured takes a cluster that the released build has founded
 // through permit, prefer and require, while clients keep their leases.
 func TestReleasedClusterBecomesSecured(t *testing.T) {
-	old, _ := oldBuild(t)
+	old, _ := oldBuild(t, firstRelease)
 	t.Parallel()
 	s := newSecret(t)
 	c := newCluster(t, 3, 3)

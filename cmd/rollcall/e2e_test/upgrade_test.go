@@ -3,9 +3,11 @@
 package e2e_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -16,12 +18,18 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 )
 
-// TestRollingUpgradeUnderClients replaces an older build by this one, one node after
+// TestRollingUpgradeUnderClients replaces each release by this one, one node after
 // the other and the leader last, under clients of all kinds; before that it takes one
 // node back and forth. No lease ends, what was acknowledged is there, watches have
 // no gap, and the replicas are the same: also while builds are mixed, whoever leads.
 func TestRollingUpgradeUnderClients(t *testing.T) {
-	old, was := oldBuild(t)
+	for from := range strings.FieldsSeq(cmp.Or(os.Getenv("ROLLCALL_UPGRADE_FROM"), firstRelease+" "+secondRelease)) {
+		t.Run(from, func(t *testing.T) { upgradeUnderClients(t, from) })
+	}
+}
+
+func upgradeUnderClients(t *testing.T, from string) {
+	old, was := oldBuild(t, from)
 	is := strings.Fields(cluster{}.must(t, "version"))[1]
 	c := newCluster(t, 3, 3)
 	for _, p := range c {
@@ -77,7 +85,7 @@ func (u *upgrade) refuse(p *process, old string) {
 	p.binary = old
 	p.start()
 	eventually(u.t, 20*time.Second, "the old build refuses the data", p.hasEnded)
-	if said := lastLine(p.log()); !strings.Contains(said, "not known to this program") {
+	if said := lastLine(p.log()); !strings.Contains(said, "not known to this program") && !strings.Contains(said, "written by a newer version") {
 		u.t.Errorf("the old build did not say why it refuses: %s", said)
 	}
 }
@@ -134,29 +142,12 @@ func (u *upgrade) replace(p *process, binary string) {
 	u.c.awaitReady(u.t, 20*time.Second)
 }
 
-// downgrade gives a node of the new build back to the old one, which has to work or
-// to be refused in so many words, and then upgrades it again.
+// downgrade returns a node of the new build to the old one, and then upgrades it again.
 func (u *upgrade) downgrade(p *process, old string) {
 	u.t.Helper()
-	p.stop()
-	p.binary = old
-	p.start()
-	eventually(u.t, 20*time.Second, "the old build goes on with the data, or refuses it", func() bool { return p.hasEnded() || p.ready() })
-	if p.hasEnded() {
-		said := lastLine(p.log())
-		u.t.Logf("the old build refused the data: %s", said)
-		if !strings.Contains(said, "not known to this program") {
-			u.t.Errorf("the old build did not say why it refuses: %s", said)
-		}
-		p.cmd = nil
-	} else {
-		u.t.Log("the old build went on with the data of the new one")
-		u.probe(p, "an old leader, by a follower that went back")
-		p.stop()
-	}
-	p.binary = rollcall
-	p.start()
-	u.c.awaitReady(u.t, 20*time.Second)
+	u.replace(p, old)
+	u.probe(p, "an old leader, by a follower that went back")
+	u.replace(p, rollcall)
 }
 
 // bury lets leases fall silent, none of which may end before its TTL, asked of one
