@@ -1,13 +1,14 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 
 	"github.com/spf13/cobra"
 
+	"github.com/rollcall/rollcall/internal/textfile"
 	"github.com/rollcall/rollcall/internal/tools/loadgen"
 )
 
@@ -48,13 +49,14 @@ func compareFiles(w io.Writer, oldFile, newFile string, asJSON bool) error {
 	return printComparison(w, c)
 }
 
+const maxResultsFile = 256 << 20
+
 func readResults(file string) (*loadgen.Results, error) {
-	f, err := os.Open(file)
+	text, err := textfile.Read(file, maxResultsFile)
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close()
-	r, err := loadgen.ReadResults(f)
+	r, err := loadgen.ReadResults(bytes.NewReader(text))
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", file, err)
 	}

@@ -32,9 +32,9 @@ func newDevCmd() *cobra.Command {
 	withDemo := cmd.Flags().Bool("demo", false, "run three nodes and thirty example clients, with buttons on the dashboard to break them")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *withDemo {
-			return runDemo(cmd, &s)
+			return s.runWithLog(cmd, s.newProcessLogger, runDemo)
 		}
-		return runDev(cmd, &s)
+		return s.runWithLog(cmd, s.newLogger, runDev)
 	}
 	s.addFlags(cmd)
 	for flag, value := range map[string]string{
@@ -48,12 +48,7 @@ func newDevCmd() *cobra.Command {
 }
 
 func runDev(cmd *cobra.Command, s *nodeSettings) (err error) {
-	log, err := s.newLogger(cmd.ErrOrStderr())
-	if err != nil {
-		return err
-	}
-	cfg := s.nodeConfig()
-	cfg.Logger = log
+	cfg, log := s.nodeConfig(), s.node.Logger
 	if cfg.DataDir == "" {
 		if cfg.DataDir, err = os.MkdirTemp("", "rollcall-dev-"); err != nil {
 			return fmt.Errorf("make a temporary data directory: %w", err)

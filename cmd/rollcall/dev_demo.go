@@ -21,10 +21,6 @@ func runDemo(cmd *cobra.Command, s *nodeSettings) (err error) {
 	if err := checkDemoSettings(cmd.Flags(), s.node.HTTPAddr); err != nil {
 		return err
 	}
-	log, err := s.newProcessLogger(cmd.ErrOrStderr())
-	if err != nil {
-		return err
-	}
 	listener, err := net.Listen("tcp", s.node.HTTPAddr)
 	if err != nil {
 		return namePortOwner(fmt.Errorf("listen for HTTP on %s: %w; stop what uses it, or choose another --http-addr", s.node.HTTPAddr, err))
@@ -42,7 +38,7 @@ func runDemo(cmd *cobra.Command, s *nodeSettings) (err error) {
 	out := cmd.OutOrStdout()
 	fmt.Fprintln(out, "Starting three nodes and thirty clients.")
 	err = demo.Run(ctx, demo.Config{
-		Listener: listener, DataDir: dir, Version: versionText(), Logger: log,
+		Listener: listener, DataDir: dir, Version: versionText(), Logger: s.node.Logger,
 		OnReady: func() { printDemoBanner(out, localEndpoint(listener.Addr().String()), dir) },
 	})
 	cancel()

@@ -55,5 +55,7 @@ func newRootCmd() *cobra.Command {
 		newClusterCmd(), newDoctorCmd(), newBenchCmd(), newHealthcheckCmd(), newVersionCmd(),
 	)
 	addCompletions(root)
+	acceptUnits(root)
+	root.PersistentPreRun = warnOfMistypedVariables
 	return root
 }

@@ -5,9 +5,11 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -17,6 +19,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/textfile"
 )
 
 // sendCommand is rollcall send.
@@ -58,7 +61,7 @@ func (c *sendCommand) sendMessage(cmd *cobra.Command, id string, args []string) 
 	if err != nil {
 		return err
 	}
-	message, err := c.newMessage(raw)
+	message, err := c.newMessage(raw, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
@@ -160,7 +163,7 @@ func readBounded(in io.Reader) ([]byte, error) {
 
 // newMessage returns the message to send. It always has an id, so that an error can
 // name it and the user can repeat the command.
-func (c *sendCommand) newMessage(raw []byte) (clientsdk.Message, error) {
+func (c *sendCommand) newMessage(raw []byte, errOut io.Writer) (clientsdk.Message, error) {
 	m := clientsdk.Message{ID: c.messageID, From: c.from, TTL: c.ttl}
 	if m.TTL != 0 && m.TTL < wire.MinMessageTTL {
 		return m, usageErrorf("ttl %v: want at least %v", m.TTL, wire.MinMessageTTL)
@@ -172,23 +175,29 @@ func (c *sendCommand) newMessage(raw []byte) (clientsdk.Message, error) {
 		m.Binary = append([]byte{}, raw...) // not nil, even if empty: nil would mean that there is no binary body
 		return m, nil
 	}
-	body, err := encodeBody(raw)
+	body, err := encodeBody(raw, errOut)
 	m.Body = body
 	return m, err
 }
 
-// byteOrderMark is the first character of many text files that were saved on Windows. It is
-// no part of the text.
-const byteOrderMark = "\ufeff"
+// jsonOpening matches text that begins like a JSON object or array, also with the wrong
+// quotes or none. It does not match a log line such as "[error] disk full".
+var jsonOpening = regexp.MustCompile(`(?s)^\s*'?(\{|\[\s*["'{\[]|\[.*\]'?\s*$)`)
 
-// encodeBody returns a body that is JSON unchanged, and other text as a JSON string.
-func encodeBody(raw []byte) (json.RawMessage, error) {
-	raw = bytes.TrimPrefix(raw, []byte(byteOrderMark))
-	switch {
-	case !utf8.Valid(raw):
+// encodeBody returns a body that is JSON unchanged, and other text as a JSON string. It
+// writes a warning to errOut if that text was probably meant to be JSON.
+func encodeBody(raw []byte, errOut io.Writer) (json.RawMessage, error) {
+	raw = textfile.Decode(raw)
+	if !utf8.Valid(raw) {
 		return nil, usageErrorf("the body is not UTF-8 text: use --binary to send bytes")
-	case json.Valid(raw):
+	}
+	syntax, invalid := errors.AsType[*json.SyntaxError](json.Unmarshal(raw, new(json.RawMessage)))
+	if !invalid {
 		return raw, nil
+	}
+	if jsonOpening.Match(raw) {
+		line := 1 + bytes.Count(raw[:max(0, syntax.Offset-1)], []byte("\n"))
+		fmt.Fprintf(errOut, "rollcall: the body is sent as a string, because it is not valid JSON: line %d: %v\n", line, syntax)
 	}
 	text, err := json.Marshal(strings.TrimSuffix(string(raw), "\n"))
 	if err != nil {

@@ -21,7 +21,7 @@ func newServerCmd() *cobra.Command {
 		Use:   "server",
 		Short: "Run a node of a cluster",
 		Long: "Run a node of a cluster. On SIGINT or SIGTERM it hands its leadership over, leaves the cluster's gossip and stops;\n" +
-			"a second signal ends it at once.\n\n" +
+			"a second signal ends it at once. It ignores SIGHUP.\n\n" +
 			"Every flag is also an environment variable (--data-dir is ROLLCALL_DATA_DIR) and a key of the YAML file that\n" +
 			"--config names. A flag overrides the variable, and the variable overrides the file.",
 		Example: "  rollcall server --node-id n1 --data-dir /var/lib/rollcall --bootstrap-expect 3 --join n1,n2,n3 \\\n" +
@@ -33,19 +33,14 @@ func newServerCmd() *cobra.Command {
 		if *check {
 			return checkConfig(cmd, &s)
 		}
-		return runServer(cmd, &s)
+		return s.runWithLog(cmd, s.newLogger, runServer)
 	}
 	s.addFlags(cmd)
 	return cmd
 }
 
 func runServer(cmd *cobra.Command, s *nodeSettings) error {
-	log, err := s.newLogger(cmd.ErrOrStderr())
-	if err != nil {
-		return err
-	}
-	cfg := s.nodeConfig()
-	cfg.Logger = log
+	cfg, log := s.nodeConfig(), s.node.Logger
 	warnOfOpenPorts(log, &cfg)
 	return runNode(cmd.Context(), cfg, s.debugAddr, func(n *node.Node) {
 		log.Info("ready", "http", n.HTTPAddr())

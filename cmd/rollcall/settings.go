@@ -33,7 +33,7 @@ func (s *nodeSettings) addFlags(cmd *cobra.Command) {
 	f.StringVar(&c.RaftAddr, "raft-addr", d.RaftAddr, "address on which other nodes reach this node for Raft")
 	f.StringVar(&c.GossipAddr, "gossip-addr", d.GossipAddr, "address for gossip with other nodes, TCP and UDP")
 	f.StringVar(&c.Advertise, "advertise", "", "host name or IP by which other nodes reach this node (default: the bound address, or the first private IP)")
-	f.StringSliceVar(&c.Join, "join", nil, "other nodes to contact by gossip, as host or host:port, separated by commas; may include this node; resolved again at every attempt")
+	f.StringSliceVar(&c.Join, "join", nil, "other nodes to contact by gossip, as host or host:port, separated by commas or spaces; may include this node; resolved again at every attempt")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "how many new nodes must see each other before they found a cluster (default 1; with --join a node that is not told founds none and only joins)")
 	f.BoolVar(&c.Edge, "edge", false, "run as an edge: keep a replica, answer reads and forward writes, but never vote")
 	f.IntVar(&c.MaxVoters, "max-voters", d.MaxVoters, "the largest number of voters: 1, 3 or 5")
@@ -79,6 +79,7 @@ func addSecurityFlags(f *pflag.FlagSet, c, d *node.Config) {
 	s := &c.Security
 	f.StringVar(&s.SecretFile, "secret-file", "", "file with the cluster's secret, from rollcall secret new; turns on encryption and tokens")
 	f.StringVar(&s.SecretMode, "secret-mode", "", "permit, prefer or require: the steps by which a running cluster is secured (default require, with a secret)")
+	f.BoolVar(&s.AllowNoSecret, "allow-no-secret", false, "start without a secret although the data directory has run under --secret-mode require; needed once")
 	f.StringVar(&s.TLSCert, "tls-cert", "", "PEM file with your own certificate for the HTTP port; read again when it changes")
 	f.StringVar(&s.TLSKey, "tls-key", "", "PEM file with the key of --tls-cert")
 	f.StringVar(&s.AuditLog, "audit-log", "", "file to which audit records are appended as JSON lines (default: the log, with a secret)")

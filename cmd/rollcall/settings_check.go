@@ -15,12 +15,15 @@ import (
 // checkConfig checks the settings of a server and prints those in force, each with the
 // place where it was set. It opens no port and writes no file.
 func checkConfig(cmd *cobra.Command, s *nodeSettings) error {
-	if _, err := s.newLogger(io.Discard); err != nil {
+	log, err := s.newLogger(cmd.ErrOrStderr())
+	if err != nil {
 		return err
 	}
 	if err := printSettings(cmd.OutOrStdout(), cmd.Flags()); err != nil {
 		return err
 	}
+	s.node.Logger = log
+	s.warnOfIgnoredSettings(cmd.Flags(), cmd.ErrOrStderr())
 	if err := node.CheckConfig(s.nodeConfig()); err != nil {
 		return &exitError{exitUsage, err}
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/rollcall/rollcall/cmd/internal/node"
 	"github.com/spf13/pflag"
@@ -100,13 +99,19 @@ func setRuleField(p *node.Protection, key, value string) (err error) {
 	case "min_population", "min":
 		p.MinPopulation, err = strconv.Atoi(value)
 	case "max_hold":
-		p.MaxHold, err = time.ParseDuration(value)
+		p.MaxHold, err = parseDuration(value)
 	case "window":
-		p.Window, err = time.ParseDuration(value)
+		p.Window, err = parseDuration(value)
 	case "rate":
 		p.Rate, err = strconv.ParseFloat(value, 64)
 	default:
 		err = errUnknownKey
+	}
+	if wrong, ok := errors.AsType[*strconv.NumError](err); ok {
+		if wrong.Func == "Atoi" {
+			return errNotInteger
+		}
+		return errNotNumber
 	}
 	return err
 }

@@ -2,15 +2,21 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/rollcall/rollcall/internal/textfile"
 )
 
 // Each setting is a flag, an environment variable and a YAML key with the same
@@ -21,7 +27,7 @@ import (
 // environmentName returns the environment variable of a flag: ROLLCALL_DATA_DIR
 // for data-dir.
 func environmentName(flag string) string {
-	return "ROLLCALL_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+	return variablePrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
 // applySettings sets the flags that are missing on the command line from the
@@ -90,8 +96,15 @@ var yesAndNo = map[string]string{"yes": "true", "on": "true", "no": "false", "of
 
 // setFlag sets a flag to a value that comes from source.
 func setFlag(flags *pflag.FlagSet, f *pflag.Flag, value, source string) error {
-	if plain, ok := yesAndNo[strings.ToLower(value)]; ok && f.Value.Type() == "bool" {
-		value = plain
+	switch f.Value.Type() {
+	case "bool":
+		value = cmp.Or(yesAndNo[strings.ToLower(value)], value)
+		if _, err := strconv.ParseBool(value); err != nil {
+			return fmt.Errorf("%s %q: want true or false", f.Name, value)
+		}
+	case "stringSlice": // pflag would read only the first line, and knows no other separator than the comma
+		entries := strings.FieldsFunc(value, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
+		value = cmp.Or(strings.Join(entries, ","), value)
 	}
 	if err := flags.Set(f.Name, value); err != nil {
 		return err
@@ -106,13 +119,18 @@ func flagName(key string) string { return strings.ReplaceAll(key, "_", "-") }
 // on the command line, and its place, file and line.
 type fileValue struct{ text, place string }
 
+const maxConfigFile = 16 << 20
+
 func readSettings(flags *pflag.FlagSet, file string) (map[string]fileValue, error) {
 	if file == "" {
 		return nil, nil
 	}
-	text, err := os.ReadFile(file)
+	text, err := textfile.Read(file, maxConfigFile)
 	if err != nil {
 		return nil, fmt.Errorf("read configuration: %w", err)
+	}
+	if !utf8.Valid(text) {
+		return nil, fmt.Errorf("read configuration %s: unknown text encoding: save the file as UTF-8", file)
 	}
 	var document, another yaml.Node
 	decoder := yaml.NewDecoder(bytes.NewReader(text))

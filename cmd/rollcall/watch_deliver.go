@@ -7,12 +7,12 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"os"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/textfile"
 )
 
 // deliverFunc makes one try to hand an event to a hook. nil confirms the event.
@@ -41,7 +41,7 @@ func deliverToCommand(line string, out, errOut io.Writer) deliverFunc {
 // path, query or password of a webhook is its secret.
 func parsePostURL(text string) (*url.URL, error) {
 	if path, ok := strings.CutPrefix(text, "@"); ok {
-		content, err := readFileStart(path)
+		content, err := textfile.Read(path, maxHookRead)
 		if err != nil {
 			return nil, usageErrorf("--post: %w", err)
 		}
@@ -56,16 +56,6 @@ func parsePostURL(text string) (*url.URL, error) {
 
 // maxHookRead is how much is read of a state file, a file with a URL, or the answer to a post.
 const maxHookRead = 64 << 10
-
-// readFileStart reads at most maxHookRead bytes of a file.
-func readFileStart(path string) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, maxHookRead))
-}
 
 // postRefusal is an answer whose status is not 2xx. The body is left out: it may quote the URL.
 type postRefusal struct {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/textfile"
 )
 
 const watchStateFormat = 1
@@ -73,7 +74,7 @@ func openWatchState(path, filter string) (*watchStateFile, error) {
 }
 
 func (s *watchStateFile) readState(filter string) error {
-	content, err := readFileStart(s.path)
+	content, err := textfile.Read(s.path, maxHookRead)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		s.watchState = watchState{Format: watchStateFormat, Filter: filter}

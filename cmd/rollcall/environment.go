@@ -1,0 +1,80 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+const variablePrefix = "ROLLCALL_"
+
+// clientVariables are read by client commands, or set by rollcall run and rollcall watch for
+// the commands that they start.
+var clientVariables = []string{
+	"ADDR", "CACERT", "NS", "OUTPUT", "TIMEOUT", "TOKEN", "TOKEN_FILE",
+	"ID", "EPOCH", "EVENT_ID", "EVENT_SERVICE", "EVENT_TEXT", "EVENT_TYPE",
+}
+
+// serviceLink matches the variables, as NAME=VALUE, that Kubernetes sets in every pod for a
+// service whose name begins with rollcall.
+var serviceLink = regexp.MustCompile(`^\w+_(SERVICE_(HOST|PORT(_\w+)?)=|PORT_\d+_(TCP|UDP|SCTP)(_PROTO|_PORT|_ADDR)?=|PORT=(tcp|udp|sctp)://)`)
+
+// warnOfMistypedVariables warns the user of a client command. A node logs its own warnings.
+func warnOfMistypedVariables(cmd *cobra.Command, _ []string) {
+	if cmd.Hidden || cmd.Flags().Lookup("log-format") != nil {
+		return
+	}
+	for _, warning := range variableWarnings(false) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "rollcall:", warning)
+	}
+}
+
+// variableWarnings returns a warning for each ROLLCALL_ variable that nothing reads. Unless
+// all is set it omits names that resemble no known one, since scripts around a client may
+// have variables of their own. No warning quotes a value, which may be a secret.
+func variableWarnings(all bool) (warnings []string) {
+	known := knownVariables()
+	for _, entry := range os.Environ() {
+		variable, value, _ := strings.Cut(entry, "=")
+		name, ours := strings.CutPrefix(variable, variablePrefix)
+		if !ours || value == "" || slices.Contains(known, name) || serviceLink.MatchString(entry) {
+			continue
+		}
+		advice := "rollcall server --help lists the settings"
+		switch similar := similarNames(name, known); {
+		case name == "SECRET":
+			advice = "save the secret in a file, and name that file in ROLLCALL_SECRET_FILE"
+		case len(similar) > 0:
+			advice = "did you mean " + variablePrefix + strings.Join(similar, " or "+variablePrefix) + "?"
+		case !all:
+			continue
+		}
+		warnings = append(warnings, fmt.Sprintf("the environment variable %s is ignored: %s", printable(variable), advice))
+	}
+	return warnings
+}
+
+// knownVariables returns the names of all variables, without their prefix.
+func knownVariables() []string {
+	known := append([]string{"CONFIG"}, clientVariables...)
+	newServerCmd().Flags().VisitAll(func(f *pflag.Flag) {
+		if isSetting(f.Name) {
+			known = append(known, strings.TrimPrefix(environmentName(f.Name), variablePrefix))
+		}
+	})
+	return known
+}
+
+// similarNames picks the known names that cobra would suggest for a mistyped command.
+func similarNames(name string, known []string) []string {
+	parent := cobra.Command{SuggestionsMinimumDistance: min(2, (len(name)+1)/3)}
+	for _, candidate := range known {
+		parent.AddCommand(&cobra.Command{Use: candidate, Run: func(*cobra.Command, []string) {}})
+	}
+	return parent.SuggestionsFor(name)
+}
