@@ -54,6 +54,10 @@ test: ## every test that needs nothing but Go
 race: ## the same under the race detector; RACED= are the packages
 	TMPDIR=$(SCRATCH) CGO_ENABLED=1 $(GO) test -race $(RACED)
 
+.PHONY: flakes
+flakes: ## repeat the tests, shuffled and beside busy loops: ROUNDS (5), BUSY (one per CPU), TESTS (./...; also flags of go test)
+	TMPDIR=$(SCRATCH) GO='$(GO)' .ci/flakes $(or $(ROUNDS),5) $(or $(BUSY),$$(getconf _NPROCESSORS_ONLN)) $(or $(TESTS),./...)
+
 .PHONY: scratch
 scratch:
 	@echo $(SCRATCH)
@@ -126,6 +130,7 @@ fuzz: ## every fuzz target for FUZZTIME, FUZZJOBS packages at once
 
 .PHONY: torture
 torture: build ## all that breaks it on purpose, at length, as root: SEEDS, HOURS, CUTS, SEED, FUZZTIME; the nemesis in pairs for DURATION (30m)
+	$(MAKE) flakes
 	$(MAKE) sim
 	$(MAKE) virtual
 	$(MAKE) planted
