@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -33,8 +34,8 @@ func httpsConfig(get func(*tls.ClientHelloInfo) (*tls.Certificate, error)) *tls.
 
 // HTTPConfig returns the TLS configuration of the HTTP port. Each certificate names
 // localhost, the loopback addresses, names, the name that the client asks for, and the
-// address that it came to. An entry of names may have a port; one that is neither a host
-// name nor an address is ignored.
+// address that it came to. An entry of names may have a scheme and a port; one that is
+// neither a host name nor an address is ignored.
 func (k *Keys) HTTPConfig(names []string) *tls.Config {
 	return httpsConfig(newHTTPSigner(k, names).certificateFor)
 }
@@ -100,9 +101,16 @@ func (s *httpSigner) signHosts(extra extraHosts) (*tls.Certificate, error) {
 	return certificate, nil
 }
 
-// normalizeHost returns the address or DNS name of host[:port] as a certificate has it,
+// normalizeHost returns the address or DNS name of host[:port] or a URL as a certificate has it,
 // or "" for anything else, such as a wildcard. Names of containers may have underscores.
 func normalizeHost(text string) string {
+	if text = strings.TrimSpace(text); strings.Contains(text, "/") {
+		u, err := url.Parse(text)
+		if err != nil || u.Scheme != "http" && u.Scheme != "https" {
+			return ""
+		}
+		text = u.Host
+	}
 	if host, _, err := net.SplitHostPort(text); err == nil {
 		text = host
 	}
@@ -177,6 +185,49 @@ func OwnCertificate(certFile, keyFile string, log *slog.Logger) (*tls.Config, er
 	}
 	o.warnIfInvalid()
 	return httpsConfig(o.certificateFor), nil
+}
+
+// Expiry returns when the current certificate of own, a result of OwnCertificate, expires.
+func Expiry(own *tls.Config) time.Time {
+	certificate, _ := own.GetCertificate(nil) // never fails
+	return certificate.Leaf.NotAfter
+}
+
+// WithFallback returns a configuration that serves own, a result of OwnCertificate, where
+// its certificate matches, and derived elsewhere. derived may be nil.
+//
+// A client that dials an IP address sends no name, and behind NAT the local address is not
+// the one that it dialed. So a certificate that names any address is presumed to match,
+// unless the connection arrives on loopback or on an address in direct.
+func WithFallback(own, derived *tls.Config, direct []string) *tls.Config {
+	if derived == nil {
+		return own
+	}
+	return httpsConfig(func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+		certificate, err := own.GetCertificate(hello)
+		if err != nil || matchesHello(certificate.Leaf, hello, direct) {
+			return certificate, err
+		}
+		return derived.GetCertificate(hello)
+	})
+}
+
+func matchesHello(leaf *x509.Certificate, hello *tls.ClientHelloInfo, direct []string) bool {
+	if len(leaf.DNSNames)+len(leaf.IPAddresses) == 0 { // curl and nginx accept the common name then
+		name := leaf.Subject.CommonName
+		leaf = &x509.Certificate{DNSNames: []string{name}}
+		if ip := net.ParseIP(name); ip != nil {
+			leaf.IPAddresses = []net.IP{ip}
+		}
+	}
+	if hello.ServerName != "" {
+		return leaf.VerifyHostname(hello.ServerName) == nil
+	}
+	local := normalizeHost(hello.Conn.LocalAddr().String())
+	if net.ParseIP(local).IsLoopback() || slices.ContainsFunc(direct, func(host string) bool { return normalizeHost(host) == local }) {
+		return leaf.VerifyHostname(local) == nil
+	}
+	return len(leaf.IPAddresses) > 0
 }
 
 // ownCertificate serves the certificate in a pair of files.

@@ -165,6 +165,16 @@ func (k *Keys) CAPEM() []byte {
 // Pin returns the pin of the signing CA.
 func (k *Keys) Pin() wire.Pin { return wire.PinOf(k.cas[0]) }
 
+// OldPins returns the pins of the CAs that do not sign.
+func (k *Keys) OldPins() (pins []wire.Pin) {
+	for _, ca := range k.cas[1:] {
+		if pin := wire.PinOf(ca); pin != k.Pin() {
+			pins = append(pins, pin)
+		}
+	}
+	return pins
+}
+
 // AdminTokens returns the admin token of each secret, in the order of the file. Each pins
 // the CA of its own secret, so its text does not depend on the other secrets.
 func (k *Keys) AdminTokens() []wire.Credential {
