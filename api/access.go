@@ -42,9 +42,13 @@ type AccessConfig struct {
 	FirstTokens [][32]byte   // hashes of the admin tokens that are derived from the node's secrets
 	Pin         wire.Pin     // of the signing CA, for the text of new tokens
 	Audit       *slog.Logger // the audit log; discarded when nil
+
+	OldPins []wire.Pin // of the CAs that are trusted but do not sign
+	// CertificateExpiry returns when the user's own TLS certificate expires; nil without one.
+	CertificateExpiry func() time.Time
 }
 
-// caller is the client that has sent a request. It is the zero value under AccessOpen.
+// caller is the client that has sent a request. It has no token under AccessOpen.
 type caller struct {
 	token     *knownToken // nil without a token
 	address   netip.Addr  // of the connection; headers of proxies are not trusted
@@ -71,13 +75,14 @@ func clientAddress(remote string) netip.Addr {
 // error is a *wire.Problem. It may wait for a leader. PermissionRenewBatch covers no ids:
 // ask for PermissionRenew for each lease.
 func (s *Server) Authorize(ctx context.Context, from netip.Addr, token, permission, ns, id string) (tokenID string, err error) {
-	return s.authorizeToken(ctx, caller{address: from.Unmap()}, token, permission, ns, id)
+	who, err := s.authorizeToken(ctx, caller{address: from.Unmap()}, token, permission, ns, id)
+	return who.tokenID(), err
 }
 
 // authorizeToken is Authorize for a caller whose connection is known.
-func (s *Server) authorizeToken(ctx context.Context, who caller, token, permission, ns, id string) (tokenID string, err error) {
+func (s *Server) authorizeToken(ctx context.Context, who caller, token, permission, ns, id string) (admitted caller, err error) {
 	if s.access.Mode == AccessOpen {
-		return "", nil
+		return who, nil
 	}
 	if token != "" {
 		who, err = s.authenticate(ctx, who, token)
@@ -89,9 +94,9 @@ func (s *Server) authorizeToken(ctx context.Context, who caller, token, permissi
 		err = s.authorize(who, operation{permission: permission}, ns, id)
 	}
 	if err != nil {
-		return "", s.problemOf(err, asked{method: http.MethodGet})
+		return caller{}, s.problemOf(err, asked{method: http.MethodGet})
 	}
-	return who.tokenID(), nil
+	return who, nil
 }
 
 // commandPermissions are the permissions that serve only to commit commands.
@@ -254,11 +259,11 @@ type hotAccess struct {
 // does not allocate, and looks at the replica only every tokenCheckAge. It never waits for a leader
 // and records no refusal: when it returns false, package http answers the request.
 func (s *Server) admitHot(a *hotAccess, remote net.Addr, encrypted bool, kind hotKind, authorization []byte, ns, id string) bool {
-	if s.access.Mode == AccessOpen {
-		return true
-	}
 	if !a.hasAddress {
 		a.who, a.hasAddress = caller{address: clientAddress(remote.String()), plainText: !encrypted}, true
+	}
+	if s.access.Mode == AccessOpen {
+		return true
 	}
 	// In constant time, because the clients behind a proxy share connections.
 	if subtle.ConstantTimeCompare(authorization, a.header) != 1 {
@@ -289,7 +294,10 @@ func containsToken(text string) bool {
 
 // getAccess tells callers who they are and what they may do.
 func (s *Server) getAccess(_ context.Context, r *request) (answer, error) {
-	body := wire.Access{Mode: s.access.Mode.String(), Permissions: r.caller.usablePermissions()}
+	body := wire.Access{Mode: s.access.Mode.String(), Permissions: r.caller.usablePermissions(), Rotating: len(s.access.OldPins) > 0}
+	if expiry := s.access.CertificateExpiry; expiry != nil {
+		body.TLSCertExpiresAt = wire.Time(expiry().UnixMilli())
+	}
 	if t := r.caller.token; t != nil {
 		body.Token = new(showToken(&t.Token, time.Now()))
 	}

@@ -28,6 +28,7 @@ const (
 type knownToken struct {
 	registry.Token // never changes; checked tells of a later revocation
 	checked        atomic.Pointer[tokenCheck]
+	oldPin         bool // the client's text of the token has one of AccessConfig.OldPins
 }
 
 // tokenCheck is the result of a look at the replica.
@@ -39,20 +40,26 @@ type tokenCheck struct {
 // knownTokens holds the tokens that clients have shown. A wrong token never gets in.
 type knownTokens struct {
 	mu     sync.Mutex // guards byHash
-	byHash map[[32]byte]*knownToken
+	byHash map[tokenKey]*knownToken
 }
 
-// share returns the one knownToken for a stored token.
-func (k *knownTokens) share(stored *registry.Token) *knownToken {
+type tokenKey struct {
+	hash   [32]byte
+	oldPin bool
+}
+
+// share returns the one knownToken for a stored token with or without an old pin.
+func (k *knownTokens) share(stored *registry.Token, oldPin bool) *knownToken {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	t := k.byHash[stored.Hash]
+	key := tokenKey{stored.Hash, oldPin}
+	t := k.byHash[key]
 	if t == nil {
 		if k.byHash == nil || len(k.byHash) >= maxKnownTokens {
-			k.byHash = make(map[[32]byte]*knownToken)
+			k.byHash = make(map[tokenKey]*knownToken)
 		}
-		t = &knownToken{Token: *stored}
-		k.byHash[stored.Hash] = t
+		t = &knownToken{Token: *stored, oldPin: oldPin}
+		k.byHash[key] = t
 	}
 	return t
 }
@@ -93,7 +100,7 @@ func (s *Server) findToken(text string) (t *knownToken, mayBeNew bool) {
 	if reason == wire.ReasonUnknownToken {
 		return nil, stored.ID == ""
 	}
-	t = s.knownTokens.share(&stored)
+	t = s.knownTokens.share(&stored, slices.Contains(s.access.OldPins, credential.Pin))
 	t.checked.Store(&tokenCheck{now, reason})
 	return t, false
 }
@@ -327,12 +334,29 @@ func (s *Server) sweepTokens() {
 	}
 }
 
+// trackStream combines noteStream and, if the caller has a token, onTokenEnd. The caller
+// must call stop, and may do so more than once.
+func (s *Server) trackStream(who caller, end func(error)) (stop func()) {
+	stopUse := func() {}
+	if who.token != nil {
+		stopUse = s.onTokenEnd(who, end)
+	}
+	if !s.isUnsecured(who) && !who.hasOldPin() {
+		return stopUse
+	}
+	s.noteStream(who, 1)
+	return sync.OnceFunc(func() {
+		stopUse()
+		s.noteStream(who, -1)
+	})
+}
+
 // tokenContext returns a context that ends with the caller's token, and has the problem as
 // its cause. The caller must call stop.
 func (s *Server) tokenContext(who caller) (ctx context.Context, stop func()) {
 	if who.token == nil {
-		return context.Background(), func() {}
+		return context.Background(), s.trackStream(who, nil)
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())
-	return ctx, s.onTokenEnd(who, cancel)
+	return ctx, s.trackStream(who, cancel)
 }

@@ -61,7 +61,24 @@ func (s *Server) AuthorizeRequest(ctx context.Context, r *http.Request, token, p
 	}
 	token, _ = s.bearerToken("Bearer " + token)
 	who := caller{address: clientAddress(r.RemoteAddr), plainText: !isEncrypted(r)}
-	return s.authorizeToken(ctx, who, token, permission, ns, id)
+	who, err = s.authorizeToken(ctx, who, token, permission, ns, id)
+	if err == nil && r.Method == http.MethodGet && r.Context().Done() != nil && (s.isUnsecured(who) || who.hasOldPin()) {
+		s.noteStream(who, 1) // a blocking query may outlast unsecuredAge
+		context.AfterFunc(r.Context(), func() { s.noteStream(who, -1) })
+	}
+	return who.tokenID(), err
+}
+
+// AuditRequest writes to the audit log that a request which AuthorizeRequest admitted has
+// ended or drained a lease, unless the lease is known to be the caller's own. err is the
+// result of the action, and attrs are pairs of keys and values.
+func (s *Server) AuditRequest(r *http.Request, token, action, ns, id string, err error, attrs ...any) {
+	who := caller{address: clientAddress(r.RemoteAddr)}
+	if s.access.Mode != AccessOpen {
+		token, _ = s.bearerToken("Bearer " + token)
+		who.token, _ = s.findToken(token)
+	}
+	s.auditLease(who, action, ns, id, 0, err, attrs...)
 }
 
 // closingText returns a whole answer 400 in plain text, after which the connection is closed.

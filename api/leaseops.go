@@ -28,6 +28,7 @@ func makeID(ns, key string) string {
 // newLease is the part of a registration that each transport has in a place of its
 // own: in the path and the headers of a request, or among the members of a frame.
 type newLease struct {
+	who        caller
 	ns, id     string
 	key        string // the Idempotency-Key
 	onlyAbsent bool   // an id that is alive is not taken over
@@ -49,6 +50,7 @@ func (s *Server) registerLease(ctx context.Context, l *newLease, f *fields) (gra
 	}
 	cmd.NS, cmd.ID, cmd.Key, cmd.IfAbsent = l.ns, l.id, l.key, l.onlyAbsent
 	result, err := s.commit(ctx, cmd)
+	s.auditGrant(l.who, cmd, &result, err)
 	if err != nil {
 		return grant, false, err
 	}
@@ -72,8 +74,8 @@ func (s *Server) updateLease(ctx context.Context, who caller, ns, id string, f *
 	if err == nil {
 		err = refused(&result, ns, id, patch.Epoch)
 	}
-	if patch.State != nil && who.mayDrain() {
-		s.auditAction(who, "drain", err, "ns", ns, "id", id, "state", patch.State.String())
+	if patch.State != nil {
+		s.auditLease(who, "drain", ns, id, patch.Epoch, err, "state", patch.State.String())
 	}
 	if err != nil {
 		return wire.Lease{}, err
@@ -85,9 +87,11 @@ func (s *Server) updateLease(ctx context.Context, who caller, ns, id string, f *
 	return shown, nil
 }
 
-// leaveLease ends a lease for its holder, who names the epoch.
-func (s *Server) leaveLease(ctx context.Context, ns, id string, epoch uint64) (*wire.Certificate, error) {
-	return s.endLease(ctx, &registry.Leave{NS: ns, ID: id, Epoch: epoch}, ns, id, epoch)
+// leaveLease ends the lease with an epoch.
+func (s *Server) leaveLease(ctx context.Context, who caller, ns, id string, epoch uint64) (*wire.Certificate, error) {
+	ended, err := s.endLease(ctx, &registry.Leave{NS: ns, ID: id, Epoch: epoch}, ns, id, epoch)
+	s.auditLease(who, "leave", ns, id, epoch, err)
+	return ended, err
 }
 
 // evictLease ends a lease for an operator, whichever epoch lives.

@@ -48,7 +48,7 @@ func (s *Server) registerWithKey(ctx context.Context, r *request, id, key string
 	if err != nil {
 		return answer{}, err
 	}
-	grant, created, err := s.registerLease(ctx, &newLease{ns: r.ns, id: id, key: key, onlyAbsent: onlyAbsent}, f)
+	grant, created, err := s.registerLease(ctx, &newLease{who: r.auditedCaller(), ns: r.ns, id: id, key: key, onlyAbsent: onlyAbsent}, f)
 	if err != nil {
 		return answer{}, err
 	}
@@ -90,7 +90,7 @@ func (s *Server) patchLease(ctx context.Context, r *request) (answer, error) {
 	if err != nil {
 		return answer{}, err
 	}
-	lease, err := s.updateLease(ctx, r.caller, r.ns, r.param, f)
+	lease, err := s.updateLease(ctx, r.auditedCaller(), r.ns, r.param, f)
 	return answer{status: http.StatusOK, body: lease}, err
 }
 
@@ -105,7 +105,7 @@ func (s *Server) deleteLease(ctx context.Context, r *request) (answer, error) {
 		certificate, err = s.evictLease(ctx, r.caller, r.ns, r.param)
 		s.audit(r, "evict", err, "ns", r.ns, "id", r.param)
 	} else {
-		certificate, err = s.leaveLease(ctx, r.ns, r.param, epoch)
+		certificate, err = s.leaveLease(ctx, r.auditedCaller(), r.ns, r.param, epoch)
 	}
 	return answer{status: http.StatusOK, body: certificate}, err
 }

@@ -97,6 +97,9 @@ type Token struct {
 	CreatedBy  string   `json:"created_by,omitempty"` // id of the token that created it
 	ExpiresAt  Time     `json:"expires_at,omitempty"`
 	RevokedAt  Time     `json:"revoked_at,omitempty"`
+	// Warning is set only in the response to a revocation that leaves the cluster without a
+	// lasting admin token.
+	Warning string `json:"warning,omitempty"`
 }
 
 // Tokens is the answer to GET /v1/tokens.
@@ -109,6 +112,9 @@ type Access struct {
 	Mode        string   `json:"mode"`
 	Token       *Token   `json:"token,omitempty"` // nil without a token
 	Permissions []string `json:"permissions"`
+
+	Rotating         bool `json:"rotating,omitempty"`            // the node has more than one secret
+	TLSCertExpiresAt Time `json:"tls_cert_expires_at,omitempty"` // of the node's --tls-cert
 }
 
 // UnsecuredClients is the answer to GET /v1/access/unsecured: the clients that this node
@@ -116,16 +122,23 @@ type Access struct {
 type UnsecuredClients struct {
 	Clients   []UnsecuredClient `json:"clients"`
 	Truncated bool              `json:"truncated,omitempty"` // there are more than the node keeps
+
+	// OldPins lists the clients whose tokens pin a secret of the node other than the signing one.
+	OldPins          []UnsecuredClient `json:"old_pins,omitempty"`
+	OldPinsTruncated bool              `json:"old_pins_truncated,omitempty"`
 }
 
-// UnsecuredClient is an address from which requests come in plain text or without a token.
+// UnsecuredClient is an address from which requests come in plain text, without a token, or
+// with an old pin.
 type UnsecuredClient struct {
 	Address   string `json:"address"`
 	ID        string `json:"id,omitempty"` // of the last lease or mailbox that it named
 	PlainText bool   `json:"plain_text"`
 	NoToken   bool   `json:"no_token"`
 	Requests  uint64 `json:"requests"`
-	LastAt    Time   `json:"last_at"`
+	LastAt    Time   `json:"last_at"`            // the present while a stream is open
+	Streams   int    `json:"streams,omitempty"`  // open watches, sessions and blocking queries
+	TokenID   string `json:"token_id,omitempty"` // only in OldPins
 }
 
 // Pin identifies a cluster's CA: the first 160 bits of the SHA-256 of its public key. The

@@ -1,0 +1,82 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/registry"
+)
+
+// maxRecentGrants is the capacity of recentGrants.
+const maxRecentGrants = 1 << 16
+
+// recentGrants remembers which tokens registered the latest leases at this node, which keeps
+// routine releases out of the audit log. Forgetting a grant costs only an extra record.
+type recentGrants struct {
+	mu    sync.Mutex             // guards slots
+	slots map[uint64]recentGrant // by epoch modulo maxRecentGrants
+}
+
+type recentGrant struct {
+	epoch   uint64
+	tokenID string
+}
+
+func (g *recentGrants) add(epoch uint64, tokenID string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.slots == nil {
+		g.slots = make(map[uint64]recentGrant)
+	}
+	g.slots[epoch%maxRecentGrants] = recentGrant{epoch, tokenID}
+}
+
+func (g *recentGrants) has(epoch uint64, tokenID string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.slots[epoch%maxRecentGrants] == recentGrant{epoch, tokenID}
+}
+
+// isPrivileged reports whether the caller has an operator's rights over leases.
+func (c caller) isPrivileged() bool { return c.token == nil || c.mayDrain() }
+
+// auditLease records an action that ends or drains a lease, unless the lease is known to
+// belong to an unprivileged caller. Naming the epoch proves nothing: every reader sees it.
+// epoch is 0 if it is unknown.
+func (s *Server) auditLease(who caller, action, ns, id string, epoch uint64, err error, attrs ...any) {
+	if !s.access.Audit.Enabled(context.Background(), slog.LevelWarn) {
+		return
+	}
+	if !who.isPrivileged() && (slices.Contains(who.token.IDs, id) || s.recentGrants.has(epoch, who.token.ID)) {
+		return
+	}
+	if epoch != 0 {
+		attrs = append(attrs, "epoch", epoch)
+	}
+	s.auditAction(who, action, err, append([]any{"ns", ns, "id", id}, attrs...)...)
+}
+
+// auditGrant records a registration that replaced a live lease, or that failed with err and
+// may still replace one.
+func (s *Server) auditGrant(who caller, g *registry.Grant, result *registry.Result, err error) {
+	var replaced uint64
+	switch {
+	case err == nil && result.Code == registry.OK:
+		replaced = result.ReplacedEpoch
+		if !who.isPrivileged() {
+			s.recentGrants.add(result.Lease.Epoch, who.token.ID)
+		}
+	case err != nil && !g.IfAbsent && !errors.Is(err, ErrOverloaded):
+		s.node.View(func(r *registry.Replica, _ time.Duration) {
+			l, _ := r.Lease(g.NS, g.ID)
+			replaced = l.Epoch
+		})
+	}
+	if replaced != 0 {
+		s.auditLease(who, "replace", g.NS, g.ID, replaced, err)
+	}
+}
