@@ -72,7 +72,9 @@ func (s *Server) deleteToken(ctx context.Context, r *request) (answer, error) {
 		return answer{}, err
 	}
 	t, kept := registry.Token{}, true
+	var all []registry.Token
 	s.node.View(func(replica *registry.Replica, _ time.Duration) {
+		all = append(replica.Tokens(), s.describeFirstToken(replica))
 		if cmd.ID == wire.FirstTokenID {
 			t = s.describeFirstToken(replica)
 		} else {
@@ -82,7 +84,38 @@ func (s *Server) deleteToken(ctx context.Context, r *request) (answer, error) {
 	if !kept { // it has given way to a new token already
 		return answer{}, tokenCommandError(registry.NotFound, cmd.ID)
 	}
-	return answer{status: http.StatusOK, body: showToken(&t, time.Now())}, nil
+	shown := showToken(&t, time.Now())
+	if managesTokens(&t) {
+		shown.Warning = lockoutWarning(all, time.Now())
+	}
+	if shown.Warning != "" {
+		s.log.Warn("an admin token was revoked", "token", t.ID, "warning", shown.Warning)
+	}
+	return answer{status: http.StatusOK, body: shown}, nil
+}
+
+func managesTokens(t *registry.Token) bool {
+	return t.Role == wire.RoleAdmin && len(t.Namespaces)+len(t.IDs) == 0
+}
+
+// lockoutWarning returns a warning unless one of the tokens can manage tokens indefinitely.
+func lockoutWarning(tokens []registry.Token, now time.Time) string {
+	var until int64
+	for i := range tokens {
+		if t := &tokens[i]; managesTokens(t) && t.RevokedAt == 0 {
+			if t.ExpiresAt == 0 {
+				return ""
+			}
+			until = max(until, t.ExpiresAt)
+		}
+	}
+	if until > now.UnixMilli() {
+		return "the last admin token expires at " + time.UnixMilli(until).UTC().Format(time.RFC3339) +
+			": create another before then with rollcall token create --role admin"
+	}
+	return "the last admin token is revoked, so no token can manage tokens, backups or nodes: " +
+		"run rollcall secret new > new.secret, append that file to the secret file of every node, and restart them one by one; " +
+		"rollcall secret show admin-token --secret-file new.secret prints the new admin token"
 }
 
 // beginTokenRequest keeps the answer out of caches, and refuses the request on a node without

@@ -160,10 +160,14 @@ func newTokenRevokeCmd() *cobra.Command {
 				return err
 			}
 			body, _, err := r.sendRequest(cmd.Context(), clientRequest{method: http.MethodDelete, path: wire.PathTokens + "/" + id})
+			if revoked, _ := decodeAnswer[wire.Token](body); revoked != nil && revoked.Warning != "" {
+				fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: warning:", printable(revoked.Warning))
+			}
 			return c.printDone(cmd, body, err, "Token %s is revoked.\n", id)
 		})
 	cmd.Long = cmd.Short + ". ID is what rollcall token list shows.\n\n" +
-		"The id " + wire.FirstTokenID + " is the admin token that is derived from the secret. It can be revoked once another admin token exists."
+		"The id " + wire.FirstTokenID + " is the admin token that is derived from the secret. It can be revoked once another admin token exists.\n" +
+		"Revoking the last admin token succeeds with a warning; only a new secret on the nodes brings another."
 	cmd.ValidArgsFunction = completeFirst(completeTokens)
 	return cmd
 }
