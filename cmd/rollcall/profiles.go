@@ -8,6 +8,8 @@ import (
 	"net/http/pprof"
 	"runtime"
 	"time"
+
+	"github.com/rollcall/rollcall/api"
 )
 
 const (
@@ -18,7 +20,8 @@ const (
 
 // profileServer serves Go's profiles (net/http/pprof) on a port of its own. Only
 // this machine may reach it: profiles show what is in memory, and taking an
-// execution trace slows the node down.
+// execution trace slows the node down. It checks Host, since a web page can reach
+// loopback by DNS rebinding.
 type profileServer struct {
 	server   *http.Server
 	listener net.Listener
@@ -42,7 +45,7 @@ func listenForProfiles(addr string) (*profileServer, error) {
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	return &profileServer{&http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}, listener}, nil
+	return &profileServer{&http.Server{Handler: api.GuardHandler(mux), ReadHeaderTimeout: 5 * time.Second}, listener}, nil
 }
 
 // serve serves profiles until ctx is done. Meanwhile the runtime samples where
