@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"maps"
+	"net/http/httptrace"
 	"slices"
 	"strings"
 	"time"
@@ -25,12 +27,16 @@ const adviceOperatorToken = "run doctor with a token of the role operator or adm
 // queryAccess asks the node what it makes of the token, and which clients are not secured
 // yet. Older nodes and some proxies do not answer that; v.access stays nil then.
 func (v *endpointReport) queryAccess(ctx context.Context, r *clusterClient) {
-	access, err := r.Access(ctx)
+	access, err := r.Access(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(info httptrace.GotConnInfo) {
+		if conn, ok := info.Conn.(*tls.Conn); ok {
+			v.tlsExpiry = wire.Time(conn.ConnectionState().PeerCertificates[0].NotAfter.UnixMilli())
+		}
+	}}))
 	if err != nil {
 		return
 	}
 	v.access = &access
-	if access.Mode == wire.AccessOptional {
+	if access.Mode == wire.AccessOptional || access.Rotating {
 		v.unsecured, v.unlisted = r.UnsecuredClients(ctx)
 	}
 }
@@ -51,7 +57,7 @@ func (v *endpointReport) checkRefusal(r *refusal) finding {
 	return finding{verdictFail, r.check, found, r.advice}
 }
 
-// checkSecurity checks the secrets of the nodes, doctor's own token, and the clients.
+// checkSecurity checks the secrets and certificates of the nodes, doctor's own token, and the clients.
 func (e *examination) checkSecurity() []finding {
 	var (
 		token   *wire.Token
@@ -67,15 +73,47 @@ func (e *examination) checkSecurity() []finding {
 		if v.access.Token != nil {
 			token = v.access.Token
 		}
-		if v.access.Mode == wire.AccessOptional {
+		if v.access.Mode == wire.AccessOptional || v.unlisted != nil {
 			clients = append(clients, v.checkClients()...)
+		}
+		if v.access.Rotating && v.unlisted == nil {
+			clients = append(clients, v.checkPins()...)
 		}
 	}
 	out := checkModes(byMode)
 	if token != nil {
 		out = append(out, checkToken(token))
 	}
-	return append(out, clients...)
+	return slices.Concat(out, e.checkCertificates(), clients)
+}
+
+// checkCertificates checks the --tls-cert of each node, which doctor's own connection may not
+// have used, and any other certificate that an endpoint presented, such as a proxy's.
+func (e *examination) checkCertificates() (out []finding) {
+	for _, v := range e.reports {
+		var own wire.Time
+		if v.access != nil {
+			own = v.access.TLSCertExpiresAt
+		}
+		if own != 0 && e.nodes[v.node] == v {
+			out = append(out, checkCertificate("the certificate of "+v.node+" (--tls-cert)", own))
+		}
+		if v.tlsExpiry != 0 && v.tlsExpiry != own && time.Until(v.tlsExpiry.Time()) < warnOfExpiryWithin {
+			out = append(out, checkCertificate("the certificate at "+v.addr, v.tlsExpiry))
+		}
+	}
+	return out
+}
+
+func checkCertificate(name string, expiry wire.Time) finding {
+	const advice = "renew it; a node reloads --tls-cert and --tls-key without a restart"
+	switch left := time.Until(expiry.Time()); {
+	case left < 0:
+		return finding{verdictFail, "tls", name + " expired at " + formatMinute(expiry), advice}
+	case left < warnOfExpiryWithin:
+		return finding{verdictWarn, "tls", name + " expires soon, at " + formatMinute(expiry), advice}
+	}
+	return finding{verdictOK, "tls", name + " expires at " + formatMinute(expiry), ""}
 }
 
 // checkModes judges the names of the nodes, which are grouped by their wire.Access.Mode.
@@ -113,7 +151,7 @@ func checkToken(token *wire.Token) finding {
 }
 
 // checkClients names the clients that the node would refuse with --secret-mode require.
-func (v *endpointReport) checkClients() (out []finding) {
+func (v *endpointReport) checkClients() []finding {
 	clients := v.unsecured.Clients
 	switch {
 	case clientsdk.IsDenied(v.unlisted):
@@ -123,13 +161,28 @@ func (v *endpointReport) checkClients() (out []finding) {
 	case len(clients) == 0:
 		return []finding{{verdictOK, "clients", "all recent clients of " + v.node + " came with TLS and a token", ""}}
 	}
+	return v.listClients("clients", clients, v.unsecured.Truncated, "restart these clients with https and a token: --secret-mode require refuses them")
+}
+
+// checkPins names the clients that would stop trusting the node if it kept only its first secret.
+func (v *endpointReport) checkPins() []finding {
+	if len(v.unsecured.OldPins) == 0 {
+		return []finding{{verdictOK, "pins", "no recent client of " + v.node + " pins another secret than the first in its file", ""}}
+	}
+	return v.listClients("pins", v.unsecured.OldPins, v.unsecured.OldPinsTruncated,
+		"keep the old secret until the new one is first in every node's file and these tokens pin it: "+
+			"rollcall token repin, or rollcall secret show admin-token for the token "+wire.FirstTokenID)
+}
+
+// listClients returns warnings for a list that is not empty.
+func (v *endpointReport) listClients(check string, clients []wire.UnsecuredClient, truncated bool, advice string) (out []finding) {
 	for _, client := range clients[:min(len(clients), maxNamedClients)] {
-		out = append(out, finding{verdictWarn, "clients", v.describeClient(client), ""})
+		out = append(out, finding{verdictWarn, check, v.describeClient(client), ""})
 	}
-	if len(clients) > maxNamedClients || v.unsecured.Truncated {
-		out = append(out, finding{verdictWarn, "clients", fmt.Sprintf("%s has more such clients: see GET %s", v.node, wire.PathUnsecured), ""})
+	if len(clients) > maxNamedClients || truncated {
+		out = append(out, finding{verdictWarn, check, fmt.Sprintf("%s has more such clients: see GET %s", v.node, wire.PathUnsecured), ""})
 	}
-	out[len(out)-1].Do = "restart these clients with https and a token: --secret-mode require refuses them"
+	out[len(out)-1].Do = advice
 	return out
 }
 
@@ -144,6 +197,12 @@ func (v *endpointReport) describeClient(client wire.UnsecuredClient) string {
 	}
 	if client.NoToken {
 		how = append(how, "without a token")
+	}
+	if client.TokenID != "" {
+		how = append(how, "with an old pin in token "+client.TokenID)
+	}
+	if client.Streams > 0 {
+		return fmt.Sprintf("%s is connected to %s %s: %s", who, v.node, strings.Join(how, " and "), formatCount(uint64(client.Streams), "open stream"))
 	}
 	ago := max(0, time.Since(client.LastAt.Time())+v.skew).Round(time.Second)
 	return fmt.Sprintf("%s came to %s %s: %s, the last %s ago", who, v.node, strings.Join(how, " and "), formatCount(client.Requests, "request"), formatDuration(ago))
