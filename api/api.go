@@ -31,7 +31,6 @@ import (
 	"log/slog"
 	"math"
 	"net/http"
-	"net/netip"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -143,8 +142,11 @@ type Server struct {
 	tokenUses   tokenUses
 	catchUps    catchUps
 	refusalLogs map[string]*refusalLog
-	unsecured   unsecuredClients
+	unsecured   clientList
+	oldPins     clientList
 	watchQuota  watchQuota
+
+	recentGrants recentGrants
 
 	snapshots *snapshots
 	bodies    *bodies
@@ -207,7 +209,7 @@ func New(c Config) (*Server, error) {
 
 		access: c.Access, rates: newRateLimits(c.Rates), refusalLogs: newRefusalLogs(m), lobby: newLobby(),
 		catchUps:   catchUps{turn: make(chan struct{}, 1)},
-		unsecured:  unsecuredClients{byAddress: make(map[netip.Addr]*wire.UnsecuredClient)},
+		oldPins:    clientList{byToken: true},
 		watchQuota: watchQuota{limit: c.Limits.NamespaceWatches, open: make(map[string]int)},
 	}
 	s.snapshots, s.targets = newSnapshots(s), newTargetLists()

@@ -61,14 +61,20 @@ func (g gate) refuse(r *http.Request) *wire.Problem {
 	return nil
 }
 
-// admits tells whether pages of an Origin may send this request.
+// admits tells whether pages of an Origin may send this request. Sec-Fetch-Site, which no
+// page can set, replaces the comparison with Host: the browser knows the URL that it asked
+// for, whereas a proxy may have rewritten Host.
 func (g gate) admits(origin string, r *http.Request) bool {
+	site := strings.Join(r.Header["Sec-Fetch-Site"], ",")
+	if site == "same-origin" || site == "none" { // none: the user began the request, not a page
+		return true
+	}
 	scheme, own, ok := parseOrigin(origin)
 	if !ok {
 		return false
 	}
 	key := originKey(scheme, own)
-	return own == withDefaultPort(r.Host, scheme) || g.origins[key] || g.proxied[key] && cameThroughProxy(r) || g.sharesWith(origin)
+	return site == "" && own == withDefaultPort(r.Host, scheme) || g.origins[key] || g.proxied[key] && cameThroughProxy(r) || g.sharesWith(origin)
 }
 
 // cameThroughProxy tells whether a request has a header that proxies add. A page of another

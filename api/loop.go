@@ -317,7 +317,7 @@ func (l *hotLoop) registerLease(dst []byte) (int, []byte, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), writeWithin)
 	defer cancel()
-	grant, created, err := s.registerLease(ctx, &newLease{ns: l.ns, id: l.id, key: string(l.asked.key)}, f)
+	grant, created, err := s.registerLease(ctx, &newLease{who: l.access.who, ns: l.ns, id: l.id, key: string(l.asked.key)}, f)
 	if err != nil {
 		return 0, nil, err
 	}

@@ -39,7 +39,7 @@ type session struct {
 
 	caller       caller // the reader may set its token, before any request begins
 	hadFrame     bool   // only the reader uses it
-	stopTokenUse func() // nil without a token; only the reader uses it
+	stopTokenUse func() // nil in the lobby; only the reader uses it
 
 	wake       chan struct{}  // of capacity 1: wakes the writer
 	writerDone chan struct{}  // closed when the writer has returned
@@ -286,7 +286,7 @@ func (s *Server) openSession(r *request, protocol string) error {
 	if protocol == wire.SessionCBOR {
 		format = cborFrames
 	}
-	s.startSession(newSession(s, ws, format, strings.Clone(r.header.Get(wire.HeaderRequestID)), r.caller))
+	s.startSession(newSession(s, ws, format, strings.Clone(r.header.Get(wire.HeaderRequestID)), r.auditedCaller()))
 	return nil
 }
 

@@ -109,9 +109,10 @@ func (c *session) leaveLobby() error {
 func (c *session) beginServing() {
 	c.ws.SetReadLimit(max(wire.MaxFrame, c.server.limits.MaxBody))
 	c.extendReadDeadline(time.Now())
-	if c.caller.token != nil {
-		c.stopTokenUse = c.server.onTokenEnd(c.caller, func(err error) { c.refuseSession(rid{}, 0, err) })
+	if c.stopTokenUse != nil { // the session began without its token
+		c.stopTokenUse()
 	}
+	c.stopTokenUse = c.server.trackStream(c.caller, func(err error) { c.refuseSession(rid{}, 0, err) })
 }
 
 // endAccess undoes enterLobby and beginServing, and gives up the place of the session.

@@ -242,7 +242,7 @@ func (c *session) nackMessages(ctx context.Context, q *call, f *fields) (any, fu
 // registerLease grants a lease, which the session owns from then on.
 func (c *session) registerLease(ctx context.Context, q *call, f *fields) (any, func(), error) {
 	lease := f.newLease(q.ns)
-	lease.admit = c.checkLeaseLimits
+	lease.who, lease.admit = c.caller, c.checkLeaseLimits
 	id := registry.Identity{NS: lease.ns, ID: lease.id}
 	replaced := c.expectTakeover(id)
 	granted, _, err := c.server.registerLease(ctx, lease, f)
@@ -293,7 +293,7 @@ func (c *session) leaveLease(ctx context.Context, q *call, f *fields) (any, func
 	// lost.
 	added := c.addLease(epoch, registry.Identity{NS: q.ns, ID: id})
 	c.expectEnd(epoch)
-	certificate, err := c.server.leaveLease(ctx, q.ns, id, epoch)
+	certificate, err := c.server.leaveLease(ctx, c.caller, q.ns, id, epoch)
 	c.requestDone(epoch, err == nil)
 	if err != nil && added {
 		c.handOverLease(epoch)

@@ -114,12 +114,16 @@ func explainError(err error) (status int, text string) {
 // anyID is the id of a request that only a token without a binding to ids may send.
 const anyID = ""
 
-func (s *Server) authorize(r *request, permission, id string) error {
+func (r *request) token() string {
 	token := r.Header.Get("X-Consul-Token")
 	if scheme, rest, _ := strings.Cut(r.Header.Get("Authorization"), " "); token == "" && strings.EqualFold(scheme, "Bearer") {
 		token = strings.TrimSpace(rest)
 	}
-	_, err := s.cfg.Access.AuthorizeRequest(r.Context(), r.Request, token, permission, s.cfg.Namespace, id)
+	return token
+}
+
+func (s *Server) authorize(r *request, permission, id string) error {
+	_, err := s.cfg.Access.AuthorizeRequest(r.Context(), r.Request, r.token(), permission, s.cfg.Namespace, id)
 	return err
 }
 
@@ -170,7 +174,7 @@ func (s *Server) serveWrite(r *request, serve handler) (err error) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), writeWithin)
 	defer cancel()
-	r.Request = r.WithContext(ctx)
+	r.Request = r.WithContext(context.WithValue(ctx, requestKey{}, r))
 	return serve(r)
 }
 

@@ -248,6 +248,7 @@ func (s *Server) commitUpdate(ctx context.Context, u *update) error {
 		return errors.New("the cluster has nodes of an older version: upgrade them to register through the Consul API")
 	}
 	result, err := s.node.Do(ctx, &u.txn, func() {})
+	u.audit(ctx, result.Code, err)
 	switch {
 	case err != nil || result.Code == registry.OK:
 		return err

@@ -182,8 +182,9 @@ type endpointReport struct {
 	unseen    error         // why cluster is nil
 
 	access    *wire.Access          // nil if the node did not say
-	unsecured wire.UnsecuredClients // of a node that does not require tokens yet
+	unsecured wire.UnsecuredClients // of a node that does not require tokens yet, or has several secrets
 	unlisted  error                 // why unsecured is missing
+	tlsExpiry wire.Time             // of the certificate that the endpoint presented
 }
 
 // queryEndpoint asks a node how stale, how ready and in which cluster it is.

@@ -20,7 +20,7 @@ import (
 type Security struct {
 	SecretFile string // holds the cluster's secrets; read at the start
 	SecretMode string // permit, prefer or require; require
-	// TLSCert and TLSKey are PEM files that replace the derived certificate of the HTTP port.
+	// TLSCert and TLSKey are PEM files with a certificate that the HTTP port serves where it matches.
 	// Without a secret they encrypt that port, which still admits every client.
 	TLSCert, TLSKey string
 	AuditLog        string   // file to which audit records are appended; the node's log
@@ -75,6 +75,7 @@ type credentials struct {
 	keys  *secret.Keys // nil without a secret
 	mode  secret.Mode
 	https *tls.Config // nil if the HTTP port speaks only plain text
+	own   *tls.Config // of TLSCert; nil without one
 }
 
 // loadCredentials reads the secret and the certificate of a valid configuration.
@@ -90,7 +91,9 @@ func (c *Config) loadCredentials() (cr credentials, err error) {
 		cr.https = cr.keys.HTTPConfig(c.hostNames())
 	}
 	if s.TLSCert != "" {
-		cr.https, err = secret.OwnCertificate(s.TLSCert, s.TLSKey, c.Logger.With("part", "api"))
+		if cr.own, err = secret.OwnCertificate(s.TLSCert, s.TLSKey, c.Logger.With("part", "api")); err == nil {
+			cr.https = secret.WithFallback(cr.own, cr.https, c.AllowedHosts)
+		}
 	}
 	return cr, err
 }
@@ -119,7 +122,11 @@ func (n *Node) accessConfig() (api.AccessConfig, error) {
 		for _, token := range keys.AdminTokens() {
 			access.FirstTokens = append(access.FirstTokens, token.Hash())
 		}
+		access.OldPins = keys.OldPins()
 		n.log.Info("this node has a secret", "mode", n.credentials.mode.String(), "ca", keys)
+	}
+	if own := n.credentials.own; own != nil {
+		access.CertificateExpiry = func() time.Time { return secret.Expiry(own) }
 	}
 	if path := n.cfg.Security.AuditLog; path != "" {
 		file := &auditFile{path: path, log: n.log}
