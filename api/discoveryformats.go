@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -17,12 +18,9 @@ import (
 // free text, so only IP addresses and host names pass: other text could add a user, a path or
 // a query to the URL that is made of it.
 func targetOf(spec *registry.Spec) (string, bool) {
-	host := spec.Address
+	host := wire.BareHost(spec.Address)
 	if host == "" || spec.Port == 0 {
 		return "", false
-	}
-	if strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") {
-		host = host[1 : len(host)-1]
 	}
 	if ip, err := netip.ParseAddr(host); err == nil {
 		// A zone has no meaning on another machine, and 0.0.0.0 leads to the reader's own.

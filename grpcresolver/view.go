@@ -71,7 +71,10 @@ func (v *serviceView) nextAddress(l *wire.Lease) string {
 // readyAddress returns HOST:PORT, or "" if the instance should get no calls. A held instance
 // gets calls: it may only be cut off from the registry, and gRPC skips servers that are down.
 func readyAddress(l *wire.Lease) string {
-	host := strings.Trim(l.Address, "[]")
+	host := wire.BareHost(l.Address)
+	if before, port, err := net.SplitHostPort(host); err == nil && strings.Trim(port, "0123456789") == "" {
+		host = before // the port of the lease wins, as in DNS
+	}
 	if l.State == "draining" || l.WasDraining || host == "" || l.Port == 0 || net.ParseIP(host).IsUnspecified() {
 		return ""
 	}

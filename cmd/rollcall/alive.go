@@ -265,7 +265,7 @@ func joinHostPort(host string, port int) string {
 	if port == 0 {
 		return host
 	}
-	return net.JoinHostPort(host, strconv.Itoa(port))
+	return net.JoinHostPort(wire.BareHost(host), strconv.Itoa(port))
 }
 
 // checkWatchFlags returns an error for flags that --watch does not support: most

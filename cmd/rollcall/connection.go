@@ -250,11 +250,7 @@ func sleep(ctx context.Context, d time.Duration) {
 // text is most likely a mistake.
 func splitAddress(s string) (host string, port int, err error) {
 	s = strings.TrimSpace(s)
-	bare := s
-	if strings.HasPrefix(s, "[") && strings.HasSuffix(s, "]") {
-		bare = s[1 : len(s)-1]
-	}
-	if ip, err := netip.ParseAddr(bare); err == nil {
+	if ip, err := netip.ParseAddr(wire.BareHost(s)); err == nil {
 		return ip.String(), 0, nil
 	}
 	if !strings.Contains(s, ":") {

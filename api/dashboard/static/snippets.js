@@ -93,7 +93,16 @@ export function credentialsNote() {
  */
 export function hostAndPort({ address, port }) {
   if (!port) return address;
-  return isIPv6(address) ? `[${address}]:${port}` : `${address}:${port}`;
+  return isIPv6(address.split('%')[0]) ? `[${address}]:${port}` : `${address}:${port}`;
+}
+
+/**
+ * bareHost returns an IPv6 address without its brackets, and any other address unchanged.
+ * @param {string} address
+ */
+function bareHost(address) {
+  const inner = address.replace(/^\[(.*)\]$/, '$1');
+  return isIPv6(inner) ? inner : address;
 }
 
 /** @param {string} address */
@@ -126,7 +135,7 @@ export function lookupSnippets(lease) {
 /** @param {Lease} lease */
 function prometheusSentence(lease) {
   if (lease.certificate) return 'It is no target, because its lease has ended.';
-  if (!lease.port || !isHost(lease.address)) return 'It is no target until it registers with a host and a port.';
+  if (!lease.port || !isHost(bareHost(lease.address))) return 'It is no target until it registers with a host and a port.';
   if (lease.state !== 'alive') return `This job leaves it out while it is ${lease.state}. Without state=alive it stays a target.`;
   return `This job scrapes ${hostAndPort(lease)}, with the label instance="${lease.id}".`;
 }
@@ -171,7 +180,7 @@ function dnsRecord(lease) {
   if (lease.certificate) return srv('It has no record, because its lease has ended.');
   // Unlike the targets for Prometheus, DNS accepts a port within the address.
   const parts = /^(?:\[(.+)\]|([^:]+)):(\d+)$/.exec(lease.address);
-  const host = parts?.[1] ?? parts?.[2] ?? lease.address;
+  const host = parts?.[1] ?? parts?.[2] ?? bareHost(lease.address);
   const port = lease.port || parts?.[3];
   if (!lease.service || !isHost(host)) return srv('It has no record until it registers with a service and a host.');
   if (lease.state !== 'alive') return srv(`By default it is left out while it is ${lease.state}.`);
