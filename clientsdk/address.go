@@ -73,50 +73,45 @@ func parsePort(text string) (int, error) {
 
 // splitAddress separates the address of a service from its port. The port may be part of
 // the address: HOST:PORT or :PORT, with an IPv6 address in brackets. An address of another
-// form, such as a URL or the path of a socket, is returned unchanged.
+// form, such as a URL or the path of a socket, is returned unchanged. So is one whose port is
+// out of range or differs from the given port: to the cluster, an address is free text.
 //
 // If there is a port and the address stands for all addresses of a machine, such as
 // 0.0.0.0, splitAddress returns an empty host, because others cannot reach a service there.
-func splitAddress(address string, port int) (host string, _ int, err error) {
+func splitAddress(address string, port int) (host string, _ int) {
 	host = strings.TrimSpace(address)
 	if before, text, err := net.SplitHostPort(host); err == nil && isNumber(text) && !strings.Contains(before, "/") {
 		own, err := parsePort(text)
-		switch {
-		case err != nil:
-			return "", 0, invalidField("address", fmt.Sprintf("address %q: %v", address, err))
-		case port != 0 && port != own:
-			return "", 0, invalidField("address", fmt.Sprintf("address %q contains another port than the registration, which has %d", address, port))
+		if err != nil || port != 0 && port != own {
+			return address, port
 		}
 		host, port = before, own
-	} else if ip, err := netip.ParseAddr(strings.Trim(host, "[]")); err == nil && ip.Is6() {
+	} else if ip, err := netip.ParseAddr(wire.BareHost(host)); err == nil && ip.Is6() {
 		host = ip.String()
 	}
 	if ip, err := netip.ParseAddr(host); port != 0 && err == nil && ip.IsUnspecified() {
 		host = ""
 	}
-	return host, port, nil
+	return host, port
 }
 
 func isNumber(text string) bool { return text != "" && strings.Trim(text, "0123456789") == "" }
 
 // splitPatch applies splitAddress to the address of a patch.
-func splitPatch(patch wire.Patch) (wire.Patch, error) {
+func splitPatch(patch wire.Patch) wire.Patch {
 	if patch.Address == nil {
-		return patch, nil
+		return patch
 	}
 	port := 0
 	if patch.Port != nil {
 		port = *patch.Port
 	}
-	address, port, err := splitAddress(*patch.Address, port)
-	if err != nil {
-		return patch, err
-	}
+	address, port := splitAddress(*patch.Address, port)
 	patch.Address = &address
 	if port != 0 {
 		patch.Port = &port
 	}
-	return patch, nil
+	return patch
 }
 
 // orOwnAddress returns the address of a service that runs on this machine. If the service has

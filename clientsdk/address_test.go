@@ -43,16 +43,19 @@ func TestServiceAddressesAsPeopleWriteThem(t *testing.T) {
 	}
 }
 
-func TestWrongServiceAddressesAreRefusedByName(t *testing.T) {
+func TestAddressesThatCannotBeSplitAreRegisteredAsGiven(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
-		l := b.register(t, nil)
-		for address, port := range map[string]int{"10.0.0.5:77000": 0, "[::1]:0": 0, "10.0.0.5:8080": 9090} {
-			_, registered := b.client.Register(t.Context(), Registration{ID: "a", Address: address, Port: port})
-			_, granted := b.client.Grant(t.Context(), "a", wire.Registration{Address: address, Port: port}, GrantOptions{})
-			_, updated := l.Update(t.Context(), wire.Patch{Address: &address, Port: &port})
-			for _, err := range []error{registered, granted, updated} {
-				if !IsInvalid(err) || !strings.Contains(err.Error(), address) {
-					t.Errorf("%q and port %d: %v", address, port, err)
+		l, g := b.register(t, nil), crew(t, b, 0, GatewayConfig{})
+		for address, port := range map[string]int{"192.0.2.5:8080": 9090, "[::1]:0": 0, "serial:77000": 0} {
+			reg := wire.Registration{Address: address, Port: port}
+			errs := map[string]error{}
+			_, errs["a"] = b.client.Register(t.Context(), Registration{ID: "a", Address: address, Port: port})
+			_, errs["b"] = b.client.Grant(t.Context(), "b", reg, GrantOptions{Key: address})
+			_, errs["c"] = g.Grant(t.Context(), "c", reg)
+			_, errs["web-1"] = l.Update(t.Context(), wire.Patch{Address: &address, Port: &port})
+			for id, err := range errs {
+				if got := b.lease(id).reg; err != nil || got.Address != address || got.Port != port {
+					t.Errorf("%s: %q and port %d are registered as %q and %d: %v", id, address, port, got.Address, got.Port, err)
 				}
 			}
 		}

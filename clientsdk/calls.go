@@ -253,10 +253,7 @@ func (c *Client) Grant(ctx context.Context, id string, reg wire.Registration, o 
 	if err := c.checkUsable(); err != nil {
 		return nil, err
 	}
-	var err error
-	if reg.Address, reg.Port, err = splitAddress(reg.Address, reg.Port); err != nil {
-		return nil, err
-	}
+	reg.Address, reg.Port = splitAddress(reg.Address, reg.Port)
 	reg.Address = c.orOwnAddress(ctx, reg.Address, reg.Port, c.endpoints)
 	return callJSON[wire.Grant](ctx, c, grantCall(id, o), reg)
 }
@@ -325,10 +322,7 @@ func (c *Client) Patch(ctx context.Context, id string, patch wire.Patch) (*wire.
 	if id == "" {
 		return nil, errNoID
 	}
-	patch, err := splitPatch(patch)
-	if err != nil {
-		return nil, err
-	}
+	patch = splitPatch(patch)
 	k := call{method: http.MethodPatch, path: leasePath(id), op: wire.OpUpdate, about: id}
 	return callJSON[wire.Lease](ctx, c, k, patch)
 }

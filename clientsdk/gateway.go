@@ -146,10 +146,7 @@ func (g *Gateway) Grant(ctx context.Context, id string, reg wire.Registration) (
 	if err := g.checkUsable(); err != nil {
 		return nil, err
 	}
-	var err error
-	if reg.Address, reg.Port, err = splitAddress(reg.Address, reg.Port); err != nil {
-		return nil, err
-	}
+	reg.Address, reg.Port = splitAddress(reg.Address, reg.Port)
 	in := &grantRequest{key: rand.Text()}
 	unsure := false
 	k := grantCall(id, GrantOptions{Key: in.key})

@@ -21,7 +21,8 @@ type Registration struct {
 
 	// Address and Port are where others reach the service. Address can contain both, as
 	// "HOST:PORT". If Port is set and Address is empty or one like 0.0.0.0, the client
-	// registers the address from which this machine reaches the cluster.
+	// registers the address from which this machine reaches the cluster. If Address
+	// contains a port that differs from Port, both are registered as they are.
 	Address string
 	Port    int
 
@@ -215,9 +216,8 @@ func (c *Client) Start(ctx context.Context, reg Registration) *Lease {
 		c = newUnusable()
 	}
 	ctx, cancel := c.untilClosed(ctx)
-	var err error
 	reg = reg.clone()
-	reg.Address, reg.Port, err = splitAddress(reg.Address, reg.Port)
+	reg.Address, reg.Port = splitAddress(reg.Address, reg.Port)
 	l := &Lease{
 		client:   c,
 		cancel:   cancel,
@@ -231,9 +231,7 @@ func (c *Client) Start(ctx context.Context, reg Registration) *Lease {
 	}
 	l.callbacks = newCallbackQueue(c, reg.hasCallbacks())
 	k := newKeeper(l)
-	if err != nil {
-		k.finish(err)
-	} else if !c.spawn(func() { k.keepLease(ctx) }) {
+	if !c.spawn(func() { k.keepLease(ctx) }) {
 		k.finish(cmp.Or(context.Cause(c.base), ErrClosed)) // Close may just have begun
 	}
 	return l

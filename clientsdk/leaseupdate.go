@@ -14,10 +14,7 @@ func (l *Lease) Update(ctx context.Context, patch wire.Patch) (*wire.Lease, erro
 	if patch.Epoch = h.liveEpoch(); patch.Epoch == 0 {
 		return nil, ErrNotHeld
 	}
-	patch, err := splitPatch(patch)
-	if err != nil {
-		return nil, err
-	}
+	patch = splitPatch(patch)
 	lease, err := l.client.Patch(ctx, h.id, l.withOwnAddress(ctx, patch))
 	switch {
 	case err == nil:
