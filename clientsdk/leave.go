@@ -100,10 +100,14 @@ func (c *Client) giveBack(ctx context.Context, h unreleased) (*wire.Certificate,
 // try is running any more, and asks again.
 func (c *Client) findGrant(ctx context.Context, h unreleased) (*wire.Grant, error) {
 	ask := func() (*wire.Grant, error) {
-		reg := wire.Registration{TTLMS: wire.MinTTL.Milliseconds()}
 		k := grantCall(h.id, GrantOptions{Key: h.request.key, Exclusive: true})
 		k.afterClose = true
-		return callJSON[wire.Grant](ctx, c, k, reg)
+		// With a short TTL, a grant that this request makes ends soon even if its release fails.
+		grant, err := callJSON[wire.Grant](ctx, c, k, wire.Registration{TTLMS: wire.MinTTL.Milliseconds()})
+		if IsInvalid(err) { // min-ttl or max-ttl rules it out; the node's default is always valid
+			return callJSON[wire.Grant](ctx, c, k, wire.Registration{})
+		}
+		return grant, err
 	}
 	grant, err := ask()
 	if !IsTaken(err) {
