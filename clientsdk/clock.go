@@ -8,6 +8,8 @@ type instant struct {
 	boot time.Duration // the result of sinceBoot, which also counts while the machine sleeps
 }
 
+func (i instant) add(d time.Duration) instant { return instant{i.at.Add(d), i.boot + d} }
+
 // clock measures how long something has lasted. It reads two clocks and returns the greater
 // result. While the machine is awake they agree. After a sleep, the boot clock is ahead. In
 // a testing/synctest bubble, only package time moves.

@@ -306,6 +306,7 @@ func (c *cluster) heartbeat(id string, body []byte) answer {
 	}
 	return answer{200, wire.Renewed{
 		ID: id, Epoch: l.epoch, Seq: l.seq, TTLMS: l.ttl.Milliseconds(), Duplicate: duplicate, Revision: c.revision,
+		ExpiresInMS: wholeMS(l.deadline.Sub(c.now())),
 	}}
 }
 

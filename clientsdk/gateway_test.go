@@ -246,12 +246,12 @@ func TestGatewaySendsTheSameBeatsAgain(t *testing.T) {
 		}
 		pass(5 * time.Second)
 		posts := b.record("POST")
-		if len(posts) != 3 || posts[0].body != posts[2].body || posts[0].node == posts[1].node {
-			t.Fatalf("%d requests, want one batch three times", len(posts))
+		if len(posts) != 4 || posts[3].body == posts[0].body || posts[0].body != posts[2].body || posts[0].node == posts[1].node {
+			t.Fatalf("%d requests, want one batch three times, then new seqs because of the duplicates", len(posts))
 		}
 		for _, r := range results.all()[0] {
-			if !r.Acknowledged() || !r.Sent.Equal(posts[0].at) {
-				t.Errorf("%+v, want acknowledged and counted from the first try at %v", r, posts[0].at)
+			if !r.Acknowledged() || !r.Sent.Equal(posts[3].at) {
+				t.Errorf("%+v, want acknowledged and counted from the renewal at %v", r, posts[3].at)
 			}
 		}
 	})

@@ -45,6 +45,9 @@ type batchedBeat struct {
 	seq      uint64
 	index    int    // in the results
 	increase uint64 // by how much the seq was last increased, because the cluster's is higher
+
+	// seqUnusedAt is a time at which nobody had used seq yet; zero if none is known.
+	seqUnusedAt time.Time
 }
 
 // maxRounds is how often the heartbeats of a batch are sent again with a higher seq,
@@ -93,16 +96,12 @@ func (g *Gateway) deliverBatch(ctx context.Context, a *retrier, batch []batchedB
 }
 
 // sendBeats sends a batch and stores the result of each heartbeat. It returns the
-// heartbeats that renewed nothing because another process had used their seq, each with a
-// higher seq. They are sent again at once, so that the device need not call Beat again.
+// heartbeats that may have renewed nothing because another process had used their seq, each
+// with a higher seq. They are sent again at once, so that the device need not call Beat again.
 func (g *Gateway) sendBeats(ctx context.Context, a *retrier, batch []batchedBeat, results []BeatResult) (again []batchedBeat) {
 	e := new(operation)
 	answer, err := g.postBeats(ctx, a, e, batch)
 	refused, pending := indexByEpoch(answer)
-	// If the answer counts duplicates, another try of this batch has renewed those leases.
-	// If there was no other try, their seqs were used before. The answer does not say which
-	// ones.
-	doubtful := answer.Duplicates > 0 && e.unsettled.Load() < 2
 	for _, b := range batch {
 		no, isRefused := refused[b.lease.epoch]
 		results[b.index] = BeatResult{
@@ -110,10 +109,22 @@ func (g *Gateway) sendBeats(ctx context.Context, a *retrier, batch []batchedBeat
 			Pending: pending[b.lease.epoch], Code: no.Code, Err: err,
 		}
 		switch {
-		case isRefused && b.skipSeq(no), !isRefused && doubtful:
-			b.seq++
-			again = append(again, b)
+		case isRefused:
+			if !b.skipSeq(no) {
+				continue
+			}
+		case answer.Duplicates == 0:
+			continue
+		case !b.seqUnusedAt.IsZero():
+			results[b.index].Sent = b.seqUnusedAt // whoever used the seq renewed the lease after that
+			continue
+		default:
+			// A duplicate may stem from an earlier try of this batch, or from another gateway
+			// long ago. The response does not tell, nor does it name the duplicates.
+			results[b.index].Err, b.seqUnusedAt = errSeqUsed, e.sent.at
 		}
+		b.seq++
+		again = append(again, b)
 	}
 	if CodeOf(err) == wire.CodeForbidden {
 		return g.withoutForeignIDs(ctx, batch)

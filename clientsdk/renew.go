@@ -194,14 +194,19 @@ func (k *keeper) tryBeat(ctx context.Context, b *beat) error {
 // acknowledgeRenewal notes that the lease was renewed, so that T starts again. If the answer
 // calls the heartbeat a duplicate, an earlier try has renewed the lease, and T counts from
 // the first try. If no other try can have arrived, another process has used the seq,
-// nothing was renewed, and acknowledgeRenewal returns errSeqUsed.
+// nothing was renewed, and acknowledgeRenewal returns errSeqUsed. That may also be the case
+// after a try that got lost, so a duplicate never counts for longer than the time that the
+// cluster reports as left.
 func (l *Lease) acknowledgeRenewal(renewed *wire.Renewed, e *operation, r reply) error {
 	base := r.sent
 	if renewed.Duplicate {
 		if e.unsettled.Load() < 2 {
 			return errSeqUsed
 		}
-		base = e.sent
+		age := time.Duration(renewed.TTLMS-renewed.ExpiresInMS) * time.Millisecond
+		if base = r.sent.add(-age); e.sent.at.Before(base.at) {
+			base = e.sent
+		}
 	}
 	l.applyRenewal(renewed, base)
 	return nil
