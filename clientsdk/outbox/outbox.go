@@ -54,7 +54,7 @@ type Config struct {
 
 	// MaxTries is how often the cluster may refuse a message before it is set aside
 	// (default 5). Only refusals of the message itself count. An unreachable cluster, a
-	// full mailbox and an unknown token do not.
+	// full mailbox, and a refused token, Host or namespace do not.
 	MaxTries int
 	// CountAll counts every failed try. Then a message is also set aside when the cluster
 	// was unreachable for too long, which is MaxTries pauses of up to MaxPause.

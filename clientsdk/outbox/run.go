@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -319,15 +320,33 @@ func (c Config) pauseAfter(failures int) time.Duration {
 }
 
 // isRefusal reports whether the cluster, or a proxy in front of it, refused the message
-// itself. An unknown token is no such refusal: the message can be sent as soon as the token
-// is right. Nor is a node that takes only HTTPS.
+// itself. An error about the Host, the token, the namespace or the route is no such refusal:
+// the message can be sent as soon as an operator has fixed the configuration.
 func isRefusal(err error) bool {
 	if s, ok := errors.AsType[*clientsdk.StatusError](err); ok {
 		return s.Status == http.StatusRequestEntityTooLarge
 	}
 	p, ok := errors.AsType[*wire.Problem](err)
-	return ok && p.Status/100 == 4 && !p.Retryable && p.Status != http.StatusUnauthorized && p.Reason != wire.ReasonPlainText
+	if !ok {
+		return false
+	}
+	// Some cases can be told apart only by their detail. TestOutboxJudgesRefusals in
+	// package api fails if a node words them differently.
+	switch p.Code {
+	case wire.CodeTooLarge:
+		return true
+	case wire.CodeInvalidRequest:
+		cutOff := strings.HasPrefix(p.Detail, "the body could not be read")
+		repeatedKey := strings.HasSuffix(p.Detail, " is there twice") // Field is a key inside the body
+		return p.Reason == "" && !cutOff && (repeatedKey || p.Field == "" || slices.Contains(messageFields, p.Field))
+	case wire.CodeForbidden:
+		return strings.Contains(p.Detail, "for a message from ") // the token does not cover From
+	}
+	return false
 }
+
+// messageFields are the values of Problem.Field that name a part of a message or its mailbox.
+var messageFields = []string{"id", "to", "from", "body", "body_b64", "ttl_ms"}
 
 func isFull(err error) bool {
 	code := clientsdk.CodeOf(err)
@@ -339,7 +358,7 @@ func isFull(err error) bool {
 // isAway is false for them.
 func isAway(err error) bool {
 	switch clientsdk.CodeOf(err) {
-	case wire.CodeUnauthenticated, wire.CodeNoLeader, wire.CodeOverloaded, wire.CodeRateLimited:
+	case wire.CodeUnauthenticated, wire.CodeForbidden, wire.CodeNoLeader, wire.CodeOverloaded, wire.CodeRateLimited:
 		return true
 	}
 	op, ok := errors.AsType[*net.OpError](err)

@@ -175,7 +175,11 @@ func TestWhatCountsAsATry(t *testing.T) {
 		counts bool
 	}{
 		{errBad, false, true},
-		{wire.NewProblem(wire.CodeForbidden, ""), false, true},
+		{wire.NewProblem(wire.CodeForbidden, `token a is bound to the ids b: use another token for a message from "c"`), false, true},
+		{wire.NewProblem(wire.CodeForbidden, ""), false, false},
+		{&wire.Problem{Status: 403, Code: "blocked_by_proxy"}, false, false},
+		{&clientsdk.StatusError{Status: 403}, false, false},
+		{&clientsdk.StatusError{Status: 413}, false, true},
 		{wire.NewProblem(wire.CodeTooLarge, ""), false, true},
 		{wire.NewProblem(wire.CodeUnauthenticated, ""), false, false},
 		{wire.NewProblem(wire.CodeNoLeader, ""), false, false},
