@@ -22,6 +22,8 @@ const maxStreamEvents = 64
 // noBuffering is a header value that asks proxies not to buffer the stream.
 var noBuffering = []string{"no"}
 
+var keepaliveComment = appendComment(nil, wire.KeepaliveComment)
+
 // streamWatch sends a watch as server-sent events. If package http can hand over the
 // connection, a goroutine of its own does so, and the memory of the request is freed.
 func (s *Server) streamWatch(rw http.ResponseWriter, r *request, w *httpWatch) {
@@ -79,6 +81,9 @@ func (w *httpWatch) sendAll(out streamWriter) {
 	err := w.sendSnapshot(out)
 	if err == nil {
 		err = w.sendEvents(out)
+	}
+	if err == nil && w.keepalive {
+		err = out.write(keepaliveComment) // tells the client that it can expect them
 	}
 	if err == nil {
 		err = w.followEvents(out)
@@ -152,6 +157,13 @@ const staleStreamSpread = 5 * time.Second
 func (w *httpWatch) followEvents(out streamWriter) error {
 	idle := time.NewTimer(wire.BookmarkEvery)
 	defer idle.Stop()
+	var keepalive <-chan time.Time
+	postponeKeepalive := func() {}
+	if w.keepalive {
+		timer := time.NewTimer(wire.KeepaliveEvery)
+		defer timer.Stop()
+		keepalive, postponeKeepalive = timer.C, func() { timer.Reset(wire.KeepaliveEvery) }
+	}
 	for leaving := false; ; {
 		quiet := false
 		select {
@@ -161,6 +173,12 @@ func (w *httpWatch) followEvents(out streamWriter) error {
 			return errClosing
 		case <-w.admitted.Done():
 			return context.Cause(w.admitted)
+		case <-keepalive:
+			if err := out.write(keepaliveComment); err != nil {
+				return err
+			}
+			postponeKeepalive()
+			continue
 		case <-idle.C:
 			quiet = true
 		case <-w.Wait():
@@ -186,6 +204,7 @@ func (w *httpWatch) followEvents(out streamWriter) error {
 			return err
 		}
 		idle.Reset(wire.BookmarkEvery)
+		postponeKeepalive()
 	}
 }
 

@@ -88,6 +88,7 @@ type httpWatch struct {
 	stopTokenUse func()
 
 	maxStaleMS uint64 // the staleness that the client allows; wire.Unknown if it set none
+	keepalive  bool   // the client has sent wire.HeaderKeepalive
 }
 
 // getWatch answers GET /v1/watch with a stream, or with one page of events.
@@ -118,6 +119,7 @@ func (s *Server) getWatch(ctx context.Context, r *request) (answer, error) {
 		w.close()
 		return answer{status: http.StatusOK, media: wire.TypeEvents}, nil
 	}
+	w.keepalive = r.http.Header.Get(wire.HeaderKeepalive) == "true"
 	return answer{status: http.StatusOK, stream: func(rw http.ResponseWriter) { s.streamWatch(rw, r, w) }}, nil
 }
 
