@@ -23,6 +23,7 @@ type Client struct {
 	waiting   *http.Client
 	owned     []*http.Transport // the transports that New made; none if Config.Transport is set
 	endpoints *rotation
+	monitors  map[*url.URL]*nodeMonitor // one for each endpoint
 	clock     clock
 	meter     *meter // has the round trips of all requests
 	log       *slog.Logger
@@ -52,7 +53,11 @@ type Client struct {
 // New makes a client. It sends no request. An error means that the configuration is wrong.
 func New(config Config) (*Client, error) {
 	config = config.withDefaults()
-	credentials, err := config.Credentials()
+	caPath := config.CACert
+	if config.Transport != nil && !config.Session {
+		caPath = "" // the client opens no connection itself, so the file need not exist
+	}
+	credentials, err := config.credentials(caPath)
 	if err != nil {
 		return nil, fmt.Errorf("rollcall client: %w", err)
 	}
@@ -68,6 +73,10 @@ func New(config Config) (*Client, error) {
 		refusals:    refusalLog{logged: map[string]time.Time{}},
 		proxy:       http.ProxyFromEnvironment,
 		ownAddress:  addressTowards,
+	}
+	c.monitors = make(map[*url.URL]*nodeMonitor)
+	for _, endpoint := range credentials.endpoints {
+		c.monitors[endpoint] = &nodeMonitor{client: c, endpoint: endpoint}
 	}
 	c.http, c.waiting = c.newHTTP(config.MaxConns), c.newHTTP(0)
 	if config.Session {

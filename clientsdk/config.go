@@ -57,7 +57,8 @@ type Config struct {
 	TokenFile string
 
 	// CACert is the path of a PEM file with the certificate authorities that the client
-	// trusts. "" means the authorities of the system.
+	// trusts. "" means the authorities of the system. The client reads the file again for each
+	// new connection, so a CA is replaced without a restart.
 	CACert string
 
 	// Transport replaces the client's own connections. Then the token's pin, CACert,

@@ -1,7 +1,6 @@
 package clientsdk
 
 import (
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -32,8 +31,8 @@ const (
 // nothing that must be closed.
 type Credentials struct {
 	endpoints []*url.URL
-	roots     *x509.CertPool // nil: those of the system
-	file      string         // "" if the token never changes
+	ca        *caFile // nil: the system's authorities
+	file      string  // "" if the token never changes
 	log       *slog.Logger
 	token     atomic.Pointer[bearerToken]
 
@@ -50,9 +49,12 @@ type bearerToken struct {
 
 // Credentials reads and checks the token, the CA certificates and the endpoints, as [New]
 // does.
-func (c Config) Credentials() (*Credentials, error) {
+func (c Config) Credentials() (*Credentials, error) { return c.credentials(c.CACert) }
+
+// credentials is Credentials with the CA file at caPath, or with none if that is "".
+func (c Config) credentials(caPath string) (*Credentials, error) {
 	cr := &Credentials{log: c.withDefaults().Logger, readAt: time.Now()}
-	if err := cr.load(c); err != nil {
+	if err := cr.load(c, caPath); err != nil {
 		// The token may have been given in place of a path or an endpoint.
 		if text := hideTokens(err.Error()); text != err.Error() {
 			err = errors.New(text)
@@ -62,7 +64,7 @@ func (c Config) Credentials() (*Credentials, error) {
 	return cr, nil
 }
 
-func (cr *Credentials) load(c Config) (err error) {
+func (cr *Credentials) load(c Config, caPath string) (err error) {
 	var token *bearerToken
 	switch {
 	case c.TokenFile == "":
@@ -82,7 +84,7 @@ func (cr *Credentials) load(c Config) (err error) {
 	if cr.endpoints, err = c.endpoints(!token.pin.IsZero()); err != nil {
 		return err
 	}
-	if cr.roots, err = loadRoots(c.CACert); err != nil {
+	if cr.ca, err = openCAFile(caPath, cr.log); err != nil {
 		return err
 	}
 	return cr.checkEncrypted(token)

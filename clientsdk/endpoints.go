@@ -94,6 +94,13 @@ func (e *nodeList) healthOf(endpoint *url.URL) *nodeHealth {
 	return &e.nodes[slices.Index(e.urls, endpoint)]
 }
 
+// lastHeard returns when the last response or event came from a node.
+func (e *nodeList) lastHeard(endpoint *url.URL) time.Time {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.healthOf(endpoint).lastHeard
+}
+
 // preferWorking looks for a node that works at count positions, beginning with position. It
 // returns the first such position. If there is none, it returns position and false.
 func (e *nodeList) preferWorking(position, count uint64) (better uint64, works bool) {
@@ -297,6 +304,31 @@ func (c *Client) checkIfQuiet(endpoint *url.URL, quiet time.Duration) {
 	}
 }
 
+// confirmWorking checks a node and reports whether it works. It records only a success.
+func (c *Client) confirmWorking(ctx context.Context, endpoint *url.URL) bool {
+	sent := time.Now()
+	header, err := c.askHealth(ctx, endpoint)
+	if err != nil || isStale(header) {
+		return false
+	}
+	c.noteOutcome(endpoint, sent, header, nil)
+	return true
+}
+
+// abandonNode moves the open requests away from a node that has not responded to a request
+// sent at the given time, and checks the node until it works again.
+func (c *Client) abandonNode(endpoint *url.URL, sent time.Time) {
+	e := c.endpoints.list
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	h := e.healthOf(endpoint)
+	h.failed, h.checkErr, h.checkedAt = true, errNodeSilent, sent
+	e.moveRequests()
+	if h.requestCheck() {
+		c.spawn(func() { c.checkNode(endpoint) })
+	}
+}
+
 // openAt registers a request that waits at a node. If the node is found not to work while
 // another one does, the request is cancelled. The caller calls release when the request has
 // ended.
@@ -337,7 +369,7 @@ func (c *Client) checkNode(endpoint *url.URL) {
 			return
 		}
 		began := time.Now()
-		header, err := c.askHealth(endpoint)
+		header, err := c.askHealth(c.base, endpoint)
 		if c.base.Err() != nil {
 			return
 		}
@@ -365,11 +397,14 @@ func (c *Client) awaitCheck(wait time.Duration, wake <-chan struct{}) bool {
 	return true
 }
 
+// checkTimeout returns how long a node has to respond to a check or a ping.
+func (c *Client) checkTimeout() time.Duration { return max(checkLimit, 2*c.meter.quality().P95) }
+
 // askHealth sends the smallest read that there is. Nodes of all versions state in the
 // answer how old their data may be, even if they refuse the read. An error means that the
 // node does not work.
-func (c *Client) askHealth(endpoint *url.URL) (http.Header, error) {
-	ctx, cancel := context.WithTimeout(c.base, max(checkLimit, 2*c.meter.quality().P95))
+func (c *Client) askHealth(ctx context.Context, endpoint *url.URL) (http.Header, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.checkTimeout())
 	defer cancel()
 	req, err := c.newRequest(ctx, endpoint, call{method: http.MethodHead, path: wire.PathAlive, query: url.Values{"limit": {"1"}}})
 	if err != nil {

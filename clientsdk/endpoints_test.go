@@ -24,7 +24,7 @@ type moody struct {
 	age    map[string]time.Duration // by host: how old the data of the node is
 	blank  map[string]bool          // by host: has never heard of a leader, and has no data
 	opened map[string]int           // number of open requests, by host
-	tells  bool                     // bookmarks say how old the data is
+	tells  bool                     // bookmarks say how old the data is, and streams have keepalives
 	checks int                      // how often the client has checked a node
 }
 
@@ -56,6 +56,15 @@ func (m *moody) RoundTrip(r *http.Request) (*http.Response, error) {
 	return res, err
 }
 
+func (m *moody) sendKeepalives(w http.ResponseWriter, r *http.Request) {
+	var tells bool
+	m.with(func() { tells = m.tells })
+	for tells && r.Context().Err() == nil && !m.is(m.hung, r.URL.Host) {
+		_, _ = io.WriteString(w, ": keepalive\n\n")
+		_ = sleepContext(r.Context(), wire.KeepaliveEvery)
+	}
+}
+
 func (m *moody) with(f func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -84,7 +93,11 @@ func inMood(t *testing.T, f func(t *testing.T, m *moody, c *Client)) {
 			case r.URL.Path == wire.PathWatch:
 				if r.Header.Get("Last-Event-ID") == "" {
 					emitSnapshot(w, 9, false)
+				} else {
+					w.Header().Set("Content-Type", wire.TypeEvents)
+					w.WriteHeader(http.StatusOK)
 				}
+				go m.sendKeepalives(w, r)
 				for sleepContext(r.Context(), wire.BookmarkEvery) == nil && !m.is(m.hung, r.URL.Host) {
 					b := wire.Bookmark{Revision: 9, Type: wire.EventBookmark}
 					m.with(func() {
@@ -188,7 +201,7 @@ func TestLongRequestsLeaveAHungNode(t *testing.T) {
 					}
 				}
 				m.with(func() { m.hung[at] = true })
-				pass(lateBookmark + checkLimit + time.Second)
+				pass(5 * time.Second)
 				if m.open("n1")+m.open("n2")+m.open("n3")-m.open(at) != 1 {
 					t.Errorf("it still waits at %s: %v", at, m.opened)
 				}

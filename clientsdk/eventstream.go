@@ -35,26 +35,31 @@ type eventStream struct {
 	cancel   context.CancelCauseFunc
 	alarm    *time.Timer // cancels ctx if the node stays silent; runs only while the stream waits for the node
 	check    *time.Timer // has the node checked if it is late; runs at the same times as alarm
-	release  func()      // ends the registration by openAt
-	body     io.Closer
+	release  func()      // ends the registration by openAt, and the monitoring
+	body     io.ReadCloser
 	frames   *eventReader
-	heard    func() // called when something was received
+	heard    func() // called when something other than a keepalive was received
+	monitor  *nodeMonitor
+	watchdog *streamWatchdog // nil until the first keepalive, because older nodes send none
 }
 
 // openEventStream opens a stream of server-sent events at an endpoint. It returns the same
 // errors as tryNode, and the header of the answer if there is one.
 func (c *Client) openEventStream(ctx context.Context, endpoint *url.URL, k call) (*eventStream, http.Header, error) {
-	f := &eventStream{endpoint: endpoint}
+	f := &eventStream{endpoint: endpoint, monitor: c.monitors[endpoint]}
 	f.ctx, f.cancel = context.WithCancelCause(ctx)
 	f.alarm = time.AfterFunc(c.config.RequestTimeout, func() { f.cancel(errSilent) })
 	f.check = time.AfterFunc(slowAfter, func() { c.checkIfQuiet(endpoint, slowAfter) })
-	f.release = c.openAt(endpoint, &openRequest{cancel: f.cancel, needsLeader: true})
+	leave := c.openAt(endpoint, &openRequest{cancel: f.cancel, needsLeader: true})
+	unmonitor := c.monitorForFailover(endpoint)
+	f.release = func() { leave(); unmonitor() }
 	k.accept = wire.TypeEvents
 	req, err := c.newRequest(f.ctx, endpoint, k)
 	if err != nil {
 		f.close()
 		return nil, nil, err
 	}
+	req.Header.Set(wire.HeaderKeepalive, "true")
 	sent := time.Now()
 	res, err := c.waiting.Do(req)
 	if err != nil {
@@ -98,11 +103,30 @@ func (f *eventStream) acceptAnswer(c *Client, res *http.Response) error {
 	if media, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")); media != wire.TypeEvents {
 		return f.causeOf(fmt.Errorf("this is not an answer of a rollcall node: %w", errOtherAnswer))
 	}
-	f.frames = newEventReader(res.Body, int(limit), func() {
+	f.frames = newEventReader(f, int(limit), func() {
 		f.startTimers()
 		f.heard()
 	})
+	f.frames.onKeepalive = func() {
+		if f.watchdog == nil {
+			f.watchdog = newStreamWatchdog(f.monitor, f.cancel)
+		}
+	}
 	return nil
+}
+
+// Read reads from the connection. Any bytes count as activity, because one event may take long
+// over a slow line.
+func (f *eventStream) Read(p []byte) (int, error) {
+	if f.watchdog != nil {
+		f.watchdog.arm()
+		defer f.watchdog.disarm()
+	}
+	n, err := f.body.Read(p)
+	if n > 0 {
+		f.monitor.noteActivity()
+	}
+	return n, err
 }
 
 // startTimers starts the time in which the node has to send something.
@@ -148,6 +172,9 @@ func (f *eventStream) causeOf(err error) error {
 func (f *eventStream) close() {
 	f.stopTimers()
 	f.release()
+	if f.watchdog != nil {
+		f.watchdog.release()
+	}
 	f.cancel(errStreamEnded)
 	if f.body != nil {
 		_ = f.body.Close()
@@ -180,12 +207,14 @@ type frame struct {
 type eventReader struct {
 	r     *bufio.Reader
 	limit int    // size limit of one event, in bytes, all its lines together
-	heard func() // called after every read
+	heard func() // called after every read, except of a keepalive or an empty line
 	long  []byte // a line that is longer than the buffer of r
+
+	onKeepalive func()
 }
 
 func newEventReader(r io.Reader, limit int, heard func()) *eventReader {
-	return &eventReader{r: bufio.NewReaderSize(r, frameBuffer), limit: limit, heard: heard}
+	return &eventReader{r: bufio.NewReaderSize(r, frameBuffer), limit: limit, heard: heard, onKeepalive: func() {}}
 }
 
 // nextFrame returns the next event that has data. It returns ErrAnswerTooLarge if an event
@@ -218,7 +247,13 @@ func (s *eventReader) readLine(room int) ([]byte, error) {
 	s.long = s.long[:0]
 	for {
 		part, err := s.r.ReadSlice('\n')
-		s.heard()
+		switch string(trimLineEnd(part)) {
+		case "":
+		case ": " + wire.KeepaliveComment:
+			s.onKeepalive()
+		default:
+			s.heard()
+		}
 		if len(s.long)+len(part) > room+2 {
 			return nil, ErrAnswerTooLarge
 		}

@@ -422,25 +422,33 @@ func (b *inbox) nextPage(ctx context.Context, after uint64) (*wire.MessagesPage,
 	return b.requestPage(ctx, after)
 }
 
-// hasPushes reports whether the current link has pushed messages to this inbox.
-func (b *inbox) hasPushes() bool {
+// pushingLink returns the current link if it has pushed messages to this inbox, else nil.
+func (b *inbox) pushingLink() *link {
 	s := b.client.session
 	if s == nil {
-		return false
+		return nil
 	}
 	l, epoch := s.currentLink(), b.lease.Epoch()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return l != nil && b.pushes.link == l && b.pushes.epoch == epoch
+	if b.pushes.link != l || b.pushes.epoch != epoch {
+		return nil
+	}
+	return l
 }
 
 // awaitPushes waits for pushed messages. It returns nil if messages have to be requested:
 // if no session pushes them, if one is missing or has to be read again, or if none has
 // arrived for as long as a request would have waited.
 func (b *inbox) awaitPushes(ctx context.Context, after uint64) (*wire.MessagesPage, error) {
+	l := b.pushingLink()
+	if l == nil {
+		return nil, nil
+	}
+	defer b.client.monitorForFailover(l.endpoint)()
 	timer := time.NewTimer(b.config.Wait)
 	defer timer.Stop()
-	for b.hasPushes() {
+	for b.pushingLink() == l {
 		page, behind := b.takePushes(after)
 		switch {
 		case len(page.Messages) > 0:

@@ -333,7 +333,8 @@ func (c *Client) superviseCall(ctx context.Context, endpoint *url.URL, k call) (
 		release = func() { leave(); cancel(nil) }
 	}
 	if k.mayWait() {
-		return ctx, release
+		unmonitor := c.monitorForFailover(endpoint)
+		return ctx, func() { unmonitor(); release() }
 	}
 	doubt := time.AfterFunc(slowAfter, func() { c.checkIfQuiet(endpoint, slowAfter) })
 	return ctx, func() { doubt.Stop(); release() }

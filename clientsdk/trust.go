@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"strings"
 	"time"
 
@@ -63,7 +62,7 @@ func (cr *Credentials) verifyChain(host string, chain []*x509.Certificate) error
 	if pinErr == nil {
 		return nil
 	}
-	options.Roots = cr.roots
+	options.Roots = cr.ca.roots()
 	_, err := chain[0].Verify(options)
 	if err == nil {
 		return nil
@@ -100,21 +99,4 @@ func explainNotHTTPS(err error) error {
 		return fmt.Errorf("%w: start it with --secret-file, or use http:// and no token (%w)", ErrNotHTTPS, http.ErrSchemeMismatch)
 	}
 	return err
-}
-
-// loadRoots reads the certificate authorities in the file at path. If path is "", it
-// returns nil, and the authorities of the system are used.
-func loadRoots(path string) (*x509.CertPool, error) {
-	if path == "" {
-		return nil, nil
-	}
-	pem, err := os.ReadFile(path)
-	if err != nil {
-		return nil, fmt.Errorf("read CA certificates: %w", err)
-	}
-	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("read CA certificates: %s contains no certificate", path)
-	}
-	return pool, nil
 }

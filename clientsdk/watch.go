@@ -61,10 +61,10 @@ type Change struct {
 // Watch delivers a snapshot of all live leases, and then every change of them, once and in
 // order. If WatchQuery.After is set, it begins after that revision and without a snapshot.
 //
-// If the connection breaks, or its node is silent for 45 s, the watch continues with
-// another node where it was. If the cluster no longer keeps the missing events, or was
-// restarted from nothing, the watch begins again with a snapshot, which is marked as
-// Restarted.
+// If the connection breaks, the watch continues with another node where it was. It also does
+// so within 5 s after its node has frozen, and after 45 s of silence in any case. If the
+// cluster no longer keeps the missing events, or was restarted from nothing, the watch begins
+// again with a snapshot, which is marked as Restarted.
 //
 // The last value has the error that ended the watch: the cause of ctx's end, together with
 // the last failure if there was no connection, or a refusal for good, because a field or
