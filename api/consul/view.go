@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -62,7 +63,7 @@ func describeLease(l *registry.Lease) *instance {
 	if l == nil || !fitsPath(l.Spec.Service) || l.Spec.Address == "" {
 		return nil
 	}
-	s := service{ID: l.ID, Service: l.Spec.Service, Tags: listOrEmpty(l.Spec.Tags), Address: l.Spec.Address, Port: l.Spec.Port, Weights: defaultWeights}
+	s := service{ID: l.ID, Service: l.Spec.Service, Tags: listOrEmpty(l.Spec.Tags), Address: wire.BareHost(l.Spec.Address), Port: l.Spec.Port, Weights: defaultWeights}
 	s.Meta = make(map[string]string, len(l.Spec.Meta))
 	for _, p := range l.Spec.Meta {
 		s.Meta[p.Key] = p.Value

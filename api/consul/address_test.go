@@ -1,0 +1,15 @@
+package consul
+
+import (
+	"testing"
+
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Consul's clients add the brackets when they join an address and a port.
+func TestLeaseAddressHasNoBrackets(t *testing.T) {
+	in := describeLease(&registry.Lease{Spec: registry.Spec{Service: "web", Address: "[2001:db8::5]", Port: 8080}})
+	if got := in.service.Address; got != "2001:db8::5" {
+		t.Errorf("the address is %s", got)
+	}
+}
