@@ -156,6 +156,8 @@ var loweredMessages = []struct {
 	{"missing message type byte", slog.LevelDebug},
 	{"UDP packet too short", slog.LevelDebug},
 	{"failed to receive: ", slog.LevelDebug},
+	{"Failed to send error: ", slog.LevelDebug},
+	{"Remote node state size is", slog.LevelDebug},
 	{"Failed fallback TCP ping", slog.LevelWarn},
 	{"Push/Pull with ", slog.LevelWarn},
 	{"Failed to read remote state", slog.LevelWarn},

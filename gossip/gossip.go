@@ -212,17 +212,19 @@ func (g *Gossip) startMemberlist() error {
 		}
 	}
 	var err error
-	if mc.EncryptionEnabled() && mc.GossipVerifyIncoming {
-		g.list, err = createGuarded(mc, g.config.Transport)
-	} else {
-		g.list, err = memberlist.Create(mc)
-	}
-	if err != nil {
+	if g.list, err = createGuarded(mc, g.config.Transport, g.warnEvicted); err != nil {
 		return err
 	}
 	n := g.list.LocalNode()
 	g.addr = net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
 	return nil
+}
+
+func (g *Gossip) warnEvicted(from net.Addr) {
+	if suppressed, ok := g.warn.Allow("stream limit"); ok {
+		g.config.Logger.Warn("too many connections on the gossip port; let only nodes reach it",
+			"peer", from.String(), "limit", maxStreams, "limit_per_source", maxStreamsPerSource, "suppressed", suppressed)
+	}
 }
 
 func (g *Gossip) resolveAddrs(mc *memberlist.Config) error {
@@ -275,6 +277,18 @@ func (g *Gossip) selfMember() Member {
 		Local: g.meta.Local, GossipAddr: g.addr, Status: g.status,
 		Started: g.meta.Started, Self: true, Since: g.statusSince,
 	}
+}
+
+// Join contacts the node at ip:port once, which can take several seconds. It does nothing
+// after Leave.
+func (g *Gossip) Join(addr string) error {
+	if g.hasLeft() {
+		return nil
+	}
+	if _, err := g.list.Join([]string{placeholder + "/" + addr}); err != nil {
+		return fmt.Errorf("join gossip: %w", err)
+	}
+	return nil
 }
 
 // JoinAttempted says whether every address in Join has been tried once since Open. When

@@ -3,11 +3,13 @@ package gossip
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"github.com/rollcall/rollcall/internal/connlimit"
 )
 
 // The byte with the version of memberlist's encryption follows these headers.
@@ -18,15 +20,24 @@ const (
 
 var errOldEncryption = errors.New("the message has encryption version 0, which no node sends")
 
-// versionGuard is a transport that drops messages of encryption version 0. memberlist
-// 0.7.0 does not authenticate the version. If that byte of a valid message is changed from
-// 1 to 0, it removes padding that is not there, and can panic.
-//
-// The guard is for nodes that accept no plain text, since a plain ping begins with 0, too.
-type versionGuard struct {
+// Limits on incoming streams. memberlist authenticates a stream only after reading all of it,
+// up to 20 MiB, and accepts any number of them.
+const (
+	maxStreams          = 96 // memberlist refuses everybody at 128 concurrent state exchanges
+	maxStreamsPerSource = 32
+	maxStreamBytes      = 1 << 20 // the state of over 1,000 nodes with the largest metadata
+)
+
+// guard is a transport that limits incoming streams and drops messages of encryption version 0.
+// memberlist 0.7.0 does not authenticate the version. If that byte of a valid message is changed
+// from 1 to 0, it removes padding that is not there, and can panic.
+type guard struct {
 	memberlist.NodeAwareTransport
-	packets chan *memberlist.Packet
-	streams chan net.Conn
+	checkVersion bool // only on nodes that accept no plain text, since a plain ping begins with 0, too
+	pool         *connlimit.Pool
+	onEvict      func(net.Addr)
+	packets      chan *memberlist.Packet
+	streams      chan net.Conn
 
 	closing    chan struct{} // closed when Shutdown begins: arrivals are discarded
 	closed     chan struct{} // closed when the transport underneath has stopped
@@ -34,16 +45,19 @@ type versionGuard struct {
 	forwarding sync.WaitGroup
 }
 
-// createGuarded is memberlist.Create with a versionGuard around the transport, which may
+// createGuarded is memberlist.Create with a guard around the transport, which may
 // be nil for UDP and TCP.
-func createGuarded(mc *memberlist.Config, transport memberlist.NodeAwareTransport) (list *memberlist.Memberlist, err error) {
+func createGuarded(mc *memberlist.Config, transport memberlist.NodeAwareTransport, onEvict func(net.Addr)) (list *memberlist.Memberlist, err error) {
 	if transport == nil {
 		if transport, err = listenNetwork(mc); err != nil {
 			return nil, err
 		}
 	}
-	g := &versionGuard{
+	g := &guard{
 		NodeAwareTransport: transport,
+		checkVersion:       mc.EncryptionEnabled() && mc.GossipVerifyIncoming,
+		pool:               connlimit.New(maxStreams, maxStreamsPerSource),
+		onEvict:            onEvict,
 		packets:            make(chan *memberlist.Packet),
 		streams:            make(chan net.Conn),
 		closing:            make(chan struct{}),
@@ -78,11 +92,11 @@ func listenNetwork(mc *memberlist.Config) (*memberlist.NetTransport, error) {
 	}
 }
 
-func (g *versionGuard) forwardPackets() {
+func (g *guard) forwardPackets() {
 	for {
 		select {
 		case p := <-g.NodeAwareTransport.PacketCh():
-			if len(p.Buf) > labelHeader && p.Buf[labelHeader] == 0 {
+			if g.checkVersion && len(p.Buf) > labelHeader && p.Buf[labelHeader] == 0 {
 				continue
 			}
 			select {
@@ -95,12 +109,13 @@ func (g *versionGuard) forwardPackets() {
 	}
 }
 
-func (g *versionGuard) forwardStreams() {
+func (g *guard) forwardStreams() {
 	for {
 		select {
 		case conn := <-g.NodeAwareTransport.StreamCh():
+			conn = g.admitStream(conn)
 			select {
-			case g.streams <- &guardedConn{Conn: conn, versionAt: labelHeader + streamHeader}:
+			case g.streams <- conn:
 			case <-g.closing:
 				conn.Close()
 			}
@@ -110,24 +125,39 @@ func (g *versionGuard) forwardStreams() {
 	}
 }
 
+func (g *guard) admitStream(conn net.Conn) net.Conn {
+	admitted, evicted := g.pool.Admit(conn)
+	if evicted != nil {
+		g.onEvict(evicted)
+	}
+	return g.guardVersion(cappedConn{admitted, io.LimitReader(admitted, maxStreamBytes)}, labelHeader+streamHeader)
+}
+
+func (g *guard) guardVersion(conn net.Conn, versionAt int) net.Conn {
+	if !g.checkVersion {
+		return conn
+	}
+	return &guardedConn{Conn: conn, versionAt: versionAt}
+}
+
 // PacketCh implements memberlist.Transport.
-func (g *versionGuard) PacketCh() <-chan *memberlist.Packet { return g.packets }
+func (g *guard) PacketCh() <-chan *memberlist.Packet { return g.packets }
 
 // StreamCh implements memberlist.Transport.
-func (g *versionGuard) StreamCh() <-chan net.Conn { return g.streams }
+func (g *guard) StreamCh() <-chan net.Conn { return g.streams }
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport.
-func (g *versionGuard) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
+func (g *guard) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	conn, err := g.NodeAwareTransport.DialAddressTimeout(a, timeout)
 	if err != nil {
 		return nil, err
 	}
-	return &guardedConn{Conn: conn, versionAt: streamHeader}, nil
+	return g.guardVersion(conn, streamHeader), nil
 }
 
 // Shutdown implements memberlist.Transport. The transport underneath stops only while its
 // channels are read.
-func (g *versionGuard) Shutdown() (err error) {
+func (g *guard) Shutdown() (err error) {
 	g.stopOnce.Do(func() {
 		close(g.closing)
 		err = g.NodeAwareTransport.Shutdown()
@@ -136,6 +166,14 @@ func (g *versionGuard) Shutdown() (err error) {
 	})
 	return err
 }
+
+// cappedConn is a stream whose input ends after maxStreamBytes.
+type cappedConn struct {
+	net.Conn
+	input io.Reader
+}
+
+func (c cappedConn) Read(b []byte) (int, error) { return c.input.Read(b) }
 
 // guardedConn closes a stream of version 0. A stream has one message in each direction.
 type guardedConn struct {

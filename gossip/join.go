@@ -261,3 +261,22 @@ func advertiseAddr(ctx context.Context, c *Config, bound int) (ip string, port i
 	}
 	return ips[0].String(), port, nil
 }
+
+// AwaitAdvertised returns the address that Open would announce for host. While the name does
+// not resolve it retries every second and warns once a minute. The only error is ctx.Err().
+func AwaitAdvertised(ctx context.Context, r Resolver, host string, logger *slog.Logger) (netip.Addr, error) {
+	warn := loglimit.New(warnInterval, maxWarnSubjects)
+	for {
+		ips, err := lookupIPs(ctx, r, host)
+		if err == nil {
+			return ips[0], nil
+		}
+		if _, ok := warn.Allow(host); ok && ctx.Err() == nil {
+			logger.Warn("waiting for the --advertise name to resolve; if this lasts, check the name and this machine's DNS (a headless Kubernetes service needs publishNotReadyAddresses)",
+				"advertise", host, "error", err)
+		}
+		if !pause(ctx, checkEvery) {
+			return netip.Addr{}, ctx.Err()
+		}
+	}
+}
