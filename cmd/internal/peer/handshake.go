@@ -229,6 +229,7 @@ func (p *Port) answerHello(conn net.Conn, self Identity) (hello, error) {
 	if byte(h.kind) == verdictRefused {
 		return h, &faultError{h.Fault, fmt.Errorf("%s refused this node: %s", h.From.ServerID(), h.Reason)}
 	}
+	p.reportPredecessorDial(conn, h, self)
 	reason := p.refusalReason(h, self)
 	p.rules.noteRules(h.From, h.Rules)
 	if err := p.replyHello(conn, self, "", reason); err != nil {
@@ -296,7 +297,20 @@ func clusterMismatch(k kind, from, self Identity) string {
 
 // dial connects to a node and exchanges hellos. The connection is closed with the port,
 // and has no deadline.
+//
+// It never falls back from TLS to plain text, which anybody on the path could provoke. In
+// secret.Permit it repeats a hello over TLS if HandlePredecessorDial needs the proof.
 func (p *Port) dial(ctx context.Context, k kind, addr, want string) (net.Conn, Identity, error) {
+	h := hello{kind: k, helloBody: helloBody{From: p.identity(), Want: want, Rules: p.rules.own()}}
+	secure := p.peers != nil && !p.mode.SendsPlain()
+	conn, from, err := p.dialOnce(ctx, addr, h, secure)
+	if p.peers != nil && !secure && isRefusedBySuccessor(h, err) {
+		return p.dialOnce(ctx, addr, h, true)
+	}
+	return conn, from, err
+}
+
+func (p *Port) dialOnce(ctx context.Context, addr string, h hello, secure bool) (net.Conn, Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
@@ -308,7 +322,7 @@ func (p *Port) dial(ctx context.Context, k kind, addr, want string) (net.Conn, I
 	if !ok {
 		return nil, Identity{}, ErrClosed
 	}
-	conn, from, err := p.sayHello(ctx, owned, k, addr, want)
+	conn, from, err := p.sayHello(ctx, owned, addr, h, secure)
 	if err != nil {
 		_ = owned.Close()
 		p.logFault(addr, err)
@@ -318,11 +332,10 @@ func (p *Port) dial(ctx context.Context, k kind, addr, want string) (net.Conn, I
 }
 
 // sayHello secures a dialled connection, sends a hello and checks the answer.
-func (p *Port) sayHello(ctx context.Context, raw net.Conn, k kind, addr, want string) (net.Conn, Identity, error) {
+func (p *Port) sayHello(ctx context.Context, raw net.Conn, addr string, h hello, secure bool) (net.Conn, Identity, error) {
 	bound := bindConn(ctx, raw)
-	h := hello{kind: k, helloBody: helloBody{From: p.identity(), Want: want, Rules: p.rules.own()}}
 	var a answer
-	conn, err := p.secureDialled(raw, h.From)
+	conn, err := p.secureDialled(raw, h.From, secure)
 	if err == nil {
 		a, err = exchangeHello(conn, h)
 	}

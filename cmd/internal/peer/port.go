@@ -44,6 +44,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/cmd/internal/secret"
+	"github.com/rollcall/rollcall/internal/connlimit"
 	"github.com/rollcall/rollcall/internal/loglimit"
 )
 
@@ -109,11 +110,14 @@ const (
 	// helloTimeout is how long each side waits for the hello of the other.
 	helloTimeout = 5 * time.Second
 	// handshakesMax is how many connections may exchange hellos at the same time.
-	// A further one displaces one of them; see arrivals.
+	// A further one displaces one of them; see connlimit.
 	handshakesMax = 200
 	// connsMax is how many connections a port may have, including those that it has
 	// dialled. Further incoming ones are closed.
 	connsMax = 4096
+	// plainMax and plainPerSource bound the accepted plain-text connections after their hello.
+	plainMax       = 3072
+	plainPerSource = 512
 	// acceptPauseMax is the longest pause after Accept has failed, for example for lack
 	// of file descriptors.
 	acceptPauseMax = time.Second
@@ -148,15 +152,17 @@ type Port struct {
 	ctx        context.Context // ends with Close
 	cancel     context.CancelFunc
 	running    sync.WaitGroup
-	handshakes chan struct{} // one element for each handshake in progress
-	arrivals   arrivals
+	handshakes chan struct{}   // one element for each handshake in progress
+	arrivals   *connlimit.Pool // accepted connections during their handshake
+	plain      *connlimit.Pool // accepted plain-text connections after it
 	conns      connSet
 	raft       *raftLayer
 	rules      rulesBook
 
-	mu       sync.Mutex // guards the handlers, and prevents running.Go after Close has begun
-	calls    map[string]CallHandler
-	onStream StreamHandler
+	mu            sync.Mutex // guards the handlers, and prevents running.Go after Close has begun
+	calls         map[string]CallHandler
+	onStream      StreamHandler
+	onPredecessor func(from Identity)
 }
 
 // Open binds the port and starts to accept connections. Calls and streams are refused
@@ -192,6 +198,8 @@ func newPort(c Config, listener net.Listener) *Port {
 		mode:       c.Mode,
 		wallClock:  c.wallClock,
 		handshakes: make(chan struct{}, handshakesMax),
+		arrivals:   connlimit.New(handshakesMax, handshakesMax),
+		plain:      connlimit.New(plainMax, plainPerSource),
 		calls:      make(map[string]CallHandler),
 		rules:      rulesBook{own: c.Rules, known: make(map[string]uint32)},
 	}
@@ -275,7 +283,7 @@ func (p *Port) startGoroutine(f func()) bool {
 }
 
 // serveConn reads the hello and serves the connection according to its kind.
-func (p *Port) serveConn(raw net.Conn) {
+func (p *Port) serveConn(raw *connlimit.Conn) {
 	conn, h, err := p.greetAccepted(raw)
 	p.endHandshake(raw)
 	if err != nil {
@@ -284,6 +292,7 @@ func (p *Port) serveConn(raw net.Conn) {
 		_ = raw.Close()
 		return
 	}
+	conn = p.limitPlain(conn)
 	switch h.kind {
 	case kindRaft:
 		p.raft.handToAccept(conn)

@@ -46,7 +46,6 @@ func (p *Port) secureAccepted(raw net.Conn, self Identity) (net.Conn, error) {
 	if _, err := io.ReadFull(raw, conn.peeked); err != nil {
 		return nil, fmt.Errorf("read hello: %w", err)
 	}
-	p.arrivals.markBegun(raw)
 	isTLS := string(conn.peeked[:len(tlsRecordStart)]) == tlsRecordStart
 	switch {
 	case isTLS && p.peers != nil:
@@ -70,10 +69,9 @@ func (p *Port) secureAccepted(raw net.Conn, self Identity) (net.Conn, error) {
 	return conn, nil
 }
 
-// secureDialled returns the connection on which the hello is sent. It never falls back
-// to plain text, which anybody on the path could provoke.
-func (p *Port) secureDialled(raw net.Conn, self Identity) (net.Conn, error) {
-	if p.peers == nil || p.mode.SendsPlain() {
+// secureDialled returns the connection on which the hello is sent.
+func (p *Port) secureDialled(raw net.Conn, self Identity, secure bool) (net.Conn, error) {
+	if !secure {
 		return raw, nil
 	}
 	conn, err := p.handshakeTLS(raw, tls.Client, self)
