@@ -26,6 +26,7 @@ const callTimeout = 2 * time.Second
 type founding struct {
 	dir         Dir
 	peers       Peers
+	fence       *Fence
 	bootstrap   func(addr string) error
 	updateLocal func(func(*gossip.Local))
 	processes   func() []gossip.Member
@@ -62,6 +63,9 @@ func (f *founding) advance(ctx context.Context, seen []gossip.Member) (waits str
 	}
 	if f.expect == 0 {
 		return waitsToJoin(seen), f.abandonCandidacy("it was told to join a cluster, and not how many nodes found one")
+	}
+	if waits := f.fence.waits(); waits != "" {
+		return waits, f.abandonCandidacy("a cluster lists this node")
 	}
 	others := f.eligibleNodes(seen)
 	if !f.isCandidate(promise) {
@@ -185,6 +189,9 @@ func (f *founding) foundCluster(promise raftstore.Promise) error {
 	if f.dir.Promise() != promise || f.dir.Identity().ClusterID != "" {
 		return nil // the candidacy was abandoned, because another cluster exists
 	}
+	if err := f.fence.recordBootstrap(promise.ClusterID); err != nil {
+		return err
+	}
 	if err := f.dir.SetCluster(promise.ClusterID); err != nil {
 		return fmt.Errorf("store the cluster id: %w", err)
 	}
@@ -245,6 +252,7 @@ const (
 	methodPromise       = "promise"
 	methodPromiseStatus = "promise-status"
 	methodAdopt         = "adopt"
+	methodGossipAddr    = "gossip-addr"
 	methodRefuse        = "refuse"
 	methodRemove        = "remove"
 	methodTransfer      = "transfer"

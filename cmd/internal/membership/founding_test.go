@@ -76,7 +76,7 @@ func (s *seat) boot(expect int) {
 	s.process = &incarnate{seat: s}
 	s.handlers = make(map[string]peer.CallHandler)
 	s.f = &founding{
-		dir: s.process, peers: s.process, bootstrap: s.process.Bootstrap, updateLocal: func(func(*gossip.Local)) {},
+		dir: s.process, fence: &Fence{dir: s.process}, peers: s.process, bootstrap: s.process.Bootstrap, updateLocal: func(func(*gossip.Local)) {},
 		processes: func() []gossip.Member { return s.sees(expect) }, isSettling: func() bool { return false },
 		raftAddr: s.disk.id.Node, expect: expect, log: slog.New(slog.DiscardHandler),
 	}
@@ -105,9 +105,15 @@ func (s *seat) read() disk {
 	return s.disk
 }
 
-func (p *incarnate) Identity() raftstore.Identity { return p.read().id }
-func (p *incarnate) Promise() raftstore.Promise   { return p.read().promise }
-func (p *incarnate) Fresh() bool                  { return !p.read().bootstrapped }
+func (p *incarnate) Identity() raftstore.Identity      { return p.read().id }
+func (p *incarnate) Origin() (raftstore.Origin, error) { return raftstore.Origin{}, nil }
+
+func (p *incarnate) SetOrigin(raftstore.Origin) error { return nil }
+
+func (p *incarnate) HandlePredecessorDial(func(peer.Identity)) {}
+
+func (p *incarnate) Promise() raftstore.Promise { return p.read().promise }
+func (p *incarnate) Fresh() bool                { return !p.read().bootstrapped }
 
 func (p *incarnate) SetPromise(promise raftstore.Promise) error {
 	return p.write(func(d *disk) { d.promise = promise })

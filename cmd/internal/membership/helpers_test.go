@@ -227,6 +227,10 @@ func (g fakeGossip) Processes() []gossip.Member {
 
 func (g fakeGossip) JoinAttempted() bool { return true }
 
+func (g fakeGossip) Addr() string { return "" }
+
+func (g fakeGossip) Join(string) error { return nil }
+
 func (g fakeGossip) Changed() <-chan struct{} { return g.changed }
 
 func (g fakeGossip) Update(f func(*gossip.Local)) {
@@ -277,7 +281,13 @@ func (d fakeDir) SetPromise(p raftstore.Promise) error {
 	return nil
 }
 
+func (d fakeDir) Origin() (raftstore.Origin, error) { return raftstore.Origin{}, nil }
+
+func (d fakeDir) SetOrigin(raftstore.Origin) error { return nil }
+
 type fakePeers struct{ *node }
+
+func (p fakePeers) HandlePredecessorDial(func(peer.Identity)) {}
 
 func (p fakePeers) HandleCall(method string, f peer.CallHandler) { p.handlers[method] = f }
 

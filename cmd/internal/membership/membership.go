@@ -30,6 +30,9 @@
 // Two candidates need two separate sets of N nodes. So fewer than 2N new nodes found at
 // most one cluster, whatever they see of each other.
 //
+// A node with neither setting bootstraps alone, even if it has lost the disk with which it
+// belonged to a cluster. Fence stops it when that cluster contacts it.
+//
 // # Joining
 //
 // The leader adopts every live node that belongs to no cluster, and adds it as a
@@ -79,6 +82,8 @@ type Dir interface {
 	SetCluster(id string) error
 	Promise() raftstore.Promise
 	SetPromise(raftstore.Promise) error
+	Origin() (raftstore.Origin, error)
+	SetOrigin(raftstore.Origin) error
 }
 
 // Gossip is the part of gossip that membership uses.
@@ -87,12 +92,15 @@ type Gossip interface {
 	Changed() <-chan struct{}
 	JoinAttempted() bool // every join address was tried once
 	Update(func(*gossip.Local))
+	Addr() string
+	Join(addr string) error
 }
 
 // Peers is the part of the peer port that membership uses.
 type Peers interface {
 	Call(ctx context.Context, addr, want, method string, req, resp any) error
 	HandleCall(method string, f peer.CallHandler)
+	HandlePredecessorDial(f func(from peer.Identity))
 }
 
 // Contact describes the last message that the leader received from a server.
@@ -109,6 +117,7 @@ type Config struct {
 	Gossip Gossip
 	Peers  Peers
 	Book   *AddressBook // the address book of Raft's transport, which membership keeps up to date
+	Fence  *Fence       // from OpenFence; default: the node is never fenced
 
 	RaftAddr string // advertised host:port of the peer port
 	Expect   int    // the value of --bootstrap-expect; 0: found no cluster, only join one
@@ -130,8 +139,8 @@ type Config struct {
 	// node. Default: false for all servers.
 	CannotReachLeader func(serverID string) bool
 	// OnRefused is called when this process has to stop, because another one has its
-	// name or because its node was removed. It may be called several times, must not
-	// block, and must not wait for Run.
+	// name or because its node was removed or fenced. It may be called several times, must
+	// not block, and must not wait for Run.
 	OnRefused func(error)
 	Logger    *slog.Logger // default: discard all messages
 }
@@ -148,6 +157,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.CannotReachLeader == nil {
 		c.CannotReachLeader = func(string) bool { return false }
+	}
+	if c.Fence == nil {
+		c.Fence = &Fence{dir: c.Dir}
 	}
 	if c.Book == nil {
 		c.Book = NewAddressBook()
@@ -220,7 +232,7 @@ func New(c Config) (*Membership, error) {
 	}
 	m.founding = &founding{
 		dir: c.Dir, peers: c.Peers, bootstrap: c.Store.Bootstrap, updateLocal: c.Gossip.Update, processes: c.Gossip.Processes,
-		isSettling: m.isSettling, raftAddr: c.RaftAddr, expect: c.Expect, edge: c.Edge, log: c.Logger,
+		fence: c.Fence, isSettling: m.isSettling, raftAddr: c.RaftAddr, expect: c.Expect, edge: c.Edge, log: c.Logger,
 	}
 	m.names = nameGuard{peers: c.Peers, processes: c.Gossip.Processes, servers: c.Store.Servers, onRefused: c.OnRefused}
 	m.reconcile = reconciler{config: &m.config, log: c.Logger}
@@ -228,6 +240,8 @@ func New(c Config) (*Membership, error) {
 	adopter{m.founding}.registerHandler(c.Peers)
 	m.names.registerHandler(c.Peers)
 	m.registerOperatorCalls()
+	rejoiner{&m.config}.registerHandler()
+	c.Peers.HandlePredecessorDial(m.handlePredecessorDial)
 	m.refreshAddresses()
 	return m, nil
 }
@@ -235,6 +249,9 @@ func New(c Config) (*Membership, error) {
 // Run does one round of work in each interval, and whenever gossip reports a change,
 // until ctx ends.
 func (m *Membership) Run(ctx context.Context) {
+	var rejoining sync.WaitGroup
+	defer rejoining.Wait()
+	rejoining.Go(func() { rejoiner{&m.config}.run(ctx) })
 	ticker := time.NewTicker(m.config.Interval)
 	defer ticker.Stop()
 	for ctx.Err() == nil {
@@ -251,6 +268,9 @@ func (m *Membership) Run(ctx context.Context) {
 func (m *Membership) runRound(ctx context.Context) {
 	processes, servers := m.refreshAddresses()
 	m.reportConflicts(processes)
+	if err := m.config.Fence.disarmIfGrown(servers); err != nil {
+		m.logRarely(slog.LevelWarn, "cannot record that the cluster has grown", "error", err)
+	}
 	if err := m.names.defendName(ctx); err != nil {
 		m.logRarely(slog.LevelWarn, "another process has the name of this node", "error", err)
 	}

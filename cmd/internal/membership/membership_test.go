@@ -275,13 +275,14 @@ func TestADeadVoterMakesRoomAfterAnHour(t *testing.T) {
 	})
 }
 
-func TestWhoLeftStays(t *testing.T) {
+func TestAStoppedVoterIsReplacedByAWaitingNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld()
 		_, _, n3 := three(t, w, func(c *Config) { c.Expect, c.DeadNodeAfter = 3, time.Minute })
 		w.start(t, voter("n4"))
 		n3.kill(gossip.StatusLeft)
-		w.expect(t, time.Hour, "n1/i-n1 voter@n1:7701", "n2/i-n2 voter@n2:7701", "n3/i-n3 voter@n3:7701", "n4/i-n4 nonvoter@n4:7701")
+		w.expect(t, 59*time.Second, "n1/i-n1 voter@n1:7701", "n2/i-n2 voter@n2:7701", "n3/i-n3 voter@n3:7701", "n4/i-n4 nonvoter@n4:7701")
+		w.expect(t, 5*time.Second, "n1/i-n1 voter@n1:7701", "n2/i-n2 voter@n2:7701", "n4/i-n4 voter@n4:7701")
 	})
 }
 

@@ -85,6 +85,8 @@ type NodeView struct {
 	Role       string // one of the roles above
 	Gossip     string // one of gossip's statuses; dead if gossip does not know the node
 	Version    string
+	// BootstrapsAlone says that the node could bootstrap a cluster by itself if it lost its data.
+	BootstrapsAlone bool
 }
 
 // Nodes returns the nodes in Raft's configuration, and the live nodes that may still be
@@ -104,10 +106,13 @@ func listNodes(processes []gossip.Member, servers []raftstore.Server, clusterID 
 	for _, s := range servers {
 		views[nodeName(s.ID)] = NodeView{ID: nodeName(s.ID), ServerID: s.ID, RaftAddr: s.Addr, Gossip: gossip.StatusDead, Role: RoleJoining}
 	}
-	for node, p := range currentProcesses(processes, memberNode) {
+	// A node of another cluster must not stand in for the member whose name it has.
+	ours := slices.DeleteFunc(slices.Clone(processes), func(p gossip.Member) bool {
+		return !p.Self && p.ClusterID != "" && p.ClusterID != clusterID
+	})
+	for node, p := range currentProcesses(ours, memberNode) {
 		_, member := views[node]
-		ours := p.ClusterID == "" || p.ClusterID == clusterID
-		if member || p.Self || p.Live() && ours && !removed[serverID(p)] {
+		if member || p.Self || p.Live() && !removed[serverID(p)] {
 			views[node] = newNodeView(p)
 		}
 	}
@@ -148,6 +153,7 @@ func newNodeView(p gossip.Member) NodeView {
 	v := NodeView{
 		ID: p.Node, ServerID: serverID(p), HTTPAddr: p.HTTPAddr, RaftAddr: p.RaftAddr,
 		GossipAddr: p.GossipAddr, Gossip: p.Status, Version: p.Version, Role: RoleJoining,
+		BootstrapsAlone: p.Expect == 1 && p.Role != roleEdge,
 	}
 	if p.Role == roleEdge {
 		v.Role = RoleEdge

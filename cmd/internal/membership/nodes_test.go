@@ -70,3 +70,11 @@ func TestAddressBook(t *testing.T) {
 		}
 	}
 }
+
+func TestForeignNamesakeIsNotListedAsTheMember(t *testing.T) {
+	v := healthy()
+	all(silent("n3/a", 0), here("n3", "b"), process("n3/b", foreign))(&v)
+	if n3 := listNodes(v.Processes, v.Servers, v.ClusterID, nil, v.Self)[2]; n3.Role != RoleVoter || n3.Gossip != gossip.StatusDead {
+		t.Errorf("got %+v, want a dead voter", n3)
+	}
+}

@@ -239,18 +239,17 @@ func planPromote(v *View) Action {
 // planDead removes servers that have been silent for too long. It never leaves fewer
 // voters than the cluster was told to expect: the cluster would no longer be ready, and
 // two voters tolerate no more failures than three with a dead one.
+//
+// A voter that was stopped gracefully is likely to return, so it stays until the cluster has
+// a voter too many, as it does after planPromote has replaced it.
 func planDead(v *View) Action {
-	count := 0
-	for _, s := range v.Servers {
-		if s.Voter {
-			count++
-		}
-	}
+	count := countVoters(v.Servers)
+	surplus := count > Voters(count, v.Expect, v.MaxVoters)
 	for _, s := range v.Servers {
 		if s.ID == v.Self || !v.isDead(s.ID) || v.Deferred[s.ID] {
 			continue
 		}
-		if !s.Voter || count > v.Expect && v.quorumWithout(s.ID) {
+		if !s.Voter || count > v.Expect && (surplus || !v.hasLeft(s.ID)) && v.quorumWithout(s.ID) {
 			return Action{Verb: Remove, ServerID: s.ID, Why: fmt.Sprintf("it was silent for %v", v.Silent[s.ID].Round(time.Second))}
 		}
 	}
@@ -316,10 +315,17 @@ func (v *View) quorumWithout(id string) bool {
 	return healthy > voters/2
 }
 
-// isDead says whether a server has been silent for DeadNodeAfter. A server that has
-// announced its departure is not dead, because it is expected to return.
-func (v *View) isDead(id string) bool {
-	return v.Silent[id] >= v.DeadNodeAfter && !v.hasLeft(id)
+// isDead says whether a server has been silent for DeadNodeAfter, however it stopped.
+func (v *View) isDead(id string) bool { return v.Silent[id] >= v.DeadNodeAfter }
+
+func countVoters(servers []raftstore.Server) int {
+	n := 0
+	for _, s := range servers {
+		if s.Voter {
+			n++
+		}
+	}
+	return n
 }
 
 // countLiveVoters returns the number of voters that are not dead.

@@ -214,6 +214,7 @@ func TestPlan(t *testing.T) {
 		{"dead, no quorum without", all(silent("n3/a", 2*time.Hour), noContact("n2/a"), expecting(1)), Action{}},
 		{"dead, replaced first", all(silent("n3/a", time.Hour), joined), Action{Verb: Promote, ServerID: "n4/a", Addr: "n4:1"}},
 		{"dead, then removed", all(silent("n3/a", time.Hour), here("n4", "a"), server("n4/a", true)), Action{Verb: Remove, ServerID: "n3/a"}},
+		{"a stopped non-voter", all(joined, silent("n4/a", time.Hour), process("n4/a", hasLeft)), Action{Verb: Remove, ServerID: "n4/a"}},
 		{"a dead non-voter", all(joined, silent("n4/a", time.Hour)), Action{Verb: Remove, ServerID: "n4/a"}},
 	}
 	for _, test := range tests {

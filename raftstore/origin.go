@@ -1,0 +1,62 @@
+package raftstore
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// originName is the file that holds an Origin. It is separate from node.json, because earlier
+// versions refuse a node.json with an unknown field.
+const originName = "origin"
+
+const originFormat = "cluster %q implicit %t fenced-by %q"
+
+// Origin records how a node bootstrapped a cluster. The zero value means no record.
+type Origin struct {
+	ClusterID string // the cluster that the node bootstrapped; empty if it was fenced before it could
+	Implicit  bool   // nobody asked for that cluster, and it has never had a second voter
+	FencedBy  string // describes the peer of another cluster that lists this node; empty if none does
+}
+
+func (o Origin) encode() []byte {
+	text := fmt.Appendf(nil, originFormat, o.ClusterID, o.Implicit, o.FencedBy)
+	return fmt.Appendf(text, " %08x\n", crc32.Checksum(text, castagnoli))
+}
+
+// ReadOrigin reads the record of a data directory, which may be in use. It returns a
+// *DamageError for a damaged record.
+func ReadOrigin(dir string) (Origin, error) {
+	var o Origin
+	path := filepath.Join(dir, originName)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return o, nil
+	}
+	if err != nil {
+		return o, err
+	}
+	if _, err := fmt.Sscanf(string(b), originFormat, &o.ClusterID, &o.Implicit, &o.FencedBy); err != nil || !bytes.Equal(b, o.encode()) {
+		return Origin{}, &DamageError{
+			Path: path, Problem: "damaged",
+			Remedy: "make sure that no other cluster lists this node (rollcall cluster status), then delete this file",
+		}
+	}
+	return o, nil
+}
+
+// Origin is ReadOrigin for this directory.
+func (d *Dir) Origin() (Origin, error) { return ReadOrigin(d.path) }
+
+// SetOrigin stores the record durably. Calls must not overlap.
+func (d *Dir) SetOrigin(o Origin) error {
+	err := d.disk.writeInBackground("write "+originName, func() error { return replaceFile(filepath.Join(d.path, originName), o.encode()) })
+	if err != nil {
+		return fmt.Errorf("write %s: %w", originName, err)
+	}
+	return nil
+}
