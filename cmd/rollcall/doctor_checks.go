@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/cmd/internal/node"
 )
 
 // Up to these limits a check finds nothing wrong.
@@ -39,6 +40,7 @@ func (e *examination) findings() []finding {
 		out = append(out, e.checkQuorum(c), checkVersions(c), checkLag(c))
 		out = append(out, checkDisks(c)...)
 		out = append(out, e.checkMembers(c)...)
+		out = append(out, checkJoin(c)...)
 	}
 	out = append(out, e.checkClocks())
 	return append(out, e.checkSecurity()...)
@@ -129,7 +131,10 @@ func (e *examination) checkClusterID() finding {
 	case len(names) == 1:
 		return finding{verdictOK, "cluster", "all nodes belong to cluster " + names[0], ""}
 	default:
-		return finding{verdictFail, "cluster", "the endpoints belong to different clusters: " + strings.Join(names, ", "), "correct --addr or ROLLCALL_ADDR"}
+		return finding{
+			verdictFail, "cluster", "the endpoints belong to different clusters: " + strings.Join(names, ", "),
+			"correct --addr or ROLLCALL_ADDR; if a node lost its disk and bootstrapped a second cluster, stop it, empty its data directory and start it with --join",
+		}
 	}
 }
 
@@ -247,6 +252,19 @@ func (e *examination) checkMembers(c *wire.Cluster) (out []finding) {
 	return out
 }
 
+// checkJoin names the nodes that could split the cluster after losing their disks.
+func checkJoin(c *wire.Cluster) (out []finding) {
+	for _, n := range c.Nodes {
+		if n.BootstrapsAlone && len(c.Nodes) > 1 {
+			out = append(out, finding{
+				verdictWarn, "join", n.ID + " can bootstrap a second cluster if it loses its disk, and a lock could then have two holders",
+				"restart " + n.ID + " with --join naming the other nodes, and without --bootstrap-expect 1",
+			})
+		}
+	}
+	return out
+}
+
 func checkVersions(c *wire.Cluster) finding {
 	nodes := make(map[string][]string) // by version
 	for _, n := range c.Nodes {
@@ -313,7 +331,19 @@ func checkDataDir(dir string) []finding {
 	if err != nil {
 		return []finding{{verdictFail, "data", fmt.Sprintf("%s cannot be read: %v", dir, err), "make the user that runs the node its owner"}}
 	}
-	return append(checkFiles(dir), checkSpace(dir))
+	return slices.Concat(checkFiles(dir), checkFence(dir), []finding{checkSpace(dir)})
+}
+
+func checkFence(dir string) []finding {
+	switch by, err := node.FencedBy(dir); {
+	case errors.Is(err, os.ErrPermission):
+		return []finding{{verdictWarn, "data", err.Error(), "run rollcall doctor as the user that runs the node"}}
+	case err != nil:
+		return []finding{{verdictFail, "data", err.Error(), ""}}
+	case by != "":
+		return []finding{{verdictFail, "data", fmt.Sprintf("%s holds a second cluster, so its node refuses to start: %s lists that node", dir, by), node.FenceRemedy}}
+	}
+	return nil
 }
 
 func checkFiles(dir string) (out []finding) {
