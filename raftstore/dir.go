@@ -349,7 +349,7 @@ func checkEmptyDir(dir string) error {
 	for _, e := range entries {
 		name := e.Name()
 		switch {
-		case slices.Contains([]string{logName, imageName, snapshotsName, caughtUpName}, name):
+		case slices.Contains([]string{logName, imageName, snapshotsName, caughtUpName, originName}, name):
 			return newDamageError(filepath.Join(dir, nodeName), "missing, although there is a "+name, nil)
 		case strings.HasPrefix(name, "."), strings.HasSuffix(name, temporary), name == "lost+found":
 		default:

@@ -343,6 +343,8 @@ type Node struct {
 	Version       string `json:"version"`
 	DiskFull      bool   `json:"disk_full,omitempty"` // less than 5 % of the node's disk is free
 	DiskSlow      bool   `json:"disk_slow,omitempty"` // writes to the node's disk take more than 200 ms
+	// BootstrapsAlone says that the node could bootstrap a cluster by itself if it lost its data.
+	BootstrapsAlone bool `json:"bootstraps_alone,omitempty"`
 	// StalenessMS is how old the node's replica may be, or Unknown. Nodes of the first
 	// release do not send it.
 	StalenessMS *int64 `json:"staleness_ms,omitempty"`

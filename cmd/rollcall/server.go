@@ -63,7 +63,10 @@ func runNode(ctx context.Context, cfg node.Config, debugAddr string, ready func(
 	if err := node.ConnectTelemetry(cfg.Registry); err != nil {
 		return err
 	}
-	n, err := node.Open(cfg)
+	n, err := node.OpenWhenResolved(ctx, cfg, net.DefaultResolver)
+	if errors.Is(err, context.Canceled) {
+		return nil
+	}
 	if errors.Is(err, node.ErrConfig) {
 		return &exitError{exitUsage, err}
 	}

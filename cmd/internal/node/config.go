@@ -97,6 +97,8 @@ type Config struct {
 	GossipTransport memberlist.NodeAwareTransport
 	HTTPListener    net.Listener
 
+	advertisedIP string // the address of Advertise, if OpenWhenResolved has looked it up
+
 	// Only tests set these.
 	calm       int                                   // factor for the periods of a node's background work, so that hours of virtual time take less work; 1
 	beforeTick func()                                // called before each tick of the judge, which it may block

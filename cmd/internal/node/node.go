@@ -4,6 +4,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,12 +34,14 @@ type Node struct {
 	metrics  *metrics
 	serverID string
 	raftAddr string // advertised
+	intent   membership.Intent
 
 	credentials credentials
 
 	// The parts, in the order in which they are opened.
 	listener    net.Listener
 	dir         *raftstore.Dir
+	fence       *membership.Fence
 	port        *peer.Port
 	gossip      *gossip.Gossip
 	hub         *watch.Hub
@@ -82,7 +85,7 @@ type Node struct {
 
 // Open opens a node's files and ports. Nothing is served before Run.
 func Open(cfg Config) (_ *Node, err error) {
-	advertise := cfg.Advertise
+	advertise, intent := cfg.Advertise, bootstrapIntent(cfg)
 	cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
@@ -90,6 +93,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	cfg.warnOfAdvertised(advertise)
 	n := &Node{
 		cfg:       cfg,
+		intent:    intent,
 		log:       cfg.Logger,
 		metrics:   newMetrics(cfg.Registry),
 		newLeader: make(chan string, 1),
@@ -107,7 +111,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		}
 	}()
 	for _, open := range []func() error{
-		n.openHTTP, n.openDir, n.openPeerPort, n.openGossip, n.openHub, n.openStore, n.openMembers, n.openAPI,
+		n.openHTTP, n.openDir, n.openFence, n.openPeerPort, n.openGossip, n.openHub, n.openStore, n.openMembers, n.openAPI,
 		n.openDNS, n.openConsul,
 	} {
 		if err := open(); err != nil {
@@ -175,7 +179,7 @@ func (n *Node) openGossip() error {
 	id := n.dir.Identity()
 	n.gossip, err = gossip.Open(gossip.Config{
 		Bind:       n.cfg.GossipAddr,
-		Advertise:  gossipHost,
+		Advertise:  cmp.Or(n.cfg.advertisedIP, gossipHost),
 		Join:       n.cfg.Join,
 		Calm:       n.cfg.calm,
 		Transport:  n.cfg.GossipTransport,
@@ -239,6 +243,7 @@ func (n *Node) openMembers() (err error) {
 		Dir:               n.dir,
 		Gossip:            n.gossip,
 		Peers:             n.port,
+		Fence:             n.fence,
 		Book:              n.addresses,
 		RaftAddr:          n.raftAddr,
 		Expect:            n.cfg.BootstrapExpect,

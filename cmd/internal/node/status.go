@@ -250,7 +250,7 @@ func (n *Node) clusterView() (wire.Cluster, error) {
 		disk := n.diskOf(v.ServerID)
 		c.Nodes = append(c.Nodes, wire.Node{
 			ID: v.ID, HTTPAddr: v.HTTPAddr, RaftAddr: v.RaftAddr, GossipAddr: v.GossipAddr,
-			Role: v.Role, Gossip: v.Gossip, Version: v.Version,
+			Role: v.Role, Gossip: v.Gossip, Version: v.Version, BootstrapsAlone: v.BootstrapsAlone,
 			Applied: applied, LastContactMS: since, DiskFull: disk == membership.DiskFull, DiskSlow: disk == membership.DiskSlow,
 			StalenessMS: new(n.serverStaleness(v.ServerID)),
 		})
