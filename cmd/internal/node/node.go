@@ -4,6 +4,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,7 @@ type Node struct {
 	metrics  *metrics
 	serverID string
 	raftAddr string // advertised
+	intent   membership.Intent
 
 	credentials credentials
 	audit       auditLog
@@ -40,6 +42,7 @@ type Node struct {
 	// The parts, in the order in which they are opened.
 	listener    net.Listener
 	dir         *raftstore.Dir
+	fence       *membership.Fence
 	port        *peer.Port
 	gossip      *gossip.Gossip
 	hub         *watch.Hub
@@ -83,7 +86,7 @@ type Node struct {
 
 // Open opens a node's files and ports. Nothing is served before Run.
 func Open(cfg Config) (_ *Node, err error) {
-	advertise := cfg.Advertise
+	advertise, intent := cfg.Advertise, bootstrapIntent(cfg)
 	cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
@@ -95,6 +98,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	}
 	n := &Node{
 		cfg:       cfg,
+		intent:    intent,
 		log:       cfg.Logger,
 		metrics:   newMetrics(cfg.Registry),
 		newLeader: make(chan string, 1),
@@ -112,7 +116,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		}
 	}()
 	for _, open := range []func() error{
-		n.openLogs, n.openHTTP, n.openDir, n.rememberSecured, n.openPeerPort, n.openGossip, n.openHub, n.openStore,
+		n.openLogs, n.openHTTP, n.openDir, n.openFence, n.rememberSecured, n.openPeerPort, n.openGossip, n.openHub, n.openStore,
 		n.openMembers, n.openAPI, n.openDNS, n.openConsul,
 	} {
 		if err := open(); err != nil {
@@ -180,7 +184,7 @@ func (n *Node) openGossip() error {
 	id := n.dir.Identity()
 	n.gossip, err = gossip.Open(gossip.Config{
 		Bind:       n.cfg.GossipAddr,
-		Advertise:  gossipHost,
+		Advertise:  cmp.Or(n.cfg.advertisedIP, gossipHost),
 		Join:       n.cfg.Join,
 		Calm:       n.cfg.calm,
 		Transport:  n.cfg.GossipTransport,
@@ -244,6 +248,7 @@ func (n *Node) openMembers() (err error) {
 		Dir:               n.dir,
 		Gossip:            n.gossip,
 		Peers:             n.port,
+		Fence:             n.fence,
 		Book:              n.addresses,
 		RaftAddr:          n.raftAddr,
 		Expect:            n.cfg.BootstrapExpect,
