@@ -87,6 +87,10 @@ func (s *State) applyCommand(c Command) Result {
 		return s.unchangedResult(s.applyRevokeToken(c))
 	case *SetQuotas:
 		return s.unchangedResult(s.applySetQuotas(c))
+	case *Redeliver:
+		return s.unchangedResult(s.applyRedeliver(c))
+	case *LimitNamespaces:
+		return s.unchangedResult(s.applyLimitNamespaces(c))
 	case *Txn:
 		return s.unchangedResult(s.applyTxn(c))
 	case *Check:

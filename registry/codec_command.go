@@ -32,6 +32,8 @@ const (
 	kindEvictBy
 	kindGrantDraining
 	kindTxn
+	kindRedeliver // this and the following from rules level 3 on
+	kindLimitNamespaces
 )
 
 // commandHead is the length of a command's length and kind.
@@ -108,6 +110,10 @@ func appendCommand(dst []byte, c Command) []byte {
 		return c.append(append(dst, byte(kindRevokeToken)))
 	case *Txn:
 		return c.append(append(dst, byte(kindTxn)))
+	case *Redeliver:
+		return c.append(append(dst, byte(kindRedeliver)))
+	case *LimitNamespaces:
+		return binary.AppendUvarint(append(dst, byte(kindLimitNamespaces)), uint64(c.Max))
 	case *SetQuotas:
 		return c.Quotas.append(append(dst, byte(kindSetQuotas)))
 	}
@@ -204,6 +210,10 @@ func (r *reader) command() Command {
 		c := r.grant()
 		c.Draining = true
 		return c
+	case kindRedeliver:
+		return r.redeliver()
+	case kindLimitNamespaces:
+		return &LimitNamespaces{Max: r.uvarint32()}
 	case kindTxn:
 		return r.txn()
 	case kindEvictBy:

@@ -332,7 +332,13 @@ func drawMessageIDs(t *rapid.T) []MessageID {
 
 func drawMailCommand(t *rapid.T, epoch uint64) Command {
 	ns, id := rapid.SampledFrom([]string{"a", "a", "a", "b"}).Draw(t, "ns"), rapid.SampledFrom([]string{"x", "x", "x", "y"}).Draw(t, "id")
-	switch rapid.IntRange(0, 9).Draw(t, "mail") {
+	switch rapid.IntRange(0, 11).Draw(t, "mail") {
+	case 10, 11:
+		c := &Redeliver{NS: ns, ID: id}
+		for offset := range rapid.Uint64Range(0, 6).Draw(t, "delivered") {
+			c.Deliveries = append(c.Deliveries, Delivery{offset + 1, rapid.Uint32Range(1, 2).Draw(t, "attempts")})
+		}
+		return c
 	case 0, 1, 2, 3:
 		return &Send{
 			NS: ns, ID: id, Message: drawMessageID(t), TTL: rapid.SampledFrom([]uint64{0, 3000, 60_000, 60_000}).Draw(t, "ttl"),

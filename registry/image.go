@@ -254,7 +254,7 @@ func (s *State) appendMeta(dst []byte) []byte {
 		dst = append(dst, metaRules|boolBit(s.unserved, metaUnserved))
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(s.rules)), s.first)
 		if s.rules >= TokenRules {
-			dst = s.policy.appendMeta(dst)
+			dst = s.policy.appendMeta(dst, s.rules)
 		}
 		return dst
 	}

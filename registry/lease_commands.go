@@ -19,7 +19,7 @@ func (s *State) grantLease(c *Grant, checkQuota bool) Result {
 	if alive {
 		return s.takeOver(c, old)
 	}
-	if checkQuota && s.overLeaseQuota(c.NS) {
+	if checkQuota && (s.overLeaseQuota(c.NS) || s.overNamespaceLimit(c.NS)) {
 		return s.unchangedResult(OverQuota)
 	}
 	s.nextRevision()

@@ -18,7 +18,7 @@ func (s *State) applySend(c *Send) Result {
 	if s.mailboxFull(b, uint64(len(c.Body.Data)), false) {
 		return s.unchangedResult(MailboxFull)
 	}
-	if s.overMailQuota(c.NS, uint64(len(c.Body.Data))) {
+	if s.overMailQuota(c.NS, uint64(len(c.Body.Data))) || s.overNamespaceLimit(c.NS) {
 		return s.unchangedResult(OverQuota)
 	}
 	s.nextRevision()
@@ -151,14 +151,13 @@ func (s *State) applyAck(c *Ack) Result {
 }
 
 // readUpTo returns the pending messages that an Ack up to an offset ends. These do not
-// include nacked messages: such a message is delivered again, maybe to another reader, which
-// then acknowledges it by its id. (By rules level 0 the Ack ends them, too.)
+// include nacked messages that await their redelivery, except at rules level 0.
 func (s *State) readUpTo(b *mailbox, offset uint64) []uint32 {
 	slots := b.pending[:s.mail.indexAfter(b.pending, offset)]
 	if s.rules == 0 || len(b.nacked) == 0 {
 		return slots
 	}
-	return slices.DeleteFunc(slices.Clone(slots), func(slot uint32) bool { return s.mail.at(slot).attempts > 0 })
+	return slices.DeleteFunc(slices.Clone(slots), func(slot uint32) bool { return s.mail.at(slot).awaitsRedelivery() })
 }
 
 // checkEpoch refuses a request whose epoch does not hold the id, because the epoch has ended

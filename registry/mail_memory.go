@@ -12,7 +12,7 @@ type message struct {
 	id       MessageID
 	offset   uint64 // 0: the slot is free
 	until    uint64 // when it expires; of a tombstone, when its message ended
-	due      uint64 // when a nacked message may be read again; of a tombstone, the revision at which it ended
+	due      uint64 // when a nacked message may be read again, 0 once it was; of a tombstone, the revision at which it ended
 	ttl      uint32 // milliseconds, for a requeue
 	box      uint32 // local number of its mailbox
 	size     uint32 // bytes of the body

@@ -31,6 +31,7 @@ type modelBox struct {
 type modelMessage struct {
 	Message
 	ttl, until, due, ended uint64
+	waiting                bool // nacked, and not delivered since
 }
 
 // mailAnswer is the model's result of one command.
@@ -48,10 +49,24 @@ func (m *mailModel) apply(c Command) mailAnswer {
 		return m.ack(c)
 	case *Nack:
 		return m.nack(c)
+	case *Redeliver:
+		return m.redeliver(c)
 	case *Requeue:
 		return m.requeue(c)
 	}
 	panic("not of mail")
+}
+
+func (m *mailModel) redeliver(c *Redeliver) mailAnswer {
+	if m.rules < RedeliveryRules {
+		return m.say(RulesTooOld, nil, MailResult{})
+	}
+	for _, v := range m.boxes[Identity{c.NS, c.ID}].in(MessagePending) {
+		if slices.Contains(c.Deliveries, Delivery{v.Offset, v.Attempts}) {
+			v.waiting, v.due = false, 0
+		}
+	}
+	return m.say(OK, nil, MailResult{})
 }
 
 func (m *mailModel) say(code Code, b *modelBox, did MailResult) mailAnswer {
@@ -137,6 +152,7 @@ func (m *mailModel) ring(b *modelBox) {
 func (m *mailModel) enqueue(b *modelBox, v *modelMessage) {
 	b.last++
 	v.Offset, v.State, v.Attempts, v.until, v.due = b.last, MessagePending, 0, m.now+v.ttl, 0
+	v.waiting = false
 	m.ring(b)
 }
 
@@ -187,7 +203,7 @@ func (m *mailModel) ack(c *Ack) mailAnswer {
 	}
 	acked := 0
 	for _, v := range b.in(MessagePending) {
-		if v.Offset <= c.UpTo && (m.rules == 0 || v.Attempts == 0) || slices.Contains(c.Messages, v.ID) {
+		if v.Offset <= c.UpTo && (m.rules == 0 || !v.waiting) || slices.Contains(c.Messages, v.ID) {
 			if acked++; acked == 1 {
 				m.change(b)
 			}
@@ -240,6 +256,7 @@ func (m *mailModel) nack(c *Nack) mailAnswer {
 			continue
 		}
 		v.due = m.now + []uint64{0, 200, 400, 800}[v.Attempts]
+		v.waiting = true
 		m.ring(b)
 	}
 	for dead := b.in(MessageDead); len(dead) > int(m.limits.Dead); dead = b.in(MessageDead) {

@@ -23,7 +23,9 @@ import (
 //     say when the lease was last renewed.
 //   - Level 2: tokens; quotas of namespaces; the certificate of an eviction names a token;
 //     transactions; leases that drain from their grant on.
-const LatestRules = 2
+//   - Level 3: Redeliver, after which an Ack up to an offset ends a nacked message;
+//     LimitNamespaces.
+const LatestRules = 3
 
 // ErrNewerRules is returned for entries and records of a rules level that this
 // program does not know. Only a newer program can read them.

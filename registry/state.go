@@ -34,6 +34,7 @@ type State struct {
 	events       eventLog
 	mail         mailroom
 	policy       Policy
+	bindings     map[string]int // by namespace: the tokens that are bound to it and not revoked
 
 	image  image
 	replay replay
@@ -91,6 +92,7 @@ func newState() *State {
 	s.events.init(s.hashID)
 	s.mail.init()
 	s.policy.tokens = make(map[string]*keptToken)
+	s.bindings = make(map[string]int)
 	s.image.init()
 	s.setRetention(Retention{})
 	return s
@@ -205,7 +207,7 @@ func (s *State) Digest() uint64 {
 		h = mix(mix(h, uint64(s.rules)), s.first)
 	}
 	if s.rules >= TokenRules {
-		h = mixString(h, string(s.policy.appendMeta(nil)))
+		h = mixString(h, string(s.policy.appendMeta(nil, s.rules)))
 	}
 	for _, v := range s.retention.values() {
 		h = mix(h, v)

@@ -68,6 +68,8 @@ type Policy struct {
 	// older token in a backup may be one of these.
 	trustedFrom int64
 	quotas      Quotas
+
+	maxNamespaces uint32 // see LimitNamespaces
 }
 
 // keptToken is a token in the state. It is never changed, only replaced.
@@ -186,9 +188,11 @@ func (s *State) putToken(t Token, forgetAt uint64) {
 	old, kept := s.policy.tokens[t.ID], &keptToken{t, forgetAt}
 	if old != nil {
 		s.sum -= old.digest()
+		s.countBindings(old, -1)
 	}
 	s.policy.tokens[t.ID] = kept
 	s.sum += kept.digest()
+	s.countBindings(kept, 1)
 	s.image.tokenChanged(t.ID, old != nil)
 }
 
@@ -198,6 +202,7 @@ func (s *State) forgetToken(t *keptToken) {
 	}
 	delete(s.policy.tokens, t.ID)
 	s.sum -= t.digest()
+	s.countBindings(t, -1)
 	s.image.tokenChanged(t.ID, true)
 }
 
@@ -265,5 +270,5 @@ func (s *State) mergePolicy(cluster *Policy) {
 		s.keepRevokedFirst(f)
 	}
 	s.policy.trustedFrom = max(s.policy.trustedFrom, cluster.trustedFrom)
-	s.policy.quotas = cluster.quotas
+	s.policy.quotas, s.policy.maxNamespaces = cluster.quotas, cluster.maxNamespaces
 }

@@ -85,16 +85,20 @@ func (s *State) loadToken(id string, r *reader) error {
 	}
 	s.policy.tokens[id] = t
 	s.sum += t.digest()
+	s.countBindings(t, 1)
 	return nil
 }
 
 // appendMeta appends the policy's part of the record of the state: all but the tokens
 // themselves.
-func (p *Policy) appendMeta(dst []byte) []byte {
+func (p *Policy) appendMeta(dst []byte, rules uint32) []byte {
 	dst = binary.AppendUvarint(p.quotas.append(dst), uint64(len(p.tokens)))
 	dst = binary.AppendUvarint(binary.AppendVarint(dst, p.trustedFrom), uint64(len(p.revokedFirst)))
 	for _, f := range p.revokedFirst {
 		dst = binary.AppendVarint(append(dst, f.hash[:]...), f.at)
+	}
+	if rules >= NamespaceRules {
+		dst = binary.AppendUvarint(dst, uint64(p.maxNamespaces))
 	}
 	return dst
 }
@@ -104,6 +108,9 @@ func (s *State) loadPolicyMeta(r *reader) {
 	p.quotas, s.replay.tokens, p.trustedFrom = r.quotas(), r.uvarint(), r.varint()
 	for range r.count(len(Token{}.Hash)) {
 		p.revokedFirst = append(p.revokedFirst, revokedFirst{r.tokenHash(), r.varint()})
+	}
+	if s.rules >= NamespaceRules {
+		p.maxNamespaces = r.uvarint32()
 	}
 }
 

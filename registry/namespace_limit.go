@@ -1,0 +1,71 @@
+package registry
+
+// NamespaceRules is the rules level from which LimitNamespaces may be proposed.
+const NamespaceRules = 3
+
+// defaultNamespace is the namespace of requests that name none.
+const defaultNamespace = "default"
+
+// LimitNamespaces limits how many ad hoc namespaces may have leases or mail, so that a client
+// cannot multiply its Quotas by inventing names. A Grant or Send that would open one more gets
+// OverQuota; a Txn is exempt, because the operator chooses its namespaces.
+//
+// A namespace is ad hoc unless it is the default one or a token that is not revoked is bound
+// to it. Reaching the limit therefore never keeps a tenant out of its own namespace.
+//
+// The codes are OK and RulesTooOld.
+type LimitNamespaces struct {
+	Max uint32 // 0 is no limit
+}
+
+func (*LimitNamespaces) command() {}
+
+// MaxNamespaces returns the limit that LimitNamespaces has set.
+func (s *State) MaxNamespaces() uint32 { return s.policy.maxNamespaces }
+
+func (s *State) applyLimitNamespaces(c *LimitNamespaces) Code {
+	if s.rules < NamespaceRules {
+		return RulesTooOld
+	}
+	s.policy.maxNamespaces = c.Max
+	return OK
+}
+
+// overNamespaceLimit reports whether a lease or message in ns would open one ad hoc namespace
+// too many.
+func (s *State) overNamespaceLimit(ns string) bool {
+	limit := s.policy.maxNamespaces
+	if limit == 0 || s.groups.namespaces[ns] != nil || s.mail.used[ns] > 0 || !s.isAdHoc(ns) {
+		return false
+	}
+	var open uint32
+	for name := range s.groups.namespaces {
+		if s.isAdHoc(name) {
+			open++
+		}
+	}
+	for name := range s.mail.used {
+		if s.isAdHoc(name) && s.groups.namespaces[name] == nil {
+			open++
+		}
+	}
+	return open >= limit
+}
+
+func (s *State) isAdHoc(ns string) bool { return ns != defaultNamespace && s.bindings[ns] == 0 }
+
+// BoundNamespaces returns the number of namespaces to which tokens are bound, not counting
+// revoked tokens.
+func (s *State) BoundNamespaces() int { return len(s.bindings) }
+
+// countBindings adds a token to s.bindings (delta 1), or removes it (delta -1).
+func (s *State) countBindings(t *keptToken, delta int) {
+	if t.RevokedAt != 0 {
+		return
+	}
+	for _, ns := range t.Namespaces {
+		if s.bindings[ns] += delta; s.bindings[ns] == 0 {
+			delete(s.bindings, ns)
+		}
+	}
+}
