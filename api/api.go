@@ -36,6 +36,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -69,6 +70,11 @@ type Limits struct {
 	NamespaceWatches           int           // open at once in one namespace, those of sessions included; no limit
 	Sessions                   int           // open at once; 20,000
 	MinTTL, MaxTTL, DefaultTTL time.Duration // whole milliseconds; 500 ms, 24 h, 10 s
+	// TenantShare is the percentage of each pool, such as Sessions, that one tenant may hold; 100
+	// is no limit. A tenant is all tokens that are bound to the same namespaces, or one token
+	// that is bound to none. By default it is DefaultTenantShare if a namespace quota is set and
+	// tokens are bound to several namespaces, and otherwise there is no limit.
+	TenantShare int
 }
 
 func (l *Limits) withDefaults() {
@@ -110,6 +116,9 @@ func (l *Limits) validate() error {
 	if l.MaxBody < 1 || l.Watches < 1 || l.Sessions < 1 || l.NamespaceWatches < 0 || l.MinTTL < time.Millisecond || l.DefaultTTL < l.MinTTL || l.MaxTTL < l.DefaultTTL || l.MaxTTL > longestTTL {
 		return fmt.Errorf("limits %+v: want a positive body, watches, sessions, and 1ms <= min <= default <= max <= %v", *l, longestTTL)
 	}
+	if l.TenantShare < 0 || l.TenantShare > 100 {
+		return fmt.Errorf("limits: a tenant share of %d: want a percentage from 1 to 100", l.TenantShare)
+	}
 	if l.MaxMessage < 1 || l.MaxMessage > mostMessage {
 		return fmt.Errorf("limits: a message of %d bytes: want 1 to %d", l.MaxMessage, mostMessage)
 	}
@@ -148,6 +157,7 @@ type Server struct {
 
 	snapshots *snapshots
 	bodies    *bodies
+	shares    *tenancy.Ledger
 
 	loops      *longLived // connections that a hotLoop has
 	loopRoutes [hotKinds]*endpoint
@@ -210,6 +220,8 @@ func New(c Config) (*Server, error) {
 		unsecured:  unsecuredClients{byAddress: make(map[netip.Addr]*wire.UnsecuredClient)},
 		watchQuota: watchQuota{limit: c.Limits.NamespaceWatches, open: make(map[string]int)},
 	}
+	s.shares = s.newShares()
+	s.bodies.shares = s.shares
 	s.snapshots, s.targets = newSnapshots(s), newTargetLists()
 	s.silent.scan, s.mailboxes.scan = scanSilent, scanMailboxes
 	s.streams.lastWriteTimeout, s.sessions.lastWriteTimeout = closingWriteTimeout, drainTimeout

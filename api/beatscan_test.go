@@ -210,7 +210,7 @@ func TestRTTHintsAreBounded(t *testing.T) {
 	h := newRTTHints(10)
 	for epoch := range uint64(100) {
 		for range rttSamples + 3 {
-			h.add(epoch, float64(epoch))
+			h.add("ns", epoch, float64(epoch))
 		}
 		if rtt := h.of(epoch); *rtt != (wire.RTT{Mean: float64(epoch), P95: float64(epoch)}) {
 			t.Fatalf("epoch %d: %+v", epoch, rtt)

@@ -480,7 +480,7 @@ func servePipes(t testing.TB, c api.Config) (*api.Server, *client) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.Node.(*node).run(t)
+	c.Node.(interface{ run(testing.TB) }).run(t)
 	p := &pipes{make(chan net.Conn), make(chan struct{})}
 	server, served := s.HTTPServer(), make(chan struct{})
 	go func() {

@@ -213,6 +213,23 @@ func (r *request) isHot(most int64) bool {
 	return q.read(text.Bytes(), most) == hot
 }
 
+// notifyDisconnect returns a channel that is closed when either side has closed a hijacked
+// connection, whose input is discarded. As in package http, a half-close counts. So does a
+// client that keeps sending.
+func notifyDisconnect(c net.Conn) <-chan struct{} {
+	gone := make(chan struct{})
+	go func() {
+		defer close(gone)
+		discard := make([]byte, 64) // io.Discard would hold 8 KiB for each idle stream
+		for range 1024 {
+			if _, err := c.Read(discard); err != nil {
+				return
+			}
+		}
+	}()
+	return gone
+}
+
 // burst is a connection that is read into the caller's small buffer while little arrives,
 // and through a large pooled one while much does, so that idle sessions hold no large
 // buffers. One goroutine reads it.

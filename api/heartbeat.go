@@ -169,7 +169,7 @@ func (s *Server) finishBeat(ns, id string, b beat, result registry.BeatResult, r
 		return wire.Renewed{}, s.refusedBeat(ns, id, b, result)
 	}
 	if b.rtt >= 0 {
-		s.rtts.add(b.epoch, b.rtt)
+		s.rtts.add(ns, b.epoch, b.rtt)
 	}
 	return showRenewed(id, b, &result, revision), nil
 }
@@ -192,7 +192,7 @@ func showRenewed(id string, b beat, result *registry.BeatResult, revision uint64
 // ended, the problem has its certificate: this replica has applied the end by then.
 func (s *Server) refusedBeat(ns, id string, b beat, result registry.BeatResult) error {
 	no := refusal{code: result.Code, ns: ns, id: id, epoch: b.epoch, current: result.Current}
-	if result.Code != registry.StaleSequence && result.Code != registry.Jump {
+	if result.Code != registry.StaleSequence && result.Code != registry.Jump && s.epochEnded(b.epoch) { // it may be another id's
 		s.rtts.forget(b.epoch)
 	}
 	if result.Code == registry.Ended {

@@ -315,6 +315,11 @@ func (l *hotLoop) registerLease(dst []byte) (int, []byte, error) {
 	if err != nil {
 		return 0, nil, err
 	}
+	tenant, cost := l.access.who.tenant(), writeCost(len(l.asked.body))
+	if err := s.shares.Acquire(tenant, writePool, cost); err != nil {
+		return 0, nil, err
+	}
+	defer s.shares.Release(tenant, writePool, cost)
 	ctx, cancel := context.WithTimeout(context.Background(), writeWithin)
 	defer cancel()
 	grant, created, err := s.registerLease(ctx, &newLease{ns: l.ns, id: l.id, key: string(l.asked.key)}, f)

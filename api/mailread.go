@@ -64,6 +64,9 @@ func (s *Server) getMessages(ctx context.Context, r *request) (answer, error) {
 			return answer{}, err
 		}
 		if len(letters) == len(page.Messages) {
+			if r.http.Method != http.MethodHead {
+				s.recordRedelivery(ctx, q.box, page.Messages, func() {})
+			}
 			body := mailPage{Messages: letters, Next: page.Next, Gap: showGap(page.Gap), Restarted: q.restarted}
 			return answer{status: http.StatusOK, body: body}, nil
 		}
@@ -167,10 +170,10 @@ func (s *Server) awaitMail(ctx context.Context, r *request, q *mailQuery) (regis
 	if q.wait == 0 || len(page.Messages) > 0 {
 		return page, nil
 	}
-	if err := s.streams.enter(); err != nil {
+	if err := s.enterPool(s.streams, r.caller); err != nil {
 		return page, err
 	}
-	defer s.streams.leave()
+	defer s.leavePool(s.streams, r.caller)
 	listener, bell := s.node.Hub().Listen(), watch.BellOf(q.box)
 	defer listener.Close()
 	if err := listener.Add(&bell); err != nil {

@@ -54,6 +54,13 @@ func (s *Server) prepareReading(r *request) error {
 			return err
 		}
 	}
+	if r.reading.level != Local || r.reading.minRevision > 0 {
+		tenant := r.caller.tenant()
+		if err := s.shares.Acquire(tenant, readPool, 1); err != nil {
+			return err
+		}
+		defer s.shares.Release(tenant, readPool, 1)
+	}
 	if err := s.awaitConsistency(r.http.Context(), r.reading.level); err != nil {
 		return err
 	}

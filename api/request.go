@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -165,7 +166,12 @@ func (r *request) readBody(limit int64, room *bodies) error {
 
 // growBody reserves n bytes in all for the body, and allocates them.
 func (r *request) growBody(room *bodies, n int64) error {
+	tenant, pool := r.caller.tenant(), room.shared(r.route.Renews)
+	if err := room.shares.Grow(tenant, pool, r.taken, n-r.taken); err != nil {
+		return err
+	}
 	if err := room.reserve(n-r.taken, r.route.Renews); err != nil {
+		room.shares.Release(tenant, pool, n-r.taken)
 		return err
 	}
 	r.taken = n
@@ -293,6 +299,7 @@ const (
 // renewing leases.
 type bodies struct {
 	room, forOthers int64
+	shares          *tenancy.Ledger
 
 	mu     sync.Mutex // guards what follows
 	held   int64      // bytes of all bodies
@@ -331,7 +338,16 @@ func (b *bodies) whyFull(n int64, renews bool) error {
 	return nil
 }
 
-func (b *bodies) release(n int64, renews bool) {
+// shared returns the pool in which a body counts for its tenant. The two add up to b.room.
+func (b *bodies) shared(renews bool) tenancy.Pool {
+	if renews {
+		return tenancy.Pool{Name: "bytes of heartbeat bodies", Size: b.room - b.forOthers}
+	}
+	return tenancy.Pool{Name: "bytes of request bodies", Size: b.forOthers}
+}
+
+func (b *bodies) release(tenant tenancy.Tenant, n int64, renews bool) {
+	b.shares.Release(tenant, b.shared(renews), n)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.count(-n, renews)

@@ -10,8 +10,10 @@ import (
 
 const (
 	// maxRTTHints bounds the number of leases whose round-trip times this node keeps, in
-	// some 100 bytes each. Beyond it, a new lease replaces an arbitrary one.
+	// some 100 bytes each. Beyond it, a new lease replaces one of a namespace that has many.
 	maxRTTHints = 100_000
+	// rttCandidates is how many arbitrary leases are considered for that.
+	rttCandidates = 8
 	// rttSamples is the number of round trips over which a summary is computed.
 	rttSamples = 16
 )
@@ -22,49 +24,76 @@ const (
 type rttHints struct {
 	most int
 
-	mu    sync.Mutex
-	rings map[uint64]*rttRing
+	mu     sync.Mutex
+	rings  map[uint64]*rttRing
+	counts map[string]int // rings by namespace
 }
 
 // rttRing holds the last samples of one lease, in milliseconds.
 type rttRing struct {
 	samples [rttSamples]float32
 	n       int // ever added
+	ns      string
 }
 
 func newRTTHints(most int) *rttHints {
-	return &rttHints{most: most, rings: make(map[uint64]*rttRing)}
+	return &rttHints{most: most, rings: make(map[uint64]*rttRing), counts: make(map[string]int)}
 }
 
-func (h *rttHints) add(epoch uint64, ms float64) {
+func (h *rttHints) add(ns string, epoch uint64, ms float64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	ring := h.rings[epoch]
 	if ring == nil {
-		ring = h.room()
+		if ring = h.room(ns); ring == nil {
+			return
+		}
+		*ring = rttRing{ns: ns}
+		h.counts[ns]++
 		h.rings[epoch] = ring
 	}
 	ring.samples[ring.n%rttSamples] = float32(ms)
 	ring.n++
 }
 
-// room returns an empty ring, that of another lease when the limit is reached.
-func (h *rttHints) room() *rttRing {
+// room returns a ring for a lease of a namespace. At the limit it takes the ring of another
+// lease, but never from a namespace that has fewer; it returns nil if it finds none.
+func (h *rttHints) room(ns string) *rttRing {
 	if len(h.rings) < h.most {
 		return new(rttRing)
 	}
+	var victim uint64
+	largest, seen := -1, 0
 	for epoch, ring := range h.rings {
-		delete(h.rings, epoch)
-		*ring = rttRing{}
-		return ring
+		if n := h.counts[ring.ns]; n > largest {
+			victim, largest = epoch, n
+		}
+		if seen++; seen == rttCandidates || 2*largest > h.most {
+			break
+		}
 	}
-	return new(rttRing)
+	if largest < h.counts[ns] {
+		return nil
+	}
+	return h.remove(victim)
 }
 
 func (h *rttHints) forget(epoch uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	delete(h.rings, epoch)
+	h.remove(epoch)
+}
+
+// remove removes and returns the ring of an epoch, or nil. The caller holds mu.
+func (h *rttHints) remove(epoch uint64) *rttRing {
+	ring := h.rings[epoch]
+	if ring != nil {
+		delete(h.rings, epoch)
+		if h.counts[ring.ns]--; h.counts[ring.ns] == 0 {
+			delete(h.counts, ring.ns)
+		}
+	}
+	return ring
 }
 
 // of returns the summary for an epoch, or nil.

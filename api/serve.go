@@ -58,7 +58,7 @@ func (s *Server) serveRoute(ep *endpoint, w http.ResponseWriter, hr *http.Reques
 		s.metrics.inFlight.Dec()
 		ep.observe(status, time.Since(r.start))
 		s.pages.release(r.page)
-		s.bodies.release(r.taken, ep.Renews)
+		s.bodies.release(r.caller.tenant(), r.taken, ep.Renews)
 		r.release()
 		if loop != nil {
 			go loop.serveConnection()
@@ -111,6 +111,11 @@ func (s *Server) callHandler(r *request, in escaped) (a answer, err error) {
 	ctx, cancel := context.WithTimeout(r.http.Context(), writeWithin)
 	defer cancel()
 	if r.route.operation.commits {
+		tenant, cost := r.caller.tenant(), writeCost(len(r.body))
+		if err := s.shares.Acquire(tenant, writePool, cost); err != nil {
+			return answer{}, err
+		}
+		defer s.shares.Release(tenant, writePool, cost)
 		if err := s.confirmToken(ctx, r.caller); err != nil {
 			return answer{}, err
 		}

@@ -206,11 +206,11 @@ func (s *Server) getSession(_ context.Context, r *request) (answer, error) {
 		return answer{}, errNeverCaughtUp
 	}
 	room := s.sessionRoom(r.caller)
-	if err := room.enter(); err != nil {
+	if err := s.enterPool(room, r.caller); err != nil {
 		return answer{}, err
 	}
 	if err := s.openSession(r, protocol); err != nil {
-		room.leave()
+		s.leavePool(room, r.caller)
 		return answer{}, err
 	}
 	return answer{status: http.StatusSwitchingProtocols, stream: func(http.ResponseWriter) {}}, nil
@@ -279,7 +279,7 @@ func (s *Server) openSession(r *request, protocol string) error {
 		return invalid(headerUpgrade, "%s: %v", headerUpgrade, *refusal)
 	}
 	if err != nil {
-		s.sessionRoom(r.caller).leave() // the connection is gone, so an error could not be answered
+		s.leavePool(s.sessionRoom(r.caller), r.caller) // the connection is gone, so an error could not be answered
 		return nil
 	}
 	format := jsonFrames

@@ -41,12 +41,12 @@ func (l *lobby) add(c *session) (displaced *session) {
 	defer l.mu.Unlock()
 	if len(l.waiting) >= maxInLobby {
 		displaced = slices.MaxFunc(l.waiting, func(a, b *session) int {
-			return l.byAddress[a.caller.address] - l.byAddress[b.caller.address]
+			return l.byAddress[addressKey(a.caller.address)] - l.byAddress[addressKey(b.caller.address)]
 		})
 		l.removeLocked(displaced)
 	}
 	l.waiting = append(l.waiting, c)
-	l.byAddress[c.caller.address]++
+	l.byAddress[addressKey(c.caller.address)]++
 	return displaced
 }
 
@@ -62,7 +62,7 @@ func (l *lobby) removeLocked(c *session) {
 		return
 	}
 	l.waiting = slices.Delete(l.waiting, i, i+1)
-	address := c.caller.address
+	address := addressKey(c.caller.address)
 	if l.byAddress[address]--; l.byAddress[address] == 0 {
 		delete(l.byAddress, address)
 	}
@@ -93,9 +93,9 @@ func (c *session) enterLobby() {
 }
 
 // leaveLobby moves the session to a place of Limits.Sessions, if one is free.
-func (c *session) leaveLobby() error {
+func (c *session) leaveLobby(who caller) error {
 	s := c.server
-	if err := s.sessions.enter(); err != nil {
+	if err := s.enterPool(s.sessions, who); err != nil {
 		return err
 	}
 	s.sessions.trackConn(c.conn)
@@ -125,7 +125,7 @@ func (c *session) endAccess() {
 	room := c.server.sessionRoom(c.caller)
 	room.closeConn(c.conn)
 	c.server.metrics.sessions.Dec()
-	room.leave()
+	c.server.leavePool(room, c.caller)
 }
 
 // answerAuth answers a frame that brings a token. A session has one attempt.
@@ -156,9 +156,12 @@ func (c *session) authenticate(f *fields) error {
 		return err
 	}
 	if c.inLobby() {
-		if err := c.leaveLobby(); err != nil {
-			return err
-		}
+		err = c.leaveLobby(who)
+	} else { // tokens are optional, so the session has its place already
+		err = s.shares.Acquire(who.tenant(), s.sessions.shared(), 1)
+	}
+	if err != nil {
+		return err
 	}
 	c.caller.token = who.token
 	c.beginServing()

@@ -292,6 +292,7 @@ func (c *session) releaseAll() {
 		w.releasePart(c.server)
 		w.sub.Close()
 		c.server.watchQuota.leave(w.ns)
+		c.server.shares.Release(c.caller.tenant(), sessionWatchPool, 1)
 		c.server.metrics.watches.Dec()
 	}
 	c.leases, c.watches, c.writerTasks = sessionLeases{}, nil, nil
@@ -375,7 +376,7 @@ func (c *session) BeatDone(token uint64, r registry.BeatResult, revision uint64,
 		return
 	}
 	if q.beat.rtt >= 0 {
-		s.rtts.add(q.beat.epoch, q.beat.rtt)
+		s.rtts.add(q.ns, q.beat.epoch, q.beat.rtt)
 	}
 	c.answerRenewed(&q, &r, revision)
 }

@@ -84,6 +84,8 @@ func (w *writer) pushMailbox(b []byte, lease *heldLease) (_ []byte, count int, a
 	page := w.readMailbox(lease, limit)
 	w.scheduleRedelivery(lease, page.DueMS)
 	var attempts map[uint64]uint32 // nil unless the page has nacked messages
+	var again []registry.Message
+	defer func() { w.recordRedelivery(lease.bell.ID(), again) }()
 	for i := range page.Messages {
 		m := &page.Messages[i]
 		if m.Attempts > 0 {
@@ -101,6 +103,9 @@ func (w *writer) pushMailbox(b []byte, lease *heldLease) (_ []byte, count int, a
 		n := 0
 		if b, n = w.pushMessage(b, lease, m); n > 0 {
 			count++
+			if m.Attempts > 0 {
+				again = append(again, *m)
+			}
 		}
 		lease.recordPush(m, attempts)
 	}

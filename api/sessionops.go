@@ -165,6 +165,11 @@ func (c *session) performOp(ctx context.Context, q *call, op sessionOp, f *field
 		}
 	}()
 	if op.commits {
+		tenant, cost := c.caller.tenant(), writeCost(q.weight<<10)
+		if err := c.server.shares.Acquire(tenant, writePool, cost); err != nil {
+			return nil, nil, err
+		}
+		defer c.server.shares.Release(tenant, writePool, cost)
 		if err := c.server.confirmToken(ctx, c.caller); err != nil {
 			return nil, nil, err
 		}

@@ -48,7 +48,7 @@ func (c *session) openWatch(_ context.Context, q *call, f *fields) (any, func(),
 	w := &sessionWatch{rid: q.rid, ns: q.ns}
 	var err error
 	if !named {
-		if w.snapshot, err = c.server.beginSnapshot(filter, c.format == cborFrames); err != nil {
+		if w.snapshot, err = c.server.beginSnapshot(c.caller.tenant(), filter, c.format == cborFrames); err != nil {
 			return nil, nil, err
 		}
 		after = w.snapshot.revision
@@ -91,7 +91,14 @@ func (c *session) beginWatch(w *sessionWatch) error {
 	if err := w.sub.Begin(); err != nil {
 		return err
 	}
-	return c.addWatch(w)
+	if err := c.server.shares.Acquire(c.caller.tenant(), sessionWatchPool, 1); err != nil {
+		return err
+	}
+	err := c.addWatch(w)
+	if err != nil {
+		c.server.shares.Release(c.caller.tenant(), sessionWatchPool, 1)
+	}
+	return err
 }
 
 // addWatch adds a watch to the session, which pushes nothing for it before startWatch.
@@ -178,6 +185,7 @@ func (c *session) removeWatch(w *sessionWatch) {
 			w.sub.Close()
 			c.calls.releaseRID(w.rid)
 			c.server.watchQuota.leave(w.ns)
+			c.server.shares.Release(c.caller.tenant(), sessionWatchPool, 1)
 			c.server.metrics.watches.Dec()
 			return
 		}

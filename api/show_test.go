@@ -54,7 +54,7 @@ func TestRowsAreWrittenAsLeases(t *testing.T) {
 				n.apply(&registry.Patch{NS: ns, ID: id, Epoch: l.Epoch, State: new(registry.Draining)})
 			}
 			if rapid.Bool().Draw(t, "measured") {
-				s.rtts.add(l.Epoch, rapid.Float64Range(0, math.MaxFloat32).Draw(t, "rtt"))
+				s.rtts.add(l.NS, l.Epoch, rapid.Float64Range(0, math.MaxFloat32).Draw(t, "rtt"))
 			}
 		}
 		if rapid.Bool().Draw(t, "held") {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/tenancy"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
@@ -24,6 +25,7 @@ import (
 // number of leases. The seq and timing of a lease are those at which its part was read.
 type snapshot struct {
 	snapshots *snapshots
+	tenant    tenancy.Tenant
 	filter    watch.Filter
 	asCBOR    bool
 	revision  uint64
@@ -31,8 +33,8 @@ type snapshot struct {
 }
 
 // beginSnapshot begins a snapshot at a revision that is not older than the call.
-func (s *Server) beginSnapshot(f watch.Filter, asCBOR bool) (*snapshot, error) {
-	sn := &snapshot{snapshots: s.snapshots, filter: f, asCBOR: asCBOR}
+func (s *Server) beginSnapshot(tenant tenancy.Tenant, f watch.Filter, asCBOR bool) (*snapshot, error) {
+	sn := &snapshot{snapshots: s.snapshots, tenant: tenant, filter: f, asCBOR: asCBOR}
 	p, err := s.snapshots.firstPart(sn)
 	if err != nil {
 		return nil, err
@@ -60,7 +62,8 @@ type part struct {
 	ready  chan struct{} // closed when the fields up to more are set
 	err    error
 	readAt time.Time
-	raw    []byte // JSON or CBOR, without a newline
+	tenant tenancy.Tenant // the part counts for the tenant that asked first
+	raw    []byte         // JSON or CBOR, without a newline
 
 	revision uint64
 	lastID   string // the next part begins after this id
@@ -99,9 +102,10 @@ type snapshots struct {
 	server *Server
 	turns  chan struct{} // holds a token for each part that is being read
 
-	mu          sync.Mutex // guards the fields below
-	memoryFreed sync.Cond  // signalled when bytes falls
-	bytes       int        // size of all parts that are kept or in use
+	mu          sync.Mutex             // guards the fields below
+	memoryFreed sync.Cond              // signalled when bytes falls
+	bytes       int                    // size of all parts that are kept or in use
+	byTenant    map[tenancy.Tenant]int // the same for each tenant that has any
 	// waiting has the first parts that wait for their turn, by question. An equal request
 	// may share such a part, because the replica has not been read for it yet.
 	waiting   map[string]*part
@@ -118,7 +122,7 @@ type keptPart struct {
 func newSnapshots(s *Server) *snapshots {
 	sn := &snapshots{
 		server: s, turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
-		waiting: make(map[string]*part), parts: make(map[string]*part),
+		waiting: make(map[string]*part), parts: make(map[string]*part), byTenant: make(map[tenancy.Tenant]int),
 	}
 	sn.memoryFreed.L = &sn.mu
 	return sn
@@ -199,17 +203,17 @@ var errPartFailed = errors.New("a part of a snapshot could not be read")
 func (s *snapshots) readInTurn(p *part, sn *snapshot, begin func()) {
 	// Counted from before the turn, so that parts that wait for memory time out together.
 	refuseAt := time.Now().Add(partMemoryTimeout)
-	s.turns <- struct{}{}
+	room := s.awaitTurn(sn.tenant, refuseAt)
+	p.tenant = sn.tenant
 	p.err = errPartFailed // in case that reading panics
 	defer func() {
 		s.mu.Lock()
-		s.bytes += len(p.raw)
+		s.countBytes(p.tenant, len(p.raw))
 		s.mu.Unlock()
 		close(p.ready)
 		<-s.turns
 	}()
 	s.mu.Lock()
-	room := s.awaitMemory(refuseAt)
 	begin()
 	s.mu.Unlock()
 	if room {
@@ -220,12 +224,39 @@ func (s *snapshots) readInTurn(p *part, sn *snapshot, begin func()) {
 	p.readAt = time.Now()
 }
 
-// awaitMemory waits until the parts take no more than maxPartBytes. It returns false if
-// they still do at refuseAt. The caller holds mu.
-func (s *snapshots) awaitMemory(refuseAt time.Time) bool {
-	if s.bytes <= maxPartBytes {
-		return true
+// countBytes adds to the size of all parts. The caller holds mu.
+func (s *snapshots) countBytes(tenant tenancy.Tenant, n int) {
+	s.bytes += n
+	if s.byTenant[tenant] += n; s.byTenant[tenant] == 0 {
+		delete(s.byTenant, tenant)
 	}
+}
+
+// awaitTurn takes a turn, and reports whether there was memory for a part by refuseAt. It does
+// not hold the turn while it waits for memory, which another tenant may still have.
+func (s *snapshots) awaitTurn(tenant tenancy.Tenant, refuseAt time.Time) bool {
+	fits := func() bool { return s.bytes <= maxPartBytes }
+	if shares := s.server.shares; shares.Limits(tenant) {
+		// The size of a part is known only afterwards, so a tenant overshoots its share. The higher
+		// total keeps that from blocking the others. All kept parts may be this tenant's.
+		share := maxKeptPartBytes + int(shares.Share(partPool))
+		fits = func() bool { return s.byTenant[tenant] <= share && s.bytes <= 2*maxPartBytes }
+	}
+	for {
+		s.turns <- struct{}{}
+		s.mu.Lock()
+		if ok := fits(); ok || !time.Now().Before(refuseAt) {
+			s.mu.Unlock()
+			return ok
+		}
+		<-s.turns
+		s.awaitMemory(fits, refuseAt)
+		s.mu.Unlock()
+	}
+}
+
+// awaitMemory waits until fits returns true, or until refuseAt. The caller holds mu.
+func (s *snapshots) awaitMemory(fits func() bool, refuseAt time.Time) {
 	over := false
 	timer := time.AfterFunc(time.Until(refuseAt), func() {
 		s.mu.Lock()
@@ -234,10 +265,9 @@ func (s *snapshots) awaitMemory(refuseAt time.Time) bool {
 		s.memoryFreed.Broadcast()
 	})
 	defer timer.Stop()
-	for s.bytes > maxPartBytes && !over {
+	for !fits() && !over {
 		s.memoryFreed.Wait()
 	}
-	return s.bytes <= maxPartBytes
 }
 
 // keepPart keeps a part for requests that follow soon, and removes kept parts that are
@@ -273,7 +303,7 @@ func (s *snapshots) release(p *part) {
 // releaseLocked is release for a caller that holds mu.
 func (s *snapshots) releaseLocked(p *part) {
 	if p.users--; p.users == 0 {
-		s.bytes -= len(p.raw)
+		s.countBytes(p.tenant, -len(p.raw))
 		s.memoryFreed.Broadcast()
 	}
 }

@@ -69,7 +69,7 @@ func TestSnapshotsAreShared(t *testing.T) {
 		got := make([][]string, watches)
 		for i := range watches {
 			clients.Go(func() {
-				sn, err := s.beginSnapshot(watch.Filter{NS: "default", Service: "web"}, false)
+				sn, err := s.beginSnapshot(caller{}.tenant(), watch.Filter{NS: "default", Service: "web"}, false)
 				if err != nil {
 					t.Error(err)
 					return
@@ -90,7 +90,7 @@ func TestSnapshotsAreShared(t *testing.T) {
 			}
 		}
 		time.Sleep(2 * maxPartAge)
-		other, err := s.beginSnapshot(watch.Filter{NS: "default", ID: someID(7)}, false)
+		other, err := s.beginSnapshot(caller{}.tenant(), watch.Filter{NS: "default", ID: someID(7)}, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -110,7 +110,7 @@ func TestSnapshotHasAllEarlierWrites(t *testing.T) {
 	close(c.release)
 	for i := range 100 {
 		c.write(someGrant(i))
-		sn, err := s.beginSnapshot(watch.Filter{NS: "default"}, false)
+		sn, err := s.beginSnapshot(caller{}.tenant(), watch.Filter{NS: "default"}, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -129,7 +129,7 @@ func TestUnreadSnapshotsAreBounded(t *testing.T) {
 		close(c.release)
 		s.snapshots.bytes += maxPartBytes
 		begin := func() error {
-			_, err := s.beginSnapshot(watch.Filter{NS: "default"}, false)
+			_, err := s.beginSnapshot(caller{}.tenant(), watch.Filter{NS: "default"}, false)
 			return err
 		}
 		if err := begin(); err != nil { // the limit was not exceeded yet
@@ -161,7 +161,7 @@ func TestSnapshotsTimeOutTogether(t *testing.T) {
 		for i := range 100 {
 			clients.Go(func() {
 				start := time.Now()
-				_, err := s.beginSnapshot(watch.Filter{NS: "default", ID: someID(i)}, false)
+				_, err := s.beginSnapshot(caller{}.tenant(), watch.Filter{NS: "default", ID: someID(i)}, false)
 				if waited := time.Since(start); !errors.Is(err, ErrOverloaded) || waited > partMemoryTimeout {
 					t.Errorf("after %v: %v", waited, err)
 				}

@@ -105,6 +105,9 @@ func (s *Server) blockQuery(r *request, q query, after uint64, wait time.Duratio
 	if a, err := s.findAnswer(r, q, s.node.Status()); err != nil || a.index > after {
 		return err
 	}
+	if err := s.holdShare(r, "blocking queries", cap(s.waiters)); err != nil {
+		return err
+	}
 	select {
 	case s.waiters <- struct{}{}:
 		defer func() { <-s.waiters }()

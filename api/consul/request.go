@@ -30,6 +30,9 @@ type request struct {
 	params url.Values
 	name   string // the end of the path
 	body   []byte // only of writes
+
+	tokenID      string // set by authorize
+	releaseShare func() // set by holdShare
 }
 
 // handler serves a request. If it returns an error, it has written nothing.
@@ -60,6 +63,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (s *Server) handlerOf(serve handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, hr *http.Request) {
 		r := &request{Request: hr, w: w, params: hr.URL.Query(), name: hr.PathValue("name")}
+		defer r.dropShare()
 		err := s.checkScope(r.params.Get("dc"), r.params.Get("ns"), r.params.Get("partition"))
 		if err == nil && r.name == "" && strings.HasSuffix(r.Pattern, "}") {
 			err = badRequest("Missing name or ID at the end of the path")
@@ -119,13 +123,17 @@ func (s *Server) authorize(r *request, permission, id string) error {
 	if scheme, rest, _ := strings.Cut(r.Header.Get("Authorization"), " "); token == "" && strings.EqualFold(scheme, "Bearer") {
 		token = strings.TrimSpace(rest)
 	}
-	_, err := s.cfg.Access.AuthorizeRequest(r.Context(), r.Request, token, permission, s.cfg.Namespace, id)
+	var err error
+	r.tokenID, err = s.cfg.Access.AuthorizeRequest(r.Context(), r.Request, token, permission, s.cfg.Namespace, id)
 	return err
 }
 
 // admitWrite authorizes a write, and lets the replica catch up for it.
 func (s *Server) admitWrite(r *request, permission, id string) error {
 	if err := s.authorize(r, permission, id); err != nil {
+		return err
+	}
+	if err := s.holdShare(r, "Consul writes in flight", maxWriters); err != nil {
 		return err
 	}
 	return s.catchUp(r.Context())

@@ -1,0 +1,121 @@
+// Package tenancy limits how much of a node's shared pools one tenant holds. The owner of a
+// pool still enforces its total size.
+package tenancy
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// Tenant identifies the clients that are limited together. The zero Tenant is never limited.
+type Tenant struct {
+	namespaces string // sorted, and joined by commas
+	token      string // only without namespaces
+}
+
+// Of returns the tenant of a token. Tokens that are bound to the same set of namespaces are
+// one tenant, and a token without namespaces is a tenant of its own. The namespace that a
+// request names does not matter, so a client cannot choose its tenant.
+func Of(tokenID string, namespaces []string) Tenant {
+	switch len(namespaces) {
+	case 0:
+		return Tenant{token: tokenID}
+	case 1:
+		return Tenant{namespaces: namespaces[0]}
+	}
+	return Tenant{namespaces: strings.Join(slices.Compact(slices.Sorted(slices.Values(namespaces))), ",")}
+}
+
+// Namespaces returns the number of namespaces to which the tenant is bound.
+func (t Tenant) Namespaces() int {
+	if t.namespaces == "" {
+		return 0
+	}
+	return 1 + strings.Count(t.namespaces, ",")
+}
+
+func (t Tenant) String() string {
+	if t.namespaces == "" {
+		return "token " + t.token
+	}
+	return "namespace " + t.namespaces
+}
+
+// Pool describes a shared resource. Equal values are the same pool.
+type Pool struct {
+	Name string // a plural noun, for messages
+	Size int64
+}
+
+// Ledger counts how much of each pool each tenant holds. It remembers a tenant only while that
+// holds something.
+type Ledger struct {
+	percent int64
+	applies func(Tenant) bool
+
+	mu   sync.Mutex // guards held
+	held map[account]int64
+}
+
+type account struct {
+	Tenant
+	Pool
+}
+
+// NewLedger returns a ledger that allows each tenant a percentage of each pool. Before it refuses
+// a tenant, it calls applies, with no lock held; if that returns false, the tenant may take more.
+func NewLedger(percent int, applies func(Tenant) bool) *Ledger {
+	return &Ledger{percent: int64(percent), applies: applies, held: make(map[account]int64)}
+}
+
+// Limits reports whether a tenant is held to its share.
+func (l *Ledger) Limits(t Tenant) bool { return t != Tenant{} && l.applies(t) }
+
+// Share returns how much of a pool one tenant may hold.
+func (l *Ledger) Share(p Pool) int64 { return p.Size/100*l.percent + p.Size%100*l.percent/100 }
+
+// Acquire takes n units until Release, or returns a *wire.Problem. A tenant that holds nothing
+// always gets them, so that a small share makes no request impossible.
+func (l *Ledger) Acquire(t Tenant, p Pool, n int64) error { return l.Grow(t, p, 0, n) }
+
+// Grow is Acquire for a request that already holds some units and needs more.
+func (l *Ledger) Grow(t Tenant, p Pool, holds, more int64) error {
+	if t == (Tenant{}) || more == 0 || l.addWithin(l.Share(p), account{t, p}, holds, more) {
+		return nil
+	}
+	if l.applies(t) {
+		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
+			"%v has used its share of this node's %s (%d of %d): use fewer at once, or raise tenant-share", t, p.Name, l.Share(p), p.Size))
+	}
+	l.addWithin(math.MaxInt64, account{t, p}, holds, more)
+	return nil
+}
+
+func (l *Ledger) addWithin(limit int64, a account, holds, more int64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	held := l.held[a]
+	if held > holds && held+more > limit {
+		return false
+	}
+	l.held[a] = held + more
+	return true
+}
+
+// Release returns n units.
+func (l *Ledger) Release(t Tenant, p Pool, n int64) {
+	if t == (Tenant{}) || n == 0 {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	a := account{t, p}
+	if l.held[a] -= n; l.held[a] == 0 {
+		delete(l.held, a)
+	}
+}

@@ -1,0 +1,46 @@
+package api
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/registry"
+)
+
+// recordRedelivery commits that the nacked ones among messages are being delivered again, so
+// that an ack with up_to ends them on any node. It passes queued to Node.Do.
+//
+// Reads work without a quorum, so a failure is ignored: up_to keeps sparing the messages, and
+// their next delivery tries again.
+func (s *Server) recordRedelivery(ctx context.Context, box registry.Identity, messages []registry.Message, queued func()) {
+	if !slices.ContainsFunc(messages, func(m registry.Message) bool { return m.Attempts > 0 }) {
+		return
+	}
+	var cmd *registry.Redeliver
+	s.node.View(func(r *registry.Replica, _ time.Duration) { cmd = r.Redelivery(box.NS, box.ID, messages) })
+	if cmd == nil || s.node.Status().Leader == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, writeWithin)
+	defer cancel()
+	_, _ = s.node.Do(ctx, cmd, queued)
+}
+
+// recordRedelivery is Server.recordRedelivery for messages that are about to be pushed. It waits
+// only until the command is queued ahead of the client's ack, because the writer also sends the
+// responses to heartbeats.
+func (w *writer) recordRedelivery(box registry.Identity, messages []registry.Message) {
+	if len(messages) == 0 {
+		return
+	}
+	queued := make(chan struct{})
+	w.workers.Go(func() {
+		resume := sync.OnceFunc(func() { close(queued) })
+		defer resume()
+		defer w.server.logPanic("recording a redelivery")
+		w.server.recordRedelivery(context.Background(), box, messages, resume)
+	})
+	<-queued
+}
