@@ -80,6 +80,11 @@ func (r *request) targetQuery() (q registry.Query, err error) {
 // answerTargets answers with all leases that match q.
 func (s *Server) answerTargets(ctx context.Context, r *request, q registry.Query, format targetFormat) (answer, error) {
 	key := r.route.Path + string((&aliveQuery{Query: q}).canonicalQuestion())
+	tenant := r.caller.tenant()
+	if err := s.shares.Acquire(tenant, listWaiterPool, 1); err != nil {
+		return answer{}, err
+	}
+	defer s.shares.Release(tenant, listWaiterPool, 1)
 	list, err := s.targets.findOrMake(ctx, key, s.readListPoint(), func() *targetList { return s.makeTargetList(q, format) })
 	if err != nil {
 		return answer{}, err
@@ -95,11 +100,17 @@ func (s *Server) answerTargets(ctx context.Context, r *request, q registry.Query
 			return answer{}, err
 		}
 	}
+	size := int64(len(list.body))
+	if err := s.shares.Acquire(tenant, listBytesPool, size); err != nil {
+		return answer{}, err
+	}
 	if !s.targets.beginSending(list) {
+		s.shares.Release(tenant, listBytesPool, size)
 		return answer{}, fmt.Errorf("%w: too many large lists of targets are being sent; ask again", ErrOverloaded)
 	}
 	return answer{status: http.StatusOK, stream: func(w http.ResponseWriter) {
 		defer s.targets.endSending(list)
+		defer s.shares.Release(tenant, listBytesPool, size)
 		w.Header()["Content-Type"] = typeJSON
 		writeBody(w, http.StatusOK, list.body)
 	}}, nil

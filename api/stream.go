@@ -42,9 +42,11 @@ func (s *Server) streamWatch(rw http.ResponseWriter, r *request, w *httpWatch) {
 	_ = conn.SetDeadline(time.Time{}) // each write sets its own deadline
 	go func() {
 		defer w.close()
+		gone := notifyDisconnect(conn)
+		defer func() { <-gone }()
 		defer s.streams.closeConn(conn)
 		defer s.logPanic("stream")
-		if out := (connWriter{conn, s.streams.done}); out.write(head) == nil {
+		if out := (connWriter{conn, s.streams.done, gone}); out.write(head) == nil {
 			w.sendAll(out)
 		}
 	}()
@@ -265,8 +267,7 @@ func appendComment(b []byte, text string) []byte {
 type streamWriter interface {
 	// write writes all of b. It fails if the client has disconnected or reads too slowly.
 	write(b []byte) error
-	// gone returns a channel that is closed when the client has disconnected. It is nil if
-	// only a failed write can tell.
+	// gone returns a channel that is closed when the client has disconnected.
 	gone() <-chan struct{}
 }
 
@@ -286,10 +287,11 @@ func writePieces(b []byte, deadline func(time.Time) error, write func([]byte) (i
 // connWriter writes to a connection that package http has handed over.
 type connWriter struct {
 	net.Conn
-	done <-chan struct{} // closed when the server closes its streams
+	done         <-chan struct{} // closed when the server closes its streams
+	disconnected <-chan struct{}
 }
 
-func (c connWriter) gone() <-chan struct{} { return nil }
+func (c connWriter) gone() <-chan struct{} { return c.disconnected }
 func (c connWriter) write(b []byte) error  { return writePieces(b, c.setWriteDeadline, c.Write) }
 
 // setWriteDeadline sets the deadline of a piece, which is closer while the server

@@ -84,6 +84,7 @@ type httpWatch struct {
 	upTo     uint64        // the revision up to which events were read
 
 	ns           string
+	caller       caller
 	admitted     context.Context // ends with the token of the caller
 	stopTokenUse func()
 
@@ -132,14 +133,15 @@ func (s *Server) resumeWatch(r *request, q *watchQuery, limit int) (*httpWatch, 
 
 // openWatch opens a watch, or returns why it cannot. The caller closes it.
 func (s *Server) openWatch(r *request, q *watchQuery, limit int) (w *httpWatch, err error) {
-	if err := s.streams.enter(); err != nil {
+	if err := s.enterPool(s.streams, r.caller); err != nil {
 		return nil, err
 	}
 	if err := s.watchQuota.enter(q.NS); err != nil {
-		s.streams.leave()
+		s.leavePool(s.streams, r.caller)
 		return nil, err
 	}
 	w = &httpWatch{server: s, ns: q.NS, upTo: q.after, maxStaleMS: r.reading.maxStaleMS}
+	w.caller = r.caller
 	w.admitted, w.stopTokenUse = s.tokenContext(r.caller)
 	defer func() {
 		if err != nil {
@@ -164,7 +166,7 @@ func (s *Server) openWatch(r *request, q *watchQuery, limit int) (w *httpWatch, 
 // beginSnapshot begins a snapshot and reads its first part. The headers of the answer
 // name the snapshot's revision.
 func (w *httpWatch) beginSnapshot(r *request, f watch.Filter, cbor bool) (err error) {
-	if w.snapshot, err = w.server.beginSnapshot(f, cbor); err != nil {
+	if w.snapshot, err = w.server.beginSnapshot(r.caller.tenant(), f, cbor); err != nil {
 		return err
 	}
 	w.upTo = w.snapshot.revision
@@ -201,7 +203,7 @@ func (w *httpWatch) close() {
 	}
 	w.stopTokenUse()
 	w.server.watchQuota.leave(w.ns)
-	w.server.streams.leave()
+	w.server.leavePool(w.server.streams, w.caller)
 }
 
 // compactedProblem returns the problem for a position whose later events are no longer

@@ -90,6 +90,8 @@ func addSecurityFlags(f *pflag.FlagSet, c, d *node.Config) {
 	f.IntVar(&c.Quotas.Leases, "namespace-leases", 0, "largest number of leases in one namespace; 0 means no limit")
 	f.Int64Var(&c.Quotas.MailBytes, "namespace-mail-bytes", 0, "largest total size of the messages of one namespace, in bytes; 0 means no limit")
 	f.IntVar(&c.Quotas.Watches, "namespace-watches", 0, "largest number of watches of one namespace that this node serves at once; 0 means no limit")
+	f.IntVar(&c.Quotas.Namespaces, "max-namespaces", 0, "largest number of namespaces in use, not counting default and those that a token is bound to; 0 means no limit")
+	f.IntVar(&c.Quotas.TenantShare, "tenant-share", 0, "percentage of this node's sessions, watches and requests in flight that one tenant may hold; 0 means 90 in a multi-tenant cluster with quotas, else no limit")
 }
 
 func addIntegrationFlags(f *pflag.FlagSet, c, d *node.Config) {

@@ -36,6 +36,7 @@ type mailMessage struct {
 	state           registry.MessageState // 0: it was queued again at another offset
 	kept            bool                  // the registry remembers the message
 	attempts        uint32
+	redelivered     uint32        // attempts at the last recorded redelivery
 	ttl, until, due uint64        // in cluster time
 	sent, over      uint64        // indexes of the entries that sent and ended it; over is 0 while it waits
 	stamped         time.Duration // when the entry that sent it was proposed
@@ -146,9 +147,9 @@ func (b *mailbox) knowsAny(ids []registry.MessageID) bool {
 }
 
 // endedUpTo says whether an ack up to an offset ends a pending message. From rules
-// level 1 on, it does not end messages that were nacked.
+// level 1 on, it does not end nacked messages before their redelivery.
 func (g *mailOracle) endedUpTo(l *mailMessage, offset uint64) bool {
-	return l.offset <= offset && (l.attempts == 0 || g.w.oracle.rules == 0)
+	return l.offset <= offset && (l.attempts == l.redelivered || g.w.oracle.rules == 0)
 }
 
 func (g *mailOracle) applyAck(e *entry, c *registry.Ack) mailAnswer {
@@ -201,6 +202,14 @@ func (g *mailOracle) applyNack(e *entry, c *registry.Nack) mailAnswer {
 	return g.makeAnswer(registry.OK, revision, b, did)
 }
 
+func (g *mailOracle) applyRedeliver(c *registry.Redeliver) {
+	for _, l := range g.mailboxOf(c.ID).inState(registry.MessagePending) {
+		if slices.Contains(c.Deliveries, registry.Delivery{Offset: l.offset, Attempts: l.attempts}) {
+			l.redelivered, l.due = l.attempts, 0
+		}
+	}
+}
+
 func (g *mailOracle) applyRequeue(e *entry, c *registry.Requeue) mailAnswer {
 	b := g.mailboxOf(c.ID)
 	l := b.findMessage(c.Message)
@@ -242,6 +251,9 @@ func (g *mailOracle) followCommand(e *entry, c registry.Command, res *registry.R
 			return
 		}
 		want = g.applyNack(e, c)
+	case *registry.Redeliver:
+		g.applyRedeliver(c)
+		return
 	case *registry.Requeue:
 		want = g.applyRequeue(e, c)
 	default:
@@ -324,7 +336,8 @@ func (g *mailOracle) checkAnswer(p *mailClient, req *request) {
 		}
 	case *registry.Ack:
 		for _, l := range g.mailboxOf(c.ID).inState(registry.MessagePending) {
-			if g.endedUpTo(l, c.UpTo) {
+			// A redelivery may have been recorded after the ack; applyAck has checked those before it.
+			if g.endedUpTo(l, c.UpTo) && l.redelivered == 0 {
 				g.w.fail("promise 1: the ack up to %d was acknowledged, but message %d is still pending", c.UpTo, l.offset)
 			}
 		}

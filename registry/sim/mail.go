@@ -202,6 +202,10 @@ func (p *mailClient) readMessages() {
 		p.handleEmptyPage(n)
 		return
 	}
+	if c := n.replica.Redelivery(ns, p.id(), page.Messages); c != nil && w.mail.random.p(0.5) {
+		p.sendCommand(c)
+		return
+	}
 	p.acknowledgeOrNack(page.Messages)
 }
 

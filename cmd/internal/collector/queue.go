@@ -332,7 +332,9 @@ func mailSize(c registry.Command) int {
 		return namedSize(c.NS, c.ID) + messageSize*len(c.Messages) + len(c.Reason)
 	case *registry.Requeue:
 		return namedSize(c.NS, c.ID)
-	default: // Serve, Check, SetRules and SetQuotas
+	case *registry.Redeliver:
+		return namedSize(c.NS, c.ID) + messageSize*len(c.Deliveries)
+	default: // Serve, Check, SetRules, SetQuotas and LimitNamespaces
 		return 4 * commandOverhead
 	}
 }

@@ -56,6 +56,7 @@ func heaviest() []registry.Command {
 		&registry.Ack{NS: ns, ID: id, Epoch: math.MaxUint64, UpTo: math.MaxUint64, Messages: messages},
 		&registry.Nack{NS: ns, ID: id, Epoch: math.MaxUint64, Messages: messages, Attempt: math.MaxUint32, Reason: text},
 		&registry.Requeue{NS: ns, ID: id},
+		&registry.Redeliver{NS: ns, ID: id, Deliveries: slices.Repeat([]registry.Delivery{{Offset: math.MaxUint64, Attempts: math.MaxUint32}}, 1000)},
 	}
 }
 

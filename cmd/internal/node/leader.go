@@ -109,9 +109,7 @@ func (n *Node) proposeServe(lead *leader) {
 	if rise := n.nextRules(); rise != nil {
 		commands, rules = append([]registry.Command{rise}, commands...), rise.Level
 	}
-	if quotas := n.nextQuotas(rules); quotas != nil {
-		commands = append(commands, quotas)
-	}
+	commands = append(commands, n.nextQuotas(rules)...)
 	proposal := lead.log.proposeCommands(commands)
 	n.workers.Go(func() {
 		_, err := proposal.Wait()
@@ -226,7 +224,7 @@ func (n *Node) proposeCheck(lead *leader, overdue bool) {
 			n.log.Info("all nodes know newer rules: the cluster follows them from here on", "level", rise.Level)
 			propose("rules", rise)
 		}
-		if quotas := n.nextQuotas(n.store.Rules()); quotas != nil {
+		for _, quotas := range n.nextQuotas(n.store.Rules()) {
 			propose("quotas", quotas)
 		}
 	})

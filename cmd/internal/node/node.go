@@ -266,7 +266,7 @@ func (n *Node) openAPI() error {
 		Limits: api.Limits{
 			MaxBody: n.cfg.MaxBody, MinTTL: n.cfg.MinTTL, MaxTTL: n.cfg.MaxTTL, DefaultTTL: n.cfg.DefaultTTL,
 			MaxMessage: n.cfg.Mail.MaxMessage, Watches: n.cfg.MaxWatches, Sessions: n.cfg.MaxSessions,
-			NamespaceWatches: n.cfg.Quotas.Watches,
+			NamespaceWatches: n.cfg.Quotas.Watches, TenantShare: n.cfg.Quotas.TenantShare,
 		},
 		AllowedHosts:   n.cfg.hostNames(),
 		AllowedOrigins: n.cfg.Security.AllowedOrigins,

@@ -32,6 +32,9 @@ type Quotas struct {
 	Leases    int   // live leases in the cluster
 	MailBytes int64 // size of the messages and dead letters in the cluster
 	Watches   int   // watches that this node serves at once
+
+	Namespaces  int // ad hoc namespaces in the cluster; see registry.LimitNamespaces
+	TenantShare int // percent; see api.Limits, also for the meaning of 0
 }
 
 // ServesTLS tells whether the HTTP port speaks TLS.
@@ -58,6 +61,9 @@ func (c *Config) validateSecurity() error {
 		requiref(q.Leases >= 0 && q.Leases <= math.MaxInt32, "namespace-leases %d: want a number of leases, or 0 for no limit", q.Leases),
 		requiref(q.MailBytes >= 0, "namespace-mail-bytes %d: want a number of bytes, or 0 for no limit", q.MailBytes),
 		requiref(q.Watches >= 0, "namespace-watches %d: want a number of watches, or 0 for no limit", q.Watches),
+		requiref(q.Namespaces >= 0 && q.Namespaces <= math.MaxInt32, "max-namespaces %d: want a number of namespaces, or 0 for no limit", q.Namespaces),
+		requiref(q.TenantShare >= 0 && q.TenantShare <= 100, "tenant-share %d: want a percentage from 1 to 100, where 100 is no limit", q.TenantShare),
+		requiref(secured || q.TenantShare%100 == 0, "tenant-share tells tenants apart by their tokens, which need --secret-file"),
 	}
 	for _, origin := range s.AllowedOrigins {
 		if err := api.CheckOrigin(origin); err != nil {
@@ -156,14 +162,17 @@ func (a *auditFile) appendRecord(record []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// nextQuotas returns the command that puts this leader's quotas in force, or nil if they are
-// in force or the cluster has no quotas at that rules level.
-func (n *Node) nextQuotas(rules uint32) *registry.SetQuotas {
+// nextQuotas returns the commands that put this leader's quotas in force, as far as they are
+// not in force yet and the rules level has them.
+func (n *Node) nextQuotas(rules uint32) (commands []registry.Command) {
 	want := registry.Quotas{Leases: uint32(n.cfg.Quotas.Leases), MailBytes: uint64(n.cfg.Quotas.MailBytes)}
-	var have registry.Quotas
-	n.View(func(r *registry.Replica, _ time.Duration) { have = r.Quotas() })
-	if rules < registry.TokenRules || have == want {
-		return nil
-	}
-	return &registry.SetQuotas{Quotas: want}
+	n.View(func(r *registry.Replica, _ time.Duration) {
+		if rules >= registry.TokenRules && r.Quotas() != want {
+			commands = append(commands, &registry.SetQuotas{Quotas: want})
+		}
+		if limit := uint32(n.cfg.Quotas.Namespaces); rules >= registry.NamespaceRules && r.MaxNamespaces() != limit {
+			commands = append(commands, &registry.LimitNamespaces{Max: limit})
+		}
+	})
+	return commands
 }

@@ -23,6 +23,8 @@ func TestWrongSecuritySettingsAreNamed(t *testing.T) {
 		"allowed-origins":      {Security: Security{AllowedOrigins: []string{"*"}}},
 		"limit tokens":         {Rates: api.Rates{Requests: 5}},
 		"namespace-leases":     {Quotas: Quotas{Leases: -1}},
+		"max-namespaces":       {Quotas: Quotas{Namespaces: -1}},
+		"tenant-share":         {Quotas: Quotas{TenantShare: 101}},
 		"namespace-mail-bytes": {Quotas: Quotas{MailBytes: -1}},
 	} {
 		cfg.NodeID, cfg.DataDir = "n1", "data"
@@ -35,7 +37,7 @@ func TestWrongSecuritySettingsAreNamed(t *testing.T) {
 func TestQuotasHoldOnEveryNodeAndAfterAFailover(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		for i := 1; i <= 3; i++ {
-			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, Quotas: Quotas{Leases: 1, MailBytes: 200}})
+			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, Quotas: Quotas{Leases: 1, MailBytes: 200, Namespaces: 1}})
 		}
 		c.awaitReady()
 		g := c.grantLease(c.anyFollower(), "web-1", time.Hour)
@@ -49,6 +51,7 @@ func TestQuotasHoldOnEveryNodeAndAfterAFailover(t *testing.T) {
 		}
 		c.renewLease(c.anyFollower(), "web-1", g.Epoch, 1)
 		c.mustRequest(c.anyFollower(), "PUT", "/v1/leases/web-2?ns=other", nil, 201)
+		c.mustRequest(c.anyFollower(), "PUT", "/v1/leases/web-2?ns=third", nil, 429)
 	})
 }
 

@@ -54,7 +54,7 @@ func TestRollingUpgradeUnderClients(t *testing.T) {
 }
 
 // latestRules is the rules level of this build.
-const latestRules = 2
+const latestRules = 3
 
 // awaitRules waits until the cluster follows the rules that only the new build knows.
 func (c cluster) awaitRules(t *testing.T) {

@@ -38,6 +38,10 @@ const (
 	acked   messageState = 'a'
 	dead    messageState = 'd'
 	dropped messageState = 'x'
+
+	// maybeAcked is added to the state of a nacked message that an ack up to an offset has covered.
+	// The ack ended it if its redelivery was recorded before, which no response shows.
+	maybeAcked messageState = 0x80
 )
 
 func (f messageState) isPending() bool { return f >= pending && f < pending+maxAttempts }
@@ -75,7 +79,7 @@ func (b *mailboxModel) model() porcupine.Model {
 
 func (b *mailboxModel) describe(m mailboxState) (text string) {
 	for i, o := range b.offsets {
-		if f := messageState(m.messages[i]); f.isPending() {
+		if f := m.messageState(i); f.isPending() {
 			text += fmt.Sprintf(" %d(%d)", o, f.attempts())
 		}
 	}
@@ -181,7 +185,15 @@ func (m mailboxState) messageState(slot int) messageState {
 	if slot < 0 {
 		return absent
 	}
-	return messageState(m.messages[slot])
+	return messageState(m.messages[slot]) &^ maybeAcked
+}
+
+// ackDoubt returns maybeAcked if the message has that mark, or else 0.
+func (m mailboxState) ackDoubt(slot int) messageState {
+	if slot < 0 {
+		return 0
+	}
+	return messageState(m.messages[slot]) & maybeAcked
 }
 
 // knowsNone says that the mailbox holds none of these messages.
@@ -239,6 +251,11 @@ func (b *mailboxModel) mayHaveExpired(slot int, o *Op) bool { return b.expires[s
 func (b *mailboxModel) applyStatus(m mailboxState, o *Op) (mailboxState, bool) {
 	i := o.mail.slots[0]
 	f := m.messageState(i)
+	if m.ackDoubt(i) != 0 && o.answer.mail.state == acked.String() {
+		d := m.edit()
+		d.set(i, acked)
+		return d.result(), true
+	}
 	if f.isPending() && o.answer.mail.state == dropped.String() && b.mayHaveExpired(i, o) {
 		d := m.edit()
 		d.set(i, dropped)
@@ -273,15 +290,20 @@ func (b *mailboxModel) applyRead(m mailboxState, o *Op) (mailboxState, bool) {
 }
 
 // applyAck ends the messages that the ack names, and those up to its offset that were
-// never nacked.
+// never nacked. It may end the nacked ones, too.
 func (b *mailboxModel) applyAck(m mailboxState, o *Op) (mailboxState, bool) {
 	d, count := m.edit(), endCounts{}
 	for _, i := range o.mail.slots {
 		count.endMessage(b, d, i, o)
 	}
 	for i, offset := range b.offsets {
-		if offset > 0 && offset <= o.mail.upTo && (o.mail.givenBack || d.messageState(i).attempts() == 0) {
+		switch f := d.messageState(i); {
+		case offset == 0 || offset > o.mail.upTo || !f.isPending():
+		case o.mail.givenBack || f.attempts() == 0:
 			count.endMessage(b, d, i, o)
+		case o.verdict == open || o.answer.mail.done > 0:
+			count.addEnded(true)
+			d.set(i, f|maybeAcked)
 		}
 	}
 	return b.checkCounts(d.result(), o, count)
@@ -296,12 +318,12 @@ func (b *mailboxModel) applyNack(m mailboxState, o *Op) (mailboxState, bool) {
 		if !f.isPending() || o.mail.attempt > 0 && f.attempts()+1 != o.mail.attempt {
 			continue
 		}
-		count.addEnded(b.mayHaveExpired(i, o))
+		count.addEnded(b.mayHaveExpired(i, o) || m.ackDoubt(i) != 0)
 		if f++; !f.isPending() {
 			f = dead
 			count.dead++
 		}
-		d.set(i, f)
+		d.set(i, f|m.ackDoubt(i))
 	}
 	m, ok := b.checkCounts(d.result(), o, count)
 	return m, ok && (o.verdict == open || count.uncertain > 0 || o.answer.mail.dead == count.dead)
@@ -309,13 +331,13 @@ func (b *mailboxModel) applyNack(m mailboxState, o *Op) (mailboxState, bool) {
 
 func (d *mailboxEdit) messageState(slot int) messageState {
 	if slot >= 0 && d.messages != nil {
-		return messageState(d.messages[slot])
+		return messageState(d.messages[slot]) &^ maybeAcked
 	}
 	return d.from.messageState(slot)
 }
 
 // endCounts counts the messages that an operation changed. The uncertain ones may have
-// expired before.
+// expired or been acknowledged before.
 type endCounts struct{ done, uncertain, dead int }
 
 func (t *endCounts) addEnded(doubt bool) {
@@ -327,7 +349,7 @@ func (t *endCounts) addEnded(doubt bool) {
 
 func (t *endCounts) endMessage(b *mailboxModel, d *mailboxEdit, slot int, o *Op) {
 	if d.messageState(slot).isPending() {
-		t.addEnded(b.mayHaveExpired(slot, o))
+		t.addEnded(b.mayHaveExpired(slot, o) || d.from.ackDoubt(slot) != 0)
 		d.set(slot, acked)
 	}
 }
@@ -341,9 +363,9 @@ func (b *mailboxModel) checkCounts(m mailboxState, o *Op, t endCounts) (mailboxS
 	said := &o.answer.mail
 	var waits, doubt int
 	for i := range m.messages {
-		if messageState(m.messages[i]).isPending() && b.offsets[i] > 0 {
+		if m.messageState(i).isPending() && b.offsets[i] > 0 {
 			waits++
-			if b.mayHaveExpired(i, o) {
+			if b.mayHaveExpired(i, o) || m.ackDoubt(i) != 0 {
 				doubt++
 			}
 		}

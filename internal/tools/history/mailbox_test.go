@@ -23,6 +23,13 @@ func TestMailboxes(t *testing.T) {
 			s.answer(s.Send(0, "box", "m1", 0), 200, wire.Sent{ID: "m1", Offset: 1, Duplicate: true, State: "acked", Revision: 60})
 			s.answer(s.Status(0, "box", "m2"), 200, wire.MessageStatus{ID: "m2", Offset: 2, State: "acked"})
 		}, ""},
+		{"an ack up to a redelivered message", func(s *script) {
+			s.recordSend("m1", 1)
+			s.recordNack(wire.Nack{IDs: []string{"m1"}}, 1, 0, 1)
+			s.recordPage(1, nil, newMessage("m1", 1, 1))
+			s.recordAck(wire.Ack{UpTo: 1}, 1, 0)
+			s.answer(s.Status(0, "box", "m1"), 200, wire.MessageStatus{ID: "m1", Offset: 1, State: "acked"})
+		}, ""},
 		{"lost", func(s *script) {
 			s.recordSend("m1", 1)
 			s.recordPage(0, nil)

@@ -251,7 +251,7 @@ func keepEarliest(at map[string]int64, id string, tick int64) {
 }
 
 // addFinished notes the messages that an acknowledged ack ended, or that had ended
-// before. An ack up to an offset spares nacked messages, and the evidence does not say
+// before. An ack up to an offset may spare nacked messages, and the evidence does not say
 // which were nacked, so such an ack counts only if it ends those, too.
 func (s *evidence) addFinished(o *Op) {
 	for id := range s.sent {
@@ -275,7 +275,7 @@ func (s *evidence) namesMessage(o *Op, id string) bool {
 // showsNoEffect says whether answer p shows that the open operation o had no effect
 // before the request of p. An ack ends messages and a nack counts an attempt, so a
 // message that p shows unchanged was not touched. Nacked messages are an exception: an
-// ack up to an offset does not end them. If p says that a message is unknown, it was
+// ack up to an offset need not end them. If p says that a message is unknown, it was
 // not sent.
 func (s *evidence) showsNoEffect(p, o *Op) bool {
 	if o.kind == send {
