@@ -99,7 +99,7 @@ func (s *Server) postRestore(ctx context.Context, r *request) (answer, error) {
 // checkUpload holds the request to what a backup comes as.
 func (r *request) checkUpload() error {
 	if r.http.ContentLength > wire.MaxBackup {
-		return tooLarge(wire.MaxBackup)
+		return tooLarge(wire.MaxBackup, "the limit of a restore")
 	}
 	switch given := r.http.Header.Get("Content-Type"); given {
 	case "", wire.TypeBackup, "application/octet-stream":

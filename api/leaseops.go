@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"strings"
@@ -123,8 +124,11 @@ func (f *fields) grant(limits Limits) *registry.Grant {
 	cmd.Spec.Port, _ = f.port()
 	cmd.Spec.Tags, _ = f.tags()
 	cmd.Spec.Meta, _ = f.meta()
+	valid := f.problem == nil
 	if ttl, ok := f.integer("ttl_ms", uint64(milliseconds(limits.MinTTL)), uint64(milliseconds(limits.MaxTTL))); ok {
 		cmd.TTL = uint32(ttl)
+	} else if valid && f.problem != nil {
+		f.problem.Detail += fmt.Sprintf(" (this node has --min-ttl %v and --max-ttl %v)", limits.MinTTL, limits.MaxTTL)
 	}
 	return cmd
 }

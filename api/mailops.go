@@ -113,7 +113,7 @@ func (f *fields) content(most int) (data []byte, binary bool) {
 		f.require("body", false)
 	}
 	if len(data) > most && f.problem == nil {
-		f.problem = tooLarge(int64(most))
+		f.problem = tooLarge(int64(most), "--max-message")
 	}
 	return data, isBinary
 }

@@ -143,7 +143,7 @@ func (r *refusal) problem() error {
 	case registry.NoMessage:
 		return noMessage(r.ns, r.id)
 	case registry.MailboxFull:
-		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf("the mailbox of %q in namespace %q, or this cluster's room for messages, is full", r.id, r.ns))
+		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf("the mailbox of %q in namespace %q, or this cluster's room for messages, is full (--mailbox-messages, --mailbox-bytes, --mail-bytes)", r.id, r.ns))
 	case registry.OverQuota:
 		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
 			"namespace %q has used its quota: end leases or acknowledge mail, or raise namespace-leases or namespace-mail-bytes; "+

@@ -134,7 +134,7 @@ func (r *request) checkMedia() error {
 // reserved as the body arrives, so that silent connections hold little.
 func (r *request) readBody(limit int64, room *bodies) error {
 	if r.http.ContentLength > limit {
-		return tooLarge(limit)
+		return tooLarge(limit, "--max-body")
 	}
 	if err := room.fits(r.http.ContentLength, r.route.Renews); err != nil {
 		return err
@@ -151,7 +151,7 @@ func (r *request) readBody(limit int64, room *bodies) error {
 		r.body = r.body[:len(r.body)+n]
 		switch {
 		case int64(len(r.body)) > limit:
-			return tooLarge(limit)
+			return tooLarge(limit, "--max-body")
 		case err == io.EOF:
 			return nil
 		case err != nil:
@@ -179,8 +179,8 @@ func (r *request) growBody(room *bodies, n int64) error {
 	return nil
 }
 
-func tooLarge(limit int64) *wire.Problem {
-	p := wire.NewProblem(wire.CodeTooLarge, sprintf("the body is larger than %d bytes", []any{limit}))
+func tooLarge(limit int64, source string) *wire.Problem {
+	p := wire.NewProblem(wire.CodeTooLarge, sprintf("the body is larger than %d bytes (%s)", []any{limit, source}))
 	p.LimitBytes = limit
 	return p
 }

@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"os"
 	"sync"
+
+	"github.com/rollcall/rollcall/internal/textfile"
 )
 
 // caFile holds the certificate authorities of Config.CACert, and follows changes of the file.
@@ -51,7 +53,7 @@ func (f *caFile) roots() *x509.CertPool {
 }
 
 func (f *caFile) load() error {
-	pem, err := os.ReadFile(f.path)
+	pem, err := textfile.Read(f.path, textfile.MaxSize)
 	if err != nil {
 		return fmt.Errorf("read CA certificates: %w", err)
 	}

@@ -3,7 +3,6 @@ package clientsdk
 import (
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"net/netip"
@@ -17,6 +16,7 @@ import (
 	"unicode"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/textfile"
 )
 
 const (
@@ -183,17 +183,12 @@ func parseToken(text string) (*bearerToken, error) {
 }
 
 func readToken(path string) (*bearerToken, error) {
-	f, err := os.Open(path)
+	content, err := textfile.Read(path, maxTokenFile)
 	if err != nil {
 		return nil, fmt.Errorf("read the token file: %w", err)
 	}
-	defer f.Close()
-	content, err := io.ReadAll(io.LimitReader(f, maxTokenFile+1))
-	if err != nil {
-		return nil, fmt.Errorf("read the token file: %w", err)
-	}
-	text := strings.TrimSpace(strings.TrimPrefix(string(content), "\ufeff"))
-	if strings.HasPrefix(wire.TokenPrefix, text) || len(content) > maxTokenFile || strings.ContainsFunc(text, unicode.IsControl) {
+	text := strings.TrimSpace(string(content))
+	if strings.HasPrefix(wire.TokenPrefix, text) || strings.ContainsFunc(text, unicode.IsControl) {
 		return nil, fmt.Errorf("token file %s: it must hold one line with the token", path)
 	}
 	token, err := parseToken(text)

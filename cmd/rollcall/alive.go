@@ -376,7 +376,7 @@ func (m *pastMoment) addToQuery(q url.Values) error {
 
 // parsePastTime parses a time, or a duration before now.
 func parsePastTime(text string, now time.Time) (time.Time, error) {
-	if ago, err := time.ParseDuration(text); err == nil && ago >= 0 {
+	if ago, err := parseDuration(text); err == nil && ago >= 0 {
 		return now.Add(-ago), nil
 	}
 	at, err := time.Parse(time.RFC3339, text)

@@ -49,10 +49,8 @@ func compareFiles(w io.Writer, oldFile, newFile string, asJSON bool) error {
 	return printComparison(w, c)
 }
 
-const maxResultsFile = 256 << 20
-
 func readResults(file string) (*loadgen.Results, error) {
-	text, err := textfile.Read(file, maxResultsFile)
+	text, err := textfile.Read(file, textfile.MaxSize)
 	if err != nil {
 		return nil, err
 	}

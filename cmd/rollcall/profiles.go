@@ -33,8 +33,8 @@ func listenForProfiles(addr string) (*profileServer, error) {
 	if addr == "" {
 		return nil, nil
 	}
-	if !isLoopback(addr) {
-		return nil, usageErrorf("debug-addr %q: want a loopback address such as 127.0.0.1:6060", addr)
+	if err := checkDebugAddr(addr); err != nil {
+		return nil, err
 	}
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {
@@ -46,6 +46,13 @@ func listenForProfiles(addr string) (*profileServer, error) {
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	return &profileServer{&http.Server{Handler: api.GuardHandler(mux), ReadHeaderTimeout: 5 * time.Second}, listener}, nil
+}
+
+func checkDebugAddr(addr string) error {
+	if addr != "" && !isLoopback(addr) {
+		return usageErrorf("debug-addr %q: want a loopback address such as 127.0.0.1:6060", addr)
+	}
+	return nil
 }
 
 // serve serves profiles until ctx is done. Meanwhile the runtime samples where

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"io"
 	"strings"
 
@@ -24,7 +25,7 @@ func checkConfig(cmd *cobra.Command, s *nodeSettings) error {
 	}
 	s.node.Logger = log
 	s.warnOfIgnoredSettings(cmd.Flags(), cmd.ErrOrStderr())
-	if err := node.CheckConfig(s.nodeConfig()); err != nil {
+	if err := errors.Join(node.CheckConfig(s.nodeConfig()), checkDebugAddr(s.debugAddr)); err != nil {
 		return &exitError{exitUsage, err}
 	}
 	return nil

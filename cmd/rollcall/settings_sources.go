@@ -119,13 +119,11 @@ func flagName(key string) string { return strings.ReplaceAll(key, "_", "-") }
 // on the command line, and its place, file and line.
 type fileValue struct{ text, place string }
 
-const maxConfigFile = 16 << 20
-
 func readSettings(flags *pflag.FlagSet, file string) (map[string]fileValue, error) {
 	if file == "" {
 		return nil, nil
 	}
-	text, err := textfile.Read(file, maxConfigFile)
+	text, err := textfile.Read(file, textfile.MaxSize)
 	if err != nil {
 		return nil, fmt.Errorf("read configuration: %w", err)
 	}

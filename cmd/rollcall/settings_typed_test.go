@@ -6,6 +6,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/cmd/internal/secret"
 )
 
 // asPowerShellSaves returns ASCII text as UTF-16 with a byte order mark and CRLF.
@@ -61,6 +64,7 @@ func TestCheckConfigRefusesWhatCannotWork(t *testing.T) {
 		"event-max: 100,000":           "want a whole number",
 		"raft-multiplier: 1,5":         "want a number",
 		"protection: threshold=30%":    "want a number",
+		"debug-addr: :6060":            "loopback",
 		"edge: maybe":                  "want true or false",
 		"default-ttl: 25h":             "max-ttl",
 		"edge: true # Z\xfcrich":       "save the file as UTF-8",
@@ -109,6 +113,16 @@ func TestIgnoredVariablesGetAWarning(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestCredentialFilesMayBeUTF16(t *testing.T) {
+	secretFile := writeFile(t, asPowerShellSaves(secret.New()))
+	token, _ := runCLI(t, 0, "secret", "show", "admin-token", "--secret-file", secretFile)
+	ca, _ := runCLI(t, 0, "secret", "show", "ca", "--secret-file", secretFile)
+	config := clientsdk.Config{TokenFile: writeFile(t, asPowerShellSaves(token)), CACert: writeFile(t, asPowerShellSaves(ca))}
+	if credentials, err := config.Credentials(); err != nil || credentials.Token() != strings.TrimSpace(token) {
+		t.Errorf("the token or the CA was misread: %v", err)
 	}
 }
 

@@ -6,13 +6,13 @@ import (
 	"io"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/textfile"
 )
 
 func newTokenCmd() *cobra.Command {
@@ -91,19 +91,12 @@ const (
 	day          = 24 * time.Hour
 )
 
-// parseLifetime parses a positive duration that may begin with whole days, such as 90d or
-// 1d12h. It returns 0 for neverExpires only.
+// parseLifetime parses a positive duration. It returns 0 for neverExpires only.
 func parseLifetime(text string) (time.Duration, error) {
 	if text == neverExpires {
 		return 0, nil
 	}
-	inHours := text
-	if days, rest, ok := strings.Cut(text, "d"); ok {
-		if n, err := strconv.ParseUint(days, 10, 32); err == nil {
-			inHours = fmt.Sprintf("%dh%s", 24*n, rest)
-		}
-	}
-	lifetime, err := time.ParseDuration(inHours)
+	lifetime, err := parseDuration(text)
 	if err != nil || lifetime <= 0 {
 		return 0, usageErrorf("--expires %q: want a time such as 90d, 12h or 30m, or never", text)
 	}
@@ -212,7 +205,7 @@ func repinToken(cmd *cobra.Command, file *secretFile) error {
 	if err != nil {
 		return fmt.Errorf("read standard input: %w", err)
 	}
-	credential, err := wire.ParseCredential(strings.TrimSpace(string(text)))
+	credential, err := wire.ParseCredential(strings.TrimSpace(string(textfile.Normalize(text))))
 	if err != nil {
 		return usageErrorf("standard input: %w", err)
 	}

@@ -17,6 +17,9 @@ import (
 
 const byteOrderMark = '\ufeff'
 
+// MaxSize is the limit for files that have no smaller one, such as settings and certificates.
+const MaxSize = 64 << 20
+
 // Read returns the normalized content of a file of at most limit bytes.
 func Read(path string, limit int) ([]byte, error) {
 	f, err := os.Open(path)

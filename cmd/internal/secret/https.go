@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -19,6 +18,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/loglimit"
+	"github.com/rollcall/rollcall/internal/textfile"
 )
 
 const (
@@ -263,11 +263,11 @@ func (o *ownCertificate) reloadFiles() {
 
 func (o *ownCertificate) loadFiles() error {
 	o.readAt = time.Now()
-	certPEM, err := os.ReadFile(o.certFile)
+	certPEM, err := textfile.Read(o.certFile, textfile.MaxSize)
 	if err != nil {
 		return fmt.Errorf("read --tls-cert: %w", err)
 	}
-	keyPEM, err := os.ReadFile(o.keyFile)
+	keyPEM, err := textfile.Read(o.keyFile, textfile.MaxSize)
 	if err != nil {
 		return fmt.Errorf("read --tls-key: %w", err)
 	}
@@ -275,7 +275,7 @@ func (o *ownCertificate) loadFiles() error {
 	if sum == o.sum {
 		return nil
 	}
-	pair, err := tls.X509KeyPair([]byte(decodeText(certPEM)), []byte(decodeText(keyPEM)))
+	pair, err := tls.X509KeyPair(certPEM, keyPEM)
 	if err == nil {
 		pair.Leaf, err = x509.ParseCertificate(pair.Certificate[0])
 	}

@@ -211,5 +211,3 @@ func (m Mode) AcceptsPlain() bool { return m == Permit || m == Prefer }
 
 // SendsPlain reports whether a node in this mode contacts others in plain text.
 func (m Mode) SendsPlain() bool { return m == Permit }
-
-func decodeText(content []byte) string { return string(textfile.Normalize(content)) }
