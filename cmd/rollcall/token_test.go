@@ -13,12 +13,12 @@ import (
 )
 
 func TestParseLifetime(t *testing.T) {
-	for text, want := range map[string]time.Duration{"90d": 90 * day, "1d12h": 36 * time.Hour, "2s": 2 * time.Second, "never": 0} {
+	for text, want := range map[string]time.Duration{"90d": 90 * day, "1d12h": 36 * time.Hour, "1.5d": 36 * time.Hour, "2s": 2 * time.Second, "never": 0} {
 		if got, err := parseLifetime(text); got != want || err != nil {
 			t.Errorf("%q: %v, %v; want %v", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"", "0", "0d", "90", "d", "-1d", "1d-1h", "1.5d", "90days", "999999999d"} {
+	for _, text := range []string{"", "0", "0d", "90", "d", "-1d", "1d-1h", "1,5d", "90days", "999999999d"} {
 		if got, err := parseLifetime(text); exitCode(err) != exitUsage {
 			t.Errorf("%q: %v, %v; want a usage error", text, got, err)
 		}
