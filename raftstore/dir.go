@@ -162,6 +162,7 @@ type Dir struct {
 	// snapshot is the newest snapshot that was found at the start; zero if there was
 	// none.
 	snapshot  raft.SnapshotMeta
+	hadGap    bool // see hasReinstallGap
 	closeOnce sync.Once
 	closeErr  error
 

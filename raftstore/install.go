@@ -1,7 +1,6 @@
 package raftstore
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -25,8 +24,7 @@ import (
 type snapshotReceiver struct {
 	store             *Store
 	transportRequests <-chan raft.RPC
-	raftRequests      chan raft.RPC // passed on to Raft
-	installLock       channelLock   // held while a snapshot is loaded and installed
+	installLock       channelLock // held while a snapshot is loaded and installed
 	receiving         sync.WaitGroup
 
 	mu     sync.Mutex // guards the fields below
@@ -43,7 +41,7 @@ type receivedSnapshot struct {
 }
 
 func newSnapshotReceiver(s *Store, t raft.Transport) *snapshotReceiver {
-	return &snapshotReceiver{store: s, transportRequests: t.Consumer(), raftRequests: make(chan raft.RPC), installLock: newChannelLock()}
+	return &snapshotReceiver{store: s, transportRequests: t.Consumer(), installLock: newChannelLock()}
 }
 
 // run passes the requests of other nodes on to Raft until ctx ends. It handles
@@ -56,30 +54,36 @@ func (in *snapshotReceiver) run(ctx context.Context) {
 			return
 		case rpc := <-in.transportRequests:
 			if req, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok && req.SnapshotVersion == raft.SnapshotVersionMax {
-				in.receiving.Go(func() { in.receiveSnapshot(ctx, rpc, req) })
+				in.receiving.Go(func() { in.serveSnapshot(ctx, rpc, req) })
 				continue
 			}
-			select {
-			case in.raftRequests <- rpc:
-			case <-ctx.Done():
-				return
-			}
+			in.store.gate.forward(ctx, rpc)
 		}
 	}
 }
 
 var errSuperseded = errors.New("a newer snapshot is arriving")
 
-// receiveSnapshot receives one snapshot, lets Raft install it, and answers the leader.
-func (in *snapshotReceiver) receiveSnapshot(ctx context.Context, rpc raft.RPC, req *raft.InstallSnapshotRequest) {
+// serveSnapshot responds to a leader that sends a snapshot.
+func (in *snapshotReceiver) serveSnapshot(ctx context.Context, rpc raft.RPC, req *raft.InstallSnapshotRequest) {
+	response, needed := in.store.gate.needsSnapshot(ctx, req)
+	if needed {
+		response = in.receiveSnapshot(ctx, req, rpc.Reader)
+	}
+	_, _ = io.Copy(io.Discard, rpc.Reader) // else the remaining bytes would be read as the next request
+	rpc.RespChan <- response               // never blocks: the channel has capacity for the response
+}
+
+// receiveSnapshot receives one snapshot and lets Raft install it.
+func (in *snapshotReceiver) receiveSnapshot(ctx context.Context, req *raft.InstallSnapshotRequest, source io.Reader) raft.RPCResponse {
 	r := &receivedSnapshot{request: req}
 	in.setNewest(r)
-	answer, err := raft.RPCResponse{}, in.saveSnapshot(r, rpc.Reader)
+	answer, err := raft.RPCResponse{}, in.saveSnapshot(r, source)
 	if err == nil {
-		answer, err = in.installSnapshot(ctx, rpc, r)
+		answer, err = in.installSnapshot(ctx, r)
 	}
 	if err != nil {
-		answer = raft.RPCResponse{Response: &raft.InstallSnapshotResponse{Term: in.store.Term()}, Error: err}
+		answer = in.store.gate.failure(err)
 	}
 	if answer.Error != nil {
 		in.store.cfg.Logger.Warn("a snapshot was not installed", "from", string(req.ID), "index", req.LastLogIndex, "error", answer.Error)
@@ -87,8 +91,7 @@ func (in *snapshotReceiver) receiveSnapshot(ctx context.Context, rpc raft.RPC, r
 	if err := in.discard(r); err != nil {
 		in.store.cfg.Logger.Warn("cannot remove a snapshot that was not installed", "error", err)
 	}
-	_, _ = io.Copy(io.Discard, rpc.Reader) // else the remaining bytes would be read as the next request
-	rpc.RespChan <- answer                 // never blocks: the channel has capacity for the answer
+	return answer
 }
 
 // setNewest makes r the newest snapshot, unless the present one comes from a leader of
@@ -161,7 +164,7 @@ func (in *snapshotReceiver) saveSnapshot(r *receivedSnapshot, source io.Reader) 
 }
 
 // installSnapshot loads the state of a snapshot, and lets Raft put it in place.
-func (in *snapshotReceiver) installSnapshot(ctx context.Context, rpc raft.RPC, r *receivedSnapshot) (answer raft.RPCResponse, err error) {
+func (in *snapshotReceiver) installSnapshot(ctx context.Context, r *receivedSnapshot) (answer raft.RPCResponse, err error) {
 	in.installLock.Lock()
 	defer in.installLock.Unlock()
 	if !in.isNewest(r) {
@@ -183,17 +186,20 @@ func (in *snapshotReceiver) installSnapshot(ctx context.Context, rpc raft.RPC, r
 			err = errors.Join(err, left.db.Close())
 		}
 	}()
-	answers := make(chan raft.RPCResponse, 1)
-	select {
-	case in.raftRequests <- raft.RPC{Command: rpc.Command, Reader: bytes.NewReader(nil), RespChan: answers}:
-	case <-ctx.Done():
-		return answer, ErrClosed
-	}
-	select {
-	case answer = <-answers:
-		return answer, nil
-	case <-ctx.Done():
-		return answer, ErrClosed
+	return in.store.gate.install(ctx, r.request), nil
+}
+
+// installing returns the snapshot that Raft is to install, or nil.
+func (in *snapshotReceiver) installing() *receivedSnapshot {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.ready
+}
+
+// supersedeLog is called when the state of a snapshot is in place, before Raft deletes its log.
+func (in *snapshotReceiver) supersedeLog() {
+	if r := in.installing(); r != nil {
+		in.store.log.supersede(r.request.LastLogIndex)
 	}
 }
 
@@ -203,31 +209,22 @@ func (in *snapshotReceiver) setReady(r *receivedSnapshot) {
 	in.ready = r
 }
 
-// errOutdated refuses a snapshot if the log of this node continues after it. Raft
-// removes the whole log after it has installed a snapshot. With it would go entries
-// that this node has acknowledged, and that may be committed because of that.
-var errOutdated = errors.New("the log of this node already continues after the snapshot")
-
 // takeSink returns the sink of the received snapshot that Raft is to install;
 // everything is written to it already. It returns nil for a snapshot that Raft takes
-// itself. Raft asks for the sink in the goroutine that also appends entries of the
-// leader, so that the log does not change until the snapshot is installed.
-func (in *snapshotReceiver) takeSink(index, term uint64) (raft.SnapshotSink, error) {
+// itself.
+func (in *snapshotReceiver) takeSink(index, term uint64) raft.SnapshotSink {
 	if in == nil {
-		return nil, nil
+		return nil
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	r := in.ready
 	if r == nil || r.request.LastLogIndex != index || r.request.LastLogTerm != term || r.sink == nil {
-		return nil, nil
-	}
-	if in.store.log.continuesAfter(index, term) {
-		return nil, errOutdated
+		return nil
 	}
 	sink := &arrivedSink{checkedSink: r.sink, size: r.request.Size}
 	r.sink = nil
-	return sink, nil
+	return sink
 }
 
 // openReady opens a snapshot if it is the one that Raft is installing. Raft's own store
@@ -236,9 +233,7 @@ func (in *snapshotReceiver) openReady(id, dir string) (*raft.SnapshotMeta, io.Re
 	if in == nil {
 		return nil, nil, nil
 	}
-	in.mu.Lock()
-	r := in.ready
-	in.mu.Unlock()
+	r := in.installing()
 	if r == nil || r.id != id {
 		return nil, nil, nil
 	}

@@ -126,9 +126,9 @@ func TestAnElectionDoesNotWaitForASnapshot(t *testing.T) {
 	})
 }
 
-// TestASnapshotOfThePastIsRefused: a late snapshot, from an attempt that the leader has
+// TestASnapshotOfThePastIsSkipped: a late snapshot, from an attempt that the leader has
 // given up, must not remove entries that the follower has acknowledged since.
-func TestASnapshotOfThePastIsRefused(t *testing.T) {
+func TestASnapshotOfThePastIsSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "n1", "n2", "n3")
 		l := c.leader()
@@ -146,13 +146,14 @@ func TestASnapshotOfThePastIsRefused(t *testing.T) {
 		_, before := follower.log.bounds()
 		_, late := raft.NewInmemTransportWithTimeout("late", time.Hour)
 		late.Connect(follower.transport.LocalAddr(), follower.transport)
+		var response raft.InstallSnapshotResponse
 		err = late.InstallSnapshot(raft.ServerID(follower.id), follower.transport.LocalAddr(), &raft.InstallSnapshotRequest{
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(l.id), Addr: []byte(l.transport.LocalAddr())},
 			Term:      l.Term(), SnapshotVersion: meta.Version, LastLogIndex: meta.Index, LastLogTerm: meta.Term, Size: meta.Size,
 			Configuration: raft.EncodeConfiguration(meta.Configuration), ConfigurationIndex: meta.ConfigurationIndex,
-		}, new(raft.InstallSnapshotResponse), data)
-		if err == nil {
-			t.Error("a snapshot of the past was installed")
+		}, &response, data)
+		if err != nil || !response.Success {
+			t.Errorf("got %+v, %v: a leader would send the snapshot again", response, err)
 		}
 		if _, last := follower.log.bounds(); last < before || follower.restored.Load() > 0 {
 			t.Fatalf("the log ends with entry %d, before with %d; %d snapshots were installed", last, before, follower.restored.Load())

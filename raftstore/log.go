@@ -28,6 +28,11 @@ type logStore struct {
 	disk *watchdog
 
 	writeLock channelLock // held while the file is written
+	// truncated is set from a deletion of the last entry until the next append. Raft
+	// believes in the deleted entries until then. writeLock guards it.
+	truncated bool
+	// supersededBy is the index of the snapshot that replaces all entries, or 0; see supersede.
+	supersededBy atomic.Uint64
 
 	mu              sync.RWMutex // guards the fields below; never held during I/O
 	head            logHead      // as it is on disk
@@ -107,14 +112,24 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	return err
 }
 
-// continuesAfter says whether the log holds the entry with that index and term, and
-// more entries after it.
-func (s *logStore) continuesAfter(index, term uint64) bool {
-	if _, last := s.bounds(); last <= index {
-		return false
+// contains reports whether the log has a valid entry at index.
+func (s *logStore) contains(index uint64) bool {
+	first, last := s.bounds()
+	return first != 0 && first <= index && index <= last && s.supersededBy.Load() == 0
+}
+
+// supersede notes that an installed snapshot, which ends at index, replaces the log.
+//
+// Raft deletes the log next, but keeps its last index in memory. If that is not below the
+// snapshot's, Raft looks for the deleted entries and rejects every append (see also
+// hashicorp/raft#697). So such a log stays readable until the next append replaces it. Its
+// entries from index on conflict with every leader's, so they are never applied. After a
+// restart, dropSupersededLog recognizes the log by its entry at index.
+func (s *logStore) supersede(index uint64) {
+	if _, last := s.bounds(); last < index {
+		index = 0
 	}
-	var l raft.Log
-	return s.GetLog(index, &l) == nil && l.Term == term
+	s.supersededBy.Store(index)
 }
 
 func (s *logStore) readCached(index uint64, l *raft.Log) bool {
@@ -151,11 +166,25 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 		return err
 	}
 	records, size := encodeLogs(logs)
+	superseded := s.supersededBy.Load() != 0
 	err = s.commit("log append", &head, func(tx *bolt.Tx) error {
+		if superseded {
+			if err := emptyLog(tx); err != nil {
+				return err
+			}
+		}
 		return putLogs(tx, logs, records)
 	})
 	if err != nil {
+		if s.truncated { // only a restart makes Raft read the end of its log again
+			s.disk.reportFatal(fmt.Errorf("%w: log append: %w", ErrDisk, err))
+		}
 		return fmt.Errorf("append to the log: %w", err)
+	}
+	s.truncated = false
+	if superseded {
+		s.forgetFrom(0)
+		s.supersededBy.Store(0)
 	}
 	s.entriesStored(logs, size)
 	return nil
@@ -165,7 +194,10 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 func (s *logStore) headAfter(logs []*raft.Log) (logHead, error) {
 	head := s.currentHead()
 	next := head.last + 1
-	if head.last == 0 {
+	if snapshot := s.supersededBy.Load(); snapshot != 0 {
+		next = snapshot + 1
+		head.first = next
+	} else if head.last == 0 {
 		next = logs[0].Index
 		head.first = next
 	}
@@ -277,7 +309,7 @@ func (s *logStore) DeleteRange(low, high uint64) error {
 	first, last := s.bounds()
 	low, high = max(low, first), min(high, last)
 	switch {
-	case last == 0 || low > high:
+	case last == 0 || low > high || s.supersededBy.Load() != 0:
 		return nil
 	case low == first && high == last:
 		return s.clear(high)
@@ -310,6 +342,7 @@ func (s *logStore) tryClear(high uint64) (done bool, err error) {
 	if err := s.commit("log clear", &head, emptyLog); err != nil {
 		return false, fmt.Errorf("clear the log: %w", err)
 	}
+	s.truncated = true
 	s.forgetFrom(0)
 	return true, nil
 }
@@ -336,6 +369,7 @@ func (s *logStore) cutBack(low uint64) error {
 	if err != nil {
 		return fmt.Errorf("cut the end of the log: %w", err)
 	}
+	s.truncated = true
 	s.forgetFrom(low)
 	return nil
 }

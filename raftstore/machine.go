@@ -37,6 +37,7 @@ type machine struct {
 	onFatal      func(error)
 	requestFlush func()      // asks for a flush, because many changes wait
 	onApplied    func()      // called after entries were applied; may be nil
+	onInstalled  func()      // called after Raft has restored a snapshot; may be nil
 	hasProposals func() bool // says whether any caller on this node waits for the result of an entry; nil means yes
 
 	flushBytes int
@@ -288,7 +289,13 @@ func (m *machine) newReplica() *registry.Replica {
 }
 
 // Restore implements raft.FSM: the state in a snapshot replaces the present one.
-func (m *machine) Restore(source io.ReadCloser) error { return m.restoreSnapshot(source, 0) }
+func (m *machine) Restore(source io.ReadCloser) error {
+	err := m.restoreSnapshot(source, 0)
+	if err == nil && m.onInstalled != nil {
+		m.onInstalled()
+	}
+	return err
+}
 
 // restoreSnapshot replaces the state with a snapshot. Raft may know the snapshot under
 // a higher index than the one in its header; the replica then counts as being at that

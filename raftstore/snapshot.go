@@ -303,8 +303,8 @@ type checkedSnapshots struct {
 func (s checkedSnapshots) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, trans raft.Transport,
 ) (raft.SnapshotSink, error) {
-	if sink, err := s.receiver.takeSink(index, term); sink != nil || err != nil {
-		return sink, err
+	if sink := s.receiver.takeSink(index, term); sink != nil {
+		return sink, nil
 	}
 	return s.create(version, index, term, configuration, configurationIndex, trans)
 }

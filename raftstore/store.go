@@ -38,6 +38,7 @@ const drainTimeout = 2 * time.Second
 type Store struct {
 	cfg       Config
 	raft      *raft.Raft
+	gate      *requestGate
 	snapshots checkedSnapshots
 	log       *logStore
 	image     *image
@@ -73,6 +74,9 @@ func Open(cfg Config) (*Store, error) {
 	if cfg.Dir.node.Recovering != "" {
 		return nil, fmt.Errorf("open store: %w", ErrRecovering)
 	}
+	if cfg.Dir.hadGap {
+		cfg.Logger.Warn("the log had a gap after the newest snapshot: this node gets the entries from the leader again", "snapshot", cfg.Dir.snapshot.ID)
+	}
 	s := newStore(cfg)
 	if err := s.start(); err != nil {
 		s.metrics.unregister()
@@ -87,6 +91,7 @@ func newStore(cfg Config) *Store {
 		cfg: cfg, log: d.log, image: d.image, disk: d.disk, proposals: newProposals(), leaderships: newLeadershipNotifier(), progress: new(progressSignal),
 		flushNow: make(chan struct{}, 1), logGrown: make(chan struct{}, 1), raftStopping: make(chan struct{}), raftStopped: make(chan struct{}),
 	}
+	s.gate = newRequestGate(s)
 	s.metrics = newMetrics(s)
 	s.disk.onHung, s.disk.onFatal, s.disk.observe = cfg.OnHung, s.reportFatal, s.metrics.observeDiskCall
 	s.disk.interval = cfg.idlePeriod(checkEvery)
@@ -126,11 +131,12 @@ func (s *Store) start() error {
 		return fmt.Errorf("open snapshots: %w", err)
 	}
 	receiver := newSnapshotReceiver(s, s.cfg.Transport)
+	s.machine.onInstalled = receiver.supersedeLog
 	s.snapshots = checkedSnapshots{files, filepath.Join(s.cfg.Dir.path, snapshotsName), receiver}
 	if err := s.loadReplica(); err != nil {
 		return err
 	}
-	s.raft, err = raft.NewRaft(s.cfg.raftConfig(), s.machine, s.log, raftValues{s.log, s.raftStopping}, s.snapshots, newQuietTransport(s.cfg.Transport, s.progress, receiver.raftRequests, s.log))
+	s.raft, err = raft.NewRaft(s.cfg.raftConfig(), s.machine, s.log, raftValues{s.log, s.raftStopping}, s.snapshots, newQuietTransport(s.cfg.Transport, s.progress, s.gate.requests, s.log))
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}

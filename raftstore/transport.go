@@ -32,7 +32,7 @@ const configChangeDelay = 10 * time.Millisecond
 type quietTransport struct {
 	raft.Transport
 	progress *progressSignal
-	requests <-chan raft.RPC // requests of other nodes, see snapshotReceiver
+	requests <-chan raft.RPC // requests of other nodes, see requestGate
 	log      *logStore
 }
 
@@ -52,6 +52,16 @@ func newQuietTransport(t raft.Transport, n *progressSignal, requests <-chan raft
 		return &quietPreVote{quiet, votes}
 	}
 	return &quiet
+}
+
+// RequestVote asks for a vote, subject to this node's voteFloor.
+func (t *quietTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return t.Transport.RequestVote(id, target, t.log.voteFloor().restrictVote(*args), resp)
+}
+
+// RequestPreVote asks for a pre-vote, subject to this node's voteFloor.
+func (t *quietPreVote) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return t.WithPreVote.RequestPreVote(id, target, t.log.voteFloor().restrictPreVote(*args), resp)
 }
 
 // Close closes the transport. Raft calls it when it stops.

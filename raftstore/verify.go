@@ -88,7 +88,8 @@ func (d *Dir) openFiles() error {
 	if err := d.verifyDBs(logs, state); err != nil {
 		return err
 	}
-	if err := checkConsistent(d.path, logs, state, snapshot); err != nil {
+	d.hadGap = hasReinstallGap(d.path, logs, state, snapshot)
+	if err := d.checkConsistent(logs, state); err != nil {
 		return err
 	}
 	return d.openDBs(logs, state)
@@ -171,6 +172,9 @@ func (d *Dir) openDBs(logs *logCheck, state *imageCheck) error {
 	if err := d.undoInterruptedFounding(); err != nil {
 		return err
 	}
+	if d.hadGap {
+		return d.log.dropAfterGap()
+	}
 	return d.dropSupersededLog(logs)
 }
 
@@ -216,13 +220,14 @@ func decodeOwnedHead[H interface{ owner() fileOwner }](key, value []byte, found 
 //
 // An image that is older than the newest snapshot is no damage. A crash interrupted the
 // installation of that snapshot, and Open completes it.
-func checkConsistent(dir string, logs *logCheck, state *imageCheck, s raft.SnapshotMeta) error {
+func (d *Dir) checkConsistent(logs *logCheck, state *imageCheck) error {
+	dir, s := d.path, d.snapshot
 	last := max(logs.head.last, s.Index)
 	if logs.isSuperseded(s) {
 		last = s.Index
 	}
 	switch {
-	case logs.head.first > s.Index+1:
+	case logs.head.first > s.Index+1 && !d.hadGap:
 		return newDamageError(filepath.Join(dir, snapshotsName), fmt.Sprintf(
 			"a snapshot is missing: the log begins at entry %d, the newest snapshot ends at %d", logs.head.first, s.Index), nil)
 	case state.head.index > last:
