@@ -300,9 +300,10 @@ func TestRecordsAreReadWhileEverythingMoves(t *testing.T) {
 	must(t, snapshot.Persist(&stream))
 
 	done := make(chan struct{})
+	resets := 0 // how often the replica was emptied; guarded by the machine's lock
 	var others sync.WaitGroup
 	for range 2 {
-		others.Go(func() { readAll(t, m, done) })
+		others.Go(func() { readAll(t, m, &resets, done) })
 	}
 	others.Go(func() {
 		for running(done) {
@@ -320,7 +321,7 @@ func TestRecordsAreReadWhileEverythingMoves(t *testing.T) {
 			if r.Digest() != source.replica.Digest() {
 				t.Fatal("the image is not that of the snapshot")
 			}
-			m.setReplica(registry.NewReplica("n1"), 0, 0, nil)
+			m.setReplica(registry.NewReplica("n1"), 0, 0, func(uint64) { resets++ })
 		}
 	}
 	close(done)
@@ -370,29 +371,38 @@ func running(done <-chan struct{}) bool {
 }
 
 // readAll reads the waiting messages until done is closed. If a message has no body, it
-// must have ended in the meantime.
-func readAll(t *testing.T, m *machine, done <-chan struct{}) {
+// must have ended in the meantime, by an ack or a reset. That it waits afterwards does not
+// prove otherwise, because each restore brings the same messages back.
+func readAll(t *testing.T, m *machine, resets *int, done <-chan struct{}) {
 	for running(done) {
-		var page registry.MessagePage
-		m.view(func(r *registry.Replica, _ time.Duration) { page = r.Messages("default", "m", 0, 100, 0) })
+		var (
+			page         registry.MessagePage
+			listedBy     *registry.Replica
+			resetsBefore int
+		)
+		m.view(func(r *registry.Replica, _ time.Duration) {
+			page, listedBy, resetsBefore = r.Messages("default", "m", 0, 100, 0), r, *resets
+		})
 		for _, message := range page.Messages {
 			record, err := m.readRecord(registry.KindBody, message.Key)
 			if err != nil {
 				t.Error(err)
 			}
-			if record == nil && m.waits(message) {
-				t.Errorf("the body of %+v is not there", message)
+			if record != nil {
+				continue
 			}
+			m.view(func(r *registry.Replica, _ time.Duration) {
+				if *resets == resetsBefore && waitsIn(listedBy, message) && waitsIn(r, message) {
+					t.Errorf("the body of %+v is not there", message)
+				}
+			})
 		}
 	}
 }
 
-func (m *machine) waits(message registry.Message) (waits bool) {
-	m.view(func(r *registry.Replica, _ time.Duration) {
-		now, ok := r.Message("default", "m", message.ID)
-		waits = ok && now == message
-	})
-	return waits
+func waitsIn(r *registry.Replica, message registry.Message) bool {
+	now, ok := r.Message("default", "m", message.ID)
+	return ok && now == message
 }
 
 func TestRecordOfAStore(t *testing.T) {
