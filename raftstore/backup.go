@@ -3,6 +3,7 @@ package raftstore
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"os"
 	"path/filepath"
@@ -18,6 +19,18 @@ const MaxBackup = 16 << 30
 // ErrBackup is returned for a stream that is not a complete backup, or that this
 // program cannot read.
 var ErrBackup = errors.New("not a whole backup")
+
+// ErrNewerFormat is returned for a backup that is intact, but too new for this program.
+var ErrNewerFormat = errors.New("made by a newer version of rollcall")
+
+// newerBackupError wraps ErrBackup without calling the backup incomplete.
+type newerBackupError struct{ cause error }
+
+func (e newerBackupError) Error() string {
+	return "the backup's checksums are correct, but it was made by a newer version of rollcall: use that version to verify or restore it"
+}
+
+func (e newerBackupError) Unwrap() []error { return []error{ErrBackup, ErrNewerFormat, e.cause} }
 
 // BackupInfo describes a backup.
 type BackupInfo struct {
@@ -82,9 +95,13 @@ func (s *Store) Backup() (*Backup, error) {
 
 // CheckBackup reads a whole backup of the given size. It verifies the checksums and
 // every record, and loads them into a replica, which takes as much memory as a node
-// with that state. The error wraps ErrBackup.
+// with that state. The error wraps ErrBackup. If it also wraps ErrNewerFormat, the
+// checksums are correct, and the BackupInfo has at least the size.
 func CheckBackup(f io.ReaderAt, size int64) (BackupInfo, error) {
 	h, err := checkFrame(f, size)
+	if errors.Is(err, ErrNewerFormat) || errors.Is(err, registry.ErrNewerRules) {
+		return checkEnvelope(f, size)
+	}
 	if err == nil {
 		err = checkLoadable(io.NewSectionReader(f, h.copyOffset(), int64(h.Length)), int64(h.Length))
 	}
@@ -92,6 +109,19 @@ func CheckBackup(f io.ReaderAt, size int64) (BackupInfo, error) {
 		return BackupInfo{}, fmt.Errorf("%w: %w", ErrBackup, err)
 	}
 	return h.info(), nil
+}
+
+// checkEnvelope verifies the checksum of a backup whose header is intact, but of a newer format.
+func checkEnvelope(f io.ReaderAt, size int64) (BackupInfo, error) {
+	r := &io.LimitedReader{R: io.NewSectionReader(f, 0, size), N: size}
+	h, newer := readHeader(r)
+	h.Length = uint64(max(0, r.N-crc32.Size))
+	if err := readFrame(r, h, io.Discard, func(step func() error) error { return step() }); err != nil {
+		return BackupInfo{}, fmt.Errorf("%w: %w", ErrBackup, err)
+	}
+	info := h.info()
+	info.Bytes = size
+	return info, newerBackupError{newer}
 }
 
 // ReadBackupInfo reads only the header of a backup.

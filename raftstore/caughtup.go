@@ -7,6 +7,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+
+	"github.com/hashicorp/raft"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // caughtUpName is the file with the index that the replica had when this node first
@@ -19,8 +23,12 @@ const caughtUpName = "caught-up"
 // of its replica. One call is enough for the life of a data directory.
 func (s *Store) NoteCaughtUp() error {
 	d := s.cfg.Dir
-	content := encodeCaughtUp(d.Identity().Incarnation, s.stateIndex())
-	err := d.disk.writeInBackground("write "+caughtUpName, func() error { return replaceFile(filepath.Join(d.path, caughtUpName), content) })
+	index, err := s.machine.flushIndex() // a restart must find a state that is as new as the note
+	if err != nil {
+		return err
+	}
+	content := encodeCaughtUp(d.Identity().Incarnation, index)
+	err = d.disk.writeInBackground("write "+caughtUpName, func() error { return replaceFile(filepath.Join(d.path, caughtUpName), content) })
 	if err != nil {
 		return fmt.Errorf("write %s: %w", caughtUpName, err)
 	}
@@ -35,21 +43,59 @@ func (s *Store) NoteCaughtUp() error {
 // this node decides: a node gets its vote when it has nearly caught up, so that a
 // replica which is newer than the entry with the vote has all that the leader had then.
 func (s *Store) HadCaughtUp() (caughtUp, noted bool, err error) {
-	has := s.stateIndex()
 	index, noted, err := s.cfg.Dir.caughtUpIndex()
-	if noted || err != nil {
-		return noted && has >= index, noted, err
+	if err != nil {
+		return false, false, err
 	}
-	f := s.raft.GetConfiguration()
-	if err := f.Error(); err != nil {
-		return false, false, fmt.Errorf("read raft configuration: %w", err)
+	known := noted
+	if !noted {
+		index, known = s.voteIndex()
 	}
-	for _, m := range serversOf(f.Configuration()) {
-		if m.Voter && m.ID == s.cfg.Dir.Identity().ServerID() {
-			return has >= max(1, f.Index()), false, nil
+	return known && s.stateReaches(index), noted, nil
+}
+
+// voteIndex returns the index of the oldest stored configuration in which this node votes.
+// Raft does not tell: the Index of its GetConfiguration is always 0 (raft 1.8.0).
+func (s *Store) voteIndex() (index uint64, found bool) {
+	own, snapshot := raft.ServerID(s.cfg.Dir.Identity().ServerID()), s.cfg.Dir.snapshot
+	votes := func(m raft.Server) bool { return m.ID == own && m.Suffrage == raft.Voter }
+	if slices.ContainsFunc(snapshot.Configuration.Servers, votes) {
+		return snapshot.ConfigurationIndex, true
+	}
+	var l raft.Log
+	for index = snapshot.Index + 1; s.log.GetLog(index, &l) == nil; index++ {
+		if l.Type == raft.LogConfiguration && slices.ContainsFunc(raft.DecodeConfiguration(l.Data).Servers, votes) {
+			return index, true
 		}
 	}
-	return false, false, nil
+	return 0, false
+}
+
+// stateReaches reports whether the replica lacks nothing up to index but renewals, which
+// do not advance the index in state.db.
+func (s *Store) stateReaches(index uint64) bool {
+	has := s.stateIndex()
+	for i := max(has, s.cfg.Dir.snapshot.Index) + 1; i <= index; i++ {
+		var l raft.Log
+		if s.log.GetLog(i, &l) != nil || mayChangeRecords(&l) {
+			return false
+		}
+	}
+	return has > 0
+}
+
+func mayChangeRecords(l *raft.Log) bool {
+	if l.Type != raft.LogCommand {
+		return false
+	}
+	e, err := registry.DecodeEntry(l.Data) // fails for a piece of a backup
+	return err != nil || slices.ContainsFunc(e.Commands, func(c registry.Command) bool {
+		switch c.(type) {
+		case *registry.Renew, *registry.RenewNamed, *registry.Check:
+			return false
+		}
+		return true
+	})
 }
 
 // stateIndex returns the index of the newest entry in the replica.

@@ -40,9 +40,9 @@ type Config struct {
 	// replaced the old one. Like OnApply it runs under the write lock. The events
 	// between the two replicas were skipped, and the new replica has no leader yet.
 	OnRestore func(revision uint64)
-	// OnHung is called with true when Raft has waited 2 s for the disk, and with false
-	// when the disk answers again. In between the node must drop its Raft traffic, so
-	// that the others elect another leader.
+	// OnHung is called with true when Raft has waited 2 s for the disk or is stuck (see
+	// Store.Stuck), and with false when it continues. In between the node must drop its
+	// Raft traffic, so that the others elect another leader.
 	OnHung func(hung bool)
 	// OnFatal is called once, with an error after which the node must stop: the process
 	// should report it and exit. The call comes from a goroutine of its own or from the

@@ -191,9 +191,22 @@ func OpenDir(path, node string) (*Dir, error) {
 	}
 	d := &Dir{path: path, lock: lock, disk: newWatchdog()}
 	if err := d.open(node); err != nil {
-		return nil, errors.Join(err, d.Close())
+		return nil, errors.Join(explainPermission(err, path), d.Close())
 	}
 	return d, nil
+}
+
+// explainPermission replaces the remedy for a file that is not damaged, only inaccessible.
+func explainPermission(err error, dir string) error {
+	cause, ok := errors.AsType[*fs.PathError](err)
+	if !ok || !errors.Is(cause, fs.ErrPermission) {
+		return err
+	}
+	remedy := fmt.Sprintf("run rollcall as the owner of the data directory, or give the directory to this user: chown -R %d %s", os.Geteuid(), dir)
+	if _, ok := errors.AsType[*DamageError](err); ok {
+		return &DamageError{Path: cause.Path, Problem: "cannot be opened", Remedy: remedy, Err: cause.Err}
+	}
+	return fmt.Errorf("%w; %s", err, remedy)
 }
 
 // open reads node.json, completes a directory whose creation was interrupted, and opens
@@ -317,7 +330,7 @@ func (d *Dir) close() error {
 		errs = append(errs, d.log.close())
 	}
 	if d.image != nil {
-		errs = append(errs, d.image.close())
+		errs = append(errs, d.image.close(), restoreOwner(d.path))
 	}
 	return errors.Join(append(errs, d.lock.Close())...)
 }

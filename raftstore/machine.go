@@ -48,8 +48,8 @@ type machine struct {
 	broken      error  // the error after which no entry is applied any more
 	lastRestore finishedRestore
 	// replacing is true while a snapshot is being installed. Changes of the old replica
-	// must then not be written to the image of the new one.
-	replacing bool
+	// must then not be written to the image of the new one. It may be read without the lock.
+	replacing atomic.Bool
 
 	partialBackup *partialBackup // a backup of which pieces have arrived, or nil; used by Raft's goroutine only
 	// restoreProgress is what other goroutines may know of partialBackup; nil while
@@ -225,12 +225,29 @@ func (m *machine) captureChanges(r *imageReader) frameHeader {
 // captureLocked is captureChanges for callers that hold the lock.
 func (m *machine) captureLocked(r *imageReader) frameHeader {
 	switch {
-	case m.replacing:
+	case m.replacing.Load():
 		r.setError(errReplaced)
 		return frameHeader{}
 	case r == nil && m.replica.FlushSize() == 0:
 		return frameHeader{}
 	}
+	return m.queueCapture(r)
+}
+
+// flushIndex is flush, but it stores the replica's index even if only renewals have
+// advanced it. It returns that index.
+func (m *machine) flushIndex() (uint64, error) {
+	m.mu.Lock()
+	index := m.replica.Index()
+	if !m.replacing.Load() { // else a newer state.db is on its way
+		m.queueCapture(nil)
+	}
+	m.mu.Unlock()
+	return index, m.image.writeQueue()
+}
+
+// queueCapture queues a capture, even an empty one. The caller holds the lock.
+func (m *machine) queueCapture(r *imageReader) frameHeader {
 	c := &capture{index: max(m.applied.Load(), m.replica.Index()), reader: r}
 	if r != nil {
 		c.renewals = m.replica.Renewals()
@@ -321,7 +338,7 @@ func (m *machine) restoreSnapshot(source io.Reader, index uint64) error {
 func (m *machine) setReplacing(replacing bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.replacing = replacing
+	m.replacing.Store(replacing)
 }
 
 // setReplica makes r the replica, with index as the last applied entry. It calls onSet

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"sync"
@@ -73,10 +74,26 @@ func TestMappingLeavesRoom(t *testing.T) {
 	if defaultMapping(addressLimit()) < roomyMapping {
 		t.Skip("this system has few addresses")
 	}
-	d := openDir(t, t.TempDir())
+	path := t.TempDir()
+	d := openDir(t, path)
 	if d.image.mapping < roomyMapping {
 		t.Errorf("%d bytes are mapped", d.image.mapping)
 	}
+	if runtime.GOOS != "linux" {
+		return
+	}
+	check := func(dir, name string) {
+		t.Helper()
+		if got := int64(mapped(t, filepath.Join(filepath.Base(filepath.Dir(dir)), filepath.Base(dir), name), "Size:")) << 10; got < roomyMapping {
+			t.Errorf("the kernel has mapped %d bytes of %s", got, name)
+		}
+	}
+	check(path, logName)
+	check(path, imageName)
+	withFollower(t, func(_ *testing.T, f *scriptedFollower) {
+		f.install(1)
+		check(f.path, imageName)
+	})
 }
 
 // TestMappingsLeaveAddressesForMemory: a process with a small address space must not
@@ -121,9 +138,8 @@ func TestSizeIsKnownAtTheStart(t *testing.T) {
 	}
 }
 
-// mapped returns how many kilobytes of a file are mapped and in the memory of this
-// process.
-func mapped(t *testing.T, path string) (kb int) {
+// mapped returns a figure of /proc/self/smaps for the files whose names end in path, in kilobytes.
+func mapped(t *testing.T, path, field string) (kb int) {
 	t.Helper()
 	f, err := os.Open("/proc/self/smaps")
 	must(t, err)
@@ -133,7 +149,7 @@ func mapped(t *testing.T, path string) (kb int) {
 		line := lines.Text()
 		if fields := strings.Fields(line); strings.Contains(fields[0], "-") {
 			ours = strings.HasSuffix(line, path)
-		} else if ours && fields[0] == "Rss:" {
+		} else if ours && fields[0] == field {
 			n := 0
 			_, err := fmt.Sscanf(fields[1], "%d", &n)
 			must(t, err)
@@ -162,9 +178,9 @@ func TestReadPagesAreLetGo(t *testing.T) {
 		}
 	}
 	read()
-	before := mapped(t, logName)
+	before := mapped(t, logName, "Rss:")
 	must(t, s.unmap())
-	after := mapped(t, logName)
+	after := mapped(t, logName, "Rss:")
 	if before < entries*pieces*logPiece/1000/2 || after > before/10 {
 		t.Errorf("%d kB were mapped after reading, %d after letting go", before, after)
 	}

@@ -2,21 +2,10 @@ package raftstore
 
 import (
 	"fmt"
-	"syscall"
 
 	bolt "go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
 )
-
-// freeSpace returns how many bytes a process without privileges can still write to the
-// file system of path, and the size of that file system.
-func freeSpace(path string) (free, size uint64, err error) {
-	var s syscall.Statfs_t
-	if err := syscall.Statfs(path, &s); err != nil {
-		return 0, 0, err
-	}
-	return s.Bavail * uint64(s.Bsize), s.Blocks * uint64(s.Bsize), nil
-}
 
 // unmap releases the memory of the pages that this process has read from a database.
 // The pages stay in the page cache of the system, and reading them again needs no

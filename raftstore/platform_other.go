@@ -6,9 +6,6 @@ import (
 	bolt "go.etcd.io/bbolt"
 )
 
-// freeSpace does not know the free space on this system. The disk counts as empty.
-func freeSpace(string) (free, size uint64, err error) { return 1, 1, nil }
-
 // unmap does nothing on this system.
 func unmap(*bolt.Tx) error { return nil }
 

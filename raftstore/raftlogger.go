@@ -52,7 +52,7 @@ func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 	if level = levelOf(level, msg, args); !l.enabled(level) {
 		return
 	}
-	if level >= hclog.Warn {
+	if level >= hclog.Warn || msg == retriedMessage {
 		held, ok := l.repeated.Allow(repeatKey(msg, args))
 		if !ok {
 			return
@@ -172,6 +172,10 @@ var attemptMessages = []string{
 	"entering candidate state", "pre-vote successful, starting election",
 	"pre-vote campaign failed, waiting for election timeout", "Election timeout reached, restarting election",
 }
+
+// retriedMessage is logged at the info level before an attempt that Raft repeats without a
+// pause when it fails, as it does when the process is out of file descriptors.
+const retriedMessage = "opening snapshot"
 
 // unreachedMessages are logged as errors when a peer does not answer. That is normal
 // while the peer is being restarted.

@@ -22,6 +22,10 @@ import (
 // The header of a backup has more fields, which describe it to people, and a format
 // number of its own. So has the header of a state with a rules level above 0: older
 // programs refuse it because they do not know the number.
+//
+// Every future format must keep this envelope: the magic, the header's length and checksum,
+// the format number in its first byte, and the trailing CRC-32C of all that follows the header.
+// It lets a program verify a backup that it cannot read.
 const (
 	frameMagic   = "ROLLSNAP"
 	frameVersion = 1
@@ -108,7 +112,10 @@ func decodeSnapshotHeader(b []byte) (frameHeader, error) {
 	}
 	r := reader{b: b}
 	v := r.byte()
-	if v < frameVersion || v > frameBackup+frameRules {
+	if v > frameBackup+frameRules {
+		return frameHeader{}, fmt.Errorf("snapshot format %d is not known to this program: %w", v, ErrNewerFormat)
+	}
+	if v < frameVersion {
 		return frameHeader{}, fmt.Errorf("snapshot format %d is not known to this program", v)
 	}
 	h := frameHeader{Index: r.uint64(), Term: r.uint64(), Length: r.uint64(), ClusterID: r.string()}
@@ -121,7 +128,7 @@ func decodeSnapshotHeader(b []byte) (frameHeader, error) {
 		r.bad = r.bad || h.backup.made == 0
 	}
 	if h.Rules > registry.LatestRules {
-		return frameHeader{}, fmt.Errorf("snapshot of rules level %d: %w", h.Rules, registry.ErrNewerRules)
+		return h, fmt.Errorf("snapshot of rules level %d: %w", h.Rules, registry.ErrNewerRules)
 	}
 	return h, r.finish()
 }
@@ -321,11 +328,30 @@ func (s checkedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, er
 func (s checkedSnapshots) create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, trans raft.Transport,
 ) (*checkedSink, error) {
+	if err := checkDescriptors(s.dir); err != nil {
+		return nil, err
+	}
 	sink, err := s.SnapshotStore.Create(version, index, term, configuration, configurationIndex, trans)
 	if err != nil {
 		return nil, err
 	}
 	return &checkedSink{SnapshotSink: sink, check: newFrameCheck(), index: index, path: filepath.Join(s.dir, sink.ID())}, nil
+}
+
+// snapshotDescriptors is how many files are open at once while a snapshot is written.
+const snapshotDescriptors = 4
+
+// checkDescriptors returns an error if the process cannot open the files of a snapshot.
+// Each attempt of Raft's would leave a directory behind and log errors with a new name.
+func checkDescriptors(dir string) error {
+	for range snapshotDescriptors {
+		f, err := os.Open(dir)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+	}
+	return nil
 }
 
 // checkedSink is the sink of a snapshot. It checks the stream while it is written.

@@ -53,6 +53,7 @@ type Store struct {
 	flushNow      chan struct{}             // capacity 1
 	logGrown      chan struct{}             // capacity 1
 	diskFullSince atomic.Pointer[time.Time] // when the disk became nearly full; nil while it has room
+	stuck         atomic.Pointer[error]     // see Stuck
 	askedToLead   askedServers
 
 	cancel       context.CancelFunc
@@ -94,6 +95,7 @@ func newStore(cfg Config) *Store {
 	s.gate = newRequestGate(s)
 	s.metrics = newMetrics(s)
 	s.disk.onHung, s.disk.onFatal, s.disk.observe = cfg.OnHung, s.reportFatal, s.metrics.observeDiskCall
+	s.disk.stuck = s.Stuck
 	s.disk.interval = cfg.idlePeriod(checkEvery)
 	s.log.onAppend = s.progress.notify
 	s.log.onGrown = func() {
@@ -143,7 +145,8 @@ func (s *Store) start() error {
 	s.leaderships.observe(s.raft)
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
-	for _, task := range []func(context.Context){s.disk.watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run} {
+	detector := &stuckDetector{store: s, receiver: receiver}
+	for _, task := range []func(context.Context){s.disk.watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, detector.run} {
 		s.tasks.Go(func() { task(ctx) })
 	}
 	return nil

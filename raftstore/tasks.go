@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/rollcall/rollcall/internal/loglimit"
 )
 
 const (
@@ -117,6 +118,7 @@ func (s *Store) snapshotThreshold() uint64 {
 func (s *Store) snapshotWhenLogGrows(ctx context.Context) {
 	var base, first uint64 // bytes appended, and last index, at the last snapshot
 	first = s.cfg.Dir.snapshot.Index
+	warnings := loglimit.New(repeatInterval, 1)
 	for {
 		select {
 		case <-ctx.Done():
@@ -128,7 +130,9 @@ func (s *Store) snapshotWhenLogGrows(ctx context.Context) {
 			continue
 		}
 		if err := s.snapshotAndCutLog(last - min(first, last)); err != nil {
-			s.cfg.Logger.Warn("cannot take a snapshot", "error", err)
+			if suppressed, ok := warnings.Allow(""); ok {
+				s.cfg.Logger.Warn("cannot take a snapshot: the log grows until one succeeds", "error", err, "suppressed", suppressed)
+			}
 			if !pause(ctx, retryCutting) {
 				return
 			}

@@ -38,6 +38,7 @@ var ErrDisk = errors.New("disk")
 type watchdog struct {
 	interval time.Duration // between two checks; checkEvery
 	onHung   func(hung bool)
+	stuck    func() error // reports hangs that are not the disk's; may be nil
 	onFatal  func(error)
 	observe  func(op string, took time.Duration) // may be nil
 
@@ -50,6 +51,7 @@ type watchdog struct {
 	runTimeAtCheck    time.Duration // how long this process had run at lastCheck
 	lastCheck         time.Time
 	pace              writePace // duration of the writes that Raft waits for
+	writes            uint64    // how many of those writes have ended
 	consecutiveErrors int       // since the last call that succeeded
 	writeErr          error     // the first fatal error, after which nothing is written any more
 	fatalReported     bool
@@ -142,6 +144,7 @@ func (w *watchdog) endCall(id uint64, c diskCall) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !c.background && !c.reads {
+		w.writes++
 		w.pace.addWrite(w.runTime() - w.calls[id].startedAt)
 	}
 	delete(w.calls, id)
@@ -244,6 +247,16 @@ func (w *watchdog) longestWait() time.Duration {
 	return oldest
 }
 
+// activity returns how many of Raft's writes have ended, and whether a background write is running.
+func (w *watchdog) activity() (writes uint64, background bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, c := range w.calls {
+		background = background || c.background && !c.reads
+	}
+	return w.writes, background
+}
+
 // runTime returns how long this process has run, without the time in which it was
 // stopped. The caller holds the lock.
 func (w *watchdog) runTime() time.Duration {
@@ -293,7 +306,7 @@ func (w *watchdog) watch(ctx context.Context) {
 // exceeded its time limit. It returns whether the disk hangs now.
 func (w *watchdog) checkCalls(was bool) (hung bool) {
 	w.advanceRunTime()
-	hung = w.longestWait() > hungAfter
+	hung = w.longestWait() > hungAfter || w.stuck != nil && w.stuck() != nil
 	if hung != was && w.onHung != nil {
 		w.onHung(hung)
 	}

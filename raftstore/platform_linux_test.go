@@ -1,0 +1,79 @@
+package raftstore
+
+import (
+	"bytes"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestRecoveryAsRootKeepsTheOwner(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	const uid, gid = 1234, 4321
+	path, _ := withSnapshot(t, "c")
+	if err := filepath.WalkDir(path, func(name string, _ fs.DirEntry, _ error) error { return os.Chown(name, uid, gid) }); err != nil {
+		t.Skipf("cannot change owners here: %v", err)
+	}
+	outside := filepath.Join(t.TempDir(), "file")
+	must(t, os.WriteFile(outside, nil, 0o600))
+	must(t, os.Symlink(outside, filepath.Join(path, snapshotsName, "symlink")))
+	must(t, os.Link(outside, filepath.Join(path, snapshotsName, "hardlink")))
+	recovered(t, path)
+	must(t, filepath.WalkDir(path, func(name string, _ fs.DirEntry, err error) error {
+		var stat syscall.Stat_t
+		must(t, syscall.Stat(name, &stat))
+		if owned := stat.Uid == uid && stat.Gid == gid; owned == strings.HasSuffix(name, "link") {
+			t.Errorf("%s belongs to %d:%d", name, stat.Uid, stat.Gid)
+		}
+		return err
+	}))
+}
+
+func TestInaccessibleFileIsNotCalledDamaged(t *testing.T) {
+	denied := &fs.PathError{Op: "open", Path: "/data/state.db", Err: syscall.EACCES}
+	for _, err := range []error{denied, nameDamagedFile("/data", imageName, denied)} {
+		if got := explainPermission(err, "/data").Error(); !strings.Contains(got, "chown -R") || strings.Contains(got, "damaged") {
+			t.Error(got)
+		}
+	}
+}
+
+func TestSnapshotsResumeQuietlyAfterDescriptorsRanOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		path := t.TempDir()
+		s := openSingle(t, path, func(c *Config) {
+			c.SnapshotBytes, c.Logger = 100<<10, slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		})
+		write := func(seconds int) {
+			for range seconds {
+				propose(t, s)
+				pause(t.Context(), time.Second)
+			}
+		}
+		func() {
+			var before syscall.Rlimit
+			must(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &before))
+			must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: before.Max}))
+			defer func() { must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &before)) }()
+			s.log.appended.Add(1 << 20)
+			write(55)
+		}()
+		write(15)
+		must(t, s.Close())
+		if n := strings.Count(log.String(), "too many open files"); n == 0 || n > 2 {
+			t.Errorf("%d lines in a minute:\n%s", n, &log)
+		}
+		if left, err := os.ReadDir(filepath.Join(path, snapshotsName)); err != nil || len(left) != 1 || strings.HasSuffix(left[0].Name(), ".tmp") {
+			t.Errorf("want one snapshot, got %v, %v", left, err)
+		}
+	})
+}
