@@ -37,6 +37,7 @@ var faultKinds = []fault{
 // faultInjector causes faults in a cluster.
 type faultInjector struct {
 	c      *cluster
+	kinds  []fault // to choose from
 	rnd    *rand.Rand
 	start  func(name string)
 	voters int
@@ -58,7 +59,7 @@ func (s *faultInjector) injectRandom() string {
 	if s.rnd.IntN(2) == 0 {
 		s.target = s.c.awaitLeader().name
 	}
-	kind := faultKinds[s.rnd.IntN(len(faultKinds))]
+	kind := s.kinds[s.rnd.IntN(len(s.kinds))]
 	if s.disksLoseWrites {
 		kind = faultKinds[slices.IndexFunc(faultKinds, func(f fault) bool { return f.name == crashOfAll })]
 	}
@@ -251,6 +252,10 @@ func (s *faultInjector) transferLeadership() {
 // cluster again by a snapshot.
 func (s *faultInjector) replaceDisk() {
 	s.c.killNode(s.nodeNamed(s.target))
+	s.startWithEmptyDisk()
+}
+
+func (s *faultInjector) startWithEmptyDisk() {
 	if err := os.RemoveAll(filepath.Join(s.c.dir, s.target)); err != nil {
 		s.c.t.Fatal(err)
 	}
@@ -275,7 +280,7 @@ func (t faultCounts) total() (n int) {
 }
 
 func (t faultCounts) String() (text string) {
-	for _, s := range faultKinds {
+	for _, s := range slices.Concat(faultKinds, responseFaults) {
 		text += fmt.Sprintf("%s %d, ", s.name, t[s.name])
 	}
 	return text[:max(0, len(text)-2)]

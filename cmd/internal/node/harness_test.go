@@ -37,6 +37,8 @@ type cluster struct {
 	client       *http.Client
 	nodes        map[string]*runningNode
 	readyTimeout time.Duration // how long awaitReady and awaitLeader wait; a minute
+
+	responseLoss atomic.Pointer[responseLoss] // nil unless that fault is active
 }
 
 // runningNode is one started node.
@@ -121,7 +123,10 @@ func (c *cluster) startNodeAt(name, host string, cfg Config) *runningNode {
 	var ctx context.Context
 	ctx, r.stop = context.WithCancel(context.Background())
 	r.Node = n
-	n.dir.Inject(r.beforeDiskCall)
+	n.dir.Inject(func(op string) error {
+		c.responseLoss.Load().beforeDiskCall(r, op)
+		return r.beforeDiskCall(op)
+	})
 	go func() { r.done <- n.Run(ctx) }()
 	c.nodes[name] = r
 	return r

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -25,6 +26,7 @@ type virtualRun struct {
 	voters          int
 	edges           int
 	clients         int
+	extraFaults     []fault // in addition to faultKinds
 	duration        time.Duration
 	maxPause        time.Duration // longest time between two faults
 	calm            int           // see Config.calm
@@ -95,6 +97,9 @@ func TestVirtualHours(t *testing.T) {
 	t.Cleanup(func() { t.Log(sum) })
 	for _, seed := range virtualSeeds(t) {
 		h := newVirtualRun(seed)
+		if h.voters > 1 && seed%2 == 1 { // they are expensive
+			h.extraFaults = responseFaults
+		}
 		if raceDetector {
 			h.duration /= 8
 		}
@@ -169,6 +174,7 @@ func (h *virtualRun) runUnderFaults(c *cluster) (got runSummary, recorder *histo
 	}
 	s := &faultInjector{
 		c: c, rnd: rand.New(rand.NewPCG(h.seed, 1<<32)), voters: h.voters, pace: 1 + h.calm/4, disksLoseWrites: h.disksLoseWrites,
+		kinds: slices.Concat(faultKinds, h.extraFaults),
 		start: func(name string) { h.startNode(c, name) },
 	}
 	began := time.Now()
