@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"time"
 
@@ -64,6 +65,10 @@ func (c *clusterCommand) printBackupSummary(cmd *cobra.Command, b *wire.Backup) 
 
 func printBackup(w io.Writer, b *wire.Backup, wide bool) error {
 	t := newWideTable(w, wide, "CLUSTER", "MADE", "BY", "REVISION", "LEASES", "MESSAGES", "SIZE")
+	if b.MadeAt == 0 { // the header has a newer format
+		t.addRow("-", "-", "-", "-", "-", "-", byteSize(b.Bytes))
+		return t.print()
+	}
 	t.addRow(b.ClusterID, b.MadeAt.Time().Format(time.RFC3339), b.Node, strconv.FormatUint(b.Revision, 10),
 		strconv.FormatUint(b.Leases, 10), strconv.FormatUint(b.Messages, 10), byteSize(b.Bytes))
 	return t.print()
@@ -135,12 +140,20 @@ func writeBackup(cmd *cobra.Command, f *os.File, body io.Reader, size int64) (wi
 	if err := f.Sync(); err != nil {
 		return wire.Backup{}, err
 	}
-	return node.CheckBackup(f)
+	b, err := node.CheckBackup(f)
+	if errors.Is(err, node.ErrNewerBackup) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: %v.\n", err)
+		return b, nil
+	}
+	return b, err
 }
 
 // syncDirectory syncs a directory, so that a renamed file keeps its name after a
 // power failure. Systems that cannot do that are no error.
 func syncDirectory(path string) error {
+	if runtime.GOOS == "windows" { // it denies the sync of a read-only handle
+		return nil
+	}
 	d, err := os.Open(path)
 	if err != nil {
 		return err

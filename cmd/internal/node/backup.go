@@ -345,6 +345,9 @@ func (r *Recovery) probeVoters(ctx context.Context, network peer.Network, others
 	return nil
 }
 
+// ErrNewerBackup is returned by CheckBackup for an intact backup of a newer version.
+var ErrNewerBackup = raftstore.ErrNewerFormat
+
 // CheckBackup reads and checks a whole backup, and returns what it holds; see
 // raftstore.CheckBackup.
 func CheckBackup(f *os.File) (wire.Backup, error) {
