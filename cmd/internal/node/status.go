@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -111,7 +112,7 @@ func (n *Node) readCaughtUp() error {
 		return err
 	}
 	n.caughtUp.Store(caughtUp)
-	n.caughtUpNoted = noted
+	n.caughtUpNoted = noted && caughtUp // a note that is ahead of the state is written again
 	return nil
 }
 
@@ -158,11 +159,13 @@ func (n *Node) Status() api.Status {
 	if known && !n.caughtUp.Load() {
 		n.caughtUp.Store(true)
 	}
+	stuck := n.store.Stuck()
 	return api.Status{
 		Leader:         nodeOf(s.leader),
 		Staleness:      stale,
 		StalenessKnown: known,
-		Ready:          n.whyNotReady(s, stale, known),
+		Ready:          cmp.Or(stuck, n.whyNotReady(s, stale, known)),
+		Stuck:          stuck,
 		NeverCaughtUp:  !n.caughtUp.Load(),
 	}
 }
