@@ -64,7 +64,12 @@ func text(format string, args ...any) answer {
 }
 
 // getHealth says that the process answers.
-func (s *Server) getHealth(context.Context, *request) (answer, error) { return text("ok\n"), nil }
+func (s *Server) getHealth(context.Context, *request) (answer, error) {
+	if err := s.node.Status().Stuck; err != nil {
+		return answer{}, wire.NewProblem(wire.CodeTooStale, err.Error())
+	}
+	return text("ok\n"), nil
+}
 
 // getReady says whether this node can take part, and why not.
 func (s *Server) getReady(context.Context, *request) (answer, error) {

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/fdlimit"
 	"github.com/rollcall/rollcall/internal/loglimit"
 )
 
@@ -102,12 +103,12 @@ func (l *listener) Close() error {
 // and the loop goes on when Accept is called again.
 func (l *listener) acceptLoop() {
 	for {
-		c, err := l.Listener.Accept()
+		c, err := fdlimit.Accept(l.Listener)
 		if err == nil {
 			l.admitConn(c)
 			continue
 		}
-		if (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)) && l.unfinished.shedOldest() {
+		if (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)) && (l.unfinished.shedOldest() || l.awaitDescriptors()) {
 			continue
 		}
 		select {
@@ -115,6 +116,24 @@ func (l *listener) acceptLoop() {
 		case <-l.open.Done():
 			return
 		}
+	}
+}
+
+// descriptorRetry is the pause between attempts to accept while no descriptor is free.
+const descriptorRetry = 50 * time.Millisecond
+
+// awaitDescriptors pauses, and reports whether the listener is still open. Package http
+// would log every attempt.
+func (l *listener) awaitDescriptors() bool {
+	const message = "out of file descriptors: new connections wait until others close; raise ulimit -n (LimitNOFILE= in systemd)"
+	if _, ok := l.warnings.Allow(message); ok {
+		l.server.log.Warn(message)
+	}
+	select {
+	case <-time.After(descriptorRetry):
+		return true
+	case <-l.open.Done():
+		return false
 	}
 }
 

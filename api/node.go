@@ -82,6 +82,8 @@ type Status struct {
 	NeverCaughtUp bool
 	// Ready is nil when the node is ready, and otherwise the reason why it is not.
 	Ready error
+	// Stuck is nil unless the node has stopped making progress and should be restarted.
+	Stuck error
 }
 
 // Consistency is how fresh the answer to a read has to be.

@@ -6,6 +6,8 @@ import (
 	"log"
 	"log/slog"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/memberlist"
 	"github.com/rollcall/rollcall/internal/loglimit"
@@ -123,6 +125,8 @@ func (d *delegate) NotifyMsg(message []byte) {
 // logAdapter turns the lines of memberlist's log ("[WARN] memberlist: …") into slog
 // records.
 type logAdapter struct {
+	acceptLogged atomic.Int64 // Unix time of the last logged failure of Accept
+
 	logger  *slog.Logger
 	observe func(line string) (handled bool) // is called with every line first; may be nil
 }
@@ -130,7 +134,7 @@ type logAdapter struct {
 // newLogAdapter returns a *log.Logger that writes to logger the lines that observe has not
 // handled.
 func newLogAdapter(logger *slog.Logger, observe func(line string) (handled bool)) *log.Logger {
-	return log.New(&logAdapter{logger, observe}, "", 0)
+	return log.New(&logAdapter{logger: logger, observe: observe}, "", 0)
 }
 
 var levels = []struct {
@@ -188,6 +192,12 @@ func (a *logAdapter) Write(line []byte) (int, error) {
 		}
 	}
 	line = bytes.TrimPrefix(line, []byte("memberlist: "))
+	if bytes.HasPrefix(line, []byte("Error accepting")) { // repeated for as long as no file descriptor is free
+		if time.Since(time.Unix(a.acceptLogged.Load(), 0)) < warnInterval {
+			return n, nil
+		}
+		a.acceptLogged.Store(time.Now().Unix())
+	}
 	a.logger.Log(context.Background(), lowerLevel(level, string(line)), string(line))
 	return n, nil
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
 
+	"github.com/rollcall/rollcall/internal/fdlimit"
 	"github.com/rollcall/rollcall/internal/loglimit"
 )
 
@@ -155,7 +156,7 @@ func (s *Server) serveUDP() {
 
 func (s *Server) acceptConnections(running *sync.WaitGroup) {
 	for {
-		conn, err := s.tcp.Accept()
+		conn, err := fdlimit.Accept(s.tcp)
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}

@@ -256,7 +256,7 @@ func (n *Node) ReadIndex(ctx context.Context, linearizable bool) (uint64, error)
 		index, err := n.collector.Barrier(ctx)
 		return index, toAPIError(err)
 	}
-	if !n.store.IsLeader() || n.store.DiskWait() >= obstructAfter {
+	if !n.store.IsLeader() || n.store.Stuck() != nil || n.store.DiskWait() >= obstructAfter {
 		return 0, fmt.Errorf("%w: %s may have been replaced as one", api.ErrNoLeader, n.cfg.NodeID)
 	}
 	index := n.store.Applied()

@@ -252,7 +252,9 @@ func (p *Port) pauseAccept(last time.Duration, cause error) time.Duration {
 	if p.ctx.Err() != nil {
 		return next
 	}
-	p.log.Error("cannot accept a peer's connection", "error", cause, "pause", next)
+	if suppressed, ok := p.warn.Allow("accept"); ok {
+		p.log.Error("cannot accept a peer's connection", "error", cause, "pause", next, "suppressed", suppressed)
+	}
 	timer := time.NewTimer(next)
 	defer timer.Stop()
 	select {
