@@ -43,7 +43,11 @@ func startRotatingNode(t *testing.T) (addr string, s node.Security) {
 	}
 	stopped := make(chan error, 1)
 	go func() { stopped <- n.Run(t.Context()) }()
-	t.Cleanup(func() { <-stopped })
+	t.Cleanup(func() {
+		if err := <-stopped; err != nil {
+			t.Error(err)
+		}
+	})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := n.Ready(ctx); err != nil {
