@@ -17,7 +17,6 @@ const (
 	askDisk         = "disk"          // the question by which a follower reports
 	diskReportEvery = 5 * time.Second // as often as the store measures
 	diskReportsMax  = 1024            // servers that are remembered
-	silentVoter     = 60              // pulses without an answer, after which a voter does not count as one with room
 )
 
 // diskReport describes the disk of a node.
@@ -125,20 +124,18 @@ func (n *Node) noteDiskReport(body []byte) (any, error) {
 
 // tooManyDisksFull says that fewer than a majority of the voters have room on their
 // disks. Commands that make the state grow have to be refused then, or in the end nothing
-// could be committed. Only the leader can tell.
+// could be committed. Only the leader can tell. A voter that is down does not count as
+// full, or every restart beside one nearly full disk would be an outage.
 func (n *Node) tooManyDisksFull() bool {
 	s := n.raftStatus.Load()
 	if s == nil {
 		return false
 	}
-	full, roomy := 0, 0
+	full := 0
 	for _, voter := range s.voters {
-		switch {
-		case n.diskOf(voter) == membership.DiskFull:
+		if n.diskOf(voter) == membership.DiskFull {
 			full++
-		case voter == n.serverID || !n.contacts.isSilent(voter, silentVoter):
-			roomy++
 		}
 	}
-	return full > 0 && roomy <= len(s.voters)/2
+	return full > 0 && 2*full >= len(s.voters)
 }

@@ -167,3 +167,18 @@ func TestALeaderWithASlowDiskHandsOver(t *testing.T) {
 		}
 	})
 }
+
+func TestStoppedVoterDoesNotCountAsFull(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		c.killNode(c.anyFollower())
+		c.anyFollower().diskNearlyFull.Store(true)
+		sleep(spaceSeen)
+		for _, r := range c.nodes {
+			c.grantLease(r, r.name, time.Minute)
+		}
+		c.awaitLeader().diskNearlyFull.Store(true)
+		sleep(spaceSeen)
+		c.mustRequest(c.awaitLeader(), "PUT", "/v1/leases/refused", nil, 503)
+	})
+}
