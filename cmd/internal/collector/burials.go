@@ -2,6 +2,7 @@ package collector
 
 import (
 	"math/bits"
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
@@ -58,14 +59,40 @@ func (c *Collector) Bury(decision registry.Command) bool {
 }
 
 // countLeases returns the number of leases in a decision.
-func countLeases(decision registry.Command) int {
+func countLeases(decision registry.Command) int { return len(leasesOf(decision)) }
+
+func leasesOf(decision registry.Command) []registry.Burial {
 	switch c := decision.(type) {
 	case *registry.Expire:
-		return len(c.Burials)
+		return c.Burials
 	case *registry.Hold:
-		return len(c.Burials)
+		return c.Burials
 	}
-	return 0
+	return nil
+}
+
+// WithoutPending deletes the leases for which a decision is queued or in flight, and returns
+// the rest. The leader repeats a decision until it is applied; while commits are slow, the
+// repeats would crowd out new decisions.
+func (c *Collector) WithoutPending(leases []registry.Burial) []registry.Burial {
+	c.mu.Lock()
+	decisions := slices.Clone(c.burials.commands)
+	for _, f := range c.flights {
+		if f.target == c.attached {
+			decisions = append(decisions, f.decisions...)
+		}
+	}
+	c.mu.Unlock()
+	fresh := make(map[uint64]bool, len(leases))
+	for _, b := range leases {
+		fresh[b.Epoch] = true
+	}
+	for _, d := range decisions {
+		for _, b := range leasesOf(d) {
+			delete(fresh, b.Epoch)
+		}
+	}
+	return slices.DeleteFunc(leases, func(b registry.Burial) bool { return !fresh[b.Epoch] })
 }
 
 // MarkHeard sets Heard in each suspect for which the collector has a renewal with a
@@ -179,6 +206,36 @@ func (c *Collector) OldestInFlight() time.Duration {
 		}
 	}
 	return 0
+}
+
+// OldestRequest returns the age of the oldest request that is queued, or in flight to the
+// present sink; 0 if there is none.
+func (c *Collector) OldestRequest() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now, age := time.Now(), time.Duration(0)
+	include := func(units ...*unit) {
+		for _, u := range units {
+			if u != nil {
+				age = max(age, now.Sub(u.since))
+			}
+		}
+	}
+	include(c.renewals.front, c.commands.front)
+	for _, f := range c.flights {
+		if f.target == c.attached {
+			include(f.units...)
+		}
+	}
+	return age
+}
+
+// HasBacklog says whether more renewals are queued than fit into the next batch.
+func (c *Collector) HasBacklog() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	named := c.waiting.parts - c.waiting.commands
+	return c.renewals.length > 1 && (c.waiting.beats > c.cfg.MaxBatchBeats || named > c.cfg.MaxBatchCommands)
 }
 
 // Refusing says whether renewals are being refused because too many are waiting. After

@@ -16,7 +16,8 @@
 // Batches go to a [Sink]: this node's own log while it leads, a stream to the leader
 // while it follows. When the sink changes, renewals are sent again, which their
 // sequence numbers make safe. Commands are not, unless the old sink guarantees that
-// they were never proposed.
+// they were never proposed. A renewal that times out in the queue of a slow sink is still
+// sent to that sink, but to no other.
 //
 // The package does not know Raft, connections or the meaning of commands, and decides
 // nothing about leases.
@@ -238,9 +239,13 @@ func (c *Collector) Attach(s Sink, leading bool) {
 	var frames []*unit
 	for _, q := range []*queue{&c.renewals, &c.commands} {
 		q.forEach(func(u *unit) {
-			if u.reply != nil {
+			u.abandonTimedOut()
+			switch {
+			case u.reply != nil:
 				c.removeUnit(u)
 				frames = append(frames, u)
+			case u.waiters == 0:
+				c.removeUnit(u)
 			}
 		})
 	}

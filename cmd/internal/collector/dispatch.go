@@ -29,7 +29,7 @@ func (c *Collector) sendBatches() time.Duration {
 func (c *Collector) nextBatch(now time.Time) (*flight, time.Duration) {
 	f, wait := c.fillBatch(now)
 	if f != nil {
-		f.batch.Commands = append(layOutCommands(f.units), f.batch.Commands...)
+		f.batch.Commands = append(layOutCommands(f.units), f.decisions...)
 	}
 	return f, wait
 }
@@ -55,7 +55,7 @@ func (c *Collector) fillBatch(now time.Time) (*flight, time.Duration) {
 	c.arrivedBeats = 0
 	f := &flight{target: c.attached, sent: now}
 	f.units = c.takeUnits()
-	f.batch.Commands = c.burials.takeUpTo(c.cfg.MaxBatchBurials, c.renewals.front, c.commands.front)
+	f.decisions = c.burials.takeUpTo(c.cfg.MaxBatchBurials, c.renewals.front, c.commands.front)
 	c.attached.inFlight++
 	c.flights = append(c.flights, f)
 	return f, 0
@@ -133,6 +133,8 @@ type flight struct {
 	units  []*unit
 	sent   time.Time
 	batch  Batch
+
+	decisions []registry.Command // the Expire and Hold commands of batch
 }
 
 // finishBatch handles the result of a batch. It answers the callers, and puts units
@@ -202,6 +204,7 @@ func (a *attachment) pauseAfterFailure(now time.Time) {
 // retryUnit puts a unit of a failed batch back into its queue. It returns false if a
 // retry is not safe, or if no caller waits for the unit any more.
 func (c *Collector) retryUnit(u *unit, err error) bool {
+	u.abandonTimedOut()
 	if u.reply != nil || u.waiters == 0 || c.closed {
 		return false
 	}

@@ -34,6 +34,7 @@ type unit struct {
 
 	waiters   int   // number of callbacks and of callers that wait for done
 	abandoned []int // tickets of single beats whose callers have given up
+	timedOut  []int // tickets of renewals that are sent although they timed out; they count as waiters
 	tickets   []int // ticket of each beat, ascending; nil if it is the index of the beat
 	place     place // in the batch
 	done      chan struct{}
@@ -106,6 +107,12 @@ func (u *unit) addBeat(epoch, seq uint64) (ticket int) {
 	u.load.beats++
 	u.load.singles++
 	return ticket
+}
+
+// abandonTimedOut gives up the renewals that were kept after their timeout.
+func (u *unit) abandonTimedOut() {
+	u.waiters -= len(u.timedOut)
+	u.abandoned, u.timedOut = append(u.abandoned, u.timedOut...), nil
 }
 
 // dropAbandoned removes the single beats whose callers have given up. It creates a new

@@ -2,6 +2,7 @@ package collector
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -18,7 +19,7 @@ func (c *Collector) Beat(ctx context.Context, epoch, seq uint64) (registry.BeatR
 		return registry.BeatResult{}, Commit{}, err
 	}
 	if err := c.awaitDone(ctx, u.done); err != nil {
-		c.abandonBeat(u, ticket)
+		c.abandonRequest(u, ticket, err)
 		return registry.BeatResult{}, Commit{}, err
 	}
 	return u.beatResult(ticket)
@@ -83,7 +84,7 @@ func (c *Collector) ProposeInOrder(ctx context.Context, cmd registry.Command, ta
 	}
 	taken()
 	if err := c.awaitDone(ctx, u.done); err != nil {
-		c.abandonUnit(u)
+		c.abandonRequest(u, 0, err)
 		return registry.Result{}, Commit{}, err
 	}
 	if u.err != nil {
@@ -166,13 +167,25 @@ func (c *Collector) awaitDone(ctx context.Context, done <-chan struct{}) error {
 	}
 }
 
-// abandonBeat is called when the caller of a single beat has given up. Unless the beat
-// is in flight already, it is not sent; it is never retried.
-func (c *Collector) abandonBeat(u *unit, ticket int) {
+// abandonRequest is called when a caller has stopped waiting because of err. ticket is 0
+// unless the request is a single beat. The request is never retried. If it is still queued
+// it is dropped, except for a renewal that timed out behind a working sink: the leader
+// counts time while commits are slow, so it has to get every renewal.
+func (c *Collector) abandonRequest(u *unit, ticket int, err error) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.abandonRequestLocked(u, ticket, err)
+}
+
+// abandonRequestLocked is abandonRequest for callers that hold the lock.
+func (c *Collector) abandonRequestLocked(u *unit, ticket int, err error) {
+	timedOut := errors.Is(err, errPatience) || errors.Is(err, context.DeadlineExceeded)
+	if timedOut && u.queue == &c.renewals && c.attached.sink != nil && c.attached.failures == 0 {
+		u.timedOut = append(u.timedOut, ticket)
+		return
+	}
 	u.abandoned = append(u.abandoned, ticket)
-	c.mu.Unlock()
-	c.abandonUnit(u)
+	c.abandonLocked(u)
 }
 
 // abandonUnit is called when one caller of a unit has given up. Without any callers a
@@ -248,8 +261,7 @@ func (c *Collector) expireCallbacks(u *unit) {
 	c.mu.Lock()
 	lost := u.takeCallbacks()
 	for _, l := range lost {
-		u.abandoned = append(u.abandoned, l.ticket)
-		c.abandonLocked(u)
+		c.abandonRequestLocked(u, l.ticket, errPatience)
 	}
 	c.mu.Unlock()
 	for _, l := range lost {
