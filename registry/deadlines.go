@@ -49,6 +49,7 @@ type Deadlines struct {
 	leases  leaseOf
 	role    judgeRole
 	pauses  pauses
+	commits slowCommits
 	guard   *guard
 	present LeaseTime // time of the Apply that is running
 	faults  Faults

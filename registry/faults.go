@@ -17,6 +17,10 @@ type Faults struct {
 	SlotInherits    bool // a lease in a used slot has the deadline of the last one
 	LoadExpired     bool // a loaded lease has no time left
 
+	// Of slow commits.
+	SlowCommitsStall bool // every slow commit is a stall, so that time may never count
+	NoCommitDelay    bool // expiry does not wait for earlier requests
+
 	// Of the state machine.
 	BurialWithoutSeq     bool // a lease is buried although it was renewed since the decision
 	BurialWithoutTerm    bool // burials that a deposed judge decided take effect

@@ -3,6 +3,7 @@ package registry
 import (
 	"math"
 	"slices"
+	"sort"
 	"time"
 )
 
@@ -42,15 +43,15 @@ func (d *Deadlines) listSuspects(mono time.Duration, limit int) (list []Suspect)
 	if !d.mayJudge(mono) {
 		return nil
 	}
-	now := d.read(mono)
+	now, delay := d.read(mono), d.commits.delay()
 	for looked := 0; looked < dueWork && limit > 0; looked++ {
 		slot, ok := d.wheel.Parked()
 		if !ok {
 			break
 		}
 		epoch, seq, ttl := d.leases(slot)
-		if at := d.burialTime(slot, ttl); at > now {
-			d.scheduleCheck(slot, at)
+		if at := d.burialTime(slot, ttl); at+delay > now {
+			d.scheduleCheck(slot, max(at, now+min(delay, delayedCheckMS)))
 			continue
 		}
 		d.scheduleCheck(slot, now+repeatMS)
@@ -104,7 +105,7 @@ func (d *Deadlines) decideProtected(s *judgement) {
 		return
 	}
 	defer g.resetCounts()
-	late := g.decisionPending(s.now)
+	late := g.decisionPending(s.now, d.commits.decisionTimeout())
 	if !late {
 		g.countSilent(s.now, s.cluster)
 	}
@@ -130,7 +131,12 @@ func (d *Deadlines) decideProtected(s *judgement) {
 
 func (d *Deadlines) addBurial(slot uint32, s *judgement) {
 	s.expire.Burials = append(s.expire.Burials, d.newBurial(slot, s))
-	s.expire.StallMS = max(s.expire.StallMS, clampMS(d.pauses.stalledSince(d.lastRenewal(slot))))
+	s.expire.StallMS = max(s.expire.StallMS, d.stallOf(slot))
+}
+
+// stallOf returns for how many milliseconds this node stalled since a lease was last renewed.
+func (d *Deadlines) stallOf(slot uint32) uint32 {
+	return clampMS(d.pauses.stalledSince(d.lastRenewal(slot)))
 }
 
 func (d *Deadlines) addHeld(slot uint32, s *judgement) {
@@ -207,6 +213,7 @@ func (d *Deadlines) noteElected(term uint64) {
 
 func (d *Deadlines) noteDeposed() {
 	d.role = judgeRole{since: longAgo}
+	d.commits = slowCommits{}
 	d.noteObstruction(d.clock.now, false)
 }
 
@@ -227,6 +234,7 @@ func (d *Deadlines) noteServe(term uint64, proposer string) {
 type pauses struct {
 	graceFrom       LeaseTime // when the last pause ended
 	recent          []stall   // the last pauses, oldest first, at most stallsKept
+	total           LeaseTime // length of all pauses that have ended
 	ticksUntilTrust int       // how many more ticks have to be on time before the next burial
 	lateTicks       int       // late ticks since the judge could last bury
 	obstructed      bool
@@ -234,12 +242,15 @@ type pauses struct {
 	lost            LeaseTime // length of all earlier obstructions
 }
 
-// stallsKept is how many stalls are remembered one by one, for the judge's stall in
-// certificates. If there are more, the oldest ones are merged.
-const stallsKept = 16
+// stallsKept is how many stalls are remembered for end records. If a lease stayed silent
+// through more, its record leaves out the oldest.
+const stallsKept = 1024
 
 // stall is a stall or an obstruction that has ended.
-type stall struct{ end, took LeaseTime }
+type stall struct {
+	end    LeaseTime
+	before LeaseTime // pauses.total before this stall
+}
 
 func newPauses() pauses { return pauses{graceFrom: longAgo} }
 
@@ -247,20 +258,19 @@ func newPauses() pauses { return pauses{graceFrom: longAgo} }
 func (f *pauses) noteStall(now, took LeaseTime) {
 	f.graceFrom = now
 	if len(f.recent) == stallsKept {
-		f.recent[1].took += f.recent[0].took
 		f.recent = slices.Delete(f.recent, 0, 1)
 	}
-	f.recent = append(f.recent, stall{now, took})
+	f.recent = append(f.recent, stall{now, f.total})
+	f.total += took
 }
 
 // stalledSince returns the total length of the stalls that ended after a time.
-func (f *pauses) stalledSince(time LeaseTime) (sum LeaseTime) {
-	for _, s := range f.recent {
-		if s.end > time {
-			sum += s.took
-		}
+func (f *pauses) stalledSince(time LeaseTime) LeaseTime {
+	i := sort.Search(len(f.recent), func(i int) bool { return f.recent[i].end > time })
+	if i == len(f.recent) {
+		return 0
 	}
-	return sum
+	return f.total - f.recent[i].before
 }
 
 // noteLateTick notes a tick that was late, but not by enough for a stall. After many of

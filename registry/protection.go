@@ -126,10 +126,9 @@ func (g *guard) protects(slot uint32) bool {
 }
 
 // decisionPending tells whether an earlier decision has not been applied yet. Until then the
-// leases cannot be counted. If the decision got lost, the guard waits only until its leases
-// are due again.
-func (g *guard) decisionPending(now LeaseTime) bool {
-	return g.awaited != 0 && now-g.since < repeatMS
+// leases cannot be counted. If the decision got lost, the guard waits only for timeout.
+func (g *guard) decisionPending(now, timeout LeaseTime) bool {
+	return g.awaited != 0 && now-g.since < timeout
 }
 
 func (g *guard) awaitDecision(epoch uint64, now LeaseTime) { g.awaited, g.since = epoch, now }

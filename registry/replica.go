@@ -2,6 +2,7 @@ package registry
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -37,6 +38,7 @@ func (r *Replica) Apply(at Position, e *Entry, mono time.Duration) Outcome {
 	if fresh {
 		r.applied = d.clock.read(mono)
 		r.noteServes(e, &out)
+		r.noteRetries(e, &out)
 		d.guard.noteApplied(e, out.Events)
 	}
 	return out
@@ -107,7 +109,8 @@ func (r *Replica) Suspects(mono time.Duration, max int) []Suspect {
 //
 // A suspect with Heard is checked again after T/2. A lease that was returned is a suspect
 // again after half a second if the proposal had no effect. StallMS of the Expire is how
-// long the judge stalled since the last renewal of a lease, the longest of all.
+// long the judge stalled since the last renewal of a lease, the longest of all; see
+// SplitByStall.
 func (r *Replica) Due(mono time.Duration, max int, suspects []Suspect) (*Expire, []*Hold) {
 	if len(suspects) == 0 {
 		return nil, nil
@@ -118,6 +121,31 @@ func (r *Replica) Due(mono time.Duration, max int, suspects []Suspect) (*Expire,
 		return nil, s.holds
 	}
 	return new(s.expire), s.holds // a copy, so that s is not allocated when no lease is due
+}
+
+// SplitByStall splits the result of Due into one Expire for each value of StallMS, so that
+// every end record reports the stalls of its own lease. Call it before the replica changes.
+// x may be nil.
+func (r *Replica) SplitByStall(x *Expire) (parts []*Expire) {
+	if x == nil {
+		return nil
+	}
+	if x.StallMS == 0 {
+		return []*Expire{x}
+	}
+	byStall := make(map[uint32]*Expire)
+	var last *Expire
+	for _, b := range x.Burials {
+		slot, _ := r.findEpoch(b.Epoch)
+		stall := r.deadlines.stallOf(slot)
+		if last = byStall[stall]; last == nil {
+			last = &Expire{Term: x.Term, StallMS: stall}
+			byStall[stall], parts = last, append(parts, last)
+		}
+		last.Burials = append(last.Burials, b)
+	}
+	// The last lease stays last: it tells the guard that the whole decision was applied.
+	return append(slices.DeleteFunc(parts, func(p *Expire) bool { return p == last }), last)
 }
 
 // Protect sets the rules by which this node's judge holds leases when many fall silent at

@@ -46,6 +46,7 @@ type lease struct {
 	proposed  time.Duration // when the grant or the last renewal was proposed
 	committed time.Duration
 	applied   [replicas]moment
+	retried   [replicas]moment                     // when a leader last applied a duplicate while requests could time out
 	taken     [replicas]struct{ term, seq uint64 } // last renewal in the collector of each leader
 	waited    time.Duration                        // when the judge last saw a waiting renewal of it
 }
@@ -151,8 +152,14 @@ func (g *oracle) checkReloaded(n *node) {
 func (g *oracle) noteDeadlines(n *node, e *entry, out *registry.Outcome) {
 	now := n.moment()
 	g.eachBeat(e, out, func(epoch, _ uint64, b *registry.BeatResult) {
-		if l := g.leaseOf(epoch); l != nil && b.Code == registry.OK {
+		switch l := g.leaseOf(epoch); {
+		case l == nil:
+		case b.Code == registry.OK:
 			l.applied[n.id] = now
+		case b.Code == registry.Duplicate:
+			if _, delay := n.replica.ExpiryStatus(n.monotonic()); delay >= 900*time.Millisecond {
+				l.retried[n.id] = now
+			}
 		}
 	})
 	for i := range out.Events {
@@ -238,9 +245,10 @@ func (g *oracle) checkDecision(n *node, x *registry.Expire) {
 		g.w.fail("rule 3: %s judges in term %d, but serves in term %d", n.name, x.Term, n.served)
 		return
 	}
-	if n.oldestProposalAge() > registry.StallAfter+registry.TickEvery {
+	if n.stuck {
 		g.w.fail("rule 4: %s judges while its oldest proposal waits for %v", n.name, n.oldestProposalAge())
 	}
+	waited := max(n.oldestProposalAge(), n.oldestRequestAge())
 	for _, b := range x.Burials {
 		l := g.leaseOf(b.Epoch)
 		if l == nil {
@@ -253,6 +261,8 @@ func (g *oracle) checkDecision(n *node, x *registry.Expire) {
 		switch t := l.taken[n.id]; {
 		case silent < onFastestClock(l.ttl):
 			g.w.fail("promise 3: epoch %d, TTL %v, is to be buried %v after %s set its deadline", b.Epoch, l.ttl, silent, n.name)
+		case waited >= registry.StallAfter && silent < onFastestClock(l.ttl+waited):
+			g.w.fail("rule 4: epoch %d is to expire while %s has not committed a request from before its deadline", b.Epoch, n.name)
 		case serving < onFastestClock(l.ttl*3/4):
 			g.w.fail("promise 3: epoch %d, TTL %v, is to be buried %v after %s began to serve", b.Epoch, l.ttl, serving, n.name)
 		case graced && now-n.stallEnd < onFastestClock(l.ttl/2) && n.stallEnd > 0:
@@ -372,6 +382,9 @@ func (g *oracle) latestEnd(s *node, l *lease) time.Duration {
 		listened(renewed, l.ttl), listened(s.serving, l.ttl*3/4),
 		min(over+onSlowestClock(l.ttl/2)+beliefDelay, max(graces, over+recoveryTime)),
 	)
+	if retried := l.retried[s.id]; retried.at > 0 {
+		b = max(b, listened(retried, l.ttl))
+	}
 	if l.waited > 0 {
 		b = max(b, l.waited+onSlowestClock(l.ttl/2))
 	}

@@ -31,7 +31,8 @@ type request struct {
 	state   requestState
 	again   bool // it was sent to a leader before
 	died    time.Duration
-	effects int // how often it changed something
+	queued  time.Duration // when it last reached a leader
+	effects int           // how often it changed something
 	key     string
 
 	command    registry.Command // nil: a heartbeat
@@ -137,9 +138,14 @@ func (n *node) takeForwarded(r uint32) {
 
 func (n *node) enqueue(r uint32) {
 	req := &n.w.requests[r]
+	req.queued = n.w.now
 	if req.command != nil {
 		n.commands = append(n.commands, r)
 		n.proposeBatch()
+		return
+	}
+	if n.isRefusing() {
+		n.replyUnknown(r)
 		return
 	}
 	n.w.oracle.noteBeatTaken(n, req.epoch, req.seq)
@@ -151,6 +157,13 @@ func (n *node) enqueue(r uint32) {
 		n.batching = true
 		n.startTimer(n.w.p.batchWait, evBatch)
 	}
+}
+
+// isRefusing says whether the queue of renewals is full. Under overload it is, for a tenth
+// of every half second.
+func (n *node) isRefusing() bool {
+	left := n.overloadUntil - n.w.now
+	return left > 0 && left%(500*time.Millisecond) < 50*time.Millisecond
 }
 
 // queueBurials queues burials behind all waiting requests. If some are queued already,
@@ -269,6 +282,22 @@ func (n *node) oldestProposalAge() time.Duration {
 		return 0
 	}
 	return n.w.now - n.proposed[0].proposed
+}
+
+// oldestRequestAge returns the age of the oldest request that is queued or in flight.
+func (n *node) oldestRequestAge() (age time.Duration) {
+	include := func(lists ...[]uint32) {
+		for _, list := range lists {
+			for _, r := range list {
+				age = max(age, n.w.now-n.w.requests[r].queued)
+			}
+		}
+	}
+	include(n.beats, n.commands)
+	for _, e := range n.proposed {
+		include(e.beats, e.requests)
+	}
+	return age
 }
 
 // answerApplied answers the requests in an applied entry, if this process proposed it.

@@ -22,6 +22,8 @@ const (
 	faultFlip // leadership changes and comes back at once
 	faultSlowApply
 	faultCrashAll
+	faultSlowCommits // every node applies entries up to 1.5 s late, and the leader stays
+	faultOverload    // a leader refuses renewals in bursts
 	faultKinds
 )
 
@@ -136,6 +138,14 @@ func (w *World) injectFault(f fault, n *node, d time.Duration) {
 	case faultSlowApply:
 		n.applySlow, n.slowUntil = w.random.between(0, 500*time.Millisecond), w.now+d
 		w.oracle.noteFault(n.slowUntil + n.applySlow)
+	case faultOverload:
+		n.overloadUntil = w.now + d
+	case faultSlowCommits:
+		lag := w.random.between(300*time.Millisecond, 1500*time.Millisecond)
+		for _, n := range w.nodes {
+			n.applySlow, n.slowUntil = lag, w.now+d
+		}
+		w.oracle.noteFault(w.now + d + lag)
 	}
 }
 

@@ -31,20 +31,23 @@ type node struct {
 	diskUntil      time.Duration // the disk hangs until then
 	applySlow      time.Duration // extra delay of each apply, until slowUntil
 	slowUntil      time.Duration
+	overloadUntil  time.Duration
 
 	raft
 	collector
 
-	replica   *registry.Replica
-	leadTerm  uint64 // the term in which this process knows that it leads; 0: none
-	serving   moment // when its Serve command took effect
-	served    uint64 // the term of that command
-	stuck     bool   // proposals were stuck at the last tick
-	stuckEnd  time.Duration
-	lastTick  time.Duration // when the judge last ran
-	advanced  registry.LeaseTime
-	nextAging time.Duration // earliest time for the next entry that only lets messages expire
-	disk      disk
+	replica     *registry.Replica
+	leadTerm    uint64 // the term in which this process knows that it leads; 0: none
+	serving     moment // when its Serve command took effect
+	served      uint64 // the term of that command
+	stuck       bool   // proposals were stuck at the last tick
+	stuckEnd    time.Duration
+	slowCommits []slowCommit  // seen by this process since it was last deposed
+	proposalAge time.Duration // of the oldest proposal at the last tick
+	lastTick    time.Duration // when the judge last ran
+	advanced    registry.LeaseTime
+	nextAging   time.Duration // earliest time for the next entry that only lets messages expire
+	disk        disk
 }
 
 // newNode returns a node without data. It reuses the log's memory of the node that had
@@ -73,6 +76,7 @@ func (n *node) start() {
 	n.generation++
 	n.started, n.asleep = w.now, 0
 	n.leadTerm, n.served, n.stuck, n.stuckEnd, n.stallEnd, n.advanced, n.nextAging = 0, 0, false, 0, 0, 0, 0
+	n.slowCommits, n.proposalAge = nil, 0
 	n.collector.reset()
 	n.replica = registry.NewReplica(n.name)
 	n.replica.Plant(w.options.Bugs.Registry)
@@ -167,6 +171,7 @@ func (n *node) noticeDeposed() {
 	n.leadTerm = 0
 	if !n.w.options.Bugs.BurialByFollower {
 		n.replica.Depose()
+		n.slowCommits, n.proposalAge = nil, 0
 	}
 	n.stopLeading()
 }
@@ -224,7 +229,9 @@ func (n *node) tick() {
 
 // judgeLeases proposes to end the leases that the replica reports as due.
 func (n *node) judgeLeases(mono time.Duration) {
-	stuck := n.oldestProposalAge() >= registry.StallAfter
+	stuck := !n.w.options.Bugs.NoObstruction &&
+		n.replica.ObserveCommits(mono, registry.Uncommitted{InFlight: n.oldestProposalAge(), Oldest: n.oldestRequestAge(), Refusing: n.isRefusing()})
+	n.w.oracle.checkStall(n, stuck)
 	if n.stuck { // the judge did not count this time
 		n.mostUncounted += n.w.now - n.lastTick
 	}
@@ -233,9 +240,6 @@ func (n *node) judgeLeases(mono time.Duration) {
 		n.stuckEnd = n.w.now
 	}
 	n.stuck = stuck
-	if !n.w.options.Bugs.NoObstruction {
-		n.replica.Obstruct(mono, stuck)
-	}
 	suspects := n.replica.Suspects(mono, 100)
 	for i := range suspects {
 		s := &suspects[i]

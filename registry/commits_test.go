@@ -1,0 +1,66 @@
+package registry
+
+import (
+	"testing"
+	"time"
+)
+
+// stallAge lets one commit take some time, and returns the age at which it became a stall, or 0.
+func (c *tickingBench) stallAge(took time.Duration) (first time.Duration) {
+	for age := TickEvery; age <= took; age += TickEvery {
+		c.tick()
+		if c.r.ObserveCommits(c.mono, Uncommitted{InFlight: age}) && first == 0 {
+			first = age
+		}
+	}
+	c.r.ObserveCommits(c.mono, Uncommitted{})
+	return first
+}
+
+func TestStallLimitFollowsRecentCommits(t *testing.T) {
+	c := newTickingBench(t)
+	for i, step := range []struct {
+		times      int
+		took, want time.Duration
+	}{
+		{1, 380 * ms, 0},
+		{1, time.Second, StallAfter},
+		{100, time.Second, 0},
+		{1, 8 * time.Second, 2 * time.Second},
+		{1, 12 * time.Second, maxCommitTime},
+		{301, 100 * ms, 0},
+		{1, time.Second, StallAfter},
+	} {
+		for range step.times {
+			if got := c.stallAge(step.took); got != step.want {
+				t.Fatalf("step %d: a commit of %v stalls after %v, want %v", i, step.took, got, step.want)
+			}
+		}
+	}
+}
+
+func TestStallsBeforeARenewalAreNotReported(t *testing.T) {
+	c := newTickingBench(t)
+	for i := range 2 * stallsKept {
+		if i == 2*stallsKept-100 {
+			c.hold("a", 10_000)
+		}
+		c.runFor(TickEvery)
+		c.obstructFor(TickEvery)
+	}
+	if _, x := c.runUntilDue(time.Minute); x.StallMS != 2000 {
+		t.Errorf("StallMS is %d after 100 stalls of 20 ms", x.StallMS)
+	}
+}
+
+// Until a decision is applied, its leases count neither as due nor as expired. Further
+// decisions in that time could expire a whole service without reaching the threshold.
+func TestProtectionWaitsForASlowCommit(t *testing.T) {
+	f := newFleet(t, 0, third)
+	f.stallAge(2 * time.Second)
+	f.stallAge(delayTicks * TickEvery)
+	f.grantLease(0, "web")
+	f.runUntilDue(2 * time.Second)
+	f.tickingBench.runFor(4 * time.Second)
+	f.runUntilDue(3 * time.Second) // the decision was lost
+}
