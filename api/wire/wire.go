@@ -294,6 +294,18 @@ type Cluster struct {
 	RulesLevel uint32     `json:"rules_level"`
 	Protection Protection `json:"protection"`
 	Nodes      []Node     `json:"nodes"`
+	// RulesBlocked is set while some nodes keep RulesLevel below the level that the leader
+	// supports. It is nil if no leader responds.
+	RulesBlocked *RulesBlocked `json:"rules_blocked,omitempty"`
+}
+
+// RulesBlocked names the nodes that must be upgraded or removed before the rules level can
+// rise.
+type RulesBlocked struct {
+	LatestLevel   uint32   `json:"latest_level"`          // the highest level that the leader supports
+	Outdated      []string `json:"outdated,omitempty"`    // nodes that ran an older version when they last connected
+	Unreachable   []string `json:"unreachable,omitempty"` // nodes that have not connected since the leader started
+	QuotasPending bool     `json:"quotas_pending"`        // quotas in the leader's settings need a higher level, and are not enforced
 }
 
 // NodeRemoved is the answer to DELETE /v1/cluster/nodes/{id}.

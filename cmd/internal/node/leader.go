@@ -18,7 +18,7 @@ import (
 const (
 	maxJudged     = 2_000                  // leases that are looked at in one tick
 	maxBurials    = 200                    // burials in one log entry: about 6 kB, and 3 ms to apply
-	obstructAfter = 400 * time.Millisecond // while a proposal is older, clients cannot renew: nobody is judged
+	obstructAfter = 400 * time.Millisecond // a leader that has waited this long for its disk may have been replaced
 	checkEvery    = 10 * time.Second       // how often an idle leader proposes a Check, which advances cluster time
 	mostCalm      = 100 * time.Millisecond // longest time between ticks in tests: less than registry.TickCap
 	checkOverdue  = 100 * time.Millisecond // the same while a message has expired: the next entry ends it
@@ -33,6 +33,9 @@ type leader struct {
 	served    bool      // the Serve was applied: this node judges leases and takes writes
 	checked   time.Time // when the last Check was proposed
 	holding   bool      // the last tick held leases instead of ending them
+
+	suspension  suspension
+	rulesWarned time.Time // when the log last said that the rules level cannot rise
 }
 
 // serveDone is the outcome of a proposed Serve.
@@ -156,17 +159,21 @@ func (n *Node) beginService(lead *leader, done serveDone) {
 
 func (n *Node) tickJudge(lead *leader) {
 	judging := lead != nil && lead.served
-	obstructed := judging && n.blocksRenewals()
+	var pending registry.Uncommitted
+	if judging {
+		pending = n.uncommitted()
+	}
 	var (
-		stall    time.Duration
-		suspects []registry.Suspect
-		due      decisions
-		overdue  bool
+		stall     time.Duration
+		suspects  []registry.Suspect
+		due       decisions
+		overdue   bool
+		suspended bool
 	)
 	n.store.WithWriteLock(func(r *registry.Replica, mono time.Duration) {
 		stall = r.Tick(mono)
 		if judging {
-			r.Obstruct(mono, obstructed)
+			suspended = r.ObserveCommits(mono, pending)
 			suspects = r.Suspects(mono, maxJudged)
 			due.held, overdue = r.Held(), r.Overdue(mono)
 		}
@@ -178,6 +185,7 @@ func (n *Node) tickJudge(lead *leader) {
 	if !judging {
 		return
 	}
+	lead.suspension.observe(n.log, n.metrics.suspended, suspended, pending)
 	if len(suspects) > 0 {
 		n.decideSuspects(suspects, &due)
 	}
@@ -189,16 +197,22 @@ func (n *Node) tickJudge(lead *leader) {
 // their renewals in the collector without the replica's lock: a million may wait there.
 func (n *Node) decideSuspects(suspects []registry.Suspect, due *decisions) {
 	n.collector.MarkHeard(suspects)
+	var (
+		expire []*registry.Expire
+		hold   []*registry.Hold
+	)
 	n.store.WithWriteLock(func(r *registry.Replica, mono time.Duration) {
-		bury, hold := r.Due(mono, maxJudged, suspects)
-		due.commands, due.reason, due.holding = splitDecisions(bury, hold), holdReason(hold), len(hold) > 0
+		var all *registry.Expire
+		all, hold = r.Due(mono, maxJudged, suspects)
+		expire = r.SplitByStall(all)
 	})
-}
-
-// blocksRenewals tells whether this leader itself keeps clients from renewing: their
-// silence is no evidence then.
-func (n *Node) blocksRenewals() bool {
-	return n.collector.OldestInFlight() >= obstructAfter || n.store.DiskWait() >= obstructAfter || n.collector.Refusing()
+	for _, x := range expire {
+		x.Burials = n.collector.WithoutPending(x.Burials)
+	}
+	for _, h := range hold {
+		h.Burials = n.collector.WithoutPending(h.Burials)
+	}
+	due.commands, due.reason, due.holding = splitDecisions(expire, hold), holdReason(hold), len(hold) > 0
 }
 
 // proposeCheck proposes a Check now and then. It advances cluster time while the log is
@@ -213,6 +227,7 @@ func (n *Node) proposeCheck(lead *leader, overdue bool) {
 		return
 	}
 	lead.checked = time.Now()
+	n.warnOfBlockedRules(lead)
 	n.workers.Go(func() {
 		ctx, cancel := context.WithTimeout(n.ctx, checkEvery)
 		defer cancel()
@@ -232,35 +247,6 @@ func (n *Node) proposeCheck(lead *leader, overdue bool) {
 	})
 }
 
-// nextRules returns the command that raises the cluster's rules level to the newest
-// level that every server in Raft's configuration knows, or nil if the cluster has
-// that level already.
-func (n *Node) nextRules() *registry.SetRules {
-	level := uint32(registry.LatestRules)
-	if n.store.Rules() >= level {
-		return nil
-	}
-	servers, err := n.store.Servers()
-	if err != nil || len(servers) == 0 {
-		return nil
-	}
-	founded := n.isFounded()
-	for _, s := range servers {
-		if s.ID == n.serverID {
-			continue
-		}
-		// A server that has not said hello may run the first release, which knows level 0.
-		// In a cluster that was never served there is no data yet that it could not read.
-		if known, said := n.port.KnownRules(s.ID); said || founded {
-			level = min(level, known)
-		}
-	}
-	if n.store.Rules() >= level {
-		return nil
-	}
-	return &registry.SetRules{Level: level, FirstRevision: registry.FirstRevision(time.Now().UnixMilli())}
-}
-
 // decisions are the commands that the judge proposes at one tick.
 type decisions struct {
 	commands []registry.Command
@@ -271,10 +257,10 @@ type decisions struct {
 
 // splitDecisions splits burials and holds into commands of at most maxBurials leases:
 // a larger entry would delay readers and the next tick while it is applied.
-func splitDecisions(bury *registry.Expire, hold []*registry.Hold) (commands []registry.Command) {
-	if bury != nil {
-		for part := range slices.Chunk(bury.Burials, maxBurials) {
-			e := *bury
+func splitDecisions(bury []*registry.Expire, hold []*registry.Hold) (commands []registry.Command) {
+	for _, whole := range bury {
+		for part := range slices.Chunk(whole.Burials, maxBurials) {
+			e := *whole
 			e.Burials = part
 			commands = append(commands, &e)
 		}

@@ -185,7 +185,7 @@ func TestDecisionsInParts(t *testing.T) {
 	hold := &registry.Hold{Term: 7, NS: "n", Service: "web", MaxMS: 9, Reason: "why", Burials: burials}
 	few := &registry.Hold{Term: 7, NS: "m", Burials: burials[:1]}
 	var buried, held []registry.Burial
-	for i, c := range splitDecisions(bury, []*registry.Hold{hold, few}) {
+	for i, c := range splitDecisions([]*registry.Expire{bury}, []*registry.Hold{hold, few}) {
 		switch c := c.(type) {
 		case *registry.Expire:
 			buried = append(buried, c.Burials...)

@@ -81,6 +81,7 @@ func (n *Node) holdStream(ctx context.Context, leader string) error {
 	telling, stop := context.WithCancel(ctx)
 	var teller sync.WaitGroup
 	teller.Go(func() { n.reportDisk(telling, link) })
+	teller.Go(func() { n.reportBacklog(telling, link) })
 	defer teller.Wait()
 	defer stop()
 	return link.Run(ctx)

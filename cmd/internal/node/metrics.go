@@ -18,6 +18,7 @@ type metrics struct {
 	lateness  prometheus.Histogram
 	buried    prometheus.Counter
 	holds     prometheus.Counter
+	suspended prometheus.Counter
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
@@ -45,7 +46,11 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		Name: "rollcall_holds_total",
 		Help: "Holds that began, as this node applied them: too many leases of a scope fell silent at once.",
 	})
-	reg.MustRegister(m.elections, m.stalls, m.lateness, m.buried, m.holds)
+	m.suspended = prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "rollcall_expiry_suspended_seconds_total",
+		Help: "Time in which this node, as leader, suspended expiry because commits stalled or renewals were refused.",
+	})
+	reg.MustRegister(m.elections, m.stalls, m.lateness, m.buried, m.holds, m.suspended)
 	return m
 }
 
@@ -59,6 +64,14 @@ func (n *Node) registerGauges() error {
 		{"leases_held", "Leases past their TTL that are held, not buried, in this node's replica.", func() float64 { return float64(n.countHeld()) }},
 		{"revision", "Revision of this node's replica.", func() float64 { return float64(n.currentRevision()) }},
 		{"serving", "1 while this node serves as leader and judges, else 0.", func() float64 { return boolValue(n.serving.Load() != 0) }},
+		{"expiry_suspended", "1 while this node serves as leader but expires no lease because of a stall or overload, else 0.", func() float64 {
+			suspended, _ := n.expiryStatus()
+			return boolValue(suspended)
+		}},
+		{"expiry_delay_seconds", "How long this leader delays expiry because commits are slow; 0 while requests commit within 400 ms.", func() float64 {
+			_, delay := n.expiryStatus()
+			return delay.Seconds()
+		}},
 		{"ready", "1 while /readyz answers 200, else 0.", func() float64 { return boolValue(n.Status().Ready == nil) }},
 		{"staleness_seconds", "Age of this node's view (Rollcall-Staleness-Ms); -1 where it is not known.", n.stalenessSeconds},
 		{"collector_waiting_beats", "Heartbeats that wait to be proposed or forwarded.", func() float64 {
@@ -92,6 +105,11 @@ func boolValue(b bool) float64 {
 func (n *Node) countLeases() (count int) {
 	n.store.View(func(r *registry.Replica, _ time.Duration) { count = r.Len() })
 	return count
+}
+
+func (n *Node) expiryStatus() (suspended bool, delay time.Duration) {
+	n.store.View(func(r *registry.Replica, mono time.Duration) { suspended, delay = r.ExpiryStatus(mono) })
+	return suspended, delay
 }
 
 func (n *Node) countHeld() (count int) {

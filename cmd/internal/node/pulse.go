@@ -276,6 +276,8 @@ func (f *follower) sendPulses(ctx context.Context) {
 type followers struct {
 	mu   sync.Mutex
 	each map[*follower]struct{}
+
+	backlogUntil time.Time // when the newest report of a backlog expires
 }
 
 func (f *followers) add(one *follower) (left func()) {

@@ -1,0 +1,89 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/registry"
+)
+
+const (
+	askBacklog         = "backlog" // the request by which a follower reports a backlog of renewals
+	backlogReportEvery = 250 * time.Millisecond
+	backlogReportLife  = 4 * backlogReportEvery
+	suspensionLogAfter = 5 * time.Second
+)
+
+// uncommitted describes the requests that this leader has not committed yet. See
+// [registry.Replica.ObserveCommits] for their effect on expiry.
+func (n *Node) uncommitted() registry.Uncommitted {
+	return registry.Uncommitted{
+		InFlight: max(n.collector.OldestInFlight(), n.store.DiskWait()),
+		Oldest:   n.collector.OldestRequest(),
+		Refusing: n.collector.Refusing(),
+		Backlog:  n.followers.haveBacklog(),
+	}
+}
+
+// reportBacklog tells the leader whenever this follower has a backlog of renewals, until
+// ctx ends. A leader of an older version refuses the reports and does not need them.
+func (n *Node) reportBacklog(ctx context.Context, link *forwarder) {
+	tick := time.NewTicker(backlogReportEvery * time.Duration(n.cfg.calm))
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if !n.collector.HasBacklog() {
+			continue
+		}
+		if err := link.Ask(ctx, askBacklog, struct{}{}, nil); err != nil && ctx.Err() == nil {
+			n.log.Debug("could not report a backlog of renewals to the leader", "error", err)
+		}
+	}
+}
+
+func (f *followers) noteBacklog() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.backlogUntil = time.Now().Add(backlogReportLife)
+}
+
+func (f *followers) haveBacklog() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return time.Now().Before(f.backlogUntil)
+}
+
+// suspension reports the time in which stalled commits suspend expiry. The zero value is ready.
+type suspension struct {
+	since   time.Time // zero while expiry runs
+	counted time.Time // the metric includes the time up to here
+	logged  bool
+}
+
+// observe is called at every tick of a serving leader.
+func (s *suspension) observe(log *slog.Logger, seconds prometheus.Counter, suspended bool, cause registry.Uncommitted) {
+	now := time.Now()
+	if !s.since.IsZero() {
+		seconds.Add(now.Sub(s.counted).Seconds())
+	}
+	s.counted = now
+	switch {
+	case !suspended:
+		if s.logged {
+			log.Info("expiry has resumed", "after", now.Sub(s.since).Round(time.Second))
+		}
+		*s = suspension{}
+	case s.since.IsZero():
+		s.since = now
+	case !s.logged && now.Sub(s.since) >= suspensionLogAfter:
+		s.logged = true
+		log.Warn("expiry is suspended because renewals cannot be committed in time: check the voters' disks and the load",
+			"oldest_proposal", cause.InFlight.Round(time.Millisecond), "overloaded", cause.Refusing || cause.Backlog)
+	}
+}
