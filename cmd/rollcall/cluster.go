@@ -91,6 +91,10 @@ func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 			fmt.Fprintf(w, "\n%s: its disk is slow, writes take more than 200 ms\n", printable(n.ID))
 		}
 	}
+	if c.RulesBlocked != nil {
+		problem, advice := explainBlockedRules(c)
+		fmt.Fprintf(w, "\n%s\n%s\n", printable(problem), printable(advice))
+	}
 	return printHolds(w, c.Protection.Holds)
 }
 
