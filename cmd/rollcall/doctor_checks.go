@@ -37,6 +37,7 @@ func (e *examination) findings() []finding {
 	out = append(out, e.checkClusterID(), e.checkLeader())
 	if c := e.clusterView(); c != nil && c.ClusterID != "" {
 		out = append(out, e.checkQuorum(c), checkVersions(c), checkLag(c))
+		out = append(out, checkRulesLevel(c)...)
 		out = append(out, checkDisks(c)...)
 		out = append(out, e.checkMembers(c)...)
 	}

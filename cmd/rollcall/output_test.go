@@ -176,7 +176,7 @@ web-1 is not alive: it fell silent and expired.
 func TestWhyExpiredLate(t *testing.T) {
 	c := &wire.Certificate{TTLMS: 10_000, LastRenewalAgeMS: 3_610_000, OverdueMS: 3_600_000, Judge: "n1", Term: 3}
 	got := explainExpiry(c)
-	if want := "The leader had not stalled: a lease gets more time after a change of leader or a restart, and while it is held."; got[len(got)-1] != want {
+	if want := "The leader had not stalled: a lease gets more time after a change of leader or a restart, while commits are slow, and while it is held."; got[len(got)-1] != want {
 		t.Errorf("got %q, want %q", got[len(got)-1], want)
 	}
 }

@@ -197,7 +197,7 @@ func explainExpiry(c *wire.Certificate) []string {
 		formatMilliseconds(c.TTLMS), c.Judge, c.Term, formatMilliseconds(int64(c.OverdueMS)))}
 	switch {
 	case c.JudgeStallMS == 0 && c.OverdueMS > lateBurialMS:
-		return append(lines, "The leader had not stalled: a lease gets more time after a change of leader or a restart, and while it is held.")
+		return append(lines, "The leader had not stalled: a lease gets more time after a change of leader or a restart, while commits are slow, and while it is held.")
 	case c.JudgeStallMS == 0:
 		return append(lines, "The leader itself had run without a stall in that time.")
 	}

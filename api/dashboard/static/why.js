@@ -42,7 +42,7 @@ function explainExpiry({ ttl_ms, judge, term, overdue_ms }) {
 function explainLeader({ judge_stall_ms, overdue_ms }) {
   if (judge_stall_ms) return `The leader itself had stalled for ${formatMilliseconds(judge_stall_ms)}, which was not counted against the lease.`;
   if (overdue_ms > LATE_EXPIRY_MS) {
-    return 'The leader had not stalled: a lease gets more time after a change of leader or a restart, and while it is held.';
+    return 'The leader had not stalled: a lease gets more time after a change of leader or a restart, while commits are slow, and while it is held.';
   }
   return 'The leader itself had run without a stall in that time.';
 }

@@ -98,6 +98,14 @@ export interface Cluster {
   rules_level: number;
   protection: Protection;
   nodes: ClusterNode[];
+  rules_blocked?: RulesBlocked;
+}
+
+export interface RulesBlocked {
+  latest_level: number;
+  outdated?: string[];
+  unreachable?: string[];
+  quotas_pending: boolean;
 }
 
 export interface Protection {

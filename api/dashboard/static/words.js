@@ -117,7 +117,7 @@ function explainExpiry({ id, at, judge, last_seq, last_renewal_age_ms, ttl_ms, o
 function explainLeader({ id, judge, judge_stall_ms, overdue_ms }) {
   if (judge_stall_ms) return `${judge} itself had not run for another ${formatDuration(judge_stall_ms)}, which was not counted against ${id}.`;
   if (overdue_ms > LATE_EXPIRY_MS) {
-    return `${judge} had not stalled: a lease gets more time after a change of leader or a restart, and while it is held.`;
+    return `${judge} had not stalled: a lease gets more time after a change of leader or a restart, while commits are slow, and while it is held.`;
   }
   return `${judge} had run without a stall.`;
 }

@@ -244,6 +244,7 @@ func (n *Node) clusterView() (wire.Cluster, error) {
 	n.store.View(func(r *registry.Replica, mono time.Duration) {
 		c.Revision, c.Protection = r.Revision(), toWireProtection(r.Holds(r.ClusterNow(mono)))
 	})
+	c.RulesBlocked = n.blockedRules()
 	nodes, err := n.members.Nodes(leader)
 	for _, v := range nodes {
 		applied, since := n.serverProgress(v.ServerID)
@@ -359,6 +360,9 @@ func (n *Node) Ask(ctx context.Context, method string, body []byte) (any, error)
 		return n.clusterView()
 	case askDisk:
 		return n.noteDiskReport(body)
+	case askBacklog:
+		n.followers.noteBacklog()
+		return struct{}{}, nil
 	case askPiece:
 		return n.answerPiece(ctx, body)
 	}
