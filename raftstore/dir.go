@@ -354,6 +354,9 @@ func ensureNodeFile(dir, node string) (nodeFile, error) {
 	return f, f.write(dir)
 }
 
+// dataFiles lists all that a data directory may hold besides node.json and temporary files.
+var dataFiles = []string{logName, imageName, snapshotsName, caughtUpName, originName, securedName}
+
 // checkEmptyDir refuses a directory that has no node.json but other files.
 func checkEmptyDir(dir string) error {
 	entries, err := os.ReadDir(dir)
@@ -363,7 +366,7 @@ func checkEmptyDir(dir string) error {
 	for _, e := range entries {
 		name := e.Name()
 		switch {
-		case slices.Contains([]string{logName, imageName, snapshotsName, caughtUpName, originName}, name):
+		case slices.Contains(dataFiles, name):
 			return newDamageError(filepath.Join(dir, nodeName), "missing, although there is a "+name, nil)
 		case strings.HasPrefix(name, "."), strings.HasSuffix(name, temporary), name == "lost+found":
 		default:

@@ -277,3 +277,12 @@ func TestBackupsAndRules(t *testing.T) {
 		t.Errorf("after the restore of an older backup the level is %d", newer.Rules())
 	}
 }
+
+func TestLeftoverOfAWipedDirectoryIsRecognized(t *testing.T) {
+	for _, name := range []string{caughtUpName, originName, securedName} {
+		path := t.TempDir()
+		must(t, os.WriteFile(filepath.Join(path, name), nil, 0o600))
+		_, err := OpenDir(path, "n1")
+		refused(t, err, nodeName)
+	}
+}

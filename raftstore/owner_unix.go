@@ -34,7 +34,7 @@ func restoreOwner(dir string) error {
 	defer root.Close()
 	err = fs.WalkDir(root.FS(), ".", func(name string, e fs.DirEntry, err error) error {
 		top, _, _ := strings.Cut(name, "/")
-		if !slices.Contains([]string{nodeName, imageName, snapshotsName, caughtUpName}, strings.TrimSuffix(top, temporary)) {
+		if top = strings.TrimSuffix(top, temporary); top != nodeName && !slices.Contains(dataFiles, top) {
 			return nil
 		}
 		if err != nil || !e.IsDir() && !e.Type().IsRegular() {

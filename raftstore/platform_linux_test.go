@@ -26,6 +26,10 @@ func TestRecoveryAsRootKeepsTheOwner(t *testing.T) {
 	must(t, os.WriteFile(outside, nil, 0o600))
 	must(t, os.Symlink(outside, filepath.Join(path, snapshotsName, "symlink")))
 	must(t, os.Link(outside, filepath.Join(path, snapshotsName, "hardlink")))
+	d := openDir(t, path) // as a server that root has started
+	must(t, d.SetOrigin(Origin{ClusterID: "c"}))
+	must(t, d.SetSecured(true))
+	must(t, d.Close())
 	recovered(t, path)
 	must(t, filepath.WalkDir(path, func(name string, _ fs.DirEntry, err error) error {
 		var stat syscall.Stat_t
