@@ -160,6 +160,7 @@ type Server struct {
 	snapshots *snapshots
 	bodies    *bodies
 	shares    *tenancy.Ledger
+	conns     connTable
 
 	loops      *longLived // connections that a hotLoop has
 	loopRoutes [hotKinds]*endpoint

@@ -21,6 +21,7 @@ import (
 func noteConnState(c net.Conn, state http.ConnState) {
 	switch own := c.(type) {
 	case *conn:
+		own.entry.noteState(state)
 		switch state {
 		case http.StateActive: // the head of a request was read
 			own.place.finish()
@@ -29,6 +30,7 @@ func noteConnState(c net.Conn, state http.ConnState) {
 		}
 	case *tls.Conn:
 		if s, ok := own.NetConn().(*socket); ok {
+			s.entry.noteState(state)
 			s.noteHTTP2State(state)
 		}
 	}
@@ -43,6 +45,7 @@ type conn struct {
 	addr    netip.Addr  // of the client
 	socket  *socket     // beneath Conn if that is a *tls.Conn, otherwise nil
 	place   *place      // among the unfinished connections of addr
+	entry   *connEntry  // in server.conns
 	answers atomic.Bool // something was written since the last read
 
 	rest  []byte // was read already and comes first; owned by the reader
@@ -81,6 +84,7 @@ func (c *conn) isEncrypted() bool { return c.socket != nil }
 // which takes closeNotifyWithin at most.
 func (c *conn) Close() error {
 	c.place.abandon()
+	c.entry.remove()
 	if c.isEncrypted() {
 		defer time.AfterFunc(closeNotifyWithin, func() { abortConn(c) }).Stop()
 	}

@@ -18,3 +18,10 @@ func ScanMailboxes(n Node) time.Duration {
 	_, pause := scanMailboxes(n)
 	return pause
 }
+
+// ListedConns returns the size of the server's table of connections.
+func (s *Server) ListedConns() int {
+	s.conns.mu.Lock()
+	defer s.conns.mu.Unlock()
+	return len(s.conns.entries)
+}

@@ -108,7 +108,7 @@ func (l *listener) acceptLoop() {
 			l.admitConn(c)
 			continue
 		}
-		if (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)) && (l.unfinished.shedOldest() || l.awaitDescriptors()) {
+		if (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)) && (l.unfinished.shedOldest() || l.shedIdle() || l.awaitDescriptors()) {
 			continue
 		}
 		select {
@@ -117,6 +117,15 @@ func (l *listener) acceptLoop() {
 			return
 		}
 	}
+}
+
+// shedIdle frees descriptors by closing idle connections, and reports whether it closed any.
+func (l *listener) shedIdle() bool {
+	source, closed := l.server.conns.shedIdle()
+	if closed > 0 {
+		l.warn("out of file descriptors: closed idle connections of the address that has the most; raise ulimit -n (LimitNOFILE= in systemd)", source, "closed", closed)
+	}
+	return closed > 0
 }
 
 // descriptorRetry is the pause between attempts to accept while no descriptor is free.
@@ -141,6 +150,7 @@ func (l *listener) awaitDescriptors() bool {
 func (l *listener) admitConn(raw net.Conn) {
 	c := &conn{Conn: raw, server: l.server, from: l, addr: remoteIP(raw)}
 	c.place = l.unfinished.addConn(raw, c.addr)
+	c.entry = l.server.conns.add(raw, c.addr)
 	if l.tls == nil {
 		l.assign(c)
 		return

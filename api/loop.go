@@ -180,7 +180,11 @@ func (l *hotLoop) readMore() verdict {
 	if l.serverCloses() { // checked after the deadline was set, because closing the loops sets it too
 		return gone
 	}
+	if l.further && l.held == 0 {
+		l.conn.entry.markIdle(l.now)
+	}
 	n, err := l.conn.Read(l.in[l.held:])
+	l.conn.entry.markBusy()
 	l.held += n
 	switch {
 	case n > 0 || err == nil:

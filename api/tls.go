@@ -117,7 +117,7 @@ func (l *listener) negotiate(c *conn) bool {
 
 // shakeHands puts TLS beneath c. first is what was read already.
 func (l *listener) shakeHands(c *conn, first []byte) error {
-	c.socket = &socket{Conn: c.Conn, from: l, place: c.place, first: first}
+	c.socket = &socket{Conn: c.Conn, from: l, place: c.place, entry: c.entry, first: first}
 	defer c.socket.endTurn()
 	_ = c.SetReadDeadline(time.Now().Add(handshakeStepWithin))
 	ctx, cancel := context.WithTimeout(l.open, handshakeWithin)
@@ -167,6 +167,7 @@ type socket struct {
 	net.Conn
 	from  *listener
 	place *place
+	entry *connEntry
 
 	// Only the goroutine of the handshake changes these four.
 	first   []byte // was read already
@@ -228,6 +229,7 @@ func (s *socket) SetWriteDeadline(end time.Time) error {
 
 func (s *socket) Close() error {
 	s.place.abandon()
+	s.entry.remove()
 	return s.Conn.Close()
 }
 
@@ -249,6 +251,7 @@ func abortConn(c net.Conn) {
 		abortConn(own.Conn)
 	case *conn:
 		own.place.abandon()
+		own.entry.remove()
 		abortConn(own.Conn)
 	case *tls.Conn:
 		own.NetConn().Close()
