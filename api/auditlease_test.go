@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"net/http/httptest"
@@ -128,6 +129,37 @@ func TestConsulLeaseChangesAreAudited(t *testing.T) {
 			server.ServeHTTP(w, r)
 			if got := g.auditedActions(token); w.Code != 200 || got != step.want {
 				t.Errorf("%+v: %d %s, audited %q", step, w.Code, w.Body, got)
+			}
+		}
+	})
+}
+
+func TestDestroyingAForeignConsulSessionIsAudited(t *testing.T) {
+	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
+		g.node.do(&registry.SetRules{Level: registry.LatestRules})
+		server, err := consul.New(consul.Config{Node: g.node, Access: g.api})
+		if err != nil {
+			t.Fatal(err)
+		}
+		put := func(token wire.Credential, path, body string) []byte {
+			w, r := httptest.NewRecorder(), httptest.NewRequest("PUT", "/v1/session/"+path, strings.NewReader(body))
+			r.Header.Set("X-Consul-Token", token.Text())
+			if server.ServeHTTP(w, r); w.Code != 200 {
+				t.Fatalf("%s: %d %s", path, w.Code, w.Body)
+			}
+			return w.Body.Bytes()
+		}
+		for ids, want := range map[string]string{"*": "leave job done;", "job": ""} {
+			var session struct{ ID string }
+			if err := json.Unmarshal(put(g.first, "create", `{"Name":"job","TTL":"10s"}`), &session); err != nil {
+				t.Fatal(err)
+			}
+			token := g.addRole(wire.RoleService, ids)
+			for _, action := range []string{"renew/", "destroy/", "destroy/"} {
+				put(token, action+session.ID, "")
+			}
+			if got := g.auditedActions(token); got != want {
+				t.Errorf("a token for %s: audited %q, want %q", ids, got, want)
 			}
 		}
 	})

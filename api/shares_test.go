@@ -188,3 +188,26 @@ func TestRefusedHeartbeatKeepsTheRTTOfAnotherLease(t *testing.T) {
 		}
 	}
 }
+
+func TestUnreadTargetListsFillOnlyTheirTenantsShare(t *testing.T) {
+	testGuarded(t, api.Config{Limits: api.Limits{TenantShare: 1}}, func(t *testing.T, g *guardedServer) {
+		spec := registry.Spec{Service: "web", Address: "192.0.2.1", Port: 80, Meta: []registry.Pair{{Key: "k", Value: strings.Repeat("v", 1000)}}}
+		for i := range 700 { // over half of the share
+			g.node.do(&registry.Grant{NS: wire.DefaultNS, ID: fmt.Sprint("web-", i), TTL: 60_000, Spec: spec})
+		}
+		token := g.addTenant()
+		unread, err := g.http.Transport.(*http.Transport).DialContext(t.Context(), "tcp", "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		fmt.Fprintf(unread, "GET %s HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer %s\r\n\r\n", wire.PathPrometheus, token.Text())
+		synctest.Wait()
+		for range 11 { // more than the share of waiting requests, which a refusal must release
+			g.do("GET", wire.PathPrometheus, "", showing(token)).refuses(wire.CodeQuotaExceeded)
+		}
+		g.do("GET", wire.PathPrometheus, "", showing(g.addTenant())).is(200)
+		unread.Close()
+		synctest.Wait()
+		g.do("GET", wire.PathPrometheus, "", showing(token)).is(200)
+	})
+}

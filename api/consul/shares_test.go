@@ -44,3 +44,31 @@ func TestTenantCannotTakeAllBlockingQueries(t *testing.T) {
 		n.want(query+"&wait=1s&as=a", 200)
 	})
 }
+
+// laggingNode needs a second to catch up with its leader.
+type laggingNode struct{ *testNode }
+
+func (laggingNode) Await(context.Context, api.Consistency) error {
+	time.Sleep(time.Second)
+	return nil
+}
+
+func TestTenantCannotTakeAllWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestNode(t)
+		server, err := api.New(api.Config{Node: viewOnlyNode{n: n}, Limits: api.Limits{TenantShare: 1}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		n.cfg.Access, n.node = tenantAccess{server}, laggingNode{n}
+		const write = "PUT session/destroy/unknown?as="
+		for range maxWriters / 100 {
+			go n.want(write+"a", 200)
+		}
+		synctest.Wait()
+		n.want(write+"a", 429, "tenant-share")
+		n.want(write+"b", 200)
+		synctest.Wait()
+		n.want(write+"a", 200)
+	})
+}
