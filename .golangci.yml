@@ -19,6 +19,7 @@ linters:
         # connection or a listener can lose nothing.
         - (io.Closer).Close
         - (*os.File).Close
+        - (*os.Root).Close
         - (net.Conn).Close
         - (net.Listener).Close
         - (net.PacketConn).Close

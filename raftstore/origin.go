@@ -38,7 +38,7 @@ func ReadOrigin(dir string) (Origin, error) {
 		return o, nil
 	}
 	if err != nil {
-		return o, err
+		return o, explainPermission(err, dir)
 	}
 	if _, err := fmt.Sscanf(string(b), originFormat, &o.ClusterID, &o.Implicit, &o.FencedBy); err != nil || !bytes.Equal(b, o.encode()) {
 		return Origin{}, &DamageError{

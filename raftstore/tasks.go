@@ -3,6 +3,7 @@ package raftstore
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"time"
@@ -58,7 +59,8 @@ func runEvery(ctx context.Context, period time.Duration, f func()) {
 	}
 }
 
-// watchDiskSpace measures the free space of the disk and the size of the log file.
+// watchDiskSpace measures the free space of the disk and the size of the log file. It stops
+// the node if that file is gone: writes to a deleted file succeed, but do not survive a restart.
 func (s *Store) watchDiskSpace(ctx context.Context) {
 	tick := time.NewTicker(s.cfg.idlePeriod(spaceCheckEvery))
 	defer tick.Stop()
@@ -68,6 +70,9 @@ func (s *Store) watchDiskSpace(ctx context.Context) {
 		}
 		if log, err := os.Stat(filepath.Join(s.cfg.Dir.path, logName)); err == nil {
 			s.metrics.logSize.Set(float64(log.Size()))
+		} else if errors.Is(err, os.ErrNotExist) {
+			s.disk.recordResult("check "+logName, fmt.Errorf("the data directory was deleted or moved while this node ran: "+
+				"move it back, or replace the node as after a lost disk: %w", err))
 		}
 		select {
 		case <-ctx.Done():
