@@ -146,8 +146,8 @@ func (r *refusal) problem() error {
 		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf("the mailbox of %q in namespace %q, or this cluster's room for messages, is full (--mailbox-messages, --mailbox-bytes, --mail-bytes)", r.id, r.ns))
 	case registry.OverQuota:
 		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
-			"namespace %q has used its quota: end leases or acknowledge mail, or raise namespace-leases or namespace-mail-bytes; "+
-				"if the namespace is new, bind a token to it or raise max-namespaces", r.ns))
+			"namespace %q is over a quota: if it is new, bind a token to it or raise max-namespaces; "+
+				"otherwise end leases or acknowledge mail, or raise namespace-leases or namespace-mail-bytes", r.ns))
 	case registry.BeyondEnd:
 		return invalid("up_to", "up_to: no message of that offset was sent to %q yet", r.id)
 	}

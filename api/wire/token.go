@@ -170,7 +170,7 @@ const (
 )
 
 // ErrMalformedToken is the error of ParseCredential. It never quotes the text.
-var ErrMalformedToken = errors.New("the token is cut off or mistyped: copy the whole line that rollcall token create printed")
+var ErrMalformedToken = errors.New("the token is cut off or mistyped: copy the whole line that rollcall token create printed, with no quotes or other text around it")
 
 var tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 

@@ -91,7 +91,7 @@ func (v *endpointReport) checkReady() finding {
 		return finding{verdictWarn, "ready", fmt.Sprintf("a proxy hides whether %s is ready: %v", v.node, v.unready), askNodes}
 	}
 	if v.unready != nil {
-		return finding{verdictFail, "ready", fmt.Sprintf("%s is not ready: %v", v.node, v.unready), "read its log; it becomes ready when it has caught up with a leader"}
+		return finding{verdictFail, "ready", fmt.Sprintf("%s is not ready: %v", v.node, v.unready), "read its log; it becomes ready when it has caught up with a leader and, if it replaces a voter, after rollcall cluster remove of that voter"}
 	}
 	return finding{verdictOK, "ready", v.node + " is ready", ""}
 }
@@ -162,9 +162,9 @@ func isVoter(n *wire.Node) bool { return n.Role == "leader" || n.Role == "voter"
 const recentContact = 10 * time.Second
 
 // isRunning reports whether a node runs: gossip sees it, Raft has heard from it just now, or
-// it has answered.
+// it has answered. Raft's last contact proves nothing once the node has announced its departure.
 func (e *examination) isRunning(n *wire.Node) bool {
-	return n.Gossip == "alive" || e.nodes[n.ID] != nil || n.LastContactMS > 0 && n.LastContactMS < recentContact.Milliseconds()
+	return n.Gossip == "alive" || e.nodes[n.ID] != nil || n.Gossip != "left" && n.LastContactMS > 0 && n.LastContactMS < recentContact.Milliseconds()
 }
 
 func (e *examination) checkQuorum(c *wire.Cluster) finding {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -34,6 +35,16 @@ func (e *examination) kill(i int) {
 	n := &e.reports[0].cluster.Nodes[i]
 	n.Gossip, n.LastContactMS = "dead", 60_000
 	delete(e.nodes, n.ID)
+}
+
+func TestDoctorCountsAVoterThatJustLeftAsDown(t *testing.T) {
+	e := healthyCluster()
+	e.kill(2)
+	c := e.reports[0].cluster
+	c.Nodes[2].Gossip, c.Nodes[2].LastContactMS = "left", 500
+	if got := fmt.Sprint(e.checkQuorum(c)); !strings.Contains(got, "2 of 3 voters") {
+		t.Error(got)
+	}
 }
 
 // TestDoctorAdvisesWhatCanBeDone: a node that runs must not be removed, and without a quorum

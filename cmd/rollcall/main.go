@@ -32,6 +32,14 @@ func runCommandLine(args []string, out, errOut io.Writer) int {
 	return reportError(errOut, stdout.withWriteError(root.ExecuteContext(ctx)))
 }
 
+// discardSignal keeps a signal from ending the process until restore is called. Unlike
+// signal.Ignore, it does not affect child processes.
+func discardSignal(s os.Signal) (restore func()) {
+	discarded := make(chan os.Signal, 1)
+	signal.Notify(discarded, s)
+	return func() { signal.Stop(discarded) }
+}
+
 func newRootCmd() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "rollcall",

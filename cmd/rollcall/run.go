@@ -81,6 +81,7 @@ func (c *runCommand) runHoldingLease(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return cannotRunError(err)
 	}
+	defer discardSignal(syscall.SIGPIPE)() // a log collector that exits must not end the command
 	c.errOut, c.binary, c.args = newImpatientWriter(cmd.ErrOrStderr()), binary, args
 	registration, err := c.sdkRegistration()
 	if err != nil {

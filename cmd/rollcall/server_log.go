@@ -5,7 +5,6 @@ import (
 	stdlog "log"
 	"log/slog"
 	"os"
-	"os/signal"
 	"syscall"
 	"time"
 
@@ -21,11 +20,9 @@ const logFlushTimeout = 2 * time.Second
 // runWithLog runs a command that hosts nodes, with a logger in s.node. No state of standard
 // output or standard error can block or kill the command, or keep it from exiting.
 func (s *nodeSettings) runWithLog(cmd *cobra.Command, newLogger func(io.Writer) (*slog.Logger, error), run func(*cobra.Command, *nodeSettings) error) error {
-	ignored := make(chan os.Signal, 1)
-	defer signal.Stop(ignored)
-	signal.Notify(ignored, syscall.SIGPIPE)
+	defer discardSignal(syscall.SIGPIPE)()
 	if cmd.Name() != "dev" || !isTerminal(cmd.ErrOrStderr()) { // rollcall dev ends with its terminal
-		signal.Notify(ignored, syscall.SIGHUP)
+		defer discardSignal(syscall.SIGHUP)()
 	}
 
 	stdout, stderr := logqueue.New(cmd.OutOrStdout()), logqueue.New(cmd.ErrOrStderr())

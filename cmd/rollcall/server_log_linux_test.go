@@ -169,3 +169,25 @@ func TestAuditRecordsIgnoreTheLogLevel(t *testing.T) {
 		t.Errorf("the log lacks the eviction:\n%s", &log)
 	}
 }
+
+func TestRunSurvivesAClosedStderr(t *testing.T) {
+	t.Parallel()
+	n := startLoggingNode(t, nil)
+	r, w := newPipe(t)
+	r.Close()
+	run := exec.Command("rollcall", "run", "--addr", n.endpoint, "--id", "web-1", "--", "echo", "done")
+	run.Stderr = w
+	if out, err := run.Output(); err != nil || string(out) != "done\n" {
+		t.Errorf("got %q, %v", out, err)
+	}
+	n.stop()
+}
+
+func TestSharesBeyondTheFileLimitGetAWarning(t *testing.T) {
+	for sessions, want := range map[string]bool{"100": false, "1000": true} {
+		const script = "ulimit -n 500 && rollcall server --check-config --node-id n1 --data-dir data --namespace-leases 50 --max-watches 100 --max-sessions $0"
+		if out, err := exec.Command("sh", "-c", script, sessions).CombinedOutput(); err != nil || strings.Contains(string(out), "raise ulimit") != want {
+			t.Errorf("%s sessions: %v\n%s", sessions, err, out)
+		}
+	}
+}

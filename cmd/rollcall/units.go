@@ -17,6 +17,7 @@ var (
 	errNotDuration = errors.New("want a duration with a unit, such as 500ms, 10s, 5m, 1h30m or 7d")
 	errNotSize     = errors.New("want a size such as 65536, 512KiB, 100MB or 4GiB")
 	errNotInteger  = errors.New("want a whole number without separators, such as 10000")
+	errNotPercent  = errors.New("want a whole percentage such as 25")
 	errNotNumber   = errors.New("want a number such as 2 or 0.5")
 )
 
@@ -34,9 +35,12 @@ func acceptUnits(cmd *cobra.Command) {
 				f.DefValue = "0" // the only zero that pflag omits from the help of a custom type
 			}
 		case "int", "int64", "uint16", "uint64":
-			if isSizeFlag(f.Name) {
+			switch {
+			case isSizeFlag(f.Name):
 				f.Value = &unitValue{f.Value, expandSize, errNotSize}
-			} else {
+			case f.Name == "tenant-share":
+				f.Value = &unitValue{f.Value, func(text string) string { return strings.TrimRight(text, " %") }, errNotPercent}
+			default:
 				f.Value = &unitValue{f.Value, strings.TrimSpace, errNotInteger}
 			}
 		case "float64":

@@ -91,7 +91,7 @@ func (r *clusterClient) watchChanges(ctx context.Context, errOut io.Writer, q cl
 		case err != nil:
 			return err
 		case change.Restarted:
-			fmt.Fprintln(errOut, "rollcall: the watch begins again with who is alive: the cluster no longer keeps the missed events, or was founded anew")
+			fmt.Fprintln(errOut, "rollcall: the watch begins again with who is alive: the cluster no longer keeps the missed events, was restored, or was founded anew")
 		}
 		if err := handle(&change); err != nil {
 			return err

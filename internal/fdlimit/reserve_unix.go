@@ -34,3 +34,9 @@ func checkReserve(l net.Listener) (exhausted error) {
 	})
 	return exhausted
 }
+
+// IsBelow reports whether the process may open fewer than n files.
+func IsBelow(n int) bool {
+	var limit syscall.Rlimit
+	return syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) == nil && limit.Cur < uint64(n)
+}

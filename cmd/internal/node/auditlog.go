@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -43,6 +45,19 @@ func openAuditLog(c *Config) (auditLog, error) {
 		a.logger = slog.New(auditHandler{c.Logger.Handler(), a.queue}).With("part", "audit")
 	}
 	return a, nil
+}
+
+// checkAuditPath finds a wrong path without creating the file. The data directory need not
+// exist yet, because the node creates it first.
+func (c *Config) checkAuditPath() error {
+	path := c.Security.AuditLog
+	if info, err := os.Stat(path); err == nil {
+		return requiref(!info.IsDir(), "audit-log %s is a directory: name a file", path)
+	}
+	dir := filepath.Dir(path)
+	_, err := os.Stat(dir)
+	created := strings.HasPrefix(filepath.Clean(c.DataDir)+string(filepath.Separator), dir+string(filepath.Separator))
+	return requiref(created || !errors.Is(err, os.ErrNotExist), "audit-log %s: create the directory %s", path, dir)
 }
 
 // openLogs opens the audit log, and exports how many records each log has dropped.

@@ -235,7 +235,7 @@ func CheckConfig(c Config) error {
 	if err == nil {
 		_, err = c.loadCredentials()
 	}
-	return errors.Join(append(c.unusableEntries(), err)...)
+	return errors.Join(append(c.unusableEntries(), c.checkAuditPath(), err)...)
 }
 
 func (c *Config) validate() error {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/fdlimit"
 )
 
 var (
@@ -91,6 +92,9 @@ func (c *Config) warnOfLikelyMistakes() {
 		if port := portOf(entry); port != "" && port != portOf(c.GossipAddr) && (port == portOf(c.HTTPAddr) || port == portOf(c.RaftAddr)) {
 			c.Logger.Warn("--join needs the gossip port of the other node, and this looks like its HTTP or Raft port", "join", entry)
 		}
+	}
+	if need := c.MaxSessions + c.MaxWatches; c.Quotas != (Quotas{}) && fdlimit.IsBelow(need) {
+		c.Logger.Warn("one tenant can use up the file descriptors within its share: raise ulimit -n, or lower --max-sessions and --max-watches", "needed", need)
 	}
 	if placeholder.MatchString(c.DataDir) {
 		c.Logger.Warn("rollcall expands no variables or templates, so the data directory has exactly this name", "data-dir", c.DataDir)

@@ -116,7 +116,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		}
 	}()
 	for _, open := range []func() error{
-		n.openLogs, n.openHTTP, n.openDir, n.openFence, n.rememberSecured, n.openPeerPort, n.openGossip, n.openHub, n.openStore,
+		n.openHTTP, n.openDir, n.openLogs, n.openFence, n.rememberSecured, n.openPeerPort, n.openGossip, n.openHub, n.openStore,
 		n.openMembers, n.openAPI, n.openDNS, n.openConsul,
 	} {
 		if err := open(); err != nil {

@@ -57,7 +57,7 @@ func TestQuotasHoldOnEveryNodeAndAfterAFailover(t *testing.T) {
 
 func TestTheAuditLogGoesOnAfterItsFileWasRenamed(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		path := filepath.Join(c.dir, "audit.log")
+		path := filepath.Join(c.dataDir("n1"), "audit.log") // the node has yet to create the directory
 		r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, Security: Security{AuditLog: path}})
 		c.awaitReady()
 		for _, id := range []string{"web-1", "web-2"} {
