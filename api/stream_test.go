@@ -270,6 +270,9 @@ func memoryInUse() int64 {
 // TestIdleStreamsAreSmall checks the memory of an idle stream, which keeps nothing of
 // its request. The measurement includes the client's end, a bare connection.
 func TestIdleStreamsAreSmall(t *testing.T) {
+	if raceDetector {
+		t.Skip("the race detector doubles the stacks of the two goroutines")
+	}
 	const streams, most = 400, 12 << 10
 	_, c := newServer(t)
 	c.register("a", "")

@@ -64,7 +64,7 @@ func TestNodesWithoutTheSecretAreRefused(t *testing.T) {
 	}
 	checkApartAndKill("with another secret")
 
-	p.token, p.env = "", nil
+	p.token, p.env = "", []string{"ROLLCALL_ALLOW_NO_SECRET=true"}
 	p.start()
 	outsider.awaitWarning(t, "a peer .*this node has no secret")
 	outsider.awaitWarning(t, "gossip.*this node has no secret")
