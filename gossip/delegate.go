@@ -105,12 +105,10 @@ var goodbyePrefix = []byte("bye ")
 // or not at all.
 func (g *Gossip) sendGoodbyes() {
 	message := append(goodbyePrefix[:len(goodbyePrefix):len(goodbyePrefix)], g.name...)
-	for _, n := range g.list.Members() {
-		if n.Name == g.name {
-			continue
-		}
-		if err := g.list.SendBestEffort(n, message); err != nil {
-			g.config.Logger.Warn("cannot tell a member that this node is leaving", "member", n.Name, "error", err)
+	// Memberlist.Members would return nodes that memberlist keeps writing to.
+	for name, addr := range g.table.liveAddrs() {
+		if err := g.list.SendToAddress(memberlist.Address{Addr: addr, Name: name}, message); err != nil {
+			g.config.Logger.Warn("cannot tell a member that this node is leaving", "member", name, "error", err)
 		}
 	}
 }

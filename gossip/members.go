@@ -308,3 +308,16 @@ func (g *Gossip) warnConflict(c Conflict) {
 	}
 	g.config.Logger.Error("several live processes have the same node id; "+remedy, "name", c.Node, "addrs", c.Addrs)
 }
+
+// liveAddrs returns the gossip addresses of the other live processes, by memberlist name.
+func (t *processTable) liveAddrs() map[string]string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	addrs := make(map[string]string)
+	for name, p := range t.processes {
+		if p.Live() {
+			addrs[name] = p.GossipAddr
+		}
+	}
+	return addrs
+}
