@@ -73,7 +73,7 @@ func TestNodesWithoutTheSecretAreRefused(t *testing.T) {
 	checkApartAndKill("in plain text")
 
 	// The same CA signs this node's certificate, which names another cluster.
-	foreign := newProcess(t, p.id, "--secret-file", ours.path)
+	foreign := newProcess(t, p.id, "--secret-file", ours.path, "--bootstrap-expect", "1") // an implicit one would be fenced
 	cluster{foreign}.useSecret(t, ours)
 	foreign.start()
 	cluster{foreign}.awaitReady(t, patience)
