@@ -39,7 +39,7 @@ var unitCosts = []unitCost{
 	{"lease_image", 172, "B", "a lease in state.db"},
 	{"lease_memory", 412, "B", "a lease in memory"},
 	{"session_memory", 15_800, "B", "an idle session, or HTTP connection, in memory"},
-	{"watch_memory", 9_600, "B", "an idle watch in memory"},
+	{"watch_memory", 17_400, "B", "an idle watch in memory"},
 	{"connections", 20_000, "", "sessions, or watches, that a node takes at most"},
 }
 
