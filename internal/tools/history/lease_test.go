@@ -183,6 +183,19 @@ func TestIdempotencyKeys(t *testing.T) {
 			advanceTime(ttl)
 			s.answerEnded(s.Grant(0, "a", keyed), newCertificate(5, 1, "replaced"))
 		}, ""},
+		{"two lost responses whose epochs only end records name", func(s *script) {
+			other := Terms{TTL: ttl, Key: "other"}
+			s.Grant(0, "a", keyed)
+			s.Grant(1, "a", other)
+			advanceTime(ttl)
+			s.answerEnded(s.Grant(0, "a", keyed), newCertificate(5, 0, "replaced"))
+			s.answerEnded(s.Grant(1, "a", other), newCertificate(6, 0, "expired"))
+		}, ""},
+		{"a lost response, replaced by no grant", func(s *script) {
+			s.Grant(0, "a", keyed)
+			advanceTime(ttl)
+			s.answerEnded(s.Grant(0, "a", keyed), newCertificate(5, 0, "replaced"))
+		}, "replaced"},
 		{"another epoch", func(s *script) {
 			s.answerGrant(s.Grant(0, "a", keyed), 5, 0)
 			s.answerGrant(s.Grant(0, "a", keyed), 6, 5)

@@ -171,8 +171,12 @@ func (p *Op) showsMessage(id string) bool {
 func nameOpenGrants(ops []*Op) {
 	epochs := make(map[string]uint64)
 	for _, o := range ops {
-		if o.kind == grant && o.verdict == decided && o.answer.code == "" {
+		switch {
+		case o.kind != grant || o.verdict != decided:
+		case o.answer.code == "":
 			epochs[o.terms.Key] = o.answer.epoch
+		case o.answer.code == wire.CodeLeaseEnded && o.answer.certificate != nil:
+			epochs[o.terms.Key] = o.answer.certificate.epoch
 		}
 	}
 	for _, o := range ops {
