@@ -40,7 +40,7 @@ type Uncommitted struct {
 // Slow commits only delay expiry: a lease waits for every request that the leader accepted
 // before the lease was due. Its renewal may be queued on a follower behind such a request,
 // where the leader cannot see it. That wait is too short for a follower with a backlog, so
-// every slow commit is a stall while there is one.
+// slow commits are one continuous stall while there is one.
 func (r *Replica) ObserveCommits(mono time.Duration, u Uncommitted) (stalled bool) {
 	c := &r.deadlines.commits
 	if !(planted && r.faults.SlowCommitsStall) {
@@ -49,7 +49,10 @@ func (r *Replica) ObserveCommits(mono time.Duration, u Uncommitted) (stalled boo
 	if !(planted && r.faults.NoCommitDelay) {
 		c.observeWait(max(u.Oldest, u.InFlight))
 	}
-	stalled = u.Refusing || u.InFlight >= c.stallAfter() || u.Backlog && u.InFlight >= StallAfter
+	if u.InFlight >= StallAfter {
+		c.slowUntil = mono + 2*StallAfter
+	}
+	stalled = u.Refusing || u.InFlight >= c.stallAfter() || u.Backlog && mono < c.slowUntil
 	r.Obstruct(mono, stalled)
 	return stalled
 }
@@ -98,6 +101,7 @@ type slowCommits struct {
 	inFlight    time.Duration    // Uncommitted.InFlight at the last tick
 	slowest     [2]time.Duration // of the finished commits, in this window and the previous one
 	windowStart time.Duration
+	slowUntil   time.Duration             // bridges the time in which the next commit has yet to prove slow
 	waits       [delayTicks]time.Duration // age of the oldest request at the last ticks, newest first
 }
 

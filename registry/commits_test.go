@@ -64,3 +64,19 @@ func TestProtectionWaitsForASlowCommit(t *testing.T) {
 	f.tickingBench.runFor(4 * time.Second)
 	f.runUntilDue(3 * time.Second) // the decision was lost
 }
+
+func TestBacklogStallsFromOneSlowCommitToTheNext(t *testing.T) {
+	const commit, slowFor = time.Second, 5 * time.Second
+	r := NewReplica("n1")
+	for now := time.Duration(0); now < 2*slowFor; now += 20 * time.Millisecond {
+		u := Uncommitted{Backlog: true}
+		if now < slowFor {
+			u.InFlight = now % commit
+		}
+		r.Tick(now)
+		stalled := r.ObserveCommits(now, u)
+		if !stalled && now >= StallAfter && now < slowFor || stalled && now > slowFor+commit {
+			t.Fatalf("at %v: stalled %v", now, stalled)
+		}
+	}
+}
