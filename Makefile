@@ -52,7 +52,7 @@ test: ## every test that needs nothing but Go
 
 .PHONY: race
 race: ## the same under the race detector; RACED= are the packages
-	TMPDIR=$(SCRATCH) CGO_ENABLED=1 $(GO) test -race $(RACED)
+	TMPDIR=$(SCRATCH) CGO_ENABLED=1 $(GO) test -race -vet=off $(RACED)
 
 .PHONY: flakes
 flakes: ## repeat the tests, shuffled and beside busy loops: ROUNDS (5), BUSY (one per CPU), TESTS (./...; also flags of go test)
@@ -124,7 +124,7 @@ virtual: ## whole nodes under faults for HOURS of virtual time; what clients wer
 	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test $(HOURS)
 
 .PHONY: fuzz
-fuzz: ## every fuzz target for FUZZTIME, FUZZJOBS packages at once
+fuzz: ## every fuzz target for FUZZTIME, FUZZJOBS packages at once; FUZZDEPS=no collects no coverage in dependencies
 	@grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n 1 dirname | sort -u | \
 		TMPDIR=$(SCRATCH) GO='$(GO)' xargs -P $(FUZZJOBS) -I PACKAGE .ci/fuzz PACKAGE $(FUZZTIME)
 
