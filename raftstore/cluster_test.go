@@ -383,6 +383,32 @@ func TestAFailedTransferLeavesALeaderThatWrites(t *testing.T) {
 	})
 }
 
+// TestTransferFollowsAFailedOne: Raft reports a timeout while its request to the frozen
+// voter is still open, and refuses other transfers until then.
+func TestTransferFollowsAFailedOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, "n1", "n2", "n3")
+		c.same()
+		leader, frozen := c.leader(), c.follower()
+		_, late := raft.NewInmemTransport("")
+		leader.transport.Connect(frozen.transport.LocalAddr(), late)
+		go func() {
+			for {
+				select {
+				case rpc := <-late.Consumer():
+					time.AfterFunc(ElectionTimeout(1.5), func() { rpc.Respond(nil, os.ErrDeadlineExceeded) })
+				case <-t.Context().Done():
+					return
+				}
+			}
+		}()
+		if err := leader.Transfer(frozen.id); err == nil {
+			t.Fatal("a frozen voter took over")
+		}
+		must(t, leader.Transfer(c.other(leader, frozen).id))
+	})
+}
+
 // TestNoQuorumIsIndeterminate: the result of an entry is ErrIndeterminate if its leader
 // was disconnected.
 func TestNoQuorumIsIndeterminate(t *testing.T) {

@@ -85,8 +85,7 @@ func (s *Store) Transfer(to string) error {
 	if !s.askedToLead.add(to, s.Term()) {
 		return fmt.Errorf("transfer leadership to %s: %w", to, ErrAsked)
 	}
-	f := s.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(servers[i].Addr))
-	err = s.awaitFuture("transfer leadership to "+to, f)
+	err = s.transferTo(servers[i])
 	switch {
 	case err == nil:
 	case wasNeverStarted(err):
@@ -95,6 +94,22 @@ func (s *Store) Transfer(to string) error {
 		s.askedToLead.add(to, s.Term()) // if an election came in between, Raft may have asked in the later term
 	}
 	return err
+}
+
+// transferTo starts a transfer as soon as Raft has finished the previous one. Raft
+// reports the result of a transfer first, and refuses the next one until its request to
+// the voter has returned.
+func (s *Store) transferTo(to Server) error {
+	timeout := ElectionTimeout(s.cfg.Multiplier)
+	deadline := time.Now().Add(2 * timeout) // Raft waits this long for one transfer
+	for {
+		f := s.raft.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.Addr))
+		err := s.awaitFuture("transfer leadership to "+to.ID, f)
+		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || time.Now().After(deadline) {
+			return err
+		}
+		time.Sleep(timeout / 30)
+	}
 }
 
 // askedServers holds the servers that were asked to take over in one term.
