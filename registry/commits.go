@@ -67,9 +67,11 @@ func (r *Replica) ExpiryStatus(mono time.Duration) (suspended bool, delay time.D
 // noteRetries postpones the expiry of leases whose renewals an entry repeats, if commits are
 // so slow that requests time out. A holder that gets no acknowledgement retries the same
 // seq, which renews nothing, but the holder is not silent and the fault is the cluster's.
+// Its next retry waits on a follower and again on the leader, so the lease gets the delay twice.
 func (r *Replica) noteRetries(e *Entry, out *Outcome) {
 	d := r.deadlines
-	if d.commits.delay() < timeoutDelayMS {
+	delay := d.commits.delay()
+	if delay < timeoutDelayMS {
 		return
 	}
 	for i, result := range out.Results {
@@ -79,7 +81,7 @@ func (r *Replica) noteRetries(e *Entry, out *Outcome) {
 			}
 			if slot, alive := r.findEpoch(renewedEpoch(e.Commands[i], j)); alive {
 				_, _, ttl := d.leases(slot)
-				d.scheduleCheck(slot, d.present+LeaseTime(ttl))
+				d.scheduleCheck(slot, d.present+LeaseTime(ttl)+2*delay)
 			}
 		}
 	}

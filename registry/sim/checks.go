@@ -47,6 +47,7 @@ type lease struct {
 	committed time.Duration
 	applied   [replicas]moment
 	retried   [replicas]moment                     // when a leader last applied a duplicate while requests could time out
+	retryWait [replicas]time.Duration              // how long that leader waits beyond the TTL for the next retry
 	taken     [replicas]struct{ term, seq uint64 } // last renewal in the collector of each leader
 	waited    time.Duration                        // when the judge last saw a waiting renewal of it
 }
@@ -158,7 +159,7 @@ func (g *oracle) noteDeadlines(n *node, e *entry, out *registry.Outcome) {
 			l.applied[n.id] = now
 		case b.Code == registry.Duplicate:
 			if _, delay := n.replica.ExpiryStatus(n.monotonic()); delay >= 900*time.Millisecond {
-				l.retried[n.id] = now
+				l.retried[n.id], l.retryWait[n.id] = now, 2*delay
 			}
 		}
 	})
@@ -383,7 +384,7 @@ func (g *oracle) latestEnd(s *node, l *lease) time.Duration {
 		min(over+onSlowestClock(l.ttl/2)+beliefDelay, max(graces, over+recoveryTime)),
 	)
 	if retried := l.retried[s.id]; retried.at > 0 {
-		b = max(b, listened(retried, l.ttl))
+		b = max(b, listened(retried, l.ttl+l.retryWait[s.id]))
 	}
 	if l.waited > 0 {
 		b = max(b, l.waited+onSlowestClock(l.ttl/2))

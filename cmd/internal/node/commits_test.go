@@ -115,20 +115,46 @@ func TestSlowCommitsExpireOnlySilentLeases(t *testing.T) {
 	}
 }
 
+// The holders follow docs/concepts.md: they repeat a heartbeat until it is acknowledged.
 func TestHolderThatRetriesOneSeqOutlivesSlowCommits(t *testing.T) {
-	runInBubble(t, func(c *cluster) {
-		const ttl = 10 * time.Second
-		c.startThreeNodes()
-		r := c.anyFollower()
-		g := c.grantLease(r, "a", ttl)
-		c.delayWrites(1500 * time.Millisecond)
-		for range 12 {
-			c.mustRequest(r, "POST", "/v1/leases/a/heartbeat", wire.Heartbeat{Epoch: g.Epoch, Seq: 1}, 503)
+	for _, write := range []time.Duration{450, 600, 1000, 1500} {
+		write *= time.Millisecond
+		t.Run(write.String(), func(t *testing.T) {
+			runInBubble(t, func(c *cluster) {
+				c.startThreeNodes()
+				var holders sync.WaitGroup
+				slowUntil := time.Now().Add(30 * time.Second)
+				for _, ttl := range []time.Duration{time.Second, 3 * time.Second, 10 * time.Second} {
+					for _, name := range c.nodeNames() {
+						r := c.nodes[name]
+						g := c.grantLease(r, fmt.Sprint(name, "-", ttl), ttl)
+						holders.Go(func() { c.renewWithRetries(r, g, ttl, slowUntil.Add(5*time.Second)) })
+					}
+				}
+				c.delayWrites(write)
+				sleep(time.Until(slowUntil))
+				c.delayWrites(0)
+				holders.Wait()
+			})
+		})
+	}
+}
+
+// renewWithRetries renews a lease every T/3, and repeats a failed heartbeat after T/4.
+func (c *cluster) renewWithRetries(r *runningNode, g wire.Grant, ttl time.Duration, until time.Time) {
+	for seq := uint64(1); time.Now().Before(until); {
+		next := time.Now().Add(ttl / 3)
+		switch a, err := c.sendRequest(r, "POST", "/v1/leases/"+g.ID+"/heartbeat", wire.Heartbeat{Epoch: g.Epoch, Seq: seq}); {
+		case err != nil || a.status == 503:
 			sleep(ttl / 4)
+		case a.status == 200:
+			seq++
+			sleep(time.Until(next))
+		default:
+			c.t.Errorf("%s, seq %d: %d %s", g.ID, seq, a.status, a.body)
+			return
 		}
-		c.delayWrites(0)
-		c.renewLease(r, "a", g.Epoch, 2)
-	})
+	}
 }
 
 // Repeated decisions must not use up the 200 expiries that fit into an entry.
