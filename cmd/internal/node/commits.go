@@ -11,6 +11,7 @@ import (
 
 const (
 	askBacklog         = "backlog" // the request by which a follower reports a backlog of renewals
+	backlogRules       = 3         // nodes that know this rules level send such reports
 	backlogReportEvery = 250 * time.Millisecond
 	backlogReportLife  = 4 * backlogReportEvery
 	suspensionLogAfter = 5 * time.Second
@@ -23,8 +24,18 @@ func (n *Node) uncommitted() registry.Uncommitted {
 		InFlight: max(n.collector.OldestInFlight(), n.store.DiskWait()),
 		Oldest:   n.collector.OldestRequest(),
 		Refusing: n.collector.Refusing(),
-		Backlog:  n.followers.haveBacklog(),
+		Backlog:  n.followers.haveBacklog() || n.mayHideRenewals(),
 	}
+}
+
+// mayHideRenewals reports whether a node runs a release that drops renewals when their
+// requests time out and reports no backlog. The leader must assume that it has one.
+func (n *Node) mayHideRenewals() bool {
+	if n.store.Rules() >= backlogRules {
+		return false
+	}
+	_, blockers := n.allowedRules()
+	return len(blockers.Outdated) > 0
 }
 
 // reportBacklog tells the leader whenever this follower has a backlog of renewals, until
