@@ -35,7 +35,7 @@ func newHealthcheckCmd() *cobra.Command {
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error { return unhealthyError(applyFlags(cmd, args)) }
 	f := cmd.Flags()
 	f.BoolVar(&c.ready, "ready", false, "ask /readyz: the node knows a leader and has caught up (the default)")
-	f.BoolVar(&c.live, "live", false, "ask /healthz: the node's process answers")
+	f.BoolVar(&c.live, "live", false, "ask /healthz: the node responds and its Raft loop is not stuck")
 	c.timeout = 2 * time.Second
 	f.Lookup("timeout").DefValue = c.timeout.String()
 	return cmd
