@@ -74,7 +74,7 @@ func (b *Backup) Close() error { return b.file.Close() }
 // working meanwhile, and a slow reader of the copy delays nothing. The error is
 // ErrNoRoom, or another one after which the caller may try again.
 func (s *Store) Backup() (*Backup, error) {
-	if err := checkRoom(s.cfg.Dir.path, s.image.size.Load()); err != nil {
+	if err := s.checkRoom(s.image.size.Load()); err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
 	snapshot, err := s.machine.snapshot(&imageReader{backup: true})
@@ -224,9 +224,9 @@ func removeSpools(dir string) error {
 }
 
 // checkRoom returns ErrNoRoom if less than 5 % of the disk would stay free after
-// writing so many bytes to dir.
-func checkRoom(dir string, bytes uint64) error {
-	free, size, err := freeSpace(dir)
+// writing so many bytes to the data directory.
+func (s *Store) checkRoom(bytes uint64) error {
+	free, size, err := s.cfg.FreeSpace()
 	if err == nil && free < bytes+size/diskFullBelow {
 		return fmt.Errorf("%w: %d bytes are needed and %d are free, and 5 %% of the disk must stay free", ErrNoRoom, bytes, free)
 	}

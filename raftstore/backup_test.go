@@ -46,6 +46,29 @@ func spools(t testing.TB, dir string) int {
 	return len(names)
 }
 
+func TestOnlyAKnownLackOfSpaceRefusesBackups(t *testing.T) {
+	stream, _ := backupOf(t, openSingle(t, t.TempDir()))
+	for _, tt := range []struct{ unknown, want error }{{errors.ErrUnsupported, nil}, {nil, ErrNoRoom}} {
+		s := openSingle(t, t.TempDir(), func(c *Config) {
+			c.FreeSpace = func() (free, size uint64, err error) { return 1, 1, tt.unknown }
+		})
+		b, err := s.Backup()
+		if err == nil {
+			err = b.Close()
+		}
+		if !errors.Is(err, tt.want) {
+			t.Errorf("Backup returned %v, want %v", err, tt.want)
+		}
+		u, err := s.Upload(bytes.NewReader(stream))
+		if err == nil {
+			err = u.Close()
+		}
+		if !errors.Is(err, tt.want) {
+			t.Errorf("Upload returned %v, want %v", err, tt.want)
+		}
+	}
+}
+
 // TestABackupBecomesTheStateOfAll restores a backup. Four kinds of nodes must have its
 // state: those that were there, one that was away and catches up by the log, one that
 // starts again, and one that joins later.

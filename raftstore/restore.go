@@ -126,7 +126,7 @@ func (s *Store) Upload(r io.Reader) (*Upload, error) {
 		return nil, fmt.Errorf("receive backup: %w", err)
 	}
 	u := &Upload{file: f}
-	err = u.receive(r, s.cfg.Dir.path)
+	err = u.receive(r, s.checkRoom)
 	if err == nil && u.Info.Rules > s.machine.rules.Load() {
 		err = fmt.Errorf("%w: it was made by a newer version of rollcall than some nodes of this cluster run; upgrade them first", ErrBackup)
 	}
@@ -138,9 +138,9 @@ func (s *Store) Upload(r io.Reader) (*Upload, error) {
 
 // receive copies the backup to the file and verifies it. It also checks that the disk
 // has room for the restore.
-func (u *Upload) receive(r io.Reader, dir string) error {
+func (u *Upload) receive(r io.Reader, checkRoom func(bytes uint64) error) error {
 	sum := crc32.New(castagnoli)
-	size, err := copyWithRoom(io.MultiWriter(u.file, sum), r, dir)
+	size, err := copyWithRoom(io.MultiWriter(u.file, sum), r, checkRoom)
 	if err != nil {
 		return err
 	}
@@ -148,15 +148,15 @@ func (u *Upload) receive(r io.Reader, dir string) error {
 	if u.Info, err = CheckBackup(u.file, size); err != nil {
 		return err
 	}
-	return checkRoom(dir, roomFactor*uint64(size))
+	return checkRoom(roomFactor*uint64(size))
 }
 
 // copyWithRoom copies a stream of at most MaxBackup bytes. It stops with ErrNoRoom when
 // the disk has too little free space.
-func copyWithRoom(w io.Writer, r io.Reader, dir string) (size int64, err error) {
+func copyWithRoom(w io.Writer, r io.Reader, checkRoom func(bytes uint64) error) (size int64, err error) {
 	const step = 8 << 20
 	for {
-		if err := checkRoom(dir, step); err != nil {
+		if err := checkRoom(step); err != nil {
 			return size, err
 		}
 		n, err := io.CopyN(w, r, step)

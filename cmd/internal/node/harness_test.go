@@ -59,9 +59,9 @@ type runningNode struct {
 // diskSpace returns the free space that the node sees.
 func (r *runningNode) diskSpace() (free, size uint64, err error) {
 	if r.diskNearlyFull.Load() {
-		return 4, 100, nil
+		return 4 << 30, 100 << 30, nil
 	}
-	return 50, 100, nil
+	return 50 << 30, 100 << 30, nil
 }
 
 // runInBubble runs f with an empty cluster in virtual time, and stops all nodes after it.
