@@ -28,11 +28,17 @@ func (s *Server) recordRedelivery(ctx context.Context, box registry.Identity, me
 	_, _ = s.node.Do(ctx, cmd, queued)
 }
 
+// goSDKUserAgent is the User-Agent of every release of package clientsdk.
+const goSDKUserAgent = "rollcall-go"
+
 // recordRedelivery is Server.recordRedelivery for messages that are about to be pushed. It waits
 // only until the command is queued ahead of the client's ack, because the writer also sends the
 // responses to heartbeats.
+//
+// A push to the Go SDK does not count. The SDK discards it unless an inbox runs, and an inbox
+// acknowledges by id, so a program that uses up_to has not seen it.
 func (w *writer) recordRedelivery(box registry.Identity, messages []registry.Message) {
-	if len(messages) == 0 {
+	if len(messages) == 0 || w.isGoSDK {
 		return
 	}
 	queued := make(chan struct{})

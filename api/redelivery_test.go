@@ -1,11 +1,13 @@
 package api_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -51,4 +53,51 @@ func TestInspectingAMailboxIsNoRedelivery(t *testing.T) {
 			t.Error("the message was spared after its redelivery")
 		}
 	})
+}
+
+func TestPushThatTheSDKDiscardsIsNoRedelivery(t *testing.T) {
+	n, c := newServer(t)
+	n.do(&registry.SetRules{Level: registry.RedeliveryRules})
+	sdk, err := clientsdk.New(clientsdk.Config{Endpoints: []string{c.base}, Session: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer sdk.Close()
+	ctx := t.Context()
+	if _, err := sdk.Register(ctx, clientsdk.Registration{ID: "a", TTL: time.Minute}); err != nil {
+		t.Fatal(err)
+	}
+	sent := into[wire.Sent](c.do("POST", "/v1/mailboxes/a/messages", `{"body":1}`).is(201))
+	awaitPushes := func(count string) {
+		for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(5 * time.Millisecond) {
+			if strings.Contains(string(c.do("GET", "/metrics", "").body), "\nrollcall_session_messages_total "+count+"\n") {
+				return
+			}
+			if time.Now().After(deadline) {
+				t.Fatalf("no push number %s", count)
+			}
+		}
+	}
+	ack := func() int {
+		done, err := sdk.Ack(ctx, "a", wire.Ack{UpTo: sent.Offset})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return done.Acked
+	}
+	awaitPushes("1")
+	if _, err := sdk.Nack(ctx, "a", wire.Nack{IDs: []string{sent.ID}}); err != nil {
+		t.Fatal(err)
+	}
+	n.pass(time.Second)
+	awaitPushes("2")
+	if ack()+ack() != 0 { // the first may overtake the push, the second cannot
+		t.Fatal("the message ended although the program has not seen it again")
+	}
+	if _, err := sdk.Messages(ctx, "a", clientsdk.MessagesQuery{}); err != nil {
+		t.Fatal(err)
+	}
+	if ack() != 1 {
+		t.Error("the message was spared after its redelivery")
+	}
 }

@@ -36,6 +36,7 @@ type session struct {
 	conn      net.Conn
 	format    *frameFormat // the encoding that the subprotocol names
 	requestID string       // X-Request-Id of the handshake, for the log
+	isGoSDK   bool         // see recordRedelivery
 
 	caller       caller // the reader may set its token, before any request begins
 	hadFrame     bool   // only the reader uses it
@@ -286,7 +287,9 @@ func (s *Server) openSession(r *request, protocol string) error {
 	if protocol == wire.SessionCBOR {
 		format = cborFrames
 	}
-	s.startSession(newSession(s, ws, format, strings.Clone(r.header.Get(wire.HeaderRequestID)), r.auditedCaller()))
+	c := newSession(s, ws, format, strings.Clone(r.header.Get(wire.HeaderRequestID)), r.auditedCaller())
+	c.isGoSDK = r.http.UserAgent() == goSDKUserAgent
+	s.startSession(c)
 	return nil
 }
 
