@@ -65,7 +65,7 @@ func (s *Server) getMessages(ctx context.Context, r *request) (answer, error) {
 		}
 		if len(letters) == len(page.Messages) {
 			if r.http.Method != http.MethodHead {
-				s.recordRedelivery(ctx, q.box, page.Messages, func() {})
+				s.recordRedelivery(ctx, r.caller, q.box, page.Messages, func() {})
 			}
 			body := mailPage{Messages: letters, Next: page.Next, Gap: showGap(page.Gap), Restarted: q.restarted}
 			return answer{status: http.StatusOK, body: body}, nil

@@ -14,7 +14,7 @@ import (
 //
 // Reads work without a quorum, so a failure is ignored: up_to keeps sparing the messages, and
 // their next delivery tries again.
-func (s *Server) recordRedelivery(ctx context.Context, box registry.Identity, messages []registry.Message, queued func()) {
+func (s *Server) recordRedelivery(ctx context.Context, who caller, box registry.Identity, messages []registry.Message, queued func()) {
 	if !slices.ContainsFunc(messages, func(m registry.Message) bool { return m.Attempts > 0 }) {
 		return
 	}
@@ -23,6 +23,11 @@ func (s *Server) recordRedelivery(ctx context.Context, box registry.Identity, me
 	if cmd == nil || s.node.Status().Leader == "" {
 		return
 	}
+	tenant, cost := who.tenant(), writeCost(0) // every reader of the mailbox proposes the same command
+	if s.shares.Acquire(tenant, writePool, cost) != nil {
+		return
+	}
+	defer s.shares.Release(tenant, writePool, cost)
 	ctx, cancel := context.WithTimeout(ctx, writeWithin)
 	defer cancel()
 	_, _ = s.node.Do(ctx, cmd, queued)
@@ -46,7 +51,7 @@ func (w *writer) recordRedelivery(box registry.Identity, messages []registry.Mes
 		resume := sync.OnceFunc(func() { close(queued) })
 		defer resume()
 		defer w.server.logPanic("recording a redelivery")
-		w.server.recordRedelivery(context.Background(), box, messages, resume)
+		w.server.recordRedelivery(context.Background(), w.caller, box, messages, resume)
 	})
 	<-queued
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -164,6 +165,41 @@ func TestWaitingRequestsFillOnlyTheirTenantsShare(t *testing.T) {
 			g.do(method, path, "", showing(token)).is(503)
 		})
 	}
+}
+
+// countingNode is a stalledNode that counts the commands in flight.
+type countingNode struct {
+	stalledNode
+	waiting *atomic.Int32
+}
+
+func (n countingNode) Do(ctx context.Context, c registry.Command, queued func()) (registry.Result, error) {
+	n.waiting.Add(1)
+	defer n.waiting.Add(-1)
+	return n.stalledNode.Do(ctx, c, queued)
+}
+
+func TestRedeliveriesFillOnlyTheirTenantsShare(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, waiting := &guardedServer{node: newNode()}, new(atomic.Int32)
+		g.node.do(&registry.SetRules{Level: registry.RedeliveryRules})
+		_, g.client = servePipes(t, api.Config{
+			Node: countingNode{stalledNode{g.node}, waiting}, Limits: api.Limits{TenantShare: 1}, Access: api.AccessConfig{Mode: api.AccessRequired},
+		})
+		id := registry.MessageID{1}
+		g.node.do(&registry.Send{NS: wire.DefaultNS, ID: "a", Message: id, TTL: 60_000, Body: registry.Body{Data: []byte("1")}})
+		g.node.do(&registry.Nack{NS: wire.DefaultNS, ID: "a", Messages: []registry.MessageID{id}})
+		g.node.pass(time.Second)
+		token := g.addTenant()
+		for range 100 {
+			g.holdRequest(token, "GET /v1/mailboxes/a/messages", 0)
+		}
+		if n := waiting.Load(); n != 40 {
+			t.Errorf("%d commands are in flight, want the share of 40", n)
+		}
+		time.Sleep(2 * time.Second)
+		g.do("PUT", "/v1/leases/a", "", showing(token)).is(503) // admitted, and timed out
+	})
 }
 
 func TestClosedStreamReleasesItsQuotaAtOnce(t *testing.T) {
