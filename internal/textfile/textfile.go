@@ -42,7 +42,12 @@ var normalizer = strings.NewReplacer(string(byteOrderMark), "", "\r\n", "\n", "\
 // Normalize is Decode for files that rollcall parses. It also turns all line endings into
 // line feeds, and removes the byte order marks that concatenated files have in the middle.
 func Normalize(content []byte) []byte {
-	return []byte(normalizer.Replace(string(Decode(content))))
+	text := Decode(content)
+	// A tool that takes a UTF-16 file for bytes ends it with a line feed of one byte.
+	if cut, ok := bytes.CutSuffix(content, []byte("\n")); ok && !utf8.Valid(text) && utf8.Valid(Decode(cut)) {
+		text = append(Decode(cut), '\n')
+	}
+	return []byte(normalizer.Replace(string(text)))
 }
 
 // Decode converts UTF-16 to UTF-8 and removes a leading byte order mark. It returns content

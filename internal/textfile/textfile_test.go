@@ -37,6 +37,14 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
+func TestUTF16MayEndInALineFeedOfOneByte(t *testing.T) {
+	for _, order := range []binary.AppendByteOrder{binary.LittleEndian, binary.BigEndian} {
+		if got := Normalize(append(encodeUTF16("\ufeffsecret", order), '\n')); string(got) != "secret\n" {
+			t.Errorf("%v: got %q", order, got)
+		}
+	}
+}
+
 func TestOtherContentIsUnchanged(t *testing.T) {
 	for _, content := range []string{"", "Z\xfcrich", "a\x00b\x00", "\xff\xfea", "\xff\xfe\x00\xd8a\x00", "\xff\xfe\x00\x00a\x00\x00\x00"} {
 		if got := Decode([]byte(content)); string(got) != content {
