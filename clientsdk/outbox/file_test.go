@@ -165,6 +165,9 @@ func TestPutRefuses(t *testing.T) {
 	if err := o.Put(t.Context(), "", clientsdk.Message{}); err == nil {
 		t.Error("to nobody")
 	}
+	if err := o.Put(t.Context(), "\xff", clientsdk.Message{}); err == nil {
+		t.Error("to a name that is not UTF-8")
+	}
 	if err := o.Put(t.Context(), "a", clientsdk.Message{Body: 1, Binary: []byte{1}}); !clientsdk.IsInvalid(err) {
 		t.Errorf("a body and bytes: %v", err)
 	}

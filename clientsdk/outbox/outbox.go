@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
@@ -175,6 +176,9 @@ func (o *Outbox) Put(ctx context.Context, to string, m clientsdk.Message) error 
 	}
 	if to == "" {
 		return errors.New("put into outbox: the name of the mailbox is empty")
+	}
+	if !utf8.ValidString(to) { // the record's JSON would hold another name than its queue
+		return fmt.Errorf("put into outbox: the name of the mailbox %q is not UTF-8", to)
 	}
 	payload, err := m.Wire()
 	if err != nil {
