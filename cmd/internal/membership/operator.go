@@ -203,6 +203,9 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 		m.rememberRemoved(s.ID)
 		if err := m.config.Store.Remove(s.ID); err != nil {
 			m.forgetRemoved(s.ID)
+			if !m.config.Store.IsLeader() {
+				return fmt.Errorf("%w: the removal of %s may yet take effect: %w", ErrNoLeader, s.ID, err)
+			}
 			return fmt.Errorf("remove %s: %w", s.ID, err)
 		}
 		m.log.Warn("the operator has removed a node", "server", s.ID)
@@ -212,17 +215,20 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 	return nil
 }
 
-// quorumRemains says whether a healthy majority would remain without the server. It
-// waits up to contactGrace for messages of the others.
+// quorumRemains says whether a healthy majority would remain without the server. Only voters
+// that respond from now on count, because one may have died since its last message. It waits
+// up to successorMaxAge for them.
 func (m *Membership) quorumRemains(ctx context.Context, server string) bool {
 	viewer := reconciler{config: &m.config, log: m.log}
-	for deadline := time.Now().Add(contactGrace); ; {
+	for began := time.Now(); ; {
+		waited := time.Since(began)
 		processes, servers := m.refreshAddresses()
 		v := viewer.newView(processes, servers, nil)
+		maps.DeleteFunc(v.Contacts, func(_ string, c Contact) bool { return c.Age > waited })
 		if v.quorumWithout(server) {
 			return true
 		}
-		if time.Now().After(deadline) || !pause(ctx, retryPause) {
+		if waited > successorMaxAge || !pause(ctx, retryPause) {
 			return false
 		}
 	}

@@ -232,6 +232,9 @@ func planPromote(v *View) Action {
 	if len(ready) == 0 || voters >= Voters(voters+len(ready), v.Expect, v.MaxVoters) {
 		return Action{}
 	}
+	if countVoters(v.Servers) == 1 && len(ready) == 1 && v.Expect != 2 {
+		return Action{} // a second voter without a third only doubles the risk, as after a recovery
+	}
 	first := slices.MinFunc(ready, func(a, b raftstore.Server) int { return strings.Compare(a.ID, b.ID) })
 	return Action{Verb: Promote, ServerID: first.ID, Addr: first.Addr, Why: "it has caught up"}
 }
@@ -308,7 +311,7 @@ func (v *View) quorumWithout(id string) bool {
 			continue
 		}
 		voters++
-		if v.inContact(s.ID) {
+		if v.inContact(s.ID) && !v.hasLeft(s.ID) {
 			healthy++
 		}
 	}

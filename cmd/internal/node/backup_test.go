@@ -356,6 +356,11 @@ func TestALostMajorityIsRecovered(t *testing.T) {
 			t.Errorf("offset %d again", again.Offset)
 		}
 		c.startNode(2, 3)
+		c.awaitReady()
+		sleep(10 * time.Second)
+		if n1.countVoters() != 1 {
+			t.Error("the second node votes, so its failure would stop the cluster again")
+		}
 		c.startNode(3, 3)
 		c.awaitReady()
 		for i := range 20 {

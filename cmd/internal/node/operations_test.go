@@ -223,6 +223,25 @@ func newHomes(network int) (join []string) {
 	return join
 }
 
+func TestRemovalRightAfterAnotherVoterStoppedIsRefused(t *testing.T) {
+	for name, stop := range map[string]func(*cluster, *runningNode){
+		"killed": (*cluster).killNode,
+		"stopped": func(c *cluster, r *runningNode) {
+			r.stopAndCheck(c.t)
+			delete(c.nodes, r.name)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runInBubble(t, func(c *cluster) {
+				c.startThreeNodes()
+				stop(c, c.anyFollower())
+				c.mustRequest(c.awaitLeader(), "DELETE", "/v1/cluster/nodes/"+c.anyFollower().name, nil, 400)
+				c.grantLease(c.awaitLeader(), "a", time.Minute)
+			})
+		})
+	}
+}
+
 // TestWhoIsRemovedAnswersFirst: a client may well ask the node that is to go.
 func TestWhoIsRemovedAnswersFirst(t *testing.T) {
 	for _, leads := range []bool{false, true} {
