@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/history"
+	bolt "go.etcd.io/bbolt"
 )
 
 // virtualRun runs one cluster under faults for some hours of virtual time. The seed
@@ -361,7 +363,10 @@ var comparedFigures = []struct {
 	{"heap_bytes", 192 << 10, 0},
 	{"rollcall_leases", 0, 0},
 	{"rollcall_store_image_records", 16, 0},
-	{"rollcall_store_image_bytes", 64 << 10, 0.1},
+	{"state_db_used_bytes", 16 << 10, 0},
+	// The file's high-water mark. Pages that are rewritten while a snapshot reads them exist
+	// twice, and the scheduler decides how many those are.
+	{"rollcall_store_image_bytes", 0, 1},
 	{"rollcall_store_log_entries", 4_000, 1}, // depends on how long ago the last snapshot was
 	{"rollcall_watches", 0, 0},
 	{"rollcall_sessions", 0, 0},
@@ -391,6 +396,7 @@ func (r *steadyWork) measureUsage() resourceUsage {
 	runtime.ReadMemStats(&m)
 	h := resourceUsage{"goroutines": float64(runtime.NumGoroutine()), "heap_bytes": float64(m.HeapAlloc)}
 	for _, n := range r.nodes {
+		h["state_db_used_bytes"] += r.usedImageBytes(n)
 		families, err := n.cfg.Registry.Gather()
 		if err != nil {
 			r.t.Fatal(err)
@@ -402,4 +408,27 @@ func (r *steadyWork) measureUsage() resourceUsage {
 		}
 	}
 	return h
+}
+
+// usedImageBytes returns the size of the keys, values and page headers in an idle node's state.db.
+func (r *steadyWork) usedImageBytes(n *runningNode) (used float64) {
+	content, err := os.ReadFile(filepath.Join(n.cfg.DataDir, "state.db"))
+	unlocked := filepath.Join(r.dir, "copy.db")
+	if err := errors.Join(err, os.WriteFile(unlocked, content, 0o600)); err != nil {
+		r.t.Fatal(err)
+	}
+	db, err := bolt.Open(unlocked, 0o600, &bolt.Options{ReadOnly: true})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer db.Close()
+	err = db.View(func(tx *bolt.Tx) error {
+		stats := tx.Cursor().Bucket().Stats()
+		used = float64(stats.BranchInuse + stats.LeafInuse)
+		return nil
+	})
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	return used
 }
