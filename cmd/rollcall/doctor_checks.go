@@ -159,7 +159,7 @@ func (e *examination) checkLeader() finding {
 func isVoter(n *wire.Node) bool { return n.Role == "leader" || n.Role == "voter" }
 
 // recentContact is up to how long ago a node has heard from another one that runs.
-const recentContact = 10 * time.Second
+const recentContact = time.Second
 
 // isRunning reports whether a node runs: gossip sees it, Raft has heard from it just now, or
 // it has answered. Raft's last contact proves nothing once the node has announced its departure.

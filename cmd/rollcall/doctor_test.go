@@ -37,13 +37,15 @@ func (e *examination) kill(i int) {
 	delete(e.nodes, n.ID)
 }
 
-func TestDoctorCountsAVoterThatJustLeftAsDown(t *testing.T) {
-	e := healthyCluster()
-	e.kill(2)
-	c := e.reports[0].cluster
-	c.Nodes[2].Gossip, c.Nodes[2].LastContactMS = "left", 500
-	if got := fmt.Sprint(e.checkQuorum(c)); !strings.Contains(got, "2 of 3 voters") {
-		t.Error(got)
+func TestDoctorCountsAVoterThatJustStoppedAsDown(t *testing.T) {
+	for gossip, lastContactMS := range map[string]int64{"left": 500, "suspect": 2000, "dead": 4000} {
+		e := healthyCluster()
+		e.kill(2)
+		c := e.reports[0].cluster
+		c.Nodes[2].Gossip, c.Nodes[2].LastContactMS = gossip, lastContactMS
+		if got := fmt.Sprint(e.findings()); !strings.Contains(got, "2 of 3 voters") || strings.Contains(got, "but it runs") {
+			t.Error(got)
+		}
 	}
 }
 
