@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -46,18 +47,24 @@ func (c caller) isPrivileged() bool { return c.token == nil || c.mayDrain() }
 
 // auditLease records an action that ends or drains a lease, unless the lease is known to
 // belong to an unprivileged caller. Naming the epoch proves nothing: every reader sees it.
-// epoch is 0 if it is unknown.
+// epoch is 0 if it is unknown. Nor does it record such a caller's request for a lease that
+// does not exist or has ended, which changes nothing and could flood the log.
 func (s *Server) auditLease(who caller, action, ns, id string, epoch uint64, err error, attrs ...any) {
 	if !s.access.Audit.Enabled(context.Background(), slog.LevelWarn) {
 		return
 	}
-	if !who.isPrivileged() && (slices.Contains(who.token.IDs, id) || s.recentGrants.has(epoch, who.token.ID)) {
+	if !who.isPrivileged() && (isAboutNoLiveLease(err) || slices.Contains(who.token.IDs, id) || s.recentGrants.has(epoch, who.token.ID)) {
 		return
 	}
 	if epoch != 0 {
 		attrs = append(attrs, "epoch", epoch)
 	}
 	s.auditAction(who, action, err, append([]any{"ns", ns, "id", id}, attrs...)...)
+}
+
+func isAboutNoLiveLease(err error) bool {
+	p, ok := errors.AsType[*wire.Problem](err)
+	return ok && slices.Contains([]wire.Code{wire.CodeLeaseNotFound, wire.CodeLeaseEnded, wire.CodeSuperseded}, p.Code)
 }
 
 // auditGrant records a registration that replaced a live lease, or that failed with err and

@@ -100,6 +100,20 @@ func TestIndeterminateLeaseChangesAreAudited(t *testing.T) {
 	})
 }
 
+func TestRequestsForNoLiveLeaseCannotFloodTheAuditLog(t *testing.T) {
+	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
+		token, superseded, ended := g.addRole(wire.RoleGateway), g.addLease("a"), g.addLease("b")
+		g.do("PUT", "/v1/leases/a", "", showing(g.first)).is(200)
+		g.node.do(&registry.Evict{NS: wire.DefaultNS, ID: "b"})
+		g.do("DELETE", "/v1/leases/unknown?epoch=1", "", showing(token)).is(404)
+		g.do("DELETE", fmt.Sprint("/v1/leases/a?epoch=", superseded), "", showing(token)).is(409)
+		g.do("DELETE", fmt.Sprint("/v1/leases/b?epoch=", ended), "", showing(token)).is(410)
+		if got := g.auditedActions(token); got != "" {
+			t.Error(got)
+		}
+	})
+}
+
 func TestConsulLeaseChangesAreAudited(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 		g.node.do(&registry.SetRules{Level: registry.LatestRules})
