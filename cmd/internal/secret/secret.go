@@ -57,7 +57,7 @@ func (s *seed) text() string {
 }
 
 // Load reads a secret file. It refuses a file that every user may read or write. Access
-// for a group is allowed, and so is any mode on a read-only mount, since containers get
+// for a group is allowed, and so is reading on a read-only mount, since containers get
 // their secrets in those ways.
 func Load(path string) (*Keys, error) {
 	if isCredential(path) {
@@ -77,7 +77,7 @@ func Load(path string) (*Keys, error) {
 // IsSharedMount reports whether Load accepts the file only because it is mounted read-only.
 func IsSharedMount(path string) bool {
 	info, err := os.Stat(path)
-	return err == nil && info.Mode().IsRegular() && info.Mode()&0o006 != 0 && isMountedReadOnly(path)
+	return err == nil && info.Mode().IsRegular() && info.Mode()&0o004 != 0 && isMountedReadOnly(path)
 }
 
 // isCredential reports whether path names no file and looks like a secret or a token.
@@ -109,12 +109,12 @@ func readPrivateFile(path string) ([]byte, error) {
 		return nil, errors.New("it is a directory: name the file that holds the secret")
 	case runtime.GOOS == "windows" || !mode.IsRegular():
 		// The mode says nothing about access on Windows, or about who can read a pipe.
+	case mode&0o002 != 0: // a read-only mount protects the file only from this side
+		return nil, fmt.Errorf("it is writable by everybody (mode %04o): run chmod 600 on it, or chmod 640 for a group", mode.Perm())
 	case isMountedReadOnly(path):
 		// Kubernetes mounts secrets with mode 0644 and Docker with 0444, and chmod fails there.
 	case mode&0o004 != 0:
 		return nil, fmt.Errorf("it is readable by everybody (mode %04o): run chmod 600 on it, or chmod 640 for a group; in a container, mount it read-only", mode.Perm())
-	case mode&0o002 != 0:
-		return nil, fmt.Errorf("it is writable by everybody (mode %04o): run chmod 600 on it, or chmod 640 for a group", mode.Perm())
 	}
 	return io.ReadAll(io.LimitReader(f, maxFileSize+1))
 }
