@@ -49,6 +49,8 @@ func variableWarnings(all bool) (warnings []string) {
 		switch similar := similarNames(name, known); {
 		case name == "SECRET":
 			advice = "save the secret in a file, and name that file in ROLLCALL_SECRET_FILE"
+		case name == "NAMESPACE":
+			advice = "did you mean ROLLCALL_NS?"
 		case len(similar) > 0:
 			advice = "did you mean " + variablePrefix + strings.Join(similar, " or "+variablePrefix) + "?"
 		case !all:

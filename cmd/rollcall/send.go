@@ -181,8 +181,9 @@ func (c *sendCommand) newMessage(raw []byte, errOut io.Writer) (clientsdk.Messag
 }
 
 // jsonOpening matches text that begins like a JSON object or array, also with the wrong
-// quotes or none. It does not match a log line such as "[error] disk full".
-var jsonOpening = regexp.MustCompile(`(?s)^\s*'?(\{|\[\s*["'{\[]|\[.*\]'?\s*$)`)
+// quotes or none, and also after lines with a // comment or a Markdown fence. It does not match
+// a log line such as "[error] disk full".
+var jsonOpening = regexp.MustCompile(`(?s)^\s*((//|\x60{3})[^\n]*\n\s*)*'?(\{|\[\s*["'{\[]|\[.*\]'?\s*$)`)
 
 // encodeBody returns a body that is JSON unchanged, and other text as a JSON string. It
 // writes a warning to errOut if that text was probably meant to be JSON.

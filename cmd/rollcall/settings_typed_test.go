@@ -95,6 +95,7 @@ func TestIgnoredVariablesGetAWarning(t *testing.T) {
 		"SECRET=hidden":                    {"ROLLCALL_SECRET_FILE", "ROLLCALL_SECRET_FILE"},
 		"SECRETFILE=hidden":                {"mean ROLLCALL_SECRET_FILE?", "mean ROLLCALL_SECRET_FILE?"},
 		"TOKNE=hidden":                     {"mean ROLLCALL_TOKEN?", "mean ROLLCALL_TOKEN?"},
+		"NAMESPACE=hidden":                 {"mean ROLLCALL_NS?", "mean ROLLCALL_NS?"},
 		"HTTP_PORT=7700":                   {node: "is ignored"},
 		"BIN=hidden":                       {node: "is ignored"},
 		"TOKEN=hidden":                     {},
@@ -133,6 +134,8 @@ func TestSendWarnsOfBrokenJSON(t *testing.T) {
 		`{"invoice":12,}`:                   {`"{\"invoice\":12,}"`, "line 1"},
 		"[1,\n2,]\n":                        {`"[1,\n2,]"`, "line 2"},
 		`'{a:1}'`:                           {`"'{a:1}'"`, "sent as a string"},
+		"// note\n{}":                       {`"// note\n{}"`, "line 1"},
+		"```json\n{}\n```":                  {`"`, "line 1"},
 		"[error] disk full":                 {body: `"[error] disk full"`},
 		asPowerShellSaves(`{"invoice":12}`): {body: `{"invoice":12}`},
 	} {
