@@ -24,7 +24,8 @@ var (
 	// leadership during the operation.
 	ErrNoLeader = errors.New("no leader")
 
-	// errLeaderSilent is the ErrNoLeader for a leader that did not answer.
+	// errLeaderSilent is the ErrNoLeader for a leader that did not answer, or that was
+	// deposed before it knew the outcome.
 	errLeaderSilent = fmt.Errorf("%w that answers", ErrNoLeader)
 )
 
@@ -195,6 +196,9 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 	v := viewer.newView(processes, servers, nil)
 	for _, s := range doomed {
 		if s.Voter && !m.quorumRemains(ctx, s.ID) {
+			if !m.config.Store.IsLeader() {
+				return ErrNoLeader // the voters respond only to a leader
+			}
 			return fmt.Errorf("%w without %s", ErrQuorum, s.ID)
 		}
 		if s.ID == v.Self {
@@ -204,7 +208,7 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 		if err := m.config.Store.Remove(s.ID); err != nil {
 			m.forgetRemoved(s.ID)
 			if !m.config.Store.IsLeader() {
-				return fmt.Errorf("%w: the removal of %s may yet take effect: %w", ErrNoLeader, s.ID, err)
+				return fmt.Errorf("%w: the removal of %s may yet take effect: %w", errLeaderSilent, s.ID, err)
 			}
 			return fmt.Errorf("remove %s: %w", s.ID, err)
 		}
@@ -224,7 +228,7 @@ func (m *Membership) quorumRemains(ctx context.Context, server string) bool {
 		waited := time.Since(began)
 		processes, servers := m.refreshAddresses()
 		v := viewer.newView(processes, servers, nil)
-		maps.DeleteFunc(v.Contacts, func(_ string, c Contact) bool { return c.Age > waited })
+		maps.DeleteFunc(v.Contacts, func(_ string, c Contact) bool { return c.Age >= waited })
 		if v.quorumWithout(server) {
 			return true
 		}

@@ -76,6 +76,28 @@ func TestWhoWasTakenInAgainIsNotDismissed(t *testing.T) {
 	})
 }
 
+// deposedWhileRemoving is a Store whose removals are committed by the next leader.
+type deposedWhileRemoving struct {
+	Store
+	depose func()
+}
+
+func (s deposedWhileRemoving) Remove(id string) error {
+	defer s.depose()
+	return errors.Join(s.Store.Remove(id), errors.New("leadership lost while committing log"))
+}
+
+func TestRemovalOutlivesItsLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld()
+		var n1, n2 *node
+		n1, n2, _ = three(t, w, func(c *Config) { c.Store = deposedWhileRemoving{c.Store, func() { w.lead(n2) }} })
+		if err := n1.m.RemoveNode(t.Context(), "n3"); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // slowly is a Store that needs some time for each removal.
 type slowly struct{ Store }
 
