@@ -1,6 +1,7 @@
 package api_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -68,15 +69,15 @@ func TestPushThatTheSDKDiscardsIsNoRedelivery(t *testing.T) {
 		t.Fatal(err)
 	}
 	sent := into[wire.Sent](c.do("POST", "/v1/mailboxes/a/messages", `{"body":1}`).is(201))
-	awaitPushes := func(count string) {
-		for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-			if strings.Contains(string(c.do("GET", "/metrics", "").body), "\nrollcall_session_messages_total "+count+"\n") {
-				return
-			}
+	awaitPush := func(after int) (count int) { // a session that reconnects gets more pushes
+		for deadline := time.Now().Add(time.Minute); count <= after; time.Sleep(5 * time.Millisecond) {
 			if time.Now().After(deadline) {
-				t.Fatalf("no push number %s", count)
+				t.Fatalf("no push after the first %d", after)
 			}
+			_, metric, _ := strings.Cut(string(c.do("GET", "/metrics", "").body), "\nrollcall_session_messages_total ")
+			_, _ = fmt.Sscan(metric, &count)
 		}
+		return count
 	}
 	ack := func() int {
 		done, err := sdk.Ack(ctx, "a", wire.Ack{UpTo: sent.Offset})
@@ -85,12 +86,12 @@ func TestPushThatTheSDKDiscardsIsNoRedelivery(t *testing.T) {
 		}
 		return done.Acked
 	}
-	awaitPushes("1")
+	pushes := awaitPush(0)
 	if _, err := sdk.Nack(ctx, "a", wire.Nack{IDs: []string{sent.ID}}); err != nil {
 		t.Fatal(err)
 	}
 	n.pass(time.Second)
-	awaitPushes("2")
+	awaitPush(pushes)
 	if ack()+ack() != 0 { // the first may overtake the push, the second cannot
 		t.Fatal("the message ended although the program has not seen it again")
 	}
