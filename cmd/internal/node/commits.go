@@ -94,7 +94,7 @@ func (s *suspension) observe(log *slog.Logger, seconds prometheus.Counter, suspe
 		s.since = now
 	case !s.logged && now.Sub(s.since) >= suspensionLogAfter:
 		s.logged = true
-		log.Warn("expiry is suspended because renewals cannot be committed in time: check the voters' disks and the load",
-			"oldest_proposal", cause.InFlight.Round(time.Millisecond), "overloaded", cause.Refusing || cause.Backlog)
+		log.Warn("expiry is suspended because renewals cannot be committed in time: check the voters' disks and the load, and finish any upgrade",
+			"oldest_proposal", cause.InFlight.Round(time.Millisecond), "overloaded", cause.Refusing, "backlog_or_old_node", cause.Backlog)
 	}
 }

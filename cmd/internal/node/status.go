@@ -194,7 +194,7 @@ func (n *Node) whyNotReady(s *raftStatus, stale time.Duration, known bool) error
 	case s.needsVote:
 		return errors.New("this node does not vote yet: it is catching up, or takes the place of a voter that is away (rollcall cluster remove takes that one out)")
 	case !s.founded && len(s.voters) < n.cfg.BootstrapExpect:
-		return fmt.Errorf("only %d of %d expected voters have joined", len(s.voters), n.cfg.BootstrapExpect)
+		return fmt.Errorf("only %d of %d expected voters have joined and vote", len(s.voters), n.cfg.BootstrapExpect)
 	case s.leader == n.serverID && n.serving.Load() == 0:
 		return errors.New("this node was just elected and does not serve yet")
 	case !known || stale > maxReadyStaleness:

@@ -110,7 +110,7 @@ func readPrivateFile(path string) ([]byte, error) {
 	case runtime.GOOS == "windows" || !mode.IsRegular():
 		// The mode says nothing about access on Windows, or about who can read a pipe.
 	case mode&0o002 != 0: // a read-only mount protects the file only from this side
-		return nil, fmt.Errorf("it is writable by everybody (mode %04o): run chmod 600 on it, or chmod 640 for a group", mode.Perm())
+		return nil, fmt.Errorf("it is writable by everybody (mode %04o): run chmod 600 on it, or chmod 640 for a group; if it is mounted, do so at its source", mode.Perm())
 	case isMountedReadOnly(path):
 		// Kubernetes mounts secrets with mode 0644 and Docker with 0444, and chmod fails there.
 	case mode&0o004 != 0:
