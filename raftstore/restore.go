@@ -148,7 +148,7 @@ func (u *Upload) receive(r io.Reader, checkRoom func(bytes uint64) error) error 
 	if u.Info, err = CheckBackup(u.file, size); err != nil {
 		return err
 	}
-	return checkRoom(roomFactor*uint64(size))
+	return checkRoom(roomFactor * uint64(size))
 }
 
 // copyWithRoom copies a stream of at most MaxBackup bytes. It stops with ErrNoRoom when
