@@ -227,14 +227,14 @@ type steadyWork struct {
 
 const (
 	roundInterval = time.Minute // between two rounds
-	steadyHours   = 4           // in the first hour the histories reach their limits
+	steadyHours   = 5           // in the first two hours the histories reach their limits
 	firstLeases   = 2_240       // leases that come and go an hour before a measurement, since 4,096 events are kept
 	leasesAtATime = 56          // how many of these are registered at once
 )
 
 // TestHoursOfTheSameLeaveNothing lets a cluster do the same work for virtual hours. It
 // compares the goroutines, the live heap, the log and the records of state.db after the
-// first hour with those at the end.
+// second hour with those at the end.
 func TestHoursOfTheSameLeaveNothing(t *testing.T) {
 	if raceDetector || testing.Short() {
 		t.Skip("this takes a while, and the race detector changes the live heap")
@@ -246,12 +246,16 @@ func TestHoursOfTheSameLeaveNothing(t *testing.T) {
 		}
 		c.awaitReady()
 		r := &steadyWork{cluster: c, steady: make(map[string]*knownLease)}
-		r.fillEvents()
-		r.runHours(1)
+		// The size of state.db is a high-water mark, which the first bursts raise: a page that
+		// is rewritten while a snapshot reads it exists twice.
+		for range 2 {
+			r.fillEvents()
+			r.runHours(1)
+		}
 		early := r.measureUsage()
 		// An event is encoded when a watch first reads it. Both measurements follow the same
 		// hour, so that the same share of the kept events is encoded.
-		r.runHours(steadyHours - 2)
+		r.runHours(steadyHours - 3)
 		r.fillEvents()
 		r.runHours(1)
 		late := r.measureUsage()
@@ -364,9 +368,7 @@ var comparedFigures = []struct {
 	{"rollcall_leases", 0, 0},
 	{"rollcall_store_image_records", 16, 0},
 	{"state_db_used_bytes", 16 << 10, 0},
-	// The file's high-water mark. Pages that are rewritten while a snapshot reads them exist
-	// twice, and the scheduler decides how many those are.
-	{"rollcall_store_image_bytes", 0, 1},
+	{"rollcall_store_image_bytes", 64 << 10, 0.1},
 	{"rollcall_store_log_entries", 4_000, 1}, // depends on how long ago the last snapshot was
 	{"rollcall_watches", 0, 0},
 	{"rollcall_sessions", 0, 0},
