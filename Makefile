@@ -72,7 +72,7 @@ test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service th
 
 .PHONY: interop
 interop: build ## clients built from source: the tests of consul/api, consul-template, Traefik's providers, grpc-go
-	$(GO) test -C deploy/interop -count 1 -parallel 4 -timeout 30m -v .
+	$(GO) test -C internal/tools/interop -count 1 -parallel 4 -timeout 30m -v .
 	$(GO) test -C grpcresolver -count 1 -v ./...
 
 $(BROWSER_DIR)/node_modules: $(BROWSER_DIR)/package-lock.json
@@ -101,8 +101,8 @@ failpoints: ## kill at every named failpoint of raftstore (builds with the tag f
 
 .PHONY: planted
 planted: ## plant one bug after another; the simulator and the histories must catch each (builds with the tag planted)
-	$(GO) vet -tags planted ./registry/... ./cmd/internal/node
-	TMPDIR=$(SCRATCH) $(GO) test -tags planted -run '^TestPlantedBugsAreCaught$$' ./registry/sim ./cmd/internal/node
+	$(GO) vet -tags planted ./registry/... ./internal/node
+	TMPDIR=$(SCRATCH) $(GO) test -tags planted -run '^TestPlantedBugsAreCaught$$' ./registry/sim ./internal/node
 
 .PHONY: e2e-docker
 e2e-docker: ## three containers; starts an engine of its own where none runs
@@ -120,7 +120,7 @@ sim: ## the simulator, SEEDS of them, or as many as WITHIN lets it, at least hal
 
 .PHONY: virtual
 virtual: ## whole nodes under faults for HOURS of virtual time; what clients were told is checked
-	$(GO) test -c -o dist/node.test ./cmd/internal/node
+	$(GO) test -c -o dist/node.test ./internal/node
 	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test $(HOURS)
 
 .PHONY: fuzz
@@ -141,19 +141,19 @@ torture: build ## all that breaks it on purpose, at length, as root: SEEDS, HOUR
 
 .PHONY: bench
 bench: build ## how many heartbeats a second, on three processes on this machine (docs/benchmarks.md)
-	deploy/bench.sh
+	internal/tools/scripts/bench.sh
 
 .PHONY: bench-secured
 bench-secured: build ## heartbeats without and with TLS and tokens, in turns; ROUNDS=, DURATION=
-	deploy/bench-secured.sh
+	internal/tools/scripts/bench-secured.sh
 
 .PHONY: soak
 soak: build ## three processes under a mixed load for DURATION (1h); fails where memory, files or goroutines of one grow
-	DURATION='$(or $(DURATION),1h)' deploy/soak.sh
+	DURATION='$(or $(DURATION),1h)' internal/tools/scripts/soak.sh
 
 .PHONY: bench-million
 bench-million: build ## a million leases: memory, restart, and a tenth of them buried at once; ten minutes
-	deploy/million.sh
+	internal/tools/scripts/million.sh
 
 .PHONY: benchmarks
 benchmarks: ## the Go benchmarks of every hot path, into a file; BENCH is a pattern
@@ -168,21 +168,21 @@ benchstat: ## compare two files of make benchmarks: OLD=… NEW=…
 
 .PHONY: bench-peers
 bench-peers: build ## the same work against etcd and Redis; writes the table of docs/benchmarks.md. PEERS=, WORKS=, ROUNDS=, DURATION=, PORTS=
-	$(GO) build -C deploy/peers -o ../../bin/peers .
+	$(GO) build -C internal/tools/peers -o ../../../bin/peers .
 	bin/peers --write docs/benchmarks.md $(if $(PEERS),--peers $(PEERS)) $(if $(WORKS),--works $(WORKS)) \
 		$(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(DURATION),--duration $(DURATION)) $(if $(PORTS),--ports $(PORTS))
 
 .PHONY: test-peers
 test-peers: ## tests of what bench-peers runs, against those of rollcall, etcd and Redis that are there
-	$(GO) test -C deploy/peers ./...
+	$(GO) test -C internal/tools/peers ./...
 
 .PHONY: lint
 lint: ## golangci-lint, with vet, staticcheck and gofumpt in it; .golangci.yml says what it checks
 	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients
-	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients,failpoint,planted ./raftstore ./registry/... ./cmd/...
-	cd deploy/peers && $(GO) run $(GOLANGCI) run
-	cd deploy/interop && $(GO) run $(GOLANGCI) run
-	cd deploy/interop/traefik && $(GO) run $(GOLANGCI) fmt --diff # its types would need all of Traefik compiled
+	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients,failpoint,planted ./raftstore ./registry/... ./cmd/... ./internal/node
+	cd internal/tools/peers && $(GO) run $(GOLANGCI) run
+	cd internal/tools/interop && $(GO) run $(GOLANGCI) run
+	cd internal/tools/interop/traefik && $(GO) run $(GOLANGCI) fmt --diff # its types would need all of Traefik compiled
 	cd grpcresolver && $(GO) run $(GOLANGCI) run
 
 .PHONY: image

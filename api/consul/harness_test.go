@@ -16,7 +16,7 @@ import (
 )
 
 // testNode is a cluster of one replica without Raft and without a judge. The tests of
-// cmd/internal/node have both.
+// internal/node have both.
 type testNode struct {
 	*Server
 	t *testing.T

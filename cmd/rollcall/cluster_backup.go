@@ -17,7 +17,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/cmd/internal/node"
+	"github.com/rollcall/rollcall/internal/node"
 )
 
 // standardOutput is the file name that means standard output.

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/cmd/internal/node"
+	"github.com/rollcall/rollcall/internal/node"
 )
 
 // anyLoopbackPort lets the system choose a port, so that several development

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/rollcall/rollcall/cmd/internal/demo"
+	"github.com/rollcall/rollcall/internal/demo"
 )
 
 // runDemo runs rollcall dev --demo.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/cmd/internal/node"
+	"github.com/rollcall/rollcall/internal/node"
 )
 
 // Up to these limits a check finds nothing wrong.

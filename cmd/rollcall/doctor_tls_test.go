@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/cmd/internal/node"
-	"github.com/rollcall/rollcall/cmd/internal/secret"
+	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/secret"
 )
 
 // startRotatingNode starts a node with two secrets and a certificate for localhost that

@@ -17,8 +17,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/rollcall/rollcall/cmd/internal/node"
-	"github.com/rollcall/rollcall/cmd/internal/secret"
+	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/secret"
 )
 
 func TestMain(m *testing.M) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rollcall/rollcall/cmd/internal/secret"
+	"github.com/rollcall/rollcall/internal/secret"
 )
 
 // loadPrivateSecret returns the keys of a file, which must be its owner's alone.

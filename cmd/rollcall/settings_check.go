@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/rollcall/rollcall/cmd/internal/node"
-	"github.com/rollcall/rollcall/cmd/internal/secret"
+	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/secret"
 )
 
 // checkConfig checks the settings of a server and prints those in force, each with the

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/rollcall/rollcall/cmd/internal/node"
+	"github.com/rollcall/rollcall/internal/node"
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 )

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/rollcall/rollcall/cmd/internal/node"
+	"github.com/rollcall/rollcall/internal/node"
 )
 
 type testSettings struct {

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/cmd/internal/secret"
+	"github.com/rollcall/rollcall/internal/secret"
 )
 
 func TestParseLifetime(t *testing.T) {

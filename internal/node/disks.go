@@ -1,0 +1,141 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/internal/membership"
+)
+
+// Every follower reports to its leader whether its disk has room, and how fast it is. So
+// the leader knows which voter could lead when its own disk is nearly full or slow, and
+// whether enough voters have room for commands that make the state grow.
+
+const (
+	askDisk         = "disk"          // the question by which a follower reports
+	diskReportEvery = 5 * time.Second // as often as the store measures
+	diskReportsMax  = 1024            // servers that are remembered
+)
+
+// diskReport describes the disk of a node.
+type diskReport struct {
+	Server string `json:"server"`
+	Full   bool   `json:"full"`
+	Slow   bool   `json:"slow"`
+	Fast   bool   `json:"fast"`
+}
+
+// toDisk returns the report as membership needs it.
+func (t diskReport) toDisk() membership.Disk {
+	switch {
+	case t.Full:
+		return membership.DiskFull
+	case t.Slow:
+		return membership.DiskSlow
+	case t.Fast:
+		return membership.DiskFast
+	}
+	return membership.DiskHasRoom
+}
+
+// disks holds the last report of each follower. The zero value is ready.
+type disks struct {
+	mu      sync.Mutex
+	reports map[string]notedDisk // by server id
+}
+
+type notedDisk struct {
+	disk membership.Disk
+	at   time.Time
+}
+
+func (d *disks) noteReport(t diskReport) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.reports == nil || len(d.reports) >= diskReportsMax {
+		d.reports = make(map[string]notedDisk)
+	}
+	d.reports[t.Server] = notedDisk{t.toDisk(), time.Now()}
+}
+
+// diskOf returns the state of a server's disk, or DiskUnknown if its last report is
+// older than fresh.
+func (d *disks) diskOf(server string, fresh time.Duration) membership.Disk {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	t, known := d.reports[server]
+	if !known || time.Since(t.at) > fresh {
+		return membership.DiskUnknown
+	}
+	return t.disk
+}
+
+// diskOf returns what this node knows of a server's disk.
+func (n *Node) diskOf(server string) membership.Disk {
+	if server == n.serverID {
+		return n.ownDiskReport().toDisk()
+	}
+	return n.disks.diskOf(server, 3*diskReportEvery*time.Duration(n.cfg.calm))
+}
+
+// ownDiskReport describes this node's disk.
+func (n *Node) ownDiskReport() diskReport {
+	return diskReport{Server: n.serverID, Full: n.store.FreeSpaceLow(), Slow: n.store.DiskSlowFor() > 0, Fast: n.store.DiskFast()}
+}
+
+// ownDisk returns the state of this node's disk by which membership decides whether to
+// hand over the leadership. A full or slow disk counts only after the other nodes have
+// had the time to report the same: if all disks fill up or slow down together, another
+// leader would not help.
+func (n *Node) ownDisk() membership.Disk {
+	lasting := (2*diskReportEvery + time.Second) * time.Duration(n.cfg.calm)
+	tell := n.ownDiskReport()
+	tell.Full, tell.Slow = n.store.DiskFullFor() > lasting, n.store.DiskSlowFor() > lasting
+	return tell.toDisk()
+}
+
+// reportDisk reports this node's disk to the leader until ctx ends. A leader of the first
+// release refuses such reports, which does no harm.
+func (n *Node) reportDisk(ctx context.Context, link *forwarder) {
+	tick := time.NewTicker(diskReportEvery * time.Duration(n.cfg.calm))
+	defer tick.Stop()
+	for {
+		if err := link.Ask(ctx, askDisk, n.ownDiskReport(), nil); err != nil && ctx.Err() == nil {
+			n.log.Debug("the leader did not hear of this node's disk", "error", err)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+	}
+}
+
+func (n *Node) noteDiskReport(body []byte) (any, error) {
+	var t diskReport
+	if err := json.Unmarshal(body, &t); err != nil {
+		return nil, err
+	}
+	n.disks.noteReport(t)
+	return struct{}{}, nil
+}
+
+// tooManyDisksFull says that fewer than a majority of the voters have room on their
+// disks. Commands that make the state grow have to be refused then, or in the end nothing
+// could be committed. Only the leader can tell. A voter that is down does not count as
+// full, or every restart beside one nearly full disk would be an outage.
+func (n *Node) tooManyDisksFull() bool {
+	s := n.raftStatus.Load()
+	if s == nil {
+		return false
+	}
+	full := 0
+	for _, voter := range s.voters {
+		if n.diskOf(voter) == membership.DiskFull {
+			full++
+		}
+	}
+	return full > 0 && 2*full >= len(s.voters)
+}

@@ -1,0 +1,311 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// TestALeaderThatNobodyReachesGivesWay: the leader can connect to the others, so Raft
+// sees no problem. But the others cannot connect to it (a firewall, no free file
+// descriptor), so nothing that they forward arrives.
+func TestALeaderThatNobodyReachesGivesWay(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		deaf := c.awaitLeader()
+		deaf.port.HandleStream(func(_ peer.Identity, s *peer.Stream) { _ = s.Close() })
+		for _, r := range c.nodes {
+			if r != deaf {
+				c.peers.Reset(deaf.host, r.host)
+			}
+		}
+		began := time.Now()
+		for c.awaitLeader() == deaf {
+			if time.Since(began) > 15*time.Second {
+				c.t.Fatalf("%s has led for 15 s, and nobody reaches it", deaf.name)
+			}
+			sleep(100 * time.Millisecond)
+		}
+		for _, r := range c.nodes {
+			c.mustRequest(r, "PUT", "/v1/leases/"+r.name, wire.Registration{}, 201)
+		}
+	})
+}
+
+// firewall is a host's network that refuses connections to one other host. Connections
+// from that host still arrive.
+type firewall struct {
+	peer.Network
+	closed *atomic.Pointer[string] // the host; nil for none
+}
+
+func (f firewall) Dial(ctx context.Context, addr string) (net.Conn, error) {
+	if host := f.closed.Load(); host != nil && strings.HasPrefix(addr, *host+":") {
+		return nil, errors.New("connection refused")
+	}
+	return f.Network.Dial(ctx, addr)
+}
+
+// TestALeaderIsNotGivenUpForOneThatCannotWin: if a voter that does not reach the leader
+// would need the leader's vote, it could not be elected. So the leader stays.
+func TestALeaderIsNotGivenUpForOneThatCannotWin(t *testing.T) {
+	for _, voters := range []int{2, 3} {
+		runInBubble(t, func(c *cluster) {
+			closed := new(atomic.Pointer[string])
+			for i := 1; i <= voters; i++ {
+				c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: voters, Network: firewall{c.peers.Host(testHost(i)), closed}})
+			}
+			c.awaitReady()
+			if voters == 3 {
+				c.killNode(c.anyFollower())
+			}
+			leader, other := c.awaitLeader(), c.anyFollower()
+			term := leader.store.Term()
+			closed.Store(&leader.host)
+			c.peers.Reset(leader.host, other.host)
+			for i := range 60 {
+				sleep(time.Second)
+				c.grantLease(leader, testNodeID(i), time.Minute)
+			}
+			if got := leader.store.Term(); got != term {
+				c.t.Errorf("%d voters: the term went from %d to %d", voters, term, got)
+			}
+		})
+	}
+}
+
+// awaitEnd waits until a silent lease has ended and returns its certificate. It fails the
+// test if the lease is still there after the limit.
+func (c *cluster) awaitEnd(r *runningNode, id string, since time.Time, limit time.Duration) *wire.Certificate {
+	c.t.Helper()
+	for {
+		l := c.readLease(r, id)
+		if l.Certificate != nil {
+			return l.Certificate
+		}
+		if passed := time.Since(since); passed > limit {
+			c.t.Fatalf("%s is %s after %v, it must have ended after %v", id, l.State, passed, limit)
+		}
+		sleep(50 * time.Millisecond)
+	}
+}
+
+// silentFor checks the time since the last renewal in a certificate.
+func (c *cluster) silentFor(cert *wire.Certificate, since time.Time) {
+	c.t.Helper()
+	age := time.Duration(cert.LastRenewalAgeMS) * time.Millisecond
+	if want := time.UnixMilli(int64(cert.At)).Sub(since); age < want-time.Second || age > want+time.Second {
+		c.t.Errorf("the certificate says that the last renewal was %v ago, it was %v", age, want)
+	}
+}
+
+// Each slow write gives a silent lease time, but no more than T/2 in all.
+func TestSlowWritesDoNotKeepASilentLease(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		r := c.startNode(1, 1)
+		c.awaitReady()
+		const (
+			ttl  = time.Minute
+			slow = 600 * time.Millisecond
+		)
+		c.grantLease(r, "silent", ttl)
+		since := time.Now()
+		for n := time.Duration(1); c.readLease(r, "silent").Certificate == nil; n++ {
+			r.disk.setDelay(slow)
+			c.mustRequest(r, "POST", "/v1/mailboxes/x/messages", map[string]any{"body": "hello"}, 201)
+			r.disk.setDelay(0)
+			for end := time.Now().Add(ttl/2 - 5*time.Second); time.Now().Before(end); sleep(time.Second) {
+				if passed := time.Since(since); c.readLease(r, "silent").Certificate == nil && passed > ttl+ttl/2+n*2*slow+2*time.Second {
+					t.Fatalf("a lease of %v lives %v after its grant", ttl, passed)
+				}
+			}
+		}
+	})
+}
+
+// A node cannot know how long it was away: it gives all leases that it loaded a
+// whole TTL. The certificate still has the right time since the last renewal.
+func TestSilentLeaseThroughRestarts(t *testing.T) {
+	const ttl = time.Minute
+	t.Run("of all, one hour long", func(t *testing.T) {
+		runInBubble(t, func(c *cluster) {
+			r := c.startNode(1, 1)
+			c.awaitReady()
+			c.grantLease(r, "silent", ttl)
+			since := time.Now()
+			r.stopAndCheck(t)
+			sleep(time.Hour)
+			began := time.Now()
+			r = c.startNode(1, 1)
+			c.awaitReady()
+			c.silentFor(c.awaitEnd(r, "silent", began, ttl+5*time.Second), since)
+		})
+	})
+	t.Run("of one after the other", func(t *testing.T) {
+		runInBubble(t, func(c *cluster) {
+			c.startThreeNodes()
+			old := c.awaitLeader()
+			c.grantLease(old, "silent", ttl)
+			since := time.Now()
+			sleep(ttl - 10*time.Second)
+			for _, r := range []*runningNode{c.nodes["n1"], c.nodes["n2"], c.nodes["n3"]} {
+				if r != old {
+					r.stopAndCheck(t)
+					c.startNode(int(r.name[1]-'0'), 3)
+					c.awaitReady()
+				}
+			}
+			began := time.Now()
+			old.stopAndCheck(t)
+			delete(c.nodes, old.name)
+			c.silentFor(c.awaitEnd(c.awaitLeader(), "silent", began, ttl+time.Second), since)
+		})
+	})
+}
+
+// TestDecisionsInParts: the parts have all leases in the order of the judge, and each part
+// repeats what holds for all of them.
+func TestDecisionsInParts(t *testing.T) {
+	burials := make([]registry.Burial, 2*maxBurials+7)
+	for i := range burials {
+		burials[i].Epoch = uint64(i + 1)
+	}
+	bury := &registry.Expire{Term: 7, StallMS: 40, Burials: burials}
+	hold := &registry.Hold{Term: 7, NS: "n", Service: "web", MaxMS: 9, Reason: "why", Burials: burials}
+	few := &registry.Hold{Term: 7, NS: "m", Burials: burials[:1]}
+	var buried, held []registry.Burial
+	for i, c := range splitDecisions([]*registry.Expire{bury}, []*registry.Hold{hold, few}) {
+		switch c := c.(type) {
+		case *registry.Expire:
+			buried = append(buried, c.Burials...)
+			if len(held) > 0 || len(c.Burials) > maxBurials || c.Term != 7 || c.StallMS != 40 {
+				t.Errorf("part %d: %d burials of term %d, stall %d", i, len(c.Burials), c.Term, c.StallMS)
+			}
+		case *registry.Hold:
+			held = append(held, c.Burials...)
+			if len(c.Burials) > maxBurials || c.NS == "n" && (c.Service != "web" || c.MaxMS != 9 || c.Reason != "why") {
+				t.Errorf("part %d: %+v", i, c)
+			}
+		}
+	}
+	if !slices.Equal(buried, burials) || !slices.Equal(held, append(slices.Clone(burials), burials[0])) {
+		t.Errorf("%d buried and %d held of %d", len(buried), len(held), len(burials))
+	}
+	if len(splitDecisions(nil, nil)) != 0 {
+		t.Error("nobody due makes commands")
+	}
+}
+
+// Most leases of a service fall silent at once. They are held, also over a failover, and
+// end when an operator releases them.
+func TestSilentMassesAreHeld(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		rules := []Protection{{Service: "web", Threshold: 0.05, MinPopulation: 5, MaxHold: time.Hour}}
+		for i := 1; i <= 3; i++ {
+			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, Protection: rules})
+		}
+		c.awaitReady()
+		var epochs []uint64
+		for i := range 10 {
+			epochs = append(epochs, c.grantLease(c.anyFollower(), fmt.Sprint("w", i), time.Second).Epoch)
+		}
+		c.mustRequest(c.anyFollower(), "PUT", "/v1/leases/alone", wire.Registration{Service: "db", TTLMS: 1000}, 201)
+		sleep(3 * time.Second)
+		check := func(when string) {
+			t.Helper()
+			for _, r := range c.nodes {
+				p := c.readHolds(r)
+				if !p.Active || len(p.Holds) != 1 || p.Holds[0].Held != 10 || p.Holds[0].Service != "web" || p.Holds[0].SinceMS+p.Holds[0].EndsMS != time.Hour.Milliseconds() {
+					t.Fatalf("%s %s shows %+v", when, r.name, p)
+				}
+			}
+		}
+		check("at first")
+		if l := c.readLease(c.awaitLeader(), "alone"); l.State != "expired" {
+			t.Errorf("one of no service is %s", l.State)
+		}
+		c.killNode(c.awaitLeader())
+		c.awaitReady()
+		sleep(3 * time.Second)
+		check("after a failover")
+
+		c.renewLease(c.anyFollower(), "w0", epochs[0], 1)
+		var released wire.Released
+		c.mustRequest(c.anyFollower(), "POST", "/v1/cluster/release?service=web", nil, 200).decodeInto(t, &released)
+		if released.Released != 9 {
+			t.Errorf("released %+v", released)
+		}
+		sleep(700 * time.Millisecond)
+		for i := range 10 {
+			want := "expired"
+			if i == 0 {
+				want = "alive"
+			}
+			if l := c.readLease(c.awaitLeader(), fmt.Sprint("w", i)); l.State != want {
+				t.Errorf("%s is %s, want %s", l.ID, l.State, want)
+			}
+		}
+		if p := c.readHolds(c.anyFollower()); p.Active || p.Holds != nil {
+			t.Errorf("at last %+v", p)
+		}
+	})
+}
+
+func (c *cluster) readHolds(r *runningNode) wire.Protection {
+	c.t.Helper()
+	var got wire.Cluster
+	c.mustRequest(r, "GET", "/v1/cluster", nil, 200).decodeInto(c.t, &got)
+	return got.Protection
+}
+
+func TestRulesAreChecked(t *testing.T) {
+	good := Protection{NS: "default", Threshold: 0.3, MinPopulation: 10, MaxHold: time.Minute, Window: time.Minute}
+	for name, tt := range map[string]struct {
+		change func(p *Protection)
+		want   string
+	}{
+		"no threshold":  {func(p *Protection) { p.Threshold = 0 }, "threshold 0"},
+		"all":           {func(p *Protection) { p.Threshold = 1 }, "threshold 1"},
+		"not a number":  {func(p *Protection) { p.Threshold = math.NaN() }, "threshold NaN"},
+		"population":    {func(p *Protection) { p.MinPopulation = 1 }, "min_population 1"},
+		"brief hold":    {func(p *Protection) { p.MaxHold = time.Millisecond }, "max_hold 1ms"},
+		"long hold":     {func(p *Protection) { p.MaxHold = 25 * time.Hour }, "max_hold 25h"},
+		"window":        {func(p *Protection) { p.Window = 2 * time.Hour }, "window 2h"},
+		"negative rate": {func(p *Protection) { p.Rate = -1 }, "rate -1"},
+		"no rate":       {func(p *Protection) { p.Rate = math.NaN() }, "rate NaN"},
+		"namespace":     {func(p *Protection) { p.NS = "a b" }, `protection of namespace "a b": namespace: want`},
+		"service":       {func(p *Protection) { p.Service = "a/b" }, `protection of service "a/b" in namespace "default": service: want`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := good
+			tt.change(&p)
+			if err := checkProtection([]Protection{p}); err == nil || !strings.Contains(err.Error(), tt.want) {
+				t.Errorf("got %v, want %q", err, tt.want)
+			}
+		})
+	}
+	if err := checkProtection([]Protection{good, good}); err == nil || !strings.Contains(err.Error(), "two rules") {
+		t.Errorf("twice: %v", err)
+	}
+	if err := checkProtection(make([]Protection, maxRules+1)); err == nil || !strings.Contains(err.Error(), "at most 100") {
+		t.Errorf("too many: %v", err)
+	}
+	if err := checkProtection(withRuleDefaults([]Protection{{Threshold: 0.3}})); err != nil {
+		t.Errorf("with defaults: %v", err)
+	}
+	cfg := Config{DataDir: t.TempDir(), Protection: []Protection{{}}}
+	if _, err := Open(cfg); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "threshold 0") {
+		t.Errorf("a node opens: %v", err)
+	}
+}

@@ -1,0 +1,78 @@
+package node
+
+import (
+	"bytes"
+	"flag"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+var update = flag.Bool("update", false, "write docs/reference/metrics.md anew")
+
+const metricsDoc = "../../docs/reference/metrics.md"
+
+var desc = regexp.MustCompile(`fqName: "([^"]*)", help: ("(?:[^"\\]|\\.)*"), .*variableLabels: \{([^}]*)\}`)
+
+// TestMetricsTable compares the table in the documentation with the metrics that a node
+// registers.
+func TestMetricsTable(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		r := c.startNode(1, 1)
+		c.awaitReady()
+		got := metricsTable(r.cfg.Registry)
+		if *update {
+			if err := os.WriteFile(metricsDoc, got, 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		want, err := os.ReadFile(metricsDoc)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !bytes.Equal(got, want) {
+			t.Errorf("docs/reference/metrics.md does not show what a node registers; write it anew with go test ./internal/node -run TestMetricsTable -update\n%s", got)
+		}
+	})
+}
+
+func metricsTable(reg *prometheus.Registry) []byte {
+	descs := make(chan *prometheus.Desc)
+	go func() {
+		reg.Describe(descs)
+		close(descs)
+	}()
+	var rows []string
+	for d := range descs {
+		m := desc.FindStringSubmatch(d.String())
+		help := strings.Trim(strings.ReplaceAll(m[2], `\"`, `"`), `"`)
+		labels := strings.ReplaceAll(m[3], ",", ", ")
+		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |", m[1], labels, help))
+	}
+	slices.Sort(rows)
+	var b bytes.Buffer
+	b.WriteString(metricsHead)
+	for _, row := range slices.Compact(rows) {
+		b.WriteString(row + "\n")
+	}
+	return b.Bytes()
+}
+
+const metricsHead = `# Metrics
+
+Every node serves these at ` + "`/metrics`" + ` in Prometheus' text format. No identity of a client is a label. Beside them come what
+hashicorp/raft (` + "`rollcall_raft_…`" + `) and hashicorp/memberlist (` + "`rollcall_memberlist_…`" + `) measure themselves, and the Go
+runtime and the process (` + "`go_…`, `process_…`" + `). A node that serves [DNS](dns.md) has further ones.
+
+Durations of this table are in seconds. **The summaries of hashicorp/raft and hashicorp/memberlist are in milliseconds**, such as
+` + "`rollcall_raft_commitTime`, `rollcall_raft_leader_lastContact` and `rollcall_memberlist_probeNode`. Only `rollcall_raft_fsm_applyBatchNum`" + `, a number of
+entries, and ` + "`rollcall_raft_thread_…_saturation`" + `, a share of the time from 0 to 1, are no durations.
+
+| metric | labels | meaning |
+| --- | --- | --- |
+`

@@ -1,0 +1,314 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/internal/collector"
+	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// quorumTimeout is how long a request waits for a quorum. So a node without one refuses
+// requests within 2 s.
+const quorumTimeout = 1900 * time.Millisecond
+
+// Do commits one command and returns when this node has applied it. It calls taken as
+// soon as the command has its place in the queue: a later command comes after it.
+func (n *Node) Do(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, error) {
+	if err := n.checkDiskRoom(cmd); err != nil {
+		return registry.Result{}, err
+	}
+	if result, wrong := n.plantedAck(cmd); wrong {
+		taken()
+		return result, nil
+	}
+	result, commit, err := n.collector.ProposeInOrder(ctx, cmd, taken)
+	if err != nil {
+		return result, toAPIError(err)
+	}
+	return result, n.awaitApplied(ctx, commit)
+}
+
+// Beat renews one lease. If this replica knows that the epoch is that of the id, the
+// renewal has 16 bytes in the log; else it carries the names, and the state machine
+// compares them. The wait is bounded by patience and not by ctx: to watch whether the
+// client hangs up would cost more than the beat.
+func (n *Node) Beat(ctx context.Context, ns, id string, epoch, seq uint64) (registry.BeatResult, uint64, error) {
+	began := time.Now()
+	if r, revision, wrong := n.plantedBeat(ns, id, epoch, seq); wrong {
+		return r, revision, nil
+	}
+	if !n.holdsEpoch(ns, id, epoch) {
+		return n.beatNamed(ctx, began, &registry.RenewNamed{NS: ns, ID: id, Epoch: epoch, Seq: seq})
+	}
+	result, commit, err := n.collector.Beat(n.ctx, epoch, seq)
+	if err != nil {
+		return result, 0, toAPIError(err)
+	}
+	return result, commit.Revision, n.awaitExplanation(ctx, began, result.Code, commit)
+}
+
+// awaitExplanation waits, after a refusal, until this replica has applied the entry that
+// explains it, so that the client can read the reason here.
+func (n *Node) awaitExplanation(ctx context.Context, began time.Time, code registry.Code, commit collector.Commit) error {
+	if code == registry.OK || code == registry.Duplicate {
+		return nil
+	}
+	ctx, cancel := context.WithDeadline(ctx, began.Add(quorumTimeout))
+	defer cancel()
+	return n.awaitApplied(ctx, commit)
+}
+
+func (n *Node) holdsEpoch(ns, id string, epoch uint64) (same bool) {
+	n.store.View(func(r *registry.Replica, _ time.Duration) {
+		holderNS, holder, ok := r.Holder(epoch)
+		same = ok && holderNS == ns && holder == id
+	})
+	return same
+}
+
+func (n *Node) beatNamed(ctx context.Context, began time.Time, cmd *registry.RenewNamed) (registry.BeatResult, uint64, error) {
+	result, commit, err := n.collector.Propose(ctx, cmd)
+	if err != nil {
+		return registry.BeatResult{}, 0, toAPIError(err)
+	}
+	if len(result.Beats) != 1 {
+		return registry.BeatResult{}, 0, fmt.Errorf("renewal of %s/%s answered %d results", cmd.NS, cmd.ID, len(result.Beats))
+	}
+	beat := result.Beats[0]
+	return beat, commit.Revision, n.awaitExplanation(ctx, began, beat.Code, commit)
+}
+
+// Beats renews many leases of one namespace.
+func (n *Node) Beats(_ context.Context, ns string, beats registry.Beats) ([]registry.BeatResult, uint64, error) {
+	results, commit, err := n.collector.Beats(n.ctx, ns, beats)
+	return results, commit.Revision, toAPIError(err)
+}
+
+// awaitApplied waits until this replica has applied a commit.
+func (n *Node) awaitApplied(ctx context.Context, commit collector.Commit) error {
+	if err := n.store.AwaitIndex(ctx, commit.Index); err != nil {
+		return fmt.Errorf("%w: committed at index %d, but this node has not applied it in time", api.ErrNoLeader, commit.Index)
+	}
+	return nil
+}
+
+// checkDiskRoom refuses commands that make the state grow while fewer than a majority of
+// the voters have room on their disks. Renewals, acks and ends of leases go on. The disk
+// of this node alone is no reason: it gets what other nodes accept, too.
+func (n *Node) checkDiskRoom(cmd registry.Command) error {
+	if growsState(cmd) && (n.refusing.Load() || n.leaderFull.Load()) {
+		return fmt.Errorf("%w: the disks of too many voters are nearly full", api.ErrOverloaded)
+	}
+	return nil
+}
+
+func growsState(cmd registry.Command) bool {
+	switch cmd := cmd.(type) {
+	case *registry.Txn:
+		return cmd.Grants()
+	case *registry.Grant, *registry.Send, *registry.Requeue:
+		return true
+	}
+	return false
+}
+
+// toAPIError maps errors of the collector to those of the API.
+func toAPIError(err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, collector.ErrOverloaded):
+		return apiError{err, api.ErrOverloaded}
+	case errors.Is(err, collector.ErrNoLeader):
+		return apiError{err, api.ErrNoLeader}
+	default:
+		return fmt.Errorf("%w: %w", api.ErrNoLeader, err)
+	}
+}
+
+// apiError is an error that also counts as kind, an error of package api. Its text leaves
+// out that of kind, which the API's answer has already: "no leader: no leader" would say
+// nothing more.
+type apiError struct {
+	error
+	kind error
+}
+
+// Is makes errors.Is find kind.
+func (e apiError) Is(target error) bool { return target == e.kind }
+
+// Unwrap returns the original error.
+func (e apiError) Unwrap() error { return e.error }
+
+// BeatLater is Beat for callers with many beats at a time: it does not block, and w gets
+// the result. Only the rare cases take a goroutine: an epoch that this replica does not
+// know, and a refusal that it has not applied yet.
+func (n *Node) BeatLater(ns, id string, epoch, seq uint64, w api.BeatWaiter, token uint64) {
+	began := time.Now()
+	if r, revision, wrong := n.plantedBeat(ns, id, epoch, seq); wrong {
+		w.BeatDone(token, r, revision, nil)
+		return
+	}
+	if n.holdsEpoch(ns, id, epoch) {
+		n.collector.BeatLater(epoch, seq, &laterBeat{n, w, began}, token)
+		return
+	}
+	if !n.workers.Go(func() {
+		cmd := &registry.RenewNamed{NS: ns, ID: id, Epoch: epoch, Seq: seq}
+		r, revision, err := n.beatNamed(n.ctx, began, cmd)
+		w.BeatDone(token, r, revision, err)
+	}) {
+		w.BeatDone(token, registry.BeatResult{}, 0, errNodeStopped)
+	}
+}
+
+// errNodeStopped answers beats that come after the node has stopped.
+var errNodeStopped = fmt.Errorf("%w: this node has stopped", api.ErrNoLeader)
+
+// laterBeat passes the collector's result on to the API.
+type laterBeat struct {
+	node  *Node
+	to    api.BeatWaiter
+	began time.Time
+}
+
+// BeatDone is called by the collector, and does not block.
+func (l *laterBeat) BeatDone(token uint64, r registry.BeatResult, at collector.Commit, err error) {
+	if err != nil || r.Code == registry.OK || r.Code == registry.Duplicate {
+		l.to.BeatDone(token, r, at.Revision, toAPIError(err))
+		return
+	}
+	n := l.node
+	if !n.workers.Go(func() {
+		l.to.BeatDone(token, r, at.Revision, n.awaitExplanation(n.ctx, l.began, r.Code, at))
+	}) {
+		l.to.BeatDone(token, registry.BeatResult{}, 0, errNodeStopped)
+	}
+}
+
+// View calls f with this node's replica, under a read lock. f must not keep r.
+func (n *Node) View(f func(r *registry.Replica, mono time.Duration)) { n.store.View(f) }
+
+// Await waits until this replica is fresh enough for a read of that consistency.
+func (n *Node) Await(ctx context.Context, level api.Consistency) error {
+	if level == api.Local || n.cfg.faults.readsStale() {
+		return nil
+	}
+	index, err := n.readIndex(ctx, level == api.Linearizable)
+	if err != nil {
+		return err
+	}
+	switch err := n.store.AwaitIndex(ctx, index); {
+	case errors.Is(err, raftstore.ErrTooMany):
+		return fmt.Errorf("%w: %w", api.ErrOverloaded, err)
+	case err != nil:
+		return fmt.Errorf("%w: this node did not reach the leader's index %d in time", api.ErrNoLeader, index)
+	}
+	return nil
+}
+
+// readIndex returns the index that this replica must have applied before it answers a
+// read. It asks the leader, which may be this node, until ctx ends.
+func (n *Node) readIndex(ctx context.Context, linearizable bool) (uint64, error) {
+	for {
+		index, err := n.tryReadIndex(ctx, linearizable)
+		if err == nil || errors.Is(err, api.ErrOverloaded) {
+			return index, err
+		}
+		select {
+		case <-ctx.Done():
+			return 0, err
+		case <-time.After(10 * time.Millisecond):
+		}
+	}
+}
+
+func (n *Node) tryReadIndex(ctx context.Context, linearizable bool) (uint64, error) {
+	if n.store.IsLeader() {
+		return n.ReadIndex(ctx, linearizable)
+	}
+	link := n.link.Load()
+	if link == nil {
+		return 0, apiError{fmt.Errorf("%s has no connection to a leader", n.cfg.NodeID), api.ErrNoLeader}
+	}
+	index, err := link.ReadIndex(ctx, linearizable)
+	return index, toAPIError(err)
+}
+
+// ReadIndex returns the leader's read index. With linearizable that is the index of an
+// entry that was proposed after the call; else it is what the leader has applied, if a
+// quorum answered its pulses a moment ago.
+func (n *Node) ReadIndex(ctx context.Context, linearizable bool) (uint64, error) {
+	term := n.serving.Load()
+	if term == 0 {
+		return 0, apiError{fmt.Errorf("%s does not serve as leader", n.cfg.NodeID), api.ErrNoLeader}
+	}
+	if n.Crowded() {
+		return 0, toAPIError(fmt.Errorf("%w: too many renewals wait on %s", collector.ErrOverloaded, n.cfg.NodeID))
+	}
+	if linearizable {
+		index, err := n.collector.Barrier(ctx)
+		return index, toAPIError(err)
+	}
+	if !n.store.IsLeader() || n.store.Stuck() != nil || n.store.DiskWait() >= obstructAfter {
+		return 0, fmt.Errorf("%w: %s may have been replaced as one", api.ErrNoLeader, n.cfg.NodeID)
+	}
+	index := n.store.Applied()
+	lease := n.electionTimeout() / 2 // as Raft's own leader lease
+	since, ok := n.contacts.quorumSince(n.raftStatus.Load().voters, n.serverID)
+	if !ok || time.Since(since) > lease {
+		return 0, fmt.Errorf("%w: no quorum has answered %s for %v", api.ErrNoLeader, n.cfg.NodeID, lease)
+	}
+	return index, nil
+}
+
+// Crowded tells whether so many renewals wait that everything else is refused.
+func (n *Node) Crowded() bool { return n.collector.ShedsCommands() }
+
+// AwaitRevision waits until this replica has applied that revision.
+func (n *Node) AwaitRevision(ctx context.Context, revision uint64) error {
+	switch err := n.store.AwaitRevision(ctx, revision); {
+	case errors.Is(err, raftstore.ErrTooMany):
+		return fmt.Errorf("%w: %w", api.ErrOverloaded, err)
+	case err != nil:
+		return fmt.Errorf("%w: revision %d has not been applied here", api.ErrTooStale, revision)
+	}
+	return nil
+}
+
+// openHub opens the hub, which reads from the store after Run only.
+func (n *Node) openHub() (err error) {
+	n.hub, err = watch.New(watch.Config{
+		Encode: api.EncodeEvent, Log: n.eventsAfter, Revision: n.currentRevision,
+		Subscriptions: n.cfg.MaxWatches + hubReserve,
+	})
+	if err != nil {
+		return fmt.Errorf("prepare watches: %w", err)
+	}
+	return nil
+}
+
+// hubReserve is how many subscriptions sessions may have, beside those of watches.
+const hubReserve = 1 << 16
+
+// Hub returns the hub, which publishes the events that this replica applies.
+func (n *Node) Hub() *watch.Hub { return n.hub }
+
+func (n *Node) eventsAfter(after uint64, limit int) (events []registry.Event, oldest uint64, kept bool) {
+	n.store.View(func(r *registry.Replica, _ time.Duration) {
+		events, kept = r.EventsAfter(after, limit)
+		oldest = r.OldestEvent()
+	})
+	return events, oldest, kept
+}
+
+// Record returns a message's body, or the reason of its last nack.
+func (n *Node) Record(kind registry.Kind, key []byte) ([]byte, bool, error) {
+	return n.store.Record(kind, key)
+}

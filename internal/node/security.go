@@ -1,0 +1,185 @@
+package node
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/secret"
+	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Security holds the settings that secure a node. With none of them the node speaks plain
+// text and admits every client.
+type Security struct {
+	SecretFile string // holds the cluster's secrets; read at the start
+	SecretMode string // permit, prefer or require; require
+	// AllowNoSecret lets a node without a secret open a data directory that ran under require.
+	AllowNoSecret bool
+	// TLSCert and TLSKey are PEM files with a certificate that the HTTP port serves where it matches.
+	// Without a secret they encrypt that port, which still admits every client.
+	TLSCert, TLSKey string
+	AuditLog        string   // file to which audit records are appended; the node's log
+	AllowedOrigins  []string // origins of other web pages that may use the API
+}
+
+// Quotas holds the limits of each namespace; 0 is no limit.
+type Quotas struct {
+	Leases    int   // live leases in the cluster
+	MailBytes int64 // size of the messages and dead letters in the cluster
+	Watches   int   // watches that this node serves at once
+
+	Namespaces  int // ad hoc namespaces in the cluster; see registry.LimitNamespaces
+	TenantShare int // percent; see api.Limits, also for the meaning of 0
+}
+
+// ServesTLS tells whether the HTTP port speaks TLS.
+func (s *Security) ServesTLS() bool { return s.SecretFile != "" || s.TLSCert != "" }
+
+// Required tells whether all ports refuse plain text and callers without credentials.
+func (s *Security) Required() bool {
+	mode, err := secret.ParseMode(s.SecretMode)
+	return s.SecretFile != "" && err == nil && !mode.AcceptsPlain()
+}
+
+func (c *Config) validateSecurity() error {
+	s, r, q := &c.Security, &c.Rates, &c.Quotas
+	_, wrongMode := secret.ParseMode(s.SecretMode)
+	secured := s.SecretFile != ""
+	mistakes := []error{
+		wrongMode,
+		c.checkSecretIsKept(),
+		requiref(secured || s.SecretMode == "", "secret-mode is set, but no secret: make one with rollcall secret new, and name it with --secret-file"),
+		requiref((s.TLSCert == "") == (s.TLSKey == ""), "tls-cert and tls-key belong together: set both or neither"),
+		requiref(r.Requests >= 0 && r.Requests <= maxRate, "token-rate %v: want requests a second, or 0 for no limit", r.Requests),
+		requiref(r.Renewals >= 0 && r.Renewals <= maxRate, "token-renewal-rate %v: want heartbeats a second, or 0 for no limit", r.Renewals),
+		requiref(r.Refusals <= maxRate, "refusal-rate %v: want refusals a second, or -1 for no limit", r.Refusals),
+		requiref(secured || r.Requests == 0 && r.Renewals == 0, "token-rate and token-renewal-rate limit tokens, which need --secret-file"),
+		requiref(q.Leases >= 0 && q.Leases <= math.MaxInt32, "namespace-leases %d: want a number of leases, or 0 for no limit", q.Leases),
+		requiref(q.MailBytes >= 0, "namespace-mail-bytes %d: want a number of bytes, or 0 for no limit", q.MailBytes),
+		requiref(q.Watches >= 0, "namespace-watches %d: want a number of watches, or 0 for no limit", q.Watches),
+		requiref(q.Namespaces >= 0 && q.Namespaces <= math.MaxInt32, "max-namespaces %d: want a number of namespaces, or 0 for no limit", q.Namespaces),
+		requiref(q.TenantShare >= 0 && q.TenantShare <= 100, "tenant-share %d: want a percentage from 1 to 100, where 100 is no limit", q.TenantShare),
+		requiref(secured || q.TenantShare%100 == 0, "tenant-share tells tenants apart by their tokens, which need --secret-file"),
+	}
+	for _, origin := range s.AllowedOrigins {
+		if err := api.CheckOrigin(origin); err != nil {
+			mistakes = append(mistakes, fmt.Errorf("allowed-origins: %w", err))
+		}
+	}
+	return errors.Join(mistakes...)
+}
+
+// maxRate is the largest rate that a setting takes, far above what a node can serve.
+const maxRate = 1e9
+
+// credentials holds what a node has read from the files that Security names.
+type credentials struct {
+	keys  *secret.Keys // nil without a secret
+	mode  secret.Mode
+	https *tls.Config // nil if the HTTP port speaks only plain text
+	own   *tls.Config // of TLSCert; nil without one
+}
+
+// loadCredentials reads the secret and the certificate of a valid configuration.
+func (c *Config) loadCredentials() (cr credentials, err error) {
+	s := &c.Security
+	if cr.mode, err = secret.ParseMode(s.SecretMode); err != nil {
+		return cr, err
+	}
+	if s.SecretFile != "" {
+		if secret.IsSharedMount(s.SecretFile) {
+			c.Logger.Warn("every user who sees this mount can read the secret; outside a container, give the file mode 0400 or 0440", "secret-file", s.SecretFile)
+		}
+		if cr.keys, err = secret.Load(s.SecretFile); err != nil {
+			return cr, err
+		}
+		cr.https = cr.keys.HTTPConfig(c.hostNames())
+	}
+	if s.TLSCert != "" {
+		if cr.own, err = secret.OwnCertificate(s.TLSCert, s.TLSKey, c.Logger.With("part", "api")); err == nil {
+			cr.https = secret.WithFallback(cr.own, cr.https, c.AllowedHosts)
+		}
+	}
+	return cr, err
+}
+
+// hostNames returns the names by which clients may call this node.
+func (c *Config) hostNames() []string {
+	return append([]string{c.Advertise, c.NodeID}, c.AllowedHosts...)
+}
+
+func (cr *credentials) gossipEncryption() gossip.Encryption {
+	return gossip.Encryption{Keys: cr.keys.GossipKeys, AcceptPlain: cr.mode.AcceptsPlain(), SendPlain: cr.mode.SendsPlain()}
+}
+
+func (cr *credentials) listenerConfig() api.ListenerConfig {
+	return api.ListenerConfig{TLS: cr.https, AllowPlain: cr.mode.AcceptsPlain()}
+}
+
+// accessConfig returns which clients the API admits, and where it records what they did.
+func (n *Node) accessConfig() api.AccessConfig {
+	access := api.AccessConfig{Mode: api.AccessOpen}
+	if keys := n.credentials.keys; keys != nil {
+		access = api.AccessConfig{Mode: api.AccessRequired, Pin: keys.Pin()}
+		if n.credentials.mode.AcceptsPlain() {
+			access.Mode = api.AccessOptional
+		}
+		for _, token := range keys.AdminTokens() {
+			access.FirstTokens = append(access.FirstTokens, token.Hash())
+		}
+		access.OldPins = keys.OldPins()
+		n.log.Info("this node has a secret", "mode", n.credentials.mode.String(), "ca", keys)
+	}
+	if own := n.credentials.own; own != nil {
+		access.CertificateExpiry = func() time.Time { return secret.Expiry(own) }
+	}
+	access.Audit = n.audit.logger
+	return access
+}
+
+// checkSecretIsKept refuses to serve the data of a secured node without a secret.
+func (c *Config) checkSecretIsKept() error {
+	if c.Security.SecretFile != "" || c.Security.AllowNoSecret {
+		return nil
+	}
+	// A directory that cannot be read cannot be opened either, and is reported then.
+	secured, _ := raftstore.IsSecured(c.DataDir)
+	return requiref(!secured, "the data in %s belongs to a secured cluster, but this node has no secret: name it with --secret-file, "+
+		"or start once with --allow-no-secret to serve the data to everybody", c.DataDir)
+}
+
+// rememberSecured records in the data directory whether later starts need a secret.
+func (n *Node) rememberSecured() error {
+	s := &n.cfg.Security
+	if s.AllowNoSecret {
+		n.log.Warn("--allow-no-secret lets this node serve secured data to everybody: remove it before the next start")
+	}
+	if !s.Required() && (s.SecretFile != "" || !s.AllowNoSecret) {
+		return nil
+	}
+	if err := n.dir.SetSecured(s.Required()); err != nil {
+		return fmt.Errorf("record in the data directory whether it needs a secret: %w", err)
+	}
+	return nil
+}
+
+// nextQuotas returns the commands that put this leader's quotas in force, as far as they are
+// not in force yet and the rules level has them.
+func (n *Node) nextQuotas(rules uint32) (commands []registry.Command) {
+	want := registry.Quotas{Leases: uint32(n.cfg.Quotas.Leases), MailBytes: uint64(n.cfg.Quotas.MailBytes)}
+	n.View(func(r *registry.Replica, _ time.Duration) {
+		if rules >= registry.TokenRules && r.Quotas() != want {
+			commands = append(commands, &registry.SetQuotas{Quotas: want})
+		}
+		if limit := uint32(n.cfg.Quotas.Namespaces); rules >= registry.NamespaceRules && r.MaxNamespaces() != limit {
+			commands = append(commands, &registry.LimitNamespaces{Max: limit})
+		}
+	})
+	return commands
+}

@@ -1,0 +1,157 @@
+package interop
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+const consulTemplate = "github.com/hashicorp/consul-template@v0.41.1"
+
+var (
+	// securedLine matches the comment sign of a setting that a snippet needs with a secret.
+	securedLine  = regexp.MustCompile(`(?m)^( *)#(\w)`)
+	upstreamLine = regexp.MustCompile(`server (\S+);`)
+)
+
+// view is the servers of the service web that a client would use, sorted and joined by spaces.
+type view struct {
+	servers string
+	since   time.Time
+}
+
+// client is a running program that follows the service web at one node.
+type client struct {
+	name string
+
+	mu    sync.Mutex // protects views
+	views []view     // every change, oldest first
+}
+
+func (c *client) recordView(servers []string) {
+	slices.Sort(servers)
+	next := view{strings.Join(servers, " "), time.Now()}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.views) == 0 || c.views[len(c.views)-1].servers != next.servers {
+		c.views = append(c.views, next)
+	}
+}
+
+func (c *client) history() []view {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.views)
+}
+
+// waitForServers returns the time since which the client has exactly these servers.
+func (c *client) waitForServers(t *testing.T, servers string) (since time.Time) {
+	t.Helper()
+	waitFor(t, func() error {
+		views := c.history()
+		if len(views) == 0 {
+			return fmt.Errorf("%s has no configuration", c.name)
+		}
+		last := views[len(views)-1]
+		if last.servers != servers {
+			return fmt.Errorf("%s has the servers [%s], want [%s]", c.name, last.servers, servers)
+		}
+		since = last.since
+		return nil
+	})
+	return since
+}
+
+func buildClients(t *testing.T) {
+	runGo(t, "install", consulTemplate)
+	runGo(t, "build", "-C", "traefik", "-o", programDir(t), ".")
+}
+
+func (c *cluster) startClients(n *node) []*client {
+	return []*client{
+		c.startConsulTemplate(n),
+		c.startTraefik(n, "traefik-consul.yml"),
+		c.startTraefik(n, "traefik-http.yml"),
+	}
+}
+
+// copySnippet copies a file of deploy/integrations into a new directory, and changes what its
+// reader would: the address, and with a secret the lines that the file names.
+func (c *cluster) copySnippet(n *node, name string) (dir string) {
+	dir = c.t.TempDir()
+	original := readFile(c.t, filepath.Join("../../../deploy/integrations", name))
+	text := strings.NewReplacer("http://rollcall.example:7700", c.scheme+"://"+n.http, "rollcall.example:8500", n.consul).Replace(original)
+	if text == original {
+		c.t.Fatalf("%s has no address that the test can replace", name)
+	}
+	if c.secured {
+		text = strings.ReplaceAll(securedLine.ReplaceAllString(text, "$1$2"), "READER_TOKEN", c.readerToken)
+		check(c.t, os.WriteFile(filepath.Join(dir, "ca.pem"), []byte(c.ca), 0o600))
+	}
+	check(c.t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+	return dir
+}
+
+func (c *cluster) startConsulTemplate(n *node) *client {
+	const snippet = "consul-template.hcl"
+	started := &client{name: snippet + " at " + n.id}
+	dir := c.copySnippet(n, snippet)
+	startProcess(c.t, started.name, newCommand(dir, filepath.Join(programDir(c.t), "consul-template"), "-config", snippet))
+	var reader sync.WaitGroup
+	c.t.Cleanup(reader.Wait)
+	reader.Go(func() {
+		for ; c.t.Context().Err() == nil; time.Sleep(5 * time.Millisecond) {
+			text, err := os.ReadFile(filepath.Join(dir, "upstream.conf"))
+			if err != nil {
+				continue // not written yet
+			}
+			var servers []string
+			for _, match := range upstreamLine.FindAllSubmatch(text, -1) {
+				servers = append(servers, string(match[1]))
+			}
+			started.recordView(servers)
+		}
+	})
+	return started
+}
+
+func (c *cluster) startTraefik(n *node, snippet string) *client {
+	started := &client{name: snippet + " at " + n.id}
+	cmd := newCommand(c.copySnippet(n, snippet), filepath.Join(programDir(c.t), "traefik"), snippet)
+	output, err := cmd.StdoutPipe()
+	check(c.t, err)
+	var reader sync.WaitGroup
+	c.t.Cleanup(reader.Wait)
+	startProcess(c.t, started.name, cmd)
+	reader.Go(func() { started.readTraefik(output) })
+	return started
+}
+
+// readTraefik records configurations until the provider's process ends.
+func (c *client) readTraefik(output io.Reader) {
+	for decoder := json.NewDecoder(output); ; {
+		var config struct {
+			HTTP struct {
+				Services map[string]struct {
+					LoadBalancer struct{ Servers []struct{ URL string } }
+				}
+			}
+		}
+		if decoder.Decode(&config) != nil {
+			return
+		}
+		var servers []string
+		for _, server := range config.HTTP.Services["web"].LoadBalancer.Servers {
+			servers = append(servers, strings.TrimPrefix(server.URL, "http://"))
+		}
+		c.recordView(servers)
+	}
+}

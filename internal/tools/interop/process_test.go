@@ -1,0 +1,97 @@
+package interop
+
+import (
+	"bytes"
+	"cmp"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+)
+
+// patience bounds every wait. The tests report times and assert none.
+const patience = time.Minute
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	check(t, err)
+	return string(text)
+}
+
+// waitFor calls try until it returns nil.
+func waitFor(t *testing.T, try func() error) {
+	t.Helper()
+	deadline := time.Now().Add(patience)
+	for err := try(); err != nil; err = try() {
+		if time.Now().After(deadline) {
+			t.Fatalf("after %s: %v", patience, err)
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+// programDir is where the clients are built. It is kept, so that the next run links nothing.
+func programDir(t *testing.T) string {
+	t.Helper()
+	dir, err := filepath.Abs("../../../dist/interop")
+	check(t, err)
+	check(t, os.MkdirAll(dir, 0o755))
+	return dir
+}
+
+func findRollcall(t *testing.T) string {
+	t.Helper()
+	path, err := filepath.Abs(cmp.Or(os.Getenv("ROLLCALL_BIN"), "../../../bin/rollcall"))
+	check(t, err)
+	if _, err := os.Stat(path); err != nil {
+		t.Fatalf("%v: run make build, or set ROLLCALL_BIN", err)
+	}
+	return path
+}
+
+func runGo(t *testing.T, args ...string) {
+	t.Helper()
+	cmd := exec.Command("go", args...)
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOBIN="+programDir(t))
+	if output, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", cmd, err, output)
+	}
+}
+
+// newCommand prepares a program to run in dir. It does not inherit the environment, which may
+// name the developer's own rollcall, Consul or Vault.
+func newCommand(dir, program string, args ...string) *exec.Cmd {
+	cmd := exec.Command(program, args...)
+	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir}
+	return cmd
+}
+
+// startProcess runs cmd until kill is called or the test ends. A test that fails shows the end
+// of its log.
+func startProcess(t *testing.T, name string, cmd *exec.Cmd) (kill func()) {
+	t.Helper()
+	var log bytes.Buffer
+	cmd.Stderr = &log
+	check(t, cmd.Start())
+	kill = sync.OnceFunc(func() {
+		cmd.Process.Kill()
+		_ = cmd.Wait() // reports the kill
+	})
+	t.Cleanup(func() {
+		kill()
+		if t.Failed() {
+			t.Logf("log of %s:\n%s", name, log.Bytes()[max(0, log.Len()-1500):])
+		}
+	})
+	return kill
+}
