@@ -1,0 +1,70 @@
+// Package backoff computes the delays between retries, and sleeps until a delay is over or a
+// context ends. The caller keeps the loop, and decides what to retry and when to give up.
+package backoff
+
+import (
+	"context"
+	"math/rand/v2"
+	"time"
+)
+
+// Exponential is a series of delays that starts at First and doubles up to Max.
+type Exponential struct {
+	First, Max time.Duration
+}
+
+// Delay returns the delay after this number of failures in a row: 0 after none, First after one.
+func (e Exponential) Delay(failures int) time.Duration {
+	if failures <= 0 {
+		return 0
+	}
+	if e.First > e.Max>>(failures-1) { // shifts Max down, because shifting First up could overflow
+		return e.Max
+	}
+	return e.First << (failures - 1)
+}
+
+// Next returns the delay that follows last. First follows 0.
+func (e Exponential) Next(last time.Duration) time.Duration {
+	if last > e.Max/2 {
+		return e.Max
+	}
+	return min(max(2*last, e.First), e.Max)
+}
+
+// HalfJitter returns a random duration between d/2 and d, so that clients that failed
+// together do not retry together.
+func HalfJitter(d time.Duration) time.Duration {
+	if d <= 1 {
+		return d
+	}
+	return d/2 + rand.N(d/2+1)
+}
+
+// Jitter returns a random duration between d - d/n and d + d/n.
+func Jitter(d time.Duration, n int) time.Duration {
+	spread := d / time.Duration(n)
+	if spread <= 0 {
+		return d
+	}
+	return d - spread + rand.N(2*spread+1)
+}
+
+// Wait waits for d. If ctx has ended or ends first, it returns the cause.
+func Wait(ctx context.Context, d time.Duration) error {
+	if ctx.Err() != nil || d <= 0 {
+		return context.Cause(ctx)
+	}
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// Sleep is Wait for callers that do not need the cause. It returns false if ctx has ended or
+// ends first.
+func Sleep(ctx context.Context, d time.Duration) bool { return Wait(ctx, d) == nil }

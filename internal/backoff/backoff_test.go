@@ -1,0 +1,72 @@
+package backoff
+
+import (
+	"context"
+	"errors"
+	"math"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestDelaysDoubleUpToMax(t *testing.T) {
+	for e, want := range map[Exponential][]time.Duration{
+		{First: 3, Max: 25}:                  {3, 6, 12, 24, 25, 25},
+		{First: 3, Max: 24}:                  {3, 6, 12, 24, 24},
+		{First: 9, Max: 5}:                   {5, 5},
+		{First: 0, Max: 5}:                   {0, 0},
+		{First: 1 << 61, Max: math.MaxInt64}: {1 << 61, 1 << 62, math.MaxInt64, math.MaxInt64},
+	} {
+		last := e.Delay(0)
+		if last != 0 {
+			t.Errorf("%+v: Delay(0) = %d, want 0", e, last)
+		}
+		for i, d := range want {
+			if last = e.Next(last); last != d || e.Delay(i+1) != d {
+				t.Errorf("%+v, failure %d: Next = %d and Delay = %d, want %d", e, i+1, last, e.Delay(i+1), d)
+			}
+		}
+		if got := e.Delay(1000); got != last {
+			t.Errorf("%+v: Delay(1000) = %d, want %d", e, got, last)
+		}
+	}
+}
+
+func TestJitterCoversItsRange(t *testing.T) {
+	for name, c := range map[string]struct {
+		draw      func() time.Duration
+		low, high time.Duration
+	}{
+		"half":           {func() time.Duration { return HalfJitter(10) }, 5, 10},
+		"half, negative": {func() time.Duration { return HalfJitter(-4) }, -4, -4},
+		"a tenth":        {func() time.Duration { return Jitter(30, 10) }, 27, 33},
+		"too short":      {func() time.Duration { return Jitter(9, 10) }, 9, 9},
+		"negative":       {func() time.Duration { return Jitter(-30, 10) }, -30, -30},
+	} {
+		low, high := c.draw(), c.draw()
+		for range 1000 {
+			d := c.draw()
+			low, high = min(low, d), max(high, d)
+		}
+		if low != c.low || high != c.high {
+			t.Errorf("%s: from %d to %d, want from %d to %d", name, low, high, c.low, c.high)
+		}
+	}
+}
+
+func TestWaitEndsWithTheDelayOrTheContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start, cause := time.Now(), errors.New("closed")
+		ctx, cancel := context.WithTimeoutCause(t.Context(), 3*time.Second, cause)
+		defer cancel()
+		if !Sleep(ctx, 0) || !Sleep(ctx, time.Second) || time.Since(start) != time.Second {
+			t.Errorf("Sleep failed, or took %s instead of 1s", time.Since(start))
+		}
+		if err := Wait(ctx, time.Hour); !errors.Is(err, cause) || time.Since(start) != 3*time.Second {
+			t.Errorf("Wait = %v after %s, want the cause after 3s", err, time.Since(start))
+		}
+		if Sleep(ctx, 0) {
+			t.Error("Sleep succeeded with a context that had ended")
+		}
+	})
+}
