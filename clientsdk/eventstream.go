@@ -1,8 +1,6 @@
 package clientsdk
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sse"
 )
 
 // maxSilence is how long the connection of a watch may stay silent. In that time three
@@ -37,7 +36,7 @@ type eventStream struct {
 	check    *time.Timer // has the node checked if it is late; runs at the same times as alarm
 	release  func()      // ends the registration by openAt, and the monitoring
 	body     io.ReadCloser
-	frames   *eventReader
+	events   *sse.Reader
 	heard    func() // called when something other than a keepalive was received
 	monitor  *nodeMonitor
 	watchdog *streamWatchdog // nil until the first keepalive, because older nodes send none
@@ -103,16 +102,21 @@ func (f *eventStream) acceptAnswer(c *Client, res *http.Response) error {
 	if media, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")); media != wire.TypeEvents {
 		return f.causeOf(fmt.Errorf("this is not an answer of a rollcall node: %w", errOtherAnswer))
 	}
-	f.frames = newEventReader(f, int(limit), func() {
+	f.events = sse.NewReader(f, int(limit))
+	f.events.OnLine = f.noteLine
+	return nil
+}
+
+// noteLine restarts the timers after every line except a keepalive. The first keepalive
+// starts the watchdog.
+func (f *eventStream) noteLine(line []byte) {
+	switch {
+	case string(line) != ": "+wire.KeepaliveComment:
 		f.startTimers()
 		f.heard()
-	})
-	f.frames.onKeepalive = func() {
-		if f.watchdog == nil {
-			f.watchdog = newStreamWatchdog(f.monitor, f.cancel)
-		}
+	case f.watchdog == nil:
+		f.watchdog = newStreamWatchdog(f.monitor, f.cancel)
 	}
-	return nil
 }
 
 // Read reads from the connection. Any bytes count as activity, because one event may take long
@@ -143,15 +147,18 @@ func (f *eventStream) stopTimers() {
 
 // nextEvent returns the next event. The time between two calls does not count as silence of
 // the node.
-func (f *eventStream) nextEvent() (frame, error) {
+func (f *eventStream) nextEvent() (sse.Event, error) {
 	f.startTimers()
 	defer f.stopTimers()
-	got, err := f.frames.nextFrame()
-	if errors.Is(err, io.EOF) {
+	got, err := f.events.Next()
+	switch {
+	case errors.Is(err, io.EOF):
 		err = errStreamEnded
+	case errors.Is(err, sse.ErrTooLarge):
+		err = ErrAnswerTooLarge
 	}
 	if err != nil {
-		return frame{}, f.causeOf(err)
+		return sse.Event{}, f.causeOf(err)
 	}
 	return got, nil
 }
@@ -188,108 +195,4 @@ func withoutURL(err error) error {
 		return explainNotHTTPS(wrapped.Err)
 	}
 	return err
-}
-
-// frameBuffer is the size of the read buffer of a stream, and the limit of the extra buffer
-// that it keeps after a longer line.
-const frameBuffer = 4 << 10
-
-// frame is one server-sent event.
-type frame struct {
-	event string
-	id    string // "" if this event has none; the last id is not kept for later events
-	data  []byte // the data lines joined by newlines; nil if there is none
-}
-
-// eventReader reads server-sent events (WHATWG HTML, section 9.2). Lines end with LF or
-// CRLF. A CR alone, which no node sends, does not end a line. Comments and unknown fields
-// are ignored.
-type eventReader struct {
-	r     *bufio.Reader
-	limit int    // size limit of one event, in bytes, all its lines together
-	heard func() // called after every read, except of a keepalive or an empty line
-	long  []byte // a line that is longer than the buffer of r
-
-	onKeepalive func()
-}
-
-func newEventReader(r io.Reader, limit int, heard func()) *eventReader {
-	return &eventReader{r: bufio.NewReaderSize(r, frameBuffer), limit: limit, heard: heard, onKeepalive: func() {}}
-}
-
-// nextFrame returns the next event that has data. It returns ErrAnswerTooLarge if an event
-// exceeds the limit, or the error of the reader. An event that was cut off is dropped.
-func (s *eventReader) nextFrame() (frame, error) {
-	var f frame
-	room := s.limit
-	for {
-		line, err := s.readLine(room)
-		switch {
-		case err != nil:
-			return frame{}, err
-		case len(line) > 0:
-			room -= len(line)
-			f.addLine(line)
-		case f.data != nil:
-			return f, nil
-		default:
-			f, room = frame{}, s.limit
-		}
-	}
-}
-
-// readLine returns the next line without its line end. The slice is valid until the next
-// call.
-func (s *eventReader) readLine(room int) ([]byte, error) {
-	if cap(s.long) > frameBuffer {
-		s.long = nil
-	}
-	s.long = s.long[:0]
-	for {
-		part, err := s.r.ReadSlice('\n')
-		switch string(trimLineEnd(part)) {
-		case "":
-		case ": " + wire.KeepaliveComment:
-			s.onKeepalive()
-		default:
-			s.heard()
-		}
-		if len(s.long)+len(part) > room+2 {
-			return nil, ErrAnswerTooLarge
-		}
-		switch {
-		case errors.Is(err, bufio.ErrBufferFull):
-			s.long = append(s.long, part...)
-		case err != nil:
-			return nil, err
-		case len(s.long) == 0:
-			return trimLineEnd(part), nil
-		default:
-			s.long = append(s.long, part...)
-			return trimLineEnd(s.long), nil
-		}
-	}
-}
-
-func trimLineEnd(line []byte) []byte {
-	line = bytes.TrimSuffix(line, []byte("\n"))
-	return bytes.TrimSuffix(line, []byte("\r"))
-}
-
-// addLine adds one line to an event.
-func (f *frame) addLine(line []byte) {
-	field, value, _ := bytes.Cut(line, []byte(":"))
-	value = bytes.TrimPrefix(value, []byte(" "))
-	switch string(field) {
-	case "event":
-		f.event = string(value)
-	case "id":
-		f.id = string(value)
-	case "data":
-		if f.data == nil {
-			f.data = append([]byte{}, value...)
-		} else {
-			f.data = append(append(f.data, '\n'), value...)
-		}
-	}
 }

@@ -16,6 +16,9 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
+// frameBuffer is the size of the read buffer and of the write buffer of a session.
+const frameBuffer = 4 << 10
+
 // sessionRetry is how often the client tries to connect a session. Without a session,
 // requests go over HTTP.
 var sessionRetry = Retry{Base: 100 * time.Millisecond, Max: 30 * time.Second}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sse"
 )
 
 // WatchQuery selects the leases to watch. The zero value selects all of them.
@@ -234,7 +235,7 @@ func (w *watcher) deliverChanges(f *eventStream, yield func(Change) bool) error 
 		}
 		w.updatePosition(&change)
 		if change.Type == wire.EventBookmark {
-			w.client.heardBookmark(f.endpoint, got.data)
+			w.client.heardBookmark(f.endpoint, got.Data)
 		}
 		if (w.marks || change.Type != wire.EventBookmark) && !yield(change) {
 			return errEnough
@@ -278,20 +279,20 @@ func (w *watcher) updatePosition(c *Change) {
 }
 
 // changeOf decodes an event. An event of an unknown type is decoded like that of a lease.
-func changeOf(f frame) (Change, error) {
+func changeOf(f sse.Event) (Change, error) {
 	var change Change
 	var err error
-	if f.event == wire.EventSnapshot {
+	if f.Name == wire.EventSnapshot {
 		var s wire.Snapshot
-		err = json.Unmarshal(f.data, &s)
+		err = json.Unmarshal(f.Data, &s)
 		change.Revision, change.Leases, change.More = s.Revision, s.Leases, s.More
 	} else {
-		err = json.Unmarshal(f.data, &change.Event)
+		err = json.Unmarshal(f.Data, &change.Event)
 	}
 	if err != nil {
 		return Change{}, fmt.Errorf("this is not an event of a rollcall node: %w", err)
 	}
-	change.Type = f.event
+	change.Type = f.Name
 	return change, nil
 }
 

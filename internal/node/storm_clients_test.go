@@ -1,7 +1,6 @@
 package node
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sse"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -268,16 +268,9 @@ func (o *watchClient) readPoll(body io.Reader) {
 
 // readStream reads events until the connection breaks.
 func (o *watchClient) readStream(body io.Reader) {
-	lines := bufio.NewScanner(body)
-	lines.Buffer(nil, 1<<20)
-	var data string
-	for lines.Scan() {
-		if text, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
-			data = text
-		} else if lines.Text() == "" && data != "" {
-			o.addEvent([]byte(data))
-			data = ""
-		}
+	events := sse.NewReader(body, 1<<20)
+	for e, err := events.Next(); err == nil; e, err = events.Next() {
+		o.addEvent(e.Data)
 	}
 }
 

@@ -3,18 +3,17 @@
 package e2e_test
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sse"
 )
 
 // viewer watches one service by server-sent events, on one endpoint after the
@@ -56,12 +55,9 @@ func (v *viewer) follow(ctx context.Context, endpoint string) {
 	if res.StatusCode != 200 {
 		return
 	}
-	lines := bufio.NewScanner(res.Body)
-	lines.Buffer(nil, 8<<20)
-	for lines.Scan() {
-		if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
-			v.note([]byte(data))
-		}
+	events := sse.NewReader(res.Body, 8<<20)
+	for e, err := events.Next(); err == nil; e, err = events.Next() {
+		v.note(e.Data)
 	}
 }
 
