@@ -1,4 +1,4 @@
-package docs
+package docs_test
 
 import (
 	"os"
@@ -19,7 +19,7 @@ var (
 // clients are tested. Only shell commands may stand on the page without a file.
 func TestIntegrationSnippetsEqualTheirFiles(t *testing.T) {
 	shown := make(map[string]bool)
-	for _, block := range codeBlock.FindAllStringSubmatch(page(t, "integrations.md"), -1) {
+	for _, block := range codeBlock.FindAllStringSubmatch(readText(t, "integrations.md"), -1) {
 		link, language, text := snippetLink.FindStringSubmatch(block[1]), block[2], block[3]
 		if link == nil {
 			if language != "sh" {
@@ -28,7 +28,7 @@ func TestIntegrationSnippetsEqualTheirFiles(t *testing.T) {
 			continue
 		}
 		shown[link[1]] = true
-		if want := page(t, snippetDir+link[1]); strings.TrimSuffix(text, "\n") != strings.TrimSuffix(want, "\n") {
+		if want := readText(t, snippetDir+link[1]); strings.TrimSuffix(text, "\n") != strings.TrimSuffix(want, "\n") {
 			t.Errorf("the page shows\n%s\nbut %s is\n%s", text, link[1], want)
 		}
 	}
@@ -41,4 +41,13 @@ func TestIntegrationSnippetsEqualTheirFiles(t *testing.T) {
 			t.Errorf("integrations.md does not show %s", file.Name())
 		}
 	}
+}
+
+func readText(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
 }

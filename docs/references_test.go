@@ -1,0 +1,106 @@
+package docs_test
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"testing/fstest"
+)
+
+// foreignNames look like names of this project, but belong to something else.
+var foreignNames = []string{
+	"EventSource", "readyState", "WebSocket", "Cookie", // browsers
+	"Checks.Status", "ContentHash", "SocketPath", // Consul
+	"grpc.WithAuthority", "grpc.WithIdleTimeout", "Unavailable", // grpc-go
+	"VerifyLeader",              // hashicorp/raft
+	"providersThrottleDuration", // Traefik
+	"Ki", "KiB", "Web",          // values in examples
+}
+
+// TestPagesNameOnlyWhatExists checks every Markdown file of the project: its links, and the
+// Go names, paths, commands, flags, variables and make targets in its code.
+func TestPagesNameOnlyWhatExists(t *testing.T) {
+	r, err := readRepository(os.DirFS(".."))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if p := r.pages["docs/testing.md"]; p == nil || len(p.spans) < 50 {
+		t.Fatal("docs/testing.md is missing or has few code spans: were the pages read?")
+	}
+	for _, mistake := range r.check(foreignNames) {
+		t.Error(mistake)
+	}
+}
+
+// sampleFiles is a small repository, to which TestMistakesAreFound adds a page.
+var sampleFiles = map[string]string{
+	"Makefile":  "test: build\n\tROLLCALL_IMAGE=x go test\n",
+	"README.md": "# The `State`, and *more*\n## Twice\n## Twice\n```sh\n# comment\n```\n",
+	"core/state.go": `package core
+		type State struct{ Leases int }
+		func (s *State[T]) ApplyEntry() { errors.Is(tickLoop(), "ROLLCALL_SAMPLE", "Accept") }
+		func tickLoop() {}`,
+	"core/state_test.go":   `package core; func TestState() { t.Setenv("ROLLCALL_ADRR", "Typo") }`,
+	"other/other_test.go":  `package other; func TestOther() { os.Getenv("ROLLCALL_SEEDS") }`,
+	"docs/images/view.png": "",
+}
+
+func TestMistakesAreFound(t *testing.T) {
+	// In these pages an apostrophe stands for a backtick.
+	for _, c := range []struct{ text, want string }{
+		{"[a](../README.md#the-state-and-more) [b](../README.md#twice-1) ![c](images/view.png) [d](https://x.example/y)", ""},
+		{"# Top\n[a](#top) '[b](gone.md)'\n'''\n[c](gone.md) 'Gone'\n'''", ""},
+		{"[a](gone.md)", "1: no file gone.md"},
+		{"\n![a](images/gone.png)", "2: no file images/gone.png"},
+		{`<img src="gone.png">`, "1: no file gone.png"},
+		{"[a](#gone)", "1: no heading #gone"},
+		{"[a](../README.md#twice-2)", "1: no heading ../README.md#twice-2"},
+		{"[a](../README.md#comment)", "1: no heading ../README.md#comment"},
+
+		{"'*core.State' 'State.Leases' 'core.State.ApplyEntry' 'state.ApplyEntry(e)' 'tickLoop' 'errors.Is'", ""},
+		{"'Accept' 'state.db' 'FILE.lock' 'TTL' 'TestOther' 'core' 'TestState/sub'", ""},
+		{"'two\nlines' and 'State.Apply'", "2: no Go name State.Apply"},
+		{"'other.State'", "1: no Go name other.State"},
+		{"'core.TTL'", "1: no Go name core.TTL"},
+		{"'tickClock()'", "1: no Go name tickClock"},
+		{"'Typo'", "1: no Go name Typo"},
+		{"'TestGone'", "1: no Go name TestGone"},
+		{"'core' 'TestOther'", "1: no test in core named TestOther"},
+
+		{"'core/state.go' 'core/*.go' 'state.go' 'docs/images/' 'go test ./core/... ./core/NAME' 'text/html'", ""},
+		{"'core/gone'", "1: no path core/gone"},
+		{"'gone.go'", "1: no path gone.go"},
+		{"'coer/state.go'", "1: no path coer/state.go"},
+		{"'''sh\ngo test ./core/gone/...\n'''", "2: no path ./core/gone/..."},
+
+		{"'SEEDS=1 make test ROUNDS=2'", ""},
+		{"'''console\n$ make test && make tset # make it so\nmake output\n'''", "2: no make target tset"},
+	} {
+		want := ""
+		if c.want != "" {
+			want = "docs/page.md:" + c.want
+		}
+		if got := checkSample(t, c.text); got != want {
+			t.Errorf("%q:\n got %q\nwant %q", c.text, got, want)
+		}
+	}
+}
+
+func TestExceptionsMustBeNeeded(t *testing.T) {
+	if got, want := checkSample(t, "'Foreign' 'State'", "Foreign", "State"), "no page needs the exception State"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func checkSample(t *testing.T, text string, exceptions ...string) string {
+	t.Helper()
+	files := fstest.MapFS{"docs/page.md": {Data: []byte(strings.ReplaceAll(text, "'", "`"))}}
+	for name, text := range sampleFiles {
+		files[name] = &fstest.MapFile{Data: []byte(text)}
+	}
+	r, err := readRepository(files)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.Join(r.check(exceptions), "\n")
+}
