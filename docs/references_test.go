@@ -49,7 +49,7 @@ func TestMistakesAreFound(t *testing.T) {
 	// In these pages an apostrophe stands for a backtick.
 	for _, c := range []struct{ text, want string }{
 		{"[a](../README.md#the-state-and-more) [b](../README.md#twice-1) ![c](images/view.png) [d](https://x.example/y)", ""},
-		{"# Top\n[a](#top) '[b](gone.md)'\n'''\n[c](gone.md) 'Gone'\n'''", ""},
+		{"# Top\n[a](#top) '[b](gone)'\n'''\n[c](gone.md) 'Gone'\n'''", ""},
 		{"[a](gone.md)", "1: no file gone.md"},
 		{"\n![a](images/gone.png)", "2: no file images/gone.png"},
 		{`<img src="gone.png">`, "1: no file gone.png"},
