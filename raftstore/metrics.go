@@ -41,7 +41,7 @@ func newMetrics(s *Store) *metrics {
 		}),
 		logSize: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "rollcall_store_log_bytes",
-			Help: "Size of raft.db; space that was cut is used anew, not given back.",
+			Help: "Size of raft.db; truncated space is reused, not returned to the file system.",
 		}),
 	}
 	m.collectors = append([]prometheus.Collector{m.calls, m.snapshots, m.duration, m.free, m.logSize}, gauges(s)...)
@@ -66,7 +66,7 @@ func gauges(s *Store) []prometheus.Collector {
 		{"image_bytes", "Size of state.db as of the last write.", func() float64 {
 			return float64(s.image.size.Load())
 		}},
-		{"image_records", "Records in state.db as of the last write: leases, certificates, events, messages and what else is kept.", func() float64 {
+		{"image_records", "Records in state.db as of the last write: leases, end records, events, messages and all others.", func() float64 {
 			return float64(s.image.count.Load())
 		}},
 		{"log_entries", "Entries in the Raft log.", func() float64 {

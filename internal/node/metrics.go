@@ -29,17 +29,17 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		}),
 		stalls: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "rollcall_judge_stall_seconds",
-			Help:    "Pauses of this process of 400 ms or more, after which its judge is not believed at once.",
+			Help:    "Pauses of this process of 400 ms or more, after which a leader delays expiry.",
 			Buckets: []float64{.4, .6, 1, 2, 5, 10, 30, 60, 300},
 		}),
 		lateness: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "rollcall_burial_lateness_seconds",
-			Help:    "How long after its TTL a lease was buried, as its judge measured when it decided.",
+			Help:    "How long after its TTL a lease expired, as measured by the leader that expired it.",
 			Buckets: []float64{.025, .05, .075, .1, .15, .2, .25, .5, 1, 2.5, 5, 10},
 		}),
 		buried: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "rollcall_leases_expired_total",
-			Help: "Leases whose burial this node applied.",
+			Help: "Leases whose expiry this node applied.",
 		}),
 	}
 	m.holds = prometheus.NewCounter(prometheus.CounterOpts{
@@ -61,9 +61,9 @@ func (n *Node) registerGauges() error {
 		read       func() float64
 	}{
 		{"leases", "Live leases in this node's replica.", func() float64 { return float64(n.countLeases()) }},
-		{"leases_held", "Leases past their TTL that are held, not buried, in this node's replica.", func() float64 { return float64(n.countHeld()) }},
+		{"leases_held", "Leases past their TTL that are held instead of expired, in this node's replica.", func() float64 { return float64(n.countHeld()) }},
 		{"revision", "Revision of this node's replica.", func() float64 { return float64(n.currentRevision()) }},
-		{"serving", "1 while this node serves as leader and judges, else 0.", func() float64 { return boolValue(n.serving.Load() != 0) }},
+		{"serving", "1 while this node serves as leader and runs the expiry loop, else 0.", func() float64 { return boolValue(n.serving.Load() != 0) }},
 		{"expiry_suspended", "1 while this node serves as leader but expires no lease because of a stall or overload, else 0.", func() float64 {
 			suspended, _ := n.expiryStatus()
 			return boolValue(suspended)
@@ -72,7 +72,7 @@ func (n *Node) registerGauges() error {
 			_, delay := n.expiryStatus()
 			return delay.Seconds()
 		}},
-		{"ready", "1 while /readyz answers 200, else 0.", func() float64 { return boolValue(n.Status().Ready == nil) }},
+		{"ready", "1 while /readyz returns 200, else 0.", func() float64 { return boolValue(n.Status().Ready == nil) }},
 		{"staleness_seconds", "Age of this node's view (Rollcall-Staleness-Ms); -1 where it is not known.", n.stalenessSeconds},
 		{"collector_waiting_beats", "Heartbeats that wait to be proposed or forwarded.", func() float64 {
 			s := n.collector.Stats()
@@ -81,7 +81,7 @@ func (n *Node) registerGauges() error {
 		{"collector_waiting_commands", "Other commands that wait to be proposed or forwarded.", func() float64 {
 			return float64(n.collector.Stats().Commands)
 		}},
-		{"collector_batches_in_flight", "Batches that are proposed or forwarded and not answered yet.", func() float64 {
+		{"collector_batches_in_flight", "Batches that are proposed or forwarded and await a response.", func() float64 {
 			return float64(n.collector.Stats().InFlight)
 		}},
 		{"gossip_raft_disagree", "Voters that gossip calls dead or left, as this node sees it.", n.countUnseenVoters},

@@ -65,13 +65,13 @@ func metricsTable(reg *prometheus.Registry) []byte {
 
 const metricsHead = `# Metrics
 
-Every node serves these at ` + "`/metrics`" + ` in Prometheus' text format. No identity of a client is a label. Beside them come what
-hashicorp/raft (` + "`rollcall_raft_…`" + `) and hashicorp/memberlist (` + "`rollcall_memberlist_…`" + `) measure themselves, and the Go
-runtime and the process (` + "`go_…`, `process_…`" + `). A node that serves [DNS](dns.md) has further ones.
+Every node serves these at ` + "`/metrics`" + ` in Prometheus' text format. No label identifies a client. The endpoint also has the metrics of
+hashicorp/raft (` + "`rollcall_raft_…`" + `) and hashicorp/memberlist (` + "`rollcall_memberlist_…`" + `), and those of the Go
+runtime and the process (` + "`go_…`, `process_…`" + `). A node that serves [DNS](dns.md) has more.
 
-Durations of this table are in seconds. **The summaries of hashicorp/raft and hashicorp/memberlist are in milliseconds**, such as
+Durations in this table are in seconds. **The summaries of hashicorp/raft and hashicorp/memberlist are in milliseconds**, such as
 ` + "`rollcall_raft_commitTime`, `rollcall_raft_leader_lastContact` and `rollcall_memberlist_probeNode`. Only `rollcall_raft_fsm_applyBatchNum`" + `, a number of
-entries, and ` + "`rollcall_raft_thread_…_saturation`" + `, a share of the time from 0 to 1, are no durations.
+entries, and ` + "`rollcall_raft_thread_…_saturation`" + `, a share of the time from 0 to 1, are not durations.
 
 | metric | labels | meaning |
 | --- | --- | --- |
