@@ -115,8 +115,8 @@ nemesis: build ## real processes, broken under a fleet of clients; as root. SEED
 		$(if $(NODES),--nodes $(NODES))
 
 .PHONY: sim
-sim: ## the simulator, SEEDS of them, or as many as WITHIN lets it, at least half
-	$(GO) test -count 1 -timeout 60m ./registry/sim -run '^TestSeeds$$' -args -seeds $(SEEDS) $(if $(WITHIN),-within $(WITHIN))
+sim: ## the simulator, SEEDS of them
+	$(GO) test -count 1 -timeout 60m ./registry/sim -run '^TestSeeds$$' -args -seeds $(SEEDS)
 
 .PHONY: virtual
 virtual: ## whole nodes under faults for HOURS of virtual time; what clients were told is checked

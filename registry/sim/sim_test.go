@@ -15,7 +15,6 @@ import (
 var (
 	seeds    = flag.Int("seeds", 300, "how many seeds TestSeeds runs")
 	first    = flag.Uint64("first", 1, "the first of them")
-	budget   = flag.Duration("within", time.Hour, "after what time TestSeeds begins no further seed, once half of them were begun")
 	seedFlag = flag.Uint64("seed", 0, "the seed that TestSeed runs, with a trace")
 )
 
@@ -35,9 +34,8 @@ func explain(f *Failure, o Options) string {
 // often.
 const heapMost = 128 << 20
 
-// sweep runs n seeds on all processors. It stops after a failure, or when the time is
-// up and at least half of the seeds have run. It returns how many have run.
-func sweep(from uint64, n int, o Options, until time.Time, progress func(done int)) (Report, int, *Failure) {
+// sweep runs n seeds on all processors. It stops after a failure, and returns how many have run.
+func sweep(from uint64, n int, o Options, progress func(done int)) (Report, int, *Failure) {
 	var (
 		next, done atomic.Uint64
 		mu         sync.Mutex
@@ -51,7 +49,7 @@ func sweep(from uint64, n int, o Options, until time.Time, progress func(done in
 	for range runtime.GOMAXPROCS(0) {
 		wg.Go(func() {
 			w := NewWorld()
-			for !failed() && (next.Load() < uint64(n+1)/2 || time.Now().Before(until)) {
+			for !failed() {
 				i := next.Add(1) - 1
 				if i >= uint64(n) {
 					return
@@ -76,7 +74,7 @@ func TestSeeds(t *testing.T) {
 	if raceDetector {
 		count = min(count, 20)
 	}
-	report, done, failure := sweep(*first, count, Options{}, start.Add(*budget), func(n int) {
+	report, done, failure := sweep(*first, count, Options{}, func(n int) {
 		if n%10_000 == 0 {
 			fmt.Printf("%d seeds in %v\n", n, time.Since(start).Round(time.Second))
 		}
@@ -85,9 +83,6 @@ func TestSeeds(t *testing.T) {
 		t.Fatal(explain(failure, Options{}))
 	}
 	took := time.Since(start)
-	if done < count {
-		fmt.Printf("after %v the time was up: %d of %d seeds were run\n", took.Round(time.Second), done, count)
-	}
 	t.Logf("%d seeds of %v in %v (%.0f/s on %d processors): %+v", done, Duration, took.Round(time.Millisecond),
 		float64(done)/took.Seconds(), runtime.GOMAXPROCS(0), report)
 }

@@ -20,7 +20,7 @@ func TestSameSeedGivesSameRun(t *testing.T) {
 
 // A simulation in which nothing happens would find nothing.
 func TestEverythingHappens(t *testing.T) {
-	r, _, f := sweep(1, 20, Options{}, time.Now().Add(time.Hour), func(int) {})
+	r, _, f := sweep(1, 20, Options{}, func(int) {})
 	if f != nil {
 		t.Fatal(explain(f, Options{}))
 	}
