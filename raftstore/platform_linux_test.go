@@ -11,16 +11,16 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestRecoveryAsRootKeepsTheOwner(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	testenv.NeedRoot(t)
 	const uid, gid = 1234, 4321
 	path, _ := withSnapshot(t, "c")
 	if err := filepath.WalkDir(path, func(name string, _ fs.DirEntry, _ error) error { return os.Chown(name, uid, gid) }); err != nil {
-		t.Skipf("cannot change owners here: %v", err)
+		testenv.Missing(t, "the privilege to change owners: %v", err)
 	}
 	outside := filepath.Join(t.TempDir(), "file")
 	must(t, os.WriteFile(outside, nil, 0o600))

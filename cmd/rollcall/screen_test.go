@@ -4,6 +4,8 @@ import (
 	"io"
 	"os"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestFitToScreen(t *testing.T) {
@@ -31,7 +33,7 @@ func TestFitToScreen(t *testing.T) {
 func TestScreenSizeBehindAnErrWriter(t *testing.T) {
 	terminal, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
-		t.Skip(err)
+		testenv.Missing(t, "a pseudo-terminal: %v", err)
 	}
 	t.Cleanup(func() { _ = terminal.Close() })
 	if width, height := screenSize(&errWriter{w: terminal}); width != 80 || height != 24 {

@@ -16,6 +16,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 const day = 24 * time.Hour
@@ -131,9 +133,7 @@ func TestClientsOfEverySecretAcceptTheChain(t *testing.T) {
 		}
 	}
 	t.Run("curl", func(t *testing.T) {
-		if _, err := exec.LookPath("curl"); err != nil {
-			t.Skip(err)
-		}
+		testenv.NeedPrograms(t, "curl")
 		path := filepath.Join(t.TempDir(), "ca.pem")
 		for client, trusts := range clients {
 			writeFile(t, path, client.CAPEM())

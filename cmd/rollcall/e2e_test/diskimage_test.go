@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // diskPrefix begins the names of the directories in which disks lie; the number
@@ -32,25 +34,11 @@ type disk struct {
 	mount string // directory
 }
 
-// needs skips the test where it cannot run; where it has to, it fails instead.
+// needs requires root and the programs.
 func needs(t *testing.T, programs ...string) {
 	t.Helper()
-	missing := ""
-	if os.Geteuid() != 0 {
-		missing = "root"
-	}
-	for _, program := range programs {
-		if _, err := exec.LookPath(program); err != nil {
-			missing = program
-		}
-	}
-	switch {
-	case missing == "":
-	case os.Getenv("CI") != "":
-		t.Fatalf("needs %s", missing)
-	default:
-		t.Skipf("needs %s", missing)
-	}
+	testenv.NeedRoot(t)
+	testenv.NeedPrograms(t, programs...)
 }
 
 // ownMounts gives this test and the processes that it starts from here on mounts of

@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // startWithin starts the node with that much memory, in bytes: Go's collector
@@ -22,7 +24,7 @@ func (p *process) startWithin(memory int) {
 	group, err := newMemoryGroup(p.t, p.id, memory)
 	switch {
 	case err == nil:
-	case os.Getenv("CI") != "":
+	case testenv.CI():
 		p.t.Fatalf("needs control groups of memory: %v", err)
 	default:
 		p.t.Logf("nobody kills %s beyond %d MiB, without control groups of memory: %v", p.id, memory>>20, err)

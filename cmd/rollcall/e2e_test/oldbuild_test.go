@@ -3,11 +3,14 @@
 package e2e_test
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // Every later build must open the data directories of these commits, and work beside their nodes.
@@ -37,28 +40,23 @@ func oldBuild(t *testing.T, from string) (binary, version string) {
 // repository is the root of the working tree, from here.
 const repository = "../../.."
 
-// oldCommit returns the commit to build. Without it the test is skipped where it
-// cannot be had, and fails where it should be: in CI with the whole history, or
-// where somebody asked for it.
+// oldCommit returns the full hash of a commit or tag. If git does not have it, the test
+// fails in CI and where ROLLCALL_UPGRADE_FROM asked for it, and is skipped otherwise.
 func oldCommit(t *testing.T, from string) string {
 	t.Helper()
-	if _, err := os.Stat(filepath.Join(repository, ".git")); err != nil {
-		t.Skip("this is no git clone: there is no older build to upgrade from")
-	}
-	asked := os.Getenv("ROLLCALL_UPGRADE_FROM")
 	commit, err := run(repository, "git", "rev-parse", "--verify", "--quiet", from+"^{commit}")
 	if err == nil {
 		t.Logf("upgraded from %s (%s)", from, commit)
 		return commit
 	}
-	shallow, _ := run(repository, "git", "rev-parse", "--is-shallow-repository")
-	switch {
-	case asked == "" && shallow == "true":
-		t.Skipf("SKIPPED: this clone is shallow and lacks %s, so no upgrade was tested; run: git fetch --unshallow --tags", from)
-	case asked == "" && os.Getenv("CI") == "":
-		t.Skipf("git does not have %s to upgrade from: %v %s", from, err, commit)
+	what := fmt.Sprintf("a git clone with the commit %s to upgrade from (%v)", from, err)
+	if shallow, _ := run(repository, "git", "rev-parse", "--is-shallow-repository"); shallow == "true" {
+		what = fmt.Sprintf("the commit %s to upgrade from, but this clone is shallow; run: git fetch --unshallow", from)
 	}
-	t.Fatalf("git does not have %s to upgrade from: %v %s", from, err, commit)
+	if os.Getenv("ROLLCALL_UPGRADE_FROM") != "" {
+		t.Fatalf("needs %s", what)
+	}
+	testenv.Missing(t, "%s", what)
 	return ""
 }
 

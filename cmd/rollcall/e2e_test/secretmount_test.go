@@ -3,16 +3,16 @@
 package e2e_test
 
 import (
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestSecretMountedReadOnlyIsAccepted(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("mounting needs root")
-	}
+	testenv.NeedRoot(t)
+	testenv.NeedPrograms(t, "unshare", "mount")
 	const script = `"$0" secret new >secret && chmod "$1" secret && mount --bind -o "$2" secret secret &&
 		"$0" server --check-config --node-id n1 --data-dir data --secret-file secret`
 	for _, tt := range []struct {

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // theLab is shared by all tests of this package, because the names of its network exist
@@ -22,12 +24,12 @@ var theLab *Lab
 func openLab(t *testing.T) (a, b, c *Host) {
 	t.Helper()
 	if labDir == "" {
-		skipMissing(t, "root")
+		testenv.Missing(t, "root")
 	}
 	if theLab == nil {
 		l, err := Open(3, labDir)
 		if errors.Is(err, ErrMissing) {
-			skipMissing(t, err.Error())
+			testenv.Missing(t, "%v", err)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -39,16 +41,6 @@ func openLab(t *testing.T) (a, b, c *Host) {
 		startListener(t, h)
 	}
 	return theLab.Hosts[0], theLab.Hosts[1], theLab.Hosts[2]
-}
-
-// skipMissing skips a test, or fails it where the CI variable requires everything to be
-// installed.
-func skipMissing(t *testing.T, what string) {
-	t.Helper()
-	if os.Getenv("CI") != "" {
-		t.Fatalf("needs %s", what)
-	}
-	t.Skipf("needs %s", what)
 }
 
 // startListener runs this binary on a host and waits until it listens.
@@ -254,7 +246,7 @@ func TestProcessorIsLimited(t *testing.T) {
 	free := work(t, a)
 	undo, err := a.LimitProcessor(0.05)
 	if errors.Is(err, ErrMissing) {
-		skipMissing(t, err.Error())
+		testenv.Missing(t, "%v", err)
 	}
 	if err != nil {
 		t.Fatal(err)

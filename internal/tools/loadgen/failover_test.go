@@ -253,7 +253,7 @@ func TestOutageEndsWhenAllHaveWritten(t *testing.T) {
 func TestChildNodesAreStartedAndKilled(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
-		t.Skip(err)
+		t.Fatal(err)
 	}
 	bound, released := 0, 0
 	cfg := FailoverConfig{Binary: self, ServerArgs: []string{"--more"}}.withDefaults()

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // TestMain lets the test binary serve the yardsticks, as the program does.
@@ -43,7 +45,7 @@ func TestEveryWorkloadRuns(t *testing.T) {
 		switch err := checkPrograms(only); {
 		case err == nil:
 			o.peers = append(o.peers, name)
-		case os.Getenv("CI") != "":
+		case testenv.CI():
 			t.Error(err)
 		default:
 			t.Logf("left out: %v", err)

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestExitErrorQuotesTheLog(t *testing.T) {
@@ -152,10 +154,10 @@ func TestTakenPortIsNamed(t *testing.T) {
 
 func TestDirectoryInMemoryIsRefused(t *testing.T) {
 	if _, err := os.Stat("/dev/shm"); err != nil {
-		t.Skip("no file system in memory here")
+		testenv.Missing(t, "/dev/shm")
 	}
 	if out, err := exec.Command("stat", "-f", "-c", "%T", "/dev/shm").Output(); err != nil || strings.TrimSpace(string(out)) != "tmpfs" {
-		t.Skip("/dev/shm is not in memory here")
+		testenv.Missing(t, "a tmpfs at /dev/shm")
 	}
 	if err := checkDisk("/dev/shm"); !errors.Is(err, errInMemory) {
 		t.Errorf("a place in memory: %v", err)

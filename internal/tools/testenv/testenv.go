@@ -1,0 +1,44 @@
+// Package testenv decides what a test does when the machine lacks something that it needs:
+// a program, a privilege, a device or a commit. On a developer's machine the test is skipped.
+// In CI it fails, so that a green run means that every test ran.
+//
+// A test that does not apply to a platform or a build mode calls t.Skip itself.
+package testenv
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"testing"
+)
+
+// CI reports whether the variable CI is set, as .ci/run and hosted CI services do.
+func CI() bool { return os.Getenv("CI") != "" }
+
+// Missing skips the test, or fails it in CI. The arguments name what the test needs.
+func Missing(t testing.TB, format string, args ...any) {
+	t.Helper()
+	what := fmt.Sprintf(format, args...)
+	if CI() {
+		t.Fatalf("CI is set, and this test needs %s", what)
+	}
+	t.Skipf("needs %s", what)
+}
+
+// NeedRoot calls Missing unless the test runs as root.
+func NeedRoot(t testing.TB) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		Missing(t, "root")
+	}
+}
+
+// NeedPrograms calls Missing unless all programs are in PATH.
+func NeedPrograms(t testing.TB, programs ...string) {
+	t.Helper()
+	for _, program := range programs {
+		if _, err := exec.LookPath(program); err != nil {
+			Missing(t, "%s in PATH", program)
+		}
+	}
+}
