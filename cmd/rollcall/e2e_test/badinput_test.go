@@ -37,6 +37,7 @@ func checkRefused(t *testing.T, p *process, wants ...string) {
 }
 
 func TestOccupiedPortsAreRefused(t *testing.T) {
+	t.Parallel()
 	for setting, pick := range map[string]func(*process) string{
 		"--http-addr":   func(p *process) string { return p.http },
 		"--raft-addr":   func(p *process) string { return p.raft },
@@ -55,6 +56,7 @@ func TestOccupiedPortsAreRefused(t *testing.T) {
 }
 
 func TestLockedDataDirectoryIsRefused(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1)
 	second := newProcess(t, "n1")
 	second.dir = c[0].dir
@@ -65,6 +67,7 @@ func TestLockedDataDirectoryIsRefused(t *testing.T) {
 }
 
 func TestForeignAndDamagedDataDirectoriesAreRefused(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1)
 	if _, a := register(c[0].endpoint(), "web-1", wire.Registration{TTLMS: 600_000}); !a.ok() {
 		t.Fatalf("register: %s", a)
@@ -99,6 +102,7 @@ func TestForeignAndDamagedDataDirectoriesAreRefused(t *testing.T) {
 }
 
 func TestUnresolvableJoinIsToldAndTriedOn(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, "n1", "--bootstrap-expect", "3", "--join", "no-such-host.invalid")
 	p.start()
 	eventually(t, 20*time.Second, "the log names the host", func() bool { return strings.Contains(p.log(), "no-such-host.invalid") })
@@ -112,6 +116,7 @@ func TestUnresolvableJoinIsToldAndTriedOn(t *testing.T) {
 }
 
 func TestSecondNodeOfANameHarmsNobody(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	f := launch(t, c.endpoints(), 100, 4*time.Second, time.Second)
 	follower := c.others(c.leader(t))[0]
@@ -127,6 +132,7 @@ func TestSecondNodeOfANameHarmsNobody(t *testing.T) {
 }
 
 func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	stranger := newProcess(t, "stranger", "--bootstrap-expect", "1")
 	stranger.start()

@@ -68,6 +68,7 @@ func TestBenchKillsLeadersOfItsOwn(t *testing.T) {
 
 // TestBenchTakesItsNodesAlong ends the bench in two ways while it runs.
 func TestBenchTakesItsNodesAlong(t *testing.T) {
+	t.Parallel()
 	for _, signal := range []syscall.Signal{syscall.SIGINT, syscall.SIGKILL} {
 		cmd, dir := failoverBench(t, "--rounds", "1000")
 		progress, err := cmd.StderrPipe()

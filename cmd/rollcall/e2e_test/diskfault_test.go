@@ -71,6 +71,7 @@ func endsItself(t *testing.T, p *process, limit time.Duration, says string) {
 // TestFailedSyncEndsTheLeader: a sync that failed is never tried again; the others
 // go on, and the node comes back with a sound disk.
 func TestFailedSyncEndsTheLeader(t *testing.T) {
+	t.Parallel()
 	needs(t, "strace")
 	c := startCluster(t, 3)
 	f := launch(t, c.endpoints(), 100, 10*time.Second, 2*time.Second)
@@ -88,6 +89,7 @@ func TestFailedSyncEndsTheLeader(t *testing.T) {
 // TestHungDiskDeposesTheLeader: the others have a leader within 15 s, nobody who
 // renews dies of it, and the node ends by itself.
 func TestHungDiskDeposesTheLeader(t *testing.T) {
+	t.Parallel()
 	needs(t, "strace")
 	c := startCluster(t, 3)
 	f := launch(t, c.endpoints(), 200, 10*time.Second, 2*time.Second)

@@ -43,6 +43,7 @@ func silent(t *testing.T, endpoint string, n int, ttl time.Duration) map[string]
 }
 
 func TestRunOnOneNodeIsAliveOnAnother(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	run := exec.Command(rollcall, "run", "--service", "web", "--id", "web-1", "--addr", strings.Join(c.endpoints(), ","), "--", "sleep", "60")
 	if err := run.Start(); err != nil {
@@ -73,6 +74,7 @@ func TestRunOnOneNodeIsAliveOnAnother(t *testing.T) {
 }
 
 func TestKilledHolderTakesItsCommandAlong(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1)
 	run := exec.Command(rollcall, "run", "--service", "web", "--addr", c[0].endpoint(), "--",
 		"sh", "-c", `echo $$; exec sleep 60`)
@@ -175,6 +177,7 @@ func checkSilentEnd(t *testing.T, p *process, granted map[string]span, patience 
 }
 
 func TestRollingRestartUnderLeases(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	f := launch(t, c.endpoints(), 300, 4*time.Second, time.Second)
 	for _, p := range c {
@@ -187,6 +190,7 @@ func TestRollingRestartUnderLeases(t *testing.T) {
 }
 
 func TestFiveFreshNodesFoundOneCluster(t *testing.T) {
+	t.Parallel()
 	for round := range 3 {
 		c := newCluster(t, 5, 3)
 		order := rand.Perm(5)
@@ -227,6 +231,7 @@ func checkOneCluster(t *testing.T, c cluster, voters int) {
 }
 
 func TestReplacedDiskJoinsAsANewServer(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	f := launch(t, c.endpoints(), 100, 4*time.Second, time.Second)
 	lost := c.others(c.leader(t))[0]

@@ -14,6 +14,7 @@ import (
 // once, the rest is held beyond its TTL and over the loss of the leader, who
 // renews comes back to life, and an operator's word ends it.
 func TestMassesAreHeldAndReleased(t *testing.T) {
+	t.Parallel()
 	const masses = 60
 	c := newCluster(t, 3, 3)
 	for _, p := range c {

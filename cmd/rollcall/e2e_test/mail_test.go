@@ -67,6 +67,7 @@ func read(t *testing.T, endpoint, id string) (all []wire.Message) {
 // the leader killed between them; then the id comes back and reads all of them
 // once and in order.
 func TestMailWaitsForWhoIsAway(t *testing.T) {
+	t.Parallel()
 	const messages = 200
 	c := startCluster(t, 3)
 	leader := c.leader(t)

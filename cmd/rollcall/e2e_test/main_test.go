@@ -3,6 +3,12 @@
 // Package e2e_test drives the real binary: three and more processes that are
 // killed, stopped and cut off (tag e2e), and three containers (tag e2e_docker).
 // Traffic stays on loopback and in the containers' own network.
+//
+// Most tests wait for timeouts and elections, and call t.Parallel. A test stays serial if
+// it saturates the CPUs or the disk, or if it asserts a delay with a margin of about a
+// second or less. Package testing starts the parallel tests after the last serial one has
+// ended, so a serial test has the machine to itself. A parallel test builds the binaries
+// that it needs before it calls t.Parallel.
 package e2e_test
 
 import (

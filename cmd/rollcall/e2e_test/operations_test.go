@@ -54,6 +54,7 @@ func (c cluster) same(t *testing.T) {
 // TestBackupUnderLoadIsRestoredTwice: those who live now and did then live on,
 // through it and the loss of a node amid it.
 func TestBackupUnderLoadIsRestoredTwice(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	f := launch(t, c.endpoints(), 200, 4*time.Second, time.Second)
 	evicted, _ := register(c[0].endpoint(), "evicted", wire.Registration{Service: "other", TTLMS: 3_600_000})
@@ -110,6 +111,7 @@ func TestBackupUnderLoadIsRestoredTwice(t *testing.T) {
 // TestAMajorityIsLostForEver: two disks of three are gone. What is left goes on
 // alone, and others join with empty ones.
 func TestAMajorityIsLostForEver(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	g, _ := register(c[0].endpoint(), "web-1", wire.Registration{TTLMS: 10_000})
 	c.must(t, "send", "box", "kept")
@@ -192,6 +194,7 @@ func (c cluster) join(with cluster) {
 // TestOperatorsKeepLeasesAlive: 1, 3 and 5 voters, a disk replaced under its old
 // name, and 3 and 1 again; no lease ends. Then all addresses change at once.
 func TestOperatorsKeepLeasesAlive(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, 5, 1)
 	c[0].start()
 	c[:1].awaitReady(t, 20*time.Second)

@@ -108,6 +108,7 @@ func (w *transcript) String() string {
 // cluster is down and started again after; every message arrives, in order, and
 // each once.
 func TestOutboxOutlivesItsProgram(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	path := filepath.Join(t.TempDir(), "outbox.db")
 	first := startOutbox(t, c, path, 0, 20) // the cluster is there

@@ -10,6 +10,7 @@ import (
 )
 
 func TestLeaderPausedTwice(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3)
 	f := launch(t, c.endpoints(), 200, 4*time.Second, 1200*time.Millisecond)
 	for range 2 {

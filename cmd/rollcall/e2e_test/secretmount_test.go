@@ -11,6 +11,7 @@ import (
 )
 
 func TestSecretMountedReadOnlyIsAccepted(t *testing.T) {
+	t.Parallel()
 	testenv.NeedRoot(t)
 	testenv.NeedPrograms(t, "unshare", "mount")
 	const script = `"$0" secret new >secret && chmod "$1" secret && mount --bind -o "$2" secret secret &&

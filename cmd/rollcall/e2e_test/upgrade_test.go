@@ -23,8 +23,16 @@ import (
 // node back and forth. No lease ends, what was acknowledged is there, watches have
 // no gap, and the replicas are the same: also while builds are mixed, whoever leads.
 func TestRollingUpgradeUnderClients(t *testing.T) {
-	for from := range strings.FieldsSeq(cmp.Or(os.Getenv("ROLLCALL_UPGRADE_FROM"), firstRelease+" "+secondRelease)) {
-		t.Run(from, func(t *testing.T) { upgradeUnderClients(t, from) })
+	releases := strings.Fields(cmp.Or(os.Getenv("ROLLCALL_UPGRADE_FROM"), firstRelease+" "+secondRelease))
+	for _, from := range releases {
+		oldBuild(t, from) // the compiler saturates the CPUs, so it runs before the parallel tests
+	}
+	t.Parallel()
+	for _, from := range releases {
+		t.Run(from, func(t *testing.T) {
+			t.Parallel()
+			upgradeUnderClients(t, from)
+		})
 	}
 }
 

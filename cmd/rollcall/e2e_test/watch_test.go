@@ -119,6 +119,7 @@ func (v *viewer) begin(t *testing.T) {
 // seen by every watcher, once and in order, and another node goes on with
 // exactly the next event.
 func TestWatchOutlivesTheLeader(t *testing.T) {
+	t.Parallel()
 	const registrations = 300
 	c := startCluster(t, 3)
 	if _, a := register(c[0].endpoint(), "before", wire.Registration{Service: "seen", TTLMS: 600_000}); !a.ok() {
