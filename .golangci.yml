@@ -39,7 +39,7 @@ linters:
         - (net/http.ResponseWriter).Write
         # A transaction that only reads, or was committed.
         - (*go.etcd.io/bbolt.Tx).Rollback
-        # Output for people. cmd/rollcall keeps the first error of its output and exits with 1.
+        # Output for people. internal/cli keeps the first error of its output and exits with 1.
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln

@@ -96,8 +96,8 @@ powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (need
 
 .PHONY: failpoints
 failpoints: ## kill at every named failpoint of raftstore (builds with the tag failpoint)
-	$(GO) vet -tags failpoint ./raftstore ./cmd/rollcall
-	$(GO) test -tags failpoint -count 1 -timeout 10m -run '^(TestFailpoints|TestFailuresAreRead|TestVersionTellsOfFailpoints)$$' ./raftstore ./cmd/rollcall
+	$(GO) vet -tags failpoint ./raftstore ./internal/cli
+	$(GO) test -tags failpoint -count 1 -timeout 10m -run '^(TestFailpoints|TestFailuresAreRead|TestVersionTellsOfFailpoints)$$' ./raftstore ./internal/cli
 
 .PHONY: planted
 planted: ## plant one bug after another; the simulator and the histories must catch each (builds with the tag planted)
@@ -179,7 +179,7 @@ test-peers: ## tests of what bench-peers runs, against those of rollcall, etcd a
 .PHONY: lint
 lint: ## golangci-lint, with vet, staticcheck and gofumpt in it; .golangci.yml says what it checks
 	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients
-	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients,failpoint,planted ./raftstore ./registry/... ./cmd/... ./internal/node
+	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients,failpoint,planted ./raftstore ./registry/... ./cmd/... ./internal/cli ./internal/node
 	cd internal/tools/peers && $(GO) run $(GOLANGCI) run
 	cd internal/tools/interop && $(GO) run $(GOLANGCI) run
 	cd internal/tools/interop/traefik && $(GO) run $(GOLANGCI) fmt --diff # its types would need all of Traefik compiled

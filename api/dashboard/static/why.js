@@ -1,4 +1,4 @@
-// The end of a lease, word for word as explainEnd in cmd/rollcall/why.go prints it.
+// The end of a lease, word for word as explainEnd in internal/cli/query/why.go prints it.
 // browser/why.test.js compares the two.
 
 import { html } from './ui.js';

@@ -1,0 +1,137 @@
+// Package access holds the commands secret and token, which secure a cluster and admit its clients.
+package access
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"runtime"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/flagparse"
+	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/secret"
+)
+
+// Commands returns the top-level commands of this package.
+func Commands() []*cobra.Command {
+	return []*cobra.Command{newSecretCmd(), newTokenCmd()}
+}
+
+// privateMode is the mode of a file with a new secret.
+const privateMode fs.FileMode = 0o600
+
+func newSecretCmd() *cobra.Command {
+	show := &cobra.Command{Use: "show", Short: "Print the CA certificate or the first admin token of a secret, without asking a node"}
+	command.RequireSubcommand(show)
+	show.AddCommand(
+		newSecretShowCmd("ca", "Print the cluster's CA certificate, for curl, browsers and proxies", (*secret.Keys).CAPEM),
+		newSecretShowCmd("admin-token", "Print the first admin token", func(keys *secret.Keys) []byte {
+			return []byte(keys.AdminTokens()[0].Text() + "\n")
+		}),
+	)
+	cmd := &cobra.Command{Use: "secret", Short: "Make the secret that secures a cluster, and show what is derived from it"}
+	command.RequireSubcommand(cmd)
+	cmd.AddCommand(newSecretNewCmd(), show)
+	return cmd
+}
+
+func newSecretNewCmd() *cobra.Command {
+	var path string
+	cmd := &cobra.Command{
+		Use:   "new",
+		Short: "Make a secret for the nodes of a cluster",
+		Long: "Make a secret for the nodes of a cluster. Give it to every node with --secret-file, and to nobody else: its holder has\n" +
+			"all rights. If standard output is a file, that file gets mode 0600.",
+		Example: "  rollcall secret new > cluster.secret\n  rollcall secret new --out cluster.secret",
+		Args:    command.RequireArgs(0, 0, ""),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			line := []byte(secret.New() + "\n")
+			if cmd.Flags().Changed("out") {
+				return createSecretFile(flagparse.ExpandHome(path), line)
+			}
+			if err := makePrivate(cmd.OutOrStdout()); err != nil {
+				return fmt.Errorf("set mode 0600 on standard output: %w; create the file with --out", err)
+			}
+			return render.PrintText(cmd.OutOrStdout(), line)
+		},
+	}
+	cmd.Flags().StringVar(&path, "out", "", "create this file with mode 0600; a file that exists is never replaced")
+	return cmd
+}
+
+// makePrivate sets privateMode if w is a regular file. A shell creates the file of a
+// redirection readable by everybody, and a node refuses such a secret.
+func makePrivate(w io.Writer) error {
+	file, ok := render.FileOf(w)
+	if !ok || runtime.GOOS == "windows" {
+		return nil
+	}
+	info, err := file.Stat()
+	if err != nil || !info.Mode().IsRegular() {
+		return err
+	}
+	return file.Chmod(privateMode)
+}
+
+// createSecretFile writes a new file, and leaves none behind if that fails.
+func createSecretFile(path string, line []byte) error {
+	if path == "" {
+		return exit.Usagef("--out is empty: name a file, or leave it out for standard output")
+	}
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, privateMode)
+	if errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("%s exists, and a cluster may depend on it: name another file", path)
+	}
+	if err != nil {
+		return fmt.Errorf("create the secret: %w", err)
+	}
+	_, err = file.Write(line)
+	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
+		return fmt.Errorf("write the secret: %w", errors.Join(err, os.Remove(path)))
+	}
+	return nil
+}
+
+func newSecretShowCmd(use, short string, derive func(*secret.Keys) []byte) *cobra.Command {
+	var file secretFile
+	cmd := &cobra.Command{
+		Use:     use,
+		Short:   short,
+		Example: "  rollcall secret show " + use + " --secret-file cluster.secret",
+		Args:    command.RequireArgs(0, 0, ""),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			keys, err := file.loadKeys()
+			if err != nil {
+				return err
+			}
+			return render.PrintText(cmd.OutOrStdout(), derive(keys))
+		},
+	}
+	file.addFlags(cmd)
+	return cmd
+}
+
+// secretFile is the flag --secret-file of the commands that work without a node.
+type secretFile struct{ path string }
+
+func (s *secretFile) addFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&s.path, "secret-file", "", "file with the cluster's secret (ROLLCALL_SECRET_FILE)")
+	command.AddPreRun(cmd, func(cmd *cobra.Command) error { return flagparse.ApplyEnvironment(cmd.Flags(), "secret-file") })
+}
+
+func (s *secretFile) loadKeys() (*secret.Keys, error) {
+	if s.path == "" {
+		return nil, exit.Usagef("name the file with the cluster's secret: --secret-file or ROLLCALL_SECRET_FILE")
+	}
+	keys, err := secret.Load(flagparse.ExpandHome(s.path))
+	if err != nil {
+		return nil, &exit.Error{Code: exit.Usage, Err: err}
+	}
+	return keys, nil
+}

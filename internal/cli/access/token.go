@@ -1,0 +1,223 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/flagparse"
+	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/textfile"
+)
+
+func newTokenCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "token", Short: "Create, list and revoke the tokens that admit clients to a cluster with a secret"}
+	command.RequireSubcommand(cmd)
+	cmd.AddCommand(newTokenCreateCmd(), newTokenListCmd(), newTokenRevokeCmd(), newTokenRepinCmd())
+	return cmd
+}
+
+// tokenCreateCommand is rollcall token create.
+type tokenCreateCommand struct {
+	command.Connection
+	command.Output
+	token   wire.NewToken
+	expires string
+}
+
+func newTokenCreateCmd() *cobra.Command {
+	c := tokenCreateCommand{Connection: command.Connection{ClusterWide: true}}
+	cmd := &cobra.Command{
+		Use:   "create",
+		Short: "Create a token and print it; it cannot be shown again",
+		Long: "Create a token and print it. The cluster keeps only its hash, so it cannot be shown again. The roles:\n\n" +
+			"  reader    lists and watches who is alive\n" +
+			"  service   reader; holds the leases and reads the mail of its ids, and sends messages\n" +
+			"  gateway   service; renews many leases in one request\n" +
+			"  operator  reader; evicts, drains, releases held leases and sees the cluster's status\n" +
+			"  admin     everything; tokens, backups and nodes only if it has neither --ns nor --id",
+		Example: "  rollcall token create --role service --id 'web-*' --expires 90d\n  rollcall token create --role reader --ns shop --name dashboard",
+		Args:    command.RequireArgs(0, 0, ""),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return c.createToken(cmd) },
+	}
+	c.Connection.AddFlags(cmd)
+	c.Output.AddFlags(cmd)
+	f := cmd.Flags()
+	f.StringVar(&c.token.Role, "role", "", "what the token may do: "+strings.Join(wire.Roles(), ", "))
+	f.StringVar(&c.token.Name, "name", "", "what the token is for, shown by token list")
+	f.StringSliceVar(&c.token.IDs, "id", nil, "id that the token may write and whose mail it may read, or a prefix that ends in *; may be repeated (default: all)")
+	f.StringSliceVar(&c.token.Namespaces, "ns", nil, "namespace that the token is bound to; may be repeated (default: all, whatever ROLLCALL_NS says)")
+	f.StringVar(&c.expires, "expires", neverExpires, "how long the token is valid, such as 90d or 12h")
+	return cmd
+}
+
+func (c *tokenCreateCommand) createToken(cmd *cobra.Command) error {
+	if !slices.Contains(wire.Roles(), c.token.Role) {
+		return exit.Usagef("--role %q: want one of %s", c.token.Role, strings.Join(wire.Roles(), ", "))
+	}
+	// A shell variable that is not set must not make a token for everything.
+	for flag, values := range map[string][]string{"id": c.token.IDs, "ns": c.token.Namespaces} {
+		if cmd.Flags().Changed(flag) && (len(values) == 0 || slices.Contains(values, "")) {
+			return exit.Usagef("--%s is empty: give it a value, or leave it out for a token that is not bound", flag)
+		}
+	}
+	lifetime, err := parseLifetime(c.expires)
+	if err != nil {
+		return err
+	}
+	c.token.ExpiresInMS = command.CeilMilliseconds(lifetime)
+	r, err := c.OpenClient()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	created, err := r.CreateToken(cmd.Context(), c.token)
+	if err != nil {
+		return err
+	}
+	if c.WantsJSON() {
+		return render.PrintJSON(cmd.OutOrStdout(), created)
+	}
+	return render.PrintText(cmd.OutOrStdout(), []byte(render.Printable(created.Token)+"\n"))
+}
+
+const neverExpires = "never"
+
+// parseLifetime parses a positive duration. It returns 0 for neverExpires only.
+func parseLifetime(text string) (time.Duration, error) {
+	if text == neverExpires {
+		return 0, nil
+	}
+	lifetime, err := flagparse.Duration(text)
+	if err != nil || lifetime <= 0 {
+		return 0, exit.Usagef("--expires %q: want a time such as 90d, 12h or 30m, or never", text)
+	}
+	return lifetime, nil
+}
+
+func newTokenListCmd() *cobra.Command {
+	c := &command.Remote{Connection: command.Connection{ClusterWide: true}}
+	return c.NewCmd("list", "List the tokens by their ids, with role, bindings and state", command.RequireArgs(0, 0, ""),
+		func(cmd *cobra.Command, r *command.Client, _ []string) error {
+			list, body, err := command.RequestJSON[wire.Tokens](cmd.Context(), r, command.Request{Path: wire.PathTokens})
+			if err != nil {
+				return err
+			}
+			if c.WantsJSON() {
+				return render.PrintBody(cmd.OutOrStdout(), body)
+			}
+			return printTokens(cmd.OutOrStdout(), list.Tokens, c.WantsWide())
+		})
+}
+
+func printTokens(w io.Writer, tokens []wire.Token, wide bool) error {
+	columns := []string{"ID", "NAME", "ROLE", "NAMESPACES", "IDS", "STATE", "EXPIRES"}
+	if wide {
+		columns = append(columns, "CREATED", "CREATED BY", "REVOKED")
+	}
+	t := render.NewTable(w, columns...)
+	for _, token := range tokens {
+		cells := []string{
+			token.ID, token.Name, token.Role, formatBinding(token.Namespaces), formatBinding(token.IDs), token.State,
+			cmp.Or(render.Minute(token.ExpiresAt), neverExpires), render.Minute(token.CreatedAt), token.CreatedBy, render.Minute(token.RevokedAt),
+		}
+		t.AddRow(cells[:len(columns)]...)
+	}
+	return t.Print()
+}
+
+func formatBinding(values []string) string { return cmp.Or(strings.Join(values, ","), "*") }
+
+func newTokenRevokeCmd() *cobra.Command {
+	c := &command.Remote{Connection: command.Connection{ClusterWide: true}}
+	cmd := c.NewCmd("revoke ID", "Revoke a token for good, and end its watches and sessions", command.RequireArgs(1, 1, "ID"),
+		func(cmd *cobra.Command, r *command.Client, args []string) error {
+			id, err := tokenIDOf(args[0])
+			if err != nil {
+				return err
+			}
+			body, _, err := r.Call(cmd.Context(), command.Request{Method: http.MethodDelete, Path: wire.PathTokens + "/" + id})
+			if revoked, _ := command.DecodeAnswer[wire.Token](body); revoked != nil && revoked.Warning != "" {
+				fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: warning:", render.Printable(revoked.Warning))
+			}
+			return c.PrintDone(cmd, body, err, "Token %s is revoked.\n", id)
+		})
+	cmd.Long = cmd.Short + ". ID is what rollcall token list shows.\n\n" +
+		"The id " + wire.FirstTokenID + " is the admin token that is derived from the secret. It can be revoked once another admin token exists.\n" +
+		"Revoking the last admin token succeeds with a warning; only a new secret on the nodes brings another."
+	cmd.ValidArgsFunction = command.CompleteFirst(completeTokens)
+	return cmd
+}
+
+// tokenIDOf returns the id of an argument that is an id or a whole token. The error does not
+// quote the argument, which may be most of a token.
+func tokenIDOf(arg string) (string, error) {
+	arg = strings.TrimSpace(arg)
+	if credential, err := wire.ParseCredential(arg); err == nil {
+		return credential.ID, nil
+	}
+	if !wire.IsTokenID(arg) {
+		return "", exit.Usagef("the argument is not the id of a token: rollcall token list shows the ids")
+	}
+	return arg, nil
+}
+
+func newTokenRepinCmd() *cobra.Command {
+	var file secretFile
+	cmd := &cobra.Command{
+		Use:   "repin",
+		Short: "Rewrite the token on standard input so that it trusts the CA of a new secret",
+		Long: "Read a token from standard input, and print it with the pin of the first secret in the file. It stays the same token,\n" +
+			"with its id, role and expiry. Clients need this before the old secret leaves the nodes. No node is asked.",
+		Example: "  rollcall token repin --secret-file cluster.secret < web.token > web.token.new",
+		Args:    command.RequireArgs(0, 0, ""),
+		RunE:    func(cmd *cobra.Command, _ []string) error { return repinToken(cmd, &file) },
+	}
+	file.addFlags(cmd)
+	return cmd
+}
+
+func repinToken(cmd *cobra.Command, file *secretFile) error {
+	keys, err := file.loadKeys()
+	if err != nil {
+		return err
+	}
+	if render.IsTerminal(cmd.InOrStdin()) {
+		return exit.Usagef("token repin reads the token from a file or a pipe: add < FILE")
+	}
+	text, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), 8*wire.MaxTokenText))
+	if err != nil {
+		return fmt.Errorf("read standard input: %w", err)
+	}
+	credential, err := wire.ParseCredential(strings.TrimSpace(string(textfile.Normalize(text))))
+	if err != nil {
+		return exit.Usagef("standard input: %w", err)
+	}
+	if credential.ID == wire.FirstTokenID {
+		return exit.Usagef("the first admin token ends with its secret: rollcall secret show admin-token prints that of the new one")
+	}
+	credential.Pin = keys.Pin()
+	return render.PrintText(cmd.OutOrStdout(), []byte(credential.Text()+"\n"))
+}
+
+func completeTokens(r *command.Client, cmd *cobra.Command, begin string) (ids []string) {
+	tokens, err := r.Tokens(cmd.Context())
+	if err != nil {
+		return nil
+	}
+	for _, token := range tokens {
+		if token.State == wire.TokenActive && strings.HasPrefix(token.ID, begin) {
+			ids = append(ids, token.ID+"\t"+render.Printable(strings.TrimSpace(token.Role+" "+token.Name)))
+		}
+	}
+	return ids
+}

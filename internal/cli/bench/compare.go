@@ -1,0 +1,106 @@
+package bench
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/textfile"
+	"github.com/rollcall/rollcall/internal/tools/loadgen"
+)
+
+func newBenchCompareCmd() *cobra.Command {
+	var out command.Output
+	cmd := &cobra.Command{
+		Use:   "compare OLD.json NEW.json",
+		Short: "Compare two files with results of bench -o json",
+		Long: "Compare two files with results of the same bench command; each file may hold several results. For each figure the\n" +
+			"table has the median, by how much it changed, and whether the ranges of the runs overlap: then the change may be\n" +
+			"chance. Figures that did not change are left out.",
+		Example: "  rollcall bench renew --runs 5 -o json >old.json\n  rollcall bench compare old.json new.json",
+		Args:    command.RequireArgs(2, 2, "OLD.json NEW.json"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return compareFiles(cmd.OutOrStdout(), args[0], args[1], out.WantsJSON())
+		},
+	}
+	out.AddFlags(cmd)
+	return cmd
+}
+
+func compareFiles(w io.Writer, oldFile, newFile string, asJSON bool) error {
+	before, err := readResults(oldFile)
+	if err != nil {
+		return err
+	}
+	after, err := readResults(newFile)
+	if err != nil {
+		return err
+	}
+	c, err := loadgen.Compare(before, after)
+	if err != nil {
+		return &exit.Error{Code: exit.Usage, Err: err}
+	}
+	if asJSON {
+		return render.PrintJSON(w, c)
+	}
+	return printComparison(w, c)
+}
+
+func readResults(file string) (*loadgen.Results, error) {
+	text, err := textfile.Read(file, textfile.MaxSize)
+	if err != nil {
+		return nil, err
+	}
+	r, err := loadgen.ReadResults(bytes.NewReader(text))
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", file, err)
+	}
+	return r, nil
+}
+
+func printComparison(w io.Writer, c *loadgen.Comparison) error {
+	fmt.Fprintf(w, "%s: medians of %d and %d runs\n\n", render.Printable(c.Mode), c.OldRuns, c.NewRuns)
+	t := render.NewTable(w, "FIGURE", "OLD", "NEW", "CHANGE", "RANGES")
+	for _, f := range c.Figures {
+		if !f.Same() {
+			t.AddRow(f.Name, formatMedian(f.Old), formatMedian(f.New), formatFigure("%+.1f %%", f.Percent, 1), rangesText(f))
+		}
+	}
+	if err := t.Print(); err != nil {
+		return err
+	}
+	for _, s := range c.Differ {
+		fmt.Fprintf(w, "the runs had different settings: %s was %s, is %s\n", render.Printable(s.Name), render.Printable(s.Old), render.Printable(s.New))
+	}
+	return nil
+}
+
+// formatMedian formats a median with four significant digits, and with all digits
+// before the decimal point.
+func formatMedian(r *loadgen.Range) string {
+	switch {
+	case r == nil:
+		return ""
+	case r.Median >= 1000 || r.Median <= -1000:
+		return formatNumber(int64(r.Median))
+	default:
+		return strconv.FormatFloat(r.Median, 'g', 4, 64)
+	}
+}
+
+func rangesText(f loadgen.Compared) string {
+	switch {
+	case f.Old == nil || f.New == nil:
+		return ""
+	case f.Overlap:
+		return "overlap"
+	default:
+		return "apart"
+	}
+}

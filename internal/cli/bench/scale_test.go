@@ -1,0 +1,100 @@
+package bench
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// defaultPlan is the cluster that bench scale takes without flags.
+func defaultPlan(t *testing.T, costs ...string) *scalePlan {
+	t.Helper()
+	p := &scalePlan{
+		leases: 1e6, period: 10, perConnection: 100, services: 1000, watchers: 2000, churn: 200, cores: 8, gbit: 10,
+		syncMS: 0.25, diskMB: 400, ramG: 64, headroom: 0.7, way: "http", voters: 3, groups: 1, costs: make(map[string]float64),
+	}
+	if err := p.setCosts(io.Discard, costs); err != nil {
+		t.Fatal(err)
+	}
+	return p
+}
+
+// TestScalingDocumentMatchesTheCommand compares both tables of docs/scaling.md with the command.
+func TestScalingDocumentMatchesTheCommand(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/scaling.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var want []string
+	for _, c := range unitCosts {
+		value := strings.TrimSpace(strconv.FormatFloat(c.value, 'f', -1, 64) + " " + c.unit)
+		want = append(want, fmt.Sprintf("| `%s` | %s | %s |", c.name, value, c.about))
+	}
+	for _, nodes := range [][2]int{{1, 0}, {3, 0}, {5, 0}, {3, 3}, {3, 9}, {3, 27}} {
+		row := fmt.Sprintf("| %d | %d |", nodes[0], nodes[1])
+		for _, way := range []string{"http", "session", "batch"} {
+			p := defaultPlan(t)
+			p.voters, p.edges, p.way = nodes[0], nodes[1], way
+			most, _ := p.mostLeases()
+			row += " " + formatRounded(most) + " |"
+		}
+		want = append(want, row)
+	}
+	for _, row := range want {
+		if !strings.Contains(string(page), "\n"+row) {
+			t.Errorf("docs/scaling.md has no row %s", row)
+		}
+	}
+}
+
+// TestEveryUnitCostChangesTheResult doubles each cost and checks that the load or the
+// limit of some cluster changes.
+func TestEveryUnitCostChangesTheResult(t *testing.T) {
+	worked := func(costs ...string) string {
+		var b strings.Builder
+		for _, way := range []string{"http", "session", "batch"} {
+			p := defaultPlan(t, costs...)
+			p.way, p.edges, p.leases = way, 3, 2e7
+			resource, part := p.mostUsed()
+			most, _ := p.mostLeases()
+			fmt.Fprintln(&b, p.nodeLoads(), resource, part, most)
+		}
+		return b.String()
+	}
+	before := worked()
+	for _, c := range unitCosts {
+		if worked(fmt.Sprintf("%s=%v", c.name, 2*c.value)) == before {
+			t.Errorf("%s changes nothing", c.name)
+		}
+	}
+	for name := range strings.FieldsSeq(unusedCosts) {
+		if worked(name+"=1") != before {
+			t.Errorf("%s changes something", name)
+		}
+	}
+}
+
+// TestMoreHardwareCarriesMoreLeases compares the limits of larger machines and clusters.
+func TestMoreHardwareCarriesMoreLeases(t *testing.T) {
+	base := defaultPlan(t)
+	base.edges = 3
+	most, _ := base.mostLeases()
+	for name, grow := range map[string]func(*scalePlan){
+		"cores":   func(p *scalePlan) { p.cores *= 2 },
+		"disk":    func(p *scalePlan) { p.diskMB *= 2 },
+		"memory":  func(p *scalePlan) { p.ramG *= 2 },
+		"network": func(p *scalePlan) { p.gbit *= 2 },
+		"edges":   func(p *scalePlan) { p.edges++ },
+		"period":  func(p *scalePlan) { p.period *= 2 },
+		"groups":  func(p *scalePlan) { p.groups++ },
+	} {
+		p := *base
+		grow(&p)
+		if got, _ := p.mostLeases(); got < 0.999*most {
+			t.Errorf("%s: %v leases, were %v", name, got, most)
+		}
+	}
+}

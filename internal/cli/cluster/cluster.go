@@ -1,0 +1,147 @@
+// Package cluster holds the command cluster: status, membership, backup, restore and recovery.
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/render"
+)
+
+// Commands returns the top-level commands of this package.
+func Commands() []*cobra.Command {
+	return []*cobra.Command{newClusterCmd()}
+}
+
+func newClusterCmd() *cobra.Command {
+	cmd := &cobra.Command{Use: "cluster", Short: "Show the cluster, change its members, back it up and restore it"}
+	command.RequireSubcommand(cmd)
+	cmd.AddCommand(newClusterStatusCmd(), newClusterRemoveCmd(), newClusterTransferCmd(), newClusterReleaseCmd(),
+		newClusterBackupCmd(), newClusterRestoreCmd(), newClusterRecoverCmd())
+	return cmd
+}
+
+func newClusterStatusCmd() *cobra.Command {
+	c := &command.Remote{}
+	return c.NewCmd("status", "Show the leader, and the state of each node as gossip and Raft see it", command.RequireArgs(0, 0, ""),
+		func(cmd *cobra.Command, r *command.Client, _ []string) error {
+			status, body, err := command.RequestJSON[wire.Cluster](cmd.Context(), r, command.Request{Path: wire.PathCluster})
+			if err != nil {
+				return err
+			}
+			if c.WantsJSON() {
+				err = render.PrintBody(cmd.OutOrStdout(), body)
+			} else {
+				err = printCluster(cmd.OutOrStdout(), status, c.WantsWide())
+			}
+			if err == nil && status.Leader == "" {
+				return &exit.Error{Code: exit.NoQuorum, Err: errors.New("no leader is known; rollcall doctor says more")}
+			}
+			return err
+		})
+}
+
+func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
+	if c.ClusterID == "" {
+		fmt.Fprint(w, "no cluster has been founded yet\n\n")
+	}
+	leader := c.Leader
+	if leader == "" {
+		leader = "none known"
+	}
+	if c.ClusterID != "" {
+		fmt.Fprintf(w, "cluster %s, leader %s, term %d%s\n\n", render.Printable(c.ClusterID), render.Printable(leader), c.Term, render.IfWide(wide, ", revision %d", c.Revision))
+	}
+	t := render.NewTable(w, "NODE", "ROLE", "GOSSIP", "HTTP", "RAFT", "APPLIED", "LAST CONTACT", "VERSION")
+	for _, n := range c.Nodes {
+		t.AddRow(n.ID, n.Role, n.Gossip, n.HTTPAddr, n.RaftAddr, strconv.FormatUint(n.Applied, 10), contactText(n.LastContactMS), n.Version)
+	}
+	if err := t.Print(); err != nil {
+		return err
+	}
+	for _, n := range c.Nodes {
+		if n.DiskFull {
+			fmt.Fprintf(w, "\n%s: less than 5 %% of its disk is free\n", render.Printable(n.ID))
+		}
+		if n.DiskSlow {
+			fmt.Fprintf(w, "\n%s: its disk is slow, writes take more than 200 ms\n", render.Printable(n.ID))
+		}
+	}
+	if c.RulesBlocked != nil {
+		problem, advice := ExplainBlockedRules(c)
+		fmt.Fprintf(w, "\n%s\n%s\n", render.Printable(problem), render.Printable(advice))
+	}
+	return printHolds(w, c.Protection.Holds)
+}
+
+// printHolds lists the services whose leases are held, if there are any.
+func printHolds(w io.Writer, holds []wire.Held) error {
+	if len(holds) == 0 {
+		return nil
+	}
+	fmt.Fprint(w, "\nLeases that are held instead of ended, because too many fell silent at once (rollcall cluster release ends them):\n\n")
+	t := render.NewTable(w, "NAMESPACE", "SERVICE", "HELD", "SINCE", "ENDS IN", "REASON")
+	for _, h := range holds {
+		t.AddRow(h.NS, h.Service, strconv.Itoa(h.Held), render.Milliseconds(h.SinceMS)+" ago", render.Milliseconds(h.EndsMS), h.Reason)
+	}
+	return t.Print()
+}
+
+func contactText(ms int64) string {
+	if ms >= wire.Unknown {
+		return "unknown"
+	}
+	return render.Milliseconds(ms) + " ago"
+}
+
+func newClusterRemoveCmd() *cobra.Command {
+	c := &command.Remote{}
+	return c.NewCmd("remove NODE", "Remove a node that will not come back", command.RequireArgs(1, 1, "NODE"),
+		func(cmd *cobra.Command, r *command.Client, args []string) error {
+			body, _, err := r.Call(cmd.Context(), command.Request{Method: "DELETE", Path: wire.PathCluster + "/nodes/" + url.PathEscape(args[0])})
+			return c.PrintDone(cmd, body, err, "%s is removed.\n", args[0])
+		})
+}
+
+func newClusterTransferCmd() *cobra.Command {
+	c := &command.Remote{}
+	return c.NewCmd("transfer [NODE]", "Hand the leadership over to another voter, or to the one that is named", command.RequireArgs(0, 1, "[NODE]"),
+		func(cmd *cobra.Command, r *command.Client, args []string) error {
+			query, done := url.Values{}, "The leadership is handed over."
+			if len(args) > 0 && args[0] != "" {
+				query.Set("to", args[0])
+				done = args[0] + " leads now."
+			}
+			body, _, err := r.Call(cmd.Context(), command.Request{Method: "POST", Path: wire.PathCluster + "/transfer", Query: query})
+			if p, ok := errors.AsType[*wire.Problem](err); ok && p.Code == wire.CodeNoLeader {
+				// Only the detail: "no_leader: n1 goes on leading" would be confusing.
+				return &exit.Error{Code: exit.NoQuorum, Err: errors.New(p.Detail)}
+			}
+			return c.PrintDone(cmd, body, err, "%s\n", done)
+		})
+}
+
+func newClusterReleaseCmd() *cobra.Command {
+	c := &command.Remote{}
+	var service string
+	cmd := c.NewCmd("release", "End the held leases of a namespace (--ns) or a service that are still silent", command.RequireArgs(0, 0, ""),
+		func(cmd *cobra.Command, r *command.Client, _ []string) error {
+			query := url.Values{}
+			command.SetUnlessEmpty(query, "service", service)
+			released, body, err := command.RequestJSON[wire.Released](cmd.Context(), r, command.Request{Method: "POST", Path: wire.PathRelease, Query: query})
+			if err != nil {
+				return err
+			}
+			return c.PrintDone(cmd, body, nil, "Leases that are no longer held: %d.\n", released.Released)
+		})
+	cmd.Flags().StringVar(&service, "service", "", "only leases of this service")
+	return cmd
+}

@@ -1,0 +1,93 @@
+package cluster
+
+import (
+	"io"
+	"testing"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/clitest"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+)
+
+var rollcall = clitest.Of(Commands)
+
+// TestTransferPrintsWhyTheLeaderStays: there is a leader, so "no leader" would
+// mislead.
+func TestTransferPrintsWhyTheLeaderStays(t *testing.T) {
+	clitest.StartFake(t, map[string]string{
+		"POST /v1/cluster/transfer": `{"status":503,"code":"no_leader","detail":"n1 goes on leading: n2 has a nearly full disk"}`,
+	})
+	if _, said := rollcall.Run(t, exit.NoQuorum, "cluster", "transfer"); said != "rollcall: n1 goes on leading: n2 has a nearly full disk\n" {
+		t.Errorf("said %q", said)
+	}
+}
+
+// TestTransferNamesTheNode: the command and the SDK send the id of the node that is to
+// lead.
+func TestTransferNamesTheNode(t *testing.T) {
+	f := clitest.StartFake(t, map[string]string{"POST /v1/cluster/transfer": `{"leader":"n2"}`})
+	if said, _ := rollcall.Run(t, 0, "cluster", "transfer", "n2"); said != "n2 leads now.\n" {
+		t.Errorf("said %q", said)
+	}
+	c, err := clientsdk.New(clientsdk.ConfigFromEnv())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	if err := c.TransferTo(t.Context(), "n2"); err != nil {
+		t.Error(err)
+	}
+	if want := "POST /v1/cluster/transfer to=n2"; len(f.RequestLines()) != 2 || f.RequestLines()[0] != want || f.RequestLines()[1] != want {
+		t.Errorf("asked %q", f.RequestLines())
+	}
+}
+
+func TestClusterTable(t *testing.T) {
+	cluster := &wire.Cluster{
+		ClusterID: "c1", Leader: "n1", Term: 3, Revision: 4711,
+		Nodes: []wire.Node{
+			{ID: "n1", HTTPAddr: "n1:7700", RaftAddr: "n1:7701", Role: "leader", Gossip: "alive", Applied: 4800, Version: "v1"},
+			{ID: "n2", HTTPAddr: "n2:7700", RaftAddr: "n2:7701", Role: "voter", Gossip: "dead", Applied: 4700, LastContactMS: 65_000, Version: "v1", DiskFull: true},
+			{ID: "e1", HTTPAddr: "e1:7700", RaftAddr: "e1:7701", Role: "edge", Gossip: "alive", LastContactMS: wire.Unknown, DiskSlow: true},
+		},
+	}
+	clitest.CheckText(t, func(w io.Writer) error { return printCluster(w, cluster, true) }, `
+cluster c1, leader n1, term 3, revision 4711
+
+NODE  ROLE    GOSSIP  HTTP     RAFT     APPLIED  LAST CONTACT  VERSION
+n1    leader  alive   n1:7700  n1:7701  4800     0s ago        v1
+n2    voter   dead    n2:7700  n2:7701  4700     1m5s ago      v1
+e1    edge    alive   e1:7700  e1:7701  0        unknown       -
+
+n2: less than 5 % of its disk is free
+
+e1: its disk is slow, writes take more than 200 ms
+`)
+}
+
+func TestStatusLeavesTheRevisionOut(t *testing.T) {
+	clitest.CheckText(t, func(w io.Writer) error {
+		return printCluster(w, &wire.Cluster{ClusterID: "c1", Leader: "n1", Term: 3, Revision: 4711}, false)
+	}, `
+cluster c1, leader n1, term 3
+
+NODE  ROLE  GOSSIP  HTTP  RAFT  APPLIED  LAST CONTACT  VERSION
+`)
+}
+
+func TestClusterStatusShowsHeldLeases(t *testing.T) {
+	holds := []wire.Held{
+		{NS: "default", Service: "web", Held: 40, Reason: "40 of 100 fell silent", SinceMS: 12_000, EndsMS: 108_000},
+		{NS: "acme", Held: 3, Reason: "3 of 9 fell silent", SinceMS: 125_000},
+	}
+	clitest.CheckText(t, func(w io.Writer) error { return printHolds(w, holds) }, `
+
+Leases that are held instead of ended, because too many fell silent at once (rollcall cluster release ends them):
+
+NAMESPACE  SERVICE  HELD  SINCE     ENDS IN  REASON
+default    web      40    12s ago   1m48s    40 of 100 fell silent
+acme       -        3     2m5s ago  0s       3 of 9 fell silent
+`)
+	clitest.CheckText(t, func(w io.Writer) error { return printHolds(w, nil) }, "")
+}

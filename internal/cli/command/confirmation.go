@@ -1,0 +1,69 @@
+package command
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/internal/cli/render"
+)
+
+var errNotConfirmed = errors.New("not confirmed: nothing was done (with --yes the command does not ask)")
+
+// Confirmation asks the user before a change that cannot be undone. It holds the
+// flag --yes.
+type Confirmation struct{ yes bool }
+
+func (c *Confirmation) AddFlags(cmd *cobra.Command) {
+	cmd.Flags().BoolVarP(&c.yes, "yes", "y", false, "do not ask for confirmation")
+}
+
+// answerTimeout is how long ConfirmUnlessSilent waits for a line from a script.
+const answerTimeout = time.Second
+
+// ConfirmUnlessSilent asks the user if standard input is a terminal. A script need
+// not answer: if standard input is empty or silent the command goes on, and only a
+// line other than yes stops it.
+func (c *Confirmation) ConfirmUnlessSilent(cmd *cobra.Command, format string, args ...any) error {
+	if in := cmd.InOrStdin(); !c.yes && !render.IsTerminal(in) {
+		answer := make(chan string, 1)
+		go func() { // a read cannot be canceled: without input this goroutine lasts as long as the process
+			line, _ := bufio.NewReader(in).ReadString('\n')
+			answer <- line
+		}()
+		timer := time.NewTimer(answerTimeout)
+		defer timer.Stop()
+		select {
+		case line := <-answer:
+			c.yes = line == "" || strings.TrimSpace(line) == "yes"
+		case <-timer.C:
+			c.yes = true
+		}
+		if !c.yes {
+			fmt.Fprintf(cmd.ErrOrStderr(), format+"\n", args...)
+			return errNotConfirmed
+		}
+	}
+	return c.Confirm(cmd, format, args...)
+}
+
+// Confirm prints on standard error what will happen, and returns an error unless the
+// user types yes or has given --yes.
+func (c *Confirmation) Confirm(cmd *cobra.Command, format string, args ...any) error {
+	w := cmd.ErrOrStderr()
+	fmt.Fprintf(w, format+"\n", args...)
+	if c.yes {
+		return nil
+	}
+	fmt.Fprint(w, "Type yes to go on: ")
+	answer := bufio.NewScanner(cmd.InOrStdin())
+	if answer.Scan() && answer.Text() == "yes" {
+		return nil
+	}
+	fmt.Fprintln(w)
+	return errNotConfirmed
+}

@@ -1,0 +1,133 @@
+package command
+
+import (
+	"log/slog"
+	"net"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/flagparse"
+)
+
+// Connection holds the flags by which a command finds the cluster. Each is also
+// an environment variable. The token itself is no flag, so that no process list
+// shows it.
+type Connection struct {
+	Addr      []string
+	NS        string
+	CACert    string
+	token     string
+	TokenFile string
+	Timeout   time.Duration
+	Log       *slog.Logger // of the SDK; nil logs nothing
+
+	// ClusterWide is set before AddFlags by commands that work in no namespace. They get no
+	// flag --ns from it, and ignore ROLLCALL_NS.
+	ClusterWide bool
+}
+
+func (c *Connection) AddFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringSliceVar(&c.Addr, "addr", []string{clientsdk.DefaultEndpoint}, "endpoints of the cluster, separated by commas (ROLLCALL_ADDR)")
+	names := []string{"addr", "cacert", "token-file", "timeout"}
+	if !c.ClusterWide {
+		f.StringVar(&c.NS, "ns", wire.DefaultNS, "namespace (ROLLCALL_NS)")
+		names = append(names, "ns")
+	}
+	f.StringVar(&c.TokenFile, "token-file", "", "file with the token (ROLLCALL_TOKEN_FILE); or set ROLLCALL_TOKEN to the token itself")
+	f.StringVar(&c.CACert, "cacert", "", "file with the CA certificates that https endpoints are checked against (ROLLCALL_CACERT)")
+	f.DurationVar(&c.Timeout, "timeout", clientsdk.DefaultRequestTimeout, "time limit of each attempt of a request (ROLLCALL_TIMEOUT)")
+	AddPreRun(cmd, func(cmd *cobra.Command) error {
+		if !f.Changed("token-file") { // a flag overrides the environment
+			c.token = strings.TrimSpace(os.Getenv(clientsdk.EnvToken))
+		}
+		if err := flagparse.ApplyEnvironment(f, names...); err != nil {
+			return err
+		}
+		if err := c.readTokenPipe(); err != nil {
+			return err
+		}
+		if c.TokenFile != "" { // the SDK waits for a new token in the file, and only its log says so
+			c.Log = slog.New(slog.NewTextHandler(NewImpatientWriter(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: slog.LevelWarn}))
+		}
+		if !f.Changed("addr") && c.HasPin() {
+			c.Addr = []string{WithHTTPS(clientsdk.DefaultEndpoint)}
+		}
+		if c.Addr = TrimAll(c.Addr); len(c.Addr) == 0 {
+			return exit.Usagef("addr is empty: name the endpoints of the cluster, or leave out --addr and ROLLCALL_ADDR for %s", clientsdk.DefaultEndpoint)
+		}
+		return nil
+	})
+}
+
+// readTokenPipe takes the token out of a token file that is a pipe, as in --token-file
+// <(COMMAND). A pipe can be read only once, and a command may open several clients.
+func (c *Connection) readTokenPipe() error {
+	if info, err := os.Stat(c.TokenFile); err != nil || info.Mode().IsRegular() {
+		return nil // OpenClient reports a missing file
+	}
+	credentials, err := clientsdk.Config{Token: c.token, TokenFile: c.TokenFile}.Credentials()
+	if err != nil {
+		return &exit.Error{Code: exit.Usage, Err: err}
+	}
+	c.token, c.TokenFile = credentials.Token(), ""
+	return nil
+}
+
+// HasPin reports whether the token names a CA, so that its cluster speaks HTTPS.
+func (c *Connection) HasPin() bool {
+	credentials, err := clientsdk.Config{Token: c.token, TokenFile: c.TokenFile}.Credentials()
+	if err != nil {
+		return false // OpenClient reports it
+	}
+	credential, err := wire.ParseCredential(credentials.Token())
+	return err == nil && !credential.Pin.IsZero()
+}
+
+// WithHTTPS turns an http URL into an https one.
+func WithHTTPS(endpoint string) string { return strings.Replace(endpoint, "http://", "https://", 1) }
+
+// TrimAll removes the spaces around each text, and drops empty texts.
+func TrimAll(list []string) (kept []string) {
+	for _, s := range list {
+		if s = strings.TrimSpace(s); s != "" {
+			kept = append(kept, s)
+		}
+	}
+	return kept
+}
+
+func (c *Connection) ClientConfig() clientsdk.Config {
+	return clientsdk.Config{
+		Endpoints:      c.Addr,
+		Namespace:      c.NS,
+		Token:          c.token,
+		TokenFile:      c.TokenFile,
+		CACert:         c.CACert,
+		RequestTimeout: c.Timeout,
+		Logger:         c.Log,
+		Retry:          clientsdk.Retry{Tries: max(3, len(c.Addr))},
+	}
+}
+
+// OpenClient returns a client that the caller must close.
+func (c *Connection) OpenClient() (*Client, error) { return NewClient(c.ClientConfig()) }
+
+// LocalEndpoint returns the URL by which this machine reaches a node that is bound
+// to an address such as ":7700". It returns "" if the address has no port.
+func LocalEndpoint(bound string) string {
+	host, port, err := net.SplitHostPort(bound)
+	if err != nil {
+		return ""
+	}
+	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
+		host = "127.0.0.1"
+	}
+	return "http://" + net.JoinHostPort(host, port)
+}

@@ -1,0 +1,113 @@
+package command
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/flagparse"
+)
+
+// Output is the flag --output: a table, a wide table that also has epochs,
+// revisions and offsets, or the JSON body that the HTTP endpoint returned.
+type Output struct{ format string }
+
+func (o *Output) AddFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVarP(&o.format, "output", "o", "table", "table; wide: a table with epochs, revisions and offsets; json: the body of the HTTP answer (ROLLCALL_OUTPUT)")
+	AddPreRun(cmd, func(cmd *cobra.Command) error {
+		if err := flagparse.ApplyEnvironment(cmd.Flags(), "output"); err != nil {
+			return err
+		}
+		if !slices.Contains([]string{"table", "wide", "json"}, o.format) {
+			return exit.Usagef("output %q: want table, wide or json", o.format)
+		}
+		return nil
+	})
+}
+
+func (o *Output) WantsJSON() bool { return o.format == "json" }
+func (o *Output) WantsWide() bool { return o.format == "wide" }
+
+// impatientWriter gives up writes that take longer than maxWriteWait. Standard error may be a
+// pipe that nobody reads, and a program that only reports there must go on.
+type impatientWriter struct {
+	w    io.Writer
+	busy chan struct{} // holds a token while a write is under way
+}
+
+const maxWriteWait = 200 * time.Millisecond
+
+func NewImpatientWriter(w io.Writer) *impatientWriter {
+	return &impatientWriter{w, make(chan struct{}, 1)}
+}
+
+// Write returns success, also for text that it gives up.
+func (i *impatientWriter) Write(text []byte) (int, error) {
+	timer := time.NewTimer(maxWriteWait)
+	defer timer.Stop()
+	select {
+	case i.busy <- struct{}{}:
+	case <-timer.C:
+		return len(text), nil
+	}
+	written := make(chan struct{})
+	go func(text []byte) { // ends when the pipe is read or closed, at the latest with the process
+		defer close(written)
+		_, _ = i.w.Write(text)
+		<-i.busy
+	}(bytes.Clone(text))
+	select {
+	case <-written:
+	case <-timer.C:
+	}
+	return len(text), nil
+}
+
+// errWriter is standard output that remembers its first error, because most
+// commands print in pieces and do not check each. After an error it writes
+// nothing more, so that the output has no gaps. It is safe for concurrent use.
+type errWriter struct {
+	w io.Writer
+
+	mu  sync.Mutex // protects err, and keeps concurrent writes apart
+	err error      // the first error; it stays
+}
+
+// Unwrap returns the real standard output, which may be a terminal.
+func (p *errWriter) Unwrap() io.Writer { return p.w }
+
+func (p *errWriter) Write(b []byte) (n int, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.err == nil {
+		n, p.err = p.w.Write(b)
+	}
+	return n, p.err
+}
+
+// withWriteError returns the error that a command ends with, given the error err
+// of the command itself. If the answer could not be printed, the command failed,
+// unless it has failed for another reason. A reader that closes the pipe, as head
+// does, has read enough: then the exit code is 1 and there is no message.
+func (p *errWriter) withWriteError(err error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	code := exit.Code(err)
+	answered := code == exit.Done || code == exit.NotAlive
+	switch {
+	case p.err == nil, !answered && !errors.Is(err, p.err):
+		return err
+	case errors.Is(p.err, syscall.EPIPE):
+		return &exit.Error{Code: exit.Failed}
+	default:
+		return &exit.Error{Code: exit.Failed, Err: fmt.Errorf("print: %w", p.err)}
+	}
+}

@@ -1,0 +1,45 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/signal"
+	"runtime"
+	"time"
+)
+
+// SyncDirectory syncs a directory, so that a renamed file keeps its name after a
+// power failure. Systems that cannot do that are no error.
+func SyncDirectory(path string) error {
+	if runtime.GOOS == "windows" { // it denies the sync of a read-only handle
+		return nil
+	}
+	d, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	if err := d.Sync(); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	return nil
+}
+
+// Sleep waits for d or until ctx is done.
+func Sleep(ctx context.Context, d time.Duration) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}
+
+// DiscardSignal keeps a signal from ending the process until restore is called. Unlike
+// signal.Ignore, it does not affect child processes.
+func DiscardSignal(s os.Signal) (restore func()) {
+	discarded := make(chan os.Signal, 1)
+	signal.Notify(discarded, s)
+	return func() { signal.Stop(discarded) }
+}

@@ -1,0 +1,68 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+)
+
+// ReportError prints err, unless it is only an exit code, and returns the exit
+// code of the process.
+func ReportError(w io.Writer, err error) int {
+	var exited *exit.Error
+	if err != nil && (!errors.As(err, &exited) || exited.Err != nil) {
+		fmt.Fprintln(w, "rollcall:", hideCredentials(errorText(err)))
+		if clientsdk.IsUnreachable(err) && ExplainRefusal(err) == nil { // errors of TLS have their advice
+			fmt.Fprintln(w, "Is a node running? Start one here with rollcall dev, or name the endpoints of a cluster with --addr or ROLLCALL_ADDR.")
+		}
+		if answer, ok := errors.AsType[*clientsdk.StatusError](err); ok {
+			fmt.Fprintf(w, "A proxy answered, not a node: %s.\n", AdviceForProxy(answer.Status))
+		}
+	}
+	return exit.Code(err)
+}
+
+// AskNodes is the advice where a proxy keeps something from a command.
+const AskNodes = "name the nodes themselves with --addr, such as http://NODE:7700"
+
+// AdviceForProxy returns what to do about an error status that no node sent.
+func AdviceForProxy(status int) string {
+	switch status {
+	case http.StatusUnauthorized:
+		return "set ROLLCALL_TOKEN to the token that it asks for"
+	case http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed:
+		return "it does not let this request through, so " + AskNodes
+	default:
+		return "check whether it reaches the nodes, or " + AskNodes
+	}
+}
+
+// errorText returns the text of an error. The text for a lease that has ended
+// leaves out the epoch, because the user may never have seen it.
+func errorText(err error) string {
+	problem, ok := errors.AsType[*wire.Problem](err)
+	if ok && problem.Code == wire.CodeLeaseEnded && problem.Certificate != nil {
+		return EndedText(problem.Certificate.ID, problem.Certificate.Cause)
+	}
+	return err.Error()
+}
+
+func EndedText(id, cause string) string {
+	return fmt.Sprintf("%s is not alive (%s); rollcall why %s says more", id, cause, id)
+}
+
+// refusalToFailure turns invalid_request, which is exit code 2 (wrong usage),
+// into exit code 1. A node refuses some cluster commands because of the state
+// of the cluster; the same command may succeed later, so its usage is not wrong.
+// For the same reason the message has the detail only, not the code.
+func refusalToFailure(err error) error {
+	if problem, ok := errors.AsType[*wire.Problem](err); ok && problem.Code == wire.CodeInvalidRequest && problem.Reason != wire.ReasonPlainText {
+		return &exit.Error{Code: exit.Failed, Err: errors.New(problem.Detail)}
+	}
+	return err
+}

@@ -1,0 +1,392 @@
+package doctor
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/cluster"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/node"
+)
+
+// Up to these limits a check finds nothing wrong.
+const (
+	maxClockSkew   = 2 * time.Second // the header Date, by which clocks are compared, has whole seconds only
+	maxStalenessMS = 1000            // of an answer
+	maxLagEntries  = 10_000          // log entries that a node may be behind the newest one
+)
+
+// findings runs all checks on the answers.
+func (e *examination) findings() []finding {
+	var out []finding
+	for _, v := range e.reports {
+		out = append(out, v.checkReachable())
+	}
+	if len(e.nodes) == 0 {
+		return out
+	}
+	for _, name := range slices.Sorted(maps.Keys(e.nodes)) {
+		out = append(out, e.nodes[name].checkReady(), e.nodes[name].checkStaleness())
+	}
+	out = append(out, e.checkClusterID(), e.checkLeader())
+	if c := e.clusterView(); c != nil && c.ClusterID != "" {
+		out = append(out, e.checkQuorum(c), checkVersions(c), checkLag(c))
+		out = append(out, checkRulesLevel(c)...)
+		out = append(out, checkDisks(c)...)
+		out = append(out, e.checkMembers(c)...)
+		out = append(out, checkJoin(c)...)
+	}
+	out = append(out, e.checkClocks())
+	return append(out, e.checkSecurity()...)
+}
+
+func (v *endpointReport) checkReachable() finding {
+	if refused := command.ExplainRefusal(v.err); refused != nil {
+		return v.checkRefusal(refused)
+	}
+	answer, fromProxy := errors.AsType[*clientsdk.StatusError](v.err)
+	switch {
+	case fromProxy:
+		return finding{verdictFail, "endpoint", fmt.Sprintf("a proxy answers at %s, not a node: %v", v.addr, v.err), command.AdviceForProxy(answer.Status)}
+	case v.err != nil && v.access != nil:
+		return finding{verdictFail, "token", fmt.Sprintf("the node at %s knows the token, but refuses to answer: %v", v.addr, v.err), "name a namespace of the token with --ns or ROLLCALL_NS"}
+	case clientsdk.CodeOf(v.err) == wire.CodeForbidden:
+		return finding{
+			verdictFail, "endpoint", fmt.Sprintf("the node at %s refuses requests that come this way: %v", v.addr, v.err),
+			"add the host of that address to allowed-hosts of every node; if a proxy is in between, let it pass on the Host of the client",
+		}
+	case v.err != nil && v.knownAs != "":
+		return finding{
+			verdictWarn, "endpoint", fmt.Sprintf("node %s does not answer this machine at %s, the address that the cluster has for it: %v", v.knownAs, v.addr, connectError(v.err)),
+			"nothing, if clients on this machine use other endpoints",
+		}
+	case v.err != nil:
+		return finding{
+			verdictFail, "endpoint", fmt.Sprintf("%s does not answer: %v", v.addr, connectError(v.err)),
+			"start a node there with rollcall server or rollcall dev, or correct --addr or ROLLCALL_ADDR",
+		}
+	default:
+		return finding{verdictOK, "endpoint", fmt.Sprintf("%s is %s, answered in %s", v.addr, v.node, render.Milliseconds(v.took.Milliseconds())), ""}
+	}
+}
+
+// connectError returns why a connection failed, without the address, which the
+// finding names already.
+func connectError(err error) error {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		return op.Err
+	}
+	return err
+}
+
+func (v *endpointReport) checkReady() finding {
+	if isFromProxy(v.unready) {
+		return finding{verdictWarn, "ready", fmt.Sprintf("a proxy hides whether %s is ready: %v", v.node, v.unready), command.AskNodes}
+	}
+	if v.unready != nil {
+		return finding{verdictFail, "ready", fmt.Sprintf("%s is not ready: %v", v.node, v.unready), "read its log; it becomes ready when it has caught up with a leader and, if it replaces a voter, after rollcall cluster remove of that voter"}
+	}
+	return finding{verdictOK, "ready", v.node + " is ready", ""}
+}
+
+func (v *endpointReport) checkStaleness() finding {
+	switch {
+	case v.staleness >= wire.Unknown:
+		return finding{verdictFail, "staleness", v.node + " knows no leader", "check that the other voters run, and that this node reaches their Raft ports"}
+	case v.staleness > maxStalenessMS:
+		return finding{
+			verdictWarn, "staleness", fmt.Sprintf("%s last heard from the leader %s ago", v.node, render.Milliseconds(v.staleness)),
+			"check whether its disk or network is overloaded; readers can set max_stale_ms",
+		}
+	default:
+		return finding{verdictOK, "staleness", fmt.Sprintf("%s last heard from the leader %s ago", v.node, render.Milliseconds(v.staleness)), ""}
+	}
+}
+
+func (e *examination) checkClusterID() finding {
+	ids := make(map[string]bool)
+	var hidden error
+	for _, v := range e.reports {
+		if v.cluster != nil && v.cluster.ClusterID != "" {
+			ids[v.cluster.ClusterID] = true
+		}
+		if isFromProxy(v.unseen) || clientsdk.IsDenied(v.unseen) {
+			hidden = v.unseen
+		}
+	}
+	names := slices.Sorted(maps.Keys(ids))
+	switch {
+	case len(names) == 0 && clientsdk.IsDenied(hidden):
+		return finding{verdictWarn, "cluster", "the token may not see the state of the cluster", adviceOperatorToken}
+	case len(names) == 0 && hidden != nil:
+		return finding{verdictWarn, "cluster", fmt.Sprintf("a proxy hides the state of the cluster: %v", hidden), command.AskNodes}
+	case len(names) == 0:
+		return finding{verdictFail, "cluster", "no cluster has been founded yet", "start as many nodes as --bootstrap-expect says; each must reach another one of --join"}
+	case len(names) == 1:
+		return finding{verdictOK, "cluster", "all nodes belong to cluster " + names[0], ""}
+	default:
+		return finding{
+			verdictFail, "cluster", "the endpoints belong to different clusters: " + strings.Join(names, ", "),
+			"correct --addr or ROLLCALL_ADDR; if a node lost its disk and bootstrapped a second cluster, stop it, empty its data directory and start it with --join",
+		}
+	}
+}
+
+func (e *examination) checkLeader() finding {
+	leaders := make(map[string]bool)
+	for _, v := range e.reports {
+		if v.leader != "" {
+			leaders[v.leader] = true
+		}
+	}
+	switch names := slices.Sorted(maps.Keys(leaders)); len(names) {
+	case 0:
+		return finding{verdictFail, "leader", "no leader is known: nothing can be written, and no lease ends", "start enough voters for a majority"}
+	case 1:
+		return finding{verdictOK, "leader", "the leader is " + names[0], ""}
+	default:
+		return finding{verdictWarn, "leader", "the nodes name different leaders: " + strings.Join(names, ", "), "run rollcall doctor again: this should end with the election"}
+	}
+}
+
+func isVoter(n *wire.Node) bool { return n.Role == "leader" || n.Role == "voter" }
+
+// recentContact is up to how long ago a node has heard from another one that runs.
+const recentContact = time.Second
+
+// isRunning reports whether a node runs: gossip sees it, Raft has heard from it just now, or
+// it has answered. Raft's last contact proves nothing once the node has announced its departure.
+func (e *examination) isRunning(n *wire.Node) bool {
+	return n.Gossip == "alive" || e.nodes[n.ID] != nil || n.Gossip != "left" && n.LastContactMS > 0 && n.LastContactMS < recentContact.Milliseconds()
+}
+
+func (e *examination) checkQuorum(c *wire.Cluster) finding {
+	voters, alive := 0, 0
+	for i := range c.Nodes {
+		if isVoter(&c.Nodes[i]) {
+			voters++
+			if e.isRunning(&c.Nodes[i]) {
+				alive++
+			}
+		}
+	}
+	need := voters/2 + 1
+	found := fmt.Sprintf("%d of %s alive, %d needed", alive, render.Count(uint64(voters), "voter"), need)
+	switch {
+	case alive < need:
+		return finding{verdictFail, "quorum", found, "start the missing voters; only if their disks are lost for ever: rollcall cluster recover --help"}
+	case alive == need && voters > 1:
+		return finding{verdictWarn, "quorum", found + ": if another one fails, nothing can be written", "start the missing voters, or add one"}
+	case voters == 1:
+		return finding{verdictOK, "quorum", found + " (a single node: fine for development)", ""}
+	default:
+		return finding{verdictOK, "quorum", found, ""}
+	}
+}
+
+// checkDisks names the nodes whose disks are nearly full or slow.
+func checkDisks(c *wire.Cluster) []finding {
+	var full, slow []string
+	voters, fullVoters := 0, 0
+	for i := range c.Nodes {
+		n := &c.Nodes[i]
+		if n.DiskFull {
+			full = append(full, n.ID)
+		}
+		if n.DiskSlow {
+			slow = append(slow, n.ID)
+		}
+		if isVoter(n) {
+			voters++
+			if n.DiskFull {
+				fullVoters++
+			}
+		}
+	}
+	var out []finding
+	found := "less than 5 % of the disk is free on " + strings.Join(full, ", ")
+	switch {
+	case len(full) == 0:
+	case voters-fullVoters <= voters/2:
+		out = append(out, finding{verdictFail, "disk", found + ": grants and messages are refused", "free some space there"})
+	default:
+		out = append(out, finding{verdictWarn, "disk", found, "free some space there: a node with a full disk stops, and if most voters lack space, grants and messages are refused"})
+	}
+	if len(slow) > 0 {
+		out = append(out, finding{
+			verdictWarn, "disk", "writes to the disk take more than 200 ms on " + strings.Join(slow, ", "),
+			"check what else uses the disk, or give the node a faster one",
+		})
+	}
+	if len(out) == 0 {
+		out = append(out, finding{verdictOK, "disk", "the disks of all nodes have space and are fast enough", ""})
+	}
+	return out
+}
+
+// checkMembers names the nodes that gossip does not see as alive.
+func (e *examination) checkMembers(c *wire.Cluster) (out []finding) {
+	for i := range c.Nodes {
+		n := &c.Nodes[i]
+		if n.Gossip == "alive" {
+			continue
+		}
+		found := fmt.Sprintf("gossip sees %s (%s) as %s", n.ID, n.Role, n.Gossip)
+		switch {
+		case e.refused[n.ID]:
+			out = append(out, finding{verdictWarn, "node", found, "check that it has the secret of the others, and the right time"})
+		case e.isRunning(n):
+			out = append(out, finding{verdictWarn, "node", found + ", but it runs", "let its gossip port through, for TCP and for UDP"})
+		case e.lacksLeader(): // without a quorum no node can be removed
+			out = append(out, finding{verdictWarn, "node", found, "start it again"})
+		default:
+			out = append(out, finding{verdictWarn, "node", found, "start it again, or if it will not come back: rollcall cluster remove " + n.ID})
+		}
+	}
+	return out
+}
+
+// checkJoin names the nodes that could split the cluster after losing their disks.
+func checkJoin(c *wire.Cluster) (out []finding) {
+	for _, n := range c.Nodes {
+		if n.BootstrapsAlone && len(c.Nodes) > 1 {
+			out = append(out, finding{
+				verdictWarn, "join", n.ID + " can bootstrap a second cluster if it loses its disk, and a lock could then have two holders",
+				"restart " + n.ID + " with --join naming the other nodes, and without --bootstrap-expect 1",
+			})
+		}
+	}
+	return out
+}
+
+func checkVersions(c *wire.Cluster) finding {
+	nodes := make(map[string][]string) // by version
+	for _, n := range c.Nodes {
+		if n.Gossip == "alive" {
+			nodes[n.Version] = append(nodes[n.Version], n.ID)
+		}
+	}
+	var parts []string
+	for _, v := range slices.Sorted(maps.Keys(nodes)) {
+		parts = append(parts, fmt.Sprintf("%s on %s", v, strings.Join(nodes[v], ", ")))
+	}
+	if len(nodes) > 1 {
+		return finding{verdictWarn, "version", "versions differ: " + strings.Join(parts, "; "), "finish the upgrade, one node at a time"}
+	}
+	return finding{verdictOK, "version", strings.Join(parts, ""), ""}
+}
+
+func checkLag(c *wire.Cluster) finding {
+	newest := uint64(0)
+	for _, n := range c.Nodes {
+		newest = max(newest, n.Applied)
+	}
+	var behind []string
+	for _, n := range c.Nodes {
+		if n.Gossip == "alive" && n.Applied+maxLagEntries < newest {
+			behind = append(behind, fmt.Sprintf("%s by %d entries", n.ID, newest-n.Applied))
+		}
+	}
+	if len(behind) > 0 {
+		return finding{verdictWarn, "replication", "behind: " + strings.Join(behind, ", "), "wait; if a node does not catch up, check its disk and network"}
+	}
+	return finding{verdictOK, "replication", "all nodes keep up", ""}
+}
+
+// checkClocks compares the clocks of the nodes. No lease depends on them, but the
+// times in answers do.
+func (e *examination) checkClocks() finding {
+	var least, most *endpointReport
+	for _, v := range e.nodes {
+		if least == nil || v.skew < least.skew {
+			least = v
+		}
+		if most == nil || v.skew > most.skew {
+			most = v
+		}
+	}
+	if apart := most.skew - least.skew; apart > maxClockSkew {
+		return finding{
+			verdictWarn, "clocks", fmt.Sprintf("the clock of %s is about %s ahead of that of %s", most.node, apart.Round(time.Second), least.node),
+			"synchronize them with NTP; no lease depends on them, but the times in answers, TLS certificates and the expiry of tokens do",
+		}
+	}
+	return finding{verdictOK, "clocks", "the nodes' clocks agree", ""}
+}
+
+// dataFiles are the files that every data directory has, unless it is empty.
+var dataFiles = []string{"node.json", "raft.db", "state.db", "snapshots"}
+
+func checkDataDir(dir string) []finding {
+	entries, err := os.ReadDir(dir)
+	if os.IsNotExist(err) || (err == nil && len(entries) == 0) {
+		return []finding{{verdictOK, "data", dir + " is missing or empty: a node with this directory joins as a new one", ""}}
+	}
+	if err != nil {
+		return []finding{{verdictFail, "data", fmt.Sprintf("%s cannot be read: %v", dir, err), "make the user that runs the node its owner"}}
+	}
+	return slices.Concat(checkFiles(dir), checkFence(dir), []finding{checkSpace(dir)})
+}
+
+func checkFence(dir string) []finding {
+	switch by, err := node.FencedBy(dir); {
+	case errors.Is(err, os.ErrPermission):
+		return []finding{{verdictWarn, "data", err.Error(), "run rollcall doctor as the user that runs the node"}}
+	case err != nil:
+		return []finding{{verdictFail, "data", err.Error(), ""}}
+	case by != "":
+		return []finding{{verdictFail, "data", fmt.Sprintf("%s holds a second cluster, so its node refuses to start: %s lists that node", dir, by), node.FenceRemedy}}
+	}
+	return nil
+}
+
+func checkFiles(dir string) (out []finding) {
+	for _, name := range dataFiles {
+		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
+			out = append(out, finding{
+				verdictFail, "data", fmt.Sprintf("%s lacks %s", dir, name),
+				"bring the missing file back, or empty the whole directory so that the node joins as a new one",
+			})
+		}
+	}
+	if len(out) == 0 {
+		out = append(out, finding{verdictOK, "data", dir + " has all its files", ""})
+	}
+	return out
+}
+
+func checkSpace(dir string) finding {
+	free, total, err := diskSpace(dir)
+	if err != nil || total == 0 {
+		return finding{verdictWarn, "disk", fmt.Sprintf("the free space of %s is not known: %v", dir, err), ""}
+	}
+	share := 100 * float64(free) / float64(total)
+	found := fmt.Sprintf("%.0f %% (%d MiB) of the disk of %s is free", share, free>>20, dir)
+	switch {
+	case share < 5:
+		return finding{verdictFail, "disk", found + ": with less than 5 % a node does not lead if another one can", "free some space"}
+	case share < 15:
+		return finding{verdictWarn, "disk", found, "free some space: with less than 5 % a node does not lead if another one can, and if most voters have less, grants are refused"}
+	default:
+		return finding{verdictOK, "disk", found, ""}
+	}
+}
+
+// checkRulesLevel warns of nodes that hold the rules level down.
+func checkRulesLevel(c *wire.Cluster) []finding {
+	if c.RulesBlocked == nil {
+		return nil
+	}
+	problem, advice := cluster.ExplainBlockedRules(c)
+	return []finding{{verdictWarn, "rules", problem, advice}}
+}

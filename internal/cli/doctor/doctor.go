@@ -1,0 +1,293 @@
+// Package doctor holds the commands that diagnose a cluster or a node: doctor and healthcheck.
+package doctor
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/render"
+)
+
+// Commands returns the top-level commands of this package.
+func Commands() []*cobra.Command {
+	return []*cobra.Command{newDoctorCmd(), newHealthcheckCmd()}
+}
+
+// The verdicts of a finding.
+const (
+	verdictOK   = "ok"
+	verdictWarn = "warn"
+	verdictFail = "fail"
+)
+
+// finding is the result of one check.
+type finding struct {
+	Verdict string `json:"verdict"`
+	Check   string `json:"check"`
+	Found   string `json:"found"`
+	Do      string `json:"do,omitempty"` // what the operator should do
+}
+
+// doctorCommand is rollcall doctor.
+type doctorCommand struct {
+	command.Connection
+	command.Output
+	dataDir string
+}
+
+func newDoctorCmd() *cobra.Command {
+	var c doctorCommand
+	cmd := &cobra.Command{
+		Use:   "doctor",
+		Short: "Check the cluster, and say what is wrong and what to do; exit code 1 if a check failed, 4 without a leader",
+		Args:  command.RequireArgs(0, 0, ""),
+		RunE:  func(cmd *cobra.Command, _ []string) error { return c.examineCluster(cmd) },
+	}
+	c.Connection.AddFlags(cmd)
+	c.Output.AddFlags(cmd)
+	cmd.Flags().StringVar(&c.dataDir, "data-dir", "", "also check the data directory of a node on this machine")
+	return cmd
+}
+
+func (c *doctorCommand) examineCluster(cmd *cobra.Command) error {
+	clients, err := c.openClients()
+	if err != nil {
+		return err
+	}
+	e := c.queryNodes(cmd.Context(), clients)
+	findings := e.findings()
+	if c.dataDir != "" {
+		findings = append(findings, checkDataDir(c.dataDir)...)
+	}
+	if err := c.printFindings(cmd.OutOrStdout(), findings); err != nil {
+		return err
+	}
+	return doctorError(findings, e)
+}
+
+// openClients returns a client for each endpoint. One client for all would ask
+// another endpoint if one fails.
+func (c *doctorCommand) openClients() (map[string]*command.Client, error) {
+	clients := make(map[string]*command.Client)
+	for _, addr := range c.Addr {
+		r, err := c.openEndpoint(addr)
+		if err != nil {
+			return nil, err
+		}
+		clients[addr] = r
+	}
+	return clients, nil
+}
+
+func (c *doctorCommand) openEndpoint(addr string) (*command.Client, error) {
+	config := c.ClientConfig()
+	config.Endpoints = []string{addr}
+	config.Retry = clientsdk.Retry{Tries: 1}
+	return command.NewClient(config)
+}
+
+// queryNodes asks every endpoint that the user named, and then all other nodes that
+// these know.
+func (c *doctorCommand) queryNodes(ctx context.Context, clients map[string]*command.Client) *examination {
+	e := newExamination()
+	for _, addr := range c.Addr {
+		e.addReport(queryEndpoint(ctx, addr, clients[addr]))
+		clients[addr].Close()
+	}
+	scheme := "http://"
+	if c.HasPin() || slices.ContainsFunc(e.reports, c.reachedOverTLS) {
+		scheme = "https://"
+	}
+	for _, n := range e.unaskedNodes() {
+		addr := scheme + n.HTTPAddr
+		r, err := c.openEndpoint(addr)
+		if err != nil {
+			continue
+		}
+		v := queryEndpoint(ctx, addr, r)
+		v.knownAs = n.ID
+		e.refused[n.ID] = command.ExplainRefusal(v.err) != nil
+		switch {
+		case e.refused[n.ID] && c.namesEndpoint(addr): // it has its finding already
+		case v.err == nil || n.Gossip == "alive" || e.refused[n.ID]: // that a dead node does not answer is no finding of its own
+			e.addReport(v)
+		}
+		r.Close()
+	}
+	return e
+}
+
+// namesEndpoint reports whether the user named this URL, with or without scheme and port.
+func (c *doctorCommand) namesEndpoint(addr string) bool {
+	credentials, err := c.ClientConfig().Credentials()
+	return err == nil && slices.Contains(credentials.Endpoints(), addr)
+}
+
+// reachedOverTLS reports whether a node with a secret has answered over TLS. Without a secret
+// the TLS is most likely that of a proxy.
+func (c *doctorCommand) reachedOverTLS(v *endpointReport) bool {
+	return v.hasSecret() && (c.CACert != "" || strings.HasPrefix(v.addr, "https://"))
+}
+
+func (c *doctorCommand) printFindings(w io.Writer, findings []finding) error {
+	if c.WantsJSON() {
+		return render.PrintJSON(w, map[string]any{"findings": findings})
+	}
+	for _, f := range findings {
+		fmt.Fprintf(w, "%-4s  %-12s  %s\n", f.Verdict, f.Check, render.Printable(f.Found))
+		if f.Do != "" {
+			fmt.Fprintf(w, "%20s→ %s\n", "", f.Do)
+		}
+	}
+	return nil
+}
+
+// doctorError returns the error that the command ends with: nil if no check failed.
+func doctorError(findings []finding, e *examination) error {
+	failed := 0
+	for _, f := range findings {
+		if f.Verdict == verdictFail {
+			failed++
+		}
+	}
+	switch {
+	case failed == 0:
+		return nil
+	case e.lacksLeader():
+		return &exit.Error{Code: exit.NoQuorum, Err: fmt.Errorf("%s failed, and no leader is known", render.Count(uint64(failed), "check"))}
+	default:
+		return fmt.Errorf("%s failed", render.Count(uint64(failed), "check"))
+	}
+}
+
+// endpointReport holds the answers of one endpoint.
+type endpointReport struct {
+	addr    string
+	knownAs string // id of the node, if the user did not name this endpoint but other nodes did
+	node    string // id of the node that answered
+	err     error  // set if no node answered
+	unready error  // why the node is not ready; nil if it is
+
+	took      time.Duration // how long the first answer took
+	skew      time.Duration // how far the node's clock is ahead of this machine's, to about a second
+	leader    string        // id of the leader, as the node knows it
+	staleness int64         // how far the node is behind the leader, in milliseconds
+	cluster   *wire.Cluster // the cluster as the node sees it; nil if it did not say
+	unseen    error         // why cluster is nil
+
+	access    *wire.Access          // nil if the node did not say
+	unsecured wire.UnsecuredClients // of a node that does not require tokens yet, or has several secrets
+	unlisted  error                 // why unsecured is missing
+	tlsExpiry wire.Time             // of the certificate that the endpoint presented
+}
+
+// queryEndpoint asks a node how stale, how ready and in which cluster it is.
+func queryEndpoint(ctx context.Context, addr string, r *command.Client) *endpointReport {
+	v := &endpointReport{addr: addr, staleness: wire.Unknown}
+	started := time.Now()
+	_, header, err := r.Call(ctx, command.Request{Path: wire.PathServices, Query: url.Values{"limit": {"1"}}})
+	v.took = time.Since(started)
+	if header == nil || isFromProxy(err) || command.ExplainRefusal(err) != nil {
+		v.err = err
+		return v
+	}
+	v.queryAccess(ctx, r)
+	if clientsdk.IsDenied(err) {
+		v.err = err
+		return v
+	}
+	v.readHeader(header, started.Add(v.took/2))
+	_, _, v.unready = r.Call(ctx, command.Request{Path: "/readyz"})
+	body, _, err := r.Call(ctx, command.Request{Path: wire.PathCluster})
+	v.unseen = err
+	if err == nil {
+		v.cluster = new(wire.Cluster)
+		if json.Unmarshal(body, v.cluster) != nil {
+			v.cluster = nil
+		}
+	}
+	return v
+}
+
+// isFromProxy reports whether err is the answer of a proxy before the nodes.
+func isFromProxy(err error) bool {
+	_, ok := errors.AsType[*clientsdk.StatusError](err)
+	return ok
+}
+
+func (v *endpointReport) readHeader(h http.Header, at time.Time) {
+	v.node, v.leader = h.Get(wire.HeaderNode), h.Get(wire.HeaderLeader)
+	if ms, err := strconv.ParseInt(h.Get(wire.HeaderStaleness), 10, 64); err == nil {
+		v.staleness = ms
+	}
+	if date, err := http.ParseTime(h.Get("Date")); err == nil {
+		// Date has whole seconds only, so half a second more is the best guess.
+		v.skew = date.Add(500 * time.Millisecond).Sub(at)
+	}
+}
+
+// examination holds the answers of all endpoints.
+type examination struct {
+	reports []*endpointReport
+	nodes   map[string]*endpointReport // by node id
+	refused map[string]bool            // by node id: it answers, but TLS or the token fails
+}
+
+func newExamination() *examination {
+	return &examination{nodes: make(map[string]*endpointReport), refused: make(map[string]bool)}
+}
+
+func (e *examination) addReport(v *endpointReport) {
+	e.reports = append(e.reports, v)
+	if v.node != "" && e.nodes[v.node] == nil {
+		e.nodes[v.node] = v
+	}
+}
+
+// unaskedNodes returns the nodes that the cluster knows and that have not been asked yet.
+func (e *examination) unaskedNodes() (nodes []wire.Node) {
+	if c := e.clusterView(); c != nil {
+		for _, n := range c.Nodes {
+			if e.nodes[n.ID] == nil && n.HTTPAddr != "" {
+				nodes = append(nodes, n)
+			}
+		}
+	}
+	return nodes
+}
+
+// clusterView returns the cluster as a node sees it that knows a leader. If no node
+// knows one, any node's view will do.
+func (e *examination) clusterView() (view *wire.Cluster) {
+	for _, v := range e.reports {
+		if v.cluster != nil && (view == nil || (view.Leader == "" && v.cluster.Leader != "")) {
+			view = v.cluster
+		}
+	}
+	return view
+}
+
+// lacksLeader reports whether nodes answer, but none knows a leader.
+func (e *examination) lacksLeader() bool {
+	for _, v := range e.reports {
+		if v.leader != "" {
+			return false
+		}
+	}
+	return len(e.nodes) > 0
+}

@@ -1,0 +1,27 @@
+package doctor
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/rollcall/rollcall/internal/cli/exit"
+)
+
+// TestHealthcheckFailsWithExitCode1: container engines do not expect exit code
+// 2, so a wrong environment variable is reported like an unhealthy node.
+func TestHealthcheckFailsWithExitCode1(t *testing.T) {
+	for name, test := range map[string]struct{ variable, value, want string }{
+		"nobody":  {"ROLLCALL_ADDR", "127.0.0.1:1", "127.0.0.1:1"},
+		"scheme":  {"ROLLCALL_ADDR", "ftp://x", "neither http nor https"},
+		"list":    {"ROLLCALL_ADDR", `"`, "environment variable ROLLCALL_ADDR"},
+		"cacert":  {"ROLLCALL_CACERT", "/nonexistent/ca.pem", "/nonexistent/ca.pem"},
+		"timeout": {"ROLLCALL_TIMEOUT", "soon", "environment variable ROLLCALL_TIMEOUT"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv(test.variable, test.value)
+			if _, errOut := rollcall.Run(t, exit.Failed, "healthcheck"); !strings.Contains(errOut, test.want) {
+				t.Errorf("stderr %q, want %q", errOut, test.want)
+			}
+		})
+	}
+}

@@ -1,0 +1,12 @@
+//go:build !unix
+
+package lease
+
+import "os"
+
+// forwardedSignals are the signals that rollcall run passes on to its command.
+var forwardedSignals = []os.Signal{os.Interrupt}
+
+// inForeground returns true: a console signals all processes that are attached to it, and
+// no other signal arrives here.
+func inForeground() bool { return true }

@@ -1,0 +1,260 @@
+package mail
+
+import (
+	"bufio"
+	"encoding/base64"
+	"fmt"
+	"io"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/render"
+)
+
+// recvCommand is rollcall recv.
+type recvCommand struct {
+	command.Connection
+	command.Output
+	after, epoch uint64
+	limit        int
+	wait         time.Duration
+	ack, follow  bool
+
+	unacked      []string          // ids of messages of the last page that are printed but not yet acknowledged
+	printedNacks map[string]uint32 // with --follow: how often each printed message had been nacked; see dropPrinted
+	printedGap   uint64            // with --follow: gaps up to this offset are printed
+	idle         bool              // the last page came at once, but had nothing new to print
+}
+
+func newRecvCmd() *cobra.Command {
+	var c recvCommand
+	cmd := &cobra.Command{
+		Use:   "recv ID",
+		Short: "Read the messages of a mailbox",
+		Long: "Read the messages of a mailbox in the order in which they were sent. Reading does not remove messages; --ack\n" +
+			"acknowledges the messages that were printed. Where messages were dropped before anybody read them, a line says so.\n" +
+			"With --follow the command goes on until Ctrl-C, and -o json prints one page a line.",
+		Example: "  rollcall recv web-1\n  rollcall recv web-1 --ack --follow\n  rollcall recv web-1 --wait 30s -o json",
+		Args:    command.RequireArgs(1, 1, "ID"),
+		RunE:    func(cmd *cobra.Command, args []string) error { return c.receiveMessages(cmd, args[0]) },
+	}
+	c.Connection.AddFlags(cmd)
+	c.Output.AddFlags(cmd)
+	f := cmd.Flags()
+	f.Uint64Var(&c.after, "after", 0, "only messages after this offset, and messages that were given back and are due again")
+	f.IntVar(&c.limit, "limit", wire.DefaultLimit, "at most this many messages at once, 1 to 1000")
+	f.DurationVar(&c.wait, "wait", 0, "how long to wait for a first message, at most 5m (with --follow 30s unless set)")
+	f.BoolVar(&c.ack, "ack", false, "acknowledge the messages that were printed")
+	f.Uint64Var(&c.epoch, "epoch", 0, "with --ack: fail unless this is the epoch of the live lease")
+	f.BoolVar(&c.follow, "follow", false, "go on until Ctrl-C and print new messages")
+	return cmd
+}
+
+func (c *recvCommand) receiveMessages(cmd *cobra.Command, id string) error {
+	if c.epoch != 0 && !c.ack {
+		return exit.Usagef("--epoch works only with --ack")
+	}
+	r, err := c.OpenClient()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	if !c.follow {
+		return c.receivePage(cmd, r, id)
+	}
+	if !cmd.Flags().Changed("wait") {
+		c.wait = wire.DefaultWait
+	}
+	return c.followMailbox(cmd, r, id)
+}
+
+// followMailbox reads messages until Ctrl-C. While there is no quorum or no node
+// answers it tries again.
+func (c *recvCommand) followMailbox(cmd *cobra.Command, r *command.Client, id string) error {
+	ctx := cmd.Context()
+	for {
+		err := c.receivePage(cmd, r, id)
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err != nil && !clientsdk.IsRetryable(err):
+			return err
+		case err != nil:
+			fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: trying again:", err)
+			command.Sleep(ctx, time.Second)
+		case c.wait < time.Second || c.idle: // in all other cases the node has waited for a message before it answered
+			command.Sleep(ctx, time.Second)
+		}
+	}
+}
+
+// receivePage reads, prints and acknowledges one page. Before that it acknowledges
+// the last page, if that failed.
+func (c *recvCommand) receivePage(cmd *cobra.Command, r *command.Client, id string) error {
+	if err := c.ackPrinted(cmd, r, id); err != nil {
+		return err
+	}
+	page, body, err := command.RequestJSON[wire.MessagesPage](cmd.Context(), r, command.Request{Path: mailboxPath(id, "/messages"), Query: c.query()})
+	if err != nil {
+		return err
+	}
+	if page.Restarted {
+		fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: the mailbox never had an offset %d: the cluster was founded anew, so reading starts from the beginning\n", c.after)
+		c.printedNacks, c.printedGap = nil, 0
+	}
+	if c.follow && c.dropPrinted(page) {
+		body = nil
+	}
+	if err := c.printPage(cmd, page, body); err != nil {
+		return err
+	}
+	c.after = page.Next
+	if c.ack {
+		c.unacked = messageIDs(page.Messages)
+	}
+	return c.ackPrinted(cmd, r, id)
+}
+
+// dropPrinted removes from a page what --follow has printed already, and reports
+// whether it removed anything. Two things come again in every page: a gap, until a
+// message follows it, and a message that was nacked and is due again, until somebody
+// acknowledges it or nacks it again. If there is such a message, the node answers at
+// once, whatever --wait says.
+func (c *recvCommand) dropPrinted(page *wire.MessagesPage) (dropped bool) {
+	if g := page.Gap; g != nil {
+		if dropped = g.From <= c.printedGap; g.To <= c.printedGap {
+			page.Gap = nil
+		}
+		g.From, c.printedGap = max(g.From, c.printedGap+1), max(g.To, c.printedGap)
+	}
+	all := len(page.Messages)
+	again := make(map[string]uint32)
+	if all >= c.limit { // messages that were printed earlier may not have fitted into this page
+		maps.Copy(again, c.printedNacks)
+	}
+	page.Messages = slices.DeleteFunc(page.Messages, func(m wire.Message) bool {
+		if m.Attempts == 0 {
+			return false
+		}
+		again[m.ID] = m.Attempts
+		return c.printedNacks[m.ID] == m.Attempts
+	})
+	c.printedNacks = again
+	c.idle = all > 0 && len(page.Messages) == 0
+	return dropped || len(page.Messages) < all
+}
+
+// printPage prints a page. With -o json it prints the body as the node sent it,
+// unless body is nil. With --follow it prints nothing for an empty page.
+func (c *recvCommand) printPage(cmd *cobra.Command, page *wire.MessagesPage, body []byte) error {
+	switch nothing := len(page.Messages) == 0 && page.Gap == nil; {
+	case nothing && c.follow:
+		return nil
+	case c.WantsJSON() && body == nil:
+		return render.PrintJSON(cmd.OutOrStdout(), page)
+	case c.WantsJSON():
+		return render.PrintBody(cmd.OutOrStdout(), body)
+	case nothing:
+		fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: there is no message to read now")
+		return nil
+	default:
+		return printMessages(cmd.OutOrStdout(), page, c.WantsWide())
+	}
+}
+
+func (c *recvCommand) query() url.Values {
+	q := url.Values{"after": {strconv.FormatUint(c.after, 10)}, "limit": {strconv.Itoa(c.limit)}}
+	if c.wait > 0 {
+		q.Set("wait_ms", strconv.FormatInt(c.wait.Milliseconds(), 10))
+	}
+	return q
+}
+
+func messageIDs(messages []wire.Message) []string {
+	ids := make([]string, len(messages))
+	for i := range messages {
+		ids[i] = messages[i].ID
+	}
+	return ids
+}
+
+// ackPrinted acknowledges the messages that were printed. It names each id instead
+// of the last offset, because other readers may be working on messages in between.
+func (c *recvCommand) ackPrinted(cmd *cobra.Command, r *command.Client, id string) error {
+	if len(c.unacked) == 0 {
+		return nil
+	}
+	done, err := r.Ack(cmd.Context(), id, wire.Ack{Epoch: c.epoch, IDs: c.unacked})
+	if err != nil {
+		return fmt.Errorf("acknowledge: %w", err)
+	}
+	c.unacked = nil
+	fmt.Fprintf(cmd.ErrOrStderr(), "acknowledged %s; %d pending.\n", render.Count(uint64(done.Acked), "message"), done.Pending)
+	return nil
+}
+
+// printMessages prints two lines for each message: its time, id and sender, and its
+// body. A table would not do: with --follow messages arrive one by one.
+func printMessages(out io.Writer, page *wire.MessagesPage, wide bool) error {
+	w := bufio.NewWriter(out) // keeps the first error, which Flush returns
+	if g := page.Gap; g != nil {
+		fmt.Fprintf(w, "gap: %s dropped unread (%s)\n", gapText(g, wide), render.Printable(g.Cause))
+	}
+	for i := range page.Messages {
+		m := &page.Messages[i]
+		fmt.Fprintln(w, render.Printable(messageLine(m, wide)))
+		fmt.Fprintln(w, "   ", render.Printable(bodyText(m)))
+	}
+	if err := w.Flush(); err != nil {
+		return fmt.Errorf("print: %w", err)
+	}
+	return nil
+}
+
+func gapText(g *wire.Gap, wide bool) string {
+	if !wide {
+		return "messages were"
+	}
+	if g.From == g.To {
+		return fmt.Sprintf("offset %d was", g.From)
+	}
+	return fmt.Sprintf("offsets %d to %d were", g.From, g.To)
+}
+
+func messageLine(m *wire.Message, wide bool) string {
+	line := []string{render.Time(m.EnqueuedAt), m.ID}
+	if wide {
+		line = append([]string{fmt.Sprint(m.Offset)}, line...)
+	}
+	if m.From != "" {
+		line = append(line, "from "+m.From)
+	}
+	if m.Attempts > 0 {
+		line = append(line, "nacked "+render.Times(uint64(m.Attempts)))
+	}
+	return strings.Join(line, "  ")
+}
+
+// bodyText returns the body of a message: its JSON, or its bytes if they are text,
+// else "base64" and the bytes in base64.
+func bodyText(m *wire.Message) string {
+	if m.BodyB64 == nil {
+		return string(m.Body)
+	}
+	raw, err := base64.StdEncoding.DecodeString(*m.BodyB64)
+	if err != nil || !utf8.Valid(raw) {
+		return "base64 " + *m.BodyB64
+	}
+	return string(raw)
+}

@@ -1,0 +1,219 @@
+package mail
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/google/uuid"
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/textfile"
+)
+
+// sendCommand is rollcall send.
+type sendCommand struct {
+	command.Connection
+	command.Output
+	from, messageID, file string
+	ttl                   time.Duration
+	binary                bool
+}
+
+func newSendCmd() *cobra.Command {
+	var c sendCommand
+	cmd := &cobra.Command{
+		Use:   "send ID [BODY|-]",
+		Short: "Send a message to an id, whether it is alive or not",
+		Long: "Send a message to an id, whether it is alive or not. The message waits in the mailbox of the id until it is\n" +
+			"acknowledged or expires. BODY is JSON; text that is not JSON is sent as a JSON string, without its last line feed.\n" +
+			"With - or without BODY the command reads the body from standard input, and with --file from a file. --binary sends\n" +
+			"the bytes unchanged.\n" +
+			"If you do not know whether a message was sent, send it again with the same --message-id: it takes effect once.",
+		Example: "  rollcall send web-1 '{\"invoice\":12}' --from billing\n  rollcall send web-1 hello\n  rollcall send web-1 --binary --file photo.jpg",
+		Args:    command.RequireArgs(1, 2, "ID [BODY|-]"),
+		RunE:    func(cmd *cobra.Command, args []string) error { return c.sendMessage(cmd, args[0], args[1:]) },
+	}
+	c.Connection.AddFlags(cmd)
+	c.Output.AddFlags(cmd)
+	f := cmd.Flags()
+	f.StringVar(&c.from, "from", "", "name of the sender, for the reader")
+	f.StringVar(&c.messageID, "message-id", "", "UUID of the message (default: a random one)")
+	f.DurationVar(&c.ttl, "ttl", 0, fmt.Sprintf("how long the message may wait, %s to %s (default %s)", wire.MinMessageTTL, render.Duration(wire.MaxMessageTTL), render.Duration(wire.MessageTTL)))
+	f.StringVar(&c.file, "file", "", "read the body from this file")
+	f.BoolVar(&c.binary, "binary", false, "send the body as bytes, not as JSON")
+	return cmd
+}
+
+func (c *sendCommand) sendMessage(cmd *cobra.Command, id string, args []string) error {
+	raw, err := c.readBody(cmd, args)
+	if err != nil {
+		return err
+	}
+	message, err := c.newMessage(raw, cmd.ErrOrStderr())
+	if err != nil {
+		return err
+	}
+	r, err := c.OpenClient()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	sent, err := r.Send(cmd.Context(), id, message)
+	if err != nil {
+		return fmt.Errorf("send message %s: %w", message.ID, err)
+	}
+	if c.WantsJSON() {
+		return render.PrintJSON(cmd.OutOrStdout(), sent)
+	}
+	printSent(cmd.OutOrStdout(), sent, c.WantsWide())
+	return nil
+}
+
+// readBody returns the body from the argument, the file or standard input.
+func (c *sendCommand) readBody(cmd *cobra.Command, args []string) ([]byte, error) {
+	hasArg := len(args) > 0
+	switch {
+	case hasArg && c.file != "":
+		return nil, exit.Usagef("send takes one body: BODY, - or --file, not two of them")
+	case c.file != "":
+		f, err := os.Open(c.file)
+		if err != nil {
+			return nil, fmt.Errorf("read the body: %w", err)
+		}
+		defer f.Close()
+		raw, err := readBounded(f)
+		if err == nil && len(raw) == 0 && !c.binary {
+			return nil, exit.Usagef("the body is missing: %s is empty; --binary sends an empty body", c.file)
+		}
+		return raw, err
+	case !hasArg && render.IsTerminal(cmd.InOrStdin()): // the user may not know that the command waits for input
+		return nil, exit.Usagef("the body is missing: give BODY, - for standard input, or --file")
+	case !hasArg:
+		return readStdin(cmd.Context(), cmd.InOrStdin(), c.Timeout)
+	case args[0] == "-":
+		return readStdin(cmd.Context(), cmd.InOrStdin(), 0)
+	default:
+		return []byte(args[0]), nil
+	}
+}
+
+// stdinResult is what a read of standard input returned.
+type stdinResult struct {
+	raw []byte
+	err error
+}
+
+// readStdin reads standard input to its end. If startTimeout is set, the first byte
+// must arrive within it and the input must not be empty: then the user has not
+// asked for standard input, and may simply have forgotten the body.
+func readStdin(ctx context.Context, in io.Reader, startTimeout time.Duration) ([]byte, error) {
+	began, ended := make(chan struct{}), make(chan stdinResult, 1)
+	go func() { // a read cannot be canceled: without input this goroutine lasts as long as the process
+		b := bufio.NewReader(in)
+		_, _ = b.Peek(1) // readBounded returns the same error
+		close(began)
+		raw, err := readBounded(b)
+		ended <- stdinResult{raw, err}
+	}()
+	if startTimeout > 0 {
+		timer := time.NewTimer(startTimeout)
+		defer timer.Stop()
+		select {
+		case <-began:
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		case <-timer.C:
+			return nil, exit.Usagef("the body is missing: standard input had no data within %v; give BODY, - or --file", startTimeout)
+		}
+	}
+	select {
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	case got := <-ended:
+		if startTimeout > 0 && got.err == nil && len(got.raw) == 0 {
+			return nil, exit.Usagef("the body is missing: standard input is empty; give BODY, - or --file")
+		}
+		return got.raw, got.err
+	}
+}
+
+// readBounded reads a body, and fails if it is larger than any node accepts.
+func readBounded(in io.Reader) ([]byte, error) {
+	raw, err := io.ReadAll(io.LimitReader(in, wire.MaxBody+1))
+	if err != nil {
+		return nil, fmt.Errorf("read the body: %w", err)
+	}
+	if len(raw) > wire.MaxBody {
+		return nil, fmt.Errorf("the body is larger than %d bytes, the most that a node accepts", wire.MaxBody)
+	}
+	return raw, nil
+}
+
+// newMessage returns the message to send. It always has an id, so that an error can
+// name it and the user can repeat the command.
+func (c *sendCommand) newMessage(raw []byte, errOut io.Writer) (clientsdk.Message, error) {
+	m := clientsdk.Message{ID: c.messageID, From: c.from, TTL: c.ttl}
+	if m.TTL != 0 && m.TTL < wire.MinMessageTTL {
+		return m, exit.Usagef("ttl %v: want at least %v", m.TTL, wire.MinMessageTTL)
+	}
+	if m.ID == "" {
+		m.ID = uuid.NewString()
+	}
+	if c.binary {
+		m.Binary = append([]byte{}, raw...) // not nil, even if empty: nil would mean that there is no binary body
+		return m, nil
+	}
+	body, err := encodeBody(raw, errOut)
+	m.Body = body
+	return m, err
+}
+
+// jsonOpening matches text that begins like a JSON object or array, also with the wrong
+// quotes or none, and also after lines with a // comment or a Markdown fence. It does not match
+// a log line such as "[error] disk full".
+var jsonOpening = regexp.MustCompile(`(?s)^\s*((//|\x60{3})[^\n]*\n\s*)*'?(\{|\[\s*["'{\[]|\[.*\]'?\s*$)`)
+
+// encodeBody returns a body that is JSON unchanged, and other text as a JSON string. It
+// writes a warning to errOut if that text was probably meant to be JSON.
+func encodeBody(raw []byte, errOut io.Writer) (json.RawMessage, error) {
+	raw = textfile.Decode(raw)
+	if !utf8.Valid(raw) {
+		return nil, exit.Usagef("the body is not UTF-8 text: use --binary to send bytes")
+	}
+	syntax, invalid := errors.AsType[*json.SyntaxError](json.Unmarshal(raw, new(json.RawMessage)))
+	if !invalid {
+		return raw, nil
+	}
+	if jsonOpening.Match(raw) {
+		line := 1 + bytes.Count(raw[:max(0, syntax.Offset-1)], []byte("\n"))
+		fmt.Fprintf(errOut, "rollcall: the body is sent as a string, because it is not valid JSON: line %d: %v\n", line, syntax)
+	}
+	text, err := json.Marshal(strings.TrimSuffix(string(raw), "\n"))
+	if err != nil {
+		return nil, fmt.Errorf("encode the body: %w", err)
+	}
+	return text, nil
+}
+
+func printSent(w io.Writer, s *wire.Sent, wide bool) {
+	if s.Duplicate {
+		fmt.Fprintf(w, "%s was sent before, and was not sent again: %s%s.\n", s.ID, render.IfWide(wide, "offset %d, ", s.Offset), s.State)
+		return
+	}
+	fmt.Fprintf(w, "%s is sent%s.\n", s.ID, render.IfWide(wide, ": offset %d, revision %d", s.Offset, s.Revision))
+}

@@ -1,0 +1,271 @@
+package query
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/render"
+)
+
+const (
+	// eventGap is the type of the event that this command makes when events were missed.
+	eventGap = "gap"
+
+	// maxHookPause limits the pause between two tries, also if a receiver asks for more.
+	maxHookPause = time.Minute
+
+	// saveProgressEvery is how often the position is saved while no event is delivered.
+	// Otherwise it would become too old for the cluster in quiet times.
+	saveProgressEvery = 5 * time.Second
+)
+
+// hookEventTypes are the values of --on.
+var hookEventTypes = []string{"registered", "updated", "draining", "held", "released", "left", "expired", "evicted", "replaced", eventGap}
+
+// hookFlags are the flags by which rollcall watch hands events to a command or a URL.
+type hookFlags struct {
+	on                       []string
+	command, post, statePath string
+	timeout, pause           time.Duration
+	tries                    uint
+	skipFailed               bool
+}
+
+func (h *hookFlags) addFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringSliceVar(&h.on, "on", nil, "only events of these types: "+strings.Join(hookEventTypes, ", ")+" (events were missed)")
+	f.StringVar(&h.command, "exec", "", "run this shell command for each event, with the event as JSON on standard input")
+	f.StringVar(&h.post, "post", "", "post each event as JSON to this URL; @FILE reads the URL from a file")
+	f.StringVar(&h.statePath, "state", "", "keep the position in this file, and go on from there after a restart")
+	f.DurationVar(&h.timeout, "hook-timeout", 30*time.Second, "time limit of each try of --exec or --post")
+	f.DurationVar(&h.pause, "retry-pause", time.Second, "pause after the first failed try; it doubles up to 1m")
+	f.UintVar(&h.tries, "tries", 10, "how often an event is tried before the command exits with 1; 0 is for ever")
+	f.BoolVar(&h.skipFailed, "skip-failed", false, "after the last try, go on with the next event instead of exiting")
+	command.AddPreRun(cmd, h.checkFlags)
+}
+
+func (h *hookFlags) hasTarget() bool { return h.command != "" || h.post != "" }
+func (h *hookFlags) isUsed() bool    { return h.hasTarget() || len(h.on) > 0 || h.statePath != "" }
+
+func (h *hookFlags) wantsType(eventType string) bool {
+	return len(h.on) == 0 || slices.Contains(h.on, eventType)
+}
+
+func (h *hookFlags) checkFlags(cmd *cobra.Command) error {
+	h.on = command.TrimAll(h.on)
+	for name, value := range map[string]string{"on": strings.Join(h.on, ""), "exec": h.command, "post": h.post, "state": h.statePath} {
+		if cmd.Flags().Changed(name) && strings.TrimSpace(value) == "" {
+			return exit.Usagef("--%s is empty: give it a value, or leave it out", name)
+		}
+	}
+	for _, eventType := range h.on {
+		if !slices.Contains(hookEventTypes, eventType) {
+			return exit.Usagef("--on %q: want some of %s", eventType, strings.Join(hookEventTypes, ", "))
+		}
+	}
+	for _, name := range []string{"hook-timeout", "retry-pause", "tries", "skip-failed"} {
+		if cmd.Flags().Changed(name) && !h.hasTarget() {
+			return exit.Usagef("--%s needs --exec or --post", name)
+		}
+	}
+	switch {
+	case h.command != "" && h.post != "":
+		return exit.Usagef("--exec and --post exclude each other: run one watch for each")
+	case h.timeout <= 0:
+		return exit.Usagef("--hook-timeout must be more than 0")
+	case h.pause <= 0 || h.pause > maxHookPause:
+		return exit.Usagef("--retry-pause must be more than 0 and at most 1m")
+	case h.skipFailed && h.tries == 0:
+		return exit.Usagef("--skip-failed needs a last try: set --tries to 1 or more")
+	}
+	return nil
+}
+
+// hookEvent is the JSON that a hook gets.
+type hookEvent struct {
+	wire.Event
+	Text string `json:"text"` // what happened, for people
+}
+
+// newHookEvent adds the words to an event: those of rollcall why if the id is no longer alive.
+func newHookEvent(e *wire.Event) *hookEvent {
+	text := fmt.Sprintf("%s %s: %s.", e.ID, e.Type, describeEvent(e, false))
+	if e.Certificate != nil && e.Lease == nil {
+		text = strings.Join(explainEnd(e.Certificate, false), " ")
+	}
+	return &hookEvent{Event: *e, Text: render.Printable(text)}
+}
+
+// hookRunner delivers the events of one watch, one at a time. It has no queue: events wait
+// in the cluster, and the SDK asks for them again if a node drops a slow watch.
+type hookRunner struct {
+	*hookFlags
+	ns      string
+	errOut  io.Writer
+	deliver deliverFunc
+	state   *watchStateFile // nil without --state
+
+	position *uint64 // all events up to this revision are done; nil until the watch has begun
+	savedAt  time.Time
+}
+
+// runHook is rollcall watch with any of the hookFlags. Without a target it prints the events.
+func (c *watchCommand) runHook(cmd *cobra.Command, r *command.Client, q clientsdk.WatchQuery, printChange func(*clientsdk.Change) error) (err error) {
+	h := hookRunner{hookFlags: &c.hook, ns: c.NS, errOut: cmd.ErrOrStderr(), position: q.After}
+	switch {
+	case h.command != "":
+		h.deliver = deliverToCommand(h.command, cmd.OutOrStdout(), h.errOut)
+	case h.post != "":
+		target, err := parsePostURL(h.post)
+		if err != nil {
+			return err
+		}
+		h.deliver = deliverToURL(target)
+	default:
+		h.deliver = func(_ context.Context, e *hookEvent) error { return printChange(&clientsdk.Change{Event: e.Event}) }
+	}
+	if h.statePath != "" {
+		if h.state, err = openWatchState(h.statePath, watchFilterText(c.NS, q, h.on)); err != nil {
+			return err
+		}
+		defer h.state.close()
+		if h.state.Revision != nil { // it overrides --after, since a supervisor repeats the command line
+			h.position = h.state.Revision
+		}
+	}
+	ctx := cmd.Context()
+	if err := checkReachable(ctx, r); err != nil {
+		return err
+	}
+	for err == nil {
+		err = h.followEvents(ctx, r, q)
+	}
+	if ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
+		return h.savePosition()
+	}
+	return err
+}
+
+// followEvents delivers the events after the position. If a snapshot comes instead, it takes
+// that revision as the position and returns nil. It does not read the further parts of the
+// snapshot, because a watch that breaks among them loses its position.
+func (h *hookRunner) followEvents(ctx context.Context, r *command.Client, q clientsdk.WatchQuery) error {
+	q.After, q.Bookmarks = h.position, true
+	if err := h.savePosition(); err != nil {
+		return err
+	}
+	if h.position != nil {
+		fmt.Fprintf(h.errOut, "rollcall: watching after revision %d\n", *h.position)
+	}
+	for change, err := range r.Watch(ctx, q) {
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case err != nil:
+			return err
+		case change.Type == wire.EventSnapshot:
+			return h.beginAt(ctx, change.Revision)
+		}
+		if err := h.handleEvent(ctx, newHookEvent(&change.Event)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// beginAt moves the position to the revision of a snapshot, and reports the gap if there was
+// a position before.
+func (h *hookRunner) beginAt(ctx context.Context, revision uint64) error {
+	if h.position == nil {
+		h.position = &revision
+		return nil
+	}
+	gap := &hookEvent{
+		Event: wire.Event{Revision: revision, Type: eventGap, NS: h.ns, At: wire.Time(time.Now().UnixMilli())},
+		Text: fmt.Sprintf("Events between revisions %d and %d may have been missed: the cluster no longer keeps them all, "+
+			"or was restored or founded anew. rollcall alive lists who is alive.", *h.position, revision),
+	}
+	fmt.Fprintln(h.errOut, "rollcall:", gap.Text)
+	return h.handleEvent(ctx, gap)
+}
+
+// handleEvent delivers an event if it is wanted, and then moves the position past it.
+func (h *hookRunner) handleEvent(ctx context.Context, e *hookEvent) error {
+	wanted := e.Type != wire.EventBookmark && h.wantsType(e.Type)
+	if wanted {
+		if err := h.deliverWithRetries(ctx, e); err != nil {
+			return err
+		}
+	}
+	h.position = new(e.Revision)
+	if wanted || time.Since(h.savedAt) >= saveProgressEvery {
+		return h.savePosition()
+	}
+	return nil
+}
+
+func (h *hookRunner) savePosition() error {
+	if h.state == nil || h.position == nil {
+		return nil
+	}
+	h.savedAt = time.Now()
+	return h.state.saveRevision(*h.position)
+}
+
+// deliverWithRetries returns nil when the event is confirmed, or skipped by --skip-failed.
+func (h *hookRunner) deliverWithRetries(ctx context.Context, e *hookEvent) error {
+	name := render.Printable(fmt.Sprintf("event %d (%s)", e.Revision, strings.TrimSpace(e.Type+" "+e.ID)))
+	for try, pause := uint(1), h.pause; ctx.Err() == nil; try, pause = try+1, min(2*pause, maxHookPause) {
+		err := h.deliverOnce(ctx, e)
+		switch {
+		case err == nil || !h.hasTarget():
+			return err
+		case ctx.Err() != nil: // the same signal may have ended the hook, so the event is not skipped
+			return context.Cause(ctx)
+		case try == h.tries && h.skipFailed:
+			fmt.Fprintf(h.errOut, "rollcall: %s failed %s and is skipped: %v\n", name, render.Times(uint64(try)), err)
+			return nil
+		case try == h.tries:
+			return fmt.Errorf("%s failed %s: %w; repair the hook or add --skip-failed, and start again with %s",
+				name, render.Times(uint64(try)), err, h.resumeFlag())
+		}
+		wait := pause
+		if refusal, ok := errors.AsType[*postRefusal](err); ok {
+			wait = max(wait, min(refusal.retryAfter, maxHookPause))
+		}
+		fmt.Fprintf(h.errOut, "rollcall: %s failed: %v; next try in %s\n", name, err, wait)
+		command.Sleep(ctx, wait)
+	}
+	return context.Cause(ctx)
+}
+
+// deliverOnce makes one try. The end of ctx does not interrupt it, so that an orderly restart
+// does not repeat an event that was half done.
+func (h *hookRunner) deliverOnce(ctx context.Context, e *hookEvent) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.timeout)
+	defer cancel()
+	err := h.deliver(ctx, e)
+	if err != nil && ctx.Err() != nil && h.hasTarget() {
+		return fmt.Errorf("it took longer than --hook-timeout %s", h.timeout)
+	}
+	return err
+}
+
+// resumeFlag names the flag with which a new watch goes on at the position.
+func (h *hookRunner) resumeFlag() string {
+	if h.state != nil {
+		return "the same --state"
+	}
+	return fmt.Sprintf("--after %d", *h.position)
+}

@@ -1,0 +1,122 @@
+package query
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/textfile"
+)
+
+const watchStateFormat = 1
+
+// watchState is the content of the file of --state. It needs no cluster id: a new or restored
+// cluster begins above all earlier revisions, and answers an earlier one with compacted.
+type watchState struct {
+	Format   int     `json:"format"`
+	Filter   string  `json:"filter"`
+	Revision *uint64 `json:"revision"` // nil until the file exists
+}
+
+// watchStateFile is a state file that this process has locked.
+type watchStateFile struct {
+	watchState
+	path string
+	lock *os.File // a file of its own, since each save replaces the state file
+}
+
+// watchFilterText writes a filter as its command line. Equal filters have the same text.
+func watchFilterText(ns string, q clientsdk.WatchQuery, on []string) string {
+	words := []string{q.Service}
+	addFlag := func(name string, values ...string) {
+		for _, value := range slices.Compact(slices.Sorted(slices.Values(values))) {
+			if value != "" {
+				words = append(words, name, value)
+			}
+		}
+	}
+	addFlag("--ns", cmp.Or(ns, wire.DefaultNS))
+	addFlag("--id", q.ID)
+	addFlag("--prefix", q.Prefix)
+	addFlag("--tag", q.Tags...)
+	addFlag("--on", on...)
+	return joinNonEmpty(" ", words)
+}
+
+// openWatchState locks a state file, and reads it if it exists. The caller closes it.
+func openWatchState(path, filter string) (*watchStateFile, error) {
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target // a save must replace the file, not a link to it
+	}
+	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+		return nil, exit.Usagef("--state %s: want a regular file", path)
+	}
+	lock, err := os.OpenFile(path+".lock", os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("--state needs a directory that it can write to: %w", err)
+	}
+	s := &watchStateFile{path: path, lock: lock}
+	if err := tryLockFile(lock); err != nil {
+		s.close()
+		return nil, fmt.Errorf("cannot lock %s (%w): if another rollcall watch uses it, stop that one or name another file", path, err)
+	}
+	if err := s.readState(filter); err != nil {
+		s.close()
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *watchStateFile) readState(filter string) error {
+	content, err := textfile.Read(s.path, maxHookRead)
+	switch {
+	case errors.Is(err, os.ErrNotExist):
+		s.watchState = watchState{Format: watchStateFormat, Filter: filter}
+	case err != nil:
+		return fmt.Errorf("read the state: %w", err)
+	case json.Unmarshal(content, &s.watchState) != nil || s.Format != watchStateFormat || s.Revision == nil:
+		return fmt.Errorf("%s is no state file of this rollcall watch: name another file, or remove it to begin at the present", s.path)
+	case s.Filter != filter:
+		return exit.Usagef("%s belongs to the filter %q, not %q: name another file; with --after %d it begins where this one stopped",
+			s.path, s.Filter, filter, *s.Revision)
+	}
+	return nil
+}
+
+// saveRevision returns when the revision is on disk. After a crash the file has the old
+// revision or the new one.
+func (s *watchStateFile) saveRevision(revision uint64) error {
+	if s.Revision != nil && *s.Revision == revision {
+		return nil
+	}
+	next := s.watchState
+	next.Revision = &revision
+	if err := s.writeState(next); err != nil {
+		return fmt.Errorf("save revision %d in %s: %w", revision, s.path, err)
+	}
+	s.watchState = next
+	return nil
+}
+
+func (s *watchStateFile) writeState(state watchState) error {
+	temporary := s.path + ".new"
+	_ = os.Remove(temporary) // left by a crash; if it stays, OpenFile fails
+	f, err := os.OpenFile(temporary, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(json.NewEncoder(f).Encode(state), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return renameDurably(temporary, s.path)
+}
+
+// close releases the lock. The lock file stays, because another watch may have opened it.
+func (s *watchStateFile) close() { s.lock.Close() }

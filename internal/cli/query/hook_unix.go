@@ -1,0 +1,40 @@
+//go:build unix
+
+package query
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+
+	"github.com/rollcall/rollcall/internal/cli/command"
+)
+
+// newHookProcess prepares a shell in a process group of its own, so that the end of ctx kills
+// its children too, and Ctrl-C does not. The caller calls release when the shell has ended.
+func newHookProcess(ctx context.Context, line string, e *hookEvent) (child *exec.Cmd, release func()) {
+	child = exec.CommandContext(ctx, "/bin/sh", "-c", line)
+	child.Env = append(os.Environ(),
+		"ROLLCALL_EVENT_TYPE="+e.Type, "ROLLCALL_EVENT_ID="+e.ID, "ROLLCALL_EVENT_SERVICE="+e.Service, "ROLLCALL_EVENT_TEXT="+e.Text)
+	release = command.EndChildWithParent(child)
+	child.SysProcAttr = cmp.Or(child.SysProcAttr, &syscall.SysProcAttr{})
+	child.SysProcAttr.Setpgid = true
+	child.Cancel = func() error { return syscall.Kill(-child.Process.Pid, syscall.SIGKILL) }
+	return child, release
+}
+
+// tryLockFile locks a file until it is closed, or fails at once.
+func tryLockFile(f *os.File) error {
+	return syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+}
+
+// renameDurably replaces a file, and returns when the new name is on disk.
+func renameDurably(from, to string) error {
+	if err := os.Rename(from, to); err != nil {
+		return err
+	}
+	return command.SyncDirectory(filepath.Dir(to))
+}

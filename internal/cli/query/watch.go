@@ -1,0 +1,307 @@
+package query
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/render"
+)
+
+// watchCommand is rollcall watch.
+type watchCommand struct {
+	command.Connection
+	command.Output
+	id, prefix string
+	tags       []string
+	after      uint64
+	hook       hookFlags
+}
+
+func newWatchCmd() *cobra.Command {
+	var c watchCommand
+	cmd := &cobra.Command{
+		Use:   "watch [SERVICE]",
+		Short: "Print every change as it happens, until Ctrl-C",
+		Long: "Print who is alive, and then a line for every change as it happens, each once and in order, until Ctrl-C.\n" +
+			"If the connection breaks or its node fails, the watch continues with another node and misses nothing. If the cluster\n" +
+			"no longer keeps the missed events, or was founded anew, the command says so and begins again with who is alive.\n" +
+			"-o wide also prints epochs and revisions; -o json prints one snapshot or event a line.\n\n" +
+			"With --exec or --post it hands each event to a command or a URL as JSON, one at a time, and tries again if that fails.\n" +
+			"With --state it goes on after a restart where it stopped. These flags and --on leave out the list of who is alive.",
+		Example: "  rollcall watch web --tag eu\n  rollcall watch --id web-1 -o json\n  rollcall watch --after 3681569004873729\n" +
+			"  rollcall watch web --on expired,evicted,gap --exec ./page-me --state web.state",
+		Args: command.RequireArgs(0, 1, "[SERVICE]"),
+		RunE: func(cmd *cobra.Command, args []string) error { return c.watchRegistry(cmd, args) },
+	}
+	c.Connection.AddFlags(cmd)
+	c.Output.AddFlags(cmd)
+	f := cmd.Flags()
+	f.StringVar(&c.id, "id", "", "only this id")
+	f.StringVar(&c.prefix, "prefix", "", "only ids that begin with this text")
+	f.StringArrayVar(&c.tags, "tag", nil, "only leases that have this tag before or after the change; may be repeated")
+	f.Uint64Var(&c.after, "after", 0, "begin with the first change after this revision instead of who is alive; 0 begins with the oldest event")
+	c.hook.addFlags(cmd)
+	return cmd
+}
+
+func (c *watchCommand) watchRegistry(cmd *cobra.Command, args []string) error {
+	if c.hook.isUsed() && c.Log == nil { // nobody sits in front of a hook, so its log must show a lost connection
+		c.Log = slog.New(slog.NewTextHandler(command.NewImpatientWriter(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	}
+	r, err := c.OpenClient()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	q := clientsdk.WatchQuery{ID: c.id, Prefix: c.prefix, Tags: c.tags}
+	if len(args) > 0 {
+		q.Service = args[0]
+	}
+	if cmd.Flags().Changed("after") {
+		q.After = &c.after
+	}
+	printChange := newChangePrinter(cmd.OutOrStdout(), c.WantsWide()).printChange
+	if c.WantsJSON() {
+		printChange = func(change *clientsdk.Change) error { return printChangeJSON(cmd.OutOrStdout(), change) }
+	}
+	if c.hook.isUsed() {
+		return c.runHook(cmd, r, q, printChange)
+	}
+	return watchChanges(cmd.Context(), r, cmd.ErrOrStderr(), q, printChange)
+}
+
+// watchChanges calls handle with every change until ctx is done, which is not an
+// error: the user has pressed Ctrl-C.
+func watchChanges(ctx context.Context, r *command.Client, errOut io.Writer, q clientsdk.WatchQuery, handle func(*clientsdk.Change) error) error {
+	if err := checkReachable(ctx, r); err != nil {
+		return err
+	}
+	for change, err := range r.Watch(ctx, q) {
+		switch {
+		case ctx.Err() != nil:
+			return nil
+		case err != nil:
+			return err
+		case change.Restarted:
+			fmt.Fprintln(errOut, "rollcall: the watch begins again with who is alive: the cluster no longer keeps the missed events, was restored, or was founded anew")
+		}
+		if err := handle(&change); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkReachable returns an error if no node answers. Without it a watch of a wrong
+// address would try for ever and say nothing.
+func checkReachable(ctx context.Context, r *command.Client) error {
+	_, _, err := r.Call(ctx, command.Request{Path: wire.PathHealth})
+	return err
+}
+
+// printChangeJSON prints a change as one line of JSON, as the node sent it.
+func printChangeJSON(w io.Writer, c *clientsdk.Change) error {
+	if c.Type == wire.EventSnapshot {
+		return render.PrintJSON(w, wire.Snapshot{Revision: c.Revision, Type: c.Type, Leases: c.Leases, More: c.More})
+	}
+	return render.PrintJSON(w, c.Event)
+}
+
+// maxKnownLeases is how many leases a changePrinter remembers. For other leases it
+// prints the new values of a change, but not the old ones.
+const maxKnownLeases = 100_000
+
+// changePrinter prints changes for people. It remembers leases, so that it can say
+// what an update has changed.
+type changePrinter struct {
+	w         io.Writer
+	wide      bool                  // also print epochs and revisions
+	known     map[string]wire.Lease // by id
+	snapshot  []wire.Lease          // the parts of a snapshot that have arrived, until the last one has
+	printList func(revision uint64, leases []wire.Lease) error
+}
+
+func newChangePrinter(w io.Writer, wide bool) *changePrinter {
+	t := &changePrinter{w: w, wide: wide, known: make(map[string]wire.Lease)}
+	t.printList = t.printSnapshotLines
+	return t
+}
+
+func (t *changePrinter) printChange(c *clientsdk.Change) error {
+	if c.Type == wire.EventSnapshot {
+		return t.addSnapshot(c)
+	}
+	line := t.eventLine(&c.Event)
+	t.rememberLease(&c.Event)
+	return printLine(t.w, line)
+}
+
+// addSnapshot collects the parts of a snapshot, and prints the list when the last
+// part has arrived.
+func (t *changePrinter) addSnapshot(c *clientsdk.Change) error {
+	if t.snapshot = append(t.snapshot, c.Leases...); c.More {
+		return nil
+	}
+	leases := t.snapshot
+	t.snapshot = nil
+	clear(t.known)
+	for i := range leases[:min(len(leases), maxKnownLeases)] {
+		t.known[leases[i].ID] = leases[i]
+	}
+	return t.printList(c.Revision, leases)
+}
+
+// printSnapshotLines prints how many leases are alive, and a line for each.
+func (t *changePrinter) printSnapshotLines(revision uint64, leases []wire.Lease) error {
+	if err := printLine(t.w, fmt.Sprintf("%d alive", len(leases))+render.IfWide(t.wide, " as of revision %d", revision)); err != nil {
+		return err
+	}
+	for i := range leases {
+		l := &leases[i]
+		if err := printLine(t.w, "  "+joinColumns(stateText(l), l.ID, l.Service, joinHostPort(l.Address, l.Port))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func printLine(w io.Writer, line string) error {
+	return render.PrintText(w, []byte(render.Printable(line)+"\n"))
+}
+
+// rememberLease keeps the lease as it is after an event.
+func (t *changePrinter) rememberLease(e *wire.Event) {
+	switch {
+	case e.Lease == nil || e.LeavesFilter:
+		delete(t.known, e.ID)
+	case len(t.known) < maxKnownLeases:
+		t.known[e.ID] = *e.Lease
+	}
+}
+
+// eventLine formats an event: its time, its type, the id, the service and details.
+func (t *changePrinter) eventLine(e *wire.Event) string {
+	words := describeEvent(e, t.wide)
+	if before, ok := t.known[e.ID]; ok && e.Type == "updated" && e.Lease != nil {
+		words = describeUpdate(&before, e.Lease)
+	}
+	if e.LeavesFilter {
+		words += ", which no longer matches the filter"
+	}
+	return joinColumns(render.Time(e.At), fmt.Sprintf("%-10s", e.Type), e.ID, e.Service, joinPhrases(words, render.IfWide(t.wide, "revision %d", e.Revision)))
+}
+
+// joinColumns joins the texts that are not empty by two spaces.
+func joinColumns(parts ...string) string {
+	return joinNonEmpty("  ", parts)
+}
+
+// describeEvent says what happened, as far as the event itself tells. What an
+// update has changed is known only by comparing: see describeUpdate.
+func describeEvent(e *wire.Event, wide bool) string {
+	lease := "it"
+	if wide {
+		lease = fmt.Sprintf("epoch %d", e.Epoch)
+	}
+	switch {
+	case e.Type == "replaced" && e.Certificate != nil && wide:
+		return fmt.Sprintf("%s took over from epoch %d%s", lease, e.Certificate.Epoch, addressText(e.Lease))
+	case e.Type == "replaced" && e.Certificate != nil:
+		return "a newer registration took over" + addressText(e.Lease)
+	case e.Certificate != nil:
+		return describeEnd(e.Certificate, wide)
+	case e.Type == "draining":
+		return lease + " should get no new work"
+	case e.Type == "held" && e.Lease != nil:
+		return lease + " is held although its TTL has passed: " + e.Lease.HeldReason
+	case e.Type == "released":
+		return lease + " is no longer held"
+	case e.Lease != nil:
+		return joinPhrases(render.IfWide(wide, "epoch %d", e.Epoch), "TTL "+render.Milliseconds(e.Lease.TTLMS)+addressText(e.Lease), tagsText(e.Lease))
+	}
+	return ""
+}
+
+// describeEnd says why and when a lease ended, from its certificate.
+func describeEnd(c *wire.Certificate, wide bool) string {
+	age := render.Milliseconds(int64(c.LastRenewalAgeMS))
+	lastSign := "registered " + age + " before, never renewed"
+	if c.LastSeq > 0 {
+		lastSign = fmt.Sprintf("last renewed %s before, with seq %d", age, c.LastSeq)
+	}
+	if c.Cause != "expired" {
+		return joinPhrases(render.IfWide(wide, "epoch %d", c.Epoch), lastSign)
+	}
+	words := fmt.Sprintf("%s; TTL %s, ended %s late by %s",
+		joinPhrases(render.IfWide(wide, "epoch %d", c.Epoch), lastSign), render.Milliseconds(c.TTLMS), render.Milliseconds(int64(c.OverdueMS)), c.Judge)
+	if c.JudgeStallMS > 0 {
+		words += ", which had stalled for " + render.Milliseconds(int64(c.JudgeStallMS))
+	}
+	return words
+}
+
+// addressText returns " at HOST:PORT", or "" for a lease without an address.
+func addressText(l *wire.Lease) string {
+	if l == nil || l.Address == "" && l.Port == 0 {
+		return ""
+	}
+	return " at " + joinHostPort(l.Address, l.Port)
+}
+
+func tagsText(l *wire.Lease) string {
+	if len(l.Tags) == 0 {
+		return ""
+	}
+	return "tags " + strings.Join(l.Tags, " ")
+}
+
+// joinNonEmpty joins the texts that are not empty.
+func joinNonEmpty(separator string, parts []string) string {
+	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), separator)
+}
+
+// describeUpdate says what an update changed in a lease.
+func describeUpdate(before, after *wire.Lease) string {
+	changed := func(name, was, is string) string {
+		if was == is {
+			return ""
+		}
+		return name + " " + orNone(is) + " (was " + orNone(was) + ")"
+	}
+	return joinPhrases(
+		changed("state", before.State, after.State),
+		changed("address", joinHostPort(before.Address, before.Port), joinHostPort(after.Address, after.Port)),
+		changed("tags", strings.Join(before.Tags, " "), strings.Join(after.Tags, " ")),
+		changed("meta", metaText(before.Meta), metaText(after.Meta)),
+	)
+}
+
+func metaText(meta map[string]string) string {
+	pairs := make([]string, 0, len(meta))
+	for _, key := range slices.Sorted(maps.Keys(meta)) {
+		pairs = append(pairs, key+"="+meta[key])
+	}
+	return strings.Join(pairs, " ")
+}
+
+func orNone(s string) string {
+	if s == "" {
+		return "none"
+	}
+	return s
+}
+
+// joinPhrases joins the texts that are not empty by commas.
+func joinPhrases(parts ...string) string {
+	return joinNonEmpty(", ", parts)
+}

@@ -1,0 +1,283 @@
+package query
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/render"
+)
+
+// whyCommand is rollcall why.
+type whyCommand struct {
+	command.Connection
+	command.Output
+	command.Consistency
+	watch bool
+}
+
+func newWhyCmd() *cobra.Command {
+	var c whyCommand
+	cmd := &cobra.Command{
+		Use:   "why ID",
+		Short: "Explain why an id is alive, or why it is not",
+		Long: "Explain why an id is alive, or why it is not, and what has happened to it recently. The cluster keeps the reason why a\n" +
+			"lease ended for some time (see the setting certificate-age). The exit code is 3 if the cluster does not know the id.\n" +
+			"With --watch it goes on until Ctrl-C, and explains again when something happens to the id.",
+		Example: "  rollcall why web-1\n  rollcall why web-1 --watch",
+		Args:    command.RequireArgs(1, 1, "ID"),
+		RunE:    func(cmd *cobra.Command, args []string) error { return c.explainID(cmd, args[0]) },
+	}
+	c.Connection.AddFlags(cmd)
+	c.Output.AddFlags(cmd)
+	c.Consistency.AddFlags(cmd)
+	cmd.Flags().BoolVar(&c.watch, "watch", false, "go on until Ctrl-C, and explain again after each event of the id")
+	return cmd
+}
+
+func (c *whyCommand) explainID(cmd *cobra.Command, id string) error {
+	r, err := c.OpenClient()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	query := url.Values{}
+	c.Consistency.AddToQuery(query)
+	text, header, err := c.fetchText(cmd.Context(), r, id, query)
+	if err != nil {
+		return err
+	}
+	command.WarnOfStaleness(cmd.ErrOrStderr(), header)
+	if !c.watch {
+		return render.PrintText(cmd.OutOrStdout(), text)
+	}
+	revision := answerRevision(header)
+	q := clientsdk.WatchQuery{ID: id, After: &revision}
+	return newLiveView(cmd, c.WantsJSON()).showUntilInterrupt(r, q, text, func(ctx context.Context, revision uint64) ([]byte, error) {
+		query.Set("min_revision", strconv.FormatUint(revision, 10))
+		text, _, err := c.fetchText(ctx, r, id, query)
+		if clientsdk.IsNotFound(err) { // the cluster has forgotten the id or was founded anew; the id may register again
+			return c.unknownText(id), nil
+		}
+		return text, err
+	})
+}
+
+// unknownText is printed when the cluster no longer knows the id that is watched.
+func (c *whyCommand) unknownText(id string) []byte {
+	if c.WantsJSON() {
+		return nil // there is no lease to print
+	}
+	return []byte(render.Printable("The cluster no longer knows "+id+".") + "\n")
+}
+
+// fetchText returns the text to print, and the header of the answer.
+func (c *whyCommand) fetchText(ctx context.Context, r *command.Client, id string, query url.Values) (text []byte, header http.Header, err error) {
+	body, header, err := r.Call(ctx, command.Request{Path: command.LeasePath(id, ""), Query: query})
+	if err != nil {
+		return nil, nil, err
+	}
+	if c.WantsJSON() {
+		return append(bytes.TrimSpace(body), '\n'), header, nil
+	}
+	var l wire.Lease
+	if err := json.Unmarshal(body, &l); err != nil {
+		return nil, nil, fmt.Errorf("decode the answer: %w", err)
+	}
+	var b bytes.Buffer
+	printExplanation(&b, &l, c.fetchEvents(ctx, r, id, query.Get("min_revision")), c.WantsWide())
+	return b.Bytes(), header, nil
+}
+
+// fetchEvents returns the events of an id, or nil if they cannot be read, for
+// example because the token does not allow it: the rest is explained all the same.
+func (c *whyCommand) fetchEvents(ctx context.Context, r *command.Client, id, revision string) []wire.Event {
+	query := url.Values{"limit": {strconv.Itoa(maxWhyEvents)}}
+	command.SetUnlessEmpty(query, "min_revision", revision)
+	page, _, err := command.RequestJSON[wire.HistoryPage](ctx, r, command.Request{Path: command.LeasePath(id, "/history"), Query: query})
+	if err != nil {
+		return nil
+	}
+	return page.Events
+}
+
+// printExplanation explains a lease, or its end if it has ended, and then its past.
+func printExplanation(w io.Writer, l *wire.Lease, past []wire.Event, wide bool) {
+	lines := explainLease(l, wide)
+	if l.Certificate != nil {
+		lines = explainEnd(l.Certificate, wide)
+	}
+	lines = append(lines, explainPast(past)...)
+	fmt.Fprintln(w, render.Printable(lines[0]))
+	for _, line := range lines[1:] {
+		fmt.Fprintln(w, " ", render.Printable(line))
+	}
+}
+
+func explainLease(l *wire.Lease, wide bool) []string {
+	lines := []string{l.ID + " is " + l.State + "."}
+	if l.HeldReason != "" {
+		lines = append(lines, "Its TTL has passed, but the cluster holds it instead of ending it: "+l.HeldReason+".")
+	}
+	lines = append(lines,
+		fmt.Sprintf("%s was granted at %s with a TTL of %s.", itOrEpoch(l.Epoch, wide), render.Time(l.GrantedAt), render.Milliseconds(l.TTLMS)),
+		explainRenewals(l))
+	if l.Missed > 0 {
+		lines = append(lines, fmt.Sprintf("It skipped %s.", render.Count(l.Missed, "sequence number")))
+	}
+	if l.Late {
+		lines = append(lines, "Its TTL has passed on the node that answered, but only the leader can end it.")
+	}
+	if l.Flapping {
+		lines = append(lines, "It has recently come and gone often.")
+	}
+	return lines
+}
+
+// itOrEpoch returns the subject of a sentence about a lease.
+func itOrEpoch(epoch uint64, wide bool) string {
+	if wide {
+		return fmt.Sprintf("Epoch %d", epoch)
+	}
+	return "It"
+}
+
+func explainRenewals(l *wire.Lease) string {
+	if l.Renewals == 0 {
+		return "It has not been renewed yet. " + explainDeadline(l, "a renewal")
+	}
+	return fmt.Sprintf("It was renewed %s, last %s ago with seq %d. %s",
+		render.Times(l.Renewals), render.Milliseconds(sinceRenewal(l)), l.Seq, explainDeadline(l, "another renewal"))
+}
+
+func explainDeadline(l *wire.Lease, renewal string) string {
+	if l.ExpiresInMS < 0 {
+		return "Its TTL passed " + render.Milliseconds(-l.ExpiresInMS) + " ago."
+	}
+	return fmt.Sprintf("Without %s it ends in %s.", renewal, render.Milliseconds(l.ExpiresInMS))
+}
+
+func explainEnd(c *wire.Certificate, wide bool) []string {
+	lines := []string{c.ID + " is not alive: " + render.Cause(c.Cause) + "."}
+	lines = append(lines, fmt.Sprintf("%s ended at %s%s.", itOrEpoch(c.Epoch, wide), render.Time(c.At), render.IfWide(wide, ", revision %d", c.Revision)))
+	if c.EvictedBy != "" {
+		lines = append(lines, "It was evicted with token "+c.EvictedBy+".")
+	}
+	if c.LastSeq == 0 {
+		lines = append(lines, fmt.Sprintf("It was registered %s before that, and never renewed.", render.Milliseconds(int64(c.LastRenewalAgeMS))))
+	} else {
+		lines = append(lines, fmt.Sprintf("Its last renewal, seq %d, was %s before that.", c.LastSeq, render.Milliseconds(int64(c.LastRenewalAgeMS))))
+	}
+	if c.Cause == "expired" {
+		lines = append(lines, explainExpiry(c)...)
+	}
+	if c.Missed > 0 {
+		lines = append(lines, fmt.Sprintf("It had skipped %s before.", render.Count(c.Missed, "sequence number")))
+	}
+	return lines
+}
+
+// lateBurialMS is a delay that needs an explanation: a leader that neither stalled
+// nor was just elected ends silent leases sooner.
+const lateBurialMS = 1000
+
+func explainExpiry(c *wire.Certificate) []string {
+	lines := []string{fmt.Sprintf("Its TTL was %s. Node %s, the leader of term %d, ended it %s after the TTL had passed.",
+		render.Milliseconds(c.TTLMS), c.Judge, c.Term, render.Milliseconds(int64(c.OverdueMS)))}
+	switch {
+	case c.JudgeStallMS == 0 && c.OverdueMS > lateBurialMS:
+		return append(lines, "The leader had not stalled: a lease gets more time after a change of leader or a restart, while commits are slow, and while it is held.")
+	case c.JudgeStallMS == 0:
+		return append(lines, "The leader itself had run without a stall in that time.")
+	}
+	return append(lines, fmt.Sprintf("The leader itself had stalled for %s, which was not counted against the lease.", render.Milliseconds(int64(c.JudgeStallMS))))
+}
+
+// maxWhyEvents is how many of the newest events of an id are summed up.
+const maxWhyEvents = 100
+
+// endEvents are the events that end an epoch, in the order in which they are
+// printed.
+var endEvents = []struct{ event, words string }{
+	{"expired", "fell silent and expired"},
+	{"left", "left"},
+	{"evicted", "was evicted"},
+	{"replaced", "was taken over by a newer registration"},
+}
+
+// explainPast sums up the events of an id, newest first: since when it is held, how
+// often it was registered and ended, and how late its expiries were.
+func explainPast(events []wire.Event) []string {
+	var lines []string
+	if held := explainHold(events); held != "" {
+		lines = append(lines, held)
+	}
+	ends, epochs := countEvents(events)
+	if len(ends) == 0 {
+		return lines
+	}
+	since := render.Time(events[len(events)-1].At)
+	lines = append(lines, fmt.Sprintf("Since %s it was registered %s, %s.", since, render.Times(uint64(epochs)), strings.Join(ends, ", ")))
+	if worst := mostOverdueExpiry(events); worst != nil {
+		lines = append(lines, fmt.Sprintf("Its most delayed expiry came %s after the TTL had passed, with %s as leader.",
+			render.Milliseconds(int64(worst.OverdueMS)), worst.Judge))
+	}
+	return lines
+}
+
+// countEvents says how often the id ended in each way, and returns how often it was
+// registered.
+func countEvents(events []wire.Event) (ends []string, epochs int) {
+	kinds := make(map[string]int)
+	for i := range events {
+		kinds[events[i].Type]++
+	}
+	for _, e := range endEvents {
+		if n := kinds[e.event]; n > 0 {
+			ends = append(ends, e.words+" "+render.Times(uint64(n)))
+		}
+	}
+	return ends, kinds["registered"] + kinds["replaced"]
+}
+
+// mostOverdueExpiry returns the certificate of the expiry that came latest after its
+// TTL, or nil if there were fewer than two expiries.
+func mostOverdueExpiry(events []wire.Event) *wire.Certificate {
+	var worst *wire.Certificate
+	expiries := 0
+	for i := range events {
+		c := events[i].Certificate
+		if c == nil || c.Cause != "expired" {
+			continue
+		}
+		expiries++
+		if worst == nil || c.OverdueMS > worst.OverdueMS {
+			worst = c
+		}
+	}
+	if expiries < 2 {
+		return nil
+	}
+	return worst
+}
+
+// explainHold says since when an id is held, or returns "" if it is not held.
+func explainHold(events []wire.Event) string {
+	i := slices.IndexFunc(events, func(e wire.Event) bool { return e.Type != "updated" && e.Type != "draining" })
+	if i < 0 || events[i].Type != "held" {
+		return ""
+	}
+	return "It has been held since " + render.Time(events[i].At) + "."
+}

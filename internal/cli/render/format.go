@@ -1,0 +1,81 @@
+package render
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// Milliseconds formats a duration with two or three significant digits.
+func Milliseconds(ms int64) string {
+	d := time.Duration(ms) * time.Millisecond
+	switch {
+	case d < 0:
+		return "-" + Milliseconds(-ms)
+	case d >= time.Hour:
+		return Duration(d.Round(time.Minute))
+	case d >= 10*time.Second:
+		return Duration(d.Round(time.Second))
+	case d >= time.Second:
+		return d.Round(100 * time.Millisecond).String()
+	default:
+		return d.String()
+	}
+}
+
+// Duration formats a duration without zeros at the end: 24h, not 24h0m0s.
+func Duration(d time.Duration) string {
+	s := d.String()
+	if strings.HasSuffix(s, "m0s") {
+		s = strings.TrimSuffix(s, "0s")
+	}
+	if strings.HasSuffix(s, "h0m") {
+		s = strings.TrimSuffix(s, "0m")
+	}
+	return s
+}
+
+// TimeLayout is the format of times in tables and sentences. They are in UTC.
+const TimeLayout = "2006-01-02 15:04:05.000"
+
+func Time(t wire.Time) string {
+	return t.Time().Format(TimeLayout) + " " + time.UTC.String()
+}
+
+// Times returns "once", "2 times" and so on.
+func Times(n uint64) string {
+	if n == 1 {
+		return "once"
+	}
+	return Count(n, "times")
+}
+
+// Count returns "1 message", "2 messages" and so on.
+func Count(n uint64, noun string) string {
+	if n == 1 {
+		return "1 " + noun
+	}
+	return fmt.Sprintf("%d %s", n, strings.TrimSuffix(noun, "s")+"s")
+}
+
+// Minute formats a time without its seconds, and the zero time as "".
+func Minute(t wire.Time) string {
+	if t == 0 {
+		return ""
+	}
+	return t.Time().Format("2006-01-02 15:04 UTC")
+}
+
+var causeTexts = map[string]string{
+	"expired":  "it fell silent and expired",
+	"left":     "it left by itself",
+	"evicted":  "an operator evicted it",
+	"replaced": "a newer registration of the same id replaced it",
+}
+
+// Cause says why a lease ended. A cause that this version does not know, from a
+// newer node, is returned as it is.
+func Cause(cause string) string { return cmp.Or(causeTexts[cause], cause) }

@@ -1,0 +1,57 @@
+// Package cli assembles the command line of rollcall. Each topic has a package below this
+// one; package command holds what they share.
+package cli
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/access"
+	"github.com/rollcall/rollcall/internal/cli/bench"
+	"github.com/rollcall/rollcall/internal/cli/cluster"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/doctor"
+	"github.com/rollcall/rollcall/internal/cli/lease"
+	"github.com/rollcall/rollcall/internal/cli/mail"
+	"github.com/rollcall/rollcall/internal/cli/query"
+	"github.com/rollcall/rollcall/internal/cli/server"
+	"github.com/rollcall/rollcall/internal/settings"
+)
+
+// Run runs one command line and returns its exit code. version is empty unless the linker
+// has set it.
+func Run(version string, args []string, stdout, stderr io.Writer) int {
+	return command.Execute(newRoot(versionText(version)), args, stdout, stderr)
+}
+
+func newRoot(version string) *cobra.Command {
+	root := command.NewRoot(slices.Concat(
+		server.Commands(version), lease.Commands(), query.Commands(), mail.Commands(),
+		access.Commands(), cluster.Commands(), doctor.Commands(), bench.Commands(),
+		[]*cobra.Command{newVersionCmd(version)},
+	))
+	root.Short = "A registry of who is alive, kept by a Raft cluster"
+	root.Long = "rollcall is a registry of who is alive. Processes, devices or players hold leases and renew them. A Raft cluster\n" +
+		"keeps the leases, ends silent ones on time, and never ends a lease that is renewed.\n\n" +
+		"Commands find the cluster by ROLLCALL_ADDR (comma-separated endpoints, " + clientsdk.DefaultEndpoint + " unless set).\n" +
+		"A cluster with a secret wants a token, in ROLLCALL_TOKEN or in the file that ROLLCALL_TOKEN_FILE names.\n" +
+		"Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found or not alive, 4 no quorum."
+	root.Version = strings.TrimPrefix(versionLine(version), "rollcall ") // a template of our own would link text/template, and 6 MB with it
+	root.PersistentPreRun = warnOfMistypedVariables
+	return root
+}
+
+// warnOfMistypedVariables warns the user of a client command. A node logs its own warnings.
+func warnOfMistypedVariables(cmd *cobra.Command, _ []string) {
+	if cmd.Hidden || cmd.Flags().Lookup("log-format") != nil {
+		return
+	}
+	for _, warning := range settings.VariableWarnings(false) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "rollcall:", warning)
+	}
+}

@@ -1,0 +1,158 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/rogpeppe/go-internal/testscript"
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/clitest"
+	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/secret"
+)
+
+var rollcall = clitest.CLI(func() *cobra.Command { return newRoot("dev") })
+
+func TestMain(m *testing.M) {
+	testscript.Main(m, map[string]func(){
+		"rollcall": func() { os.Exit(Run("", os.Args[1:], os.Stdout, os.Stderr)) },
+	})
+}
+
+// TestScripts runs the scripts in testdata/script with the real commands. Each
+// script has a node of its own.
+func TestScripts(t *testing.T) { runScripts(t, "testdata/script", "") }
+
+// TestSecuredScripts does the same with nodes that have the secret in cluster.secret. $NODE is
+// the address of the node, without a scheme.
+func TestSecuredScripts(t *testing.T) {
+	for _, mode := range []string{"require", "permit"} {
+		t.Run(mode, func(t *testing.T) { runScripts(t, "testdata/secured/"+mode, mode) })
+	}
+}
+
+func runScripts(t *testing.T, dir, secretMode string) {
+	testscript.Run(t, testscript.Params{
+		Dir:                 dir,
+		RequireExplicitExec: true,
+		RequireUniqueNames:  true,
+		Setup:               func(env *testscript.Env) error { return startNode(env, secretMode) },
+		Cmds:                map[string]func(*testscript.TestScript, bool, []string){"await": awaitSuccess, "capture": captureOutput},
+	})
+}
+
+// captureOutput is the script command capture. It sets an environment variable to
+// the part of the last standard output that the group in a pattern matches.
+func captureOutput(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: capture VARIABLE PATTERN")
+	}
+	match := regexp.MustCompile(args[1]).FindStringSubmatch(ts.ReadFile("stdout"))
+	if len(match) != 2 {
+		ts.Fatalf("%s does not match", args[1])
+	}
+	ts.Setenv(args[0], match[1])
+}
+
+// awaitSuccess is the script command await. It repeats a command until it succeeds.
+func awaitSuccess(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) == 0 {
+		ts.Fatalf("usage: await command [argument...]")
+	}
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	for deadline := time.Now().Add(30 * time.Second); ; <-tick.C {
+		err := ts.Exec(args[0], args[1:]...)
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			ts.Fatalf("waited 30 s: %v", err)
+		}
+	}
+}
+
+// startNode starts the node of a script. It has no secret if secretMode is empty.
+func startNode(env *testscript.Env, secretMode string) error {
+	scheme, security := "http://", node.Security{}
+	if secretMode != "" {
+		scheme, security = "https://", node.Security{SecretFile: env.WorkDir + "/cluster.secret", SecretMode: secretMode}
+		if err := os.WriteFile(security.SecretFile, []byte(secret.New()), 0o600); err != nil {
+			return err
+		}
+	}
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	n, err := node.Open(node.Config{
+		Registry: registry, NodeID: "dev", DataDir: env.WorkDir + "/.node", Version: "test", Security: security,
+		HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0",
+	})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	stopped := make(chan error, 1)
+	go func() { stopped <- n.Run(ctx) }()
+	env.Defer(func() {
+		cancel()
+		<-stopped
+	})
+	env.Setenv("ROLLCALL_ADDR", scheme+n.HTTPAddr())
+	env.Setenv("NODE", n.HTTPAddr())
+	env.Setenv("GORACE", "atexit_sleep_ms=20") // under the race detector each of many programs would wait a second
+	ready, done := context.WithTimeout(ctx, 30*time.Second)
+	defer done()
+	return n.Ready(ready)
+}
+
+// The receiver fails, redirects and confirms the first event, and refuses all others.
+func TestHookPostsEventsAndKeepsSecrets(t *testing.T) {
+	var (
+		mu  sync.Mutex
+		got []string
+	)
+	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		mu.Lock()
+		defer mu.Unlock()
+		var e struct {
+			wire.Event
+			Text string
+		}
+		if err := json.NewDecoder(r.Body).Decode(&e); err != nil || e.Text == "" {
+			t.Errorf("event %+v: %v", e, err)
+		}
+		if key := r.Header.Get("Idempotency-Key"); !strings.Contains(key, fmt.Sprint(e.Revision)) {
+			t.Errorf("Idempotency-Key is %q", key)
+		}
+		got = append(got, strings.TrimSpace(r.RequestURI+"  "+e.Type+"  "+r.Header.Get("Authorization")))
+		w.Header().Set("Location", "/elsewhere")
+		w.WriteHeader([]int{500, 302, 200, 404}[min(len(got), 4)-1])
+		fmt.Fprint(w, r.RequestURI)
+	}))
+	t.Cleanup(func() { // after the script, which runs in parallel
+		receiver.Close()
+		const first, second = "/hush?k=hush  registered", "/hush?k=hush  evicted"
+		clitest.CheckLines(t, got, first, first, first, second, second, second, "/  evicted  Basic dTpodXNo")
+	})
+	testscript.Run(t, testscript.Params{
+		Files: []string{"testdata/hook_post.txtar"},
+		Cmds:  map[string]func(*testscript.TestScript, bool, []string){"capture": captureOutput},
+		Setup: func(env *testscript.Env) error {
+			env.Setenv("RECEIVER", receiver.Listener.Addr().String())
+			return startNode(env, "require")
+		},
+	})
+}

@@ -1,0 +1,103 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/settings"
+)
+
+// anyLoopbackPort lets the system choose a port, so that several development
+// nodes can run on one machine.
+const anyLoopbackPort = "127.0.0.1:0"
+
+func newDevCmd(version string) *cobra.Command {
+	s := settings.Server{Node: node.Config{Version: version}}
+	cmd := &cobra.Command{
+		Use:   "dev",
+		Short: "Run one node on this machine, ready at once",
+		Long: "Run one node on this machine, on loopback, ready at once. It keeps its data in a temporary directory and removes\n" +
+			"that at the end, unless --data-dir names a directory.\n\n" +
+			"With --demo it runs three nodes and thirty example clients, and takes only --http-addr, --log-level and --log-format.",
+		Args: command.RequireArgs(0, 0, ""),
+	}
+	withDemo := cmd.Flags().Bool("demo", false, "run three nodes and thirty example clients, with buttons on the dashboard to break them")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *withDemo {
+			return runWithLog(cmd, &s, s.NewProcessLogger, runDemo)
+		}
+		return runWithLog(cmd, &s, s.NewLogger, runDev)
+	}
+	s.AddFlags(cmd)
+	for flag, value := range map[string]string{
+		"node-id": "dev", "raft-addr": anyLoopbackPort, "gossip-addr": anyLoopbackPort, "log-level": "error",
+	} {
+		f := cmd.Flags().Lookup(flag)
+		f.DefValue = value
+		_ = f.Value.Set(value) // cannot fail: all four are strings
+	}
+	return cmd
+}
+
+func runDev(cmd *cobra.Command, s *settings.Server) (err error) {
+	cfg, log := s.NodeConfig(), s.Node.Logger
+	if cfg.DataDir == "" {
+		if cfg.DataDir, err = os.MkdirTemp("", "rollcall-dev-"); err != nil {
+			return fmt.Errorf("make a temporary data directory: %w", err)
+		}
+		defer func() { err = errors.Join(err, os.RemoveAll(cfg.DataDir)) }()
+	}
+	return runDevNode(cmd.Context(), cfg, s.DebugAddr, log, cmd.OutOrStdout())
+}
+
+func runDevNode(ctx context.Context, cfg node.Config, debugAddr string, log *slog.Logger, out io.Writer) error {
+	warnOfOpenPorts(log, &cfg)
+	err := runNode(ctx, cfg, debugAddr, func(n *node.Node) { printBanner(out, n.HTTPAddr(), &cfg) })
+	if err == nil {
+		fmt.Fprintln(out, "rollcall has stopped.")
+	}
+	return err
+}
+
+// printBanner says that the node is ready, and which commands to try first.
+func printBanner(w io.Writer, addr string, cfg *node.Config) {
+	endpoint := command.LocalEndpoint(addr)
+	if cfg.Security.ServesTLS() {
+		endpoint = strings.Replace(endpoint, "http:", "https:", 1)
+	}
+	environment := environmentFor(endpoint)
+	printReady(w, endpoint, cfg.DataDir)
+	fmt.Fprint(w, "In another terminal, hold a lease for as long as a command runs:\n\n")
+	if file := cfg.Security.SecretFile; file != "" {
+		fmt.Fprintf(w, "    export ROLLCALL_TOKEN=$(rollcall secret show admin-token --secret-file '%s')\n", strings.ReplaceAll(file, "'", `'\''`))
+	}
+	fmt.Fprintf(w, "    %srollcall run --service web --id web-1 -- sleep 60\n\n", environment)
+	fmt.Fprintf(w, "and ask who is alive:\n\n    %srollcall alive web\n", environment)
+	if cfg.Security.SecretFile == "" {
+		fmt.Fprintf(w, "    curl '%s/v1/alive?service=web'\n", endpoint)
+	}
+	fmt.Fprintln(w)
+}
+
+func printReady(w io.Writer, endpoint, dataDir string) {
+	fmt.Fprintf(w, "rollcall is READY at %s (data in %s, Ctrl-C ends it)\n\n", endpoint, dataDir)
+	fmt.Fprintf(w, "Open the dashboard: %s/\n\n", endpoint)
+}
+
+// environmentFor returns what must stand before a command so that it uses this endpoint.
+func environmentFor(endpoint string) string {
+	if endpoint == clientsdk.DefaultEndpoint {
+		return ""
+	}
+	return "ROLLCALL_ADDR=" + endpoint + " "
+}

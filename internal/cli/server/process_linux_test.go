@@ -1,0 +1,26 @@
+package server
+
+import (
+	"context"
+	"runtime"
+	"testing"
+)
+
+// TestSlowSchedulerMonitorRestoresGOMAXPROCS: it raises GOMAXPROCS only while it runs.
+func TestSlowSchedulerMonitorRestoresGOMAXPROCS(t *testing.T) {
+	before := runtime.GOMAXPROCS(0)
+	if before < runtime.NumCPU() {
+		t.Skip("the processors of this process are limited")
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan struct{})
+	go func() { defer close(ended); slowSchedulerMonitor(ctx) }()
+	for runtime.GOMAXPROCS(0) != before+1 {
+		runtime.Gosched()
+	}
+	cancel()
+	<-ended
+	if now := runtime.GOMAXPROCS(0); now != before {
+		t.Errorf("%d processors, want %d", now, before)
+	}
+}

@@ -1,0 +1,136 @@
+// Package server holds the commands that run nodes in this process: server and dev.
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"sync"
+	"syscall"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/settings"
+)
+
+// Commands returns the top-level commands of this package.
+func Commands(version string) []*cobra.Command {
+	return []*cobra.Command{newDevCmd(version), newServerCmd(version)}
+}
+
+func newServerCmd(version string) *cobra.Command {
+	s := settings.Server{Node: node.Config{Version: version}}
+	cmd := &cobra.Command{
+		Use:   "server",
+		Short: "Run a node of a cluster",
+		Long: "Run a node of a cluster. On SIGINT or SIGTERM it hands its leadership over, leaves the cluster's gossip and stops;\n" +
+			"a second signal ends it at once. It ignores SIGHUP.\n\n" +
+			"Every flag is also an environment variable (--data-dir is ROLLCALL_DATA_DIR) and a key of the YAML file that\n" +
+			"--config names. A flag overrides the variable, and the variable overrides the file.",
+		Example: "  rollcall server --node-id n1 --data-dir /var/lib/rollcall --bootstrap-expect 3 --join n1,n2,n3 \\\n" +
+			"    --http-addr :7700 --raft-addr :7701 --gossip-addr :7702 --advertise n1",
+		Args: command.RequireArgs(0, 0, ""),
+	}
+	check := cmd.Flags().Bool("check-config", false, "check the settings, print them and where each comes from, and exit")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *check {
+			return settings.CheckConfig(cmd, &s)
+		}
+		return runWithLog(cmd, &s, s.NewLogger, runServer)
+	}
+	s.AddFlags(cmd)
+	return cmd
+}
+
+func runServer(cmd *cobra.Command, s *settings.Server) error {
+	cfg, log := s.NodeConfig(), s.Node.Logger
+	warnOfOpenPorts(log, &cfg)
+	return runNode(cmd.Context(), cfg, s.DebugAddr, func(n *node.Node) {
+		log.Info("ready", "http", n.HTTPAddr())
+	})
+}
+
+// runNode runs a node until ctx is done. It calls ready when the node is ready.
+func runNode(ctx context.Context, cfg node.Config, debugAddr string, ready func(*node.Node)) error {
+	profiles, err := listenForProfiles(debugAddr)
+	if err != nil {
+		return err
+	}
+	defer profiles.close()
+	cfg.Registry = prometheus.NewRegistry()
+	if err := node.ConnectTelemetry(cfg.Registry); err != nil {
+		return err
+	}
+	n, err := node.OpenWhenResolved(ctx, cfg, net.DefaultResolver)
+	if errors.Is(err, context.Canceled) {
+		return nil
+	}
+	if errors.Is(err, node.ErrConfig) {
+		return &exit.Error{Code: exit.Usage, Err: err}
+	}
+	if err != nil {
+		return namePortOwner(err)
+	}
+	taskCtx, cancel := context.WithCancel(ctx)
+	var tasks sync.WaitGroup
+	tasks.Go(func() { tuneGarbageCollector(taskCtx) })
+	tasks.Go(func() { slowSchedulerMonitor(taskCtx) })
+	tasks.Go(func() { profiles.serve(taskCtx) })
+	tasks.Go(func() {
+		if n.Ready(taskCtx) == nil {
+			ready(n)
+		}
+	})
+	err = n.Run(ctx)
+	cancel()
+	tasks.Wait()
+	return err
+}
+
+// warnOfOpenPorts logs a warning for every port that other machines can reach,
+// unless the node requires encryption and authentication.
+func warnOfOpenPorts(log *slog.Logger, cfg *node.Config) {
+	switch {
+	case cfg.Security.Required():
+		return
+	case cfg.Security.SecretFile != "":
+		log.Warn("this node still takes plain text, and requests without a token have all rights: go on to --secret-mode require",
+			"mode", cfg.Security.SecretMode)
+		return
+	}
+	for _, bound := range []struct{ setting, addr string }{
+		{"http-addr", cfg.HTTPAddr},
+		{"raft-addr", cfg.RaftAddr},
+		{"gossip-addr", cfg.GossipAddr},
+		{"consul-addr", cfg.Consul.Addr},
+	} {
+		if bound.addr != "" && !settings.IsLoopback(bound.addr) {
+			log.Warn("other machines can reach this port, and it has no encryption or authentication: let only a trusted network reach it, or set --secret-file",
+				"setting", bound.setting, "address", bound.addr)
+		}
+	}
+}
+
+// namePortOwner adds the process that holds the port to an "address already in
+// use" error, if the system tells.
+func namePortOwner(err error) error {
+	var op *net.OpError
+	if !errors.Is(err, syscall.EADDRINUSE) || !errors.As(err, &op) || op.Addr == nil {
+		return err
+	}
+	_, port, splitErr := net.SplitHostPort(op.Addr.String())
+	if splitErr != nil {
+		return err
+	}
+	owner := portOwner(op.Addr.Network(), port)
+	if owner == "" {
+		return err
+	}
+	return fmt.Errorf("%w (port %s is held by %s)", err, port, owner)
+}

@@ -1,0 +1,87 @@
+package settings
+
+import (
+	"cmp"
+	"errors"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/flagparse"
+	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/secret"
+)
+
+// CheckConfig checks the settings of a server and prints those in force, each with the
+// place where it was set. It opens no port and writes no file.
+func CheckConfig(cmd *cobra.Command, s *Server) error {
+	log, err := s.NewLogger(cmd.ErrOrStderr())
+	if err != nil {
+		return err
+	}
+	if err := printSettings(cmd.OutOrStdout(), cmd.Flags()); err != nil {
+		return err
+	}
+	s.Node.Logger = log
+	s.WarnOfIgnoredSettings(cmd.Flags(), cmd.ErrOrStderr())
+	if err := errors.Join(node.CheckConfig(s.NodeConfig()), CheckDebugAddr(s.DebugAddr)); err != nil {
+		return &exit.Error{Code: exit.Usage, Err: err}
+	}
+	return nil
+}
+
+func printSettings(w io.Writer, flags *pflag.FlagSet) error {
+	t := render.NewTable(w, "SETTING", "VALUE", "FROM")
+	flags.VisitAll(func(f *pflag.Flag) {
+		if IsSetting(f.Name) {
+			value := f.Value.String()
+			if strings.Contains(value, secret.Prefix) { // given by mistake instead of its file
+				value = "(a secret)"
+			}
+			t.AddRow(f.Name, value, settingSource(f))
+		}
+	})
+	return t.Print()
+}
+
+// settingSource names the variable or the line of the file that set a flag.
+func settingSource(f *pflag.Flag) string {
+	if !f.Changed {
+		return "default"
+	}
+	var source string
+	if places := f.Annotations[flagparse.SourceAnnotation]; len(places) > 0 {
+		source = places[0]
+	}
+	return cmp.Or(source, "--"+f.Name)
+}
+
+func CheckDebugAddr(addr string) error {
+	if addr != "" && !IsLoopback(addr) {
+		return exit.Usagef("debug-addr %q: want a loopback address such as 127.0.0.1:6060", addr)
+	}
+	return nil
+}
+
+// WarnOfIgnoredSettings logs settings that have no effect. It disregards the log level,
+// because a mistake here can leave a node open.
+func (s *Server) WarnOfIgnoredSettings(flags *pflag.FlagSet, w io.Writer) {
+	verbose := *s
+	verbose.logLevel = "warn"
+	log, err := verbose.NewLogger(w)
+	if err != nil {
+		return // the caller has reported it
+	}
+	for _, warning := range VariableWarnings(true) {
+		log.Warn(warning)
+	}
+	_, inEnvironment := os.LookupEnv(flagparse.Variable("secret-file"))
+	if s.Node.Security.SecretFile == "" && (flags.Changed("secret-file") || inEnvironment) {
+		log.Warn("secret-file is set but empty, so this node has no secret and admits every client")
+	}
+}

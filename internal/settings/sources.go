@@ -1,0 +1,149 @@
+package settings
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/pflag"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/flagparse"
+	"github.com/rollcall/rollcall/internal/textfile"
+)
+
+// apply sets the flags that are missing on the command line from the
+// environment and from the YAML file, if file is not empty. The error lists all
+// wrong values and where each stands.
+func apply(flags *pflag.FlagSet, file string) error {
+	values, err := readSettings(flags, file)
+	if err != nil {
+		return &exit.Error{Code: exit.Usage, Err: err}
+	}
+	var mistakes []error
+	flags.VisitAll(func(f *pflag.Flag) {
+		if !f.Changed && IsSetting(f.Name) {
+			mistakes = append(mistakes, applySetting(flags, f, values))
+		}
+	})
+	if err := errors.Join(mistakes...); err != nil {
+		return &exit.Error{Code: exit.Usage, Err: err}
+	}
+	return nil
+}
+
+func IsSetting(flag string) bool {
+	return !slices.Contains([]string{"config", "check-config", "demo", "help"}, flag)
+}
+
+// applySetting sets one flag from the environment, else from the values of the
+// file.
+func applySetting(flags *pflag.FlagSet, f *pflag.Flag, file map[string]fileValue) error {
+	if err := flagparse.ApplyVariable(flags, f); err != nil || f.Changed {
+		return err
+	}
+	if value, ok := file[f.Name]; ok {
+		if err := flagparse.Set(flags, f, value.text, value.place); err != nil {
+			return fmt.Errorf("%s: %w", value.place, err)
+		}
+	}
+	return nil
+}
+
+// flagName returns the flag of a key in the file: data-dir for data_dir.
+func flagName(key string) string { return strings.ReplaceAll(key, "_", "-") }
+
+// fileValue is a value from the configuration file: its text, as it would stand
+// on the command line, and its place, file and line.
+type fileValue struct{ text, place string }
+
+func readSettings(flags *pflag.FlagSet, file string) (map[string]fileValue, error) {
+	if file == "" {
+		return nil, nil
+	}
+	text, err := textfile.Read(file, textfile.MaxSize)
+	if err != nil {
+		return nil, fmt.Errorf("read configuration: %w", err)
+	}
+	if !utf8.Valid(text) {
+		return nil, fmt.Errorf("read configuration %s: unknown text encoding: save the file as UTF-8", file)
+	}
+	var document, another yaml.Node
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	switch err := decoder.Decode(&document); {
+	case errors.Is(err, io.EOF): // empty, or comments only
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("read configuration %s: %w", file, err)
+	}
+	if err := decoder.Decode(&another); !errors.Is(err, io.EOF) {
+		return nil, fmt.Errorf("read configuration %s: a second YAML document begins with ---: want one", file)
+	}
+	return readMapping(flags, file, document.Content[0])
+}
+
+func readMapping(flags *pflag.FlagSet, file string, mapping *yaml.Node) (map[string]fileValue, error) {
+	if mapping.Kind != yaml.MappingNode {
+		return nil, fmt.Errorf("%s:%d: want lines of key: value", file, mapping.Line)
+	}
+	values := make(map[string]fileValue)
+	var mistakes []error
+	for pair := range slices.Chunk(mapping.Content, 2) {
+		key, place := pair[0].Value, fmt.Sprintf("%s:%d", file, pair[0].Line)
+		name := flagName(key)
+		f := flags.Lookup(name)
+		text, ok := settingText(f, pair[1])
+		_, twice := values[name]
+		switch {
+		case !IsSetting(name) || f == nil:
+			mistakes = append(mistakes, fmt.Errorf("%s: unknown key %q", place, key))
+		case twice:
+			mistakes = append(mistakes, fmt.Errorf("%s: key %q is there twice: remove one", place, key))
+		case !ok:
+			mistakes = append(mistakes, fmt.Errorf("%s: %s: want %s", place, key, expectedForm(f)))
+		default:
+			values[name] = fileValue{text, place}
+		}
+	}
+	return values, errors.Join(mistakes...)
+}
+
+// settingText returns the value of a key as it would stand on the command line,
+// and whether the value has a form that the flag accepts.
+func settingText(f *pflag.Flag, n *yaml.Node) (string, bool) {
+	if f != nil && f.Value.Type() == ruleKind && n.Kind != yaml.ScalarNode {
+		return formatRules(n)
+	}
+	return scalarText(n)
+}
+
+func expectedForm(f *pflag.Flag) string {
+	if f.Value.Type() == ruleKind {
+		return "a list of rules, each lines of key: value"
+	}
+	return "a value or a list of values"
+}
+
+// scalarText returns a scalar, or a list of scalars separated by commas.
+func scalarText(n *yaml.Node) (string, bool) {
+	switch n.Kind {
+	case yaml.ScalarNode:
+		return n.Value, n.Tag != "!!null"
+	case yaml.SequenceNode:
+		var parts []string
+		for _, item := range n.Content {
+			if item.Kind != yaml.ScalarNode {
+				return "", false
+			}
+			parts = append(parts, item.Value)
+		}
+		return strings.Join(parts, ","), true
+	default:
+		return "", false
+	}
+}
