@@ -204,13 +204,17 @@ func (r *Row) Spec(spec *Spec) {
 }
 
 // Lease returns the row as a Lease, without Slot.
-func (r *Row) Lease() Lease {
-	l := Lease{
-		NS: r.NS, ID: r.ID(), State: r.State, HeldReason: r.HeldReason, Resumes: r.Resumes, Epoch: r.Epoch, Seq: r.Seq, TTL: r.TTL,
-		GrantedAt: r.GrantedAt, RenewedAt: r.RenewedAt, Renewals: r.Renewals, Missed: r.Missed, Revision: r.Revision,
-	}
-	r.Spec(&l.Spec)
+func (r *Row) Lease() (l Lease) {
+	r.CopyTo(&l)
 	return l
+}
+
+// CopyTo is Lease for many rows: it writes the row to l, and reuses the slices of l.Spec.
+func (r *Row) CopyTo(l *Lease) {
+	l.NS, l.ID, l.State, l.HeldReason, l.Resumes = r.NS, r.ID(), r.State, r.HeldReason, r.Resumes
+	l.Epoch, l.Seq, l.TTL, l.Revision = r.Epoch, r.Seq, r.TTL, r.Revision
+	l.GrantedAt, l.RenewedAt, l.Renewals, l.Missed = r.GrantedAt, r.RenewedAt, r.Renewals, r.Missed
+	r.Spec(&l.Spec)
 }
 
 // Rows is a faster List. It appends the leases of a page to rows instead of adding them to
