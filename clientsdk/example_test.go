@@ -77,7 +77,7 @@ func ExampleClient_Register_callbacks() {
 		},
 		OnLost: func(gone *clientsdk.LostError) {
 			if errors.Is(gone, clientsdk.ErrExpired) && gone.Certificate != nil {
-				log.Printf("buried by %s, %d ms overdue", gone.Certificate.Judge, gone.Certificate.OverdueMS)
+				log.Printf("expired by %s, %d ms overdue", gone.Certificate.Judge, gone.Certificate.OverdueMS)
 			}
 		},
 		OnQuality: func(q clientsdk.Quality) {
