@@ -3,6 +3,7 @@ package docs_test
 import (
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"testing/fstest"
 )
@@ -20,16 +21,23 @@ var foreignNames = []string{
 // TestPagesNameOnlyWhatExists checks every Markdown file of the project: its links, and the
 // Go names, paths, commands, flags, variables and make targets in its code.
 func TestPagesNameOnlyWhatExists(t *testing.T) {
-	r, err := readRepository(os.DirFS(".."))
+	for _, mistake := range project(t).check(foreignNames) {
+		t.Error(mistake)
+	}
+}
+
+var readProject = sync.OnceValues(func() (*repository, error) { return readRepository(os.DirFS("..")) })
+
+func project(t *testing.T) *repository {
+	t.Helper()
+	r, err := readProject()
 	if err != nil {
 		t.Fatal(err)
 	}
 	if p := r.pages["docs/testing.md"]; p == nil || len(p.spans) < 50 {
 		t.Fatal("docs/testing.md is missing or has few code spans: were the pages read?")
 	}
-	for _, mistake := range r.check(foreignNames) {
-		t.Error(mistake)
-	}
+	return r
 }
 
 // sampleFiles is a small repository, to which TestMistakesAreFound adds a page.
