@@ -170,19 +170,17 @@ func followService(t *testing.T, c *testCluster) {
 	stopCalling := keepCalling(t, busy)
 
 	followLifeOfInstance(t, "under one leader", client, conns, steady)
-	c.kill[c.awaitLeader(client)]()
+	c.awaitLeader(client).Kill()
 	followLifeOfInstance(t, "from the kill of the leader", client, conns, steady)
 
 	// Without any node, old channels keep their addresses and a new one says what is wrong.
-	for _, kill := range c.kill {
-		kill()
+	for _, n := range c.Nodes {
+		n.Kill()
 	}
 	late := openChannel(t, reader, target)
 	awaitCallError(t, late, "rollcall: resolve web")
 	awaitServers(t, conns, steady)
-	for i := range c.args {
-		c.startNode(i)
-	}
+	must(t, c.Start())
 	followLifeOfInstance(t, "from the restart of all nodes", client, append(conns, late), steady)
 
 	stopCalling()

@@ -1,20 +1,15 @@
 package grpcresolver
 
 import (
-	"bytes"
 	"fmt"
-	"math/rand/v2"
-	"net"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 func must(t *testing.T, err error) {
@@ -44,87 +39,51 @@ func buildRollcall(t *testing.T) string {
 	return binary
 }
 
-// freeAddresses returns loopback addresses below the ports that outgoing connections get.
-func freeAddresses(n int) (addresses []string) {
-	for len(addresses) < n {
-		address := fmt.Sprintf("127.0.0.1:%d", 12000+rand.N(8000))
-		if l, err := net.Listen("tcp", address); err == nil {
-			defer l.Close() // not before the end, so that no port comes twice
-			addresses = append(addresses, address)
-		}
-	}
-	return addresses
-}
-
 // testCluster is three rollcall processes.
 type testCluster struct {
+	*localcluster.Cluster
 	t      *testing.T
-	binary string
 	config clientsdk.Config // with the admin token if the cluster is secured
-	args   [3][]string
-	kill   [3]func()
 }
 
 func startCluster(t *testing.T, binary string, secured bool) *testCluster {
-	c := &testCluster{t: t, binary: binary}
-	dir, addresses := t.TempDir(), freeAddresses(9)
-	c.config.Endpoints = addresses[:3]
-	shared := []string{"server", "--bootstrap-expect", "3", "--join", strings.Join(addresses[6:], ",")}
+	c := &testCluster{t: t}
+	cfg := localcluster.Config{Binary: binary, Dir: t.TempDir(), Size: 3}
 	if secured {
-		secret := filepath.Join(dir, "secret")
-		c.runCommand("secret", "new", "--out", secret)
-		c.config.Token = c.runCommand("secret", "show", "admin-token", "--secret-file", secret)
-		shared = append(shared, "--secret-file", secret)
+		secret := filepath.Join(cfg.Dir, "secret")
+		must(t, localcluster.Command(binary, "secret", "new", "--out", secret).Run())
+		token, err := localcluster.Command(binary, "secret", "show", "admin-token", "--secret-file", secret).Output()
+		must(t, err)
+		c.config.Token, cfg.Args = strings.TrimSpace(string(token)), []string{"--secret-file", secret}
 	}
-	for i := range c.args {
-		id := fmt.Sprint("n", i)
-		c.args[i] = slices.Concat(shared, []string{
-			"--node-id", id, "--data-dir", filepath.Join(dir, id),
-			"--http-addr", addresses[i], "--raft-addr", addresses[3+i], "--gossip-addr", addresses[6+i],
-		})
-		c.startNode(i)
+	var err error
+	c.Cluster, err = localcluster.New(cfg)
+	must(t, err)
+	t.Cleanup(func() {
+		if c.Close(); t.Failed() {
+			t.Log(c.Logs())
+		}
+	})
+	for _, n := range c.Nodes {
+		c.config.Endpoints = append(c.config.Endpoints, n.HTTP)
 	}
+	must(t, c.Start())
 	return c
 }
 
-func (c *testCluster) newCommand(args ...string) *exec.Cmd {
-	cmd := exec.Command(c.binary, args...)
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "ROLLCALL_") })
-	return cmd
-}
-
-func (c *testCluster) runCommand(args ...string) string {
-	out, err := c.newCommand(args...).Output()
-	must(c.t, err)
-	return strings.TrimSpace(string(out))
-}
-
-func (c *testCluster) startNode(i int) {
-	var log bytes.Buffer
-	cmd := c.newCommand(c.args[i]...)
-	cmd.Stderr = &log
-	must(c.t, cmd.Start())
-	kill := sync.OnceFunc(func() {
-		cmd.Process.Kill()
-		_ = cmd.Wait() // it reports the kill
-	})
-	c.kill[i] = kill
-	c.t.Cleanup(func() {
-		if kill(); c.t.Failed() {
-			c.t.Logf("log of n%d:\n%s", i, &log)
-		}
-	})
-}
-
-// awaitLeader returns the index of the leader.
-func (c *testCluster) awaitLeader(client *clientsdk.Client) (leader int) {
+// awaitLeader returns the leader.
+func (c *testCluster) awaitLeader(client *clientsdk.Client) (leader *localcluster.Node) {
 	awaitSuccess(c.t, func() error {
 		var origin clientsdk.Origin
 		if _, err := client.Services(c.t.Context(), clientsdk.Linearizable, clientsdk.From(&origin)); err != nil {
 			return err
 		}
-		_, err := fmt.Sscanf(origin.Leader, "n%d", &leader)
-		return err
+		for _, leader = range c.Nodes {
+			if leader.ID == origin.Leader {
+				return nil
+			}
+		}
+		return fmt.Errorf("unknown leader %q", origin.Leader)
 	})
 	return leader
 }

@@ -6,43 +6,28 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
-// lastPort counts on from a place of this process's own, below the range from
-// which systems choose the ports of outgoing connections.
-var lastPort atomic.Int32
-
-// freePort returns a port on loopback that is free for TCP and UDP.
+// freePort reserves a port on loopback, for TCP and UDP, until the test ends.
 func freePort(t *testing.T) int {
 	t.Helper()
-	for range 2_000 {
-		port := 20_000 + (os.Getpid()*100+int(lastPort.Add(1)))%10_000
-		addr := fmt.Sprintf("127.0.0.1:%d", port)
-		tcp, err := net.Listen("tcp", addr)
-		if err != nil {
-			continue
-		}
-		udp, err := net.ListenPacket("udp", addr)
-		tcp.Close()
-		if err != nil {
-			continue
-		}
-		udp.Close()
-		return port
+	ports := new(localcluster.Ports)
+	t.Cleanup(ports.Release)
+	port, err := ports.Reserve()
+	if err != nil {
+		t.Fatal(err)
 	}
-	t.Fatal("no free port")
-	return 0
+	return port
 }
 
 // process is one node. Its data and addresses outlive the process.
@@ -50,24 +35,25 @@ type process struct {
 	t                *testing.T
 	id               string
 	dir              string // of its data
-	logFile          string
 	http, raft, goss string // host:port
 	args             []string
 	binary           string   // rollcall unless set
 	env              []string // beside that of the test
 	token            string   // with which clients come, by https; none and http unless set
 
+	child  *localcluster.Process
 	cmd    *exec.Cmd
-	ended  chan struct{} // closed when cmd has ended
+	ended  <-chan struct{} // closed when cmd has ended
 	paused bool
 }
 
 func newProcess(t *testing.T, id string, args ...string) *process {
 	t.Helper()
 	root := t.TempDir()
-	p := &process{t: t, id: id, dir: filepath.Join(root, id), logFile: filepath.Join(root, "log"), args: args}
+	p := &process{t: t, id: id, dir: filepath.Join(root, id), args: args}
+	p.child = &localcluster.Process{Name: id, LogFile: filepath.Join(root, "log")}
 	for _, addr := range []*string{&p.http, &p.raft, &p.goss} {
-		*addr = fmt.Sprintf("127.0.0.1:%d", freePort(t))
+		*addr = localcluster.Loopback(freePort(t))
 	}
 	t.Cleanup(func() {
 		p.kill()
@@ -86,7 +72,7 @@ func (p *process) endpoint() string {
 }
 
 func (p *process) log() string {
-	text, _ := os.ReadFile(p.logFile)
+	text, _ := os.ReadFile(p.child.LogFile)
 	return string(text)
 }
 
@@ -98,55 +84,33 @@ func (p *process) showLog() {
 // start runs the node; it may be called again after its end.
 func (p *process) start() {
 	p.t.Helper()
-	log, err := os.OpenFile(p.logFile, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
+	node := localcluster.Node{
+		ID: p.id, Binary: cmp.Or(p.binary, rollcall), DataDir: p.dir, HTTP: p.http, Raft: p.raft, Gossip: p.goss, Args: p.args,
+	}
+	p.cmd = node.Command()
+	p.cmd.Env = append(p.cmd.Env, p.env...)
+	if err := p.child.Start(p.cmd); err != nil {
 		p.t.Fatal(err)
 	}
-	defer log.Close()
-	p.cmd = exec.Command(cmp.Or(p.binary, rollcall), append([]string{
-		"server", "--node-id", p.id, "--data-dir", p.dir,
-		"--http-addr", p.http, "--raft-addr", p.raft, "--gossip-addr", p.goss,
-	}, p.args...)...)
-	p.cmd.Stdout, p.cmd.Stderr = log, log
-	p.cmd.Env = append(os.Environ(), p.env...)
-	if err := p.cmd.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	p.ended = make(chan struct{})
-	go func(cmd *exec.Cmd, ended chan struct{}) {
-		_ = cmd.Wait()
-		close(ended)
-	}(p.cmd, p.ended)
+	p.ended = p.child.Done()
 }
 
 func (p *process) signal(s syscall.Signal) {
-	if p.cmd != nil {
-		_ = p.cmd.Process.Signal(s)
-	}
+	p.child.Signal(s)
 	p.paused = s == syscall.SIGSTOP || p.paused && s != syscall.SIGCONT
 }
 
 // kill ends the process at once, if it runs, and waits for its end.
 func (p *process) kill() {
-	if p.cmd == nil {
-		return
-	}
-	p.signal(syscall.SIGKILL)
-	<-p.ended
+	p.child.Kill()
 	p.cmd, p.paused = nil, false
 }
 
 // stop ends the process gracefully.
 func (p *process) stop() {
 	p.t.Helper()
-	p.signal(syscall.SIGTERM)
-	select {
-	case <-p.ended:
-	case <-time.After(20 * time.Second):
-		p.t.Fatalf("%s does not stop", p.id)
-	}
-	if code := p.cmd.ProcessState.ExitCode(); code != 0 {
-		p.t.Errorf("%s stopped with exit code %d", p.id, code)
+	if code := p.child.Stop(20 * time.Second); code != 0 {
+		p.t.Errorf("%s stopped with exit code %d (-1: it did not stop within 20 s)", p.id, code)
 	}
 	p.cmd = nil
 }

@@ -88,7 +88,7 @@ func (c *cluster) startClients(n *node) []*client {
 func (c *cluster) copySnippet(n *node, name string) (dir string) {
 	dir = c.t.TempDir()
 	original := readFile(c.t, filepath.Join("../../../deploy/integrations", name))
-	text := strings.NewReplacer("http://rollcall.example:7700", c.scheme+"://"+n.http, "rollcall.example:8500", n.consul).Replace(original)
+	text := strings.NewReplacer("http://rollcall.example:7700", c.scheme+"://"+n.HTTP, "rollcall.example:8500", n.consul).Replace(original)
 	if text == original {
 		c.t.Fatalf("%s has no address that the test can replace", name)
 	}
@@ -102,7 +102,7 @@ func (c *cluster) copySnippet(n *node, name string) (dir string) {
 
 func (c *cluster) startConsulTemplate(n *node) *client {
 	const snippet = "consul-template.hcl"
-	started := &client{name: snippet + " at " + n.id}
+	started := &client{name: snippet + " at " + n.ID}
 	dir := c.copySnippet(n, snippet)
 	startProcess(c.t, started.name, newCommand(dir, filepath.Join(programDir(c.t), "consul-template"), "-config", snippet))
 	var reader sync.WaitGroup
@@ -124,7 +124,7 @@ func (c *cluster) startConsulTemplate(n *node) *client {
 }
 
 func (c *cluster) startTraefik(n *node, snippet string) *client {
-	started := &client{name: snippet + " at " + n.id}
+	started := &client{name: snippet + " at " + n.ID}
 	cmd := newCommand(c.copySnippet(n, snippet), filepath.Join(programDir(c.t), "traefik"), snippet)
 	output, err := cmd.StdoutPipe()
 	check(c.t, err)

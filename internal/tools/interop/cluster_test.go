@@ -6,20 +6,19 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
-// node is one process of rollcall, with its addresses.
+// node is one process of rollcall.
 type node struct {
-	id                         string
-	http, raft, gossip, consul string
-	kill                       func()
+	*localcluster.Node
+	consul string // address of its Consul API
 }
 
 // cluster is three nodes on loopback.
@@ -36,15 +35,26 @@ type cluster struct {
 
 func startCluster(t *testing.T, secured bool) *cluster {
 	c := &cluster{t: t, dir: t.TempDir(), client: &http.Client{Timeout: patience}, scheme: "http", secured: secured}
+	cfg := localcluster.Config{Binary: findRollcall(t), Dir: c.dir, Size: 3, Args: []string{"--log-level", "warn"}}
 	if secured {
 		c.createSecret()
+		cfg.Args = append(cfg.Args, "--secret-file", filepath.Join(c.dir, "secret"))
 	}
-	for a := range slices.Chunk(freeAddresses(t, 12), 4) {
-		c.nodes = append(c.nodes, &node{id: fmt.Sprint("n", len(c.nodes)), http: a[0], raft: a[1], gossip: a[2], consul: a[3]})
+	local, err := localcluster.New(cfg)
+	check(t, err)
+	t.Cleanup(func() {
+		if local.Close(); t.Failed() {
+			t.Log(local.Logs())
+		}
+	})
+	for _, n := range local.Nodes {
+		port, err := local.Ports.Reserve()
+		check(t, err)
+		consul := localcluster.Loopback(port)
+		n.Args = append(n.Args, "--consul-addr", consul)
+		c.nodes = append(c.nodes, &node{n, consul})
 	}
-	for _, n := range c.nodes {
-		c.startNode(n)
-	}
+	check(t, local.Start())
 	for _, n := range c.nodes {
 		c.call(n, "GET", "/readyz", "", nil)
 	}
@@ -54,16 +64,6 @@ func startCluster(t *testing.T, secured bool) *cluster {
 		c.readerToken = created.Token
 	}
 	return c
-}
-
-func freeAddresses(t *testing.T, count int) (addresses []string) {
-	for range count {
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		check(t, err)
-		defer listener.Close() // not earlier, so that the ports differ
-		addresses = append(addresses, listener.Addr().String())
-	}
-	return addresses
 }
 
 func (c *cluster) createSecret() {
@@ -80,24 +80,12 @@ func (c *cluster) createSecret() {
 	c.scheme, c.client.Transport = "https", &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 }
 
-func (c *cluster) startNode(n *node) {
-	args := []string{
-		"server", "--node-id", n.id, "--data-dir", n.id, "--bootstrap-expect", "3", "--log-level", "warn",
-		"--http-addr", n.http, "--raft-addr", n.raft, "--gossip-addr", n.gossip, "--consul-addr", n.consul,
-		"--join", c.nodes[0].gossip + "," + c.nodes[1].gossip + "," + c.nodes[2].gossip,
-	}
-	if c.secured {
-		args = append(args, "--secret-file", "secret")
-	}
-	n.kill = startProcess(c.t, n.id, newCommand(c.dir, findRollcall(c.t), args...))
-}
-
 // call repeats a request to the HTTP API until it succeeds, and decodes the answer unless that
 // is nil.
 func (c *cluster) call(n *node, method, path, body string, answer any) {
 	c.t.Helper()
 	waitFor(c.t, func() error {
-		request, err := http.NewRequest(method, c.scheme+"://"+n.http+path, strings.NewReader(body))
+		request, err := http.NewRequest(method, c.scheme+"://"+n.HTTP+path, strings.NewReader(body))
 		check(c.t, err)
 		request.Header.Set("Content-Type", "application/json")
 		if c.secured {
@@ -110,7 +98,7 @@ func (c *cluster) call(n *node, method, path, body string, answer any) {
 		defer response.Body.Close()
 		text, err := io.ReadAll(response.Body)
 		if response.StatusCode/100 != 2 {
-			return fmt.Errorf("%s %s at %s: %s: %s", method, path, n.id, response.Status, text)
+			return fmt.Errorf("%s %s at %s: %s: %s", method, path, n.ID, response.Status, text)
 		}
 		if err != nil || answer == nil {
 			return err
@@ -123,10 +111,10 @@ func (c *cluster) call(n *node, method, path, body string, answer any) {
 func (c *cluster) makeLeader(n *node) {
 	waitFor(c.t, func() error {
 		var status struct{ Leader string }
-		if c.call(n, "GET", "/v1/cluster", "", &status); status.Leader == n.id {
+		if c.call(n, "GET", "/v1/cluster", "", &status); status.Leader == n.ID {
 			return nil
 		}
 		c.call(n, "POST", "/v1/cluster/transfer", "", nil)
-		return fmt.Errorf("%q leads instead of %s", status.Leader, n.id)
+		return fmt.Errorf("%q leads instead of %s", status.Leader, n.ID)
 	})
 }

@@ -3,6 +3,6 @@
 // interop.
 //
 // The tests build the clients into dist/interop and run them as processes, so this package
-// compiles with the standard library alone. They use bin/rollcall, or the program that
-// ROLLCALL_BIN names by its absolute path.
+// imports none of them. They use bin/rollcall, or the program that ROLLCALL_BIN names by its
+// absolute path.
 package interop

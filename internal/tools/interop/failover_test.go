@@ -30,14 +30,14 @@ func followService(t *testing.T, secured bool) {
 	web.expect("it changes its port", web.patch("b", `"port":8003`), all, 8001, 8003)
 
 	c.makeLeader(leader)
-	leader.kill()
+	leader.Kill()
 	web.expect("the leader is killed, and a third appears", web.register("c", 8004, time.Hour), atFollower, 8001, 8003, 8004)
 	web.expect("the second drains", web.patch("b", `"state":"draining"`), atFollower, 8001, 8004)
 	c.call(follower, "DELETE", fmt.Sprint("/v1/leases/b?epoch=", web.epochs["b"]), "", nil)
 	// A takeover with a short TTL is the last that the cluster hears of an instance.
 	web.expect("the third expires", web.register("c", 8004, shortTTL).Add(shortTTL), atFollower, 8001)
 
-	c.startNode(leader)
+	check(t, leader.Start())
 	web.expect("the killed node starts again", time.Now(), atLeader, 8001)
 	web.expect("the last instance drains", web.patch("a", `"state":"draining"`), all)
 	web.expect("it registers again", web.register("a", 8005, time.Hour), all, 8005)

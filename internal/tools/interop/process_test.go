@@ -1,14 +1,14 @@
 package interop
 
 import (
-	"bytes"
 	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"sync"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // patience bounds every wait. The tests report times and assert none.
@@ -76,22 +76,14 @@ func newCommand(dir, program string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// startProcess runs cmd until kill is called or the test ends. A test that fails shows the end
-// of its log.
-func startProcess(t *testing.T, name string, cmd *exec.Cmd) (kill func()) {
+// startProcess runs cmd until the test ends. A test that fails shows the end of its log.
+func startProcess(t *testing.T, name string, cmd *exec.Cmd) {
 	t.Helper()
-	var log bytes.Buffer
-	cmd.Stderr = &log
-	check(t, cmd.Start())
-	kill = sync.OnceFunc(func() {
-		cmd.Process.Kill()
-		_ = cmd.Wait() // reports the kill
-	})
+	p := &localcluster.Process{Name: name, LogFile: filepath.Join(t.TempDir(), "log")}
+	check(t, p.Start(cmd))
 	t.Cleanup(func() {
-		kill()
-		if t.Failed() {
-			t.Logf("log of %s:\n%s", name, log.Bytes()[max(0, log.Len()-1500):])
+		if p.Kill(); t.Failed() {
+			t.Logf("log of %s:\n%s", name, p.LogTail())
 		}
 	})
-	return kill
 }
