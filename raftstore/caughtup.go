@@ -89,13 +89,7 @@ func mayChangeRecords(l *raft.Log) bool {
 		return false
 	}
 	e, err := registry.DecodeEntry(l.Data) // fails for a piece of a backup
-	return err != nil || slices.ContainsFunc(e.Commands, func(c registry.Command) bool {
-		switch c.(type) {
-		case *registry.Renew, *registry.RenewNamed, *registry.Check:
-			return false
-		}
-		return true
-	})
+	return err != nil || slices.ContainsFunc(e.Commands, registry.ChangesRecords)
 }
 
 // stateIndex returns the index of the newest entry in the replica.

@@ -1,5 +1,17 @@
 package registry
 
+// Entry is the content of one Raft log entry: commands that are applied in order and
+// share one time.
+type Entry struct {
+	Wall     int64  // Unix milliseconds on the proposer's clock; for people
+	Advance  uint32 // lease-clock milliseconds since the proposer's last entry; without effect in the first of a term
+	Proposer string // node id
+	Commands []Command
+}
+
+// Position is the place of an entry in the log.
+type Position struct{ Index, Term uint64 }
+
 // advanceMax bounds what one entry may add to the cluster time, in
 // milliseconds: a leader proposes at least every 10 s, so more is a fault.
 const advanceMax = 10 * 60 * 1000
@@ -49,72 +61,8 @@ func (s *State) clockAdvance(at Position, e *Entry) uint64 {
 	return uint64(min(e.Advance, advanceMax))
 }
 
-func (s *State) applyCommand(c Command) Result {
-	switch c := c.(type) {
-	case *Renew:
-		return s.applyRenew(c)
-	case *RenewNamed:
-		return s.applyRenewNamed(c)
-	case *Grant:
-		return s.grantLease(c, true)
-	case *Patch:
-		return s.applyPatch(c)
-	case *Leave:
-		return s.applyLeave(c)
-	case *Evict:
-		return s.applyEvict(c)
-	case *Expire:
-		return s.applyExpire(c)
-	case *Serve:
-		return s.applyServe(c)
-	case *Hold:
-		return s.applyHold(c)
-	case *Release:
-		return s.applyRelease(c)
-	case *Send:
-		return s.applySend(c)
-	case *Ack:
-		return s.applyAck(c)
-	case *Nack:
-		return s.applyNack(c)
-	case *Requeue:
-		return s.applyRequeue(c)
-	case *SetRules:
-		return s.applySetRules(c)
-	case *CreateToken:
-		return s.unchangedResult(s.applyCreateToken(c))
-	case *RevokeToken:
-		return s.unchangedResult(s.applyRevokeToken(c))
-	case *SetQuotas:
-		return s.unchangedResult(s.applySetQuotas(c))
-	case *Redeliver:
-		return s.unchangedResult(s.applyRedeliver(c))
-	case *LimitNamespaces:
-		return s.unchangedResult(s.applyLimitNamespaces(c))
-	case *Txn:
-		return s.unchangedResult(s.applyTxn(c))
-	case *Check:
-		s.check = checkpoint{s.index, s.Digest()}
-	}
-	return s.unchangedResult(OK)
-}
-
 // unchangedResult returns the result of a command that changed nothing.
 func (s *State) unchangedResult(code Code) Result { return Result{Code: code, Revision: s.revision} }
-
-// applyServe begins the service of a leader, founds the cluster and sets the limits of
-// what is kept.
-func (s *State) applyServe(c *Serve) Result {
-	switch {
-	case c.Term != s.term:
-		return s.unchangedResult(WrongTerm)
-	case s.clusterID != "" && c.ClusterID != s.clusterID:
-		return s.unchangedResult(ForeignCluster)
-	}
-	s.clusterID, s.unserved = c.ClusterID, false
-	s.setRetention(c.Retention)
-	return s.unchangedResult(OK)
-}
 
 // nextRevision counts one change and returns its revision.
 func (s *State) nextRevision() uint64 {

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 )
 
 // Versions of the encodings that are logged or sent to other nodes. A decoder refuses
@@ -64,32 +65,6 @@ func DecodeCommands(data []byte) ([]Command, error) {
 		return nil, fmt.Errorf("decode commands: %w", err)
 	}
 	return commands, nil
-}
-
-// AppendResults appends results, for the forwarding stream.
-func AppendResults(dst []byte, results []Result) []byte {
-	dst = append(dst, resultsVersion)
-	dst = binary.AppendUvarint(dst, uint64(len(results)))
-	for i := range results {
-		dst = appendResult(dst, &results[i])
-	}
-	return dst
-}
-
-// DecodeResults decodes what AppendResults made. The error is [ErrMalformed].
-func DecodeResults(data []byte) ([]Result, error) {
-	r := reader{data: data}
-	if r.byte() != resultsVersion {
-		return nil, fmt.Errorf("decode results: version: %w", ErrMalformed)
-	}
-	var results []Result
-	for n := r.count(resultSizeMin); n > 0 && !r.bad; n-- {
-		results = append(results, r.result())
-	}
-	if err := r.err(); err != nil {
-		return nil, fmt.Errorf("decode results: %w", err)
-	}
-	return results, nil
 }
 
 // ErrMalformed is returned when bytes are not an encoding of this package, or
@@ -257,30 +232,6 @@ func appendPairs(dst []byte, list []Pair) []byte {
 	return dst
 }
 
-// Bits that say which fields a Patch changes.
-const (
-	patchState = 1 << iota
-	patchAddress
-	patchPort
-	patchTags
-	patchMeta
-	patchAll = 1<<iota - 1
-)
-
-func (c *Grant) append(dst []byte) []byte {
-	dst = appendString(appendString(dst, c.NS), c.ID)
-	dst = appendSpec(dst, &c.Spec)
-	dst = binary.AppendUvarint(dst, uint64(c.TTL))
-	return appendString(append(dst, boolBit(c.IfAbsent, 1)), c.Key)
-}
-
-func (r *reader) grant() *Grant {
-	c := &Grant{NS: r.string(), ID: r.string(), Spec: r.spec(), TTL: r.uvarint32()}
-	c.IfAbsent = r.flags(1) != 0
-	c.Key = r.string()
-	return c
-}
-
 func appendSpec(dst []byte, s *Spec) []byte {
 	dst = appendString(appendString(dst, s.Service), s.Address)
 	dst = binary.AppendUvarint(dst, uint64(s.Port))
@@ -289,50 +240,6 @@ func appendSpec(dst []byte, s *Spec) []byte {
 
 func (r *reader) spec() Spec {
 	return Spec{Service: r.string(), Address: r.string(), Port: r.uvarint16(), Tags: r.strings(), Meta: r.pairs()}
-}
-
-func (c *Patch) append(dst []byte) []byte {
-	dst = appendString(appendString(dst, c.NS), c.ID)
-	dst = binary.AppendUvarint(dst, c.Epoch)
-	dst = append(dst, boolBit(c.State != nil, patchState)|boolBit(c.Address != nil, patchAddress)|
-		boolBit(c.Port != nil, patchPort)|boolBit(c.Tags != nil, patchTags)|boolBit(c.Meta != nil, patchMeta))
-	if c.State != nil {
-		dst = append(dst, byte(*c.State))
-	}
-	if c.Address != nil {
-		dst = appendString(dst, *c.Address)
-	}
-	if c.Port != nil {
-		dst = binary.AppendUvarint(dst, uint64(*c.Port))
-	}
-	if c.Tags != nil {
-		dst = appendStrings(dst, *c.Tags)
-	}
-	if c.Meta != nil {
-		dst = appendPairs(dst, *c.Meta)
-	}
-	return dst
-}
-
-func (r *reader) patch() Command {
-	c := &Patch{NS: r.string(), ID: r.string(), Epoch: r.uvarint()}
-	named := r.flags(patchAll)
-	if named&patchState != 0 {
-		c.State = new(LeaseState(r.byte()))
-	}
-	if named&patchAddress != 0 {
-		c.Address = new(r.string())
-	}
-	if named&patchPort != 0 {
-		c.Port = new(r.uvarint16())
-	}
-	if named&patchTags != 0 {
-		c.Tags = new(r.strings())
-	}
-	if named&patchMeta != 0 {
-		c.Meta = new(r.pairs())
-	}
-	return c
 }
 
 // flags reads a byte in which only the bits of known may be set.
@@ -349,59 +256,6 @@ func boolBit(set bool, bit byte) byte {
 		return bit
 	}
 	return 0
-}
-
-// Bits that say which optional parts a Result has.
-const (
-	resultLease = 1 << iota
-	resultCreated
-	resultCertificate
-	resultMail
-	resultAll = 1<<iota - 1
-)
-
-// resultSizeMin is the smallest size of an encoded Result; see reader.count.
-const resultSizeMin = 10
-
-func appendResult(dst []byte, t *Result) []byte {
-	dst = append(dst, byte(t.Code), boolBit(t.Lease != nil, resultLease)|
-		boolBit(t.Created, resultCreated)|boolBit(t.Certificate != nil, resultCertificate)|
-		boolBit(t.Mail != nil, resultMail))
-	for _, v := range [...]uint64{t.Revision, t.ReplacedEpoch, t.CurrentEpoch, t.CurrentSeq, uint64(t.Buried), uint64(t.Pending)} {
-		dst = binary.AppendUvarint(dst, v)
-	}
-	dst = binary.AppendVarint(dst, t.RemainingMS)
-	if t.Lease != nil {
-		dst = appendLease(dst, t.Lease)
-	}
-	if t.Certificate != nil {
-		dst = appendCertificate(dst, t.Certificate)
-	}
-	if t.Mail != nil {
-		dst = appendMailResult(dst, t.Mail)
-	}
-	return appendBeatResults(dst, t.Beats)
-}
-
-func (r *reader) result() Result {
-	t := Result{Code: Code(r.byte())}
-	carried := r.flags(resultAll)
-	t.Created = carried&resultCreated != 0
-	t.Revision, t.ReplacedEpoch = r.uvarint(), r.uvarint()
-	t.CurrentEpoch, t.CurrentSeq = r.uvarint(), r.uvarint()
-	t.Buried, t.Pending = int(r.uvarint32()), int(r.uvarint32())
-	t.RemainingMS = r.varint()
-	if carried&resultLease != 0 {
-		t.Lease = new(r.lease())
-	}
-	if carried&resultCertificate != 0 {
-		t.Certificate = new(r.certificate())
-	}
-	if carried&resultMail != 0 {
-		t.Mail = r.mailResult()
-	}
-	t.Beats = r.beatResults()
-	return t
 }
 
 // appendLease appends a lease without its slot, which means nothing on another node.
@@ -465,4 +319,108 @@ func (r *reader) certificate() Certificate {
 		c.EvictedBy = r.string()
 	}
 	return c
+}
+
+func (r *reader) messageID() (id MessageID) {
+	if len(r.data) < len(id) {
+		r.fail()
+		return id
+	}
+	copy(id[:], r.data)
+	r.data = r.data[len(id):]
+	return id
+}
+
+func appendMessageIDs(dst []byte, ids []MessageID) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(ids)))
+	for i := range ids {
+		dst = append(dst, ids[i][:]...)
+	}
+	return dst
+}
+
+func (r *reader) messageIDs() []MessageID {
+	n := r.count(len(MessageID{}))
+	if n == 0 {
+		return nil
+	}
+	ids := make([]MessageID, n)
+	for i := range ids {
+		ids[i] = r.messageID()
+	}
+	return ids
+}
+
+// commandHead is the length of a command's length and kind.
+const commandHead = 5
+
+func appendCommands(dst []byte, commands []Command) []byte {
+	dst = slices.Grow(dst, beatBytes(commands))
+	dst = binary.AppendUvarint(dst, uint64(len(commands)))
+	for _, c := range commands {
+		start := len(dst)
+		dst = appendCommand(append(dst, 0, 0, 0, 0), c)
+		binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-4))
+	}
+	return dst
+}
+
+// beatBytes returns about how many bytes the beats among the commands take. The room is
+// reserved at once, so that a batch of thousands is not copied while it grows.
+func beatBytes(commands []Command) (n int) {
+	for _, c := range commands {
+		if r, ok := c.(*Renew); ok {
+			n += len(r.Beats) + len(r.NS) + 2*commandHead
+		}
+	}
+	if n > 0 {
+		n += 64 // for the other fields of the entry
+	}
+	return n
+}
+
+func (r *reader) commands() []Command {
+	n := r.count(commandHead)
+	if n == 0 {
+		return nil
+	}
+	commands := make([]Command, 0, n)
+	for ; n > 0 && !r.bad; n-- {
+		commands = append(commands, r.framedCommand())
+	}
+	return commands
+}
+
+// framedCommand reads the length of a command and the command.
+func (r *reader) framedCommand() Command {
+	if len(r.data) < commandHead {
+		r.fail()
+		return nil
+	}
+	size := uint64(binary.BigEndian.Uint32(r.data))
+	if size > uint64(len(r.data)-4) {
+		r.fail()
+		return nil
+	}
+	body := reader{data: r.data[4 : 4+size : 4+size]}
+	r.data = r.data[4+size:]
+	if r.replayed && !body.isReplayed() {
+		return nil
+	}
+	c := body.command()
+	r.newer = max(r.newer, body.newer)
+	if c == nil || body.err() != nil {
+		r.fail()
+	}
+	return c
+}
+
+// isReplayed says whether a command has an effect in a replay: it renews leases, or
+// changes how renewals are applied.
+func (r *reader) isReplayed() bool {
+	if len(r.data) == 0 {
+		return true // the caller decodes it, which fails
+	}
+	kind := commandKind(r.data[0])
+	return kind == kindRenew || kind == kindRenewNamed || kind == kindSetRules
 }

@@ -50,6 +50,18 @@ func ParseLeaseState(name string) (LeaseState, bool) {
 	return 0, false
 }
 
+// Spec is what a holder registers about itself.
+type Spec struct {
+	Service string // "" or [A-Za-z0-9._-]{1,64}
+	Address string
+	Port    uint16
+	Tags    []string // in the order given, without repetition
+	Meta    []Pair   // sorted by Key, without repetition
+}
+
+// Pair is one entry of a lease's meta.
+type Pair struct{ Key, Value string }
+
 // Lease is a copy of one live lease, for readers.
 type Lease struct {
 	NS, ID     string

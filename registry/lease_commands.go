@@ -1,9 +1,46 @@
 package registry
 
 import (
-	"math"
+	"encoding/binary"
 	"slices"
 )
+
+// Grant creates a lease for an id, or takes over the live lease that the id has.
+type Grant struct {
+	NS, ID string
+	Spec   Spec
+	TTL    uint32 // milliseconds
+	// IfAbsent refuses to take over a live id (If-None-Match: *).
+	IfAbsent bool
+	// Draining makes the lease begin in that state. It must be false below TxnRules.
+	Draining bool
+	// Key is the Idempotency-Key, "" for none. It is checked before anything else.
+	Key string
+}
+
+func (*Grant) rules() uint32  { return 0 }
+func (*Grant) effect() effect { return growsState }
+func (c *Grant) size() int    { return namedSize(c.NS, c.ID) + len(c.Key) + specSize(&c.Spec) }
+
+func (c *Grant) encode(dst []byte) []byte {
+	kind := kindGrant
+	if c.Draining {
+		kind = kindGrantDraining
+	}
+	dst = appendString(appendString(kind.append(dst), c.NS), c.ID)
+	dst = appendSpec(dst, &c.Spec)
+	dst = binary.AppendUvarint(dst, uint64(c.TTL))
+	return appendString(append(dst, boolBit(c.IfAbsent, 1)), c.Key)
+}
+
+func (*Grant) decode(r *reader, kind commandKind) Command {
+	return &Grant{
+		NS: r.string(), ID: r.string(), Spec: r.spec(), TTL: r.uvarint32(),
+		IfAbsent: r.flags(1) != 0, Key: r.string(), Draining: kind == kindGrantDraining,
+	}
+}
+
+func (c *Grant) apply(s *State) Result { return s.grantLease(c, true) }
 
 // grantLease creates a lease, or takes over the live lease of the id.
 func (s *State) grantLease(c *Grant, checkQuota bool) Result {
@@ -117,169 +154,91 @@ func (s *State) markGroupChanged(number uint32) {
 	s.image.groupChanged(g)
 }
 
-// applyRenew renews many leases at once.
-func (s *State) applyRenew(c *Renew) Result {
-	r := s.unchangedResult(OK)
-	if !s.entry.unheard {
-		r.Beats = s.entry.makeBeatResults(c.Beats.Len())
-	}
-	in := s.onlyNamespace(c.NS)
-	for i := range c.Beats.Len() {
-		if i%fetchAhead == 0 {
-			s.prefetchBeats(c.Beats[i*BeatSize:])
-		}
-		if b := s.renewBeat(c, i, &in); r.Beats != nil {
-			r.Beats[i] = b
-		}
-	}
-	r.Revision = s.revision // beats may have released leases
-	return r
+// Patch changes those fields of a live lease that are not nil.
+type Patch struct {
+	NS, ID  string
+	Epoch   uint64
+	State   *LeaseState // Alive or Draining
+	Address *string
+	Port    *uint16
+	Tags    *[]string
+	Meta    *[]Pair
 }
 
-// renewBeat applies beat i of a batch.
-func (s *State) renewBeat(c *Renew, i int, in *namespaceFilter) BeatResult {
-	epoch, seq := c.Beats.At(i)
-	slot, alive := s.findEpoch(epoch)
-	switch {
-	case !alive:
-		return s.deadEpochBeat(c.NS, epoch)
-	case !in.includes(s.leases.at(slot).group):
-		return BeatResult{Code: NotFound}
+// Bits that say which fields a Patch changes.
+const (
+	patchState = 1 << iota
+	patchAddress
+	patchPort
+	patchTags
+	patchMeta
+	patchAll = 1<<iota - 1
+)
+
+func (*Patch) rules() uint32  { return 0 }
+func (*Patch) effect() effect { return changesRecords }
+
+func (c *Patch) size() int {
+	n := namedSize(c.NS, c.ID)
+	if c.Address != nil {
+		n += len(*c.Address)
 	}
-	return s.applyBeat(slot, seq)
-}
-
-// fetchAhead is how many beats are prefetched at once.
-const fetchAhead = 32
-
-// prefetchBeats reads the memory that is needed to find and renew the leases of the next
-// beats. These reads do not depend on each other, so the processor waits for many of them
-// at once. Without them it would wait three times for each lease.
-//
-//go:noinline
-func (s *State) prefetchBeats(next Beats) (read uint64) {
-	var cells [fetchAhead]uint32
-	for i := range min(fetchAhead, next.Len()) {
-		epoch, _ := next.At(i)
-		hash := hashEpoch(epoch)
-		if g := s.epochs.segment(hash); g.used > 0 {
-			cells[i] = g.cells[g.home(hash)]
-		}
+	if c.Tags != nil {
+		n += stringsSize(*c.Tags)
 	}
-	for _, c := range cells {
-		if c != 0 {
-			l := s.leases.at(c - 1)
-			read ^= l.epoch ^ uint64(l.state) // these are usually on two cache lines
-		}
+	if c.Meta != nil {
+		n += pairsSize(*c.Meta)
 	}
-	return read
+	return n
 }
 
-// namespaceFilter tells which groups belong to a namespace. It remembers its last answer,
-// since most beats of a batch are of the same group as the beat before.
-type namespaceFilter struct {
-	groups *groups
-	ns     string
-	last   uint32 // the group of the last question + 1, 0 for none
-	inside bool   // the last answer
-}
-
-func (s *State) onlyNamespace(ns string) namespaceFilter {
-	return namespaceFilter{groups: s.groups, ns: ns}
-}
-
-// includes tells whether a group belongs to the namespace; "" includes all.
-func (r *namespaceFilter) includes(group uint32) bool {
-	if r.ns == "" {
-		return true
+func (c *Patch) encode(dst []byte) []byte {
+	dst = appendString(appendString(kindPatch.append(dst), c.NS), c.ID)
+	dst = binary.AppendUvarint(dst, c.Epoch)
+	dst = append(dst, boolBit(c.State != nil, patchState)|boolBit(c.Address != nil, patchAddress)|
+		boolBit(c.Port != nil, patchPort)|boolBit(c.Tags != nil, patchTags)|boolBit(c.Meta != nil, patchMeta))
+	if c.State != nil {
+		dst = append(dst, byte(*c.State))
 	}
-	if r.last != group+1 {
-		r.last, r.inside = group+1, r.groups.at(group).ns.name == r.ns
+	if c.Address != nil {
+		dst = appendString(dst, *c.Address)
 	}
-	return r.inside
-}
-
-// applyBeat applies one heartbeat to a live lease.
-func (s *State) applyBeat(slot uint32, seq uint64) BeatResult {
-	l := s.leases.at(slot)
-	switch {
-	case l.born > s.entry.moment: // only in a replay
-		return BeatResult{Code: NotFound}
-	case seq > l.seq && seq-l.seq <= MaxJump:
-		s.recordRenewal(l, seq)
-		s.timer.renewLease(slot, l.ttl)
-		if l.state == Held && !s.entry.again {
-			s.releaseLease(slot)
-		}
-		return BeatResult{TTL: l.ttl, RemainingMS: l.ttl, Pending: s.pendingCount(l)}
-	case seq > l.seq:
-		return s.beatWithoutEffect(Jump, slot, l.seq)
-	case seq == l.seq && seq > 0:
-		if planted && s.faults.DuplicateExtends {
-			s.timer.renewLease(slot, l.ttl)
-		}
-		return s.beatWithoutEffect(Duplicate, slot, 0)
-	case planted && s.faults.StaleSeqAccepted && seq > 0:
-		s.timer.renewLease(slot, l.ttl)
-		return BeatResult{TTL: l.ttl, RemainingMS: l.ttl}
+	if c.Port != nil {
+		dst = binary.AppendUvarint(dst, uint64(*c.Port))
 	}
-	return s.beatWithoutEffect(StaleSequence, slot, l.seq)
-}
-
-// beatWithoutEffect returns the result of a beat that did not renew its live lease.
-func (s *State) beatWithoutEffect(code Code, slot uint32, current uint64) BeatResult {
-	l := s.leases.at(slot)
-	return BeatResult{Code: code, TTL: l.ttl, RemainingMS: s.remainingMS(slot), Pending: s.pendingCount(l), Current: current}
-}
-
-// recordRenewal updates a lease that is renewed. That makes no event and no revision.
-func (s *State) recordRenewal(l *lease, seq uint64) {
-	s.sum -= l.digestBeats()
-	l.seq = seq
-	l.renewals++
-	l.renewed = s.entry.wall
-	s.sum += l.digestBeats()
-}
-
-// remainingMS returns the remaining time of a lease for a BeatResult.
-func (s *State) remainingMS(slot uint32) uint32 {
-	return uint32(min(max(0, s.timer.remaining(slot)), math.MaxUint32))
-}
-
-// deadEpochBeat returns the result of a beat of an epoch that is not live. Only the epoch's
-// certificate knows its id.
-func (s *State) deadEpochBeat(ns string, epoch uint64) BeatResult {
-	c := s.certificates.byEpoch[epoch]
-	if c == nil || ns != "" && c.NS != ns {
-		return BeatResult{Code: NotFound}
+	if c.Tags != nil {
+		dst = appendStrings(dst, *c.Tags)
 	}
-	if slot, ok := s.findID(c.NS, c.ID); ok {
-		return BeatResult{Code: Superseded, Current: s.leases.at(slot).epoch}
+	if c.Meta != nil {
+		dst = appendPairs(dst, *c.Meta)
 	}
-	return BeatResult{Code: Ended}
+	return dst
 }
 
-// applyRenewNamed renews the lease of one id, if the epoch is that of the lease.
-func (s *State) applyRenewNamed(c *RenewNamed) Result {
-	slot, alive := s.findID(c.NS, c.ID)
-	if !alive || s.leases.at(slot).epoch != c.Epoch {
-		r := s.deadEpochResult(c.NS, c.ID, c.Epoch)
-		r.Beats = []BeatResult{{Code: r.Code, Current: r.CurrentEpoch}}
-		return r
+func (*Patch) decode(r *reader, _ commandKind) Command {
+	c := &Patch{NS: r.string(), ID: r.string(), Epoch: r.uvarint()}
+	named := r.flags(patchAll)
+	if named&patchState != 0 {
+		c.State = new(LeaseState(r.byte()))
 	}
-	b := s.applyBeat(slot, c.Seq)
-	r := s.unchangedResult(b.Code)
-	if b.Code == StaleSequence || b.Code == Jump {
-		r.CurrentSeq = b.Current
+	if named&patchAddress != 0 {
+		c.Address = new(r.string())
 	}
-	r.RemainingMS = int64(b.RemainingMS)
-	r.Beats = []BeatResult{b}
-	return r
+	if named&patchPort != 0 {
+		c.Port = new(r.uvarint16())
+	}
+	if named&patchTags != 0 {
+		c.Tags = new(r.strings())
+	}
+	if named&patchMeta != 0 {
+		c.Meta = new(r.pairs())
+	}
+	return c
 }
 
-// applyPatch changes some fields of a live lease. That is one event, or none if nothing
+// apply changes some fields of a live lease. That is one event, or none if nothing
 // changes.
-func (s *State) applyPatch(c *Patch) Result {
+func (c *Patch) apply(s *State) Result {
 	slot, alive := s.findID(c.NS, c.ID)
 	if !alive || s.leases.at(slot).epoch != c.Epoch {
 		return s.deadEpochResult(c.NS, c.ID, c.Epoch)

@@ -1,5 +1,7 @@
 package registry
 
+import "encoding/binary"
+
 // ending says how a lease ends. If the judge has not measured the age of the last renewal,
 // the certificate computes it from wall times.
 type ending struct {
@@ -65,8 +67,26 @@ func (s *State) newCertificate(slot uint32, how ending) *certificate {
 	}
 }
 
-// applyLeave ends a lease for its holder. A repeated Leave gets the same certificate.
-func (s *State) applyLeave(c *Leave) Result {
+// Leave ends a lease because its holder asked for it.
+type Leave struct {
+	NS, ID string
+	Epoch  uint64
+}
+
+func (*Leave) rules() uint32  { return 0 }
+func (*Leave) effect() effect { return changesRecords }
+func (c *Leave) size() int    { return namedSize(c.NS, c.ID) }
+
+func (c *Leave) encode(dst []byte) []byte {
+	return binary.AppendUvarint(appendString(appendString(kindLeave.append(dst), c.NS), c.ID), c.Epoch)
+}
+
+func (*Leave) decode(r *reader, _ commandKind) Command {
+	return &Leave{NS: r.string(), ID: r.string(), Epoch: r.uvarint()}
+}
+
+// apply ends a lease for its holder. A repeated Leave gets the same certificate.
+func (c *Leave) apply(s *State) Result {
 	slot, alive := s.findID(c.NS, c.ID)
 	if alive && (s.leases.at(slot).epoch == c.Epoch || planted && s.faults.OldEpochLeaves) {
 		return s.endByCommand(slot, ending{cause: CauseLeft}, EventLeft)
@@ -77,8 +97,33 @@ func (s *State) applyLeave(c *Leave) Result {
 	return s.deadEpochResult(c.NS, c.ID, c.Epoch)
 }
 
-// applyEvict ends the live lease of an id. A repeated Evict gets the same certificate.
-func (s *State) applyEvict(c *Evict) Result {
+// Evict ends the lease of an id because an operator asked for it, whatever its epoch.
+type Evict struct {
+	NS, ID string
+	By     string // id of the operator's token, or ""; it must be "" below TokenRules
+}
+
+func (*Evict) rules() uint32  { return 0 }
+func (*Evict) effect() effect { return changesRecords }
+func (c *Evict) size() int    { return namedSize(c.NS, c.ID) + len(c.By) }
+
+func (c *Evict) encode(dst []byte) []byte {
+	if c.By == "" {
+		return appendString(appendString(kindEvict.append(dst), c.NS), c.ID)
+	}
+	return appendString(appendString(appendString(kindEvictBy.append(dst), c.NS), c.ID), c.By)
+}
+
+func (*Evict) decode(r *reader, kind commandKind) Command {
+	c := &Evict{NS: r.string(), ID: r.string()}
+	if kind == kindEvictBy {
+		c.By = r.string()
+	}
+	return c
+}
+
+// apply ends the live lease of an id. A repeated Evict gets the same certificate.
+func (c *Evict) apply(s *State) Result {
 	if slot, alive := s.findID(c.NS, c.ID); alive {
 		how := ending{cause: CauseEvicted}
 		if s.rules >= TokenRules {
@@ -105,9 +150,65 @@ func (s *State) endByCommand(slot uint32, how ending, kind EventType) Result {
 	return Result{Revision: s.revision, Certificate: c}
 }
 
-// applyExpire buries the leases that were not renewed since the judge decided. It does
+// Burial is one lease of an Expire or a Hold, with the times that the judge measured on
+// its own lease clock.
+type Burial struct {
+	Epoch, Seq uint64
+	AgeMS      uint32 // since the last acknowledged grant or renewal
+	OverdueMS  uint32 // AgeMS beyond the TTL
+}
+
+// burialSize is the largest size of an encoded Burial, in bytes.
+const burialSize = 40
+
+func appendBurials(dst []byte, burials []Burial) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(burials)))
+	for _, b := range burials {
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, b.Epoch), b.Seq)
+		dst = binary.AppendUvarint(dst, uint64(b.AgeMS))
+		dst = binary.AppendUvarint(dst, uint64(b.OverdueMS))
+	}
+	return dst
+}
+
+func (r *reader) burials() []Burial {
+	n := r.count(4)
+	if n == 0 {
+		return nil
+	}
+	burials := make([]Burial, n)
+	for i := range burials {
+		burials[i] = Burial{r.uvarint(), r.uvarint(), r.uvarint32(), r.uvarint32()}
+	}
+	return burials
+}
+
+// Expire buries leases, that is, ends those that fell silent. It has no effect on a
+// lease that was renewed since the judge decided (its seq has changed), and none at all
+// if the entry's own Raft term is not Term.
+type Expire struct {
+	Term    uint64 // of the judge's Serve
+	StallMS uint32 // how long the judge stalled since the last renewal of a lease, the longest of all
+	Burials []Burial
+}
+
+func (*Expire) rules() uint32  { return 0 }
+func (*Expire) effect() effect { return changesRecords }
+func (c *Expire) size() int    { return commandOverhead + burialSize*len(c.Burials) }
+
+func (c *Expire) encode(dst []byte) []byte {
+	dst = binary.AppendUvarint(kindExpire.append(dst), c.Term)
+	dst = binary.AppendUvarint(dst, uint64(c.StallMS))
+	return appendBurials(dst, c.Burials)
+}
+
+func (*Expire) decode(r *reader, _ commandKind) Command {
+	return &Expire{Term: r.uvarint(), StallMS: r.uvarint32(), Burials: r.burials()}
+}
+
+// apply buries the leases that were not renewed since the judge decided. It does
 // nothing if the judge's term has passed.
-func (s *State) applyExpire(c *Expire) Result {
+func (c *Expire) apply(s *State) Result {
 	if (c.Term != s.term || s.unserved) && !(planted && s.faults.BurialWithoutTerm) {
 		return s.unchangedResult(WrongTerm)
 	}

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 )
 
@@ -138,9 +139,44 @@ func (s *State) dropHold(h *hold) {
 	s.image.holdChanged(h)
 }
 
-// applyHold holds the overdue leases that were not renewed since the judge decided. It does
+// Hold keeps overdue leases from being buried, because too many leases of their scope
+// fell silent at once (see Protection). Like Expire it has no effect on a lease that was
+// renewed since, or in another term. It has none either while the scope rests.
+type Hold struct {
+	Term    uint64
+	NS      string // of the scope
+	Service string // "" for all of the namespace
+	// Reason, MaxMS and RestMS are used by the first Hold of a scope, which begins the
+	// hold. Reason tells people what the judge saw. MaxMS is how long the hold lasts at
+	// most, and RestMS how long after that, or after a Release, no lease of the scope is
+	// held again, both in milliseconds of cluster time.
+	Reason        string
+	MaxMS, RestMS uint64
+	Burials       []Burial
+}
+
+func (*Hold) rules() uint32  { return 0 }
+func (*Hold) effect() effect { return changesRecords }
+func (c *Hold) size() int {
+	return namedSize(c.NS, c.Service) + len(c.Reason) + burialSize*len(c.Burials)
+}
+
+func (c *Hold) encode(dst []byte) []byte {
+	dst = appendString(appendString(binary.AppendUvarint(kindHold.append(dst), c.Term), c.NS), c.Service)
+	dst = binary.AppendUvarint(appendString(dst, c.Reason), c.MaxMS)
+	return appendBurials(binary.AppendUvarint(dst, c.RestMS), c.Burials)
+}
+
+func (*Hold) decode(r *reader, _ commandKind) Command {
+	return &Hold{
+		Term: r.uvarint(), NS: r.string(), Service: r.string(), Reason: r.string(),
+		MaxMS: r.uvarint(), RestMS: r.uvarint(), Burials: r.burials(),
+	}
+}
+
+// apply holds the overdue leases that were not renewed since the judge decided. It does
 // nothing if the judge's term has passed.
-func (s *State) applyHold(c *Hold) Result {
+func (c *Hold) apply(s *State) Result {
 	if c.Term != s.term || s.unserved {
 		return s.unchangedResult(WrongTerm)
 	}
@@ -205,8 +241,28 @@ func (s *State) setLeaseState(slot uint32, to, resumes LeaseState, kind EventTyp
 	s.emitEvent(kind, before, new(s.leaseCopy(slot)), nil)
 }
 
-// applyRelease ends the holds of a namespace or of one service. Their rest begins.
-func (s *State) applyRelease(c *Release) Result {
+// Release ends the holds of a namespace and of its services, or of one service alone.
+// A held lease stays held until it is renewed, or until the judge buries it like any
+// other silent lease.
+type Release struct {
+	NS      string
+	Service string // "" for all of the namespace
+}
+
+func (*Release) rules() uint32  { return 0 }
+func (*Release) effect() effect { return changesRecords }
+func (c *Release) size() int    { return namedSize(c.NS, c.Service) }
+
+func (c *Release) encode(dst []byte) []byte {
+	return appendString(appendString(kindRelease.append(dst), c.NS), c.Service)
+}
+
+func (*Release) decode(r *reader, _ commandKind) Command {
+	return &Release{NS: r.string(), Service: r.string()}
+}
+
+// apply ends the holds of a namespace or of one service. Their rest begins.
+func (c *Release) apply(s *State) Result {
 	scope := serviceName{c.NS, c.Service}
 	_, held := s.groups.countOf(scope)
 	if held > 0 && s.holds[scope] == nil {

@@ -334,10 +334,8 @@ func (s *State) replayEntry(at Position, e *Entry) Outcome {
 	for i, c := range e.Commands {
 		s.entry.moment = newMoment(at.Index, i)
 		switch c := c.(type) {
-		case *Renew:
-			out.Results[i] = s.applyRenew(c)
-		case *RenewNamed:
-			out.Results[i] = s.applyRenewNamed(c)
+		case *Renew, *RenewNamed:
+			out.Results[i] = c.apply(s)
 		case *SetRules:
 			s.replay.rules = max(s.replay.rules, c.Level)
 		default:

@@ -2,13 +2,42 @@ package registry
 
 import (
 	"cmp"
+	"encoding/binary"
 	"math"
 	"slices"
 )
 
-// applySend puts a message at the end of a mailbox. A repeated Send changes nothing and gets
+// Send puts a message at the end of an id's mailbox. The same id again, for as
+// long as the message or its tombstone is kept, has no effect.
+type Send struct {
+	NS, ID  string // of the mailbox
+	Message MessageID
+	TTL     uint64 // milliseconds of cluster time
+	Body    Body
+}
+
+func (*Send) rules() uint32  { return 0 }
+func (*Send) effect() effect { return growsState }
+func (c *Send) size() int    { return namedSize(c.NS, c.ID) + len(c.Body.From) + len(c.Body.Data) }
+
+func (c *Send) encode(dst []byte) []byte {
+	dst = append(appendString(appendString(kindSend.append(dst), c.NS), c.ID), c.Message[:]...)
+	dst = appendString(binary.AppendUvarint(dst, c.TTL), c.Body.From)
+	dst = append(dst, boolBit(c.Body.Binary, 1))
+	return append(binary.AppendUvarint(dst, uint64(len(c.Body.Data))), c.Body.Data...)
+}
+
+func (*Send) decode(r *reader, _ commandKind) Command {
+	c := &Send{NS: r.string(), ID: r.string(), Message: r.messageID(), TTL: r.uvarint()}
+	c.Body.From = r.string()
+	c.Body.Binary = r.flags(1) != 0
+	c.Body.Data = r.bytes() // aliases the data
+	return c
+}
+
+// apply puts a message at the end of a mailbox. A repeated Send changes nothing and gets
 // the current state of the message.
-func (s *State) applySend(c *Send) Result {
+func (c *Send) apply(s *State) Result {
 	b := s.mail.mailbox(c.NS, c.ID)
 	if b != nil {
 		if slot, known := s.mail.find(b, c.Message); known && !(planted && s.faults.DuplicateSendAgain) {
@@ -83,8 +112,26 @@ func (s *State) notifyReaders(b *mailbox) {
 	}
 }
 
-// applyRequeue puts a dead letter at the end of its mailbox.
-func (s *State) applyRequeue(c *Requeue) Result {
+// Requeue moves a dead letter to the end of its mailbox, and counts its nacks from 0.
+type Requeue struct {
+	NS, ID  string
+	Message MessageID
+}
+
+func (*Requeue) rules() uint32  { return 0 }
+func (*Requeue) effect() effect { return growsState }
+func (c *Requeue) size() int    { return namedSize(c.NS, c.ID) }
+
+func (c *Requeue) encode(dst []byte) []byte {
+	return append(appendString(appendString(kindRequeue.append(dst), c.NS), c.ID), c.Message[:]...)
+}
+
+func (*Requeue) decode(r *reader, _ commandKind) Command {
+	return &Requeue{NS: r.string(), ID: r.string(), Message: r.messageID()}
+}
+
+// apply puts a dead letter at the end of its mailbox.
+func (c *Requeue) apply(s *State) Result {
 	b := s.mail.mailbox(c.NS, c.ID)
 	if b == nil {
 		return s.unchangedResult(NoMessage)
@@ -125,8 +172,30 @@ func (s *State) changeMessage(slot uint32, f func(*message)) {
 	s.image.mail.messageChanged(slot, m)
 }
 
-// applyAck ends messages that were read.
-func (s *State) applyAck(c *Ack) Result {
+// Ack ends messages: all up to an offset, or those in Messages. With an epoch it has an
+// effect only while that epoch holds the id.
+type Ack struct {
+	NS, ID   string
+	Epoch    uint64 // 0: do not check who holds the id
+	UpTo     uint64
+	Messages []MessageID
+}
+
+func (*Ack) rules() uint32  { return 0 }
+func (*Ack) effect() effect { return changesRecords }
+func (c *Ack) size() int    { return namedSize(c.NS, c.ID) + len(MessageID{})*len(c.Messages) }
+
+func (c *Ack) encode(dst []byte) []byte {
+	dst = binary.AppendUvarint(appendString(appendString(kindAck.append(dst), c.NS), c.ID), c.Epoch)
+	return appendMessageIDs(binary.AppendUvarint(dst, c.UpTo), c.Messages)
+}
+
+func (*Ack) decode(r *reader, _ commandKind) Command {
+	return &Ack{NS: r.string(), ID: r.string(), Epoch: r.uvarint(), UpTo: r.uvarint(), Messages: r.messageIDs()}
+}
+
+// apply ends messages that were read.
+func (c *Ack) apply(s *State) Result {
 	if r, refused := s.checkEpoch(c.NS, c.ID, c.Epoch); refused {
 		return r
 	}
@@ -241,8 +310,39 @@ const (
 	nackMax   = 30_000
 )
 
-// applyNack gives messages back, or makes dead letters of them.
-func (s *State) applyNack(c *Nack) Result {
+// Nack gives messages back. Each is delivered again after a delay that doubles with
+// every nack, and nack number Retention.Mail.MaxAttempts makes it a dead letter.
+type Nack struct {
+	NS, ID   string
+	Epoch    uint64 // 0: do not check who holds the id
+	Messages []MessageID
+	// Attempt is the number of this nack, as its sender counts them. Only messages of
+	// which it is the next nack are changed, so that a repeated Nack has no effect. 0: all.
+	Attempt uint32
+	Reason  string
+}
+
+func (*Nack) rules() uint32  { return 0 }
+func (*Nack) effect() effect { return changesRecords }
+func (c *Nack) size() int {
+	return namedSize(c.NS, c.ID) + len(MessageID{})*len(c.Messages) + len(c.Reason)
+}
+
+func (c *Nack) encode(dst []byte) []byte {
+	dst = binary.AppendUvarint(appendString(appendString(kindNack.append(dst), c.NS), c.ID), c.Epoch)
+	dst = appendMessageIDs(dst, c.Messages)
+	return appendString(binary.AppendUvarint(dst, uint64(c.Attempt)), c.Reason)
+}
+
+func (*Nack) decode(r *reader, _ commandKind) Command {
+	return &Nack{
+		NS: r.string(), ID: r.string(), Epoch: r.uvarint(), Messages: r.messageIDs(),
+		Attempt: r.uvarint32(), Reason: r.string(),
+	}
+}
+
+// apply gives messages back, or makes dead letters of them.
+func (c *Nack) apply(s *State) Result {
 	if r, refused := s.checkEpoch(c.NS, c.ID, c.Epoch); refused {
 		return r
 	}

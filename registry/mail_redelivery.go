@@ -15,6 +15,36 @@ type Redeliver struct {
 	Deliveries []Delivery
 }
 
+func (*Redeliver) rules() uint32  { return RedeliveryRules }
+func (*Redeliver) effect() effect { return changesRecords }
+func (c *Redeliver) size() int    { return namedSize(c.NS, c.ID) + deliverySize*len(c.Deliveries) }
+
+func (c *Redeliver) encode(dst []byte) []byte {
+	dst = binary.AppendUvarint(appendString(appendString(kindRedeliver.append(dst), c.NS), c.ID), uint64(len(c.Deliveries)))
+	for _, d := range c.Deliveries {
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, d.Offset), uint64(d.Attempts))
+	}
+	return dst
+}
+
+func (*Redeliver) decode(r *reader, _ commandKind) Command {
+	c := &Redeliver{NS: r.string(), ID: r.string()}
+	for n := r.count(2); n > 0 && !r.bad; n-- {
+		c.Deliveries = append(c.Deliveries, Delivery{r.uvarint(), r.uvarint32()})
+	}
+	return c
+}
+
+func (c *Redeliver) apply(s *State) Result {
+	b := s.mail.mailbox(c.NS, c.ID)
+	for _, d := range c.Deliveries {
+		if slot, ok := s.mail.findAwaiting(b, d); ok {
+			s.changeMessage(slot, func(m *message) { m.due = 0 })
+		}
+	}
+	return s.unchangedResult(OK)
+}
+
 // Delivery identifies a message as a reader saw it. It matches nothing once the message was
 // nacked again or requeued, so a late Redeliver is harmless.
 type Delivery struct {
@@ -22,23 +52,8 @@ type Delivery struct {
 	Attempts uint32
 }
 
-func (*Redeliver) command() {}
-
-func (c *Redeliver) append(dst []byte) []byte {
-	dst = binary.AppendUvarint(appendString(appendString(dst, c.NS), c.ID), uint64(len(c.Deliveries)))
-	for _, d := range c.Deliveries {
-		dst = binary.AppendUvarint(binary.AppendUvarint(dst, d.Offset), uint64(d.Attempts))
-	}
-	return dst
-}
-
-func (r *reader) redeliver() Command {
-	c := &Redeliver{NS: r.string(), ID: r.string()}
-	for n := r.count(2); n > 0 && !r.bad; n-- {
-		c.Deliveries = append(c.Deliveries, Delivery{r.uvarint(), r.uvarint32()})
-	}
-	return c
-}
+// deliverySize bounds the size of an encoded Delivery, in bytes.
+const deliverySize = 16
 
 // awaitsRedelivery reports whether a pending message has not been delivered since its last
 // nack. Only Redeliver clears due, so below RedeliveryRules this holds for every nacked message.
@@ -73,17 +88,4 @@ func (r *mailroom) findAwaiting(b *mailbox, d Delivery) (slot uint32, ok bool) {
 	slot = b.nacked[i-1]
 	m := r.at(slot)
 	return slot, d == Delivery{m.offset, m.attempts} && m.awaitsRedelivery()
-}
-
-func (s *State) applyRedeliver(c *Redeliver) Code {
-	if s.rules < RedeliveryRules {
-		return RulesTooOld
-	}
-	b := s.mail.mailbox(c.NS, c.ID)
-	for _, d := range c.Deliveries {
-		if slot, ok := s.mail.findAwaiting(b, d); ok {
-			s.changeMessage(slot, func(m *message) { m.due = 0 })
-		}
-	}
-	return OK
 }

@@ -1,5 +1,7 @@
 package registry
 
+import "encoding/binary"
+
 // NamespaceRules is the rules level from which LimitNamespaces may be proposed.
 const NamespaceRules = 3
 
@@ -18,18 +20,25 @@ type LimitNamespaces struct {
 	Max uint32 // 0 is no limit
 }
 
-func (*LimitNamespaces) command() {}
+func (*LimitNamespaces) rules() uint32  { return NamespaceRules }
+func (*LimitNamespaces) effect() effect { return changesRecords }
+func (*LimitNamespaces) size() int      { return fixedSize }
+
+func (c *LimitNamespaces) encode(dst []byte) []byte {
+	return binary.AppendUvarint(kindLimitNamespaces.append(dst), uint64(c.Max))
+}
+
+func (*LimitNamespaces) decode(r *reader, _ commandKind) Command {
+	return &LimitNamespaces{Max: r.uvarint32()}
+}
+
+func (c *LimitNamespaces) apply(s *State) Result {
+	s.policy.maxNamespaces = c.Max
+	return s.unchangedResult(OK)
+}
 
 // MaxNamespaces returns the limit that LimitNamespaces has set.
 func (s *State) MaxNamespaces() uint32 { return s.policy.maxNamespaces }
-
-func (s *State) applyLimitNamespaces(c *LimitNamespaces) Code {
-	if s.rules < NamespaceRules {
-		return RulesTooOld
-	}
-	s.policy.maxNamespaces = c.Max
-	return OK
-}
 
 // overNamespaceLimit reports whether a lease or message in ns would open one ad hoc namespace
 // too many.

@@ -211,14 +211,14 @@ func (g *guard) noteApplied(e *Entry, events []Event) {
 		}
 	}
 	for _, c := range e.Commands {
-		if b := burialsOf(c); len(b) > 0 && b[len(b)-1].Epoch == g.awaited {
+		if b := BurialsOf(c); len(b) > 0 && b[len(b)-1].Epoch == g.awaited {
 			g.awaited = 0
 		}
 	}
 }
 
-// burialsOf returns the leases of an Expire or a Hold.
-func burialsOf(c Command) []Burial {
+// BurialsOf returns the leases of an Expire or a Hold, and nil for other commands.
+func BurialsOf(c Command) []Burial {
 	switch c := c.(type) {
 	case *Expire:
 		return c.Burials

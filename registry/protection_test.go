@@ -85,7 +85,7 @@ func (f *fleet) decide() (decisions []Command) {
 	}
 	total := 0
 	for _, c := range decisions {
-		total += len(burialsOf(c))
+		total += len(BurialsOf(c))
 	}
 	if total > f.limit {
 		f.t.Fatalf("decided about %d at once", total)

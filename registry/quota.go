@@ -16,7 +16,22 @@ type Quotas struct {
 // TokenRules in the middle of a term. The codes are OK and RulesTooOld.
 type SetQuotas struct{ Quotas Quotas }
 
-func (*SetQuotas) command() {}
+func (*SetQuotas) rules() uint32  { return TokenRules }
+func (*SetQuotas) effect() effect { return changesRecords }
+func (*SetQuotas) size() int      { return fixedSize }
+
+func (c *SetQuotas) encode(dst []byte) []byte {
+	return c.Quotas.append(kindSetQuotas.append(dst))
+}
+
+func (*SetQuotas) decode(r *reader, _ commandKind) Command {
+	return &SetQuotas{Quotas: r.quotas()}
+}
+
+func (c *SetQuotas) apply(s *State) Result {
+	s.policy.quotas = c.Quotas
+	return s.unchangedResult(OK)
+}
 
 func (q Quotas) append(dst []byte) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(dst, uint64(q.Leases)), q.MailBytes)
@@ -26,14 +41,6 @@ func (r *reader) quotas() Quotas { return Quotas{Leases: r.uvarint32(), MailByte
 
 // Quotas returns the quotas that are in force.
 func (s *State) Quotas() Quotas { return s.policy.quotas }
-
-func (s *State) applySetQuotas(c *SetQuotas) Code {
-	if s.rules < TokenRules {
-		return RulesTooOld
-	}
-	s.policy.quotas = c.Quotas
-	return OK
-}
 
 // overLeaseQuota tells whether a namespace has no room for one more lease.
 func (s *State) overLeaseQuota(ns string) bool {

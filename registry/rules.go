@@ -45,18 +45,28 @@ type SetRules struct {
 	FirstRevision uint64
 }
 
-func (*SetRules) command() {}
+func (*SetRules) rules() uint32  { return 0 }
+func (*SetRules) effect() effect { return changesRecords }
+func (*SetRules) size() int      { return fixedSize }
 
-func (c *SetRules) append(dst []byte) []byte {
-	return binary.AppendUvarint(binary.AppendUvarint(dst, uint64(c.Level)), c.FirstRevision)
+func (c *SetRules) encode(dst []byte) []byte {
+	return binary.AppendUvarint(binary.AppendUvarint(kindSetRules.append(dst), uint64(c.Level)), c.FirstRevision)
 }
 
-func (r *reader) setRules() Command {
+func (*SetRules) decode(r *reader, _ commandKind) Command {
 	c := &SetRules{Level: r.uvarint32(), FirstRevision: r.uvarint()}
 	if c.Level > LatestRules {
 		r.newer = c.Level
 	}
 	return c
+}
+
+func (c *SetRules) apply(s *State) Result {
+	s.rules = max(s.rules, c.Level)
+	if s.rules > 0 && s.revision == 0 && c.FirstRevision > 0 {
+		s.beginAt(c.FirstRevision)
+	}
+	return s.unchangedResult(OK)
 }
 
 // Rules returns the rules level.
@@ -74,14 +84,6 @@ const revisionsPerMilli = 2048
 // FirstRevision returns the revision at which a cluster that begins or is restored
 // at a wall time, in Unix milliseconds, goes on.
 func FirstRevision(wall int64) uint64 { return uint64(max(0, wall)) * revisionsPerMilli }
-
-func (s *State) applySetRules(c *SetRules) Result {
-	s.rules = max(s.rules, c.Level)
-	if s.rules > 0 && s.revision == 0 && c.FirstRevision > 0 {
-		s.beginAt(c.FirstRevision)
-	}
-	return s.unchangedResult(OK)
-}
 
 // beginAt sets the first revision of a state in which nothing has happened.
 func (s *State) beginAt(revision uint64) {

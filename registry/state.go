@@ -193,6 +193,20 @@ func (l *lease) missed() uint64 { return l.seq - l.renewals }
 // message, mailbox and token. So a change has to hash only what changed, and the order does
 // not matter. The fields that a renewal changes have a hash of their own.
 
+// Check asks every replica to note its digest at this entry (promise 10).
+type Check struct{}
+
+func (*Check) rules() uint32                       { return 0 }
+func (*Check) effect() effect                      { return keepsRecords }
+func (*Check) size() int                           { return fixedSize }
+func (*Check) encode(dst []byte) []byte            { return kindCheck.append(dst) }
+func (*Check) decode(*reader, commandKind) Command { return &Check{} }
+
+func (*Check) apply(s *State) Result {
+	s.check = checkpoint{s.index, s.Digest()}
+	return s.unchangedResult(OK)
+}
+
 // Digest returns the incremental digest of the logical state.
 func (s *State) Digest() uint64 {
 	h := mix(s.sum, s.revision)

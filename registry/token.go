@@ -2,6 +2,7 @@ package registry
 
 import (
 	"cmp"
+	"encoding/binary"
 	"maps"
 	"slices"
 )
@@ -48,6 +49,38 @@ func (t *Token) valid(wall int64) bool { return t.RevokedAt == 0 && !t.Expired(w
 // The codes are OK, Duplicate, Taken, TooManyTokens and RulesTooOld.
 type CreateToken struct{ Token Token }
 
+func (*CreateToken) rules() uint32  { return TokenRules }
+func (*CreateToken) effect() effect { return changesRecords }
+
+func (c *CreateToken) size() int {
+	t := &c.Token
+	return namedSize(t.ID, t.Name) + len(t.Role) + len(t.Hash) + len(t.CreatedBy) + stringsSize(t.Namespaces) + stringsSize(t.IDs)
+}
+
+func (c *CreateToken) encode(dst []byte) []byte {
+	return appendToken(kindCreateToken.append(dst), &c.Token)
+}
+
+func (*CreateToken) decode(r *reader, _ commandKind) Command {
+	return &CreateToken{Token: r.token()}
+}
+
+func (c *CreateToken) apply(s *State) Result {
+	old := s.policy.tokens[c.Token.ID]
+	switch {
+	case old != nil && old.Hash == c.Token.Hash:
+		return s.unchangedResult(Duplicate)
+	case old != nil:
+		return s.unchangedResult(Taken)
+	case len(s.policy.tokens) >= MaxTokens && !s.forgetOneEndedToken():
+		return s.unchangedResult(TooManyTokens)
+	}
+	t := c.Token
+	t.CreatedAt, t.RevokedAt = s.wall, 0
+	s.putToken(t, 0)
+	return s.unchangedResult(OK)
+}
+
 // RevokeToken revokes the token with an id or, if FirstTokens is not empty, the first
 // tokens with these hashes. A first token is derived from a secret and is not stored.
 // The codes are OK, Duplicate, NotFound, NoOtherAdmin and RulesTooOld.
@@ -56,8 +89,42 @@ type RevokeToken struct {
 	FirstTokens [][32]byte
 }
 
-func (*CreateToken) command() {}
-func (*RevokeToken) command() {}
+func (*RevokeToken) rules() uint32  { return TokenRules }
+func (*RevokeToken) effect() effect { return changesRecords }
+func (c *RevokeToken) size() int {
+	return commandOverhead + len(c.ID) + len(c.FirstTokens)*len(Token{}.Hash)
+}
+
+func (c *RevokeToken) encode(dst []byte) []byte {
+	dst = binary.AppendUvarint(appendString(kindRevokeToken.append(dst), c.ID), uint64(len(c.FirstTokens)))
+	for _, hash := range c.FirstTokens {
+		dst = append(dst, hash[:]...)
+	}
+	return dst
+}
+
+func (*RevokeToken) decode(r *reader, _ commandKind) Command {
+	c := &RevokeToken{ID: r.string()}
+	for range r.count(len(Token{}.Hash)) {
+		c.FirstTokens = append(c.FirstTokens, r.tokenHash())
+	}
+	return c
+}
+
+func (c *RevokeToken) apply(s *State) Result {
+	t, known := s.Token(c.ID)
+	switch {
+	case len(c.FirstTokens) > 0:
+		return s.unchangedResult(s.revokeFirstTokens(c.FirstTokens))
+	case !known:
+		return s.unchangedResult(NotFound)
+	case t.RevokedAt != 0:
+		return s.unchangedResult(Duplicate)
+	}
+	t.RevokedAt = max(1, s.wall)
+	s.putToken(t, addMS(s.clusterMS, endedTokenMS))
+	return s.unchangedResult(OK)
+}
 
 // Policy is the part of the state that says who may use the cluster, and how much: tokens
 // and quotas. It outlives a restore; see Restoration.
@@ -115,41 +182,6 @@ func (s *State) FirstTokenRevokedAt(hash [32]byte) int64 {
 		}
 	}
 	return 0
-}
-
-func (s *State) applyCreateToken(c *CreateToken) Code {
-	old := s.policy.tokens[c.Token.ID]
-	switch {
-	case s.rules < TokenRules:
-		return RulesTooOld
-	case old != nil && old.Hash == c.Token.Hash:
-		return Duplicate
-	case old != nil:
-		return Taken
-	case len(s.policy.tokens) >= MaxTokens && !s.forgetOneEndedToken():
-		return TooManyTokens
-	}
-	t := c.Token
-	t.CreatedAt, t.RevokedAt = s.wall, 0
-	s.putToken(t, 0)
-	return OK
-}
-
-func (s *State) applyRevokeToken(c *RevokeToken) Code {
-	t, known := s.Token(c.ID)
-	switch {
-	case s.rules < TokenRules:
-		return RulesTooOld
-	case len(c.FirstTokens) > 0:
-		return s.revokeFirstTokens(c.FirstTokens)
-	case !known:
-		return NotFound
-	case t.RevokedAt != 0:
-		return Duplicate
-	}
-	t.RevokedAt = max(1, s.wall)
-	s.putToken(t, addMS(s.clusterMS, endedTokenMS))
-	return OK
 }
 
 func (s *State) revokeFirstTokens(hashes [][32]byte) Code {

@@ -33,22 +33,6 @@ func (r *reader) tokenHash() (hash [32]byte) {
 	return hash
 }
 
-func (c *RevokeToken) append(dst []byte) []byte {
-	dst = binary.AppendUvarint(appendString(dst, c.ID), uint64(len(c.FirstTokens)))
-	for _, hash := range c.FirstTokens {
-		dst = append(dst, hash[:]...)
-	}
-	return dst
-}
-
-func (r *reader) revokeToken() Command {
-	c := &RevokeToken{ID: r.string()}
-	for range r.count(len(Token{}.Hash)) {
-		c.FirstTokens = append(c.FirstTokens, r.tokenHash())
-	}
-	return c
-}
-
 func (t *keptToken) record() []byte {
 	dst := append(make([]byte, 0, tokenRecordSize), imageVersion)
 	return binary.AppendUvarint(appendToken(dst, &t.Token), t.forgetAt)

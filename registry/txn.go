@@ -18,52 +18,28 @@ type Txn struct {
 	Then []Command
 }
 
-// Condition is true if the live lease of an id has that Lease.Revision, or with 0 if the id
-// has no live lease.
-type Condition struct {
-	NS, ID   string
-	Revision uint64
-}
+func (*Txn) rules() uint32 { return TxnRules }
 
-func (*Txn) command() {}
-
-// Grants tells whether the transaction has a Grant.
-func (c *Txn) Grants() bool {
-	return slices.ContainsFunc(c.Then, func(step Command) bool { _, ok := step.(*Grant); return ok })
-}
-
-func (s *State) applyTxn(c *Txn) Code {
-	if s.rules < TxnRules {
-		return RulesTooOld
+func (c *Txn) effect() effect {
+	if c.Grants() {
+		return growsState
 	}
+	return changesRecords
+}
+
+func (c *Txn) size() int {
+	n := commandOverhead
 	for _, want := range c.If {
-		var revision uint64
-		if slot, alive := s.findID(want.NS, want.ID); alive {
-			revision = s.leases.at(slot).revision
-		}
-		if revision != want.Revision {
-			return Superseded
-		}
+		n += namedSize(want.NS, want.ID)
 	}
 	for _, step := range c.Then {
-		if g, ok := step.(*Grant); ok && s.overLeaseQuota(g.NS) {
-			if _, alive := s.findID(g.NS, g.ID); !alive {
-				return OverQuota
-			}
-		}
+		n += CommandSize(step)
 	}
-	for _, step := range c.Then {
-		if g, ok := step.(*Grant); ok {
-			s.grantLease(g, false)
-		} else {
-			s.applyCommand(step)
-		}
-	}
-	return OK
+	return n
 }
 
-func (c *Txn) append(dst []byte) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(c.If)))
+func (c *Txn) encode(dst []byte) []byte {
+	dst = binary.AppendUvarint(kindTxn.append(dst), uint64(len(c.If)))
 	for _, want := range c.If {
 		dst = binary.AppendUvarint(appendString(appendString(dst, want.NS), want.ID), want.Revision)
 	}
@@ -74,10 +50,7 @@ func (c *Txn) append(dst []byte) []byte {
 	return dst
 }
 
-// txnKinds are the kinds of the commands in a Txn.
-var txnKinds = []commandKind{kindGrant, kindGrantDraining, kindPatch, kindLeave}
-
-func (r *reader) txn() Command {
+func (*Txn) decode(r *reader, _ commandKind) Command {
 	c := &Txn{}
 	for n := r.count(3); n > 0 && !r.bad; n-- {
 		c.If = append(c.If, Condition{NS: r.string(), ID: r.string(), Revision: r.uvarint()})
@@ -90,3 +63,45 @@ func (r *reader) txn() Command {
 	}
 	return c
 }
+
+func (c *Txn) apply(s *State) Result {
+	for _, want := range c.If {
+		var revision uint64
+		if slot, alive := s.findID(want.NS, want.ID); alive {
+			revision = s.leases.at(slot).revision
+		}
+		if revision != want.Revision {
+			return s.unchangedResult(Superseded)
+		}
+	}
+	for _, step := range c.Then {
+		if g, ok := step.(*Grant); ok && s.overLeaseQuota(g.NS) {
+			if _, alive := s.findID(g.NS, g.ID); !alive {
+				return s.unchangedResult(OverQuota)
+			}
+		}
+	}
+	for _, step := range c.Then {
+		if g, ok := step.(*Grant); ok {
+			s.grantLease(g, false)
+		} else {
+			s.applyCommand(step)
+		}
+	}
+	return s.unchangedResult(OK)
+}
+
+// Condition is true if the live lease of an id has that Lease.Revision, or with 0 if the id
+// has no live lease.
+type Condition struct {
+	NS, ID   string
+	Revision uint64
+}
+
+// Grants tells whether the transaction has a Grant.
+func (c *Txn) Grants() bool {
+	return slices.ContainsFunc(c.Then, func(step Command) bool { _, ok := step.(*Grant); return ok })
+}
+
+// txnKinds are the kinds of the commands in a Txn.
+var txnKinds = []commandKind{kindGrant, kindGrantDraining, kindPatch, kindLeave}

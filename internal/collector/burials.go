@@ -59,17 +59,7 @@ func (c *Collector) Bury(decision registry.Command) bool {
 }
 
 // countLeases returns the number of leases in a decision.
-func countLeases(decision registry.Command) int { return len(leasesOf(decision)) }
-
-func leasesOf(decision registry.Command) []registry.Burial {
-	switch c := decision.(type) {
-	case *registry.Expire:
-		return c.Burials
-	case *registry.Hold:
-		return c.Burials
-	}
-	return nil
-}
+func countLeases(decision registry.Command) int { return len(registry.BurialsOf(decision)) }
 
 // WithoutPending deletes the leases for which a decision is queued or in flight, and returns
 // the rest. The leader repeats a decision until it is applied; while commits are slow, the
@@ -88,7 +78,7 @@ func (c *Collector) WithoutPending(leases []registry.Burial) []registry.Burial {
 		fresh[b.Epoch] = true
 	}
 	for _, d := range decisions {
-		for _, b := range leasesOf(d) {
+		for _, b := range registry.BurialsOf(d) {
 			delete(fresh, b.Epoch)
 		}
 	}

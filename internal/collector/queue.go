@@ -89,7 +89,7 @@ func (u *unit) measure() {
 			u.load.commands++
 			u.retryable = false
 		}
-		u.load.bytes += commandSize(c)
+		u.load.bytes += registry.CommandSize(c)
 	}
 	if u.trusted || u.load.beats > 0 || len(u.renews) > 0 {
 		u.load.groups = max(u.load.beats, groupMin)
@@ -233,12 +233,6 @@ const (
 	// namedSingles is as how many single beats a renewal by name counts, because it
 	// takes about as much memory.
 	namedSingles = 4
-	// commandOverhead is the approximate size of a command without its texts, in bytes.
-	commandOverhead = 64
-	// burialSize and messageSize are the largest sizes of one burial and one message id,
-	// in bytes.
-	burialSize  = 40
-	messageSize = 16
 )
 
 // load is the size of one unit, or of all waiting units.
@@ -284,95 +278,4 @@ func (c *Config) hasRoom(l, m load) bool {
 	default:
 		return !c.shedsCommands(l) && l.commands+m.commands <= c.MaxCommands && l.bytes+m.bytes <= c.MaxCommandBytes
 	}
-}
-
-// commandSize returns an upper bound for the size of an encoded command.
-func commandSize(c registry.Command) int {
-	switch c := c.(type) {
-	case *registry.Grant:
-		return namedSize(c.NS, c.ID) + len(c.Key) + specSize(&c.Spec)
-	case *registry.Patch:
-		return namedSize(c.NS, c.ID) + patchSize(c)
-	case *registry.Renew:
-		return commandOverhead + len(c.Beats)
-	case *registry.RenewNamed:
-		return namedSize(c.NS, c.ID)
-	case *registry.Leave:
-		return namedSize(c.NS, c.ID)
-	case *registry.Txn:
-		size := commandOverhead
-		for _, want := range c.If {
-			size += commandOverhead + len(want.NS) + len(want.ID)
-		}
-		for _, step := range c.Then {
-			size += commandSize(step)
-		}
-		return size
-	case *registry.Evict:
-		return namedSize(c.NS, c.ID) + len(c.By)
-	case *registry.CreateToken:
-		t := &c.Token
-		return namedSize(t.ID, t.Name) + len(t.Role) + len(t.Hash) + len(t.CreatedBy) + tagsSize(t.Namespaces) + tagsSize(t.IDs)
-	case *registry.RevokeToken:
-		return commandOverhead + len(c.ID) + len(c.FirstTokens)*len(registry.Token{}.Hash)
-	case *registry.Release:
-		return namedSize(c.NS, c.Service)
-	case *registry.Expire:
-		return commandOverhead + burialSize*len(c.Burials)
-	case *registry.Hold:
-		return namedSize(c.NS, c.Service) + len(c.Reason) + burialSize*len(c.Burials)
-	default:
-		return mailSize(c)
-	}
-}
-
-func namedSize(ns, id string) int { return commandOverhead + len(ns) + len(id) }
-
-// mailSize is commandSize for commands about mailboxes, and for those of a fixed size.
-func mailSize(c registry.Command) int {
-	switch c := c.(type) {
-	case *registry.Send:
-		return namedSize(c.NS, c.ID) + len(c.Body.From) + len(c.Body.Data)
-	case *registry.Ack:
-		return namedSize(c.NS, c.ID) + messageSize*len(c.Messages)
-	case *registry.Nack:
-		return namedSize(c.NS, c.ID) + messageSize*len(c.Messages) + len(c.Reason)
-	case *registry.Requeue:
-		return namedSize(c.NS, c.ID)
-	case *registry.Redeliver:
-		return namedSize(c.NS, c.ID) + messageSize*len(c.Deliveries)
-	default: // Serve, Check, SetRules, SetQuotas and LimitNamespaces
-		return 4 * commandOverhead
-	}
-}
-
-func specSize(s *registry.Spec) int {
-	return len(s.Service) + len(s.Address) + tagsSize(s.Tags) + metaSize(s.Meta)
-}
-
-func patchSize(p *registry.Patch) (n int) {
-	if p.Address != nil {
-		n += len(*p.Address)
-	}
-	if p.Tags != nil {
-		n += tagsSize(*p.Tags)
-	}
-	if p.Meta != nil {
-		n += metaSize(*p.Meta)
-	}
-	return n
-}
-
-func tagsSize(tags []string) (n int) {
-	for _, t := range tags {
-		n += len(t) + 2
-	}
-	return n
-}
-
-func metaSize(meta []registry.Pair) (n int) {
-	for _, p := range meta {
-		n += len(p.Key) + len(p.Value) + 4
-	}
-	return n
 }

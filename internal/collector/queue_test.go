@@ -60,12 +60,12 @@ func heaviest() []registry.Command {
 	}
 }
 
-// TestNothingIsLargerThanItsSize: commandSize is never less than the size of the
-// encoded command.
+// TestNothingIsLargerThanItsSize: registry.CommandSize is never less than the size of
+// the encoded command.
 func TestNothingIsLargerThanItsSize(t *testing.T) {
 	for _, c := range heaviest() {
-		if n := len(registry.AppendCommands(nil, []registry.Command{c})); n > commandSize(c) {
-			t.Errorf("%T: %d bytes count as %d", c, n, commandSize(c))
+		if n := len(registry.AppendCommands(nil, []registry.Command{c})); n > registry.CommandSize(c) {
+			t.Errorf("%T: %d bytes count as %d", c, n, registry.CommandSize(c))
 		}
 	}
 }

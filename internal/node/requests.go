@@ -102,20 +102,10 @@ func (n *Node) awaitApplied(ctx context.Context, commit collector.Commit) error 
 // the voters have room on their disks. Renewals, acks and ends of leases go on. The disk
 // of this node alone is no reason: it gets what other nodes accept, too.
 func (n *Node) checkDiskRoom(cmd registry.Command) error {
-	if growsState(cmd) && (n.refusing.Load() || n.leaderFull.Load()) {
+	if registry.GrowsState(cmd) && (n.refusing.Load() || n.leaderFull.Load()) {
 		return fmt.Errorf("%w: the disks of too many voters are nearly full", api.ErrOverloaded)
 	}
 	return nil
-}
-
-func growsState(cmd registry.Command) bool {
-	switch cmd := cmd.(type) {
-	case *registry.Txn:
-		return cmd.Grants()
-	case *registry.Grant, *registry.Send, *registry.Requeue:
-		return true
-	}
-	return false
 }
 
 // toAPIError maps errors of the collector to those of the API.

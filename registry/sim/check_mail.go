@@ -257,6 +257,7 @@ func (g *mailOracle) followCommand(e *entry, c registry.Command, res *registry.R
 	case *registry.Requeue:
 		want = g.applyRequeue(e, c)
 	default:
+		g.w.fail("the oracle has no model of %T: add a case to followCommand in check_entries.go", c)
 		return
 	}
 	got := mailAnswer{code: res.Code, revision: res.Revision}

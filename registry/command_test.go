@@ -1,0 +1,168 @@
+package registry
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"math"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+)
+
+// decodableKinds returns an empty command for each kind that reader.command knows.
+func decodableKinds() map[commandKind]Command {
+	commands := make(map[commandKind]Command)
+	for kind := range math.MaxUint8 + 1 {
+		r := reader{data: []byte{byte(kind)}}
+		if c := r.command(); c != nil {
+			commands[commandKind(kind)] = c
+		}
+	}
+	return commands
+}
+
+// commandTypes returns the file of each type in the source that has the method apply of Command.
+func commandTypes(t *testing.T) map[string]string {
+	files, err := filepath.Glob("*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	types := make(map[string]string)
+	for _, name := range files {
+		file, err := parser.ParseFile(token.NewFileSet(), name, nil, parser.SkipObjectResolution)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, decl := range file.Decls {
+			f, ok := decl.(*ast.FuncDecl)
+			if !ok || f.Recv == nil || f.Name.Name != "apply" || f.Type.Params.NumFields() != 1 || strings.HasSuffix(name, "_test.go") {
+				continue
+			}
+			receiver := f.Recv.List[0].Type
+			if pointer, ok := receiver.(*ast.StarExpr); ok {
+				receiver = pointer.X
+			}
+			types[receiver.(*ast.Ident).Name] = name
+		}
+	}
+	return types
+}
+
+func TestEveryCommandHasADecoder(t *testing.T) {
+	missing, kinds := commandTypes(t), decodableKinds()
+	if missing["Grant"] == "" {
+		t.Fatal("commandTypes does not find the commands in the source")
+	}
+	for _, c := range kinds {
+		delete(missing, reflect.TypeOf(c).Elem().Name())
+	}
+	for name, file := range missing {
+		t.Errorf("%s of %s cannot be decoded: add kind%[1]s and a case in reader.command to command.go", name, file)
+	}
+	for kind := commandKind(1); int(kind) <= len(kinds); kind++ {
+		if kinds[kind] == nil {
+			t.Errorf("kind %d has no case in reader.command in command.go", kind)
+		}
+	}
+}
+
+// fillLargest sets every field to a value that is not zero and has a long encoding.
+func fillLargest(v reflect.Value) {
+	switch kind := v.Kind(); {
+	case v.Type() == reflect.TypeFor[Command]():
+		step := &Grant{}
+		fillLargest(reflect.ValueOf(step))
+		v.Set(reflect.ValueOf(step))
+	case kind == reflect.Bool:
+		v.SetBool(true)
+	case kind == reflect.String:
+		v.SetString(strings.Repeat("x", 64))
+	case v.CanUint():
+		v.SetUint(math.MaxUint64)
+	case v.CanInt():
+		v.SetInt(math.MaxInt64)
+	case kind == reflect.Pointer:
+		if v.IsNil() {
+			v.Set(reflect.New(v.Type().Elem()))
+		}
+		fillLargest(v.Elem())
+	case kind == reflect.Struct:
+		for _, field := range v.Fields() {
+			fillLargest(field)
+		}
+	default:
+		if kind == reflect.Slice {
+			v.Set(reflect.MakeSlice(v.Type(), 2*BeatSize, 2*BeatSize))
+		}
+		for i := range v.Len() {
+			fillLargest(v.Index(i))
+		}
+	}
+}
+
+func TestEveryFieldIsEncodedAndCounted(t *testing.T) {
+	for _, c := range decodableKinds() {
+		fillLargest(reflect.ValueOf(c))
+		switch c := c.(type) {
+		case *SetRules:
+			c.Level = LatestRules // a higher one is refused
+		case *Send:
+			c.Body.Wall = 0 // comes from the entry
+		}
+		data := AppendCommands(nil, []Command{c})
+		if got, err := DecodeCommands(data); err != nil || !reflect.DeepEqual(got, []Command{c}) {
+			t.Errorf("%T changes on its way through its methods encode and decode (error: %v)", c, err)
+		}
+		if len(data) > CommandSize(c) {
+			t.Errorf("%T takes %d bytes, but its method size returns %d", c, len(data), CommandSize(c))
+		}
+	}
+}
+
+// A released node fails on a kind that it does not know, so a new kind needs a new level.
+func TestNewCommandsNeedANewRulesLevel(t *testing.T) {
+	const lastReleasedKind, lastReleasedRules = 24, 3
+	for kind, c := range decodableKinds() {
+		if c.rules() > LatestRules || kind > lastReleasedKind && c.rules() <= lastReleasedRules {
+			t.Errorf("%T has rules level %d: raise LatestRules in rules.go, and return that level from its method rules", c, c.rules())
+		}
+		if c.rules() == 0 {
+			continue
+		}
+		s := newState()
+		s.rules = c.rules() - 1
+		if r := s.applyCommand(c); r.Code != RulesTooOld {
+			t.Errorf("%T below its rules level: code %d", c, r.Code)
+		}
+	}
+}
+
+func TestCommandEffects(t *testing.T) {
+	for _, tt := range []struct {
+		commands       []Command
+		changes, grows bool
+	}{
+		{[]Command{&Renew{}, &RenewNamed{}, &Check{}}, false, false},
+		{[]Command{&Leave{}, &Expire{}, &Ack{}, &RevokeToken{}, &Txn{Then: []Command{&Patch{}}}}, true, false},
+		{[]Command{&Grant{}, &Send{}, &Requeue{}, &Txn{Then: []Command{&Patch{}, &Grant{}}}}, true, true},
+	} {
+		for _, c := range tt.commands {
+			if ChangesRecords(c) != tt.changes || GrowsState(c) != tt.grows {
+				t.Errorf("%T: ChangesRecords = %t, GrowsState = %t", c, ChangesRecords(c), GrowsState(c))
+			}
+		}
+	}
+}
+
+func TestNilAndForeignCommandsHaveNoEffect(t *testing.T) {
+	grant := &Grant{NS: "ns", ID: "a", TTL: 1000}
+	for _, c := range []Command{nil, struct{ *Grant }{grant}, &struct{ Command }{grant}} {
+		s := newState()
+		out := s.apply(Position{1, 1}, &Entry{Commands: []Command{c}})
+		if out.Results[0].Code != OK || len(out.Events) > 0 || GrowsState(c) || !ChangesRecords(c) || CommandSize(c) != fixedSize {
+			t.Errorf("%T: %+v, size %d", c, out, CommandSize(c))
+		}
+	}
+}

@@ -1,0 +1,232 @@
+package registry
+
+import (
+	"encoding/binary"
+	"math"
+)
+
+// BeatSize is the length of one encoded beat: epoch and seq, big-endian.
+const BeatSize = 16
+
+// Beats is a packed list of heartbeats, [BeatSize] bytes each: the body of
+// application/vnd.rollcall.beats, and the same bytes in the log.
+type Beats []byte
+
+// Len returns the number of beats.
+func (b Beats) Len() int { return len(b) / BeatSize }
+
+// At returns the beat at i.
+func (b Beats) At(i int) (epoch, seq uint64) {
+	p := b[i*BeatSize : i*BeatSize+BeatSize]
+	return binary.BigEndian.Uint64(p), binary.BigEndian.Uint64(p[8:])
+}
+
+// Append returns b with one beat more.
+func (b Beats) Append(epoch, seq uint64) Beats {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, epoch), seq)
+}
+
+// Renew renews many leases at once. If NS is set, only leases of that namespace are
+// renewed. If it is "", the proposer has checked that each epoch belongs to the id (or
+// namespace) that the client named. Any replica that knows the epoch can check that,
+// since an epoch's id never changes.
+type Renew struct {
+	NS    string
+	Beats Beats
+}
+
+func (*Renew) rules() uint32  { return 0 }
+func (*Renew) effect() effect { return keepsRecords }
+func (c *Renew) size() int    { return commandOverhead + len(c.NS) + len(c.Beats) }
+
+func (c *Renew) encode(dst []byte) []byte {
+	return append(appendString(kindRenew.append(dst), c.NS), c.Beats...)
+}
+
+func (*Renew) decode(r *reader, _ commandKind) Command {
+	c := &Renew{NS: r.string(), Beats: r.rest()}
+	if len(c.Beats)%BeatSize != 0 {
+		r.fail()
+	}
+	return c
+}
+
+// apply renews many leases at once.
+func (c *Renew) apply(s *State) Result {
+	r := s.unchangedResult(OK)
+	if !s.entry.unheard {
+		r.Beats = s.entry.makeBeatResults(c.Beats.Len())
+	}
+	in := s.onlyNamespace(c.NS)
+	for i := range c.Beats.Len() {
+		if i%fetchAhead == 0 {
+			s.prefetchBeats(c.Beats[i*BeatSize:])
+		}
+		if b := s.renewBeat(c, i, &in); r.Beats != nil {
+			r.Beats[i] = b
+		}
+	}
+	r.Revision = s.revision // beats may have released leases
+	return r
+}
+
+// renewBeat applies beat i of a batch.
+func (s *State) renewBeat(c *Renew, i int, in *namespaceFilter) BeatResult {
+	epoch, seq := c.Beats.At(i)
+	slot, alive := s.findEpoch(epoch)
+	switch {
+	case !alive:
+		return s.deadEpochBeat(c.NS, epoch)
+	case !in.includes(s.leases.at(slot).group):
+		return BeatResult{Code: NotFound}
+	}
+	return s.applyBeat(slot, seq)
+}
+
+// fetchAhead is how many beats are prefetched at once.
+const fetchAhead = 32
+
+// prefetchBeats reads the memory that is needed to find and renew the leases of the next
+// beats. These reads do not depend on each other, so the processor waits for many of them
+// at once. Without them it would wait three times for each lease.
+//
+//go:noinline
+func (s *State) prefetchBeats(next Beats) (read uint64) {
+	var cells [fetchAhead]uint32
+	for i := range min(fetchAhead, next.Len()) {
+		epoch, _ := next.At(i)
+		hash := hashEpoch(epoch)
+		if g := s.epochs.segment(hash); g.used > 0 {
+			cells[i] = g.cells[g.home(hash)]
+		}
+	}
+	for _, c := range cells {
+		if c != 0 {
+			l := s.leases.at(c - 1)
+			read ^= l.epoch ^ uint64(l.state) // these are usually on two cache lines
+		}
+	}
+	return read
+}
+
+// namespaceFilter tells which groups belong to a namespace. It remembers its last answer,
+// since most beats of a batch are of the same group as the beat before.
+type namespaceFilter struct {
+	groups *groups
+	ns     string
+	last   uint32 // the group of the last question + 1, 0 for none
+	inside bool   // the last answer
+}
+
+func (s *State) onlyNamespace(ns string) namespaceFilter {
+	return namespaceFilter{groups: s.groups, ns: ns}
+}
+
+// includes tells whether a group belongs to the namespace; "" includes all.
+func (r *namespaceFilter) includes(group uint32) bool {
+	if r.ns == "" {
+		return true
+	}
+	if r.last != group+1 {
+		r.last, r.inside = group+1, r.groups.at(group).ns.name == r.ns
+	}
+	return r.inside
+}
+
+// applyBeat applies one heartbeat to a live lease.
+func (s *State) applyBeat(slot uint32, seq uint64) BeatResult {
+	l := s.leases.at(slot)
+	switch {
+	case l.born > s.entry.moment: // only in a replay
+		return BeatResult{Code: NotFound}
+	case seq > l.seq && seq-l.seq <= MaxJump:
+		s.recordRenewal(l, seq)
+		s.timer.renewLease(slot, l.ttl)
+		if l.state == Held && !s.entry.again {
+			s.releaseLease(slot)
+		}
+		return BeatResult{TTL: l.ttl, RemainingMS: l.ttl, Pending: s.pendingCount(l)}
+	case seq > l.seq:
+		return s.beatWithoutEffect(Jump, slot, l.seq)
+	case seq == l.seq && seq > 0:
+		if planted && s.faults.DuplicateExtends {
+			s.timer.renewLease(slot, l.ttl)
+		}
+		return s.beatWithoutEffect(Duplicate, slot, 0)
+	case planted && s.faults.StaleSeqAccepted && seq > 0:
+		s.timer.renewLease(slot, l.ttl)
+		return BeatResult{TTL: l.ttl, RemainingMS: l.ttl}
+	}
+	return s.beatWithoutEffect(StaleSequence, slot, l.seq)
+}
+
+// beatWithoutEffect returns the result of a beat that did not renew its live lease.
+func (s *State) beatWithoutEffect(code Code, slot uint32, current uint64) BeatResult {
+	l := s.leases.at(slot)
+	return BeatResult{Code: code, TTL: l.ttl, RemainingMS: s.remainingMS(slot), Pending: s.pendingCount(l), Current: current}
+}
+
+// recordRenewal updates a lease that is renewed. That makes no event and no revision.
+func (s *State) recordRenewal(l *lease, seq uint64) {
+	s.sum -= l.digestBeats()
+	l.seq = seq
+	l.renewals++
+	l.renewed = s.entry.wall
+	s.sum += l.digestBeats()
+}
+
+// remainingMS returns the remaining time of a lease for a BeatResult.
+func (s *State) remainingMS(slot uint32) uint32 {
+	return uint32(min(max(0, s.timer.remaining(slot)), math.MaxUint32))
+}
+
+// deadEpochBeat returns the result of a beat of an epoch that is not live. Only the epoch's
+// certificate knows its id.
+func (s *State) deadEpochBeat(ns string, epoch uint64) BeatResult {
+	c := s.certificates.byEpoch[epoch]
+	if c == nil || ns != "" && c.NS != ns {
+		return BeatResult{Code: NotFound}
+	}
+	if slot, ok := s.findID(c.NS, c.ID); ok {
+		return BeatResult{Code: Superseded, Current: s.leases.at(slot).epoch}
+	}
+	return BeatResult{Code: Ended}
+}
+
+// RenewNamed renews the lease of one id. It is used when the proposing node does not
+// know the epoch: its replica may lag, or the client may be wrong.
+type RenewNamed struct {
+	NS, ID     string
+	Epoch, Seq uint64
+}
+
+func (*RenewNamed) rules() uint32  { return 0 }
+func (*RenewNamed) effect() effect { return keepsRecords }
+func (c *RenewNamed) size() int    { return namedSize(c.NS, c.ID) }
+
+func (c *RenewNamed) encode(dst []byte) []byte {
+	dst = appendString(appendString(kindRenewNamed.append(dst), c.NS), c.ID)
+	return binary.AppendUvarint(binary.AppendUvarint(dst, c.Epoch), c.Seq)
+}
+
+func (*RenewNamed) decode(r *reader, _ commandKind) Command {
+	return &RenewNamed{NS: r.string(), ID: r.string(), Epoch: r.uvarint(), Seq: r.uvarint()}
+}
+
+// apply renews the lease of one id, if the epoch is that of the lease.
+func (c *RenewNamed) apply(s *State) Result {
+	slot, alive := s.findID(c.NS, c.ID)
+	if !alive || s.leases.at(slot).epoch != c.Epoch {
+		r := s.deadEpochResult(c.NS, c.ID, c.Epoch)
+		r.Beats = []BeatResult{{Code: r.Code, Current: r.CurrentEpoch}}
+		return r
+	}
+	b := s.applyBeat(slot, c.Seq)
+	r := s.unchangedResult(b.Code)
+	if b.Code == StaleSequence || b.Code == Jump {
+		r.CurrentSeq = b.Current
+	}
+	r.RemainingMS = int64(b.RemainingMS)
+	r.Beats = []BeatResult{b}
+	return r
+}

@@ -1,0 +1,255 @@
+package registry
+
+import (
+	"encoding/binary"
+	"fmt"
+)
+
+// Code is the outcome of a command or of one beat.
+type Code uint8
+
+// The codes. With all but OK and Duplicate the request is refused.
+const (
+	OK             Code = iota
+	Duplicate           // the same seq, or the same Idempotency-Key, again
+	NotFound            // lease_not_found
+	Superseded          // a newer epoch holds the id: CurrentEpoch
+	StaleSequence       // seq lower than the last one accepted: CurrentSeq
+	Ended               // lease_ended: Certificate
+	Taken               // id_taken: Lease is the holder's
+	Jump                // seq more than 1,000,000 ahead
+	WrongTerm           // a Serve, an Expire or a Hold of another term: no effect
+	ForeignCluster      // a Serve of another cluster id: no effect
+	NoMessage           // message_not_found
+	MailboxFull         // mailbox_full: a limit of the mailbox or of all mail
+	BeyondEnd           // an Ack up to an offset that was not given yet
+	OverQuota           // quota_exceeded: a Grant or a Send beyond the Quotas
+	TooManyTokens       // MaxTokens tokens are valid
+	NoOtherAdmin        // the first token is the only one that can create tokens
+	RulesTooOld         // the command needs a higher rules level: no effect
+)
+
+// MaxJump is the most by which a seq may exceed the last one.
+const MaxJump = 1_000_000
+
+// Result is what one command did.
+type Result struct {
+	Code Code
+	// Revision is the revision of the change (for a repeated Grant, of the first one),
+	// or that of the registry if nothing changed.
+	Revision uint64
+	// Lease is the lease after a Grant or a Patch (also a repeated one). With Taken it
+	// is the lease that has the id.
+	Lease *Lease
+	// Created says that the id was not alive before a Grant.
+	Created bool
+	// ReplacedEpoch is the epoch that a Grant took over (for a repeated Grant, that the
+	// first one took over), else 0.
+	ReplacedEpoch uint64
+	// Certificate is the certificate of the lease that a Leave or an Evict ended, or of
+	// the epoch that had ended before (code Ended).
+	Certificate  *Certificate
+	CurrentEpoch uint64 // with Superseded
+	CurrentSeq   uint64 // with StaleSequence
+	// Pending is how many messages wait for the id, after a Grant.
+	Pending int
+	// RemainingMS is the time until Lease is past its TTL, on the lease clock of the node
+	// that applies the command.
+	RemainingMS int64
+	// Beats has a result for each beat of a Renew, and one for a RenewNamed.
+	Beats []BeatResult
+	// Buried is the number of leases that an Expire ended or a Hold held. For a Release
+	// it is the number of held leases in its scope, which may now be buried.
+	Buried int
+	// Mail is the result of a Send, an Ack, a Nack or a Requeue.
+	Mail *MailResult
+}
+
+// BeatResult is the outcome of one beat.
+type BeatResult struct {
+	Code        Code
+	TTL         uint32 // milliseconds; 0 where no lease lives
+	RemainingMS uint32
+	Pending     uint32 // messages that wait for the id
+	// Current is the last accepted seq (with StaleSequence and Jump) or the live epoch
+	// of the id (with Superseded).
+	Current uint64
+}
+
+// Outcome is what one entry did.
+type Outcome struct {
+	Index    uint64
+	Revision uint64   // of the registry after the entry
+	Results  []Result // one for each command
+	Events   []Event
+	Holds    int // number of holds that began
+	// Mail lists the mailboxes whose readers should look again, because a message was
+	// sent, requeued or nacked. Each is listed once.
+	Mail []Identity
+}
+
+// AppendResults appends results, for the forwarding stream.
+func AppendResults(dst []byte, results []Result) []byte {
+	dst = append(dst, resultsVersion)
+	dst = binary.AppendUvarint(dst, uint64(len(results)))
+	for i := range results {
+		dst = appendResult(dst, &results[i])
+	}
+	return dst
+}
+
+// DecodeResults decodes what AppendResults made. The error is [ErrMalformed].
+func DecodeResults(data []byte) ([]Result, error) {
+	r := reader{data: data}
+	if r.byte() != resultsVersion {
+		return nil, fmt.Errorf("decode results: version: %w", ErrMalformed)
+	}
+	var results []Result
+	for n := r.count(resultSizeMin); n > 0 && !r.bad; n-- {
+		results = append(results, r.result())
+	}
+	if err := r.err(); err != nil {
+		return nil, fmt.Errorf("decode results: %w", err)
+	}
+	return results, nil
+}
+
+// Bits that say which optional parts a Result has.
+const (
+	resultLease = 1 << iota
+	resultCreated
+	resultCertificate
+	resultMail
+	resultAll = 1<<iota - 1
+)
+
+// resultSizeMin is the smallest size of an encoded Result; see reader.count.
+const resultSizeMin = 10
+
+func appendResult(dst []byte, t *Result) []byte {
+	dst = append(dst, byte(t.Code), boolBit(t.Lease != nil, resultLease)|
+		boolBit(t.Created, resultCreated)|boolBit(t.Certificate != nil, resultCertificate)|
+		boolBit(t.Mail != nil, resultMail))
+	for _, v := range [...]uint64{t.Revision, t.ReplacedEpoch, t.CurrentEpoch, t.CurrentSeq, uint64(t.Buried), uint64(t.Pending)} {
+		dst = binary.AppendUvarint(dst, v)
+	}
+	dst = binary.AppendVarint(dst, t.RemainingMS)
+	if t.Lease != nil {
+		dst = appendLease(dst, t.Lease)
+	}
+	if t.Certificate != nil {
+		dst = appendCertificate(dst, t.Certificate)
+	}
+	if t.Mail != nil {
+		dst = appendMailResult(dst, t.Mail)
+	}
+	return appendBeatResults(dst, t.Beats)
+}
+
+func (r *reader) result() Result {
+	t := Result{Code: Code(r.byte())}
+	carried := r.flags(resultAll)
+	t.Created = carried&resultCreated != 0
+	t.Revision, t.ReplacedEpoch = r.uvarint(), r.uvarint()
+	t.CurrentEpoch, t.CurrentSeq = r.uvarint(), r.uvarint()
+	t.Buried, t.Pending = int(r.uvarint32()), int(r.uvarint32())
+	t.RemainingMS = r.varint()
+	if carried&resultLease != 0 {
+		t.Lease = new(r.lease())
+	}
+	if carried&resultCertificate != 0 {
+		t.Certificate = new(r.certificate())
+	}
+	if carried&resultMail != 0 {
+		t.Mail = r.mailResult()
+	}
+	t.Beats = r.beatResults()
+	return t
+}
+
+// maxRenewed bounds the beat results that are decoded together, since a few bytes can
+// stand for many of them. A frame of a node has at most 10,000.
+const maxRenewed = 1 << 16
+
+// appendBeatResults encodes runs of equal results. Most leases of a batch have the same
+// TTL and no mail, so the results of thousands of beats take a few bytes.
+func appendBeatResults(dst []byte, beats []BeatResult) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(beats)))
+	for len(beats) > 0 {
+		n := 1
+		for n < len(beats) && beats[n] == beats[0] {
+			n++
+		}
+		dst = appendBeatResult(binary.AppendUvarint(dst, uint64(n)), &beats[0])
+		beats = beats[n:]
+	}
+	return dst
+}
+
+func appendBeatResult(dst []byte, b *BeatResult) []byte {
+	dst = append(dst, byte(b.Code))
+	dst = binary.AppendUvarint(dst, uint64(b.TTL))
+	dst = binary.AppendUvarint(dst, uint64(b.RemainingMS))
+	dst = binary.AppendUvarint(dst, uint64(b.Pending))
+	return binary.AppendUvarint(dst, b.Current)
+}
+
+func (r *reader) beatResults() []BeatResult {
+	n := r.renewals()
+	if n == 0 {
+		return nil
+	}
+	beats := make([]BeatResult, n)
+	for rest := beats; len(rest) > 0; {
+		run := r.uvarint()
+		if run == 0 || run > uint64(len(rest)) {
+			r.fail()
+			return nil
+		}
+		fillBeats(rest[:run], r.beatResult())
+		rest = rest[run:]
+	}
+	return beats
+}
+
+// renewals reads how many beat results a Result has.
+func (r *reader) renewals() int {
+	n := r.uvarint()
+	if n > uint64(maxRenewed-r.renewed) {
+		r.fail()
+		return 0
+	}
+	r.renewed += int(n)
+	return int(n)
+}
+
+func fillBeats(beats []BeatResult, b BeatResult) {
+	for i := range beats {
+		beats[i] = b
+	}
+}
+
+func (r *reader) beatResult() BeatResult {
+	return BeatResult{Code(r.byte()), r.uvarint32(), r.uvarint32(), r.uvarint32(), r.uvarint()}
+}
+
+func appendMailResult(dst []byte, m *MailResult) []byte {
+	dst = append(dst, m.Message.ID[:]...)
+	dst = append(dst, byte(m.Message.State))
+	for _, v := range [...]uint64{
+		m.Message.Offset, uint64(m.Message.Attempts), uint64(m.Message.Size),
+		uint64(m.Acked), uint64(m.Nacked), uint64(m.Dead), uint64(m.Pending),
+	} {
+		dst = binary.AppendUvarint(dst, v)
+	}
+	return dst
+}
+
+// mailResult reads a result without the key of the message, which means nothing to the
+// node that asked.
+func (r *reader) mailResult() *MailResult {
+	m := &MailResult{Message: Message{ID: r.messageID(), State: MessageState(r.byte())}}
+	m.Message.Offset, m.Message.Attempts, m.Message.Size = r.uvarint(), r.uvarint32(), r.uvarint32()
+	m.Acked, m.Nacked, m.Dead, m.Pending = int(r.uvarint32()), int(r.uvarint32()), int(r.uvarint32()), int(r.uvarint32())
+	return m
+}

@@ -1,0 +1,92 @@
+package registry
+
+import "encoding/binary"
+
+// Serve begins the service of a leader: the leader may judge only after the Serve of its
+// own term has been applied. The first one founds the cluster. Each sets the limits of
+// what is kept, so that all replicas forget the same records.
+type Serve struct {
+	Term      uint64
+	ClusterID string
+	Retention Retention
+}
+
+func (*Serve) rules() uint32  { return 0 }
+func (*Serve) effect() effect { return changesRecords }
+func (*Serve) size() int      { return fixedSize }
+
+func (c *Serve) encode(dst []byte) []byte {
+	dst = appendString(binary.AppendUvarint(kindServe.append(dst), c.Term), c.ClusterID)
+	return appendRetention(dst, c.Retention)
+}
+
+func (*Serve) decode(r *reader, _ commandKind) Command {
+	return &Serve{Term: r.uvarint(), ClusterID: r.string(), Retention: r.retention()}
+}
+
+// apply begins the service of a leader, founds the cluster and sets the limits of
+// what is kept.
+func (c *Serve) apply(s *State) Result {
+	switch {
+	case c.Term != s.term:
+		return s.unchangedResult(WrongTerm)
+	case s.clusterID != "" && c.ClusterID != s.clusterID:
+		return s.unchangedResult(ForeignCluster)
+	}
+	s.clusterID, s.unserved = c.ClusterID, false
+	s.setRetention(c.Retention)
+	return s.unchangedResult(OK)
+}
+
+// Retention limits which certificates, events and messages are kept. Ages are in
+// cluster time.
+type Retention struct {
+	CertificateMS  uint64 // 0 takes the default, 24 h
+	CertificateMax uint32 // 0 takes the default, 100,000
+	EventMS        uint64 // 0 takes the default, 24 h
+	EventMax       uint32 // 0 takes the default, 100,000
+	EventBytes     uint64 // 0 takes the default, 64 MiB
+	Mail           MailLimits
+}
+
+// MailLimits limits mailboxes and how long ended messages are remembered. Ages are in
+// cluster time. A field that is 0 takes the default, which stands beside it.
+type MailLimits struct {
+	Messages    uint32 // pending messages of one mailbox; 10,000
+	Bytes       uint64 // bodies of these messages; 16 MiB
+	TotalBytes  uint64 // bodies of all mailboxes, with dead letters; 4 GiB
+	MaxAttempts uint32 // nacks until a message is a dead letter; 5
+	Tombstones  uint32 // tombstones of one mailbox; 10,000
+	TombstoneMS uint64 // age of a tombstone; 24 h
+	Dead        uint32 // dead letters of one mailbox; 1,000. Older ones expire
+	DeadMS      uint64 // age of a dead letter; 7 days
+	Idle        uint32 // empty mailboxes whose next offset is remembered; 100,000
+}
+
+func appendRetention(dst []byte, k Retention) []byte {
+	for _, v := range k.values() {
+		dst = binary.AppendUvarint(dst, v)
+	}
+	return dst
+}
+
+// values lists all limits, in the order in which they are encoded.
+func (k *Retention) values() [14]uint64 {
+	m := &k.Mail
+	return [...]uint64{
+		k.CertificateMS, uint64(k.CertificateMax), k.EventMS, uint64(k.EventMax), k.EventBytes,
+		uint64(m.Messages), m.Bytes, m.TotalBytes, uint64(m.MaxAttempts), uint64(m.Tombstones), m.TombstoneMS,
+		uint64(m.Dead), m.DeadMS, uint64(m.Idle),
+	}
+}
+
+func (r *reader) retention() Retention {
+	return Retention{
+		CertificateMS: r.uvarint(), CertificateMax: r.uvarint32(),
+		EventMS: r.uvarint(), EventMax: r.uvarint32(), EventBytes: r.uvarint(),
+		Mail: MailLimits{
+			Messages: r.uvarint32(), Bytes: r.uvarint(), TotalBytes: r.uvarint(), MaxAttempts: r.uvarint32(),
+			Tombstones: r.uvarint32(), TombstoneMS: r.uvarint(), Dead: r.uvarint32(), DeadMS: r.uvarint(), Idle: r.uvarint32(),
+		},
+	}
+}
