@@ -11,6 +11,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // Client sends requests to one cluster, over any of its nodes. [New] makes a Client. It is
@@ -224,7 +226,7 @@ func sendLatest[T any](ch chan T, s T) (dropped bool) {
 func (c *Client) contextPastClose(d time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	stop := context.AfterFunc(c.base, func() {
-		_ = sleepContext(ctx, d)
+		backoff.Sleep(ctx, d)
 		cancel(ErrClosed)
 	})
 	return ctx, func() {

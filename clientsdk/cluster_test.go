@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // cluster is a model of a rollcall cluster behind an http.RoundTripper. It has all leases
@@ -109,14 +110,14 @@ func (c *cluster) RoundTrip(req *http.Request) (*http.Response, error) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	if err := sleepContext(ctx, n.delay); err != nil {
+	if err := backoff.Wait(ctx, n.delay); err != nil {
 		return nil, err
 	}
 	a, err := c.answer(node, req, body)
 	if err != nil {
 		return nil, err
 	}
-	if err := sleepContext(ctx, n.lag); err != nil {
+	if err := backoff.Wait(ctx, n.lag); err != nil {
 		return nil, err
 	}
 	if !check && c.loses(node) {

@@ -1,10 +1,8 @@
 package clientsdk
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"os"
@@ -13,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // DefaultEndpoint is used if Config names no endpoint. With a token that pins a CA, its
@@ -207,10 +206,7 @@ func (r Retry) withDefaults() Retry {
 
 // pauseBefore returns how long to wait before try n. Try 0 is the first and does not wait.
 func (r Retry) pauseBefore(n int) time.Duration {
-	if n == 0 {
-		return 0
-	}
-	return halfJitter(min(r.Base<<min(n-1, 10), r.Max))
+	return backoff.HalfJitter(backoff.Exponential{First: r.Base, Max: r.Max}.Delay(min(n, 11)))
 }
 
 // retryAfter returns the pause that an answer asks for with Retry-After, at most Max.
@@ -220,38 +216,4 @@ func (r Retry) retryAfter(h http.Header) time.Duration {
 		return 0
 	}
 	return min(time.Duration(min(seconds, 3600))*time.Second, r.Max)
-}
-
-// halfJitter returns a random duration between d/2 and d.
-func halfJitter(d time.Duration) time.Duration {
-	if d <= 1 {
-		return d
-	}
-	return d/2 + rand.N(d/2+1)
-}
-
-// jitterTenth returns a random duration between 90 % and 110 % of d.
-func jitterTenth(d time.Duration) time.Duration {
-	if d < 10 {
-		return d
-	}
-	return d - d/10 + rand.N(d/5+1)
-}
-
-// sleepContext waits for d. If ctx ends first, it returns the cause.
-func sleepContext(ctx context.Context, d time.Duration) error {
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	if d <= 0 {
-		return nil
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

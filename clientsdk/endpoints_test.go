@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // moody serves requests as streams does, on nodes that can hang or lose their leader.
@@ -61,7 +62,7 @@ func (m *moody) sendKeepalives(w http.ResponseWriter, r *http.Request) {
 	m.with(func() { tells = m.tells })
 	for tells && r.Context().Err() == nil && !m.is(m.hung, r.URL.Host) {
 		_, _ = io.WriteString(w, ": keepalive\n\n")
-		_ = sleepContext(r.Context(), wire.KeepaliveEvery)
+		backoff.Sleep(r.Context(), wire.KeepaliveEvery)
 	}
 }
 
@@ -98,7 +99,7 @@ func inMood(t *testing.T, f func(t *testing.T, m *moody, c *Client)) {
 					w.WriteHeader(http.StatusOK)
 				}
 				go m.sendKeepalives(w, r)
-				for sleepContext(r.Context(), wire.BookmarkEvery) == nil && !m.is(m.hung, r.URL.Host) {
+				for backoff.Sleep(r.Context(), wire.BookmarkEvery) && !m.is(m.hung, r.URL.Host) {
 					b := wire.Bookmark{Revision: 9, Type: wire.EventBookmark}
 					m.with(func() {
 						if m.tells {
@@ -110,7 +111,7 @@ func inMood(t *testing.T, f func(t *testing.T, m *moody, c *Client)) {
 				hang(w, r)
 			case r.URL.Query().Has(paramWait):
 				ms, _ := strconv.Atoi(r.URL.Query().Get(paramWait))
-				_ = sleepContext(r.Context(), time.Duration(ms)*time.Millisecond)
+				backoff.Sleep(r.Context(), time.Duration(ms)*time.Millisecond)
 				respond(w, http.StatusOK, wire.MessagesPage{})
 			default:
 				respond(w, http.StatusOK, wire.AlivePage{Alive: []wire.Lease{{ID: r.URL.Host}}})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 const beatSize = 16 // bytes of a heartbeat: epoch and seq, big-endian
@@ -22,12 +23,12 @@ func (g *Gateway) sendBatches(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if !g.batchIsFull() && sleepContext(ctx, g.config.Linger) != nil {
+		if !g.batchIsFull() && !backoff.Sleep(ctx, g.config.Linger) {
 			return
 		}
 		if batch := g.takeBatch(); len(batch) > 0 {
 			asked := g.deliverBatch(ctx, a, batch)
-			_ = sleepContext(ctx, min(asked, pace{shortestTTL(batch)}.tryTimeout()))
+			backoff.Sleep(ctx, min(asked, pace{shortestTTL(batch)}.tryTimeout()))
 		}
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 var errSick = errors.New("the database is gone")
@@ -213,9 +215,9 @@ func TestAnyAsksAtOnceAndLeavesNobodyBehind(t *testing.T) {
 		var ended atomicCount
 		slow := func(ctx context.Context) error {
 			defer ended.add()
-			return sleepContext(ctx, time.Hour)
+			return backoff.Wait(ctx, time.Hour)
 		}
-		quick := func(ctx context.Context) error { return sleepContext(ctx, time.Second) }
+		quick := func(ctx context.Context) error { return backoff.Wait(ctx, time.Second) }
 		start := time.Now()
 		if err := Any(slow, quick, slow)(t.Context()); err != nil || time.Since(start) != time.Second {
 			t.Errorf("%v after %v, want success after the quickest", err, time.Since(start))
@@ -224,7 +226,7 @@ func TestAnyAsksAtOnceAndLeavesNobodyBehind(t *testing.T) {
 			t.Error("the slow ones were not waited for")
 		}
 		start = time.Now()
-		bad := func(ctx context.Context) error { return errors.Join(sleepContext(ctx, time.Second), errSick) }
+		bad := func(ctx context.Context) error { return errors.Join(backoff.Wait(ctx, time.Second), errSick) }
 		if err := Any(bad, bad)(t.Context()); !errors.Is(err, errSick) || time.Since(start) != time.Second {
 			t.Errorf("%v after %v, want both, at once", err, time.Since(start))
 		}

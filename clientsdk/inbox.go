@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // InboxConfig has the limits of an inbox.
@@ -200,7 +201,7 @@ type readPosition struct {
 func (b *inbox) readMessages(ctx context.Context) error {
 	var r readPosition
 	for {
-		if err := sleepContext(ctx, max(b.client.config.Retry.pauseBefore(r.failed), emptyPause.pauseBefore(r.empty), r.asked)); err != nil {
+		if err := backoff.Wait(ctx, max(b.client.config.Retry.pauseBefore(r.failed), emptyPause.pauseBefore(r.empty), r.asked)); err != nil {
 			return err
 		}
 		if err := b.awaitRoom(ctx); err != nil {

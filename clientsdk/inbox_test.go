@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // post sends messages 1 to n to web-1.
@@ -112,7 +113,7 @@ func TestInboxWorkersAreBoundedAndNeverShareAMessage(t *testing.T) {
 				started.add(m.Offset)
 			}
 			pass := time.Duration(m.Offset%7) * time.Second // longer than the pause before a message that was given back comes again
-			if err := sleepContext(ctx, pass); err != nil || m.Offset%3 == 0 && m.Attempts < 2 {
+			if err := backoff.Wait(ctx, pass); err != nil || m.Offset%3 == 0 && m.Attempts < 2 {
 				return errors.New("not yet")
 			}
 			return nil
@@ -178,7 +179,7 @@ func requeued(t *testing.T, b *bench) {
 	got := new(journal[uint64])
 	stop, ended := b.open(t, l, InboxConfig{Wait: 5 * time.Minute}, func(ctx context.Context, m Received) error {
 		if m.Offset == 1 {
-			return errors.Join(errors.New("no"), sleepContext(ctx, time.Second))
+			return errors.Join(errors.New("no"), backoff.Wait(ctx, time.Second))
 		}
 		got.add(m.Offset)
 		return nil
@@ -237,7 +238,7 @@ func TestInboxAcknowledgesWithTheNextEpoch(t *testing.T) {
 		first := l.Epoch()
 		b.post(t, 2)
 		stop, ended := b.open(t, l, InboxConfig{}, func(ctx context.Context, m Received) error {
-			return sleepContext(ctx, 2*time.Second)
+			return backoff.Wait(ctx, 2*time.Second)
 		})
 		pass(time.Second)
 		b.with(func(c *cluster) { c.end(c.leases["web-1"], Expired) })
@@ -382,7 +383,7 @@ func TestInboxDoesNotSpinWhileADueMessageIsHandled(t *testing.T) {
 		stop, ended := b.open(t, l, InboxConfig{Workers: 2}, func(ctx context.Context, m Received) error {
 			got.add(m.Offset)
 			if m.Offset == 1 && m.Attempts == 1 {
-				return sleepContext(ctx, time.Hour)
+				return backoff.Wait(ctx, time.Hour)
 			}
 			return errors.New("no")
 		})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 func TestPushedMessagesAreNotAskedFor(t *testing.T) {
@@ -167,7 +168,7 @@ func TestInboxUnderFaults(t *testing.T) {
 					began.add(m.Offset)
 				}
 				pause := time.Duration(m.Offset%5) * 100 * time.Millisecond
-				if sleepContext(ctx, pause) != nil || (m.Offset+uint64(m.Attempts))%4 == 0 {
+				if !backoff.Sleep(ctx, pause) || (m.Offset+uint64(m.Attempts))%4 == 0 {
 					return errors.New("not yet")
 				}
 				return nil

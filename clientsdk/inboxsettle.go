@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // handledMessage is a message with the result of its handler. If err is nil, the message is
@@ -197,7 +198,7 @@ func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle
 	var asked time.Duration // the pause that a node has asked for
 	refusals := 0
 	for n := 0; ; n++ {
-		if err := sleepContext(ctx, max(b.client.config.Retry.pauseBefore(n), asked)); err != nil {
+		if err := backoff.Wait(ctx, max(b.client.config.Retry.pauseBefore(n), asked)); err != nil {
 			return 0, err
 		}
 		epoch := b.lease.Epoch()

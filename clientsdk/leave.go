@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 const (
@@ -159,6 +160,6 @@ func (c *Client) keepGivingBack(h unreleased) {
 		if closed || !IsRetryable(err) {
 			return
 		}
-		_ = sleepContext(c.base, max(giveBackRetry.pauseBefore(n), RetryAfter(err)))
+		backoff.Sleep(c.base, max(giveBackRetry.pauseBefore(n), RetryAfter(err)))
 	}
 }

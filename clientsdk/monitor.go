@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // pingAfter is how long a monitored node may be silent before it is pinged. It exceeds the
@@ -72,7 +73,7 @@ func (m *nodeMonitor) silence() time.Duration {
 
 // run pings the node whenever it is silent, until it has no waiters or the client is closed.
 func (m *nodeMonitor) run() {
-	for wait := pingAfter; sleepContext(m.client.base, wait) == nil && m.keepRunning(); {
+	for wait := pingAfter; backoff.Sleep(m.client.base, wait) && m.keepRunning(); {
 		if wait = pingAfter - m.silence(); wait <= 0 {
 			m.probe()
 			wait = pingAfter
@@ -100,7 +101,7 @@ func (m *nodeMonitor) probe() {
 			continue
 		}
 		checks.Go(func() {
-			if sleepContext(ctx, limit/4) == nil && c.confirmWorking(ctx, other) {
+			if backoff.Sleep(ctx, limit/4) && c.confirmWorking(ctx, other) {
 				otherWorks.Store(true)
 			}
 		})

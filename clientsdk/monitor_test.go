@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // quietNodes serves watches and long polls on which nothing happens.
@@ -32,7 +33,7 @@ func (q *quietNodes) block(f func(*http.Request) bool) {
 
 // await waits for d, and then for as long as r is blocked. It returns false if r has ended.
 func (q *quietNodes) await(r *http.Request, d time.Duration) bool {
-	for ; sleepContext(r.Context(), d) == nil; d = 100 * time.Millisecond {
+	for ; backoff.Sleep(r.Context(), d); d = 100 * time.Millisecond {
 		q.mu.Lock()
 		blocked := q.blocked != nil && q.blocked(r)
 		q.mu.Unlock()

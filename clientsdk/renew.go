@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // beat is one heartbeat. All its tries carry the same seq, so it takes effect once,
@@ -263,7 +264,7 @@ const (
 type pace struct{ ttl time.Duration }
 
 // interval returns how long after an acknowledged heartbeat the next one is due.
-func (p pace) interval() time.Duration { return jitterTenth(p.ttl / 3) }
+func (p pace) interval() time.Duration { return backoff.Jitter(p.ttl/3, 10) }
 
 // clockCheck returns how often a lease that waits for its next heartbeat reads the clock.
 // It has to, because timers do not count the time in which the machine sleeps.
@@ -298,7 +299,7 @@ func (p pace) pauseAfterFailure(valid bool, taken time.Duration) time.Duration {
 	if valid {
 		part = p.ttl / 4
 	}
-	return max(jitterTenth(min(part, maxFailurePause))-taken, p.pauseBefore(1))
+	return max(backoff.Jitter(min(part, maxFailurePause), 10)-taken, p.pauseBefore(1))
 }
 
 // registerTry returns how long an endpoint has to answer a registration before the next
@@ -313,8 +314,8 @@ func (p pace) registerPause(n int) time.Duration {
 // standByPause returns how long to wait before asking for an id again that others have
 // taken n times in a row: T, 2T, 4T and so on up to 16T, and up to a quarter more.
 func (p pace) standByPause(n int) time.Duration {
-	d := p.ttl << min(max(n-1, 0), 4)
-	return d + halfJitter(d/4)
+	d := backoff.Exponential{First: p.ttl, Max: 16 * p.ttl}.Delay(max(n, 1))
+	return d + backoff.HalfJitter(d/4)
 }
 
 // healthTimeout returns how long one call of Health may take.

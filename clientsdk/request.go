@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // Do sends one request and returns the body and the headers of the answer, even if there is
@@ -80,7 +81,7 @@ func (c *Client) retryCall(ctx context.Context, k call, out any) (reply, error) 
 	}
 	var failed failedTries
 	for n := range c.config.Retry.Tries {
-		if err := sleepContext(ctx, max(c.config.Retry.pauseBefore(n), failed.wait)); err != nil {
+		if err := backoff.Wait(ctx, max(c.config.Retry.pauseBefore(n), failed.wait)); err != nil {
 			return failed.result(k, out, err)
 		}
 		if n > 0 && k.remake != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/sse"
 )
 
@@ -306,7 +307,7 @@ type reconnectPause struct {
 
 // wait waits until the next connection may be opened. It does not wait for the first one.
 func (l *reconnectPause) wait(ctx context.Context, retry Retry) error {
-	err := sleepContext(ctx, max(retry.pauseBefore(l.n), l.asked))
+	err := backoff.Wait(ctx, max(retry.pauseBefore(l.n), l.asked))
 	l.began = time.Now()
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // told returns a Change as a short text.
@@ -191,7 +192,7 @@ func TestWatchOfAnEarlierClusterBeginsAnew(t *testing.T) {
 	questions := new(journal[string])
 	waitInVain := func(revision, staleness string) streams {
 		return func(w http.ResponseWriter, r *http.Request) {
-			_ = sleepContext(r.Context(), wire.MaxMinRevWait)
+			backoff.Sleep(r.Context(), wire.MaxMinRevWait)
 			w.Header().Set(wire.HeaderRevision, revision)
 			w.Header().Set(wire.HeaderStaleness, staleness)
 			refuse(w, wire.CodeTooStale)
@@ -226,7 +227,7 @@ func TestWatchLeavesASilentNode(t *testing.T) {
 		func(w http.ResponseWriter, r *http.Request) {
 			emit(w, wire.EventBookmark, wire.Bookmark{Revision: 9, Type: wire.EventBookmark})
 			for range 10 {
-				_ = sleepContext(r.Context(), maxSilence-time.Second)
+				backoff.Sleep(r.Context(), maxSilence-time.Second)
 				_, _ = w.Write([]byte(": still here\n\n"))
 			}
 			emitEvent(w, 10, "left", "a")

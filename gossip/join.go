@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/netip"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/loglimit"
 )
 
@@ -47,16 +47,16 @@ type joiner struct {
 // partition the two sides have forgotten each other, and only these attempts bring them
 // together again.
 func (j *joiner) run(ctx context.Context) {
-	wait := joinWaitMin
+	delays, failures := backoff.Exponential{First: joinWaitMin, Max: joinWaitMax}, 0
 	j.joinMissing(ctx)
 	j.onAttempted()
 	for ; ctx.Err() == nil; j.joinMissing(ctx) {
 		if j.isAlone() {
-			pause(ctx, addJitter(wait))
-			wait = min(2*wait, joinWaitMax)
+			failures++
+			backoff.Sleep(ctx, backoff.Jitter(delays.Delay(failures), 8)) // nodes that start together drift apart
 			continue
 		}
-		wait = joinWaitMin
+		failures = 0
 		j.waitUntilRejoin(ctx)
 	}
 }
@@ -65,28 +65,10 @@ func (j *joiner) run(ctx context.Context) {
 // this node is alone.
 func (j *joiner) waitUntilRejoin(ctx context.Context) {
 	for slept := time.Duration(0); slept < rejoinEvery && !j.isAlone(); slept += checkEvery {
-		if !pause(ctx, checkEvery) {
+		if !backoff.Sleep(ctx, checkEvery) {
 			return
 		}
 	}
-}
-
-// pause waits for d. It returns false if ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
-}
-
-// addJitter changes a pause by up to an eighth, so that nodes that start together do
-// not always try at the same time.
-func addJitter(d time.Duration) time.Duration {
-	return d - d/8 + time.Duration(rand.Int64N(int64(d)/4))
 }
 
 func (j *joiner) isAlone() bool { return j.countLive() == 0 }
@@ -275,7 +257,7 @@ func AwaitAdvertised(ctx context.Context, r Resolver, host string, logger *slog.
 			logger.Warn("waiting for the --advertise name to resolve; if this lasts, check the name and this machine's DNS (a headless Kubernetes service needs publishNotReadyAddresses)",
 				"advertise", host, "error", err)
 		}
-		if !pause(ctx, checkEvery) {
+		if !backoff.Sleep(ctx, checkEvery) {
 			return netip.Addr{}, ctx.Err()
 		}
 	}

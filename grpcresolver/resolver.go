@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/grpc/resolver"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 const (
@@ -24,6 +24,8 @@ const (
 	firstPause = time.Second
 	maxPause   = 30 * time.Second
 )
+
+var pauses = backoff.Exponential{First: firstPause, Max: maxPause}
 
 // serviceResolver resolves one target. One goroutine follows the watch and another informs
 // gRPC, so that a burst of events makes few updates.
@@ -63,7 +65,7 @@ func (r *serviceResolver) Close() {
 // watchService keeps the view current. The SDK moves between nodes by itself. Its watch ends
 // only by a refusal, which an operator may repair, so a new one follows.
 func (r *serviceResolver) watchService(ctx context.Context) {
-	for pause := firstPause; ctx.Err() == nil; pause = min(2*pause, maxPause) {
+	for pause := firstPause; ctx.Err() == nil; pause = pauses.Next(pause) {
 		for change, err := range r.client.Watch(ctx, r.query) {
 			if err != nil {
 				r.logFailure(ctx, err)
@@ -76,10 +78,7 @@ func (r *serviceResolver) watchService(ctx context.Context) {
 			}
 		}
 		r.view.dropPartial()
-		select {
-		case <-ctx.Done():
-		case <-time.After(withJitter(pause)):
-		}
+		backoff.Sleep(ctx, backoff.HalfJitter(pause))
 	}
 }
 
@@ -112,7 +111,7 @@ func (r *serviceResolver) updateChannel(ctx context.Context) {
 			}
 		case <-check:
 			if check = nil; !r.settleEmptyView(ctx) {
-				check, pause = time.After(withJitter(pause)), min(2*pause, maxPause)
+				check, pause = time.After(backoff.HalfJitter(pause)), pauses.Next(pause)
 			}
 		}
 	}
@@ -168,6 +167,3 @@ func (r *serviceResolver) logFailure(ctx context.Context, err error) {
 		r.log.Warn("the gRPC resolver cannot read the registry; it keeps its addresses and tries again", "error", err)
 	}
 }
-
-// withJitter makes half of a pause random, so that clients do not come back together.
-func withJitter(pause time.Duration) time.Duration { return pause/2 + rand.N(pause/2) }

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -415,7 +416,7 @@ func TestAnAbandonedRestoreIsForgotten(t *testing.T) {
 		if err := l.Snapshot(); err == nil {
 			t.Error("the log was cut amid a restore")
 		}
-		pause(t.Context(), abandonAfter+2*abandonEvery)
+		backoff.Sleep(t.Context(), abandonAfter+2*abandonEvery)
 		for name, m := range c.nodes {
 			propose(t, l.Store, grant("beside-"+name))
 			must(t, m.AwaitIndex(t.Context(), l.Applied()))

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -59,7 +60,7 @@ func (c *cluster) acquaint(n int) {
 			if servers, err := m.Servers(); err == nil && len(servers) == n {
 				break
 			}
-			pause(c.t.Context(), 10*time.Millisecond)
+			backoff.Sleep(c.t.Context(), 10*time.Millisecond)
 		}
 	}
 }
@@ -123,7 +124,7 @@ func (c *cluster) leader() *member {
 				return m
 			}
 		}
-		pause(c.t.Context(), 10*time.Millisecond)
+		backoff.Sleep(c.t.Context(), 10*time.Millisecond)
 	}
 	c.t.Fatal("nobody leads")
 	return nil
@@ -316,7 +317,7 @@ func TestLeadershipIsToldWithItsTerm(t *testing.T) {
 			name, _, _ := cutID(l.id)
 			term := l.Term()
 			c.connect(name, false)
-			pause(t.Context(), 3*time.Second)
+			backoff.Sleep(t.Context(), 3*time.Second)
 			if got := <-l.Leadership(); got.Leading || got.Term < term {
 				t.Fatalf("round %d: deposed leader of term %d was told %+v", round, term, got)
 			}
@@ -363,7 +364,7 @@ func TestAFailedTransferLeavesALeaderThatWrites(t *testing.T) {
 		name, _, _ := cutID(away.id)
 		c.connect(name, false)
 		propose(t, leader.Store, grant("a"))
-		pause(t.Context(), time.Minute) // now Raft waits long between two attempts to reach the server
+		backoff.Sleep(t.Context(), time.Minute) // now Raft waits long between two attempts to reach the server
 		propose(t, leader.Store, grant("b"))
 		if err := leader.Transfer(away.id); err == nil || errors.Is(err, ErrAsked) {
 			t.Errorf("to a node that is cut off: %v", err)
@@ -372,7 +373,7 @@ func TestAFailedTransferLeavesALeaderThatWrites(t *testing.T) {
 			if err := leader.Transfer(away.id); !errors.Is(err, ErrAsked) {
 				t.Errorf("to the same once more: %v", err)
 			}
-			pause(t.Context(), time.Second)
+			backoff.Sleep(t.Context(), time.Second)
 			propose(t, leader.Store, grant("c"))
 		}
 		c.connect(name, true)

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // scriptedFollower is a store to which the test sends the requests of a leader.
@@ -95,7 +97,7 @@ func (f *scriptedFollower) install(index uint64) {
 	defer snapshot.Release()
 	var stream sink
 	must(f.t, snapshot.Persist(&stream))
-	pause(f.t.Context(), time.Millisecond) // snapshots are named after the time
+	backoff.Sleep(f.t.Context(), time.Millisecond) // snapshots are named after the time
 	var resp raft.InstallSnapshotResponse
 	must(f.t, f.leader.InstallSnapshot("n1", "n1", &raft.InstallSnapshotRequest{
 		RPCHeader: scriptedHeader, Term: scriptedTerm, SnapshotVersion: raft.SnapshotVersionMax, LastLogIndex: index, LastLogTerm: 2,

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -68,7 +69,7 @@ func snapshotForEver(s *Store) {
 	err := s.raft.ReloadConfig(rc)
 	for err == nil {
 		err = s.Snapshot()
-		pause(context.Background(), 10*time.Millisecond)
+		backoff.Sleep(context.Background(), 10*time.Millisecond)
 	}
 	fmt.Println("error", err)
 }

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -60,7 +61,7 @@ func TestSnapshotsResumeQuietlyAfterDescriptorsRanOut(t *testing.T) {
 		write := func(seconds int) {
 			for range seconds {
 				propose(t, s)
-				pause(t.Context(), time.Second)
+				backoff.Sleep(t.Context(), time.Second)
 			}
 		}
 		func() {

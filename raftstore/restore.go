@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -195,7 +196,7 @@ const maxRestoreAttempts = 3
 func (u *Upload) Send(ctx context.Context, clusterID string, propose Proposer) (r Restoring, err error) {
 	rand.Read(r.id[:]) // never fails: crypto/rand ends the process instead
 	for n := range maxRestoreAttempts {
-		if n > 0 && !pause(ctx, time.Second) {
+		if n > 0 && !backoff.Sleep(ctx, time.Second) {
 			break
 		}
 		rand.Read(r.id[8:]) // the first half identifies the upload, see restoreID.sameUpload
@@ -248,7 +249,7 @@ func (u *Upload) sendPieces(ctx context.Context, id restoreID, propose Proposer)
 func proposeWithRetry(ctx context.Context, piece []byte, propose Proposer) error {
 	for n := 0; ; n++ {
 		_, err := propose(ctx, piece)
-		if err == nil || !errors.Is(err, ErrNotLeader) || n == 2 || !pause(ctx, 50*time.Millisecond) {
+		if err == nil || !errors.Is(err, ErrNotLeader) || n == 2 || !backoff.Sleep(ctx, 50*time.Millisecond) {
 			return err
 		}
 	}

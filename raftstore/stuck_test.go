@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 func TestSlowWritesAreNotStuck(t *testing.T) {
@@ -13,14 +15,14 @@ func TestSlowWritesAreNotStuck(t *testing.T) {
 		s := openSingle(t, t.TempDir(), func(c *Config) { c.OnHung = func(bool) { t.Error("reported as hung") } })
 		s.cfg.Dir.Inject(func(op string) error {
 			if op == "log append" {
-				pause(t.Context(), 1900*time.Millisecond)
+				backoff.Sleep(t.Context(), 1900*time.Millisecond)
 			}
 			return nil
 		})
 		var last *Proposal
 		for range 300 {
 			last = s.Propose(entry())
-			pause(t.Context(), time.Second)
+			backoff.Sleep(t.Context(), time.Second)
 		}
 		<-last.Done()
 	})
@@ -32,7 +34,7 @@ func TestBlockedStateMachineIsStuckUnlessItRestores(t *testing.T) {
 		s := openSingle(t, t.TempDir(), func(c *Config) { c.OnHung = hung.Store })
 		expect := func(after time.Duration, want error) {
 			t.Helper()
-			pause(t.Context(), after)
+			backoff.Sleep(t.Context(), after)
 			if err := s.Stuck(); !errors.Is(err, want) || hung.Load() != (want != nil) {
 				t.Errorf("got %v and hung %v, want %v", err, hung.Load(), want)
 			}

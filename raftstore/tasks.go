@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/loglimit"
 )
 
@@ -138,7 +139,7 @@ func (s *Store) snapshotWhenLogGrows(ctx context.Context) {
 			if suppressed, ok := warnings.Allow(""); ok {
 				s.cfg.Logger.Warn("cannot take a snapshot: the log grows until one succeeds", "error", err, "suppressed", suppressed)
 			}
-			if !pause(ctx, retryCutting) {
+			if !backoff.Sleep(ctx, retryCutting) {
 				return
 			}
 			continue
@@ -168,18 +169,6 @@ func (s *Store) Snapshot() error {
 	}
 	s.metrics.observeSnapshot(time.Since(started), err)
 	return err
-}
-
-// pause waits for d. It returns false if ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
 }
 
 // channelLock is a lock for goroutines that wait for the disk while they hold it.

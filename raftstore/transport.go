@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // repeatAfter is how long a heartbeat that tells the follower nothing new may wait.
@@ -128,7 +130,7 @@ func (p *quietPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raf
 // configuration.
 func awaitConfigChange(args *raft.AppendEntriesRequest) {
 	if slices.ContainsFunc(args.Entries, func(l *raft.Log) bool { return l.Type == raft.LogConfiguration }) {
-		pause(context.Background(), configChangeDelay)
+		backoff.Sleep(context.Background(), configChangeDelay)
 	}
 }
 

@@ -120,13 +120,3 @@ func (s *Server) Run(ctx context.Context) {
 	close(s.stopped)
 	running.Wait()
 }
-
-// sleep waits for d, and returns false if ctx ended first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

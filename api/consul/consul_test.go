@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -108,7 +109,7 @@ func TestTheUpkeepRenewsLeasesThatNoClientRenews(t *testing.T) {
 		n.behind = lastingTTL/4 - time.Minute
 		n.want(register+`{"Name":"db"}`, 200)
 		n.View(func(*registry.Replica, time.Duration) { n.behind = 0 })
-		sleep(n.t.Context(), 2*renewEvery)
+		backoff.Sleep(n.t.Context(), 2*renewEvery)
 		u := n.beginUpdate(serviceKey("", "db"))
 		for _, id := range []registry.Identity{u.public(), u.hidden(u.key)} {
 			if l := u.readLease(id); l.Renewals != 1 {

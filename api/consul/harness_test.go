@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -115,7 +116,7 @@ func (n *testNode) wantInstances(query string, count int) {
 // wantLease lets the upkeep work, and checks the state of a lease; 0 stands for none.
 func (n *testNode) wantLease(id string, state registry.LeaseState) (l registry.Lease) {
 	n.t.Helper()
-	sleep(n.t.Context(), 2*time.Second)
+	backoff.Sleep(n.t.Context(), 2*time.Second)
 	n.View(func(r *registry.Replica, _ time.Duration) { l, _ = r.Lease(wire.DefaultNS, id) })
 	if l.State != state {
 		n.t.Errorf("lease %s is %q, want %q", id, l.State, state)

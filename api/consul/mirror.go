@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -80,7 +81,7 @@ func newMirror(cfg *Config) *mirror {
 
 // followRegistry applies events as they come, until ctx ends.
 func (m *mirror) followRegistry(ctx context.Context) {
-	for sleep(ctx, followPause) {
+	for backoff.Sleep(ctx, followPause) {
 		var next uint64
 		m.read(func() { next = m.revision + 1 })
 		waiting, cancel := context.WithTimeout(ctx, time.Second)

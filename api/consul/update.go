@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -51,7 +52,7 @@ func (s *Server) updateRecord(ctx context.Context, key string, change func(*upda
 			return err
 		}
 		err := s.commitUpdate(ctx, u)
-		if !errors.Is(err, errConflict) || !sleep(ctx, rand.N(maxBackoff)) {
+		if !errors.Is(err, errConflict) || !backoff.Sleep(ctx, rand.N(maxBackoff)) {
 			return err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/loglimit"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -35,7 +36,7 @@ func (s *Server) runUpkeep(ctx context.Context) {
 		case <-renew.C:
 			s.mirror.markAll()
 		}
-		if err := s.settleRecords(ctx, s.mirror.takeMarked()); err != nil && sleep(ctx, upkeepEvery) {
+		if err := s.settleRecords(ctx, s.mirror.takeMarked()); err != nil && backoff.Sleep(ctx, upkeepEvery) {
 			if suppressed, ok := warnings.Allow("upkeep"); ok {
 				s.cfg.Logger.Warn("could not update registrations of the Consul API; trying again", "error", err, "suppressed", suppressed)
 			}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"slices"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"go.etcd.io/bbolt"
 )
 
@@ -315,8 +315,7 @@ const reportAfter = 3
 
 // pauseAfter returns how long to pause after this number of failures in a row.
 func (c Config) pauseAfter(failures int) time.Duration {
-	d := min(c.Pause<<min(failures-1, 20), c.MaxPause)
-	return d/2 + rand.N(d/2+1)
+	return backoff.HalfJitter(backoff.Exponential{First: c.Pause, Max: c.MaxPause}.Delay(min(failures, 21)))
 }
 
 // isRefusal reports whether the cluster, or a proxy in front of it, refused the message

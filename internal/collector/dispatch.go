@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -197,8 +198,8 @@ func (c *Collector) decidedUnits(f *flight, err error) []*unit {
 
 // pauseAfterFailure sets when the sink may be tried again.
 func (a *attachment) pauseAfterFailure(now time.Time) {
-	a.pausedUntil = now.Add(min(failurePauseMin<<min(a.failures, 10), failurePauseMax))
 	a.failures++
+	a.pausedUntil = now.Add(backoff.Exponential{First: failurePauseMin, Max: failurePauseMax}.Delay(a.failures))
 }
 
 // retryUnit puts a unit of a failed batch back into its queue. It returns false if a

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -207,7 +208,7 @@ func (m *Membership) handOverTo(ctx context.Context, node string) error {
 		if why == "" {
 			return m.askToLead(ctx, []string{id}, nil)
 		}
-		if _, heard := v.Contacts[id]; heard || time.Now().After(deadline) || !pause(ctx, retryPause) {
+		if _, heard := v.Contacts[id]; heard || time.Now().After(deadline) || !backoff.Sleep(ctx, retryPause) {
 			return m.newStillLeadingError([]string{node + " " + why})
 		}
 	}
@@ -230,7 +231,7 @@ func (m *Membership) handOver(ctx context.Context, diskOK func(Disk) bool) error
 			return m.askToLead(ctx, ids, unfit)
 		case len(unfit) == 0:
 			return errOnlyVoter
-		case v.heardFromAllVoters() || time.Now().After(deadline) || !pause(ctx, retryPause):
+		case v.heardFromAllVoters() || time.Now().After(deadline) || !backoff.Sleep(ctx, retryPause):
 			return m.newStillLeadingError(unfit)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/raftstore"
 )
@@ -125,7 +126,7 @@ func (m *Membership) RemoveNode(ctx context.Context, node string) error {
 		case deadline.IsZero() || !errors.Is(err, ErrNoLeader):
 			return err
 		}
-		if time.Now().After(deadline) || !pause(ctx, retryPause) {
+		if time.Now().After(deadline) || !backoff.Sleep(ctx, retryPause) {
 			return err
 		}
 	}
@@ -232,7 +233,7 @@ func (m *Membership) quorumRemains(ctx context.Context, server string) bool {
 		if v.quorumWithout(server) {
 			return true
 		}
-		if waited > successorMaxAge || !pause(ctx, retryPause) {
+		if waited > successorMaxAge || !backoff.Sleep(ctx, retryPause) {
 			return false
 		}
 	}
@@ -259,21 +260,9 @@ func (m *Membership) handOverAndRemove(ctx context.Context, node string) error {
 	for {
 		err := m.forwardToLeader(ctx, methodRemove, leaderRequest{Node: node})
 		unasked := errors.Is(err, ErrNoLeader) && !errors.Is(err, errLeaderSilent)
-		if !unasked || !pause(ctx, retryPause) {
+		if !unasked || !backoff.Sleep(ctx, retryPause) {
 			return err
 		}
-	}
-}
-
-// pause waits for d. It returns false if ctx ended first.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

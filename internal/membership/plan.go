@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -487,7 +488,7 @@ func (r *reconciler) changeAddress(ctx context.Context, clusterID string, a Acti
 		if err := change(a.ServerID, addr); err != nil {
 			return err
 		}
-		pause(ctx, readdressPause)
+		backoff.Sleep(ctx, readdressPause)
 	}
 	return change(a.ServerID, a.Addr)
 }

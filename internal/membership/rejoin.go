@@ -5,6 +5,7 @@ import (
 	"errors"
 	"sync"
 
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/peer"
 )
 
@@ -26,7 +27,7 @@ func (r rejoiner) registerHandler() {
 
 // run needs its own goroutine, because a call to a dead voter takes the whole timeout.
 func (r rejoiner) run(ctx context.Context) {
-	for pause(ctx, rejoinRounds*r.config.Interval) {
+	for backoff.Sleep(ctx, rejoinRounds*r.config.Interval) {
 		servers, err := r.config.Store.Servers()
 		if err != nil {
 			continue

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
@@ -211,10 +212,8 @@ func (n *Node) readIndex(ctx context.Context, linearizable bool) (uint64, error)
 		if err == nil || errors.Is(err, api.ErrOverloaded) {
 			return index, err
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Sleep(ctx, 10*time.Millisecond) {
 			return 0, err
-		case <-time.After(10 * time.Millisecond):
 		}
 	}
 }

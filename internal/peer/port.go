@@ -43,6 +43,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/connlimit"
 	"github.com/rollcall/rollcall/internal/loglimit"
 	"github.com/rollcall/rollcall/internal/secret"
@@ -256,19 +257,14 @@ func (p *Port) acceptConns() {
 // pauseAccept waits after a failed Accept, twice as long as the last time, and returns
 // how long it has waited.
 func (p *Port) pauseAccept(last time.Duration, cause error) time.Duration {
-	next := min(max(2*last, 5*time.Millisecond), acceptPauseMax)
+	next := backoff.Exponential{First: 5 * time.Millisecond, Max: acceptPauseMax}.Next(last)
 	if p.ctx.Err() != nil {
 		return next
 	}
 	if suppressed, ok := p.warn.Allow("accept"); ok {
 		p.log.Error("cannot accept a peer's connection", "error", cause, "pause", next, "suppressed", suppressed)
 	}
-	timer := time.NewTimer(next)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-p.ctx.Done():
-	}
+	backoff.Sleep(p.ctx, next)
 	return next
 }
 
