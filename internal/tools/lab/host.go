@@ -9,17 +9,17 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
-	"sync"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // Host is a network namespace with one address, and the process that runs in it. Its
 // directory and log stay when the process is restarted.
 type Host struct {
-	Name string
+	*localcluster.Process
 	Addr string // IPv4 address
 	Dir  string // for the data and the log of the process
 
@@ -27,119 +27,24 @@ type Host struct {
 	namespace *netNamespace
 	relay     *relay
 	cpuGroup  *cpuGroup
-
-	mu     sync.Mutex // guards what follows
-	cmd    *exec.Cmd  // nil while no process runs
-	ended  chan struct{}
-	paused bool
 }
 
-// LogFile returns the path of the file with the output of all processes of the host.
-func (h *Host) LogFile() string { return filepath.Join(h.Dir, "log") }
-
-// Start starts a program on the host. It may be called again after the process has
-// ended.
-func (h *Host) Start(program string, args ...string) error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	log, err := os.OpenFile(h.LogFile(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
+// launch starts a command in the host's namespace and control group.
+func (h *Host) launch(cmd *exec.Cmd) error {
+	if err := h.namespace.enter(); err != nil {
 		return err
 	}
-	defer log.Close()
-	cmd := exec.Command(program, args...)
-	cmd.Stdout, cmd.Stderr = log, log
-	if err := h.namespace.run(cmd.Start); err != nil {
-		return fmt.Errorf("start on %s: %w", h.Name, err)
+	if err := cmd.Start(); err != nil {
+		return err
 	}
-	h.cmd, h.ended, h.paused = cmd, make(chan struct{}), false
-	go func(ended chan struct{}) {
-		_ = cmd.Wait()
-		close(ended)
-	}(h.ended)
 	return h.cpuGroup.addProcess(cmd.Process.Pid)
 }
 
-// Kill kills the process and waits for its end. It does nothing if no process runs.
-func (h *Host) Kill() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.cmd != nil {
-		_ = h.cmd.Process.Signal(syscall.SIGKILL)
-		<-h.ended
-		h.cmd = nil
-	}
-}
-
-// Stop sends SIGTERM and waits. If the process has not ended after limit, Stop kills
-// it. It returns the exit code, which is -1 after a kill.
-func (h *Host) Stop(limit time.Duration) int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.cmd == nil {
-		return 0
-	}
-	_ = h.cmd.Process.Signal(syscall.SIGTERM)
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
-	select {
-	case <-h.ended:
-	case <-timer.C:
-		_ = h.cmd.Process.Signal(syscall.SIGKILL)
-		<-h.ended
-	}
-	code := h.cmd.ProcessState.ExitCode()
-	h.cmd = nil
-	return code
-}
-
-// Pause sends SIGSTOP. Resume lets the process go on.
-func (h *Host) Pause() { h.sendSignal(syscall.SIGSTOP, true) }
+// Pause sends SIGSTOP.
+func (h *Host) Pause() { h.Signal(syscall.SIGSTOP) }
 
 // Resume undoes Pause.
-func (h *Host) Resume() { h.sendSignal(syscall.SIGCONT, false) }
-
-func (h *Host) sendSignal(s syscall.Signal, paused bool) {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.cmd != nil {
-		_ = h.cmd.Process.Signal(s)
-		h.paused = paused
-	}
-}
-
-// IsRunning says that the process was started, was not ended by this package, and is
-// not paused.
-func (h *Host) IsRunning() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.cmd != nil && !h.paused
-}
-
-// EndedByItself says that the process has ended although this package did not end it.
-func (h *Host) EndedByItself() bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.cmd == nil {
-		return false
-	}
-	select {
-	case <-h.ended:
-		return true
-	default:
-		return false
-	}
-}
-
-// pid returns the process id, or 0 if no process runs.
-func (h *Host) pid() int {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.cmd == nil {
-		return 0
-	}
-	return h.cmd.Process.Pid
-}
+func (h *Host) Resume() { h.Signal(syscall.SIGCONT) }
 
 // cgroups is the directory of the processor control groups, version 1.
 const cgroups = "/sys/fs/cgroup/cpu"
@@ -190,7 +95,7 @@ func (h *Host) LimitProcessor(share float64) (Undo, error) {
 // LimitFiles lets the process open only a few more files than it has open now. A
 // process that is started later has no such limit.
 func (h *Host) LimitFiles(more int) (Undo, error) {
-	pid := h.pid()
+	pid := h.PID()
 	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
 	if err != nil {
 		return nil, err

@@ -30,6 +30,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // Addresses of a lab. Peers contains all hosts, which are numbered from 1. Caller is
@@ -60,13 +62,9 @@ func Open(n int, dir string) (*Lab, error) {
 	if err := requireCommands("ip", "iptables"); err != nil {
 		return nil, err
 	}
-	for _, line := range []string{
-		"ip link set lo up", "ip link add hub type bridge",
-		"ip addr add " + Caller + "/24 dev hub", "ip link set hub up",
-	} {
-		if err := runCommand(nil, line); err != nil {
-			return nil, err
-		}
+	err := runCommands(nil, "ip link set lo up", "ip link add hub type bridge", "ip addr add "+Caller+"/24 dev hub", "ip link set hub up")
+	if err != nil {
+		return nil, err
 	}
 	l := &Lab{relay: newRelay()}
 	for i := 1; i <= n; i++ {
@@ -98,7 +96,8 @@ func (l *Lab) newHost(i int, dir string) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Host{Name: fmt.Sprint("n", i), Addr: fmt.Sprint("10.199.0.", i), Dir: dir, number: i, namespace: s}
+	h := &Host{Addr: fmt.Sprint("10.199.0.", i), Dir: dir, number: i, namespace: s}
+	h.Process = &localcluster.Process{Name: fmt.Sprint("n", i), LogFile: filepath.Join(dir, "log"), Launch: h.launch}
 	if err := h.connectToBridge(); err != nil {
 		return nil, err
 	}
@@ -115,20 +114,12 @@ func (l *Lab) newHost(i int, dir string) (*Host, error) {
 // connectToBridge connects the host to the bridge.
 func (h *Host) connectToBridge() error {
 	port := fmt.Sprint("port", h.number)
-	for _, line := range []string{
-		"ip link add " + port + " type veth peer name eth0 netns /proc/self/fd/3",
-		"ip link set " + port + " master hub", "ip link set " + port + " up",
-	} {
-		if err := runCommand([]*os.File{h.namespace.file}, line); err != nil {
-			return err
-		}
+	err := runCommands([]*os.File{h.namespace.file},
+		"ip link add "+port+" type veth peer name eth0 netns /proc/self/fd/3", "ip link set "+port+" master hub", "ip link set "+port+" up")
+	if err != nil {
+		return err
 	}
-	for _, line := range []string{"ip link set lo up", "ip addr add " + h.Addr + "/24 dev eth0", "ip link set eth0 up"} {
-		if err := h.namespace.runCommand(line); err != nil {
-			return err
-		}
-	}
-	return nil
+	return h.namespace.runCommands("ip link set lo up", "ip addr add "+h.Addr+"/24 dev eth0", "ip link set eth0 up")
 }
 
 // insideVariable is the environment variable that is set inside the namespaces. Its
@@ -184,36 +175,23 @@ func runInside(place string, run func(ctx context.Context, dir string) int) (int
 func startIsolated(dir string) (int, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	cmd := exec.CommandContext(ctx, "/proc/self/exe", os.Args[1:]...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.Env = append(os.Environ(), insideVariable+"="+dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{
 		Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID,
 		Pdeathsig:  syscall.SIGKILL,
 	}
-	signals := make(chan os.Signal, 4)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	defer signal.Stop(signals)
-	if err := cmd.Start(); err != nil {
+	if err := cmd.Run(); cmd.ProcessState == nil {
 		return 1, fmt.Errorf("start in namespaces: %w", err)
 	}
-	ended := make(chan struct{})
-	defer close(ended)
-	go func() {
-		for {
-			select {
-			case s := <-signals:
-				_ = cmd.Process.Signal(s)
-			case <-ended:
-				return
-			}
-		}
-	}()
-	err := cmd.Wait()
-	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
-		return max(exit.ExitCode(), 1), nil
+	if cmd.ProcessState.Success() {
+		return 0, nil
 	}
-	return 0, err
+	return max(cmd.ProcessState.ExitCode(), 1), nil
 }
 
 // removeLeftovers removes the files and control groups of runs that were killed. It
@@ -281,11 +259,20 @@ func newNetNamespace() (*netNamespace, error) {
 // namespace, too.
 func (s *netNamespace) run(f func() error) error {
 	return onThread(func() error {
-		if err := unix.Setns(int(s.file.Fd()), unix.CLONE_NEWNET); err != nil {
-			return fmt.Errorf("enter a network namespace: %w", err)
+		if err := s.enter(); err != nil {
+			return err
 		}
 		return f()
 	})
+}
+
+// enter moves the calling thread into the namespace. The goroutine must be locked to the
+// thread for good.
+func (s *netNamespace) enter() error {
+	if err := unix.Setns(int(s.file.Fd()), unix.CLONE_NEWNET); err != nil {
+		return fmt.Errorf("enter a network namespace: %w", err)
+	}
+	return nil
 }
 
 // onThread calls f on a new thread, which ends after that. So no other goroutine gets a
@@ -299,20 +286,21 @@ func onThread(f func() error) error {
 	return <-done
 }
 
-// runCommand runs a command such as ip in the namespace.
-func (s *netNamespace) runCommand(line string) error {
-	return s.run(func() error { return runCommand(nil, line) })
+// runCommands runs commands such as ip in the namespace.
+func (s *netNamespace) runCommands(lines ...string) error {
+	return s.run(func() error { return runCommands(nil, lines...) })
 }
 
-// runCommand runs a command in the caller's namespace. The words of the command must
-// not contain spaces.
-func runCommand(files []*os.File, line string) error {
-	words := strings.Fields(line)
-	cmd := exec.Command(words[0], words[1:]...)
-	cmd.ExtraFiles = files
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("%s: %w: %s", line, err, strings.TrimSpace(string(out)))
+// runCommands runs commands in the caller's namespace until one fails. The words of a
+// command must not contain spaces.
+func runCommands(files []*os.File, lines ...string) error {
+	for _, line := range lines {
+		words := strings.Fields(line)
+		cmd := exec.Command(words[0], words[1:]...)
+		cmd.ExtraFiles = files
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return fmt.Errorf("%s: %w: %s", line, err, strings.TrimSpace(string(out)))
+		}
 	}
 	return nil
 }

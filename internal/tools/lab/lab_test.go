@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -50,7 +51,7 @@ func startListener(t *testing.T, h *Host) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := h.Start("/usr/bin/env", listenerVariable+"="+h.Addr+":9000", self); err != nil {
+	if err := h.Start(exec.Command("/usr/bin/env", listenerVariable+"="+h.Addr+":9000", self)); err != nil {
 		t.Fatal(err)
 	}
 	for began := time.Now(); ; {
@@ -216,19 +217,16 @@ func TestUnpluggedHostIsUnreachable(t *testing.T) {
 func TestPauseAndEnd(t *testing.T) {
 	a, b, _ := openLab(t)
 	a.Pause()
-	if a.IsRunning() || reaches(t, b, a) {
+	if reaches(t, b, a) {
 		t.Error("a stopped process answers")
 	}
 	a.Resume()
-	if !a.IsRunning() {
-		t.Error("it does not go on")
-	}
 	waitUntilReachable(t, b, a)
-	if a.EndedByItself() {
+	if a.ExitError() != nil {
 		t.Error("it is said to have ended")
 	}
 	_, _ = callResult(a.Addr, "end")
-	for began := time.Now(); !a.EndedByItself(); {
+	for began := time.Now(); a.ExitError() == nil; {
 		if time.Since(began) > 5*time.Second {
 			t.Fatal("nobody noticed its end")
 		}
@@ -236,7 +234,7 @@ func TestPauseAndEnd(t *testing.T) {
 	if code := a.Stop(time.Second); code != 7 {
 		t.Errorf("exit code %d, want 7", code)
 	}
-	if code := b.Stop(5 * time.Second); code != -1 || b.IsRunning() {
+	if code := b.Stop(5 * time.Second); code != -1 || b.PID() != 0 {
 		t.Errorf("SIGTERM: exit code %d, want -1", code)
 	}
 }

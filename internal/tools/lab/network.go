@@ -3,14 +3,12 @@
 package lab
 
 import (
-	"container/heap"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -21,13 +19,18 @@ import (
 // Undo takes one fault back. It may be called only once.
 type Undo func() error
 
+// change runs a command on the host, and returns an Undo that runs the opposite command.
+func (h *Host) change(command, opposite string) (Undo, error) {
+	if err := h.namespace.runCommands(command); err != nil {
+		return nil, err
+	}
+	return func() error { return h.namespace.runCommands(opposite) }, nil
+}
+
 // addRule adds a rule of iptables to the host.
 func (h *Host) addRule(text string, args ...any) (Undo, error) {
 	text = fmt.Sprintf(text, args...)
-	if err := h.namespace.runCommand("iptables -w -A " + text); err != nil {
-		return nil, err
-	}
-	return func() error { return h.namespace.runCommand("iptables -w -D " + text) }, nil
+	return h.change("iptables -w -A "+text, "iptables -w -D "+text)
 }
 
 // DropFrom drops all packets to the host that come from an address or network.
@@ -48,10 +51,7 @@ func (h *Host) RejectFrom(from string) (Undo, error) {
 
 // Unplug takes the host's link down. Packets that go through the relay still pass.
 func (h *Host) Unplug() (Undo, error) {
-	if err := h.namespace.runCommand("ip link set eth0 down"); err != nil {
-		return nil, err
-	}
-	return func() error { return h.namespace.runCommand("ip link set eth0 up") }, nil
+	return h.change("ip link set eth0 down", "ip link set eth0 up")
 }
 
 // UndoAll returns an Undo that calls all of them, the last one first.
@@ -101,56 +101,32 @@ func (r *relay) addHost(number int, device *os.File) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.devices[number] = device
-	arrived := make(chan []byte, 64)
-	r.lines.Go(func() {
-		defer close(arrived)
-		for {
-			packet := make([]byte, mtu+64)
-			n, err := device.Read(packet)
-			if err != nil {
-				return
-			}
-			arrived <- packet[:n]
-		}
-	})
-	r.lines.Go(func() { r.forwardPackets(number, arrived) })
+	r.lines.Go(func() { r.forwardPackets(number, device) })
 }
 
-// forwardPackets delivers each packet when its delay is over.
-func (r *relay) forwardPackets(number int, arrived <-chan []byte) {
-	var waiting packetQueue
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
+// forwardPackets delivers each packet when its delay is over, until the device is closed.
+func (r *relay) forwardPackets(number int, device *os.File) {
+	var waiting atomic.Int32
 	for {
-		select {
-		case packet, ok := <-arrived:
-			if !ok {
-				return
-			}
-			r.enqueue(&waiting, number, packet)
-		case <-timer.C:
+		packet := make([]byte, mtu+64)
+		n, err := device.Read(packet)
+		if err != nil {
+			return
 		}
-		for len(waiting) > 0 && !waiting[0].due.After(time.Now()) {
-			r.deliver(heap.Pop(&waiting).(delayedPacket).packet)
+		r.mu.Lock()
+		by := r.delays[number]
+		r.mu.Unlock()
+		copies := int32(1)
+		if rand.Float64() < by.Twice {
+			copies = 2
 		}
-		if len(waiting) > 0 {
-			timer.Reset(time.Until(waiting[0].due))
-		}
-	}
-}
-
-func (r *relay) enqueue(waiting *packetQueue, number int, packet []byte) {
-	r.mu.Lock()
-	by := r.delays[number]
-	r.mu.Unlock()
-	copies := 1
-	if rand.Float64() < by.Twice {
-		copies = 2
-	}
-	for range copies {
-		if len(*waiting) < maxDelayed {
+		for range min(copies, maxDelayed-waiting.Load()) {
+			waiting.Add(1)
 			jitter := time.Duration((2*rand.Float64() - 1) * float64(by.Jitter))
-			heap.Push(waiting, delayedPacket{time.Now().Add(by.Base + jitter), packet})
+			time.AfterFunc(by.Base+jitter, func() {
+				r.deliver(packet[:n])
+				waiting.Add(-1)
+			})
 		}
 	}
 }
@@ -178,26 +154,6 @@ func (r *relay) close() {
 	r.lines.Wait()
 }
 
-// delayedPacket is a packet with the time of its delivery.
-type delayedPacket struct {
-	due    time.Time
-	packet []byte
-}
-
-// packetQueue is a heap. The packet that is due first comes first.
-type packetQueue []delayedPacket
-
-func (p packetQueue) Len() int           { return len(p) }
-func (p packetQueue) Less(i, j int) bool { return p[i].due.Before(p[j].due) }
-func (p packetQueue) Swap(i, j int)      { p[i], p[j] = p[j], p[i] }
-func (p *packetQueue) Push(x any)        { *p = append(*p, x.(delayedPacket)) }
-func (p *packetQueue) Pop() any {
-	old := *p
-	last := old[len(old)-1]
-	*p = old[:len(old)-1]
-	return last
-}
-
 // mtu is the greatest size of a packet on every link, in bytes.
 const mtu = 1500
 
@@ -215,19 +171,19 @@ func (s *netNamespace) openTUN() (*os.File, error) {
 			return err
 		}
 		device = os.NewFile(uintptr(fd), "tun")
-		return runCommand(nil, fmt.Sprintf("ip link set slow mtu %d up", mtu))
+		return runCommands(nil, fmt.Sprintf("ip link set slow mtu %d up", mtu))
 	})
 	return device, err
 }
 
 func nameTUN(fd int, name string) error {
-	var request [40]byte // struct ifreq: 16 bytes for the name, then the flags
-	copy(request[:15], name)
-	*(*uint16)(unsafe.Pointer(&request[16])) = unix.IFF_TUN | unix.IFF_NO_PI
-	_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), unix.TUNSETIFF, uintptr(unsafe.Pointer(&request[0])))
-	runtime.KeepAlive(&request)
-	if errno != 0 {
-		return fmt.Errorf("make a TUN device: %w", errno)
+	request, err := unix.NewIfreq(name)
+	if err != nil {
+		return err
+	}
+	request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
+	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, request); err != nil {
+		return fmt.Errorf("make a TUN device: %w", err)
 	}
 	return nil
 }
@@ -242,10 +198,11 @@ func (h *Host) DelayPackets(by Delay, others ...*Host) (Undo, error) {
 			continue
 		}
 		route := fmt.Sprintf("%s/32 dev slow src %s", o.Addr, h.Addr)
-		if err := h.namespace.runCommand("ip route add " + route); err != nil {
+		undo, err := h.change("ip route add "+route, "ip route del "+route)
+		if err != nil {
 			return nil, fmt.Errorf("%w (undone: %v)", err, UndoAll(undos...)())
 		}
-		undos = append(undos, func() error { return h.namespace.runCommand("ip route del " + route) })
+		undos = append(undos, undo)
 	}
 	return UndoAll(undos...), nil
 }

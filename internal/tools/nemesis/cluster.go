@@ -4,52 +4,58 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/tools/lab"
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // cluster is the cluster under test. It also picks the node that the next fault hits.
 type cluster struct {
-	lab     *lab.Lab
-	program string // path of the binary under test
-	random  *rand.Rand
-	caller  *caller
-
-	mu   sync.Mutex      // guards what follows
-	down map[string]bool // nodes that a fault has stopped or paused
+	*localcluster.Cluster
+	hosts  []*lab.Host // of the nodes, in the same order
+	random *rand.Rand
+	caller *caller
 }
 
-func newCluster(l *lab.Lab, program string, seed uint64, ledger *ledger) *cluster {
-	return &cluster{
-		lab: l, program: program, random: rand.New(rand.NewPCG(seed, 0)),
-		caller: newCaller(ledger), down: make(map[string]bool),
-	}
+func newCluster(l *lab.Lab, program string, seed uint64, ledger *ledger) (s *cluster, err error) {
+	s = &cluster{hosts: l.Hosts, random: rand.New(rand.NewPCG(seed, 0)), caller: newCaller(ledger)}
+	s.Cluster, err = localcluster.New(localcluster.Config{
+		Binary: program, Size: len(l.Hosts),
+		Place: func(i int, n *localcluster.Node) {
+			h := l.Hosts[i]
+			n.Process, n.DataDir = h.Process, h.Dir+"/data"
+			n.HTTP, n.Raft, n.Gossip = httpAddr(h), h.Addr+":7701", h.Addr+":7702"
+		},
+		Get: func(ctx context.Context, n *localcluster.Node, path string, out any) error {
+			return s.caller.getJSON(ctx, "http://"+n.HTTP, path, time.Second, out)
+		},
+	})
+	return s, err
 }
 
-func endpoint(h *lab.Host) string { return "http://" + h.Addr + ":7700" }
+func httpAddr(h *lab.Host) string { return h.Addr + ":7700" }
 
-func (s *cluster) endpoints() (list []string) {
-	for _, h := range s.lab.Hosts {
-		list = append(list, endpoint(h))
-	}
-	return list
+// waitUntilReady waits until every node is ready and all nodes name the same leader.
+func (s *cluster) waitUntilReady(ctx context.Context, limit time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	return s.WaitReady(ctx)
 }
 
-// startNode starts the node of a host. All nodes together found one cluster.
-func (s *cluster) startNode(h *lab.Host) error {
-	var join []string
-	for _, other := range s.lab.Hosts {
-		join = append(join, other.Addr+":7702")
+// readViews returns the cluster as seen by each node that responds.
+func (s *cluster) readViews(ctx context.Context) (views []wire.Cluster) {
+	for _, node := range s.Endpoints() {
+		var view wire.Cluster
+		if s.caller.getJSON(ctx, node, wire.PathCluster, time.Second, &view) == nil {
+			views = append(views, view)
+		}
 	}
-	return h.Start(s.program, "server", "--node-id", h.Name, "--data-dir", h.Dir+"/data",
-		"--http-addr", h.Addr+":7700", "--raft-addr", h.Addr+":7701", "--gossip-addr", h.Addr+":7702",
-		"--bootstrap-expect", fmt.Sprint(len(s.lab.Hosts)), "--join", strings.Join(join, ","))
+	return views
 }
 
 // findLeader returns the host that most nodes name as leader, or nil if no node names
@@ -57,12 +63,10 @@ func (s *cluster) startNode(h *lab.Host) error {
 func (s *cluster) findLeader(ctx context.Context) *lab.Host {
 	votes := make(map[string]int)
 	var best *lab.Host
-	for _, h := range s.lab.Hosts {
-		if view, ok := s.readView(ctx, h); ok {
-			votes[view.Leader]++
-		}
+	for _, view := range s.readViews(ctx) {
+		votes[view.Leader]++
 	}
-	for _, h := range s.lab.Hosts {
+	for _, h := range s.hosts {
 		if votes[h.Name] > 0 && (best == nil || votes[h.Name] > votes[best.Name]) {
 			best = h
 		}
@@ -70,103 +74,20 @@ func (s *cluster) findLeader(ctx context.Context) *lab.Host {
 	return best
 }
 
-func (s *cluster) readView(ctx context.Context, h *lab.Host) (readView wire.Cluster, ok bool) {
-	a := s.caller.ask(ctx, endpoint(h), get(wire.PathCluster, time.Second))
-	return readView, a.isOK() && a.decode(&readView) == nil
-}
-
-// pickVictim returns the node for the next fault. In three of five cases it is the
-// leader.
-func (s *cluster) pickVictim(ctx context.Context) *lab.Host {
-	any := s.lab.Hosts[s.random.IntN(len(s.lab.Hosts))]
-	if s.random.IntN(5) < 3 {
-		if leader := s.findLeader(ctx); leader != nil {
-			return leader
-		}
+// pickVictim returns the node for the next fault, and a name for it that says whether it
+// leads. In three of five cases it is the leader.
+func (s *cluster) pickVictim(ctx context.Context) (h *lab.Host, name string) {
+	h, leader := s.hosts[s.random.IntN(len(s.hosts))], s.findLeader(ctx)
+	if s.random.IntN(5) < 3 && leader != nil || h == leader {
+		return leader, leader.Name + " (leader)"
 	}
-	return any
-}
-
-func (s *cluster) otherHosts(than *lab.Host) (list []*lab.Host) {
-	for _, h := range s.lab.Hosts {
-		if h != than {
-			list = append(list, h)
-		}
-	}
-	return list
-}
-
-// claim reserves a node, so that no other fault stops or starts it. It returns false if
-// the node is reserved already.
-func (s *cluster) claim(h *lab.Host) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.down[h.Name] {
-		return false
-	}
-	s.down[h.Name] = true
-	return true
-}
-
-func (s *cluster) release(h *lab.Host) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.down, h.Name)
-}
-
-// claimAll reserves the nodes that are free, and returns them.
-func (s *cluster) claimAll(list ...*lab.Host) (got []*lab.Host) {
-	for _, h := range list {
-		if s.claim(h) {
-			got = append(got, h)
-		}
-	}
-	return got
-}
-
-// waitUntilReady waits until every node is ready and all nodes name the same leader.
-func (s *cluster) waitUntilReady(ctx context.Context, limit time.Duration) (time.Duration, error) {
-	began := time.Now()
-	for {
-		why := s.whyNotReady(ctx)
-		if why == "" {
-			return time.Since(began), nil
-		}
-		if ctx.Err() != nil {
-			return 0, ctx.Err()
-		}
-		if time.Since(began) > limit {
-			return time.Since(began), fmt.Errorf("not ready: %s", why)
-		}
-		sleep(ctx, 50*time.Millisecond)
-	}
-}
-
-func (s *cluster) whyNotReady(ctx context.Context) string {
-	leaders := make(map[string]bool)
-	for _, h := range s.lab.Hosts {
-		a := s.caller.ask(ctx, endpoint(h), get(wire.PathReady, time.Second))
-		if !a.isOK() {
-			return h.Name + " answers " + a.describe()
-		}
-		view, ok := s.readView(ctx, h)
-		if !ok || view.Leader == "" {
-			return h.Name + " knows no leader"
-		}
-		leaders[view.Leader] = true
-	}
-	if len(leaders) > 1 {
-		return fmt.Sprint("several leaders: ", leaders)
-	}
-	return ""
+	return h, h.Name
 }
 
 // highestRevision returns the highest revision that any node knows.
 func (s *cluster) highestRevision(ctx context.Context) (highest uint64) {
-	for _, h := range s.lab.Hosts {
-		if view, ok := s.readView(ctx, h); ok {
-			highest = max(highest, view.Revision)
-		}
+	for _, view := range s.readViews(ctx) {
+		highest = max(highest, view.Revision)
 	}
 	return highest
 }
@@ -231,24 +152,21 @@ func (u *unrest) latestEnd(renewed time.Time, t, slack time.Duration) (time.Time
 	return by, u.since.IsZero() || u.since.After(by)
 }
 
-// leaderMonitor asks the nodes in turn for the leader, and records each change as
-// unrest.
-type leaderMonitor struct{ fleet *fleet }
-
-func (m *leaderMonitor) run(ctx context.Context) {
+// monitorLeader asks the nodes in turn for the leader, and records each change as unrest.
+func (f *fleet) monitorLeader(ctx context.Context) {
 	var leader string
 	var term uint64
 	before := time.Now()
 	for at := 0; ctx.Err() == nil; at++ {
 		var view wire.Cluster
-		a := m.fleet.ask(ctx, m.fleet.nodes[at%len(m.fleet.nodes)], get(wire.PathCluster, 300*time.Millisecond))
+		a := f.ask(ctx, f.nodes[at%len(f.nodes)], get(wire.PathCluster, 300*time.Millisecond))
 		if a.isOK() && a.decode(&view) == nil && view.Leader != "" && view.Term >= term {
 			if term != 0 && (view.Term != term || view.Leader != leader) {
-				m.fleet.unrest.noteChange(before, time.Now())
+				f.unrest.noteChange(before, time.Now())
 			}
 			leader, term, before = view.Leader, view.Term, a.sent
 		}
-		sleep(ctx, 100*time.Millisecond)
+		backoff.Sleep(ctx, 100*time.Millisecond)
 	}
 }
 
@@ -268,17 +186,8 @@ type stall struct {
 	lasted time.Duration
 }
 
-func newStallClock() *stallClock { return new(stallClock) }
-
 func (c *stallClock) run(ctx context.Context) {
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for before := time.Now(); ctx.Err() == nil; {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for before := time.Now(); backoff.Sleep(ctx, 20*time.Millisecond); {
 		now := time.Now()
 		if now.Sub(before) > stallAfter {
 			c.noteStall(now, now.Sub(before))

@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/tools/history"
 )
 
@@ -42,15 +44,15 @@ func (p *flapper) run(ctx context.Context) {
 		p.readBack(ctx)
 		for range rand.IntN(4) {
 			p.renew(ctx)
-			sleep(ctx, rand.N(time.Second))
+			backoff.Sleep(ctx, rand.N(time.Second))
 		}
 		p.sendOldEpoch(ctx)
 		switch rand.IntN(3) {
 		case 0:
 			p.leave(ctx)
-			sleep(ctx, rand.N(time.Second))
+			backoff.Sleep(ctx, rand.N(time.Second))
 		case 1:
-			sleep(ctx, rand.N(2*flapTTL))
+			backoff.Sleep(ctx, rand.N(2*flapTTL))
 		}
 	}
 }
@@ -58,13 +60,9 @@ func (p *flapper) run(ctx context.Context) {
 func (p *flapper) register(ctx context.Context) bool {
 	p.life++
 	key := fmt.Sprint(p.id, "-", p.life)
-	begin := func() recorded { return p.history.Grant(p.client, p.id, history.Terms{Key: key, TTL: flapTTL}) }
-	a, _ := p.askUntilAnswered(ctx, begin, request{
-		method: http.MethodPut, path: wire.PathLeases + "/" + p.id, key: key, within: 2 * time.Second,
-		body: wire.Registration{Service: "flap", TTLMS: flapTTL.Milliseconds(), Meta: map[string]string{"life": key}},
-	})
-	var g wire.Grant
-	if !a.isOK() || a.decode(&g) != nil {
+	reg := wire.Registration{Service: "flap", TTLMS: flapTTL.Milliseconds(), Meta: map[string]string{"life": key}}
+	g, _, _ := p.grant(ctx, p.client, p.id, key, reg, 2*time.Second)
+	if g == nil {
 		return false
 	}
 	if g.Epoch <= p.epoch {
@@ -88,14 +86,8 @@ func (p *flapper) readBack(ctx context.Context) {
 }
 
 func (p *flapper) renew(ctx context.Context) {
-	epoch, seq := p.epoch, p.seq+1
-	begin := func() recorded { return p.history.Renew(p.client, p.id, epoch, seq) }
-	a, _ := p.askUntilAnswered(ctx, begin, request{
-		method: http.MethodPost, path: wire.PathLeases + "/" + p.id + "/heartbeat", within: time.Second,
-		body: wire.Heartbeat{Epoch: epoch, Seq: seq},
-	})
-	if a.isOK() {
-		p.seq = seq
+	if a, _ := p.askUntilAnswered(ctx, p.heartbeat(p.client, p.id, p.epoch, p.seq+1, time.Second)); a.isOK() {
+		p.seq++
 	}
 }
 
@@ -105,27 +97,23 @@ func (p *flapper) sendOldEpoch(ctx context.Context) {
 	if p.fencedEpoch == 0 {
 		return
 	}
-	a := p.ask(ctx, p.randomNode(), request{
-		method: http.MethodPost, path: wire.PathLeases + "/" + p.id + "/heartbeat", within: time.Second,
-		body: wire.Heartbeat{Epoch: p.fencedEpoch, Seq: 100}, op: p.history.Renew(p.client, p.id, p.fencedEpoch, 100),
-	})
+	a := p.ask(ctx, p.randomNode(), p.heartbeat(p.client, p.id, p.fencedEpoch, 100, time.Second))
 	if a.isOK() {
 		p.ledger.addFinding(twice, "lease %s was renewed with epoch %d after epoch %d was granted: %s", p.id, p.fencedEpoch, p.epoch, a.describe())
 	}
-	r := p.leaveRequest(p.fencedEpoch)
-	r.op = p.history.Leave(p.client, p.id, p.fencedEpoch)
-	p.ask(ctx, p.randomNode(), r)
+	p.ask(ctx, p.randomNode(), p.leaveRequest(p.fencedEpoch))
 }
 
 func (p *flapper) leaveRequest(epoch uint64) request {
 	return request{
 		method: http.MethodDelete, path: fmt.Sprintf("%s/%s?epoch=%d", wire.PathLeases, p.id, epoch), within: 2 * time.Second,
+		record: func() *history.Op { return p.history.Leave(p.client, p.id, epoch) },
 	}
 }
 
 func (p *flapper) leave(ctx context.Context) {
 	epoch := p.epoch
-	a, _ := p.askUntilAnswered(ctx, func() recorded { return p.history.Leave(p.client, p.id, epoch) }, p.leaveRequest(epoch))
+	a, _ := p.askUntilAnswered(ctx, p.leaveRequest(epoch))
 	var c wire.Certificate
 	if a.isOK() && (a.decode(&c) != nil || c.Epoch != epoch || c.LastSeq < p.seq) {
 		p.ledger.addFinding(lost, "lease %s was ended with epoch %d and seq %d, but the answer is %s", p.id, epoch, p.seq, a.describe())
@@ -161,7 +149,7 @@ func (s *silentLeases) run(ctx context.Context) {
 	defer lives.Wait()
 	for n := 0; ctx.Err() == nil; n++ {
 		lives.Go(func() { s.runLease(ctx, n) })
-		sleep(ctx, 500*time.Millisecond+rand.N(500*time.Millisecond))
+		backoff.Sleep(ctx, 500*time.Millisecond+rand.N(500*time.Millisecond))
 	}
 }
 
@@ -171,20 +159,18 @@ func (s *silentLeases) runLease(ctx context.Context, n int) {
 	f := s.fleet
 	one := &silentLease{id: fmt.Sprint("silent-", n)}
 	client := 1000 + n
-	begin := func() recorded {
-		return f.history.Grant(client, one.id, history.Terms{Key: one.id, TTL: silentTTL})
-	}
-	a, first := f.askUntilAnswered(ctx, begin, request{
-		method: http.MethodPut, path: wire.PathLeases + "/" + one.id, key: one.id, within: 2 * time.Second,
-		body: wire.Registration{Service: "silent", TTLMS: silentTTL.Milliseconds()},
-	})
-	var g wire.Grant
-	if !a.isOK() || a.decode(&g) != nil {
+	reg := wire.Registration{Service: "silent", TTLMS: silentTTL.Milliseconds()}
+	g, first, got := f.grant(ctx, client, one.id, one.id, reg, 2*time.Second)
+	if g == nil {
 		return
 	}
-	one.epoch, one.before, one.after = g.Epoch, first, a.got
-	if n%2 == 0 && !s.renewOnce(ctx, client, one) {
-		return
+	one.epoch, one.before, one.after = g.Epoch, first, got
+	if n%2 == 0 { // with seq 3, so that there are lower numbers to replay
+		a, first := f.askUntilAnswered(ctx, f.heartbeat(client, one.id, one.epoch, 3, 2*time.Second))
+		if !a.isOK() {
+			return // the lease or the run has ended
+		}
+		one.seq, one.before, one.after = 3, first, a.got
 	}
 	s.mu.Lock()
 	s.open = append(s.open, one)
@@ -194,34 +180,13 @@ func (s *silentLeases) runLease(ctx context.Context, n int) {
 	}
 }
 
-func (s *silentLeases) renewal(client int, one *silentLease, seq uint64) (func() recorded, request) {
-	return func() recorded { return s.fleet.history.Renew(client, one.id, one.epoch, seq) }, request{
-		method: http.MethodPost, path: wire.PathLeases + "/" + one.id + "/heartbeat", within: 2 * time.Second,
-		body: wire.Heartbeat{Epoch: one.epoch, Seq: seq},
-	}
-}
-
-// renewOnce renews with seq 3, so that there are lower numbers to replay. It returns
-// false if the lease or the run has ended.
-func (s *silentLeases) renewOnce(ctx context.Context, client int, one *silentLease) bool {
-	begin, r := s.renewal(client, one, 3)
-	a, first := s.fleet.askUntilAnswered(ctx, begin, r)
-	if !a.isOK() {
-		return false
-	}
-	one.seq, one.before, one.after = 3, first, a.got
-	return true
-}
-
 // replay sends heartbeats with the last seq or a lower one until the lease must have
 // ended.
 func (s *silentLeases) replay(ctx context.Context, client int, one silentLease) {
 	for time.Since(one.after) < 2*silentTTL && ctx.Err() == nil {
-		sleep(ctx, replayEvery)
+		backoff.Sleep(ctx, replayEvery)
 		seq := 1 + rand.Uint64N(3)
-		begin, r := s.renewal(client, &one, seq)
-		r.op = begin()
-		a := s.fleet.ask(ctx, s.fleet.randomNode(), r)
+		a := s.fleet.ask(ctx, s.fleet.randomNode(), s.fleet.heartbeat(client, one.id, one.epoch, seq, 2*time.Second))
 		var renewed wire.Renewed
 		switch {
 		case a.isOK() && a.decode(&renewed) == nil && (seq < 3 || !renewed.Duplicate):
@@ -241,13 +206,7 @@ const slack = time.Second
 func (s *silentLeases) checkEnds(ends map[uint64]wire.Event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	var rest []*silentLease
-	for _, one := range s.open {
-		if !s.checkEnd(one, ends) {
-			rest = append(rest, one)
-		}
-	}
-	s.open = rest
+	s.open = slices.DeleteFunc(s.open, func(one *silentLease) bool { return s.checkEnd(one, ends) })
 }
 
 func (s *silentLeases) checkEnd(one *silentLease, ends map[uint64]wire.Event) (done bool) {

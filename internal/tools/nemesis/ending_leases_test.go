@@ -72,7 +72,7 @@ func TestReplayedHeartbeatsAreReported(t *testing.T) {
 
 func TestStallsAreSummed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newStallClock()
+		c := new(stallClock)
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()

@@ -10,22 +10,23 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/tools/lab"
 )
 
 // fault is one way to break a cluster. Its inject function returns a description of
-// what it did, and a function that takes the fault back. Two faults may be active at
-// the same time.
+// what it did. Two faults may be active at the same time.
 type fault struct {
 	name   string
 	about  string
 	least  time.Duration // least duration, if it is more than that of every fault
-	inject func(ctx context.Context, s *cluster) (what string, undo lab.Undo, err error)
+	inject func(ctx context.Context, in *injection) (what string)
 }
 
 // beyondTTL is longer than every TTL. It is the least duration of faults during which
@@ -64,213 +65,193 @@ func findFault(name string) (fault, bool) {
 	return faults[i], true
 }
 
-func undoNothing() error { return nil }
-
-// describe returns the name of a node, and says whether it leads.
-func (s *cluster) describe(ctx context.Context, h *lab.Host) string {
-	if s.findLeader(ctx) == h {
-		return h.Name + " (leader)"
-	}
-	return h.Name
+// injection collects what the faults of one scenario have done to the cluster.
+type injection struct {
+	*cluster
+	down  []*lab.Host // nodes that a fault has stopped or paused
+	undos []lab.Undo
+	err   error
 }
 
-// restartNodes returns a function that starts the nodes again and releases them.
-func (s *cluster) restartNodes(hosts []*lab.Host) lab.Undo {
-	return func() (first error) {
-		for _, h := range hosts {
-			if err := s.startNode(h); err != nil && first == nil {
-				first = err
-			}
-			s.release(h)
-		}
-		return first
+// add records the result of one step of a fault.
+func (in *injection) add(undo lab.Undo, err error) {
+	if in.err = errors.Join(in.err, err); err == nil {
+		in.undos = append(in.undos, undo)
 	}
 }
 
-func killNode(ctx context.Context, s *cluster) (string, lab.Undo, error) {
-	h := s.pickVictim(ctx)
-	what := "kill " + s.describe(ctx, h)
-	got := s.claimAll(h)
-	killHosts(got)
-	return what, s.restartNodes(got), nil
+// heal takes all faults back, the last one first.
+func (in *injection) heal() error { return lab.UndoAll(in.undos...)() }
+
+// claim reserves nodes, so that no other fault stops or starts them. It returns those
+// that were not reserved already.
+func (in *injection) claim(hosts ...*lab.Host) []*lab.Host {
+	free := without(hosts, in.down...)
+	in.down = append(in.down, free...)
+	return free
 }
 
-func killAllNodes(_ context.Context, s *cluster) (string, lab.Undo, error) {
-	got := s.claimAll(s.lab.Hosts...)
-	killHosts(got)
-	return "kill all", s.restartNodes(got), nil
+func without(hosts []*lab.Host, omit ...*lab.Host) []*lab.Host {
+	return slices.DeleteFunc(slices.Clone(hosts), func(h *lab.Host) bool { return slices.Contains(omit, h) })
 }
 
-func killHosts(hosts []*lab.Host) {
-	done := make(chan struct{})
-	for _, h := range hosts {
-		go func() { h.Kill(); done <- struct{}{} }()
+// stop ends the nodes at the same time, and starts them again when the faults are healed.
+func (in *injection) stop(end func(*lab.Host), hosts ...*lab.Host) {
+	var ending sync.WaitGroup
+	for _, h := range in.claim(hosts...) {
+		ending.Go(func() { end(h) })
+		in.add(in.Nodes[slices.Index(in.hosts, h)].Start, nil)
 	}
-	for range hosts {
-		<-done
-	}
+	ending.Wait()
 }
 
-func restartNode(ctx context.Context, s *cluster) (string, lab.Undo, error) {
-	h := s.pickVictim(ctx)
-	what := "stop " + s.describe(ctx, h)
-	got := s.claimAll(h)
-	for _, h := range got {
-		if code := h.Stop(30 * time.Second); code != 0 {
-			s.caller.ledger.addFinding(fell, "%s stopped with exit code %d", h.Name, code)
-		}
-	}
-	return what, s.restartNodes(got), nil
-}
-
-func pauseNode(ctx context.Context, s *cluster) (string, lab.Undo, error) {
-	h := s.pickVictim(ctx)
-	return "pause " + s.describe(ctx, h), s.pauseNodes(s.claimAll(h)), nil
-}
-
-func pauseAllNodes(_ context.Context, s *cluster) (string, lab.Undo, error) {
-	return "pause all", s.pauseNodes(s.claimAll(s.lab.Hosts...)), nil
-}
-
-func (s *cluster) pauseNodes(hosts []*lab.Host) lab.Undo {
-	for _, h := range hosts {
+func (in *injection) pause(hosts ...*lab.Host) {
+	for _, h := range in.claim(hosts...) {
 		h.Pause()
-	}
-	return func() error {
-		for _, h := range hosts {
-			h.Resume()
-			s.release(h)
-		}
-		return nil
+		in.add(func() error { h.Resume(); return nil }, nil)
 	}
 }
 
-func describeError(what string, undo lab.Undo, err error) (string, lab.Undo, error) {
-	if err != nil {
-		return what, nil, fmt.Errorf("%s: %w", what, err)
-	}
-	return what, undo, nil
-}
-
-func limitProcessor(ctx context.Context, s *cluster) (string, lab.Undo, error) {
-	h := s.pickVictim(ctx)
-	share := 0.05 + 0.15*s.random.Float64()
-	undo, err := h.LimitProcessor(share)
-	return describeError(fmt.Sprintf("%.0f %% of a processor for %s", 100*share, s.describe(ctx, h)), undo, err)
-}
-
-func limitFiles(ctx context.Context, s *cluster) (string, lab.Undo, error) {
-	h := s.pickVictim(ctx)
-	what := "no more files for " + s.describe(ctx, h)
-	limit, err := h.LimitFiles(2)
-	switch {
-	case errors.Is(err, os.ErrNotExist): // another fault has stopped the process
-		return what + " (not there)", undoNothing, nil
-	case err != nil:
-		return describeError(what, nil, err)
-	}
-	return what, lab.UndoAll(limit, s.openConnections(ctx, h, 200)), nil
-}
-
-func transferLeadership(ctx context.Context, s *cluster) (string, lab.Undo, error) {
+// runClients runs n clients, whose context ends when the faults are healed.
+func (in *injection) runClients(ctx context.Context, n int, run func(ctx context.Context, i int)) {
 	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for i := 0; ctx.Err() == nil; i++ {
-			s.caller.ask(ctx, endpoint(s.lab.Hosts[i%len(s.lab.Hosts)]), request{method: "POST", path: "/v1/cluster/transfer", within: 3 * time.Second})
-			sleep(ctx, 700*time.Millisecond)
+	var running sync.WaitGroup
+	for i := range n {
+		running.Go(func() { run(ctx, i) })
+	}
+	in.add(func() error { cancel(); running.Wait(); return nil }, nil)
+}
+
+func killNode(ctx context.Context, in *injection) string {
+	h, name := in.pickVictim(ctx)
+	in.stop((*lab.Host).Kill, h)
+	return "kill " + name
+}
+
+func killAllNodes(_ context.Context, in *injection) string {
+	in.stop((*lab.Host).Kill, in.hosts...)
+	return "kill all"
+}
+
+func restartNode(ctx context.Context, in *injection) string {
+	h, name := in.pickVictim(ctx)
+	in.stop(func(h *lab.Host) {
+		if code := h.Stop(30 * time.Second); code != 0 {
+			in.caller.ledger.addFinding(fell, "%s stopped with exit code %d", h.Name, code)
 		}
-	}()
-	return "transfers", func() error { cancel(); <-done; return nil }, nil
+	}, h)
+	return "stop " + name
+}
+
+func pauseNode(ctx context.Context, in *injection) string {
+	h, name := in.pickVictim(ctx)
+	in.pause(h)
+	return "pause " + name
+}
+
+func pauseAllNodes(_ context.Context, in *injection) string {
+	in.pause(in.hosts...)
+	return "pause all"
+}
+
+func limitProcessor(ctx context.Context, in *injection) string {
+	h, name := in.pickVictim(ctx)
+	share := 0.05 + 0.15*in.random.Float64()
+	in.add(h.LimitProcessor(share))
+	return fmt.Sprintf("%.0f %% of a processor for %s", 100*share, name)
+}
+
+func limitFiles(ctx context.Context, in *injection) string {
+	h, name := in.pickVictim(ctx)
+	what := "no more files for " + name
+	undo, err := h.LimitFiles(2)
+	if errors.Is(err, os.ErrNotExist) { // another fault has stopped the process
+		return what + " (not there)"
+	}
+	in.add(undo, err)
+	in.openConnections(ctx, h, 200)
+	return what
+}
+
+func transferLeadership(ctx context.Context, in *injection) string {
+	in.runClients(ctx, 1, func(ctx context.Context, _ int) {
+		for i, nodes := 0, in.Endpoints(); ctx.Err() == nil; i++ {
+			in.caller.ask(ctx, nodes[i%len(nodes)], request{method: "POST", path: "/v1/cluster/transfer", within: 3 * time.Second})
+			backoff.Sleep(ctx, 700*time.Millisecond)
+		}
+	})
+	return "transfers"
 }
 
 // network contains every address of a lab, including that of the clients.
 const network = "10.199.0.0/24"
 
-// injectAll injects several faults as one. If one of them fails, it takes the others
-// back.
-func injectAll(what string, faults ...func() (lab.Undo, error)) (string, lab.Undo, error) {
-	var undos []lab.Undo
-	for _, inject := range faults {
-		undo, err := inject()
-		if err != nil {
-			return what, nil, fmt.Errorf("%s: %w (undone: %v)", what, err, lab.UndoAll(undos...)())
-		}
-		undos = append(undos, undo)
+func partitionNode(ctx context.Context, in *injection) string {
+	h, name := in.pickVictim(ctx)
+	in.add(h.DropFrom(lab.Peers))
+	in.add(h.DropTo(lab.Peers))
+	return "cut off " + name
+}
+
+func splitAllNodes(_ context.Context, in *injection) string {
+	for _, h := range in.hosts {
+		in.add(h.DropFrom(lab.Peers))
 	}
-	return what, lab.UndoAll(undos...), nil
+	return "cut all from each other"
 }
 
-func dropIncoming(h *lab.Host, from string) func() (lab.Undo, error) {
-	return func() (lab.Undo, error) { return h.DropFrom(from) }
+func isolateNode(ctx context.Context, in *injection) string {
+	h, name := in.pickVictim(ctx)
+	in.add(h.DropFrom(network))
+	in.add(h.DropTo(network))
+	return "isolate " + name
 }
 
-func dropOutgoing(h *lab.Host, to string) func() (lab.Undo, error) {
-	return func() (lab.Undo, error) { return h.DropTo(to) }
-}
-
-func partitionNode(ctx context.Context, s *cluster) (string, lab.Undo, error) {
-	h := s.pickVictim(ctx)
-	return injectAll("cut off "+s.describe(ctx, h), dropIncoming(h, lab.Peers), dropOutgoing(h, lab.Peers))
-}
-
-func splitAllNodes(_ context.Context, s *cluster) (string, lab.Undo, error) {
-	var all []func() (lab.Undo, error)
-	for _, h := range s.lab.Hosts {
-		all = append(all, dropIncoming(h, lab.Peers))
+func cutOneWay(ctx context.Context, in *injection) string {
+	h, name := in.pickVictim(ctx)
+	if in.random.IntN(2) == 0 {
+		in.add(h.DropFrom(lab.Peers))
+		return "deafen " + name
 	}
-	return injectAll("cut all from each other", all...)
+	in.add(h.DropTo(lab.Peers))
+	return "mute " + name
 }
 
-func isolateNode(ctx context.Context, s *cluster) (string, lab.Undo, error) {
-	h := s.pickVictim(ctx)
-	return injectAll("isolate "+s.describe(ctx, h), dropIncoming(h, network), dropOutgoing(h, network))
+func cutTwoNodes(ctx context.Context, in *injection) string {
+	h, name := in.pickVictim(ctx)
+	others := without(in.hosts, h)
+	other := others[in.random.IntN(len(others))]
+	in.add(h.DropFrom(other.Addr))
+	in.add(other.DropFrom(h.Addr))
+	return "cut " + name + " from " + other.Name
 }
 
-func cutOneWay(ctx context.Context, s *cluster) (string, lab.Undo, error) {
-	h := s.pickVictim(ctx)
-	if s.random.IntN(2) == 0 {
-		return injectAll("deafen "+s.describe(ctx, h), dropIncoming(h, lab.Peers))
+func losePackets(_ context.Context, in *injection) string {
+	share := 0.1 + 0.2*in.random.Float64()
+	for _, h := range in.hosts {
+		in.add(h.LosePackets(lab.Peers, share))
 	}
-	return injectAll("mute "+s.describe(ctx, h), dropOutgoing(h, lab.Peers))
+	return fmt.Sprintf("lose %.0f %%", 100*share)
 }
 
-func cutTwoNodes(ctx context.Context, s *cluster) (string, lab.Undo, error) {
-	h := s.pickVictim(ctx)
-	others := s.otherHosts(h)
-	other := others[s.random.IntN(len(others))]
-	return injectAll("cut "+s.describe(ctx, h)+" from "+other.Name, dropIncoming(h, other.Addr), dropIncoming(other, h.Addr))
-}
-
-func losePackets(_ context.Context, s *cluster) (string, lab.Undo, error) {
-	share := 0.1 + 0.2*s.random.Float64()
-	var all []func() (lab.Undo, error)
-	for _, h := range s.lab.Hosts {
-		all = append(all, func() (lab.Undo, error) { return h.LosePackets(lab.Peers, share) })
-	}
-	return injectAll(fmt.Sprintf("lose %.0f %%", 100*share), all...)
-}
-
-func delayPackets(_ context.Context, s *cluster) (string, lab.Undo, error) {
+func delayPackets(_ context.Context, in *injection) string {
 	by := lab.Delay{Base: 50 * time.Millisecond, Jitter: 20 * time.Millisecond, Twice: 0.05}
-	var all []func() (lab.Undo, error)
-	for _, h := range s.lab.Hosts {
-		all = append(all, func() (lab.Undo, error) { return h.DelayPackets(by, s.lab.Hosts...) })
+	for _, h := range in.hosts {
+		in.add(h.DelayPackets(by, in.hosts...))
 	}
-	return injectAll("delay by 50 ms", all...)
+	return "delay by 50 ms"
 }
 
-func resetConnections(ctx context.Context, s *cluster) (string, lab.Undo, error) {
-	h := s.pickVictim(ctx)
-	return injectAll("resets from "+s.describe(ctx, h), func() (lab.Undo, error) { return h.RejectFrom(lab.Peers) })
+func resetConnections(ctx context.Context, in *injection) string {
+	h, name := in.pickVictim(ctx)
+	in.add(h.RejectFrom(lab.Peers))
+	return "resets from " + name
 }
 
-func unplugNode(ctx context.Context, s *cluster) (string, lab.Undo, error) {
-	h := s.pickVictim(ctx)
-	what := "unplug " + s.describe(ctx, h)
-	undo, err := h.Unplug()
-	return describeError(what, undo, err)
+func unplugNode(ctx context.Context, in *injection) string {
+	h, name := in.pickVictim(ctx)
+	in.add(h.Unplug())
+	return "unplug " + name
 }
 
 // floodTexts are what the connections of a flood send: nothing, half a request, or no
@@ -280,78 +261,57 @@ var floodTexts = []string{
 	"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03", "GET / HTTP/9.9\r\n\r\n\r\n", "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
 }
 
-// openConnections opens n connections to a node and holds them until it is undone. If
-// the node closes one, it opens another after 100 ms.
-func (s *cluster) openConnections(ctx context.Context, h *lab.Host, n int) lab.Undo {
-	ctx, cancel := context.WithCancel(ctx)
-	var open sync.WaitGroup
-	for i := range n {
-		open.Go(func() {
-			for ctx.Err() == nil {
-				holdConnection(ctx, h.Addr+":7700", floodTexts[i%len(floodTexts)])
-				sleep(ctx, 100*time.Millisecond)
-			}
-		})
-	}
-	return func() error { cancel(); open.Wait(); return nil }
+// openConnections opens n connections to a node and holds them until the faults are
+// healed. If the node closes one, it opens another after 100 ms.
+func (in *injection) openConnections(ctx context.Context, h *lab.Host, n int) {
+	in.runClients(ctx, n, func(ctx context.Context, i int) {
+		for ctx.Err() == nil {
+			sendText(ctx, net.Dialer{}, h, floodTexts[i%len(floodTexts)], func(conn net.Conn) { _, _ = io.Copy(io.Discard, conn) })
+			backoff.Sleep(ctx, 100*time.Millisecond)
+		}
+	})
 }
 
-// holdConnection opens a connection, sends a text, and waits until the node closes it.
-func holdConnection(ctx context.Context, addr, says string) {
-	dial := net.Dialer{Timeout: 2 * time.Second}
-	conn, err := dial.DialContext(ctx, "tcp", addr)
+// sendText opens a connection to a node and sends a text. It closes the connection when
+// hold returns or ctx ends.
+func sendText(ctx context.Context, dial net.Dialer, h *lab.Host, text string, hold func(net.Conn)) {
+	dial.Timeout = 2 * time.Second
+	conn, err := dial.DialContext(ctx, "tcp", httpAddr(h))
 	if err != nil {
 		return
 	}
 	defer conn.Close()
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
-	if _, err := io.WriteString(conn, says); err == nil {
-		_, _ = io.Copy(io.Discard, conn)
+	if _, err := io.WriteString(conn, text); err == nil {
+		hold(conn)
 	}
 }
 
-func floodNode(ctx context.Context, s *cluster) (string, lab.Undo, error) {
-	h := s.pickVictim(ctx)
+func floodNode(ctx context.Context, in *injection) string {
+	h, name := in.pickVictim(ctx)
 	const n = 3_000
-	return fmt.Sprintf("%d connections to %s", n, s.describe(ctx, h)), s.openConnections(ctx, h, n), nil
+	in.openConnections(ctx, h, n)
+	return fmt.Sprintf("%d connections to %s", n, name)
 }
 
 // slowReaders is the number of watches, and of connections with lists, that nobody
 // reads.
 const slowReaders = 50
 
-func openSlowReaders(ctx context.Context, s *cluster) (string, lab.Undo, error) {
-	h := s.pickVictim(ctx)
-	what := "slow readers of " + s.describe(ctx, h)
-	ctx, cancel := context.WithCancel(ctx)
-	var open sync.WaitGroup
-	for i := range 2 * slowReaders {
-		text := "GET " + wire.PathWatch + "?after=1 HTTP/1.1\r\nHost: " + h.Addr + "\r\nAccept: " + wire.TypeEvents + "\r\n\r\n"
-		if i%2 == 0 {
-			text = ""
-			for range 100 {
-				text += "GET " + wire.PathAlive + "?limit=1000 HTTP/1.1\r\nHost: " + h.Addr + "\r\n\r\n"
-			}
-		}
-		open.Go(func() { sendWithoutReading(ctx, h.Addr+":7700", text) })
+// openSlowReaders sends requests and does not read the responses. The receive buffers are
+// as small as possible, so that the node soon cannot write.
+func openSlowReaders(ctx context.Context, in *injection) string {
+	h, name := in.pickVictim(ctx)
+	texts := []string{
+		strings.Repeat("GET "+wire.PathAlive+"?limit=1000 HTTP/1.1\r\nHost: "+h.Addr+"\r\n\r\n", 100),
+		"GET " + wire.PathWatch + "?after=1 HTTP/1.1\r\nHost: " + h.Addr + "\r\nAccept: " + wire.TypeEvents + "\r\n\r\n",
 	}
-	return what, func() error { cancel(); open.Wait(); return nil }, nil
-}
-
-// sendWithoutReading sends a request and does not read the answer. Its receive buffer
-// is as small as possible, so that the node soon cannot write.
-func sendWithoutReading(ctx context.Context, addr, text string) {
-	dial := net.Dialer{Timeout: 2 * time.Second, Control: func(_, _ string, c syscall.RawConn) error {
+	dial := net.Dialer{Control: func(_, _ string, c syscall.RawConn) error {
 		return c.Control(func(fd uintptr) { _ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVBUF, 2048) })
 	}}
-	conn, err := dial.DialContext(ctx, "tcp", addr)
-	if err != nil {
-		return
-	}
-	defer conn.Close()
-	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	defer stop()
-	_, _ = io.WriteString(conn, text)
-	<-ctx.Done()
+	in.runClients(ctx, 2*slowReaders, func(ctx context.Context, i int) {
+		sendText(ctx, dial, h, texts[i%2], func(net.Conn) { <-ctx.Done() })
+	})
+	return "slow readers of " + name
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/tools/history"
 )
 
@@ -33,16 +35,12 @@ type fleet struct {
 	running sync.WaitGroup
 
 	holders    []*holder
-	sdkLeases  []*sdkLease
 	silents    *silentLeases
 	mailboxes  []*mailbox
 	watchers   []*watcher
 	record     *eventRecord
 	lastNumber int // the last number that newClientNumber returned
 }
-
-// client is one client of the fleet. It runs until ctx ends.
-type client interface{ run(ctx context.Context) }
 
 // Numbers of clients of each kind.
 const (
@@ -58,13 +56,10 @@ const retryEvery = 60 * time.Millisecond
 
 // newFleet returns a fleet whose watchers begin after the given revision.
 func newFleet(l *ledger, nodes []string, revision uint64) *fleet {
-	f := &fleet{caller: newCaller(l), nodes: nodes, history: history.New(), clock: newStallClock(), unrest: new(unrest)}
+	f := &fleet{caller: newCaller(l), nodes: nodes, history: history.New(), clock: new(stallClock), unrest: new(unrest)}
 	f.record = newEventRecord(revision)
 	for i := range holderCount {
 		f.holders = append(f.holders, newHolder(f, i))
-	}
-	for i := range sdkLeaseCount {
-		f.sdkLeases = append(f.sdkLeases, newSDKLease(f, i))
 	}
 	f.silents = &silentLeases{fleet: f}
 	for i := range mailboxCount {
@@ -72,30 +67,6 @@ func newFleet(l *ledger, nodes []string, revision uint64) *fleet {
 	}
 	f.watchers = newWatchers(f, revision)
 	return f
-}
-
-// allClients returns the clients of all kinds.
-func (f *fleet) allClients() (list []client) {
-	list = append(list, f.clock, &leaderMonitor{fleet: f}, f.silents)
-	for _, h := range f.holders {
-		list = append(list, h)
-	}
-	for _, c := range f.sdkLeases {
-		list = append(list, c)
-	}
-	for i := range flapperCount {
-		list = append(list, newFlapper(f, i))
-	}
-	for _, b := range f.mailboxes {
-		list = append(list, &mailSender{mailbox: b, client: f.newClientNumber()}, &mailReader{mailbox: b, client: f.newClientNumber()})
-	}
-	for range readerCount {
-		list = append(list, &reader{fleet: f, client: f.newClientNumber()})
-	}
-	for _, w := range f.watchers {
-		list = append(list, w)
-	}
-	return list
 }
 
 // newClientNumber returns the number of a client in the recorded history.
@@ -107,8 +78,28 @@ func (f *fleet) newClientNumber() int {
 // start starts all clients. stop ends them and waits.
 func (f *fleet) start(ctx context.Context) {
 	ctx, f.cancel = context.WithCancel(ctx)
-	for _, c := range f.allClients() {
-		f.running.Go(func() { c.run(ctx) })
+	start := func(run func(context.Context)) { f.running.Go(func() { run(ctx) }) }
+	start(f.clock.run)
+	start(f.monitorLeader)
+	start(f.silents.run)
+	for _, h := range f.holders {
+		start(h.run)
+	}
+	for i := range sdkLeaseCount {
+		start(newSDKLease(f, i).run)
+	}
+	for i := range flapperCount {
+		start(newFlapper(f, i).run)
+	}
+	for _, b := range f.mailboxes {
+		start((&mailSender{mailbox: b, client: f.newClientNumber()}).run)
+		start((&mailReader{mailbox: b, client: f.newClientNumber()}).run)
+	}
+	for range readerCount {
+		start((&reader{fleet: f, client: f.newClientNumber()}).run)
+	}
+	for _, w := range f.watchers {
+		start(w.run)
 	}
 }
 
@@ -122,34 +113,42 @@ func (f *fleet) stop() {
 func (f *fleet) randomNode() string { return f.nodes[rand.IntN(len(f.nodes))] }
 
 // askUntilAnswered tries one node after the other until an answer settles the request.
-// It also returns when the first attempt was sent. If record is not nil, it begins an
-// operation of the history for each attempt.
-func (f *fleet) askUntilAnswered(ctx context.Context, record func() recorded, r request) (a answer, first time.Time) {
+// It also returns when the first attempt was sent.
+func (f *fleet) askUntilAnswered(ctx context.Context, r request) (a answer, first time.Time) {
 	first = time.Now()
 	for at := rand.IntN(len(f.nodes)); ctx.Err() == nil; at++ {
-		if record != nil {
-			r.op = record()
-		}
 		if a = f.ask(ctx, f.nodes[at%len(f.nodes)], r); !a.isUnsettled() {
 			return a, first
 		}
-		sleep(ctx, retryEvery)
+		backoff.Sleep(ctx, retryEvery)
 	}
 	return answer{err: ctx.Err()}, first
 }
 
-func get(path string, within time.Duration) request {
-	return request{method: http.MethodGet, path: path, within: within}
+// grant registers a lease and repeats the request until it is settled. It returns the
+// grant, or nil, with the times of the first attempt and of the response.
+func (f *fleet) grant(ctx context.Context, client int, id, key string, reg wire.Registration, within time.Duration) (g *wire.Grant, first, got time.Time) {
+	terms := history.Terms{Key: key, TTL: time.Duration(reg.TTLMS) * time.Millisecond}
+	a, first := f.askUntilAnswered(ctx, request{
+		method: http.MethodPut, path: wire.PathLeases + "/" + id, body: reg, key: key, within: within,
+		record: func() *history.Op { return f.history.Grant(client, id, terms) },
+	})
+	if !a.isOK() || a.decode(&g) != nil {
+		g = nil
+	}
+	return g, first, a.got
 }
 
-// sleep waits for a span, or until ctx ends.
-func sleep(ctx context.Context, span time.Duration) {
-	timer := time.NewTimer(span)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
+// heartbeat returns the request that renews a lease.
+func (f *fleet) heartbeat(client int, id string, epoch, seq uint64, within time.Duration) request {
+	return request{
+		method: http.MethodPost, path: wire.PathLeases + "/" + id + "/heartbeat", body: wire.Heartbeat{Epoch: epoch, Seq: seq}, within: within,
+		record: func() *history.Op { return f.history.Renew(client, id, epoch, seq) },
 	}
+}
+
+func get(path string, within time.Duration) request {
+	return request{method: http.MethodGet, path: path, within: within}
 }
 
 // answer is a node's answer to a request. Its status is 0 if there was none in time.
@@ -157,7 +156,6 @@ type answer struct {
 	status    int
 	header    http.Header
 	body      []byte
-	problem   wire.Problem // decoded from the body if the status is 300 or more
 	err       error
 	sent, got time.Time
 }
@@ -175,19 +173,13 @@ func (a *answer) neverArrived() bool {
 
 func (a *answer) decode(v any) error { return json.Unmarshal(a.body, v) }
 
-// recorded is an operation in the recorded history. Answer or Drop ends it.
-type recorded interface {
-	Answer(status int, body []byte)
-	Drop()
-}
-
 // request is one request to one node.
 type request struct {
 	method, path string
 	body         any
 	key          string // value of the header Idempotency-Key
 	within       time.Duration
-	op           recorded // gets the answer; nil: the request is not recorded
+	record       func() *history.Op // begins an operation of the history for each attempt; nil: none
 }
 
 // maxAnswer is how much of an answer's body is read, in bytes.
@@ -211,15 +203,19 @@ func newCaller(l *ledger) *caller {
 func (c *caller) ask(ctx context.Context, node string, r request) answer {
 	ctx, cancel := context.WithTimeout(ctx, r.within)
 	defer cancel()
-	a := c.exchange(ctx, node, r)
+	var op *history.Op
+	if r.record != nil {
+		op = r.record()
+	}
+	a := answer{sent: time.Now()}
+	a.err = c.exchange(ctx, node, r, &a)
 	a.got = time.Now()
-	if r.op != nil {
-		switch {
-		case a.status != 0:
-			r.op.Answer(a.status, a.body)
-		case a.neverArrived():
-			r.op.Drop()
-		}
+	switch {
+	case op == nil:
+	case a.status != 0:
+		op.Answer(a.status, a.body)
+	case a.neverArrived():
+		op.Drop()
 	}
 	if a.status == http.StatusBadRequest {
 		c.ledger.addFinding(refused, "%s %s: %s", r.method, r.path, a.describe())
@@ -228,51 +224,51 @@ func (c *caller) ask(ctx context.Context, node string, r request) answer {
 	return a
 }
 
-func (c *caller) exchange(ctx context.Context, node string, r request) answer {
-	a := answer{sent: time.Now()}
+// getJSON fails unless a GET succeeds, and decodes the response unless out is nil.
+func (c *caller) getJSON(ctx context.Context, node, path string, within time.Duration, out any) error {
+	a := c.ask(ctx, node, get(path, within))
+	switch {
+	case !a.isOK():
+		return errors.New(a.describe())
+	case out == nil:
+		return nil
+	}
+	return a.decode(out)
+}
+
+// exchange sends a request, and stores the response in a if it arrives completely.
+func (c *caller) exchange(ctx context.Context, node string, r request, a *answer) error {
 	var body bytes.Buffer
+	header := make(http.Header)
 	if r.body != nil {
-		if a.err = json.NewEncoder(&body).Encode(r.body); a.err != nil {
-			return a
+		header.Set("Content-Type", wire.TypeJSON)
+		if err := json.NewEncoder(&body).Encode(r.body); err != nil {
+			return err
 		}
+	}
+	if r.key != "" {
+		header.Set("Idempotency-Key", r.key)
 	}
 	req, err := http.NewRequestWithContext(ctx, r.method, node+r.path, &body)
 	if err != nil {
-		return answer{sent: a.sent, err: err}
+		return err
 	}
-	if r.body != nil {
-		req.Header.Set("Content-Type", wire.TypeJSON)
-	}
-	if r.key != "" {
-		req.Header.Set("Idempotency-Key", r.key)
-	}
+	req.Header = header
 	res, err := c.web.Do(req)
 	if err != nil {
-		return answer{sent: a.sent, err: err}
+		return err
 	}
 	defer res.Body.Close()
-	a.header = res.Header
-	if a.body, a.err = io.ReadAll(io.LimitReader(res.Body, maxAnswer)); a.err != nil {
-		return a
+	if a.body, err = io.ReadAll(io.LimitReader(res.Body, maxAnswer)); err == nil {
+		a.status, a.header = res.StatusCode, res.Header
 	}
-	a.status = res.StatusCode
-	if a.status >= 300 && a.decode(&a.problem) != nil {
-		a.problem.Detail = strings.TrimSpace(string(a.body[:min(len(a.body), 200)]))
-	}
-	return a
+	return err
 }
 
 // describe returns the status and the body, or the error, for a report.
 func (a *answer) describe() string {
 	if a.status == 0 {
-		return "no answer: " + errorText(a.err)
+		return fmt.Sprint("no answer: ", a.err)
 	}
 	return http.StatusText(a.status) + ": " + strings.TrimSpace(string(a.body[:min(len(a.body), 600)]))
-}
-
-func errorText(err error) string {
-	if err == nil {
-		return "none"
-	}
-	return err.Error()
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/tools/history"
 )
 
 // mailbox is a mailbox with one sender and one reader.
@@ -67,14 +69,15 @@ func (p *mailSender) run(ctx context.Context) {
 				p.ledger.addFinding(twice, "message %s was sent twice; the second answer is %+v, the first %+v", id, again, first)
 			}
 		}
-		sleep(ctx, 100*time.Millisecond+rand.N(200*time.Millisecond))
+		backoff.Sleep(ctx, 100*time.Millisecond+rand.N(200*time.Millisecond))
 	}
 }
 
 func (p *mailSender) send(ctx context.Context, id string) (s wire.Sent, ok bool) {
-	a, _ := p.askUntilAnswered(ctx, func() recorded { return p.history.Send(p.client, p.id, id, time.Hour) }, request{
+	a, _ := p.askUntilAnswered(ctx, request{
 		method: http.MethodPost, path: p.path("/messages"), within: 2 * time.Second,
-		body: wire.NewMessage{ID: id, From: "nemesis", Body: []byte(`"` + id + `"`), TTLMS: time.Hour.Milliseconds()},
+		body:   wire.NewMessage{ID: id, From: "nemesis", Body: []byte(`"` + id + `"`), TTLMS: time.Hour.Milliseconds()},
+		record: func() *history.Op { return p.history.Send(p.client, p.id, id, time.Hour) },
 	})
 	return s, a.isOK() && a.decode(&s) == nil
 }
@@ -90,21 +93,21 @@ func (r *mailReader) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		page, ok := r.readAll(ctx)
 		if !ok {
-			sleep(ctx, retryEvery)
+			backoff.Sleep(ctx, retryEvery)
 			continue
 		}
 		r.checkPage(page)
 		if n := len(page.Messages); n > 0 {
 			r.acknowledge(ctx, page.Messages[:1+rand.IntN(n)])
 		}
-		sleep(ctx, 100*time.Millisecond+rand.N(500*time.Millisecond))
+		backoff.Sleep(ctx, 100*time.Millisecond+rand.N(500*time.Millisecond))
 	}
 }
 
 // readAll reads all waiting messages.
 func (r *mailReader) readAll(ctx context.Context) (page wire.MessagesPage, ok bool) {
 	q := get(r.path("/messages?consistency=linearizable&limit=200"), 2*time.Second)
-	q.op = r.history.Read(r.client, r.id, 0, 200)
+	q.record = func() *history.Op { return r.history.Read(r.client, r.id, 0, 200) }
 	a := r.ask(ctx, r.randomNode(), q)
 	return page, a.isOK() && a.decode(&page) == nil
 }
@@ -138,8 +141,9 @@ func (r *mailReader) acknowledge(ctx context.Context, messages []wire.Message) {
 			body.IDs = append(body.IDs, m.ID)
 		}
 	}
-	a, _ := r.askUntilAnswered(ctx, func() recorded { return r.history.Ack(r.client, r.id, body) }, request{
+	a, _ := r.askUntilAnswered(ctx, request{
 		method: http.MethodPost, path: r.path("/ack"), body: body, within: 2 * time.Second,
+		record: func() *history.Op { return r.history.Ack(r.client, r.id, body) },
 	})
 	if a.isOK() {
 		r.mu.Lock()

@@ -12,10 +12,8 @@ import (
 	"context"
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/tools/lab"
@@ -76,28 +74,21 @@ func runInLab(ctx context.Context, cfg config, dir string) int {
 		fmt.Fprintln(os.Stderr, "nemesis:", err)
 		return 2
 	}
-	raiseFileLimit()
 	l, err := lab.Open(cfg.nodes, dir)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "nemesis:", err)
 		return 1
 	}
 	defer l.Close()
-	r := newTestRun(cfg, l, scenarios)
+	r := &testRun{cfg: cfg, ledger: newLedger(), scenarios: scenarios, began: time.Now()}
+	if r.cluster, err = newCluster(l, cfg.program, cfg.seed, r.ledger); err != nil {
+		fmt.Fprintln(os.Stderr, "nemesis:", err)
+		return 1
+	}
 	if err := r.runAll(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "nemesis:", err)
 	}
-	return r.printReport(dir)
-}
-
-// raiseFileLimit raises the limit of open files, so that the flood scenario can open
-// its connections.
-func raiseFileLimit() {
-	var limit syscall.Rlimit
-	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) == nil {
-		limit.Cur = limit.Max
-		_ = syscall.Setrlimit(syscall.RLIMIT_NOFILE, &limit)
-	}
+	return r.printReport()
 }
 
 // scenario is one fault, or several at the same time.
@@ -145,9 +136,4 @@ func allPairs() (list []scenario) {
 		}
 	}
 	return list
-}
-
-// shuffle changes the order of the scenarios.
-func shuffle(list []scenario, rnd *rand.Rand) {
-	rnd.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 }

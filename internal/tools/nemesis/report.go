@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"text/tabwriter"
@@ -29,22 +30,14 @@ type row struct {
 	recovery time.Duration
 }
 
-func (r *testRun) noteScenario(s scenario, t *tally, back time.Duration) {
-	r.noteRow(s.String(), t, len(s), back)
-}
-
+// noteRow adds a tally to the row with that name, and to the sum.
 func (r *testRun) noteRow(name string, t *tally, faults int, back time.Duration) {
-	var at *row
-	for _, known := range r.rows {
-		if known.name == name {
-			at = known
-		}
+	i := slices.IndexFunc(r.rows, func(w row) bool { return w.name == name })
+	if i < 0 {
+		i, r.rows = len(r.rows), append(r.rows, row{name: name})
 	}
-	if at == nil {
-		at = &row{name: name}
-		r.rows = append(r.rows, at)
-	}
-	at.add(t, faults, back)
+	r.rows[i].add(t, faults, back)
+	r.sum.add(t, faults, back)
 }
 
 func (w *row) add(t *tally, faults int, back time.Duration) {
@@ -65,20 +58,17 @@ func (w *row) add(t *tally, faults int, back time.Duration) {
 func (r *testRun) printTable() {
 	out := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(out, "scenario\tfaults\toperations\tacknowledged\tdied early\tlost\tgaps\tother\tlongest outage\tslowest recovery\t")
-	sum := row{name: "all"}
-	for _, w := range append(r.rows, &sum) {
+	r.sum.name = "all"
+	for _, w := range append(r.rows, r.sum) {
 		fmt.Fprintf(out, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%.1f s\t%.1f s\t\n", w.name, w.faults, w.asked, w.acked,
 			w.early, w.lost, w.gaps, w.others, w.outage.Seconds(), w.recovery.Seconds())
-		sum.faults, sum.asked, sum.acked = sum.faults+w.faults, sum.asked+w.asked, sum.acked+w.acked
-		sum.early, sum.lost, sum.gaps, sum.others = sum.early+w.early, sum.lost+w.lost, sum.gaps+w.gaps, sum.others+w.others
-		sum.outage, sum.recovery = max(sum.outage, w.outage), max(sum.recovery, w.recovery)
 	}
 	out.Flush()
 }
 
 // printReport prints the table and the findings. If there are findings, it saves the
 // report. It returns the exit code.
-func (r *testRun) printReport(dir string) int {
+func (r *testRun) printReport() int {
 	fmt.Println()
 	r.printTable()
 	if r.fleet != nil {
@@ -96,13 +86,13 @@ func (r *testRun) printReport(dir string) int {
 		fmt.Printf("%s %s: %s\n", f.at.Format("15:04:05.000"), f.kind, f.text)
 	}
 	if len(t.findings) > 0 {
-		r.saveReport(dir, t.findings)
+		r.saveReport(t.findings)
 	}
 	return 1
 }
 
 // saveReport copies the logs of the nodes and the findings to a directory that stays.
-func (r *testRun) saveReport(dir string, findings []finding) {
+func (r *testRun) saveReport(findings []finding) {
 	to := r.reportDir()
 	err := os.MkdirAll(to, 0o755)
 	var text strings.Builder
@@ -112,8 +102,8 @@ func (r *testRun) saveReport(dir string, findings []finding) {
 	if err == nil {
 		err = os.WriteFile(filepath.Join(to, "findings.txt"), []byte(text.String()), 0o600)
 	}
-	for _, h := range r.cluster.lab.Hosts {
-		log, readErr := os.ReadFile(h.LogFile())
+	for _, h := range r.cluster.hosts {
+		log, readErr := os.ReadFile(h.LogFile)
 		if err == nil && readErr == nil {
 			err = os.WriteFile(filepath.Join(to, h.Name+".log"), log, 0o600)
 		}
@@ -123,15 +113,6 @@ func (r *testRun) saveReport(dir string, findings []finding) {
 		return
 	}
 	fmt.Printf("logs and findings are in %s; again: make nemesis SEED=%d SCENARIOS=%s\n", to, r.cfg.seed, r.cfg.scenarios)
-}
-
-func lastLines(path string, n int) string {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return err.Error()
-	}
-	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
-	return strings.Join(lines[max(0, len(lines)-n):], "\n")
 }
 
 // kind says which promise was broken, or what else went wrong. The numbers are those of
@@ -229,10 +210,8 @@ func (l *ledger) findingCount() int {
 // countKinds counts the findings of the given kinds.
 func (t *tally) countKinds(kinds ...kind) (n int) {
 	for _, f := range t.findings {
-		for _, k := range kinds {
-			if f.kind == k {
-				n++
-			}
+		if slices.Contains(kinds, f.kind) {
+			n++
 		}
 	}
 	return n

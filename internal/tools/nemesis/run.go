@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/tools/lab"
 )
 
@@ -34,32 +35,26 @@ type testRun struct {
 	fleet     *fleet
 	ledger    *ledger
 	scenarios []scenario
-	rows      []*row
+	rows      []row
+	sum       row
 	began     time.Time
 	completed bool // all scenarios and checks were run
-}
-
-func newTestRun(cfg config, l *lab.Lab, scenarios []scenario) *testRun {
-	ledger := newLedger()
-	return &testRun{cfg: cfg, cluster: newCluster(l, cfg.program, cfg.seed, ledger), ledger: ledger, scenarios: scenarios, began: time.Now()}
 }
 
 // runAll runs the scenarios and checks. An error says why it could not finish. Broken
 // promises are findings in the ledger, not errors.
 func (r *testRun) runAll(ctx context.Context) error {
 	fmt.Printf("seed %d, %d nodes, %d scenarios\n", r.cfg.seed, r.cfg.nodes, len(r.scenarios))
-	for _, h := range r.cluster.lab.Hosts {
-		if err := r.cluster.startNode(h); err != nil {
-			return err
-		}
+	if err := r.cluster.Start(); err != nil {
+		return err
 	}
-	if _, err := r.cluster.waitUntilReady(ctx, foundLimit); err != nil {
+	if err := r.cluster.waitUntilReady(ctx, foundLimit); err != nil {
 		return fmt.Errorf("found a cluster: %w", err)
 	}
-	r.fleet = newFleet(r.ledger, r.cluster.endpoints(), r.cluster.highestRevision(ctx))
+	r.fleet = newFleet(r.ledger, r.cluster.Endpoints(), r.cluster.highestRevision(ctx))
 	r.fleet.start(ctx)
 	defer r.fleet.stop()
-	sleep(ctx, steadyTTL/2)
+	backoff.Sleep(ctx, steadyTTL/2)
 	r.ledger.takeTally(0)
 	if err := r.runRounds(ctx); err != nil {
 		return err
@@ -70,10 +65,10 @@ func (r *testRun) runAll(ctx context.Context) error {
 // runRounds runs every scenario once, or repeats all of them until the time is over.
 func (r *testRun) runRounds(ctx context.Context) error {
 	order := rand.New(rand.NewPCG(r.cfg.seed, 1))
-	for round := 0; ; round++ {
-		list := append([]scenario(nil), r.scenarios...)
+	for {
+		list := slices.Clone(r.scenarios)
 		if r.cfg.duration > 0 {
-			shuffle(list, order)
+			order.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
 		}
 		for i, s := range list {
 			if ctx.Err() != nil {
@@ -107,7 +102,7 @@ func (r *testRun) runScenario(ctx context.Context, s scenario, place string) err
 		return err
 	}
 	lasts := r.pickDuration(s)
-	sleep(ctx, lasts)
+	backoff.Sleep(ctx, lasts)
 	if err := heal(); err != nil {
 		return fmt.Errorf("heal %s: %w", s, err)
 	}
@@ -122,7 +117,7 @@ func (r *testRun) runScenario(ctx context.Context, s scenario, place string) err
 	}
 	r.checkCluster(ctx, s.String())
 	t := r.ledger.takeTally(found)
-	r.noteScenario(s, &t, back)
+	r.noteRow(s.String(), &t, len(s), back)
 	fmt.Printf("%7s %-44s %4.1f s: %5d requests, %5d acknowledged writes, longest outage %4.1f s, recovered in %4.1f s%s\n",
 		place, what, lasts.Seconds(), t.asked, t.acked, t.outage.Seconds(), back.Seconds(), describeFindings(&t))
 	return ctx.Err()
@@ -142,14 +137,14 @@ func (r *testRun) pickDuration(s scenario) time.Duration {
 // waitForRecovery waits until the cluster is ready, and returns how long that took.
 func (r *testRun) waitForRecovery(ctx context.Context) (time.Duration, error) {
 	began := time.Now()
-	var err error
-	for time.Since(began) < recoverLimit && ctx.Err() == nil {
+	ctx, cancel := context.WithTimeout(ctx, recoverLimit)
+	defer cancel()
+	for {
 		r.restartFallen()
-		if _, err = r.cluster.waitUntilReady(ctx, time.Second); err == nil {
-			break
+		if err := r.cluster.WaitReady(ctx); err == nil || !backoff.Sleep(ctx, time.Second) {
+			return time.Since(began), err
 		}
 	}
-	return time.Since(began), err
 }
 
 func describeFindings(t *tally) string {
@@ -162,27 +157,25 @@ func describeFindings(t *tally) string {
 // injectFaults injects the faults of a scenario, up to two seconds apart.
 func (r *testRun) injectFaults(ctx context.Context, s scenario) (string, lab.Undo, error) {
 	var all []string
-	var undos []lab.Undo
+	in := &injection{cluster: r.cluster}
 	for i, f := range s {
 		if i > 0 {
-			sleep(ctx, time.Duration(r.cluster.random.Float64()*float64(2*time.Second)))
+			backoff.Sleep(ctx, time.Duration(r.cluster.random.Float64()*float64(2*time.Second)))
 		}
-		what, undo, err := f.inject(ctx, r.cluster)
-		if err != nil {
-			return "", nil, errors.Join(err, lab.UndoAll(undos...)())
+		all = append(all, f.inject(ctx, in))
+		if in.err != nil {
+			return "", nil, errors.Join(fmt.Errorf("%s: %w", all[i], in.err), in.heal())
 		}
-		all, undos = append(all, what), append(undos, undo)
 	}
-	return strings.Join(all, " and "), lab.UndoAll(undos...), nil
+	return strings.Join(all, " and "), in.heal, nil
 }
 
 // restartFallen reports processes that have ended by themselves, and starts them again.
 func (r *testRun) restartFallen() {
-	for _, h := range r.cluster.lab.Hosts {
-		if h.EndedByItself() {
-			r.ledger.addFinding(fell, "%s ended by itself: %s", h.Name, lastLines(h.LogFile(), 5))
-			h.Kill()
-			if err := r.cluster.startNode(h); err != nil {
+	for _, n := range r.cluster.Nodes {
+		if err := n.ExitError(); err != nil {
+			r.ledger.addFinding(fell, "%v", err)
+			if err := n.Start(); err != nil {
 				r.ledger.addFinding(stuck, "%v", err)
 			}
 		}
@@ -206,7 +199,7 @@ func pollUntil(ctx context.Context, limit time.Duration, so func() bool) bool {
 		if time.Since(began) > limit || ctx.Err() != nil {
 			return false
 		}
-		sleep(ctx, 50*time.Millisecond)
+		backoff.Sleep(ctx, 50*time.Millisecond)
 	}
 	return true
 }
@@ -262,12 +255,8 @@ func (r *testRun) compareAlive(ctx context.Context, q string) {
 func (f *fleet) listAlive(ctx context.Context, node, q string) (string, error) {
 	text, cursor := "", ""
 	for {
-		a := f.ask(ctx, node, get(wire.PathAlive+"?limit=1000&"+q+cursor, 7*time.Second))
 		var page wire.AlivePage
-		if !a.isOK() {
-			return "", fmt.Errorf("%s", a.describe())
-		}
-		if err := a.decode(&page); err != nil {
+		if err := f.getJSON(ctx, node, wire.PathAlive+"?limit=1000&"+q+cursor, 7*time.Second, &page); err != nil {
 			return "", err
 		}
 		for _, l := range page.Alive {
@@ -299,8 +288,8 @@ func (r *testRun) checkAtRest(ctx context.Context) error {
 	fmt.Printf("%7s all clients stop; every lease must end, and all nodes must have the same state\n", "")
 	found := r.ledger.findingCount()
 	r.fleet.stop()
-	sleep(ctx, settled)
-	if _, err := r.cluster.waitUntilReady(ctx, recoverLimit); err != nil {
+	backoff.Sleep(ctx, settled)
+	if err := r.cluster.waitUntilReady(ctx, recoverLimit); err != nil {
 		r.ledger.addFinding(stuck, "at the end: %v", err)
 		return err
 	}
@@ -348,7 +337,8 @@ func (r *testRun) waitForLeaseEnds(ctx context.Context) {
 func (r *testRun) compareMail(ctx context.Context, b *mailbox, revision uint64) {
 	var first string
 	for i, node := range r.fleet.nodes {
-		page, err := r.fleet.readMail(ctx, node, b, revision)
+		var page wire.MessagesPage
+		err := r.fleet.getJSON(ctx, node, b.path(fmt.Sprint("/messages?limit=1000&min_revision=", revision)), 7*time.Second, &page)
 		if err != nil {
 			r.ledger.addFinding(stuck, "%s on %s: %v", b.id, node, err)
 			return
@@ -371,12 +361,4 @@ func (r *testRun) compareMail(ctx context.Context, b *mailbox, revision uint64) 
 			r.ledger.addFinding(lost, "message %s was acknowledged with offset %d, was never read and is missing (the reader acknowledged all up to %d)", l.id, l.offset, b.ackedUpTo)
 		}
 	}
-}
-
-func (f *fleet) readMail(ctx context.Context, node string, b *mailbox, revision uint64) (page wire.MessagesPage, err error) {
-	a := f.ask(ctx, node, get(b.path(fmt.Sprintf("/messages?limit=1000&min_revision=%d", revision)), 7*time.Second))
-	if !a.isOK() {
-		return page, fmt.Errorf("%s", a.describe())
-	}
-	return page, a.decode(&page)
 }

@@ -6,13 +6,13 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/tools/history"
 )
 
@@ -60,7 +60,7 @@ func newHolder(f *fleet, i int) *holder {
 func (h *holder) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if h.register(ctx) {
-			sleep(ctx, rand.N(steadyTTL/3))
+			backoff.Sleep(ctx, rand.N(steadyTTL/3))
 			h.renewUntilEnd(ctx)
 		}
 	}
@@ -69,22 +69,15 @@ func (h *holder) run(ctx context.Context) {
 // register registers the lease with a new idempotency key.
 func (h *holder) register(ctx context.Context) bool {
 	h.life++
-	key := fmt.Sprint(h.id, "-", h.life)
-	begin := func() recorded {
-		return h.fleet.history.Grant(h.client, h.id, history.Terms{Key: key, TTL: steadyTTL})
-	}
-	a, first := h.fleet.askUntilAnswered(ctx, begin, request{
-		method: http.MethodPut, path: wire.PathLeases + "/" + h.id, key: key, within: steadyTTL / 6,
-		body: wire.Registration{Service: "steady", TTLMS: steadyTTL.Milliseconds()},
-	})
-	var g wire.Grant
-	if !a.isOK() || a.decode(&g) != nil {
+	reg := wire.Registration{Service: "steady", TTLMS: steadyTTL.Milliseconds()}
+	g, first, got := h.fleet.grant(ctx, h.client, h.id, fmt.Sprint(h.id, "-", h.life), reg, steadyTTL/6)
+	if g == nil {
 		return false
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.epoch, h.acked, h.begun, h.seen = g.Epoch, 0, 0, 0
-	h.sentAt, h.ackedAt, h.proofs = first, a.got, nil
+	h.sentAt, h.ackedAt, h.proofs = first, got, nil
 	return true
 }
 
@@ -103,9 +96,9 @@ func (h *holder) renewUntilEnd(ctx context.Context) {
 				return
 			}
 			at++
-			sleep(ctx, retryEvery)
+			backoff.Sleep(ctx, retryEvery)
 		}
-		sleep(ctx, steadyTTL/3-time.Since(first))
+		backoff.Sleep(ctx, steadyTTL/3-time.Since(first))
 	}
 }
 
@@ -114,11 +107,7 @@ func (h *holder) sendRenewal(ctx context.Context, node string) answer {
 	epoch, seq := h.epoch, h.acked+1
 	h.begun = seq
 	h.mu.Unlock()
-	return h.fleet.ask(ctx, node, request{
-		method: http.MethodPost, path: wire.PathLeases + "/" + h.id + "/heartbeat",
-		body: wire.Heartbeat{Epoch: epoch, Seq: seq}, within: steadyTTL / 6,
-		op: h.fleet.history.Renew(h.client, h.id, epoch, seq),
-	})
+	return h.fleet.ask(ctx, node, h.fleet.heartbeat(h.client, h.id, epoch, seq, steadyTTL/6))
 }
 
 func (h *holder) noteRenewed(first, got time.Time) {
@@ -170,7 +159,7 @@ func (r *reader) run(ctx context.Context) {
 		} else {
 			r.checkLocal(ctx, h)
 		}
-		sleep(ctx, rand.N(100*time.Millisecond))
+		backoff.Sleep(ctx, rand.N(100*time.Millisecond))
 	}
 }
 
@@ -179,7 +168,7 @@ func (r *reader) checkLinearizable(ctx context.Context, h *holder) {
 	epoch, least := h.epoch, max(h.acked, h.seen)
 	h.mu.Unlock()
 	q := get(wire.PathLeases+"/"+h.id+"?consistency=linearizable", 2*time.Second)
-	q.op = r.history.Get(r.client, h.id)
+	q.record = func() *history.Op { return r.history.Get(r.client, h.id) }
 	a := r.ask(ctx, r.randomNode(), q)
 	var l wire.Lease
 	if epoch == 0 || a.isUnsettled() || !a.isOK() || a.decode(&l) != nil {

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -16,6 +15,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/sse"
 )
 
 // quiet is how long a watcher waits for an event before it tries another node. A lease
@@ -34,7 +35,6 @@ type watcher struct {
 	mu     sync.Mutex     // guards what follows
 	last   uint64         // revision up to which it has all events
 	events []eventSummary // received events that are not compared yet
-	moves  int
 }
 
 // eventSummary holds the members of an event that are compared.
@@ -67,10 +67,7 @@ func (w *watcher) run(ctx context.Context) {
 		} else {
 			w.poll(ctx, w.nodes[at%len(w.nodes)])
 		}
-		w.mu.Lock()
-		w.moves++
-		w.mu.Unlock()
-		sleep(ctx, 50*time.Millisecond)
+		backoff.Sleep(ctx, 50*time.Millisecond)
 	}
 }
 
@@ -146,18 +143,10 @@ func (w *watcher) readStream(ctx context.Context, node string) {
 		w.noteUnexpected(res.StatusCode, body)
 		return
 	}
-	lines := bufio.NewScanner(res.Body)
-	lines.Buffer(nil, 1<<20)
-	kind := ""
-	for lines.Scan() {
-		silence.Reset(quiet)
-		field, value, _ := strings.Cut(lines.Text(), ": ")
-		switch field {
-		case "event":
-			kind = value
-		case "data":
-			w.handleData(kind, value)
-		}
+	events := sse.NewReader(res.Body, 1<<20)
+	events.OnLine = func([]byte) { silence.Reset(quiet) }
+	for e, err := events.Next(); err == nil; e, err = events.Next() {
+		w.handleData(e.Name, string(e.Data))
 	}
 }
 
@@ -254,18 +243,13 @@ func (f *fleet) extendRecord(ctx context.Context, upTo uint64) ([]wire.Event, er
 
 // readEvents reads the events of one node after a revision, up to another.
 func (f *fleet) readEvents(ctx context.Context, node string, after, upTo uint64) (list []wire.Event, err error) {
-	a := f.ask(ctx, node, get(fmt.Sprintf("%s?limit=1&min_revision=%d", wire.PathAlive, upTo), 7*time.Second))
-	if !a.isOK() {
-		return nil, fmt.Errorf("revision %d: %s", upTo, a.describe())
+	if err := f.getJSON(ctx, node, fmt.Sprintf("%s?limit=1&min_revision=%d", wire.PathAlive, upTo), 7*time.Second, nil); err != nil {
+		return nil, fmt.Errorf("revision %d: %w", upTo, err)
 	}
 	for after < upTo {
-		a := f.ask(ctx, node, get(fmt.Sprintf("%s?after=%d&wait_ms=1", wire.PathWatch, after), 5*time.Second))
 		var page wire.EventPage
-		if !a.isOK() {
-			return nil, fmt.Errorf("after %d: %s", after, a.describe())
-		}
-		if err := a.decode(&page); err != nil {
-			return nil, err
+		if err := f.getJSON(ctx, node, fmt.Sprintf("%s?after=%d&wait_ms=1", wire.PathWatch, after), 5*time.Second, &page); err != nil {
+			return nil, fmt.Errorf("after %d: %w", after, err)
 		}
 		for _, e := range page.Events {
 			if e.Revision <= upTo {
