@@ -23,7 +23,7 @@ type unitCost struct {
 	about string // what the cost is for
 }
 
-// unitCosts are the costs that bench scale calculates with. docs/scaling.md says how
+// unitCosts are the costs that bench scale calculates with. docs/benchmarks.md says how
 // each was measured, and a test compares its table with this one.
 var unitCosts = []unitCost{
 	{"http_beat", 46, "µs", "a heartbeat over HTTP, on three nodes together"},

@@ -22,16 +22,13 @@ func defaultPlan(t *testing.T, costs ...string) *scalePlan {
 	return p
 }
 
-// TestScalingDocumentMatchesTheCommand compares both tables of docs/scaling.md with the command.
+// TestScalingDocumentMatchesTheCommand compares the capacities in docs/scaling.md and the
+// unit costs in docs/benchmarks.md with the command.
 func TestScalingDocumentMatchesTheCommand(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/scaling.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var want []string
+	want := make(map[string][]string) // rows by page
 	for _, c := range unitCosts {
 		value := strings.TrimSpace(strconv.FormatFloat(c.value, 'f', -1, 64) + " " + c.unit)
-		want = append(want, fmt.Sprintf("| `%s` | %s | %s |", c.name, value, c.about))
+		want["benchmarks.md"] = append(want["benchmarks.md"], fmt.Sprintf("| `%s` | %s | %s |", c.name, value, c.about))
 	}
 	for _, nodes := range [][2]int{{1, 0}, {3, 0}, {5, 0}, {3, 3}, {3, 9}, {3, 27}} {
 		row := fmt.Sprintf("| %d | %d |", nodes[0], nodes[1])
@@ -41,11 +38,17 @@ func TestScalingDocumentMatchesTheCommand(t *testing.T) {
 			most, _ := p.mostLeases()
 			row += " " + formatRounded(most) + " |"
 		}
-		want = append(want, row)
+		want["scaling.md"] = append(want["scaling.md"], row)
 	}
-	for _, row := range want {
-		if !strings.Contains(string(page), "\n"+row) {
-			t.Errorf("docs/scaling.md has no row %s", row)
+	for name, rows := range want {
+		page, err := os.ReadFile("../../../docs/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, row := range rows {
+			if !strings.Contains(string(page), "\n"+row) {
+				t.Errorf("docs/%s has no row %s", name, row)
+			}
 		}
 	}
 }
