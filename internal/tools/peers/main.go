@@ -270,7 +270,7 @@ func measureEntry(ctx context.Context, b *bench, e *entry, s server) (sample, er
 func facts(ctx context.Context, o options, now time.Time) []string {
 	return []string{
 		fmt.Sprintf("Measured on %s by `%s`; medians of %d rounds.", now.UTC().Format(time.DateOnly), o.command(), o.rounds),
-		fmt.Sprintf("Machine: %s, %d processors, Linux %s; driver and servers share it.", processorName(), runtime.NumCPU(), kernel()),
+		fmt.Sprintf("Machine: %s, %d CPUs, Linux %s; driver and servers share it.", processorName(), runtime.NumCPU(), kernel()),
 		"Servers: " + strings.Join(versions(ctx, o), ", ") + ".",
 		fmt.Sprintf("Clients: %s, etcd's client %s, go-redis %s.", runtime.Version(),
 			moduleVersion("go.etcd.io/etcd/client/v3"), moduleVersion("github.com/redis/go-redis/v9")),
