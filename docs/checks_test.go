@@ -28,6 +28,8 @@ func (r *repository) check(exceptions []string) []string {
 		r.checkGoNames(p, report)
 		r.checkPaths(p, report)
 		r.checkTargets(p, report)
+		r.checkCommands(p, report)
+		r.checkVariables(p, report)
 	}
 	for _, name := range exceptions {
 		if !used[name] {

@@ -7,12 +7,11 @@ import (
 
 // A page is a Markdown file, split into the parts that the checks read.
 type page struct {
-	path   string
-	lines  []string   // as written
-	prose  []fragment // each line outside code blocks, with its code spans blanked
-	spans  []fragment // code spans, without the backticks
-	blocks []fragment // lines of code blocks
-	shell  []fragment // command lines of sh and console blocks
+	path  string
+	lines []string   // as written
+	prose []fragment // each line outside code blocks, with its code spans blanked
+	spans []fragment // code spans, without the backticks
+	shell []fragment // command lines of sh and console blocks
 }
 
 // A fragment is a piece of a page and the line on which it begins.
@@ -55,8 +54,8 @@ func parsePage(path, text string) *page {
 	return p
 }
 
+// addBlockLine keeps a line of a code block if it is a command line, or continues one.
 func (p *page) addBlockLine(language string, line fragment) {
-	p.blocks = append(p.blocks, line)
 	if n := len(p.shell); n > 0 && strings.HasSuffix(p.shell[n-1].text, `\`) {
 		p.shell[n-1].text = strings.TrimSuffix(p.shell[n-1].text, `\`) + line.text
 		return

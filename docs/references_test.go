@@ -83,6 +83,18 @@ func TestMistakesAreFound(t *testing.T) {
 
 		{"'SEEDS=1 make test ROUNDS=2'", ""},
 		{"'''console\n$ make test && make tset # make it so\nmake output\n'''", "2: no make target tset"},
+
+		{"'rollcall cluster restore f --force' 'restore --force' '--force' 'rollcall --version' 'git fetch --tags'", ""},
+		{"'rollcall run --id x -- web --port 1' 'rollcall mailbox web-1' 'rollcall alive web | jq --raw-output'", ""},
+		{"'rollcall alive --force'", "1: no flag of rollcall alive named --force"},
+		{"'cluster backup f --yes'", "1: no flag of rollcall cluster backup named --yes"},
+		{"'--ttl 1s --gone=1'", "1: no flag --gone"},
+		{"'rollcall cluster gone'", "1: no command rollcall cluster gone"},
+		{"'bin/rollcall gone --force'", "1: no command rollcall gone"},
+		{"'''sh\nA=$(go run ./cmd/rollcall token create \\\n  --force)\n'''", "2: no flag of rollcall token create named --force"},
+
+		{"'ROLLCALL_SAMPLE' 'ROLLCALL_SEEDS=1' 'ROLLCALL_IMAGE' 'ROLLCALL_DATA_DIR' 'ROLLCALL_*'", ""},
+		{"'''sh\necho $ROLLCALL_ADRR\n'''", "2: no variable ROLLCALL_ADRR"},
 	} {
 		want := ""
 		if c.want != "" {
@@ -91,6 +103,17 @@ func TestMistakesAreFound(t *testing.T) {
 		if got := checkSample(t, c.text); got != want {
 			t.Errorf("%q:\n got %q\nwant %q", c.text, got, want)
 		}
+	}
+}
+
+func TestFlagsInARowBelongToItsCommand(t *testing.T) {
+	r := &repository{variables: map[string]bool{}, pages: map[string]*page{}}
+	r.addCommands()
+	const cliPage = "docs/reference/cli.md"
+	r.pages[cliPage] = parsePage(cliPage, "| `rollcall drain ID` | `--undo`, `--force` |")
+	want := cliPage + ":1: no flag of rollcall drain named --force"
+	if got := strings.Join(r.check(nil), "\n"); got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

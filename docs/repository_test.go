@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/spf13/cobra"
 )
 
 // A repository holds the pages of the project and everything that they may name.
@@ -22,8 +24,9 @@ type repository struct {
 	// uses, such as errors.Is, and its string literals, such as the names of HTTP headers.
 	names     map[string]bool
 	tests     map[string][]string // the functions of the test files in each directory
-	variables map[string]bool     // ROLLCALL_* variables that the code or the Makefile spells out
+	variables map[string]bool     // ROLLCALL_* variables that the code or the Makefile uses
 	targets   map[string]bool     // of the Makefile
+	commands  []*cobra.Command    // of rollcall, the root first
 }
 
 var (
@@ -36,6 +39,7 @@ func readRepository(files fs.FS) (*repository, error) {
 		pages: map[string]*page{}, paths: map[string]bool{}, names: map[string]bool{},
 		tests: map[string][]string{}, variables: map[string]bool{}, targets: map[string]bool{},
 	}
+	r.addCommands()
 	return r, fs.WalkDir(files, ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err

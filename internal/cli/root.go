@@ -26,10 +26,11 @@ import (
 // Run runs one command line and returns its exit code. version is empty unless the linker
 // has set it.
 func Run(version string, args []string, stdout, stderr io.Writer) int {
-	return command.Execute(newRoot(versionText(version)), args, stdout, stderr)
+	return command.Execute(NewRoot(versionText(version)), args, stdout, stderr)
 }
 
-func newRoot(version string) *cobra.Command {
+// NewRoot returns the tree of all commands.
+func NewRoot(version string) *cobra.Command {
 	root := command.NewRoot(slices.Concat(
 		server.Commands(version), lease.Commands(), query.Commands(), mail.Commands(),
 		access.Commands(), cluster.Commands(), doctor.Commands(), bench.Commands(),

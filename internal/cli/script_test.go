@@ -24,7 +24,7 @@ import (
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
-var rollcall = clitest.CLI(func() *cobra.Command { return newRoot("dev") })
+var rollcall = clitest.CLI(func() *cobra.Command { return NewRoot("dev") })
 
 func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){
