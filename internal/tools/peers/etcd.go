@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -14,11 +15,7 @@ import (
 )
 
 // etcd is a cluster of three nodes that run Debian's package.
-type etcd struct {
-	processes []*process
-	hosts     []string // addresses for clients
-	renewed   []lease  // leases that every way of renewing shares; nil until the first of them
-}
+type etcd struct{ group }
 
 func startEtcd(ctx context.Context, b *bench) (server, error) {
 	e := &etcd{}
@@ -27,29 +24,18 @@ func startEtcd(ctx context.Context, b *bench) (server, error) {
 		e.hosts = append(e.hosts, b.place.port(2*n))
 		members = append(members, fmt.Sprintf("e%d=http://%s", n, b.place.port(2*n+1)))
 	}
-	for n := range 3 {
-		if err := e.startNode(b.place, n, strings.Join(members, ",")); err != nil {
-			return e, err
-		}
+	dir, err := b.place.newDir("etcd")
+	for n := 0; n < 3 && err == nil; n++ { // with etcd's default settings
+		name, client, peer := fmt.Sprintf("e%d", n), "http://"+e.hosts[n], "http://"+b.place.port(2*n+1)
+		err = e.start(dir, name, "etcd", "--name", name, "--data-dir", filepath.Join(dir, name), "--logger", "zap", "--log-level", "error",
+			"--listen-client-urls", client, "--advertise-client-urls", client,
+			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+			"--initial-cluster", strings.Join(members, ","), "--initial-cluster-state", "new")
 	}
-	return e, waitReady(ctx, e.processes, e.checkReady)
-}
-
-// startNode starts one node with etcd's default settings.
-func (e *etcd) startNode(at *place, n int, members string) error {
-	dir, err := at.newDir("etcd")
 	if err != nil {
-		return err
+		return e, err
 	}
-	name, client, peer := fmt.Sprintf("e%d", n), "http://"+at.port(2*n), "http://"+at.port(2*n+1)
-	p, err := startProcess(at.dir, name, "etcd", "--name", name, "--data-dir", dir, "--logger", "zap", "--log-level", "error",
-		"--listen-client-urls", client, "--advertise-client-urls", client,
-		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-		"--initial-cluster", members, "--initial-cluster-state", "new")
-	if err == nil {
-		e.processes = append(e.processes, p)
-	}
-	return err
+	return e, waitReady(ctx, e, e.checkReady)
 }
 
 // checkReady fails unless every node answers a read that a majority confirms.
@@ -74,8 +60,6 @@ func (e *etcd) dial(ctx context.Context, node int) (*clientv3.Client, error) {
 		Endpoints: []string{"http://" + e.hosts[node]}, Context: ctx, DialTimeout: 5 * time.Second, Logger: zap.NewNop(),
 	})
 }
-
-func (e *etcd) nodes() []*process { return e.processes }
 
 func (e *etcd) findLeader(ctx context.Context) (int, error) {
 	for n, host := range e.hosts {
@@ -139,7 +123,7 @@ func (e *etcd) renewOnce(ctx context.Context, leases []lease, _ time.Duration) (
 	return renewPipelined(ctx, stream, len(leases))
 }
 
-func (e *etcd) openLister(ctx context.Context, node int, class string, how consistency) (*lister, error) {
+func (e *etcd) openLister(ctx context.Context, node int, class string, how consistency, want int) (driver.Client, error) {
 	c, err := e.dial(ctx, node)
 	if err != nil {
 		return nil, err
@@ -148,12 +132,12 @@ func (e *etcd) openLister(ctx context.Context, node int, class string, how consi
 	if how == local {
 		options = append(options, clientv3.WithSerializable())
 	}
-	return &lister{func(ctx context.Context) (int, error) {
+	return client{func(ctx context.Context) error {
 		got, err := c.Get(ctx, class+"-", options...)
 		if err != nil {
-			return 0, err
+			return err
 		}
-		return len(got.Kvs), nil
+		return checkCount(len(got.Kvs), want)
 	}, func() { c.Close() }}, nil
 }
 
@@ -176,71 +160,7 @@ func (e *etcd) watch(ctx context.Context, node int, class string, ready func(), 
 	if err := stream.Send(ask); err != nil {
 		return err
 	}
-	err = readWatchEvents(stream, ready, seen)
-	if ctx.Err() != nil {
-		return nil
-	}
-	return err
-}
-
-// etcdClientOpener opens a client that renews leases, one after the other, at one node.
-type etcdClientOpener func(e *etcd, ctx context.Context, node int, leases []lease) (driver.Client, error)
-
-// renewEtcd measures clients that renew with one heartbeat in flight on each.
-func renewEtcd(leaderOnly bool, open etcdClientOpener) func(context.Context, *bench, *etcd) (sample, error) {
-	return func(ctx context.Context, b *bench, e *etcd) (sample, error) {
-		nodeFor, err := e.prepareRenewals(ctx, b, leaderOnly)
-		if err != nil {
-			return nil, err
-		}
-		m, err := b.measureClients(ctx, e, b.size.connections, 0, func(ctx context.Context, n int) (driver.Client, error) {
-			return open(e, ctx, nodeFor(n), leasesOf(e.renewed, n, b.size.connections))
-		})
-		return rateSample(m), err
-	}
-}
-
-func renewEtcdLightly(open etcdClientOpener) func(context.Context, *bench, *etcd) (sample, error) {
-	return func(ctx context.Context, b *bench, e *etcd) (sample, error) {
-		nodeFor, err := e.prepareRenewals(ctx, b, false)
-		if err != nil {
-			return nil, err
-		}
-		return b.measureLightly(ctx, e, func(ctx context.Context, n int) (driver.Client, error) {
-			return open(e, ctx, nodeFor(n), leasesOf(e.renewed, n, b.size.pipelines))
-		})
-	}
-}
-
-func renewEtcdPipelined(leaderOnly bool) func(context.Context, *bench, *etcd) (sample, error) {
-	return func(ctx context.Context, b *bench, e *etcd) (sample, error) {
-		nodeFor, err := e.prepareRenewals(ctx, b, leaderOnly)
-		if err != nil {
-			return nil, err
-		}
-		m, err := b.measurePipelines(ctx, e, func(ctx context.Context, n int) (driver.Pipeline, error) {
-			return e.openKeepAlive(ctx, nodeFor(n), leasesOf(e.renewed, n, b.size.pipelines))
-		})
-		return rateSample(m), err
-	}
-}
-
-// prepareRenewals grants the leases to renew, unless they are there already. nodeFor
-// says to which node the nth connection goes: to the leader, or to all in turn.
-func (e *etcd) prepareRenewals(ctx context.Context, b *bench, leaderOnly bool) (nodeFor func(n int) int, err error) {
-	leader, err := e.findLeader(ctx)
-	if err != nil {
-		return nil, err
-	}
-	if e.renewed == nil {
-		if e.renewed, err = b.grantLeases(ctx, e, "beat", b.size.leases, longTTL); err != nil {
-			return nil, err
-		}
-	}
-	if leaderOnly {
-		return func(int) int { return leader }, nil
-	}
-	return func(n int) int { return n % len(e.hosts) }, nil
+	return readWatchEvents(stream, ready, seen)
 }
 
 // openUnary opens a client that calls KeepAliveOnce, which opens a gRPC stream for each
@@ -250,11 +170,9 @@ func (e *etcd) openUnary(ctx context.Context, node int, leases []lease) (driver.
 	if err != nil {
 		return nil, err
 	}
-	next := 0
+	next := inTurn(leases)
 	return client{func(ctx context.Context) error {
-		l := leases[next]
-		next = (next + 1) % len(leases)
-		_, err := c.KeepAliveOnce(ctx, clientv3.LeaseID(l.number))
+		_, err := c.KeepAliveOnce(ctx, clientv3.LeaseID(next().number))
 		return err
 	}, func() { c.Close() }}, nil
 }
@@ -265,11 +183,9 @@ func (e *etcd) openGateway(ctx context.Context, node int, leases []lease) (drive
 	if err != nil {
 		return nil, err
 	}
-	next := 0
+	next := inTurn(leases)
 	return client{func(context.Context) error {
-		l := leases[next]
-		next = (next + 1) % len(leases)
-		answer, err := c.exchange(c.composeRequest("POST", "/v3/lease/keepalive", fmt.Appendf(nil, `{"ID":"%d"}`, l.number)))
+		answer, err := c.exchange(c.composeRequest("POST", "/v3/lease/keepalive", fmt.Appendf(nil, `{"ID":"%d"}`, next().number)))
 		if err == nil && textBetween(answer, `"TTL":"`, `"`) == "" {
 			return fmt.Errorf("%w: %s", errAnswer, answer)
 		}
@@ -277,29 +193,14 @@ func (e *etcd) openGateway(ctx context.Context, node int, leases []lease) (drive
 	}, c.Close}, nil
 }
 
-// openStream opens a client that sends all of its heartbeats over one gRPC stream.
-func (e *etcd) openStream(ctx context.Context, node int, leases []lease) (driver.Client, error) {
-	s, err := e.openKeepAlive(ctx, node, leases)
-	if err != nil {
-		return nil, err
-	}
-	return client{func(context.Context) error {
-		if err := s.Send(); err != nil {
-			return err
-		}
-		return s.Receive()
-	}, s.Close}, nil
-}
-
 // keepAliveStream renews leases in turn over one stream of one connection.
 type keepAliveStream struct {
 	client *clientv3.Client
 	stream pb.Lease_LeaseKeepAliveClient
-	leases []lease
-	next   int
+	next   func() lease
 }
 
-func (e *etcd) openKeepAlive(ctx context.Context, node int, leases []lease) (*keepAliveStream, error) {
+func (e *etcd) openKeepAlive(ctx context.Context, node int, leases []lease) (driver.Pipeline, error) {
 	c, err := e.dial(ctx, node)
 	if err != nil {
 		return nil, err
@@ -309,13 +210,11 @@ func (e *etcd) openKeepAlive(ctx context.Context, node int, leases []lease) (*ke
 		c.Close()
 		return nil, err
 	}
-	return &keepAliveStream{client: c, stream: stream, leases: leases}, nil
+	return &keepAliveStream{client: c, stream: stream, next: inTurn(leases)}, nil
 }
 
 func (s *keepAliveStream) Send() error {
-	l := s.leases[s.next]
-	s.next = (s.next + 1) % len(s.leases)
-	return s.stream.Send(&pb.LeaseKeepAliveRequest{ID: l.number})
+	return s.stream.Send(&pb.LeaseKeepAliveRequest{ID: s.next().number})
 }
 
 // Flush does nothing, because gRPC writes by itself.

@@ -3,6 +3,7 @@ module github.com/rollcall/rollcall/internal/tools/peers
 go 1.26.0
 
 require (
+	github.com/prometheus/procfs v0.22.0
 	github.com/redis/go-redis/v9 v9.23.0
 	github.com/rollcall/rollcall v0.0.0
 	go.etcd.io/etcd/api/v3 v3.7.3

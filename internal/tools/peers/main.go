@@ -4,9 +4,8 @@
 // The loops that send requests and count latencies are those of `rollcall bench`, in
 // package driver of the main module. This program adds the clients of each system behind
 // the interface `system`, and starts and ends every server itself. It is a module of its
-// own, so that rollcall does not depend on these clients. It uses no other package of
-// rollcall and knows it as any user does: by its binary and its HTTP API. It runs on
-// Linux only, because it reads /proc.
+// own, so that rollcall does not depend on these clients. It knows rollcall as any
+// user does: by its binary and its HTTP API. It runs on Linux only, because it reads /proc.
 package main
 
 import (
@@ -176,12 +175,19 @@ func runCommand(ctx context.Context, args []string, out, progress io.Writer) err
 	return replaceTable(o.write, table)
 }
 
-// programs returns the program that each peer needs, and how to get it.
-func programs(o options) map[string][2]string {
-	return map[string][2]string{
-		"rollcall": {o.rollcall, "make build makes it"},
-		"etcd":     {"etcd", "apt-get install etcd-server"},
-		"redis":    {"redis-server", "apt-get install redis-server"},
+// program is the executable of a peer.
+type program struct {
+	title, path string
+	versionFlag string
+	install     string // how to get it
+}
+
+// programs returns the program that each peer needs.
+func programs(o options) map[string]program {
+	return map[string]program{
+		"rollcall": {"rollcall", o.rollcall, "version", "make build makes it"},
+		"etcd":     {"etcd", "etcd", "--version", "apt-get install etcd-server"},
+		"redis":    {"Redis", "redis-server", "--version", "apt-get install redis-server"},
 	}
 }
 
@@ -190,8 +196,8 @@ func checkPrograms(o options) error {
 	var missing error
 	for _, name := range o.peers {
 		p := programs(o)[name]
-		if _, err := exec.LookPath(p[0]); err != nil {
-			missing = errors.Join(missing, fmt.Errorf("%w: %s (%s), or leave it out with --peers (PEERS=)", errMissing, p[0], p[1]))
+		if _, err := exec.LookPath(p.path); err != nil {
+			missing = errors.Join(missing, fmt.Errorf("%w: %s (%s), or leave it out with --peers (PEERS=)", errMissing, p.path, p.install))
 		}
 	}
 	return missing
@@ -239,7 +245,10 @@ func (r *report) measurePeer(ctx context.Context, b *bench, w *workload, p *peer
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s, err := p.start(ctx, b)
-	defer func() { killAll(s.nodes()) }()
+	for _, node := range s.nodes() {
+		defer node.Kill()
+	}
+	b.granted = make(map[string][]lease)
 	for _, e := range w.entries {
 		switch {
 		case e.peer != p:
@@ -258,7 +267,7 @@ func measureEntry(ctx context.Context, b *bench, e *entry, s server) (sample, er
 	defer cancel()
 	got, err := e.measure(ctx, b, s)
 	for _, p := range s.nodes() {
-		if exit := p.exitError(); exit != nil && err != nil {
+		if exit := p.ExitError(); exit != nil && err != nil {
 			err = errors.Join(err, exit)
 		}
 	}
@@ -280,14 +289,12 @@ func facts(ctx context.Context, o options, now time.Time) []string {
 func versions(ctx context.Context, o options) []string {
 	var out []string
 	for _, name := range o.peers {
-		switch name {
-		case "rollcall":
-			out = append(out, "rollcall "+printedVersion(ctx, o.rollcall, "version"))
-		case "etcd":
-			out = append(out, "etcd "+versionNumber(printedVersion(ctx, "etcd", "--version")))
-		case "redis":
-			out = append(out, "Redis "+versionNumber(printedVersion(ctx, "redis-server", "--version")))
+		p := programs(o)[name]
+		version := printedVersion(ctx, p.path, p.versionFlag)
+		if name != "rollcall" {
+			version = versionNumber(version)
 		}
+		out = append(out, p.title+" "+version)
 	}
 	return out
 }
@@ -333,7 +340,7 @@ func processorName() string {
 			return strings.TrimSpace(value)
 		}
 	}
-	return "a processor of unknown name"
+	return "an unknown CPU"
 }
 
 func kernel() string {

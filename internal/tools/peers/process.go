@@ -1,96 +1,31 @@
 package main
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
+
+	"github.com/prometheus/procfs"
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
-// logTail is how much of the end of a server's log an error quotes, in bytes.
-const logTail = 600
-
-// process is one server that this program started. The kernel kills it when
-// this program is killed.
-type process struct {
-	name  string
-	cmd   *exec.Cmd
-	log   string        // path of the file with its output
-	ended chan struct{} // closed when the process has ended
+// group is the processes of one server, and the addresses at which they serve clients.
+type group struct {
+	processes []*localcluster.Process
+	hosts     []string
 }
 
-// startProcess starts a program and writes its output to a file in dir. The caller ends
-// it with kill.
-func startProcess(dir, name, program string, args ...string) (*process, error) {
-	p := &process{name: name, cmd: exec.Command(program, args...), log: filepath.Join(dir, name+".log"), ended: make(chan struct{})}
-	out, err := os.Create(p.log)
-	if err != nil {
-		return nil, fmt.Errorf("start %s: %w", name, err)
-	}
-	defer out.Close()
-	p.cmd.Stdout, p.cmd.Stderr = out, out
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true} // so that Ctrl-C reaches this program only
-	started := make(chan error)
-	go p.startAndWait(started)
-	if err := <-started; err != nil {
-		return nil, fmt.Errorf("start %s: %w", name, err)
-	}
-	return p, nil
-}
+func (g *group) nodes() []*localcluster.Process { return g.processes }
 
-// startAndWait starts the child and keeps the thread that started it until the child has
-// ended. If that thread ended, the kernel would kill the child as if this program had
-// ended.
-func (p *process) startAndWait(started chan<- error) {
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
-	err := p.cmd.Start()
-	started <- err
-	if err == nil {
-		_ = p.cmd.Wait() // returns an error, because the process is killed
-		close(p.ended)
-	}
-}
-
-// kill ends the process at once and waits until it is gone.
-func (p *process) kill() {
-	_ = p.cmd.Process.Kill() // fails if the process has ended already
-	<-p.ended
-}
-
-func (p *process) isRunning() bool {
-	select {
-	case <-p.ended:
-		return false
-	default:
-		return true
-	}
-}
-
-// exitError says how a process that should run has ended. It is nil while it runs.
-func (p *process) exitError() error {
-	if p.isRunning() {
-		return nil
-	}
-	output, _ := os.ReadFile(p.log) // an error leaves the quotation empty
-	if len(output) > logTail {
-		output = output[len(output)-logTail:]
-	}
-	return fmt.Errorf("%s ended (%v): %s", p.name, p.cmd.ProcessState, strings.TrimSpace(string(output)))
-}
-
-func killAll(processes []*process) {
-	for _, p := range processes {
-		p.kill()
-	}
+// start adds a process that writes its log into dir. The caller kills all of them.
+func (g *group) start(dir, name, program string, args ...string) error {
+	p := &localcluster.Process{Name: name, LogFile: filepath.Join(dir, name+".log")}
+	g.processes = append(g.processes, p)
+	return p.Start(exec.Command(program, args...))
 }
 
 const (
@@ -148,16 +83,14 @@ func (p *place) newDir(name string) (string, error) {
 }
 
 // port returns the address of the nth port of the run.
-func (p *place) port(n int) string { return fmt.Sprintf("127.0.0.1:%d", p.ports+n) }
+func (p *place) port(n int) string { return localcluster.Loopback(p.ports + n) }
 
 // checkPorts fails if another program uses a port of the run.
 func (p *place) checkPorts() error {
 	for n := range portsNeeded {
-		l, err := net.Listen("tcp", p.port(n))
-		if err != nil {
+		if err := localcluster.CheckFree(p.port(n)); err != nil {
 			return fmt.Errorf("a port is taken, choose others with --ports (PORTS=): %w", err)
 		}
-		l.Close()
 	}
 	return nil
 }
@@ -186,71 +119,26 @@ func tryLock(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// datasync writes a file's data to its disk.
-func datasync(f *os.File) error {
-	if err := syscall.Fdatasync(int(f.Fd())); err != nil {
-		return fmt.Errorf("sync %s: %w", f.Name(), err)
-	}
-	return nil
-}
-
-// tick is the unit of processor time in /proc. USER_HZ is 100 on every Linux.
-const tick = 10 * time.Millisecond
-
-var errProc = errors.New("/proc is not as proc(5) says")
-
-// memory is the resident memory of a process in bytes.
-type memory struct {
-	resident  int64 // all of it, with the files that are mapped into memory
-	anonymous int64 // without these files
-}
-
-// processorTime returns the processor time that the processes have used since they
-// started.
-func processorTime(processes []*process) (time.Duration, error) {
-	sum := time.Duration(0)
+// cpuTime returns the CPU time that the processes have used since they started.
+func cpuTime(processes []*localcluster.Process) (sum time.Duration, err error) {
 	for _, p := range processes {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
-		if err != nil {
-			return 0, fmt.Errorf("processor time of %s: %w", p.name, err)
-		}
-		ticks, err := parseTicks(text)
+		stat, err := readProc(p, procfs.Proc.Stat)
 		if err != nil {
 			return 0, err
 		}
-		sum += time.Duration(ticks) * tick
+		sum += time.Duration(stat.CPUTime() * float64(time.Second))
 	}
 	return sum, nil
 }
 
-// parseTicks adds fields 14 and 15 of /proc/PID/stat, utime and stime. The second field
-// is a name, which may hold spaces. It ends with the last parenthesis.
-func parseTicks(stat []byte) (int64, error) {
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-	if len(fields) < 13 {
-		return 0, errProc
+// readProc reads one file of /proc for a process.
+func readProc[T any](p *localcluster.Process, read func(procfs.Proc) (T, error)) (file T, err error) {
+	proc, err := procfs.NewProc(p.PID())
+	if err == nil {
+		file, err = read(proc)
 	}
-	user, err := strconv.ParseInt(string(fields[11]), 10, 64)
-	system, err2 := strconv.ParseInt(string(fields[12]), 10, 64)
-	return user + system, errors.Join(err, err2)
-}
-
-func (p *process) readMemory() (memory, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
 	if err != nil {
-		return memory{}, fmt.Errorf("memory of %s: %w", p.name, err)
+		return file, fmt.Errorf("read /proc of %s: %w", p.Name, err)
 	}
-	all, err := parseKilobytes(string(text), "VmRSS:")
-	anonymous, err2 := parseKilobytes(string(text), "RssAnon:")
-	return memory{all, anonymous}, errors.Join(err, err2)
-}
-
-func parseKilobytes(status, name string) (int64, error) {
-	_, rest, found := strings.Cut(status, "\n"+name)
-	fields := strings.Fields(rest)
-	if !found || len(fields) < 1 {
-		return 0, fmt.Errorf("%s: %w", name, errProc)
-	}
-	n, err := strconv.ParseInt(fields[0], 10, 64)
-	return n << 10, err
+	return file, nil
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -15,27 +16,24 @@ import (
 )
 
 // redisServer is one process that runs Debian's package.
-type redisServer struct {
-	process *process
-	host    string
-}
+type redisServer struct{ group }
 
 // startRedis starts Redis with its append-only file, which it syncs as fsync says.
 // Snapshots are off, because Redis would write them during a measurement.
 func startRedis(fsync string) func(context.Context, *bench) (server, error) {
 	return func(ctx context.Context, b *bench) (server, error) {
-		r := &redisServer{host: b.place.port(0)}
+		r := &redisServer{group{hosts: []string{b.place.port(0)}}}
 		dir, err := b.place.newDir("redis")
 		if err != nil {
 			return r, err
 		}
-		_, port, _ := strings.Cut(r.host, ":")
-		r.process, err = startProcess(b.place.dir, "redis", "redis-server", "--port", port, "--bind", "127.0.0.1", "--dir", dir,
+		_, port, _ := strings.Cut(r.hosts[0], ":")
+		err = r.start(dir, "redis", "redis-server", "--port", port, "--bind", "127.0.0.1", "--dir", dir,
 			"--appendonly", "yes", "--appendfsync", fsync, "--save", "")
 		if err != nil {
 			return r, err
 		}
-		return r, waitReady(ctx, r.nodes(), func(ctx context.Context) error {
+		return r, waitReady(ctx, r, func(ctx context.Context) error {
 			c := r.dial()
 			defer c.Close()
 			return c.Ping(ctx).Err()
@@ -46,15 +44,8 @@ func startRedis(fsync string) func(context.Context, *bench) (server, error) {
 // dial makes a client with one connection.
 func (r *redisServer) dial() *redis.Client {
 	return redis.NewClient(&redis.Options{
-		Addr: r.host, Protocol: 2, PoolSize: 1, MaxRetries: -1, ReadTimeout: time.Minute, DisableIdentity: true,
+		Addr: r.hosts[0], Protocol: 2, PoolSize: 1, MaxRetries: -1, ReadTimeout: time.Minute, DisableIdentity: true,
 	})
-}
-
-func (r *redisServer) nodes() []*process {
-	if r.process == nil {
-		return nil
-	}
-	return []*process{r.process}
 }
 
 func (r *redisServer) findLeader(context.Context) (int, error) { return 0, nil }
@@ -77,7 +68,7 @@ func (w *redisWriter) grant(ctx context.Context, id string, ttl time.Duration) (
 func (w *redisWriter) end(ctx context.Context, l lease) error { return w.client.Del(ctx, l.id).Err() }
 
 func (r *redisServer) renewOnce(ctx context.Context, leases []lease, ttl time.Duration) ([]time.Time, error) {
-	c, err := dialRedis(ctx, r.host, renewCommands(leases, ttl))
+	c, err := r.dialRenewals(ctx, leases, ttl)
 	if err != nil {
 		return nil, err
 	}
@@ -85,24 +76,15 @@ func (r *redisServer) renewOnce(ctx context.Context, leases []lease, ttl time.Du
 	return renewPipelined(ctx, c, len(leases))
 }
 
-// renewCommands returns the command that renews each lease.
-func renewCommands(leases []lease, ttl time.Duration) [][]byte {
-	var commands [][]byte
-	for _, l := range leases {
-		commands = append(commands, encodeCommand("PEXPIRE", l.id, strconv.FormatInt(ttl.Milliseconds(), 10)))
-	}
-	return commands
-}
-
 // openLister lists as a user of Redis has to: it finds the keys, then their values.
-func (r *redisServer) openLister(_ context.Context, _ int, class string, _ consistency) (*lister, error) {
+func (r *redisServer) openLister(_ context.Context, _ int, class string, _ consistency, want int) (driver.Client, error) {
 	c := r.dial()
-	return &lister{func(ctx context.Context) (int, error) {
+	return client{func(ctx context.Context) error {
 		var keys []string
 		for cursor := uint64(0); ; {
 			page, next, err := c.Scan(ctx, cursor, class+"-*", 1000).Result()
 			if err != nil {
-				return 0, err
+				return err
 			}
 			keys = append(keys, page...)
 			if cursor = next; cursor == 0 {
@@ -110,10 +92,10 @@ func (r *redisServer) openLister(_ context.Context, _ int, class string, _ consi
 			}
 		}
 		if len(keys) == 0 {
-			return 0, nil // MGET refuses to get no key
+			return checkCount(0, want) // MGET refuses to get no key
 		}
 		values, err := c.MGet(ctx, keys...).Result()
-		return len(values), err
+		return cmp.Or(err, checkCount(len(values), want))
 	}, func() { c.Close() }}, nil
 }
 
@@ -131,9 +113,6 @@ func (r *redisServer) watch(ctx context.Context, _ int, class string, ready func
 	defer context.AfterFunc(ctx, func() { s.Close() })()
 	for {
 		message, err := s.ReceiveTimeout(ctx, 0)
-		if ctx.Err() != nil {
-			return nil
-		}
 		if err != nil {
 			return fmt.Errorf("read a subscription: %w", err)
 		}
@@ -155,65 +134,32 @@ func reportEvent(id, event string, seen func(change)) {
 	}
 }
 
-// renewRedis measures connections that renew with one heartbeat in flight on each.
-func renewRedis(ctx context.Context, b *bench, r *redisServer) (sample, error) {
-	leases, err := r.grantRenewed(ctx, b)
-	if err != nil {
-		return nil, err
-	}
-	m, err := b.measureClients(ctx, r, b.size.connections, 0, r.renewClients(leases, b.size.connections))
-	return rateSample(m), err
-}
-
-func renewRedisLightly(ctx context.Context, b *bench, r *redisServer) (sample, error) {
-	leases, err := r.grantRenewed(ctx, b)
-	if err != nil {
-		return nil, err
-	}
-	return b.measureLightly(ctx, r, r.renewClients(leases, b.size.pipelines))
-}
-
-func renewRedisPipelined(ctx context.Context, b *bench, r *redisServer) (sample, error) {
-	leases, err := r.grantRenewed(ctx, b)
-	if err != nil {
-		return nil, err
-	}
-	m, err := b.measurePipelines(ctx, r, func(ctx context.Context, n int) (driver.Pipeline, error) {
-		return dialRedis(ctx, r.host, renewCommands(leasesOf(leases, n, b.size.pipelines), longTTL))
-	})
-	return rateSample(m), err
-}
-
-// renewClients opens clients that share the leases and renew them.
-func (r *redisServer) renewClients(leases []lease, clients int) clientOpener {
-	return func(ctx context.Context, n int) (driver.Client, error) {
-		return dialRedis(ctx, r.host, renewCommands(leasesOf(leases, n, clients), longTTL))
-	}
-}
-
-// grantRenewed grants the leases to renew. Granting them again changes nothing.
-func (r *redisServer) grantRenewed(ctx context.Context, b *bench) ([]lease, error) {
-	return b.grantLeases(ctx, r, "beat", b.size.leases, longTTL)
-}
-
 // redisConn is one connection that sends its commands in turn, over and over. Like the
 // connections of `rollcall bench`, it costs little beside the server under test. It knows
 // only a part of Redis's protocol (RESP 2): a command is an array of strings, and each
 // answer is one line that holds an integer.
 type redisConn struct {
-	conn     net.Conn
-	in       *bufio.Reader
-	out      *bufio.Writer
-	commands [][]byte
-	next     int
+	conn net.Conn
+	in   *bufio.Reader
+	out  *bufio.Writer
+	next func() []byte // returns the next command
 }
 
-func dialRedis(ctx context.Context, host string, commands [][]byte) (*redisConn, error) {
-	conn, err := dial(ctx, host)
+func (r *redisServer) openRenewals(ctx context.Context, _ int, leases []lease) (driver.Pipeline, error) {
+	return r.dialRenewals(ctx, leases, longTTL)
+}
+
+// dialRenewals opens a connection that gives the leases a TTL, one after the other.
+func (r *redisServer) dialRenewals(ctx context.Context, leases []lease, ttl time.Duration) (*redisConn, error) {
+	conn, err := dial(ctx, r.hosts[0])
 	if err != nil {
 		return nil, err
 	}
-	return &redisConn{conn: conn, in: bufio.NewReader(conn), out: bufio.NewWriterSize(conn, 16<<10), commands: commands}, nil
+	var commands [][]byte
+	for _, l := range leases {
+		commands = append(commands, encodeCommand("PEXPIRE", l.id, strconv.FormatInt(ttl.Milliseconds(), 10)))
+	}
+	return &redisConn{conn: conn, in: bufio.NewReader(conn), out: bufio.NewWriterSize(conn, 16<<10), next: inTurn(commands)}, nil
 }
 
 func encodeCommand(words ...string) []byte {
@@ -227,9 +173,7 @@ func encodeCommand(words ...string) []byte {
 func (c *redisConn) Close() { c.conn.Close() }
 
 func (c *redisConn) Send() error {
-	command := c.commands[c.next]
-	c.next = (c.next + 1) % len(c.commands)
-	_, err := c.out.Write(command)
+	_, err := c.out.Write(c.next())
 	return err
 }
 
@@ -245,15 +189,4 @@ func (c *redisConn) Receive() error {
 		return fmt.Errorf("%w: %s", errAnswer, strconv.Quote(string(line)))
 	}
 	return nil
-}
-
-// SendRequest sends one command and waits for its answer.
-func (c *redisConn) SendRequest(context.Context) error {
-	if err := c.Send(); err != nil {
-		return err
-	}
-	if err := c.Flush(); err != nil {
-		return err
-	}
-	return c.Receive()
 }

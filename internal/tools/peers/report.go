@@ -121,7 +121,7 @@ func (r *report) writeTable(out *strings.Builder, w *workload) {
 	for _, c := range w.columns {
 		fmt.Fprintf(out, " | %s", c.title)
 	}
-	fmt.Fprintf(out, " | what an answer means |\n|%s\n", strings.Repeat(" --- |", len(w.columns)+2))
+	fmt.Fprintf(out, " | what a response means |\n|%s\n", strings.Repeat(" --- |", len(w.columns)+2))
 	for _, e := range w.entries {
 		fmt.Fprintf(out, "| %s |", e.label)
 		for i, c := range w.columns {

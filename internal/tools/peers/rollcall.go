@@ -9,85 +9,47 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"os/exec"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/sse"
+	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // rollcall is a cluster of three nodes.
 type rollcall struct {
-	binary    string
-	processes []*process
-	hosts     []string // addresses of the HTTP API
-	seq       int      // of the last heartbeats that renewOnce sent
+	group
+	cluster *localcluster.Cluster
+	binary  string
+	seq     int // of the last heartbeats that renewOnce sent
 }
 
 func startRollcall(ctx context.Context, b *bench) (server, error) {
 	r := &rollcall{binary: b.rollcall}
-	var seeds []string
-	for n := range 3 {
-		r.hosts = append(r.hosts, b.place.port(3*n))
-		seeds = append(seeds, b.place.port(3*n+2))
-	}
-	for n := range 3 {
-		if err := r.startNode(b.place, n, strings.Join(seeds, ",")); err != nil {
-			return r, err
-		}
-	}
-	return r, waitReady(ctx, r.processes, r.checkReady)
-}
-
-func (r *rollcall) startNode(at *place, n int, seeds string) error {
-	dir, err := at.newDir("rollcall")
+	dir, err := b.place.newDir("rollcall")
 	if err != nil {
-		return err
+		return r, err
 	}
-	name := fmt.Sprintf("n%d", n)
-	p, err := startProcess(at.dir, name, r.binary, "server", "--node-id", name, "--data-dir", dir,
-		"--bootstrap-expect", "3", "--log-level", "warn", "--http-addr", at.port(3*n),
-		"--raft-addr", at.port(3*n+1), "--gossip-addr", at.port(3*n+2), "--join", seeds)
+	r.cluster, err = localcluster.New(localcluster.Config{
+		Binary: b.rollcall, Dir: dir, Size: 3, Args: []string{"--log-level", "warn"},
+		Place: func(i int, n *localcluster.Node) {
+			n.HTTP, n.Raft, n.Gossip = b.place.port(3*i), b.place.port(3*i+1), b.place.port(3*i+2)
+			r.hosts, r.processes = append(r.hosts, n.HTTP), append(r.processes, n.Process)
+		},
+	})
 	if err == nil {
-		r.processes = append(r.processes, p)
+		err = r.cluster.Start()
 	}
-	return err
-}
-
-func (r *rollcall) checkReady(ctx context.Context) error {
-	for _, host := range r.hosts {
-		if _, err := r.get(ctx, host, "/readyz"); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (r *rollcall) get(ctx context.Context, host, path string) ([]byte, error) {
-	c, err := dialHTTP(ctx, host)
 	if err != nil {
-		return nil, err
+		return r, err
 	}
-	defer c.Close()
-	return c.exchange(c.composeRequest("GET", path, nil))
+	return r, waitReady(ctx, r, r.cluster.WaitReady)
 }
 
-func (r *rollcall) nodes() []*process { return r.processes }
-
-func (r *rollcall) findLeader(ctx context.Context) (int, error) {
-	body, err := r.get(ctx, r.hosts[0], "/v1/cluster")
-	if err != nil {
-		return 0, err
-	}
-	var cluster struct{ Leader string }
-	if err := json.Unmarshal(body, &cluster); err != nil {
-		return 0, fmt.Errorf("read /v1/cluster: %w", err)
-	}
-	for i, p := range r.processes {
-		if p.name == cluster.Leader {
-			return i, nil
-		}
-	}
-	return 0, fmt.Errorf("%w: leader %q", errAnswer, cluster.Leader)
-}
+func (r *rollcall) findLeader(ctx context.Context) (int, error) { return r.cluster.Leader(ctx) }
 
 func (r *rollcall) openWriter(ctx context.Context, node int) (writer, error) {
 	c, err := dialHTTP(ctx, r.hosts[node])
@@ -131,8 +93,7 @@ func (r *rollcall) renewOnce(ctx context.Context, leases []lease, _ time.Duratio
 	defer c.Close()
 	r.seq++
 	var sent []time.Time
-	for len(leases) > 0 {
-		batch := leases[:min(1000, len(leases))]
+	for batch := range slices.Chunk(leases, 1000) {
 		now := time.Now()
 		if err := renewBatch(c, batch, r.seq); err != nil {
 			return nil, err
@@ -140,7 +101,6 @@ func (r *rollcall) renewOnce(ctx context.Context, leases []lease, _ time.Duratio
 		for range batch {
 			sent = append(sent, now)
 		}
-		leases = leases[len(batch):]
 	}
 	return sent, nil
 }
@@ -164,25 +124,29 @@ func renewBatch(c *httpConn, leases []lease, seq int) error {
 	return nil
 }
 
-func (r *rollcall) openLister(ctx context.Context, node int, class string, how consistency) (*lister, error) {
+func (r *rollcall) openLister(ctx context.Context, node int, class string, how consistency, want int) (driver.Client, error) {
 	c, err := dialHTTP(ctx, r.hosts[node])
 	if err != nil {
 		return nil, err
 	}
 	path := fmt.Sprintf("/v1/alive?service=%s&limit=1000&consistency=%s", class, how)
-	return &lister{func(context.Context) (int, error) {
+	return client{func(context.Context) error {
 		body, err := c.exchange(c.composeRequest("GET", path, nil))
 		if err != nil {
-			return 0, err
+			return err
 		}
-		return readCount(body)
+		n, err := strconv.Atoi(textBetween(body, `"count":`, `,`)) // without decoding the leases
+		if err != nil {
+			return fmt.Errorf("%w: a list without a count", errAnswer)
+		}
+		return checkCount(n, want)
 	}, c.Close}, nil
 }
 
 // runBench runs `rollcall bench` and reads its result.
 func (r *rollcall) runBench(ctx context.Context, args ...string) (benchResult, error) {
 	var result benchResult
-	args = append(args, "-o", "json", "--endpoints", "http://"+strings.Join(r.hosts, ",http://"))
+	args = append(args, "-o", "json", "--endpoints", strings.Join(r.cluster.Endpoints(), ","))
 	cmd := exec.CommandContext(ctx, r.binary, append([]string{"bench"}, args...)...)
 	out, err := cmd.Output()
 	if err != nil {
@@ -247,40 +211,17 @@ func (r *rollcall) watch(ctx context.Context, node int, class string, ready func
 	if head.Chunked {
 		in = bufio.NewReader(httputil.NewChunkedReader(in))
 	}
-	err = readEvents(in, ready, seen)
-	if ctx.Err() != nil {
-		return nil
-	}
-	return err
-}
-
-// readEvents reads until the stream ends. The first event is the snapshot, which is
-// empty here. It shows that the watch has begun.
-func readEvents(in *bufio.Reader, ready func(), seen func(change)) error {
-	kind := ""
-	for {
-		line, err := in.ReadSlice('\n')
+	for events := sse.NewReader(in, driver.MaxBody); ; {
+		e, err := events.Next()
 		if err != nil {
 			return fmt.Errorf("read a watch: %w", err)
 		}
-		name, value, _ := bytes.Cut(bytes.TrimRight(line, "\r\n"), []byte(": "))
-		switch string(name) {
-		case "event":
-			kind = string(value)
-		case "data":
-			handleEvent(kind, value, ready, seen)
+		switch e.Name {
+		case "snapshot": // it is empty, and shows that the watch has begun
+			ready()
+		case "registered", "left", "expired":
+			seen(change{id: textBetween(e.Data, `"id":"`, `"`), gone: e.Name != "registered"})
 		}
-	}
-}
-
-func handleEvent(kind string, data []byte, ready func(), seen func(change)) {
-	switch kind {
-	case "snapshot":
-		ready()
-	case "registered":
-		seen(change{id: textBetween(data, `"id":"`, `"`)})
-	case "left", "expired":
-		seen(change{id: textBetween(data, `"id":"`, `"`), gone: true})
 	}
 }
 
@@ -291,13 +232,4 @@ func textBetween(text []byte, before, after string) string {
 	_, rest, _ := bytes.Cut(text, []byte(before))
 	value, _, _ := bytes.Cut(rest, []byte(after))
 	return string(value)
-}
-
-// readCount reads the count of a list, without decoding its leases.
-func readCount(list []byte) (int, error) {
-	n, err := strconv.Atoi(textBetween(list, `"count":`, `,`))
-	if err != nil {
-		return 0, fmt.Errorf("%w: a list without a count", errAnswer)
-	}
-	return n, nil
 }

@@ -7,16 +7,18 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 const (
 	portsNeeded = 9                // three nodes of rollcall need three ports each; the other systems need fewer
 	readyWithin = 30 * time.Second // a system must serve within this time after its start
-	pollEvery   = 20 * time.Millisecond
 )
 
 // server is a group of processes that a workload runs against.
-type server interface{ nodes() []*process }
+type server interface {
+	nodes() []*localcluster.Process
+}
 
 // system is one system under test, started afresh for one workload. It has what every
 // system can do, so that a workload is written once for all of them and cannot be
@@ -30,11 +32,12 @@ type system interface {
 	// openWriter connects to one node.
 	openWriter(ctx context.Context, node int) (writer, error)
 
-	// openLister connects to one node, to list every lease of a class with its data.
-	openLister(ctx context.Context, node int, class string, how consistency) (*lister, error)
+	// openLister connects to one node, to list every lease of a class with its data. A
+	// list fails unless it has the wanted number of leases.
+	openLister(ctx context.Context, node int, class string, how consistency, want int) (driver.Client, error)
 
-	// watch reports every lease of a class that comes or goes, until ctx ends, which is
-	// no error. It calls ready when no later change will be missed.
+	// watch reports every lease of a class that comes or goes, until it fails or ctx
+	// ends. It calls ready when no later change will be missed.
 	watch(ctx context.Context, node int, class string, ready func(), seen func(change)) error
 
 	// renewOnce renews each lease once, as fast as the system can, and returns when it
@@ -50,15 +53,6 @@ type writer interface {
 	Close()
 }
 
-// lister lists leases over one connection.
-type lister struct {
-	countLeases func(context.Context) (int, error) // lists all leases and returns how many there are
-	close       func()
-}
-
-// Close closes the connection.
-func (l *lister) Close() { l.close() }
-
 // client is a driver.Client made of two functions.
 type client struct {
 	send  func(context.Context) error
@@ -71,9 +65,6 @@ func (c client) Close() { c.close() }
 
 // clientOpener opens the client with that number, counted from 0.
 type clientOpener func(ctx context.Context, number int) (driver.Client, error)
-
-// pipelineOpener does the same for a connection with several requests in flight.
-type pipelineOpener func(ctx context.Context, number int) (driver.Pipeline, error)
 
 // lease is a lease that was granted. Its id begins with its class and a dash.
 type lease struct {
@@ -111,40 +102,26 @@ func leaseValue(class string) string {
 // leaseID returns the id of the nth lease of a class. It has 40 bytes.
 func leaseID(class string, n int) string { return fmt.Sprintf("%s-%0*d", class, 39-len(class), n) }
 
-var (
-	errNotReady = errors.New("does not serve")
-	errAnswer   = errors.New("unexpected answer")
-)
+var errAnswer = errors.New("unexpected response")
+
+// checkCount fails if a list does not have the wanted number of leases.
+func checkCount(n, want int) error {
+	if n != want {
+		return fmt.Errorf("%w: a list of %d leases, not %d", errAnswer, n, want)
+	}
+	return nil
+}
 
 // waitReady repeats a probe until it succeeds. It fails if a process ends, or if the
 // probe has not succeeded within readyWithin.
-func waitReady(ctx context.Context, processes []*process, probe func(context.Context) error) error {
+func waitReady(ctx context.Context, s server, probe func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, readyWithin)
 	defer cancel()
-	again := time.NewTicker(pollEvery)
-	defer again.Stop()
-	for {
-		err := probeOnce(ctx, probe)
-		if err == nil {
-			return nil
-		}
-		for _, p := range processes {
-			if exit := p.exitError(); exit != nil {
-				return exit
-			}
-		}
-		select {
-		case <-again.C:
-		case <-ctx.Done():
-			return fmt.Errorf("%w after its start: %w", errNotReady, err)
-		}
-	}
-}
-
-func probeOnce(ctx context.Context, probe func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	return probe(ctx)
+	return localcluster.Poll(ctx, s.nodes(), func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		return probe(ctx)
+	})
 }
 
 // bench holds what every measurement needs.
@@ -153,6 +130,7 @@ type bench struct {
 	rollcall string        // path of the binary
 	duration time.Duration // of each measurement that goes on for a while
 	size     sizes
+	granted  map[string][]lease // by class: the leases that all entries of the running server share
 }
 
 // sizes say how large the workloads are. Tests use smaller ones than fullSizes.
@@ -190,33 +168,34 @@ func fullSizes() sizes {
 // longTTL is the TTL of leases that must not end during a run.
 const longTTL = 10 * time.Minute
 
-// measureClients measures clients of a system for the duration of the bench. rate is
-// in requests a second; 0 lets each client send as soon as it has its answer.
-func (b *bench) measureClients(ctx context.Context, s server, clients int, rate float64, open clientOpener) (driver.Measurement, error) {
-	return driver.MeasureClients(ctx, driver.Load{
-		Connections: clients, Duration: b.duration, Rate: rate, ProcessorTime: processorTimeOf(s),
-	}, open)
+// measureClients measures clients of a server for the duration of the bench. rate is in
+// requests per second; 0 lets each client send as soon as it has its response.
+func (b *bench) measureClients(ctx context.Context, s server, clients int, rate float64, open clientOpener) (sample, error) {
+	return rateSample(driver.MeasureClients(ctx, driver.Load{
+		Connections: clients, Duration: b.duration, Rate: rate, ProcessorTime: cpuTimeOf(s),
+	}, open))
 }
 
-// measurePipelines measures connections with b.size.depth requests in flight on each.
-func (b *bench) measurePipelines(ctx context.Context, s server, open pipelineOpener) (driver.Measurement, error) {
-	return driver.MeasurePipelines(ctx, driver.Load{
-		Connections: b.size.pipelines, Duration: b.duration, Depth: b.size.depth, ProcessorTime: processorTimeOf(s),
-	}, open)
+func cpuTimeOf(s server) func() (time.Duration, error) {
+	return func() (time.Duration, error) { return cpuTime(s.nodes()) }
 }
 
-func processorTimeOf(s server) func() (time.Duration, error) {
-	return func() (time.Duration, error) { return processorTime(s.nodes()) }
-}
-
-// grantLeases grants n leases of a class as fast as the system can.
-func (b *bench) grantLeases(ctx context.Context, s system, class string, n int, ttl time.Duration) ([]lease, error) {
+// grantLeases grants n leases of a class as fast as the system can, unless an earlier
+// entry has granted them.
+func (b *bench) grantLeases(ctx context.Context, s system, class string, n int) ([]lease, error) {
+	if leases, ok := b.granted[class]; ok {
+		return leases, nil
+	}
 	writers, err := b.openWriters(ctx, s)
 	defer driver.CloseAll(writers)
 	if err != nil {
 		return nil, err
 	}
-	return grantOver(ctx, writers, class, 0, n, ttl)
+	leases, err := grantOver(ctx, writers, class, 0, n, longTTL)
+	if err == nil {
+		b.granted[class] = leases
+	}
+	return leases, err
 }
 
 // openWriters connects the writers of the bench to the nodes in turn. After an error
@@ -237,28 +216,4 @@ func grantOver(ctx context.Context, writers []writer, class string, first, n int
 		return err
 	})
 	return leases, err
-}
-
-// renewPipelined sends n renewals, with up to a hundred in flight, and returns when
-// each was sent.
-func renewPipelined(ctx context.Context, c driver.Pipeline, n int) ([]time.Time, error) {
-	sent := make([]time.Time, 0, n)
-	err := driver.SendPipelined(ctx, c, 100, func() bool {
-		if len(sent) == n {
-			return false
-		}
-		sent = append(sent, time.Now())
-		return true
-	}, driver.NewHistogram())
-	return sent, err
-}
-
-// leasesOf returns the leases that connection n of several renews. No two connections
-// share a lease, unless there are fewer leases than connections.
-func leasesOf(leases []lease, n, connections int) []lease {
-	first, end := n*len(leases)/connections, (n+1)*len(leases)/connections
-	if first == end {
-		return leases[n%len(leases):][:1]
-	}
-	return leases[first:end]
 }

@@ -1,13 +1,15 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // watchWorkload measures how long a change takes to reach the last of many watchers.
@@ -15,203 +17,163 @@ func watchWorkload() *workload {
 	return &workload{
 		name:  "watch",
 		title: "Watches",
-		about: "500 watchers of one service, each over a connection of its own; a lease of it comes or goes every 200 ms. From before the change was sent until the last watcher has it, p50 of a run.",
+		about: "500 watchers of one service, each over a connection of its own; one of its leases is granted or released every 200 ms. The time runs from sending the change until the last watcher has received it.",
 		columns: []column{
-			{"the last informed, p50: median (least; most)", formatMillis},
+			{"delivery to the last watcher, p50: median (min; max)", formatMillis},
 			{"p99", formatMillis},
-			{"the change acknowledged, p50", formatMillis},
+			{"write acknowledged, p50", formatMillis},
 		},
 		entries: []*entry{
 			{rollcallPeer, "rollcall, server-sent events, all nodes", "once and in order; resumes without a gap", on(measureWatches)},
 			{etcdPeer, "etcd, Watch, all nodes", "once and in order; resumes without a gap", on(measureWatches)},
-			{redisAlways, "Redis, keyspace notifications, appendfsync always", "at most once; lost while away", on(measureWatches)},
+			{redisAlways, "Redis, keyspace notifications, appendfsync always", "at most once; lost while disconnected", on(measureWatches)},
 		},
 	}
 }
 
+// measureWatches grants and ends one lease in turn. After each change it waits until every
+// watcher has seen it.
 func measureWatches(ctx context.Context, b *bench, s system) (sample, error) {
-	watchers, stop, err := startWatchers(ctx, s, b.size.watchers, "watch")
+	counter := &changeCounter{want: b.size.watchers}
+	ctx, stop, err := startWatchers(ctx, s, 0, b.size.watchers, "watch", counter.noteChange)
+	defer stop()
 	if err != nil {
 		return nil, err
 	}
-	defer stop()
 	w, err := s.openWriter(ctx, 0)
 	if err != nil {
 		return nil, err
 	}
 	defer w.Close()
-	c := changer{writer: w, watchers: watchers, last: driver.NewHistogram(), acknowledged: driver.NewHistogram()}
-	if err := c.makeChanges(ctx, b); err != nil {
-		return nil, err
-	}
-	return sample{percentile(c.last, 50), percentile(c.last, 99), percentile(c.acknowledged, 50)}, nil
-}
-
-// changer grants and ends one lease in turn. After each change it waits until every
-// watcher has seen it.
-type changer struct {
-	writer       writer
-	watchers     *watchers
-	last         *driver.Histogram // time until the last watcher had the change
-	acknowledged *driver.Histogram // time until the writer had its answer
-	lease        lease             // valid while granted is set
-	granted      bool
-}
-
-func (c *changer) makeChanges(ctx context.Context, b *bench) error {
-	next := time.NewTicker(b.size.changeEvery)
-	defer next.Stop()
-	for until := time.Now().Add(b.duration); time.Now().Before(until); <-next.C {
-		if err := c.measureChange(ctx); err != nil {
-			return err
+	delivered, acknowledged := driver.NewHistogram(), driver.NewHistogram()
+	tick := time.NewTicker(b.size.changeEvery)
+	defer tick.Stop()
+	var granted lease
+	next := change{id: leaseID("watch", 1)}
+	for until := time.Now().Add(b.duration); time.Now().Before(until); <-tick.C {
+		all, began := counter.expect(next), time.Now()
+		if next.gone {
+			err = w.end(ctx, granted)
+		} else {
+			granted, err = w.grant(ctx, next.id, longTTL)
 		}
+		if err != nil {
+			return nil, cmp.Or(context.Cause(ctx), err)
+		}
+		driver.Record(acknowledged, time.Since(began))
+		last, err := receive(ctx, all, seenWithin, "every watcher to see a change")
+		if err != nil {
+			return nil, err
+		}
+		driver.Record(delivered, last.Sub(began))
+		next.gone = !next.gone
 	}
-	return nil
+	return sample{percentile(delivered, 50), percentile(delivered, 99), percentile(acknowledged, 50)}, nil
 }
 
-func (c *changer) measureChange(ctx context.Context) error {
-	id := leaseID("watch", 1)
-	all := c.watchers.expect(change{id: id, gone: c.granted})
-	began := time.Now()
-	if err := c.makeChange(ctx, id); err != nil {
-		return err
-	}
-	driver.Record(c.acknowledged, time.Since(began))
-	last, err := c.watchers.waitForAll(ctx, all)
-	if err == nil {
-		driver.Record(c.last, last.Sub(began))
-	}
-	return err
-}
-
-func (c *changer) makeChange(ctx context.Context, id string) (err error) {
-	if c.granted {
-		err = c.writer.end(ctx, c.lease)
-	} else {
-		c.lease, err = c.writer.grant(ctx, id, longTTL)
-	}
-	c.granted = !c.granted
-	return err
-}
-
-// seenWithin is how long a change may take to reach the last watcher, and how long a
-// watch may take to begin.
+// seenWithin is how long a change may take to reach the last watcher, and how long the
+// watches may take to begin.
 const seenWithin = 30 * time.Second
 
-var errNotSeen = errors.New("was not heard of by every watcher")
+// startWatchers starts n watchers of a class, on the nodes in turn from the first, and
+// returns when all of them listen. The returned context ends when a watch fails. stop ends
+// the watchers and waits for them; the caller calls it after an error too.
+func startWatchers(ctx context.Context, s system, first, n int, class string, seen func(change)) (_ context.Context, stop func(), err error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	ready := make(chan struct{}, n)
+	var running sync.WaitGroup
+	for i := range n {
+		running.Go(func() {
+			err := s.watch(ctx, (first+i)%len(s.nodes()), class, sync.OnceFunc(func() { ready <- struct{}{} }), seen)
+			cancel(fmt.Errorf("a watch ended: %w", err))
+		})
+	}
+	for until := time.Now().Add(seenWithin); n > 0 && err == nil; n-- {
+		_, err = receive(ctx, ready, time.Until(until), "the watches to begin")
+	}
+	return ctx, func() { cancel(nil); running.Wait() }, err
+}
 
-// watchers are several watchers that all wait for the same change.
-type watchers struct {
-	n     int
-	ready chan error // gets one value from each watcher when it listens or has failed
+// receive waits for a value. what names the awaited event in errors.
+func receive[T any](ctx context.Context, from <-chan T, timeout time.Duration, what string) (value T, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	select {
+	case value = <-from:
+		return value, nil
+	case <-ctx.Done():
+		return value, fmt.Errorf("wait for %s: %w", what, context.Cause(ctx))
+	}
+}
+
+// changeCounter counts the watchers that have seen the expected change.
+type changeCounter struct {
+	want int
 
 	mu       sync.Mutex // guards all below
 	expected change
-	seen     int           // watchers that have seen the expected change
-	last     time.Time     // when the last of them did
-	all      chan struct{} // closed when all of them have
+	seen     int
+	all      chan time.Time
 }
 
-// startWatchers starts n watchers of a class, on the nodes in turn, and returns when
-// all of them listen. stop ends them and waits for their end.
-func startWatchers(ctx context.Context, s system, n int, class string) (w *watchers, stop func(), err error) {
-	w = &watchers{n: n, ready: make(chan error, 2*n)} // each watcher sends at most two values
-	watching, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	stop = func() { cancel(); running.Wait() }
-	for i := range n {
-		running.Go(func() {
-			err := s.watch(watching, i%len(s.nodes()), class, func() { w.ready <- nil }, w.noteChange)
-			w.ready <- err // nobody reads this if the watcher had begun to listen
-		})
-	}
-	timeout := time.NewTimer(seenWithin)
-	defer timeout.Stop()
-	for range n {
-		select {
-		case err = <-w.ready:
-		case <-timeout.C:
-			err = fmt.Errorf("open watches: %w", errNotReady)
-		}
-		if err != nil {
-			stop()
-			return nil, nil, err
-		}
-	}
-	return w, stop, nil
-}
-
-// expect sets the change that comes next. The channel is closed when every watcher has
-// seen it.
-func (w *watchers) expect(c change) <-chan struct{} {
+// expect sets the change that comes next. The channel receives the time at which the last
+// watcher saw it.
+func (w *changeCounter) expect(c change) <-chan time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.expected, w.seen, w.all = c, 0, make(chan struct{})
+	w.expected, w.seen, w.all = c, 0, make(chan time.Time, 1)
 	return w.all
 }
 
 // noteChange counts a watcher that saw the expected change, and ignores other changes.
-func (w *watchers) noteChange(c change) {
+func (w *changeCounter) noteChange(c change) {
 	now := time.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if c != w.expected || w.seen == w.n {
+	if c != w.expected {
 		return
 	}
-	w.seen++
-	if w.last = now; w.seen == w.n {
-		close(w.all)
+	if w.seen++; w.seen == w.want {
+		w.all <- now
 	}
-}
-
-// waitForAll returns when the last watcher saw the change.
-func (w *watchers) waitForAll(ctx context.Context, all <-chan struct{}) (time.Time, error) {
-	timeout := time.NewTimer(seenWithin)
-	defer timeout.Stop()
-	select {
-	case <-all:
-	case <-timeout.C:
-		return time.Time{}, fmt.Errorf("a change %w", errNotSeen)
-	case <-ctx.Done():
-		return time.Time{}, context.Cause(ctx)
-	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.last, nil
 }
 
 // silenceWorkload measures how late leases end that all fall silent at once.
 func silenceWorkload() *workload {
 	return &workload{
 		name:  "storm",
-		title: "Silence",
-		about: "10,000 leases of TTL 10 s, all renewed once more and then silent. From when a lease was due, its TTL after its last renewal was sent, until a watcher heard that it is gone.",
+		title: "Expiry",
+		about: "10,000 leases with a TTL of 10 s stop renewing at the same time. The delay runs from a lease's deadline, one TTL after its last renewal was sent, until a watcher receives its expiry.",
 		columns: []column{
-			{"the last one gone, late by: median (least; most)", formatMillis},
+			{"expiry delay, last lease: median (min; max)", formatMillis},
 			{"p50", formatMillis},
-			{"the first", formatMillis},
+			{"first lease", formatMillis},
 		},
 		entries: []*entry{
-			{rollcallPeer, "rollcall", "an entry on the disks of a majority, with a certificate", on(measureSilence)},
-			{etcdPeer, "etcd", "an entry a lease on the disks of a majority", on(measureSilence)},
-			{redisAlways, "Redis, appendfsync always", "on the one disk; a replica would follow later", on(measureSilence)},
+			{rollcallPeer, "rollcall", "an entry on the disks of a majority, with an end record", on(measureSilence)},
+			{etcdPeer, "etcd", "one entry per lease on the disks of a majority", on(measureSilence)},
+			{redisAlways, "Redis, appendfsync always", "on one disk; a replica would follow later", on(measureSilence)},
 		},
 	}
 }
 
 func measureSilence(ctx context.Context, b *bench, s system) (sample, error) {
 	r := &endRecorder{ended: make(map[string]time.Time), want: b.size.silentLeases, all: make(chan struct{})}
-	watchEnded, stop, err := r.startWatch(ctx, s)
-	defer stop()
-	if err != nil {
-		return nil, fmt.Errorf("open a watch: %w", err)
-	}
-	leases, renewed, err := b.grantSilent(ctx, s)
+	leader, err := s.findLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if err := waitWhileWatching(ctx, r.all, watchEnded, b.size.silentTTL+time.Minute); err != nil {
-		return nil, fmt.Errorf("wait for the ends: %w", err)
+	ctx, stop, err := startWatchers(ctx, s, leader, 1, "storm", r.recordEnd)
+	defer stop()
+	if err != nil {
+		return nil, err
+	}
+	leases, renewed, err := b.grantSilent(ctx, s)
+	if err != nil {
+		return nil, cmp.Or(context.Cause(ctx), err)
+	}
+	if _, err := receive(ctx, r.all, b.size.silentTTL+time.Minute, "every lease to expire"); err != nil {
+		return nil, err
 	}
 	return r.lateness(leases, renewed, b.size.silentTTL), nil
 }
@@ -246,43 +208,6 @@ type endRecorder struct {
 
 	mu    sync.Mutex
 	ended map[string]time.Time // by the id of the lease
-}
-
-// startWatch watches at the leader, and returns when the watch has begun. The channel
-// gets the error with which the watch ended.
-func (r *endRecorder) startWatch(ctx context.Context, s system) (watchEnded <-chan error, stop func(), err error) {
-	leader, err := s.findLeader(ctx)
-	if err != nil {
-		return nil, func() {}, err
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	ended, ready := make(chan error, 1), make(chan struct{}, 1)
-	signalReady := func() {
-		select {
-		case ready <- struct{}{}:
-		default: // it was signalled before
-		}
-	}
-	var watcher sync.WaitGroup
-	watcher.Go(func() { ended <- s.watch(ctx, leader, "storm", signalReady, r.recordEnd) })
-	return ended, func() { cancel(); watcher.Wait() }, waitWhileWatching(ctx, ready, ended, seenWithin)
-}
-
-// waitWhileWatching waits until done has a value or is closed. It fails if the watch
-// that should bring this about ends first.
-func waitWhileWatching(ctx context.Context, done <-chan struct{}, watchEnded <-chan error, within time.Duration) error {
-	timeout := time.NewTimer(within)
-	defer timeout.Stop()
-	select {
-	case <-done:
-		return nil
-	case err := <-watchEnded:
-		return fmt.Errorf("the watch ended: %w", err)
-	case <-timeout.C:
-		return errNotSeen
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 func (r *endRecorder) recordEnd(c change) {
@@ -328,11 +253,11 @@ func failoverWorkload() *workload {
 		title: "Failover",
 		about: "kill -9 of the leader while 16 connections to the other two nodes write grants, each attempt for at most 500 ms: until the first that was sent after the kill is acknowledged.",
 		columns: []column{
-			{"first commit after: median (least; most)", formatMillis},
+			{"first commit after: median (min; max)", formatMillis},
 		},
 		entries: []*entry{
-			{rollcallPeer, "rollcall", "the other two nodes elect", on(measureFailover)},
-			{etcdPeer, "etcd", "the other two nodes elect", on(measureFailover)},
+			{rollcallPeer, "rollcall", "the other two nodes elect a leader", on(measureFailover)},
+			{etcdPeer, "etcd", "the other two nodes elect a leader", on(measureFailover)},
 		},
 	}
 }
@@ -367,24 +292,18 @@ type failover struct {
 
 // killLeader lets every writer write once, kills the leader, and waits for the first
 // commit after that.
-func (f *failover) killLeader(ctx context.Context, leader *process, writers int) (sample, error) {
+func (f *failover) killLeader(ctx context.Context, leader *localcluster.Process, writers int) (sample, error) {
 	for range writers {
-		select {
-		case <-f.ready:
-		case <-ctx.Done():
-			return nil, fmt.Errorf("before the kill: %w", context.Cause(ctx))
+		if _, err := receive(ctx, f.ready, leaderWithin, "the writes before the kill"); err != nil {
+			return nil, err
 		}
 	}
 	f.mu.Lock()
-	leader.kill()
+	leader.Kill()
 	f.killed = time.Now()
 	f.mu.Unlock()
-	select {
-	case at := <-f.firstCommit:
-		return sample{inMillis(at.Sub(f.killed))}, nil
-	case <-ctx.Done():
-		return nil, fmt.Errorf("no commit since the leader was killed: %w", context.Cause(ctx))
-	}
+	at, err := receive(ctx, f.firstCommit, leaderWithin, "a commit after the kill")
+	return sample{inMillis(at.Sub(f.killed))}, err
 }
 
 // isAfterKill says that a write sent at that time was sent after the kill.
@@ -401,7 +320,7 @@ func (f *failover) writeUntilCommit(ctx context.Context, s system, node, number 
 	for n := number; ctx.Err() == nil; n += 1000 {
 		sent := time.Now()
 		if err := grantOnce(ctx, s, node, leaseID("hope", n)); err != nil {
-			_ = sleep(ctx, retryAfter) // fails when ctx ends, which ends this loop, too
+			backoff.Sleep(ctx, retryAfter)
 			continue
 		}
 		if f.isAfterKill(sent) {

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/prometheus/procfs"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
@@ -43,9 +45,12 @@ func (w *workload) skips(round int) bool { return w.maxRounds > 0 && round >= w.
 type entry struct {
 	peer    *peer
 	label   string
-	means   string // what an answer means: what is durable and replicated by then
-	measure func(context.Context, *bench, server) (sample, error)
+	means   string // what a response means: what is durable and replicated by then
+	measure measurement
 }
+
+// measurement measures an entry against a running server.
+type measurement func(context.Context, *bench, server) (sample, error)
 
 // sample holds the figures of one measurement, in the order of the columns.
 type sample []float64
@@ -73,7 +78,7 @@ func workloadNames() []string {
 }
 
 // on turns a function that measures one kind of server into the function of an entry.
-func on[S server](measure func(context.Context, *bench, S) (sample, error)) func(context.Context, *bench, server) (sample, error) {
+func on[S server](measure func(context.Context, *bench, S) (sample, error)) measurement {
 	return func(ctx context.Context, b *bench, s server) (sample, error) {
 		typed, ok := s.(S)
 		if !ok {
@@ -86,21 +91,21 @@ func on[S server](measure func(context.Context, *bench, S) (sample, error)) func
 // rateColumns are the columns of rateSample.
 func rateColumns() []column {
 	return []column{
-		{"a second: median (least; most)", formatCount},
+		{"per second: median (min; max)", formatCount},
 		{"p50", formatMillis},
 		{"p99", formatMillis},
-		{"servers' processor time of one", formatMicros},
+		{"server CPU per operation", formatMicros},
 	}
 }
 
-// rateSample returns the rate, the latency and the cost of requests. It is nil if the
-// measurement failed.
-func rateSample(m driver.Measurement) sample {
-	if m.Latency == nil {
-		return nil
+// rateSample returns the rate, the latency and the cost of requests, or the error of
+// their measurement.
+func rateSample(m driver.Measurement, err error) (sample, error) {
+	if err != nil {
+		return nil, err
 	}
 	done := float64(m.Requests)
-	return sample{done / m.Took.Seconds(), percentile(m.Latency, 50), percentile(m.Latency, 99), float64(m.ProcessorTime.Microseconds()) / max(done, 1)}
+	return sample{done / m.Took.Seconds(), percentile(m.Latency, 50), percentile(m.Latency, 99), float64(m.ProcessorTime.Microseconds()) / max(done, 1)}, nil
 }
 
 // percentile returns a percentile of latencies in milliseconds.
@@ -114,8 +119,8 @@ func inMillis(d time.Duration) float64 { return float64(d) / float64(time.Millis
 const (
 	meansMajority      = "on the disks of a majority"
 	meansEtcdBeat      = "in the leader's memory; neither on a disk nor at a follower"
-	meansRedisAlways   = "on the one disk; a replica would follow later"
-	meansRedisEverysec = "in memory, on the one disk within a second; a replica would follow later"
+	meansRedisAlways   = "on one disk; a replica would follow later"
+	meansRedisEverysec = "in memory, on one disk within a second; a replica would follow later"
 )
 
 func renewWorkload() *workload {
@@ -130,18 +135,18 @@ func renewWorkload() *workload {
 			{rollcallPeer, "rollcall, session, 64 x 100 in flight", meansMajority, on(renewByBench("pipeline"))},
 			{rollcallPeer, "rollcall, batches of 1,000, JSON", meansMajority, on(renewByBench("json"))},
 			{rollcallPeer, "rollcall, batches of 1,000, binary", meansMajority, on(renewByBench("binary"))},
-			{etcdPeer, "etcd, KeepAliveOnce, all nodes", meansEtcdBeat, on(renewEtcd(false, (*etcd).openUnary))},
-			{etcdPeer, "etcd, KeepAliveOnce, the leader only", meansEtcdBeat, on(renewEtcd(true, (*etcd).openUnary))},
-			{etcdPeer, "etcd, HTTP (JSON gateway), all nodes", meansEtcdBeat, on(renewEtcd(false, (*etcd).openGateway))},
-			{etcdPeer, "etcd, HTTP (JSON gateway), the leader only", meansEtcdBeat, on(renewEtcd(true, (*etcd).openGateway))},
-			{etcdPeer, "etcd, streams, one in flight, all nodes", meansEtcdBeat, on(renewEtcd(false, (*etcd).openStream))},
-			{etcdPeer, "etcd, streams, one in flight, the leader only", meansEtcdBeat, on(renewEtcd(true, (*etcd).openStream))},
-			{etcdPeer, "etcd, streams, 64 x 100 in flight, all nodes", meansEtcdBeat, on(renewEtcdPipelined(false))},
-			{etcdPeer, "etcd, streams, 64 x 100 in flight, the leader only", meansEtcdBeat, on(renewEtcdPipelined(true))},
-			{redisAlways, "Redis, PEXPIRE, one in flight, appendfsync always", meansRedisAlways, on(renewRedis)},
-			{redisAlways, "Redis, PEXPIRE, 64 x 100 in flight, appendfsync always", meansRedisAlways, on(renewRedisPipelined)},
-			{redisEverysec, "Redis, PEXPIRE, one in flight, appendfsync everysec", meansRedisEverysec, on(renewRedis)},
-			{redisEverysec, "Redis, PEXPIRE, 64 x 100 in flight, appendfsync everysec", meansRedisEverysec, on(renewRedisPipelined)},
+			{etcdPeer, "etcd, KeepAliveOnce, all nodes", meansEtcdBeat, measureRenewals(false, (*etcd).openUnary)},
+			{etcdPeer, "etcd, KeepAliveOnce, the leader only", meansEtcdBeat, measureRenewals(true, (*etcd).openUnary)},
+			{etcdPeer, "etcd, HTTP (JSON gateway), all nodes", meansEtcdBeat, measureRenewals(false, (*etcd).openGateway)},
+			{etcdPeer, "etcd, HTTP (JSON gateway), the leader only", meansEtcdBeat, measureRenewals(true, (*etcd).openGateway)},
+			{etcdPeer, "etcd, streams, one in flight, all nodes", meansEtcdBeat, measureRenewals(false, oneInFlight((*etcd).openKeepAlive))},
+			{etcdPeer, "etcd, streams, one in flight, the leader only", meansEtcdBeat, measureRenewals(true, oneInFlight((*etcd).openKeepAlive))},
+			{etcdPeer, "etcd, streams, 64 x 100 in flight, all nodes", meansEtcdBeat, measurePipelines(false, (*etcd).openKeepAlive)},
+			{etcdPeer, "etcd, streams, 64 x 100 in flight, the leader only", meansEtcdBeat, measurePipelines(true, (*etcd).openKeepAlive)},
+			{redisAlways, "Redis, PEXPIRE, one in flight, appendfsync always", meansRedisAlways, measureRenewals(false, oneInFlight((*redisServer).openRenewals))},
+			{redisAlways, "Redis, PEXPIRE, 64 x 100 in flight, appendfsync always", meansRedisAlways, measurePipelines(false, (*redisServer).openRenewals)},
+			{redisEverysec, "Redis, PEXPIRE, one in flight, appendfsync everysec", meansRedisEverysec, measureRenewals(false, oneInFlight((*redisServer).openRenewals))},
+			{redisEverysec, "Redis, PEXPIRE, 64 x 100 in flight, appendfsync everysec", meansRedisEverysec, measurePipelines(false, (*redisServer).openRenewals)},
 		},
 	}
 }
@@ -171,29 +176,29 @@ func (b *bench) benchFlags(mode string) []string {
 	}
 }
 
-// lightWorkload measures what a few heartbeats a second cost.
+// lightWorkload measures what a few heartbeats per second cost.
 func lightWorkload() *workload {
 	return &workload{
 		name:  "light",
 		title: "A light load",
-		about: "10,000 leases, each renewed every 10 s: 1,000 heartbeats a second by a schedule, over 64 connections to all nodes.",
+		about: "10,000 leases, each renewed every 10 s: 1,000 heartbeats per second at a fixed rate, over 64 connections to all nodes.",
 		columns: []column{
-			{"processor time of a node, of one core: median (least; most)", formatPercent},
-			{"heartbeats a second", formatCount},
-			{"servers' processor time of one", formatMicros},
+			{"CPU per node, of one core: median (min; max)", formatPercent},
+			{"heartbeats per second", formatCount},
+			{"server CPU per operation", formatMicros},
 		},
 		entries: []*entry{
 			{rollcallPeer, "rollcall, HTTP", meansMajority, on(renewLightlyByBench("single"))},
 			{rollcallPeer, "rollcall, session", meansMajority, on(renewLightlyByBench("session"))},
-			{etcdPeer, "etcd, KeepAliveOnce", meansEtcdBeat, on(renewEtcdLightly((*etcd).openUnary))},
-			{etcdPeer, "etcd, streams", meansEtcdBeat, on(renewEtcdLightly((*etcd).openStream))},
-			{redisAlways, "Redis, PEXPIRE, appendfsync always", meansRedisAlways, on(renewRedisLightly)},
-			{redisEverysec, "Redis, PEXPIRE, appendfsync everysec", meansRedisEverysec, on(renewRedisLightly)},
+			{etcdPeer, "etcd, KeepAliveOnce", meansEtcdBeat, measureLightly((*etcd).openUnary)},
+			{etcdPeer, "etcd, streams", meansEtcdBeat, measureLightly(oneInFlight((*etcd).openKeepAlive))},
+			{redisAlways, "Redis, PEXPIRE, appendfsync always", meansRedisAlways, measureLightly(oneInFlight((*redisServer).openRenewals))},
+			{redisEverysec, "Redis, PEXPIRE, appendfsync everysec", meansRedisEverysec, measureLightly(oneInFlight((*redisServer).openRenewals))},
 		},
 	}
 }
 
-// lightRate returns the heartbeats a second of a light load, in which each lease is
+// lightRate returns the heartbeats per second of a light load, in which each lease is
 // renewed every 10 s.
 func (b *bench) lightRate() int { return max(1, b.size.leases/10) }
 
@@ -212,15 +217,6 @@ func renewLightlyByBench(mode string) func(context.Context, *bench, *rollcall) (
 func lightSample(rates sample, nodes int) sample {
 	rate, cost := rates[0], rates[3]
 	return sample{rate * cost / 1e6 / float64(nodes) * 100, rate, cost}
-}
-
-// measureLightly measures clients that send heartbeats at the rate of a light load.
-func (b *bench) measureLightly(ctx context.Context, s server, open clientOpener) (sample, error) {
-	m, err := b.measureClients(ctx, s, b.size.pipelines, float64(b.lightRate()), open)
-	if err != nil {
-		return nil, err
-	}
-	return lightSample(rateSample(m), len(s.nodes())), nil
 }
 
 func grantWorkload() *workload {
@@ -254,7 +250,7 @@ func measureGrants(leaderOnly bool) func(context.Context, *bench, system) (sampl
 		if err != nil {
 			return nil, err
 		}
-		m, err := b.measureClients(ctx, s, b.size.writers, 0, func(ctx context.Context, n int) (driver.Client, error) {
+		return b.measureClients(ctx, s, b.size.writers, 0, func(ctx context.Context, n int) (driver.Client, error) {
 			node, class := n%len(s.nodes()), "grant"
 			if leaderOnly {
 				node, class = leader, "lead"
@@ -270,7 +266,6 @@ func measureGrants(leaderOnly bool) func(context.Context, *bench, system) (sampl
 				return err
 			}, w.Close}, nil
 		})
-		return rateSample(m), err
 	}
 }
 
@@ -278,14 +273,14 @@ func listWorkload() *workload {
 	return &workload{
 		name:    "list",
 		title:   "Lists",
-		about:   "All of 1,000 leases with their data in one answer, over 32 connections. The driver decodes what etcd's and Redis's clients decode, and only counts rollcall's leases.",
+		about:   "All of 1,000 leases with their data in one response, over 32 connections. The driver decodes what etcd's and Redis's clients decode, and only counts rollcall's leases.",
 		columns: rateColumns(),
 		entries: []*entry{
-			{rollcallPeer, "rollcall, HTTP, local", "as the asked node knows it", on(measureLists(local))},
+			{rollcallPeer, "rollcall, HTTP, local", "the queried node's local state", on(measureLists(local))},
 			{rollcallPeer, "rollcall, HTTP, linearizable", "confirmed by a majority", on(measureLists(linearizable))},
-			{etcdPeer, "etcd, Range, serializable", "as the asked node knows it", on(measureLists(local))},
+			{etcdPeer, "etcd, Range, serializable", "the queried node's local state", on(measureLists(local))},
 			{etcdPeer, "etcd, Range, linearizable", "confirmed by a majority", on(measureLists(linearizable))},
-			{redisAlways, "Redis, SCAN and MGET", "not of one moment; the one process", on(measureLists(local))},
+			{redisAlways, "Redis, SCAN and MGET", "not a consistent snapshot; single process", on(measureLists(local))},
 		},
 	}
 }
@@ -295,52 +290,29 @@ func measureLists(how consistency) func(context.Context, *bench, system) (sample
 		if err := b.grantListed(ctx, s); err != nil {
 			return nil, err
 		}
-		m, err := b.measureClients(ctx, s, b.size.listers, 0, func(ctx context.Context, n int) (driver.Client, error) {
-			l, err := s.openLister(ctx, n%len(s.nodes()), "list", how)
-			if err != nil {
-				return nil, err
-			}
-			return client{func(ctx context.Context) error { return l.checkCount(ctx, b.size.listed) }, l.Close}, nil
+		return b.measureClients(ctx, s, b.size.listers, 0, func(ctx context.Context, n int) (driver.Client, error) {
+			return s.openLister(ctx, n%len(s.nodes()), "list", how, b.size.listed)
 		})
-		return rateSample(m), err
 	}
 }
 
 // grantListed grants the leases that are listed, unless they are there already, and
 // waits until every node knows them.
 func (b *bench) grantListed(ctx context.Context, s system) error {
-	first, err := s.openLister(ctx, 0, "list", local)
-	if err != nil {
-		return err
-	}
-	defer first.Close()
-	if n, err := first.countLeases(ctx); err != nil || n == b.size.listed {
-		return err
-	}
-	if _, err := b.grantLeases(ctx, s, "list", b.size.listed, longTTL); err != nil {
+	if _, err := b.grantLeases(ctx, s, "list", b.size.listed); err != nil {
 		return err
 	}
 	for node := range s.nodes() {
-		l, err := s.openLister(ctx, node, "list", local)
+		l, err := s.openLister(ctx, node, "list", local, b.size.listed)
 		if err != nil {
 			return err
 		}
 		defer l.Close()
-		err = waitReady(ctx, s.nodes(), func(ctx context.Context) error { return l.checkCount(ctx, b.size.listed) })
-		if err != nil {
+		if err := waitReady(ctx, s, l.SendRequest); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// checkCount lists once and fails if the list does not have that many leases.
-func (l *lister) checkCount(ctx context.Context, want int) error {
-	n, err := l.countLeases(ctx)
-	if err == nil && n != want {
-		return fmt.Errorf("%w: a list of %d leases, not %d", errAnswer, n, want)
-	}
-	return err
 }
 
 func memoryWorkload() *workload {
@@ -350,14 +322,14 @@ func memoryWorkload() *workload {
 		title:     "Memory",
 		about:     "100,000 leases with the data of a grant: by how much the resident memory of the leader grew, 5 s after the last grant, against a node that was just started.",
 		columns: []column{
-			{"bytes a lease: median (least; most)", formatCount},
-			{"without files mapped into memory", formatCount},
+			{"bytes per lease: median (min; max)", formatCount},
+			{"without memory-mapped files", formatCount},
 			{"leases granted in", formatSeconds},
 		},
 		entries: []*entry{
 			{rollcallPeer, "rollcall", "leader of three nodes", on(measureMemory)},
 			{etcdPeer, "etcd, a lease and its key", "leader of three nodes", on(measureMemory)},
-			{redisAlways, "Redis, a key", "the one process", on(measureMemory)},
+			{redisAlways, "Redis, a key", "single process", on(measureMemory)},
 		},
 	}
 }
@@ -367,34 +339,22 @@ func measureMemory(ctx context.Context, b *bench, s system) (sample, error) {
 	if err != nil {
 		return nil, err
 	}
-	before, err := s.nodes()[leader].readMemory()
+	before, err := readProc(s.nodes()[leader], procfs.Proc.NewStatus)
 	if err != nil {
 		return nil, err
 	}
 	began := time.Now()
-	if _, err := b.grantLeases(ctx, s, "weigh", b.size.memoryLeases, longTTL); err != nil {
+	if _, err := b.grantLeases(ctx, s, "weigh", b.size.memoryLeases); err != nil {
 		return nil, err
 	}
 	took := time.Since(began)
-	if err := sleep(ctx, b.size.settle); err != nil {
+	if err := backoff.Wait(ctx, b.size.settle); err != nil {
 		return nil, err
 	}
-	after, err := s.nodes()[leader].readMemory()
+	after, err := readProc(s.nodes()[leader], procfs.Proc.NewStatus)
 	if err != nil {
 		return nil, err
 	}
-	n := float64(b.size.memoryLeases)
-	return sample{float64(after.resident-before.resident) / n, float64(after.anonymous-before.anonymous) / n, took.Seconds()}, nil
-}
-
-// sleep waits for d, or until ctx ends, which is an error.
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	perLease := func(from, to uint64) float64 { return (float64(to) - float64(from)) / float64(b.size.memoryLeases) }
+	return sample{perLease(before.VmRSS, after.VmRSS), perLease(before.RssAnon, after.RssAnon), took.Seconds()}, nil
 }

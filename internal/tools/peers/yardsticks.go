@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
@@ -23,7 +24,7 @@ func yardstickWorkload() *workload {
 		about:   "The same closed loop over 512 connections against servers that do nothing, in Go, and a write of 4 KiB with fdatasync, one after another.",
 		columns: rateColumns(),
 		entries: []*entry{
-			{machinePeer, "an empty net/http server", "reads the body, answers 137 bytes", on(measureEmptyHTTP)},
+			{machinePeer, "an empty net/http server", "reads the body, responds with 137 bytes", on(measureEmptyHTTP)},
 			{machinePeer, "a TCP echo of 128 bytes", "", on(measureEcho)},
 			{machinePeer, "the disk: 4 KiB and fdatasync", "on this machine's disk", on(measureDisk)},
 		},
@@ -32,7 +33,7 @@ func yardstickWorkload() *workload {
 
 func measureEmptyHTTP(ctx context.Context, b *bench, y *yardsticks) (sample, error) {
 	heartbeat := []byte(`{"epoch":4711,"seq":1}`)
-	m, err := b.measureClients(ctx, y, b.size.connections, 0, func(ctx context.Context, n int) (driver.Client, error) {
+	return b.measureClients(ctx, y, b.size.connections, 0, func(ctx context.Context, n int) (driver.Client, error) {
 		c, err := dialHTTP(ctx, y.httpAddr)
 		if err != nil {
 			return nil, err
@@ -43,11 +44,10 @@ func measureEmptyHTTP(ctx context.Context, b *bench, y *yardsticks) (sample, err
 			return err
 		}, c.Close}, nil
 	})
-	return rateSample(m), err
 }
 
 func measureEcho(ctx context.Context, b *bench, y *yardsticks) (sample, error) {
-	m, err := b.measureClients(ctx, y, b.size.connections, 0, func(ctx context.Context, _ int) (driver.Client, error) {
+	return b.measureClients(ctx, y, b.size.connections, 0, func(ctx context.Context, _ int) (driver.Client, error) {
 		conn, err := dial(ctx, y.echoAddr)
 		if err != nil {
 			return nil, err
@@ -61,7 +61,6 @@ func measureEcho(ctx context.Context, b *bench, y *yardsticks) (sample, error) {
 			return err
 		}, func() { conn.Close() }}, nil
 	})
-	return rateSample(m), err
 }
 
 func measureDisk(ctx context.Context, b *bench, y *yardsticks) (sample, error) {
@@ -72,18 +71,17 @@ func measureDisk(ctx context.Context, b *bench, y *yardsticks) (sample, error) {
 	defer f.Close()
 	page := make([]byte, 4<<10)
 	load := driver.Load{Connections: 1, Duration: min(b.duration, time.Second)}
-	m, err := driver.MeasureClients(ctx, load, func(context.Context, int) (driver.Client, error) {
+	figures, err := rateSample(driver.MeasureClients(ctx, load, func(context.Context, int) (driver.Client, error) {
 		return client{func(context.Context) error {
 			if _, err := f.Write(page); err != nil {
 				return err
 			}
-			return datasync(f)
+			return os.NewSyscallError("fdatasync", syscall.Fdatasync(int(f.Fd())))
 		}, func() {}}, nil
-	})
+	}))
 	if err != nil {
 		return nil, err
 	}
-	figures := rateSample(m)
 	figures[3] = unknown // there is no server
 	return figures, nil
 }
@@ -97,7 +95,7 @@ var emptyAnswer = make([]byte, 137)
 
 // yardsticks is a process with an empty HTTP server and a TCP echo.
 type yardsticks struct {
-	process  *process
+	group
 	httpAddr string
 	echoAddr string
 	dir      string // on the disk to which all servers write
@@ -109,23 +107,16 @@ func startYardsticks(ctx context.Context, b *bench) (server, error) {
 	if err != nil {
 		return y, err
 	}
-	if y.process, err = startProcess(b.place.dir, "yardsticks", self, yardstickArgument, y.httpAddr+","+y.echoAddr); err != nil {
+	if err := y.start(y.dir, "yardsticks", self, yardstickArgument, y.httpAddr+","+y.echoAddr); err != nil {
 		return y, err
 	}
-	return y, waitReady(ctx, y.nodes(), func(ctx context.Context) error {
+	return y, waitReady(ctx, y, func(ctx context.Context) error {
 		nc, err := dial(ctx, y.echoAddr) // the echo listens last
 		if err != nil {
 			return err
 		}
 		return nc.Close()
 	})
-}
-
-func (y *yardsticks) nodes() []*process {
-	if y.process == nil {
-		return nil
-	}
-	return []*process{y.process}
 }
 
 // serveYardsticks serves until the process is killed. The HTTP server listens before the
