@@ -74,57 +74,51 @@ func (k kind) isInformative(c wire.Code) bool {
 }
 
 var decoders = map[kind]func(*Op, []byte) (answer, error){
-	grant: decodeGrant, renew: decodeRenewed, leave: decodeEnded, evict: decodeEnded, get: decodeLease, list: decodeList,
-	send: decodeSent, read: decodePage, ack: decodeAcked, nack: decodeNacked, status: decodeStatus,
+	grant: decoder(summarizeGrant), renew: decoder(summarizeRenewed), leave: decoder(summarizeEnded), evict: decoder(summarizeEnded),
+	get: decoder(summarizeLease), list: decoder(summarizeList), send: decoder(summarizeSent), read: decoder(summarizePage),
+	ack: decoder(summarizeAcked), nack: decoder(summarizeNacked), status: decoder(summarizeStatus),
 }
 
-func decode[T any](body []byte, f func(*T) answer) (answer, error) {
-	var v T
-	if err := json.Unmarshal(body, &v); err != nil {
-		return answer{}, err
+// decoder returns a function that decodes a JSON body as a T and summarizes it.
+func decoder[T any](summarize func(*Op, *T) answer) func(*Op, []byte) (answer, error) {
+	return func(o *Op, body []byte) (answer, error) {
+		var v T
+		if err := json.Unmarshal(body, &v); err != nil {
+			return answer{}, err
+		}
+		return summarize(o, &v), nil
 	}
-	return f(&v), nil
 }
 
 // A grant with a key may repeat the answer of an earlier grant, so its revision may be
 // old. The same is true of an end.
-func decodeGrant(o *Op, body []byte) (answer, error) {
-	return decode(body, func(g *wire.Grant) answer {
-		return answer{
-			holding: holding{g.Epoch, g.Seq}, replaced: g.ReplacedEpoch, revision: g.Revision, fresh: o.terms.Key == "",
-		}
-	})
+func summarizeGrant(o *Op, g *wire.Grant) answer {
+	return answer{
+		holding: holding{g.Epoch, g.Seq}, replaced: g.ReplacedEpoch, revision: g.Revision, fresh: o.terms.Key == "",
+	}
 }
 
-func decodeRenewed(_ *Op, body []byte) (answer, error) {
-	return decode(body, func(w *wire.Renewed) answer {
-		return answer{holding: holding{w.Epoch, w.Seq}, duplicate: w.Duplicate, revision: w.Revision, fresh: true}
-	})
+func summarizeRenewed(_ *Op, w *wire.Renewed) answer {
+	return answer{holding: holding{w.Epoch, w.Seq}, duplicate: w.Duplicate, revision: w.Revision, fresh: true}
 }
 
-func decodeEnded(_ *Op, body []byte) (answer, error) {
-	return decode(body, func(c *wire.Certificate) answer {
-		return answer{certificate: summarizeCertificate(c), revision: c.Revision}
-	})
+func summarizeEnded(_ *Op, c *wire.Certificate) answer {
+	return answer{certificate: summarizeCertificate(c), revision: c.Revision}
 }
 
-func decodeLease(_ *Op, body []byte) (answer, error) {
-	return decode(body, func(l *wire.Lease) answer {
-		if l.Certificate != nil {
-			return answer{certificate: summarizeCertificate(l.Certificate)}
-		}
-		return answer{holding: holding{l.Epoch, l.Seq}}
-	})
+func summarizeLease(_ *Op, l *wire.Lease) answer {
+	if l.Certificate != nil {
+		return answer{certificate: summarizeCertificate(l.Certificate)}
+	}
+	return answer{holding: holding{l.Epoch, l.Seq}}
 }
 
-func decodeList(_ *Op, body []byte) (answer, error) {
-	return decode(body, func(p *wire.AlivePage) answer {
-		a := answer{revision: p.Revision, fresh: true, listed: make(map[string]holding, len(p.Alive))}
-		for i := range p.Alive {
-			a.listed[p.Alive[i].ID] = holding{p.Alive[i].Epoch, p.Alive[i].Seq}
-		}
-		return a
-	})
+func summarizeList(_ *Op, p *wire.AlivePage) answer {
+	a := answer{revision: p.Revision, fresh: true, listed: make(map[string]holding, len(p.Alive))}
+	for i := range p.Alive {
+		a.listed[p.Alive[i].ID] = holding{p.Alive[i].Epoch, p.Alive[i].Seq}
+	}
+	return a
 }
 
 // summarizeCertificate returns the members of a certificate that the model uses, or
@@ -136,49 +130,39 @@ func summarizeCertificate(c *wire.Certificate) *certificate {
 	return &certificate{epoch: c.Epoch, seq: c.LastSeq, revision: c.Revision, cause: c.Cause}
 }
 
-func decodeSent(_ *Op, body []byte) (answer, error) {
-	return decode(body, func(s *wire.Sent) answer {
-		return answer{
-			duplicate: s.Duplicate, revision: s.Revision, fresh: true,
-			mail: mailAnswer{offset: s.Offset, state: s.State},
-		}
-	})
+func summarizeSent(_ *Op, s *wire.Sent) answer {
+	return answer{
+		duplicate: s.Duplicate, revision: s.Revision, fresh: true,
+		mail: mailAnswer{offset: s.Offset, state: s.State},
+	}
 }
 
-func decodePage(o *Op, body []byte) (answer, error) {
-	return decode(body, func(p *wire.MessagesPage) answer {
-		var m mailAnswer
-		m.until = math.MaxUint64
-		if len(p.Messages) >= o.mail.limit {
-			m.until = p.Next
-		}
-		for i := range p.Messages {
-			got := &p.Messages[i]
-			m.messages = append(m.messages, message{id: got.ID, offset: got.Offset, attempts: got.Attempts})
-		}
-		if p.Gap != nil {
-			m.gapFrom, m.gapTo = p.Gap.From, p.Gap.To
-		}
-		return answer{mail: m}
-	})
+func summarizePage(o *Op, p *wire.MessagesPage) answer {
+	var m mailAnswer
+	m.until = math.MaxUint64
+	if len(p.Messages) >= o.mail.limit {
+		m.until = p.Next
+	}
+	for i := range p.Messages {
+		got := &p.Messages[i]
+		m.messages = append(m.messages, message{id: got.ID, offset: got.Offset, attempts: got.Attempts})
+	}
+	if p.Gap != nil {
+		m.gapFrom, m.gapTo = p.Gap.From, p.Gap.To
+	}
+	return answer{mail: m}
 }
 
-func decodeAcked(_ *Op, body []byte) (answer, error) {
-	return decode(body, func(a *wire.Acked) answer {
-		return answer{revision: a.Revision, fresh: true, mail: mailAnswer{done: a.Acked, pending: a.Pending}}
-	})
+func summarizeAcked(_ *Op, a *wire.Acked) answer {
+	return answer{revision: a.Revision, fresh: true, mail: mailAnswer{done: a.Acked, pending: a.Pending}}
 }
 
-func decodeNacked(_ *Op, body []byte) (answer, error) {
-	return decode(body, func(n *wire.Nacked) answer {
-		return answer{revision: n.Revision, fresh: true, mail: mailAnswer{done: n.Nacked, dead: n.Dead, pending: n.Pending}}
-	})
+func summarizeNacked(_ *Op, n *wire.Nacked) answer {
+	return answer{revision: n.Revision, fresh: true, mail: mailAnswer{done: n.Nacked, dead: n.Dead, pending: n.Pending}}
 }
 
-func decodeStatus(_ *Op, body []byte) (answer, error) {
-	return decode(body, func(s *wire.MessageStatus) answer {
-		return answer{mail: mailAnswer{offset: s.Offset, state: s.State, attempts: s.Attempts}}
-	})
+func summarizeStatus(_ *Op, s *wire.MessageStatus) answer {
+	return answer{mail: mailAnswer{offset: s.Offset, state: s.State, attempts: s.Attempts}}
 }
 
 // String describes the request and the answer, for errors and pictures.

@@ -3,7 +3,6 @@
 # turns, since the speed of a machine drifts. There are ROUNDS (3) of DURATION (5s) each.
 set -eu
 
-rollcall=${ROLLCALL:-bin/rollcall}
 ports=179
 
 # measure plain|secured starts a cluster, measures it and ends it.

@@ -4,19 +4,13 @@
 # there are RUNS (1); the figures of several are their medians.
 set -eu
 
-rollcall=${ROLLCALL:-bin/rollcall}
 duration=${DURATION:-30s}
 runs=${RUNS:-1}
 ports=179
 . "${0%/*}/nodes.sh"
 cluster
 
-scenario() {
-	echo
-	echo "rollcall bench $*"
-	"$rollcall" bench "$@" --endpoints "$endpoints"
-}
-renew() { scenario renew "$@" --duration "$duration" --runs "$runs"; }
+renew() { bench renew "$@" --duration "$duration" --runs "$runs"; }
 
 renew --leases 10000 --workers 512
 renew --leases 100000 --workers 16 --mode batch --batch 1000
@@ -26,8 +20,8 @@ renew --leases 10000 --workers 64 --mode session
 renew --leases 10000 --workers 64 --mode session --pipeline 100
 renew --leases 10000 --workers 64 --mode session --pipeline 100 --codec cbor
 renew --leases 10000 --workers 512 --rate 5000
-scenario grant --leases 50000 --workers 64 --runs "$runs"
-scenario grant --leases 50000 --workers 64 --runs "$runs" --mode session --pipeline 16
-scenario watch --watchers 500 --every 1s --duration "$duration"
-scenario mail --senders 64 --mailboxes 100 --messages 50000
-scenario mail --senders 64 --mailboxes 100 --messages 50000 --together
+bench grant --leases 50000 --workers 64 --runs "$runs"
+bench grant --leases 50000 --workers 64 --runs "$runs" --mode session --pipeline 16
+bench watch --watchers 500 --every 1s --duration "$duration"
+bench mail --senders 64 --mailboxes 100 --messages 50000
+bench mail --senders 64 --mailboxes 100 --messages 50000 --together

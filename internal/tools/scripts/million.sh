@@ -6,7 +6,6 @@
 # in docs/benchmarks.md.
 set -eu
 
-rollcall=${ROLLCALL:-bin/rollcall}
 leases=${LEASES:-1000000}
 silent=${SILENT:-$((leases / 10))}
 ttl=${TTL:-30s}
@@ -16,11 +15,6 @@ ports=179
 
 metric() { curl -s "http://127.0.0.1:179${1}0/metrics" | awk -v name="$2" '$1 == name { printf "%.0f", $2 }'; }
 milliseconds() { date +%s%3N; }
-bench() {
-	echo
-	echo "rollcall bench $*"
-	"$rollcall" bench "$@" --endpoints "$endpoints"
-}
 
 cluster
 for n in 0 1 2; do eval "before_$n=$(metric "$n" process_resident_memory_bytes)"; done

@@ -1,7 +1,8 @@
 # shellcheck shell=sh
 # Three nodes as processes on this machine, for the scripts beside this one, which read
-# it in after they have set rollcall, the program, and ports, the first three digits of
-# all ports. Data lies in $root; stop ends the nodes and removes it.
+# it in after they have set ports, the first three digits of all ports. ROLLCALL
+# (bin/rollcall) is the program. Data lies in $root; stop ends the nodes and removes it.
+rollcall=${ROLLCALL:-bin/rollcall}
 root=$(mktemp -d)
 endpoints=http://127.0.0.1:${ports}00,http://127.0.0.1:${ports}10,http://127.0.0.1:${ports}20
 
@@ -31,6 +32,13 @@ cluster() {
 	start 1 "$@"
 	start 2 "$@"
 	for n in 0 1 2; do ready "$n"; done
+}
+
+# bench prints a command of rollcall bench and runs it against the nodes.
+bench() {
+	echo
+	echo "rollcall bench $*"
+	"$rollcall" bench "$@" --endpoints "$endpoints"
 }
 
 # stop ends the nodes and removes their data.

@@ -7,7 +7,6 @@
 # PORTS (178) are the first three digits of all ports.
 set -eu
 
-rollcall=${ROLLCALL:-bin/rollcall}
 ports=${PORTS:-178}
 . "${0%/*}/nodes.sh"
 cluster --snapshot-bytes 2097152 --event-max 2000 --certificate-max 1000 --tombstone-max 500
