@@ -144,7 +144,7 @@ func TestPushedAgainWhatWasGivenBack(t *testing.T) {
 // Whatever happens to sessions, nodes and epochs, each message is handled, no two workers
 // have the same message, and handling begins in order.
 func TestInboxUnderFaults(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range seeds(20) {
 		inSession(t, func(t *testing.T, b *bench, s *sessions) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			l := b.register(t, nil)

@@ -126,6 +126,9 @@ func midGrant(t *testing.T, f func(t *testing.T, b *bench, l *Lease, stop contex
 	for stage, reach := range stages {
 		for way, fault := range ways {
 			for _, exclusive := range []bool{false, true} {
+				if exclusive && testing.Short() {
+					continue
+				}
 				t.Run(fmt.Sprintf("%s, %s, exclusive %v", stage, way, exclusive), func(t *testing.T) {
 					bubble(t, func(t *testing.T, b *bench) {
 						var armed, sent atomic.Bool

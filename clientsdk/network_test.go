@@ -240,7 +240,7 @@ func TestRequestsThatWaitTakeNoConnectionFromOthers(t *testing.T) {
 // Several holders come and go, and compete for a lock over a network that fails at random.
 // At most one of them takes its lease for valid, and when all have left, the lock is free.
 func TestHoldersContendOverABadNetwork(t *testing.T) {
-	for seed := range uint64(16) {
+	for seed := range seeds(16) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			chance := rand.New(rand.NewPCG(seed, 0))
 			if seed%2 == 0 {
@@ -338,4 +338,12 @@ func contend(t *testing.T, b *bench, s *sessions, chance *rand.Rand) {
 	if lease := b.lease("lock"); lease.live {
 		t.Errorf("epoch %d lives on after everybody has left, %v before its end", lease.epoch, time.Until(lease.deadline))
 	}
+}
+
+// seeds returns n, or a quarter of it with -short.
+func seeds(n uint64) uint64 {
+	if testing.Short() {
+		return n / 4
+	}
+	return n
 }

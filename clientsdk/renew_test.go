@@ -103,14 +103,18 @@ func TestRegisterOutlastsEverythingElse(t *testing.T) {
 		"portal":    {func(n *modelNode) { n.script = slices.Repeat([]answer{{200, "log in here"}}, 1e5) }, clearScript},
 		"empty":     {func(n *modelNode) { n.script = slices.Repeat([]answer{{200, struct{}{}}}, 1e5) }, clearScript},
 	}
+	outage := 3 * time.Hour
+	if testing.Short() {
+		outage = 15 * time.Minute
+	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, b *bench) {
 				b.all(fault.begin)
 				l := b.client.Start(t.Context(), Registration{ID: "web-1", TTL: testTTL})
-				pass(3 * time.Hour)
+				pass(outage)
 				if s := l.Status(); done(l) || s.State != Connecting || s.Err == nil || l.Valid() || l.Epoch() != 0 {
-					t.Fatalf("after three hours: %v, valid %v, epoch %d", s, l.Valid(), l.Epoch())
+					t.Fatalf("after %v: %v, valid %v, epoch %d", outage, s, l.Valid(), l.Epoch())
 				}
 				b.all(fault.end)
 				pass(10 * time.Second)

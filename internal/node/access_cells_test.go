@@ -98,6 +98,7 @@ func TestEpochOfAnotherLeaseGivesNoAccess(t *testing.T) {
 type accessFixture struct {
 	*securedCluster
 	columns []accessColumn
+	rows    int // how many checkRow was given
 	cells   int // how many were checked
 
 	bystander wire.Grant // a lease that no row names
@@ -198,6 +199,10 @@ func (f *accessFixture) describeState() string {
 // checkRow sends the request of a row with every token: first with those that must be
 // refused, which must change nothing, then with the others.
 func (f *accessFixture) checkRow(row accessRow, send func(token string) answer) {
+	f.rows++
+	if testing.Short() && f.rows%5 != 1 {
+		return
+	}
 	f.prepare(row)
 	before := f.describeState()
 	var admitted []accessColumn

@@ -91,6 +91,9 @@ func TestSlowCommitsExpireOnlySilentLeases(t *testing.T) {
 		{1, 410 * ms, 10 * time.Second},
 		{1, 1500 * ms, 30 * time.Second},
 	} {
+		if testing.Short() && tt.write != 410*ms {
+			continue
+		}
 		t.Run(fmt.Sprintf("%d nodes, %v", tt.nodes, tt.write), func(t *testing.T) {
 			runInBubble(t, func(c *cluster) {
 				for i := range tt.nodes {

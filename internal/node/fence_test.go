@@ -22,7 +22,11 @@ type grownCluster struct {
 
 // runGrown runs f as a subtest for each --secret-mode; "none" means no secret.
 func runGrown(t *testing.T, modes string, f func(t *testing.T, c grownCluster)) {
-	for mode := range strings.FieldsSeq(modes) {
+	list := strings.Fields(modes)
+	if testing.Short() {
+		list = list[len(list)-1:]
+	}
+	for _, mode := range list {
 		t.Run(mode, func(t *testing.T) {
 			runInBubble(t, func(empty *cluster) {
 				c := grownCluster{cluster: empty}

@@ -143,8 +143,12 @@ func (r *runningNode) proposeEmpty(entries int) {
 // TestFollowerCatchesUpAfterALostResponse also checks that the follower can then form a
 // majority without the leader, and that its data directory opens.
 func TestFollowerCatchesUpAfterALostResponse(t *testing.T) {
+	window := int32(lossWindow)
+	if testing.Short() {
+		window = 1
+	}
 	for _, how := range catchUps {
-		for nth := int32(1); nth <= lossWindow; nth++ {
+		for nth := int32(1); nth <= window; nth++ {
 			t.Run(fmt.Sprintf("%s, response %d", how.name, nth), func(t *testing.T) {
 				runInBubble(t, func(c *cluster) {
 					c.startThreeNodes()

@@ -23,7 +23,11 @@ import (
 // TestAReturnedNodeCountsAtOnce: Raft by itself may wait up to 10 s before it sends entries
 // to a node that is back. If another node failed in that time, there would be no majority.
 func TestAReturnedNodeCountsAtOnce(t *testing.T) {
-	for _, away := range []time.Duration{20 * time.Second, 23 * time.Second, 26 * time.Second, 29 * time.Second} {
+	absences := []time.Duration{20 * time.Second, 23 * time.Second, 26 * time.Second, 29 * time.Second}
+	if testing.Short() {
+		absences = absences[:1]
+	}
+	for _, away := range absences {
 		runInBubble(t, func(c *cluster) {
 			c.startThreeNodes()
 			leader := c.awaitLeader()
