@@ -7,6 +7,7 @@ PROJECT     ?= rollcall
 COMPOSE     ?= $(shell docker compose version >/dev/null 2>&1 && echo docker compose || echo docker-compose)
 FUZZTIME    ?= 10s
 FUZZJOBS    ?= 1
+E2EJOBS     ?= 4
 SEEDS       ?= 100000
 HOURS       ?= 100
 BENCH       ?= .
@@ -17,14 +18,22 @@ COUNT       ?= 6
 CUTS        ?= 100
 SEED        ?= 1
 GOLANGCI    := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
+ACTIONLINT  := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 BENCHSTAT   := golang.org/x/perf/cmd/benchstat@v0.0.0-20260908200009-22c9c6c9d4da
-# Files of tests that test no disk: in memory where that has room, else where the system keeps such.
+# The TMPDIR of tests that do not test a disk: /dev/shm if it has 4 GiB free, else the system's.
 SCRATCH     := $(shell test -w /dev/shm && ! grep -q ' /dev/shm .*noexec' /proc/mounts \
 	&& test "$$(df -k --output=avail /dev/shm 2>/dev/null | tail -1)" -gt 4194304 2>/dev/null && echo /dev/shm || echo $${TMPDIR:-/tmp})
 LDFLAGS     := -s -w -X main.version=$(VERSION)
 COMPOSING   := ROLLCALL_IMAGE=$(IMAGE) $(COMPOSE) -p $(PROJECT) -f deploy/compose.yaml
 SECURED     := $(COMPOSING) -f deploy/compose.secured.yaml
 BROWSER_DIR := api/dashboard/browser
+# The modules beside the main one. Traefik's is only formatted: linting it would compile all of Traefik.
+MODULES     := grpcresolver internal/tools/interop internal/tools/peers
+
+# $(call tagged,TAG,FILES) lists the packages in which files of that pattern depend on a build tag.
+tagged = $(sort $(dir $(shell grep -rlE --include='$(2)' '^//go:build .*$(1)' .)))
+# $(call profile,NAME) are the flags with which go test writes dist/NAME.cover, if COVER is set.
+profile = $(if $(COVER),-coverpkg ./... -coverprofile '$(CURDIR)/dist/$(1).cover')
 
 # As the program is released. With one value everywhere, each package is compiled only once.
 export CGO_ENABLED := 0
@@ -47,12 +56,24 @@ cross: ## compile for the other systems
 	GOOS=linux GOARCH=arm $(GO) build -o /dev/null ./cmd/rollcall
 
 .PHONY: test
-test: ## every test that needs nothing but Go
-	TMPDIR=$(SCRATCH) $(GO) test ./...
+test: | dist ## the tests of the main module; they need only Go. COVER=1 records coverage
+	TMPDIR=$(SCRATCH) $(GO) test $(call profile,main) ./...
+
+.PHONY: test-grpc
+test-grpc: | dist ## the tests of the module grpcresolver, with grpc-go against real nodes
+	$(GO) test -C grpcresolver -count 1 $(call profile,grpc) ./...
+
+.PHONY: cover
+cover: ## run test and test-grpc, print statement coverage per package, and fail below the floors in .ci/cover
+	$(MAKE) test test-grpc COVER=1
+	GO='$(GO)' .ci/cover dist/main.cover dist/grpc.cover
+
+dist:
+	@mkdir -p $@
 
 .PHONY: race
-race: ## the same under the race detector; RACED= are the packages
-	TMPDIR=$(SCRATCH) CGO_ENABLED=1 $(GO) test -race -vet=off $(RACED)
+race: ## the tests under the race detector; RACED= selects packages, SHORT=1 runs fewer repetitions
+	TMPDIR=$(SCRATCH) CGO_ENABLED=1 $(GO) test -race -vet=off -timeout 30m $(if $(SHORT),-short) $(RACED)
 
 .PHONY: flakes
 flakes: ## repeat the tests, shuffled and beside busy loops: ROUNDS (5), BUSY (one per CPU), TESTS (./...; also flags of go test)
@@ -63,15 +84,19 @@ scratch:
 	@echo $(SCRATCH)
 
 .PHONY: e2e
-e2e: ## real processes: crashes, pauses, partitions
-	$(GO) test -tags e2e -count 1 -timeout 20m ./cmd/rollcall/e2e_test
+e2e: ## end-to-end tests of real processes: crashes, pauses, disk faults, upgrades; E2EJOBS (4) at once
+	$(GO) test -tags e2e -count 1 -parallel $(E2EJOBS) -timeout 20m ./cmd/rollcall/e2e_test
 
 .PHONY: test-clients
 test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers; as root
 	$(GO) test -tags e2e,clients -count 1 -timeout 10m -v -run '^TestIntegrations' ./cmd/rollcall/e2e_test
 
+.PHONY: test-consul
+test-consul: build ## the published tests of hashicorp/consul/api against real nodes
+	$(GO) test -C internal/tools/interop -count 1 -parallel 4 -timeout 30m -run '^TestPublished$$' .
+
 .PHONY: interop
-interop: build ## clients built from source: the tests of consul/api, consul-template, Traefik's providers, grpc-go
+interop: build ## test-consul and test-grpc, and consul-template and Traefik's providers built from source; prints their delays
 	$(GO) test -C internal/tools/interop -count 1 -parallel 4 -timeout 30m -v .
 	$(GO) test -C grpcresolver -count 1 -v ./...
 
@@ -83,7 +108,7 @@ test-dashboard: build $(BROWSER_DIR)/node_modules ## the dashboard's types, then
 	cd $(BROWSER_DIR) && npm run -s types && TMPDIR=$(SCRATCH) npm -s test
 
 .PHONY: bench-dashboard
-bench-dashboard: build $(BROWSER_DIR)/node_modules ## frames a second with 5,000 leases, and what 20 dashboards cost a node; Linux
+bench-dashboard: build $(BROWSER_DIR)/node_modules ## frames per second with 5,000 leases, and what 20 dashboards cost a node; Linux
 	cd $(BROWSER_DIR) && npm run -s bench
 
 .PHONY: pictures
@@ -96,41 +121,42 @@ powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (need
 
 .PHONY: failpoints
 failpoints: ## kill at every named failpoint of raftstore (builds with the tag failpoint)
-	$(GO) vet -tags failpoint ./raftstore ./internal/cli
-	$(GO) test -tags failpoint -count 1 -timeout 10m -run '^(TestFailpoints|TestFailuresAreRead|TestVersionTellsOfFailpoints)$$' ./raftstore ./internal/cli
+	$(GO) vet -tags failpoint $(call tagged,failpoint,*.go)
+	$(GO) test -tags failpoint -count 1 -timeout 10m -run '^(TestFailpoints|TestFailuresAreRead|TestVersionTellsOfFailpoints)$$' $(call tagged,failpoint,*_test.go)
 
 .PHONY: planted
 planted: ## plant one bug after another; the simulator and the histories must catch each (builds with the tag planted)
-	$(GO) vet -tags planted ./registry/... ./internal/node
-	TMPDIR=$(SCRATCH) $(GO) test -tags planted -run '^TestPlantedBugsAreCaught$$' ./registry/sim ./internal/node
+	$(GO) vet -tags planted $(call tagged,planted,*.go)
+	TMPDIR=$(SCRATCH) $(GO) test -tags planted -timeout 60m -run '^TestPlantedBugsAreCaught$$' $(call tagged,planted,*_test.go)
 
 .PHONY: e2e-docker
-e2e-docker: ## three containers; starts an engine of its own where none runs
+e2e-docker: ## end-to-end tests of three containers; starts a private Docker engine if none is running
 	.ci/with-docker $(GO) test -tags e2e_docker -count 1 -timeout 10m ./cmd/rollcall/e2e_test
 
 .PHONY: nemesis
-nemesis: build ## real processes, broken under a fleet of clients; as root. SEED=, SCENARIOS=kill,pause+delay,all,pairs, DURATION=, NODES=
+nemesis: build ## inject faults into real processes under client load; as root. SEED=, SCENARIOS=kill,pause+delay,all,pairs, DURATION=, NODES=
 	$(GO) build -o bin/nemesis ./internal/tools/nemesis
 	bin/nemesis $(if $(SEED),--seed $(SEED)) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(DURATION),--duration $(DURATION)) \
 		$(if $(NODES),--nodes $(NODES))
 
 .PHONY: sim
-sim: ## the simulator, SEEDS of them
+sim: ## the deterministic simulator, for SEEDS seeds
 	$(GO) test -count 1 -timeout 60m ./registry/sim -run '^TestSeeds$$' -args -seeds $(SEEDS)
 
 .PHONY: virtual
-virtual: ## whole nodes under faults for HOURS of virtual time; what clients were told is checked
+virtual: ## whole nodes under faults for HOURS of virtual time; checks the histories for linearizability
 	$(GO) test -c -o dist/node.test ./internal/node
 	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test $(HOURS)
 
 .PHONY: fuzz
-fuzz: ## every fuzz target for FUZZTIME, FUZZJOBS packages at once; FUZZDEPS=no collects no coverage in dependencies
+fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOBS packages at once; FUZZDEPS=no collects no coverage in dependencies
 	@grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n 1 dirname | sort -u | \
 		TMPDIR=$(SCRATCH) GO='$(GO)' xargs -P $(FUZZJOBS) -I PACKAGE .ci/fuzz PACKAGE $(FUZZTIME)
 
 .PHONY: torture
-torture: build ## all that breaks it on purpose, at length, as root: SEEDS, HOURS, CUTS, SEED, FUZZTIME; the nemesis in pairs for DURATION (30m)
+torture: build ## the long runs of what .ci/run keeps short, as root: SEEDS, HOURS, CUTS, SEED, FUZZTIME; pairs of nemesis faults for DURATION (30m)
 	$(MAKE) flakes
+	$(MAKE) race
 	$(MAKE) sim
 	$(MAKE) virtual
 	$(MAKE) planted
@@ -140,7 +166,7 @@ torture: build ## all that breaks it on purpose, at length, as root: SEEDS, HOUR
 	$(MAKE) fuzz
 
 .PHONY: bench
-bench: build ## how many heartbeats a second, on three processes on this machine (docs/benchmarks.md)
+bench: build ## heartbeats per second, on three processes on this machine (docs/benchmarks.md)
 	internal/tools/scripts/bench.sh
 
 .PHONY: bench-secured
@@ -148,18 +174,18 @@ bench-secured: build ## heartbeats without and with TLS and tokens, in turns; RO
 	internal/tools/scripts/bench-secured.sh
 
 .PHONY: soak
-soak: build ## three processes under a mixed load for DURATION (1h); fails where memory, files or goroutines of one grow
+soak: build ## three processes under a mixed load for DURATION (1h); fails if a node's memory, files or goroutines grow
 	DURATION='$(or $(DURATION),1h)' internal/tools/scripts/soak.sh
 
 .PHONY: bench-million
-bench-million: build ## a million leases: memory, restart, and a tenth of them buried at once; ten minutes
+bench-million: build ## a million leases: memory, restart, and a tenth of them expiring at once; ten minutes
 	internal/tools/scripts/million.sh
 
 .PHONY: benchmarks
 benchmarks: ## the Go benchmarks of every hot path, into a file; BENCH is a pattern
 	@mkdir -p $(dir $(BENCHMARKS))
 	$(GO) test -run '^$$' -bench '$(BENCH)' -count $(COUNT) -benchtime $(BENCHTIME) -p 1 -timeout 120m ./... >$(BENCHMARKS) || { cat $(BENCHMARKS); exit 1; }
-	@echo 'They stand in $(BENCHMARKS); make benchstat OLD=… NEW=… compares two such files.'
+	@echo 'The results are in $(BENCHMARKS); make benchstat OLD=… NEW=… compares two such files.'
 
 .PHONY: benchstat
 benchstat: ## compare two files of make benchmarks: OLD=… NEW=…
@@ -167,26 +193,30 @@ benchstat: ## compare two files of make benchmarks: OLD=… NEW=…
 	$(GO) run $(BENCHSTAT) $(OLD) $(NEW)
 
 .PHONY: bench-peers
-bench-peers: build ## the same work against etcd and Redis; writes the table of docs/benchmarks.md. PEERS=, WORKS=, ROUNDS=, DURATION=, PORTS=
+bench-peers: build ## the same workloads on rollcall, etcd and Redis; writes the table of docs/benchmarks.md. PEERS=, WORKS=, ROUNDS=, DURATION=, PORTS=
 	$(GO) build -C internal/tools/peers -o ../../../bin/peers .
 	bin/peers --write docs/benchmarks.md $(if $(PEERS),--peers $(PEERS)) $(if $(WORKS),--works $(WORKS)) \
 		$(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(DURATION),--duration $(DURATION)) $(if $(PORTS),--ports $(PORTS))
 
 .PHONY: test-peers
-test-peers: ## tests of what bench-peers runs, against those of rollcall, etcd and Redis that are there
+test-peers: ## run each workload of bench-peers briefly, on rollcall and on etcd and Redis if installed
 	$(GO) test -C internal/tools/peers ./...
 
 .PHONY: lint
-lint: ## golangci-lint, with vet, staticcheck and gofumpt in it; .golangci.yml says what it checks
+lint: ## golangci-lint on all modules and build tags (see .golangci.yml), actionlint, and shellcheck if installed
 	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients
-	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients,failpoint,planted ./raftstore ./registry/... ./cmd/... ./internal/cli ./internal/node
-	cd internal/tools/peers && $(GO) run $(GOLANGCI) run
-	cd internal/tools/interop && $(GO) run $(GOLANGCI) run
-	cd internal/tools/interop/traefik && $(GO) run $(GOLANGCI) fmt --diff # its types would need all of Traefik compiled
-	cd grpcresolver && $(GO) run $(GOLANGCI) run
+	$(GO) run $(GOLANGCI) run --build-tags failpoint,planted $(sort $(call tagged,failpoint,*.go) $(call tagged,planted,*.go))
+	for module in $(MODULES); do (cd $$module && $(GO) run $(GOLANGCI) run) || exit 1; done
+	cd internal/tools/interop/traefik && $(GO) run $(GOLANGCI) fmt --diff
+	$(GO) run $(ACTIONLINT) .github/workflows/*.yml
+	@if command -v shellcheck >/dev/null; then \
+		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh internal/tools/scripts/*.sh; \
+	else \
+		echo 'shellcheck is not installed: the shell scripts were not checked'; test -z "$$CI"; \
+	fi
 
 .PHONY: image
-image: ## the container image, without pulling anything; a binary that is up to date is not linked anew
+image: ## the container image, without pulling anything; an up-to-date binary is not relinked
 	mkdir -p dist/image/tree/data
 	GOOS=linux $(GO) build -ldflags '$(LDFLAGS)' -o dist/image/tree/rollcall ./cmd/rollcall
 	docker build --quiet --tag $(IMAGE) --file deploy/Dockerfile dist/image
@@ -198,9 +228,9 @@ up: image ## three nodes in containers, and wait until they are healthy
 	@echo 'Try: ROLLCALL_ADDR=http://127.0.0.1:7700,http://127.0.0.1:7710,http://127.0.0.1:7720 go run ./cmd/rollcall cluster status'
 
 .PHONY: up-secured
-up-secured: image ## the same with a secret, TLS and tokens; prints the line that lets the CLI in
+up-secured: image ## the same with a secret, TLS and tokens; prints the settings that the CLI needs
 	@deploy/up-secured.sh env $(SECURED)
 
 .PHONY: down
-down: ## stop them and forget their data
+down: ## stop the containers and delete their data
 	$(SECURED) down --volumes --timeout 15
