@@ -23,6 +23,7 @@ bench grant --leases "$leases" --workers 128 --ttl 1h --keep
 echo
 echo "memory and disk of a node, bytes a lease"
 for n in 0 1 2; do
+	before='' pid=''
 	eval "before=\$before_$n pid=\$pid_$n"
 	after=$(metric "$n" process_resident_memory_bytes)
 	# Pages of the mapped files count as resident, but are the system's to take back.

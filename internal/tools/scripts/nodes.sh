@@ -4,7 +4,7 @@
 # (bin/rollcall) is the program. Data lies in $root; stop ends the nodes and removes it.
 rollcall=${ROLLCALL:-bin/rollcall}
 root=$(mktemp -d)
-endpoints=http://127.0.0.1:${ports}00,http://127.0.0.1:${ports}10,http://127.0.0.1:${ports}20
+endpoints=http://127.0.0.1:${ports:?}00,http://127.0.0.1:${ports}10,http://127.0.0.1:${ports}20
 
 # start N runs node N, with further arguments, and leaves its process id in pid_N.
 start() {
