@@ -3,22 +3,154 @@ package node
 import (
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"net/netip"
 	"net/url"
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
+	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/fdlimit"
+	"github.com/rollcall/rollcall/internal/secret"
+	"github.com/rollcall/rollcall/registry"
 )
 
 var (
-	hostName = regexp.MustCompile(`^([\w-]+\.)*[\w-]+\.?$`)
+	namePattern = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
+	hostName    = regexp.MustCompile(`^([\w-]+\.)*[\w-]+\.?$`)
 	// placeholder matches what a shell, Kubernetes or a template should have replaced.
 	placeholder = regexp.MustCompile(`\$[{(A-Za-z_]|\{\{`)
 )
+
+// CheckConfig returns what [Open] would say against the settings, and the entries of lists
+// that can never work. It logs the same warnings, opens no port and writes no file.
+func CheckConfig(c Config) error {
+	advertise := c.Advertise
+	c.withDefaults()
+	c.warnOfAdvertised(advertise)
+	c.warnOfLikelyMistakes()
+	err := c.validate()
+	if err == nil {
+		_, err = c.loadCredentials()
+	}
+	return errors.Join(append(c.unusableEntries(), c.checkAuditPath(), err)...)
+}
+
+// requiref returns nil if ok is true, else an error with that text.
+func requiref(ok bool, format string, args ...any) error {
+	if ok {
+		return nil
+	}
+	return fmt.Errorf(format, args...)
+}
+
+// requireHostPort checks an address to listen on. An empty address turns its port off.
+func requireHostPort(setting, addr string) error {
+	if addr == "" {
+		return nil
+	}
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil {
+		return fmt.Errorf("%s %q: want host:port, for example 127.0.0.1:7700: %w", setting, addr, err)
+	}
+	if _, err := net.LookupPort("tcp", port); err != nil {
+		return fmt.Errorf("%s %q: %s is no port: want 0 to 65535", setting, addr, port)
+	}
+	return requireHost(setting, addr, host)
+}
+
+// maxRules is the largest number of protection rules. The judge looks at all of
+// them for every due lease of a protected namespace.
+const maxRules = 100
+
+func checkProtection(setting string, rules []registry.Protection) error {
+	mistakes := []error{requiref(len(rules) <= maxRules, "%s: %d rules; want at most %d", setting, len(rules), maxRules)}
+	type scope struct{ ns, service string }
+	seen := make(map[scope]bool)
+	for i := range rules {
+		p := &rules[i]
+		at := scope{p.NS, p.Service}
+		mistakes = append(mistakes, checkRule(p), requiref(!seen[at], "%s: there are two rules; remove one", describeRule(p)))
+		seen[at] = true
+	}
+	return errors.Join(mistakes...)
+}
+
+func checkRule(p *registry.Protection) error {
+	name := describeRule(p)
+	return errors.Join(
+		requiref(namePattern.MatchString(p.NS), "%s: namespace: want [A-Za-z0-9._-]{1,64}", name),
+		requiref(p.Service == "" || namePattern.MatchString(p.Service), "%s: service: want [A-Za-z0-9._-]{1,64}", name),
+		requiref(p.Threshold > 0 && p.Threshold < 1, "%s: threshold %v: want a fraction between 0 and 1, such as 0.3", name, p.Threshold),
+		requiref(p.MinPopulation >= 2, "%s: min_population %d: want at least 2", name, p.MinPopulation),
+		requiref(p.MaxHold >= time.Second && p.MaxHold <= 24*time.Hour, "%s: max_hold %v: want 1s to 24h", name, p.MaxHold),
+		requiref(p.Window >= time.Second && p.Window <= time.Hour, "%s: window %v: want 1s to 1h", name, p.Window),
+		requiref(p.Rate >= 0 && p.Rate <= 100_000 && !math.IsNaN(p.Rate), "%s: rate %v: want 0 to 100,000 leases a second", name, p.Rate),
+	)
+}
+
+// describeRule returns the name of a rule for errors.
+func describeRule(p *registry.Protection) string {
+	if p.Service == "" {
+		return fmt.Sprintf("protection of namespace %q", p.NS)
+	}
+	return fmt.Sprintf("protection of service %q in namespace %q", p.Service, p.NS)
+}
+
+// warnOfAdvertised logs what is wrong with an advertised address that can be used all the
+// same.
+func (c *Config) warnOfAdvertised(told string) {
+	if _, port := splitAdvertised(told); port != "" {
+		c.Logger.Warn("the port in --advertise is not used: this node announces the ports that it listens on", "advertise", told, "host", c.Advertise)
+	}
+	if c.Advertise == "" || isLoopback(c.Advertise) {
+		return
+	}
+	for _, bound := range []struct{ setting, addr string }{{"raft-addr", c.RaftAddr}, {"gossip-addr", c.GossipAddr}} {
+		if host, _, err := net.SplitHostPort(bound.addr); err == nil && isLoopback(host) {
+			c.Logger.Warn("other machines cannot reach this port, although --advertise names this node to them: it listens on the loopback only",
+				"setting", bound.setting, "address", bound.addr, "advertise", c.Advertise)
+		}
+	}
+}
+
+func checkNodeID(setting, id string) error {
+	return requiref(namePattern.MatchString(id), "%[1]s %[2]q: want [A-Za-z0-9._-]{1,64}; set --%[1]s", setting, id)
+}
+
+func checkDataDir(setting, dir string) error {
+	return requiref(dir != "", "%[1]s is not set: name a directory for this node's log and state with --%[1]s", setting)
+}
+
+func checkAdvertise(setting, host string) error { return requireHost(setting, host, host) }
+
+func checkMaxVoters(setting string, n int) error {
+	return requiref(n == 1 || n == 3 || n == 5, "%s %d: want 1, 3 or 5", setting, n)
+}
+
+func checkSnapshotBytes(setting string, n int64) error {
+	const least, most int64 = 16 << 10, 1 << 40
+	return requiref(n == 0 || n >= least && n <= most, "%s %d: want %d to %d, or 0 for 64 MiB", setting, n, least, most)
+}
+
+func checkSecretMode(_, mode string) error {
+	_, err := secret.ParseMode(mode)
+	return err
+}
+
+func checkOrigins(setting string, origins []string) error {
+	var mistakes []error
+	for _, origin := range origins {
+		if err := api.CheckOrigin(origin); err != nil {
+			mistakes = append(mistakes, fmt.Errorf("%s: %w", setting, err))
+		}
+	}
+	return errors.Join(mistakes...)
+}
 
 // checkHost returns why host is neither an IP address nor a host name, or nil.
 func checkHost(host string) error {

@@ -9,53 +9,11 @@ import (
 	"net/netip"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/rollcall/rollcall/api/consul"
 	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/api/wire"
 )
-
-// DNS holds the settings of the DNS server.
-type DNS struct {
-	Addr       string        // host:port to bind, UDP and TCP; no server
-	Zone       string        // rollcall.
-	TTL        time.Duration // of records; 0
-	Namespaces []string      // that are served; all, but a node with a secret must name them
-	Unready    string        // omit or last: what becomes of draining and held instances; omit
-	UDPSize    int           // largest answer over UDP, in bytes; 1,232
-}
-
-// Consul holds the settings of the Consul API.
-type Consul struct {
-	Addr       string // host:port to bind; no server
-	Datacenter string // dc1
-	Namespace  string // whose leases it shows; default
-	Node       string // the one catalog node that all instances are on; rollcall
-}
-
-func (c *Config) withIntegrationDefaults() {
-	c.DNS.Namespaces = splitHosts(c.DNS.Namespaces)
-	setDefault(&c.DNS.Zone, dns.DefaultZone)
-	setDefault(&c.DNS.Unready, dns.UnreadyOmit)
-	setDefaultNumber(&c.DNS.UDPSize, dns.DefaultUDPSize)
-	setDefault(&c.Consul.Datacenter, consul.DefaultDatacenter)
-	setDefault(&c.Consul.Namespace, wire.DefaultNS)
-	setDefault(&c.Consul.Node, consul.DefaultNodeName)
-}
-
-func (c *Config) validateIntegrations() error {
-	var mistakes []error
-	if c.DNS.Addr != "" {
-		config := c.dnsConfig()
-		mistakes = append(mistakes, config.Validate())
-	}
-	if c.Consul.Addr != "" {
-		config := c.consulConfig()
-		mistakes = append(mistakes, requireHostPort("consul-addr", c.Consul.Addr), config.Validate())
-	}
-	return errors.Join(mistakes...)
-}
 
 func (c *Config) dnsConfig() dns.Config {
 	advertised, _ := netip.ParseAddr(c.Advertise) // a host name gives none

@@ -290,18 +290,18 @@ func TestRulesAreChecked(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := good
 			tt.change(&p)
-			if err := checkProtection([]Protection{p}); err == nil || !strings.Contains(err.Error(), tt.want) {
+			if err := checkProtection("protection", []Protection{p}); err == nil || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("got %v, want %q", err, tt.want)
 			}
 		})
 	}
-	if err := checkProtection([]Protection{good, good}); err == nil || !strings.Contains(err.Error(), "two rules") {
+	if err := checkProtection("protection", []Protection{good, good}); err == nil || !strings.Contains(err.Error(), "two rules") {
 		t.Errorf("twice: %v", err)
 	}
-	if err := checkProtection(make([]Protection, maxRules+1)); err == nil || !strings.Contains(err.Error(), "at most 100") {
+	if err := checkProtection("protection", make([]Protection, maxRules+1)); err == nil || !strings.Contains(err.Error(), "at most 100") {
 		t.Errorf("too many: %v", err)
 	}
-	if err := checkProtection(withRuleDefaults([]Protection{{Threshold: 0.3}})); err != nil {
+	if err := checkProtection("protection", withRuleDefaults([]Protection{{Threshold: 0.3}})); err != nil {
 		t.Errorf("with defaults: %v", err)
 	}
 	cfg := Config{DataDir: t.TempDir(), Protection: []Protection{{}}}

@@ -2,9 +2,7 @@ package node
 
 import (
 	"crypto/tls"
-	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/rollcall/rollcall/api"
@@ -14,30 +12,6 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// Security holds the settings that secure a node. With none of them the node speaks plain
-// text and admits every client.
-type Security struct {
-	SecretFile string // holds the cluster's secrets; read at the start
-	SecretMode string // permit, prefer or require; require
-	// AllowNoSecret lets a node without a secret open a data directory that ran under require.
-	AllowNoSecret bool
-	// TLSCert and TLSKey are PEM files with a certificate that the HTTP port serves where it matches.
-	// Without a secret they encrypt that port, which still admits every client.
-	TLSCert, TLSKey string
-	AuditLog        string   // file to which audit records are appended; the node's log
-	AllowedOrigins  []string // origins of other web pages that may use the API
-}
-
-// Quotas holds the limits of each namespace; 0 is no limit.
-type Quotas struct {
-	Leases    int   // live leases in the cluster
-	MailBytes int64 // size of the messages and dead letters in the cluster
-	Watches   int   // watches that this node serves at once
-
-	Namespaces  int // ad hoc namespaces in the cluster; see registry.LimitNamespaces
-	TenantShare int // percent; see api.Limits, also for the meaning of 0
-}
-
 // ServesTLS tells whether the HTTP port speaks TLS.
 func (s *Security) ServesTLS() bool { return s.SecretFile != "" || s.TLSCert != "" }
 
@@ -46,37 +20,6 @@ func (s *Security) Required() bool {
 	mode, err := secret.ParseMode(s.SecretMode)
 	return s.SecretFile != "" && err == nil && !mode.AcceptsPlain()
 }
-
-func (c *Config) validateSecurity() error {
-	s, r, q := &c.Security, &c.Rates, &c.Quotas
-	_, wrongMode := secret.ParseMode(s.SecretMode)
-	secured := s.SecretFile != ""
-	mistakes := []error{
-		wrongMode,
-		c.checkSecretIsKept(),
-		requiref(secured || s.SecretMode == "", "secret-mode is set, but no secret: make one with rollcall secret new, and name it with --secret-file"),
-		requiref((s.TLSCert == "") == (s.TLSKey == ""), "tls-cert and tls-key belong together: set both or neither"),
-		requiref(r.Requests >= 0 && r.Requests <= maxRate, "token-rate %v: want requests a second, or 0 for no limit", r.Requests),
-		requiref(r.Renewals >= 0 && r.Renewals <= maxRate, "token-renewal-rate %v: want heartbeats a second, or 0 for no limit", r.Renewals),
-		requiref(r.Refusals <= maxRate, "refusal-rate %v: want refusals a second, or -1 for no limit", r.Refusals),
-		requiref(secured || r.Requests == 0 && r.Renewals == 0, "token-rate and token-renewal-rate limit tokens, which need --secret-file"),
-		requiref(q.Leases >= 0 && q.Leases <= math.MaxInt32, "namespace-leases %d: want a number of leases, or 0 for no limit", q.Leases),
-		requiref(q.MailBytes >= 0, "namespace-mail-bytes %d: want a number of bytes, or 0 for no limit", q.MailBytes),
-		requiref(q.Watches >= 0, "namespace-watches %d: want a number of watches, or 0 for no limit", q.Watches),
-		requiref(q.Namespaces >= 0 && q.Namespaces <= math.MaxInt32, "max-namespaces %d: want a number of namespaces, or 0 for no limit", q.Namespaces),
-		requiref(q.TenantShare >= 0 && q.TenantShare <= 100, "tenant-share %d: want a percentage from 1 to 100, where 100 is no limit", q.TenantShare),
-		requiref(secured || q.TenantShare%100 == 0, "tenant-share tells tenants apart by their tokens, which need --secret-file"),
-	}
-	for _, origin := range s.AllowedOrigins {
-		if err := api.CheckOrigin(origin); err != nil {
-			mistakes = append(mistakes, fmt.Errorf("allowed-origins: %w", err))
-		}
-	}
-	return errors.Join(mistakes...)
-}
-
-// maxRate is the largest rate that a setting takes, far above what a node can serve.
-const maxRate = 1e9
 
 // credentials holds what a node has read from the files that Security names.
 type credentials struct {

@@ -61,6 +61,7 @@ func settingSource(f *pflag.Flag) string {
 	return cmp.Or(source, "--"+f.Name)
 }
 
+// CheckDebugAddr returns a usage error unless addr is empty or on loopback.
 func CheckDebugAddr(addr string) error {
 	if addr != "" && !IsLoopback(addr) {
 		return exit.Usagef("debug-addr %q: want a loopback address such as 127.0.0.1:6060", addr)

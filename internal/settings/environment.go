@@ -55,10 +55,8 @@ func VariableWarnings(all bool) (warnings []string) {
 // knownVariables returns the names of all variables, without their prefix.
 func knownVariables() []string {
 	known := append([]string{"CONFIG"}, clientVariables...)
-	newSettingFlags().VisitAll(func(f *pflag.Flag) {
-		if IsSetting(f.Name) {
-			known = append(known, strings.TrimPrefix(flagparse.Variable(f.Name), flagparse.VariablePrefix))
-		}
+	new(Server).flags().VisitAll(func(f *pflag.Flag) {
+		known = append(known, strings.TrimPrefix(flagparse.Variable(f.Name), flagparse.VariablePrefix))
 	})
 	return known
 }

@@ -145,7 +145,7 @@ func FuzzSettings(f *testing.F) {
 		if err := os.WriteFile(path, text, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		err := apply(newSettingFlags(), path)
+		err := apply(new(Server).flags(), path)
 		if e, ok := errors.AsType[*exit.Error](err); err != nil && (!ok || e.Code != exit.Usage) {
 			t.Errorf("refused with %v", err)
 		}

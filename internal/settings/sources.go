@@ -37,6 +37,7 @@ func apply(flags *pflag.FlagSet, file string) error {
 	return nil
 }
 
+// IsSetting reports whether a flag of rollcall server or rollcall dev is also a variable and a key.
 func IsSetting(flag string) bool {
 	return !slices.Contains([]string{"config", "check-config", "demo", "help"}, flag)
 }

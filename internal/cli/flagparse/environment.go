@@ -33,11 +33,6 @@ func ExpandHome(path string) string {
 	return filepath.Join(home, rest)
 }
 
-// Each setting is a flag, an environment variable and a YAML key with the same
-// name. The flags are the only list of settings: a flag that is missing on the
-// command line takes its value from the environment, else from the file. Flags
-// have hyphens between words, variables underscores, and keys either.
-
 // Variable returns the environment variable of a flag: ROLLCALL_DATA_DIR
 // for data-dir.
 func Variable(flag string) string {

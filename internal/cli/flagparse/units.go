@@ -3,7 +3,6 @@ package flagparse
 import (
 	"errors"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -21,13 +20,16 @@ var (
 	ErrNotNumber   = errors.New("want a number such as 2 or 0.5")
 )
 
-// AcceptUnits lets every duration flag of cmd and its subcommands take days, and every size
-// flag units. It also replaces the errors of Go's parsers with examples of valid values.
+// AcceptUnits lets every duration flag of cmd and its subcommands take days, and the flag
+// --body take a size. It also replaces the errors of Go's parsers with examples of valid values.
 func AcceptUnits(cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
 		AcceptUnits(sub)
 	}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if _, ok := f.Value.(*unitValue); ok {
+			return
+		}
 		switch f.Value.Type() {
 		case "duration":
 			f.Value = &unitValue{f.Value, expandDays, errNotDuration}
@@ -35,22 +37,23 @@ func AcceptUnits(cmd *cobra.Command) {
 				f.DefValue = "0" // the only zero that pflag omits from the help of a custom type
 			}
 		case "int", "int64", "uint16", "uint64":
-			switch {
-			case isSizeFlag(f.Name):
-				f.Value = &unitValue{f.Value, expandSize, errNotSize}
-			case f.Name == "tenant-share":
-				f.Value = &unitValue{f.Value, func(text string) string { return strings.TrimRight(text, " %") }, errNotPercent}
-			default:
-				f.Value = &unitValue{f.Value, strings.TrimSpace, ErrNotInteger}
+			if f.Name == "body" {
+				AcceptSize(f)
+				return
 			}
+			f.Value = &unitValue{f.Value, strings.TrimSpace, ErrNotInteger}
 		case "float64":
 			f.Value = &unitValue{f.Value, strings.TrimSpace, ErrNotNumber}
 		}
 	})
 }
 
-func isSizeFlag(name string) bool {
-	return strings.HasSuffix(name, "-bytes") || slices.Contains([]string{"body", "max-body", "max-message", "dns-udp-size"}, name)
+// AcceptSize lets an integer flag take a size with a unit, such as 4GiB.
+func AcceptSize(f *pflag.Flag) { f.Value = &unitValue{f.Value, expandSize, errNotSize} }
+
+// AcceptPercent lets an integer flag take a percent sign.
+func AcceptPercent(f *pflag.Flag) {
+	f.Value = &unitValue{f.Value, func(text string) string { return strings.TrimRight(text, " %") }, errNotPercent}
 }
 
 // unitValue is a flag value that takes more forms than the value it wraps.
