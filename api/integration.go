@@ -2,86 +2,101 @@ package api
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"time"
+
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/conns"
+	"github.com/rollcall/rollcall/api/internal/origin"
+	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/registry"
 )
-
-// maxDiscoveryStaleness is how old a replica may be that reports a service as empty. It is
-// longer than a failover takes.
-const maxDiscoveryStaleness = quietStalenessMS * time.Millisecond
-
-// CheckDiscovery returns an error that wraps ErrTooStale if an integration must refuse an
-// answer from the local replica. empty is true if the answer says that nobody is alive.
-// Take the Status before the view of the replica.
-//
-// A node that has never caught up refuses every answer. A node that has not caught up since
-// its start, or not for maxDiscoveryStaleness, refuses only empty answers.
-func (s Status) CheckDiscovery(empty bool) error {
-	switch {
-	case s.NeverCaughtUp, empty && !s.StalenessKnown:
-		return errNeverCaughtUp
-	case empty && s.Staleness > maxDiscoveryStaleness:
-		return fmt.Errorf("%w: no leader has confirmed this node's view for %v, so it may lack instances; ask another",
-			ErrTooStale, s.Staleness.Round(time.Second))
-	}
-	return nil
-}
 
 // IntegrationListener is ListenerWith for another HTTP port of the node, which an
 // IntegrationServer serves. It has the same TLS and the same limits on stalled connections,
 // but no loop answers heartbeats on it, and its refusals are plain text.
 func (s *Server) IntegrationListener(l net.Listener, c ListenerConfig) net.Listener {
-	own := s.newListener(l, c)
-	own.integration = true
-	return own
+	return s.newListener(l, c, nil, nil)
 }
 
 // IntegrationServer returns a server with the time-outs of HTTPServer; a handler that waits
 // moves its deadlines with an http.ResponseController. A request with a foreign Host or
 // Origin gets 403 in plain text and does not reach h.
 func (s *Server) IntegrationServer(h http.Handler) *http.Server {
-	return s.newHTTPServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	return conns.NewHTTPServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header()["X-Content-Type-Options"] = noSniff
-		if p := s.gate.refuse(r); p != nil {
+		if p := s.gate.Refuse(r); p != nil {
 			http.Error(w, p.Detail, p.Status)
 			return
 		}
 		h.ServeHTTP(w, r)
-	}))
+	}), s.service.Log)
 }
 
 // AuthorizeRequest is Authorize for a request to an IntegrationServer. It also refuses a
 // token in the URL, and lists a client without TLS as unsecured. While tokens are optional,
 // a token that is not rollcall's counts as none.
 func (s *Server) AuthorizeRequest(ctx context.Context, r *http.Request, token, permission, ns, id string) (tokenID string, err error) {
-	if p := s.refuseTokenInURL(r); p != nil {
+	if p := s.service.Access.RefuseTokenInURL(r); p != nil {
 		return "", p
 	}
-	token, _ = s.bearerToken("Bearer " + token)
-	who := caller{address: clientAddress(r.RemoteAddr), plainText: !isEncrypted(r)}
-	who, err = s.authorizeToken(ctx, who, token, permission, ns, id)
-	if err == nil && r.Method == http.MethodGet && r.Context().Done() != nil && (s.isUnsecured(who) || who.hasOldPin()) {
-		s.noteStream(who, 1) // a blocking query may outlast unsecuredAge
-		context.AfterFunc(r.Context(), func() { s.noteStream(who, -1) })
+	token, _ = s.service.Access.BearerToken("Bearer " + token)
+	who := access.Caller{Address: access.ClientAddress(r.RemoteAddr), PlainText: !conns.IsEncrypted(r)}
+	who, err = s.service.Access.AuthorizeToken(ctx, who, token, permission, ns, id)
+	if err == nil && r.Method == http.MethodGet && r.Context().Done() != nil {
+		s.service.Access.KeepListed(r.Context(), who) // a blocking query may outlast its place in the list
 	}
-	return who.tokenID(), err
+	return who.TokenID(), err
 }
 
 // AuditRequest writes to the audit log that a request which AuthorizeRequest admitted has
 // ended or drained a lease, unless the lease is known to be the caller's own. err is the
 // result of the action, and attrs are pairs of keys and values.
 func (s *Server) AuditRequest(r *http.Request, token, action, ns, id string, err error, attrs ...any) {
-	who := caller{address: clientAddress(r.RemoteAddr)}
-	if s.access.Mode != AccessOpen {
-		token, _ = s.bearerToken("Bearer " + token)
-		who.token, _ = s.findToken(token)
+	who := access.Caller{Address: access.ClientAddress(r.RemoteAddr)}
+	if s.service.Access.Mode != access.Open {
+		token, _ = s.service.Access.BearerToken("Bearer " + token)
+		who.Token, _ = s.service.Access.FindToken(token)
 	}
-	s.auditLease(who, action, ns, id, 0, err, attrs...)
+	s.service.Access.AuditLease(who, action, ns, id, 0, err, attrs...)
 }
 
-// closingText returns a whole answer 400 in plain text, after which the connection is closed.
-func closingText(text string) []byte {
-	return []byte(unreadBegin + "400 Bad Request" + unreadHeaders + text + "\n")
+// Authorize lets another listener of the node admit a request by the rules of the HTTP API:
+// it checks a token's text ("" for none) for a permission on a namespace and an id ("" for
+// any), applies the rate limits and audits a refusal. It returns the id of the token. An
+// error is a *wire.Problem. It may wait for a leader. PermissionRenewBatch covers no ids:
+// ask for PermissionRenew for each lease.
+func (s *Server) Authorize(ctx context.Context, from netip.Addr, token, permission, ns, id string) (tokenID string, err error) {
+	who, err := s.service.Access.AuthorizeToken(ctx, access.Caller{Address: from.Unmap()}, token, permission, ns, id)
+	return who.TokenID(), err
+}
+
+// AcquireShare lets another listener of the node apply Limits.TenantShare to a pool of its own,
+// which has size places and a plural noun as its name. It takes one place for the tenant of a
+// token that Authorize has admitted, until release is called. An error is a *wire.Problem.
+func (s *Server) AcquireShare(tokenID, name string, size int) (release func(), err error) {
+	var token registry.Token
+	if tokenID != "" {
+		s.service.Node.View(func(r *registry.Replica, _ time.Duration) { token, _ = r.Token(tokenID) })
+	}
+	tenant, pool := tenancy.Of(tokenID, token.Namespaces), tenancy.Pool{Name: name, Size: int64(size)}
+	if err := s.service.Shares.Acquire(tenant, pool, 1); err != nil {
+		return nil, err
+	}
+	return func() { s.service.Shares.Release(tenant, pool, 1) }, nil
+}
+
+// GuardHandler gives a handler outside a node the node's check of Host and Origin, without
+// further allowed hosts or origins. A refused request gets 403 in plain text.
+func GuardHandler(h http.Handler) http.Handler {
+	g := origin.NewGate(nil)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if p := g.Refuse(r); p != nil {
+			http.Error(w, "the Host or Origin is foreign: use an IP address or localhost, and only pages of that address", p.Status)
+			return
+		}
+		h.ServeHTTP(w, r)
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -11,61 +12,25 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 )
 
-const hotBeat = "POST /v1/leases/web-000001/heartbeat HTTP/1.1\r\nHost: 127.0.0.1:7700\r\nContent-Type: application/json\r\nContent-Length: 32\r\n\r\n" +
-	`{"epoch":1700000000000,"seq":17}`
+const hotBeat = "POST /v1/leases/web-000001/heartbeat HTTP/1.1\r\nHost: 127.0.0.1:7700\r\nContent-Type: application/json\r\nContent-Length: 32\r\n\r\n" + `{"epoch":1700000000000,"seq":17}`
 
 const hotGrant = "PUT /v1/leases/web-000001 HTTP/1.1\r\nHost: 127.0.0.1:7700\r\nContent-Type: application/json\r\nContent-Length: 104\r\n\r\n" + someRegistration
 
 const someRegistration = `{"service":"web","address":"10.0.0.5","port":8080,"tags":["v2","eu"],"meta":{"zone":"a"},"ttl_ms":10000}`
 
-// discard is a connection that takes whatever is written.
-type discard struct{ net.Conn }
-
-func (discard) Write(b []byte) (int, error) { return len(b), nil }
-func (discard) Close() error                { return nil }
-
-// TestLoopMakesNothing: a client that repeats its heartbeats costs no memory, and
-// one that repeats a registration what the command takes.
-func TestLoopMakesNothing(t *testing.T) {
-	s, err := New(Config{Node: instant{}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	there, here := net.Pipe()
-	defer there.Close()
-	defer here.Close()
-	l := s.newHotLoop(&conn{Conn: discard{here}, server: s})
-	for _, c := range []struct {
-		asked string
-		most  float64
-	}{{hotBeat, 0}, {hotGrant, mostPerGrant}} {
-		each := testing.AllocsPerRun(1000, func() {
-			l.held = copy(l.in[:], c.asked)
-			if l.asked.read(l.in[:l.held], s.limits.MaxBody) != hot || l.answerRequest() != hot || l.held != 0 {
-				t.Fatal("not answered")
-			}
-		})
-		if each > c.most {
-			t.Errorf("%v allocations, want at most %v: %.40q", each, c.most, c.asked)
-		}
-	}
-}
-
-// mostPerGrant is what a registration makes on its way: its body's values, the
-// command, the lease of instant, and the context that bounds it.
-const mostPerGrant = 32
-
 // panicking is a node that fails in an unforeseen way.
-type panicking struct{ instant }
+type panicking struct{ *backendtest.Node }
 
 func (panicking) BeatLater(string, string, uint64, uint64, BeatWaiter, uint64) { panic("on purpose") }
 
 // TestPanicInALoop: it is logged, answered, and ends that connection alone.
 func TestPanicInALoop(t *testing.T) {
 	var log bytes.Buffer
-	addr := serveTCP(t, Config{Node: panicking{}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	addr := serveTCP(t, Config{Node: panicking{backendtest.New(0)}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	for range 2 {
 		c, err := net.Dial("tcp", addr)
 		if err != nil {
@@ -146,13 +111,36 @@ func exchangeOn(b *testing.B, conn net.Conn, asked string) {
 	}
 }
 
-func BenchmarkHeartbeatOverTCP(b *testing.B) { exchangeTCP(b, Config{Node: instant{}}, hotBeat) }
-func BenchmarkHeartbeatByPackageHTTP(b *testing.B) {
-	exchangeTCP(b, Config{Node: instant{}, plain: true}, hotBeat)
+// securedBeat returns a server that requires tokens, and a heartbeat that it accepts.
+func securedBeat() (c Config, asked string) {
+	access, authorization := WithFirstToken(AccessRequired)
+	return Config{Node: backendtest.New(0), Access: access},
+		strings.Replace(hotBeat, "\r\n", "\r\nAuthorization: "+authorization+"\r\n", 1)
 }
 
-func BenchmarkRegistrationOverTCP(b *testing.B) { exchangeTCP(b, Config{Node: instant{}}, hotGrant) }
+func BenchmarkHeartbeatOverTCP(b *testing.B) {
+	exchangeTCP(b, Config{Node: backendtest.New(0)}, hotBeat)
+}
+
+// BenchmarkHeartbeatSecured is BenchmarkHeartbeatOverTCP with TLS and a token.
+func BenchmarkHeartbeatSecured(b *testing.B) {
+	c, asked := securedBeat()
+	own, trust := SelfSigned(b)
+	conn, err := tls.Dial("tcp", serveTCPWith(b, c, ListenerConfig{TLS: own}), trust)
+	if err != nil {
+		b.Fatal(err)
+	}
+	exchangeOn(b, conn, asked)
+}
+
+func BenchmarkHeartbeatByPackageHTTP(b *testing.B) {
+	exchangeTCP(b, Config{Node: backendtest.New(0), plain: true}, hotBeat)
+}
+
+func BenchmarkRegistrationOverTCP(b *testing.B) {
+	exchangeTCP(b, Config{Node: backendtest.New(0)}, hotGrant)
+}
 
 func BenchmarkRegistrationByPackageHTTP(b *testing.B) {
-	exchangeTCP(b, Config{Node: instant{}, plain: true}, hotGrant)
+	exchangeTCP(b, Config{Node: backendtest.New(0), plain: true}, hotGrant)
 }

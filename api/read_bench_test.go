@@ -3,69 +3,20 @@ package api
 import (
 	"fmt"
 	"net/http"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
-// filled is a node whose replica holds leases of typical size and a mailbox.
-type filled struct {
-	instant
-	replica *registry.Replica
-}
-
-func (f *filled) View(look func(*registry.Replica, time.Duration)) { look(f.replica, 0) }
-
-func (f *filled) Status() Status { return Status{Leader: "n1", StalenessKnown: true} }
-
-func (f *filled) Crowded() bool { return false }
-
-func (f *filled) Record(kind registry.Kind, key []byte) ([]byte, bool, error) {
-	record, known := f.replica.Record(kind, key)
-	return record, known, nil
-}
-
-// newFilled grants so many leases: an id of 40 bytes, a service, an address, two
-// tags, of which one in fifty has another, and a meta pair. Messages of 200
-// bytes wait in one mailbox.
-func newFilled(leases, messages int) *filled {
-	f := &filled{replica: registry.NewReplica("n1")}
-	for i := range leases {
-		f.apply(someGrant(i))
-	}
-	body := fmt.Appendf(nil, `{"text":"%0190d"}`, 1)
-	for i := range messages {
-		f.apply(&registry.Send{
-			NS: "default", ID: "box", Message: registry.MessageID{byte(i >> 8), byte(i)}, TTL: 3_600_000,
-			Body: registry.Body{From: "billing", Data: body},
-		})
-	}
-	return f
-}
-
-func (f *filled) apply(commands ...registry.Command) registry.Outcome {
-	e := registry.Entry{Wall: 1_795_000_000_000, Proposer: "n1", Commands: commands}
-	return f.replica.Apply(registry.Position{Index: f.replica.Index() + 1, Term: 1}, &e, 0)
-}
-
-func someGrant(i int) *registry.Grant {
-	g := &registry.Grant{NS: "default", ID: someID(i), TTL: 10_000, Spec: registry.Spec{
-		Service: "web", Address: "10.0.0.5", Port: 8080, Tags: []string{"v2", "eu"}, Meta: []registry.Pair{{Key: "zone", Value: "a"}},
-	}}
-	if i%50 == 0 {
-		g.Spec.Tags[1] = "us"
-	}
-	return g
-}
-
-func someID(i int) string { return fmt.Sprintf("web-000000000000000000000000000-%08d", i) }
-
 // BenchmarkAliveShared is a page that was encoded before and still holds, from its
 // request to its answer; BenchmarkAlive has those that are encoded, too.
 func BenchmarkAliveShared(b *testing.B) {
-	node := newFilled(2_000, 0)
+	node := backendtest.New(2_000)
 	for _, c := range []struct{ name, query, accept string }{
 		{"filter=none/codec=json", "", ""},
 		{"filter=none/codec=cbor", "", wire.TypeCBOR},
@@ -75,7 +26,7 @@ func BenchmarkAliveShared(b *testing.B) {
 	} {
 		for _, limit := range []int{100, 1000} {
 			b.Run(fmt.Sprintf("%s/limit=%d", c.name, limit), func(b *testing.B) {
-				exchange(b, node, inquiry{
+				benchmark(b, node, inquiry{
 					method: http.MethodGet, path: fmt.Sprintf("%s?limit=%d%s", wire.PathAlive, limit, c.query), accept: c.accept,
 				})
 			})
@@ -85,7 +36,7 @@ func BenchmarkAliveShared(b *testing.B) {
 
 // BenchmarkAliveUnchanged is the question of who knows the answer already.
 func BenchmarkAliveUnchanged(b *testing.B) {
-	a := newAsker(b, newFilled(2_000, 0), inquiry{method: http.MethodGet, path: wire.PathAlive + "?limit=1000"})
+	a := newAsker(b, backendtest.New(2_000), inquiry{method: http.MethodGet, path: wire.PathAlive + "?limit=1000"})
 	if a.ask() != http.StatusOK {
 		b.Fatal(a.answer.status)
 	}
@@ -100,20 +51,26 @@ func BenchmarkAliveUnchanged(b *testing.B) {
 
 // BenchmarkLease is one lease, from its request to its answer.
 func BenchmarkLease(b *testing.B) {
-	node := newFilled(2_000, 0)
+	node := backendtest.New(2_000)
 	for name, accept := range map[string]string{"codec=json": "", "codec=cbor": wire.TypeCBOR} {
 		b.Run(name, func(b *testing.B) {
-			exchange(b, node, inquiry{method: http.MethodGet, path: "/v1/leases/" + someID(1000), accept: accept})
+			benchmark(b, node, inquiry{method: http.MethodGet, path: "/v1/leases/" + backendtest.Grant(1000).ID, accept: accept})
 		})
 	}
 }
 
 // BenchmarkReadMail is a page of a mailbox, from its request to its answer.
 func BenchmarkReadMail(b *testing.B) {
-	node := newFilled(0, 1_000)
+	node, body := backendtest.New(0), fmt.Appendf(nil, `{"text":"%0190d"}`, 1)
+	for i := range 1000 {
+		node.Apply(&registry.Send{
+			NS: "default", ID: "box", Message: registry.MessageID{byte(i >> 8), byte(i)}, TTL: 3_600_000,
+			Body: registry.Body{From: "billing", Data: body},
+		})
+	}
 	for _, limit := range []int{1, 100} {
 		b.Run(fmt.Sprintf("limit=%d", limit), func(b *testing.B) {
-			exchange(b, node, inquiry{method: http.MethodGet, path: fmt.Sprintf("/v1/mailboxes/box/messages?after=500&limit=%d", limit)})
+			benchmark(b, node, inquiry{method: http.MethodGet, path: fmt.Sprintf("/v1/mailboxes/box/messages?after=500&limit=%d", limit)})
 			perEach(b, limit, "message")
 		})
 	}
@@ -121,9 +78,9 @@ func BenchmarkReadMail(b *testing.B) {
 
 // BenchmarkEncodeEvent is what the hub does once for each event.
 func BenchmarkEncodeEvent(b *testing.B) {
-	f := newFilled(0, 0)
-	registered := f.apply(someGrant(1)).Events[0]
-	left := f.apply(&registry.Evict{NS: "default", ID: someID(1)}).Events[0]
+	f := backendtest.New(0)
+	registered := f.Apply(backendtest.Grant(1)).Events[0]
+	left := f.Apply(&registry.Evict{NS: "default", ID: backendtest.Grant(1).ID}).Events[0]
 	for name, e := range map[string]*registry.Event{"type=registered": &registered, "type=evicted": &left} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
@@ -137,7 +94,7 @@ func BenchmarkEncodeEvent(b *testing.B) {
 }
 
 // listAlive asks the handler for a page again and again.
-func listAlive(b *testing.B, n *pageNode, path string, header http.Header, status int, between func()) {
+func listAlive(b *testing.B, n *backendtest.Node, path string, header http.Header, status int, between func()) {
 	b.Helper()
 	s, err := New(Config{Node: n})
 	if err != nil {
@@ -165,11 +122,11 @@ func listAlive(b *testing.B, n *pageNode, path string, header http.Header, statu
 
 // typical fills a node with leases of typical size, a thousand a service, on a
 // clock that runs.
-func typical(leases int) *pageNode {
-	n, start := newPageNode(), time.Now()
-	n.mono = func() time.Duration { return time.Since(start) }
+func typical(leases int) *backendtest.Node {
+	n, start := backendtest.New(0), time.Now()
+	n.Mono = func() time.Duration { return time.Since(start) }
 	for i := range leases {
-		n.apply(&registry.Grant{
+		n.Apply(&registry.Grant{
 			NS: "default", ID: fmt.Sprintf("%08x-aaaa-bbbb-cccc-dddddddd-%012d", uint32(i)*2654435761, i)[:40], TTL: 10_000,
 			Spec: registry.Spec{
 				Service: fmt.Sprintf("web-%d", i/1000), Address: "10.0.0.5", Port: 8080,
@@ -186,11 +143,11 @@ const page1000 = "/v1/alive?service=web-0&limit=1000"
 // renewal.
 func BenchmarkAlive(b *testing.B) {
 	n := typical(1000)
-	first := n.rows(registry.Query{NS: "default", Service: "web-0", Limit: 1000})
+	first := n.Rows(registry.Query{NS: "default", Service: "web-0", Limit: 1000})
 	seq := uint64(0)
 	renew := func() { // so that no answer of before is one of now
 		seq++
-		n.apply(&registry.Renew{Beats: registry.Beats(nil).Append(first[seq%1000].Epoch, seq)})
+		n.Apply(&registry.Renew{Beats: registry.Beats(nil).Append(first[seq%1000].Epoch, seq)})
 	}
 	for name, between := range map[string]func(){"again": func() {}, "renewed": renew} {
 		b.Run("full/"+name, func(b *testing.B) { listAlive(b, n, page1000, http.Header{}, 200, between) })
@@ -219,4 +176,74 @@ func BenchmarkAliveOfMany(b *testing.B) {
 		clear(w.header)
 		handler.ServeHTTP(w, req)
 	}
+}
+
+// discardWriter is a response writer that counts the bytes and discards them.
+type discardWriter struct {
+	header http.Header
+	status int
+	bytes  int
+}
+
+func (n *discardWriter) Header() http.Header { return n.header }
+
+func (n *discardWriter) WriteHeader(status int) { n.status = status }
+
+func (n *discardWriter) Write(b []byte) (int, error) { n.bytes += len(b); return len(b), nil }
+
+func (n *discardWriter) Flush() {}
+
+func (n *discardWriter) SetWriteDeadline(time.Time) error { return nil }
+
+func (n *discardWriter) SetReadDeadline(_ time.Time) error { return nil }
+
+// BenchmarkWatchesBegin measures 200 watches that begin at once on a service with
+// 10,000 leases, as after a failover. Meanwhile a command is applied every millisecond,
+// of which it reports the slowest.
+func BenchmarkWatchesBegin(b *testing.B) {
+	const leases, watches = 10_000, 200
+	node := backendtest.New(leases)
+	server, err := New(Config{Node: node})
+	if err != nil {
+		b.Fatal(err)
+	}
+	var slowest atomic.Int64
+	end := make(chan struct{})
+	var writer sync.WaitGroup
+	writer.Go(func() {
+		tick := time.NewTicker(time.Millisecond)
+		defer tick.Stop()
+		for i := 0; ; i++ {
+			select {
+			case <-end:
+				return
+			case <-tick.C:
+				began := time.Now()
+				node.Apply(backendtest.Grant(i % leases))
+				slowest.Store(max(slowest.Load(), int64(time.Since(began))))
+			}
+		}
+	})
+	b.ReportAllocs()
+	for b.Loop() {
+		var clients sync.WaitGroup
+		for range watches {
+			clients.Go(func() {
+				r, err := http.NewRequest(http.MethodGet, "http://localhost"+wire.PathWatch+"?service=web", nil)
+				if err != nil {
+					b.Error(err)
+					return
+				}
+				w := &discardWriter{header: http.Header{}}
+				if server.Handler().ServeHTTP(w, r); w.bytes < 300*leases {
+					b.Errorf("status %d, %d bytes", w.status, w.bytes)
+				}
+			})
+		}
+		clients.Wait()
+	}
+	close(end)
+	writer.Wait()
+	b.ReportMetric(float64(slowest.Load())/1e6, "ms/slowest-write")
+	b.ReportMetric(float64(watches)*float64(b.N)/b.Elapsed().Seconds(), "watches/s")
 }

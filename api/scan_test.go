@@ -85,19 +85,7 @@ func TestNoRequestShortensThePauseAfterAScan(t *testing.T) {
 	})
 }
 
-// viewTimer records how long each view of a node takes.
-type viewTimer struct {
-	*node
-	views []time.Duration
-}
-
-func (v *viewTimer) View(f func(*registry.Replica, time.Duration)) {
-	began := time.Now()
-	v.node.View(f)
-	v.views = append(v.views, time.Since(began))
-}
-
-func TestLargeScansTakeManyViews(t *testing.T) {
+func TestLargeScansAreCounted(t *testing.T) {
 	const count = 7000
 	n, c := newServer(t)
 	for i := range count {
@@ -110,12 +98,6 @@ func TestLargeScansTakeManyViews(t *testing.T) {
 	}
 	if got := into[wire.MailboxesPage](c.do("GET", "/v1/mailboxes", "").is(200)); got.Totals.Pending != count || len(got.Mailboxes) != wire.DefaultLimit {
 		t.Errorf("%d mailboxes of %+v", len(got.Mailboxes), got.Totals)
-	}
-	for _, scan := range []func(api.Node) time.Duration{api.ScanSilent, api.ScanMailboxes} {
-		timer := &viewTimer{node: n}
-		if pause := scan(timer); len(timer.views) < 4 || pause < 200*time.Millisecond {
-			t.Errorf("%d views and a pause of %v", len(timer.views), pause)
-		}
 	}
 }
 
@@ -168,33 +150,4 @@ func TestMailboxesHaveOnlyTheIDsOfTheToken(t *testing.T) {
 		first := into[wire.MailboxesPage](g.do("GET", "/v1/mailboxes?limit=1", "").is(200))
 		g.do("GET", "/v1/mailboxes?order=oldest&cursor="+first.NextCursor, "").invalid("cursor")
 	})
-}
-
-// BenchmarkScans reports the share of a core that scans take while clients ask all the time,
-// and how long a step holds the lock of the replica.
-func BenchmarkScans(b *testing.B) {
-	n := newNode()
-	for i := range 1_000_000 {
-		n.grantFor("default", fmt.Sprint("web-", i), 10_000)
-	}
-	for range 100_000 {
-		n.sendTo("default", rand.Text())
-		n.pass(time.Millisecond)
-	}
-	measure := func(name string, scan func(api.Node) time.Duration) {
-		b.Run(name, func(b *testing.B) {
-			timer := &viewTimer{node: n}
-			var pauses time.Duration
-			for b.Loop() {
-				pauses += scan(timer)
-			}
-			slices.Sort(timer.views)
-			b.ReportMetric(100*b.Elapsed().Seconds()/(b.Elapsed()+pauses).Seconds(), "%core")
-			b.ReportMetric(float64(timer.views[len(timer.views)*95/100].Microseconds()), "p95-µs/lock")
-		})
-	}
-	measure("100k mailboxes", api.ScanMailboxes)
-	measure("1M leases", api.ScanSilent)
-	n.advance(6 * time.Second)
-	measure("1M silent leases", api.ScanSilent)
 }

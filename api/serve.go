@@ -2,26 +2,20 @@ package api
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/url"
-	"runtime/debug"
-	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/labstack/echo/v4"
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/loop"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry/watch"
 )
-
-// writeWithin is how long a node may work on a write, or on a read that must ask the
-// leader. Clients are promised an answer within 2 s, and the answer needs time to travel.
-const writeWithin = 1900 * time.Millisecond
 
 var noSniff = []string{"nosniff"}
 
@@ -30,17 +24,17 @@ var noSniff = []string{"nosniff"}
 func (s *Server) handleRequest(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
 	h[wire.HeaderNode] = s.nodeHeader
-	h[wire.HeaderRequestID] = []string{s.ids.idOf(r)}
+	h[wire.HeaderRequestID] = []string{s.ids.Of(r)}
 	h["X-Content-Type-Options"] = noSniff
-	if problem := s.gate.refuse(r); problem != nil {
-		s.answerRefusal(w, r, problem)
+	if p := s.gate.Refuse(r); p != nil {
+		s.answerRefusal(w, r, p)
 		return
 	}
-	if s.gate.answerCORS(w, r) {
+	if s.gate.AnswerCORS(w, r) {
 		return
 	}
-	if problem := s.refuseTokenInURL(r); problem != nil {
-		s.answerRefusal(w, r, problem)
+	if p := s.service.Access.RefuseTokenInURL(r); p != nil {
+		s.answerRefusal(w, r, p)
 		return
 	}
 	keepEscapes(r.URL)
@@ -49,118 +43,87 @@ func (s *Server) handleRequest(w http.ResponseWriter, r *http.Request) {
 
 // serveRoute answers a request of a known route.
 func (s *Server) serveRoute(ep *endpoint, w http.ResponseWriter, hr *http.Request, in escaped) {
-	r := requests.Get().(*request)
-	r.http, r.writer, r.header, r.route, r.start = hr, w, w.Header(), ep, time.Now()
-	s.metrics.inFlight.Inc()
+	r := exchange.NewRequest(s.service, w, hr)
+	s.service.Metrics.InFlight.Inc()
 	status := http.StatusInternalServerError
-	var loop *hotLoop // serves the connection from the next request on; nil for package http
+	var next *loop.Loop // serves the connection from the next request on; nil for package http
 	defer func() {
-		s.metrics.inFlight.Dec()
-		ep.observe(status, time.Since(r.start))
-		s.pages.release(r.page)
-		s.bodies.release(r.caller.tenant(), r.taken, ep.Renews)
-		r.release()
-		if loop != nil {
-			go loop.serveConnection()
+		s.service.Metrics.InFlight.Dec()
+		ep.metrics.Observe(status, time.Since(r.Start))
+		r.Release()
+		if next != nil {
+			go next.ServeConnection()
 		}
 	}()
-	a, err := s.callHandler(r, in)
-	if ep.Kind == Read && !r.refused {
-		s.describeView(r)
+	a, err := s.callHandler(ep, r, in)
+	if ep.Kind == Read && !r.Refused {
+		r.DescribeView()
 	}
 	if err == nil {
-		err = s.encodeAnswer(r, &a)
+		err = r.Encode(&a)
 	}
 	if err != nil {
-		r.describeRefusal(err)
-		status = s.answerProblem(w, hr, s.problemOf(err, askedBy(hr, w.Header())))
+		r.DescribeRefusal(err)
+		status = exchange.WriteProblem(s.service.Log, w, hr, err)
 		return
 	}
-	status = a.status
-	if loop = s.comeBack(r, &a); loop == nil {
-		s.writeAnswer(w, r, a)
+	status = a.Status
+	if ep.Loop != notHot && !s.plain {
+		next = s.loops.ComeBack(r, &a)
+	}
+	if next == nil {
+		r.Write(a, ep.Kind == Read)
 	}
 }
 
 // callHandler checks the request against its route and calls the handler. A panic
 // becomes an error.
-func (s *Server) callHandler(r *request, in escaped) (a answer, err error) {
+func (s *Server) callHandler(ep *endpoint, r *exchange.Request, in escaped) (a exchange.Response, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+			err = problem.PanicError(p)
 		}
 	}()
-	if err := s.admitRequest(r, in); err != nil {
-		return answer{}, err
+	if err := s.admitRequest(ep, r, in); err != nil {
+		return exchange.Response{}, err
 	}
-	if err := r.takeBody(s.limits, s.bodies); err != nil {
-		return answer{}, err
+	if err := ep.takeBody(r, s.bodies); err != nil {
+		return exchange.Response{}, err
 	}
-	if r.route.Kind == Read {
-		if err := s.prepareReading(r); err != nil {
-			return answer{}, err
+	if ep.Kind == Read {
+		if err := r.PrepareReading(ep.Always); err != nil {
+			return exchange.Response{}, err
 		}
-		return r.route.handle(s, r.http.Context(), r)
+		return ep.handle(r.HTTP.Context(), r)
 	}
-	if r.route.Renews {
-		if err := s.checkCaller(r.caller); err != nil { // again, since the body may have taken long
-			return answer{}, err
+	if ep.Renews {
+		if err := s.service.Access.CheckCaller(r.Caller); err != nil { // again, since the body may have taken long
+			return exchange.Response{}, err
 		}
-		return r.route.handle(s, r.http.Context(), r)
+		return ep.handle(r.HTTP.Context(), r)
 	}
-	ctx, cancel := context.WithTimeout(r.http.Context(), writeWithin)
+	ctx, cancel := context.WithTimeout(r.HTTP.Context(), backend.WriteTimeout)
 	defer cancel()
-	if r.route.operation.commits {
-		tenant, cost := r.caller.tenant(), writeCost(len(r.body))
-		if err := s.shares.Acquire(tenant, writePool, cost); err != nil {
-			return answer{}, err
+	if ep.operation.Commits {
+		tenant, cost := r.Caller.Tenant(), ops.WriteCost(len(r.Body))
+		if err := s.service.Shares.Acquire(tenant, ops.WritePool, cost); err != nil {
+			return exchange.Response{}, err
 		}
-		defer s.shares.Release(tenant, writePool, cost)
-		if err := s.confirmToken(ctx, r.caller); err != nil {
-			return answer{}, err
+		defer s.service.Shares.Release(tenant, ops.WritePool, cost)
+		if err := s.service.Access.ConfirmToken(ctx, r.Caller); err != nil {
+			return exchange.Response{}, err
 		}
 	}
-	if r.route.Upload {
-		ctx = r.http.Context()
+	if ep.Upload {
+		ctx = r.HTTP.Context()
 	}
-	return r.route.handle(s, ctx, r)
-}
-
-// admitRequest reads the URL and decides whether the caller may send the request. It does
-// not read the body.
-func (s *Server) admitRequest(r *request, in escaped) error {
-	if !s.guards(r.route) {
-		return r.takeURL(in)
-	}
-	if err := s.authenticateRequest(r); err != nil {
-		r.refused = true
-		return err
-	}
-	if err := r.takeURL(in); err != nil {
-		return err
-	}
-	err := s.authorizeRequest(r)
-	r.refused = err != nil
-	return err
-}
-
-// describeRefusal sets the headers of a problem that its code does not determine.
-func (r *request) describeRefusal(err error) {
-	if limited, ok := errors.AsType[*rateLimitError](err); ok {
-		seconds := max(1, (limited.wait+time.Second-1)/time.Second)
-		r.header.Set("Retry-After", strconv.FormatInt(int64(seconds), 10))
-	}
-	// To keep a connection, package http reads the body before it answers. That is cheaper
-	// than a new handshake only for a small one.
-	if length := r.http.ContentLength; r.refused && r.http.ProtoMajor == 1 && (length < 0 || length > smallBody) {
-		r.header.Set("Connection", "close")
-	}
+	return ep.handle(ctx, r)
 }
 
 // serveNone answers a request that matches no route.
 func (s *Server) serveNone(w http.ResponseWriter, r *http.Request, methodNotAllowed bool, allow string) {
 	if !methodNotAllowed {
-		s.answerRefusal(w, r, nothingHere(r.URL.RawPath))
+		s.answerRefusal(w, r, problem.NothingHere(r.URL.RawPath))
 		return
 	}
 	w.Header().Set("Allow", allow)
@@ -170,61 +133,8 @@ func (s *Server) serveNone(w http.ResponseWriter, r *http.Request, methodNotAllo
 // answerRefusal answers a request that was refused before a route was found.
 func (s *Server) answerRefusal(w http.ResponseWriter, r *http.Request, err error) {
 	start := time.Now()
-	status := s.answerProblem(w, r, s.problemOf(err, askedBy(r, w.Header())))
-	s.none.observe(status, time.Since(start))
-}
-
-// noQuorum returns the detail of a problem when no quorum answered in time: only a
-// write may still take effect.
-func noQuorum(method string) string {
-	if method == http.MethodGet || method == http.MethodHead {
-		return "no quorum answered in time"
-	}
-	return "no quorum answered in time, so this may or may not have taken effect"
-}
-
-// asked identifies the request that a problem answers, for the log.
-type asked struct {
-	requestID, method, path string
-}
-
-func askedBy(r *http.Request, h http.Header) asked {
-	return asked{h.Get(wire.HeaderRequestID), r.Method, r.URL.EscapedPath()}
-}
-
-// problemOf returns the problem that tells the client of an error. Errors without a
-// code of their own are logged and become an internal error.
-func (s *Server) problemOf(err error, by asked) *wire.Problem {
-	var p *wire.Problem
-	var c *watch.CompactedError
-	switch {
-	case errors.As(err, &p):
-		return p
-	case errors.As(err, &c):
-		return compactedProblem(c)
-	case errors.Is(err, ErrOverloaded):
-		return wire.NewProblem(wire.CodeOverloaded, err.Error())
-	case errors.Is(err, ErrTooStale):
-		return wire.NewProblem(wire.CodeTooStale, err.Error())
-	case errors.Is(err, ErrUnknownNode):
-		return wire.NewProblem(wire.CodeNotFound, err.Error())
-	case errors.Is(err, ErrRefused):
-		return invalid("id", "%v", err)
-	case errors.Is(err, ErrNoLeader), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return wire.NewProblem(wire.CodeNoLeader, noQuorum(by.method)+": "+err.Error())
-	}
-	s.log.Error("request failed", "request_id", redactTokens(by.requestID), "method", by.method, "path", by.path, "error", err)
-	return wire.NewProblem(wire.CodeInternal, "the node failed; its log has why under this answer's "+wire.HeaderRequestID)
-}
-
-// quote quotes a text of a client for a message: valid UTF-8, not too long, and without tokens.
-func quote(text string) string {
-	const most = 100
-	text = redactTokens(text)
-	if len(text) > most {
-		text = text[:most] + "…"
-	}
-	return `"` + strings.ToValidUTF8(text, "?") + `"`
+	status := exchange.WriteProblem(s.service.Log, w, r, err)
+	s.none.Observe(status, time.Since(start))
 }
 
 var echoParams = strings.NewReplacer(slashID, "/:id", slashMsg, "/:msg", slashFile, "/*")
@@ -265,37 +175,4 @@ func keepEscapes(u *url.URL) {
 	if u.RawPath == "" {
 		u.RawPath = u.EscapedPath()
 	}
-}
-
-// requestIDs makes ids for requests that have none: a random prefix for the process,
-// and a counter.
-type requestIDs struct {
-	process string
-	last    atomic.Uint64
-}
-
-func newRequestIDs() *requestIDs {
-	var b [8]byte
-	rand.Read(b[:]) // never fails: it ends the process instead
-	return &requestIDs{process: hex.EncodeToString(b[:]) + "-"}
-}
-
-// idOf returns the X-Request-Id of a request if it is short printable ASCII, otherwise
-// a new id.
-func (ids *requestIDs) idOf(r *http.Request) string {
-	if given := r.Header[wire.HeaderRequestID]; len(given) > 0 && isPrintable(given[0], wire.MaxRequestID) {
-		return given[0]
-	}
-	return ids.newID()
-}
-
-// newID returns a new id.
-func (ids *requestIDs) newID() string {
-	var b [40]byte
-	return string(ids.appendNext(b[:0]))
-}
-
-// appendNext appends a new id.
-func (ids *requestIDs) appendNext(dst []byte) []byte {
-	return strconv.AppendUint(append(dst, ids.process...), ids.last.Add(1), 36)
 }

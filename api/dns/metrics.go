@@ -24,12 +24,12 @@ func newMetrics(registerer prometheus.Registerer) *metrics {
 		}, []string{"transport", "type", "code"}),
 		durations: factory.NewHistogram(prometheus.HistogramOpts{
 			Name:    "rollcall_dns_query_duration_seconds",
-			Help:    "From the decoding of a DNS query to its encoded answer.",
+			Help:    "From the decoding of a DNS query to its encoded response.",
 			Buckets: prometheus.ExponentialBuckets(16e-6, 4, 9),
 		}),
 		truncated: factory.NewCounter(prometheus.CounterOpts{
 			Name: "rollcall_dns_truncated_total",
-			Help: "DNS answers that did not fit into a UDP packet and were sent with the TC flag.",
+			Help: "DNS responses that did not fit into a UDP packet and were sent with the TC flag.",
 		}),
 		connections: factory.NewGauge(prometheus.GaugeOpts{
 			Name: "rollcall_dns_connections",

@@ -1,0 +1,169 @@
+package api
+
+import (
+	"net/url"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/conns"
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// admitRequest reads the URL and decides whether the caller may send the request. It does
+// not read the body.
+func (s *Server) admitRequest(ep *endpoint, r *exchange.Request, in escaped) error {
+	if !s.guards(ep) {
+		return ep.takeURL(r, in)
+	}
+	if err := s.authenticateRequest(ep, r); err != nil {
+		r.Refused = true
+		return err
+	}
+	if err := ep.takeURL(r, in); err != nil {
+		return err
+	}
+	err := s.authorizeRequest(ep, r)
+	r.Refused = err != nil
+	return err
+}
+
+// guards reports whether requests of a route are authenticated and authorized.
+func (s *Server) guards(route *endpoint) bool {
+	return s.service.Access.Mode != access.Open && !route.Public
+}
+
+// authenticateRequest sets the caller of a request. An Authorization header of another
+// scheme, such as that of a proxy in between, counts as no token.
+func (s *Server) authenticateRequest(ep *endpoint, r *exchange.Request) (err error) {
+	r.Caller = access.Caller{Address: access.ClientAddress(r.HTTP.RemoteAddr), PlainText: !conns.IsEncrypted(r.HTTP)}
+	headers := r.HTTP.Header["Authorization"]
+	if len(headers) > 1 {
+		return problem.Invalid("Authorization", "Authorization: want it once")
+	}
+	if text, ok := s.service.Access.BearerToken(r.HTTP.Header.Get("Authorization")); ok {
+		r.Caller, err = s.service.Access.Authenticate(r.HTTP.Context(), r.Caller, text)
+		return err
+	}
+	if ep.mayAuthenticateLater(r) {
+		return nil
+	}
+	return s.service.Access.CheckCaller(r.Caller)
+}
+
+// mayAuthenticateLater reports whether a request opens a session whose first frame may
+// bring the token.
+func (ep *endpoint) mayAuthenticateLater(r *exchange.Request) bool {
+	return ep.operation == access.OpSession && r.Caller.Token == nil && r.HTTP.Header.Get("Upgrade") != ""
+}
+
+// authorizeRequest checks the permission of a request whose path and query are parsed.
+func (s *Server) authorizeRequest(ep *endpoint, r *exchange.Request) error {
+	if ep.mayAuthenticateLater(r) {
+		return nil
+	}
+	op := ep.operation
+	if _, evicts := r.Query.Get(params.Evict); evicts && op == access.OpLeave {
+		op = access.OpEvict
+	}
+	if t := r.Caller.Token; ep.filtered && t != nil {
+		return s.service.Access.Authorize(r.Caller, op, r.NS, t.OwnID())
+	}
+	return s.service.Access.Authorize(r.Caller, op, r.NS, r.ID)
+}
+
+// escaped are the parameters in a path, as they were sent.
+type escaped struct{ id, msg string }
+
+// takeURL reads the path and the query, and checks them against the row of the route.
+func (ep *endpoint) takeURL(r *exchange.Request, in escaped) (err error) {
+	if err := ep.takePath(r, in); err != nil {
+		return err
+	}
+	if r.Query, err = params.ParseQuery(r.HTTP.URL.RawQuery, ep.Query); err != nil {
+		return err
+	}
+	r.NS, err = r.Query.Namespace()
+	return err
+}
+
+// takePath unescapes and checks {id} and {msg}.
+func (ep *endpoint) takePath(r *exchange.Request, in escaped) (err error) {
+	if ep.id != nil {
+		if r.ID, err = pathParam("id", in.id, ep.id); err != nil {
+			return err
+		}
+	}
+	if !ep.message {
+		return nil
+	}
+	text, err := pathParam("msg", in.msg, params.IsUUID)
+	r.Message, _ = params.ParseUUID(text)
+	return err
+}
+
+// pathParam unescapes a parameter of the path exactly once and checks it. A parameter
+// with a slash in it is a path that does not exist.
+func pathParam(name, escaped string, ok params.Rule) (string, error) {
+	if strings.Contains(escaped, "/") {
+		return "", problem.NothingHere(escaped)
+	}
+	text, err := url.PathUnescape(escaped)
+	if err != nil {
+		return "", problem.Invalid(name, "%s: %v", name, err)
+	}
+	if complaint := ok(text); complaint != "" {
+		return "", problem.Invalid(name, "%s %s: %s", name, problem.Quote(text), complaint)
+	}
+	return text, nil
+}
+
+// takeBody reads the body, and checks it against the row of the route.
+func (ep *endpoint) takeBody(r *exchange.Request, room *exchange.Bodies) error {
+	if ep.Body == noBody {
+		return nil
+	}
+	if err := r.ReadBody(room, ep.Renews); err != nil {
+		return err
+	}
+	if err := ep.checkMedia(r); err != nil || ep.Body != emptyBody || len(r.Body) == 0 {
+		return err
+	}
+	f, err := r.Members()
+	if err != nil {
+		return err
+	}
+	return f.Done()
+}
+
+// checkMedia checks that the route takes bodies of this Content-Type.
+func (ep *endpoint) checkMedia(r *exchange.Request) error {
+	if len(r.Body) == 0 && ep.Body != requiredBody {
+		return nil // curl -d '' sends a Content-Type without a body
+	}
+	if len(r.Body) == 0 && r.HTTP.Header.Get("Content-Type") == "" {
+		return problem.Invalid(problem.FieldBody, "the body is missing")
+	}
+	if coding := r.HTTP.Header.Get("Content-Encoding"); coding != "" && coding != "identity" {
+		return wire.NewProblem(wire.CodeUnsupportedMediaType, "the Content-Encoding "+problem.Quote(coding)+" is not supported")
+	}
+	given := r.HTTP.Header.Get("Content-Type")
+	r.Media = codec.MediaOf(given)
+	if r.Media == codec.NoMedia || r.Media == codec.Beats && !ep.Beats {
+		return wire.NewProblem(wire.CodeUnsupportedMediaType,
+			"the Content-Type "+problem.Quote(given)+" is not supported: want "+ep.mediaTypes())
+	}
+	return nil
+}
+
+// mediaTypes names the Content-Types that the route takes.
+func (r *Route) mediaTypes() string {
+	types := []string{wire.TypeJSON, wire.TypeCBOR}
+	if r.Beats {
+		types = append(types, wire.TypeBeats)
+	}
+	return strings.Join(types, ", ")
+}

@@ -1,0 +1,262 @@
+// Package access decides who may do what: tokens, roles, permissions and the audit log.
+package access
+
+import (
+	"context"
+	"crypto/subtle"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/metrics"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/ratelimit"
+	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// AccessMode says whether clients need a token.
+type AccessMode uint8
+
+// The modes of access.
+const (
+	Open     AccessMode = iota // the node has no secret, and ignores tokens
+	Optional                   // a token is checked, and a request without one has all rights
+	Required
+)
+
+func (m AccessMode) String() string {
+	switch m {
+	case Open:
+		return wire.AccessOpen
+	case Optional:
+		return wire.AccessOptional
+	}
+	return wire.AccessRequired
+}
+
+// AccessConfig says how a Server admits clients. The zero value admits everybody.
+type AccessConfig struct {
+	Mode        AccessMode
+	FirstTokens [][32]byte   // hashes of the admin tokens that are derived from the node's secrets
+	Pin         wire.Pin     // of the signing CA, for the text of new tokens
+	Audit       *slog.Logger // the audit log; discarded when nil
+
+	OldPins []wire.Pin // of the CAs that are trusted but do not sign
+	// CertificateExpiry returns when the user's own TLS certificate expires; nil without one.
+	CertificateExpiry func() time.Time
+}
+
+// Guard authenticates callers, authorizes their requests and writes the audit log.
+type Guard struct {
+	AccessConfig
+	node    backend.Node
+	rates   *ratelimit.Limiter
+	metrics *metrics.Metrics
+	log     *slog.Logger
+
+	knownTokens  knownTokens
+	tokenUses    tokenUses
+	catchUps     catchUps
+	refusalLogs  map[string]*refusalLog
+	unsecured    clientList
+	oldPins      clientList
+	recentGrants recentGrants
+}
+
+// NewGuard returns a guard that looks tokens up in the replica of a node.
+func NewGuard(c AccessConfig, rates ratelimit.Rates, node backend.Node, m *metrics.Metrics, log *slog.Logger) *Guard {
+	if c.Audit == nil {
+		c.Audit = slog.New(slog.DiscardHandler)
+	}
+	return &Guard{
+		AccessConfig: c, node: node, rates: ratelimit.New(rates), metrics: m, log: log,
+		refusalLogs: newRefusalLogs(m), catchUps: catchUps{turn: make(chan struct{}, 1)}, oldPins: clientList{byToken: true},
+	}
+}
+
+// Caller is the client that has sent a request. It has no token in mode Open.
+type Caller struct {
+	Token     *knownToken // nil without a token
+	Address   netip.Addr  // of the connection; headers of proxies are not trusted
+	PlainText bool        // the connection has no TLS
+}
+
+// TokenID returns the id of the caller's token, "" if it has none.
+func (c Caller) TokenID() string {
+	if c.Token == nil {
+		return ""
+	}
+	return c.Token.ID
+}
+
+// ClientAddress returns the IP address of host:port, or the zero address if it has none.
+func ClientAddress(remote string) netip.Addr {
+	a, _ := netip.ParseAddrPort(remote)
+	return a.Addr().Unmap()
+}
+
+// AuthorizeToken is Authorize for a caller whose connection is known.
+func (g *Guard) AuthorizeToken(ctx context.Context, who Caller, token, permission, ns, id string) (admitted Caller, err error) {
+	if g.Mode == Open {
+		return who, nil
+	}
+	if token != "" {
+		who, err = g.Authenticate(ctx, who, token)
+	}
+	if err == nil && slices.Contains(commandPermissions, permission) {
+		err = g.ConfirmToken(ctx, who)
+	}
+	if err == nil {
+		err = g.Authorize(who, Operation{Permission: permission}, ns, id)
+	}
+	if err != nil {
+		return Caller{}, problem.Of(g.log, err, problem.Request{Method: http.MethodGet})
+	}
+	return who, nil
+}
+
+// commandPermissions are the permissions that serve only to commit commands.
+var commandPermissions = []string{
+	PermissionRegister, PermissionLeave, PermissionDrain, PermissionEvict, PermissionRelease, PermissionSend,
+}
+
+// Authorize admits one request for an operation, and charges it to the caller's budget.
+func (g *Guard) Authorize(who Caller, op Operation, ns, id string) error {
+	if g.Mode == Open {
+		return nil
+	}
+	if err := g.CheckCaller(who); err != nil {
+		return err
+	}
+	if t := who.Token; t != nil {
+		permission := who.permissionFor(op)
+		if why := t.whyForbidden(permission, ns, id); why != "" {
+			return g.forbid(who, permission, ns, id, why)
+		}
+		if err := g.chargeRequest(t, op); err != nil {
+			return err
+		}
+	}
+	g.noteUnsecured(who, id)
+	return nil
+}
+
+// forbid records that the caller's token lacks a permission, and returns the problem.
+func (g *Guard) forbid(who Caller, permission, ns, id, why string) error {
+	g.auditRefusal(who, string(wire.CodeForbidden), "permission", permission, "ns", ns, "id", id)
+	return wire.NewProblem(wire.CodeForbidden, problem.RedactTokens("token "+who.Token.ID+" "+why))
+}
+
+// chargeRequest takes a request from the budget of a token. Renewals have their own.
+func (g *Guard) chargeRequest(t *knownToken, op Operation) error {
+	switch op {
+	case OpRenewBatch: // AuthorizeBatch charges each beat
+	case OpRenew:
+		if wait, ok := g.rates.AllowRenewals(t.ID, 1); !ok {
+			return tooManyRenewals(t, wait)
+		}
+	default:
+		if wait, ok := g.rates.AllowRequest(t.ID); !ok {
+			return problem.RateLimited(wait, "token "+t.ID+" sends more requests than token-rate allows: send fewer, or raise that setting")
+		}
+	}
+	return nil
+}
+
+func tooManyRenewals(t *knownToken, wait time.Duration) error {
+	return problem.RateLimited(wait, "token "+t.ID+" renews more often than token-renewal-rate allows: use longer TTLs, or raise that setting")
+}
+
+// BearerToken returns the token in an Authorization header, and false for another scheme.
+// While tokens are optional, it also returns false for a token that is not rollcall's: a
+// client that sends one for its proxy must keep its leases when the nodes get their secret.
+func (g *Guard) BearerToken(header string) (string, bool) {
+	scheme, token, _ := strings.Cut(header, " ")
+	if g.Mode == Optional && !strings.HasPrefix(strings.TrimSpace(token), wire.TokenPrefix) && !problem.ContainsToken(token) {
+		return "", false
+	}
+	return strings.TrimSpace(token), strings.EqualFold(scheme, "Bearer")
+}
+
+// RefuseTokenInURL refuses a request that has a token in its path or query, before any
+// message can quote it.
+func (g *Guard) RefuseTokenInURL(r *http.Request) *wire.Problem {
+	if g.Mode == Open {
+		return nil
+	}
+	query, err := url.QueryUnescape(r.URL.RawQuery)
+	if err != nil {
+		query = r.URL.RawQuery
+	}
+	if !problem.ContainsToken(r.URL.Path) && !problem.ContainsToken(query) {
+		return nil
+	}
+	g.auditRefusal(Caller{Address: ClientAddress(r.RemoteAddr)}, reasonTokenInURL)
+	const detail = "a token must not be in a URL, nor a secret, since proxies and browsers record it: replace it, and send tokens as Authorization: Bearer TOKEN"
+	if g.Mode == Optional || r.Header.Get("Authorization") != "" {
+		return problem.Invalid(problem.FieldQuery, detail)
+	}
+	p := wire.NewProblem(wire.CodeUnauthenticated, detail)
+	p.Reason = wire.ReasonNoToken
+	return p
+}
+
+// Cached is what a loop remembers of its caller from one request to the next.
+type Cached struct {
+	Who        Caller
+	hasAddress bool
+	header     []byte // the Authorization header that who.token came in
+}
+
+// AdmitCached is authenticate and authorize for a loop. While the header stays the same, a heartbeat
+// does not allocate, and looks at the replica only every tokenCheckAge. It never waits for a leader
+// and records no refusal: when it returns false, package http answers the request.
+func (g *Guard) AdmitCached(a *Cached, remote net.Addr, encrypted bool, op Operation, authorization []byte, ns, id string) bool {
+	if !a.hasAddress {
+		a.Who, a.hasAddress = Caller{Address: ClientAddress(remote.String()), PlainText: !encrypted}, true
+	}
+	if g.Mode == Open {
+		return true
+	}
+	// In constant time, because the clients behind a proxy share connections.
+	if subtle.ConstantTimeCompare(authorization, a.header) != 1 {
+		a.Who.Token, a.header = nil, append(a.header[:0], authorization...)
+		if text, ok := g.BearerToken(string(authorization)); ok {
+			a.Who.Token, _ = g.FindToken(text)
+		}
+	}
+	t := a.Who.Token
+	switch {
+	case problem.ContainsToken(id) || problem.ContainsToken(ns):
+		return false
+	case t == nil:
+		if len(authorization) > 0 || g.Mode != Optional {
+			return false
+		}
+	case g.whyInvalid(t) != "", t.whyForbidden(op.Permission, ns, id) != "",
+		op.Commits && (g.isLagging() || g.recheckToken(t).reason != ""), g.chargeRequest(t, op) != nil:
+		return false
+	}
+	g.noteUnsecured(a.Who, id)
+	return true
+}
+
+// Tenant returns the caller's tenant. Callers without a token cannot be told apart, and have none.
+func (c Caller) Tenant() tenancy.Tenant {
+	if c.Token == nil {
+		return tenancy.Tenant{}
+	}
+	return tenancy.Of(c.Token.ID, c.Token.Namespaces)
+}
+
+// NeedsToken reports whether the caller has no token although the node requires one.
+func (g *Guard) NeedsToken(who Caller) bool {
+	return who.Token == nil && g.Mode >= Required
+}

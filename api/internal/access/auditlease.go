@@ -1,0 +1,90 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// maxRecentGrants is the capacity of recentGrants.
+const maxRecentGrants = 1 << 16
+
+// recentGrants remembers which tokens registered the latest leases at this node, which keeps
+// routine releases out of the audit log. Forgetting a grant costs only an extra record.
+type recentGrants struct {
+	mu    sync.Mutex             // guards slots
+	slots map[uint64]recentGrant // by epoch modulo maxRecentGrants
+}
+
+type recentGrant struct {
+	epoch   uint64
+	tokenID string
+}
+
+func (g *recentGrants) add(epoch uint64, tokenID string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.slots == nil {
+		g.slots = make(map[uint64]recentGrant)
+	}
+	g.slots[epoch%maxRecentGrants] = recentGrant{epoch, tokenID}
+}
+
+func (g *recentGrants) has(epoch uint64, tokenID string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.slots[epoch%maxRecentGrants] == recentGrant{epoch, tokenID}
+}
+
+// isPrivileged reports whether the caller has an operator's rights over leases.
+func (c Caller) isPrivileged() bool { return c.Token == nil || c.mayDrain() }
+
+// AuditLease records an action that ends or drains a lease, unless the lease is known to
+// belong to an unprivileged caller. Naming the epoch proves nothing: every reader sees it.
+// epoch is 0 if it is unknown. Nor does it record such a caller's request for a lease that
+// does not exist or has ended, which changes nothing and could flood the log.
+func (g *Guard) AuditLease(who Caller, action, ns, id string, epoch uint64, err error, attrs ...any) {
+	if !g.Audit.Enabled(context.Background(), slog.LevelWarn) {
+		return
+	}
+	if !who.isPrivileged() && (isAboutNoLiveLease(err) || slices.Contains(who.Token.IDs, id) || g.recentGrants.has(epoch, who.Token.ID)) {
+		return
+	}
+	if epoch != 0 {
+		attrs = append(attrs, "epoch", epoch)
+	}
+	g.AuditAction(who, action, err, append([]any{"ns", ns, "id", id}, attrs...)...)
+}
+
+func isAboutNoLiveLease(err error) bool {
+	p, ok := errors.AsType[*wire.Problem](err)
+	return ok && slices.Contains([]wire.Code{wire.CodeLeaseNotFound, wire.CodeLeaseEnded, wire.CodeSuperseded}, p.Code)
+}
+
+// AuditGrant records a registration that replaced a live lease, or that failed with err and
+// may still replace one.
+func (g *Guard) AuditGrant(who Caller, cmd *registry.Grant, result *registry.Result, err error) {
+	var replaced uint64
+	switch {
+	case err == nil && result.Code == registry.OK:
+		replaced = result.ReplacedEpoch
+		if !who.isPrivileged() {
+			g.recentGrants.add(result.Lease.Epoch, who.Token.ID)
+		}
+	case err != nil && !cmd.IfAbsent && !errors.Is(err, backend.ErrOverloaded):
+		g.node.View(func(r *registry.Replica, _ time.Duration) {
+			l, _ := r.Lease(cmd.NS, cmd.ID)
+			replaced = l.Epoch
+		})
+	}
+	if replaced != 0 {
+		g.AuditLease(who, "replace", cmd.NS, cmd.ID, replaced, err)
+	}
+}

@@ -1,0 +1,42 @@
+package access
+
+// Operation is something that clients can ask a node to do. Several transports
+// may offer it: an HTTP route, the loop for heartbeats, a session. They share its row in the
+// table below, and a method in package ops that performs it.
+type Operation struct {
+	// Permission is what a token has to grant for the operation.
+	Permission string
+	// Commits is true for operations that commit a command through the log.
+	// A session commits its commands in the order of its frames.
+	Commits bool
+}
+
+// The table of operations.
+var (
+	OpRegister   = Operation{PermissionRegister, true}
+	OpRenew      = Operation{PermissionRenew, false} // in batches, which have no order among themselves
+	OpRenewBatch = Operation{PermissionRenewBatch, false}
+	OpUpdate     = Operation{PermissionRenew, true} // or PermissionDrain: see caller.permissionFor
+	OpLeave      = Operation{PermissionLeave, true}
+	OpEvict      = Operation{PermissionEvict, true} // the route of OpLeave, with evict=true
+	OpRelease    = Operation{PermissionRelease, true}
+	OpFind       = Operation{PermissionFind, false}
+	OpWatch      = Operation{PermissionWatch, false}
+
+	OpSend        = Operation{PermissionSend, true}
+	OpReceive     = Operation{PermissionReceive, false}
+	OpAcknowledge = Operation{PermissionReceive, true}
+	OpCountMail   = Operation{PermissionCountMail, false}
+	OpReadDead    = Operation{PermissionDeadLetters, false}
+	OpRequeue     = Operation{PermissionDeadLetters, true}
+
+	OpSession = Operation{PermissionSession, false} // each frame needs the permission of its own operation, too
+
+	OpReadCluster = Operation{PermissionReadCluster, false}
+	OpRunCluster  = Operation{PermissionRunCluster, true}
+	OpReadMetrics = Operation{PermissionReadMetrics, false}
+
+	OpReadAccess    = Operation{PermissionReadAccess, false}
+	OpReadUnsecured = Operation{PermissionReadUnsecured, false}
+	OpManageTokens  = Operation{PermissionManageTokens, true}
+)

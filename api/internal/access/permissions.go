@@ -1,0 +1,269 @@
+package access
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// The permissions that roles grant.
+const (
+	PermissionFind       = "lease:read"
+	PermissionWatch      = "watch"
+	PermissionRegister   = "lease:grant"
+	PermissionRenew      = "lease:renew" // and update
+	PermissionRenewBatch = "lease:renew-batch"
+	PermissionLeave      = "lease:release"
+	PermissionDrain      = "lease:drain"
+	PermissionEvict      = "lease:evict"
+	PermissionRelease    = "hold:release"
+
+	PermissionSend        = "msg:send"
+	PermissionReceive     = "msg:receive"
+	PermissionDeadLetters = "msg:admin"
+	PermissionCountMail   = "msg:count"
+
+	PermissionSession       = "session"
+	PermissionReadAccess    = "access:read"
+	PermissionReadMetrics   = "metrics:read"
+	PermissionReadCluster   = "cluster:read"
+	PermissionReadUnsecured = "access:unsecured"
+	PermissionRunCluster    = "cluster:admin"
+	PermissionManageTokens  = "token:admin"
+)
+
+// scope says how the bindings of a token restrict a permission.
+type scope uint8
+
+const (
+	scopeCluster       scope = iota // the token must have no bindings
+	scopeAllNamespaces              // the token must not be bound to namespaces
+	scopeID                         // the namespace and the id must be among the token's
+	scopeNamespace                  // the namespace must be among the token's
+	scopeNone                       // bindings do not matter
+)
+
+var (
+	everyRole     = wire.Roles()
+	holderRoles   = []string{wire.RoleService, wire.RoleGateway, wire.RoleAdmin}
+	operatorRoles = []string{wire.RoleOperator, wire.RoleAdmin}
+	adminRoles    = []string{wire.RoleAdmin}
+)
+
+// permissions has the scope of each permission and the roles that grant it. No token has
+// a permission that is missing here.
+var permissions = map[string]struct {
+	scope scope
+	roles []string
+}{
+	PermissionFind:       {scopeNamespace, everyRole},
+	PermissionWatch:      {scopeNamespace, everyRole},
+	PermissionRegister:   {scopeID, holderRoles},
+	PermissionRenew:      {scopeID, holderRoles},
+	PermissionRenewBatch: {scopeNamespace, []string{wire.RoleGateway, wire.RoleAdmin}}, // AuthorizeBatch checks the ids
+	PermissionLeave:      {scopeID, holderRoles},
+	PermissionDrain:      {scopeID, operatorRoles},
+	PermissionEvict:      {scopeID, operatorRoles},
+	PermissionRelease:    {scopeID, operatorRoles}, // a release names no id, so it needs them all
+
+	PermissionSend:        {scopeNamespace, holderRoles}, // AuthorizeSender checks the member from
+	PermissionReceive:     {scopeID, holderRoles},
+	PermissionDeadLetters: {scopeID, holderRoles},
+	PermissionCountMail:   {scopeID, []string{wire.RoleService, wire.RoleGateway, wire.RoleOperator, wire.RoleAdmin}},
+
+	PermissionSession:       {scopeNone, everyRole},
+	PermissionReadAccess:    {scopeNone, everyRole},
+	PermissionReadMetrics:   {scopeAllNamespaces, everyRole},
+	PermissionReadCluster:   {scopeNone, operatorRoles}, // GetCluster leaves out other namespaces
+	PermissionReadUnsecured: {scopeAllNamespaces, operatorRoles},
+	PermissionRunCluster:    {scopeCluster, adminRoles},
+	PermissionManageTokens:  {scopeCluster, adminRoles},
+}
+
+// grants reports whether the token's role has a permission, whatever its bindings are.
+func (t *knownToken) grants(permission string) bool {
+	return slices.Contains(permissions[permission].roles, t.Role)
+}
+
+func (t *knownToken) coversNamespace(ns string) bool {
+	return len(t.Namespaces) == 0 || slices.Contains(t.Namespaces, ns)
+}
+
+// AnyID is the id of a request that may affect any id. Only the pattern * matches it.
+const AnyID = ""
+
+func (t *knownToken) coversID(id string) bool {
+	for _, pattern := range t.IDs {
+		if MatchesID(pattern, id) {
+			return true
+		}
+	}
+	return len(t.IDs) == 0
+}
+
+// MatchesID reports whether an id matches a pattern: an id, or a prefix and a star.
+func MatchesID(pattern, id string) bool {
+	prefix, isPrefix := strings.CutSuffix(pattern, "*")
+	return pattern == id || isPrefix && strings.HasPrefix(id, prefix)
+}
+
+// OwnID returns an id that the token covers.
+func (t *knownToken) OwnID() string {
+	if len(t.IDs) == 0 {
+		return AnyID
+	}
+	return t.IDs[0] // a pattern matches itself
+}
+
+// whyForbidden returns why the token may not use a permission on an id, or "" if it may.
+// The text continues a sentence whose subject is the token.
+func (t *knownToken) whyForbidden(permission, ns, id string) string {
+	p := permissions[permission]
+	switch {
+	case !slices.Contains(p.roles, t.Role):
+		return fmt.Sprintf("has the role %s, which does not grant %s: use a token of the role %s", t.Role, permission, strings.Join(p.roles, " or "))
+	case p.scope == scopeCluster && len(t.Namespaces)+len(t.IDs) > 0, p.scope == scopeAllNamespaces && len(t.Namespaces) > 0:
+		return "is bound to a part of the cluster, and " + permission + " concerns all of it: use a token without bindings"
+	case (p.scope == scopeID || p.scope == scopeNamespace) && !t.coversNamespace(ns):
+		return fmt.Sprintf("is bound to the namespaces %s: use another token for %s", strings.Join(t.Namespaces, ", "), problem.Quote(ns))
+	case p.scope != scopeID || t.coversID(id):
+		return ""
+	case id == AnyID:
+		return t.boundToIDs("a request that names no id")
+	}
+	return t.boundToIDs(problem.Quote(id))
+}
+
+func (t *knownToken) boundToIDs(other string) string {
+	return fmt.Sprintf("is bound to the ids %s: use another token for %s", strings.Join(t.IDs, ", "), other)
+}
+
+// UsablePermissions returns the permissions that the caller has for some id, sorted.
+func (c Caller) UsablePermissions() []string {
+	usable := []string{}
+	for name := range permissions {
+		if c.Token == nil || c.Token.canUse(name) {
+			usable = append(usable, name)
+		}
+	}
+	slices.Sort(usable)
+	return usable
+}
+
+// canUse reports whether the token has a permission within its own bindings.
+func (t *knownToken) canUse(permission string) bool {
+	ns, id := wire.DefaultNS, AnyID
+	if len(t.Namespaces) > 0 {
+		ns = t.Namespaces[0]
+	}
+	if permission != PermissionRelease {
+		id = t.OwnID()
+	}
+	return t.whyForbidden(permission, ns, id) == ""
+}
+
+// permissionFor returns the permission that the caller needs for an operation. A token
+// that may drain leases but not hold them updates with that permission, and
+// AuthorizePatch restricts what it changes.
+func (c Caller) permissionFor(op Operation) string {
+	if op == OpUpdate && c.onlyDrains() {
+		return PermissionDrain
+	}
+	return op.Permission
+}
+
+func (c Caller) mayDrain() bool { return c.Token != nil && c.Token.grants(PermissionDrain) }
+
+func (c Caller) onlyDrains() bool { return c.mayDrain() && !c.Token.grants(PermissionRenew) }
+
+// AuthorizePatch refuses a patch of an operator that changes more than the state.
+func (g *Guard) AuthorizePatch(who Caller, p *registry.Patch) error {
+	if who.onlyDrains() && (p.State == nil || *p != registry.Patch{NS: p.NS, ID: p.ID, Epoch: p.Epoch, State: p.State}) {
+		return g.forbid(who, PermissionRenew, p.NS, p.ID, "may change nothing of a lease but its state: send only epoch and state")
+	}
+	return nil
+}
+
+// AuthorizeSender refuses a message that is sent in the name of a foreign id.
+func (g *Guard) AuthorizeSender(who Caller, ns, from string) error {
+	if who.Token == nil || from == "" || who.Token.coversID(from) {
+		return nil
+	}
+	return g.forbid(who, PermissionSend, ns, from, who.Token.boundToIDs("a message from "+problem.Quote(from)))
+}
+
+// AuthorizeBatch charges a batch to the caller's budget of renewals, and refuses it if it
+// would renew a lease of a foreign id. It returns the beats to commit.
+func (g *Guard) AuthorizeBatch(ctx context.Context, who Caller, ns string, beats registry.Beats) (registry.Beats, error) {
+	t := who.Token
+	if t == nil {
+		return beats, nil
+	}
+	if wait, ok := g.rates.AllowRenewals(t.ID, max(1, beats.Len())); !ok {
+		return nil, tooManyRenewals(t, wait)
+	}
+	if t.coversID(AnyID) {
+		return beats, nil
+	}
+	foreign, revision, ahead := g.findForeignID(t, ns, beats)
+	if foreign == "" && ahead {
+		if err := g.catchUp(ctx); err != nil {
+			return nil, err
+		}
+		foreign, revision, ahead = g.findForeignID(t, ns, beats)
+	}
+	switch {
+	case foreign != "":
+		return nil, g.forbid(who, PermissionRenewBatch, ns, foreign, t.boundToIDs(problem.Quote(foreign)))
+	case ahead:
+		return maskFutureEpochs(beats, revision), nil
+	}
+	return beats, nil
+}
+
+// findForeignID returns an id outside the token's patterns whose lease a batch names, or
+// "". ahead is true if the batch has an epoch beyond the revision of the replica, whose id
+// the replica cannot know.
+func (g *Guard) findForeignID(t *knownToken, ns string, beats registry.Beats) (foreign string, revision uint64, ahead bool) {
+	g.node.View(func(r *registry.Replica, _ time.Duration) {
+		revision = r.Revision()
+		for i := range beats.Len() {
+			epoch, _ := beats.At(i)
+			ahead = ahead || epoch > revision
+			if in, id, lives := r.Holder(epoch); lives && in == ns && !t.coversID(id) {
+				foreign = id
+				return
+			}
+		}
+	})
+	return foreign, revision, ahead
+}
+
+// maskFutureEpochs replaces the epochs beyond a revision by one that no lease will have.
+// Otherwise a foreign id could get such an epoch before the batch is applied.
+func maskFutureEpochs(beats registry.Beats, revision uint64) registry.Beats {
+	masked := make(registry.Beats, 0, len(beats))
+	for i := range beats.Len() {
+		epoch, seq := beats.At(i)
+		if epoch > revision {
+			epoch = wire.Unknown
+		}
+		masked = masked.Append(epoch, seq)
+	}
+	return masked
+}
+
+// VisibleProtection leaves out the holds of namespaces that the caller may not read.
+func (c Caller) VisibleProtection(p wire.Protection) wire.Protection {
+	if c.Token == nil || len(c.Token.Namespaces) == 0 {
+		return p
+	}
+	holds := slices.DeleteFunc(slices.Clone(p.Holds), func(h wire.Held) bool { return !c.Token.coversNamespace(h.NS) })
+	return wire.Protection{Active: len(holds) > 0, Holds: holds}
+}

@@ -1,0 +1,114 @@
+// Package backendtest has a backend.Node for the tests and benchmarks of the API's packages.
+package backendtest
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// Node has a real replica, which the test changes with Apply. It accepts heartbeats and
+// registrations at once without recording them, so a benchmark measures only the API. Any
+// other command fails with ErrNoLeader.
+type Node struct {
+	backend.Node // nil: the other methods panic
+
+	Replica *registry.Replica
+	Mono    func() time.Duration // the process clock; always 0 by default
+	Wall    int64                // of the next entry, in Unix milliseconds
+	Events  *watch.Hub
+
+	mu sync.RWMutex // guards the contents of Replica
+}
+
+// Epoch is the epoch and the revision of every lease that Do grants.
+const Epoch = 1_700_000_000_000
+
+// New returns a node with so many leases from Grant.
+func New(leases int) *Node {
+	n := &Node{Replica: registry.NewReplica("n1"), Mono: func() time.Duration { return 0 }, Wall: 1_795_000_000_000}
+	n.Events, _ = watch.New(watch.Config{ // fails only without these functions
+		Encode: render.EncodeEvent,
+		Revision: func() (revision uint64) {
+			n.View(func(r *registry.Replica, _ time.Duration) { revision = r.Revision() })
+			return revision
+		},
+		Log: func(uint64, int) ([]registry.Event, uint64, bool) { return nil, 0, true },
+	})
+	for i := range leases {
+		n.Apply(Grant(i))
+	}
+	return n
+}
+
+// Grant returns the registration of a lease of typical size in the service web. One in fifty
+// has the tag us instead of eu.
+func Grant(i int) *registry.Grant {
+	g := &registry.Grant{NS: "default", ID: fmt.Sprintf("web-000000000000000000000000000-%08d", i), TTL: 10_000, Spec: registry.Spec{
+		Service: "web", Address: "10.0.0.5", Port: 8080, Tags: []string{"v2", "eu"}, Meta: []registry.Pair{{Key: "zone", Value: "a"}},
+	}}
+	if i%50 == 0 {
+		g.Spec.Tags[1] = "us"
+	}
+	return g
+}
+
+// Apply applies commands to the replica, in one entry.
+func (n *Node) Apply(commands ...registry.Command) registry.Outcome {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	e := registry.Entry{Wall: n.Wall, Proposer: "n1", Commands: commands}
+	return n.Replica.Apply(registry.Position{Index: n.Replica.Index() + 1, Term: 1}, &e, n.Mono())
+}
+
+// Rows returns the leases that match a query.
+func (n *Node) Rows(q registry.Query) (rows []registry.Row) {
+	n.View(func(r *registry.Replica, mono time.Duration) { rows, _ = r.Rows(q, mono, nil) })
+	return rows
+}
+
+func (n *Node) View(f func(*registry.Replica, time.Duration)) {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	f(n.Replica, n.Mono())
+}
+
+func (n *Node) Record(kind registry.Kind, key []byte) ([]byte, bool, error) {
+	record, known := n.Replica.Record(kind, key)
+	return record, known, nil
+}
+
+func (*Node) Do(_ context.Context, cmd registry.Command, taken func()) (registry.Result, error) {
+	g, ok := cmd.(*registry.Grant)
+	if !ok {
+		return registry.Result{}, backend.ErrNoLeader
+	}
+	taken()
+	lease := &registry.Lease{NS: g.NS, ID: g.ID, Spec: g.Spec, TTL: g.TTL, Epoch: Epoch}
+	return registry.Result{Lease: lease, RemainingMS: int64(g.TTL), Revision: Epoch, ReplacedEpoch: Epoch - 1}, nil
+}
+
+func (*Node) Beat(context.Context, string, string, uint64, uint64) (registry.BeatResult, uint64, error) {
+	return registry.BeatResult{TTL: 10_000, RemainingMS: 10_000}, Epoch, nil
+}
+
+func (*Node) BeatLater(_, _ string, _, _ uint64, w backend.BeatWaiter, token uint64) {
+	w.BeatDone(token, registry.BeatResult{TTL: 10_000, RemainingMS: 10_000}, Epoch, nil)
+}
+
+func (*Node) Beats(_ context.Context, _ string, beats registry.Beats) ([]registry.BeatResult, uint64, error) {
+	return make([]registry.BeatResult, beats.Len()), Epoch, nil
+}
+
+func (*Node) ID() string                                       { return "n1" }
+func (n *Node) Hub() *watch.Hub                                { return n.Events }
+func (*Node) Status() backend.Status                           { return backend.Status{Leader: "n1", StalenessKnown: true} }
+func (*Node) Crowded() bool                                    { return false }
+func (*Node) Await(context.Context, backend.Consistency) error { return nil }
+func (*Node) AwaitRevision(context.Context, uint64) error      { return nil }

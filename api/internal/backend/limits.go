@@ -1,0 +1,56 @@
+package backend
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// Limits are the configurable limits. A field that is zero takes the default beside it.
+type Limits struct {
+	MaxBody                    int64         // bytes of a request body; 1 MiB
+	MaxMessage                 int           // bytes of a message's body; 64 KiB
+	Watches                    int           // open at once, streams and long polls; 20,000
+	NamespaceWatches           int           // open at once in one namespace, those of sessions included; no limit
+	Sessions                   int           // open at once; 20,000
+	MinTTL, MaxTTL, DefaultTTL time.Duration // whole milliseconds; 500 ms, 24 h, 10 s
+	// TenantShare is the percentage of each pool, such as Sessions, that one tenant may hold; 100
+	// is no limit. A tenant is all tokens that are bound to the same namespaces, or one token
+	// that is bound to none. By default it is DefaultTenantShare if a namespace quota is set and
+	// tokens are bound to several namespaces, and otherwise there is no limit.
+	TenantShare int
+}
+
+// How many watches and sessions one node serves at once, unless Limits says otherwise.
+const (
+	DefaultWatches  = 20_000
+	DefaultSessions = 20_000
+)
+
+// mostMessage is what MaxMessage may be: an entry of Raft's log takes as much.
+const mostMessage = 1 << 20
+
+const longestTTL = (1<<32 - 1) * time.Millisecond // what the registry can hold
+
+// CompleteLimits returns l with its defaults, or an error if the limits contradict each other.
+func CompleteLimits(l Limits) (Limits, error) {
+	l.MaxBody = cmp.Or(l.MaxBody, wire.MaxBody)
+	l.MaxMessage = cmp.Or(l.MaxMessage, wire.MaxMessage)
+	l.Watches = cmp.Or(l.Watches, DefaultWatches)
+	l.Sessions = cmp.Or(l.Sessions, DefaultSessions)
+	l.MinTTL = cmp.Or(l.MinTTL, wire.MinTTL)
+	l.MaxTTL = cmp.Or(l.MaxTTL, wire.MaxTTL)
+	l.DefaultTTL = cmp.Or(l.DefaultTTL, min(max(wire.DefaultTTL, l.MinTTL), l.MaxTTL))
+	if l.MaxBody < 1 || l.Watches < 1 || l.Sessions < 1 || l.NamespaceWatches < 0 || l.MinTTL < time.Millisecond || l.DefaultTTL < l.MinTTL || l.MaxTTL < l.DefaultTTL || l.MaxTTL > longestTTL {
+		return l, fmt.Errorf("limits %+v: want a positive body, watches, sessions, and 1ms <= min <= default <= max <= %v", l, longestTTL)
+	}
+	if l.TenantShare < 0 || l.TenantShare > 100 {
+		return l, fmt.Errorf("limits: a tenant share of %d: want a percentage from 1 to 100", l.TenantShare)
+	}
+	if l.MaxMessage < 1 || l.MaxMessage > mostMessage {
+		return l, fmt.Errorf("limits: a message of %d bytes: want 1 to %d", l.MaxMessage, mostMessage)
+	}
+	return l, nil
+}

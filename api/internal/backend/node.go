@@ -1,0 +1,112 @@
+// Package backend declares the node whose clients the API serves, its errors, and its limits.
+package backend
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// Node is the node whose clients the API serves.
+type Node interface {
+	// ID is the node id.
+	ID() string
+	// Do commits a command and returns when this node has applied it. It calls taken
+	// once the command has its place among the commands of this node, which are
+	// applied in that order as long as the leader stays the same. When Do fails before
+	// that, it does not call taken.
+	Do(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, error)
+	// Beat renews one lease, and also returns the revision of the registry. When the
+	// beat is refused, this node has applied the command that is the reason. Beat
+	// returns within 2 s, whatever the context says.
+	Beat(ctx context.Context, ns, id string, epoch, seq uint64) (registry.BeatResult, uint64, error)
+	// BeatLater is Beat for callers that have many beats under way. It calls
+	// w.BeatDone exactly once and within 2 s, perhaps before it returns.
+	BeatLater(ns, id string, epoch, seq uint64, w BeatWaiter, token uint64)
+	// Beats renews leases of one namespace: one outcome for each beat. The node
+	// may keep beats after it has returned, and returns within 2 s.
+	Beats(ctx context.Context, ns string, beats registry.Beats) ([]registry.BeatResult, uint64, error)
+	// View calls its argument with the replica, which must not be kept. mono is the
+	// time of the view by the process clock.
+	View(func(r *registry.Replica, mono time.Duration))
+	// Await returns when this replica has applied everything that the leader had
+	// committed at the time of the call.
+	Await(ctx context.Context, level Consistency) error
+	// Crowded tells whether so many renewals wait that the node should begin no other
+	// request.
+	Crowded() bool
+	// AwaitRevision returns when this replica has applied that revision. The error is
+	// ErrTooStale, or ErrOverloaded when too many callers wait already.
+	AwaitRevision(ctx context.Context, revision uint64) error
+	// Record returns a record from disk, of the kinds that are not kept in memory:
+	// KindBody and KindReason. It returns false when there is none.
+	Record(kind registry.Kind, key []byte) ([]byte, bool, error)
+	// Hub has the events that this replica applies, encoded by EncodeEvent.
+	Hub() *watch.Hub
+	// Status returns the status of the node. It is cheap, and called for every read.
+	Status() Status
+	// Cluster describes the cluster.
+	Cluster(ctx context.Context) (wire.Cluster, error)
+	// RemoveNode takes a node out of the cluster.
+	RemoveNode(ctx context.Context, id string) error
+	// Transfer hands the leadership to another voter: to the node with the id to, if that is
+	// not empty.
+	Transfer(ctx context.Context, to string) error
+	// Backup copies this node's replica as it is.
+	Backup() (Backup, error)
+	// Restore reads a backup and makes it the state of the cluster. A backup of another
+	// cluster needs force. Restore returns when this node has the new state.
+	Restore(ctx context.Context, backup io.Reader, force bool) (wire.Restored, error)
+}
+
+// BeatWaiter receives the results of BeatLater.
+type BeatWaiter interface {
+	// BeatDone receives the results that Beat would have returned. The node calls it
+	// from any goroutine. It must not block, and must not call the Node.
+	BeatDone(token uint64, r registry.BeatResult, revision uint64, err error)
+}
+
+// Consistency is how fresh the answer to a read has to be.
+type Consistency uint8
+
+// The levels of consistency.
+const (
+	Local        Consistency = iota // this node's replica as it is, however old
+	Leader                          // everything that the leader had committed, by its leader lease
+	Linearizable                    // confirmed by a quorum
+)
+
+var consistencyNames = [...]string{"local", "leader", "linearizable"}
+
+func (c Consistency) String() string { return consistencyNames[c] }
+
+// The errors of a Node that clients are told of. Any other error is an internal one.
+var (
+	// ErrNoLeader is returned when no quorum was reachable in time. A command may still
+	// have taken effect.
+	ErrNoLeader = errors.New("no leader")
+	// ErrOverloaded is returned when the node refused work that it did not begin.
+	ErrOverloaded = errors.New("overloaded")
+	// ErrTooStale is returned when the replica did not reach what was asked for.
+	ErrTooStale = errors.New("the view is too old")
+	// ErrUnknownNode is returned when the cluster has no node of that id.
+	ErrUnknownNode = errors.New("unknown node")
+	// ErrRefused is returned when the cluster may not do that now, such as
+	// removing its only voter; the wrapped text says why.
+	ErrRefused = errors.New("refused")
+)
+
+// WriteTimeout is how long a node may work on a write, or on a read that must ask the
+// leader. Clients are promised an answer within 2 s, and the answer needs time to travel.
+const WriteTimeout = 1900 * time.Millisecond
+
+// Backup is a copy of a replica, to be read once and closed.
+type Backup struct {
+	io.ReadCloser
+	Info wire.Backup
+}

@@ -1,0 +1,51 @@
+package backend
+
+import (
+	"fmt"
+	"time"
+)
+
+// Status is the part of a node's state that every answer to a read names.
+type Status struct {
+	Leader string // node id, "" where none is known
+	// Staleness is how old this replica's state may be: the time since a leader last
+	// confirmed that the replica had everything.
+	Staleness      time.Duration
+	StalenessKnown bool
+	// NeverCaughtUp is true until this replica has once had everything that a leader had
+	// committed. Until then, a lease that it does not have may well be alive.
+	NeverCaughtUp bool
+	// Ready is nil when the node is ready, and otherwise the reason why it is not.
+	Ready error
+	// Stuck is nil unless the node has stopped making progress and should be restarted.
+	Stuck error
+}
+
+// QuietStalenessMS is how stale this node may be when a watch or a long poll reports that
+// nothing has happened. Clients allow more with max_stale_ms.
+const QuietStalenessMS = 5_000
+
+// ErrNeverCaughtUp refuses reads of a replica that has never caught up with a leader: it
+// might answer that nobody is alive. Clients then ask another node.
+var ErrNeverCaughtUp = fmt.Errorf("%w: this node has not caught up with a leader yet; ask another", ErrTooStale)
+
+// maxDiscoveryStaleness is how old a replica may be that reports a service as empty. It is
+// longer than a failover takes.
+const maxDiscoveryStaleness = QuietStalenessMS * time.Millisecond
+
+// CheckDiscovery returns an error that wraps ErrTooStale if an integration must refuse an
+// answer from the local replica. empty is true if the answer says that nobody is alive.
+// Take the Status before the view of the replica.
+//
+// A node that has never caught up refuses every answer. A node that has not caught up since
+// its start, or not for maxDiscoveryStaleness, refuses only empty answers.
+func (s Status) CheckDiscovery(empty bool) error {
+	switch {
+	case s.NeverCaughtUp, empty && !s.StalenessKnown:
+		return ErrNeverCaughtUp
+	case empty && s.Staleness > maxDiscoveryStaleness:
+		return fmt.Errorf("%w: no leader has confirmed this node's view for %v, so it may lack instances; ask another",
+			ErrTooStale, s.Staleness.Round(time.Second))
+	}
+	return nil
+}

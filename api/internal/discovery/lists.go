@@ -1,0 +1,272 @@
+// Package discovery serves the lists of targets that Prometheus and Traefik poll.
+package discovery
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Server serves the routes under /v1/sd.
+type Server struct {
+	*ops.Service
+	targets *targetLists
+}
+
+// New returns a server with an empty cache.
+func New(service *ops.Service) *Server {
+	return &Server{service, newTargetLists()}
+}
+
+const (
+	// maxTargets and maxTargetBytes limit one list. Its readers know no pages, and would take
+	// a shortened list for the whole, so a longer one is refused.
+	maxTargets     = 100_000
+	maxTargetBytes = 64 << 20
+	// maxCachedLists and maxCachedListBytes limit the cache of lists.
+	maxCachedLists     = 1024
+	maxCachedListBytes = maxTargetBytes
+	// maxSendingListBytes limits the lists that slow clients keep in memory.
+	maxSendingListBytes = 2 * maxTargetBytes
+	// maxListWaiters is how many requests may wait for their turn to make a list, and
+	// listTurnWithin for how long. Traefik gives up after 5 s.
+	maxListWaiters = 1024
+	listTurnWithin = 4 * time.Second
+)
+
+var (
+	listWaiterPool = tenancy.Pool{Name: "requests that wait for a list of targets", Size: maxListWaiters}
+	listBytesPool  = tenancy.Pool{Name: "bytes of lists of targets in flight", Size: maxSendingListBytes}
+)
+
+// targetFormat encodes one list for a program that polls for its targets.
+type targetFormat interface {
+	// addLease adds a lease, and returns the approximate size of the list in bytes. Leases come
+	// in the order of their ids. spec is valid only during the call.
+	addLease(row *registry.Row, spec *registry.Spec) (size int)
+	// finishList returns the body, and whether it has no target.
+	finishList() (body []byte, empty bool)
+}
+
+// targetList is an encoded answer, which requests share. Only senders changes.
+type targetList struct {
+	listPoint // before the first lease was read
+	body      []byte
+	empty     bool
+	tooLarge  bool // there is no body
+	senders   int  // guarded by targetLists.mu
+}
+
+// listPoint is a state of the replica. Renewals do not change its revision.
+type listPoint struct {
+	version  registry.Version
+	revision uint64
+}
+
+// covers reports whether p has every change that other has. The revisions of two replicas,
+// such as those before and after a restore, cannot be compared.
+func (p listPoint) covers(other listPoint) bool {
+	return p.revision >= other.revision && (p.version.Reaches(other.version) || other.version.Reaches(p.version))
+}
+
+func (s *Server) readListPoint() (p listPoint) {
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { p = listPoint{r.Version(), r.Revision()} })
+	return p
+}
+
+// targetQuery decodes the filters of a request under /v1/sd.
+func targetQuery(r *exchange.Request) (q registry.Query, err error) {
+	q.NS = r.NS
+	if q.Service, err = r.Query.Text(params.Service, params.IsService); err != nil {
+		return q, err
+	}
+	if q.Tags, err = r.Query.Tags(); err != nil {
+		return q, err
+	}
+	q.States, err = r.Query.States()
+	return q, err
+}
+
+// answerTargets answers with all leases that match q.
+func (s *Server) answerTargets(ctx context.Context, r *exchange.Request, q registry.Query, format targetFormat) (exchange.Response, error) {
+	key := r.HTTP.URL.Path + string(params.FilterKey(&q))
+	tenant := r.Caller.Tenant()
+	if err := s.Shares.Acquire(tenant, listWaiterPool, 1); err != nil {
+		return exchange.Response{}, err
+	}
+	defer s.Shares.Release(tenant, listWaiterPool, 1)
+	list, err := s.targets.findOrMake(ctx, key, s.readListPoint(), func() *targetList { return s.makeTargetList(q, format) })
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	r.SetRevision(list.revision)
+	if list.tooLarge {
+		return exchange.Response{}, problem.Invalid(problem.FieldQuery, "the answer would have more than %d leases or %d MiB: ask for a part with service or tag",
+			maxTargets, maxTargetBytes>>20)
+	}
+	if r.Reading.Level == backend.Local { // otherwise a leader has vouched for the view
+		// A list of all services says that nobody is alive in each service that it lacks.
+		if err := r.Reading.Status.CheckDiscovery(list.empty || q.Service == ""); err != nil {
+			return exchange.Response{}, err
+		}
+	}
+	size := int64(len(list.body))
+	if err := s.Shares.Acquire(tenant, listBytesPool, size); err != nil {
+		return exchange.Response{}, err
+	}
+	if !s.targets.beginSending(list) {
+		s.Shares.Release(tenant, listBytesPool, size)
+		return exchange.Response{}, fmt.Errorf("%w: too many large lists of targets are being sent; ask again", backend.ErrOverloaded)
+	}
+	return exchange.Response{Status: http.StatusOK, Stream: func(w http.ResponseWriter) {
+		defer s.targets.endSending(list)
+		defer s.Shares.Release(tenant, listBytesPool, size)
+		w.Header()["Content-Type"] = exchange.TypeJSON
+		exchange.WriteBody(w, http.StatusOK, list.body)
+	}}, nil
+}
+
+// makeTargetList reads the leases page by page, and encodes them while the replica is not
+// locked. A lease that matches throughout is listed exactly once.
+func (s *Server) makeTargetList(q registry.Query, format targetFormat) *targetList {
+	list := &targetList{listPoint: s.readListPoint()}
+	var (
+		rows  []registry.Row
+		spec  registry.Spec
+		count int
+	)
+	q.Limit = wire.MaxLimit
+	for page := (registry.Page{More: true}); page.More; q.After = page.Next {
+		s.Node.View(func(r *registry.Replica, mono time.Duration) { rows, page = r.Rows(q, mono, rows[:0]) })
+		for i := range rows {
+			rows[i].Spec(&spec)
+			if spec.Port != 0 { // leases that only show presence do not count
+				count++
+			}
+			if format.addLease(&rows[i], &spec) > maxTargetBytes || count > maxTargets {
+				list.tooLarge = true
+				return list
+			}
+		}
+	}
+	list.body, list.empty = format.finishList()
+	list.body = slices.Clone(list.body) // without the spare capacity
+	return list
+}
+
+// targetLists keeps lists until the revision changes. It makes one list at a time, so that
+// polling clients take one processor at most.
+type targetLists struct {
+	turn    chan struct{} // of capacity 1; held while a list is made
+	waiting atomic.Int32
+
+	mu           sync.Mutex // guards the fields below
+	byKey        map[string]*targetList
+	cachedBytes  int
+	sendingBytes int // of the lists that have senders
+}
+
+func newTargetLists() *targetLists {
+	return &targetLists{turn: make(chan struct{}, 1), byKey: make(map[string]*targetList)}
+}
+
+// findOrMake returns a list that is not older than now.
+func (ls *targetLists) findOrMake(ctx context.Context, key string, now listPoint, makeList func() *targetList) (*targetList, error) {
+	if list := ls.findList(key, now); list != nil {
+		return list, nil
+	}
+	if !ls.awaitTurn(ctx) {
+		return nil, fmt.Errorf("%w: too many requests wait for lists of targets; ask less often, or ask another node", backend.ErrOverloaded)
+	}
+	defer func() { <-ls.turn }()
+	list := ls.findList(key, now)
+	if list == nil {
+		list = makeList()
+		ls.keepList(key, list)
+	}
+	return list, nil
+}
+
+// awaitTurn reports whether the caller has got the turn.
+func (ls *targetLists) awaitTurn(ctx context.Context) bool {
+	defer ls.waiting.Add(-1)
+	if ls.waiting.Add(1) > maxListWaiters {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, listTurnWithin)
+	defer cancel()
+	select {
+	case ls.turn <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func (ls *targetLists) findList(key string, now listPoint) *targetList {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if list := ls.byKey[key]; list != nil && list.covers(now) {
+		return list
+	}
+	return nil
+}
+
+// keepList adds a list to the cache, and removes arbitrary others to make room.
+func (ls *targetLists) keepList(key string, list *targetList) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.removeList(key)
+	for other := range ls.byKey {
+		if len(ls.byKey) < maxCachedLists && ls.cachedBytes+len(list.body) <= maxCachedListBytes {
+			break
+		}
+		ls.removeList(other)
+	}
+	ls.byKey[key] = list
+	ls.cachedBytes += len(list.body)
+}
+
+// removeList removes a list from the cache. The caller holds mu.
+func (ls *targetLists) removeList(key string) {
+	if list := ls.byKey[key]; list != nil {
+		ls.cachedBytes -= len(list.body)
+		delete(ls.byKey, key)
+	}
+}
+
+// beginSending reports whether there is room to send a list. If so, the caller must call
+// endSending. A list counts once, however many clients receive it.
+func (ls *targetLists) beginSending(list *targetList) bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if list.senders == 0 {
+		if ls.sendingBytes+len(list.body) > maxSendingListBytes {
+			return false
+		}
+		ls.sendingBytes += len(list.body)
+	}
+	list.senders++
+	return true
+}
+
+func (ls *targetLists) endSending(list *targetList) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if list.senders--; list.senders == 0 {
+		ls.sendingBytes -= len(list.body)
+	}
+}

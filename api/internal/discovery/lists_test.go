@@ -1,0 +1,67 @@
+package discovery
+
+import (
+	"errors"
+	"net/url"
+	"strconv"
+	"testing"
+	"testing/synctest"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/registry"
+)
+
+func FuzzTargetIsOnlyAHost(f *testing.F) {
+	for _, address := range []string{"web", "10.0.0.9", "[::1]", "::1%a]/b", "u@a"} {
+		f.Add(address)
+	}
+	f.Fuzz(func(t *testing.T, address string) {
+		target, ok := targetOf(&registry.Spec{Address: address, Port: 80})
+		if !ok {
+			return
+		}
+		if u, err := url.Parse("http://" + target); err != nil || *u != (url.URL{Scheme: "http", Host: target}) || u.Port() != "80" {
+			t.Errorf("target %q is the URL %#v, %v", target, u, err)
+		}
+	})
+}
+
+func TestTargetListsHaveBoundedMemory(t *testing.T) {
+	ls, body := newTargetLists(), make([]byte, 1<<20)
+	var sent []*targetList
+	for i := range 2 * maxCachedLists {
+		list := &targetList{body: body}
+		if ls.keepList(strconv.Itoa(i), list); ls.beginSending(list) {
+			sent = append(sent, list)
+		}
+	}
+	if len(ls.byKey) != maxCachedListBytes>>20 || len(sent) != maxSendingListBytes>>20 {
+		t.Fatalf("%d MiB are cached and %d MiB are being sent", len(ls.byKey), len(sent))
+	}
+	if !ls.beginSending(sent[0]) {
+		t.Error("a second receiver of a list needs room")
+	}
+	if ls.endSending(sent[1]); !ls.beginSending(&targetList{body: body}) {
+		t.Error("a list that was sent left no room")
+	}
+	for i := range 2 * maxCachedLists {
+		ls.keepList(strconv.Itoa(i), &targetList{})
+	}
+	if len(ls.byKey) != maxCachedLists || ls.cachedBytes != 0 {
+		t.Errorf("%d lists of %d bytes are cached", len(ls.byKey), ls.cachedBytes)
+	}
+}
+
+func TestOneTargetListIsMadeAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ls := newTargetLists()
+		var inner error
+		_, outer := ls.findOrMake(t.Context(), "a", listPoint{}, func() *targetList {
+			_, inner = ls.findOrMake(t.Context(), "b", listPoint{}, func() *targetList { return &targetList{} })
+			return &targetList{}
+		})
+		if outer != nil || !errors.Is(inner, backend.ErrOverloaded) {
+			t.Errorf("the first request got %v, the second %v", outer, inner)
+		}
+	})
+}

@@ -1,0 +1,157 @@
+package exchange
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/tenancy"
+)
+
+// firstBody is how many bytes are reserved for a body before any of it has come.
+const firstBody = 512
+
+// ReadBody reads the body. It stops when the body is larger than MaxBody, and does not
+// begin when Content-Length says so or when the node has no room for it. Memory is
+// reserved as the body arrives, so that silent connections hold little.
+func (r *Request) ReadBody(room *Bodies, renews bool) error {
+	r.bodies, r.renews = room, renews
+	limit := r.service.Limits.MaxBody
+	if r.HTTP.ContentLength > limit {
+		return problem.TooLarge(limit, "--max-body")
+	}
+	if err := room.fits(r.HTTP.ContentLength, r.renews); err != nil {
+		return err
+	}
+	whole := limit + 1
+	if r.HTTP.ContentLength >= 0 {
+		whole = r.HTTP.ContentLength + 1
+	}
+	if err := r.growBody(room, min(firstBody, whole)); err != nil {
+		return err
+	}
+	for {
+		n, err := r.HTTP.Body.Read(r.Body[len(r.Body):r.taken])
+		r.Body = r.Body[:len(r.Body)+n]
+		switch {
+		case int64(len(r.Body)) > limit:
+			return problem.TooLarge(limit, "--max-body")
+		case err == io.EOF:
+			return nil
+		case err != nil:
+			return problem.UnreadableBody(err)
+		case int64(len(r.Body)) == r.taken:
+			if err := r.growBody(room, min(8*r.taken, whole)); err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// growBody reserves n bytes in all for the body, and allocates them.
+func (r *Request) growBody(room *Bodies, n int64) error {
+	tenant, pool := r.Caller.Tenant(), room.shared(r.renews)
+	if err := room.shares.Grow(tenant, pool, r.taken, n-r.taken); err != nil {
+		return err
+	}
+	if err := room.reserve(n-r.taken, r.renews); err != nil {
+		room.shares.Release(tenant, pool, n-r.taken)
+		return err
+	}
+	r.taken = n
+	r.Body = slices.Grow(r.Body, int(n)-len(r.Body))
+	return nil
+}
+
+// Members returns the members of the body. No body is an empty object.
+func (r *Request) Members() (*params.Members, error) {
+	if r.Media == codec.NoMedia {
+		return params.OptionalMembers(nil, codec.JSON)
+	}
+	return params.RequiredMembers(r.Body, r.Media)
+}
+
+// MessageMembers is fields for a body that has a message in it: its values may be nested
+// more deeply.
+func (r *Request) MessageMembers() (*params.Members, error) {
+	v, err := codec.DecodeDeep(r.Body, r.Media)
+	return params.MembersOf(v), err
+}
+
+// How many bytes the bodies of all requests under way may take together. A request that
+// finds no room is refused before its body is read.
+const (
+	roomForBodies = 64 << 20
+	roomForOthers = 16 << 20 // the part for requests that renew no lease: as much as may wait to be proposed
+)
+
+// Bodies bounds the memory for the bodies of requests. Heartbeats may use all of it and
+// other requests a part, so that a flood of large requests cannot keep the node from
+// renewing leases.
+type Bodies struct {
+	room, forOthers int64
+	shares          *tenancy.Ledger
+
+	mu     sync.Mutex // guards what follows
+	held   int64      // bytes of all bodies
+	others int64      // bytes of those that renew no lease
+}
+
+// NewBodies returns the bound for a server whose largest body has so many bytes. Either
+// kind has room for at least one.
+func NewBodies(largest int64, shares *tenancy.Ledger) *Bodies {
+	return &Bodies{room: max(roomForBodies, 4*largest), forOthers: max(roomForOthers, 2*largest), shares: shares}
+}
+
+// fits returns ErrOverloaded when there is no room for a body of n bytes.
+func (b *Bodies) fits(n int64, renews bool) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.whyFull(n, renews)
+}
+
+// reserve reserves n bytes until release, or returns ErrOverloaded.
+func (b *Bodies) reserve(n int64, renews bool) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if err := b.whyFull(n, renews); err != nil {
+		return err
+	}
+	b.count(n, renews)
+	return nil
+}
+
+// whyFull returns ErrOverloaded when n more bytes do not fit. The caller holds the lock.
+func (b *Bodies) whyFull(n int64, renews bool) error {
+	if b.held+n > b.room || !renews && b.others+n > b.forOthers {
+		return fmt.Errorf("%w: this node reads and answers as many bodies as it has room for", backend.ErrOverloaded)
+	}
+	return nil
+}
+
+// shared returns the pool in which a body counts for its tenant. The two add up to b.room.
+func (b *Bodies) shared(renews bool) tenancy.Pool {
+	if renews {
+		return tenancy.Pool{Name: "bytes of heartbeat bodies", Size: b.room - b.forOthers}
+	}
+	return tenancy.Pool{Name: "bytes of request bodies", Size: b.forOthers}
+}
+
+func (b *Bodies) release(tenant tenancy.Tenant, n int64, renews bool) {
+	b.shares.Release(tenant, b.shared(renews), n)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.count(-n, renews)
+}
+
+func (b *Bodies) count(n int64, renews bool) {
+	b.held += n
+	if !renews {
+		b.others += n
+	}
+}

@@ -1,0 +1,162 @@
+package exchange
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// Response is the result of a handler. It has one of: a body, which is encoded as Accept
+// asks; raw bytes; or stream, which writes the answer itself.
+type Response struct {
+	Status int
+	Body   any
+	Raw    []byte
+	Media  string // of raw; JSON when empty
+	Stream func(http.ResponseWriter)
+}
+
+// OK returns a 200 response with a body.
+func OK(body any) Response { return Response{Status: http.StatusOK, Body: body} }
+
+// Header values that many answers share.
+var (
+	TypeJSON    = []string{wire.TypeJSON}
+	TypeCBOR    = []string{wire.TypeCBOR}
+	TypeProblem = []string{wire.TypeProblem}
+	VaryAccept  = []string{"Accept"}
+	noCache     = []string{"no-cache"}
+	oneSecond   = []string{"1"}
+)
+
+// SmallBody is the size in bytes below which package http sets Content-Length itself.
+const SmallBody = 2048
+
+// Encode encodes the body of an answer and sets its Content-Type.
+func (r *Request) Encode(a *Response) error {
+	h := r.Header
+	switch {
+	case a.Stream != nil: // it writes its headers itself
+	case a.Body == nil && a.Media != "":
+		h.Set("Content-Type", a.Media)
+	case a.Body == nil:
+		h["Content-Type"] = TypeJSON
+	case r.WantsCBOR():
+		raw, err := codec.EncodeCBOR(a.Body)
+		if err != nil {
+			return fmt.Errorf("encode answer: %w", err)
+		}
+		a.Raw, h["Content-Type"] = raw, TypeCBOR
+	default:
+		raw, err := codec.EncodeJSON(a.Body)
+		if err != nil {
+			return fmt.Errorf("encode answer: %w", err)
+		}
+		a.Raw, h["Content-Type"] = raw, TypeJSON
+	}
+	return nil
+}
+
+// Write writes an encoded answer. Errors of Write are ignored: they mean that the
+// client is gone.
+func (r *Request) Write(a Response, isRead bool) {
+	w, h := r.Writer, r.Header
+	if isRead {
+		if h["Vary"] == nil {
+			h["Vary"] = VaryAccept
+		}
+		if h["Cache-Control"] == nil {
+			h["Cache-Control"] = noCache
+		}
+	}
+	if a.Stream != nil {
+		a.Stream(w)
+		return
+	}
+	if a.Status == http.StatusNotModified {
+		w.WriteHeader(a.Status)
+		return
+	}
+	WriteBody(w, a.Status, a.Raw)
+}
+
+// WriteBody writes the status and a whole body.
+func WriteBody(w http.ResponseWriter, status int, body []byte) {
+	if len(body) >= SmallBody {
+		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+	}
+	if status != http.StatusOK {
+		w.WriteHeader(status)
+	}
+	w.Write(body)
+}
+
+// bearerChallenge returns the WWW-Authenticate header of a 401 (RFC 6750 section 3).
+func bearerChallenge(reason string) string {
+	if reason == wire.ReasonNoToken {
+		return `Bearer realm="rollcall"`
+	}
+	return `Bearer realm="rollcall", error="invalid_token"`
+}
+
+// WriteProblem writes the problem for an error and returns its status. Problems are JSON
+// whatever Accept asks for.
+func WriteProblem(log *slog.Logger, w http.ResponseWriter, r *http.Request, err error) int {
+	h := w.Header()
+	p := problem.Of(log, err, problem.Request{RequestID: h.Get(wire.HeaderRequestID), Method: r.Method, Path: r.URL.EscapedPath()})
+	h["Content-Type"] = TypeProblem
+	if p.Retryable && h["Retry-After"] == nil {
+		h["Retry-After"] = oneSecond
+	}
+	if p.Code == wire.CodeUnauthenticated {
+		h.Set("WWW-Authenticate", bearerChallenge(p.Reason))
+	}
+	if p.Code == wire.CodeTooLarge {
+		h.Set("Connection", "close") // the rest of the body is not read
+	}
+	body, err := codec.EncodeJSON(p)
+	if err != nil {
+		log.Error("encode problem", "error", err)
+	}
+	WriteBody(w, p.Status, body)
+	return p.Status
+}
+
+// DescribeRefusal sets the headers of a problem that its code does not determine.
+func (r *Request) DescribeRefusal(err error) {
+	if limited, ok := errors.AsType[*problem.RateLimitError](err); ok {
+		seconds := max(1, (limited.Wait+time.Second-1)/time.Second)
+		r.Header.Set("Retry-After", strconv.FormatInt(int64(seconds), 10))
+	}
+	// To keep a connection, package http reads the body before it answers. That is cheaper
+	// than a new handshake only for a small one.
+	if length := r.HTTP.ContentLength; r.Refused && r.HTTP.ProtoMajor == 1 && (length < 0 || length > SmallBody) {
+		r.Header.Set("Connection", "close")
+	}
+}
+
+// IsUnchanged sets the ETag of the response, and reports whether If-None-Match names it.
+func (r *Request) IsUnchanged(tag string) bool {
+	r.Header["Etag"] = []string{tag}
+	return params.Matches(r.HTTP.Header["If-None-Match"], tag)
+}
+
+// WantsCBOR reports whether the client prefers CBOR to JSON.
+func (r *Request) WantsCBOR() bool { return codec.WantsCBOR(r.HTTP.Header["Accept"]) }
+
+// GrantStatus returns the status of the answer to a registration: 201 when the id was not
+// alive before.
+func GrantStatus(created bool) int {
+	if created {
+		return http.StatusCreated
+	}
+	return http.StatusOK
+}

@@ -1,0 +1,190 @@
+// Package longlived counts and closes work that outlives a short request: watches,
+// sessions, and the connections of loops.
+package longlived
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/conns"
+	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// Pool keeps track of work that goes on after its HTTP handler, or that waits long
+// in it: watches, sessions, or connections of loops. It limits how many are open, and
+// closes them with the server.
+type Pool struct {
+	kind    string // plural noun for error messages
+	maxOpen int
+	// WakeReaders makes reads fail at once when all are to close. It is for connections
+	// that may close whenever they wait for the next request.
+	WakeReaders bool
+	Done        chan struct{} // closed when all are to close
+	// LastWriteTimeout is how long a write in progress may still take when all are to
+	// close; with 0 it keeps its deadline.
+	LastWriteTimeout time.Duration
+
+	mu      sync.Mutex // guards the fields below
+	open    int
+	closing bool
+	forced  bool                  // connections were closed without waiting
+	conns   map[net.Conn]struct{} // hijacked connections in use
+	running sync.WaitGroup
+}
+
+// NewPool returns a pool of maxOpen places. kind is a plural noun for error messages.
+func NewPool(kind string, maxOpen int) *Pool {
+	return &Pool{kind: kind, maxOpen: maxOpen, Done: make(chan struct{}), conns: make(map[net.Conn]struct{})}
+}
+
+// Enter takes one of the places, and leave gives it back. It returns ErrOverloaded if
+// no place is free or the server closes.
+func (st *Pool) Enter() error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.closing {
+		return fmt.Errorf("%w: this node is shutting down", backend.ErrOverloaded)
+	}
+	if st.open >= st.maxOpen {
+		return fmt.Errorf("%w: this node has %d %s open, which is its limit", backend.ErrOverloaded, st.open, st.kind)
+	}
+	st.open++
+	st.running.Add(1)
+	return nil
+}
+
+func (st *Pool) Leave() {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.open--
+	st.running.Done()
+}
+
+// TrackConn adds a connection, which CloseConn or UntrackConn removes.
+func (st *Pool) TrackConn(c net.Conn) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.conns[c] = struct{}{}
+	if st.forced {
+		conns.Abort(c)
+	}
+}
+
+// CloseConn removes and closes a connection.
+func (st *Pool) CloseConn(c net.Conn) {
+	st.UntrackConn(c)
+	c.Close() // an error changes nothing: the client knows where to go on
+}
+
+// UntrackConn removes a connection that its caller goes on to use.
+func (st *Pool) UntrackConn(c net.Conn) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	delete(st.conns, c)
+}
+
+// forcedCloseTimeout is how long to wait for goroutines whose connections were closed.
+// One that reads a message from a hanging disk may never return, and must not keep the
+// node from stopping.
+const forcedCloseTimeout = 2 * time.Second
+
+// Close asks all to close and waits for them. If ctx ends first, it closes their
+// connections, waits for forcedCloseTimeout at most and returns the error of ctx.
+func (st *Pool) Close(ctx context.Context) error {
+	st.BeginClose()
+	ended := make(chan struct{})
+	go func() {
+		st.running.Wait()
+		close(ended)
+	}()
+	select {
+	case <-ended:
+		return nil
+	case <-ctx.Done():
+	}
+	st.closeConns()
+	timer := time.NewTimer(forcedCloseTimeout)
+	defer timer.Stop()
+	select {
+	case <-ended:
+		return ctx.Err()
+	case <-timer.C:
+		return fmt.Errorf("%s are still open (is a disk hanging?): %w", st.kind, ctx.Err())
+	}
+}
+
+// BeginClose asks all to close, and does not wait.
+func (st *Pool) BeginClose() {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if st.closing {
+		return
+	}
+	st.closing = true
+	close(st.Done)
+	for c := range st.conns {
+		if st.LastWriteTimeout > 0 {
+			_ = c.SetWriteDeadline(time.Now().Add(st.LastWriteTimeout)) // fails only if the connection is broken
+		}
+		if st.WakeReaders {
+			_ = c.SetReadDeadline(time.Now())
+		}
+	}
+}
+
+// closeConns closes all connections, which ends the goroutines that read or write them.
+func (st *Pool) closeConns() {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.forced = true
+	for c := range st.conns {
+		conns.Abort(c)
+	}
+}
+
+// WatchQuota limits the watches of each namespace on this node.
+type WatchQuota struct {
+	Limit int // 0 for none
+
+	mu   sync.Mutex     // guards open
+	open map[string]int // by namespace, without those that have none
+}
+
+// Enter takes one of the places of a namespace, and leave gives it back.
+func (q *WatchQuota) Enter(ns string) error {
+	if q.Limit == 0 {
+		return nil
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.open[ns] >= q.Limit {
+		return wire.NewProblem(wire.CodeQuotaExceeded,
+			fmt.Sprintf("namespace %q has %d watches open on this node: close some, or raise namespace-watches", ns, q.Limit))
+	}
+	if q.open == nil {
+		q.open = make(map[string]int)
+	}
+	q.open[ns]++
+	return nil
+}
+
+func (q *WatchQuota) Leave(ns string) {
+	if q.Limit == 0 {
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.open[ns]--; q.open[ns] == 0 {
+		delete(q.open, ns)
+	}
+}
+
+// Shared describes the pool for the ledger of tenants.
+func (st *Pool) Shared() tenancy.Pool {
+	return tenancy.Pool{Name: st.kind, Size: int64(st.maxOpen)}
+}

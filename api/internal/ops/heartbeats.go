@@ -1,0 +1,105 @@
+package ops
+
+import (
+	"context"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// FinishBeat counts a heartbeat and turns the node's result into an answer or a problem.
+func (s *Service) FinishBeat(ns, id string, b params.Beat, result registry.BeatResult, revision uint64, err error) (wire.Renewed, error) {
+	if err != nil {
+		s.Metrics.LostBeats.Inc()
+		return wire.Renewed{}, err
+	}
+	s.Metrics.BeatCounter(result.Code).Inc()
+	if result.Code != registry.OK && result.Code != registry.Duplicate {
+		return wire.Renewed{}, s.RefusedBeat(ns, id, b, result)
+	}
+	if b.RTT >= 0 {
+		s.RTTs.Add(ns, b.Epoch, b.RTT)
+	}
+	return render.Renewed(id, b.Epoch, b.Seq, &result, revision), nil
+}
+
+// RefusedBeat returns the problem for a heartbeat that was refused. When the lease has
+// ended, the problem has its certificate: this replica has applied the end by then.
+func (s *Service) RefusedBeat(ns, id string, b params.Beat, result registry.BeatResult) error {
+	no := problem.Refusal{Code: result.Code, NS: ns, ID: id, Epoch: b.Epoch, Current: result.Current}
+	if result.Code != registry.StaleSequence && result.Code != registry.Jump && s.EpochEnded(b.Epoch) { // it may be another id's
+		s.RTTs.Forget(b.Epoch)
+	}
+	if result.Code == registry.Ended {
+		s.Node.View(func(replica *registry.Replica, _ time.Duration) {
+			if c, ok := replica.CertificateOf(b.Epoch); ok && c.NS == ns && c.ID == id {
+				no.Certificate = &c
+			}
+		})
+	}
+	return no.Err()
+}
+
+// RenewBatch renews the leases of a batch and counts the outcomes.
+func (s *Service) RenewBatch(ctx context.Context, who access.Caller, ns string, beats registry.Beats) (wire.HeartbeatsResult, []registry.BeatResult, error) {
+	admitted, err := s.Access.AuthorizeBatch(ctx, who, ns, beats)
+	if err != nil {
+		return wire.HeartbeatsResult{}, nil, err
+	}
+	results, revision, err := s.renewAll(ctx, ns, admitted)
+	if err != nil {
+		s.Metrics.LostBeats.Add(float64(beats.Len()))
+		return wire.HeartbeatsResult{}, nil, err
+	}
+	batch := s.sumUp(beats, results)
+	batch.Revision = revision
+	return batch, results, nil
+}
+
+// renewAll commits a batch. For an empty one it only checks that there is a leader.
+func (s *Service) renewAll(ctx context.Context, ns string, beats registry.Beats) (results []registry.BeatResult, revision uint64, err error) {
+	if beats.Len() > 0 {
+		return s.Node.Beats(ctx, ns, beats)
+	}
+	if err := s.AwaitConsistency(ctx, backend.Leader); err != nil {
+		return nil, 0, err
+	}
+	s.Node.View(func(replica *registry.Replica, _ time.Duration) { revision = replica.Revision() })
+	return nil, revision, nil
+}
+
+// sumUp counts the outcomes of a batch and names the beats that were refused.
+func (s *Service) sumUp(beats registry.Beats, results []registry.BeatResult) wire.HeartbeatsResult {
+	batch := wire.HeartbeatsResult{Rejected: []wire.RejectedBeat{}, Pending: [][2]uint64{}}
+	for i := range results {
+		result := &results[i]
+		switch result.Code {
+		case registry.OK:
+			batch.Accepted++
+		case registry.Duplicate:
+			batch.Duplicates++
+		default:
+			epoch, seq := beats.At(i)
+			rejected := wire.RejectedBeat{Epoch: epoch, Seq: seq, Code: problem.BeatCode(result.Code)}
+			if result.Code == registry.StaleSequence || result.Code == registry.Jump {
+				rejected.CurrentSeq = result.Current
+			}
+			batch.Rejected = append(batch.Rejected, rejected)
+			s.Metrics.BeatCounter(result.Code).Inc()
+			continue
+		}
+		if result.Pending > 0 {
+			epoch, _ := beats.At(i)
+			batch.Pending = append(batch.Pending, [2]uint64{epoch, uint64(result.Pending)})
+		}
+	}
+	s.Metrics.BeatCounter(registry.OK).Add(float64(batch.Accepted))
+	s.Metrics.BeatCounter(registry.Duplicate).Add(float64(batch.Duplicates))
+	return batch
+}

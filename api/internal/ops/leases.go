@@ -1,0 +1,122 @@
+package ops
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// madeIDs is the UUID namespace of ids that follow from an Idempotency-Key.
+var madeIDs = uuid.MustParse("3f1cf4a8-7c0e-4d52-9a63-0d5b7f6f2b11")
+
+// MakeID makes an id: from an Idempotency-Key, so that a repeated request means
+// the same lease, or at random.
+func MakeID(ns, key string) string {
+	if key == "" {
+		return uuid.NewString()
+	}
+	return uuid.NewSHA1(madeIDs, []byte(ns+"\x00"+key)).String()
+}
+
+// Registration is the part of a registration that each transport has in a place of its
+// own: in the path and the headers of a request, or among the members of a frame.
+type Registration struct {
+	Who        access.Caller
+	NS, ID     string
+	Key        string // the Idempotency-Key
+	OnlyAbsent bool   // an id that is alive is not taken over
+	// Admit is asked once the registration is known to be valid; nil admits it.
+	Admit func() error
+}
+
+// RegisterLease registers a lease as f, a wire.Registration, describes it. created
+// is true when the id was not alive before.
+func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.Members) (grant wire.Grant, created bool, err error) {
+	cmd := f.Grant(s.Limits)
+	if err := f.Done(); err != nil {
+		return grant, false, err
+	}
+	if l.Admit != nil {
+		if err := l.Admit(); err != nil {
+			return grant, false, err
+		}
+	}
+	cmd.NS, cmd.ID, cmd.Key, cmd.IfAbsent = l.NS, l.ID, l.Key, l.OnlyAbsent
+	result, err := s.Commit(ctx, cmd)
+	s.Access.AuditGrant(l.Who, cmd, &result, err)
+	if err != nil {
+		return grant, false, err
+	}
+	if err := problem.OfResult(&result, l.NS, l.ID, 0); err != nil {
+		return grant, false, err
+	}
+	s.RTTs.Forget(result.ReplacedEpoch)
+	return render.Grant(&result), result.Created && result.Code == registry.OK, nil
+}
+
+// UpdateLease changes what f, a wire.Patch, names.
+func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id string, f *params.Members) (wire.Lease, error) {
+	patch := f.Patch(ns, id)
+	if err := f.Done(); err != nil {
+		return wire.Lease{}, err
+	}
+	if err := s.Access.AuthorizePatch(who, patch); err != nil {
+		return wire.Lease{}, err
+	}
+	result, err := s.Commit(ctx, patch)
+	if err == nil {
+		err = problem.OfResult(&result, ns, id, patch.Epoch)
+	}
+	if patch.State != nil {
+		s.Access.AuditLease(who, "drain", ns, id, patch.Epoch, err, "state", patch.State.String())
+	}
+	if err != nil {
+		return wire.Lease{}, err
+	}
+	shown := render.Lease(result.Lease, result.RemainingMS, s.RTTs.Of(result.Lease.Epoch))
+	s.Node.View(func(replica *registry.Replica, mono time.Duration) {
+		shown.Flapping = replica.Flapping(ns, id, replica.ClusterNow(mono))
+	})
+	return shown, nil
+}
+
+// LeaveLease ends the lease with an epoch.
+func (s *Service) LeaveLease(ctx context.Context, who access.Caller, ns, id string, epoch uint64) (*wire.Certificate, error) {
+	ended, err := s.endLease(ctx, &registry.Leave{NS: ns, ID: id, Epoch: epoch}, ns, id, epoch)
+	s.Access.AuditLease(who, "leave", ns, id, epoch, err)
+	return ended, err
+}
+
+// EvictLease ends a lease for an operator, whichever epoch lives.
+func (s *Service) EvictLease(ctx context.Context, who access.Caller, ns, id string) (*wire.Certificate, error) {
+	cmd := &registry.Evict{NS: ns, ID: id}
+	if who.Token != nil && s.FollowsTokenRules() { // older nodes could not decode the command
+		cmd.By = who.Token.ID
+	}
+	return s.endLease(ctx, cmd, ns, id, 0)
+}
+
+func (s *Service) endLease(ctx context.Context, cmd registry.Command, ns, id string, epoch uint64) (*wire.Certificate, error) {
+	result, err := s.Commit(ctx, cmd)
+	if err != nil {
+		return nil, err
+	}
+	if err := problem.OfResult(&result, ns, id, epoch); err != nil {
+		return nil, err
+	}
+	s.RTTs.Forget(result.Certificate.Epoch)
+	return render.Certificate(result.Certificate), nil
+}
+
+// FollowsTokenRules reports whether the cluster's rules level knows tokens.
+func (s *Service) FollowsTokenRules() (follows bool) {
+	s.Node.View(func(replica *registry.Replica, _ time.Duration) { follows = replica.Rules() >= registry.TokenRules })
+	return follows
+}

@@ -1,0 +1,168 @@
+package ops
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// SendMessage puts the message that f, a wire.NewMessage, describes into a mailbox.
+func (s *Service) SendMessage(ctx context.Context, who access.Caller, ns, to string, f *params.Members) (wire.Sent, error) {
+	c := f.Message(s.Limits.MaxMessage)
+	if err := f.Done(); err != nil {
+		return wire.Sent{}, err
+	}
+	if err := s.Access.AuthorizeSender(who, ns, c.Body.From); err != nil {
+		return wire.Sent{}, err
+	}
+	c.NS, c.ID = ns, to
+	result, err := s.CommitMail(ctx, &c, ns, to, 0)
+	if err != nil {
+		return wire.Sent{}, err
+	}
+	return render.Sent(&result), nil
+}
+
+// CommitMail commits a command about a mailbox and returns its refusal as an error.
+func (s *Service) CommitMail(ctx context.Context, c registry.Command, ns, id string, epoch uint64) (registry.Result, error) {
+	result, err := s.Commit(ctx, c)
+	if err != nil {
+		return result, err
+	}
+	return result, problem.OfResult(&result, ns, id, epoch)
+}
+
+// AckMessages ends the messages that f, a wire.Ack, names: they were dealt with. The
+// epoch is that of f, or fence where f has none.
+func (s *Service) AckMessages(ctx context.Context, ns, id string, fence uint64, f *params.Members) (wire.Acked, error) {
+	c := f.Ack()
+	if err := f.Done(); err != nil {
+		return wire.Acked{}, err
+	}
+	c.NS, c.ID, c.Epoch = ns, id, cmp.Or(c.Epoch, fence)
+	result, err := s.CommitMail(ctx, &c, ns, id, c.Epoch)
+	if err != nil {
+		return wire.Acked{}, err
+	}
+	return wire.Acked{Acked: result.Mail.Acked, Pending: result.Mail.Pending, Revision: result.Revision}, nil
+}
+
+// NackMessages gives back the messages that f, a wire.Nack, names, to be delivered
+// again. The epoch is that of f, or fence where f has none.
+func (s *Service) NackMessages(ctx context.Context, ns, id string, fence uint64, f *params.Members) (wire.Nacked, error) {
+	c := f.Nack()
+	if err := f.Done(); err != nil {
+		return wire.Nacked{}, err
+	}
+	c.NS, c.ID, c.Epoch = ns, id, cmp.Or(c.Epoch, fence)
+	result, err := s.CommitMail(ctx, &c, ns, id, c.Epoch)
+	if err != nil {
+		return wire.Nacked{}, err
+	}
+	m := result.Mail
+	return wire.Nacked{Nacked: m.Nacked, Dead: m.Dead, Pending: m.Pending, Revision: result.Revision}, nil
+}
+
+// ShortestWait is how long a reader sleeps at least until a nacked message is due again,
+// which is only known roughly.
+const ShortestWait = 5 * time.Millisecond
+
+// ReadMessages fetches the bodies of messages that a view returned. It leaves out
+// messages that have ended since.
+func (s *Service) ReadMessages(box registry.Identity, messages []registry.Message) ([]wire.Message, error) {
+	all := make([]wire.Message, 0, len(messages))
+	for i := range messages {
+		m, there, err := s.ReadMessage(box, &messages[i])
+		if err != nil {
+			return nil, err
+		}
+		if there {
+			all = append(all, m)
+		}
+	}
+	return all, nil
+}
+
+// ReadMessage returns a message with its body, or false when the message has ended.
+func (s *Service) ReadMessage(box registry.Identity, m *registry.Message) (wire.Message, bool, error) {
+	record, found, err := s.Node.Record(registry.KindBody, m.Key[:])
+	if err == nil && !found {
+		return wire.Message{}, false, s.checkMissing(box, m)
+	}
+	if err != nil {
+		return wire.Message{}, false, fmt.Errorf("read the body of message %s: %w", render.UUID(m.ID), err)
+	}
+	body, err := registry.DecodeBody(record)
+	if err != nil {
+		return wire.Message{}, false, fmt.Errorf("decode the body of message %s: %w", render.UUID(m.ID), err)
+	}
+	shown := render.Message(m, &body)
+	if m.Attempts > 0 {
+		if shown.Reason, err = s.nackReason(m); err != nil {
+			return wire.Message{}, false, err
+		}
+	}
+	return shown, true, nil
+}
+
+// checkMissing returns an error when a message without a body has not ended since it was
+// seen: then the body is lost.
+func (s *Service) checkMissing(box registry.Identity, seen *registry.Message) (err error) {
+	s.Node.View(func(replica *registry.Replica, _ time.Duration) {
+		m, known := replica.Message(box.NS, box.ID, seen.ID)
+		if known && m.Offset == seen.Offset && (m.State == registry.MessagePending || m.State == registry.MessageDead) {
+			err = fmt.Errorf("message %s of %s/%s has no body", render.UUID(m.ID), box.NS, box.ID)
+		}
+	})
+	return err
+}
+
+// nackReason returns the reason of the last nack of a message, "" when it had none.
+func (s *Service) nackReason(m *registry.Message) (string, error) {
+	record, _, err := s.Node.Record(registry.KindReason, m.Key[:])
+	if err != nil {
+		return "", fmt.Errorf("read the reason of message %s: %w", render.UUID(m.ID), err)
+	}
+	if len(record) == 0 {
+		return "", nil
+	}
+	text, err := registry.DecodeReason(record)
+	if err != nil {
+		return "", fmt.Errorf("the reason of message %s: %w", render.UUID(m.ID), err)
+	}
+	return text, nil
+}
+
+// RecordRedelivery commits that the nacked ones among messages are being delivered again, so
+// that an ack with up_to ends them on any node. It passes queued to Node.Do.
+//
+// Reads work without a quorum, so a failure is ignored: up_to keeps sparing the messages, and
+// their next delivery tries again.
+func (s *Service) RecordRedelivery(ctx context.Context, who access.Caller, box registry.Identity, messages []registry.Message, queued func()) {
+	if !slices.ContainsFunc(messages, func(m registry.Message) bool { return m.Attempts > 0 }) {
+		return
+	}
+	var cmd *registry.Redeliver
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { cmd = r.Redelivery(box.NS, box.ID, messages) })
+	if cmd == nil || s.Node.Status().Leader == "" {
+		return
+	}
+	tenant, cost := who.Tenant(), WriteCost(0) // every reader of the mailbox proposes the same command
+	if s.Shares.Acquire(tenant, WritePool, cost) != nil {
+		return
+	}
+	defer s.Shares.Release(tenant, WritePool, cost)
+	ctx, cancel := context.WithTimeout(ctx, backend.WriteTimeout)
+	defer cancel()
+	_, _ = s.Node.Do(ctx, cmd, queued)
+}

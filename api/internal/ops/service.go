@@ -1,0 +1,117 @@
+// Package ops has the operations that all transports share. Each decodes the members of
+// a request, commits a command or reads the replica, and returns a type of package wire.
+package ops
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/conns"
+	"github.com/rollcall/rollcall/api/internal/longlived"
+	"github.com/rollcall/rollcall/api/internal/metrics"
+	"github.com/rollcall/rollcall/api/internal/ratelimit"
+	"github.com/rollcall/rollcall/api/internal/rtt"
+	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Service performs the operations of one node. The transports embed it.
+type Service struct {
+	Node    backend.Node
+	Access  *access.Guard
+	Limits  backend.Limits
+	Log     *slog.Logger
+	Metrics *metrics.Metrics
+	RTTs    *rtt.Hints
+	Shares  *tenancy.Ledger
+
+	Watches    *longlived.Pool // holds streams and long polls
+	WatchQuota longlived.WatchQuota
+}
+
+// Config has the fields of api.Config that a Service needs. Only Node is required.
+type Config struct {
+	Node     backend.Node
+	Limits   backend.Limits
+	Access   access.AccessConfig
+	Rates    ratelimit.Rates
+	Registry *prometheus.Registry
+	Logger   *slog.Logger
+}
+
+// New returns the service of a node. It fails if the limits contradict each other, or if the
+// registry has metrics of the API already.
+func New(c Config) (*Service, error) {
+	limits, err := backend.CompleteLimits(c.Limits)
+	if err != nil {
+		return nil, err
+	}
+	m, err := metrics.New(cmp.Or(c.Registry, prometheus.NewRegistry()))
+	if err != nil {
+		return nil, fmt.Errorf("register metrics: %w", err)
+	}
+	log := cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
+	s := &Service{
+		Node: c.Node, Access: access.NewGuard(c.Access, c.Rates, c.Node, m, log), Limits: limits, Log: log, Metrics: m, RTTs: rtt.New(rtt.MaxHints),
+		Watches: longlived.NewPool("watches", limits.Watches), WatchQuota: longlived.WatchQuota{Limit: limits.NamespaceWatches},
+	}
+	s.Shares, s.Watches.LastWriteTimeout = s.newShares(), conns.ClosingWriteTimeout
+	return s, nil
+}
+
+// Commit commits a command. Where the context has a turn, it waits for it.
+func (s *Service) Commit(ctx context.Context, cmd registry.Command) (registry.Result, error) {
+	t, ok := ctx.Value(turnKey{}).(*Turn)
+	if !ok {
+		return s.Node.Do(ctx, cmd, func() {})
+	}
+	t.await()
+	return s.Node.Do(ctx, cmd, t.pass)
+}
+
+// Turn keeps the commands of a session in the order of their frames, though
+// each request has a goroutine: a client that sends two messages without
+// waiting wants them in the mailbox as it sent them.
+type Turn struct {
+	before <-chan struct{} // closed when it is this one's turn; nil for the first
+	passed chan struct{}   // closed by pass
+	once   sync.Once
+}
+
+// NextTurn returns the turn after a turn's, which is nil before the first.
+func NextTurn(last *Turn) *Turn {
+	t := &Turn{passed: make(chan struct{})}
+	if last != nil {
+		t.before = last.passed
+	}
+	return t
+}
+
+func (t *Turn) await() {
+	if t.before != nil {
+		<-t.before
+	}
+}
+
+// pass lets the next one begin; it may be called again.
+func (t *Turn) pass() { t.once.Do(func() { close(t.passed) }) }
+
+// End passes for a request that is over, perhaps before its turn came.
+func (t *Turn) End() {
+	t.await()
+	t.pass()
+}
+
+// turnKey is the context key for the turn of a request.
+type turnKey struct{}
+
+// WithTurn returns a context in which commit waits for a turn.
+func WithTurn(ctx context.Context, t *Turn) context.Context {
+	return context.WithValue(ctx, turnKey{}, t)
+}

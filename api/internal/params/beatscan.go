@@ -1,0 +1,438 @@
+package params
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math"
+
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// scanner reads heartbeats in JSON without allocating. It knows only the form that clients
+// usually send. The general decoder reads everything else, and it alone refuses a body. A
+// body that the scanner accepts means the same to the general decoder, which a fuzz test
+// checks.
+type scanner struct {
+	data []byte
+	at   int
+}
+
+// scanBeat reads {"epoch":N,"seq":N} with or without "rtt_ms".
+func scanBeat(body []byte) (Beat, bool) {
+	s := scanner{data: body}
+	b := Beat{RTT: -1}
+	if !s.next('{') {
+		return b, false
+	}
+	for {
+		if !s.beatMember(&b) {
+			return b, false
+		}
+		if s.next(',') {
+			continue
+		}
+		return b, s.next('}') && s.end() && b.Epoch != 0 && b.Seq != 0
+	}
+}
+
+func (s *scanner) beatMember(b *Beat) (ok bool) {
+	switch {
+	case b.Epoch == 0 && s.name(`"epoch"`):
+		b.Epoch, ok = s.count()
+	case b.Seq == 0 && s.name(`"seq"`):
+		b.Seq, ok = s.count()
+	case b.RTT < 0 && s.name(`"rtt_ms"`):
+		b.RTT, ok = s.decimal()
+	}
+	return ok
+}
+
+// scanBeats reads {"beats":[[N,N],…]}.
+func scanBeats(body []byte) (registry.Beats, bool) {
+	s := scanner{data: body}
+	if !s.next('{') || !s.name(`"beats"`) || !s.next('[') {
+		return nil, false
+	}
+	n := min(bytes.Count(body, []byte{']'}), wire.MaxBeats)
+	beats := make(registry.Beats, 0, n*registry.BeatSize)
+	if !s.next(']') {
+		for {
+			epoch, seq, ok := s.pair()
+			if !ok || beats.Len() == wire.MaxBeats {
+				return nil, false
+			}
+			beats = beats.Append(epoch, seq)
+			if s.next(',') {
+				continue
+			}
+			if !s.next(']') {
+				return nil, false
+			}
+			break
+		}
+	}
+	return beats, s.next('}') && s.end()
+}
+
+func (s *scanner) pair() (epoch, seq uint64, ok bool) {
+	if !s.next('[') {
+		return 0, 0, false
+	}
+	if epoch, ok = s.count(); !ok || !s.next(',') {
+		return 0, 0, false
+	}
+	if seq, ok = s.count(); !ok || !s.next(']') {
+		return 0, 0, false
+	}
+	return epoch, seq, true
+}
+
+func (s *scanner) space() {
+	for s.at < len(s.data) {
+		if b := s.data[s.at]; b != ' ' && b != '\n' && b != '\r' && b != '\t' {
+			return
+		}
+		s.at++
+	}
+}
+
+// next skips space and takes b if it is next.
+func (s *scanner) next(b byte) bool {
+	if s.at >= len(s.data) || s.data[s.at] != b {
+		s.space()
+		if s.at >= len(s.data) || s.data[s.at] != b {
+			return false
+		}
+	}
+	s.at++
+	return true
+}
+
+// name takes a quoted name and its colon, or nothing.
+func (s *scanner) name(quoted string) bool {
+	s.space()
+	from := s.at
+	if rest := s.data[s.at:]; len(rest) < len(quoted) || string(rest[:len(quoted)]) != quoted {
+		return false
+	}
+	if s.at += len(quoted); s.next(':') {
+		return true
+	}
+	s.at = from
+	return false
+}
+
+func (s *scanner) end() bool {
+	s.space()
+	return s.at == len(s.data)
+}
+
+// maxExact is how many digits always fit into 2^53-1.
+const maxExact = 15
+
+// digits reads the digits that follow, and returns how many there were.
+func (s *scanner) digits(sum uint64) (_ uint64, n int) {
+	from := s.at
+	for s.at < len(s.data) && codec.IsDigit(s.data[s.at]) && s.at-from <= maxExact {
+		sum = sum*10 + uint64(s.data[s.at]-'0')
+		s.at++
+	}
+	return sum, s.at - from
+}
+
+// count reads an epoch or a seq: 1 to 2^53-1, no leading zero. (digits stops
+// after 16 of them; a 17th stands where a comma or bracket should.)
+func (s *scanner) count() (uint64, bool) {
+	s.space()
+	if s.at < len(s.data) && s.data[s.at] == '0' {
+		return 0, false
+	}
+	sum, n := s.digits(0)
+	return sum, n > 0 && isCount(sum)
+}
+
+// decimal reads a number such as 12.5 of so few digits that the quotient of
+// two exact floats is the nearest float.
+func (s *scanner) decimal() (float64, bool) {
+	s.space()
+	zero := s.at < len(s.data) && s.data[s.at] == '0'
+	sum, whole := s.digits(0)
+	if whole == 0 || zero && whole > 1 {
+		return 0, false
+	}
+	fraction := 0
+	if s.at < len(s.data) && s.data[s.at] == '.' {
+		s.at++
+		if sum, fraction = s.digits(sum); fraction == 0 {
+			return 0, false
+		}
+	}
+	if whole+fraction > maxExact {
+		return 0, false
+	}
+	ms := float64(sum) / powersOfTen[fraction]
+	return ms, ms <= maxRTT
+}
+
+var powersOfTen = [maxExact + 1]float64{1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15}
+
+// cborKind are the bits of an item's first byte that say its major type.
+const cborKind byte = 7 << 5
+
+// cborPairMin is the size of the smallest beat. It bounds how many beats a list may
+// announce.
+const cborPairMin = 3
+
+// cborScanner reads heartbeats in CBOR without allocating, as scanner does for JSON.
+type cborScanner struct{ data []byte }
+
+// scanBeatsCBOR reads {"beats":[[N,N],…]}, of stated lengths.
+func scanBeatsCBOR(body []byte) (registry.Beats, bool) {
+	s := cborScanner{body}
+	if !s.expectHead(codec.CBORMap, 1) || !s.text("beats") {
+		return nil, false
+	}
+	n, ok := s.head(codec.CBORList)
+	if !ok || n > wire.MaxBeats || n > uint64(len(s.data)/cborPairMin) {
+		return nil, false
+	}
+	beats := make(registry.Beats, 0, n*registry.BeatSize)
+	for range n {
+		epoch, seq, ok := s.pair()
+		if !ok {
+			return nil, false
+		}
+		beats = beats.Append(epoch, seq)
+	}
+	return beats, len(s.data) == 0
+}
+
+func (s *cborScanner) pair() (epoch, seq uint64, ok bool) {
+	if !s.expectHead(codec.CBORList, 2) {
+		return 0, 0, false
+	}
+	if epoch, ok = s.head(codec.CBORUint); !ok || !isCount(epoch) {
+		return 0, 0, false
+	}
+	seq, ok = s.head(codec.CBORUint)
+	return epoch, seq, ok && isCount(seq)
+}
+
+func (s *cborScanner) expectHead(kind byte, n uint64) bool {
+	got, ok := s.head(kind)
+	return ok && got == n
+}
+
+func (s *cborScanner) text(want string) bool {
+	got, ok := s.bytes()
+	return ok && string(got) == want
+}
+
+// head reads the head of an item of that kind: its number, or how much follows.
+func (s *cborScanner) head(kind byte) (n uint64, ok bool) {
+	if len(s.data) == 0 || s.data[0]&cborKind != kind {
+		return 0, false
+	}
+	short := s.data[0] &^ cborKind
+	s.data = s.data[1:]
+	if short < 24 {
+		return uint64(short), true
+	}
+	return s.number(short)
+}
+
+// number reads the 1, 2, 4 or 8 bytes that a head of 24 to 27 announces.
+func (s *cborScanner) number(short byte) (n uint64, ok bool) {
+	if short > 27 {
+		return 0, false // reserved, or of a length that is not stated
+	}
+	size := 1 << (short - 24)
+	if len(s.data) < size {
+		return 0, false
+	}
+	var wide [8]byte
+	copy(wide[8-size:], s.data)
+	s.data = s.data[size:]
+	return binary.BigEndian.Uint64(wide[:]), true
+}
+
+// BeatFrame is a heartbeat on a session.
+type BeatFrame struct {
+	RID    uint64
+	NS, ID string
+	Beat   Beat
+}
+
+// ScanBeatFrame reads {"op":"heartbeat","rid":N,"id":"…","epoch":N,"seq":N}, in
+// any order, with or without "ns" and "rtt_ms".
+func ScanBeatFrame(payload []byte) (BeatFrame, bool) {
+	s := scanner{data: payload}
+	f := BeatFrame{NS: wire.DefaultNS, Beat: Beat{RTT: -1}}
+	if !s.next('{') {
+		return f, false
+	}
+	var seen frameMembers
+	for {
+		if !s.frameMember(&f, &seen) {
+			return f, false
+		}
+		if s.next(',') {
+			continue
+		}
+		whole := seen.op && seen.rid && f.ID != "" && f.Beat.Epoch != 0 && f.Beat.Seq != 0
+		return f, s.next('}') && s.end() && whole
+	}
+}
+
+// frameMembers says which members were there.
+type frameMembers struct{ op, rid, ns bool }
+
+func (s *scanner) frameMember(f *BeatFrame, seen *frameMembers) (ok bool) {
+	switch {
+	case !seen.op && s.name(`"op"`):
+		seen.op = true
+		op, ok := s.text()
+		return ok && string(op) == wire.OpHeartbeat
+	case !seen.rid && s.name(`"rid"`):
+		seen.rid = true
+		f.RID, ok = s.count()
+	case f.ID == "" && s.name(`"id"`):
+		f.ID, ok = s.id()
+	case !seen.ns && s.name(`"ns"`):
+		seen.ns = true
+		f.NS, ok = s.namespace()
+	default:
+		return s.beatMember(&f.Beat)
+	}
+	return ok
+}
+
+// text reads a string of printable ASCII without escapes.
+func (s *scanner) text() ([]byte, bool) {
+	if !s.next('"') {
+		return nil, false
+	}
+	from := s.at
+	for s.at < len(s.data) && s.data[s.at] != '"' {
+		if b := s.data[s.at]; b < ' ' || b > '~' || b == '\\' {
+			return nil, false
+		}
+		s.at++
+	}
+	text := s.data[from:s.at]
+	return text, s.next('"')
+}
+
+func (s *scanner) id() (string, bool) {
+	text, ok := s.text()
+	if !ok || len(text) > wire.MaxID {
+		return "", false
+	}
+	id := string(text)
+	return id, IsID(id) == ""
+}
+
+func (s *scanner) namespace() (string, bool) {
+	text, ok := s.text()
+	if !ok || string(text) == wire.DefaultNS {
+		return wire.DefaultNS, ok // which is not copied
+	}
+	ns := string(text)
+	return ns, len(text) <= wire.MaxName && IsName(ns) == ""
+}
+
+// ScanBeatFrameCBOR is ScanBeatFrame for CBOR: a map of stated length, in any
+// order, with "rtt_ms" as a float of 64 bits.
+func ScanBeatFrameCBOR(payload []byte) (BeatFrame, bool) {
+	s := cborScanner{payload}
+	f := BeatFrame{NS: wire.DefaultNS, Beat: Beat{RTT: -1}}
+	members, ok := s.head(codec.CBORMap)
+	if !ok {
+		return f, false
+	}
+	var seen frameMembers
+	for range members {
+		if name, ok := s.bytes(); !ok || !s.frameMember(string(name), &f, &seen) {
+			return f, false
+		}
+	}
+	whole := seen.op && seen.rid && f.ID != "" && f.Beat.Epoch != 0 && f.Beat.Seq != 0
+	return f, whole && len(s.data) == 0
+}
+
+// frameMember reads the value of a member, once.
+func (s *cborScanner) frameMember(name string, f *BeatFrame, seen *frameMembers) bool {
+	switch {
+	case name == "op" && !seen.op:
+		seen.op = true
+		return s.text(wire.OpHeartbeat)
+	case name == "rid" && !seen.rid:
+		seen.rid = true
+		return s.count(&f.RID)
+	case name == "id" && f.ID == "":
+		return s.name(&f.ID, wire.MaxID) && IsID(f.ID) == ""
+	case name == "ns" && !seen.ns:
+		seen.ns = true
+		return s.namespace(&f.NS)
+	}
+	return s.beatMember(name, &f.Beat)
+}
+
+func (s *cborScanner) beatMember(name string, b *Beat) bool {
+	switch {
+	case name == "epoch" && b.Epoch == 0:
+		return s.count(&b.Epoch)
+	case name == "seq" && b.Seq == 0:
+		return s.count(&b.Seq)
+	case name == "rtt_ms" && b.RTT < 0:
+		return s.rtt(&b.RTT)
+	}
+	return false
+}
+
+// count reads a number that may be an epoch, a seq or a rid.
+func (s *cborScanner) count(n *uint64) (ok bool) {
+	*n, ok = s.head(codec.CBORUint)
+	return ok && isCount(*n)
+}
+
+func (s *cborScanner) rtt(ms *float64) bool {
+	if len(s.data) == 0 || s.data[0] != codec.CBORSimple|27 {
+		return false
+	}
+	s.data = s.data[1:]
+	bits, ok := s.number(27)
+	*ms = math.Float64frombits(bits)
+	return ok && *ms >= 0 && *ms <= maxRTT && !math.Signbit(*ms)
+}
+
+func (s *cborScanner) namespace(ns *string) bool {
+	text, ok := s.bytes()
+	if !ok || string(text) == wire.DefaultNS { // which is not copied
+		return ok
+	}
+	*ns = string(text)
+	return len(text) <= wire.MaxName && IsName(*ns) == ""
+}
+
+func (s *cborScanner) name(to *string, most int) bool {
+	text, ok := s.bytes()
+	if !ok || len(text) > most {
+		return false
+	}
+	*to = string(text)
+	return true
+}
+
+// bytes reads a text of stated length, as a part of what is scanned.
+func (s *cborScanner) bytes() ([]byte, bool) {
+	n, ok := s.head(codec.CBORText)
+	if !ok || n > uint64(len(s.data)) {
+		return nil, false
+	}
+	text := s.data[:n]
+	s.data = s.data[n:]
+	return text, true
+}

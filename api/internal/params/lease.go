@@ -1,0 +1,194 @@
+package params
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+func milliseconds(d time.Duration) uint32 { return uint32(d.Milliseconds()) }
+
+// Grant takes the members of a wire.Registration.
+func (f *Members) Grant(limits backend.Limits) *registry.Grant {
+	cmd := &registry.Grant{TTL: milliseconds(limits.DefaultTTL)}
+	cmd.Spec.Service, _ = f.Text("service", IsService)
+	cmd.Spec.Address, _ = f.Text("address", isAddress)
+	cmd.Spec.Port, _ = f.port()
+	cmd.Spec.Tags, _ = f.tags()
+	cmd.Spec.Meta, _ = f.meta()
+	valid := f.Problem == nil
+	if ttl, ok := f.integer("ttl_ms", uint64(milliseconds(limits.MinTTL)), uint64(milliseconds(limits.MaxTTL))); ok {
+		cmd.TTL = uint32(ttl)
+	} else if valid && f.Problem != nil {
+		f.Problem.Detail += fmt.Sprintf(" (this node has --min-ttl %v and --max-ttl %v)", limits.MinTTL, limits.MaxTTL)
+	}
+	return cmd
+}
+
+// Patch takes the members of a wire.Patch.
+func (f *Members) Patch(ns, id string) *registry.Patch {
+	p := &registry.Patch{NS: ns, ID: id, Epoch: f.Epoch()}
+	p.State = optional(f.state())
+	p.Address = optional(f.Text("address", isAddress))
+	p.Port = optional(f.port())
+	p.Tags = optional(f.tags())
+	p.Meta = optional(f.meta())
+	return p
+}
+
+// Epoch takes the epoch that a request must name.
+func (f *Members) Epoch() uint64 {
+	epoch, ok := f.integer("epoch", 1, wire.Unknown)
+	f.Require("epoch", ok)
+	return epoch
+}
+
+func optional[T any](v T, there bool) *T {
+	if !there {
+		return nil
+	}
+	return &v
+}
+
+func (f *Members) port() (uint16, bool) {
+	n, ok := f.integer("port", 0, math.MaxUint16)
+	return uint16(n), ok
+}
+
+// state takes the state that a holder may ask for.
+func (f *Members) state() (registry.LeaseState, bool) {
+	v, ok := f.TakeKind("state", codec.Text)
+	if !ok {
+		return 0, false
+	}
+	state, known := registry.ParseLeaseState(v.Text)
+	if !known || state != registry.Alive && state != registry.Draining {
+		f.Fail("state", "is %q: want draining or alive", v.Text)
+		return 0, false
+	}
+	return state, true
+}
+
+// tags takes the tags in the order given, each once.
+func (f *Members) tags() ([]string, bool) { return f.tagList("tags") }
+
+func (f *Members) tagList(name string) ([]string, bool) {
+	v, ok := f.TakeKind(name, codec.List)
+	if !ok {
+		return nil, false
+	}
+	if len(v.List) > wire.MaxTags {
+		f.Fail(name, "%d tags: at most %d", len(v.List), wire.MaxTags)
+		return nil, false
+	}
+	tags := make([]string, 0, len(v.List))
+	for i, tag := range v.List {
+		if tag.Kind != codec.Text {
+			f.Fail(name, "number %d is %s: want a string", i, tag.Kind)
+			return nil, false
+		}
+		if complaint := isTag(tag.Text); complaint != "" {
+			f.Fail(name, "number %d: %s", i, complaint)
+			return nil, false
+		}
+		if !slices.Contains(tags, tag.Text) {
+			tags = append(tags, tag.Text)
+		}
+	}
+	return tags, true
+}
+
+// meta takes the meta, sorted by key.
+func (f *Members) meta() ([]registry.Pair, bool) {
+	v, ok := f.TakeKind("meta", codec.Object)
+	if !ok {
+		return nil, false
+	}
+	if len(v.Members) > wire.MaxMetaPairs {
+		f.Fail("meta", "%d pairs: at most %d", len(v.Members), wire.MaxMetaPairs)
+		return nil, false
+	}
+	pairs := make([]registry.Pair, len(v.Members))
+	for i, m := range v.Members {
+		if complaint := metaComplaint(m); complaint != "" {
+			f.Fail("meta", "%q: %s", m.Name, complaint)
+			return nil, false
+		}
+		pairs[i] = registry.Pair{Key: m.Name, Value: m.Value.Text}
+	}
+	slices.SortFunc(pairs, func(a, b registry.Pair) int { return strings.Compare(a.Key, b.Key) })
+	return pairs, true
+}
+
+func metaComplaint(m codec.Member) string {
+	if complaint := isMetaKey(m.Name); complaint != "" {
+		return "the key: " + complaint
+	}
+	if m.Value.Kind != codec.Text {
+		return "is " + m.Value.Kind.String() + ": want a string"
+	}
+	return isMetaValue(m.Value.Text)
+}
+
+// WatchFilter takes the members of a watch request. If named is true, events begin
+// after that revision; if not, the watch begins with a snapshot.
+func (f *Members) WatchFilter(ns string) (filter watch.Filter, after uint64, named bool) {
+	filter.NS = ns
+	filter.Service, _ = f.Text("service", IsService)
+	filter.ID, _ = f.Text("id", IsID)
+	filter.Prefix, _ = f.Text("prefix", IsPrefix)
+	filter.Tags, _ = f.tagFilter()
+	after, named = f.integer("after", 0, wire.Unknown)
+	return filter, after, named
+}
+
+// tagFilter takes the member tag, which is one tag or a list of tags.
+func (f *Members) tagFilter() ([]string, bool) {
+	if v := f.Peek("tag"); v != nil && v.Kind == codec.Text {
+		*v = codec.Value{Kind: codec.List, List: []codec.Value{*v}}
+	}
+	return f.tagList("tag")
+}
+
+// NewToken takes the members of a wire.NewToken. Its complaints quote no value, since a
+// token may have been pasted into the wrong place.
+func (f *Members) NewToken(now time.Time) registry.Token {
+	role, ok := f.Text("role", isRole)
+	f.Require("role", ok)
+	t := registry.Token{Role: role, Namespaces: f.bindings("namespaces", IsName), IDs: f.bindings("ids", isIDPattern)}
+	t.Name, _ = f.Text("name", isTokenName)
+	if role == wire.RoleService && len(t.IDs) == 0 {
+		f.Fail("ids", "a service token needs the ids that it may hold, such as web-1 or web-*; * allows all")
+	}
+	if ms, _ := f.integer("expires_in_ms", 0, uint64(wire.MaxTokenLife.Milliseconds())); ms > 0 {
+		t.ExpiresAt = now.UnixMilli() + int64(ms)
+	}
+	return t
+}
+
+// bindings takes the namespaces or the id patterns of a token, in the order given, each once.
+func (f *Members) bindings(name string, ok Rule) (list []string) {
+	v, _ := f.TakeKind(name, codec.List)
+	if len(v.List) > wire.MaxTokenBindings {
+		f.Fail(name, "%d are given: at most %d", len(v.List), wire.MaxTokenBindings)
+		return nil
+	}
+	for i, item := range v.List {
+		if item.Kind != codec.Text {
+			f.Fail(name, "number %d is %s: want a string", i, item.Kind)
+		} else if complaint := ok(item.Text); complaint != "" {
+			f.Fail(name, "number %d: %s", i, complaint)
+		} else if !slices.Contains(list, item.Text) {
+			list = append(list, item.Text)
+		}
+	}
+	return list
+}

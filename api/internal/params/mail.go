@@ -1,0 +1,121 @@
+package params
+
+import (
+	"encoding/base64"
+
+	"github.com/google/uuid"
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Message takes the members of a wire.NewMessage. Its body, of at most so many bytes,
+// is compact JSON or the bytes that were sent as Base64.
+func (f *Members) Message(most int) registry.Send {
+	c := registry.Send{TTL: uint64(wire.MessageTTL.Milliseconds())}
+	if text, ok := f.Text("id", IsUUID); ok {
+		c.Message, _ = ParseUUID(text)
+	} else {
+		c.Message = newMessageID()
+	}
+	c.Body.From, _ = f.Text("from", isFrom)
+	c.Body.Data, c.Body.Binary = f.content(most)
+	if ttl, ok := f.integer("ttl_ms", uint64(wire.MinMessageTTL.Milliseconds()), uint64(wire.MaxMessageTTL.Milliseconds())); ok {
+		c.TTL = ttl
+	}
+	return c
+}
+
+// newMessageID makes an id that sorts by time (UUID version 7).
+func newMessageID() registry.MessageID {
+	return registry.MessageID(uuid.Must(uuid.NewV7())) // its random source never fails
+}
+
+// content takes body or body_b64, exactly one of which must be there.
+func (f *Members) content(most int) (data []byte, binary bool) {
+	v, isJSON := f.takeAny("body") // null is a message, too
+	text, isBinary := f.TakeKind("body_b64", codec.Text)
+	switch {
+	case isJSON && isBinary:
+		f.Fail("body_b64", "body is there too: want one of them")
+	case isJSON:
+		data = f.jsonContent(v)
+	case isBinary:
+		data = f.binaryContent(text.Text)
+	default:
+		f.Require("body", false)
+	}
+	if len(data) > most && f.Problem == nil {
+		f.Problem = problem.TooLarge(int64(most), "--max-message")
+	}
+	return data, isBinary
+}
+
+func (f *Members) jsonContent(v codec.Value) []byte {
+	data, ok := codec.AppendJSON(nil, v)
+	if !ok {
+		f.Fail("body", "has something in it that JSON does not have")
+	}
+	return data
+}
+
+func (f *Members) binaryContent(text string) []byte {
+	data, err := base64.StdEncoding.Strict().DecodeString(text)
+	if err != nil {
+		f.Fail("body_b64", "want standard Base64 with its padding")
+	}
+	return data
+}
+
+// messageIDs takes the ids of messages, each once.
+func (f *Members) messageIDs(name string) ([]registry.MessageID, bool) {
+	v, ok := f.TakeKind(name, codec.List)
+	if !ok {
+		return nil, false
+	}
+	if len(v.List) == 0 || len(v.List) > wire.MaxMessageIDs {
+		f.Fail(name, "%d ids: want 1 to %d", len(v.List), wire.MaxMessageIDs)
+		return nil, false
+	}
+	ids := make([]registry.MessageID, len(v.List))
+	for i, item := range v.List {
+		id, ok := ParseUUID(item.Text)
+		if item.Kind != codec.Text || !ok {
+			f.Fail(name, "number %d: %s", i, IsUUID(""))
+			return nil, false
+		}
+		ids[i] = id
+	}
+	return ids, true
+}
+
+// Ack takes the members of a wire.Ack.
+func (f *Members) Ack() registry.Ack {
+	var c registry.Ack
+	var upTo, ids bool
+	c.Epoch, _ = f.integer("epoch", 1, wire.Unknown)
+	c.UpTo, upTo = f.integer("up_to", 0, wire.Unknown)
+	c.Messages, ids = f.messageIDs("ids")
+	switch {
+	case upTo && ids:
+		f.Fail("ids", "up_to is there too: want one of them")
+	case !upTo && !ids:
+		f.Fail("up_to", "up_to and ids are missing: want one of them")
+	}
+	return c
+}
+
+// Nack takes the members of a wire.Nack.
+func (f *Members) Nack() registry.Nack {
+	var c registry.Nack
+	var ok bool
+	c.Epoch, _ = f.integer("epoch", 1, wire.Unknown)
+	c.Messages, ok = f.messageIDs("ids")
+	f.Require("ids", ok)
+	attempt, _ := f.integer("attempt", 1, 1<<32-1)
+	c.Attempt = uint32(attempt)
+	reason, _ := f.TakeKind("reason", codec.Text)
+	c.Reason = wire.FitReason(reason.Text) // never refused: the message would be lost to its reader
+	return c
+}

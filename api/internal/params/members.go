@@ -1,0 +1,147 @@
+package params
+
+import (
+	"cmp"
+
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// Members reads the members of a body one by one. It remembers the first problem, and done
+// finds the members that nobody read.
+type Members struct {
+	members []codec.Member
+	taken   int // how many members were read; take moves those to the front
+	Problem *wire.Problem
+}
+
+// MembersOf returns the members of a whole body, which must be an object.
+func MembersOf(v codec.Value) *Members {
+	f := &Members{members: v.Members}
+	if v.Kind != codec.Object {
+		f.Problem = problem.Invalid(problem.FieldBody, "the body is %s: want an object", v.Kind)
+	}
+	return f
+}
+
+// RequiredMembers returns the members of a body that must be there.
+func RequiredMembers(body []byte, m codec.Media) (*Members, error) {
+	v, err := codec.Decode(body, m)
+	return MembersOf(v), err
+}
+
+// OptionalMembers is RequiredMembers for a body that may be left out, which means an
+// empty object.
+func OptionalMembers(body []byte, m codec.Media) (*Members, error) {
+	if len(body) == 0 {
+		return MembersOf(codec.Value{Kind: codec.Object}), nil
+	}
+	return RequiredMembers(body, m)
+}
+
+// Done returns the first problem, or one for a member that is not a field of this body.
+func (f *Members) Done() error {
+	if f.Problem != nil {
+		return f.Problem
+	}
+	if f.taken < len(f.members) {
+		name := f.members[f.taken].Name
+		return problem.Invalid(cmp.Or(name, problem.FieldBody), "%q is not a field of this body", name)
+	}
+	return nil
+}
+
+// Fail records a problem with a member, unless there is one already.
+func (f *Members) Fail(name, format string, args ...any) {
+	if f.Problem == nil {
+		f.Problem = problem.Invalid(name, "%s: %s", name, problem.Sprintf(format, args))
+	}
+}
+
+// Take reads a member. One that is null counts as not given.
+func (f *Members) Take(name string) (codec.Value, bool) {
+	v, ok := f.takeAny(name)
+	return v, ok && v.Kind != codec.Null
+}
+
+// takeAny reads a member of any value, null included.
+func (f *Members) takeAny(name string) (codec.Value, bool) {
+	for i := f.taken; i < len(f.members); i++ {
+		if m := f.members[i]; m.Name == name {
+			f.members[i], f.members[f.taken] = f.members[f.taken], m
+			f.taken++
+			return m.Value, true
+		}
+	}
+	return codec.Value{}, false
+}
+
+// Require fails when a field is not there.
+func (f *Members) Require(name string, there bool) {
+	if !there {
+		f.Fail(name, "is missing")
+	}
+}
+
+// TakeKind reads a member that must be of a kind.
+func (f *Members) TakeKind(name string, want codec.Kind) (codec.Value, bool) {
+	v, ok := f.Take(name)
+	if ok && v.Kind != want {
+		f.Fail(name, "is %s: want %s", v.Kind, want)
+		return codec.Value{}, false
+	}
+	return v, ok
+}
+
+// integer reads a whole number from low to high.
+func (f *Members) integer(name string, low, high uint64) (uint64, bool) {
+	v, ok := f.Take(name)
+	if !ok {
+		return 0, false
+	}
+	n, ok := v.Integer()
+	if !ok || n < low || n > high {
+		f.Fail(name, "want an integer from %d to %d", low, high)
+		return 0, false
+	}
+	return n, true
+}
+
+// Text reads a string that must satisfy a rule.
+func (f *Members) Text(name string, ok Rule) (string, bool) {
+	v, there := f.TakeKind(name, codec.Text)
+	if !there {
+		return "", false
+	}
+	if complaint := ok(v.Text); complaint != "" {
+		f.Fail(name, "%s", complaint)
+		return "", false
+	}
+	return v.Text, true
+}
+
+// Namespace takes the namespace of a request.
+func (f *Members) Namespace() string {
+	if ns, ok := f.Text("ns", IsName); ok {
+		return ns
+	}
+	return wire.DefaultNS
+}
+
+// LeaseID takes the id of the lease or mailbox that a request is about.
+func (f *Members) LeaseID(name string) string {
+	id, ok := f.Text(name, IsID)
+	f.Require(name, ok)
+	return id
+}
+
+// Peek returns a member that was not read yet, without reading it, or nil.
+func (f *Members) Peek(name string) *codec.Value {
+	for i := f.taken; i < len(f.members); i++ {
+		if m := &f.members[i]; m.Name == name {
+			return &m.Value
+		}
+	}
+	return nil
+}

@@ -1,0 +1,165 @@
+// Package problem builds the errors that clients see (RFC 9457), and keeps tokens out of
+// their text.
+package problem
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"regexp"
+	"runtime/debug"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// FieldBody is the field of a problem with the body as a whole.
+const FieldBody = codec.WholeBody
+
+// FieldQuery is the field of a problem with the query as a whole.
+const FieldQuery = "query"
+
+// Invalid returns an invalid_request problem of that field.
+func Invalid(field, format string, args ...any) *wire.Problem {
+	p := wire.NewProblem(wire.CodeInvalidRequest, Sprintf(format, args))
+	p.Field = field
+	return p
+}
+
+func Sprintf(format string, args []any) string {
+	if len(args) == 0 {
+		return format
+	}
+	return fmt.Sprintf(format, args...)
+}
+
+// TooLarge returns the problem for a body beyond a limit. source names the setting.
+func TooLarge(limit int64, source string) *wire.Problem {
+	p := wire.NewProblem(wire.CodeTooLarge, Sprintf("the body is larger than %d bytes (%s)", []any{limit, source}))
+	p.LimitBytes = limit
+	return p
+}
+
+// UnreadableBody returns the error for a body that was cut off.
+func UnreadableBody(err error) error {
+	if errors.Is(err, context.Canceled) {
+		return err
+	}
+	return Invalid(FieldBody, "the body could not be read to its end: %v", err)
+}
+
+// NothingHere returns the problem for an unknown path.
+func NothingHere(path string) error {
+	return wire.NewProblem(wire.CodeNotFound, "nothing is at "+Quote(path)+"; what there is stands in "+wire.PathOpenAPI)
+}
+
+// RateLimitError is a problem together with its Retry-After.
+type RateLimitError struct {
+	*wire.Problem
+	Wait time.Duration
+}
+
+func (e *RateLimitError) Unwrap() error { return e.Problem }
+
+// RateLimited returns a problem that tells the client how long to wait.
+func RateLimited(wait time.Duration, detail string) error {
+	return &RateLimitError{wire.NewProblem(wire.CodeRateLimited, detail), wait}
+}
+
+// Request identifies the request that a problem answers, for the log.
+type Request struct {
+	RequestID, Method, Path string
+}
+
+// Of returns the problem that tells the client of an error. Errors without a
+// code of their own are logged and become an internal error.
+func Of(log *slog.Logger, err error, by Request) *wire.Problem {
+	var p *wire.Problem
+	var c *watch.CompactedError
+	switch {
+	case errors.As(err, &p):
+		return p
+	case errors.As(err, &c):
+		return compactedProblem(c)
+	case errors.Is(err, backend.ErrOverloaded):
+		return wire.NewProblem(wire.CodeOverloaded, err.Error())
+	case errors.Is(err, backend.ErrTooStale):
+		return wire.NewProblem(wire.CodeTooStale, err.Error())
+	case errors.Is(err, backend.ErrUnknownNode):
+		return wire.NewProblem(wire.CodeNotFound, err.Error())
+	case errors.Is(err, backend.ErrRefused):
+		return Invalid("id", "%v", err)
+	case errors.Is(err, backend.ErrNoLeader), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		return wire.NewProblem(wire.CodeNoLeader, noQuorum(by.Method)+": "+err.Error())
+	}
+	log.Error("request failed", "request_id", RedactTokens(by.RequestID), "method", by.Method, "path", by.Path, "error", err)
+	return wire.NewProblem(wire.CodeInternal, "the node failed; its log has why under this answer's "+wire.HeaderRequestID)
+}
+
+// noQuorum returns the detail of a problem when no quorum answered in time: only a
+// write may still take effect.
+func noQuorum(method string) string {
+	if method == http.MethodGet || method == http.MethodHead {
+		return "no quorum answered in time"
+	}
+	return "no quorum answered in time, so this may or may not have taken effect"
+}
+
+// compactedProblem returns the problem for a position whose later events are no longer
+// kept.
+func compactedProblem(err *watch.CompactedError) *wire.Problem {
+	text := "events after revision %d are no longer all kept: start again without a revision"
+	if err.Oldest > 0 && err.After >= err.Oldest {
+		text = "revision %d is higher than any of this cluster, so another cluster gave it: start again without a revision"
+	}
+	p := wire.NewProblem(wire.CodeCompacted, fmt.Sprintf(text, err.After))
+	p.OldestRevision = err.Oldest
+	return p
+}
+
+// AsCompacted returns the CompactedError that err wraps, if there is one.
+func AsCompacted(err error) (*watch.CompactedError, bool) {
+	var c *watch.CompactedError
+	return c, errors.As(err, &c)
+}
+
+// PanicError turns a recovered value into an error with the stack of the panic.
+func PanicError(p any) error { return fmt.Errorf("panic: %v\n%s", p, debug.Stack()) }
+
+// LogPanic recovers from a panic and logs it, as package http does for handlers.
+// Deferred by a goroutine, it keeps the panic from ending the process.
+func LogPanic(log *slog.Logger, what string) {
+	if p := recover(); p != nil {
+		log.Error(what+" failed", "error", PanicError(p))
+	}
+}
+
+// Quote quotes a text of a client for a message: valid UTF-8, not too long, and without tokens.
+func Quote(text string) string {
+	const most = 100
+	text = RedactTokens(text)
+	if len(text) > most {
+		text = text[:most] + "…"
+	}
+	return `"` + strings.ToValidUTF8(text, "?") + `"`
+}
+
+// secretPrefix begins the secret of the nodes, which a user may mistake for a token.
+const secretPrefix = "rcsecret_"
+
+// tokenPattern matches the text of a token or a secret, also one whose end is cut off.
+var tokenPattern = regexp.MustCompile(`(?:` + wire.TokenPrefix + `[a-z0-9]{1,16}_|` + secretPrefix + `)[a-z2-7]{40}[a-z0-9_]*`)
+
+// RedactTokens removes tokens from a text that a client has sent.
+func RedactTokens(text string) string { return tokenPattern.ReplaceAllLiteralString(text, "[token]") }
+
+// ContainsToken reports whether text has a token or a secret in it.
+func ContainsToken(text string) bool {
+	return (strings.Contains(text, wire.TokenPrefix) || strings.Contains(text, secretPrefix)) && tokenPattern.MatchString(text)
+}

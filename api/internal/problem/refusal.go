@@ -1,0 +1,123 @@
+package problem
+
+import (
+	"fmt"
+
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Refusal is the reason why the state machine refused a command or a heartbeat.
+type Refusal struct {
+	Code        registry.Code
+	NS, ID      string
+	Epoch       uint64 // that was named, 0 where none was
+	Current     uint64 // the epoch that lives, or the seq last accepted
+	Certificate *registry.Certificate
+	holder      *registry.Lease
+	remainingMS int64 // of the holder
+}
+
+// OfResult returns the refusal of a command, or nil.
+func OfResult(result *registry.Result, ns, id string, epoch uint64) error {
+	if result.Code == registry.OK || result.Code == registry.Duplicate {
+		return nil
+	}
+	r := Refusal{
+		Code: result.Code, NS: ns, ID: id, Epoch: epoch, Current: result.CurrentEpoch,
+		Certificate: result.Certificate, holder: result.Lease, remainingMS: result.RemainingMS,
+	}
+	return r.Err()
+}
+
+// Err returns the problem that tells the client of the refusal.
+func (r *Refusal) Err() error {
+	switch r.Code {
+	case registry.NotFound:
+		return NoLease(r.NS, r.ID)
+	case registry.Superseded:
+		return r.superseded()
+	case registry.StaleSequence:
+		p := wire.NewProblem(wire.CodeStaleSequence, fmt.Sprintf("seq %d was accepted already; go on with a higher one", r.Current))
+		p.CurrentSeq = &r.Current
+		return p
+	case registry.Ended:
+		return r.ended()
+	case registry.Taken:
+		return r.taken()
+	case registry.Jump:
+		p := Invalid("seq", "seq is more than %d ahead of the last one accepted, %d", registry.MaxJump, r.Current)
+		p.CurrentSeq = &r.Current
+		return p
+	case registry.NoMessage:
+		return NoMessage(r.NS, r.ID)
+	case registry.MailboxFull:
+		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf("the mailbox of %q in namespace %q, or this cluster's room for messages, is full (--mailbox-messages, --mailbox-bytes, --mail-bytes)", r.ID, r.NS))
+	case registry.OverQuota:
+		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
+			"namespace %q is over a quota: if it is new, bind a token to it or raise max-namespaces; "+
+				"otherwise end leases or acknowledge mail, or raise namespace-leases or namespace-mail-bytes", r.NS))
+	case registry.BeyondEnd:
+		return Invalid("up_to", "up_to: no message of that offset was sent to %q yet", r.ID)
+	}
+	return fmt.Errorf("a client's request was refused with code %d", r.Code)
+}
+
+// superseded returns the problem for an epoch that was taken over, which the request
+// named directly or by its Idempotency-Key.
+func (r *Refusal) superseded() error {
+	old := "the epoch of that Idempotency-Key"
+	if r.Epoch != 0 {
+		old = fmt.Sprintf("epoch %d", r.Epoch)
+	}
+	p := wire.NewProblem(wire.CodeSuperseded, fmt.Sprintf("%s of %q does not live: epoch %d holds it", old, r.ID, r.Current))
+	p.CurrentEpoch = r.Current
+	return p
+}
+
+// ended returns the problem for a lease that has ended. Without a certificate, which is
+// kept for a limited time, the lease is not known.
+func (r *Refusal) ended() error {
+	if r.Certificate == nil {
+		return NoLease(r.NS, r.ID)
+	}
+	c := render.Certificate(r.Certificate)
+	p := wire.NewProblem(wire.CodeLeaseEnded, fmt.Sprintf("epoch %d of %q ended: %s", c.Epoch, c.ID, c.Cause))
+	p.Certificate = c
+	return p
+}
+
+func (r *Refusal) taken() error {
+	if r.holder == nil {
+		return fmt.Errorf("%q is taken, but the holder is not told", r.ID)
+	}
+	p := wire.NewProblem(wire.CodeIDTaken, fmt.Sprintf("%q is alive under epoch %d", r.ID, r.holder.Epoch))
+	p.Holder = &wire.Holder{Epoch: r.holder.Epoch, ExpiresInMS: max(0, r.remainingMS)}
+	return p
+}
+
+// NoLease returns the problem for an id of which nothing is known.
+func NoLease(ns, id string) error {
+	return wire.NewProblem(wire.CodeLeaseNotFound, fmt.Sprintf("no lease of %q is known in namespace %q", id, ns))
+}
+
+// NoMessage returns the problem for a message that a mailbox does not know.
+func NoMessage(ns, id string) error {
+	return wire.NewProblem(wire.CodeMessageNotFound, fmt.Sprintf("the mailbox of %q in namespace %q knows no such message", id, ns))
+}
+
+// BeatCode returns the problem code for the refusal of a beat.
+func BeatCode(code registry.Code) wire.Code {
+	switch code {
+	case registry.NotFound:
+		return wire.CodeLeaseNotFound
+	case registry.Superseded:
+		return wire.CodeSuperseded
+	case registry.StaleSequence:
+		return wire.CodeStaleSequence
+	case registry.Ended:
+		return wire.CodeLeaseEnded
+	}
+	return wire.CodeInvalidRequest // registry.Jump
+}

@@ -1,0 +1,140 @@
+// Package ratelimit limits the request rates of tokens and addresses.
+package ratelimit
+
+import (
+	"cmp"
+	"math"
+	"net/netip"
+	"sync"
+	"time"
+
+	"golang.org/x/time/rate"
+)
+
+// Rates limit what one token or one address may ask of this node. A field that is zero
+// takes its default, and a negative one sets no limit. All addresses of an IPv6 /64 count
+// as one.
+type Rates struct {
+	// Requests is how many requests a token may make in a second, renewals not counted. By
+	// default there is no limit.
+	Requests float64
+	// Renewals is how many heartbeats a token may send in a second; each of a batch counts.
+	// By default there is no limit.
+	Renewals float64
+	// Refusals is how many refused tokens an address may send in a second before they are
+	// answered with 429; DefaultRefusalRate.
+	Refusals float64
+	// Unfinished is how many connections of an address may stall before the head of their
+	// first request has arrived; DefaultUnfinished. The oldest beyond it are closed.
+	Unfinished int
+}
+
+// The defaults of Rates.
+const (
+	DefaultRefusalRate = 20
+	DefaultUnfinished  = 256
+)
+
+const (
+	// A full bucket holds what its rate allows in this time.
+	tokenBurst   = 2 * time.Second
+	refusalBurst = 5 * time.Second
+
+	// maxBuckets is how many keys one limit remembers, at about 150 bytes each.
+	maxBuckets = 32 << 10
+)
+
+// Limiter enforces Rates. Its methods take from a budget; when that is spent, they take
+// nothing and return how long the client should wait. They allocate only for a new key.
+type Limiter struct {
+	requests, renewals *buckets[string] // by the id of the token
+	refusals           *buckets[netip.Addr]
+}
+
+// New returns a limiter whose buckets are full.
+func New(r Rates) *Limiter {
+	return &Limiter{
+		requests: newBuckets[string](r.Requests, tokenBurst),
+		renewals: newBuckets[string](r.Renewals, tokenBurst),
+		refusals: newBuckets[netip.Addr](cmp.Or(r.Refusals, DefaultRefusalRate), refusalBurst),
+	}
+}
+
+// AllowRequest counts a request that renews no lease.
+func (l *Limiter) AllowRequest(tokenID string) (retryAfter time.Duration, ok bool) {
+	return l.requests.spend(tokenID, 1)
+}
+
+// AllowRenewals counts n heartbeats.
+func (l *Limiter) AllowRenewals(tokenID string, n int) (retryAfter time.Duration, ok bool) {
+	return l.renewals.spend(tokenID, n)
+}
+
+// AllowRefusal counts a token that was refused.
+func (l *Limiter) AllowRefusal(addr netip.Addr) (retryAfter time.Duration, ok bool) {
+	return l.refusals.spend(AddressKey(addr), 1)
+}
+
+// AddressKey returns the address under which a client is counted. One machine usually has a
+// whole IPv6 /64.
+func AddressKey(addr netip.Addr) netip.Addr {
+	if addr = addr.Unmap(); addr.Is6() {
+		return netip.PrefixFrom(addr, 64).Masked().Addr()
+	}
+	return addr
+}
+
+// buckets has a token bucket for each key. A nil *buckets allows everything.
+type buckets[K comparable] struct {
+	limit rate.Limit
+	burst int
+
+	mu sync.Mutex // guards the maps, and makes spend one step
+	// A key that is used goes into recent. When that has half of maxBuckets it replaces
+	// older, so only keys that were not used in between are forgotten.
+	recent, older map[K]*rate.Limiter
+}
+
+// newBuckets returns nil unless perSecond is positive.
+func newBuckets[K comparable](perSecond float64, burst time.Duration) *buckets[K] {
+	if !(perSecond > 0) || math.IsInf(perSecond, 1) {
+		return nil
+	}
+	size := min(math.Ceil(perSecond*burst.Seconds()), math.MaxInt32)
+	return &buckets[K]{limit: rate.Limit(perSecond), burst: int(size), recent: make(map[K]*rate.Limiter)}
+}
+
+// spend takes n from the bucket of key. A full bucket allows any n and goes into debt, since
+// a batch that is larger than the bucket could never pass otherwise.
+func (b *buckets[K]) spend(key K, n int) (retryAfter time.Duration, ok bool) {
+	if b == nil {
+		return 0, true
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	bucket, now, first := b.findBucket(key), time.Now(), min(n, b.burst)
+	if !bucket.AllowN(now, first) {
+		seconds := (float64(first) - bucket.TokensAt(now)) / float64(b.limit)
+		return time.Duration(min(seconds, math.MaxInt32) * float64(time.Second)), false
+	}
+	for debt := n - first; debt > 0; debt -= b.burst {
+		bucket.ReserveN(now, min(debt, b.burst))
+	}
+	return 0, true
+}
+
+// findBucket returns the bucket of key, a full one if the key is new.
+func (b *buckets[K]) findBucket(key K) *rate.Limiter {
+	if bucket, ok := b.recent[key]; ok {
+		return bucket
+	}
+	bucket, ok := b.older[key]
+	if !ok {
+		bucket = rate.NewLimiter(b.limit, b.burst)
+	}
+	if len(b.recent) >= maxBuckets/2 {
+		b.older, b.recent = b.recent, make(map[K]*rate.Limiter)
+	}
+	b.recent[key] = bucket
+	return bucket
+}

@@ -1,0 +1,185 @@
+package render
+
+import (
+	"encoding/json"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// AppendGrant appends the JSON of an answer to a registration; neither ids nor
+// namespaces have a character that JSON escapes.
+func AppendGrant(dst []byte, g *wire.Grant) []byte {
+	dst = append(dst, `{"ns":"`...)
+	dst = append(dst, g.NS...)
+	dst = append(dst, `","id":"`...)
+	dst = append(dst, g.ID...)
+	dst = append(dst, `","epoch":`...)
+	dst = strconv.AppendUint(dst, g.Epoch, 10)
+	dst = append(dst, `,"seq":`...)
+	dst = strconv.AppendUint(dst, g.Seq, 10)
+	dst = append(dst, `,"ttl_ms":`...)
+	dst = strconv.AppendInt(dst, g.TTLMS, 10)
+	dst = append(dst, `,"expires_in_ms":`...)
+	dst = strconv.AppendInt(dst, g.ExpiresInMS, 10)
+	dst = append(dst, `,"heartbeat_every_ms":`...)
+	dst = strconv.AppendInt(dst, g.HeartbeatEveryMS, 10)
+	dst = append(dst, `,"revision":`...)
+	dst = strconv.AppendUint(dst, g.Revision, 10)
+	dst = append(dst, `,"pending":`...)
+	dst = strconv.AppendInt(dst, int64(g.Pending), 10)
+	if g.ReplacedEpoch != 0 {
+		dst = append(dst, `,"replaced_epoch":`...)
+		dst = strconv.AppendUint(dst, g.ReplacedEpoch, 10)
+	}
+	return append(dst, "}\n"...)
+}
+
+// AppendRenewed appends the answer to a heartbeat as JSON. Ids have no characters that
+// JSON escapes.
+func AppendRenewed(dst []byte, a *wire.Renewed) []byte {
+	dst = append(dst, `{"id":"`...)
+	dst = append(dst, a.ID...)
+	dst = append(dst, `","epoch":`...)
+	dst = strconv.AppendUint(dst, a.Epoch, 10)
+	dst = append(dst, `,"seq":`...)
+	dst = strconv.AppendUint(dst, a.Seq, 10)
+	dst = append(dst, `,"ttl_ms":`...)
+	dst = strconv.AppendInt(dst, a.TTLMS, 10)
+	dst = append(dst, `,"expires_in_ms":`...)
+	dst = strconv.AppendInt(dst, a.ExpiresInMS, 10)
+	dst = append(dst, `,"heartbeat_every_ms":`...)
+	dst = strconv.AppendInt(dst, a.HeartbeatEveryMS, 10)
+	dst = append(dst, `,"pending":`...)
+	dst = strconv.AppendInt(dst, int64(a.Pending), 10)
+	dst = append(dst, `,"duplicate":`...)
+	dst = strconv.AppendBool(dst, a.Duplicate)
+	dst = append(dst, `,"revision":`...)
+	dst = strconv.AppendUint(dst, a.Revision, 10)
+	return append(dst, "}\n"...)
+}
+
+// AppendRenewedCBOR is AppendRenewed for CBOR.
+func AppendRenewedCBOR(dst []byte, a *wire.Renewed) []byte {
+	dst = codec.AppendCBORHead(dst, codec.CBORMap, 9)
+	dst = codec.AppendCBORText(codec.AppendCBORText(dst, "id"), a.ID)
+	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "epoch"), codec.CBORUint, a.Epoch)
+	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "seq"), codec.CBORUint, a.Seq)
+	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "ttl_ms"), codec.CBORUint, uint64(a.TTLMS))
+	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "expires_in_ms"), codec.CBORUint, uint64(a.ExpiresInMS))
+	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "heartbeat_every_ms"), codec.CBORUint, uint64(a.HeartbeatEveryMS))
+	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "pending"), codec.CBORUint, uint64(a.Pending))
+	dst = codec.AppendCBORBool(codec.AppendCBORText(dst, "duplicate"), a.Duplicate)
+	return codec.AppendCBORHead(codec.AppendCBORText(dst, "revision"), codec.CBORUint, a.Revision)
+}
+
+// AppendBatch appends the answer to a batch as JSON.
+func AppendBatch(dst []byte, a *wire.HeartbeatsResult) []byte {
+	dst = append(dst, `{"accepted":`...)
+	dst = strconv.AppendInt(dst, int64(a.Accepted), 10)
+	dst = append(dst, `,"duplicates":`...)
+	dst = strconv.AppendInt(dst, int64(a.Duplicates), 10)
+	dst = append(dst, `,"rejected":[`...)
+	for i, r := range a.Rejected {
+		dst = appendRejected(codec.AppendComma(dst, i), r)
+	}
+	dst = append(dst, `],"pending":[`...)
+	for i, p := range a.Pending {
+		dst = append(codec.AppendComma(dst, i), '[')
+		dst = append(strconv.AppendUint(dst, p[0], 10), ',')
+		dst = append(strconv.AppendUint(dst, p[1], 10), ']')
+	}
+	dst = append(dst, `],"revision":`...)
+	dst = strconv.AppendUint(dst, a.Revision, 10)
+	return append(dst, "}\n"...)
+}
+
+func appendRejected(dst []byte, r wire.RejectedBeat) []byte {
+	dst = append(dst, `{"epoch":`...)
+	dst = strconv.AppendUint(dst, r.Epoch, 10)
+	dst = append(dst, `,"seq":`...)
+	dst = strconv.AppendUint(dst, r.Seq, 10)
+	dst = append(dst, `,"code":"`...)
+	dst = append(append(dst, r.Code...), '"')
+	if r.CurrentSeq != 0 {
+		dst = strconv.AppendUint(append(dst, `,"current_seq":`...), r.CurrentSeq, 10)
+	}
+	return append(dst, '}')
+}
+
+func appendTags(dst []byte, tags []string) []byte {
+	dst = append(dst, '[')
+	for i, tag := range tags {
+		dst = AppendString(codec.AppendComma(dst, i), tag)
+	}
+	return append(dst, ']')
+}
+
+// appendMeta appends pairs as an object with sorted, unique names, as a map is encoded.
+func appendMeta(dst []byte, pairs []registry.Pair) []byte {
+	for i := 1; i < len(pairs); i++ {
+		if strings.Compare(pairs[i-1].Key, pairs[i].Key) >= 0 {
+			return appendAny(dst, showMeta(pairs))
+		}
+	}
+	dst = append(dst, '{')
+	for i := range pairs {
+		dst = append(AppendString(codec.AppendComma(dst, i), pairs[i].Key), ':')
+		dst = AppendString(dst, pairs[i].Value)
+	}
+	return append(dst, '}')
+}
+
+// AppendString appends a string as package encoding/json writes it.
+func AppendString(dst []byte, text string) []byte {
+	for i := range len(text) {
+		if b := text[i]; b < ' ' || b >= 0x7f || b == '"' || b == '\\' {
+			return appendAny(dst, text)
+		}
+	}
+	dst = append(dst, '"')
+	dst = append(dst, text...)
+	return append(dst, '"')
+}
+
+// appendTime appends a wire.Time. It writes the fraction itself, because package time is
+// fast only without one.
+func appendTime(dst []byte, at int64) []byte {
+	t := time.UnixMilli(at).UTC()
+	dst = t.AppendFormat(append(dst, '"'), time.RFC3339)
+	ms := uint(t.Nanosecond() / int(time.Millisecond))
+	return append(dst[:len(dst)-len("Z")], '.', byte('0'+ms/100), byte('0'+ms/10%10), byte('0'+ms%10), 'Z', '"')
+}
+
+func appendRTT(dst []byte, rtt *wire.RTT) []byte {
+	if rtt == nil {
+		return append(dst, "null"...)
+	}
+	dst = appendFloat(append(dst, `{"mean":`...), rtt.Mean)
+	dst = appendFloat(append(dst, `,"p95":`...), rtt.P95)
+	dst = appendFloat(append(dst, `,"jitter":`...), rtt.Jitter)
+	return append(dst, '}')
+}
+
+// appendFloat appends a number as package encoding/json writes it.
+func appendFloat(dst []byte, f float64) []byte {
+	if size := math.Abs(f); size != 0 && (size < 1e-6 || size >= 1e21) {
+		return appendAny(dst, f) // with an exponent
+	}
+	return strconv.AppendFloat(dst, f, 'f', -1, 64)
+}
+
+// appendAny appends a value with encoding/json, for rare cases.
+func appendAny(dst []byte, v any) []byte {
+	text, err := codec.EncodeJSON(v)
+	if err != nil {
+		text, _ = json.Marshal(nil)
+		return append(dst, text...)
+	}
+	return append(dst, text[:len(text)-len("\n")]...)
+}

@@ -1,0 +1,200 @@
+// Package render turns the records of the registry into the types of package wire, and
+// encodes those of the hot paths without allocating.
+package render
+
+import (
+	"bytes"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// heartbeatEvery is how many heartbeats a client should send within a TTL, so that two may
+// be lost.
+const heartbeatEvery = 3
+
+// Lease returns a live lease for clients. remaining is the time left by this node's
+// lease clock in milliseconds, negative past the TTL.
+func Lease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
+	shown := mapLease(l, remaining, rtt)
+	shown.Tags, shown.Meta = append([]string{}, l.Spec.Tags...), showMeta(l.Spec.Meta) // [] rather than null
+	return shown
+}
+
+// mapLease is Lease without allocations: it shares Tags with l and leaves out Meta. It is
+// the only list of the fields of a lease; every encoding follows from it and from wire.Lease.
+func mapLease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
+	return wire.Lease{
+		NS:          l.NS,
+		ID:          l.ID,
+		Service:     l.Spec.Service,
+		Address:     l.Spec.Address,
+		Port:        int(l.Spec.Port),
+		Tags:        l.Spec.Tags,
+		State:       l.State.String(),
+		HeldReason:  l.HeldReason,
+		WasDraining: l.Resumes == registry.Draining,
+		Epoch:       l.Epoch,
+		Seq:         l.Seq,
+		TTLMS:       int64(l.TTL),
+		ExpiresInMS: max(0, remaining),
+		GrantedAt:   wire.Time(l.GrantedAt),
+		RenewedAt:   wire.Time(l.RenewedAt),
+		Renewals:    l.Renewals,
+		Missed:      l.Missed,
+		Late:        remaining < 0,
+		RTTMS:       rtt,
+		Revision:    l.Revision,
+	}
+}
+
+func showMeta(pairs []registry.Pair) map[string]string {
+	meta := make(map[string]string, len(pairs))
+	for _, p := range pairs {
+		meta[p.Key] = p.Value
+	}
+	return meta
+}
+
+func Certificate(c *registry.Certificate) *wire.Certificate {
+	if c == nil {
+		return nil
+	}
+	return &wire.Certificate{
+		NS:               c.NS,
+		ID:               c.ID,
+		Service:          c.Service,
+		Epoch:            c.Epoch,
+		Cause:            c.Cause.String(),
+		At:               wire.Time(c.At),
+		Revision:         c.Revision,
+		Judge:            c.Judge,
+		Term:             c.Term,
+		LastSeq:          c.LastSeq,
+		LastRenewalAgeMS: c.LastRenewalAgeMS,
+		LastRenewedAt:    wire.Time(c.RenewedAt),
+		TTLMS:            int64(c.TTL),
+		OverdueMS:        c.OverdueMS,
+		Missed:           c.Missed,
+		JudgeStallMS:     uint64(c.JudgeStallMS),
+		EvictedBy:        c.EvictedBy,
+	}
+}
+
+// Gone returns what the certificate says about an id that is not alive.
+func Gone(c *registry.Certificate) wire.Gone {
+	return wire.Gone{
+		NS:          c.NS,
+		ID:          c.ID,
+		Service:     c.Service,
+		State:       c.Cause.String(), // each cause is also the name of a state
+		Epoch:       c.Epoch,
+		Seq:         c.LastSeq,
+		TTLMS:       int64(c.TTL),
+		Missed:      c.Missed,
+		Revision:    c.Revision,
+		Certificate: Certificate(c),
+	}
+}
+
+func Grant(result *registry.Result) wire.Grant {
+	l := result.Lease
+	return wire.Grant{
+		NS:               l.NS,
+		ID:               l.ID,
+		Epoch:            l.Epoch,
+		Seq:              l.Seq,
+		TTLMS:            int64(l.TTL),
+		ExpiresInMS:      max(0, result.RemainingMS),
+		HeartbeatEveryMS: int64(l.TTL) / heartbeatEvery,
+		Revision:         result.Revision,
+		Pending:          result.Pending,
+		ReplacedEpoch:    result.ReplacedEpoch,
+	}
+}
+
+// EncodeEvent returns an event as JSON without a line break. A [watch.Hub] encodes the
+// events for all watches with it.
+func EncodeEvent(e *registry.Event) []byte {
+	raw, err := codec.EncodeJSON(Event(e))
+	if err != nil {
+		panic("encode event: " + err.Error()) // all texts in it were checked when they arrived
+	}
+	return bytes.TrimSuffix(raw, []byte("\n"))
+}
+
+func Event(e *registry.Event) wire.Event {
+	shown := wire.Event{
+		Revision:    e.Revision,
+		Type:        e.Type.String(),
+		NS:          e.NS,
+		ID:          e.ID,
+		Service:     e.Service,
+		Epoch:       e.Epoch,
+		At:          wire.Time(e.At),
+		Certificate: Certificate(e.Certificate),
+	}
+	if e.Lease != nil {
+		l := Lease(e.Lease, remainingAt(e.Lease, e.At), nil)
+		shown.Lease = &l
+	}
+	return shown
+}
+
+// Watched returns an event for one watch.
+func Watched(e *watch.Event) wire.Event {
+	shown := Event(e.Event)
+	shown.LeavesFilter = e.Leaves
+	return shown
+}
+
+// remainingAt returns how many milliseconds of its TTL a lease had left at a wall-clock
+// time, 0 past its TTL. The result is the same on every node.
+func remainingAt(l *registry.Lease, at int64) int64 {
+	if l.State == registry.Held {
+		return 0
+	}
+	return max(0, int64(l.TTL)-max(0, at-l.RenewedAt))
+}
+
+func Renewed(id string, epoch, seq uint64, result *registry.BeatResult, revision uint64) wire.Renewed {
+	return wire.Renewed{
+		ID:               id,
+		Epoch:            epoch,
+		Seq:              seq,
+		TTLMS:            int64(result.TTL),
+		ExpiresInMS:      int64(result.RemainingMS),
+		HeartbeatEveryMS: int64(result.TTL) / heartbeatEvery,
+		Pending:          int(result.Pending),
+		Duplicate:        result.Code == registry.Duplicate,
+		Revision:         revision,
+	}
+}
+
+func Services(counts []registry.ServiceCount) []wire.Service {
+	shown := make([]wire.Service, len(counts))
+	for i, c := range counts {
+		shown[i] = wire.Service{
+			Service: c.Service, Alive: c.Alive, Draining: c.Draining, Held: c.Held, Revision: c.Revision,
+		}
+	}
+	return shown
+}
+
+// Token describes a token without its hash.
+func Token(t *registry.Token, now time.Time) wire.Token {
+	state := wire.TokenActive
+	switch {
+	case t.RevokedAt != 0:
+		state = wire.TokenRevoked
+	case t.Expired(now.UnixMilli()):
+		state = wire.TokenExpired
+	}
+	return wire.Token{
+		ID: t.ID, Name: t.Name, Role: t.Role, State: state, Namespaces: t.Namespaces, IDs: t.IDs,
+		CreatedAt: wire.Time(t.CreatedAt), CreatedBy: t.CreatedBy, ExpiresAt: wire.Time(t.ExpiresAt), RevokedAt: wire.Time(t.RevokedAt),
+	}
+}

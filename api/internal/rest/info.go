@@ -1,0 +1,136 @@
+package rest
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/dashboard"
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/docs"
+)
+
+// Info serves what a node says about itself: probes, metrics and the dashboard.
+type Info struct {
+	Node     backend.Node
+	Version  string
+	Describe func(*wire.NodeInfo) // may be nil
+	Scrape   http.Handler         // serves /metrics
+}
+
+const typeText = "text/plain; charset=utf-8"
+
+// text answers people.
+func text(format string, args ...any) exchange.Response {
+	return exchange.Response{Status: http.StatusOK, Raw: fmt.Appendf(nil, format, args...), Media: typeText}
+}
+
+// GetHealth says that the process answers.
+func (s *Info) GetHealth(context.Context, *exchange.Request) (exchange.Response, error) {
+	if err := s.Node.Status().Stuck; err != nil {
+		return exchange.Response{}, wire.NewProblem(wire.CodeTooStale, err.Error())
+	}
+	return text("ok\n"), nil
+}
+
+// GetReady says whether this node can take part, and why not.
+func (s *Info) GetReady(context.Context, *exchange.Request) (exchange.Response, error) {
+	status := s.Node.Status()
+	switch {
+	case status.Ready == nil:
+		return text("ready\n"), nil
+	case status.Leader == "":
+		return exchange.Response{}, wire.NewProblem(wire.CodeNoLeader, status.Ready.Error())
+	default:
+		return exchange.Response{}, wire.NewProblem(wire.CodeTooStale, status.Ready.Error())
+	}
+}
+
+// GetMetrics shows the registry that was handed in.
+func (s *Info) GetMetrics(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	w := pageWriter{header: r.Header, status: http.StatusOK}
+	s.Scrape.ServeHTTP(&w, r.HTTP)
+	return exchange.Response{Status: w.status, Raw: w.body.Bytes(), Media: r.Header.Get("Content-Type")}, nil
+}
+
+// pageWriter holds what another package's handler writes.
+type pageWriter struct {
+	header http.Header
+	status int
+	body   bytes.Buffer
+}
+
+func (p *pageWriter) Header() http.Header { return p.header }
+
+func (p *pageWriter) WriteHeader(status int) { p.status = status }
+
+func (p *pageWriter) Write(b []byte) (int, error) { return p.body.Write(b) }
+
+// GetOpenAPI serves the document that describes all this.
+func (s *Info) GetOpenAPI(context.Context, *exchange.Request) (exchange.Response, error) {
+	return exchange.Response{Status: http.StatusOK, Raw: docs.OpenAPI, Media: "application/yaml"}, nil
+}
+
+// getWelcome tells a person who came by what this is.
+func (s *Info) getWelcome(context.Context, *exchange.Request) (exchange.Response, error) {
+	return text(`rollcall %s, node %s: who is alive, and who only was.
+
+  GET /v1/alive       who is alive
+  GET /v1/services    how many of each service
+  GET /v1/watch       what happens (try curl -N -H 'Accept: text/event-stream')
+  GET /v1/cluster     the nodes of this cluster
+  GET /readyz         whether this node is ready
+  GET /metrics        for Prometheus
+  GET /openapi.yaml   all of the API
+`, s.Version, s.Node.ID()), nil
+}
+
+const (
+	PathDashboard = "/dashboard"
+	typeHTML      = "text/html"
+)
+
+// GetRoot answers browsers with the dashboard, and other clients with a few lines of text.
+func (s *Info) GetRoot(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	if r.Header["Vary"] == nil { // that of CORS names Accept, too
+		r.Header["Vary"] = exchange.VaryAccept
+	}
+	if codec.Preferred(r.HTTP.Header["Accept"], typeHTML, "text/plain") == typeHTML {
+		return answerFile(r, dashboard.Page()), nil
+	}
+	return s.getWelcome(ctx, r)
+}
+
+// GetDashboardFile serves a script, style sheet or font. No file has data of the cluster,
+// so none needs a token.
+func (s *Info) GetDashboardFile(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	f, ok := dashboard.Find(strings.TrimPrefix(r.HTTP.URL.RawPath, PathDashboard+"/"))
+	if !ok {
+		return exchange.Response{}, problem.NothingHere(r.HTTP.URL.RawPath)
+	}
+	return answerFile(r, f), nil
+}
+
+func answerFile(r *exchange.Request, f dashboard.File) exchange.Response {
+	f.SetHeaders(r.Header)
+	if params.Matches(r.HTTP.Header["If-None-Match"], f.ETag) {
+		return exchange.Response{Status: http.StatusNotModified, Media: f.MediaType}
+	}
+	return exchange.Response{Status: http.StatusOK, Raw: f.Body, Media: f.MediaType}
+}
+
+// GetNode describes the node that answers.
+func (s *Info) GetNode(context.Context, *exchange.Request) (exchange.Response, error) {
+	info := wire.NodeInfo{ID: s.Node.ID(), Version: s.Version}
+	if s.Describe != nil {
+		s.Describe(&info)
+	}
+	return exchange.OK(info), nil
+}

@@ -1,0 +1,241 @@
+package rest
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// GetMailbox counts what is in a mailbox.
+func (s *Mail) GetMailbox(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	var box registry.Mailbox
+	r.View(func(replica *registry.Replica, mono time.Duration) {
+		box = replica.Mailbox(r.NS, r.ID, replica.ClusterNow(mono))
+	})
+	return exchange.OK(wire.Mailbox{
+		NS:          r.NS,
+		ID:          r.ID,
+		Pending:     box.Pending,
+		Dead:        box.Dead,
+		Bytes:       box.Bytes,
+		OldestAgeMS: box.OldestAgeMS,
+		LastOffset:  box.Last,
+	}), nil
+}
+
+// GetMessage returns the state of one message.
+func (s *Mail) GetMessage(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	var m registry.Message
+	var known bool
+	r.View(func(replica *registry.Replica, _ time.Duration) {
+		m, known = replica.Message(r.NS, r.ID, r.Message)
+	})
+	if !known {
+		return exchange.Response{}, problem.NoMessage(r.NS, r.ID)
+	}
+	return exchange.OK(wire.MessageStatus{
+		ID: render.UUID(m.ID), Offset: m.Offset, State: m.State.String(), Attempts: m.Attempts,
+	}), nil
+}
+
+// GetMessages returns the pending messages of a mailbox. With wait_ms it waits for one.
+func (s *Mail) GetMessages(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	q, err := parseMailQuery(r)
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	for range pageTries {
+		page, err := s.awaitMail(ctx, r, &q)
+		if err != nil {
+			return exchange.Response{}, err
+		}
+		letters, err := s.ReadMessages(q.box, page.Messages)
+		if err != nil {
+			return exchange.Response{}, err
+		}
+		if len(letters) == len(page.Messages) {
+			if r.HTTP.Method != http.MethodHead {
+				s.RecordRedelivery(ctx, r.Caller, q.box, page.Messages, func() {})
+			}
+			body := render.MailPage{Messages: letters, Next: page.Next, Gap: render.Gap(page.Gap), Restarted: q.restarted}
+			return exchange.OK(body), nil
+		}
+	}
+	return exchange.Response{}, fmt.Errorf("%w: the mailbox changes faster than it can be read", backend.ErrOverloaded)
+}
+
+// pageTries is how often a page of a mailbox is read again because messages ended before
+// their bodies were fetched. Without those messages the page would show a state that the
+// mailbox never had: one ack ends all the messages that it names at once.
+const pageTries = 10
+
+// mailQuery is the decoded query of a request for messages.
+type mailQuery struct {
+	box   registry.Identity
+	after uint64
+	limit int
+	wait  time.Duration
+
+	restarted bool // after was an offset that this mailbox never had, and is 0 instead
+}
+
+func parseMailQuery(r *exchange.Request) (q mailQuery, err error) {
+	q.box = registry.Identity{NS: r.NS, ID: r.ID}
+	if q.after, err = r.Query.Integer(params.After, 0, wire.Unknown, 0); err != nil {
+		return q, err
+	}
+	if q.limit, err = r.Query.Limit(); err != nil {
+		return q, err
+	}
+	wait, err := r.Query.Integer(params.Wait, 0, uint64(wire.MaxWait.Milliseconds()), 0)
+	q.wait = time.Duration(wait) * time.Millisecond
+	return q, err
+}
+
+// GetDeadLetters lists the messages that were given back too often.
+func (s *Mail) GetDeadLetters(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	p, after, err := beginNumberedPage(s.Service, r, params.ListKey("dead").With(r.NS, r.ID))
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	dead, more := s.viewDead(r, after, p.limit)
+	tag := pageTag(p, dead, more, func(tag *params.ETag, m *registry.Message) {
+		tag.Number(m.Offset)
+		tag.Number(uint64(m.Attempts))
+	})
+	if r.IsUnchanged(tag) {
+		return exchange.Response{Status: http.StatusNotModified}, nil
+	}
+	letters, err := s.ReadMessages(registry.Identity{NS: r.NS, ID: r.ID}, dead)
+	body := render.DeadPage{Messages: letters}
+	if more {
+		next := strconv.FormatUint(dead[len(dead)-1].Offset, 10)
+		body.NextCursor = p.nextCursor(r, next)
+	}
+	return exchange.OK(body), err
+}
+
+// viewDead returns the dead letters of a page, and whether there are more.
+func (s *Mail) viewDead(r *exchange.Request, after uint64, limit int) (dead []registry.Message, more bool) {
+	r.View(func(replica *registry.Replica, _ time.Duration) {
+		dead = replica.DeadLetters(r.NS, r.ID, after, limit+1)
+	})
+	fit := min(limit, countFitting(dead))
+	return dead[:fit], len(dead) > fit
+}
+
+// awaitMail returns a page with at least one message, or the page at the end of the wait.
+// A gap alone does not end the wait, because the reader would get it again at once.
+func (s *Mail) awaitMail(ctx context.Context, r *exchange.Request, q *mailQuery) (registry.MessagePage, error) {
+	page := s.readMail(ctx, r, q)
+	if q.wait == 0 || len(page.Messages) > 0 {
+		return page, nil
+	}
+	if err := s.EnterPool(s.Watches, r.Caller); err != nil {
+		return page, err
+	}
+	defer s.LeavePool(s.Watches, r.Caller)
+	listener, bell := s.Node.Hub().Listen(), watch.BellOf(q.box)
+	defer listener.Close()
+	if err := listener.Add(&bell); err != nil {
+		return page, fmt.Errorf("%w: %w", backend.ErrOverloaded, err)
+	}
+	r.ExtendDeadlines(q.wait)
+	ctx, cancel := context.WithTimeout(ctx, q.wait)
+	defer cancel()
+	if r.Caller.Token != nil {
+		defer s.Access.OnTokenEnd(r.Caller, func(error) { cancel() })()
+	}
+	for over := false; ; over = s.waitMail(ctx, listener.C(), page.DueMS) {
+		listener.Take() // before the view: a bell rings again only after it was taken
+		if err := s.Access.CheckCaller(r.Caller); err != nil {
+			return page, err
+		}
+		if err := r.CheckStaleness(); err != nil {
+			return page, err
+		}
+		if page = s.readMail(ctx, r, q); len(page.Messages) > 0 {
+			return page, nil
+		}
+		if err := r.CheckPoll(over); over || err != nil {
+			return page, err
+		}
+	}
+}
+
+// waitMail returns when the bell of the mailbox rang or a nacked message may be due
+// again. It returns true when the wait is over.
+func (s *Mail) waitMail(ctx context.Context, rang <-chan struct{}, dueMS uint64) (over bool) {
+	due := wire.BookmarkEvery // to check that a leader still vouches for this node
+	if dueMS > 0 {
+		due = min(due, max(ops.ShortestWait, time.Duration(dueMS)*time.Millisecond))
+	}
+	timer := time.NewTimer(due)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+		return true
+	case <-s.Watches.Done:
+		return true
+	case <-rang:
+	case <-timer.C:
+	}
+	return false
+}
+
+// readMail returns a page of a mailbox. A reader that stands at an offset which the
+// mailbox never gave has it from an earlier cluster, or from a node that is ahead of
+// this one. Once a quorum has said which, it reads from the oldest message.
+func (s *Mail) readMail(ctx context.Context, r *exchange.Request, q *mailQuery) registry.MessagePage {
+	page, beyond := s.viewMail(r, q)
+	if !beyond || s.AwaitConsistency(ctx, backend.Linearizable) != nil {
+		return page
+	}
+	if page, beyond = s.viewMail(r, q); beyond {
+		q.after, q.restarted = 0, true
+		page, _ = s.viewMail(r, q)
+	}
+	return page
+}
+
+// viewMail returns a page that is not too large, and whether the mailbox ends before
+// the offset that was asked after.
+func (s *Mail) viewMail(r *exchange.Request, q *mailQuery) (page registry.MessagePage, beyond bool) {
+	r.Reading.Viewed = false // the answer has the revision of the last view
+	r.View(func(replica *registry.Replica, mono time.Duration) {
+		now := replica.ClusterNow(mono)
+		beyond = q.after > replica.LastOffset(q.box.NS, q.box.ID)
+		page = replica.Messages(q.box.NS, q.box.ID, q.after, q.limit, now)
+		if fit := countFitting(page.Messages); fit < len(page.Messages) {
+			page = replica.Messages(q.box.NS, q.box.ID, q.after, fit, now)
+		}
+	})
+	return page, beyond
+}
+
+// maxPageBytes bounds the bodies of one page of messages. A page has at least one
+// message, however large.
+const maxPageBytes = 4 << 20
+
+// countFitting returns how many of the messages one page may hold.
+func countFitting(messages []registry.Message) int {
+	bytes := 0
+	for i := range messages {
+		if bytes += int(messages[i].Size); bytes > maxPageBytes && i > 0 {
+			return i
+		}
+	}
+	return len(messages)
+}

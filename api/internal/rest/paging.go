@@ -1,0 +1,58 @@
+package rest
+
+import (
+	"cmp"
+	"strconv"
+
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/params"
+)
+
+// listPage is the page of a list that a request asks for.
+type listPage struct {
+	asked params.ListKey
+	from  params.PageCursor
+	limit int
+}
+
+// beginPage reads the limit and the cursor, and waits for the revision of the cursor.
+func beginPage(s *ops.Service, r *exchange.Request, asked params.ListKey) (p listPage, err error) {
+	p.asked = asked
+	if p.limit, err = r.Query.Limit(); err != nil {
+		return p, err
+	}
+	if p.from, err = r.Query.Cursor(asked); err != nil {
+		return p, err
+	}
+	return p, s.AwaitPosition(r.HTTP.Context(), p.from.Revision)
+}
+
+// beginNumberedPage is beginPage for a list that is sorted by offset or revision. It also
+// returns the number after which the page begins, 0 for the first page.
+func beginNumberedPage(s *ops.Service, r *exchange.Request, asked params.ListKey) (p listPage, after uint64, err error) {
+	if p, err = beginPage(s, r, asked); err != nil || p.from.After == "" {
+		return p, 0, err
+	}
+	if after, err = strconv.ParseUint(p.from.After, 10, 64); err != nil {
+		return p, 0, params.BadCursor()
+	}
+	return p, after, nil
+}
+
+// nextCursor returns the cursor for the page after an item. It has the revision of the first page.
+func (p listPage) nextCursor(r *exchange.Request, last string) string {
+	return params.PageCursor{After: last, Revision: cmp.Or(p.from.Revision, r.Reading.Revision)}.Encode(p.asked)
+}
+
+// pageTag returns the ETag of a page. add adds what identifies the state of one item.
+func pageTag[T any](p listPage, items []T, more bool, add func(*params.ETag, *T)) string {
+	tag := params.NewETag(params.PageKey(p.asked, p.from, p.limit))
+	for i := range items {
+		add(&tag, &items[i])
+	}
+	if more {
+		tag.Number(1)
+	}
+	return tag.String()
+}

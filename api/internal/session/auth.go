@@ -1,0 +1,218 @@
+package session
+
+import (
+	"context"
+	"math"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/gorilla/websocket"
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/conns"
+	"github.com/rollcall/rollcall/api/internal/longlived"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/ratelimit"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// Limits of sessions that have yet to show a token.
+const (
+	authWithin   = 5 * time.Second // for the first frame
+	maxAuthFrame = 4 << 10         // bytes of the first frame
+	maxInLobby   = 1024            // sessions
+)
+
+// lobby holds the sessions that wait for the token in their first frame. They take no place
+// of Limits.Sessions. A full lobby does not refuse a new session, which would let silent
+// connections lock browsers out: it closes the oldest one of the address that has the most.
+type lobby struct {
+	room *longlived.Pool
+
+	mu        sync.Mutex // guards the fields below
+	waiting   []*session // oldest first
+	byAddress map[netip.Addr]int
+}
+
+func newLobby() *lobby {
+	return &lobby{room: longlived.NewPool("sessions without a token", math.MaxInt), byAddress: make(map[netip.Addr]int)}
+}
+
+// add adds a session. It returns the session that has lost its place for it, or nil.
+func (l *lobby) add(c *session) (displaced *session) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.waiting) >= maxInLobby {
+		displaced = slices.MaxFunc(l.waiting, func(a, b *session) int {
+			return l.byAddress[ratelimit.AddressKey(a.caller.Address)] - l.byAddress[ratelimit.AddressKey(b.caller.Address)]
+		})
+		l.removeLocked(displaced)
+	}
+	l.waiting = append(l.waiting, c)
+	l.byAddress[ratelimit.AddressKey(c.caller.Address)]++
+	return displaced
+}
+
+func (l *lobby) remove(c *session) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.removeLocked(c)
+}
+
+func (l *lobby) removeLocked(c *session) {
+	i := slices.Index(l.waiting, c)
+	if i < 0 {
+		return
+	}
+	l.waiting = slices.Delete(l.waiting, i, i+1)
+	address := ratelimit.AddressKey(c.caller.Address)
+	if l.byAddress[address]--; l.byAddress[address] == 0 {
+		delete(l.byAddress, address)
+	}
+}
+
+// sessionRoom returns the room in which a session of this caller has its place.
+func (s *Server) sessionRoom(who access.Caller) *longlived.Pool {
+	if s.Access.NeedsToken(who) {
+		return s.lobby.room
+	}
+	return s.sessions
+}
+
+// inLobby reports whether the session has yet to show a token. Only the reader calls it.
+func (c *session) inLobby() bool { return c.server.Access.NeedsToken(c.caller) }
+
+// enterLobby limits the size of the first frame and the time for it.
+func (c *session) enterLobby() {
+	c.ws.SetReadLimit(maxAuthFrame)
+	_ = c.conn.SetReadDeadline(time.Now().Add(authWithin)) // a closed connection fails at the next read
+	if displaced := c.server.lobby.add(c); displaced != nil {
+		conns.Abort(displaced.conn)
+	}
+}
+
+// leaveLobby moves the session to a place of Limits.Sessions, if one is free.
+func (c *session) leaveLobby(who access.Caller) error {
+	s := c.server
+	if err := s.EnterPool(s.sessions, who); err != nil {
+		return err
+	}
+	s.sessions.TrackConn(c.conn)
+	s.lobby.remove(c)
+	s.lobby.room.UntrackConn(c.conn)
+	s.lobby.room.Leave()
+	return nil
+}
+
+// beginServing lets an admitted session send requests, for as long as its token is valid.
+func (c *session) beginServing() {
+	c.ws.SetReadLimit(max(wire.MaxFrame, c.server.Limits.MaxBody))
+	c.extendReadDeadline(time.Now())
+	if c.stopTokenUse != nil { // the session began without its token
+		c.stopTokenUse()
+	}
+	c.stopTokenUse = c.server.Access.TrackStream(c.caller, func(err error) { c.refuseSession(rid{}, 0, err) })
+}
+
+// endAccess undoes enterLobby and beginServing, and gives up the place of the session.
+func (c *session) endAccess() {
+	if c.inLobby() {
+		c.server.lobby.remove(c)
+	}
+	if c.stopTokenUse != nil {
+		c.stopTokenUse()
+	}
+	room := c.server.sessionRoom(c.caller)
+	room.CloseConn(c.conn)
+	c.server.Metrics.Sessions.Dec()
+	c.server.LeavePool(room, c.caller)
+}
+
+// answerAuth answers a frame that brings a token. A session has one attempt.
+func (c *session) answerAuth(q *call, f *params.Members) {
+	if c.hadFrame || c.caller.Token != nil {
+		c.sendProblem(q.rid, q.weight, problem.Invalid("op", "op: auth must be the first frame of a session whose handshake had no token"))
+		return
+	}
+	if err := c.authenticate(f); err != nil {
+		c.refuseSession(q.rid, q.weight, err)
+		return
+	}
+	c.sendAnswer(q, emptyAnswer{}, nil)
+}
+
+func (c *session) authenticate(f *params.Members) error {
+	s := c.server
+	text, found := f.Text("token", params.IsAnything)
+	f.Require("token", found)
+	if err := f.Done(); err != nil || s.Access.Mode == access.Open {
+		return err
+	}
+	who, err := s.Access.Authenticate(context.Background(), c.caller, text)
+	if err != nil {
+		return err
+	}
+	if err := s.Access.Authorize(who, access.OpSession, "", access.AnyID); err != nil {
+		return err
+	}
+	if c.inLobby() {
+		err = c.leaveLobby(who)
+	} else { // tokens are optional, so the session has its place already
+		err = s.Shares.Acquire(who.Tenant(), s.sessions.Shared(), 1)
+	}
+	if err != nil {
+		return err
+	}
+	c.caller.Token = who.Token
+	c.beginServing()
+	return nil
+}
+
+// endFirstFrame closes a session whose first frame has not brought the token that it needs.
+func (c *session) endFirstFrame() {
+	c.hadFrame = true
+	if c.inLobby() {
+		c.closeWith(missingAuth)
+	}
+}
+
+var missingAuth = &closeReason{
+	code: websocket.ClosePolicyViolation,
+	text: "this node requires a token: send it in a first frame with op auth, within " + authWithin.String(),
+}
+
+// refuseSession tells the client why it is not admitted, and closes the session.
+func (c *session) refuseSession(r rid, weight int, err error) {
+	problem := c.problemFor(err, wire.OpAuth)
+	c.sendProblem(r, weight, problem)
+	reason := &closeReason{code: websocket.ClosePolicyViolation, text: string(problem.Code)}
+	if problem.Retryable {
+		reason.code = websocket.CloseTryAgainLater
+	}
+	c.closeWith(reason)
+}
+
+// admitCall authorizes a request. If it is refused, admitCall answers and returns false.
+func (c *session) admitCall(q *call, op access.Operation, id string) bool {
+	err := c.server.Access.Authorize(c.caller, op, q.ns, id)
+	if err != nil {
+		c.sendProblem(q.rid, q.weight, c.problemFor(err, q.op))
+	}
+	return err == nil
+}
+
+// targetID returns the id of the lease or mailbox that a frame is about, without taking the
+// member. A frame that names no valid id needs the permission for any id.
+func targetID(f *params.Members, op string) string {
+	name := "id"
+	if op == wire.OpSend {
+		name = "to"
+	}
+	if v := f.Peek(name); v != nil && v.Kind == codec.Text && params.IsID(v.Text) == "" {
+		return v.Text
+	}
+	return access.AnyID
+}

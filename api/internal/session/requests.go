@@ -1,0 +1,397 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/gorilla/websocket"
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// sessionOp is an operation that clients can request on a session.
+type sessionOp struct {
+	access.Operation
+	// perform performs the operation and returns the body of its answer. Unless then is
+	// nil, the session calls it once the answer is queued.
+	perform func(*session, context.Context, *call, *params.Members) (body any, then func(), err error)
+}
+
+// sessionOps has the operations of a session by the op member of a frame. Three of them
+// have no perform, because beginRequest handles them: a heartbeat needs no goroutine,
+// an unwatch may have the rid of its watch, and later frames must wait for an auth.
+var sessionOps = map[string]sessionOp{
+	wire.OpAuth:       {access.OpSession, nil},
+	wire.OpRegister:   {access.OpRegister, (*session).registerLease},
+	wire.OpHeartbeat:  {access.OpRenew, nil},
+	wire.OpHeartbeats: {access.OpRenewBatch, (*session).renewLeases},
+	wire.OpUpdate:     {access.OpUpdate, (*session).updateLease},
+	wire.OpLeave:      {access.OpLeave, (*session).leaveLease},
+	wire.OpSend:       {access.OpSend, (*session).sendMessage},
+	wire.OpAck:        {access.OpAcknowledge, (*session).ackMessages},
+	wire.OpNack:       {access.OpAcknowledge, (*session).nackMessages},
+	wire.OpWatch:      {access.OpWatch, (*session).openWatch},
+	wire.OpUnwatch:    {access.OpSession, nil}, // it names no namespace
+}
+
+// handleFrame begins the request in a frame. A frame of the wrong type, or one that is
+// not JSON or CBOR, ends the session; any other fault is answered with a problem.
+func (c *session) handleFrame(kind int, payload []byte) *closeReason {
+	weight := min(1+len(payload)>>10, maxWeight)
+	if !c.reserveWeight(weight) {
+		return nil
+	}
+	if kind != int(c.format.opcode) {
+		c.sendProblem(rid{}, weight, problem.Invalid(fieldFrame, "the subprotocol %s has no frames of this type", c.ws.Subprotocol()))
+		return &closeReason{code: websocket.CloseUnsupportedData, text: "text frames are JSON, binary frames CBOR"}
+	}
+	if f, ok := c.format.scanHeartbeat(payload); ok {
+		c.renewLease(&call{rid: rid{kind: codec.Number, n: f.RID}, op: wire.OpHeartbeat, weight: weight, ns: f.NS, id: f.ID, beat: f.Beat})
+		return nil
+	}
+	v, err := codec.DecodeDeep(payload, c.format.media)
+	if err != nil {
+		return c.refuseUnreadable(payload, err, weight)
+	}
+	c.beginRequest(params.MembersOf(v), weight)
+	return nil
+}
+
+// fieldFrame is the field of a problem that concerns a whole frame.
+const fieldFrame = "frame"
+
+// refuseUnreadable answers a frame that could not be decoded. The answer has the rid of
+// the frame if that is well-formed, so only the request fails. A frame that is not JSON or
+// CBOR at all closes the session: its client does not speak the subprotocol.
+func (c *session) refuseUnreadable(payload []byte, err error, weight int) *closeReason {
+	problem := c.problemFor(err, "")
+	if v, wellFormed := c.format.find(payload, "rid"); wellFormed {
+		r, _ := ridFromValue(v)
+		c.sendProblem(r, weight, problem)
+		return nil
+	}
+	problem.Field = fieldFrame
+	c.sendProblem(rid{}, weight, problem)
+	return &closeReason{code: websocket.CloseInvalidFramePayloadData, text: "the frame could not be read"}
+}
+
+// beginRequest begins the request that a decoded frame holds.
+func (c *session) beginRequest(f *params.Members, weight int) {
+	r, _ := takeRID(f, "rid")
+	name, found := f.TakeKind("op", codec.Text)
+	f.Require("op", found)
+	op, known := sessionOps[name.Text]
+	if !known {
+		f.Fail("op", "%s is not an operation", problem.Quote(name.Text))
+	}
+	if f.Problem != nil {
+		c.sendProblem(r, weight, f.Problem)
+		return
+	}
+	q := call{rid: r, op: name.Text, weight: weight, ns: f.Namespace()}
+	switch q.op {
+	case wire.OpAuth:
+		c.answerAuth(&q, f)
+		return
+	case wire.OpHeartbeat:
+		c.renewDecoded(&q, f)
+		return
+	case wire.OpUnwatch: // is not charged, so that a client at its rate can still close watches
+		err := c.server.Access.CheckCaller(c.caller)
+		if err == nil {
+			err = c.closeWatch(&q, f)
+		}
+		c.sendAnswer(&q, emptyAnswer{}, err)
+		return
+	}
+	if !c.admitCall(&q, op.Operation, targetID(f, q.op)) {
+		return
+	}
+	if token, ok := c.beginCall(q); ok {
+		t := c.takeTurn(op)
+		c.workers.Go(func() { c.answerCall(token, q, op, f, t) })
+	}
+}
+
+// takeTurn returns the turn of a request that commits a command, and nil for any other.
+// Only the reader calls it.
+func (c *session) takeTurn(op sessionOp) *ops.Turn {
+	if !op.Commits {
+		return nil
+	}
+	c.lastTurn = ops.NextTurn(c.lastTurn)
+	return c.lastTurn
+}
+
+// beginCall registers a request. If its rid is in use, beginCall answers with a problem
+// and returns false.
+func (c *session) beginCall(q call) (token uint64, ok bool) {
+	c.mu.Lock()
+	token, ok = c.calls.add(q)
+	c.mu.Unlock()
+	if !ok {
+		c.sendProblem(q.rid, q.weight, ridInUseProblem())
+	}
+	return token, ok
+}
+
+func ridInUseProblem() *wire.Problem {
+	return problem.Invalid("rid", "rid: a request in flight or an open watch has this rid")
+}
+
+// answerCall performs one request and answers it. It runs on a goroutine in workers.
+func (c *session) answerCall(token uint64, q call, op sessionOp, f *params.Members, t *ops.Turn) {
+	ctx, cancel := context.WithTimeout(context.Background(), backend.WriteTimeout)
+	defer cancel()
+	if t != nil {
+		ctx = ops.WithTurn(ctx, t)
+		defer t.End()
+	}
+	body, then, err := c.performOp(ctx, &q, op, f)
+	c.finishCall(token, body, err)
+	if err == nil && then != nil {
+		then()
+	}
+}
+
+// performOp performs an operation, and turns a panic into an error.
+func (c *session) performOp(ctx context.Context, q *call, op sessionOp, f *params.Members) (body any, then func(), err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			err = problem.PanicError(p)
+		}
+	}()
+	if op.Commits {
+		tenant, cost := c.caller.Tenant(), ops.WriteCost(q.weight<<10)
+		if err := c.server.Shares.Acquire(tenant, ops.WritePool, cost); err != nil {
+			return nil, nil, err
+		}
+		defer c.server.Shares.Release(tenant, ops.WritePool, cost)
+		if err := c.server.Access.ConfirmToken(ctx, c.caller); err != nil {
+			return nil, nil, err
+		}
+	}
+	return op.perform(c, ctx, q, f)
+}
+
+// finishCall ends a request and queues its answer.
+func (c *session) finishCall(token uint64, body any, err error) {
+	c.mu.Lock()
+	q := c.calls.finish(token, err == nil && c.calls.slots[token].op == wire.OpWatch)
+	c.mu.Unlock()
+	c.sendAnswer(&q, body, err)
+}
+
+// sendAnswer queues an answer, or a problem if err is not nil.
+func (c *session) sendAnswer(q *call, body any, err error) {
+	if err != nil {
+		c.sendProblem(q.rid, q.weight, c.problemFor(err, q.op))
+		return
+	}
+	payload, err := c.encodeAnswer(wire.OpOK, q.rid, body)
+	if err != nil {
+		c.sendProblem(q.rid, q.weight, c.problemFor(err, q.op))
+		return
+	}
+	c.queueAnswer(payload, q.weight)
+}
+
+// encodeAnswer encodes the payload of an answer, without the frame around it.
+func (c *session) encodeAnswer(op string, r rid, body any) ([]byte, error) {
+	raw, err := c.format.encode(body)
+	if err != nil {
+		return nil, fmt.Errorf("encode answer: %w", err)
+	}
+	return c.format.appendAnswer(nil, op, r, raw)
+}
+
+// sendProblem queues a problem as the answer to a request.
+func (c *session) sendProblem(r rid, weight int, problem *wire.Problem) {
+	payload, err := c.encodeAnswer(wire.OpError, r, problem)
+	if err != nil {
+		c.closeWith(c.logFailure(err))
+		return
+	}
+	c.queueAnswer(payload, weight)
+}
+
+func (c *session) problemFor(err error, op string) *wire.Problem {
+	return problem.Of(c.server.Log, err, problem.Request{RequestID: c.requestID, Method: op, Path: wire.PathSession})
+}
+
+func (c *session) updateLease(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
+	lease, err := c.server.UpdateLease(ctx, c.caller, q.ns, f.LeaseID("id"), f)
+	return lease, nil, err
+}
+
+func (c *session) sendMessage(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
+	sent, err := c.server.SendMessage(ctx, c.caller, q.ns, f.LeaseID("to"), f)
+	return sent, nil, err
+}
+
+func (c *session) ackMessages(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
+	id := f.LeaseID("id")
+	acked, err := c.server.AckMessages(ctx, q.ns, id, c.readEpoch(registry.Identity{NS: q.ns, ID: id}), f)
+	return acked, nil, err
+}
+
+func (c *session) nackMessages(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
+	id := f.LeaseID("id")
+	nacked, err := c.server.NackMessages(ctx, q.ns, id, c.readEpoch(registry.Identity{NS: q.ns, ID: id}), f)
+	return nacked, nil, err
+}
+
+// registerLease grants a lease, which the session owns from then on.
+func (c *session) registerLease(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
+	lease := takeNewLease(f, q.ns)
+	lease.Who, lease.Admit = c.caller, c.checkLeaseLimits
+	id := registry.Identity{NS: lease.NS, ID: lease.ID}
+	replaced := c.expectTakeover(id)
+	granted, _, err := c.server.RegisterLease(ctx, lease, f)
+	c.requestDone(replaced, err == nil && granted.ReplacedEpoch == replaced)
+	if err != nil {
+		return nil, nil, err
+	}
+	// Both before the answer, because an ack or a leave may follow it at once.
+	c.noteReadEpoch(id, granted.Epoch)
+	c.addLease(granted.Epoch, id)
+	return granted, func() { c.becomeOwner(granted.Epoch) }, nil
+}
+
+// takeNewLease takes the members that an HTTP registration has in its path and headers.
+func takeNewLease(f *params.Members, ns string) *ops.Registration {
+	l := &ops.Registration{NS: ns}
+	l.Key, _ = f.Text("idempotency_key", params.IsKey)
+	id, found := f.Text("id", params.IsID)
+	if l.ID = id; !found {
+		l.ID = ops.MakeID(ns, l.Key)
+	}
+	match, onlyAbsent := f.Text("if_none_match", params.IsAnything)
+	if onlyAbsent && match != "*" {
+		f.Fail("if_none_match", "a registration takes * only")
+	}
+	l.OnlyAbsent = onlyAbsent
+	return l
+}
+
+// leaveLease ends a lease at the request of its holder.
+func (c *session) leaveLease(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
+	id, epoch := f.LeaseID("id"), f.Epoch()
+	if err := f.Done(); err != nil {
+		return nil, nil, err
+	}
+	// The session may have renewed the lease a moment ago and not own it yet: ownership
+	// follows on the writer. Add it now, so that the end of the lease is not reported as
+	// lost.
+	added := c.addLease(epoch, registry.Identity{NS: q.ns, ID: id})
+	c.expectEnd(epoch)
+	certificate, err := c.server.LeaveLease(ctx, c.caller, q.ns, id, epoch)
+	c.requestDone(epoch, err == nil)
+	if err != nil && added {
+		c.handOverLease(epoch)
+	}
+	return certificate, nil, err
+}
+
+// call is a request in flight.
+type call struct {
+	rid    rid
+	op     string
+	weight int
+	ns, id string      // of the lease or mailbox that the request names
+	beat   params.Beat // only of a heartbeat
+}
+
+// calls holds the requests in flight of one session, and the rids that its requests and
+// open watches use. A request is known by its token, which is its index in
+// slots. The session's mu guards calls.
+type calls struct {
+	slots   []call
+	free    []uint64         // tokens of unused slots
+	watches []rid            // rids of open watches
+	rids    map[rid]struct{} // every rid in use; nil while there are few requests
+}
+
+// fewCalls is the number of slots up to which a rid is searched for in slots instead of
+// a map. Longer slots are freed when no request is in flight, so that an idle session
+// takes little memory.
+const fewCalls = 8
+
+// add adds a request and returns its token, or false if its rid is in use.
+func (cs *calls) add(q call) (token uint64, ok bool) {
+	if cs.inUse(q.rid) {
+		return 0, false
+	}
+	if n := len(cs.free); n > 0 {
+		token, cs.free = cs.free[n-1], cs.free[:n-1]
+		cs.slots[token] = q
+	} else {
+		token = uint64(len(cs.slots))
+		cs.slots = append(cs.slots, q)
+	}
+	cs.indexRID(q.rid)
+	return token, true
+}
+
+// inUse reports whether a request or an open watch has this rid.
+func (cs *calls) inUse(r rid) bool {
+	if cs.rids != nil {
+		_, used := cs.rids[r]
+		return used
+	}
+	for i := range cs.slots {
+		if q := &cs.slots[i]; q.op != "" && q.rid == r {
+			return true
+		}
+	}
+	return slices.Contains(cs.watches, r)
+}
+
+// indexRID adds the rid of a new request to rids, and builds rids once there are more
+// than fewCalls slots.
+func (cs *calls) indexRID(r rid) {
+	if cs.rids == nil && len(cs.slots) > fewCalls {
+		cs.rids = make(map[rid]struct{})
+		for i := range cs.slots {
+			if q := &cs.slots[i]; q.op != "" {
+				cs.rids[q.rid] = struct{}{}
+			}
+		}
+		for _, of := range cs.watches {
+			cs.rids[of] = struct{}{}
+		}
+	}
+	if cs.rids != nil {
+		cs.rids[r] = struct{}{}
+	}
+}
+
+// finish removes a request that is being answered. Its rid is free again, unless the
+// request opened a watch, which keeps it.
+func (cs *calls) finish(token uint64, watch bool) call {
+	q := cs.slots[token]
+	cs.slots[token] = call{}
+	cs.free = append(cs.free, token)
+	if watch {
+		cs.watches = append(cs.watches, q.rid)
+	} else {
+		delete(cs.rids, q.rid)
+	}
+	if len(cs.free) == len(cs.slots) && len(cs.slots) > fewCalls {
+		cs.slots, cs.free, cs.rids = nil, nil, nil
+	}
+	return q
+}
+
+// releaseRID frees the rid of a watch that has ended.
+func (cs *calls) releaseRID(r rid) {
+	cs.watches = slices.DeleteFunc(cs.watches, func(of rid) bool { return of == r })
+	delete(cs.rids, r)
+}

@@ -1,0 +1,172 @@
+// Package session serves the WebSocket protocol: requests in any order, and pushed mail,
+// events and ends of leases.
+package session
+
+import (
+	"bufio"
+	"context"
+	"encoding/base64"
+	"errors"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gorilla/websocket"
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/conns"
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/longlived"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/snapshot"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// Server serves the sessions of one node.
+type Server struct {
+	*ops.Service
+	snapshots   *snapshot.Reader
+	sessions    *longlived.Pool
+	lobby       *lobby
+	leaseOwners *leaseOwners
+}
+
+// New returns a server without sessions. Its owner closes its pools, and
+// then calls stop.
+func New(service *ops.Service, snapshots *snapshot.Reader) *Server {
+	s := &Server{
+		Service: service, snapshots: snapshots, sessions: longlived.NewPool("sessions", service.Limits.Sessions),
+		lobby: newLobby(), leaseOwners: newLeaseOwners(maxOwnedLeases),
+	}
+	s.sessions.LastWriteTimeout, s.lobby.room.LastWriteTimeout = drainTimeout, conns.ClosingWriteTimeout
+	return s
+}
+
+// Pools returns the pools that hold the sessions.
+func (s *Server) Pools() []*longlived.Pool { return []*longlived.Pool{s.sessions, s.lobby.room} }
+
+// Stop ends the goroutine that reports the ends of leases.
+func (s *Server) Stop() { s.leaseOwners.stop() }
+
+const (
+	headerUpgrade     = "Upgrade"
+	headerSubprotocol = "Sec-WebSocket-Protocol"
+	headerVersion     = "Sec-WebSocket-Version"
+	socketVersion     = "13" // of RFC 6455, the only one
+)
+
+// sessionBuffer is the size in bytes of a session's read buffer while the client sends
+// little; see burst.
+const sessionBuffer = 256
+
+// GetSession upgrades a request to a session, which goes on after the handler returns.
+func (s *Server) GetSession(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	protocol, err := chooseProtocol(r.HTTP)
+	if err != nil {
+		r.Header.Set(headerVersion, socketVersion)
+		return exchange.Response{}, err
+	}
+	if s.Node.Status().NeverCaughtUp {
+		return exchange.Response{}, backend.ErrNeverCaughtUp
+	}
+	room := s.sessionRoom(r.Caller)
+	if err := s.EnterPool(room, r.Caller); err != nil {
+		return exchange.Response{}, err
+	}
+	if err := s.openSession(r, protocol); err != nil {
+		s.LeavePool(room, r.Caller)
+		return exchange.Response{}, err
+	}
+	return exchange.Response{Status: http.StatusSwitchingProtocols, Stream: func(http.ResponseWriter) {}}, nil
+}
+
+// chooseProtocol checks the parts of the handshake that the library would check only
+// after it has answered. It returns the client's first subprotocol that this server
+// supports.
+func chooseProtocol(r *http.Request) (string, error) {
+	if r.Method != http.MethodGet || !websocket.IsWebSocketUpgrade(r) {
+		return "", problem.Invalid(headerUpgrade, "%s: this path serves WebSockets: want GET with Connection: Upgrade and Upgrade: websocket, which a proxy has to pass on", headerUpgrade)
+	}
+	if version := r.Header.Get(headerVersion); version != socketVersion {
+		return "", problem.Invalid(headerUpgrade, "%s: %s is %s: want %s", headerUpgrade, headerVersion, problem.Quote(version), socketVersion)
+	}
+	key, err := base64.StdEncoding.DecodeString(r.Header.Get("Sec-WebSocket-Key"))
+	if err != nil || len(key) != 16 {
+		return "", problem.Invalid("Sec-WebSocket-Key", "Sec-WebSocket-Key: want 16 bytes in Base64")
+	}
+	for _, line := range r.Header.Values(headerSubprotocol) { // the library reads only the first line
+		for protocol := range strings.SplitSeq(line, ",") {
+			if protocol = strings.TrimSpace(protocol); protocol == wire.SessionJSON || protocol == wire.SessionCBOR {
+				return protocol, nil
+			}
+		}
+	}
+	return "", problem.Invalid(headerSubprotocol, "%s: want %s or %s", headerSubprotocol, wire.SessionJSON, wire.SessionCBOR)
+}
+
+// upgrader answers the handshake. It accepts every Origin, because the gate has checked
+// it, and writes no errors, because they are answered as problems like those of any
+// request.
+var upgrader = websocket.Upgrader{
+	HandshakeTimeout: 10 * time.Second,
+	ReadBufferSize:   sessionBuffer,
+	WriteBufferSize:  sessionBuffer,
+	WriteBufferPool:  &upgradeBuffers,
+	CheckOrigin:      func(*http.Request) bool { return true },
+	Error:            func(http.ResponseWriter, *http.Request, int, error) {},
+}
+
+// upgradeBuffers is for the few frames that the library writes itself.
+var upgradeBuffers sync.Pool
+
+// burstHijacker is a ResponseWriter whose hijacked connection is a burst.
+type burstHijacker struct{ http.ResponseWriter }
+
+func (b burstHijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	conn, rw, err := http.NewResponseController(b.ResponseWriter).Hijack()
+	if err != nil {
+		return nil, nil, err
+	}
+	return &conns.Burst{Conn: conn}, rw, nil
+}
+
+// openSession upgrades the connection and starts the session.
+func (s *Server) openSession(r *exchange.Request, protocol string) error {
+	h := http.Header{
+		http.CanonicalHeaderKey(headerSubprotocol): {protocol},
+
+		wire.HeaderNode:      r.Header[wire.HeaderNode],
+		wire.HeaderRequestID: r.Header[wire.HeaderRequestID],
+	}
+	ws, err := upgrader.Upgrade(burstHijacker{r.Writer}, r.HTTP, h)
+	if refusal := new(websocket.HandshakeError); errors.As(err, refusal) {
+		return problem.Invalid(headerUpgrade, "%s: %v", headerUpgrade, *refusal)
+	}
+	if err != nil {
+		s.LeavePool(s.sessionRoom(r.Caller), r.Caller) // the connection is gone, so an error could not be answered
+		return nil
+	}
+	format := jsonFrames
+	if protocol == wire.SessionCBOR {
+		format = cborFrames
+	}
+	c := newSession(s, ws, format, strings.Clone(r.Header.Get(wire.HeaderRequestID)), r.AuditedCaller())
+	c.isGoSDK = r.HTTP.UserAgent() == goSDKUserAgent
+	s.startSession(c)
+	return nil
+}
+
+// startSession starts the reader and the writer of a session. They return when the
+// client disconnects, on an error, or after api.Server.Close.
+func (s *Server) startSession(c *session) {
+	s.sessionRoom(c.caller).TrackConn(c.conn)
+	s.Metrics.Sessions.Inc()
+	s.leaseOwners.start(s)
+	go c.runWriter()
+	go func() {
+		defer c.endAccess()
+		c.runReader()
+	}()
+}

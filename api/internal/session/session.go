@@ -1,0 +1,341 @@
+package session
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/gorilla/websocket"
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// session serves one client over a WebSocket. The client sends requests, which are
+// answered in any order, and the server pushes mail, events of watches and the ends of
+// leases.
+//
+// A session has two goroutines: the reader decodes frames and begins requests, the
+// writer writes answers and pushed frames. A heartbeat needs no further goroutine;
+// every other request has its own.
+//
+// The memory of a session does not grow when its client reads slowly. Answers are
+// bounded by the limit on requests in flight, and the writer fetches mail and events
+// only when there is room to write them. A client that does not read at all is
+// disconnected; its leases run on.
+type session struct {
+	server    *Server
+	ws        *websocket.Conn // for reading only: the writer writes to conn
+	conn      net.Conn
+	format    *frameFormat // the encoding that the subprotocol names
+	requestID string       // X-Request-Id of the handshake, for the log
+	isGoSDK   bool         // see recordRedelivery
+
+	caller       access.Caller // the reader may set its token, before any request begins
+	hadFrame     bool          // only the reader uses it
+	stopTokenUse func()        // nil in the lobby; only the reader uses it
+
+	wake       chan struct{}  // of capacity 1: wakes the writer
+	writerDone chan struct{}  // closed when the writer has returned
+	workers    sync.WaitGroup // goroutines of requests and of snapshot parts
+	lastTurn   *ops.Turn      // turn of the latest command; only the reader uses it
+
+	mu          sync.Mutex // guards the fields below
+	weightFreed sync.Cond  // signalled when usedWeight falls or the session closes
+	usedWeight  int        // weight of the requests whose answers are not written yet
+	calls       calls
+	pending     pendingFrames // frames that wait for the writer
+	writerTasks []func()      // functions for the writer to call, from callers that must not block
+	leases      sessionLeases
+	watches     []*sessionWatch
+	// watchReady has capacity 1 and is signalled when a watch may have events. It is nil
+	// before the first watch.
+	watchReady chan struct{}
+	closing    *closeReason // why the session closes; nil while it is open
+	draining   bool         // true when no further request may begin
+}
+
+// pendingFrames are encoded frames that wait to be written.
+type pendingFrames struct {
+	frames []byte
+	memory *[]byte // the pooled buffer that frames is in
+	count  int     // number of frames
+	weight int     // weight of the requests that the frames answer
+}
+
+// closeReason is the code and text of the close frame that ends a session. With silent,
+// no close frame is sent, because the connection is gone or the WebSocket library has
+// sent one.
+type closeReason struct {
+	code   int
+	text   string
+	silent bool
+}
+
+const (
+	// pingInterval is the time between two pings of the server. A client from which no
+	// frame comes for maxSilence is disconnected.
+	pingInterval = 15 * time.Second
+	maxSilence   = 45 * time.Second
+	// drainTimeout is how long a draining session waits for its last answers.
+	drainTimeout = 5 * time.Second
+	// closeTimeout is how long a client may take to read the close frame.
+	closeTimeout = time.Second
+	// maxWeight limits the requests in flight. A request weighs 1, and 1 more for each KiB
+	// of its frame.
+	maxWeight = wire.MaxInFlight
+)
+
+func newSession(s *Server, ws *websocket.Conn, format *frameFormat, requestID string, who access.Caller) *session {
+	c := &session{
+		server: s, ws: ws, conn: ws.NetConn(), format: format, requestID: requestID, caller: who,
+		wake: make(chan struct{}, 1), writerDone: make(chan struct{}),
+	}
+	c.weightFreed.L = &c.mu
+	return c
+}
+
+// signal sends to a channel of capacity 1 without blocking. The receiver wakes now, or
+// the next time that it receives.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// reserveWeight waits until a request of this weight fits under maxWeight, and reserves
+// it. It returns false when no further request may begin.
+func (c *session) reserveWeight(weight int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.usedWeight+weight > maxWeight && c.acceptsRequests() {
+		c.weightFreed.Wait()
+	}
+	if !c.acceptsRequests() {
+		return false
+	}
+	c.usedWeight += weight
+	return true
+}
+
+// acceptsRequests reports whether requests may begin. The caller holds mu.
+func (c *session) acceptsRequests() bool { return c.closing == nil && !c.draining }
+
+// closeWith makes the session close for a reason. The first reason wins.
+func (c *session) closeWith(reason *closeReason) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closing == nil {
+		c.closing = reason
+	}
+	c.weightFreed.Broadcast()
+	signal(c.wake)
+}
+
+// runOnWriter has the writer call task. Callers that must not wait for the node use it.
+func (c *session) runOnWriter(task func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closing == nil {
+		c.writerTasks = append(c.writerTasks, task)
+		signal(c.wake)
+	}
+}
+
+// queueAnswer queues the answer to a request of this weight for the writer.
+func (c *session) queueAnswer(payload []byte, weight int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.queueAnswerLocked(payload, weight)
+}
+
+// queueAnswerLocked is queueAnswer for a caller that holds mu.
+func (c *session) queueAnswerLocked(payload []byte, weight int) {
+	c.queueFrameLocked(c.format.opcode, payload, weight)
+}
+
+// queueFrameLocked queues a frame of any opcode. The caller holds mu.
+func (c *session) queueFrameLocked(opcode byte, payload []byte, weight int) {
+	if c.pending.memory == nil {
+		c.pending.memory = pendingBuffers.Get().(*[]byte)
+		c.pending.frames = (*c.pending.memory)[:0]
+	}
+	c.pending.frames = appendFrame(c.pending.frames, opcode, payload)
+	c.pending.count++
+	c.pending.weight += weight
+	signal(c.wake)
+}
+
+// pendingBuffers reuses the buffers of pendingFrames.
+var pendingBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// releaseWeight frees the weight of requests whose answers have been written.
+func (c *session) releaseWeight(weight int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.usedWeight -= weight
+	c.weightFreed.Signal()
+}
+
+// incomingBuffers reuses the buffers that frames are read into.
+var incomingBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// runReader reads frames until the session closes, waits for the writer and all
+// requests, and releases what the session holds.
+func (c *session) runReader() {
+	if c.inLobby() {
+		c.enterLobby()
+	} else {
+		c.beginServing()
+	}
+	c.ws.SetPingHandler(c.handlePing)
+	c.ws.SetPongHandler(c.handlePong)
+	c.ws.SetCloseHandler(func(int, string) error { return nil })
+	c.closeWith(c.readFrames())
+	<-c.writerDone
+	c.awaitClientClose()
+	c.workers.Wait()
+	c.releaseAll()
+}
+
+// readFrames reads frames and begins their requests. It returns why the session closes.
+func (c *session) readFrames() (reason *closeReason) {
+	defer func() {
+		if p := recover(); p != nil {
+			reason = c.logFailure(problem.PanicError(p))
+		}
+	}()
+	var extended time.Time
+	for {
+		if now := time.Now(); now.Sub(extended) > time.Second {
+			extended = now
+			c.extendReadDeadline(now)
+		}
+		kind, r, err := c.ws.NextReader()
+		if err == nil {
+			err = c.readFrame(kind, r)
+		}
+		if err != nil {
+			if errors.Is(err, websocket.ErrReadLimit) { // the library tells the client only of some sizes; a second close frame is not sent
+				tooBig := websocket.FormatCloseMessage(websocket.CloseMessageTooBig, "")
+				_ = c.ws.WriteControl(websocket.CloseMessage, tooBig, time.Now().Add(closeTimeout))
+			}
+			if late, ok := errors.AsType[net.Error](err); ok && late.Timeout() && c.inLobby() {
+				return missingAuth
+			}
+			return closeReasonFor(err)
+		}
+		if !c.hadFrame {
+			c.endFirstFrame()
+		}
+	}
+}
+
+// extendReadDeadline gives the client maxSilence from now for its next frame, unless
+// the session is closing or has yet to show a token.
+func (c *session) extendReadDeadline(now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closing == nil && !c.inLobby() {
+		_ = c.conn.SetReadDeadline(now.Add(maxSilence))
+	}
+}
+
+// readFrame reads one message to its end and handles it.
+func (c *session) readFrame(kind int, r io.Reader) error {
+	b := incomingBuffers.Get().(*[]byte)
+	defer incomingBuffers.Put(b)
+	payload, err := readMessage((*b)[:0], r)
+	if *b = payload; cap(payload) > exchange.MaxKept {
+		*b = nil
+	}
+	if err != nil {
+		return err
+	}
+	c.server.Metrics.FramesIn.Inc()
+	if e := c.handleFrame(kind, payload); e != nil {
+		return e
+	}
+	return nil
+}
+
+// readMessage appends all that r has to b.
+func readMessage(b []byte, r io.Reader) ([]byte, error) {
+	for {
+		if len(b) == cap(b) {
+			b = append(b, 0)[:len(b)]
+		}
+		n, err := r.Read(b[len(b):cap(b)])
+		b = b[:len(b)+n]
+		if err == io.EOF {
+			return b, nil
+		}
+		if err != nil {
+			return b, err
+		}
+	}
+}
+
+// handlePong extends the read deadline when the client answers a ping.
+func (c *session) handlePong(string) error {
+	c.extendReadDeadline(time.Now())
+	return nil
+}
+
+// handlePing answers a ping of the client.
+func (c *session) handlePing(data string) error {
+	c.extendReadDeadline(time.Now())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	// A client that sends pings and reads no pongs gets fewer.
+	if c.closing == nil && c.pending.count < maxWeight {
+		c.queueFrameLocked(framePong, []byte(data), 0)
+	}
+	return nil
+}
+
+// Error makes a closeReason an error, so that readFrame can return one.
+func (e *closeReason) Error() string { return e.text }
+
+// closeReasonFor returns how a session closes after an error of its reader.
+func closeReasonFor(err error) *closeReason {
+	var e *closeReason
+	var closed *websocket.CloseError
+	var late net.Error
+	switch {
+	case errors.As(err, &e):
+		return e
+	case errors.As(err, &closed) && closed.Code == websocket.CloseNoStatusReceived:
+		return &closeReason{}
+	case errors.As(err, &closed) && closed.Code != websocket.CloseAbnormalClosure:
+		return &closeReason{code: closed.Code}
+	case errors.As(err, &late) && late.Timeout():
+		return &closeReason{code: websocket.ClosePolicyViolation, text: fmt.Sprintf("nothing was heard for %v", maxSilence)}
+	}
+	return &closeReason{silent: true} // the connection is gone, or the library has sent a close frame
+}
+
+// logFailure logs an internal error, and returns the reason with which the session
+// closes.
+func (c *session) logFailure(err error) *closeReason {
+	c.server.Log.Error("session failed", "request_id", c.requestID, "error", err)
+	return &closeReason{code: websocket.CloseInternalServerErr, text: "the node failed"}
+}
+
+// awaitClientClose shuts down the sending side and discards input until the client
+// closes, for closeTimeout at most. If the server closed a connection with unread
+// input, TCP would reset it, and the client might never see the close frame. Where the
+// connection is gone already, awaitClientClose returns at once.
+func (c *session) awaitClientClose() {
+	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() != nil {
+		return
+	}
+	_ = c.conn.SetReadDeadline(time.Now().Add(closeTimeout))
+	_, _ = io.CopyN(io.Discard, c.conn, 1<<20)
+}

@@ -1,0 +1,287 @@
+package session
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/api/internal/snapshot"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+func newServer(t testing.TB, node backend.Node) *Server {
+	t.Helper()
+	s, err := ops.New(ops.Config{Node: node})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return New(s, snapshot.NewReader(s))
+}
+
+// leaderless is a node that commits nothing.
+type leaderless struct{ *backendtest.Node }
+
+func (leaderless) Do(context.Context, registry.Command, func()) (registry.Result, error) {
+	return registry.Result{}, backend.ErrNoLeader
+}
+
+func newHollow(t testing.TB) *Server { return newServer(t, leaderless{backendtest.New(0)}) }
+
+// TestEndedLeaseIsReportedOnce checks a lease that ends while a request of the session
+// may have ended it. The client is told once: in the answer, or with a lost frame.
+func TestEndedLeaseIsReportedOnce(t *testing.T) {
+	id := registry.Identity{NS: "default", ID: "a"}
+	certificate := &registry.Certificate{Epoch: 7}
+	for _, test := range []struct {
+		name        string
+		early, mine bool // the event comes before the answer; the answer reports the end
+		told        int
+	}{
+		{"by this session", false, true, 0},
+		{"by this session, and the event is first", true, true, 0},
+		{"by another, while the request fails", true, false, 1},
+		{"by another, after the request failed", false, false, 1},
+	} {
+		c := &session{server: newHollow(t), wake: make(chan struct{}, 1)}
+		c.weightFreed.L = &c.mu
+		c.addLease(7, id)
+		c.openMailbox(7)
+		if epoch := c.expectTakeover(id); epoch != 7 {
+			t.Fatalf("%s: epoch %d", test.name, epoch)
+		}
+		c.expectEnd(7)
+		if test.early {
+			c.leaseEnded(7, certificate)
+		}
+		c.requestDone(7, false)
+		c.requestDone(7, test.mine)
+		if !test.early {
+			c.leaseEnded(7, certificate)
+		}
+		if got := len(c.leases.ended); got != test.told {
+			t.Errorf("%s: %d lost frames", test.name, got)
+		}
+		c.releaseAll()
+	}
+}
+
+// TestRegistrationsMayFinishInAnyOrder checks that the newest lease of an id keeps the
+// mailbox when an older registration finishes later, and that a lease which the client
+// gave back meanwhile gets no owner.
+func TestRegistrationsMayFinishInAnyOrder(t *testing.T) {
+	id := registry.Identity{NS: "default", ID: "a"}
+	c := &session{server: newHollow(t), wake: make(chan struct{}, 1)}
+	c.weightFreed.L = &c.mu
+	defer c.releaseAll()
+	for _, epoch := range []uint64{7, 9} {
+		c.addLease(epoch, id)
+	}
+	for _, epoch := range []uint64{9, 7} {
+		if !c.openMailbox(epoch) {
+			t.Errorf("the session does not have epoch %d", epoch)
+		}
+	}
+	c.leaseEnded(7, &registry.Certificate{Epoch: 7})
+	if open := c.leases.mailboxes[id]; open == nil || open.epoch != 9 {
+		t.Errorf("the mailbox of the newer lease is not open: %+v", open)
+	}
+	c.leases.ended = nil
+	c.addLease(11, id)
+	c.expectEnd(11)
+	c.requestDone(11, true)
+	if c.becomeOwner(11); len(c.leases.ended) != 0 || c.server.leaseOwners.isOwner(11, c) {
+		t.Errorf("the session owns a lease that was given back: %+v", c.leases.ended)
+	}
+}
+
+// TestClosingSessionClaimsNoLease checks a registration that was repeated on a second
+// session: the first one, which is closing, must not take the lease back.
+func TestClosingSessionClaimsNoLease(t *testing.T) {
+	id := registry.Identity{NS: "default", ID: "a"}
+	s := newHollow(t)
+	var both [2]*session
+	for i := range both {
+		both[i] = &session{server: s, wake: make(chan struct{}, 1)}
+		both[i].weightFreed.L = &both[i].mu
+	}
+	gone, next := both[0], both[1]
+	gone.closeWith(&closeReason{silent: true})
+	next.addLease(7, id)
+	s.leaseOwners.claim(7, next)
+	gone.addLease(7, id)
+	if gone.becomeOwner(7); !s.leaseOwners.isOwner(7, next) {
+		t.Error("the lease has lost its owner")
+	}
+}
+
+// TestSessionWatchEndsWhenCompacted checks that a watch ends with a problem if its
+// client reads so slowly that its next events are compacted. The rid is free again
+// afterwards.
+func TestSessionWatchEndsWhenCompacted(t *testing.T) {
+	kept := true
+	hub, err := watch.New(watch.Config{
+		Encode: render.EncodeEvent, Revision: func() uint64 { return 5 },
+		Log: func(uint64, int) ([]registry.Event, uint64, bool) { return nil, 4, kept },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	node := backendtest.New(0)
+	node.Events = hub
+	s := newServer(t, node)
+	c := &session{server: s, format: jsonFrames, wake: make(chan struct{}, 1)}
+	c.weightFreed.L = &c.mu
+	w := &writer{session: c}
+	ask := func() []byte {
+		_ = c.handleFrame(frameText, []byte(`{"op":"watch","rid":"w","after":0}`))
+		c.workers.Wait()
+		out, _ := w.takePending()
+		return out.frames
+	}
+	if got := ask(); !bytes.Contains(got, []byte(`"op":"ok","rid":"w"`)) {
+		t.Fatalf("%q", got)
+	}
+	kept = false
+	w.queueWatches(false)
+	got, n := w.pushEvents(nil)
+	for _, want := range []string{`"op":"error","rid":"w"`, `"code":"compacted"`, `"oldest_revision":4`} {
+		if n != 1 || !bytes.Contains(got, []byte(want)) {
+			t.Errorf("%q, %d frames: want %s", got, n, want)
+		}
+	}
+	kept = true
+	if got := ask(); !bytes.Contains(got, []byte(`"op":"ok"`)) {
+		t.Errorf("%q", got)
+	}
+	c.releaseAll()
+}
+
+// TestSessionReleasesSnapshotParts checks that a snapshot part which waits for a slow
+// client stays in use until it is written or its watch ends. Parts in use count against
+// maxPartBytes.
+func TestSessionReleasesSnapshotParts(t *testing.T) {
+	s := newServer(t, backendtest.New(10))
+	for _, test := range []struct {
+		name string
+		end  func(*session, *writer)
+	}{
+		{"pushed", func(_ *session, w *writer) { w.queueWatches(false); w.pushEvents(nil) }},
+		{"unwatched", func(c *session, _ *writer) { _ = c.handleFrame(frameText, []byte(`{"op":"unwatch","rid":"w"}`)) }},
+		{"gone", func(c *session, _ *writer) { c.releaseAll() }},
+	} {
+		c := &session{server: s, format: jsonFrames, wake: make(chan struct{}, 1)}
+		c.weightFreed.L = &c.mu
+		w := &writer{session: c}
+		_ = c.handleFrame(frameText, []byte(`{"op":"watch","rid":"w"}`))
+		c.workers.Wait()
+		w.queueWatches(false)
+		w.pushEvents(nil) // begins to read the first part
+		c.workers.Wait()
+		p := c.watches[0].part
+		before := s.snapshots.Users(p)
+		if test.end(c, w); before != 2 || s.snapshots.Users(p) != 1 { // the cache is one user
+			t.Errorf("%s: %d users, then %d", test.name, before, s.snapshots.Users(p))
+		}
+		c.releaseAll()
+	}
+}
+
+// memorySession is a session without a connection, whose answers go to memory.
+type memorySession struct {
+	*session
+	writer *writer
+}
+
+func newMemorySession(t testing.TB, format *frameFormat) *memorySession {
+	t.Helper()
+	c := &session{server: newHollow(t), format: format, wake: make(chan struct{}, 1)}
+	c.weightFreed.L = &c.mu
+	c.leases.byEpoch = map[uint64]*heldLease{1_700_000_000_000: {}}
+	return &memorySession{session: c, writer: &writer{session: c}}
+}
+
+// ask handles a frame, and discards the pending answers once there are a hundred.
+func (m *memorySession) ask(payload []byte) {
+	_ = m.handleFrame(int(m.format.opcode), payload)
+	if m.pending.count >= 100 {
+		out, _ := m.writer.takePending()
+		*out.memory = out.frames[:0]
+		pendingBuffers.Put(out.memory)
+		m.usedWeight -= out.weight
+	}
+}
+
+// heartbeatFrame is a heartbeat in the form in which clients send it.
+type heartbeatFrame struct {
+	format  *frameFormat
+	payload []byte
+}
+
+func heartbeatFrames(t testing.TB) map[string]heartbeatFrame {
+	t.Helper()
+	frame := map[string]any{"op": "heartbeat", "rid": 17, "id": "web-000001", "epoch": 1_700_000_000_000, "seq": 17}
+	return map[string]heartbeatFrame{
+		"codec=json": {jsonFrames, []byte(`{"op":"heartbeat","rid":17,"id":"web-000001","epoch":1700000000000,"seq":17}`)},
+		"codec=cbor": {cborFrames, inCBOR(t, frame)},
+	}
+}
+
+// inCBOR encodes what a benchmark sends.
+func inCBOR(t testing.TB, body any) []byte {
+	t.Helper()
+	raw, err := codec.MarshalCBOR(body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return raw
+}
+
+// BenchmarkSessionHeartbeat measures a heartbeat on a session, from its frame to the
+// frame of its answer.
+func BenchmarkSessionHeartbeat(b *testing.B) {
+	for name, c := range heartbeatFrames(b) {
+		b.Run(name, func(b *testing.B) {
+			m := newMemorySession(b, c.format)
+			b.ReportAllocs()
+			for b.Loop() {
+				m.ask(c.payload)
+			}
+		})
+	}
+}
+
+// BenchmarkScanBeatFrame measures decoding the frame of a heartbeat.
+func BenchmarkScanBeatFrame(b *testing.B) {
+	for name, c := range heartbeatFrames(b) {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			for b.Loop() {
+				if _, ok := c.format.scanHeartbeat(c.payload); !ok {
+					b.Fatal("scanHeartbeat did not recognize the frame")
+				}
+			}
+		})
+	}
+}
+
+// BenchmarkAppendFrame measures encoding a frame around a payload.
+func BenchmarkAppendFrame(b *testing.B) {
+	for _, size := range []int{100, 1000, 100_000} {
+		b.Run(fmt.Sprintf("bytes=%d", size), func(b *testing.B) {
+			payload := make([]byte, size)
+			var dst []byte
+			b.SetBytes(int64(size))
+			b.ReportAllocs()
+			for b.Loop() {
+				dst = appendFrame(dst[:0], frameText, payload)
+			}
+		})
+	}
+}

@@ -1,0 +1,335 @@
+package session
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/api/internal/snapshot"
+	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// sessionWatchPool stands for the subscriptions of the Node, which has at least this capacity.
+var sessionWatchPool = tenancy.Pool{Name: "watches of sessions", Size: 65_536}
+
+// sessionWatch is one watch of a session. Except for opening and closing the
+// subscription, only the writer uses it.
+type sessionWatch struct {
+	rid rid
+	ns  string
+	sub *watch.Subscription
+	// snapshot is nil if the client named a revision, and once all its parts are sent.
+	snapshot *snapshot.Snapshot
+	queued   bool // in writer.queuedWatches
+	quiet    bool // no event was pushed between the last two pings: a bookmark is due
+	busy     bool // something was pushed since the last ping
+
+	// The session's mu guards the fields below.
+	closed      bool           // not open yet, or closed
+	readingPart bool           // a goroutine is reading a part of the snapshot
+	part        *snapshot.Part // the part that was read, to be pushed next
+	partErr     error          // why the part could not be read
+}
+
+// eventsPerStep is how many events of one watch are read at once.
+const eventsPerStep = 64
+
+// openWatch opens a watch, which keeps the rid of its request until it ends.
+func (c *session) openWatch(_ context.Context, q *call, f *params.Members) (any, func(), error) {
+	filter, after, named := f.WatchFilter(q.ns)
+	if err := f.Done(); err != nil {
+		return nil, nil, err
+	}
+	if err := c.server.RefuseWhenCrowded(); err != nil {
+		return nil, nil, err
+	}
+	if err := c.server.AwaitPosition(context.Background(), after); err != nil {
+		return nil, nil, err
+	}
+	w := &sessionWatch{rid: q.rid, ns: q.ns}
+	var err error
+	if !named {
+		if w.snapshot, err = c.server.snapshots.Begin(c.caller.Tenant(), filter, c.format == cborFrames); err != nil {
+			return nil, nil, err
+		}
+		after = w.snapshot.Revision
+	}
+	if w.sub, err = c.server.Node.Hub().SubscribeOn(c.watchReadyChannel(), filter, after); err != nil {
+		return nil, nil, fmt.Errorf("%w: %w", backend.ErrOverloaded, err)
+	}
+	if err := c.beginWatch(w); err != nil {
+		w.sub.Close()
+		return nil, nil, err
+	}
+	return watchOpened{after}, func() { c.startWatch(w) }, nil
+}
+
+// beginWatch returns an error if events after the watch's revision are compacted, as
+// the HTTP endpoint does, and adds the watch to the session.
+func (c *session) beginWatch(w *sessionWatch) error {
+	if err := w.sub.Begin(); err != nil {
+		return err
+	}
+	if err := c.server.Shares.Acquire(c.caller.Tenant(), sessionWatchPool, 1); err != nil {
+		return err
+	}
+	err := c.addWatch(w)
+	if err != nil {
+		c.server.Shares.Release(c.caller.Tenant(), sessionWatchPool, 1)
+	}
+	return err
+}
+
+// addWatch adds a watch to the session, which pushes nothing for it before startWatch.
+func (c *session) addWatch(w *sessionWatch) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closing != nil {
+		return fmt.Errorf("%w: the session is closing", backend.ErrOverloaded)
+	}
+	if len(c.watches) >= wire.MaxSessionWatches {
+		return fmt.Errorf("%w: a session has at most %d watches", backend.ErrOverloaded, wire.MaxSessionWatches)
+	}
+	if err := c.server.WatchQuota.Enter(w.ns); err != nil {
+		return err
+	}
+	w.closed = true // until its answer is queued
+	c.watches = append(c.watches, w)
+	c.server.Metrics.Watches.Inc()
+	return nil
+}
+
+// watchReadyChannel returns watchReady, and makes it for the session's first watch.
+func (c *session) watchReadyChannel() chan struct{} {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.watchReady == nil {
+		c.watchReady = make(chan struct{}, 1)
+	}
+	return c.watchReady
+}
+
+// startWatch begins to push the events of a watch.
+func (c *session) startWatch(w *sessionWatch) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !slices.Contains(c.watches, w) {
+		return // the client has read the answer and closed the watch already
+	}
+	w.closed = false
+	signal(c.watchReady)
+	signal(c.wake) // the writer may not be waiting for watchReady yet
+}
+
+// closeWatch closes the watch that an unwatch request names.
+func (c *session) closeWatch(q *call, f *params.Members) error {
+	r := watchRID(f, q.rid)
+	if err := f.Done(); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	open := slices.Contains(c.calls.watches, r) // its request was answered, so the client may close it
+	if c.calls.inUse(q.rid) && !(open && r == q.rid) {
+		return ridInUseProblem()
+	}
+	for _, w := range c.watches {
+		if open && w.rid == r {
+			c.removeWatch(w)
+			return nil
+		}
+	}
+	return problem.Invalid("watch", "watch: no open watch has this rid")
+}
+
+// watchRID takes the rid of the watch that an unwatch request is to close. Without one,
+// it is the request's own rid.
+func watchRID(f *params.Members, own rid) rid {
+	for _, name := range []string{"watch", "id"} {
+		if f.Peek(name) != nil {
+			r, _ := takeRID(f, name)
+			return r
+		}
+	}
+	return own
+}
+
+// removeWatch closes a watch and frees its rid. The caller holds mu.
+func (c *session) removeWatch(w *sessionWatch) {
+	if i := slices.Index(c.watches, w); i >= 0 {
+		c.watches = slices.Delete(c.watches, i, i+1)
+		w.closed = true
+		c.calls.releaseRID(w.rid)
+		c.releaseWatch(w)
+	}
+}
+
+// releaseWatch frees everything that a watch holds. The caller holds mu.
+func (c *session) releaseWatch(w *sessionWatch) {
+	w.releasePart(c.server)
+	w.sub.Close()
+	c.server.WatchQuota.Leave(w.ns)
+	c.server.Shares.Release(c.caller.Tenant(), sessionWatchPool, 1)
+	c.server.Metrics.Watches.Dec()
+}
+
+// releasePart releases a part that will not be pushed. The caller holds the session's
+// mu.
+func (w *sessionWatch) releasePart(s *Server) {
+	s.snapshots.Release(w.part)
+	w.part = nil
+}
+
+// queueWatches queues all open watches, to have their events read. With tick, which is
+// set at each ping, a watch that had nothing since the last ping is due a bookmark.
+func (w *writer) queueWatches(tick bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, sw := range w.watches {
+		if sw.closed {
+			continue
+		}
+		if tick {
+			sw.quiet, sw.busy = !sw.busy, false
+		}
+		if !sw.queued {
+			sw.queued = true
+			w.queuedWatches = append(w.queuedWatches, sw)
+		}
+	}
+}
+
+// pushEvents appends events to b while there is room, some of each queued watch in
+// turn.
+func (w *writer) pushEvents(b []byte) (_ []byte, count int) {
+	for len(w.queuedWatches) > 0 {
+		if len(b) >= maxPushBytes {
+			w.hasMore = true
+			return b, count
+		}
+		sw := w.queuedWatches[0]
+		w.queuedWatches = w.queuedWatches[1:]
+		sw.queued = false
+		n := 0
+		b, n = w.pushWatch(b, sw)
+		count += n
+	}
+	w.queuedWatches = nil
+	return b, count
+}
+
+// pushWatch appends the next frames of one watch. If there are more, its subscription
+// signals watchReady again.
+func (w *writer) pushWatch(b []byte, sw *sessionWatch) ([]byte, int) {
+	w.mu.Lock()
+	closed := sw.closed
+	w.mu.Unlock()
+	if closed {
+		return b, 0
+	}
+	if sw.snapshot != nil {
+		return w.pushSnapshot(b, sw)
+	}
+	events, upTo, err := sw.sub.Next(eventsPerStep)
+	if err != nil {
+		return w.failWatch(b, sw, err)
+	}
+	for i := range events {
+		if e := &events[i]; w.format == jsonFrames {
+			b = appendJSONEvent(b, sw.rid, e.Raw)
+		} else {
+			b = w.appendEvent(b, sw.rid, render.Watched(e))
+		}
+	}
+	count := len(events)
+	if count > 0 {
+		w.server.Metrics.Events.Add(float64(count))
+		sw.busy = true
+	} else if sw.quiet {
+		if err := w.server.CheckQuiet(wire.Unknown); err != nil {
+			return w.failWatch(b, sw, err)
+		}
+		b = w.appendEvent(b, sw.rid, wire.Bookmark{Revision: upTo, Type: wire.EventBookmark, StalenessMS: new(w.server.StalenessMS())})
+		count = 1
+	}
+	sw.quiet = false
+	return b, count
+}
+
+// pushSnapshot appends the next part of a watch's snapshot if it has been read, or else
+// has a goroutine read it. So answers do not wait while a part is read.
+func (w *writer) pushSnapshot(b []byte, sw *sessionWatch) ([]byte, int) {
+	w.mu.Lock()
+	p, failed := sw.part, sw.partErr
+	sw.part = nil
+	if p == nil && failed == nil && !sw.readingPart {
+		sw.readingPart = true
+		w.workers.Go(func() { w.readSnapshotPart(sw) })
+	}
+	w.mu.Unlock()
+	switch {
+	case failed != nil:
+		return w.failWatch(b, sw, failed)
+	case p == nil:
+		return b, 0
+	case !p.More:
+		sw.snapshot = nil
+	}
+	defer w.server.snapshots.Release(p)
+	sw.busy = true
+	signal(w.watchReadyChannel()) // for the next part, or the events since
+	return w.format.appendEvent(b, sw.rid, p.Raw), 1
+}
+
+// readSnapshotPart reads the next part of a watch's snapshot and signals the writer.
+func (c *session) readSnapshotPart(sw *sessionWatch) {
+	p, err := sw.snapshot.Next()
+	c.mu.Lock()
+	sw.part, sw.partErr, sw.readingPart = p, err, false
+	if sw.closed {
+		sw.releasePart(c.server)
+	}
+	c.mu.Unlock()
+	signal(c.watchReadyChannel())
+}
+
+// appendEvent appends the frame of an event that is not encoded yet.
+func (w *writer) appendEvent(b []byte, r rid, body any) []byte {
+	raw, err := w.format.encode(body)
+	if err == nil {
+		b = w.format.appendEvent(b, r, codec.TrimNewline(raw))
+	} else {
+		w.closeWith(w.logFailure(err))
+	}
+	return b
+}
+
+// failWatch closes a watch that cannot go on, and appends the problem that tells the
+// client why.
+func (w *writer) failWatch(b []byte, sw *sessionWatch, err error) ([]byte, int) {
+	payload, failed := w.encodeAnswer(wire.OpError, sw.rid, w.problemFor(err, wire.OpWatch))
+	if failed != nil {
+		w.closeWith(w.logFailure(failed))
+		return b, 0
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if sw.closed {
+		return b, 0 // the client has closed it meanwhile
+	}
+	if _, ok := problem.AsCompacted(err); ok {
+		w.server.Metrics.Compacted.Inc()
+	} else if errors.Is(err, backend.ErrTooStale) {
+		w.server.Metrics.Stale.Inc()
+	}
+	w.removeWatch(sw)
+	return appendFrame(b, w.format.opcode, payload), 1
+}

@@ -1,0 +1,408 @@
+// Package snapshot reads the leases with which a watch begins, in parts of bounded size
+// that equal watches share.
+package snapshot
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"runtime"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// Snapshot lists the leases that are alive at one revision. It is read from the replica
+// in parts, each when the client is ready for it, so its memory does not depend on the
+// number of leases. The seq and timing of a lease are those at which its part was read.
+type Snapshot struct {
+	snapshots *Reader
+	tenant    tenancy.Tenant
+	filter    watch.Filter
+	AsCBOR    bool
+	Revision  uint64
+	after     string // the last id of the previous part
+}
+
+// Begin begins a snapshot at a revision that is not older than the call.
+func (s *Reader) Begin(tenant tenancy.Tenant, f watch.Filter, asCBOR bool) (*Snapshot, error) {
+	sn := &Snapshot{snapshots: s, tenant: tenant, filter: f, AsCBOR: asCBOR}
+	p, err := s.firstPart(sn)
+	if err != nil {
+		return nil, err
+	}
+	defer s.Release(p) // next finds the part in the cache
+	sn.Revision = p.Revision
+	return sn, nil
+}
+
+// Next returns the next part, which the caller releases. The error is a
+// [watch.CompactedError] if the events since the snapshot's revision are no longer
+// kept.
+func (sn *Snapshot) Next() (*Part, error) {
+	p, err := sn.snapshots.nextPart(sn)
+	if err != nil {
+		return nil, err
+	}
+	sn.after = p.lastID
+	return p, nil
+}
+
+// Part is one part of a snapshot, encoded as a wire.Snapshot. Clients that ask for the
+// same share it. Each releases it once it is written.
+type Part struct {
+	ready  chan struct{} // closed when the fields up to more are set
+	err    error
+	readAt time.Time
+	tenant tenancy.Tenant // the part counts for the tenant that asked first
+	Raw    []byte         // JSON or CBOR, without a newline
+
+	Revision uint64
+	lastID   string // the next part begins after this id
+	More     bool   // more parts follow
+
+	users int // clients that use the part, and 1 for the cache; guarded by snapshots.mu
+}
+
+// Encoded returns the part as a value that encodes to itself.
+func (p *Part) Encoded(asCBOR bool) any {
+	if asCBOR {
+		return cbor.RawMessage(p.Raw)
+	}
+	return json.RawMessage(p.Raw)
+}
+
+const (
+	// maxPartAge is how long a part is kept for other clients. Its expires_in_ms may be
+	// wrong by that much.
+	maxPartAge = 500 * time.Millisecond
+	// maxKeptPartBytes limits the parts that are kept for other clients. maxPartBytes
+	// limits those and the parts that are being written to clients; above it, the next
+	// part has to wait.
+	maxKeptPartBytes = 16 << 20
+	maxPartBytes     = 64 << 20
+	// partMemoryTimeout is how long a part may wait to be read, for its turn and for
+	// memory.
+	partMemoryTimeout = 5 * time.Second
+)
+
+// Reader reads the parts of all snapshots. Many watches may begin at once, such as
+// after a failover. So only a few parts are read at a time, which keeps writes and
+// renewals from waiting for the replica, and equal requests share a part, which bounds
+// memory.
+type Reader struct {
+	*ops.Service
+	turns chan struct{} // holds a token for each part that is being read
+
+	mu          sync.Mutex             // guards the fields below
+	memoryFreed sync.Cond              // signalled when bytes falls
+	bytes       int                    // size of all parts that are kept or in use
+	byTenant    map[tenancy.Tenant]int // the same for each tenant that has any
+	// waiting has the first parts that wait for their turn, by question. An equal request
+	// may share such a part, because the replica has not been read for it yet.
+	waiting   map[string]*Part
+	parts     map[string]*Part // all other parts, by partKey
+	kept      []keptPart       // finished parts, the oldest first
+	keptBytes int              // size of kept
+}
+
+type keptPart struct {
+	key string
+	*Part
+}
+
+// NewReader returns a reader with an empty cache.
+func NewReader(s *ops.Service) *Reader {
+	sn := &Reader{
+		Service: s, turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
+		waiting: make(map[string]*Part), parts: make(map[string]*Part), byTenant: make(map[tenancy.Tenant]int),
+	}
+	sn.memoryFreed.L = &sn.mu
+	return sn
+}
+
+// question identifies the filter and the encoding of a snapshot.
+func (sn *Snapshot) question() params.ListKey {
+	f := &sn.filter
+	return params.ListKey("snapshot").With(f.NS, f.Service, f.ID, f.Prefix, strconv.FormatBool(sn.AsCBOR)).With(f.Tags...)
+}
+
+// firstPart returns the first part of a new snapshot.
+func (s *Reader) firstPart(sn *Snapshot) (*Part, error) {
+	key := string(sn.question())
+	s.mu.Lock()
+	p, joined := s.waiting[key]
+	if !joined {
+		p = &Part{ready: make(chan struct{}), users: 1}
+		s.waiting[key] = p
+	}
+	p.users++
+	s.mu.Unlock()
+	if !joined {
+		s.readInTurn(p, sn, func() { delete(s.waiting, key) })
+		s.keepPart(sn.partKey(p.Revision), p)
+	}
+	return s.awaitPart(p)
+}
+
+// nextPart returns the part that follows those that sn has read.
+func (s *Reader) nextPart(sn *Snapshot) (*Part, error) {
+	key := sn.partKey(sn.Revision)
+	s.mu.Lock()
+	p, shared := s.parts[key]
+	if shared = shared && (!p.isReady() || p.err == nil && time.Since(p.readAt) < maxPartAge); !shared {
+		p = &Part{ready: make(chan struct{}), users: 1, Revision: sn.Revision}
+		s.parts[key] = p
+	}
+	p.users++
+	s.mu.Unlock()
+	if !shared {
+		s.readInTurn(p, sn, func() {})
+		s.keepPart(key, p)
+	}
+	return s.awaitPart(p)
+}
+
+// partKey identifies the next part of a snapshot at this revision.
+func (sn *Snapshot) partKey(revision uint64) string {
+	return string(binary.BigEndian.AppendUint64(sn.question().With(sn.after), revision))
+}
+
+// awaitPart waits until a part has been read. That takes a turn, memory, for which it
+// waits until partMemoryTimeout at most, and the replica's lock.
+func (s *Reader) awaitPart(p *Part) (*Part, error) {
+	<-p.ready
+	if p.err != nil {
+		s.Release(p)
+		return nil, p.err
+	}
+	return p, nil
+}
+
+// isReady reports whether the part has been read.
+func (p *Part) isReady() bool {
+	select {
+	case <-p.ready:
+		return true
+	default:
+		return false
+	}
+}
+
+var errPartFailed = errors.New("a part of a snapshot could not be read")
+
+// readInTurn reads a part when it has a turn and there is memory for it. It calls begin
+// with mu held, before it reads the replica.
+func (s *Reader) readInTurn(p *Part, sn *Snapshot, begin func()) {
+	// Counted from before the turn, so that parts that wait for memory time out together.
+	refuseAt := time.Now().Add(partMemoryTimeout)
+	room := s.awaitTurn(sn.tenant, refuseAt)
+	p.tenant = sn.tenant
+	p.err = errPartFailed // in case that reading panics
+	defer func() {
+		s.mu.Lock()
+		s.countBytes(p.tenant, len(p.Raw))
+		s.mu.Unlock()
+		close(p.ready)
+		<-s.turns
+	}()
+	s.mu.Lock()
+	begin()
+	s.mu.Unlock()
+	if room {
+		p.err = s.readSnapshotPart(p, sn)
+	} else {
+		p.err = fmt.Errorf("%w: too many watches are beginning, and their clients read slowly", backend.ErrOverloaded)
+	}
+	p.readAt = time.Now()
+}
+
+// countBytes adds to the size of all parts. The caller holds mu.
+func (s *Reader) countBytes(tenant tenancy.Tenant, n int) {
+	s.bytes += n
+	if s.byTenant[tenant] += n; s.byTenant[tenant] == 0 {
+		delete(s.byTenant, tenant)
+	}
+}
+
+// awaitTurn takes a turn, and reports whether there was memory for a part by refuseAt. It does
+// not hold the turn while it waits for memory, which another tenant may still have.
+func (s *Reader) awaitTurn(tenant tenancy.Tenant, refuseAt time.Time) bool {
+	fits := func() bool { return s.bytes <= maxPartBytes }
+	if shares := s.Shares; shares.Limits(tenant) {
+		// The size of a part is known only afterwards, so a tenant overshoots its share. The higher
+		// total keeps that from blocking the others. All kept parts may be this tenant's.
+		share := maxKeptPartBytes + int(shares.Share(partPool))
+		fits = func() bool { return s.byTenant[tenant] <= share && s.bytes <= 2*maxPartBytes }
+	}
+	for {
+		s.turns <- struct{}{}
+		s.mu.Lock()
+		if ok := fits(); ok || !time.Now().Before(refuseAt) {
+			s.mu.Unlock()
+			return ok
+		}
+		<-s.turns
+		s.awaitMemory(fits, refuseAt)
+		s.mu.Unlock()
+	}
+}
+
+// awaitMemory waits until fits returns true, or until refuseAt. The caller holds mu.
+func (s *Reader) awaitMemory(fits func() bool, refuseAt time.Time) {
+	over := false
+	timer := time.AfterFunc(time.Until(refuseAt), func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		over = true
+		s.memoryFreed.Broadcast()
+	})
+	defer timer.Stop()
+	for !fits() && !over {
+		s.memoryFreed.Wait()
+	}
+}
+
+// keepPart keeps a part for requests that follow soon, and removes kept parts that are
+// too old or beyond maxKeptPartBytes.
+func (s *Reader) keepPart(key string, p *Part) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.parts[key] = p
+	s.kept = append(s.kept, keptPart{key, p})
+	s.keptBytes += len(p.Raw)
+	for len(s.kept) > 0 && (s.keptBytes > maxKeptPartBytes || time.Since(s.kept[0].readAt) >= maxPartAge) {
+		old := s.kept[0]
+		s.kept[0] = keptPart{}
+		s.kept = s.kept[1:]
+		s.keptBytes -= len(old.Raw)
+		if s.parts[old.key] == old.Part {
+			delete(s.parts, old.key)
+		}
+		s.releaseLocked(old.Part)
+	}
+}
+
+// Release ends the use of a part, which may be nil.
+func (s *Reader) Release(p *Part) {
+	if p == nil {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.releaseLocked(p)
+}
+
+// releaseLocked is release for a caller that holds mu.
+func (s *Reader) releaseLocked(p *Part) {
+	if p.users--; p.users == 0 {
+		s.countBytes(p.tenant, -len(p.Raw))
+		s.memoryFreed.Broadcast()
+	}
+}
+
+// readSnapshotPart reads and encodes a part. While the replica is at the snapshot's
+// revision, that is a plain query; later, ViewPage restores the leases as of that
+// revision.
+func (s *Reader) readSnapshotPart(p *Part, sn *Snapshot) error {
+	l := render.NewRows()
+	defer l.Release()
+	q := sn.query()
+	advance := func(page *registry.Page) { p.lastID, p.More = page.Next, page.More && sn.filter.ID == "" }
+	present := true
+	s.Node.View(func(replica *registry.Replica, mono time.Duration) {
+		if p.Revision == 0 {
+			p.Revision = replica.Revision()
+		}
+		if present = p.Revision == replica.Revision(); present {
+			var page registry.Page
+			l.List, page = replica.Rows(q, mono, l.List)
+			advance(&page)
+		}
+	})
+	var past []wire.Lease
+	if !present {
+		err := s.ViewPage(q, p.Revision, func(page *registry.Page, replica *registry.Replica, mono time.Duration) {
+			past = make([]wire.Lease, len(page.Leases))
+			for i := range page.Leases {
+				past[i] = s.showAsOf(&page.Leases[i], replica, mono)
+			}
+			advance(page)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if id := sn.filter.ID; id != "" { // the query returned the first id with this prefix
+		if len(l.List) > 0 && l.List[0].ID() != id {
+			l.List = l.List[:0]
+		}
+		if len(past) > 0 && past[0].ID != id {
+			past = nil
+		}
+	}
+	raw, err := s.encodePart(p, l, past, sn.AsCBOR)
+	p.Raw = raw
+	return err
+}
+
+// encodePart encodes a wire.Snapshot of current rows, or of past leases.
+func (s *Reader) encodePart(p *Part, l *render.Rows, past []wire.Lease, asCBOR bool) ([]byte, error) {
+	if asCBOR || len(past) > 0 {
+		body := wire.Snapshot{Revision: p.Revision, Type: wire.EventSnapshot, Leases: append(l.Leases(s.RTTs), past...), More: p.More}
+		if asCBOR {
+			return codec.MarshalCBOR(body)
+		}
+		b, err := codec.EncodeJSON(body)
+		return codec.TrimNewline(b), err
+	}
+	b := make([]byte, 0, l.Size(nil))
+	b = strconv.AppendUint(append(b, `{"revision":`...), p.Revision, 10)
+	b = l.AppendJSON(append(b, `,"type":"`+wire.EventSnapshot+`","leases":[`...), nil, s.RTTs)
+	return append(strconv.AppendBool(append(b, `],"more":`...), p.More), '}'), nil
+}
+
+// query returns the query for the next part. A single id is queried as the first one
+// with that prefix.
+func (sn *Snapshot) query() registry.Query {
+	f := &sn.filter
+	q := registry.Query{NS: f.NS, Service: f.Service, Prefix: f.Prefix, Tags: f.Tags, After: sn.after, Limit: wire.MaxLimit}
+	if f.ID != "" && strings.HasPrefix(f.ID, f.Prefix) {
+		q.Prefix, q.Limit = f.ID, 1
+	}
+	return q
+}
+
+// showAsOf shows a lease as of a past revision. If it is still alive, it has its
+// current seq and timing.
+func (s *Reader) showAsOf(l *registry.Lease, replica *registry.Replica, mono time.Duration) wire.Lease {
+	now, lives := replica.Lease(l.NS, l.ID)
+	if !lives || now.Epoch != l.Epoch {
+		l.RenewedAt = max(l.RenewedAt, l.GrantedAt)
+		return render.Lease(l, 0, nil)
+	}
+	l.Seq, l.RenewedAt, l.Renewals, l.Missed, l.Slot = now.Seq, now.RenewedAt, now.Renewals, now.Missed, now.Slot
+	return s.ShowLive(l, replica, mono)
+}
+
+var partPool = tenancy.Pool{Name: "bytes of snapshots", Size: maxPartBytes - maxKeptPartBytes}
+
+// Users returns how many clients use a part, plus 1 while the cache keeps it.
+func (s *Reader) Users(p *Part) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return p.users
+}

@@ -1,0 +1,203 @@
+package snapshot
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// countingNode counts how often its replica is read. Reads wait until release is
+// closed.
+type countingNode struct {
+	*backendtest.Node
+	release chan struct{}
+	mu      sync.Mutex
+	views   int
+}
+
+func (c *countingNode) View(f func(*registry.Replica, time.Duration)) {
+	<-c.release
+	c.mu.Lock()
+	c.views++
+	c.mu.Unlock()
+	c.Node.View(f)
+}
+
+func newCountingNode(t *testing.T, leases int) (*countingNode, *Reader) {
+	t.Helper()
+	c := &countingNode{Node: backendtest.New(leases), release: make(chan struct{})}
+	return c, NewReader(newService(t, ops.Config{Node: c}))
+}
+
+func newService(t testing.TB, c ops.Config) *ops.Service {
+	t.Helper()
+	s, err := ops.New(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// readAll reads all remaining parts of a snapshot.
+func (sn *Snapshot) readAll(t *testing.T) (parts []string) {
+	for {
+		p, err := sn.Next()
+		if err != nil {
+			t.Error(err)
+			return parts
+		}
+		parts = append(parts, string(p.Raw))
+		sn.snapshots.Release(p)
+		if !p.More {
+			return parts
+		}
+	}
+}
+
+// TestSnapshotsAreShared checks that equal watches which begin at once share the parts
+// of one snapshot, and that each gets all of them.
+func TestSnapshotsAreShared(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const leases, watches = 2_500, 50
+		c, s := newCountingNode(t, leases)
+		var clients sync.WaitGroup
+		got := make([][]string, watches)
+		for i := range watches {
+			clients.Go(func() {
+				sn, err := s.Begin(tenancy.Tenant{}, watch.Filter{NS: "default", Service: "web"}, false)
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				got[i] = sn.readAll(t)
+			})
+		}
+		synctest.Wait()
+		close(c.release)
+		clients.Wait()
+		// A watch that began while the first part was being read may have needed another.
+		if c.views > 2*3 {
+			t.Errorf("%d watches read the replica %d times", watches, c.views)
+		}
+		for _, parts := range got {
+			if len(parts) != 3 || strings.Count(strings.Join(parts, ""), `"id":`) != leases || !slices.Equal(parts, got[0]) {
+				t.Fatalf("%d parts with %d leases", len(parts), strings.Count(strings.Join(parts, ""), `"id":`))
+			}
+		}
+		time.Sleep(2 * maxPartAge)
+		other, err := s.Begin(tenancy.Tenant{}, watch.Filter{NS: "default", ID: backendtest.Grant(7).ID}, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if parts := other.readAll(t); len(parts) != 1 || strings.Count(parts[0], `"id":`) != 1 {
+			t.Errorf("one lease: %q", parts)
+		}
+		if s.bytes != s.keptBytes || s.bytes > 1_000 || len(s.parts) != 1 || len(s.waiting) != 0 {
+			t.Errorf("%d bytes are left, of which %d are kept, in %d parts", s.bytes, s.keptBytes, len(s.parts))
+		}
+	})
+}
+
+// TestSnapshotHasAllEarlierWrites checks that a snapshot has every write that was
+// applied before it was requested, even if an equal one is kept.
+func TestSnapshotHasAllEarlierWrites(t *testing.T) {
+	c, s := newCountingNode(t, 0)
+	close(c.release)
+	for i := range 100 {
+		c.Apply(backendtest.Grant(i))
+		sn, err := s.Begin(tenancy.Tenant{}, watch.Filter{NS: "default"}, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if parts := sn.readAll(t); strings.Count(parts[0], `"id":`) != i+1 {
+			t.Fatalf("after %d grants: %s", i+1, parts[0])
+		}
+	}
+}
+
+// TestUnreadSnapshotsAreBounded checks that new snapshots wait for a short time, and
+// are then refused, while the parts that slow clients have not read take too much
+// memory.
+func TestUnreadSnapshotsAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newCountingNode(t, 10)
+		close(c.release)
+		s.bytes += maxPartBytes
+		begin := func() error {
+			_, err := s.Begin(tenancy.Tenant{}, watch.Filter{NS: "default"}, false)
+			return err
+		}
+		if err := begin(); err != nil { // the limit was not exceeded yet
+			t.Fatal(err)
+		}
+		if err := begin(); !errors.Is(err, backend.ErrOverloaded) {
+			t.Errorf("above the memory limit: %v", err)
+		}
+		time.AfterFunc(time.Second, func() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.bytes -= maxPartBytes
+			s.memoryFreed.Broadcast()
+		})
+		if err := begin(); err != nil {
+			t.Errorf("below the memory limit again: %v", err)
+		}
+	})
+}
+
+// TestSnapshotsTimeOutTogether checks that different snapshots which wait for memory
+// are all refused within partMemoryTimeout, and not one after the other.
+func TestSnapshotsTimeOutTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newCountingNode(t, 100)
+		close(c.release)
+		s.bytes += maxPartBytes + 1
+		var clients sync.WaitGroup
+		for i := range 100 {
+			clients.Go(func() {
+				start := time.Now()
+				_, err := s.Begin(tenancy.Tenant{}, watch.Filter{NS: "default", ID: backendtest.Grant(i).ID}, false)
+				if waited := time.Since(start); !errors.Is(err, backend.ErrOverloaded) || waited > partMemoryTimeout {
+					t.Errorf("after %v: %v", waited, err)
+				}
+			})
+		}
+		clients.Wait()
+	})
+}
+
+func TestUnreadSnapshotsDelayOnlyTheirTenant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := NewReader(newService(t, ops.Config{Node: backendtest.New(10), Limits: backend.Limits{TenantShare: 90}}))
+		slow := tenancy.Of("slow", nil)
+		s.countBytes(slow, maxPartBytes+1)
+		refused := make(chan error, cap(s.turns))
+		for i := range cap(refused) {
+			go func() {
+				_, err := s.Begin(slow, watch.Filter{NS: "a", ID: backendtest.Grant(i).ID}, false)
+				refused <- err
+			}()
+		}
+		synctest.Wait()
+		start := time.Now()
+		if _, err := s.Begin(tenancy.Of("other", nil), watch.Filter{NS: "b"}, false); err != nil || time.Since(start) > 0 {
+			t.Errorf("another tenant waited %v: %v", time.Since(start), err)
+		}
+		for range cap(refused) {
+			if err := <-refused; !errors.Is(err, backend.ErrOverloaded) {
+				t.Errorf("over its share: %v", err)
+			}
+		}
+	})
+}

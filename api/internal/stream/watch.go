@@ -1,0 +1,366 @@
+// Package stream serves watches over HTTP, as server-sent events or long polls.
+package stream
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/api/internal/snapshot"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// Server serves GET /v1/watch.
+type Server struct {
+	*ops.Service
+	Snapshots *snapshot.Reader
+}
+
+const headerLastEventID = "Last-Event-Id"
+
+// watchQuery holds the parameters of GET /v1/watch.
+type watchQuery struct {
+	watch.Filter
+	after    uint64
+	snapshot bool          // begin with a snapshot, because no revision was named
+	restart  bool          // if the revision is compacted, begin with a snapshot instead of an error
+	wait     time.Duration // of a long poll
+}
+
+func parseWatch(r *exchange.Request) (q watchQuery, err error) {
+	q.NS = r.NS
+	if q.Service, err = r.Query.Text(params.Service, params.IsService); err != nil {
+		return q, err
+	}
+	if q.ID, err = r.Query.Text(params.ID, params.IsID); err != nil {
+		return q, err
+	}
+	if q.Prefix, err = r.Query.Text(params.Prefix, params.IsPrefix); err != nil {
+		return q, err
+	}
+	if q.Tags, err = r.Query.Tags(); err != nil {
+		return q, err
+	}
+	waitMS, err := r.Query.Integer(params.Wait, 0, uint64(wire.MaxWait.Milliseconds()), uint64(wire.DefaultWait.Milliseconds()))
+	if err != nil {
+		return q, err
+	}
+	q.wait = time.Duration(waitMS) * time.Millisecond
+	if q.restart, err = r.Query.Yes(params.Restart); err != nil {
+		return q, err
+	}
+	return q, watchPosition(r, &q)
+}
+
+// watchPosition finds the revision after which a watch goes on. A browser names the last
+// event that it received in the header Last-Event-ID when it reconnects, and polyfills
+// in the parameter lastEventId. Either takes precedence over after.
+func watchPosition(r *exchange.Request, q *watchQuery) (err error) {
+	if q.after, err = r.Query.Integer(params.After, 0, wire.Unknown, 0); err != nil {
+		return err
+	}
+	_, named := r.Query.Get(params.After)
+	last := r.HTTP.Header.Values(headerLastEventID)
+	if inQuery, _ := r.Query.Get(params.LastEventID); len(last) == 0 && inQuery != "" {
+		last = []string{inQuery}
+	}
+	if len(last) == 0 || len(last) == 1 && last[0] == "" {
+		q.snapshot = !named
+		return nil
+	}
+	q.after, err = strconv.ParseUint(last[0], 10, 64)
+	if err != nil || len(last) > 1 || q.after > wire.Unknown {
+		return problem.Invalid("Last-Event-ID", "Last-Event-ID: want it once, an integer from 0 to %d", uint64(wire.Unknown))
+	}
+	return nil
+}
+
+// httpWatch is a watch over HTTP: a stream of server-sent events, or one long poll.
+type httpWatch struct {
+	server *Server
+	*watch.Subscription
+	snapshot *snapshot.Snapshot // nil if a revision was named
+	part     *snapshot.Part     // the part of snapshot to be sent next
+	events   []watch.Event      // read, and not sent yet
+	upTo     uint64             // the revision up to which events were read
+
+	ns           string
+	caller       access.Caller
+	admitted     context.Context // ends with the token of the caller
+	stopTokenUse func()
+
+	maxStaleMS uint64 // the staleness that the client allows; wire.Unknown if it set none
+	keepalive  bool   // the client has sent wire.HeaderKeepalive
+}
+
+// GetWatch answers GET /v1/watch with a stream, or with one page of events.
+func (s *Server) GetWatch(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	q, err := parseWatch(r)
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	streamed := codec.Preferred(r.HTTP.Header["Accept"], wire.TypeEvents, wire.TypeJSON, wire.TypeCBOR) == wire.TypeEvents
+	limit := maxPollEvents
+	if streamed {
+		limit = maxStreamEvents
+		// A page cannot see why its EventSource was refused, and the browser does not try again.
+		q.restart = q.restart || strings.HasPrefix(r.HTTP.UserAgent(), "Mozilla/")
+	}
+	w, err := s.resumeWatch(r, &q, limit)
+	if _, gone := problem.AsCompacted(err); gone && q.restart {
+		q.after, q.snapshot = 0, true
+		w, err = s.openWatch(r, &q, limit)
+	}
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	switch {
+	case !streamed:
+		return s.answerPoll(ctx, r, w, q.wait)
+	case r.HTTP.Method == http.MethodHead:
+		w.close()
+		return exchange.Response{Status: http.StatusOK, Media: wire.TypeEvents}, nil
+	}
+	w.keepalive = r.HTTP.Header.Get(wire.HeaderKeepalive) == "true"
+	return exchange.Response{Status: http.StatusOK, Stream: func(rw http.ResponseWriter) { s.streamWatch(rw, r, w) }}, nil
+}
+
+// resumeWatch waits until this node has reached the client's position, and opens the
+// watch.
+func (s *Server) resumeWatch(r *exchange.Request, q *watchQuery, limit int) (*httpWatch, error) {
+	if err := s.AwaitPosition(r.HTTP.Context(), q.after); err != nil {
+		return nil, err
+	}
+	return s.openWatch(r, q, limit)
+}
+
+// openWatch opens a watch, or returns why it cannot. The caller closes it.
+func (s *Server) openWatch(r *exchange.Request, q *watchQuery, limit int) (w *httpWatch, err error) {
+	if err := s.EnterPool(s.Watches, r.Caller); err != nil {
+		return nil, err
+	}
+	if err := s.WatchQuota.Enter(q.NS); err != nil {
+		s.LeavePool(s.Watches, r.Caller)
+		return nil, err
+	}
+	w = &httpWatch{server: s, ns: q.NS, upTo: q.after, maxStaleMS: r.Reading.MaxStaleMS}
+	w.caller = r.Caller
+	w.admitted, w.stopTokenUse = s.Access.TokenContext(r.Caller)
+	defer func() {
+		if err != nil {
+			w.close()
+		}
+	}()
+	if q.snapshot {
+		if err := w.beginSnapshot(r, q.Filter, limit == maxPollEvents && r.WantsCBOR()); err != nil {
+			return w, err
+		}
+	}
+	if w.Subscription, err = s.Node.Hub().Subscribe(q.Filter, w.upTo); err != nil {
+		return w, fmt.Errorf("%w: %w", backend.ErrOverloaded, err)
+	}
+	if !q.snapshot {
+		err = w.readEvents(limit)
+	}
+	s.Metrics.Watches.Inc()
+	return w, err
+}
+
+// beginSnapshot begins a snapshot and reads its first part. The headers of the answer
+// name the snapshot's revision.
+func (w *httpWatch) beginSnapshot(r *exchange.Request, f watch.Filter, cbor bool) (err error) {
+	if w.snapshot, err = w.server.Snapshots.Begin(r.Caller.Tenant(), f, cbor); err != nil {
+		return err
+	}
+	w.upTo = w.snapshot.Revision
+	r.SetRevision(w.upTo)
+	return w.nextPart()
+}
+
+// nextPart releases the current part of the snapshot and reads the next one.
+func (w *httpWatch) nextPart() (err error) {
+	w.server.Snapshots.Release(w.part)
+	w.part = nil
+	if err := context.Cause(w.admitted); err != nil {
+		return err
+	}
+	w.part, err = w.snapshot.Next()
+	return err
+}
+
+// readEvents reads the next events, if there are any.
+func (w *httpWatch) readEvents(limit int) (err error) {
+	if err := context.Cause(w.admitted); err != nil {
+		return err
+	}
+	w.events, w.upTo, err = w.Next(limit)
+	return err
+}
+
+func (w *httpWatch) close() {
+	w.server.Snapshots.Release(w.part)
+	w.part = nil
+	if w.Subscription != nil {
+		w.Subscription.Close()
+		w.server.Metrics.Watches.Dec()
+	}
+	w.stopTokenUse()
+	w.server.WatchQuota.Leave(w.ns)
+	w.server.LeavePool(w.server.Watches, w.caller)
+}
+
+// maxPollEvents is how many events the answer to a long poll may hold.
+const maxPollEvents = wire.MaxLimit
+
+// eventPage is a wire.EventPage whose events are already encoded, or one part of a
+// snapshot.
+type eventPage struct {
+	Events []any  `json:"events"`
+	Next   uint64 `json:"next"`
+}
+
+// answerPoll waits for the next events of a watch, or until wait is over, and answers
+// with them. It closes the watch. A snapshot of several parts is sent one part at a
+// time.
+func (s *Server) answerPoll(ctx context.Context, r *exchange.Request, w *httpWatch, wait time.Duration) (exchange.Response, error) {
+	if w.snapshot != nil && w.part.More && r.HTTP.Method != http.MethodHead {
+		return exchange.Response{Status: http.StatusOK, Stream: func(rw http.ResponseWriter) { s.pollSnapshot(rw, r, w) }}, nil
+	}
+	defer w.close()
+	if w.snapshot != nil {
+		return exchange.OK(eventPage{[]any{w.part.Encoded(w.snapshot.AsCBOR)}, w.upTo}), nil
+	}
+	if r.HTTP.Method == http.MethodHead {
+		wait = 0
+	}
+	if err := w.awaitEvents(ctx, r, wait); err != nil {
+		return exchange.Response{}, err
+	}
+	s.Metrics.Events.Add(float64(len(w.events)))
+	page := eventPage{showEvents(w.events, r.WantsCBOR()), w.upTo}
+	return exchange.OK(page), nil
+}
+
+// awaitEvents reads events until there is one, or wait is over.
+func (w *httpWatch) awaitEvents(ctx context.Context, r *exchange.Request, wait time.Duration) error {
+	if len(w.events) > 0 || wait == 0 {
+		return nil
+	}
+	r.ExtendDeadlines(wait)
+	timer, end := time.NewTimer(min(wait, wire.BookmarkEvery)), time.Now().Add(wait)
+	defer timer.Stop()
+	for over := false; len(w.events) == 0 && !over; {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-w.admitted.Done():
+			return context.Cause(w.admitted)
+		case <-w.server.Watches.Done:
+			over = true
+		case now := <-timer.C:
+			over = !now.Before(end)
+			timer.Reset(min(end.Sub(now), wire.BookmarkEvery))
+		case <-w.Wait():
+		}
+		if err := r.CheckStaleness(); err != nil {
+			return err
+		}
+		if err := w.readEvents(maxPollEvents); err != nil {
+			return err
+		}
+		if len(w.events) == 0 {
+			if err := r.CheckPoll(over); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func showEvents(events []watch.Event, asCBOR bool) []any {
+	shown := make([]any, len(events))
+	for i := range events {
+		if asCBOR {
+			shown[i] = render.Watched(&events[i])
+		} else {
+			shown[i] = json.RawMessage(events[i].Raw)
+		}
+	}
+	return shown
+}
+
+// pageFormat has the text around the parts of an eventPage, for an answer that is too
+// large to be encoded at once.
+type pageFormat struct {
+	media          []string
+	begin, between string
+	end            func(next uint64) []byte
+}
+
+var jsonPageFormat = pageFormat{
+	media: exchange.TypeJSON, begin: `{"events":[`, between: ",",
+	end: func(next uint64) []byte { return fmt.Appendf(nil, "],\"next\":%d}\n", next) },
+}
+
+// cborPageFormat writes a map with two members: events, a list of indefinite length
+// (RFC 8949, section 3.2.2), and next.
+var cborPageFormat = pageFormat{
+	media: exchange.TypeCBOR, begin: "\xa2\x66events\x9f",
+	end: func(next uint64) []byte {
+		number, err := codec.MarshalCBOR(next)
+		if err != nil {
+			panic("encode an integer: " + err.Error())
+		}
+		return append([]byte("\xff\x64next"), number...)
+	},
+}
+
+// pollSnapshot answers a long poll with all parts of a snapshot, of which only one is
+// in memory at a time. If a part fails, the connection is aborted, so that the client
+// cannot mistake the answer for a complete one.
+func (s *Server) pollSnapshot(rw http.ResponseWriter, r *exchange.Request, w *httpWatch) {
+	defer w.close()
+	f := jsonPageFormat
+	if w.snapshot.AsCBOR {
+		f = cborPageFormat
+	}
+	r.Header["Content-Type"] = f.media
+	out := newFlushWriter(rw, r.HTTP)
+	if f.writeParts(out, w) != nil {
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// writeParts writes the parts of a snapshot as one eventPage.
+func (f *pageFormat) writeParts(out streamWriter, w *httpWatch) error {
+	before := f.begin
+	for {
+		if err := out.write([]byte(before)); err != nil {
+			return err
+		}
+		if err := out.write(w.part.Raw); err != nil {
+			return err
+		}
+		if !w.part.More {
+			break
+		}
+		if err := w.nextPart(); err != nil {
+			return err
+		}
+		before = f.between
+	}
+	return out.write(f.end(w.upTo))
+}
