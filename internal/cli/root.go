@@ -37,11 +37,12 @@ func NewRoot(version string) *cobra.Command {
 		[]*cobra.Command{newVersionCmd(version)},
 	))
 	root.Short = "A registry of who is alive, kept by a Raft cluster"
-	root.Long = "rollcall is a registry of who is alive. Processes, devices or players hold leases and renew them. A Raft cluster\n" +
-		"keeps the leases, ends silent ones on time, and never ends a lease that is renewed.\n\n" +
-		"Commands find the cluster by ROLLCALL_ADDR (comma-separated endpoints, " + clientsdk.DefaultEndpoint + " unless set).\n" +
-		"A cluster with a secret wants a token, in ROLLCALL_TOKEN or in the file that ROLLCALL_TOKEN_FILE names.\n" +
-		"Exit codes: 0 done, 1 failed, 2 wrong usage, 3 not found or not alive, 4 no quorum."
+	root.Long = `rollcall is a registry of who is alive. Processes, devices or players hold leases and renew them. A Raft cluster
+stores the leases and expires those that are not renewed within their TTL.
+
+Commands find the cluster through ROLLCALL_ADDR (comma-separated endpoints, default ` + clientsdk.DefaultEndpoint + `).
+A secured cluster requires a token, in ROLLCALL_TOKEN or in the file that ROLLCALL_TOKEN_FILE names.
+Exit codes: 0 success, 1 failure, 2 usage error, 3 not found or not alive, 4 no quorum.`
 	root.Version = strings.TrimPrefix(versionLine(version), "rollcall ") // a template of our own would link text/template, and 6 MB with it
 	root.PersistentPreRun = warnOfMistypedVariables
 	return root

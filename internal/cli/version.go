@@ -56,7 +56,6 @@ func newVersionCmd(version string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "version",
 		Short: "Print the version of this binary",
-		Args:  command.RequireArgs(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			w := cmd.OutOrStdout()
 			if o.WantsJSON() {

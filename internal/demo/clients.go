@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 const (
@@ -204,7 +205,7 @@ func (r *clientRun) publishDraining() {
 			if r.draining.Load() {
 				state = "draining"
 			}
-			if _, err := r.lease.Update(r.ctx, wire.Patch{State: &state}); err == nil || !sleep(r.ctx, updatePause) {
+			if _, err := r.lease.Update(r.ctx, wire.Patch{State: &state}); err == nil || !backoff.Sleep(r.ctx, updatePause) {
 				break
 			}
 		}
@@ -241,7 +242,7 @@ func (c *client) restart() error {
 // comeAndGo freezes and thaws the client in turn, until ctx ends or a control is used on it.
 func (c *client) comeAndGo(ctx context.Context) {
 	after := func(d time.Duration, step func(*process)) bool {
-		if !sleep(ctx, d) {
+		if !backoff.Sleep(ctx, d) {
 			return false
 		}
 		c.mu.Lock()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 const (
@@ -83,21 +84,9 @@ func populate(ctx context.Context, nodes *cluster, clients fleet, sdk *clientsdk
 // retry calls try until it succeeds. If ctx ends first, it returns the last error.
 func retry(ctx context.Context, try func() error) error {
 	for {
-		if err := try(); err == nil || !sleep(ctx, 50*time.Millisecond) {
+		if err := try(); err == nil || !backoff.Sleep(ctx, 50*time.Millisecond) {
 			return err
 		}
-	}
-}
-
-// sleep waits for d, and returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
 	}
 }
 
@@ -150,7 +139,7 @@ func sendSampleMail(ctx context.Context, sdk *clientsdk.Client) error {
 
 // sendJobs sends jobs to the workers in turn, so that mail piles up for one that is away.
 func sendJobs(ctx context.Context, sdk *clientsdk.Client, log *slog.Logger) {
-	for n := 0; sleep(ctx, jobEvery); n++ {
+	for n := 0; backoff.Sleep(ctx, jobEvery); n++ {
 		to := fmt.Sprintf("worker-%d", n%workerCount+1)
 		job := clientsdk.Message{From: "scheduler", Body: map[string]any{"job": "resize-image", "image": n + 1}, TTL: jobTTL}
 		if _, err := sdk.Send(ctx, to, job); err != nil && !errors.Is(err, context.Canceled) {

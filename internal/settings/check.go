@@ -29,10 +29,7 @@ func CheckConfig(cmd *cobra.Command, s *Server) error {
 	}
 	s.Node.Logger = log
 	s.WarnOfIgnoredSettings(cmd.Flags(), cmd.ErrOrStderr())
-	if err := errors.Join(node.CheckConfig(s.NodeConfig()), CheckDebugAddr(s.DebugAddr)); err != nil {
-		return &exit.Error{Code: exit.Usage, Err: err}
-	}
-	return nil
+	return exit.WithCode(exit.Usage, errors.Join(node.CheckConfig(s.NodeConfig()), CheckDebugAddr(s.DebugAddr)))
 }
 
 func printSettings(w io.Writer, flags *pflag.FlagSet) error {

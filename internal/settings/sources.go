@@ -23,7 +23,7 @@ import (
 func apply(flags *pflag.FlagSet, file string) error {
 	values, err := readSettings(flags, file)
 	if err != nil {
-		return &exit.Error{Code: exit.Usage, Err: err}
+		return exit.WithCode(exit.Usage, err)
 	}
 	var mistakes []error
 	flags.VisitAll(func(f *pflag.Flag) {
@@ -31,10 +31,7 @@ func apply(flags *pflag.FlagSet, file string) error {
 			mistakes = append(mistakes, applySetting(flags, f, values))
 		}
 	})
-	if err := errors.Join(mistakes...); err != nil {
-		return &exit.Error{Code: exit.Usage, Err: err}
-	}
-	return nil
+	return exit.WithCode(exit.Usage, errors.Join(mistakes...))
 }
 
 // IsSetting reports whether a flag of rollcall server or rollcall dev is also a variable and a key.

@@ -27,29 +27,23 @@ func Commands() []*cobra.Command {
 const privateMode fs.FileMode = 0o600
 
 func newSecretCmd() *cobra.Command {
-	show := &cobra.Command{Use: "show", Short: "Print the CA certificate or the first admin token of a secret, without asking a node"}
-	command.RequireSubcommand(show)
-	show.AddCommand(
+	show := command.Group(&cobra.Command{Use: "show", Short: "Print the CA certificate or the first admin token of a secret, without contacting a node"},
 		newSecretShowCmd("ca", "Print the cluster's CA certificate, for curl, browsers and proxies", (*secret.Keys).CAPEM),
 		newSecretShowCmd("admin-token", "Print the first admin token", func(keys *secret.Keys) []byte {
 			return []byte(keys.AdminTokens()[0].Text() + "\n")
 		}),
 	)
-	cmd := &cobra.Command{Use: "secret", Short: "Make the secret that secures a cluster, and show what is derived from it"}
-	command.RequireSubcommand(cmd)
-	cmd.AddCommand(newSecretNewCmd(), show)
-	return cmd
+	return command.Group(&cobra.Command{Use: "secret", Short: "Generate the secret that secures a cluster, and show the credentials derived from it"}, newSecretNewCmd(), show)
 }
 
 func newSecretNewCmd() *cobra.Command {
 	var path string
 	cmd := &cobra.Command{
 		Use:   "new",
-		Short: "Make a secret for the nodes of a cluster",
-		Long: "Make a secret for the nodes of a cluster. Give it to every node with --secret-file, and to nobody else: its holder has\n" +
-			"all rights. If standard output is a file, that file gets mode 0600.",
+		Short: "Generate a secret for the nodes of a cluster",
+		Long: `Generate a secret for the nodes of a cluster. Give it to every node with --secret-file, and to nobody else: it grants
+full access. If standard output is a file, that file gets mode 0600.`,
 		Example: "  rollcall secret new > cluster.secret\n  rollcall secret new --out cluster.secret",
-		Args:    command.RequireArgs(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			line := []byte(secret.New() + "\n")
 			if cmd.Flags().Changed("out") {
@@ -61,7 +55,7 @@ func newSecretNewCmd() *cobra.Command {
 			return render.PrintText(cmd.OutOrStdout(), line)
 		},
 	}
-	cmd.Flags().StringVar(&path, "out", "", "create this file with mode 0600; a file that exists is never replaced")
+	cmd.Flags().StringVar(&path, "out", "", "create this file with mode 0600; an existing file is never overwritten")
 	return cmd
 }
 
@@ -104,7 +98,6 @@ func newSecretShowCmd(use, short string, derive func(*secret.Keys) []byte) *cobr
 		Use:     use,
 		Short:   short,
 		Example: "  rollcall secret show " + use + " --secret-file cluster.secret",
-		Args:    command.RequireArgs(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			keys, err := file.loadKeys()
 			if err != nil {
@@ -130,8 +123,5 @@ func (s *secretFile) loadKeys() (*secret.Keys, error) {
 		return nil, exit.Usagef("name the file with the cluster's secret: --secret-file or ROLLCALL_SECRET_FILE")
 	}
 	keys, err := secret.Load(flagparse.ExpandHome(s.path))
-	if err != nil {
-		return nil, &exit.Error{Code: exit.Usage, Err: err}
-	}
-	return keys, nil
+	return keys, exit.WithCode(exit.Usage, err)
 }

@@ -20,47 +20,46 @@ import (
 )
 
 func newTokenCmd() *cobra.Command {
-	cmd := &cobra.Command{Use: "token", Short: "Create, list and revoke the tokens that admit clients to a cluster with a secret"}
-	command.RequireSubcommand(cmd)
-	cmd.AddCommand(newTokenCreateCmd(), newTokenListCmd(), newTokenRevokeCmd(), newTokenRepinCmd())
-	return cmd
+	return command.Group(&cobra.Command{Use: "token", Short: "Create, list and revoke the tokens that authenticate clients of a secured cluster"},
+		newTokenCreateCmd(), newTokenListCmd(), newTokenRevokeCmd(), newTokenRepinCmd())
+}
+
+// clusterWide returns the flags of a command that works in no namespace.
+func clusterWide() command.Remote {
+	return command.Remote{Connection: command.Connection{ClusterWide: true}}
 }
 
 // tokenCreateCommand is rollcall token create.
 type tokenCreateCommand struct {
-	command.Connection
-	command.Output
+	command.Remote
 	token   wire.NewToken
 	expires string
 }
 
 func newTokenCreateCmd() *cobra.Command {
-	c := tokenCreateCommand{Connection: command.Connection{ClusterWide: true}}
-	cmd := &cobra.Command{
+	c := tokenCreateCommand{Remote: clusterWide()}
+	cmd := c.Bind(&cobra.Command{
 		Use:   "create",
 		Short: "Create a token and print it; it cannot be shown again",
-		Long: "Create a token and print it. The cluster keeps only its hash, so it cannot be shown again. The roles:\n\n" +
-			"  reader    lists and watches who is alive\n" +
-			"  service   reader; holds the leases and reads the mail of its ids, and sends messages\n" +
-			"  gateway   service; renews many leases in one request\n" +
-			"  operator  reader; evicts, drains, releases held leases and sees the cluster's status\n" +
-			"  admin     everything; tokens, backups and nodes only if it has neither --ns nor --id",
+		Long: `Create a token and print it. The cluster keeps only its hash, so it cannot be shown again. The roles:
+
+  reader    lists and watches the live leases
+  service   reader; holds the leases and reads the mail of its ids, and sends messages
+  gateway   service; renews many leases in one request
+  operator  reader; evicts, drains, releases held leases and reads the cluster's status
+  admin     everything; tokens, backups and nodes only if it has neither --ns nor --id`,
 		Example: "  rollcall token create --role service --id 'web-*' --expires 90d\n  rollcall token create --role reader --ns shop --name dashboard",
-		Args:    command.RequireArgs(0, 0, ""),
-		RunE:    func(cmd *cobra.Command, _ []string) error { return c.createToken(cmd) },
-	}
-	c.Connection.AddFlags(cmd)
-	c.Output.AddFlags(cmd)
+	}, c.createToken)
 	f := cmd.Flags()
-	f.StringVar(&c.token.Role, "role", "", "what the token may do: "+strings.Join(wire.Roles(), ", "))
-	f.StringVar(&c.token.Name, "name", "", "what the token is for, shown by token list")
+	f.StringVar(&c.token.Role, "role", "", "role of the token: "+strings.Join(wire.Roles(), ", "))
+	f.StringVar(&c.token.Name, "name", "", "description of the token, shown by token list")
 	f.StringSliceVar(&c.token.IDs, "id", nil, "id that the token may write and whose mail it may read, or a prefix that ends in *; may be repeated (default: all)")
-	f.StringSliceVar(&c.token.Namespaces, "ns", nil, "namespace that the token is bound to; may be repeated (default: all, whatever ROLLCALL_NS says)")
-	f.StringVar(&c.expires, "expires", neverExpires, "how long the token is valid, such as 90d or 12h")
+	f.StringSliceVar(&c.token.Namespaces, "ns", nil, "namespace that the token is bound to; may be repeated (default: all, regardless of ROLLCALL_NS)")
+	f.StringVar(&c.expires, "expires", neverExpires, "time after which the token expires, such as 90d or 12h")
 	return cmd
 }
 
-func (c *tokenCreateCommand) createToken(cmd *cobra.Command) error {
+func (c *tokenCreateCommand) createToken(cmd *cobra.Command, r *command.Client, _ []string) error {
 	if !slices.Contains(wire.Roles(), c.token.Role) {
 		return exit.Usagef("--role %q: want one of %s", c.token.Role, strings.Join(wire.Roles(), ", "))
 	}
@@ -75,19 +74,11 @@ func (c *tokenCreateCommand) createToken(cmd *cobra.Command) error {
 		return err
 	}
 	c.token.ExpiresInMS = command.CeilMilliseconds(lifetime)
-	r, err := c.OpenClient()
-	if err != nil {
-		return err
-	}
-	defer r.Close()
 	created, err := r.CreateToken(cmd.Context(), c.token)
 	if err != nil {
 		return err
 	}
-	if c.WantsJSON() {
-		return render.PrintJSON(cmd.OutOrStdout(), created)
-	}
-	return render.PrintText(cmd.OutOrStdout(), []byte(render.Printable(created.Token)+"\n"))
+	return c.Printf(cmd.OutOrStdout(), created, "%s\n", render.Printable(created.Token))
 }
 
 const neverExpires = "never"
@@ -105,17 +96,14 @@ func parseLifetime(text string) (time.Duration, error) {
 }
 
 func newTokenListCmd() *cobra.Command {
-	c := &command.Remote{Connection: command.Connection{ClusterWide: true}}
-	return c.NewCmd("list", "List the tokens by their ids, with role, bindings and state", command.RequireArgs(0, 0, ""),
+	c := clusterWide()
+	return c.BindOperation(&cobra.Command{Use: "list", Short: "List the tokens with their ids, roles, bindings and states"},
 		func(cmd *cobra.Command, r *command.Client, _ []string) error {
 			list, body, err := command.RequestJSON[wire.Tokens](cmd.Context(), r, command.Request{Path: wire.PathTokens})
 			if err != nil {
 				return err
 			}
-			if c.WantsJSON() {
-				return render.PrintBody(cmd.OutOrStdout(), body)
-			}
-			return printTokens(cmd.OutOrStdout(), list.Tokens, c.WantsWide())
+			return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error { return printTokens(w, list.Tokens, wide) })
 		})
 }
 
@@ -138,24 +126,29 @@ func printTokens(w io.Writer, tokens []wire.Token, wide bool) error {
 func formatBinding(values []string) string { return cmp.Or(strings.Join(values, ","), "*") }
 
 func newTokenRevokeCmd() *cobra.Command {
-	c := &command.Remote{Connection: command.Connection{ClusterWide: true}}
-	cmd := c.NewCmd("revoke ID", "Revoke a token for good, and end its watches and sessions", command.RequireArgs(1, 1, "ID"),
-		func(cmd *cobra.Command, r *command.Client, args []string) error {
-			id, err := tokenIDOf(args[0])
-			if err != nil {
-				return err
-			}
-			body, _, err := r.Call(cmd.Context(), command.Request{Method: http.MethodDelete, Path: wire.PathTokens + "/" + id})
-			if revoked, _ := command.DecodeAnswer[wire.Token](body); revoked != nil && revoked.Warning != "" {
-				fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: warning:", render.Printable(revoked.Warning))
-			}
-			return c.PrintDone(cmd, body, err, "Token %s is revoked.\n", id)
-		})
-	cmd.Long = cmd.Short + ". ID is what rollcall token list shows.\n\n" +
-		"The id " + wire.FirstTokenID + " is the admin token that is derived from the secret. It can be revoked once another admin token exists.\n" +
-		"Revoking the last admin token succeeds with a warning; only a new secret on the nodes brings another."
-	cmd.ValidArgsFunction = command.CompleteFirst(completeTokens)
-	return cmd
+	c := clusterWide()
+	return c.BindOperation(&cobra.Command{
+		Use:   "revoke ID",
+		Short: "Revoke a token permanently, and close its watches and sessions",
+		Long: `Revoke a token permanently, and close its watches and sessions. rollcall token list shows the ids.
+
+The id ` + wire.FirstTokenID + ` is the admin token that is derived from the secret. It can be revoked once another admin token exists.
+Revoking the last admin token succeeds with a warning; after that, only a new secret on the nodes provides another.`,
+		ValidArgsFunction: command.CompleteFirst(completeTokens),
+	}, func(cmd *cobra.Command, r *command.Client, args []string) error {
+		id, err := tokenIDOf(args[0])
+		if err != nil {
+			return err
+		}
+		body, _, err := r.Call(cmd.Context(), command.Request{Method: http.MethodDelete, Path: wire.PathTokens + "/" + id})
+		if err != nil {
+			return err
+		}
+		if revoked, _ := command.DecodeAnswer[wire.Token](body); revoked != nil && revoked.Warning != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: warning:", render.Printable(revoked.Warning))
+		}
+		return c.Printf(cmd.OutOrStdout(), body, "Token %s is revoked.\n", id)
+	})
 }
 
 // tokenIDOf returns the id of an argument that is an id or a whole token. The error does not
@@ -176,10 +169,9 @@ func newTokenRepinCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "repin",
 		Short: "Rewrite the token on standard input so that it trusts the CA of a new secret",
-		Long: "Read a token from standard input, and print it with the pin of the first secret in the file. It stays the same token,\n" +
-			"with its id, role and expiry. Clients need this before the old secret leaves the nodes. No node is asked.",
+		Long: `Read a token from standard input, and print it with the pin of the first secret in the file. The token keeps its id,
+role and expiry. Clients need the new pin before the old secret is removed from the nodes. No node is contacted.`,
 		Example: "  rollcall token repin --secret-file cluster.secret < web.token > web.token.new",
-		Args:    command.RequireArgs(0, 0, ""),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return repinToken(cmd, &file) },
 	}
 	file.addFlags(cmd)

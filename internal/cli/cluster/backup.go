@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -32,19 +31,22 @@ type backupCommand struct {
 	consistency string
 }
 
-func newClusterBackupCmd() *cobra.Command {
-	c := &backupCommand{}
-	cmd := c.NewCmd("backup FILE|-", "Save everything that the cluster has in a file, or check such a file", command.RequireArgs(1, 1, "FILE, or - for standard output"),
-		func(cmd *cobra.Command, r *command.Client, args []string) error {
-			if c.verify {
-				return c.verifyFile(cmd, args[0])
-			}
-			return c.saveToFile(cmd, r, args[0])
-		})
-	cmd.Long = "Save a consistent copy of everything that the cluster has: leases, certificates, events and messages. The file gets\n" +
-		"its name only when it is complete, synced to the disk and checked."
-	cmd.Flags().BoolVar(&c.verify, "verify", false, "only check a file; no cluster is needed")
-	cmd.Flags().StringVar(&c.consistency, "consistency", "linearizable", "linearizable: everything that was acknowledged before; local: what one node has, even without a quorum")
+func newBackupCmd() *cobra.Command {
+	var c backupCommand
+	cmd := c.BindOperation(&cobra.Command{
+		Use:   "backup FILE|-",
+		Short: "Save the cluster's state to a file, or verify such a file",
+		Long: `Save a consistent copy of the cluster's state: leases, end records, events and messages. The file gets its name only
+after it is complete, synced to disk and verified.`,
+		Args: command.RequireArgs(1, 1, "FILE, or - for standard output"),
+	}, func(cmd *cobra.Command, r *command.Client, args []string) error {
+		if c.verify {
+			return c.verifyFile(cmd, args[0])
+		}
+		return c.saveToFile(cmd, r, args[0])
+	})
+	cmd.Flags().BoolVar(&c.verify, "verify", false, "only verify a file; needs no cluster")
+	cmd.Flags().StringVar(&c.consistency, "consistency", "linearizable", "linearizable: includes every acknowledged write; local: the state of one node, even without a quorum")
 	return cmd
 }
 
@@ -59,10 +61,7 @@ func (c *backupCommand) verifyFile(cmd *cobra.Command, name string) error {
 
 // printBackupSummary prints what a backup holds, as a table or as JSON.
 func (c *backupCommand) printBackupSummary(cmd *cobra.Command, b *wire.Backup) error {
-	if c.WantsJSON() {
-		return render.PrintJSON(cmd.OutOrStdout(), b)
-	}
-	return printBackup(cmd.OutOrStdout(), b, c.WantsWide())
+	return c.Print(cmd.OutOrStdout(), b, func(w io.Writer, wide bool) error { return printBackup(w, b, wide) })
 }
 
 func printBackup(w io.Writer, b *wire.Backup, wide bool) error {
@@ -174,25 +173,24 @@ type restoreCommand struct {
 	force bool
 }
 
-func newClusterRestoreCmd() *cobra.Command {
-	c := &restoreCommand{}
-	cmd := c.NewCmd("restore FILE", "Replace everything that the cluster has by a backup", command.RequireArgs(1, 1, "FILE"),
-		func(cmd *cobra.Command, r *command.Client, args []string) error {
-			return c.restoreBackup(cmd, r, args[0])
-		})
-	cmd.Long = "Replace everything that the cluster has by a backup. Every lease in the backup is alive again, with its old epoch and a\n" +
-		"fresh TTL; all later changes are lost. New revisions, epochs and offsets are greater than all that were ever used, and\n" +
-		"every watch begins again. The command and the node both check the file first; if it is damaged, nothing changes.\n" +
-		"The cluster keeps its tokens and revocations, and gets the tokens that only the backup has.\n" +
-		"If standard input is a terminal, the command asks first. Otherwise it goes on, unless standard input has a line other\n" +
-		"than yes."
-	c.Confirmation.AddFlags(cmd)
+func newRestoreCmd() *cobra.Command {
+	var c restoreCommand
+	cmd := c.BindOperation(&cobra.Command{
+		Use:   "restore FILE",
+		Short: "Replace the cluster's state with a backup",
+		Long: `Replace the cluster's state with a backup. Every lease in the backup is alive again, with its old epoch and a fresh
+TTL; all later changes are lost. New revisions, epochs and offsets are greater than any that were used before, and every
+watch starts over. The command and the node both verify the file first; if it is damaged, nothing changes.
+The cluster keeps its tokens and revocations, and adds the tokens that only the backup has.
+If standard input is a terminal, the command asks for confirmation. Otherwise it continues, unless standard input has a
+line other than yes.`,
+	}, c.restoreBackup, &c.Confirmation)
 	cmd.Flags().BoolVar(&c.force, "force", false, "accept a backup of another cluster, even if this cluster has data that would be lost")
 	return cmd
 }
 
-func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, name string) error {
-	b, err := checkBackupFile(name)
+func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, args []string) error {
+	b, err := checkBackupFile(args[0])
 	if err != nil {
 		return err
 	}
@@ -204,23 +202,23 @@ func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, na
 		return err
 	}
 	err = c.ConfirmUnlessSilent(cmd, "\nThis replaces everything that cluster %s has%s on %s.",
-		render.Printable(current.ClusterID), render.IfWide(c.WantsWide(), " at revision %d", current.Revision), render.Count(uint64(len(current.Nodes)), "node"))
+		render.Printable(current.ClusterID), c.IfWide(" at revision %d", current.Revision), render.Count(uint64(len(current.Nodes)), "node"))
 	if err != nil {
 		return err
 	}
-	body, err := c.uploadBackup(cmd, r, name, b.Bytes)
+	body, err := c.uploadBackup(cmd, r, args[0], b.Bytes)
 	if err != nil {
 		return err
 	}
-	var got wire.Restored
-	if err := json.Unmarshal(body, &got); err != nil {
-		return fmt.Errorf("decode the answer: %w", err)
+	got, err := command.DecodeAnswer[wire.Restored](body)
+	if err != nil {
+		return err
 	}
 	if got.Backup.ClusterID != current.ClusterID && c.HasPin() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "The tokens of the backup are valid here, also those that were revoked after it was made: check rollcall token list.")
 	}
-	return c.PrintDone(cmd, body, nil, "Restored: %s and %s%s.\n",
-		render.Count(got.Backup.Leases, "lease"), render.Count(got.Backup.Messages, "message"), render.IfWide(c.WantsWide(), "; the cluster goes on at revision %d", got.Revision))
+	return c.Printf(cmd.OutOrStdout(), body, "Restored: %s and %s%s.\n",
+		render.Count(got.Backup.Leases, "lease"), render.Count(got.Backup.Messages, "message"), c.IfWide("; the cluster goes on at revision %d", got.Revision))
 }
 
 // uploadBackup sends a file to a node and returns the body of the answer.

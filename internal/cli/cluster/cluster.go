@@ -2,6 +2,7 @@
 package cluster
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -22,28 +23,21 @@ func Commands() []*cobra.Command {
 }
 
 func newClusterCmd() *cobra.Command {
-	cmd := &cobra.Command{Use: "cluster", Short: "Show the cluster, change its members, back it up and restore it"}
-	command.RequireSubcommand(cmd)
-	cmd.AddCommand(newClusterStatusCmd(), newClusterRemoveCmd(), newClusterTransferCmd(), newClusterReleaseCmd(),
-		newClusterBackupCmd(), newClusterRestoreCmd(), newClusterRecoverCmd())
-	return cmd
+	return command.Group(&cobra.Command{Use: "cluster", Short: "Show the cluster's status, change its members, back it up and restore it"},
+		newStatusCmd(), newRemoveCmd(), newTransferCmd(), newReleaseCmd(), newBackupCmd(), newRestoreCmd(), newRecoverCmd())
 }
 
-func newClusterStatusCmd() *cobra.Command {
-	c := &command.Remote{}
-	return c.NewCmd("status", "Show the leader, and the state of each node as gossip and Raft see it", command.RequireArgs(0, 0, ""),
+func newStatusCmd() *cobra.Command {
+	var c command.Remote
+	return c.BindOperation(&cobra.Command{Use: "status", Short: "Show the leader, and the state of each node in gossip and in Raft"},
 		func(cmd *cobra.Command, r *command.Client, _ []string) error {
 			status, body, err := command.RequestJSON[wire.Cluster](cmd.Context(), r, command.Request{Path: wire.PathCluster})
 			if err != nil {
 				return err
 			}
-			if c.WantsJSON() {
-				err = render.PrintBody(cmd.OutOrStdout(), body)
-			} else {
-				err = printCluster(cmd.OutOrStdout(), status, c.WantsWide())
-			}
+			err = c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error { return printCluster(w, status, wide) })
 			if err == nil && status.Leader == "" {
-				return &exit.Error{Code: exit.NoQuorum, Err: errors.New("no leader is known; rollcall doctor says more")}
+				return exit.WithCode(exit.NoQuorum, errors.New("no leader is known; rollcall doctor says more"))
 			}
 			return err
 		})
@@ -52,12 +46,8 @@ func newClusterStatusCmd() *cobra.Command {
 func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 	if c.ClusterID == "" {
 		fmt.Fprint(w, "no cluster has been founded yet\n\n")
-	}
-	leader := c.Leader
-	if leader == "" {
-		leader = "none known"
-	}
-	if c.ClusterID != "" {
+	} else {
+		leader := cmp.Or(c.Leader, "none known")
 		fmt.Fprintf(w, "cluster %s, leader %s, term %d%s\n\n", render.Printable(c.ClusterID), render.Printable(leader), c.Term, render.IfWide(wide, ", revision %d", c.Revision))
 	}
 	t := render.NewTable(w, "NODE", "ROLE", "GOSSIP", "HTTP", "RAFT", "APPLIED", "LAST CONTACT", "VERSION")
@@ -102,37 +92,43 @@ func contactText(ms int64) string {
 	return render.Milliseconds(ms) + " ago"
 }
 
-func newClusterRemoveCmd() *cobra.Command {
-	c := &command.Remote{}
-	return c.NewCmd("remove NODE", "Remove a node that will not come back", command.RequireArgs(1, 1, "NODE"),
+func newRemoveCmd() *cobra.Command {
+	var c command.Remote
+	return c.BindOperation(&cobra.Command{Use: "remove NODE", Short: "Remove a node that will not come back"},
 		func(cmd *cobra.Command, r *command.Client, args []string) error {
 			body, _, err := r.Call(cmd.Context(), command.Request{Method: "DELETE", Path: wire.PathCluster + "/nodes/" + url.PathEscape(args[0])})
-			return c.PrintDone(cmd, body, err, "%s is removed.\n", args[0])
+			if err != nil {
+				return err
+			}
+			return c.Printf(cmd.OutOrStdout(), body, "%s is removed.\n", args[0])
 		})
 }
 
-func newClusterTransferCmd() *cobra.Command {
-	c := &command.Remote{}
-	return c.NewCmd("transfer [NODE]", "Hand the leadership over to another voter, or to the one that is named", command.RequireArgs(0, 1, "[NODE]"),
+func newTransferCmd() *cobra.Command {
+	var c command.Remote
+	return c.BindOperation(&cobra.Command{Use: "transfer [NODE]", Short: "Transfer leadership to NODE, or to any other voter"},
 		func(cmd *cobra.Command, r *command.Client, args []string) error {
 			query, done := url.Values{}, "The leadership is handed over."
-			if len(args) > 0 && args[0] != "" {
-				query.Set("to", args[0])
-				done = args[0] + " leads now."
+			if to := cmp.Or(args...); to != "" {
+				query.Set("to", to)
+				done = to + " leads now."
 			}
 			body, _, err := r.Call(cmd.Context(), command.Request{Method: "POST", Path: wire.PathCluster + "/transfer", Query: query})
 			if p, ok := errors.AsType[*wire.Problem](err); ok && p.Code == wire.CodeNoLeader {
 				// Only the detail: "no_leader: n1 goes on leading" would be confusing.
-				return &exit.Error{Code: exit.NoQuorum, Err: errors.New(p.Detail)}
+				return exit.WithCode(exit.NoQuorum, errors.New(p.Detail))
 			}
-			return c.PrintDone(cmd, body, err, "%s\n", done)
+			if err != nil {
+				return err
+			}
+			return c.Printf(cmd.OutOrStdout(), body, "%s\n", done)
 		})
 }
 
-func newClusterReleaseCmd() *cobra.Command {
-	c := &command.Remote{}
+func newReleaseCmd() *cobra.Command {
+	var c command.Remote
 	var service string
-	cmd := c.NewCmd("release", "End the held leases of a namespace (--ns) or a service that are still silent", command.RequireArgs(0, 0, ""),
+	cmd := c.BindOperation(&cobra.Command{Use: "release", Short: "Expire the held leases of a namespace (--ns) or a service that are still not renewed"},
 		func(cmd *cobra.Command, r *command.Client, _ []string) error {
 			query := url.Values{}
 			command.SetUnlessEmpty(query, "service", service)
@@ -140,7 +136,7 @@ func newClusterReleaseCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.PrintDone(cmd, body, nil, "Leases that are no longer held: %d.\n", released.Released)
+			return c.Printf(cmd.OutOrStdout(), body, "Leases that are no longer held: %d.\n", released.Released)
 		})
 	cmd.Flags().StringVar(&service, "service", "", "only leases of this service")
 	return cmd

@@ -33,16 +33,16 @@ type recoveryReport struct {
 	Messages     uint64 `json:"messages"`
 }
 
-func newClusterRecoverCmd() *cobra.Command {
+func newRecoverCmd() *cobra.Command {
 	c := &recoverCommand{}
 	cmd := &cobra.Command{
 		Use:   "recover --data-dir DIR",
-		Short: "Make a stopped node the only voter, after a majority was lost for ever",
-		Long: "Make a stopped node the only voter of a new cluster, which keeps everything that the node has. Use this only when most\n" +
-			"voters of the old cluster are lost for ever. Run it on the machine of the node with the newest log: the command prints\n" +
-			"the last entry before it asks. Changes that only the lost nodes had are gone. Never start the other nodes with their\n" +
-			"old data directories: empty the directories, and the nodes join as new ones. The command refuses to work while the\n" +
-			"node runs, if its directory is damaged, or if a majority of the voters still answers.",
+		Short: "Make a stopped node the only voter, after the permanent loss of a majority",
+		Long: `Make a stopped node the only voter of a new cluster, which keeps the node's state. Use this only when a majority of the
+old cluster's voters is lost permanently. Run it on the machine of the node with the newest log: the command prints the
+last entry before it asks for confirmation. Changes that only the lost nodes had are gone. Never start the other nodes
+with their old data directories: empty the directories, and the nodes join as new members. The command refuses to run
+while the node runs, if its directory is damaged, or if a majority of the voters still responds.`,
 		Example: "  rollcall cluster recover --data-dir /var/lib/rollcall",
 		Args:    command.RequireArgs(0, 0, ""),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return c.recoverNode(cmd) },
@@ -72,13 +72,8 @@ func (c *recoverCommand) recoverNode(cmd *cobra.Command) (err error) {
 		return err
 	}
 	had := r.Info()
-	if c.WantsJSON() {
-		return render.PrintJSON(cmd.OutOrStdout(), recoveryReport{
-			Node: had.Node, ClusterID: id, OldClusterID: had.ClusterID, Index: had.Index, Leases: had.Leases, Messages: had.Messages,
-		})
-	}
-	fmt.Fprintf(cmd.OutOrStdout(), "%s is the only voter of cluster %s. Start it, and then the other nodes with empty data directories.\n", render.Printable(had.Node), id)
-	return nil
+	report := recoveryReport{Node: had.Node, ClusterID: id, OldClusterID: had.ClusterID, Index: had.Index, Leases: had.Leases, Messages: had.Messages}
+	return c.Printf(cmd.OutOrStdout(), report, "%s is the only voter of cluster %s. Start it, and then the other nodes with empty data directories.\n", render.Printable(had.Node), id)
 }
 
 // describeRecovery prints what the node has, and what may be lost.

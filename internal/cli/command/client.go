@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -19,22 +20,17 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
-func SetUnlessEmpty(q url.Values, key, value string) {
-	if value != "" {
-		q.Set(key, value)
-	}
-}
+// Client is the SDK's client with the requests that several commands make.
+type Client struct{ *clientsdk.Client }
 
+// NewClient returns a client that the caller must close. A wrong configuration is a usage error.
 func NewClient(config clientsdk.Config) (*Client, error) {
 	client, err := clientsdk.New(config)
 	if err != nil {
-		return nil, &exit.Error{Code: exit.Usage, Err: err}
+		return nil, exit.WithCode(exit.Usage, err)
 	}
 	return &Client{client}, nil
 }
-
-// Client is the SDK's client with the requests that several commands make.
-type Client struct{ *clientsdk.Client }
 
 // Request is one HTTP request to the cluster.
 type Request struct {
@@ -44,13 +40,9 @@ type Request struct {
 	Body   any // sent as JSON unless nil
 }
 
-// Call returns the body and the header of the answer.
+// Call returns the body and the header of the response.
 func (r *Client) Call(ctx context.Context, q Request) ([]byte, http.Header, error) {
-	method := q.Method
-	if method == "" {
-		method = http.MethodGet
-	}
-	return r.Do(ctx, method, q.Path, q.Query, q.Body, nil)
+	return r.Do(ctx, cmp.Or(q.Method, http.MethodGet), q.Path, q.Query, q.Body, nil)
 }
 
 // warnStaleAfter is the age from which an answer gets a warning. A follower that
@@ -88,6 +80,51 @@ func DecodeAnswer[T any](body []byte) (*T, error) {
 	return v, nil
 }
 
+// Pages holds the responses to a paginated request.
+type Pages struct {
+	Bodies [][]byte
+	Header http.Header // of the first page; later pages are at least as new
+}
+
+// FetchPages requests one page after another, and passes each to add, until add returns no
+// cursor. With an error it returns the pages so far.
+func FetchPages[T any](ctx context.Context, r *Client, path string, query url.Values, add func(page *T) (nextCursor string)) (pages Pages, err error) {
+	query = maps.Clone(query)
+	for {
+		body, header, err := r.Call(ctx, Request{Path: path, Query: query})
+		if err != nil {
+			return pages, err
+		}
+		page, err := DecodeAnswer[T](body)
+		if err != nil {
+			return pages, err
+		}
+		if pages.Bodies = append(pages.Bodies, body); pages.Header == nil {
+			pages.Header = header
+		}
+		cursor := add(page)
+		if cursor == "" {
+			return pages, nil
+		}
+		query.Set("cursor", cursor)
+	}
+}
+
+// Result returns what -o json prints: a single page as the node sent it, or else joined.
+func (p Pages) Result(joined any) any {
+	if len(p.Bodies) == 1 {
+		return p.Bodies[0]
+	}
+	return joined
+}
+
+// SetUnlessEmpty sets a query parameter if it has a value.
+func SetUnlessEmpty(q url.Values, key, value string) {
+	if value != "" {
+		q.Set(key, value)
+	}
+}
+
 // LeasePath returns the URL path of a lease. It does not check the id: the node
 // does, and refuses wrong ones.
 func LeasePath(id string, rest string) string {
@@ -103,12 +140,14 @@ type Consistency struct {
 
 func (c *Consistency) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&c.level, "consistency", "", "how fresh the answer must be: local (the default), leader or linearizable")
-	f.Uint64Var(&c.minRevision, "min-revision", 0, "wait until the answering node has applied this revision")
-	f.DurationVar(&c.maxStale, "max-stale", 0, "fail if the answer would be older than this")
+	f.StringVar(&c.level, "consistency", "", "how fresh the response must be: local (the default), leader or linearizable")
+	f.Uint64Var(&c.minRevision, "min-revision", 0, "wait until the responding node has applied this revision")
+	f.DurationVar(&c.maxStale, "max-stale", 0, "fail if the response would be staler than this")
 }
 
-func (c *Consistency) AddToQuery(q url.Values) {
+// Query returns new query parameters with these flags.
+func (c *Consistency) Query() url.Values {
+	q := url.Values{}
 	SetUnlessEmpty(q, "consistency", c.level)
 	if c.minRevision != 0 {
 		q.Set("min_revision", strconv.FormatUint(c.minRevision, 10))
@@ -116,6 +155,7 @@ func (c *Consistency) AddToQuery(q url.Values) {
 	if c.maxStale != 0 {
 		q.Set("max_stale_ms", fmt.Sprint(c.maxStale.Milliseconds()))
 	}
+	return q
 }
 
 // CeilMilliseconds rounds away from zero. A TTL below a millisecond must not become

@@ -1,50 +1,56 @@
 package command
 
 import (
-	"fmt"
+	"errors"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
-// Remote holds the flags that all subcommands of rollcall cluster share.
+// Remote holds the flags of a command that sends requests to a cluster and prints the result.
 type Remote struct {
 	Connection
 	Output
 }
 
-func (c *Remote) NewCmd(use, short string, args cobra.PositionalArgs, run func(*cobra.Command, *Client, []string) error) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   use,
-		Short: short,
-		Args:  args,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			r, err := c.OpenClient()
-			if err != nil {
-				return err
-			}
-			defer r.Close()
-			return refusalToFailure(run(cmd, r, args))
-		},
+// RunFunc is the body of a command that sends requests to a cluster.
+type RunFunc func(cmd *cobra.Command, r *Client, args []string) error
+
+// FlagGroup is a set of flags that several commands share, such as [Consistency].
+type FlagGroup interface{ AddFlags(*cobra.Command) }
+
+// Bind adds the flags of c and of the groups to cmd, and makes cmd call run with an open
+// client. It returns cmd.
+func (c *Remote) Bind(cmd *cobra.Command, run RunFunc, groups ...FlagGroup) *cobra.Command {
+	for _, group := range append([]FlagGroup{&c.Connection, &c.Output}, groups...) {
+		group.AddFlags(cmd)
 	}
-	c.Connection.AddFlags(cmd)
-	c.Output.AddFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		r, err := c.OpenClient()
+		if err != nil {
+			return err
+		}
+		defer r.Close()
+		return run(cmd, r, args)
+	}
 	return cmd
 }
 
-// PrintDone prints the body of an answer with -o json, else a sentence.
-func (c *Remote) PrintDone(cmd *cobra.Command, body []byte, err error, sentence string, args ...any) error {
-	if err != nil {
+// BindOperation is Bind for an operator's command. A node refuses some of these with
+// invalid_request because of the state of the cluster. The same command may succeed later, so
+// it exits with 1, not with 2 for wrong usage, and prints only the detail of the problem.
+func (c *Remote) BindOperation(cmd *cobra.Command, run RunFunc, groups ...FlagGroup) *cobra.Command {
+	return c.Bind(cmd, func(cmd *cobra.Command, r *Client, args []string) error {
+		err := run(cmd, r, args)
+		if problem, ok := errors.AsType[*wire.Problem](err); ok && problem.Code == wire.CodeInvalidRequest && problem.Reason != wire.ReasonPlainText {
+			return errors.New(problem.Detail)
+		}
 		return err
-	}
-	if c.WantsJSON() {
-		return render.PrintBody(cmd.OutOrStdout(), body)
-	}
-	fmt.Fprintf(cmd.OutOrStdout(), sentence, args...)
-	return nil
+	}, groups...)
 }
 
 // AddPreRun lets f run before the command, after all functions that were added
@@ -76,19 +82,29 @@ func RequireArgs(minArgs, maxArgs int, usage string) cobra.PositionalArgs {
 	}
 }
 
+// deriveArgs gives cmd and the commands below it, unless they have their own check, the
+// arguments that Use names: "send ID [BODY]" takes one or two.
+func deriveArgs(cmd *cobra.Command) {
+	if cmd.Args == nil {
+		_, usage, _ := strings.Cut(cmd.Use, " ")
+		n := len(strings.Fields(usage))
+		cmd.Args = RequireArgs(n-strings.Count(usage, "["), n, usage)
+	}
+	for _, sub := range cmd.Commands() {
+		deriveArgs(sub)
+	}
+}
+
 // Name returns the path of a command without "rollcall", such as
 // "mailbox ack": every error message begins with "rollcall:" already.
 func Name(cmd *cobra.Command) string {
 	return strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
 }
 
-// RequireSubcommand makes cmd a parent that does nothing by itself: without a
-// subcommand it prints its help. Wrong flags of cmd and of all commands below it
-// become usage errors.
-func RequireSubcommand(cmd *cobra.Command) {
-	cmd.SetFlagErrorFunc(func(at *cobra.Command, err error) error {
-		return exit.Usagef("%w; see %s --help", err, at.CommandPath())
-	})
+// Group makes cmd a parent that does nothing by itself: without a subcommand it prints its
+// help. It returns cmd.
+func Group(cmd *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
+	cmd.AddCommand(subcommands...)
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
@@ -98,6 +114,7 @@ func RequireSubcommand(cmd *cobra.Command) {
 		_ = cmd.Help()
 		return &exit.Error{Code: exit.Usage}
 	}
+	return cmd
 }
 
 func unknownCommandError(cmd *cobra.Command, name string) error {

@@ -25,13 +25,14 @@ type Connection struct {
 	token     string
 	TokenFile string
 	Timeout   time.Duration
-	Log       *slog.Logger // of the SDK; nil logs nothing
+	log       *slog.Logger // of the SDK; nil logs nothing
 
 	// ClusterWide is set before AddFlags by commands that work in no namespace. They get no
 	// flag --ns from it, and ignore ROLLCALL_NS.
 	ClusterWide bool
 }
 
+// AddFlags adds the flags, and applies the environment to them before cmd runs.
 func (c *Connection) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringSliceVar(&c.Addr, "addr", []string{clientsdk.DefaultEndpoint}, "endpoints of the cluster, separated by commas (ROLLCALL_ADDR)")
@@ -41,8 +42,8 @@ func (c *Connection) AddFlags(cmd *cobra.Command) {
 		names = append(names, "ns")
 	}
 	f.StringVar(&c.TokenFile, "token-file", "", "file with the token (ROLLCALL_TOKEN_FILE); or set ROLLCALL_TOKEN to the token itself")
-	f.StringVar(&c.CACert, "cacert", "", "file with the CA certificates that https endpoints are checked against (ROLLCALL_CACERT)")
-	f.DurationVar(&c.Timeout, "timeout", clientsdk.DefaultRequestTimeout, "time limit of each attempt of a request (ROLLCALL_TIMEOUT)")
+	f.StringVar(&c.CACert, "cacert", "", "file with the CA certificates that verify https endpoints (ROLLCALL_CACERT)")
+	f.DurationVar(&c.Timeout, "timeout", clientsdk.DefaultRequestTimeout, "timeout for each attempt of a request (ROLLCALL_TIMEOUT)")
 	AddPreRun(cmd, func(cmd *cobra.Command) error {
 		if !f.Changed("token-file") { // a flag overrides the environment
 			c.token = strings.TrimSpace(os.Getenv(clientsdk.EnvToken))
@@ -54,7 +55,7 @@ func (c *Connection) AddFlags(cmd *cobra.Command) {
 			return err
 		}
 		if c.TokenFile != "" { // the SDK waits for a new token in the file, and only its log says so
-			c.Log = slog.New(slog.NewTextHandler(NewImpatientWriter(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: slog.LevelWarn}))
+			c.LogWarnings(cmd)
 		}
 		if !f.Changed("addr") && c.HasPin() {
 			c.Addr = []string{WithHTTPS(clientsdk.DefaultEndpoint)}
@@ -66,6 +67,11 @@ func (c *Connection) AddFlags(cmd *cobra.Command) {
 	})
 }
 
+// LogWarnings makes the clients that are opened later log their warnings to standard error.
+func (c *Connection) LogWarnings(cmd *cobra.Command) {
+	c.log = slog.New(slog.NewTextHandler(NewImpatientWriter(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: slog.LevelWarn}))
+}
+
 // readTokenPipe takes the token out of a token file that is a pipe, as in --token-file
 // <(COMMAND). A pipe can be read only once, and a command may open several clients.
 func (c *Connection) readTokenPipe() error {
@@ -74,7 +80,7 @@ func (c *Connection) readTokenPipe() error {
 	}
 	credentials, err := clientsdk.Config{Token: c.token, TokenFile: c.TokenFile}.Credentials()
 	if err != nil {
-		return &exit.Error{Code: exit.Usage, Err: err}
+		return exit.WithCode(exit.Usage, err)
 	}
 	c.token, c.TokenFile = credentials.Token(), ""
 	return nil
@@ -103,6 +109,7 @@ func TrimAll(list []string) (kept []string) {
 	return kept
 }
 
+// ClientConfig returns the SDK's configuration for the flags.
 func (c *Connection) ClientConfig() clientsdk.Config {
 	return clientsdk.Config{
 		Endpoints:      c.Addr,
@@ -111,7 +118,7 @@ func (c *Connection) ClientConfig() clientsdk.Config {
 		TokenFile:      c.TokenFile,
 		CACert:         c.CACert,
 		RequestTimeout: c.Timeout,
-		Logger:         c.Log,
+		Logger:         c.log,
 		Retry:          clientsdk.Retry{Tries: max(3, len(c.Addr))},
 	}
 }

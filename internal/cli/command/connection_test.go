@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/spf13/cobra"
+
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -39,7 +41,7 @@ func TestTokenFromAPipeChoosesHTTPS(t *testing.T) {
 	t.Setenv("ROLLCALL_TOKEN", "")
 	t.Setenv("ROLLCALL_TOKEN_FILE", fmt.Sprint("/dev/fd/", r.Fd()))
 	var c Remote
-	cmd := c.NewCmd("test", "", nil, nil)
+	cmd := c.Bind(&cobra.Command{}, nil)
 	if err := cmd.PreRunE(cmd, nil); err != nil {
 		t.Fatal(err)
 	}

@@ -14,14 +14,16 @@ import (
 
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
+	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
 // Output is the flag --output: a table, a wide table that also has epochs,
 // revisions and offsets, or the JSON body that the HTTP endpoint returned.
 type Output struct{ format string }
 
+// AddFlags adds --output, which ROLLCALL_OUTPUT also sets.
 func (o *Output) AddFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&o.format, "output", "o", "table", "table; wide: a table with epochs, revisions and offsets; json: the body of the HTTP answer (ROLLCALL_OUTPUT)")
+	cmd.Flags().StringVarP(&o.format, "output", "o", "table", "output format: table, wide (adds epochs, revisions and offsets) or json (the HTTP response body) (ROLLCALL_OUTPUT)")
 	AddPreRun(cmd, func(cmd *cobra.Command) error {
 		if err := flagparse.ApplyEnvironment(cmd.Flags(), "output"); err != nil {
 			return err
@@ -33,8 +35,33 @@ func (o *Output) AddFlags(cmd *cobra.Command) {
 	})
 }
 
+// WantsJSON reports whether the format is json.
 func (o *Output) WantsJSON() bool { return o.format == "json" }
+
+// WantsWide reports whether the format is wide.
 func (o *Output) WantsWide() bool { return o.format == "wide" }
+
+// IfWide formats a part of a sentence that only -o wide prints.
+func (o *Output) IfWide(format string, args ...any) string {
+	return render.IfWide(o.WantsWide(), format, args...)
+}
+
+// Print prints result with -o json, and otherwise calls text. A result of type []byte is a
+// response body, and is printed unchanged.
+func (o *Output) Print(w io.Writer, result any, text func(w io.Writer, wide bool) error) error {
+	if !o.WantsJSON() {
+		return text(w, o.WantsWide())
+	}
+	if body, ok := result.([]byte); ok {
+		return render.PrintText(w, append(bytes.TrimSpace(body), '\n'))
+	}
+	return render.PrintJSON(w, result)
+}
+
+// Printf is Print with a sentence as the text.
+func (o *Output) Printf(w io.Writer, result any, format string, args ...any) error {
+	return o.Print(w, result, func(w io.Writer, _ bool) error { return render.PrintText(w, fmt.Appendf(nil, format, args...)) })
+}
 
 // impatientWriter gives up writes that take longer than maxWriteWait. Standard error may be a
 // pipe that nobody reads, and a program that only reports there must go on.
@@ -45,7 +72,8 @@ type impatientWriter struct {
 
 const maxWriteWait = 200 * time.Millisecond
 
-func NewImpatientWriter(w io.Writer) *impatientWriter {
+// NewImpatientWriter returns a writer that drops what w does not accept in time.
+func NewImpatientWriter(w io.Writer) io.Writer {
 	return &impatientWriter{w, make(chan struct{}, 1)}
 }
 
@@ -108,6 +136,6 @@ func (p *errWriter) withWriteError(err error) error {
 	case errors.Is(p.err, syscall.EPIPE):
 		return &exit.Error{Code: exit.Failed}
 	default:
-		return &exit.Error{Code: exit.Failed, Err: fmt.Errorf("print: %w", p.err)}
+		return exit.WithCode(exit.Failed, fmt.Errorf("print: %w", p.err))
 	}
 }

@@ -1,12 +1,10 @@
 package command
 
 import (
-	"context"
 	"errors"
 	"os"
 	"os/signal"
 	"runtime"
-	"time"
 )
 
 // SyncDirectory syncs a directory, so that a renamed file keeps its name after a
@@ -24,16 +22,6 @@ func SyncDirectory(path string) error {
 		return err
 	}
 	return nil
-}
-
-// Sleep waits for d or until ctx is done.
-func Sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }
 
 // DiscardSignal keeps a signal from ending the process until restore is called. Unlike

@@ -55,14 +55,3 @@ func errorText(err error) string {
 func EndedText(id, cause string) string {
 	return fmt.Sprintf("%s is not alive (%s); rollcall why %s says more", id, cause, id)
 }
-
-// refusalToFailure turns invalid_request, which is exit code 2 (wrong usage),
-// into exit code 1. A node refuses some cluster commands because of the state
-// of the cluster; the same command may succeed later, so its usage is not wrong.
-// For the same reason the message has the detail only, not the code.
-func refusalToFailure(err error) error {
-	if problem, ok := errors.AsType[*wire.Problem](err); ok && problem.Code == wire.CodeInvalidRequest && problem.Reason != wire.ReasonPlainText {
-		return &exit.Error{Code: exit.Failed, Err: errors.New(problem.Detail)}
-	}
-	return err
-}

@@ -11,15 +11,18 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 )
 
-// NewRoot returns the command rollcall with these subcommands, their completions, and units
-// for their flags.
+// NewRoot returns the command rollcall with these subcommands. It gives all of them argument
+// checks, completions, units for their flags, and usage errors for wrong flags.
 func NewRoot(commands []*cobra.Command) *cobra.Command {
-	root := &cobra.Command{Use: "rollcall", SilenceErrors: true, SilenceUsage: true}
-	RequireSubcommand(root)
-	root.AddCommand(commands...)
+	root := Group(&cobra.Command{Use: "rollcall", SilenceErrors: true, SilenceUsage: true}, commands...)
+	root.SetFlagErrorFunc(func(at *cobra.Command, err error) error {
+		return exit.Usagef("%w; see %s --help", err, at.CommandPath())
+	})
+	deriveArgs(root)
 	addCompletions(root)
 	flagparse.AcceptUnits(root)
 	return root

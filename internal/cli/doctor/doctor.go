@@ -3,7 +3,6 @@ package doctor
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -54,8 +53,7 @@ func newDoctorCmd() *cobra.Command {
 	var c doctorCommand
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "Check the cluster, and say what is wrong and what to do; exit code 1 if a check failed, 4 without a leader",
-		Args:  command.RequireArgs(0, 0, ""),
+		Short: "Diagnose the cluster and suggest fixes; exit code 1 if a check fails, 4 without a leader",
 		RunE:  func(cmd *cobra.Command, _ []string) error { return c.examineCluster(cmd) },
 	}
 	c.Connection.AddFlags(cmd)
@@ -169,7 +167,7 @@ func doctorError(findings []finding, e *examination) error {
 	case failed == 0:
 		return nil
 	case e.lacksLeader():
-		return &exit.Error{Code: exit.NoQuorum, Err: fmt.Errorf("%s failed, and no leader is known", render.Count(uint64(failed), "check"))}
+		return exit.WithCode(exit.NoQuorum, fmt.Errorf("%s failed, and no leader is known", render.Count(uint64(failed), "check")))
 	default:
 		return fmt.Errorf("%s failed", render.Count(uint64(failed), "check"))
 	}
@@ -213,14 +211,7 @@ func queryEndpoint(ctx context.Context, addr string, r *command.Client) *endpoin
 	}
 	v.readHeader(header, started.Add(v.took/2))
 	_, _, v.unready = r.Call(ctx, command.Request{Path: "/readyz"})
-	body, _, err := r.Call(ctx, command.Request{Path: wire.PathCluster})
-	v.unseen = err
-	if err == nil {
-		v.cluster = new(wire.Cluster)
-		if json.Unmarshal(body, v.cluster) != nil {
-			v.cluster = nil
-		}
-	}
+	v.cluster, _, v.unseen = command.RequestJSON[wire.Cluster](ctx, r, command.Request{Path: wire.PathCluster})
 	return v
 }
 

@@ -17,7 +17,8 @@ import (
 )
 
 // healthcheckCommand is rollcall healthcheck. The container image has no other
-// program that could ask the node.
+// program that could ask the node. Every failure has exit code 1, also that of a wrong
+// environment variable: container engines know no other code for an unhealthy container.
 type healthcheckCommand struct {
 	command.Connection
 	ready, live bool
@@ -27,16 +28,17 @@ func newHealthcheckCmd() *cobra.Command {
 	var c healthcheckCommand
 	cmd := &cobra.Command{
 		Use:   "healthcheck",
-		Short: "Ask the node on this machine whether it is ready, or with --live whether it answers; exit code 0 or 1",
-		Args:  command.RequireArgs(0, 0, ""),
+		Short: "Check that the local node is ready, or with --live that it responds; exit code 0 or 1",
 		RunE:  func(cmd *cobra.Command, _ []string) error { return c.checkHealth(cmd) },
 	}
 	c.Connection.AddFlags(cmd)
 	applyFlags := cmd.PreRunE
-	cmd.PreRunE = func(cmd *cobra.Command, args []string) error { return unhealthyError(applyFlags(cmd, args)) }
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		return exit.WithCode(exit.Failed, applyFlags(cmd, args))
+	}
 	f := cmd.Flags()
-	f.BoolVar(&c.ready, "ready", false, "ask /readyz: the node knows a leader and has caught up (the default)")
-	f.BoolVar(&c.live, "live", false, "ask /healthz: the node responds and its Raft loop is not stuck")
+	f.BoolVar(&c.ready, "ready", false, "check /readyz: the node knows a leader and has caught up (the default)")
+	f.BoolVar(&c.live, "live", false, "check /healthz: the node responds and its Raft loop is not stuck")
 	c.Timeout = 2 * time.Second
 	f.Lookup("timeout").DefValue = c.Timeout.String()
 	return cmd
@@ -77,7 +79,7 @@ func (c *healthcheckCommand) askLocalNode(cmd *cobra.Command, config clientsdk.C
 func (c *healthcheckCommand) requestHealth(cmd *cobra.Command, config clientsdk.Config) error {
 	r, err := command.NewClient(config)
 	if err != nil {
-		return unhealthyError(err)
+		return exit.WithCode(exit.Failed, err)
 	}
 	defer r.Close()
 	path := "/readyz"
@@ -85,17 +87,8 @@ func (c *healthcheckCommand) requestHealth(cmd *cobra.Command, config clientsdk.
 		path = "/healthz"
 	}
 	if _, _, err := r.Call(cmd.Context(), command.Request{Path: path}); err != nil {
-		return unhealthyError(err)
+		return exit.WithCode(exit.Failed, err)
 	}
 	fmt.Fprintln(cmd.OutOrStdout(), "ok")
 	return nil
-}
-
-// unhealthyError gives every failure exit code 1, also that of a wrong environment
-// variable: container engines know no other code for an unhealthy container.
-func unhealthyError(err error) error {
-	if err == nil {
-		return nil
-	}
-	return &exit.Error{Code: exit.Failed, Err: err}
 }

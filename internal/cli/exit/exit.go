@@ -34,6 +34,14 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
+// WithCode gives err an exit code. It returns nil if err is nil.
+func WithCode(code int, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &Error{code, err}
+}
+
 // Usagef returns an error for a wrong command line or setting.
 func Usagef(format string, args ...any) error {
 	return &Error{Code: Usage, Err: fmt.Errorf(format, args...)}
@@ -44,6 +52,7 @@ func NotAlivef(format string, args ...any) error {
 	return &Error{Code: NotAlive, Err: fmt.Errorf(format, args...)}
 }
 
+// Code returns the exit code of a command that ends with err.
 func Code(err error) int {
 	var (
 		exit    *Error

@@ -48,10 +48,7 @@ func ApplyEnvironment(flags *pflag.FlagSet, names ...string) error {
 			mistakes = append(mistakes, ApplyVariable(flags, f))
 		}
 	}
-	if err := errors.Join(mistakes...); err != nil {
-		return &exit.Error{Code: exit.Usage, Err: err}
-	}
-	return nil
+	return exit.WithCode(exit.Usage, errors.Join(mistakes...))
 }
 
 // SourceAnnotation is the annotation of a flag that says which variable or line of the file

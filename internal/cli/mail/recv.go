@@ -1,7 +1,7 @@
 package mail
 
 import (
-	"bufio"
+	"bytes"
 	"encoding/base64"
 	"fmt"
 	"io"
@@ -17,6 +17,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
@@ -24,8 +25,7 @@ import (
 
 // recvCommand is rollcall recv.
 type recvCommand struct {
-	command.Connection
-	command.Output
+	command.Remote
 	after, epoch uint64
 	limit        int
 	wait         time.Duration
@@ -39,44 +39,35 @@ type recvCommand struct {
 
 func newRecvCmd() *cobra.Command {
 	var c recvCommand
-	cmd := &cobra.Command{
+	cmd := c.Bind(&cobra.Command{
 		Use:   "recv ID",
 		Short: "Read the messages of a mailbox",
-		Long: "Read the messages of a mailbox in the order in which they were sent. Reading does not remove messages; --ack\n" +
-			"acknowledges the messages that were printed. Where messages were dropped before anybody read them, a line says so.\n" +
-			"With --follow the command goes on until Ctrl-C, and -o json prints one page a line.",
+		Long: `Read the messages of a mailbox in the order in which they were sent. Reading does not remove messages; --ack
+acknowledges the messages that were printed. A gap line marks messages that were dropped before they were read.
+With --follow the command runs until Ctrl-C, and -o json prints one page per line.`,
 		Example: "  rollcall recv web-1\n  rollcall recv web-1 --ack --follow\n  rollcall recv web-1 --wait 30s -o json",
-		Args:    command.RequireArgs(1, 1, "ID"),
-		RunE:    func(cmd *cobra.Command, args []string) error { return c.receiveMessages(cmd, args[0]) },
-	}
-	c.Connection.AddFlags(cmd)
-	c.Output.AddFlags(cmd)
+	}, c.receiveMessages)
 	f := cmd.Flags()
-	f.Uint64Var(&c.after, "after", 0, "only messages after this offset, and messages that were given back and are due again")
-	f.IntVar(&c.limit, "limit", wire.DefaultLimit, "at most this many messages at once, 1 to 1000")
-	f.DurationVar(&c.wait, "wait", 0, "how long to wait for a first message, at most 5m (with --follow 30s unless set)")
+	f.Uint64Var(&c.after, "after", 0, "only messages after this offset, and nacked messages that are due for redelivery")
+	f.IntVar(&c.limit, "limit", wire.DefaultLimit, "maximum number of messages per page, 1 to 1000")
+	f.DurationVar(&c.wait, "wait", 0, "how long to wait for the first message, at most 5m (default 30s with --follow)")
 	f.BoolVar(&c.ack, "ack", false, "acknowledge the messages that were printed")
-	f.Uint64Var(&c.epoch, "epoch", 0, "with --ack: fail unless this is the epoch of the live lease")
-	f.BoolVar(&c.follow, "follow", false, "go on until Ctrl-C and print new messages")
+	f.Uint64Var(&c.epoch, "epoch", 0, "with --ack: fail unless the live lease has this epoch")
+	f.BoolVar(&c.follow, "follow", false, "keep printing new messages until Ctrl-C")
 	return cmd
 }
 
-func (c *recvCommand) receiveMessages(cmd *cobra.Command, id string) error {
+func (c *recvCommand) receiveMessages(cmd *cobra.Command, r *command.Client, args []string) error {
 	if c.epoch != 0 && !c.ack {
 		return exit.Usagef("--epoch works only with --ack")
 	}
-	r, err := c.OpenClient()
-	if err != nil {
-		return err
-	}
-	defer r.Close()
 	if !c.follow {
-		return c.receivePage(cmd, r, id)
+		return c.receivePage(cmd, r, args[0])
 	}
 	if !cmd.Flags().Changed("wait") {
 		c.wait = wire.DefaultWait
 	}
-	return c.followMailbox(cmd, r, id)
+	return c.followMailbox(cmd, r, args[0])
 }
 
 // followMailbox reads messages until Ctrl-C. While there is no quorum or no node
@@ -92,9 +83,9 @@ func (c *recvCommand) followMailbox(cmd *cobra.Command, r *command.Client, id st
 			return err
 		case err != nil:
 			fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: trying again:", err)
-			command.Sleep(ctx, time.Second)
+			backoff.Sleep(ctx, time.Second)
 		case c.wait < time.Second || c.idle: // in all other cases the node has waited for a message before it answered
-			command.Sleep(ctx, time.Second)
+			backoff.Sleep(ctx, time.Second)
 		}
 	}
 }
@@ -113,15 +104,18 @@ func (c *recvCommand) receivePage(cmd *cobra.Command, r *command.Client, id stri
 		fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: the mailbox never had an offset %d: the cluster was founded anew, so reading starts from the beginning\n", c.after)
 		c.printedNacks, c.printedGap = nil, 0
 	}
+	var result any = body
 	if c.follow && c.dropPrinted(page) {
-		body = nil
+		result = page
 	}
-	if err := c.printPage(cmd, page, body); err != nil {
+	if err := c.printPage(cmd, page, result); err != nil {
 		return err
 	}
 	c.after = page.Next
 	if c.ack {
-		c.unacked = messageIDs(page.Messages)
+		for _, m := range page.Messages {
+			c.unacked = append(c.unacked, m.ID)
+		}
 	}
 	return c.ackPrinted(cmd, r, id)
 }
@@ -155,22 +149,17 @@ func (c *recvCommand) dropPrinted(page *wire.MessagesPage) (dropped bool) {
 	return dropped || len(page.Messages) < all
 }
 
-// printPage prints a page. With -o json it prints the body as the node sent it,
-// unless body is nil. With --follow it prints nothing for an empty page.
-func (c *recvCommand) printPage(cmd *cobra.Command, page *wire.MessagesPage, body []byte) error {
+// printPage prints a page, or result with -o json. With --follow it prints nothing for an
+// empty page.
+func (c *recvCommand) printPage(cmd *cobra.Command, page *wire.MessagesPage, result any) error {
 	switch nothing := len(page.Messages) == 0 && page.Gap == nil; {
 	case nothing && c.follow:
 		return nil
-	case c.WantsJSON() && body == nil:
-		return render.PrintJSON(cmd.OutOrStdout(), page)
-	case c.WantsJSON():
-		return render.PrintBody(cmd.OutOrStdout(), body)
-	case nothing:
+	case nothing && !c.WantsJSON():
 		fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: there is no message to read now")
 		return nil
-	default:
-		return printMessages(cmd.OutOrStdout(), page, c.WantsWide())
 	}
+	return c.Print(cmd.OutOrStdout(), result, func(w io.Writer, wide bool) error { return printMessages(w, page, wide) })
 }
 
 func (c *recvCommand) query() url.Values {
@@ -179,14 +168,6 @@ func (c *recvCommand) query() url.Values {
 		q.Set("wait_ms", strconv.FormatInt(c.wait.Milliseconds(), 10))
 	}
 	return q
-}
-
-func messageIDs(messages []wire.Message) []string {
-	ids := make([]string, len(messages))
-	for i := range messages {
-		ids[i] = messages[i].ID
-	}
-	return ids
 }
 
 // ackPrinted acknowledges the messages that were printed. It names each id instead
@@ -207,7 +188,7 @@ func (c *recvCommand) ackPrinted(cmd *cobra.Command, r *command.Client, id strin
 // printMessages prints two lines for each message: its time, id and sender, and its
 // body. A table would not do: with --follow messages arrive one by one.
 func printMessages(out io.Writer, page *wire.MessagesPage, wide bool) error {
-	w := bufio.NewWriter(out) // keeps the first error, which Flush returns
+	w := new(bytes.Buffer)
 	if g := page.Gap; g != nil {
 		fmt.Fprintf(w, "gap: %s dropped unread (%s)\n", gapText(g, wide), render.Printable(g.Cause))
 	}
@@ -216,10 +197,7 @@ func printMessages(out io.Writer, page *wire.MessagesPage, wide bool) error {
 		fmt.Fprintln(w, render.Printable(messageLine(m, wide)))
 		fmt.Fprintln(w, "   ", render.Printable(bodyText(m)))
 	}
-	if err := w.Flush(); err != nil {
-		return fmt.Errorf("print: %w", err)
-	}
-	return nil
+	return render.PrintText(out, w.Bytes())
 }
 
 func gapText(g *wire.Gap, wide bool) string {

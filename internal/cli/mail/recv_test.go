@@ -16,6 +16,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
@@ -97,7 +98,7 @@ func TestRecvFollowDoesNotSpin(t *testing.T) {
 		follow := &recvCommand{follow: true, limit: 1, wait: wire.DefaultWait}
 		ended := make(chan error, 1)
 		go func() { ended <- follow.followMailbox(cmd, &command.Client{Client: client}, "web-1") }()
-		command.Sleep(ctx, 10*time.Minute)
+		backoff.Sleep(ctx, 10*time.Minute)
 		synctest.Wait()
 		if n := box.asked.Load(); n > 700 {
 			t.Errorf("%d questions in ten minutes", n)
@@ -109,7 +110,7 @@ func TestRecvFollowDoesNotSpin(t *testing.T) {
 		box.mu.Lock()
 		box.nacks = 2
 		box.mu.Unlock()
-		command.Sleep(ctx, time.Second+time.Millisecond)
+		backoff.Sleep(ctx, time.Second+time.Millisecond)
 		synctest.Wait()
 		if got := strings.TrimPrefix(out.String(), first); got != "1970-01-01 00:00:00.000 UTC  m7  nacked 2 times\n    1\n" {
 			t.Errorf("then printed\n%s", got)

@@ -39,28 +39,26 @@ func newSendCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "send ID [BODY|-]",
 		Short: "Send a message to an id, whether it is alive or not",
-		Long: "Send a message to an id, whether it is alive or not. The message waits in the mailbox of the id until it is\n" +
-			"acknowledged or expires. BODY is JSON; text that is not JSON is sent as a JSON string, without its last line feed.\n" +
-			"With - or without BODY the command reads the body from standard input, and with --file from a file. --binary sends\n" +
-			"the bytes unchanged.\n" +
-			"If you do not know whether a message was sent, send it again with the same --message-id: it takes effect once.",
+		Long: `Send a message to an id, whether it is alive or not. The message stays in the id's mailbox until it is acknowledged or
+expires. BODY is JSON; other text is sent as a JSON string, without its final newline. With - or without BODY the
+command reads the body from standard input, and with --file from a file. --binary sends the bytes unchanged.
+If you do not know whether a message was sent, send it again with the same --message-id: it takes effect only once.`,
 		Example: "  rollcall send web-1 '{\"invoice\":12}' --from billing\n  rollcall send web-1 hello\n  rollcall send web-1 --binary --file photo.jpg",
-		Args:    command.RequireArgs(1, 2, "ID [BODY|-]"),
-		RunE:    func(cmd *cobra.Command, args []string) error { return c.sendMessage(cmd, args[0], args[1:]) },
+		RunE:    c.sendMessage,
 	}
 	c.Connection.AddFlags(cmd)
 	c.Output.AddFlags(cmd)
 	f := cmd.Flags()
-	f.StringVar(&c.from, "from", "", "name of the sender, for the reader")
+	f.StringVar(&c.from, "from", "", "name of the sender, shown to the reader")
 	f.StringVar(&c.messageID, "message-id", "", "UUID of the message (default: a random one)")
-	f.DurationVar(&c.ttl, "ttl", 0, fmt.Sprintf("how long the message may wait, %s to %s (default %s)", wire.MinMessageTTL, render.Duration(wire.MaxMessageTTL), render.Duration(wire.MessageTTL)))
+	f.DurationVar(&c.ttl, "ttl", 0, fmt.Sprintf("time after which the unacknowledged message expires, %s to %s (default %s)", wire.MinMessageTTL, render.Duration(wire.MaxMessageTTL), render.Duration(wire.MessageTTL)))
 	f.StringVar(&c.file, "file", "", "read the body from this file")
 	f.BoolVar(&c.binary, "binary", false, "send the body as bytes, not as JSON")
 	return cmd
 }
 
-func (c *sendCommand) sendMessage(cmd *cobra.Command, id string, args []string) error {
-	raw, err := c.readBody(cmd, args)
+func (c *sendCommand) sendMessage(cmd *cobra.Command, args []string) error {
+	raw, err := c.readBody(cmd, args[1:])
 	if err != nil {
 		return err
 	}
@@ -73,15 +71,14 @@ func (c *sendCommand) sendMessage(cmd *cobra.Command, id string, args []string) 
 		return err
 	}
 	defer r.Close()
-	sent, err := r.Send(cmd.Context(), id, message)
+	sent, err := r.Send(cmd.Context(), args[0], message)
 	if err != nil {
 		return fmt.Errorf("send message %s: %w", message.ID, err)
 	}
-	if c.WantsJSON() {
-		return render.PrintJSON(cmd.OutOrStdout(), sent)
+	if sent.Duplicate {
+		return c.Printf(cmd.OutOrStdout(), sent, "%s was sent before, and was not sent again: %s%s.\n", sent.ID, c.IfWide("offset %d, ", sent.Offset), sent.State)
 	}
-	printSent(cmd.OutOrStdout(), sent, c.WantsWide())
-	return nil
+	return c.Printf(cmd.OutOrStdout(), sent, "%s is sent%s.\n", sent.ID, c.IfWide(": offset %d, revision %d", sent.Offset, sent.Revision))
 }
 
 // readBody returns the body from the argument, the file or standard input.
@@ -208,12 +205,4 @@ func encodeBody(raw []byte, errOut io.Writer) (json.RawMessage, error) {
 		return nil, fmt.Errorf("encode the body: %w", err)
 	}
 	return text, nil
-}
-
-func printSent(w io.Writer, s *wire.Sent, wide bool) {
-	if s.Duplicate {
-		fmt.Fprintf(w, "%s was sent before, and was not sent again: %s%s.\n", s.ID, render.IfWide(wide, "offset %d, ", s.Offset), s.State)
-		return
-	}
-	fmt.Fprintf(w, "%s is sent%s.\n", s.ID, render.IfWide(wide, ": offset %d, revision %d", s.Offset, s.Revision))
 }

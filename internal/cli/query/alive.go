@@ -4,6 +4,7 @@ package query
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
@@ -32,8 +34,7 @@ func Commands() []*cobra.Command {
 
 // aliveCommand is rollcall alive.
 type aliveCommand struct {
-	command.Connection
-	command.Output
+	command.Remote
 	command.Consistency
 	pastMoment
 	tags, meta    []string
@@ -46,88 +47,60 @@ type aliveCommand struct {
 
 func newAliveCmd() *cobra.Command {
 	var c aliveCommand
-	cmd := &cobra.Command{
+	cmd := c.Bind(&cobra.Command{
 		Use:   "alive [SERVICE]",
-		Short: "List who is alive; exit code 3 if nobody is",
-		Long: "List who is alive, now or at a time in the past. The exit code is 3 if nobody is.\n" +
-			"With --watch it goes on until Ctrl-C: on a terminal it redraws the list when it changes, elsewhere it prints a line for\n" +
-			"each change.",
+		Short: "List the live leases; exit code 3 if there are none",
+		Long: `List the live leases, now or at a time in the past. The exit code is 3 if there are none.
+With --watch the command runs until Ctrl-C: on a terminal it redraws the list, otherwise it prints a line per change.`,
 		Example: "  rollcall alive web\n  rollcall alive web --tag eu --meta zone=a -o json\n  rollcall alive web --watch\n" +
 			"  rollcall alive web --at 2026-11-22T10:00:00Z\n  rollcall alive web --at 10m",
 		SuggestFor: []string{"list", "ls", "ps", "status"},
-		Args:       command.RequireArgs(0, 1, "[SERVICE]"),
-		RunE:       func(cmd *cobra.Command, args []string) error { return c.listAlive(cmd, args) },
-	}
-	c.Connection.AddFlags(cmd)
-	c.Output.AddFlags(cmd)
-	c.Consistency.AddFlags(cmd)
-	c.pastMoment.addFlags(cmd)
+	}, c.listAlive, &c.Consistency, &c.pastMoment)
 	f := cmd.Flags()
 	f.StringArrayVar(&c.tags, "tag", nil, "only leases with this tag; may be repeated")
 	f.StringArrayVar(&c.meta, "meta", nil, "only leases with this metadata, KEY=VALUE; may be repeated")
-	f.StringVar(&c.prefix, "prefix", "", "only ids that begin with this text")
+	f.StringVar(&c.prefix, "prefix", "", "only ids with this prefix")
 	f.StringVar(&c.state, "state", "", "only leases in this state: alive, draining or held")
-	f.BoolVar(&c.flapping, "flapping", false, "only ids that have recently come and gone often; --flapping=false: only the others")
-	f.IntVar(&c.limit, "limit", 0, "one page of at most this many leases, 1 to 1000, instead of all leases")
-	f.StringVar(&c.cursor, "cursor", "", "the page that begins at this next_cursor of an earlier page, instead of all leases")
-	f.BoolVar(&c.watch, "watch", false, "go on until Ctrl-C and show changes")
+	f.BoolVar(&c.flapping, "flapping", false, "only ids that have often come and gone recently; --flapping=false lists the others")
+	f.IntVar(&c.limit, "limit", 0, "list one page of at most this many leases, 1 to 1000, instead of all")
+	f.StringVar(&c.cursor, "cursor", "", "list the page at this next_cursor from an earlier page, instead of all leases")
+	f.BoolVar(&c.watch, "watch", false, "keep showing changes until Ctrl-C")
 	return cmd
 }
 
-func (c *aliveCommand) listAlive(cmd *cobra.Command, args []string) error {
-	if c.watch {
-		if err := c.checkWatchFlags(cmd); err != nil {
-			return err
-		}
+func (c *aliveCommand) listAlive(cmd *cobra.Command, r *command.Client, args []string) error {
+	if err := c.checkWatchFlags(cmd); err != nil {
+		return err
 	}
-	r, err := c.OpenClient()
+	query, err := c.query(cmd, args)
 	if err != nil {
 		return err
 	}
-	defer r.Close()
-	query, err := c.query(args)
-	if err != nil {
-		return err
-	}
-	if cmd.Flags().Changed("flapping") {
-		query.Set("flapping", strconv.FormatBool(c.flapping))
-	}
 	if c.watch {
-		return c.watchLeases(cmd, r, args, query)
+		return c.watchLeases(cmd, r, clientsdk.WatchQuery{Service: cmp.Or(args...), Prefix: c.prefix, Tags: c.tags}, query)
 	}
-	page, body, err := c.fetchLeases(cmd.Context(), r, query, cmd.ErrOrStderr())
-	if problem, ok := errors.AsType[*wire.Problem](err); ok && problem.Code == wire.CodeCompacted && c.pastMoment.isSet() {
+	all, bodies, err := c.fetchLeases(cmd.Context(), r, query, cmd.ErrOrStderr())
+	if clientsdk.CodeOf(err) == wire.CodeCompacted && c.pastMoment.isSet() {
 		return errors.New("compacted: the cluster no longer has the events of that time; it keeps them as long as its setting event-age says")
 	}
 	if err != nil {
 		return err
 	}
-	if err := c.printPage(cmd.OutOrStdout(), page, body); err != nil {
+	if err := c.printPages(cmd.OutOrStdout(), all, bodies); err != nil || len(all.Alive) > 0 {
 		return err
 	}
-	if len(page.Alive) == 0 {
-		return exit.NotAlivef("nobody %s alive%s", c.verb(), inService(args))
-	}
-	return nil
-}
-
-// verb returns the verb for "nobody … alive".
-func (c *aliveCommand) verb() string {
+	message := "nobody is alive"
 	if c.pastMoment.isSet() {
-		return "was"
+		message = "nobody was alive"
 	}
-	return "is"
+	if len(args) > 0 {
+		message += " in " + args[0]
+	}
+	return exit.NotAlivef("%s", message)
 }
 
-func inService(args []string) string {
-	if len(args) == 0 {
-		return ""
-	}
-	return " in " + args[0]
-}
-
-func (c *aliveCommand) query(args []string) (url.Values, error) {
-	q := url.Values{}
+func (c *aliveCommand) query(cmd *cobra.Command, args []string) (url.Values, error) {
+	q := c.Consistency.Query()
 	for _, pair := range c.meta {
 		key, value, ok := strings.Cut(pair, "=")
 		if !ok {
@@ -147,75 +120,70 @@ func (c *aliveCommand) query(args []string) (url.Values, error) {
 	if c.limit != 0 {
 		q.Set("limit", strconv.Itoa(c.limit))
 	}
-	c.Consistency.AddToQuery(q)
+	if cmd.Flags().Changed("flapping") {
+		q.Set("flapping", strconv.FormatBool(c.flapping))
+	}
 	return q, c.pastMoment.addToQuery(q)
 }
 
-// fetchLeases returns one page of leases if the user asked for one, else all
-// leases, and the JSON body to print. If the answer is old, it prints a warning.
-func (c *aliveCommand) fetchLeases(ctx context.Context, r *command.Client, query url.Values, warnings io.Writer) (*wire.AlivePage, []byte, error) {
+// fetchLeases returns one page of leases if the user asked for one, else all leases, and the
+// body of each page. The revision is that of the first page. If the response is stale, it
+// prints a warning.
+func (c *aliveCommand) fetchLeases(ctx context.Context, r *command.Client, query url.Values, warnings io.Writer) (all *wire.AlivePage, bodies [][]byte, err error) {
 	onePage := c.limit != 0 || c.cursor != ""
 	if !onePage {
 		query.Set("limit", strconv.Itoa(wire.MaxLimit))
 	}
-	body, header, err := r.Call(ctx, command.Request{Path: wire.PathAlive, Query: query})
-	if err != nil {
-		return nil, nil, err
+	pages, err := command.FetchPages(ctx, r, wire.PathAlive, query, func(page *wire.AlivePage) string {
+		if all == nil {
+			all = page
+		} else {
+			all.Alive, all.Count = append(all.Alive, page.Alive...), all.Count+page.Count
+		}
+		if onePage {
+			return ""
+		}
+		return page.NextCursor
+	})
+	command.WarnOfStaleness(warnings, pages.Header)
+	return all, pages.Bodies, err
+}
+
+// joinPages returns one body for several pages, with each lease exactly as the node sent it.
+func joinPages(all *wire.AlivePage, bodies [][]byte) ([]byte, error) {
+	if len(bodies) == 1 {
+		return bodies[0], nil
 	}
-	command.WarnOfStaleness(warnings, header)
-	all, err := command.DecodeAnswer[wire.AlivePage](body)
-	if err != nil || onePage || all.NextCursor == "" {
-		return all, body, err
+	type rawPage struct {
+		Revision uint64            `json:"revision"`
+		Count    int               `json:"count"`
+		Alive    []json.RawMessage `json:"alive"`
 	}
-	raw := &rawPage{Revision: all.Revision, Alive: []json.RawMessage{}}
-	if err := raw.appendPage(body); err != nil {
-		return nil, nil, err
-	}
-	for all.NextCursor != "" {
-		query.Set("cursor", all.NextCursor)
-		page, body, err := command.RequestJSON[wire.AlivePage](ctx, r, command.Request{Path: wire.PathAlive, Query: query})
+	joined := rawPage{all.Revision, all.Count, []json.RawMessage{}}
+	for _, body := range bodies {
+		page, err := command.DecodeAnswer[rawPage](body)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
-		if err := raw.appendPage(body); err != nil {
-			return nil, nil, err
+		joined.Alive = append(joined.Alive, page.Alive...)
+	}
+	return json.Marshal(joined)
+}
+
+func (c *aliveCommand) printPages(w io.Writer, all *wire.AlivePage, bodies [][]byte) error {
+	body, err := joinPages(all, bodies)
+	if err != nil {
+		return err
+	}
+	return c.Print(w, body, func(w io.Writer, wide bool) error {
+		switch {
+		case len(all.Alive) == 0:
+			return nil
+		case c.pastMoment.isSet():
+			return printPastLeases(w, all, wide)
 		}
-		all.Alive, all.NextCursor = append(all.Alive, page.Alive...), page.NextCursor
-	}
-	body, err = json.Marshal(raw)
-	return all, body, err
-}
-
-// rawPage joins pages into one body, with each lease exactly as the node sent it.
-// The revision is that of the first page: later pages are at least as new.
-type rawPage struct {
-	Revision uint64            `json:"revision"`
-	Count    int               `json:"count"`
-	Alive    []json.RawMessage `json:"alive"`
-}
-
-// appendPage adds the leases of another page.
-func (p *rawPage) appendPage(body []byte) error {
-	var next rawPage
-	if err := json.Unmarshal(body, &next); err != nil {
-		return fmt.Errorf("decode the answer: %w", err)
-	}
-	p.Count += next.Count
-	p.Alive = append(p.Alive, next.Alive...)
-	return nil
-}
-
-func (c *aliveCommand) printPage(w io.Writer, page *wire.AlivePage, body []byte) error {
-	switch {
-	case c.WantsJSON():
-		return render.PrintBody(w, body)
-	case len(page.Alive) == 0:
-		return nil
-	case c.pastMoment.isSet():
-		return printPastLeases(w, page, c.WantsWide())
-	default:
-		return printLeases(w, page.Alive, c.WantsWide())
-	}
+		return printLeases(w, all.Alive, wide)
+	})
 }
 
 func printLeases(w io.Writer, leases []wire.Lease, wide bool) error {
@@ -279,7 +247,7 @@ func (c *aliveCommand) checkWatchFlags(cmd *cobra.Command) error {
 	for _, name := range []string{
 		"meta", "state", "flapping", "limit", "cursor", "at", "at-revision", "consistency", "min-revision", "max-stale",
 	} {
-		if cmd.Flags().Changed(name) {
+		if c.watch && cmd.Flags().Changed(name) {
 			return exit.Usagef("--watch and --%s exclude each other: --watch supports only SERVICE, --tag and --prefix", name)
 		}
 	}
@@ -287,22 +255,14 @@ func (c *aliveCommand) checkWatchFlags(cmd *cobra.Command) error {
 }
 
 // watchLeases shows who is alive, and what changes, until Ctrl-C.
-func (c *aliveCommand) watchLeases(cmd *cobra.Command, r *command.Client, args []string, query url.Values) error {
-	q := clientsdk.WatchQuery{Prefix: c.prefix, Tags: c.tags}
-	if len(args) > 0 {
-		q.Service = args[0]
-	}
+func (c *aliveCommand) watchLeases(cmd *cobra.Command, r *command.Client, q clientsdk.WatchQuery, query url.Values) error {
 	w := cmd.OutOrStdout()
-	t := newChangePrinter(w, c.WantsWide())
-	t.printList = func(_ uint64, leases []wire.Lease) error { return printLeases(w, leases, c.WantsWide()) }
-	switch {
-	case c.WantsJSON():
-		return watchChanges(cmd.Context(), r, cmd.ErrOrStderr(), q, func(change *clientsdk.Change) error { return printChangeJSON(w, change) })
-	case render.IsTerminal(w):
+	if render.IsTerminal(w) && !c.WantsJSON() {
 		return c.keepDrawingLeases(cmd, r, q, query)
-	default:
-		return watchChanges(cmd.Context(), r, cmd.ErrOrStderr(), q, t.printChange)
 	}
+	t := newChangePrinter(w, c.Output)
+	t.printList = func(_ uint64, leases []wire.Lease) error { return printLeases(w, leases, c.WantsWide()) }
+	return watchChanges(cmd.Context(), r, cmd.ErrOrStderr(), q, t.printChange)
 }
 
 // keepDrawingLeases redraws the list after each change, and every maxDrawInterval
@@ -322,7 +282,7 @@ func (c *aliveCommand) keepDrawingLeases(cmd *cobra.Command, r *command.Client, 
 			if err := c.drawLeases(ctx, cmd, r, query); err != nil {
 				return err
 			}
-			command.Sleep(ctx, minDrawInterval)
+			backoff.Sleep(ctx, minDrawInterval)
 		}
 	})
 }
@@ -330,7 +290,6 @@ func (c *aliveCommand) keepDrawingLeases(cmd *cobra.Command, r *command.Client, 
 // drawLeases draws the list once, or an error message if no node answers.
 func (c *aliveCommand) drawLeases(ctx context.Context, cmd *cobra.Command, r *command.Client, query url.Values) error {
 	var b bytes.Buffer
-	query.Del("cursor")
 	page, _, err := c.fetchLeases(ctx, r, query, &b)
 	switch {
 	case ctx.Err() != nil:
@@ -353,10 +312,10 @@ type pastMoment struct {
 	revision uint64
 }
 
-func (m *pastMoment) addFlags(cmd *cobra.Command) {
+func (m *pastMoment) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&m.at, "at", "", "who was alive at this time: 2026-11-22T10:00:00Z, or 10m for ten minutes ago")
-	f.Uint64Var(&m.revision, "at-revision", 0, "who was alive at this revision")
+	f.StringVar(&m.at, "at", "", "list the leases that were alive at this time: 2026-11-22T10:00:00Z, or 10m for ten minutes ago")
+	f.Uint64Var(&m.revision, "at-revision", 0, "list the leases that were alive at this revision")
 }
 
 func (m *pastMoment) isSet() bool { return m.at != "" || m.revision != 0 }

@@ -1,10 +1,7 @@
 package query
 
 import (
-	"encoding/json"
-	"fmt"
 	"io"
-	"net/url"
 	"slices"
 	"strconv"
 
@@ -19,8 +16,7 @@ import (
 
 // historyCommand is rollcall history.
 type historyCommand struct {
-	command.Connection
-	command.Output
+	command.Remote
 	command.Consistency
 	limit  int
 	cursor string
@@ -29,68 +25,45 @@ type historyCommand struct {
 
 func newHistoryCmd() *cobra.Command {
 	var c historyCommand
-	cmd := &cobra.Command{
+	cmd := c.Bind(&cobra.Command{
 		Use:   "history ID",
-		Short: "List what happened to an id, newest first, over all its epochs",
-		Long: "List what happened to an id, newest first, over all its epochs, as far back as the cluster keeps events (see the\n" +
-			"setting event-age). SILENT is the time since the last renewal, LATE the time since the TTL had passed, and JUDGE the\n" +
-			"leader that ended the lease. The exit code is 3 if the cluster does not know the id.\n" +
-			"With --watch it goes on until Ctrl-C and prints a line for each new event.",
+		Short: "List the events of an id across all its epochs, newest first",
+		Long: `List the events of an id across all its epochs, newest first, as far back as the cluster keeps events (see the setting
+event-age). SILENT is the time since the last renewal, LATE the time since the TTL ran out, and JUDGE the leader that
+expired the lease. The exit code is 3 if the cluster does not know the id.
+With --watch the command runs until Ctrl-C and prints a line for each new event.`,
 		Example: "  rollcall history web-1\n  rollcall history web-1 --limit 1000 -o json\n  rollcall history web-1 --watch",
-		Args:    command.RequireArgs(1, 1, "ID"),
-		RunE:    func(cmd *cobra.Command, args []string) error { return c.listHistory(cmd, args[0]) },
-	}
-	c.Connection.AddFlags(cmd)
-	c.Output.AddFlags(cmd)
-	c.Consistency.AddFlags(cmd)
-	cmd.Flags().IntVar(&c.limit, "limit", wire.DefaultLimit, "at most this many events, 1 to 1000")
-	cmd.Flags().StringVar(&c.cursor, "cursor", "", "the older events that begin at this next_cursor, which -o json prints")
-	cmd.Flags().BoolVar(&c.watch, "watch", false, "go on until Ctrl-C and print new events")
+	}, c.listHistory, &c.Consistency)
+	cmd.Flags().IntVar(&c.limit, "limit", wire.DefaultLimit, "maximum number of events, 1 to 1000")
+	cmd.Flags().StringVar(&c.cursor, "cursor", "", "list the older events at this next_cursor, which -o json prints")
+	cmd.Flags().BoolVar(&c.watch, "watch", false, "keep printing new events until Ctrl-C")
 	return cmd
 }
 
-func (c *historyCommand) listHistory(cmd *cobra.Command, id string) error {
+func (c *historyCommand) listHistory(cmd *cobra.Command, r *command.Client, args []string) error {
 	if c.watch && c.cursor != "" {
 		return exit.Usagef("--watch and --cursor exclude each other: new events follow the first page, not an older one")
 	}
-	r, err := c.OpenClient()
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	query := url.Values{"limit": {strconv.Itoa(c.limit)}}
+	query, w := c.Query(), cmd.OutOrStdout()
+	query.Set("limit", strconv.Itoa(c.limit))
 	command.SetUnlessEmpty(query, "cursor", c.cursor)
-	c.Consistency.AddToQuery(query)
-	body, header, err := r.Call(cmd.Context(), command.Request{Path: command.LeasePath(id, "/history"), Query: query})
+	body, header, err := r.Call(cmd.Context(), command.Request{Path: command.LeasePath(args[0], "/history"), Query: query})
 	if err != nil {
 		return err
 	}
 	command.WarnOfStaleness(cmd.ErrOrStderr(), header)
-	if err := c.printPage(cmd.OutOrStdout(), body); err != nil || !c.watch {
+	err = c.Print(w, body, func(w io.Writer, wide bool) error {
+		page, err := command.DecodeAnswer[wire.HistoryPage](body)
+		if err != nil {
+			return err
+		}
+		return printHistory(w, page.Events, wide)
+	})
+	if err != nil || !c.watch {
 		return err
 	}
-	return c.watchEvents(cmd, r, id, answerRevision(header))
-}
-
-func (c *historyCommand) printPage(w io.Writer, body []byte) error {
-	if c.WantsJSON() {
-		return render.PrintBody(w, body)
-	}
-	var page wire.HistoryPage
-	if err := json.Unmarshal(body, &page); err != nil {
-		return fmt.Errorf("decode the answer: %w", err)
-	}
-	return printHistory(w, page.Events, c.WantsWide())
-}
-
-// watchEvents prints the events of an id after a revision until Ctrl-C.
-func (c *historyCommand) watchEvents(cmd *cobra.Command, r *command.Client, id string, revision uint64) error {
-	w := cmd.OutOrStdout()
-	printChange := newChangePrinter(w, c.WantsWide()).printChange
-	if c.WantsJSON() {
-		printChange = func(change *clientsdk.Change) error { return printChangeJSON(w, change) }
-	}
-	return watchChanges(cmd.Context(), r, cmd.ErrOrStderr(), clientsdk.WatchQuery{ID: id, After: &revision}, printChange)
+	q := clientsdk.WatchQuery{ID: args[0], After: new(answerRevision(header))}
+	return watchChanges(cmd.Context(), r, cmd.ErrOrStderr(), q, newChangePrinter(w, c.Output).printChange)
 }
 
 // printHistory prints a table of events. It has a column for the service only if

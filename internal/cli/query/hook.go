@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
@@ -42,16 +43,16 @@ type hookFlags struct {
 	skipFailed               bool
 }
 
-func (h *hookFlags) addFlags(cmd *cobra.Command) {
+func (h *hookFlags) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringSliceVar(&h.on, "on", nil, "only events of these types: "+strings.Join(hookEventTypes, ", ")+" (events were missed)")
 	f.StringVar(&h.command, "exec", "", "run this shell command for each event, with the event as JSON on standard input")
 	f.StringVar(&h.post, "post", "", "post each event as JSON to this URL; @FILE reads the URL from a file")
-	f.StringVar(&h.statePath, "state", "", "keep the position in this file, and go on from there after a restart")
-	f.DurationVar(&h.timeout, "hook-timeout", 30*time.Second, "time limit of each try of --exec or --post")
-	f.DurationVar(&h.pause, "retry-pause", time.Second, "pause after the first failed try; it doubles up to 1m")
-	f.UintVar(&h.tries, "tries", 10, "how often an event is tried before the command exits with 1; 0 is for ever")
-	f.BoolVar(&h.skipFailed, "skip-failed", false, "after the last try, go on with the next event instead of exiting")
+	f.StringVar(&h.statePath, "state", "", "save the position in this file, and resume from it after a restart")
+	f.DurationVar(&h.timeout, "hook-timeout", 30*time.Second, "timeout for each attempt of --exec or --post")
+	f.DurationVar(&h.pause, "retry-pause", time.Second, "delay after the first failed attempt; it doubles up to 1m")
+	f.UintVar(&h.tries, "tries", 10, "number of attempts per event before the command exits with 1; 0 means no limit")
+	f.BoolVar(&h.skipFailed, "skip-failed", false, "after the last attempt, continue with the next event instead of exiting")
 	command.AddPreRun(cmd, h.checkFlags)
 }
 
@@ -245,7 +246,7 @@ func (h *hookRunner) deliverWithRetries(ctx context.Context, e *hookEvent) error
 			wait = max(wait, min(refusal.retryAfter, maxHookPause))
 		}
 		fmt.Fprintf(h.errOut, "rollcall: %s failed: %v; next try in %s\n", name, err, wait)
-		command.Sleep(ctx, wait)
+		backoff.Sleep(ctx, wait)
 	}
 	return context.Cause(ctx)
 }

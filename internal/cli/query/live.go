@@ -4,12 +4,18 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
 	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
@@ -32,33 +38,15 @@ func drawWhileWatching(cmd *cobra.Command, r *command.Client, q clientsdk.WatchQ
 	changed := make(chan uint64, 1)
 	watcher.Go(func() {
 		cancel(watchChanges(ctx, r, cmd.ErrOrStderr(), q, func(change *clientsdk.Change) error {
-			replaceRevision(changed, change.Revision)
+			newestRevision(changed, 0) // drops a revision that draw has not received yet
+			changed <- change.Revision
 			return nil
 		}))
 	})
-	if err := draw(ctx, changed); err != nil {
+	if err := draw(ctx, changed); err != nil || cmd.Context().Err() != nil { // Ctrl-C is no error
 		return err
 	}
-	return watchError(cmd.Context(), ctx)
-}
-
-// watchError returns the error that ended the watch, or nil if the user ended the
-// command with Ctrl-C.
-func watchError(commandCtx, watchCtx context.Context) error {
-	if commandCtx.Err() != nil {
-		return nil
-	}
-	return context.Cause(watchCtx)
-}
-
-// replaceRevision sends a revision on a channel that holds one. An older revision
-// that nobody has received yet is dropped.
-func replaceRevision(changed chan uint64, revision uint64) {
-	select {
-	case <-changed:
-	default:
-	}
-	changed <- revision
+	return context.Cause(ctx)
 }
 
 // liveView prints a text again whenever it has changed. A terminal is cleared
@@ -71,8 +59,51 @@ type liveView struct {
 	last        []byte // the version that was printed last
 }
 
-func newLiveView(cmd *cobra.Command, lines bool) *liveView {
-	return &liveView{cmd: cmd, terminal: render.IsTerminal(cmd.OutOrStdout()), oneLineEach: lines}
+// viewCommand is a command that prints one text, and with --watch each new version of it.
+type viewCommand struct {
+	command.Remote
+	command.Consistency
+	watch bool
+}
+
+// viewFunc sends a query, writes the text to w, and returns the header of the first response.
+// A watch must begin at the revision in that header: later changes may be missing in the text.
+type viewFunc func(ctx context.Context, w io.Writer, query url.Values) (http.Header, error)
+
+// show prints a view. With --watch it follows the changes of id, or of all ids if id is empty.
+func (c *viewCommand) show(cmd *cobra.Command, r *command.Client, id string, view viewFunc) error {
+	var first bytes.Buffer
+	query := c.Query()
+	header, err := view(cmd.Context(), &first, query)
+	if err != nil {
+		return err
+	}
+	command.WarnOfStaleness(cmd.ErrOrStderr(), header)
+	if !c.watch {
+		return render.PrintText(cmd.OutOrStdout(), first.Bytes())
+	}
+	live := liveView{cmd: cmd, terminal: render.IsTerminal(cmd.OutOrStdout()), oneLineEach: c.WantsJSON()}
+	q := clientsdk.WatchQuery{ID: id, After: new(answerRevision(header))}
+	return live.showUntilInterrupt(r, q, first.Bytes(), func(ctx context.Context, revision uint64) ([]byte, error) {
+		var text bytes.Buffer
+		query.Set("min_revision", strconv.FormatUint(revision, 10))
+		_, err := view(ctx, &text, query)
+		if id == "" || !clientsdk.IsNotFound(err) {
+			return text.Bytes(), err
+		}
+		// The cluster has forgotten the id or was bootstrapped again. The id may register again.
+		if c.WantsJSON() {
+			return nil, nil // there is no lease to print
+		}
+		return []byte(render.Printable("The cluster no longer knows "+id+".") + "\n"), nil
+	})
+}
+
+// answerRevision returns the revision in the header of an answer, or 0 if a proxy
+// has removed it.
+func answerRevision(header http.Header) uint64 {
+	revision, _ := strconv.ParseUint(header.Get(wire.HeaderRevision), 10, 64)
+	return revision
 }
 
 // textFetcher returns the text as of this revision or a later one.
@@ -96,7 +127,7 @@ func (s *liveView) showUntilInterrupt(r *command.Client, q clientsdk.WatchQuery,
 		for revision := uint64(0); ; {
 			select {
 			case revision = <-changed:
-				command.Sleep(ctx, burstDelay)
+				backoff.Sleep(ctx, burstDelay)
 				revision = newestRevision(changed, revision)
 			case <-ages:
 			case <-ctx.Done():
@@ -134,7 +165,7 @@ func (s *liveView) refreshText(ctx context.Context, revision uint64, changed <-c
 			return err
 		}
 		fmt.Fprintln(s.cmd.ErrOrStderr(), "rollcall: trying again:", err)
-		command.Sleep(ctx, time.Second)
+		backoff.Sleep(ctx, time.Second)
 		revision = newestRevision(changed, revision)
 	}
 	return nil

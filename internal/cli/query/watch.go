@@ -1,10 +1,10 @@
 package query
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -19,8 +19,7 @@ import (
 
 // watchCommand is rollcall watch.
 type watchCommand struct {
-	command.Connection
-	command.Output
+	command.Remote
 	id, prefix string
 	tags       []string
 	after      uint64
@@ -29,51 +28,39 @@ type watchCommand struct {
 
 func newWatchCmd() *cobra.Command {
 	var c watchCommand
-	cmd := &cobra.Command{
+	cmd := c.Bind(&cobra.Command{
 		Use:   "watch [SERVICE]",
 		Short: "Print every change as it happens, until Ctrl-C",
-		Long: "Print who is alive, and then a line for every change as it happens, each once and in order, until Ctrl-C.\n" +
-			"If the connection breaks or its node fails, the watch continues with another node and misses nothing. If the cluster\n" +
-			"no longer keeps the missed events, or was founded anew, the command says so and begins again with who is alive.\n" +
-			"-o wide also prints epochs and revisions; -o json prints one snapshot or event a line.\n\n" +
-			"With --exec or --post it hands each event to a command or a URL as JSON, one at a time, and tries again if that fails.\n" +
-			"With --state it goes on after a restart where it stopped. These flags and --on leave out the list of who is alive.",
+		Long: `Print the live leases, and then a line for every change as it happens, once and in order, until Ctrl-C.
+If the connection or the node fails, the watch resumes on another node and misses nothing. If the cluster no longer has
+the missed events, or was bootstrapped again, the command says so and starts over with the live leases.
+-o wide also prints epochs and revisions; -o json prints one snapshot or event per line.
+
+With --exec or --post it delivers each event as JSON to a command or a URL, one at a time, and retries on failure.
+With --state it resumes after a restart where it stopped. These flags and --on omit the initial list of leases.`,
 		Example: "  rollcall watch web --tag eu\n  rollcall watch --id web-1 -o json\n  rollcall watch --after 3681569004873729\n" +
 			"  rollcall watch web --on expired,evicted,gap --exec ./page-me --state web.state",
-		Args: command.RequireArgs(0, 1, "[SERVICE]"),
-		RunE: func(cmd *cobra.Command, args []string) error { return c.watchRegistry(cmd, args) },
-	}
-	c.Connection.AddFlags(cmd)
-	c.Output.AddFlags(cmd)
+	}, c.watchRegistry, &c.hook)
 	f := cmd.Flags()
 	f.StringVar(&c.id, "id", "", "only this id")
-	f.StringVar(&c.prefix, "prefix", "", "only ids that begin with this text")
+	f.StringVar(&c.prefix, "prefix", "", "only ids with this prefix")
 	f.StringArrayVar(&c.tags, "tag", nil, "only leases that have this tag before or after the change; may be repeated")
-	f.Uint64Var(&c.after, "after", 0, "begin with the first change after this revision instead of who is alive; 0 begins with the oldest event")
-	c.hook.addFlags(cmd)
+	f.Uint64Var(&c.after, "after", 0, "start with the first change after this revision instead of the live leases; 0 starts with the oldest event")
+	command.AddPreRun(cmd, func(cmd *cobra.Command) error {
+		if c.hook.isUsed() { // nobody sits in front of a hook, so its log must show a lost connection
+			c.LogWarnings(cmd)
+		}
+		return nil
+	})
 	return cmd
 }
 
-func (c *watchCommand) watchRegistry(cmd *cobra.Command, args []string) error {
-	if c.hook.isUsed() && c.Log == nil { // nobody sits in front of a hook, so its log must show a lost connection
-		c.Log = slog.New(slog.NewTextHandler(command.NewImpatientWriter(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: slog.LevelWarn}))
-	}
-	r, err := c.OpenClient()
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	q := clientsdk.WatchQuery{ID: c.id, Prefix: c.prefix, Tags: c.tags}
-	if len(args) > 0 {
-		q.Service = args[0]
-	}
+func (c *watchCommand) watchRegistry(cmd *cobra.Command, r *command.Client, args []string) error {
+	q := clientsdk.WatchQuery{Service: cmp.Or(args...), ID: c.id, Prefix: c.prefix, Tags: c.tags}
 	if cmd.Flags().Changed("after") {
 		q.After = &c.after
 	}
-	printChange := newChangePrinter(cmd.OutOrStdout(), c.WantsWide()).printChange
-	if c.WantsJSON() {
-		printChange = func(change *clientsdk.Change) error { return printChangeJSON(cmd.OutOrStdout(), change) }
-	}
+	printChange := newChangePrinter(cmd.OutOrStdout(), c.Output).printChange
 	if c.hook.isUsed() {
 		return c.runHook(cmd, r, q, printChange)
 	}
@@ -109,36 +96,34 @@ func checkReachable(ctx context.Context, r *command.Client) error {
 	return err
 }
 
-// printChangeJSON prints a change as one line of JSON, as the node sent it.
-func printChangeJSON(w io.Writer, c *clientsdk.Change) error {
-	if c.Type == wire.EventSnapshot {
-		return render.PrintJSON(w, wire.Snapshot{Revision: c.Revision, Type: c.Type, Leases: c.Leases, More: c.More})
-	}
-	return render.PrintJSON(w, c.Event)
-}
-
 // maxKnownLeases is how many leases a changePrinter remembers. For other leases it
 // prints the new values of a change, but not the old ones.
 const maxKnownLeases = 100_000
 
-// changePrinter prints changes for people. It remembers leases, so that it can say
+// changePrinter prints changes, as sentences or as lines of JSON. It remembers leases, so that it can say
 // what an update has changed.
 type changePrinter struct {
 	w         io.Writer
+	asJSON    bool
 	wide      bool                  // also print epochs and revisions
 	known     map[string]wire.Lease // by id
 	snapshot  []wire.Lease          // the parts of a snapshot that have arrived, until the last one has
 	printList func(revision uint64, leases []wire.Lease) error
 }
 
-func newChangePrinter(w io.Writer, wide bool) *changePrinter {
-	t := &changePrinter{w: w, wide: wide, known: make(map[string]wire.Lease)}
+func newChangePrinter(w io.Writer, o command.Output) *changePrinter {
+	t := &changePrinter{w: w, asJSON: o.WantsJSON(), wide: o.WantsWide(), known: make(map[string]wire.Lease)}
 	t.printList = t.printSnapshotLines
 	return t
 }
 
 func (t *changePrinter) printChange(c *clientsdk.Change) error {
-	if c.Type == wire.EventSnapshot {
+	switch snapshot := c.Type == wire.EventSnapshot; {
+	case snapshot && t.asJSON:
+		return render.PrintJSON(t.w, wire.Snapshot{Revision: c.Revision, Type: c.Type, Leases: c.Leases, More: c.More})
+	case t.asJSON:
+		return render.PrintJSON(t.w, c.Event)
+	case snapshot:
 		return t.addSnapshot(c)
 	}
 	line := t.eventLine(&c.Event)
@@ -276,7 +261,7 @@ func describeUpdate(before, after *wire.Lease) string {
 		if was == is {
 			return ""
 		}
-		return name + " " + orNone(is) + " (was " + orNone(was) + ")"
+		return name + " " + cmp.Or(is, "none") + " (was " + cmp.Or(was, "none") + ")"
 	}
 	return joinPhrases(
 		changed("state", before.State, after.State),
@@ -292,13 +277,6 @@ func metaText(meta map[string]string) string {
 		pairs = append(pairs, key+"="+meta[key])
 	}
 	return strings.Join(pairs, " ")
-}
-
-func orNone(s string) string {
-	if s == "" {
-		return "none"
-	}
-	return s
 }
 
 // joinPhrases joins the texts that are not empty by commas.

@@ -197,10 +197,10 @@ func TestDescribeEvent(t *testing.T) {
 		e := test.event
 		e.Epoch, e.Revision, e.ID = 5, 6, "web-1"
 		start := render.Time(e.At) + "  " + fmt.Sprintf("%-10s", e.Type) + "  web-1"
-		if got := newChangePrinter(nil, false).eventLine(&e); got != joinColumns(start, test.want) {
+		if got := (&changePrinter{}).eventLine(&e); got != joinColumns(start, test.want) {
 			t.Errorf("got %q, want %q", got, joinColumns(start, test.want))
 		}
-		if got := newChangePrinter(nil, true).eventLine(&e); got != joinColumns(start, joinPhrases(test.wide, "revision 6")) {
+		if got := (&changePrinter{wide: true}).eventLine(&e); got != joinColumns(start, joinPhrases(test.wide, "revision 6")) {
 			t.Errorf("wide: got %q, want %q", got, joinColumns(start, joinPhrases(test.wide, "revision 6")))
 		}
 	}

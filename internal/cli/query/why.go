@@ -1,9 +1,7 @@
 package query
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -15,90 +13,42 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
 // whyCommand is rollcall why.
-type whyCommand struct {
-	command.Connection
-	command.Output
-	command.Consistency
-	watch bool
-}
+type whyCommand struct{ viewCommand }
 
 func newWhyCmd() *cobra.Command {
 	var c whyCommand
-	cmd := &cobra.Command{
+	cmd := c.Bind(&cobra.Command{
 		Use:   "why ID",
 		Short: "Explain why an id is alive, or why it is not",
-		Long: "Explain why an id is alive, or why it is not, and what has happened to it recently. The cluster keeps the reason why a\n" +
-			"lease ended for some time (see the setting certificate-age). The exit code is 3 if the cluster does not know the id.\n" +
-			"With --watch it goes on until Ctrl-C, and explains again when something happens to the id.",
+		Long: `Explain why an id is alive, or why it is not, and what happened to it recently. The cluster keeps the end record of a
+lease for a limited time (see the setting certificate-age). The exit code is 3 if the cluster does not know the id.
+With --watch the command runs until Ctrl-C, and explains again after each event of the id.`,
 		Example: "  rollcall why web-1\n  rollcall why web-1 --watch",
-		Args:    command.RequireArgs(1, 1, "ID"),
-		RunE:    func(cmd *cobra.Command, args []string) error { return c.explainID(cmd, args[0]) },
-	}
-	c.Connection.AddFlags(cmd)
-	c.Output.AddFlags(cmd)
-	c.Consistency.AddFlags(cmd)
-	cmd.Flags().BoolVar(&c.watch, "watch", false, "go on until Ctrl-C, and explain again after each event of the id")
+	}, c.explainID, &c.Consistency)
+	cmd.Flags().BoolVar(&c.watch, "watch", false, "explain again after each event of the id, until Ctrl-C")
 	return cmd
 }
 
-func (c *whyCommand) explainID(cmd *cobra.Command, id string) error {
-	r, err := c.OpenClient()
-	if err != nil {
-		return err
-	}
-	defer r.Close()
-	query := url.Values{}
-	c.Consistency.AddToQuery(query)
-	text, header, err := c.fetchText(cmd.Context(), r, id, query)
-	if err != nil {
-		return err
-	}
-	command.WarnOfStaleness(cmd.ErrOrStderr(), header)
-	if !c.watch {
-		return render.PrintText(cmd.OutOrStdout(), text)
-	}
-	revision := answerRevision(header)
-	q := clientsdk.WatchQuery{ID: id, After: &revision}
-	return newLiveView(cmd, c.WantsJSON()).showUntilInterrupt(r, q, text, func(ctx context.Context, revision uint64) ([]byte, error) {
-		query.Set("min_revision", strconv.FormatUint(revision, 10))
-		text, _, err := c.fetchText(ctx, r, id, query)
-		if clientsdk.IsNotFound(err) { // the cluster has forgotten the id or was founded anew; the id may register again
-			return c.unknownText(id), nil
+func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []string) error {
+	id := args[0]
+	return c.show(cmd, r, id, func(ctx context.Context, w io.Writer, query url.Values) (http.Header, error) {
+		body, header, err := r.Call(ctx, command.Request{Path: command.LeasePath(id, ""), Query: query})
+		if err != nil {
+			return nil, err
 		}
-		return text, err
+		return header, c.Print(w, body, func(w io.Writer, wide bool) error {
+			l, err := command.DecodeAnswer[wire.Lease](body)
+			if err == nil {
+				printExplanation(w, l, c.fetchEvents(ctx, r, id, query.Get("min_revision")), wide)
+			}
+			return err
+		})
 	})
-}
-
-// unknownText is printed when the cluster no longer knows the id that is watched.
-func (c *whyCommand) unknownText(id string) []byte {
-	if c.WantsJSON() {
-		return nil // there is no lease to print
-	}
-	return []byte(render.Printable("The cluster no longer knows "+id+".") + "\n")
-}
-
-// fetchText returns the text to print, and the header of the answer.
-func (c *whyCommand) fetchText(ctx context.Context, r *command.Client, id string, query url.Values) (text []byte, header http.Header, err error) {
-	body, header, err := r.Call(ctx, command.Request{Path: command.LeasePath(id, ""), Query: query})
-	if err != nil {
-		return nil, nil, err
-	}
-	if c.WantsJSON() {
-		return append(bytes.TrimSpace(body), '\n'), header, nil
-	}
-	var l wire.Lease
-	if err := json.Unmarshal(body, &l); err != nil {
-		return nil, nil, fmt.Errorf("decode the answer: %w", err)
-	}
-	var b bytes.Buffer
-	printExplanation(&b, &l, c.fetchEvents(ctx, r, id, query.Get("min_revision")), c.WantsWide())
-	return b.Bytes(), header, nil
 }
 
 // fetchEvents returns the events of an id, or nil if they cannot be read, for

@@ -3,7 +3,6 @@
 package render
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -18,11 +17,6 @@ func IfWide(wide bool, format string, args ...any) string {
 		return ""
 	}
 	return fmt.Sprintf(format, args...)
-}
-
-// PrintBody prints the body of an HTTP answer unchanged, ended by one line feed.
-func PrintBody(w io.Writer, body []byte) error {
-	return PrintText(w, append(bytes.TrimSpace(body), '\n'))
 }
 
 // PrintText writes a text. It fails if the disk is full or the reader closed the

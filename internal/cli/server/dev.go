@@ -25,11 +25,11 @@ func newDevCmd(version string) *cobra.Command {
 	s := settings.Server{Node: node.Config{Version: version}}
 	cmd := &cobra.Command{
 		Use:   "dev",
-		Short: "Run one node on this machine, ready at once",
-		Long: "Run one node on this machine, on loopback, ready at once. It keeps its data in a temporary directory and removes\n" +
-			"that at the end, unless --data-dir names a directory.\n\n" +
-			"With --demo it runs three nodes and thirty example clients, and takes only --http-addr, --log-level and --log-format.",
-		Args: command.RequireArgs(0, 0, ""),
+		Short: "Run a single local node for development",
+		Long: `Run a single node for development, on loopback and ready immediately. It keeps its data in a temporary directory and
+removes it on exit, unless --data-dir names a directory.
+
+With --demo it runs three nodes and thirty example clients, and accepts only --http-addr, --log-level and --log-format.`,
 	}
 	withDemo := cmd.Flags().Bool("demo", false, "run three nodes and thirty example clients, with buttons on the dashboard to break them")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -73,7 +73,7 @@ func runDevNode(ctx context.Context, cfg node.Config, debugAddr string, log *slo
 func printBanner(w io.Writer, addr string, cfg *node.Config) {
 	endpoint := command.LocalEndpoint(addr)
 	if cfg.Security.ServesTLS() {
-		endpoint = strings.Replace(endpoint, "http:", "https:", 1)
+		endpoint = command.WithHTTPS(endpoint)
 	}
 	environment := environmentFor(endpoint)
 	printReady(w, endpoint, cfg.DataDir)

@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
-	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/node"
 	"github.com/rollcall/rollcall/internal/settings"
@@ -29,15 +28,15 @@ func newServerCmd(version string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "server",
 		Short: "Run a node of a cluster",
-		Long: "Run a node of a cluster. On SIGINT or SIGTERM it hands its leadership over, leaves the cluster's gossip and stops;\n" +
-			"a second signal ends it at once. It ignores SIGHUP.\n\n" +
-			"Every flag is also an environment variable (--data-dir is ROLLCALL_DATA_DIR) and a key of the YAML file that\n" +
-			"--config names. A flag overrides the variable, and the variable overrides the file.",
+		Long: `Run a node of a cluster. On SIGINT or SIGTERM it transfers leadership, leaves the cluster's gossip and stops; a second
+signal stops it immediately. It ignores SIGHUP.
+
+Every flag is also an environment variable (--data-dir is ROLLCALL_DATA_DIR) and a key in the YAML file that
+--config names. A flag overrides the variable, and the variable overrides the file.`,
 		Example: "  rollcall server --node-id n1 --data-dir /var/lib/rollcall --bootstrap-expect 3 --join n1,n2,n3 \\\n" +
 			"    --http-addr :7700 --raft-addr :7701 --gossip-addr :7702 --advertise n1",
-		Args: command.RequireArgs(0, 0, ""),
 	}
-	check := cmd.Flags().Bool("check-config", false, "check the settings, print them and where each comes from, and exit")
+	check := cmd.Flags().Bool("check-config", false, "validate the settings, print each with its source, and exit")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *check {
 			return settings.CheckConfig(cmd, &s)
@@ -72,7 +71,7 @@ func runNode(ctx context.Context, cfg node.Config, debugAddr string, ready func(
 		return nil
 	}
 	if errors.Is(err, node.ErrConfig) {
-		return &exit.Error{Code: exit.Usage, Err: err}
+		return exit.WithCode(exit.Usage, err)
 	}
 	if err != nil {
 		return namePortOwner(err)
