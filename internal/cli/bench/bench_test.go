@@ -30,7 +30,7 @@ func TestBenchWatchTable(t *testing.T) {
 		Write: someLatency, First: someLatency, Last: someLatency, Watchers: 5_000, Endpoints: []string{"a", "b"},
 		ErrorCodes: map[string]int64{"no_leader": 2}, Interrupted: true, Usage: someUsage,
 	}
-	clitest.CheckText(t, func(w io.Writer) error { return printBenchWatch(w, result) }, `
+	clitest.CheckText(t, func(w io.Writer) error { return printResult(w, false, result, printWatch) }, `
 5000 watchers on 2 endpoints, 50 changes in 10.0 s, 250,000 events received
 
 CHANGE         P50      P90      P99      P99.9    P99.99  MAX
@@ -56,7 +56,7 @@ func TestBenchMailTable(t *testing.T) {
 		SendMS: someLatency, ReadMS: someLatency, AckMS: someLatency, DeliveryMS: someLatency,
 		Usage: someUsage, Findings: loadgen.Findings{Lost: 1}, Senders: 16, Mailboxes: 64, BodyBytes: 256, Endpoints: []string{"a"},
 	}
-	clitest.CheckText(t, func(w io.Writer) error { return printBenchMail(w, result) }, `
+	clitest.CheckText(t, func(w io.Writer) error { return printResult(w, false, result, printMail) }, `
 10,000 messages of 256 bytes sent by 16 senders and read afterwards from 64 mailboxes, on 1 endpoints, in 10.0 s
 
 MAIL          MESSAGES  PER SECOND
@@ -84,7 +84,7 @@ func TestBenchIdleTable(t *testing.T) {
 		Kind: "session", Seconds: 30, Connections: 10_000, Held: 10_000, BytesPerConnection: 11_264.5,
 		Nodes: []loadgen.NodeMemory{{Endpoint: "http://a", Before: 50e6, After: 162.6e6}},
 	}
-	clitest.CheckText(t, func(w io.Writer) error { return printBenchIdle(w, result) }, `
+	clitest.CheckText(t, func(w io.Writer) error { return printResult(w, false, result, printIdle) }, `
 10,000 of 10,000 connections (session) held for 30.0 s, 0 broke
 
 NODE      RESIDENT BEFORE  AFTER     GREW BY
@@ -107,7 +107,7 @@ func TestBenchRenewTable(t *testing.T) {
 			Distribution: someBins, Usage: someUsage,
 		},
 	}
-	clitest.CheckText(t, func(w io.Writer) error { return printBenchRenew(w, result) }, `
+	clitest.CheckText(t, func(w io.Writer) error { return printResult(w, false, result, printRenew) }, `
 single: 10000 leases of TTL 5m, 512 connections to 3 endpoints
 
 PHASE     ACKNOWLEDGED  PER SECOND  ERRORS
@@ -149,7 +149,7 @@ func TestBenchGrantTable(t *testing.T) {
 			OpenLoop: &loadgen.OpenLoop{OfferedPerS: 21_000, AchievedPerS: 20_000, Due: 3_005, Waited: 1_234, Unsent: 5, Behind: loadgen.Latency{P50: 1, P99: 5.5, Max: 400}},
 		},
 	}
-	clitest.CheckText(t, func(w io.Writer) error { return printBenchGrant(w, result) }, `
+	clitest.CheckText(t, func(w io.Writer) error { return printResult(w, false, result, printGrant) }, `
 grant_session: 50,000 leases of TTL 5m with address, tags and metadata, 64 connections to 1 endpoints, 16 in flight on each; medians of 3 runs
 
 PHASE   ACKNOWLEDGED  PER SECOND  ERRORS
@@ -223,7 +223,7 @@ func TestBenchListTable(t *testing.T) {
 		Renewals: 20, RenewLatency: someLatency, Usage: someUsage, Wrong: 1, LeasesLost: 2, LeasesLeft: 3,
 		ErrorCodes: map[string]int64{"no_leader": 2}, Interrupted: true,
 	}
-	clitest.CheckText(t, func(w io.Writer) error { return printBenchList(w, result) }, `
+	clitest.CheckText(t, func(w io.Writer) error { return printResult(w, false, result, printList) }, `
 100,000 lists of 1,000 leases (local) by 32 connections to 2 endpoints in 10.0 s
 
 10,000 lists/s, 4000.0 MB/s, 400,000 bytes a list; 5 not modified
@@ -252,7 +252,7 @@ func TestBenchStormTable(t *testing.T) {
 		Grants: 1_000_000, GrantsPerS: 30_000, LiveBeats: 12_345, Usage: someUsage, LiveDied: 1, Early: 2, Unburied: 3, Held: 997,
 		Broken: 2, Anew: 1, LeasesLeft: 4, ErrorCodes: map[string]int64{"no_leader": 2}, Interrupted: true,
 	}
-	clitest.CheckText(t, func(w io.Writer) error { return printBenchStorm(w, result) }, `
+	clitest.CheckText(t, func(w io.Writer) error { return printResult(w, false, result, printStorm) }, `
 100,000 of 1,000,000 leases of TTL 10s fell silent within 95.4 ms; 99,000 were ended within 812 ms; the run took 11.0 s after the last renewal
 
 END OF A LEASE           P50      P90      P99      P99.9    P99.99  MAX
@@ -292,7 +292,7 @@ func TestBenchFailoverTable(t *testing.T) {
 		FirstCommit: loadgen.Spread{Median: 640, Worst: 850}, Gap: loadgen.Spread{Median: 660, Worst: 912.3}, Ready: loadgen.Spread{Median: 300, Worst: 300},
 		RenewalsLost: 1, GrantsLost: 1, LeasesEnded: 1, ErrorCodes: map[string]int64{"connection": 4}, Interrupted: true,
 	}
-	clitest.CheckText(t, func(w io.Writer) error { return printBenchFailover(w, result) }, `
+	clitest.CheckText(t, func(w io.Writer) error { return printResult(w, false, result, printFailover) }, `
 2 leaders killed in 12.3 s in a cluster of three nodes, with 1,000 leases of TTL 10s
 
 ROUND   KILLED  FIRST COMMIT  LONGEST GAP  READY AGAIN  LOST  ENDED
@@ -318,7 +318,7 @@ func TestBenchSoakTable(t *testing.T) {
 			{Name: "raft_log_bytes", First: 16e6, Last: 160e6, Growth: 9},
 		}}},
 	}
-	clitest.CheckText(t, func(w io.Writer) error { return printBenchSoak(w, result) }, `
+	clitest.CheckText(t, func(w io.Writer) error { return printResult(w, false, result, printSoak) }, `
 1,000 leases renewed 300,000 times (500 a second) in 600 s; 3,000 silent leases ended, 50,000 events, 12,000 messages, 1,200 lists
 
 REQUEST    P50      P90      P99      P99.9    P99.99  MAX

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"io"
 	"strconv"
@@ -15,7 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/loadgen"
 )
 
-func newBenchCompareCmd() *cobra.Command {
+func newCompareCmd() *cobra.Command {
 	var out command.Output
 	cmd := &cobra.Command{
 		Use:   "compare OLD.json NEW.json",
@@ -46,10 +47,7 @@ func compareFiles(w io.Writer, oldFile, newFile string, asJSON bool) error {
 	if err != nil {
 		return &exit.Error{Code: exit.Usage, Err: err}
 	}
-	if asJSON {
-		return render.PrintJSON(w, c)
-	}
-	return printComparison(w, c)
+	return printResult(w, asJSON, c, printComparison)
 }
 
 func readResults(file string) (*loadgen.Results, error) {
@@ -64,21 +62,17 @@ func readResults(file string) (*loadgen.Results, error) {
 	return r, nil
 }
 
-func printComparison(w io.Writer, c *loadgen.Comparison) error {
-	fmt.Fprintf(w, "%s: medians of %d and %d runs\n\n", render.Printable(c.Mode), c.OldRuns, c.NewRuns)
-	t := render.NewTable(w, "FIGURE", "OLD", "NEW", "CHANGE", "RANGES")
+func printComparison(p *report, c *loadgen.Comparison) {
+	p.printf("%s: medians of %d and %d runs\n\n", render.Printable(c.Mode), c.OldRuns, c.NewRuns)
+	var rows []row
 	for _, f := range c.Figures {
-		if !f.Same() {
-			t.AddRow(f.Name, formatMedian(f.Old), formatMedian(f.New), formatFigure("%+.1f %%", f.Percent, 1), rangesText(f))
-		}
+		ranges := when(f.Old != nil && f.New != nil, cmp.Or(when(f.Overlap, "overlap"), "apart"))
+		rows = append(rows, when(!f.Same(), row{f.Name, formatMedian(f.Old), formatMedian(f.New), formatFigure("%+.1f %%", f.Percent, 1), ranges}))
 	}
-	if err := t.Print(); err != nil {
-		return err
-	}
+	p.table(row{"FIGURE", "OLD", "NEW", "CHANGE", "RANGES"}, rows...)
 	for _, s := range c.Differ {
-		fmt.Fprintf(w, "the runs had different settings: %s was %s, is %s\n", render.Printable(s.Name), render.Printable(s.Old), render.Printable(s.New))
+		p.printf("the runs had different settings: %s was %s, is %s\n", render.Printable(s.Name), render.Printable(s.Old), render.Printable(s.New))
 	}
-	return nil
 }
 
 // formatMedian formats a median with four significant digits, and with all digits
@@ -88,19 +82,8 @@ func formatMedian(r *loadgen.Range) string {
 	case r == nil:
 		return ""
 	case r.Median >= 1000 || r.Median <= -1000:
-		return formatNumber(int64(r.Median))
+		return num(r.Median)
 	default:
 		return strconv.FormatFloat(r.Median, 'g', 4, 64)
-	}
-}
-
-func rangesText(f loadgen.Compared) string {
-	switch {
-	case f.Old == nil || f.New == nil:
-		return ""
-	case f.Overlap:
-		return "overlap"
-	default:
-		return "apart"
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 func TestNumbersHaveCommas(t *testing.T) {
 	for n, want := range map[int64]string{0: "0", 12: "12", 123: "123", 1234: "1,234", -123: "-123", -1234: "-1,234", 1234567: "1,234,567"} {
-		if got := formatNumber(n); got != want {
+		if got := num(n); got != want {
 			t.Errorf("number(%d) = %q, want %q", n, got, want)
 		}
 	}

@@ -73,7 +73,7 @@ type scalePlan struct {
 	costs                             map[string]float64
 }
 
-func newBenchScaleCmd() *cobra.Command {
+func newScaleCmd() *cobra.Command {
 	p := &scalePlan{costs: make(map[string]float64)}
 	var overrides []string
 	cmd := &cobra.Command{
@@ -317,5 +317,5 @@ func formatRounded(v float64) string {
 		return fmt.Sprintf("%.2g", v)
 	}
 	unit := math.Pow(10, max(0, math.Floor(math.Log10(v))-2))
-	return formatNumber(int64(math.Round(v/unit) * unit))
+	return num(math.Round(v/unit) * unit)
 }

@@ -51,11 +51,11 @@ func Compare(before, after *Results) (*Comparison, error) {
 		return nil, fmt.Errorf("%w: the old ones are of %s, the new ones of %s", errModes, before.Mode, after.Mode)
 	}
 	c := &Comparison{Mode: before.Mode, OldRuns: before.Runs, NewRuns: after.Runs, Figures: []Compared{}, Differ: []Setting{}}
-	for _, name := range allNames(before, after) {
-		c.Figures = append(c.Figures, compareFigure(name, rangeOf(before.all[name]), rangeOf(after.all[name])))
+	added := slices.DeleteFunc(slices.Clone(after.names), func(name string) bool { return before.all[name] != nil })
+	for _, name := range slices.Concat(before.names, added) {
+		c.Figures = append(c.Figures, compareFigure(name, RangeOf(before.all[name]), RangeOf(after.all[name])))
 	}
-	names := slices.Sorted(maps.Keys(before.texts))
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(before.texts)) {
 		was, is := before.texts[name], after.texts[name]
 		if len(is) > 0 && !slices.Equal(was, is) {
 			c.Differ = append(c.Differ, Setting{name, strings.Join(was, ","), strings.Join(is, ",")})
@@ -64,24 +64,12 @@ func Compare(before, after *Results) (*Comparison, error) {
 	return c, nil
 }
 
-// allNames returns the names of the older file's figures, followed by those that only
-// the newer file has.
-func allNames(before, after *Results) []string {
-	names := slices.Clone(before.names)
-	for _, name := range after.names {
-		if _, known := before.all[name]; !known {
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
-func rangeOf(sorted []float64) *Range {
-	n := len(sorted)
-	if n == 0 {
+// RangeOf returns the range of some values, or nil if there are none. It sorts them.
+func RangeOf(values []float64) *Range {
+	if len(values) == 0 {
 		return nil
 	}
-	return &Range{Median: sorted[(n-1)/2], Least: sorted[0], Most: sorted[n-1]}
+	return &Range{Median: medianOf(values), Least: slices.Min(values), Most: slices.Max(values)}
 }
 
 func compareFigure(name string, was, is *Range) Compared {
@@ -119,7 +107,7 @@ type Results struct {
 	Mode  string
 	Runs  int                  // number of values that a figure has if every run has it
 	names []string             // of the figures, in the order of the file
-	all   map[string][]float64 // the sorted values of each figure, one for each run
+	all   map[string][]float64 // the values of each figure, one for each run
 	texts map[string][]string  // the sorted distinct values of each member that holds text
 }
 
@@ -143,7 +131,7 @@ func ReadResults(r io.Reader) (*Results, error) {
 		case limited.N == 0:
 			return nil, errResultsTooLong
 		case errors.Is(err, io.EOF) && out.Runs > 0:
-			return out.sorted(), nil
+			return out, nil
 		case errors.Is(err, io.EOF):
 			return nil, errNoResults
 		case err != nil:
@@ -181,6 +169,7 @@ func (r *Results) add(one *resultObject) error {
 	for name, text := range one.texts {
 		if !slices.Contains(r.texts[name], text) {
 			r.texts[name] = append(r.texts[name], text)
+			slices.Sort(r.texts[name])
 		}
 	}
 	return nil
@@ -191,16 +180,6 @@ func (r *Results) addFigure(name string, value float64) {
 		r.names = append(r.names, name)
 	}
 	r.all[name] = append(r.all[name], value)
-}
-
-func (r *Results) sorted() *Results {
-	for values := range maps.Values(r.all) {
-		slices.Sort(values)
-	}
-	for texts := range maps.Values(r.texts) {
-		slices.Sort(texts)
-	}
-	return r
 }
 
 func (r *resultObject) has(name string) bool {

@@ -2,179 +2,220 @@ package loadgen
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/tls"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"strconv"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
 // lastMoments is how long requests in flight may still take after the run was stopped.
 const lastMoments = 500 * time.Millisecond
 
+// retryDelays are the delays after failures in a row.
+var retryDelays = backoff.Exponential{First: 10 * time.Millisecond, Max: time.Second}
+
 // conn is one keep-alive connection. It connects when it is first used, and after each
 // failure it connects to the next endpoint. It belongs to one goroutine.
 type conn struct {
-	ctx         context.Context // of the run; when it ends, requests in flight have gracePeriod left
-	hosts       []string        // host:port
-	secured     []*tls.Config   // for each host; nil for plain text
-	hostIndex   int             // index in hosts
-	fields      []byte          // header fields that follow Host in every request
-	timeout     time.Duration
+	ctx         context.Context // of the run
+	target      *Target
+	endpoint    int           // index of the current endpoint
 	buffer      int           // size of the read buffer in bytes
 	gracePeriod time.Duration // how long requests in flight may take after ctx has ended
+	header      []byte        // additional header lines of the following requests
+	delay       time.Duration // of the last back-off; 0 after a success
 
 	nc          net.Conn // nil while not connected
-	release     func() bool
+	host        string   // host:port of nc
+	unwatchCtx  func() bool
 	in          driver.AnswerReader
-	deadlineSet time.Time // when the deadline was last set
-	out         []byte    // the request, reused
+	deadlineSet time.Time // when extendDeadline last moved the deadline
+
+	out, path, body []byte // the request and its parts; reused
 }
 
 func newConn(ctx context.Context, t *Target, number int) *conn {
-	c := &conn{ctx: ctx, hostIndex: number % len(t.Endpoints), timeout: t.Timeout, buffer: 4 << 10, gracePeriod: lastMoments}
-	for _, e := range t.Endpoints {
-		host, config := t.addressOf(e)
-		c.hosts, c.secured = append(c.hosts, host), append(c.secured, config)
-	}
-	if t.Token != "" {
-		c.fields = append(c.fields, "Authorization: Bearer "+t.Token+"\r\n"...)
-	}
-	return c
+	return &conn{ctx: ctx, target: t, endpoint: number % len(t.Endpoints), buffer: 4 << 10, gracePeriod: lastMoments}
 }
 
-// addressOf returns the host:port of an endpoint, and its TLS configuration if it is https.
-func (t *Target) addressOf(endpoint string) (string, *tls.Config) {
-	u, err := url.Parse(endpoint)
-	if err != nil { // cannot happen, because the endpoints were validated
-		return endpoint, nil
+// pathOf joins the parts of a path and its query, and adds the namespace unless it is the
+// default one. The result is valid until the next call.
+func (c *conn) pathOf(parts ...string) []byte {
+	c.path = c.path[:0]
+	for _, part := range parts {
+		c.path = append(c.path, part...)
 	}
-	if u.Scheme != "https" {
-		return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "80")), nil
+	switch {
+	case c.target.NS == wire.DefaultNS:
+		return c.path
+	case bytes.IndexByte(c.path, '?') < 0:
+		c.path = append(c.path, "?ns="...)
+	default:
+		c.path = append(c.path, "&ns="...)
 	}
-	address := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443"))
-	if t.TLS == nil {
-		return address, &tls.Config{}
-	}
-	return address, t.TLS(u.Hostname())
+	c.path = append(c.path, c.target.NS...)
+	return c.path
 }
 
-// exchange sends one request and returns the status and the body of the answer. The
-// body is valid until the next exchange. After an error, the next exchange connects to
-// another endpoint.
-func (c *conn) exchange(method string, path []byte, mediaType string, body []byte) (int, []byte, error) {
-	if err := c.ensureConnected(); err != nil {
-		return 0, nil, err
+// call sends one request and returns the body of the response, which is valid until the
+// next call. A refusal is returned as a *wire.Problem. After any other error, the next
+// call connects to another endpoint.
+func (c *conn) call(method string, path []byte, mediaType string, body []byte) ([]byte, error) {
+	if err := c.send(method, path, mediaType, body); err != nil {
+		return nil, err
 	}
-	c.composeRequest(method, path, mediaType, body)
-	if _, err := c.nc.Write(c.out); err != nil {
-		c.switchHost()
-		return 0, nil, fmt.Errorf("send to %s: %w", c.hosts[c.hostIndex], err)
-	}
-	status, answer, reusable, err := c.in.ReadAnswer()
+	status, response, reusable, err := c.in.ReadAnswer()
 	if err != nil {
 		c.switchHost()
-		return 0, nil, fmt.Errorf("answer of %s: %w", c.hosts[c.hostIndex], err)
+		return nil, fmt.Errorf("answer of %s: %w", c.host, err)
 	}
 	if !reusable {
 		c.close()
 	}
-	return status, answer, nil
+	switch {
+	case status/100 == 2:
+		return response, nil
+	case status == http.StatusNotModified && len(c.header) > 0:
+		return nil, errNotModified
+	}
+	return nil, parseProblem(status, response)
 }
 
-// composeRequest writes the request into c.out.
-func (c *conn) composeRequest(method string, path []byte, mediaType string, body []byte) {
-	out := append(c.out[:0], method...)
-	out = append(out, ' ')
-	out = append(out, path...)
-	out = append(out, " HTTP/1.1\r\nHost: "...)
-	out = append(out, c.hosts[c.hostIndex]...)
-	out = append(out, "\r\n"...)
-	out = append(out, c.fields...)
-	if body != nil {
-		out = append(out, "Content-Type: "...)
-		out = append(out, mediaType...)
-		out = append(out, "\r\nContent-Length: "...)
-		out = strconv.AppendInt(out, int64(len(body)), 10)
-		out = append(out, "\r\n"...)
-	}
-	out = append(out, "\r\n"...)
-	c.out = append(out, body...)
-}
+// errNotModified is the outcome of a conditional request whose resource has not changed.
+var errNotModified = errors.New("not modified")
 
-// ensureConnected connects if necessary and moves the deadline at most once a second,
-// so that it is always at least the time-out ahead. Moving it for every request would
-// cost a tenth of the request's time.
-func (c *conn) ensureConnected() error {
-	if c.nc == nil {
-		if err := c.dial(); err != nil {
-			return err
-		}
-	}
-	if now := time.Now(); now.Sub(c.deadlineSet) > time.Second {
-		c.deadlineSet = now
-		if err := c.nc.SetDeadline(now.Add(c.timeout + time.Second)); err != nil {
-			c.switchHost()
-			return fmt.Errorf("set deadline: %w", err)
-		}
-	}
-	// This check comes after the deadline is set. If the run is stopped between the
-	// two, the end of ctx shortens the deadline.
-	return c.ctx.Err()
-}
-
-// resetReadDeadline sets the read deadline again after a wait has changed it.
-func (c *conn) resetReadDeadline() {
-	_ = c.nc.SetReadDeadline(time.Now().Add(c.timeout + time.Second)) // on a closed connection this fails, and so does the next read
-	if c.ctx.Err() != nil {
-		_ = c.nc.SetReadDeadline(time.Now().Add(c.gracePeriod))
-	}
-}
-
-func (c *conn) dial() error {
-	dialer := net.Dialer{Timeout: min(c.timeout, 5*time.Second)}
-	dial := dialer.DialContext
-	if config := c.secured[c.hostIndex]; config != nil {
-		dial = (&tls.Dialer{NetDialer: &dialer, Config: config}).DialContext
-	}
-	nc, err := dial(c.ctx, "tcp", c.hosts[c.hostIndex])
+// callJSON is call with a JSON body, or none, and a response that it decodes into v.
+func (c *conn) callJSON(method string, path, body []byte, v any) error {
+	response, err := c.call(method, path, wire.TypeJSON, body)
 	if err != nil {
-		c.hostIndex = (c.hostIndex + 1) % len(c.hosts)
-		return fmt.Errorf("connect: %w", err)
+		return err
 	}
-	c.nc, c.deadlineSet = nc, time.Time{}
-	c.release = context.AfterFunc(c.ctx, func() { _ = nc.SetDeadline(time.Now().Add(c.gracePeriod)) })
-	if c.in.In == nil {
-		c.in.In = bufio.NewReaderSize(nc, c.buffer)
-	} else {
-		c.in.In.Reset(nc)
+	if err := json.Unmarshal(response, v); err != nil {
+		return fmt.Errorf("read answer: %w", err)
 	}
 	return nil
 }
 
-// switchHost closes the connection. The next one goes to the next endpoint.
+// getWithRetry repeats a GET until it succeeds, is refused for good, or has failed eight
+// times.
+func (c *conn) getWithRetry(path []byte, v any) (err error) {
+	c.delay = retryDelays.First
+	for range 8 {
+		if err = c.callJSON("GET", path, nil, v); err == nil || isFinal(err) || c.ctx.Err() != nil {
+			break
+		}
+		c.backOff()
+	}
+	return err
+}
+
+// send connects if necessary and writes one request.
+func (c *conn) send(method string, path []byte, mediaType string, body []byte) error {
+	if err := c.connect(); err != nil {
+		return err
+	}
+	out := append(append(append(c.out[:0], method...), ' '), path...)
+	out = appendField(append(out, " HTTP/1.1\r\n"...), "Host: ", c.host)
+	if c.target.Token != "" {
+		out = appendField(out, "Authorization: Bearer ", c.target.Token)
+	}
+	if body != nil {
+		out = append(appendField(out, "Content-Type: ", mediaType), "Content-Length: "...)
+		out = append(strconv.AppendInt(out, int64(len(body)), 10), "\r\n"...)
+	}
+	c.out = append(append(append(out, c.header...), "\r\n"...), body...)
+	if _, err := c.nc.Write(c.out); err != nil {
+		c.switchHost()
+		return fmt.Errorf("send to %s: %w", c.host, err)
+	}
+	return nil
+}
+
+func appendField(b []byte, name, value string) []byte {
+	return append(append(append(b, name...), value...), "\r\n"...)
+}
+
+// connect connects if necessary and keeps the deadline ahead. It fails if the run was
+// stopped.
+func (c *conn) connect() error {
+	if c.nc == nil {
+		if err := c.dial(); err != nil {
+			c.endpoint = (c.endpoint + 1) % len(c.target.Endpoints)
+			return fmt.Errorf("connect: %w", err)
+		}
+	}
+	c.extendDeadline()
+	return c.ctx.Err()
+}
+
+// extendDeadline moves the deadline at most once per second, so that it is always at least
+// the timeout ahead. Moving it for every request would cost a tenth of the request's time.
+func (c *conn) extendDeadline() {
+	if now := time.Now(); now.Sub(c.deadlineSet) > time.Second {
+		c.deadlineSet = now
+		c.allowSilence(c.target.Timeout + time.Second)
+	}
+}
+
+// allowSilence sets the deadline to d from now, or to the grace period if the run was
+// stopped.
+func (c *conn) allowSilence(d time.Duration) {
+	c.nc.SetDeadline(time.Now().Add(d))
+	if c.ctx.Err() != nil { // checked afterwards, because the line above may overwrite the deadline that the end of ctx has set
+		c.nc.SetDeadline(time.Now().Add(min(d, c.gracePeriod)))
+	}
+}
+
+func (c *conn) dial() error {
+	u, err := url.Parse(c.target.Endpoints[c.endpoint])
+	if err != nil {
+		return err
+	}
+	dialer := &net.Dialer{Timeout: min(c.target.Timeout, 5*time.Second)}
+	dial, port := dialer.DialContext, "80"
+	if u.Scheme == "https" {
+		secured := &tls.Dialer{NetDialer: dialer}
+		if c.target.TLS != nil {
+			secured.Config = c.target.TLS(u.Hostname())
+		}
+		dial, port = secured.DialContext, "443"
+	}
+	c.host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
+	nc, err := dial(c.ctx, "tcp", c.host)
+	if err != nil {
+		return err
+	}
+	c.nc, c.deadlineSet, c.in.In = nc, time.Time{}, bufio.NewReaderSize(nc, c.buffer)
+	c.unwatchCtx = context.AfterFunc(c.ctx, func() { nc.SetDeadline(time.Now().Add(c.gracePeriod)) })
+	return nil
+}
+
+// switchHost closes the connection, so that the next one goes to the next endpoint. It
+// does nothing if a failure has closed it already.
 func (c *conn) switchHost() {
-	c.close()
-	c.hostIndex = (c.hostIndex + 1) % len(c.hosts)
+	if c.nc != nil {
+		c.close()
+		c.endpoint = (c.endpoint + 1) % len(c.target.Endpoints)
+	}
 }
 
 func (c *conn) close() {
 	if c.nc == nil {
 		return
 	}
-	c.release()
+	c.unwatchCtx()
 	if secured, ok := c.nc.(*tls.Conn); ok {
 		c.nc = secured.NetConn() // the closing alert would wait for a node that hangs
 	}
@@ -182,35 +223,34 @@ func (c *conn) close() {
 	c.nc = nil
 }
 
-// upgradeToSession turns a fresh connection into a session (RFC 6455, section 4.1). If
-// the answer is not 101, the error is the problem in its body.
-func (c *conn) upgradeToSession(protocol string) error {
-	c.out = append(c.out[:0], "GET "+wire.PathSession+" HTTP/1.1\r\nHost: "+c.hosts[c.hostIndex]+"\r\n"...)
-	c.out = append(c.out, c.fields...)
-	c.out = append(c.out, "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: "+protocol...)
-	c.out = append(c.out, "\r\nSec-WebSocket-Key: "+randomKey()+"\r\n\r\n"...)
-	if _, err := c.nc.Write(c.out); err != nil {
-		return fmt.Errorf("send to %s: %w", c.hosts[c.hostIndex], err)
-	}
-	h, err := c.in.ReadHead()
-	if err != nil {
-		return fmt.Errorf("answer of %s: %w", c.hosts[c.hostIndex], err)
-	}
-	if h.Status == http.StatusSwitchingProtocols {
-		return nil
-	}
-	if err := c.in.ReadBody(h); err != nil {
-		return fmt.Errorf("answer of %s: %w", c.hosts[c.hostIndex], err)
-	}
-	return parseProblem(h.Status, c.in.Body)
+// backOff waits longer after each failure in a row. It returns early if the run ends.
+func (c *conn) backOff() {
+	c.delay = retryDelays.Next(c.delay)
+	backoff.Sleep(c.ctx, c.delay)
 }
 
-// randomKey returns the random key that the WebSocket protocol requires. The driver
-// does not check the node's answer to it.
-func randomKey() string {
-	var b [16]byte
-	_, _ = rand.Read(b[:]) // never fails
-	return base64.StdEncoding.EncodeToString(b[:])
+// client is a connection that counts the outcomes of its requests.
+type client struct {
+	*conn
+	tally *tally
+}
+
+// succeed counts a request with n acknowledged operations. Its latency counts from the
+// given time.
+func (c *client) succeed(n int64, from time.Time) {
+	c.delay = 0
+	c.tally.CountAcknowledged(n, time.Since(from))
+}
+
+// countFailure counts a request with n operations that was refused or got no response.
+func (c *client) countFailure(err error, n int) {
+	c.tally.CountFailedRequest(errorCode(c.ctx, err), int64(n))
+}
+
+// fail counts a failure and backs off.
+func (c *client) fail(err error, n int) {
+	c.countFailure(err, n)
+	c.backOff()
 }
 
 // Error codes for failures without an answer from a node. The API has no codes for
@@ -234,16 +274,30 @@ func parseProblem(status int, body []byte) *wire.Problem {
 	return p
 }
 
-func connectionErrorCode(ctx context.Context, err error) string {
-	var timeout net.Error
-	switch {
-	case ctx.Err() != nil:
-		return codeStopped
-	case errors.Is(err, os.ErrDeadlineExceeded), errors.As(err, &timeout) && timeout.Timeout():
-		return codeTimeout
-	default:
-		return codeConnection
+// errorCode returns the code of a refusal, or of a failure without a response.
+func errorCode(ctx context.Context, err error) string {
+	if p, ok := errors.AsType[*wire.Problem](err); ok {
+		return string(p.Code)
 	}
+	if ctx.Err() != nil {
+		return codeStopped
+	}
+	if e, ok := errors.AsType[net.Error](err); ok && e.Timeout() {
+		return codeTimeout
+	}
+	return codeConnection
+}
+
+// problemOf returns the refusal in err, or an empty problem if there is none.
+func problemOf(err error) *wire.Problem {
+	p, _ := errors.AsType[*wire.Problem](err)
+	return cmp.Or(p, &wire.Problem{})
+}
+
+// isFinal says that a retry would be refused, too.
+func isFinal(err error) bool {
+	p := problemOf(err)
+	return p.Code != "" && !p.Retryable && p.Code != wire.CodeCompacted
 }
 
 // isLeaseEnded says that a renewal was refused with this code because the lease has
@@ -254,29 +308,4 @@ func isLeaseEnded(code wire.Code) bool {
 		return true
 	}
 	return false
-}
-
-// errorCode returns the code of a refusal, or of a failure without an answer.
-func errorCode(ctx context.Context, err error) string {
-	var p *wire.Problem
-	if errors.As(err, &p) {
-		return string(p.Code)
-	}
-	return connectionErrorCode(ctx, err)
-}
-
-// callJSON sends a request with a JSON body and decodes the answer. A refusal is
-// returned as a *wire.Problem.
-func (c *conn) callJSON(method, path string, body []byte, answer any) error {
-	status, got, err := c.exchange(method, []byte(path), wire.TypeJSON, body)
-	switch {
-	case err != nil:
-		return err
-	case status/100 != 2:
-		return parseProblem(status, got)
-	}
-	if err := json.Unmarshal(got, answer); err != nil {
-		return fmt.Errorf("read answer: %w", err)
-	}
-	return nil
 }

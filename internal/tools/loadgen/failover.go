@@ -1,16 +1,17 @@
 package loadgen
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"os/exec"
+	"os"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // Phases of a run that kills leaders.
@@ -20,22 +21,17 @@ const (
 )
 
 // FailoverConfig says how often to kill the leader of three nodes, which are child
-// processes of this one. A comment ends with the default that a zero value stands for.
+// processes of this one.
 type FailoverConfig struct {
 	Binary     string   // path of the program that runs as a node; required
 	ServerArgs []string // more arguments for each node
-	Rounds     int      // 5
-	Leases     int      // full leases that are held meanwhile; 1,000
-	Prefix     string   // of all ids; "bench-"
+	Rounds     int
+	Leases     int    // full leases that are held meanwhile
+	Prefix     string // of all ids
 
-	TTL      time.Duration // of each lease; 10 s
-	Steady   time.Duration // how long to write before each kill; 2 s
-	Patience time.Duration // how long to wait for a commit, and for a restarted node to be ready; 60 s
-
-	// Bind may arrange that a child ends together with this process. It is called
-	// before the child starts. The function that it returns is called after the child
-	// has ended. The same goroutine calls both and starts the child. Bind may be nil.
-	Bind func(*exec.Cmd) (release func())
+	TTL      time.Duration // of each lease
+	Steady   time.Duration // how long to write before each kill
+	Patience time.Duration // how long to wait for a commit, and for a restarted node to be ready
 
 	// Watch is called from time to time with the progress of the run, always by one
 	// goroutine. It may be nil.
@@ -86,30 +82,21 @@ type Spread struct {
 }
 
 // FailoverDefaults returns the configuration that a zero FailoverConfig stands for.
-func FailoverDefaults() FailoverConfig { return FailoverConfig{}.withDefaults() }
-
-func (c FailoverConfig) withDefaults() FailoverConfig {
-	setDefault(&c.Rounds, 5)
-	setDefault(&c.Leases, 1_000)
-	setDefault(&c.Prefix, "bench-")
-	setDefault(&c.TTL, 10*time.Second)
-	setDefault(&c.Steady, 2*time.Second)
-	setDefault(&c.Patience, 60*time.Second)
-	if c.Bind == nil {
-		c.Bind = func(*exec.Cmd) func() { return func() {} }
+func FailoverDefaults() FailoverConfig {
+	return FailoverConfig{
+		Rounds: 5, Leases: 1_000, Prefix: targetDefaults.Prefix, TTL: 10 * time.Second, Steady: 2 * time.Second, Patience: time.Minute,
 	}
-	return c
 }
 
 func (c *FailoverConfig) validate() error {
-	return errors.Join(
+	return configError(
 		check(c.Binary != "", "no binary to run as nodes"),
-		check(prefixShape.MatchString(c.Prefix), "prefix %q: want up to 100 of [A-Za-z0-9._~:@-], not a dot first", c.Prefix),
-		check(c.Rounds >= 1 && c.Rounds <= 1_000, "rounds %d: want 1 to 1,000", c.Rounds),
-		check(c.Leases >= 1 && c.Leases <= 1_000_000, "leases %d: want 1 to 1,000,000", c.Leases),
-		check(c.TTL >= wire.MinTTL && c.TTL <= wire.MaxTTL, "ttl %v: want %v to %v", c.TTL, wire.MinTTL, wire.MaxTTL),
-		check(c.Steady > 0, "steady %v: want more than 0", c.Steady),
-		check(c.Patience > 0, "patience %v: want more than 0", c.Patience),
+		checkPrefix(c.Prefix),
+		checkCount("rounds", c.Rounds, 1_000),
+		checkCount("leases", c.Leases, 1_000_000),
+		checkTTL(c.TTL),
+		checkPositive("steady", c.Steady),
+		checkPositive("patience", c.Patience),
 	)
 }
 
@@ -128,23 +115,11 @@ func (r *FailoverResult) summarizeRounds() {
 
 // spreadOf ignores rounds in which the event did not happen.
 func spreadOf(rounds []FailoverRound, of func(FailoverRound) float64) Spread {
-	var all []float64
-	for _, r := range rounds {
-		if v := of(r); v > 0 {
-			all = append(all, v)
-		}
-	}
+	all := slices.DeleteFunc(collect(rounds, of), func(ms float64) bool { return ms == 0 })
 	if len(all) == 0 {
 		return Spread{}
 	}
 	return Spread{Median: medianOf(all), Worst: slices.Max(all)}
-}
-
-// medianOf returns the median, or the lower of the two values in the middle. There must
-// be at least one value. It sorts the values.
-func medianOf(values []float64) float64 {
-	slices.Sort(values)
-	return values[(len(values)-1)/2]
 }
 
 // Failed returns an error if an acknowledged write was lost, if a lease ended that was
@@ -174,184 +149,141 @@ const (
 	failoverRenewers = 4 // connections that each renew one lease, as fast as the cluster answers
 )
 
-// nodes are the nodes that a run kills. One goroutine calls all methods.
-type nodes interface {
-	names() []string
-	endpoints() []string
-	start(i int) error
-	kill(i int) // kills the node and returns when it has ended
-	logs() string
-	close() error
+// process is a node that a run starts and kills. Kill returns when it has ended.
+type process interface {
+	Start() error
+	Kill()
 }
 
 // failoverRun is one run that kills leaders.
 type failoverRun struct {
-	cfg    FailoverConfig
-	nodes  nodes
-	target Target
-	cohort *cohort
-	done   atomic.Int64 // finished rounds
-	writes *tally       // counts of all finished rounds
-	result FailoverResult
+	cfg       FailoverConfig
+	cluster   *localcluster.Cluster
+	processes []process // of the cluster's nodes
+	cohort    *cohort
+	done      atomic.Int64 // finished rounds
+	writes    *tally       // counts of all finished rounds
+	result    FailoverResult
 }
 
 // RunFailover starts three nodes, kills their leaders, and returns how long nothing
 // could be written. When ctx ends, it returns what it has measured so far. In any case
 // it kills the nodes. An error says that the configuration is wrong (ErrConfig), or
 // that the nodes do not start.
-func RunFailover(ctx context.Context, cfg FailoverConfig) (*FailoverResult, error) {
-	cfg = cfg.withDefaults()
+func RunFailover(ctx context.Context, cfg FailoverConfig) (result *FailoverResult, err error) {
+	cfg = withDefaults(cfg, FailoverDefaults())
 	if err := cfg.validate(); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+		return nil, err
 	}
-	children, err := newChildNodes(&cfg)
+	dir, err := os.MkdirTemp("", "rollcall-failover-")
+	if err != nil {
+		return nil, fmt.Errorf("make a directory for the nodes: %w", err)
+	}
+	defer func() {
+		if removing := os.RemoveAll(dir); removing != nil && err == nil {
+			err = fmt.Errorf("remove the nodes' data: %w", removing)
+		}
+	}()
+	args := append([]string{"--log-level", "warn"}, cfg.ServerArgs...)
+	cluster, err := localcluster.New(localcluster.Config{Binary: cfg.Binary, Dir: dir, Size: 3, Args: args})
 	if err != nil {
 		return nil, err
 	}
-	return runFailover(ctx, cfg, children)
+	defer cluster.Close()
+	return runFailover(ctx, cfg, cluster, collect(cluster.Nodes, func(n *localcluster.Node) process { return n }))
 }
 
-func runFailover(ctx context.Context, cfg FailoverConfig, nodes nodes) (result *FailoverResult, err error) {
-	defer func() {
-		if closing := nodes.close(); err == nil {
-			err = closing
-		}
-	}()
-	target := Target{Endpoints: nodes.endpoints(), Prefix: cfg.Prefix, Timeout: failoverTimeout, Watch: cfg.Watch}.withDefaults()
-	r := &failoverRun{cfg: cfg, nodes: nodes, target: target, cohort: newFullCohort(target, cfg.Leases, cfg.TTL), writes: newTally()}
+func runFailover(ctx context.Context, cfg FailoverConfig, cluster *localcluster.Cluster, processes []process) (*FailoverResult, error) {
+	target := &Target{Endpoints: cluster.Endpoints(), NS: wire.DefaultNS, Prefix: cfg.Prefix, Timeout: failoverTimeout, Watch: cfg.Watch}
+	r := &failoverRun{cfg: cfg, cluster: cluster, processes: processes, cohort: newFullCohort(target, cfg.Leases, cfg.TTL), writes: sum()}
 	r.result = FailoverResult{
 		Mode: "failover", Rounds: []FailoverRound{}, Leases: cfg.Leases, TTLMS: cfg.TTL.Milliseconds(), ServerArgs: cfg.ServerArgs,
 	}
-	err = r.run(ctx)
+	err := r.run(ctx)
 	r.result.ErrorCodes = r.writes.Errors
 	r.result.summarizeRounds()
-	if r.result.Interrupted = ctx.Err() != nil; r.result.Interrupted {
-		err = nil
-	}
-	return &r.result, err
+	return &r.result, noteInterrupt(ctx, &r.result.Interrupted, err)
 }
 
 // run starts the nodes, registers the leases, and runs the rounds.
 func (r *failoverRun) run(ctx context.Context) error {
-	if err := r.startAll(ctx); err != nil {
+	if err := r.startNodes(ctx); err != nil {
 		return err
 	}
-	if _, err := r.cohort.grantWhileRenewing(ctx); err != nil || ctx.Err() != nil {
+	if _, err := r.cohort.grantWhileRenewing(ctx); err != nil {
 		return err
 	}
 	started := time.Now()
-	counts := func() (int64, int64) { return r.done.Load(), 0 }
-	var err error
-	runWithProgress(r.cfg.Watch, Progress{Phase: PhaseRound, Total: int64(r.cfg.Rounds)}, counts, func() {
-		for range r.cfg.Rounds {
-			if err = r.runRound(ctx); err != nil || ctx.Err() != nil {
-				return
-			}
-			r.done.Add(1)
+	defer func() { r.result.Seconds = time.Since(started).Seconds() }()
+	defer r.cohort.reportPhase(Progress{Phase: PhaseRound, Total: int64(r.cfg.Rounds)}, func() (int64, int64) { return r.done.Load(), 0 })()
+	for range r.cfg.Rounds {
+		if err := cmp.Or(r.runRound(ctx), ctx.Err()); err != nil {
+			return err
 		}
-	})
-	r.result.Seconds = time.Since(started).Seconds()
-	return err
-}
-
-func (r *failoverRun) startAll(ctx context.Context) (err error) {
-	all := r.nodes.names()
-	ready := 0
-	var readyCount atomic.Int64
-	counts := func() (int64, int64) { return readyCount.Load(), 0 }
-	runWithProgress(r.cfg.Watch, Progress{Phase: PhaseStart, Total: int64(len(all))}, counts, func() {
-		for i := range all {
-			if err = r.nodes.start(i); err != nil {
-				return
-			}
-		}
-		for ready < len(all) && r.pollUntil(ctx, func() bool { return r.isReady(ctx, ready) }) {
-			ready++
-			readyCount.Store(int64(ready))
-		}
-	})
-	if err == nil && ready < len(all) && ctx.Err() == nil {
-		err = fmt.Errorf("%d of %d nodes are ready after %v\n%s", ready, len(all), r.cfg.Patience, r.nodes.logs())
+		r.done.Add(1)
 	}
-	return err
+	return nil
 }
 
-// pollUntil repeats a check until it returns true. It returns false if the patience or
+func (r *failoverRun) startNodes(ctx context.Context) error {
+	n := len(r.processes)
+	var ready atomic.Int64
+	defer r.cohort.reportPhase(Progress{Phase: PhaseStart, Total: int64(n)}, func() (int64, int64) { return ready.Load(), 0 })()
+	for i := range n {
+		if err := r.processes[i].Start(); err != nil {
+			return err
+		}
+	}
+	for i := range n {
+		if !r.waitUntilReady(ctx, i) {
+			return fmt.Errorf("%d of %d nodes are ready after %v\n%s", i, n, r.cfg.Patience, r.cluster.Logs())
+		}
+		ready.Add(1)
+	}
+	return nil
+}
+
+// pollUntil repeats a probe until it succeeds. It returns false if the patience or
 // ctx ends first.
-func (r *failoverRun) pollUntil(ctx context.Context, yes func() bool) bool {
+func (r *failoverRun) pollUntil(ctx context.Context, probe func() error) bool {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Patience)
 	defer cancel()
 	for ctx.Err() == nil {
-		if yes() {
+		if probe() == nil {
 			return true
 		}
-		sleep(ctx, pollEvery)
+		backoff.Sleep(ctx, pollEvery)
 	}
 	return false
 }
 
-// nodeTarget returns a target whose only endpoint is the given node.
-func (r *failoverRun) nodeTarget(i int) Target {
-	t := r.target
-	t.Endpoints = t.Endpoints[i : i+1]
-	return t
-}
-
-func (r *failoverRun) isReady(ctx context.Context, i int) bool {
-	t := r.nodeTarget(i)
-	c := newConn(ctx, &t, 0)
-	defer c.close()
-	status, _, err := c.exchange("GET", []byte("/readyz"), "", nil)
-	return err == nil && status == 200
-}
-
-// waitForLeader waits until all nodes name the same leader.
-func (r *failoverRun) waitForLeader(ctx context.Context) (int, bool) {
-	leader := -1
-	ok := r.pollUntil(ctx, func() bool {
-		leader = r.agreedLeader(ctx)
-		return leader >= 0
-	})
-	return leader, ok
-}
-
-func (r *failoverRun) agreedLeader(ctx context.Context) int {
-	names := r.nodes.names()
-	leader := ""
-	for i := range names {
-		t := r.nodeTarget(i)
-		c := newConn(ctx, &t, 0)
-		var view wire.Cluster
-		err := c.callJSON("GET", wire.PathCluster, nil, &view)
-		c.close()
-		if err != nil || view.Leader == "" || leader != "" && view.Leader != leader {
-			return -1
-		}
-		leader = view.Leader
-	}
-	return slices.Index(names, leader)
+func (r *failoverRun) waitUntilReady(ctx context.Context, i int) bool {
+	return r.pollUntil(ctx, func() error { return r.cluster.CheckReady(ctx, r.cluster.Nodes[i]) })
 }
 
 // runRound kills the leader once while the writers write, and checks afterwards that no
 // acknowledged write is missing.
 func (r *failoverRun) runRound(ctx context.Context) error {
-	leader, ok := r.waitForLeader(ctx)
-	if !ok {
-		return r.timeoutError(ctx, "no leader")
+	leader := -1
+	if !r.pollUntil(ctx, func() (err error) { leader, err = r.cluster.Leader(ctx); return err }) {
+		return r.timeoutError("no leader")
 	}
-	writing, stop := context.WithCancel(ctx)
-	defer stop()
-	group := newFailoverWriters(writing, r.cohort, &r.target)
-	var running sync.WaitGroup
-	group.start(&running)
-	one := FailoverRound{Killed: r.nodes.names()[leader]}
-	sleep(ctx, r.cfg.Steady)
-	err := r.killAndRestart(ctx, leader, group.outage, &one)
-	stop()
-	running.Wait()
-	group.fillResult(r, &one)
+	running := newGroup(ctx)
+	w := startWriters(running, r.cohort)
+	one := FailoverRound{Killed: r.cluster.Nodes[leader].ID}
+	err := backoff.Wait(ctx, r.cfg.Steady)
+	if err == nil {
+		err = r.killAndRestart(ctx, leader, w.outage, &one)
+	}
+	running.stop()
+	r.writes = sum(tallies{r.writes}, w.renewals, w.grants, w.batches)
+	r.result.Renewals += sum(w.renewals).Done.Load()
+	r.result.Grants += sum(w.grants).Done.Load()
+	for _, gap := range w.gaps {
+		one.Gap = max(one.Gap, inMS(gap))
+	}
 	if err == nil && ctx.Err() == nil {
-		err = r.checkAcknowledged(ctx, group, &one)
+		err = w.checkAcknowledged(ctx, r.cohort, &one)
 	}
 	if one.FirstCommit > 0 {
 		r.result.Rounds = append(r.result.Rounds, one)
@@ -362,31 +294,25 @@ func (r *failoverRun) runRound(ctx context.Context) error {
 // killAndRestart kills a node. When every writer has written again, it starts the node
 // again.
 func (r *failoverRun) killAndRestart(ctx context.Context, i int, o *outage, one *FailoverRound) error {
-	if ctx.Err() != nil {
-		return nil
-	}
 	killed := time.Now()
-	r.nodes.kill(i)
+	r.processes[i].Kill()
 	o.noteKill(killed, time.Now())
-	if !o.waitForRecovery(ctx, r.cfg.Patience) {
-		return r.timeoutError(ctx, "nothing could be written")
+	if !waitFor(ctx, o.back, r.cfg.Patience) {
+		return r.timeoutError("nothing could be written")
 	}
 	one.FirstCommit = inMS(o.firstCommit())
 	started := time.Now()
-	if err := r.nodes.start(i); err != nil {
+	if err := r.processes[i].Start(); err != nil {
 		return err
 	}
-	if !r.pollUntil(ctx, func() bool { return r.isReady(ctx, i) }) {
-		return r.timeoutError(ctx, "the node that was killed is not ready")
+	if !r.waitUntilReady(ctx, i) {
+		return r.timeoutError("the node that was killed is not ready")
 	}
 	one.Ready = inMS(time.Since(started))
 	return nil
 }
 
-// timeoutError says what did not happen in time. It returns nil if the run was stopped.
-func (r *failoverRun) timeoutError(ctx context.Context, what string) error {
-	if ctx.Err() != nil {
-		return nil
-	}
-	return fmt.Errorf("round %d: %s for %v\n%s", r.done.Load()+1, what, r.cfg.Patience, r.nodes.logs())
+// timeoutError says what did not happen in time.
+func (r *failoverRun) timeoutError(what string) error {
+	return fmt.Errorf("round %d: %s for %v\n%s", r.done.Load()+1, what, r.cfg.Patience, r.cluster.Logs())
 }

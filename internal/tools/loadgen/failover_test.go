@@ -6,14 +6,15 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
-	"slices"
+	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // fakeNodes are nodes that serve one registry. After the leader is killed, they refuse
@@ -25,7 +26,6 @@ type fakeNodes struct {
 	serving  sync.WaitGroup
 	failing  error // returned by every start
 	neverUp  bool
-	closed   bool
 
 	mu     sync.Mutex // guards what follows
 	leader int
@@ -45,24 +45,10 @@ func newFakeNodes(t *testing.T, registry *fakeRegistry) *fakeNodes {
 		f.addrs = append(f.addrs, l.Addr().String())
 		l.Close()
 	}
-	t.Cleanup(func() {
-		if !f.closed {
-			t.Error("the nodes were left behind")
-		}
-	})
 	return f
 }
 
 func (f *fakeNodes) names() []string { return []string{"n1", "n2", "n3"} }
-
-func (f *fakeNodes) endpoints() (out []string) {
-	for _, a := range f.addrs {
-		out = append(out, "http://"+a)
-	}
-	return out
-}
-
-func (f *fakeNodes) logs() string { return "what the nodes say" }
 
 func (f *fakeNodes) start(i int) error {
 	if f.failing != nil {
@@ -90,13 +76,33 @@ func (f *fakeNodes) kill(i int) {
 	}
 }
 
-func (f *fakeNodes) close() error {
-	for i := range f.servers {
-		f.kill(i)
+// fakeProcess is one of the fake nodes.
+type fakeProcess struct {
+	nodes *fakeNodes
+	i     int
+}
+
+func (p fakeProcess) Start() error { return p.nodes.start(p.i) }
+func (p fakeProcess) Kill()        { p.nodes.kill(p.i) }
+
+// runOnFakes runs the scenario on fake nodes, and kills them afterwards.
+func runOnFakes(ctx context.Context, t *testing.T, cfg FailoverConfig, f *fakeNodes) (*FailoverResult, error) {
+	t.Helper()
+	var processes []process
+	cluster, err := localcluster.New(localcluster.Config{Dir: t.TempDir(), Size: 3, Place: func(i int, n *localcluster.Node) {
+		n.HTTP, processes = f.addrs[i], append(processes, fakeProcess{f, i})
+	}})
+	if err == nil {
+		err = os.WriteFile(cluster.Nodes[0].LogFile, []byte("what the nodes say"), 0o600)
 	}
-	f.serving.Wait()
-	f.closed = true
-	return nil
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.serving.Wait()
+	for _, p := range processes {
+		defer p.Kill()
+	}
+	return runFailover(ctx, cfg, cluster, processes)
 }
 
 func (f *fakeNodes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -119,16 +125,16 @@ func (f *fakeNodes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func failoverConfig() FailoverConfig {
-	return FailoverConfig{
+	return withDefaults(FailoverConfig{
 		Binary: "unused", Rounds: 2, Leases: 20, TTL: 2 * time.Second, Steady: 50 * time.Millisecond, Patience: 5 * time.Second,
-	}.withDefaults()
+	}, FailoverDefaults())
 }
 
 func TestFailoverMeasuresEachRound(t *testing.T) {
 	phases := map[string]bool{}
 	cfg := failoverConfig()
 	cfg.Watch = func(p Progress) { phases[p.Phase] = true }
-	got, err := runFailover(t.Context(), cfg, newFakeNodes(t, newFakeRegistry()))
+	got, err := runOnFakes(t.Context(), t, cfg, newFakeNodes(t, newFakeRegistry()))
 	if err != nil || got.Failed() != nil {
 		t.Fatal(err, got.Failed())
 	}
@@ -163,7 +169,7 @@ func TestFailoverReportsLosses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			registry := newFakeRegistry()
 			registry.page = test.page
-			got, err := runFailover(t.Context(), failoverConfig(), newFakeNodes(t, registry))
+			got, err := runOnFakes(t.Context(), t, failoverConfig(), newFakeNodes(t, registry))
 			if err != nil || !test.want(got) || got.Failed() == nil {
 				t.Errorf("result %+v, %v", got, err)
 			}
@@ -174,7 +180,7 @@ func TestFailoverReportsLosses(t *testing.T) {
 func TestFailoverReportsLostGrants(t *testing.T) {
 	registry := newFakeRegistry()
 	registry.show = func(l *wire.Lease) { l.Epoch-- }
-	got, err := runFailover(t.Context(), failoverConfig(), newFakeNodes(t, registry))
+	got, err := runOnFakes(t.Context(), t, failoverConfig(), newFakeNodes(t, registry))
 	if err != nil || got.GrantsLost != 2*failoverGranters || got.Failed() == nil {
 		t.Errorf("result %+v, %v", got, err)
 	}
@@ -185,12 +191,12 @@ func TestFailoverFailsIfNodesDoNotStart(t *testing.T) {
 	cfg.Patience = 100 * time.Millisecond
 	nodes := newFakeNodes(t, newFakeRegistry())
 	nodes.neverUp = true
-	if _, err := runFailover(t.Context(), cfg, nodes); err == nil || !strings.Contains(err.Error(), "0 of 3 nodes are ready") || !strings.Contains(err.Error(), "what the nodes say") {
+	if _, err := runOnFakes(t.Context(), t, cfg, nodes); err == nil || !strings.Contains(err.Error(), "0 of 3 nodes are ready") || !strings.Contains(err.Error(), "what the nodes say") {
 		t.Errorf("got %v", err)
 	}
 	nodes = newFakeNodes(t, newFakeRegistry())
 	nodes.failing = errors.New("cannot")
-	if _, err := runFailover(t.Context(), cfg, nodes); !errors.Is(err, nodes.failing) {
+	if _, err := runOnFakes(t.Context(), t, cfg, nodes); !errors.Is(err, nodes.failing) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -205,7 +211,7 @@ func TestFailoverCanBeInterrupted(t *testing.T) {
 				cancel()
 			}
 		}
-		got, err := runFailover(ctx, cfg, newFakeNodes(t, newFakeRegistry()))
+		got, err := runOnFakes(ctx, t, cfg, newFakeNodes(t, newFakeRegistry()))
 		if err != nil || !got.Interrupted || got.Failed() != nil || (phase == PhaseRound) != (len(got.Rounds) > 0) {
 			t.Errorf("%s: result %+v, %v", phase, got, err)
 		}
@@ -239,74 +245,41 @@ func TestOutageEndsWhenAllHaveWritten(t *testing.T) {
 	o.noteKill(at(10), at(15))
 	o.noteWrite(0, at(14), at(16)) // sent before the leader had ended
 	o.noteWrite(1, at(20), at(300))
-	if o.waitForRecovery(t.Context(), time.Millisecond) {
+	if waitFor(t.Context(), o.back, time.Millisecond) {
 		t.Error("one is away")
 	}
 	o.noteWrite(0, at(200), at(250))
 	o.noteWrite(0, at(300), at(310))
-	if !o.waitForRecovery(t.Context(), time.Minute) || o.firstCommit() != 240*time.Millisecond {
+	if !waitFor(t.Context(), o.back, time.Minute) || o.firstCommit() != 240*time.Millisecond {
 		t.Errorf("first commit after %v", o.firstCommit())
 	}
 }
 
-// TestChildNodesAreStartedAndKilled runs this test binary as nodes, which end at once.
-func TestChildNodesAreStartedAndKilled(t *testing.T) {
-	self, err := os.Executable()
-	if err != nil {
+// The nodes are a script that prints its arguments and never becomes ready.
+func TestFailoverLeavesNothingBehind(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("needs a shell")
+	}
+	cfg, temp := failoverConfig(), t.TempDir()
+	cfg.Binary, cfg.ServerArgs, cfg.Patience = filepath.Join(t.TempDir(), "node"), []string{"--more"}, 2*time.Second
+	if err := os.WriteFile(cfg.Binary, []byte("#!/bin/sh\necho \"$@\"\nexec sleep 60\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	bound, released := 0, 0
-	cfg := FailoverConfig{Binary: self, ServerArgs: []string{"--more"}}.withDefaults()
-	cfg.Bind = func(*exec.Cmd) func() {
-		bound++
-		return func() { released++ }
-	}
-	t.Setenv("ROLLCALL_JOIN", "elsewhere")
-	c, err := newChildNodes(&cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var addrs []string
-	for _, one := range c.list {
-		addrs = append(addrs, one.http, one.raft, one.gossip)
-	}
-	if slices.Sort(addrs); len(slices.Compact(addrs)) != 9 {
-		t.Errorf("addresses %v", addrs)
-	}
-	args := c.arguments(c.list[1])
-	if args[0] != "server" || args[2] != "n2" || args[len(args)-1] != "--more" || !slices.Contains(args, c.list[0].gossip+","+c.list[1].gossip+","+c.list[2].gossip) {
-		t.Errorf("arguments %v", args)
-	}
-	if slices.ContainsFunc(environment(), func(v string) bool { return strings.HasPrefix(v, "ROLLCALL_") }) {
-		t.Error("the environment sets up the nodes")
-	}
-	for i := range c.list {
-		if err := c.start(i); err != nil {
-			t.Fatal(err)
-		}
-	}
-	c.kill(1)
-	c.kill(1)
-	if err := c.close(); err != nil || bound != 3 || released != 3 {
-		t.Errorf("%v; %d bound, %d released", err, bound, released)
-	}
-	if _, err := os.Stat(c.dir); !os.IsNotExist(err) {
-		t.Errorf("the nodes' data is left: %v", err)
+	t.Setenv("TMPDIR", temp)
+	if _, err := RunFailover(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "--log-level warn --more") {
+		t.Errorf("got %v", err)
 	}
 	cfg.Binary = "/nowhere"
-	if c, err = newChildNodes(&cfg); err != nil {
-		t.Fatal(err)
+	if _, err := RunFailover(t.Context(), cfg); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("without a binary: %v", err)
 	}
-	if err := c.start(0); err == nil || released != 4 {
-		t.Errorf("got %v, %d released", err, released)
-	}
-	if err := c.close(); err != nil {
-		t.Error(err)
+	if left, err := os.ReadDir(temp); err != nil || len(left) != 0 {
+		t.Errorf("left behind: %v, %v", left, err)
 	}
 }
 
 func TestLeasesThatWereNotRenewedInTimeAreUnverified(t *testing.T) {
-	cohort := newFullCohort(Target{}.withDefaults(), 4, time.Second)
+	cohort := newFullCohort(newTarget(), 4, time.Second)
 	now := time.UnixMilli(100_000)
 	cohort.leases = []lease{
 		{id: "is there", epoch: 1, seq: 2, renewed: 1},

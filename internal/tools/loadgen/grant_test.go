@@ -16,8 +16,9 @@ import (
 
 func grantConfig(mode, codec, endpoint string) Config {
 	return Config{
-		Endpoints: []string{endpoint}, Mode: mode, Codec: codec, Leases: 100, Workers: 4, Pipeline: 7, Full: true, TTL: time.Minute,
-		Service: "bench", Prefix: "bench-", Timeout: 2 * time.Second,
+		Target: Target{Endpoints: []string{endpoint}, Timeout: 2 * time.Second},
+		Mode:   mode, Codec: codec, Leases: 100, Workers: 4, Pipeline: 7, Full: true, TTL: time.Minute,
+		Service: "bench",
 	}
 }
 
@@ -40,7 +41,7 @@ func TestGrantsAreCountedAndEnded(t *testing.T) {
 		if got.Latency.P50 <= 0 || got.Latency.P50 > got.Latency.Max || got.GrantsPerS <= 0 || got.OpenLoop != nil || got.Nodes[0].CPUMicros == nil {
 			t.Errorf("%v: result %+v", way, got)
 		}
-		want := cfg.template().registration(0)
+		want := cfg.newCohort(0).registration(0)
 		for _, b := range cluster.bodies {
 			b.Address = want.Address
 			if !reflect.DeepEqual(b, want) {

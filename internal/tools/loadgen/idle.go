@@ -1,16 +1,16 @@
 package loadgen
 
 import (
+	"cmp"
 	"context"
-	"crypto/rand"
-	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/sse"
 )
 
 // PhaseHold is the phase in which idle connections are held.
@@ -22,13 +22,12 @@ const (
 	IdleWatch   = "watch"   // a watch by server-sent events
 )
 
-// IdleConfig says how many connections to hold without any requests on them. A comment
-// ends with the default that a zero value stands for.
+// IdleConfig says how many connections to hold without any requests on them.
 type IdleConfig struct {
 	Target
-	Kind        string        // IdleSession or IdleWatch; IdleSession
-	Connections int           // 1,000; each needs a file descriptor on both sides
-	Hold        time.Duration // how long to hold them; 30 s, in which a node sends two pings or bookmarks
+	Kind        string        // IdleSession or IdleWatch
+	Connections int           // each needs a file descriptor on both sides
+	Hold        time.Duration // how long to hold them; in 30 s a node sends two pings or bookmarks
 }
 
 // IdleResult is the cost of idle connections. It is the JSON object that `bench idle -o
@@ -56,30 +55,16 @@ type NodeMemory struct {
 }
 
 // IdleDefaults returns the configuration that a zero IdleConfig stands for.
-func IdleDefaults() IdleConfig { return IdleConfig{}.withDefaults() }
-
-func (c IdleConfig) withDefaults() IdleConfig {
-	c.Target = c.Target.withDefaults()
-	setDefault(&c.Kind, IdleSession)
-	setDefault(&c.Connections, 1_000)
-	setDefault(&c.Hold, 30*time.Second)
-	return c
+func IdleDefaults() IdleConfig {
+	return IdleConfig{Target: targetDefaults, Kind: IdleSession, Connections: 1_000, Hold: 30 * time.Second}
 }
 
-func (c IdleConfig) validate() error {
-	return errors.Join(
-		c.Target.validate(),
+func (c *IdleConfig) validate() error {
+	return c.prepare(
 		check(slices.Contains([]string{IdleSession, IdleWatch}, c.Kind), "kind %q: want %s or %s", c.Kind, IdleSession, IdleWatch),
-		check(c.Connections >= 1 && c.Connections <= 100_000, "connections %d: want 1 to 100,000", c.Connections),
-		check(c.Hold > 0, "hold %v: want more than 0", c.Hold),
+		checkCount("connections", c.Connections, 100_000),
+		checkPositive("hold", c.Hold),
 	)
-}
-
-// idleRun is one run with idle connections.
-type idleRun struct {
-	cfg  IdleConfig
-	held atomic.Int64
-	lost atomic.Int64
 }
 
 // RunIdle holds idle connections and returns how much memory they cost the nodes. When
@@ -87,86 +72,54 @@ type idleRun struct {
 // configuration is wrong (ErrConfig), that no node accepts connections, or that the
 // metrics lack the memory.
 func RunIdle(ctx context.Context, cfg IdleConfig) (*IdleResult, error) {
-	cfg = cfg.withDefaults()
+	cfg = withDefaults(cfg, IdleDefaults())
 	if err := cfg.validate(); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+		return nil, err
 	}
-	r := &idleRun{cfg: cfg}
-	result := &IdleResult{Mode: "idle", Kind: cfg.Kind, Connections: cfg.Connections, Endpoints: cfg.Endpoints}
-	err := r.run(ctx, result)
-	if result.Interrupted = ctx.Err() != nil; result.Interrupted {
-		err = nil
-	}
-	return result, err
+	r := &IdleResult{Mode: "idle", Kind: cfg.Kind, Connections: cfg.Connections, Endpoints: cfg.Endpoints}
+	return r, noteInterrupt(ctx, &r.Interrupted, cfg.run(ctx, r))
 }
 
 // run reads the memory of the nodes, opens the connections, holds them, and reads the
 // memory again.
-func (r *idleRun) run(ctx context.Context, result *IdleResult) error {
-	before, err := r.readMemory(ctx)
+func (c *IdleConfig) run(ctx context.Context, r *IdleResult) error {
+	before, err := c.readMemory(ctx)
 	if err != nil {
 		return err
 	}
-	background, stop := context.WithCancel(context.WithoutCancel(ctx))
-	var connections sync.WaitGroup
-	defer connections.Wait()
-	defer stop()
-	if err := r.connectAll(ctx, background, &connections); err != nil {
-		return err
+	var held, broken atomic.Int64
+	counts := func() (int64, int64) { return held.Load(), broken.Load() }
+	connections := newGroup(context.WithoutCancel(ctx))
+	defer connections.stop()
+	end := c.reportPhase(Progress{Phase: PhaseConnect, Total: int64(c.Connections)}, counts)
+	err = startAll(ctx, connections, c.Connections, c.Timeout, func(i int) holder {
+		return c.newHolder(newConn(connections.ctx, &c.Target, i), &held, &broken)
+	})
+	end()
+	if err != nil {
+		return fmt.Errorf("connect: %d of %d connections are open: %w", held.Load(), c.Connections, err)
 	}
 	started := time.Now()
-	runWithProgress(r.reportHeld(), Progress{Phase: PhaseHold, Of: r.cfg.Hold}, r.counts, func() { sleep(ctx, r.cfg.Hold) })
-	result.Seconds, result.Held, result.Broken = time.Since(started).Seconds(), r.held.Load(), r.lost.Load()
-	after, err := r.readMemory(ctx)
+	end = c.reportPhase(Progress{Phase: PhaseHold, Of: c.Hold}, counts)
+	backoff.Sleep(ctx, c.Hold)
+	end()
+	r.Seconds, r.Held, r.Broken = time.Since(started).Seconds(), held.Load(), broken.Load()
+	after, err := c.readMemory(ctx)
 	if err != nil {
 		return err
 	}
-	result.setMemory(before, after)
-	return nil
-}
-
-// reportHeld returns a callback that reports the open connections as held instead of
-// done.
-func (r *idleRun) reportHeld() func(Progress) {
-	if r.cfg.Watch == nil {
-		return nil
-	}
-	return func(p Progress) {
-		p.Held, p.Done = p.Done, 0
-		r.cfg.Watch(p)
-	}
-}
-
-func (r *idleRun) counts() (done, failed int64) { return r.held.Load(), r.lost.Load() }
-
-func (r *idleRun) connectAll(ctx, background context.Context, connections *sync.WaitGroup) (err error) {
-	runWithProgress(r.cfg.Watch, Progress{Phase: PhaseConnect, Total: int64(r.cfg.Connections)}, r.counts, func() {
-		err = startAll(ctx, r.cfg.Connections, r.cfg.Timeout, func(i int, ready func(), failed func(error)) {
-			connections.Go(func() { newIdleConn(background, r, i).holdUntilEnd(ready, failed) })
-		})
-	})
-	if err != nil {
-		return fmt.Errorf("connect: %d of %d connections are open: %w", r.held.Load(), r.cfg.Connections, err)
-	}
-	return nil
-}
-
-// setMemory sets the memory of each node and the growth for each connection.
-func (r *IdleResult) setMemory(before, after []float64) {
 	grown := 0.0
 	for i, e := range r.Endpoints {
 		r.Nodes = append(r.Nodes, NodeMemory{Endpoint: e, Before: before[i], After: after[i]})
 		grown += after[i] - before[i]
 	}
 	r.BytesPerConnection = grown / float64(r.Connections)
+	return nil
 }
 
 // Failed returns an error if connections broke.
 func (r *IdleResult) Failed() error {
-	if r.Broken > 0 {
-		return fmt.Errorf("%d connections broke during the run, %d of %d were open at the end", r.Broken, r.Held, r.Connections)
-	}
-	return nil
+	return check(r.Broken == 0, "%d connections broke during the run, %d of %d were open at the end", r.Broken, r.Held, r.Connections)
 }
 
 // idleBuffer is the size of an idle connection's read buffer in bytes.
@@ -176,113 +129,55 @@ const idleBuffer = 512
 // pings.
 const sessionSilence = 45 * time.Second
 
-// idleConn holds one connection and opens it again when it breaks. It belongs to one
-// goroutine.
-type idleConn struct {
-	owner       *idleRun
-	conn        *conn
-	lastBackOff time.Duration
-}
-
-func newIdleConn(ctx context.Context, r *idleRun, number int) *idleConn {
-	i := &idleConn{owner: r, conn: newConn(ctx, &r.cfg.Target, number)}
-	i.conn.buffer, i.conn.gracePeriod = idleBuffer, 0
-	return i
-}
-
-// holdUntilEnd keeps a connection open until the run ends. It calls ready when the
-// connection is open for the first time, and failed after each failure.
-func (i *idleConn) holdUntilEnd(ready func(), failed func(error)) {
-	defer i.conn.close()
-	hold := i.holdSession
-	if i.owner.cfg.Kind == IdleWatch {
-		hold = i.holdWatch
-	}
-	held := func() {
-		i.lastBackOff = 0
-		i.owner.held.Add(1)
-		ready()
-		ready = func() {}
-	}
-	for i.conn.ctx.Err() == nil {
-		err := hold(held)
-		if i.conn.ctx.Err() != nil {
-			return
-		}
-		failed(err)
-		i.noteBroken()
+// newHolder returns the holder of an idle connection. A watch follows a service that has
+// no leases.
+func (c *IdleConfig) newHolder(idle *conn, held, broken *atomic.Int64) holder {
+	idle.buffer = idleBuffer
+	return func(ready func(), failed func(error)) {
+		idle.keepOpen(func() error {
+			var open int64 // 1 once this attempt has succeeded
+			defer func() { held.Add(-open) }()
+			opened := func() {
+				idle.delay, open = 0, 1
+				held.Add(1)
+				ready()
+			}
+			if c.Kind == IdleWatch {
+				return idle.readStream(serviceOf(c.Prefix), "", opened, func(sse.Event) error { return nil })
+			}
+			return idle.holdSession(opened)
+		}, func(err error) {
+			failed(err)
+			broken.Add(1)
+		})
 	}
 }
 
-// noteBroken counts a broken connection, switches to another node, and backs off.
-func (i *idleConn) noteBroken() {
-	i.owner.lost.Add(1)
-	if i.conn.nc != nil { // otherwise it has switched already
-		i.conn.switchHost()
-	}
-	i.lastBackOff = backOff(i.conn.ctx, i.lastBackOff)
-}
-
-// holdSession answers the pings on a session and ignores all other frames.
-func (i *idleConn) holdSession(held func()) error {
-	if err := i.conn.ensureConnected(); err != nil {
-		return err
-	}
-	if err := i.conn.upgradeToSession(protocolJSON); err != nil {
-		return err
-	}
-	held()
-	defer i.owner.held.Add(-1)
-	var key [maskBytes]byte
-	_, _ = rand.Read(key[:]) // never fails
-	in := frameReader{in: i.conn.in.In}
-	for {
-		if err := i.conn.allowSilence(sessionSilence); err != nil {
-			return err
-		}
-		opcode, payload, err := in.readMessage()
-		switch {
-		case err != nil:
-			return err
-		case opcode == frameClose:
-			return errClosed
-		case opcode != framePing:
-			continue
-		}
-		if _, err := i.conn.nc.Write(appendFrame(nil, framePong, key, payload)); err != nil {
-			return err
-		}
-	}
-}
-
-// holdWatch watches a service that has no leases.
-func (i *idleConn) holdWatch(held func()) error {
-	s, err := openStream(i.conn, wire.PathWatch+i.owner.cfg.query("?service="+serviceOf(i.owner.cfg.Prefix)), "")
+// holdSession answers the pings of a session and ignores all other frames.
+func (c *conn) holdSession(opened func()) error {
+	ws, socket, err := c.openSession(wire.SessionJSON, idleBuffer)
 	if err != nil {
 		return err
 	}
-	held()
-	defer i.owner.held.Add(-1)
-	for {
-		if _, err := s.readEvent(); err != nil {
-			return err
-		}
+	opened()
+	socket.refill = func() (time.Duration, error) {
+		c.allowSilence(sessionSilence)
+		return 0, nil
 	}
+	for err == nil {
+		_, _, err = ws.NextReader()
+	}
+	return err
 }
 
 // readMemory reads the resident memory of each node, in bytes.
-func (r *idleRun) readMemory(ctx context.Context) ([]float64, error) {
-	out := make([]float64, len(r.cfg.Endpoints))
-	for i, e := range r.cfg.Endpoints {
-		s := readMetrics(ctx, &r.cfg.Target, e)
-		if s.err != nil {
-			return nil, s.err
+func (c *IdleConfig) readMemory(ctx context.Context) (out []float64, err error) {
+	for i, s := range c.readMetrics(ctx) {
+		resident, ok := s.values[metricResident]
+		if !ok {
+			return nil, cmp.Or(s.err, fmt.Errorf("%s: %w %s", c.Endpoints[i], errNoMetric, metricResident))
 		}
-		resident := s.value(metricResident)
-		if resident == nil {
-			return nil, fmt.Errorf("%s: %w %s", e, errNoMetric, metricResident)
-		}
-		out[i] = *resident
+		out = append(out, resident)
 	}
 	return out, nil
 }

@@ -47,7 +47,7 @@ func (f *fakeIdle) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (f *fakeIdle) session(w http.ResponseWriter, r *http.Request, over bool) {
-	upgrader := websocket.Upgrader{Subprotocols: []string{protocolJSON}}
+	upgrader := websocket.Upgrader{Subprotocols: []string{wire.SessionJSON}}
 	ws, err := upgrader.Upgrade(w, r, nil)
 	if err != nil {
 		return

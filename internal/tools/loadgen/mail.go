@@ -1,8 +1,8 @@
 package loadgen
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"sync"
@@ -19,16 +19,15 @@ const (
 	PhaseRead = "read"
 )
 
-// MailConfig says how many messages to send and to read. A comment ends with the
-// default that a zero value stands for.
+// MailConfig says how many messages to send and to read.
 type MailConfig struct {
 	Target
-	Senders   int           // connections that send; each sends its next message when it has the answer to the previous one; 16
-	Mailboxes int           // mailboxes that get the messages in turn, each with one reader; 64
-	Messages  int           // messages in all; 10,000. One mailbox holds at most 10,000
-	Body      int           // size of a message's body in bytes; 256
-	Page      int           // messages that a reader reads and acknowledges at once; 100
-	Patience  time.Duration // how long to retry a message, and how long a reader waits for a missing one; 10 s
+	Senders   int           // connections that send; each sends its next message when it has the answer to the previous one
+	Mailboxes int           // mailboxes that get the messages in turn, each with one reader
+	Messages  int           // messages in all. One mailbox holds at most 10,000
+	Body      int           // size of a message's body in bytes
+	Page      int           // messages that a reader reads and acknowledges at once
+	Patience  time.Duration // how long to retry a message, and how long a reader waits for a missing one
 
 	// Together reads while sending, so that the delivery latency is that of live mail.
 	// Otherwise all messages are sent before the first is read.
@@ -68,56 +67,42 @@ type MailResult struct {
 }
 
 // MailDefaults returns the configuration that a zero MailConfig stands for.
-func MailDefaults() MailConfig { return MailConfig{}.withDefaults() }
-
-func (c MailConfig) withDefaults() MailConfig {
-	c.Target = c.Target.withDefaults()
-	setDefault(&c.Senders, 16)
-	setDefault(&c.Mailboxes, 64)
-	setDefault(&c.Messages, 10_000)
-	setDefault(&c.Body, 256)
-	setDefault(&c.Page, wire.DefaultLimit)
-	setDefault(&c.Patience, 10*time.Second)
-	return c
+func MailDefaults() MailConfig {
+	return MailConfig{
+		Target: targetDefaults, Senders: 16, Mailboxes: 64, Messages: 10_000, Body: 256, Page: wire.DefaultLimit, Patience: 10 * time.Second,
+	}
 }
 
-func (c MailConfig) validate() error {
-	return errors.Join(
-		c.Target.validate(),
-		check(c.Senders >= 1 && c.Senders <= 10_000, "senders %d: want 1 to 10,000", c.Senders),
-		check(c.Mailboxes >= 1 && c.Mailboxes <= 10_000, "mailboxes %d: want 1 to 10,000", c.Mailboxes),
-		check(c.Messages >= 1 && c.Messages <= 1_000_000, "messages %d: want 1 to 1,000,000", c.Messages),
+func (c *MailConfig) validate() error {
+	return c.prepare(
+		checkCount("senders", c.Senders, 10_000),
+		checkCount("mailboxes", c.Mailboxes, 10_000),
+		checkCount("messages", c.Messages, 1_000_000),
 		check(c.Body >= 2 && c.Body <= wire.MaxMessage, "body %d: want 2 to %d bytes", c.Body, wire.MaxMessage),
 		check(c.Page >= 1 && c.Page <= wire.MaxLimit, "page %d: want 1 to %d", c.Page, wire.MaxLimit),
-		check(c.Patience > 0, "patience %v: want more than 0", c.Patience),
+		checkPositive("patience", c.Patience),
 	)
 }
 
 // Failed returns an error if a message was lost, altered, dropped, repeated or out of
 // order, or if none was sent.
 func (r *MailResult) Failed() error {
-	switch {
-	case r.Findings != Findings{}:
-		return fmt.Errorf("%d messages lost, %d repeated, %d altered, %d never sent, %d out of order, %d dropped",
-			r.Lost, r.Twice, r.Altered, r.Strange, r.Unsorted, r.Gaps)
-	case r.Sent == 0 && !r.Interrupted:
-		return fmt.Errorf("nothing was sent; errors by code: %v", r.ErrorCodes)
-	}
-	return nil
+	return cmp.Or(
+		check(r.Findings == Findings{}, "%d messages lost, %d repeated, %d altered, %d never sent, %d out of order, %d dropped",
+			r.Lost, r.Twice, r.Altered, r.Strange, r.Unsorted, r.Gaps),
+		checkProgress("sent", r.Sent, r.Interrupted, r.ErrorCodes),
+	)
 }
 
 // mailRun is one run with mail.
 type mailRun struct {
-	cfg     MailConfig
-	boxes   []*mailbox
-	senders []*mailSender
-	readers []*mailReader
+	MailConfig
+	stop    context.CancelCauseFunc // ends the run after a refusal that no retry would change
+	readers []*mailReader           // one for each mailbox
 
-	begun atomic.Int64  // number of messages whose sending has begun
-	sent  chan struct{} // closed when all messages are sent
-
-	stop context.CancelCauseFunc // ends the run after a refusal that no retry would change
-	took struct{ send, read, all time.Duration }
+	begun     atomic.Int64 // messages whose sending has begun
+	unsettled atomic.Int64 // messages that their senders gave up
+	allSent   atomic.Bool
 }
 
 // RunMail sends messages and reads them. It returns how long that took, and whether
@@ -125,189 +110,100 @@ type mailRun struct {
 // so far. An error says that the configuration is wrong (ErrConfig), or that the
 // cluster gave a refusal that no retry would change.
 func RunMail(ctx context.Context, cfg MailConfig) (*MailResult, error) {
-	cfg = cfg.withDefaults()
+	cfg = withDefaults(cfg, MailDefaults())
 	if err := cfg.validate(); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+		return nil, err
 	}
 	within, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	r := newMailRun(within, cfg)
-	r.stop = stop
-	meter := startMeter(within, &r.cfg.Target)
-	r.sendAndRead()
-	result := r.result()
-	result.Usage = meter.stop(result.Sent)
+	r := (&mailRun{MailConfig: cfg, stop: stop}).run(within)
 	if within.Err() != nil {
-		result.Lost = 0 // the readers did not wait for the missing messages
+		r.Lost = 0 // the readers did not wait for the missing messages
 	}
-	if result.Interrupted = ctx.Err() != nil; result.Interrupted {
-		return result, nil
-	}
-	return result, context.Cause(within)
+	return r, noteInterrupt(ctx, &r.Interrupted, context.Cause(within))
 }
 
-func newMailRun(ctx context.Context, cfg MailConfig) *mailRun {
-	r := &mailRun{cfg: cfg, sent: make(chan struct{})}
-	messages := newMessageMaker(cfg.Body)
-	for i := range cfg.Mailboxes {
-		box := newMailbox(i, cfg.Prefix+strconv.Itoa(i), messages)
-		r.boxes = append(r.boxes, box)
-		r.readers = append(r.readers, &mailReader{
-			run: r, ctx: ctx, conn: newConn(ctx, &r.cfg.Target, i), box: box, tally: newTally(), acks: driver.NewHistogram(),
-		})
+// run sends and reads all messages, at the same time if Together is set.
+func (m *mailRun) run(ctx context.Context) *MailResult {
+	var sends, pages, acks tallies
+	messages := newMessageMaker(m.Body)
+	for i := range m.Mailboxes {
+		box := &mailbox{number: i, id: m.Prefix + strconv.Itoa(i), messageMaker: messages, latency: driver.NewHistogram()}
+		m.readers = append(m.readers, &mailReader{client: client{newConn(ctx, &m.Target, i), pages.add()}, run: m, box: box, acks: acks.add()})
 	}
-	for i := range min(cfg.Senders, cfg.Messages) {
-		r.senders = append(r.senders, &mailSender{run: r, ctx: ctx, conn: newConn(ctx, &r.cfg.Target, i), tally: newTally()})
+	senders := make([]*client, min(m.Senders, m.Messages))
+	for i := range senders {
+		senders[i] = &client{newConn(ctx, &m.Target, i), sends.add()}
 	}
+	var readers sync.WaitGroup
+	read := func() { inParallel(m.readers, func(_ int, r *mailReader) { r.readUntilDone() }) }
+	meter, started := startMeter(ctx, &m.Target), time.Now()
+	if m.Together {
+		readers.Go(read)
+	}
+	end := m.reportPhase(Progress{Phase: PhaseSend, Total: int64(m.Messages)}, sends.counts)
+	inParallel(senders, func(_ int, c *client) { m.sendMessages(c) })
+	end()
+	m.allSent.Store(true)
+	r := &MailResult{
+		Mode: "mail", Unsettled: m.unsettled.Load(), Senders: len(senders), Mailboxes: m.Mailboxes, BodyBytes: m.Body,
+		Together: m.Together, Endpoints: m.Endpoints,
+	}
+	r.Sent, r.SentPerS, r.SendMS = sum(sends).figures(time.Since(started))
+	reading := started
+	if !m.Together {
+		reading = time.Now()
+		readers.Go(read)
+	}
+	end = m.reportPhase(Progress{Phase: PhaseRead, Total: r.Sent}, pages.counts)
+	readers.Wait()
+	end()
+	r.Seconds = time.Since(started).Seconds()
+	r.Delivered, r.DeliveredPerS, r.ReadMS = sum(pages).figures(time.Since(reading))
+	r.Acked, _, r.AckMS = sum(acks).figures(0)
+	deliveries := driver.NewHistogram()
+	for _, reader := range m.readers {
+		r.Findings.add(reader.box.findings())
+		deliveries.Merge(reader.box.latency)
+	}
+	r.DeliveryMS = driver.LatencyOf(deliveries)
+	all := sum(sends, pages)
+	r.Errors, r.ErrorCodes, r.Usage = all.Failed.Load(), all.Errors, meter.stop(r.Sent)
 	return r
 }
 
-// sendAndRead sends and reads all messages, at the same time if Together is set.
-func (r *mailRun) sendAndRead() {
-	var readers sync.WaitGroup
-	started := time.Now()
-	if r.cfg.Together {
-		r.startReaders(&readers)
-	}
-	runWithProgress(r.cfg.Watch, Progress{Phase: PhaseSend, Total: int64(r.cfg.Messages)}, r.sendCounts, r.sendAll)
-	close(r.sent)
-	r.took.send = time.Since(started)
-	reading := started
-	if !r.cfg.Together {
-		reading = time.Now()
-		r.startReaders(&readers)
-	}
-	total, _ := r.sendCounts()
-	runWithProgress(r.cfg.Watch, Progress{Phase: PhaseRead, Total: total}, r.readCounts, readers.Wait)
-	r.took.read, r.took.all = time.Since(reading), time.Since(started)
-}
-
-func (r *mailRun) startReaders(readers *sync.WaitGroup) {
-	for _, reader := range r.readers {
-		readers.Go(reader.readUntilDone)
+// sendMessages sends to the mailboxes in turn until there are no more messages, or the run
+// is stopped.
+func (m *mailRun) sendMessages(c *client) {
+	defer c.close()
+	for n := m.begun.Add(1); n <= int64(m.Messages) && c.ctx.Err() == nil; n = m.begun.Add(1) {
+		m.sendMessage(c, m.readers[int(n-1)%len(m.readers)].box)
 	}
 }
 
-func (r *mailRun) sendAll() {
-	var senders sync.WaitGroup
-	for _, s := range r.senders {
-		senders.Go(s.sendMessages)
-	}
-	senders.Wait()
-}
-
-// nextMailbox returns the mailbox for the next message, or false if all messages have
-// begun.
-func (r *mailRun) nextMailbox() (*mailbox, bool) {
-	n := r.begun.Add(1) - 1
-	if n >= int64(r.cfg.Messages) {
-		return nil, false
-	}
-	return r.boxes[n%int64(len(r.boxes))], true
-}
-
-func (r *mailRun) allSent() bool {
-	select {
-	case <-r.sent:
-		return true
-	default:
-		return false
-	}
-}
-
-func (r *mailRun) sendCounts() (done, failed int64) {
-	return sumCounts(r.senders, func(s *mailSender) *tally { return s.tally })
-}
-
-func (r *mailRun) readCounts() (done, failed int64) {
-	return sumCounts(r.readers, func(m *mailReader) *tally { return m.tally })
-}
-
-// result adds up all counts. All goroutines must have finished.
-func (r *mailRun) result() *MailResult {
-	sends, pages, acks, deliveries := newTally(), newTally(), driver.NewHistogram(), driver.NewHistogram()
-	out := &MailResult{
-		Mode: "mail", Seconds: r.took.all.Seconds(), Senders: len(r.senders), Mailboxes: len(r.boxes), BodyBytes: r.cfg.Body,
-		Together: r.cfg.Together, Endpoints: r.cfg.Endpoints,
-	}
-	for _, s := range r.senders {
-		sends.merge(s.tally)
-		out.Unsettled += s.unsettled
-	}
-	for i, reader := range r.readers {
-		pages.merge(reader.tally)
-		acks.Merge(reader.acks)
-		deliveries.Merge(r.boxes[i].latency)
-		out.Acked += reader.acked
-		out.Findings.add(r.boxes[i].findings())
-	}
-	out.Sent, out.SentPerS, out.SendMS = sends.Done.Load(), driver.PerSecond(sends.Done.Load(), r.took.send), driver.LatencyOf(sends.Latency)
-	out.Delivered, out.DeliveredPerS = pages.Done.Load(), driver.PerSecond(pages.Done.Load(), r.took.read)
-	out.ReadMS, out.AckMS, out.DeliveryMS = driver.LatencyOf(pages.Latency), driver.LatencyOf(acks), driver.LatencyOf(deliveries)
-	sends.merge(pages)
-	out.Errors, out.ErrorCodes = sends.Failed.Load(), sends.Errors
-	return out
-}
-
-// mailSender sends over one connection. It belongs to one goroutine. Other goroutines
-// read only the counters of its tally.
-type mailSender struct {
-	run       *mailRun
-	ctx       context.Context // of the run
-	conn      *conn
-	tally     *tally
-	unsettled int64
-	body      []byte
-}
-
-// sendMessages sends until there are no more messages, or the run is stopped.
-func (s *mailSender) sendMessages() {
-	defer s.conn.close()
-	for s.ctx.Err() == nil {
-		box, ok := s.run.nextMailbox()
-		if !ok {
-			return
-		}
-		s.sendMessage(box)
-	}
-}
-
-// sendMessage sends one message until it is acknowledged. It may repeat the message,
-// because the same id takes effect only once.
-func (s *mailSender) sendMessage(box *mailbox) {
+// sendMessage sends one message until it is acknowledged or the patience ends. It may
+// repeat the message, because the same id takes effect only once. A final refusal ends the
+// whole run.
+func (m *mailRun) sendMessage(c *client, box *mailbox) {
 	start := time.Now()
 	n := box.beginMessage(start)
-	s.body = box.appendMessage(s.body[:0], box.number, n)
-	path := box.path("/messages", s.run.cfg.query(""))
-	var sent wire.Sent
-	for pause := time.Duration(0); ; pause = backOff(s.ctx, pause) {
+	c.body = box.appendMessage(c.body[:0], box.number, n)
+	for c.delay = 0; ; c.backOff() {
 		tried := time.Now()
-		err := s.conn.callJSON("POST", path, s.body, &sent)
+		err := c.callJSON("POST", c.pathOf(wire.PathMailboxes, "/", box.id, "/messages"), c.body, new(wire.Sent))
 		if err == nil {
 			box.noteAcknowledged(n)
-			s.tally.CountAcknowledged(1, time.Since(tried))
+			c.succeed(1, tried)
 			return
 		}
-		s.tally.CountFailedRequest(errorCode(s.ctx, err), 1)
-		if s.shouldGiveUp(start, err) {
-			s.unsettled++
+		if c.countFailure(err, 1); isFinal(err) {
+			m.stop(err)
+		}
+		if c.ctx.Err() != nil || time.Since(start) > m.Patience {
+			m.unsettled.Add(1)
 			return
 		}
 	}
-}
-
-// shouldGiveUp says that a message is not worth another try. start is when its sending
-// began. A final refusal ends the whole run.
-func (s *mailSender) shouldGiveUp(start time.Time, err error) bool {
-	if isFinal(err) {
-		s.run.stop(err)
-	}
-	return s.ctx.Err() != nil || time.Since(start) > s.run.cfg.Patience
-}
-
-// path returns a path below that of the mailbox.
-func (p *mailbox) path(rest, query string) string {
-	return wire.PathMailboxes + "/" + p.id + rest + query
 }
 
 // mailWait is how long a node may hold a read until messages arrive.
@@ -316,39 +212,35 @@ const mailWait = time.Second
 // mailReader reads one mailbox and acknowledges the messages. It belongs to one
 // goroutine. Other goroutines read only the counters of its tally.
 type mailReader struct {
-	run         *mailRun
-	ctx         context.Context // of the run
-	conn        *conn
-	box         *mailbox
-	tally       *tally // counts the pages
-	acks        *driver.Histogram
-	acked       int64
-	after       uint64
-	unread      uint64 // offset up to which messages are read but not acknowledged; 0: all are acknowledged
-	lastBackOff time.Duration
+	client // counts the pages
+	run    *mailRun
+	box    *mailbox
+	acks   *tally
+	after  uint64
+	unread uint64 // offset up to which messages are read but not acknowledged; 0: all are acknowledged
 }
 
 // readUntilDone reads until every acknowledged message has arrived, until nothing more
 // has come for the patience of the run, or until the run is stopped.
 func (r *mailReader) readUntilDone() {
-	defer r.conn.close()
+	defer r.close()
 	for last := time.Now(); r.ctx.Err() == nil; {
-		settled := r.run.allSent()
+		settled := r.run.allSent.Load()
 		fresh, err := r.readPage(settled)
 		switch {
 		case err != nil:
-			r.tally.CountFailedRequest(errorCode(r.ctx, err), 1)
+			r.countFailure(err, 1)
 			if isFinal(err) {
 				r.run.stop(err)
 				return
 			}
-			r.lastBackOff = backOff(r.ctx, r.lastBackOff)
+			r.backOff()
 		case fresh > 0 || !settled:
-			last, r.lastBackOff = time.Now(), 0
+			last, r.delay = time.Now(), 0
 		case r.box.missingCount() == 0 && r.unread == 0:
 			return
 		}
-		if settled && time.Since(last) > r.run.cfg.Patience {
+		if settled && time.Since(last) > r.run.Patience {
 			return
 		}
 	}
@@ -360,13 +252,13 @@ func (r *mailReader) readPage(settled bool) (fresh int64, err error) {
 	if r.unread != 0 {
 		return 0, r.acknowledge()
 	}
-	query := fmt.Sprintf("?after=%d&limit=%d", r.after, r.run.cfg.Page)
+	query := fmt.Sprintf("?after=%d&limit=%d", r.after, r.run.Page)
 	if !settled || r.box.missingCount() > 0 {
-		query += "&wait_ms=" + strconv.FormatInt(min(mailWait, r.run.cfg.Timeout/2).Milliseconds(), 10)
+		query += "&wait_ms=" + strconv.FormatInt(min(mailWait, r.run.Timeout/2).Milliseconds(), 10)
 	}
 	start := time.Now()
 	var page wire.MessagesPage
-	if err := r.conn.callJSON("GET", r.box.path("/messages", r.run.cfg.query(query)), nil, &page); err != nil {
+	if err := r.callJSON("GET", r.pathOf(wire.PathMailboxes, "/", r.box.id, "/messages", query), nil, &page); err != nil {
 		return 0, err
 	}
 	now := time.Now()
@@ -383,11 +275,10 @@ func (r *mailReader) acknowledge() error {
 	start := time.Now()
 	body := fmt.Appendf(nil, `{"up_to":%d}`, r.unread)
 	var done wire.Acked
-	if err := r.conn.callJSON("POST", r.box.path("/ack", r.run.cfg.query("")), body, &done); err != nil {
+	if err := r.callJSON("POST", r.pathOf(wire.PathMailboxes, "/", r.box.id, "/ack"), body, &done); err != nil {
 		return err
 	}
-	driver.Record(r.acks, time.Since(start))
-	r.acked += int64(done.Acked)
+	r.acks.CountAcknowledged(int64(done.Acked), time.Since(start))
 	r.unread = 0
 	return nil
 }

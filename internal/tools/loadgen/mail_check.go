@@ -6,10 +6,12 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	mathrand "math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
@@ -58,26 +60,14 @@ func (l *messageMaker) parse(text string) (mailbox, n int, ok bool) {
 // unless size is too small for that.
 func (l *messageMaker) appendBody(b []byte, mailbox, n int) []byte {
 	b = append(b, '"')
-	state := uint64(mailbox)<<32 | uint64(n)
+	random := mathrand.NewPCG(uint64(mailbox), uint64(n))
 	for range l.size - 2 {
-		state += splitmixStep
-		b = append(b, alphabet[splitmix(state)>>58])
+		b = append(b, alphabet[random.Uint64()>>58])
 	}
 	return append(b, '"')
 }
 
-const (
-	alphabet     = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-_"
-	splitmixStep = 0x9e3779b97f4a7c15
-)
-
-// splitmix is the output function of splitmix64 (Steele, Lea and Flood, "Fast
-// splittable pseudorandom number generators", 2014).
-func splitmix(x uint64) uint64 {
-	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
-	x = (x ^ x>>27) * 0x94d049bb133111eb
-	return x ^ x>>31
-}
+const alphabet = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-_"
 
 // appendMessage appends the body of the request that sends a message.
 func (l *messageMaker) appendMessage(b []byte, mailbox, n int) []byte {
@@ -122,6 +112,11 @@ type Findings struct {
 	Gaps     int64 `json:"gaps"`     // messages that the mailbox dropped
 }
 
+// Total returns the number of faults of all kinds.
+func (f Findings) Total() int64 {
+	return f.Lost + f.Twice + f.Altered + f.Strange + f.Unsorted + f.Gaps
+}
+
 func (f *Findings) add(other Findings) {
 	f.Lost += other.Lost
 	f.Twice += other.Twice
@@ -129,10 +124,6 @@ func (f *Findings) add(other Findings) {
 	f.Strange += other.Strange
 	f.Unsorted += other.Unsorted
 	f.Gaps += other.Gaps
-}
-
-func newMailbox(number int, id string, l *messageMaker) *mailbox {
-	return &mailbox{number: number, id: id, messageMaker: l, latency: driver.NewHistogram()}
 }
 
 // beginMessage returns the number of the next message to send.

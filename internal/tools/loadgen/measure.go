@@ -1,10 +1,11 @@
 package loadgen
 
 import (
+	"cmp"
+	"context"
 	"maps"
 	"reflect"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
@@ -22,123 +23,90 @@ type tally struct {
 	*driver.Tally
 
 	lost int64 // leases that ended while the run renewed them
-	late int64 // those of the lost leases that had not been renewed within their TTL, so that the cluster had to end them; only heartbeaters and keepers count them
+	late int64 // those of the lost leases that had not been renewed within their TTL, so that the cluster had to end them
 }
 
-func newTally() *tally { return &tally{Tally: driver.NewTally()} }
+// tallies are the tallies of all connections that do the same job.
+type tallies []*tally
 
-// merge adds the counts of another tally, whose worker must have finished.
-func (t *tally) merge(other *tally) {
-	t.Merge(other.Tally)
-	t.lost += other.lost
-	t.late += other.late
+// add returns a new tally of the set. It must not be called while counts may be.
+func (ts *tallies) add() *tally {
+	t := &tally{Tally: driver.NewTally()}
+	*ts = append(*ts, t)
+	return t
 }
 
-// sumCounts adds up the counters of workers that may still be working.
-func sumCounts[W any](workers []W, tallyOf func(W) *tally) (done, failed int64) {
-	for _, w := range workers {
-		done += tallyOf(w).Done.Load()
-		failed += tallyOf(w).Failed.Load()
+// counts adds up the counters. The connections may still be working.
+func (ts tallies) counts() (done, failed int64) {
+	for _, t := range ts {
+		done += t.Done.Load()
+		failed += t.Failed.Load()
 	}
 	return done, failed
 }
 
-// sumBins adds up the distributions of several runs.
-func sumBins[R any](runs []R, of func(R) []Bin) []Bin {
-	counts := make(map[float64]int64)
-	for _, run := range runs {
-		for _, b := range of(run) {
-			counts[b.UpToMS] += b.Count
-		}
+// sum adds up sets of tallies whose connections have finished.
+func sum(sets ...tallies) *tally {
+	all := &tally{Tally: driver.NewTally()}
+	for _, t := range slices.Concat(sets...) {
+		all.Merge(t.Tally)
+		all.lost += t.lost
+		all.late += t.late
 	}
-	out := []Bin{}
-	for _, upTo := range slices.Sorted(maps.Keys(counts)) {
-		out = append(out, Bin{UpToMS: upTo, Count: counts[upTo]})
-	}
-	return out
+	return all
 }
 
-// maxRate is the highest rate of an open loop, in requests a second.
-const maxRate = 10_000_000
-
-const watchEvery = 250 * time.Millisecond
-
-// Progress says how far a run is.
-type Progress struct {
-	Phase   string
-	Done    int64 // acknowledged operations in this phase
-	Total   int64 // operations in this phase; 0 in a phase that ends by time
-	Held    int64 // open connections, in the phase that only holds connections
-	Failed  int64
-	Elapsed time.Duration // of this phase
-	Of      time.Duration // how long the phase will take; 0 in a phase that ends when its work is done
+// figures returns the acknowledged operations, their rate, and the latency of the requests.
+func (t *tally) figures(took time.Duration) (done int64, perSecond float64, latency Latency) {
+	return t.Done.Load(), driver.PerSecond(t.Done.Load(), took), driver.LatencyOf(t.Latency)
 }
 
-// runWithProgress runs one phase. Meanwhile it reports the progress to watch every
-// watchEvery, and once more at the end.
-func runWithProgress(watch func(Progress), p Progress, counts func() (done, failed int64), part func()) {
-	if watch == nil {
-		part()
-		return
-	}
-	var teller sync.WaitGroup
-	done := make(chan struct{})
-	teller.Go(func() { reportProgress(watch, p, counts, done) })
-	part()
-	close(done)
-	teller.Wait()
+// checkProgress returns an error if a run that was not interrupted has done nothing.
+func checkProgress(verb string, done int64, interrupted bool, codes map[string]int64) error {
+	return check(done > 0 || interrupted, "nothing was %s; errors by code: %v", verb, codes)
 }
 
-func reportProgress(watch func(Progress), p Progress, counts func() (done, failed int64), done <-chan struct{}) {
-	started := time.Now()
-	tick := time.NewTicker(watchEvery)
-	defer tick.Stop()
-	for last := false; !last; {
-		select {
-		case <-tick.C:
-		case <-done:
-			last = true
-		}
-		p.Done, p.Failed = counts()
-		p.Elapsed = time.Since(started)
-		watch(p)
-	}
-}
+// maxRuns is the highest number of runs whose medians are reported.
+const maxRuns = 100
 
 // repeatable is a result type that can also hold the results of several runs.
 type repeatable[R any] interface {
 	*R
 	Failed() error
-	runsField() *[]R // the field for the single runs
+	setRuns([]R)
 }
 
-// repeatRuns runs a load n times and returns the medians, together with the result of
-// each run. It ends early after a run that failed or was interrupted.
-func repeatRuns[R any, P repeatable[R]](n int, run func() (P, error), interrupted func() bool) (P, error) {
+// repeatRuns runs a scenario n times and returns the medians, together with the result of
+// each run. It ends early after a run that failed or was interrupted, so only the last run
+// can have failed.
+func repeatRuns[R any, P repeatable[R]](ctx context.Context, n int, run func() (P, error)) (P, error) {
 	var runs []R
 	for {
 		r, err := run()
 		if err != nil || n == 1 {
 			return r, err
 		}
-		runs = append(runs, *r)
-		if len(runs) == n || r.Failed() != nil || interrupted() {
-			break
+		if runs = append(runs, *r); len(runs) == n || r.Failed() != nil || ctx.Err() != nil {
+			*r = medians(runs)
+			r.setRuns(runs)
+			return r, nil
 		}
 	}
-	result := P(new(medians(runs)))
-	*result.runsField() = runs
-	return result, nil
 }
 
-// firstFailure returns the first failure of several runs.
-func firstFailure[R any, P repeatable[R]](runs []R) error {
-	for i := range runs {
-		if err := P(&runs[i]).Failed(); err != nil {
-			return err
-		}
+// summarize returns the medians of at least one run, and the runs if there are several.
+func summarize[R any](runs []R) (R, []R) {
+	if len(runs) == 1 {
+		return medians(runs), nil
 	}
-	return nil
+	return medians(runs), runs
+}
+
+// medianOf returns the median, or the lower of the two values in the middle. There must
+// be at least one value. It sorts the values.
+func medianOf[N cmp.Ordered](values []N) N {
+	slices.Sort(values)
+	return values[(len(values)-1)/2]
 }
 
 // medians returns a result that holds, for each figure, the median of several runs.
@@ -149,107 +117,83 @@ func firstFailure[R any, P repeatable[R]](runs []R) error {
 //   - If some runs lack a figure, it is the median of the others. A count that is missing
 //     from a map is 0.
 //   - Slices are combined index by index if all have the same length. Otherwise the first
-//     run's slice is taken.
-//   - A bool is true if it is true in any run. A string is the first that is not empty.
-func medians[T any](runs []T) T {
-	values := make([]reflect.Value, len(runs))
-	for i := range runs {
-		values[i] = reflect.ValueOf(&runs[i]).Elem()
-	}
-	var out T
-	setMedian(reflect.ValueOf(&out).Elem(), values)
+//     run's slice is taken. Distributions are added up.
+//   - A bool is true if it is true in any run. A string is the first that is not empty, so
+//     that an error of any run is reported.
+func medians[T any](runs []T) (out T) {
+	setMedian(reflect.ValueOf(&out).Elem(), collect(runs, func(run T) reflect.Value { return reflect.ValueOf(run) }))
 	return out
 }
 
 func setMedian(out reflect.Value, runs []reflect.Value) {
 	switch out.Kind() {
 	case reflect.Float64:
-		out.SetFloat(medianNumber(runs, reflect.Value.Float))
+		out.SetFloat(medianOf(collect(runs, reflect.Value.Float)))
 	case reflect.Int, reflect.Int64:
-		out.SetInt(medianNumber(runs, reflect.Value.Int))
+		out.SetInt(medianOf(collect(runs, reflect.Value.Int)))
 	case reflect.Bool:
 		out.SetBool(slices.ContainsFunc(runs, reflect.Value.Bool))
 	case reflect.String:
-		out.SetString(firstText(runs))
+		out.SetString(cmp.Or(collect(runs, reflect.Value.String)...))
 	case reflect.Struct:
 		for i := range out.NumField() {
 			if out.Type().Field(i).IsExported() {
-				setMedian(out.Field(i), mapValues(runs, func(v reflect.Value) reflect.Value { return v.Field(i) }))
+				setMedian(out.Field(i), collect(runs, func(v reflect.Value) reflect.Value { return v.Field(i) }))
 			}
 		}
 	case reflect.Pointer:
-		setMedianPointer(out, runs)
-	case reflect.Map:
-		setMedianMap(out, runs)
+		if present := slices.DeleteFunc(runs, reflect.Value.IsNil); len(present) > 0 {
+			out.Set(reflect.New(out.Type().Elem()))
+			setMedian(out.Elem(), collect(present, reflect.Value.Elem))
+		}
 	case reflect.Slice:
 		setMedianSlice(out, runs)
+	case reflect.Map:
+		out.Set(reflect.ValueOf(medianCounts(collect(runs, valueAs[map[string]int64]))))
 	default:
 		out.Set(runs[0])
 	}
 }
 
-func setMedianPointer(out reflect.Value, runs []reflect.Value) {
-	present := slices.DeleteFunc(slices.Clone(runs), reflect.Value.IsNil)
-	if len(present) == 0 {
-		return
-	}
-	out.Set(reflect.New(out.Type().Elem()))
-	setMedian(out.Elem(), mapValues(present, reflect.Value.Elem))
-}
-
-func setMedianMap(out reflect.Value, runs []reflect.Value) {
-	out.Set(reflect.MakeMap(out.Type()))
-	missing := reflect.Zero(out.Type().Elem())
-	for _, run := range runs {
-		for _, name := range run.MapKeys() {
-			median := reflect.New(out.Type().Elem()).Elem()
-			setMedian(median, mapValues(runs, func(v reflect.Value) reflect.Value {
-				if count := v.MapIndex(name); count.IsValid() {
-					return count
-				}
-				return missing
-			}))
-			out.SetMapIndex(name, median)
-		}
-	}
-}
-
 func setMedianSlice(out reflect.Value, runs []reflect.Value) {
-	n := runs[0].Len()
-	if slices.ContainsFunc(runs, func(v reflect.Value) bool { return v.Len() != n }) {
+	switch n := runs[0].Len(); {
+	case out.Type() == reflect.TypeFor[[]Bin]():
+		out.Set(reflect.ValueOf(sumBins(collect(runs, valueAs[[]Bin]))))
+	case slices.ContainsFunc(runs, func(v reflect.Value) bool { return v.Len() != n }):
 		out.Set(runs[0])
-		return
-	}
-	out.Set(reflect.MakeSlice(out.Type(), n, n))
-	for i := range n {
-		setMedian(out.Index(i), mapValues(runs, func(v reflect.Value) reflect.Value { return v.Index(i) }))
-	}
-}
-
-// firstText returns the first string that is not empty, so that an error of any run is
-// reported.
-func firstText(runs []reflect.Value) string {
-	for _, run := range runs {
-		if run.Len() > 0 {
-			return run.String()
+	default:
+		out.Set(reflect.MakeSlice(out.Type(), n, n))
+		for i := range n {
+			setMedian(out.Index(i), collect(runs, func(v reflect.Value) reflect.Value { return v.Index(i) }))
 		}
 	}
-	return ""
 }
 
-func mapValues(runs []reflect.Value, part func(reflect.Value) reflect.Value) []reflect.Value {
-	out := make([]reflect.Value, len(runs))
-	for i, v := range runs {
-		out[i] = part(v)
+func medianCounts(runs []map[string]int64) map[string]int64 {
+	out := make(map[string]int64)
+	for _, run := range runs {
+		for code := range run {
+			out[code] = medianOf(collect(runs, func(counts map[string]int64) int64 { return counts[code] }))
+		}
 	}
 	return out
 }
 
-func medianNumber[N int64 | float64](runs []reflect.Value, number func(reflect.Value) N) N {
-	numbers := make([]N, len(runs))
-	for i, v := range runs {
-		numbers[i] = number(v)
+func sumBins(runs [][]Bin) []Bin {
+	counts := make(map[float64]int64)
+	for _, b := range slices.Concat(runs...) {
+		counts[b.UpToMS] += b.Count
 	}
-	slices.Sort(numbers)
-	return numbers[(len(numbers)-1)/2]
+	return collect(slices.Sorted(maps.Keys(counts)), func(upTo float64) Bin { return Bin{UpToMS: upTo, Count: counts[upTo]} })
+}
+
+func valueAs[T any](v reflect.Value) T { return v.Interface().(T) }
+
+// collect returns f of each item.
+func collect[T, U any](items []T, f func(T) U) []U {
+	out := make([]U, len(items))
+	for i, item := range items {
+		out[i] = f(item)
+	}
+	return out
 }

@@ -16,7 +16,7 @@ func TestOpenLoopInEveryMode(t *testing.T) {
 	for _, mode := range []string{ModeSingle, ModeBatch, ModeSession} {
 		cluster := &fakeSessions{fakeCluster: newFakeCluster()}
 		got, err := Run(t.Context(), Config{
-			Endpoints: []string{serve(t, cluster)}, Mode: mode, Leases: 40, Workers: 4, Batch: 10, Pipeline: 5,
+			Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: mode, Leases: 40, Workers: 4, Batch: 10, Pipeline: 5,
 			Duration: 300 * time.Millisecond, Rate: 200,
 		})
 		if err != nil || got.OpenLoop == nil {
@@ -48,7 +48,7 @@ func TestStallShowsInOpenLoopLatency(t *testing.T) {
 		cluster.refuse = func(*http.Request) *wire.Problem { stall(); return nil }
 		cluster.before = stall
 		got, err := Run(t.Context(), Config{
-			Endpoints: []string{serve(t, cluster)}, Mode: mode, Leases: 20, Workers: 1, Duration: 2 * time.Second, Rate: 200,
+			Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: mode, Leases: 20, Workers: 1, Duration: 2 * time.Second, Rate: 200,
 		})
 		if err != nil || !stalled {
 			t.Fatal(err, stalled)
@@ -62,7 +62,7 @@ func TestStallShowsInOpenLoopLatency(t *testing.T) {
 func TestResultHoldsMediansOfRuns(t *testing.T) {
 	cluster := newFakeCluster()
 	got, err := Run(t.Context(), Config{
-		Endpoints: []string{serve(t, cluster)}, Leases: 20, Workers: 2, Duration: 50 * time.Millisecond, Runs: 3,
+		Target: Target{Endpoints: []string{serve(t, cluster)}}, Leases: 20, Workers: 2, Duration: 50 * time.Millisecond, Runs: 3,
 	})
 	if err != nil || len(got.Runs) != 3 || len(cluster.seqs) != 0 {
 		t.Fatalf("result %+v, %v, %d leases left", got, err, len(cluster.seqs))
@@ -97,7 +97,7 @@ func TestEndedLeasesAreLeftOutOfTheNextRun(t *testing.T) {
 		cluster.before = drop
 		cluster.refuse = func(*http.Request) *wire.Problem { drop(); return nil }
 		got, err := Run(t.Context(), Config{
-			Endpoints: []string{serve(t, cluster)}, Mode: mode, Leases: 40, Workers: 2, Pipeline: 2, Duration: 300 * time.Millisecond, Runs: 2,
+			Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: mode, Leases: 40, Workers: 2, Pipeline: 2, Duration: 300 * time.Millisecond, Runs: 2,
 		})
 		if err != nil || len(got.Runs) != 2 {
 			t.Fatalf("result %+v, %v", got, err)
@@ -128,7 +128,7 @@ func TestResultsAreRead(t *testing.T) {
 
 func TestRealResultIsRead(t *testing.T) {
 	result := Result{Mode: ModeSingle, Leases: 7, Runs: []Renewed{{RenewalsPerS: 1}, {RenewalsPerS: 3}, {RenewalsPerS: 2}}}
-	result.setMedians(result.Runs)
+	result.Renewed = medians(result.Runs)
 	text, err := json.Marshal(result)
 	if err != nil {
 		t.Fatal(err)
@@ -137,7 +137,7 @@ func TestRealResultIsRead(t *testing.T) {
 	if err != nil || got.Runs != 3 {
 		t.Fatalf("results %+v, %v", got, err)
 	}
-	if rate, leases := rangeOf(got.all["renewals_per_s"]), rangeOf(got.all["leases"]); *rate != (Range{2, 1, 3}) || *leases != (Range{7, 7, 7}) {
+	if rate, leases := RangeOf(got.all["renewals_per_s"]), RangeOf(got.all["leases"]); *rate != (Range{2, 1, 3}) || *leases != (Range{7, 7, 7}) {
 		t.Errorf("rate %+v, leases %+v", rate, leases)
 	}
 }

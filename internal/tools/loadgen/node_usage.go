@@ -2,16 +2,17 @@ package loadgen
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/prometheus/common/expfmt"
 	"github.com/prometheus/common/model"
+
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
 var errRestarted = errors.New("the node was restarted meanwhile")
@@ -57,43 +58,30 @@ type meter struct {
 // stop reads them again. Each reading takes at most metricsTimeout.
 func startMeter(ctx context.Context, t *Target) *meter {
 	m := &meter{ctx: context.WithoutCancel(ctx), target: t}
-	m.nodes = m.readAllMetrics()
-	m.driver, m.started = processorTime(), time.Now()
+	m.nodes = m.target.readMetrics(m.ctx)
+	m.driver, m.started = driver.OwnCPUTime(), time.Now()
 	return m
 }
 
 // stop returns the usage since the start. requests is how many requests the cluster
 // acknowledged meanwhile.
 func (m *meter) stop(requests int64) Usage {
-	driver, span := processorTime(), time.Since(m.started)
-	after := m.readAllMetrics()
+	own, span := driver.OwnCPUTime(), time.Since(m.started)
+	after := m.target.readMetrics(m.ctx)
 	u := Usage{Nodes: make([]NodeUsage, len(after))}
 	for i, e := range m.target.Endpoints {
 		u.Nodes[i] = usageBetween(e, m.nodes[i], after[i], requests)
 	}
 	u.All = sumUsed(u.Nodes, requests)
-	if driver >= 0 {
-		u.Driver.setCPU((driver - m.driver).Seconds(), span.Seconds(), requests)
+	if own >= 0 {
+		u.Driver.setCPU((own - m.driver).Seconds(), span.Seconds(), requests)
 	}
 	return u
 }
 
-func (m *meter) readAllMetrics() []sample {
-	out := make([]sample, len(m.target.Endpoints))
-	var all sync.WaitGroup
-	for i, e := range m.target.Endpoints {
-		all.Go(func() { out[i] = readMetrics(m.ctx, m.target, e) })
-	}
-	all.Wait()
-	return out
-}
-
 func usageBetween(endpoint string, before, after sample, requests int64) NodeUsage {
 	u := NodeUsage{Endpoint: endpoint}
-	err := before.err
-	if err == nil {
-		err = after.err
-	}
+	err := cmp.Or(before.err, after.err)
 	if err == nil && before.values[metricStart] != after.values[metricStart] {
 		err = errRestarted
 	}
@@ -183,26 +171,23 @@ type sample struct {
 	err    error              // the metrics could not be read
 }
 
-// readMetrics reads the metrics of one node.
-func readMetrics(ctx context.Context, t *Target, endpoint string) sample {
-	only := *t
-	only.Endpoints, only.Timeout = []string{endpoint}, min(t.Timeout, metricsTimeout)
-	c := newConn(ctx, &only, 0)
-	defer c.close()
-	status, body, err := c.exchange("GET", []byte(wire.PathMetrics), "", nil)
-	s := sample{at: time.Now()}
-	switch {
-	case err != nil:
-		s.err = err
-	case status != 200:
-		s.err = parseProblem(status, body)
-	default:
-		s.values, s.err = parseMetrics(body)
-	}
-	if s.err != nil {
-		s.err = fmt.Errorf("read metrics of %s: %w", endpoint, s.err)
-	}
-	return s
+// readMetrics reads the metrics of all nodes at the same time.
+func (t *Target) readMetrics(ctx context.Context) []sample {
+	out := make([]sample, len(t.Endpoints))
+	inParallel(t.Endpoints, func(i int, endpoint string) {
+		brief := *t
+		brief.Timeout = min(t.Timeout, metricsTimeout)
+		c := newConn(ctx, &brief, i)
+		defer c.close()
+		text, err := c.call("GET", []byte(wire.PathMetrics), "", nil)
+		if out[i].at = time.Now(); err == nil {
+			out[i].values, err = parseMetrics(text)
+		}
+		if err != nil {
+			out[i].err = fmt.Errorf("read metrics of %s: %w", endpoint, err)
+		}
+	})
+	return out
 }
 
 // parseMetrics reads the metrics in metricNames from the text format of Prometheus.
@@ -220,191 +205,4 @@ func parseMetrics(text []byte) (map[string]float64, error) {
 		}
 	}
 	return values, nil
-}
-
-// figure is a metric that a soak reads over and over.
-type figure struct {
-	name, metric string
-	kind         figureKind
-	slack        float64 // growth that is always allowed
-}
-
-// figureKind says whether a soak fails if a figure grows.
-type figureKind byte
-
-const (
-	figureFree figureKind = iota // it may grow
-	figureFlat                   // it must not grow under a constant load
-	figureFile                   // it must not grow once the limits of what a node keeps are reached
-)
-
-// figures are the figures of a soak. The slack of files allows for their growth in
-// steps: bbolt extends a file by 16 MiB.
-var figures = []figure{
-	{"goroutines", metricGoroutines, figureFlat, 50},
-	{"open_files", metricFiles, figureFlat, 20},
-	{"heap_in_use_bytes", metricHeapInUse, figureFlat, 16 << 20},
-	{"resident_bytes", metricResident, figureFlat, 32 << 20},
-	{"leases", metricLeases, figureFree, 0},
-	{"raft_log_bytes", metricLog, figureFile, 32 << 20},
-	{"state_bytes", metricImage, figureFile, 4 << 20},
-}
-
-// growthBounds say how much figures may grow. 0.3 stands for 30 %.
-type growthBounds struct {
-	flat  float64
-	files float64 // 0: files may grow
-}
-
-// boundFor returns the bound for a kind of figure, or false if it may grow.
-func (g growthBounds) boundFor(kind figureKind) (bound float64, judged bool) {
-	switch kind {
-	case figureFlat:
-		return g.flat, true
-	case figureFile:
-		return g.files, g.files > 0
-	default:
-		return 0, false
-	}
-}
-
-// SoakNode holds the figures of one node.
-type SoakNode struct {
-	Endpoint string   `json:"endpoint"`
-	Figures  []Figure `json:"figures"`
-	Missing  int      `json:"missing"`  // samples that could not be read
-	Restarts int      `json:"restarts"` // restarts of the node, after which its figures are not judged; must be 0
-	Dead     bool     `json:"dead"`     // the node did not answer at the end
-	Unjudged []string `json:"unjudged"` // figures that must not grow, but have no sample in the first or the last third of the run
-}
-
-// Figure holds the medians of a figure in the first and the last third of a run.
-type Figure struct {
-	Name     string  `json:"name"`
-	First    float64 `json:"first_third"`
-	Last     float64 `json:"last_third"`
-	Growth   float64 `json:"growth"` // relative to First; 0.1 stands for 10 %
-	Flat     bool    `json:"flat"`   // the figure must not grow
-	Exceeded bool    `json:"exceeded"`
-}
-
-// sampler reads the metrics of all nodes at intervals. It belongs to one goroutine.
-type sampler struct {
-	target  *Target
-	every   time.Duration
-	samples [][]sample // by endpoint
-	taken   int
-}
-
-func newSampler(t *Target, every time.Duration) *sampler {
-	return &sampler{target: t, every: every, samples: make([][]sample, len(t.Endpoints))}
-}
-
-// sampleUntilEnd reads the metrics every s.every until ctx ends.
-func (s *sampler) sampleUntilEnd(ctx context.Context) {
-	tick := time.NewTicker(s.every)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-		s.sampleNodes(ctx)
-	}
-}
-
-// sampleNodes reads the metrics of all nodes at the same time. It drops them if ctx
-// ends meanwhile.
-func (s *sampler) sampleNodes(ctx context.Context) {
-	now := make([]sample, len(s.samples))
-	var all sync.WaitGroup
-	for i, e := range s.target.Endpoints {
-		all.Go(func() { now[i] = readMetrics(ctx, s.target, e) })
-	}
-	all.Wait()
-	if ctx.Err() != nil {
-		return
-	}
-	s.taken++
-	for i := range now {
-		s.samples[i] = append(s.samples[i], now[i])
-	}
-}
-
-// judgeNodes compares the figures of each node with the bounds.
-func (s *sampler) judgeNodes(bounds growthBounds) []SoakNode {
-	out := make([]SoakNode, len(s.samples))
-	for i, e := range s.target.Endpoints {
-		out[i] = judgeNode(e, s.samples[i], bounds)
-	}
-	return out
-}
-
-func judgeNode(endpoint string, samples []sample, bounds growthBounds) SoakNode {
-	n := SoakNode{Endpoint: endpoint, Figures: []Figure{}, Unjudged: []string{}}
-	started := 0.0
-	for _, one := range samples {
-		if n.Dead = one.err != nil; n.Dead {
-			n.Missing++
-			continue
-		}
-		if now := one.values[metricStart]; now != started {
-			if started != 0 {
-				n.Restarts++
-			}
-			started = now
-		}
-	}
-	for _, f := range figures {
-		_, judged := bounds.boundFor(f.kind)
-		if got, ok := f.compareThirds(samples, bounds); ok {
-			got.Exceeded = got.Exceeded && n.Restarts == 0
-			n.Figures = append(n.Figures, got)
-		} else if judged && (n.Missing == len(samples) || len(f.values(samples)) > 0) {
-			n.Unjudged = append(n.Unjudged, f.name) // a figure that the system never reports is no failure
-		}
-	}
-	return n
-}
-
-// findFailure returns what is wrong with a node. A run that was interrupted may have
-// too few samples to judge.
-func (n *SoakNode) findFailure(interrupted bool) error {
-	found := errors.Join(
-		check(!n.Dead, "%s: did not answer at the end", n.Endpoint),
-		check(n.Restarts == 0, "%s: was restarted %d times", n.Endpoint, n.Restarts),
-		check(interrupted || len(n.Unjudged) == 0, "%s: could not be judged: %s", n.Endpoint, strings.Join(n.Unjudged, ", ")),
-	)
-	for _, f := range n.Figures {
-		found = errors.Join(found, check(!f.Exceeded, "%s: %s grew by %.0f %%", n.Endpoint, f.Name, 100*f.Growth))
-	}
-	return found
-}
-
-// compareThirds compares the medians of the first and the last third. It returns false
-// if one of them has no sample.
-func (f figure) compareThirds(samples []sample, bounds growthBounds) (Figure, bool) {
-	third := len(samples) / 3
-	first, last := f.values(samples[:third]), f.values(samples[len(samples)-third:])
-	if len(first) == 0 || len(last) == 0 {
-		return Figure{}, false
-	}
-	bound, judged := bounds.boundFor(f.kind)
-	out := Figure{Name: f.name, First: medianOf(first), Last: medianOf(last), Flat: judged}
-	grown := out.Last - out.First
-	if out.First > 0 {
-		out.Growth = grown / out.First
-	}
-	out.Exceeded = judged && grown > f.slack && grown > bound*out.First
-	return out, true
-}
-
-func (f figure) values(samples []sample) (out []float64) {
-	for _, s := range samples {
-		if v := s.value(f.metric); v != nil {
-			out = append(out, *v)
-		}
-	}
-	return out
 }

@@ -33,7 +33,7 @@ func someMetrics() map[string][2]float64 {
 
 func TestUsageOfEachNodeIsReported(t *testing.T) {
 	nodes := []string{serve(t, &fakeMetrics{values: someMetrics()}), serve(t, &fakeMetrics{values: someMetrics()})}
-	target := Target{Endpoints: nodes}.withDefaults()
+	target := *newTarget(nodes...)
 	got := startMeter(t.Context(), &target).stop(1_000)
 	for _, n := range got.Nodes {
 		if n.Error != "" || *n.CPUMicros != 500 || *n.Resident != 60e6 || *n.ResidentGrew != 10e6 || *n.Heap != 20e6 || *n.Goroutines != 40 || *n.RaftEntries != 500 {
@@ -54,10 +54,10 @@ func TestUsageOfEachNodeIsReported(t *testing.T) {
 func TestMissingMetricsAreErrors(t *testing.T) {
 	restarted, only := someMetrics(), map[string][2]float64{metricCPU: {1, 2}}
 	restarted[metricStart] = [2]float64{100, 200}
-	target := Target{Endpoints: []string{
+	target := *newTarget(
 		serve(t, http.NotFoundHandler()), serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { answer(w, 200, 1) })),
 		serve(t, &fakeMetrics{values: restarted}), serve(t, &fakeMetrics{values: only}), "http://127.0.0.1:1",
-	}}.withDefaults()
+	)
 	got := startMeter(t.Context(), &target).stop(0)
 	for i, want := range []string{"http_404", "text format of Prometheus", "restarted meanwhile", "", "connect"} {
 		if n := got.Nodes[i]; !strings.Contains(n.Error, want) || (n.CPUPercent != nil) != (want == "") || n.CPUMicros != nil || n.Resident != nil {

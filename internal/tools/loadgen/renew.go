@@ -1,272 +1,230 @@
 package loadgen
 
 import (
-	"bytes"
-	"encoding/binary"
-	"encoding/json"
-	"strconv"
+	"context"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
-// lease is a lease that a worker renews.
-type lease struct {
-	id     string
-	number int    // index in the cohort; the lease's id and data follow from it
-	epoch  uint64 // 0: not granted
-	seq    uint64 // of the last acknowledged renewal
-
-	renewed int64 // when the last acknowledged renewal or the grant was sent, in Unix ms; 0: unknown
-}
-
-// mayHaveEnded says that the lease may have ended by now, because no acknowledged
-// renewal was sent within its TTL. Either the driver was late or the cluster did not
-// answer.
-func (l *lease) mayHaveEnded(ttl time.Duration, now time.Time) bool {
-	return l.renewed != 0 && now.UnixMilli()-l.renewed > ttl.Milliseconds()
-}
-
-// batchCodec encodes a batch of renewals with the next seq of each lease. The leases'
-// own seqs advance when the answer arrives, so a batch without an answer is sent again
-// unchanged.
-type batchCodec struct {
-	mediaType string
-	encode    func(b []byte, leases []lease) []byte
-}
-
-func batchCodecOf(name string) batchCodec {
-	switch name {
-	case CodecBinary:
-		return batchCodec{wire.TypeBeats, appendBinary}
-	case CodecCBOR:
-		return batchCodec{wire.TypeCBOR, appendCBOR}
-	default:
-		return batchCodec{wire.TypeJSON, appendJSON}
-	}
-}
-
-func appendBeat(b []byte, l *lease) []byte {
-	b = append(b, `{"epoch":`...)
-	b = strconv.AppendUint(b, l.epoch, 10)
-	b = append(b, `,"seq":`...)
-	b = strconv.AppendUint(b, l.seq+1, 10)
-	return append(b, '}')
-}
-
-func appendJSON(b []byte, leases []lease) []byte {
-	b = append(b, `{"beats":[`...)
-	for i := range leases {
-		if i > 0 {
-			b = append(b, ',')
-		}
-		b = append(b, '[')
-		b = strconv.AppendUint(b, leases[i].epoch, 10)
-		b = append(b, ',')
-		b = strconv.AppendUint(b, leases[i].seq+1, 10)
-		b = append(b, ']')
-	}
-	return append(b, "]}"...)
-}
-
-func appendBinary(b []byte, leases []lease) []byte {
-	for i := range leases {
-		b = binary.BigEndian.AppendUint64(b, leases[i].epoch)
-		b = binary.BigEndian.AppendUint64(b, leases[i].seq+1)
-	}
-	return b
-}
-
-// Major types of CBOR (RFC 8949, section 3.1), shifted to their place in the first
-// byte.
+// Modes of renewing.
 const (
-	cborUint  = 0 << 5
-	cborText  = 3 << 5
-	cborArray = 4 << 5
-	cborMap   = 5 << 5
+	ModeSingle  = "single"  // one request for each heartbeat
+	ModeBatch   = "batch"   // POST /v1/heartbeats
+	ModeSession = "session" // one WebSocket for each connection, with several heartbeats in flight
 )
 
-func appendCBOR(b []byte, leases []lease) []byte {
-	b = appendCBORHead(b, cborMap, 1)
-	b = appendCBORHead(b, cborText, uint64(len("beats")))
-	b = append(b, "beats"...)
-	b = appendCBORHead(b, cborArray, uint64(len(leases)))
-	for i := range leases {
-		b = appendCBORHead(b, cborArray, 2)
-		b = appendCBORHead(b, cborUint, leases[i].epoch)
-		b = appendCBORHead(b, cborUint, leases[i].seq+1)
-	}
-	return b
+// Codecs of batches and sessions. A session has no binary codec.
+const (
+	CodecJSON   = "json"
+	CodecBinary = "binary"
+	CodecCBOR   = "cbor"
+)
+
+// Phases of a run, in order.
+const (
+	PhaseGrant = "grant"
+	PhaseRenew = "renew"
+	PhaseEnd   = "clean up"
+)
+
+// Config says how to renew or to grant leases, and how hard.
+type Config struct {
+	Target
+	Mode     string        // one of the modes above
+	Leases   int           // number of leases
+	Workers  int           // connections. In batch mode there are fewer if there is not a full batch for each
+	Duration time.Duration // how long to renew. Granting and ending the leases takes extra time
+	TTL      time.Duration // of each lease. It must be longer than it takes to renew all leases once
+	Batch    int           // heartbeats in a request of batch mode
+	Pipeline int           // requests in flight on each connection in session mode
+	Codec    string        // one of the codecs above, for batches and sessions
+	Service  string        // service of the leases
+	Full     bool          // the leases also carry an address, a port, two tags and meta, and have ids of 40 bytes
+	Rate     float64       // requests per second over all connections, in an open loop; 0: a closed loop
+	Runs     int           // how often to measure, one run after the other
+	Keep     bool          // let the leases end by their TTL instead of ending them after the run
 }
 
-// appendCBORHead writes a major type with its argument in the shortest form.
-func appendCBORHead(b []byte, major byte, n uint64) []byte {
-	switch {
-	case n < 24:
-		return append(b, major|byte(n))
-	case n < 1<<8:
-		return append(b, major|24, byte(n))
-	case n < 1<<16:
-		return binary.BigEndian.AppendUint16(append(b, major|25), uint16(n))
-	case n < 1<<32:
-		return binary.BigEndian.AppendUint32(append(b, major|26), uint32(n))
-	default:
-		return binary.BigEndian.AppendUint64(append(b, major|27), n)
+// Defaults returns the configuration that a zero Config stands for.
+func Defaults() Config {
+	return Config{
+		Target: targetDefaults, Mode: ModeSingle, Leases: 10_000, Workers: 64, Duration: 10 * time.Second, TTL: 5 * time.Minute,
+		Batch: 1_000, Pipeline: 1, Codec: CodecJSON, Service: "bench", Runs: 1,
 	}
 }
 
-// connect connects the worker before the measurement, so that no latency includes the
-// time to connect. An error is ignored, because the first request will fail, too.
-func (w *worker) connect(job func(*worker) sessionJob) {
-	if w.cfg.Mode != ModeSession {
-		_ = w.conn.ensureConnected()
-		return
-	}
-	w.session = newSession(w, job(w))
-	if w.session.ensureConnected() != nil && w.conn.nc != nil {
-		w.conn.switchHost()
-	}
+func (c *Config) validate(more ...error) error {
+	return c.prepare(
+		check(slices.Contains([]string{ModeSingle, ModeBatch, ModeSession}, c.Mode),
+			"mode %q: want %s, %s or %s", c.Mode, ModeSingle, ModeBatch, ModeSession),
+		check(codecs[c.Codec] != nil, "codec %q: want %s, %s or %s", c.Codec, CodecJSON, CodecBinary, CodecCBOR),
+		check(c.Mode != ModeSession || c.Codec != CodecBinary, "codec %q: a session has %s or %s", c.Codec, CodecJSON, CodecCBOR),
+		checkCount("leases", c.Leases, 10_000_000),
+		checkCount("workers", c.Workers, 100_000),
+		checkPositive("duration", c.Duration),
+		check(c.TTL >= time.Millisecond, "ttl %v: want at least 1ms", c.TTL),
+		check(c.Batch >= 1 && c.Batch <= wire.MaxBeats, "batch %d: want 1 to %d", c.Batch, wire.MaxBeats),
+		check(c.Pipeline >= 1 && c.Pipeline <= maxPipeline, "pipeline %d: want 1 to %d", c.Pipeline, maxPipeline),
+		check(c.Rate >= 0 && c.Rate <= 10_000_000, "rate %v: want 0 to 10,000,000", c.Rate),
+		checkCount("runs", c.Runs, maxRuns),
+		check(nameShape.MatchString(c.Service), "service %q: want [A-Za-z0-9._-]{1,64}", c.Service),
+		errors.Join(more...),
+	)
 }
 
-// renewLeases renews the worker's leases in turn until the pace ends, the run is
-// stopped, or no lease is left. The worker must be connected.
-func (w *worker) renewLeases(p *driver.Pace) {
-	defer func() { p.CountUnsent(time.Now()) }()
-	if w.session != nil {
-		w.session.sendUntilDone(p)
-		return
+// limitWorkers reduces the number of workers so that each has as many leases as it
+// renews at once. If there are too few leases for one worker, it reduces that number
+// instead.
+func (c *Config) limitWorkers() {
+	atOnce := &c.Batch
+	switch c.Mode {
+	case ModeSingle:
+		c.Batch = 1
+	case ModeSession:
+		atOnce = &c.Pipeline
 	}
-	step := w.renewNext
-	if w.cfg.Mode == ModeBatch {
-		step = w.renewBatch(batchCodecOf(w.cfg.Codec))
+	*atOnce = min(*atOnce, c.Leases)
+	c.Workers = min(c.Workers, c.Leases / *atOnce)
+}
+
+// newCohort returns the configured leases, numbered from first.
+func (c *Config) newCohort(first int) *cohort {
+	leases := newCohort(&c.Target, leaseTemplate{service: c.Service, ttl: c.TTL, full: c.Full}, first, c.Leases)
+	leases.batch = c.Batch
+	return leases
+}
+
+// Result is the result of a run. It is the JSON object that `bench -o json` prints.
+type Result struct {
+	Mode string `json:"mode"`
+	Renewed
+
+	Leases       int       `json:"leases"` // as configured
+	Full         bool      `json:"full"`
+	Grants       int64     `json:"grants"`
+	GrantsPerS   float64   `json:"grants_per_s"`
+	GrantErrors  int64     `json:"grant_errors"`
+	GrantLatency Latency   `json:"grant_latency_ms"`
+	LeasesLeft   int       `json:"leases_left"` // leases that were not ended after the run; their TTL ends them
+	Workers      int       `json:"workers"`     // connections
+	Endpoints    []string  `json:"endpoints"`
+	Codec        string    `json:"codec"`
+	Pipeline     int       `json:"pipeline,omitempty"` // heartbeats in flight on each connection, in session mode
+	TTLMS        int64     `json:"ttl_ms"`
+	Interrupted  bool      `json:"interrupted"`
+	Runs         []Renewed `json:"runs,omitempty"` // the single runs, if there were several
+}
+
+// Renewed holds the figures of one run of renewals, or the medians of several runs.
+type Renewed struct {
+	Seconds      float64 `json:"seconds"`  // how long the run renewed
+	Renewals     int64   `json:"renewals"` // acknowledged renewals, without duplicates
+	Errors       int64   `json:"errors"`   // renewals that were refused or got no answer
+	RenewalsPerS float64 `json:"renewals_per_s"`
+	Latency      Latency `json:"latency_ms"` // of acknowledged requests
+
+	Requests        int64            `json:"requests"`
+	BeatsPerRequest float64          `json:"beats_per_request"`
+	ErrorCodes      map[string]int64 `json:"error_codes"`    // by the API's code, or by timeout, connection, stopped or http_<status>
+	LeasesLost      int64            `json:"leases_lost"`    // leases that ended during the run, because the TTL is shorter than it takes to renew all of them once
+	Missed          int64            `json:"latency_missed"` // failed requests, which the latency does not count
+	OpenLoop        *OpenLoop        `json:"open_loop,omitempty"`
+	Usage
+	Distribution []Bin `json:"distribution"` // of the latencies, of all runs together
+}
+
+// Failed returns an error if no renewal was acknowledged.
+func (r *Result) Failed() error {
+	return checkProgress("renewed", r.Renewals, r.Interrupted, r.ErrorCodes)
+}
+
+// Run drives the load and returns what it measured. When ctx ends, it returns what it
+// has measured so far. An error says that the configuration is wrong (ErrConfig), or
+// that the cluster gave a refusal that no retry would change. The result then holds
+// what was measured before it.
+func Run(ctx context.Context, cfg Config) (*Result, error) {
+	cfg = withDefaults(cfg, Defaults())
+	if err := cfg.validate(); err != nil {
+		return nil, err
 	}
-	for len(w.leases) > 0 {
-		from, ok := p.WaitForNext(w.ctx)
-		if !ok {
-			return
+	cfg.limitWorkers()
+	r := &Result{
+		Mode: cfg.Mode, Leases: cfg.Leases, Full: cfg.Full, Workers: cfg.Workers, Endpoints: cfg.Endpoints, Codec: cfg.Codec, TTLMS: cfg.TTL.Milliseconds(),
+		Renewed: Renewed{ErrorCodes: map[string]int64{}, Distribution: []Bin{}, Usage: Usage{Nodes: []NodeUsage{}}},
+	}
+	switch cfg.Mode {
+	case ModeSingle:
+		r.Codec = CodecJSON
+	case ModeSession:
+		r.Pipeline = cfg.Pipeline
+	}
+	c, started := cfg.newCohort(0), time.Now()
+	grants, err := c.grant(ctx, cfg.Workers)
+	r.Grants, r.GrantsPerS, r.GrantLatency = grants.figures(time.Since(started))
+	r.GrantErrors = grants.Failed.Load()
+	var runs []Renewed
+	for err == nil && ctx.Err() == nil && len(runs) < cfg.Runs && len(c.leases) > 0 {
+		if one := cfg.measureRenewals(ctx, c); ctx.Err() == nil || len(runs) == 0 { // an unfinished run would distort the medians
+			runs = append(runs, one)
+			r.Renewed, r.Runs = summarize(runs)
 		}
-		step(from)
+		c.dropEnded()
 	}
+	err = noteInterrupt(ctx, &r.Interrupted, err)
+	if !cfg.Keep {
+		r.LeasesLeft = c.end(ctx)
+	}
+	return r, err
 }
 
-// renewNext sends one heartbeat. Its latency counts from the given time.
-func (w *worker) renewNext(from time.Time) {
-	if w.nextLease >= len(w.leases) {
-		w.nextLease = 0
-	}
-	l := &w.leases[w.nextLease]
-	w.body = appendBeat(w.body[:0], l)
-	sent := time.Now()
-	status, answer, err := w.conn.exchange("POST", w.leasePath(l.id, "/heartbeat"), wire.TypeJSON, w.body)
-	if err != nil {
-		w.noteFailure(err, 1)
-		return
-	}
-	took := time.Since(from)
-	if status != 200 {
-		w.noteRefusedRenewal(parseProblem(status, answer))
-		return
-	}
-	l.seq++
-	l.renewed = sent.UnixMilli()
-	w.nextLease++
-	w.lastBackOff = 0
-	renewals := int64(1)
-	if bytes.Contains(answer, []byte(`"duplicate":true`)) {
-		renewals = 0 // an earlier renewal with this seq was committed, but its answer was lost
-	}
-	w.tally.CountAcknowledged(renewals, took)
-}
-
-// noteRefusedRenewal counts a refusal for the lease at w.nextLease, and forgets the
-// lease if it has ended.
-func (w *worker) noteRefusedRenewal(p *wire.Problem) {
-	w.tally.CountFailedRequest(string(p.Code), 1)
-	if isLeaseEnded(p.Code) {
-		w.forgetLease(w.nextLease)
-		return
-	}
-	if p.CurrentSeq != nil {
-		w.leases[w.nextLease].seq = *p.CurrentSeq
-		return
-	}
-	w.backOff()
-}
-
-// forgetLease removes a lease that has ended. The last lease takes its place.
-func (w *worker) forgetLease(i int) {
-	if w.leases[i].mayHaveEnded(w.cfg.TTL, time.Now()) {
-		w.tally.late++
-	}
-	last := len(w.leases) - 1
-	w.leases[i] = w.leases[last]
-	w.leases = w.leases[:last]
-	w.tally.lost++
-}
-
-// renewBatch returns the function that sends one request of batch mode.
-func (w *worker) renewBatch(c batchCodec) func(time.Time) {
-	path := []byte(wire.PathHeartbeats + w.query)
-	return func(from time.Time) {
-		window := w.nextBatch()
-		w.body = c.encode(w.body[:0], window)
-		status, answer, err := w.conn.exchange("POST", path, c.mediaType, w.body)
-		if err != nil {
-			w.noteFailure(err, int64(len(window)))
-			return
+// measureRenewals renews for the duration of one run.
+func (c *Config) measureRenewals(ctx context.Context, leases *cohort) Renewed {
+	r, _ := c.measure(ctx, leases, Progress{Phase: PhaseRenew, Of: c.Duration}, func(w *worker, p *driver.Pace) (err error) {
+		switch c.Mode {
+		case ModeSession:
+			err = w.session.run(p)
+		case ModeBatch:
+			w.renewLeases(p, func(from time.Time) { w.renewNextBatch(codecs[c.Codec], from) })
+		default:
+			w.renewLeases(p, w.renewNext)
 		}
-		took := time.Since(from)
-		if status != 200 {
-			w.tally.CountFailedRequest(string(parseProblem(status, answer).Code), int64(len(window)))
-			w.backOff()
-			return
+		p.CountUnsent(time.Now())
+		return err
+	}) // renewing ends early only by an interrupt
+	return r
+}
+
+// measure runs one phase on the configured workers, and returns its figures. It connects
+// first, so that no latency includes the time to connect.
+func (c *Config) measure(ctx context.Context, leases *cohort, phase Progress, job func(*worker, *driver.Pace) error) (Renewed, error) {
+	p := leases.newPool(ctx, leases.leases, c.Workers)
+	defer p.close()
+	p.each(func(w *worker) {
+		connect := w.connect
+		if c.Mode == ModeSession {
+			w.session = newSession(w, codecs[c.Codec], c.Pipeline, phase.Phase == PhaseGrant)
+			connect = w.session.open
 		}
-		w.noteRenewedBatch(window, answer, took)
+		_ = connect() // after a failure, the first request tries again
+	})
+	meter := startMeter(ctx, &c.Target)
+	s := driver.Schedule{Start: time.Now(), Rate: c.Rate, Connections: len(p.workers)}
+	if phase.Of > 0 {
+		s.Until = s.Start.Add(phase.Of)
 	}
-}
-
-// nextBatch returns the leases of the next batch. The last batch of a round includes
-// some leases of the batch before, so that every batch is full if there are enough
-// leases.
-func (w *worker) nextBatch() []lease {
-	size := min(w.cfg.Batch, len(w.leases))
-	if w.nextLease >= len(w.leases) {
-		w.nextLease = 0
+	end := c.reportPhase(phase, p.counts)
+	err := p.run(func(w *worker) error { return job(w, w.pace(s)) })
+	end()
+	took, t := time.Since(s.Start), sum(p.tallies)
+	r := Renewed{
+		Seconds: took.Seconds(), Errors: t.Failed.Load(), Missed: t.FailedRequests, Requests: t.Requests, ErrorCodes: t.Errors, LeasesLost: t.lost,
+		OpenLoop: s.OpenLoop(t.Tally, took), Usage: meter.stop(t.Requests), Distribution: driver.BinsOf(t.Latency),
 	}
-	w.nextLease = min(w.nextLease, len(w.leases)-size)
-	window := w.leases[w.nextLease : w.nextLease+size]
-	w.nextLease += size
-	return window
-}
-
-func (w *worker) noteRenewedBatch(window []lease, answer []byte, took time.Duration) {
-	var result wire.HeartbeatsResult
-	if err := json.Unmarshal(answer, &result); err != nil {
-		w.tally.CountFailedRequest(codeMalformed, int64(len(window)))
-		return
-	}
-	w.lastBackOff = 0
-	w.tally.CountAcknowledged(int64(result.Accepted), took)
-	for i := range window {
-		window[i].seq++
-	}
-	w.noteRejected(result.Rejected)
-}
-
-// noteRejected counts the rejected heartbeats and forgets the leases that have ended.
-func (w *worker) noteRejected(beats []wire.RejectedBeat) {
-	if len(beats) == 0 {
-		return
-	}
-	gone := make(map[uint64]bool, len(beats))
-	for _, b := range beats {
-		w.tally.CountRejected(string(b.Code), 1)
-		gone[b.Epoch] = isLeaseEnded(b.Code)
-	}
-	for i := len(w.leases) - 1; i >= 0; i-- {
-		if gone[w.leases[i].epoch] {
-			w.forgetLease(i)
-		}
-	}
+	r.Renewals, r.RenewalsPerS, r.Latency = t.figures(took)
+	r.BeatsPerRequest = float64(r.Renewals) / float64(max(t.Requests, 1))
+	return r, err
 }

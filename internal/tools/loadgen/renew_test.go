@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
+
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -49,7 +50,7 @@ func TestEncodedBatchesDecode(t *testing.T) {
 		},
 	}
 	for name, decode := range decoders {
-		got, err := decode(batchCodecOf(name).encode(nil, someLeases))
+		got, err := decode(codecs[name].appendBatch(nil, someLeases))
 		if err != nil || !reflect.DeepEqual(got, wantBeats()) {
 			t.Errorf("%s: got %v, %v", name, got, err)
 		}
@@ -57,7 +58,7 @@ func TestEncodedBatchesDecode(t *testing.T) {
 }
 
 func TestEncodedHeartbeatDecodes(t *testing.T) {
-	if got, want := string(appendBeat(nil, &lease{epoch: 4711, seq: 16})), `{"epoch":4711,"seq":17}`; got != want {
+	if got, want := string(appendBeatMembers(nil, &lease{epoch: 4711, seq: 16})), `"epoch":4711,"seq":17`; got != want {
 		t.Fatalf("got %s, want %s", got, want)
 	}
 }
@@ -68,7 +69,7 @@ func TestCBORLengthOfALongArray(t *testing.T) {
 		leases[i].epoch = uint64(i + 1)
 	}
 	var h wire.Heartbeats
-	if err := cbor.Unmarshal(appendCBOR(nil, leases), &h); err != nil || len(h.Beats) != 300 {
+	if err := cbor.Unmarshal(appendBatchCBOR(nil, leases), &h); err != nil || len(h.Beats) != 300 {
 		t.Fatalf("got %d beats, %v", len(h.Beats), err)
 	}
 }
@@ -88,8 +89,8 @@ func TestLeaseMayHaveEndedAfterItsTTL(t *testing.T) {
 // newGrantedCohort returns a cohort of n leases that a registry has granted.
 func newGrantedCohort(t *testing.T, registry http.Handler, n int) *cohort {
 	t.Helper()
-	cohort := newFullCohort(Target{Endpoints: []string{serve(t, registry)}}.withDefaults(), n, time.Minute)
-	cohort.cfg.Batch = 4
+	cohort := newFullCohort(newTarget(serve(t, registry)), n, time.Minute)
+	cohort.batch = 4
 	if grants, err := cohort.grantWhileRenewing(t.Context()); err != nil || grants.Done.Load() != int64(n) {
 		t.Fatal(err, grants.Done.Load())
 	}
@@ -99,13 +100,13 @@ func newGrantedCohort(t *testing.T, registry http.Handler, n int) *cohort {
 func TestKeepersRenewAllInBatches(t *testing.T) {
 	registry := newFakeRegistry()
 	cohort := newGrantedCohort(t, registry, 10)
-	keepers := newKeepers(t.Context(), &cohort.cfg, 2, cohort.leases)
-	if len(keepers) != 2 || len(newKeepers(t.Context(), &cohort.cfg, 9, cohort.leases)) != 3 || len(newKeepers(t.Context(), &cohort.cfg, 9, nil)) != 0 {
+	keepers := cohort.newPool(t.Context(), cohort.leases, 2).workers
+	if len(keepers) != 2 || len(cohort.newKeepers(t.Context(), cohort.leases).workers) != 3 || len(cohort.newKeepers(t.Context(), nil).workers) != 0 {
 		t.Fatalf("%d keepers", len(keepers))
 	}
 	batches, beats := 0, 0
 	for _, k := range keepers {
-		k.renewOnce(k.leases, func(batch []lease, _ map[uint64]bool, sent, answered time.Time) {
+		k.renewInBatches(k.leases, func(batch []lease, _ map[uint64]wire.Code, sent, answered time.Time) {
 			batches++
 			beats += len(batch)
 			if answered.Before(sent) {
@@ -137,12 +138,12 @@ func TestKeepersRetryABatchUntilItIsAnswered(t *testing.T) {
 		}
 		return nil
 	}
-	k := newKeepers(t.Context(), &cohort.cfg, 1, cohort.leases)[0]
+	k := cohort.newKeepers(t.Context(), cohort.leases).workers[0]
 	defer k.conn.close()
 	told := 0
-	k.renewOnce(k.leases, func([]lease, map[uint64]bool, time.Time, time.Time) { told++ })
-	if tries != 3 || told != 1 || cohort.leases[3].seq != 1 || k.beats.Failed.Load() != 8 || k.beats.FailedRequests != 2 || k.beats.Done.Load() != 4 {
-		t.Errorf("%d tries, told of %d, lease %+v, errors %v", tries, told, cohort.leases[3], k.beats.Errors)
+	k.renewInBatches(k.leases, func([]lease, map[uint64]wire.Code, time.Time, time.Time) { told++ })
+	if tries != 3 || told != 1 || cohort.leases[3].seq != 1 || k.tally.Failed.Load() != 8 || k.tally.FailedRequests != 2 || k.tally.Done.Load() != 4 {
+		t.Errorf("%d tries, told of %d, lease %+v, errors %v", tries, told, cohort.leases[3], k.tally.Errors)
 	}
 }
 
@@ -150,15 +151,15 @@ func TestKeepersCountEndedLeases(t *testing.T) {
 	registry := newFakeRegistry()
 	cohort := newGrantedCohort(t, registry, 4)
 	registry.endLease(registry.byID[cohort.leases[2].id], "evicted")
-	k := newKeepers(t.Context(), &cohort.cfg, 1, cohort.leases)[0]
+	k := cohort.newKeepers(t.Context(), cohort.leases).workers[0]
 	defer k.conn.close()
-	refused := map[uint64]bool{}
-	k.renewOnce(k.leases, func(_ []lease, epochs map[uint64]bool, _, _ time.Time) { refused = epochs })
-	if len(refused) != 1 || !refused[cohort.leases[2].epoch] {
+	refused := map[uint64]wire.Code{}
+	k.renewInBatches(k.leases, func(_ []lease, epochs map[uint64]wire.Code, _, _ time.Time) { refused = epochs })
+	if len(refused) != 1 || refused[cohort.leases[2].epoch] != wire.CodeLeaseEnded {
 		t.Errorf("refused %v", refused)
 	}
-	if k.beats.lost != 1 || k.beats.Done.Load() != 3 || cohort.leases[2].seq != 0 || cohort.leases[3].seq != 1 {
-		t.Errorf("lost %d, leases %+v", k.beats.lost, cohort.leases)
+	if k.tally.lost != 1 || k.tally.Done.Load() != 3 || cohort.leases[2].seq != 0 || cohort.leases[3].seq != 1 {
+		t.Errorf("lost %d, leases %+v", k.tally.lost, cohort.leases)
 	}
 }
 
@@ -169,12 +170,12 @@ func TestKeepersCountALateLeaseOnce(t *testing.T) {
 		registry.endLease(registry.byID[cohort.leases[i].id], "expired")
 	}
 	cohort.leases[1].renewed -= 2 * time.Minute.Milliseconds()
-	k := newKeepers(t.Context(), &cohort.cfg, 1, cohort.leases)[0]
+	k := cohort.newKeepers(t.Context(), cohort.leases).workers[0]
 	defer k.conn.close()
-	k.renewOnce(k.leases, nil)
-	k.renewOnce(k.leases, nil)
-	if k.beats.late != 1 || k.beats.FailedRequests != 0 || k.beats.Failed.Load() != 4 {
-		t.Errorf("late %d, missed %d, errors %v", k.beats.late, k.beats.FailedRequests, k.beats.Errors)
+	k.renewInBatches(k.leases, nil)
+	k.renewInBatches(k.leases, nil)
+	if k.tally.late != 1 || k.tally.FailedRequests != 0 || k.tally.Failed.Load() != 4 {
+		t.Errorf("late %d, missed %d, errors %v", k.tally.late, k.tally.FailedRequests, k.tally.Errors)
 	}
 }
 
@@ -182,11 +183,11 @@ func TestFinalRefusalEndsABatch(t *testing.T) {
 	registry := newFakeRegistry()
 	cohort := newGrantedCohort(t, registry, 4)
 	registry.refuse = func(*http.Request) *wire.Problem { return wire.NewProblem(wire.CodeInvalidRequest, "") }
-	k := newKeepers(t.Context(), &cohort.cfg, 1, cohort.leases)[0]
+	k := cohort.newKeepers(t.Context(), cohort.leases).workers[0]
 	defer k.conn.close()
-	k.renewOnce(k.leases, func([]lease, map[uint64]bool, time.Time, time.Time) { t.Error("told of a refusal") })
-	if cohort.leases[0].seq != 0 || k.beats.Errors["invalid_request"] != 4 {
-		t.Errorf("lease %+v, errors %v", cohort.leases[0], k.beats.Errors)
+	k.renewInBatches(k.leases, func([]lease, map[uint64]wire.Code, time.Time, time.Time) { t.Error("told of a refusal") })
+	if cohort.leases[0].seq != 0 || k.tally.Errors["invalid_request"] != 4 {
+		t.Errorf("lease %+v, errors %v", cohort.leases[0], k.tally.Errors)
 	}
 }
 
@@ -196,9 +197,11 @@ func TestHeartbeatersAreFewAtALowRate(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	for rate, want := range map[float64]int{5: 1, 40: 5, 8_000: 8} {
-		b := newHeartbeaters(ctx, &cohort.cfg, cohort.leases, rate)
-		if len(b.members) != want || len(b.livingLeases()) != 8 {
-			t.Errorf("%v a second: %d heartbeaters, want %d", rate, len(b.members), want)
+		g := newGroup(ctx)
+		beats := cohort.startHeartbeats(g, cohort.leases, rate, nil)
+		g.stop()
+		if cohort.dropEnded(); len(beats) != want || len(cohort.leases) != 8 {
+			t.Errorf("%v a second: %d heartbeaters, want %d", rate, len(beats), want)
 		}
 	}
 }

@@ -132,10 +132,14 @@ func serve(t *testing.T, h http.Handler) string {
 	return server.URL
 }
 
+func newTarget(endpoints ...string) *Target {
+	return new(withDefaults(Target{Endpoints: endpoints}, targetDefaults))
+}
+
 func TestSingleRunRenewsAndEndsItsLeases(t *testing.T) {
 	cluster := newFakeCluster()
 	endpoints := []string{serve(t, cluster), serve(t, cluster)}
-	got, err := Run(t.Context(), Config{Endpoints: endpoints, Leases: 50, Workers: 4, Duration: 100 * time.Millisecond})
+	got, err := Run(t.Context(), Config{Target: Target{Endpoints: endpoints}, Leases: 50, Workers: 4, Duration: 100 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -174,7 +178,7 @@ func TestBatchRunFillsItsBatches(t *testing.T) {
 		t.Run(codec, func(t *testing.T) {
 			cluster := newFakeCluster()
 			got, err := Run(t.Context(), Config{
-				Endpoints: []string{serve(t, cluster)}, Mode: ModeBatch, Codec: codec,
+				Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: ModeBatch, Codec: codec,
 				Leases: 250, Workers: 64, Batch: 100, Duration: 50 * time.Millisecond, Keep: true,
 			})
 			if err != nil {
@@ -208,7 +212,7 @@ func TestEndedLeasesAreCountedAndForgotten(t *testing.T) {
 				return nil
 			}
 			got, err := Run(t.Context(), Config{
-				Endpoints: []string{serve(t, cluster)}, Mode: mode, Leases: 40, Workers: 2, Batch: 20, Duration: 400 * time.Millisecond,
+				Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: mode, Leases: 40, Workers: 2, Batch: 20, Duration: 400 * time.Millisecond,
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -229,7 +233,7 @@ func TestRetryableRefusalsAreRepeated(t *testing.T) {
 		}
 		return nil
 	}
-	got, err := Run(t.Context(), Config{Endpoints: []string{serve(t, cluster)}, Leases: 3, Workers: 1, Duration: 100 * time.Millisecond, Keep: true})
+	got, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{serve(t, cluster)}}, Leases: 3, Workers: 1, Duration: 100 * time.Millisecond, Keep: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -243,7 +247,7 @@ func TestFinalRefusalEndsTheRun(t *testing.T) {
 	cluster.refuse = func(*http.Request) *wire.Problem {
 		return &wire.Problem{Status: 400, Code: wire.CodeInvalidRequest, Detail: "ttl_ms"}
 	}
-	_, err := Run(t.Context(), Config{Endpoints: []string{serve(t, cluster)}, Leases: 30, Workers: 3, Duration: time.Hour})
+	_, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{serve(t, cluster)}}, Leases: 30, Workers: 3, Duration: time.Hour})
 	var p *wire.Problem
 	if !errors.As(err, &p) || p.Code != wire.CodeInvalidRequest {
 		t.Fatalf("got %v", err)
@@ -254,7 +258,7 @@ func TestDeadEndpointIsLeftForALivingOne(t *testing.T) {
 	cluster := newFakeCluster()
 	dead := httptest.NewServer(cluster)
 	dead.Close()
-	got, err := Run(t.Context(), Config{Endpoints: []string{dead.URL, serve(t, cluster)}, Leases: 8, Workers: 4, Duration: 50 * time.Millisecond})
+	got, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{dead.URL, serve(t, cluster)}}, Leases: 8, Workers: 4, Duration: 50 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -271,7 +275,7 @@ func TestRunGivesUpWithoutAnyAnswer(t *testing.T) {
 		return &wire.Problem{Status: 503, Code: wire.CodeNoLeader, Retryable: true}
 	}
 	for url, code := range map[string]wire.Code{dead.URL: "", serve(t, leaderless): wire.CodeNoLeader} {
-		got, err := Run(t.Context(), Config{Endpoints: []string{url}, Leases: 4, Duration: time.Hour, Timeout: 100 * time.Millisecond})
+		got, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{url}, Timeout: 100 * time.Millisecond}, Leases: 4, Duration: time.Hour})
 		var p *wire.Problem
 		if err == nil || errors.As(err, &p) != (code != "") || p != nil && p.Code != code {
 			t.Errorf("%s: %v", url, err)
@@ -287,15 +291,14 @@ func TestInterruptedRunReportsItsMeasurements(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	phases := map[string]bool{}
-	got, err := Run(ctx, Config{
-		Endpoints: []string{serve(t, cluster)}, Leases: 10, Workers: 2, Duration: time.Hour,
-		Watch: func(p Progress) {
-			phases[p.Phase] = true
-			if p.Phase == PhaseRenew && p.Done > 0 {
-				cancel()
-			}
-		},
-	})
+	cfg := Config{Target: *newTarget(serve(t, cluster)), Leases: 10, Workers: 2, Duration: time.Hour}
+	cfg.Watch = func(p Progress) {
+		phases[p.Phase] = true
+		if p.Phase == PhaseRenew && p.Done > 0 {
+			cancel()
+		}
+	}
+	got, err := Run(ctx, cfg)
 	if err != nil || !got.Interrupted || got.Renewals == 0 || got.Seconds > 600 {
 		t.Fatalf("result %+v, %v", got, err)
 	}
@@ -319,7 +322,7 @@ func TestSilentServerTimesOut(t *testing.T) {
 	defer close(hang)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	got, err := Run(ctx, Config{Endpoints: []string{url}, Leases: 1, Workers: 1, Keep: true})
+	got, err := Run(ctx, Config{Target: Target{Endpoints: []string{url}}, Leases: 1, Workers: 1, Keep: true})
 	if err != nil || got.Grants != 0 || got.GrantErrors != 1 {
 		t.Fatalf("result %+v, %v", got, err)
 	}
@@ -328,19 +331,19 @@ func TestSilentServerTimesOut(t *testing.T) {
 func TestConfigIsChecked(t *testing.T) {
 	for want, cfg := range map[string]Config{
 		"no endpoint":         {},
-		"want http://host":    {Endpoints: []string{"ftp://x"}},
-		`mode "other"`:        {Endpoints: []string{"http://x"}, Mode: "other"},
-		"pipeline 1025":       {Endpoints: []string{"http://x"}, Mode: ModeSession, Pipeline: 1025},
-		`codec "xml"`:         {Endpoints: []string{"http://x"}, Codec: "xml"},
-		"batch 10001":         {Endpoints: []string{"http://x"}, Mode: ModeBatch, Batch: 10_001},
-		"leases -1":           {Endpoints: []string{"http://x"}, Leases: -1},
-		`service "a b"`:       {Endpoints: []string{"http://x"}, Service: "a b"},
-		`prefix "."`:          {Endpoints: []string{"http://x"}, Prefix: "."},
-		"duration -1s":        {Endpoints: []string{"http://x"}, Duration: -time.Second},
-		"workers -3":          {Endpoints: []string{"http://x"}, Workers: -3},
-		"ttl 1ns":             {Endpoints: []string{"http://x"}, TTL: 1},
-		`ns "not a name"`:     {Endpoints: []string{"http://x"}, NS: "not a name"},
-		`endpoint "http://%"`: {Endpoints: []string{"http://%"}},
+		"want http://host":    {Target: Target{Endpoints: []string{"ftp://x"}}},
+		`mode "other"`:        {Target: Target{Endpoints: []string{"http://x"}}, Mode: "other"},
+		"pipeline 1025":       {Target: Target{Endpoints: []string{"http://x"}}, Mode: ModeSession, Pipeline: 1025},
+		`codec "xml"`:         {Target: Target{Endpoints: []string{"http://x"}}, Codec: "xml"},
+		"batch 10001":         {Target: Target{Endpoints: []string{"http://x"}}, Mode: ModeBatch, Batch: 10_001},
+		"leases -1":           {Target: Target{Endpoints: []string{"http://x"}}, Leases: -1},
+		`service "a b"`:       {Target: Target{Endpoints: []string{"http://x"}}, Service: "a b"},
+		`prefix "."`:          {Target: Target{Endpoints: []string{"http://x"}, Prefix: "."}},
+		"duration -1s":        {Target: Target{Endpoints: []string{"http://x"}}, Duration: -time.Second},
+		"workers -3":          {Target: Target{Endpoints: []string{"http://x"}}, Workers: -3},
+		"ttl 1ns":             {Target: Target{Endpoints: []string{"http://x"}}, TTL: 1},
+		`ns "not a name"`:     {Target: Target{Endpoints: []string{"http://x"}, NS: "not a name"}},
+		`endpoint "http://%"`: {Target: Target{Endpoints: []string{"http://%"}}},
 	} {
 		if _, err := Run(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v", want, err)
@@ -354,9 +357,9 @@ func BenchmarkExchange(b *testing.B) {
 	body := []byte(`{"id":"bench-1","epoch":1,"seq":1,"ttl_ms":10000,"expires_in_ms":10000,"heartbeat_every_ms":3333,"pending":0,"duplicate":false,"revision":1}`)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(body) }))
 	defer server.Close()
-	cfg := Config{Endpoints: []string{server.URL}, Leases: 1, Workers: 1}.withDefaults()
-	w := newWorker(b.Context(), &cfg, 0, []lease{{id: "bench-1", epoch: 1}})
-	defer w.conn.close()
+	c := newCohort(newTarget(server.URL), leaseTemplate{}, 0, 1)
+	w := c.newPool(b.Context(), c.leases, 1).workers[0]
+	defer w.close()
 	b.ReportAllocs()
 	for b.Loop() {
 		w.renewNext(time.Now())

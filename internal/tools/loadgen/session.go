@@ -1,11 +1,17 @@
 package loadgen
 
 import (
-	"crypto/rand"
+	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"os"
 	"time"
+
+	"github.com/gorilla/websocket"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
@@ -21,438 +27,276 @@ const maxPipeline = 1024
 // answers.
 const sessionBuffer = 16 << 10
 
-// sessionJob decides what the frames of a session do. It names a lease by its index
-// among the worker's leases. The job counts failures in the worker's tally, and the
-// session counts acknowledged requests.
-type sessionJob interface {
-	// pickLease returns the lease for the next frame, or -1 if that has to wait for an
-	// answer.
-	pickLease() int
-	// appendFrame appends the frame for a lease that was picked.
-	appendFrame(b []byte, rid uint64, i int) []byte
-	// handleAccepted handles a positive answer. It returns how many operations the
-	// answer counts for.
-	handleAccepted(i int, frame []byte, a answerFrame) (int64, error)
-	// handleRefused handles a refusal. It returns true if the session should back off.
-	handleRefused(i int, p *wire.Problem) (slow bool)
-	// handleDisconnect is called when the connection broke, so that no request in
-	// flight will be answered.
-	handleDisconnect(err error)
-	// hasWork says that there are more frames to send.
-	hasWork() bool
-	// finalError returns the error because of which the job stopped early, if there is
-	// one.
-	finalError() error
+// socket is the connection under a WebSocket. It collects the frames that are written, and
+// sends them with one system call when the WebSocket runs out of frames to read. Deadlines
+// are left to the conn.
+type socket struct {
+	net.Conn
+	out []byte
+
+	// refill, unless it is nil, writes more frames before each read. If it returns a
+	// duration other than 0, it is called again after that time, unless input arrives.
+	refill  func() (again time.Duration, err error)
+	conn    *conn
+	arrived time.Time // when the last read returned
 }
 
-// session sends a worker's requests over one WebSocket, with several in flight. It
-// writes all frames that are due and allowed at once, and then reads all answers that
-// have arrived before it sends again.
-type session struct {
-	w        *worker
-	job      sessionJob
-	codec    sessionCodec
-	in       frameReader
-	key      [maskBytes]byte // masks all frames of the session
-	out      []byte          // frames to write; reused
-	inFlight requestRing
-	slow     bool      // a refusal asked the session to back off
-	free     time.Time // in an open loop: since when the session has been free to send a frame that becomes due
+func (s *socket) SetDeadline(time.Time) error      { return nil }
+func (s *socket) SetWriteDeadline(time.Time) error { return nil }
+func (s *socket) Close() error                     { return nil }
+
+func (s *socket) Write(b []byte) (int, error) {
+	s.out = append(s.out, b...)
+	return len(b), nil
 }
 
-func newSession(w *worker, job sessionJob) *session {
-	w.conn.buffer = sessionBuffer
-	return &session{w: w, job: job, codec: sessionCodecOf(w.cfg.Codec), inFlight: newRequestRing(w.cfg.Pipeline)}
-}
-
-// sendUntilDone sends until the pace ends, the run is stopped, or the job has no more
-// work. Then it reads the answers that are still to come.
-func (s *session) sendUntilDone(p *driver.Pace) {
-	s.free = p.Start // the session was connected before the phase began
-	for now := time.Now(); s.job.hasWork() && !p.HasEnded(s.w.ctx, now); now = time.Now() {
-		if err := s.exchangeFrames(p, now); err != nil {
-			s.handleDisconnect(err)
-		}
-	}
-	for s.inFlight.n > 0 {
-		if err := s.readAnswers(); err != nil {
-			s.handleDisconnect(err)
-		}
-	}
-}
-
-// exchangeFrames sends the frames that can be sent at now, and reads the answers that
-// have arrived. It waits for at least one answer, unless the next frame is due before
-// that.
-func (s *session) exchangeFrames(p *driver.Pace, now time.Time) error {
-	if err := s.ensureConnected(); err != nil {
-		return err
-	}
-	idle := s.composeFrames(p, now)
-	if err := s.flush(); err != nil {
-		return err
-	}
-	if idle {
-		s.free = now
-		if answered, err := s.waitForAnswer(p.Due()); !answered || err != nil {
-			return err
-		}
-	}
-	if err := s.readAnswers(); err != nil {
-		return err
-	}
-	if s.slow {
-		s.slow = false
-		s.w.backOff()
-	}
-	return nil
-}
-
-// ensureConnected connects if necessary and keeps the deadline ahead.
-func (s *session) ensureConnected() error {
-	fresh := s.w.conn.nc == nil
-	if err := s.w.conn.ensureConnected(); err != nil || !fresh {
-		return err
-	}
-	if err := s.w.conn.upgradeToSession(s.codec.protocol); err != nil {
-		return err
-	}
-	_, _ = rand.Read(s.key[:]) // never fails
-	s.in = frameReader{in: s.w.conn.in.In, message: s.in.message}
-	return nil
-}
-
-// composeFrames composes all frames that are due, up to the limit of requests in
-// flight. It returns true if more frames are allowed but not due yet.
-func (s *session) composeFrames(p *driver.Pace, now time.Time) (idle bool) {
-	if s.free.IsZero() {
-		s.free = now
-	}
-	from := now
-	for s.inFlight.hasRoom() {
-		if p.IsOpenLoop() {
-			if from = p.Due(); from.After(now) || p.IsOver(from) {
-				return true
+// Read hides the timeouts that refill asks for, because any error breaks a WebSocket.
+func (s *socket) Read(b []byte) (n int, err error) {
+	for {
+		var again time.Duration
+		if s.refill != nil {
+			if again, err = s.refill(); err != nil {
+				return 0, err
 			}
 		}
-		i := s.job.pickLease()
-		if i < 0 {
-			break
+		if len(s.out) > 0 {
+			if _, err := s.Conn.Write(s.out); err != nil {
+				return 0, fmt.Errorf("send frames: %w", err)
+			}
+			s.out = s.out[:0]
 		}
-		if p.IsOpenLoop() {
-			p.BeginRequest(from, s.free)
+		if again != 0 {
+			s.conn.allowSilence(again)
+			s.conn.deadlineSet = time.Time{}
 		}
-		s.w.body = s.job.appendFrame(s.w.body[:0], s.inFlight.add(i, from), i)
-		s.out = appendFrame(s.out, s.codec.opcode, s.key, s.w.body)
+		if n, err = s.Conn.Read(b); again == 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
+			s.arrived = time.Now()
+			return n, err
+		}
 	}
-	s.free = time.Time{} // the session is free again when the next answer arrives
-	return false
 }
 
-func (s *session) flush() error {
-	if len(s.out) == 0 {
-		return nil
+// openSession turns a new connection into a WebSocket with a read buffer of that size. A
+// refusal is returned as a *wire.Problem.
+func (c *conn) openSession(protocol string, buffer int) (*websocket.Conn, *socket, error) {
+	c.buffer = 0 // the WebSocket has its own
+	if err := c.connect(); err != nil {
+		return nil, nil, err
 	}
-	_, err := s.w.conn.nc.Write(s.out)
-	s.out = s.out[:0]
+	s := &socket{Conn: c.nc, conn: c}
+	dialer := websocket.Dialer{
+		NetDial:      func(_, _ string) (net.Conn, error) { return s, nil },
+		Subprotocols: []string{protocol}, ReadBufferSize: buffer, WriteBufferSize: 512,
+	}
+	header := http.Header{}
+	if c.target.Token != "" {
+		header.Set("Authorization", "Bearer "+c.target.Token)
+	}
+	ws, response, err := dialer.Dial("ws://"+c.host+wire.PathSession, header) // the conn has set up TLS already
+	if errors.Is(err, websocket.ErrBadHandshake) {
+		body, _ := io.ReadAll(response.Body) // it is in memory
+		return nil, nil, parseProblem(response.StatusCode, body)
+	}
 	if err != nil {
-		return fmt.Errorf("send frames: %w", err)
+		return nil, nil, fmt.Errorf("answer of %s: %w", c.host, err)
 	}
-	return nil
+	ws.SetReadLimit(driver.MaxBody)
+	return ws, s, nil
 }
 
-// waitForAnswer waits until something can be read, and returns true, or until the given
-// time, and returns false.
-func (s *session) waitForAnswer(until time.Time) (answered bool, err error) {
-	if s.in.in.Buffered() > 0 {
-		return true, nil
-	}
-	if err := s.w.conn.nc.SetReadDeadline(until); err != nil {
-		return false, fmt.Errorf("set deadline: %w", err)
-	}
-	if s.w.ctx.Err() == nil { // if the run has ended, SetReadDeadline has just overwritten the deadline of its end
-		_, err = s.in.in.Peek(1)
-	} else {
-		err = os.ErrDeadlineExceeded
-	}
-	s.w.conn.resetReadDeadline()
-	switch {
-	case err == nil:
-		return true, nil
-	case errors.Is(err, os.ErrDeadlineExceeded):
-		return false, nil
-	}
-	return false, fmt.Errorf("read session: %w", err)
+// session grants or renews a worker's leases over one WebSocket, with several requests in
+// flight. It writes all frames that are due and allowed at once, and handles all responses
+// that have arrived before it writes again. A lease has at most one request in flight,
+// whose rid is the index of the lease plus one.
+type session struct {
+	*worker
+	codec    *codec
+	pipeline int    // the most requests in flight
+	granting bool   // the session registers the leases that have no epoch; otherwise it renews the others
+	ns       string // empty for the default namespace
+
+	ws       *websocket.Conn // nil while not connected
+	socket   *socket
+	frame    bytes.Buffer // the last frame that was read
+	pace     *driver.Pace
+	inFlight map[int]time.Time // by index of the lease: the time from which the latency counts
+	left     int               // leases that still need requests
+	slow     bool              // a refusal asked the session to back off
+	free     time.Time         // in an open loop: since when the session has been free to send a frame that becomes due
+	err      error             // why the grants were given up
 }
 
-// readAnswers waits for one frame and then handles all frames that have arrived with
-// it.
-func (s *session) readAnswers() error {
-	var now time.Time
-	for first := true; first || s.in.hasFrame(); first = false {
-		opcode, frame, err := s.in.readMessage()
-		if err != nil {
-			return fmt.Errorf("read session: %w", err)
-		}
-		if first {
-			now = time.Now()
-		}
-		if err := s.handleFrame(opcode, frame, now); err != nil {
+// errDone ends the reading of a session that has nothing to send and nothing in flight.
+var errDone = errors.New("the session is done")
+
+func newSession(w *worker, c *codec, pipeline int, granting bool) *session {
+	s := &session{worker: w, codec: c, pipeline: pipeline, granting: granting, inFlight: make(map[int]time.Time), left: len(w.leases)}
+	if w.target.NS != wire.DefaultNS {
+		s.ns = w.target.NS
+	}
+	return s
+}
+
+// open connects if necessary.
+func (s *session) open() (err error) {
+	if s.ws == nil {
+		if s.ws, s.socket, err = s.openSession(s.codec.protocol, sessionBuffer); err != nil {
+			s.switchHost()
 			return err
 		}
+		s.socket.refill = s.writeFrames
 	}
 	return nil
 }
 
-func (s *session) handleFrame(opcode byte, frame []byte, now time.Time) error {
-	switch opcode {
-	case s.codec.opcode:
-		return s.handleAnswer(frame, now)
-	case framePing:
-		s.out = appendFrame(s.out, framePong, s.key, frame)
-		return s.flush()
-	case frameClose:
-		return errClosed
-	case framePong:
-		return nil
-	default:
-		return fmt.Errorf("%w: opcode %#x", errFrame, opcode)
+// run sends until the pace ends, the run is stopped, or no lease needs a request. Then it
+// reads the outstanding responses. It returns an error if it gave up granting.
+func (s *session) run(p *driver.Pace) error {
+	s.pace, s.free = p, p.Start // the session was connected before the phase began
+	for !s.hasEnded(time.Now()) {
+		err := s.open()
+		for err == nil {
+			err = s.readFrame()
+		}
+		if !errors.Is(err, errDone) {
+			s.disconnect(err)
+		}
+	}
+	return s.err
+}
+
+func (s *session) hasEnded(now time.Time) bool {
+	return s.left == 0 || s.err != nil || s.pace.HasEnded(s.ctx, now)
+}
+
+// writeFrames writes all frames that are due, up to the limit of requests in flight. If
+// more frames are allowed but not due yet, it returns the time until the next one is.
+func (s *session) writeFrames() (again time.Duration, err error) {
+	if s.slow {
+		s.slow = false
+		s.backOff()
+	}
+	s.extendDeadline()
+	now := time.Now()
+	if s.hasEnded(now) {
+		if len(s.inFlight) == 0 {
+			return 0, errDone
+		}
+		return 0, nil
+	}
+	free := cmp.Or(s.free, now)
+	s.free = time.Time{} // the session is free again when the next response arrives
+	for len(s.inFlight) < min(s.pipeline, s.left) {
+		from := now
+		if s.pace.IsOpenLoop() {
+			if from = s.pace.Due(); s.pace.IsOver(from) {
+				break
+			}
+			if from.After(now) {
+				s.free = now
+				return cmp.Or(time.Until(from), 1), nil
+			}
+			s.pace.BeginRequest(from, free)
+		}
+		if err := s.writeFrame(from); err != nil {
+			return 0, err
+		}
+	}
+	return 0, nil
+}
+
+// writeFrame writes the request of the next lease that needs one. There must be such a
+// lease.
+func (s *session) writeFrame(from time.Time) error {
+	for {
+		i := s.next
+		s.next = (i + 1) % len(s.leases)
+		l, rid := &s.leases[i], uint64(i+1)
+		if (l.epoch == 0) != s.granting || !s.inFlight[i].IsZero() {
+			continue
+		}
+		s.inFlight[i] = from
+		if s.granting {
+			s.body, _ = s.codec.marshal(registerFrame{wire.OpRegister, rid, s.ns, l.id, s.cohort.registration(l.number)}) // cannot fail for plain values
+		} else {
+			s.body = s.codec.appendBeat(s.body[:0], rid, s.ns, l)
+		}
+		return s.ws.WriteMessage(s.codec.messageType, s.body)
 	}
 }
 
-// handleAnswer handles an answer. It ignores frames that the node pushes. If a lease is
-// lost, its next heartbeat shows it.
-func (s *session) handleAnswer(frame []byte, now time.Time) error {
-	a, err := s.codec.answer(frame)
-	switch {
-	case err != nil:
-		return err
-	case !a.ok && !a.wrong:
-		return nil
-	case a.wrong && a.rid == 0:
-		return s.codec.problem(frame)
+// readFrame waits for a frame and handles it. It ignores frames that the node pushes. If a
+// lease is lost, its next heartbeat shows it.
+func (s *session) readFrame() error {
+	messageType, in, err := s.ws.NextReader()
+	if err == nil {
+		s.frame.Reset()
+		_, err = s.frame.ReadFrom(in)
 	}
-	i, from, ok := s.inFlight.remove(a.rid)
+	if err != nil {
+		return fmt.Errorf("read session: %w", err)
+	}
+	h, err := s.codec.decodeHead(s.frame.Bytes())
+	switch {
+	case messageType != s.codec.messageType:
+		return fmt.Errorf("read session: a message of type %d", messageType)
+	case err != nil || h.Op != wire.OpOK && h.Op != wire.OpError:
+		return err
+	case h.Op == wire.OpError && h.RID == 0:
+		return s.codec.decodeProblem(s.frame.Bytes())
+	}
+	return s.handleResponse(h, s.frame.Bytes())
+}
+
+func (s *session) handleResponse(h frameHead, frame []byte) error {
+	i := int(h.RID) - 1
+	from, ok := s.inFlight[i]
 	if !ok {
-		return fmt.Errorf("%w: an answer to rid %d, which is not in flight", errFrame, a.rid)
+		return fmt.Errorf("read session: a response to rid %d, which is not in flight", h.RID)
 	}
-	if a.wrong {
-		s.slow = s.job.handleRefused(i, s.codec.problem(frame)) || s.slow
+	delete(s.inFlight, i)
+	l, done := &s.leases[i], int64(1)
+	switch {
+	case h.Op == wire.OpError:
+		s.handleRefusal(l, s.codec.decodeProblem(frame))
 		return nil
+	case s.granting:
+		if _, err := l.noteGrant(s.codec.unmarshal, frame, from); err != nil {
+			return err
+		}
+		s.left, s.failingSince = s.left-1, time.Time{}
+	default:
+		done = l.noteRenewal(from, h.Duplicate)
 	}
-	n, err := s.job.handleAccepted(i, frame, a)
-	if err != nil {
-		return err
-	}
-	s.w.lastBackOff = 0
-	s.w.tally.CountAcknowledged(n, now.Sub(from))
+	s.delay = 0
+	s.tally.CountAcknowledged(done, s.socket.arrived.Sub(from))
 	return nil
 }
 
-// handleDisconnect counts the requests in flight as failed, or one request if nothing
-// could be sent, and switches to another node.
-func (s *session) handleDisconnect(err error) {
-	lost := max(int64(s.inFlight.n), 1)
-	s.inFlight.clear()
-	s.out, s.free = s.out[:0], time.Time{}
-	if s.w.conn.nc != nil { // otherwise it has switched already
-		s.w.conn.switchHost()
-	}
-	s.w.tally.FailedRequests += lost - 1 // each lost frame was a request
-	s.w.noteFailure(err, lost)
-	s.job.handleDisconnect(err)
-}
-
-// requestRing holds the requests of a session that have no answer yet, in a ring
-// indexed by rid.
-type requestRing struct {
-	ring []pendingRequest
-	n    int
-	most int
-	rid  uint64 // the last rid that was given
-}
-
-type pendingRequest struct {
-	rid   uint64 // 0: the slot is free
-	lease int    // index of the lease
-	sent  time.Time
-}
-
-// newRequestRing returns a ring for that many requests. It has four times as many
-// slots, so that one late answer does not block the others.
-func newRequestRing(most int) requestRing {
-	size := 4
-	for size < 4*most {
-		size *= 2
-	}
-	return requestRing{ring: make([]pendingRequest, size), most: most}
-}
-
-func (f *requestRing) hasRoom() bool { return f.n < f.most }
-
-func (f *requestRing) slot(rid uint64) *pendingRequest { return &f.ring[rid&uint64(len(f.ring)-1)] }
-
-// add stores a request and returns its rid. There must be room.
-func (f *requestRing) add(lease int, now time.Time) uint64 {
-	f.rid++
-	for f.slot(f.rid).rid != 0 {
-		f.rid++
-	}
-	*f.slot(f.rid) = pendingRequest{f.rid, lease, now}
-	f.n++
-	return f.rid
-}
-
-// remove takes the request with that rid out of the ring, if it is there.
-func (f *requestRing) remove(rid uint64) (lease int, sent time.Time, ok bool) {
-	p := f.slot(rid)
-	if rid == 0 || p.rid != rid {
-		return 0, time.Time{}, false
-	}
-	lease, sent = p.lease, p.sent
-	*p = pendingRequest{}
-	f.n--
-	return lease, sent, true
-}
-
-func (f *requestRing) clear() {
-	clear(f.ring)
-	f.n = 0
-}
-
-// sessionGrants registers a worker's leases over its session. It repeats each
-// registration until the lease is granted or a refusal is final.
-type sessionGrants struct {
-	w       *worker
-	codec   sessionCodec
-	retry   []int // leases whose registration failed
-	granted int   // number of granted leases
-	err     error // why the job stopped before all leases were granted
-}
-
-func newSessionGrants(w *worker) sessionJob {
-	return &sessionGrants{w: w, codec: sessionCodecOf(w.cfg.Codec)}
-}
-
-func (g *sessionGrants) hasWork() bool { return g.granted < len(g.w.leases) && g.err == nil }
-
-func (g *sessionGrants) finalError() error { return g.err }
-
-func (g *sessionGrants) pickLease() int {
-	if last := len(g.retry) - 1; last >= 0 {
-		i := g.retry[last]
-		g.retry = g.retry[:last]
-		return i
-	}
-	if g.w.nextLease == len(g.w.leases) {
-		return -1
-	}
-	g.w.nextLease++
-	return g.w.nextLease - 1
-}
-
-func (g *sessionGrants) appendFrame(b []byte, rid uint64, i int) []byte {
-	return g.codec.register(b, rid, g.w.cfg.NS, &g.w.leases[i], g.w.template)
-}
-
-func (g *sessionGrants) handleAccepted(i int, frame []byte, _ answerFrame) (int64, error) {
-	epoch, err := g.codec.epoch(frame)
-	if err != nil {
-		g.retry = append(g.retry, i)
-		return 0, err
-	}
-	g.w.leases[i].epoch = epoch
-	g.w.failingSince = time.Time{}
-	g.granted++
-	return 1, nil
-}
-
-func (g *sessionGrants) handleRefused(i int, p *wire.Problem) (slow bool) {
-	g.w.tally.CountFailedRequest(string(p.Code), 1)
-	g.retry = append(g.retry, i)
-	if isFinal(p) {
-		g.err = fmt.Errorf("register a lease: %w", p)
-		return false
-	}
-	g.err = g.w.stuckError(time.Now(), p)
-	return true
-}
-
-// handleDisconnect marks all registrations without an answer for a retry. If one of
-// them did take effect, the retry replaces it.
-func (g *sessionGrants) handleDisconnect(err error) {
-	g.retry = g.retry[:0]
-	for i := range g.w.leases[:g.w.nextLease] {
-		if g.w.leases[i].epoch == 0 {
-			g.retry = append(g.retry, i)
-		}
-	}
-	if isFinal(err) {
-		g.err = fmt.Errorf("register a lease: %w", err)
-		return
-	}
-	g.err = g.w.stuckError(time.Now(), err)
-}
-
-// sessionBeats renews a worker's leases over its session.
-type sessionBeats struct {
-	w      *worker
-	encode func(b []byte, rid uint64, ns string, l *lease) []byte
-	busy   []bool // by index of the lease: its heartbeat is in flight
-	alive  int    // leases that have not ended
-}
-
-func newSessionBeats(w *worker) sessionJob {
-	return &sessionBeats{w: w, encode: sessionCodecOf(w.cfg.Codec).beat, busy: make([]bool, len(w.leases)), alive: len(w.leases)}
-}
-
-func (b *sessionBeats) hasWork() bool { return b.alive > 0 }
-
-// pickLease returns the next living lease without a heartbeat in flight.
-func (b *sessionBeats) pickLease() int {
-	for range b.w.leases {
-		i := b.w.nextLease
-		if b.w.nextLease++; b.w.nextLease == len(b.w.leases) {
-			b.w.nextLease = 0
-		}
-		if !b.busy[i] && b.w.leases[i].epoch != 0 {
-			b.busy[i] = true
-			return i
-		}
-	}
-	return -1
-}
-
-func (b *sessionBeats) appendFrame(out []byte, rid uint64, i int) []byte {
-	return b.encode(out, rid, b.w.cfg.NS, &b.w.leases[i])
-}
-
-func (b *sessionBeats) handleAccepted(i int, _ []byte, a answerFrame) (int64, error) {
-	b.busy[i] = false
-	b.w.leases[i].seq++
-	if a.duplicate {
-		return 0, nil // an earlier renewal with this seq was committed, but its answer was lost
-	}
-	return 1, nil
-}
-
-// handleRefused counts a refusal and gives the lease up if it has ended.
-func (b *sessionBeats) handleRefused(i int, p *wire.Problem) (slow bool) {
-	b.busy[i] = false
-	b.w.tally.CountFailedRequest(string(p.Code), 1)
+func (s *session) handleRefusal(l *lease, p *wire.Problem) {
 	switch {
-	case isLeaseEnded(p.Code):
-		b.w.leases[i].epoch = 0
-		b.w.tally.lost++
-		b.alive--
-	case p.CurrentSeq != nil:
-		b.w.leases[i].seq = *p.CurrentSeq
-	default:
-		return true
+	case s.granting:
+		s.countFailure(p, 1)
+		s.err = cmp.Or(s.err, s.grantError(time.Now(), p))
+		s.slow = s.err == nil
+	case s.noteFailedRenewal(l, p):
+		s.slow = true
+	case l.epoch == 0:
+		s.left--
 	}
-	return false
 }
 
-func (b *sessionBeats) handleDisconnect(error) { clear(b.busy) }
-
-func (b *sessionBeats) finalError() error { return nil } // renewing has no final error
+// disconnect counts the requests in flight as failed, or one request if nothing could be
+// sent, and switches to another node. If a lost registration did take effect, its retry
+// replaces it.
+func (s *session) disconnect(err error) {
+	lost := max(len(s.inFlight), 1)
+	clear(s.inFlight)
+	s.ws, s.free = nil, time.Time{}
+	s.switchHost()
+	s.tally.FailedRequests += int64(lost - 1) // each lost frame was a request
+	s.fail(err, lost)
+	if s.granting {
+		s.err = cmp.Or(s.err, s.grantError(time.Now(), err))
+	}
+}

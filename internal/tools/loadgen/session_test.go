@@ -2,6 +2,7 @@ package loadgen
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"net/http"
 	"slices"
@@ -15,8 +16,6 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 )
-
-var someTime = time.Date(2026, 11, 22, 10, 0, 0, 0, time.UTC)
 
 var sessionFormats = map[string]sessionFormat{
 	CodecJSON: {json.Marshal, json.Unmarshal},
@@ -71,14 +70,14 @@ func (f *fakeSessions) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		f.fakeCluster.ServeHTTP(w, r)
 		return
 	}
-	upgrader := websocket.Upgrader{Subprotocols: []string{protocolJSON, protocolCBOR}, WriteBufferSize: 16}
+	upgrader := websocket.Upgrader{Subprotocols: []string{wire.SessionJSON, wire.SessionCBOR}, WriteBufferSize: 16}
 	ws, err := upgrader.Upgrade(w, r, nil)
 	if err != nil {
 		return
 	}
 	defer ws.Close()
 	format, kind := sessionFormats[CodecJSON], websocket.TextMessage
-	if ws.Subprotocol() == protocolCBOR {
+	if ws.Subprotocol() == wire.SessionCBOR {
 		format, kind = sessionFormats[CodecCBOR], websocket.BinaryMessage
 	}
 	_ = ws.WriteControl(websocket.PingMessage, []byte("are you there"), time.Time{})
@@ -184,7 +183,7 @@ func TestSessionRunRenewsOverWebSockets(t *testing.T) {
 		for _, pipeline := range []int{1, 7} {
 			cluster := &fakeSessions{fakeCluster: newFakeCluster(), hold: pipeline}
 			got, err := Run(t.Context(), Config{
-				Endpoints: []string{serve(t, cluster), serve(t, cluster)}, Mode: ModeSession, Codec: codec, Pipeline: pipeline,
+				Target: Target{Endpoints: []string{serve(t, cluster), serve(t, cluster)}}, Mode: ModeSession, Codec: codec, Pipeline: pipeline,
 				Leases: 40, Workers: 2, Duration: 300 * time.Millisecond,
 			})
 			if err != nil {
@@ -207,7 +206,7 @@ func TestSessionRunRenewsOverWebSockets(t *testing.T) {
 func TestSessionReconnects(t *testing.T) {
 	cluster := &fakeSessions{fakeCluster: newFakeCluster(), limit: 20}
 	got, err := Run(t.Context(), Config{
-		Endpoints: []string{serve(t, cluster)}, Mode: ModeSession, Pipeline: 4, Leases: 8, Workers: 1, Duration: 200 * time.Millisecond,
+		Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: ModeSession, Pipeline: 4, Leases: 8, Workers: 1, Duration: 200 * time.Millisecond,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -229,7 +228,7 @@ func TestSessionForgetsEndedLeases(t *testing.T) {
 		cluster.ServeHTTP(w, r)
 	})
 	got, err := Run(t.Context(), Config{
-		Endpoints: []string{serve(t, handler)}, Mode: ModeSession, Pipeline: 3, Leases: 9, Workers: 1, Duration: time.Hour,
+		Target: Target{Endpoints: []string{serve(t, handler)}}, Mode: ModeSession, Pipeline: 3, Leases: 9, Workers: 1, Duration: time.Hour,
 	})
 	if err != nil || got.LeasesLost != 9 || got.ErrorCodes["lease_ended"] != 9 || got.Errors != 9 {
 		t.Errorf("result %+v, %v", got, err)
@@ -246,13 +245,42 @@ func TestRefusedSessionIsReported(t *testing.T) {
 	}
 	dead := serve(t, http.NotFoundHandler())
 	got, err := Run(t.Context(), Config{
-		Endpoints: []string{serve(t, cluster)}, Mode: ModeSession, Leases: 2, Workers: 1, Duration: 50 * time.Millisecond,
+		Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: ModeSession, Leases: 2, Workers: 1, Duration: 50 * time.Millisecond,
 	})
 	if err != nil || got.Renewals != 0 || got.ErrorCodes["overloaded"] == 0 || got.Failed() == nil {
 		t.Errorf("result %+v, %v", got, err)
 	}
-	_, err = Run(t.Context(), Config{Endpoints: []string{dead}, Mode: ModeSession, Codec: CodecBinary})
+	_, err = Run(t.Context(), Config{Target: Target{Endpoints: []string{dead}}, Mode: ModeSession, Codec: CodecBinary})
 	if err == nil || !bytes.Contains([]byte(err.Error()), []byte("a session has json or cbor")) {
 		t.Errorf("binary: %v", err)
+	}
+}
+
+// The node closes a session that does not answer its pings, so a session must read while
+// it waits for its next request to become due.
+func TestWaitingSessionAnswersPings(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	cluster := newFakeCluster()
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != wire.PathSession {
+			cluster.ServeHTTP(w, r)
+			return
+		}
+		ws, err := new(websocket.Upgrader).Upgrade(w, r, nil)
+		if err != nil {
+			return
+		}
+		defer ws.Close()
+		ws.SetPongHandler(func(string) error { cancel(); return nil })
+		var beat sentBeat
+		for ws.ReadJSON(&beat) == nil {
+			_ = ws.WriteJSON(frameHead{Op: wire.OpOK, RID: beat.RID})
+			_ = ws.WriteControl(websocket.PingMessage, nil, time.Time{})
+		}
+	})
+	got, err := Run(ctx, Config{Target: *newTarget(serve(t, handler)), Mode: ModeSession, Leases: 1, Rate: 0.05, Duration: 30 * time.Second})
+	if err != nil || !got.Interrupted || got.Renewals != 1 || got.Errors != 0 || got.Seconds > 15 {
+		t.Errorf("result %+v, %v", got, err)
 	}
 }

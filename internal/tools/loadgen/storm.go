@@ -1,13 +1,14 @@
 package loadgen
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
@@ -17,19 +18,15 @@ const (
 	PhaseStorm   = "storm"   // the run waits until they are buried
 )
 
-// cohortKeepers is how many connections renew a cohort in batches.
-const cohortKeepers = 16
-
 // StormConfig says how many leases there are, and how many of them fall silent at once.
-// A comment ends with the default that a zero value stands for.
 type StormConfig struct {
 	Target
-	Leases   int           // full leases, of a service that only this run uses; 10,000
+	Leases   int           // full leases, of a service that only this run uses
 	Silent   int           // leases that fall silent; all
-	TTL      time.Duration // of each lease; 10 s. It must be long enough to renew all leases three times
-	LiveRate float64       // single heartbeats a second for the leases that live on; 1,000. Leases beyond that rate are renewed in batches
-	Patience time.Duration // how long to wait for a burial after it was due; 30 s
-	Runs     int           // how often to repeat the whole storm, at most 100; 1
+	TTL      time.Duration // of each lease. It must be long enough to renew all leases three times
+	LiveRate float64       // single heartbeats a second for the leases that live on. Leases beyond that rate are renewed in batches
+	Patience time.Duration // how long to wait for a burial after it was due
+	Runs     int           // how often to repeat the whole storm
 }
 
 // StormResult is the result of a storm. It is the JSON object that `bench storm -o
@@ -75,44 +72,28 @@ type StormResult struct {
 }
 
 // StormDefaults returns the configuration that a zero StormConfig stands for.
-func StormDefaults() StormConfig { return StormConfig{}.withDefaults() }
-
-func (c StormConfig) withDefaults() StormConfig {
-	c.Target = c.Target.withDefaults()
-	setDefault(&c.Leases, 10_000)
-	setDefault(&c.Silent, c.Leases)
-	setDefault(&c.TTL, 10*time.Second)
-	setDefault(&c.LiveRate, 1_000)
-	setDefault(&c.Patience, 30*time.Second)
-	setDefault(&c.Runs, 1)
-	return c
+func StormDefaults() StormConfig {
+	return StormConfig{Target: targetDefaults, Leases: 10_000, TTL: 10 * time.Second, LiveRate: 1_000, Patience: 30 * time.Second, Runs: 1}
 }
 
-func (c StormConfig) validate() error {
-	return errors.Join(
-		c.Target.validate(),
-		check(c.Leases >= 1 && c.Leases <= 10_000_000, "leases %d: want 1 to 10,000,000", c.Leases),
+func (c *StormConfig) validate() error {
+	return c.prepare(
+		checkCount("leases", c.Leases, 10_000_000),
 		check(c.Silent >= 1 && c.Silent <= c.Leases, "silent %d: want 1 to the number of leases", c.Silent),
-		check(c.TTL >= wire.MinTTL && c.TTL <= wire.MaxTTL, "ttl %v: want %v to %v", c.TTL, wire.MinTTL, wire.MaxTTL),
+		checkTTL(c.TTL),
 		check(c.LiveRate > 0 && c.LiveRate <= maxBeatRate, "live rate %v: want more than 0, at most 1,000,000", c.LiveRate),
-		checkRuns(c.Runs),
-		check(c.Patience > 0, "patience %v: want more than 0", c.Patience),
+		checkCount("runs", c.Runs, maxRuns),
+		checkPositive("patience", c.Patience),
 	)
 }
 
-// singleLeases returns how many of the leases that live on can be renewed by single
-// heartbeats.
-func (c *StormConfig) singleLeases() int {
-	return min(c.Leases-c.Silent, max(1, int(c.LiveRate*(c.TTL/renewalsPerTTL).Seconds())))
-}
-
-func (r *StormResult) runsField() *[]StormResult { return &r.Runs }
+func (r *StormResult) setRuns(runs []StormResult) { r.Runs = runs }
 
 // Failed returns an error if a lease died that had to live, or lived on after it had to
 // die.
 func (r *StormResult) Failed() error {
-	if len(r.Runs) > 0 {
-		return firstFailure(r.Runs)
+	if n := len(r.Runs); n > 0 {
+		return r.Runs[n-1].Failed()
 	}
 	switch {
 	case r.LiveDied > 0 || r.Early > 0:
@@ -127,174 +108,122 @@ func (r *StormResult) Failed() error {
 	return nil
 }
 
-// stormRun is one storm. The first leases of the cohort fall silent. Of the others, the
-// first are renewed by single heartbeats and the rest in batches.
-type stormRun struct {
-	cfg           StormConfig
-	cohort        *cohort
-	burials       *burials
-	watch         watchCounts
-	heartbeaters  *heartbeaters
-	keepers       []*keeper // first those of the leases that live on, then those of the silent leases
-	livingKeepers int       // number of keepers whose leases live on
-	result        StormResult
-}
-
 // RunStorm lets leases fall silent at once. It returns how late they were buried, and
 // how heartbeats of the other leases fared meanwhile. When ctx ends, it returns what it
 // has measured so far. An error says that the configuration is wrong (ErrConfig), that
 // no node serves the watch, or that the cluster gave a refusal that no retry would
 // change.
 func RunStorm(ctx context.Context, cfg StormConfig) (*StormResult, error) {
-	cfg = cfg.withDefaults()
+	cfg = withDefaults(cfg, StormDefaults())
+	cfg.Silent = cmp.Or(cfg.Silent, cfg.Leases)
 	if err := cfg.validate(); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+		return nil, err
 	}
-	return repeatRuns(cfg.Runs, func() (*StormResult, error) { return stormOnce(ctx, cfg) }, func() bool { return ctx.Err() != nil })
-}
-
-func stormOnce(ctx context.Context, cfg StormConfig) (*StormResult, error) {
-	r := &stormRun{cfg: cfg, cohort: newFullCohort(cfg.Target, cfg.Leases, cfg.TTL), heartbeaters: new(heartbeaters)}
-	r.burials = newBurials(cfg.Prefix, cfg.Leases, cfg.Silent, cfg.TTL)
-	r.result = StormResult{
-		Mode: "storm", Leases: cfg.Leases, Silent: cfg.Silent, TTLMS: cfg.TTL.Milliseconds(),
-		Endpoints: cfg.Endpoints, ErrorCodes: map[string]int64{},
-	}
-	defer r.cohort.closeWorkers()
-	err := r.run(ctx)
-	if r.result.Interrupted = ctx.Err() != nil; r.result.Interrupted {
-		err = nil
-	}
-	r.endLeases(context.WithoutCancel(ctx))
-	return &r.result, err
-}
-
-// run grants the leases, opens the watch, and lets the storm begin.
-func (r *stormRun) run(ctx context.Context) error {
-	if err := r.grantLeases(ctx); err != nil || ctx.Err() != nil {
-		return err
-	}
-	background, stop := context.WithCancel(context.WithoutCancel(ctx))
-	var running sync.WaitGroup
-	defer running.Wait()
-	defer stop()
-	r.startRenewing(background, &running)
-	if err := r.openWatch(ctx, background, &running); err != nil {
-		return err
-	}
-	r.renewSilentOnce(ctx)
-	meter := startMeter(ctx, &r.cfg.Target)
-	r.waitForBurials(ctx)
-	r.result.Usage = meter.stop(r.burials.buriedCount())
-	stop()
-	running.Wait()
-	r.fillResult()
-	return nil
-}
-
-func (r *stormRun) grantLeases(ctx context.Context) error {
-	started := time.Now()
-	grants, err := r.cohort.grantWhileRenewing(ctx)
-	took, out := time.Since(started), &r.result
-	out.Grants, out.GrantsPerS, out.GrantLatency = grants.Done.Load(), driver.PerSecond(grants.Done.Load(), took), driver.LatencyOf(grants.Latency)
-	return err
-}
-
-// startRenewing starts the heartbeaters and keepers of the leases that live on.
-func (r *stormRun) startRenewing(ctx context.Context, running *sync.WaitGroup) {
-	leases := r.cohort.leases[r.cfg.Silent:]
-	single := r.cfg.singleLeases()
-	if single > 0 {
-		r.heartbeaters = newHeartbeaters(ctx, &r.cohort.cfg, leases[:single:single], r.cfg.LiveRate)
-	}
-	r.heartbeaters.start(running)
-	r.keepers = newKeepers(ctx, &r.cohort.cfg, cohortKeepers, leases[single:])
-	r.livingKeepers = len(r.keepers)
-	for _, k := range r.keepers {
-		running.Go(k.renewUntilEnd)
-	}
-}
-
-// openWatch opens the watch that reports burials. It begins after the last grant.
-func (r *stormRun) openWatch(ctx, background context.Context, running *sync.WaitGroup) error {
-	last := uint64(0)
-	for i := range r.cohort.leases {
-		last = max(last, r.cohort.leases[i].epoch) // an epoch is the revision of its grant
-	}
-	w := newWatch(background, &r.cfg.Target, 0, r.cohort.cfg.Service, &r.watch)
-	w.startAfter(last)
-	w.onEvent = r.burials.handleEvent
-	err := startAll(ctx, 1, r.cfg.Timeout, func(_ int, ready func(), failed func(error)) {
-		running.Go(func() { w.watchUntilEnd(ready, failed) })
+	return repeatRuns(ctx, cfg.Runs, func() (*StormResult, error) {
+		r := &StormResult{
+			Mode: "storm", Leases: cfg.Leases, Silent: cfg.Silent, TTLMS: cfg.TTL.Milliseconds(),
+			Endpoints: cfg.Endpoints, ErrorCodes: map[string]int64{},
+		}
+		c, b := newFullCohort(&cfg.Target, cfg.Leases, cfg.TTL), newBurials(cfg.Prefix, cfg.Leases, cfg.Silent, cfg.TTL)
+		started := time.Now()
+		grants, err := c.grantWhileRenewing(ctx)
+		r.Grants, r.GrantsPerS, r.GrantLatency = grants.figures(time.Since(started))
+		if err == nil {
+			err = cfg.measureStorm(ctx, c, b, r)
+		}
+		err = noteInterrupt(ctx, &r.Interrupted, err)
+		b.forgetBuried(c.leases)
+		r.LeasesLeft = c.end(ctx)
+		return r, err
 	})
-	if err != nil {
+}
+
+// measureStorm lets the first leases of the cohort fall silent, and writes the figures into
+// r. Of the other leases, the first are renewed by single heartbeats and the rest in
+// batches.
+func (c *StormConfig) measureStorm(ctx context.Context, leases *cohort, b *burials, r *StormResult) error {
+	var watched watchCounts
+	background := newGroup(context.WithoutCancel(ctx))
+	defer background.stop()
+	w := newWatcher(background.ctx, &c.Target, 0, leases.service, &watched, b.handleEvent)
+	w.buffer, w.hasRevision = 8<<10, true
+	for _, l := range leases.leases {
+		w.last = max(w.last, l.epoch) // the watch starts after the last grant, and an epoch is the revision of its grant
+	}
+
+	living := leases.leases[c.Silent:]
+	single := min(len(living), max(1, int(c.LiveRate*(c.TTL/renewalsPerTTL).Seconds())))
+	var beats stormBeats
+	beats.parts[partCalm] = leases.startHeartbeats(background, living[:single], c.LiveRate, beats.switchTally)
+	keepers := leases.newKeepers(background.ctx, living[single:])
+	keepers.start(background, (*worker).keepAlive)
+	if err := startAll(ctx, background, 1, c.Timeout, func(int) holder { return w.watch }); err != nil {
 		return fmt.Errorf("open the watch: %w", err)
 	}
+
+	lastBeats := c.renewSilentOnce(ctx, leases, b)
+	meter := startMeter(ctx, &c.Target)
+	c.waitForBurials(ctx, b, &beats.part)
+	r.Usage = meter.stop(b.buriedCount())
+	background.stop()
+
+	b.fillResult(r)
+	singles := slices.Concat(beats.parts[:]...)
+	r.LiveBeats, _ = singles.counts()
+	r.Calm, r.Storm = driver.LatencyOf(sum(beats.parts[partCalm]).Latency), driver.LatencyOf(sum(beats.parts[partStorm]).Latency)
+	r.LiveLate = min(sum(singles, keepers.tallies).late, r.LiveDied)
+	r.LiveDied -= r.LiveLate
+	all := sum(singles, keepers.tallies, lastBeats)
+	r.Errors, r.ErrorCodes, r.Broken, r.Anew = all.Failed.Load(), all.Errors, watched.broken.Load(), watched.restarted.Load()
 	return nil
+}
+
+// The parts of a storm whose heartbeats are counted separately.
+const (
+	partCalm = iota
+	partStorm
+	partAfter
+)
+
+// stormBeats counts the single heartbeats of each part.
+type stormBeats struct {
+	part atomic.Int32 // the current part
+
+	mu    sync.Mutex // guards the later parts; the tallies of partCalm are the workers' own
+	parts [partAfter + 1]tallies
+}
+
+// switchTally gives a worker a tally of the current part, unless it has one.
+func (s *stormBeats) switchTally(w *worker) {
+	if part := s.part.Load(); part != partCalm {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if !slices.Contains(s.parts[part], w.tally) {
+			w.tally = s.parts[part].add()
+		}
+	}
 }
 
 // renewSilentOnce renews the leases that will fall silent for the last time, as fast as
 // the cluster can.
-func (r *stormRun) renewSilentOnce(ctx context.Context) {
-	keepers := newKeepers(ctx, &r.cohort.cfg, cohortKeepers, r.cohort.leases[:r.cfg.Silent])
-	counts := func() (int64, int64) { return r.burials.renewedCount(), failuresOf(keepers) }
-	runWithProgress(r.cfg.Watch, Progress{Phase: PhaseSilence, Total: int64(r.cfg.Silent)}, counts, func() {
-		var work sync.WaitGroup
-		for _, k := range keepers {
-			work.Go(func() {
-				defer k.conn.close()
-				k.renewOnce(k.leases, r.burials.noteLastRenewals)
-			})
-		}
-		work.Wait()
-	})
-	r.keepers = append(r.keepers, keepers...)
+func (c *StormConfig) renewSilentOnce(ctx context.Context, leases *cohort, b *burials) tallies {
+	p := leases.newKeepers(ctx, leases.leases[:c.Silent])
+	defer p.close()
+	defer c.reportPhase(Progress{Phase: PhaseSilence, Total: int64(c.Silent)}, func() (int64, int64) {
+		_, failed := p.counts()
+		return b.lastRenewed.Load(), failed
+	})()
+	p.each(func(w *worker) { w.renewInBatches(w.leases, b.noteLastRenewals) })
+	return p.tallies
 }
 
-// waitForBurials waits until all silent leases are buried or held, or until the
-// patience ends.
-func (r *stormRun) waitForBurials(ctx context.Context) {
-	first, last := r.burials.dueTimes()
-	counts := func() (int64, int64) { return r.burials.buriedCount(), 0 }
-	runWithProgress(r.cfg.Watch, Progress{Phase: PhaseStorm, Total: int64(r.cfg.Silent)}, counts, func() {
-		storm := time.AfterFunc(time.Until(first), func() { r.heartbeaters.part.CompareAndSwap(partCalm, partStorm) })
-		defer storm.Stop()
-		patience := time.NewTimer(time.Until(last.Add(r.cfg.Patience)))
-		defer patience.Stop()
-		select {
-		case <-r.burials.all:
-		case <-patience.C:
-		case <-ctx.Done():
-		}
-		r.heartbeaters.part.Store(partAfter)
-	})
-}
-
-// endLeases ends the leases that live on. Buried leases have ended already.
-func (r *stormRun) endLeases(ctx context.Context) {
-	r.burials.forgetBuried(r.cohort.leases)
-	r.cohort.endLeases(ctx)
-	r.result.LeasesLeft = r.cohort.result.LeasesLeft
-}
-
-// fillResult adds up all counts. All goroutines must have finished.
-func (r *stormRun) fillResult() {
-	calm, storm, after := r.heartbeaters.sumPart(partCalm), r.heartbeaters.sumPart(partStorm), r.heartbeaters.sumPart(partAfter)
-	out := &r.result
-	out.Calm, out.Storm = driver.LatencyOf(calm.Latency), driver.LatencyOf(storm.Latency)
-	calm.merge(storm)
-	calm.merge(after)
-	out.LiveBeats = calm.Done.Load()
-	for _, k := range r.keepers[:r.livingKeepers] {
-		calm.merge(k.beats)
-	}
-	late := calm.late
-	for _, k := range r.keepers[r.livingKeepers:] {
-		calm.merge(k.beats)
-	}
-	out.Errors, out.ErrorCodes = calm.Failed.Load(), calm.Errors
-	out.Broken, out.Anew = r.watch.broken.Load(), r.watch.restarted.Load()
-	r.burials.fillResult(out)
-	out.LiveLate = min(late, out.LiveDied)
-	out.LiveDied -= out.LiveLate
+// waitForBurials waits until all silent leases are buried or held, or until the patience
+// ends. The storm starts when the first burial is due.
+func (c *StormConfig) waitForBurials(ctx context.Context, b *burials, part *atomic.Int32) {
+	defer c.reportPhase(Progress{Phase: PhaseStorm, Total: int64(c.Silent)}, func() (int64, int64) { return b.buriedCount(), 0 })()
+	first, last := b.dueTimes()
+	storm := time.AfterFunc(time.Until(first), func() { part.CompareAndSwap(partCalm, partStorm) })
+	defer storm.Stop()
+	waitFor(ctx, b.all, time.Until(last.Add(c.Patience)))
+	part.Store(partAfter)
 }

@@ -2,10 +2,13 @@ package loadgen
 
 import (
 	"bytes"
-	"strconv"
+	"cmp"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
@@ -17,11 +20,13 @@ type burials struct {
 	ttl    time.Duration
 	all    chan struct{} // closed when every silent lease is buried or held
 
-	mu          sync.Mutex // guards all below
-	last        []lastRenewal
-	lastOf      []int32   // by silent lease: index in last; -1: not renewed for the last time yet
-	outcomes    []outcome // by number of the lease
-	lastRenewed int64     // silent leases that were renewed for the last time, or whose last renewal was refused
+	lastRenewed atomic.Int64 // silent leases that were renewed for the last time, or whose last renewal was refused
+
+	mu       sync.Mutex // guards all below
+	last     []lastRenewal
+	lastOf   []int32     // by silent lease: index in last; -1: not renewed for the last time yet
+	outcomes []outcome   // by number of the lease
+	span     lastRenewal // from the first sending of a last renewal to the last response
 
 	buried, held, early, liveDied int64
 	refused                       int64 // silent leases whose last renewal was refused
@@ -44,37 +49,33 @@ const (
 )
 
 func newBurials(prefix string, leases, silent int, ttl time.Duration) *burials {
-	b := &burials{
+	return &burials{
 		key: []byte(`"id":"` + prefix), silent: silent, ttl: ttl, all: make(chan struct{}),
-		lastOf: make([]int32, silent), outcomes: make([]outcome, leases),
+		lastOf: slices.Repeat([]int32{-1}, silent), outcomes: make([]outcome, leases),
 		late: driver.NewHistogram(), least: driver.NewHistogram(), overdue: driver.NewHistogram(),
 	}
-	for i := range b.lastOf {
-		b.lastOf[i] = -1
-	}
-	return b
 }
 
 // noteLastRenewals records the last renewals of a batch. A lease whose renewal was
 // refused had ended before, so it is unknown when it had to be buried.
-func (b *burials) noteLastRenewals(batch []lease, refused map[uint64]bool, sent, answered time.Time) {
+func (b *burials) noteLastRenewals(batch []lease, rejected map[uint64]wire.Code, sent, answered time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if len(b.last) == 0 || sent.Before(b.span.sent) {
+		b.span.sent = sent
+	}
+	if answered.After(b.span.answered) {
+		b.span.answered = answered
+	}
 	b.last = append(b.last, lastRenewal{sent, answered})
 	for i := range batch {
-		if refused[batch[i].epoch] {
+		if _, ok := rejected[batch[i].epoch]; ok {
 			b.refused++
 			continue
 		}
 		b.lastOf[batch[i].number] = int32(len(b.last) - 1)
 	}
-	b.lastRenewed += int64(len(batch))
-}
-
-func (b *burials) renewedCount() int64 {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.lastRenewed
+	b.lastRenewed.Add(int64(len(batch)))
 }
 
 // buriedCount returns how many silent leases are buried.
@@ -88,18 +89,7 @@ func (b *burials) buriedCount() int64 {
 func (b *burials) dueTimes() (first, last time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for i, r := range b.last {
-		if i == 0 || r.sent.Before(first) {
-			first = r.sent
-		}
-		if r.answered.After(last) {
-			last = r.answered
-		}
-	}
-	if last.IsZero() {
-		first, last = time.Now(), time.Now()
-	}
-	return first.Add(b.ttl), last.Add(b.ttl)
+	return cmp.Or(b.span.sent, time.Now()).Add(b.ttl), cmp.Or(b.span.answered, time.Now()).Add(b.ttl)
 }
 
 var (
@@ -112,7 +102,7 @@ var (
 // handleEvent handles an event of the watch. It searches for the text of the members.
 // That is safe, because no name or number of this driver looks like one, and decoding
 // an event would cost more than the burial itself.
-func (b *burials) handleEvent(_ streamEvent, data []byte, at time.Time) {
+func (b *burials) handleEvent(_ uint64, data []byte, at time.Time) {
 	n, ok := numberAfter(data, b.key)
 	if !ok || n >= uint64(len(b.outcomes)) {
 		return
@@ -134,16 +124,8 @@ func (b *burials) handleEvent(_ streamEvent, data []byte, at time.Time) {
 
 // numberAfter returns the number that follows a key.
 func numberAfter(data, key []byte) (n uint64, ok bool) {
-	_, rest, ok := bytes.Cut(data, key)
-	if !ok {
-		return 0, false
-	}
-	end := 0
-	for end < len(rest) && rest[end] >= '0' && rest[end] <= '9' {
-		end++
-	}
-	n, err := strconv.ParseUint(string(rest[:end]), 10, 63)
-	return n, err == nil
+	_, rest, _ := bytes.Cut(data, key)
+	return leadingNumber(rest)
 }
 
 // noteBurial records a reported burial. b.mu is held.
@@ -218,19 +200,10 @@ func (b *burials) fillResult(out *StormResult) {
 	out.Refused = b.refused
 	out.Unburied = int64(b.silent) - b.buried - b.held
 	out.Late, out.LateLeast, out.Overdue = driver.LatencyOf(b.late), driver.LatencyOf(b.least), driver.LatencyOf(b.overdue)
-	var firstSent, lastAnswered time.Time
-	for i, r := range b.last {
-		if i == 0 || r.sent.Before(firstSent) {
-			firstSent = r.sent
-		}
-		if r.answered.After(lastAnswered) {
-			lastAnswered = r.answered
-		}
-	}
-	out.SilenceMS = inMS(lastAnswered.Sub(firstSent))
+	out.SilenceMS = inMS(b.span.answered.Sub(b.span.sent))
 	if b.buried > 0 {
 		out.SpreadMS = inMS(b.lastKnown.Sub(b.firstKnown))
-		out.Seconds = b.lastKnown.Sub(lastAnswered).Seconds()
+		out.Seconds = b.lastKnown.Sub(b.span.answered).Seconds()
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
 )
 
 // feedBurials feeds events to burials of three silent leases and a living one. Their
@@ -24,7 +26,7 @@ func feedBurials(t *testing.T, events ...string) (*burials, *StormResult) {
 			t.Fatal(e, err)
 		}
 		data := fmt.Sprintf(`{"revision":5,"type":%q,"id":"b-%d","certificate":{"id":"b-%d","overdue_ms":40}}`, kind, n, n)
-		b.handleEvent(streamEvent{}, []byte(data), start.Add(time.Duration(ms)*time.Millisecond))
+		b.handleEvent(0, []byte(data), start.Add(time.Duration(ms)*time.Millisecond))
 	}
 	var out StormResult
 	b.fillResult(&out)
@@ -63,7 +65,7 @@ func TestWrongBurialsAreReported(t *testing.T) {
 
 func TestBurialsBeforeTheLastRenewal(t *testing.T) {
 	b := newBurials("b-", 2, 2, time.Second)
-	b.handleEvent(streamEvent{}, []byte(`{"type":"expired","id":"b-1"}`), time.Now())
+	b.handleEvent(0, []byte(`{"type":"expired","id":"b-1"}`), time.Now())
 	var got StormResult
 	b.fillResult(&got)
 	if got.Early != 0 || got.Buried != 1 {
@@ -74,8 +76,8 @@ func TestBurialsBeforeTheLastRenewal(t *testing.T) {
 func TestBurialOfARefusedRenewalIsNotEarly(t *testing.T) {
 	b := newBurials("b-", 2, 2, time.Second)
 	now := time.Now()
-	b.noteLastRenewals([]lease{{number: 0, epoch: 5}, {number: 1, epoch: 6}}, map[uint64]bool{6: true}, now, now)
-	b.handleEvent(streamEvent{}, []byte(`{"type":"expired","id":"b-1"}`), now)
+	b.noteLastRenewals([]lease{{number: 0, epoch: 5}, {number: 1, epoch: 6}}, map[uint64]wire.Code{6: wire.CodeLeaseEnded}, now, now)
+	b.handleEvent(0, []byte(`{"type":"expired","id":"b-1"}`), now)
 	var got StormResult
 	b.fillResult(&got)
 	if got.Early != 0 || got.Refused != 1 || got.Buried != 1 || got.Late.Max != 0 || got.Failed() == nil {
@@ -96,9 +98,9 @@ func TestHeldLeasesAreNotUnburied(t *testing.T) {
 
 func TestBurialsOfOthersDoNotCount(t *testing.T) {
 	b, got := feedBurials(t, "7 expired 1100", "0 registered 1100")
-	b.handleEvent(streamEvent{}, []byte(`{"type":"expired","id":"c-0"}`), time.Now())
-	b.handleEvent(streamEvent{}, []byte(`{"type":"expired","id":"b-"}`), time.Now())
-	b.handleEvent(streamEvent{}, nil, time.Now())
+	b.handleEvent(0, []byte(`{"type":"expired","id":"c-0"}`), time.Now())
+	b.handleEvent(0, []byte(`{"type":"expired","id":"b-"}`), time.Now())
+	b.handleEvent(0, nil, time.Now())
 	if b.buriedCount() != 0 || got.Unburied != 3 {
 		t.Errorf("got %+v", got)
 	}

@@ -1,50 +1,28 @@
 package loadgen
 
 import (
-	"bufio"
-	"io"
-	"strings"
+	"slices"
 	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/sse"
 )
 
-func TestStreamKeepsIDsAndNames(t *testing.T) {
-	long := strings.Repeat("x", 5000)
-	in := ": hello\n\n" +
-		"event: snapshot\ndata: " + long + "\n\n" +
-		"id: 7\r\nevent: snapshot\r\ndata: {}\r\n\r\n" +
-		"id:8\nevent:registered\ndata:{\"id\":\"x\"}\n\n" +
-		"id: 9\nevent: bookmark\ndata: {}\n\n" +
-		"event: error\ndata: {\"code\":\"compacted\"}\n\n" +
-		"data: cut off"
-	s := stream{in: bufio.NewReaderSize(strings.NewReader(in), 64)}
-	for _, want := range []streamEvent{
-		{kind: eventSnapshot},
-		{7, true, eventSnapshot},
-		{8, true, eventLease},
-		{9, true, eventBookmark},
-		{kind: eventError},
+func TestWatcherTellsEventsApart(t *testing.T) {
+	var got []uint64
+	w := &watcher{conn: new(conn), counts: new(watchCounts), onEvent: func(revision uint64, _ []byte, _ time.Time) { got = append(got, revision) }}
+	for _, e := range []sse.Event{
+		{Name: "snapshot"}, {Name: "snapshot", ID: "7"}, {Name: "registered", ID: "8"}, {Name: "bookmark", ID: "9"}, {Name: "left", ID: "9"},
 	} {
-		if got, err := s.parseEvent(); err != nil || got != want {
-			t.Fatalf("got %+v, %v, want %+v", got, err, want)
+		if err := w.handleEvent(e); err != nil || w.hasRevision != (e.ID != "") {
+			t.Fatalf("%+v: has a revision: %v, %v", e, w.hasRevision, err)
 		}
 	}
-	if _, err := s.parseEvent(); err != io.EOF {
-		t.Fatalf("the end: %v", err)
+	if !slices.Equal(got, []uint64{8}) || w.last != 9 || w.counts.disordered.Load() != 1 {
+		t.Errorf("changes %v, at %d, %d out of order", got, w.last, w.counts.disordered.Load())
 	}
-}
-
-func FuzzStream(f *testing.F) {
-	f.Add("id: 7\nevent: snapshot\ndata: {}\n\n")
-	f.Add(": x\n\nid:8\r\nevent:registered\r\ndata:" + strings.Repeat("y", 100) + "\r\n\r\n")
-	f.Fuzz(func(t *testing.T, in string) {
-		s := stream{in: bufio.NewReaderSize(strings.NewReader(in), 64)}
-		for n := 0; ; n++ {
-			if _, err := s.parseEvent(); err != nil {
-				return
-			}
-			if n > len(in) {
-				t.Fatal("more events than bytes")
-			}
-		}
-	})
+	if err := w.handleEvent(sse.Event{Name: "error"}); problemOf(err).Code != wire.CodeCompacted {
+		t.Errorf("an error event: %v", err)
+	}
 }

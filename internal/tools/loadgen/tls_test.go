@@ -19,17 +19,24 @@ func TestRunOverTLSWithAToken(t *testing.T) {
 		}
 		return nil
 	}
-	server := httptest.NewTLSServer(cluster)
+	sessions := &fakeSessions{fakeCluster: cluster}
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if p := cluster.refuse(r); p != nil {
+			answer(w, p.Status, p)
+			return
+		}
+		sessions.ServeHTTP(w, r)
+	}))
 	defer server.Close()
-	config := Config{Endpoints: []string{server.URL}, Token: "right", Leases: 8, Workers: 2}
+	config := Config{Target: Target{Endpoints: []string{server.URL}, Token: "right"}, Leases: 8, Workers: 2}
 	if _, err := RunGrant(t.Context(), config); !errors.As(err, new(*tls.CertificateVerificationError)) {
 		t.Errorf("with an unknown CA: %v", err)
 	}
 	config.TLS = func(string) *tls.Config { return server.Client().Transport.(*http.Transport).TLSClientConfig }
 	config.Duration = 100 * time.Millisecond
-	for _, config.Mode = range []string{ModeSingle, ModeBatch} {
+	for _, config.Mode = range []string{ModeSingle, ModeBatch, ModeSession} {
 		got, err := Run(t.Context(), config)
-		if err != nil || got.Grants != 8 || got.Errors != 0 || got.LeasesLeft != 0 {
+		if err != nil || got.Grants != 8 || got.Renewals == 0 || got.Errors != got.ErrorCodes["overloaded"] || got.LeasesLeft != 0 {
 			t.Errorf("%s: %+v, %v", config.Mode, got, err)
 		}
 	}

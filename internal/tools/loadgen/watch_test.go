@@ -253,16 +253,16 @@ func TestArrivalHoldsTheFirstAndTheLastWatcher(t *testing.T) {
 		a := newArrivals(2)
 		start := time.Now()
 		go func() {
-			a.noteArrival(7, start.Add(3*time.Second)) // a watcher has it before the driver knows its revision
+			a.noteArrival(7, nil, start.Add(3*time.Second)) // a watcher has it before the driver knows its revision
 			time.Sleep(time.Minute)
-			a.noteArrival(7, start.Add(2*time.Second))
+			a.noteArrival(7, nil, start.Add(2*time.Second))
 		}()
 		synctest.Wait()
 		if got := a.waitForAll(t.Context(), 7, time.Second); got.n != 1 || time.Since(start) != time.Second {
 			t.Errorf("impatient: %+v after %v", got, time.Since(start))
 		}
-		a.noteArrival(8, start.Add(3*time.Second))
-		a.noteArrival(8, start.Add(2*time.Second))
+		a.noteArrival(8, nil, start.Add(3*time.Second))
+		a.noteArrival(8, nil, start.Add(2*time.Second))
 		got := a.waitForAll(t.Context(), 8, time.Hour)
 		if got.n != 2 || got.first.Sub(start) != 2*time.Second || got.last.Sub(start) != 3*time.Second {
 			t.Errorf("got %+v", got)

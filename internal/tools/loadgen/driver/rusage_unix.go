@@ -1,6 +1,6 @@
 //go:build unix
 
-package loadgen
+package driver
 
 import (
 	"time"
@@ -8,9 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// processorTime returns the processor time that this process has used, in user and
+// OwnCPUTime returns the processor time that this process has used, in user and
 // system mode. It is -1 if the system does not report it.
-func processorTime() time.Duration {
+func OwnCPUTime() time.Duration {
 	var r unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_SELF, &r) != nil {
 		return -1
