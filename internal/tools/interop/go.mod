@@ -37,5 +37,9 @@ require (
 
 replace github.com/rollcall/rollcall => ../../..
 
-// consul/api needs go-metrics/compat, which the version that rollcall requires does not have.
-replace github.com/hashicorp/go-metrics => github.com/hashicorp/go-metrics v0.6.0
+// consul/api and serf need go-metrics/compat, and a memberlist that uses it. The versions that
+// rollcall requires have dropped it.
+replace (
+	github.com/hashicorp/go-metrics => github.com/hashicorp/go-metrics v0.6.0
+	github.com/hashicorp/memberlist => github.com/hashicorp/memberlist v0.6.0
+)
