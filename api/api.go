@@ -19,11 +19,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"log/slog"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/discovery"
 	"github.com/rollcall/rollcall/api/internal/exchange"
@@ -31,34 +31,12 @@ import (
 	"github.com/rollcall/rollcall/api/internal/metrics"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/origin"
+	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/internal/rest"
 	"github.com/rollcall/rollcall/api/internal/session"
 	"github.com/rollcall/rollcall/api/internal/snapshot"
 	"github.com/rollcall/rollcall/api/internal/stream"
-	"github.com/rollcall/rollcall/api/wire"
 )
-
-// Config is what a Server is made of.
-type Config struct {
-	Node    Node
-	Version string // of the program
-	Limits  Limits
-	// AllowedHosts are the names, beside IP addresses and localhost, that a Host
-	// header may have: the node's advertised names and what its operator allows.
-	AllowedHosts []string
-	// AllowedOrigins are the other origins whose pages may use this node.
-	AllowedOrigins []string
-	Access         AccessConfig
-	Rates          Rates
-	// Describe adds to the answer of GET /v1/node what else the node serves; may be nil.
-	Describe func(*wire.NodeInfo)
-	// Registry takes this package's metrics, and is what /metrics shows; a new
-	// one when nil.
-	Registry *prometheus.Registry
-	Logger   *slog.Logger // discarded when nil
-
-	plain bool // package http answers all: for tests that hold the loops against it
-}
 
 // Server serves the clients of one node.
 type Server struct {
@@ -102,7 +80,10 @@ func New(c Config) (*Server, error) {
 	if c.Registry == nil {
 		c.Registry = prometheus.NewRegistry()
 	}
-	service, err := ops.New(ops.Config{Node: c.Node, Limits: c.Limits, Access: c.Access, Rates: c.Rates, Registry: c.Registry, Logger: c.Logger})
+	service, err := ops.New(ops.Config{
+		Node: backendNode{c.Node}, Limits: backend.Limits(c.Limits), Access: c.Access.internal(), Rates: ratelimit.Rates(c.Rates),
+		Registry: c.Registry, Logger: c.Logger,
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +97,7 @@ func New(c Config) (*Server, error) {
 		lists:     rest.NewLists(service),
 		mail:      rest.NewMail(service),
 		admin:     rest.NewAdmin(service),
-		info:      &rest.Info{Node: c.Node, Version: c.Version, Describe: c.Describe, Scrape: promhttp.HandlerFor(c.Registry, promhttp.HandlerOpts{})},
+		info:      &rest.Info{Node: service.Node, Version: c.Version, Describe: c.Describe, Scrape: promhttp.HandlerFor(c.Registry, promhttp.HandlerOpts{})},
 		discovery: discovery.New(service),
 		watches:   &stream.Server{Service: service, Snapshots: snapshots},
 		sessions:  session.New(service, snapshots),

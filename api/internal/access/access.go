@@ -21,17 +21,17 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// AccessMode says whether clients need a token.
-type AccessMode uint8
+// Mode says whether clients need a token.
+type Mode uint8
 
 // The modes of access.
 const (
-	Open     AccessMode = iota // the node has no secret, and ignores tokens
-	Optional                   // a token is checked, and a request without one has all rights
+	Open     Mode = iota // the node has no secret, and ignores tokens
+	Optional             // a token is checked, and a request without one has all rights
 	Required
 )
 
-func (m AccessMode) String() string {
+func (m Mode) String() string {
 	switch m {
 	case Open:
 		return wire.AccessOpen
@@ -41,9 +41,9 @@ func (m AccessMode) String() string {
 	return wire.AccessRequired
 }
 
-// AccessConfig says how a Server admits clients. The zero value admits everybody.
-type AccessConfig struct {
-	Mode        AccessMode
+// Config says how a Server admits clients. The zero value admits everybody.
+type Config struct {
+	Mode        Mode
 	FirstTokens [][32]byte   // hashes of the admin tokens that are derived from the node's secrets
 	Pin         wire.Pin     // of the signing CA, for the text of new tokens
 	Audit       *slog.Logger // the audit log; discarded when nil
@@ -55,7 +55,7 @@ type AccessConfig struct {
 
 // Guard authenticates callers, authorizes their requests and writes the audit log.
 type Guard struct {
-	AccessConfig
+	Config
 	node    backend.Node
 	rates   *ratelimit.Limiter
 	metrics *metrics.Metrics
@@ -71,12 +71,12 @@ type Guard struct {
 }
 
 // NewGuard returns a guard that looks tokens up in the replica of a node.
-func NewGuard(c AccessConfig, rates ratelimit.Rates, node backend.Node, m *metrics.Metrics, log *slog.Logger) *Guard {
+func NewGuard(c Config, rates ratelimit.Rates, node backend.Node, m *metrics.Metrics, log *slog.Logger) *Guard {
 	if c.Audit == nil {
 		c.Audit = slog.New(slog.DiscardHandler)
 	}
 	return &Guard{
-		AccessConfig: c, node: node, rates: ratelimit.New(rates), metrics: m, log: log,
+		Config: c, node: node, rates: ratelimit.New(rates), metrics: m, log: log,
 		refusalLogs: newRefusalLogs(m), catchUps: catchUps{turn: make(chan struct{}, 1)}, oldPins: clientList{byToken: true},
 	}
 }

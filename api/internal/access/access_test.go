@@ -51,7 +51,7 @@ func TestRevocationEndsTheUsesOfAToken(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		guard := NewGuard(AccessConfig{Mode: Required}, ratelimit.Rates{}, node, m, slog.Default())
+		guard := NewGuard(Config{Mode: Required}, ratelimit.Rates{}, node, m, slog.Default())
 		who, err := guard.Authenticate(t.Context(), Caller{}, credential.Text())
 		if err != nil {
 			t.Fatal(err)

@@ -30,7 +30,7 @@ const (
 type knownToken struct {
 	registry.Token // never changes; checked tells of a later revocation
 	checked        atomic.Pointer[tokenCheck]
-	oldPin         bool // the client's text of the token has one of AccessConfig.OldPins
+	oldPin         bool // the client's text of the token has one of Config.OldPins
 }
 
 // tokenCheck is the result of a look at the replica.

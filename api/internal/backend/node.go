@@ -14,6 +14,21 @@ import (
 
 // Node is the node whose clients the API serves.
 type Node interface {
+	Core
+	// BeatLater is Beat for callers that have many beats under way. It calls
+	// w.BeatDone exactly once and within 2 s, perhaps before it returns.
+	BeatLater(ns, id string, epoch, seq uint64, w BeatWaiter, token uint64)
+	// Await returns when this replica has applied everything that the leader had
+	// committed at the time of the call.
+	Await(ctx context.Context, level Consistency) error
+	// Status returns the status of the node. It is cheap, and called for every read.
+	Status() Status
+	// Backup copies this node's replica as it is.
+	Backup() (Backup, error)
+}
+
+// Core has the methods of a Node that use no type of this package. api.Node embeds it.
+type Core interface {
 	// ID is the node id.
 	ID() string
 	// Do commits a command and returns when this node has applied it. It calls taken
@@ -25,18 +40,12 @@ type Node interface {
 	// beat is refused, this node has applied the command that is the reason. Beat
 	// returns within 2 s, whatever the context says.
 	Beat(ctx context.Context, ns, id string, epoch, seq uint64) (registry.BeatResult, uint64, error)
-	// BeatLater is Beat for callers that have many beats under way. It calls
-	// w.BeatDone exactly once and within 2 s, perhaps before it returns.
-	BeatLater(ns, id string, epoch, seq uint64, w BeatWaiter, token uint64)
 	// Beats renews leases of one namespace: one outcome for each beat. The node
 	// may keep beats after it has returned, and returns within 2 s.
 	Beats(ctx context.Context, ns string, beats registry.Beats) ([]registry.BeatResult, uint64, error)
 	// View calls its argument with the replica, which must not be kept. mono is the
 	// time of the view by the process clock.
 	View(func(r *registry.Replica, mono time.Duration))
-	// Await returns when this replica has applied everything that the leader had
-	// committed at the time of the call.
-	Await(ctx context.Context, level Consistency) error
 	// Crowded tells whether so many renewals wait that the node should begin no other
 	// request.
 	Crowded() bool
@@ -48,8 +57,6 @@ type Node interface {
 	Record(kind registry.Kind, key []byte) ([]byte, bool, error)
 	// Hub has the events that this replica applies, encoded by EncodeEvent.
 	Hub() *watch.Hub
-	// Status returns the status of the node. It is cheap, and called for every read.
-	Status() Status
 	// Cluster describes the cluster.
 	Cluster(ctx context.Context) (wire.Cluster, error)
 	// RemoveNode takes a node out of the cluster.
@@ -57,8 +64,6 @@ type Node interface {
 	// Transfer hands the leadership to another voter: to the node with the id to, if that is
 	// not empty.
 	Transfer(ctx context.Context, to string) error
-	// Backup copies this node's replica as it is.
-	Backup() (Backup, error)
 	// Restore reads a backup and makes it the state of the cluster. A backup of another
 	// cluster needs force. Restore returns when this node has the new state.
 	Restore(ctx context.Context, backup io.Reader, force bool) (wire.Restored, error)

@@ -71,7 +71,7 @@ func TestLoopChecksTokensWithoutAllocating(t *testing.T) {
 	asked := strings.Replace(hotBeat, "\r\n", "\r\nAuthorization: Bearer "+token.Text()+"\r\n", 1)
 	l := newLoop(t, ops.Config{
 		Node: backendtest.New(0), Rates: ratelimit.Rates{Renewals: 1e6},
-		Access: access.AccessConfig{Mode: access.Required, FirstTokens: [][32]byte{token.Hash()}},
+		Access: access.Config{Mode: access.Required, FirstTokens: [][32]byte{token.Hash()}},
 	})
 	each := testing.AllocsPerRun(1000, func() {
 		l.held = copy(l.in[:], asked)

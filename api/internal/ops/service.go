@@ -39,7 +39,7 @@ type Service struct {
 type Config struct {
 	Node     backend.Node
 	Limits   backend.Limits
-	Access   access.AccessConfig
+	Access   access.Config
 	Rates    ratelimit.Rates
 	Registry *prometheus.Registry
 	Logger   *slog.Logger

@@ -1,0 +1,112 @@
+package api
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/origin"
+	"github.com/rollcall/rollcall/api/internal/ratelimit"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// Config is what a Server is made of.
+type Config struct {
+	Node    Node
+	Version string // of the program
+	Limits  Limits
+	// AllowedHosts are the names, beside IP addresses and localhost, that a Host
+	// header may have: the node's advertised names and what its operator allows.
+	AllowedHosts []string
+	// AllowedOrigins are the other origins whose pages may use this node.
+	AllowedOrigins []string
+	Access         AccessConfig
+	Rates          Rates
+	// Describe adds to the answer of GET /v1/node what else the node serves; may be nil.
+	Describe func(*wire.NodeInfo)
+	// Registry takes this package's metrics, and is what /metrics shows; a new
+	// one when nil.
+	Registry *prometheus.Registry
+	Logger   *slog.Logger // discarded when nil
+
+	plain bool // package http answers all: for tests that hold the loops against it
+}
+
+// Limits are the configurable limits. A field that is zero takes its default.
+type Limits backend.Limits
+
+// Rates limit what one token or one address may ask of this node. A field that is zero takes
+// its default, and a negative one sets no limit.
+type Rates ratelimit.Rates
+
+// The defaults of Limits and Rates.
+const (
+	DefaultWatches     = backend.DefaultWatches
+	DefaultSessions    = backend.DefaultSessions
+	DefaultRefusalRate = ratelimit.DefaultRefusalRate
+	DefaultUnfinished  = ratelimit.DefaultUnfinished
+	DefaultTenantShare = ops.DefaultTenantShare
+)
+
+// AccessConfig says how a Server admits clients. The zero value admits everybody.
+type AccessConfig struct {
+	Mode        AccessMode
+	FirstTokens [][32]byte   // hashes of the admin tokens that are derived from the node's secrets
+	Pin         wire.Pin     // of the signing CA, for the text of new tokens
+	Audit       *slog.Logger // the audit log; discarded when nil
+
+	OldPins []wire.Pin // of the CAs that are trusted but do not sign
+	// CertificateExpiry returns when the user's own TLS certificate expires; nil without one.
+	CertificateExpiry func() time.Time
+}
+
+func (c AccessConfig) internal() access.Config {
+	return access.Config{
+		Mode: access.Mode(c.Mode), FirstTokens: c.FirstTokens, Pin: c.Pin, Audit: c.Audit, OldPins: c.OldPins, CertificateExpiry: c.CertificateExpiry,
+	}
+}
+
+// AccessMode says whether clients need a token.
+type AccessMode access.Mode
+
+// The modes of access.
+const (
+	AccessOpen     = AccessMode(access.Open)     // the node has no secret, and ignores tokens
+	AccessOptional = AccessMode(access.Optional) // a token is checked, and a request without one has all rights
+	AccessRequired = AccessMode(access.Required)
+)
+
+func (m AccessMode) String() string { return access.Mode(m).String() }
+
+// The permissions that roles grant.
+const (
+	PermissionFind       = access.PermissionFind
+	PermissionWatch      = access.PermissionWatch
+	PermissionRegister   = access.PermissionRegister
+	PermissionRenew      = access.PermissionRenew // and update
+	PermissionRenewBatch = access.PermissionRenewBatch
+	PermissionLeave      = access.PermissionLeave
+	PermissionDrain      = access.PermissionDrain
+	PermissionEvict      = access.PermissionEvict
+	PermissionRelease    = access.PermissionRelease
+
+	PermissionSend        = access.PermissionSend
+	PermissionReceive     = access.PermissionReceive
+	PermissionDeadLetters = access.PermissionDeadLetters
+	PermissionCountMail   = access.PermissionCountMail
+
+	PermissionSession       = access.PermissionSession
+	PermissionReadAccess    = access.PermissionReadAccess
+	PermissionReadMetrics   = access.PermissionReadMetrics
+	PermissionReadCluster   = access.PermissionReadCluster
+	PermissionReadUnsecured = access.PermissionReadUnsecured
+	PermissionRunCluster    = access.PermissionRunCluster
+	PermissionManageTokens  = access.PermissionManageTokens
+)
+
+// CheckOrigin returns an error unless text may stand in Config.AllowedOrigins: http or https,
+// a host, and perhaps a port.
+func CheckOrigin(text string) error { return origin.CheckOrigin(text) }
