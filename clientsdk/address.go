@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -141,10 +142,7 @@ func (c *Client) nextEndpoint(endpoints *rotation) *url.URL {
 // "" if there is no route to it. Other clients of that endpoint can most likely reach this
 // machine at the same address. Connecting a UDP socket sends no packet.
 func addressTowards(ctx context.Context, endpoint *url.URL) string {
-	port := endpoint.Port()
-	if port == "" {
-		port = defaultPort // any port will do
-	}
+	port := cmp.Or(endpoint.Port(), defaultPort) // any port will do
 	var dialer net.Dialer
 	conn, err := dialer.DialContext(ctx, "udp", net.JoinHostPort(endpoint.Hostname(), port))
 	if err != nil {

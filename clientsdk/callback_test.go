@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 )
 
 // A callback can call runtime.Goexit, as t.Fatal does. That ends only this call and is
@@ -101,7 +102,7 @@ func TestProbesMayEndTheirGoroutine(t *testing.T) {
 		t.Error(err)
 	}
 	for _, probe := range []Probe{All(exits, well), Any(exits)} {
-		if err := probe(t.Context()); !errors.Is(err, errGoexit) {
+		if err := probe(t.Context()); !errors.Is(err, callback.ErrGoexit) {
 			t.Errorf("got %v", err)
 		}
 	}

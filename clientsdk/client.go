@@ -2,17 +2,16 @@ package clientsdk
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
 	"net/url"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/loglimit"
 )
 
 // Client sends requests to one cluster, over any of its nodes. [New] makes a Client. It is
@@ -31,7 +30,7 @@ type Client struct {
 	log       *slog.Logger
 
 	credentials *Credentials
-	refusals    refusalLog
+	refusals    *loglimit.Limiter
 
 	// proxy is http.ProxyFromEnvironment, or a replacement in tests.
 	proxy func(*http.Request) (*url.URL, error)
@@ -72,7 +71,7 @@ func New(config Config) (*Client, error) {
 		log:       config.Logger,
 
 		credentials: credentials,
-		refusals:    refusalLog{logged: map[string]time.Time{}},
+		refusals:    loglimit.New(reportEvery, maxReportSubjects),
 		proxy:       http.ProxyFromEnvironment,
 		ownAddress:  addressTowards,
 	}
@@ -144,82 +143,12 @@ func (c *Client) untilClosed(ctx context.Context) (context.Context, context.Canc
 	}
 }
 
-// runCallback runs a callback of the user. If the callback panics or calls runtime.Goexit,
-// runCallback logs that and returns it as an error. The goroutine of the caller goes on.
-func (c *Client) runCallback(name string, f func() error) error {
-	err := runIsolated(f)
-	if p, ok := err.(*panicError); ok {
-		c.log.Error("a callback panicked", "callback", name, "panic", p.value, "stack", string(p.stack))
-		return fmt.Errorf("panic in %s: %v", name, p.value)
-	}
-	if err == errGoexit {
-		c.log.Error("a callback ended its goroutine with runtime.Goexit, as t.Fatal does", "callback", name)
-		return fmt.Errorf("%s: %w", name, err)
-	}
-	return err
-}
-
-// errGoexit is the result of a callback that called runtime.Goexit.
-var errGoexit = errors.New("it ended its goroutine with runtime.Goexit, as t.Fatal does")
-
-// panicError is the result of a callback that panicked.
-type panicError struct {
-	value any
-	stack []byte
-}
-
-func (e *panicError) Error() string { return fmt.Sprintf("it panicked: %v", e.value) }
-
-// runIsolated runs f on a new goroutine and waits for it, because runtime.Goexit cannot be
-// stopped on the same goroutine. It returns the error of f, errGoexit or a *panicError.
-func runIsolated(f func() error) (err error) {
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		defer func() {
-			if v := recover(); v != nil {
-				err = &panicError{v, debug.Stack()}
-			}
-		}()
-		err = errGoexit // stays if f does not return
-		err = f()
-	}()
-	<-ended
-	return err
-}
-
 // Quality returns the statistics of the client's last requests of all kinds.
 func (c *Client) Quality() Quality {
 	if c.checkUsable() == errNotMade {
 		return Quality{}
 	}
 	return c.meter.quality()
-}
-
-// wakeOne wakes the receiver of a channel of capacity 1. If a signal is waiting there
-// already, it does nothing.
-func wakeOne(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
-
-// sendLatest sends s to a buffered channel. If the channel is full, it drops the oldest
-// value and returns true. A channel must have only one sender at a time.
-func sendLatest[T any](ch chan T, s T) (dropped bool) {
-	for {
-		select {
-		case ch <- s:
-			return dropped
-		default:
-		}
-		select {
-		case <-ch:
-			dropped = true
-		default:
-		}
-	}
 }
 
 // contextPastClose returns a context that ends at the time d after the client was closed.

@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -139,9 +140,7 @@ func (c Config) withDefaults() Config {
 	if c.Namespace == wire.DefaultNS {
 		c.Namespace = ""
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	orDefault(&c.DialTimeout, 3*time.Second)
 	orDefault(&c.MaxConns, 256)
 	orDefault(&c.RequestTimeout, DefaultRequestTimeout)

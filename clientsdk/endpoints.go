@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 const (
@@ -170,7 +171,7 @@ func (e *nodeList) requestCheckIfQuiet(endpoint *url.URL, quiet time.Duration) (
 func (h *nodeHealth) requestCheck() (begin bool) {
 	begin, h.checking, h.checkNow = !h.checking, true, true
 	if !begin {
-		wakeOne(h.wake)
+		notify.Wake(h.wake)
 	}
 	return begin
 }
@@ -386,10 +387,8 @@ func (c *Client) checkNode(endpoint *url.URL) {
 // awaitCheck waits for the time wait, or until wake is signalled. It returns false if the
 // client is closed.
 func (c *Client) awaitCheck(wait time.Duration, wake <-chan struct{}) bool {
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(wait):
 	case <-wake:
 	case <-c.base.Done():
 		return false

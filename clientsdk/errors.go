@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -105,8 +106,7 @@ func IsDenied(err error) bool {
 
 // IsUnreachable reports whether no endpoint gave an answer.
 func IsUnreachable(err error) bool {
-	_, ok := errors.AsType[*NoAnswerError](err)
-	return ok && CodeOf(err) == ""
+	return isSilence(err) && CodeOf(err) == ""
 }
 
 // IsRetryable reports whether the same request may succeed later or at another endpoint.
@@ -191,10 +191,7 @@ func (e *LostError) Error() string {
 
 // Unwrap returns the error for the cause, such as ErrExpired.
 func (e *LostError) Unwrap() error {
-	if err, ok := causeErrors[e.Cause]; ok {
-		return err
-	}
-	return ErrUnknown
+	return cmp.Or(causeErrors[e.Cause], ErrUnknown)
 }
 
 // mayReclaim reports whether the client registers the id again at once. It does so if the
@@ -222,10 +219,7 @@ func lostBy(err error, id string, epoch uint64) *LostError {
 }
 
 func causeOf(c *wire.Certificate) Cause {
-	if c == nil {
-		return Unknown
-	}
-	if _, known := causeErrors[Cause(c.Cause)]; !known {
+	if c == nil || causeErrors[Cause(c.Cause)] == nil {
 		return Unknown
 	}
 	return Cause(c.Cause)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 var (
@@ -175,12 +176,10 @@ func (g *Gateway) checkUsable() error {
 	if g.client == nil {
 		return errGatewayNotMade
 	}
-	select {
-	case <-g.ended:
+	if notify.Closed(g.ended) {
 		return ErrClosed
-	default:
-		return nil
 	}
+	return nil
 }
 
 func (g *Gateway) trackLease(t *trackedLease) error {
@@ -245,12 +244,5 @@ func (g *Gateway) Beat(id string) error {
 
 func (g *Gateway) enqueue(t *trackedLease) {
 	t.element = g.queue.PushBack(t)
-	g.wakeWorker()
-}
-
-func (g *Gateway) wakeWorker() {
-	select {
-	case g.wake <- struct{}{}:
-	default:
-	}
+	notify.Wake(g.wake)
 }

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 const beatSize = 16 // bytes of a heartbeat: epoch and seq, big-endian
@@ -70,7 +72,7 @@ func (g *Gateway) takeBatch() []batchedBeat {
 		batch = append(batch, batchedBeat{lease: t, seq: t.seq, index: len(batch)})
 	}
 	if g.queue.Len() > 0 {
-		g.wakeWorker()
+		notify.Wake(g.wake)
 	}
 	return batch
 }
@@ -92,7 +94,7 @@ func (g *Gateway) deliverBatch(ctx context.Context, a *retrier, batch []batchedB
 	}
 	g.callbackMu.Lock()
 	defer g.callbackMu.Unlock()
-	_ = g.client.runCallback("OnResults", func() error { g.config.OnResults(results); return nil })
+	_ = callback.Run(g.client.log, "OnResults", func() error { g.config.OnResults(results); return nil })
 	return asked
 }
 

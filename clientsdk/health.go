@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 )
 
 // ErrHealthTimeout is the cause of an UnwellError if Health did not return in time.
@@ -55,7 +57,7 @@ func (g *healthGate) startCheck(ctx context.Context) bool {
 	answer := make(chan error, 1)
 	g.pending = answer
 	return g.client.spawn(func() {
-		answer <- g.client.runCallback("Health", func() error { return g.check(ctx) })
+		answer <- callback.Run(g.client.log, "Health", func() error { return g.check(ctx) })
 	})
 }
 
@@ -195,8 +197,8 @@ func startProbes(ctx context.Context, probes []Probe) <-chan error {
 }
 
 func runProbe(ctx context.Context, probe Probe) error {
-	err := runIsolated(func() error { return probe(ctx) })
-	if _, panicked := err.(*panicError); panicked || err == errGoexit {
+	err := callback.Isolate(func() error { return probe(ctx) })
+	if _, panicked := err.(*callback.PanicError); panicked || err == callback.ErrGoexit {
 		return fmt.Errorf("a probe did not return: %w", err)
 	}
 	return err

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // InboxConfig has the limits of an inbox.
@@ -120,7 +122,7 @@ func (b *inbox) restart() *inbox {
 	for _, v := range n.handled {
 		n.busy[v.message.ID] = v.message.Offset
 	}
-	wakeOne(n.ready)
+	notify.Wake(n.ready)
 	return n
 }
 
@@ -372,7 +374,7 @@ func (b *inbox) reportGap(gap *wire.Gap) {
 	reported.From = max(reported.From, b.gap+1)
 	b.gap = gap.To
 	if b.config.OnGap != nil {
-		_ = b.client.runCallback("OnGap", func() error { b.config.OnGap(reported); return nil })
+		_ = callback.Run(b.client.log, "OnGap", func() error { b.config.OnGap(reported); return nil })
 	}
 }
 
@@ -403,7 +405,7 @@ func (b *inbox) queuePushed(l *link, m wire.Message) {
 	} else {
 		p.behind = true
 	}
-	wakeOne(b.pushReady)
+	notify.Wake(b.pushReady)
 }
 
 // fallBehind notes that there was no room for all messages, so the rest has to be

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // handledMessage is a message with the result of its handler. If err is nil, the message is
@@ -26,7 +28,7 @@ func (b *inbox) handleMessages(ctx context.Context) {
 			b.putBack(&m) // the inbox ends as well
 			continue
 		}
-		err := b.client.runCallback("the inbox's handler", func() error {
+		err := callback.Run(b.client.log, "the inbox's handler", func() error {
 			r, err := newReceived(b.id, &m)
 			if err != nil {
 				return err
@@ -56,7 +58,7 @@ func (b *inbox) recordHandled(ctx context.Context, v handledMessage) {
 		return
 	}
 	b.handled = append(b.handled, v)
-	wakeOne(b.ready)
+	notify.Wake(b.ready)
 }
 
 // settleHandled acknowledges the handled messages or gives them back. Messages that wait at
@@ -139,7 +141,7 @@ func (b *inbox) settleSome(ctx context.Context, some []handledMessage, settle se
 			b.requestReread(v.message.Offset)
 		}
 	}
-	wakeOne(b.room)
+	notify.Wake(b.room)
 	return true
 }
 
@@ -180,7 +182,7 @@ func (b *inbox) requestReread(offset uint64) {
 	if b.cancelRequest != nil {
 		b.cancelRequest(errReadAgain)
 	}
-	wakeOne(b.pushReady)
+	notify.Wake(b.pushReady)
 }
 
 // settleFunc acknowledges messages or gives them back, in the name of an epoch.
@@ -203,7 +205,7 @@ func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle
 		}
 		epoch := b.lease.Epoch()
 		if epoch == 0 || epoch == refused {
-			if !b.leaseIsOver() {
+			if !notify.Closed(b.lease.done) {
 				continue
 			}
 			if h := b.lease.currentHold(); h.takenByOther() != nil || some[0].err != nil {
@@ -227,16 +229,6 @@ func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle
 				return 0, err
 			}
 		}
-	}
-}
-
-// leaseIsOver reports whether the lease will get no further epoch.
-func (b *inbox) leaseIsOver() bool {
-	select {
-	case <-b.lease.done:
-		return true
-	default:
-		return false
 	}
 }
 

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/callback"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // keeper keeps one lease alive. Only one goroutine registers and renews the lease, and only
@@ -183,7 +185,7 @@ func (k *keeper) setState(state State, why error) {
 	onState := l.reg.OnState
 	l.mu.Unlock()
 	if changed {
-		sendLatest(l.states, now)
+		notify.Latest(l.states, now)
 		queueCallback(l.callbacks, "OnState", onState, now)
 	}
 }
@@ -289,7 +291,7 @@ func (k *keeper) reportDelay() {
 	l := k.lease
 	s := l.Status()
 	k.client.log.Warn("the lease is not registered yet, the client tries again", "id", l.ID(), "error", s.Err)
-	sendLatest(l.states, s)
+	notify.Latest(l.states, s)
 	queueCallback(l.callbacks, "OnState", l.currentRegistration().OnState, s)
 }
 
@@ -424,14 +426,14 @@ func (h *callbackQueue) callInOrder() {
 }
 
 // queueCallback queues the call of a callback. Only the keeper may call it, because
-// sendLatest allows one sender.
-func queueCallback[T any](h *callbackQueue, name string, callback func(T), arg T) {
-	if h == nil || callback == nil {
+// notify.Latest allows one sender.
+func queueCallback[T any](h *callbackQueue, name string, f func(T), arg T) {
+	if h == nil || f == nil {
 		return
 	}
 	c := h.client
-	dropped := sendLatest(h.calls, func() {
-		_ = c.runCallback(name, func() error { callback(arg); return nil })
+	dropped := notify.Latest(h.calls, func() {
+		_ = callback.Run(c.log, name, func() error { f(arg); return nil })
 	})
 	if dropped {
 		c.log.Warn("callbacks are too slow, so the oldest waiting call was dropped", "callback", name)

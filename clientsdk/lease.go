@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // Registration says what a program registers, and how its lease is kept.
@@ -163,7 +164,7 @@ type Lease struct {
 	reg     Registration
 	drain   bool // the lease was drained, so drain it again after a new grant
 	hold    heldLease
-	changed chan struct{} // closed when hold changes next; nil if nobody waits for that
+	changed notify.Signal // broadcast when hold changes
 	request *grantRequest // the registration that has no answer yet; nil if there is none
 	status  Status
 	err     error // why the keeper has ended
@@ -293,11 +294,7 @@ func (h *heldLease) remaining(c clock) time.Duration {
 
 // ID returns the id of the lease. If the cluster makes the id, it is "" until the first
 // grant.
-func (l *Lease) ID() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.hold.id
-}
+func (l *Lease) ID() string { return l.currentHold().id }
 
 // Epoch returns the epoch of the lease, or 0 if no lease is held. It can be used as a
 // fencing token, because it is greater than the epochs of all earlier holders. Epoch does
@@ -343,27 +340,15 @@ func (l *Lease) Deadline() time.Time {
 }
 
 // TTL returns the TTL that the cluster has granted, or 0 before the first grant.
-func (l *Lease) TTL() time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.hold.ttl
-}
+func (l *Lease) TTL() time.Duration { return l.currentHold().ttl }
 
 // Revision returns the revision of the last answer. Pass it to [AtLeast] to read data that
 // includes the lease.
-func (l *Lease) Revision() uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.hold.revision
-}
+func (l *Lease) Revision() uint64 { return l.currentHold().revision }
 
 // Pending returns how many messages waited in the mailbox of the id at the time of the last
 // answer.
-func (l *Lease) Pending() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.hold.pending
-}
+func (l *Lease) Pending() int { return l.currentHold().pending }
 
 // applyGrant stores a new grant. T counts from base, which is not later than the grant.
 func (l *Lease) applyGrant(g *wire.Grant, base instant) {
@@ -374,7 +359,7 @@ func (l *Lease) applyGrant(g *wire.Grant, base instant) {
 		base: base, granted: base, revision: g.Revision, pending: g.Pending,
 	}
 	l.request = nil
-	l.signalChange()
+	l.changed.Broadcast()
 }
 
 // setRequest stores the current registration request, because Leave has to give its grant
@@ -398,7 +383,7 @@ func (l *Lease) applyRenewal(r *wire.Renewed, base instant) {
 	l.hold.ttl = time.Duration(r.TTLMS) * time.Millisecond
 	l.hold.revision = r.Revision
 	l.hold.pending = r.Pending
-	l.signalChange()
+	l.changed.Broadcast()
 }
 
 // markEnded notes that the cluster has ended the epoch, and why.
@@ -406,15 +391,7 @@ func (l *Lease) markEnded(why *LostError) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.hold.ended, l.hold.lost = true, why
-	l.signalChange()
-}
-
-// signalChange wakes all callers that wait for a change of hold. The caller holds the lock.
-func (l *Lease) signalChange() {
-	if l.changed != nil {
-		close(l.changed)
-		l.changed = nil
-	}
+	l.changed.Broadcast()
 }
 
 // heldUntilChange returns the held lease, and a channel that is closed when that changes. It
@@ -422,10 +399,7 @@ func (l *Lease) signalChange() {
 func (l *Lease) heldUntilChange() (heldLease, <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.changed == nil {
-		l.changed = make(chan struct{})
-	}
-	return l.hold, l.changed
+	return l.hold, l.changed.Next()
 }
 
 // awaitValid returns nil when the lease is certainly held (see [Lease.Valid]). If the lease

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // Update changes the fields of the lease that the patch sets. The client sets the epoch of
@@ -20,7 +21,7 @@ func (l *Lease) Update(ctx context.Context, patch wire.Patch) (*wire.Lease, erro
 	case err == nil:
 		l.rememberPatch(patch)
 	case lostBy(err, h.id, h.epoch) != nil:
-		wakeOne(l.renewNow) // the answer to the heartbeat makes the keeper call OnLost
+		notify.Wake(l.renewNow) // the answer to the heartbeat makes the keeper call OnLost
 	}
 	return lease, err
 }

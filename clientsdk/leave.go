@@ -37,7 +37,7 @@ func (l *Lease) Leave(ctx context.Context) (*wire.Certificate, error) {
 	}
 	l.mu.Lock()
 	l.hold.ended = true
-	l.signalChange()
+	l.changed.Broadcast()
 	l.mu.Unlock()
 	if ctx.Err() != nil {
 		l.giveBackLater()

@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -99,11 +98,9 @@ func (d *denials) tolerate(err error) bool {
 	return *d < maxDenials
 }
 
-// refusalLog keeps the leases of a client from all logging the same refusal.
-type refusalLog struct {
-	mu     sync.Mutex
-	logged map[string]time.Time // by the messages of reportRefusal
-}
+// maxReportSubjects exceeds the number of different messages of reportRefusal, so that
+// Client.refusals forgets none.
+const maxReportSubjects = 8
 
 // reportRefusal logs err if it is a refusal that needs somebody to act. It is for work in the
 // background, whose errors no caller gets.
@@ -121,17 +118,7 @@ func (c *Client) reportRefusal(work string, err error) {
 	default:
 		return
 	}
-	if c.refusals.isDue(message) {
+	if _, due := c.refusals.Allow(message); due {
 		c.log.Warn(message, "request", work, "error", err)
 	}
-}
-
-func (l *refusalLog) isDue(message string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if time.Since(l.logged[message]) < reportEvery {
-		return false
-	}
-	l.logged[message] = time.Now()
-	return true
 }

@@ -2,11 +2,13 @@ package clientsdk
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -391,23 +393,14 @@ func (c *Client) newRequest(ctx context.Context, endpoint *url.URL, k call) (*ht
 	if err != nil {
 		return nil, fmt.Errorf("make request: %w", err)
 	}
-	for name, values := range k.header {
-		req.Header[name] = values
-	}
+	maps.Copy(req.Header, k.header)
 	req.Header.Set("User-Agent", userAgent)
-	req.Header.Set("Accept", mediaOr(k.accept, wire.TypeJSON))
+	req.Header.Set("Accept", cmp.Or(k.accept, wire.TypeJSON))
 	if k.body != nil {
-		req.Header.Set("Content-Type", mediaOr(k.media, wire.TypeJSON))
+		req.Header.Set("Content-Type", cmp.Or(k.media, wire.TypeJSON))
 	}
 	c.credentials.current().authorize(req.Header)
 	return req, nil
-}
-
-func mediaOr(media, other string) string {
-	if media != "" {
-		return media
-	}
-	return other
 }
 
 // withNamespace adds the client's namespace to a query, if the path belongs to a namespace
@@ -417,9 +410,7 @@ func (c *Client) withNamespace(path string, query url.Values) url.Values {
 		return query
 	}
 	with := url.Values{"ns": {c.config.Namespace}}
-	for name, values := range query {
-		with[name] = values
-	}
+	maps.Copy(with, query)
 	return with
 }
 

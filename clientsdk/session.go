@@ -14,6 +14,7 @@ import (
 
 	"github.com/gorilla/websocket"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // frameBuffer is the size of the read buffer and of the write buffer of a session.
@@ -61,11 +62,9 @@ func (s *session) awaitLink(ctx context.Context, most time.Duration) *link {
 			close(s.firstTried)
 		}
 	})
-	timer := time.NewTimer(most)
-	defer timer.Stop()
 	select {
 	case <-s.firstTried:
-	case <-timer.C:
+	case <-time.After(most):
 	case <-ctx.Done():
 	}
 	return s.currentLink()
@@ -161,12 +160,12 @@ func (s *session) setLink(l *link) {
 	s.link = l
 	if l != nil {
 		for _, k := range s.keepers {
-			wakeOne(k.newLink)
+			notify.Wake(k.newLink)
 		}
 	}
 	for _, list := range s.inboxes {
 		for _, b := range list {
-			wakeOne(b.pushReady)
+			notify.Wake(b.pushReady)
 		}
 	}
 }
@@ -257,7 +256,7 @@ func (s *session) renewQuietLeases(k call) {
 	s.lastQuietCheck = now
 	for _, kept := range s.keepers {
 		if kept.lease.quietFor(s.client.clock, 6) {
-			wakeOne(kept.lease.renewNow)
+			notify.Wake(kept.lease.renewNow)
 		}
 	}
 }
@@ -295,7 +294,7 @@ func (s *session) reportLost(p *wire.LostLease) {
 	k := s.keepers[p.Epoch]
 	s.mu.Unlock()
 	if k != nil {
-		sendLatest(k.lost, &LostError{ID: p.ID, Epoch: p.Epoch, Cause: causeOf(p.Certificate), Certificate: p.Certificate})
+		notify.Latest(k.lost, &LostError{ID: p.ID, Epoch: p.Epoch, Cause: causeOf(p.Certificate), Certificate: p.Certificate})
 	}
 }
 

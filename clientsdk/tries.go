@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 )
 
 // operation is something that the cluster is asked to do once, such as a heartbeat or a
@@ -32,7 +33,7 @@ type outcome struct {
 }
 
 // errTransportExit is the error of a try in which Config.Transport called runtime.Goexit.
-var errTransportExit error = &NoAnswerError{Endpoint: "Config.Transport", Err: errGoexit}
+var errTransportExit error = &NoAnswerError{Endpoint: "Config.Transport", Err: callback.ErrGoexit}
 
 // maxTries is how many tries of one retrier may run at the same time.
 const maxTries = 8

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -200,9 +201,7 @@ func (w *watcher) withFailure(err error) error {
 
 func (w *watcher) nextCall() call {
 	k := call{method: http.MethodGet, path: wire.PathWatch, query: url.Values{}, header: http.Header{}}
-	for name, values := range w.query {
-		k.query[name] = values
-	}
+	maps.Copy(k.query, w.query)
 	switch {
 	case w.after == nil:
 	case w.heard:

@@ -8,6 +8,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -15,6 +16,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -23,6 +25,7 @@ import (
 	"github.com/hashicorp/go-metrics"
 	"github.com/hashicorp/memberlist"
 	"github.com/rollcall/rollcall/internal/loglimit"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // Label marks every packet and stream, so that the memberlist of another program on the
@@ -71,9 +74,7 @@ func (c *Config) setDefaults() {
 	if c.Resolver == nil {
 		c.Resolver = net.DefaultResolver
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	c.Calm = max(c.Calm, 1)
 }
 
@@ -257,17 +258,12 @@ func (g *Gossip) Addr() string { return g.addr }
 func (g *Gossip) Members() []Member {
 	self := g.selfMember()
 	members := g.table.members()
-	for i := range members {
-		if members[i].Node == self.Node {
-			members[i] = self
-			return members
-		}
+	i, found := slices.BinarySearchFunc(members, self.Node, func(m Member, node string) int { return cmp.Compare(m.Node, node) })
+	if found {
+		members[i] = self
+		return members
 	}
-	i := 0
-	for i < len(members) && members[i].Node < self.Node {
-		i++
-	}
-	return append(members[:i], append([]Member{self}, members[i:]...)...)
+	return slices.Insert(members, i, self)
 }
 
 func (g *Gossip) selfMember() Member {
@@ -312,10 +308,7 @@ func (g *Gossip) Update(change func(*Local)) {
 		return
 	}
 	g.table.notifyChanged()
-	select {
-	case g.metaChanged <- struct{}{}:
-	default:
-	}
+	notify.Wake(g.metaChanged)
 }
 
 func (g *Gossip) changeMeta(change func(*meta)) error {

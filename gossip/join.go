@@ -135,12 +135,11 @@ func (j *joiner) logUnjoined(addr string, err error) {
 
 // resolve returns the present ip:port addresses for an entry of Join.
 func (j *joiner) resolve(ctx context.Context, addr string) []string {
+	var ips []netip.Addr
 	host, port, err := splitAddr(addr, DefaultPort)
-	if err != nil {
-		j.warnUnresolved(ctx, addr, err)
-		return nil
+	if err == nil {
+		ips, err = lookupIPs(ctx, j.resolver, host)
 	}
-	ips, err := lookupIPs(ctx, j.resolver, host)
 	if err != nil {
 		j.warnUnresolved(ctx, addr, err)
 		return nil
@@ -172,8 +171,7 @@ func splitAddr(addr string, defaultPort int) (host string, port int, err error) 
 	}
 	host, service, err := net.SplitHostPort(addr)
 	if err != nil {
-		var bad *net.AddrError
-		if errors.As(err, &bad) && bad.Err == "missing port in address" {
+		if bad, ok := errors.AsType[*net.AddrError](err); ok && bad.Err == "missing port in address" {
 			return addr, defaultPort, nil
 		}
 		return "", 0, err

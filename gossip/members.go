@@ -6,6 +6,9 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // The statuses of a member.
@@ -68,12 +71,7 @@ func newProcessTable() *processTable {
 	return &processTable{processes: make(map[string]*process), changed: make(chan struct{}, 1)}
 }
 
-func (t *processTable) notifyChanged() {
-	select {
-	case t.changed <- struct{}{}:
-	default:
-	}
-}
+func (t *processTable) notifyChanged() { notify.Wake(t.changed) }
 
 // recordAlive records that a process is alive, and its metadata. It ignores a process
 // that has left.
@@ -283,14 +281,7 @@ func (g *Gossip) Conflicts() []Conflict {
 
 // watchMembers logs conflicts and removes old processes until ctx ends.
 func (g *Gossip) watchMembers(ctx context.Context) {
-	ticker := time.NewTicker(checkEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for range backoff.Ticks(ctx, checkEvery) {
 		g.table.removeExpired(time.Now())
 		for _, c := range g.Conflicts() {
 			g.warnConflict(c)

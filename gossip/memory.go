@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // Memory is a network in memory for tests. It blocks on channels and timers only, so
@@ -207,7 +209,7 @@ func (t *MemoryTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 func (t *MemoryTransport) WriteTo(b []byte, addr string) (time.Time, error) {
 	now := time.Now()
 	to, open := t.network.route(t.addr.String(), addr)
-	if to == nil || !open || t.isClosed() || t.network.isLost(t.addr.String(), addr) {
+	if to == nil || !open || notify.Closed(t.closed) || t.network.isLost(t.addr.String(), addr) {
 		return now, nil
 	}
 	p := &memberlist.Packet{Buf: append([]byte(nil), b...), From: net.UDPAddrFromAddrPort(t.addr), Timestamp: now}
@@ -282,13 +284,4 @@ func (t *MemoryTransport) Shutdown() error {
 		t.network.remove(t)
 	})
 	return nil
-}
-
-func (t *MemoryTransport) isClosed() bool {
-	select {
-	case <-t.closed:
-		return true
-	default:
-		return false
-	}
 }

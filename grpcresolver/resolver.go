@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 const (
@@ -74,18 +75,11 @@ func (r *serviceResolver) watchService(ctx context.Context) {
 			pause = firstPause
 			r.view.applyChange(&change)
 			if !change.More {
-				r.signalChange()
+				notify.Wake(r.changed)
 			}
 		}
 		r.view.dropPartial()
 		backoff.Sleep(ctx, backoff.HalfJitter(pause))
-	}
-}
-
-func (r *serviceResolver) signalChange() {
-	select {
-	case r.changed <- struct{}{}:
-	default:
 	}
 }
 

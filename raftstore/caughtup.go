@@ -27,12 +27,7 @@ func (s *Store) NoteCaughtUp() error {
 	if err != nil {
 		return err
 	}
-	content := encodeCaughtUp(d.Identity().Incarnation, index)
-	err = d.disk.writeInBackground("write "+caughtUpName, func() error { return replaceFile(filepath.Join(d.path, caughtUpName), content) })
-	if err != nil {
-		return fmt.Errorf("write %s: %w", caughtUpName, err)
-	}
-	return nil
+	return d.writeFile(caughtUpName, encodeCaughtUp(d.Identity().Incarnation, index))
 }
 
 // HadCaughtUp says whether the replica is at least as new as when this node first

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"time"
@@ -78,36 +79,25 @@ func (c *Config) fillDefaults() error {
 	if c.Dir == nil || c.Transport == nil {
 		return errors.New("open store: a directory and a transport are needed")
 	}
-	if c.Multiplier == 0 {
-		c.Multiplier = 1
-	}
+	c.Multiplier = cmp.Or(c.Multiplier, 1)
 	if c.Multiplier < 0.1 || c.Multiplier > 100 {
 		return errors.New("open store: the time-out multiplier must be from 0.1 to 100")
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.FreeSpace == nil {
 		c.FreeSpace = func() (free, size uint64, err error) { return freeSpace(c.Dir.path) }
 	}
-	setDefault(&c.Calm, 1)
-	setDefault(&c.FlushEvery, c.idlePeriod(time.Second))
-	setDefault(&c.FlushBytes, 8<<20)
-	setDefault(&c.SnapshotBytes, tunedValue("snapshot-bytes", 64<<20))
-	setDefault(&c.EnqueueTimeout, 50*time.Millisecond)
+	c.Calm = cmp.Or(c.Calm, 1)
+	c.FlushEvery = cmp.Or(c.FlushEvery, c.idlePeriod(time.Second))
+	c.FlushBytes = cmp.Or(c.FlushBytes, 8<<20)
+	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, tunedValue("snapshot-bytes", 64<<20))
+	c.EnqueueTimeout = cmp.Or(c.EnqueueTimeout, 50*time.Millisecond)
 	return nil
 }
 
 // idlePeriod returns the period of a background task, multiplied by Calm.
 func (c *Config) idlePeriod(period time.Duration) time.Duration {
 	return period * time.Duration(c.Calm)
-}
-
-func setDefault[T comparable](v *T, d T) {
-	var zero T
-	if *v == zero {
-		*v = d
-	}
 }
 
 const (

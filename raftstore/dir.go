@@ -1,13 +1,10 @@
 package raftstore
 
 import (
-	"bytes"
 	"crypto/rand"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"io/fs"
 	"os"
@@ -17,7 +14,6 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
-	"github.com/rollcall/rollcall/registry"
 	bolt "go.etcd.io/bbolt"
 )
 
@@ -57,100 +53,6 @@ const (
 	imageName     = "state.db"
 	snapshotsName = "snapshots"
 )
-
-// The formats of node.json. The format applies to the whole data directory: a program
-// refuses a directory whose format it does not know.
-const (
-	nodeFormat      = 1
-	nodeFormatRules = 2 // the state has a rules level above 0
-)
-
-// nodeFile is the content of node.json.
-type nodeFile struct {
-	Format      int     `json:"format"`
-	Node        string  `json:"node"`
-	Incarnation string  `json:"incarnation"`
-	ClusterID   string  `json:"cluster_id"`
-	Promise     Promise `json:"promise"`
-	// Rules is the rules level of the state, see registry.LatestRules.
-	Rules uint32 `json:"rules,omitempty"`
-	// Recovering is the former cluster id of the node while a recovery makes it the only
-	// voter of a new cluster. The other files may still belong to the former cluster.
-	Recovering string `json:"recovering,omitempty"`
-	// Complete is false while the other files are being created. No data was stored in
-	// them yet, so a missing file can be created.
-	Complete bool   `json:"complete"`
-	Checksum string `json:"checksum"` // CRC-32C of the file with this field empty
-}
-
-func (f nodeFile) owner() fileOwner { return fileOwner{node: f.Node, incarnation: f.Incarnation} }
-
-func (f nodeFile) encode() []byte {
-	f.Checksum = ""
-	f.Checksum = fmt.Sprintf("%08x", crc32.Checksum(f.marshal(), castagnoli))
-	return f.marshal()
-}
-
-func (f nodeFile) marshal() []byte {
-	b, err := json.MarshalIndent(f, "", "  ")
-	if err != nil {
-		panic(err) // cannot happen with these field types
-	}
-	return append(b, '\n')
-}
-
-// decodeNodeFile accepts only what encode produces, byte for byte.
-func decodeNodeFile(b []byte) (nodeFile, error) {
-	var f nodeFile
-	if err := json.Unmarshal(b, &f); err != nil {
-		return f, err
-	}
-	if (f.Format > nodeFormatRules || f.Rules > registry.LatestRules) && hasOwnChecksum(b) {
-		return f, fmt.Errorf("format %d, rules level %d: %w", f.Format, f.Rules, registry.ErrNewerRules)
-	}
-	if !bytes.Equal(b, f.encode()) {
-		return f, errors.New("wrong checksum: the file was edited or damaged")
-	}
-	return f, nil
-}
-
-// hasOwnChecksum says whether the checksum in a node.json fits its text, even if the
-// file has fields that this program does not know.
-func hasOwnChecksum(b []byte) bool {
-	const name = `"checksum": "`
-	at := bytes.LastIndex(b, []byte(name)) + len(name)
-	if at < len(name) || len(b) < at+8 {
-		return false
-	}
-	sum := crc32.Update(crc32.Checksum(b[:at], castagnoli), castagnoli, b[at+8:])
-	return string(b[at:at+8]) == fmt.Sprintf("%08x", sum)
-}
-
-func readNodeFile(dir string) (nodeFile, error) {
-	path := filepath.Join(dir, nodeName)
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return nodeFile{}, err
-	}
-	f, err := decodeNodeFile(b)
-	if errors.Is(err, registry.ErrNewerRules) {
-		return f, &DamageError{
-			Path: path, Problem: "written by a newer version of rollcall", Err: err,
-			Remedy: "start that version, or a later one",
-		}
-	}
-	if err != nil {
-		return f, newDamageError(path, "damaged", err)
-	}
-	return f, nil
-}
-
-func (f nodeFile) write(dir string) error {
-	if err := replaceFile(filepath.Join(dir, nodeName), f.encode()); err != nil {
-		return fmt.Errorf("write %s: %w", nodeName, err)
-	}
-	return nil
-}
 
 // Dir is an open and verified data directory. No other process can use it until Close.
 type Dir struct {
@@ -309,6 +211,15 @@ func (d *Dir) update(change func(*nodeFile) error) error {
 	return nil
 }
 
+// writeFile durably replaces a small file of the directory.
+func (d *Dir) writeFile(name string, content []byte) error {
+	err := d.disk.writeInBackground("write "+name, func() error { return replaceFile(filepath.Join(d.path, name), content) })
+	if err != nil {
+		return fmt.Errorf("write %s: %w", name, err)
+	}
+	return nil
+}
+
 // Fresh says whether the directory has no Raft state: the node has neither founded nor
 // joined a cluster.
 func (d *Dir) Fresh() bool {
@@ -442,76 +353,4 @@ func initDB(tx *bolt.Tx, head []byte, bucket string) error {
 	}
 	_, err = tx.CreateBucket([]byte(bucket))
 	return err
-}
-
-// temporary is the suffix of files that are not complete yet.
-const temporary = ".new"
-
-// syncDir makes the creation and renaming of files in a directory durable.
-func syncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return d.Sync()
-}
-
-// renameDurably renames a file that was synced, and makes the new name durable.
-func renameDurably(from, to string) error {
-	if err := os.Rename(from, to); err != nil {
-		return err
-	}
-	failAt("file", "renamed")
-	return syncDir(filepath.Dir(to))
-}
-
-// replaceFile replaces the content of a file. After a crash the file has either the old
-// content or the new one.
-func replaceFile(path string, content []byte) error {
-	if err := writeSynced(path+temporary, content); err != nil {
-		return err
-	}
-	return renameDurably(path+temporary, path)
-}
-
-// writeSynced writes a file and syncs its content. Its name is not durable before
-// syncDir.
-func writeSynced(path string, content []byte) error {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	if _, err := f.Write(content); err != nil {
-		f.Close()
-		return err
-	}
-	failAt("file", "written")
-	if err := f.Sync(); err != nil {
-		f.Close()
-		return err
-	}
-	failAt("file", "synced")
-	return f.Close()
-}
-
-// makeDir creates a directory and its missing parents, and makes them durable.
-func makeDir(path string) error {
-	if info, err := os.Stat(path); err == nil {
-		if !info.IsDir() {
-			return fmt.Errorf("%s is not a directory", path)
-		}
-		return nil
-	} else if !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	parent := filepath.Dir(path)
-	if err := makeDir(parent); err != nil {
-		return err
-	}
-	if err := os.Mkdir(path, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
-		return err
-	}
-	failAt("directory", "made")
-	return syncDir(parent)
 }

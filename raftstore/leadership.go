@@ -4,6 +4,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // Leadership says whether this node leads, and in which term that began or ended.
@@ -67,7 +69,7 @@ func (l *leadershipNotifier) setLocked(leading bool, term uint64) {
 		return // from follower to candidate, or back
 	}
 	l.current = Leadership{Leading: leading, Term: term}
-	l.send()
+	notify.Latest(l.ch, l.current)
 }
 
 // repeat reports the latest leadership once more, because a new replica has taken the
@@ -76,14 +78,6 @@ func (l *leadershipNotifier) repeat() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.current.Leading {
-		l.send()
+		notify.Latest(l.ch, l.current)
 	}
-}
-
-func (l *leadershipNotifier) send() {
-	select {
-	case <-l.ch:
-	default:
-	}
-	l.ch <- l.current // never blocks: the channel was emptied above, and all senders hold the lock
 }

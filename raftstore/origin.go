@@ -53,10 +53,4 @@ func ReadOrigin(dir string) (Origin, error) {
 func (d *Dir) Origin() (Origin, error) { return ReadOrigin(d.path) }
 
 // SetOrigin stores the record durably. Calls must not overlap.
-func (d *Dir) SetOrigin(o Origin) error {
-	err := d.disk.writeInBackground("write "+originName, func() error { return replaceFile(filepath.Join(d.path, originName), o.encode()) })
-	if err != nil {
-		return fmt.Errorf("write %s: %w", originName, err)
-	}
-	return nil
-}
+func (d *Dir) SetOrigin(o Origin) error { return d.writeFile(originName, o.encode()) }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -36,15 +37,12 @@ type Proposal struct {
 func (p *Proposal) Wait() (registry.Outcome, error) {
 	select {
 	case <-p.done:
-		return p.outcome, p.err
 	case <-p.storeClosed:
 	}
-	select {
-	case <-p.done:
-		return p.outcome, p.err
-	default:
+	if !notify.Closed(p.done) {
 		return registry.Outcome{}, fmt.Errorf("%w: %w", ErrIndeterminate, ErrClosed)
 	}
+	return p.outcome, p.err
 }
 
 // Done returns a channel that is closed when Wait can return at once. It stays open if
@@ -143,10 +141,8 @@ func (p *proposals) stop(most time.Duration) {
 		p.closeIfIdle()
 	}
 	p.mu.Unlock()
-	timer := time.NewTimer(most)
-	defer timer.Stop()
 	select {
 	case <-p.idle:
-	case <-timer.C:
+	case <-time.After(most):
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -162,8 +163,8 @@ func (r *Recovery) Servers() []Server { return r.servers }
 // after a restore, so that no number from a lost entry is given a second time. If a
 // Commit was interrupted, it can be repeated.
 func (r *Recovery) Commit() (clusterID string, err error) {
-	self, ok := r.ownServer()
-	if !ok {
+	own := slices.IndexFunc(r.servers, func(s Server) bool { return s.ID == r.info.ServerID() })
+	if own < 0 {
 		return "", fmt.Errorf("recover: %s is not a member of its cluster", r.info.ServerID())
 	}
 	former := r.machine.replica.ClusterID()
@@ -175,7 +176,7 @@ func (r *Recovery) Commit() (clusterID string, err error) {
 	// and state.db, like a snapshot whose installation was interrupted.
 	for _, step := range []func() error{
 		func() error { return r.saveCluster(clusterID, former) },
-		func() error { return r.writeSnapshot(self) },
+		func() error { return r.writeSnapshot(r.servers[own]) },
 		func() error { return r.saveCluster(clusterID, "") },
 	} {
 		if err := step(); err != nil {
@@ -192,15 +193,6 @@ func (r *Recovery) saveCluster(clusterID, former string) error {
 		f.ClusterID, f.Recovering, f.Promise = clusterID, former, Promise{}
 		return nil
 	})
-}
-
-func (r *Recovery) ownServer() (Server, bool) {
-	for _, s := range r.servers {
-		if s.ID == r.info.ServerID() {
-			return s, true
-		}
-	}
-	return Server{}, false
 }
 
 // restartState makes the state belong to the new cluster, at the index after the end of

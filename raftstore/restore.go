@@ -405,18 +405,18 @@ type restoreProgress struct {
 // abandonStalledRestores makes all replicas forget a backup whose pieces have stopped
 // arriving, because the sending node has gone. Until then no replica cuts its log.
 func (s *Store) abandonStalledRestores(ctx context.Context) {
-	runEvery(ctx, abandonEvery, func() {
+	for range backoff.Ticks(ctx, abandonEvery) {
 		a := s.machine.restoreProgress.Load()
 		if a == nil || !s.IsLeader() || time.Since(a.since) < abandonAfter {
-			return
+			continue
 		}
 		s.cfg.Logger.Warn("gave up a restore, because no more pieces of the backup arrived", "after", abandonAfter)
 		s.restores.mu.Lock()
-		defer s.restores.mu.Unlock()
 		p := piece{kind: pieceAbort, id: a.id}
 		s.propose(raft.Log{Extensions: p.encode()}) // if this fails, the next check tries again
 		if s.restores.id == a.id {
 			s.restores.id = restoreID{}
 		}
-	})
+		s.restores.mu.Unlock()
+	}
 }

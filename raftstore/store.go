@@ -28,6 +28,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -99,25 +100,16 @@ func newStore(cfg Config) *Store {
 	s.disk.interval = cfg.idlePeriod(checkEvery)
 	s.log.onAppend = s.progress.notify
 	s.log.onGrown = func() {
-		notifyChannel(s.logGrown)
+		notify.Wake(s.logGrown)
 		s.progress.notify() // the heartbeat that a follower waits for can carry the entries
 	}
 	s.machine = &machine{
 		node: d.Identity().Node, protect: cfg.Protect, faults: cfg.Faults, start: time.Now(), image: d.image, flushBytes: cfg.FlushBytes,
 		clusterID: func() string { return d.Identity().ClusterID }, saveRules: d.setRules,
 		onApply: cfg.OnApply, onRestore: s.afterRestore, onFatal: s.reportFatal,
-		requestFlush: func() { notifyChannel(s.flushNow) }, onApplied: s.progress.notify, hasProposals: s.proposals.hasPending,
+		requestFlush: func() { notify.Wake(s.flushNow) }, onApplied: s.progress.notify, hasProposals: s.proposals.hasPending,
 	}
 	return s
-}
-
-// notifyChannel wakes the reader of a channel of capacity 1. It never blocks: a
-// notification that was not read yet stands for this one, too.
-func notifyChannel(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }
 
 // start loads the replica, starts Raft and then every goroutine of the store.
@@ -213,12 +205,10 @@ func (s *Store) Propose(data []byte) *Proposal {
 
 // propose hands an entry to Raft, and waits for the result in a new goroutine.
 func (s *Store) propose(l raft.Log) *Proposal {
-	p := &Proposal{done: make(chan struct{}), storeClosed: s.raftStopped}
 	if !s.proposals.begin() {
-		p.err = fmt.Errorf("%w: %w", ErrNotLeader, ErrClosed)
-		close(p.done)
-		return p
+		return answeredProposal(fmt.Errorf("%w: %w", ErrNotLeader, ErrClosed))
 	}
+	p := &Proposal{done: make(chan struct{}), storeClosed: s.raftStopped}
 	p.future = s.raft.ApplyLog(l, s.cfg.EnqueueTimeout)
 	go func() {
 		defer s.proposals.end()
@@ -318,21 +308,14 @@ func (s *Store) Close() error {
 	return s.closeErr
 }
 
-// closeTransport closes the transport before Raft would. Raft closes it only after all
-// of its goroutines have ended, and they may be waiting for peers that do not answer.
-func (s *Store) closeTransport() error {
-	if t, ok := s.cfg.Transport.(raft.WithClose); ok {
-		return t.Close()
-	}
-	return nil
-}
-
 // close stops the parts in the order in which they depend on each other: proposals,
 // Raft, the background tasks, the directory.
 func (s *Store) close() error {
 	s.proposals.stop(drainTimeout)
 	ended := s.raft.Shutdown()
-	err := s.closeTransport()
+	// Raft closes the transport only after all of its goroutines have ended, and they may be
+	// waiting for peers that do not answer.
+	err := closeTransport(s.cfg.Transport)
 	close(s.raftStopping)
 	err = errors.Join(err, ended.Error())
 	close(s.raftStopped)

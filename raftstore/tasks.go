@@ -43,20 +43,8 @@ func (s *Store) flushPeriodically(ctx context.Context) {
 // wakeIndexWaiters releases callers that wait for no-op and barrier entries, which Raft
 // never gives to the state machine.
 func (s *Store) wakeIndexWaiters(ctx context.Context) {
-	runEvery(ctx, s.cfg.idlePeriod(wakeEvery), func() { s.machine.indexWaiters.wake(s.Applied()) })
-}
-
-// runEvery calls f once in each period until ctx ends.
-func runEvery(ctx context.Context, period time.Duration, f func()) {
-	tick := time.NewTicker(period)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			f()
-		}
+	for range backoff.Ticks(ctx, s.cfg.idlePeriod(wakeEvery)) {
+		s.machine.indexWaiters.wake(s.Applied())
 	}
 }
 
@@ -101,11 +89,11 @@ func (s *Store) updateDiskSpace(free, size uint64) {
 // They would otherwise take hundreds of megabytes of memory on a node with a million
 // leases.
 func (s *Store) unmapPeriodically(ctx context.Context) {
-	runEvery(ctx, s.cfg.idlePeriod(unmapEvery), func() {
+	for range backoff.Ticks(ctx, s.cfg.idlePeriod(unmapEvery)) {
 		if err := errors.Join(s.log.unmap(), s.image.unmap()); err != nil {
 			s.cfg.Logger.Debug("cannot release the memory of the databases", "error", err)
 		}
-	})
+	}
 }
 
 // maxSnapshotThreshold bounds how much log, in bytes, is written between two snapshots.

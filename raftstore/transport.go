@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // repeatAfter is how long a heartbeat that tells the follower nothing new may wait.
@@ -67,8 +68,10 @@ func (t *quietPreVote) RequestPreVote(id raft.ServerID, target raft.ServerAddres
 }
 
 // Close closes the transport. Raft calls it when it stops.
-func (t *quietTransport) Close() error {
-	if c, ok := t.Transport.(raft.WithClose); ok {
+func (t *quietTransport) Close() error { return closeTransport(t.Transport) }
+
+func closeTransport(t raft.Transport) error {
+	if c, ok := t.(raft.WithClose); ok {
 		return c.Close()
 	}
 	return nil
@@ -138,16 +141,14 @@ func awaitConfigChange(args *raft.AppendEntriesRequest) {
 // for the follower.
 type progressSignal struct {
 	mu   sync.Mutex
-	next chan struct{} // closed by the next notify; nil if no goroutine waits
+	next notify.Signal
 }
 
 // wait waits for the next notify, for at most the given time.
 func (n *progressSignal) wait(most time.Duration) {
-	timer := time.NewTimer(most)
-	defer timer.Stop()
 	select {
 	case <-n.nextChange():
-	case <-timer.C:
+	case <-time.After(most):
 	}
 }
 
@@ -155,10 +156,7 @@ func (n *progressSignal) wait(most time.Duration) {
 func (n *progressSignal) nextChange() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.next == nil {
-		n.next = make(chan struct{})
-	}
-	return n.next
+	return n.next.Next()
 }
 
 // notify wakes all waiting goroutines. It runs for every batch of entries, so it does
@@ -166,10 +164,7 @@ func (n *progressSignal) nextChange() <-chan struct{} {
 func (n *progressSignal) notify() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.next != nil {
-		close(n.next)
-		n.next = nil
-	}
+	n.next.Broadcast()
 }
 
 // Raft puts up to batchEntries entries into one request, whatever their size. If they

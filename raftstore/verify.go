@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -311,7 +312,7 @@ func newestSnapshotName(path string) (name string, index, term uint64, err error
 		}
 		t, i, ok := parseSnapshotName(e.Name())
 		// Raft has the same order: term, index, name.
-		if ok && (t > term || (t == term && (i > index || (i == index && e.Name() > name)))) {
+		if ok && cmp.Or(cmp.Compare(t, term), cmp.Compare(i, index), cmp.Compare(e.Name(), name)) > 0 {
 			name, index, term = e.Name(), i, t
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 // A Raft leader whose disk hangs stays leader for ever, because its goroutines for
@@ -197,13 +199,12 @@ func (w *watchdog) isFast() bool {
 // the pages, and the next fsync succeeds without them. bbolt does not say which part of
 // a commit failed. Only a write that lacked disk space is forgiven, twice in a row.
 func (w *watchdog) recordResult(op string, err error) {
+	w.mu.Lock()
 	if err == nil {
-		w.mu.Lock()
 		w.consecutiveErrors = 0
 		w.mu.Unlock()
 		return
 	}
-	w.mu.Lock()
 	w.consecutiveErrors++
 	soft := isNoSpace(err) && w.consecutiveErrors < maxSoftErrors
 	err = fmt.Errorf("%w: %s: %w", ErrDisk, op, err)
@@ -289,16 +290,9 @@ func (w *watchdog) overdueCall() (diskCall, time.Duration) {
 
 // watch checks the running calls until ctx ends.
 func (w *watchdog) watch(ctx context.Context) {
-	tick := time.NewTicker(w.interval)
-	defer tick.Stop()
 	hung := false
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			hung = w.checkCalls(hung)
-		}
+	for range backoff.Ticks(ctx, w.interval) {
+		hung = w.checkCalls(hung)
 	}
 }
 

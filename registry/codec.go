@@ -173,28 +173,23 @@ func (r *reader) rest() []byte {
 	return b
 }
 
-func (r *reader) strings() []string {
-	n := r.count(1)
+// readList reads a count and that many items, each of at least size bytes. It returns nil for none.
+func readList[T any](r *reader, size int, read func() T) []T {
+	n := r.count(size)
 	if n == 0 {
 		return nil
 	}
-	list := make([]string, n)
+	list := make([]T, n)
 	for i := range list {
-		list[i] = r.string()
+		list[i] = read()
 	}
 	return list
 }
 
+func (r *reader) strings() []string { return readList(r, 1, r.string) }
+
 func (r *reader) pairs() []Pair {
-	n := r.count(2)
-	if n == 0 {
-		return nil
-	}
-	list := make([]Pair, n)
-	for i := range list {
-		list[i] = Pair{Key: r.string(), Value: r.string()}
-	}
-	return list
+	return readList(r, 2, func() Pair { return Pair{Key: r.string(), Value: r.string()} })
 }
 
 func (r *reader) origin() (from origin) {
@@ -208,6 +203,13 @@ func appendOrigin(dst []byte, from origin) []byte {
 	dst = appendString(dst, from.key)
 	if from.key != "" {
 		dst = binary.AppendUvarint(dst, from.replaced)
+	}
+	return dst
+}
+
+func appendUvarints(dst []byte, values ...uint64) []byte {
+	for _, v := range values {
+		dst = binary.AppendUvarint(dst, v)
 	}
 	return dst
 }
@@ -263,9 +265,7 @@ func appendLease(dst []byte, l *Lease) []byte {
 	dst = appendString(appendString(dst, l.NS), l.ID)
 	dst = appendSpec(dst, &l.Spec)
 	dst = appendString(append(dst, byte(l.State), byte(l.Resumes)), l.HeldReason)
-	for _, v := range [...]uint64{l.Epoch, l.Seq, uint64(l.TTL), l.Renewals, l.Missed, l.Revision} {
-		dst = binary.AppendUvarint(dst, v)
-	}
+	dst = appendUvarints(dst, l.Epoch, l.Seq, uint64(l.TTL), l.Renewals, l.Missed, l.Revision)
 	return binary.AppendVarint(binary.AppendVarint(dst, l.GrantedAt), l.RenewedAt)
 }
 
@@ -289,12 +289,10 @@ func appendCertificate(dst []byte, c *Certificate) []byte {
 	follows := boolBit(c.RenewedAt != 0, certificateRenewed) | boolBit(c.EvictedBy != "", certificateEvictedBy)
 	dst = appendString(append(dst, byte(c.Cause)|follows), c.Judge)
 	dst = binary.AppendVarint(dst, c.At)
-	for _, v := range [...]uint64{
+	dst = appendUvarints(dst,
 		c.Epoch, c.Revision, c.Term, c.LastSeq, c.LastRenewalAgeMS,
 		uint64(c.TTL), c.OverdueMS, c.Missed, uint64(c.JudgeStallMS),
-	} {
-		dst = binary.AppendUvarint(dst, v)
-	}
+	)
 	if c.RenewedAt != 0 {
 		dst = binary.AppendVarint(dst, c.At-c.RenewedAt)
 	}
@@ -339,17 +337,7 @@ func appendMessageIDs(dst []byte, ids []MessageID) []byte {
 	return dst
 }
 
-func (r *reader) messageIDs() []MessageID {
-	n := r.count(len(MessageID{}))
-	if n == 0 {
-		return nil
-	}
-	ids := make([]MessageID, n)
-	for i := range ids {
-		ids[i] = r.messageID()
-	}
-	return ids
-}
+func (r *reader) messageIDs() []MessageID { return readList(r, len(MessageID{}), r.messageID) }
 
 // commandHead is the length of a command's length and kind.
 const commandHead = 5

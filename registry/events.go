@@ -27,12 +27,7 @@ const (
 
 var eventNames = [...]string{"", "registered", "updated", "draining", "held", "released", "left", "expired", "evicted", "replaced"}
 
-func (t EventType) String() string {
-	if int(t) < len(eventNames) {
-		return eventNames[t]
-	}
-	return ""
-}
+func (t EventType) String() string { return nameOf(eventNames[:], t) }
 
 // Event is one committed change of a lease. The revisions of events rise, with gaps
 // where mailboxes changed in between.
@@ -246,14 +241,19 @@ func (s *State) forgetEvents() {
 	g, limits := &s.events, &s.kept
 	floor := g.bytes - min(g.bytes, 2*g.added)
 	for steps := forgetFloor + 2*g.made; g.count > 0 && (steps > 0 || g.bytes > floor) && g.overLimit(limits, s.clusterMS); steps-- {
-		old := *g.at(0)
-		g.forgetOldest()
-		s.sum -= digestEvent(old.revision, old.record)
-		if old.revision <= g.stored {
-			s.image.recordLost(KindEvent, old.revision, stored)
-		}
+		s.forgetOldestEvent()
 	}
 	g.made, g.added = 0, 0
+}
+
+// forgetOldestEvent removes the oldest event from the log, the digest and the persisted state.
+func (s *State) forgetOldestEvent() {
+	old := *s.events.at(0)
+	s.events.forgetOldest()
+	s.sum -= digestEvent(old.revision, old.record)
+	if old.revision <= s.events.stored {
+		s.image.recordLost(KindEvent, old.revision, stored)
+	}
 }
 
 // eventRecord is an event as the event log and the durable image keep it: one immutable
@@ -310,9 +310,7 @@ func appendEvent(dst []byte, ev *Event, cluster uint64) []byte {
 	}
 	if c := ev.Certificate; c != nil {
 		dst = appendString(dst, c.Judge)
-		for _, v := range [...]uint64{c.Term, c.LastRenewalAgeMS, c.OverdueMS, uint64(c.JudgeStallMS)} {
-			dst = binary.AppendUvarint(dst, v)
-		}
+		dst = appendUvarints(dst, c.Term, c.LastRenewalAgeMS, c.OverdueMS, uint64(c.JudgeStallMS))
 	}
 	if carried&eventEvictedBy != 0 {
 		dst = appendString(dst, ev.Certificate.EvictedBy)
@@ -332,9 +330,7 @@ func (ev *Event) carried() byte {
 // those of the event, which makes most of them short.
 func (ev *Event) appendLease(dst []byte, l *Lease) []byte {
 	dst = appendString(append(dst, byte(l.State)|byte(l.Resumes)<<4), l.HeldReason)
-	for _, v := range [...]uint64{ev.Revision - l.Epoch, ev.Revision - l.Revision, l.Seq, uint64(l.TTL), l.Renewals, l.Missed} {
-		dst = binary.AppendUvarint(dst, v)
-	}
+	dst = appendUvarints(dst, ev.Revision-l.Epoch, ev.Revision-l.Revision, l.Seq, uint64(l.TTL), l.Renewals, l.Missed)
 	return binary.AppendVarint(binary.AppendVarint(dst, ev.At-l.GrantedAt), ev.At-l.RenewedAt)
 }
 

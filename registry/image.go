@@ -243,9 +243,7 @@ func cutName(key, prefix string) (name serviceName, ok bool) {
 
 func (s *State) appendMeta(dst []byte) []byte {
 	dst = append(dst, imageVersion)
-	for _, v := range [...]uint64{s.index, s.term, s.revision, s.clusterMS} {
-		dst = binary.AppendUvarint(dst, v)
-	}
+	dst = appendUvarints(dst, s.index, s.term, s.revision, s.clusterMS)
 	dst = binary.AppendVarint(dst, s.wall)
 	dst = appendRetention(appendString(dst, s.clusterID), s.retention)
 	dst = binary.AppendUvarint(dst, uint64(s.events.count))
@@ -302,9 +300,7 @@ func (s *State) appendLeaseRecord(dst []byte, slot uint32) []byte {
 	dst = append(dst, imageVersion)
 	dst = appendString(appendString(dst, g.ns.name), g.service)
 	dst = appendString(append(dst, byte(l.state), byte(l.resumes())), string(l.packed))
-	for _, v := range [...]uint64{uint64(l.port), uint64(l.ttl), l.revision, uint64(l.born)} {
-		dst = binary.AppendUvarint(dst, v)
-	}
+	dst = appendUvarints(dst, uint64(l.port), uint64(l.ttl), l.revision, uint64(l.born))
 	return binary.AppendVarint(dst, l.granted)
 }
 
@@ -337,9 +333,7 @@ func (r *reader) leaseRecord() leaseRecord {
 
 func appendHoldRecord(dst []byte, h *hold) []byte {
 	dst = append(dst, imageVersion)
-	for _, v := range [...]uint64{h.since, h.ends, h.rests} {
-		dst = binary.AppendUvarint(dst, v)
-	}
+	dst = appendUvarints(dst, h.since, h.ends, h.rests)
 	return appendString(dst, h.reason)
 }
 

@@ -21,9 +21,12 @@ const (
 
 var stateNames = [...]string{"", "alive", "draining", "held", "left", "expired", "evicted"}
 
-func (s LeaseState) String() string {
-	if int(s) < len(stateNames) {
-		return stateNames[s]
+func (s LeaseState) String() string { return nameOf(stateNames[:], s) }
+
+// nameOf returns the name of an enumerated value, or "" if it has none.
+func nameOf[T ~uint8](names []string, v T) string {
+	if int(v) < len(names) {
+		return names[v]
 	}
 	return ""
 }
@@ -42,12 +45,8 @@ func (s LeaseState) lives(resumes LeaseState) bool {
 
 // ParseLeaseState returns the state of that name.
 func ParseLeaseState(name string) (LeaseState, bool) {
-	for i := Alive; int(i) < len(stateNames); i++ {
-		if stateNames[i] == name {
-			return i, true
-		}
-	}
-	return 0, false
+	i := slices.Index(stateNames[:], name)
+	return LeaseState(max(i, 0)), i > 0
 }
 
 // Spec is what a holder registers about itself.
@@ -97,12 +96,7 @@ const (
 
 var causeNames = [...]string{"", "expired", "left", "evicted", "replaced"}
 
-func (c Cause) String() string {
-	if int(c) < len(causeNames) {
-		return causeNames[c]
-	}
-	return ""
-}
+func (c Cause) String() string { return nameOf(causeNames[:], c) }
 
 // Certificate is the durable record of why a lease ended.
 type Certificate struct {
@@ -258,13 +252,7 @@ type origin struct {
 }
 
 func pack(id string, from origin, spec *Spec) packed {
-	size := len(id) + len(from.key) + len(spec.Address) + 16 + 2*len(spec.Tags) + 4*len(spec.Meta)
-	for _, t := range spec.Tags {
-		size += len(t)
-	}
-	for _, p := range spec.Meta {
-		size += len(p.Key) + len(p.Value)
-	}
+	size := len(id) + len(from.key) + len(spec.Address) + 16 + stringsSize(spec.Tags) + pairsSize(spec.Meta)
 	b := make([]byte, 0, size)
 	b = appendString(appendOrigin(appendString(b, id), from), spec.Address)
 	return packed(appendPairs(appendStrings(b, spec.Tags), spec.Meta))

@@ -1,6 +1,9 @@
 package registry
 
-import "encoding/binary"
+import (
+	"cmp"
+	"encoding/binary"
+)
 
 // ending says how a lease ends. If the judge has not measured the age of the last renewal,
 // the certificate computes it from wall times.
@@ -164,23 +167,13 @@ const burialSize = 40
 func appendBurials(dst []byte, burials []Burial) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(burials)))
 	for _, b := range burials {
-		dst = binary.AppendUvarint(binary.AppendUvarint(dst, b.Epoch), b.Seq)
-		dst = binary.AppendUvarint(dst, uint64(b.AgeMS))
-		dst = binary.AppendUvarint(dst, uint64(b.OverdueMS))
+		dst = appendUvarints(dst, b.Epoch, b.Seq, uint64(b.AgeMS), uint64(b.OverdueMS))
 	}
 	return dst
 }
 
 func (r *reader) burials() []Burial {
-	n := r.count(4)
-	if n == 0 {
-		return nil
-	}
-	burials := make([]Burial, n)
-	for i := range burials {
-		burials[i] = Burial{r.uvarint(), r.uvarint(), r.uvarint32(), r.uvarint32()}
-	}
-	return burials
+	return readList(r, 4, func() Burial { return Burial{r.uvarint(), r.uvarint(), r.uvarint32(), r.uvarint32()} })
 }
 
 // Expire buries leases, that is, ends those that fell silent. It has no effect on a
@@ -328,21 +321,11 @@ func DefaultRetention() Retention { return Retention{}.withDefaults() }
 
 // withDefaults returns r with the defaults in place.
 func (r Retention) withDefaults() Retention {
-	if r.CertificateMS == 0 {
-		r.CertificateMS = defaultCertificateMS
-	}
-	if r.CertificateMax == 0 {
-		r.CertificateMax = defaultCertificateMax
-	}
-	if r.EventMS == 0 {
-		r.EventMS = defaultEventMS
-	}
-	if r.EventMax == 0 {
-		r.EventMax = defaultEventMax
-	}
-	if r.EventBytes == 0 {
-		r.EventBytes = defaultEventBytes
-	}
+	r.CertificateMS = cmp.Or(r.CertificateMS, defaultCertificateMS)
+	r.CertificateMax = cmp.Or(r.CertificateMax, defaultCertificateMax)
+	r.EventMS = cmp.Or(r.EventMS, defaultEventMS)
+	r.EventMax = cmp.Or(r.EventMax, defaultEventMax)
+	r.EventBytes = cmp.Or(r.EventBytes, defaultEventBytes)
 	r.Mail = r.Mail.withDefaults()
 	return r
 }

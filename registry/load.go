@@ -400,12 +400,7 @@ func (s *State) restart(c Restoration) {
 func (s *State) forgetAllEvents() {
 	g := &s.events
 	for g.count > 0 {
-		old := *g.at(0)
-		g.forgetOldest()
-		s.sum -= digestEvent(old.revision, old.record)
-		if old.revision <= g.stored {
-			s.image.recordLost(KindEvent, old.revision, stored)
-		}
+		s.forgetOldestEvent()
 	}
 	g.dropped, g.stored = dropped{s.revision, s.wall}, s.revision
 	g.made, g.added = 0, 0

@@ -27,12 +27,7 @@ const (
 
 var messageStateNames = [...]string{"", "pending", "dead", "acked", "expired"}
 
-func (s MessageState) String() string {
-	if int(s) < len(messageStateNames) {
-		return messageStateNames[s]
-	}
-	return ""
-}
+func (s MessageState) String() string { return nameOf(messageStateNames[:], s) }
 
 // Message is what the registry knows of a message, for readers.
 type Message struct {

@@ -366,13 +366,7 @@ func (r *mailroom) withoutRepeats(slots []uint32, attempt uint32) []uint32 {
 	if attempt == 0 {
 		return slots
 	}
-	next := slots[:0]
-	for _, slot := range slots {
-		if r.at(slot).attempts+1 == attempt {
-			next = append(next, slot)
-		}
-	}
-	return next
+	return slices.DeleteFunc(slots, func(slot uint32) bool { return r.at(slot).attempts+1 != attempt })
 }
 
 // countNacks counts one more nack for each of some pending messages. It returns how many of

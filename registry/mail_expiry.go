@@ -288,10 +288,7 @@ func appendGapKey(name uint64) []byte {
 
 func (g forgottenGap) appendRecord(dst []byte) []byte {
 	dst = append(dst, imageVersion)
-	for _, v := range [...]uint64{g.revision, g.From, g.To} {
-		dst = binary.AppendUvarint(dst, v)
-	}
-	return dst
+	return appendUvarints(dst, g.revision, g.From, g.To)
 }
 
 func (s *State) loadGap(key string, r *reader) error {

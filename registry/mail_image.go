@@ -186,10 +186,7 @@ func appendMailboxKey(dst []byte, name Identity) []byte {
 
 func (b *mailbox) appendRecord(dst []byte) []byte {
 	dst = append(dst, imageVersion)
-	for _, v := range [...]uint64{b.number, b.last, b.revision, b.forgotten.From, b.forgotten.To} {
-		dst = binary.AppendUvarint(dst, v)
-	}
-	return dst
+	return appendUvarints(dst, b.number, b.last, b.revision, b.forgotten.From, b.forgotten.To)
 }
 
 func (r *reader) mailboxRecord() mailbox {
@@ -205,10 +202,7 @@ func (r *mailroom) appendRecord(dst []byte, slot uint32) []byte {
 	m := r.at(slot)
 	dst = append(append(dst, imageVersion), m.id[:]...)
 	dst = append(dst, byte(m.state), boolBit(m.marks&reasoned != 0, 1))
-	for _, v := range [...]uint64{m.offset, m.until, m.due, uint64(m.ttl), uint64(m.size), uint64(m.attempts)} {
-		dst = binary.AppendUvarint(dst, v)
-	}
-	return dst
+	return appendUvarints(dst, m.offset, m.until, m.due, uint64(m.ttl), uint64(m.size), uint64(m.attempts))
 }
 
 func (r *reader) messageRecord() message {

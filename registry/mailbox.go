@@ -43,23 +43,16 @@ var defaultMail = MailLimits{
 
 // withDefaults returns l with the defaults in place.
 func (l MailLimits) withDefaults() MailLimits {
-	setDefault(&l.Messages, defaultMail.Messages)
-	setDefault(&l.Bytes, defaultMail.Bytes)
-	setDefault(&l.TotalBytes, defaultMail.TotalBytes)
-	setDefault(&l.MaxAttempts, defaultMail.MaxAttempts)
-	setDefault(&l.Tombstones, defaultMail.Tombstones)
-	setDefault(&l.TombstoneMS, defaultMail.TombstoneMS)
-	setDefault(&l.Dead, defaultMail.Dead)
-	setDefault(&l.DeadMS, defaultMail.DeadMS)
-	setDefault(&l.Idle, defaultMail.Idle)
+	l.Messages = cmp.Or(l.Messages, defaultMail.Messages)
+	l.Bytes = cmp.Or(l.Bytes, defaultMail.Bytes)
+	l.TotalBytes = cmp.Or(l.TotalBytes, defaultMail.TotalBytes)
+	l.MaxAttempts = cmp.Or(l.MaxAttempts, defaultMail.MaxAttempts)
+	l.Tombstones = cmp.Or(l.Tombstones, defaultMail.Tombstones)
+	l.TombstoneMS = cmp.Or(l.TombstoneMS, defaultMail.TombstoneMS)
+	l.Dead = cmp.Or(l.Dead, defaultMail.Dead)
+	l.DeadMS = cmp.Or(l.DeadMS, defaultMail.DeadMS)
+	l.Idle = cmp.Or(l.Idle, defaultMail.Idle)
 	return l
-}
-
-func setDefault[T comparable](v *T, d T) {
-	var zero T
-	if *v == zero {
-		*v = d
-	}
 }
 
 // mailboxFull tells whether there is no room for a message with a body of that size. known

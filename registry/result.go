@@ -130,9 +130,7 @@ func appendResult(dst []byte, t *Result) []byte {
 	dst = append(dst, byte(t.Code), boolBit(t.Lease != nil, resultLease)|
 		boolBit(t.Created, resultCreated)|boolBit(t.Certificate != nil, resultCertificate)|
 		boolBit(t.Mail != nil, resultMail))
-	for _, v := range [...]uint64{t.Revision, t.ReplacedEpoch, t.CurrentEpoch, t.CurrentSeq, uint64(t.Buried), uint64(t.Pending)} {
-		dst = binary.AppendUvarint(dst, v)
-	}
+	dst = appendUvarints(dst, t.Revision, t.ReplacedEpoch, t.CurrentEpoch, t.CurrentSeq, uint64(t.Buried), uint64(t.Pending))
 	dst = binary.AppendVarint(dst, t.RemainingMS)
 	if t.Lease != nil {
 		dst = appendLease(dst, t.Lease)
@@ -236,13 +234,10 @@ func (r *reader) beatResult() BeatResult {
 func appendMailResult(dst []byte, m *MailResult) []byte {
 	dst = append(dst, m.Message.ID[:]...)
 	dst = append(dst, byte(m.Message.State))
-	for _, v := range [...]uint64{
+	return appendUvarints(dst,
 		m.Message.Offset, uint64(m.Message.Attempts), uint64(m.Message.Size),
 		uint64(m.Acked), uint64(m.Nacked), uint64(m.Dead), uint64(m.Pending),
-	} {
-		dst = binary.AppendUvarint(dst, v)
-	}
-	return dst
+	)
 }
 
 // mailResult reads a result without the key of the message, which means nothing to the

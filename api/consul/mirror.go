@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -63,7 +64,7 @@ type mirror struct {
 	floor    uint64 // the least index: nothing is known about earlier changes
 	vanished uint64 // when a service last lost its last instance; the index of unknown services
 	changed  map[topic]uint64
-	wakes    [1024]chan struct{} // by the hash of a topic; closed when it changes
+	wakes    [1024]notify.Signal // by the hash of a topic; broadcast when it changes
 
 	records   map[string]*storedRecord   // by key
 	bytes     int                        // of all records
@@ -295,7 +296,7 @@ func (m *mirror) countInstance(in *instance, step int) *group {
 func (m *mirror) touch(topics ...topic) {
 	for _, t := range topics {
 		m.changed[t] = m.revision
-		wake(m.wakeOf(t))
+		m.wakeOf(t).Broadcast()
 	}
 }
 
@@ -307,32 +308,19 @@ func (m *mirror) indexOf(t topic) uint64 {
 	return max(1, m.floor, index)
 }
 
-func (m *mirror) wakeOf(t topic) *chan struct{} {
+func (m *mirror) wakeOf(t topic) *notify.Signal {
 	return &m.wakes[maphash.Comparable(m.seed, t)%uint64(len(m.wakes))]
 }
 
 func (m *mirror) wakeAll() {
 	for i := range m.wakes {
-		wake(&m.wakes[i])
-	}
-}
-
-func wake(c *chan struct{}) {
-	if *c != nil {
-		close(*c)
-		*c = nil
+		m.wakes[i].Broadcast()
 	}
 }
 
 // watchTopic returns the index of a topic, and a channel that is closed when it may have moved.
 func (m *mirror) watchTopic(t topic) (index uint64, moved <-chan struct{}) {
-	m.read(func() {
-		c := m.wakeOf(t)
-		if *c == nil {
-			*c = make(chan struct{})
-		}
-		index, moved = m.indexOf(t), *c
-	})
+	m.read(func() { index, moved = m.indexOf(t), m.wakeOf(t).Next() })
 	return index, moved
 }
 
@@ -344,10 +332,7 @@ func (m *mirror) isFull() (full bool) {
 // markLocked asks the upkeep to look at a record.
 func (m *mirror) markLocked(key string) {
 	m.unsettled[key] = true
-	select {
-	case m.marked <- struct{}{}:
-	default:
-	}
+	notify.Wake(m.marked)
 }
 
 func (m *mirror) markRecord(key string) { m.read(func() { m.markLocked(key) }) }

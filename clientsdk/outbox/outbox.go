@@ -1,12 +1,12 @@
 package outbox
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"log/slog"
-	"runtime/debug"
 	"strings"
 	"sync"
 	"time"
@@ -14,6 +14,8 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/internal/callback"
+	"github.com/rollcall/rollcall/internal/notify"
 	"go.etcd.io/bbolt"
 )
 
@@ -91,9 +93,7 @@ func (c Config) withDefaults() Config {
 	orDefault(&c.Parallel, 1)
 	orDefault(&c.Pause, 500*time.Millisecond)
 	orDefault(&c.MaxPause, 30*time.Second)
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }
 
@@ -214,17 +214,8 @@ func (o *Outbox) putRecord(to string, value []byte) error {
 	o.counts.Pending++
 	o.counts.Bytes += int64(len(value))
 	o.queues.add(to, key)
-	wakeOne(o.wake)
+	notify.Wake(o.wake)
 	return nil
-}
-
-// wakeOne wakes the receiver of a channel of capacity 1. If a signal is waiting there
-// already, it does nothing.
-func wakeOne(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }
 
 // appendTo stores a record behind all pending records, and returns its key.
@@ -272,20 +263,8 @@ func (o *Outbox) Close() error {
 // message aside.
 func (o *Outbox) countTry(key uint64, r *record, cause error) error {
 	r.Tries++
-	text := cause.Error()
-	r.Err = strings.ToValidUTF8(text[:min(len(text), maxError)], "")
-	aside := r.Tries >= o.config.MaxTries
-	value, err := r.encodeRecord()
-	if err != nil {
-		return err
-	}
-	if err := o.rewriteRecord(key, r, value, aside); err != nil {
-		return err
-	}
-	if aside {
-		o.reportSetAside(r)
-	}
-	return nil
+	r.Err = cause.Error()
+	return o.storeFailure(key, r, r.Tries >= o.config.MaxTries)
 }
 
 // expireRecord sets aside a message whose TTL has run out in the outbox. cause is the error
@@ -296,16 +275,20 @@ func (o *Outbox) expireRecord(key uint64, r *record, cause error) error {
 	if cause != nil {
 		r.Err += "; the last try failed, but may have arrived: " + cause.Error()
 	}
+	return o.storeFailure(key, r, true)
+}
+
+// storeFailure stores a pending record with its new error, and sets it aside if asked to.
+func (o *Outbox) storeFailure(key uint64, r *record, aside bool) error {
 	r.Err = strings.ToValidUTF8(r.Err[:min(len(r.Err), maxError)], "")
 	value, err := r.encodeRecord()
 	if err != nil {
 		return err
 	}
-	if err := o.rewriteRecord(key, r, value, true); err != nil {
-		return err
+	if err = o.rewriteRecord(key, r, value, aside); err == nil && aside {
+		o.reportSetAside(r)
 	}
-	o.reportSetAside(r)
-	return nil
+	return err
 }
 
 // rewriteRecord replaces a pending record with value. If aside is true, it moves the record
@@ -337,33 +320,7 @@ func (o *Outbox) reportSetAside(r *record) {
 	if o.config.OnSetAside == nil {
 		return
 	}
-	_ = o.runCallback("OnSetAside", func() error { o.config.OnSetAside(r.entry()); return nil })
-}
-
-// errGoexit is the result of a callback that called runtime.Goexit.
-var errGoexit = errors.New("it ended its goroutine with runtime.Goexit, as t.Fatal does")
-
-// runCallback runs a callback or the Sender on a new goroutine, and waits for it. If it
-// panics or calls runtime.Goexit, runCallback logs that and returns it as an error.
-func (o *Outbox) runCallback(name string, f func() error) (err error) {
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		defer func() {
-			if v := recover(); v != nil {
-				err = fmt.Errorf("panic in %s: %v", name, v)
-				o.config.Logger.Error("a callback panicked", "callback", name, "panic", v, "stack", string(debug.Stack()))
-			}
-		}()
-		err = errGoexit // stays if f does not return
-		err = f()
-	}()
-	<-ended
-	if err == errGoexit {
-		o.config.Logger.Error("a callback ended its goroutine with runtime.Goexit, as t.Fatal does", "callback", name)
-		return fmt.Errorf("%s: %w", name, err)
-	}
-	return err
+	_ = callback.Run(o.config.Logger, "OnSetAside", func() error { o.config.OnSetAside(r.entry()); return nil })
 }
 
 // SetAside lists the messages that were set aside, the oldest first.
@@ -445,7 +402,7 @@ func (o *Outbox) releaseSetAside(id string, f func(*bbolt.Tx, *record) (key uint
 	if key != 0 {
 		o.counts.Pending++
 		o.queues.add(r.To, key)
-		wakeOne(o.wake)
+		notify.Wake(o.wake)
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 	"github.com/rollcall/rollcall/internal/backoff"
 	"go.etcd.io/bbolt"
 )
@@ -126,7 +127,7 @@ func (o *Outbox) startSenders(ctx context.Context, results chan<- result) (again
 
 // sendEntry sends a message. A Sender that panics or ends its goroutine has failed.
 func (o *Outbox) sendEntry(ctx context.Context, e Entry) error {
-	return o.runCallback("Sender", func() error {
+	return callback.Run(o.config.Logger, "Sender", func() error {
 		_, err := o.config.Sender.Send(ctx, e.To, e.Message)
 		return err
 	})
@@ -138,9 +139,7 @@ func (o *Outbox) sendEntry(ctx context.Context, e Entry) error {
 func (o *Outbox) awaitResults(ctx context.Context, results <-chan result, until time.Time) (some []result, err error) {
 	var due <-chan time.Time
 	if !until.IsZero() {
-		timer := time.NewTimer(time.Until(until))
-		defer timer.Stop()
-		due = timer.C
+		due = time.After(time.Until(until))
 	}
 	select {
 	case r := <-results:

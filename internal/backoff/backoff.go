@@ -1,9 +1,10 @@
-// Package backoff computes the delays between retries, and sleeps until a delay is over or a
-// context ends. The caller keeps the loop, and decides what to retry and when to give up.
+// Package backoff computes the delays between retries, and waits out a delay or a period unless
+// a context ends. The caller keeps the loop, and decides what to retry and when to give up.
 package backoff
 
 import (
 	"context"
+	"iter"
 	"math/rand/v2"
 	"time"
 )
@@ -68,3 +69,22 @@ func Wait(ctx context.Context, d time.Duration) error {
 // Sleep is Wait for callers that do not need the cause. It returns false if ctx has ended or
 // ends first.
 func Sleep(ctx context.Context, d time.Duration) bool { return Wait(ctx, d) == nil }
+
+// Ticks yields once per period until ctx ends. Like a time.Ticker, it drops the ticks that a slow
+// loop misses.
+func Ticks(ctx context.Context, period time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		ticker := time.NewTicker(period)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case at := <-ticker.C:
+				if !yield(at) {
+					return
+				}
+			}
+		}
+	}
+}

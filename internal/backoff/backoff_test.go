@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -67,6 +68,20 @@ func TestWaitEndsWithTheDelayOrTheContext(t *testing.T) {
 		}
 		if Sleep(ctx, 0) {
 			t.Error("Sleep succeeded with a context that had ended")
+		}
+	})
+}
+
+func TestTicksEndWithTheContextOrTheLoop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), 3500*time.Millisecond)
+		defer cancel()
+		for range Ticks(ctx, time.Second) {
+			break
+		}
+		if n := len(slices.Collect(Ticks(ctx, time.Second))); n != 2 || time.Since(start) != 3500*time.Millisecond {
+			t.Errorf("%d more ticks until %s, want 2 until 3.5s", n, time.Since(start))
 		}
 	})
 }

@@ -24,12 +24,14 @@
 package collector
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -134,25 +136,19 @@ type Config struct {
 }
 
 func (c *Config) withDefaults() {
-	setDefault(&c.MaxInFlight, 2)
-	setDefault(&c.MaxBatchBeats, 8000)
-	setDefault(&c.MaxBatchCommands, 1024)
-	setDefault(&c.MaxBatchBurials, 200)
-	setDefault(&c.MaxBatchBytes, 1<<20)
-	setDefault(&c.MaxGroup, 10_000)
-	setDefault(&c.MaxSingles, 1<<16)
-	setDefault(&c.MaxGroupBeats, 1_000_000)
-	setDefault(&c.MaxCommands, 4096)
-	setDefault(&c.MaxCommandBytes, 16<<20)
-	setDefault(&c.MaxBurials, 8192)
-	setDefault(&c.LingerBeats, 16)
-	setDefault(&c.MaxLinger, 20*time.Millisecond)
-}
-
-func setDefault[N int | time.Duration](p *N, value N) {
-	if *p == 0 {
-		*p = value
-	}
+	c.MaxInFlight = cmp.Or(c.MaxInFlight, 2)
+	c.MaxBatchBeats = cmp.Or(c.MaxBatchBeats, 8000)
+	c.MaxBatchCommands = cmp.Or(c.MaxBatchCommands, 1024)
+	c.MaxBatchBurials = cmp.Or(c.MaxBatchBurials, 200)
+	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, 1<<20)
+	c.MaxGroup = cmp.Or(c.MaxGroup, 10_000)
+	c.MaxSingles = cmp.Or(c.MaxSingles, 1<<16)
+	c.MaxGroupBeats = cmp.Or(c.MaxGroupBeats, 1_000_000)
+	c.MaxCommands = cmp.Or(c.MaxCommands, 4096)
+	c.MaxCommandBytes = cmp.Or(c.MaxCommandBytes, 16<<20)
+	c.MaxBurials = cmp.Or(c.MaxBurials, 8192)
+	c.LingerBeats = cmp.Or(c.LingerBeats, 16)
+	c.MaxLinger = cmp.Or(c.MaxLinger, 20*time.Millisecond)
 }
 
 // Collector holds the requests that wait to be proposed, and the batches that were sent
@@ -337,10 +333,7 @@ func (c *Collector) wakeRun() {
 		return
 	}
 	c.waking = true
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	notify.Wake(c.wake)
 }
 
 // canSend says whether there is a sink that may get another batch, possibly after a

@@ -1,6 +1,7 @@
 package collector
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"testing"
@@ -132,7 +133,7 @@ type bench struct {
 // bubble runs f in a synctest bubble with a running collector. All goroutines that f
 // starts must end with it.
 func bubble(t *testing.T, cfg Config, f func(t *testing.T, b *bench)) {
-	setDefault(&cfg.MaxLinger, time.Nanosecond) // by default beats do not wait for others
+	cfg.MaxLinger = cmp.Or(cfg.MaxLinger, time.Nanosecond) // by default beats do not wait for others
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		b := &bench{Collector: New(cfg), t: t, ctx: ctx}

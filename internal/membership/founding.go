@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -283,18 +282,10 @@ type statusAnswer struct {
 }
 
 func (f *founding) registerHandlers(peers Peers) {
-	peers.HandleCall(methodPromise, func(_ context.Context, from peer.Identity, body []byte) (any, error) {
-		var req promiseRequest
-		if err := json.Unmarshal(body, &req); err != nil {
-			return nil, err
-		}
+	handleCall(peers, methodPromise, func(_ context.Context, from peer.Identity, req promiseRequest) (any, error) {
 		return f.handlePromiseRequest(from.ServerID(), req)
 	})
-	peers.HandleCall(methodPromiseStatus, func(_ context.Context, _ peer.Identity, body []byte) (any, error) {
-		var req statusRequest
-		if err := json.Unmarshal(body, &req); err != nil {
-			return nil, err
-		}
+	handleCall(peers, methodPromiseStatus, func(_ context.Context, _ peer.Identity, req statusRequest) (any, error) {
 		return f.candidacyStatus(req), nil
 	})
 }
@@ -436,11 +427,7 @@ type adoptRequest struct {
 type adopter struct{ *founding }
 
 func (a adopter) registerHandler(peers Peers) {
-	peers.HandleCall(methodAdopt, func(_ context.Context, from peer.Identity, body []byte) (any, error) {
-		var req adoptRequest
-		if err := json.Unmarshal(body, &req); err != nil {
-			return nil, err
-		}
+	handleCall(peers, methodAdopt, func(_ context.Context, from peer.Identity, req adoptRequest) (any, error) {
 		return struct{}{}, a.acceptAdoption(from, req.ClusterID)
 	})
 }

@@ -188,11 +188,9 @@ func (m *Membership) transferOnLeader(ctx context.Context, to string) error {
 // handOverTo makes one node lead, or says why that cannot lead. It does nothing if that
 // is this node.
 func (m *Membership) handOverTo(ctx context.Context, node string) error {
-	viewer := reconciler{config: &m.config, log: m.log}
 	for deadline := time.Now().Add(contactGrace); ; {
-		processes, servers := m.refreshAddresses()
-		v := viewer.newView(processes, servers, nil)
-		named := serversOfNode(servers, node)
+		v := m.currentView()
+		named := serversOfNode(v.Servers, node)
 		if len(named) == 0 {
 			return fmt.Errorf("%w: %s", ErrUnknownNode, node)
 		}
@@ -221,10 +219,8 @@ func (m *Membership) HandOver(ctx context.Context) error { return m.handOver(ctx
 // handOver asks the possible successors one after the other. A leader that was just
 // elected has not heard from them yet, and waits up to contactGrace.
 func (m *Membership) handOver(ctx context.Context, diskOK func(Disk) bool) error {
-	viewer := reconciler{config: &m.config, log: m.log}
 	for deadline := time.Now().Add(contactGrace); ; {
-		processes, servers := m.refreshAddresses()
-		v := viewer.newView(processes, servers, nil)
+		v := m.currentView()
 		ids, unfit := v.successors(diskOK)
 		switch {
 		case len(ids) > 0:

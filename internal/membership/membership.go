@@ -48,7 +48,9 @@
 package membership
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -103,6 +105,17 @@ type Peers interface {
 	HandlePredecessorDial(f func(from peer.Identity))
 }
 
+// handleCall registers the handler of a call whose body is a Request in JSON.
+func handleCall[Request any](peers Peers, method string, handle func(context.Context, peer.Identity, Request) (any, error)) {
+	peers.HandleCall(method, func(ctx context.Context, from peer.Identity, body []byte) (any, error) {
+		var req Request
+		if err := json.Unmarshal(body, &req); err != nil {
+			return nil, err
+		}
+		return handle(ctx, from, req)
+	})
+}
+
 // Contact describes the last message that the leader received from a server.
 type Contact struct {
 	Age     time.Duration // age of the message
@@ -146,15 +159,9 @@ type Config struct {
 }
 
 func (c *Config) setDefaults() {
-	if c.MaxVoters == 0 {
-		c.MaxVoters = 5
-	}
-	if c.DeadNodeAfter == 0 {
-		c.DeadNodeAfter = time.Hour
-	}
-	if c.Interval == 0 {
-		c.Interval = 500 * time.Millisecond
-	}
+	c.MaxVoters = cmp.Or(c.MaxVoters, 5)
+	c.DeadNodeAfter = cmp.Or(c.DeadNodeAfter, time.Hour)
+	c.Interval = cmp.Or(c.Interval, 500*time.Millisecond)
 	if c.CannotReachLeader == nil {
 		c.CannotReachLeader = func(string) bool { return false }
 	}
@@ -164,9 +171,7 @@ func (c *Config) setDefaults() {
 	if c.Book == nil {
 		c.Book = NewAddressBook()
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 }
 
 func (c *Config) validate() error {
@@ -289,6 +294,14 @@ func (m *Membership) refreshAddresses() ([]gossip.Member, []raftstore.Server) {
 	}
 	m.config.Book.Refresh(processes, servers)
 	return processes, servers
+}
+
+// currentView returns a view for an operator's request. It has a reconciler of its own, because
+// m.reconcile belongs to the goroutine of Run.
+func (m *Membership) currentView() View {
+	processes, servers := m.refreshAddresses()
+	viewer := reconciler{config: &m.config, log: m.log}
+	return viewer.newView(processes, servers, nil)
 }
 
 // foundOrLead helps to found a cluster if this node has none. Otherwise it updates

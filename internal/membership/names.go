@@ -3,7 +3,6 @@ package membership
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -55,11 +54,7 @@ type nameGuard struct {
 }
 
 func (g nameGuard) registerHandler(peers Peers) {
-	peers.HandleCall(methodRefuse, func(_ context.Context, from peer.Identity, body []byte) (any, error) {
-		var r refusal
-		if err := json.Unmarshal(body, &r); err != nil {
-			return nil, err
-		}
+	handleCall(peers, methodRefuse, func(_ context.Context, from peer.Identity, r refusal) (any, error) {
 		return struct{}{}, g.handleRefusal(from, r)
 	})
 }

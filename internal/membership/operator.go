@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -91,11 +90,7 @@ func (m *Membership) registerOperatorCalls() {
 }
 
 func (m *Membership) registerOperatorCall(method string, f func(context.Context, leaderRequest) error) {
-	m.config.Peers.HandleCall(method, func(ctx context.Context, from peer.Identity, body []byte) (any, error) {
-		var req leaderRequest
-		if err := json.Unmarshal(body, &req); err != nil {
-			return nil, err
-		}
+	handleCall(m.config.Peers, method, func(ctx context.Context, from peer.Identity, req leaderRequest) (any, error) {
 		if own := m.config.Dir.Identity().ClusterID; own == "" || from.ClusterID != own {
 			return nil, fmt.Errorf("%s does not belong to cluster %q", from.ServerID(), own)
 		}
@@ -188,13 +183,11 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 	if !m.config.Store.IsLeader() {
 		return ErrNoLeader
 	}
-	processes, servers := m.refreshAddresses()
-	doomed := serversOfNode(servers, node)
+	v := m.currentView()
+	doomed := serversOfNode(v.Servers, node)
 	if len(doomed) == 0 {
 		return fmt.Errorf("%w: %s", ErrUnknownNode, node)
 	}
-	viewer := reconciler{config: &m.config, log: m.log}
-	v := viewer.newView(processes, servers, nil)
 	for _, s := range doomed {
 		if s.Voter && !m.quorumRemains(ctx, s.ID) {
 			if !m.config.Store.IsLeader() {
@@ -215,7 +208,7 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 		}
 		m.log.Warn("the operator has removed a node", "server", s.ID)
 	}
-	processes, servers = m.refreshAddresses()
+	processes, servers := m.refreshAddresses()
 	m.stopRemovedProcesses(ctx, processes, servers)
 	return nil
 }
@@ -224,11 +217,9 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 // that respond from now on count, because one may have died since its last message. It waits
 // up to successorMaxAge for them.
 func (m *Membership) quorumRemains(ctx context.Context, server string) bool {
-	viewer := reconciler{config: &m.config, log: m.log}
 	for began := time.Now(); ; {
 		waited := time.Since(began)
-		processes, servers := m.refreshAddresses()
-		v := viewer.newView(processes, servers, nil)
+		v := m.currentView()
 		maps.DeleteFunc(v.Contacts, func(_ string, c Contact) bool { return c.Age >= waited })
 		if v.quorumWithout(server) {
 			return true

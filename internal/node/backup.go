@@ -179,11 +179,11 @@ func (n *Node) answerPiece(ctx context.Context, body []byte) (pieceAnswer, error
 	}
 	out, err := n.proposeOwnPiece(ctx, piece)
 	a := pieceAnswer{Index: out.Index, Revision: out.Revision}
-	var refused *raftstore.RefusedError
+	refused, isRefused := errors.AsType[*raftstore.RefusedError](err)
 	switch {
 	case err == nil:
 		return a, nil
-	case errors.As(err, &refused):
+	case isRefused:
 		a.Failure, a.Detail = pieceRefused, refused.Reason
 	case errors.Is(err, raftstore.ErrNotLeader):
 		a.Failure, a.Detail = pieceNotLeader, err.Error()
@@ -356,11 +356,5 @@ func CheckBackup(f *os.File) (wire.Backup, error) {
 		return wire.Backup{}, err
 	}
 	b, err := raftstore.CheckBackup(f, info.Size())
-	return infoOf(b), err
-}
-
-// ReadBackupInfo returns what the header of a backup says.
-func ReadBackupInfo(r io.Reader) (wire.Backup, error) {
-	b, err := raftstore.ReadBackupInfo(r)
 	return infoOf(b), err
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -41,14 +42,7 @@ func (n *Node) mayHideRenewals() bool {
 // reportBacklog tells the leader whenever this follower has a backlog of renewals, until
 // ctx ends. A leader of an older version refuses the reports and does not need them.
 func (n *Node) reportBacklog(ctx context.Context, link *forwarder) {
-	tick := time.NewTicker(backlogReportEvery * time.Duration(n.cfg.calm))
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range backoff.Ticks(ctx, backlogReportEvery*time.Duration(n.cfg.calm)) {
 		if !n.collector.HasBacklog() {
 			continue
 		}

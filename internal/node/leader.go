@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
@@ -128,10 +129,7 @@ func (n *Node) mayServe() bool {
 }
 
 // isFounded tells whether this replica belongs to a cluster that has served before.
-func (n *Node) isFounded() (founded bool) {
-	n.store.View(func(r *registry.Replica, _ time.Duration) { founded = r.ClusterID() != "" })
-	return founded
-}
+func (n *Node) isFounded() bool { return readReplica(n, (*registry.Replica).ClusterID) != "" }
 
 // beginService is called with the outcome of a Serve. It begins the service if the
 // command took effect and its term has not ended.
@@ -300,18 +298,11 @@ func holdReason(holds []*registry.Hold) string {
 // sendPulses sends a pulse to every follower while this node leads. It begins before the
 // node serves, since a server must answer pulses before it is made a voter.
 func (n *Node) sendPulses(ctx context.Context) {
-	tick := time.NewTicker(min(pulseEvery*time.Duration(n.cfg.calm), leaderSilence/4))
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			term := n.leading.Load()
-			n.refusing.Store(term != 0 && n.tooManyDisksFull())
-			if term != 0 {
-				n.sendPulse(term)
-			}
+	for range backoff.Ticks(ctx, min(pulseEvery*time.Duration(n.cfg.calm), leaderSilence/4)) {
+		term := n.leading.Load()
+		n.refusing.Store(term != 0 && n.tooManyDisksFull())
+		if term != 0 {
+			n.sendPulse(term)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -166,10 +167,7 @@ func (r *route) useLink(link collector.Sink) {
 func (r *route) dropSink(sink collector.Sink) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	used := r.link
-	if r.own != nil {
-		used = r.own
-	}
+	used := cmp.Or(r.own, r.link)
 	if sink == r.own {
 		r.own = nil
 	}

@@ -102,25 +102,16 @@ func boolValue(b bool) float64 {
 	return 0
 }
 
-func (n *Node) countLeases() (count int) {
-	n.store.View(func(r *registry.Replica, _ time.Duration) { count = r.Len() })
-	return count
-}
-
 func (n *Node) expiryStatus() (suspended bool, delay time.Duration) {
 	n.store.View(func(r *registry.Replica, mono time.Duration) { suspended, delay = r.ExpiryStatus(mono) })
 	return suspended, delay
 }
 
-func (n *Node) countHeld() (count int) {
-	n.store.View(func(r *registry.Replica, _ time.Duration) { count = r.Held() })
-	return count
-}
+func (n *Node) countLeases() int { return readReplica(n, (*registry.Replica).Len) }
 
-func (n *Node) currentRevision() (revision uint64) {
-	n.store.View(func(r *registry.Replica, _ time.Duration) { revision = r.Revision() })
-	return revision
-}
+func (n *Node) countHeld() int { return readReplica(n, (*registry.Replica).Held) }
+
+func (n *Node) currentRevision() uint64 { return readReplica(n, (*registry.Replica).Revision) }
 
 func (n *Node) stalenessSeconds() float64 {
 	s := n.Status()

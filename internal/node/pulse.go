@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // pulseEvery is how often the leader sends its followers a pulse of 48 bytes.
@@ -253,13 +255,7 @@ func (a *ackTimes) sentAt(id uint64) time.Time {
 
 // queuePulse queues a pulse in place of one that was not sent yet. One goroutine may
 // call it at a time.
-func (f *follower) queuePulse(payload []byte) {
-	select {
-	case <-f.pulses:
-	default:
-	}
-	f.pulses <- payload
-}
+func (f *follower) queuePulse(payload []byte) { notify.Latest(f.pulses, payload) }
 
 func (f *follower) sendPulses(ctx context.Context) {
 	for {

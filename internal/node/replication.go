@@ -68,13 +68,11 @@ func (r *replication) TimeoutNow(id raft.ServerID, at raft.ServerAddress, args *
 		a.err = r.NetworkTransport.TimeoutNow(id, at, args, &a.resp)
 		answered <- a
 	}()
-	timer := time.NewTimer(r.patience)
-	defer timer.Stop()
 	select {
 	case a := <-answered:
 		*resp = a.resp
 		return a.err
-	case <-timer.C:
+	case <-time.After(r.patience):
 		return errNoTakeover
 	}
 }

@@ -186,6 +186,12 @@ func (l *laterBeat) BeatDone(token uint64, r registry.BeatResult, at collector.C
 // View calls f with this node's replica, under a read lock. f must not keep r.
 func (n *Node) View(f func(r *registry.Replica, mono time.Duration)) { n.store.View(f) }
 
+// readReplica returns what get reads from the replica under the read lock.
+func readReplica[T any](n *Node, get func(*registry.Replica) T) (value T) {
+	n.store.View(func(r *registry.Replica, _ time.Duration) { value = get(r) })
+	return value
+}
+
 // Await waits until this replica is fresh enough for a read of that consistency.
 func (n *Node) Await(ctx context.Context, level api.Consistency) error {
 	if level == api.Local || n.cfg.faults.readsStale() {

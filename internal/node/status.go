@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/membership"
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -46,7 +47,7 @@ func (n *Node) refreshStatus() {
 			s.voters = append(s.voters, server.ID)
 		}
 	}
-	n.store.View(func(r *registry.Replica, _ time.Duration) { s.founded = r.ClusterID() != "" })
+	s.founded = n.isFounded()
 	before := n.raftStatus.Load()
 	wasReady := before != nil && before.member && !before.needsVote // and stays so while others join
 	s.needsVote = s.member && !s.voter && !wasReady && n.members.NeedsVote(servers)
@@ -128,13 +129,7 @@ func (n *Node) noteCaughtUp() {
 	})
 }
 
-func (n *Node) leaderChanged(leader string) {
-	select {
-	case <-n.newLeader:
-	default:
-	}
-	n.newLeader <- leader
-}
+func (n *Node) leaderChanged(leader string) { notify.Latest(n.newLeader, leader) }
 
 func (n *Node) countVoters() int {
 	if s := n.raftStatus.Load(); s != nil {

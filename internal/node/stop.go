@@ -85,12 +85,10 @@ func (n *Node) closeAndWait(parts *sync.WaitGroup) error {
 		n.workers.Wait()
 		ended <- err
 	}()
-	timer := time.NewTimer(closeWithin)
-	defer timer.Stop()
 	select {
 	case err := <-ended:
 		return err
-	case <-timer.C:
+	case <-time.After(closeWithin):
 		return errHeldUp
 	}
 }

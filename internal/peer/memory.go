@@ -7,6 +7,8 @@ import (
 	"net"
 	"strconv"
 	"sync"
+
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // Memory is a network within one process, for tests. It blocks on channels and timers
@@ -18,7 +20,7 @@ type Memory struct {
 	listeners map[string]*memoryListener // by host:port
 	links     map[*memoryLink]struct{}   // open connections
 	cuts      map[direction]bool
-	healed    chan struct{} // closed and replaced with every Heal
+	healed    notify.Signal // broadcast by every Heal
 	ports     int           // last port that was given for port 0
 }
 
@@ -38,7 +40,6 @@ func NewMemory() *Memory {
 		listeners: make(map[string]*memoryListener),
 		links:     make(map[*memoryLink]struct{}),
 		cuts:      make(map[direction]bool),
-		healed:    make(chan struct{}),
 		ports:     40000,
 	}
 }
@@ -68,8 +69,7 @@ func (m *Memory) Heal(a, b string) {
 	delete(m.cuts, direction{a, b})
 	delete(m.cuts, direction{b, a})
 	m.holdLinks()
-	close(m.healed)
-	m.healed = make(chan struct{})
+	m.healed.Broadcast()
 }
 
 // Reset breaks the open connections between two hosts.
@@ -119,7 +119,7 @@ func (m *Memory) removeEnd(link *memoryLink) {
 func (m *Memory) awaitReachable(ctx context.Context, a, b string) error {
 	for {
 		m.mu.Lock()
-		cut, healed := m.cuts[direction{a, b}] || m.cuts[direction{b, a}], m.healed
+		cut, healed := m.cuts[direction{a, b}] || m.cuts[direction{b, a}], m.healed.Next()
 		m.mu.Unlock()
 		if !cut {
 			return nil

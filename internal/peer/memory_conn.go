@@ -6,6 +6,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // memoryConn is one end of a connection in a Memory.
@@ -82,23 +84,12 @@ type pipe struct {
 	held    bool          // the direction is cut: no data can be read
 	ended   bool          // the writer's end was closed
 	broken  error         // set when the reader's end was closed or the connection was reset
-	changed chan struct{} // closed by the next change; nil if no goroutine waits
-}
-
-// notifyChanged wakes the goroutines that wait for a change. The caller holds the lock.
-func (p *pipe) notifyChanged() {
-	if p.changed != nil {
-		close(p.changed)
-		p.changed = nil
-	}
+	changed notify.Signal // broadcast by every change
 }
 
 // awaitChange releases the lock until something changes or the deadline has passed.
 func (p *pipe) awaitChange(until *deadline) error {
-	if p.changed == nil {
-		p.changed = make(chan struct{})
-	}
-	changed := p.changed
+	changed := p.changed.Next()
 	p.mu.Unlock()
 	defer p.mu.Lock()
 	select {
@@ -114,7 +105,7 @@ func (p *pipe) read(b []byte, until *deadline) (int, error) {
 	defer p.mu.Unlock()
 	for {
 		switch {
-		case until.isPassed():
+		case notify.Closed(until.passed()):
 			return 0, os.ErrDeadlineExceeded
 		case p.broken != nil:
 			return 0, p.broken
@@ -123,7 +114,7 @@ func (p *pipe) read(b []byte, until *deadline) (int, error) {
 		case !p.held && len(p.buffer) > 0:
 			n := copy(b, p.buffer)
 			p.buffer = p.buffer[n:]
-			p.notifyChanged()
+			p.changed.Broadcast()
 			return n, nil
 		case !p.held && p.ended:
 			return 0, io.EOF
@@ -139,7 +130,7 @@ func (p *pipe) write(b []byte, until *deadline) (int, error) {
 	defer p.mu.Unlock()
 	for written := 0; ; {
 		switch {
-		case until.isPassed():
+		case notify.Closed(until.passed()):
 			return written, os.ErrDeadlineExceeded
 		case p.ended:
 			return written, net.ErrClosed
@@ -149,7 +140,7 @@ func (p *pipe) write(b []byte, until *deadline) (int, error) {
 		n := min(len(b)-written, pipeBuffer-len(p.buffer))
 		p.buffer = append(p.buffer, b[written:written+n]...)
 		written += n
-		p.notifyChanged()
+		p.changed.Broadcast()
 		if written == len(b) {
 			return written, nil
 		}
@@ -163,7 +154,7 @@ func (p *pipe) hold(on bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.held = on
-	p.notifyChanged()
+	p.changed.Broadcast()
 }
 
 // finish closes the writer's end.
@@ -171,7 +162,7 @@ func (p *pipe) finish() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.ended = true
-	p.notifyChanged()
+	p.changed.Broadcast()
 }
 
 // close breaks the pipe and discards its data.
@@ -181,7 +172,7 @@ func (p *pipe) close(cause error) {
 	if p.broken == nil {
 		p.broken, p.buffer = cause, nil
 	}
-	p.notifyChanged()
+	p.changed.Broadcast()
 }
 
 // deadline is a channel that closes at a time that can be changed, like the deadlines
@@ -200,15 +191,6 @@ func (d *deadline) passed() <-chan struct{} {
 	return d.over
 }
 
-func (d *deadline) isPassed() bool {
-	select {
-	case <-d.passed():
-		return true
-	default:
-		return false
-	}
-}
-
 // set changes the deadline; the zero time means never. Goroutines that wait for an
 // earlier deadline that has not passed continue to wait on the same channel.
 func (d *deadline) set(t time.Time) {
@@ -218,10 +200,8 @@ func (d *deadline) set(t time.Time) {
 		<-d.over // the timer has fired: wait until it has closed the channel
 	}
 	d.timer = nil
-	select {
-	case <-d.over:
+	if notify.Closed(d.over) {
 		d.over = make(chan struct{})
-	default:
 	}
 	switch left := time.Until(t); {
 	case t.IsZero():

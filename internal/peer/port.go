@@ -35,11 +35,14 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -175,16 +178,13 @@ func Open(c Config) (*Port, error) {
 	if c.Network == nil {
 		c.Network = TCP{}
 	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
+	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	listener, err := c.Network.Listen(c.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("open peer port: %w", err)
 	}
 	p := newPort(c, listener)
-	p.running.Add(1)
-	go p.acceptConns()
+	p.running.Go(p.acceptConns)
 	return p, nil
 }
 
@@ -192,7 +192,7 @@ func newPort(c Config, listener net.Listener) *Port {
 	p := &Port{
 		network:    c.Network,
 		listener:   listener,
-		advertise:  c.Advertise,
+		advertise:  cmp.Or(c.Advertise, listener.Addr().String()),
 		identity:   c.Identity,
 		log:        c.Logger,
 		warn:       loglimit.New(warnInterval, maxWarnSubjects),
@@ -212,9 +212,6 @@ func newPort(c Config, listener net.Listener) *Port {
 	}
 	if c.Rules == nil {
 		p.rules.own = func() Rules { return Rules{} }
-	}
-	if p.advertise == "" {
-		p.advertise = listener.Addr().String()
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.raft = newRaftLayer(p)
@@ -241,7 +238,6 @@ func (p *Port) Close() error {
 }
 
 func (p *Port) acceptConns() {
-	defer p.running.Done()
 	pause := time.Duration(0)
 	for p.ctx.Err() == nil {
 		conn, err := p.listener.Accept()
@@ -351,9 +347,7 @@ func (s *connSet) setRefusing(on bool) {
 	s.refused = on
 	var closing []*ownedConn
 	if on {
-		for c := range s.conns {
-			closing = append(closing, c)
-		}
+		closing = slices.Collect(maps.Keys(s.conns))
 	}
 	s.mu.Unlock()
 	for _, c := range closing {

@@ -116,8 +116,7 @@ func TestAcceptSurvivesFailures(t *testing.T) {
 			Logger:   slog.New(slog.DiscardHandler),
 		}, &failingListener{listener, 9})
 		p.HandleCall("echo", echoCall)
-		p.running.Add(1)
-		go p.acceptConns()
+		p.running.Go(p.acceptConns)
 		defer p.Close()
 		n2 := open(t, m.Host("h2"), identity("n2"))
 		start := time.Now()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -12,17 +13,16 @@ import (
 
 // raftLayer is the raft.StreamLayer of a port.
 type raftLayer struct {
-	port        *Port
-	conns       connSet // the connections that DropRaft closes
-	accepted    chan net.Conn
-	ctx         context.Context // ends with Close
-	cancel      context.CancelFunc
-	requested   chan struct{} // closed by the first call of RaftLayer
-	requestOnce sync.Once
+	port      *Port
+	conns     connSet // the connections that DropRaft closes
+	accepted  chan net.Conn
+	ctx       context.Context // ends with Close
+	cancel    context.CancelFunc
+	requested atomic.Bool // set by the first call of RaftLayer
 }
 
 func newRaftLayer(p *Port) *raftLayer {
-	l := &raftLayer{port: p, accepted: make(chan net.Conn), requested: make(chan struct{})}
+	l := &raftLayer{port: p, accepted: make(chan net.Conn)}
 	l.ctx, l.cancel = context.WithCancel(p.ctx)
 	return l
 }
@@ -32,7 +32,7 @@ func newRaftLayer(p *Port) *raftLayer {
 // Raft's connections, but not the port. Raft's connections are refused until RaftLayer
 // was called for the first time.
 func (p *Port) RaftLayer() raft.StreamLayer {
-	p.raft.requestOnce.Do(func() { close(p.raft.requested) })
+	p.raft.requested.Store(true)
 	return p.raft
 }
 
@@ -88,10 +88,8 @@ func (l *raftLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net
 // closedError returns why the layer opens and accepts no connections now, nil if it
 // does.
 func (l *raftLayer) closedError() error {
-	select {
-	case <-l.ctx.Done():
+	if l.ctx.Err() != nil {
 		return ErrClosed
-	default:
 	}
 	if l.conns.isRefusing() {
 		return ErrRaftDropped
@@ -101,9 +99,7 @@ func (l *raftLayer) closedError() error {
 
 // refusalReason returns why Raft's connections are refused, "" if they are accepted.
 func (l *raftLayer) refusalReason() string {
-	select {
-	case <-l.requested:
-	default:
+	if !l.requested.Load() {
 		return "raft is not running on this node yet"
 	}
 	if err := l.closedError(); err != nil {
@@ -119,13 +115,11 @@ func (l *raftLayer) handToAccept(conn net.Conn) {
 	if !ok {
 		return
 	}
-	timer := time.NewTimer(helloTimeout)
-	defer timer.Stop()
 	select {
 	case l.accepted <- &servedRaft{Conn: owned}:
 		return
 	case <-l.ctx.Done():
-	case <-timer.C:
+	case <-time.After(helloTimeout):
 	}
 	_ = owned.Close()
 }

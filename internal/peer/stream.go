@@ -9,6 +9,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // MaxFrame is the largest payload of a frame, in bytes.
@@ -101,7 +103,7 @@ type Stream struct {
 
 	mu      sync.Mutex
 	pending []byte        // frames that wait for the writer
-	room    chan struct{} // closed when the writer has taken pending; nil if no call of Write waits
+	room    notify.Signal // broadcast when the writer has taken pending
 	cause   error         // why the stream was closed
 
 	wake    chan struct{} // capacity 1; signals that pending is not empty
@@ -195,20 +197,14 @@ func (s *Stream) Write(typ byte, id uint64, payload []byte) error {
 	}
 	s.pending = frame{typ: typ, id: id, payload: payload}.append(s.pending)
 	s.mu.Unlock()
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	notify.Wake(s.wake)
 	return nil
 }
 
 // waitForRoom releases the lock and waits until the writer has taken the pending frames
 // or the stream is closed.
 func (s *Stream) waitForRoom() {
-	if s.room == nil {
-		s.room = make(chan struct{})
-	}
-	room := s.room
+	room := s.room.Next()
 	s.mu.Unlock()
 	select {
 	case <-room:
@@ -285,10 +281,7 @@ func (s *Stream) takePending(spare []byte) []byte {
 	defer s.mu.Unlock()
 	taken := s.pending
 	s.pending = spare
-	if s.room != nil {
-		close(s.room)
-		s.room = nil
-	}
+	s.room.Broadcast()
 	return taken
 }
 

@@ -1,6 +1,7 @@
 package secret
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
@@ -176,9 +177,7 @@ func OwnCertificate(certFile, keyFile string, log *slog.Logger) (*tls.Config, er
 	if strings.Contains(certFile+keyFile, "-----BEGIN") {
 		return nil, errors.New("--tls-cert and --tls-key take the names of files, not their content")
 	}
-	if log == nil {
-		log = slog.New(slog.DiscardHandler)
-	}
+	log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	o := &ownCertificate{certFile: certFile, keyFile: keyFile, log: log, warn: loglimit.New(time.Minute, 2)}
 	if err := o.loadFiles(); err != nil {
 		return nil, err

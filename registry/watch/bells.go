@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -67,7 +68,7 @@ func ringFrom(one *Bell) {
 		if !one.rung {
 			one.rung = true
 			one.listener.rung = append(one.listener.rung, one)
-			signal(one.listener.wake)
+			notify.Wake(one.listener.wake)
 		}
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -236,7 +237,7 @@ func (h *Hub) SubscribeOn(wake chan struct{}, f Filter, after uint64) (*Subscrip
 	}
 	h.subscriptions++
 	s := &Subscription{hub: h, filter: f, group: h.topics.join(f.topic()), wake: wake, cursor: after}
-	signal(s.wake)
+	notify.Wake(s.wake)
 	return s, nil
 }
 

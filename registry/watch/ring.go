@@ -5,6 +5,7 @@ import (
 	"sort"
 	"sync"
 
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -43,7 +44,7 @@ func (in *intake) addEvents(events []registry.Event, upTo uint64) {
 		in.next.events = slices.Clone(in.next.events[n-in.most:])
 		in.next.broken = true
 	}
-	signal(in.nudge)
+	notify.Wake(in.nudge)
 }
 
 // discardEvents drops the waiting events, because the registry was replaced by one with that
@@ -52,7 +53,7 @@ func (in *intake) discardEvents(revision uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.next = batch{upTo: revision, broken: true}
-	signal(in.nudge)
+	notify.Wake(in.nudge)
 }
 
 // takeBatch returns the waiting batch and begins a new one.
@@ -62,14 +63,6 @@ func (in *intake) takeBatch() batch {
 	b := in.next
 	in.next = batch{upTo: b.upTo}
 	return b
-}
-
-// signal makes a channel of capacity 1 ready, unless it is ready already.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // ring keeps the newest events. It has all events after floor. The hub's lock guards it.

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -224,7 +225,7 @@ func (s *Subscription) finishRead(known uint64, all bool) {
 		s.group.addIdle(s)
 		return
 	}
-	signal(s.wake)
+	notify.Wake(s.wake)
 }
 
 // endIdle ends the idleness of a subscription, because an event after revision seen may match.
@@ -247,5 +248,5 @@ func (s *Subscription) Close() {
 	}
 	h.topics.leave(s.group)
 	h.subscriptions--
-	signal(s.wake)
+	notify.Wake(s.wake)
 }

@@ -1,6 +1,9 @@
 package watch
 
-import "github.com/rollcall/rollcall/registry"
+import (
+	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/registry"
+)
 
 // topic says for which events a subscription is woken: those of its id, else of its service,
 // else of its namespace. Everything is woken for all events.
@@ -60,7 +63,7 @@ type sleepers []chan struct{}
 
 func (w sleepers) wakeAll() {
 	for _, c := range w {
-		signal(c)
+		notify.Wake(c)
 	}
 }
 

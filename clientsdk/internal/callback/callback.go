@@ -1,0 +1,53 @@
+// Package callback calls functions of the SDK's user, so that a panic or runtime.Goexit in them
+// becomes an error instead of ending the program or a goroutine of the SDK.
+package callback
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"runtime/debug"
+)
+
+// ErrGoexit is the error of a function that called runtime.Goexit.
+var ErrGoexit = errors.New("it ended its goroutine with runtime.Goexit, as t.Fatal does")
+
+// PanicError is the error of a function that panicked.
+type PanicError struct {
+	value any
+	stack []byte
+}
+
+func (e *PanicError) Error() string { return fmt.Sprintf("it panicked: %v", e.value) }
+
+// Run is Isolate for a callback with a name. It logs a panic or a Goexit.
+func Run(log *slog.Logger, name string, f func() error) error {
+	err := Isolate(f)
+	if p, ok := err.(*PanicError); ok {
+		log.Error("a callback panicked", "callback", name, "panic", p.value, "stack", string(p.stack))
+		return fmt.Errorf("panic in %s: %v", name, p.value)
+	}
+	if err == ErrGoexit {
+		log.Error("a callback ended its goroutine with runtime.Goexit, as t.Fatal does", "callback", name)
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return err
+}
+
+// Isolate calls f and waits for it. It returns the error of f, a *PanicError or ErrGoexit. f gets
+// a goroutine of its own, because nothing can stop a Goexit.
+func Isolate(f func() error) (err error) {
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		defer func() {
+			if v := recover(); v != nil {
+				err = &PanicError{v, debug.Stack()}
+			}
+		}()
+		err = ErrGoexit // stays if f does not return
+		err = f()
+	}()
+	<-ended
+	return err
+}
