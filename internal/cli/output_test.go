@@ -2,6 +2,8 @@ package cli
 
 import (
 	"bytes"
+	"io"
+	"os"
 	"strings"
 	"testing"
 
@@ -31,6 +33,28 @@ func TestCommandsFailWhenOutputFails(t *testing.T) {
 		}
 		if !strings.Contains(errOut.String(), "rollcall: print: write /dev/stdout: no space left") {
 			t.Errorf("%s: stderr %q", line, errOut.String())
+		}
+	}
+}
+
+func TestVersionIsSilentOnAClosedPipe(t *testing.T) {
+	read, write, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	read.Close()
+	defer write.Close()
+	var errOut bytes.Buffer
+	if code := rollcall.Exec([]string{"version"}, write, &errOut); code != exit.Failed || errOut.Len() > 0 {
+		t.Errorf("exit code %d, stderr %q", code, errOut.String())
+	}
+}
+
+func TestRunPrintsTheLinkedVersion(t *testing.T) {
+	for _, arg := range []string{"version", "--version"} {
+		var out strings.Builder
+		if code := Run("v1.2.3", []string{arg}, &out, io.Discard); code != exit.Done || !strings.Contains(out.String(), " v1.2.3 (") {
+			t.Errorf("%s: exit code %d, stdout %q", arg, code, out.String())
 		}
 	}
 }

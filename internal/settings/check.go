@@ -51,11 +51,7 @@ func settingSource(f *pflag.Flag) string {
 	if !f.Changed {
 		return "default"
 	}
-	var source string
-	if places := f.Annotations[flagparse.SourceAnnotation]; len(places) > 0 {
-		source = places[0]
-	}
-	return cmp.Or(source, "--"+f.Name)
+	return cmp.Or(flagparse.Source(f), "--"+f.Name)
 }
 
 // CheckDebugAddr returns a usage error unless addr is empty or on loopback.

@@ -77,12 +77,14 @@ func (f *FakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, answer)
 }
 
+// RequestLines returns the method, path, query and body of each request so far.
 func (f *FakeNode) RequestLines() []string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.asked
 }
 
+// CheckLines compares two lists of lines.
 func CheckLines(t *testing.T, got []string, want ...string) {
 	t.Helper()
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
@@ -116,8 +118,10 @@ type refusing struct{ err error }
 
 func (r refusing) Write([]byte) (int, error) { return 0, r.err }
 
+// FullDisk is a standard output on a full disk.
 var FullDisk = refusing{&os.PathError{Op: "write", Path: "/dev/stdout", Err: syscall.ENOSPC}}
 
+// WriteFile writes a temporary file and returns its path.
 func WriteFile(t *testing.T, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "rollcall.yaml")

@@ -138,6 +138,7 @@ type Consistency struct {
 	maxStale    time.Duration
 }
 
+// AddFlags adds --consistency, --min-revision and --max-stale.
 func (c *Consistency) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&c.level, "consistency", "", "how fresh the response must be: local (the default), leader or linearizable")

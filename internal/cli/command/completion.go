@@ -61,7 +61,7 @@ func CompleteFirst(names func(r *Client, cmd *cobra.Command, begin string) []str
 			return nil, noFiles
 		}
 		config := clientsdk.ConfigFromEnv()
-		if f := cmd.Flags().Lookup("addr"); f != nil && f.Changed {
+		if cmd.Flags().Changed("addr") {
 			config.Endpoints, _ = cmd.Flags().GetStringSlice("addr")
 		}
 		if f := cmd.Flags().Lookup("ns"); f != nil && f.Changed {

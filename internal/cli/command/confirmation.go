@@ -18,6 +18,7 @@ var errNotConfirmed = errors.New("not confirmed: nothing was done (with --yes th
 // flag --yes.
 type Confirmation struct{ yes bool }
 
+// AddFlags adds --yes.
 func (c *Confirmation) AddFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVarP(&c.yes, "yes", "y", false, "do not ask for confirmation")
 }
@@ -35,12 +36,10 @@ func (c *Confirmation) ConfirmUnlessSilent(cmd *cobra.Command, format string, ar
 			line, _ := bufio.NewReader(in).ReadString('\n')
 			answer <- line
 		}()
-		timer := time.NewTimer(answerTimeout)
-		defer timer.Stop()
 		select {
 		case line := <-answer:
 			c.yes = line == "" || strings.TrimSpace(line) == "yes"
-		case <-timer.C:
+		case <-time.After(answerTimeout):
 			c.yes = true
 		}
 		if !c.yes {

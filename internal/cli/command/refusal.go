@@ -22,6 +22,7 @@ type Refusal struct {
 	Advice string
 }
 
+// AdviceNewToken is the advice for a token that is no longer valid.
 const AdviceNewToken = "ask an admin for a new one: rollcall token create"
 
 // refusalsByReason are the refusals that nodes send.

@@ -52,6 +52,7 @@ func errorText(err error) string {
 	return err.Error()
 }
 
+// EndedText says that a lease has ended, and where to learn more.
 func EndedText(id, cause string) string {
 	return fmt.Sprintf("%s is not alive (%s); rollcall why %s says more", id, cause, id)
 }

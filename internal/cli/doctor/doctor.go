@@ -54,7 +54,7 @@ func newDoctorCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Diagnose the cluster and suggest fixes; exit code 1 if a check fails, 4 without a leader",
-		RunE:  func(cmd *cobra.Command, _ []string) error { return c.examineCluster(cmd) },
+		RunE:  c.examineCluster,
 	}
 	c.Connection.AddFlags(cmd)
 	c.Output.AddFlags(cmd)
@@ -62,12 +62,11 @@ func newDoctorCmd() *cobra.Command {
 	return cmd
 }
 
-func (c *doctorCommand) examineCluster(cmd *cobra.Command) error {
-	clients, err := c.openClients()
+func (c *doctorCommand) examineCluster(cmd *cobra.Command, _ []string) error {
+	e, err := c.queryNodes(cmd.Context())
 	if err != nil {
 		return err
 	}
-	e := c.queryNodes(cmd.Context(), clients)
 	findings := e.findings()
 	if c.dataDir != "" {
 		findings = append(findings, checkDataDir(c.dataDir)...)
@@ -78,34 +77,30 @@ func (c *doctorCommand) examineCluster(cmd *cobra.Command) error {
 	return doctorError(findings, e)
 }
 
-// openClients returns a client for each endpoint. One client for all would ask
-// another endpoint if one fails.
-func (c *doctorCommand) openClients() (map[string]*command.Client, error) {
-	clients := make(map[string]*command.Client)
-	for _, addr := range c.Addr {
-		r, err := c.openEndpoint(addr)
-		if err != nil {
-			return nil, err
-		}
-		clients[addr] = r
-	}
-	return clients, nil
-}
-
-func (c *doctorCommand) openEndpoint(addr string) (*command.Client, error) {
+// askEndpoint queries one endpoint with a client of its own. One client for all would ask
+// another endpoint if this one fails.
+func (c *doctorCommand) askEndpoint(ctx context.Context, addr string) (*endpointReport, error) {
 	config := c.ClientConfig()
 	config.Endpoints = []string{addr}
 	config.Retry = clientsdk.Retry{Tries: 1}
-	return command.NewClient(config)
+	r, err := command.NewClient(config)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	return queryEndpoint(ctx, addr, r), nil
 }
 
 // queryNodes asks every endpoint that the user named, and then all other nodes that
 // these know.
-func (c *doctorCommand) queryNodes(ctx context.Context, clients map[string]*command.Client) *examination {
+func (c *doctorCommand) queryNodes(ctx context.Context) (*examination, error) {
 	e := newExamination()
 	for _, addr := range c.Addr {
-		e.addReport(queryEndpoint(ctx, addr, clients[addr]))
-		clients[addr].Close()
+		v, err := c.askEndpoint(ctx, addr)
+		if err != nil {
+			return nil, err
+		}
+		e.addReport(v)
 	}
 	scheme := "http://"
 	if c.HasPin() || slices.ContainsFunc(e.reports, c.reachedOverTLS) {
@@ -113,11 +108,10 @@ func (c *doctorCommand) queryNodes(ctx context.Context, clients map[string]*comm
 	}
 	for _, n := range e.unaskedNodes() {
 		addr := scheme + n.HTTPAddr
-		r, err := c.openEndpoint(addr)
+		v, err := c.askEndpoint(ctx, addr)
 		if err != nil {
 			continue
 		}
-		v := queryEndpoint(ctx, addr, r)
 		v.knownAs = n.ID
 		e.refused[n.ID] = command.ExplainRefusal(v.err) != nil
 		switch {
@@ -125,9 +119,8 @@ func (c *doctorCommand) queryNodes(ctx context.Context, clients map[string]*comm
 		case v.err == nil || n.Gossip == "alive" || e.refused[n.ID]: // that a dead node does not answer is no finding of its own
 			e.addReport(v)
 		}
-		r.Close()
 	}
-	return e
+	return e, nil
 }
 
 // namesEndpoint reports whether the user named this URL, with or without scheme and port.

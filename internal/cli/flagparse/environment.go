@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 )
 
+// VariablePrefix begins the name of every environment variable.
 const VariablePrefix = "ROLLCALL_"
 
 // ExpandHome replaces ~ at the beginning of a path by the home directory, as a shell does
@@ -51,9 +52,10 @@ func ApplyEnvironment(flags *pflag.FlagSet, names ...string) error {
 	return exit.WithCode(exit.Usage, errors.Join(mistakes...))
 }
 
-// SourceAnnotation is the annotation of a flag that says which variable or line of the file
-// set it.
-const SourceAnnotation = "source"
+const sourceAnnotation = "source"
+
+// Source returns the variable or the line of a file that set a flag, or "".
+func Source(f *pflag.Flag) string { return cmp.Or(f.Annotations[sourceAnnotation]...) }
 
 // ApplyVariable sets a flag from its environment variable. An empty variable counts as not set.
 func ApplyVariable(flags *pflag.FlagSet, f *pflag.Flag) error {
@@ -84,5 +86,5 @@ func Set(flags *pflag.FlagSet, f *pflag.Flag, value, source string) error {
 	if err := flags.Set(f.Name, value); err != nil {
 		return err
 	}
-	return flags.SetAnnotation(f.Name, SourceAnnotation, []string{source})
+	return flags.SetAnnotation(f.Name, sourceAnnotation, []string{source})
 }

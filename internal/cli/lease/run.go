@@ -172,8 +172,6 @@ func (c *runCommand) sdkRegistration() (clientsdk.Registration, error) {
 
 // awaitGrant waits until the lease is registered, for c.wait at most.
 func (c *runCommand) awaitGrant(ctx context.Context, lease *clientsdk.Lease, granted <-chan struct{}) error {
-	timer := time.NewTimer(c.wait)
-	defer timer.Stop()
 	select {
 	case <-granted:
 		return nil
@@ -181,7 +179,7 @@ func (c *runCommand) awaitGrant(ctx context.Context, lease *clientsdk.Lease, gra
 		return lease.Err()
 	case <-ctx.Done():
 		return errors.New("interrupted before the lease was registered: the command was not started")
-	case <-timer.C:
+	case <-time.After(c.wait):
 		return fmt.Errorf("not registered within %v: %w", c.wait, cmp.Or(lease.Status().Err, errNoAnswerYet))
 	}
 }

@@ -1,6 +1,9 @@
 package mail
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -190,6 +193,20 @@ func TestSendWarnsOfBrokenJSON(t *testing.T) {
 		}
 		if !strings.Contains(errOut, want.warning) || want.warning == "" && strings.Contains(errOut, "JSON") {
 			t.Errorf("%q: warned %q", text, errOut)
+		}
+	}
+}
+
+func TestDeadLettersJoinPages(t *testing.T) {
+	pages := map[string]string{"": `{"messages":[{"id":"m1"}],"next_cursor":"b"}`, "b": `{"messages":[{"id":"m2"}]}`}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.WriteString(w, pages[r.URL.Query().Get("cursor")])
+	}))
+	t.Cleanup(server.Close)
+	for _, format := range []string{"table", "json"} {
+		out, _ := rollcall.Run(t, exit.Done, "mailbox", "dead", "web-1", "--addr", server.URL, "-o", format)
+		if !regexp.MustCompile(`(?s)m1.*m2`).MatchString(out) || strings.Contains(out, "next_cursor") {
+			t.Errorf("%s: %s", format, out)
 		}
 	}
 }

@@ -128,13 +128,11 @@ func readStdin(ctx context.Context, in io.Reader, startTimeout time.Duration) ([
 		ended <- stdinResult{raw, err}
 	}()
 	if startTimeout > 0 {
-		timer := time.NewTimer(startTimeout)
-		defer timer.Stop()
 		select {
 		case <-began:
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
-		case <-timer.C:
+		case <-time.After(startTimeout):
 			return nil, exit.Usagef("the body is missing: standard input had no data within %v; give BODY, - or --file", startTimeout)
 		}
 	}

@@ -127,7 +127,7 @@ web-1 is not alive: it left by itself.
 // TestClosedPipeIsSilent closes the pipe before the command prints anything.
 func TestClosedPipeIsSilent(t *testing.T) {
 	serveStream(t, changes)
-	for _, line := range []string{"--help", "watch", "watch -o json", "alive --watch", "alive -o json"} {
+	for _, line := range []string{"watch", "watch -o json", "alive --watch", "alive -o json"} {
 		read, write, err := os.Pipe()
 		if err != nil {
 			t.Fatal(err)

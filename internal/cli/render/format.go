@@ -41,6 +41,7 @@ func Duration(d time.Duration) string {
 // TimeLayout is the format of times in tables and sentences. They are in UTC.
 const TimeLayout = "2006-01-02 15:04:05.000"
 
+// Time formats a time with its zone, which is UTC.
 func Time(t wire.Time) string {
 	return t.Time().Format(TimeLayout) + " " + time.UTC.String()
 }

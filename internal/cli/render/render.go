@@ -28,6 +28,7 @@ func PrintText(w io.Writer, text []byte) error {
 	return nil
 }
 
+// PrintJSON prints v as one line of JSON.
 func PrintJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)
 	e.SetEscapeHTML(false)

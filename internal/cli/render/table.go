@@ -16,6 +16,7 @@ type Table struct {
 	hidden []bool // by column: left out, because the table is not wide
 }
 
+// NewTable returns a table that prints all its columns.
 func NewTable(w io.Writer, columns ...string) *Table { return NewWideTable(w, true, columns...) }
 
 // NewWideTable returns a table that leaves out its columns for epochs, revisions
@@ -44,6 +45,7 @@ func (t *Table) AddRow(cells ...string) {
 	fmt.Fprintln(t.w, strings.Join(shown, "\t"))
 }
 
+// Print writes the table.
 func (t *Table) Print() error {
 	if err := t.w.Flush(); err != nil {
 		return fmt.Errorf("print: %w", err)

@@ -1,11 +1,9 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"os"
 	"strings"
 
@@ -49,22 +47,25 @@ With --demo it runs three nodes and thirty example clients, and accepts only --h
 	return cmd
 }
 
-func runDev(cmd *cobra.Command, s *settings.Server) (err error) {
-	cfg, log := s.NodeConfig(), s.Node.Logger
-	if cfg.DataDir == "" {
-		if cfg.DataDir, err = os.MkdirTemp("", "rollcall-dev-"); err != nil {
-			return fmt.Errorf("make a temporary data directory: %w", err)
-		}
-		defer func() { err = errors.Join(err, os.RemoveAll(cfg.DataDir)) }()
-	}
-	return runDevNode(cmd.Context(), cfg, s.DebugAddr, log, cmd.OutOrStdout())
+func runDev(cmd *cobra.Command, s *settings.Server) error {
+	cfg := s.NodeConfig()
+	return runInDirectory(cmd, cfg.DataDir, "rollcall-dev-", func(dir string) error {
+		cfg.DataDir = dir
+		return runNode(cmd.Context(), cfg, s.DebugAddr, func(n *node.Node) { printBanner(cmd.OutOrStdout(), n.HTTPAddr(), &cfg) })
+	})
 }
 
-func runDevNode(ctx context.Context, cfg node.Config, debugAddr string, log *slog.Logger, out io.Writer) error {
-	warnOfOpenPorts(log, &cfg)
-	err := runNode(ctx, cfg, debugAddr, func(n *node.Node) { printBanner(out, n.HTTPAddr(), &cfg) })
-	if err == nil {
-		fmt.Fprintln(out, "rollcall has stopped.")
+// runInDirectory calls run with dir, or with a temporary directory if dir is empty, and
+// reports an orderly stop.
+func runInDirectory(cmd *cobra.Command, dir, temporaryPrefix string, run func(dir string) error) (err error) {
+	if dir == "" {
+		if dir, err = os.MkdirTemp("", temporaryPrefix); err != nil {
+			return fmt.Errorf("make a temporary data directory: %w", err)
+		}
+		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	}
+	if err = run(dir); err == nil {
+		fmt.Fprintln(cmd.OutOrStdout(), "rollcall has stopped.")
 	}
 	return err
 }

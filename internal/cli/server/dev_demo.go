@@ -2,11 +2,9 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"strings"
 	"sync"
 
@@ -21,7 +19,7 @@ import (
 )
 
 // runDemo runs rollcall dev --demo.
-func runDemo(cmd *cobra.Command, s *settings.Server) (err error) {
+func runDemo(cmd *cobra.Command, s *settings.Server) error {
 	if err := checkDemoSettings(cmd.Flags(), s.Node.HTTPAddr); err != nil {
 		return err
 	}
@@ -30,27 +28,19 @@ func runDemo(cmd *cobra.Command, s *settings.Server) (err error) {
 		return namePortOwner(fmt.Errorf("listen for HTTP on %s: %w; stop what uses it, or choose another --http-addr", s.Node.HTTPAddr, err))
 	}
 	defer listener.Close()
-	dir, err := os.MkdirTemp("", "rollcall-demo-")
-	if err != nil {
-		return fmt.Errorf("make a temporary data directory: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-
 	ctx, cancel := context.WithCancel(cmd.Context())
 	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	defer cancel()
 	tasks.Go(func() { slowSchedulerMonitor(ctx) })
-	out := cmd.OutOrStdout()
-	fmt.Fprintln(out, "Starting three nodes and thirty clients.")
-	err = demo.Run(ctx, demo.Config{
-		Listener: listener, DataDir: dir, Version: s.Node.Version, Logger: s.Node.Logger,
-		OnReady: func() { printDemoBanner(out, command.LocalEndpoint(listener.Addr().String()), dir) },
+	return runInDirectory(cmd, "", "rollcall-demo-", func(dir string) error {
+		out := cmd.OutOrStdout()
+		fmt.Fprintln(out, "Starting three nodes and thirty clients.")
+		return demo.Run(ctx, demo.Config{
+			Listener: listener, DataDir: dir, Version: s.Node.Version, Logger: s.Node.Logger,
+			OnReady: func() { printDemoBanner(out, command.LocalEndpoint(listener.Addr().String()), dir) },
+		})
 	})
-	cancel()
-	tasks.Wait()
-	if err == nil {
-		fmt.Fprintln(out, "rollcall has stopped.")
-	}
-	return err
 }
 
 // checkDemoSettings refuses the settings that the demo would ignore, and an address that
@@ -63,8 +53,8 @@ func checkDemoSettings(flags *pflag.FlagSet, httpAddr string) error {
 			return
 		}
 		name := "--" + f.Name
-		if source := f.Annotations[flagparse.SourceAnnotation]; len(source) > 0 {
-			name += " (from " + source[0] + ")"
+		if source := flagparse.Source(f); source != "" {
+			name += " (from " + source + ")"
 		}
 		unfit = append(unfit, name)
 	})

@@ -19,7 +19,7 @@ import (
 // logFlushTimeout is how long a process that exits waits for each of its outputs.
 const logFlushTimeout = 2 * time.Second
 
-// runWithLog runs a command that hosts nodes, with a logger in s.node. No state of standard
+// runWithLog runs a command that hosts nodes, with a logger in s.Node. No state of standard
 // output or standard error can block or kill the command, or keep it from exiting.
 func runWithLog(cmd *cobra.Command, s *settings.Server, newLogger func(io.Writer) (*slog.Logger, error), run func(*cobra.Command, *settings.Server) error) error {
 	defer command.DiscardSignal(syscall.SIGPIPE)()

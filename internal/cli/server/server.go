@@ -48,15 +48,14 @@ Every flag is also an environment variable (--data-dir is ROLLCALL_DATA_DIR) and
 }
 
 func runServer(cmd *cobra.Command, s *settings.Server) error {
-	cfg, log := s.NodeConfig(), s.Node.Logger
-	warnOfOpenPorts(log, &cfg)
-	return runNode(cmd.Context(), cfg, s.DebugAddr, func(n *node.Node) {
-		log.Info("ready", "http", n.HTTPAddr())
+	return runNode(cmd.Context(), s.NodeConfig(), s.DebugAddr, func(n *node.Node) {
+		s.Node.Logger.Info("ready", "http", n.HTTPAddr())
 	})
 }
 
 // runNode runs a node until ctx is done. It calls ready when the node is ready.
 func runNode(ctx context.Context, cfg node.Config, debugAddr string, ready func(*node.Node)) error {
+	warnOfOpenPorts(cfg.Logger, &cfg)
 	profiles, err := listenForProfiles(debugAddr)
 	if err != nil {
 		return err
