@@ -227,7 +227,8 @@ func (h *hookRunner) savePosition() error {
 // deliverWithRetries returns nil when the event is confirmed, or skipped by --skip-failed.
 func (h *hookRunner) deliverWithRetries(ctx context.Context, e *hookEvent) error {
 	name := render.Printable(fmt.Sprintf("event %d (%s)", e.Revision, strings.TrimSpace(e.Type+" "+e.ID)))
-	for try, pause := uint(1), h.pause; ctx.Err() == nil; try, pause = try+1, min(2*pause, maxHookPause) {
+	pauses := backoff.Exponential{First: h.pause, Max: maxHookPause}
+	for try, pause := uint(1), h.pause; ctx.Err() == nil; try, pause = try+1, pauses.Next(pause) {
 		err := h.deliverOnce(ctx, e)
 		switch {
 		case err == nil || !h.hasTarget():
