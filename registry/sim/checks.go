@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
@@ -311,12 +312,7 @@ func (g *oracle) checkExpire(n *node, e *entry, x *registry.Expire, events []reg
 }
 
 func buriedBy(events []registry.Event, epoch uint64) bool {
-	for i := range events {
-		if events[i].Epoch == epoch {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(events, func(ev registry.Event) bool { return ev.Epoch == epoch })
 }
 
 // checkBurial checks which node ended a lease, when, and what the certificate says.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
@@ -302,14 +303,10 @@ func (n *node) oldestRequestAge() (age time.Duration) {
 
 // answerApplied answers the requests in an applied entry, if this process proposed it.
 func (n *node) answerApplied(e *entry, out *registry.Outcome) {
-	for i, f := range n.proposed {
-		if f != e {
-			continue
-		}
-		n.proposed = append(n.proposed[:i], n.proposed[i+1:]...)
+	if i := slices.Index(n.proposed, e); i >= 0 {
+		n.proposed = slices.Delete(n.proposed, i, i+1)
 		n.answerRequests(e, out)
 		n.proposeBatch()
-		return
 	}
 }
 
@@ -415,15 +412,10 @@ func (n *node) retryOrFail(r uint32) {
 // redirectRequests sends the unanswered requests to the leader that this node knows
 // now.
 func (n *node) redirectRequests() {
-	kept := n.unanswered[:0]
-	for _, r := range n.unanswered {
+	n.unanswered = slices.DeleteFunc(n.unanswered, func(r uint32) bool {
 		req := &n.w.requests[r]
-		if req.state == done || req.died < n.w.now {
-			continue
-		}
-		kept = append(kept, r)
-	}
-	n.unanswered = kept
+		return req.state == done || req.died < n.w.now
+	})
 	for _, r := range n.unanswered {
 		req := &n.w.requests[r]
 		if req.state == sent {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -300,12 +301,7 @@ func (n *node) loadImage() {
 	if d.records == nil {
 		return
 	}
-	names := make([]string, 0, len(d.records))
-	for name := range d.records {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(d.records)) {
 		if err := n.replica.Load(registry.Kind(name[0]), []byte(name[1:]), d.records[name]); err != nil {
 			n.w.fail("promise 11: %s cannot load its image: %v", n.name, err)
 			return
