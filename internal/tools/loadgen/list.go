@@ -25,9 +25,9 @@ type ListConfig struct {
 	Workers     int           // connections; each sends its next request when it has the answer to the previous one
 	Duration    time.Duration // how long to list
 	Consistency string        // local, leader or linearizable
-	Fields      string        // fields of a lease to ask for, separated by commas; all
+	Fields      string        // fields of a lease to ask for, separated by commas; empty: all
 	ETag        bool          // send the ETag of the previous list, so that a list without changes has no body
-	Renew       float64       // single heartbeats a second to send meanwhile; none
+	Renew       float64       // single heartbeats per second to send meanwhile
 	Runs        int           // how often to repeat the whole run
 }
 

@@ -17,8 +17,8 @@ import (
 // PhaseSoak is the phase in which all loads of a soak run at the same time.
 const PhaseSoak = "soak"
 
-// SoakConfig says what load a cluster must bear for a long time. A negative number of flappers, watchers,
-// messages or lists means none.
+// SoakConfig says what load a cluster must bear for a long time. A negative number of
+// flappers, watchers, messages or lists means none.
 type SoakConfig struct {
 	Target
 	Duration time.Duration

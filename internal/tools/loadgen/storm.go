@@ -22,7 +22,7 @@ const (
 type StormConfig struct {
 	Target
 	Leases   int           // full leases, of a service that only this run uses
-	Silent   int           // leases that fall silent; all
+	Silent   int           // leases that fall silent; 0: all
 	TTL      time.Duration // of each lease. It must be long enough to renew all leases three times
 	LiveRate float64       // single heartbeats a second for the leases that live on. Leases beyond that rate are renewed in batches
 	Patience time.Duration // how long to wait for a burial after it was due
