@@ -19,11 +19,11 @@ func newStormCmd() *cobra.Command {
 	c := loadgen.StormDefaults()
 	cmd := &cobra.Command{
 		Use:   "storm",
-		Short: "Measure how late the cluster ends leases when many fall silent at once",
+		Short: "Measure how late leases expire when many fall silent at once",
 		Long: "Register leases of one service, with address, tags and metadata, and renew all of them. Then stop renewing some at\n" +
-			"once, and renew the others every third of their TTL. A watch tells when each lease ends. Lateness counts from one TTL\n" +
-			"after the last renewal was sent, so the real value may be smaller. The command fails if a renewed lease ends, a\n" +
-			"silent one ends before its TTL, or a silent one is neither ended nor held in time.",
+			"once, and renew the others every third of their TTL. A watch reports each expiry. Lateness counts from one TTL\n" +
+			"after the last renewal was sent, so the real value may be smaller. The command fails if a renewed lease expires, a\n" +
+			"silent one expires before its TTL, or a silent one is neither expired nor held in time.",
 		Example: "  rollcall bench storm --leases 10000\n" +
 			"  rollcall bench storm --leases 1000000 --silent 100000 --ttl 30s -o json",
 	}
@@ -31,9 +31,9 @@ func newStormCmd() *cobra.Command {
 	f.IntVar(&c.Leases, "leases", c.Leases, "how many leases to hold, 1 to 10000000")
 	f.IntVar(&c.Silent, "silent", 0, "how many of the leases fall silent (default: all)")
 	f.DurationVar(&c.TTL, "ttl", c.TTL, "TTL of the leases; must be long enough to renew all leases three times")
-	f.Float64Var(&c.LiveRate, "live-rate", c.LiveRate, "heartbeats a second that are sent one by one for leases that stay alive; all others are sent in batches")
+	f.Float64Var(&c.LiveRate, "live-rate", c.LiveRate, "heartbeats per second that are sent one by one for leases that stay alive; all others are sent in batches")
 	f.IntVar(&c.Runs, "runs", c.Runs, runsUsage)
-	f.DurationVar(&c.Patience, "patience", c.Patience, "how long to wait for the end of a lease after it was due")
+	f.DurationVar(&c.Patience, "patience", c.Patience, "timeout for the expiry of a lease, from the time when it was due")
 	checkSilent := func(f *pflag.FlagSet) error {
 		if c.Silent == 0 && f.Changed("silent") {
 			return exit.Usagef("--silent must be more than 0")
@@ -74,10 +74,10 @@ func newFailoverCmd() *cobra.Command {
 	c := loadgen.FailoverDefaults()
 	cmd := &cobra.Command{
 		Use:   "failover",
-		Short: "Measure for how long writes fail after the leader is killed",
-		Long: "Start three nodes on loopback with their data in a temporary directory, and kill the leader again and again, as kill -9\n" +
+		Short: "Measure how long writes fail after the leader is killed",
+		Long: "Start three nodes on loopback with their data in a temporary directory, and kill the leader repeatedly, as kill -9\n" +
 			"does, while clients write. At the end of each round all three nodes are ready, and the command reads back from the\n" +
-			"leader what was written. It fails if an acknowledged write is lost or a renewed lease ended. The nodes end with the\n" +
+			"leader what was written. It fails if an acknowledged write is lost or a renewed lease expired. The nodes stop with the\n" +
 			"command, and their data is removed.",
 		Example: "  rollcall bench failover --rounds 10\n" +
 			"  rollcall bench failover --leases 100000 --server-arg --raft-multiplier=2 -o json",
@@ -87,7 +87,7 @@ func newFailoverCmd() *cobra.Command {
 	f.IntVar(&c.Leases, "leases", c.Leases, "how many leases to hold meanwhile, 1 to 1000000")
 	f.DurationVar(&c.TTL, "ttl", c.TTL, "TTL of the leases")
 	f.DurationVar(&c.Steady, "steady", c.Steady, "how long to write before each kill")
-	f.DurationVar(&c.Patience, "patience", c.Patience, "how long to wait for the first write after a kill, and for a node to become ready")
+	f.DurationVar(&c.Patience, "patience", c.Patience, "timeout for the first write after a kill, and for a node to become ready")
 	f.StringArrayVar(&c.ServerArgs, "server-arg", nil, "another argument for rollcall server; may be repeated")
 	var out command.Output
 	out.AddFlags(cmd)
@@ -136,20 +136,20 @@ func newSoakCmd() *cobra.Command {
 			"50 goroutines, 20 files, 16 MiB and 32 MiB, whichever is more. With --file-growth there is such a limit for raft.db\n" +
 			"and state.db, too, which may grow by 32 MiB and 4 MiB in any case. Use it only if the nodes keep so few events and\n" +
 			"messages that the files reach their full size within the first third.\n\n" +
-			"The command fails if a figure grows by more or cannot be judged, if a node was restarted or does not answer at the\n" +
-			"end, if something acknowledged was lost, if a renewed lease ended, or if a silent one did not.",
+			"The command fails if a figure grows by more or cannot be evaluated, if a node was restarted or does not respond at the\n" +
+			"end, if an acknowledged write was lost, if a renewed lease expired, or if a silent one did not.",
 		Example: "  rollcall bench soak --duration 1h --rate 2000 --leases 5000\n" +
 			"  rollcall bench soak --duration 24h --every 1m --growth 0.1 -o json",
 	}
 	f := cmd.Flags()
 	f.DurationVar(&c.Duration, "duration", c.Duration, "how long to run; at least three times --every")
 	f.IntVar(&c.Leases, "leases", c.Leases, "how many leases to renew all the time")
-	f.Float64Var(&c.Rate, "rate", c.Rate, "heartbeats a second for these leases, sent one by one; enough for at least three of each lease within its TTL")
+	f.Float64Var(&c.Rate, "rate", c.Rate, "heartbeats per second for these leases, sent one by one; enough for at least three of each lease within its TTL")
 	f.DurationVar(&c.TTL, "ttl", c.TTL, "TTL of the leases")
 	f.IntVar(&c.Flappers, "flappers", c.Flappers, "how many leases fall silent and come back; -1 for none")
 	f.IntVar(&c.Watchers, "watchers", c.Watchers, "how many watches follow the leases of --flappers; -1 for none")
-	f.Float64Var(&c.Mail, "mail", c.Mail, "messages a second, in bursts of five seconds; -1 for none")
-	f.Float64Var(&c.Lists, "lists", c.Lists, "how often a second to list the leases that are renewed; -1 for never")
+	f.Float64Var(&c.Mail, "mail", c.Mail, "messages per second, in bursts of five seconds; -1 for none")
+	f.Float64Var(&c.Lists, "lists", c.Lists, "list requests per second for the renewed leases; -1 for none")
 	f.DurationVar(&c.Every, "every", c.Every, "time between two samples of what the nodes use")
 	f.Float64Var(&c.Growth, "growth", c.Growth, "by how much memory, goroutines and open files may grow; 0.3 is 30 %")
 	f.Float64Var(&c.Files, "file-growth", 0, "by how much raft.db and state.db may grow; 0 for no limit")

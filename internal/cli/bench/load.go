@@ -12,10 +12,10 @@ func newListCmd() *cobra.Command {
 	c := loadgen.ListDefaults()
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "Measure how fast the cluster lists who is alive",
+		Short: "Measure how fast the cluster lists live leases",
 		Long: "Register leases of one service, with address, tags and metadata, and list them over keep-alive connections. Each\n" +
-			"connection asks again when its last list has arrived. The command fails if a list is incomplete. With --etag the node\n" +
-			"answers 304 if the list has not changed; renewals do not change it.",
+			"connection sends its next request when its last list has arrived. The command fails if a list is incomplete. With\n" +
+			"--etag the node responds with 304 if the list has not changed; renewals do not change it.",
 		Example: "  rollcall bench list --leases 1000 --workers 32 --duration 30s\n" +
 			"  rollcall bench list --fields id,address,port --etag --renew 500 -o json",
 	}
@@ -24,10 +24,10 @@ func newListCmd() *cobra.Command {
 	f.IntVar(&c.Workers, "workers", c.Workers, "how many connections to use, 1 to 10000")
 	f.DurationVar(&c.Duration, "duration", c.Duration, "how long to list")
 	f.StringVar(&c.Consistency, "consistency", c.Consistency, "local, leader or linearizable")
-	f.StringVar(&c.Fields, "fields", "", "fields of a lease to ask for, such as id,address,port (default: all)")
-	f.BoolVar(&c.ETag, "etag", false, "ask for a list only if it has changed (If-None-Match)")
+	f.StringVar(&c.Fields, "fields", "", "lease fields to request, such as id,address,port (default: all)")
+	f.BoolVar(&c.ETag, "etag", false, "request a list only if it has changed (If-None-Match)")
 	f.IntVar(&c.Runs, "runs", c.Runs, runsUsage)
-	f.Float64Var(&c.Renew, "renew", 0, "heartbeats a second to send at the same time")
+	f.Float64Var(&c.Renew, "renew", 0, "heartbeats per second to send at the same time")
 	return withScenario(cmd, &c, &c.Target, loadgen.RunList, printList, nonZero("leases", "workers", "duration", "runs"))
 }
 
@@ -48,8 +48,8 @@ func newWatchCmd() *cobra.Command {
 	c := loadgen.WatchDefaults()
 	cmd := &cobra.Command{
 		Use:   "watch",
-		Short: "Measure how fast many watchers are told of a change",
-		Long: "Let many watchers follow one service, in which a lease is registered and ended again and again. Print how long each\n" +
+		Short: "Measure how fast a change reaches many watchers",
+		Long: "Let many watchers follow one service, in which a lease is repeatedly registered and released. Print how long each\n" +
 			"change took to reach the first and the last watcher, from the time when the change was sent. The command fails if a\n" +
 			"watcher misses a change, or gets one twice or out of order.",
 		Example: "  rollcall bench watch --watchers 5000 --every 1s --duration 30s",
@@ -77,8 +77,8 @@ func newMailCmd() *cobra.Command {
 		Use:   "mail",
 		Short: "Measure how fast messages are sent and read, and check that all arrive unchanged",
 		Long: "Send messages to mailboxes in turn. Then read and acknowledge them with one reader for each mailbox, and print how fast\n" +
-			"that was. A message whose sending was not answered is sent again with the same id. The command fails if a message\n" +
-			"that the cluster acknowledged is missing, altered, dropped, out of order, or there twice.",
+			"that was. A message that gets no response is sent again with the same id. The command fails if a message\n" +
+			"that the cluster acknowledged is missing, altered, dropped, out of order, or duplicated.",
 		Example: "  rollcall bench mail --senders 64 --mailboxes 100 --messages 100000 --body 1024\n" +
 			"  rollcall bench mail --together -o json",
 	}
@@ -88,7 +88,7 @@ func newMailCmd() *cobra.Command {
 	f.IntVar(&c.Messages, "messages", c.Messages, "how many messages to send in all, 1 to 1000000; one mailbox holds 10000")
 	f.IntVar(&c.Body, "body", c.Body, "size of each body in bytes, 2 to 65536")
 	f.IntVar(&c.Page, "page", c.Page, "how many messages to read and acknowledge at once, 1 to 1000")
-	f.DurationVar(&c.Patience, "patience", c.Patience, "how long to try to send a message, and to wait for a missing one")
+	f.DurationVar(&c.Patience, "patience", c.Patience, "timeout for retrying a message, and for waiting for a missing one")
 	f.BoolVar(&c.Together, "together", false, "read the messages while they are sent, not afterwards")
 	return withScenario(cmd, &c, &c.Target, loadgen.RunMail, printMail, nonZero("senders", "mailboxes", "messages", "body", "page", "patience"))
 }
@@ -115,8 +115,8 @@ func newIdleCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "idle",
 		Short: "Measure how much memory idle connections cost the nodes",
-		Long: "Hold connections that only answer pings, and print by how much the resident memory of the nodes grew for each. The\n" +
-			"figures come from the metrics of the nodes, before and at the end. They are most exact for nodes that were just\n" +
+		Long: "Hold connections that only respond to pings, and print by how much the resident memory of the nodes grew for each. The\n" +
+			"figures come from the metrics of the nodes, before and at the end. They are most accurate for nodes that were just\n" +
 			"started. The command fails if a connection breaks. Each connection needs a file descriptor on this machine and on its\n" +
 			"node (ulimit -n).",
 		Example: "  rollcall bench idle --connections 10000 --hold 30s\n  rollcall bench idle --kind watch --connections 5000",

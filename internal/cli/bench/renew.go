@@ -19,9 +19,9 @@ func newRenewCmd(use string) *cobra.Command {
 		Use:   use,
 		Short: "Measure how fast the cluster renews leases",
 		Long: "Register leases, renew them for a while over keep-alive connections, and print how fast that was. Each connection\n" +
-			"sends its next request when the last one was answered. With --rate requests are sent on a fixed schedule instead, and\n" +
+			"sends its next request after the response to the last one. With --rate, requests follow a fixed schedule instead, and\n" +
 			"latency counts from the time when a request was due. Progress goes to standard error, the result to standard output.\n" +
-			"Ctrl-C ends the run early and prints the result so far. The leases are ended afterwards.\n" +
+			"Ctrl-C ends the run early and prints the result so far. The leases are released afterwards.\n" +
 			"A secured cluster needs a token: rollcall token create --role gateway --id 'bench*'.",
 		Example: "  rollcall bench --leases 100000 --workers 512 --duration 30s \\\n" +
 			"    --endpoints http://127.0.0.1:7700,http://127.0.0.1:7710,http://127.0.0.1:7720\n" +
@@ -30,10 +30,10 @@ func newRenewCmd(use string) *cobra.Command {
 	}
 	f := cmd.Flags()
 	addLeaseFlags(f, &c)
-	f.StringVar(&c.Mode, "mode", c.Mode, "single: one heartbeat a request; batch: many heartbeats a request; session: over WebSockets")
+	f.StringVar(&c.Mode, "mode", c.Mode, "single: one heartbeat per request; batch: many heartbeats per request; session: over WebSockets")
 	f.DurationVar(&c.Duration, "duration", c.Duration, "how long to renew, in each run")
 	f.IntVar(&c.Batch, "batch", c.Batch, "heartbeats in each request in batch mode, 1 to 10000")
-	f.IntVar(&c.Pipeline, "pipeline", c.Pipeline, "in session mode, how many heartbeats each connection sends before it waits for an answer, 1 to 1024")
+	f.IntVar(&c.Pipeline, "pipeline", c.Pipeline, "in session mode, how many heartbeats each connection sends before it waits for a response, 1 to 1024")
 	f.StringVar(&c.Codec, "codec", c.Codec, "encoding of a batch (json, cbor or binary) or of a session (json or cbor)")
 	return withScenario(cmd, &c, &c.Target, loadgen.Run, printRenew, nonZero("leases", "workers", "batch", "pipeline", "duration", "ttl", "runs"))
 }
@@ -43,11 +43,11 @@ func addLeaseFlags(f *pflag.FlagSet, c *loadgen.Config) {
 	f.IntVar(&c.Leases, "leases", c.Leases, "how many leases to hold")
 	f.IntVar(&c.Workers, "workers", c.Workers, "how many connections to use; fewer are used if there are not enough leases for all")
 	f.DurationVar(&c.TTL, "ttl", c.TTL, "TTL of the leases; must be longer than the run, or than one round of renewals of all leases")
-	f.Float64Var(&c.Rate, "rate", 0, "requests a second over all connections, on a fixed schedule; 0: each connection sends when its last request was answered")
+	f.Float64Var(&c.Rate, "rate", 0, "requests per second over all connections, on a fixed schedule; 0: each connection sends after the response to its last request")
 	f.IntVar(&c.Runs, "runs", c.Runs, runsUsage)
 	f.StringVar(&c.Service, "service", c.Service, "service that the leases belong to")
 	f.BoolVar(&c.Full, "full", c.Full, "give each lease an id of 40 bytes, an address, a port, two tags and one pair of metadata")
-	f.BoolVar(&c.Keep, "keep", false, "do not end the leases afterwards: they end after their TTL")
+	f.BoolVar(&c.Keep, "keep", false, "do not release the leases afterwards: they expire after their TTL")
 }
 
 func printRenew(p *report, r *loadgen.Result) {
@@ -73,7 +73,7 @@ func newGrantCmd() *cobra.Command {
 		Use:   "grant",
 		Short: "Measure how fast the cluster registers leases",
 		Long: "Register leases, each with an id of 40 bytes, a service, an address, a port, two tags and one pair of metadata, and\n" +
-			"print how fast that was. The leases are ended after each run.",
+			"print how fast that was. The leases are released after each run.",
 		Example: "  rollcall bench grant --leases 100000 --workers 64 --runs 5\n" +
 			"  rollcall bench grant --mode session --workers 64 --pipeline 16\n" +
 			"  rollcall bench grant --rate 5000 -o json",
@@ -81,7 +81,7 @@ func newGrantCmd() *cobra.Command {
 	f := cmd.Flags()
 	addLeaseFlags(f, &c)
 	mode := f.String("mode", "http", "http: one request for each lease; session: over WebSockets")
-	f.IntVar(&c.Pipeline, "pipeline", c.Pipeline, "in session mode, how many registrations each connection sends before it waits for an answer, 1 to 1024")
+	f.IntVar(&c.Pipeline, "pipeline", c.Pipeline, "in session mode, how many registrations each connection sends before it waits for a response, 1 to 1024")
 	f.StringVar(&c.Codec, "codec", c.Codec, "encoding of a session: json or cbor")
 	setMode := func(*pflag.FlagSet) error {
 		if c.Mode = map[string]string{"http": loadgen.ModeSingle, "session": loadgen.ModeSession}[*mode]; c.Mode == "" {

@@ -78,7 +78,7 @@ func newScaleCmd() *cobra.Command {
 	var overrides []string
 	cmd := &cobra.Command{
 		Use:   "scale",
-		Short: "Calculate what a cluster of a given size can carry, without running one",
+		Short: "Calculate the capacity of a cluster of a given size, without running one",
 		Long: "Calculate the load of each node, which resource runs out first, and how many leases fit. The command sends no request\n" +
 			"to any node. It multiplies the load by these costs, which were measured under full load on the two slow cores that\n" +
 			"docs/benchmarks.md describes:\n\n" +
@@ -102,11 +102,11 @@ func newScaleCmd() *cobra.Command {
 	f.Float64Var(&p.perConnection, "per-connection", 100, "how many leases share a connection")
 	f.Float64Var(&p.services, "services", 1000, "how many services the leases belong to")
 	f.Float64Var(&p.watchers, "watchers", 2000, "how many watchers there are, each of one service")
-	f.Float64Var(&p.churn, "churn", 200, "how many leases are registered each second; as many end")
+	f.Float64Var(&p.churn, "churn", 200, "how many leases are registered per second; as many end")
 	f.IntVar(&p.voters, "voters", 3, "how many voters the cluster has: 1, 3 or 5")
 	f.IntVar(&p.edges, "edges", 0, "how many edges the cluster has, at most 1000; if there are any, they take all connections")
 	f.IntVar(&p.groups, "groups", 1, "how many clusters of that size share the load, at most 1000")
-	f.Float64Var(&p.cores, "cores", 8, "processor cores of each node")
+	f.Float64Var(&p.cores, "cores", 8, "CPU cores of each node")
 	f.Float64Var(&p.gbit, "nic", 10, "network of each node, in Gbit/s in each direction")
 	f.Float64Var(&p.syncMS, "sync", 0.25, "median time of one fdatasync, in milliseconds")
 	f.Float64Var(&p.diskMB, "disk", 400, "how fast the disk of each node writes, in MB/s")
