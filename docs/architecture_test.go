@@ -15,19 +15,25 @@ import (
 
 const module = "github.com/rollcall/rollcall/"
 
-// row is one row of the table of floors.
+// row is the row of a package in the table of architecture.md.
 type row struct {
-	floor   int
+	line    int
 	imports []string
 }
 
-// TestFloors holds every package to its row of the table in architecture.md,
-// as Go's own go/build/deps_test.go does for the standard library. A package's
-// own tests are held to it, too; external test packages (package x_test) may
-// import what they like, for nothing can import them.
-func TestFloors(t *testing.T) {
-	table := readTable(t)
-	packages := readImports(t)
+// allows reports whether the row names a package, itself or as folder/*.
+func (r row) allows(path string) bool {
+	return slices.ContainsFunc(r.imports, func(name string) bool {
+		folder, all := strings.CutSuffix(name, "*")
+		return name == path || all && strings.HasPrefix(path, folder)
+	})
+}
+
+// TestImportsGoDown checks every package against its row of the table in architecture.md,
+// as go/build/deps_test.go does for the standard library. That includes a package's own
+// tests. External test packages (package x_test) are exempt, since nothing can import them.
+func TestImportsGoDown(t *testing.T) {
+	table, packages := readTable(t), readImports(t)
 	for path, imports := range packages {
 		r, ok := table[path]
 		if !ok {
@@ -35,8 +41,10 @@ func TestFloors(t *testing.T) {
 			continue
 		}
 		for _, imported := range imports {
-			if !slices.Contains(r.imports, imported) {
+			if !r.allows(imported) {
 				t.Errorf("%s imports %s, which its row in architecture.md does not name", path, imported)
+			} else if table[imported].line >= r.line {
+				t.Errorf("%s imports %s, which must be in an earlier row of architecture.md", path, imported)
 			}
 		}
 	}
@@ -47,43 +55,43 @@ func TestFloors(t *testing.T) {
 	}
 }
 
-// TestFloorsGoDown checks the table itself: who may be imported stands below.
-func TestFloorsGoDown(t *testing.T) {
-	table := readTable(t)
-	for path, r := range table {
-		for _, imported := range r.imports {
-			below, ok := table[imported]
-			if !ok {
-				t.Errorf("%s may import %s, which has no row", path, imported)
-			} else if below.floor >= r.floor {
-				t.Errorf("%s on floor %d may import %s on floor %d: imports go down", path, r.floor, imported, below.floor)
-			}
+func TestTheBoxesOfTheDiagramAreFolders(t *testing.T) {
+	boxes := regexp.MustCompile(`[│┤►] +([a-z/]+) +[│├◄]`).FindAllStringSubmatch(strings.Split(readArchitecture(t), "```")[1], -1)
+	if len(boxes) < 10 {
+		t.Fatalf("found only %d boxes", len(boxes))
+	}
+	for _, box := range boxes {
+		if info, err := os.Stat(filepath.Join("..", box[1])); err != nil || !info.IsDir() {
+			t.Errorf("the box %s is no folder", box[1])
 		}
 	}
 }
 
-var rowPattern = regexp.MustCompile("^\\| (\\d+) \\| `([^`]+)` \\| ([^|]*)\\|")
-
-func readTable(t *testing.T) map[string]row {
+func readArchitecture(t *testing.T) string {
 	t.Helper()
 	text, err := os.ReadFile("architecture.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+	return string(text)
+}
+
+func readTable(t *testing.T) map[string]row {
+	t.Helper()
+	_, text, _ := strings.Cut(readArchitecture(t), "| package | may import | job |\n| --- | --- | --- |\n")
+	text, _, _ = strings.Cut(text, "\n\n")
 	table := make(map[string]row)
-	for line := range strings.Lines(string(text)) {
-		m := rowPattern.FindStringSubmatch(line)
-		if m == nil {
-			continue
+	for i, line := range strings.Split(strings.ReplaceAll(text, "`", ""), "\n") {
+		cells := strings.Split(line, "|")
+		if len(cells) != 5 {
+			t.Fatalf("architecture.md: want three cells in the row %q", line)
 		}
-		if _, twice := table[m[2]]; twice {
-			t.Errorf("%s has two rows in architecture.md", m[2])
+		for path := range strings.FieldsSeq(cells[1]) {
+			if _, twice := table[path]; twice {
+				t.Errorf("%s has two rows in architecture.md", path)
+			}
+			table[path] = row{i, strings.Fields(cells[2])}
 		}
-		floor, _ := strconv.Atoi(m[1])
-		table[m[2]] = row{floor, strings.Fields(strings.ReplaceAll(m[3], "`", ""))}
-	}
-	if len(table) < 5 {
-		t.Fatalf("found only %d rows in architecture.md: has its table changed its form?", len(table))
 	}
 	return table
 }
@@ -112,7 +120,7 @@ func readImports(t *testing.T) map[string][]string {
 	return packages
 }
 
-// isModule tells whether a directory is a module of its own, which has no floor.
+// isModule tells whether a directory is a module of its own, which has no row.
 func isModule(dir string) bool {
 	_, err := os.Stat(filepath.Join(dir, "go.mod"))
 	return err == nil
