@@ -86,8 +86,8 @@ func (ep *endpoint) takeURL(r *exchange.Request, in escaped) (err error) {
 	if r.Query, err = params.ParseQuery(r.HTTP.URL.RawQuery, ep.Query); err != nil {
 		return err
 	}
-	r.NS, err = r.Query.Namespace()
-	return err
+	r.NS = r.Query.Namespace()
+	return r.Query.Err()
 }
 
 // takePath unescapes and checks {id} and {msg}.
@@ -132,11 +132,7 @@ func (ep *endpoint) takeBody(r *exchange.Request, room *exchange.Bodies) error {
 	if err := ep.checkMedia(r); err != nil || ep.Body != emptyBody || len(r.Body) == 0 {
 		return err
 	}
-	f, err := r.Members()
-	if err != nil {
-		return err
-	}
-	return f.Done()
+	return r.Members().Done()
 }
 
 // checkMedia checks that the route takes bodies of this Content-Type.

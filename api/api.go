@@ -23,6 +23,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/discovery"
@@ -96,7 +97,7 @@ func New(c Config) (*Server, error) {
 		leases:    &rest.Leases{Service: service},
 		lists:     rest.NewLists(service),
 		mail:      rest.NewMail(service),
-		admin:     rest.NewAdmin(service),
+		admin:     &rest.Admin{Service: service},
 		info:      &rest.Info{Node: service.Node, Version: c.Version, Describe: c.Describe, Scrape: promhttp.HandlerFor(c.Registry, promhttp.HandlerOpts{})},
 		discovery: discovery.New(service),
 		watches:   &stream.Server{Service: service, Snapshots: snapshots},
@@ -124,8 +125,8 @@ func (s *Server) Handler() http.Handler { return http.HandlerFunc(s.handleReques
 func (s *Server) Close(ctx context.Context) error {
 	all := append(s.sessions.Pools(), s.service.Watches, s.loops.Pool)
 	ended := make(chan error, len(all))
-	for _, st := range all {
-		go func() { ended <- st.Close(ctx) }()
+	for _, pool := range all {
+		go func() { ended <- pool.Close(ctx) }()
 	}
 	var errs []error
 	for range all {

@@ -7,9 +7,9 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -49,10 +49,7 @@ func (s *Server) newListener(l net.Listener, c ListenerConfig, refusal func(*wir
 // closingAnswer returns a whole answer with a problem, after which the connection is closed.
 func (s *Server) closingAnswer(p *wire.Problem) []byte {
 	s.none.Observe(p.Status, 0)
-	body, err := codec.EncodeJSON(p)
-	if err != nil {
-		s.service.Log.Error("encode problem", "error", err)
-	}
+	body := problem.Encode(s.service.Log, p)
 	answer := http.Response{
 		StatusCode: p.Status, ProtoMajor: 1, ProtoMinor: 1, Close: true,
 		Header: http.Header{

@@ -97,11 +97,11 @@ func (s *Server) routeTable() []Route {
 	return []Route{
 		{
 			Method: http.MethodPut, Path: wire.PathLeases + slashID, operation: access.OpRegister, Kind: Write,
-			Query: inNS, Body: optionalBody, Loop: hotRegistration, id: params.IsID, handle: s.leases.PutLease,
+			Query: inNS, Body: optionalBody, Loop: hotRegistration, id: params.IsID, handle: s.leases.Register,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathLeases, operation: access.OpRegister, Kind: Write,
-			Query: inNS, Body: optionalBody, handle: s.leases.PostLease,
+			Query: inNS, Body: optionalBody, handle: s.leases.Register,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathLeases + slashID, operation: access.OpFind, Kind: Read,

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/labstack/echo/v4"
+
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/loop"
-	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 )
@@ -105,14 +105,11 @@ func (s *Server) callHandler(ep *endpoint, r *exchange.Request, in escaped) (a e
 	ctx, cancel := context.WithTimeout(r.HTTP.Context(), backend.WriteTimeout)
 	defer cancel()
 	if ep.operation.Commits {
-		tenant, cost := r.Caller.Tenant(), ops.WriteCost(len(r.Body))
-		if err := s.service.Shares.Acquire(tenant, ops.WritePool, cost); err != nil {
+		write, err := s.service.AdmitWrite(ctx, r.Caller, len(r.Body))
+		if err != nil {
 			return exchange.Response{}, err
 		}
-		defer s.service.Shares.Release(tenant, ops.WritePool, cost)
-		if err := s.service.Access.ConfirmToken(ctx, r.Caller); err != nil {
-			return exchange.Response{}, err
-		}
+		defer write.End()
 	}
 	if ep.Upload {
 		ctx = r.HTTP.Context()

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -70,8 +71,8 @@ type Config struct {
 // Validate checks the names.
 func (c Config) Validate() error {
 	for _, s := range [][2]string{{"datacenter", c.Datacenter}, {"namespace", c.Namespace}, {"node", c.NodeName}} {
-		if s[1] != "" && !namePattern.MatchString(s[1]) {
-			return fmt.Errorf("consul-%s is %q: want %s", s[0], s[1], nameRule)
+		if complaint := params.IsName(s[1]); s[1] != "" && complaint != "" {
+			return fmt.Errorf("consul-%s is %q: %s", s[0], s[1], complaint)
 		}
 	}
 	return nil

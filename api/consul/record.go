@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -216,20 +217,15 @@ func fitsPath(name string) bool {
 
 const pathRule = `it becomes part of a URL, so no part between slashes may be empty, "." or ".."`
 
-const nameRule = `[A-Za-z0-9._-]{1,64}`
-
-var (
-	namePattern = regexp.MustCompile("^" + nameRule + "$")
-	notInID     = regexp.MustCompile(`[^A-Za-z0-9._~:@-]`)
-)
+var notInID = regexp.MustCompile(`[^A-Za-z0-9._~:@-]`)
 
 // leaseID returns a name as it is if it is valid as the id of a lease. Otherwise it replaces
 // the invalid characters and appends a hash.
 func leaseID(name string) string {
-	id := notInID.ReplaceAllLiteralString(name, "_")
-	if id == name && len(id) <= wire.MaxID && id != "" && id != "." && id != ".." {
-		return id
+	if params.IsID(name) == "" {
+		return name
 	}
+	id := notInID.ReplaceAllLiteralString(name, "_")
 	sum := sha256.Sum256([]byte(name))
 	suffix := fmt.Sprintf("~%x", sum[:8])
 	return id[:min(len(id), wire.MaxID-len(suffix))] + suffix

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -29,8 +30,8 @@ func (s *service) normalize() error {
 	switch {
 	case s.Service == "":
 		return badRequest("Missing service name")
-	case !namePattern.MatchString(s.Service):
-		return badRequest("Invalid service name %q: want %s", s.Service, nameRule)
+	case params.IsName(s.Service) != "":
+		return badRequest("Invalid service name %q: %s", s.Service, params.IsName(s.Service))
 	case !isText(s.ID, maxName):
 		return badRequest("Invalid service ID: want at most %d bytes without control characters", maxName)
 	case !fitsPath(s.Service) || !fitsPath(s.ID):

@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -20,7 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rollcall/rollcall/api"
-	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -41,8 +40,6 @@ const (
 	maxUDPSize    = 8192
 	maxZoneLength = 128 // leaves room for the names in the zone
 )
-
-var nameAlphabet = regexp.MustCompile(`^[A-Za-z0-9._-]+$`)
 
 // Node is the part of api.Node that the server reads.
 type Node interface {
@@ -108,8 +105,8 @@ func (c Config) Validate() error {
 func validateNamespaces(namespaces []string) error {
 	seen := make(map[string]string)
 	for _, ns := range namespaces {
-		if len(ns) > wire.MaxName || !nameAlphabet.MatchString(ns) {
-			return fmt.Errorf("dns-namespaces %q: want [A-Za-z0-9._-]{1,%d}", ns, wire.MaxName)
+		if complaint := params.IsName(ns); complaint != "" {
+			return fmt.Errorf("dns-namespaces %q: %s", ns, complaint)
 		}
 		if other, ok := seen[foldCase(ns)]; ok && other != ns {
 			return fmt.Errorf("dns-namespaces: %q and %q are the same name in DNS; leave one out", other, ns)
@@ -135,5 +132,5 @@ func isHostName(name string) bool {
 			return false
 		}
 	}
-	return len(name) <= maxNameLength && nameAlphabet.MatchString(name)
+	return len(name) <= maxNameLength && params.NameAlphabet.ContainsOnly(name)
 }

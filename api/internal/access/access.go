@@ -41,7 +41,7 @@ func (m Mode) String() string {
 	return wire.AccessRequired
 }
 
-// Config says how a Server admits clients. The zero value admits everybody.
+// Config says how a Guard admits clients. The zero value admits everybody.
 type Config struct {
 	Mode        Mode
 	FirstTokens [][32]byte   // hashes of the admin tokens that are derived from the node's secrets
@@ -102,7 +102,7 @@ func ClientAddress(remote string) netip.Addr {
 	return a.Addr().Unmap()
 }
 
-// AuthorizeToken is Authorize for a caller whose connection is known.
+// AuthorizeToken authenticates the text of a token, "" for none, and authorizes a request with it.
 func (g *Guard) AuthorizeToken(ctx context.Context, who Caller, token, permission, ns, id string) (admitted Caller, err error) {
 	if g.Mode == Open {
 		return who, nil
@@ -212,10 +212,10 @@ func (g *Guard) RefuseTokenInURL(r *http.Request) *wire.Problem {
 type Cached struct {
 	Who        Caller
 	hasAddress bool
-	header     []byte // the Authorization header that who.token came in
+	header     []byte // the Authorization header that Who.Token came in
 }
 
-// AdmitCached is authenticate and authorize for a loop. While the header stays the same, a heartbeat
+// AdmitCached is Authenticate and Authorize for a loop. While the header stays the same, a heartbeat
 // does not allocate, and looks at the replica only every tokenCheckAge. It never waits for a leader
 // and records no refusal: when it returns false, package http answers the request.
 func (g *Guard) AdmitCached(a *Cached, remote net.Addr, encrypted bool, op Operation, authorization []byte, ns, id string) bool {

@@ -5,13 +5,14 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"golang.org/x/time/rate"
+
 	"github.com/rollcall/rollcall/api/internal/metrics"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
-	"golang.org/x/time/rate"
 )
 
-// AuditAction is audit for any transport. It records failures too, because a command that
+// AuditAction logs an action of a caller. It records failures too, because a command that
 // found no quorum in time may still take effect.
 func (g *Guard) AuditAction(who Caller, action string, err error, attrs ...any) {
 	if err != nil {

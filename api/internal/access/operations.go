@@ -16,7 +16,7 @@ var (
 	OpRegister   = Operation{PermissionRegister, true}
 	OpRenew      = Operation{PermissionRenew, false} // in batches, which have no order among themselves
 	OpRenewBatch = Operation{PermissionRenewBatch, false}
-	OpUpdate     = Operation{PermissionRenew, true} // or PermissionDrain: see caller.permissionFor
+	OpUpdate     = Operation{PermissionRenew, true} // or PermissionDrain: see Caller.permissionFor
 	OpLeave      = Operation{PermissionLeave, true}
 	OpEvict      = Operation{PermissionEvict, true} // the route of OpLeave, with evict=true
 	OpRelease    = Operation{PermissionRelease, true}

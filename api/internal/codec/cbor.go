@@ -14,53 +14,43 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// cborCodec reads and writes CBOR (RFC 8949) with the names of the JSON and
-// times as RFC 3339 text. It is immutable.
-type cborCodec struct {
-	dec, deep cbor.DecMode // to maxDepth, and to messageDepth
-	enc       cbor.EncMode
-}
+// The modes read and write CBOR (RFC 8949) with the names of the JSON, and times as RFC 3339 text.
+var (
+	cborEncoder                  = must(cbor.EncOptions{TextMarshaler: cbor.TextMarshalerTextString}.EncMode())
+	cborDecoder, deepCBORDecoder = newCBORDecoder(MaxDepth), newCBORDecoder(MessageDepth)
+)
 
-// theCBOR is made once: its options are constants, and a mistake in them shows
-// in any test.
-var theCBOR = newCBORCodec()
-
-func newCBORCodec() cborCodec {
-	enc, err := cbor.EncOptions{TextMarshaler: cbor.TextMarshalerTextString}.EncMode()
+// must panics if the library refuses options. They are constants, so a mistake shows in any test.
+func must[M any](mode M, err error) M {
 	if err != nil {
-		panic("options of the CBOR encoder: " + err.Error())
+		panic("options of CBOR: " + err.Error())
 	}
-	return cborCodec{dec: newCBORDecoder(MaxDepth), deep: newCBORDecoder(MessageDepth), enc: enc}
+	return mode
 }
 
 func newCBORDecoder(deepest int) cbor.DecMode {
-	dec, err := cbor.DecOptions{
+	return must(cbor.DecOptions{
 		DupMapKey:       cbor.DupMapKeyEnforcedAPF,
 		MaxNestedLevels: deepest,
 		TagsMd:          cbor.TagsForbidden,
 		UTF8:            cbor.UTF8RejectInvalid,
 		DefaultMapType:  reflect.TypeFor[map[string]any](),
-	}.DecMode()
-	if err != nil {
-		panic("options of the CBOR decoder: " + err.Error())
-	}
-	return dec
+	}.DecMode())
 }
 
 // MarshalCBOR encodes an answer as CBOR.
-func MarshalCBOR(body any) ([]byte, error) { return theCBOR.enc.Marshal(body) }
+func MarshalCBOR(body any) ([]byte, error) { return cborEncoder.Marshal(body) }
 
 // DecodeCBOR decodes one CBOR item, which may nest as deep as deepest: MaxDepth or
-// MessageDepth. Its errors are a *wire.Problem or a *RepeatedError.
+// MessageDepth. Its errors are a *wire.Problem.
 func DecodeCBOR(body []byte, deepest int) (Value, error) {
-	dec := theCBOR.dec
+	dec := cborDecoder
 	if deepest > MaxDepth {
-		dec = theCBOR.deep
+		dec = deepCBORDecoder
 	}
 	var decoded any
 	err := dec.Unmarshal(body, &decoded)
-	var twice *cbor.DupMapKeyError
-	if errors.As(err, &twice) {
+	if twice, ok := errors.AsType[*cbor.DupMapKeyError](err); ok {
 		return Value{}, repeated(fmt.Sprint(twice.Key))
 	}
 	if err != nil {
@@ -124,19 +114,13 @@ func cborScalar(decoded any) Value {
 	case int64:
 		return Value{Kind: Number, Text: strconv.FormatInt(d, 10)}
 	case float64:
-		return cborFloat(d)
+		if !math.IsNaN(d) && !math.IsInf(d, 0) { // with an exponent, so that it does not look like an integer
+			return Value{Kind: Number, Text: strconv.FormatFloat(d, 'e', -1, 64)}
+		}
 	case string:
 		return Value{Kind: Text, Text: d}
 	}
 	return Value{Kind: kindOther}
-}
-
-// cborFloat writes a float so that it does not look like an integer.
-func cborFloat(f float64) Value {
-	if math.IsNaN(f) || math.IsInf(f, 0) {
-		return Value{Kind: kindOther}
-	}
-	return Value{Kind: Number, Text: strconv.FormatFloat(f, 'e', -1, 64)}
 }
 
 // The major types of CBOR that JSON has (RFC 8949 section 3.1).

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"reflect"
 	"testing"
+
+	"github.com/rollcall/rollcall/api/wire"
 )
 
 // TestWhatEncodingJSONLetsPass: bodies that clients may read in two ways are refused.
@@ -15,7 +17,7 @@ func TestWhatEncodingJSONLetsPass(t *testing.T) {
 		}
 	}
 	_, err := DecodeJSON([]byte(`{"a":1,"a":2}`), 1)
-	if twice := new(RepeatedError); !errors.As(err, &twice) {
+	if p, ok := errors.AsType[*wire.Problem](err); !ok || p.Detail != `"a" is there twice` {
 		t.Errorf("a name that is there twice: %v", err)
 	}
 }

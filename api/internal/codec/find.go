@@ -8,20 +8,12 @@ import (
 )
 
 // lenientCBOR reads whatever is well-formed.
-var lenientCBOR = newLenientCBOR()
-
-func newLenientCBOR() cbor.DecMode {
-	dec, err := cbor.DecOptions{
-		MaxNestedLevels:  65_535,
-		MaxArrayElements: 1 << 30,
-		MaxMapPairs:      1 << 30,
-		UTF8:             cbor.UTF8DecodeInvalid,
-	}.DecMode()
-	if err != nil {
-		panic("options of the CBOR decoder: " + err.Error())
-	}
-	return dec
-}
+var lenientCBOR = must(cbor.DecOptions{
+	MaxNestedLevels:  65_535,
+	MaxArrayElements: 1 << 30,
+	MaxMapPairs:      1 << 30,
+	UTF8:             cbor.UTF8DecodeInvalid,
+}.DecMode())
 
 // FindJSON returns a member of an object that [DecodeJSON] refuses, if the object is
 // well-formed JSON all the same: it nests too deeply, has too many values, half a

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"strconv"
+	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 
@@ -25,7 +26,7 @@ type jsonReader struct {
 const byteOrderMark = "\ufeff"
 
 // DecodeJSON decodes one JSON text, whose lists and objects may nest as deep as
-// deepest. Its errors are a *wire.Problem or a *RepeatedError.
+// deepest. Its errors are a *wire.Problem.
 func DecodeJSON(body []byte, deepest int) (Value, error) {
 	body = bytes.TrimPrefix(body, []byte(byteOrderMark))
 	if !utf8.Valid(body) {
@@ -219,62 +220,41 @@ func (r *jsonReader) number() (Value, error) {
 // str reads a string; its opening quote is next.
 func (r *jsonReader) str() (string, error) {
 	r.at++
-	from := r.at
-	for {
+	var unescaped []byte // the string up to its last escape; nil without one
+	for from := r.at; ; {
 		switch b := r.peek(); {
 		case b == '"':
-			s := string(r.data[from:r.at])
-			r.at++
-			return s, nil
-		case b == '\\':
-			return r.escaped(append([]byte(nil), r.data[from:r.at]...))
-		case b < 0x20:
-			return "", r.wrong("a string that does not end, or a control character in it")
-		}
-		r.at++
-	}
-}
-
-// escaped reads the rest of a string that has an escape in it.
-func (r *jsonReader) escaped(s []byte) (string, error) {
-	for {
-		switch b := r.peek(); {
-		case b == '"':
+			s := r.data[from:r.at]
+			if unescaped != nil {
+				s = append(unescaped, s...)
+			}
 			r.at++
 			return string(s), nil
 		case b == '\\':
+			unescaped = append(unescaped, r.data[from:r.at]...)
 			r.at++
 			char, err := r.escape()
 			if err != nil {
 				return "", err
 			}
-			s = utf8.AppendRune(s, char)
+			unescaped, from = utf8.AppendRune(unescaped, char), r.at
 		case b < 0x20:
 			return "", r.wrong("a string that does not end, or a control character in it")
 		default:
-			s = append(s, b)
 			r.at++
 		}
 	}
 }
 
+// escape reads what follows a backslash.
 func (r *jsonReader) escape() (rune, error) {
+	const letters, chars = `"\/bfnrt`, "\"\\/\b\f\n\r\t"
 	b := r.peek()
 	r.at++
-	switch b {
-	case '"', '\\', '/':
-		return rune(b), nil
-	case 'b':
-		return '\b', nil
-	case 'f':
-		return '\f', nil
-	case 'n':
-		return '\n', nil
-	case 'r':
-		return '\r', nil
-	case 't':
-		return '\t', nil
-	case 'u':
+	if i := strings.IndexByte(letters, b); i >= 0 {
+		return rune(chars[i]), nil
+	}
+	if b == 'u' {
 		return r.unicode()
 	}
 	return 0, r.wrong("unknown escape")

@@ -126,9 +126,4 @@ func EncodeJSON(body any) ([]byte, error) {
 }
 
 // TrimNewline removes the newline that package encoding/json writes after a value.
-func TrimNewline(b []byte) []byte {
-	if n := len(b); n > 0 && b[n-1] == '\n' {
-		return b[:n-1]
-	}
-	return b
-}
+func TrimNewline(b []byte) []byte { return bytes.TrimSuffix(b, []byte("\n")) }

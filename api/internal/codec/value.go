@@ -79,10 +79,7 @@ func (b *budget) take() error {
 	if b.used++; b.used <= maxValues {
 		return nil
 	}
-	field := b.field
-	if field == "" {
-		field = WholeBody
-	}
+	field := cmp.Or(b.field, WholeBody)
 	return invalid(field, "%s: the body holds more than %d values", field, maxValues)
 }
 
@@ -104,21 +101,12 @@ func firstRepeated(members []Member) (string, bool) {
 	return "", false
 }
 
-// RepeatedError says that an object has a name twice. The body could be read to its
-// end, so a session goes on after it.
-type RepeatedError struct{ problem *wire.Problem }
-
-func (e *RepeatedError) Error() string { return e.problem.Error() }
-func (e *RepeatedError) Unwrap() error { return e.problem }
-
-func repeated(name string) error {
-	return &RepeatedError{invalid(cmp.Or(name, WholeBody), "%q is there twice", name)}
-}
+func repeated(name string) error { return invalid(cmp.Or(name, WholeBody), "%q is there twice", name) }
 
 // Integer returns a value that is a whole number of 64 bits without a sign, a
 // fraction or an exponent.
 func (v Value) Integer() (uint64, bool) {
-	if v.Kind != Number || !IsDigit(v.Text[len(v.Text)-1]) {
+	if v.Kind != Number {
 		return 0, false
 	}
 	n, err := strconv.ParseUint(v.Text, 10, 64)

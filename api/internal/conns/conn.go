@@ -41,7 +41,7 @@ type Conn struct {
 	addr    netip.Addr  // of the client
 	socket  *socket     // beneath Conn if that is a *tls.Conn, otherwise nil
 	place   *place      // among the unfinished connections of addr
-	entry   *connEntry  // in from.table
+	entry   *connEntry  // in from.Table
 	answers atomic.Bool // something was written since the last read
 
 	rest  []byte // was read already and comes first; owned by the reader
@@ -129,7 +129,7 @@ func (c *Conn) Unread(b []byte) { c.rest = slices.Concat(b, c.rest) }
 // PassOn gives the connection to package http.
 func (c *Conn) PassOn() { c.from.passOn(c) }
 
-// MarkIdle records that the connection is between two requests, until markBusy.
+// MarkIdle records that the connection is between two requests, until MarkBusy.
 func (c *Conn) MarkIdle(now time.Time) { c.entry.markIdle(now) }
 
 // MarkBusy records that a request may have begun.

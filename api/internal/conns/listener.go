@@ -153,14 +153,14 @@ func (l *listener) admitConn(raw net.Conn) {
 	l.running.Go(func() { l.openConn(c) })
 }
 
-// assign offers a new connection to serve. If that declines, package http gets it.
+// assign offers a new connection to Serve. If that declines, package http gets it.
 func (l *listener) assign(c *Conn) {
 	if l.Serve == nil || !l.Serve(c) {
 		l.passOn(c)
 	}
 }
 
-// PassOn makes Accept return a connection.
+// passOn makes Accept return a connection.
 func (l *listener) passOn(c net.Conn) {
 	select {
 	case l.passed <- arrival{conn: c}:

@@ -50,7 +50,7 @@ func http2Config() *http.HTTP2Config {
 }
 
 // IsEncrypted tells whether a request came over TLS. Request.TLS is not enough: package http does
-// not see the TLS beneath a conn.
+// not see the TLS beneath a Conn.
 func IsEncrypted(r *http.Request) bool {
 	c := Of(r)
 	return r.TLS != nil || c != nil && c.IsEncrypted()

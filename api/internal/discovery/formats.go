@@ -35,11 +35,7 @@ func targetOf(spec *registry.Spec) (string, bool) {
 
 // GetPrometheusTargets answers the HTTP service discovery of Prometheus.
 func (s *Server) GetPrometheusTargets(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	q, err := targetQuery(r)
-	if err != nil {
-		return exchange.Response{}, err
-	}
-	return s.answerTargets(ctx, r, q, &prometheusFormat{body: []byte{'['}})
+	return s.answerTargets(ctx, r, targetQuery(r), &prometheusFormat{body: []byte{'['}})
 }
 
 // prometheusFormat encodes one target group for each lease.
@@ -128,10 +124,7 @@ func toLabelRune(r rune) rune {
 
 // GetTraefikServices answers the HTTP provider of Traefik.
 func (s *Server) GetTraefikServices(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	q, err := targetQuery(r)
-	if err != nil {
-		return exchange.Response{}, err
-	}
+	q := targetQuery(r)
 	f := &traefikFormat{services: make(map[string]traefikService), statesChosen: len(q.States) > 0}
 	if q.Service != "" {
 		f.services[q.Service] = traefikService{} // its routers then answer 503 instead of 404

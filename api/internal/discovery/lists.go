@@ -87,21 +87,16 @@ func (s *Server) readListPoint() (p listPoint) {
 	return p
 }
 
-// targetQuery decodes the filters of a request under /v1/sd.
-func targetQuery(r *exchange.Request) (q registry.Query, err error) {
-	q.NS = r.NS
-	if q.Service, err = r.Query.Text(params.Service, params.IsService); err != nil {
-		return q, err
-	}
-	if q.Tags, err = r.Query.Tags(); err != nil {
-		return q, err
-	}
-	q.States, err = r.Query.States()
-	return q, err
+// targetQuery decodes the filters of a request under /v1/sd. answerTargets returns their problem.
+func targetQuery(r *exchange.Request) registry.Query {
+	return registry.Query{NS: r.NS, Service: r.Query.Text(params.Service, params.IsService), Tags: r.Query.Tags(), States: r.Query.States()}
 }
 
 // answerTargets answers with all leases that match q.
 func (s *Server) answerTargets(ctx context.Context, r *exchange.Request, q registry.Query, format targetFormat) (exchange.Response, error) {
+	if err := r.Query.Err(); err != nil {
+		return exchange.Response{}, err
+	}
 	key := r.HTTP.URL.Path + string(params.FilterKey(&q))
 	tenant := r.Caller.Tenant()
 	if err := s.Shares.Acquire(tenant, listWaiterPool, 1); err != nil {

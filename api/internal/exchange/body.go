@@ -69,18 +69,17 @@ func (r *Request) growBody(room *Bodies, n int64) error {
 }
 
 // Members returns the members of the body. No body is an empty object.
-func (r *Request) Members() (*params.Members, error) {
+func (r *Request) Members() *params.Members {
 	if r.Media == codec.NoMedia {
-		return params.OptionalMembers(nil, codec.JSON)
+		return params.MembersOf(codec.Value{Kind: codec.Object})
 	}
-	return params.RequiredMembers(r.Body, r.Media)
+	return params.Decoded(codec.Decode(r.Body, r.Media))
 }
 
-// MessageMembers is fields for a body that has a message in it: its values may be nested
+// MessageMembers is Members for a body that has a message in it: its values may be nested
 // more deeply.
-func (r *Request) MessageMembers() (*params.Members, error) {
-	v, err := codec.DecodeDeep(r.Body, r.Media)
-	return params.MembersOf(v), err
+func (r *Request) MessageMembers() *params.Members {
+	return params.Decoded(codec.DecodeDeep(r.Body, r.Media))
 }
 
 // How many bytes the bodies of all requests under way may take together. A request that

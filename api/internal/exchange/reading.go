@@ -23,14 +23,14 @@ type reading struct {
 	always      bool // see PrepareReading
 
 	Status      backend.Status // taken before the view, which is therefore at least as fresh
-	known       bool           // status was taken
+	known       bool           // Status was taken
 	stalenessMS uint64
 	Revision    uint64
-	Viewed      bool // revision is set
+	Viewed      bool // Revision is set
 }
 
 // parse reads the three parameters of every read.
-func (rd *reading) parse(q params.Query) (err error) {
+func (rd *reading) parse(q *params.Query) error {
 	if name, there := q.Get(params.Consistency); there {
 		i := slices.Index([]string{backend.Local.String(), backend.Leader.String(), backend.Linearizable.String()}, name)
 		if i < 0 {
@@ -38,18 +38,16 @@ func (rd *reading) parse(q params.Query) (err error) {
 		}
 		rd.Level = backend.Consistency(i)
 	}
-	if rd.MinRevision, err = q.Integer(params.MinRevision, 0, wire.Unknown, 0); err != nil {
-		return err
-	}
-	rd.MaxStaleMS, err = q.Integer(params.MaxStale, 0, wire.Unknown, wire.Unknown)
-	return err
+	rd.MinRevision = q.Integer(params.MinRevision, 0, wire.Unknown, 0)
+	rd.MaxStaleMS = q.Integer(params.MaxStale, 0, wire.Unknown, wire.Unknown)
+	return q.Err()
 }
 
 // PrepareReading waits until this node's replica is as fresh as the request
 // asks, and refuses it otherwise. With always, the read is served even while too many
 // renewals wait, or before the node has caught up.
 func (r *Request) PrepareReading(always bool) error {
-	if err := r.Reading.parse(r.Query); err != nil {
+	if err := r.Reading.parse(&r.Query); err != nil {
 		return err
 	}
 	if r.Reading.always = always; !always {
@@ -125,7 +123,7 @@ func (rd *reading) noteStatus(status backend.Status, arrived time.Time) {
 func (r *Request) View(f func(replica *registry.Replica, mono time.Duration)) {
 	r.service.Node.View(func(replica *registry.Replica, mono time.Duration) {
 		if !r.Reading.Viewed {
-			r.Reading.Revision, r.Reading.Viewed = replica.Revision(), true
+			r.SetRevision(replica.Revision())
 		}
 		f(replica, mono)
 	})

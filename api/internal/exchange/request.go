@@ -42,7 +42,7 @@ type Request struct {
 	taken  int64       // bytes reserved in bodies
 	bodies *Bodies     // nil unless the body was read
 	renews bool        // the body counts as a heartbeat in bodies
-	Media  codec.Media // of body
+	Media  codec.Media // of Body
 
 	Reading reading
 	Scratch []byte          // for JSON that append functions write
@@ -57,6 +57,13 @@ const WaitSlack = 30 * time.Second
 const MaxKept = 64 << 10
 
 var requests = sync.Pool{New: func() any { return new(Request) }}
+
+// NewRequest returns a request from the pool. The caller releases it.
+func NewRequest(s *ops.Service, w http.ResponseWriter, hr *http.Request) *Request {
+	r := requests.Get().(*Request)
+	r.service, r.HTTP, r.Writer, r.Header, r.Start = s, hr, w, w.Header(), time.Now()
+	return r
+}
 
 // Release frees what the request has reserved, and returns it to the pool. Only its
 // buffers are kept.
@@ -96,13 +103,6 @@ func (r *Request) ExtendDeadlines(wait time.Duration) {
 	c := http.NewResponseController(r.Writer)
 	_ = c.SetReadDeadline(end) // not every ResponseWriter has deadlines
 	_ = c.SetWriteDeadline(end)
-}
-
-// NewRequest returns a request from the pool. The caller releases it.
-func NewRequest(s *ops.Service, w http.ResponseWriter, hr *http.Request) *Request {
-	r := requests.Get().(*Request)
-	r.service, r.HTTP, r.Writer, r.Header, r.Start = s, hr, w, w.Header(), time.Now()
-	return r
 }
 
 // Audit writes the action of a request to the audit log. err is its result, and attrs are

@@ -14,13 +14,13 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// Response is the result of a handler. It has one of: a body, which is encoded as Accept
-// asks; raw bytes; or stream, which writes the answer itself.
+// Response is the result of a handler. It has one of: Body, which is encoded as Accept
+// asks; Raw bytes; or Stream, which writes the answer itself.
 type Response struct {
 	Status int
 	Body   any
 	Raw    []byte
-	Media  string // of raw; JSON when empty
+	Media  string // of Raw; JSON when empty
 	Stream func(http.ResponseWriter)
 }
 
@@ -41,7 +41,7 @@ var (
 const SmallBody = 2048
 
 // Encode encodes the body of an answer and sets its Content-Type.
-func (r *Request) Encode(a *Response) error {
+func (r *Request) Encode(a *Response) (err error) {
 	h := r.Header
 	switch {
 	case a.Stream != nil: // it writes its headers itself
@@ -50,17 +50,14 @@ func (r *Request) Encode(a *Response) error {
 	case a.Body == nil:
 		h["Content-Type"] = TypeJSON
 	case r.WantsCBOR():
-		raw, err := codec.EncodeCBOR(a.Body)
-		if err != nil {
-			return fmt.Errorf("encode answer: %w", err)
-		}
-		a.Raw, h["Content-Type"] = raw, TypeCBOR
+		h["Content-Type"] = TypeCBOR
+		a.Raw, err = codec.EncodeCBOR(a.Body)
 	default:
-		raw, err := codec.EncodeJSON(a.Body)
-		if err != nil {
-			return fmt.Errorf("encode answer: %w", err)
-		}
-		a.Raw, h["Content-Type"] = raw, TypeJSON
+		h["Content-Type"] = TypeJSON
+		a.Raw, err = codec.EncodeJSON(a.Body)
+	}
+	if err != nil {
+		return fmt.Errorf("encode answer: %w", err)
 	}
 	return nil
 }
@@ -69,13 +66,11 @@ func (r *Request) Encode(a *Response) error {
 // client is gone.
 func (r *Request) Write(a Response, isRead bool) {
 	w, h := r.Writer, r.Header
-	if isRead {
-		if h["Vary"] == nil {
-			h["Vary"] = VaryAccept
-		}
-		if h["Cache-Control"] == nil {
-			h["Cache-Control"] = noCache
-		}
+	if isRead && h["Vary"] == nil {
+		h["Vary"] = VaryAccept
+	}
+	if isRead && h["Cache-Control"] == nil {
+		h["Cache-Control"] = noCache
 	}
 	if a.Stream != nil {
 		a.Stream(w)
@@ -122,11 +117,7 @@ func WriteProblem(log *slog.Logger, w http.ResponseWriter, r *http.Request, err 
 	if p.Code == wire.CodeTooLarge {
 		h.Set("Connection", "close") // the rest of the body is not read
 	}
-	body, err := codec.EncodeJSON(p)
-	if err != nil {
-		log.Error("encode problem", "error", err)
-	}
-	WriteBody(w, p.Status, body)
+	WriteBody(w, p.Status, problem.Encode(log, p))
 	return p.Status
 }
 

@@ -42,50 +42,55 @@ func NewPool(kind string, maxOpen int) *Pool {
 	return &Pool{kind: kind, maxOpen: maxOpen, Done: make(chan struct{}), conns: make(map[net.Conn]struct{})}
 }
 
-// Enter takes one of the places, and leave gives it back. It returns ErrOverloaded if
+// Shared describes the pool for the ledger of tenants.
+func (p *Pool) Shared() tenancy.Pool {
+	return tenancy.Pool{Name: p.kind, Size: int64(p.maxOpen)}
+}
+
+// Enter takes one of the places, until Leave. It returns ErrOverloaded if
 // no place is free or the server closes.
-func (st *Pool) Enter() error {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	if st.closing {
+func (p *Pool) Enter() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closing {
 		return fmt.Errorf("%w: this node is shutting down", backend.ErrOverloaded)
 	}
-	if st.open >= st.maxOpen {
-		return fmt.Errorf("%w: this node has %d %s open, which is its limit", backend.ErrOverloaded, st.open, st.kind)
+	if p.open >= p.maxOpen {
+		return fmt.Errorf("%w: this node has %d %s open, which is its limit", backend.ErrOverloaded, p.open, p.kind)
 	}
-	st.open++
-	st.running.Add(1)
+	p.open++
+	p.running.Add(1)
 	return nil
 }
 
-func (st *Pool) Leave() {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	st.open--
-	st.running.Done()
+func (p *Pool) Leave() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.open--
+	p.running.Done()
 }
 
 // TrackConn adds a connection, which CloseConn or UntrackConn removes.
-func (st *Pool) TrackConn(c net.Conn) {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	st.conns[c] = struct{}{}
-	if st.forced {
+func (p *Pool) TrackConn(c net.Conn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.conns[c] = struct{}{}
+	if p.forced {
 		conns.Abort(c)
 	}
 }
 
 // CloseConn removes and closes a connection.
-func (st *Pool) CloseConn(c net.Conn) {
-	st.UntrackConn(c)
+func (p *Pool) CloseConn(c net.Conn) {
+	p.UntrackConn(c)
 	c.Close() // an error changes nothing: the client knows where to go on
 }
 
 // UntrackConn removes a connection that its caller goes on to use.
-func (st *Pool) UntrackConn(c net.Conn) {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	delete(st.conns, c)
+func (p *Pool) UntrackConn(c net.Conn) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.conns, c)
 }
 
 // forcedCloseTimeout is how long to wait for goroutines whose connections were closed.
@@ -95,11 +100,11 @@ const forcedCloseTimeout = 2 * time.Second
 
 // Close asks all to close and waits for them. If ctx ends first, it closes their
 // connections, waits for forcedCloseTimeout at most and returns the error of ctx.
-func (st *Pool) Close(ctx context.Context) error {
-	st.BeginClose()
+func (p *Pool) Close(ctx context.Context) error {
+	p.BeginClose()
 	ended := make(chan struct{})
 	go func() {
-		st.running.Wait()
+		p.running.Wait()
 		close(ended)
 	}()
 	select {
@@ -107,42 +112,42 @@ func (st *Pool) Close(ctx context.Context) error {
 		return nil
 	case <-ctx.Done():
 	}
-	st.closeConns()
+	p.closeConns()
 	timer := time.NewTimer(forcedCloseTimeout)
 	defer timer.Stop()
 	select {
 	case <-ended:
 		return ctx.Err()
 	case <-timer.C:
-		return fmt.Errorf("%s are still open (is a disk hanging?): %w", st.kind, ctx.Err())
+		return fmt.Errorf("%s are still open (is a disk hanging?): %w", p.kind, ctx.Err())
 	}
 }
 
 // BeginClose asks all to close, and does not wait.
-func (st *Pool) BeginClose() {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	if st.closing {
+func (p *Pool) BeginClose() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closing {
 		return
 	}
-	st.closing = true
-	close(st.Done)
-	for c := range st.conns {
-		if st.LastWriteTimeout > 0 {
-			_ = c.SetWriteDeadline(time.Now().Add(st.LastWriteTimeout)) // fails only if the connection is broken
+	p.closing = true
+	close(p.Done)
+	for c := range p.conns {
+		if p.LastWriteTimeout > 0 {
+			_ = c.SetWriteDeadline(time.Now().Add(p.LastWriteTimeout)) // fails only if the connection is broken
 		}
-		if st.WakeReaders {
+		if p.WakeReaders {
 			_ = c.SetReadDeadline(time.Now())
 		}
 	}
 }
 
 // closeConns closes all connections, which ends the goroutines that read or write them.
-func (st *Pool) closeConns() {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	st.forced = true
-	for c := range st.conns {
+func (p *Pool) closeConns() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.forced = true
+	for c := range p.conns {
 		conns.Abort(c)
 	}
 }
@@ -155,7 +160,7 @@ type WatchQuota struct {
 	open map[string]int // by namespace, without those that have none
 }
 
-// Enter takes one of the places of a namespace, and leave gives it back.
+// Enter takes one of the places of a namespace, until Leave.
 func (q *WatchQuota) Enter(ns string) error {
 	if q.Limit == 0 {
 		return nil
@@ -182,9 +187,4 @@ func (q *WatchQuota) Leave(ns string) {
 	if q.open[ns]--; q.open[ns] == 0 {
 		delete(q.open, ns)
 	}
-}
-
-// Shared describes the pool for the ledger of tenants.
-func (st *Pool) Shared() tenancy.Pool {
-	return tenancy.Pool{Name: st.kind, Size: int64(st.maxOpen)}
 }

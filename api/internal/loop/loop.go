@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -68,12 +69,12 @@ type Loop struct {
 // registrations up to 800.
 const loopBuffer = 2 << 10
 
-var hotLoops = sync.Pool{New: func() any { return new(Loop) }}
+var idleLoops = sync.Pool{New: func() any { return new(Loop) }}
 
-// newHotLoop returns a loop for a connection. The caller must call ServeConnection, which
+// newLoop returns a loop for a connection. The caller must call ServeConnection, which
 // releases it.
-func (s *Server) newHotLoop(c *conns.Conn) *Loop {
-	l := hotLoops.Get().(*Loop)
+func (s *Server) newLoop(c *conns.Conn) *Loop {
+	l := idleLoops.Get().(*Loop)
 	l.conn, l.server, l.now, l.answered = c, s, time.Now(), make(chan struct{}, 1)
 	s.Pool.TrackConn(c)
 	return l
@@ -85,7 +86,7 @@ func (l *Loop) release() {
 		return
 	}
 	*l = Loop{out: l.out[:0], made: l.made[:0], date: l.date[:0]}
-	hotLoops.Put(l)
+	idleLoops.Put(l)
 }
 
 // ServeConnection answers requests until the connection ends or moves to package http. The
@@ -185,14 +186,7 @@ const leastRequest = 4
 func (l *Loop) tooShort() bool { return l.further && l.blank+l.held < leastRequest }
 
 // serverCloses tells whether the server is closing its loops.
-func (l *Loop) serverCloses() bool {
-	select {
-	case <-l.server.Pool.Done:
-		return true
-	default:
-		return false
-	}
-}
+func (l *Loop) serverCloses() bool { return notify.Closed(l.server.Pool.Done) }
 
 const (
 	// halfWithin is how long a loop waits for the rest of a request. Then package http
@@ -286,18 +280,18 @@ func (l *Loop) BeatDone(_ uint64, r registry.BeatResult, revision uint64, err er
 // has hung up, which is less time than api.Server.Close gives to loops.
 func (l *Loop) registerLease(dst []byte) (int, []byte, error) {
 	s := l.server
-	f, err := params.OptionalMembers(l.asked.body, codec.JSON)
+	v, err := codec.Decode(l.asked.body, codec.JSON)
 	if err != nil {
 		return 0, nil, err
 	}
-	tenant, cost := l.access.Who.Tenant(), ops.WriteCost(len(l.asked.body))
-	if err := s.Shares.Acquire(tenant, ops.WritePool, cost); err != nil {
+	write, err := s.BeginWrite(l.access.Who, len(l.asked.body)) // checkAccess has confirmed the token
+	if err != nil {
 		return 0, nil, err
 	}
-	defer s.Shares.Release(tenant, ops.WritePool, cost)
+	defer write.End()
 	ctx, cancel := context.WithTimeout(context.Background(), backend.WriteTimeout)
 	defer cancel()
-	grant, created, err := s.RegisterLease(ctx, &ops.Registration{Who: l.access.Who, NS: l.ns, ID: l.id, Key: string(l.asked.key)}, f)
+	grant, created, err := s.RegisterLease(ctx, &ops.Registration{Who: l.access.Who, NS: l.ns, ID: l.id, Key: string(l.asked.key)}, params.MembersOf(v))
 	if err != nil {
 		return 0, nil, err
 	}
@@ -363,7 +357,7 @@ func reuseString(last string, text []byte) string {
 }
 
 // prepareAnswer performs the request, writes the answer into out and returns its status.
-func (l *Loop) prepareAnswer(route *loopRoute) int {
+func (l *Loop) prepareAnswer(route *route) int {
 	var memory [512]byte
 	status, body, err := l.perform(memory[:0])
 	l.now = time.Now()
@@ -373,11 +367,7 @@ func (l *Loop) prepareAnswer(route *loopRoute) int {
 		return status
 	}
 	p := problem.Of(l.server.Log, err, problem.Request{RequestID: string(l.requestID), Method: route.method, Path: string(l.asked.path)})
-	body, err = codec.EncodeJSON(p)
-	if err != nil {
-		l.server.Log.Error("encode problem", "error", err)
-	}
-	l.appendAnswer(p.Status, wire.TypeProblem, p.Retryable, body)
+	l.appendAnswer(p.Status, wire.TypeProblem, p.Retryable, problem.Encode(l.server.Log, p))
 	return p.Status
 }
 

@@ -38,7 +38,7 @@ func newLoop(t *testing.T, c ops.Config) *Loop {
 	there, here := net.Pipe()
 	t.Cleanup(func() { there.Close() })
 	server := New(s, origin.NewGate(nil), exchange.NewRequestIDs(), s.Metrics.Route("heartbeat"), s.Metrics.Route("registration"))
-	return server.newHotLoop(&conns.Conn{Conn: discard{here}})
+	return server.newLoop(&conns.Conn{Conn: discard{here}})
 }
 
 // TestLoopMakesNothing: a client that repeats its heartbeats costs no memory, and

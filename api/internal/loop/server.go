@@ -25,12 +25,12 @@ type Server struct {
 	gate   origin.Gate
 	ids    *exchange.RequestIDs
 	nodeID string
-	routes [hotKinds]loopRoute
+	routes [hotKinds]route
 	Pool   *longlived.Pool // holds the connections that loops serve
 }
 
-// loopRoute is the HTTP route of a kind of request.
-type loopRoute struct {
+// route is the HTTP route of a kind of request.
+type route struct {
 	method    string
 	operation access.Operation
 	metrics   *metrics.Route
@@ -39,8 +39,8 @@ type loopRoute struct {
 // New returns a server that counts its requests with the metrics of their routes.
 func New(service *ops.Service, gate origin.Gate, ids *exchange.RequestIDs, heartbeats, registrations *metrics.Route) *Server {
 	s := &Server{Service: service, gate: gate, ids: ids, nodeID: service.Node.ID(), Pool: longlived.NewPool("connections", math.MaxInt)}
-	s.routes[hotHeartbeat] = loopRoute{http.MethodPost, access.OpRenew, heartbeats}
-	s.routes[hotRegistration] = loopRoute{http.MethodPut, access.OpRegister, registrations}
+	s.routes[hotHeartbeat] = route{http.MethodPost, access.OpRenew, heartbeats}
+	s.routes[hotRegistration] = route{http.MethodPut, access.OpRegister, registrations}
 	s.Pool.WakeReaders = true
 	return s
 }
@@ -50,7 +50,7 @@ func (s *Server) Serve(c *conns.Conn) bool {
 	if s.Pool.Enter() != nil {
 		return false
 	}
-	go s.newHotLoop(c).ServeConnection()
+	go s.newLoop(c).ServeConnection()
 	return true
 }
 
@@ -93,7 +93,7 @@ func (s *Server) ComeBack(r *exchange.Request, a *exchange.Response) *Loop {
 	ahead, _ := rw.Reader.Peek(rw.Reader.Buffered()) // buffered bytes, so this does not fail
 	c.Unread(ahead)
 	c.Moves++
-	l := s.newHotLoop(c)
+	l := s.newLoop(c)
 	l.further, l.posted = true, r.HTTP.Method == http.MethodPost
 	l.requestID = []byte(r.Header[wire.HeaderRequestID][0])
 	l.appendAnswer(a.Status, wire.TypeJSON, false, a.Raw)

@@ -15,18 +15,28 @@ import (
 
 // FinishBeat counts a heartbeat and turns the node's result into an answer or a problem.
 func (s *Service) FinishBeat(ns, id string, b params.Beat, result registry.BeatResult, revision uint64, err error) (wire.Renewed, error) {
+	if s.CountBeat(ns, b, result.Code, err) {
+		return render.Renewed(id, b.Epoch, b.Seq, &result, revision), nil
+	}
+	if err == nil {
+		err = s.RefusedBeat(ns, id, b, result)
+	}
+	return wire.Renewed{}, err
+}
+
+// CountBeat records the outcome and the round trip of a heartbeat, and reports whether it was
+// accepted. It does not wait for the node.
+func (s *Service) CountBeat(ns string, b params.Beat, code registry.Code, err error) (accepted bool) {
 	if err != nil {
 		s.Metrics.LostBeats.Inc()
-		return wire.Renewed{}, err
+		return false
 	}
-	s.Metrics.BeatCounter(result.Code).Inc()
-	if result.Code != registry.OK && result.Code != registry.Duplicate {
-		return wire.Renewed{}, s.RefusedBeat(ns, id, b, result)
-	}
-	if b.RTT >= 0 {
+	s.Metrics.BeatCounter(code).Inc()
+	accepted = code == registry.OK || code == registry.Duplicate
+	if accepted && b.RTT >= 0 {
 		s.RTTs.Add(ns, b.Epoch, b.RTT)
 	}
-	return render.Renewed(id, b.Epoch, b.Seq, &result, revision), nil
+	return accepted
 }
 
 // RefusedBeat returns the problem for a heartbeat that was refused. When the lease has
@@ -37,11 +47,9 @@ func (s *Service) RefusedBeat(ns, id string, b params.Beat, result registry.Beat
 		s.RTTs.Forget(b.Epoch)
 	}
 	if result.Code == registry.Ended {
-		s.Node.View(func(replica *registry.Replica, _ time.Duration) {
-			if c, ok := replica.CertificateOf(b.Epoch); ok && c.NS == ns && c.ID == id {
-				no.Certificate = &c
-			}
-		})
+		if c := s.CertificateOf(b.Epoch); c != nil && c.NS == ns && c.ID == id {
+			no.Certificate = c
+		}
 	}
 	return no.Err()
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
@@ -70,10 +71,7 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id str
 	if err := s.Access.AuthorizePatch(who, patch); err != nil {
 		return wire.Lease{}, err
 	}
-	result, err := s.Commit(ctx, patch)
-	if err == nil {
-		err = problem.OfResult(&result, ns, id, patch.Epoch)
-	}
+	result, err := s.CommitFor(ctx, patch, ns, id, patch.Epoch)
 	if patch.State != nil {
 		s.Access.AuditLease(who, "drain", ns, id, patch.Epoch, err, "state", patch.State.String())
 	}
@@ -104,11 +102,8 @@ func (s *Service) EvictLease(ctx context.Context, who access.Caller, ns, id stri
 }
 
 func (s *Service) endLease(ctx context.Context, cmd registry.Command, ns, id string, epoch uint64) (*wire.Certificate, error) {
-	result, err := s.Commit(ctx, cmd)
+	result, err := s.CommitFor(ctx, cmd, ns, id, epoch)
 	if err != nil {
-		return nil, err
-	}
-	if err := problem.OfResult(&result, ns, id, epoch); err != nil {
 		return nil, err
 	}
 	s.RTTs.Forget(result.Certificate.Epoch)

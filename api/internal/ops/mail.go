@@ -10,7 +10,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/params"
-	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
@@ -26,20 +25,11 @@ func (s *Service) SendMessage(ctx context.Context, who access.Caller, ns, to str
 		return wire.Sent{}, err
 	}
 	c.NS, c.ID = ns, to
-	result, err := s.CommitMail(ctx, &c, ns, to, 0)
+	result, err := s.CommitFor(ctx, &c, ns, to, 0)
 	if err != nil {
 		return wire.Sent{}, err
 	}
 	return render.Sent(&result), nil
-}
-
-// CommitMail commits a command about a mailbox and returns its refusal as an error.
-func (s *Service) CommitMail(ctx context.Context, c registry.Command, ns, id string, epoch uint64) (registry.Result, error) {
-	result, err := s.Commit(ctx, c)
-	if err != nil {
-		return result, err
-	}
-	return result, problem.OfResult(&result, ns, id, epoch)
 }
 
 // AckMessages ends the messages that f, a wire.Ack, names: they were dealt with. The
@@ -50,7 +40,7 @@ func (s *Service) AckMessages(ctx context.Context, ns, id string, fence uint64, 
 		return wire.Acked{}, err
 	}
 	c.NS, c.ID, c.Epoch = ns, id, cmp.Or(c.Epoch, fence)
-	result, err := s.CommitMail(ctx, &c, ns, id, c.Epoch)
+	result, err := s.CommitFor(ctx, &c, ns, id, c.Epoch)
 	if err != nil {
 		return wire.Acked{}, err
 	}
@@ -65,7 +55,7 @@ func (s *Service) NackMessages(ctx context.Context, ns, id string, fence uint64,
 		return wire.Nacked{}, err
 	}
 	c.NS, c.ID, c.Epoch = ns, id, cmp.Or(c.Epoch, fence)
-	result, err := s.CommitMail(ctx, &c, ns, id, c.Epoch)
+	result, err := s.CommitFor(ctx, &c, ns, id, c.Epoch)
 	if err != nil {
 		return wire.Nacked{}, err
 	}
@@ -157,11 +147,11 @@ func (s *Service) RecordRedelivery(ctx context.Context, who access.Caller, box r
 	if cmd == nil || s.Node.Status().Leader == "" {
 		return
 	}
-	tenant, cost := who.Tenant(), WriteCost(0) // every reader of the mailbox proposes the same command
-	if s.Shares.Acquire(tenant, WritePool, cost) != nil {
+	write, err := s.BeginWrite(who, 0) // every reader of the mailbox proposes the same command
+	if err != nil {
 		return
 	}
-	defer s.Shares.Release(tenant, WritePool, cost)
+	defer write.End()
 	ctx, cancel := context.WithTimeout(ctx, backend.WriteTimeout)
 	defer cancel()
 	_, _ = s.Node.Do(ctx, cmd, queued)

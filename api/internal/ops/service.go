@@ -10,11 +10,13 @@ import (
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/longlived"
 	"github.com/rollcall/rollcall/api/internal/metrics"
+	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/internal/rtt"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
@@ -75,6 +77,16 @@ func (s *Service) Commit(ctx context.Context, cmd registry.Command) (registry.Re
 	return s.Node.Do(ctx, cmd, t.pass)
 }
 
+// CommitFor commits a command about a lease or mailbox, and returns its refusal as an error.
+// epoch is the one that the request named, or 0.
+func (s *Service) CommitFor(ctx context.Context, c registry.Command, ns, id string, epoch uint64) (registry.Result, error) {
+	result, err := s.Commit(ctx, c)
+	if err != nil {
+		return result, err
+	}
+	return result, problem.OfResult(&result, ns, id, epoch)
+}
+
 // Turn keeps the commands of a session in the order of their frames, though
 // each request has a goroutine: a client that sends two messages without
 // waiting wants them in the mailbox as it sent them.
@@ -111,7 +123,7 @@ func (t *Turn) End() {
 // turnKey is the context key for the turn of a request.
 type turnKey struct{}
 
-// WithTurn returns a context in which commit waits for a turn.
+// WithTurn returns a context in which Commit waits for a turn.
 func WithTurn(ctx context.Context, t *Turn) context.Context {
 	return context.WithValue(ctx, turnKey{}, t)
 }

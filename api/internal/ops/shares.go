@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"context"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
@@ -17,12 +18,36 @@ const DefaultTenantShare = 90
 // Pools that the Node owns. It has at least this capacity.
 var (
 	ReadPool  = tenancy.Pool{Name: "reads that wait for a revision or the leader", Size: 65_536}
-	WritePool = tenancy.Pool{Name: "bytes of writes in flight", Size: 16 << 20}
+	writePool = tenancy.Pool{Name: "bytes of writes in flight", Size: 16 << 20}
 )
 
-// WriteCost returns what a write of that size takes from WritePool. The minimum makes the pool
+// Write is the part of its tenant's share that a write holds until End.
+type Write struct {
+	shares *tenancy.Ledger
+	tenant tenancy.Tenant
+	cost   int64
+}
+
+// BeginWrite charges a write of size bytes to the caller's share. The minimum cost makes the pool
 // stand for the Node's limit of 4,096 commands, too.
-func WriteCost(size int) int64 { return max(int64(size), WritePool.Size/4096) }
+func (s *Service) BeginWrite(who access.Caller, size int) (Write, error) {
+	w := Write{s.Shares, who.Tenant(), max(int64(size), writePool.Size/4096)}
+	return w, s.Shares.Acquire(w.tenant, writePool, w.cost)
+}
+
+// AdmitWrite is BeginWrite for a caller whose token has yet to be confirmed.
+func (s *Service) AdmitWrite(ctx context.Context, who access.Caller, size int) (w Write, err error) {
+	if w, err = s.BeginWrite(who, size); err != nil {
+		return w, err
+	}
+	if err = s.Access.ConfirmToken(ctx, who); err != nil {
+		w.End()
+	}
+	return w, err
+}
+
+// End releases the share.
+func (w Write) End() { w.shares.Release(w.tenant, writePool, w.cost) }
 
 // newShares returns the ledger of the server's pools. It may view the replica.
 func (s *Service) newShares() *tenancy.Ledger {

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -18,7 +19,7 @@ const (
 	maxPageAge = registry.TickEvery
 )
 
-// Cache caches the answers to list requests, so that equal requests at about the same
+// Cache keeps the answers to list requests, so that equal requests at about the same
 // time share one encoding. A page is served until the replica applies another entry,
 // and for maxPageAge at most.
 type Cache struct {
@@ -42,7 +43,7 @@ type Page struct {
 	cache *Cache
 	key   string
 	ready chan struct{}
-	users int // requests that use the page, and 1 for the cache; guarded by pages.mu
+	users int // requests that use the page, and 1 for the cache; guarded by Cache.mu
 
 	ReadAt   ReadPoint // zero if making the page failed
 	Revision uint64
@@ -65,11 +66,11 @@ func New(maxBytes int) *Cache { return &Cache{maxBytes: maxBytes, byKey: make(ma
 // another request has made it. The first request for a key makes the page with fill;
 // others wait for it. enough reports whether a page has what the request needs. The
 // caller releases the page when its body has been sent.
-func (ps *Cache) Get(key []byte, now ReadPoint, enough func(*Page) bool, fill func(*Page)) (p *Page, shared bool) {
+func (c *Cache) Get(key []byte, now ReadPoint, enough func(*Page) bool, fill func(*Page)) (p *Page, shared bool) {
 	for {
-		p, mine := ps.joinOrAdd(key, now, enough)
+		p, mine := c.joinOrAdd(key, now, enough)
 		if mine {
-			ps.fillPage(p, fill)
+			c.fillPage(p, fill)
 			return p, false
 		}
 		<-p.ready // making a page waits for nothing but the replica's lock
@@ -82,60 +83,50 @@ func (ps *Cache) Get(key []byte, now ReadPoint, enough func(*Page) bool, fill fu
 
 // joinOrAdd returns the page of a key with one more user. If there is none that can
 // answer, it adds a new page, and mine is true: the caller must make it.
-func (ps *Cache) joinOrAdd(key []byte, now ReadPoint, enough func(*Page) bool) (p *Page, mine bool) {
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	if p := ps.byKey[string(key)]; p != nil && (!p.isReady() || p.isFresh(now) && enough(p)) {
+func (c *Cache) joinOrAdd(key []byte, now ReadPoint, enough func(*Page) bool) (p *Page, mine bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if p := c.byKey[string(key)]; p != nil && (!notify.Closed(p.ready) || p.isFresh(now) && enough(p)) {
 		p.users++
 		return p, false
 	}
-	p = &Page{cache: ps, key: string(key), ready: make(chan struct{}), users: 2}
-	ps.byKey[p.key] = p
+	p = &Page{cache: c, key: string(key), ready: make(chan struct{}), users: 2}
+	c.byKey[p.key] = p
 	return p, true
 }
 
 // fillPage makes a page and keeps it.
-func (ps *Cache) fillPage(p *Page, fill func(*Page)) {
+func (c *Cache) fillPage(p *Page, fill func(*Page)) {
 	defer func() {
 		close(p.ready)
-		ps.mu.Lock()
-		defer ps.mu.Unlock()
-		ps.kept = append(ps.kept, p)
-		ps.bytes += p.size()
-		ps.trim(p.ReadAt.Mono)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.kept = append(c.kept, p)
+		c.bytes += p.size()
+		c.trim(p.ReadAt.Mono)
 	}()
 	fill(p)
 }
 
 // trim removes the pages that are too old to be served, and then the oldest until
 // maxBytes holds. The caller holds mu.
-func (ps *Cache) trim(now time.Duration) {
-	for len(ps.kept) > 0 && (ps.bytes > ps.maxBytes || now-ps.kept[0].ReadAt.Mono >= maxPageAge) {
-		p := ps.kept[0]
-		ps.kept[0] = nil
-		ps.kept = ps.kept[1:]
-		ps.bytes -= p.size()
-		if ps.byKey[p.key] == p {
-			delete(ps.byKey, p.key)
+func (c *Cache) trim(now time.Duration) {
+	for len(c.kept) > 0 && (c.bytes > c.maxBytes || now-c.kept[0].ReadAt.Mono >= maxPageAge) {
+		p := c.kept[0]
+		c.kept[0] = nil
+		c.kept = c.kept[1:]
+		c.bytes -= p.size()
+		if c.byKey[p.key] == p {
+			delete(c.byKey, p.key)
 		}
-		ps.releaseLocked(p)
+		c.releaseLocked(p)
 	}
 }
 
-// releaseLocked is release for a caller that holds mu.
-func (ps *Cache) releaseLocked(p *Page) {
+// releaseLocked is Release for a caller that holds mu.
+func (c *Cache) releaseLocked(p *Page) {
 	if p.users--; p.users == 0 && p.Text != nil && cap(p.Text.Body) <= maxReusedText {
 		pageTexts.Put(p.Text)
-	}
-}
-
-// isReady reports whether the page is finished.
-func (p *Page) isReady() bool {
-	select {
-	case <-p.ready:
-		return true
-	default:
-		return false
 	}
 }
 
@@ -177,8 +168,8 @@ func (p *Page) Release() {
 }
 
 // Bytes returns the size of the pages that the cache keeps.
-func (ps *Cache) Bytes() int {
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	return ps.bytes
+func (c *Cache) Bytes() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.bytes
 }

@@ -31,11 +31,7 @@ func DecodeBeat(body []byte, m codec.Media) (Beat, error) {
 }
 
 func decodeAnyBeat(body []byte, m codec.Media) (Beat, error) {
-	v, err := codec.Decode(body, m)
-	if err != nil {
-		return Beat{}, err
-	}
-	f := MembersOf(v)
+	f := Decoded(codec.Decode(body, m))
 	b := f.Beat()
 	return b, f.Done()
 }
@@ -46,23 +42,14 @@ func (f *Members) Beat() Beat {
 	var ok bool
 	b.Seq, ok = f.integer("seq", 1, wire.Unknown)
 	f.Require("seq", ok)
-	if rtt, ok := f.rtt(); ok {
-		b.RTT = rtt
+	if v, ok := f.TakeKind("rtt_ms", codec.Number); ok {
+		ms, err := strconv.ParseFloat(v.Text, 64)
+		if err != nil || ms < 0 || ms > maxRTT {
+			f.Fail("rtt_ms", "want a number from 0 to %g", maxRTT)
+		}
+		b.RTT = math.Abs(ms) // -0 becomes 0
 	}
 	return b
-}
-
-func (f *Members) rtt() (float64, bool) {
-	v, ok := f.TakeKind("rtt_ms", codec.Number)
-	if !ok {
-		return 0, false
-	}
-	ms, err := strconv.ParseFloat(v.Text, 64)
-	if err != nil || math.Signbit(ms) && ms != 0 || ms > maxRTT {
-		f.Fail("rtt_ms", "want a number from 0 to %g", maxRTT)
-		return 0, false
-	}
-	return math.Abs(ms), true
 }
 
 // DecodeBeats decodes a batch. The result does not refer to body, because the node may
@@ -101,27 +88,16 @@ func unpackBeats(body []byte) (registry.Beats, error) {
 }
 
 func decodeAnyBeats(body []byte, m codec.Media) (registry.Beats, error) {
-	v, err := codec.Decode(body, m)
-	if err != nil {
-		return nil, err
-	}
-	f := MembersOf(v)
-	list := f.BeatList()
+	return Decoded(codec.Decode(body, m)).Beats()
+}
+
+// Beats takes the members of a wire.Heartbeats, and calls Done.
+func (f *Members) Beats() (registry.Beats, error) {
+	v, ok := f.TakeKind("beats", codec.List)
+	f.Require("beats", ok)
 	if err := f.Done(); err != nil {
 		return nil, err
 	}
-	return BeatsOf(list)
-}
-
-// BeatList takes the list of a wire.Heartbeats.
-func (f *Members) BeatList() codec.Value {
-	list, ok := f.TakeKind("beats", codec.List)
-	f.Require("beats", ok)
-	return list
-}
-
-// BeatsOf returns the batch of a decoded list of pairs.
-func BeatsOf(v codec.Value) (registry.Beats, error) {
 	if len(v.List) > wire.MaxBeats {
 		return nil, tooManyBeats(len(v.List))
 	}

@@ -2,6 +2,7 @@ package params
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"math"
 
@@ -26,15 +27,12 @@ func scanBeat(body []byte) (Beat, bool) {
 	if !s.next('{') {
 		return b, false
 	}
-	for {
-		if !s.beatMember(&b) {
-			return b, false
+	for s.beatMember(&b) {
+		if !s.next(',') {
+			return b, s.next('}') && s.end() && b.Epoch != 0 && b.Seq != 0
 		}
-		if s.next(',') {
-			continue
-		}
-		return b, s.next('}') && s.end() && b.Epoch != 0 && b.Seq != 0
 	}
+	return b, false
 }
 
 func (s *scanner) beatMember(b *Beat) (ok bool) {
@@ -57,21 +55,15 @@ func scanBeats(body []byte) (registry.Beats, bool) {
 	}
 	n := min(bytes.Count(body, []byte{']'}), wire.MaxBeats)
 	beats := make(registry.Beats, 0, n*registry.BeatSize)
-	if !s.next(']') {
-		for {
-			epoch, seq, ok := s.pair()
-			if !ok || beats.Len() == wire.MaxBeats {
-				return nil, false
-			}
-			beats = beats.Append(epoch, seq)
-			if s.next(',') {
-				continue
-			}
-			if !s.next(']') {
-				return nil, false
-			}
-			break
+	for !s.next(']') {
+		if len(beats) > 0 && !s.next(',') {
+			return nil, false
 		}
+		epoch, seq, ok := s.pair()
+		if !ok || beats.Len() == wire.MaxBeats {
+			return nil, false
+		}
+		beats = beats.Append(epoch, seq)
 	}
 	return beats, s.next('}') && s.end()
 }
@@ -83,10 +75,8 @@ func (s *scanner) pair() (epoch, seq uint64, ok bool) {
 	if epoch, ok = s.count(); !ok || !s.next(',') {
 		return 0, 0, false
 	}
-	if seq, ok = s.count(); !ok || !s.next(']') {
-		return 0, 0, false
-	}
-	return epoch, seq, true
+	seq, ok = s.count()
+	return epoch, seq, ok && s.next(']')
 }
 
 func (s *scanner) space() {
@@ -200,24 +190,13 @@ func scanBeatsCBOR(body []byte) (registry.Beats, bool) {
 	}
 	beats := make(registry.Beats, 0, n*registry.BeatSize)
 	for range n {
-		epoch, seq, ok := s.pair()
-		if !ok {
+		var epoch, seq uint64
+		if !s.expectHead(codec.CBORList, 2) || !s.count(&epoch) || !s.count(&seq) {
 			return nil, false
 		}
 		beats = beats.Append(epoch, seq)
 	}
 	return beats, len(s.data) == 0
-}
-
-func (s *cborScanner) pair() (epoch, seq uint64, ok bool) {
-	if !s.expectHead(codec.CBORList, 2) {
-		return 0, 0, false
-	}
-	if epoch, ok = s.head(codec.CBORUint); !ok || !isCount(epoch) {
-		return 0, 0, false
-	}
-	seq, ok = s.head(codec.CBORUint)
-	return epoch, seq, ok && isCount(seq)
 }
 
 func (s *cborScanner) expectHead(kind byte, n uint64) bool {
@@ -265,48 +244,64 @@ type BeatFrame struct {
 	Beat   Beat
 }
 
+// frameScan is a BeatFrame that either scanner is reading.
+type frameScan struct {
+	BeatFrame
+	hasOp bool
+}
+
+// setID takes what a scanner has read for the member id, and reports whether it is valid.
+func (f *frameScan) setID(text []byte, ok bool) bool {
+	if ok && len(text) <= wire.MaxID {
+		f.ID = string(text)
+	}
+	return IsID(f.ID) == ""
+}
+
+// setNS is setID for the member ns.
+func (f *frameScan) setNS(text []byte, ok bool) bool {
+	if f.NS = wire.DefaultNS; !ok || string(text) == wire.DefaultNS { // which is not copied
+		return ok
+	}
+	f.NS = string(text)
+	return IsName(f.NS) == ""
+}
+
+// finish returns the frame, and whether it has all required members.
+func (f *frameScan) finish() (BeatFrame, bool) {
+	f.NS = cmp.Or(f.NS, wire.DefaultNS)
+	return f.BeatFrame, f.hasOp && f.RID != 0 && f.ID != "" && f.Beat.Epoch != 0 && f.Beat.Seq != 0
+}
+
 // ScanBeatFrame reads {"op":"heartbeat","rid":N,"id":"…","epoch":N,"seq":N}, in
 // any order, with or without "ns" and "rtt_ms".
 func ScanBeatFrame(payload []byte) (BeatFrame, bool) {
-	s := scanner{data: payload}
-	f := BeatFrame{NS: wire.DefaultNS, Beat: Beat{RTT: -1}}
-	if !s.next('{') {
-		return f, false
+	s, f := scanner{data: payload}, frameScan{BeatFrame: BeatFrame{Beat: Beat{RTT: -1}}}
+	ok := s.next('{') && s.frameMember(&f)
+	for ok && s.next(',') {
+		ok = s.frameMember(&f)
 	}
-	var seen frameMembers
-	for {
-		if !s.frameMember(&f, &seen) {
-			return f, false
-		}
-		if s.next(',') {
-			continue
-		}
-		whole := seen.op && seen.rid && f.ID != "" && f.Beat.Epoch != 0 && f.Beat.Seq != 0
-		return f, s.next('}') && s.end() && whole
+	if !ok || !s.next('}') || !s.end() {
+		return BeatFrame{}, false
 	}
+	return f.finish()
 }
 
-// frameMembers says which members were there.
-type frameMembers struct{ op, rid, ns bool }
-
-func (s *scanner) frameMember(f *BeatFrame, seen *frameMembers) (ok bool) {
+func (s *scanner) frameMember(f *frameScan) (ok bool) {
 	switch {
-	case !seen.op && s.name(`"op"`):
-		seen.op = true
+	case !f.hasOp && s.name(`"op"`):
 		op, ok := s.text()
-		return ok && string(op) == wire.OpHeartbeat
-	case !seen.rid && s.name(`"rid"`):
-		seen.rid = true
+		f.hasOp = ok && string(op) == wire.OpHeartbeat
+		return f.hasOp
+	case f.RID == 0 && s.name(`"rid"`):
 		f.RID, ok = s.count()
+		return ok
 	case f.ID == "" && s.name(`"id"`):
-		f.ID, ok = s.id()
-	case !seen.ns && s.name(`"ns"`):
-		seen.ns = true
-		f.NS, ok = s.namespace()
-	default:
-		return s.beatMember(&f.Beat)
+		return f.setID(s.text())
+	case f.NS == "" && s.name(`"ns"`):
+		return f.setNS(s.text())
 	}
-	return ok
+	return s.beatMember(&f.Beat)
 }
 
 // text reads a string of printable ASCII without escapes.
@@ -325,69 +320,40 @@ func (s *scanner) text() ([]byte, bool) {
 	return text, s.next('"')
 }
 
-func (s *scanner) id() (string, bool) {
-	text, ok := s.text()
-	if !ok || len(text) > wire.MaxID {
-		return "", false
-	}
-	id := string(text)
-	return id, IsID(id) == ""
-}
-
-func (s *scanner) namespace() (string, bool) {
-	text, ok := s.text()
-	if !ok || string(text) == wire.DefaultNS {
-		return wire.DefaultNS, ok // which is not copied
-	}
-	ns := string(text)
-	return ns, len(text) <= wire.MaxName && IsName(ns) == ""
-}
-
 // ScanBeatFrameCBOR is ScanBeatFrame for CBOR: a map of stated length, in any
 // order, with "rtt_ms" as a float of 64 bits.
 func ScanBeatFrameCBOR(payload []byte) (BeatFrame, bool) {
-	s := cborScanner{payload}
-	f := BeatFrame{NS: wire.DefaultNS, Beat: Beat{RTT: -1}}
+	s, f := cborScanner{payload}, frameScan{BeatFrame: BeatFrame{Beat: Beat{RTT: -1}}}
 	members, ok := s.head(codec.CBORMap)
-	if !ok {
-		return f, false
+	for ; ok && members > 0; members-- {
+		ok = s.frameMember(&f)
 	}
-	var seen frameMembers
-	for range members {
-		if name, ok := s.bytes(); !ok || !s.frameMember(string(name), &f, &seen) {
-			return f, false
-		}
+	if !ok || len(s.data) > 0 {
+		return BeatFrame{}, false
 	}
-	whole := seen.op && seen.rid && f.ID != "" && f.Beat.Epoch != 0 && f.Beat.Seq != 0
-	return f, whole && len(s.data) == 0
+	return f.finish()
 }
 
-// frameMember reads the value of a member, once.
-func (s *cborScanner) frameMember(name string, f *BeatFrame, seen *frameMembers) bool {
-	switch {
-	case name == "op" && !seen.op:
-		seen.op = true
-		return s.text(wire.OpHeartbeat)
-	case name == "rid" && !seen.rid:
-		seen.rid = true
-		return s.count(&f.RID)
-	case name == "id" && f.ID == "":
-		return s.name(&f.ID, wire.MaxID) && IsID(f.ID) == ""
-	case name == "ns" && !seen.ns:
-		seen.ns = true
-		return s.namespace(&f.NS)
-	}
-	return s.beatMember(name, &f.Beat)
-}
-
-func (s *cborScanner) beatMember(name string, b *Beat) bool {
-	switch {
-	case name == "epoch" && b.Epoch == 0:
-		return s.count(&b.Epoch)
-	case name == "seq" && b.Seq == 0:
-		return s.count(&b.Seq)
-	case name == "rtt_ms" && b.RTT < 0:
-		return s.rtt(&b.RTT)
+// frameMember reads a member that the frame does not have yet.
+func (s *cborScanner) frameMember(f *frameScan) bool {
+	name, _ := s.bytes()
+	switch string(name) {
+	case "op":
+		first := !f.hasOp
+		f.hasOp = true
+		return first && s.text(wire.OpHeartbeat)
+	case "rid":
+		return f.RID == 0 && s.count(&f.RID)
+	case "id":
+		return f.ID == "" && f.setID(s.bytes())
+	case "ns":
+		return f.NS == "" && f.setNS(s.bytes())
+	case "epoch":
+		return f.Beat.Epoch == 0 && s.count(&f.Beat.Epoch)
+	case "seq":
+		return f.Beat.Seq == 0 && s.count(&f.Beat.Seq)
+	case "rtt_ms":
+		return f.Beat.RTT < 0 && s.rtt(&f.Beat.RTT)
 	}
 	return false
 }
@@ -406,24 +372,6 @@ func (s *cborScanner) rtt(ms *float64) bool {
 	bits, ok := s.number(27)
 	*ms = math.Float64frombits(bits)
 	return ok && *ms >= 0 && *ms <= maxRTT && !math.Signbit(*ms)
-}
-
-func (s *cborScanner) namespace(ns *string) bool {
-	text, ok := s.bytes()
-	if !ok || string(text) == wire.DefaultNS { // which is not copied
-		return ok
-	}
-	*ns = string(text)
-	return len(text) <= wire.MaxName && IsName(*ns) == ""
-}
-
-func (s *cborScanner) name(to *string, most int) bool {
-	text, ok := s.bytes()
-	if !ok || len(text) > most {
-		return false
-	}
-	*to = string(text)
-	return true
 }
 
 // bytes reads a text of stated length, as a part of what is scanned.

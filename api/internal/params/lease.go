@@ -22,7 +22,7 @@ func (f *Members) Grant(limits backend.Limits) *registry.Grant {
 	cmd.Spec.Service, _ = f.Text("service", IsService)
 	cmd.Spec.Address, _ = f.Text("address", isAddress)
 	cmd.Spec.Port, _ = f.port()
-	cmd.Spec.Tags, _ = f.tags()
+	cmd.Spec.Tags, _ = f.tags("tags")
 	cmd.Spec.Meta, _ = f.meta()
 	valid := f.Problem == nil
 	if ttl, ok := f.integer("ttl_ms", uint64(milliseconds(limits.MinTTL)), uint64(milliseconds(limits.MaxTTL))); ok {
@@ -39,7 +39,7 @@ func (f *Members) Patch(ns, id string) *registry.Patch {
 	p.State = optional(f.state())
 	p.Address = optional(f.Text("address", isAddress))
 	p.Port = optional(f.port())
-	p.Tags = optional(f.tags())
+	p.Tags = optional(f.tags("tags"))
 	p.Meta = optional(f.meta())
 	return p
 }
@@ -77,10 +77,8 @@ func (f *Members) state() (registry.LeaseState, bool) {
 	return state, true
 }
 
-// tags takes the tags in the order given, each once.
-func (f *Members) tags() ([]string, bool) { return f.tagList("tags") }
-
-func (f *Members) tagList(name string) ([]string, bool) {
+// tags takes a list of tags.
+func (f *Members) tags(name string) ([]string, bool) {
 	v, ok := f.TakeKind(name, codec.List)
 	if !ok {
 		return nil, false
@@ -89,21 +87,21 @@ func (f *Members) tagList(name string) ([]string, bool) {
 		f.Fail(name, "%d tags: at most %d", len(v.List), wire.MaxTags)
 		return nil, false
 	}
-	tags := make([]string, 0, len(v.List))
-	for i, tag := range v.List {
-		if tag.Kind != codec.Text {
-			f.Fail(name, "number %d is %s: want a string", i, tag.Kind)
-			return nil, false
-		}
-		if complaint := isTag(tag.Text); complaint != "" {
+	return f.appendTexts(make([]string, 0, len(v.List)), name, v.List, isTag), true
+}
+
+// appendTexts appends the strings of a list in the order given, each once. They must satisfy a rule.
+func (f *Members) appendTexts(dst []string, name string, list []codec.Value, ok Rule) []string {
+	for i, item := range list {
+		if item.Kind != codec.Text {
+			f.Fail(name, "number %d is %s: want a string", i, item.Kind)
+		} else if complaint := ok(item.Text); complaint != "" {
 			f.Fail(name, "number %d: %s", i, complaint)
-			return nil, false
-		}
-		if !slices.Contains(tags, tag.Text) {
-			tags = append(tags, tag.Text)
+		} else if !slices.Contains(dst, item.Text) {
+			dst = append(dst, item.Text)
 		}
 	}
-	return tags, true
+	return dst
 }
 
 // meta takes the meta, sorted by key.
@@ -145,17 +143,12 @@ func (f *Members) WatchFilter(ns string) (filter watch.Filter, after uint64, nam
 	filter.Service, _ = f.Text("service", IsService)
 	filter.ID, _ = f.Text("id", IsID)
 	filter.Prefix, _ = f.Text("prefix", IsPrefix)
-	filter.Tags, _ = f.tagFilter()
-	after, named = f.integer("after", 0, wire.Unknown)
-	return filter, after, named
-}
-
-// tagFilter takes the member tag, which is one tag or a list of tags.
-func (f *Members) tagFilter() ([]string, bool) {
-	if v := f.Peek("tag"); v != nil && v.Kind == codec.Text {
+	if v := f.Peek("tag"); v != nil && v.Kind == codec.Text { // one tag stands for a list of it
 		*v = codec.Value{Kind: codec.List, List: []codec.Value{*v}}
 	}
-	return f.tagList("tag")
+	filter.Tags, _ = f.tags("tag")
+	after, named = f.integer("after", 0, wire.Unknown)
+	return filter, after, named
 }
 
 // NewToken takes the members of a wire.NewToken. Its complaints quote no value, since a
@@ -174,21 +167,12 @@ func (f *Members) NewToken(now time.Time) registry.Token {
 	return t
 }
 
-// bindings takes the namespaces or the id patterns of a token, in the order given, each once.
-func (f *Members) bindings(name string, ok Rule) (list []string) {
+// bindings takes the namespaces or the id patterns of a token.
+func (f *Members) bindings(name string, ok Rule) []string {
 	v, _ := f.TakeKind(name, codec.List)
 	if len(v.List) > wire.MaxTokenBindings {
 		f.Fail(name, "%d are given: at most %d", len(v.List), wire.MaxTokenBindings)
 		return nil
 	}
-	for i, item := range v.List {
-		if item.Kind != codec.Text {
-			f.Fail(name, "number %d is %s: want a string", i, item.Kind)
-		} else if complaint := ok(item.Text); complaint != "" {
-			f.Fail(name, "number %d: %s", i, complaint)
-		} else if !slices.Contains(list, item.Text) {
-			list = append(list, item.Text)
-		}
-	}
-	return list
+	return f.appendTexts(nil, name, v.List, ok)
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 
 	"github.com/google/uuid"
+
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
@@ -17,7 +18,7 @@ func (f *Members) Message(most int) registry.Send {
 	if text, ok := f.Text("id", IsUUID); ok {
 		c.Message, _ = ParseUUID(text)
 	} else {
-		c.Message = newMessageID()
+		c.Message = registry.MessageID(uuid.Must(uuid.NewV7())) // sorts by time; its random source never fails
 	}
 	c.Body.From, _ = f.Text("from", isFrom)
 	c.Body.Data, c.Body.Binary = f.content(most)
@@ -25,11 +26,6 @@ func (f *Members) Message(most int) registry.Send {
 		c.TTL = ttl
 	}
 	return c
-}
-
-// newMessageID makes an id that sorts by time (UUID version 7).
-func newMessageID() registry.MessageID {
-	return registry.MessageID(uuid.Must(uuid.NewV7())) // its random source never fails
 }
 
 // content takes body or body_b64, exactly one of which must be there.
@@ -40,9 +36,15 @@ func (f *Members) content(most int) (data []byte, binary bool) {
 	case isJSON && isBinary:
 		f.Fail("body_b64", "body is there too: want one of them")
 	case isJSON:
-		data = f.jsonContent(v)
+		var ok bool
+		if data, ok = codec.AppendJSON(nil, v); !ok {
+			f.Fail("body", "has something in it that JSON does not have")
+		}
 	case isBinary:
-		data = f.binaryContent(text.Text)
+		var err error
+		if data, err = base64.StdEncoding.Strict().DecodeString(text.Text); err != nil {
+			f.Fail("body_b64", "want standard Base64 with its padding")
+		}
 	default:
 		f.Require("body", false)
 	}
@@ -50,22 +52,6 @@ func (f *Members) content(most int) (data []byte, binary bool) {
 		f.Problem = problem.TooLarge(int64(most), "--max-message")
 	}
 	return data, isBinary
-}
-
-func (f *Members) jsonContent(v codec.Value) []byte {
-	data, ok := codec.AppendJSON(nil, v)
-	if !ok {
-		f.Fail("body", "has something in it that JSON does not have")
-	}
-	return data
-}
-
-func (f *Members) binaryContent(text string) []byte {
-	data, err := base64.StdEncoding.Strict().DecodeString(text)
-	if err != nil {
-		f.Fail("body_b64", "want standard Base64 with its padding")
-	}
-	return data
 }
 
 // messageIDs takes the ids of messages, each once.

@@ -2,17 +2,19 @@ package params
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// Members reads the members of a body one by one. It remembers the first problem, and done
+// Members reads the members of a body one by one. It remembers the first problem, and Done
 // finds the members that nobody read.
 type Members struct {
 	members []codec.Member
-	taken   int // how many members were read; take moves those to the front
+	taken   int // how many members were read; takeAny moves those to the front
 	Problem *wire.Problem
 }
 
@@ -25,19 +27,13 @@ func MembersOf(v codec.Value) *Members {
 	return f
 }
 
-// RequiredMembers returns the members of a body that must be there.
-func RequiredMembers(body []byte, m codec.Media) (*Members, error) {
-	v, err := codec.Decode(body, m)
-	return MembersOf(v), err
-}
-
-// OptionalMembers is RequiredMembers for a body that may be left out, which means an
-// empty object.
-func OptionalMembers(body []byte, m codec.Media) (*Members, error) {
-	if len(body) == 0 {
-		return MembersOf(codec.Value{Kind: codec.Object}), nil
+// Decoded takes the results of codec.Decode or codec.DecodeDeep. If the body could not be
+// decoded, that is the first problem.
+func Decoded(v codec.Value, err error) *Members {
+	if p, ok := errors.AsType[*wire.Problem](err); ok {
+		return &Members{Problem: p}
 	}
-	return RequiredMembers(body, m)
+	return MembersOf(v)
 }
 
 // Done returns the first problem, or one for a member that is not a field of this body.
@@ -55,7 +51,7 @@ func (f *Members) Done() error {
 // Fail records a problem with a member, unless there is one already.
 func (f *Members) Fail(name, format string, args ...any) {
 	if f.Problem == nil {
-		f.Problem = problem.Invalid(name, "%s: %s", name, problem.Sprintf(format, args))
+		f.Problem = problem.Invalid(name, "%s: %s", name, fmt.Sprintf(format, args...))
 	}
 }
 

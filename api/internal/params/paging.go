@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -39,33 +38,30 @@ func (c PageCursor) Encode(q ListKey) string {
 	return cursorText.EncodeToString(append(b, sumOf(b, q)...))
 }
 
-// Cursor returns the cursor of a list, which is zero for the first page.
-func (q Query) Cursor(asked ListKey) (PageCursor, error) {
-	text, _ := q.Get(Cursor)
+// Cursor returns the cursor of a list, which is zero for the first page, and checks that it
+// continues this list. It looks for line breaks itself, because even the strict Base64 decoder
+// skips them.
+func (q *Query) Cursor(asked ListKey) PageCursor {
+	text := q.Values.Get(Cursor)
 	if text == "" {
-		return PageCursor{}, nil
+		return PageCursor{}
 	}
-	return decodeCursor(text, asked)
-}
-
-// decodeCursor reads a cursor and checks that it continues this question. It looks for
-// line breaks itself, because even the strict Base64 decoder skips them.
-func decodeCursor(text string, q ListKey) (PageCursor, error) {
 	b, err := cursorText.DecodeString(text)
 	if err != nil || strings.ContainsAny(text, "\r\n") || len(b) < cursorHead+cursorSum || b[0] != cursorVersion {
-		return PageCursor{}, BadCursor()
+		q.FailCursor()
+		return PageCursor{}
 	}
 	b, sum := b[:len(b)-cursorSum], b[len(b)-cursorSum:]
 	c := PageCursor{After: string(b[cursorHead:]), Revision: binary.BigEndian.Uint64(b[1:])}
-	if !slices.Equal(sum, sumOf(b, q)) || c.Revision > wire.Unknown || IsPrefix(c.After) != "" {
-		return PageCursor{}, BadCursor()
+	if !slices.Equal(sum, sumOf(b, asked)) || c.Revision > wire.Unknown || IsPrefix(c.After) != "" {
+		q.FailCursor()
 	}
-	return c, nil
+	return c
 }
 
-// BadCursor returns the problem for a cursor that does not continue this list.
-func BadCursor() error {
-	return problem.Invalid(Cursor, "the cursor is not one that this question was answered with: begin again without it")
+// FailCursor records that the cursor does not continue this list.
+func (q *Query) FailCursor() {
+	q.Fail(Cursor, "the cursor is not one that this question was answered with: begin again without it")
 }
 
 func sumOf(head []byte, q ListKey) []byte {

@@ -3,10 +3,12 @@ package params
 import (
 	"bytes"
 	"encoding/json"
+	"net/url"
 	"reflect"
 	"testing"
 
 	"github.com/fxamacker/cbor/v2"
+
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
@@ -50,10 +52,10 @@ func FuzzRegistration(f *testing.F) {
 }
 
 func decodeGrant(body []byte, m codec.Media, limits backend.Limits) (*registry.Grant, error) {
-	f, err := OptionalMembers(body, m)
-	if err != nil {
-		return nil, err
+	if len(body) == 0 {
+		body, m = []byte("{}"), codec.JSON
 	}
+	f := Decoded(codec.Decode(body, m))
 	grant := f.Grant(limits)
 	return grant, f.Done()
 }
@@ -83,6 +85,12 @@ func asCBOR(t *testing.T, body []byte) []byte {
 	return data
 }
 
+func decodeCursor(text string, asked ListKey) (PageCursor, error) {
+	q := Query{Values: url.Values{Cursor: {text}}}
+	c := q.Cursor(asked)
+	return c, q.Err()
+}
+
 // FuzzCursor: a cursor is read back as it was written, by its own question
 // only, and nothing else is a cursor.
 func FuzzCursor(f *testing.F) {
@@ -92,7 +100,7 @@ func FuzzCursor(f *testing.F) {
 	f.Add("AAAA", "a", uint64(1))
 	f.Add(PageCursor{After: "web-1", Revision: 7}.Encode(asked)+"\r\n", "", uint64(0))
 	f.Fuzz(func(t *testing.T, text, after string, revision uint64) {
-		if c, err := decodeCursor(text, asked); err == nil && c.Encode(asked) != text {
+		if c, err := decodeCursor(text, asked); text != "" && err == nil && c.Encode(asked) != text {
 			t.Fatalf("%q is read as %+v, whose text is %q", text, c, c.Encode(asked))
 		}
 		c := PageCursor{After: after, Revision: revision}

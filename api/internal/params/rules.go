@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/google/uuid"
+
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
@@ -135,6 +136,7 @@ func IsKey(text string) string {
 	return ""
 }
 
+// IsAnything is the rule that accepts every text.
 func IsAnything(string) string { return "" }
 
 // ParseUUID reads a message id: 36 characters, of any case.

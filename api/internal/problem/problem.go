@@ -27,21 +27,14 @@ const FieldQuery = "query"
 
 // Invalid returns an invalid_request problem of that field.
 func Invalid(field, format string, args ...any) *wire.Problem {
-	p := wire.NewProblem(wire.CodeInvalidRequest, Sprintf(format, args))
+	p := wire.NewProblem(wire.CodeInvalidRequest, fmt.Sprintf(format, args...))
 	p.Field = field
 	return p
 }
 
-func Sprintf(format string, args []any) string {
-	if len(args) == 0 {
-		return format
-	}
-	return fmt.Sprintf(format, args...)
-}
-
 // TooLarge returns the problem for a body beyond a limit. source names the setting.
 func TooLarge(limit int64, source string) *wire.Problem {
-	p := wire.NewProblem(wire.CodeTooLarge, Sprintf("the body is larger than %d bytes (%s)", []any{limit, source}))
+	p := wire.NewProblem(wire.CodeTooLarge, fmt.Sprintf("the body is larger than %d bytes (%s)", limit, source))
 	p.LimitBytes = limit
 	return p
 }
@@ -102,6 +95,15 @@ func Of(log *slog.Logger, err error, by Request) *wire.Problem {
 	return wire.NewProblem(wire.CodeInternal, "the node failed; its log has why under this answer's "+wire.HeaderRequestID)
 }
 
+// Encode returns a problem as JSON. It logs a failure.
+func Encode(log *slog.Logger, p *wire.Problem) []byte {
+	body, err := codec.EncodeJSON(p)
+	if err != nil {
+		log.Error("encode problem", "error", err)
+	}
+	return body
+}
+
 // noQuorum returns the detail of a problem when no quorum answered in time: only a
 // write may still take effect.
 func noQuorum(method string) string {
@@ -123,11 +125,8 @@ func compactedProblem(err *watch.CompactedError) *wire.Problem {
 	return p
 }
 
-// AsCompacted returns the CompactedError that err wraps, if there is one.
-func AsCompacted(err error) (*watch.CompactedError, bool) {
-	var c *watch.CompactedError
-	return c, errors.As(err, &c)
-}
+// IsCompacted reports whether err wraps a [watch.CompactedError].
+func IsCompacted(err error) bool { return errors.As(err, new(*watch.CompactedError)) }
 
 // PanicError turns a recovered value into an error with the stack of the panic.
 func PanicError(p any) error { return fmt.Errorf("panic: %v\n%s", p, debug.Stack()) }

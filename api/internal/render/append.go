@@ -1,7 +1,6 @@
 package render
 
 import (
-	"encoding/json"
 	"math"
 	"strconv"
 	"strings"
@@ -15,27 +14,17 @@ import (
 // AppendGrant appends the JSON of an answer to a registration; neither ids nor
 // namespaces have a character that JSON escapes.
 func AppendGrant(dst []byte, g *wire.Grant) []byte {
-	dst = append(dst, `{"ns":"`...)
-	dst = append(dst, g.NS...)
-	dst = append(dst, `","id":"`...)
-	dst = append(dst, g.ID...)
-	dst = append(dst, `","epoch":`...)
-	dst = strconv.AppendUint(dst, g.Epoch, 10)
-	dst = append(dst, `,"seq":`...)
-	dst = strconv.AppendUint(dst, g.Seq, 10)
-	dst = append(dst, `,"ttl_ms":`...)
-	dst = strconv.AppendInt(dst, g.TTLMS, 10)
-	dst = append(dst, `,"expires_in_ms":`...)
-	dst = strconv.AppendInt(dst, g.ExpiresInMS, 10)
-	dst = append(dst, `,"heartbeat_every_ms":`...)
-	dst = strconv.AppendInt(dst, g.HeartbeatEveryMS, 10)
-	dst = append(dst, `,"revision":`...)
-	dst = strconv.AppendUint(dst, g.Revision, 10)
-	dst = append(dst, `,"pending":`...)
-	dst = strconv.AppendInt(dst, int64(g.Pending), 10)
+	dst = appendPlain(dst, `{"ns":"`, g.NS)
+	dst = appendPlain(dst, `","id":"`, g.ID)
+	dst = appendUint(dst, `","epoch":`, g.Epoch)
+	dst = appendUint(dst, `,"seq":`, g.Seq)
+	dst = appendInt(dst, `,"ttl_ms":`, g.TTLMS)
+	dst = appendInt(dst, `,"expires_in_ms":`, g.ExpiresInMS)
+	dst = appendInt(dst, `,"heartbeat_every_ms":`, g.HeartbeatEveryMS)
+	dst = appendUint(dst, `,"revision":`, g.Revision)
+	dst = appendInt(dst, `,"pending":`, int64(g.Pending))
 	if g.ReplacedEpoch != 0 {
-		dst = append(dst, `,"replaced_epoch":`...)
-		dst = strconv.AppendUint(dst, g.ReplacedEpoch, 10)
+		dst = appendUint(dst, `,"replaced_epoch":`, g.ReplacedEpoch)
 	}
 	return append(dst, "}\n"...)
 }
@@ -43,24 +32,16 @@ func AppendGrant(dst []byte, g *wire.Grant) []byte {
 // AppendRenewed appends the answer to a heartbeat as JSON. Ids have no characters that
 // JSON escapes.
 func AppendRenewed(dst []byte, a *wire.Renewed) []byte {
-	dst = append(dst, `{"id":"`...)
-	dst = append(dst, a.ID...)
-	dst = append(dst, `","epoch":`...)
-	dst = strconv.AppendUint(dst, a.Epoch, 10)
-	dst = append(dst, `,"seq":`...)
-	dst = strconv.AppendUint(dst, a.Seq, 10)
-	dst = append(dst, `,"ttl_ms":`...)
-	dst = strconv.AppendInt(dst, a.TTLMS, 10)
-	dst = append(dst, `,"expires_in_ms":`...)
-	dst = strconv.AppendInt(dst, a.ExpiresInMS, 10)
-	dst = append(dst, `,"heartbeat_every_ms":`...)
-	dst = strconv.AppendInt(dst, a.HeartbeatEveryMS, 10)
-	dst = append(dst, `,"pending":`...)
-	dst = strconv.AppendInt(dst, int64(a.Pending), 10)
+	dst = appendPlain(dst, `{"id":"`, a.ID)
+	dst = appendUint(dst, `","epoch":`, a.Epoch)
+	dst = appendUint(dst, `,"seq":`, a.Seq)
+	dst = appendInt(dst, `,"ttl_ms":`, a.TTLMS)
+	dst = appendInt(dst, `,"expires_in_ms":`, a.ExpiresInMS)
+	dst = appendInt(dst, `,"heartbeat_every_ms":`, a.HeartbeatEveryMS)
+	dst = appendInt(dst, `,"pending":`, int64(a.Pending))
 	dst = append(dst, `,"duplicate":`...)
 	dst = strconv.AppendBool(dst, a.Duplicate)
-	dst = append(dst, `,"revision":`...)
-	dst = strconv.AppendUint(dst, a.Revision, 10)
+	dst = appendUint(dst, `,"revision":`, a.Revision)
 	return append(dst, "}\n"...)
 }
 
@@ -68,22 +49,20 @@ func AppendRenewed(dst []byte, a *wire.Renewed) []byte {
 func AppendRenewedCBOR(dst []byte, a *wire.Renewed) []byte {
 	dst = codec.AppendCBORHead(dst, codec.CBORMap, 9)
 	dst = codec.AppendCBORText(codec.AppendCBORText(dst, "id"), a.ID)
-	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "epoch"), codec.CBORUint, a.Epoch)
-	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "seq"), codec.CBORUint, a.Seq)
-	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "ttl_ms"), codec.CBORUint, uint64(a.TTLMS))
-	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "expires_in_ms"), codec.CBORUint, uint64(a.ExpiresInMS))
-	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "heartbeat_every_ms"), codec.CBORUint, uint64(a.HeartbeatEveryMS))
-	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "pending"), codec.CBORUint, uint64(a.Pending))
+	dst = appendCBORUint(dst, "epoch", a.Epoch)
+	dst = appendCBORUint(dst, "seq", a.Seq)
+	dst = appendCBORUint(dst, "ttl_ms", uint64(a.TTLMS))
+	dst = appendCBORUint(dst, "expires_in_ms", uint64(a.ExpiresInMS))
+	dst = appendCBORUint(dst, "heartbeat_every_ms", uint64(a.HeartbeatEveryMS))
+	dst = appendCBORUint(dst, "pending", uint64(a.Pending))
 	dst = codec.AppendCBORBool(codec.AppendCBORText(dst, "duplicate"), a.Duplicate)
-	return codec.AppendCBORHead(codec.AppendCBORText(dst, "revision"), codec.CBORUint, a.Revision)
+	return appendCBORUint(dst, "revision", a.Revision)
 }
 
 // AppendBatch appends the answer to a batch as JSON.
 func AppendBatch(dst []byte, a *wire.HeartbeatsResult) []byte {
-	dst = append(dst, `{"accepted":`...)
-	dst = strconv.AppendInt(dst, int64(a.Accepted), 10)
-	dst = append(dst, `,"duplicates":`...)
-	dst = strconv.AppendInt(dst, int64(a.Duplicates), 10)
+	dst = appendInt(dst, `{"accepted":`, int64(a.Accepted))
+	dst = appendInt(dst, `,"duplicates":`, int64(a.Duplicates))
 	dst = append(dst, `,"rejected":[`...)
 	for i, r := range a.Rejected {
 		dst = appendRejected(codec.AppendComma(dst, i), r)
@@ -94,22 +73,36 @@ func AppendBatch(dst []byte, a *wire.HeartbeatsResult) []byte {
 		dst = append(strconv.AppendUint(dst, p[0], 10), ',')
 		dst = append(strconv.AppendUint(dst, p[1], 10), ']')
 	}
-	dst = append(dst, `],"revision":`...)
-	dst = strconv.AppendUint(dst, a.Revision, 10)
+	dst = appendUint(dst, `],"revision":`, a.Revision)
 	return append(dst, "}\n"...)
 }
 
 func appendRejected(dst []byte, r wire.RejectedBeat) []byte {
-	dst = append(dst, `{"epoch":`...)
-	dst = strconv.AppendUint(dst, r.Epoch, 10)
-	dst = append(dst, `,"seq":`...)
-	dst = strconv.AppendUint(dst, r.Seq, 10)
+	dst = appendUint(dst, `{"epoch":`, r.Epoch)
+	dst = appendUint(dst, `,"seq":`, r.Seq)
 	dst = append(dst, `,"code":"`...)
 	dst = append(append(dst, r.Code...), '"')
 	if r.CurrentSeq != 0 {
-		dst = strconv.AppendUint(append(dst, `,"current_seq":`...), r.CurrentSeq, 10)
+		dst = appendUint(dst, `,"current_seq":`, r.CurrentSeq)
 	}
 	return append(dst, '}')
+}
+
+// appendUint, appendInt and appendPlain append the JSON that precedes a value, and the value.
+func appendUint(dst []byte, before string, n uint64) []byte {
+	return strconv.AppendUint(append(dst, before...), n, 10)
+}
+
+func appendInt(dst []byte, before string, n int64) []byte {
+	return strconv.AppendInt(append(dst, before...), n, 10)
+}
+
+func appendPlain(dst []byte, before, text string) []byte {
+	return append(append(dst, before...), text...)
+}
+
+func appendCBORUint(dst []byte, name string, n uint64) []byte {
+	return codec.AppendCBORHead(codec.AppendCBORText(dst, name), codec.CBORUint, n)
 }
 
 func appendTags(dst []byte, tags []string) []byte {
@@ -178,8 +171,7 @@ func appendFloat(dst []byte, f float64) []byte {
 func appendAny(dst []byte, v any) []byte {
 	text, err := codec.EncodeJSON(v)
 	if err != nil {
-		text, _ = json.Marshal(nil)
-		return append(dst, text...)
+		return append(dst, "null"...)
 	}
-	return append(dst, text[:len(text)-len("\n")]...)
+	return append(dst, codec.TrimNewline(text)...)
 }

@@ -3,7 +3,6 @@
 package render
 
 import (
-	"bytes"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/codec"
@@ -123,7 +122,7 @@ func EncodeEvent(e *registry.Event) []byte {
 	if err != nil {
 		panic("encode event: " + err.Error()) // all texts in it were checked when they arrived
 	}
-	return bytes.TrimSuffix(raw, []byte("\n"))
+	return codec.TrimNewline(raw)
 }
 
 func Event(e *registry.Event) wire.Event {

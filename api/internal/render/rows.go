@@ -183,7 +183,7 @@ func Project(page wire.AlivePage, fields []string, except ...string) any {
 // those that renewals change, and hints of the answering node.
 var presentFields = []string{"seq", "expires_in_ms", "renewed_at", "renewals", "missed", "late", "flapping", "rtt_ms"}
 
-// ProjectPast is project for a moment of the past.
+// ProjectPast is Project for a moment of the past.
 func ProjectPast(page wire.AlivePage, fields []string) any {
 	return Project(page, fields, presentFields...)
 }

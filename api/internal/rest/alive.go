@@ -39,38 +39,17 @@ type aliveQuery struct {
 }
 
 func parseAlive(r *exchange.Request) (q aliveQuery, err error) {
-	q.NS = r.NS
-	if q.Service, err = r.Query.Text(params.Service, params.IsService); err != nil {
-		return q, err
+	in := &r.Query
+	q.Query = registry.Query{
+		NS: r.NS, Service: in.Text(params.Service, params.IsService), Prefix: in.Text(params.Prefix, params.IsPrefix),
+		Tags: in.Tags(), Meta: in.Meta(), States: in.States(),
 	}
-	if q.Prefix, err = r.Query.Text(params.Prefix, params.IsPrefix); err != nil {
-		return q, err
-	}
-	if q.Tags, err = r.Query.Tags(); err != nil {
-		return q, err
-	}
-	if q.Meta, err = r.Query.Meta(); err != nil {
-		return q, err
-	}
-	if q.States, err = r.Query.States(); err != nil {
-		return q, err
-	}
-	if q.fields, err = r.Query.Fields(); err != nil {
-		return q, err
-	}
-	if q.Limit, err = r.Query.Limit(); err != nil {
-		return q, err
-	}
-	if q.past, err = r.Query.Past(); err != nil {
-		return q, err
-	}
-	if q.Flapping, err = r.Query.Flapping(q.past); err != nil {
-		return q, err
-	}
+	q.fields, q.Limit, q.past = in.Fields(), in.Limit(), in.Past()
+	q.Flapping = in.Flapping(q.past)
 	q.question = q.canonicalQuestion()
-	q.cursor, err = r.Query.Cursor(q.question)
+	q.cursor = in.Cursor(q.question)
 	q.After = q.cursor.After
-	return q, err
+	return q, in.Err()
 }
 
 // canonicalQuestion returns the query in its canonical form, without cursor and limit.
@@ -128,21 +107,6 @@ func (s *Lists) aliveAny(r *exchange.Request, q *aliveQuery) (exchange.Response,
 // nextCursor returns the cursor for the next page. It has the revision of the first page.
 func (q *aliveQuery) nextCursor(l *rowsList) string {
 	return params.PageCursor{After: l.next, Revision: cmp.Or(q.cursor.Revision, l.revision)}.Encode(q.question)
-}
-
-// aliveTag returns the ETag of a page about the past.
-func aliveTag(q *aliveQuery, leases []wire.Lease, next string) string {
-	tag := params.NewETag(params.PageKey(q.question, q.cursor, q.Limit))
-	for i := range leases {
-		tag.Text(leases[i].ID)
-		tag.Number(leases[i].Epoch)
-		tag.Number(leases[i].Revision)
-		if leases[i].Flapping {
-			tag.Number(1)
-		}
-	}
-	tag.Text(next)
-	return tag.String()
 }
 
 // aliveText answers in JSON. Requests for the same page at the same time share one text.
@@ -237,5 +201,20 @@ func rowsTag(q *aliveQuery, l *rowsList) string {
 		}
 	}
 	tag.Text(l.next)
+	return tag.String()
+}
+
+// aliveTag returns the ETag of a page about the past.
+func aliveTag(q *aliveQuery, leases []wire.Lease, next string) string {
+	tag := params.NewETag(params.PageKey(q.question, q.cursor, q.Limit))
+	for i := range leases {
+		tag.Text(leases[i].ID)
+		tag.Number(leases[i].Epoch)
+		tag.Number(leases[i].Revision)
+		if leases[i].Flapping {
+			tag.Number(1)
+		}
+	}
+	tag.Text(next)
 	return tag.String()
 }

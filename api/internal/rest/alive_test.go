@@ -18,6 +18,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"pgregory.net/rapid"
+
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/exchange"
@@ -27,7 +29,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
-	"pgregory.net/rapid"
 )
 
 // holdAll puts every lease on hold, as the leader does when many fall silent at once.
@@ -69,7 +70,7 @@ func get(t fatalTester, s lists, raw string, header http.Header) *httptest.Respo
 	w := httptest.NewRecorder()
 	r := exchange.NewRequest(s.Service, w, httptest.NewRequest("GET", "/v1/alive?"+raw, nil))
 	defer r.Release()
-	r.HTTP.Header, r.NS, r.Query = header, "default", params.Query(r.HTTP.URL.Query())
+	r.HTTP.Header, r.NS, r.Query = header, "default", params.Query{Values: r.HTTP.URL.Query()}
 	response, err := s.GetAlive(context.Background(), r)
 	if err != nil {
 		t.Fatal(err)
@@ -87,7 +88,7 @@ func encodeUnshared(t fatalTester, s lists, n *backendtest.Node, raw string) (bo
 	if err != nil {
 		t.Fatal(err)
 	}
-	q, err := parseAlive(&exchange.Request{Query: params.Query(values), NS: "default"})
+	q, err := parseAlive(&exchange.Request{Query: params.Query{Values: values}, NS: "default"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -240,7 +241,7 @@ func (m *pagesModel) compareAnswers(t *rapid.T, raw string) {
 // secondPageQuery returns the query for a second page, whose cursor names one of two
 // revisions for the first page.
 func (m *pagesModel) secondPageQuery(t *rapid.T) string {
-	q, err := parseAlive(&exchange.Request{Query: params.Query{params.Limit: {"1"}}, NS: "default"})
+	q, err := parseAlive(&exchange.Request{Query: params.Query{Values: url.Values{params.Limit: {"1"}}}, NS: "default"})
 	if err != nil {
 		t.Fatal(err)
 	}

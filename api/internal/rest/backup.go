@@ -25,21 +25,20 @@ const (
 
 // GetSnapshot streams a backup of this node's replica.
 func (s *Admin) GetSnapshot(_ context.Context, r *exchange.Request) (exchange.Response, error) {
-	done, err := s.backups.begin()
-	if err != nil {
-		return exchange.Response{}, err
+	if !s.backups.TryLock() {
+		return exchange.Response{}, busy("makes a backup")
 	}
 	r.ExtendDeadlines(restoreWithin) // the copy may take long
 	b, err := s.Node.Backup()
 	r.Audit("backup", err)
 	if err != nil {
-		done()
+		s.backups.Unlock()
 		return exchange.Response{}, err
 	}
 	r.Header.Set("Content-Type", wire.TypeBackup)
 	r.Header.Set("Content-Length", strconv.FormatInt(b.Info.Bytes, 10))
 	return exchange.Response{Status: http.StatusOK, Stream: func(w http.ResponseWriter) {
-		defer done()
+		defer s.backups.Unlock()
 		defer b.Close()
 		w.WriteHeader(http.StatusOK)
 		if r.HTTP.Method != http.MethodHead {
@@ -70,18 +69,17 @@ func (s *Admin) sendBackup(w http.ResponseWriter, r *exchange.Request, b io.Read
 
 // PostRestore reads a backup and makes it the state of the cluster.
 func (s *Admin) PostRestore(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	force, err := r.Query.Yes(params.Force)
-	if err != nil {
+	force := r.Query.Yes(params.Force)
+	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
 	if err := checkUpload(r); err != nil {
 		return exchange.Response{}, err
 	}
-	done, err := s.restores.begin()
-	if err != nil {
-		return exchange.Response{}, err
+	if !s.restores.TryLock() {
+		return exchange.Response{}, busy("restores a backup")
 	}
-	defer done()
+	defer s.restores.Unlock()
 	body := &upload{server: s, r: r, control: http.NewResponseController(r.Writer)}
 	got, err := s.Node.Restore(ctx, body, force)
 	r.Audit("restore", err, "force", force)
@@ -128,24 +126,7 @@ func (u *upload) Read(p []byte) (n int, err error) {
 	return n, u.err
 }
 
-// exclusive lets one in at a time.
-type exclusive struct {
-	free chan struct{} // holds a token while nobody is in
-	does string
-}
-
-func newExclusive(what string) exclusive {
-	t := exclusive{make(chan struct{}, 1), what}
-	t.free <- struct{}{}
-	return t
-}
-
-// begin returns a problem while another request has begun and not ended.
-func (t exclusive) begin() (done func(), err error) {
-	select {
-	case <-t.free:
-		return func() { t.free <- struct{}{} }, nil
-	default:
-		return nil, wire.NewProblem(wire.CodeOverloaded, "this node "+t.does+" already: one at a time")
-	}
+// busy returns the problem for a request while another one of its kind runs.
+func busy(does string) error {
+	return wire.NewProblem(wire.CodeOverloaded, "this node "+does+" already: one at a time")
 }

@@ -2,6 +2,7 @@ package rest
 
 import (
 	"context"
+	"sync"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
@@ -14,12 +15,7 @@ import (
 // Admin serves the routes for operators: the cluster, backups and tokens.
 type Admin struct {
 	*ops.Service
-	backups, restores exclusive
-}
-
-// NewAdmin returns handlers that allow one backup and one restore at a time.
-func NewAdmin(service *ops.Service) *Admin {
-	return &Admin{service, newExclusive("makes a backup"), newExclusive("restores a backup")}
+	backups, restores sync.Mutex // held during the one of each that may run at a time
 }
 
 // GetCluster describes the cluster.
@@ -43,11 +39,11 @@ func (s *Admin) DeleteNode(ctx context.Context, r *exchange.Request) (exchange.R
 
 // PostTransfer hands the leadership to another voter.
 func (s *Admin) PostTransfer(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	to, err := r.Query.Text(params.To, params.IsName)
-	if err != nil {
+	to := r.Query.Text(params.To, params.IsName)
+	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
-	err = s.Node.Transfer(ctx, to)
+	err := s.Node.Transfer(ctx, to)
 	r.Audit("transfer", err, "to", to)
 	if err != nil {
 		return exchange.Response{}, err
@@ -57,8 +53,8 @@ func (s *Admin) PostTransfer(ctx context.Context, r *exchange.Request) (exchange
 
 // PostRelease ends holds: who is held is buried as others are.
 func (s *Admin) PostRelease(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	service, err := r.Query.Text(params.Service, params.IsService)
-	if err != nil {
+	service := r.Query.Text(params.Service, params.IsService)
+	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
 	result, err := s.Commit(ctx, &registry.Release{NS: r.NS, Service: service})

@@ -78,8 +78,19 @@ func (s *Info) GetOpenAPI(context.Context, *exchange.Request) (exchange.Response
 	return exchange.Response{Status: http.StatusOK, Raw: docs.OpenAPI, Media: "application/yaml"}, nil
 }
 
-// getWelcome tells a person who came by what this is.
-func (s *Info) getWelcome(context.Context, *exchange.Request) (exchange.Response, error) {
+const (
+	PathDashboard = "/dashboard"
+	typeHTML      = "text/html"
+)
+
+// GetRoot answers browsers with the dashboard, and other clients with a few lines of text.
+func (s *Info) GetRoot(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	if r.Header["Vary"] == nil { // that of CORS names Accept, too
+		r.Header["Vary"] = exchange.VaryAccept
+	}
+	if codec.Preferred(r.HTTP.Header["Accept"], typeHTML, "text/plain") == typeHTML {
+		return answerFile(r, dashboard.Page()), nil
+	}
 	return text(`rollcall %s, node %s: who is alive, and who only was.
 
   GET /v1/alive       who is alive
@@ -90,22 +101,6 @@ func (s *Info) getWelcome(context.Context, *exchange.Request) (exchange.Response
   GET /metrics        for Prometheus
   GET /openapi.yaml   all of the API
 `, s.Version, s.Node.ID()), nil
-}
-
-const (
-	PathDashboard = "/dashboard"
-	typeHTML      = "text/html"
-)
-
-// GetRoot answers browsers with the dashboard, and other clients with a few lines of text.
-func (s *Info) GetRoot(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	if r.Header["Vary"] == nil { // that of CORS names Accept, too
-		r.Header["Vary"] = exchange.VaryAccept
-	}
-	if codec.Preferred(r.HTTP.Header["Accept"], typeHTML, "text/plain") == typeHTML {
-		return answerFile(r, dashboard.Page()), nil
-	}
-	return s.getWelcome(ctx, r)
 }
 
 // GetDashboardFile serves a script, style sheet or font. No file has data of the cluster,

@@ -6,7 +6,6 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"strconv"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/exchange"
@@ -26,56 +25,39 @@ const (
 	headerIdempotencyKey = "Idempotency-Key"
 )
 
-// PutLease registers the id in the path.
-func (s *Leases) PutLease(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+// Register registers the id in the path, or a new id if the route has none. With If-None-Match: *
+// it does not take over an id that is alive.
+func (s *Leases) Register(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	key, err := r.HeaderOnce(headerIdempotencyKey, wire.MaxKey)
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	return s.registerWithKey(ctx, r, r.ID, key)
+	match := r.HTTP.Header.Values(headerIfNoneMatch)
+	if len(match) > 1 || len(match) == 1 && match[0] != "*" {
+		return exchange.Response{}, problem.Invalid(headerIfNoneMatch, "%s: a registration takes * only", headerIfNoneMatch)
+	}
+	l := &ops.Registration{Who: r.AuditedCaller(), NS: r.NS, ID: r.ID, Key: key, OnlyAbsent: len(match) > 0}
+	if r.ID == "" {
+		l.ID = ops.MakeID(r.NS, key)
+	}
+	grant, created, err := s.RegisterLease(ctx, l, r.Members())
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	if created && r.ID == "" {
+		setLocation(r, wire.PathLeases+"/"+l.ID)
+	}
+	status := exchange.GrantStatus(created)
+	if r.WantsCBOR() {
+		return exchange.Response{Status: status, Body: grant}, nil
+	}
+	r.Scratch = render.AppendGrant(r.Scratch[:0], &grant)
+	return exchange.Response{Status: status, Raw: r.Scratch}, nil
 }
 
-// PostLease registers a lease under a new id.
-func (s *Leases) PostLease(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	key, err := r.HeaderOnce(headerIdempotencyKey, wire.MaxKey)
-	if err != nil {
-		return exchange.Response{}, err
-	}
-	id := ops.MakeID(r.NS, key)
-	a, err := s.registerWithKey(ctx, r, id, key)
-	if err == nil && a.Status == http.StatusCreated {
-		r.Header.Set("Location", wire.PathLeases+"/"+id+"?"+url.Values{params.NS: {r.NS}}.Encode())
-	}
-	return a, err
-}
-
-func (s *Leases) registerWithKey(ctx context.Context, r *exchange.Request, id, key string) (exchange.Response, error) {
-	onlyAbsent, err := onlyIfAbsent(r)
-	if err != nil {
-		return exchange.Response{}, err
-	}
-	f, err := r.Members()
-	if err != nil {
-		return exchange.Response{}, err
-	}
-	grant, created, err := s.RegisterLease(ctx, &ops.Registration{Who: r.AuditedCaller(), NS: r.NS, ID: id, Key: key, OnlyAbsent: onlyAbsent}, f)
-	if err != nil {
-		return exchange.Response{}, err
-	}
-	return granted(r, &grant, created), nil
-}
-
-// onlyIfAbsent tells whether the registration has If-None-Match: *, so that it does not
-// take over an id that is alive.
-func onlyIfAbsent(r *exchange.Request) (bool, error) {
-	given := r.HTTP.Header.Values(headerIfNoneMatch)
-	if len(given) == 0 {
-		return false, nil
-	}
-	if len(given) > 1 || given[0] != "*" {
-		return false, problem.Invalid(headerIfNoneMatch, "%s: a registration takes * only", headerIfNoneMatch)
-	}
-	return true, nil
+// setLocation sets the Location header to a path in the namespace of the request.
+func setLocation(r *exchange.Request, path string) {
+	r.Header.Set("Location", path+"?"+url.Values{params.NS: {r.NS}}.Encode())
 }
 
 // GetLease returns a lease, or the certificate of its end while that is kept.
@@ -96,18 +78,14 @@ func (s *Leases) GetLease(_ context.Context, r *exchange.Request) (a exchange.Re
 
 // PatchLease changes what the body names.
 func (s *Leases) PatchLease(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	f, err := r.Members()
-	if err != nil {
-		return exchange.Response{}, err
-	}
-	lease, err := s.UpdateLease(ctx, r.AuditedCaller(), r.NS, r.ID, f)
+	lease, err := s.UpdateLease(ctx, r.AuditedCaller(), r.NS, r.ID, r.Members())
 	return exchange.OK(lease), err
 }
 
 // DeleteLease ends a lease: its holder names the epoch, an operator says evict=true.
-func (s *Leases) DeleteLease(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	epoch, evicts, err := endingEpoch(r)
-	if err != nil {
+func (s *Leases) DeleteLease(ctx context.Context, r *exchange.Request) (_ exchange.Response, err error) {
+	epoch, evicts := endingEpoch(&r.Query)
+	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
 	var certificate *wire.Certificate
@@ -121,31 +99,14 @@ func (s *Leases) DeleteLease(ctx context.Context, r *exchange.Request) (exchange
 }
 
 // endingEpoch reads the query of a DELETE, which has either epoch or evict=true.
-func endingEpoch(r *exchange.Request) (epoch uint64, evicts bool, err error) {
-	_, byHolder := r.Query.Get(params.Epoch)
-	evict, byOperator := r.Query.Get(params.Evict)
-	switch {
+func endingEpoch(q *params.Query) (epoch uint64, evicts bool) {
+	switch byHolder, byOperator := q.Values.Has(params.Epoch), q.Values.Has(params.Evict); {
 	case byHolder && byOperator:
-		return 0, false, problem.Invalid(params.Evict, "evict and epoch are both given: want one of them")
-	case byOperator && evict != strconv.FormatBool(true):
-		return 0, false, problem.Invalid(params.Evict, "evict %s: want true", problem.Quote(evict))
-	case byOperator:
-		return 0, true, nil
-	case !byHolder:
-		return 0, false, problem.Invalid(params.Epoch, "epoch is missing: the holder's epoch ends the lease, or evict=true by an operator")
+		q.Fail(params.Evict, "evict and epoch are both given: want one of them")
+	case !byHolder && !byOperator:
+		q.Fail(params.Epoch, "epoch is missing: the holder's epoch ends the lease, or evict=true by an operator")
 	}
-	epoch, err = r.Query.Integer(params.Epoch, 1, wire.Unknown, 0)
-	return epoch, false, err
-}
-
-// granted returns the answer to a registration.
-func granted(r *exchange.Request, grant *wire.Grant, created bool) exchange.Response {
-	status := exchange.GrantStatus(created)
-	if r.WantsCBOR() {
-		return exchange.Response{Status: status, Body: *grant}
-	}
-	r.Scratch = render.AppendGrant(r.Scratch[:0], grant)
-	return exchange.Response{Status: status, Raw: r.Scratch}
+	return q.Integer(params.Epoch, 1, wire.Unknown, 0), q.Yes(params.Evict)
 }
 
 // PostHeartbeat renews one lease.
@@ -159,15 +120,11 @@ func (s *Leases) PostHeartbeat(ctx context.Context, r *exchange.Request) (exchan
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	return renewedResponse(r, &renewed), nil
-}
-
-func renewedResponse(r *exchange.Request, renewed *wire.Renewed) exchange.Response {
 	if r.WantsCBOR() {
-		return exchange.Response{Status: http.StatusOK, Body: *renewed}
+		return exchange.OK(renewed), nil
 	}
-	r.Scratch = render.AppendRenewed(r.Scratch[:0], renewed)
-	return exchange.Response{Status: http.StatusOK, Raw: r.Scratch}
+	r.Scratch = render.AppendRenewed(r.Scratch[:0], &renewed)
+	return exchange.Response{Status: http.StatusOK, Raw: r.Scratch}, nil
 }
 
 // PostHeartbeats renews many leases of one namespace.

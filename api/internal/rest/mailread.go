@@ -52,8 +52,9 @@ func (s *Mail) GetMessage(_ context.Context, r *exchange.Request) (exchange.Resp
 
 // GetMessages returns the pending messages of a mailbox. With wait_ms it waits for one.
 func (s *Mail) GetMessages(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	q, err := parseMailQuery(r)
-	if err != nil {
+	q := mailQuery{box: registry.Identity{NS: r.NS, ID: r.ID}}
+	q.after, q.limit, q.wait = r.Query.Integer(params.After, 0, wire.Unknown, 0), r.Query.Limit(), r.Query.Wait(0)
+	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
 	for range pageTries {
@@ -89,19 +90,6 @@ type mailQuery struct {
 	wait  time.Duration
 
 	restarted bool // after was an offset that this mailbox never had, and is 0 instead
-}
-
-func parseMailQuery(r *exchange.Request) (q mailQuery, err error) {
-	q.box = registry.Identity{NS: r.NS, ID: r.ID}
-	if q.after, err = r.Query.Integer(params.After, 0, wire.Unknown, 0); err != nil {
-		return q, err
-	}
-	if q.limit, err = r.Query.Limit(); err != nil {
-		return q, err
-	}
-	wait, err := r.Query.Integer(params.Wait, 0, uint64(wire.MaxWait.Milliseconds()), 0)
-	q.wait = time.Duration(wait) * time.Millisecond
-	return q, err
 }
 
 // GetDeadLetters lists the messages that were given back too often.

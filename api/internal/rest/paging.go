@@ -18,11 +18,8 @@ type listPage struct {
 
 // beginPage reads the limit and the cursor, and waits for the revision of the cursor.
 func beginPage(s *ops.Service, r *exchange.Request, asked params.ListKey) (p listPage, err error) {
-	p.asked = asked
-	if p.limit, err = r.Query.Limit(); err != nil {
-		return p, err
-	}
-	if p.from, err = r.Query.Cursor(asked); err != nil {
+	p = listPage{asked: asked, limit: r.Query.Limit(), from: r.Query.Cursor(asked)}
+	if err := r.Query.Err(); err != nil {
 		return p, err
 	}
 	return p, s.AwaitPosition(r.HTTP.Context(), p.from.Revision)
@@ -35,9 +32,9 @@ func beginNumberedPage(s *ops.Service, r *exchange.Request, asked params.ListKey
 		return p, 0, err
 	}
 	if after, err = strconv.ParseUint(p.from.After, 10, 64); err != nil {
-		return p, 0, params.BadCursor()
+		r.Query.FailCursor()
 	}
-	return p, after, nil
+	return p, after, r.Query.Err()
 }
 
 // nextCursor returns the cursor for the page after an item. It has the revision of the first page.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
@@ -23,17 +24,14 @@ func (s *Admin) PostToken(ctx context.Context, r *exchange.Request) (exchange.Re
 	if err := s.beginTokenRequest(r); err != nil {
 		return exchange.Response{}, err
 	}
-	f, err := r.Members()
-	if err != nil {
-		return exchange.Response{}, err
-	}
+	f := r.Members()
 	t := f.NewToken(time.Now())
 	if err := f.Done(); err != nil {
 		return exchange.Response{}, err
 	}
 	credential := wire.NewCredential(s.Access.Pin)
 	t.ID, t.Hash, t.CreatedBy = credential.ID, credential.Hash(), r.Caller.TokenID()
-	err = s.commitToken(ctx, &registry.CreateToken{Token: t}, t.ID)
+	err := s.commitToken(ctx, &registry.CreateToken{Token: t}, t.ID)
 	r.Audit("token_create", err, "subject", t.ID, "role", t.Role, "namespaces", t.Namespaces, "ids", t.IDs)
 	if err != nil {
 		return exchange.Response{}, err
@@ -73,19 +71,15 @@ func (s *Admin) DeleteToken(ctx context.Context, r *exchange.Request) (exchange.
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	t, kept := registry.Token{}, true
 	var all []registry.Token
 	s.Node.View(func(replica *registry.Replica, _ time.Duration) {
 		all = append(replica.Tokens(), s.describeFirstToken(replica))
-		if cmd.ID == wire.FirstTokenID {
-			t = s.describeFirstToken(replica)
-		} else {
-			t, kept = replica.Token(cmd.ID)
-		}
 	})
-	if !kept { // it has given way to a new token already
+	i := slices.IndexFunc(all, func(t registry.Token) bool { return t.ID == cmd.ID })
+	if i < 0 { // it has given way to a new token already
 		return exchange.Response{}, tokenCommandError(registry.NotFound, cmd.ID)
 	}
+	t := all[i]
 	shown := render.Token(&t, time.Now())
 	if managesTokens(&t) {
 		shown.Warning = lockoutWarning(all, time.Now())
@@ -136,9 +130,7 @@ func (s *Admin) beginTokenRequest(r *exchange.Request) error {
 func (s *Admin) commitToken(ctx context.Context, cmd registry.Command, id string) error {
 	if !s.FollowsTokenRules() {
 		// This replica may lag behind the entry that raised the level.
-		ctx, cancel := context.WithTimeout(ctx, backend.WriteTimeout)
-		defer cancel()
-		if err := s.Node.Await(ctx, backend.Leader); err != nil {
+		if err := s.AwaitConsistency(ctx, backend.Leader); err != nil {
 			return err
 		}
 		if !s.FollowsTokenRules() {

@@ -364,20 +364,14 @@ func (c *session) BeatDone(token uint64, r registry.BeatResult, revision uint64,
 	c.mu.Lock()
 	q := c.calls.finish(token, false)
 	c.mu.Unlock()
-	if err != nil {
-		s.Metrics.LostBeats.Inc()
+	switch {
+	case s.CountBeat(q.ns, q.beat, r.Code, err):
+		c.answerRenewed(&q, &r, revision)
+	case err != nil:
 		c.sendProblem(q.rid, q.weight, c.problemFor(err, q.op))
-		return
-	}
-	s.Metrics.BeatCounter(r.Code).Inc()
-	if r.Code != registry.OK && r.Code != registry.Duplicate {
+	default:
 		c.refuseBeat(q, r)
-		return
 	}
-	if q.beat.RTT >= 0 {
-		s.RTTs.Add(q.ns, q.beat.Epoch, q.beat.RTT)
-	}
-	c.answerRenewed(&q, &r, revision)
 }
 
 // refuseBeat answers a heartbeat that was refused. It runs on the writer, because the
@@ -425,11 +419,7 @@ func (c *session) claimLater(epoch uint64, id registry.Identity) {
 
 // renewLeases renews many leases of one namespace.
 func (c *session) renewLeases(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
-	list := f.BeatList()
-	if err := f.Done(); err != nil {
-		return nil, nil, err
-	}
-	beats, err := params.BeatsOf(list)
+	beats, err := f.Beats()
 	if err != nil {
 		return nil, nil, err
 	}

@@ -109,7 +109,7 @@ func (o *leaseOwners) reportEnds(s *Server) {
 		if errors.Is(err, errStopped) || errors.Is(err, watch.ErrClosed) {
 			return
 		}
-		if _, ok := problem.AsCompacted(err); ok {
+		if problem.IsCompacted(err) {
 			continue // the subscription fell behind; the next one begins with reportMissedEnds
 		}
 		s.Log.Warn("cannot follow the ends of leases for sessions", "error", err)

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/gorilla/websocket"
+
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/codec"
@@ -169,14 +170,11 @@ func (c *session) performOp(ctx context.Context, q *call, op sessionOp, f *param
 		}
 	}()
 	if op.Commits {
-		tenant, cost := c.caller.Tenant(), ops.WriteCost(q.weight<<10)
-		if err := c.server.Shares.Acquire(tenant, ops.WritePool, cost); err != nil {
+		write, err := c.server.AdmitWrite(ctx, c.caller, q.weight<<10)
+		if err != nil {
 			return nil, nil, err
 		}
-		defer c.server.Shares.Release(tenant, ops.WritePool, cost)
-		if err := c.server.Access.ConfirmToken(ctx, c.caller); err != nil {
-			return nil, nil, err
-		}
+		defer write.End()
 	}
 	return op.perform(c, ctx, q, f)
 }

@@ -325,7 +325,7 @@ func (w *writer) failWatch(b []byte, sw *sessionWatch, err error) ([]byte, int) 
 	if sw.closed {
 		return b, 0 // the client has closed it meanwhile
 	}
-	if _, ok := problem.AsCompacted(err); ok {
+	if problem.IsCompacted(err) {
 		w.server.Metrics.Compacted.Inc()
 	} else if errors.Is(err, backend.ErrTooStale) {
 		w.server.Metrics.Stale.Inc()

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
+
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/ops"
@@ -21,6 +22,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -29,31 +31,19 @@ import (
 // in parts, each when the client is ready for it, so its memory does not depend on the
 // number of leases. The seq and timing of a lease are those at which its part was read.
 type Snapshot struct {
-	snapshots *Reader
-	tenant    tenancy.Tenant
-	filter    watch.Filter
-	AsCBOR    bool
-	Revision  uint64
-	after     string // the last id of the previous part
-}
-
-// Begin begins a snapshot at a revision that is not older than the call.
-func (s *Reader) Begin(tenant tenancy.Tenant, f watch.Filter, asCBOR bool) (*Snapshot, error) {
-	sn := &Snapshot{snapshots: s, tenant: tenant, filter: f, AsCBOR: asCBOR}
-	p, err := s.firstPart(sn)
-	if err != nil {
-		return nil, err
-	}
-	defer s.Release(p) // next finds the part in the cache
-	sn.Revision = p.Revision
-	return sn, nil
+	reader   *Reader
+	tenant   tenancy.Tenant
+	filter   watch.Filter
+	AsCBOR   bool
+	Revision uint64
+	after    string // the last id of the previous part
 }
 
 // Next returns the next part, which the caller releases. The error is a
 // [watch.CompactedError] if the events since the snapshot's revision are no longer
 // kept.
 func (sn *Snapshot) Next() (*Part, error) {
-	p, err := sn.snapshots.nextPart(sn)
+	p, err := sn.reader.nextPart(sn)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +54,7 @@ func (sn *Snapshot) Next() (*Part, error) {
 // Part is one part of a snapshot, encoded as a wire.Snapshot. Clients that ask for the
 // same share it. Each releases it once it is written.
 type Part struct {
-	ready  chan struct{} // closed when the fields up to more are set
+	ready  chan struct{} // closed when the fields up to More are set
 	err    error
 	readAt time.Time
 	tenant tenancy.Tenant // the part counts for the tenant that asked first
@@ -74,7 +64,7 @@ type Part struct {
 	lastID   string // the next part begins after this id
 	More     bool   // more parts follow
 
-	users int // clients that use the part, and 1 for the cache; guarded by snapshots.mu
+	users int // clients that use the part, and 1 for the cache; guarded by Reader.mu
 }
 
 // Encoded returns the part as a value that encodes to itself.
@@ -124,14 +114,28 @@ type keptPart struct {
 	*Part
 }
 
+var partPool = tenancy.Pool{Name: "bytes of snapshots", Size: maxPartBytes - maxKeptPartBytes}
+
 // NewReader returns a reader with an empty cache.
 func NewReader(s *ops.Service) *Reader {
-	sn := &Reader{
+	r := &Reader{
 		Service: s, turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
 		waiting: make(map[string]*Part), parts: make(map[string]*Part), byTenant: make(map[tenancy.Tenant]int),
 	}
-	sn.memoryFreed.L = &sn.mu
-	return sn
+	r.memoryFreed.L = &r.mu
+	return r
+}
+
+// Begin begins a snapshot at a revision that is not older than the call.
+func (s *Reader) Begin(tenant tenancy.Tenant, f watch.Filter, asCBOR bool) (*Snapshot, error) {
+	sn := &Snapshot{reader: s, tenant: tenant, filter: f, AsCBOR: asCBOR}
+	p, err := s.firstPart(sn)
+	if err != nil {
+		return nil, err
+	}
+	defer s.Release(p) // Next finds the part in the cache
+	sn.Revision = p.Revision
+	return sn, nil
 }
 
 // question identifies the filter and the encoding of a snapshot.
@@ -163,7 +167,7 @@ func (s *Reader) nextPart(sn *Snapshot) (*Part, error) {
 	key := sn.partKey(sn.Revision)
 	s.mu.Lock()
 	p, shared := s.parts[key]
-	if shared = shared && (!p.isReady() || p.err == nil && time.Since(p.readAt) < maxPartAge); !shared {
+	if shared = shared && (!notify.Closed(p.ready) || p.err == nil && time.Since(p.readAt) < maxPartAge); !shared {
 		p = &Part{ready: make(chan struct{}), users: 1, Revision: sn.Revision}
 		s.parts[key] = p
 	}
@@ -192,16 +196,6 @@ func (s *Reader) awaitPart(p *Part) (*Part, error) {
 	return p, nil
 }
 
-// isReady reports whether the part has been read.
-func (p *Part) isReady() bool {
-	select {
-	case <-p.ready:
-		return true
-	default:
-		return false
-	}
-}
-
 var errPartFailed = errors.New("a part of a snapshot could not be read")
 
 // readInTurn reads a part when it has a turn and there is memory for it. It calls begin
@@ -223,7 +217,7 @@ func (s *Reader) readInTurn(p *Part, sn *Snapshot, begin func()) {
 	begin()
 	s.mu.Unlock()
 	if room {
-		p.err = s.readSnapshotPart(p, sn)
+		p.err = s.readPart(p, sn)
 	} else {
 		p.err = fmt.Errorf("%w: too many watches are beginning, and their clients read slowly", backend.ErrOverloaded)
 	}
@@ -306,7 +300,7 @@ func (s *Reader) Release(p *Part) {
 	s.releaseLocked(p)
 }
 
-// releaseLocked is release for a caller that holds mu.
+// releaseLocked is Release for a caller that holds mu.
 func (s *Reader) releaseLocked(p *Part) {
 	if p.users--; p.users == 0 {
 		s.countBytes(p.tenant, -len(p.Raw))
@@ -314,10 +308,10 @@ func (s *Reader) releaseLocked(p *Part) {
 	}
 }
 
-// readSnapshotPart reads and encodes a part. While the replica is at the snapshot's
+// readPart reads and encodes a part. While the replica is at the snapshot's
 // revision, that is a plain query; later, ViewPage restores the leases as of that
 // revision.
-func (s *Reader) readSnapshotPart(p *Part, sn *Snapshot) error {
+func (s *Reader) readPart(p *Part, sn *Snapshot) error {
 	l := render.NewRows()
 	defer l.Release()
 	q := sn.query()
@@ -397,8 +391,6 @@ func (s *Reader) showAsOf(l *registry.Lease, replica *registry.Replica, mono tim
 	l.Seq, l.RenewedAt, l.Renewals, l.Missed, l.Slot = now.Seq, now.RenewedAt, now.Renewals, now.Missed, now.Slot
 	return s.ShowLive(l, replica, mono)
 }
-
-var partPool = tenancy.Pool{Name: "bytes of snapshots", Size: maxPartBytes - maxKeptPartBytes}
 
 // Users returns how many clients use a part, plus 1 while the cache keeps it.
 func (s *Reader) Users(p *Part) int {

@@ -58,7 +58,7 @@ func (sn *Snapshot) readAll(t *testing.T) (parts []string) {
 			return parts
 		}
 		parts = append(parts, string(p.Raw))
-		sn.snapshots.Release(p)
+		sn.reader.Release(p)
 		if !p.More {
 			return parts
 		}

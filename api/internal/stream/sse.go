@@ -16,6 +16,8 @@ import (
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/registry/watch"
 )
 
 // maxStreamEvents is how many events a stream reads at once.
@@ -106,7 +108,7 @@ func (w *httpWatch) sendSnapshot(out streamWriter) error {
 			w.part = nil
 			return nil
 		}
-		if w.isClosing(out) {
+		if notify.Closed(w.server.Watches.Done) || notify.Closed(out.gone()) {
 			return errClosing
 		}
 		if err := w.nextPart(); err != nil {
@@ -117,17 +119,6 @@ func (w *httpWatch) sendSnapshot(out streamWriter) error {
 
 // errClosing is returned when the server closes, or the client has disconnected.
 var errClosing = errors.New("the stream is closing")
-
-// isClosing reports whether the server closes or the client has disconnected.
-func (w *httpWatch) isClosing(out streamWriter) bool {
-	select {
-	case <-w.server.Watches.Done:
-	case <-out.gone():
-	default:
-		return false
-	}
-	return true
-}
 
 // sendEvents sends the events that have been read.
 func (w *httpWatch) sendEvents(out streamWriter) error {
@@ -217,7 +208,7 @@ func (w *httpWatch) sendEventsOrBookmark(out streamWriter) error {
 // comment. When the client reconnects, it gets the reason as a problem.
 func (w *httpWatch) reportCutOff(out streamWriter, err error) {
 	m := w.server.Metrics
-	if c, ok := problem.AsCompacted(err); ok {
+	if c, ok := errors.AsType[*watch.CompactedError](err); ok {
 		m.Compacted.Inc()
 		_ = out.write(appendComment(nil, fmt.Sprintf("compacted: the oldest revision is %d", c.Oldest)))
 		return

@@ -41,44 +41,30 @@ type watchQuery struct {
 }
 
 func parseWatch(r *exchange.Request) (q watchQuery, err error) {
-	q.NS = r.NS
-	if q.Service, err = r.Query.Text(params.Service, params.IsService); err != nil {
+	in := &r.Query
+	q.Filter = watch.Filter{
+		NS: r.NS, Service: in.Text(params.Service, params.IsService), ID: in.Text(params.ID, params.IsID),
+		Prefix: in.Text(params.Prefix, params.IsPrefix), Tags: in.Tags(),
+	}
+	q.wait, q.restart = in.Wait(wire.DefaultWait), in.Yes(params.Restart)
+	q.after = in.Integer(params.After, 0, wire.Unknown, 0)
+	if err := in.Err(); err != nil {
 		return q, err
 	}
-	if q.ID, err = r.Query.Text(params.ID, params.IsID); err != nil {
-		return q, err
-	}
-	if q.Prefix, err = r.Query.Text(params.Prefix, params.IsPrefix); err != nil {
-		return q, err
-	}
-	if q.Tags, err = r.Query.Tags(); err != nil {
-		return q, err
-	}
-	waitMS, err := r.Query.Integer(params.Wait, 0, uint64(wire.MaxWait.Milliseconds()), uint64(wire.DefaultWait.Milliseconds()))
-	if err != nil {
-		return q, err
-	}
-	q.wait = time.Duration(waitMS) * time.Millisecond
-	if q.restart, err = r.Query.Yes(params.Restart); err != nil {
-		return q, err
-	}
-	return q, watchPosition(r, &q)
+	err = watchPosition(r, &q)
+	return q, err
 }
 
 // watchPosition finds the revision after which a watch goes on. A browser names the last
 // event that it received in the header Last-Event-ID when it reconnects, and polyfills
 // in the parameter lastEventId. Either takes precedence over after.
 func watchPosition(r *exchange.Request, q *watchQuery) (err error) {
-	if q.after, err = r.Query.Integer(params.After, 0, wire.Unknown, 0); err != nil {
-		return err
-	}
-	_, named := r.Query.Get(params.After)
 	last := r.HTTP.Header.Values(headerLastEventID)
 	if inQuery, _ := r.Query.Get(params.LastEventID); len(last) == 0 && inQuery != "" {
 		last = []string{inQuery}
 	}
 	if len(last) == 0 || len(last) == 1 && last[0] == "" {
-		q.snapshot = !named
+		q.snapshot = !r.Query.Values.Has(params.After)
 		return nil
 	}
 	q.after, err = strconv.ParseUint(last[0], 10, 64)
@@ -120,7 +106,7 @@ func (s *Server) GetWatch(ctx context.Context, r *exchange.Request) (exchange.Re
 		q.restart = q.restart || strings.HasPrefix(r.HTTP.UserAgent(), "Mozilla/")
 	}
 	w, err := s.resumeWatch(r, &q, limit)
-	if _, gone := problem.AsCompacted(err); gone && q.restart {
+	if problem.IsCompacted(err) && q.restart {
 		q.after, q.snapshot = 0, true
 		w, err = s.openWatch(r, &q, limit)
 	}
@@ -156,8 +142,7 @@ func (s *Server) openWatch(r *exchange.Request, q *watchQuery, limit int) (w *ht
 		s.LeavePool(s.Watches, r.Caller)
 		return nil, err
 	}
-	w = &httpWatch{server: s, ns: q.NS, upTo: q.after, maxStaleMS: r.Reading.MaxStaleMS}
-	w.caller = r.Caller
+	w = &httpWatch{server: s, ns: q.NS, caller: r.Caller, upTo: q.after, maxStaleMS: r.Reading.MaxStaleMS}
 	w.admitted, w.stopTokenUse = s.Access.TokenContext(r.Caller)
 	defer func() {
 		if err != nil {
@@ -319,13 +304,7 @@ var jsonPageFormat = pageFormat{
 // (RFC 8949, section 3.2.2), and next.
 var cborPageFormat = pageFormat{
 	media: exchange.TypeCBOR, begin: "\xa2\x66events\x9f",
-	end: func(next uint64) []byte {
-		number, err := codec.MarshalCBOR(next)
-		if err != nil {
-			panic("encode an integer: " + err.Error())
-		}
-		return append([]byte("\xff\x64next"), number...)
-	},
+	end: func(next uint64) []byte { return codec.AppendCBORHead([]byte("\xff\x64next"), codec.CBORUint, next) },
 }
 
 // pollSnapshot answers a long poll with all parts of a snapshot, of which only one is

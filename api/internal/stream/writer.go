@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/conns"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // streamWriter is the client's end of a stream.
@@ -30,10 +31,8 @@ func (c connWriter) write(b []byte) error { return conns.WritePieces(b, c.setWri
 // setWriteDeadline sets the deadline of a piece, which is closer while the server
 // closes.
 func (c connWriter) setWriteDeadline(end time.Time) error {
-	select {
-	case <-c.done:
+	if notify.Closed(c.done) {
 		end = time.Now().Add(conns.ClosingWriteTimeout)
-	default:
 	}
 	return c.SetWriteDeadline(end)
 }
