@@ -190,7 +190,7 @@ func onDisk(t *testing.T) (c cluster, d *disk, epoch uint64) {
 	t.Helper()
 	d = newDisk(t, diskMiB)
 	c = newCluster(t, 1, 1)
-	c[0].dir = d.dir()
+	d.host(c[0])
 	c[0].start()
 	c.awaitReady(t, 20*time.Second)
 	g, a := register(c[0].endpoint(), "early", wire.Registration{TTLMS: 600_000})

@@ -44,7 +44,7 @@ func needs(t *testing.T, programs ...string) {
 // ownMounts gives this test and the processes that it starts from here on mounts of
 // their own: nobody else's copy of them keeps a disk alive that lost its power, and
 // with the test they are gone, however it ends. What has to see them must run in
-// the test's own goroutine.
+// the test's own goroutine, or be a node that a disk hosts.
 func ownMounts(t *testing.T) {
 	t.Helper()
 	runtime.LockOSThread() // and never unlocked: the thread ends with the test
@@ -95,6 +95,28 @@ func system(t *testing.T, name string, args ...string) {
 
 // dir is where a node on this disk keeps its data.
 func (d *disk) dir() string { return filepath.Join(d.mount, "data") }
+
+// host puts a node's data on the disk. The launcher starts a node on a thread of its own,
+// which must first join the mount namespace of the test's thread.
+func (d *disk) host(p *process) {
+	p.dir = d.dir()
+	namespace := fmt.Sprintf("/proc/self/task/%d/ns/mnt", unix.Gettid())
+	p.child.Launch = func(cmd *exec.Cmd) error {
+		f, err := os.Open(namespace)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		// setns refuses a thread that shares its working directory with other threads.
+		if err := unix.Unshare(unix.CLONE_FS); err != nil {
+			return fmt.Errorf("unshare: %w", err)
+		}
+		if err := unix.Setns(int(f.Fd()), unix.CLONE_NEWNS); err != nil {
+			return fmt.Errorf("join the test's mounts: %w", err)
+		}
+		return cmd.Start()
+	}
+}
 
 // attach mounts the disk, which replays its journal; the loop device goes with
 // the last mount.

@@ -60,7 +60,8 @@ func startPowered(t *testing.T, seed uint64) *powered {
 	}
 	p.cluster = newCluster(t, 3, 3)
 	for i, n := range p.cluster {
-		n.dir, n.binary, n.env = p.disks[i].dir(), binary, []string{"ROLLCALL_FAIL=snapshot-bytes=20000,snapshot-half=0"}
+		p.disks[i].host(n)
+		n.binary, n.env = binary, []string{"ROLLCALL_FAIL=snapshot-bytes=20000,snapshot-half=0"}
 		n.start()
 	}
 	p.awaitReady(t, 30*time.Second)
