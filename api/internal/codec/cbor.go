@@ -17,7 +17,7 @@ import (
 // The modes read and write CBOR (RFC 8949) with the names of the JSON, and times as RFC 3339 text.
 var (
 	cborEncoder                  = must(cbor.EncOptions{TextMarshaler: cbor.TextMarshalerTextString}.EncMode())
-	cborDecoder, deepCBORDecoder = newCBORDecoder(MaxDepth), newCBORDecoder(MessageDepth)
+	cborDecoder, deepCBORDecoder = newCBORDecoder(MaxDepth), newCBORDecoder(messageDepth)
 )
 
 // must panics if the library refuses options. They are constants, so a mistake shows in any test.
@@ -42,7 +42,7 @@ func newCBORDecoder(deepest int) cbor.DecMode {
 func MarshalCBOR(body any) ([]byte, error) { return cborEncoder.Marshal(body) }
 
 // DecodeCBOR decodes one CBOR item, which may nest as deep as deepest: MaxDepth or
-// MessageDepth. Its errors are a *wire.Problem.
+// messageDepth. Its errors are a *wire.Problem.
 func DecodeCBOR(body []byte, deepest int) (Value, error) {
 	dec := cborDecoder
 	if deepest > MaxDepth {
@@ -136,7 +136,7 @@ const (
 // JSONToCBOR converts a JSON text that AppendJSON wrote. Integers of 64 bits stay
 // integers, all other numbers become floats.
 func JSONToCBOR(text []byte) (cbor.RawMessage, error) {
-	v, err := DecodeJSON(text, MessageDepth)
+	v, err := DecodeJSON(text, messageDepth)
 	if err != nil {
 		return nil, fmt.Errorf("a message's body: %w", err)
 	}

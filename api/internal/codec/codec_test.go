@@ -47,7 +47,7 @@ func FuzzJSON(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if back, err := DecodeCBOR(binary, MessageDepth); err != nil || back.Kind != v.Kind || len(back.List) != len(v.List) || len(back.Members) != len(v.Members) {
+		if back, err := DecodeCBOR(binary, messageDepth); err != nil || back.Kind != v.Kind || len(back.List) != len(v.List) || len(back.Members) != len(v.Members) {
 			t.Fatalf("%q became %x: %v", text, binary, err)
 		}
 	})

@@ -92,7 +92,7 @@ func Decode(body []byte, m Media) (Value, error) {
 // DecodeDeep decodes a body that has a message in it, whose values may be nested more
 // deeply.
 func DecodeDeep(body []byte, m Media) (Value, error) {
-	return decodeAs(body, m, MessageDepth)
+	return decodeAs(body, m, messageDepth)
 }
 
 func decodeAs(body []byte, m Media, deepest int) (Value, error) {

@@ -49,8 +49,8 @@ type Member struct {
 const (
 	// MaxDepth bounds how deep a body may nest; the deepest of the contract is 3.
 	MaxDepth = 16
-	// MessageDepth bounds how deep one may nest that has a message in it.
-	MessageDepth = 64
+	// messageDepth bounds how deep one may nest that has a message in it.
+	messageDepth = 64
 	// maxValues bounds how many values a body may hold, each of which takes some
 	// 100 bytes while it is decoded; the most of the contract are 30,002, a batch
 	// of 10,000 beats.

@@ -47,7 +47,7 @@ func (p *Pool) Shared() tenancy.Pool {
 	return tenancy.Pool{Name: p.kind, Size: int64(p.maxOpen)}
 }
 
-// Enter takes one of the places, until Leave. It returns ErrOverloaded if
+// Enter takes one of the places until Leave. It returns ErrOverloaded if
 // no place is free or the server closes.
 func (p *Pool) Enter() error {
 	p.mu.Lock()
@@ -63,6 +63,7 @@ func (p *Pool) Enter() error {
 	return nil
 }
 
+// Leave frees the place that Enter took.
 func (p *Pool) Leave() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -160,7 +161,7 @@ type WatchQuota struct {
 	open map[string]int // by namespace, without those that have none
 }
 
-// Enter takes one of the places of a namespace, until Leave.
+// Enter takes one of the places of a namespace until Leave.
 func (q *WatchQuota) Enter(ns string) error {
 	if q.Limit == 0 {
 		return nil
@@ -178,6 +179,7 @@ func (q *WatchQuota) Enter(ns string) error {
 	return nil
 }
 
+// Leave frees the place that Enter took.
 func (q *WatchQuota) Leave(ns string) {
 	if q.Limit == 0 {
 		return

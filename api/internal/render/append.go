@@ -117,7 +117,7 @@ func appendTags(dst []byte, tags []string) []byte {
 func appendMeta(dst []byte, pairs []registry.Pair) []byte {
 	for i := 1; i < len(pairs); i++ {
 		if strings.Compare(pairs[i-1].Key, pairs[i].Key) >= 0 {
-			return appendAny(dst, showMeta(pairs))
+			return appendAny(dst, metaMap(pairs))
 		}
 	}
 	dst = append(dst, '{')

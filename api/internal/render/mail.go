@@ -6,13 +6,16 @@ import (
 
 	"github.com/fxamacker/cbor/v2"
 	"github.com/google/uuid"
+
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
+// UUID returns the text of a message id.
 func UUID(id registry.MessageID) string { return uuid.UUID(id).String() }
 
+// Sent returns the response to a send or a requeue.
 func Sent(result *registry.Result) wire.Sent {
 	m := &result.Mail.Message
 	return wire.Sent{
@@ -24,6 +27,7 @@ func Sent(result *registry.Result) wire.Sent {
 	}
 }
 
+// Gap returns a range of expired messages, nil for nil.
 func Gap(gap *registry.Gap) *wire.Gap {
 	if gap == nil {
 		return nil
@@ -31,6 +35,7 @@ func Gap(gap *registry.Gap) *wire.Gap {
 	return &wire.Gap{From: gap.From, To: gap.To, Cause: registry.MessageExpired.String()}
 }
 
+// Message returns a message with its body.
 func Message(m *registry.Message, body *registry.Body) wire.Message {
 	shown := wire.Message{
 		ID:         UUID(m.ID),

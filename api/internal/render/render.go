@@ -19,7 +19,7 @@ const heartbeatEvery = 3
 // lease clock in milliseconds, negative past the TTL.
 func Lease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 	shown := mapLease(l, remaining, rtt)
-	shown.Tags, shown.Meta = append([]string{}, l.Spec.Tags...), showMeta(l.Spec.Meta) // [] rather than null
+	shown.Tags, shown.Meta = append([]string{}, l.Spec.Tags...), metaMap(l.Spec.Meta) // [] rather than null
 	return shown
 }
 
@@ -50,7 +50,7 @@ func mapLease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 	}
 }
 
-func showMeta(pairs []registry.Pair) map[string]string {
+func metaMap(pairs []registry.Pair) map[string]string {
 	meta := make(map[string]string, len(pairs))
 	for _, p := range pairs {
 		meta[p.Key] = p.Value
@@ -58,6 +58,7 @@ func showMeta(pairs []registry.Pair) map[string]string {
 	return meta
 }
 
+// Certificate returns the end record of a lease, nil for nil.
 func Certificate(c *registry.Certificate) *wire.Certificate {
 	if c == nil {
 		return nil
@@ -99,6 +100,7 @@ func Gone(c *registry.Certificate) wire.Gone {
 	}
 }
 
+// Grant returns the response to a registration.
 func Grant(result *registry.Result) wire.Grant {
 	l := result.Lease
 	return wire.Grant{
@@ -125,6 +127,7 @@ func EncodeEvent(e *registry.Event) []byte {
 	return codec.TrimNewline(raw)
 }
 
+// Event returns an event for clients.
 func Event(e *registry.Event) wire.Event {
 	shown := wire.Event{
 		Revision:    e.Revision,
@@ -159,6 +162,7 @@ func remainingAt(l *registry.Lease, at int64) int64 {
 	return max(0, int64(l.TTL)-max(0, at-l.RenewedAt))
 }
 
+// Renewed returns the response to an accepted heartbeat.
 func Renewed(id string, epoch, seq uint64, result *registry.BeatResult, revision uint64) wire.Renewed {
 	return wire.Renewed{
 		ID:               id,
@@ -173,6 +177,7 @@ func Renewed(id string, epoch, seq uint64, result *registry.BeatResult, revision
 	}
 }
 
+// Services returns the counts of services.
 func Services(counts []registry.ServiceCount) []wire.Service {
 	shown := make([]wire.Service, len(counts))
 	for i, c := range counts {

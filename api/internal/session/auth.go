@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
+
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/conns"
@@ -30,7 +31,7 @@ const (
 // of Limits.Sessions. A full lobby does not refuse a new session, which would let silent
 // connections lock browsers out: it closes the oldest one of the address that has the most.
 type lobby struct {
-	room *longlived.Pool
+	pool *longlived.Pool
 
 	mu        sync.Mutex // guards the fields below
 	waiting   []*session // oldest first
@@ -38,7 +39,7 @@ type lobby struct {
 }
 
 func newLobby() *lobby {
-	return &lobby{room: longlived.NewPool("sessions without a token", math.MaxInt), byAddress: make(map[netip.Addr]int)}
+	return &lobby{pool: longlived.NewPool("sessions without a token", math.MaxInt), byAddress: make(map[netip.Addr]int)}
 }
 
 // add adds a session. It returns the session that has lost its place for it, or nil.
@@ -74,10 +75,10 @@ func (l *lobby) removeLocked(c *session) {
 	}
 }
 
-// sessionRoom returns the room in which a session of this caller has its place.
-func (s *Server) sessionRoom(who access.Caller) *longlived.Pool {
+// poolFor returns the pool in which a session of this caller has its place.
+func (s *Server) poolFor(who access.Caller) *longlived.Pool {
 	if s.Access.NeedsToken(who) {
-		return s.lobby.room
+		return s.lobby.pool
 	}
 	return s.sessions
 }
@@ -102,8 +103,8 @@ func (c *session) leaveLobby(who access.Caller) error {
 	}
 	s.sessions.TrackConn(c.conn)
 	s.lobby.remove(c)
-	s.lobby.room.UntrackConn(c.conn)
-	s.lobby.room.Leave()
+	s.lobby.pool.UntrackConn(c.conn)
+	s.lobby.pool.Leave()
 	return nil
 }
 
@@ -125,10 +126,10 @@ func (c *session) endAccess() {
 	if c.stopTokenUse != nil {
 		c.stopTokenUse()
 	}
-	room := c.server.sessionRoom(c.caller)
-	room.CloseConn(c.conn)
+	pool := c.server.poolFor(c.caller)
+	pool.CloseConn(c.conn)
 	c.server.Metrics.Sessions.Dec()
-	c.server.LeavePool(room, c.caller)
+	c.server.LeavePool(pool, c.caller)
 }
 
 // answerAuth answers a frame that brings a token. A session has one attempt.
@@ -171,14 +172,6 @@ func (c *session) authenticate(f *params.Members) error {
 	return nil
 }
 
-// endFirstFrame closes a session whose first frame has not brought the token that it needs.
-func (c *session) endFirstFrame() {
-	c.hadFrame = true
-	if c.inLobby() {
-		c.closeWith(missingAuth)
-	}
-}
-
 var missingAuth = &closeReason{
 	code: websocket.ClosePolicyViolation,
 	text: "this node requires a token: send it in a first frame with op auth, within " + authWithin.String(),
@@ -186,10 +179,10 @@ var missingAuth = &closeReason{
 
 // refuseSession tells the client why it is not admitted, and closes the session.
 func (c *session) refuseSession(r rid, weight int, err error) {
-	problem := c.problemFor(err, wire.OpAuth)
-	c.sendProblem(r, weight, problem)
-	reason := &closeReason{code: websocket.ClosePolicyViolation, text: string(problem.Code)}
-	if problem.Retryable {
+	p := c.problemFor(err, wire.OpAuth)
+	c.sendProblem(r, weight, p)
+	reason := &closeReason{code: websocket.ClosePolicyViolation, text: string(p.Code)}
+	if p.Retryable {
 		reason.code = websocket.CloseTryAgainLater
 	}
 	c.closeWith(reason)
@@ -199,7 +192,7 @@ func (c *session) refuseSession(r rid, weight int, err error) {
 func (c *session) admitCall(q *call, op access.Operation, id string) bool {
 	err := c.server.Access.Authorize(c.caller, op, q.ns, id)
 	if err != nil {
-		c.sendProblem(q.rid, q.weight, c.problemFor(err, q.op))
+		c.sendError(q, err)
 	}
 	return err == nil
 }

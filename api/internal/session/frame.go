@@ -67,9 +67,7 @@ var errNoObject = errors.New("the answer is not an object")
 func appendJSONAnswer(dst []byte, op string, r rid, body []byte) ([]byte, error) {
 	dst = append(append(append(dst, `{"op":"`...), op...), `","rid":`...)
 	dst = r.appendJSON(dst)
-	for len(body) > 0 && body[len(body)-1] == '\n' {
-		body = body[:len(body)-1]
-	}
+	body = codec.TrimNewline(body)
 	if len(body) < 2 || body[0] != '{' {
 		return nil, errNoObject
 	}
@@ -153,25 +151,12 @@ func ridFromValue(v codec.Value) (rid, bool) {
 		if n, ok := v.Integer(); ok {
 			return rid{kind: codec.Number, n: n}, true
 		}
-		return rid{kind: codec.Number, text: v.Text}, len(v.Text) <= maxRIDDigits && isFinite(v.Text)
+		_, err := strconv.ParseFloat(v.Text, 64) // fails unless the number is finite
+		return rid{kind: codec.Number, text: v.Text}, len(v.Text) <= maxRIDDigits && err == nil
 	case codec.Text:
 		return rid{kind: codec.Text, text: v.Text}, len(v.Text) <= wire.MaxRID
 	}
 	return rid{}, false
-}
-
-func isFinite(number string) bool {
-	_, err := strconv.ParseFloat(number, 64)
-	return err == nil
-}
-
-// value returns the rid as the value that it was decoded from.
-func (r rid) value() codec.Value {
-	v := codec.Value{Kind: r.kind, Text: r.text}
-	if r.kind == codec.Number && r.text == "" {
-		v.Text = strconv.FormatUint(r.n, 10)
-	}
-	return v
 }
 
 func (r rid) appendJSON(dst []byte) []byte {
@@ -190,7 +175,7 @@ func (r rid) appendCBOR(dst []byte) []byte {
 	if r.kind == codec.Number && r.text == "" {
 		return codec.AppendCBORHead(dst, codec.CBORUint, r.n)
 	}
-	return codec.AppendCBOR(dst, r.value())
+	return codec.AppendCBOR(dst, codec.Value{Kind: r.kind, Text: r.text})
 }
 
 // takeRID takes a member that must be a rid.

@@ -87,8 +87,7 @@ func FuzzFrames(f *testing.F) {
 	s := newHollow(f)
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		for _, format := range []*frameFormat{jsonFrames, cborFrames} {
-			c := &session{server: s, format: format, wake: make(chan struct{}, 1)}
-			c.weightFreed.L = &c.mu
+			c := newSession(s, format)
 			_ = c.handleFrame(int(format.opcode), payload)
 			c.workers.Wait()
 			w := &writer{session: c}

@@ -15,14 +15,6 @@ import (
 // mailPageSize is how many messages of one mailbox are read at once.
 const mailPageSize = 64
 
-// markDirty records that the mailbox of a lease may have messages to push.
-func (leases *sessionLeases) markDirty(l *heldLease) {
-	if !l.dirty {
-		l.dirty = true
-		leases.dirty = append(leases.dirty, l)
-	}
-}
-
 // notifications returns the channels that are signalled when mailboxes or watches of
 // the session may have something new. Either is nil while the session has none.
 func (w *writer) notifications() (mail, watches <-chan struct{}) {
@@ -153,7 +145,7 @@ func (w *writer) pushMessage(b []byte, lease *heldLease, m *registry.Message) ([
 	id := lease.bell.ID()
 	message, found, err := w.server.ReadMessage(id, m)
 	if err != nil {
-		w.closeWith(w.logFailure(err))
+		w.fail(err)
 		return b, 0
 	}
 	if !found {

@@ -23,7 +23,7 @@ type leaseOwners struct {
 	running          sync.WaitGroup
 
 	mu      sync.Mutex // guards the field below
-	byEpoch map[uint64]*session
+	byEpoch map[uint64]*ownedLeases
 }
 
 // maxOwnedLeases limits the leases that the sessions of one node own together. Each
@@ -37,7 +37,7 @@ const resubscribeAfter = time.Second
 const ownerEventsPerStep = 256
 
 func newLeaseOwners(maxLeases int) *leaseOwners {
-	return &leaseOwners{maxLeases: maxLeases, done: make(chan struct{}), byEpoch: make(map[uint64]*session)}
+	return &leaseOwners{maxLeases: maxLeases, done: make(chan struct{}), byEpoch: make(map[uint64]*ownedLeases)}
 }
 
 // start begins to follow events. Only the first call, for the first session, has an
@@ -55,22 +55,22 @@ func (o *leaseOwners) stop() {
 
 // claim makes a session the owner of a lease, and returns the former owner or nil. It
 // returns false at the limit.
-func (o *leaseOwners) claim(epoch uint64, c *session) (former *session, ok bool) {
+func (o *leaseOwners) claim(epoch uint64, owner *ownedLeases) (former *ownedLeases, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	former = o.byEpoch[epoch]
 	if former == nil && len(o.byEpoch) >= o.maxLeases {
 		return nil, false
 	}
-	o.byEpoch[epoch] = c
+	o.byEpoch[epoch] = owner
 	return former, true
 }
 
 // isOwner reports whether a session owns a lease.
-func (o *leaseOwners) isOwner(epoch uint64, c *session) bool {
+func (o *leaseOwners) isOwner(epoch uint64, owner *ownedLeases) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.byEpoch[epoch] == c
+	return o.byEpoch[epoch] == owner
 }
 
 // isFull reports whether the limit is reached.
@@ -80,24 +80,22 @@ func (o *leaseOwners) isFull() bool {
 	return len(o.byEpoch) >= o.maxLeases
 }
 
-// release removes a lease if this session owns it, and reports whether it did.
-func (o *leaseOwners) release(epoch uint64, c *session) bool {
+// release removes a lease if this session owns it.
+func (o *leaseOwners) release(epoch uint64, owner *ownedLeases) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.byEpoch[epoch] != c {
-		return false
+	if o.byEpoch[epoch] == owner {
+		delete(o.byEpoch, epoch)
 	}
-	delete(o.byEpoch, epoch)
-	return true
 }
 
 // remove removes a lease and returns its owner, or nil.
-func (o *leaseOwners) remove(epoch uint64) *session {
+func (o *leaseOwners) remove(epoch uint64) *ownedLeases {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	c := o.byEpoch[epoch]
+	owner := o.byEpoch[epoch]
 	delete(o.byEpoch, epoch)
-	return c
+	return owner
 }
 
 var errStopped = errors.New("the server has stopped")
@@ -151,8 +149,8 @@ func (o *leaseOwners) followEvents(s *Server) error {
 
 // reportEnd tells the owner of a lease, if there is one, that the lease has ended.
 func (o *leaseOwners) reportEnd(epoch uint64, certificate *registry.Certificate) {
-	if c := o.remove(epoch); c != nil {
-		c.leaseEnded(epoch, certificate)
+	if owner := o.remove(epoch); owner != nil {
+		owner.noteEnd(epoch, certificate)
 	}
 }
 

@@ -3,7 +3,6 @@ package session
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/gorilla/websocket"
 
@@ -17,18 +16,18 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// sessionOp is an operation that clients can request on a session.
-type sessionOp struct {
+// operation is an operation that clients can request on a session.
+type operation struct {
 	access.Operation
 	// perform performs the operation and returns the body of its answer. Unless then is
 	// nil, the session calls it once the answer is queued.
 	perform func(*session, context.Context, *call, *params.Members) (body any, then func(), err error)
 }
 
-// sessionOps has the operations of a session by the op member of a frame. Three of them
+// operations has the operations of a session by the op member of a frame. Three of them
 // have no perform, because beginRequest handles them: a heartbeat needs no goroutine,
 // an unwatch may have the rid of its watch, and later frames must wait for an auth.
-var sessionOps = map[string]sessionOp{
+var operations = map[string]operation{
 	wire.OpAuth:       {access.OpSession, nil},
 	wire.OpRegister:   {access.OpRegister, (*session).registerLease},
 	wire.OpHeartbeat:  {access.OpRenew, nil},
@@ -72,14 +71,14 @@ const fieldFrame = "frame"
 // the frame if that is well-formed, so only the request fails. A frame that is not JSON or
 // CBOR at all closes the session: its client does not speak the subprotocol.
 func (c *session) refuseUnreadable(payload []byte, err error, weight int) *closeReason {
-	problem := c.problemFor(err, "")
+	p := c.problemFor(err, "")
 	if v, wellFormed := c.format.find(payload, "rid"); wellFormed {
 		r, _ := ridFromValue(v)
-		c.sendProblem(r, weight, problem)
+		c.sendProblem(r, weight, p)
 		return nil
 	}
-	problem.Field = fieldFrame
-	c.sendProblem(rid{}, weight, problem)
+	p.Field = fieldFrame
+	c.sendProblem(rid{}, weight, p)
 	return &closeReason{code: websocket.CloseInvalidFramePayloadData, text: "the frame could not be read"}
 }
 
@@ -88,7 +87,7 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 	r, _ := takeRID(f, "rid")
 	name, found := f.TakeKind("op", codec.Text)
 	f.Require("op", found)
-	op, known := sessionOps[name.Text]
+	op, known := operations[name.Text]
 	if !known {
 		f.Fail("op", "%s is not an operation", problem.Quote(name.Text))
 	}
@@ -116,19 +115,13 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 		return
 	}
 	if token, ok := c.beginCall(q); ok {
-		t := c.takeTurn(op)
+		var t *ops.Turn // only a request that commits a command has a turn
+		if op.Commits {
+			t = ops.NextTurn(c.lastTurn)
+			c.lastTurn = t
+		}
 		c.workers.Go(func() { c.answerCall(token, q, op, f, t) })
 	}
-}
-
-// takeTurn returns the turn of a request that commits a command, and nil for any other.
-// Only the reader calls it.
-func (c *session) takeTurn(op sessionOp) *ops.Turn {
-	if !op.Commits {
-		return nil
-	}
-	c.lastTurn = ops.NextTurn(c.lastTurn)
-	return c.lastTurn
 }
 
 // beginCall registers a request. If its rid is in use, beginCall answers with a problem
@@ -148,7 +141,7 @@ func ridInUseProblem() *wire.Problem {
 }
 
 // answerCall performs one request and answers it. It runs on a goroutine in workers.
-func (c *session) answerCall(token uint64, q call, op sessionOp, f *params.Members, t *ops.Turn) {
+func (c *session) answerCall(token uint64, q call, op operation, f *params.Members, t *ops.Turn) {
 	ctx, cancel := context.WithTimeout(context.Background(), backend.WriteTimeout)
 	defer cancel()
 	if t != nil {
@@ -156,14 +149,17 @@ func (c *session) answerCall(token uint64, q call, op sessionOp, f *params.Membe
 		defer t.End()
 	}
 	body, then, err := c.performOp(ctx, &q, op, f)
-	c.finishCall(token, body, err)
+	c.mu.Lock()
+	c.calls.finish(token, err == nil && q.op == wire.OpWatch)
+	c.mu.Unlock()
+	c.sendAnswer(&q, body, err)
 	if err == nil && then != nil {
 		then()
 	}
 }
 
 // performOp performs an operation, and turns a panic into an error.
-func (c *session) performOp(ctx context.Context, q *call, op sessionOp, f *params.Members) (body any, then func(), err error) {
+func (c *session) performOp(ctx context.Context, q *call, op operation, f *params.Members) (body any, then func(), err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = problem.PanicError(p)
@@ -179,26 +175,22 @@ func (c *session) performOp(ctx context.Context, q *call, op sessionOp, f *param
 	return op.perform(c, ctx, q, f)
 }
 
-// finishCall ends a request and queues its answer.
-func (c *session) finishCall(token uint64, body any, err error) {
-	c.mu.Lock()
-	q := c.calls.finish(token, err == nil && c.calls.slots[token].op == wire.OpWatch)
-	c.mu.Unlock()
-	c.sendAnswer(&q, body, err)
-}
-
 // sendAnswer queues an answer, or a problem if err is not nil.
 func (c *session) sendAnswer(q *call, body any, err error) {
-	if err != nil {
-		c.sendProblem(q.rid, q.weight, c.problemFor(err, q.op))
-		return
+	var payload []byte
+	if err == nil {
+		payload, err = c.encodeAnswer(wire.OpOK, q.rid, body)
 	}
-	payload, err := c.encodeAnswer(wire.OpOK, q.rid, body)
 	if err != nil {
-		c.sendProblem(q.rid, q.weight, c.problemFor(err, q.op))
+		c.sendError(q, err)
 		return
 	}
 	c.queueAnswer(payload, q.weight)
+}
+
+// sendError queues the problem for an error as the answer to a request.
+func (c *session) sendError(q *call, err error) {
+	c.sendProblem(q.rid, q.weight, c.problemFor(err, q.op))
 }
 
 // encodeAnswer encodes the payload of an answer, without the frame around it.
@@ -211,10 +203,10 @@ func (c *session) encodeAnswer(op string, r rid, body any) ([]byte, error) {
 }
 
 // sendProblem queues a problem as the answer to a request.
-func (c *session) sendProblem(r rid, weight int, problem *wire.Problem) {
-	payload, err := c.encodeAnswer(wire.OpError, r, problem)
+func (c *session) sendProblem(r rid, weight int, p *wire.Problem) {
+	payload, err := c.encodeAnswer(wire.OpError, r, p)
 	if err != nil {
-		c.closeWith(c.logFailure(err))
+		c.fail(err)
 		return
 	}
 	c.queueAnswer(payload, weight)
@@ -236,31 +228,31 @@ func (c *session) sendMessage(ctx context.Context, q *call, f *params.Members) (
 
 func (c *session) ackMessages(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
 	id := f.LeaseID("id")
-	acked, err := c.server.AckMessages(ctx, q.ns, id, c.readEpoch(registry.Identity{NS: q.ns, ID: id}), f)
+	acked, err := c.server.AckMessages(ctx, q.ns, id, c.leases.readEpoch(registry.Identity{NS: q.ns, ID: id}), f)
 	return acked, nil, err
 }
 
 func (c *session) nackMessages(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
 	id := f.LeaseID("id")
-	nacked, err := c.server.NackMessages(ctx, q.ns, id, c.readEpoch(registry.Identity{NS: q.ns, ID: id}), f)
+	nacked, err := c.server.NackMessages(ctx, q.ns, id, c.leases.readEpoch(registry.Identity{NS: q.ns, ID: id}), f)
 	return nacked, nil, err
 }
 
 // registerLease grants a lease, which the session owns from then on.
 func (c *session) registerLease(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
 	lease := takeNewLease(f, q.ns)
-	lease.Who, lease.Admit = c.caller, c.checkLeaseLimits
+	lease.Who, lease.Admit = c.caller, c.leases.checkLimits
 	id := registry.Identity{NS: lease.NS, ID: lease.ID}
-	replaced := c.expectTakeover(id)
+	replaced := c.leases.expectTakeover(id)
 	granted, _, err := c.server.RegisterLease(ctx, lease, f)
-	c.requestDone(replaced, err == nil && granted.ReplacedEpoch == replaced)
+	c.leases.requestDone(replaced, err == nil && granted.ReplacedEpoch == replaced)
 	if err != nil {
 		return nil, nil, err
 	}
 	// Both before the answer, because an ack or a leave may follow it at once.
-	c.noteReadEpoch(id, granted.Epoch)
-	c.addLease(granted.Epoch, id)
-	return granted, func() { c.becomeOwner(granted.Epoch) }, nil
+	c.leases.noteReadEpoch(id, granted.Epoch)
+	c.leases.add(granted.Epoch, id)
+	return granted, func() { c.leases.becomeOwner(granted.Epoch) }, nil
 }
 
 // takeNewLease takes the members that an HTTP registration has in its path and headers.
@@ -288,108 +280,12 @@ func (c *session) leaveLease(ctx context.Context, q *call, f *params.Members) (a
 	// The session may have renewed the lease a moment ago and not own it yet: ownership
 	// follows on the writer. Add it now, so that the end of the lease is not reported as
 	// lost.
-	added := c.addLease(epoch, registry.Identity{NS: q.ns, ID: id})
-	c.expectEnd(epoch)
+	added := c.leases.add(epoch, registry.Identity{NS: q.ns, ID: id})
+	c.leases.expectEnd(epoch)
 	certificate, err := c.server.LeaveLease(ctx, c.caller, q.ns, id, epoch)
-	c.requestDone(epoch, err == nil)
+	c.leases.requestDone(epoch, err == nil)
 	if err != nil && added {
-		c.handOverLease(epoch)
+		c.leases.handOver(epoch)
 	}
 	return certificate, nil, err
-}
-
-// call is a request in flight.
-type call struct {
-	rid    rid
-	op     string
-	weight int
-	ns, id string      // of the lease or mailbox that the request names
-	beat   params.Beat // only of a heartbeat
-}
-
-// calls holds the requests in flight of one session, and the rids that its requests and
-// open watches use. A request is known by its token, which is its index in
-// slots. The session's mu guards calls.
-type calls struct {
-	slots   []call
-	free    []uint64         // tokens of unused slots
-	watches []rid            // rids of open watches
-	rids    map[rid]struct{} // every rid in use; nil while there are few requests
-}
-
-// fewCalls is the number of slots up to which a rid is searched for in slots instead of
-// a map. Longer slots are freed when no request is in flight, so that an idle session
-// takes little memory.
-const fewCalls = 8
-
-// add adds a request and returns its token, or false if its rid is in use.
-func (cs *calls) add(q call) (token uint64, ok bool) {
-	if cs.inUse(q.rid) {
-		return 0, false
-	}
-	if n := len(cs.free); n > 0 {
-		token, cs.free = cs.free[n-1], cs.free[:n-1]
-		cs.slots[token] = q
-	} else {
-		token = uint64(len(cs.slots))
-		cs.slots = append(cs.slots, q)
-	}
-	cs.indexRID(q.rid)
-	return token, true
-}
-
-// inUse reports whether a request or an open watch has this rid.
-func (cs *calls) inUse(r rid) bool {
-	if cs.rids != nil {
-		_, used := cs.rids[r]
-		return used
-	}
-	for i := range cs.slots {
-		if q := &cs.slots[i]; q.op != "" && q.rid == r {
-			return true
-		}
-	}
-	return slices.Contains(cs.watches, r)
-}
-
-// indexRID adds the rid of a new request to rids, and builds rids once there are more
-// than fewCalls slots.
-func (cs *calls) indexRID(r rid) {
-	if cs.rids == nil && len(cs.slots) > fewCalls {
-		cs.rids = make(map[rid]struct{})
-		for i := range cs.slots {
-			if q := &cs.slots[i]; q.op != "" {
-				cs.rids[q.rid] = struct{}{}
-			}
-		}
-		for _, of := range cs.watches {
-			cs.rids[of] = struct{}{}
-		}
-	}
-	if cs.rids != nil {
-		cs.rids[r] = struct{}{}
-	}
-}
-
-// finish removes a request that is being answered. Its rid is free again, unless the
-// request opened a watch, which keeps it.
-func (cs *calls) finish(token uint64, watch bool) call {
-	q := cs.slots[token]
-	cs.slots[token] = call{}
-	cs.free = append(cs.free, token)
-	if watch {
-		cs.watches = append(cs.watches, q.rid)
-	} else {
-		delete(cs.rids, q.rid)
-	}
-	if len(cs.free) == len(cs.slots) && len(cs.slots) > fewCalls {
-		cs.slots, cs.free, cs.rids = nil, nil, nil
-	}
-	return q
-}
-
-// releaseRID frees the rid of a watch that has ended.
-func (cs *calls) releaseRID(r rid) {
-	cs.watches = slices.DeleteFunc(cs.watches, func(of rid) bool { return of == r })
-	delete(cs.rids, r)
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
+
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/exchange"
@@ -34,18 +35,18 @@ type Server struct {
 }
 
 // New returns a server without sessions. Its owner closes its pools, and
-// then calls stop.
+// then calls Stop.
 func New(service *ops.Service, snapshots *snapshot.Reader) *Server {
 	s := &Server{
 		Service: service, snapshots: snapshots, sessions: longlived.NewPool("sessions", service.Limits.Sessions),
 		lobby: newLobby(), leaseOwners: newLeaseOwners(maxOwnedLeases),
 	}
-	s.sessions.LastWriteTimeout, s.lobby.room.LastWriteTimeout = drainTimeout, conns.ClosingWriteTimeout
+	s.sessions.LastWriteTimeout, s.lobby.pool.LastWriteTimeout = drainTimeout, conns.ClosingWriteTimeout
 	return s
 }
 
 // Pools returns the pools that hold the sessions.
-func (s *Server) Pools() []*longlived.Pool { return []*longlived.Pool{s.sessions, s.lobby.room} }
+func (s *Server) Pools() []*longlived.Pool { return []*longlived.Pool{s.sessions, s.lobby.pool} }
 
 // Stop ends the goroutine that reports the ends of leases.
 func (s *Server) Stop() { s.leaseOwners.stop() }
@@ -57,9 +58,9 @@ const (
 	socketVersion     = "13" // of RFC 6455, the only one
 )
 
-// sessionBuffer is the size in bytes of a session's read buffer while the client sends
-// little; see burst.
-const sessionBuffer = 256
+// idleBuffer is the size in bytes of a session's read buffer while the client sends
+// little; see conns.Burst.
+const idleBuffer = 256
 
 // GetSession upgrades a request to a session, which goes on after the handler returns.
 func (s *Server) GetSession(_ context.Context, r *exchange.Request) (exchange.Response, error) {
@@ -71,12 +72,12 @@ func (s *Server) GetSession(_ context.Context, r *exchange.Request) (exchange.Re
 	if s.Node.Status().NeverCaughtUp {
 		return exchange.Response{}, backend.ErrNeverCaughtUp
 	}
-	room := s.sessionRoom(r.Caller)
-	if err := s.EnterPool(room, r.Caller); err != nil {
+	pool := s.poolFor(r.Caller)
+	if err := s.EnterPool(pool, r.Caller); err != nil {
 		return exchange.Response{}, err
 	}
 	if err := s.openSession(r, protocol); err != nil {
-		s.LeavePool(room, r.Caller)
+		s.LeavePool(pool, r.Caller)
 		return exchange.Response{}, err
 	}
 	return exchange.Response{Status: http.StatusSwitchingProtocols, Stream: func(http.ResponseWriter) {}}, nil
@@ -111,8 +112,8 @@ func chooseProtocol(r *http.Request) (string, error) {
 // request.
 var upgrader = websocket.Upgrader{
 	HandshakeTimeout: 10 * time.Second,
-	ReadBufferSize:   sessionBuffer,
-	WriteBufferSize:  sessionBuffer,
+	ReadBufferSize:   idleBuffer,
+	WriteBufferSize:  idleBuffer,
 	WriteBufferPool:  &upgradeBuffers,
 	CheckOrigin:      func(*http.Request) bool { return true },
 	Error:            func(http.ResponseWriter, *http.Request, int, error) {},
@@ -121,7 +122,7 @@ var upgrader = websocket.Upgrader{
 // upgradeBuffers is for the few frames that the library writes itself.
 var upgradeBuffers sync.Pool
 
-// burstHijacker is a ResponseWriter whose hijacked connection is a burst.
+// burstHijacker is a ResponseWriter whose hijacked connection is a conns.Burst.
 type burstHijacker struct{ http.ResponseWriter }
 
 func (b burstHijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
@@ -145,14 +146,16 @@ func (s *Server) openSession(r *exchange.Request, protocol string) error {
 		return problem.Invalid(headerUpgrade, "%s: %v", headerUpgrade, *refusal)
 	}
 	if err != nil {
-		s.LeavePool(s.sessionRoom(r.Caller), r.Caller) // the connection is gone, so an error could not be answered
+		s.LeavePool(s.poolFor(r.Caller), r.Caller) // the connection is gone, so an error could not be answered
 		return nil
 	}
 	format := jsonFrames
 	if protocol == wire.SessionCBOR {
 		format = cborFrames
 	}
-	c := newSession(s, ws, format, strings.Clone(r.Header.Get(wire.HeaderRequestID)), r.AuditedCaller())
+	c := newSession(s, format)
+	c.ws, c.conn = ws, ws.NetConn()
+	c.requestID, c.caller = strings.Clone(r.Header.Get(wire.HeaderRequestID)), r.AuditedCaller()
 	c.isGoSDK = r.HTTP.UserAgent() == goSDKUserAgent
 	s.startSession(c)
 	return nil
@@ -161,7 +164,7 @@ func (s *Server) openSession(r *exchange.Request, protocol string) error {
 // startSession starts the reader and the writer of a session. They return when the
 // client disconnects, on an error, or after api.Server.Close.
 func (s *Server) startSession(c *session) {
-	s.sessionRoom(c.caller).TrackConn(c.conn)
+	s.poolFor(c.caller).TrackConn(c.conn)
 	s.Metrics.Sessions.Inc()
 	s.leaseOwners.start(s)
 	go c.runWriter()

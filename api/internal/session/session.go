@@ -1,6 +1,7 @@
 package session
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -9,11 +10,13 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
+
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // session serves one client over a WebSocket. The client sends requests, which are
@@ -51,8 +54,8 @@ type session struct {
 	calls       calls
 	pending     pendingFrames // frames that wait for the writer
 	writerTasks []func()      // functions for the writer to call, from callers that must not block
-	leases      sessionLeases
-	watches     []*sessionWatch
+	leases      ownedLeases
+	watches     []*watcher
 	// watchReady has capacity 1 and is signalled when a watch may have events. It is nil
 	// before the first watch.
 	watchReady chan struct{}
@@ -77,6 +80,9 @@ type closeReason struct {
 	silent bool
 }
 
+// Error makes a closeReason an error, so that readFrame can return one.
+func (e *closeReason) Error() string { return e.text }
+
 const (
 	// pingInterval is the time between two pings of the server. A client from which no
 	// frame comes for maxSilence is disconnected.
@@ -91,22 +97,11 @@ const (
 	maxWeight = wire.MaxInFlight
 )
 
-func newSession(s *Server, ws *websocket.Conn, format *frameFormat, requestID string, who access.Caller) *session {
-	c := &session{
-		server: s, ws: ws, conn: ws.NetConn(), format: format, requestID: requestID, caller: who,
-		wake: make(chan struct{}, 1), writerDone: make(chan struct{}),
-	}
-	c.weightFreed.L = &c.mu
+// newSession returns a session, whose caller sets the connection.
+func newSession(s *Server, format *frameFormat) *session {
+	c := &session{server: s, format: format, wake: make(chan struct{}, 1), writerDone: make(chan struct{})}
+	c.weightFreed.L, c.leases.session = &c.mu, c
 	return c
-}
-
-// signal sends to a channel of capacity 1 without blocking. The receiver wakes now, or
-// the next time that it receives.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // reserveWeight waits until a request of this weight fits under maxWeight, and reserves
@@ -135,7 +130,7 @@ func (c *session) closeWith(reason *closeReason) {
 		c.closing = reason
 	}
 	c.weightFreed.Broadcast()
-	signal(c.wake)
+	notify.Wake(c.wake)
 }
 
 // runOnWriter has the writer call task. Callers that must not wait for the node use it.
@@ -144,7 +139,7 @@ func (c *session) runOnWriter(task func()) {
 	defer c.mu.Unlock()
 	if c.closing == nil {
 		c.writerTasks = append(c.writerTasks, task)
-		signal(c.wake)
+		notify.Wake(c.wake)
 	}
 }
 
@@ -152,11 +147,6 @@ func (c *session) runOnWriter(task func()) {
 func (c *session) queueAnswer(payload []byte, weight int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.queueAnswerLocked(payload, weight)
-}
-
-// queueAnswerLocked is queueAnswer for a caller that holds mu.
-func (c *session) queueAnswerLocked(payload []byte, weight int) {
 	c.queueFrameLocked(c.format.opcode, payload, weight)
 }
 
@@ -169,7 +159,7 @@ func (c *session) queueFrameLocked(opcode byte, payload []byte, weight int) {
 	c.pending.frames = appendFrame(c.pending.frames, opcode, payload)
 	c.pending.count++
 	c.pending.weight += weight
-	signal(c.wake)
+	notify.Wake(c.wake)
 }
 
 // pendingBuffers reuses the buffers of pendingFrames.
@@ -184,7 +174,7 @@ func (c *session) releaseWeight(weight int) {
 }
 
 // incomingBuffers reuses the buffers that frames are read into.
-var incomingBuffers = sync.Pool{New: func() any { return new([]byte) }}
+var incomingBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
 
 // runReader reads frames until the session closes, waits for the writer and all
 // requests, and releases what the session holds.
@@ -195,7 +185,10 @@ func (c *session) runReader() {
 		c.beginServing()
 	}
 	c.ws.SetPingHandler(c.handlePing)
-	c.ws.SetPongHandler(c.handlePong)
+	c.ws.SetPongHandler(func(string) error {
+		c.extendReadDeadline(time.Now())
+		return nil
+	})
 	c.ws.SetCloseHandler(func(int, string) error { return nil })
 	c.closeWith(c.readFrames())
 	<-c.writerDone
@@ -204,11 +197,23 @@ func (c *session) runReader() {
 	c.releaseAll()
 }
 
+// releaseAll releases the leases and watches of a session that has closed.
+func (c *session) releaseAll() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.leases.releaseAllLocked()
+	for _, w := range c.watches {
+		c.releaseWatch(w)
+	}
+	c.watches, c.writerTasks = nil, nil
+}
+
 // readFrames reads frames and begins their requests. It returns why the session closes.
 func (c *session) readFrames() (reason *closeReason) {
 	defer func() {
 		if p := recover(); p != nil {
-			reason = c.logFailure(problem.PanicError(p))
+			c.fail(problem.PanicError(p))
+			reason = internalError
 		}
 	}()
 	var extended time.Time
@@ -232,7 +237,10 @@ func (c *session) readFrames() (reason *closeReason) {
 			return closeReasonFor(err)
 		}
 		if !c.hadFrame {
-			c.endFirstFrame()
+			c.hadFrame = true
+			if c.inLobby() { // the first frame has not brought the token
+				c.closeWith(missingAuth)
+			}
 		}
 	}
 }
@@ -249,42 +257,19 @@ func (c *session) extendReadDeadline(now time.Time) {
 
 // readFrame reads one message to its end and handles it.
 func (c *session) readFrame(kind int, r io.Reader) error {
-	b := incomingBuffers.Get().(*[]byte)
-	defer incomingBuffers.Put(b)
-	payload, err := readMessage((*b)[:0], r)
-	if *b = payload; cap(payload) > exchange.MaxKept {
-		*b = nil
-	}
-	if err != nil {
+	b := incomingBuffers.Get().(*bytes.Buffer)
+	defer func() {
+		if b.Reset(); b.Cap() <= exchange.MaxKept {
+			incomingBuffers.Put(b)
+		}
+	}()
+	if _, err := b.ReadFrom(r); err != nil {
 		return err
 	}
 	c.server.Metrics.FramesIn.Inc()
-	if e := c.handleFrame(kind, payload); e != nil {
+	if e := c.handleFrame(kind, b.Bytes()); e != nil {
 		return e
 	}
-	return nil
-}
-
-// readMessage appends all that r has to b.
-func readMessage(b []byte, r io.Reader) ([]byte, error) {
-	for {
-		if len(b) == cap(b) {
-			b = append(b, 0)[:len(b)]
-		}
-		n, err := r.Read(b[len(b):cap(b)])
-		b = b[:len(b)+n]
-		if err == io.EOF {
-			return b, nil
-		}
-		if err != nil {
-			return b, err
-		}
-	}
-}
-
-// handlePong extends the read deadline when the client answers a ping.
-func (c *session) handlePong(string) error {
-	c.extendReadDeadline(time.Now())
 	return nil
 }
 
@@ -299,9 +284,6 @@ func (c *session) handlePing(data string) error {
 	}
 	return nil
 }
-
-// Error makes a closeReason an error, so that readFrame can return one.
-func (e *closeReason) Error() string { return e.text }
 
 // closeReasonFor returns how a session closes after an error of its reader.
 func closeReasonFor(err error) *closeReason {
@@ -321,12 +303,13 @@ func closeReasonFor(err error) *closeReason {
 	return &closeReason{silent: true} // the connection is gone, or the library has sent a close frame
 }
 
-// logFailure logs an internal error, and returns the reason with which the session
-// closes.
-func (c *session) logFailure(err error) *closeReason {
+// fail logs an internal error and closes the session.
+func (c *session) fail(err error) {
 	c.server.Log.Error("session failed", "request_id", c.requestID, "error", err)
-	return &closeReason{code: websocket.CloseInternalServerErr, text: "the node failed"}
+	c.closeWith(internalError)
 }
+
+var internalError = &closeReason{code: websocket.CloseInternalServerErr, text: "the node failed"}
 
 // awaitClientClose shuts down the sending side and discards input until the client
 // closes, for closeTimeout at most. If the server closed a connection with unread

@@ -49,21 +49,20 @@ func TestEndedLeaseIsReportedOnce(t *testing.T) {
 		{"by another, while the request fails", true, false, 1},
 		{"by another, after the request failed", false, false, 1},
 	} {
-		c := &session{server: newHollow(t), wake: make(chan struct{}, 1)}
-		c.weightFreed.L = &c.mu
-		c.addLease(7, id)
-		c.openMailbox(7)
-		if epoch := c.expectTakeover(id); epoch != 7 {
+		c := newSession(newHollow(t), jsonFrames)
+		c.leases.add(7, id)
+		c.leases.openMailbox(7)
+		if epoch := c.leases.expectTakeover(id); epoch != 7 {
 			t.Fatalf("%s: epoch %d", test.name, epoch)
 		}
-		c.expectEnd(7)
+		c.leases.expectEnd(7)
 		if test.early {
-			c.leaseEnded(7, certificate)
+			c.leases.noteEnd(7, certificate)
 		}
-		c.requestDone(7, false)
-		c.requestDone(7, test.mine)
+		c.leases.requestDone(7, false)
+		c.leases.requestDone(7, test.mine)
 		if !test.early {
-			c.leaseEnded(7, certificate)
+			c.leases.noteEnd(7, certificate)
 		}
 		if got := len(c.leases.ended); got != test.told {
 			t.Errorf("%s: %d lost frames", test.name, got)
@@ -77,26 +76,25 @@ func TestEndedLeaseIsReportedOnce(t *testing.T) {
 // gave back meanwhile gets no owner.
 func TestRegistrationsMayFinishInAnyOrder(t *testing.T) {
 	id := registry.Identity{NS: "default", ID: "a"}
-	c := &session{server: newHollow(t), wake: make(chan struct{}, 1)}
-	c.weightFreed.L = &c.mu
+	c := newSession(newHollow(t), jsonFrames)
 	defer c.releaseAll()
 	for _, epoch := range []uint64{7, 9} {
-		c.addLease(epoch, id)
+		c.leases.add(epoch, id)
 	}
 	for _, epoch := range []uint64{9, 7} {
-		if !c.openMailbox(epoch) {
+		if !c.leases.openMailbox(epoch) {
 			t.Errorf("the session does not have epoch %d", epoch)
 		}
 	}
-	c.leaseEnded(7, &registry.Certificate{Epoch: 7})
+	c.leases.noteEnd(7, &registry.Certificate{Epoch: 7})
 	if open := c.leases.mailboxes[id]; open == nil || open.epoch != 9 {
 		t.Errorf("the mailbox of the newer lease is not open: %+v", open)
 	}
 	c.leases.ended = nil
-	c.addLease(11, id)
-	c.expectEnd(11)
-	c.requestDone(11, true)
-	if c.becomeOwner(11); len(c.leases.ended) != 0 || c.server.leaseOwners.isOwner(11, c) {
+	c.leases.add(11, id)
+	c.leases.expectEnd(11)
+	c.leases.requestDone(11, true)
+	if c.leases.becomeOwner(11); len(c.leases.ended) != 0 || c.server.leaseOwners.isOwner(11, &c.leases) {
 		t.Errorf("the session owns a lease that was given back: %+v", c.leases.ended)
 	}
 }
@@ -108,15 +106,14 @@ func TestClosingSessionClaimsNoLease(t *testing.T) {
 	s := newHollow(t)
 	var both [2]*session
 	for i := range both {
-		both[i] = &session{server: s, wake: make(chan struct{}, 1)}
-		both[i].weightFreed.L = &both[i].mu
+		both[i] = newSession(s, jsonFrames)
 	}
 	gone, next := both[0], both[1]
 	gone.closeWith(&closeReason{silent: true})
-	next.addLease(7, id)
-	s.leaseOwners.claim(7, next)
-	gone.addLease(7, id)
-	if gone.becomeOwner(7); !s.leaseOwners.isOwner(7, next) {
+	next.leases.add(7, id)
+	s.leaseOwners.claim(7, &next.leases)
+	gone.leases.add(7, id)
+	if gone.leases.becomeOwner(7); !s.leaseOwners.isOwner(7, &next.leases) {
 		t.Error("the lease has lost its owner")
 	}
 }
@@ -136,8 +133,7 @@ func TestSessionWatchEndsWhenCompacted(t *testing.T) {
 	node := backendtest.New(0)
 	node.Events = hub
 	s := newServer(t, node)
-	c := &session{server: s, format: jsonFrames, wake: make(chan struct{}, 1)}
-	c.weightFreed.L = &c.mu
+	c := newSession(s, jsonFrames)
 	w := &writer{session: c}
 	ask := func() []byte {
 		_ = c.handleFrame(frameText, []byte(`{"op":"watch","rid":"w","after":0}`))
@@ -176,8 +172,7 @@ func TestSessionReleasesSnapshotParts(t *testing.T) {
 		{"unwatched", func(c *session, _ *writer) { _ = c.handleFrame(frameText, []byte(`{"op":"unwatch","rid":"w"}`)) }},
 		{"gone", func(c *session, _ *writer) { c.releaseAll() }},
 	} {
-		c := &session{server: s, format: jsonFrames, wake: make(chan struct{}, 1)}
-		c.weightFreed.L = &c.mu
+		c := newSession(s, jsonFrames)
 		w := &writer{session: c}
 		_ = c.handleFrame(frameText, []byte(`{"op":"watch","rid":"w"}`))
 		c.workers.Wait()
@@ -201,8 +196,7 @@ type memorySession struct {
 
 func newMemorySession(t testing.TB, format *frameFormat) *memorySession {
 	t.Helper()
-	c := &session{server: newHollow(t), format: format, wake: make(chan struct{}, 1)}
-	c.weightFreed.L = &c.mu
+	c := newSession(newHollow(t), format)
 	c.leases.byEpoch = map[uint64]*heldLease{1_700_000_000_000: {}}
 	return &memorySession{session: c, writer: &writer{session: c}}
 }

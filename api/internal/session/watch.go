@@ -14,15 +14,16 @@ import (
 	"github.com/rollcall/rollcall/api/internal/snapshot"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
-// sessionWatchPool stands for the subscriptions of the Node, which has at least this capacity.
-var sessionWatchPool = tenancy.Pool{Name: "watches of sessions", Size: 65_536}
+// watchPool stands for the subscriptions of the Node, which has at least this capacity.
+var watchPool = tenancy.Pool{Name: "watches of sessions", Size: 65_536}
 
-// sessionWatch is one watch of a session. Except for opening and closing the
+// watcher is one watch of a session. Except for opening and closing the
 // subscription, only the writer uses it.
-type sessionWatch struct {
+type watcher struct {
 	rid rid
 	ns  string
 	sub *watch.Subscription
@@ -54,7 +55,7 @@ func (c *session) openWatch(_ context.Context, q *call, f *params.Members) (any,
 	if err := c.server.AwaitPosition(context.Background(), after); err != nil {
 		return nil, nil, err
 	}
-	w := &sessionWatch{rid: q.rid, ns: q.ns}
+	w := &watcher{rid: q.rid, ns: q.ns}
 	var err error
 	if !named {
 		if w.snapshot, err = c.server.snapshots.Begin(c.caller.Tenant(), filter, c.format == cborFrames); err != nil {
@@ -74,22 +75,22 @@ func (c *session) openWatch(_ context.Context, q *call, f *params.Members) (any,
 
 // beginWatch returns an error if events after the watch's revision are compacted, as
 // the HTTP endpoint does, and adds the watch to the session.
-func (c *session) beginWatch(w *sessionWatch) error {
+func (c *session) beginWatch(w *watcher) error {
 	if err := w.sub.Begin(); err != nil {
 		return err
 	}
-	if err := c.server.Shares.Acquire(c.caller.Tenant(), sessionWatchPool, 1); err != nil {
+	if err := c.server.Shares.Acquire(c.caller.Tenant(), watchPool, 1); err != nil {
 		return err
 	}
 	err := c.addWatch(w)
 	if err != nil {
-		c.server.Shares.Release(c.caller.Tenant(), sessionWatchPool, 1)
+		c.server.Shares.Release(c.caller.Tenant(), watchPool, 1)
 	}
 	return err
 }
 
 // addWatch adds a watch to the session, which pushes nothing for it before startWatch.
-func (c *session) addWatch(w *sessionWatch) error {
+func (c *session) addWatch(w *watcher) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closing != nil {
@@ -118,15 +119,15 @@ func (c *session) watchReadyChannel() chan struct{} {
 }
 
 // startWatch begins to push the events of a watch.
-func (c *session) startWatch(w *sessionWatch) {
+func (c *session) startWatch(w *watcher) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !slices.Contains(c.watches, w) {
 		return // the client has read the answer and closed the watch already
 	}
 	w.closed = false
-	signal(c.watchReady)
-	signal(c.wake) // the writer may not be waiting for watchReady yet
+	notify.Wake(c.watchReady)
+	notify.Wake(c.wake) // the writer may not be waiting for watchReady yet
 }
 
 // closeWatch closes the watch that an unwatch request names.
@@ -163,7 +164,7 @@ func watchRID(f *params.Members, own rid) rid {
 }
 
 // removeWatch closes a watch and frees its rid. The caller holds mu.
-func (c *session) removeWatch(w *sessionWatch) {
+func (c *session) removeWatch(w *watcher) {
 	if i := slices.Index(c.watches, w); i >= 0 {
 		c.watches = slices.Delete(c.watches, i, i+1)
 		w.closed = true
@@ -173,17 +174,17 @@ func (c *session) removeWatch(w *sessionWatch) {
 }
 
 // releaseWatch frees everything that a watch holds. The caller holds mu.
-func (c *session) releaseWatch(w *sessionWatch) {
+func (c *session) releaseWatch(w *watcher) {
 	w.releasePart(c.server)
 	w.sub.Close()
 	c.server.WatchQuota.Leave(w.ns)
-	c.server.Shares.Release(c.caller.Tenant(), sessionWatchPool, 1)
+	c.server.Shares.Release(c.caller.Tenant(), watchPool, 1)
 	c.server.Metrics.Watches.Dec()
 }
 
 // releasePart releases a part that will not be pushed. The caller holds the session's
 // mu.
-func (w *sessionWatch) releasePart(s *Server) {
+func (w *watcher) releasePart(s *Server) {
 	s.snapshots.Release(w.part)
 	w.part = nil
 }
@@ -228,7 +229,7 @@ func (w *writer) pushEvents(b []byte) (_ []byte, count int) {
 
 // pushWatch appends the next frames of one watch. If there are more, its subscription
 // signals watchReady again.
-func (w *writer) pushWatch(b []byte, sw *sessionWatch) ([]byte, int) {
+func (w *writer) pushWatch(b []byte, sw *watcher) ([]byte, int) {
 	w.mu.Lock()
 	closed := sw.closed
 	w.mu.Unlock()
@@ -266,7 +267,7 @@ func (w *writer) pushWatch(b []byte, sw *sessionWatch) ([]byte, int) {
 
 // pushSnapshot appends the next part of a watch's snapshot if it has been read, or else
 // has a goroutine read it. So answers do not wait while a part is read.
-func (w *writer) pushSnapshot(b []byte, sw *sessionWatch) ([]byte, int) {
+func (w *writer) pushSnapshot(b []byte, sw *watcher) ([]byte, int) {
 	w.mu.Lock()
 	p, failed := sw.part, sw.partErr
 	sw.part = nil
@@ -285,12 +286,12 @@ func (w *writer) pushSnapshot(b []byte, sw *sessionWatch) ([]byte, int) {
 	}
 	defer w.server.snapshots.Release(p)
 	sw.busy = true
-	signal(w.watchReadyChannel()) // for the next part, or the events since
+	notify.Wake(w.watchReadyChannel()) // for the next part, or the events since
 	return w.format.appendEvent(b, sw.rid, p.Raw), 1
 }
 
 // readSnapshotPart reads the next part of a watch's snapshot and signals the writer.
-func (c *session) readSnapshotPart(sw *sessionWatch) {
+func (c *session) readSnapshotPart(sw *watcher) {
 	p, err := sw.snapshot.Next()
 	c.mu.Lock()
 	sw.part, sw.partErr, sw.readingPart = p, err, false
@@ -298,26 +299,25 @@ func (c *session) readSnapshotPart(sw *sessionWatch) {
 		sw.releasePart(c.server)
 	}
 	c.mu.Unlock()
-	signal(c.watchReadyChannel())
+	notify.Wake(c.watchReadyChannel())
 }
 
 // appendEvent appends the frame of an event that is not encoded yet.
 func (w *writer) appendEvent(b []byte, r rid, body any) []byte {
 	raw, err := w.format.encode(body)
-	if err == nil {
-		b = w.format.appendEvent(b, r, codec.TrimNewline(raw))
-	} else {
-		w.closeWith(w.logFailure(err))
+	if err != nil {
+		w.fail(err)
+		return b
 	}
-	return b
+	return w.format.appendEvent(b, r, codec.TrimNewline(raw))
 }
 
 // failWatch closes a watch that cannot go on, and appends the problem that tells the
 // client why.
-func (w *writer) failWatch(b []byte, sw *sessionWatch, err error) ([]byte, int) {
+func (w *writer) failWatch(b []byte, sw *watcher, err error) ([]byte, int) {
 	payload, failed := w.encodeAnswer(wire.OpError, sw.rid, w.problemFor(err, wire.OpWatch))
 	if failed != nil {
-		w.closeWith(w.logFailure(failed))
+		w.fail(failed)
 		return b, 0
 	}
 	w.mu.Lock()

@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
+
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // maxPushBytes is the size in bytes at which a write takes no further pushed frames.
@@ -29,7 +31,7 @@ type writer struct {
 	redeliverAt   time.Time                // when the next nacked message is due; zero if none is known
 	writeDeadline time.Time                // the write deadline of conn
 	redeliveries  map[*heldLease]time.Time // when mailboxes have a nacked message due
-	queuedWatches []*sessionWatch          // watches that may have events
+	queuedWatches []*watcher               // watches that may have events
 	hasMore       bool                     // there was no room for all that could be pushed
 
 	mailFirst bool // mail was pushed before events the last time
@@ -43,7 +45,7 @@ func (c *session) runWriter() {
 	defer w.timer.Stop()
 	defer func() {
 		if p := recover(); p != nil {
-			c.closeWith(c.logFailure(problem.PanicError(p)))
+			c.fail(problem.PanicError(p))
 			c.conn.Close()
 		}
 	}()
@@ -115,7 +117,7 @@ func (w *writer) appendPushed(out *pendingFrames) {
 func (w *writer) appendPushedFrame(b []byte, body any) ([]byte, int) {
 	payload, err := w.format.encode(body)
 	if err != nil {
-		w.closeWith(w.logFailure(err))
+		w.fail(err)
 		return b, 0
 	}
 	return appendFrame(b, w.format.opcode, codec.TrimNewline(payload)), 1
@@ -185,43 +187,18 @@ func (w *writer) awaitWork(busy bool) {
 	w.setTimer()
 	mail, watches := w.notifications()
 	if busy {
-		signal(w.wake)
+		notify.Wake(w.wake)
 	}
-	switch w.awaitSignal(mail, watches) {
-	case wokenToDrain:
-		w.startDraining()
-	case wokenByWatch:
-		w.queueWatches(false)
-	case wokenByMail:
-		w.markNotified()
-	case wokenByTimer:
-		w.handleTimer()
-	}
-}
-
-// wakeCause is why awaitSignal returned.
-type wakeCause uint8
-
-const (
-	wokenForFrames wakeCause = iota
-	wokenToDrain
-	wokenByWatch
-	wokenByMail
-	wokenByTimer
-)
-
-func (w *writer) awaitSignal(mail, watches <-chan struct{}) wakeCause {
 	select {
 	case <-w.wake:
-		return wokenForFrames
 	case <-w.serverClosing:
-		return wokenToDrain
+		w.startDraining()
 	case <-watches:
-		return wokenByWatch
+		w.queueWatches(false)
 	case <-mail:
-		return wokenByMail
+		w.markNotified()
 	case <-w.timer.C:
-		return wokenByTimer
+		w.handleTimer()
 	}
 }
 
@@ -264,12 +241,12 @@ func (w *writer) startDraining() {
 		Op string `json:"op"`
 	}{wire.OpDraining})
 	if err != nil {
-		w.closeWith(w.logFailure(err))
+		w.fail(err)
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.draining = true
-	w.queueAnswerLocked(codec.TrimNewline(payload), 0)
+	w.queueFrameLocked(w.format.opcode, codec.TrimNewline(payload), 0)
 	w.weightFreed.Broadcast()
 }

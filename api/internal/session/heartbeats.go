@@ -1,0 +1,96 @@
+package session
+
+import (
+	"context"
+
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// renewLease begins to renew one lease. It is the hot path: the node calls BeatDone
+// with the result, so no goroutine waits.
+func (c *session) renewLease(q *call) {
+	if !c.admitCall(q, access.OpRenew, q.id) {
+		return
+	}
+	if token, ok := c.beginCall(*q); ok {
+		c.server.Node.BeatLater(q.ns, q.id, q.beat.Epoch, q.beat.Seq, c, token)
+	}
+}
+
+// renewDecoded is renewLease for a heartbeat that scanHeartbeat did not recognize.
+func (c *session) renewDecoded(q *call, f *params.Members) {
+	q.id = f.LeaseID("id")
+	q.beat = f.Beat()
+	if err := f.Done(); err != nil {
+		c.sendError(q, err)
+		return
+	}
+	c.renewLease(q)
+}
+
+// BeatDone answers a heartbeat. The node calls it, and it must not wait for the node,
+// so whatever has to read from the node runs on the writer.
+func (c *session) BeatDone(token uint64, r registry.BeatResult, revision uint64, err error) {
+	s := c.server
+	c.mu.Lock()
+	q := c.calls.finish(token, false)
+	c.mu.Unlock()
+	switch {
+	case s.CountBeat(q.ns, q.beat, r.Code, err):
+		c.answerRenewed(&q, &r, revision)
+	case err != nil:
+		c.sendError(&q, err)
+	default:
+		c.refuseBeat(q, r)
+	}
+}
+
+// refuseBeat answers a heartbeat that was refused. It runs on the writer, because the
+// problem needs details from the node.
+func (c *session) refuseBeat(q call, r registry.BeatResult) {
+	c.runOnWriter(func() { c.sendError(&q, c.server.RefusedBeat(q.ns, q.id, q.beat, r)) })
+}
+
+// answerRenewed answers a heartbeat that was accepted. If the session does not own the lease
+// yet, it will.
+func (c *session) answerRenewed(q *call, r *registry.BeatResult, revision uint64) {
+	renewed := render.Renewed(q.id, q.beat.Epoch, q.beat.Seq, r, revision)
+	// The functions are called by name, and not through c.format, so that these two
+	// arrays stay on the stack.
+	var body, frame [512]byte
+	var payload []byte
+	var err error
+	if c.format == jsonFrames {
+		payload, err = appendJSONAnswer(frame[:0], wire.OpOK, q.rid, render.AppendRenewed(body[:0], &renewed))
+	} else {
+		payload, err = appendCBORAnswer(frame[:0], wire.OpOK, q.rid, render.AppendRenewedCBOR(body[:0], &renewed))
+	}
+	if err != nil {
+		c.fail(err)
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.queueFrameLocked(c.format.opcode, payload, q.weight)
+	if c.leases.byEpoch[q.beat.Epoch] == nil && c.closing == nil {
+		epoch, id := q.beat.Epoch, registry.Identity{NS: q.ns, ID: q.id}
+		c.writerTasks = append(c.writerTasks, func() { c.leases.claim(epoch, id) })
+	}
+}
+
+// renewLeases renews many leases of one namespace.
+func (c *session) renewLeases(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
+	beats, err := f.Beats()
+	if err != nil {
+		return nil, nil, err
+	}
+	batch, results, err := c.server.RenewBatch(ctx, c.caller, q.ns, beats)
+	if err != nil {
+		return nil, nil, err
+	}
+	return batch, func() { c.leases.claimRenewed(beats, results) }, nil
+}
