@@ -347,7 +347,7 @@ func appendCommands(dst []byte, commands []Command) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(commands)))
 	for _, c := range commands {
 		start := len(dst)
-		dst = appendCommand(append(dst, 0, 0, 0, 0), c)
+		dst = c.encode(append(dst, 0, 0, 0, 0))
 		binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-4))
 	}
 	return dst

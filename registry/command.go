@@ -1,7 +1,5 @@
 package registry
 
-import "reflect"
-
 // Command is one request to the state machine. The set is closed. Each command declares its
 // methods beside its type, and has a kind and a case in reader.command, both in this file.
 type Command interface {
@@ -25,7 +23,7 @@ type effect uint8
 
 const (
 	// keepsRecords leaves the records as they are. What must outlast a restart, such as a
-	// renewal, is replayed from the log: see reader.isReplayed and State.replayEntry.
+	// renewal, is replayed from the log: see reader.isReplayed.
 	keepsRecords effect = iota
 	// changesRecords is accepted while disks are nearly full.
 	changesRecords
@@ -121,47 +119,27 @@ func (r *reader) command() Command {
 
 // CommandSize returns an upper bound for the size of an encoded command, in bytes.
 func CommandSize(c Command) int {
-	if !isCommand(c) {
+	if c == nil {
 		return fixedSize
 	}
 	return c.size()
 }
 
 // GrowsState reports whether a command may add leases or messages.
-func GrowsState(c Command) bool { return isCommand(c) && c.effect() == growsState }
+func GrowsState(c Command) bool { return c != nil && c.effect() == growsState }
 
 // ChangesRecords reports whether a command may change the persisted records. Renewals do not.
-func ChangesRecords(c Command) bool { return !isCommand(c) || c.effect() != keepsRecords }
-
-func appendCommand(dst []byte, c Command) []byte {
-	if !isCommand(c) {
-		panic("registry: a command without a codec") // the set is closed
-	}
-	return c.encode(dst)
-}
+func ChangesRecords(c Command) bool { return c == nil || c.effect() != keepsRecords }
 
 func (s *State) applyCommand(c Command) Result {
 	switch {
-	case !isCommand(c):
+	case c == nil: // DecodeReplayed has skipped it
 		return s.unchangedResult(OK)
 	case s.rules < c.rules():
 		return s.unchangedResult(RulesTooOld)
 	}
 	return c.apply(s)
 }
-
-// isCommand reports whether c is a command of this package. It is false for nil, which
-// DecodeReplayed leaves in an entry, and for a type of another package that embeds a command.
-func isCommand(c Command) bool {
-	switch c.(type) {
-	case *Renew, *RenewNamed:
-		return true // heartbeats do not pay for reflection
-	}
-	t := reflect.TypeOf(c)
-	return t != nil && t.Kind() == reflect.Pointer && t.Elem().PkgPath() == packagePath
-}
-
-var packagePath = reflect.TypeFor[State]().PkgPath()
 
 const (
 	// commandOverhead is the approximate size of a command without its texts, in bytes.

@@ -156,13 +156,18 @@ func TestCommandEffects(t *testing.T) {
 	}
 }
 
-func TestNilAndForeignCommandsHaveNoEffect(t *testing.T) {
-	grant := &Grant{NS: "ns", ID: "a", TTL: 1000}
-	for _, c := range []Command{nil, struct{ *Grant }{grant}, &struct{ Command }{grant}} {
-		s := newState()
-		out := s.apply(Position{1, 1}, &Entry{Commands: []Command{c}})
-		if out.Results[0].Code != OK || len(out.Events) > 0 || GrowsState(c) || !ChangesRecords(c) || CommandSize(c) != fixedSize {
-			t.Errorf("%T: %+v, size %d", c, out, CommandSize(c))
+func TestNilCommandHasNoEffect(t *testing.T) {
+	out := newState().apply(Position{1, 1}, &Entry{Commands: []Command{nil}})
+	if out.Results[0].Code != OK || len(out.Events) > 0 || GrowsState(nil) || !ChangesRecords(nil) || CommandSize(nil) != fixedSize {
+		t.Errorf("%+v, size %d", out, CommandSize(nil))
+	}
+}
+
+// A command that changes no records is lost in a restart unless the log is replayed for it.
+func TestCommandsThatKeepRecordsAreReplayed(t *testing.T) {
+	for kind, c := range decodableKinds() {
+		if r := (reader{data: kind.append(nil)}); c.effect() == keepsRecords && kind != kindCheck && !r.isReplayed() {
+			t.Errorf("%T is lost in a restart: add it to reader.isReplayed in codec.go", c)
 		}
 	}
 }

@@ -334,12 +334,13 @@ func (s *State) replayEntry(at Position, e *Entry) Outcome {
 	for i, c := range e.Commands {
 		s.entry.moment = newMoment(at.Index, i)
 		switch c := c.(type) {
-		case *Renew, *RenewNamed:
-			out.Results[i] = c.apply(s)
+		case nil, *Check:
 		case *SetRules:
 			s.replay.rules = max(s.replay.rules, c.Level)
 		default:
-			if planted && s.faults.ReplayApplies {
+			if c.effect() == keepsRecords {
+				out.Results[i] = c.apply(s)
+			} else if planted && s.faults.ReplayApplies {
 				out.Results[i] = s.applyCommand(c)
 			}
 		}

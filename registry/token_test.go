@@ -105,7 +105,7 @@ func TestNothingOfLevel2IsWrittenBelowIt(t *testing.T) {
 			t.Errorf("commands of level 2 changed a state of level %d", level)
 		}
 	}
-	if got := string(appendCommand(nil, &Evict{NS: "n", ID: "i"})); got != "\x06\x01n\x01i" {
+	if got := string((&Evict{NS: "n", ID: "i"}).encode(nil)); got != "\x06\x01n\x01i" {
 		t.Errorf("older nodes cannot read the eviction %q", got)
 	}
 }

@@ -45,7 +45,7 @@ func (c *Txn) encode(dst []byte) []byte {
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(c.Then)))
 	for _, step := range c.Then {
-		dst = appendCommand(dst, step)
+		dst = step.encode(dst)
 	}
 	return dst
 }
