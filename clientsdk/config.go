@@ -204,6 +204,7 @@ func (r Retry) withDefaults() Retry {
 }
 
 // pauseBefore returns how long to wait before try n. Try 0 is the first and does not wait.
+// The pause doubles ten times at most, also below Max.
 func (r Retry) pauseBefore(n int) time.Duration {
 	return backoff.HalfJitter(backoff.Exponential{First: r.Base, Max: r.Max}.Delay(min(n, 11)))
 }

@@ -3,9 +3,11 @@ package clientsdk
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -117,5 +119,16 @@ func inBubble(t *testing.T, handle streams, f func(t *testing.T, c *Client)) {
 		c.clock.boot = func() (d time.Duration) { return 0 }
 		f(t, c)
 		_ = c.Close()
+	})
+}
+
+func TestOversizedEventIsErrAnswerTooLarge(t *testing.T) {
+	node := func(w http.ResponseWriter, _ *http.Request) { emitSnapshot(w, 1, false, strings.Repeat("x", 2000)) }
+	inBubble(t, node, func(t *testing.T, c *Client) {
+		c.config.MaxAnswer = 1000
+		w := newWatcher(c, WatchQuery{})
+		if _, err := w.followNode(t.Context(), func(Change) bool { return true }); !errors.Is(err, ErrAnswerTooLarge) {
+			t.Errorf("the stream ended with %v", err)
+		}
 	})
 }

@@ -312,7 +312,8 @@ func (o *Outbox) noteFailure(key uint64, r *record, cause error) error {
 // reportAfter is the number of failures in a row after which the reason is logged.
 const reportAfter = 3
 
-// pauseAfter returns how long to pause after this number of failures in a row.
+// pauseAfter returns how long to pause after this number of failures in a row. The pause
+// doubles 20 times at most, also below MaxPause.
 func (c Config) pauseAfter(failures int) time.Duration {
 	return backoff.HalfJitter(backoff.Exponential{First: c.Pause, Max: c.MaxPause}.Delay(min(failures, 21)))
 }

@@ -89,7 +89,7 @@ func checkRule(p *registry.Protection) error {
 		requiref(p.MinPopulation >= 2, "%s: min_population %d: want at least 2", name, p.MinPopulation),
 		requiref(p.MaxHold >= time.Second && p.MaxHold <= 24*time.Hour, "%s: max_hold %v: want 1s to 24h", name, p.MaxHold),
 		requiref(p.Window >= time.Second && p.Window <= time.Hour, "%s: window %v: want 1s to 1h", name, p.Window),
-		requiref(p.Rate >= 0 && p.Rate <= 100_000 && !math.IsNaN(p.Rate), "%s: rate %v: want 0 to 100,000 leases a second", name, p.Rate),
+		requiref(p.Rate >= 0 && p.Rate <= 100_000 && !math.IsNaN(p.Rate), "%s: rate %v: want 0 to 100,000 leases per second", name, p.Rate),
 	)
 }
 

@@ -37,14 +37,14 @@ func (c *Config) Settings() []Setting {
 		row("raft-addr", &c.RaftAddr, "127.0.0.1:7701", "address to listen on for Raft traffic from other nodes", requireHostPort),
 		row("gossip-addr", &c.GossipAddr, "127.0.0.1:7702", "address to listen on for gossip, TCP and UDP", requireHostPort),
 		row("advertise", &c.Advertise, "", "host name or IP at which other nodes reach this node (default: the bound address, or the first private IP)", checkAdvertise),
-		row("join", &c.Join, nil, "gossip addresses of other nodes, as host or host:port, separated by commas or spaces; may include this node; resolved again on every attempt"),
+		row("join", &c.Join, nil, "gossip addresses of other nodes, as host or host:port, separated by commas or spaces; may include this node; resolved again on every attempt").ofNames(),
 		row("bootstrap-expect", &c.BootstrapExpect, 0, "number of new nodes that must see each other before they bootstrap a cluster (default 1; if --join names other nodes, the node only joins)",
 			within(0, 5, "1 to 5")),
 		row("edge", &c.Edge, false, "run as an edge node: keep a replica, serve reads and forward writes, but never vote"),
 		row("max-voters", &c.MaxVoters, 5, "maximum number of voters: 1, 3 or 5", checkMaxVoters),
 		row("raft-multiplier", &c.TimeoutMultiplier, 1, "factor for Raft's timeouts of 300ms; raise it on slow networks", between(0.5, 50)),
 		row("dead-node-after", &c.DeadNodeAfter, time.Hour, "remove a voter that has been unreachable for this long"),
-		row("allowed-hosts", &c.AllowedHosts, nil, "host names that clients may use, besides IPs, localhost and the advertised names"),
+		row("allowed-hosts", &c.AllowedHosts, nil, "host names that clients may use, besides IPs, localhost and the advertised names").ofNames(),
 
 		// Leases, history and capacity.
 		row("min-ttl", &c.MinTTL, wire.MinTTL, "shortest TTL that a client may request"),
@@ -80,15 +80,15 @@ func (c *Config) Settings() []Setting {
 		row("tls-cert", &security.TLSCert, "", "PEM file with your own TLS certificate for the HTTP port; reloaded when it changes").as(FormPath),
 		row("tls-key", &security.TLSKey, "", "PEM file with the private key of --tls-cert").as(FormPath),
 		row("audit-log", &security.AuditLog, "", "file to append audit records to, as JSON lines (default: the log, with a secret)").as(FormPath),
-		row("allowed-origins", &security.AllowedOrigins, nil, "origins of other web pages that may use the API, such as https://app.example.com", checkOrigins),
+		row("allowed-origins", &security.AllowedOrigins, nil, "origins of other web pages that may use the API, such as https://app.example.com", checkOrigins).ofNames(),
 
 		// Rate limits and quotas.
 		row("token-rate", &c.Rates.Requests, 0, "requests per second that one token may send to this node, not counting heartbeats; 0 means no limit",
-			within(0, maxRate, "requests a second, or 0 for no limit")),
+			within(0, maxRate, "requests per second, or 0 for no limit")),
 		row("token-renewal-rate", &c.Rates.Renewals, 0, "heartbeats per second that one token may send to this node; 0 means no limit",
-			within(0, maxRate, "heartbeats a second, or 0 for no limit")),
+			within(0, maxRate, "heartbeats per second, or 0 for no limit")),
 		row("refusal-rate", &c.Rates.Refusals, api.DefaultRefusalRate, "requests per second with an unknown token that one address may send before it gets 429; -1 means no limit",
-			within(math.Inf(-1), maxRate, "refusals a second, or -1 for no limit")),
+			within(math.Inf(-1), maxRate, "refusals per second, or -1 for no limit")),
 		row("max-unfinished", &c.Rates.Unfinished, api.DefaultUnfinished, "connections per address that may stall before their first request; -1 means no limit"),
 		row("namespace-leases", &quotas.Leases, 0, "maximum number of leases per namespace; 0 means no limit",
 			within(0, math.MaxInt32, "a number of leases, or 0 for no limit")),
@@ -105,7 +105,7 @@ func (c *Config) Settings() []Setting {
 		row("dns-addr", &c.DNS.Addr, "", "address to listen on for DNS queries, UDP and TCP, such as 127.0.0.1:8600; off unless set"),
 		row("dns-zone", &c.DNS.Zone, dns.DefaultZone, "zone of the DNS names"),
 		row("dns-ttl", &c.DNS.TTL, 0, "how long resolvers may cache a response"),
-		row("dns-namespaces", &c.DNS.Namespaces, nil, "namespaces that DNS exposes without a token; required with a secret (default: all)"),
+		row("dns-namespaces", &c.DNS.Namespaces, nil, "namespaces that DNS exposes without a token; required with a secret (default: all)").ofNames(),
 		row("dns-unready", &c.DNS.Unready, dns.UnreadyOmit, "how DNS lists draining and held instances: omit or last"),
 		row("dns-udp-size", &c.DNS.UDPSize, dns.DefaultUDPSize, "maximum size of a DNS response over UDP, in bytes").as(FormSize),
 		row("consul-addr", &c.Consul.Addr, "", "address to listen on for a subset of the Consul HTTP API, such as 127.0.0.1:8500; off unless set", requireHostPort),
@@ -151,7 +151,7 @@ type Setting struct {
 	Field any // points to the field of the Config, which has one of the types in settingValue
 	Form  Form
 
-	SetDefault func() // gives a zero field its default, and splits the entries of a list at spaces
+	SetDefault func() // gives a zero field its default
 	check      func() error
 }
 
@@ -179,9 +179,6 @@ func row[T settingValue](name string, field *T, defaultValue T, help string, rul
 		if reflect.ValueOf(*field).IsZero() {
 			*field = defaultValue
 		}
-		if list, ok := any(field).(*[]string); ok {
-			*list = splitHosts(*list)
-		}
 	}
 	s.check = func() (err error) {
 		for _, check := range rules {
@@ -194,6 +191,16 @@ func row[T settingValue](name string, field *T, defaultValue T, help string, rul
 
 func (s Setting) as(form Form) Setting {
 	s.Form = form
+	return s
+}
+
+// ofNames lets the entries of a list be separated by spaces, too, and have the brackets of IPv6.
+func (s Setting) ofNames() Setting {
+	list, setDefault := s.Field.(*[]string), s.SetDefault
+	s.SetDefault = func() {
+		setDefault()
+		*list = splitHosts(*list)
+	}
 	return s
 }
 

@@ -144,7 +144,7 @@ Revoking the last admin token succeeds with a warning; after that, only a new se
 		if err != nil {
 			return err
 		}
-		if revoked, _ := command.DecodeAnswer[wire.Token](body); revoked != nil && revoked.Warning != "" {
+		if revoked, _ := command.DecodeResponse[wire.Token](body); revoked != nil && revoked.Warning != "" {
 			fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: warning:", render.Printable(revoked.Warning))
 		}
 		return c.Printf(cmd.OutOrStdout(), body, "Token %s is revoked.\n", id)

@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/tools/loadgen"
 )
 
@@ -87,6 +88,7 @@ func newMailCmd() *cobra.Command {
 	f.IntVar(&c.Mailboxes, "mailboxes", c.Mailboxes, "how many mailboxes to use, each with one reader, 1 to 10000")
 	f.IntVar(&c.Messages, "messages", c.Messages, "how many messages to send in all, 1 to 1000000; one mailbox holds 10000")
 	f.IntVar(&c.Body, "body", c.Body, "size of each body in bytes, 2 to 65536")
+	flagparse.AcceptSize(f.Lookup("body"))
 	f.IntVar(&c.Page, "page", c.Page, "how many messages to read and acknowledge at once, 1 to 1000")
 	f.DurationVar(&c.Patience, "patience", c.Patience, "timeout for retrying a message, and for waiting for a missing one")
 	f.BoolVar(&c.Together, "together", false, "read the messages while they are sent, not afterwards")

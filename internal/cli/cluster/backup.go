@@ -210,7 +210,7 @@ func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, ar
 	if err != nil {
 		return err
 	}
-	got, err := command.DecodeAnswer[wire.Restored](body)
+	got, err := command.DecodeResponse[wire.Restored](body)
 	if err != nil {
 		return err
 	}

@@ -67,12 +67,12 @@ func RequestJSON[T any](ctx context.Context, r *Client, q Request) (*T, []byte, 
 	if err != nil {
 		return nil, nil, err
 	}
-	v, err := DecodeAnswer[T](body)
+	v, err := DecodeResponse[T](body)
 	return v, body, err
 }
 
-// DecodeAnswer decodes the body of an answer into a new T.
-func DecodeAnswer[T any](body []byte) (*T, error) {
+// DecodeResponse decodes the body of an answer into a new T.
+func DecodeResponse[T any](body []byte) (*T, error) {
 	v := new(T)
 	if err := json.Unmarshal(body, v); err != nil {
 		return nil, fmt.Errorf("decode the answer: %w", err)
@@ -95,7 +95,7 @@ func FetchPages[T any](ctx context.Context, r *Client, path string, query url.Va
 		if err != nil {
 			return pages, err
 		}
-		page, err := DecodeAnswer[T](body)
+		page, err := DecodeResponse[T](body)
 		if err != nil {
 			return pages, err
 		}

@@ -18,7 +18,7 @@ const (
 	NoQuorum = 4
 )
 
-// Error is an error with an exit code. If err is nil, the command exits with
+// Error is an error with an exit code. If Err is nil, the command exits with
 // the code and prints no message.
 type Error struct {
 	Code int

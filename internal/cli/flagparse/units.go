@@ -20,8 +20,8 @@ var (
 	ErrNotNumber   = errors.New("want a number such as 2 or 0.5")
 )
 
-// AcceptUnits lets every duration flag of cmd and its subcommands take days, and the flag
-// --body take a size. It also replaces the errors of Go's parsers with examples of valid values.
+// AcceptUnits lets every duration flag of cmd and its subcommands take days. It also
+// replaces the errors of Go's parsers with examples of valid values.
 func AcceptUnits(cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
 		AcceptUnits(sub)
@@ -37,10 +37,6 @@ func AcceptUnits(cmd *cobra.Command) {
 				f.DefValue = "0" // the only zero that pflag omits from the help of a custom type
 			}
 		case "int", "int64", "uint16", "uint64":
-			if f.Name == "body" {
-				AcceptSize(f)
-				return
-			}
 			f.Value = &unitValue{f.Value, strings.TrimSpace, ErrNotInteger}
 		case "float64":
 			f.Value = &unitValue{f.Value, strings.TrimSpace, ErrNotNumber}

@@ -133,10 +133,12 @@ func (c *heartbeatCommand) renewLease(cmd *cobra.Command, r *command.Client, arg
 		if err != nil {
 			return err
 		}
-		if c.beat.Epoch = cmp.Or(c.beat.Epoch, l.Epoch); c.beat.Epoch != l.Epoch {
-			l.Seq = 0
+		c.beat.Epoch = cmp.Or(c.beat.Epoch, l.Epoch)
+		next := uint64(1)
+		if c.beat.Epoch == l.Epoch {
+			next = l.Seq + 1
 		}
-		c.beat.Seq = cmp.Or(c.beat.Seq, l.Seq+1)
+		c.beat.Seq = cmp.Or(c.beat.Seq, next)
 	}
 	n, body, err := command.RequestJSON[wire.Renewed](cmd.Context(), r, command.Request{Method: "POST", Path: command.LeasePath(args[0], "/heartbeat"), Body: c.beat})
 	if err != nil {

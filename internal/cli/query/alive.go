@@ -161,7 +161,7 @@ func joinPages(all *wire.AlivePage, bodies [][]byte) ([]byte, error) {
 	}
 	joined := rawPage{all.Revision, all.Count, []json.RawMessage{}}
 	for _, body := range bodies {
-		page, err := command.DecodeAnswer[rawPage](body)
+		page, err := command.DecodeResponse[rawPage](body)
 		if err != nil {
 			return nil, err
 		}
@@ -171,9 +171,12 @@ func joinPages(all *wire.AlivePage, bodies [][]byte) ([]byte, error) {
 }
 
 func (c *aliveCommand) printPages(w io.Writer, all *wire.AlivePage, bodies [][]byte) error {
-	body, err := joinPages(all, bodies)
-	if err != nil {
-		return err
+	var body []byte
+	if c.WantsJSON() {
+		var err error
+		if body, err = joinPages(all, bodies); err != nil {
+			return err
+		}
 	}
 	return c.Print(w, body, func(w io.Writer, wide bool) error {
 		switch {

@@ -53,7 +53,7 @@ func (c *historyCommand) listHistory(cmd *cobra.Command, r *command.Client, args
 	}
 	command.WarnOfStaleness(cmd.ErrOrStderr(), header)
 	err = c.Print(w, body, func(w io.Writer, wide bool) error {
-		page, err := command.DecodeAnswer[wire.HistoryPage](body)
+		page, err := command.DecodeResponse[wire.HistoryPage](body)
 		if err != nil {
 			return err
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // How often --watch redraws the screen.
@@ -38,8 +39,7 @@ func drawWhileWatching(cmd *cobra.Command, r *command.Client, q clientsdk.WatchQ
 	changed := make(chan uint64, 1)
 	watcher.Go(func() {
 		cancel(watchChanges(ctx, r, cmd.ErrOrStderr(), q, func(change *clientsdk.Change) error {
-			newestRevision(changed, 0) // drops a revision that draw has not received yet
-			changed <- change.Revision
+			notify.Latest(changed, change.Revision)
 			return nil
 		}))
 	})

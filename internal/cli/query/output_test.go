@@ -41,7 +41,7 @@ func TestSinceRenewalOfAHeldLease(t *testing.T) {
 	}
 }
 
-// Epochs and revisions have 17 digits, so only -o wide prints them.
+// Epochs and revisions have 16 digits, so only -o wide prints them.
 func TestTablesLeaveLongNumbersOut(t *testing.T) {
 	const epoch = 3_670_000_000_000_017
 	leases := []wire.Lease{{ID: "web-1", Service: "web", State: "alive", Epoch: epoch, Seq: 17, TTLMS: 10_000, ExpiresInMS: 7_210}}

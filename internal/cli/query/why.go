@@ -42,7 +42,7 @@ func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []str
 			return nil, err
 		}
 		return header, c.Print(w, body, func(w io.Writer, wide bool) error {
-			l, err := command.DecodeAnswer[wire.Lease](body)
+			l, err := command.DecodeResponse[wire.Lease](body)
 			if err == nil {
 				printExplanation(w, l, c.fetchEvents(ctx, r, id, query.Get("min_revision")), wide)
 			}

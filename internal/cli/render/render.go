@@ -11,7 +11,7 @@ import (
 )
 
 // IfWide formats a part of a sentence that is printed with -o wide only. Epochs,
-// revisions and offsets have up to 17 digits, and people seldom need them.
+// revisions and offsets have up to 16 digits, and people seldom need them.
 func IfWide(wide bool, format string, args ...any) string {
 	if !wide {
 		return ""
