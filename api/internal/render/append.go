@@ -49,14 +49,14 @@ func AppendRenewed(dst []byte, a *wire.Renewed) []byte {
 func AppendRenewedCBOR(dst []byte, a *wire.Renewed) []byte {
 	dst = codec.AppendCBORHead(dst, codec.CBORMap, 9)
 	dst = codec.AppendCBORText(codec.AppendCBORText(dst, "id"), a.ID)
-	dst = appendCBORUint(dst, "epoch", a.Epoch)
-	dst = appendCBORUint(dst, "seq", a.Seq)
-	dst = appendCBORUint(dst, "ttl_ms", uint64(a.TTLMS))
-	dst = appendCBORUint(dst, "expires_in_ms", uint64(a.ExpiresInMS))
-	dst = appendCBORUint(dst, "heartbeat_every_ms", uint64(a.HeartbeatEveryMS))
-	dst = appendCBORUint(dst, "pending", uint64(a.Pending))
+	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "epoch"), codec.CBORUint, a.Epoch)
+	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "seq"), codec.CBORUint, a.Seq)
+	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "ttl_ms"), codec.CBORUint, uint64(a.TTLMS))
+	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "expires_in_ms"), codec.CBORUint, uint64(a.ExpiresInMS))
+	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "heartbeat_every_ms"), codec.CBORUint, uint64(a.HeartbeatEveryMS))
+	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "pending"), codec.CBORUint, uint64(a.Pending))
 	dst = codec.AppendCBORBool(codec.AppendCBORText(dst, "duplicate"), a.Duplicate)
-	return appendCBORUint(dst, "revision", a.Revision)
+	return codec.AppendCBORHead(codec.AppendCBORText(dst, "revision"), codec.CBORUint, a.Revision)
 }
 
 // AppendBatch appends the answer to a batch as JSON.
@@ -99,10 +99,6 @@ func appendInt(dst []byte, before string, n int64) []byte {
 
 func appendPlain(dst []byte, before, text string) []byte {
 	return append(append(dst, before...), text...)
-}
-
-func appendCBORUint(dst []byte, name string, n uint64) []byte {
-	return codec.AppendCBORHead(codec.AppendCBORText(dst, name), codec.CBORUint, n)
 }
 
 func appendTags(dst []byte, tags []string) []byte {
