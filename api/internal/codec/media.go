@@ -125,5 +125,8 @@ func EncodeJSON(body any) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// TrimNewline removes the newline that package encoding/json writes after a value.
-func TrimNewline(b []byte) []byte { return bytes.TrimSuffix(b, []byte("\n")) }
+// EncodeJSONValue is EncodeJSON without the newline at the end.
+func EncodeJSONValue(body any) ([]byte, error) {
+	b, err := EncodeJSON(body)
+	return bytes.TrimSuffix(b, []byte("\n")), err
+}

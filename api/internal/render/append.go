@@ -165,9 +165,9 @@ func appendFloat(dst []byte, f float64) []byte {
 
 // appendAny appends a value with encoding/json, for rare cases.
 func appendAny(dst []byte, v any) []byte {
-	text, err := codec.EncodeJSON(v)
+	text, err := codec.EncodeJSONValue(v)
 	if err != nil {
 		return append(dst, "null"...)
 	}
-	return append(dst, codec.TrimNewline(text)...)
+	return append(dst, text...)
 }

@@ -120,11 +120,11 @@ func Grant(result *registry.Result) wire.Grant {
 // EncodeEvent returns an event as JSON without a line break. A [watch.Hub] encodes the
 // events for all watches with it.
 func EncodeEvent(e *registry.Event) []byte {
-	raw, err := codec.EncodeJSON(Event(e))
+	raw, err := codec.EncodeJSONValue(Event(e))
 	if err != nil {
 		panic("encode event: " + err.Error()) // all texts in it were checked when they arrived
 	}
-	return codec.TrimNewline(raw)
+	return raw
 }
 
 // Event returns an event for clients.

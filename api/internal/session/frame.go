@@ -1,6 +1,7 @@
 package session
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"math"
@@ -54,7 +55,7 @@ type frameFormat struct {
 }
 
 var (
-	jsonFrames = &frameFormat{frameText, codec.JSON, params.ScanBeatFrame, codec.FindJSON, codec.EncodeJSON, appendJSONAnswer, appendJSONEvent}
+	jsonFrames = &frameFormat{frameText, codec.JSON, params.ScanBeatFrame, codec.FindJSON, codec.EncodeJSONValue, appendJSONAnswer, appendJSONEvent}
 	cborFrames = &frameFormat{frameBinary, codec.CBOR, params.ScanBeatFrameCBOR, codec.FindCBOR, codec.EncodeCBOR, appendCBORAnswer, appendCBOREvent}
 )
 
@@ -67,7 +68,7 @@ var errNoObject = errors.New("the answer is not an object")
 func appendJSONAnswer(dst []byte, op string, r rid, body []byte) ([]byte, error) {
 	dst = append(append(append(dst, `{"op":"`...), op...), `","rid":`...)
 	dst = r.appendJSON(dst)
-	body = codec.TrimNewline(body)
+	body = bytes.TrimSuffix(body, []byte("\n"))
 	if len(body) < 2 || body[0] != '{' {
 		return nil, errNoObject
 	}

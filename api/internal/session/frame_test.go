@@ -164,3 +164,15 @@ func TestCalls(t *testing.T) {
 		t.Fatalf("%d are left of %d", len(cs.slots)-len(cs.free), len(tokens))
 	}
 }
+
+// The last byte of these payloads is 10, which is a newline only in JSON.
+func TestPushedCBORKeepsItsLastByte(t *testing.T) {
+	w := newMemorySession(t, cborFrames).writer
+	bookmark := wire.Bookmark{StalenessMS: new(uint64(10))}
+	pushed, _ := w.appendPushedFrame(nil, bookmark)
+	for _, frame := range [][]byte{pushed, w.appendEvent(nil, rid{}, bookmark)} {
+		if _, err := codec.DecodeCBOR(frame[2:], codec.MaxDepth); err != nil {
+			t.Errorf("%x: %v", frame, err)
+		}
+	}
+}

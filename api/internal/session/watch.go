@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
-	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/render"
@@ -309,7 +308,7 @@ func (w *writer) appendEvent(b []byte, r rid, body any) []byte {
 		w.fail(err)
 		return b
 	}
-	return w.format.appendEvent(b, r, codec.TrimNewline(raw))
+	return w.format.appendEvent(b, r, raw)
 }
 
 // failWatch closes a watch that cannot go on, and appends the problem that tells the

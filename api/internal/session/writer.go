@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
-
-	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/problem"
@@ -120,7 +118,7 @@ func (w *writer) appendPushedFrame(b []byte, body any) ([]byte, int) {
 		w.fail(err)
 		return b, 0
 	}
-	return appendFrame(b, w.format.opcode, codec.TrimNewline(payload)), 1
+	return appendFrame(b, w.format.opcode, payload), 1
 }
 
 // flush writes frames, then reuses their buffer and releases the weight of their
@@ -247,6 +245,6 @@ func (w *writer) startDraining() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.draining = true
-	w.queueFrameLocked(w.format.opcode, codec.TrimNewline(payload), 0)
+	w.queueFrameLocked(w.format.opcode, payload, 0)
 	w.weightFreed.Broadcast()
 }

@@ -360,8 +360,7 @@ func (s *Reader) encodePart(p *Part, l *render.Rows, past []wire.Lease, asCBOR b
 		if asCBOR {
 			return codec.MarshalCBOR(body)
 		}
-		b, err := codec.EncodeJSON(body)
-		return codec.TrimNewline(b), err
+		return codec.EncodeJSONValue(body)
 	}
 	b := make([]byte, 0, l.Size(nil))
 	b = strconv.AppendUint(append(b, `{"revision":`...), p.Revision, 10)
