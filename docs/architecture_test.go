@@ -56,7 +56,7 @@ func TestImportsGoDown(t *testing.T) {
 }
 
 func TestTheBoxesOfTheDiagramAreFolders(t *testing.T) {
-	boxes := regexp.MustCompile(`[│┤►] +([a-z/]+) +[│├◄]`).FindAllStringSubmatch(strings.Split(readArchitecture(t), "```")[1], -1)
+	boxes := regexp.MustCompile(`│ ([a-z/]+) │`).FindAllStringSubmatch(strings.Split(readArchitecture(t), "```")[1], -1)
 	if len(boxes) < 10 {
 		t.Fatalf("found only %d boxes", len(boxes))
 	}
@@ -78,7 +78,7 @@ func readArchitecture(t *testing.T) string {
 
 func readTable(t *testing.T) map[string]row {
 	t.Helper()
-	_, text, _ := strings.Cut(readArchitecture(t), "| package | may import | job |\n| --- | --- | --- |\n")
+	_, text, _ := strings.Cut(readArchitecture(t), "| package | job | may import |\n| --- | --- | --- |\n")
 	text, _, _ = strings.Cut(text, "\n\n")
 	table := make(map[string]row)
 	for i, line := range strings.Split(strings.ReplaceAll(text, "`", ""), "\n") {
@@ -90,7 +90,7 @@ func readTable(t *testing.T) map[string]row {
 			if _, twice := table[path]; twice {
 				t.Errorf("%s has two rows in architecture.md", path)
 			}
-			table[path] = row{i, strings.Fields(cells[2])}
+			table[path] = row{i, strings.Fields(cells[3])}
 		}
 	}
 	return table
