@@ -103,10 +103,11 @@ func New(c Config) (*Server, error) {
 		watches:   &stream.Server{Service: service, Snapshots: snapshots},
 		sessions:  session.New(service, snapshots),
 	}
-	looped := make(map[hotKind]*metrics.Route)
+	looped := make(map[hotKind]loop.Route)
 	for _, route := range s.routeTable() {
 		ep := &endpoint{route, service.Metrics.Route(route.Method + " " + route.Path)}
-		s.routes, looped[route.Loop] = append(s.routes, ep), ep.metrics
+		s.routes = append(s.routes, ep)
+		looped[route.Loop] = loop.Route{Method: route.Method, Operation: route.operation, Metrics: ep.metrics}
 	}
 	s.loops = loop.New(service, s.gate, s.ids, looped[hotHeartbeat], looped[hotRegistration])
 	s.handler = newRouter(s)

@@ -105,11 +105,14 @@ func (s *Server) callHandler(ep *endpoint, r *exchange.Request, in escaped) (a e
 	ctx, cancel := context.WithTimeout(r.HTTP.Context(), backend.WriteTimeout)
 	defer cancel()
 	if ep.operation.Commits {
-		write, err := s.service.AdmitWrite(ctx, r.Caller, len(r.Body))
+		write, err := s.service.BeginWrite(r.Caller, len(r.Body))
 		if err != nil {
 			return exchange.Response{}, err
 		}
 		defer write.End()
+		if err := s.service.Access.ConfirmToken(ctx, r.Caller); err != nil {
+			return exchange.Response{}, err
+		}
 	}
 	if ep.Upload {
 		ctx = r.HTTP.Context()

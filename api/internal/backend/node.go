@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -89,6 +90,12 @@ const (
 var consistencyNames = [...]string{"local", "leader", "linearizable"}
 
 func (c Consistency) String() string { return consistencyNames[c] }
+
+// ParseConsistency returns the level of a name.
+func ParseConsistency(name string) (Consistency, bool) {
+	i := slices.Index(consistencyNames[:], name)
+	return Consistency(max(i, 0)), i >= 0
+}
 
 // The errors of a Node that clients are told of. Any other error is an internal one.
 var (

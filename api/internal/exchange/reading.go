@@ -2,7 +2,6 @@ package exchange
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
@@ -32,11 +31,11 @@ type reading struct {
 // parse reads the three parameters of every read.
 func (rd *reading) parse(q *params.Query) error {
 	if name, there := q.Get(params.Consistency); there {
-		i := slices.Index([]string{backend.Local.String(), backend.Leader.String(), backend.Linearizable.String()}, name)
-		if i < 0 {
+		level, known := backend.ParseConsistency(name)
+		if !known {
 			return problem.Invalid(params.Consistency, "consistency %s: want local, leader or linearizable", problem.Quote(name))
 		}
-		rd.Level = backend.Consistency(i)
+		rd.Level = level
 	}
 	rd.MinRevision = q.Integer(params.MinRevision, 0, wire.Unknown, 0)
 	rd.MaxStaleMS = q.Integer(params.MaxStale, 0, wire.Unknown, wire.Unknown)

@@ -308,7 +308,7 @@ func (l *Loop) answerRequest() verdict {
 	s.Metrics.InFlight.Inc()
 	status := l.prepareAnswer(route)
 	s.Metrics.InFlight.Dec()
-	route.metrics.Observe(status, l.now.Sub(start))
+	route.Metrics.Observe(status, l.now.Sub(start))
 	if !l.writeAnswer() {
 		return gone
 	}
@@ -345,7 +345,7 @@ func (l *Loop) checkHost() bool {
 // not, package http answers, so that refusals are written and audited in one place.
 func (l *Loop) checkAccess() bool {
 	c, q := l.conn, &l.asked
-	return l.server.Access.AdmitCached(&l.access, c.RemoteAddr(), c.IsEncrypted(), l.server.routes[q.kind].operation, q.authorization, l.ns, l.id)
+	return l.server.Access.AdmitCached(&l.access, c.RemoteAddr(), c.IsEncrypted(), l.server.routes[q.kind].Operation, q.authorization, l.ns, l.id)
 }
 
 // reuseString returns text as a string: last when they are equal, to avoid a copy.
@@ -357,7 +357,7 @@ func reuseString(last string, text []byte) string {
 }
 
 // prepareAnswer performs the request, writes the answer into out and returns its status.
-func (l *Loop) prepareAnswer(route *route) int {
+func (l *Loop) prepareAnswer(route *Route) int {
 	var memory [512]byte
 	status, body, err := l.perform(memory[:0])
 	l.now = time.Now()
@@ -366,7 +366,7 @@ func (l *Loop) prepareAnswer(route *route) int {
 		l.appendAnswer(status, wire.TypeJSON, false, body)
 		return status
 	}
-	p := problem.Of(l.server.Log, err, problem.Request{RequestID: string(l.requestID), Method: route.method, Path: string(l.asked.path)})
+	p := problem.Of(l.server.Log, err, problem.Request{RequestID: string(l.requestID), Method: route.Method, Path: string(l.asked.path)})
 	l.appendAnswer(p.Status, wire.TypeProblem, p.Retryable, problem.Encode(l.server.Log, p))
 	return p.Status
 }

@@ -25,22 +25,21 @@ type Server struct {
 	gate   origin.Gate
 	ids    *exchange.RequestIDs
 	nodeID string
-	routes [hotKinds]route
+	routes [hotKinds]Route
 	Pool   *longlived.Pool // holds the connections that loops serve
 }
 
-// route is the HTTP route of a kind of request.
-type route struct {
-	method    string
-	operation access.Operation
-	metrics   *metrics.Route
+// Route is what a loop needs from a row of the table of routes.
+type Route struct {
+	Method    string
+	Operation access.Operation
+	Metrics   *metrics.Route
 }
 
-// New returns a server that counts its requests with the metrics of their routes.
-func New(service *ops.Service, gate origin.Gate, ids *exchange.RequestIDs, heartbeats, registrations *metrics.Route) *Server {
+// New returns a server for the routes of heartbeats and registrations.
+func New(service *ops.Service, gate origin.Gate, ids *exchange.RequestIDs, heartbeats, registrations Route) *Server {
 	s := &Server{Service: service, gate: gate, ids: ids, nodeID: service.Node.ID(), Pool: longlived.NewPool("connections", math.MaxInt)}
-	s.routes[hotHeartbeat] = route{http.MethodPost, access.OpRenew, heartbeats}
-	s.routes[hotRegistration] = route{http.MethodPut, access.OpRegister, registrations}
+	s.routes[hotHeartbeat], s.routes[hotRegistration] = heartbeats, registrations
 	s.Pool.WakeReaders = true
 	return s
 }

@@ -1,7 +1,6 @@
 package ops
 
 import (
-	"context"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
@@ -33,17 +32,6 @@ type Write struct {
 func (s *Service) BeginWrite(who access.Caller, size int) (Write, error) {
 	w := Write{s.Shares, who.Tenant(), max(int64(size), writePool.Size/4096)}
 	return w, s.Shares.Acquire(w.tenant, writePool, w.cost)
-}
-
-// AdmitWrite is BeginWrite for a caller whose token has yet to be confirmed.
-func (s *Service) AdmitWrite(ctx context.Context, who access.Caller, size int) (w Write, err error) {
-	if w, err = s.BeginWrite(who, size); err != nil {
-		return w, err
-	}
-	if err = s.Access.ConfirmToken(ctx, who); err != nil {
-		w.End()
-	}
-	return w, err
 }
 
 // End releases the share.

@@ -27,8 +27,8 @@ func MembersOf(v codec.Value) *Members {
 	return f
 }
 
-// Decoded takes the results of codec.Decode or codec.DecodeDeep. If the body could not be
-// decoded, that is the first problem.
+// Decoded takes the results of codec.Decode or codec.DecodeDeep, whose errors are all
+// problems. Such an error is the first problem.
 func Decoded(v codec.Value, err error) *Members {
 	if p, ok := errors.AsType[*wire.Problem](err); ok {
 		return &Members{Problem: p}

@@ -147,7 +147,7 @@ func (l *Rows) appendField(dst []byte, field any) []byte {
 	case **wire.RTT:
 		return appendRTT(dst, *v)
 	}
-	switch field {
+	switch field { // by address, since Meta comes from l.lease
 	case &l.shown.Tags:
 		return appendTags(dst, l.shown.Tags)
 	case &l.shown.Meta:

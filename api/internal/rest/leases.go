@@ -98,7 +98,8 @@ func (s *Leases) DeleteLease(ctx context.Context, r *exchange.Request) (_ exchan
 	return exchange.OK(certificate), err
 }
 
-// endingEpoch reads the query of a DELETE, which has either epoch or evict=true.
+// endingEpoch reads the query of a DELETE, which has either epoch or evict=true. A problem
+// is left in q.
 func endingEpoch(q *params.Query) (epoch uint64, evicts bool) {
 	switch byHolder, byOperator := q.Values.Has(params.Epoch), q.Values.Has(params.Evict); {
 	case byHolder && byOperator:

@@ -145,7 +145,7 @@ func isOrder(text string) string {
 
 // GetMailboxes lists the mailboxes that have mail, as far as the caller's token covers them.
 func (s *Mail) GetMailboxes(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	order := r.Query.Text(params.Order, isOrder) // beginPage returns its problem
+	_, order := r.Query.Limit(), r.Query.Text(params.Order, isOrder) // beginPage returns their first problem
 	p, err := beginPage(s.Service, r, params.ListKey("mailboxes").With(r.NS, cmp.Or(order, orderID)))
 	if err != nil {
 		return exchange.Response{}, err

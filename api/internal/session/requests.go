@@ -166,11 +166,14 @@ func (c *session) performOp(ctx context.Context, q *call, op operation, f *param
 		}
 	}()
 	if op.Commits {
-		write, err := c.server.AdmitWrite(ctx, c.caller, q.weight<<10)
+		write, err := c.server.BeginWrite(c.caller, q.weight<<10)
 		if err != nil {
 			return nil, nil, err
 		}
 		defer write.End()
+		if err := c.server.Access.ConfirmToken(ctx, c.caller); err != nil {
+			return nil, nil, err
+		}
 	}
 	return op.perform(c, ctx, q, f)
 }
