@@ -107,7 +107,7 @@ func (l *Lab) newHost(i int, dir string) (*Host, error) {
 	}
 	l.relay.addHost(i, device)
 	h.relay = l.relay
-	h.cpuGroup, err = newCPUGroup(dir, h.Name)
+	h.cpuGroup, err = newCPUGroup(cgroups, filepath.Base(filepath.Dir(dir)), h.Name)
 	return h, err
 }
 
@@ -229,7 +229,7 @@ func removeLeftoversOf(pid int, roots []string) {
 }
 
 // leftoverDirs returns the directories that may hold leftovers.
-func leftoverDirs() []string { return []string{os.TempDir(), cgroups} }
+func leftoverDirs() []string { return []string{os.TempDir(), cgroups, filepath.Join(cgroups, "cpu")} }
 
 func findLeftovers(roots []string, pattern string) (list []string) {
 	for _, root := range roots {
