@@ -9,35 +9,35 @@ import (
 	"strconv"
 
 	"github.com/fxamacker/cbor/v2"
-	"github.com/gorilla/websocket"
 
 	"github.com/rollcall/rollcall/api/wire"
 )
 
 // codec encodes batches and the frames of a session. Heartbeats and their acknowledgements
 // are coded by hand: with reflection they would cost the driver about as much CPU time as
-// they cost the nodes. Everything else goes through marshal and unmarshal.
+// they cost the nodes. So is the epoch of a JSON grant, where encoding/json would take a
+// fifth of the driver's time. Everything else goes through marshal and unmarshal.
 type codec struct {
 	mediaType   string
 	appendBatch func(b []byte, leases []lease) []byte // with the next seq of each lease
 
 	// The other fields are for sessions.
-	protocol    string
-	messageType int
-	marshal     func(any) ([]byte, error)
-	unmarshal   func([]byte, any) error
-	appendBeat  func(b []byte, rid uint64, ns string, l *lease) []byte
-	okRID       func(frame []byte) (rid uint64, ok bool) // reads a frame that starts with op "ok" and a rid, as those of nodes do
-	duplicate   []byte                                   // the member "duplicate" with the value true; no id can contain these bytes
+	protocol   string
+	opcode     byte
+	marshal    func(any) ([]byte, error)
+	unmarshal  func([]byte, any) error
+	appendBeat func(b []byte, rid uint64, ns string, l *lease) []byte
+	okRID      func(frame []byte) (rid uint64, ok bool) // reads a frame that starts with op "ok" and a rid, as those of nodes do
+	duplicate  []byte                                   // the member "duplicate" with the value true; no id can contain these bytes
 }
 
 var (
 	jsonCodec = &codec{
-		mediaType: wire.TypeJSON, appendBatch: appendBatchJSON, protocol: wire.SessionJSON, messageType: websocket.TextMessage,
+		mediaType: wire.TypeJSON, appendBatch: appendBatchJSON, protocol: wire.SessionJSON, opcode: frameText,
 		marshal: json.Marshal, unmarshal: json.Unmarshal, appendBeat: appendBeatJSON, okRID: okRIDJSON, duplicate: []byte(`"duplicate":true`),
 	}
 	cborCodec = &codec{
-		mediaType: wire.TypeCBOR, appendBatch: appendBatchCBOR, protocol: wire.SessionCBOR, messageType: websocket.BinaryMessage,
+		mediaType: wire.TypeCBOR, appendBatch: appendBatchCBOR, protocol: wire.SessionCBOR, opcode: frameBinary,
 		marshal: cbor.Marshal, unmarshal: cbor.Unmarshal, appendBeat: appendBeatCBOR, okRID: okRIDCBOR, duplicate: []byte("\x69duplicate\xf5"),
 	}
 	binaryCodec = &codec{mediaType: wire.TypeBeats, appendBatch: appendBatchBinary}
@@ -70,6 +70,19 @@ func (c *codec) decodeProblem(frame []byte) *wire.Problem {
 	_ = c.unmarshal(frame, p) // if the frame is no problem, the code stays empty
 	p.Code = cmp.Or(p.Code, codeMalformed)
 	return p
+}
+
+// decodeEpoch decodes at least the epoch of a frame that grants a lease.
+func (c *codec) decodeEpoch(frame []byte) (wire.Grant, error) {
+	if epoch, ok := numberAfter(frame, []byte(`"epoch":`)); ok && c.opcode == frameText {
+		return wire.Grant{Epoch: epoch}, nil
+	}
+	return c.decodeGrant(frame)
+}
+
+func (c *codec) decodeGrant(response []byte) (g wire.Grant, err error) {
+	err = c.unmarshal(response, &g)
+	return g, err
 }
 
 // registerFrame is the frame that registers a lease.

@@ -67,6 +67,21 @@ func TestAnswerFramesDecode(t *testing.T) {
 	}
 }
 
+func TestGrantFramesDecode(t *testing.T) {
+	for text, want := range map[string]uint64{
+		`{"op":"ok","rid":1,"id":"epoch","epoch":70000,"seq":0}`: 70000,
+		`{"op":"ok","rid":1,"replaced_epoch":3,"epoch":7}`:       7,
+		`{"op":"ok","rid":1,"epoch": 7}`:                         7,
+		`{"op":"ok","rid":1}`:                                    0,
+	} {
+		for c, frame := range map[*codec][]byte{jsonCodec: []byte(text), cborCodec: cborOf(t, text)} {
+			if got, err := c.decodeEpoch(frame); err != nil || got.Epoch != want {
+				t.Errorf("%s in %s: got %+v, %v", text, c.protocol, got, err)
+			}
+		}
+	}
+}
+
 // cborOf encodes a JSON object in CBOR, with its members in the same order, as nodes
 // do.
 func cborOf(t *testing.T, text string) []byte {
@@ -111,6 +126,7 @@ func FuzzFrameHeads(f *testing.F) {
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		for _, c := range []*codec{jsonCodec, cborCodec} {
 			_, _ = c.decodeHead(frame)
+			_, _ = c.decodeEpoch(frame)
 			if c.decodeProblem(frame).Code == "" {
 				t.Error("a problem without a code")
 			}

@@ -41,15 +41,15 @@ func (c *conn) register(l *lease, body []byte) (revision uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	return l.noteGrant(json.Unmarshal, response, sent)
+	return l.noteGrant(jsonCodec.decodeGrant, response, sent)
 }
 
 var errBadGrant = errors.New("read grant")
 
 // noteGrant decodes the response to a registration that was sent at the given time.
-func (l *lease) noteGrant(unmarshal func([]byte, any) error, response []byte, sent time.Time) (revision uint64, err error) {
-	var g wire.Grant
-	if err := unmarshal(response, &g); err != nil {
+func (l *lease) noteGrant(decode func([]byte) (wire.Grant, error), response []byte, sent time.Time) (revision uint64, err error) {
+	g, err := decode(response)
+	if err != nil {
 		return 0, fmt.Errorf("%w: %w", errBadGrant, err)
 	}
 	if g.Epoch == 0 {

@@ -13,8 +13,8 @@
 // outcomes. In every configuration, a zero field stands for its default.
 //
 // The driver often shares its machine with the cluster under test. So it speaks
-// HTTP/1.1 without net/http and allocates nothing for a request. It prints nothing:
-// progress and results are values.
+// HTTP/1.1 without net/http and allocates nothing for a single heartbeat, over HTTP or in a
+// session. It prints nothing: progress and results are values.
 package loadgen
 
 import (

@@ -93,6 +93,21 @@ func (c *conn) call(method string, path []byte, mediaType string, body []byte) (
 	return nil, parseProblem(status, response)
 }
 
+// expectHead reads the head of a response that starts a stream. Any other status is
+// returned as a *wire.Problem.
+func (c *conn) expectHead(status int) (driver.Head, error) {
+	h, err := c.in.ReadHead()
+	if err == nil && h.Status != status {
+		if err = c.in.ReadBody(h); err == nil {
+			return h, parseProblem(h.Status, c.in.Body)
+		}
+	}
+	if err != nil {
+		return h, fmt.Errorf("answer of %s: %w", c.host, err)
+	}
+	return h, nil
+}
+
 // errNotModified is the outcome of a conditional request whose resource has not changed.
 var errNotModified = errors.New("not modified")
 

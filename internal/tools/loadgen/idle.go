@@ -155,7 +155,7 @@ func (c *IdleConfig) newHolder(idle *conn, held, broken *atomic.Int64) holder {
 
 // holdSession answers the pings of a session and ignores all other frames.
 func (c *conn) holdSession(opened func()) error {
-	ws, socket, err := c.openSession(wire.SessionJSON, idleBuffer)
+	socket, err := c.openSession(wire.SessionJSON, idleBuffer)
 	if err != nil {
 		return err
 	}
@@ -165,7 +165,7 @@ func (c *conn) holdSession(opened func()) error {
 		return 0, nil
 	}
 	for err == nil {
-		_, _, err = ws.NextReader()
+		_, _, err = socket.readMessage()
 	}
 	return err
 }

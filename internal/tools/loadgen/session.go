@@ -1,17 +1,10 @@
 package loadgen
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
-	"os"
 	"time"
-
-	"github.com/gorilla/websocket"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
@@ -27,83 +20,6 @@ const maxPipeline = 1024
 // answers.
 const sessionBuffer = 16 << 10
 
-// socket is the connection under a WebSocket. It collects the frames that are written, and
-// sends them with one system call when the WebSocket runs out of frames to read. Deadlines
-// are left to the conn.
-type socket struct {
-	net.Conn
-	out []byte
-
-	// refill, unless it is nil, writes more frames before each read. If it returns a
-	// duration other than 0, it is called again after that time, unless input arrives.
-	refill  func() (again time.Duration, err error)
-	conn    *conn
-	arrived time.Time // when the last read returned
-}
-
-func (s *socket) SetDeadline(time.Time) error      { return nil }
-func (s *socket) SetWriteDeadline(time.Time) error { return nil }
-func (s *socket) Close() error                     { return nil }
-
-func (s *socket) Write(b []byte) (int, error) {
-	s.out = append(s.out, b...)
-	return len(b), nil
-}
-
-// Read hides the timeouts that refill asks for, because any error breaks a WebSocket.
-func (s *socket) Read(b []byte) (n int, err error) {
-	for {
-		var again time.Duration
-		if s.refill != nil {
-			if again, err = s.refill(); err != nil {
-				return 0, err
-			}
-		}
-		if len(s.out) > 0 {
-			if _, err := s.Conn.Write(s.out); err != nil {
-				return 0, fmt.Errorf("send frames: %w", err)
-			}
-			s.out = s.out[:0]
-		}
-		if again != 0 {
-			s.conn.allowSilence(again)
-			s.conn.deadlineSet = time.Time{}
-		}
-		if n, err = s.Conn.Read(b); again == 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
-			s.arrived = time.Now()
-			return n, err
-		}
-	}
-}
-
-// openSession turns a new connection into a WebSocket with a read buffer of that size. A
-// refusal is returned as a *wire.Problem.
-func (c *conn) openSession(protocol string, buffer int) (*websocket.Conn, *socket, error) {
-	c.buffer = 0 // the WebSocket has its own
-	if err := c.connect(); err != nil {
-		return nil, nil, err
-	}
-	s := &socket{Conn: c.nc, conn: c}
-	dialer := websocket.Dialer{
-		NetDial:      func(_, _ string) (net.Conn, error) { return s, nil },
-		Subprotocols: []string{protocol}, ReadBufferSize: buffer, WriteBufferSize: 512,
-	}
-	header := http.Header{}
-	if c.target.Token != "" {
-		header.Set("Authorization", "Bearer "+c.target.Token)
-	}
-	ws, response, err := dialer.Dial("ws://"+c.host+wire.PathSession, header) // the conn has set up TLS already
-	if errors.Is(err, websocket.ErrBadHandshake) {
-		body, _ := io.ReadAll(response.Body) // it is in memory
-		return nil, nil, parseProblem(response.StatusCode, body)
-	}
-	if err != nil {
-		return nil, nil, fmt.Errorf("answer of %s: %w", c.host, err)
-	}
-	ws.SetReadLimit(driver.MaxBody)
-	return ws, s, nil
-}
-
 // session grants or renews a worker's leases over one WebSocket, with several requests in
 // flight. It writes all frames that are due and allowed at once, and handles all responses
 // that have arrived before it writes again. A lease has at most one request in flight,
@@ -115,22 +31,21 @@ type session struct {
 	granting bool   // the session registers the leases that have no epoch; otherwise it renews the others
 	ns       string // empty for the default namespace
 
-	ws       *websocket.Conn // nil while not connected
-	socket   *socket
-	frame    bytes.Buffer // the last frame that was read
+	socket   *socket // nil while not connected
 	pace     *driver.Pace
-	inFlight map[int]time.Time // by index of the lease: the time from which the latency counts
-	left     int               // leases that still need requests
-	slow     bool              // a refusal asked the session to back off
-	free     time.Time         // in an open loop: since when the session has been free to send a frame that becomes due
-	err      error             // why the grants were given up
+	from     []time.Time // by index of the lease: the time from which the latency of its request counts; zero if none is in flight
+	inFlight int         // requests in flight
+	left     int         // leases that still need requests
+	slow     bool        // a refusal asked the session to back off
+	free     time.Time   // in an open loop: since when the session has been free to send a frame that becomes due
+	err      error       // why the grants were given up
 }
 
 // errDone ends the reading of a session that has nothing to send and nothing in flight.
 var errDone = errors.New("the session is done")
 
 func newSession(w *worker, c *codec, pipeline int, granting bool) *session {
-	s := &session{worker: w, codec: c, pipeline: pipeline, granting: granting, inFlight: make(map[int]time.Time), left: len(w.leases)}
+	s := &session{worker: w, codec: c, pipeline: pipeline, granting: granting, from: make([]time.Time, len(w.leases)), left: len(w.leases)}
 	if w.target.NS != wire.DefaultNS {
 		s.ns = w.target.NS
 	}
@@ -139,8 +54,8 @@ func newSession(w *worker, c *codec, pipeline int, granting bool) *session {
 
 // open connects if necessary.
 func (s *session) open() (err error) {
-	if s.ws == nil {
-		if s.ws, s.socket, err = s.openSession(s.codec.protocol, sessionBuffer); err != nil {
+	if s.socket == nil {
+		if s.socket, err = s.openSession(s.codec.protocol, sessionBuffer); err != nil {
 			s.switchHost()
 			return err
 		}
@@ -179,14 +94,14 @@ func (s *session) writeFrames() (again time.Duration, err error) {
 	s.extendDeadline()
 	now := time.Now()
 	if s.hasEnded(now) {
-		if len(s.inFlight) == 0 {
+		if s.inFlight == 0 {
 			return 0, errDone
 		}
 		return 0, nil
 	}
 	free := cmp.Or(s.free, now)
 	s.free = time.Time{} // the session is free again when the next response arrives
-	for len(s.inFlight) < min(s.pipeline, s.left) {
+	for s.inFlight < min(s.pipeline, s.left) {
 		from := now
 		if s.pace.IsOpenLoop() {
 			if from = s.pace.Due(); s.pace.IsOver(from) {
@@ -198,70 +113,67 @@ func (s *session) writeFrames() (again time.Duration, err error) {
 			}
 			s.pace.BeginRequest(from, free)
 		}
-		if err := s.writeFrame(from); err != nil {
-			return 0, err
-		}
+		s.writeFrame(from)
 	}
 	return 0, nil
 }
 
 // writeFrame writes the request of the next lease that needs one. There must be such a
 // lease.
-func (s *session) writeFrame(from time.Time) error {
+func (s *session) writeFrame(from time.Time) {
 	for {
 		i := s.next
 		s.next = (i + 1) % len(s.leases)
 		l, rid := &s.leases[i], uint64(i+1)
-		if (l.epoch == 0) != s.granting || !s.inFlight[i].IsZero() {
+		if (l.epoch == 0) != s.granting || !s.from[i].IsZero() {
 			continue
 		}
-		s.inFlight[i] = from
+		s.from[i] = from
+		s.inFlight++
 		if s.granting {
 			s.body, _ = s.codec.marshal(registerFrame{wire.OpRegister, rid, s.ns, l.id, s.cohort.registration(l.number)}) // cannot fail for plain values
 		} else {
 			s.body = s.codec.appendBeat(s.body[:0], rid, s.ns, l)
 		}
-		return s.ws.WriteMessage(s.codec.messageType, s.body)
+		s.socket.writeFrame(s.codec.opcode, s.body)
+		return
 	}
 }
 
 // readFrame waits for a frame and handles it. It ignores frames that the node pushes. If a
 // lease is lost, its next heartbeat shows it.
 func (s *session) readFrame() error {
-	messageType, in, err := s.ws.NextReader()
-	if err == nil {
-		s.frame.Reset()
-		_, err = s.frame.ReadFrom(in)
-	}
+	opcode, frame, err := s.socket.readMessage()
 	if err != nil {
 		return fmt.Errorf("read session: %w", err)
 	}
-	h, err := s.codec.decodeHead(s.frame.Bytes())
+	h, err := s.codec.decodeHead(frame)
 	switch {
-	case messageType != s.codec.messageType:
-		return fmt.Errorf("read session: a message of type %d", messageType)
+	case opcode != s.codec.opcode:
+		return fmt.Errorf("read session: a message of type %d", opcode)
 	case err != nil || h.Op != wire.OpOK && h.Op != wire.OpError:
 		return err
 	case h.Op == wire.OpError && h.RID == 0:
-		return s.codec.decodeProblem(s.frame.Bytes())
+		return s.codec.decodeProblem(frame)
 	}
-	return s.handleResponse(h, s.frame.Bytes())
+	return s.handleResponse(h, frame)
 }
 
 func (s *session) handleResponse(h frameHead, frame []byte) error {
-	i := int(h.RID) - 1
-	from, ok := s.inFlight[i]
-	if !ok {
+	i := h.RID - 1
+	if i >= uint64(len(s.from)) || s.from[i].IsZero() {
 		return fmt.Errorf("read session: a response to rid %d, which is not in flight", h.RID)
 	}
-	delete(s.inFlight, i)
+	from := s.from[i]
+	s.from[i] = time.Time{}
+	s.inFlight--
 	l, done := &s.leases[i], int64(1)
 	switch {
 	case h.Op == wire.OpError:
 		s.handleRefusal(l, s.codec.decodeProblem(frame))
 		return nil
 	case s.granting:
-		if _, err := l.noteGrant(s.codec.unmarshal, frame, from); err != nil {
+		if _, err := l.noteGrant(s.codec.decodeEpoch, frame, from); err != nil {
 			return err
 		}
 		s.left, s.failingSince = s.left-1, time.Time{}
@@ -290,9 +202,9 @@ func (s *session) handleRefusal(l *lease, p *wire.Problem) {
 // sent, and switches to another node. If a lost registration did take effect, its retry
 // replaces it.
 func (s *session) disconnect(err error) {
-	lost := max(len(s.inFlight), 1)
-	clear(s.inFlight)
-	s.ws, s.free = nil, time.Time{}
+	lost := max(s.inFlight, 1)
+	clear(s.from)
+	s.socket, s.inFlight, s.free = nil, 0, time.Time{}
 	s.switchHost()
 	s.tally.FailedRequests += int64(lost - 1) // each lost frame was a request
 	s.fail(err, lost)

@@ -80,14 +80,9 @@ func (c *conn) readStream(service, lastID string, opened func(), handle func(sse
 	if err := c.send("GET", c.pathOf(wire.PathWatch, "?service=", service), "", nil); err != nil {
 		return err
 	}
-	h, err := c.in.ReadHead()
-	if err == nil && h.Status != http.StatusOK {
-		if err = c.in.ReadBody(h); err == nil {
-			return parseProblem(h.Status, c.in.Body)
-		}
-	}
+	h, err := c.expectHead(http.StatusOK)
 	if err != nil {
-		return fmt.Errorf("answer of %s: %w", c.host, err)
+		return err
 	}
 	body := c.in.In
 	if h.Chunked {
