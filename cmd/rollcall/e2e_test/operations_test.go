@@ -149,6 +149,7 @@ func TestAMajorityIsLostForEver(t *testing.T) {
 	c[1].start()
 	c[2].start()
 	c.awaitReady(t, 30*time.Second)
+	c.voters(t, 3) // the node that joined first was ready without a vote
 	c.leader(t).kill()
 	c.awaitReady(t, 20*time.Second)
 	if g, a := register(c.leader(t).endpoint(), "web-2", wire.Registration{}); !a.ok() {
