@@ -25,6 +25,10 @@ type Config struct {
 	Logger     *slog.Logger          // default: discard all messages
 	Registerer prometheus.Registerer // default: metrics are not registered
 
+	// ElectAtOnce makes Bootstrap start the first election, which otherwise begins after one
+	// or two election timeouts.
+	ElectAtOnce bool
+
 	// Protect lists the rules by which this node decides whether a silent lease may end,
 	// see registry.Replica.Protect.
 	Protect []registry.Protection

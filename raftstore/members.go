@@ -42,7 +42,22 @@ func (s *Store) Bootstrap(addr string) error {
 	f := s.raft.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{
 		ID: raft.ServerID(s.cfg.Dir.Identity().ServerID()), Address: raft.ServerAddress(addr),
 	}}})
-	return s.awaitFuture("bootstrap", f)
+	if err := s.awaitFuture("bootstrap", f); err != nil || !s.cfg.ElectAtOnce {
+		return err
+	}
+	return s.fireHeartbeatTimer()
+}
+
+// fireHeartbeatTimer makes a follower that has never heard from a leader start an election.
+// hashicorp/raft has no call for that, but it fires the timer when the timeout gets shorter.
+func (s *Store) fireHeartbeatTimer() error {
+	usual := s.raft.ReloadableConfig()
+	shorter := usual
+	shorter.HeartbeatTimeout--
+	if err := errors.Join(s.raft.ReloadConfig(shorter), s.raft.ReloadConfig(usual)); err != nil {
+		return fmt.Errorf("start the first election: %w", err)
+	}
+	return nil
 }
 
 // AddNonvoter adds a member without a vote, or changes its address. Like AddVoter and

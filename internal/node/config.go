@@ -85,6 +85,10 @@ type Config struct {
 
 	Demo bool // the node belongs to rollcall dev --demo, whose controls the dashboard then shows
 
+	// Throwaway marks a single node that lives for one test. It elects itself without waiting
+	// for a timeout, and accepts writes on a disk that is nearly full.
+	Throwaway bool
+
 	Version    string
 	Logger     *slog.Logger         // must not block; nothing is logged if nil
 	LogDropped func() uint64        // counts the records that Logger has dropped; may be nil
@@ -177,6 +181,9 @@ func (c *Config) withDefaults() {
 	c.calm = cmp.Or(c.calm, 1)
 	if c.beforeTick == nil {
 		c.beforeTick = func() {}
+	}
+	if c.Throwaway {
+		c.freeSpace = func() (free, size uint64, err error) { return 1 << 40, 1 << 40, nil }
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

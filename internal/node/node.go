@@ -230,6 +230,7 @@ func (n *Node) openStore() (err error) {
 
 		SnapshotBytes: uint64(n.cfg.SnapshotBytes),
 		Calm:          n.cfg.calm,
+		ElectAtOnce:   n.cfg.Throwaway,
 	})
 	if err != nil {
 		return errors.Join(err, transport.Close())
