@@ -3,11 +3,16 @@
 package lab
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -38,11 +43,70 @@ func (h *Host) launch(cmd *exec.Cmd) error {
 	return h.cpuGroup.addProcess(cmd.Process.Pid)
 }
 
-// Pause sends SIGSTOP.
-func (h *Host) Pause() { h.Signal(syscall.SIGSTOP) }
+// Pause stops the host's process, but not its children, and waits until it has stopped.
+func (h *Host) Pause() {
+	if pid := h.PID(); pid != 0 {
+		stopProcess(pid)
+	}
+}
 
 // Resume undoes Pause.
 func (h *Host) Resume() { h.Signal(syscall.SIGCONT) }
+
+// Freeze stops every process on the host, as pausing a virtual machine does.
+func (h *Host) Freeze() Undo {
+	var stopped []int
+	for more := true; more; { // a process may fork before it stops
+		more = false
+		for _, pid := range h.PIDs() {
+			if !slices.Contains(stopped, pid) {
+				stopProcess(pid)
+				stopped, more = append(stopped, pid), true
+			}
+		}
+	}
+	return func() error {
+		for _, pid := range stopped {
+			_ = unix.Kill(pid, unix.SIGCONT) // fails if the process has exited
+		}
+		return nil
+	}
+}
+
+// PIDs returns the IDs of all processes on the host in ascending order, without zombies.
+func (h *Host) PIDs() (pids []int) {
+	own, _ := h.namespace.file.Stat()
+	entries, _ := os.ReadDir("/proc")
+	for _, entry := range entries {
+		pid, err := strconv.Atoi(entry.Name())
+		if err != nil || pid == os.Getpid() { // this program's main thread may have entered the namespace
+			continue
+		}
+		if namespace, err := os.Stat(fmt.Sprintf("/proc/%d/ns/net", pid)); err == nil && os.SameFile(own, namespace) {
+			pids = append(pids, pid)
+		}
+	}
+	slices.Sort(pids)
+	return pids
+}
+
+// stopProcess sends SIGSTOP and waits until it has taken effect: the other threads of a
+// process keep running until the thread that receives the signal is scheduled.
+func stopProcess(pid int) {
+	for unix.Kill(pid, unix.SIGSTOP) == nil && hasRunnableThread(pid) {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// hasRunnableThread reports whether a thread is running or in an interruptible sleep. A
+// thread in an uninterruptible sleep stops before it returns from the kernel.
+func hasRunnableThread(pid int) bool {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
+	return slices.ContainsFunc(threads, func(path string) bool {
+		status, _ := os.ReadFile(path)
+		return bytes.Contains(status, []byte("\nState:\tR")) || bytes.Contains(status, []byte("\nState:\tS"))
+	})
+}
 
 // LimitProcessor gives the host's processes a share of one processor. In every 100 ms
 // they run until their share is used up.

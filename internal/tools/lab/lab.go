@@ -37,12 +37,12 @@ import (
 // Addresses of a lab. Peers contains all hosts, which are numbered from 1. Caller is
 // the address of the program that uses the lab.
 const (
-	Peers  = "10.199.0.0/28"
+	Peers  = "10.199.0.0/27"
 	Caller = "10.199.0.254"
 )
 
 // MaxHosts is the number of addresses in Peers.
-const MaxHosts = 14
+const MaxHosts = 30
 
 // Lab is a number of hosts on one bridge.
 type Lab struct {

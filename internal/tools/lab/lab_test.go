@@ -239,6 +239,36 @@ func TestPauseAndEnd(t *testing.T) {
 	}
 }
 
+func TestFreezeStopsChildrenToo(t *testing.T) {
+	a, b, _ := openLab(t)
+	if a.Kill(); len(a.PIDs()) != 0 {
+		t.Fatalf("an empty host has the processes %v", a.PIDs())
+	}
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command("sh", "-c", `"$0" & wait`, self)
+	cmd.Env = append(os.Environ(), listenerVariable+"="+a.Addr+":9000")
+	if err := a.Start(cmd); err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		_, _ = callResult(a.Addr, "end")
+		<-a.Done()
+	}()
+	waitUntilReachable(t, b, a)
+	if pids := a.PIDs(); len(pids) != 2 || pids[0] != a.PID() {
+		t.Errorf("the host has the processes %v, want %d and its child", pids, a.PID())
+	}
+	thaw := a.Freeze()
+	if _, err := callResultWithin(a.Addr, "hello", 300*time.Millisecond); err == nil {
+		t.Error("the child of a frozen process responds")
+	}
+	undoFault(t, thaw)
+	waitUntilReachable(t, b, a)
+}
+
 func TestProcessorIsLimited(t *testing.T) {
 	a, _, _ := openLab(t)
 	free := work(t, a)
