@@ -20,12 +20,16 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/mail"
 	"github.com/rollcall/rollcall/internal/cli/query"
 	"github.com/rollcall/rollcall/internal/cli/server"
+	"github.com/rollcall/rollcall/internal/cli/supervise"
 	"github.com/rollcall/rollcall/internal/settings"
 )
 
 // Run runs one command line and returns its exit code. version is empty unless the linker
 // has set it.
 func Run(version string, args []string, stdout, stderr io.Writer) int {
+	if len(args) > 0 && args[0] == supervise.WatchdogArg {
+		return supervise.Watchdog(args[1:])
+	}
 	return command.Execute(NewRoot(versionText(version)), args, stdout, stderr)
 }
 

@@ -2,16 +2,13 @@ package lease
 
 import (
 	"bufio"
-	"fmt"
 	"os"
 	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
-	"github.com/rollcall/rollcall/internal/tools/testenv"
+	"github.com/rollcall/rollcall/internal/cli/clitest"
 )
 
 // countInterrupts is a shell script that says how many SIGINT it got. It begins to count
@@ -32,7 +29,7 @@ func TestCtrlCReachesTheCommandOnce(t *testing.T) {
 	}
 	for _, input := range []string{"the terminal", "/dev/null"} {
 		t.Run(input, func(t *testing.T) {
-			master, terminal := openTerminal(t)
+			master, terminal := clitest.OpenTerminal(t)
 			cmd := exec.Command(os.Args[0], "-test.run=^TestCtrlCReachesTheCommandOnce$")
 			cmd.Env = append(os.Environ(), "ROLLCALL_TEST_SUPERVISE=1")
 			cmd.ExtraFiles = []*os.File{terminal}
@@ -63,27 +60,4 @@ func TestCtrlCReachesTheCommandOnce(t *testing.T) {
 			}
 		})
 	}
-}
-
-// openTerminal returns the two ends of a new pseudo-terminal.
-func openTerminal(t *testing.T) (master, terminal *os.File) {
-	t.Helper()
-	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
-	if err != nil {
-		testenv.Missing(t, "a pseudo-terminal: %v", err)
-	}
-	t.Cleanup(func() { master.Close() })
-	if err := unix.IoctlSetPointerInt(int(master.Fd()), unix.TIOCSPTLCK, 0); err != nil {
-		t.Fatal(err)
-	}
-	number, err := unix.IoctlGetInt(int(master.Fd()), unix.TIOCGPTN)
-	if err != nil {
-		t.Fatal(err)
-	}
-	terminal, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", number), os.O_RDWR|unix.O_NOCTTY, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { terminal.Close() })
-	return master, terminal
 }

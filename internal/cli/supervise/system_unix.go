@@ -1,0 +1,32 @@
+//go:build unix && !linux
+
+package supervise
+
+import (
+	"os"
+	"os/signal"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+)
+
+const clockID = unix.CLOCK_MONOTONIC
+
+// adoptChildren does nothing: init reaps the command's orphans.
+func adoptChildren(*syscall.SysProcAttr) {}
+
+// killOnExit does nothing: the holder kills the group if the watchdog dies.
+func killOnExit(int) {}
+
+// stopSelf suspends this process, and returns when it runs again. It does nothing in the group
+// of the session leader, which no shell would resume.
+func stopSelf(syscall.Signal) {
+	if session, err := unix.Getsid(0); err != nil || session == ownGroup() {
+		return
+	}
+	resumed := make(chan os.Signal, 1)
+	signal.Notify(resumed, syscall.SIGCONT)
+	defer signal.Stop(resumed)
+	_ = syscall.Kill(os.Getpid(), syscall.SIGSTOP)
+	<-resumed
+}

@@ -1,0 +1,203 @@
+//go:build unix
+
+package supervise
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"runtime"
+	"strconv"
+	"syscall"
+	"time"
+)
+
+// clockPoll is the longest time between two readings of the clock. Timers stand still while
+// the machine sleeps, and the lease does not.
+const clockPoll = 100 * time.Millisecond
+
+// watchdog is the parent of the command. One goroutine reaps and signals the group, and it
+// returns as soon as the group is empty. So no signal hits a group that has reused the id.
+// It writes nothing to standard error, which may block.
+type watchdog struct {
+	setup
+	holder *os.File
+	group  int
+
+	outcome    outcome
+	exited     bool          // the command itself has been reaped
+	terminated bool          // the group has got SIGTERM, for any reason
+	killAt     time.Duration // when the group gets SIGKILL; 0 until it is stopping
+}
+
+// Watchdog is the main function of a watchdog, and returns its exit code. args follow
+// [WatchdogArg]: the descriptor of the socket to the holder, and the command's path and
+// arguments.
+func Watchdog(args []string) int {
+	w, orders, err := connect(args)
+	if err != nil {
+		fmt.Fprintf(os.Stderr, "rollcall: %s is started by rollcall lock and rollcall run: %v\n", WatchdogArg, err)
+		return 2
+	}
+	// These signals are meant for the holder, as from pkill. Ignoring them would be inherited.
+	notify(make(chan os.Signal, 1), append(forwarded, jobControl...)...)
+	children := make(chan os.Signal, 1)
+	signal.Notify(children, syscall.SIGCHLD)
+	runtime.LockOSThread() // the parent-death signal is tied to the thread
+	tty := openTerminal(w.Job)
+
+	if now() >= w.Expiry-w.StopMargin {
+		w.outcome.Stopped = true
+	} else if err := w.start(args[1], args[2:], tty); err != nil {
+		w.outcome.StartErrno, _ = errors.AsType[syscall.Errno](err)
+	} else {
+		send(w.holder, report{Started: w.group})
+		w.guard(orders, children)
+	}
+	w.outcome.HadTerminal = tty.restore(w.group)
+	send(w.holder, report{Ended: &w.outcome})
+	return 0
+}
+
+// connect reads the setup from the holder.
+func connect(args []string) (*watchdog, <-chan order, error) {
+	if len(args) < 3 {
+		return nil, nil, errors.New("too few arguments")
+	}
+	fd, err := strconv.ParseUint(args[0], 10, 31)
+	if err != nil {
+		return nil, nil, err
+	}
+	syscall.CloseOnExec(int(fd))
+	w := &watchdog{holder: os.NewFile(uintptr(fd), "holder")}
+	stream := json.NewDecoder(w.holder)
+	if err := stream.Decode(&w.setup); err != nil {
+		return nil, nil, err
+	}
+	return w, receive[order](stream), nil
+}
+
+// start starts the command as the leader of a new group. A command that is no leader could
+// leave the group by setpgid(0, 0), as timeout(1) and interactive shells do.
+func (w *watchdog) start(path string, args []string, tty *terminal) (err error) {
+	attr := &syscall.SysProcAttr{Setpgid: true}
+	if w.Foreground && tty.belongsTo(w.Job) {
+		attr.Foreground, attr.Ctty = true, tty.fd
+	}
+	adoptChildren(attr)
+	w.group, err = syscall.ForkExec(path, args, &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: attr})
+	if err == nil {
+		killOnExit(w.group)
+	}
+	return err
+}
+
+// guard returns when the command and all members of its group have ended.
+func (w *watchdog) guard(orders <-chan order, children <-chan os.Signal) {
+	for {
+		// The deadline comes first: a command that has ended after it has not ended in time.
+		pause := w.enforce()
+		if w.reap(); w.exited {
+			if isEmpty(w.group) {
+				return
+			}
+			w.stop(now() + w.StopMargin)
+			if w.outcome.Survivors = now() > w.killAt+survivorTimeout; w.outcome.Survivors {
+				return
+			}
+			pause = min(pause, groupPoll)
+		}
+		select {
+		case o, ok := <-orders:
+			if ok {
+				w.obey(o)
+			} else {
+				orders = nil
+				w.abandon()
+			}
+		case <-children:
+		case <-time.After(pause):
+		}
+	}
+}
+
+// enforce sends the signal that is due, and returns how long the watchdog may sleep.
+func (w *watchdog) enforce() time.Duration {
+	if w.killAt == 0 {
+		if left := w.Expiry - w.StopMargin - now(); left > 0 {
+			return min(left, clockPoll)
+		}
+		w.obey(order{Stop: true})
+	}
+	if left := w.killAt - now(); left > 0 {
+		return min(left, clockPoll)
+	}
+	w.signal(syscall.SIGKILL)
+	return clockPoll
+}
+
+func (w *watchdog) obey(o order) {
+	w.Expiry = max(w.Expiry, o.Expiry)
+	if o.Signal != 0 {
+		w.signal(o.Signal)
+	}
+	if o.Stop {
+		w.outcome.Stopped = w.outcome.Stopped || !w.exited
+		w.stop(w.Expiry)
+	}
+}
+
+// abandon stops the group after the holder has died. A holder that is killed after SIGTERM
+// has used up its time, so the group is killed with it. That also keeps the command of a
+// nested lock within the deadline of the outer one.
+func (w *watchdog) abandon() {
+	if w.terminated && w.killAt == 0 {
+		w.killAt = now()
+	}
+	w.stop(w.Expiry)
+}
+
+// stop sends SIGTERM, and schedules SIGKILL for killAt or the deadline, whichever is earlier.
+// Only the first call counts, so a later renewal does not put off the end.
+func (w *watchdog) stop(killAt time.Duration) {
+	if w.killAt != 0 {
+		return
+	}
+	w.killAt = min(killAt, w.Expiry-w.KillMargin)
+	w.signal(syscall.SIGTERM)
+	if now() < w.killAt { // a suspended command must not run again after its deadline
+		w.signal(syscall.SIGCONT)
+	}
+}
+
+func (w *watchdog) signal(s syscall.Signal) {
+	w.terminated = w.terminated || s == syscall.SIGTERM
+	_ = syscall.Kill(-w.group, s) // guard notices an empty group and survivors
+	if s == syscall.SIGKILL && !w.exited {
+		_ = syscall.Kill(w.group, s) // the command may have joined another group
+	}
+}
+
+// reap collects the command and the orphans that the watchdog has adopted.
+func (w *watchdog) reap() {
+	for {
+		var status syscall.WaitStatus
+		pid, _ := syscall.Wait4(-1, &status, syscall.WNOHANG|syscall.WUNTRACED, nil)
+		switch {
+		case pid <= 0:
+			return
+		case pid != w.group:
+		case status.Exited() || status.Signaled():
+			w.exited, w.outcome.Status = true, status
+		case w.killAt == 0:
+			// Package syscall takes SIGSTOP for "continued" on the BSDs, and returns -1.
+			s := status.StopSignal()
+			if s < 0 {
+				s = syscall.SIGSTOP
+			}
+			send(w.holder, report{Suspended: s})
+		}
+	}
+}
