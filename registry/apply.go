@@ -32,12 +32,14 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	s.forgetCertificates()
 	s.forgetEvents()
 	s.forgetHolds()
+	s.unblockSlots()
 	s.ageMail()
 	s.ageTokens(before)
 	out.Revision = s.revision
 	out.Events, s.entry.events = s.entry.events, nil
 	out.Holds, s.entry.begun = s.entry.begun, 0
 	out.Mail, s.entry.mail = s.entry.mail, nil
+	out.Locks, s.entry.locks = s.entry.locks, nil
 	return out
 }
 

@@ -38,13 +38,13 @@ func normalize(commands []Command) {
 	for _, c := range commands {
 		switch c := c.(type) {
 		case *Renew:
-			c.Beats = list(c.Beats)
+			c.Beats = nilIfEmpty(c.Beats)
 		case *Patch:
 			if c.Tags != nil {
-				c.Tags = new(list(*c.Tags))
+				c.Tags = new(nilIfEmpty(*c.Tags))
 			}
 			if c.Meta != nil {
-				c.Meta = new(list(*c.Meta))
+				c.Meta = new(nilIfEmpty(*c.Meta))
 			}
 		}
 	}
@@ -72,14 +72,14 @@ func drawResult(t *rapid.T) Result {
 	}
 	if rapid.Bool().Draw(t, "with a lease") {
 		l := rapid.Make[Lease]().Draw(t, "lease")
-		l.Slot, l.Spec.Tags, l.Spec.Meta = 0, list(l.Spec.Tags), list(l.Spec.Meta)
+		l.Slot, l.Spec.Tags, l.Spec.Meta = 0, nilIfEmpty(l.Spec.Tags), nilIfEmpty(l.Spec.Meta)
 		r.Lease = &l
 	}
 	if rapid.Bool().Draw(t, "with a certificate") {
 		r.Certificate = new(rapid.Make[Certificate]().Draw(t, "certificate"))
 		r.Certificate.Cause %= CauseReplaced + 1
 	}
-	r.Beats = list(rapid.SliceOfN(rapid.Make[BeatResult](), 0, 5).Draw(t, "beats"))
+	r.Beats = nilIfEmpty(rapid.SliceOfN(rapid.Make[BeatResult](), 0, 5).Draw(t, "beats"))
 	return r
 }
 

@@ -61,6 +61,7 @@ const (
 	kindTxn
 	kindRedeliver
 	kindLimitNamespaces
+	kindContend
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -113,6 +114,8 @@ func (r *reader) command() Command {
 		return new(Redeliver).decode(r, kind)
 	case kindLimitNamespaces:
 		return new(LimitNamespaces).decode(r, kind)
+	case kindContend:
+		return new(Contend).decode(r, kind)
 	}
 	return nil
 }

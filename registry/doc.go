@@ -1,6 +1,6 @@
 // Package registry holds the state of rollcall: which leases are live, why the others
-// ended, the latest events, and the mailboxes. Beside it each node judges by its own
-// clock which leases have expired.
+// ended, the latest events, the locks, and the mailboxes. Beside it each node judges by its
+// own clock which leases have expired.
 //
 // [State] is a deterministic state machine: the same entries in the same order make the
 // same state, on every node and at every replay. [Deadlines] is local to a node: it

@@ -109,6 +109,9 @@ func audit(s *State) error {
 	if err := auditEvents(&s.events); err != nil {
 		return err
 	}
+	if err := auditLocks(s); err != nil {
+		return err
+	}
 	return auditMail(s)
 }
 
@@ -165,6 +168,10 @@ func (s *State) recount() (sum uint64) {
 	for _, t := range s.policy.tokens {
 		sum += t.digest()
 	}
+	for _, c := range s.locks.contenders {
+		sum += c.digest()
+	}
+	s.locks.blocked.Ascend(func(b *blockedSlot) bool { sum += b.digest(); return true })
 	return sum + s.mail.sumDigests()
 }
 
@@ -182,7 +189,7 @@ func drawSpec(t *rapid.T) Spec {
 		Service: someService.Draw(t, "service"),
 		Address: rapid.SampledFrom([]string{"", "10.0.0.1"}).Draw(t, "address"),
 		Port:    rapid.Uint16Max(3).Draw(t, "port"),
-		Tags:    list(someTags.Draw(t, "tags")),
+		Tags:    nilIfEmpty(someTags.Draw(t, "tags")),
 		Meta:    drawMeta(t),
 	}
 }
@@ -197,8 +204,8 @@ func drawMeta(t *rapid.T) []Pair {
 	return meta
 }
 
-// list makes an empty slice nil, as the codec does.
-func list[T any](l []T) []T {
+// nilIfEmpty makes an empty slice nil, as the codec does.
+func nilIfEmpty[T any](l []T) []T {
 	if len(l) == 0 {
 		return nil
 	}
@@ -327,7 +334,7 @@ func drawMessageID(t *rapid.T) MessageID {
 }
 
 func drawMessageIDs(t *rapid.T) []MessageID {
-	return list(rapid.SliceOfN(rapid.Custom(drawMessageID), 0, 4).Draw(t, "messages"))
+	return nilIfEmpty(rapid.SliceOfN(rapid.Custom(drawMessageID), 0, 4).Draw(t, "messages"))
 }
 
 func drawMailCommand(t *rapid.T, epoch uint64) Command {

@@ -30,9 +30,10 @@ type image struct {
 	leases       []uint64 // epochs
 	certificates []uint64 // epochs
 	gone         []record
-	services     map[serviceName]bool // true: the image holds a record of it
-	holds        map[serviceName]bool // the same
-	tokens       map[string]bool      // the same, by id
+	services     map[serviceName]bool    // true: the image holds a record of it
+	holds        map[serviceName]bool    // the same
+	tokens       map[string]bool         // the same, by id
+	blocked      map[uint64]*blockedSlot // by epoch; nil for one that the image must delete
 	bytes        int
 	mail         mailImage
 }
@@ -47,7 +48,7 @@ type serviceName struct{ ns, service string }
 
 func (m *image) init() {
 	m.services, m.holds = make(map[serviceName]bool), make(map[serviceName]bool)
-	m.tokens = make(map[string]bool)
+	m.tokens, m.blocked = make(map[string]bool), make(map[uint64]*blockedSlot)
 	m.mail.init()
 }
 
@@ -113,6 +114,7 @@ func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 	}
 	out.putMail()
 	out.putTokens()
+	out.putBlockedSlots()
 	put(KindMeta, []byte(metaKey), s.appendMeta(nil))
 	s.image = image{}
 	s.image.init()
@@ -301,7 +303,11 @@ func (s *State) appendLeaseRecord(dst []byte, slot uint32) []byte {
 	dst = appendString(appendString(dst, g.ns.name), g.service)
 	dst = appendString(append(dst, byte(l.state), byte(l.resumes())), string(l.packed))
 	dst = appendUvarints(dst, uint64(l.port), uint64(l.ttl), l.revision, uint64(l.born))
-	return binary.AppendVarint(dst, l.granted)
+	dst = binary.AppendVarint(dst, l.granted)
+	if c := s.locks.contenders[l.epoch]; c != nil {
+		dst = binary.AppendUvarint(dst, uint64(c.limit))
+	}
+	return dst
 }
 
 // leaseRecord is a decoded lease record.
@@ -316,6 +322,7 @@ type leaseRecord struct {
 	revision    uint64
 	born        moment
 	granted     int64
+	lockLimit   uint32 // 0 unless the lease contends for a lock
 }
 
 func (r *reader) leaseRecord() leaseRecord {
@@ -325,6 +332,9 @@ func (r *reader) leaseRecord() leaseRecord {
 	l.spec = Spec{Address: inner.string(), Tags: inner.strings(), Meta: inner.pairs()}
 	l.spec.Port, l.ttl, l.revision = r.uvarint16(), r.uvarint32(), r.uvarint()
 	l.born, l.granted = moment(r.uvarint()), r.varint()
+	if len(r.data) > 0 {
+		l.lockLimit = r.lockLimit()
+	}
 	if inner.err() != nil || !l.state.lives(l.resumes) {
 		r.fail()
 	}

@@ -33,8 +33,10 @@ func (c *Grant) encode(dst []byte) []byte {
 	return appendString(append(dst, boolBit(c.IfAbsent, 1)), c.Key)
 }
 
-func (*Grant) decode(r *reader, kind commandKind) Command {
-	return &Grant{
+func (*Grant) decode(r *reader, kind commandKind) Command { return new(r.grant(kind)) }
+
+func (r *reader) grant(kind commandKind) Grant {
+	return Grant{
 		NS: r.string(), ID: r.string(), Spec: r.spec(), TTL: r.uvarint32(),
 		IfAbsent: r.flags(1) != 0, Key: r.string(), Draining: kind == kindGrantDraining,
 	}
@@ -305,4 +307,5 @@ func (s *State) rewriteLease(slot uint32, to *Lease) {
 	s.postings.addLease(slot)
 	s.sum += s.digestLease(l)
 	s.markLeaseChanged(slot)
+	s.updateContender(l.epoch)
 }

@@ -22,6 +22,7 @@ func (s *State) endLease(slot uint32, how ending) (*Lease, *Certificate) {
 	before := new(s.leaseCopy(slot))
 	c := s.newCertificate(slot, how)
 	s.removeLease(slot)
+	s.endContender(&c.Certificate)
 	if !(planted && s.faults.CertificateForgotten) {
 		s.certificates.add(c)
 		s.sum += digestCertificate(c)

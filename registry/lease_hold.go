@@ -193,7 +193,7 @@ func (c *Hold) apply(s *State) Result {
 
 func (s *State) holdLease(c *Hold, b Burial) bool {
 	slot, alive := s.findEpoch(b.Epoch)
-	if !alive {
+	if !alive || s.locks.contenders[b.Epoch] != nil {
 		return false
 	}
 	l := s.leases.at(slot)

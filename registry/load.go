@@ -20,6 +20,7 @@ type replay struct {
 	services     map[serviceName]uint64 // revisions
 	certificates []*certificate
 	events       []loggedEvent
+	contenders   []*contender
 	kept         uint64 // how many events the image must have
 	tokens       uint64 // and how many tokens
 	entered      int    // leases that can be found by epoch and id
@@ -84,6 +85,9 @@ func (s *State) loadNamed(key string, r *reader) error {
 	if id, ok := strings.CutPrefix(key, tokenPrefix); ok {
 		return s.loadToken(id, r)
 	}
+	if strings.HasPrefix(key, blockedPrefix) {
+		return s.loadBlockedSlot(key, r)
+	}
 	if name, ok := cutName(key, holdPrefix); ok {
 		s.putHold(r.holdRecord(name))
 		return r.err()
@@ -120,6 +124,7 @@ func (s *State) loadCertificate(revision uint64, r *reader) error {
 func (s *State) Loaded() error {
 	for _, step := range [...]func() error{
 		s.settleMeta, s.settleLeases, s.settleServices, s.settleHolds, s.settleCertificates, s.settleEvents, s.settleMail, s.settleTokens,
+		s.settleLocks,
 	} {
 		if err := step(); err != nil {
 			return fmt.Errorf("finish load: %w", err)
@@ -210,6 +215,9 @@ func (s *State) loadLease(epoch uint64, r *reader) error {
 		port: v.spec.Port, marks: stored,
 	}
 	s.leases.at(slot).setState(v.state, v.resumes)
+	if v.lockLimit > 0 {
+		s.replay.contenders = append(s.replay.contenders, &contender{epoch: epoch, limit: v.lockLimit, revision: v.revision})
+	}
 	return nil
 }
 

@@ -258,7 +258,7 @@ func (m *model) patch(c *Patch) answer {
 		to.Spec.Port = *c.Port
 	}
 	if c.Tags != nil {
-		to.Spec.Tags = list(*c.Tags)
+		to.Spec.Tags = nilIfEmpty(*c.Tags)
 	}
 	if c.Meta != nil {
 		to.Spec.Meta = *c.Meta

@@ -44,7 +44,7 @@ func (s *State) MaxNamespaces() uint32 { return s.policy.maxNamespaces }
 // too many.
 func (s *State) overNamespaceLimit(ns string) bool {
 	limit := s.policy.maxNamespaces
-	if limit == 0 || s.groups.namespaces[ns] != nil || s.mail.used[ns] > 0 || !s.isAdHoc(ns) {
+	if limit == 0 || s.groups.namespaces[ns] != nil || s.mail.used[ns] > 0 || s.locks.blockedIn[ns] > 0 || !s.isAdHoc(ns) {
 		return false
 	}
 	var open uint32
@@ -55,6 +55,11 @@ func (s *State) overNamespaceLimit(ns string) bool {
 	}
 	for name := range s.mail.used {
 		if s.isAdHoc(name) && s.groups.namespaces[name] == nil {
+			open++
+		}
+	}
+	for name := range s.locks.blockedIn {
+		if s.isAdHoc(name) && s.groups.namespaces[name] == nil && s.mail.used[name] == 0 {
 			open++
 		}
 	}

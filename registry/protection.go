@@ -120,9 +120,10 @@ func (g *guard) serviceOf(slot uint32) serviceName {
 	return s.groups.at(s.leases.at(slot).group).name()
 }
 
-// protects tells whether a lease belongs to a protected scope.
+// protects tells whether a lease belongs to a protected scope. A contender never does: once it
+// is overdue it has stopped working, and holding it would only stall its lock.
 func (g *guard) protects(slot uint32) bool {
-	return len(g.scopes) > 0 && g.scopeOf(g.serviceOf(slot)) != nil
+	return len(g.scopes) > 0 && g.scopeOf(g.serviceOf(slot)) != nil && g.state.locks.contenders[g.state.leases.at(slot).epoch] == nil
 }
 
 // decisionPending tells whether an earlier decision has not been applied yet. Until then the

@@ -6,7 +6,7 @@ import "encoding/binary"
 // and new messages, with OverQuota. It never refuses a renewal, a takeover, a repeated
 // request or a Requeue, and a lower one ends nothing.
 type Quotas struct {
-	Leases uint32 // live leases
+	Leases uint32 // live leases and blocked slots of locks
 	// MailBytes limits pending messages and dead letters. Each counts with its body and
 	// 128 bytes, so that empty messages are limited, too.
 	MailBytes uint64
@@ -48,8 +48,8 @@ func (s *State) overLeaseQuota(ns string) bool {
 	if quota == 0 {
 		return false
 	}
-	n := s.groups.namespaces[ns]
-	return n != nil && n.leases >= quota
+	leases, _ := s.groups.countOf(serviceName{ns: ns})
+	return uint32(leases)+s.locks.blockedIn[ns] >= quota
 }
 
 // overMailQuota tells whether a namespace has no room for a message with a body of that size.

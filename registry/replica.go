@@ -197,10 +197,13 @@ func (r *Replica) ClusterNow(mono time.Duration) uint64 {
 	return addMS(r.clusterMS, uint64(ahead))
 }
 
-// Overdue tells whether the time of a message, tombstone or dead letter is
+// Overdue tells whether the time of a message, tombstone, dead letter or blocked slot is
 // over, so that an entry should be committed for it.
 func (r *Replica) Overdue(mono time.Duration) bool {
 	now := r.ClusterNow(mono)
+	if r.locks.due(now) != nil {
+		return true
+	}
 	if slot, some := r.mail.deadlines.first(); some && r.mail.at(slot).until <= now {
 		return true
 	}

@@ -27,6 +27,8 @@ const (
 	TooManyTokens       // MaxTokens tokens are valid
 	NoOtherAdmin        // the first token is the only one that can create tokens
 	RulesTooOld         // the command needs a higher rules level: no effect
+	Locked              // the lock has no free slot for the contender
+	NoLock              // the lease contends for no lock
 )
 
 // MaxJump is the most by which a seq may exceed the last one.
@@ -86,6 +88,8 @@ type Outcome struct {
 	// Mail lists the mailboxes whose readers should look again, because a message was
 	// sent, requeued or nacked. Each is listed once.
 	Mail []Identity
+	// Locks lists the locks that changed, and the contenders that got their lock or ended.
+	Locks []Identity
 }
 
 // AppendResults appends results, for the forwarding stream.

@@ -33,6 +33,7 @@ type State struct {
 	holds        map[serviceName]*hold
 	events       eventLog
 	mail         mailroom
+	locks        lockTable
 	policy       Policy
 	bindings     map[string]int // by namespace: the tokens that are bound to it and not revoked
 
@@ -53,10 +54,12 @@ type entryContext struct {
 	wall     int64 // wall time for renewals; in a replay it differs from State.wall
 	again    bool  // the entry is replayed: only renewals have an effect
 	unheard  bool  // nobody needs the results of beats
+	inTxn    bool  // the command is a step of a Txn, so a Leave does not come from the holder
 	begun    int   // holds that began
 	events   []Event
 	record   []byte     // buffer for the record of an event
 	mail     []Identity // see Outcome.Mail
+	locks    []Identity // see Outcome.Locks
 	sent     int        // messages that were sent
 	ended    int        // messages that ended
 
@@ -91,6 +94,7 @@ func newState() *State {
 	}
 	s.events.init(s.hashID)
 	s.mail.init()
+	s.locks = newLockTable()
 	s.policy.tokens = make(map[string]*keptToken)
 	s.bindings = make(map[string]int)
 	s.image.init()
@@ -190,8 +194,9 @@ func (s *State) leaseCopy(slot uint32) Lease {
 func (l *lease) missed() uint64 { return l.seq - l.renewals }
 
 // The digest is a sum of hashes, one for each live lease, certificate, hold, kept event,
-// message, mailbox and token. So a change has to hash only what changed, and the order does
-// not matter. The fields that a renewal changes have a hash of their own.
+// message, mailbox, token, contender and blocked slot. So a change has to hash only what
+// changed, and the order does not matter. The fields that a renewal changes have a hash of
+// their own.
 
 // Check asks every replica to note its digest at this entry (promise 10).
 type Check struct{}

@@ -81,6 +81,7 @@ func (c *Txn) apply(s *State) Result {
 			}
 		}
 	}
+	s.entry.inTxn = true
 	for _, step := range c.Then {
 		if g, ok := step.(*Grant); ok {
 			s.grantLease(g, false)
@@ -88,6 +89,7 @@ func (c *Txn) apply(s *State) Result {
 			s.applyCommand(step)
 		}
 	}
+	s.entry.inTxn = false
 	return s.unchangedResult(OK)
 }
 

@@ -8,8 +8,9 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// bells wakes listeners when a mailbox may have something new. A bell may ring although
-// there is nothing new, so its listener has to look.
+// bells wakes listeners when a mailbox may have something new, or when the lock or the
+// contender of that name has changed. A bell may ring although there is nothing new, so its
+// listener has to look.
 type bells struct {
 	most int // most bells at once
 

@@ -131,6 +131,7 @@ func (h *Hub) Listen() *Listener { return h.bells.newListener() }
 func (h *Hub) Publish(out *registry.Outcome) {
 	h.intake.addEvents(out.Events, out.Revision)
 	h.bells.ringBells(out.Mail)
+	h.bells.ringBells(out.Locks)
 }
 
 // Reset says that the replica was replaced by one with that revision, so that events in

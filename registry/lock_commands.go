@@ -1,0 +1,135 @@
+package registry
+
+import "encoding/binary"
+
+const (
+	// LockRules is the rules level from which Contend may be proposed.
+	LockRules = 3
+	// MaxLockLimit is the most holders that a lock can have. It bounds the work of a handover.
+	MaxLockLimit = 1000
+
+	unblockSteps = 100 // blocked slots that one entry frees at most
+)
+
+// Contend grants a lease that joins the queue of the lock LockName(Grant.ID). It never takes
+// an id over. The lease holds the lock from when State.Turn says so until it ends.
+//
+// The codes are those of Grant, RulesTooOld, and Locked, with which Lease is the first holder,
+// or nil if all slots are blocked.
+type Contend struct {
+	Grant Grant
+	// Limit is how many may hold the lock together with this lease, itself included: 1 to
+	// MaxLockLimit.
+	Limit uint32
+	// Try refuses the grant if the lease would have to wait.
+	Try bool
+}
+
+func (*Contend) rules() uint32  { return LockRules }
+func (*Contend) effect() effect { return growsState }
+func (c *Contend) size() int    { return commandOverhead + c.Grant.size() }
+
+func (c *Contend) encode(dst []byte) []byte {
+	dst = binary.AppendUvarint(kindContend.append(dst), uint64(c.Limit))
+	return c.Grant.encode(append(dst, boolBit(c.Try, 1)))
+}
+
+func (*Contend) decode(r *reader, _ commandKind) Command {
+	c := &Contend{Limit: r.uvarint32(), Try: r.flags(1) != 0}
+	kind := commandKind(r.byte())
+	if kind != kindGrant && kind != kindGrantDraining {
+		r.fail()
+	}
+	c.Grant = r.grant(kind)
+	return c
+}
+
+func (c *Contend) apply(s *State) Result {
+	g := c.Grant
+	g.IfAbsent = true
+	l, limit := s.locks.find(g.NS, LockName(g.ID)), min(max(c.Limit, 1), MaxLockLimit)
+	if slot, alive := s.findID(g.NS, g.ID); c.Try && !alive && !l.hasFreeSlot(limit) {
+		if r, repeated := s.repeatedGrant(&g, slot, false); repeated {
+			return r
+		}
+		if len(l.holders) == 0 {
+			return s.unchangedResult(Locked)
+		}
+		slot, _ = s.findEpoch(l.holders[0].epoch)
+		return s.presentLease(Locked, slot)
+	}
+	r := s.grantLease(&g, true)
+	if r.Code == OK {
+		s.addContender(&contender{lock: l, epoch: r.Lease.Epoch, limit: limit, revision: r.Lease.Revision})
+		s.settleLock(l)
+	}
+	return r
+}
+
+func (s *State) addContender(c *contender) {
+	s.locks.enqueue(c)
+	s.sum += c.digest()
+}
+
+// settleLock follows every change of a lock. It fills the free slots, and notes whom to wake.
+func (s *State) settleLock(l *lock) {
+	for _, c := range l.promote() {
+		ns, id, _ := s.Holder(c.epoch)
+		s.entry.locks = append(s.entry.locks, Identity{ns, id})
+	}
+	s.entry.locks = append(s.entry.locks, l.Identity)
+	if l.occupied() == 0 {
+		s.locks.byName.Delete(l)
+	}
+}
+
+// endContender takes a lease that has ended out of its lock, if it has one. A holder has
+// stopped working if it released the lock itself, or if its TTL has passed. After any other
+// end its slot stays blocked for a TTL, which is later than the holder's own deadline: that
+// counts from before its last renewal, and cluster time never runs faster than real time.
+func (s *State) endContender(ended *Certificate) {
+	c := s.locks.contenders[ended.Epoch]
+	if c == nil {
+		return
+	}
+	id := Identity{ended.NS, ended.ID}
+	s.locks.dequeue(c)
+	s.sum -= c.digest()
+	stopped := ended.Cause == CauseExpired || ended.Cause == CauseLeft && !s.entry.inTxn
+	if c.waits == nil && !stopped {
+		b := &blockedSlot{Identity: id, epoch: c.epoch, limit: c.limit, until: addMS(s.clusterMS, uint64(ended.TTL)+uint64(margin(ended.TTL)))}
+		s.addBlockedSlot(b)
+		s.image.slotBlocked(b)
+	}
+	s.entry.locks = append(s.entry.locks, id)
+	s.settleLock(c.lock)
+}
+
+func (s *State) addBlockedSlot(b *blockedSlot) {
+	s.locks.block(b)
+	s.sum += b.digest()
+}
+
+// updateContender notes that the lease of an epoch has changed, if it contends for a lock.
+func (s *State) updateContender(epoch uint64) {
+	if c := s.locks.contenders[epoch]; c != nil {
+		c.lock.version -= c.version()
+		c.revision = s.revision
+		c.lock.version += c.version()
+		s.settleLock(c.lock)
+	}
+}
+
+// unblockSlots frees the blocked slots whose time is over, each with a revision of its own.
+func (s *State) unblockSlots() {
+	for range unblockSteps {
+		b := s.locks.due(s.clusterMS)
+		if b == nil {
+			return
+		}
+		s.nextRevision()
+		s.sum -= b.digest()
+		s.image.slotFreed(b)
+		s.settleLock(s.locks.unblock(b))
+	}
+}

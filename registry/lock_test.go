@@ -1,0 +1,284 @@
+package registry
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+)
+
+// auditLocks checks that the lock table agrees with the leases, and that no lock is stuck or
+// overfull.
+func auditLocks(s *State) (err error) {
+	contenders, blocked := 0, 0
+	s.locks.byName.Ascend(func(l *lock) bool {
+		contenders, blocked = contenders+len(l.holders)+l.waiters.Len(), blocked+len(l.blocked)
+		switch {
+		case l.occupied() == 0 || l.occupied() > int(l.capacity(MaxLockLimit)):
+			err = fmt.Errorf("lock %v has %d occupied slots", l.Identity, l.occupied())
+		case len(l.promote()) > 0:
+			err = fmt.Errorf("lock %v had a free slot and a waiter", l.Identity)
+		}
+		return err == nil
+	})
+	for epoch, c := range s.locks.contenders {
+		if ns, id, _ := s.Holder(epoch); c.lock.Identity != (Identity{ns, LockName(id)}) {
+			err = fmt.Errorf("epoch %d of %q is in the queue of %v", epoch, id, c.lock.Identity)
+		}
+	}
+	counted := 0
+	for _, n := range s.locks.blockedIn {
+		counted += int(n)
+	}
+	if err == nil && (contenders != len(s.locks.contenders) || blocked != s.locks.blocked.Len() || blocked != counted) {
+		err = fmt.Errorf("the locks have %d contenders and %d blocked slots, which the indexes contradict", contenders, blocked)
+	}
+	return err
+}
+
+func newLockBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: LockRules}) }
+
+func newContend(suffix string, limit uint32) *Contend {
+	return &Contend{Grant: Grant{NS: "ns", ID: "job:" + suffix, TTL: 10_000}, Limit: limit}
+}
+
+// contend adds contenders to the lock "job", and returns the epoch of the first.
+func (b *bench) contend(limit uint32, suffixes ...string) uint64 {
+	b.t.Helper()
+	for _, suffix := range suffixes {
+		b.wantCode(OK, newContend(suffix, limit))
+	}
+	first, _ := b.r.Lease("ns", "job:"+suffixes[0])
+	return first.Epoch
+}
+
+// wantLock compares the lock "job" with a text such as "a b | c | d": holders, waiters, blocked.
+func (b *bench) wantLock(want string) {
+	b.t.Helper()
+	b.check()
+	l := b.r.Lock("ns", "job", 100)
+	var got []string
+	for _, leases := range [][]Lease{l.Holders, l.Waiters} {
+		for _, lease := range leases {
+			got = append(got, lease.ID)
+		}
+		got = append(got, "|")
+	}
+	for _, slot := range l.Blocked {
+		got = append(got, slot.ID)
+	}
+	if text := strings.ReplaceAll(strings.Join(got, " "), "job:", ""); text != want {
+		b.t.Fatalf("the lock is %q, want %q", text, want)
+	}
+}
+
+func TestLockPassesInOrderOnReleaseAndExpiry(t *testing.T) {
+	b := newLockBench(t)
+	first := b.contend(1, "z", "y", "x")
+	b.wantLock("z | y x |")
+	if holds, waits := b.r.Turn("ns", "job:z", first), b.r.Turn("ns", "job:y", first+1); holds.Code != OK || waits.Code != Locked {
+		t.Errorf("the turns are %d and %d", holds.Code, waits.Code)
+	}
+	out := b.entry(&Leave{"ns", "job:z", first})
+	if want := []Identity{{"ns", "job:z"}, {"ns", "job:y"}, {"ns", "job"}}; !slices.Equal(out.Locks, want) {
+		t.Errorf("the handover wakes %v, want %v", out.Locks, want)
+	}
+	b.wantLock("y | x |")
+	b.entry(&Expire{Term: 1, Burials: []Burial{{Epoch: first + 1}}})
+	b.wantLock("x | |")
+	b.entry(&Leave{"ns", "job:x", first + 2})
+	if l := b.r.Lock("ns", "job", 1); l.Version != 0 || b.r.locks.byName.Len() != 0 {
+		t.Errorf("a free lock is kept: %+v", l)
+	}
+}
+
+func TestSlotStaysBlockedUnlessItsHolderHasStopped(t *testing.T) {
+	for name, end := range map[string]Command{
+		"eviction":    &Evict{NS: "ns", ID: "job:a"},
+		"takeover":    &Grant{NS: "ns", ID: "job:a", TTL: 500},
+		"transaction": &Txn{Then: []Command{&Leave{"ns", "job:a", 1}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newLockBench(t)
+			b.contend(1, "a")
+			b.entry(end)
+			b.wantLock("| | a")
+			try := newContend("b", 1)
+			try.Try = true
+			b.wantCode(Locked, try)
+			b.contend(5, "b") // two of the ten seconds have passed
+			b.restart(b.saved(), Restoration{ClusterID: "c"})
+			b.passTime(7 * time.Second) // and one more for its entry
+			b.wantLock("| b | a")
+			for b.r.Tick(b.mono); !b.r.Overdue(b.mono); b.r.Tick(b.mono) {
+				if b.mono += TickEvery; b.mono > time.Minute {
+					t.Fatal("the leader never proposes an entry that frees the slot")
+				}
+			}
+			b.entry()
+			b.wantLock("b | |")
+		})
+	}
+}
+
+func TestEvictedWaiterBlocksNothing(t *testing.T) {
+	b := newLockBench(t)
+	b.contend(1, "a", "b", "c")
+	b.entry(&Evict{NS: "ns", ID: "job:b"})
+	b.wantLock("a | c |")
+}
+
+func TestStrictestLimitCounts(t *testing.T) {
+	b := newLockBench(t)
+	first := b.contend(3, "a", "b")
+	b.contend(1, "alone")
+	b.contend(3, "c", "d")
+	b.wantLock("a b | alone c d |")
+	b.entry(&Leave{"ns", "job:a", first}, &Leave{"ns", "job:b", first + 1})
+	b.wantLock("alone | c d |")
+	b.entry(&Leave{"ns", "job:alone", first + 2})
+	b.wantLock("c d | |")
+}
+
+func TestContendIsIdempotentAndTakesNoIDOver(t *testing.T) {
+	b := newLockBench(t)
+	try := newContend("a", 1)
+	try.Try, try.Grant.Key = true, "key"
+	b.wantCode(OK, try)
+	b.wantCode(Duplicate, try)
+	b.wantCode(Taken, newContend("a", 1))
+	b.contend(1, "b")
+	b.entry(&Leave{"ns", "job:a", 1})
+	b.wantCode(Ended, try)
+	b.wantLock("b | |")
+	if plain := b.grant("job:plain"); b.r.Turn("ns", "job:plain", plain).Code != NoLock {
+		t.Error("a plain lease has a turn")
+	}
+	newBenchAt(t, &SetRules{Level: LockRules - 1}).wantCode(RulesTooOld, try)
+}
+
+func TestBlockedSlotsCountAgainstQuotas(t *testing.T) {
+	b := newLockBench(t)
+	b.entry(&SetQuotas{Quotas{Leases: 1}}, &LimitNamespaces{Max: 1})
+	b.contend(1, "a")
+	b.entry(&Evict{NS: "ns", ID: "job:a"})
+	b.wantCode(OverQuota, newContend("b", 1))
+	b.wantCode(OverQuota, &Grant{NS: "other", ID: "x", TTL: 500})
+	b.passTime(10 * time.Second)
+	b.wantCode(OK, newContend("b", 1))
+}
+
+func TestContendersAreNeverHeld(t *testing.T) {
+	b := newLockBench(t)
+	b.r.Protect([]Protection{{NS: "ns", Window: time.Minute}})
+	holder, plain := b.contend(1, "a"), b.grant("plain")
+	for epoch, want := range map[uint64]bool{holder: false, plain: true} {
+		slot, _ := b.r.findEpoch(epoch)
+		r, _ := b.applyOne(&Hold{Term: 1, NS: "ns", MaxMS: 60_000, Burials: []Burial{{Epoch: epoch}}})
+		if b.r.deadlines.guard.protects(slot) != want || (r.Buried == 1) != want {
+			t.Errorf("epoch %d: held %d, want %v", epoch, r.Buried, want)
+		}
+	}
+}
+
+// lockUser is a holder as it sees itself: it works until it releases the lock or its TTL has passed.
+type lockUser struct {
+	limit uint32
+	until uint64
+}
+
+// TestLocksExcludeAndSurviveRestarts runs random commands. It compares the lock with what its
+// holders believe, and with a replica that was loaded from the incremental image.
+func TestLocksExcludeAndSurviveRestarts(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		b, d := newLockBench(t), &disk{records: make(map[string][]byte)}
+		limits, working, newest := map[uint64]uint32{}, map[uint64]lockUser{}, uint64(0)
+		for range rapid.IntRange(1, 60).Draw(rt, "steps") {
+			before := b.r.Lock("ns", "job", 100)
+			command := drawLockCommand(rt, b.r.State)
+			out := b.entry(command)
+			if c, ok := command.(*Contend); ok && out.Results[0].Code == OK {
+				limits[out.Results[0].Lease.Epoch] = c.Limit
+			}
+			for _, e := range out.Events {
+				if e.Type == EventLeft || e.Type == EventExpired {
+					delete(working, e.Epoch)
+				}
+			}
+			l := b.r.Lock("ns", "job", 100)
+			for _, h := range l.Holders {
+				if _, known := working[h.Epoch]; !known && h.Epoch < newest {
+					rt.Fatalf("epoch %d holds the lock after %d", h.Epoch, newest)
+				}
+				working[h.Epoch], newest = lockUser{limits[h.Epoch], b.r.clusterMS + 1000 + uint64(h.TTL)}, max(newest, h.Epoch)
+			}
+			checkWorking(rt, working, b.r.clusterMS)
+			if before.Version = l.Version - before.Version; (before.Version == 0) != sameLock(before, l) {
+				rt.Fatalf("the version does not follow the change from %+v to %+v", before, l)
+			}
+			if err := audit(b.r.State); err != nil {
+				rt.Fatal(err)
+			}
+			if rapid.Bool().Draw(rt, "flush") {
+				d.flush(b.r.State)
+				d.renewals = b.r.Renewals()
+				loaded, err := d.restarted(Restoration{})
+				if err != nil {
+					rt.Fatal(err)
+				}
+				if got := loaded.Lock("ns", "job", 100); got.Version != l.Version || !sameLock(got, l) || audit(loaded.State) != nil {
+					rt.Fatalf("loaded %+v, want %+v", got, l)
+				}
+			}
+		}
+	})
+}
+
+func checkWorking(rt *rapid.T, working map[uint64]lockUser, now uint64) {
+	for epoch, user := range working {
+		if user.until <= now {
+			delete(working, epoch)
+		}
+	}
+	for epoch, user := range working {
+		if len(working) > int(user.limit) {
+			rt.Fatalf("epoch %d has the limit %d, and these work: %v", epoch, user.limit, working)
+		}
+	}
+}
+
+func sameLock(a, b LockStatus) bool {
+	same := func(x, y Lease) bool { x.Slot = y.Slot; return reflect.DeepEqual(x, y) }
+	return slices.EqualFunc(a.Holders, b.Holders, same) && slices.EqualFunc(a.Waiters, b.Waiters, same) && slices.Equal(a.Blocked, b.Blocked)
+}
+
+func drawLockCommand(t *rapid.T, s *State) Command {
+	c := newContend(rapid.SampledFrom([]string{"a", "b", "c", "d", "e"}).Draw(t, "suffix"), rapid.Uint32Range(1, 3).Draw(t, "limit"))
+	c.Grant.TTL, c.Try = rapid.Uint32Range(500, 6000).Draw(t, "ttl"), rapid.IntRange(0, 3).Draw(t, "try") == 0
+	id := c.Grant.ID
+	l, _ := s.Lease("ns", id)
+	return rapid.SampledFrom([]Command{
+		c, c, c, c, &c.Grant, &Leave{"ns", id, l.Epoch}, &Evict{NS: "ns", ID: id}, &Expire{Term: 1, Burials: []Burial{{Epoch: l.Epoch}}},
+		&Patch{NS: "ns", ID: id, Epoch: l.Epoch, Port: new(uint16(c.Limit))},
+	}).Draw(t, "command")
+}
+
+// BenchmarkLockHandover releases a lock and joins its queue again.
+func BenchmarkLockHandover(b *testing.B) {
+	for _, waiters := range []int{50, 1000, 100_000} {
+		b.Run(fmt.Sprint(waiters), func(b *testing.B) {
+			bench := newLockBench(b)
+			for i := range waiters {
+				bench.entry(newContend(fmt.Sprint(i), 1))
+			}
+			for b.Loop() {
+				h := bench.r.Lock("ns", "job", 0).Holders[0]
+				bench.entry(&Leave{"ns", h.ID, h.Epoch}, &Contend{Grant: Grant{NS: "ns", ID: h.ID, TTL: h.TTL}})
+			}
+		})
+	}
+}
