@@ -50,6 +50,7 @@ type Server struct {
 	// The handlers of the routes.
 	leases    *rest.Leases
 	lists     *rest.Lists
+	locks     *rest.Locks
 	mail      *rest.Mail
 	admin     *rest.Admin
 	info      *rest.Info
@@ -96,6 +97,7 @@ func New(c Config) (*Server, error) {
 
 		leases:    &rest.Leases{Service: service},
 		lists:     rest.NewLists(service),
+		locks:     &rest.Locks{Service: service},
 		mail:      rest.NewMail(service),
 		admin:     &rest.Admin{Service: service},
 		info:      &rest.Info{Node: service.Node, Version: c.Version, Describe: c.Describe, Scrape: promhttp.HandlerFor(c.Registry, promhttp.HandlerOpts{})},

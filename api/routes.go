@@ -154,6 +154,19 @@ func (s *Server) routeTable() []Route {
 		},
 
 		{
+			Method: http.MethodGet, Path: wire.PathLeases + slashID + "/lock", operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, []string{params.Epoch, params.Wait}), id: params.IsID, handle: s.locks.GetTurn,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathLocks + slashID, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, []string{params.Limit, params.Version, params.Wait}), id: params.IsLockName, handle: s.locks.GetLock,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathLocks, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, paged), handle: s.locks.GetLocks,
+		},
+
+		{
 			Method: http.MethodPost, Path: pathMessages, operation: access.OpSend, Kind: Write,
 			Query: inNS, Body: requiredBody, id: params.IsID, handle: s.mail.PostMessage,
 		},

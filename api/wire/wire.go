@@ -97,6 +97,12 @@ type Registration struct {
 	Tags    []string          `json:"tags,omitempty"`
 	Meta    map[string]string `json:"meta,omitempty"`
 	TTLMS   int64             `json:"ttl_ms,omitempty"` // 500 to 86,400,000; 0 means the default, 10,000
+
+	// Lock makes the lease contend for the lock of that name. Its id must be the name, a colon,
+	// and a suffix without a colon.
+	Lock      string `json:"lock,omitempty"`
+	LockLimit int    `json:"lock_limit,omitempty"` // how many may hold the lock at once, up to MaxLockLimit; 0 means 1
+	LockTry   bool   `json:"lock_try,omitempty"`   // fail with CodeIDTaken instead of waiting
 }
 
 // Grant is the answer to a registration.
@@ -111,6 +117,7 @@ type Grant struct {
 	Revision         uint64 `json:"revision"`
 	Pending          int    `json:"pending"`
 	ReplacedEpoch    uint64 `json:"replaced_epoch,omitempty"`
+	LockState        string `json:"lock_state,omitempty"` // LockHeld or LockWaiting, if the registration named a lock
 }
 
 // Heartbeat is the body of POST /v1/leases/{id}/heartbeat.

@@ -71,6 +71,10 @@ var routeRows = []accessRow{
 	{"GET /v1/sd/prometheus?ns=shop", "", allRoles, inNamespace, 200},
 	{"GET /v1/sd/traefik?ns=shop", "", allRoles, inNamespace, 200},
 
+	{"GET /v1/leases/{id}/lock?ns=shop&epoch={epoch}", "", allRoles, inNamespace, 400}, // the lease contends for no lock
+	{"GET /v1/locks/{id}?ns=shop", "", allRoles, inNamespace, 200},
+	{"GET /v1/locks?ns=shop", "", allRoles, inNamespace, 200},
+
 	{"POST /v1/mailboxes/{id}/messages?ns=shop", `{"body":1}`, holderRoles, inNamespace, 201},
 	{"POST /v1/mailboxes/{id}/messages?ns=shop", `{"body":1,"from":"web-2"}`, holderRoles, ownID, 201},
 	{"GET /v1/mailboxes/{id}/messages?ns=shop&wait_ms=0", "", holderRoles, ownID, 200},

@@ -22,7 +22,7 @@ const (
 	obstructAfter = 400 * time.Millisecond // a leader that has waited this long for its disk may have been replaced
 	checkEvery    = 10 * time.Second       // how often an idle leader proposes a Check, which advances cluster time
 	mostCalm      = 100 * time.Millisecond // longest time between ticks in tests: less than registry.TickCap
-	checkOverdue  = 100 * time.Millisecond // the same while a message has expired: the next entry ends it
+	checkOverdue  = 100 * time.Millisecond // the same while a message or a blocked slot is overdue: the next entry ends it
 )
 
 // leader is the state of one term in which this node leads. Only the goroutine of
@@ -213,7 +213,7 @@ func (n *Node) decideSuspects(suspects []registry.Suspect, due *decisions) {
 
 // proposeCheck proposes a Check now and then. It advances cluster time while the log is
 // idle, and has the replicas note their digests. Overdue asks for it sooner, since a
-// message has expired.
+// message or a blocked slot has expired.
 func (n *Node) proposeCheck(lead *leader, overdue bool) {
 	every := checkEvery
 	if overdue {

@@ -32,6 +32,7 @@ type Registration struct {
 	Who        access.Caller
 	NS, ID     string
 	Key        string // the Idempotency-Key
+	MadeID     bool   // the client named no id; a contender's id gets the name of its lock as a prefix
 	OnlyAbsent bool   // an id that is alive is not taken over
 	// Admit is asked once the registration is known to be valid; nil admits it.
 	Admit func() error
@@ -40,7 +41,7 @@ type Registration struct {
 // RegisterLease registers a lease as f, a wire.Registration, describes it. created
 // is true when the id was not alive before.
 func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.Members) (grant wire.Grant, created bool, err error) {
-	cmd := f.Grant(s.Limits)
+	cmd, lock := f.Grant(s.Limits), f.Lock()
 	if err := f.Done(); err != nil {
 		return grant, false, err
 	}
@@ -49,8 +50,17 @@ func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.
 			return grant, false, err
 		}
 	}
+	if l.MadeID && lock.Name != "" {
+		l.ID = lock.Name + ":" + l.ID
+	}
 	cmd.NS, cmd.ID, cmd.Key, cmd.IfAbsent = l.NS, l.ID, l.Key, l.OnlyAbsent
-	result, err := s.Commit(ctx, cmd)
+	var proposed registry.Command = cmd
+	if lock.Name != "" {
+		if proposed, err = s.contend(ctx, cmd, lock); err != nil {
+			return grant, false, err
+		}
+	}
+	result, err := s.Commit(ctx, proposed)
 	s.Access.AuditGrant(l.Who, cmd, &result, err)
 	if err != nil {
 		return grant, false, err
@@ -59,7 +69,10 @@ func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.
 		return grant, false, err
 	}
 	s.RTTs.Forget(result.ReplacedEpoch)
-	return render.Grant(&result), result.Created && result.Code == registry.OK, nil
+	if grant = render.Grant(&result); lock.Name != "" {
+		grant.LockState = s.lockState(result.Lease)
+	}
+	return grant, result.Created && result.Code == registry.OK, nil
 }
 
 // UpdateLease changes what f, a wire.Patch, names.
@@ -95,7 +108,7 @@ func (s *Service) LeaveLease(ctx context.Context, who access.Caller, ns, id stri
 // EvictLease ends a lease for an operator, whichever epoch lives.
 func (s *Service) EvictLease(ctx context.Context, who access.Caller, ns, id string) (*wire.Certificate, error) {
 	cmd := &registry.Evict{NS: ns, ID: id}
-	if who.Token != nil && s.FollowsTokenRules() { // older nodes could not decode the command
+	if who.Token != nil && s.followsRules(registry.TokenRules) { // older nodes could not decode the command
 		cmd.By = who.Token.ID
 	}
 	return s.endLease(ctx, cmd, ns, id, 0)
@@ -108,10 +121,4 @@ func (s *Service) endLease(ctx context.Context, cmd registry.Command, ns, id str
 	}
 	s.RTTs.Forget(result.Certificate.Epoch)
 	return render.Certificate(result.Certificate), nil
-}
-
-// FollowsTokenRules reports whether the cluster's rules level knows tokens.
-func (s *Service) FollowsTokenRules() (follows bool) {
-	s.Node.View(func(replica *registry.Replica, _ time.Duration) { follows = replica.Rules() >= registry.TokenRules })
-	return follows
 }

@@ -43,6 +43,7 @@ const (
 	AtRevision  = "at_revision"
 	Wait        = "wait_ms"
 	Restart     = "restart"
+	Version     = "version"
 	LastEventID = "lastEventId"
 )
 

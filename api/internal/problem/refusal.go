@@ -46,6 +46,10 @@ func (r *Refusal) Err() error {
 		return r.ended()
 	case registry.Taken:
 		return r.taken()
+	case registry.Locked:
+		return r.locked()
+	case registry.NoLock:
+		return Invalid("id", "%q contends for no lock: register it with the member lock", r.ID)
 	case registry.Jump:
 		p := Invalid("seq", "seq is more than %d ahead of the last one accepted, %d", registry.MaxJump, r.Current)
 		p.CurrentSeq = &r.Current
@@ -93,6 +97,17 @@ func (r *Refusal) taken() error {
 		return fmt.Errorf("%q is taken, but the holder is not told", r.ID)
 	}
 	p := wire.NewProblem(wire.CodeIDTaken, fmt.Sprintf("%q is alive under epoch %d", r.ID, r.holder.Epoch))
+	p.Holder = &wire.Holder{Epoch: r.holder.Epoch, ExpiresInMS: max(0, r.remainingMS)}
+	return p
+}
+
+// locked returns the problem for a registration with lock_try that would have to wait.
+func (r *Refusal) locked() error {
+	name := registry.LockName(r.ID)
+	if r.holder == nil {
+		return wire.NewProblem(wire.CodeIDTaken, fmt.Sprintf("lock %q is blocked until its evicted or replaced holder must have stopped", name))
+	}
+	p := wire.NewProblem(wire.CodeIDTaken, fmt.Sprintf("lock %q is held by %q", name, r.holder.ID))
 	p.Holder = &wire.Holder{Epoch: r.holder.Epoch, ExpiresInMS: max(0, r.remainingMS)}
 	return p
 }

@@ -26,6 +26,9 @@ func AppendGrant(dst []byte, g *wire.Grant) []byte {
 	if g.ReplacedEpoch != 0 {
 		dst = appendUint(dst, `,"replaced_epoch":`, g.ReplacedEpoch)
 	}
+	if g.LockState != "" {
+		dst = append(appendPlain(dst, `,"lock_state":"`, g.LockState), '"')
+	}
 	return append(dst, "}\n"...)
 }
 

@@ -38,7 +38,7 @@ func (s *Leases) Register(ctx context.Context, r *exchange.Request) (exchange.Re
 	}
 	l := &ops.Registration{Who: r.AuditedCaller(), NS: r.NS, ID: r.ID, Key: key, OnlyAbsent: len(match) > 0}
 	if r.ID == "" {
-		l.ID = ops.MakeID(r.NS, key)
+		l.ID, l.MadeID = ops.MakeID(r.NS, key), true
 	}
 	grant, created, err := s.RegisterLease(ctx, l, r.Members())
 	if err != nil {

@@ -9,13 +9,11 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
-	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
-	"github.com/rollcall/rollcall/registry/watch"
 )
 
 // GetMailbox counts what is in a mailbox.
@@ -126,61 +124,12 @@ func (s *Mail) viewDead(r *exchange.Request, after uint64, limit int) (dead []re
 
 // awaitMail returns a page with at least one message, or the page at the end of the wait.
 // A gap alone does not end the wait, because the reader would get it again at once.
-func (s *Mail) awaitMail(ctx context.Context, r *exchange.Request, q *mailQuery) (registry.MessagePage, error) {
-	page := s.readMail(ctx, r, q)
-	if q.wait == 0 || len(page.Messages) > 0 {
-		return page, nil
-	}
-	if err := s.EnterPool(s.Watches, r.Caller); err != nil {
-		return page, err
-	}
-	defer s.LeavePool(s.Watches, r.Caller)
-	listener, bell := s.Node.Hub().Listen(), watch.BellOf(q.box)
-	defer listener.Close()
-	if err := listener.Add(&bell); err != nil {
-		return page, fmt.Errorf("%w: %w", backend.ErrOverloaded, err)
-	}
-	r.ExtendDeadlines(q.wait)
-	ctx, cancel := context.WithTimeout(ctx, q.wait)
-	defer cancel()
-	if r.Caller.Token != nil {
-		defer s.Access.OnTokenEnd(r.Caller, func(error) { cancel() })()
-	}
-	for over := false; ; over = s.waitMail(ctx, listener.C(), page.DueMS) {
-		listener.Take() // before the view: a bell rings again only after it was taken
-		if err := s.Access.CheckCaller(r.Caller); err != nil {
-			return page, err
-		}
-		if err := r.CheckStaleness(); err != nil {
-			return page, err
-		}
-		if page = s.readMail(ctx, r, q); len(page.Messages) > 0 {
-			return page, nil
-		}
-		if err := r.CheckPoll(over); over || err != nil {
-			return page, err
-		}
-	}
-}
-
-// waitMail returns when the bell of the mailbox rang or a nacked message may be due
-// again. It returns true when the wait is over.
-func (s *Mail) waitMail(ctx context.Context, rang <-chan struct{}, dueMS uint64) (over bool) {
-	due := wire.BookmarkEvery // to check that a leader still vouches for this node
-	if dueMS > 0 {
-		due = min(due, max(ops.ShortestWait, time.Duration(dueMS)*time.Millisecond))
-	}
-	timer := time.NewTimer(due)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return true
-	case <-s.Watches.Done:
-		return true
-	case <-rang:
-	case <-timer.C:
-	}
-	return false
+func (s *Mail) awaitMail(ctx context.Context, r *exchange.Request, q *mailQuery) (page registry.MessagePage, err error) {
+	err = longPoll(ctx, s.Service, r, q.box, q.wait, func(ctx context.Context) (bool, uint64) {
+		page = s.readMail(ctx, r, q)
+		return len(page.Messages) > 0, page.DueMS
+	})
+	return page, err
 }
 
 // readMail returns a page of a mailbox. A reader that stands at an offset which the

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
-	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/render"
@@ -126,16 +125,13 @@ func (s *Admin) beginTokenRequest(r *exchange.Request) error {
 }
 
 // commitToken commits a command about a token and returns its refusal as an error. It proposes
-// nothing below registry.TokenRules: a node of an older version would stop at such an entry.
+// nothing below registry.TokenRules.
 func (s *Admin) commitToken(ctx context.Context, cmd registry.Command, id string) error {
-	if !s.FollowsTokenRules() {
-		// This replica may lag behind the entry that raised the level.
-		if err := s.AwaitConsistency(ctx, backend.Leader); err != nil {
-			return err
-		}
-		if !s.FollowsTokenRules() {
-			return tokenCommandError(registry.RulesTooOld, id)
-		}
+	switch reached, err := s.ReachedRules(ctx, registry.TokenRules); {
+	case err != nil:
+		return err
+	case !reached:
+		return tokenCommandError(registry.RulesTooOld, id)
 	}
 	result, err := s.Commit(ctx, cmd)
 	if err != nil {

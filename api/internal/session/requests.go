@@ -252,6 +252,7 @@ func (c *session) registerLease(ctx context.Context, q *call, f *params.Members)
 	if err != nil {
 		return nil, nil, err
 	}
+	id.ID = granted.ID
 	// Both before the answer, because an ack or a leave may follow it at once.
 	c.leases.noteReadEpoch(id, granted.Epoch)
 	c.leases.add(granted.Epoch, id)
@@ -264,7 +265,7 @@ func takeNewLease(f *params.Members, ns string) *ops.Registration {
 	l.Key, _ = f.Text("idempotency_key", params.IsKey)
 	id, found := f.Text("id", params.IsID)
 	if l.ID = id; !found {
-		l.ID = ops.MakeID(ns, l.Key)
+		l.ID, l.MadeID = ops.MakeID(ns, l.Key), true
 	}
 	match, onlyAbsent := f.Text("if_none_match", params.IsAnything)
 	if onlyAbsent && match != "*" {

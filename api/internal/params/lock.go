@@ -1,0 +1,32 @@
+package params
+
+import (
+	"fmt"
+
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// IsLockName is the rule of the names of locks.
+func IsLockName(text string) string {
+	if len(text) > wire.MaxLockName || IsID(text) != "" {
+		return fmt.Sprintf("want [A-Za-z0-9._~:@-]{1,%d}, but not . or ..", wire.MaxLockName)
+	}
+	return ""
+}
+
+// LockRequest is the part of a registration that makes it contend for a lock.
+type LockRequest struct {
+	Name  string // "" for a registration without a lock
+	Limit uint32
+	Try   bool
+}
+
+// Lock takes the members of a wire.Registration that concern a lock.
+func (f *Members) Lock() LockRequest {
+	name, named := f.Text("lock", IsLockName)
+	limit, limited := f.integer("lock_limit", 1, wire.MaxLockLimit)
+	try, tries := f.TakeKind("lock_try", codec.Bool)
+	f.Require("lock", named || !limited && !tries)
+	return LockRequest{Name: name, Limit: uint32(max(limit, 1)), Try: try.Text == "true"}
+}

@@ -1,0 +1,123 @@
+package rest
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Locks serves the routes that read locks. Contenders join and leave through those of leases.
+type Locks struct{ *ops.Service }
+
+// GetTurn tells a contender whether it holds its lock. With wait_ms it waits for that.
+//
+// The response is linearizable. A quorum confirms the replica first, so every later state of it
+// was the current one at some time during the request. That keeps the confirmation out of the
+// handover itself.
+func (s *Locks) GetTurn(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	if !r.Query.Values.Has(params.Epoch) {
+		r.Query.Fail(params.Epoch, "epoch is missing: send the epoch of the contender's grant")
+	}
+	epoch, wait := r.Query.Integer(params.Epoch, 1, wire.Unknown, 0), r.Query.Wait(0)
+	r.Reading.Level = backend.Linearizable
+	if err := r.PrepareReading(false); err != nil {
+		return exchange.Response{}, err
+	}
+	var turn registry.Result
+	err := longPoll(ctx, s.Service, r, registry.Identity{NS: r.NS, ID: r.ID}, wait, func(context.Context) (bool, uint64) {
+		r.View(func(replica *registry.Replica, _ time.Duration) { turn = replica.Turn(r.NS, r.ID, epoch) })
+		return turn.Code != registry.Locked, 0
+	})
+	switch {
+	case err != nil:
+		return exchange.Response{}, err
+	case turn.Code == registry.Locked:
+		return exchange.OK(wire.Turn{ID: r.ID, Epoch: epoch, LockState: wire.LockWaiting}), nil
+	}
+	return exchange.OK(wire.Turn{ID: r.ID, Epoch: epoch, LockState: wire.LockHeld}), problem.OfResult(&turn, r.NS, r.ID, epoch)
+}
+
+// GetLock returns the holders and waiters of a lock. With wait_ms it waits until the lock's
+// version is not the one that the request names.
+func (s *Locks) GetLock(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	known, limit, wait := r.Query.Integer(params.Version, 0, wire.Unknown, 0), r.Query.Limit(), r.Query.Wait(0)
+	if err := r.Query.Err(); err != nil {
+		return exchange.Response{}, err
+	}
+	var shown wire.Lock
+	err := longPoll(ctx, s.Service, r, registry.Identity{NS: r.NS, ID: r.ID}, wait, func(context.Context) (bool, uint64) {
+		r.View(func(replica *registry.Replica, mono time.Duration) {
+			shown = s.showLock(r.NS, replica.Lock(r.NS, r.ID, limit), replica, mono)
+		})
+		return shown.Version != known, 0
+	})
+	return exchange.OK(shown), err
+}
+
+func (s *Locks) showLock(ns string, l registry.LockStatus, replica *registry.Replica, mono time.Duration) wire.Lock {
+	show := func(leases []registry.Lease) []wire.Lease {
+		shown := make([]wire.Lease, len(leases))
+		for i := range leases {
+			shown[i] = s.ShowLive(&leases[i], replica, mono)
+		}
+		return shown
+	}
+	shown := wire.Lock{
+		NS: ns, Name: l.Name, Version: l.Version, Holders: show(l.Holders), Waiters: show(l.Waiters), Waiting: l.Waiting,
+		Blocked: make([]wire.BlockedSlot, len(l.Blocked)),
+	}
+	now := replica.ClusterNow(mono)
+	for i, b := range l.Blocked {
+		shown.Blocked[i] = wire.BlockedSlot{ID: b.ID, Epoch: b.Epoch, EndsInMS: int64(b.Until - min(b.Until, now))}
+	}
+	return shown
+}
+
+// maxPageHolders ends a page of locks early, since each lock may have wire.MaxLockLimit holders.
+const maxPageHolders = 10_000
+
+// GetLocks lists the locks that are in use.
+func (s *Locks) GetLocks(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	p, err := beginPage(s.Service, r, params.ListKey("locks").With(r.NS))
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	locks, more := listLocks(r, p)
+	tag := pageTag(p, locks, more, func(tag *params.ETag, l *registry.LockSummary) {
+		tag.Text(l.Name)
+		tag.Number(l.Version)
+	})
+	if r.IsUnchanged(tag) {
+		return exchange.Response{Status: http.StatusNotModified}, nil
+	}
+	body := wire.LocksPage{Locks: make([]wire.LockSummary, len(locks))}
+	for i, l := range locks {
+		body.Locks[i] = wire.LockSummary{Name: l.Name, Holders: append([]string{}, l.Holders...), Waiting: l.Waiting, Blocked: l.Blocked}
+	}
+	if more {
+		body.NextCursor = p.nextCursor(r, locks[len(locks)-1].Name)
+	}
+	return exchange.OK(body), nil
+}
+
+// listLocks returns the locks of a page, and whether there are more.
+func listLocks(r *exchange.Request, p listPage) (locks []registry.LockSummary, more bool) {
+	holders := 0
+	r.View(func(replica *registry.Replica, _ time.Duration) {
+		replica.Locks(r.NS, p.from.After, func(l registry.LockSummary) bool {
+			if more = len(locks) == p.limit || holders >= maxPageHolders; !more {
+				locks, holders = append(locks, l), holders+len(l.Holders)
+			}
+			return !more
+		})
+	})
+	return locks, more
+}
