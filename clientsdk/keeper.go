@@ -96,7 +96,7 @@ func (k *keeper) giveBackUnanswered(err error) {
 // again, it waits until that may begin, and returns nil.
 func (k *keeper) recordLoss(ctx context.Context, gone *LostError) error {
 	reg := k.lease.currentRegistration()
-	gone.Final = !gone.mayReclaim() && !reg.Reclaim
+	gone.Final = reg.SingleEpoch || !gone.mayReclaim() && !reg.Reclaim
 	k.lease.markEnded(gone)
 	k.watchEpochEnd(0)
 	queueCallback(k.lease.callbacks, "OnLost", reg.OnLost, gone)
@@ -320,7 +320,9 @@ func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 	c.direct, in.tried = in.tried, true
 	c.limit = k.client.config.RequestTimeout
 	c.patience = min(k.pace.registerTry(), c.limit)
-	if err := c.setBody(reg.toWire()); err != nil {
+	body, lock := reg.toWire(), &k.lease.lock
+	body.Lock, body.LockLimit, body.LockTry = lock.name, lock.limit, lock.try
+	if err := c.setBody(body); err != nil {
 		return err
 	}
 	var grant wire.Grant

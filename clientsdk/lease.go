@@ -36,17 +36,20 @@ type Registration struct {
 	// noticed sooner, but there are more heartbeats, and shorter faults can end the lease.
 	TTL time.Duration
 
-	// Exclusive makes the registration fail if the id is alive, so that it works like a
-	// lock. Without Exclusive, the newest registration of an id takes it over, and the
-	// previous holder loses it.
+	// Exclusive makes the registration fail if the id is alive. Without Exclusive, the newest
+	// registration of an id takes it over, and the previous holder loses it. To let only one
+	// process run, use [Client.Lead].
 	Exclusive bool
 
 	// Reclaim registers the id again after another process has taken it over or given it
 	// back, or an operator has evicted it. Without Reclaim, the lease ends for good in
 	// these cases. The client waits for at least T, longer each time, and then takes the id
-	// only if it is free. So if two processes use the same id, one holds it and the other
-	// stands by.
+	// only if it is free. This is no lock: the first registration still takes the id over.
 	Reclaim bool
+
+	// SingleEpoch ends the lease for good however it is lost. Without it, the client registers
+	// an expired lease again, under a new epoch. It overrides Reclaim.
+	SingleEpoch bool
 
 	// Health is called before the registration and before every renewal. As long as it
 	// returns an error, the lease is not renewed, and so it finally expires. Health must
@@ -150,6 +153,8 @@ const statusBuffer = 16
 // Lease is a lease that the client keeps alive. It is safe for concurrent use.
 type Lease struct {
 	client    *Client
+	lock      lockRequest             // for which lock the lease contends, if any
+	ctx       context.Context         // ends with the keeper, for the same reason
 	cancel    context.CancelCauseFunc // ends the keeper
 	ready     chan struct{}           // closed when the lease is connected for the first time
 	done      chan struct{}           // closed when the keeper has ended
@@ -172,15 +177,16 @@ type Lease struct {
 
 // heldLease is the current grant, with the data of the last acknowledged heartbeat.
 type heldLease struct {
-	id       string
-	epoch    uint64
-	ttl      time.Duration
-	base     instant // when the last acknowledged request was sent: T counts from here
-	granted  instant
-	revision uint64
-	pending  int
-	ended    bool       // the cluster has ended the lease, or it is being given back
-	lost     *LostError // how the cluster has ended the lease; nil if it has not
+	id        string
+	epoch     uint64
+	ttl       time.Duration
+	base      instant // when the last acknowledged request was sent: T counts from here
+	granted   instant
+	revision  uint64
+	pending   int
+	lockState string     // as the grant reported it
+	ended     bool       // the cluster has ended the lease, or it is being given back
+	lost      *LostError // how the cluster has ended the lease; nil if it has not
 }
 
 // Register registers a lease and returns when it is held. From then on the client keeps it
@@ -213,6 +219,10 @@ func (c *Client) Register(ctx context.Context, reg Registration) (*Lease, error)
 // does the same as [Client.Register]. If the first grant is refused for good, Done is
 // closed and Err returns the refusal.
 func (c *Client) Start(ctx context.Context, reg Registration) *Lease {
+	return c.start(ctx, reg, lockRequest{})
+}
+
+func (c *Client) start(ctx context.Context, reg Registration, lock lockRequest) *Lease {
 	if c.checkUsable() == errNotMade {
 		c = newUnusable()
 	}
@@ -221,6 +231,8 @@ func (c *Client) Start(ctx context.Context, reg Registration) *Lease {
 	reg.Address, reg.Port = splitAddress(reg.Address, reg.Port)
 	l := &Lease{
 		client:   c,
+		lock:     lock,
+		ctx:      ctx,
 		cancel:   cancel,
 		ready:    make(chan struct{}),
 		done:     make(chan struct{}),
@@ -356,7 +368,7 @@ func (l *Lease) applyGrant(g *wire.Grant, base instant) {
 	defer l.mu.Unlock()
 	l.hold = heldLease{
 		id: g.ID, epoch: g.Epoch, ttl: time.Duration(g.TTLMS) * time.Millisecond,
-		base: base, granted: base, revision: g.Revision, pending: g.Pending,
+		base: base, granted: base, revision: g.Revision, pending: g.Pending, lockState: g.LockState,
 	}
 	l.request = nil
 	l.changed.Broadcast()

@@ -1,0 +1,194 @@
+package clientsdk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+var (
+	// ErrLocked is returned by [Client.TryAcquire] if the caller would have to wait.
+	ErrLocked = errors.New("the lock is not free")
+	// ErrLockLost says that the holder of a lock must stop, because the cluster has ended its
+	// lease or because the lease could not be renewed in time.
+	ErrLockLost = errors.New("the lock is lost")
+
+	errLockReleased = errors.New("the lock was released")
+)
+
+// leadReleaseTimeout is how long Lead waits for the release of its lock. After that the client
+// keeps trying in the background.
+const leadReleaseTimeout = 2 * time.Second
+
+// Lead waits for the lock of that name, calls run while it holds the lock, and then releases
+// it. Callers get the lock in the order of their arrival. epoch is a fencing token: it is greater
+// than the epochs of all earlier holders.
+//
+// The context of run ends with ctx, and when the lock is lost: see [Lock.Context]. run must then
+// return within the stop margin, which is a quarter of the TTL by default.
+//
+// Lead calls run at most once, and returns its error. If the lock was lost before run returned,
+// the error wraps ErrLockLost. To stand for election again, call Lead again.
+func (c *Client) Lead(ctx context.Context, name string, run func(ctx context.Context, epoch uint64) error, options ...LockOption) error {
+	lock, err := c.acquire(ctx, ctx, newLockRequest(name, false, options))
+	if err != nil {
+		return err
+	}
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leadReleaseTimeout)
+		defer cancel()
+		if err := lock.Release(ctx); err != nil {
+			c.log.Warn("the lock is not released yet; it becomes free after its TTL at the latest", "lock", name, "error", err)
+		}
+	}()
+	err = run(lock.Context(), lock.Epoch())
+	lost := context.Cause(lock.ctx)
+	if !errors.Is(lost, ErrLockLost) {
+		_, lost = lock.check()
+	}
+	switch {
+	case lost == nil || errors.Is(err, ErrLockLost):
+		return err
+	case err == nil || errors.Is(err, context.Canceled):
+		return lost
+	default:
+		return fmt.Errorf("%w: %w", lost, err)
+	}
+}
+
+// Acquire waits for the lock of that name, in the order of arrival. The caller holds the lock
+// until [Lock.Context] ends, and must call [Lock.Release] in any case. The lock is not reentrant.
+//
+// ctx bounds only the waiting. Acquire keeps waiting while the cluster is unreachable, and joins
+// the end of the queue again if its lease expires meanwhile. It fails if ctx ends, if the cluster
+// refuses the request, or with a *LostError if an operator evicts the waiting lease.
+func (c *Client) Acquire(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
+	return c.acquire(ctx, context.WithoutCancel(ctx), newLockRequest(name, false, options))
+}
+
+// TryAcquire is [Client.Acquire] without a place in the queue: if the caller would have to
+// wait, the error wraps ErrLocked. It still waits for an unreachable cluster until ctx ends.
+func (c *Client) TryAcquire(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
+	return c.acquire(ctx, context.WithoutCancel(ctx), newLockRequest(name, true, options))
+}
+
+// Lock is a lock that the caller has acquired. It is safe for concurrent use.
+type Lock struct {
+	lease  *Lease
+	name   string
+	epoch  uint64
+	margin time.Duration
+
+	ctx  context.Context
+	stop context.CancelCauseFunc
+}
+
+// newLock returns the lock that a lease holds. Its context derives from parent.
+func newLock(parent context.Context, lease *Lease, margin time.Duration) *Lock {
+	l := &Lock{lease: lease, name: lease.lock.name, epoch: lease.currentHold().epoch, margin: margin}
+	l.ctx, l.stop = context.WithCancelCause(parent)
+	if !lease.client.spawn(l.guard) {
+		_ = l.lose(ErrClosed)
+	}
+	return l
+}
+
+// Context returns a context that ends when the holder must stop working:
+//
+//   - when no more than the stop margin is left before the lease can expire, by this machine's
+//     clock and whether or not the cluster can be reached;
+//   - when the client learns that the cluster has ended the lease, or is closed;
+//   - when Release is called.
+//
+// In the first two cases, [context.Cause] wraps ErrLockLost. The Err method reads the clock, so
+// it is right even at the instant at which a paused process resumes.
+func (l *Lock) Context() context.Context { return lockContext{l.ctx, l} }
+
+type lockContext struct {
+	context.Context
+	lock *Lock
+}
+
+func (c lockContext) Err() error {
+	if c.Context.Err() == nil {
+		_, _ = c.lock.check()
+	}
+	return c.Context.Err()
+}
+
+// Epoch returns the fencing token, which is greater than the epochs of all earlier holders. It
+// never changes.
+func (l *Lock) Epoch() uint64 { return l.epoch }
+
+// ID returns the id of the holder's lease, by which others see it and operators can evict it.
+func (l *Lock) ID() string { return l.lease.ID() }
+
+// TTL returns the TTL that the cluster has granted.
+func (l *Lock) TTL() time.Duration { return l.lease.TTL() }
+
+// Remaining returns for how long nobody else can get this holder's slot, even if no further
+// renewal is acknowledged. On Linux, the time in which the machine sleeps counts too.
+func (l *Lock) Remaining() time.Duration {
+	h := l.lease.currentHold()
+	if h.lost != nil && (h.lost.Cause == Evicted || h.lost.Cause == Replaced) {
+		h.ended = false // the cluster blocks the slot
+	}
+	return h.remaining(l.lease.client.clock)
+}
+
+// Release ends the lock's context and hands the lock to the next waiter, so call it only when
+// the work has stopped. Until then the client renews the lease, even after the context has ended.
+//
+// Release returns nil if the lock was lost or released before. After an error, the client keeps
+// trying in the background, as for [Lease.Leave].
+func (l *Lock) Release(ctx context.Context) error {
+	l.stop(errLockReleased)
+	if _, err := l.lease.Leave(ctx); err != nil {
+		return fmt.Errorf("release lock %s: %w", l.name, err)
+	}
+	return nil
+}
+
+// guard ends the lock's context in time. Timers stand still while the machine sleeps, so it
+// also reads the clock now and then.
+func (l *Lock) guard() {
+	every := pace{l.TTL()}.clockCheck()
+	timer := time.NewTimer(every)
+	defer timer.Stop()
+	for {
+		left, _ := l.check()
+		timer.Reset(min(left, every))
+		select {
+		case <-timer.C:
+		case <-l.lease.Done():
+			_ = l.lose(l.lease.Err())
+			return
+		case <-l.ctx.Done():
+			return
+		}
+	}
+}
+
+// check returns the time until the holder must stop. If none is left, it ends the lock's context
+// and returns the reason.
+func (l *Lock) check() (time.Duration, error) {
+	h := l.lease.currentHold()
+	if left := h.remaining(l.lease.client.clock) - l.margin; left > 0 {
+		return left, nil
+	}
+	why := fmt.Errorf("no renewal was acknowledged for %v", (h.ttl - l.margin).Round(time.Millisecond))
+	if h.lost != nil {
+		why = h.lost
+	} else if last := l.lease.Status().Err; last != nil {
+		why = fmt.Errorf("%w (%w)", why, last)
+	}
+	return 0, l.lose(why)
+}
+
+// lose ends the lock's context with an error that wraps ErrLockLost and why, and returns that error.
+func (l *Lock) lose(why error) error {
+	err := fmt.Errorf("%s: %w: %w", l.name, ErrLockLost, why)
+	l.stop(err)
+	return err
+}
