@@ -14,8 +14,8 @@ const (
 // Contend grants a lease that joins the queue of the lock LockName(Grant.ID). It never takes
 // an id over. The lease holds the lock from when State.Turn says so until it ends.
 //
-// The codes are those of Grant, RulesTooOld, and Locked, with which Lease is the first holder,
-// or nil if all slots are blocked.
+// The codes are those of Grant, RulesTooOld, and Locked. With Locked, Lease is the first holder.
+// If there is none, CurrentEpoch and RemainingMS describe a blocked slot.
 type Contend struct {
 	Grant Grant
 	// Limit is how many may hold the lock together with this lease, itself included: 1 to
@@ -53,7 +53,8 @@ func (c *Contend) apply(s *State) Result {
 			return r
 		}
 		if len(l.holders) == 0 {
-			return s.unchangedResult(Locked)
+			b := l.blocked[0]
+			return Result{Code: Locked, Revision: s.revision, CurrentEpoch: b.epoch, RemainingMS: int64(b.until - min(b.until, s.clusterMS))}
 		}
 		slot, _ = s.findEpoch(l.holders[0].epoch)
 		return s.presentLease(Locked, slot)

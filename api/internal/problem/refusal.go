@@ -103,12 +103,12 @@ func (r *Refusal) taken() error {
 
 // locked returns the problem for a registration with lock_try that would have to wait.
 func (r *Refusal) locked() error {
-	name := registry.LockName(r.ID)
-	if r.holder == nil {
-		return wire.NewProblem(wire.CodeIDTaken, fmt.Sprintf("lock %q is blocked until its evicted or replaced holder must have stopped", name))
+	epoch, state := r.Current, "blocked until its evicted or replaced holder must have stopped"
+	if r.holder != nil {
+		epoch, state = r.holder.Epoch, fmt.Sprintf("held by %q", r.holder.ID)
 	}
-	p := wire.NewProblem(wire.CodeIDTaken, fmt.Sprintf("lock %q is held by %q", name, r.holder.ID))
-	p.Holder = &wire.Holder{Epoch: r.holder.Epoch, ExpiresInMS: max(0, r.remainingMS)}
+	p := wire.NewProblem(wire.CodeIDTaken, fmt.Sprintf("lock %q is %s", registry.LockName(r.ID), state))
+	p.Holder = &wire.Holder{Epoch: epoch, ExpiresInMS: max(0, r.remainingMS)}
 	return p
 }
 

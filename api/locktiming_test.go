@@ -1,0 +1,163 @@
+package api_test
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// These tests run the SDK against the API and the registry in virtual time, with a TTL of 10 s.
+
+// keepTime ticks the node and its cluster time until the test ends.
+func (n *node) keepTime(t *testing.T) {
+	go func() {
+		for ticker := time.NewTicker(registry.TickEvery); t.Context().Err() == nil; {
+			select {
+			case <-ticker.C:
+			case <-t.Context().Done():
+			}
+			n.advance(registry.TickEvery)
+			n.mu.Lock()
+			n.at.Index++
+			out := n.replica.Apply(n.at, &registry.Entry{Advance: uint32(registry.TickEvery.Milliseconds())}, n.mono)
+			n.hub.Publish(&out)
+			n.mu.Unlock()
+		}
+	}()
+}
+
+// lossyLink is a client's network. It can swallow all requests, or only heartbeats.
+type lossyLink struct {
+	http.RoundTripper
+	cut, cutBeats atomic.Bool
+}
+
+func (l *lossyLink) RoundTrip(r *http.Request) (*http.Response, error) {
+	if l.cut.Load() || l.cutBeats.Load() && r.Method == http.MethodPost {
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	}
+	return l.RoundTripper.RoundTrip(r)
+}
+
+func (c *client) lossySDK() (*clientsdk.Client, *lossyLink) {
+	link := &lossyLink{RoundTripper: c.http.Transport}
+	sdk, err := clientsdk.New(clientsdk.Config{Endpoints: []string{c.base}, Transport: link, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.t.Cleanup(func() { sdk.Close() })
+	return sdk, link
+}
+
+// acquireLater returns when the client is in the queue.
+func acquireLater(t *testing.T, sdk *clientsdk.Client) <-chan *clientsdk.Lock {
+	acquired := make(chan *clientsdk.Lock, 1)
+	go func() {
+		lock, err := sdk.Acquire(t.Context(), "job")
+		if err != nil {
+			t.Error(err)
+		}
+		acquired <- lock
+	}()
+	synctest.Wait()
+	return acquired
+}
+
+func TestCutOffHolderStopsAMarginBeforeTheNextStarts(t *testing.T) {
+	for _, evicted := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			n, c := newLockServer(t)
+			n.keepTime(t)
+			first, link := c.lossySDK()
+			second, _ := c.lossySDK()
+			began := time.Now()
+			holder := <-acquireLater(t, first)
+			next := acquireLater(t, second)
+			link.cut.Store(true)
+			if evicted {
+				n.do(&registry.Evict{NS: "default", ID: holder.ID()})
+			}
+			<-holder.Context().Done()
+			if stopped := time.Since(began); stopped != 7500*time.Millisecond || !errors.Is(context.Cause(holder.Context()), clientsdk.ErrLockLost) {
+				t.Errorf("stopped after %v: %v", stopped, context.Cause(holder.Context()))
+			}
+			successor := <-next
+			if started := time.Since(began); started < 10*time.Second || started > 10250*time.Millisecond || successor.Epoch() <= holder.Epoch() {
+				t.Errorf("evicted %v: the next holder started after %v", evicted, started)
+			}
+			link.cut.Store(false)
+			time.Sleep(time.Minute)
+			if lock, _ := first.LockState(t.Context(), "job"); lock.Waiting > 0 || holder.Context().Err() == nil || holder.Remaining() > 0 {
+				t.Errorf("the former holder came back: %+v", lock)
+			}
+		})
+	}
+}
+
+func TestEvictedHolderKeepsItsTimeToStop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, c := newLockServer(t)
+		n.keepTime(t)
+		sdk, _ := c.lossySDK()
+		holder := <-acquireLater(t, sdk)
+		n.do(&registry.Evict{NS: "default", ID: holder.ID()})
+		<-holder.Context().Done()
+		if cause := context.Cause(holder.Context()); !errors.Is(cause, clientsdk.ErrEvicted) || holder.Remaining() < 6*time.Second {
+			t.Errorf("%v, with %v left", cause, holder.Remaining())
+		}
+	})
+}
+
+func TestHolderThatIsStillStoppingKeepsTheLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, c := newLockServer(t)
+		n.keepTime(t)
+		sdk, _ := c.lossySDK()
+		ctx, cancel := context.WithCancel(t.Context())
+		var next <-chan *clientsdk.Lock
+		err := sdk.Lead(ctx, "job", func(ctx context.Context, _ uint64) error {
+			next = acquireLater(t, sdk)
+			cancel()
+			<-ctx.Done()
+			if time.Sleep(time.Minute); len(next) > 0 {
+				t.Error("the next holder started")
+			}
+			return nil
+		})
+		if synctest.Wait(); err != nil || len(next) == 0 {
+			t.Errorf("%v; handed over: %v", err, len(next) > 0)
+		}
+	})
+}
+
+func TestWaiterWithoutRenewalsDoesNotStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, c := newLockServer(t)
+		n.keepTime(t)
+		first, _ := c.lossySDK()
+		second, link := c.lossySDK()
+		holder := <-acquireLater(t, first)
+		next := acquireLater(t, second)
+		link.cutBeats.Store(true)
+		time.Sleep(8 * time.Second)
+		if err := holder.Release(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if time.Sleep(3 * time.Second); len(next) > 0 {
+			t.Fatal("it got a lock that it must give up at once")
+		}
+		link.cutBeats.Store(false)
+		if lock := <-next; lock.Context().Err() != nil || lock.Epoch() <= holder.Epoch()+1 {
+			t.Errorf("epoch %d: %v", lock.Epoch(), lock.Context().Err())
+		}
+	})
+}
