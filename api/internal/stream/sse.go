@@ -161,7 +161,7 @@ func (w *httpWatch) followEvents(out streamWriter) error {
 		case <-w.admitted.Done():
 			return context.Cause(w.admitted)
 		case <-keepalive:
-			if err := out.write(keepaliveComment); err != nil {
+			if err := w.sendKeepalive(out); err != nil {
 				return err
 			}
 			postponeKeepalive()
@@ -191,8 +191,34 @@ func (w *httpWatch) followEvents(out streamWriter) error {
 			return err
 		}
 		idle.Reset(wire.BookmarkEvery)
-		postponeKeepalive()
+		if !w.bookmarks {
+			postponeKeepalive()
+		}
 	}
+}
+
+// sendKeepalive sends the comment, or a bookmark if the client asked for those. A stream that
+// lags gets no bookmark, because its data is older than the node's.
+func (w *httpWatch) sendKeepalive(out streamWriter) error {
+	if !w.bookmarks {
+		return out.write(keepaliveComment)
+	}
+	staleness := w.server.StalenessMS()
+	select {
+	case <-w.Wait(): // readEvents sets it again if it leaves events behind
+	default:
+	}
+	if err := w.readEvents(maxStreamEvents); err != nil {
+		return err
+	}
+	lags := len(w.Wait()) > 0
+	if err := w.sendEvents(out); err != nil {
+		return err
+	}
+	if lags {
+		return out.write(keepaliveComment)
+	}
+	return w.sendBookmark(out, staleness)
 }
 
 // sendEventsOrBookmark sends the events that have been read, or a bookmark if there are none.
@@ -200,7 +226,11 @@ func (w *httpWatch) sendEventsOrBookmark(out streamWriter) error {
 	if len(w.events) > 0 {
 		return w.sendEvents(out)
 	}
-	data := fmt.Appendf(nil, `{"revision":%d,"type":%q,"staleness_ms":%d}`, w.upTo, wire.EventBookmark, w.server.StalenessMS())
+	return w.sendBookmark(out, w.server.StalenessMS())
+}
+
+func (w *httpWatch) sendBookmark(out streamWriter, stalenessMS uint64) error {
+	data := fmt.Appendf(nil, `{"revision":%d,"type":%q,"staleness_ms":%d}`, w.upTo, wire.EventBookmark, stalenessMS)
 	return out.write(appendSSE(appendID(nil, w.upTo), wire.EventBookmark, data))
 }
 

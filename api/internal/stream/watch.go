@@ -90,6 +90,7 @@ type httpWatch struct {
 
 	maxStaleMS uint64 // the staleness that the client allows; wire.Unknown if it set none
 	keepalive  bool   // the client has sent wire.HeaderKeepalive
+	bookmarks  bool   // its value is wire.KeepaliveBookmarks
 }
 
 // GetWatch answers GET /v1/watch with a stream, or with one page of events.
@@ -120,7 +121,9 @@ func (s *Server) GetWatch(ctx context.Context, r *exchange.Request) (exchange.Re
 		w.close()
 		return exchange.Response{Status: http.StatusOK, Media: wire.TypeEvents}, nil
 	}
-	w.keepalive = r.HTTP.Header.Get(wire.HeaderKeepalive) == "true"
+	keepalive := r.HTTP.Header.Get(wire.HeaderKeepalive)
+	w.bookmarks = keepalive == wire.KeepaliveBookmarks
+	w.keepalive = w.bookmarks || keepalive == "true"
 	return exchange.Response{Status: http.StatusOK, Stream: func(rw http.ResponseWriter) { s.streamWatch(rw, r, w) }}, nil
 }
 
