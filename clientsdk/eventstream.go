@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,7 +59,7 @@ func (c *Client) openEventStream(ctx context.Context, endpoint *url.URL, k call)
 		f.close()
 		return nil, nil, err
 	}
-	req.Header.Set(wire.HeaderKeepalive, "true")
+	req.Header.Set(wire.HeaderKeepalive, cmp.Or(k.header.Get(wire.HeaderKeepalive), "true"))
 	sent := time.Now()
 	res, err := c.waiting.Do(req)
 	if err != nil {

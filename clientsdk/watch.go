@@ -102,6 +102,7 @@ type watcher struct {
 	query     url.Values
 	endpoints *rotation // of its own, so that watches spread over the nodes
 	marks     bool      // the caller wants bookmarks
+	keepalive string    // the value of wire.HeaderKeepalive; "" means "true"
 
 	after *uint64 // where to begin or to continue; nil asks for a snapshot
 	heard bool    // after is the revision of a change that was delivered
@@ -112,6 +113,9 @@ type watcher struct {
 
 	failures int   // how many connections in a row could not be made
 	failure  error // why the last of them could not be made; nil while there is a connection
+
+	reported dataAge     // of the node's data, by the header of the stream or its last bookmark
+	onOpened func(error) // set by a View: gets the result of each attempt to connect
 }
 
 func newWatcher(c *Client, q WatchQuery) *watcher {
@@ -162,9 +166,14 @@ func (w *watcher) isAhead(header http.Header, sent time.Time, err error) bool {
 // followNode opens one connection and delivers its changes until it breaks.
 func (w *watcher) followNode(ctx context.Context, yield func(Change) bool) (http.Header, error) {
 	endpoint, position := w.endpoints.current()
+	sent := w.client.clock.now()
 	f, header, err := w.client.openEventStream(ctx, endpoint, w.nextCall())
 	w.noteOpened(ctx, endpoint, err)
+	if w.onOpened != nil && ctx.Err() == nil {
+		w.onOpened(err)
+	}
 	if err == nil {
+		w.reported = dataAge{sent, originOf(header).Staleness}
 		err = w.deliverChanges(f, yield)
 	}
 	if isFailure(err) {
@@ -202,6 +211,9 @@ func (w *watcher) withFailure(err error) error {
 func (w *watcher) nextCall() call {
 	k := call{method: http.MethodGet, path: wire.PathWatch, query: url.Values{}, header: http.Header{}}
 	maps.Copy(k.query, w.query)
+	if w.keepalive != "" {
+		k.header.Set(wire.HeaderKeepalive, w.keepalive)
+	}
 	switch {
 	case w.after == nil:
 	case w.heard:
@@ -235,7 +247,11 @@ func (w *watcher) deliverChanges(f *eventStream, yield func(Change) bool) error 
 		}
 		w.updatePosition(&change)
 		if change.Type == wire.EventBookmark {
-			w.client.heardBookmark(f.endpoint, got.Data)
+			w.reported = dataAge{w.client.clock.now(), stalenessOf(got.Data)}
+			// The frequent bookmarks of a View must not keep clearing the failures of other requests.
+			if w.keepalive == "" || w.reported.staleness > maxStaleness {
+				w.client.heardBookmark(f.endpoint, w.reported.staleness)
+			}
 		}
 		if (w.marks || change.Type != wire.EventBookmark) && !yield(change) {
 			return errEnough
@@ -246,13 +262,21 @@ func (w *watcher) deliverChanges(f *eventStream, yield func(Change) bool) error 
 // heardBookmark notes how old the data of a node are, according to its bookmark. Nodes of
 // older versions do not say so, and send bookmarks even if they have lost contact with the
 // cluster. Such a node is checked.
-func (c *Client) heardBookmark(endpoint *url.URL, data []byte) {
-	var b wire.Bookmark
-	if json.Unmarshal(data, &b) == nil && b.StalenessMS != nil && *b.StalenessMS <= uint64(maxStaleness.Milliseconds()) {
+func (c *Client) heardBookmark(endpoint *url.URL, staleness time.Duration) {
+	if staleness <= maxStaleness {
 		c.noteOutcome(endpoint, time.Now(), nil, nil)
 		return
 	}
 	c.checkIfQuiet(endpoint, checkEvery)
+}
+
+// stalenessOf returns the staleness that a bookmark reports, or StalenessUnknown.
+func stalenessOf(bookmark []byte) time.Duration {
+	var b wire.Bookmark
+	if json.Unmarshal(bookmark, &b) != nil || b.StalenessMS == nil || *b.StalenessMS >= uint64(StalenessUnknown/time.Millisecond) {
+		return StalenessUnknown
+	}
+	return time.Duration(*b.StalenessMS) * time.Millisecond
 }
 
 // wasDelivered reports whether the watch has delivered a change before, or should begin
