@@ -15,7 +15,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/url"
 	"slices"
 	"strings"
@@ -48,18 +47,19 @@ func (b *builder) Build(target resolver.Target, channel resolver.ClientConn, _ r
 	if err != nil {
 		return nil, fmt.Errorf("rollcall: %w", err)
 	}
-	r := &serviceResolver{
-		client: client, query: query, channel: channel,
-		log:     cmp.Or(config.Logger, slog.New(slog.DiscardHandler)).With("service", query.Service),
-		changed: make(chan struct{}, 1),
+	view, err := client.StartView(query)
+	if err != nil {
+		client.Close()
+		return nil, fmt.Errorf("rollcall: %w", err)
 	}
-	r.start()
+	r := &serviceResolver{client: client, view: view, channel: channel}
+	r.running.Go(r.updateChannel)
 	return r, nil
 }
 
 // parseTarget refuses what it does not know, since a mistyped filter would select the wrong
 // servers. A target cannot name nodes, so it cannot direct the token to another host.
-func parseTarget(target resolver.Target) (query clientsdk.WatchQuery, ns string, err error) {
+func parseTarget(target resolver.Target) (query clientsdk.Query, ns string, err error) {
 	service := target.Endpoint()
 	values, err := url.ParseQuery(target.URL.RawQuery)
 	switch {
@@ -77,5 +77,5 @@ func parseTarget(target resolver.Target) (query clientsdk.WatchQuery, ns string,
 			return query, "", fmt.Errorf("the parameter %q of the target is unknown or empty", name)
 		}
 	}
-	return clientsdk.WatchQuery{Service: service, Tags: values["tag"]}, values.Get("ns"), nil
+	return clientsdk.Query{Service: service, Tags: values["tag"]}, values.Get("ns"), nil
 }

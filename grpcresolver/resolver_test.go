@@ -21,6 +21,12 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 )
 
+// The times that docs/sdk.md promises.
+const (
+	emptyGrace = 30 * time.Second
+	maxPause   = 30 * time.Second
+)
+
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // scriptedPeers plays both sides of a resolver: the node and the gRPC channel.
@@ -171,7 +177,7 @@ func TestOnlyAddressesThatOthersCanDialGetCalls(t *testing.T) {
 		"web": "web:80", "fd00::1": "[fd00::1]:80", "[fd00::1]": "[fd00::1]:80", "0.0.0.0": "", "[::]": "",
 		"192.0.2.5:8080": "192.0.2.5:80", "[fd00::1]:8080": "[fd00::1]:80",
 	} {
-		if got := readyAddress(&wire.Lease{Address: address, Port: 80}); got != want {
+		if got := clientsdk.ReadyAddress(&wire.Lease{Address: address, Port: 80}); got != want {
 			t.Errorf("%s: got %q, want %q", address, got, want)
 		}
 	}
