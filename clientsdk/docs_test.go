@@ -6,11 +6,11 @@ import (
 	"testing"
 )
 
-// Every Go block of docs/sdk.md is part of an example that compiles. Only the indentation
+// Every Go block of docs/sdk.md and docs/locks.md is part of an example that compiles. Only the indentation
 // may differ.
 func TestDocumentedCodeCompiles(t *testing.T) {
-	page := mustRead(t, "../docs/sdk.md")
-	examples := flat(mustRead(t, "example_test.go"))
+	page := mustRead(t, "../docs/sdk.md") + mustRead(t, "../docs/locks.md")
+	examples := flat(mustRead(t, "example_test.go") + mustRead(t, "lockexample_test.go"))
 	blocks := strings.Split(page, "```go\n")[1:]
 	if len(blocks) < 5 {
 		t.Fatalf("%d Go blocks", len(blocks))
