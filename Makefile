@@ -54,6 +54,7 @@ cross: ## compile for the other systems
 	GOOS=windows GOARCH=amd64 $(GO) build -o /dev/null ./cmd/rollcall
 	GOOS=linux GOARCH=arm64 $(GO) build -o /dev/null ./cmd/rollcall
 	GOOS=linux GOARCH=arm $(GO) build -o /dev/null ./cmd/rollcall
+	GOOS=js GOARCH=wasm $(GO) build ./clientsdk
 
 .PHONY: test
 test: | dist ## the tests of the main module; they need only Go. COVER=1 records coverage

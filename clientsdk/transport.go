@@ -21,10 +21,14 @@ const (
 	maxHeaderSize = 64 << 10
 )
 
-// newHTTP returns an HTTP client that uses Config.Transport. If that is not set, the client
-// gets its own connections, at most this many to one node; 0 means no limit.
+// newHTTP returns an HTTP client that uses Config.Transport. If that is not set, a web page
+// uses the browser's connections. Any other client gets its own, at most this many to one
+// node; 0 means no limit.
 func (c *Client) newHTTP(most int) *http.Client {
 	transport := c.config.Transport
+	if transport == nil {
+		transport = browserTransport()
+	}
 	if transport == nil {
 		own := hostTransports{}
 		for _, endpoint := range c.endpoints.list.urls {
