@@ -20,6 +20,7 @@ SEED        ?= 1
 GOLANGCI    := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 ACTIONLINT  := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 BENCHSTAT   := golang.org/x/perf/cmd/benchstat@v0.0.0-20260908200009-22c9c6c9d4da
+ETCD        := v3.7.5
 # The TMPDIR of tests that do not test a disk: /dev/shm if it has 4 GiB free, else the system's.
 SCRATCH     := $(shell test -w /dev/shm && ! grep -q ' /dev/shm .*noexec' /proc/mounts \
 	&& test "$$(df -k --output=avail /dev/shm 2>/dev/null | tail -1)" -gt 4194304 2>/dev/null && echo /dev/shm || echo $${TMPDIR:-/tmp})
@@ -199,8 +200,17 @@ bench-peers: build ## the same workloads on rollcall, etcd and Redis; writes the
 	bin/peers --write docs/benchmarks.md $(if $(PEERS),--peers $(PEERS)) $(if $(WORKS),--works $(WORKS)) \
 		$(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(DURATION),--duration $(DURATION)) $(if $(PORTS),--ports $(PORTS))
 
+.PHONY: bench-locks
+bench-locks: build dist/etcd-$(ETCD)/etcd ## handovers of a lock on rollcall and etcd; writes their table in docs/benchmarks.md. ROUNDS=, DURATION=, PORTS=
+	PATH='$(CURDIR)/dist/etcd-$(ETCD)':"$$PATH" $(MAKE) -o build bench-peers PEERS=rollcall,etcd WORKS=locks ROUNDS=$(or $(ROUNDS),3) DURATION=$(or $(DURATION),5s)
+
+# go install refuses etcd's server because of its replace directives, so an empty module builds it.
+dist/etcd-%/etcd:
+	mkdir -p $(@D) && echo 'module etcd' >$(@D)/go.mod
+	cd $(@D) && $(GO) get go.etcd.io/etcd/server/v3@$* && $(GO) build -o etcd go.etcd.io/etcd/server/v3
+
 .PHONY: test-peers
-test-peers: ## run each workload of bench-peers briefly, on rollcall and on etcd and Redis if installed
+test-peers: ## run each workload of bench-peers and bench-locks briefly, on rollcall and on etcd and Redis if installed
 	$(GO) test -C internal/tools/peers ./...
 
 .PHONY: lint

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// etcd is a cluster of three nodes that run Debian's package.
+// etcd is a cluster of three nodes that run the first etcd in PATH.
 type etcd struct{ group }
 
 func startEtcd(ctx context.Context, b *bench) (server, error) {

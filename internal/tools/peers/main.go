@@ -5,7 +5,8 @@
 // package driver of the main module. This program adds the clients of each system behind
 // the interface `system`, and starts and ends every server itself. It is a module of its
 // own, so that rollcall does not depend on these clients. It knows rollcall as any
-// user does: by its binary and its HTTP API. It runs on Linux only, because it reads /proc.
+// user does: by its binary, its HTTP API and its SDK. It runs on Linux only, because it
+// reads /proc.
 package main
 
 import (
@@ -50,7 +51,7 @@ var errUsage = errors.New("wrong usage")
 // options holds the flags of the command line.
 type options struct {
 	peers     []string // names from peerNames; default: all
-	workloads []string // names from workloadNames; default: all
+	workloads []string // names from workloadNames; default: defaultWorkloads
 	rounds    int
 	duration  time.Duration // of each measurement that goes on for a while
 	ports     int           // the first of portsNeeded ports
@@ -64,7 +65,7 @@ func parseOptions(args []string, usage io.Writer) (options, error) {
 	f := flag.NewFlagSet("peers", flag.ContinueOnError)
 	f.SetOutput(usage)
 	f.StringVar(&peers, "peers", "", "of "+strings.Join(peerNames, ",")+"; all unless given")
-	f.StringVar(&named, "works", "", "of "+strings.Join(workloadNames(), ",")+"; all unless given")
+	f.StringVar(&named, "works", "", "of "+strings.Join(workloadNames(), ",")+"; all but locks unless given")
 	f.IntVar(&o.rounds, "rounds", 5, "how often everything is measured")
 	f.DurationVar(&o.duration, "duration", 5*time.Second, "of each measurement")
 	f.IntVar(&o.ports, "ports", 18900, fmt.Sprintf("the first of %d ports on the loopback", portsNeeded))
@@ -73,7 +74,7 @@ func parseOptions(args []string, usage io.Writer) (options, error) {
 	if err := f.Parse(args); err != nil {
 		return o, fmt.Errorf("%w: %w", errUsage, err)
 	}
-	o.peers, o.workloads = splitNames(peers, peerNames), splitNames(named, workloadNames())
+	o.peers, o.workloads = splitNames(peers, peerNames), splitNames(named, defaultWorkloads())
 	return o, o.validate(f.Args())
 }
 
@@ -91,19 +92,32 @@ func (o *options) validate(rest []string) error {
 	return errors.Join(checkNames("--peers", o.peers, peerNames), checkNames("--works", o.workloads, workloadNames()))
 }
 
-// isComplete says that everything is measured. Only then may the results replace the
-// tables of the page.
-func (o *options) isComplete() bool {
-	return len(o.peers) == len(peerNames) && len(o.workloads) == len(workloadNames())
+// section returns the section of the page that the run measures completely, and may
+// therefore replace. It is empty for a partial run.
+func (o *options) section() string {
+	same := func(a, b []string) bool {
+		return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
+	}
+	switch {
+	case same(o.peers, peerNames) && same(o.workloads, defaultWorkloads()):
+		return "peers"
+	case same(o.peers, []string{"rollcall", "etcd"}) && same(o.workloads, []string{locksName}):
+		return locksName
+	default:
+		return ""
+	}
 }
 
 // command returns the command that repeats the run.
 func (o *options) command() string {
+	if section := o.section(); section != "" {
+		return fmt.Sprintf("make bench-%s ROUNDS=%d DURATION=%v", section, o.rounds, o.duration)
+	}
 	out := fmt.Sprintf("make bench-peers ROUNDS=%d DURATION=%v", o.rounds, o.duration)
 	if len(o.peers) < len(peerNames) {
 		out += " PEERS=" + strings.Join(o.peers, ",")
 	}
-	if len(o.workloads) < len(workloadNames()) {
+	if !slices.Equal(o.workloads, defaultWorkloads()) {
 		out += " WORKS=" + strings.Join(o.workloads, ",")
 	}
 	return out
@@ -168,11 +182,11 @@ func runCommand(ctx context.Context, args []string, out, progress io.Writer) err
 	if err := report.failure(); err != nil {
 		return err
 	}
-	if o.write == "" || !o.isComplete() {
+	if o.write == "" || o.section() == "" {
 		fmt.Fprintln(progress, "a partial run: no page was written")
 		return nil
 	}
-	return replaceTable(o.write, table)
+	return replaceTable(o.write, o.section(), table)
 }
 
 // program is the executable of a peer.
@@ -277,12 +291,15 @@ func measureEntry(ctx context.Context, b *bench, e *entry, s server) (sample, er
 // facts returns what a reader of the tables must know: the date, the machine and the
 // versions.
 func facts(ctx context.Context, o options, now time.Time) []string {
+	clients := runtime.Version() + ", etcd's client " + moduleVersion("go.etcd.io/etcd/client/v3")
+	if slices.Contains(o.peers, "redis") {
+		clients += ", go-redis " + moduleVersion("github.com/redis/go-redis/v9")
+	}
 	return []string{
 		fmt.Sprintf("Measured on %s by `%s`; medians of %d rounds.", now.UTC().Format(time.DateOnly), o.command(), o.rounds),
 		fmt.Sprintf("Machine: %s, %d CPUs, Linux %s; driver and servers share it.", processorName(), runtime.NumCPU(), kernel()),
 		"Servers: " + strings.Join(versions(ctx, o), ", ") + ".",
-		fmt.Sprintf("Clients: %s, etcd's client %s, go-redis %s.", runtime.Version(),
-			moduleVersion("go.etcd.io/etcd/client/v3"), moduleVersion("github.com/redis/go-redis/v9")),
+		"Clients: " + clients + ".",
 	}
 }
 

@@ -29,6 +29,7 @@ func smallSizes() sizes {
 		connections: 16, pipelines: 4, depth: 10, leases: 64, batched: 64, batch: 16,
 		writers: 8, sessionGrants: 200, listed: 50, listers: 4, watchers: 12, changeEvery: 10 * time.Millisecond,
 		silentLeases: 100, silentTTL: 5 * time.Second, memoryLeases: 200, settle: 10 * time.Millisecond, failoverWriters: 4,
+		fewContenders: 3, manyContenders: 12,
 	}
 }
 
@@ -109,15 +110,24 @@ func (r *report) findProblems(w *workload) (all error) {
 
 func TestOptions(t *testing.T) {
 	o, err := parseOptions(nil, io.Discard)
-	if err != nil || !o.isComplete() || o.command() != "make bench-peers ROUNDS=5 DURATION=5s" {
+	if err != nil || o.section() != "peers" || o.command() != "make bench-peers ROUNDS=5 DURATION=5s" {
 		t.Errorf("no flags: %+v, %q (%v)", o, o.command(), err)
 	}
 	o, err = parseOptions([]string{"--peers", "redis,rollcall,redis", "--works", "storm", "--rounds", "2", "--duration", "1s"}, io.Discard)
-	if err != nil || o.isComplete() || !slices.Equal(o.peers, []string{"redis", "rollcall"}) {
+	if err != nil || o.section() != "" || !slices.Equal(o.peers, []string{"redis", "rollcall"}) {
 		t.Errorf("some: %+v (%v)", o, err)
 	}
 	if want := "make bench-peers ROUNDS=2 DURATION=1s PEERS=redis,rollcall WORKS=storm"; o.command() != want {
 		t.Errorf("command = %q, want %q", o.command(), want)
+	}
+	for args, want := range map[string]string{
+		"--works locks --peers etcd,rollcall": locksName,
+		"--works locks --peers rollcall":      "",
+		"--works locks,storm":                 "",
+	} {
+		if o, err := parseOptions(strings.Fields(args), io.Discard); err != nil || o.section() != want {
+			t.Errorf("%s: writes section %q (%v), want %q", args, o.section(), err, want)
+		}
 	}
 }
 

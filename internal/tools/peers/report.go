@@ -94,13 +94,12 @@ func median(sorted []float64) float64 {
 	return (sorted[(n-1)/2] + sorted[n/2]) / 2
 }
 
-// The tables stand between these two lines of the page.
-const (
-	tableBegin = "<!-- peers:begin -->"
-	tableEnd   = "<!-- peers:end -->"
-)
+// markers returns the two lines of the page between which the tables of a section stand.
+func markers(section string) (begin, end string) {
+	return "<!-- " + section + ":begin -->", "<!-- " + section + ":end -->"
+}
 
-var errMarkers = errors.New("has no " + tableBegin + " before a " + tableEnd)
+var errMarkers = errors.New("lacks the markers")
 
 // markdown returns the report as the text of a page.
 func (r *report) markdown() string {
@@ -159,8 +158,9 @@ func formatCell(sorted []float64, c column, first bool) string {
 	}
 }
 
-// replaceTable replaces the text between the two markers of a page.
-func replaceTable(page, table string) error {
+// replaceTable replaces the text between the two markers of a section.
+func replaceTable(page, section, table string) error {
+	tableBegin, tableEnd := markers(section)
 	text, err := os.ReadFile(page)
 	if err != nil {
 		return fmt.Errorf("read the page: %w", err)
@@ -168,7 +168,7 @@ func replaceTable(page, table string) error {
 	before, rest, found := strings.Cut(string(text), tableBegin)
 	_, after, found2 := strings.Cut(rest, tableEnd)
 	if !found || !found2 {
-		return fmt.Errorf("%s %w", page, errMarkers)
+		return fmt.Errorf("%s %w: want %s before %s", page, errMarkers, tableBegin, tableEnd)
 	}
 	return os.WriteFile(page, []byte(before+tableBegin+"\n"+table+tableEnd+after), 0o644)
 }

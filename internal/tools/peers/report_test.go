@@ -96,6 +96,7 @@ func TestLongWorkloadsRunInFewerRounds(t *testing.T) {
 }
 
 func TestReplaceTable(t *testing.T) {
+	tableBegin, tableEnd := markers("peers")
 	page := filepath.Join(t.TempDir(), "page.md")
 	write := func(text string) {
 		t.Helper()
@@ -105,7 +106,7 @@ func TestReplaceTable(t *testing.T) {
 	}
 	write("above\n" + tableBegin + "\nold\n" + tableEnd + "\nbelow\n")
 	for _, table := range []string{"one\n", "another\n"} {
-		if err := replaceTable(page, table); err != nil {
+		if err := replaceTable(page, "peers", table); err != nil {
 			t.Fatal(err)
 		}
 		got, err := os.ReadFile(page)
@@ -114,12 +115,12 @@ func TestReplaceTable(t *testing.T) {
 		}
 	}
 	write("above\n" + tableEnd + "\n" + tableBegin + "\nbelow\n")
-	if err := replaceTable(page, "one\n"); !errors.Is(err, errMarkers) {
+	if err := replaceTable(page, "peers", "one\n"); !errors.Is(err, errMarkers) {
 		t.Errorf("markers the wrong way round: %v", err)
 	}
 }
 
-// TestTheRealPageHasTheMarkers reads the page that make bench-peers writes.
+// TestTheRealPageHasTheMarkers reads the page that make bench-peers and make bench-locks write.
 func TestTheRealPageHasTheMarkers(t *testing.T) {
 	text, err := os.ReadFile("../../../docs/benchmarks.md")
 	if err != nil {
@@ -129,8 +130,10 @@ func TestTheRealPageHasTheMarkers(t *testing.T) {
 	if err := os.WriteFile(page, text, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := replaceTable(page, "table\n"); err != nil {
-		t.Error(err)
+	for _, section := range []string{"peers", locksName} {
+		if err := replaceTable(page, section, "table\n"); err != nil {
+			t.Error(err)
+		}
 	}
 }
 

@@ -154,6 +154,8 @@ type sizes struct {
 	memoryLeases    int           // leases whose memory is measured
 	settle          time.Duration // wait after they were granted
 	failoverWriters int           // connections that write while the leader is killed
+
+	fewContenders, manyContenders int // for one lock
 }
 
 // fullSizes are the sizes behind the table in docs/benchmarks.md.
@@ -162,6 +164,7 @@ func fullSizes() sizes {
 		connections: 512, pipelines: 64, depth: 100, leases: 10_000, batched: 20_000, batch: 1000,
 		writers: 64, sessionGrants: 20_000, listed: 1000, listers: 32, watchers: 500, changeEvery: 200 * time.Millisecond,
 		silentLeases: 10_000, silentTTL: 10 * time.Second, memoryLeases: 100_000, settle: 5 * time.Second, failoverWriters: 16,
+		fewContenders: 50, manyContenders: 1000,
 	}
 }
 

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -65,7 +66,7 @@ type column struct {
 func workloads() []*workload {
 	return []*workload{
 		yardstickWorkload(), renewWorkload(), lightWorkload(), grantWorkload(), listWorkload(),
-		watchWorkload(), silenceWorkload(), memoryWorkload(), failoverWorkload(),
+		watchWorkload(), silenceWorkload(), memoryWorkload(), failoverWorkload(), lockWorkload(),
 	}
 }
 
@@ -75,6 +76,11 @@ func workloadNames() []string {
 		names = append(names, w.name)
 	}
 	return names
+}
+
+// defaultWorkloads returns the names of the workloads of make bench-peers.
+func defaultWorkloads() []string {
+	return slices.DeleteFunc(workloadNames(), func(name string) bool { return name == locksName })
 }
 
 // on turns a function that measures one kind of server into the function of an entry.
