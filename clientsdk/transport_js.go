@@ -6,8 +6,6 @@ import (
 	"net/http"
 	"strings"
 	"syscall/js"
-
-	"github.com/rollcall/rollcall/api/wire"
 )
 
 // browserTransport returns a transport that uses the Fetch API. It returns nil under Node.js,
@@ -27,9 +25,7 @@ type fetchTransport struct {
 func (t *fetchTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx := req.Context()
 	req = req.Clone(ctx)
-	// The CORS response of a node allows neither header, so the browser would send nothing.
-	req.Header.Del("User-Agent")
-	req.Header.Del(wire.HeaderKeepalive)
+	req.Header.Del("User-Agent")                 // a node's CORS response does not allow it
 	req.Header.Set("js.fetch:redirect", "error") // fetch follows redirects without asking noRedirect
 	res, err := t.fetch.RoundTrip(req)
 	if err != nil {
