@@ -1,11 +1,52 @@
-// Package clientsdk is the Go client of rollcall. With it a program registers in a cluster,
-// stays registered, and finds out which others are alive.
+// Package clientsdk is the Go client of rollcall. Most programs use it for one of three jobs.
+// Each begins with a [Client]:
 //
-// A [Client] holds the endpoints and the connections. [Client.Register] returns a [Lease],
-// which is kept alive until its context ends. The lease is renewed every third of its TTL,
-// which this documentation calls T. After a failure the next endpoint is asked. If the
-// lease expires all the same, it is registered again, and the program is told why it was
-// lost.
+//	client, err := clientsdk.New(clientsdk.ConfigFromEnv())
+//
+// # Run a job in only one process
+//
+// [Client.Lead] waits for a lock, and ends the function's context before the next holder can
+// start. The epoch grows with each holder, so a store can refuse one that was paused.
+//
+//	err := client.Lead(ctx, "scheduler", func(ctx context.Context, epoch uint64) error {
+//		return runJobs(ctx, epoch)
+//	})
+//
+// # Call the instances of a service
+//
+// [Client.View] keeps a local list of the instances, also while the cluster is unreachable.
+// Package [github.com/rollcall/rollcall/clientsdk/balancer] spreads requests over them.
+//
+//	view, err := client.View(ctx, clientsdk.Query{Service: "web"})
+//	transport, err := balancer.New(view, balancer.Config{})
+//	web := &http.Client{Transport: transport}
+//	response, err := web.Get("http://web/orders")
+//
+// # Register a service, and stop without failing a request
+//
+// [Client.Register] returns a [Lease], which is kept alive until its context ends.
+//
+//	lease, err := client.Register(context.Background(), clientsdk.Registration{Service: "web", Port: 8080})
+//	<-terminated
+//	lease.Drain(ctx)        // clients stop choosing this instance
+//	time.Sleep(time.Second) // until the last of them has noticed
+//	server.Shutdown(ctx)    // requests in flight finish
+//	lease.Leave(ctx)
+//
+// The folder docs/examples of the repository has these three as whole programs. Package
+// [github.com/rollcall/rollcall/clientsdk/rollcalltest] runs a server inside your tests.
+//
+// # Leases
+//
+// A lease is renewed every third of its TTL, which this documentation calls T. After a
+// failure the next endpoint is asked. If a registered lease expires all the same, it is
+// registered again, and the program is told why it was lost. A lock is not acquired again.
+//
+// The cluster alone decides which leases are alive. A holder can only know for how long its
+// lease is certainly valid: [Lease.Valid] returns false as soon as T has passed since the
+// last acknowledged renewal was sent. The time in which the machine sleeps counts too.
+//
+// # Other calls
 //
 // A [Gateway] renews the leases of many devices that cannot send heartbeats to the cluster
 // themselves. [Client.Watch] reports every change of leases. [Client.Send] and
@@ -14,10 +55,6 @@
 //
 // All requests go over HTTP. With Config.Session, leases and messages use one WebSocket
 // instead, and HTTP while there is none.
-//
-// The cluster alone decides which leases are alive. A holder can only know for how long its
-// lease is certainly valid: [Lease.Valid] returns false as soon as T has passed since the
-// last acknowledged renewal was sent. The time in which the machine sleeps counts too.
 //
 // The package imports the standard library, api/wire and gorilla/websocket.
 package clientsdk
