@@ -21,6 +21,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 )
 
 func TestReadyInstancesTakeTurns(t *testing.T) {
@@ -30,6 +31,8 @@ func TestReadyInstancesTakeTurns(t *testing.T) {
 		b.update(wire.Lease{ID: "socket", Address: "/run/web.sock", Port: 80})
 		b.update(wire.Lease{ID: "twin", Address: "a", Port: 80})
 		b.update(lease("held", "held"))
+		b.get(3)
+		b.wantHits("a:1 b:1 fd00::1:1")
 		var clients sync.WaitGroup
 		for range 3 {
 			clients.Go(func() { b.get(10) })
@@ -182,7 +185,7 @@ func TestBreakerEndsWithItsLease(t *testing.T) {
 		b.get(2)
 		b.wantHits("a:1 b:1")
 		b.remove("a")
-		if b.get(1); len(b.transport.pool.members.byAddress) != 1 {
+		if b.get(1); len(b.transport.pool.members.Load().byAddress) != 1 {
 			t.Error("the breaker has outlived its instance")
 		}
 	})
@@ -327,6 +330,53 @@ func TestPostsSurviveAStoppedServer(t *testing.T) {
 	}
 }
 
+func TestFollowsARealRegistry(t *testing.T) {
+	node := rollcalltest.New(t)
+	client, ctx := node.Client(), t.Context()
+	view, err := client.View(ctx, clientsdk.Query{Service: "web", Meta: map[string]string{"zone": "eu"}})
+	must(t, err)
+	transport, err := New(view, Config{})
+	must(t, err)
+	defer transport.CloseIdleConnections()
+	b := &bench{t: t, client: &http.Client{Transport: transport}}
+	check := func(want string) {
+		t.Helper()
+		for range 4 {
+			if got := b.do(b.request(http.MethodGet, "http://web/", nil)); got != want {
+				t.Fatalf("got %q, want %q", got, want)
+			}
+		}
+	}
+	start := func(id, zone string) *clientsdk.Lease {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, id) }))
+		t.Cleanup(server.Close)
+		l, err := node.Client().Register(ctx, clientsdk.Registration{
+			ID: id, Service: "web", Address: server.Listener.Addr().String(), Meta: map[string]string{"zone": zone},
+		})
+		must(t, err)
+		return l
+	}
+	awaitChange := func(cause func()) {
+		_, changed := view.List()
+		cause()
+		<-changed
+	}
+
+	check("error")
+	start("far", "us")
+	var old *clientsdk.Lease
+	awaitChange(func() { old = start("old", "eu") })
+	check("old")
+	awaitChange(func() { start("new", "eu") })
+	awaitChange(func() { _, err := old.Drain(ctx); must(t, err) })
+	check("new")
+	node.Disconnect(client)
+	for view.Err() == nil {
+		time.Sleep(10 * time.Millisecond)
+	}
+	check("new")
+}
+
 func manyLeases(n int) (leases []wire.Lease) {
 	for i := range n {
 		leases = append(leases, lease(fmt.Sprint("web-", i), "alive"))
@@ -376,7 +426,7 @@ func BenchmarkPool(b *testing.B) {
 	})
 	b.Run("reload", func(b *testing.B) {
 		for b.Loop() {
-			p.load(p.members.byAddress)
+			p.load(p.members.Load().byAddress)
 		}
 	})
 }

@@ -48,14 +48,14 @@ type pool struct {
 	config Config
 	turn   atomic.Uint64
 
-	mu      sync.Mutex // guards members
-	members *members
+	members   atomic.Pointer[members]
+	reloading sync.Mutex // held while members is replaced
 }
 
 func newPool(view *clientsdk.View, config Config) *pool {
 	p := &pool{view: view, config: config}
 	p.turn.Store(uint64(rand.Uint32())) // so that short-lived clients do not all begin with one instance
-	p.members = p.load(nil)
+	p.members.Store(p.load(nil))
 	return p
 }
 
@@ -64,12 +64,7 @@ func (p *pool) current() (*members, error) {
 	if notify.Closed(p.view.Done()) {
 		return nil, fmt.Errorf("%w: %w", ErrNoInstance, p.view.Err())
 	}
-	p.mu.Lock()
-	if m := p.members; notify.Closed(m.changed) && (len(m.byAddress) == 0 || !time.Now().Before(m.keepUntil)) {
-		p.members = p.load(m.byAddress)
-	}
-	m := p.members
-	p.mu.Unlock()
+	m := p.reload()
 	if len(m.byAddress) > 0 {
 		return m, nil
 	}
@@ -83,6 +78,24 @@ func (p *pool) current() (*members, error) {
 		return nil, fmt.Errorf("%w: %s, and the registry cannot be read: %w", ErrNoInstance, reason, err)
 	}
 	return nil, fmt.Errorf("%w: %s", ErrNoInstance, reason)
+}
+
+// reload returns the members, after replacing them if the view has changed. Other requests do
+// not wait for that, unless they would fail.
+func (p *pool) reload() *members {
+	switch m := p.members.Load(); {
+	case !notify.Closed(m.changed):
+		return m
+	case len(m.byAddress) == 0:
+		p.reloading.Lock()
+	case time.Now().Before(m.keepUntil) || !p.reloading.TryLock():
+		return m
+	}
+	defer p.reloading.Unlock()
+	if m := p.members.Load(); notify.Closed(m.changed) {
+		p.members.Store(p.load(m.byAddress))
+	}
+	return p.members.Load()
 }
 
 // load reads the view's list. Known instances keep their breakers. Of several leases with one
