@@ -52,6 +52,27 @@ func TestBookmarks(t *testing.T) {
 	})
 }
 
+func TestFrequentBookmarksReportStalenessBetweenEvents(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode()
+		_, c := servePipes(t, api.Config{Node: n})
+		f := c.watch("?after=0", header(wire.HeaderKeepalive, wire.KeepaliveBookmarks))
+		if e, _ := f.next(); e.comment != wire.KeepaliveComment {
+			t.Fatalf("the stream begins with %+v", e)
+		}
+		for i := range uint64(3) {
+			start := time.Now()
+			n.becomes(api.Status{Leader: "n1", Staleness: time.Duration(i) * time.Second, StalenessKnown: true})
+			time.Sleep(time.Second)
+			n.do(&registry.Grant{NS: "default", ID: fmt.Sprint(i), TTL: 10_000})
+			f.event("registered")
+			if b := f.bookmark(); b.Revision != i+1 || *b.StalenessMS != 1000*i || time.Since(start) != wire.KeepaliveEvery {
+				t.Errorf("revision %d and %d ms after %v", b.Revision, *b.StalenessMS, time.Since(start))
+			}
+		}
+	})
+}
+
 func TestStreamCutsOffClientThatDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode()
