@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/balancer"
 	"github.com/rollcall/rollcall/clientsdk/outbox"
 )
 
@@ -95,21 +96,6 @@ func ExampleProbeAny() {
 	})
 }
 
-func ExampleClient_Register_exclusive() {
-	var client *clientsdk.Client
-
-	lease, err := client.Register(context.Background(), clientsdk.Registration{ID: "scheduler", Exclusive: true})
-	switch {
-	case clientsdk.IsTaken(err):
-		problem, _ := errors.AsType[*wire.Problem](err)
-		log.Printf("epoch %d holds it", problem.Holder.Epoch)
-	case err != nil:
-		log.Print(err)
-	default:
-		defer lease.Leave(context.Background())
-	}
-}
-
 func ExampleClient_AliveAll() {
 	var client *clientsdk.Client
 	ctx := context.Background()
@@ -172,6 +158,41 @@ func ExampleClient_Do() {
 		log.Fatal(err)
 	}
 	os.Stdout.Write(raw)
+}
+
+func ExampleClient_View() {
+	var client *clientsdk.Client
+	ctx := context.Background()
+
+	view, err := client.View(ctx, clientsdk.Query{Service: "web"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer view.Close()
+	for {
+		leases, changed := view.List()
+		log.Printf("%d leases, %v old", len(leases), view.Age())
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func ExampleView_balancer() {
+	var view *clientsdk.View
+
+	transport, err := balancer.New(view, balancer.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	web := &http.Client{Transport: transport, Timeout: time.Minute}
+	res, err := web.Get("http://web/orders/7") // the host is the view's service
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer res.Body.Close()
 }
 
 func ExampleClient_Watch() {
