@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
+	"net/url"
 	"os"
 	"os/exec"
 	"regexp"
@@ -203,6 +205,21 @@ func TestDisconnectBreaksAnOpenWatch(t *testing.T) {
 			reconnected.Store(true)
 			s.Reconnect(watcher)
 		})
+	}
+}
+
+func TestDisconnectBreaksALongPoll(t *testing.T) {
+	t.Parallel()
+	s := rollcalltest.New(t)
+	client := s.Client()
+	lease := register(t, client, clientsdk.Registration{ID: "web-1", TTL: time.Hour})
+	sent := &httptrace.ClientTrace{WroteRequest: func(httptrace.WroteRequestInfo) { s.Disconnect(client) }}
+	query := url.Values{"after": {fmt.Sprint(lease.Revision())}, "wait_ms": {"20000"}}
+
+	_, _, err := client.Do(httptrace.WithClientTrace(t.Context(), sent), http.MethodGet, wire.PathWatch, query, nil, nil)
+
+	if !clientsdk.IsUnreachable(err) {
+		t.Errorf("the long poll ended with %v", err)
 	}
 }
 
