@@ -19,7 +19,9 @@ func start(t *testing.T, client *clientsdk.Client, db store) <-chan error {
 		defer close(result)
 		result <- schedule(t.Context(), client, db, 500*time.Millisecond)
 	}()
-	t.Cleanup(func() { <-result })
+	t.Cleanup(func() {
+		<-result
+	})
 	return result
 }
 
