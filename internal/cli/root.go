@@ -46,7 +46,7 @@ stores the leases and expires those that are not renewed within their TTL.
 
 Commands find the cluster through ROLLCALL_ADDR (comma-separated endpoints, default ` + clientsdk.DefaultEndpoint + `).
 A secured cluster requires a token, in ROLLCALL_TOKEN or in the file that ROLLCALL_TOKEN_FILE names.
-Exit codes: 0 success, 1 failure, 2 usage error, 3 not found or not alive, 4 no quorum.`
+Exit codes: 0 success, 1 failure, 2 usage error, 3 not found or not alive, 4 no quorum, 75 lock not acquired, 76 lock lost.`
 	root.Version = strings.TrimPrefix(versionLine(version), "rollcall ") // a template of our own would link text/template, and 6 MB with it
 	root.PersistentPreRun = warnOfMistypedVariables
 	return root

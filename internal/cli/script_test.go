@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"regexp"
 	"strings"
@@ -112,10 +114,26 @@ func startNode(env *testscript.Env, secretMode string) error {
 	})
 	env.Setenv("ROLLCALL_ADDR", scheme+n.HTTPAddr())
 	env.Setenv("NODE", n.HTTPAddr())
+	env.Setenv("LINK", startLink(env, scheme+n.HTTPAddr()))
 	env.Setenv("GORACE", "atexit_sleep_ms=20") // under the race detector each of many programs would wait a second
 	ready, done := context.WithTimeout(ctx, 30*time.Second)
 	defer done()
 	return n.Ready(ready)
+}
+
+// startLink returns the URL of a proxy to a node. It breaks every request while the file cut exists.
+func startLink(env *testscript.Env, node string) string {
+	target, _ := url.Parse(node)
+	proxy := httputil.NewSingleHostReverseProxy(target)
+	proxy.ErrorHandler = func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) }
+	link := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, err := os.Stat(env.WorkDir + "/cut"); err == nil {
+			panic(http.ErrAbortHandler)
+		}
+		proxy.ServeHTTP(w, r)
+	}))
+	env.Defer(link.Close)
+	return link.URL
 }
 
 // The receiver fails, redirects and confirms the first event, and refuses all others.

@@ -14,11 +14,11 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
-// clientVariables are read by client commands, or set by rollcall run and rollcall watch for
+// clientVariables are read by client commands, or set by rollcall run, lock and watch for
 // the commands that they start.
 var clientVariables = []string{
 	"ADDR", "CACERT", "NS", "OUTPUT", "TIMEOUT", "TOKEN", "TOKEN_FILE",
-	"ID", "EPOCH", "EVENT_ID", "EVENT_SERVICE", "EVENT_TEXT", "EVENT_TYPE",
+	"ID", "EPOCH", "LOCK", "EVENT_ID", "EVENT_SERVICE", "EVENT_TEXT", "EVENT_TYPE",
 }
 
 // serviceLink matches the variables, as NAME=VALUE, that Kubernetes sets in every pod for a

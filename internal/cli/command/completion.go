@@ -107,3 +107,17 @@ func completeServices(r *Client, cmd *cobra.Command, begin string) (names []stri
 	}
 	return names
 }
+
+// CompleteLocks returns the names of the locks that are in use, for [CompleteFirst].
+func CompleteLocks(r *Client, cmd *cobra.Command, begin string) (names []string) {
+	page, _, err := RequestJSON[wire.LocksPage](cmd.Context(), r, Request{Path: wire.PathLocks})
+	if err != nil {
+		return nil
+	}
+	for _, l := range page.Locks {
+		if strings.HasPrefix(l.Name, begin) {
+			names = append(names, l.Name)
+		}
+	}
+	return names
+}

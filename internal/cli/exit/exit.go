@@ -16,6 +16,10 @@ const (
 	Usage    = 2
 	NotAlive = 3
 	NoQuorum = 4
+
+	// These two are above the codes that commands commonly use.
+	NotAcquired = 75
+	Lost        = 76
 )
 
 // Error is an error with an exit code. If Err is nil, the command exits with

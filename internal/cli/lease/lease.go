@@ -1,5 +1,5 @@
-// Package lease holds the commands that change leases: run, register, heartbeat, leave, drain
-// and evict.
+// Package lease holds the commands that change leases: run, lock, register, heartbeat, leave,
+// drain and evict.
 package lease
 
 import (
@@ -25,7 +25,7 @@ import (
 
 // Commands returns the top-level commands of this package.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newRunCmd(), newRegisterCmd(), newHeartbeatCmd(), newLeaveCmd(), newDrainCmd(), newEvictCmd()}
+	return []*cobra.Command{newRunCmd(), newLockCmd(), newRegisterCmd(), newHeartbeatCmd(), newLeaveCmd(), newDrainCmd(), newEvictCmd()}
 }
 
 // registerCommand is rollcall register.

@@ -1,5 +1,5 @@
-// Package query holds the commands that read and watch the registry: alive, services, why,
-// history, and watch with its hooks.
+// Package query holds the commands that read and watch the registry: alive, services, locks,
+// why, history, and watch with its hooks.
 package query
 
 import (
@@ -29,7 +29,7 @@ import (
 
 // Commands returns the top-level commands of this package.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newAliveCmd(), newServicesCmd(), newWatchCmd(), newWhyCmd(), newHistoryCmd()}
+	return []*cobra.Command{newAliveCmd(), newServicesCmd(), newLocksCmd(), newWatchCmd(), newWhyCmd(), newHistoryCmd()}
 }
 
 // aliveCommand is rollcall alive.

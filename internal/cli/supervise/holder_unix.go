@@ -184,8 +184,8 @@ func (h *holder) result(end *outcome) (Result, error) {
 	if end.Status.Signaled() {
 		r.Code = 128 + int(end.Status.Signal())
 		if end.Status.Signal() == syscall.SIGINT {
-			r.Interrupt.missedByUs = end.HadTerminal && !h.interrupted
-			r.Interrupt.typed = r.Interrupt.missedByUs || h.interrupted && h.job.tty.belongsTo(h.job.tty.job)
+			r.Interrupt.missed = end.HadTerminal && !h.interrupted
+			r.Interrupt.typed = r.Interrupt.missed || h.interrupted && h.job.tty.belongsTo(h.job.tty.job)
 		}
 	}
 	switch {

@@ -65,6 +65,7 @@ func (j *job) handle(s syscall.Signal) {
 	switch {
 	case s == syscall.SIGCONT:
 		j.resume()
+	case s != syscall.SIGTSTP && j.command == 0: // it is not known yet whose the terminal is
 	case s != syscall.SIGTSTP && j.commandHasTerminal(): // a neighbor of the holder wants it back
 		j.alone = false
 		j.giveTerminal(j.tty.job)

@@ -64,8 +64,8 @@ type Result struct {
 
 // Interrupt is a Ctrl-C that has ended the work of this process. The zero value is none.
 type Interrupt struct {
-	typed      bool
-	missedByUs bool // the command had the terminal, so the holder's process group got no signal
+	typed  bool
+	missed bool // the command had the terminal, so the holder's process group got no signal
 }
 
 // StartError says that the command could not be executed.

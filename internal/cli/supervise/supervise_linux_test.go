@@ -9,7 +9,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
 )
 
 func TestGroupGetsSIGTERMAndThenSIGKILL(t *testing.T) {
@@ -17,12 +16,12 @@ func TestGroupGetsSIGTERMAndThenSIGKILL(t *testing.T) {
 		fault     func(*site)
 		hasResult bool
 	}{
-		"renewals fail":         {func(s *site) { s.write("cut", "") }, true},
-		"the lease is lost":     {func(s *site) { s.write("lost", "") }, true},
-		"the job is killed":     {func(s *site) { s.check(syscall.Kill(-s.pid("holder"), syscall.SIGKILL)) }, false},
-		"the job is stopped":    {func(s *site) { s.check(syscall.Kill(-s.pid("holder"), syscall.SIGSTOP)) }, false},
-		"the command's stopped": {func(s *site) { s.check(syscall.Kill(-s.pid("command"), syscall.SIGSTOP)); s.write("cut", "") }, true},
-		"the watchdog's stopped": {func(s *site) {
+		"renewals fail":          {func(s *site) { s.write("cut", "") }, true},
+		"the lease is lost":      {func(s *site) { s.write("lost", "") }, true},
+		"the job is killed":      {func(s *site) { s.check(syscall.Kill(-s.pid("holder"), syscall.SIGKILL)) }, false},
+		"the job is stopped":     {func(s *site) { s.check(syscall.Kill(-s.pid("holder"), syscall.SIGSTOP)) }, false},
+		"the command is stopped": {func(s *site) { s.check(syscall.Kill(-s.pid("command"), syscall.SIGSTOP)); s.write("cut", "") }, true},
+		"the watchdog is stopped": {func(s *site) {
 			s.check(syscall.Kill(s.pid("watchdog"), syscall.SIGSTOP))
 			s.write("cut", "")
 		}, true},
@@ -175,4 +174,3 @@ func TestStartErrors(t *testing.T) {
 		t.Errorf("a watchdog without a holder exits with %d", code)
 	}
 }
-

@@ -71,7 +71,7 @@ func (i Interrupt) Raise() {
 	if !i.typed || target == 1 { // PID 1 cannot die of its own signal
 		return
 	}
-	if i.missedByUs {
+	if i.missed {
 		target = 0
 	}
 	signal.Reset(syscall.SIGINT)

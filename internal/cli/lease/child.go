@@ -1,0 +1,109 @@
+package lease
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/supervise"
+)
+
+// leaveTimeout is how long rollcall tries to release the lease after the command has ended.
+// If that fails, the lease ends by its TTL.
+const leaveTimeout = 5 * time.Second
+
+const graceUsage = "send SIGTERM to CMD this long before the lease can expire; at most half of the TTL (default: a quarter)"
+
+// child is the CMD of rollcall run and rollcall lock.
+type child struct {
+	grace time.Duration // the flag --grace
+
+	parent    string   // "run" or "lock"
+	binary    string   // path of CMD
+	args      []string // CMD and its arguments
+	errOut    io.Writer
+	interrupt supervise.Interrupt // to be raised last, after the release
+}
+
+// find looks CMD up, so that a mistyped name fails before anything is registered.
+func (c *child) find(cmd *cobra.Command, args []string) (err error) {
+	c.parent, c.args, c.errOut = cmd.Name(), args, command.NewImpatientWriter(cmd.ErrOrStderr())
+	if c.binary, err = exec.LookPath(args[0]); err != nil {
+		return c.explainStartError(&supervise.StartError{Err: err})
+	}
+	return nil
+}
+
+// explainStartError gives the error of a command that cannot be started the exit code that a
+// shell would return. It returns other errors unchanged.
+func (c *child) explainStartError(err error) error {
+	if !errors.As(err, new(*supervise.StartError)) {
+		return err
+	}
+	code := 127
+	if errors.Is(err, os.ErrPermission) {
+		code = 126
+	}
+	return exit.WithCode(code, fmt.Errorf("%s: %w", c.parent, err))
+}
+
+// checkGrace checks --grace against a TTL, which is 0 while it is unknown.
+func (c *child) checkGrace(ttl time.Duration) error {
+	switch {
+	case c.grace < 0:
+		return exit.Usagef("grace %v: want more than 0", c.grace)
+	case ttl > 0 && c.grace > ttl/2:
+		return exit.Usagef("grace %v: want at most half of the TTL, which is %v; raise --ttl", c.grace, ttl)
+	}
+	return nil
+}
+
+// heldLease is a *clientsdk.Lease or a *clientsdk.Lock.
+type heldLease interface {
+	TTL() time.Duration
+	Remaining() time.Duration
+}
+
+// runGuarded runs CMD so that its process group has ended before the lease can expire, and
+// stops it when lost is closed.
+func (c *child) runGuarded(ctx context.Context, lease heldLease, lost <-chan struct{}, env []string) (supervise.Result, error) {
+	result, err := supervise.Run(ctx, supervise.Command{
+		Path: c.binary, Args: c.args, Env: env,
+		TTL: lease.TTL(), Grace: cmp.Or(c.grace, lease.TTL()/4), Remaining: lease.Remaining, Lost: lost,
+	})
+	c.interrupt = result.Interrupt
+	if result.Survivors {
+		fmt.Fprintln(c.errOut, "rollcall: SIGKILL did not end all processes of the command; they may belong to another user")
+	}
+	return result, c.explainStartError(err)
+}
+
+// environment returns the environment of CMD. It leaves out an empty id and epoch 0.
+func environment(c *command.Connection, id string, epoch uint64) []string {
+	env := append(os.Environ(), "ROLLCALL_ADDR="+strings.Join(c.Addr, ","))
+	if c.TokenFile != "" {
+		env = append(env, clientsdk.EnvToken+"=", clientsdk.EnvTokenFile+"="+c.TokenFile)
+	}
+	if c.CACert != "" {
+		env = append(env, clientsdk.EnvCACert+"="+c.CACert)
+	}
+	if id != "" {
+		env = append(env, "ROLLCALL_ID="+id)
+	}
+	if epoch != 0 {
+		env = append(env, "ROLLCALL_EPOCH="+strconv.FormatUint(epoch, 10))
+	}
+	return env
+}

@@ -1,0 +1,219 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/cli/supervise"
+)
+
+// lockCommand is rollcall lock.
+type lockCommand struct {
+	command.Connection
+	child
+	ttl, wait time.Duration
+	limit     int
+	address   string
+	meta      map[string]string
+
+	name    string
+	forever bool // --wait is not given
+}
+
+func newLockCmd() *cobra.Command {
+	c := &lockCommand{}
+	cmd := &cobra.Command{
+		Use:   "lock NAME [flags] -- CMD [ARGUMENT]...",
+		Short: "Wait for a lock, and run a command while holding it",
+		Long: `Wait for the lock NAME, first come first served, run CMD, and release the lock when CMD and its process group have
+ended. CMD gets ROLLCALL_LOCK, ROLLCALL_ID and the fencing token ROLLCALL_EPOCH. Signals are forwarded to the group.
+
+If the lock cannot be renewed, the group gets SIGTERM and then SIGKILL before anybody else can get the lock, even if
+rollcall itself is killed or stopped.
+
+The exit code is 75 if the lock was not acquired, 76 if it was lost, and 1 or 4 if the cluster is unreachable or has no
+quorum. Otherwise it is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found, or 126 if it cannot be executed.`,
+		Example: "  rollcall lock scheduler -- ./scheduler\n  rollcall lock backup --wait 0 -- ./backup.sh\n" +
+			"  rollcall lock reboot --limit 2 --ttl 1m --wait 1h -- ./upgrade.sh",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
+				return exit.Usagef("lock needs a name, then -- and a command: rollcall lock NAME -- CMD")
+			}
+			return nil
+		},
+		ValidArgsFunction: command.CompleteFirst(command.CompleteLocks),
+		RunE:              c.run,
+	}
+	c.Connection.AddFlags(cmd)
+	f := cmd.Flags()
+	f.DurationVar(&c.ttl, "ttl", 0, "time after which the lock of a silent holder becomes free (default: the cluster's, "+wire.DefaultTTL.String()+" unless configured)")
+	f.DurationVar(&c.wait, "wait", 0, "give up after this long; 0 tries once (default: wait forever)")
+	f.DurationVar(&c.grace, "grace", 0, graceUsage)
+	f.IntVar(&c.limit, "limit", 1, "how many may hold the lock at once")
+	f.StringVar(&c.address, "address", "", "address of the holder, for others to read: HOST:PORT, HOST or :PORT")
+	f.StringToStringVar(&c.meta, "meta", nil, "metadata of the holder, KEY=VALUE; may be repeated")
+	return cmd
+}
+
+func (c *lockCommand) checkFlags() error {
+	if c.wait < 0 {
+		return exit.Usagef("wait %v: want 0 or more; without --wait, lock waits forever", c.wait)
+	}
+	if c.limit < 1 || c.limit > wire.MaxLockLimit {
+		return exit.Usagef("limit %d: want 1 to %d", c.limit, wire.MaxLockLimit)
+	}
+	if _, _, err := splitAddress(c.address); err != nil {
+		return err
+	}
+	return c.checkGrace(c.ttl)
+}
+
+func (c *lockCommand) run(cmd *cobra.Command, args []string) error {
+	c.name, c.forever = args[0], !cmd.Flags().Changed("wait")
+	if err := c.checkFlags(); err != nil {
+		return err
+	}
+	if err := c.find(cmd, args[1:]); err != nil {
+		return err
+	}
+	defer func() { c.interrupt.Raise() }()
+	defer command.DiscardSignal(syscall.SIGPIPE)() // a log collector that exits must not end the command
+	c.LogWarnings(cmd)                             // says why a wait for an unreachable cluster takes so long
+	r, err := c.OpenClient()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+
+	lock, err := c.acquireUnlessInterrupted(cmd.Context(), r.Client)
+	if err != nil {
+		return err
+	}
+	defer c.release(lock)
+	env := append(environment(&c.Connection, lock.ID(), lock.Epoch()), "ROLLCALL_LOCK="+c.name, "ROLLCALL_NS="+c.NS)
+	result, err := c.runGuarded(cmd.Context(), lock, lock.Context().Done(), env)
+	switch {
+	case err != nil:
+		return err
+	case !result.Stopped:
+		return &exit.Error{Code: result.Code}
+	case lock.Context().Err() != nil:
+		// With %w, a network error would add advice on starting a node.
+		return exit.WithCode(exit.Lost, fmt.Errorf("the command was stopped: %v", context.Cause(lock.Context())))
+	default: // a renewal has arrived just after the watchdog's deadline
+		return exit.WithCode(exit.Lost, fmt.Errorf("the command was stopped: %s was not renewed in time", c.name))
+	}
+}
+
+// acquireUnlessInterrupted leaves the queue at SIGINT, SIGTERM and SIGHUP.
+func (c *lockCommand) acquireUnlessInterrupted(ctx context.Context, r *clientsdk.Client) (*clientsdk.Lock, error) {
+	interrupts := make(chan os.Signal, 1)
+	signal.Notify(interrupts, os.Interrupt)
+	if !signal.Ignored(syscall.SIGHUP) {
+		var stop func()
+		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stop()
+	}
+	lock, err := c.acquire(ctx, r)
+	signal.Stop(interrupts) // returns when a signal that has ended ctx is delivered here, too
+	if ctx.Err() == nil {
+		return lock, err
+	}
+	if lock != nil {
+		c.release(lock)
+	}
+	if len(interrupts) > 0 {
+		c.interrupt = supervise.InterruptBy(<-interrupts)
+	}
+	return nil, exit.WithCode(exit.NotAcquired, fmt.Errorf("interrupted while waiting for %s: the command was not started", c.name))
+}
+
+// acquire tries first, so that it can say who is in the way before it waits.
+func (c *lockCommand) acquire(ctx context.Context, r *clientsdk.Client) (*clientsdk.Lock, error) {
+	options := []clientsdk.LockOption{
+		clientsdk.LockTTL(c.ttl), clientsdk.LockLimit(c.limit), clientsdk.LockStopMargin(c.grace),
+		clientsdk.LockAddress(strings.TrimSpace(c.address)), clientsdk.LockMeta(c.meta),
+	}
+	waiting, cancel := c.within(ctx, c.wait)
+	defer cancel()
+	trying, cancel := c.within(ctx, max(c.wait, c.Timeout*time.Duration(len(c.Addr)))) // each endpoint gets its chance
+	defer cancel()
+	lock, err := r.TryAcquire(trying, c.name, options...)
+	if !errors.Is(err, clientsdk.ErrLocked) {
+		return lock, err
+	}
+	if waiting.Err() != nil {
+		state, _ := c.describe(ctx, r)
+		return nil, exit.WithCode(exit.NotAcquired, fmt.Errorf("%s was not acquired: %s", c.name, state))
+	}
+
+	var announcer sync.WaitGroup
+	defer announcer.Wait()
+	announcing, cancel := context.WithCancel(waiting)
+	defer cancel()
+	announcer.Go(func() {
+		if state, err := c.describe(announcing, r); err == nil {
+			fmt.Fprintf(c.errOut, "rollcall: waiting for %s: %s\n", c.name, state)
+		}
+	})
+	switch lock, err = r.Acquire(waiting, c.name, options...); {
+	case errors.As(err, new(*clientsdk.LostError)):
+		return nil, exit.WithCode(exit.NotAcquired, err)
+	case err == nil || waiting.Err() == nil:
+		return lock, err
+	}
+	state, err := c.describe(ctx, r) // the cluster may have failed during the wait
+	if err != nil {
+		return nil, fmt.Errorf("%s was not acquired within %v: %w", c.name, c.wait, err)
+	}
+	return nil, exit.WithCode(exit.NotAcquired, fmt.Errorf("%s was not acquired within %v: %s", c.name, c.wait, state))
+}
+
+// within returns a context that ends after d, unless the command waits forever.
+func (c *lockCommand) within(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	if c.forever {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeoutCause(ctx, d, fmt.Errorf("the cluster did not respond within %v", d))
+}
+
+// describe says why the lock is not free. It returns a text even with an error.
+func (c *lockCommand) describe(ctx context.Context, r *clientsdk.Client) (string, error) {
+	lock, err := r.LockState(ctx, c.name, clientsdk.Leader)
+	switch {
+	case err == nil && len(lock.Holders) > 0:
+		text := "it is held by " + render.Printable(lock.Holders[0].ID)
+		if n := len(lock.Holders) - 1; n > 0 {
+			text += " and " + render.Count(uint64(n), "other")
+		}
+		return text, nil
+	case err == nil && len(lock.Blocked) > 0:
+		slot := lock.Blocked[0]
+		return fmt.Sprintf("it is blocked for %s, until %s must have stopped", render.Milliseconds(slot.EndsInMS), render.Printable(slot.ID)), nil
+	}
+	return "it was in use", err
+}
+
+// release waits no longer than the lock would take to expire.
+func (c *lockCommand) release(lock *clientsdk.Lock) {
+	lost := lock.Context().Err() != nil
+	ctx, cancel := context.WithTimeout(context.Background(), min(leaveTimeout, lock.Remaining()))
+	defer cancel()
+	if err := lock.Release(ctx); err != nil && !lost {
+		fmt.Fprintf(c.errOut, "rollcall: the lock becomes free only after its TTL: %v\n", err)
+	}
+}
