@@ -43,12 +43,19 @@ type Faults struct {
 	MailboxUnknown     bool // a lease is not linked to a mailbox that is opened after it
 	FloorForgotten     bool // a mailbox made anew begins at offset 1
 
+	// Of locks.
+	EvictionFreesSlot bool // the slot of an evicted holder passes on at once
+	TakeoverFreesSlot bool // so does the slot of a holder whose id was taken over
+	BlockedTooLong    bool // a slot stays blocked for twice its TTL
+	QueueJumped       bool // a newcomer goes to the front of the waiters
+
 	// Of the log of events.
 	EventSkipped bool // of the burials of one entry only the first is logged
 	CompactedLie bool // forgotten events are said to be kept
 
 	// Of the durable image.
 	AckUnsaved        bool // an acknowledgement is not written
+	BlockUnsaved      bool // a blocked slot is not written
 	BodyUnsaved       bool // bodies are not written
 	CheckpointIgnored bool // packed renewals are not loaded
 	ReplayApplies     bool // a replayed entry is applied once more

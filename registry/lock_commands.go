@@ -70,6 +70,9 @@ func (c *Contend) apply(s *State) Result {
 func (s *State) addContender(c *contender) {
 	s.locks.enqueue(c)
 	s.sum += c.digest()
+	if planted && s.faults.QueueJumped {
+		c.lock.waiters.MoveToFront(c.waits)
+	}
 }
 
 // settleLock follows every change of a lock. It fills the free slots, and notes whom to wake.
@@ -97,8 +100,14 @@ func (s *State) endContender(ended *Certificate) {
 	s.locks.dequeue(c)
 	s.sum -= c.digest()
 	stopped := ended.Cause == CauseExpired || ended.Cause == CauseLeft && !s.entry.inTxn
+	if planted && (s.faults.EvictionFreesSlot && ended.Cause == CauseEvicted || s.faults.TakeoverFreesSlot && ended.Cause == CauseReplaced) {
+		stopped = true
+	}
 	if c.waits == nil && !stopped {
 		b := &blockedSlot{Identity: id, epoch: c.epoch, limit: c.limit, until: addMS(s.clusterMS, uint64(ended.TTL)+uint64(margin(ended.TTL)))}
+		if planted && s.faults.BlockedTooLong {
+			b.until += uint64(ended.TTL)
+		}
 		s.addBlockedSlot(b)
 		s.image.slotBlocked(b)
 	}

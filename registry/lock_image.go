@@ -39,7 +39,7 @@ func (m *image) slotFreed(b *blockedSlot) {
 func (f *flushing) putBlockedSlots() {
 	for epoch, b := range f.state.image.blocked {
 		var record []byte
-		if b != nil {
+		if b != nil && !(planted && f.state.faults.BlockUnsaved) {
 			record = b.record()
 		}
 		f.put(KindMeta, blockedKey(epoch), record)

@@ -24,6 +24,9 @@ func (g *oracle) followEntry(n *node, e *entry, out *registry.Outcome) {
 		}
 		events = events[made:]
 	}
+	if len(out.Locks) > 0 {
+		g.followLocks(n)
+	}
 	g.w.mail.oracle.endEntry(n, e)
 	if len(events) > 0 {
 		g.w.fail("promise 10: entry %d made %d events that no command explains", e.index, len(events))
@@ -47,7 +50,7 @@ func (g *oracle) followWallClock(e *entry) {
 func countEvents(events []registry.Event, res *registry.Result, c registry.Command) int {
 	n := 0
 	switch c.(type) {
-	case *registry.Grant, *registry.Patch, *registry.Leave, *registry.Evict:
+	case *registry.Grant, *registry.Contend, *registry.Patch, *registry.Leave, *registry.Evict:
 		if res.Code == registry.OK && len(events) > 0 && events[0].Revision == res.Revision {
 			n = 1
 		}
@@ -80,6 +83,10 @@ func (g *oracle) followCommand(n *node, e *entry, c registry.Command, res *regis
 		g.checkBeat(e, c.Epoch, c.Seq, &res.Beats[0])
 	case *registry.Grant:
 		g.checkGrant(e, c, res, events)
+	case *registry.Contend:
+		if g.checkGrant(e, &c.Grant, res, events); res.Code == registry.OK && g.w.failure == nil {
+			g.leaseOf(res.Lease.Epoch).limit = c.Limit
+		}
 	case *registry.Leave:
 		g.checkLeave(n, c, res, events)
 	case *registry.Evict:

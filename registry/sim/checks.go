@@ -33,6 +33,8 @@ type oracle struct {
 	nextBound time.Duration
 	newest    uint64 // highest index that any replica has applied
 	events    eventHistory
+	working   []*turn  // contenders that work, and some that have stopped
+	blocked   []uint64 // epochs whose slots are blocked
 }
 
 // lease is one epoch of a lease.
@@ -51,6 +53,8 @@ type lease struct {
 	retryWait [replicas]time.Duration              // how long that leader waits beyond the TTL for the next retry
 	taken     [replicas]struct{ term, seq uint64 } // last renewal in the collector of each leader
 	waited    time.Duration                        // when the judge last saw a waiting renewal of it
+	limit     uint32                               // of a contender; 0 for any other lease
+	blocked   time.Duration                        // when its slot was blocked
 }
 
 // moment is a time in a node's life. It also holds the least and the most time that the
@@ -409,6 +413,7 @@ func (g *oracle) checkLivingLeases(n *node) {
 		return
 	}
 	g.nextBound = g.w.now + boundEvery
+	g.checkBlockedSlots(n)
 	for _, i := range g.holders {
 		if i != 0 {
 			g.checkLatestEnd(n, &g.leases[i-1])

@@ -3,6 +3,7 @@ package sim
 import (
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
@@ -21,6 +22,7 @@ const (
 	rivalling                  // shares its id with another client
 	locking                    // registers only if nobody holds the id (If-None-Match: *), and is evicted
 	habits
+	contending // waits for a lock and works while it holds it; not drawn like the others
 )
 
 // client registers one id and renews the lease.
@@ -49,6 +51,9 @@ type client struct {
 	since    time.Duration // since when it has held its lease without a break
 	away     bool          // it has stopped renewing on purpose
 	acked    uint64
+
+	firstSent, lastSent time.Duration // the first and last attempt of the present request
+	turn                *turn         // of a contender
 }
 
 func (c *client) start(w *World, index int) {
@@ -63,6 +68,9 @@ func (c *client) start(w *World, index int) {
 		c.namesake = w.clients[c.namesake].namesake
 		c.id = w.clients[c.namesake].id
 	}
+	if index >= firstContender && w.seed%4 >= 2 {
+		c.behaviour, c.namesake, c.id = contending, index, lockNames[index%len(lockNames)]+":"+c.name
+	}
 	c.endpoint = w.random.n(replicas)
 	c.careless = w.random.p(0.2)
 	c.away = true
@@ -70,7 +78,7 @@ func (c *client) start(w *World, index int) {
 }
 
 func (w *World) clientIndex(id string) int {
-	n, _ := strconv.Atoi(id[1:])
+	n, _ := strconv.Atoi(id[strings.IndexByte(id, 'c')+1:])
 	return n
 }
 
@@ -139,6 +147,8 @@ func (c *client) deviate() bool {
 		c.sendCommand(&registry.Patch{NS: ns, ID: c.id, Epoch: c.epoch, Tags: &tags})
 	case locking: // an operator evicts the lease
 		c.sendCommand(&registry.Evict{NS: ns, ID: c.id})
+	case contending:
+		return c.endTurn()
 	default:
 		return false
 	}
@@ -182,16 +192,20 @@ func (c *client) register() {
 	if c.careless {
 		g.Key = ""
 	}
+	if c.behaviour == contending {
+		c.sendCommand(c.contend(g))
+		return
+	}
 	c.sendCommand(g)
 }
 
 func (c *client) sendCommand(command registry.Command) {
-	c.command, c.beating = command, false
+	c.command, c.beating, c.firstSent = command, false, c.w.now
 	c.sendAttempt()
 }
 
 func (c *client) sendBeat() {
-	c.command, c.beating = nil, true
+	c.command, c.beating, c.firstSent = nil, true, c.w.now
 	c.w.oracle.noteBeatSent(c.epoch, c.seq)
 	c.sendAttempt()
 }
@@ -200,6 +214,7 @@ func (c *client) sendBeat() {
 func (c *client) sendAttempt() {
 	c.attempt++
 	w := c.w
+	c.lastSent = w.now
 	req := request{client: c.index, attempt: c.attempt, command: c.command, epoch: c.epoch, seq: c.seq}
 	if g, ok := c.command.(*registry.Grant); ok && w.options.Bugs.ForgetKey && w.random.p(0.5) {
 		copied := *g
@@ -269,7 +284,7 @@ func (c *client) handleAnswer(req *request) {
 	switch c.command.(type) {
 	case nil:
 		c.handleRenewed(req)
-	case *registry.Grant:
+	case *registry.Grant, *registry.Contend:
 		c.handleRegistered(req)
 	case *registry.Patch:
 		c.startTimer(0)
@@ -283,6 +298,7 @@ func (c *client) handleRenewed(req *request) {
 	switch req.code {
 	case registry.OK, registry.Duplicate:
 		c.acked = c.seq
+		c.extendTurn(req.code)
 		c.startTimer(c.w.random.about(c.ttl / 3))
 	case registry.Superseded:
 		c.forgetLease()
@@ -299,6 +315,7 @@ func (c *client) handleRegistered(req *request) {
 	case registry.OK, registry.Duplicate:
 		c.epoch, c.seq, c.acked, c.beats, c.plan = req.granted, 0, 0, 0, 1+r.n(12)
 		c.since, c.away = c.w.now, false
+		c.extendTurn(req.code)
 		if c.previous != 0 && r.p(0.2) { // a late request to end the previous epoch
 			leave := &registry.Leave{NS: ns, ID: c.id, Epoch: c.previous}
 			c.w.sendRequest(c, &request{client: -1, command: leave}, r.between(0, c.ttl))
@@ -307,7 +324,7 @@ func (c *client) handleRegistered(req *request) {
 	case registry.Taken:
 		c.key = ""
 		c.startTimer(r.between(c.ttl/2, 2*c.ttl))
-	default: // the lease that was granted for this key has ended since
+	default: // the lease that was granted for this key has ended since, or a lock was refused
 		c.key = ""
 		c.startTimer(r.between(0, c.ttl))
 	}
@@ -320,6 +337,8 @@ func (g *oracle) checkAnswer(c *client, req *request) {
 		g.checkBeatAnswer(c, req)
 	case *registry.Grant:
 		g.checkGrantAnswer(c, command, req)
+	case *registry.Contend:
+		g.checkGrantAnswer(c, &command.Grant, req)
 	case *registry.Leave:
 		if l := g.leaseOf(command.Epoch); l == nil || l.live {
 			g.w.fail("promise 1: %s got an answer to its leave of epoch %d (code %d), but the epoch lives", c.name, command.Epoch, req.code)

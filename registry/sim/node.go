@@ -47,7 +47,7 @@ type node struct {
 	proposalAge time.Duration // of the oldest proposal at the last tick
 	lastTick    time.Duration // when the judge last ran
 	advanced    registry.LeaseTime
-	nextAging   time.Duration // earliest time for the next entry that only lets messages expire
+	nextAging   time.Duration // earliest time for the next entry that only ends messages or blocked slots
 	disk        disk
 }
 
@@ -202,6 +202,7 @@ func (n *node) applyCommitted() {
 			n.w.oracle.checkApplied(n, e, &out)
 		}
 		n.answerApplied(e, &out)
+		n.wakeContenders(out.Locks)
 		n.replica.Reuse(&out)
 	}
 }

@@ -17,6 +17,8 @@
 //   - a message waits until it is acknowledged, dead or expired, is read in order, and
 //     leaves a gap if it was dropped (8);
 //   - all replicas have the same state, also after a reload (10);
+//   - a lock passes on in order, never has more workers than their limits allow, and does not
+//     stay stuck (13);
 //   - certificates, and lists of the past, are true.
 //
 // Commands:
@@ -54,6 +56,7 @@ type Report struct {
 	Watched, Compacted                                     int // events that watchers read; how often a watcher had to start again
 	Messages, Expired, Forgotten                           int // messages committed; messages expired; mailboxes forgotten
 	Mail                                                   int // answers that mail clients got
+	Turns, Blocked                                         int // how often a contender started to work; slots of locks that were blocked
 }
 
 // Add adds the counts of another report.
@@ -79,6 +82,8 @@ func (r *Report) Add(o Report) {
 	r.Expired += o.Expired
 	r.Forgotten += o.Forgotten
 	r.Mail += o.Mail
+	r.Turns += o.Turns
+	r.Blocked += o.Blocked
 }
 
 // Failure is a broken promise.
