@@ -225,10 +225,14 @@ func drawCommand(t *rapid.T, revision uint64) Command {
 	ns, id := someNS.Draw(t, "ns"), someID.Draw(t, "id")
 	switch rapid.IntRange(0, 15).Draw(t, "command") {
 	case 0, 1, 2, 3:
-		return &Grant{
+		g := Grant{
 			NS: ns, ID: id, Spec: someSpec.Draw(t, "spec"), TTL: rapid.Uint32Range(500, 3000).Draw(t, "ttl"),
 			IfAbsent: rapid.Bool().Draw(t, "if absent"), Key: someKey.Draw(t, "key"),
 		}
+		if rapid.IntRange(0, 2).Draw(t, "contends") == 0 { // the ids have no colon, so they share the lock ""
+			return &Contend{Grant: g, Limit: rapid.Uint32Range(1, 3).Draw(t, "limit"), Try: rapid.Bool().Draw(t, "try")}
+		}
+		return &g
 	case 4, 5, 6:
 		var beats Beats
 		for range rapid.IntRange(0, 4).Draw(t, "beats") {
@@ -316,7 +320,8 @@ func drawEntry(t *rapid.T, revision uint64) Entry {
 	e := Entry{Wall: rapid.Int64Range(-5, 100_000).Draw(t, "wall"), Advance: rapid.Uint32Range(0, 3000).Draw(t, "advance"), Proposer: "n1"}
 	if rapid.IntRange(0, 5).Draw(t, "rules change") == 0 {
 		e.Commands = append(e.Commands, &SetRules{
-			Level: rapid.Uint32Range(0, LatestRules).Draw(t, "rules"), FirstRevision: rapid.SampledFrom([]uint64{0, 0, 20}).Draw(t, "first revision"),
+			Level:         LatestRules - rapid.Uint32Range(0, LatestRules).Draw(t, "rules behind"), // rapid prefers small numbers
+			FirstRevision: rapid.SampledFrom([]uint64{0, 0, 20}).Draw(t, "first revision"),
 		})
 	}
 	for range rapid.IntRange(0, 3).Draw(t, "commands") {

@@ -21,6 +21,9 @@ type model struct {
 	leases         map[Identity]*modelLease
 	ended          []modelEnd // oldest first
 	holds          map[serviceName]*modelHold
+	rules          uint32
+	contenders     map[uint64]*modelSlot // by epoch
+	blocked        []*modelSlot
 	past           []map[Identity]Lease // what lived at the end of each revision but the present one
 }
 
@@ -60,6 +63,8 @@ func (m *model) apply(c Command) answer {
 	switch c := c.(type) {
 	case *Grant:
 		return m.grant(c)
+	case *Contend:
+		return m.contend(c)
 	case *Renew:
 		a := m.say(OK)
 		for i := range c.Beats.Len() {
@@ -151,6 +156,7 @@ func (m *model) grant(c *Grant) answer {
 }
 
 func (m *model) end(l *modelLease, cause Cause) {
+	m.endContender(l, cause)
 	m.ended = append(m.ended, modelEnd{*l, cause, m.revision})
 	delete(m.leases, Identity{l.NS, l.ID})
 }
@@ -365,8 +371,12 @@ func ids(leases []Lease) (list []string) {
 func TestStateIsTheModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newState()
-		s.apply(Position{Index: 1, Term: 1}, &Entry{}) // from here on advances count
-		m := &model{term: 1, leases: make(map[Identity]*modelLease), holds: make(map[serviceName]*modelHold)}
+		rules := rapid.SampledFrom([]uint32{LatestRules, 0}).Draw(t, "rules")
+		s.apply(Position{Index: 1, Term: 1}, &Entry{Commands: []Command{&SetRules{Level: rules}}}) // from here on advances count
+		m := &model{
+			term: 1, rules: rules, leases: make(map[Identity]*modelLease), holds: make(map[serviceName]*modelHold),
+			contenders: make(map[uint64]*modelSlot),
+		}
 		h := &modelHistory{model: m}
 		for i := range rapid.IntRange(1, 40).Draw(t, "commands") {
 			c := drawCommand(t, s.Revision())
@@ -379,6 +389,8 @@ func TestStateIsTheModel(t *testing.T) {
 			out := s.apply(Position{Index: uint64(i) + 2, Term: 1}, &e)
 			compare(t, out, m.apply(c))
 			m.tidy()
+			m.unblock()
+			compareLock(t, s, m)
 			compareHolds(t, s, m)
 			h.follow(t, &e, out)
 			h.compare(t, s)
@@ -501,7 +513,7 @@ func (m *model) hold(c *Hold) answer {
 	held := 0
 	for _, b := range c.Burials {
 		l := m.byEpoch(b.Epoch)
-		if l == nil || l.Seq != b.Seq || l.State == Held || l.NS != c.NS || c.Service != "" && l.Spec.Service != c.Service {
+		if l == nil || m.contenders[b.Epoch] != nil || l.Seq != b.Seq || l.State == Held || l.NS != c.NS || c.Service != "" && l.Spec.Service != c.Service {
 			continue
 		}
 		h := m.scopeOf(l)

@@ -1,0 +1,101 @@
+package registry
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"pgregory.net/rapid"
+)
+
+// modelSlot is a contender or a blocked slot. The model keeps no queues: it computes them.
+type modelSlot struct {
+	Identity // of the lease
+	epoch    uint64
+	limit    uint32
+	until    uint64 // of a blocked slot
+}
+
+// lock returns the epochs of the holders, waiters and blocked slots of the lock of an id, and
+// whether a newcomer with that limit would hold it at once.
+func (m *model) lock(who Identity, limit uint32) (holders, waiters, blocked []uint64, free bool) {
+	same := func(o Identity) bool { return o.NS == who.NS && LockName(o.ID) == LockName(who.ID) }
+	capacity := MaxLockLimit
+	for _, b := range m.blocked {
+		if same(b.Identity) {
+			blocked, capacity = append(blocked, b.epoch), min(capacity, int(b.limit))
+		}
+	}
+	slices.Sort(blocked)
+	for _, epoch := range slices.Sorted(maps.Keys(m.contenders)) {
+		c := m.contenders[epoch]
+		if !same(c.Identity) {
+			continue
+		}
+		if capacity = min(capacity, int(c.limit)); len(holders)+len(blocked) < capacity {
+			holders = append(holders, epoch)
+		} else {
+			waiters = append(waiters, epoch)
+		}
+	}
+	return holders, waiters, blocked, len(holders)+len(blocked) < min(capacity, int(limit))
+}
+
+func (m *model) contend(c *Contend) answer {
+	if m.rules < LockRules {
+		return m.say(RulesTooOld)
+	}
+	g, who := c.Grant, Identity{c.Grant.NS, c.Grant.ID}
+	g.IfAbsent = true
+	repeated := slices.ContainsFunc(m.ended, func(e modelEnd) bool { return g.Key != "" && e.key == g.Key && who == Identity{e.NS, e.ID} })
+	if holders, _, blocked, free := m.lock(who, c.Limit); c.Try && !free && !repeated && m.leases[who] == nil {
+		a := m.say(Locked)
+		if len(holders) > 0 {
+			a.epoch = holders[0]
+		} else {
+			a.current = blocked[0]
+		}
+		return a
+	}
+	a := m.grant(&g)
+	if a.code == OK {
+		m.contenders[a.epoch] = &modelSlot{Identity: who, epoch: a.epoch, limit: c.Limit}
+	}
+	return a
+}
+
+// endContender takes a lease out of its lock, if it has one.
+func (m *model) endContender(l *modelLease, cause Cause) {
+	holders, _, _, _ := m.lock(Identity{l.NS, l.ID}, 1)
+	if c := m.contenders[l.Epoch]; slices.Contains(holders, l.Epoch) && cause != CauseLeft && cause != CauseExpired {
+		c.until = m.time + uint64(l.TTL+min(100, l.TTL/10))
+		m.blocked = append(m.blocked, c)
+	}
+	delete(m.contenders, l.Epoch)
+}
+
+// unblock frees the blocked slots whose time is over.
+func (m *model) unblock() {
+	slices.SortFunc(m.blocked, func(a, b *modelSlot) int { return cmp.Compare(a.until, b.until) })
+	for ; len(m.blocked) > 0 && m.blocked[0].until <= m.time; m.blocked = m.blocked[1:] {
+		m.next()
+	}
+}
+
+func compareLock(t *rapid.T, s *State, m *model) {
+	who := Identity{someNS.Draw(t, "lock ns"), someID.Draw(t, "lock id")}
+	l := s.Lock(who.NS, LockName(who.ID), 100)
+	var got [3][]uint64
+	for i, leases := range [][]Lease{l.Holders, l.Waiters} {
+		for _, lease := range leases {
+			got[i] = append(got[i], lease.Epoch)
+		}
+	}
+	for _, b := range l.Blocked {
+		got[2] = append(got[2], b.Epoch)
+	}
+	holders, waiters, blocked, _ := m.lock(who, 1)
+	if want := [][]uint64{holders, waiters, blocked}; !slices.EqualFunc(got[:], want, slices.Equal) {
+		t.Fatalf("the holders, waiters and blocked slots of %v are %v, want %v", who, got, want)
+	}
+}
