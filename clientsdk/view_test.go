@@ -28,6 +28,7 @@ func withViewNode(t *testing.T, f func(t *testing.T, c *Client, n *viewNode)) {
 	n := &viewNode{}
 	inBubble(t, n.serve, func(t *testing.T, c *Client) {
 		n.frames = make(chan func(http.ResponseWriter), 10)
+		defer c.Close()
 		f(t, c, n)
 	})
 }
@@ -198,7 +199,12 @@ func TestViewReadersMissNoChange(t *testing.T) {
 		for range 8 {
 			readers.Go(func() {
 				for leases, changed := v.List(); len(leases) <= events; leases, changed = v.List() {
-					<-changed
+					select {
+					case <-changed:
+					case <-time.After(time.Minute):
+						t.Errorf("a reader is stuck at %d leases", len(leases))
+						return
+					}
 				}
 			})
 		}
