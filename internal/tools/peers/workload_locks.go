@@ -106,10 +106,7 @@ func (e *etcd) openContender(ctx context.Context, number int, lock string) (cont
 			return uint64(owner.GetCompare().GetCreateRevision()), nil
 		},
 		release: mutex.Unlock,
-		close: func() {
-			session.Close()
-			c.Close()
-		},
+		close:   func() { c.Close() }, // the session expires
 	}, nil
 }
 
