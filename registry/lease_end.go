@@ -89,13 +89,18 @@ func (*Leave) decode(r *reader, _ commandKind) Command {
 	return &Leave{NS: r.string(), ID: r.string(), Epoch: r.uvarint()}
 }
 
-// apply ends a lease for its holder. A repeated Leave gets the same certificate.
+// apply ends a lease for its holder. A repeated Leave gets the same certificate. So does
+// one that frees the blocked slot of a lock.
 func (c *Leave) apply(s *State) Result {
 	slot, alive := s.findID(c.NS, c.ID)
 	if alive && (s.leases.at(slot).epoch == c.Epoch || planted && s.faults.OldEpochLeaves) {
 		return s.endByCommand(slot, ending{cause: CauseLeft}, EventLeft)
 	}
-	if old := s.endedCertificate(c.NS, c.ID, c.Epoch); old != nil && old.Cause == CauseLeft {
+	freed := s.releaseBlockedSlot(c)
+	switch old := s.endedCertificate(c.NS, c.ID, c.Epoch); {
+	case old != nil && freed:
+		return Result{Revision: s.revision, Certificate: &old.Certificate}
+	case old != nil && old.Cause == CauseLeft:
 		return Result{Revision: old.Revision, Certificate: &old.Certificate}
 	}
 	return s.deadEpochResult(c.NS, c.ID, c.Epoch)

@@ -371,7 +371,7 @@ type Restoration struct {
 // anything since the load. The cluster may be another one than that of the backup, or the
 // same one at a later revision.
 //
-//   - Every lease stays live under its epoch.
+//   - Every lease stays live under its epoch, except the contenders of locks.
 //   - The revision jumps to that of c, or by one if c has a lower one, so that no revision
 //     is given twice. The offsets of all mailboxes jump with it, since they are never
 //     greater than the revision.
@@ -392,6 +392,7 @@ func (s *State) restart(c Restoration) {
 	s.rules = max(s.rules, c.Rules)
 	s.check, s.unserved = checkpoint{}, true
 	s.replay.from, s.replay.at, s.replay.wall, s.replay.rules = s.index, s.index, s.wall, s.rules
+	s.dissolveLocks()
 	s.forgetAllEvents()
 	s.capBirthMoments()
 	s.jumpOffsets()

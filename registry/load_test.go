@@ -92,7 +92,7 @@ func (t *table) cells() (n int) {
 }
 
 // restarted loads the image of a disk and makes it the state of a cluster.
-func (d *disk) restarted(c Restoration) (*Replica, error) {
+func (d *disk) loaded() (*Replica, error) {
 	r := NewReplica("n1")
 	for name, value := range d.records {
 		if err := r.Load(Kind(name[0]), []byte(name[1:]), value); err != nil {
@@ -104,11 +104,16 @@ func (d *disk) restarted(c Restoration) (*Replica, error) {
 			return nil, err
 		}
 	}
-	if err := r.Loaded(); err != nil {
-		return nil, err
+	return r, r.Loaded()
+}
+
+// restarted returns the replica that the disk holds, restarted by a restoration.
+func (d *disk) restarted(c Restoration) (*Replica, error) {
+	r, err := d.loaded()
+	if err == nil {
+		r.Restart(c)
 	}
-	r.Restart(c)
-	return r, nil
+	return r, err
 }
 
 // Every state can be restarted by an entry with a lower or a higher index than its own.

@@ -31,6 +31,7 @@ type blockedSlot struct {
 	epoch    uint64
 	limit    uint32
 	until    uint64 // cluster time
+	stored   bool   // the durable image has a record of it
 }
 
 // lock is the queue of one name. It exists while it has contenders or blocked slots.
@@ -59,6 +60,16 @@ func (l *lock) capacity(limit uint32) uint32 {
 	return limit
 }
 
+// queue returns the holders and then the waiters.
+func (l *lock) queue() []*contender {
+	all := slices.Clone(l.holders)
+	for e := l.waiters.Front(); e != nil; e = e.Next() {
+		c, _ := e.Value.(*contender)
+		all = append(all, c)
+	}
+	return all
+}
+
 // hasFreeSlot reports whether a newcomer with that limit would hold the lock at once.
 func (l *lock) hasFreeSlot(limit uint32) bool {
 	return l.waiters.Len() == 0 && l.occupied() < int(l.capacity(limit))
@@ -84,10 +95,11 @@ func (l *lock) promote() []*contender {
 
 // lockTable holds all locks of a State.
 type lockTable struct {
-	byName     *btree.BTreeG[*lock]
-	contenders map[uint64]*contender // by epoch
-	blocked    *btree.BTreeG[*blockedSlot]
-	blockedIn  map[string]uint32 // number of blocked slots by namespace
+	byName       *btree.BTreeG[*lock]
+	contenders   map[uint64]*contender // by epoch
+	blocked      *btree.BTreeG[*blockedSlot]
+	blockedIn    map[string]uint32 // number of blocked slots by namespace
+	contendersIn map[string]int    // and of contenders
 }
 
 func newLockTable() lockTable {
@@ -99,8 +111,9 @@ func newLockTable() lockTable {
 		blocked: btree.NewG(degree, func(a, b *blockedSlot) bool {
 			return cmp.Or(cmp.Compare(a.until, b.until), cmp.Compare(a.epoch, b.epoch)) < 0
 		}),
-		contenders: make(map[uint64]*contender),
-		blockedIn:  make(map[string]uint32),
+		contenders:   make(map[uint64]*contender),
+		blockedIn:    make(map[string]uint32),
+		contendersIn: make(map[string]int),
 	}
 }
 
@@ -115,6 +128,7 @@ func (t *lockTable) find(ns, name string) *lock {
 func (t *lockTable) enqueue(c *contender) {
 	t.byName.ReplaceOrInsert(c.lock)
 	t.contenders[c.epoch] = c
+	t.contendersIn[c.lock.NS]++
 	c.waits = c.lock.waiters.PushBack(c)
 	c.lock.version += c.version()
 }
@@ -122,6 +136,9 @@ func (t *lockTable) enqueue(c *contender) {
 func (t *lockTable) dequeue(c *contender) {
 	l := c.lock
 	delete(t.contenders, c.epoch)
+	if t.contendersIn[l.NS]--; t.contendersIn[l.NS] == 0 {
+		delete(t.contendersIn, l.NS)
+	}
 	l.version -= c.version()
 	if c.waits != nil {
 		l.waiters.Remove(c.waits)

@@ -1,6 +1,9 @@
 package registry
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"slices"
+)
 
 const (
 	// LockRules is the rules level from which Contend may be proposed.
@@ -12,7 +15,7 @@ const (
 )
 
 // Contend grants a lease that joins the queue of the lock LockName(Grant.ID). It never takes
-// an id over. The lease holds the lock from when State.Turn says so until it ends.
+// an id over, and the lease has no service. It holds the lock from when State.Turn says so until it ends.
 //
 // The codes are those of Grant, RulesTooOld, and Locked. With Locked, Lease is the first holder.
 // If there is none, CurrentEpoch and RemainingMS describe a blocked slot.
@@ -46,7 +49,7 @@ func (*Contend) decode(r *reader, _ commandKind) Command {
 
 func (c *Contend) apply(s *State) Result {
 	g := c.Grant
-	g.IfAbsent = true
+	g.IfAbsent, g.Spec.Service = true, ""
 	l, limit := s.locks.find(g.NS, LockName(g.ID)), min(max(c.Limit, 1), MaxLockLimit)
 	if slot, alive := s.findID(g.NS, g.ID); c.Try && !alive && !l.hasFreeSlot(limit) {
 		if r, repeated := s.repeatedGrant(&g, slot, false); repeated {
@@ -104,15 +107,20 @@ func (s *State) endContender(ended *Certificate) {
 		stopped = true
 	}
 	if c.waits == nil && !stopped {
-		b := &blockedSlot{Identity: id, epoch: c.epoch, limit: c.limit, until: addMS(s.clusterMS, uint64(ended.TTL)+uint64(margin(ended.TTL)))}
-		if planted && s.faults.BlockedTooLong {
-			b.until += uint64(ended.TTL)
-		}
-		s.addBlockedSlot(b)
-		s.image.slotBlocked(b)
+		s.blockSlot(&blockedSlot{Identity: id, epoch: c.epoch, limit: c.limit}, ended.TTL)
 	}
 	s.entry.locks = append(s.entry.locks, id)
 	s.settleLock(c.lock)
+}
+
+// blockSlot blocks a slot for at least ttl milliseconds.
+func (s *State) blockSlot(b *blockedSlot, ttl uint32) {
+	b.until = max(b.until, addMS(s.clusterMS, uint64(ttl)+uint64(margin(ttl))))
+	if planted && s.faults.BlockedTooLong {
+		b.until += uint64(ttl)
+	}
+	s.addBlockedSlot(b)
+	s.image.slotBlocked(b)
 }
 
 func (s *State) addBlockedSlot(b *blockedSlot) {
@@ -137,9 +145,60 @@ func (s *State) unblockSlots() {
 		if b == nil {
 			return
 		}
-		s.nextRevision()
-		s.sum -= b.digest()
-		s.image.slotFreed(b)
-		s.settleLock(s.locks.unblock(b))
+		s.freeSlot(b)
+	}
+}
+
+func (s *State) freeSlot(b *blockedSlot) {
+	s.nextRevision()
+	s.sum -= b.digest()
+	s.image.slotFreed(b)
+	s.settleLock(s.locks.unblock(b))
+}
+
+// releaseBlockedSlot frees the slot of a former holder that has left, and so has stopped. It
+// reports whether there was one.
+func (s *State) releaseBlockedSlot(c *Leave) bool {
+	if s.entry.inTxn || s.locks.blockedIn[c.NS] == 0 {
+		return false
+	}
+	for _, b := range s.locks.find(c.NS, LockName(c.ID)).blocked {
+		if b.epoch == c.Epoch && b.ID == c.ID {
+			s.freeSlot(b)
+			return true
+		}
+	}
+	return false
+}
+
+// dissolveLocks removes all contenders from a state that has lost its later history. Any of them
+// may have been a holder since, or have ended; in the old order, a lower epoch could follow a
+// higher one, and a working holder could count as a waiter. The occupied slots are blocked for
+// the longest TTL of their lock.
+func (s *State) dissolveLocks() {
+	var locks []*lock
+	s.locks.byName.Ascend(func(l *lock) bool {
+		locks = append(locks, l)
+		return true
+	})
+	for _, l := range locks {
+		slots, longest := slices.Clone(l.blocked), uint32(0)
+		for _, b := range slots {
+			s.sum -= b.digest()
+			s.locks.unblock(b)
+		}
+		for _, c := range l.queue() {
+			slot, _ := s.findEpoch(c.epoch)
+			lease := s.leases.at(slot)
+			if longest = max(longest, lease.ttl); c.waits == nil {
+				slots = append(slots, &blockedSlot{Identity: Identity{l.NS, lease.packed.id()}, epoch: c.epoch, limit: c.limit})
+			}
+			s.locks.dequeue(c)
+			s.sum -= c.digest()
+			s.removeLease(slot)
+		}
+		for _, b := range slots {
+			s.blockSlot(b, longest)
+		}
 	}
 }

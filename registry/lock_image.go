@@ -28,7 +28,7 @@ func (m *image) slotBlocked(b *blockedSlot) {
 }
 
 func (m *image) slotFreed(b *blockedSlot) {
-	if m.blocked[b.epoch] != nil { // it was never stored
+	if !b.stored {
 		delete(m.blocked, b.epoch)
 		return
 	}
@@ -40,14 +40,14 @@ func (f *flushing) putBlockedSlots() {
 	for epoch, b := range f.state.image.blocked {
 		var record []byte
 		if b != nil && !(planted && f.state.faults.BlockUnsaved) {
-			record = b.record()
+			record, b.stored = b.record(), true
 		}
 		f.put(KindMeta, blockedKey(epoch), record)
 	}
 }
 
 func (s *State) loadBlockedSlot(key string, r *reader) error {
-	b := &blockedSlot{Identity: Identity{r.string(), r.string()}, epoch: r.uvarint(), limit: r.lockLimit(), until: r.uvarint()}
+	b := &blockedSlot{Identity: Identity{r.string(), r.string()}, epoch: r.uvarint(), limit: r.lockLimit(), until: r.uvarint(), stored: true}
 	if err := r.err(); err != nil {
 		return err
 	}

@@ -56,6 +56,15 @@ func (b *bench) contend(limit uint32, suffixes ...string) uint64 {
 	return first.Epoch
 }
 
+// reload replaces the replica by one that is loaded from its first flush.
+func (b *bench) reload() {
+	b.t.Helper()
+	var err error
+	if b.r, err = b.saved().loaded(); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
 // wantLock compares the lock "job" with a text such as "a b | c | d": holders, waiters, blocked.
 func (b *bench) wantLock(want string) {
 	b.t.Helper()
@@ -111,7 +120,7 @@ func TestSlotStaysBlockedUnlessItsHolderHasStopped(t *testing.T) {
 			try.Try = true
 			b.wantCode(Locked, try)
 			b.contend(5, "b") // two of the ten seconds have passed
-			b.restart(b.saved(), Restoration{ClusterID: "c"})
+			b.reload()
 			b.passTime(7 * time.Second) // and one more for its entry
 			b.wantLock("| b | a")
 			for b.r.Tick(b.mono); !b.r.Overdue(b.mono); b.r.Tick(b.mono) {
@@ -123,6 +132,39 @@ func TestSlotStaysBlockedUnlessItsHolderHasStopped(t *testing.T) {
 			b.wantLock("b | |")
 		})
 	}
+}
+
+func TestEvictedHolderFreesItsSlotByLeaving(t *testing.T) {
+	b := newLockBench(t)
+	first := b.contend(1, "a", "b")
+	b.entry(&Evict{NS: "ns", ID: "job:a"}, &Leave{"ns", "job:a", first + 5}, &Leave{"ns", "job:x", first}, &Txn{Then: []Command{&Leave{"ns", "job:a", first}}})
+	b.wantLock("| b | a")
+	b.wantCode(OK, &Leave{"ns", "job:a", first})
+	b.wantLock("b | |")
+}
+
+// After the backup, any waiter may have become the holder, and may still be working.
+func TestRestoreEndsContendersAndBlocksTheirSlots(t *testing.T) {
+	b := newLockBench(t)
+	first := b.contend(2, "a", "b")
+	slow := newContend("c", 2)
+	slow.Grant.TTL = 60_000
+	b.entry(slow, &Evict{NS: "ns", ID: "job:b"})
+	d := b.saved()
+	b.restart(d, Restoration{ClusterID: "c"})
+	if r := b.beat(first+2, 1); r.Code != NotFound || b.r.Len() > 0 {
+		t.Errorf("a contender came back: %+v", r)
+	}
+	b.contend(2, "new")
+	b.passTime(50 * time.Second)
+	b.wantLock("| new | a b")
+	b.passTime(10 * time.Second)
+	d.flush(b.r.State)
+	loaded, err := d.loaded()
+	if b.r = loaded; err != nil {
+		t.Fatal(err)
+	}
+	b.wantLock("new | |")
 }
 
 func TestEvictedWaiterBlocksNothing(t *testing.T) {
@@ -183,6 +225,13 @@ func TestContendersAreNeverHeld(t *testing.T) {
 			t.Errorf("epoch %d: held %d, want %v", epoch, r.Buried, want)
 		}
 	}
+	guard := b.r.deadlines.guard
+	scope := guard.scopeOf(serviceName{ns: "ns"})
+	living, _ := guard.countLeases(scope)
+	b.entry(&Expire{Term: 1, Burials: []Burial{{Epoch: holder}}})
+	if expired := scope.expired.sum(b.r.clusterMS); living != 1 || expired != 0 {
+		t.Errorf("the protection counts %d living and %d expired leases", living, expired)
+	}
 }
 
 // lockUser is a holder as it sees itself: it works until it releases the lock or its TTL has passed.
@@ -204,8 +253,11 @@ func TestLocksExcludeAndSurviveRestarts(t *testing.T) {
 			if c, ok := command.(*Contend); ok && out.Results[0].Code == OK {
 				limits[out.Results[0].Lease.Epoch] = c.Limit
 			}
+			if c, ok := command.(*Leave); ok {
+				delete(working, c.Epoch)
+			}
 			for _, e := range out.Events {
-				if e.Type == EventLeft || e.Type == EventExpired {
+				if e.Type == EventExpired {
 					delete(working, e.Epoch)
 				}
 			}
@@ -226,7 +278,7 @@ func TestLocksExcludeAndSurviveRestarts(t *testing.T) {
 			if rapid.Bool().Draw(rt, "flush") {
 				d.flush(b.r.State)
 				d.renewals = b.r.Renewals()
-				loaded, err := d.restarted(Restoration{})
+				loaded, err := d.loaded()
 				if err != nil {
 					rt.Fatal(err)
 				}
@@ -260,7 +312,10 @@ func drawLockCommand(t *rapid.T, s *State) Command {
 	c := newContend(rapid.SampledFrom([]string{"a", "b", "c", "d", "e"}).Draw(t, "suffix"), rapid.Uint32Range(1, 3).Draw(t, "limit"))
 	c.Grant.TTL, c.Try = rapid.Uint32Range(500, 6000).Draw(t, "ttl"), rapid.IntRange(0, 3).Draw(t, "try") == 0
 	id := c.Grant.ID
-	l, _ := s.Lease("ns", id)
+	l, alive := s.Lease("ns", id)
+	if ended, _ := s.Certificate("ns", id); !alive {
+		l.Epoch = ended.Epoch
+	}
 	return rapid.SampledFrom([]Command{
 		c, c, c, c, &c.Grant, &Leave{"ns", id, l.Epoch}, &Evict{NS: "ns", ID: id}, &Expire{Term: 1, Burials: []Burial{{Epoch: l.Epoch}}},
 		&Patch{NS: "ns", ID: id, Epoch: l.Epoch, Port: new(uint16(c.Limit))},

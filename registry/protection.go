@@ -2,6 +2,7 @@ package registry
 
 import (
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -158,12 +159,13 @@ func (g *guard) countScope(s *scope, now LeaseTime, clusterMS uint64) {
 }
 
 // countLeases returns how many live leases a scope has, and how many of them are held. The
-// scope of a namespace does not include services that have a scope of their own.
+// scope of a namespace does not include services that have a scope of their own, nor contenders.
 func (g *guard) countLeases(s *scope) (living, held int) {
 	living, held = g.state.groups.countOf(s.scope())
 	if s.Service != "" {
 		return living, held
 	}
+	living -= g.state.locks.contendersIn[s.NS]
 	for name := range g.scopes {
 		if name.ns == s.NS && name.service != "" {
 			l, h := g.state.groups.countOf(name)
@@ -200,12 +202,12 @@ func (g *guard) resetCounts() {
 
 // noteApplied counts the leases that an entry ended, and notes whether the awaited decision
 // was applied.
-func (g *guard) noteApplied(e *Entry, events []Event) {
+func (g *guard) noteApplied(e *Entry, out *Outcome) {
 	if len(g.scopes) == 0 {
 		return
 	}
-	for i := range events {
-		if ev := &events[i]; ev.Type == EventExpired {
+	for i := range out.Events {
+		if ev := &out.Events[i]; ev.Type == EventExpired && !slices.Contains(out.Locks, Identity{ev.NS, ev.ID}) {
 			if s := g.scopeOf(serviceName{ev.NS, ev.Service}); s != nil {
 				s.expired.add(g.state.clusterMS)
 			}

@@ -39,7 +39,7 @@ func (r *Replica) Apply(at Position, e *Entry, mono time.Duration) Outcome {
 		r.applied = d.clock.read(mono)
 		r.noteServes(e, &out)
 		r.noteRetries(e, &out)
-		d.guard.noteApplied(e, out.Events)
+		d.guard.noteApplied(e, &out)
 	}
 	return out
 }
