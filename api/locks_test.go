@@ -115,7 +115,8 @@ func TestInvalidLockRequestsNameTheField(t *testing.T) {
 	_, c := newLockServer(t)
 	for body, field := range map[string]string{
 		`{"lock":"other"}`: "lock", `{"lock":""}`: "lock", `{"lock_try":true}`: "lock", `{"lock_limit":2}`: "lock",
-		`{"lock":"job","lock_limit":0}`: "lock_limit", `{"lock":"job","lock_limit":1001}`: "lock_limit", `{"lock":"job","lock_try":1}`: "lock_try",
+		`{"lock":"job","service":"web"}`: "service",
+		`{"lock":"job","lock_limit":0}`:  "lock_limit", `{"lock":"job","lock_limit":1001}`: "lock_limit", `{"lock":"job","lock_try":1}`: "lock_try",
 	} {
 		c.do("PUT", "/v1/leases/job:a", body).invalid(field)
 	}

@@ -9,6 +9,9 @@ const (
 	MaxLockLimit = 1000 // holders of one lock
 )
 
+// ReasonLocked is the Problem.Reason of a registration with LockTry that would have to wait.
+const ReasonLocked = "locked"
+
 // The states of a lease that contends for a lock.
 const (
 	LockHeld    = "held"

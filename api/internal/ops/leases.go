@@ -70,9 +70,9 @@ func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.
 	}
 	s.RTTs.Forget(result.ReplacedEpoch)
 	if grant = render.Grant(&result); lock.Name != "" {
-		grant.LockState = s.lockState(result.Lease)
+		grant.LockState, err = s.lockStateOf(result.Lease)
 	}
-	return grant, result.Created && result.Code == registry.OK, nil
+	return grant, result.Created && result.Code == registry.OK, err
 }
 
 // UpdateLease changes what f, a wire.Patch, names.

@@ -17,6 +17,9 @@ func (s *Service) contend(ctx context.Context, grant *registry.Grant, lock param
 		return nil, problem.Invalid("lock", "lock: the id of a contender is the name of the lock, a colon, and a suffix without a colon, such as %s",
 			problem.Quote(lock.Name+":host-1"))
 	}
+	if grant.Spec.Service != "" {
+		return nil, problem.Invalid("service", "service: a contender has none, or discovery would list the waiters: register a second lease while you hold the lock")
+	}
 	switch reached, err := s.ReachedRules(ctx, registry.LockRules); {
 	case err != nil:
 		return nil, err
@@ -28,13 +31,17 @@ func (s *Service) contend(ctx context.Context, grant *registry.Grant, lock param
 	return &registry.Contend{Grant: *grant, Limit: lock.Limit, Try: lock.Try}, nil
 }
 
-// lockState returns the state of a contender whose grant this node has applied.
-func (s *Service) lockState(l *registry.Lease) string {
-	state := wire.LockWaiting
-	s.Node.View(func(replica *registry.Replica, _ time.Duration) {
-		if replica.Turn(l.NS, l.ID, l.Epoch).Code == registry.OK {
-			state = wire.LockHeld
-		}
-	})
-	return state
+// LockState returns the state that a result of registry.State.Turn stands for, or its refusal.
+func LockState(turn *registry.Result, ns, id string, epoch uint64) (string, error) {
+	if turn.Code == registry.Locked {
+		return wire.LockWaiting, nil
+	}
+	return wire.LockHeld, problem.OfResult(turn, ns, id, epoch)
+}
+
+// lockStateOf returns the state of a contender whose grant this node has applied.
+func (s *Service) lockStateOf(l *registry.Lease) (string, error) {
+	var turn registry.Result
+	s.Node.View(func(replica *registry.Replica, _ time.Duration) { turn = replica.Turn(l.NS, l.ID, l.Epoch) })
+	return LockState(&turn, l.NS, l.ID, l.Epoch)
 }

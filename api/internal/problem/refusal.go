@@ -108,7 +108,7 @@ func (r *Refusal) locked() error {
 		epoch, state = r.holder.Epoch, fmt.Sprintf("held by %q", r.holder.ID)
 	}
 	p := wire.NewProblem(wire.CodeIDTaken, fmt.Sprintf("lock %q is %s", registry.LockName(r.ID), state))
-	p.Holder = &wire.Holder{Epoch: epoch, ExpiresInMS: max(0, r.remainingMS)}
+	p.Reason, p.Holder = wire.ReasonLocked, &wire.Holder{Epoch: epoch, ExpiresInMS: max(0, r.remainingMS)}
 	return p
 }
 

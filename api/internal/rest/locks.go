@@ -9,7 +9,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
-	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -36,13 +35,11 @@ func (s *Locks) GetTurn(ctx context.Context, r *exchange.Request) (exchange.Resp
 		r.View(func(replica *registry.Replica, _ time.Duration) { turn = replica.Turn(r.NS, r.ID, epoch) })
 		return turn.Code != registry.Locked, 0
 	})
-	switch {
-	case err != nil:
+	if err != nil {
 		return exchange.Response{}, err
-	case turn.Code == registry.Locked:
-		return exchange.OK(wire.Turn{ID: r.ID, Epoch: epoch, LockState: wire.LockWaiting}), nil
 	}
-	return exchange.OK(wire.Turn{ID: r.ID, Epoch: epoch, LockState: wire.LockHeld}), problem.OfResult(&turn, r.NS, r.ID, epoch)
+	state, err := ops.LockState(&turn, r.NS, r.ID, epoch)
+	return exchange.OK(wire.Turn{ID: r.ID, Epoch: epoch, LockState: state}), err
 }
 
 // GetLock returns the holders and waiters of a lock. With wait_ms it waits until the lock's
