@@ -34,13 +34,16 @@ func (n *node) keepTime(t *testing.T) {
 	}()
 }
 
-// lossyLink is a client's network. It can swallow all requests, or only heartbeats.
+// lossyLink is a client's network. It can swallow all requests or only heartbeats, or refuse all.
 type lossyLink struct {
 	http.RoundTripper
-	cut, cutBeats atomic.Bool
+	cut, cutBeats, refuses atomic.Bool
 }
 
 func (l *lossyLink) RoundTrip(r *http.Request) (*http.Response, error) {
+	if l.refuses.Load() {
+		return nil, errors.New("connection refused")
+	}
 	if l.cut.Load() || l.cutBeats.Load() && r.Method == http.MethodPost {
 		<-r.Context().Done()
 		return nil, r.Context().Err()
@@ -100,6 +103,32 @@ func TestCutOffHolderStopsAMarginBeforeTheNextStarts(t *testing.T) {
 				t.Errorf("the former holder came back: %+v", lock)
 			}
 		})
+	}
+}
+
+func TestHolderSurvivesAnOutageThatEndsJustBeforeItsMargin(t *testing.T) {
+	for _, margin := range []time.Duration{2500 * time.Millisecond, 5 * time.Second} {
+		for i := range 10 {
+			synctest.Test(t, func(t *testing.T) {
+				n, c := newLockServer(t)
+				n.keepTime(t)
+				sdk, link := c.lossySDK()
+				holder, err := sdk.Acquire(t.Context(), "job", clientsdk.LockStopMargin(margin))
+				if err != nil {
+					t.Fatal(err)
+				}
+				outage, spare := &link.refuses, 150*time.Millisecond
+				if i%2 == 1 {
+					outage, spare = &link.cut, 400*time.Millisecond // eight requests at most may hang at once
+				}
+				outage.Store(true)
+				time.Sleep(10*time.Second - margin - spare)
+				outage.Store(false)
+				if time.Sleep(5 * time.Second); holder.Context().Err() != nil {
+					t.Errorf("margin %v, run %d: %v", margin, i, context.Cause(holder.Context()))
+				}
+			})
+		}
 	}
 }
 

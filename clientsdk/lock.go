@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 )
 
@@ -68,7 +69,8 @@ func (c *Client) Acquire(ctx context.Context, name string, options ...LockOption
 }
 
 // TryAcquire is [Client.Acquire] without a place in the queue: if the caller would have to
-// wait, the error wraps ErrLocked. It still waits for an unreachable cluster until ctx ends.
+// wait, the error wraps ErrLocked. It still retries until ctx ends while the cluster is
+// unreachable, overloaded or over a quota.
 func (c *Client) TryAcquire(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
 	return c.acquire(ctx, context.WithoutCancel(ctx), newLockRequest(name, true, options))
 }
@@ -80,13 +82,14 @@ type Lock struct {
 	epoch  uint64
 	margin time.Duration
 
-	ctx  context.Context
-	stop context.CancelCauseFunc
+	ctx      context.Context
+	stop     context.CancelCauseFunc
+	released atomic.Bool
 }
 
 // newLock returns the lock that a lease holds. Its context derives from parent.
-func newLock(parent context.Context, lease *Lease, margin time.Duration) *Lock {
-	l := &Lock{lease: lease, name: lease.lock.name, epoch: lease.currentHold().epoch, margin: margin}
+func newLock(parent context.Context, lease *Lease) *Lock {
+	l := &Lock{lease: lease, name: lease.lock.name, epoch: lease.currentHold().epoch, margin: lease.lock.stopMargin(lease.TTL())}
 	l.ctx, l.stop = context.WithCancelCause(parent)
 	if !lease.client.spawn(l.guard) {
 		_ = l.lose(ErrClosed)
@@ -131,7 +134,7 @@ func (l *Lock) TTL() time.Duration { return l.lease.TTL() }
 // renewal is acknowledged. On Linux, the time in which the machine sleeps counts too.
 func (l *Lock) Remaining() time.Duration {
 	h := l.lease.currentHold()
-	if h.lost != nil && (h.lost.Cause == Evicted || h.lost.Cause == Replaced) {
+	if h.lost != nil && (h.lost.Cause == Evicted || h.lost.Cause == Replaced) && !l.released.Load() {
 		h.ended = false // the cluster blocks the slot
 	}
 	return h.remaining(l.lease.client.clock)
@@ -144,6 +147,7 @@ func (l *Lock) Remaining() time.Duration {
 // trying in the background, as for [Lease.Leave].
 func (l *Lock) Release(ctx context.Context) error {
 	l.stop(errLockReleased)
+	l.released.Store(true)
 	if _, err := l.lease.Leave(ctx); err != nil {
 		return fmt.Errorf("release lock %s: %w", l.name, err)
 	}

@@ -67,12 +67,25 @@ func checkLockName(name string) error {
 	return nil
 }
 
-// stopMargin returns the margin for a lease of that TTL.
-func (r *lockRequest) stopMargin(ttl time.Duration) (time.Duration, error) {
-	if r.margin < 0 || r.margin > ttl/2 {
-		return 0, invalidField("margin", fmt.Sprintf("the stop margin is %v: want at most half of the TTL, which is %v", r.margin, ttl))
+// checkMargin refuses a stop margin that does not fit a TTL; 0 is a TTL that is not known yet.
+func (r *lockRequest) checkMargin(ttl time.Duration) error {
+	if r.margin < 0 || ttl > 0 && r.margin > ttl/2 {
+		return invalidField("margin", fmt.Sprintf("the stop margin is %v: want 0 to half of the TTL (%v)", r.margin, cmp.Or(ttl, wire.DefaultTTL)))
 	}
-	return cmp.Or(r.margin, ttl/4), nil
+	return nil
+}
+
+// stopMargin returns the margin for a lease of that TTL.
+func (r *lockRequest) stopMargin(ttl time.Duration) time.Duration { return cmp.Or(r.margin, ttl/4) }
+
+// beforeStop shortens a pause or a timeout of a contender whose renewal is due, so that it keeps
+// trying until its stop margin begins.
+func (k *keeper) beforeStop(d time.Duration) time.Duration {
+	lock := &k.lease.lock
+	if left := k.lease.Remaining() - lock.stopMargin(k.pace.ttl); lock.name != "" && left > 0 {
+		return min(d, max(left/3, k.pace.ttl/100))
+	}
+	return d
 }
 
 // hostLabel is the part of a contender's id that tells people which machine it runs on. It keeps
@@ -87,22 +100,25 @@ var hostLabel = sync.OnceValue(func() string {
 
 // acquire waits until a lease holds the lock or ctx ends. The lock's context derives from parent.
 func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, error) {
-	err := cmp.Or(checkLockName(r.name), context.Cause(ctx))
+	err := cmp.Or(checkLockName(r.name), r.checkMargin(r.reg.TTL), context.Cause(ctx))
 	for err == nil {
 		r.reg.ID = r.name + ":" + hostLabel() + "-" + strings.ToLower(rand.Text()[:10])
 		w := lockWaiter{lease: c.start(context.WithoutCancel(ctx), r.reg, r)}
-		var margin time.Duration
-		if margin, err = w.wait(ctx); err == nil {
-			return newLock(parent, w.lease, margin), nil
+		if err = w.wait(ctx); err == nil {
+			return newLock(parent, w.lease), nil
 		}
 		w.leaveQueue(ctx)
-		if gone, ok := errors.AsType[*LostError](err); ok && gone.mayReclaim() {
+		if gone, ok := errors.AsType[*LostError](err); ok && gone.mayReclaim() && ctx.Err() == nil {
 			c.log.Warn("the lease ended while it waited for a lock, so the client joins the queue again", "lock", r.name, "error", err)
-			err = context.Cause(ctx)
+			err = nil
 		}
 	}
-	if r.try && IsTaken(err) {
+	switch p, _ := errors.AsType[*wire.Problem](err); {
+	case p == nil:
+	case p.Reason == wire.ReasonLocked:
 		return nil, fmt.Errorf("%w: %w", ErrLocked, err)
+	case p.Field == "lock" && strings.Contains(p.Detail, "is not a field"):
+		err = fmt.Errorf("the node runs a release without locks, so upgrade the cluster (%w)", err)
 	}
 	return nil, fmt.Errorf("acquire lock %.100s: %w", r.name, err)
 }
@@ -113,26 +129,26 @@ type lockWaiter struct {
 	failure error // of the last request for the turn; nil if that succeeded
 }
 
-// wait returns the stop margin as soon as the lease holds the lock and has more than that left.
-func (w *lockWaiter) wait(caller context.Context) (margin time.Duration, err error) {
+// wait returns nil as soon as the lease holds the lock and has more than its stop margin left.
+func (w *lockWaiter) wait(caller context.Context) (err error) {
 	l := w.lease
 	ctx, cancel := context.WithCancelCause(caller)
 	defer cancel(nil)
 	defer context.AfterFunc(l.ctx, func() { cancel(context.Cause(l.ctx)) })()
 	select {
 	case <-l.ready:
-		if margin, err = l.lock.stopMargin(l.TTL()); err == nil {
+		if err = l.lock.checkMargin(l.TTL()); err == nil {
 			err = w.awaitTurn(ctx)
 		}
 	case <-ctx.Done():
 	}
 	if err == nil {
-		err = w.awaitTimeLeft(ctx, margin+l.TTL()/12)
+		err = w.awaitTimeLeft(ctx, l.lock.stopMargin(l.TTL())+l.TTL()/12)
 	}
 	if last := cmp.Or(w.failure, l.Status().Err); err != nil && caller.Err() != nil && last != nil {
 		err = fmt.Errorf("%w (%w)", context.Cause(caller), last)
 	}
-	return margin, err
+	return err
 }
 
 // awaitTurn returns nil when the cluster has confirmed that the lease holds the lock.

@@ -55,7 +55,7 @@ func (k *keeper) nextAfter(ctx context.Context, err error, taken time.Duration) 
 	switch {
 	case err != nil:
 		k.setState(Reconnecting, err)
-		return heartbeatTime{k.client.clock.now(), max(k.pace.pauseAfterFailure(valid, taken), k.pauseAskedBy(err))}
+		return heartbeatTime{k.client.clock.now(), k.beforeStop(max(k.pace.pauseAfterFailure(valid, taken), k.pauseAskedBy(err)))}
 	case !valid: // it was renewed, but too long ago to count
 		return heartbeatTime{k.client.clock.now(), k.pace.pauseBefore(1)}
 	}
@@ -145,7 +145,7 @@ func (k *keeper) sendHeartbeat(ctx context.Context) (err error) {
 	b := &beat{seq: k.seq}
 	began := time.Now()
 	for n := range heartbeatTries {
-		if err := k.wait(ctx, &b.operation, max(k.pace.pauseBefore(n)-time.Since(began), k.pauseAskedBy(err))); err != nil || b.answered {
+		if err := k.wait(ctx, &b.operation, k.beforeStop(max(k.pace.pauseBefore(n)-time.Since(began), k.pauseAskedBy(err)))); err != nil || b.answered {
 			return err
 		}
 		began = time.Now()
@@ -174,7 +174,7 @@ func (k *keeper) tryBeat(ctx context.Context, b *beat) error {
 	c.direct, b.tried = b.tried, true
 	c.limit = min(k.pace.ttl, k.client.config.RequestTimeout)
 	left := k.lease.Remaining()
-	c.patience = min(k.pace.patience(k.trips, left), c.limit)
+	c.patience = k.beforeStop(min(k.pace.patience(k.trips, left), c.limit))
 	if k.client.clock.slept(h.base) > k.pace.clockCheck() {
 		// Little of T may be left, and the connection may have broken in the meantime.
 		c.patience = min(c.patience, max(left/2, k.pace.clockCheck()))
