@@ -188,7 +188,9 @@ func TestCloseEndsHoldersWaitersAndWatches(t *testing.T) {
 	awaitLock(t, c, func(l *wire.Lock) bool { return l.Waiting == 1 })
 	next, stop := iter.Pull2(c.WatchLock(t.Context(), "job"))
 	defer stop()
-	next()
+	if _, err, _ := next(); err != nil {
+		t.Fatal(err)
+	}
 	c.Close()
 	_, watchErr, _ := next()
 	for _, err := range []error{context.Cause(holder.Context()), <-failed, watchErr} {

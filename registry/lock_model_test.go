@@ -74,6 +74,16 @@ func (m *model) endContender(l *modelLease, cause Cause) {
 	delete(m.contenders, l.Epoch)
 }
 
+// releaseBlocked frees the blocked slot of an epoch, and reports whether there was one.
+func (m *model) releaseBlocked(who Identity, epoch uint64) bool {
+	i := slices.IndexFunc(m.blocked, func(b *modelSlot) bool { return b.Identity == who && b.epoch == epoch })
+	if i >= 0 {
+		m.blocked = slices.Delete(m.blocked, i, i+1)
+		m.next()
+	}
+	return i >= 0
+}
+
 // unblock frees the blocked slots whose time is over.
 func (m *model) unblock() {
 	slices.SortFunc(m.blocked, func(a, b *modelSlot) int { return cmp.Compare(a.until, b.until) })

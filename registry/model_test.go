@@ -289,9 +289,14 @@ func (m *model) leave(c *Leave) answer {
 	if l := m.leases[who]; l != nil && l.Epoch == c.Epoch {
 		return m.finish(l, CauseLeft, EventLeft)
 	}
+	freed := m.releaseBlocked(who, c.Epoch)
 	for _, e := range m.ended {
-		if e.Epoch == c.Epoch && e.NS == c.NS && e.ID == c.ID && e.cause == CauseLeft {
-			return m.repeat(e)
+		if e.Epoch == c.Epoch && e.NS == c.NS && e.ID == c.ID && (freed || e.cause == CauseLeft) {
+			a := m.repeat(e)
+			if freed {
+				a.revision = m.revision
+			}
+			return a
 		}
 	}
 	return m.gone(who, c.Epoch)

@@ -318,6 +318,7 @@ func (c *client) handleRegistered(req *request) {
 		c.extendTurn(req.code)
 		if c.previous != 0 && r.p(0.2) { // a late request to end the previous epoch
 			leave := &registry.Leave{NS: ns, ID: c.id, Epoch: c.previous}
+			c.w.oracle.stopWork(c.previous)
 			c.w.sendRequest(c, &request{client: -1, command: leave}, r.between(0, c.ttl))
 		}
 		c.startTimer(r.about(c.ttl / 3))

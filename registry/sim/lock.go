@@ -117,6 +117,11 @@ func (g *oracle) checkWork(t *turn) {
 	}
 }
 
+// stopWork ends the work of an epoch. A contender does that before it sends a Leave.
+func (g *oracle) stopWork(epoch uint64) {
+	g.working = slices.DeleteFunc(g.working, func(t *turn) bool { return t.epoch == epoch })
+}
+
 // followLocks checks the locks after an entry that changed one. The oracle does not predict
 // blocked slots: checkWork finds one that ends early, and checkBlockedSlots one that ends late.
 func (g *oracle) followLocks(n *node) {
