@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
@@ -202,6 +203,10 @@ func (g *oracle) checkLeave(n *node, c *registry.Leave, res *registry.Result, ev
 	if len(events) == 0 {
 		if l != nil && l.live && l.client == g.w.clientIndex(c.ID) {
 			g.w.fail("promise 2: a leave of the living epoch %d had no effect (code %d)", c.Epoch, res.Code)
+		}
+		if l != nil && l.limit > 0 && res.Revision == g.revision+1 { // it freed its blocked slot
+			g.revision++
+			g.blocked = slices.DeleteFunc(g.blocked, func(epoch uint64) bool { return epoch == c.Epoch })
 		}
 		return
 	}
