@@ -1,4 +1,4 @@
-package clientsdk_test
+package rollcalltest_test
 
 import (
 	"context"
@@ -16,6 +16,9 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 )
+
+// These tests of the SDK's locks need a real node. They are here because go mod tidy would
+// otherwise download the server's dependencies for every program that imports the SDK.
 
 func mustAcquire(t *testing.T, c *clientsdk.Client, options ...clientsdk.LockOption) *clientsdk.Lock {
 	t.Helper()
