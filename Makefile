@@ -87,7 +87,11 @@ scratch:
 
 .PHONY: e2e
 e2e: ## end-to-end tests of real processes: crashes, pauses, disk faults, upgrades; E2EJOBS (4) at once
-	$(GO) test -tags e2e -count 1 -parallel $(E2EJOBS) -timeout 20m ./cmd/rollcall/e2e_test
+	$(GO) test -tags e2e -count 1 -p 1 -parallel $(E2EJOBS) -timeout 20m ./cmd/rollcall/e2e_test/...
+
+.PHONY: locks
+locks: ## 20 processes contend for a lock for DURATION (2m), under the faults of SEED; as root
+	$(GO) test -tags e2e -count 1 -timeout 24h -v ./cmd/rollcall/e2e_test/locks -args -seed $(SEED) -duration $(or $(DURATION),2m)
 
 .PHONY: test-clients
 test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers; as root
@@ -127,9 +131,9 @@ failpoints: ## kill at every named failpoint of raftstore (builds with the tag f
 	$(GO) test -tags failpoint -count 1 -timeout 10m -run '^(TestFailpoints|TestFailuresAreRead|TestVersionTellsOfFailpoints)$$' $(call tagged,failpoint,*_test.go)
 
 .PHONY: planted
-planted: ## plant one bug after another; the simulator and the histories must catch each (builds with the tag planted)
-	$(GO) vet -tags planted $(call tagged,planted,*.go)
-	TMPDIR=$(SCRATCH) $(GO) test -tags planted -timeout 60m -run '^TestPlantedBugsAreCaught$$' $(call tagged,planted,*_test.go)
+planted: ## plant one bug after another; the simulator, the histories and the lock test must catch each (builds with the tag planted)
+	$(GO) vet -tags planted,e2e $(call tagged,planted,*.go)
+	TMPDIR=$(SCRATCH) $(GO) test -tags planted,e2e -timeout 60m -run '^TestPlantedBugsAreCaught$$' $(call tagged,planted,*_test.go)
 
 .PHONY: e2e-docker
 e2e-docker: ## end-to-end tests of three containers; starts a private Docker engine if none is running
@@ -164,6 +168,7 @@ torture: build ## the long runs of what .ci/run keeps short, as root: SEEDS, HOU
 	$(MAKE) planted
 	$(MAKE) failpoints
 	$(MAKE) powercut
+	$(MAKE) locks
 	$(MAKE) nemesis SCENARIOS=pairs DURATION=$(or $(DURATION),30m)
 	$(MAKE) fuzz
 
@@ -216,7 +221,7 @@ test-peers: ## run each workload of bench-peers and bench-locks briefly, on roll
 .PHONY: lint
 lint: ## golangci-lint on all modules and build tags (see .golangci.yml), actionlint, and shellcheck if installed
 	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients
-	$(GO) run $(GOLANGCI) run --build-tags failpoint,planted $(sort $(call tagged,failpoint,*.go) $(call tagged,planted,*.go))
+	$(GO) run $(GOLANGCI) run --build-tags failpoint,planted,e2e $(sort $(call tagged,failpoint,*.go) $(call tagged,planted,*.go))
 	for module in $(MODULES); do (cd $$module && $(GO) run $(GOLANGCI) run) || exit 1; done
 	cd internal/tools/interop/traefik && $(GO) run $(GOLANGCI) fmt --diff
 	$(GO) run $(ACTIONLINT) .github/workflows/*.yml
