@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -41,6 +42,9 @@ type eventStream struct {
 	heard    func() // called when something other than a keepalive was received
 	monitor  *nodeMonitor
 	watchdog *streamWatchdog // nil until the first keepalive, because older nodes send none
+
+	bookmarks bool // the stream has asked for bookmarks as its keepalives
+	muted     bool // the lines being read are those of such a bookmark, or may be
 }
 
 // openEventStream opens a stream of server-sent events at an endpoint. It returns the same
@@ -60,6 +64,7 @@ func (c *Client) openEventStream(ctx context.Context, endpoint *url.URL, k call)
 		return nil, nil, err
 	}
 	req.Header.Set(wire.HeaderKeepalive, cmp.Or(k.header.Get(wire.HeaderKeepalive), "true"))
+	f.bookmarks = req.Header.Get(wire.HeaderKeepalive) == wire.KeepaliveBookmarks
 	sent := time.Now()
 	res, err := c.waiting.Do(req)
 	if err != nil {
@@ -109,12 +114,18 @@ func (f *eventStream) acceptAnswer(c *Client, res *http.Response) error {
 }
 
 // noteLine restarts the timers after every line except a keepalive. The first keepalive
-// starts the watchdog.
+// starts the watchdog. Like keepalives, frequent bookmarks do not count as hearing from the
+// node, or the client would keep using a node at which all other requests hang.
 func (f *eventStream) noteLine(line []byte) {
 	switch {
 	case string(line) != ": "+wire.KeepaliveComment:
 		f.startTimers()
-		f.heard()
+		if name, ok := bytes.CutPrefix(line, []byte("event: ")); ok && string(name) != wire.EventBookmark {
+			f.muted = false
+		}
+		if !f.muted {
+			f.heard()
+		}
 	case f.watchdog == nil:
 		f.watchdog = newStreamWatchdog(f.monitor, f.cancel)
 	}
@@ -151,6 +162,7 @@ func (f *eventStream) stopTimers() {
 func (f *eventStream) nextEvent() (sse.Event, error) {
 	f.startTimers()
 	defer f.stopTimers()
+	f.muted = f.bookmarks
 	got, err := f.events.Next()
 	switch {
 	case errors.Is(err, io.EOF):

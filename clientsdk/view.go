@@ -46,7 +46,7 @@ type View struct {
 //
 // q may have Service, Tags, Meta, Prefix and State. Its other fields are an error.
 func (c *Client) View(ctx context.Context, q Query) (*View, error) {
-	v, err := c.startView(q, true)
+	v, err := c.StartView(q)
 	if err != nil {
 		return nil, err
 	}
@@ -54,6 +54,10 @@ func (c *Client) View(ctx context.Context, q Query) (*View, error) {
 		leases, changed := v.List()
 		if leases != nil {
 			return v, nil
+		}
+		if err := v.Err(); err != nil && isDefinite(err) {
+			v.Close()
+			return nil, fmt.Errorf("start a view: %w", err)
 		}
 		select {
 		case <-changed:
@@ -69,22 +73,20 @@ func (c *Client) View(ctx context.Context, q Query) (*View, error) {
 
 // StartView is [Client.View] without waiting, for a program that must start while the cluster
 // is down. The view has no list at first, and also keeps trying after a refusal.
-func (c *Client) StartView(q Query) (*View, error) { return c.startView(q, false) }
-
-func (c *Client) startView(q Query, awaited bool) (*View, error) {
+func (c *Client) StartView(q Query) (*View, error) {
 	if err := c.checkUsable(); err != nil {
 		return nil, err
 	}
 	switch {
 	case len(q.Fields) > 0 || q.Limit != 0 || q.Cursor != "" || !q.At.IsZero() || q.AtRevision != 0:
-		return nil, errors.New("a view has whole leases of the present: for Fields, Limit, Cursor, At or AtRevision, call Alive")
+		return nil, errors.New("a view lists all current leases with all their fields: for Fields, Limit, Cursor, At or AtRevision, call Alive")
 	case !slices.Contains([]string{"", stateAlive, stateDraining, stateHeld}, q.State):
 		return nil, fmt.Errorf("the state %q of a view is not alive, draining or held", q.State)
 	}
 	q.Tags, q.Meta = slices.Clone(q.Tags), maps.Clone(q.Meta)
 	ctx, stop := c.untilClosed(context.Background())
 	v := &View{client: c, query: q, stop: stop, done: make(chan struct{})}
-	if !c.spawn(func() { v.run(ctx, awaited) }) {
+	if !c.spawn(func() { v.run(ctx) }) {
 		stop(ErrClosed)
 		return nil, ErrClosed
 	}
@@ -146,13 +148,13 @@ func (v *View) Close() {
 }
 
 // ReadyAddress returns the HOST:PORT at which an instance takes requests. It returns "" if the
-// lease drains, also while it is held, or has no host and port that others can dial.
+// lease drains, also while it is held, or lacks a host or a port. 0.0.0.0 and :: are no hosts.
 func ReadyAddress(l *wire.Lease) string {
 	host := wire.BareHost(l.Address)
 	if before, port, err := net.SplitHostPort(host); err == nil && strings.Trim(port, "0123456789") == "" {
 		host = before // the port of the lease wins, as in DNS
 	}
-	if isDraining(l) || l.Port == 0 || host == "" || strings.ContainsAny(host, "/ ") || net.ParseIP(host).IsUnspecified() {
+	if isDraining(l) || l.Port == 0 || host == "" || net.ParseIP(host).IsUnspecified() {
 		return ""
 	}
 	return net.JoinHostPort(host, strconv.Itoa(l.Port))

@@ -21,6 +21,8 @@ type viewNode struct {
 	frames   chan func(http.ResponseWriter) // nil ends the stream
 	refusal  atomic.Pointer[wire.Code]      // the response to all requests
 	quorum   atomic.Pointer[[]wire.Lease]   // the result of a linearizable read; nil without a quorum
+	resumed  atomic.Bool                    // the last stream continues after a revision
+	skew     time.Duration                  // how far the cluster's clock is ahead of the client's
 	revision uint64
 }
 
@@ -38,6 +40,9 @@ func (n *viewNode) serve(w http.ResponseWriter, r *http.Request) {
 	case code != nil:
 		refuse(w, *code)
 		return
+	case r.URL.Query().Has("meta."):
+		refuse(w, wire.CodeInvalidRequest)
+		return
 	case r.URL.Path == wire.PathAlive && leases == nil:
 		refuse(w, wire.CodeNoLeader)
 		return
@@ -48,7 +53,9 @@ func (n *viewNode) serve(w http.ResponseWriter, r *http.Request) {
 		refuse(w, wire.CodeInvalidRequest)
 		return
 	}
+	n.resumed.Store(r.Header.Get("Last-Event-ID") != "")
 	w.Header().Set(wire.HeaderStaleness, "700")
+	w.Header().Set("Date", time.Now().Add(n.skew).UTC().Format(http.TimeFormat))
 	for {
 		select {
 		case <-r.Context().Done():
@@ -238,13 +245,50 @@ func TestViewAgeIncludesStalenessAndSilence(t *testing.T) {
 		n.bookmark(4000)
 		n.bookmark(wire.Unknown)
 		wantAge(4 * time.Second)
-		n.send("left", wire.Event{Revision: 1, At: wire.Time(time.Now().Add(-3 * time.Second).UnixMilli())})
-		wantAge(3 * time.Second)
+		n.send("left", wire.Event{Revision: 1, At: wire.Time(time.Now().Add(-2 * time.Second).UnixMilli())})
+		wantAge(3 * time.Second) // Date is rounded down to a second
 
 		n.reconnect() // a connection alone says nothing about the list
 		wantAge(6 * time.Second)
 		c.clock.boot = func() time.Duration { return time.Hour } // the machine has slept
 		wantAge(time.Hour + 3*time.Second)
+	})
+}
+
+func TestViewAgeIgnoresTheWallClockOfTheClient(t *testing.T) {
+	for _, skew := range []time.Duration{time.Hour, -time.Hour} {
+		withViewNode(t, func(t *testing.T, c *Client, n *viewNode) {
+			n.skew = skew
+			v := mustView(t, c, Query{})
+			n.snapshot(false, alive("a"))
+			pass(12 * time.Second)
+			n.send("left", wire.Event{Revision: 1, At: wire.Time(time.Now().Add(skew - 8*time.Second).UnixMilli())})
+			if age := v.Age(); age < 8*time.Second || age > 9*time.Second {
+				t.Errorf("with a skew of %v, an event that took 8 s gives the age %v", skew, age)
+			}
+		})
+	}
+}
+
+func TestViewBookmarksDoNotVouchForANodeWhoseRequestsHang(t *testing.T) {
+	withViewNode(t, func(t *testing.T, c *Client, n *viewNode) {
+		lastHeard := func() (last time.Time) {
+			for _, endpoint := range c.endpoints.list.urls {
+				if heard := c.endpoints.list.lastHeard(endpoint); heard.After(last) {
+					last = heard
+				}
+			}
+			return last
+		}
+		mustView(t, c, Query{})
+		n.snapshot(false, alive("a"))
+		pass(time.Second)
+		if n.bookmark(0); time.Since(lastHeard()) == 0 {
+			t.Error("a bookmark counts as a response")
+		}
+		if n.event("left", alive("a")); time.Since(lastHeard()) > 0 {
+			t.Error("an event does not count as a response")
+		}
 	})
 }
 
@@ -268,6 +312,9 @@ func TestViewSurvivesOutageAndRevokedToken(t *testing.T) {
 			pass(viewPauses.Max)
 			if wantList(t, v, "a b"); v.Err() != nil {
 				t.Error(v.Err())
+			}
+			if resumed := n.resumed.Load(); resumed != (code == wire.CodeNoLeader) {
+				t.Errorf("after %s the watch resumed: %v", code, resumed)
 			}
 		})
 	}
@@ -294,6 +341,35 @@ func TestViewSaysWhyItCannotStart(t *testing.T) {
 		n.snapshot(false, alive("a"))
 		pass(viewPauses.Max)
 		wantList(t, v, "a")
+	})
+}
+
+func TestViewWithInvalidMetaFailsAtOnce(t *testing.T) {
+	withViewNode(t, func(t *testing.T, c *Client, n *viewNode) {
+		n.snapshot(false, alive("a"))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _, err := c.View(ctx, Query{Meta: map[string]string{"": "x"}}); ctx.Err() != nil || CodeOf(err) != wire.CodeInvalidRequest {
+			t.Error(err)
+		}
+	})
+}
+
+func TestViewStartsWithOnlyDrainingInstancesOnlyWithQuorum(t *testing.T) {
+	withViewNode(t, func(t *testing.T, c *Client, n *viewNode) {
+		n.quorum.Store(&[]wire.Lease{alive("a")}) // it has restarted, and the node lags
+		v := mustView(t, c, Query{})
+		n.snapshot(false, instance("a", "draining"))
+		wantList(t, v, "no list")
+		n.quorum.Store(&[]wire.Lease{instance("a", "draining")})
+		pass(2 * time.Second)
+		wantList(t, v, "a-")
+		v.Close()
+
+		n.quorum.Store(nil)
+		v = mustView(t, c, Query{})
+		n.snapshot(false, wire.Lease{ID: "sensor"})
+		wantList(t, v, "sensor-")
 	})
 }
 

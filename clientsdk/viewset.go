@@ -78,10 +78,11 @@ func (s *leaseSet) wasDraining(l *wire.Lease) bool {
 }
 
 // lostAll reports whether s has none left of the leases, or of the ready instances, that the
-// set before it had. A first set, whose before is nil, counts if it is empty.
+// set before it had. A first set, whose before is nil, counts if it is empty or if all its
+// leases with a port are unusable.
 func (s *leaseSet) lostAll(before *leaseSet) bool {
 	if before == nil {
-		return len(s.byID) == 0
+		return len(s.byID) == 0 || s.ready == 0 && slices.ContainsFunc(s.list(), func(l wire.Lease) bool { return l.Port != 0 })
 	}
 	return len(s.byID) == 0 && len(before.byID) > 0 || s.ready == 0 && before.ready > 0
 }

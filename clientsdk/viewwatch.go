@@ -27,21 +27,23 @@ type viewWatch struct {
 }
 
 // run keeps the view current until ctx ends. An operator can repair a refusal, so the watch
-// resumes after one, unless the caller of Client.View still waits and can get the error.
-func (v *View) run(ctx context.Context, awaited bool) {
+// starts over after one. It does not resume, because the repair may be a new cluster.
+func (v *View) run(ctx context.Context) {
 	q := WatchQuery{Service: v.query.Service, Prefix: v.query.Prefix, Tags: v.query.Tags, Bookmarks: true}
 	w := &viewWatch{view: v, watcher: newWatcher(v.client, q)}
 	w.watcher.keepalive, w.watcher.onOpened = wire.KeepaliveBookmarks, w.noteOpened
 	var err error
 	for {
 		err = w.watcher.followNodes(ctx, func(c Change) bool { w.apply(ctx, &c); return true })
-		if ctx.Err() != nil || awaited && !w.watcher.admitted {
+		if ctx.Err() != nil {
 			break
 		}
 		v.setErr(err)
-		v.warn(err)
+		w.watcher.after = nil
 		w.refusals++
-		backoff.Sleep(ctx, backoff.HalfJitter(viewPauses.Delay(w.refusals)))
+		if backoff.Sleep(ctx, backoff.HalfJitter(viewPauses.Delay(w.refusals))) {
+			v.warn(err) // not earlier: Client.View may return the error instead
+		}
 	}
 	v.stop(err)
 	w.confirming.Wait()
@@ -86,6 +88,8 @@ func (w *viewWatch) apply(ctx context.Context, c *Change) {
 	case c.Type == wire.EventBookmark:
 		v.refresh(set, w.watcher.reported)
 	default:
+		// Older nodes send no bookmarks between events, so the time of the event has to do.
+		v.refresh(set, w.watcher.ageOf(c.At))
 		v.applyEvent(set, c)
 	}
 }
@@ -107,8 +111,6 @@ func (v *View) refresh(set *leaseSet, age dataAge) {
 
 // applyEvent applies the event of a lease. The caller holds v.mu.
 func (v *View) applyEvent(set *leaseSet, c *Change) {
-	// Older nodes send no bookmarks between events, so the time of the event has to do.
-	v.refresh(set, dataAge{v.client.clock.now(), max(0, time.Since(c.At.Time()))})
 	var lease *wire.Lease
 	switch {
 	case c.Lease != nil && !c.LeavesFilter:
@@ -183,7 +185,7 @@ func (v *View) publish(set *leaseSet) {
 }
 
 // confirm waits for the grace period, and then publishes the doubted set as soon as a quorum
-// knows no lease that is missing in it.
+// knows no lease or ready instance that it lacks.
 func (v *View) confirm(ctx context.Context, grace time.Duration) {
 	for n, pause := 1, grace; backoff.Sleep(ctx, pause); n++ {
 		pause = backoff.HalfJitter(viewPauses.Delay(n))
@@ -195,7 +197,7 @@ func (v *View) confirm(ctx context.Context, grace time.Duration) {
 		case complete:
 			v.publish(v.doubted)
 		case err != nil:
-			if v.doubt = fmt.Errorf("no quorum confirms that there is no instance: %w", err); v.current == nil {
+			if v.doubt = fmt.Errorf("cannot confirm that there is no instance: %w", err); v.current == nil {
 				v.changed.Broadcast()
 			}
 		}
@@ -206,16 +208,17 @@ func (v *View) confirm(ctx context.Context, grace time.Duration) {
 	}
 }
 
-// isComplete reports whether the view's watch has delivered all leases that a quorum knows.
+// isComplete reports whether the view's watch has delivered all leases that a quorum knows, and
+// has as ready those that are.
 func (v *View) isComplete(ctx context.Context) (bool, error) {
 	for lease, err := range v.client.AliveAll(ctx, v.query, Linearizable) {
 		if err != nil {
 			return false, err
 		}
 		v.mu.Lock()
-		known := v.followed().byID[lease.ID] != nil
+		known := v.followed().byID[lease.ID]
 		v.mu.Unlock()
-		if !known {
+		if known == nil || ReadyAddress(known) == "" && ReadyAddress(&lease) != "" {
 			return false, nil
 		}
 	}

@@ -115,6 +115,8 @@ type watcher struct {
 	failure  error // why the last of them could not be made; nil while there is a connection
 
 	reported dataAge     // of the node's data, by the header of the stream or its last bookmark
+	opened   instant     // when the request of the stream was sent
+	date     time.Time   // of its response, by the node's clock; zero if unknown
 	onOpened func(error) // set by a View: gets the result of each attempt to connect
 }
 
@@ -173,13 +175,24 @@ func (w *watcher) followNode(ctx context.Context, yield func(Change) bool) (http
 		w.onOpened(err)
 	}
 	if err == nil {
-		w.reported = dataAge{sent, originOf(header).Staleness}
+		w.reported, w.opened = dataAge{sent, originOf(header).Staleness}, sent
+		w.date, _ = http.ParseTime(header.Get("Date"))
 		err = w.deliverChanges(f, yield)
 	}
 	if isFailure(err) {
 		w.endpoints.skipEndpoint(position)
 	}
 	return header, err
+}
+
+// ageOf returns the age of an event by the node's clock, since that of this machine may be wrong.
+func (w *watcher) ageOf(event wire.Time) dataAge {
+	age := dataAge{w.client.clock.now(), StalenessUnknown}
+	if !w.date.IsZero() {
+		now := w.date.Add(time.Second + w.client.clock.since(w.opened)) // Date is rounded down
+		age.staleness = max(0, now.Sub(event.Time()))
+	}
+	return age
 }
 
 // noteOpened notes whether a connection could be made. After several failures it logs the

@@ -176,6 +176,7 @@ func TestOnlyAddressesThatOthersCanDialGetCalls(t *testing.T) {
 	for address, want := range map[string]string{
 		"web": "web:80", "fd00::1": "[fd00::1]:80", "[fd00::1]": "[fd00::1]:80", "0.0.0.0": "", "[::]": "",
 		"192.0.2.5:8080": "192.0.2.5:80", "[fd00::1]:8080": "[fd00::1]:80",
+		"shop/web-0": "shop/web-0:80", // for grpc.WithContextDialer
 	} {
 		if got := clientsdk.ReadyAddress(&wire.Lease{Address: address, Port: 80}); got != want {
 			t.Errorf("%s: got %q, want %q", address, got, want)

@@ -66,6 +66,7 @@ func TestNoInstanceIsExplained(t *testing.T) {
 		check("no list yet")
 		b.list()
 		check("the registry cannot be read")
+		b.update(lease("a", "alive"))
 		b.update(lease("a", "draining"))
 		check("(1) drain")
 		b.remove("a")

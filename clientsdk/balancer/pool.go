@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -112,7 +113,7 @@ func (p *pool) load(known map[string]*instance) *members {
 		}
 	}
 	for i, address := range addresses {
-		if address == "" || newest[address] != i {
+		if address == "" || strings.ContainsAny(address, "/ ") || newest[address] != i { // a path or a URL is no host
 			continue
 		}
 		in := known[address]
