@@ -28,6 +28,8 @@
 //
 //	lease, err := client.Register(context.Background(), clientsdk.Registration{Service: "web", Port: 8080})
 //	<-terminated
+//	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+//	defer cancel()
 //	lease.Drain(ctx)        // clients stop choosing this instance
 //	time.Sleep(time.Second) // until the last of them has noticed
 //	server.Shutdown(ctx)    // requests in flight finish

@@ -39,7 +39,7 @@ func connect(ctx context.Context, client *clientsdk.Client) (*http.Client, error
 	if err != nil {
 		return nil, err
 	}
-	transport, err := balancer.New(view, balancer.Config{})
+	transport, err := balancer.New(view, balancer.Config{ResponseTimeout: 3 * time.Second}) // leaves time for a retry
 	if err != nil {
 		return nil, err
 	}

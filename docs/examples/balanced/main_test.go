@@ -1,7 +1,10 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -42,6 +45,26 @@ func awaitResponders(t *testing.T, web *http.Client, want ...string) {
 		if time.Now().After(deadline) {
 			t.Fatalf("%v respond, want %v", got, want)
 		}
+	}
+}
+
+func TestAHangingInstanceLeavesTimeForARetry(t *testing.T) {
+	client := rollcalltest.New(t).Client()
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections, and never responds
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer silent.Close()
+	if _, err := client.Register(t.Context(), clientsdk.Registration{Service: "web", Address: silent.Addr().String()}); err != nil {
+		t.Fatal(err)
+	}
+	startInstance(t, client, "a")
+	web, err := connect(t.Context(), client)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(call(web, io.Discard), call(web, io.Discard)); err != nil {
+		t.Error(err)
 	}
 }
 
