@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -35,25 +36,26 @@ func (n *node) keepTime(t *testing.T) {
 }
 
 // lossyLink is a client's network. It can swallow all requests or only heartbeats, or refuse all.
+// The nodes "frozen" and "dead" always do that.
 type lossyLink struct {
 	http.RoundTripper
 	cut, cutBeats, refuses atomic.Bool
 }
 
 func (l *lossyLink) RoundTrip(r *http.Request) (*http.Response, error) {
-	if l.refuses.Load() {
+	if l.refuses.Load() || r.URL.Hostname() == "dead" {
 		return nil, errors.New("connection refused")
 	}
-	if l.cut.Load() || l.cutBeats.Load() && r.Method == http.MethodPost {
+	if l.cut.Load() || r.URL.Hostname() == "frozen" || l.cutBeats.Load() && r.Method == http.MethodPost {
 		<-r.Context().Done()
 		return nil, r.Context().Err()
 	}
 	return l.RoundTripper.RoundTrip(r)
 }
 
-func (c *client) lossySDK() (*clientsdk.Client, *lossyLink) {
+func (c *client) lossySDK(others ...string) (*clientsdk.Client, *lossyLink) {
 	link := &lossyLink{RoundTripper: c.http.Transport}
-	sdk, err := clientsdk.New(clientsdk.Config{Endpoints: []string{c.base}, Transport: link, Logger: slog.New(slog.DiscardHandler)})
+	sdk, err := clientsdk.New(clientsdk.Config{Endpoints: append(others, c.base), Transport: link, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -130,6 +132,34 @@ func TestHolderSurvivesAnOutageThatEndsJustBeforeItsMargin(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestLockIsReleasedAtTheNodeThatGrantedIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c := newLockServer(t)
+		for range 20 { // each client begins at a random node
+			sdk, _ := c.lossySDK("http://frozen:7700")
+			holder, began := <-acquireLater(t, sdk), time.Now()
+			if err := holder.Release(t.Context()); err != nil || time.Since(began) > 0 {
+				t.Fatalf("after %v: %v", time.Since(began), err)
+			}
+		}
+	})
+}
+
+func TestLockReportsTheLostQuorumAndNotTheLostNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, c := newLockServer(t)
+		n.fail = api.ErrNoLeader
+		for range 10 {
+			sdk, _ := c.lossySDK("http://dead:1", "http://dead:2")
+			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			if _, err := sdk.TryAcquire(ctx, "job"); !clientsdk.IsNoLeader(err) {
+				t.Error(err)
+			}
+			cancel()
+		}
+	})
 }
 
 func TestEvictedHolderKeepsItsTimeToStop(t *testing.T) {

@@ -111,17 +111,24 @@ type Config struct {
 	// watch that has to wait, a refused token, a panic in a callback, and a callback that is
 	// too slow. nil: nothing is logged.
 	Logger *slog.Logger
+
+	ignoredNamespace string // ROLLCALL_NS as ConfigFromEnv found it, unless Namespace is set
 }
 
 // ConfigFromEnv returns a configuration from the environment variables ROLLCALL_ADDR
 // (endpoints separated by commas), ROLLCALL_TOKEN, ROLLCALL_TOKEN_FILE and ROLLCALL_CACERT.
 // It does not check them; [New] does.
+//
+// Unlike the rollcall command, it does not take the namespace from ROLLCALL_NS. While that names
+// another namespace than the default, a client acquires locks only if Config.Namespace is set.
 func ConfigFromEnv() Config {
 	return Config{
 		Endpoints: splitList(os.Getenv(EnvAddr)),
 		Token:     strings.TrimSpace(os.Getenv(EnvToken)),
 		TokenFile: os.Getenv(EnvTokenFile),
 		CACert:    os.Getenv(EnvCACert),
+
+		ignoredNamespace: os.Getenv("ROLLCALL_NS"),
 	}
 }
 
@@ -137,6 +144,9 @@ func splitList(s string) []string {
 
 // withDefaults returns c with defaults in place of fields that are not set.
 func (c Config) withDefaults() Config {
+	if c.Namespace != "" || c.ignoredNamespace == wire.DefaultNS {
+		c.ignoredNamespace = ""
+	}
 	if c.Namespace == wire.DefaultNS {
 		c.Namespace = ""
 	}

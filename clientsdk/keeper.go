@@ -42,7 +42,7 @@ type keeper struct {
 
 func newKeeper(l *Lease) *keeper {
 	k := &keeper{
-		retrier:     newRetrier(l.client, newRotation(l.client.endpoints.list)),
+		retrier:     newRetrier(l.client, l.endpoints),
 		lease:       l,
 		gate:        &healthGate{client: l.client, check: l.reg.Health},
 		pace:        pace{ttl: l.reg.expectedTTL()},
@@ -375,7 +375,11 @@ func (k *keeper) handleRefusal(ctx context.Context, err error) (again bool, _ er
 	if k.wasGranted { // else reportDelay logs it
 		k.client.reportRefusal("register", err)
 	}
-	k.setState(k.lease.Status().State, err)
+	status := k.lease.Status()
+	if k.lease.lock.name != "" && IsUnreachable(err) && IsNoLeader(status.Err) {
+		err = status.Err // the surviving node's diagnosis says more than the silence of a lost one
+	}
+	k.setState(status.State, err)
 	return false, nil
 }
 

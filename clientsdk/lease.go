@@ -153,6 +153,7 @@ const statusBuffer = 16
 // Lease is a lease that the client keeps alive. It is safe for concurrent use.
 type Lease struct {
 	client    *Client
+	endpoints *rotation               // of the keeper
 	lock      lockRequest             // for which lock the lease contends, if any
 	ctx       context.Context         // ends with the keeper, for the same reason
 	cancel    context.CancelCauseFunc // ends the keeper
@@ -230,17 +231,18 @@ func (c *Client) start(ctx context.Context, reg Registration, lock lockRequest) 
 	reg = reg.clone()
 	reg.Address, reg.Port = splitAddress(reg.Address, reg.Port)
 	l := &Lease{
-		client:   c,
-		lock:     lock,
-		ctx:      ctx,
-		cancel:   cancel,
-		ready:    make(chan struct{}),
-		done:     make(chan struct{}),
-		states:   make(chan Status, statusBuffer),
-		meter:    newMeter(c.config.Warning, c.config.Critical),
-		renewNow: make(chan struct{}, 1),
-		reg:      reg,
-		hold:     heldLease{id: reg.ID, ended: true},
+		client:    c,
+		endpoints: newRotation(c.endpoints.list),
+		lock:      lock,
+		ctx:       ctx,
+		cancel:    cancel,
+		ready:     make(chan struct{}),
+		done:      make(chan struct{}),
+		states:    make(chan Status, statusBuffer),
+		meter:     newMeter(c.config.Warning, c.config.Critical),
+		renewNow:  make(chan struct{}, 1),
+		reg:       reg,
+		hold:      heldLease{id: reg.ID, ended: true},
 	}
 	l.callbacks = newCallbackQueue(c, reg.hasCallbacks())
 	k := newKeeper(l)

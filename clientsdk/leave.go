@@ -53,16 +53,17 @@ func (l *Lease) Leave(ctx context.Context) (*wire.Certificate, error) {
 // unreleased is what the cluster may still keep for a holder that has left: an epoch, or a
 // grant whose answer is missing.
 type unreleased struct {
-	id      string
-	epoch   uint64
-	ttl     time.Duration
-	request *grantRequest // the registration without an answer; nil if there is none
+	id        string
+	epoch     uint64
+	ttl       time.Duration
+	request   *grantRequest // the registration without an answer; nil if there is none
+	endpoints *rotation     // begins at the node that last answered the holder; nil for the client's
 }
 
 func (l *Lease) unreleased() unreleased {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h := unreleased{id: l.hold.id, epoch: l.hold.epoch, ttl: max(l.hold.ttl, l.reg.expectedTTL())}
+	h := unreleased{id: l.hold.id, epoch: l.hold.epoch, ttl: max(l.hold.ttl, l.reg.expectedTTL()), endpoints: l.endpoints}
 	if l.request != nil && l.request.unsettled.Load() > 0 {
 		h.request = l.request
 	}
@@ -86,7 +87,7 @@ func (c *Client) giveBack(ctx context.Context, h unreleased) (*wire.Certificate,
 		return nil, nil
 	}
 	k := releaseCall(h.id, h.epoch)
-	k.afterClose = true
+	k.afterClose, k.endpoints = true, h.endpoints
 	certificate, err := c.endLease(ctx, h.id, k)
 	if gone := lostBy(err, h.id, h.epoch); gone != nil {
 		return gone.Certificate, nil

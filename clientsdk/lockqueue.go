@@ -67,10 +67,19 @@ func checkLockName(name string) error {
 	return nil
 }
 
+// checkLockNamespace keeps a program from taking another lock than rollcall lock would take in the
+// same environment. Both would run.
+func (c *Client) checkLockNamespace() error {
+	if c == nil || c.config.ignoredNamespace == "" {
+		return nil
+	}
+	return invalidField("ns", fmt.Sprintf("ROLLCALL_NS is %q, which ConfigFromEnv does not apply: set Config.Namespace", c.config.ignoredNamespace))
+}
+
 // checkMargin refuses a stop margin that does not fit a TTL; 0 is a TTL that is not known yet.
 func (r *lockRequest) checkMargin(ttl time.Duration) error {
 	if r.margin < 0 || ttl > 0 && r.margin > ttl/2 {
-		return invalidField("margin", fmt.Sprintf("the stop margin is %v: want 0 to half of the TTL (%v)", r.margin, cmp.Or(ttl, wire.DefaultTTL)))
+		return invalidField("margin", fmt.Sprintf("the stop margin is %v: want 0 to %v, which is half of the TTL", r.margin, cmp.Or(ttl, wire.DefaultTTL)/2))
 	}
 	return nil
 }
@@ -100,7 +109,7 @@ var hostLabel = sync.OnceValue(func() string {
 
 // acquire waits until a lease holds the lock or ctx ends. The lock's context derives from parent.
 func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, error) {
-	err := cmp.Or(checkLockName(r.name), r.checkMargin(r.reg.TTL), context.Cause(ctx))
+	err := cmp.Or(c.checkLockNamespace(), checkLockName(r.name), r.checkMargin(r.reg.TTL), context.Cause(ctx))
 	for err == nil {
 		r.reg.ID = r.name + ":" + hostLabel() + "-" + strings.ToLower(rand.Text()[:10])
 		w := lockWaiter{lease: c.start(context.WithoutCancel(ctx), r.reg, r)}

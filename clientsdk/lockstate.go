@@ -25,7 +25,8 @@ func (c *Client) readLock(ctx context.Context, name string, query url.Values, ho
 
 // WatchLock delivers the state of a lock, and then the newest state after each change. It skips
 // states that come and go while the caller is busy, and never goes back to an older one. It keeps
-// trying while the cluster is unreachable. The last value has the error that ended the watch:
+// trying while the cluster is unreachable or has no quorum, so a holder that it has delivered may
+// have stopped. The last value has the error that ended the watch:
 // the cause of ctx's end, or a refusal that no retry can change.
 func (c *Client) WatchLock(ctx context.Context, name string) iter.Seq2[*wire.Lock, error] {
 	return func(yield func(*wire.Lock, error) bool) {

@@ -97,7 +97,7 @@ func (c *Client) retryCall(ctx context.Context, k call, out any) (reply, error) 
 			k.limit = min(c.limitOf(k), checkLimit) // there is an answer already, if an old one
 		}
 		token := c.credentials.token.Load()
-		r, err := c.tryNextNode(ctx, c.endpoints, k, out)
+		r, err := c.tryNextNode(ctx, cmp.Or(k.endpoints, c.endpoints), k, out)
 		if err == nil {
 			return r, nil
 		}
@@ -243,7 +243,8 @@ type call struct {
 	direct bool          // do not use the session
 	check  func() bool   // reports whether the decoded answer belongs to the request; nil means that it does
 
-	afterClose bool // the request gives a lease back, so it may be sent after Close too
+	endpoints  *rotation // where retryCall sends it; nil means Client.endpoints
+	afterClose bool      // the request gives a lease back, so it may be sent after Close too
 
 	// remake makes the body for a further try, or returns why there must be none. nil means
 	// that the body stays the same.

@@ -184,6 +184,17 @@ func TestAcquireSaysWhyItFailed(t *testing.T) {
 	}
 }
 
+func TestLockIsRefusedInAnotherNamespaceThanTheCommandWouldUse(t *testing.T) {
+	s := rollcalltest.New(t)
+	t.Setenv("ROLLCALL_NS", "shop")
+	config := clientsdk.ConfigFromEnv()
+	if _, err := s.Client(config).Acquire(t.Context(), "job"); !clientsdk.IsInvalid(err) {
+		t.Error(err)
+	}
+	config.Namespace = "default"
+	mustAcquire(t, s.Client(config))
+}
+
 func TestCloseEndsHoldersWaitersAndWatches(t *testing.T) {
 	c := rollcalltest.New(t).Client()
 	holder, failed := mustAcquire(t, c), make(chan error)
