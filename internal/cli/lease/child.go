@@ -83,6 +83,9 @@ func (c *child) runGuarded(ctx context.Context, lease heldLease, lost <-chan str
 		Path: c.binary, Args: c.args, Env: env,
 		TTL: lease.TTL(), Grace: cmp.Or(c.grace, lease.TTL()/4), Remaining: lease.Remaining, Lost: lost,
 	})
+	if errors.Is(err, supervise.ErrTooLate) {
+		return result, exit.WithCode(exit.Lost, err)
+	}
 	c.interrupt = result.Interrupt
 	if result.Survivors {
 		fmt.Fprintln(c.errOut, "rollcall: SIGKILL did not end all processes of the command; they may belong to another user")

@@ -16,11 +16,11 @@ func Run(ctx context.Context, c Command) (result Result, _ error) {
 	interrupts := make(chan os.Signal, 1) // the console signals the command, too
 	signal.Notify(interrupts, os.Interrupt)
 	defer signal.Stop(interrupts)
-	if ctx.Err() != nil {
-		return result, ErrInterrupted
+	if err := c.checkStart(ctx); err != nil {
+		return result, err
 	}
 	if c.Remaining() <= c.stopMargin() {
-		return Result{Stopped: true}, nil
+		return result, ErrTooLate
 	}
 	child := &exec.Cmd{Path: c.Path, Args: c.Args, Env: c.Env, Stdin: os.Stdin, Stdout: os.Stdout, Stderr: os.Stderr}
 	if err := child.Start(); err != nil {

@@ -34,6 +34,7 @@ func notify(c chan<- os.Signal, signals ...os.Signal) {
 // holder is the side of the process that renews the lease.
 type holder struct {
 	*Command
+	signals     <-chan os.Signal // gets forwarded
 	watchdog    *exec.Cmd
 	socket      *os.File
 	job         *job
@@ -47,15 +48,15 @@ func Run(ctx context.Context, c Command) (Result, error) {
 	signals := make(chan os.Signal, 16)
 	notify(signals, forwarded...)
 	defer signal.Stop(signals)
-	if ctx.Err() != nil { // checked after Notify, so that no signal is missed
-		return Result{}, ErrInterrupted
+	if err := c.checkStart(ctx); err != nil { // after Notify, so that no signal is missed
+		return Result{}, err
 	}
-	h := &holder{Command: &c}
+	h := &holder{Command: &c, signals: signals}
 	if err := h.startWatchdog(); err != nil {
 		return Result{}, fmt.Errorf("start the watchdog: %w", err)
 	}
 	defer h.socket.Close()
-	h.job = newJob(func(o order) { send(h.socket, o) })
+	h.job = newJob(func(o order) { send(h.socket, o) }, h.catchUp)
 	defer h.job.close()
 	send(h.socket, setup{
 		Expiry: h.expiry(), StopMargin: c.stopMargin(), KillMargin: c.killMargin(),
@@ -65,7 +66,7 @@ func Run(ctx context.Context, c Command) (Result, error) {
 	var extender sync.WaitGroup
 	done := make(chan struct{})
 	extender.Go(func() { h.extend(done) })
-	end := h.follow(signals)
+	end := h.follow()
 	close(done)
 	extender.Wait()
 	if end == nil {
@@ -139,13 +140,12 @@ func (h *holder) extend(done <-chan struct{}) {
 
 // follow handles signals and reports until the watchdog exits. It returns nil if the watchdog
 // died without its last report.
-func (h *holder) follow(signals <-chan os.Signal) (end *outcome) {
+func (h *holder) follow() (end *outcome) {
 	reports := receive[report](json.NewDecoder(h.socket))
 	for {
 		select {
-		case s := <-signals:
-			h.interrupted = h.interrupted || s == syscall.SIGINT
-			send(h.socket, order{Signal: s.(syscall.Signal)})
+		case s := <-h.signals:
+			h.forward(s)
 		case s := <-h.job.signals:
 			h.job.handle(s.(syscall.Signal))
 		case r, ok := <-reports:
@@ -159,6 +159,26 @@ func (h *holder) follow(signals <-chan os.Signal) (end *outcome) {
 			default:
 				end = r.Ended
 			}
+		}
+	}
+}
+
+func (h *holder) forward(s os.Signal) {
+	h.interrupted = h.interrupted || s == syscall.SIGINT
+	send(h.socket, order{Signal: s.(syscall.Signal)})
+}
+
+// signalDelay is how long package os/signal may take to deliver a signal on a busy machine.
+const signalDelay = 100 * time.Millisecond
+
+// catchUp forwards the signals that arrived while the holder was suspended.
+func (h *holder) catchUp() {
+	for delivered := time.After(signalDelay); ; {
+		select {
+		case s := <-h.signals:
+			h.forward(s)
+		case <-delivered:
+			return
 		}
 	}
 }
@@ -189,6 +209,8 @@ func (h *holder) result(end *outcome) (Result, error) {
 		}
 	}
 	switch {
+	case end.TooLate:
+		return r, ErrTooLate
 	case end.StartErrno != 0:
 		return r, &StartError{&fs.PathError{Op: "exec", Path: h.Path, Err: end.StartErrno}}
 	case h.job.detached:

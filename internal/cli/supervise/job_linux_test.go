@@ -163,6 +163,24 @@ func TestSuspendedJobIsStoppedInTime(t *testing.T) {
 	}
 }
 
+// The shell sends SIGTERM and SIGCONT. A command that was resumed first would read the terminal
+// and be suspended again.
+func TestKillEndsASuspendedJob(t *testing.T) {
+	for name, line := range ways {
+		t.Run(name, func(t *testing.T) {
+			c := newSite(t, long, reader).shell(line)
+			c.awaitTerminal("command")
+			c.press("one\n")
+			c.want("first", "one")
+			c.press(ctrlZ)
+			c.awaitSuspended("command", "holder")
+			c.awaitPrompt()
+			c.press("kill %1\n")
+			c.want("result", "code 143, stopped false, error <nil>")
+		})
+	}
+}
+
 func TestScriptGetsTheTerminalBack(t *testing.T) {
 	for _, victim := range []string{"command", "holder", "watchdog"} {
 		t.Run("after the death of the "+victim, func(t *testing.T) {

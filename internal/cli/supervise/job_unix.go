@@ -23,8 +23,11 @@ const resumeTimeout = 2 * time.Second
 // script or a pager shares the group, and needs Ctrl-C or the keyboard. Then the terminal goes
 // to whichever group the kernel suspends for using it.
 type job struct {
-	tty     *terminal
-	order   func(order)
+	tty   *terminal
+	order func(order)
+	// catchUp comes between a suspension and SIGCONT for the command. Otherwise a command that
+	// reads the terminal would be suspended again before the SIGTERM of kill %1 reaches it.
+	catchUp func()
 	signals chan os.Signal // gets jobControl if there is a terminal
 	command int            // the command's process group; 0 before it has started
 
@@ -33,8 +36,8 @@ type job struct {
 	detached   bool // the command was stopped, because it can never get the terminal
 }
 
-func newJob(order func(order)) *job {
-	j := &job{tty: openTerminal(ownGroup()), order: order, signals: make(chan os.Signal, 16)}
+func newJob(order func(order), catchUp func()) *job {
+	j := &job{tty: openTerminal(ownGroup()), order: order, catchUp: catchUp, signals: make(chan os.Signal, 16)}
 	if j.tty.fd >= 0 {
 		j.alone = j.tty.job == os.Getpid() && !inPipeline()
 		signal.Notify(j.signals, jobControl...)
@@ -97,6 +100,7 @@ func (j *job) commandSuspended(s syscall.Signal) {
 // suspend stops the holder until the shell resumes it. The lease is not renewed meanwhile.
 func (j *job) suspend(s syscall.Signal) {
 	stopSelf(s)
+	j.catchUp()
 	j.resume()
 }
 
@@ -110,6 +114,7 @@ func (j *job) awaitForeground(s syscall.Signal) {
 	stopSelf(s)
 	select {
 	case <-resumed: // j.signals gets it, too
+		j.catchUp()
 	case <-time.After(resumeTimeout):
 		j.detached = true
 		j.order(order{Stop: true})

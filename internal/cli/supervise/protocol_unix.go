@@ -38,6 +38,7 @@ type report struct {
 
 // outcome is the watchdog's last report.
 type outcome struct {
+	TooLate     bool
 	StartErrno  syscall.Errno
 	Status      syscall.WaitStatus
 	Stopped     bool

@@ -10,6 +10,7 @@
 package supervise
 
 import (
+	"context"
 	"errors"
 	"time"
 )
@@ -20,6 +21,9 @@ const WatchdogArg = "__watchdog"
 
 // ErrInterrupted is returned if the context had ended before the command was started.
 var ErrInterrupted = errors.New("interrupted before the command was started")
+
+// ErrTooLate is returned if the command would have had to stop as soon as it was started.
+var ErrTooLate = errors.New("the command was not started, because its lease has ended or is about to expire")
 
 // Command is a program, and the lease under which it runs. It inherits all open files.
 type Command struct {
@@ -39,6 +43,19 @@ type Command struct {
 	Lost <-chan struct{}
 }
 
+// checkStart returns why the command must not be started, or nil.
+func (c *Command) checkStart(ctx context.Context) error {
+	if ctx.Err() != nil {
+		return ErrInterrupted
+	}
+	select {
+	case <-c.Lost:
+		return ErrTooLate
+	default:
+		return nil
+	}
+}
+
 // killMargin returns how long before the lease can expire the command gets SIGKILL. In this
 // time the watchdog has to be scheduled, and the processes have to die.
 func (c *Command) killMargin() time.Duration { return min(c.TTL/20, time.Second) }
@@ -54,7 +71,7 @@ func (c *Command) pollInterval() time.Duration { return min(c.TTL/24, time.Secon
 type Result struct {
 	// Code is the exit code, or 128 + the signal that ended the command.
 	Code int
-	// Stopped says that the command was stopped, or not started, because of its lease.
+	// Stopped says that the command was stopped because of its lease.
 	Stopped bool
 	// Survivors says that the group still had members some seconds after SIGKILL.
 	Survivors bool

@@ -56,12 +56,42 @@ func TestSIGKILLIsDueBeforeTheExpiry(t *testing.T) {
 		w := watchdog{setup: setup{Expiry: expiry, StopMargin: c.stopMargin(), KillMargin: c.killMargin()}, group: sleep.Process.Pid}
 		w.enforce()
 		w.obey(order{Expiry: expiry + c.TTL, Stop: true}) // too late
-		if early := expiry - w.killAt; !w.terminated || early < 25*time.Millisecond || early > time.Second {
-			t.Errorf("TTL %v: SIGTERM sent: %v; SIGKILL is due %v before the expiry", c.TTL, w.terminated, early)
+		if early := expiry - w.killAt; w.terminatedAt == 0 || early < 25*time.Millisecond || early > time.Second {
+			t.Errorf("TTL %v: SIGTERM sent: %v; SIGKILL is due %v before the expiry", c.TTL, w.terminatedAt != 0, early)
 		}
 		_ = sleep.Process.Kill()
 		_ = sleep.Wait()
 	}
+}
+
+// As under cpulimit. Reports of all these suspensions would fill the socket to the holder.
+func TestStoppedHolderDoesNotBlockTheWatchdog(t *testing.T) {
+	s := newSite(t, short, sleeper)
+	s.start("exec hold sh job")
+	command := s.pid("command")
+	s.check(syscall.Kill(s.pid("holder"), syscall.SIGSTOP))
+	for range 1000 {
+		if syscall.Kill(command, syscall.SIGSTOP) != nil {
+			break
+		}
+		time.Sleep(time.Millisecond)
+		_ = syscall.Kill(command, syscall.SIGCONT)
+	}
+	s.awaitDead("command")
+}
+
+// Many servers take a second SIGTERM as the order to skip their graceful shutdown.
+func TestChildOfAScriptGetsSIGTERMOnce(t *testing.T) {
+	s := newSite(t, long, `echo $$ >command; trap 'until [ -s got ]; do sleep 0.01; done; exit' TERM
+sh -c 'trap "echo TERM >>got" TERM; trap "echo >done" USR1; echo >ready; until [ -e done ]; do sleep 0.01; done' &
+wait`)
+	s.start("exec hold sh job")
+	s.read("ready")
+	s.check(syscall.Kill(s.pid("holder"), syscall.SIGTERM))
+	s.until("the command is reaped", func() bool { return statOf(s.pid("command")) == nil })
+	s.check(syscall.Kill(s.pid("holder"), syscall.SIGUSR1)) // it arrives after a second SIGTERM would
+	s.read("result")
+	s.want("got", "TERM")
 }
 
 func TestRenewalsKeepTheCommandRunning(t *testing.T) {
@@ -154,7 +184,7 @@ func TestCommandIsNotStartedAfterItsDeadline(t *testing.T) {
 	s := newSite(t, long, "echo >started")
 	s.write("cut", "")
 	s.start("exec hold sh job")
-	s.want("result", "code 0, stopped true, error <nil>")
+	s.want("result", "code 0, stopped false, error "+ErrTooLate.Error())
 	if exists(s.path("started")) {
 		t.Error("it was started")
 	}
@@ -164,6 +194,12 @@ func TestStartErrors(t *testing.T) {
 	c := Command{Path: "/dev/null", Args: []string{"null"}, Env: os.Environ(), TTL: time.Hour, Remaining: func() time.Duration { return time.Hour }}
 	if _, err := Run(t.Context(), c); !errors.As(err, new(*StartError)) || !errors.Is(err, os.ErrPermission) {
 		t.Errorf("a file that is no program: %v", err)
+	}
+	lost := make(chan struct{})
+	close(lost)
+	c.Lost = lost
+	if _, err := Run(t.Context(), c); !errors.Is(err, ErrTooLate) {
+		t.Errorf("after an eviction: %v", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

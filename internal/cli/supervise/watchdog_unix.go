@@ -18,6 +18,10 @@ import (
 // the machine sleeps, and the lease does not.
 const clockPoll = 100 * time.Millisecond
 
+// maxUnread limits the reports of suspensions between two orders. A holder that is stopped reads
+// none, and a full socket would block the watchdog.
+const maxUnread = 16
+
 // watchdog is the parent of the command. One goroutine reaps and signals the group, and it
 // returns as soon as the group is empty. So no signal hits a group that has reused the id.
 // It writes nothing to standard error, which may block.
@@ -26,10 +30,11 @@ type watchdog struct {
 	holder *os.File
 	group  int
 
-	outcome    outcome
-	exited     bool          // the command itself has been reaped
-	terminated bool          // the group has got SIGTERM, for any reason
-	killAt     time.Duration // when the group gets SIGKILL; 0 until it is stopping
+	outcome      outcome
+	unread       int           // reports of suspensions since the last order
+	exited       bool          // the command itself has been reaped
+	terminatedAt time.Duration // when the group last got SIGTERM, for any reason; 0 if never
+	killAt       time.Duration // when the group gets SIGKILL; 0 until it is stopping
 }
 
 // Watchdog is the main function of a watchdog, and returns its exit code. args follow
@@ -49,7 +54,7 @@ func Watchdog(args []string) int {
 	tty := openTerminal(w.Job)
 
 	if now() >= w.Expiry-w.StopMargin {
-		w.outcome.Stopped = true
+		w.outcome.TooLate = true
 	} else if err := w.start(args[1], args[2:], tty); err != nil {
 		w.outcome.StartErrno, _ = errors.AsType[syscall.Errno](err)
 	} else {
@@ -139,7 +144,7 @@ func (w *watchdog) enforce() time.Duration {
 }
 
 func (w *watchdog) obey(o order) {
-	w.Expiry = max(w.Expiry, o.Expiry)
+	w.Expiry, w.unread = max(w.Expiry, o.Expiry), 0
 	if o.Signal != 0 {
 		w.signal(o.Signal)
 	}
@@ -153,7 +158,7 @@ func (w *watchdog) obey(o order) {
 // has used up its time, so the group is killed with it. That also keeps the command of a
 // nested lock within the deadline of the outer one.
 func (w *watchdog) abandon() {
-	if w.terminated && w.killAt == 0 {
+	if w.terminatedAt != 0 && w.killAt == 0 {
 		w.killAt = now()
 	}
 	w.stop(w.Expiry)
@@ -166,14 +171,18 @@ func (w *watchdog) stop(killAt time.Duration) {
 		return
 	}
 	w.killAt = min(killAt, w.Expiry-w.KillMargin)
-	w.signal(syscall.SIGTERM)
+	if w.terminatedAt == 0 || now() > w.terminatedAt+w.StopMargin { // a second one often aborts a graceful shutdown
+		w.signal(syscall.SIGTERM)
+	}
 	if now() < w.killAt { // a suspended command must not run again after its deadline
 		w.signal(syscall.SIGCONT)
 	}
 }
 
 func (w *watchdog) signal(s syscall.Signal) {
-	w.terminated = w.terminated || s == syscall.SIGTERM
+	if s == syscall.SIGTERM {
+		w.terminatedAt = now()
+	}
 	_ = syscall.Kill(-w.group, s) // guard notices an empty group and survivors
 	if s == syscall.SIGKILL && !w.exited {
 		_ = syscall.Kill(w.group, s) // the command may have joined another group
@@ -191,7 +200,8 @@ func (w *watchdog) reap() {
 		case pid != w.group:
 		case status.Exited() || status.Signaled():
 			w.exited, w.outcome.Status = true, status
-		case w.killAt == 0:
+		case w.killAt == 0 && w.unread < maxUnread:
+			w.unread++
 			// Package syscall takes SIGSTOP for "continued" on the BSDs, and returns -1.
 			s := status.StopSignal()
 			if s < 0 {
