@@ -106,16 +106,17 @@ func predecessorsRest(events []wire.Event, epoch uint64) (rest time.Duration) {
 // startupPoll is the pause between two checks of a command that is starting.
 const startupPoll = 100 * time.Millisecond
 
-// startupChecks lets the checks pass until the command has started up, because the lease must
-// be held before the command runs.
+// startupChecks lets the checks pass while the command starts up or shuts down, because it
+// needs the lease for as long as it runs.
 type startupChecks struct {
-	probe   clientsdk.Probe // nil without --check
-	applied atomic.Bool
+	probe       clientsdk.Probe // nil without --check
+	interrupted func() error    // returns an error after SIGINT or SIGTERM
+	applied     atomic.Bool
 }
 
 // health is the lease's Registration.Health.
 func (s *startupChecks) health(ctx context.Context) error {
-	if !s.applied.Load() {
+	if !s.applied.Load() || s.interrupted() != nil {
 		return nil
 	}
 	return s.probe(ctx)

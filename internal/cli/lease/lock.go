@@ -203,7 +203,7 @@ func (c *lockCommand) describe(ctx context.Context, r *clientsdk.Client) (string
 		return text, nil
 	case err == nil && len(lock.Blocked) > 0:
 		slot := lock.Blocked[0]
-		return fmt.Sprintf("it is blocked for %s, until %s must have stopped", render.Milliseconds(slot.EndsInMS), render.Printable(slot.ID)), nil
+		return fmt.Sprintf("it is blocked for up to %s, because %s may still be running", render.Milliseconds(slot.EndsInMS), render.Printable(slot.ID)), nil
 	}
 	return "it was in use", err
 }

@@ -107,7 +107,7 @@ func (c *runCommand) runHoldingLease(cmd *cobra.Command, args []string) error {
 // command's exit code. A signal cancels ctx, but the lease is renewed until the
 // command has ended: the command gets the signal and decides when it stops.
 func (c *runCommand) runChildUnderLease(ctx context.Context, r *command.Client, registration clientsdk.Registration) (int, error) {
-	checks := &startupChecks{probe: registration.Health}
+	checks := &startupChecks{probe: registration.Health, interrupted: ctx.Err}
 	if c.guarded() {
 		registration.SingleEpoch, registration.Reclaim, registration.Health = true, false, checks.health
 	}

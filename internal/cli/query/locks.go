@@ -24,7 +24,7 @@ func newLocksCmd() *cobra.Command {
 		Use:   "locks [NAME]",
 		Short: "List the locks in use, or show who holds one and who waits for it",
 		Long: `List the locks in use. With NAME, show the holders of that lock, its blocked slots, and its waiters in order.
-A slot is blocked while a holder that was evicted or replaced may still run.
+A slot is blocked while a holder may still be running after an eviction, a takeover or a restore.
 With --watch the command runs until Ctrl-C: on a terminal it redraws the table, otherwise it prints the table again.`,
 		Example:           "  rollcall locks\n  rollcall locks scheduler -o wide\n  rollcall locks scheduler --watch",
 		ValidArgsFunction: command.CompleteFirst(command.CompleteLocks),
