@@ -50,14 +50,16 @@ func TestHandoversAreCountedAndChecked(t *testing.T) {
 		"same token": {&fakeLock{step: 0}, errOrder},
 		"unfair":     {&fakeLock{step: 1, starves: true}, errStarved},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			c.lock.slot = make(chan struct{}, 1)
-			got, err := measureHandovers(ctx, c.lock, 200, time.Second)
-			if !errors.Is(err, c.want) || err == nil && (got[0] < 99 || got[0] > 101) {
-				t.Errorf("%s: %v (%v), want 100 per second or %v", name, got, err, c.want)
-			}
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				c.lock.slot = make(chan struct{}, 1)
+				got, err := measureHandovers(ctx, c.lock, 200, time.Second)
+				if !errors.Is(err, c.want) || err == nil && (got[0] < 99 || got[0] > 101) {
+					t.Errorf("%v (%v), want 100 per second or %v", got, err, c.want)
+				}
+			})
 		})
 	}
 }
