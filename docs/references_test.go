@@ -13,6 +13,7 @@ var foreignNames = []string{
 	"EventSource", "readyState", "WebSocket", "Cookie", // browsers
 	"Checks.Status", "ContentHash", "SocketPath", // Consul
 	"grpc.WithAuthority", "grpc.WithIdleTimeout", "Unavailable", // grpc-go
+	"concurrency.Mutex",         // etcd
 	"VerifyLeader",              // hashicorp/raft
 	"providersThrottleDuration", // Traefik
 	"Ki", "KiB", "Web",          // values in examples
