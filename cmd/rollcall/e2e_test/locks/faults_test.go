@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
@@ -90,9 +91,9 @@ func (c *contest) evict(v *victim) lab.Undo {
 	return nothingToUndo
 }
 
-// prolong lets the holder work for two TTLs, so that it has to renew its lease during a node's fault.
+// prolong lets the holder work for longer than its TTL, so that it has to renew its lease during a node's fault.
 func (c *contest) prolong(v *victim) lab.Undo {
-	c.fence.locked(func() { v.turn.length = 2 * ttl })
+	c.fence.locked(func() { v.turn.length = sdkTTL + time.Second })
 	return nothingToUndo
 }
 

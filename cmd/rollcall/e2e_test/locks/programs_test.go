@@ -22,10 +22,13 @@ import (
 
 const (
 	lockName = "journal"
-	ttl      = 2 * time.Second
-	// windDown is how long a holder keeps writing after it was told to stop: half of the
-	// default stop margin. A holder that stopped at once would not need the margin.
-	windDown      = ttl / 8
+	ttl      = 2 * time.Second // of rollcall lock
+	// windDown is how long a holder keeps writing after it was told to stop; one that stopped at
+	// once would need no stop margin. It exceeds the time from an expiry to the successor's first
+	// write, also on a busy machine, so a missing margin shows as an overlap.
+	windDown = 500 * time.Millisecond
+	// sdkTTL makes the default stop margin longer than windDown, because nothing kills the Go program.
+	sdkTTL        = 3 * time.Second
 	writeInterval = 5 * time.Millisecond
 	exitLost      = 76
 )
@@ -87,7 +90,7 @@ func lead(ctx context.Context, w writer) (code int, err error) {
 	}
 	defer client.Close()
 	for err == nil {
-		err = client.Lead(ctx, lockName, w.write, clientsdk.LockTTL(ttl))
+		err = client.Lead(ctx, lockName, w.write, clientsdk.LockTTL(sdkTTL))
 	}
 	if errors.Is(err, clientsdk.ErrLockLost) {
 		return exitLost, err
