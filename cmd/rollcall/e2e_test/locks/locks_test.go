@@ -27,17 +27,15 @@ type step struct {
 	offset int // of the node from the leader
 }
 
-// essentials have every kind of fault, and are part of every run. The holders that must stop by
-// their own clocks suffer alone, because a node's fault could delay their successors and hide an overlap.
+// essentials have every kind of fault, and are part of every run. The first two steps show a
+// missing early stop, so they have no fault that could delay the successor and hide the overlap.
 var essentials = []step{
-	{holder: cutHolder, kind: stubborn},
 	{holder: cutHolder, kind: sdk},
-	{holder: pauseHolder, kind: stubborn},
-	{holder: killHolder, kind: stubborn, node: killNode, offset: 1},
+	{holder: pauseHolder, kind: stubborn, node: killNode, offset: 1},
+	{holder: cutHolder, kind: stubborn, node: pauseNode, offset: 1},
 	{holder: evictHolder, kind: graceful, node: cutNode, offset: 2},
-	{holder: freezeHolder, kind: graceful, node: pauseNode, offset: 1},
-	{node: killNode},
-	{node: pauseNode},
+	{holder: killHolder, kind: stubborn, node: killNode},
+	{holder: freezeHolder, kind: graceful, node: pauseNode},
 	{node: cutNode},
 }
 
