@@ -232,3 +232,23 @@ func TestOrphanThatNeedsTheTerminalIsStopped(t *testing.T) {
 		t.Error(result)
 	}
 }
+
+func TestTerminalModesAreResetAfterALoss(t *testing.T) {
+	s := newSite(t, long, "stty raw -echo; "+sleeper)
+	s.onTerminal("sh", "-c", "stty -g >before; hold sh job; stty -g >after")
+	s.read("command")
+	s.write("lost", "")
+	s.want("after", s.read("before"))
+}
+
+func TestJobsOfAShellEndWithTheLease(t *testing.T) {
+	s := newSite(t, short, sleeper)
+	c := s.onTerminal("sh", "-c", "stty -g >before; hold bash --norc -i; stty -g >after")
+	c.press("sleep 600 & echo $! >child; sh job\n")
+	c.awaitTerminal("command")
+	s.write("lost", "")
+	s.want("after", s.read("before"))
+	if !s.isDead("command") || !s.isDead("child") {
+		t.Error("a job has survived")
+	}
+}

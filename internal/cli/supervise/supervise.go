@@ -4,7 +4,8 @@
 // watchdog, which is the same binary in a process group of its own, and tells it again and
 // again when the lease can expire. The watchdog starts the command as the leader of a third
 // group, and alone signals and reaps that group. So the command never runs without a
-// deadline, and the deadline holds when the holder is killed or stopped.
+// deadline, and the deadline holds when the holder is killed or stopped. If the lease is lost,
+// the watchdog on Linux also stops strays: descendants in other groups of the same session.
 //
 // Other systems have no watchdog: the holder kills the command, but not its children.
 package supervise

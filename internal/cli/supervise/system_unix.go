@@ -18,6 +18,9 @@ func adoptChildren(*syscall.SysProcAttr) {}
 // killOnExit does nothing: the holder kills the group if the watchdog dies.
 func killOnExit(int) {}
 
+// signalStrays finds none: only the command's group is supervised.
+func signalStrays(int, syscall.Signal) bool { return false }
+
 // stopSelf suspends this process, and returns when it runs again. It does nothing in the group
 // of the session leader, which no shell would resume.
 func stopSelf(syscall.Signal) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 )
 
 // terminal is the controlling terminal. Without one, fd is negative and every ioctl fails.
@@ -55,6 +56,16 @@ func (t *terminal) restore(command int) bool {
 	}
 	t.giveTo(t.job)
 	return true
+}
+
+// saveModes returns a function that sets the terminal's modes to the present ones. In the
+// background it saves nothing, because the modes are those of another program.
+func (t *terminal) saveModes() (reset func()) {
+	modes, err := term.GetState(t.fd)
+	if err != nil || !t.belongsTo(t.job) {
+		return func() {}
+	}
+	return func() { _ = term.Restore(t.fd, modes) } // the terminal may be gone
 }
 
 // InterruptBy returns the Interrupt for a signal that this process has received.

@@ -23,7 +23,7 @@ const clockPoll = 100 * time.Millisecond
 const maxUnread = 16
 
 // watchdog is the parent of the command. One goroutine reaps and signals the group, and it
-// returns as soon as the group is empty. So no signal hits a group that has reused the id.
+// never signals a group that it has found empty. So no signal hits one that has reused the id.
 // It writes nothing to standard error, which may block.
 type watchdog struct {
 	setup
@@ -33,6 +33,8 @@ type watchdog struct {
 	outcome      outcome
 	unread       int           // reports of suspensions since the last order
 	exited       bool          // the command itself has been reaped
+	emptied      bool          // so has the rest of its group
+	lost         bool          // the lease was lost while the command ran, so strays must end, too
 	terminatedAt time.Duration // when the group last got SIGTERM, for any reason; 0 if never
 	killAt       time.Duration // when the group gets SIGKILL; 0 until it is stopping
 }
@@ -52,6 +54,7 @@ func Watchdog(args []string) int {
 	signal.Notify(children, syscall.SIGCHLD)
 	runtime.LockOSThread() // the parent-death signal is tied to the thread
 	tty := openTerminal(w.Job)
+	resetModes := tty.saveModes()
 
 	if now() >= w.Expiry-w.StopMargin {
 		w.outcome.TooLate = true
@@ -62,6 +65,9 @@ func Watchdog(args []string) int {
 		w.guard(orders, children)
 	}
 	w.outcome.HadTerminal = tty.restore(w.group)
+	if w.outcome.HadTerminal && w.outcome.Stopped { // a full-screen program may have had no chance to
+		resetModes()
+	}
 	send(w.holder, report{Ended: &w.outcome})
 	return 0
 }
@@ -99,20 +105,23 @@ func (w *watchdog) start(path string, args []string, tty *terminal) (err error) 
 	return err
 }
 
-// guard returns when the command and all members of its group have ended.
+// guard returns when the command and all members of its group have ended, and after a loss the strays.
 func (w *watchdog) guard(orders <-chan order, children <-chan os.Signal) {
 	for {
 		// The deadline comes first: a command that has ended after it has not ended in time.
 		pause := w.enforce()
 		if w.reap(); w.exited {
-			if isEmpty(w.group) {
+			w.emptied = w.emptied || isEmpty(w.group)
+			if w.emptied && !w.signalStrays(0) {
 				return
 			}
 			w.stop(now() + w.StopMargin)
 			if w.outcome.Survivors = now() > w.killAt+survivorTimeout; w.outcome.Survivors {
 				return
 			}
-			pause = min(pause, groupPoll)
+			if !w.emptied { // the search for strays is costly, and the last of them sends SIGCHLD
+				pause = min(pause, groupPoll)
+			}
 		}
 		select {
 		case o, ok := <-orders:
@@ -140,6 +149,7 @@ func (w *watchdog) enforce() time.Duration {
 		return min(left, clockPoll)
 	}
 	w.signal(syscall.SIGKILL)
+	w.signalStrays(syscall.SIGKILL)
 	return clockPoll
 }
 
@@ -150,6 +160,7 @@ func (w *watchdog) obey(o order) {
 	}
 	if o.Stop {
 		w.outcome.Stopped = w.outcome.Stopped || !w.exited
+		w.lost = w.lost || !w.exited
 		w.stop(w.Expiry)
 	}
 }
@@ -158,6 +169,7 @@ func (w *watchdog) obey(o order) {
 // has used up its time, so the group is killed with it. That also keeps the command of a
 // nested lock within the deadline of the outer one.
 func (w *watchdog) abandon() {
+	w.lost = w.lost || !w.exited
 	if w.terminatedAt != 0 && w.killAt == 0 {
 		w.killAt = now()
 	}
@@ -177,9 +189,18 @@ func (w *watchdog) stop(killAt time.Duration) {
 	if now() < w.killAt { // a suspended command must not run again after its deadline
 		w.signal(syscall.SIGCONT)
 	}
+	if now() < w.killAt && w.signalStrays(syscall.SIGTERM) && now() < w.killAt {
+		w.signalStrays(syscall.SIGCONT)
+	}
 }
 
+// signalStrays signals the strays if the lease is lost, and reports whether it has found any.
+func (w *watchdog) signalStrays(s syscall.Signal) bool { return w.lost && signalStrays(w.group, s) }
+
 func (w *watchdog) signal(s syscall.Signal) {
+	if w.emptied {
+		return
+	}
 	if s == syscall.SIGTERM {
 		w.terminatedAt = now()
 	}
@@ -197,7 +218,7 @@ func (w *watchdog) reap() {
 		switch {
 		case pid <= 0:
 			return
-		case pid != w.group:
+		case pid != w.group || w.exited:
 		case status.Exited() || status.Signaled():
 			w.exited, w.outcome.Status = true, status
 		case w.killAt == 0 && w.unread < maxUnread:
