@@ -63,9 +63,9 @@ func (c *child) explainStartError(err error) error {
 func (c *child) checkGrace(ttl time.Duration) error {
 	switch {
 	case c.grace < 0:
-		return exit.Usagef("grace %v: want more than 0", c.grace)
+		return exit.Usagef("--grace %v: want more than 0", c.grace)
 	case ttl > 0 && c.grace > ttl/2:
-		return exit.Usagef("grace %v: want at most half of the TTL, which is %v; raise --ttl", c.grace, ttl)
+		return exit.Usagef("--grace %v: want at most half of the TTL, which is %v; raise --ttl", c.grace, ttl)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -188,28 +189,72 @@ func (c *changeCommand) withEpoch(run command.RunFunc) command.RunFunc {
 
 func newLeaveCmd() *cobra.Command {
 	var c changeCommand
-	cmd := c.Bind(&cobra.Command{Use: "leave ID", Short: "Release a lease as its holder"},
-		c.withEpoch(func(cmd *cobra.Command, r *command.Client, args []string) error {
-			return c.endLease(cmd, r, args[0], url.Values{"epoch": {strconv.FormatUint(c.epoch, 10)}})
-		}))
-	cmd.Flags().Uint64Var(&c.epoch, "epoch", 0, epochUsage)
+	cmd := c.Bind(&cobra.Command{Use: "leave ID", Short: "Release a lease as its holder"}, c.leave)
+	cmd.Flags().Uint64Var(&c.epoch, "epoch", 0, epochUsage+"; required for the holder of a lock")
 	return cmd
+}
+
+func (c *changeCommand) leave(cmd *cobra.Command, r *command.Client, args []string) (err error) {
+	if c.epoch == 0 {
+		if c.epoch, err = epochToLeave(cmd.Context(), r, args[0]); err != nil {
+			return err
+		}
+	}
+	return c.endLease(cmd, r, args[0], url.Values{"epoch": {strconv.FormatUint(c.epoch, 10)}}, func(end *wire.Certificate) string {
+		if end.Cause == "left" { // with another cause, a release succeeds only if it frees a blocked slot
+			return ""
+		}
+		return "Its slot of the lock is free.\n"
+	})
+}
+
+// epochToLeave returns the epoch of a live lease. It refuses the holder of a lock, whose release
+// would let the next one start while it still runs.
+func epochToLeave(ctx context.Context, r *command.Client, id string) (uint64, error) {
+	l, err := fetchLiveLease(ctx, r, id)
+	if err != nil && exit.Code(err) != exit.NotAlive {
+		return 0, err
+	}
+	lock, lockErr := r.LockOf(ctx, id)
+	target := id + command.NSFlag(lock.NS)
+	blocked := slices.IndexFunc(lock.Blocked, func(slot wire.BlockedSlot) bool { return slot.ID == id })
+	switch {
+	case err != nil && blocked >= 0:
+		return 0, fmt.Errorf("%w. Its slot of the lock is still blocked: if it has stopped, rollcall leave %s --epoch %d frees the slot", err, target, lock.Blocked[blocked].Epoch)
+	case err != nil:
+		return 0, err
+	case clientsdk.IsRetryable(lockErr): // other errors come from a cluster or a proxy without locks
+		return 0, lockErr
+	case slices.ContainsFunc(lock.Holders, func(holder wire.Lease) bool { return holder.ID == id }):
+		return 0, exit.Usagef("%s holds the lock %s, and the next holder would start while it still runs: use rollcall evict %s, or add --epoch %d if you know that it has stopped",
+			id, lock.Name, target, l.Epoch)
+	}
+	return l.Epoch, nil
 }
 
 func newEvictCmd() *cobra.Command {
 	var c changeCommand
-	return c.Bind(&cobra.Command{Use: "evict ID", Short: "End a lease as an operator, even while its holder renews it"},
-		func(cmd *cobra.Command, r *command.Client, args []string) error {
-			return c.endLease(cmd, r, args[0], url.Values{"evict": {"true"}})
-		})
+	return c.Bind(&cobra.Command{Use: "evict ID", Short: "End a lease as an operator, even while its holder renews it"}, c.evict)
 }
 
-func (c *changeCommand) endLease(cmd *cobra.Command, r *command.Client, id string, query url.Values) error {
+func (c *changeCommand) evict(cmd *cobra.Command, r *command.Client, args []string) error {
+	err := c.endLease(cmd, r, args[0], url.Values{"evict": {"true"}}, func(end *wire.Certificate) string {
+		lock, _ := r.LockOf(cmd.Context(), end.ID) // the eviction has succeeded in any case
+		if !slices.ContainsFunc(lock.Blocked, func(slot wire.BlockedSlot) bool { return slot.Epoch == end.Epoch }) {
+			return ""
+		}
+		return fmt.Sprintf("Its slot of the lock stays blocked until it has stopped, or for at most its TTL of %s.\n", render.Milliseconds(end.TTLMS))
+	})
+	return r.HintAtLock(cmd.Context(), args[0], err)
+}
+
+// endLease ends a lease. lockNote returns a line on what that means for a lock, or "".
+func (c *changeCommand) endLease(cmd *cobra.Command, r *command.Client, id string, query url.Values, lockNote func(*wire.Certificate) string) error {
 	end, body, err := command.RequestJSON[wire.Certificate](cmd.Context(), r, command.Request{Method: "DELETE", Path: command.LeasePath(id, ""), Query: query})
 	if err != nil {
 		return err
 	}
-	return c.Printf(cmd.OutOrStdout(), body, "%s has ended: %s%s.\n", end.ID, render.Cause(end.Cause), c.IfWide(", epoch %d, revision %d", end.Epoch, end.Revision))
+	return c.Printf(cmd.OutOrStdout(), body, "%s has ended: %s%s.\n%s", end.ID, render.Cause(end.Cause), c.IfWide(", epoch %d, revision %d", end.Epoch, end.Revision), lockNote(end))
 }
 
 func newDrainCmd() *cobra.Command {

@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -117,5 +118,13 @@ func TestHeartbeatFillsInEpochAndSeq(t *testing.T) {
 		rollcall.Run(t, exit.Done, append([]string{"heartbeat", "web-1"}, strings.Fields(args)...)...)
 		asked := f.RequestLines()
 		clitest.CheckLines(t, asked[len(asked)-1:], "POST /v1/leases/web-1/heartbeat  "+want)
+	}
+}
+
+func TestSingleTryOfALockGivesUpWithoutAQuorum(t *testing.T) {
+	node := clitest.StartFake(t, map[string]string{"GET /v1/locks/job": `{"status":503,"code":"no_leader","retryable":true}`})
+	rollcall.Run(t, exit.NoQuorum, "lock", "job", "--wait", "0", "--", os.Args[0])
+	if asked := node.RequestLines(); len(asked) > 3 {
+		t.Errorf("it did not give up after three tries: %q", asked)
 	}
 }

@@ -26,6 +26,8 @@ type lockCommand struct {
 	command.Connection
 	child
 	ttl, wait time.Duration
+	minHold   time.Duration
+	quiet     bool
 	limit     int
 	address   string
 	meta      map[string]string
@@ -43,11 +45,15 @@ func newLockCmd() *cobra.Command {
 ended. CMD gets ROLLCALL_LOCK, ROLLCALL_ID and the fencing token ROLLCALL_EPOCH. Signals are forwarded to the group.
 
 If the lock cannot be renewed, the group gets SIGTERM and then SIGKILL before anybody else can get the lock, even if
-rollcall itself is killed or stopped.
+rollcall itself is killed or stopped. On Linux, so do CMD's other descendants in the same session. Not covered are daemons
+(setsid), processes of other users (sudo), containers, and whatever CMD leaves outside its group when it exits by itself.
+
+In cron, --min-hold keeps a machine whose cron fires a little later from running a short job again.
 
 The exit code is 75 if the lock was not acquired, 76 if it was lost, and 1 or 4 if the cluster is unreachable or has no
 quorum. Otherwise it is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found, or 126 if it cannot be executed.`,
-		Example: "  rollcall lock scheduler -- ./scheduler\n  rollcall lock backup --wait 0 -- ./backup.sh\n" +
+		Example: "  rollcall lock scheduler -- ./scheduler\n" +
+			"  rollcall lock backup --wait 0 --min-hold 30s --quiet -- ./backup.sh\n" +
 			"  rollcall lock reboot --limit 2 --ttl 1m --wait 1h -- ./upgrade.sh",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.ArgsLenAtDash() != 1 || len(args) < 2 {
@@ -63,6 +69,8 @@ quorum. Otherwise it is CMD's, 128 + the signal that killed CMD, 127 if CMD is n
 	f.DurationVar(&c.ttl, "ttl", 0, "time after which the lock of a silent holder becomes free (default: the cluster's, "+wire.DefaultTTL.String()+" unless configured)")
 	f.DurationVar(&c.wait, "wait", 0, "give up after this long; 0 tries once (default: wait forever)")
 	f.DurationVar(&c.grace, "grace", 0, graceUsage)
+	f.DurationVar(&c.minHold, "min-hold", 0, "keep the lock until this long after it was acquired, even if CMD ends sooner")
+	f.BoolVar(&c.quiet, "quiet", false, "print nothing about waiting for the lock, or giving up because it is in use")
 	f.IntVar(&c.limit, "limit", 1, "how many may hold the lock at once")
 	f.StringVar(&c.address, "address", "", "address of the holder, for others to read: HOST:PORT, HOST or :PORT")
 	f.StringToStringVar(&c.meta, "meta", nil, "metadata of the holder, KEY=VALUE; may be repeated")
@@ -72,6 +80,9 @@ quorum. Otherwise it is CMD's, 128 + the signal that killed CMD, 127 if CMD is n
 func (c *lockCommand) checkFlags() error {
 	if c.wait < 0 {
 		return exit.Usagef("wait %v: want 0 or more; without --wait, lock waits forever", c.wait)
+	}
+	if c.minHold < 0 {
+		return exit.Usagef("min-hold %v: want 0 or more", c.minHold)
 	}
 	if c.limit < 1 || c.limit > wire.MaxLockLimit {
 		return exit.Usagef("limit %d: want 1 to %d", c.limit, wire.MaxLockLimit)
@@ -92,7 +103,7 @@ func (c *lockCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	defer func() { c.interrupt.Raise() }()
 	defer command.DiscardSignal(syscall.SIGPIPE)() // a log collector that exits must not end the command
-	c.LogWarnings(cmd)                             // says why a wait for an unreachable cluster takes so long
+	c.PrintWarnings(cmd)                           // says why a wait for an unreachable cluster takes so long
 	r, err := c.OpenClient()
 	if err != nil {
 		return err
@@ -101,15 +112,17 @@ func (c *lockCommand) run(cmd *cobra.Command, args []string) error {
 
 	lock, err := c.acquireUnlessInterrupted(cmd.Context(), r.Client)
 	if err != nil {
-		return err
+		return c.explainRefusal(err)
 	}
 	defer c.release(lock)
+	holdUntil := time.Now().Add(c.minHold)
 	env := append(environment(&c.Connection, lock.ID(), lock.Epoch()), "ROLLCALL_LOCK="+c.name, "ROLLCALL_NS="+c.NS)
 	result, err := c.runGuarded(cmd.Context(), lock, lock.Context().Done(), env)
 	switch {
 	case err != nil:
 		return err
 	case !result.Stopped:
+		c.hold(cmd.Context(), lock, time.Until(holdUntil))
 		return &exit.Error{Code: result.Code}
 	case lock.Context().Err() != nil:
 		// With %w, a network error would add advice on starting a node.
@@ -119,15 +132,50 @@ func (c *lockCommand) run(cmd *cobra.Command, args []string) error {
 	}
 }
 
+// explainRefusal adds the flag that would help to an error of acquire.
+func (c *lockCommand) explainRefusal(err error) error {
+	switch p, _ := errors.AsType[*wire.Problem](err); {
+	case p == nil:
+	case p.Field == "margin":
+		return exit.Usagef("--grace: %s; lower it, or raise --ttl", p.Detail)
+	case p.Code == wire.CodeForbidden && strings.Contains(p.Detail, "bound to the ids"):
+		return fmt.Errorf("%w; for this lock, create a token with --id '%s:*'", err, c.name)
+	case p.Code == wire.CodeForbidden && strings.Contains(p.Detail, "bound to the namespaces"):
+		return fmt.Errorf("%w, or name a namespace of this token with --ns", err)
+	}
+	return err
+}
+
+// hold keeps the lock for d after CMD has ended. A signal ends the wait, as does a SIGTERM or
+// Ctrl-C that came while CMD ran.
+func (c *lockCommand) hold(ctx context.Context, lock *clientsdk.Lock, d time.Duration) {
+	if d <= 0 || c.interrupt != (supervise.Interrupt{}) {
+		return
+	}
+	ctx, stop := untilHangup(ctx)
+	defer stop()
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	case <-lock.Context().Done():
+		fmt.Fprintf(c.errOut, "rollcall: the command has ended, but --min-hold was cut short: %v\n", context.Cause(lock.Context()))
+	}
+}
+
+// untilHangup returns a context that also ends at SIGHUP, unless nohup ignores that.
+func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
+	if signal.Ignored(syscall.SIGHUP) {
+		return context.WithCancel(ctx)
+	}
+	return signal.NotifyContext(ctx, syscall.SIGHUP)
+}
+
 // acquireUnlessInterrupted leaves the queue at SIGINT, SIGTERM and SIGHUP.
 func (c *lockCommand) acquireUnlessInterrupted(ctx context.Context, r *clientsdk.Client) (*clientsdk.Lock, error) {
 	interrupts := make(chan os.Signal, 1)
 	signal.Notify(interrupts, os.Interrupt)
-	if !signal.Ignored(syscall.SIGHUP) {
-		var stop func()
-		ctx, stop = signal.NotifyContext(ctx, syscall.SIGHUP)
-		defer stop()
-	}
+	ctx, stop := untilHangup(ctx)
+	defer stop()
 	lock, err := c.acquire(ctx, r)
 	signal.Stop(interrupts) // returns when a signal that has ended ctx is delivered here, too
 	if ctx.Err() == nil {
@@ -152,13 +200,19 @@ func (c *lockCommand) acquire(ctx context.Context, r *clientsdk.Client) (*client
 	defer cancel()
 	trying, cancel := c.within(ctx, max(c.wait, c.Timeout*time.Duration(len(c.Addr)))) // each endpoint gets its chance
 	defer cancel()
+	if !c.forever && c.wait == 0 { // TryAcquire would retry until its deadline; a read gives up after a few tries
+		_, err := r.LockState(trying, c.name, clientsdk.Leader)
+		if clientsdk.CodeOf(err) == wire.CodeNoLeader || clientsdk.IsUnreachable(err) {
+			return nil, fmt.Errorf("%s was not acquired: %w", c.name, err)
+		}
+	}
 	lock, err := r.TryAcquire(trying, c.name, options...)
 	if !errors.Is(err, clientsdk.ErrLocked) {
 		return lock, err
 	}
 	if waiting.Err() != nil {
 		state, _ := c.describe(ctx, r)
-		return nil, exit.WithCode(exit.NotAcquired, fmt.Errorf("%s was not acquired: %s", c.name, state))
+		return nil, c.skip("%s was not acquired: %s", c.name, state)
 	}
 
 	var announcer sync.WaitGroup
@@ -166,7 +220,7 @@ func (c *lockCommand) acquire(ctx context.Context, r *clientsdk.Client) (*client
 	announcing, cancel := context.WithCancel(waiting)
 	defer cancel()
 	announcer.Go(func() {
-		if state, err := c.describe(announcing, r); err == nil {
+		if state, err := c.describe(announcing, r); err == nil && !c.quiet {
 			fmt.Fprintf(c.errOut, "rollcall: waiting for %s: %s\n", c.name, state)
 		}
 	})
@@ -180,7 +234,15 @@ func (c *lockCommand) acquire(ctx context.Context, r *clientsdk.Client) (*client
 	if err != nil {
 		return nil, fmt.Errorf("%s was not acquired within %v: %w", c.name, c.wait, err)
 	}
-	return nil, exit.WithCode(exit.NotAcquired, fmt.Errorf("%s was not acquired within %v: %s", c.name, c.wait, state))
+	return nil, c.skip("%s was not acquired within %v: %s", c.name, c.wait, state)
+}
+
+// skip returns the error for a lock that is in use. With --quiet it is only an exit code.
+func (c *lockCommand) skip(format string, args ...any) error {
+	if c.quiet {
+		return &exit.Error{Code: exit.NotAcquired}
+	}
+	return exit.WithCode(exit.NotAcquired, fmt.Errorf(format, args...))
 }
 
 // within returns a context that ends after d, unless the command waits forever.

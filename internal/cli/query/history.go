@@ -49,7 +49,7 @@ func (c *historyCommand) listHistory(cmd *cobra.Command, r *command.Client, args
 	command.SetUnlessEmpty(query, "cursor", c.cursor)
 	body, header, err := r.Call(cmd.Context(), command.Request{Path: command.LeasePath(args[0], "/history"), Query: query})
 	if err != nil {
-		return err
+		return r.HintAtLock(cmd.Context(), args[0], err)
 	}
 	command.WarnOfStaleness(cmd.ErrOrStderr(), header)
 	err = c.Print(w, body, func(w io.Writer, wide bool) error {

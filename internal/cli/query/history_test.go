@@ -51,7 +51,7 @@ AT (UTC)  EVENT  EPOCH  TTL  SILENT  LATE  JUDGE  REVISION
 
 func TestWhySumsUpThePast(t *testing.T) {
 	lease := &wire.Lease{ID: "web-1", State: "held", HeldReason: "mass expiry", Epoch: 8, TTLMS: 10_000, ExpiresInMS: -1_250, GrantedAt: grantedAt + 8_000}
-	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, lease, past, true); return nil }, `
+	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, lease, nil, past, true); return nil }, `
 web-1 is held.
   Its TTL has passed, but the cluster holds it instead of ending it: mass expiry.
   Epoch 8 was granted at 2026-11-22 10:00:08.250 UTC with a TTL of 10s.

@@ -2,8 +2,11 @@ package query
 
 import (
 	"bytes"
+	"errors"
 	"io"
+	"maps"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -32,7 +35,7 @@ With --watch the command runs until Ctrl-C: on a terminal it redraws the table, 
 	cmd.Flags().BoolVar(&c.watch, "watch", false, "keep showing changes of the lock NAME until Ctrl-C")
 	command.AddPreRun(cmd, func(cmd *cobra.Command) error {
 		if c.watch { // only the SDK's log says that a watch has lost its connection
-			c.LogWarnings(cmd)
+			c.PrintWarnings(cmd)
 		}
 		return nil
 	})
@@ -52,6 +55,9 @@ func (c *locksCommand) run(cmd *cobra.Command, r *command.Client, args []string)
 	}
 	// A watch begins with this request, too, so that it fails if the cluster is unreachable.
 	body, header, err := r.Call(cmd.Context(), command.Request{Path: wire.PathLocks + "/" + url.PathEscape(args[0]), Query: c.Query()})
+	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Field == "id" { // the node calls that part of any path an id
+		return exit.Usagef("lock name%s", strings.TrimPrefix(p.Detail, "id"))
+	}
 	if err != nil {
 		return err
 	}
@@ -117,18 +123,23 @@ func (c *locksCommand) follow(cmd *cobra.Command, r *command.Client, name string
 func lockPrinter(lock *wire.Lock) func(w io.Writer, wide bool) error {
 	return func(w io.Writer, wide bool) error {
 		if len(lock.Holders)+len(lock.Blocked)+lock.Waiting == 0 {
-			return render.PrintText(w, []byte(render.Printable(lock.Name)+" is free.\n"))
+			text := lock.Name + " is free"
+			if lock.NS != wire.DefaultNS {
+				text += " in namespace " + lock.NS
+			}
+			return render.PrintText(w, []byte(render.Printable(text)+".\n"))
 		}
-		t := render.NewWideTable(w, wide, "ID", "STATE", "EPOCH", "ADDRESS", "TTL", "QUEUED (UTC)")
+		t := render.NewWideTable(w, wide, "ID", "STATE", "EPOCH", "ADDRESS", "TTL", "QUEUED (UTC)", "META")
 		add := func(leases []wire.Lease, state string) {
 			for i := range leases {
 				l := &leases[i]
-				t.AddRow(l.ID, state, strconv.FormatUint(l.Epoch, 10), joinHostPort(l.Address, l.Port), render.Milliseconds(l.TTLMS), l.GrantedAt.Time().Format(render.TimeLayout))
+				t.AddRow(l.ID, state, strconv.FormatUint(l.Epoch, 10), joinHostPort(l.Address, l.Port), render.Milliseconds(l.TTLMS),
+					l.GrantedAt.Time().Format(render.TimeLayout), joinMeta(l.Meta))
 			}
 		}
 		add(lock.Holders, "holding")
 		for _, slot := range lock.Blocked {
-			t.AddRow(slot.ID, "blocked for "+render.Milliseconds(slot.EndsInMS), strconv.FormatUint(slot.Epoch, 10), "", "", "")
+			t.AddRow(slot.ID, "blocked for "+render.Milliseconds(slot.EndsInMS), strconv.FormatUint(slot.Epoch, 10), "", "", "", "")
 		}
 		add(lock.Waiters, "waiting")
 		if err := t.Print(); err != nil || lock.Waiting <= len(lock.Waiters) {
@@ -136,4 +147,13 @@ func lockPrinter(lock *wire.Lock) func(w io.Writer, wide bool) error {
 		}
 		return render.PrintText(w, []byte("and "+render.Count(uint64(lock.Waiting-len(lock.Waiters)), "more waiter")+"\n"))
 	}
+}
+
+// joinMeta returns meta as --meta takes it, sorted by key.
+func joinMeta(meta map[string]string) string {
+	var pairs []string
+	for _, key := range slices.Sorted(maps.Keys(meta)) {
+		pairs = append(pairs, key+"="+meta[key])
+	}
+	return strings.Join(pairs, ",")
 }

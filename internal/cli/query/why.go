@@ -39,12 +39,12 @@ func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []str
 	return c.show(cmd, r, id, func(ctx context.Context, w io.Writer, query url.Values) (http.Header, error) {
 		body, header, err := r.Call(ctx, command.Request{Path: command.LeasePath(id, ""), Query: query})
 		if err != nil {
-			return nil, err
+			return nil, r.HintAtLock(ctx, id, err)
 		}
 		return header, c.Print(w, body, func(w io.Writer, wide bool) error {
 			l, err := command.DecodeResponse[wire.Lease](body)
 			if err == nil {
-				printExplanation(w, l, c.fetchEvents(ctx, r, id, query.Get("min_revision")), wide)
+				printExplanation(w, l, explainLock(ctx, r, l), c.fetchEvents(ctx, r, id, query.Get("min_revision")), wide)
 			}
 			return err
 		})
@@ -63,13 +63,27 @@ func (c *whyCommand) fetchEvents(ctx context.Context, r *command.Client, id, rev
 	return page.Events
 }
 
+// explainLock says whether a lease holds a lock or waits for one. It says nothing about other
+// leases, or if the lock cannot be read.
+func explainLock(ctx context.Context, r *command.Client, l *wire.Lease) []string {
+	lock, _ := r.LockOf(ctx, l.ID)
+	same := func(other wire.Lease) bool { return other.Epoch == l.Epoch }
+	if slices.ContainsFunc(lock.Holders, same) {
+		return []string{"It holds the lock " + lock.Name + "."}
+	}
+	if i := slices.IndexFunc(lock.Waiters, same); i >= 0 {
+		return []string{fmt.Sprintf("It waits for the lock %s, as number %d of %d.", lock.Name, i+1, lock.Waiting)}
+	}
+	return nil
+}
+
 // printExplanation explains a lease, or its end if it has ended, and then its past.
-func printExplanation(w io.Writer, l *wire.Lease, past []wire.Event, wide bool) {
+func printExplanation(w io.Writer, l *wire.Lease, lock []string, past []wire.Event, wide bool) {
 	lines := explainLease(l, wide)
 	if l.Certificate != nil {
 		lines = explainEnd(l.Certificate, wide)
 	}
-	lines = append(lines, explainPast(past)...)
+	lines = slices.Concat(lines[:1], lock, lines[1:], explainPast(past))
 	fmt.Fprintln(w, render.Printable(lines[0]))
 	for _, line := range lines[1:] {
 		fmt.Fprintln(w, " ", render.Printable(line))

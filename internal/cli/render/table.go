@@ -19,12 +19,12 @@ type Table struct {
 // NewTable returns a table that prints all its columns.
 func NewTable(w io.Writer, columns ...string) *Table { return NewWideTable(w, true, columns...) }
 
-// NewWideTable returns a table that leaves out its columns for epochs, revisions
-// and offsets unless wide is true. Rows have a cell for every column in any case.
+// NewWideTable returns a table that leaves out its columns for epochs, revisions,
+// offsets and meta unless wide is true. Rows have a cell for every column in any case.
 func NewWideTable(w io.Writer, wide bool, columns ...string) *Table {
 	t := &Table{w: tabwriter.NewWriter(w, 0, 0, 2, ' ', 0), hidden: make([]bool, len(columns))}
 	for i, name := range columns {
-		t.hidden[i] = !wide && slices.Contains([]string{"EPOCH", "REVISION", "OFFSET", "LAST OFFSET"}, name)
+		t.hidden[i] = !wide && slices.Contains([]string{"EPOCH", "REVISION", "OFFSET", "LAST OFFSET", "META"}, name)
 	}
 	t.AddRow(columns...)
 	return t

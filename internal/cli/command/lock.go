@@ -1,0 +1,48 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+)
+
+// LockOf returns the lock for which an id may contend, as the leader has it. The lock is empty
+// if the id has no colon, and with an error.
+func (r *Client) LockOf(ctx context.Context, id string) (wire.Lock, error) {
+	colon := strings.LastIndexByte(id, ':')
+	if colon < 1 {
+		return wire.Lock{}, nil
+	}
+	query := url.Values{"consistency": {"leader"}, "limit": {strconv.Itoa(wire.MaxLimit)}}
+	lock, _, err := RequestJSON[wire.Lock](ctx, r, Request{Path: wire.PathLocks + "/" + url.PathEscape(id[:colon]), Query: query})
+	if err != nil {
+		return wire.Lock{}, err
+	}
+	return *lock, nil
+}
+
+// HintAtLock adds advice to an error that says that an id is unknown, if the id is the name of
+// a lock in use. It returns other errors unchanged.
+func (r *Client) HintAtLock(ctx context.Context, id string, err error) error {
+	if clientsdk.CodeOf(err) != wire.CodeLeaseNotFound {
+		return err
+	}
+	lock, failed := r.LockState(ctx, id)
+	if failed != nil || lock.Version == 0 {
+		return err
+	}
+	return fmt.Errorf("%w; %s is a lock, and rollcall locks %s%s lists the ids of its holders and waiters", err, id, id, NSFlag(lock.NS))
+}
+
+// NSFlag returns the flag that a suggested command needs for a namespace, after a space.
+func NSFlag(ns string) string {
+	if ns == "" || ns == wire.DefaultNS {
+		return ""
+	}
+	return " --ns " + ns
+}
