@@ -20,7 +20,8 @@ import (
 // logStore.supersede covers a fourth case.
 type requestGate struct {
 	store    *Store
-	requests chan raft.RPC // read by Raft's main loop; unbuffered
+	requests chan raft.RPC  // read by Raft's main loop; unbuffered
+	fastPath func(raft.RPC) // Raft's handler of heartbeats, which runs beside its main loop
 	// lock is held from the correction of a request until Raft has it, and throughout the
 	// installation of a snapshot, which would invalidate the correction.
 	lock channelLock
@@ -35,6 +36,19 @@ func (g *requestGate) forward(ctx context.Context, rpc raft.RPC) {
 	g.lock.Lock()
 	defer g.lock.Unlock()
 	g.sendLocked(ctx, rpc)
+}
+
+// heartbeat lets a heartbeat bypass Raft's main loop, which may be waiting for the disk, unless
+// it would change this node's term or role. hashicorp/raft 1.8.0 would change them while the main
+// loop still acts as the leader, and appends its own entries under the new leader's term. Those
+// match the new leader's entries by index and term, so they would be kept and applied.
+func (g *requestGate) heartbeat(ctx context.Context, rpc raft.RPC) {
+	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
+	if ok && req.Term == g.store.Term() && g.store.raft.State() == raft.Follower {
+		g.fastPath(rpc)
+		return
+	}
+	g.forward(ctx, rpc)
 }
 
 // sendLocked corrects a copy of the request, because the sender may share the original.

@@ -130,13 +130,14 @@ func (s *Store) start() error {
 	if err := s.loadReplica(); err != nil {
 		return err
 	}
-	s.raft, err = raft.NewRaft(s.cfg.raftConfig(), s.machine, s.log, raftValues{s.log, s.raftStopping}, s.snapshots, newQuietTransport(s.cfg.Transport, s.progress, s.gate.requests, s.log))
+	s.raft, err = raft.NewRaft(s.cfg.raftConfig(), s.machine, s.log, raftValues{s.log, s.raftStopping}, s.snapshots, newQuietTransport(s.cfg.Transport, s.progress, s.gate, s.log))
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	s.leaderships.observe(s.raft)
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
+	s.cfg.Transport.SetHeartbeatHandler(func(rpc raft.RPC) { s.gate.heartbeat(ctx, rpc) })
 	detector := &stuckDetector{store: s, receiver: receiver}
 	for _, task := range []func(context.Context){s.disk.watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, detector.run} {
 		s.tasks.Go(func() { task(ctx) })

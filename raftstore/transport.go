@@ -35,12 +35,15 @@ const configChangeDelay = 10 * time.Millisecond
 type quietTransport struct {
 	raft.Transport
 	progress *progressSignal
-	requests <-chan raft.RPC // requests of other nodes, see requestGate
+	gate     *requestGate // passes on the requests of other nodes
 	log      *logStore
 }
 
 // Consumer returns the channel from which Raft reads the requests of other nodes.
-func (t *quietTransport) Consumer() <-chan raft.RPC { return t.requests }
+func (t *quietTransport) Consumer() <-chan raft.RPC { return t.gate.requests }
+
+// SetHeartbeatHandler leaves it to the gate which heartbeats bypass Raft's main loop.
+func (t *quietTransport) SetHeartbeatHandler(fastPath func(raft.RPC)) { t.gate.fastPath = fastPath }
 
 // quietPreVote is a quietTransport for a transport that supports pre-votes. Raft
 // detects the support by a type assertion.
@@ -49,8 +52,8 @@ type quietPreVote struct {
 	raft.WithPreVote
 }
 
-func newQuietTransport(t raft.Transport, n *progressSignal, requests <-chan raft.RPC, log *logStore) raft.Transport {
-	quiet := quietTransport{t, n, requests, log}
+func newQuietTransport(t raft.Transport, n *progressSignal, gate *requestGate, log *logStore) raft.Transport {
+	quiet := quietTransport{t, n, gate, log}
 	if votes, ok := t.(raft.WithPreVote); ok {
 		return &quietPreVote{quiet, votes}
 	}
