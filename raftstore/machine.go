@@ -35,10 +35,10 @@ type machine struct {
 	onApply      func(registry.Outcome)
 	onRestore    func(revision uint64)
 	onFatal      func(error)
-	requestFlush func()      // asks for a flush, because many changes wait
-	onApplied    func()      // called after entries were applied; may be nil
-	onInstalled  func()      // called after Raft has restored a snapshot; may be nil
-	hasProposals func() bool // says whether any caller on this node waits for the result of an entry; nil means yes
+	requestFlush func()            // asks for a flush, because many changes wait
+	onCommitted  func(logPosition) // called with the last entry of a batch, before the batch is applied; may be nil
+	onInstalled  func()            // called after Raft has restored a snapshot; may be nil
+	hasProposals func() bool       // says whether any caller on this node waits for the result of an entry; nil means yes
 
 	flushBytes int
 
@@ -90,15 +90,15 @@ func (m *machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0
 // ApplyBatch applies committed entries in order. The response to a command is
 // a *registry.Outcome, or an error if it could not be applied.
 func (m *machine) ApplyBatch(logs []*raft.Log) []any {
+	if n := len(logs); n > 0 && m.onCommitted != nil {
+		m.onCommitted(logPosition{logs[n-1].Index, logs[n-1].Term})
+	}
 	responses := make([]any, len(logs))
 	for i, l := range logs {
 		responses[i] = m.applyLog(l)
 	}
 	m.indexWaiters.wake(m.applied.Load())
 	m.revisionWaiters.wake(m.revision.Load())
-	if m.onApplied != nil {
-		m.onApplied()
-	}
 	m.flushIfLarge()
 	return responses
 }

@@ -107,7 +107,7 @@ func newStore(cfg Config) *Store {
 		node: d.Identity().Node, protect: cfg.Protect, faults: cfg.Faults, start: time.Now(), image: d.image, flushBytes: cfg.FlushBytes,
 		clusterID: func() string { return d.Identity().ClusterID }, saveRules: d.setRules,
 		onApply: cfg.OnApply, onRestore: s.afterRestore, onFatal: s.reportFatal,
-		requestFlush: func() { notify.Wake(s.flushNow) }, onApplied: s.progress.notify, hasProposals: s.proposals.hasPending,
+		requestFlush: func() { notify.Wake(s.flushNow) }, onCommitted: s.progress.noteCommitted, hasProposals: s.proposals.hasPending,
 	}
 	return s
 }

@@ -41,7 +41,7 @@ func TestBlockedStateMachineIsStuckUnlessItRestores(t *testing.T) {
 		}
 		synctest.Wait()
 		blocked := make(chan struct{})
-		s.machine.onApplied = func() { <-blocked }
+		s.machine.onCommitted = func(logPosition) { <-blocked }
 		s.machine.setReplacing(true)
 		s.Propose(entry())
 		synctest.Wait()

@@ -107,7 +107,7 @@ func (t *quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 		return nil, err
 	}
 	t.log.lagging.remove(id)
-	return &quietPipeline{AppendPipeline: p, progress: t.progress}, nil
+	return &quietPipeline{AppendPipeline: p, progress: t.progress, logBounds: t.log.bounds}, nil
 }
 
 // quietPipeline is used by one goroutine only: the one in Raft that replicates to this
@@ -115,11 +115,12 @@ func (t *quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 type quietPipeline struct {
 	raft.AppendPipeline
 	progress        *progressSignal
+	logBounds       func() (first, last uint64)
 	sentCommitIndex uint64 // the last commit index that was sent
 }
 
 // AppendEntries sends a request. It first waits if the request has nothing new or
-// changes the configuration.
+// changes the configuration. Afterwards it announces the commit of the entries.
 func (p *quietPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	if len(args.Entries) == 0 && args.LeaderCommitIndex == p.sentCommitIndex {
 		p.progress.wait(repeatAfter)
@@ -129,7 +130,11 @@ func (p *quietPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raf
 	if err := truncateToPart(args); err != nil {
 		return nil, err
 	}
-	return p.AppendPipeline.AppendEntries(args, resp)
+	future, err := p.AppendPipeline.AppendEntries(args, resp)
+	if err == nil && len(args.Entries) > 0 {
+		err = p.announceCommits(args)
+	}
+	return future, err
 }
 
 // awaitConfigChange waits for configChangeDelay if the request changes the
@@ -143,8 +148,9 @@ func awaitConfigChange(args *raft.AppendEntriesRequest) {
 // progressSignal wakes the goroutines that hold back a heartbeat until there is news
 // for the follower.
 type progressSignal struct {
-	mu   sync.Mutex
-	next notify.Signal
+	mu        sync.Mutex
+	next      notify.Signal
+	committed logPosition // the last entry that the state machine was given
 }
 
 // wait waits for the next notify, for at most the given time.

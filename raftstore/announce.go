@@ -1,0 +1,61 @@
+package raftstore
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// logPosition is the index and the term of an entry.
+type logPosition struct{ index, term uint64 }
+
+// announceCommits tells the follower as soon as the entries up to the end of a request are
+// committed. Raft would do so only with the next entries or after commitTimeout, and a write
+// through the follower, or a long poll there, would wait that long.
+//
+// It returns when the log has more entries, whose request carries the commit index, and after
+// repeatAfter at the latest. Only a committed entry of the request's own term counts: a leader that
+// was deposed may apply entries of its successor, which say nothing about its own.
+func (p *quietPipeline) announceCommits(sent *raft.AppendEntriesRequest) error {
+	entry := sent.Entries[len(sent.Entries)-1]
+	last := logPosition{entry.Index, entry.Term}
+	timeout := time.NewTimer(repeatAfter)
+	defer timeout.Stop()
+	for p.sentCommitIndex < last.index {
+		changed := p.progress.nextChange()
+		if _, stored := p.logBounds(); stored > last.index {
+			return nil
+		}
+		if committed := p.progress.lastCommitted(); committed.term == sent.Term && committed.index > p.sentCommitIndex {
+			p.sentCommitIndex = min(committed.index, last.index)
+			notice := &raft.AppendEntriesRequest{
+				RPCHeader: sent.RPCHeader, Term: sent.Term, PrevLogEntry: last.index, PrevLogTerm: last.term, LeaderCommitIndex: p.sentCommitIndex,
+			}
+			if _, err := p.AppendPipeline.AppendEntries(notice, new(raft.AppendEntriesResponse)); err != nil {
+				return fmt.Errorf("announce commit index %d: %w", p.sentCommitIndex, err)
+			}
+			continue
+		}
+		select {
+		case <-changed:
+		case <-timeout.C:
+			return nil
+		}
+	}
+	return nil
+}
+
+// noteCommitted records that the state machine has been given an entry, and wakes the waiting goroutines.
+func (n *progressSignal) noteCommitted(at logPosition) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.committed = at
+	n.next.Broadcast()
+}
+
+func (n *progressSignal) lastCommitted() logPosition {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.committed
+}

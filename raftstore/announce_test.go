@@ -1,0 +1,62 @@
+package raftstore
+
+import (
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// recordingPipeline describes each request without entries, with the time at which it was sent.
+type recordingPipeline struct {
+	raft.AppendPipeline
+	began   time.Time
+	notices string
+}
+
+func (p *recordingPipeline) AppendEntries(r *raft.AppendEntriesRequest, _ *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if len(r.Entries) == 0 {
+		p.notices += fmt.Sprintf("%v: term %d, after %d/%d, commit %d; ", time.Since(p.began), r.Term, r.PrevLogEntry, r.PrevLogTerm, r.LeaderCommitIndex)
+	}
+	return nil, nil
+}
+
+// The leader of term 3 sends the entries 11 and 12. One thing happens in each millisecond.
+func TestCommitsAreAnnouncedAtOnce(t *testing.T) {
+	appended := logPosition{}
+	for name, tt := range map[string]struct {
+		events  []logPosition
+		notices string
+		took    time.Duration
+	}{
+		"one by one":             {[]logPosition{{11, 3}, {12, 3}}, "1ms: term 3, after 12/3, commit 11; 2ms: term 3, after 12/3, commit 12; ", 2 * time.Millisecond},
+		"no further than sent":   {[]logPosition{{13, 3}}, "1ms: term 3, after 12/3, commit 12; ", time.Millisecond},
+		"not for a later leader": {[]logPosition{{12, 4}}, "", repeatAfter},
+		"not before new entries": {[]logPosition{appended, {12, 3}}, "", time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var more atomic.Uint64
+				progress, to := new(progressSignal), &recordingPipeline{began: time.Now()}
+				p := &quietPipeline{AppendPipeline: to, progress: progress, logBounds: func() (_, last uint64) { return 1, 12 + more.Load() }}
+				for i, event := range tt.events {
+					time.AfterFunc(time.Duration(i+1)*time.Millisecond, func() {
+						if event == appended {
+							more.Add(1)
+							progress.notify()
+						} else {
+							progress.noteCommitted(event)
+						}
+					})
+				}
+				_, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 3, LeaderCommitIndex: 10, Entries: []*raft.Log{{Index: 11, Term: 3}, {Index: 12, Term: 3}}}, nil)
+				if took := time.Since(to.began); err != nil || to.notices != tt.notices || took != tt.took {
+					t.Errorf("%v after %v: %s", err, took, to.notices)
+				}
+			})
+		})
+	}
+}
