@@ -2,7 +2,6 @@ package api_test
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -48,8 +47,8 @@ func TestLockIsHandedToTheNextWaiterAlone(t *testing.T) {
 		}
 		next, later := c.poll(turnPath(second, 60_000)), c.poll(turnPath(third, 1000))
 		change := c.poll(fmt.Sprintf("/v1/locks/job?wait_ms=60000&version=%d", lock.Version))
-		if len(next)+len(later)+len(change) > 0 || !slices.Equal(n.seen, []api.Consistency{api.Linearizable, api.Linearizable}) {
-			t.Fatalf("a poll did not wait, or was not confirmed: %v", n.seen)
+		if len(next)+len(later)+len(change) > 0 || len(n.seen) > 0 {
+			t.Fatalf("a poll did not wait, or cost an entry: %v", n.seen)
 		}
 		began := time.Now()
 		c.do("DELETE", fmt.Sprintf("/v1/leases/job:a?epoch=%d", first.Epoch), "").is(200)
@@ -88,11 +87,17 @@ func TestEvictionBlocksTheLockAndEndsAWait(t *testing.T) {
 	})
 }
 
-func TestTurnIsRefusedWithoutAQuorum(t *testing.T) {
+func TestTurnIsNotToldFromAStaleReplica(t *testing.T) {
 	n, c := newLockServer(t)
 	holder := c.register("job:a", `{"lock":"job"}`)
 	n.await = api.ErrNoLeader
 	c.do("GET", turnPath(holder, 0), "").refuses(wire.CodeNoLeader)
+
+	next := &registry.Contend{Grant: registry.Grant{NS: "default", ID: "job:b", TTL: 500}}
+	n.await, n.unapplied = nil, []registry.Command{&registry.Evict{NS: "default", ID: "job:a"}}
+	c.do("GET", turnPath(holder, 0), "").refuses(wire.CodeLeaseEnded)
+	n.unapplied = []registry.Command{next}
+	c.do("GET", turnPath(wire.Grant{ID: "job:b", Epoch: n.revision() + 1}, 0), "").is(200)
 }
 
 func TestLocksAreListedInPages(t *testing.T) {

@@ -155,7 +155,7 @@ func (s *Server) routeTable() []Route {
 
 		{
 			Method: http.MethodGet, Path: wire.PathLeases + slashID + "/lock", operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, []string{params.Epoch, params.Wait}), id: params.IsID, handle: s.locks.GetTurn,
+			Query: slices.Concat(inNS, freshness, []string{params.Epoch, params.Wait}), id: params.IsID, handle: s.locks.GetTurn,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathLocks + slashID, operation: access.OpFind, Kind: Read,

@@ -166,7 +166,11 @@ func (w *lockWaiter) awaitTurn(ctx context.Context) error {
 	wait := min(h.ttl/2, maxTurnWait)
 	k := call{
 		method: http.MethodGet, path: leasePath(h.id) + "/lock", repeat: true, limit: wait + min(c.config.RequestTimeout, turnOverhead),
-		query: url.Values{"epoch": {strconv.FormatUint(h.epoch, 10)}, paramWait: {strconv.FormatInt(wait.Milliseconds(), 10)}},
+		query: url.Values{
+			"epoch": {strconv.FormatUint(h.epoch, 10)}, paramWait: {strconv.FormatInt(wait.Milliseconds(), 10)},
+			paramMaxStale: {strconv.FormatInt(maxTurnStaleness.Milliseconds(), 10)},
+		},
+		endpoints: w.lease.endpoints,
 	}
 	for state, failures := h.lockState, 0; state != wire.LockHeld; {
 		turn, err := callJSON[wire.Turn](ctx, c, k, nil)
@@ -191,6 +195,8 @@ const (
 	// maxTurnWait bounds a long poll for the turn, and with it the time for which a node that is
 	// cut off can hide a handover. It is also below the read timeout of common proxies.
 	maxTurnWait = 5 * time.Second
+	// maxTurnStaleness makes a node refuse the poll when it has lost contact with the leader.
+	maxTurnStaleness = time.Second
 	// turnOverhead is how much longer than its wait the poll may take. A node confirms its replica
 	// within 2 s or refuses the request.
 	turnOverhead = 2500 * time.Millisecond

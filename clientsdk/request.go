@@ -136,7 +136,7 @@ func (c *Client) tryNextNode(ctx context.Context, endpoints *rotation, k call, o
 	if err == nil {
 		err = k.decodeAnswer(endpoint, r.body, out)
 	}
-	if isFailure(err) {
+	if isFailure(err) && !errors.Is(err, ErrLeft) { // Leave cancels a heartbeat, and then needs the same node
 		endpoints.skipEndpoint(position)
 	}
 	return r, err

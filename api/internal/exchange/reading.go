@@ -49,7 +49,18 @@ func (r *Request) PrepareReading(always bool) error {
 	if err := r.Reading.parse(&r.Query); err != nil {
 		return err
 	}
-	if r.Reading.always = always; !always {
+	r.Reading.always = always
+	return r.awaitReplica()
+}
+
+// Confirm makes the rest of a read linearizable, whatever the request asked for.
+func (r *Request) Confirm() error {
+	r.Reading.Level, r.Reading.Viewed = backend.Linearizable, false
+	return r.awaitReplica()
+}
+
+func (r *Request) awaitReplica() error {
+	if !r.Reading.always {
 		if err := r.service.RefuseWhenCrowded(); err != nil {
 			return err
 		}

@@ -18,23 +18,28 @@ type Locks struct{ *ops.Service }
 
 // GetTurn tells a contender whether it holds its lock. With wait_ms it waits for that.
 //
-// The response is linearizable. A quorum confirms the replica first, so every later state of it
-// was the current one at some time during the request. That keeps the confirmation out of the
-// handover itself.
+// A quorum confirms every "held". If the lock passes on while the request waits, the commit of
+// that entry does so. If the replica shows it already, that may be long ago, so the node catches
+// up linearizably and looks again.
 func (s *Locks) GetTurn(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	if !r.Query.Values.Has(params.Epoch) {
 		r.Query.Fail(params.Epoch, "epoch is missing: send the epoch of the contender's grant")
 	}
 	epoch, wait := r.Query.Integer(params.Epoch, 1, wire.Unknown, 0), r.Query.Wait(0)
-	r.Reading.Level = backend.Linearizable
-	if err := r.PrepareReading(false); err != nil {
+	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
 	var turn registry.Result
-	err := longPoll(ctx, s.Service, r, registry.Identity{NS: r.NS, ID: r.ID}, wait, func(context.Context) (bool, uint64) {
+	look := func(context.Context) (bool, uint64) {
 		r.View(func(replica *registry.Replica, _ time.Duration) { turn = replica.Turn(r.NS, r.ID, epoch) })
 		return turn.Code != registry.Locked, 0
-	})
+	}
+	if done, _ := look(ctx); done && r.Reading.Level != backend.Linearizable {
+		if err := r.Confirm(); err != nil {
+			return exchange.Response{}, err
+		}
+	}
+	err := longPoll(ctx, s.Service, r, registry.Identity{NS: r.NS, ID: r.ID}, wait, look)
 	if err != nil {
 		return exchange.Response{}, err
 	}
