@@ -217,6 +217,12 @@ func (s *State) Lock(ns, name string, waiters int) LockStatus {
 	return status
 }
 
+// HasLongQueue reports whether a lock would still have waiters if all its holders left.
+func (s *State) HasLongQueue(ns, name string) bool {
+	l := s.locks.find(ns, name)
+	return l.waiters.Len() > l.occupied()
+}
+
 // LockSummary is one lock of a list.
 type LockSummary struct {
 	Name             string

@@ -89,6 +89,9 @@ func TestLockPassesInOrderOnReleaseAndExpiry(t *testing.T) {
 	b := newLockBench(t)
 	first := b.contend(1, "z", "y", "x")
 	b.wantLock("z | y x |")
+	if !b.r.HasLongQueue("ns", "job") || b.r.HasLongQueue("ns", "unused") {
+		t.Error("only a lock with more waiters than holders has a long queue")
+	}
 	if holds, waits := b.r.Turn("ns", "job:z", first), b.r.Turn("ns", "job:y", first+1); holds.Code != OK || waits.Code != Locked {
 		t.Errorf("the turns are %d and %d", holds.Code, waits.Code)
 	}

@@ -271,9 +271,16 @@ func TestLinger(t *testing.T) {
 		{"nor a barrier", true, func(b *bench) { b.beat(b.ctx, 1, 1); b.await(b.ctx) }, 0},
 		{"nor a burial", true, func(b *bench) { b.beat(b.ctx, 1, 1); b.Bury(&registry.Expire{}) }, 0},
 		{"nor a renewal by name", true, func(b *bench) { b.do(b.ctx, &registry.RenewNamed{}) }, 0},
+		{"a command that may linger", true, func(b *bench) { b.do(b.ctx, &registry.Contend{}) }, 5 * time.Millisecond},
+		{"in a frame, too", true, func(b *bench) { b.forward(&registry.Contend{}) }, 5 * time.Millisecond},
+		{"but not on a follower", false, func(b *bench) { b.do(b.ctx, &registry.Contend{}) }, 0},
+		{"nor two of them", true, func(b *bench) { b.forward(&registry.Contend{}); b.forward(&registry.Contend{}) }, 0},
+		{"nor with another command", true, func(b *bench) { b.do(b.ctx, &registry.Contend{}); b.do(b.ctx, grant("a")) }, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			bubble(t, usual(), func(t *testing.T, b *bench) {
+			cfg := usual()
+			cfg.MayLinger = func(c registry.Command) bool { _, ok := c.(*registry.Contend); return ok }
+			bubble(t, cfg, func(t *testing.T, b *bench) {
 				h := newHand()
 				b.Attach(h, test.leading)
 				began := time.Now()

@@ -25,6 +25,7 @@ type unit struct {
 
 	// retryable says that the unit may be sent again even if it may have been committed.
 	retryable bool
+	mayLinger bool // see Config.MayLinger
 	// reply gets the result of a follower's frame. If it is nil, callers wait for done.
 	reply func([]registry.Result, Commit, error)
 

@@ -76,6 +76,7 @@ func (c *Collector) Propose(ctx context.Context, cmd registry.Command) (registry
 // is committed. A change of the leader may change the order.
 func (c *Collector) ProposeInOrder(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, Commit, error) {
 	u := newUnit(cmd)
+	u.mayLinger = c.mayLinger(cmd)
 	c.mu.Lock()
 	err := c.enqueueUnit(u)
 	c.mu.Unlock()
@@ -132,9 +133,14 @@ func (c *Collector) joinBarrier() (*unit, error) {
 func (c *Collector) ProposeFrame(commands []registry.Command, done func([]registry.Result, Commit, error)) {
 	u := newUnit(commands...)
 	u.reply, u.retryable = done, false
+	u.mayLinger = len(commands) == 1 && c.mayLinger(commands[0])
 	if err := c.enqueueFrame(u); err != nil {
 		done(nil, Commit{}, err)
 	}
+}
+
+func (c *Collector) mayLinger(cmd registry.Command) bool {
+	return c.cfg.MayLinger != nil && c.cfg.MayLinger(cmd)
 }
 
 func (c *Collector) enqueueFrame(u *unit) error {

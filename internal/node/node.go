@@ -238,7 +238,7 @@ func (n *Node) openStore() (err error) {
 	if err := n.readCaughtUp(); err != nil {
 		return err
 	}
-	n.collector = collector.New(collector.Config{Patience: quorumTimeout})
+	n.collector = collector.New(collector.Config{Patience: quorumTimeout, MayLinger: n.joinsLongQueue})
 	n.route.collector = n.collector
 	return nil
 }

@@ -35,6 +35,13 @@ func (n *Node) Do(ctx context.Context, cmd registry.Command, taken func()) (regi
 	return result, n.awaitApplied(ctx, commit)
 }
 
+// joinsLongQueue reports whether a command joins the queue of a lock behind other waiters. It can
+// then share an entry with the next release, which halves the entries of a busy lock.
+func (n *Node) joinsLongQueue(cmd registry.Command) bool {
+	c, ok := cmd.(*registry.Contend)
+	return ok && !c.Try && readReplica(n, func(r *registry.Replica) bool { return r.HasLongQueue(c.Grant.NS, registry.LockName(c.Grant.ID)) })
+}
+
 // Beat renews one lease. If this replica knows that the epoch is that of the id, the
 // renewal has 16 bytes in the log; else it carries the names, and the state machine
 // compares them. The wait is bounded by patience and not by ctx: to watch whether the
