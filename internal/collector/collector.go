@@ -5,7 +5,7 @@
 // batches HTTP does. So everything that a node proposes waits here while earlier
 // batches are on their way, and then leaves together. There is no ticker: a batch
 // leaves as soon as the sink can take another one. Only a few beats alone wait for more
-// (see arrivalRate.waitFor), and a command that is not urgent (see Config.MayLinger).
+// (see arrivalRate.waitFor), and commands that are not urgent (see Config.MayLinger).
 //
 // There are two queues: renewals, and other commands. A batch has renewals first, then
 // commands in the order of their arrival, then the judge's burials, which never
@@ -131,8 +131,7 @@ type Config struct {
 	MaxLinger time.Duration
 
 	// MayLinger reports whether nobody is delayed if a command shares the next batch instead of
-	// getting its own. On the leader, one such command waits for a quarter of MaxLinger. Default:
-	// no command may.
+	// getting its own. It then waits for a quarter of MaxLinger. Default: no command may.
 	MayLinger func(registry.Command) bool
 	// Patience is how long any request waits at most, whatever its context permits; 0
 	// means without limit. It costs less than a context with a deadline.
@@ -346,13 +345,10 @@ func (c *Collector) canSend() bool {
 	return c.attached.sink != nil && c.attached.inFlight < c.cfg.MaxInFlight
 }
 
-// fewBeatsWait says whether there are only beats, fewer than LingerBeats, and at most one command
-// that may linger. A second one could take a follower's last batch in flight.
+// fewBeatsWait says whether there are fewer beats than LingerBeats, and nothing else but
+// commands that may linger. These linger on the leader. A follower holds them back only while it
+// has a batch in flight, so that they never take its last one.
 func (c *Collector) fewBeatsWait() bool {
-	lingering := 0
-	if first := c.commands.front; first != nil && first.mayLinger && c.attached.leading {
-		lingering = 1
-	}
-	return c.waiting.beats < c.cfg.LingerBeats && c.waiting.parts == lingering &&
-		c.commands.length == lingering && c.burials.isEmpty()
+	return c.waiting.beats < c.cfg.LingerBeats && c.waiting.urgent == 0 &&
+		(c.commands.front == nil || c.attached.leading || c.attached.inFlight > 0) && c.burials.isEmpty()
 }

@@ -73,7 +73,7 @@ func (c *Collector) lingerFor(now time.Time) time.Duration {
 		return 0
 	}
 	most := c.cfg.MaxLinger
-	if c.renewals.front == nil {
+	if c.commands.front != nil {
 		return most/4 - now.Sub(c.commands.front.since)
 	}
 	if !c.attached.leading {

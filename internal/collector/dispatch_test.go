@@ -273,8 +273,7 @@ func TestLinger(t *testing.T) {
 		{"nor a renewal by name", true, func(b *bench) { b.do(b.ctx, &registry.RenewNamed{}) }, 0},
 		{"a command that may linger", true, func(b *bench) { b.do(b.ctx, &registry.Contend{}) }, 5 * time.Millisecond},
 		{"in a frame, too", true, func(b *bench) { b.forward(&registry.Contend{}) }, 5 * time.Millisecond},
-		{"but not on a follower", false, func(b *bench) { b.do(b.ctx, &registry.Contend{}) }, 0},
-		{"nor two of them", true, func(b *bench) { b.forward(&registry.Contend{}); b.forward(&registry.Contend{}) }, 0},
+		{"but not on an idle follower", false, func(b *bench) { b.do(b.ctx, &registry.Contend{}) }, 0},
 		{"nor with another command", true, func(b *bench) { b.do(b.ctx, &registry.Contend{}); b.do(b.ctx, grant("a")) }, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -316,6 +315,26 @@ func TestLingerEndsWithLeadership(t *testing.T) {
 		b.Attach(stream, false)
 		stream.next(t).commit(1)
 		checkBeats(t, got(t, a), 1, 1)
+	})
+}
+
+func TestLingeringCommandsLeaveAFollowerABatchForUrgentOnes(t *testing.T) {
+	cfg := usual()
+	cfg.MayLinger = func(c registry.Command) bool { _, ok := c.(*registry.Contend); return ok }
+	bubble(t, cfg, func(t *testing.T, b *bench) {
+		h := newHand()
+		b.Attach(h, false)
+		b.do(b.ctx, &registry.Contend{})
+		first := h.next(t)
+		b.do(b.ctx, &registry.Contend{})
+		h.none(t)
+		b.do(b.ctx, grant("a"))
+		second := h.next(t)
+		if len(second.Commands) != 2 {
+			t.Errorf("the second batch has %v", second.Commands)
+		}
+		first.commit(1)
+		second.commit(2)
 	})
 }
 

@@ -25,7 +25,6 @@ type unit struct {
 
 	// retryable says that the unit may be sent again even if it may have been committed.
 	retryable bool
-	mayLinger bool // see Config.MayLinger
 	// reply gets the result of a follower's frame. If it is nil, callers wait for done.
 	reply func([]registry.Result, Commit, error)
 
@@ -94,6 +93,9 @@ func (u *unit) measure() {
 	}
 	if u.trusted || u.load.beats > 0 || len(u.renews) > 0 {
 		u.load.groups = max(u.load.beats, groupMin)
+	}
+	if u.load.parts > 0 || !u.isRenewal() {
+		u.load.urgent = 1
 	}
 }
 
@@ -244,6 +246,7 @@ type load struct {
 	commands int // commands that are not renewals
 	parts    int // these commands and renewals by name
 	bytes    int // estimated size of parts
+	urgent   int // units that do not linger
 }
 
 func (l *load) add(m load) {
@@ -253,10 +256,11 @@ func (l *load) add(m load) {
 	l.commands += m.commands
 	l.parts += m.parts
 	l.bytes += m.bytes
+	l.urgent += m.urgent
 }
 
 func (l *load) sub(m load) {
-	l.add(load{-m.beats, -m.singles, -m.groups, -m.commands, -m.parts, -m.bytes})
+	l.add(load{-m.beats, -m.singles, -m.groups, -m.commands, -m.parts, -m.bytes, -m.urgent})
 }
 
 func (l *load) hasRenewals() bool { return l.groups > 0 || l.singles > 0 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
@@ -75,8 +76,7 @@ func (c *Collector) Propose(ctx context.Context, cmd registry.Command) (registry
 // one. It calls taken when the command has its place in the queue, which is before it
 // is committed. A change of the leader may change the order.
 func (c *Collector) ProposeInOrder(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, Commit, error) {
-	u := newUnit(cmd)
-	u.mayLinger = c.mayLinger(cmd)
+	u := c.newCommandUnit(cmd)
 	c.mu.Lock()
 	err := c.enqueueUnit(u)
 	c.mu.Unlock()
@@ -131,16 +131,21 @@ func (c *Collector) joinBarrier() (*unit, error) {
 // was proposed, or another error of the sink. The collector never retries a frame,
 // because the follower does.
 func (c *Collector) ProposeFrame(commands []registry.Command, done func([]registry.Result, Commit, error)) {
-	u := newUnit(commands...)
+	u := c.newCommandUnit(commands...)
 	u.reply, u.retryable = done, false
-	u.mayLinger = len(commands) == 1 && c.mayLinger(commands[0])
 	if err := c.enqueueFrame(u); err != nil {
 		done(nil, Commit{}, err)
 	}
 }
 
-func (c *Collector) mayLinger(cmd registry.Command) bool {
-	return c.cfg.MayLinger != nil && c.cfg.MayLinger(cmd)
+// newCommandUnit is newUnit for commands that Config.MayLinger may allow to linger.
+func (c *Collector) newCommandUnit(commands ...registry.Command) *unit {
+	u := newUnit(commands...)
+	urgent := func(cmd registry.Command) bool { return c.cfg.MayLinger == nil || !c.cfg.MayLinger(cmd) }
+	if len(commands) > 0 && !slices.ContainsFunc(commands, urgent) {
+		u.load.urgent = 0
+	}
+	return u
 }
 
 func (c *Collector) enqueueFrame(u *unit) error {
