@@ -19,6 +19,9 @@ import (
 // locksName names the workload of make bench-locks, and its section of the page.
 const locksName = "locks"
 
+// lockTTL is the default TTL of a session of etcd.
+const lockTTL = time.Minute
+
 func lockWorkload() *workload {
 	const (
 		meansRollcall = "the previous holder's release is on the disks of a majority"
@@ -53,7 +56,7 @@ func lockWorkload() *workload {
 type lockServer interface {
 	server
 
-	// openContender makes a client of one node, with default settings. The contenders,
+	// openContender makes a client of one node, with a TTL of lockTTL. The contenders,
 	// numbered from 0, take the nodes in turn.
 	openContender(ctx context.Context, number int, lock string) (contender, error)
 }
@@ -75,7 +78,7 @@ func (r *rollcall) openContender(_ context.Context, number int, lock string) (co
 	var held *clientsdk.Lock
 	return contender{
 		acquire: func(ctx context.Context) (_ uint64, err error) {
-			if held, err = c.Acquire(ctx, lock); err != nil {
+			if held, err = c.Acquire(ctx, lock, clientsdk.LockTTL(lockTTL)); err != nil {
 				return 0, err
 			}
 			return held.Epoch(), nil
