@@ -107,7 +107,7 @@ func (t *quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 		return nil, err
 	}
 	t.log.lagging.remove(id)
-	return &quietPipeline{AppendPipeline: p, progress: t.progress, logBounds: t.log.bounds}, nil
+	return &quietPipeline{AppendPipeline: drainPipeline(p), progress: t.progress, logBounds: t.log.bounds}, nil
 }
 
 // quietPipeline is used by one goroutine only: the one in Raft that replicates to this
@@ -246,9 +246,8 @@ func sendParts(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse
 var errFollowerLags = errors.New("the follower lags too far for a pipeline")
 
 // truncateToPart shortens a request of a pipeline to one part. Raft sends the rest in
-// the next request, a few milliseconds later. The parts must not be sent at once: the
-// pipeline accepts a limited number of requests, and blocks for ever when Raft has
-// stopped reading the answers.
+// the next request, a few milliseconds later. The parts must not be sent at once: Raft
+// notices only between two requests that the follower has refused one.
 func truncateToPart(args *raft.AppendEntriesRequest) error {
 	n := nextPartLen(args.Entries)
 	if n == len(args.Entries) {
