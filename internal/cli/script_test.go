@@ -9,9 +9,11 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
+	"os/signal"
 	"regexp"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -36,7 +38,13 @@ func TestMain(m *testing.M) {
 
 // TestScripts runs the scripts in testdata/script with the real commands. Each
 // script has a node of its own.
-func TestScripts(t *testing.T) { runScripts(t, "testdata/script", "") }
+func TestScripts(t *testing.T) {
+	// Under nohup the scripts would inherit an ignored SIGHUP. They do not inherit a handler.
+	if signal.Ignored(syscall.SIGHUP) {
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	}
+	runScripts(t, "testdata/script", "")
+}
 
 // TestSecuredScripts does the same with nodes that have the secret in cluster.secret. $NODE is
 // the address of the node, without a scheme.
