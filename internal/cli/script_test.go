@@ -40,9 +40,9 @@ func TestMain(m *testing.M) {
 // script has a node of its own.
 func TestScripts(t *testing.T) {
 	// Under nohup the scripts would inherit an ignored SIGHUP. They do not inherit a handler.
-	if signal.Ignored(syscall.SIGHUP) {
-		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
-	}
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	t.Cleanup(func() { signal.Stop(hangups) })
 	runScripts(t, "testdata/script", "")
 }
 
