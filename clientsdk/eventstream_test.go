@@ -39,12 +39,13 @@ func (s streams) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, ctx.Err()
 	}
 	return &http.Response{
-		StatusCode: w.status, Header: w.header, Request: req, Body: streamBody{r, stop},
+		StatusCode: w.status, Header: w.sent, Request: req, Body: streamBody{r, stop},
 	}, nil
 }
 
 type streamWriter struct {
 	header http.Header
+	sent   http.Header // a copy, as a real server sends it
 	status int
 	pipe   *io.PipeWriter
 	once   sync.Once
@@ -55,7 +56,7 @@ func (w *streamWriter) Header() http.Header { return w.header }
 
 func (w *streamWriter) WriteHeader(status int) {
 	w.once.Do(func() {
-		w.status = status
+		w.status, w.sent = status, w.header.Clone()
 		close(w.ready)
 	})
 }
