@@ -278,6 +278,7 @@ func TestANewClusterTakesAnyBackup(t *testing.T) {
 		foreign, theirs := c.makeForeignBackup()
 		c.startThreeNodes()
 		c.restoreBackup(c.anyFollower(), "", foreign)
+		c.awaitSameRevision() // the response says only that this follower has restored it
 		for _, r := range c.nodes {
 			if l := c.readLease(r, "theirs"); l.Epoch != theirs.Epoch || l.State != "alive" {
 				t.Errorf("on %s: %+v", r.name, l)
