@@ -150,6 +150,9 @@ func TestAMajorityIsLostForEver(t *testing.T) {
 	c[2].start()
 	c.awaitReady(t, 30*time.Second)
 	c.voters(t, 3) // the node that joined first was ready without a vote
+	// The leader lists a voter before the others have that entry. A later write shows that they do.
+	c.must(t, "register", "later", "--ttl", "1m")
+	c.same(t)
 	c.leader(t).kill()
 	c.awaitReady(t, 20*time.Second)
 	if g, a := register(c.leader(t).endpoint(), "web-2", wire.Registration{}); !a.ok() {
