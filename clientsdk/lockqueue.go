@@ -27,7 +27,7 @@ type LockOption func(*lockRequest)
 func LockTTL(ttl time.Duration) LockOption { return func(r *lockRequest) { r.reg.TTL = ttl } }
 
 // LockLimit lets up to n callers hold the lock at once, 1 by default and 1,000 at most. If callers
-// name different limits, nobody holds the lock beside more others than their own limit allows.
+// name different limits, the lowest limit among the holders applies.
 func LockLimit(n int) LockOption { return func(r *lockRequest) { r.limit = n } }
 
 // LockAddress tells others where to reach the holder, like Registration.Address.
@@ -67,8 +67,8 @@ func checkLockName(name string) error {
 	return nil
 }
 
-// checkLockNamespace keeps a program from taking another lock than rollcall lock would take in the
-// same environment. Both would run.
+// checkLockNamespace fails if rollcall lock would use a different namespace in the same
+// environment. The program and the command would each hold a lock, and both would run.
 func (c *Client) checkLockNamespace() error {
 	if c == nil || c.config.ignoredNamespace == "" {
 		return nil

@@ -130,8 +130,8 @@ type Config struct {
 	// renewals.
 	MaxLinger time.Duration
 
-	// MayLinger reports whether nobody is delayed if a command shares the next batch instead of
-	// getting its own. It then waits for a quarter of MaxLinger. Default: no command may.
+	// MayLinger reports whether a command may wait for the next batch instead of getting its
+	// own. It waits for a quarter of MaxLinger at most. Default: no command may.
 	MayLinger func(registry.Command) bool
 	// Patience is how long any request waits at most, whatever its context permits; 0
 	// means without limit. It costs less than a context with a deadline.
@@ -347,7 +347,7 @@ func (c *Collector) canSend() bool {
 
 // fewBeatsWait says whether there are fewer beats than LingerBeats, and nothing else but
 // commands that may linger. These linger on the leader. A follower holds them back only while it
-// has a batch in flight, so that they never take its last one.
+// has a batch in flight, which keeps its other batch free for urgent commands.
 func (c *Collector) fewBeatsWait() bool {
 	return c.waiting.beats < c.cfg.LingerBeats && c.waiting.urgent == 0 &&
 		(c.commands.front == nil || c.attached.leading || c.attached.inFlight > 0) && c.burials.isEmpty()

@@ -13,14 +13,14 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// Locks serves the routes that read locks. Contenders join and leave through those of leases.
+// Locks serves the routes that read locks. Contenders join and leave through the lease routes.
 type Locks struct{ *ops.Service }
 
 // GetTurn tells a contender whether it holds its lock. With wait_ms it waits for that.
 //
-// A quorum confirms every "held". If the lock passes on while the request waits, the commit of
-// that entry does so. If the replica shows it already, that may be long ago, so the node catches
-// up linearizably and looks again.
+// A quorum confirms every "held". If the lock passes on while the request waits, the handover's
+// commit is the confirmation. If the replica shows the lock as held already, the replica may be
+// stale, so the node makes a linearizable read first.
 func (s *Locks) GetTurn(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	if !r.Query.Values.Has(params.Epoch) {
 		r.Query.Fail(params.Epoch, "epoch is missing: send the epoch of the contender's grant")
