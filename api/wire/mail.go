@@ -32,8 +32,10 @@ type Message struct {
 	Body       json.RawMessage `json:"body,omitempty"`
 	BodyB64    *string         `json:"body_b64,omitempty"`
 	EnqueuedAt Time            `json:"enqueued_at"`
-	Attempts   uint32          `json:"attempts"`         // how often it was nacked
-	Reason     string          `json:"reason,omitempty"` // the reason given in the last nack
+	Attempts   uint32          `json:"attempts"`          // how often it was nacked
+	Reason     string          `json:"reason,omitempty"`  // the reason given in the last nack
+	Owner      string          `json:"owner,omitempty"`   // the owner to whom it was sent, if any
+	Service    string          `json:"service,omitempty"` // the service to which it was sent, if any
 }
 
 // MessagesPage is the answer of GET /v1/mailboxes/{id}/messages.

@@ -21,6 +21,9 @@ type Event struct {
 	Lease        *Lease       `json:"lease,omitempty"`       // nil if the lease has ended
 	Certificate  *Certificate `json:"certificate,omitempty"` // why a lease ended, if one did
 	LeavesFilter bool         `json:"leaves_filter,omitempty"`
+	Owner        string       `json:"owner,omitempty"`       // of Lease, or else of the lease that ended
+	OwnerFirst   bool         `json:"owner_first,omitempty"` // Lease is the device with which its owner came online
+	OwnerLast    bool         `json:"owner_last,omitempty"`  // the lease that ended was the last device of its owner
 }
 
 // Snapshot lists the leases that were alive at Revision. A watch begins with it if the

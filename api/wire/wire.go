@@ -103,6 +103,14 @@ type Registration struct {
 	Lock      string `json:"lock,omitempty"`
 	LockLimit int    `json:"lock_limit,omitempty"` // how many may hold the lock at once, up to MaxLockLimit; 0 means 1
 	LockTry   bool   `json:"lock_try,omitempty"`   // fail with CodeIDTaken instead of waiting
+
+	// Owner is the person to whom the lease belongs. A child without one has that of its parent.
+	Owner string `json:"owner,omitempty"`
+	// Parent makes the lease end with another one. Without TTLMS it needs no heartbeats.
+	Parent *Parent `json:"parent,omitempty"`
+	// LeaveOnCloseMS ends the lease that long after a client has closed the WebSocket session
+	// that renews it, unless it is renewed meanwhile.
+	LeaveOnCloseMS *int64 `json:"leave_on_close_ms,omitempty"`
 }
 
 // Grant is the answer to a registration.
@@ -191,6 +199,8 @@ type Lease struct {
 	RTTMS       *RTT              `json:"rtt_ms"` // nil if no client has reported its round trips to this node
 	Revision    uint64            `json:"revision"`
 	Certificate *Certificate      `json:"certificate,omitempty"`
+	Owner       string            `json:"owner,omitempty"`
+	Parent      *Parent           `json:"parent,omitempty"`
 }
 
 // Gone is the answer of GET /v1/leases/{id} for a lease that has ended, as long as the
@@ -238,6 +248,16 @@ type Certificate struct {
 	Missed        uint64 `json:"missed"`
 	JudgeStallMS  uint64 `json:"judge_stall_ms"`
 	EvictedBy     string `json:"evicted_by,omitempty"` // id of the token that evicted the lease
+
+	// What the lease had registered when it ended. Below rules level 3 all of it is left out.
+	Address string             `json:"address,omitempty"`
+	Port    int                `json:"port,omitempty"`
+	Tags    *[]string          `json:"tags,omitempty"`
+	Meta    *map[string]string `json:"meta,omitempty"`
+	Owner   string             `json:"owner,omitempty"`
+	Parent  *Parent            `json:"parent,omitempty"`
+	// WithParent says that the lease ended because its parent did.
+	WithParent bool `json:"with_parent,omitempty"`
 }
 
 // Patch is the body of PATCH /v1/leases/{id}. A field that is nil leaves its value
@@ -249,6 +269,8 @@ type Patch struct {
 	Meta    *map[string]string `json:"meta,omitempty"`
 	Address *string            `json:"address,omitempty"`
 	Port    *int               `json:"port,omitempty"`
+	// MergeMeta sets these keys of the meta, removes those that are nil, and keeps the others.
+	MergeMeta *map[string]*string `json:"merge_meta,omitempty"`
 }
 
 // AlivePage is one page of GET /v1/alive.
@@ -287,6 +309,7 @@ type Service struct {
 	Draining int    `json:"draining"`
 	Held     int    `json:"held"`
 	Revision uint64 `json:"revision"`
+	Owners   int    `json:"owners,omitempty"` // distinct owners of its leases
 }
 
 // Cluster is the answer of GET /v1/cluster.
