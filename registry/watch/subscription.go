@@ -33,9 +33,22 @@ type Filter struct {
 	ID      string // "" for any
 	Prefix  string // beginning of the id
 	Tags    []string
+	IDs     []string // the id is one of these; empty for any. Use either ID or IDs.
+	Owners  []string // the owner is one of these; empty for any
+	View    View
 
 	all bool // matches every event; the other fields are ignored
 }
+
+// View says what a subscription reports about the leases that match its filter.
+type View uint8
+
+// The views.
+const (
+	ViewLeases View = iota // every event
+	ViewOwners             // an owner of Filter.Owners comes online or goes offline
+	ViewCount              // the numbers of leases and owners of Filter.Service, or of the namespace
+)
 
 // Everything returns a filter that matches all events of all namespaces, for a reader that
 // serves many clients. Its events have Raw only if another subscription had them encoded.

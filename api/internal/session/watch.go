@@ -48,6 +48,9 @@ func (c *session) openWatch(_ context.Context, q *call, f *params.Members) (any,
 	if err := f.Done(); err != nil {
 		return nil, nil, err
 	}
+	if err := c.server.Access.AuthorizeWatch(c.caller, &filter); err != nil {
+		return nil, nil, err
+	}
 	if err := c.server.RefuseWhenCrowded(); err != nil {
 		return nil, nil, err
 	}

@@ -99,6 +99,9 @@ func (s *Server) GetWatch(ctx context.Context, r *exchange.Request) (exchange.Re
 	if err != nil {
 		return exchange.Response{}, err
 	}
+	if err := s.Access.AuthorizeWatch(r.Caller, &q.Filter); err != nil {
+		return exchange.Response{}, err
+	}
 	streamed := codec.Preferred(r.HTTP.Header["Accept"], wire.TypeEvents, wire.TypeJSON, wire.TypeCBOR) == wire.TypeEvents
 	limit := maxPollEvents
 	if streamed {
