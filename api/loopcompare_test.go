@@ -201,7 +201,7 @@ var roughGrants = slices.Concat(
 		"PUT /v1/leases/g0 HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 9999999\r\n\r\n{}",
 	},
 	each(func(target string) string { return grantOf(target, webSpec) + beatOf(1) },
-		"g0?ns=other", "g0?ns=default", "g0?ns=", "g0?", "g0?ns=a%2E", "g0?ns=a&ns=b", "g0?ns=a;b", "g0?x=1", "g0?ns="+strings.Repeat("n", 65), "g0#x", "g%30", "g%2F0", "..", ".", "", "g/b", "g0/", "g0/heartbeat",
+		"g0?ns=other", "g0?ns=default", "g0?ns=", "g0?", "g0?ns=a%2E", "g0?ns=a&ns=b", "g0?ns=a;b", "g0?x=1", "g0?ns="+strings.Repeat("n", 65), "g0#x", "g+0", "g|0", "g'0", "g=0", "g%7C0", "g%30", "g%2F0", "..", ".", "", "g/b", "g0/", "g0/heartbeat",
 		"heartbeat", strings.Repeat("i", 128), strings.Repeat("i", 129), "a:b@c~d", "a b", "ü"),
 	each(func(body string) string { return grantOf("g0", body) + beatOf(1) },
 		"", "{}", " {}\r\n", "[", "[]", "null", `""`, "\xff", "{}{}", `{"x":1}`, `{"":1}`, `{"service":1}`, `{"service":"a b"}`, `{"service":""}`, `{"port":65536}`, `{"port":-1}`, `{"port":1.0}`, `{"ttl_ms":1}`, `{"ttl_ms":86400001}`, `{"ttl_ms":500}`,

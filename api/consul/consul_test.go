@@ -87,6 +87,22 @@ func TestALeaseGetsWhatFitsOfARegistration(t *testing.T) {
 	})
 }
 
+func TestIDsKeepTheirMapping(t *testing.T) {
+	runNode(t, func(n *testNode) {
+		n.want(register+`{"Name":"web","ID":"a+b"}`, 200)
+		n.wantLease("a_b~300273daf0bb57c2", registry.Alive)
+		n.want("GET agent/service/a+b", 200, `"ID":"a+b"`)
+	})
+}
+
+func TestNativeIDsAreShownUnchanged(t *testing.T) {
+	runNode(t, func(n *testNode) {
+		n.grant("auth0|a#b", "web", 80)
+		n.want("GET health/service/web", 200, `"ID":"auth0|a#b"`)
+		n.want("GET agent/service/auth0%7Ca%23b", 200, `"ID":"auth0|a#b"`)
+	})
+}
+
 func TestServicesOfACatalogNodeFollowIt(t *testing.T) {
 	runNode(t, func(n *testNode) {
 		n.want(`PUT catalog/register {"Node":"h","Address":"10.0.0.1","NodeMeta":{"os":"bsd"},"Service":{"Service":"db"}}`, 200, "true")

@@ -190,11 +190,11 @@ func (s *Server) findAnswer(r *request, q query, status api.Status) (*answer, er
 }
 
 func (s *Server) renderAnswer(r *request, q query) (*answer, error) {
-	var id string
+	var ids []string
 	if q.byID {
-		id = leaseID(r.name)
+		ids = []string{leaseID(r.name), r.name} // a native lease is listed under its own id
 	}
-	v := s.mirror.viewTopic(q.topic, id)
+	v := s.mirror.viewTopic(q.topic, ids)
 	res, err := q.render(r, v)
 	if err != nil {
 		return nil, err

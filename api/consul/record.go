@@ -217,12 +217,14 @@ func fitsPath(name string) bool {
 
 const pathRule = `it becomes part of a URL, so no part between slashes may be empty, "." or ".."`
 
+// notInID matches the characters that leaseID replaces. Native ids may have some of them,
+// but stored records and tokens depend on this mapping.
 var notInID = regexp.MustCompile(`[^A-Za-z0-9._~:@-]`)
 
-// leaseID returns a name as it is if it is valid as the id of a lease. Otherwise it replaces
-// the invalid characters and appends a hash.
+// leaseID returns a name as it is if it is a valid id without a match of notInID. Otherwise
+// it replaces the matches and appends a hash.
 func leaseID(name string) string {
-	if params.IsID(name) == "" {
+	if params.IsID(name) == "" && !notInID.MatchString(name) {
 		return name
 	}
 	id := notInID.ReplaceAllLiteralString(name, "_")

@@ -91,15 +91,19 @@ type view struct {
 	names     map[string][]string // the tags of each service; only for topicNames
 }
 
-// viewTopic returns a view. With an id it has only the instance of that lease.
-func (m *mirror) viewTopic(t topic, id string) *view {
+// viewTopic returns a view. With ids it has only the instance of the first lease that has one.
+func (m *mirror) viewTopic(t topic, ids []string) *view {
 	v := &view{cfg: m.cfg}
 	m.read(func() {
 		v.index, v.shared = m.indexOf(t), v.showNode(cmp.Or(m.records[nodeKey("")], defaultSharedNode))
-		if id == "" {
+		if len(ids) == 0 {
 			m.copyTopic(t, v)
-		} else if in := m.instances[id]; in != nil {
-			v.instances = []*instance{in}
+		}
+		for _, id := range ids {
+			if in := m.instances[id]; in != nil {
+				v.instances = []*instance{in}
+				break
+			}
 		}
 	})
 	slices.SortFunc(v.instances, func(a, b *instance) int {

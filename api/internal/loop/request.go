@@ -135,7 +135,7 @@ func (q *hotRequest) requestLine(line []byte) bool {
 	return ok && len(q.ns) > 0 && len(q.ns) <= wire.MaxName && params.NameAlphabet.ContainsOnlyBytes(q.ns)
 }
 
-// isHotID is params.IsID for bytes.
+// isHotID is params.IsID for bytes. It leaves an id with percent-encoding to package http.
 func isHotID(id []byte) bool {
 	return len(id) > 0 && len(id) <= wire.MaxID && string(id) != "." && string(id) != ".." && params.IDAlphabet.ContainsOnlyBytes(id)
 }

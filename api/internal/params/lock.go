@@ -10,7 +10,7 @@ import (
 // IsLockName is the rule of the names of locks.
 func IsLockName(text string) string {
 	if len(text) > wire.MaxLockName || IsID(text) != "" {
-		return fmt.Sprintf("want [A-Za-z0-9._~:@-]{1,%d}, but not . or ..", wire.MaxLockName)
+		return fmt.Sprintf("want [A-Za-z0-9._~:@+|='#-]{1,%d}, but not . or ..", wire.MaxLockName)
 	}
 	return ""
 }

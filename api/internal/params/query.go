@@ -58,6 +58,12 @@ type Query struct {
 // isRepeatable tells whether a parameter may be given more than once.
 func isRepeatable(name string) bool { return name == Tag || name == State }
 
+// holdsIDs tells whether a parameter's values are ids. A plus that the client did not
+// escape is decoded as a space, which no id contains, so ParseQuery restores it.
+func holdsIDs(name string) bool {
+	return name == ID || name == Prefix || name == "owner" || name == "parent"
+}
+
 // ParseQuery parses a query string that may have only the known parameters.
 func ParseQuery(raw string, known []string) (Query, error) {
 	if raw == "" {
@@ -73,6 +79,11 @@ func ParseQuery(raw string, known []string) (Query, error) {
 		}
 		if len(given) > 1 && !isRepeatable(name) {
 			return Query{}, problem.Invalid(name, "%s is given %d times", name, len(given))
+		}
+		if holdsIDs(name) {
+			for i, text := range given {
+				given[i] = strings.ReplaceAll(text, " ", "+")
+			}
 		}
 	}
 	return Query{Values: values}, nil

@@ -51,7 +51,7 @@ func (a *alphabet) ContainsOnlyBytes(text []byte) bool {
 
 var (
 	NameAlphabet = newAlphabet("._-")
-	IDAlphabet   = newAlphabet("._~:@-")
+	IDAlphabet   = newAlphabet("._~:@+|='#-")
 )
 
 // HostAlphabet has the characters that a loop knows in a Host: no user, escape or zone.
@@ -73,10 +73,11 @@ func IsService(text string) string {
 	return IsName(text)
 }
 
-// IsID is the rule of lease ids.
+// IsID is the rule of lease ids and owners. It admits what login providers issue, but no
+// character that JSON escapes, and neither the comma of lists nor the star of patterns.
 func IsID(text string) string {
 	if text == "" || len(text) > wire.MaxID || text == "." || text == ".." || !IDAlphabet.ContainsOnly(text) {
-		return "want [A-Za-z0-9._~:@-]{1,128}, but not . or .."
+		return "want [A-Za-z0-9._~:@+|='#-]{1,128}, but not . or .."
 	}
 	return ""
 }
@@ -84,7 +85,7 @@ func IsID(text string) string {
 // IsPrefix is the rule of what an id may begin with.
 func IsPrefix(text string) string {
 	if len(text) > wire.MaxID || !IDAlphabet.ContainsOnly(text) {
-		return "want [A-Za-z0-9._~:@-]{0,128}"
+		return "want [A-Za-z0-9._~:@+|='#-]{0,128}"
 	}
 	return ""
 }

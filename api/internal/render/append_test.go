@@ -46,7 +46,7 @@ func TestGrantsAreWrittenAsPackageJSONDoes(t *testing.T) {
 	for _, g := range []wire.Grant{
 		{},
 		{NS: "default", ID: "web-1", Epoch: 4711, TTLMS: 10_000, ExpiresInMS: 10_000, HeartbeatEveryMS: 3333, Revision: 4711, Pending: 2, ReplacedEpoch: 4600},
-		{NS: "a.b_c-D", ID: "._~:@-Z9", Epoch: wire.Unknown, Seq: 17, TTLMS: 1, HeartbeatEveryMS: 2, Revision: wire.Unknown},
+		{NS: "a.b_c-D", ID: "._~:@+|='#-Z9", Epoch: wire.Unknown, Seq: 17, TTLMS: 1, HeartbeatEveryMS: 2, Revision: wire.Unknown},
 		{Epoch: math.MaxUint64, TTLMS: math.MaxInt64, ExpiresInMS: math.MinInt64, Pending: math.MaxInt, ReplacedEpoch: math.MaxUint64},
 	} {
 		want, err := codec.EncodeJSON(g)

@@ -379,7 +379,7 @@ func TestRowsAreWrittenAsLeases(t *testing.T) {
 		n.Wall = rapid.OneOf(rapid.Int64Range(0, 1<<53), rapid.Just(int64(1_795_000_000_007))).Draw(t, "wall")
 		for range rapid.IntRange(0, 5).Draw(t, "leases") {
 			ns := rapid.SampledFrom([]string{"default", "other"}).Draw(t, "ns")
-			id := rapid.StringMatching(`[a-zA-Z0-9._~:@-]{1,12}`).Draw(t, "id")
+			id := rapid.StringMatching(`[a-zA-Z0-9._~:@+|='#-]{1,12}`).Draw(t, "id")
 			l := n.Apply(&registry.Grant{NS: ns, ID: id, TTL: uint32(rapid.IntRange(1, math.MaxUint32).Draw(t, "ttl")), Spec: drawSpec(t)}).Results[0].Lease
 			n.Wall += rapid.Int64Range(0, 5000).Draw(t, "later")
 			n.Apply(&registry.Renew{Beats: registry.Beats(nil).Append(l.Epoch, rapid.Uint64Range(1, 1_000_000).Draw(t, "seq"))})

@@ -45,7 +45,7 @@ func (s *Leases) Register(ctx context.Context, r *exchange.Request) (exchange.Re
 		return exchange.Response{}, err
 	}
 	if created && r.ID == "" {
-		setLocation(r, wire.PathLeases+"/"+l.ID)
+		setLocation(r, wire.PathLeases+"/"+url.PathEscape(l.ID))
 	}
 	status := exchange.GrantStatus(created)
 	if r.WantsCBOR() {

@@ -3,6 +3,7 @@ package rest
 import (
 	"context"
 	"net/http"
+	"net/url"
 
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/ops"
@@ -35,7 +36,7 @@ func (s *Mail) PostMessage(ctx context.Context, r *exchange.Request) (exchange.R
 }
 
 func messageCreated(r *exchange.Request, sent wire.Sent) exchange.Response {
-	setLocation(r, wire.PathMailboxes+"/"+r.ID+"/messages/"+sent.ID)
+	setLocation(r, wire.PathMailboxes+"/"+url.PathEscape(r.ID)+"/messages/"+sent.ID)
 	return exchange.Response{Status: http.StatusCreated, Body: sent}
 }
 
