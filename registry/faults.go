@@ -49,6 +49,11 @@ type Faults struct {
 	BlockedTooLong    bool // a slot stays blocked for twice its TTL
 	QueueJumped       bool // a newcomer goes to the front of the waiters
 
+	// Of tokens, quotas and transactions.
+	RestoreRevives    bool // a restore brings back a token that was revoked after the backup
+	QuotaIgnoresSlots bool // blocked slots of locks do not count against the quota
+	TxnPartial        bool // a transaction drops the grants that exceed the quota
+
 	// Of the log of events.
 	EventSkipped bool // of the burials of one entry only the first is logged
 	CompactedLie bool // forgotten events are said to be kept

@@ -49,6 +49,9 @@ func (s *State) overLeaseQuota(ns string) bool {
 		return false
 	}
 	leases, _ := s.groups.countOf(serviceName{ns: ns})
+	if planted && s.faults.QuotaIgnoresSlots {
+		return uint32(leases) >= quota
+	}
 	return uint32(leases)+s.locks.blockedIn[ns] >= quota
 }
 

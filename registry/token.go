@@ -294,7 +294,7 @@ func (s *State) mergePolicy(cluster *Policy) {
 		}
 	}
 	for id, t := range cluster.tokens {
-		if own := s.policy.tokens[id]; own == nil || own.RevokedAt == 0 {
+		if own := s.policy.tokens[id]; own == nil || own.RevokedAt == 0 && !(planted && s.faults.RestoreRevives) {
 			s.putToken(t.Token, 0) // the backup has another cluster time; ageTokens begins again
 		}
 	}

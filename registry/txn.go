@@ -84,7 +84,7 @@ func (c *Txn) apply(s *State) Result {
 	s.entry.inTxn = true
 	for _, step := range c.Then {
 		if g, ok := step.(*Grant); ok {
-			s.grantLease(g, false)
+			s.grantLease(g, planted && s.faults.TxnPartial)
 		} else {
 			s.applyCommand(step)
 		}

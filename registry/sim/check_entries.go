@@ -17,10 +17,11 @@ func (g *oracle) followEntry(n *node, e *entry, out *registry.Outcome) {
 	g.events.cluster = g.w.mail.oracle.cluster
 	for i, c := range e.content.Commands {
 		res := &out.Results[i]
-		made := countEvents(events, res, c)
+		made := countEvents(events, res)
 		g.followCommand(n, e, c, res, events[:made])
+		g.noteRevisions(events[:made])
 		if _, ok := c.(*registry.Renew); !ok && request < len(e.requests) {
-			g.countEffects(e.requests[request], made)
+			g.countEffects(e.requests[request], min(made, 1))
 			request++
 		}
 		events = events[made:]
@@ -47,18 +48,20 @@ func (g *oracle) followWallClock(e *entry) {
 	}
 }
 
-// countEvents returns how many of the events belong to this command.
-func countEvents(events []registry.Event, res *registry.Result, c registry.Command) int {
-	n := 0
-	switch c.(type) {
-	case *registry.Grant, *registry.Contend, *registry.Patch, *registry.Leave, *registry.Evict:
-		if res.Code == registry.OK && len(events) > 0 && events[0].Revision == res.Revision {
-			n = 1
-		}
-	case *registry.Expire:
-		n = res.Buried
+// countEvents returns how many of the events belong to the command with this result.
+func countEvents(events []registry.Event, res *registry.Result) (n int) {
+	for n < len(events) && events[n].Revision <= res.Revision {
+		n++
 	}
-	return min(n, len(events))
+	return n
+}
+
+func (g *oracle) noteRevisions(events []registry.Event) {
+	for i := range events {
+		if l := g.leaseOf(events[i].Epoch); l != nil {
+			l.revision = events[i].Revision
+		}
+	}
 }
 
 // countEffects checks that a request changes something at most once.
@@ -98,6 +101,10 @@ func (g *oracle) followCommand(n *node, e *entry, c registry.Command, res *regis
 		}
 	case *registry.Expire:
 		g.checkExpire(n, e, c, events)
+	case *registry.Txn:
+		g.checkTxn(e, c, res, events)
+	case *registry.CreateToken, *registry.RevokeToken, *registry.SetQuotas:
+		g.policy.followCommand(e, c, res)
 	case *registry.Serve:
 		g.noteServe(e, c, res)
 	case *registry.SetRules:
@@ -158,6 +165,7 @@ func (g *oracle) checkBeat(e *entry, epoch, seq uint64, b *registry.BeatResult) 
 func (g *oracle) checkGrant(e *entry, c *registry.Grant, res *registry.Result, events []registry.Event) {
 	client := g.w.clientIndex(c.ID)
 	holder := g.holders[client]
+	g.checkLeaseQuota(1-min(holder, 1), res.Code)
 	switch {
 	case res.Code == registry.Duplicate && (holder == 0 || g.leases[holder-1].epoch != res.Lease.Epoch || g.keys[c.Key] != res.Lease.Epoch):
 		g.w.fail("promise 2: the grant of key %q was repeated with epoch %d, it was %d", c.Key, res.Lease.Epoch, g.keys[c.Key])
@@ -173,18 +181,21 @@ func (g *oracle) checkGrant(e *entry, c *registry.Grant, res *registry.Result, e
 	case res.Created != (holder == 0):
 		g.w.fail("promise 5: %s has two holders", c.ID)
 	}
-	if holder != 0 {
-		g.endLease(events[0].Certificate, &g.leases[holder-1], registry.CauseReplaced)
-	}
-	g.addLease(e, client, c, res.Lease.Epoch)
+	g.followGrant(e, c, &events[0])
 	g.w.mail.oracle.checkPendingCount(g.leaseOf(res.Lease.Epoch), res.Pending)
 }
 
-func (g *oracle) addLease(e *entry, client int, c *registry.Grant, epoch uint64) {
+// followGrant adds the lease that a grant has made, and ends the one that it took over.
+func (g *oracle) followGrant(e *entry, c *registry.Grant, ev *registry.Event) {
+	if old := g.holderOf(c.ID); old != nil {
+		g.endLease(ev, old, registry.CauseReplaced)
+	}
+	client, epoch := g.w.clientIndex(c.ID), ev.Epoch
+	g.live++
 	g.w.report.Grants++
 	g.epoch = epoch
 	g.leases = append(g.leases, lease{
-		client: client, epoch: epoch, ttl: time.Duration(c.TTL) * time.Millisecond, live: true,
+		client: client, id: c.ID, epoch: epoch, ttl: time.Duration(c.TTL) * time.Millisecond, live: true,
 		proposed: e.proposed, committed: e.committed,
 	})
 	for uint64(len(g.byEpoch)) <= epoch {
@@ -215,7 +226,7 @@ func (g *oracle) checkLeave(n *node, c *registry.Leave, res *registry.Result, ev
 		return
 	}
 	g.w.report.Leaves++
-	g.endLease(events[0].Certificate, l, registry.CauseLeft)
+	g.endLease(&events[0], l, registry.CauseLeft)
 	g.checkCertificateKept(n, l.epoch)
 }
 
@@ -225,19 +236,22 @@ func (g *oracle) checkEvict(c *registry.Evict, events []registry.Event) {
 	if (holder != 0) != (len(events) == 1) {
 		g.w.fail("promise 5: the eviction of %s ended %d leases", c.ID, len(events))
 	} else if holder != 0 {
-		g.endLease(events[0].Certificate, &g.leases[holder-1], registry.CauseEvicted)
+		g.endLease(&events[0], &g.leases[holder-1], registry.CauseEvicted)
 	}
 }
 
 // endLease checks the certificate of an ended lease and ends the oracle's copy.
-func (g *oracle) endLease(c *registry.Certificate, l *lease, cause registry.Cause) {
+func (g *oracle) endLease(ev *registry.Event, l *lease, cause registry.Cause) {
 	l.live = false
 	g.holders[l.client] = 0
-	switch {
+	if g.live--; l.limit > 0 {
+		g.maybeBlocked++
+	}
+	switch c := ev.Certificate; {
 	case c == nil:
 		g.w.fail("certificate: epoch %d ended without a certificate", l.epoch)
 	case c.Epoch != l.epoch || c.Cause != cause || c.LastSeq != l.seq || c.Missed != l.seq-l.renewals ||
-		c.ID != g.w.clients[l.client].id || time.Duration(c.TTL)*time.Millisecond != l.ttl:
+		c.ID != l.id || time.Duration(c.TTL)*time.Millisecond != l.ttl:
 		g.w.fail("certificate: epoch %d (seq %d, %d renewals, cause %v): %+v", l.epoch, l.seq, l.renewals, cause, *c)
 	}
 }

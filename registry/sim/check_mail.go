@@ -126,6 +126,9 @@ func (g *mailOracle) applySend(e *entry, c *registry.Send) mailAnswer {
 	if b.countPending() >= int(mailLimits.Messages) {
 		return g.refuse(registry.MailboxFull)
 	}
+	if g.overMailQuota(len(c.Body.Data)) {
+		return g.refuse(registry.OverQuota)
+	}
 	revision := g.nextRevision(b)
 	if !b.open {
 		b.open, b.made, b.last = true, revision, g.floor
@@ -274,8 +277,8 @@ func (g *mailOracle) followCommand(e *entry, c registry.Command, res *registry.R
 // change nothing.
 func (g *mailOracle) isFenced(id string, epoch uint64, code registry.Code) bool {
 	var live uint64
-	if i := g.w.oracle.holders[g.w.clientIndex(id)]; i != 0 {
-		live = g.w.oracle.leases[i-1].epoch
+	if l := g.w.oracle.holderOf(id); l != nil {
+		live = l.epoch
 	}
 	if epoch == 0 || epoch == live {
 		return false
@@ -319,9 +322,8 @@ func (g *mailOracle) checkMailbox(n *node, id string, b *mailbox) {
 
 // checkPendingCount checks the number of pending messages in the answer to a holder.
 func (g *mailOracle) checkPendingCount(l *lease, told int) {
-	id := g.w.clients[l.client].id
-	if i := g.w.clientIndex(id); i < mailboxCount && told != g.mailboxes[i].countPending() || i >= mailboxCount && told != 0 {
-		g.w.fail("promise 8: the answer to epoch %d of %s has the wrong number of pending messages, %d", l.epoch, id, told)
+	if i := l.client; i < mailboxCount && told != g.mailboxes[i].countPending() || i >= mailboxCount && told != 0 {
+		g.w.fail("promise 8: the answer to epoch %d of %s has the wrong number of pending messages, %d", l.epoch, l.id, told)
 	}
 }
 

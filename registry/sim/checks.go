@@ -20,7 +20,7 @@ type oracle struct {
 	revisions []uint64
 	leases    []lease
 	byEpoch   []int32           // by epoch: 1 + index in leases
-	holders   [leases]int       // by index of the client whose id it is: 1 + index in leases
+	holders   [ids]int          // by index of the client whose id it is: 1 + index in leases
 	keys      map[string]uint64 // epoch that was granted for each idempotency key
 	served    []int8            // by term: 1 + index of the node whose Serve took effect
 	epoch     uint64            // highest epoch
@@ -35,11 +35,17 @@ type oracle struct {
 	events    eventHistory
 	working   []*turn  // contenders that work, and some that have stopped
 	blocked   []uint64 // epochs whose slots are blocked
+
+	live         int // leases
+	maybeBlocked int // contenders that the present entry has ended
+	policy       policyOracle
 }
 
 // lease is one epoch of a lease.
 type lease struct {
 	client    int
+	id        string
+	revision  uint64 // of its last event
 	epoch     uint64
 	ttl       time.Duration
 	live      bool
@@ -70,6 +76,7 @@ func (g *oracle) reset(w *World) {
 	*g = oracle{
 		w: w, log: g.log[:0], digests: g.digests[:0], revisions: g.revisions[:0],
 		leases: g.leases[:0], byEpoch: g.byEpoch[:0], keys: keys, served: g.served[:0], events: g.events,
+		policy: policyOracle{w: w},
 	}
 	g.events.reset()
 }
@@ -80,6 +87,14 @@ func (g *oracle) leaseOf(epoch uint64) *lease {
 		return nil
 	}
 	return &g.leases[g.byEpoch[epoch]-1]
+}
+
+// holderOf returns the live lease of an id, or nil.
+func (g *oracle) holderOf(id string) *lease {
+	if i := g.holders[g.w.clientIndex(id)]; i != 0 {
+		return &g.leases[i-1]
+	}
+	return nil
 }
 
 // checkCommitted is called when node n learns that an entry is committed.
@@ -261,7 +276,7 @@ func (g *oracle) checkDecision(n *node, x *registry.Expire) {
 			g.w.fail("promise 3: epoch %d is to be buried, but was never granted", b.Epoch)
 			return
 		}
-		g.logf("%s would bury epoch %d of %s, seq %d", n.name, b.Epoch, g.w.clients[l.client].name, b.Seq)
+		g.logf("%s would bury epoch %d of %s, seq %d", n.name, b.Epoch, l.id, b.Seq)
 		silent, serving := n.ranSince(l.applied[n.id]), n.ranSince(n.serving)
 		graced := silent < onFastestClock(l.ttl*3/2) || serving < onFastestClock(l.ttl*5/4) // if it is false, a stall or an obstruction gives the lease no more time
 		switch t := l.taken[n.id]; {
@@ -305,7 +320,7 @@ func (g *oracle) checkExpire(n *node, e *entry, x *registry.Expire, events []reg
 		g.checkBurial(e, l, c)
 		g.checkLateness(l)
 		g.checkSteadyClient(l)
-		g.endLease(c, l, registry.CauseExpired)
+		g.endLease(&events[i], l, registry.CauseExpired)
 		g.checkCertificateKept(n, l.epoch)
 	}
 	for _, b := range x.Burials {
@@ -403,7 +418,7 @@ func (g *oracle) checkLatestEnd(s *node, l *lease) {
 	g.w.report.Bounded++
 	if b := g.latestEnd(s, l); g.w.now > b {
 		g.w.fail("promise 4: epoch %d of %s, TTL %v, is late by %v under %s (renewed at %v, serving since %v, disturbed until %v)",
-			l.epoch, g.w.clients[l.client].name, l.ttl, g.w.now-b+lateness, s.name, l.applied[s.id].at, s.serving.at, g.disturbed)
+			l.epoch, l.id, l.ttl, g.w.now-b+lateness, s.name, l.applied[s.id].at, s.serving.at, g.disturbed)
 	}
 }
 
@@ -424,6 +439,9 @@ func (g *oracle) checkLivingLeases(n *node) {
 // checkSteadyClient checks that no lease ends that a client renews steadily while there
 // are no faults.
 func (g *oracle) checkSteadyClient(l *lease) {
+	if l.client >= leases {
+		return
+	}
 	c := &g.w.clients[l.client]
 	if g.w.p.loss == 0 && c.renewsSteadily(l) && g.w.now-g.disturbed > l.ttl+5*time.Second && l.ttl >= 2*time.Second {
 		g.w.fail("promise 3: %s renewed epoch %d steadily and without faults, but it is buried", c.name, l.epoch)

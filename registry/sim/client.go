@@ -77,6 +77,15 @@ func (c *client) start(w *World, index int) {
 	c.startTimer(w.random.between(0, 3*time.Second))
 }
 
+// idOf returns the id of a client, or a spare id.
+func (w *World) idOf(index int) string {
+	if index < leases {
+		return w.clients[index].id
+	}
+	return "c" + strconv.Itoa(index)
+}
+
+// clientIndex is the inverse of idOf.
 func (w *World) clientIndex(id string) int {
 	n, _ := strconv.Atoi(id[strings.IndexByte(id, 'c')+1:])
 	return n

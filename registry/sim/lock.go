@@ -126,7 +126,7 @@ func (g *oracle) stopWork(epoch uint64) {
 // blocked slots: checkWork finds one that ends early, and checkBlockedSlots one that ends late.
 func (g *oracle) followLocks(n *node) {
 	before := g.blocked
-	g.blocked = nil
+	g.blocked, g.maybeBlocked = nil, 0
 	for _, name := range lockNames {
 		status := n.replica.Lock(ns, name, leases)
 		g.checkQueue(&status)
@@ -149,8 +149,8 @@ func (g *oracle) followLocks(n *node) {
 // and that the first waiter does not fit beside them.
 func (g *oracle) checkQueue(status *registry.LockStatus) {
 	var want []*lease
-	for i, holder := range g.holders {
-		if holder != 0 && g.leases[holder-1].limit > 0 && registry.LockName(g.w.clients[i].id) == status.Name {
+	for _, holder := range g.holders {
+		if holder != 0 && g.leases[holder-1].limit > 0 && registry.LockName(g.leases[holder-1].id) == status.Name {
 			want = append(want, &g.leases[holder-1])
 		}
 	}

@@ -97,10 +97,10 @@ func (p *mailClient) sendAttempt() {
 	w, r := p.w, &p.w.mail.random
 	req := request{client: -1, post: p.index + 1, attempt: p.attempt, about: p.box, node: p.endpoint, command: p.commandToSend()}
 	p.tries++
-	w.sendMailRequest(req, 0)
+	w.post(r, req, 0)
 	if r.p(w.p.duplicates) {
 		req.post = 0
-		w.sendMailRequest(req, r.between(0, 5*time.Second))
+		w.post(r, req, r.between(0, 5*time.Second))
 	}
 	w.queue.push(w.now+r.between(400*time.Millisecond, time.Second), evPostTimeout, p.index, p.attempt)
 }
@@ -117,8 +117,8 @@ func (p *mailClient) commandToSend() registry.Command {
 	return &again
 }
 
-func (w *World) sendMailRequest(req request, late time.Duration) {
-	r := &w.mail.random
+// post is sendRequest for a client with its own random generator.
+func (w *World) post(r *random, req request, late time.Duration) {
 	if r.p(w.p.loss) {
 		return
 	}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -298,23 +299,28 @@ func (n *node) saveImage() {
 
 // loadImage loads the data on the disk into the replica of a new process.
 func (n *node) loadImage() {
-	d := &n.disk
-	if d.records == nil {
+	if n.disk.records == nil {
 		return
 	}
-	for _, name := range slices.Sorted(maps.Keys(d.records)) {
-		if err := n.replica.Load(registry.Kind(name[0]), []byte(name[1:]), d.records[name]); err != nil {
-			n.w.fail("promise 11: %s cannot load its image: %v", n.name, err)
-			return
-		}
-	}
-	if err := n.replica.LoadRenewals(d.packed); err != nil {
-		n.w.fail("promise 11: %s cannot load its renewals: %v", n.name, err)
-		return
-	}
-	if err := n.replica.Loaded(); err != nil {
-		n.w.fail("promise 11: %s cannot finish its load: %v", n.name, err)
+	if err := n.disk.load(n.replica); err != nil {
+		n.w.fail("promise 11: %s: %v", n.name, err)
 		return
 	}
 	n.w.oracle.noteLoaded(n)
+}
+
+// load loads the image into an empty replica.
+func (d *disk) load(r *registry.Replica) error {
+	for _, name := range slices.Sorted(maps.Keys(d.records)) {
+		if err := r.Load(registry.Kind(name[0]), []byte(name[1:]), d.records[name]); err != nil {
+			return fmt.Errorf("load the image: %w", err)
+		}
+	}
+	if err := r.LoadRenewals(d.packed); err != nil {
+		return fmt.Errorf("load the renewals: %w", err)
+	}
+	if err := r.Loaded(); err != nil {
+		return fmt.Errorf("finish the load: %w", err)
+	}
+	return nil
 }

@@ -32,6 +32,7 @@ const (
 	evCheck
 	evPost // timers of a mail client; arg is the number of the attempt
 	evPostTimeout
+	evAdmin // timer of the admin
 )
 
 // event is something that happens to a node or a client at a certain time.

@@ -21,8 +21,8 @@ type watcher struct {
 	index  int
 	name   string
 	node   int
-	cursor uint64         // revision up to which it has all events
-	epochs [leases]uint64 // epochs that live according to the events, by index of the client
+	cursor uint64      // revision up to which it has all events
+	epochs [ids]uint64 // epochs that live according to the events, by index of the client
 }
 
 func (v *watcher) start(w *World, index int) {
@@ -105,13 +105,13 @@ func (v *watcher) checkEvent(n *node, ev *registry.Event) {
 func (v *watcher) startAgain(n *node) {
 	v.w.report.Compacted++
 	v.cursor = n.replica.Revision()
-	v.epochs = v.epochsOf(n.replica.List(registry.Query{NS: ns, Limit: leases}))
+	v.epochs = v.epochsOf(n.replica.List(registry.Query{NS: ns, Limit: ids}))
 	if lived := v.w.oracle.events.livedAt(v.cursor); v.epochs != lived {
 		v.w.fail("promise 7: %s lists the epochs %v at revision %d, want %v", n.name, v.epochs, v.cursor, lived)
 	}
 }
 
-func (v *watcher) epochsOf(page registry.Page) (epochs [leases]uint64) {
+func (v *watcher) epochsOf(page registry.Page) (epochs [ids]uint64) {
 	for i := range page.Leases {
 		epochs[v.w.clientIndex(page.Leases[i].ID)] = page.Leases[i].Epoch
 	}
@@ -122,7 +122,7 @@ func (v *watcher) epochsOf(page registry.Page) (epochs [leases]uint64) {
 func (v *watcher) checkPastList(n *node) {
 	forgotten, _ := v.w.oracle.events.forgottenUpTo(n)
 	revision := uint64(v.w.watchRandom.n(int(n.replica.Revision()) + 1))
-	page, kept := n.replica.ListAt(registry.Query{NS: ns, Limit: leases}, revision)
+	page, kept := n.replica.ListAt(registry.Query{NS: ns, Limit: ids}, revision)
 	lived := v.w.oracle.events.livedAt(revision)
 	switch {
 	case kept != (revision >= forgotten):
@@ -148,7 +148,7 @@ func (v *watcher) catchUp(n *node) {
 type eventHistory struct {
 	events    []registry.Event // sorted by revision; some revisions belong to other changes
 	aged      []uint64         // cluster time of each event
-	holders   [][leases]uint64 // epochs that lived after each number of events, by index of the client
+	holders   [][ids]uint64    // epochs that lived after each number of events, by index of the client
 	cluster   uint64
 	keep      registry.Retention
 	gone      int     // number of forgotten events
@@ -156,7 +156,7 @@ type eventHistory struct {
 }
 
 func (s *eventHistory) reset() {
-	*s = eventHistory{events: s.events[:0], aged: s.aged[:0], holders: append(s.holders[:0], [leases]uint64{}), forgotten: s.forgotten[:0]}
+	*s = eventHistory{events: s.events[:0], aged: s.aged[:0], holders: append(s.holders[:0], [ids]uint64{}), forgotten: s.forgotten[:0]}
 }
 
 // addEvent adds the next event.
@@ -194,7 +194,7 @@ func (s *eventHistory) countUpTo(revision uint64) int {
 }
 
 // livedAt returns the epochs that lived at a revision.
-func (s *eventHistory) livedAt(revision uint64) [leases]uint64 {
+func (s *eventHistory) livedAt(revision uint64) [ids]uint64 {
 	return s.holders[s.countUpTo(revision)]
 }
 

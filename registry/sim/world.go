@@ -19,6 +19,8 @@
 //   - all replicas have the same state, also after a reload (10);
 //   - a lock passes on in order, never has more workers than their limits allow, and does not
 //     stay stuck (13);
+//   - a revoked token never comes back, a quota refuses exactly what exceeds it, and a
+//     transaction takes effect as a whole or not at all;
 //   - certificates, and lists of the past, are true.
 //
 // Commands:
@@ -57,6 +59,7 @@ type Report struct {
 	Messages, Expired, Forgotten                           int // messages committed; messages expired; mailboxes forgotten
 	Mail                                                   int // answers that mail clients got
 	Turns, Blocked                                         int // how often a contender started to work; slots of locks that were blocked
+	Revoked, OverQuota, Txns, Restores                     int // tokens revoked; grants that a quota refused; transactions that took effect; backups restored
 }
 
 // Add adds the counts of another report.
@@ -84,6 +87,10 @@ func (r *Report) Add(o Report) {
 	r.Mail += o.Mail
 	r.Turns += o.Turns
 	r.Blocked += o.Blocked
+	r.Revoked += o.Revoked
+	r.OverQuota += o.OverQuota
+	r.Txns += o.Txns
+	r.Restores += o.Restores
 }
 
 // Failure is a broken promise.
@@ -114,6 +121,7 @@ type World struct {
 	oracle  oracle
 
 	mail        mail
+	admin       admin
 	watchers    [watchers]watcher
 	watchRandom random // draws what watchers do and how many events are kept; being separate, it does not change the rest of a seed
 	links       links
@@ -198,6 +206,7 @@ func (w *World) startAll() {
 		w.watchers[i].start(w, i)
 	}
 	w.startMail()
+	w.admin.start(w)
 	w.queue.push(w.random.between(time.Second, 2*w.p.faultEvery), evFault, 0, 0)
 	w.queue.push(w.p.checkEvery, evCheck, 0, 0)
 }
@@ -229,6 +238,8 @@ func (w *World) handleEvent(e event) {
 		w.watchers[e.to].handleTimer()
 	case evPost, evPostTimeout:
 		w.handleMailTimer(e)
+	case evAdmin:
+		w.admin.handleTimer()
 	default:
 		w.handleFaultEvent(e)
 	}
@@ -292,6 +303,7 @@ func (w *World) checkFinalState() {
 	for i := range w.watchers {
 		w.watchers[i].catchUp(w.findLeader())
 	}
+	w.admin.checkRestore(w.findLeader())
 }
 
 // traceLength is how many steps a trace keeps.
@@ -329,7 +341,8 @@ const (
 
 const (
 	replicas = 3
-	leases   = 20
+	leases   = 20          // clients that renew a lease
+	ids      = leases + 16 // their ids, and spare ones for leases without a client
 )
 
 // The shortest and longest TTL of a lease.

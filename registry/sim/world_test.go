@@ -28,6 +28,7 @@ func TestEverythingHappens(t *testing.T) {
 		"leaders": r.Leaders, "pauses": r.Pauses, "suspends": r.Suspends, "crashes": r.Crashes, "partitions": r.Partitions,
 		"stalls": r.Stalls, "leaves": r.Leaves, "lost entries": r.Lost, "watchers that begin anew": r.Compacted,
 		"expired messages": r.Expired, "blocked slots": r.Blocked, "turns": r.Turns,
+		"grants over a quota": r.OverQuota, "transactions": r.Txns,
 	} {
 		if count < 10 {
 			t.Errorf("%d %s in 20 seeds", count, name)

@@ -1,0 +1,211 @@
+package sim
+
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry"
+)
+
+// messageOverhead is what a message counts against the quota in addition to its body.
+const messageOverhead = 128
+
+// policyOracle knows the tokens and quotas after every entry. No run is long enough for the
+// registry to forget a token.
+type policyOracle struct {
+	w            *World
+	tokens       []token
+	firstRevoked [firstTokens]uint64 // index of the entry that revoked each first token, or 0
+	quotas       registry.Quotas
+	quotasSet    uint64 // index of the entry that set them
+}
+
+// token is a token with the indexes of the entries that created and revoked it.
+type token struct {
+	registry.Token
+	created, revoked uint64
+}
+
+func (g *policyOracle) find(id string) *token {
+	if i := slices.IndexFunc(g.tokens, func(t token) bool { return t.ID == id }); i >= 0 {
+		return &g.tokens[i]
+	}
+	return nil
+}
+
+// followCommand checks the result of a command about tokens or quotas.
+func (g *policyOracle) followCommand(e *entry, c registry.Command, res *registry.Result) {
+	want := registry.RulesTooOld
+	if g.w.oracle.rules >= registry.TokenRules {
+		want = g.apply(e, c)
+	}
+	if res.Code != want {
+		g.w.fail("policy: entry %d: %T%+v has code %d, want %d", e.index, c, c, res.Code, want)
+	}
+}
+
+func (g *policyOracle) apply(e *entry, c registry.Command) registry.Code {
+	switch c := c.(type) {
+	case *registry.CreateToken:
+		return g.create(e, &c.Token)
+	case *registry.RevokeToken:
+		if len(c.FirstTokens) > 0 {
+			return g.revokeFirst(e, &g.firstRevoked[c.FirstTokens[0][1]])
+		}
+		return g.revoke(e, g.find(c.ID))
+	case *registry.SetQuotas:
+		g.quotas, g.quotasSet = c.Quotas, e.index
+	}
+	return registry.OK
+}
+
+func (g *policyOracle) create(e *entry, t *registry.Token) registry.Code {
+	switch old := g.find(t.ID); {
+	case old == nil:
+		g.tokens = append(g.tokens, token{Token: *t, created: e.index})
+		return registry.OK
+	case old.Hash == t.Hash:
+		return registry.Duplicate
+	}
+	return registry.Taken
+}
+
+func (g *policyOracle) revoke(e *entry, t *token) registry.Code {
+	switch {
+	case t == nil:
+		return registry.NotFound
+	case t.revoked != 0:
+		return registry.Duplicate
+	}
+	g.w.report.Revoked++
+	t.revoked = e.index
+	return registry.OK
+}
+
+// revokeFirst revokes a first token, unless that would lock all admins out.
+func (g *policyOracle) revokeFirst(e *entry, revoked *uint64) registry.Code {
+	isAdmin := func(t token) bool {
+		return t.Role == registry.AdminRole && t.Namespaces == nil && t.revoked == 0 && (t.ExpiresAt == 0 || t.ExpiresAt > g.w.oracle.wall)
+	}
+	switch {
+	case *revoked != 0:
+		return registry.Duplicate
+	case !slices.ContainsFunc(g.tokens, isAdmin):
+		return registry.NoOtherAdmin
+	}
+	*revoked = e.index
+	return registry.OK
+}
+
+// checkState checks that a state has the tokens and quotas of an index. So a revoked token
+// never comes back, neither with a restart nor with a restore.
+func (g *policyOracle) checkState(name string, s *registry.State, index uint64) {
+	reached := func(i uint64) bool { return i != 0 && i <= index }
+	for _, want := range g.tokens {
+		got, known := s.Token(want.ID)
+		if known != reached(want.created) || (got.RevokedAt != 0) != reached(want.revoked) || known && got.Hash != want.Hash {
+			g.w.fail("policy: token %s was created by entry %d and revoked by entry %d, but %s has %+v after entry %d",
+				want.ID, want.created, want.revoked, name, got, index)
+		}
+	}
+	for i, revoked := range g.firstRevoked {
+		if s.FirstTokenRevoked(firstToken(i)) != reached(revoked) {
+			g.w.fail("policy: first token %d was revoked by entry %d, but %s disagrees after entry %d", i, revoked, name, index)
+		}
+	}
+	if g.quotasSet <= index && s.Quotas() != g.quotas {
+		g.w.fail("policy: %s has the quotas %+v, want %+v", name, s.Quotas(), g.quotas)
+	}
+}
+
+// overMailQuota reports whether a message with a body of that size exceeds the quota.
+func (g *mailOracle) overMailQuota(size int) bool {
+	quota, used := g.w.oracle.policy.quotas.MailBytes, size+messageOverhead
+	if quota == 0 {
+		return false
+	}
+	for i := range g.mailboxes {
+		for _, l := range slices.Concat(g.mailboxes[i].inState(registry.MessagePending), g.mailboxes[i].inState(registry.MessageDead)) {
+			used += len(l.text) + messageOverhead
+		}
+	}
+	return uint64(used) > quota
+}
+
+// checkLeaseQuota checks that a command that would add leases was refused exactly if they do not
+// fit. Blocked slots of locks count, too. The oracle learns of new ones only after the entry.
+func (g *oracle) checkLeaseQuota(added int, code registry.Code) {
+	quota, refused := int(g.policy.quotas.Leases), code == registry.OverQuota
+	if code != registry.OK && !refused {
+		return
+	}
+	used := g.live + len(g.blocked)
+	limited := quota > 0 && added > 0
+	switch {
+	case refused && (!limited || used+g.maybeBlocked+added <= quota):
+		g.w.fail("quota: %d more leases were refused, with %d of %d in use", added, used, quota)
+	case !refused && limited && used+added > quota:
+		g.w.fail("quota: %d more leases were granted, with %d of %d in use", added, used, quota)
+	case refused:
+		g.w.report.OverQuota++
+	}
+}
+
+// checkTxn checks that a transaction took effect as a whole if its conditions were true, and
+// otherwise not at all.
+func (g *oracle) checkTxn(e *entry, c *registry.Txn, res *registry.Result, events []registry.Event) {
+	want := registry.OK
+	switch {
+	case g.rules < registry.TxnRules:
+		want = registry.RulesTooOld
+	case slices.ContainsFunc(c.If, g.isFalse):
+		want = registry.Superseded
+	case slices.ContainsFunc(c.Then, g.addsLease):
+		if g.checkLeaseQuota(1, res.Code); res.Code == registry.OverQuota { // capacity for one lease admits all
+			want = res.Code
+		}
+	}
+	steps := c.Then
+	if want != registry.OK {
+		steps = nil
+	}
+	if res.Code != want || len(events) != len(steps) {
+		g.w.fail("txn: entry %d: code %d and %d events, want %d and %d", e.index, res.Code, len(events), want, len(steps))
+		return
+	}
+	g.w.report.Txns += min(1, len(steps))
+	for i, step := range steps {
+		g.followStep(e, step, &events[i])
+	}
+}
+
+func (g *oracle) isFalse(c registry.Condition) bool {
+	if l := g.holderOf(c.ID); l != nil {
+		return l.revision != c.Revision
+	}
+	return c.Revision != 0
+}
+
+func (g *oracle) addsLease(c registry.Command) bool {
+	grant, ok := c.(*registry.Grant)
+	return ok && g.holderOf(grant.ID) == nil
+}
+
+// followStep checks the event of one step of a transaction.
+func (g *oracle) followStep(e *entry, step registry.Command, ev *registry.Event) {
+	ok := false
+	switch c := step.(type) {
+	case *registry.Grant:
+		if ok = ev.ID == c.ID && ev.Lease != nil && (ev.Lease.State == registry.Draining) == c.Draining; ok {
+			g.followGrant(e, c, ev)
+		}
+	case *registry.Patch:
+		ok = ev.Epoch == c.Epoch && ev.Lease != nil && slices.Equal(ev.Lease.Spec.Tags, *c.Tags)
+	case *registry.Leave:
+		if ok = ev.Epoch == c.Epoch; ok {
+			g.endLease(ev, g.leaseOf(c.Epoch), registry.CauseLeft)
+		}
+	}
+	if !ok {
+		g.w.fail("txn: the step %T%+v made the event %+v", step, step, *ev)
+	}
+}
