@@ -28,6 +28,7 @@ LDFLAGS     := -s -w -X main.version=$(VERSION)
 COMPOSING   := ROLLCALL_IMAGE=$(IMAGE) $(COMPOSE) -p $(PROJECT) -f deploy/compose.yaml
 SECURED     := $(COMPOSING) -f deploy/compose.secured.yaml
 BROWSER_DIR := api/dashboard/browser
+JS_DIR      := clientsdk/js
 # The modules beside the main one. Traefik's is only formatted: linting it would compile all of Traefik.
 MODULES     := grpcresolver internal/tools/interop internal/tools/peers
 
@@ -106,8 +107,12 @@ interop: build ## test-consul and test-grpc, and consul-template and Traefik's p
 	$(GO) test -C internal/tools/interop -count 1 -parallel 4 -timeout 30m -v .
 	$(GO) test -C grpcresolver -count 1 -v ./...
 
-$(BROWSER_DIR)/node_modules: $(BROWSER_DIR)/package-lock.json
-	cd $(BROWSER_DIR) && npm ci && touch node_modules
+%/node_modules: %/package-lock.json
+	cd $* && npm ci && touch node_modules
+
+.PHONY: js
+js: $(JS_DIR)/node_modules ## build the JavaScript client into clientsdk/js/dist/rollcall.js, which is committed
+	cd $(JS_DIR) && npm run -s build
 
 .PHONY: test-dashboard
 test-dashboard: build $(BROWSER_DIR)/node_modules ## the dashboard's types, then Chromium against real nodes; needs Node.js 20 and chromium (or CHROMIUM=)

@@ -106,7 +106,7 @@ func readImports(t *testing.T) map[string][]string {
 			return err
 		}
 		name := entry.Name()
-		if entry.IsDir() && (name == "testdata" || path != ".." && (strings.HasPrefix(name, ".") || isModule(path))) {
+		if entry.IsDir() && (name == "testdata" || name == "node_modules" || path != ".." && (strings.HasPrefix(name, ".") || isModule(path))) {
 			return filepath.SkipDir
 		}
 		if entry.IsDir() || !strings.HasSuffix(name, ".go") {

@@ -1,0 +1,1353 @@
+// Code generated from clientsdk/js/src by make js. DO NOT EDIT.
+
+// src/emitter.ts
+function call(listener, value, report) {
+  try {
+    const result = listener(value);
+    if (result instanceof Promise) result.catch(report);
+  } catch (error) {
+    report(error);
+  }
+}
+var Emitter = class {
+  #listeners = /* @__PURE__ */ new Map();
+  #report;
+  /** @internal */
+  constructor(names, report) {
+    for (const name of names) this.#listeners.set(name, /* @__PURE__ */ new Set());
+    this.#report = report;
+  }
+  /** Adds a listener, and returns a function that removes it. */
+  on(name, listener) {
+    const listeners = this.#listeners.get(name);
+    if (!listeners) throw new TypeError(`${String(name)} is no event: want ${[...this.#listeners.keys()].join(", ")}`);
+    listeners.add(listener);
+    return () => this.off(name, listener);
+  }
+  off(name, listener) {
+    this.#listeners.get(name)?.delete(listener);
+  }
+  /** @internal */
+  listeners(name) {
+    return [...this.#listeners.get(name) ?? []];
+  }
+  /** @internal */
+  emit(name, value) {
+    for (const listener of this.listeners(name)) call(listener, value, this.#report);
+  }
+};
+
+// src/errors.ts
+var RollcallError = class extends Error {
+  name = "RollcallError";
+  /** The code of the server's problem, or `closed`, `disconnected`, `timeout` or `ticket_failed`. */
+  code;
+  /** The server's response, if the server refused. */
+  problem;
+  constructor(code, message, options = {}) {
+    super(message, options);
+    this.code = code;
+    this.problem = options.problem;
+  }
+};
+function refusal(problem) {
+  return new RollcallError(problem.code, problem.detail, { problem });
+}
+function hasCode(error, ...codes) {
+  return error instanceof RollcallError && codes.includes(error.code);
+}
+function isGone(error) {
+  return hasCode(error, "lease_ended", "lease_not_found", "superseded");
+}
+function isTransient(error) {
+  return hasCode(error, "disconnected", "no_leader", "too_stale", "overloaded", "rate_limited", "internal");
+}
+function toError(thrown) {
+  return thrown instanceof Error ? thrown : new Error(String(thrown));
+}
+
+// src/inbox.ts
+var maxRemembered = 1e4;
+var maxAckIDs = 1e3;
+var maxReason = 64;
+var Inbox = class {
+  #session;
+  #route;
+  #mailbox;
+  #waiting = /* @__PURE__ */ new Map();
+  // in order, including the one that is being handled
+  #handled = /* @__PURE__ */ new Set();
+  #unacked = /* @__PURE__ */ new Set();
+  #handling;
+  #acking;
+  #closed = false;
+  constructor(session, route) {
+    this.#session = session;
+    this.#route = route;
+  }
+  receive(mail, id, epoch) {
+    this.#mailbox = { id, epoch };
+    if (this.#handled.has(mail.id)) return this.#ack(mail.id);
+    this.#waiting.set(mail.id, mail);
+    trim(this.#waiting);
+    this.deliver();
+  }
+  /** Handles the waiting messages that have a handler. */
+  deliver() {
+    this.#handling ??= Promise.resolve().then(() => this.#handleWaiting());
+  }
+  /** Handles no further message, and waits for the current one and for the acks. */
+  async close() {
+    this.#closed = true;
+    await this.#handling;
+    await this.#acking;
+  }
+  #next() {
+    for (const mail of this.#waiting.values()) {
+      const handlers = this.#route(mail.service);
+      if (handlers) return [mail, handlers];
+    }
+    return void 0;
+  }
+  async #handleWaiting() {
+    for (let next; !this.#closed && (next = this.#next()); ) {
+      const [mail, handlers] = next;
+      try {
+        const message = toMessage(mail);
+        for (const handler of handlers) await handler(message);
+        this.#handled.add(mail.id);
+        trim(this.#handled);
+        this.#ack(mail.id);
+      } catch (error) {
+        this.#session.report(error);
+        const reason = [...toError(error).message.replace(/[\p{Cc}\p{Cs}]/gu, " ")].slice(0, maxReason).join("");
+        void this.#settle("nack", { ids: [mail.id], attempt: mail.attempts + 1, reason });
+      }
+      this.#waiting.delete(mail.id);
+    }
+    this.#handling = void 0;
+  }
+  #ack(id) {
+    this.#unacked.add(id);
+    this.#acking ??= this.#sendAcks();
+  }
+  async #sendAcks() {
+    do {
+      const ids = [...this.#unacked].slice(0, maxAckIDs);
+      for (const id of ids) this.#unacked.delete(id);
+      await this.#settle("ack", { ids });
+    } while (this.#unacked.size > 0);
+    this.#acking = void 0;
+  }
+  async #settle(op, fields) {
+    try {
+      await this.#session.request({ op, ...this.#mailbox, ...fields });
+    } catch (error) {
+      if (!isGone(error) && !hasCode(error, "message_not_found") && !this.#session.closed) this.#session.report(error);
+    }
+  }
+};
+function trim(entries) {
+  if (entries.size > maxRemembered) entries.delete(entries.keys().next().value);
+}
+function toMessage({ id, from, body, body_b64, enqueued_at, service }) {
+  if (body_b64 !== void 0) body = Uint8Array.from(atob(body_b64), (byte) => byte.charCodeAt(0));
+  return { id, from, body, sentAt: new Date(enqueued_at), ...service ? { room: service } : {} };
+}
+
+// src/time.ts
+var maxDelay = 2 ** 31 - 1;
+function after(ms, f) {
+  if (ms > maxDelay) return () => void 0;
+  let cancelled = false;
+  const timer = setTimeout(() => {
+    if (typeof document === "undefined" || !document.hidden) return f();
+    const { port1, port2 } = new MessageChannel();
+    port1.onmessage = () => {
+      port1.close();
+      if (!cancelled) f();
+    };
+    port2.postMessage(null);
+  }, ms);
+  return () => {
+    cancelled = true;
+    clearTimeout(timer);
+  };
+}
+function within(ms, promise, late) {
+  let cancel;
+  const expired = new Promise((resolve) => cancel = after(ms, resolve));
+  return Promise.race([promise, expired.then(late)]).finally(() => cancel());
+}
+function clamp(value, min, max) {
+  return Math.min(Math.max(value, min), max);
+}
+function backoff(failures, max = 5e3) {
+  return Math.min(max, 100 * 2 ** failures) * (0.25 + 0.75 * Math.random());
+}
+var Notifier = class {
+  #waiters = /* @__PURE__ */ new Set();
+  /** Resolves at the next notify, or after ms. */
+  wait(ms = Infinity) {
+    return new Promise((resolve) => {
+      const wake = () => {
+        cancel();
+        this.#waiters.delete(wake);
+        resolve();
+      };
+      const cancel = after(ms, wake);
+      this.#waiters.add(wake);
+    });
+  }
+  notify() {
+    for (const wake of this.#waiters) wake();
+  }
+};
+
+// src/socket.ts
+var defaultSilence = 8e3;
+var maxFrame = 1 << 20;
+var closeTimeout = 1e3;
+var closeNormal = 1e3;
+var closeFailover = 4e3;
+var closeTooBig = 1009;
+var Socket = class {
+  /** Resolves with the reason when the socket can no longer be used. */
+  ended;
+  reason;
+  #ws;
+  #url;
+  #ns;
+  #onPush;
+  #resolveEnded;
+  #unsent = [];
+  // undefined once the handshake is done
+  #calls = /* @__PURE__ */ new Map();
+  #streams = /* @__PURE__ */ new Map();
+  #lastRID = 0;
+  #received = 0;
+  #cancelProbe;
+  constructor(WebSocket, url, ns, onPush) {
+    this.#url = url;
+    this.#ns = ns;
+    this.#onPush = onPush;
+    this.ended = new Promise((resolve) => this.#resolveEnded = resolve);
+    this.#ws = new WebSocket(url, "rollcall.v1.json");
+    this.#ws.onopen = () => {
+      for (const text of this.#unsent ?? []) this.#ws.send(text);
+      this.#unsent = void 0;
+    };
+    this.#ws.onmessage = ({ data }) => this.#receive(data);
+    this.#ws.onerror = (event) => {
+      const hint = this.#unsent ? "cannot connect; is the node running, and is this page's origin in its allowed-origins?" : "the connection failed";
+      this.drop(event.message || hint);
+    };
+    this.#ws.onclose = ({ code, reason }) => {
+      if (code === closeTooBig) {
+        const [longest] = [...this.#calls.values()].sort((a, b) => b.length - a.length);
+        longest?.reject(new RollcallError("too_large", `the node does not accept a request of ${longest.length} bytes`));
+      }
+      this.drop(`closed with code ${code} ${reason}`.trim());
+    };
+  }
+  /** Sends a request once. If the socket ends first, the error has the code `disconnected`. */
+  call(request, { silence = defaultSilence, accept } = {}) {
+    const rid = ++this.#lastRID;
+    let cancel;
+    const expectFrame = (received) => {
+      cancel = after(silence, () => {
+        if (this.#received === received) this.drop(`no response for ${silence} ms`);
+        else expectFrame(this.#received);
+      });
+    };
+    return new Promise((resolve, reject) => {
+      if (this.reason) throw this.reason;
+      const text = JSON.stringify({ ...request, rid, ns: this.#ns });
+      if (text.length > maxFrame) throw new RollcallError("too_large", `a request has at most ${maxFrame} bytes`);
+      const succeed = (response) => {
+        accept?.(response);
+        resolve(response);
+      };
+      this.#calls.set(rid, { length: text.length, resolve: succeed, reject });
+      expectFrame(this.#received);
+      if (this.#unsent) this.#unsent.push(text);
+      else this.#ws.send(text);
+    }).finally(() => {
+      cancel?.();
+      this.#calls.delete(rid);
+    });
+  }
+  /** Delivers the events of a watch. It resolves when signal aborts, and rejects when the watch fails. */
+  async watch(query, deliver, signal) {
+    const opened = this.call({ ...query, op: "watch" });
+    const rid = this.#lastRID;
+    let stop;
+    const ended = new Promise((end) => {
+      this.#streams.set(rid, { deliver, end });
+      signal.addEventListener("abort", stop = () => end(void 0));
+    });
+    try {
+      await opened;
+      const error = await ended;
+      if (error) throw error;
+      await this.call({ op: "unwatch", watch: rid });
+    } finally {
+      this.#streams.delete(rid);
+      signal.removeEventListener("abort", stop);
+    }
+  }
+  /** Asks for any response. Scripts cannot send pings, and this request costs the node the least. */
+  async probe(silence) {
+    await this.call({ op: "unwatch" }, { silence }).catch((error) => {
+      if (!(error instanceof RollcallError && error.problem?.field === "watch")) throw error;
+    });
+  }
+  /** Probes the socket whenever it has received nothing for a whole interval. */
+  keepAlive(interval, silence, received = this.#received) {
+    if (this.reason) return;
+    this.#cancelProbe = after(interval, () => {
+      if (this.#received === received) this.probe(silence).catch(() => void 0);
+      this.keepAlive(interval, silence);
+    });
+  }
+  /** Abandons the socket without ending any lease. */
+  drop(why, cause) {
+    if (!this.#end(why, cause)) return;
+    this.#ws.close(closeFailover);
+    this.#ws.terminate?.();
+  }
+  /** Tells the node that the client is going away. */
+  async close() {
+    if (!this.#end("closed by the client")) return;
+    const closed = new Promise((resolve) => this.#ws.onclose = () => resolve());
+    this.#ws.close(closeNormal);
+    await within(closeTimeout, closed, () => this.#ws.terminate?.());
+  }
+  #end(why, cause) {
+    if (this.reason) return false;
+    this.reason = new RollcallError("disconnected", `${this.#url}: ${why}`, { cause });
+    this.#cancelProbe?.();
+    this.#resolveEnded(this.reason);
+    for (const call2 of this.#calls.values()) call2.reject(this.reason);
+    for (const stream of this.#streams.values()) stream.end(this.reason);
+    return true;
+  }
+  #receive(text) {
+    if (this.reason) return;
+    this.#received++;
+    let frame;
+    try {
+      frame = JSON.parse(text);
+    } catch (error) {
+      return this.drop("the peer does not speak the protocol of rollcall", toError(error));
+    }
+    switch (frame.op) {
+      case "ok":
+        this.#calls.get(frame.rid)?.resolve(frame);
+        this.#calls.delete(frame.rid);
+        break;
+      case "error":
+        if (frame.rid === null) return this.drop(frame.detail, refusal(frame));
+        this.#calls.get(frame.rid)?.reject(refusal(frame));
+        this.#streams.get(frame.rid)?.end(refusal(frame));
+        break;
+      case "event":
+        this.#streams.get(frame.rid)?.deliver(frame.event);
+        break;
+      case "draining":
+        this.drop("the node is shutting down");
+        break;
+      case "message":
+      case "lost":
+        this.#onPush(frame);
+    }
+  }
+};
+
+// src/tickets.ts
+var fetchTimeout = 1e4;
+var minRefreshDelay = 500;
+var Tickets = class {
+  #getTicket;
+  #report;
+  #onRefresh;
+  // The last ticket that a node accepted. It lets the client reconnect while the backend is down.
+  #accepted;
+  #cancelRefresh;
+  #stopped = new AbortController();
+  constructor(getTicket, report, onRefresh) {
+    this.#getTicket = getTicket;
+    this.#report = report;
+    this.#onRefresh = onRefresh;
+  }
+  /** Returns a ticket for a new socket. */
+  async current() {
+    return this.#accepted && Date.now() < this.#accepted.expiresAt ? this.#accepted.ticket : this.#fetch();
+  }
+  /** Presents a ticket on a socket, and schedules its refresh. */
+  async present(socket, ticket, silence) {
+    const admission = await socket.call({ op: "auth", ticket }, { silence });
+    const life = admission.expires_in_ms ?? 0;
+    this.#accepted = { ticket, expiresAt: Date.now() + life };
+    this.#schedule(socket, Math.max(minRefreshDelay, life * (0.5 + 0.2 * Math.random())), 0);
+    return admission;
+  }
+  /** Replaces the ticket of a socket with a new one. */
+  async refresh(socket) {
+    await this.present(socket, await this.#fetch());
+    this.#onRefresh();
+  }
+  /** Makes the next socket fetch a new ticket. */
+  forget() {
+    this.#accepted = void 0;
+  }
+  stop() {
+    this.#cancelRefresh?.();
+    this.#stopped.abort();
+  }
+  #schedule(socket, delay, failures) {
+    if (socket.reason) return;
+    this.#cancelRefresh?.();
+    this.#cancelRefresh = after(delay, () => {
+      if (socket.reason) return;
+      this.refresh(socket).catch((error) => {
+        if (!hasCode(error, "disconnected") && !this.#stopped.signal.aborted) this.#report(error);
+        this.#schedule(socket, backoff(failures + 2), failures + 1);
+      });
+    });
+  }
+  async #fetch() {
+    const { signal } = this.#stopped;
+    let abort;
+    const fetched = new Promise((resolve, reject) => {
+      signal.addEventListener("abort", abort = () => reject(new Error("the client is closed")));
+      Promise.resolve(this.#getTicket()).then(resolve, reject);
+    });
+    let ticket;
+    try {
+      ticket = await within(fetchTimeout, fetched, () => {
+        throw new Error(`no result after ${fetchTimeout} ms`);
+      });
+    } catch (cause) {
+      throw new RollcallError("ticket_failed", `getTicket failed: ${toError(cause).message}`, { cause });
+    } finally {
+      signal.removeEventListener("abort", abort);
+    }
+    if (typeof ticket !== "string" || !ticket.trim()) throw new TypeError("getTicket must return the ticket as a string");
+    return ticket.trim();
+  }
+};
+
+// src/session.ts
+var stableAfter = 5e3;
+var failoverAfter = 1500;
+function silenceFor(ttl) {
+  return clamp(ttl / 4, 1e3, 5e3);
+}
+var Session = class extends Emitter {
+  report;
+  tickets;
+  /** What the first node said about the ticket. It is undefined until a socket has been admitted. */
+  admission;
+  /** Why the session has ended for good. */
+  closed;
+  suspended = false;
+  #options;
+  #socket;
+  #admitted = false;
+  #lastFailure;
+  #changed = new Notifier();
+  constructor(options) {
+    super(["change", "check", "push"], options.report);
+    this.#options = options;
+    this.report = options.report;
+    this.tickets = options.getTicket && new Tickets(options.getTicket, options.report, () => this.emit("check", void 0));
+  }
+  get isOpen() {
+    return this.#admitted && !this.#socket?.reason;
+  }
+  /** Connects, and reconnects until the session is closed. */
+  async run() {
+    const { urls, ttl } = this.#options;
+    let next = Math.floor(Math.random() * urls.length);
+    for (let failures = 0; !this.closed; ) {
+      if (this.suspended) {
+        await this.#changed.wait();
+        continue;
+      }
+      const began = Date.now();
+      try {
+        const socket = await this.#open(urls[next++ % urls.length]);
+        this.#setAdmitted(true);
+        this.emit("check", void 0);
+        const reason = this.#lastFailure = await socket.ended;
+        if (hasCode(reason.cause, "unauthenticated")) this.tickets?.forget();
+        if (Date.now() - began > stableAfter) failures = 0;
+      } catch (error) {
+        this.#openFailed(toError(error));
+      }
+      this.#setAdmitted(false);
+      await this.pause(backoff(1 + Math.floor(failures++ / urls.length), silenceFor(ttl)));
+    }
+  }
+  /** Waits for ms, or until the session changes. */
+  async pause(ms) {
+    if (!this.closed) await this.#changed.wait(ms);
+  }
+  /** Runs attempt on an open socket, and again after each failure that will pass. */
+  async retry(attempt, { signal, onRetry } = {}) {
+    let failing;
+    for (let failures = 0; ; failures++) {
+      const socket = await this.#whenOpen(signal);
+      const began = Date.now();
+      if (failing?.socket !== socket) failing = { socket, since: began };
+      try {
+        return await attempt(socket);
+      } catch (error) {
+        if (hasCode(error, "unauthenticated")) socket.drop(error.message, error);
+        else if (!isTransient(error)) throw error;
+        this.#lastFailure = error;
+        if (hasCode(error, "no_leader", "too_stale") && Date.now() - failing.since > failoverAfter) socket.drop(error.message);
+      }
+      onRetry?.();
+      if (Date.now() - began > stableAfter) failures = 0;
+      if (!socket.reason) await this.pause(backoff(failures));
+    }
+  }
+  /** Sends a request, which must be idempotent, until it gets a definite response. */
+  request(request, options = {}) {
+    return this.retry((socket) => socket.call(request, options), options);
+  }
+  /** Limits how long the application waits for a task. The signal aborts when that time is over. */
+  limit(what, task) {
+    const { timeout } = this.#options;
+    const controller = new AbortController();
+    const before = this.isOpen ? this.#lastFailure : void 0;
+    return within(timeout, task(controller.signal), () => {
+      const cause = this.#lastFailure === before ? void 0 : this.#lastFailure;
+      const error = new RollcallError("timeout", `${what} timed out after ${timeout} ms${cause ? `: ${cause.message}` : ""}`, { cause });
+      controller.abort(error);
+      throw error;
+    });
+  }
+  /** Moves to the next node. */
+  failOver(why) {
+    this.#socket?.drop(why);
+  }
+  /** Closes the socket as a client that goes away, and stays disconnected until resume. */
+  suspend() {
+    this.suspended = true;
+    void this.#socket?.close();
+    this.#setAdmitted(false);
+  }
+  resume() {
+    this.suspended = false;
+    this.#setAdmitted(this.#admitted);
+  }
+  /** Cuts pauses short and checks the leases, because the network or the page is back. */
+  wake() {
+    this.#changed.notify();
+    this.emit("check", void 0);
+  }
+  async close(reason) {
+    if (this.closed) return;
+    this.closed = reason;
+    this.tickets?.stop();
+    const closing = this.#socket?.close();
+    this.#setAdmitted(false);
+    await closing;
+  }
+  async #open(url) {
+    const { WebSocket, token, ns, ttl } = this.#options;
+    const ticket = await this.tickets?.current();
+    if (this.closed || this.suspended) throw new RollcallError("disconnected", "the client is closed");
+    const socket = this.#socket = new Socket(WebSocket, url, ns, (push) => this.emit("push", push));
+    const silence = Math.max(2e3, silenceFor(ttl));
+    let admission = {};
+    if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, silence);
+    else if (token) admission = await socket.call({ op: "auth", token }, { silence });
+    else await socket.probe(silence);
+    const first = this.admission ??= admission;
+    if (admission.owner !== first.owner || admission.ns !== first.ns) {
+      const error = new RollcallError("forbidden", "the new ticket is for another owner or namespace: connect again");
+      void this.close(error);
+      throw error;
+    }
+    socket.keepAlive(ttl / 2, silence);
+    return socket;
+  }
+  #openFailed(error) {
+    this.#socket?.drop(error.message);
+    if (this.closed) return;
+    this.#lastFailure = error;
+    if (isTransient(error)) return;
+    this.tickets?.forget();
+    const mayPass = hasCode(error, "ticket_failed") || this.tickets && this.admission;
+    if (!mayPass) void this.close(error);
+    else if (this.admission) this.report(error);
+  }
+  #setAdmitted(admitted) {
+    this.#admitted = admitted;
+    this.#changed.notify();
+    this.emit("change", void 0);
+  }
+  async #whenOpen(signal) {
+    for (; ; ) {
+      if (this.closed) throw this.closed;
+      signal?.throwIfAborted();
+      if (this.#socket && this.isOpen) return this.#socket;
+      await this.#changed.wait();
+    }
+  }
+};
+
+// src/wire.ts
+function uuid() {
+  const digits = crypto.getRandomValues(new Uint8Array(36));
+  return "xxxxxxxx-xxxx-4xxx-yxxx-xxxxxxxxxxxx".replace(/[xy]/g, (kind, i) => {
+    const digit = digits[i] ?? 0;
+    return (kind === "x" ? digit & 15 : digit & 3 | 8).toString(16);
+  });
+}
+
+// src/lease.ts
+var Lease = class extends Emitter {
+  /** @internal Settles with the outcome of the first registration. */
+  registered;
+  /** @internal */
+  inbox;
+  #session;
+  #spec;
+  #parent;
+  #children = /* @__PURE__ */ new Set();
+  #lastChild = 0;
+  #id = "";
+  #epoch = 0;
+  #grant;
+  // the last response, while the lease is believed to be alive
+  #confirmed = false;
+  // the last registration or heartbeat succeeded, on the current socket
+  #due = false;
+  // a heartbeat should be sent at once
+  #draining = false;
+  #state = "connecting";
+  #closed = false;
+  #reason;
+  #changed = new Notifier();
+  #updates = Promise.resolve();
+  #done;
+  /** @internal */
+  constructor(session, spec, { parent, route } = {}) {
+    super(["state", "message", "lost", "closed"], session.report);
+    this.#session = session;
+    this.#spec = structuredClone(spec);
+    this.#parent = parent;
+    this.inbox = new Inbox(session, route ?? (() => this.listeners("message").length > 0 ? this.listeners("message") : void 0));
+    this.registered = this.#whenGranted().then(() => void 0);
+    this.#done = this.#run();
+  }
+  get id() {
+    return this.#id;
+  }
+  /** The epoch of the latest grant, which can serve as a fencing token. */
+  get epoch() {
+    return this.#epoch;
+  }
+  get state() {
+    return this.#state;
+  }
+  on(name, listener) {
+    if (name === "message") this.inbox.deliver();
+    return super.on(name, listener);
+  }
+  /** Changes the lease. The changes also apply when it is registered again. */
+  async update(changes) {
+    const copy = structuredClone(changes);
+    await this.#session.limit("update", (signal) => {
+      const update = this.#updates.then(() => this.#update(copy, signal));
+      this.#updates = update.catch(() => void 0);
+      return update;
+    });
+  }
+  /** Ends the lease. After a timeout the client keeps trying. */
+  async leave() {
+    await this.#session.limit("leave", () => this.stop());
+  }
+  /** @internal Ends the lease, however long that takes. It never rejects. */
+  stop() {
+    this.#close(void 0);
+    return this.#done;
+  }
+  async #run() {
+    const session = this.#session;
+    const subscriptions = [
+      session.on("change", () => this.#sessionChanged()),
+      session.on("check", () => this.#check()),
+      session.on("push", (push) => this.#receive(push))
+    ];
+    if (this.#parent) this.#parent.#children.add(this);
+    try {
+      for (let failures = 0; !this.#closed; ) {
+        if (session.closed) throw session.closed;
+        try {
+          await (this.#grant ? this.#renew(this.#grant) : this.#register());
+          failures = 0;
+        } catch (error) {
+          if (!isGone(error)) {
+            if (this.#epoch === 0 || !hasCode(error, "quota_exceeded")) throw error;
+            session.report(error);
+          }
+          if (this.#parent) this.#parent.#check();
+          await session.pause(backoff(failures++));
+        }
+      }
+      await this.#release();
+    } catch (error) {
+      this.#close(toError(error));
+    }
+    if (this.#parent) this.#parent.#children.delete(this);
+    for (const unsubscribe of subscriptions) unsubscribe();
+  }
+  /** Registers the lease, or waits for a change if that is not possible yet. */
+  async #register() {
+    const parent = this.#parent && this.#parent.#grant;
+    if (!this.#session.isOpen || this.#parent && !parent) return this.#changed.wait();
+    const request = {
+      ...this.#spec,
+      op: "register",
+      id: this.#parent ? `${this.#parent.id}.${++this.#parent.#lastChild}` : this.#id || this.#spec.id,
+      parent: parent && { id: parent.id, epoch: parent.epoch },
+      idempotency_key: uuid()
+    };
+    const accept = (grant) => {
+      this.#grant = grant;
+      this.#id = grant.id;
+      this.#epoch = grant.epoch;
+      this.#due = false;
+    };
+    const { id, epoch } = await this.#session.request(request, { accept });
+    if (this.#draining) await this.#session.request({ op: "update", id, epoch, state: "draining" });
+    this.#confirm(true);
+    for (const child of this.#children) child.#changed.notify();
+  }
+  /** Waits until a heartbeat is due, and sends it. */
+  async #renew(grant) {
+    const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
+    const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms));
+    const sharesTTL = this.#parent && !this.#spec.ttl_ms;
+    if (!this.#due) await this.#changed.wait(sharesTTL ? Infinity : delay);
+    if (this.#closed || this.#grant !== grant) return;
+    let retries = 0;
+    const onRetry = () => {
+      this.#confirm(false);
+      if (++retries % 4 === 0 && !this.#parent) this.#session.failOver("the node refuses heartbeats");
+    };
+    try {
+      const silence = this.#parent ? void 0 : silenceFor(ttl_ms);
+      const renewed = await this.#session.request({ op: "heartbeat", id, epoch, seq: grant.seq + 1 }, { silence, onRetry });
+      if (this.#grant !== grant) return;
+      this.#grant = renewed;
+      this.#due = false;
+      this.#confirm(true);
+    } catch (error) {
+      if (hasCode(error, "stale_sequence")) grant.seq = error.problem?.current_seq ?? grant.seq + 1;
+      else if (isGone(error)) this.#lose(epoch, error.problem?.certificate, error.code === "superseded");
+      else throw error;
+    }
+  }
+  async #release() {
+    if (!this.#grant) return;
+    await this.#session.request({ op: "leave", id: this.#grant.id, epoch: this.#grant.epoch }).catch((error) => {
+      if (!isGone(error) && !this.#session.closed) this.#session.report(error);
+    });
+  }
+  async #update({ meta, state, ...fields }, signal) {
+    for (; ; ) {
+      const { id, epoch } = await this.#whenGranted();
+      try {
+        await this.#session.request({ ...fields, op: "update", id, epoch, state, merge_meta: meta }, { signal });
+      } catch (error) {
+        if (!isGone(error)) throw error;
+        this.#lose(epoch, error.problem?.certificate, error.code === "superseded");
+      }
+      if (this.#grant?.epoch === epoch) break;
+    }
+    const { address = this.#spec.address, port = this.#spec.port, tags = this.#spec.tags } = fields;
+    const merged = new Map(Object.entries(this.#spec.meta ?? {}));
+    for (const [key, value] of Object.entries(meta ?? {})) {
+      if (value === null) merged.delete(key);
+      else if (typeof value === "string") merged.set(key, value);
+    }
+    this.#spec = { ...this.#spec, address, port, tags, meta: Object.fromEntries(merged) };
+    if (state) this.#draining = state === "draining";
+  }
+  #whenGranted() {
+    return new Promise((resolve, reject) => {
+      const check = () => {
+        if (this.#closed) reject(this.#reason ?? new RollcallError("closed", "the lease was released"));
+        else if (this.#grant && this.#confirmed) resolve(this.#grant);
+        else return;
+        this.off("state", check);
+      };
+      this.on("state", check);
+      check();
+    });
+  }
+  #receive(push) {
+    if (push.op === "lost") this.#lose(push.epoch, push.certificate ?? void 0, push.certificate?.cause === "replaced");
+    else if (push.to === this.#id) this.inbox.receive(push.message, this.#id, this.#epoch);
+  }
+  #lose(epoch, record, replaced) {
+    if (this.#grant?.epoch !== epoch) return;
+    this.#grant = void 0;
+    if (this.#closed) return;
+    for (const child of this.#children) child.#lose(child.#epoch, void 0, false);
+    this.emit("lost", record);
+    if (replaced && !this.#parent) return this.#close(new RollcallError("superseded", `another client has registered the id ${this.#id}`));
+    this.#confirm(false);
+    this.#changed.notify();
+  }
+  #check() {
+    this.#due = true;
+    this.#changed.notify();
+  }
+  #sessionChanged() {
+    if (this.#session.closed) this.#close(this.#session.closed);
+    else if (!this.#session.isOpen) this.#confirm(false);
+  }
+  #close(reason) {
+    if (this.#closed) return;
+    this.#closed = true;
+    this.#reason = reason;
+    void this.inbox.close();
+    this.#confirm(false);
+    this.#changed.notify();
+    this.emit("closed", reason);
+  }
+  #confirm(confirmed) {
+    this.#confirmed = confirmed && this.#grant !== void 0;
+    let state = this.#state === "connecting" ? "connecting" : "reconnecting";
+    if (this.#closed) state = "disconnected";
+    else if (this.#confirmed) state = "connected";
+    if (state !== this.#state) this.emit("state", this.#state = state);
+  }
+};
+
+// src/options.ts
+function settingsFrom(urls, options) {
+  const { getTicket, token, owner, ns, id, meta, ttl = 3e4, grace = 3e3, timeout = 3e4 } = options;
+  const WebSocket = options.WebSocket ?? globalThis.WebSocket;
+  if (!WebSocket) throw new TypeError("this runtime has no WebSocket: import WebSocket from 'ws', and pass it to connect");
+  if (getTicket && token) throw new TypeError("connect takes getTicket or token, not both");
+  if (getTicket !== void 0 && typeof getTicket !== "function") throw new TypeError("getTicket must be a function that returns a ticket");
+  if (!(Number.isInteger(ttl) && ttl >= 500)) throw new RangeError("ttl is in ms, and must be an integer of at least 500");
+  if (!(timeout > 0)) throw new RangeError("timeout is in ms, and must be positive");
+  const endpoints = [urls].flat().map(sessionURL);
+  if (endpoints.length === 0) throw new TypeError("connect needs the URL of a node");
+  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, ttl, grace, timeout };
+}
+function sessionURL(node) {
+  let url;
+  try {
+    url = new URL(node, typeof location === "undefined" ? void 0 : location.href);
+  } catch {
+  }
+  if (!url || !(node instanceof URL || typeof node === "string") || !/^(http|ws)s?:$/.test(url.protocol)) {
+    throw new TypeError(`${String(node)} is not the URL of a node, such as https://n1.example:7700`);
+  }
+  return `${url.protocol.replace("http", "ws")}//${url.host}${url.pathname.replace(/(\/v1\/session)?\/*$/, "")}/v1/session`;
+}
+
+// src/roster.ts
+var flagPrefix = "flag:";
+var Roster = class {
+  #owners = /* @__PURE__ */ new Map();
+  // by lease id
+  #leases = /* @__PURE__ */ new Map();
+  // by owner and id
+  #people = /* @__PURE__ */ new Map();
+  #sorted;
+  /** Sorted by owner. The array and each entry stay the same object until they change. */
+  get people() {
+    return this.#sorted ??= [...this.#people.values()].sort((a, b) => a.owner < b.owner ? -1 : 1);
+  }
+  has(id) {
+    return this.#owners.has(id);
+  }
+  /** Applies an event, and returns the people whose entry differs afterwards. */
+  apply(event) {
+    const touched = /* @__PURE__ */ new Set();
+    for (const id of event.type === "snapshot" ? [...this.#owners.keys()] : [event.id]) {
+      const owner = this.#owners.get(id);
+      if (owner === void 0) continue;
+      this.#owners.delete(id);
+      this.#leases.get(owner)?.delete(id);
+      touched.add(owner);
+    }
+    for (const lease of event.type === "snapshot" ? event.leases : [event.leaves_filter ? void 0 : event.lease]) {
+      if (!lease?.owner) continue;
+      this.#owners.set(lease.id, lease.owner);
+      this.#leases.set(lease.owner, (this.#leases.get(lease.owner) ?? /* @__PURE__ */ new Map()).set(lease.id, lease));
+      touched.add(lease.owner);
+    }
+    return [...touched].flatMap((owner) => this.#recompute(owner));
+  }
+  #recompute(owner) {
+    const leases = [...this.#leases.get(owner)?.values() ?? []];
+    if (leases.length === 0) this.#leases.delete(owner);
+    const before = this.#people.get(owner);
+    const after2 = toPerson(owner, leases);
+    if (fingerprint(before) === fingerprint(after2)) return [];
+    if (after2) this.#people.set(owner, after2);
+    else this.#people.delete(owner);
+    this.#sorted = void 0;
+    return [[before, after2]];
+  }
+};
+function toPerson(owner, leases) {
+  const flags = /* @__PURE__ */ new Set();
+  let membership;
+  for (const lease of leases) {
+    const tag = lease.tags.find((tag2) => tag2.startsWith(flagPrefix));
+    if (tag) flags.add(tag.slice(flagPrefix.length));
+    else if (!membership || lease.revision > membership.revision) membership = lease;
+  }
+  return membership && { owner, meta: membership.meta, flags: [...flags].sort() };
+}
+function fingerprint(person) {
+  return person && JSON.stringify([person.flags, Object.entries(person.meta).sort(([a], [b]) => a < b ? -1 : 1)]);
+}
+
+// src/send.ts
+async function send(session, from, to, body, { ttl } = {}) {
+  const { owner, room, id } = to;
+  if ([owner, room, id].filter((name) => name !== void 0).length !== 1) {
+    throw new TypeError("send takes one recipient: {owner}, {room} or {id}");
+  }
+  const json = JSON.stringify(body);
+  if (json === void 0) throw new TypeError("the body of a message must be a JSON value");
+  const request = {
+    op: "send",
+    id: uuid(),
+    owner,
+    service: room,
+    to: id,
+    from: session.tickets ? void 0 : from,
+    body: JSON.parse(json),
+    ttl_ms: ttl
+  };
+  const { recipients, skipped } = await session.limit("send", (signal) => session.request(request, { signal }));
+  return recipients === void 0 ? { id: request.id } : { id: request.id, recipients, skipped: skipped ?? 0 };
+}
+
+// src/room.ts
+var minFlagTTL = 3e3;
+var maxFlagTTL = 3e4;
+var minFlagTime = 500;
+var Room = class extends Emitter {
+  name;
+  /** @internal Resolves when the client is a member, and sees itself in the room. */
+  joined;
+  #host;
+  #membership;
+  #roster = new Roster();
+  #count;
+  // only without people
+  #flags = /* @__PURE__ */ new Map();
+  #joining;
+  #stopWatch;
+  #closed = false;
+  /** @internal */
+  constructor(host, name, meta, { people = true }) {
+    super(["change", "join", "leave", "message", "closed"], host.session.report);
+    this.name = name;
+    this.#host = host;
+    this.joined = new Promise((resolve, reject) => this.#joining = { resolve, reject });
+    this.#membership = new Lease(host.session, { service: name, meta }, { parent: host.device });
+    this.#membership.on("closed", (reason) => this.close(reason));
+    const fail = (error) => this.close(toError(error));
+    this.#membership.registered.then(() => {
+      if (this.#closed) return;
+      this.#stopWatch = people ? host.watches.start("leases", { service: name }, (event) => this.#applyLeases(event), fail) : host.watches.start("count", { service: name }, (event) => this.#applyCount(event), fail);
+    }).catch(fail);
+  }
+  /** One entry for each owner, sorted by owner. */
+  get people() {
+    return this.#roster.people;
+  }
+  /** The number of people. */
+  get count() {
+    return this.#count ?? this.people.length;
+  }
+  on(name, listener) {
+    if (name === "message") this.#host.device.inbox.deliver();
+    if (name === "change") {
+      queueMicrotask(() => {
+        const added = this.listeners("change").find((other) => other === listener);
+        if (added && !this.#closed) call(added, this.people, this.#host.session.report);
+      });
+    }
+    return super.on(name, listener);
+  }
+  /** Shows a flag until ms after the last call; 0 clears it. Repeated calls send nothing. */
+  flag(name, ms) {
+    if (!(ms >= 0)) throw new TypeError("flag takes a duration in ms, or 0 to clear the flag");
+    const { session, device } = this.#host;
+    let lease = this.#flags.get(name)?.lease;
+    this.#flags.get(name)?.cancel();
+    if (ms === 0 || this.#closed) {
+      this.#flags.delete(name);
+      void lease?.stop();
+      return;
+    }
+    if (!lease) {
+      const spec = { service: this.name, tags: [flagPrefix + name], ttl_ms: Math.round(clamp(ms, minFlagTTL, maxFlagTTL)) };
+      lease = new Lease(session, spec, { parent: device });
+      lease.registered.catch(() => void 0);
+      lease.on("closed", (reason) => {
+        if (reason && !this.#closed) session.report(reason);
+      });
+    }
+    this.#flags.set(name, { lease, cancel: after(Math.max(ms, minFlagTime), () => this.flag(name, 0)) });
+  }
+  /** Merges changes into this client's meta; `null` removes a key. */
+  update(meta) {
+    return this.#membership.update({ meta });
+  }
+  /** Sends a message to every device in the room, this one included. */
+  send(body, options) {
+    return send(this.#host.session, this.#host.owner, { room: this.name }, body, options);
+  }
+  leave() {
+    return this.#membership.leave();
+  }
+  /** @internal */
+  close(reason) {
+    if (this.#closed) return;
+    this.#closed = true;
+    this.#stopWatch?.();
+    void this.#membership.stop();
+    for (const name of this.#flags.keys()) this.flag(name, 0);
+    this.#joining.reject(reason ?? new RollcallError("closed", `left the room ${this.name} while joining it`));
+    this.emit("closed", reason instanceof RollcallError && reason.code === "closed" ? void 0 : reason);
+  }
+  #applyLeases(event) {
+    const changes = this.#roster.apply(event);
+    if (this.#roster.has(this.#membership.id)) this.#joining.resolve();
+    for (const [before, after2] of changes) {
+      if (after2 && !before) this.emit("join", after2);
+      if (before && !after2) this.emit("leave", before);
+    }
+    if (changes.length > 0) this.emit("change", this.people);
+  }
+  #applyCount({ owners }) {
+    if (owners === this.#count) return;
+    this.#count = owners;
+    this.#joining.resolve();
+    this.emit("change", this.people);
+  }
+};
+
+// src/watch.ts
+var maxWatches = 100;
+var maxOwners = 1e3;
+var Watches = class {
+  #session;
+  #count = 0;
+  constructor(session) {
+    this.#session = session;
+  }
+  /** Starts a watch, and returns a function that stops it. If it ends for another reason, fail is called. */
+  start(view, filter, listener, fail = this.#session.report) {
+    if (this.#session.closed) throw this.#session.closed;
+    if (this.#count >= maxWatches) throw new RangeError(`a client has at most ${maxWatches} rooms, follows, counts and watches`);
+    this.#count++;
+    const controller = new AbortController();
+    const { signal } = controller;
+    signal.addEventListener("abort", () => this.#count--);
+    const deliver = (event) => call(listener, event, this.#session.report);
+    this.#run({ ...structuredClone(filter), view }, deliver, signal).catch((error) => {
+      if (signal.aborted || this.#session.closed) return;
+      controller.abort();
+      fail(error);
+    });
+    return () => controller.abort();
+  }
+  /** Calls listener once for each owner, and then whenever an owner's presence changes. */
+  follow(owners, listener) {
+    if (typeof owners === "string") throw new TypeError("follow takes a list of owners");
+    const known = /* @__PURE__ */ new Map();
+    let stopped = false;
+    const deliver = (event) => {
+      for (const { owner, online, last_seen } of event.owners) {
+        const state = `${online} ${last_seen}`;
+        if (stopped || known.get(owner) === state) continue;
+        known.set(owner, state);
+        call(listener, { owner, online, lastSeen: last_seen ? new Date(last_seen) : void 0 }, this.#session.report);
+      }
+    };
+    const stops = [];
+    const stop = () => {
+      stopped = true;
+      for (const stopWatch of stops) stopWatch();
+    };
+    try {
+      for (const rest = [...new Set(owners)]; rest.length > 0; ) {
+        stops.push(this.start("owners", { owner: rest.splice(0, maxOwners) }, deliver));
+      }
+    } catch (error) {
+      stop();
+      throw error;
+    }
+    return stop;
+  }
+  async #run(query, deliver, signal) {
+    let after2;
+    let failures = 0;
+    const attempt = (socket) => {
+      const leases = [];
+      const receive = (event) => {
+        if (signal.aborted) return;
+        if (event.type === "snapshot") {
+          leases.push(...event.leases);
+          if (event.more) return;
+          event = { type: "snapshot", revision: event.revision, leases: leases.splice(0) };
+        }
+        failures = 0;
+        if (query.view !== "count") after2 = event.revision;
+        if (event.type !== "bookmark") deliver(event);
+      };
+      return socket.watch({ ...query, after: after2 }, receive, signal);
+    };
+    for (; ; ) {
+      try {
+        return await this.#session.retry(attempt, { signal });
+      } catch (error) {
+        if (hasCode(error, "compacted")) after2 = void 0;
+        else if (!hasCode(error, "quota_exceeded") || after2 === void 0) throw error;
+        await this.#session.pause(backoff(failures++));
+      }
+    }
+  }
+};
+
+// src/client.ts
+var farewellTimeout = 2e3;
+var pageSize = 1e3;
+async function connect(urls, options = {}) {
+  const client = new Client(settingsFrom(urls, options));
+  await client.start();
+  return client;
+}
+var Client = class extends Emitter {
+  #settings;
+  #session;
+  #watches;
+  #device;
+  #leases = /* @__PURE__ */ new Set();
+  #rooms = /* @__PURE__ */ new Map();
+  #state = "connecting";
+  #pageListeners = new AbortController();
+  #closing;
+  /** @internal */
+  constructor(settings) {
+    super(["state", "message", "error"], (error) => this.#report(error));
+    this.#settings = settings;
+    this.#session = new Session({ ...settings, report: (error) => this.#report(error) });
+    this.#watches = new Watches(this.#session);
+    this.#session.on("change", () => this.#updateState());
+  }
+  /** The person for whom the client acts, or undefined if it has neither a ticket nor the option `owner`. */
+  get owner() {
+    return this.#session.admission?.owner ?? this.#settings.owner;
+  }
+  /** The id of the device, if there is an owner. */
+  get id() {
+    return this.#device?.id;
+  }
+  get state() {
+    return this.#state;
+  }
+  on(name, listener) {
+    if (name === "message") this.#device?.inbox.deliver();
+    return super.on(name, listener);
+  }
+  /** Enters a room. For a room that the client is in, it merges meta and returns the same object. */
+  async join(name, meta, options = {}) {
+    const session = this.#session;
+    if (session.closed) throw session.closed;
+    if (!name) throw new TypeError("join takes the name of a room");
+    if (!this.#device || !this.owner) throw new TypeError("join needs an owner: pass getTicket or owner to connect");
+    const existing = this.#rooms.get(name)?.room;
+    if (existing) {
+      await existing.joined;
+      if (meta) await existing.update(meta);
+      return existing;
+    }
+    const device = this.#device;
+    const room = new Room({ session, watches: this.#watches, device, owner: this.owner }, name, meta, options);
+    const entry = { room, handedOver: false };
+    this.#rooms.set(name, entry);
+    room.on("closed", () => {
+      this.#rooms.delete(name);
+      device.inbox.deliver();
+    });
+    try {
+      await session.limit("join", () => room.joined);
+    } catch (error) {
+      room.close(toError(error));
+      throw error;
+    }
+    after(0, () => {
+      entry.handedOver = true;
+      device.inbox.deliver();
+    });
+    return room;
+  }
+  /** Calls listener once for each owner, and then when one comes or goes. The result stops it. */
+  follow(owners, listener) {
+    return this.#watches.follow(owners, listener);
+  }
+  /** Resolves when the cluster has stored the message. */
+  send(to, body, options) {
+    return send(this.#session, this.owner, to, body, options);
+  }
+  /** Registers an instance of a service, and keeps it alive until it leaves or the client closes. */
+  async register({ ttl, ...registration }) {
+    if (this.#session.closed) throw this.#session.closed;
+    const lease = new Lease(this.#session, { ...registration, ttl_ms: ttl });
+    this.#leases.add(lease);
+    lease.on("closed", () => this.#leases.delete(lease));
+    try {
+      await this.#session.limit("register", () => lease.registered);
+    } catch (error) {
+      void lease.stop();
+      throw error;
+    }
+    lease.on("closed", (reason) => {
+      if (reason && !this.#session.closed) this.#report(reason);
+    });
+    return lease;
+  }
+  /** Returns all live leases that match, sorted by id. */
+  async list(filter = {}) {
+    const leases = [];
+    let cursor;
+    do {
+      const request = { ...filter, op: "list", limit: pageSize, cursor };
+      const page = await this.#session.limit(
+        "list",
+        (signal) => this.#session.request(request, { signal })
+      );
+      leases.push(...page.alive);
+      cursor = page.next_cursor;
+    } while (cursor);
+    return leases;
+  }
+  /** Calls listener with a snapshot, and then with each change. The result stops it. */
+  watch(filter, listener) {
+    return this.#watches.start("leases", filter, listener);
+  }
+  count(room, listener) {
+    if (listener) return this.#watchCount(room, listener);
+    let stop;
+    const first = new Promise((resolve, reject) => {
+      const stopWatch = this.#watchCount(room, resolve, reject);
+      const off = this.#session.on("change", () => this.#session.closed && reject(this.#session.closed));
+      stop = () => {
+        stopWatch();
+        off();
+      };
+    });
+    return this.#session.limit("count", () => first).finally(() => stop?.());
+  }
+  /** Fetches a new ticket at once, for example because the user was invited to a room. */
+  async refreshTicket() {
+    const { tickets } = this.#session;
+    if (!tickets) throw new TypeError("refreshTicket needs the option getTicket");
+    await this.#session.limit("refreshTicket", (signal) => this.#session.retry((socket) => tickets.refresh(socket), { signal }));
+  }
+  /** Disconnects for good. Registered services leave at once, and the device after its grace period. */
+  close() {
+    return this.#closing ??= Promise.resolve().then(async () => {
+      const farewells = [...this.#leases].map((lease) => lease.inbox.close().then(() => lease.stop()));
+      if (this.#device) farewells.push(this.#device.inbox.close());
+      if (this.#session.isOpen) await within(farewellTimeout, Promise.all(farewells), () => void 0);
+      await this.#session.close(new RollcallError("closed", "the client is closed"));
+    });
+  }
+  /** @internal */
+  async start() {
+    const session = this.#session;
+    this.#followPage();
+    void session.run();
+    try {
+      await session.limit("connect", async () => {
+        await session.retry(() => Promise.resolve());
+        if (this.owner) await this.#registerDevice();
+      });
+    } catch (error) {
+      await session.close(toError(error));
+      throw error;
+    }
+    this.#setState("connected");
+    const off = session.on("change", () => {
+      if (!session.closed) return;
+      off();
+      if (!hasCode(session.closed, "closed")) this.#report(session.closed);
+    });
+  }
+  async #registerDevice() {
+    const { id, owner, meta, ttl, grace } = this.#settings;
+    const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
+    const device = this.#device = new Lease(this.#session, spec, { route: (room) => this.#handlersFor(room) });
+    device.on("state", () => this.#updateState());
+    device.on("closed", (reason) => reason && this.#session.close(reason));
+    await device.registered;
+  }
+  #handlersFor(name) {
+    const entry = name === void 0 ? void 0 : this.#rooms.get(name);
+    if (entry && !entry.handedOver) return void 0;
+    const handlers = [...entry?.room.listeners("message") ?? [], ...this.listeners("message")];
+    const wasLeft = name !== void 0 && !entry;
+    return handlers.length > 0 || wasLeft ? handlers : void 0;
+  }
+  #watchCount(room, listener, fail) {
+    let last;
+    return this.#watches.start(
+      "count",
+      { service: room || void 0 },
+      ({ owners, leases }) => owners === last?.people && leases === last.leases ? void 0 : listener(last = { people: owners, leases }),
+      fail
+    );
+  }
+  #followPage() {
+    if (typeof document === "undefined" || typeof addEventListener === "undefined") return;
+    const options = { signal: this.#pageListeners.signal };
+    addEventListener("pagehide", () => this.#session.suspend(), options);
+    addEventListener("pageshow", () => this.#session.resume(), options);
+    addEventListener("online", () => this.#session.wake(), options);
+    document.addEventListener("resume", () => this.#session.wake(), options);
+    document.addEventListener("visibilitychange", () => document.hidden || this.#session.wake(), options);
+  }
+  #updateState() {
+    const { closed, suspended, isOpen } = this.#session;
+    if (closed) this.#pageListeners.abort();
+    if (this.#state === "connecting") return;
+    if (closed || suspended) this.#setState("disconnected");
+    else this.#setState(isOpen && (this.#device?.state ?? "connected") === "connected" ? "connected" : "reconnecting");
+  }
+  #setState(state) {
+    if (state !== this.#state) this.emit("state", this.#state = state);
+  }
+  #report(thrown) {
+    const error = toError(thrown);
+    const listeners = this.listeners("error");
+    if (listeners.length === 0) console.error("rollcall:", error);
+    for (const listener of listeners) call(listener, error, console.error);
+  }
+};
+export {
+  RollcallError,
+  connect
+};

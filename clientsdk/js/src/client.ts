@@ -1,0 +1,295 @@
+import { call, Emitter, type Listener } from './emitter.js';
+import { hasCode, RollcallError, toError } from './errors.js';
+import type { Message } from './inbox.js';
+import { Lease, type State } from './lease.js';
+import { type ConnectOptions, type Settings, settingsFrom } from './options.js';
+import { type JoinOptions, Room } from './room.js';
+import { type Recipient, send, type SendOptions, type Sent } from './send.js';
+import { Session } from './session.js';
+import { after, within } from './time.js';
+import { type Presence, Watches } from './watch.js';
+import type { LeaseEvent, LeaseInfo, Meta, Snapshot } from './wire.js';
+
+export interface ClientEvents {
+  state: State;
+  /** Every message for this device. The listeners of its room, if any, get it first. */
+  message: Message;
+  /** A failure that no promise reports. Without a listener it goes to the console. */
+  error: Error;
+}
+
+export interface Registration {
+  /** The cluster generates one by default. */
+  id?: string;
+  service?: string;
+  address?: string;
+  port?: number;
+  tags?: string[];
+  meta?: Meta;
+  /** In ms; 10,000 by default. */
+  ttl?: number;
+}
+
+export interface ListFilter {
+  service?: string;
+  /** A lease must have all of these tags. */
+  tag?: string | string[];
+  prefix?: string;
+  owner?: string;
+}
+
+export interface WatchFilter extends Omit<ListFilter, 'owner'> {
+  id?: string | string[];
+  owner?: string | string[];
+}
+
+export interface Count {
+  people: number;
+  leases: number;
+}
+
+const farewellTimeout = 2000; // for the last acks and leaves
+const pageSize = 1000;
+
+/** Connects to any of the nodes, and registers a device if there is an owner. */
+export async function connect(urls: string | URL | (string | URL)[], options: ConnectOptions = {}): Promise<Client> {
+  const client = new Client(settingsFrom(urls, options));
+  await client.start();
+  return client;
+}
+
+/** A connection to a cluster. `connect` returns one. */
+export class Client extends Emitter<ClientEvents> {
+  #settings: Settings;
+  #session: Session;
+  #watches: Watches;
+  #device: Lease | undefined;
+  #leases = new Set<Lease>();
+  #rooms = new Map<string, { room: Room; handedOver: boolean }>();
+  #state: State = 'connecting';
+  #pageListeners = new AbortController();
+  #closing: Promise<void> | undefined;
+
+  /** @internal */
+  constructor(settings: Settings) {
+    super(['state', 'message', 'error'], (error) => this.#report(error));
+    this.#settings = settings;
+    this.#session = new Session({ ...settings, report: (error) => this.#report(error) });
+    this.#watches = new Watches(this.#session);
+    this.#session.on('change', () => this.#updateState());
+  }
+
+  /** The person for whom the client acts, or undefined if it has neither a ticket nor the option `owner`. */
+  get owner(): string | undefined {
+    return this.#session.admission?.owner ?? this.#settings.owner;
+  }
+
+  /** The id of the device, if there is an owner. */
+  get id(): string | undefined {
+    return this.#device?.id;
+  }
+
+  get state(): State {
+    return this.#state;
+  }
+
+  override on<Name extends keyof ClientEvents>(name: Name, listener: Listener<ClientEvents[Name]>): () => void {
+    if (name === 'message') this.#device?.inbox.deliver();
+    return super.on(name, listener);
+  }
+
+  /** Enters a room. For a room that the client is in, it merges meta and returns the same object. */
+  async join(name: string, meta?: Meta, options: JoinOptions = {}): Promise<Room> {
+    const session = this.#session;
+    if (session.closed) throw session.closed;
+    if (!name) throw new TypeError('join takes the name of a room');
+    if (!this.#device || !this.owner) throw new TypeError('join needs an owner: pass getTicket or owner to connect');
+    const existing = this.#rooms.get(name)?.room;
+    if (existing) {
+      await existing.joined;
+      if (meta) await existing.update(meta);
+      return existing;
+    }
+    const device = this.#device;
+    const room = new Room({ session, watches: this.#watches, device, owner: this.owner }, name, meta, options);
+    const entry = { room, handedOver: false };
+    this.#rooms.set(name, entry);
+    room.on('closed', () => {
+      this.#rooms.delete(name);
+      device.inbox.deliver();
+    });
+    try {
+      await session.limit('join', () => room.joined);
+    } catch (error) {
+      room.close(toError(error));
+      throw error;
+    }
+    // The room's messages wait until the caller has had the chance to add listeners.
+    after(0, () => {
+      entry.handedOver = true;
+      device.inbox.deliver();
+    });
+    return room;
+  }
+
+  /** Calls listener once for each owner, and then when one comes or goes. The result stops it. */
+  follow(owners: Iterable<string>, listener: Listener<Presence>): () => void {
+    return this.#watches.follow(owners, listener);
+  }
+
+  /** Resolves when the cluster has stored the message. */
+  send(to: Recipient, body: unknown, options?: SendOptions): Promise<Sent> {
+    return send(this.#session, this.owner, to, body, options);
+  }
+
+  /** Registers an instance of a service, and keeps it alive until it leaves or the client closes. */
+  async register({ ttl, ...registration }: Registration): Promise<Lease> {
+    if (this.#session.closed) throw this.#session.closed;
+    const lease = new Lease(this.#session, { ...registration, ttl_ms: ttl });
+    this.#leases.add(lease);
+    lease.on('closed', () => this.#leases.delete(lease));
+    try {
+      await this.#session.limit('register', () => lease.registered);
+    } catch (error) {
+      void lease.stop();
+      throw error;
+    }
+    lease.on('closed', (reason) => {
+      if (reason && !this.#session.closed) this.#report(reason);
+    });
+    return lease;
+  }
+
+  /** Returns all live leases that match, sorted by id. */
+  async list(filter: ListFilter = {}): Promise<LeaseInfo[]> {
+    const leases: LeaseInfo[] = [];
+    let cursor: string | undefined;
+    do {
+      const request = { ...filter, op: 'list', limit: pageSize, cursor };
+      const page = await this.#session.limit('list', (signal) =>
+        this.#session.request<{ alive: LeaseInfo[]; next_cursor?: string }>(request, { signal }),
+      );
+      leases.push(...page.alive);
+      cursor = page.next_cursor;
+    } while (cursor);
+    return leases;
+  }
+
+  /** Calls listener with a snapshot, and then with each change. The result stops it. */
+  watch(filter: WatchFilter, listener: Listener<Snapshot | LeaseEvent>): () => void {
+    return this.#watches.start('leases', filter, listener);
+  }
+
+  /** Returns the numbers of a room or service, or of the whole namespace for ''. */
+  count(room: string): Promise<Count>;
+  /** Calls listener with the numbers, and again when they change. The result stops it. */
+  count(room: string, listener: Listener<Count>): () => void;
+  count(room: string, listener?: Listener<Count>): Promise<Count> | (() => void) {
+    if (listener) return this.#watchCount(room, listener);
+    let stop: (() => void) | undefined;
+    const first = new Promise<Count>((resolve, reject) => {
+      const stopWatch = this.#watchCount(room, resolve, reject);
+      const off = this.#session.on('change', () => this.#session.closed && reject(this.#session.closed));
+      stop = () => {
+        stopWatch();
+        off();
+      };
+    });
+    return this.#session.limit('count', () => first).finally(() => stop?.());
+  }
+
+  /** Fetches a new ticket at once, for example because the user was invited to a room. */
+  async refreshTicket(): Promise<void> {
+    const { tickets } = this.#session;
+    if (!tickets) throw new TypeError('refreshTicket needs the option getTicket');
+    await this.#session.limit('refreshTicket', (signal) => this.#session.retry((socket) => tickets.refresh(socket), { signal }));
+  }
+
+  /** Disconnects for good. Registered services leave at once, and the device after its grace period. */
+  close(): Promise<void> {
+    return (this.#closing ??= Promise.resolve().then(async () => {
+      const farewells = [...this.#leases].map((lease) => lease.inbox.close().then(() => lease.stop()));
+      if (this.#device) farewells.push(this.#device.inbox.close());
+      if (this.#session.isOpen) await within<unknown>(farewellTimeout, Promise.all(farewells), () => undefined);
+      await this.#session.close(new RollcallError('closed', 'the client is closed'));
+    }));
+  }
+
+  /** @internal */
+  async start(): Promise<void> {
+    const session = this.#session;
+    this.#followPage();
+    void session.run();
+    try {
+      await session.limit('connect', async () => {
+        await session.retry(() => Promise.resolve());
+        if (this.owner) await this.#registerDevice();
+      });
+    } catch (error) {
+      await session.close(toError(error));
+      throw error;
+    }
+    this.#setState('connected');
+    const off = session.on('change', () => {
+      if (!session.closed) return;
+      off();
+      if (!hasCode(session.closed, 'closed')) this.#report(session.closed);
+    });
+  }
+
+  async #registerDevice(): Promise<void> {
+    const { id, owner, meta, ttl, grace } = this.#settings;
+    const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
+    const device = (this.#device = new Lease(this.#session, spec, { route: (room) => this.#handlersFor(room) }));
+    device.on('state', () => this.#updateState());
+    device.on('closed', (reason) => reason && this.#session.close(reason));
+    await device.registered;
+  }
+
+  #handlersFor(name: string | undefined): Listener<Message>[] | undefined {
+    const entry = name === undefined ? undefined : this.#rooms.get(name);
+    if (entry && !entry.handedOver) return undefined;
+    const handlers = [...(entry?.room.listeners('message') ?? []), ...this.listeners('message')];
+    const wasLeft = name !== undefined && !entry; // nobody will ask for its messages
+    return handlers.length > 0 || wasLeft ? handlers : undefined;
+  }
+
+  #watchCount(room: string, listener: Listener<Count>, fail?: (error: unknown) => void): () => void {
+    let last: Count | undefined; // each socket begins with the current numbers
+    return this.#watches.start(
+      'count',
+      { service: room || undefined },
+      ({ owners, leases }) => (owners === last?.people && leases === last.leases ? undefined : listener((last = { people: owners, leases }))),
+      fail,
+    );
+  }
+
+  #followPage(): void {
+    if (typeof document === 'undefined' || typeof addEventListener === 'undefined') return;
+    const options = { signal: this.#pageListeners.signal };
+    addEventListener('pagehide', () => this.#session.suspend(), options);
+    addEventListener('pageshow', () => this.#session.resume(), options);
+    addEventListener('online', () => this.#session.wake(), options);
+    document.addEventListener('resume', () => this.#session.wake(), options);
+    document.addEventListener('visibilitychange', () => document.hidden || this.#session.wake(), options);
+  }
+
+  #updateState(): void {
+    const { closed, suspended, isOpen } = this.#session;
+    if (closed) this.#pageListeners.abort();
+    if (this.#state === 'connecting') return; // connect reports the outcome
+    if (closed || suspended) this.#setState('disconnected');
+    else this.#setState(isOpen && (this.#device?.state ?? 'connected') === 'connected' ? 'connected' : 'reconnecting');
+  }
+
+  #setState(state: State): void {
+    if (state !== this.#state) this.emit('state', (this.#state = state));
+  }
+
+  #report(thrown: unknown): void {
+    const error = toError(thrown);
+    const listeners = this.listeners('error');
+    if (listeners.length === 0) console.error('rollcall:', error);
+    for (const listener of listeners) call(listener, error, console.error);
+  }
+}

@@ -1,0 +1,38 @@
+import type { Problem } from './wire.js';
+
+/** A refusal by the server, or a failure of the client. */
+export class RollcallError extends Error {
+  override name = 'RollcallError';
+  /** The code of the server's problem, or `closed`, `disconnected`, `timeout` or `ticket_failed`. */
+  readonly code: string;
+  /** The server's response, if the server refused. */
+  readonly problem: Problem | undefined;
+
+  constructor(code: string, message: string, options: { problem?: Problem; cause?: unknown } = {}) {
+    super(message, options);
+    this.code = code;
+    this.problem = options.problem;
+  }
+}
+
+export function refusal(problem: Problem): RollcallError {
+  return new RollcallError(problem.code, problem.detail, { problem });
+}
+
+export function hasCode(error: unknown, ...codes: string[]): error is RollcallError {
+  return error instanceof RollcallError && codes.includes(error.code);
+}
+
+/** Reports whether a lease, or the parent that a registration named, has ended. */
+export function isGone(error: unknown): error is RollcallError {
+  return hasCode(error, 'lease_ended', 'lease_not_found', 'superseded');
+}
+
+/** Reports whether the same request is likely to succeed within seconds. */
+export function isTransient(error: unknown): error is RollcallError {
+  return hasCode(error, 'disconnected', 'no_leader', 'too_stale', 'overloaded', 'rate_limited', 'internal');
+}
+
+export function toError(thrown: unknown): Error {
+  return thrown instanceof Error ? thrown : new Error(String(thrown));
+}

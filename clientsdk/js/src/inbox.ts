@@ -1,0 +1,120 @@
+import type { Listener } from './emitter.js';
+import { hasCode, isGone, toError } from './errors.js';
+import type { Session } from './session.js';
+import type { Mail } from './wire.js';
+
+export interface Message {
+  id: string;
+  /** The sender's owner. Only a ticket proves it; a sender with a token may name any. */
+  from: string;
+  /** Any JSON value, or a Uint8Array if the sender sent bytes. */
+  body: unknown;
+  sentAt: Date;
+  /** The room or service to which it was sent, if any. */
+  room?: string;
+}
+
+/** Returns the handlers of a message, or undefined if it has to wait for one. */
+export type Router = (room: string | undefined) => Listener<Message>[] | undefined;
+
+const maxRemembered = 10_000; // messages that wait, and ids of handled ones; a mailbox holds as many
+const maxAckIDs = 1000;
+const maxReason = 64; // characters, of up to 4 bytes
+
+/** Passes the messages of one mailbox to their handlers, one at a time, and acknowledges them. */
+export class Inbox {
+  #session: Session;
+  #route: Router;
+  #mailbox: { id: string; epoch: number } | undefined;
+  #waiting = new Map<string, Mail>(); // in order, including the one that is being handled
+  #handled = new Set<string>();
+  #unacked = new Set<string>();
+  #handling: Promise<void> | undefined;
+  #acking: Promise<void> | undefined;
+  #closed = false;
+
+  constructor(session: Session, route: Router) {
+    this.#session = session;
+    this.#route = route;
+  }
+
+  receive(mail: Mail, id: string, epoch: number): void {
+    this.#mailbox = { id, epoch };
+    if (this.#handled.has(mail.id)) return this.#ack(mail.id);
+    this.#waiting.set(mail.id, mail);
+    trim(this.#waiting);
+    this.deliver();
+  }
+
+  /** Handles the waiting messages that have a handler. */
+  deliver(): void {
+    this.#handling ??= Promise.resolve().then(() => this.#handleWaiting());
+  }
+
+  /** Handles no further message, and waits for the current one and for the acks. */
+  async close(): Promise<void> {
+    this.#closed = true;
+    await this.#handling;
+    await this.#acking;
+  }
+
+  #next(): [Mail, Listener<Message>[]] | undefined {
+    for (const mail of this.#waiting.values()) {
+      const handlers = this.#route(mail.service);
+      if (handlers) return [mail, handlers];
+    }
+    return undefined;
+  }
+
+  async #handleWaiting(): Promise<void> {
+    for (let next; !this.#closed && (next = this.#next()); ) {
+      const [mail, handlers] = next;
+      try {
+        const message = toMessage(mail);
+        for (const handler of handlers) await handler(message);
+        this.#handled.add(mail.id);
+        trim(this.#handled);
+        this.#ack(mail.id);
+      } catch (error) {
+        this.#session.report(error);
+        const reason = [...toError(error).message.replace(/[\p{Cc}\p{Cs}]/gu, ' ')].slice(0, maxReason).join('');
+        void this.#settle('nack', { ids: [mail.id], attempt: mail.attempts + 1, reason });
+      }
+      this.#waiting.delete(mail.id);
+    }
+    this.#handling = undefined;
+  }
+
+  #ack(id: string): void {
+    this.#unacked.add(id);
+    this.#acking ??= this.#sendAcks();
+  }
+
+  async #sendAcks(): Promise<void> {
+    do {
+      const ids = [...this.#unacked].slice(0, maxAckIDs);
+      for (const id of ids) this.#unacked.delete(id);
+      await this.#settle('ack', { ids });
+    } while (this.#unacked.size > 0);
+    this.#acking = undefined;
+  }
+
+  async #settle(op: string, fields: object): Promise<void> {
+    try {
+      await this.#session.request({ op, ...this.#mailbox, ...fields });
+    } catch (error) {
+      // The next lease gets the message again if it is still pending.
+      if (!isGone(error) && !hasCode(error, 'message_not_found') && !this.#session.closed) this.#session.report(error);
+    }
+  }
+}
+
+/** Forgets the oldest entry of a collection that has outgrown its limit. */
+function trim(entries: Map<string, unknown> | Set<string>): void {
+  if (entries.size > maxRemembered) entries.delete(entries.keys().next().value as string);
+}
+
+function toMessage({ id, from, body, body_b64, enqueued_at, service }: Mail): Message {
+  if (body_b64 !== undefined) body = Uint8Array.from(atob(body_b64), (byte) => byte.charCodeAt(0));
+  return { id, from, body, sentAt: new Date(enqueued_at), ...(service ? { room: service } : {}) };
+}

@@ -1,0 +1,283 @@
+import { Emitter, type Listener } from './emitter.js';
+import { hasCode, isGone, RollcallError, toError } from './errors.js';
+import { Inbox, type Message, type Router } from './inbox.js';
+import { type Session, silenceFor } from './session.js';
+import { backoff, Notifier } from './time.js';
+import { type EndRecord, type Grant, type Meta, type MetaPatch, type Push, uuid } from './wire.js';
+
+export type State = 'disconnected' | 'connecting' | 'connected' | 'reconnecting';
+
+/** The body of a registration. */
+export interface Spec {
+  id?: string;
+  service?: string;
+  address?: string;
+  port?: number;
+  tags?: string[];
+  meta?: Meta;
+  owner?: string;
+  ttl_ms?: number;
+  leave_on_close_ms?: number;
+}
+
+export interface LeaseUpdate {
+  state?: 'alive' | 'draining';
+  address?: string;
+  port?: number;
+  tags?: string[];
+  meta?: MetaPatch;
+}
+
+export interface LeaseEvents {
+  state: State;
+  message: Message;
+  /** The lease has ended without a leave. The end record is missing if the cluster no longer has it. */
+  lost: EndRecord | undefined;
+  /** The client no longer keeps the lease: after a leave (without a reason), a takeover or a refusal. */
+  closed: Error | undefined;
+}
+
+/** A lease that the client renews, and registers again when it is lost. */
+export class Lease extends Emitter<LeaseEvents> {
+  /** @internal Settles with the outcome of the first registration. */
+  readonly registered: Promise<void>;
+  /** @internal */
+  readonly inbox: Inbox;
+
+  #session: Session;
+  #spec: Spec;
+  #parent: Lease | undefined;
+  #children = new Set<Lease>();
+  #lastChild = 0;
+  #id = '';
+  #epoch = 0;
+  #grant: Grant | undefined; // the last response, while the lease is believed to be alive
+  #confirmed = false; // the last registration or heartbeat succeeded, on the current socket
+  #due = false; // a heartbeat should be sent at once
+  #draining = false;
+  #state: State = 'connecting';
+  #closed = false;
+  #reason: Error | undefined;
+  #changed = new Notifier();
+  #updates: Promise<unknown> = Promise.resolve();
+  #done: Promise<void>;
+
+  /** @internal */
+  constructor(session: Session, spec: Spec, { parent, route }: { parent?: Lease; route?: Router } = {}) {
+    super(['state', 'message', 'lost', 'closed'], session.report);
+    this.#session = session;
+    this.#spec = structuredClone(spec);
+    this.#parent = parent;
+    this.inbox = new Inbox(session, route ?? (() => (this.listeners('message').length > 0 ? this.listeners('message') : undefined)));
+    this.registered = this.#whenGranted().then(() => undefined);
+    this.#done = this.#run();
+  }
+
+  get id(): string {
+    return this.#id;
+  }
+
+  /** The epoch of the latest grant, which can serve as a fencing token. */
+  get epoch(): number {
+    return this.#epoch;
+  }
+
+  get state(): State {
+    return this.#state;
+  }
+
+  override on<Name extends keyof LeaseEvents>(name: Name, listener: Listener<LeaseEvents[Name]>): () => void {
+    if (name === 'message') this.inbox.deliver();
+    return super.on(name, listener);
+  }
+
+  /** Changes the lease. The changes also apply when it is registered again. */
+  async update(changes: LeaseUpdate): Promise<void> {
+    const copy = structuredClone(changes);
+    await this.#session.limit('update', (signal) => {
+      // One at a time, so that a retry cannot undo a later update.
+      const update = this.#updates.then(() => this.#update(copy, signal));
+      this.#updates = update.catch(() => undefined);
+      return update;
+    });
+  }
+
+  /** Ends the lease. After a timeout the client keeps trying. */
+  async leave(): Promise<void> {
+    await this.#session.limit('leave', () => this.stop());
+  }
+
+  /** @internal Ends the lease, however long that takes. It never rejects. */
+  stop(): Promise<void> {
+    this.#close(undefined);
+    return this.#done;
+  }
+
+  async #run(): Promise<void> {
+    const session = this.#session;
+    const subscriptions = [
+      session.on('change', () => this.#sessionChanged()),
+      session.on('check', () => this.#check()),
+      session.on('push', (push) => this.#receive(push)),
+    ];
+    if (this.#parent) this.#parent.#children.add(this);
+    try {
+      for (let failures = 0; !this.#closed; ) {
+        if (session.closed) throw session.closed;
+        try {
+          await (this.#grant ? this.#renew(this.#grant) : this.#register());
+          failures = 0;
+        } catch (error) {
+          if (!isGone(error)) {
+            if (this.#epoch === 0 || !hasCode(error, 'quota_exceeded')) throw error;
+            session.report(error);
+          }
+          if (this.#parent) this.#parent.#check();
+          await session.pause(backoff(failures++));
+        }
+      }
+      await this.#release();
+    } catch (error) {
+      this.#close(toError(error));
+    }
+    if (this.#parent) this.#parent.#children.delete(this);
+    for (const unsubscribe of subscriptions) unsubscribe();
+  }
+
+  /** Registers the lease, or waits for a change if that is not possible yet. */
+  async #register(): Promise<void> {
+    const parent = this.#parent && this.#parent.#grant;
+    if (!this.#session.isOpen || (this.#parent && !parent)) return this.#changed.wait();
+    const request = {
+      ...this.#spec,
+      op: 'register',
+      id: this.#parent ? `${this.#parent.id}.${++this.#parent.#lastChild}` : this.#id || this.#spec.id,
+      parent: parent && { id: parent.id, epoch: parent.epoch },
+      idempotency_key: uuid(),
+    };
+    const accept = (grant: Grant) => {
+      this.#grant = grant;
+      this.#id = grant.id;
+      this.#epoch = grant.epoch;
+      this.#due = false;
+    };
+    // A leave does not abort this request: only its response says which epoch has to be released.
+    const { id, epoch } = await this.#session.request(request, { accept });
+    if (this.#draining) await this.#session.request({ op: 'update', id, epoch, state: 'draining' });
+    this.#confirm(true);
+    for (const child of this.#children) child.#changed.notify();
+  }
+
+  /** Waits until a heartbeat is due, and sends it. */
+  async #renew(grant: Grant): Promise<void> {
+    const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
+    // A repeated request extends nothing, so its response may show less than the whole TTL.
+    const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms));
+    const sharesTTL = this.#parent && !this.#spec.ttl_ms;
+    if (!this.#due) await this.#changed.wait(sharesTTL ? Infinity : delay);
+    if (this.#closed || this.#grant !== grant) return;
+    let retries = 0;
+    const onRetry = () => {
+      this.#confirm(false);
+      if (++retries % 4 === 0 && !this.#parent) this.#session.failOver('the node refuses heartbeats');
+    };
+    try {
+      const silence = this.#parent ? undefined : silenceFor(ttl_ms);
+      const renewed = await this.#session.request<Grant>({ op: 'heartbeat', id, epoch, seq: grant.seq + 1 }, { silence, onRetry });
+      if (this.#grant !== grant) return;
+      this.#grant = renewed;
+      this.#due = false;
+      this.#confirm(true);
+    } catch (error) {
+      if (hasCode(error, 'stale_sequence')) grant.seq = error.problem?.current_seq ?? grant.seq + 1;
+      else if (isGone(error)) this.#lose(epoch, error.problem?.certificate, error.code === 'superseded');
+      else throw error;
+    }
+  }
+
+  async #release(): Promise<void> {
+    if (!this.#grant) return;
+    await this.#session.request({ op: 'leave', id: this.#grant.id, epoch: this.#grant.epoch }).catch((error: unknown) => {
+      if (!isGone(error) && !this.#session.closed) this.#session.report(error);
+    });
+  }
+
+  async #update({ meta, state, ...fields }: LeaseUpdate, signal: AbortSignal): Promise<void> {
+    for (;;) {
+      const { id, epoch } = await this.#whenGranted();
+      try {
+        await this.#session.request({ ...fields, op: 'update', id, epoch, state, merge_meta: meta }, { signal });
+      } catch (error) {
+        if (!isGone(error)) throw error;
+        this.#lose(epoch, error.problem?.certificate, error.code === 'superseded');
+      }
+      if (this.#grant?.epoch === epoch) break;
+    }
+    const { address = this.#spec.address, port = this.#spec.port, tags = this.#spec.tags } = fields;
+    const merged = new Map(Object.entries(this.#spec.meta ?? {}));
+    for (const [key, value] of Object.entries(meta ?? {})) {
+      if (value === null) merged.delete(key);
+      else if (typeof value === 'string') merged.set(key, value);
+    }
+    this.#spec = { ...this.#spec, address, port, tags, meta: Object.fromEntries(merged) };
+    if (state) this.#draining = state === 'draining';
+  }
+
+  #whenGranted(): Promise<Grant> {
+    return new Promise((resolve, reject) => {
+      const check = () => {
+        if (this.#closed) reject(this.#reason ?? new RollcallError('closed', 'the lease was released'));
+        else if (this.#grant && this.#confirmed) resolve(this.#grant);
+        else return;
+        this.off('state', check);
+      };
+      this.on('state', check);
+      check();
+    });
+  }
+
+  #receive(push: Push): void {
+    if (push.op === 'lost') this.#lose(push.epoch, push.certificate ?? undefined, push.certificate?.cause === 'replaced');
+    else if (push.to === this.#id) this.inbox.receive(push.message, this.#id, this.#epoch);
+  }
+
+  #lose(epoch: number, record: EndRecord | undefined, replaced: boolean): void {
+    if (this.#grant?.epoch !== epoch) return;
+    this.#grant = undefined;
+    if (this.#closed) return;
+    for (const child of this.#children) child.#lose(child.#epoch, undefined, false);
+    this.emit('lost', record);
+    // Two holders of one id would take it from each other for ever.
+    if (replaced && !this.#parent) return this.#close(new RollcallError('superseded', `another client has registered the id ${this.#id}`));
+    this.#confirm(false);
+    this.#changed.notify();
+  }
+
+  #check(): void {
+    this.#due = true;
+    this.#changed.notify();
+  }
+
+  #sessionChanged(): void {
+    if (this.#session.closed) this.#close(this.#session.closed);
+    else if (!this.#session.isOpen) this.#confirm(false);
+  }
+
+  #close(reason: Error | undefined): void {
+    if (this.#closed) return;
+    this.#closed = true;
+    this.#reason = reason;
+    void this.inbox.close();
+    this.#confirm(false);
+    this.#changed.notify();
+    this.emit('closed', reason);
+  }
+
+  #confirm(confirmed: boolean): void {
+    this.#confirmed = confirmed && this.#grant !== undefined;
+    let state: State = this.#state === 'connecting' ? 'connecting' : 'reconnecting';
+    if (this.#closed) state = 'disconnected';
+    else if (this.#confirmed) state = 'connected';
+    if (state !== this.#state) this.emit('state', (this.#state = state));
+  }
+}

@@ -1,0 +1,56 @@
+import type { WebSocketConstructor } from './socket.js';
+import type { GetTicket } from './tickets.js';
+import type { Meta } from './wire.js';
+
+export interface ConnectOptions {
+  /** Returns a ticket from the application's backend. It is called again before the ticket expires. */
+  getTicket?: GetTicket;
+  /** A token of the cluster, for programs on servers. */
+  token?: string;
+  /** The person for whom the client acts. A ticket names its own. */
+  owner?: string;
+  /** The namespace: the ticket's, or else `default`. */
+  ns?: string;
+  /** The id of the device, for a token that is bound to ids. The cluster generates one by default. */
+  id?: string;
+  /** The meta of the device. */
+  meta?: Meta;
+  /** How long the device outlives its last heartbeat, in ms; 30,000 by default. */
+  ttl?: number;
+  /** How long the device outlives a closed page, in ms; 3,000 by default. A reload must fit into it. */
+  grace?: number;
+  /** How long `connect` and other methods keep trying, in ms; 30,000 by default. It may be Infinity. */
+  timeout?: number;
+  /** For runtimes without a global WebSocket, such as Node.js 20: pass that of the package `ws`. */
+  WebSocket?: WebSocketConstructor;
+}
+
+export type Settings = ReturnType<typeof settingsFrom>;
+
+/** Checks the arguments of connect, and fills in the defaults. */
+export function settingsFrom(urls: string | URL | (string | URL)[], options: ConnectOptions) {
+  const { getTicket, token, owner, ns, id, meta, ttl = 30_000, grace = 3000, timeout = 30_000 } = options;
+  const WebSocket = options.WebSocket ?? (globalThis as { WebSocket?: WebSocketConstructor }).WebSocket;
+  if (!WebSocket) throw new TypeError("this runtime has no WebSocket: import WebSocket from 'ws', and pass it to connect");
+  if (getTicket && token) throw new TypeError('connect takes getTicket or token, not both');
+  if (getTicket !== undefined && typeof getTicket !== 'function') throw new TypeError('getTicket must be a function that returns a ticket');
+  if (!(Number.isInteger(ttl) && ttl >= 500)) throw new RangeError('ttl is in ms, and must be an integer of at least 500');
+  if (!(timeout > 0)) throw new RangeError('timeout is in ms, and must be positive');
+  const endpoints = [urls].flat().map(sessionURL);
+  if (endpoints.length === 0) throw new TypeError('connect needs the URL of a node');
+  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, ttl, grace, timeout };
+}
+
+/** Returns the URL of the session endpoint below a node's URL, which may be relative to the page. */
+function sessionURL(node: string | URL): string {
+  let url: URL | undefined;
+  try {
+    url = new URL(node, typeof location === 'undefined' ? undefined : location.href);
+  } catch {
+    // reported below
+  }
+  if (!url || !(node instanceof URL || typeof node === 'string') || !/^(http|ws)s?:$/.test(url.protocol)) {
+    throw new TypeError(`${String(node)} is not the URL of a node, such as https://n1.example:7700`);
+  }
+  return `${url.protocol.replace('http', 'ws')}//${url.host}${url.pathname.replace(/(\/v1\/session)?\/*$/, '')}/v1/session`;
+}

@@ -1,0 +1,78 @@
+import type { LeaseEvent, LeaseInfo, Meta, Snapshot } from './wire.js';
+
+/** Somebody in a room, however many devices they use. */
+export interface Person {
+  readonly owner: string;
+  /** The meta of the membership that was written last. */
+  readonly meta: Readonly<Meta>;
+  /** The flags of all devices, sorted. */
+  readonly flags: readonly string[];
+}
+
+/** One person's entry before and after an event. */
+export type Change = [before: Person | undefined, after: Person | undefined];
+
+export const flagPrefix = 'flag:';
+
+/** Derives the people of a room from its leases. */
+export class Roster {
+  #owners = new Map<string, string>(); // by lease id
+  #leases = new Map<string, Map<string, LeaseInfo>>(); // by owner and id
+  #people = new Map<string, Person>();
+  #sorted: readonly Person[] | undefined;
+
+  /** Sorted by owner. The array and each entry stay the same object until they change. */
+  get people(): readonly Person[] {
+    return (this.#sorted ??= [...this.#people.values()].sort((a, b) => (a.owner < b.owner ? -1 : 1)));
+  }
+
+  has(id: string): boolean {
+    return this.#owners.has(id);
+  }
+
+  /** Applies an event, and returns the people whose entry differs afterwards. */
+  apply(event: Snapshot | LeaseEvent): Change[] {
+    const touched = new Set<string>();
+    for (const id of event.type === 'snapshot' ? [...this.#owners.keys()] : [event.id]) {
+      const owner = this.#owners.get(id);
+      if (owner === undefined) continue;
+      this.#owners.delete(id);
+      this.#leases.get(owner)?.delete(id);
+      touched.add(owner);
+    }
+    for (const lease of event.type === 'snapshot' ? event.leases : [event.leaves_filter ? undefined : event.lease]) {
+      if (!lease?.owner) continue;
+      this.#owners.set(lease.id, lease.owner);
+      this.#leases.set(lease.owner, (this.#leases.get(lease.owner) ?? new Map<string, LeaseInfo>()).set(lease.id, lease));
+      touched.add(lease.owner);
+    }
+    return [...touched].flatMap((owner) => this.#recompute(owner));
+  }
+
+  #recompute(owner: string): Change[] {
+    const leases = [...(this.#leases.get(owner)?.values() ?? [])];
+    if (leases.length === 0) this.#leases.delete(owner);
+    const before = this.#people.get(owner);
+    const after = toPerson(owner, leases);
+    if (fingerprint(before) === fingerprint(after)) return [];
+    if (after) this.#people.set(owner, after);
+    else this.#people.delete(owner);
+    this.#sorted = undefined;
+    return [[before, after]];
+  }
+}
+
+function toPerson(owner: string, leases: LeaseInfo[]): Person | undefined {
+  const flags = new Set<string>();
+  let membership: LeaseInfo | undefined;
+  for (const lease of leases) {
+    const tag = lease.tags.find((tag) => tag.startsWith(flagPrefix));
+    if (tag) flags.add(tag.slice(flagPrefix.length));
+    else if (!membership || lease.revision > membership.revision) membership = lease;
+  }
+  return membership && { owner, meta: membership.meta, flags: [...flags].sort() };
+}
+
+function fingerprint(person: Person | undefined): string | undefined {
+  return person && JSON.stringify([person.flags, Object.entries(person.meta).sort(([a], [b]) => (a < b ? -1 : 1))]);
+}

@@ -1,0 +1,195 @@
+import { refusal, RollcallError, toError } from './errors.js';
+import { after, within } from './time.js';
+import type { Frame, Push, Request, WatchEvent } from './wire.js';
+
+/** The constructor of a browser's WebSocket, or that of the package `ws`. */
+export type WebSocketConstructor = new (url: string, protocol: string) => object;
+
+export interface CallOptions<T> {
+  /** How long the node may stay silent before the socket counts as dead, in ms. */
+  silence?: number;
+  /** Runs before any later frame is handled, which code after an `await` may not. */
+  accept?: (response: T) => void;
+}
+
+interface Call {
+  length: number;
+  resolve(response: unknown): void;
+  reject(error: Error): void;
+}
+
+interface Stream {
+  deliver(event: WatchEvent): void;
+  end(error?: Error): void;
+}
+
+const defaultSilence = 8000; // a node responds within 5 s, if only with a problem
+const maxFrame = 1 << 20;
+const closeTimeout = 1000;
+const closeNormal = 1000; // ends leases that leave on close
+const closeFailover = 4000; // does not
+const closeTooBig = 1009;
+
+/** One WebSocket session. It matches responses and events with their requests, and never reconnects. */
+export class Socket {
+  /** Resolves with the reason when the socket can no longer be used. */
+  readonly ended: Promise<RollcallError>;
+  reason: RollcallError | undefined;
+
+  #ws: WebSocket & { terminate?: () => void };
+  #url: string;
+  #ns: string | undefined;
+  #onPush: (push: Push) => void;
+  #resolveEnded!: (reason: RollcallError) => void;
+  #unsent: string[] | undefined = []; // undefined once the handshake is done
+  #calls = new Map<number, Call>();
+  #streams = new Map<number, Stream>();
+  #lastRID = 0;
+  #received = 0;
+  #cancelProbe: (() => void) | undefined;
+
+  constructor(WebSocket: WebSocketConstructor, url: string, ns: string | undefined, onPush: (push: Push) => void) {
+    this.#url = url;
+    this.#ns = ns;
+    this.#onPush = onPush;
+    this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
+    this.#ws = new WebSocket(url, 'rollcall.v1.json') as WebSocket;
+    this.#ws.onopen = () => {
+      for (const text of this.#unsent ?? []) this.#ws.send(text);
+      this.#unsent = undefined;
+    };
+    this.#ws.onmessage = ({ data }) => this.#receive(data as string);
+    this.#ws.onerror = (event) => {
+      // Browsers do not say why a handshake failed.
+      const hint = this.#unsent ? "cannot connect; is the node running, and is this page's origin in its allowed-origins?" : 'the connection failed';
+      this.drop((event as ErrorEvent).message || hint);
+    };
+    this.#ws.onclose = ({ code, reason }) => {
+      if (code === closeTooBig) {
+        const [longest] = [...this.#calls.values()].sort((a, b) => b.length - a.length);
+        longest?.reject(new RollcallError('too_large', `the node does not accept a request of ${longest.length} bytes`));
+      }
+      this.drop(`closed with code ${code} ${reason}`.trim());
+    };
+  }
+
+  /** Sends a request once. If the socket ends first, the error has the code `disconnected`. */
+  call<T>(request: Request, { silence = defaultSilence, accept }: CallOptions<T> = {}): Promise<T> {
+    const rid = ++this.#lastRID;
+    let cancel: (() => void) | undefined;
+    const expectFrame = (received: number) => {
+      cancel = after(silence, () => {
+        if (this.#received === received) this.drop(`no response for ${silence} ms`);
+        else expectFrame(this.#received);
+      });
+    };
+    return new Promise<T>((resolve, reject) => {
+      if (this.reason) throw this.reason;
+      const text = JSON.stringify({ ...request, rid, ns: this.#ns });
+      if (text.length > maxFrame) throw new RollcallError('too_large', `a request has at most ${maxFrame} bytes`);
+      const succeed = (response: T) => {
+        accept?.(response);
+        resolve(response);
+      };
+      this.#calls.set(rid, { length: text.length, resolve: succeed, reject });
+      expectFrame(this.#received);
+      if (this.#unsent) this.#unsent.push(text);
+      else this.#ws.send(text);
+    }).finally(() => {
+      cancel?.();
+      this.#calls.delete(rid);
+    });
+  }
+
+  /** Delivers the events of a watch. It resolves when signal aborts, and rejects when the watch fails. */
+  async watch(query: object, deliver: (event: WatchEvent) => void, signal: AbortSignal): Promise<void> {
+    const opened = this.call({ ...query, op: 'watch' });
+    const rid = this.#lastRID;
+    let stop!: () => void;
+    const ended = new Promise<Error | undefined>((end) => {
+      this.#streams.set(rid, { deliver, end });
+      signal.addEventListener('abort', (stop = () => end(undefined)));
+    });
+    try {
+      await opened;
+      const error = await ended;
+      if (error) throw error;
+      await this.call({ op: 'unwatch', watch: rid });
+    } finally {
+      this.#streams.delete(rid);
+      signal.removeEventListener('abort', stop);
+    }
+  }
+
+  /** Asks for any response. Scripts cannot send pings, and this request costs the node the least. */
+  async probe(silence: number): Promise<void> {
+    await this.call({ op: 'unwatch' }, { silence }).catch((error: unknown) => {
+      if (!(error instanceof RollcallError && error.problem?.field === 'watch')) throw error;
+    });
+  }
+
+  /** Probes the socket whenever it has received nothing for a whole interval. */
+  keepAlive(interval: number, silence: number, received = this.#received): void {
+    if (this.reason) return;
+    this.#cancelProbe = after(interval, () => {
+      if (this.#received === received) this.probe(silence).catch(() => undefined);
+      this.keepAlive(interval, silence);
+    });
+  }
+
+  /** Abandons the socket without ending any lease. */
+  drop(why: string, cause?: Error): void {
+    if (!this.#end(why, cause)) return;
+    this.#ws.close(closeFailover);
+    this.#ws.terminate?.(); // `ws` would keep the process alive for 30 s if the node is dead
+  }
+
+  /** Tells the node that the client is going away. */
+  async close(): Promise<void> {
+    if (!this.#end('closed by the client')) return;
+    const closed = new Promise<void>((resolve) => (this.#ws.onclose = () => resolve()));
+    this.#ws.close(closeNormal);
+    await within(closeTimeout, closed, () => this.#ws.terminate?.());
+  }
+
+  #end(why: string, cause?: Error): boolean {
+    if (this.reason) return false;
+    this.reason = new RollcallError('disconnected', `${this.#url}: ${why}`, { cause });
+    this.#cancelProbe?.();
+    this.#resolveEnded(this.reason);
+    for (const call of this.#calls.values()) call.reject(this.reason);
+    for (const stream of this.#streams.values()) stream.end(this.reason);
+    return true;
+  }
+
+  #receive(text: string): void {
+    if (this.reason) return;
+    this.#received++;
+    let frame: Frame;
+    try {
+      frame = JSON.parse(text) as Frame;
+    } catch (error) {
+      return this.drop('the peer does not speak the protocol of rollcall', toError(error));
+    }
+    switch (frame.op) {
+      case 'ok':
+        this.#calls.get(frame.rid)?.resolve(frame);
+        this.#calls.delete(frame.rid);
+        break;
+      case 'error':
+        if (frame.rid === null) return this.drop(frame.detail, refusal(frame));
+        this.#calls.get(frame.rid)?.reject(refusal(frame));
+        this.#streams.get(frame.rid)?.end(refusal(frame));
+        break;
+      case 'event':
+        this.#streams.get(frame.rid)?.deliver(frame.event);
+        break;
+      case 'draining':
+        this.drop('the node is shutting down');
+        break;
+      case 'message':
+      case 'lost':
+        this.#onPush(frame);
+    }
+  }
+}

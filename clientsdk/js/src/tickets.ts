@@ -1,0 +1,90 @@
+import type { Report } from './emitter.js';
+import { hasCode, RollcallError, toError } from './errors.js';
+import type { Socket } from './socket.js';
+import { after, backoff, within } from './time.js';
+import type { Admission } from './wire.js';
+
+export type GetTicket = () => string | Promise<string>;
+
+const fetchTimeout = 10_000;
+const minRefreshDelay = 500; // for a backend that returns the same ticket until it expires
+
+/** Fetches tickets from the application, and replaces a socket's ticket before it expires. */
+export class Tickets {
+  #getTicket: GetTicket;
+  #report: Report;
+  #onRefresh: () => void;
+  // The last ticket that a node accepted. It lets the client reconnect while the backend is down.
+  #accepted: { ticket: string; expiresAt: number } | undefined;
+  #cancelRefresh: (() => void) | undefined;
+  #stopped = new AbortController();
+
+  constructor(getTicket: GetTicket, report: Report, onRefresh: () => void) {
+    this.#getTicket = getTicket;
+    this.#report = report;
+    this.#onRefresh = onRefresh;
+  }
+
+  /** Returns a ticket for a new socket. */
+  async current(): Promise<string> {
+    return this.#accepted && Date.now() < this.#accepted.expiresAt ? this.#accepted.ticket : this.#fetch();
+  }
+
+  /** Presents a ticket on a socket, and schedules its refresh. */
+  async present(socket: Socket, ticket: string, silence?: number): Promise<Admission> {
+    const admission = await socket.call<Admission>({ op: 'auth', ticket }, { silence });
+    const life = admission.expires_in_ms ?? 0;
+    this.#accepted = { ticket, expiresAt: Date.now() + life };
+    this.#schedule(socket, Math.max(minRefreshDelay, life * (0.5 + 0.2 * Math.random())), 0);
+    return admission;
+  }
+
+  /** Replaces the ticket of a socket with a new one. */
+  async refresh(socket: Socket): Promise<void> {
+    await this.present(socket, await this.#fetch());
+    this.#onRefresh();
+  }
+
+  /** Makes the next socket fetch a new ticket. */
+  forget(): void {
+    this.#accepted = undefined;
+  }
+
+  stop(): void {
+    this.#cancelRefresh?.();
+    this.#stopped.abort();
+  }
+
+  #schedule(socket: Socket, delay: number, failures: number): void {
+    if (socket.reason) return;
+    this.#cancelRefresh?.();
+    this.#cancelRefresh = after(delay, () => {
+      if (socket.reason) return;
+      this.refresh(socket).catch((error: unknown) => {
+        if (!hasCode(error, 'disconnected') && !this.#stopped.signal.aborted) this.#report(error);
+        this.#schedule(socket, backoff(failures + 2), failures + 1);
+      });
+    });
+  }
+
+  async #fetch(): Promise<string> {
+    const { signal } = this.#stopped;
+    let abort!: () => void;
+    const fetched = new Promise<unknown>((resolve, reject) => {
+      signal.addEventListener('abort', (abort = () => reject(new Error('the client is closed'))));
+      Promise.resolve(this.#getTicket()).then(resolve, reject);
+    });
+    let ticket: unknown;
+    try {
+      ticket = await within(fetchTimeout, fetched, () => {
+        throw new Error(`no result after ${fetchTimeout} ms`);
+      });
+    } catch (cause) {
+      throw new RollcallError('ticket_failed', `getTicket failed: ${toError(cause).message}`, { cause });
+    } finally {
+      signal.removeEventListener('abort', abort);
+    }
+    if (typeof ticket !== 'string' || !ticket.trim()) throw new TypeError('getTicket must return the ticket as a string');
+    return ticket.trim();
+  }
+}

@@ -1,0 +1,109 @@
+import { call, type Listener } from './emitter.js';
+import { hasCode } from './errors.js';
+import type { Session } from './session.js';
+import type { Socket } from './socket.js';
+import { backoff } from './time.js';
+import type { CountEvent, LeaseEvent, LeaseInfo, OwnersEvent, Snapshot, WatchEvent } from './wire.js';
+
+/** Says whether a followed owner is online. */
+export interface Presence {
+  owner: string;
+  online: boolean;
+  /** Undefined while the owner is online, and if the cluster does not remember the owner. */
+  lastSeen: Date | undefined;
+}
+
+interface Views {
+  leases: Snapshot | LeaseEvent;
+  owners: OwnersEvent;
+  count: CountEvent;
+}
+
+const maxWatches = 100; // of a session
+const maxOwners = 1000; // of a watch
+
+/** The watches of a client. Each continues on the next socket after its last revision. */
+export class Watches {
+  #session: Session;
+  #count = 0;
+
+  constructor(session: Session) {
+    this.#session = session;
+  }
+
+  /** Starts a watch, and returns a function that stops it. If it ends for another reason, fail is called. */
+  start<View extends keyof Views>(view: View, filter: object, listener: Listener<Views[View]>, fail = this.#session.report): () => void {
+    if (this.#session.closed) throw this.#session.closed;
+    if (this.#count >= maxWatches) throw new RangeError(`a client has at most ${maxWatches} rooms, follows, counts and watches`);
+    this.#count++;
+    const controller = new AbortController();
+    const { signal } = controller;
+    signal.addEventListener('abort', () => this.#count--);
+    const deliver = (event: WatchEvent) => call(listener, event as Views[View], this.#session.report);
+    this.#run({ ...structuredClone(filter), view }, deliver, signal).catch((error: unknown) => {
+      if (signal.aborted || this.#session.closed) return;
+      controller.abort();
+      fail(error);
+    });
+    return () => controller.abort();
+  }
+
+  /** Calls listener once for each owner, and then whenever an owner's presence changes. */
+  follow(owners: Iterable<string>, listener: Listener<Presence>): () => void {
+    if (typeof owners === 'string') throw new TypeError('follow takes a list of owners');
+    const known = new Map<string, string>(); // a snapshot after a gap repeats every owner
+    let stopped = false;
+    const deliver = (event: OwnersEvent) => {
+      for (const { owner, online, last_seen } of event.owners) {
+        const state = `${online} ${last_seen}`;
+        if (stopped || known.get(owner) === state) continue;
+        known.set(owner, state);
+        call(listener, { owner, online, lastSeen: last_seen ? new Date(last_seen) : undefined }, this.#session.report);
+      }
+    };
+    const stops: (() => void)[] = [];
+    const stop = () => {
+      stopped = true;
+      for (const stopWatch of stops) stopWatch();
+    };
+    try {
+      for (const rest = [...new Set(owners)]; rest.length > 0; ) {
+        stops.push(this.start('owners', { owner: rest.splice(0, maxOwners) }, deliver));
+      }
+    } catch (error) {
+      stop();
+      throw error;
+    }
+    return stop;
+  }
+
+  async #run(query: { view: keyof Views }, deliver: (event: WatchEvent) => void, signal: AbortSignal): Promise<void> {
+    let after: number | undefined; // undefined until a snapshot is complete, and for counts
+    let failures = 0;
+    const attempt = (socket: Socket) => {
+      const leases: LeaseInfo[] = [];
+      const receive = (event: WatchEvent) => {
+        if (signal.aborted) return;
+        if (event.type === 'snapshot') {
+          leases.push(...event.leases);
+          if (event.more) return;
+          event = { type: 'snapshot', revision: event.revision, leases: leases.splice(0) };
+        }
+        failures = 0;
+        if (query.view !== 'count') after = event.revision;
+        if (event.type !== 'bookmark') deliver(event);
+      };
+      return socket.watch({ ...query, after }, receive, signal);
+    };
+    for (;;) {
+      try {
+        return await this.#session.retry(attempt, { signal });
+      } catch (error) {
+        if (hasCode(error, 'compacted')) after = undefined;
+        else if (!hasCode(error, 'quota_exceeded') || after === undefined) throw error;
+        // Otherwise the quota may still count this watch on a socket that has died.
+        await this.#session.pause(backoff(failures++));
+      }
+    }
+  }
+}

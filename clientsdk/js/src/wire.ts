@@ -1,0 +1,137 @@
+// The JSON of the server, as far as the client reads it. docs/openapi.yaml has all fields.
+
+export type Meta = Record<string, string>;
+
+/** Changes to a meta: `null` removes a key, and keys that are not named stay. */
+export type MetaPatch = Record<string, string | null>;
+
+export interface Problem {
+  code: string;
+  detail: string;
+  status: number;
+  retryable: boolean;
+  field?: string;
+  reason?: string;
+  current_seq?: number;
+  certificate?: EndRecord;
+}
+
+/** A live lease, as lists and watches return it. */
+export interface LeaseInfo {
+  id: string;
+  epoch: number;
+  service: string;
+  address: string;
+  port: number;
+  tags: string[];
+  meta: Meta;
+  state: 'alive' | 'draining' | 'held';
+  revision: number;
+  owner?: string;
+  parent?: { id: string; epoch: number };
+}
+
+/** Says why a lease ended. */
+export interface EndRecord {
+  id: string;
+  epoch: number;
+  cause: 'expired' | 'left' | 'evicted' | 'replaced';
+  at: string;
+  with_parent?: boolean;
+}
+
+/** All leases that match a watch. It replaces whatever the watch delivered before. */
+export interface Snapshot {
+  type: 'snapshot';
+  revision: number;
+  leases: LeaseInfo[];
+}
+
+export interface LeaseEvent {
+  type: 'registered' | 'updated' | 'draining' | 'held' | 'released' | 'left' | 'expired' | 'evicted' | 'replaced';
+  revision: number;
+  id: string;
+  epoch: number;
+  service: string;
+  at: string;
+  /** The lease after the change, unless it has ended. */
+  lease?: LeaseInfo;
+  certificate?: EndRecord;
+  /** The lease is alive, but no longer matches the watch. */
+  leaves_filter?: boolean;
+  owner?: string;
+  owner_first?: boolean;
+  owner_last?: boolean;
+}
+
+export interface OwnersEvent {
+  type: 'owners';
+  revision: number;
+  owners: { owner: string; online: boolean; last_seen?: string }[];
+}
+
+export interface CountEvent {
+  type: 'count';
+  revision: number;
+  leases: number;
+  owners: number;
+}
+
+export type WatchEvent =
+  | (Snapshot & { more?: boolean })
+  | LeaseEvent
+  | OwnersEvent
+  | CountEvent
+  | { type: 'bookmark'; revision: number };
+
+/** The response to a registration or a heartbeat. */
+export interface Grant {
+  id: string;
+  epoch: number;
+  seq: number;
+  ttl_ms: number;
+  expires_in_ms: number;
+  heartbeat_every_ms: number;
+}
+
+/** The response to `auth`. A token gets none of the fields. */
+export interface Admission {
+  owner?: string;
+  ns?: string;
+  expires_in_ms?: number;
+}
+
+export interface Mail {
+  id: string;
+  from: string;
+  body?: unknown;
+  body_b64?: string;
+  enqueued_at: string;
+  attempts: number;
+  service?: string;
+}
+
+export interface Request {
+  op: string;
+  [field: string]: unknown;
+}
+
+export type Push =
+  | { op: 'message'; to: string; message: Mail }
+  | { op: 'lost'; id: string; epoch: number; certificate: EndRecord | null };
+
+export type Frame =
+  | Push
+  | { op: 'ok'; rid: number }
+  | ({ op: 'error'; rid: number | null } & Problem)
+  | { op: 'event'; rid: number; event: WatchEvent }
+  | { op: 'draining' };
+
+/** Returns a random UUID. Pages that are served over plain HTTP lack `crypto.randomUUID`. */
+export function uuid(): string {
+  const digits = crypto.getRandomValues(new Uint8Array(36));
+  return 'xxxxxxxx-xxxx-4xxx-yxxx-xxxxxxxxxxxx'.replace(/[xy]/g, (kind, i: number) => {
+    const digit = digits[i] ?? 0;
+    return (kind === 'x' ? digit & 15 : (digit & 3) | 8).toString(16);
+  });
+}
