@@ -29,7 +29,9 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 		s.entry.moment = newMoment(at.Index, i)
 		out.Results[i] = s.applyCommand(c)
 	}
+	s.cascade()
 	s.forgetCertificates()
+	s.forgetSightings()
 	s.forgetEvents()
 	s.forgetHolds()
 	s.unblockSlots()
@@ -82,6 +84,7 @@ func (s *State) emitEvent(kind EventType, before, l *Lease, c *Certificate) {
 	} else {
 		ev.NS, ev.ID, ev.Service, ev.Epoch = c.NS, c.ID, c.Service, c.Epoch
 	}
+	s.notePresence(&ev)
 	s.entry.events = append(s.entry.events, ev)
 	s.logEvent(&ev)
 }

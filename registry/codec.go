@@ -234,14 +234,37 @@ func appendPairs(dst []byte, list []Pair) []byte {
 	return dst
 }
 
+// specTies is added to the port of an encoded Spec if ties follow its other fields.
+const specTies = 1 << 16
+
 func appendSpec(dst []byte, s *Spec) []byte {
-	dst = appendString(appendString(dst, s.Service), s.Address)
-	dst = binary.AppendUvarint(dst, uint64(s.Port))
-	return appendPairs(appendStrings(dst, s.Tags), s.Meta)
+	port := uint64(s.Port)
+	if s.hasTies() {
+		port += specTies
+	}
+	dst = binary.AppendUvarint(appendString(appendString(dst, s.Service), s.Address), port)
+	return appendTies(appendPairs(appendStrings(dst, s.Tags), s.Meta), s)
 }
 
 func (r *reader) spec() Spec {
-	return Spec{Service: r.string(), Address: r.string(), Port: r.uvarint16(), Tags: r.strings(), Meta: r.pairs()}
+	s := Spec{Service: r.string(), Address: r.string()}
+	port := r.uvarint()
+	s.Port, s.Tags, s.Meta = uint16(port), r.strings(), r.pairs()
+	if port >= 2*specTies {
+		r.fail()
+	} else if port >= specTies {
+		r.ties(&s)
+	}
+	return s
+}
+
+// details reads the rest of its data as the details of a lease.
+func (r *reader) details() Spec {
+	s := Spec{Address: r.string(), Tags: r.strings(), Meta: r.pairs()}
+	if len(r.data) > 0 {
+		r.ties(&s)
+	}
+	return s
 }
 
 // flags reads a byte in which only the bits of known may be set.
@@ -280,13 +303,16 @@ func (r *reader) lease() Lease {
 
 // Bits in the byte of a certificate's cause, which say what follows its other fields.
 const (
-	certificateRenewed   = 0x80 // RenewedAt, from rules level 1 on
-	certificateEvictedBy = 0x40 // EvictedBy, from rules level 2 on
+	certificateRenewed    = 0x80 // RenewedAt, from rules level 1 on
+	certificateEvictedBy  = 0x40 // EvictedBy, from rules level 2 on
+	certificateSpec       = 0x20 // the port and the details, from PresenceRules on
+	certificateWithParent = 0x10 // nothing follows
 )
 
 func appendCertificate(dst []byte, c *Certificate) []byte {
 	dst = appendString(appendString(appendString(dst, c.NS), c.ID), c.Service)
-	follows := boolBit(c.RenewedAt != 0, certificateRenewed) | boolBit(c.EvictedBy != "", certificateEvictedBy)
+	follows := boolBit(c.RenewedAt != 0, certificateRenewed) | boolBit(c.EvictedBy != "", certificateEvictedBy) |
+		boolBit(c.details != "", certificateSpec) | boolBit(c.WithParent, certificateWithParent)
 	dst = appendString(append(dst, byte(c.Cause)|follows), c.Judge)
 	dst = binary.AppendVarint(dst, c.At)
 	dst = appendUvarints(dst,
@@ -299,13 +325,18 @@ func appendCertificate(dst []byte, c *Certificate) []byte {
 	if c.EvictedBy != "" {
 		dst = appendString(dst, c.EvictedBy)
 	}
+	if c.details != "" {
+		dst = appendString(binary.AppendUvarint(dst, uint64(c.port)), string(c.details))
+	}
 	return dst
 }
 
 func (r *reader) certificate() Certificate {
 	c := Certificate{NS: r.string(), ID: r.string(), Service: r.string(), Cause: Cause(r.byte()), Judge: r.string()}
 	renewed, evictedBy := c.Cause&certificateRenewed != 0, c.Cause&certificateEvictedBy != 0
-	c.Cause &^= certificateRenewed | certificateEvictedBy
+	hasSpec := c.Cause&certificateSpec != 0
+	c.WithParent = c.Cause&certificateWithParent != 0
+	c.Cause &^= certificateRenewed | certificateEvictedBy | certificateSpec | certificateWithParent
 	c.At = r.varint()
 	c.Epoch, c.Revision, c.Term = r.uvarint(), r.uvarint(), r.uvarint()
 	c.LastSeq, c.LastRenewalAgeMS, c.TTL = r.uvarint(), r.uvarint(), r.uvarint32()
@@ -315,6 +346,14 @@ func (r *reader) certificate() Certificate {
 	}
 	if evictedBy {
 		c.EvictedBy = r.string()
+	}
+	if hasSpec {
+		port, inner := r.uvarint16(), reader{data: r.bytes()}
+		spec := inner.details()
+		if spec.Port = port; inner.err() != nil {
+			r.fail()
+		}
+		c.setSpec(&spec)
 	}
 	return c
 }

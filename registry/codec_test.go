@@ -73,11 +73,21 @@ func drawResult(t *rapid.T) Result {
 	if rapid.Bool().Draw(t, "with a lease") {
 		l := rapid.Make[Lease]().Draw(t, "lease")
 		l.Slot, l.Spec.Tags, l.Spec.Meta = 0, nilIfEmpty(l.Spec.Tags), nilIfEmpty(l.Spec.Meta)
+		if !l.Spec.IsChild() {
+			l.Spec.Parent = Parent{}
+		}
+		if !l.Spec.OnClose.Leaves {
+			l.Spec.OnClose = OnClose{}
+		}
 		r.Lease = &l
 	}
 	if rapid.Bool().Draw(t, "with a certificate") {
 		r.Certificate = new(rapid.Make[Certificate]().Draw(t, "certificate"))
 		r.Certificate.Cause %= CauseReplaced + 1
+		r.Certificate.details, r.Certificate.port = "", 0
+		if r.Lease != nil {
+			r.Certificate.setSpec(&r.Lease.Spec)
+		}
 	}
 	r.Beats = nilIfEmpty(rapid.SliceOfN(rapid.Make[BeatResult](), 0, 5).Draw(t, "beats"))
 	return r

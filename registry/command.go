@@ -62,6 +62,8 @@ const (
 	kindRedeliver
 	kindLimitNamespaces
 	kindContend
+	kindGrantBatch
+	kindLeaveIdle
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -116,6 +118,10 @@ func (r *reader) command() Command {
 		return new(LimitNamespaces).decode(r, kind)
 	case kindContend:
 		return new(Contend).decode(r, kind)
+	case kindGrantBatch:
+		return new(GrantBatch).decode(r, kind)
+	case kindLeaveIdle:
+		return new(LeaveIdle).decode(r, kind)
 	}
 	return nil
 }
@@ -154,7 +160,7 @@ const (
 func namedSize(ns, id string) int { return commandOverhead + len(ns) + len(id) }
 
 func specSize(s *Spec) int {
-	return len(s.Service) + len(s.Address) + stringsSize(s.Tags) + pairsSize(s.Meta)
+	return len(s.Service) + len(s.Address) + stringsSize(s.Tags) + pairsSize(s.Meta) + tiesSize(s)
 }
 
 func stringsSize(list []string) (n int) {

@@ -76,14 +76,16 @@ func (d *Deadlines) startLease(slot, ttl uint32) {
 	if at := d.deadline(slot); !(planted && d.faults.SlotInherits) || *at == 0 {
 		*at = d.present + LeaseTime(ttl)
 	}
-	d.scheduleCheck(slot, *d.deadline(slot)+margin(ttl))
+	if d.guard.state.leases.at(slot).marks&follows == 0 {
+		d.scheduleCheck(slot, *d.deadline(slot)+margin(ttl))
+	}
 }
 
 func (d *Deadlines) renewLease(slot, ttl uint32) { *d.deadline(slot) = d.present + LeaseTime(ttl) }
 
 func (d *Deadlines) stopLease(slot uint32) { d.wheel.Cancel(slot) }
 
-func (d *Deadlines) remaining(slot uint32) int64 { return int64(*d.deadline(slot) - d.present) }
+func (d *Deadlines) remaining(slot uint32) int64 { return d.remainingFrom(slot, d.present) }
 
 // remainingAt returns the remaining time of a lease at mono. It changes nothing, so that
 // readers may call it concurrently, also for a slot that was never used.
@@ -96,6 +98,7 @@ func (d *Deadlines) remainingFrom(slot uint32, now LeaseTime) int64 {
 	if int(slot>>deadBits) >= len(d.at) {
 		return 0
 	}
+	slot = d.guard.state.timedBy(slot)
 	return int64(d.at[slot>>deadBits][slot%deadChunk] - now)
 }
 

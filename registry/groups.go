@@ -3,19 +3,28 @@ package registry
 // group counts the leases of one service of a namespace, or with service "" the leases of
 // the namespace that have no service. It exists as long as it has leases.
 type group struct {
-	ns       *namespace
-	service  string
-	counts   [Held + 1]uint32 // leases by state
-	leases   uint32
-	revision uint64 // of the last change
+	ns      *namespace
+	service string
+	counts  [Held + 1]uint32 // leases by state
+	leaseTally
+	owners   map[*owner]uint32 // leases by owner
+	revision uint64            // of the last change
 	marks    mark
 }
 
+// leaseTally counts the leases of a group or a namespace.
+type leaseTally struct {
+	leases   uint32
+	children uint32
+	held     uint32 // without children, which are held only by way of their parent
+}
+
 type namespace struct {
-	name         string
-	services     map[string]uint32 // numbers of its groups
-	byName       order             // the same, sorted by service
-	leases, held uint32
+	name     string
+	services map[string]uint32 // numbers of its groups
+	byName   order             // the same, sorted by service
+	leaseTally
+	online uint32 // owners with a device
 }
 
 func (e *group) name() serviceName { return serviceName{e.ns.name, e.service} }
@@ -40,33 +49,34 @@ func (g *groups) find(ns, service string) (uint32, bool) {
 	return number, ok
 }
 
-// countLease counts one more lease in the group of a service, and returns the number of
-// the group.
-func (g *groups) countLease(ns, service string, state LeaseState) uint32 {
+// countLease counts one more lease in the group of a service, and sets the group of the lease.
+func (g *groups) countLease(ns, service string, l *lease) {
 	number, ok := g.find(ns, service)
 	if !ok {
 		number = g.addGroup(ns, service)
 	}
-	e := g.at(number)
-	e.leases++
-	e.ns.leases++
-	e.changeCount(state, 1)
-	return number
+	l.group = number
+	g.changeCount(l, l.state, 1)
 }
 
-// changeCount adds to the number of leases in a state.
-func (e *group) changeCount(state LeaseState, more int32) {
+// changeCount adds to the numbers that a lease in a state belongs to.
+func (g *groups) changeCount(l *lease, state LeaseState, more int32) {
+	e := g.at(l.group)
 	e.counts[state] += uint32(more)
-	if state == Held {
-		e.ns.held += uint32(more)
+	for _, t := range [...]*leaseTally{&e.leaseTally, &e.ns.leaseTally} {
+		t.leases += uint32(more)
+		if l.marks&child != 0 {
+			t.children += uint32(more)
+		} else if state == Held {
+			t.held += uint32(more)
+		}
 	}
 }
 
-// moveLease counts a lease of a group under its new state.
-func (g *groups) moveLease(number uint32, from, to LeaseState) {
-	e := g.at(number)
-	e.changeCount(from, -1)
-	e.changeCount(to, 1)
+// moveLease counts a lease under the state that it is about to get.
+func (g *groups) moveLease(l *lease, to LeaseState) {
+	g.changeCount(l, l.state, -1)
+	g.changeCount(l, to, 1)
 }
 
 func (g *groups) addGroup(ns, service string) uint32 {
@@ -107,11 +117,9 @@ func (g *groups) freeNumber() uint32 {
 
 // uncountLease counts one lease less in a group, and removes the group and its namespace
 // when they are empty.
-func (g *groups) uncountLease(number uint32, state LeaseState) {
-	e := g.at(number)
-	e.leases--
-	e.ns.leases--
-	e.changeCount(state, -1)
+func (g *groups) uncountLease(l *lease) {
+	number, e := l.group, g.at(l.group)
+	g.changeCount(l, l.state, -1)
 	if e.leases > 0 {
 		return
 	}
@@ -125,17 +133,17 @@ func (g *groups) uncountLease(number uint32, state LeaseState) {
 }
 
 // countOf returns how many leases there are of a service, or with "" of a whole
-// namespace, and how many of them are held.
+// namespace, and how many of them are held. Children do not count.
 func (g *groups) countOf(name serviceName) (leases, held int) {
+	var t leaseTally
 	if name.service == "" {
 		if n := g.namespaces[name.ns]; n != nil {
-			return int(n.leases), int(n.held)
+			t = n.leaseTally
 		}
 	} else if number, ok := g.find(name.ns, name.service); ok {
-		e := g.at(number)
-		return int(e.leases), int(e.counts[Held])
+		t = g.at(number).leaseTally
 	}
-	return 0, 0
+	return int(t.leases - t.children), int(t.held)
 }
 
 // Services counts the leases of each service of a namespace, by name: of those whose
@@ -155,7 +163,7 @@ func (s *State) Services(ns, after string, limit int) (list []ServiceCount) {
 		}
 		list = append(list, ServiceCount{
 			Service: g.service, Alive: int(g.counts[Alive]), Draining: int(g.counts[Draining]),
-			Held: int(g.counts[Held]), Revision: g.revision,
+			Held: int(g.counts[Held]), Revision: g.revision, Owners: len(g.owners),
 		})
 		return true
 	})

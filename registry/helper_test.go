@@ -98,7 +98,7 @@ func audit(s *State) error {
 	in, held, inNS := 0, 0, 0
 	for _, g := range s.groups.list {
 		in += int(g.leases)
-		held += int(g.counts[Held])
+		held += int(g.held)
 	}
 	for _, n := range s.groups.namespaces {
 		inNS += int(n.leases)
@@ -155,9 +155,12 @@ func auditEvents(g *eventLog) error {
 // recount computes the digest's sum from the whole state.
 func (s *State) recount() (sum uint64) {
 	s.leases.each(func(_ uint32, l *lease) { sum += s.digestLease(l) + l.digestBeats() })
-	for c := s.certificates.oldest; c != nil; c = c.next {
-		sum += digestCertificate(c)
+	for _, list := range s.certificates.lists {
+		for c := list.oldest; c != nil; c = c.next {
+			sum += digestCertificate(c)
+		}
 	}
+	s.owners.sightings.all.Ascend(func(o *owner) bool { sum += o.digest(); return true })
 	for _, h := range s.holds {
 		sum += digestHold(h)
 	}

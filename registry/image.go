@@ -32,6 +32,7 @@ type image struct {
 	gone         []record
 	services     map[serviceName]bool    // true: the image holds a record of it
 	holds        map[serviceName]bool    // the same
+	sightings    map[serviceName]bool    // the same, by namespace and owner
 	tokens       map[string]bool         // the same, by id
 	blocked      map[uint64]*blockedSlot // by epoch; nil for one that the image must delete
 	bytes        int
@@ -49,6 +50,7 @@ type serviceName struct{ ns, service string }
 func (m *image) init() {
 	m.services, m.holds = make(map[serviceName]bool), make(map[serviceName]bool)
 	m.tokens, m.blocked = make(map[string]bool), make(map[uint64]*blockedSlot)
+	m.sightings = make(map[serviceName]bool)
 	m.mail.init()
 }
 
@@ -63,7 +65,7 @@ func (m *image) leaseChanged(l *lease) {
 func (m *image) certificateAdded(c *certificate) {
 	c.marks |= dirty
 	m.certificates = append(m.certificates, c.Epoch)
-	m.bytes += len(c.NS) + len(c.ID) + len(c.Service) + len(c.key) + recordOverhead
+	m.bytes += len(c.NS) + len(c.ID) + len(c.Service) + len(c.key) + len(c.details) + recordOverhead
 }
 
 // recordLost notes that the durable image must delete a record, if its marks say that the
@@ -81,7 +83,7 @@ func (m *image) groupChanged(g *group) {
 
 func (m *image) holdChanged(h *hold) { m.noteName(m.holds, h.serviceName, h.marks) }
 
-// noteName notes that the service or the hold of that name changed.
+// noteName notes that the service, hold or sighting of that name changed.
 func (m *image) noteName(list map[serviceName]bool, name serviceName, marks mark) {
 	if _, known := list[name]; !known {
 		list[name] = marks&stored != 0
@@ -115,6 +117,7 @@ func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 	out.putMail()
 	out.putTokens()
 	out.putBlockedSlots()
+	out.putSightings()
 	put(KindMeta, []byte(metaKey), s.appendMeta(nil))
 	s.image = image{}
 	s.image.init()
@@ -161,7 +164,7 @@ func (f *flushing) putLease(epoch uint64) {
 		return
 	}
 	l := f.state.leases.at(slot)
-	l.marks = l.marks&drains | stored
+	l.marks = l.marks&^dirty | stored
 	start := f.reserveRoom()
 	f.block = f.state.appendLeaseRecord(f.block, slot)
 	value := f.cutRecord(start)
@@ -329,7 +332,7 @@ func (r *reader) leaseRecord() leaseRecord {
 	l := leaseRecord{ns: r.string(), service: r.string(), state: LeaseState(r.byte()), resumes: LeaseState(r.byte())}
 	inner := reader{data: r.bytes()}
 	l.id, l.from = inner.string(), inner.origin()
-	l.spec = Spec{Address: inner.string(), Tags: inner.strings(), Meta: inner.pairs()}
+	l.spec = inner.details()
 	l.spec.Port, l.ttl, l.revision = r.uvarint16(), r.uvarint32(), r.uvarint()
 	l.born, l.granted = moment(r.uvarint()), r.varint()
 	if len(r.data) > 0 {

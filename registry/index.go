@@ -15,9 +15,11 @@ const (
 	byService
 	byTag
 	byMeta
+	byOwner
+	byParent
 )
 
-// index finds the leases of a namespace, service, tag or meta pair, sorted by id. One tree
+// index finds the leases of a namespace, service, tag, meta pair, owner or parent, sorted by id. One tree
 // holds all of them under hashes, so that an attribute that only one lease has takes no
 // more memory than others. Two attributes may have the same hash, so callers have to check
 // each lease that they find.

@@ -85,7 +85,7 @@ func (d *Deadlines) decideSuspect(slot uint32, suspect Suspect, s *judgement) {
 	switch at := d.burialTime(slot, ttl); {
 	case at > s.now:
 		d.scheduleCheck(slot, at)
-	case suspect.Heard && !(planted && d.faults.NoWaitingCheck):
+	case suspect.Heard && !(planted && d.faults.NoWaitingCheck), d.sharesHold(slot, s.now):
 		d.scheduleCheck(slot, s.now+max(tickMS, LeaseTime(ttl/2)))
 	case d.guard.protects(slot):
 		d.guard.due = append(d.guard.due, slot)

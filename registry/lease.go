@@ -56,6 +56,11 @@ type Spec struct {
 	Port    uint16
 	Tags    []string // in the order given, without repetition
 	Meta    []Pair   // sorted by Key, without repetition
+
+	// The ties of the lease, which no Patch changes. They need PresenceRules.
+	Owner   string
+	Parent  Parent
+	OnClose OnClose
 }
 
 // Pair is one entry of a lease's meta.
@@ -117,6 +122,24 @@ type Certificate struct {
 	Missed       uint64
 	JudgeStallMS uint32
 	EvictedBy    string // id of the token that evicted the lease, or ""
+	WithParent   bool   // the lease ended because its parent did
+
+	details details // "" below PresenceRules
+	port    uint16
+}
+
+// Spec returns what the lease had registered. It is not known below PresenceRules.
+func (c *Certificate) Spec() (spec Spec, known bool) {
+	if c.details == "" {
+		return spec, false
+	}
+	c.details.unpack(&spec)
+	spec.Service, spec.Port = c.Service, c.port
+	return spec, true
+}
+
+func (c *Certificate) setSpec(spec *Spec) {
+	c.details, c.port = details(appendDetails(nil, spec)), spec.Port
 }
 
 // lease is one live lease in the slab. It has 88 bytes and a single pointer, so that a
@@ -178,9 +201,12 @@ func (m moment) index() uint64 { return uint64(m >> momentBits) }
 type mark uint8
 
 const (
-	dirty  mark = 1 << iota // it changed since the last Flush
-	stored                  // the image has a record of it
-	drains                  // only for a lease: it is held, and was draining before
+	dirty   mark = 1 << iota // it changed since the last Flush
+	stored                   // the image has a record of it
+	drains                   // only for a lease: it is held, and was draining before
+	tied                     // only for a lease: it has an owner, a parent or Spec.OnClose
+	child                    // only for a lease: it has a parent
+	follows                  // only for a lease: it is a child without a TTL of its own
 )
 
 // The slab grows by chunks of this size, so that leases are never copied.
@@ -238,120 +264,6 @@ func (s *slab) each(f func(slot uint32, l *lease)) {
 			}
 		}
 	}
-}
-
-// packed is one immutable string with the id, the origin, the address, the tags and the
-// meta of a lease, each with its length. Strings that are read from it share its memory.
-type packed string
-
-// origin is what a repeated Grant with the same Idempotency-Key needs for its answer. It is
-// kept only for grants with a key.
-type origin struct {
-	key      string // idempotency key
-	replaced uint64 // the epoch that was taken over, 0 for none
-}
-
-func pack(id string, from origin, spec *Spec) packed {
-	size := len(id) + len(from.key) + len(spec.Address) + 16 + stringsSize(spec.Tags) + pairsSize(spec.Meta)
-	b := make([]byte, 0, size)
-	b = appendString(appendOrigin(appendString(b, id), from), spec.Address)
-	return packed(appendPairs(appendStrings(b, spec.Tags), spec.Meta))
-}
-
-// id returns the id. It is fast for ids below 128 bytes, since every comparison in an index
-// needs it.
-func (p packed) id() string {
-	if len(p) > 0 && p[0] < 0x80 {
-		return string(p[1 : 1+p[0]])
-	}
-	c := cutter(p)
-	return c.string()
-}
-
-func (p packed) origin() origin {
-	c := cutter(p)
-	c.string()
-	return c.origin()
-}
-
-// unpack writes the address, the tags and the meta to spec, and reuses its slices.
-func (p packed) unpack(spec *Spec) {
-	c := cutter(p)
-	c.string()
-	c.origin()
-	spec.Address = c.string()
-	n := int(c.uvarint())
-	spec.Tags = slices.Grow(spec.Tags[:0], n)
-	for range n {
-		spec.Tags = append(spec.Tags, c.string())
-	}
-	n = int(c.uvarint())
-	spec.Meta = slices.Grow(spec.Meta[:0], n)
-	for range n {
-		spec.Meta = append(spec.Meta, Pair{Key: c.string(), Value: c.string()})
-	}
-}
-
-// attributes calls f with every tag (in key, with value "") and every meta pair, until f
-// returns false.
-func (p packed) attributes(f func(kind attribute, key, value string) bool) {
-	c := cutter(p)
-	c.string()
-	c.origin()
-	c.string()
-	for n := c.uvarint(); n > 0; n-- {
-		if !f(byTag, c.string(), "") {
-			return
-		}
-	}
-	for n := c.uvarint(); n > 0; n-- {
-		if !f(byMeta, c.string(), c.string()) {
-			return
-		}
-	}
-}
-
-// has tells whether the lease has an attribute.
-func (p packed) has(kind attribute, key, value string) (found bool) {
-	p.attributes(func(k attribute, a, b string) bool {
-		found = k == kind && a == key && b == value
-		return !found
-	})
-	return found
-}
-
-// cutter reads the parts of a packed string without copying. It does not check its input.
-type cutter string
-
-func (c *cutter) uvarint() uint64 {
-	var v uint64
-	for i := 0; ; i++ {
-		b := (*c)[i]
-		v |= uint64(b&0x7f) << (7 * i)
-		if b < 0x80 {
-			*c = (*c)[i+1:]
-			return v
-		}
-	}
-}
-
-func (c *cutter) varint() int64 {
-	u := c.uvarint()
-	return int64(u>>1) ^ -int64(u&1)
-}
-
-func (c *cutter) string() string {
-	n := c.uvarint()
-	s := string((*c)[:n])
-	*c = (*c)[n:]
-	return s
-}
-
-func (c *cutter) origin() (from origin) {
-	if from.key = c.string(); from.key != "" {
-		from.replaced = c.uvarint()
-	}
-	return from
 }
 
 // table is a hash table of slots with open addressing and linear probing. A cell has four

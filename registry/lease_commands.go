@@ -9,16 +9,30 @@ import (
 type Grant struct {
 	NS, ID string
 	Spec   Spec
-	TTL    uint32 // milliseconds
+	TTL    uint32 // milliseconds; 0 for a child that needs no heartbeats
 	// IfAbsent refuses to take over a live id (If-None-Match: *).
 	IfAbsent bool
 	// Draining makes the lease begin in that state. It must be false below TxnRules.
 	Draining bool
 	// Key is the Idempotency-Key, "" for none. It is checked before anything else.
 	Key string
+	// OwnerLimit is how many leases the owner may have, this one included; 0 is no limit.
+	OwnerLimit uint32
 }
 
-func (*Grant) rules() uint32  { return 0 }
+// Bits among the fields of a Grant.
+const (
+	grantIfAbsent = 1 << iota
+	grantOwnerLimit
+)
+
+func (c *Grant) rules() uint32 {
+	if c.Spec.hasTies() || c.OwnerLimit > 0 {
+		return PresenceRules
+	}
+	return 0
+}
+
 func (*Grant) effect() effect { return growsState }
 func (c *Grant) size() int    { return namedSize(c.NS, c.ID) + len(c.Key) + specSize(&c.Spec) }
 
@@ -30,16 +44,32 @@ func (c *Grant) encode(dst []byte) []byte {
 	dst = appendString(appendString(kind.append(dst), c.NS), c.ID)
 	dst = appendSpec(dst, &c.Spec)
 	dst = binary.AppendUvarint(dst, uint64(c.TTL))
-	return appendString(append(dst, boolBit(c.IfAbsent, 1)), c.Key)
+	dst = appendString(append(dst, boolBit(c.IfAbsent, grantIfAbsent)|boolBit(c.OwnerLimit > 0, grantOwnerLimit)), c.Key)
+	if c.OwnerLimit > 0 {
+		dst = binary.AppendUvarint(dst, uint64(c.OwnerLimit))
+	}
+	return dst
 }
 
 func (*Grant) decode(r *reader, kind commandKind) Command { return new(r.grant(kind)) }
 
 func (r *reader) grant(kind commandKind) Grant {
-	return Grant{
-		NS: r.string(), ID: r.string(), Spec: r.spec(), TTL: r.uvarint32(),
-		IfAbsent: r.flags(1) != 0, Key: r.string(), Draining: kind == kindGrantDraining,
+	c := Grant{NS: r.string(), ID: r.string(), Spec: r.spec(), TTL: r.uvarint32(), Draining: kind == kindGrantDraining}
+	bits := r.flags(grantIfAbsent | grantOwnerLimit)
+	c.IfAbsent, c.Key = bits&grantIfAbsent != 0, r.string()
+	if bits&grantOwnerLimit != 0 {
+		c.OwnerLimit = r.uvarint32()
 	}
+	return c
+}
+
+// innerGrant reads a Grant, with its kind, inside another command.
+func (r *reader) innerGrant() Grant {
+	kind := commandKind(r.byte())
+	if kind != kindGrant && kind != kindGrantDraining {
+		r.fail()
+	}
+	return r.grant(kind)
 }
 
 func (c *Grant) apply(s *State) Result { return s.grantLease(c, true) }
@@ -54,6 +84,12 @@ func (s *State) grantLease(c *Grant, checkQuota bool) Result {
 	}
 	if alive && c.IfAbsent {
 		return s.presentLease(Taken, old)
+	}
+	if c.Spec.hasTies() {
+		var refusal Code
+		if c, refusal = s.resolveTies(*c); refusal != OK {
+			return s.unchangedResult(refusal)
+		}
 	}
 	if alive {
 		return s.takeOver(c, old)
@@ -83,6 +119,9 @@ func (s *State) takeOver(c *Grant, old uint32) Result {
 // completeGrant completes the result of a Grant that made a lease.
 func (s *State) completeGrant(r Result) Result {
 	r.Revision, r.RemainingMS = s.revision, int64(r.Lease.TTL)
+	if s.timedBy(r.Lease.Slot) != r.Lease.Slot {
+		r.RemainingMS = s.timer.remaining(r.Lease.Slot)
+	}
 	r.Pending = int(s.pendingCount(s.leases.at(r.Lease.Slot)))
 	return r
 }
@@ -123,10 +162,12 @@ func (s *State) addLease(c *Grant, epoch, replaced uint64) *Lease {
 	slot := s.leases.takeSlot()
 	*s.leases.at(slot) = lease{
 		packed: pack(c.ID, origin{c.Key, replaced}, &c.Spec), epoch: epoch, granted: s.wall, renewed: s.wall,
-		revision: s.revision, born: s.entry.moment, ttl: c.TTL, group: s.groups.countLease(c.NS, c.Spec.Service, state),
+		revision: s.revision, born: s.entry.moment, ttl: c.TTL, marks: c.Spec.tieMarks(),
 		port: c.Spec.Port, state: state, box: s.mail.mailboxNumber(c.NS, c.ID),
 	}
+	s.groups.countLease(c.NS, c.Spec.Service, s.leases.at(slot))
 	s.indexLease(slot)
+	s.indexTies(s.leases.at(slot))
 	s.postings.addLease(slot)
 	s.markLeaseChanged(slot)
 	s.timer.startLease(slot, c.TTL)
@@ -165,6 +206,7 @@ type Patch struct {
 	Port    *uint16
 	Tags    *[]string
 	Meta    *[]Pair
+	Merge   *MetaMerge // applied after Meta; it needs PresenceRules
 }
 
 // Bits that say which fields a Patch changes.
@@ -174,10 +216,17 @@ const (
 	patchPort
 	patchTags
 	patchMeta
+	patchMerge
 	patchAll = 1<<iota - 1
 )
 
-func (*Patch) rules() uint32  { return 0 }
+func (c *Patch) rules() uint32 {
+	if c.Merge != nil {
+		return PresenceRules
+	}
+	return 0
+}
+
 func (*Patch) effect() effect { return changesRecords }
 
 func (c *Patch) size() int {
@@ -191,6 +240,9 @@ func (c *Patch) size() int {
 	if c.Meta != nil {
 		n += pairsSize(*c.Meta)
 	}
+	if c.Merge != nil {
+		n += pairsSize(c.Merge.Set) + stringsSize(c.Merge.Remove)
+	}
 	return n
 }
 
@@ -198,7 +250,8 @@ func (c *Patch) encode(dst []byte) []byte {
 	dst = appendString(appendString(kindPatch.append(dst), c.NS), c.ID)
 	dst = binary.AppendUvarint(dst, c.Epoch)
 	dst = append(dst, boolBit(c.State != nil, patchState)|boolBit(c.Address != nil, patchAddress)|
-		boolBit(c.Port != nil, patchPort)|boolBit(c.Tags != nil, patchTags)|boolBit(c.Meta != nil, patchMeta))
+		boolBit(c.Port != nil, patchPort)|boolBit(c.Tags != nil, patchTags)|boolBit(c.Meta != nil, patchMeta)|
+		boolBit(c.Merge != nil, patchMerge))
 	if c.State != nil {
 		dst = append(dst, byte(*c.State))
 	}
@@ -213,6 +266,9 @@ func (c *Patch) encode(dst []byte) []byte {
 	}
 	if c.Meta != nil {
 		dst = appendPairs(dst, *c.Meta)
+	}
+	if c.Merge != nil {
+		dst = appendStrings(appendPairs(dst, c.Merge.Set), c.Merge.Remove)
 	}
 	return dst
 }
@@ -235,6 +291,9 @@ func (*Patch) decode(r *reader, _ commandKind) Command {
 	if named&patchMeta != 0 {
 		c.Meta = new(r.pairs())
 	}
+	if named&patchMerge != 0 {
+		c.Merge = &MetaMerge{Set: r.pairs(), Remove: r.strings()}
+	}
 	return c
 }
 
@@ -247,6 +306,9 @@ func (c *Patch) apply(s *State) Result {
 	}
 	before := s.leaseCopy(slot)
 	after := c.patched(before)
+	if c.Merge != nil && len(after.Spec.Meta) > MaxMetaPairs {
+		return s.unchangedResult(TooMuchMeta)
+	}
 	if sameLease(&before, &after) {
 		return s.presentLease(OK, slot)
 	}
@@ -283,6 +345,9 @@ func (c *Patch) patched(l Lease) Lease {
 	if c.Meta != nil {
 		l.Spec.Meta = *c.Meta
 	}
+	if c.Merge != nil {
+		l.Spec.Meta = c.Merge.applyTo(l.Spec.Meta)
+	}
 	return l
 }
 
@@ -292,7 +357,8 @@ func sameLease(a, b *Lease) bool {
 
 func (s *Spec) equal(o *Spec) bool {
 	return s.Service == o.Service && s.Address == o.Address && s.Port == o.Port &&
-		slices.Equal(s.Tags, o.Tags) && slices.Equal(s.Meta, o.Meta)
+		slices.Equal(s.Tags, o.Tags) && slices.Equal(s.Meta, o.Meta) &&
+		s.Owner == o.Owner && s.Parent == o.Parent && s.OnClose == o.OnClose
 }
 
 // rewriteLease replaces the lease in a slot by a changed one, in every index, too.
@@ -300,7 +366,7 @@ func (s *State) rewriteLease(slot uint32, to *Lease) {
 	l := s.leases.at(slot)
 	s.sum -= s.digestLease(l)
 	s.postings.removeLease(slot)
-	s.groups.moveLease(l.group, l.state, to.State)
+	s.groups.moveLease(l, to.State)
 	l.packed = pack(to.ID, l.packed.origin(), &to.Spec)
 	l.setState(to.State, to.Resumes)
 	l.port, l.revision = to.Spec.Port, s.revision

@@ -1,19 +1,17 @@
 package registry
 
-import (
-	"cmp"
-	"encoding/binary"
-)
+import "encoding/binary"
 
 // ending says how a lease ends. If the judge has not measured the age of the last renewal,
 // the certificate computes it from wall times.
 type ending struct {
-	cause     Cause
-	measured  bool
-	ageMS     uint32
-	overdueMS uint32
-	stallMS   uint32
-	evictedBy string
+	cause      Cause
+	measured   bool
+	ageMS      uint32
+	overdueMS  uint32
+	stallMS    uint32
+	evictedBy  string
+	withParent bool
 }
 
 // endLease removes a live lease from every index and adds its certificate, which has the
@@ -21,6 +19,9 @@ type ending struct {
 func (s *State) endLease(slot uint32, how ending) (*Lease, *Certificate) {
 	before := new(s.leaseCopy(slot))
 	c := s.newCertificate(slot, how)
+	if before.Spec.IsDevice() {
+		s.noteSighting(before, how.cause)
+	}
 	s.removeLease(slot)
 	s.endContender(&c.Certificate)
 	if !(planted && s.faults.CertificateForgotten) {
@@ -39,10 +40,12 @@ func (s *State) removeLease(slot uint32) {
 	s.image.recordLost(KindLease, l.epoch, l.marks)
 	s.sum -= s.digestLease(l) + l.digestBeats()
 	s.postings.removeLease(slot)
+	s.unindexTies(l)
+	s.families.unsettle(l.epoch)
 	s.epochs.remove(hashEpoch(l.epoch), slot)
 	s.ids.remove(s.ids.hash(slot), slot)
 	name, held := s.groups.at(l.group).name(), l.state == Held
-	s.groups.uncountLease(l.group, l.state)
+	s.groups.uncountLease(l)
 	s.leases.releaseSlot(slot)
 	if held {
 		s.dropEmptyHolds(name)
@@ -52,23 +55,27 @@ func (s *State) removeLease(slot uint32) {
 func (s *State) newCertificate(slot uint32, how ending) *certificate {
 	l := s.leases.at(slot)
 	g := s.groups.at(l.group)
-	age := uint64(max(0, s.wall-l.renewed))
+	renewed := s.renewedAt(l)
+	age := uint64(max(0, s.wall-renewed))
 	if how.measured {
 		age = uint64(how.ageMS)
 	}
-	renewed := l.renewed
 	if s.rules == 0 {
 		renewed = 0
 	}
-	return &certificate{
+	c := &certificate{
 		Certificate: Certificate{
 			NS: g.ns.name, ID: l.packed.id(), Service: g.service, Epoch: l.epoch, Cause: how.cause,
 			At: s.wall, Revision: s.revision, Judge: s.entry.proposer, Term: s.term, LastSeq: l.seq,
 			LastRenewalAgeMS: age, TTL: l.ttl, OverdueMS: uint64(how.overdueMS), Missed: l.missed(),
-			JudgeStallMS: how.stallMS, RenewedAt: renewed, EvictedBy: how.evictedBy,
+			JudgeStallMS: how.stallMS, RenewedAt: renewed, EvictedBy: how.evictedBy, WithParent: how.withParent,
 		},
 		key: l.packed.origin().key, ended: s.clusterMS,
 	}
+	if s.rules >= PresenceRules {
+		c.details, c.port = l.packed.details(), l.port
+	}
+	return c
 }
 
 // Leave ends a lease because its holder asked for it.
@@ -140,7 +147,7 @@ func (c *Evict) apply(s *State) Result {
 		}
 		return s.endByCommand(slot, how, EventEvicted)
 	}
-	old := s.certificates.newest[Identity{c.NS, c.ID}]
+	old := s.certificates.newest(c.NS, c.ID)
 	switch {
 	case old == nil:
 		return s.unchangedResult(NotFound)
@@ -242,134 +249,4 @@ func (s *State) buryLease(b Burial, stallMS uint32) bool {
 	before, c := s.endLease(slot, ending{cause: CauseExpired, measured: true, ageMS: b.AgeMS, overdueMS: b.OverdueMS, stallMS: stallMS})
 	s.emitEvent(EventExpired, before, nil, c)
 	return true
-}
-
-// The limits of certificates until a Serve sets others.
-const (
-	defaultCertificateMS  = 24 * 60 * 60 * 1000
-	defaultCertificateMax = 100_000
-)
-
-// forgetFloor is how many certificates, and how many events, one entry may forget in
-// addition to twice those that it makes. So a shorter retention takes effect in steps, none
-// of which takes long.
-const forgetFloor = 1000
-
-// certificate is a kept Certificate, with the fields by which it is found and forgotten.
-type certificate struct {
-	Certificate
-	key   string // idempotency key of the ended epoch
-	ended uint64 // cluster time
-	marks mark
-	next  *certificate // the certificate of the next lease that ended
-}
-
-// keyed is an Idempotency-Key with the id for which it was used.
-type keyed struct {
-	Identity
-	key string
-}
-
-// certificates is a list of the kept certificates, oldest first, with maps to find them. A
-// certificate that leaves the list leaves the maps, too.
-type certificates struct {
-	oldest, last *certificate
-	made         int // certificates added since old ones were last forgotten
-	byEpoch      map[uint64]*certificate
-	newest       map[Identity]*certificate
-	byKey        map[keyed]*certificate
-}
-
-func newCertificates() *certificates {
-	return &certificates{
-		byEpoch: make(map[uint64]*certificate),
-		newest:  make(map[Identity]*certificate),
-		byKey:   make(map[keyed]*certificate),
-	}
-}
-
-func (c *certificate) identity() Identity { return Identity{c.NS, c.ID} }
-func (c *certificate) keyed() keyed       { return keyed{c.identity(), c.key} }
-
-// add appends the certificate of the lease that ended last.
-func (k *certificates) add(c *certificate) {
-	if k.last == nil {
-		k.oldest = c
-	} else {
-		k.last.next = c
-	}
-	k.last = c
-	k.made++
-	k.byEpoch[c.Epoch] = c
-	k.newest[c.identity()] = c
-	if c.key != "" {
-		k.byKey[c.keyed()] = c
-	}
-}
-
-// forgetOldest forgets the oldest certificate.
-func (k *certificates) forgetOldest() {
-	c := k.oldest
-	if k.oldest = c.next; k.oldest == nil {
-		k.last = nil
-	}
-	delete(k.byEpoch, c.Epoch)
-	if k.newest[c.identity()] == c {
-		delete(k.newest, c.identity())
-	}
-	if c.key != "" && k.byKey[c.keyed()] == c {
-		delete(k.byKey, c.keyed())
-	}
-}
-
-// DefaultRetention returns the limits that hold until a Serve sets others.
-func DefaultRetention() Retention { return Retention{}.withDefaults() }
-
-// withDefaults returns r with the defaults in place.
-func (r Retention) withDefaults() Retention {
-	r.CertificateMS = cmp.Or(r.CertificateMS, defaultCertificateMS)
-	r.CertificateMax = cmp.Or(r.CertificateMax, defaultCertificateMax)
-	r.EventMS = cmp.Or(r.EventMS, defaultEventMS)
-	r.EventMax = cmp.Or(r.EventMax, defaultEventMax)
-	r.EventBytes = cmp.Or(r.EventBytes, defaultEventBytes)
-	r.Mail = r.Mail.withDefaults()
-	return r
-}
-
-// setRetention sets the limits of what is kept.
-func (s *State) setRetention(r Retention) {
-	s.retention, s.kept = r, r.withDefaults()
-}
-
-// forgetCertificates drops certificates that are too old or too many, in bounded steps.
-func (s *State) forgetCertificates() {
-	k, keep := s.certificates, &s.kept
-	for steps := forgetFloor + 2*k.made; steps > 0 && k.oldest != nil; steps-- {
-		old := k.oldest
-		if len(k.byEpoch) <= int(keep.CertificateMax) && s.clusterMS-old.ended <= keep.CertificateMS {
-			break
-		}
-		k.forgetOldest()
-		s.sum -= digestCertificate(old)
-		s.image.recordLost(KindCertificate, old.Revision, old.marks)
-	}
-	k.made = 0
-}
-
-// Certificate returns the newest certificate of an id that is kept.
-func (s *State) Certificate(ns, id string) (Certificate, bool) {
-	c := s.certificates.newest[Identity{ns, id}]
-	if c == nil {
-		return Certificate{}, false
-	}
-	return c.Certificate, true
-}
-
-// CertificateOf returns the certificate of an ended epoch.
-func (s *State) CertificateOf(epoch uint64) (Certificate, bool) {
-	c := s.certificates.byEpoch[epoch]
-	if c == nil {
-		return Certificate{}, false
-	}
-	return c.Certificate, true
 }

@@ -53,7 +53,7 @@ func (s *State) Holds(now uint64) []HoldStatus {
 	return list
 }
 
-// Held returns the number of held leases.
+// Held returns the number of held leases, without children.
 func (s *State) Held() (count int) {
 	if len(s.holds) == 0 {
 		return 0
@@ -88,8 +88,11 @@ func (s *State) holdOf(name serviceName) *hold {
 	return s.holds[serviceName{ns: name.ns}]
 }
 
-func (s *State) heldReason(number uint32) string {
-	if h := s.holdOf(s.groups.at(number).name()); h != nil {
+func (s *State) heldReason(l *lease) string {
+	if parent, alive := s.parentOf(l); alive {
+		l = s.leases.at(parent)
+	}
+	if h := s.holdOf(s.groups.at(l.group).name()); h != nil {
 		return h.reason
 	}
 	return ""
@@ -198,7 +201,7 @@ func (s *State) holdLease(c *Hold, b Burial) bool {
 	}
 	l := s.leases.at(slot)
 	name := s.groups.at(l.group).name()
-	if l.seq != b.Seq || l.state == Held || name.ns != c.NS || c.Service != "" && name.service != c.Service {
+	if l.seq != b.Seq || l.state == Held || l.marks&child != 0 || name.ns != c.NS || c.Service != "" && name.service != c.Service {
 		return false
 	}
 	if h := s.holdOf(name); h == nil {
@@ -233,7 +236,8 @@ func (s *State) releaseLease(slot uint32) {
 func (s *State) setLeaseState(slot uint32, to, resumes LeaseState, kind EventType) {
 	l, before := s.leases.at(slot), new(s.leaseCopy(slot))
 	s.sum -= s.digestLease(l)
-	s.groups.moveLease(l.group, l.state, to)
+	s.groups.moveLease(l, to)
+	s.families.unsettle(l.epoch)
 	l.setState(to, resumes)
 	l.revision = s.revision
 	s.sum += s.digestLease(l)

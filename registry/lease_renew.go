@@ -142,7 +142,7 @@ func (s *State) applyBeat(slot uint32, seq uint64) BeatResult {
 	case seq > l.seq && seq-l.seq <= MaxJump:
 		s.recordRenewal(l, seq)
 		s.timer.renewLease(slot, l.ttl)
-		if l.state == Held && !s.entry.again {
+		if l.state == Held && !s.entry.again && l.marks&child == 0 {
 			s.releaseLease(slot)
 		}
 		return BeatResult{TTL: l.ttl, RemainingMS: l.ttl, Pending: s.pendingCount(l)}

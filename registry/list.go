@@ -11,6 +11,8 @@ type Query struct {
 	NS      string
 	Service string // "" for any
 	Prefix  string // of the id
+	Owner   string // "" for any
+	Parent  string // id of the parent; "" for any
 	Tags    []string
 	Meta    []Pair
 	States  []LeaseState // none: Alive, Draining and Held
@@ -36,6 +38,7 @@ type ServiceCount struct {
 	Service               string
 	Alive, Draining, Held int
 	Revision              uint64 // of the last change
+	Owners                int    // distinct owners of the leases
 }
 
 // candidatesMax is how many leases are checked for one page.
@@ -74,6 +77,12 @@ func (x *index) smallestSet(q *Query) (best uint32, some bool) {
 	}
 	if q.Service != "" {
 		consider(x.hash(byService, q.NS, q.Service, ""))
+	}
+	if q.Owner != "" {
+		consider(x.hash(byOwner, q.NS, q.Owner, ""))
+	}
+	if q.Parent != "" {
+		consider(x.hash(byParent, q.NS, q.Parent, ""))
 	}
 	for _, tag := range q.Tags {
 		consider(x.hash(byTag, q.NS, tag, ""))
@@ -153,6 +162,9 @@ func (l *listing) matches(slot uint32) bool {
 		return false
 	}
 	if len(q.States) > 0 && !slices.Contains(q.States, e.state) {
+		return false
+	}
+	if q.Owner != "" && !e.packed.has(byOwner, q.Owner, "") || q.Parent != "" && !e.packed.has(byParent, q.Parent, "") {
 		return false
 	}
 	for _, tag := range q.Tags {
@@ -244,9 +256,9 @@ func (s *State) fillRow(row *Row, slot uint32) {
 	g := s.groups.at(l.group)
 	row.NS, row.Service, row.said = g.ns.name, g.service, l.packed
 	row.Epoch, row.Seq, row.Renewals, row.Missed, row.Revision = l.epoch, l.seq, l.renewals, l.missed(), l.revision
-	row.GrantedAt, row.RenewedAt = l.granted, l.renewed
+	row.GrantedAt, row.RenewedAt = l.granted, s.renewedAt(l)
 	row.TTL, row.Port, row.State = l.ttl, l.port, l.state
 	if l.state == Held {
-		row.HeldReason, row.Resumes = s.heldReason(l.group), l.resumes()
+		row.HeldReason, row.Resumes = s.heldReason(l), l.resumes()
 	}
 }

@@ -88,6 +88,9 @@ func (s *State) loadNamed(key string, r *reader) error {
 	if strings.HasPrefix(key, blockedPrefix) {
 		return s.loadBlockedSlot(key, r)
 	}
+	if name, ok := cutName(key, seenPrefix); ok {
+		return s.loadSighting(name.ns, name.service, r)
+	}
 	if name, ok := cutName(key, holdPrefix); ok {
 		s.putHold(r.holdRecord(name))
 		return r.err()
@@ -124,7 +127,7 @@ func (s *State) loadCertificate(revision uint64, r *reader) error {
 func (s *State) Loaded() error {
 	for _, step := range [...]func() error{
 		s.settleMeta, s.settleLeases, s.settleServices, s.settleHolds, s.settleCertificates, s.settleEvents, s.settleMail, s.settleTokens,
-		s.settleLocks,
+		s.settleLocks, s.settleSightings,
 	} {
 		if err := step(); err != nil {
 			return fmt.Errorf("finish load: %w", err)
@@ -155,6 +158,7 @@ func (s *State) settleLeases() error {
 	})
 	if err == nil {
 		s.postings.addAllLeases()
+		s.leases.each(func(_ uint32, l *lease) { s.indexTies(l) })
 	}
 	return err
 }
@@ -178,7 +182,7 @@ func (s *State) settleHolds() error {
 		}
 	}
 	for i := range s.groups.list {
-		if g := s.groups.at(uint32(i)); g.counts[Held] > 0 && s.holdOf(g.name()) == nil {
+		if g := s.groups.at(uint32(i)); g.held > 0 && s.holdOf(g.name()) == nil {
 			return fmt.Errorf("held leases of service %q without a hold: %w", g.service, ErrInconsistent)
 		}
 	}
@@ -211,10 +215,10 @@ func (s *State) loadLease(epoch uint64, r *reader) error {
 	slot := s.leases.takeSlot()
 	*s.leases.at(slot) = lease{
 		packed: pack(v.id, v.from, &v.spec), epoch: epoch, granted: v.granted, renewed: v.granted,
-		revision: v.revision, born: v.born, ttl: v.ttl, group: s.groups.countLease(v.ns, v.service, v.state),
-		port: v.spec.Port, marks: stored,
+		revision: v.revision, born: v.born, ttl: v.ttl, port: v.spec.Port, marks: stored | v.spec.tieMarks(),
 	}
 	s.leases.at(slot).setState(v.state, v.resumes)
+	s.groups.countLease(v.ns, v.service, s.leases.at(slot))
 	if v.lockLimit > 0 {
 		s.replay.contenders = append(s.replay.contenders, &contender{epoch: epoch, limit: v.lockLimit, revision: v.revision})
 	}

@@ -15,7 +15,7 @@ const (
 )
 
 // Contend grants a lease that joins the queue of the lock LockName(Grant.ID). It never takes
-// an id over, and the lease has no service. It holds the lock from when State.Turn says so until it ends.
+// an id over, and the lease has no service, parent or OnClose. It holds the lock from when State.Turn says so until it ends.
 //
 // The codes are those of Grant, RulesTooOld, and Locked. With Locked, Lease is the first holder.
 // If there is none, CurrentEpoch and RemainingMS describe a blocked slot.
@@ -38,18 +38,12 @@ func (c *Contend) encode(dst []byte) []byte {
 }
 
 func (*Contend) decode(r *reader, _ commandKind) Command {
-	c := &Contend{Limit: r.uvarint32(), Try: r.flags(1) != 0}
-	kind := commandKind(r.byte())
-	if kind != kindGrant && kind != kindGrantDraining {
-		r.fail()
-	}
-	c.Grant = r.grant(kind)
-	return c
+	return &Contend{Limit: r.uvarint32(), Try: r.flags(1) != 0, Grant: r.innerGrant()}
 }
 
 func (c *Contend) apply(s *State) Result {
 	g := c.Grant
-	g.IfAbsent, g.Spec.Service = true, ""
+	g.IfAbsent, g.Spec.Service, g.Spec.Parent, g.Spec.OnClose = true, "", Parent{}, OnClose{}
 	l, limit := s.locks.find(g.NS, LockName(g.ID)), min(max(c.Limit, 1), MaxLockLimit)
 	if slot, alive := s.findID(g.NS, g.ID); c.Try && !alive && !l.hasFreeSlot(limit) {
 		if r, repeated := s.repeatedGrant(&g, slot, false); repeated {

@@ -246,7 +246,7 @@ func (s *State) checkEpoch(ns, id string, epoch uint64) (Result, bool) {
 	}
 	c := s.endedCertificate(ns, id, epoch)
 	if c == nil {
-		c = s.certificates.newest[Identity{ns, id}]
+		c = s.certificates.newest(ns, id)
 	}
 	if c == nil {
 		return s.unchangedResult(NotFound), true

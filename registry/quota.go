@@ -48,7 +48,7 @@ func (s *State) overLeaseQuota(ns string) bool {
 	if quota == 0 {
 		return false
 	}
-	leases, _ := s.groups.countOf(serviceName{ns: ns})
+	leases := s.Count(ns, "").Leases
 	if planted && s.faults.QuotaIgnoresSlots {
 		return uint32(leases) >= quota
 	}

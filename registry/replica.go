@@ -198,10 +198,10 @@ func (r *Replica) ClusterNow(mono time.Duration) uint64 {
 }
 
 // Overdue tells whether the time of a message, tombstone, dead letter or blocked slot is
-// over, so that an entry should be committed for it.
+// over, or the state is Cascading, so that an entry should be committed.
 func (r *Replica) Overdue(mono time.Duration) bool {
 	now := r.ClusterNow(mono)
-	if r.locks.due(now) != nil {
+	if r.locks.due(now) != nil || r.Cascading() {
 		return true
 	}
 	if slot, some := r.mail.deadlines.first(); some && r.mail.at(slot).until <= now {

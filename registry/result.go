@@ -29,6 +29,10 @@ const (
 	RulesTooOld         // the command needs a higher rules level: no effect
 	Locked              // the lock has no free slot for the contender
 	NoLock              // the lease contends for no lock
+	NoParent            // the parent of a Grant is not live: see State.WhyNotLive
+	BadParent           // the parent of a Grant is a child, or has the id of the Grant
+	OverOwnerLimit      // a Grant beyond Grant.OwnerLimit or MaxDevices
+	TooMuchMeta         // a MetaMerge beyond MaxMetaPairs
 )
 
 // MaxJump is the most by which a seq may exceed the last one.

@@ -21,14 +21,15 @@ type SilentLease struct {
 	RemainingMS int64  // by this node's judge; negative when it is past its TTL
 }
 
-// ScanSilent appends the silent leases of one step to found, except for held ones. It
+// ScanSilent appends the silent leases of one step to found, except for held ones and children
+// that need no heartbeats. It
 // returns the position after the step, and whether another step follows.
 func (r *Replica) ScanSilent(from int, mono time.Duration, found []SilentLease) (_ []SilentLease, next int, more bool) {
 	end, now := len(r.leases.chunks)*chunkSize, r.deadlines.read(mono)
 	next = min(from+leaseScanStep, end)
 	for slot := uint32(from); slot < uint32(next); slot++ {
 		l := r.leases.at(slot)
-		if l.epoch == 0 || l.state == Held {
+		if l.epoch == 0 || l.state == Held || l.marks&follows != 0 {
 			continue
 		}
 		if remaining := r.deadlines.remainingFrom(slot, now); 2*remaining < int64(l.ttl) {

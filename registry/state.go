@@ -34,6 +34,8 @@ type State struct {
 	events       eventLog
 	mail         mailroom
 	locks        lockTable
+	families     families
+	owners       ownerTable
 	policy       Policy
 	bindings     map[string]int // by namespace: the tokens that are bound to it and not revoked
 
@@ -94,7 +96,7 @@ func newState() *State {
 	}
 	s.events.init(s.hashID)
 	s.mail.init()
-	s.locks = newLockTable()
+	s.locks, s.families, s.owners = newLockTable(), newFamilies(), newOwnerTable()
 	s.policy.tokens = make(map[string]*keptToken)
 	s.bindings = make(map[string]int)
 	s.image.init()
@@ -179,13 +181,13 @@ func (s *State) leaseCopy(slot uint32) Lease {
 	g := s.groups.at(l.group)
 	v := Lease{
 		NS: g.ns.name, ID: l.packed.id(), State: l.state, Epoch: l.epoch, Seq: l.seq, TTL: l.ttl,
-		GrantedAt: l.granted, RenewedAt: l.renewed, Renewals: l.renewals, Missed: l.missed(),
+		GrantedAt: l.granted, RenewedAt: s.renewedAt(l), Renewals: l.renewals, Missed: l.missed(),
 		Revision: l.revision, Slot: slot,
 	}
 	l.packed.unpack(&v.Spec)
 	v.Spec.Service, v.Spec.Port = g.service, l.port
 	if l.state == Held {
-		v.HeldReason, v.Resumes = s.heldReason(l.group), l.resumes()
+		v.HeldReason, v.Resumes = s.heldReason(l), l.resumes()
 	}
 	return v
 }
@@ -194,7 +196,7 @@ func (s *State) leaseCopy(slot uint32) Lease {
 func (l *lease) missed() uint64 { return l.seq - l.renewals }
 
 // The digest is a sum of hashes, one for each live lease, certificate, hold, kept event,
-// message, mailbox, token, contender and blocked slot. So a change has to hash only what
+// message, mailbox, token, contender, blocked slot and sighting. So a change has to hash only what
 // changed, and the order does not matter. The fields that a renewal changes have a hash of
 // their own.
 
@@ -262,6 +264,9 @@ func digestCertificate(c *certificate) uint64 {
 	}
 	if c.EvictedBy != "" {
 		h = mixString(h, c.EvictedBy)
+	}
+	if c.details != "" {
+		h = mix(mixString(h, string(c.details)), uint64(c.port)<<1|uint64(boolBit(c.WithParent, 1)))
 	}
 	return h
 }

@@ -18,7 +18,13 @@ type Txn struct {
 	Then []Command
 }
 
-func (*Txn) rules() uint32 { return TxnRules }
+func (c *Txn) rules() uint32 {
+	level := uint32(TxnRules)
+	for _, step := range c.Then {
+		level = max(level, step.rules())
+	}
+	return level
+}
 
 func (c *Txn) effect() effect {
 	if c.Grants() {

@@ -23,6 +23,7 @@ const (
 	checkEvery    = 10 * time.Second       // how often an idle leader proposes a Check, which advances cluster time
 	mostCalm      = 100 * time.Millisecond // longest time between ticks in tests: less than registry.TickCap
 	checkOverdue  = 100 * time.Millisecond // the same while a message or a blocked slot is overdue: the next entry ends it
+	checkCascade  = 30 * time.Millisecond  // the same while children have yet to follow their parent
 )
 
 // leader is the state of one term in which this node leads. Only the goroutine of
@@ -163,7 +164,7 @@ func (n *Node) tickJudge(lead *leader) {
 		stall     time.Duration
 		suspects  []registry.Suspect
 		due       decisions
-		overdue   bool
+		checkIn   = checkEvery
 		suspended bool
 	)
 	n.store.WithWriteLock(func(r *registry.Replica, mono time.Duration) {
@@ -171,7 +172,7 @@ func (n *Node) tickJudge(lead *leader) {
 		if judging {
 			suspended = r.ObserveCommits(mono, pending)
 			suspects = r.Suspects(mono, maxJudged)
-			due.held, overdue = r.Held(), r.Overdue(mono)
+			due.held, checkIn = r.Held(), checkInterval(r, mono)
 		}
 	})
 	if stall > 0 {
@@ -186,7 +187,7 @@ func (n *Node) tickJudge(lead *leader) {
 		n.decideSuspects(suspects, &due)
 	}
 	n.proposeDecisions(lead, &due)
-	n.proposeCheck(lead, overdue)
+	n.proposeCheck(lead, checkIn)
 }
 
 // decideSuspects decides which suspects are buried and which are held. It looks for
@@ -211,14 +212,20 @@ func (n *Node) decideSuspects(suspects []registry.Suspect, due *decisions) {
 	due.commands, due.reason, due.holding = splitDecisions(expire, hold), holdReason(hold), len(hold) > 0
 }
 
-// proposeCheck proposes a Check now and then. It advances cluster time while the log is
-// idle, and has the replicas note their digests. Overdue asks for it sooner, since a
-// message or a blocked slot has expired.
-func (n *Node) proposeCheck(lead *leader, overdue bool) {
-	every := checkEvery
-	if overdue {
-		every = checkOverdue
+// checkInterval returns the time between two Checks. It is short while work waits for an entry.
+func checkInterval(r *registry.Replica, mono time.Duration) time.Duration {
+	switch {
+	case r.Cascading():
+		return checkCascade
+	case r.Overdue(mono):
+		return checkOverdue
 	}
+	return checkEvery
+}
+
+// proposeCheck proposes a Check now and then. It advances cluster time while the log is
+// idle, and has the replicas note their digests.
+func (n *Node) proposeCheck(lead *leader, every time.Duration) {
 	if time.Since(lead.checked) < every {
 		return
 	}

@@ -1,0 +1,176 @@
+package registry
+
+import (
+	"cmp"
+	"iter"
+
+	"github.com/google/btree"
+)
+
+// cascadeStep is how many children one entry ends, holds or releases after their parents.
+const cascadeStep = 500
+
+// kin is the place of a child among those of its parent.
+type kin struct {
+	parent uint64
+	held   byte // 1 if the child is held
+	epoch  uint64
+}
+
+func kinOf(l *lease, parent uint64) kin { return kin{parent, boolBit(l.state == Held, 1), l.epoch} }
+
+// families finds the children of a lease, and those that have yet to follow their parent. It has
+// no records: the leases say which children are left, so every replica continues a cascade alike.
+type families struct {
+	children *btree.BTreeG[kin]
+	// unsettled has every parent that has ended and still has children, or whose children are not
+	// all held as it is. It may have others.
+	unsettled *btree.BTreeG[uint64]
+	step      int // cascadeStep
+}
+
+func newFamilies() families {
+	const degree = 32
+	return families{
+		children: btree.NewG(degree, func(a, b kin) bool {
+			return cmp.Or(cmp.Compare(a.parent, b.parent), cmp.Compare(a.held, b.held), cmp.Compare(a.epoch, b.epoch)) < 0
+		}),
+		unsettled: btree.NewOrderedG[uint64](degree),
+		step:      cascadeStep,
+	}
+}
+
+// first returns the first child of a parent from a place on.
+func (f *families) first(from kin) (found kin, ok bool) {
+	f.children.AscendGreaterOrEqual(from, func(k kin) bool {
+		found, ok = k, k.parent == from.parent
+		return false
+	})
+	return found, ok
+}
+
+// unsettle notes that a lease has ended, or was held or released.
+func (f *families) unsettle(epoch uint64) {
+	if _, some := f.first(kin{parent: epoch}); some {
+		f.unsettled.ReplaceOrInsert(epoch)
+	}
+}
+
+func (s *State) addChild(l *lease, parent uint64) {
+	s.families.children.ReplaceOrInsert(kinOf(l, parent))
+	if slot, alive := s.findEpoch(parent); !alive || (s.leases.at(slot).state == Held) != (l.state == Held) {
+		s.families.unsettled.ReplaceOrInsert(parent)
+	}
+}
+
+// cascade brings the next children in line with their parents, the oldest parent first.
+func (s *State) cascade() {
+	for steps := s.families.step; steps > 0; {
+		parent, some := s.families.unsettled.Min()
+		if !some {
+			return
+		}
+		if s.settleChild(parent) {
+			steps--
+		} else {
+			s.families.unsettled.Delete(parent)
+		}
+	}
+}
+
+// settleChild ends, holds or releases one child of a parent. It returns false if none needs that.
+func (s *State) settleChild(parent uint64) bool {
+	parentSlot, alive := s.findEpoch(parent)
+	held := alive && s.leases.at(parentSlot).state == Held
+	from := kin{parent: parent, held: boolBit(alive && !held, 1)}
+	k, some := s.families.first(from)
+	if !some || alive && k.held != from.held {
+		return false
+	}
+	slot, _ := s.findEpoch(k.epoch)
+	if !alive {
+		s.endOrphan(slot, parent)
+		return true
+	}
+	l := s.leases.at(slot)
+	s.families.children.Delete(k)
+	s.nextRevision()
+	if held {
+		s.setLeaseState(slot, Held, l.state, EventHeld)
+	} else {
+		s.setLeaseState(slot, l.resumes(), 0, EventReleased)
+	}
+	s.families.children.ReplaceOrInsert(kinOf(l, parent))
+	return true
+}
+
+// endOrphan ends a child for the cause of its parent's end. An event of the type replaced brings a
+// new lease, so the children of a parent that was taken over have left.
+func (s *State) endOrphan(slot uint32, parent uint64) {
+	how, kind := ending{cause: CauseLeft, withParent: true}, EventLeft
+	if c := s.certificates.byEpoch[parent]; c != nil && c.Cause == CauseExpired {
+		how.cause, how.overdueMS, how.stallMS, kind = CauseExpired, clampMS(LeaseTime(c.OverdueMS)), c.JudgeStallMS, EventExpired
+	} else if c != nil && c.Cause == CauseEvicted {
+		how.cause, how.evictedBy, kind = CauseEvicted, c.EvictedBy, EventEvicted
+	}
+	s.endByCommand(slot, how, kind)
+}
+
+// Cascading reports whether children wait for an entry to follow their parent.
+func (s *State) Cascading() bool { return s.families.unsettled.Len() > 0 }
+
+// Children returns the live children of an epoch. The state must not change meanwhile.
+func (s *State) Children(epoch uint64) iter.Seq[Lease] {
+	return func(yield func(Lease) bool) {
+		s.families.children.AscendRange(kin{parent: epoch}, kin{parent: epoch + 1}, func(k kin) bool {
+			slot, _ := s.findEpoch(k.epoch)
+			return yield(s.leaseCopy(slot))
+		})
+	}
+}
+
+// WhyNotLive says why an epoch of an id, such as the parent of a refused Grant, is not live.
+func (s *State) WhyNotLive(ns, id string, epoch uint64) Result {
+	return s.deadEpochResult(ns, id, epoch)
+}
+
+// parentOf returns the slot of the parent of a lease, if it has a live one.
+func (s *State) parentOf(l *lease) (slot uint32, ok bool) {
+	if l.marks&child == 0 {
+		return 0, false
+	}
+	return s.findEpoch(l.ties().Parent.Epoch)
+}
+
+// timedBy returns the slot whose deadline applies to a lease: its own, or that of its parent.
+func (s *State) timedBy(slot uint32) uint32 {
+	if l := s.leases.at(slot); l.marks&follows != 0 {
+		if parent, alive := s.parentOf(l); alive {
+			return parent
+		}
+	}
+	return slot
+}
+
+// renewedAt returns the time of the last renewal. Those of its parent count for a child without a TTL.
+func (s *State) renewedAt(l *lease) int64 {
+	if l.marks&follows == 0 {
+		return l.renewed
+	}
+	parent := l.ties().Parent.Epoch
+	if slot, alive := s.findEpoch(parent); alive {
+		return max(l.renewed, s.leases.at(slot).renewed)
+	}
+	if c := s.certificates.byEpoch[parent]; c != nil {
+		return max(l.renewed, c.RenewedAt)
+	}
+	return l.renewed
+}
+
+// sharesHold reports whether a child must not expire by its own TTL, because its parent is held or
+// may be about to be.
+func (d *Deadlines) sharesHold(slot uint32, now LeaseTime) bool {
+	s := d.guard.state
+	parent, alive := s.parentOf(s.leases.at(slot))
+	return alive && (s.leases.at(parent).state == Held || d.guard.protects(parent) && *d.deadline(parent) <= now)
+}

@@ -1,0 +1,223 @@
+package registry
+
+import "encoding/binary"
+
+// eventRecord is an event as the event log and the durable image keep it: one immutable
+// string with the time, the id, the type, and the parts of the event. Values that follow
+// from the revision, the type or another part are left out, so that a typical record
+// takes 100 to 150 bytes.
+type eventRecord string
+
+// Bits that say which parts an event has.
+const (
+	eventLease = 1 << iota
+	eventBefore
+	eventCertificate
+	eventSameSpec  // Before and Lease have the same Spec, which is there once
+	eventRenewed   // the certificate has RenewedAt; from rules level 1 on
+	eventEvictedBy // the certificate has EvictedBy; from rules level 2 on
+	eventSpec      // the certificate has the Spec of Before; from PresenceRules on
+	eventPresence  // a byte of the bits below follows
+	eventAll       = 1<<iota - 1
+)
+
+// Bits of an event about a lease with ties.
+const (
+	presenceFirst = 1 << iota
+	presenceLast  // LastSeen follows
+	presenceWithParent
+	presenceCalm // the end does not count towards flapping
+
+	presenceAll = 1<<iota - 1
+)
+
+// eventHead is the beginning of a record, which can be read without decoding the rest.
+// It shares the record's memory.
+type eventHead struct {
+	cluster uint64 // time
+	wall    int64
+	ns, id  string
+	kind    EventType
+	calm    bool // see presenceCalm
+}
+
+func (e eventRecord) head() eventHead {
+	c := cutter(e)
+	h := eventHead{cluster: c.uvarint(), wall: c.varint(), ns: c.string(), id: c.string()}
+	h.kind, h.calm = EventType(c[0]), c[1]&eventPresence != 0 && c[2]&presenceCalm != 0
+	return h
+}
+
+// weight returns how much a record counts towards Retention.EventBytes.
+func (e eventRecord) weight() uint64 { return uint64(len(e)) + recordOverhead }
+
+// appendEvent appends the record of an event at a cluster time. If the event has a
+// certificate, that is of the lease ev.Before.
+func appendEvent(dst []byte, ev *Event, cluster uint64) []byte {
+	dst = binary.AppendVarint(binary.AppendUvarint(dst, cluster), ev.At)
+	dst = appendString(appendString(dst, ev.NS), ev.ID)
+	carried := ev.carried()
+	dst = append(dst, byte(ev.Type), carried)
+	if carried&eventPresence != 0 {
+		dst = append(dst, ev.presence())
+	}
+	if ev.OwnerLast {
+		dst = binary.AppendVarint(dst, ev.At-ev.LastSeen)
+	}
+	if carried&eventLease != 0 {
+		dst = ev.appendLease(appendSpec(dst, &ev.Lease.Spec), ev.Lease)
+	}
+	if carried&eventBefore != 0 {
+		if carried&eventSameSpec == 0 {
+			dst = appendSpec(dst, &ev.Before.Spec)
+		}
+		dst = ev.appendLease(dst, ev.Before)
+	}
+	if c := ev.Certificate; c != nil {
+		dst = appendString(dst, c.Judge)
+		dst = appendUvarints(dst, c.Term, c.LastRenewalAgeMS, c.OverdueMS, uint64(c.JudgeStallMS))
+	}
+	if carried&eventEvictedBy != 0 {
+		dst = appendString(dst, ev.Certificate.EvictedBy)
+	}
+	return dst
+}
+
+func (ev *Event) carried() byte {
+	same := ev.Lease != nil && ev.Before != nil && ev.Lease.Spec.equal(&ev.Before.Spec)
+	return boolBit(ev.Lease != nil, eventLease) | boolBit(ev.Before != nil, eventBefore) |
+		boolBit(ev.Certificate != nil, eventCertificate) | boolBit(same, eventSameSpec) |
+		boolBit(ev.Certificate != nil && ev.Certificate.RenewedAt != 0, eventRenewed) |
+		boolBit(ev.Certificate != nil && ev.Certificate.EvictedBy != "", eventEvictedBy) |
+		boolBit(ev.Certificate != nil && ev.Certificate.details != "", eventSpec) | boolBit(ev.presence() != 0, eventPresence)
+}
+
+// presence returns the bits of an event about a lease with ties. People come and go, so only a
+// device that falls silent can flap.
+func (ev *Event) presence() byte {
+	bits := boolBit(ev.OwnerFirst, presenceFirst) | boolBit(ev.OwnerLast, presenceLast)
+	if c := ev.Certificate; c != nil {
+		spec := &ev.Before.Spec
+		calm := c.WithParent || spec.Owner != "" && !(spec.IsDevice() && ev.Type == EventExpired)
+		bits |= boolBit(c.WithParent, presenceWithParent) | boolBit(calm, presenceCalm)
+	}
+	return bits
+}
+
+// appendLease appends a lease without its Spec. Revisions and times are differences to
+// those of the event, which makes most of them short.
+func (ev *Event) appendLease(dst []byte, l *Lease) []byte {
+	dst = appendString(append(dst, byte(l.State)|byte(l.Resumes)<<4), l.HeldReason)
+	dst = appendUvarints(dst, ev.Revision-l.Epoch, ev.Revision-l.Revision, l.Seq, uint64(l.TTL), l.Renewals, l.Missed)
+	return binary.AppendVarint(binary.AppendVarint(dst, ev.At-l.GrantedAt), ev.At-l.RenewedAt)
+}
+
+// decode returns the event of that revision. The error is [ErrMalformed].
+func (e eventRecord) decode(revision uint64) (Event, error) {
+	r := reader{data: []byte(e)}
+	r.uvarint() // the cluster time
+	ev := Event{Revision: revision, At: r.varint(), NS: r.string(), ID: r.string(), Type: EventType(r.byte())}
+	carried := r.flags(eventAll)
+	if !ev.Type.mayCarry(carried) {
+		return Event{}, ErrMalformed
+	}
+	var presence byte
+	if carried&eventPresence != 0 {
+		presence = r.flags(presenceAll)
+	}
+	if ev.OwnerFirst, ev.OwnerLast = presence&presenceFirst != 0, presence&presenceLast != 0; ev.OwnerLast {
+		ev.LastSeen = ev.At - r.varint()
+	}
+	if carried&eventLease != 0 {
+		ev.Lease = r.eventLease(&ev, r.spec())
+		ev.Epoch, ev.Service = ev.Lease.Epoch, ev.Lease.Spec.Service
+	}
+	if carried&eventBefore != 0 {
+		ev.Before = r.eventBefore(&ev, carried)
+	}
+	if carried&eventCertificate != 0 {
+		ev.Certificate = r.eventCertificate(&ev)
+		if carried&eventRenewed != 0 {
+			ev.Certificate.RenewedAt = ev.Before.RenewedAt
+		}
+		if carried&eventEvictedBy != 0 {
+			ev.Certificate.EvictedBy = r.string()
+		}
+		if carried&eventSpec != 0 {
+			ev.Certificate.setSpec(&ev.Before.Spec)
+		}
+		ev.Certificate.WithParent = presence&presenceWithParent != 0
+	}
+	return ev, r.err()
+}
+
+// mayCarry tells whether an event of this type can have these parts.
+func (t EventType) mayCarry(carried byte) bool {
+	const both = eventLease | eventBefore
+	carried &^= eventPresence
+	if carried&eventCertificate != 0 {
+		carried &^= eventRenewed | eventSpec
+	}
+	if t == EventEvicted {
+		carried &^= eventEvictedBy
+	}
+	switch parts := carried &^ eventSameSpec; t {
+	case EventRegistered:
+		return carried == eventLease
+	case EventUpdated, EventDraining, EventHeld, EventReleased:
+		return parts == both
+	case EventLeft, EventExpired, EventEvicted:
+		return carried == eventBefore|eventCertificate
+	case EventReplaced:
+		return parts == both|eventCertificate
+	}
+	return false
+}
+
+func (r *reader) eventLease(ev *Event, spec Spec) *Lease {
+	states := LeaseState(r.byte())
+	l := &Lease{NS: ev.NS, ID: ev.ID, Spec: spec, State: states & 0xf, Resumes: states >> 4, HeldReason: r.string()}
+	l.Epoch, l.Revision = ev.Revision-r.uvarint(), ev.Revision-r.uvarint()
+	l.Seq, l.TTL, l.Renewals, l.Missed = r.uvarint(), r.uvarint32(), r.uvarint(), r.uvarint()
+	l.GrantedAt, l.RenewedAt = ev.At-r.varint(), ev.At-r.varint()
+	if !l.State.lives(l.Resumes) {
+		r.fail()
+	}
+	return l
+}
+
+func (r *reader) eventBefore(ev *Event, carried byte) *Lease {
+	if carried&eventSameSpec != 0 {
+		return r.eventLease(ev, ev.Lease.Spec)
+	}
+	return r.eventLease(ev, r.spec())
+}
+
+// eventCertificate reads the certificate of ev.Before.
+func (r *reader) eventCertificate(ev *Event) *Certificate {
+	b := ev.Before
+	c := &Certificate{
+		NS: ev.NS, ID: ev.ID, Service: b.Spec.Service, Epoch: b.Epoch, Cause: ev.Type.cause(), At: ev.At,
+		Revision: ev.Revision, LastSeq: b.Seq, TTL: b.TTL, Missed: b.Missed, Judge: r.string(),
+	}
+	c.Term, c.LastRenewalAgeMS, c.OverdueMS, c.JudgeStallMS = r.uvarint(), r.uvarint(), r.uvarint(), r.uvarint32()
+	if ev.Lease == nil {
+		ev.Epoch, ev.Service = c.Epoch, c.Service
+	}
+	return c
+}
+
+// cause returns why the lease of an event of this type ended, 0 if it did not.
+func (t EventType) cause() Cause {
+	switch t {
+	case EventExpired:
+		return CauseExpired
+	case EventLeft:
+		return CauseLeft
+	case EventEvicted:
+		return CauseEvicted
+	case EventReplaced:
+		return CauseReplaced
+	}
+	return 0
+}

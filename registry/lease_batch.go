@@ -1,0 +1,42 @@
+package registry
+
+import "encoding/binary"
+
+// GrantBatch applies several grants, each with its own outcome. Result.Beats has one element for
+// each: the Code of the Grant and, with OK and Duplicate, the TTL and in Current the epoch.
+type GrantBatch struct{ Grants []Grant }
+
+func (*GrantBatch) rules() uint32  { return PresenceRules }
+func (*GrantBatch) effect() effect { return growsState }
+
+func (c *GrantBatch) size() int {
+	n := commandOverhead
+	for i := range c.Grants {
+		n += c.Grants[i].size()
+	}
+	return n
+}
+
+func (c *GrantBatch) encode(dst []byte) []byte {
+	dst = binary.AppendUvarint(kindGrantBatch.append(dst), uint64(len(c.Grants)))
+	for i := range c.Grants {
+		dst = c.Grants[i].encode(dst)
+	}
+	return dst
+}
+
+func (*GrantBatch) decode(r *reader, _ commandKind) Command {
+	const smallestGrant = 11
+	return &GrantBatch{Grants: readList(r, smallestGrant, r.innerGrant)}
+}
+
+func (c *GrantBatch) apply(s *State) Result {
+	outcomes := make([]BeatResult, len(c.Grants))
+	for i := range c.Grants {
+		r := s.grantLease(&c.Grants[i], true)
+		if outcomes[i].Code = r.Code; r.Code == OK || r.Code == Duplicate {
+			outcomes[i].TTL, outcomes[i].Current = r.Lease.TTL, r.Lease.Epoch
+		}
+	}
+	return Result{Revision: s.revision, Beats: outcomes}
+}

@@ -1,0 +1,141 @@
+package registry
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/google/btree"
+)
+
+// The limits of last seen. They are part of the rules. The oldest sighting gives way.
+const (
+	sightingMS            = 30 * 24 * 60 * 60 * 1000 // cluster time
+	maxNamespaceSightings = 1_000_000
+	maxSightings          = 4_000_000
+)
+
+// seenPrefix begins the key of a sighting's record, which is of KindMeta.
+const seenPrefix = "seen"
+
+// lastSeen is a sighting: it says when an owner was last heard from, as of the last end of one of its devices.
+type lastSeen struct {
+	revision uint64 // of that end; 0 if there is no sighting
+	cluster  uint64 // time of that end
+	wall     int64
+}
+
+// sightings orders the owners that have a sighting by its age.
+type sightings struct {
+	all                 *btree.BTreeG[*owner]
+	byNamespace         map[string]*btree.BTreeG[*owner]
+	maxInNamespace, max int
+}
+
+func newOwnerTable() ownerTable {
+	return ownerTable{
+		byName:    make(map[Identity]*owner),
+		sightings: sightings{newSightingOrder(), make(map[string]*btree.BTreeG[*owner]), maxNamespaceSightings, maxSightings},
+	}
+}
+
+func newSightingOrder() *btree.BTreeG[*owner] {
+	return btree.NewG(32, func(a, b *owner) bool { return a.seen.revision < b.seen.revision })
+}
+
+func (o *owner) digest() uint64 {
+	return mix(mix(mixString(mixString(o.seen.revision, o.NS), o.ID), o.seen.cluster), uint64(o.seen.wall))
+}
+
+// noteSighting records that a device is ending with the current revision. One that expires was last
+// heard from at its last renewal, which may be before another device of the owner left.
+func (s *State) noteSighting(device *Lease, cause Cause) {
+	wall := s.wall
+	if cause == CauseExpired {
+		wall = device.RenewedAt
+	}
+	o := s.owners.find(device.NS, device.Spec.Owner)
+	if o.seen.wall <= s.wall { // else it comes from a clock that was wrong
+		wall = max(wall, o.seen.wall)
+	}
+	s.changeSighting(o, lastSeen{s.revision, s.clusterMS, wall})
+	t := &s.owners.sightings
+	if own := t.byNamespace[o.NS]; own.Len() > t.maxInNamespace {
+		s.forgetOldestSighting(own)
+	} else if t.all.Len() > t.max {
+		s.forgetOldestSighting(t.all)
+	}
+}
+
+func (s *State) forgetOldestSighting(of *btree.BTreeG[*owner]) {
+	o, _ := of.Min()
+	s.changeSighting(o, lastSeen{})
+	s.owners.dropIfUnused(o)
+}
+
+// forgetSightings drops the sightings that are too old, in bounded steps.
+func (s *State) forgetSightings() {
+	all := s.owners.sightings.all
+	for range forgetFloor {
+		if o, some := all.Min(); !some || s.clusterMS-o.seen.cluster <= sightingMS {
+			return
+		}
+		s.forgetOldestSighting(all)
+	}
+}
+
+// changeSighting is setSighting for a change that the durable image lacks.
+func (s *State) changeSighting(o *owner, to lastSeen) {
+	s.image.noteName(s.image.sightings, serviceName{o.NS, o.ID}, mark(boolBit(o.seen.revision != 0, byte(stored))))
+	s.setSighting(o, to)
+}
+
+func (s *State) setSighting(o *owner, to lastSeen) {
+	t := &s.owners.sightings
+	own := t.byNamespace[o.NS]
+	if own == nil {
+		own = newSightingOrder()
+		t.byNamespace[o.NS] = own
+	}
+	if o.seen.revision != 0 {
+		s.sum -= o.digest()
+		t.all.Delete(o)
+		own.Delete(o)
+	}
+	if o.seen = to; to.revision != 0 {
+		s.sum += o.digest()
+		t.all.ReplaceOrInsert(o)
+		own.ReplaceOrInsert(o)
+	} else if own.Len() == 0 {
+		delete(t.byNamespace, o.NS)
+	}
+}
+
+func (f *flushing) putSightings() {
+	for name, kept := range f.state.image.sightings {
+		if seen := f.state.owners.find(name.ns, name.service).seen; seen.revision != 0 {
+			record := binary.AppendVarint(appendUvarints([]byte{imageVersion}, seen.revision, seen.cluster), seen.wall)
+			f.put(KindMeta, appendNamedKey(nil, seenPrefix, name), record)
+		} else if kept {
+			f.put(KindMeta, appendNamedKey(nil, seenPrefix, name), nil)
+		}
+	}
+}
+
+func (s *State) loadSighting(ns, name string, r *reader) error {
+	seen := lastSeen{r.uvarint(), r.uvarint(), r.varint()}
+	if err := r.err(); err != nil {
+		return err
+	}
+	if seen.revision == 0 || s.owners.find(ns, name).seen.revision != 0 || s.owners.sightings.all.Has(&owner{seen: seen}) {
+		return ErrInconsistent
+	}
+	s.setSighting(s.owners.ensure(ns, name), seen)
+	return nil
+}
+
+func (s *State) settleSightings() error {
+	if o, some := s.owners.sightings.all.Max(); some && (o.seen.revision > s.revision || o.seen.cluster > s.clusterMS) {
+		return fmt.Errorf("last seen of owner %q: %w", o.ID, ErrInconsistent)
+	}
+	return nil
+}
