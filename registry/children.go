@@ -58,6 +58,9 @@ func (f *families) unsettle(epoch uint64) {
 
 func (s *State) addChild(l *lease, parent uint64) {
 	s.families.children.ReplaceOrInsert(kinOf(l, parent))
+	if planted && s.faults.CascadeNotResumed {
+		return
+	}
 	if slot, alive := s.findEpoch(parent); !alive || (s.leases.at(slot).state == Held) != (l.state == Held) {
 		s.families.unsettled.ReplaceOrInsert(parent)
 	}
@@ -116,6 +119,10 @@ func (s *State) endOrphan(slot uint32, parent uint64) {
 	s.endByCommand(slot, how, kind)
 }
 
+// LimitCascade replaces cascadeStep, so that a simulation with few leases has long cascades. All
+// replicas of a cluster need the same step, so a node never calls it.
+func (r *Replica) LimitCascade(step int) { r.families.step = step }
+
 // Cascading reports whether children wait for an entry to follow their parent.
 func (s *State) Cascading() bool { return s.families.unsettled.Len() > 0 }
 
@@ -172,5 +179,8 @@ func (s *State) renewedAt(l *lease) int64 {
 func (d *Deadlines) sharesHold(slot uint32, now LeaseTime) bool {
 	s := d.guard.state
 	parent, alive := s.parentOf(s.leases.at(slot))
+	if planted && d.faults.ChildIgnoresHold {
+		return false
+	}
 	return alive && (s.leases.at(parent).state == Held || d.guard.protects(parent) && *d.deadline(parent) <= now)
 }

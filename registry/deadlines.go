@@ -76,7 +76,7 @@ func (d *Deadlines) startLease(slot, ttl uint32) {
 	if at := d.deadline(slot); !(planted && d.faults.SlotInherits) || *at == 0 {
 		*at = d.present + LeaseTime(ttl)
 	}
-	if d.guard.state.leases.at(slot).marks&follows == 0 {
+	if d.guard.state.leases.at(slot).marks&follows == 0 || planted && d.faults.ChildExpiresAlone {
 		d.scheduleCheck(slot, *d.deadline(slot)+margin(ttl))
 	}
 }

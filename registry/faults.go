@@ -54,6 +54,15 @@ type Faults struct {
 	QuotaIgnoresSlots bool // blocked slots of locks do not count against the quota
 	TxnPartial        bool // a transaction drops the grants that exceed the quota
 
+	// Of children and owners.
+	CascadeNotResumed bool // a restart forgets an unfinished cascade
+	ChildExpiresAlone bool // a child without a TTL expires although its parent is renewed
+	ChildIgnoresHold  bool // a child with a TTL expires while its parent is held
+	OldParentAccepted bool // a child may name an epoch that was taken over
+	CloseIgnoresSeq   bool // a close ends a lease that was renewed since
+	TakeoverIsArrival bool // an owner comes online when its only device is taken over
+	SeenAtExpiry      bool // an owner was last seen when its device expired, not when it was renewed
+
 	// Of the log of events.
 	EventSkipped bool // of the burials of one entry only the first is logged
 	CompactedLie bool // forgotten events are said to be kept

@@ -50,7 +50,7 @@ func (o *owner) digest() uint64 {
 // heard from at its last renewal, which may be before another device of the owner left.
 func (s *State) noteSighting(device *Lease, cause Cause) {
 	wall := s.wall
-	if cause == CauseExpired {
+	if cause == CauseExpired && !(planted && s.faults.SeenAtExpiry) {
 		wall = device.RenewedAt
 	}
 	o := s.owners.find(device.NS, device.Spec.Owner)

@@ -127,7 +127,7 @@ func (d details) ties() (s Spec) {
 func (s *State) resolveTies(c Grant) (*Grant, Code) {
 	if p := &c.Spec.Parent; c.Spec.IsChild() {
 		slot, alive := s.findID(c.NS, p.ID)
-		if !alive || s.leases.at(slot).epoch != p.Epoch {
+		if !alive || s.leases.at(slot).epoch != p.Epoch && !(planted && s.faults.OldParentAccepted) {
 			return nil, NoParent
 		}
 		parent := s.leases.at(slot)
@@ -194,7 +194,7 @@ func (c *LeaveIdle) apply(s *State) Result {
 	if !alive || s.leases.at(slot).epoch != c.Leave.Epoch {
 		return s.deadEpochResult(c.Leave.NS, c.Leave.ID, c.Leave.Epoch)
 	}
-	if l := s.leases.at(slot); l.seq > c.Seq || !l.ties().OnClose.Leaves {
+	if l := s.leases.at(slot); l.seq > c.Seq && !(planted && s.faults.CloseIgnoresSeq) || !l.ties().OnClose.Leaves {
 		return Result{Code: StaleSequence, Revision: s.revision, CurrentSeq: l.seq}
 	}
 	return s.endByCommand(slot, ending{cause: CauseLeft}, EventLeft)

@@ -19,20 +19,18 @@ func (g *oracle) followEntry(n *node, e *entry, out *registry.Outcome) {
 		res := &out.Results[i]
 		made := countEvents(events, res)
 		g.followCommand(n, e, c, res, events[:made])
-		g.noteRevisions(events[:made])
+		g.followEvents(events[:made])
 		if _, ok := c.(*registry.Renew); !ok && request < len(e.requests) {
 			g.countEffects(e.requests[request], min(made, 1))
 			request++
 		}
 		events = events[made:]
 	}
+	g.checkCascade(n, e, events)
 	if len(out.Locks) > 0 {
 		g.followLocks(n)
 	}
 	g.w.mail.oracle.endEntry(n, e)
-	if len(events) > 0 {
-		g.w.fail("promise 10: entry %d made %d events that no command explains", e.index, len(events))
-	}
 	if out.Revision != g.revision {
 		g.w.fail("promise 5: the revision is %d, the last event has %d", out.Revision, g.revision)
 	}
@@ -56,11 +54,18 @@ func countEvents(events []registry.Event, res *registry.Result) (n int) {
 	return n
 }
 
-func (g *oracle) noteRevisions(events []registry.Event) {
-	for i := range events {
-		if l := g.leaseOf(events[i].Epoch); l != nil {
-			l.revision = events[i].Revision
+// followEvents runs after the oracle has followed the command that made the events. It must know
+// every lease that began or ended in them.
+func (g *oracle) followEvents(events []registry.Event) {
+	for i := 0; i < len(events) && g.w.failure == nil; i++ {
+		ev := &events[i]
+		l := g.leaseOf(ev.Epoch)
+		if l == nil || ev.Certificate != nil && g.leaseOf(ev.Certificate.Epoch).live {
+			g.w.fail("promise 3: no command explains the event %+v", *ev)
+			return
 		}
+		l.revision, l.held = ev.Revision, ev.Lease != nil && ev.Lease.State == registry.Held
+		g.owners.followEvent(ev)
 	}
 }
 
@@ -96,9 +101,13 @@ func (g *oracle) followCommand(n *node, e *entry, c registry.Command, res *regis
 	case *registry.Evict:
 		g.checkEvict(c, events)
 	case *registry.Patch:
-		if l := g.leaseOf(c.Epoch); res.Code == registry.OK && (l == nil || !l.live) {
-			g.w.fail("promise 5: a patch of epoch %d took effect, although the epoch has ended", c.Epoch)
-		}
+		g.checkPatch(c, res, events)
+	case *registry.GrantBatch:
+		g.checkBatch(e, c, res, events)
+	case *registry.LeaveIdle:
+		g.checkLeaveIdle(c, events)
+	case *registry.Hold:
+		g.checkHold(c, events)
 	case *registry.Expire:
 		g.checkExpire(n, e, c, events)
 	case *registry.Txn:
@@ -154,7 +163,7 @@ func (g *oracle) checkBeat(e *entry, epoch, seq uint64, b *registry.BeatResult) 
 		g.w.fail("promise 2: epoch %d was renewed with seq %d, but the highest that a client sent is %d", epoch, seq, l.asked)
 	case want == registry.OK:
 		g.w.report.Renewals++
-		l.seq, l.proposed, l.committed = seq, e.proposed, e.committed
+		l.seq, l.proposed, l.committed, l.heard = seq, e.proposed, e.committed, g.wall
 		l.renewals++
 	default:
 		g.w.report.Duplicates++
@@ -165,6 +174,7 @@ func (g *oracle) checkBeat(e *entry, epoch, seq uint64, b *registry.BeatResult) 
 func (g *oracle) checkGrant(e *entry, c *registry.Grant, res *registry.Result, events []registry.Event) {
 	client := g.w.clientIndex(c.ID)
 	holder := g.holders[client]
+	g.checkTies(c, res.Code)
 	g.checkLeaseQuota(1-min(holder, 1), res.Code)
 	switch {
 	case res.Code == registry.Duplicate && (holder == 0 || g.leases[holder-1].epoch != res.Lease.Epoch || g.keys[c.Key] != res.Lease.Epoch):
@@ -191,11 +201,12 @@ func (g *oracle) followGrant(e *entry, c *registry.Grant, ev *registry.Event) {
 		g.endLease(ev, old, registry.CauseReplaced)
 	}
 	client, epoch := g.w.clientIndex(c.ID), ev.Epoch
+	spec, ttl := g.inherit(c)
 	g.live++
 	g.w.report.Grants++
 	g.epoch = epoch
 	g.leases = append(g.leases, lease{
-		client: client, id: c.ID, epoch: epoch, ttl: time.Duration(c.TTL) * time.Millisecond, live: true,
+		client: client, id: c.ID, epoch: epoch, spec: spec, ttl: ttl, live: true, heard: g.wall,
 		proposed: e.proposed, committed: e.committed,
 	})
 	for uint64(len(g.byEpoch)) <= epoch {
@@ -205,6 +216,15 @@ func (g *oracle) followGrant(e *entry, c *registry.Grant, ev *registry.Event) {
 	g.holders[client] = len(g.leases)
 	if c.Key != "" {
 		g.keys[c.Key] = epoch
+	}
+}
+
+func (g *oracle) checkPatch(c *registry.Patch, res *registry.Result, events []registry.Event) {
+	switch l := g.leaseOf(c.Epoch); {
+	case (res.Code == registry.OK) != (l != nil && l.live):
+		g.w.fail("promise 5: a patch of epoch %d has code %d", c.Epoch, res.Code)
+	case res.Code == registry.OK && c.Merge != nil:
+		g.checkMerge(l, c.Merge, events)
 	}
 }
 
@@ -242,7 +262,7 @@ func (g *oracle) checkEvict(c *registry.Evict, events []registry.Event) {
 
 // endLease checks the certificate of an ended lease and ends the oracle's copy.
 func (g *oracle) endLease(ev *registry.Event, l *lease, cause registry.Cause) {
-	l.live = false
+	l.live, l.cause, l.ended = false, cause, g.w.now
 	g.holders[l.client] = 0
 	if g.live--; l.limit > 0 {
 		g.maybeBlocked++
@@ -251,7 +271,7 @@ func (g *oracle) endLease(ev *registry.Event, l *lease, cause registry.Cause) {
 	case c == nil:
 		g.w.fail("certificate: epoch %d ended without a certificate", l.epoch)
 	case c.Epoch != l.epoch || c.Cause != cause || c.LastSeq != l.seq || c.Missed != l.seq-l.renewals ||
-		c.ID != l.id || time.Duration(c.TTL)*time.Millisecond != l.ttl:
+		c.ID != l.id || time.Duration(c.TTL)*time.Millisecond != l.ttl || c.WithParent != l.withParent:
 		g.w.fail("certificate: epoch %d (seq %d, %d renewals, cause %v): %+v", l.epoch, l.seq, l.renewals, cause, *c)
 	}
 }

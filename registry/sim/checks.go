@@ -39,6 +39,7 @@ type oracle struct {
 	live         int // leases
 	maybeBlocked int // contenders that the present entry has ended
 	policy       policyOracle
+	owners       ownerOracle
 }
 
 // lease is one epoch of a lease.
@@ -61,6 +62,13 @@ type lease struct {
 	waited    time.Duration                        // when the judge last saw a waiting renewal of it
 	limit     uint32                               // of a contender; 0 for any other lease
 	blocked   time.Duration                        // when its slot was blocked
+
+	spec       registry.Spec // with what it inherits; without tags
+	held       bool
+	heard      int64 // wall time of the grant or the last renewal
+	ended      time.Duration
+	cause      registry.Cause
+	withParent bool // it ended because its parent did
 }
 
 // moment is a time in a node's life. It also holds the least and the most time that the
@@ -76,7 +84,7 @@ func (g *oracle) reset(w *World) {
 	*g = oracle{
 		w: w, log: g.log[:0], digests: g.digests[:0], revisions: g.revisions[:0],
 		leases: g.leases[:0], byEpoch: g.byEpoch[:0], keys: keys, served: g.served[:0], events: g.events,
-		policy: policyOracle{w: w},
+		policy: policyOracle{w: w}, owners: ownerOracle{w: w},
 	}
 	g.events.reset()
 }
@@ -280,6 +288,8 @@ func (g *oracle) checkDecision(n *node, x *registry.Expire) {
 		silent, serving := n.ranSince(l.applied[n.id]), n.ranSince(n.serving)
 		graced := silent < onFastestClock(l.ttl*3/2) || serving < onFastestClock(l.ttl*5/4) // if it is false, a stall or an obstruction gives the lease no more time
 		switch t := l.taken[n.id]; {
+		case l.follows() || g.parentIsSilent(n, l):
+			g.w.fail("children: epoch %d is to expire by itself, although it follows its parent", b.Epoch)
 		case silent < onFastestClock(l.ttl):
 			g.w.fail("promise 3: epoch %d, TTL %v, is to be buried %v after %s set its deadline", b.Epoch, l.ttl, silent, n.name)
 		case waited >= registry.StallAfter && silent < onFastestClock(l.ttl+waited):
@@ -404,6 +414,9 @@ func (g *oracle) latestEnd(s *node, l *lease) time.Duration {
 	if l.waited > 0 {
 		b = max(b, l.waited+onSlowestClock(l.ttl/2))
 	}
+	if g.mayBeHeld(l) {
+		b += onSlowestClock(protection.MaxHold) + 2*recoveryTime // for the decisions to hold it and to end it
+	}
 	return b + lateness
 }
 
@@ -415,6 +428,10 @@ func (g *oracle) checkLateness(l *lease) {
 }
 
 func (g *oracle) checkLatestEnd(s *node, l *lease) {
+	if l.follows() {
+		g.checkOrphan(s, l)
+		return
+	}
 	g.w.report.Bounded++
 	if b := g.latestEnd(s, l); g.w.now > b {
 		g.w.fail("promise 4: epoch %d of %s, TTL %v, is late by %v under %s (renewed at %v, serving since %v, disturbed until %v)",

@@ -23,6 +23,7 @@ const (
 	locking                    // registers only if nobody holds the id (If-None-Match: *), and is evicted
 	habits
 	contending // waits for a lock and works while it holds it; not drawn like the others
+	closing    // a device that closes its session now and then; not drawn either
 )
 
 // client registers one id and renews the lease.
@@ -71,6 +72,7 @@ func (c *client) start(w *World, index int) {
 	if index >= firstContender && w.seed%4 >= 2 {
 		c.behaviour, c.namesake, c.id = contending, index, lockNames[index%len(lockNames)]+":"+c.name
 	}
+	w.app.cast(c)
 	c.endpoint = w.random.n(replicas)
 	c.careless = w.random.p(0.2)
 	c.away = true
@@ -158,6 +160,8 @@ func (c *client) deviate() bool {
 		c.sendCommand(&registry.Evict{NS: ns, ID: c.id})
 	case contending:
 		return c.endTurn()
+	case closing:
+		c.closeSession()
 	default:
 		return false
 	}
@@ -201,6 +205,7 @@ func (c *client) register() {
 	if c.careless {
 		g.Key = ""
 	}
+	c.w.app.tie(c, g)
 	if c.behaviour == contending {
 		c.sendCommand(c.contend(g))
 		return

@@ -52,7 +52,8 @@ type collector struct {
 	beats      []uint32
 	commands   []uint32
 	burial     *registry.Expire
-	judged     time.Duration // when the judge decided burial
+	holds      []registry.Command // they follow burial
+	judged     time.Duration      // when the judge decided burial
 	proposed   []*entry
 	held       []*entry // those of the proposed entries that wait for the disk
 	batching   bool     // an evBatch is on its way
@@ -201,7 +202,7 @@ func (n *node) proposeForLeader() {
 // proposeBatch proposes all queued requests as one entry, unless too many batches are
 // in flight.
 func (n *node) proposeBatch() {
-	if n.leadTerm == 0 || len(n.proposed) >= inFlight || len(n.beats)+len(n.commands) == 0 && n.burial == nil {
+	if n.leadTerm == 0 || len(n.proposed) >= inFlight || len(n.beats)+len(n.commands)+len(n.holds) == 0 && n.burial == nil {
 		return
 	}
 	e := n.w.newEntry(n, nil)
@@ -215,7 +216,7 @@ func (n *node) proposeBatch() {
 	if !n.propose(e) {
 		return // certainly not proposed; the requests wait until the process notices that it does not lead
 	}
-	n.beats, n.commands, n.burial = n.beats[:0], n.commands[:0], nil
+	n.beats, n.commands, n.burial, n.holds = n.beats[:0], n.commands[:0], nil, nil
 }
 
 // packBeat adds a heartbeat to a batch. If this replica knows the epoch, only the epoch
@@ -246,6 +247,7 @@ func (n *node) packCommands(e *entry) {
 		e.content.Commands = append(e.content.Commands, n.burial)
 		e.decided = n.judged
 	}
+	e.content.Commands = append(e.content.Commands, n.holds...)
 }
 
 // hasWaitingRenewal says whether the node has received a renewal with a higher seq that
@@ -371,7 +373,7 @@ func (n *node) startLeading() {
 // stopLeading empties the leader's queues. Followers send their requests to the next
 // leader, and so does this node when it knows one.
 func (n *node) stopLeading() {
-	n.burial = nil
+	n.burial, n.holds = nil, nil
 	for _, list := range [...][]uint32{n.beats, n.commands} {
 		for _, r := range list {
 			if req := &n.w.requests[r]; req.state == sent {

@@ -82,6 +82,7 @@ func (n *node) start() {
 	n.collector.reset()
 	n.replica = registry.NewReplica(n.name)
 	n.replica.Plant(w.options.Bugs.Registry)
+	w.app.configure(n.replica)
 	n.loadImage()
 	n.raft.reset(n)
 	n.tickAt = w.now + w.random.between(0, registry.TickEvery)
@@ -142,6 +143,7 @@ func (n *node) handleTimer(k kind) {
 	case evNotify:
 		n.notifyFollowers()
 	case evSave:
+		n.startTimer(n.w.random.about(n.w.p.saveEvery), evSave)
 		n.saveImage()
 	}
 }
@@ -159,7 +161,7 @@ func (n *node) noticeLeadership() {
 		n.replica.Lead(n.term)
 		n.startLeading()
 		e := n.w.newEntry(n, &registry.Serve{Term: n.leadTerm, ClusterID: "c", Retention: n.w.drawRetention()})
-		if n.w.seed%2 == 1 || n.leadTerm > 2 { // so that the rules change both in new clusters and in running ones
+		if n.w.seed%2 == 1 || n.leadTerm > 2 || n.w.app.on { // so that the rules change both in new clusters and in running ones
 			e.content.Commands = append(e.content.Commands, &registry.SetRules{Level: registry.LatestRules})
 		}
 		n.propose(e)
@@ -247,10 +249,20 @@ func (n *node) judgeLeases(mono time.Duration) {
 	for i := range suspects {
 		s := &suspects[i]
 		s.Heard = !n.w.options.Bugs.NoWaiting && n.hasWaitingRenewal(s.Epoch, s.Seq)
+		if l := n.w.oracle.leaseOf(s.Epoch); l != nil && n.w.oracle.parentIsSilent(n, l) {
+			n.w.oracle.noteWaiting(s.Epoch)
+		}
 	}
-	if x, _ := n.replica.Due(mono, 100, suspects); x != nil {
+	x, holds := n.replica.Due(mono, 100, suspects)
+	for _, h := range holds {
+		n.w.oracle.checkDecision(n, &registry.Expire{Term: h.Term, Burials: h.Burials})
+		n.holds = append(n.holds, h)
+	}
+	if x != nil {
 		n.w.oracle.checkDecision(n, x)
 		n.queueBurials(x)
+	} else if len(holds) > 0 {
+		n.proposeBatch()
 	}
 	if n.w.now >= n.w.oracle.nextBound {
 		n.w.oracle.checkLivingLeases(n)
@@ -269,7 +281,6 @@ type disk struct {
 // saveImage writes the changed records, and sometimes also the packed renewals.
 func (n *node) saveImage() {
 	w := n.w
-	n.startTimer(w.random.about(w.p.saveEvery), evSave)
 	if n.replica.Index() < n.disk.index || n.applied < n.replica.Index() {
 		return // the replica is still replaying the log
 	}

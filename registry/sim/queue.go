@@ -32,7 +32,9 @@ const (
 	evCheck
 	evPost // timers of a mail client; arg is the number of the attempt
 	evPostTimeout
-	evAdmin // timer of the admin
+	evAdmin     // timer of the admin
+	evApp       // timer of the app
+	evInterrupt // the leader is killed during a cascade
 )
 
 // event is something that happens to a node or a client at a certain time.

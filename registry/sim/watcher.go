@@ -217,7 +217,8 @@ func (s *eventHistory) forgottenUpTo(n *node) (forgotten, oldest uint64) {
 // sameEvent says whether a replica returns an event unchanged.
 func sameEvent(a, b *registry.Event) bool {
 	return a.Revision == b.Revision && a.Type == b.Type && a.NS == b.NS && a.ID == b.ID && a.Service == b.Service &&
-		a.Epoch == b.Epoch && a.At == b.At && sameLease(a.Lease, b.Lease) && sameLease(a.Before, b.Before) &&
+		a.Epoch == b.Epoch && a.At == b.At && a.OwnerFirst == b.OwnerFirst && a.OwnerLast == b.OwnerLast && a.LastSeen == b.LastSeen &&
+		sameLease(a.Lease, b.Lease) && sameLease(a.Before, b.Before) &&
 		(a.Certificate == nil) == (b.Certificate == nil) && (a.Certificate == nil || *a.Certificate == *b.Certificate)
 }
 
@@ -227,7 +228,8 @@ func sameLease(a, b *registry.Lease) bool {
 	}
 	return a.NS == b.NS && a.ID == b.ID && a.State == b.State && a.Epoch == b.Epoch && a.Seq == b.Seq && a.TTL == b.TTL &&
 		a.Resumes == b.Resumes && a.HeldReason == b.HeldReason && a.GrantedAt == b.GrantedAt && a.RenewedAt == b.RenewedAt && a.Renewals == b.Renewals && a.Missed == b.Missed &&
-		a.Revision == b.Revision && a.Spec.Service == b.Spec.Service && slices.Equal(a.Spec.Tags, b.Spec.Tags)
+		a.Revision == b.Revision && a.Spec.Service == b.Spec.Service && slices.Equal(a.Spec.Tags, b.Spec.Tags) &&
+		slices.Equal(a.Spec.Meta, b.Spec.Meta) && a.Spec.Owner == b.Spec.Owner && a.Spec.Parent == b.Spec.Parent && a.Spec.OnClose == b.Spec.OnClose
 }
 
 // drawRetention draws how many events the replicas keep under the next leader, and for

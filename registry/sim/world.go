@@ -21,6 +21,9 @@
 //     stay stuck (13);
 //   - a revoked token never comes back, a quota refuses exactly what exceeds it, and a
 //     transaction takes effect as a whole or not at all;
+//   - a child ends with its parent, once and in bounded steps, and otherwise only by its own
+//     TTL or a command; a close ends no lease that was renewed since;
+//   - events and reads say who is online, and when the others were last seen;
 //   - certificates, and lists of the past, are true.
 //
 // Commands:
@@ -60,6 +63,8 @@ type Report struct {
 	Mail                                                   int // answers that mail clients got
 	Turns, Blocked                                         int // how often a contender started to work; slots of locks that were blocked
 	Revoked, OverQuota, Txns, Restores                     int // tokens revoked; grants that a quota refused; transactions that took effect; backups restored
+	Orphans, HeldChildren, Interrupted                     int // children that ended, or were held, with their parent; leaders killed during a cascade
+	Closed, Reloaded, Offline                              int // closes that ended a lease, or came after its next renewal; owners that went offline
 }
 
 // Add adds the counts of another report.
@@ -91,6 +96,12 @@ func (r *Report) Add(o Report) {
 	r.OverQuota += o.OverQuota
 	r.Txns += o.Txns
 	r.Restores += o.Restores
+	r.Orphans += o.Orphans
+	r.HeldChildren += o.HeldChildren
+	r.Interrupted += o.Interrupted
+	r.Closed += o.Closed
+	r.Reloaded += o.Reloaded
+	r.Offline += o.Offline
 }
 
 // Failure is a broken promise.
@@ -122,6 +133,7 @@ type World struct {
 
 	mail        mail
 	admin       admin
+	app         app
 	watchers    [watchers]watcher
 	watchRandom random // draws what watchers do and how many events are kept; being separate, it does not change the rest of a seed
 	links       links
@@ -194,6 +206,8 @@ func (w *World) reset(seed uint64, o Options) {
 
 // startAll starts the nodes, the clients and the faults.
 func (w *World) startAll() {
+	w.startMail()
+	w.app.plan(w)
 	for i := range w.nodes {
 		w.nodes[i] = newNode(w, i, w.nodes[i])
 		w.nodes[i].start()
@@ -205,7 +219,6 @@ func (w *World) startAll() {
 	for i := range w.watchers {
 		w.watchers[i].start(w, i)
 	}
-	w.startMail()
 	w.admin.start(w)
 	w.queue.push(w.random.between(time.Second, 2*w.p.faultEvery), evFault, 0, 0)
 	w.queue.push(w.p.checkEvery, evCheck, 0, 0)
@@ -238,6 +251,10 @@ func (w *World) handleEvent(e event) {
 		w.watchers[e.to].handleTimer()
 	case evPost, evPostTimeout:
 		w.handleMailTimer(e)
+	case evApp:
+		w.app.handleTimer()
+	case evInterrupt:
+		w.app.interrupt()
 	case evAdmin:
 		w.admin.handleTimer()
 	default:

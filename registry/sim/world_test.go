@@ -20,7 +20,7 @@ func TestSameSeedGivesSameRun(t *testing.T) {
 
 // A simulation in which nothing happens would find nothing.
 func TestEverythingHappens(t *testing.T) {
-	r, _, f := sweep(1, 20, Options{}, func(int) {})
+	r, _, f := sweep(1, 40, Options{}, func(int) {})
 	if f != nil {
 		t.Fatal(explain(f, Options{}))
 	}
@@ -28,10 +28,11 @@ func TestEverythingHappens(t *testing.T) {
 		"leaders": r.Leaders, "pauses": r.Pauses, "suspends": r.Suspends, "crashes": r.Crashes, "partitions": r.Partitions,
 		"stalls": r.Stalls, "leaves": r.Leaves, "lost entries": r.Lost, "watchers that begin anew": r.Compacted,
 		"expired messages": r.Expired, "blocked slots": r.Blocked, "turns": r.Turns,
-		"grants over a quota": r.OverQuota, "transactions": r.Txns,
+		"grants over a quota": r.OverQuota, "transactions": r.Txns, "orphans": r.Orphans, "held children": r.HeldChildren,
+		"closes": r.Closed, "reloads": r.Reloaded, "owners that went offline": r.Offline,
 	} {
 		if count < 10 {
-			t.Errorf("%d %s in 20 seeds", count, name)
+			t.Errorf("%d %s in 40 seeds", count, name)
 		}
 	}
 	for name, count := range map[string]int{
@@ -40,7 +41,7 @@ func TestEverythingHappens(t *testing.T) {
 		"watched": r.Watched,
 	} {
 		if count < 300 {
-			t.Errorf("%d %s in 20 seeds", count, name)
+			t.Errorf("%d %s in 40 seeds", count, name)
 		}
 	}
 }
