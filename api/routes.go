@@ -61,7 +61,7 @@ type Route struct {
 	Public    bool        // needs no token; any other route without a permission admits no token
 	id        params.Rule // of {id} in the path
 	message   bool        // {msg} is in the path
-	filtered  bool        // the handler leaves out the ids that the caller's token does not cover
+	filtered  bool        // the handler leaves out or refuses the ids that the caller's token does not cover
 	operation access.Operation
 	handle    handler
 }
@@ -83,7 +83,7 @@ const (
 var (
 	inNS      = []string{params.NS}
 	freshness = []string{params.Consistency, params.MinRevision, params.MaxStale}
-	aliveOnly = []string{params.Service, params.Tag, params.Meta, params.Prefix, params.State, params.Flapping, params.Fields, params.At, params.AtRevision}
+	aliveOnly = []string{params.Service, params.Tag, params.Meta, params.Prefix, params.State, params.Flapping, params.Fields, params.At, params.AtRevision, params.Owner, params.Parent}
 	watchOnly = []string{params.Service, params.ID, params.Prefix, params.Tag, params.After, params.Wait, params.Restart, params.LastEventID}
 	targeted  = []string{params.Service, params.Tag, params.State}
 	paged     = []string{params.Limit, params.Cursor}
@@ -124,6 +124,18 @@ func (s *Server) routeTable() []Route {
 			Query: inNS, Body: requiredBody, Beats: true, Renews: true, handle: s.leases.PostHeartbeats,
 		},
 
+		{
+			Method: http.MethodPost, Path: wire.PathRegistrations, operation: access.OpRegister, Kind: Write,
+			Query: inNS, Body: requiredBody, filtered: true, handle: s.leases.PostRegistrations,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathOwners + slashID, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness), id: params.IsID, handle: s.lists.GetOwner,
+		},
+		{
+			Method: http.MethodPost, Path: wire.PathLookup, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness), Body: requiredBody, handle: s.lists.PostLookup,
+		},
 		{
 			Method: http.MethodGet, Path: wire.PathAlive, operation: access.OpFind, Kind: Read,
 			Query: slices.Concat(inNS, freshness, paged, aliveOnly), handle: s.lists.GetAlive,

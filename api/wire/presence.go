@@ -1,5 +1,7 @@
 package wire
 
+import "time"
+
 // Paths of presence.
 const (
 	PathOwners        = "/v1/owners"
@@ -13,6 +15,8 @@ const (
 	MaxRegistrations = 1000 // leases in one batch
 	MaxDevices       = 1000 // of one owner
 	MaxRecipients    = 1000 // owners, and leases without an owner, that one message to a service reaches
+
+	MaxCloseGrace = time.Minute // Registration.LeaveOnCloseMS
 )
 
 // Parent names the lease with which a child lease ends.

@@ -19,6 +19,10 @@ const (
 	OpNack       = "nack"
 	OpWatch      = "watch"
 	OpUnwatch    = "unwatch"
+
+	OpRegistrations = "registrations"
+	OpLookup        = "lookup"
+	OpList          = "list"
 )
 
 // Values of "op" in the frames that a server sends. OpOK and OpError answer a request; the

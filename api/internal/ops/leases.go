@@ -8,7 +8,6 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/params"
-	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
@@ -54,6 +53,9 @@ func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.
 		l.ID = lock.Name + ":" + l.ID
 	}
 	cmd.NS, cmd.ID, cmd.Key, cmd.IfAbsent = l.NS, l.ID, l.Key, l.OnlyAbsent
+	if err := s.admitGrant(ctx, l.Who, cmd); err != nil {
+		return grant, false, err
+	}
 	var proposed registry.Command = cmd
 	if lock.Name != "" {
 		if proposed, err = s.contend(ctx, cmd, lock); err != nil {
@@ -65,7 +67,7 @@ func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.
 	if err != nil {
 		return grant, false, err
 	}
-	if err := problem.OfResult(&result, l.NS, l.ID, 0); err != nil {
+	if err := s.refusedGrant(cmd, &result); err != nil {
 		return grant, false, err
 	}
 	s.RTTs.Forget(result.ReplacedEpoch)
@@ -83,6 +85,11 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id str
 	}
 	if err := s.Access.AuthorizePatch(who, patch); err != nil {
 		return wire.Lease{}, err
+	}
+	if patch.Merge != nil {
+		if err := s.RequireRules(ctx, registry.PresenceRules, "merge_meta"); err != nil {
+			return wire.Lease{}, err
+		}
 	}
 	result, err := s.CommitFor(ctx, patch, ns, id, patch.Epoch)
 	if patch.State != nil {

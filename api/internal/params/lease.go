@@ -18,7 +18,15 @@ func milliseconds(d time.Duration) uint32 { return uint32(d.Milliseconds()) }
 
 // Grant takes the members of a wire.Registration.
 func (f *Members) Grant(limits backend.Limits) *registry.Grant {
-	cmd := &registry.Grant{TTL: milliseconds(limits.DefaultTTL)}
+	return f.grantUnder(f.parent(), limits)
+}
+
+func (f *Members) grantUnder(parent registry.Parent, limits backend.Limits) *registry.Grant {
+	cmd := &registry.Grant{Spec: registry.Spec{Parent: parent, OnClose: f.onClose()}}
+	if !cmd.Spec.IsChild() {
+		cmd.TTL = milliseconds(limits.DefaultTTL)
+	}
+	cmd.Spec.Owner, _ = f.Text(Owner, IsID)
 	cmd.Spec.Service, _ = f.Text("service", IsService)
 	cmd.Spec.Address, _ = f.Text("address", isAddress)
 	cmd.Spec.Port, _ = f.port()
@@ -41,6 +49,9 @@ func (f *Members) Patch(ns, id string) *registry.Patch {
 	p.Port = optional(f.port())
 	p.Tags = optional(f.tags("tags"))
 	p.Meta = optional(f.meta())
+	if p.Merge = f.metaMerge(); p.Merge != nil && p.Meta != nil {
+		f.Fail("merge_meta", "meta is there too: want one of them")
+	}
 	return p
 }
 

@@ -92,6 +92,9 @@ func FilterKey(q *registry.Query) ListKey {
 	for _, p := range q.Meta {
 		ask = ask.With(p.Key, p.Value)
 	}
+	if q.Owner != "" || q.Parent != "" {
+		ask = ask.With(Owner, q.Owner, q.Parent)
+	}
 	for _, state := range q.States {
 		ask = append(ask, byte(state))
 	}

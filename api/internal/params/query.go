@@ -38,6 +38,8 @@ const (
 	Order       = "order"
 	After       = "after"
 	ID          = "id"
+	Owner       = "owner"
+	Parent      = "parent"
 	Flapping    = "flapping"
 	At          = "at"
 	AtRevision  = "at_revision"

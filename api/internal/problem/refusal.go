@@ -62,6 +62,13 @@ func (r *Refusal) Err() error {
 		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
 			"namespace %q is over a quota: if it is new, bind a token to it or raise max-namespaces; "+
 				"otherwise end leases or acknowledge mail, or raise namespace-leases or namespace-mail-bytes", r.NS))
+	case registry.BadParent:
+		return Invalid("parent", "parent: want a lease that has another id and no parent itself")
+	case registry.OverOwnerLimit:
+		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
+			"the owner of %q has too many leases (owner-leases, for tickets) or %d devices: end some of them", r.ID, registry.MaxDevices))
+	case registry.TooMuchMeta:
+		return Invalid("merge_meta", "merge_meta: the lease would have more than %d pairs: remove some with null", registry.MaxMetaPairs)
 	case registry.BeyondEnd:
 		return Invalid("up_to", "up_to: no message of that offset was sent to %q yet", r.ID)
 	}
@@ -122,7 +129,7 @@ func NoMessage(ns, id string) error {
 	return wire.NewProblem(wire.CodeMessageNotFound, fmt.Sprintf("the mailbox of %q in namespace %q knows no such message", id, ns))
 }
 
-// BeatCode returns the problem code for the refusal of a beat.
+// BeatCode returns the problem code for the refusal of a beat, or of a registration in a batch.
 func BeatCode(code registry.Code) wire.Code {
 	switch code {
 	case registry.NotFound:
@@ -133,6 +140,10 @@ func BeatCode(code registry.Code) wire.Code {
 		return wire.CodeStaleSequence
 	case registry.Ended:
 		return wire.CodeLeaseEnded
+	case registry.Taken:
+		return wire.CodeIDTaken
+	case registry.OverQuota, registry.OverOwnerLimit:
+		return wire.CodeQuotaExceeded
 	}
 	return wire.CodeInvalidRequest // registry.Jump
 }

@@ -47,7 +47,21 @@ func mapLease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 		Late:        remaining < 0,
 		RTTMS:       rtt,
 		Revision:    l.Revision,
+		Owner:       l.Spec.Owner,
+		Parent:      parent(&l.Spec),
 	}
+}
+
+func parent(spec *registry.Spec) *wire.Parent {
+	if !spec.IsChild() {
+		return nil
+	}
+	return &wire.Parent{ID: spec.Parent.ID, Epoch: spec.Parent.Epoch}
+}
+
+// Presence returns the presence of an owner for clients.
+func Presence(owner string, p registry.Presence) wire.Presence {
+	return wire.Presence{Owner: owner, Online: p.Online, LastSeen: wire.Time(p.LastSeen)}
 }
 
 func metaMap(pairs []registry.Pair) map[string]string {
@@ -63,7 +77,7 @@ func Certificate(c *registry.Certificate) *wire.Certificate {
 	if c == nil {
 		return nil
 	}
-	return &wire.Certificate{
+	shown := &wire.Certificate{
 		NS:               c.NS,
 		ID:               c.ID,
 		Service:          c.Service,
@@ -81,7 +95,18 @@ func Certificate(c *registry.Certificate) *wire.Certificate {
 		Missed:           c.Missed,
 		JudgeStallMS:     uint64(c.JudgeStallMS),
 		EvictedBy:        c.EvictedBy,
+		WithParent:       c.WithParent,
 	}
+	if spec, known := c.Spec(); known {
+		shown.Address, shown.Port, shown.Owner, shown.Parent = spec.Address, int(spec.Port), spec.Owner, parent(&spec)
+		if len(spec.Tags) > 0 {
+			shown.Tags = &spec.Tags
+		}
+		if len(spec.Meta) > 0 {
+			shown.Meta = new(metaMap(spec.Meta))
+		}
+	}
+	return shown
 }
 
 // Gone returns what the certificate says about an id that is not alive.
@@ -138,10 +163,14 @@ func Event(e *registry.Event) wire.Event {
 		Epoch:       e.Epoch,
 		At:          wire.Time(e.At),
 		Certificate: Certificate(e.Certificate),
+		OwnerFirst:  e.OwnerFirst,
+		OwnerLast:   e.OwnerLast,
 	}
 	if e.Lease != nil {
 		l := Lease(e.Lease, remainingAt(e.Lease, e.At), nil)
-		shown.Lease = &l
+		shown.Lease, shown.Owner = &l, l.Owner
+	} else if e.Before != nil {
+		shown.Owner = e.Before.Spec.Owner
 	}
 	return shown
 }
@@ -182,7 +211,7 @@ func Services(counts []registry.ServiceCount) []wire.Service {
 	shown := make([]wire.Service, len(counts))
 	for i, c := range counts {
 		shown[i] = wire.Service{
-			Service: c.Service, Alive: c.Alive, Draining: c.Draining, Held: c.Held, Revision: c.Revision,
+			Service: c.Service, Alive: c.Alive, Draining: c.Draining, Held: c.Held, Revision: c.Revision, Owners: c.Owners,
 		}
 	}
 	return shown

@@ -28,17 +28,12 @@ const (
 // Register registers the id in the path, or a new id if the route has none. With If-None-Match: *
 // it does not take over an id that is alive.
 func (s *Leases) Register(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	key, err := r.HeaderOnce(headerIdempotencyKey, wire.MaxKey)
+	l, err := registrationOf(r)
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	match := r.HTTP.Header.Values(headerIfNoneMatch)
-	if len(match) > 1 || len(match) == 1 && match[0] != "*" {
-		return exchange.Response{}, problem.Invalid(headerIfNoneMatch, "%s: a registration takes * only", headerIfNoneMatch)
-	}
-	l := &ops.Registration{Who: r.AuditedCaller(), NS: r.NS, ID: r.ID, Key: key, OnlyAbsent: len(match) > 0}
 	if r.ID == "" {
-		l.ID, l.MadeID = ops.MakeID(r.NS, key), true
+		l.ID, l.MadeID = ops.MakeID(r.NS, l.Key), true
 	}
 	grant, created, err := s.RegisterLease(ctx, l, r.Members())
 	if err != nil {
@@ -53,6 +48,29 @@ func (s *Leases) Register(ctx context.Context, r *exchange.Request) (exchange.Re
 	}
 	r.Scratch = render.AppendGrant(r.Scratch[:0], &grant)
 	return exchange.Response{Status: status, Raw: r.Scratch}, nil
+}
+
+// PostRegistrations registers many leases at once.
+func (s *Leases) PostRegistrations(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	l, err := registrationOf(r)
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	done, err := s.RegisterLeases(ctx, l, r.Members())
+	return exchange.OK(done), err
+}
+
+// registrationOf reads the path and the headers of a registration.
+func registrationOf(r *exchange.Request) (*ops.Registration, error) {
+	key, err := r.HeaderOnce(headerIdempotencyKey, wire.MaxKey)
+	if err != nil {
+		return nil, err
+	}
+	match := r.HTTP.Header.Values(headerIfNoneMatch)
+	if len(match) > 1 || len(match) == 1 && match[0] != "*" {
+		return nil, problem.Invalid(headerIfNoneMatch, "%s: a registration takes * only", headerIfNoneMatch)
+	}
+	return &ops.Registration{Who: r.AuditedCaller(), NS: r.NS, ID: r.ID, Key: key, OnlyAbsent: len(match) > 0}, nil
 }
 
 // setLocation sets the Location header to a path in the namespace of the request.

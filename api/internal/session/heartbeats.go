@@ -38,6 +38,9 @@ func (c *session) BeatDone(token uint64, r registry.BeatResult, revision uint64,
 	s := c.server
 	c.mu.Lock()
 	q := c.calls.finish(token, false)
+	if err != nil || r.Code == registry.OK || r.Code == registry.Duplicate { // after an error it may still be committed
+		c.leases.noteSeq(q.beat.Epoch, q.beat.Seq)
+	}
 	c.mu.Unlock()
 	switch {
 	case s.CountBeat(q.ns, q.beat, r.Code, err):
@@ -77,8 +80,8 @@ func (c *session) answerRenewed(q *call, r *registry.BeatResult, revision uint64
 	defer c.mu.Unlock()
 	c.queueFrameLocked(c.format.opcode, payload, q.weight)
 	if c.leases.byEpoch[q.beat.Epoch] == nil && c.closing == nil {
-		epoch, id := q.beat.Epoch, registry.Identity{NS: q.ns, ID: q.id}
-		c.writerTasks = append(c.writerTasks, func() { c.leases.claim(epoch, id) })
+		epoch, seq, id := q.beat.Epoch, q.beat.Seq, registry.Identity{NS: q.ns, ID: q.id}
+		c.writerTasks = append(c.writerTasks, func() { c.leases.claim(epoch, seq, id) })
 	}
 }
 

@@ -44,6 +44,7 @@ const maxTakenOver = 1000
 type heldLease struct {
 	bell           watch.Bell // for the id; added to mailListener while the lease is in mailboxes
 	epoch          uint64
+	seq            uint64                // the last one that this session sent
 	certificate    *registry.Certificate // set with hasEnded
 	endingRequests int32                 // requests of this session in flight that may end the lease
 	hasEnded       bool                  // the lease ended while endingRequests was not 0
@@ -78,10 +79,13 @@ func (o *ownedLeases) checkLimits() error {
 
 // claim makes the session the owner of a live lease that it has renewed. At a
 // limit the lease stays with its former owner, if it has one.
-func (o *ownedLeases) claim(epoch uint64, id registry.Identity) {
+func (o *ownedLeases) claim(epoch, seq uint64, id registry.Identity) {
 	if o.checkLimits() == nil && o.add(epoch, id) {
 		o.becomeOwner(epoch)
 	}
+	o.session.mu.Lock()
+	defer o.session.mu.Unlock()
+	o.noteSeq(epoch, seq)
 }
 
 // has reports whether the session has a lease, and is not closing.
@@ -162,7 +166,7 @@ func (o *ownedLeases) openMailbox(epoch uint64) bool {
 		}
 		o.mailListener.Remove(&open.bell)
 		if open == l {
-			l = &heldLease{bell: watch.BellOf(id), epoch: epoch, certificate: l.certificate, endingRequests: l.endingRequests, hasEnded: l.hasEnded}
+			l = &heldLease{bell: watch.BellOf(id), epoch: epoch, seq: l.seq, certificate: l.certificate, endingRequests: l.endingRequests, hasEnded: l.hasEnded}
 			o.byEpoch[epoch] = l // a new object, since the writer may be reading the old one
 		}
 	}
@@ -311,9 +315,11 @@ func (o *ownedLeases) readEpoch(id registry.Identity) uint64 {
 // claimRenewed makes the session the owner of the renewed leases that it does not own
 // yet. The client is told of those that have ended since.
 func (o *ownedLeases) claimRenewed(beats registry.Beats, results []registry.BeatResult) {
-	for _, epoch := range o.unownedEpochs(beats, results) {
+	unowned := o.noteRenewed(beats, results)
+	for i := range unowned.Len() {
+		epoch, seq := unowned.At(i)
 		if id, lives := o.session.server.HolderOf(epoch); lives {
-			o.claim(epoch, id)
+			o.claim(epoch, seq, id)
 		} else if ended := o.session.server.CertificateOf(epoch); ended != nil {
 			o.session.mu.Lock()
 			o.queueLost(epoch, registry.Identity{NS: ended.NS, ID: ended.ID}, ended)
@@ -322,18 +328,21 @@ func (o *ownedLeases) claimRenewed(beats registry.Beats, results []registry.Beat
 	}
 }
 
-// unownedEpochs returns the epochs that were renewed and that the session does not own.
-func (o *ownedLeases) unownedEpochs(beats registry.Beats, results []registry.BeatResult) (epochs []uint64) {
+// noteRenewed records the beats that were accepted, and returns those of leases that the session
+// does not own.
+func (o *ownedLeases) noteRenewed(beats registry.Beats, results []registry.BeatResult) (unowned registry.Beats) {
 	o.session.mu.Lock()
 	defer o.session.mu.Unlock()
 	for i := range results {
-		epoch, _ := beats.At(i)
-		renewed := results[i].Code == registry.OK || results[i].Code == registry.Duplicate
-		if renewed && o.byEpoch[epoch] == nil {
-			epochs = append(epochs, epoch)
+		epoch, seq := beats.At(i)
+		switch renewed := results[i].Code == registry.OK || results[i].Code == registry.Duplicate; {
+		case renewed && o.byEpoch[epoch] == nil:
+			unowned = unowned.Append(epoch, seq)
+		case renewed:
+			o.noteSeq(epoch, seq)
 		}
 	}
-	return epochs
+	return unowned
 }
 
 // markDirty records that the mailbox of a lease may have messages to push.

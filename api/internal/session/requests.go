@@ -39,6 +39,10 @@ var operations = map[string]operation{
 	wire.OpNack:       {access.OpAcknowledge, (*session).nackMessages},
 	wire.OpWatch:      {access.OpWatch, (*session).openWatch},
 	wire.OpUnwatch:    {access.OpSession, nil}, // it names no namespace
+
+	wire.OpRegistrations: {access.OpRegister, (*session).registerLeases},
+	wire.OpLookup:        {access.OpFind, (*session).lookUp},
+	wire.OpList:          {access.OpFind, (*session).listLeases},
 }
 
 // handleFrame begins the request in a frame. A frame of the wrong type, or one that is
@@ -111,7 +115,11 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 		c.sendAnswer(&q, emptyAnswer{}, err)
 		return
 	}
-	if !c.admitCall(&q, op.Operation, targetID(f, q.op)) {
+	id := targetID(f, q.op)
+	if q.op == wire.OpRegistrations && c.caller.Token != nil { // each id is checked later
+		id = c.caller.Token.OwnID()
+	}
+	if !c.admitCall(&q, op.Operation, id) {
 		return
 	}
 	if token, ok := c.beginCall(q); ok {
@@ -259,20 +267,47 @@ func (c *session) registerLease(ctx context.Context, q *call, f *params.Members)
 	return granted, func() { c.leases.becomeOwner(granted.Epoch) }, nil
 }
 
+// registerLeases grants a batch of leases, which the session owns from then on.
+func (c *session) registerLeases(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
+	batch := &ops.Registration{Who: c.caller, NS: q.ns}
+	takeConditions(f, batch)
+	done, err := c.server.RegisterLeases(ctx, batch, f)
+	if err != nil {
+		return nil, nil, err
+	}
+	var added []uint64
+	for _, l := range done.Leases {
+		if id := (registry.Identity{NS: q.ns, ID: l.ID}); l.Code == "" && c.leases.checkLimits() == nil {
+			c.leases.noteReadEpoch(id, l.Epoch)
+			c.leases.add(l.Epoch, id)
+			added = append(added, l.Epoch)
+		}
+	}
+	return done, func() {
+		for _, epoch := range added {
+			c.leases.becomeOwner(epoch)
+		}
+	}, nil
+}
+
 // takeNewLease takes the members that an HTTP registration has in its path and headers.
 func takeNewLease(f *params.Members, ns string) *ops.Registration {
 	l := &ops.Registration{NS: ns}
-	l.Key, _ = f.Text("idempotency_key", params.IsKey)
+	takeConditions(f, l)
 	id, found := f.Text("id", params.IsID)
 	if l.ID = id; !found {
 		l.ID, l.MadeID = ops.MakeID(ns, l.Key), true
 	}
+	return l
+}
+
+func takeConditions(f *params.Members, l *ops.Registration) {
+	l.Key, _ = f.Text("idempotency_key", params.IsKey)
 	match, onlyAbsent := f.Text("if_none_match", params.IsAnything)
 	if onlyAbsent && match != "*" {
 		f.Fail("if_none_match", "a registration takes * only")
 	}
 	l.OnlyAbsent = onlyAbsent
-	return l
 }
 
 // leaveLease ends a lease at the request of its holder.

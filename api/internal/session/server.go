@@ -32,6 +32,7 @@ type Server struct {
 	sessions    *longlived.Pool
 	lobby       *lobby
 	leaseOwners *leaseOwners
+	departures  *departures
 }
 
 // New returns a server without sessions. Its owner closes its pools, and
@@ -39,7 +40,7 @@ type Server struct {
 func New(service *ops.Service, snapshots *snapshot.Reader) *Server {
 	s := &Server{
 		Service: service, snapshots: snapshots, sessions: longlived.NewPool("sessions", service.Limits.Sessions),
-		lobby: newLobby(), leaseOwners: newLeaseOwners(maxOwnedLeases),
+		lobby: newLobby(), leaseOwners: newLeaseOwners(maxOwnedLeases), departures: newDepartures(),
 	}
 	s.sessions.LastWriteTimeout, s.lobby.pool.LastWriteTimeout = drainTimeout, conns.ClosingWriteTimeout
 	return s
@@ -48,8 +49,11 @@ func New(service *ops.Service, snapshots *snapshot.Reader) *Server {
 // Pools returns the pools that hold the sessions.
 func (s *Server) Pools() []*longlived.Pool { return []*longlived.Pool{s.sessions, s.lobby.pool} }
 
-// Stop ends the goroutine that reports the ends of leases.
-func (s *Server) Stop() { s.leaseOwners.stop() }
+// Stop ends the goroutines that outlive sessions.
+func (s *Server) Stop() {
+	s.leaseOwners.stop()
+	s.departures.stop()
+}
 
 const (
 	headerUpgrade     = "Upgrade"

@@ -78,6 +78,8 @@ type closeReason struct {
 	code   int
 	text   string
 	silent bool
+	// departs says that the client has closed the session, and does not mean to come back.
+	departs bool
 }
 
 // Error makes a closeReason an error, so that readFrame can return one.
@@ -190,8 +192,17 @@ func (c *session) runReader() {
 		return nil
 	})
 	c.ws.SetCloseHandler(func(int, string) error { return nil })
-	c.closeWith(c.readFrames())
+	reason := c.readFrames()
+	closed := time.Now()
+	c.mu.Lock()
+	departs := reason.departs && c.acceptsRequests() // else the client only follows the node's lead
+	c.mu.Unlock()
+	c.closeWith(reason)
 	<-c.writerDone
+	if departs {
+		c.workers.Wait()
+		c.depart(closed)
+	}
 	c.awaitClientClose()
 	c.workers.Wait()
 	c.releaseAll()
@@ -294,9 +305,9 @@ func closeReasonFor(err error) *closeReason {
 	case errors.As(err, &e):
 		return e
 	case errors.As(err, &closed) && closed.Code == websocket.CloseNoStatusReceived:
-		return &closeReason{}
+		return &closeReason{departs: true}
 	case errors.As(err, &closed) && closed.Code != websocket.CloseAbnormalClosure:
-		return &closeReason{code: closed.Code}
+		return &closeReason{code: closed.Code, departs: closed.Code == websocket.CloseNormalClosure || closed.Code == websocket.CloseGoingAway}
 	case errors.As(err, &late) && late.Timeout():
 		return &closeReason{code: websocket.ClosePolicyViolation, text: fmt.Sprintf("nothing was heard for %v", maxSilence)}
 	}

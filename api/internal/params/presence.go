@@ -1,0 +1,113 @@
+package params
+
+import (
+	"fmt"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// nested reads the members of an object inside the body. Their problem becomes one of that name.
+func (f *Members) nested(name string, v codec.Value, read func(*Members)) {
+	if v.Kind != codec.Object {
+		f.Fail(name, "is %s: want an object", v.Kind)
+		return
+	}
+	inner := MembersOf(v)
+	read(inner)
+	if p, ok := inner.Done().(*wire.Problem); ok && f.Problem == nil { //nolint:errorlint // Done wraps nothing
+		f.Problem = problem.Invalid(name+"."+p.Field, "%s: %s", name, p.Detail)
+	}
+}
+
+func (f *Members) parent() (p registry.Parent) {
+	if v, ok := f.Take(Parent); ok {
+		f.nested(Parent, v, func(inner *Members) { p.ID, p.Epoch = inner.LeaseID(ID), inner.Epoch() })
+	}
+	return p
+}
+
+func (f *Members) onClose() registry.OnClose {
+	grace, leaves := f.integer("leave_on_close_ms", 0, uint64(wire.MaxCloseGrace.Milliseconds()))
+	return registry.OnClose{Leaves: leaves, GraceMS: uint32(grace)}
+}
+
+// Grants takes the members of a wire.Registrations.
+func (f *Members) Grants(limits backend.Limits) []registry.Grant {
+	parent := f.parent()
+	v, ok := f.TakeKind("leases", codec.List)
+	f.Require("leases", ok)
+	if len(v.List) == 0 || len(v.List) > wire.MaxRegistrations {
+		f.Fail("leases", "%d leases: want 1 to %d, and send more in further requests", len(v.List), wire.MaxRegistrations)
+		return nil
+	}
+	grants, seen := make([]registry.Grant, len(v.List)), make(map[string]bool, len(v.List))
+	for i, item := range v.List {
+		f.nested(fmt.Sprintf("leases[%d]", i), item, func(inner *Members) {
+			id := inner.LeaseID(ID)
+			if seen[id] {
+				inner.Fail(ID, "%s is in the batch twice", problem.Quote(id))
+			}
+			grants[i] = *inner.grantUnder(parent, limits)
+			grants[i].ID, seen[id] = id, true
+		})
+	}
+	return grants
+}
+
+// metaMerge takes the member merge_meta, in which null removes a key.
+func (f *Members) metaMerge() *registry.MetaMerge {
+	const name = "merge_meta"
+	v, ok := f.TakeKind(name, codec.Object)
+	if !ok {
+		return nil
+	}
+	if len(v.Members) > 2*wire.MaxMetaPairs {
+		f.Fail(name, "%d keys: at most %d", len(v.Members), 2*wire.MaxMetaPairs)
+		return nil
+	}
+	merge := new(registry.MetaMerge)
+	for _, m := range v.Members {
+		if m.Value.Kind == codec.Null {
+			merge.Remove, m.Value.Kind = append(merge.Remove, m.Name), codec.Text
+		} else {
+			merge.Set = append(merge.Set, registry.Pair{Key: m.Name, Value: m.Value.Text})
+		}
+		if complaint := metaComplaint(m); complaint != "" {
+			f.Fail(name, "%q: %s", m.Name, complaint)
+		}
+	}
+	return merge
+}
+
+// Lookup takes the members of a wire.Lookup.
+func (f *Members) Lookup() wire.Lookup {
+	owners, _ := f.TakeKind("owners", codec.List)
+	ids, _ := f.TakeKind("ids", codec.List)
+	if n := len(owners.List) + len(ids.List); n > wire.MaxNames {
+		f.Fail("owners", "%d owners and ids: at most %d, so ask in several requests", n, wire.MaxNames)
+		return wire.Lookup{}
+	}
+	return wire.Lookup{Owners: f.appendTexts(nil, "owners", owners.List, IsID), IDs: f.appendTexts(nil, "ids", ids.List, IsID)}
+}
+
+// ListQuery takes the members of a session's request for a list. Its cursor is an id.
+func (f *Members) ListQuery(ns string) registry.Query {
+	q := registry.Query{NS: ns, Limit: wire.DefaultLimit}
+	q.Service, _ = f.Text(Service, IsService)
+	q.Prefix, _ = f.Text(Prefix, IsPrefix)
+	q.Owner, _ = f.Text(Owner, IsID)
+	q.Parent, _ = f.Text(Parent, IsID)
+	q.After, _ = f.Text(Cursor, IsPrefix)
+	if v := f.Peek(Tag); v != nil && v.Kind == codec.Text { // one tag stands for a list of it
+		*v = codec.Value{Kind: codec.List, List: []codec.Value{*v}}
+	}
+	q.Tags, _ = f.tags(Tag)
+	if limit, ok := f.integer(Limit, 1, wire.MaxLimit); ok {
+		q.Limit = int(limit)
+	}
+	return q
+}

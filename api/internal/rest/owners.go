@@ -1,0 +1,38 @@
+package rest
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// GetOwner says whether an owner is online, and lists its devices. An unknown owner is offline.
+func (s *Lists) GetOwner(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	owner := wire.Owner{NS: r.NS, Devices: []wire.Lease{}}
+	r.View(func(replica *registry.Replica, mono time.Duration) {
+		owner.Presence, owner.Revision = render.Presence(r.ID, replica.Presence(r.NS, r.ID)), replica.Revision()
+		for _, device := range replica.Devices(r.NS, r.ID) {
+			owner.Devices = append(owner.Devices, s.ShowLive(&device, replica, mono))
+		}
+	})
+	slices.SortFunc(owner.Devices, func(a, b wire.Lease) int { return strings.Compare(a.ID, b.ID) })
+	return exchange.OK(owner), nil
+}
+
+// PostLookup reads many owners and ids at once. It is a POST because they would not fit into a URL.
+func (s *Lists) PostLookup(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	f := r.Members()
+	asked := f.Lookup()
+	if err := f.Done(); err != nil {
+		return exchange.Response{}, err
+	}
+	var found wire.Found
+	r.View(func(replica *registry.Replica, mono time.Duration) { found = s.Lookup(r.NS, asked, replica, mono) })
+	return exchange.OK(found), nil
+}

@@ -1,0 +1,59 @@
+package session
+
+import (
+	"context"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// The reads of a session are local, like its watches. They are refused on a node that is cut off,
+// since a frame cannot say how stale it is.
+func (c *session) admitRead(f *params.Members) error {
+	if err := f.Done(); err != nil {
+		return err
+	}
+	if err := c.server.RefuseWhenCrowded(); err != nil {
+		return err
+	}
+	return c.server.CheckQuiet(wire.Unknown)
+}
+
+func (c *session) lookUp(_ context.Context, q *call, f *params.Members) (any, func(), error) {
+	asked := f.Lookup()
+	if err := c.admitRead(f); err != nil {
+		return nil, nil, err
+	}
+	var found wire.Found
+	c.server.Node.View(func(r *registry.Replica, mono time.Duration) { found = c.server.Lookup(q.ns, asked, r, mono) })
+	return found, nil, nil
+}
+
+// listLeases returns one page, which may be short although more follow.
+func (c *session) listLeases(_ context.Context, q *call, f *params.Members) (any, func(), error) {
+	query := f.ListQuery(q.ns)
+	if err := c.admitRead(f); err != nil {
+		return nil, nil, err
+	}
+	shown := wire.AlivePage{Alive: []wire.Lease{}}
+	c.server.Node.View(func(r *registry.Replica, mono time.Duration) {
+		page := r.List(query)
+		shown.Revision, shown.NextCursor = r.Revision(), page.Next
+		size := 0
+		for i := range page.Leases {
+			if size > maxListBytes {
+				shown.NextCursor = page.Leases[i-1].ID
+				break
+			}
+			size += registry.CommandSize(&registry.Grant{Spec: page.Leases[i].Spec})
+			shown.Alive = append(shown.Alive, c.server.ShowLive(&page.Leases[i], r, mono))
+		}
+	})
+	shown.Count = len(shown.Alive)
+	return shown, nil, nil
+}
+
+// maxListBytes ends a page of leases with large meta early, since its frame waits in memory.
+const maxListBytes = 256 << 10
