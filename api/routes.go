@@ -183,6 +183,14 @@ func (s *Server) routeTable() []Route {
 			Query: inNS, Body: requiredBody, id: params.IsID, handle: s.mail.PostMessage,
 		},
 		{
+			Method: http.MethodPost, Path: wire.PathOwners + slashID + "/messages", operation: access.OpSend, Kind: Write,
+			Query: inNS, Body: requiredBody, id: params.IsID, handle: s.mail.PostOwnerMessage,
+		},
+		{
+			Method: http.MethodPost, Path: wire.PathServices + slashID + "/messages", operation: access.OpSend, Kind: Write,
+			Query: inNS, Body: requiredBody, id: params.IsName, handle: s.mail.PostServiceMessage,
+		},
+		{
 			Method: http.MethodGet, Path: pathMessages, operation: access.OpReceive, Kind: Read,
 			Query: slices.Concat(inNS, freshness, []string{params.After, params.Limit, params.Wait}), id: params.IsID, handle: s.mail.GetMessages,
 		},

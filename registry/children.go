@@ -119,12 +119,15 @@ func (s *State) endOrphan(slot uint32, parent uint64) {
 	s.endByCommand(slot, how, kind)
 }
 
-// LimitCascade replaces cascadeStep, so that a simulation with few leases has long cascades. All
-// replicas of a cluster need the same step, so a node never calls it.
-func (r *Replica) LimitCascade(step int) { r.families.step = step }
+// LimitCascade replaces cascadeStep and copySteps, so that a small simulation has long cascades.
+// All replicas of a cluster need the same step, so a node never calls it.
+func (r *Replica) LimitCascade(step int) { r.families.step, r.mail.steps = step, step }
 
-// Cascading reports whether children wait for an entry to follow their parent.
-func (s *State) Cascading() bool { return s.families.unsettled.Len() > 0 }
+// Cascading reports whether children wait for an entry to follow their parent, or mailboxes to
+// follow their lease.
+func (s *State) Cascading() bool {
+	return s.families.unsettled.Len() > 0 || len(s.mail.behind.slots) > 0
+}
 
 // Children returns the live children of an epoch. The state must not change meanwhile.
 func (s *State) Children(epoch uint64) iter.Seq[Lease] {

@@ -64,6 +64,7 @@ const (
 	kindContend
 	kindGrantBatch
 	kindLeaveIdle
+	kindDeliver
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -116,6 +117,8 @@ func (r *reader) command() Command {
 		return new(Redeliver).decode(r, kind)
 	case kindLimitNamespaces:
 		return new(LimitNamespaces).decode(r, kind)
+	case kindDeliver:
+		return new(Deliver).decode(r, kind)
 	case kindContend:
 		return new(Contend).decode(r, kind)
 	case kindGrantBatch:

@@ -109,7 +109,9 @@ func TestEveryFieldIsEncodedAndCounted(t *testing.T) {
 		case *SetRules:
 			c.Level = LatestRules // a higher one is refused
 		case *Send:
-			c.Body.Wall = 0 // comes from the entry
+			c.Body.Wall, c.Body.Owner, c.Body.Service = 0, "", "" // Apply sets them
+		case *Deliver:
+			c.Body.Wall, c.Body.Owner, c.Body.Service = 0, "", ""
 		}
 		data := AppendCommands(nil, []Command{c})
 		if got, err := DecodeCommands(data); err != nil || !reflect.DeepEqual(got, []Command{c}) {

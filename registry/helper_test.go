@@ -112,6 +112,9 @@ func audit(s *State) error {
 	if err := auditLocks(s); err != nil {
 		return err
 	}
+	if err := auditSharing(s); err != nil {
+		return err
+	}
 	return auditMail(s)
 }
 
@@ -328,6 +331,9 @@ func drawEntry(t *rapid.T, revision uint64) Entry {
 		})
 	}
 	for range rapid.IntRange(0, 3).Draw(t, "commands") {
+		if rapid.IntRange(0, 7).Draw(t, "delivers") == 7 {
+			e.Commands = append(e.Commands, drawDeliver(t))
+		}
 		if rapid.Bool().Draw(t, "of mail") {
 			e.Commands = append(e.Commands, drawMailCommand(t, rapid.SampledFrom([]uint64{0, 0, revision}).Draw(t, "mail epoch")))
 			continue

@@ -106,7 +106,7 @@ func (s *State) grantLease(c *Grant, checkQuota bool) Result {
 // takeOver ends the live lease of the id and grants a new one, in one event.
 func (s *State) takeOver(c *Grant, old uint32) Result {
 	s.nextRevision()
-	before, ended := s.endLease(old, ending{cause: CauseReplaced})
+	before, ended := s.endLease(old, ending{cause: CauseReplaced, keepsMail: s.leases.at(old).ties().Owner == c.Spec.Owner})
 	epoch := s.revision
 	if planted && s.faults.EpochReuse {
 		epoch = ended.Epoch
@@ -122,6 +122,7 @@ func (s *State) completeGrant(r Result) Result {
 	if s.timedBy(r.Lease.Slot) != r.Lease.Slot {
 		r.RemainingMS = s.timer.remaining(r.Lease.Slot)
 	}
+	s.welcome(r.Lease)
 	r.Pending = int(s.pendingCount(s.leases.at(r.Lease.Slot)))
 	return r
 }

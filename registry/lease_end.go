@@ -12,6 +12,7 @@ type ending struct {
 	stallMS    uint32
 	evictedBy  string
 	withParent bool
+	keepsMail  bool // the same owner takes the id over
 }
 
 // endLease removes a live lease from every index and adds its certificate, which has the
@@ -21,6 +22,9 @@ func (s *State) endLease(slot uint32, how ending) (*Lease, *Certificate) {
 	c := s.newCertificate(slot, how)
 	if before.Spec.IsDevice() {
 		s.noteSighting(before, how.cause)
+	}
+	if !how.keepsMail {
+		s.abandonCopies(slot)
 	}
 	s.removeLease(slot)
 	s.endContender(&c.Certificate)

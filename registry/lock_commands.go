@@ -189,6 +189,7 @@ func (s *State) dissolveLocks() {
 			}
 			s.locks.dequeue(c)
 			s.sum -= c.digest()
+			s.abandonCopies(slot)
 			s.removeLease(slot)
 		}
 		for _, b := range slots {

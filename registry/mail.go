@@ -1,5 +1,7 @@
 package registry
 
+import "cmp"
+
 // Identity names an id of a namespace.
 type Identity struct{ NS, ID string }
 
@@ -12,6 +14,8 @@ type Body struct {
 	Binary bool // Data is not JSON (body_b64)
 	Data   []byte
 	Wall   int64 // when the message was sent, in Unix milliseconds; set by Apply
+	// Owner or Service is the recipient of a Deliver; set by Apply.
+	Owner, Service string
 }
 
 // MessageState is the state of a message.
@@ -37,7 +41,12 @@ type Message struct {
 	Attempts uint32 // nacks
 	Size     uint32 // bytes of the body
 	Key      BodyKey
+	copyKey  BodyKey // of a copy, whose Key is that of its original: the key of its own records
 }
+
+// ReasonKey returns the key of the reason of the last nack. It is Key, except for the copies that a
+// Deliver makes.
+func (m *Message) ReasonKey() BodyKey { return cmp.Or(m.copyKey, m.Key) }
 
 // BodyKey is the key of a body, and of the reason of the last nack, in the durable image.
 type BodyKey [16]byte
@@ -137,6 +146,9 @@ type mailPage struct {
 func (p *mailPage) addDue(q sequence) bool {
 	for _, slot := range q {
 		m := p.mail.at(slot)
+		if p.mail.isStale(slot) {
+			continue
+		}
 		if m.due > p.now {
 			p.noteDue(m.due - p.now)
 			continue
@@ -206,10 +218,11 @@ func (s *State) DeadLetters(ns, id string, after uint64, limit int) []Message {
 		return nil
 	}
 	slots := b.dead[s.mail.indexAfter(b.dead, after):]
-	slots = slots[:min(len(slots), max(0, limit))]
-	list := make([]Message, len(slots))
-	for i, slot := range slots {
-		list[i] = s.mail.messageCopy(slot)
+	list := make([]Message, 0, min(len(slots), max(0, limit)))
+	for _, slot := range slots {
+		if len(list) < limit && !s.mail.isStale(slot) {
+			list = append(list, s.mail.messageCopy(slot))
+		}
 	}
 	return list
 }

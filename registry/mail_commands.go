@@ -22,23 +22,28 @@ func (c *Send) size() int    { return namedSize(c.NS, c.ID) + len(c.Body.From) +
 
 func (c *Send) encode(dst []byte) []byte {
 	dst = append(appendString(appendString(kindSend.append(dst), c.NS), c.ID), c.Message[:]...)
-	dst = appendString(binary.AppendUvarint(dst, c.TTL), c.Body.From)
-	dst = append(dst, boolBit(c.Body.Binary, 1))
-	return append(binary.AppendUvarint(dst, uint64(len(c.Body.Data))), c.Body.Data...)
+	return appendContent(binary.AppendUvarint(dst, c.TTL), &c.Body)
+}
+
+// appendContent appends the fields of a body that its sender sets.
+func appendContent(dst []byte, b *Body) []byte {
+	dst = append(appendString(dst, b.From), boolBit(b.Binary, 1))
+	return append(binary.AppendUvarint(dst, uint64(len(b.Data))), b.Data...)
+}
+
+// content reads what appendContent has appended. Data aliases the input.
+func (r *reader) content() Body {
+	return Body{From: r.string(), Binary: r.flags(1) != 0, Data: r.bytes()}
 }
 
 func (*Send) decode(r *reader, _ commandKind) Command {
-	c := &Send{NS: r.string(), ID: r.string(), Message: r.messageID(), TTL: r.uvarint()}
-	c.Body.From = r.string()
-	c.Body.Binary = r.flags(1) != 0
-	c.Body.Data = r.bytes() // aliases the data
-	return c
+	return &Send{NS: r.string(), ID: r.string(), Message: r.messageID(), TTL: r.uvarint(), Body: r.content()}
 }
 
 // apply puts a message at the end of a mailbox. A repeated Send changes nothing and gets
 // the current state of the message.
 func (c *Send) apply(s *State) Result {
-	b := s.mail.mailbox(c.NS, c.ID)
+	b := s.currentMailbox(c.NS, c.ID)
 	if b != nil {
 		if slot, known := s.mail.find(b, c.Message); known && !(planted && s.faults.DuplicateSendAgain) {
 			return s.withMail(s.unchangedResult(Duplicate), b, &MailResult{Message: s.mail.messageCopy(slot)})
@@ -50,14 +55,22 @@ func (c *Send) apply(s *State) Result {
 	if s.overMailQuota(c.NS, uint64(len(c.Body.Data))) || s.overNamespaceLimit(c.NS) {
 		return s.unchangedResult(OverQuota)
 	}
+	b = s.prepareMailbox(c.NS, c.ID, b)
+	slot := s.addMessage(b, c, 0)
+	return s.withMail(s.unchangedResult(OK), b, &MailResult{Message: s.mail.messageCopy(slot)})
+}
+
+// prepareMailbox begins a change that fills the mailbox b of an id, and opens it if b is nil. Each
+// mailbox needs a revision of its own, since revisions number and order mailboxes.
+func (s *State) prepareMailbox(ns, id string, b *mailbox) *mailbox {
 	s.nextRevision()
 	if b == nil {
-		b = s.openMailbox(c.NS, c.ID)
-	} else if b.isEmpty() {
+		return s.openMailbox(ns, id)
+	}
+	if b.isEmpty() {
 		s.mail.idle.remove(b.local)
 	}
-	slot := s.addMessage(b, c)
-	return s.withMail(s.unchangedResult(OK), b, &MailResult{Message: s.mail.messageCopy(slot)})
+	return b
 }
 
 // withMail adds the MailResult to the result of a command.
@@ -70,31 +83,38 @@ func (s *State) withMail(r Result, b *mailbox, m *MailResult) Result {
 }
 
 // addMessage adds the message of a Send. Its body goes to the durable image.
-func (s *State) addMessage(b *mailbox, c *Send) uint32 {
+func (s *State) addMessage(b *mailbox, c *Send, marks mark) uint32 {
 	slot := s.mail.takeSlot()
 	m := s.mail.at(slot)
-	m.id, m.box, m.size = c.Message, b.local, uint32(len(c.Body.Data))
+	m.id, m.size, m.marks = c.Message, uint32(len(c.Body.Data)), marks
 	m.ttl = uint32(min(c.TTL, math.MaxUint32))
+	s.insertMessage(b, slot, addMS(s.clusterMS, uint64(m.ttl)))
+	s.image.mail.keepBody(s.mail.bodyKey(slot), appendBody(&c.Body, s.wall))
+	return slot
+}
+
+// insertMessage adds the new message in a slot to a mailbox and to every index.
+func (s *State) insertMessage(b *mailbox, slot uint32, until uint64) {
+	m := s.mail.at(slot)
+	m.box = b.local
 	s.mail.ids.insert(s.mail.hash(b.local, m.id), slot)
-	s.enqueue(b, slot)
+	s.enqueue(b, slot, until)
+	s.mail.retainBody(slot)
 	s.sum += s.mail.digest(slot)
 	s.mail.deadlines.add(slot)
 	s.mail.countBody(slot)
 	s.entry.sent++
 	s.image.mail.messageChanged(slot, m)
-	s.image.mail.keepBody(s.mail.bodyKey(slot), appendBody(&c.Body, s.wall))
-	return slot
 }
 
-// enqueue puts a message at the end of its mailbox, with the next offset and its full TTL.
-func (s *State) enqueue(b *mailbox, slot uint32) {
+// enqueue puts a message at the end of its mailbox, with the next offset.
+func (s *State) enqueue(b *mailbox, slot uint32, until uint64) {
 	m := s.mail.at(slot)
 	s.changeMailbox(b, func(b *mailbox) {
 		b.last++
 		b.revision = s.revision
 	})
-	m.offset, m.state = b.last, MessagePending
-	m.until = addMS(s.clusterMS, uint64(m.ttl))
+	m.offset, m.state, m.until = b.last, MessagePending, until
 	b.pending = append(b.pending, slot)
 	b.bytes += uint64(m.size)
 	s.mail.recordOccupied(b)
@@ -132,7 +152,7 @@ func (*Requeue) decode(r *reader, _ commandKind) Command {
 
 // apply puts a dead letter at the end of its mailbox.
 func (c *Requeue) apply(s *State) Result {
-	b := s.mail.mailbox(c.NS, c.ID)
+	b := s.currentMailbox(c.NS, c.ID)
 	if b == nil {
 		return s.unchangedResult(NoMessage)
 	}
@@ -158,7 +178,7 @@ func (s *State) requeueMessage(b *mailbox, slot uint32) {
 		m.attempts = 0
 		m.marks |= moved
 		s.mail.first[slot] = first
-		s.enqueue(b, slot)
+		s.enqueue(b, slot, addMS(s.clusterMS, uint64(m.ttl)))
 	})
 	s.mail.deadlines.fix(slot)
 }
@@ -199,7 +219,7 @@ func (c *Ack) apply(s *State) Result {
 	if r, refused := s.checkEpoch(c.NS, c.ID, c.Epoch); refused {
 		return r
 	}
-	b := s.mail.mailbox(c.NS, c.ID)
+	b := s.currentMailbox(c.NS, c.ID)
 	if c.UpTo > s.lastOffset(b) {
 		return s.unchangedResult(BeyondEnd)
 	}
@@ -213,8 +233,12 @@ func (c *Ack) apply(s *State) Result {
 	slots = append(slots, s.readUpTo(b, c.UpTo)...)
 	slots = s.mail.sortByOffset(slots)
 	if len(slots) > 0 {
+		originals := s.mail.waitingOriginals(slots)
 		s.nextRevision()
 		s.endAcked(b, slots)
+		for _, slot := range originals {
+			s.endOriginal(slot)
+		}
 	}
 	return s.withMail(s.unchangedResult(OK), b, &MailResult{Acked: len(slots)})
 }
@@ -346,7 +370,7 @@ func (c *Nack) apply(s *State) Result {
 	if r, refused := s.checkEpoch(c.NS, c.ID, c.Epoch); refused {
 		return r
 	}
-	b := s.mail.mailbox(c.NS, c.ID)
+	b := s.currentMailbox(c.NS, c.ID)
 	slots, known := s.pendingAmong(b, c.Messages)
 	if !known {
 		return s.unchangedResult(NoMessage)

@@ -45,11 +45,7 @@ func (s *State) expireMessage(slot uint32) {
 // makeTombstone turns a message that is in no list any more into a tombstone with the current
 // revision, and deletes its body.
 func (s *State) makeTombstone(b *mailbox, slot uint32, state MessageState) {
-	s.mail.deadlines.remove(slot)
-	s.forgetReason(slot)
-	s.image.mail.dropBody(s.mail.bodyKey(slot), s.mail.at(slot))
-	s.mail.uncountBody(slot)
-	s.mail.recordOccupied(b)
+	s.releaseMessage(b, slot)
 	s.changeMessage(slot, func(m *message) {
 		m.state, m.until, m.due, m.place = state, s.clusterMS, s.revision, 0
 	})
@@ -59,6 +55,15 @@ func (s *State) makeTombstone(b *mailbox, slot uint32, state MessageState) {
 	s.mail.queueTombstone(b, slot)
 	s.entry.ended++
 	s.trimTombstones(b, 2)
+}
+
+// releaseMessage frees the deadline, the body and the quota of a message that is in no list any more.
+func (s *State) releaseMessage(b *mailbox, slot uint32) {
+	s.mail.deadlines.remove(slot)
+	s.forgetReason(slot)
+	s.releaseBody(slot)
+	s.mail.uncountBody(slot)
+	s.mail.recordOccupied(b)
 }
 
 // trimTombstones forgets the tombstones beyond the limit, but at most steps of them, so that
@@ -92,10 +97,17 @@ func (s *State) forgetTombstone(b *mailbox) {
 		s.widenGap(b, m.offset)
 	}
 	s.unqueueTombstone(b)
+	s.forgetMessage(b, slot)
+}
+
+// forgetMessage removes a released message that is in no list or queue.
+func (s *State) forgetMessage(b *mailbox, slot uint32) {
+	m := s.mail.at(slot)
 	s.sum -= s.mail.digest(slot)
 	s.image.mail.messageLost(s.mail.bodyKey(slot), m)
 	s.mail.ids.remove(s.mail.hash(b.local, m.id), slot)
 	delete(s.mail.first, slot)
+	delete(s.mail.receipts, slot)
 	s.mail.releaseSlot(slot)
 }
 
@@ -137,6 +149,7 @@ const mailSteps = 1000
 // ageMail expires messages, and forgets tombstones and mailboxes, that exceed a limit as of
 // the cluster time of the entry.
 func (s *State) ageMail() {
+	s.catchUpMailboxes()
 	s.expireMail()
 	forgotten := s.forgetTombstones()
 	s.forgetMailboxes(mailSteps + forgotten)

@@ -1,7 +1,6 @@
 package registry
 
 import (
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -67,11 +66,11 @@ func (i *mailImage) keepBody(key BodyKey, record []byte) {
 
 // dropBody deletes the body of a message that ended. A body that no Flush has passed on yet
 // is never written to the disk.
-func (i *mailImage) dropBody(key BodyKey, m *message) {
+func (i *mailImage) dropBody(key BodyKey, flushed bool) {
 	if record, ok := i.bodies[key]; ok {
 		delete(i.bodies, key)
 		i.bytes -= len(record) + recordOverhead
-	} else if m.marks&stored != 0 {
+	} else if flushed {
 		i.noteLost(KindBody, key)
 	}
 }
@@ -168,8 +167,10 @@ func (f *flushing) putMessage(slot uint32) {
 	start := f.reserveRoom()
 	f.block = f.state.mail.appendRecord(f.block, slot)
 	f.put(KindMessage, key[:], f.cutRecord(start))
-	if body, ok := f.state.image.mail.bodies[key]; ok && !(planted && f.state.faults.BodyUnsaved) {
-		f.put(KindBody, key[:], body)
+	content := f.state.mail.contentKey(slot)
+	if body, ok := f.state.image.mail.bodies[content]; ok && !(planted && f.state.faults.BodyUnsaved) {
+		f.put(KindBody, slices.Clone(content[:]), body)
+		delete(f.state.image.mail.bodies, content) // other messages may share it
 	}
 }
 
@@ -186,29 +187,56 @@ func appendMailboxKey(dst []byte, name Identity) []byte {
 
 func (b *mailbox) appendRecord(dst []byte) []byte {
 	dst = append(dst, imageVersion)
-	return appendUvarints(dst, b.number, b.last, b.revision, b.forgotten.From, b.forgotten.To)
+	dst = appendUvarints(dst, b.number, b.last, b.revision, b.forgotten.From, b.forgotten.To)
+	if b.behind {
+		dst = binary.AppendUvarint(dst, b.stale)
+	}
+	return dst
 }
 
 func (r *reader) mailboxRecord() mailbox {
-	return mailbox{
+	b := mailbox{
 		number: r.uvarint(), last: r.uvarint(), revision: r.uvarint(),
 		forgotten: Gap{r.uvarint(), r.uvarint()}, marks: stored,
 	}
+	if len(r.data) > 0 {
+		b.behind, b.stale = true, r.uvarint()
+	}
+	return b
 }
+
+// Bits of the record of a message.
+const (
+	recordReasoned = 1 << iota
+	recordCopied
+	recordOriginal
+	recordAll = 1<<iota - 1
+)
 
 // appendRecord appends the record of a message, without the mailbox and the first offset,
 // which are in its key.
 func (r *mailroom) appendRecord(dst []byte, slot uint32) []byte {
 	m := r.at(slot)
 	dst = append(append(dst, imageVersion), m.id[:]...)
-	dst = append(dst, byte(m.state), boolBit(m.marks&reasoned != 0, 1))
-	return appendUvarints(dst, m.offset, m.until, m.due, uint64(m.ttl), uint64(m.size), uint64(m.attempts))
+	dst = append(dst, byte(m.state), boolBit(m.marks&reasoned != 0, recordReasoned)|
+		boolBit(m.marks&copied != 0, recordCopied)|boolBit(m.marks&original != 0, recordOriginal))
+	dst = appendUvarints(dst, m.offset, m.until, m.due, uint64(m.ttl), uint64(m.size), uint64(m.attempts))
+	return r.appendSharing(dst, slot)
 }
 
 func (r *reader) messageRecord() message {
 	m := message{id: r.messageID(), state: MessageState(r.byte()), marks: stored}
-	if r.flags(1) != 0 {
+	flags := r.flags(recordAll)
+	if flags&recordReasoned != 0 {
 		m.marks |= reasoned
+	}
+	if flags&recordOriginal != 0 {
+		m.marks |= original
+	}
+	if flags&recordCopied != 0 {
+		if m.marks |= copied; m.marks&original != 0 || m.state > MessageDead {
+			r.fail()
+		}
 	}
 	m.offset, m.until, m.due = r.uvarint(), r.uvarint(), r.uvarint()
 	m.ttl, m.size, m.attempts = r.uvarint32(), r.uvarint32(), r.uvarint32()
@@ -218,10 +246,21 @@ func (r *reader) messageRecord() message {
 	return m
 }
 
+// Bits of the record of a body.
+const (
+	bodyBinary    = 1 << iota
+	bodyRecipient // an owner and a service follow the sender
+	bodyAll       = 1<<iota - 1
+)
+
 // appendBody returns the encoded body in a new slice.
 func appendBody(b *Body, wall int64) []byte {
-	dst := make([]byte, 0, len(b.Data)+len(b.From)+2*binary.MaxVarintLen64+2)
-	dst = appendString(append(dst, imageVersion, boolBit(b.Binary, 1)), b.From)
+	dst := make([]byte, 0, len(b.Data)+len(b.From)+len(b.Owner)+len(b.Service)+2*binary.MaxVarintLen64+2)
+	delivered := b.Owner != "" || b.Service != ""
+	dst = appendString(append(dst, imageVersion, boolBit(b.Binary, bodyBinary)|boolBit(delivered, bodyRecipient)), b.From)
+	if delivered {
+		dst = appendString(appendString(dst, b.Owner), b.Service)
+	}
 	return append(binary.AppendVarint(dst, wall), b.Data...)
 }
 
@@ -232,8 +271,12 @@ func DecodeBody(record []byte) (Body, error) {
 	if r.byte() != imageVersion {
 		return Body{}, fmt.Errorf("decode body: version: %w", ErrMalformed)
 	}
-	b := Body{Binary: r.flags(1) != 0, From: r.string(), Wall: r.varint()}
-	b.Data = r.rest()
+	flags := r.flags(bodyAll)
+	b := Body{Binary: flags&bodyBinary != 0, From: r.string()}
+	if flags&bodyRecipient != 0 {
+		b.Owner, b.Service = r.string(), r.string()
+	}
+	b.Wall, b.Data = r.varint(), r.rest()
 	if err := r.err(); err != nil {
 		return Body{}, fmt.Errorf("decode body: %w", err)
 	}
@@ -247,216 +290,4 @@ func DecodeReason(record []byte) (string, error) {
 		return "", fmt.Errorf("decode reason: version: %w", ErrMalformed)
 	}
 	return string(r.rest()), nil
-}
-
-// mailReplay is what a load of mailboxes needs until all records are there.
-type mailReplay struct {
-	numbers map[uint64]*loadedMailbox
-	bodies  tally // the bodies in the image
-	reasons tally // the reasons in the image
-}
-
-// loadedMailbox is a mailbox during a load. Its messages may come before its own record.
-type loadedMailbox struct {
-	box   *mailbox
-	named bool     // its own record was loaded
-	slots []uint32 // its messages
-}
-
-// tally is the number and a checksum of a set of keys, so that two sets can be compared.
-type tally struct {
-	count int
-	sum   uint64
-}
-
-func (t *tally) add(key BodyKey) {
-	t.count++
-	t.sum += mix(binary.BigEndian.Uint64(key[:8]), binary.BigEndian.Uint64(key[8:]))
-}
-
-// loadMail loads one record of a mailbox or a message. Bodies and reasons are only counted,
-// since they stay in the image.
-func (s *State) loadMail(kind Kind, key []byte, r *reader) error {
-	if kind == KindMailbox {
-		return s.loadMailbox(key, r)
-	}
-	if len(key) != len(BodyKey{}) {
-		return ErrMalformed
-	}
-	switch kind {
-	case KindMessage:
-		return s.loadMessage(BodyKey(key), r)
-	case KindBody:
-		s.replay.mail.bodies.add(BodyKey(key))
-	case KindReason:
-		s.replay.mail.reasons.add(BodyKey(key))
-	}
-	return nil
-}
-
-func (s *State) loadFloor(r *reader) error {
-	s.mail.floor = r.uvarint()
-	return r.err()
-}
-
-// mailboxOfNumber returns the mailbox with a number, which it creates if there is none.
-func (s *State) mailboxOfNumber(number uint64) *loadedMailbox {
-	m := &s.replay.mail
-	if m.numbers == nil {
-		m.numbers = make(map[uint64]*loadedMailbox)
-	}
-	l := m.numbers[number]
-	if l == nil {
-		l = &loadedMailbox{box: new(mailbox)}
-		s.mail.assignNumber(l.box)
-		m.numbers[number] = l
-	}
-	return l
-}
-
-func (s *State) loadMailbox(key []byte, r *reader) error {
-	name := reader{data: key}
-	who := Identity{NS: name.string()}
-	who.ID = string(name.rest())
-	v := r.mailboxRecord()
-	if err := r.err(); err != nil || name.bad {
-		return ErrMalformed
-	}
-	l := s.mailboxOfNumber(v.number)
-	if l.named {
-		return fmt.Errorf("two mailboxes of number %d: %w", v.number, ErrInconsistent)
-	}
-	l.named = true
-	v.Identity, v.name, v.local = who, who.hash(), l.box.local
-	*l.box = v
-	s.mail.names[who] = v.local
-	return nil
-}
-
-func (s *State) loadMessage(key BodyKey, r *reader) error {
-	m := r.messageRecord()
-	number, first := binary.BigEndian.Uint64(key[:8]), binary.BigEndian.Uint64(key[8:])
-	if err := r.err(); err != nil || m.offset == 0 || first == 0 {
-		return ErrMalformed
-	}
-	l := s.mailboxOfNumber(number)
-	slot := s.mail.takeSlot()
-	m.box = l.box.local
-	if m.offset != first {
-		m.marks |= moved
-		s.mail.first[slot] = first
-	}
-	*s.mail.at(slot) = m
-	l.slots = append(l.slots, slot)
-	return nil
-}
-
-// settleMail puts the loaded messages into their mailboxes and checks that all records fit
-// together.
-func (s *State) settleMail() error {
-	for number, l := range s.replay.mail.numbers {
-		if err := s.settleMailbox(number, l); err != nil {
-			return fmt.Errorf("mailbox of number %d: %w", number, err)
-		}
-	}
-	if len(s.mail.names) != len(s.replay.mail.numbers) {
-		return fmt.Errorf("two mailboxes of one id: %w", ErrInconsistent)
-	}
-	if s.mail.bodyKeys() != s.replay.mail.bodies || s.mail.reasonKeys() != s.replay.mail.reasons {
-		return fmt.Errorf("bodies or reasons do not belong to the messages: %w", ErrInconsistent)
-	}
-	s.sum += s.mail.sumDigests()
-	return nil
-}
-
-func (s *State) settleMailbox(number uint64, l *loadedMailbox) error {
-	b := l.box
-	if !l.named || number == 0 || number > b.revision || b.revision > s.revision || b.forgotten.To > b.last {
-		return ErrInconsistent
-	}
-	slices.SortFunc(l.slots, func(a, b uint32) int { return cmp.Compare(s.mail.at(a).offset, s.mail.at(b).offset) })
-	var tombstones []uint32
-	for i, slot := range l.slots {
-		if i > 0 && s.mail.at(l.slots[i-1]).offset == s.mail.at(slot).offset || !s.settleMessage(b, slot) {
-			return fmt.Errorf("message of offset %d: %w", s.mail.at(slot).offset, ErrInconsistent)
-		}
-		if m := s.mail.at(slot); m.state == MessageAcked || m.state == MessageExpired {
-			tombstones = append(tombstones, slot)
-		}
-	}
-	s.settleTombstones(b, tombstones)
-	s.mail.recordOccupied(b)
-	s.linkLease(b)
-	return nil
-}
-
-// settleMessage puts a message into the lists of its mailbox, except for the queue of
-// tombstones. It returns false if the message contradicts other records.
-func (s *State) settleMessage(b *mailbox, slot uint32) bool {
-	m := s.mail.at(slot)
-	if _, twice := s.mail.find(b, m.id); twice || m.offset > b.last || s.mail.firstOffset(slot) > m.offset {
-		return false
-	}
-	s.mail.ids.insert(s.mail.hash(b.local, m.id), slot)
-	switch m.state {
-	case MessagePending:
-		s.settlePending(b, slot)
-	case MessageDead:
-		b.dead = append(b.dead, slot)
-		b.deadBytes += uint64(m.size)
-		s.settleLive(slot)
-	case MessageExpired:
-		b.lost = append(b.lost, slot)
-		fallthrough
-	default:
-		return m.due <= s.revision && m.until <= s.clusterMS
-	}
-	return true
-}
-
-func (s *State) settlePending(b *mailbox, slot uint32) {
-	m := s.mail.at(slot)
-	b.pending = append(b.pending, slot)
-	b.bytes += uint64(m.size)
-	if m.attempts > 0 {
-		b.nacked = append(b.nacked, slot)
-	}
-	s.settleLive(slot)
-}
-
-func (s *State) settleLive(slot uint32) {
-	s.mail.countBody(slot)
-	s.mail.deadlines.add(slot)
-}
-
-// settleTombstones queues the tombstones of a mailbox in the order in which their messages
-// ended. A mailbox without messages and tombstones is idle.
-func (s *State) settleTombstones(b *mailbox, slots []uint32) {
-	slices.SortStableFunc(slots, func(x, y uint32) int { return cmp.Compare(s.mail.at(x).due, s.mail.at(y).due) })
-	for _, slot := range slots {
-		s.mail.queueTombstone(b, slot)
-	}
-	if b.isEmpty() {
-		s.mail.idle.add(b.local)
-	}
-}
-
-// bodyKeys returns the tally of the bodies that the image must have.
-func (r *mailroom) bodyKeys() (t tally) {
-	r.each(func(slot uint32, m *message) {
-		if m.state == MessagePending || m.state == MessageDead {
-			t.add(r.bodyKey(slot))
-		}
-	})
-	return t
-}
-
-// reasonKeys returns the tally of the reasons that the image must have.
-func (r *mailroom) reasonKeys() (t tally) {
-	r.each(func(slot uint32, m *message) {
-		if m.marks&reasoned != 0 {
-			t.add(r.bodyKey(slot))
-		}
-	})
-	return t
 }

@@ -22,7 +22,7 @@ func (d *disk) record(s *State, kind Kind, key BodyKey) []byte {
 func (d *disk) bodies(s *State) error {
 	var wrong error
 	s.mail.each(func(slot uint32, m *message) {
-		record := d.record(s, KindBody, s.mail.bodyKey(slot))
+		record := d.record(s, KindBody, s.mail.contentKey(slot))
 		if m.state == MessageAcked || m.state == MessageExpired {
 			return // the next Flush sees to it that nothing is left
 		}

@@ -26,6 +26,8 @@ type message struct {
 const (
 	moved    mark = 4 << iota // it was requeued: the keys of its records have its first offset
 	reasoned                  // its last nack had a reason
+	copied                    // it is a pending or dead copy of an original, whose body it shares
+	original                  // a Deliver made it, in the mailbox of an owner or a service
 )
 
 // messages is a slab of messages, like the slab of leases.

@@ -32,6 +32,11 @@ type mailbox struct {
 	marks mark
 
 	occupied bool // it has pending messages or dead letters
+
+	behind bool   // it awaits State.catchUp
+	turn   uint32 // position in mailroom.behind
+	copies uint32 // pending messages and dead letters that are copies
+	stale  uint64 // copies up to this offset were for a lease that has ended; 0 unless behind
 }
 
 // The limits of mailboxes until a Serve sets others.
@@ -68,7 +73,12 @@ func (s *State) mailboxFull(b *mailbox, size uint64, known bool) bool {
 			return true
 		}
 	}
-	return b != nil && (len(b.pending) >= int(l.Messages) || b.bytes+size > l.Bytes) || size > l.Bytes
+	return !l.admit(b, size)
+}
+
+// admit reports whether the limits of one mailbox, which may be nil, allow one more message.
+func (l MailLimits) admit(b *mailbox, size uint64) bool {
+	return size <= l.Bytes && (b == nil || len(b.pending) < int(l.Messages) && b.bytes+size <= l.Bytes)
 }
 
 // openMailbox creates the mailbox of an id, with the current revision as its number.
@@ -110,9 +120,9 @@ func (s *State) pendingCount(l *lease) uint32 {
 // hash returns the hash of an identity that the digest uses. It is the same on every node.
 func (i Identity) hash() uint64 { return mixString(mixString(0, i.NS), i.ID) }
 
-// isEmpty tells whether the mailbox has neither messages nor tombstones.
+// isEmpty tells whether the mailbox has neither messages nor tombstones, and awaits none.
 func (b *mailbox) isEmpty() bool {
-	return len(b.pending) == 0 && len(b.dead) == 0 && b.tombstones == 0
+	return len(b.pending) == 0 && len(b.dead) == 0 && b.tombstones == 0 && !b.behind
 }
 
 // changeMailbox changes fields of a mailbox by f, and updates the digest and the durable
@@ -160,6 +170,7 @@ func (s *State) raiseFloor(last uint64) {
 // index in boxes. It differs between nodes and is no part of the replicated state.
 type mailroom struct {
 	messages
+	sharing
 	ids       table    // messages by mailbox and id
 	deadlines slotHeap // pending messages and dead letters, by until
 	boxes     []*mailbox
@@ -167,6 +178,7 @@ type mailroom struct {
 	names     map[Identity]uint32
 	aging     slotHeap          // mailboxes with tombstones, by the end of the oldest one
 	idle      slotHeap          // empty mailboxes, by their last change
+	behind    slotHeap          // mailboxes that await State.catchUp, by number
 	first     map[uint32]uint64 // the first offsets of requeued messages
 	floor     uint64            // the highest offset of all forgotten mailboxes; new ones begin above it
 	gaps      forgottenGaps
@@ -224,12 +236,17 @@ func (r *mailroom) init() {
 	r.names, r.first = make(map[Identity]uint32), make(map[uint32]uint64)
 	r.used = make(map[string]uint64)
 	r.gaps.init()
+	r.sharing.init()
 	r.seed = maphash.String(maphash.MakeSeed(), "")
 	r.ids.hash = func(slot uint32) uint64 { return r.hash(r.at(slot).box, r.at(slot).id) }
 	r.deadlines = slotHeap{before: r.expiresSooner, place: func(slot uint32) *uint32 { return &r.at(slot).place }}
 	byNumber := func(n uint32) *uint32 { return &r.boxes[n].place }
 	r.aging = slotHeap{before: r.hasOlderTombstone, place: byNumber}
 	r.idle = slotHeap{before: func(a, b uint32) bool { return r.boxes[a].revision < r.boxes[b].revision }, place: byNumber}
+	r.behind = slotHeap{
+		before: func(a, b uint32) bool { return r.boxes[a].number < r.boxes[b].number },
+		place:  func(n uint32) *uint32 { return &r.boxes[n].turn },
+	}
 }
 
 func (r *mailroom) hash(box uint32, id MessageID) uint64 {
@@ -270,6 +287,14 @@ func (r *mailroom) find(b *mailbox, id MessageID) (uint32, bool) {
 	})
 }
 
+// knows reports whether a mailbox, which may be nil, has a message or its tombstone.
+func (r *mailroom) knows(b *mailbox, id MessageID) (known bool) {
+	if b != nil {
+		_, known = r.find(b, id)
+	}
+	return known
+}
+
 // firstOffset returns the first offset of a message, which is part of the keys of its records.
 func (r *mailroom) firstOffset(slot uint32) uint64 {
 	if m := r.at(slot); m.marks&moved == 0 {
@@ -304,7 +329,11 @@ func (r *mailroom) assignNumber(b *mailbox) {
 // messageCopy returns a copy of a message for readers.
 func (r *mailroom) messageCopy(slot uint32) Message {
 	m := r.at(slot)
-	return Message{ID: m.id, Offset: m.offset, State: m.state, Attempts: m.attempts, Size: m.size, Key: r.bodyKey(slot)}
+	v := Message{ID: m.id, Offset: m.offset, State: m.state, Attempts: m.attempts, Size: m.size, Key: r.bodyKey(slot)}
+	if m.marks&copied != 0 {
+		v.Key, v.copyKey = r.sources[slot], v.Key
+	}
+	return v
 }
 
 // digest hashes a message without its body and the reason of its last nack.
@@ -313,7 +342,7 @@ func (r *mailroom) digest(slot uint32) uint64 {
 	h := mix(binary.LittleEndian.Uint64(m.id[:]), binary.LittleEndian.Uint64(m.id[8:]))
 	h = mix(h, r.boxes[m.box].number)
 	h = mix(mix(h, m.offset), r.firstOffset(slot))
-	h = mix(mix(h, m.until), m.due)
+	h = r.digestSharing(mix(mix(h, m.until), m.due), slot)
 	return mix(mix(h, uint64(m.ttl)<<32|uint64(m.size)), uint64(m.attempts)<<8|uint64(m.state))
 }
 
@@ -321,6 +350,9 @@ func (r *mailroom) digest(slot uint32) uint64 {
 func (b *mailbox) digest() uint64 {
 	h := mix(b.name, b.number)
 	h = mix(mix(h, b.last), b.revision)
+	if b.behind {
+		h = mix(h, b.stale)
+	}
 	return mix(mix(h, b.forgotten.From), b.forgotten.To)
 }
 

@@ -10,29 +10,32 @@ type Code uint8
 
 // The codes. With all but OK and Duplicate the request is refused.
 const (
-	OK             Code = iota
-	Duplicate           // the same seq, or the same Idempotency-Key, again
-	NotFound            // lease_not_found
-	Superseded          // a newer epoch holds the id: CurrentEpoch
-	StaleSequence       // seq lower than the last one accepted: CurrentSeq
-	Ended               // lease_ended: Certificate
-	Taken               // id_taken: Lease is the holder's
-	Jump                // seq more than 1,000,000 ahead
-	WrongTerm           // a Serve, an Expire or a Hold of another term: no effect
-	ForeignCluster      // a Serve of another cluster id: no effect
-	NoMessage           // message_not_found
-	MailboxFull         // mailbox_full: a limit of the mailbox or of all mail
-	BeyondEnd           // an Ack up to an offset that was not given yet
-	OverQuota           // quota_exceeded: a Grant or a Send beyond the Quotas
-	TooManyTokens       // MaxTokens tokens are valid
-	NoOtherAdmin        // the first token is the only one that can create tokens
-	RulesTooOld         // the command needs a higher rules level: no effect
-	Locked              // the lock has no free slot for the contender
-	NoLock              // the lease contends for no lock
-	NoParent            // the parent of a Grant is not live: see State.WhyNotLive
-	BadParent           // the parent of a Grant is a child, or has the id of the Grant
-	OverOwnerLimit      // a Grant beyond Grant.OwnerLimit or MaxDevices
-	TooMuchMeta         // a MetaMerge beyond MaxMetaPairs
+	OK                Code = iota
+	Duplicate              // the same seq, or the same Idempotency-Key, again
+	NotFound               // lease_not_found
+	Superseded             // a newer epoch holds the id: CurrentEpoch
+	StaleSequence          // seq lower than the last one accepted: CurrentSeq
+	Ended                  // lease_ended: Certificate
+	Taken                  // id_taken: Lease is the holder's
+	Jump                   // seq more than 1,000,000 ahead
+	WrongTerm              // a Serve, an Expire or a Hold of another term: no effect
+	ForeignCluster         // a Serve of another cluster id: no effect
+	NoMessage              // message_not_found
+	MailboxFull            // mailbox_full: a limit of the mailbox or of all mail
+	BeyondEnd              // an Ack up to an offset that was not given yet
+	OverQuota              // quota_exceeded: a Grant or a Send beyond the Quotas
+	TooManyTokens          // MaxTokens tokens are valid
+	NoOtherAdmin           // the first token is the only one that can create tokens
+	RulesTooOld            // the command needs a higher rules level: no effect
+	Locked                 // the lock has no free slot for the contender
+	NoLock                 // the lease contends for no lock
+	NoParent               // the parent of a Grant is not live: see State.WhyNotLive
+	BadParent              // the parent of a Grant is a child, or has the id of the Grant
+	OverOwnerLimit         // a Grant beyond Grant.OwnerLimit or MaxDevices
+	TooMuchMeta            // a MetaMerge beyond MaxMetaPairs
+	SenderFull             // the sender of a Deliver has used its share of what may wait for the owner
+	TooManyRecipients      // a Deliver beyond MaxRecipients or MaxRecipientLeases
+	Busy                   // the entry of a Deliver has copied too many messages; a later one may accept it
 )
 
 // MaxJump is the most by which a seq may exceed the last one.
@@ -69,6 +72,8 @@ type Result struct {
 	Buried int
 	// Mail is the result of a Send, an Ack, a Nack or a Requeue.
 	Mail *MailResult
+	// Fanout is the result of a Deliver that was not refused.
+	Fanout *Fanout
 }
 
 // BeatResult is the outcome of one beat.
@@ -128,6 +133,7 @@ const (
 	resultCreated
 	resultCertificate
 	resultMail
+	resultFanout
 	resultAll = 1<<iota - 1
 )
 
@@ -137,7 +143,7 @@ const resultSizeMin = 10
 func appendResult(dst []byte, t *Result) []byte {
 	dst = append(dst, byte(t.Code), boolBit(t.Lease != nil, resultLease)|
 		boolBit(t.Created, resultCreated)|boolBit(t.Certificate != nil, resultCertificate)|
-		boolBit(t.Mail != nil, resultMail))
+		boolBit(t.Mail != nil, resultMail)|boolBit(t.Fanout != nil, resultFanout))
 	dst = appendUvarints(dst, t.Revision, t.ReplacedEpoch, t.CurrentEpoch, t.CurrentSeq, uint64(t.Buried), uint64(t.Pending))
 	dst = binary.AppendVarint(dst, t.RemainingMS)
 	if t.Lease != nil {
@@ -148,6 +154,9 @@ func appendResult(dst []byte, t *Result) []byte {
 	}
 	if t.Mail != nil {
 		dst = appendMailResult(dst, t.Mail)
+	}
+	if t.Fanout != nil {
+		dst = t.Fanout.append(dst)
 	}
 	return appendBeatResults(dst, t.Beats)
 }
@@ -168,6 +177,9 @@ func (r *reader) result() Result {
 	}
 	if carried&resultMail != 0 {
 		t.Mail = r.mailResult()
+	}
+	if carried&resultFanout != 0 {
+		t.Fanout = new(r.fanout())
 	}
 	t.Beats = r.beatResults()
 	return t

@@ -46,12 +46,12 @@ type MailboxCount struct {
 	OldestAgeMS   uint64 // of the oldest pending message, in cluster time
 }
 
-// ScanMailboxes is like ScanSilent, for mailboxes with pending messages or dead letters.
+// ScanMailboxes is like ScanSilent, for the mailboxes of ids with pending messages or dead letters.
 func (r *Replica) ScanMailboxes(from int, mono time.Duration, found []MailboxCount) (_ []MailboxCount, next int, more bool) {
 	end, now := len(r.mail.boxes), r.ClusterNow(mono)
 	next = min(from+mailboxScanStep, end)
 	for i := from; i < next; i++ {
-		if b := r.mail.boxes[i]; b != nil && b.occupied {
+		if b := r.mail.boxes[i]; b != nil && b.occupied && !b.isInternal() {
 			found = append(found, MailboxCount{b.NS, b.ID, len(b.pending), len(b.dead), r.mail.oldestAge(b, now)})
 		}
 	}

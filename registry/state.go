@@ -64,6 +64,7 @@ type entryContext struct {
 	locks    []Identity // see Outcome.Locks
 	sent     int        // messages that were sent
 	ended    int        // messages that ended
+	copied   int        // messages that catchUp has looked at
 
 	results []Result // memory to reuse, see Replica.Reuse
 	beats   []BeatResult

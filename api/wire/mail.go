@@ -127,6 +127,9 @@ type MailboxesPage struct {
 	Totals     MailboxTotals  `json:"totals"` // of all pages
 	AgeMS      int64          `json:"age_ms"` // time since the node computed the list
 	NextCursor string         `json:"next_cursor,omitempty"`
+	// Waiting counts the messages to owners that no device has acknowledged. Mailboxes and Totals
+	// have only their copies. It is 0 for a token that is bound to ids.
+	Waiting int `json:"waiting,omitempty"`
 }
 
 // MailboxCount has the counts of a mailbox with pending messages or dead letters.

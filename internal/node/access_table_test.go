@@ -77,6 +77,8 @@ var routeRows = []accessRow{
 
 	{"POST /v1/mailboxes/{id}/messages?ns=shop", `{"body":1}`, holderRoles, inNamespace, 201},
 	{"POST /v1/mailboxes/{id}/messages?ns=shop", `{"body":1,"from":"web-2"}`, holderRoles, ownID, 201},
+	{"POST /v1/owners/{id}/messages?ns=shop", `{"body":1}`, holderRoles, inNamespace, 201},
+	{"POST /v1/services/{id}/messages?ns=shop", `{"body":1,"from":"web-2"}`, holderRoles, ownID, 201},
 	{"GET /v1/mailboxes/{id}/messages?ns=shop&wait_ms=0", "", holderRoles, ownID, 200},
 	{"GET /v1/mailboxes/{id}/messages/{msg}?ns=shop", "", holderRoles, ownID, 200},
 	{"POST /v1/mailboxes/{id}/ack?ns=shop", `{"ids":["{msg}"]}`, holderRoles, ownID, 200},
@@ -120,6 +122,7 @@ var frameRows = []accessRow{
 	{"leave", `"id":"{id}","epoch":{epoch}`, holderRoles, ownID, 200},
 	{"send", `"to":"{id}","body":1`, holderRoles, inNamespace, 200},
 	{"send", `"to":"{id}","body":1,"from":"web-2"`, holderRoles, ownID, 200},
+	{"send", `"owner":"ann","body":1`, holderRoles, inNamespace, 200},
 	{"ack", `"id":"{id}","ids":["{msg}"]`, holderRoles, ownID, 200},
 	{"nack", `"id":"{id}","ids":["{msg}"]`, holderRoles, ownID, 200},
 	{"watch", `"service":"web"`, allRoles, inNamespace, 200},

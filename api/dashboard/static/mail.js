@@ -11,7 +11,7 @@ import { contentWidth, html, isPhone, nothing, redraw, redrawAndFocus, repeat, s
 import { formatCount, formatDuration, formatMinute, formatNumber } from './words.js';
 
 /** @typedef {{id: string, pending: number, dead: number, oldest_age_ms: number}} Mailbox */
-/** @typedef {{mailboxes: Mailbox[], totals: {mailboxes: number, pending: number, dead: number}, next_cursor?: string}} MailboxPage */
+/** @typedef {{mailboxes: Mailbox[], totals: {mailboxes: number, pending: number, dead: number}, next_cursor?: string, waiting?: number}} MailboxPage */
 
 const PAGE_SIZE = 100;
 
@@ -85,12 +85,14 @@ class MailView {
     const { value: page, error } = this.page;
     if (!page) return waitingView('Mail', error);
     const { letters } = this;
-    if (!page.totals.pending && !page.totals.dead && !letters) return [noMailView(), outdatedNote(error)];
+    if (!page.totals.pending && !page.totals.dead && !letters) {
+      return [page.waiting ? viewHead('No message waits in a mailbox', ownersLead(page)) : noMailView(), outdatedNote(error)];
+    }
     const { mailboxes, totals } = page;
     const byAge = this.cursors.length === 0;
     const complete = byAge && mailboxes.length >= totals.mailboxes;
     const close = () => letters && this.toggle(letters.id);
-    return html`${viewHead(mailTitle(page, complete), mailLead(mailboxes, totals.dead, byAge))} ${outdatedNote(error)}
+    return html`${viewHead(mailTitle(page, complete), [ownersLead(page), ...mailLead(mailboxes, totals.dead, byAge)])} ${outdatedNote(error)}
       <div class="mail-columns" @keydown=${(/** @type {KeyboardEvent} */ press) => press.key === 'Escape' && close()}>
         <div>${this.renderTable(mailboxes)} ${complete ? nothing : this.renderPager(page)}</div>
         ${letters?.render(close)}
@@ -215,6 +217,11 @@ function mailLead(mailboxes, dead, byAge) {
     sentences.push(html`${first ? html`<a href=${href('mail', first.id)}>${count}</a>` : count} ${dead === 1 ? 'was' : 'were'} given back too often.`);
   }
   return sentences;
+}
+
+/** @param {MailboxPage} page */
+function ownersLead({ waiting }) {
+  return waiting ? `${formatCount(waiting, 'message to an owner waits', 'messages to owners wait')} for a device to acknowledge. ` : '';
 }
 
 function noMailView() {

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
@@ -30,6 +31,41 @@ func (s *Service) SendMessage(ctx context.Context, who access.Caller, ns, to str
 		return wire.Sent{}, err
 	}
 	return render.Sent(&result), nil
+}
+
+// DeliverMessage copies the message that f, a wire.NewMessage, describes to the devices of an
+// owner or, if owner is "", to the members of a service.
+func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, owner, service string, f *params.Members) (wire.Delivered, error) {
+	m := f.Message(s.Limits.MaxMessage)
+	if err := f.Done(); err != nil {
+		return wire.Delivered{}, err
+	}
+	if err := s.Access.AuthorizeRecipient(who, ns, owner, service); err != nil {
+		return wire.Delivered{}, err
+	}
+	if err := s.Access.AuthorizeSender(who, ns, m.Body.From); err != nil {
+		return wire.Delivered{}, err
+	}
+	field := "owner"
+	if owner == "" {
+		field = "service"
+	}
+	switch reached, err := s.ReachedRules(ctx, registry.PresenceRules); {
+	case err != nil:
+		return wire.Delivered{}, err
+	case !reached:
+		return wire.Delivered{}, problem.Invalid(field, "messages to owners and services need rules level %d, which the cluster takes about 10 s after "+
+			"every node runs a version that knows it: upgrade or remove the older nodes (see rollcall cluster status)", registry.PresenceRules)
+	}
+	c := &registry.Deliver{NS: ns, Owner: owner, Service: service, Message: m.Message, TTL: m.TTL, Body: m.Body}
+	result, err := s.Commit(ctx, c)
+	if err == nil {
+		err = problem.OfDelivery(&result, c)
+	}
+	if err != nil {
+		return wire.Delivered{}, err
+	}
+	return render.Delivered(c.Message, &result), nil
 }
 
 // AckMessages ends the messages that f, a wire.Ack, names: they were dealt with. The
@@ -119,7 +155,8 @@ func (s *Service) checkMissing(box registry.Identity, seen *registry.Message) (e
 
 // nackReason returns the reason of the last nack of a message, "" when it had none.
 func (s *Service) nackReason(m *registry.Message) (string, error) {
-	record, _, err := s.Node.Record(registry.KindReason, m.Key[:])
+	key := m.ReasonKey()
+	record, _, err := s.Node.Record(registry.KindReason, key[:])
 	if err != nil {
 		return "", fmt.Errorf("read the reason of message %s: %w", render.UUID(m.ID), err)
 	}

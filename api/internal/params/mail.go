@@ -28,6 +28,22 @@ func (f *Members) Message(most int) registry.Send {
 	return c
 }
 
+// Recipient takes to, owner or service of a send in a session, exactly one of which must be there.
+func (f *Members) Recipient() (to, owner, service string) {
+	owner, isOwner := f.Text("owner", IsID)
+	service, isService := f.Text("service", IsName)
+	to, isID := f.Text("to", IsID)
+	switch {
+	case isID && (isOwner || isService):
+		f.Fail("to", "owner or service is there too: want one of them")
+	case isOwner && isService:
+		f.Fail("service", "owner is there too: want one of them")
+	default:
+		f.Require("to", isID || isOwner || isService)
+	}
+	return to, owner, service
+}
+
 // content takes body or body_b64, exactly one of which must be there.
 func (f *Members) content(most int) (data []byte, binary bool) {
 	v, isJSON := f.takeAny("body") // null is a message, too

@@ -27,6 +27,17 @@ func Sent(result *registry.Result) wire.Sent {
 	}
 }
 
+// Delivered returns the response to a message for an owner or a service.
+func Delivered(id registry.MessageID, result *registry.Result) wire.Delivered {
+	return wire.Delivered{
+		ID:         UUID(id),
+		Recipients: result.Fanout.Recipients,
+		Skipped:    result.Fanout.Skipped,
+		Duplicate:  result.Code == registry.Duplicate,
+		Revision:   result.Revision,
+	}
+}
+
 // Gap returns a range of expired messages, nil for nil.
 func Gap(gap *registry.Gap) *wire.Gap {
 	if gap == nil {
@@ -43,6 +54,8 @@ func Message(m *registry.Message, body *registry.Body) wire.Message {
 		From:       body.From,
 		EnqueuedAt: wire.Time(body.Wall),
 		Attempts:   m.Attempts,
+		Owner:      body.Owner,
+		Service:    body.Service,
 	}
 	if body.Binary {
 		shown.BodyB64 = new(base64.StdEncoding.EncodeToString(body.Data))
@@ -69,12 +82,14 @@ type cborMessage struct {
 	EnqueuedAt wire.Time       `json:"enqueued_at"`
 	Attempts   uint32          `json:"attempts"`
 	Reason     string          `json:"reason,omitempty"`
+	Owner      string          `json:"owner,omitempty"`
+	Service    string          `json:"service,omitempty"`
 }
 
 func messageInCBOR(m *wire.Message) (cborMessage, error) {
 	c := cborMessage{
 		ID: m.ID, Offset: m.Offset, From: m.From, BodyB64: m.BodyB64,
-		EnqueuedAt: m.EnqueuedAt, Attempts: m.Attempts, Reason: m.Reason,
+		EnqueuedAt: m.EnqueuedAt, Attempts: m.Attempts, Reason: m.Reason, Owner: m.Owner, Service: m.Service,
 	}
 	if m.Body == nil {
 		return c, nil

@@ -35,6 +35,24 @@ func (s *Mail) PostMessage(ctx context.Context, r *exchange.Request) (exchange.R
 	return messageCreated(r, sent), nil
 }
 
+// PostOwnerMessage sends a message to the devices of an owner.
+func (s *Mail) PostOwnerMessage(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	return s.deliver(ctx, r, r.ID, "")
+}
+
+// PostServiceMessage sends a message to the members of a service.
+func (s *Mail) PostServiceMessage(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	return s.deliver(ctx, r, "", r.ID)
+}
+
+func (s *Mail) deliver(ctx context.Context, r *exchange.Request, owner, service string) (exchange.Response, error) {
+	delivered, err := s.DeliverMessage(ctx, r.Caller, r.NS, owner, service, r.MessageMembers())
+	if delivered.Duplicate {
+		return exchange.OK(delivered), nil
+	}
+	return exchange.Response{Status: http.StatusCreated, Body: delivered}, err
+}
+
 func messageCreated(r *exchange.Request, sent wire.Sent) exchange.Response {
 	setLocation(r, wire.PathMailboxes+"/"+url.PathEscape(r.ID)+"/messages/"+sent.ID)
 	return exchange.Response{Status: http.StatusCreated, Body: sent}

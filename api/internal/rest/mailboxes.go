@@ -157,6 +157,9 @@ func (s *Mail) GetMailboxes(ctx context.Context, r *exchange.Request) (exchange.
 	list := cmp.Or(res.value[r.NS], new(mailboxList))
 	ranges := list.visibleRanges(r.Caller)
 	body := wire.MailboxesPage{Totals: list.sumRanges(ranges), AgeMS: res.ageMS()}
+	if t := r.Caller.Token; t == nil || len(t.IDs) == 0 || slices.Contains(t.IDs, "*") {
+		s.Node.View(func(replica *registry.Replica, _ time.Duration) { body.Waiting = replica.WaitingIn(r.NS) })
+	}
 	var more bool
 	if order == orderOldest { // ages change all the time, so no cursor could continue this order
 		body.Mailboxes = list.oldestRows(ranges, min(p.limit, body.Totals.Mailboxes))

@@ -233,7 +233,12 @@ func (c *session) updateLease(ctx context.Context, q *call, f *params.Members) (
 }
 
 func (c *session) sendMessage(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
-	sent, err := c.server.SendMessage(ctx, c.caller, q.ns, f.LeaseID("to"), f)
+	to, owner, service := f.Recipient()
+	if owner != "" || service != "" {
+		delivered, err := c.server.DeliverMessage(ctx, c.caller, q.ns, owner, service, f)
+		return delivered, nil, err
+	}
+	sent, err := c.server.SendMessage(ctx, c.caller, q.ns, to, f)
 	return sent, nil, err
 }
 

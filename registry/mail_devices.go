@@ -1,0 +1,138 @@
+package registry
+
+import "slices"
+
+// A mailbox falls behind when its lease ends while it has copies, and when a device gets its id
+// while messages wait for the owner. It catches up in the same entry, unless that entry has too
+// much of this work, as in a batch of grants or a mass expiry. Until then its stale copies are
+// hidden from readers, and a command that names the mailbox makes it catch up first.
+
+// copySteps is the number of copies after which an entry starts no further catch-up.
+const copySteps = 5000
+
+// catchUpHeadroom is the factor by which the copies for new devices may exceed
+// MailLimits.TotalBytes and Quotas.MailBytes. Without headroom, messages that have used up a quota
+// could never be read and acknowledged.
+const catchUpHeadroom = 2
+
+// mailboxOf returns the mailbox of a live lease, or nil.
+func (s *State) mailboxOf(slot uint32) *mailbox {
+	if n := s.leases.at(slot).box; n != 0 {
+		return s.mail.boxes[n-1]
+	}
+	return nil
+}
+
+// abandonCopies makes the copies in the mailbox of a lease stale. It takes no revision, so that a
+// caller may be between a change and its event.
+func (s *State) abandonCopies(slot uint32) {
+	if b := s.mailboxOf(slot); b != nil && b.copies > 0 {
+		s.fallBehind(b, b.last)
+	}
+}
+
+// welcome gives a new lease the messages that wait for its owner, if it is a device.
+func (s *State) welcome(l *Lease) {
+	b := s.mailboxOf(l.Slot)
+	if l.Spec.IsDevice() && s.Waiting(l.NS, l.Spec.Owner) > 0 {
+		if b == nil || !b.behind {
+			b = s.prepareMailbox(l.NS, l.ID, b)
+			s.markMailboxChanged(b)
+			s.fallBehind(b, 0)
+		}
+	}
+	if b != nil && b.behind && s.entry.copied < s.mail.steps {
+		s.catchUp(b)
+	}
+}
+
+// fallBehind queues a mailbox that is not idle for catchUp. The copies up to an offset become stale.
+func (s *State) fallBehind(b *mailbox, stale uint64) {
+	if !b.behind {
+		s.mail.behind.add(b.local)
+	}
+	s.changeMailbox(b, func(b *mailbox) { b.behind, b.stale = true, stale })
+}
+
+// isStale reports whether a message is a copy for an earlier lease of its mailbox's id.
+func (r *mailroom) isStale(slot uint32) bool {
+	m := r.at(slot)
+	return m.marks&copied != 0 && m.offset <= r.boxes[m.box].stale
+}
+
+// currentMailbox returns the mailbox of an id after it has caught up, or nil.
+func (s *State) currentMailbox(ns, id string) *mailbox {
+	b := s.mail.mailbox(ns, id)
+	if b != nil && b.behind {
+		s.catchUp(b)
+	}
+	return b
+}
+
+// catchUpMailboxes does the work that the commands of this entry and of earlier ones have left.
+func (s *State) catchUpMailboxes() {
+	for limit := s.mail.steps + s.entry.sent; s.entry.copied < limit; {
+		n, some := s.mail.behind.first()
+		if !some {
+			break
+		}
+		s.catchUp(s.mail.boxes[n])
+	}
+	s.entry.copied = 0
+}
+
+// catchUp drops the stale copies of a mailbox and adds what waits for its device.
+func (s *State) catchUp(b *mailbox) {
+	s.entry.copied++
+	if b.stale != 0 {
+		s.entry.copied += len(b.pending) + len(b.dead)
+		s.nextRevision()
+		s.markMailboxChanged(b)
+		s.dropStale(b, b.pending)
+		s.dropStale(b, b.dead)
+	}
+	if slot, alive := s.findID(b.NS, b.ID); alive {
+		if spec := s.leases.at(slot).ties(); spec.IsDevice() {
+			s.copyWaiting(b, spec.Owner)
+		}
+	}
+	s.mail.behind.remove(b.local)
+	s.changeMailbox(b, func(b *mailbox) { b.behind, b.stale = false, 0 })
+	if b.isEmpty() {
+		s.mail.idle.add(b.local)
+	}
+}
+
+// dropStale removes the stale copies in one list of a mailbox. They leave no tombstones, which would
+// keep a device that returns under the same id from getting the message again.
+func (s *State) dropStale(b *mailbox, list sequence) {
+	stale := slices.DeleteFunc(slices.Clone(list), func(slot uint32) bool { return !s.mail.isStale(slot) })
+	s.unlistMessages(b, stale...)
+	for _, slot := range stale {
+		s.releaseMessage(b, slot)
+		s.forgetMessage(b, slot)
+	}
+}
+
+// copyWaiting copies the messages that wait for an owner into a mailbox, in order, until one does
+// not fit.
+func (s *State) copyWaiting(b *mailbox, owner string) {
+	home := s.mail.mailbox(b.NS, ownerMailbox+owner)
+	if home == nil {
+		return
+	}
+	s.entry.copied += len(home.pending)
+	quota := s.policy.quotas.MailBytes
+	for _, slot := range home.pending {
+		m := s.mail.at(slot)
+		if m.marks&original == 0 || s.mail.knows(b, m.id) {
+			continue
+		}
+		if !s.kept.Mail.admit(b, uint64(m.size)) || s.mail.weight(s.rules)/catchUpHeadroom >= s.kept.Mail.TotalBytes ||
+			quota != 0 && s.mail.used[b.NS]/catchUpHeadroom >= quota {
+			break
+		}
+		s.nextRevision() // no offset may exceed the revision
+		s.addCopy(b, slot)
+	}
+}

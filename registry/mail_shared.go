@@ -1,0 +1,150 @@
+package registry
+
+import "encoding/binary"
+
+// sharing lets the copies of a message use the body of their original. Bodies are in the durable
+// image only, so the state machine cannot copy them. The large maps hold no pointers, which spares
+// the garbage collector.
+type sharing struct {
+	sources  map[uint32]BodyKey // by slot: the body of a copy that is pending or a dead letter
+	receipts map[uint32]receipt // by slot: of originals and their tombstones
+	shares   map[BodyKey]share  // not persisted: a load counts the references
+	waiting  map[string]int     // by namespace: originals that have not ended
+	steps    int                // copySteps
+}
+
+// share is a body that an original and its copies use.
+type share struct {
+	refs     uint32 // pending messages and dead letters
+	original uint32 // slot + 1 of the original, 0 once it has ended
+}
+
+// receipt is the first result of a Deliver, for its retries.
+type receipt struct {
+	Fanout
+	revision uint64
+	sender   uint64 // hash of Body.From; 0 if that is empty
+}
+
+func (h *sharing) init() {
+	h.sources, h.receipts, h.shares = make(map[uint32]BodyKey), make(map[uint32]receipt), make(map[BodyKey]share)
+	h.waiting, h.steps = make(map[string]int), copySteps
+}
+
+// contentKey returns the key of a message's body. It differs from bodyKey for a copy.
+func (r *mailroom) contentKey(slot uint32) BodyKey {
+	if r.at(slot).marks&copied != 0 {
+		return r.sources[slot]
+	}
+	return r.bodyKey(slot)
+}
+
+// retainBody counts the reference of an original or a copy to its body. It ignores other messages.
+func (r *mailroom) retainBody(slot uint32) {
+	m := r.at(slot)
+	if m.marks&(copied|original) == 0 {
+		return
+	}
+	key := r.contentKey(slot)
+	h := r.shares[key]
+	h.refs++
+	if m.marks&original != 0 {
+		h.original = slot + 1
+		r.waiting[r.boxes[m.box].NS]++
+	} else {
+		r.boxes[m.box].copies++
+	}
+	r.shares[key] = h
+}
+
+// releaseBody deletes the body of a message that ends, unless other messages share it.
+func (s *State) releaseBody(slot uint32) {
+	r := &s.mail
+	m, key := r.at(slot), r.contentKey(slot)
+	if m.marks&(copied|original) == 0 {
+		s.image.mail.dropBody(key, m.marks&stored != 0)
+		return
+	}
+	h := r.shares[key]
+	if m.marks&original != 0 {
+		h.original = 0
+		ns := r.boxes[m.box].NS
+		if r.waiting[ns]--; r.waiting[ns] == 0 {
+			delete(r.waiting, ns)
+		}
+	} else { // the tombstone of a copy is like any other
+		r.boxes[m.box].copies--
+		s.changeMessage(slot, func(m *message) { m.marks &^= copied })
+		delete(r.sources, slot)
+	}
+	if h.refs--; h.refs > 0 {
+		r.shares[key] = h
+		return
+	}
+	delete(r.shares, key)
+	s.image.mail.dropBody(key, true)
+}
+
+// addCopy puts a copy of an original at the end of a mailbox. It expires with the original.
+func (s *State) addCopy(b *mailbox, of uint32) {
+	from, slot := s.mail.at(of), s.mail.takeSlot()
+	m := s.mail.at(slot)
+	m.id, m.size, m.ttl, m.marks = from.id, from.size, from.ttl, copied
+	s.mail.sources[slot] = s.mail.bodyKey(of)
+	s.insertMessage(b, slot, from.until)
+}
+
+// waitingOriginals returns the pending originals of the copies among some messages.
+func (r *mailroom) waitingOriginals(slots []uint32) (originals []uint32) {
+	for _, slot := range slots {
+		if r.at(slot).marks&copied == 0 {
+			continue
+		}
+		if at := r.shares[r.sources[slot]].original; at != 0 && r.at(at-1).state == MessagePending {
+			originals = append(originals, at-1)
+		}
+	}
+	return originals
+}
+
+// endOriginal acknowledges a pending original. Its copies stay.
+func (s *State) endOriginal(slot uint32) {
+	s.nextRevision()
+	s.endAcked(s.mail.boxes[s.mail.at(slot).box], []uint32{slot})
+}
+
+// appendSharing appends what the record of a copy or an original has beyond that of other messages.
+func (r *mailroom) appendSharing(dst []byte, slot uint32) []byte {
+	switch marks := r.at(slot).marks; {
+	case marks&copied != 0:
+		key := r.sources[slot]
+		return append(dst, key[:]...)
+	case marks&original != 0:
+		t := r.receipts[slot]
+		return appendUvarints(t.append(dst), t.revision, t.sender)
+	}
+	return dst
+}
+
+// loadSharing reads what appendSharing has appended.
+func (r *mailroom) loadSharing(in *reader, slot uint32) {
+	switch marks := r.at(slot).marks; {
+	case marks&copied != 0:
+		r.sources[slot] = BodyKey(in.messageID())
+	case marks&original != 0:
+		r.receipts[slot] = receipt{in.fanout(), in.uvarint(), in.uvarint()}
+	}
+}
+
+// digestSharing adds the same fields to the hash of a message.
+func (r *mailroom) digestSharing(h uint64, slot uint32) uint64 {
+	switch marks := r.at(slot).marks; {
+	case marks&copied != 0:
+		key := r.sources[slot]
+		return mix(mix(h, binary.BigEndian.Uint64(key[:8])), binary.BigEndian.Uint64(key[8:]))
+	case marks&original != 0:
+		t := r.receipts[slot]
+		return mix(mix(mix(h, uint64(t.Recipients)<<32|uint64(t.Skipped)), t.revision), t.sender)
+	}
+	return h
+}
