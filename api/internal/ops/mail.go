@@ -25,6 +25,9 @@ func (s *Service) SendMessage(ctx context.Context, who access.Caller, ns, to str
 	if err := s.Access.AuthorizeSender(who, ns, c.Body.From); err != nil {
 		return wire.Sent{}, err
 	}
+	if err := s.admitID(ctx, to); err != nil {
+		return wire.Sent{}, err
+	}
 	c.NS, c.ID = ns, to
 	result, err := s.CommitFor(ctx, &c, ns, to, 0)
 	if err != nil {

@@ -36,7 +36,20 @@ func (s *Service) admitGrant(ctx context.Context, who access.Caller, c *registry
 	case c.Spec.OnClose.Leaves:
 		return s.RequireRules(ctx, registry.PresenceRules, "leave_on_close_ms")
 	}
-	return nil
+	return s.admitID(ctx, c.ID)
+}
+
+// admitID keeps an id out of the registry while an older node would refuse its heartbeats, and
+// the cursor of a list that stops at it.
+func (s *Service) admitID(ctx context.Context, id string) error {
+	if !params.IsWideID(id) {
+		return nil
+	}
+	err := s.RequireRules(ctx, registry.PresenceRules, params.ID)
+	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Field == params.ID {
+		p.Detail = problem.Quote(id) + " has one of + | = ' #, and such an " + p.Detail
+	}
+	return err
 }
 
 // refusedGrant returns the problem for a Grant that this node has applied, or nil. A parent that
