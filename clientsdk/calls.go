@@ -72,12 +72,17 @@ func originOf(h http.Header) Origin {
 
 // readJSON sends a GET request and decodes the answer as a T.
 func readJSON[T any](ctx context.Context, c *Client, path string, query url.Values, how []ReadOption) (*T, error) {
-	r := readOptions{query: query}
+	return readCall[T](ctx, c, call{method: http.MethodGet, path: path, query: query, repeat: true}, nil, how)
+}
+
+// readCall sends a read with its options and decodes the response as a T.
+func readCall[T any](ctx context.Context, c *Client, k call, body any, how []ReadOption) (*T, error) {
+	r := readOptions{query: k.query}
 	for _, option := range how {
 		option(&r)
 	}
 	out := new(T)
-	_, header, err := c.sendCall(ctx, call{method: http.MethodGet, path: path, query: query, repeat: true}, nil, out)
+	_, header, err := c.sendCall(ctx, k, body, out)
 	if err != nil {
 		return nil, err
 	}
@@ -119,6 +124,8 @@ type Query struct {
 	Tags    []string          // the lease must have all of them
 	Meta    map[string]string // the lease must have all of them
 	Prefix  string            // prefix of the id
+	Owner   string            // the owner's devices and their children
+	Parent  string            // the children of this id
 	State   string            // "alive", "draining" or "held"
 	Fields  []string          // the fields to return for each lease; none means all
 	Limit   int               // leases in a page, at most 1000; 0 means 100
@@ -141,6 +148,8 @@ func (q Query) values() url.Values {
 	}
 	set("service", q.Service)
 	set("prefix", q.Prefix)
+	set("owner", q.Owner)
+	set("parent", q.Parent)
 	set("state", q.State)
 	set("fields", strings.Join(q.Fields, ","))
 	set("cursor", q.Cursor)

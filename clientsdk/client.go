@@ -30,6 +30,7 @@ type Client struct {
 	log       *slog.Logger
 
 	credentials *Credentials
+	tickets     *ticketKeeper // nil unless Config.Ticket is set
 	refusals    *loglimit.Limiter
 
 	// proxy is http.ProxyFromEnvironment, or a replacement in tests.
@@ -80,6 +81,9 @@ func New(config Config) (*Client, error) {
 		c.monitors[endpoint] = &nodeMonitor{client: c, endpoint: endpoint}
 	}
 	c.http, c.waiting = c.newHTTP(config.MaxConns), c.newHTTP(0)
+	if config.Ticket != nil {
+		c.tickets = newTicketKeeper(c)
+	}
 	if config.Session {
 		c.session = newSession(c)
 	}

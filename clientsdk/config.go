@@ -2,6 +2,7 @@ package clientsdk
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -55,6 +56,12 @@ type Config struct {
 	// again every second while it sends requests, and when the token is refused. So a token
 	// is replaced without a restart.
 	TokenFile string
+
+	// Ticket returns a ticket, the JWT that an application's backend signs for one owner, in
+	// place of Token. The client calls it before its first request, when half of the ticket's
+	// lifetime has passed, and when a node refuses the ticket; at most once a second. After an
+	// error the client keeps its last ticket. Ticket must return when its context ends.
+	Ticket func(context.Context) (string, error)
 
 	// CACert is the path of a PEM file with the certificate authorities that the client
 	// trusts. "" means the authorities of the system. The client reads the file again for each

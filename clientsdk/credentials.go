@@ -67,6 +67,8 @@ func (c Config) credentials(caPath string) (*Credentials, error) {
 func (cr *Credentials) load(c Config, caPath string) (err error) {
 	var token *bearerToken
 	switch {
+	case c.Ticket != nil && (c.Token != "" || c.TokenFile != ""):
+		err = errors.New("both a ticket and a token are given: with Config.Ticket, leave Token and TokenFile empty")
 	case c.TokenFile == "":
 		token, err = parseToken(c.Token)
 	case c.Token == "":

@@ -48,6 +48,12 @@
 // lease is certainly valid: [Lease.Valid] returns false as soon as T has passed since the
 // last acknowledged renewal was sent. The time in which the machine sleeps counts too.
 //
+// # Presence
+//
+// A lease with an Owner is a device of that person. [Client.Owner] and [Client.Follow] say who
+// is online. [Lease.AddChild] registers a lease that needs no heartbeats and ends with its
+// parent, such as the membership of a room or a device behind a gateway.
+//
 // # Other calls
 //
 // A [Gateway] renews the leases of many devices that cannot send heartbeats to the cluster

@@ -10,7 +10,7 @@ import (
 // may differ.
 func TestDocumentedCodeCompiles(t *testing.T) {
 	page := mustRead(t, "../docs/sdk.md") + mustRead(t, "../docs/locks.md")
-	examples := flat(mustRead(t, "example_test.go") + mustRead(t, "lockexample_test.go") + mustRead(t, "rollcalltest/example_test.go"))
+	examples := flat(mustRead(t, "example_test.go") + mustRead(t, "lockexample_test.go") + mustRead(t, "presenceexample_test.go") + mustRead(t, "rollcalltest/example_test.go"))
 	blocks := strings.Split(page, "```go\n")[1:]
 	if len(blocks) < 5 {
 		t.Fatalf("%d Go blocks", len(blocks))

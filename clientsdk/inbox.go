@@ -235,7 +235,7 @@ func (b *inbox) readMessages(ctx context.Context) error {
 
 // isFinal reports whether the inbox ends because a request for messages failed with err.
 func (b *inbox) isFinal(r *readPosition, err error) bool {
-	if b.client.credentials.awaitsToken(err) || r.begun && r.denials.tolerate(err) {
+	if b.client.awaitsToken(err) || r.begun && r.denials.tolerate(err) {
 		return false
 	}
 	return isDefinite(err) && (!r.begun || CodeOf(err) != "")

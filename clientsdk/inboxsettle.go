@@ -223,7 +223,7 @@ func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle
 			return 0, nil // the messages have ended, and the cluster has forgotten them
 		case lostBy(err, b.id, epoch) != nil:
 			refused = epoch
-		case b.client.credentials.awaitsToken(err):
+		case b.client.awaitsToken(err):
 		case isDefinite(err) && CodeOf(err) != "": // an error without a code may come from a proxy
 			if refusals++; refusals == refusalTries {
 				return 0, err

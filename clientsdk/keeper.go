@@ -96,7 +96,7 @@ func (k *keeper) giveBackUnanswered(err error) {
 // again, it waits until that may begin, and returns nil.
 func (k *keeper) recordLoss(ctx context.Context, gone *LostError) error {
 	reg := k.lease.currentRegistration()
-	gone.Final = reg.SingleEpoch || !gone.mayReclaim() && !reg.Reclaim
+	gone.Final = reg.SingleEpoch || !gone.mayReclaim() && !reg.Reclaim || gone.Certificate != nil && gone.Certificate.WithParent
 	k.lease.markEnded(gone)
 	k.watchEpochEnd(0)
 	queueCallback(k.lease.callbacks, "OnLost", reg.OnLost, gone)
@@ -358,7 +358,10 @@ func (k *keeper) takeGrant(g *wire.Grant, sent instant) {
 // key.
 func (k *keeper) handleRefusal(ctx context.Context, err error) (again bool, _ error) {
 	gone := lostBy(err, k.lease.ID(), 0)
-	switch {
+	switch parent := k.lease.currentRegistration().Parent; {
+	case gone != nil && parent != nil && (gone.Certificate == nil || gone.Certificate.Epoch == parent.Epoch):
+		k.dropRequest()
+		return false, fmt.Errorf("the parent %s is not alive: %w", parent.ID, err)
 	case gone != nil && gone.mayReclaim():
 		k.dropRequest()
 		return true, nil // the grant was made and has ended before its answer arrived

@@ -36,6 +36,19 @@ type Registration struct {
 	// noticed sooner, but there are more heartbeats, and shorter faults can end the lease.
 	TTL time.Duration
 
+	// Owner is the person to whom the lease belongs. See [Client.Owner] and [Client.Follow].
+	Owner string
+
+	// Parent makes the lease end for good when that epoch of another lease ends. The client
+	// still renews it, with a TTL of 10 s unless TTL is set. It is for a parent that another
+	// process keeps; the children of [Lease.AddChild] need no heartbeats.
+	Parent *wire.Parent
+
+	// LeaveOnClose ends the lease that long after [Client.Close], unless the id is registered
+	// again in the meantime: 1 ms to 1 min. It needs Config.Session. With 0, after a crash, or
+	// if the session has no connection at that time, the lease expires after T.
+	LeaveOnClose time.Duration
+
 	// Exclusive makes the registration fail if the id is alive. Without Exclusive, the newest
 	// registration of an id takes it over, and the previous holder loses it. To let only one
 	// process run, use [Client.Lead].
@@ -82,10 +95,17 @@ func (r *Registration) hasCallbacks() bool {
 
 // toWire returns the body of a registration request.
 func (r *Registration) toWire() wire.Registration {
-	return wire.Registration{
+	w := wire.Registration{
 		Service: r.Service, Address: r.Address, Port: r.Port,
-		Tags: r.Tags, Meta: r.Meta, TTLMS: wholeMS(r.TTL),
+		Tags: r.Tags, Meta: r.Meta, TTLMS: wholeMS(r.TTL), Owner: r.Owner, Parent: r.Parent,
 	}
+	if r.Parent != nil && r.TTL == 0 { // without a TTL it would outlive this process
+		w.TTLMS = wire.DefaultTTL.Milliseconds()
+	}
+	if r.LeaveOnClose != 0 {
+		w.LeaveOnCloseMS = new(wholeMS(r.LeaveOnClose))
+	}
+	return w
 }
 
 // wholeMS converts a TTL to milliseconds and rounds it away from 0. So a TTL that is too
@@ -105,6 +125,9 @@ func wholeMS(d time.Duration) int64 {
 func (r Registration) clone() Registration {
 	r.Tags = slices.Clone(r.Tags)
 	r.Meta = maps.Clone(r.Meta)
+	if r.Parent != nil {
+		r.Parent = new(*r.Parent)
+	}
 	return r
 }
 
@@ -163,6 +186,8 @@ type Lease struct {
 	callbacks *callbackQueue
 	meter     *meter
 	renewNow  chan struct{} // of capacity 1: send the next heartbeat now
+
+	family func() *family // keeps the children; the first call starts it
 
 	givingBack atomic.Bool // the lease is being given back in the background
 
@@ -245,8 +270,11 @@ func (c *Client) start(ctx context.Context, reg Registration, lock lockRequest) 
 		hold:      heldLease{id: reg.ID, ended: true},
 	}
 	l.callbacks = newCallbackQueue(c, reg.hasCallbacks())
+	l.family = sync.OnceValue(func() *family { return startFamily(l) })
 	k := newKeeper(l)
-	if !c.spawn(func() { k.keepLease(ctx) }) {
+	if reg.LeaveOnClose != 0 && c.session == nil && ctx.Err() == nil {
+		k.finish(invalidField("leave_on_close_ms", "Registration.LeaveOnClose needs Config.Session"))
+	} else if !c.spawn(func() { k.keepLease(ctx) }) {
 		k.finish(cmp.Or(context.Cause(c.base), ErrClosed)) // Close may just have begun
 	}
 	return l

@@ -2,6 +2,7 @@ package clientsdk
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -47,6 +48,19 @@ func (l *Lease) Drain(ctx context.Context) (*wire.Lease, error) {
 	return l.Update(ctx, wire.Patch{State: new(stateDraining)})
 }
 
+// MergeMeta returns a patch that sets the keys of set, removes those of remove, and keeps the
+// other keys of a lease's meta.
+func MergeMeta(set map[string]string, remove ...string) wire.Patch {
+	changes := make(map[string]*string, len(set)+len(remove))
+	for key, value := range set {
+		changes[key] = &value
+	}
+	for _, key := range remove {
+		changes[key] = nil
+	}
+	return wire.Patch{MergeMeta: &changes}
+}
+
 // rememberPatch applies a patch to the registration, so that later grants have the changes
 // too.
 func (l *Lease) rememberPatch(p wire.Patch) {
@@ -55,18 +69,32 @@ func (l *Lease) rememberPatch(p wire.Patch) {
 	if p.State != nil {
 		l.drain = *p.State == stateDraining
 	}
+	l.reg.applyPatch(p)
+}
+
+// applyPatch replaces the fields that a patch changes. It does not modify Tags or Meta in place.
+func (r *Registration) applyPatch(p wire.Patch) {
 	if p.Tags != nil {
-		l.reg.Tags = slices.Clone(*p.Tags)
+		r.Tags = slices.Clone(*p.Tags)
 	}
 	if p.Meta != nil {
-		l.reg.Meta = *p.Meta
-		l.reg = l.reg.clone()
+		r.Meta = maps.Clone(*p.Meta)
+	}
+	if p.MergeMeta != nil {
+		merged := map[string]string{}
+		maps.Copy(merged, r.Meta)
+		for key, value := range *p.MergeMeta {
+			if delete(merged, key); value != nil {
+				merged[key] = *value
+			}
+		}
+		r.Meta = merged
 	}
 	if p.Address != nil {
-		l.reg.Address = *p.Address
+		r.Address = *p.Address
 	}
 	if p.Port != nil {
-		l.reg.Port = *p.Port
+		r.Port = *p.Port
 	}
 }
 

@@ -58,11 +58,11 @@ func newLockRequest(name string, try bool, options []LockOption) lockRequest {
 	return r
 }
 
-var lockName = regexp.MustCompile(fmt.Sprintf(`^[A-Za-z0-9._~:@-]{1,%d}$`, wire.MaxLockName))
+var lockName = regexp.MustCompile(fmt.Sprintf(`^[A-Za-z0-9._~:@+|='#-]{1,%d}$`, wire.MaxLockName))
 
 func checkLockName(name string) error {
 	if !lockName.MatchString(name) || name == "." || name == ".." {
-		return invalidField("lock", fmt.Sprintf("lock name %.100q: want [A-Za-z0-9._~:@-]{1,%d}, but not . or ..", name, wire.MaxLockName))
+		return invalidField("lock", fmt.Sprintf("lock name %.100q: want [A-Za-z0-9._~:@+|='#-]{1,%d}, but not . or ..", name, wire.MaxLockName))
 	}
 	return nil
 }
@@ -181,7 +181,7 @@ func (w *lockWaiter) awaitTurn(ctx context.Context) error {
 			state, failures, w.failure = turn.LockState, 0, nil
 		case gone != nil:
 			return gone
-		case isDefinite(err) && !c.credentials.awaitsToken(err):
+		case isDefinite(err) && !c.awaitsToken(err):
 			return err
 		default:
 			w.failure, failures = err, failures+1

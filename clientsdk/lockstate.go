@@ -41,7 +41,7 @@ func (c *Client) WatchLock(ctx context.Context, name string) iter.Seq2[*wire.Loc
 		for failures := 0; ; {
 			lock, err := c.readLock(ctx, name, query, []ReadOption{AtLeast(from.Revision), From(&from)})
 			if err != nil {
-				if ctx.Err() != nil || isDefinite(err) && !(query.Has(paramWait) && c.credentials.awaitsToken(err)) {
+				if ctx.Err() != nil || isDefinite(err) && !(query.Has(paramWait) && c.awaitsToken(err)) {
 					yield(nil, cmp.Or(context.Cause(ctx), err))
 					return
 				}

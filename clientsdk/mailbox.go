@@ -87,6 +87,8 @@ type Received struct {
 	ID         string
 	Offset     uint64 // position in the mailbox, from 1, in the order of sending
 	From       string
+	Owner      string          // the owner to whom the message was sent, if any
+	Service    string          // the service to which the message was sent, if any
 	Body       json.RawMessage // nil if the message is binary
 	Binary     []byte          // nil if the message has a Body
 	EnqueuedAt time.Time
@@ -107,7 +109,7 @@ func (m *Received) Decode(out any) error {
 
 func newReceived(to string, m *wire.Message) (Received, error) {
 	r := Received{
-		To: to, ID: m.ID, Offset: m.Offset, From: m.From, Body: m.Body,
+		To: to, ID: m.ID, Offset: m.Offset, From: m.From, Owner: m.Owner, Service: m.Service, Body: m.Body,
 		EnqueuedAt: m.EnqueuedAt.Time(), Attempts: int(m.Attempts), Reason: m.Reason,
 	}
 	if m.BodyB64 == nil {
@@ -129,10 +131,32 @@ func mailboxPath(id string) string { return wire.PathMailboxes + "/" + url.PathE
 // lost is not stored twice, and Sent.Duplicate is true. If Send fails, the message may
 // still have arrived. Send it again with the same Message.ID, and it arrives once.
 func (c *Client) Send(ctx context.Context, to string, m Message) (*wire.Sent, error) {
+	return sendMessage[wire.Sent](ctx, c, mailboxPath(to), recipient{id: to}, m)
+}
+
+// SendToOwner puts a message into the mailbox of each device of an owner. Until a device
+// acknowledges the message, each new device of the owner gets it too. It is retried like
+// [Client.Send].
+func (c *Client) SendToOwner(ctx context.Context, owner string, m Message) (*wire.Delivered, error) {
+	return sendMessage[wire.Delivered](ctx, c, ownerPath(owner), recipient{owner: owner}, m)
+}
+
+// SendToService puts a message into the mailbox of each live lease of a service, or of the
+// device whose membership that lease is. Leases that register later do not get it. It is
+// retried like [Client.Send].
+func (c *Client) SendToService(ctx context.Context, service string, m Message) (*wire.Delivered, error) {
+	return sendMessage[wire.Delivered](ctx, c, wire.PathServices+"/"+url.PathEscape(service), recipient{service: service}, m)
+}
+
+// recipient names the mailbox, owner or service to which a message is sent.
+type recipient struct{ id, owner, service string }
+
+// sendMessage sends a message to the recipient whose path is given.
+func sendMessage[T any](ctx context.Context, c *Client, path string, to recipient, m Message) (*T, error) {
 	if err := c.checkUsable(); err != nil {
 		return nil, err
 	}
-	if to == "" {
+	if to == (recipient{}) {
 		return nil, errNoID
 	}
 	body, err := m.Wire()
@@ -140,10 +164,10 @@ func (c *Client) Send(ctx context.Context, to string, m Message) (*wire.Sent, er
 		return nil, err
 	}
 	k := call{
-		method: http.MethodPost, path: mailboxPath(to) + "/messages", repeat: true, op: wire.OpSend, about: to,
+		method: http.MethodPost, path: path + "/messages", repeat: true, op: wire.OpSend, to: to,
 		remake: m.remakeBody(body, c.clock),
 	}
-	return callJSON[wire.Sent](ctx, c, k, body)
+	return callJSON[T](ctx, c, k, body)
 }
 
 // MessagesQuery selects messages of a mailbox.

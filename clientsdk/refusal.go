@@ -33,6 +33,9 @@ func (c *Client) problemOf(endpoint *url.URL, status int, r reply) error {
 	if status == http.StatusUnauthorized || status == http.StatusForbidden {
 		c.credentials.refresh(0)
 	}
+	if status == http.StatusUnauthorized {
+		c.tickets.discard()
+	}
 	media, _, _ := mime.ParseMediaType(r.header.Get("Content-Type"))
 	var p wire.Problem
 	if media == wire.TypeProblem && json.Unmarshal(r.body, &p) == nil && p.Code != "" {
@@ -81,9 +84,9 @@ func (cr *Credentials) wasReplaced(sent *bearerToken, err error) bool {
 }
 
 // awaitsToken reports whether err will pass when somebody puts a valid token into the token
-// file.
-func (cr *Credentials) awaitsToken(err error) bool {
-	return cr.file != "" && CodeOf(err) == wire.CodeUnauthenticated
+// file, or Config.Ticket returns a valid ticket.
+func (c *Client) awaitsToken(err error) bool {
+	return (c.credentials.file != "" || c.tickets != nil) && CodeOf(err) == wire.CodeUnauthenticated
 }
 
 // denials counts how often a watch or an inbox was locked out since its last success.

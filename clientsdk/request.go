@@ -157,7 +157,7 @@ func (k *call) needsFreshData() bool {
 			return false
 		}
 	}
-	return k.method == http.MethodGet && isNamespaced(k.path)
+	return k.method == http.MethodGet && isNamespaced(k.path) || k.path == wire.PathLookup
 }
 
 // isOutdated reports whether an answer comes from data that are so old that another node
@@ -224,6 +224,7 @@ const (
 	paramMinRevision = "min_revision"
 	paramMaxStale    = "max_stale_ms"
 	paramConsistency = "consistency"
+	paramView        = "view"
 )
 
 // call is one request, without the endpoint that it is sent to.
@@ -239,6 +240,7 @@ type call struct {
 	repeat bool          // repeating the request has the same effect as sending it once
 	op     string        // the op on a session; "" if the call cannot be sent there
 	about  string        // id of the lease or mailbox that op applies to
+	to     recipient     // of the op send, which has no about
 	fields []byte        // fields of the frame, as a JSON object; nil means those of body
 	direct bool          // do not use the session
 	check  func() bool   // reports whether the decoded answer belongs to the request; nil means that it does
@@ -399,6 +401,9 @@ func (c *Client) newRequest(ctx context.Context, endpoint *url.URL, k call) (*ht
 	req.Header.Set("Accept", cmp.Or(k.accept, wire.TypeJSON))
 	if k.body != nil {
 		req.Header.Set("Content-Type", cmp.Or(k.media, wire.TypeJSON))
+	}
+	if err := c.tickets.await(ctx); err != nil {
+		return nil, err
 	}
 	c.credentials.current().authorize(req.Header)
 	return req, nil

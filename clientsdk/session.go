@@ -102,6 +102,9 @@ func (s *session) dialNode(ctx context.Context, endpoint *url.URL) (*link, error
 	target.Scheme = map[string]string{"http": "ws", "https": "wss"}[endpoint.Scheme]
 	target.Path += wire.PathSession
 	header := http.Header{"User-Agent": {userAgent}}
+	if err := s.client.tickets.await(ctx); err != nil {
+		return nil, err
+	}
 	token := s.client.credentials.current()
 	token.authorize(header)
 	var conn *batchedConn

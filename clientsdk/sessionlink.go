@@ -22,6 +22,10 @@ const (
 	// answers.
 	linkDrain = 6 * time.Second
 	linkQueue = 64 // frames that may wait to be written; further callers wait
+
+	// closeAbandoned is a close code that ends no lease, whatever its Registration.LeaveOnClose.
+	closeAbandoned = 4000
+	closeTimeout   = 500 * time.Millisecond // for writing a close frame
 )
 
 var (
@@ -118,7 +122,8 @@ func (l *link) stopRequests() {
 	}
 }
 
-// breakWith closes the link because of err. Only the first call has an effect.
+// breakWith closes the link because of err. Only the first call has an effect. Only a client
+// that is closed sends a close frame, because the node takes that for a leave.
 func (l *link) breakWith(err error) {
 	l.mu.Lock()
 	first := l.err == nil
@@ -129,8 +134,20 @@ func (l *link) breakWith(err error) {
 	l.stopRequests()
 	if first {
 		close(l.broken)
-		_ = l.ws.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseNormalClosure, ""), time.Now())
+		if errors.Is(err, ErrClosed) {
+			l.writeClose(websocket.CloseNormalClosure)
+		}
 		_ = l.ws.Close()
+	}
+}
+
+// writeClose sends a close frame, and breaks the connection if that takes too long.
+func (l *link) writeClose(code int) {
+	alarm := time.AfterFunc(closeTimeout, func() { _ = l.conn.Close() })
+	defer alarm.Stop()
+	_ = l.ws.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(code, ""), time.Now().Add(closeTimeout))
+	if l.conn.batchSize() > 0 {
+		_ = l.conn.flushBatch()
 	}
 }
 
@@ -174,6 +191,10 @@ func (l *link) readFrames(pushed func(op string, frame []byte)) {
 	l.ws.SetPingHandler(func(data string) error {
 		l.extendDeadline()
 		_ = l.ws.WriteControl(websocket.PongMessage, []byte(data), time.Now().Add(writeTimeout))
+		return nil
+	})
+	l.ws.SetCloseHandler(func(int, string) error { // the default repeats the code of a proxy that goes away
+		l.writeClose(closeAbandoned)
 		return nil
 	})
 	for {
@@ -228,23 +249,22 @@ func (l *link) deliverAnswer(rid uint64, a linkAnswer) {
 
 // requestHeader has the fields of a request's frame that are not in its body.
 type requestHeader struct {
-	Op     string `json:"op"`
-	RID    uint64 `json:"rid"`
-	NS     string `json:"ns,omitempty"`
-	ID     string `json:"id,omitempty"`
-	To     string `json:"to,omitempty"`
-	Key    string `json:"idempotency_key,omitempty"`
-	IfNone string `json:"if_none_match,omitempty"`
+	Op      string `json:"op"`
+	RID     uint64 `json:"rid"`
+	NS      string `json:"ns,omitempty"`
+	ID      string `json:"id,omitempty"`
+	To      string `json:"to,omitempty"`
+	Owner   string `json:"owner,omitempty"`
+	Service string `json:"service,omitempty"`
+	Key     string `json:"idempotency_key,omitempty"`
+	IfNone  string `json:"if_none_match,omitempty"`
 }
 
 // frameOf returns the frame that sends a call over a session.
 func (c *Client) frameOf(k call, rid uint64) []byte {
 	h := requestHeader{
-		Op: k.op, RID: rid, NS: c.config.Namespace, ID: k.about,
+		Op: k.op, RID: rid, NS: c.config.Namespace, ID: k.about, To: k.to.id, Owner: k.to.owner, Service: k.to.service,
 		Key: k.header.Get(headerKey), IfNone: k.header.Get(headerIfNone),
-	}
-	if k.op == wire.OpSend { // here "id" is the id of the message, from the body
-		h.ID, h.To = "", k.about
 	}
 	frame, _ := json.Marshal(h) // never fails
 	body := k.body

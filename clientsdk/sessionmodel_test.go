@@ -51,6 +51,7 @@ type modelLine struct {
 	ws     *websocket.Conn
 	out    chan any
 	ended  chan struct{}
+	err    error             // of the last read; set before ended is closed
 	claims map[string]uint64 // epochs by id; guarded by the lock of the cluster
 	seen   map[string]uint64 // the highest pushed offset, by id
 	again  map[string]uint32 // the number of attempts that was last pushed, by message
@@ -212,7 +213,7 @@ func (l *modelLine) write() {
 func (l *modelLine) read() {
 	for {
 		_, text, err := l.ws.ReadMessage()
-		if err != nil {
+		if l.err = err; err != nil {
 			return
 		}
 		var h requestHeader

@@ -44,7 +44,7 @@ type View struct {
 // cluster is unreachable it keeps trying until ctx ends; a refused query or token fails at
 // once. ctx bounds only this wait: the view runs until it or the client is closed.
 //
-// q may have Service, Tags, Meta, Prefix and State. Its other fields are an error.
+// q may have Service, Tags, Meta, Prefix, Owner, Parent and State. Its other fields are an error.
 func (c *Client) View(ctx context.Context, q Query) (*View, error) {
 	v, err := c.StartView(q)
 	if err != nil {

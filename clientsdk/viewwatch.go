@@ -30,6 +30,9 @@ type viewWatch struct {
 // starts over after one. It does not resume, because the repair may be a new cluster.
 func (v *View) run(ctx context.Context) {
 	q := WatchQuery{Service: v.query.Service, Prefix: v.query.Prefix, Tags: v.query.Tags, Bookmarks: true}
+	if v.query.Owner != "" {
+		q.Owners = []string{v.query.Owner}
+	}
 	w := &viewWatch{view: v, watcher: newWatcher(v.client, q)}
 	w.watcher.keepalive, w.watcher.onOpened = wire.KeepaliveBookmarks, w.noteOpened
 	var err error
@@ -131,6 +134,9 @@ func (v *View) applyEvent(set *leaseSet, c *Change) {
 // cannot check. The caller holds v.mu.
 func (v *View) admit(l wire.Lease, event string) *wire.Lease {
 	if v.query.State != "" && l.State != v.query.State {
+		return nil
+	}
+	if v.query.Parent != "" && (l.Parent == nil || l.Parent.ID != v.query.Parent) {
 		return nil
 	}
 	for key, want := range v.query.Meta {

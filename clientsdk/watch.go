@@ -24,6 +24,10 @@ type WatchQuery struct {
 	Prefix  string   // prefix of the id
 	Tags    []string // the lease must have all of them
 
+	// IDs and Owners select the leases that have one of up to 1,000 ids or owners. An empty
+	// list selects all leases. ID counts as one more of IDs.
+	IDs, Owners []string
+
 	// After begins the watch after this revision and without a snapshot. It is the revision
 	// up to which an earlier watch has delivered changes. nil begins with a snapshot.
 	After *uint64
@@ -39,6 +43,11 @@ func (q WatchQuery) values() url.Values {
 	v := Query{Service: q.Service, Prefix: q.Prefix, Tags: q.Tags}.values()
 	if q.ID != "" {
 		v.Set("id", q.ID)
+	}
+	for name, list := range map[string][]string{"id": q.IDs, "owner": q.Owners} {
+		for _, value := range list {
+			v.Add(name, value)
+		}
 	}
 	return v
 }
@@ -59,6 +68,8 @@ type Change struct {
 	// cluster itself was restarted from nothing. All leases that were delivered before are
 	// void.
 	Restarted bool
+
+	data []byte // the JSON of an event of wire.ViewOwners or wire.ViewCount
 }
 
 // Watch delivers a snapshot of all live leases, and then every change of them, once and in
@@ -78,6 +89,11 @@ type Change struct {
 // network until the caller takes them. A watch that falls too far behind begins again with
 // a snapshot.
 func (c *Client) Watch(ctx context.Context, q WatchQuery) iter.Seq2[Change, error] {
+	return c.watchView(ctx, q, "")
+}
+
+// watchView is Watch with a view; "" means wire.ViewLeases.
+func (c *Client) watchView(ctx context.Context, q WatchQuery, view string) iter.Seq2[Change, error] {
 	return func(yield func(Change, error) bool) {
 		if err := c.checkUsable(); err != nil {
 			yield(Change{}, err)
@@ -86,6 +102,9 @@ func (c *Client) Watch(ctx context.Context, q WatchQuery) iter.Seq2[Change, erro
 		ctx, cancel := c.untilClosed(ctx)
 		defer cancel(context.Canceled)
 		w := newWatcher(c, q)
+		if view != "" {
+			w.query.Set(paramView, view)
+		}
 		err := w.followNodes(ctx, func(change Change) bool { return yield(change, nil) })
 		if !errors.Is(err, errEnough) {
 			yield(Change{}, err)
@@ -145,7 +164,7 @@ func (w *watcher) followNodes(ctx context.Context, yield func(Change) bool) erro
 		case IsCompacted(err) || w.isAhead(header, l.began, err):
 			w.after, w.heard = nil, false
 		case credentials.wasReplaced(token, err):
-		case w.admitted && (credentials.awaitsToken(err) || w.denials.tolerate(err)):
+		case w.admitted && (w.client.awaitsToken(err) || w.denials.tolerate(err)):
 		case isDefinite(err) && (!w.begun || CodeOf(err) != ""):
 			return err
 		}
@@ -234,7 +253,31 @@ func (w *watcher) nextCall() call {
 	default:
 		k.query.Set("after", strconv.FormatUint(*w.after, 10))
 	}
+	if len(k.query["id"])+len(k.query["owner"]) > maxNamesInURL {
+		k.moveQueryToBody()
+	}
 	return k
+}
+
+// maxNamesInURL is how many ids and owners a watch puts into its URL. Proxies limit a URL to
+// about 8 KiB, and an escaped name has up to 384 bytes.
+const maxNamesInURL = 10
+
+// moveQueryToBody turns the GET of a watch into a POST with the same parameters.
+func (k *call) moveQueryToBody() {
+	body := map[string]any{}
+	for name, values := range k.query {
+		switch name {
+		case "id", "owner", "tag":
+			body[name] = values
+		case "after":
+			body[name] = json.Number(values[0])
+		default:
+			body[name] = values[0]
+		}
+	}
+	k.method, k.query = http.MethodPost, nil
+	k.body, _ = json.Marshal(body) // never fails
 }
 
 // deliverChanges delivers the changes of one connection. It closes the connection in any
@@ -306,11 +349,12 @@ func (w *watcher) wasDelivered(c *Change) bool {
 }
 
 // updatePosition notes where to continue after this change. Within a snapshot there is no
-// such position: if the rest is lost, the watch needs another snapshot.
+// such position: if the rest is lost, the watch needs another snapshot. A watch of counts
+// always begins with the current numbers.
 func (w *watcher) updatePosition(c *Change) {
 	w.begun = w.begun || c.Type != wire.EventBookmark
 	w.after, w.heard = nil, false
-	if !c.More {
+	if !c.More && w.query.Get(paramView) != wire.ViewCount {
 		w.after, w.heard = new(c.Revision), true
 	}
 }
@@ -330,6 +374,9 @@ func changeOf(f sse.Event) (Change, error) {
 		return Change{}, fmt.Errorf("this is not an event of a rollcall node: %w", err)
 	}
 	change.Type = f.Name
+	if f.Name == wire.EventOwners || f.Name == wire.EventCount {
+		change.data = f.Data
+	}
 	return change, nil
 }
 

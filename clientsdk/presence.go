@@ -1,0 +1,93 @@
+package clientsdk
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"net/http"
+	"net/url"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+var errNoOwner = invalidField("owner", "no owner is named")
+
+func ownerPath(owner string) string { return wire.PathOwners + "/" + url.PathEscape(owner) }
+
+// Owner returns whether an owner is online, and its devices or when it was last seen. An owner
+// that the cluster does not know is offline.
+func (c *Client) Owner(ctx context.Context, owner string, how ...ReadOption) (*wire.Owner, error) {
+	if owner == "" {
+		return nil, errNoOwner
+	}
+	return readJSON[wire.Owner](ctx, c, ownerPath(owner), url.Values{}, how)
+}
+
+// Lookup returns the presence of owners and the live leases of ids, up to 1,000 together, as of
+// one revision.
+func (c *Client) Lookup(ctx context.Context, names wire.Lookup, how ...ReadOption) (*wire.Found, error) {
+	k := call{method: http.MethodPost, path: wire.PathLookup, query: url.Values{}, repeat: true}
+	return readCall[wire.Found](ctx, c, k, names, how)
+}
+
+// Follow delivers the presence of each of 1 to 1,000 owners, and then again whenever one comes
+// online or goes offline. It resumes and ends like [Client.Watch]. If the cluster no longer
+// keeps the events that it has missed, it delivers the owners whose presence differs by then.
+func (c *Client) Follow(ctx context.Context, owners ...string) iter.Seq2[wire.Presence, error] {
+	return func(yield func(wire.Presence, error) bool) {
+		if len(owners) == 0 {
+			yield(wire.Presence{}, errNoOwner)
+			return
+		}
+		known := map[string]wire.Presence{}
+		for event, err := range viewEvents[wire.OwnersEvent](ctx, c, WatchQuery{Owners: owners}, wire.ViewOwners) {
+			if err != nil {
+				yield(wire.Presence{}, err)
+				return
+			}
+			for _, p := range event.Owners {
+				if known[p.Owner] != p && !yield(p, nil) {
+					return
+				}
+				known[p.Owner] = p
+			}
+		}
+	}
+}
+
+// WatchCount delivers the number of leases and of owners in a service, or in the namespace if
+// service is "", and then again whenever they have changed, at most four times a second. It
+// reconnects and ends like [Client.Watch].
+func (c *Client) WatchCount(ctx context.Context, service string) iter.Seq2[wire.CountEvent, error] {
+	return func(yield func(wire.CountEvent, error) bool) {
+		last := wire.CountEvent{Leases: -1}
+		for count, err := range viewEvents[wire.CountEvent](ctx, c, WatchQuery{Service: service}, wire.ViewCount) {
+			if (err != nil || count.Leases != last.Leases || count.Owners != last.Owners) && !yield(count, err) {
+				return
+			}
+			last = count
+		}
+	}
+}
+
+// viewEvents delivers the events of a view other than that of leases, decoded as a T.
+func viewEvents[T any](ctx context.Context, c *Client, q WatchQuery, view string) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		for change, err := range c.watchView(ctx, q, view) {
+			var event T
+			switch {
+			case err != nil:
+			case change.Type == wire.EventSnapshot:
+				err = fmt.Errorf("the node does not know the view %q: upgrade the cluster", view)
+			case change.data == nil:
+				continue // an event of a newer node
+			default:
+				err = json.Unmarshal(change.data, &event)
+			}
+			if !yield(event, err) || err != nil {
+				return
+			}
+		}
+	}
+}
