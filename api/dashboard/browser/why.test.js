@@ -25,8 +25,8 @@ test('each end is explained word for word as by rollcall why', async (t) => {
 
   for (const id of ['silent-1', 'left-1', '__proto__', 'stalled-1']) {
     const printed = await runCommand('why', id, `--addr=${node.url}`);
-    // The last line sums up the events of the id, which the page lists.
-    const wanted = printed.replace(/\n +Since .*$/, '').replace(/\n +/g, ' ');
+    // The last lines have what the lease had registered, and sum up the events that the page lists.
+    const wanted = printed.replace(/\n +(Its (address|tags|meta)|Since) .*/g, '').replace(/\n +/g, ' ');
     await tab.visit('#/', /^Nobody is alive$/);
     await tab.row(id).click();
     assert.equal(await tab.expectText('.notice .why samp', id), wanted);

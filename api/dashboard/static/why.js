@@ -25,6 +25,7 @@ function explainEnd(certificate) {
   const time = new Date(at).toISOString().slice(0, 23).replace('T', ' ');
   const age = formatMilliseconds(certificate.last_renewal_age_ms);
   const lines = [`${id} is not alive: ${CAUSES[cause] ?? cause}.`, `It ended at ${time} UTC.`];
+  if (certificate.with_parent) return [`${id} is not alive: it ended with its parent ${certificate.parent?.id}.`, lines[1]];
   if (evicted_by) lines.push(`It was evicted with token ${evicted_by}.`);
   lines.push(last_seq ? `Its last renewal, seq ${last_seq}, was ${age} before that.` : `It was registered ${age} before that, and never renewed.`);
   if (cause === 'expired') lines.push(explainExpiry(certificate), explainLeader(certificate));

@@ -50,6 +50,8 @@ export interface Certificate {
   missed: number;
   judge_stall_ms: number;
   evicted_by?: string;
+  parent?: { id: string; epoch: number };
+  with_parent?: boolean;
 }
 
 export interface LeaseEvent {

@@ -53,6 +53,19 @@ func (c *Remote) BindOperation(cmd *cobra.Command, run RunFunc, groups ...FlagGr
 	}, groups...)
 }
 
+// RefuseEmpty makes it a usage error to give one of these flags an empty value. That is most
+// likely a shell variable that is not set, and ignoring it would widen what the command does.
+func RefuseEmpty(cmd *cobra.Command, names ...string) {
+	AddPreRun(cmd, func(cmd *cobra.Command) error {
+		for _, name := range names {
+			if f := cmd.Flags().Lookup(name); f.Changed && strings.Trim(f.Value.String(), "[]") == "" {
+				return exit.Usagef("--%s is empty: give it a value, or leave it out", name)
+			}
+		}
+		return nil
+	})
+}
+
 // AddPreRun lets f run before the command, after all functions that were added
 // earlier.
 func AddPreRun(cmd *cobra.Command, f func(*cobra.Command) error) {

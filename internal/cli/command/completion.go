@@ -20,6 +20,7 @@ var flagValues = map[string][]string{
 	"output":      {"table", "wide", "json"},
 	"consistency": {"local", "leader", "linearizable"},
 	"state":       {"alive", "draining", "held"},
+	"view":        {wire.ViewLeases, wire.ViewOwners, wire.ViewCount},
 	"log-level":   {"debug", "info", "warn", "error"},
 	"log-format":  {"text", "json"},
 	"role":        wire.Roles(),

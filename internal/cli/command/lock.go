@@ -36,7 +36,7 @@ func (r *Client) HintAtLock(ctx context.Context, id string, err error) error {
 	if failed != nil || lock.Version == 0 {
 		return err
 	}
-	return fmt.Errorf("%w; %s is a lock, and rollcall locks %s%s lists the ids of its holders and waiters", err, id, id, NSFlag(lock.NS))
+	return fmt.Errorf("%w; %s is a lock, and rollcall locks %s%s lists the ids of its holders and waiters", err, id, ShellWord(id), NSFlag(lock.NS))
 }
 
 // NSFlag returns the flag that a suggested command needs for a namespace, after a space.

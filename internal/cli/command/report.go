@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
@@ -54,5 +55,14 @@ func errorText(err error) string {
 
 // EndedText says that a lease has ended, and where to learn more.
 func EndedText(id, cause string) string {
-	return fmt.Sprintf("%s is not alive (%s); rollcall why %s says more", id, cause, id)
+	return fmt.Sprintf("%s is not alive (%s); rollcall why %s says more", id, cause, ShellWord(id))
+}
+
+// ShellWord returns an id as one word of a suggested command. It uses double quotes, which
+// sh, fish, PowerShell and cmd.exe all know, and in which no character of an id is special.
+func ShellWord(id string) string {
+	if strings.ContainsAny(id, "|'#") || strings.IndexAny(id, "~=") == 0 {
+		return `"` + id + `"`
+	}
+	return id
 }

@@ -1,5 +1,5 @@
 // Package lease holds the commands that change leases: run, lock, register, heartbeat, leave,
-// drain and evict.
+// drain, meta and evict.
 package lease
 
 import (
@@ -26,7 +26,7 @@ import (
 
 // Commands returns the top-level commands of this package.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newRunCmd(), newLockCmd(), newRegisterCmd(), newHeartbeatCmd(), newLeaveCmd(), newDrainCmd(), newEvictCmd()}
+	return []*cobra.Command{newRunCmd(), newLockCmd(), newRegisterCmd(), newHeartbeatCmd(), newLeaveCmd(), newDrainCmd(), newMetaCmd(), newEvictCmd()}
 }
 
 // registerCommand is rollcall register.
@@ -41,8 +41,9 @@ func newRegisterCmd() *cobra.Command {
 		Use:   "register [ID]",
 		Short: "Register a lease manually; without ID the cluster generates one",
 		Long: `Register a lease manually. It expires after its TTL unless you renew it with rollcall heartbeat. To hold a lease for as
-long as a command runs, use rollcall run.`,
-		Example: "  rollcall register web-1 --service web --address 10.0.0.5:8080 --ttl 1m",
+long as a command runs, use rollcall run. With --parent and without --ttl it needs no renewals, and ends with its parent.`,
+		Example: "  rollcall register web-1 --service web --address 10.0.0.5:8080 --ttl 1m\n" +
+			"  rollcall register sensor-7 --service sensor --parent gateway-1",
 	}, c.registerLease, &c.registration)
 }
 
@@ -57,6 +58,9 @@ func (c *registerCommand) registerLease(cmd *cobra.Command, r *command.Client, a
 	if err != nil {
 		return err
 	}
+	if lease.Parent, err = c.findParent(cmd.Context(), r); err != nil {
+		return err
+	}
 	g, err := r.Grant(cmd.Context(), id, *lease, clientsdk.GrantOptions{Key: rand.Text()})
 	if err != nil {
 		return err
@@ -65,15 +69,21 @@ func (c *registerCommand) registerLease(cmd *cobra.Command, r *command.Client, a
 	if c.WantsJSON() {
 		return render.PrintJSON(w, g)
 	}
-	fmt.Fprintf(w, "%s is registered: %sTTL %s, to be renewed every %s.\n",
-		g.ID, c.IfWide("epoch %d, ", g.Epoch), render.Milliseconds(g.TTLMS), render.Milliseconds(g.HeartbeatEveryMS))
+	renewal := fmt.Sprintf("TTL %s, to be renewed every %s", render.Milliseconds(g.TTLMS), render.Milliseconds(g.HeartbeatEveryMS))
+	needsRenewal := lease.Parent == nil || lease.TTLMS != 0
+	if !needsRenewal {
+		renewal = "it needs no renewals, and ends with " + lease.Parent.ID
+	}
+	fmt.Fprintf(w, "%s is registered: %s%s.\n", g.ID, c.IfWide("epoch %d, ", g.Epoch), renewal)
 	switch {
 	case g.ReplacedEpoch != 0 && c.WantsWide():
 		fmt.Fprintf(w, "It took over from epoch %d.\n", g.ReplacedEpoch)
 	case g.ReplacedEpoch != 0:
 		fmt.Fprintln(w, "It took over from an earlier registration.")
 	}
-	fmt.Fprintf(w, "Next: rollcall heartbeat %s%s\n", g.ID, c.IfWide(" --epoch %d --seq %d", g.Epoch, g.Seq+1))
+	if needsRenewal {
+		fmt.Fprintf(w, "Next: rollcall heartbeat %s%s\n", command.ShellWord(g.ID), c.IfWide(" --epoch %d --seq %d", g.Epoch, g.Seq+1))
+	}
 	return nil
 }
 
@@ -83,6 +93,8 @@ type registration struct {
 	ttl              time.Duration
 	tags             []string
 	meta             map[string]string
+	owner            string
+	parentLease      wire.Parent
 }
 
 func (r *registration) AddFlags(cmd *cobra.Command) {
@@ -92,6 +104,27 @@ func (r *registration) AddFlags(cmd *cobra.Command) {
 	f.DurationVar(&r.ttl, "ttl", 0, "time after which the lease expires unless it is renewed (default: the cluster's, "+wire.DefaultTTL.String()+" unless configured)")
 	f.StringArrayVar(&r.tags, "tag", nil, "tag of the lease; may be repeated")
 	f.StringToStringVar(&r.meta, "meta", nil, "metadata of the lease, KEY=VALUE; may be repeated")
+	f.StringVar(&r.owner, "owner", "", "person to whom the lease belongs (default: the owner of the parent, or none)")
+	f.StringVar(&r.parentLease.ID, "parent", "", "id of the lease with which this one ends")
+	f.Uint64Var(&r.parentLease.Epoch, "parent-epoch", 0, "epoch of the parent (default: the epoch of the live lease)")
+	command.RefuseEmpty(cmd, "owner", "parent")
+}
+
+// findParent returns the parent that the flags name, or nil.
+func (r *registration) findParent(ctx context.Context, client *command.Client) (*wire.Parent, error) {
+	switch parent := r.parentLease; {
+	case parent == wire.Parent{}:
+		return nil, nil
+	case parent.ID == "":
+		return nil, exit.Usagef("--parent-epoch needs --parent")
+	case parent.Epoch != 0:
+		return &parent, nil
+	}
+	l, err := fetchLiveLease(ctx, client, r.parentLease.ID)
+	if err != nil {
+		return nil, fmt.Errorf("--parent: %w", err)
+	}
+	return &wire.Parent{ID: l.ID, Epoch: l.Epoch}, nil
 }
 
 func (r *registration) wireRegistration() (*wire.Registration, error) {
@@ -101,7 +134,7 @@ func (r *registration) wireRegistration() (*wire.Registration, error) {
 	}
 	return &wire.Registration{
 		Service: r.service, Address: host, Port: port,
-		Tags: r.tags, Meta: r.meta, TTLMS: command.CeilMilliseconds(r.ttl),
+		Tags: r.tags, Meta: r.meta, TTLMS: command.CeilMilliseconds(r.ttl), Owner: r.owner,
 	}, nil
 }
 
@@ -216,7 +249,7 @@ func epochToLeave(ctx context.Context, r *command.Client, id string) (uint64, er
 		return 0, err
 	}
 	lock, lockErr := r.LockOf(ctx, id)
-	target := id + command.NSFlag(lock.NS)
+	target := command.ShellWord(id) + command.NSFlag(lock.NS)
 	blocked := slices.IndexFunc(lock.Blocked, func(slot wire.BlockedSlot) bool { return slot.ID == id })
 	switch {
 	case err != nil && blocked >= 0:

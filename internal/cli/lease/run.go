@@ -96,6 +96,9 @@ func (c *runCommand) runHoldingLease(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	defer r.Close()
+	if registration.Parent, err = c.findParent(cmd.Context(), r); err != nil {
+		return err
+	}
 	code, err := c.runChildUnderLease(cmd.Context(), r, registration)
 	if err != nil {
 		return err
@@ -168,7 +171,7 @@ func (c *runCommand) sdkRegistration() (clientsdk.Registration, error) {
 	}
 	return clientsdk.Registration{
 		ID: c.id, Service: lease.Service, Address: lease.Address, Port: lease.Port, Tags: lease.Tags, Meta: lease.Meta,
-		TTL: c.ttl, Exclusive: c.exclusive, Reclaim: c.reclaim, Health: health,
+		Owner: lease.Owner, TTL: c.ttl, Exclusive: c.exclusive, Reclaim: c.reclaim, Health: health,
 	}, nil
 }
 

@@ -218,6 +218,12 @@ func messageLine(m *wire.Message, wide bool) string {
 	if m.From != "" {
 		line = append(line, "from "+m.From)
 	}
+	if m.Owner != "" {
+		line = append(line, "to owner "+m.Owner)
+	}
+	if m.Service != "" {
+		line = append(line, "to service "+m.Service)
+	}
 	if m.Attempts > 0 {
 		line = append(line, "nacked "+render.Times(uint64(m.Attempts)))
 	}

@@ -30,6 +30,7 @@ type sendCommand struct {
 	command.Connection
 	command.Output
 	from, messageID, file string
+	owner, service        string
 	ttl                   time.Duration
 	binary                bool
 }
@@ -42,9 +43,19 @@ func newSendCmd() *cobra.Command {
 		Long: `Send a message to an id, whether it is alive or not. The message stays in the id's mailbox until it is acknowledged or
 expires. BODY is JSON; other text is sent as a JSON string, without its final newline. With - or without BODY the
 command reads the body from standard input, and with --file from a file. --binary sends the bytes unchanged.
-If you do not know whether a message was sent, send it again with the same --message-id: it takes effect only once.`,
-		Example: "  rollcall send web-1 '{\"invoice\":12}' --from billing\n  rollcall send web-1 hello\n  rollcall send web-1 --binary --file photo.jpg",
-		RunE:    c.sendMessage,
+If you do not know whether a message was sent, send it again with the same --message-id: it takes effect only once.
+
+With --owner or --service, leave ID out. Each device of the owner, or each live member of the service, then gets the
+message in its own mailbox. An owner who is offline gets it on the next device.`,
+		Example: "  rollcall send web-1 '{\"invoice\":12}' --from billing\n  rollcall send web-1 hello\n  rollcall send web-1 --binary --file photo.jpg\n" +
+			"  rollcall send --owner ann hello\n  rollcall send --service lobby hello",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("owner") || cmd.Flags().Changed("service") {
+				return command.RequireArgs(0, 1, "[BODY|-] and no ID with --owner or --service")(cmd, args)
+			}
+			return command.RequireArgs(1, 2, "ID [BODY|-]")(cmd, args)
+		},
+		RunE: c.sendMessage,
 	}
 	c.Connection.AddFlags(cmd)
 	c.Output.AddFlags(cmd)
@@ -54,11 +65,21 @@ If you do not know whether a message was sent, send it again with the same --mes
 	f.DurationVar(&c.ttl, "ttl", 0, fmt.Sprintf("time after which the unacknowledged message expires, %s to %s (default %s)", wire.MinMessageTTL, render.Duration(wire.MaxMessageTTL), render.Duration(wire.MessageTTL)))
 	f.StringVar(&c.file, "file", "", "read the body from this file")
 	f.BoolVar(&c.binary, "binary", false, "send the body as bytes, not as JSON")
+	f.StringVar(&c.owner, "owner", "", "send to all devices of this owner, instead of an ID")
+	f.StringVar(&c.service, "service", "", "send to all live members of this service, instead of an ID")
+	command.RefuseEmpty(cmd, "owner", "service")
 	return cmd
 }
 
 func (c *sendCommand) sendMessage(cmd *cobra.Command, args []string) error {
-	raw, err := c.readBody(cmd, args[1:])
+	if c.owner != "" && c.service != "" {
+		return exit.Usagef("--owner and --service exclude each other")
+	}
+	id, toMany := "", c.owner != "" || c.service != ""
+	if !toMany {
+		id, args = args[0], args[1:]
+	}
+	raw, err := c.readBody(cmd, args)
 	if err != nil {
 		return err
 	}
@@ -71,7 +92,10 @@ func (c *sendCommand) sendMessage(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	defer r.Close()
-	sent, err := r.Send(cmd.Context(), args[0], message)
+	if toMany {
+		return c.sendToMany(cmd, r, message)
+	}
+	sent, err := r.Send(cmd.Context(), id, message)
 	if err != nil {
 		return fmt.Errorf("send message %s: %w", message.ID, err)
 	}
@@ -79,6 +103,28 @@ func (c *sendCommand) sendMessage(cmd *cobra.Command, args []string) error {
 		return c.Printf(cmd.OutOrStdout(), sent, "%s was sent before, and was not sent again: %s%s.\n", sent.ID, c.IfWide("offset %d, ", sent.Offset), sent.State)
 	}
 	return c.Printf(cmd.OutOrStdout(), sent, "%s is sent%s.\n", sent.ID, c.IfWide(": offset %d, revision %d", sent.Offset, sent.Revision))
+}
+
+// sendToMany sends a message to --owner or --service.
+func (c *sendCommand) sendToMany(cmd *cobra.Command, r *command.Client, message clientsdk.Message) error {
+	send := r.SendToOwner
+	if c.service != "" {
+		send = r.SendToService
+	}
+	d, err := send(cmd.Context(), c.owner+c.service, message)
+	if err != nil {
+		return fmt.Errorf("send message %s: %w", message.ID, err)
+	}
+	result := "is sent to " + render.Count(uint64(d.Recipients), "recipient")
+	switch {
+	case d.Duplicate:
+		result = "was sent before, and was not sent again"
+	case d.Skipped > 0:
+		result += fmt.Sprintf(", and not to %d whose mailbox is full", d.Skipped)
+	case d.Recipients == 0 && c.owner != "":
+		result = "is sent, and waits for the next device of " + c.owner
+	}
+	return c.Printf(cmd.OutOrStdout(), d, "%s %s%s.\n", d.ID, result, c.IfWide(": revision %d", d.Revision))
 }
 
 // readBody returns the body from the argument, the file or standard input.

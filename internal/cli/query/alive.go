@@ -1,5 +1,5 @@
 // Package query holds the commands that read and watch the registry: alive, services, locks,
-// why, history, and watch with its hooks.
+// owner, why, history, and watch with its hooks.
 package query
 
 import (
@@ -29,7 +29,7 @@ import (
 
 // Commands returns the top-level commands of this package.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newAliveCmd(), newServicesCmd(), newLocksCmd(), newWatchCmd(), newWhyCmd(), newHistoryCmd()}
+	return []*cobra.Command{newAliveCmd(), newServicesCmd(), newLocksCmd(), newOwnerCmd(), newWatchCmd(), newWhyCmd(), newHistoryCmd()}
 }
 
 // aliveCommand is rollcall alive.
@@ -39,6 +39,7 @@ type aliveCommand struct {
 	pastMoment
 	tags, meta    []string
 	prefix, state string
+	owner, parent string
 	flapping      bool
 	limit         int
 	cursor        string
@@ -60,11 +61,14 @@ With --watch the command runs until Ctrl-C: on a terminal it redraws the list, o
 	f.StringArrayVar(&c.tags, "tag", nil, "only leases with this tag; may be repeated")
 	f.StringArrayVar(&c.meta, "meta", nil, "only leases with this metadata, KEY=VALUE; may be repeated")
 	f.StringVar(&c.prefix, "prefix", "", "only ids with this prefix")
+	f.StringVar(&c.owner, "owner", "", "only leases of this owner")
+	f.StringVar(&c.parent, "parent", "", "only children of this id")
 	f.StringVar(&c.state, "state", "", "only leases in this state: alive, draining or held")
 	f.BoolVar(&c.flapping, "flapping", false, "only ids that have often come and gone recently; --flapping=false lists the others")
 	f.IntVar(&c.limit, "limit", 0, "list one page of at most this many leases, 1 to 1000, instead of all")
 	f.StringVar(&c.cursor, "cursor", "", "list the page at this next_cursor from an earlier page, instead of all leases")
 	f.BoolVar(&c.watch, "watch", false, "keep showing changes until Ctrl-C")
+	command.RefuseEmpty(cmd, "owner", "parent")
 	return cmd
 }
 
@@ -77,7 +81,7 @@ func (c *aliveCommand) listAlive(cmd *cobra.Command, r *command.Client, args []s
 		return err
 	}
 	if c.watch {
-		return c.watchLeases(cmd, r, clientsdk.WatchQuery{Service: cmp.Or(args...), Prefix: c.prefix, Tags: c.tags}, query)
+		return c.watchLeases(cmd, r, clientsdk.WatchQuery{Service: cmp.Or(args...), Prefix: c.prefix, Tags: c.tags, Owners: query["owner"]}, query)
 	}
 	all, bodies, err := c.fetchLeases(cmd.Context(), r, query, cmd.ErrOrStderr())
 	if clientsdk.CodeOf(err) == wire.CodeCompacted && c.pastMoment.isSet() {
@@ -115,6 +119,8 @@ func (c *aliveCommand) query(cmd *cobra.Command, args []string) (url.Values, err
 		q.Set("service", args[0])
 	}
 	command.SetUnlessEmpty(q, "prefix", c.prefix)
+	command.SetUnlessEmpty(q, "owner", c.owner)
+	command.SetUnlessEmpty(q, "parent", c.parent)
 	command.SetUnlessEmpty(q, "state", c.state)
 	command.SetUnlessEmpty(q, "cursor", c.cursor)
 	if c.limit != 0 {
@@ -248,10 +254,10 @@ func joinHostPort(host string, port int) string {
 // filters, times in the past, and consistency, since a watch follows one node.
 func (c *aliveCommand) checkWatchFlags(cmd *cobra.Command) error {
 	for _, name := range []string{
-		"meta", "state", "flapping", "limit", "cursor", "at", "at-revision", "consistency", "min-revision", "max-stale",
+		"meta", "parent", "state", "flapping", "limit", "cursor", "at", "at-revision", "consistency", "min-revision", "max-stale",
 	} {
 		if c.watch && cmd.Flags().Changed(name) {
-			return exit.Usagef("--watch and --%s exclude each other: --watch supports only SERVICE, --tag and --prefix", name)
+			return exit.Usagef("--watch and --%s exclude each other: --watch supports only SERVICE, --tag, --prefix and --owner", name)
 		}
 	}
 	return nil

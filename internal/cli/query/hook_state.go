@@ -43,7 +43,8 @@ func watchFilterText(ns string, q clientsdk.WatchQuery, on []string) string {
 		}
 	}
 	addFlag("--ns", cmp.Or(ns, wire.DefaultNS))
-	addFlag("--id", q.ID)
+	addFlag("--id", q.IDs...)
+	addFlag("--owner", q.Owners...)
 	addFlag("--prefix", q.Prefix)
 	addFlag("--tag", q.Tags...)
 	addFlag("--on", on...)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 
@@ -20,10 +19,11 @@ import (
 // watchCommand is rollcall watch.
 type watchCommand struct {
 	command.Remote
-	id, prefix string
-	tags       []string
-	after      uint64
-	hook       hookFlags
+	ids, owners  []string
+	prefix, view string
+	tags         []string
+	after        uint64
+	hook         hookFlags
 }
 
 func newWatchCmd() *cobra.Command {
@@ -36,16 +36,23 @@ If the connection or the node fails, the watch resumes on another node and misse
 the missed events, or was bootstrapped again, the command says so and starts over with the live leases.
 -o wide also prints epochs and revisions; -o json prints one snapshot or event per line.
 
+--view owners prints only when one of the owners comes online or goes offline. --view count prints the numbers of
+leases and of owners in SERVICE, or in the namespace, whenever they change.
+
 With --exec or --post it delivers each event as JSON to a command or a URL, one at a time, and retries on failure.
 With --state it resumes after a restart where it stopped. These flags and --on omit the initial list of leases.`,
 		Example: "  rollcall watch web --tag eu\n  rollcall watch --id web-1 -o json\n  rollcall watch --after 3681569004873729\n" +
+			"  rollcall watch --view owners --owner ann,bob\n  rollcall watch lobby --view count\n" +
 			"  rollcall watch web --on expired,evicted,gap --exec ./page-me --state web.state",
 	}, c.watchRegistry, &c.hook)
 	f := cmd.Flags()
-	f.StringVar(&c.id, "id", "", "only this id")
+	f.StringSliceVar(&c.ids, "id", nil, "only these ids, up to 1000; comma-separated or repeated")
+	f.StringSliceVar(&c.owners, "owner", nil, "only leases of these owners, up to 1000; comma-separated or repeated")
+	f.StringVar(&c.view, "view", wire.ViewLeases, "what to print: leases, owners (needs --owner) or count")
 	f.StringVar(&c.prefix, "prefix", "", "only ids with this prefix")
 	f.StringArrayVar(&c.tags, "tag", nil, "only leases that have this tag before or after the change; may be repeated")
 	f.Uint64Var(&c.after, "after", 0, "start with the first change after this revision instead of the live leases; 0 starts with the oldest event")
+	command.RefuseEmpty(cmd, "owner")
 	command.AddPreRun(cmd, func(cmd *cobra.Command) error {
 		if c.hook.isUsed() { // nobody sits in front of a hook, so its log must show a lost connection
 			c.LogWarnings(cmd)
@@ -56,7 +63,10 @@ With --state it resumes after a restart where it stopped. These flags and --on o
 }
 
 func (c *watchCommand) watchRegistry(cmd *cobra.Command, r *command.Client, args []string) error {
-	q := clientsdk.WatchQuery{Service: cmp.Or(args...), ID: c.id, Prefix: c.prefix, Tags: c.tags}
+	if c.view != wire.ViewLeases {
+		return c.watchView(cmd, r, cmp.Or(args...))
+	}
+	q := clientsdk.WatchQuery{Service: cmp.Or(args...), IDs: c.ids, Owners: c.owners, Prefix: c.prefix, Tags: c.tags}
 	if cmd.Flags().Changed("after") {
 		q.After = &c.after
 	}
@@ -180,6 +190,12 @@ func (t *changePrinter) eventLine(e *wire.Event) string {
 	if before, ok := t.known[e.ID]; ok && e.Type == "updated" && e.Lease != nil {
 		words = describeUpdate(&before, e.Lease)
 	}
+	if e.OwnerLast && e.Certificate != nil {
+		words += "; " + e.Certificate.Owner + " is offline"
+	}
+	if e.OwnerFirst {
+		words += "; " + e.Owner + " is online"
+	}
 	if e.LeavesFilter {
 		words += ", which no longer matches the filter"
 	}
@@ -211,6 +227,8 @@ func describeEvent(e *wire.Event, wide bool) string {
 		return lease + " is held although its TTL has passed: " + e.Lease.HeldReason
 	case e.Type == "released":
 		return lease + " is no longer held"
+	case e.Lease != nil && e.Lease.Parent != nil:
+		return joinPhrases(render.IfWide(wide, "epoch %d", e.Epoch), "child of "+e.Lease.Parent.ID+addressText(e.Lease), tagsText(e.Lease))
 	case e.Lease != nil:
 		return joinPhrases(render.IfWide(wide, "epoch %d", e.Epoch), "TTL "+render.Milliseconds(e.Lease.TTLMS)+addressText(e.Lease), tagsText(e.Lease))
 	}
@@ -219,6 +237,9 @@ func describeEvent(e *wire.Event, wide bool) string {
 
 // describeEnd says why and when a lease ended, from its certificate.
 func describeEnd(c *wire.Certificate, wide bool) string {
+	if c.WithParent && c.Parent != nil {
+		return joinPhrases(render.IfWide(wide, "epoch %d", c.Epoch), "with its parent "+c.Parent.ID)
+	}
 	age := render.Milliseconds(int64(c.LastRenewalAgeMS))
 	lastSign := "registered " + age + " before, never renewed"
 	if c.LastSeq > 0 {
@@ -267,16 +288,8 @@ func describeUpdate(before, after *wire.Lease) string {
 		changed("state", before.State, after.State),
 		changed("address", joinHostPort(before.Address, before.Port), joinHostPort(after.Address, after.Port)),
 		changed("tags", strings.Join(before.Tags, " "), strings.Join(after.Tags, " ")),
-		changed("meta", metaText(before.Meta), metaText(after.Meta)),
+		changed("meta", render.Meta(before.Meta), render.Meta(after.Meta)),
 	)
-}
-
-func metaText(meta map[string]string) string {
-	pairs := make([]string, 0, len(meta))
-	for _, key := range slices.Sorted(maps.Keys(meta)) {
-		pairs = append(pairs, key+"="+meta[key])
-	}
-	return strings.Join(pairs, " ")
 }
 
 // joinPhrases joins the texts that are not empty by commas.

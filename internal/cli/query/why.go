@@ -83,11 +83,44 @@ func printExplanation(w io.Writer, l *wire.Lease, lock []string, past []wire.Eve
 	if l.Certificate != nil {
 		lines = explainEnd(l.Certificate, wide)
 	}
-	lines = slices.Concat(lines[:1], lock, lines[1:], explainPast(past))
+	lines = slices.Concat(lines[:1], lock, lines[1:], explainRegistration(l), explainPast(past))
 	fmt.Fprintln(w, render.Printable(lines[0]))
 	for _, line := range lines[1:] {
 		fmt.Fprintln(w, " ", render.Printable(line))
 	}
+}
+
+// explainRegistration names the owner and the parent of a lease. For one that has ended it also
+// says what it had registered, which no list shows any more.
+func explainRegistration(l *wire.Lease) (lines []string) {
+	add := func(format, value string) {
+		if value != "" {
+			lines = append(lines, fmt.Sprintf(format, value))
+		}
+	}
+	c := l.Certificate
+	if c == nil {
+		add("Its owner is %s.", l.Owner)
+		if l.Parent != nil {
+			add("It is a child of %s, and ends with it.", l.Parent.ID)
+		}
+		return lines
+	}
+	add("Its owner was %s.", c.Owner)
+	if c.Parent != nil && !c.WithParent {
+		add("It was a child of %s.", c.Parent.ID)
+	}
+	add("Its address was %s.", joinHostPort(c.Address, c.Port))
+	if c.Tags != nil {
+		add("Its tags were %s.", strings.Join(*c.Tags, " "))
+	}
+	if c.Meta != nil {
+		add("Its meta was %s.", render.Meta(*c.Meta))
+	}
+	if c.Parent != nil && c.WithParent {
+		add("For the end of its parent, see rollcall why %s.", command.ShellWord(c.Parent.ID)+command.NSFlag(c.NS))
+	}
+	return lines
 }
 
 func explainLease(l *wire.Lease, wide bool) []string {
@@ -119,6 +152,9 @@ func itOrEpoch(epoch uint64, wide bool) string {
 }
 
 func explainRenewals(l *wire.Lease) string {
+	if l.Renewals == 0 && l.Parent != nil { // it has a TTL of its own, or shows that of its parent
+		return explainDeadline(l, "a renewal")
+	}
 	if l.Renewals == 0 {
 		return "It has not been renewed yet. " + explainDeadline(l, "a renewal")
 	}
@@ -136,6 +172,10 @@ func explainDeadline(l *wire.Lease, renewal string) string {
 func explainEnd(c *wire.Certificate, wide bool) []string {
 	lines := []string{c.ID + " is not alive: " + render.Cause(c.Cause) + "."}
 	lines = append(lines, fmt.Sprintf("%s ended at %s%s.", itOrEpoch(c.Epoch, wide), render.Time(c.At), render.IfWide(wide, ", revision %d", c.Revision)))
+	if c.WithParent && c.Parent != nil {
+		lines[0] = c.ID + " is not alive: it ended with its parent " + c.Parent.ID + "."
+		return lines
+	}
 	if c.EvictedBy != "" {
 		lines = append(lines, "It was evicted with token "+c.EvictedBy+".")
 	}
@@ -223,7 +263,7 @@ func mostOverdueExpiry(events []wire.Event) *wire.Certificate {
 	expiries := 0
 	for i := range events {
 		c := events[i].Certificate
-		if c == nil || c.Cause != "expired" {
+		if c == nil || c.Cause != "expired" || c.WithParent {
 			continue
 		}
 		expiries++

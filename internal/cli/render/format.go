@@ -3,6 +3,8 @@ package render
 import (
 	"cmp"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -68,6 +70,15 @@ func Minute(t wire.Time) string {
 		return ""
 	}
 	return t.Time().Format("2006-01-02 15:04 UTC")
+}
+
+// Meta formats the metadata of a lease as KEY=VALUE, sorted by key.
+func Meta(meta map[string]string) string {
+	pairs := make([]string, 0, len(meta))
+	for _, key := range slices.Sorted(maps.Keys(meta)) {
+		pairs = append(pairs, key+"="+meta[key])
+	}
+	return strings.Join(pairs, " ")
 }
 
 var causeTexts = map[string]string{
