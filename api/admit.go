@@ -16,7 +16,7 @@ import (
 // admitRequest reads the URL and decides whether the caller may send the request. It does
 // not read the body.
 func (s *Server) admitRequest(ep *endpoint, r *exchange.Request, in escaped) error {
-	if !s.guards(ep) {
+	if !s.guards(ep, r) {
 		return ep.takeURL(r, in)
 	}
 	if err := s.authenticateRequest(ep, r); err != nil {
@@ -31,9 +31,14 @@ func (s *Server) admitRequest(ep *endpoint, r *exchange.Request, in escaped) err
 	return err
 }
 
-// guards reports whether requests of a route are authenticated and authorized.
-func (s *Server) guards(route *endpoint) bool {
-	return s.service.Access.Mode != access.Open && !route.Public
+// guards reports whether a request is authenticated and authorized. A node without a secret does
+// that only for tickets.
+func (s *Server) guards(route *endpoint, r *exchange.Request) bool {
+	if route.Public || s.service.Access.Mode != access.Open {
+		return !route.Public
+	}
+	_, isTicket := s.service.Access.BearerTicket(r.HTTP.Header.Get("Authorization"))
+	return isTicket
 }
 
 // authenticateRequest sets the caller of a request. An Authorization header of another
@@ -43,6 +48,10 @@ func (s *Server) authenticateRequest(ep *endpoint, r *exchange.Request) (err err
 	headers := r.HTTP.Header["Authorization"]
 	if len(headers) > 1 {
 		return problem.Invalid("Authorization", "Authorization: want it once")
+	}
+	if text, ok := s.service.Access.BearerTicket(r.HTTP.Header.Get("Authorization")); ok {
+		r.Caller, err = s.service.Access.AuthenticateTicket(r.HTTP.Context(), r.Caller, text)
+		return err
 	}
 	if text, ok := s.service.Access.BearerToken(r.HTTP.Header.Get("Authorization")); ok {
 		r.Caller, err = s.service.Access.Authenticate(r.HTTP.Context(), r.Caller, text)
@@ -69,10 +78,28 @@ func (s *Server) authorizeRequest(ep *endpoint, r *exchange.Request) error {
 	if _, evicts := r.Query.Get(params.Evict); evicts && op == access.OpLeave {
 		op = access.OpEvict
 	}
+	if err := s.admitTicket(ep, r); err != nil {
+		return err
+	}
 	if t := r.Caller.Token; ep.filtered && t != nil {
 		return s.service.Access.Authorize(r.Caller, op, r.NS, t.OwnID())
 	}
 	return s.service.Access.Authorize(r.Caller, op, r.NS, r.ID)
+}
+
+// admitTicket applies the ticketRule of a route.
+func (s *Server) admitTicket(ep *endpoint, r *exchange.Request) error {
+	if !r.Caller.HasTicket() {
+		return nil
+	}
+	switch ep.tickets {
+	case ownID:
+		return s.service.Access.AuthorizeOwnID(r.Caller, ep.Permission(), r.ID)
+	case byClaims:
+		return nil
+	default:
+		return s.service.Access.RefuseTicket(r.Caller, ep.Permission(), ep.Method+" "+ep.Path)
+	}
 }
 
 // escaped are the parameters in a path, as they were sent.
@@ -86,7 +113,9 @@ func (ep *endpoint) takeURL(r *exchange.Request, in escaped) (err error) {
 	if r.Query, err = params.ParseQuery(r.HTTP.URL.RawQuery, ep.Query); err != nil {
 		return err
 	}
-	r.NS = r.Query.Namespace()
+	if r.NS = r.Query.Namespace(); !r.Query.Values.Has(params.NS) {
+		r.NS = r.Caller.DefaultNS()
+	}
 	return r.Query.Err()
 }
 

@@ -7,7 +7,7 @@
 //	transports   rest, discovery, stream (watches), session (WebSocket), loop (heartbeats)
 //	shared       exchange (one HTTP request), snapshot (the start of a watch)
 //	operations   ops: each is written once, whichever transport offers it
-//	admission    access (tokens), origin (Host, CORS), conns (TLS), longlived, ratelimit, tenancy
+//	admission    access (tokens), ticket, origin (Host, CORS), conns (TLS), longlived, ratelimit, tenancy
 //	translation  params (in), render (out), problem (errors), codec
 //	state        backend (the Node), metrics, pagecache, rtt
 //
@@ -53,6 +53,7 @@ type Server struct {
 	locks     *rest.Locks
 	mail      *rest.Mail
 	admin     *rest.Admin
+	keys      *rest.TicketKeys
 	info      *rest.Info
 	discovery *discovery.Server
 	watches   *stream.Server
@@ -100,6 +101,7 @@ func New(c Config) (*Server, error) {
 		locks:     &rest.Locks{Service: service},
 		mail:      rest.NewMail(service),
 		admin:     &rest.Admin{Service: service},
+		keys:      &rest.TicketKeys{Service: service},
 		info:      &rest.Info{Node: service.Node, Version: c.Version, Describe: c.Describe, Scrape: promhttp.HandlerFor(c.Registry, promhttp.HandlerOpts{})},
 		discovery: discovery.New(service),
 		watches:   &stream.Server{Service: service, Snapshots: snapshots},

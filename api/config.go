@@ -38,7 +38,7 @@ type Config struct {
 // Limits are the configurable limits. A field that is zero takes its default.
 type Limits backend.Limits
 
-// Rates limit what one token or one address may ask of this node. A field that is zero takes
+// Rates limit what one token, owner or address may ask of this node. A field that is zero takes
 // its default, and a negative one sets no limit.
 type Rates ratelimit.Rates
 
@@ -49,6 +49,13 @@ const (
 	DefaultRefusalRate = ratelimit.DefaultRefusalRate
 	DefaultUnfinished  = ratelimit.DefaultUnfinished
 	DefaultTenantShare = ops.DefaultTenantShare
+
+	DefaultOwnerLeases      = backend.DefaultOwnerLeases
+	DefaultOwnerSessions    = backend.DefaultOwnerSessions
+	DefaultOwnerWatches     = backend.DefaultOwnerWatches
+	DefaultOwnerRate        = ratelimit.DefaultOwnerRate
+	DefaultOwnerRenewalRate = ratelimit.DefaultOwnerRenewalRate
+	DefaultOwnerMessageRate = ratelimit.DefaultOwnerMessageRate
 )
 
 // AccessConfig says how a Server admits clients. The zero value admits everybody.
@@ -105,6 +112,7 @@ const (
 	PermissionReadUnsecured = access.PermissionReadUnsecured
 	PermissionRunCluster    = access.PermissionRunCluster
 	PermissionManageTokens  = access.PermissionManageTokens
+	PermissionManageKeys    = access.PermissionManageKeys
 )
 
 // CheckOrigin returns an error unless text may stand in Config.AllowedOrigins: http or https,

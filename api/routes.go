@@ -45,6 +45,15 @@ const (
 	hotRegistration
 )
 
+// ticketRule says whether a route admits tickets.
+type ticketRule uint8
+
+const (
+	_        ticketRule = iota // it does not
+	ownID                      // if {id} is in the ticket's id space
+	byClaims                   // the handler checks the parameters against the ticket's claims
+)
+
 // Route is one row of the table of routes.
 type Route struct {
 	Method    string // GET answers HEAD too
@@ -62,6 +71,7 @@ type Route struct {
 	id        params.Rule // of {id} in the path
 	message   bool        // {msg} is in the path
 	filtered  bool        // the handler leaves out or refuses the ids that the caller's token does not cover
+	tickets   ticketRule
 	operation access.Operation
 	handle    handler
 }
@@ -97,27 +107,27 @@ func (s *Server) routeTable() []Route {
 	return []Route{
 		{
 			Method: http.MethodPut, Path: wire.PathLeases + slashID, operation: access.OpRegister, Kind: Write,
-			Query: inNS, Body: optionalBody, Loop: hotRegistration, id: params.IsID, handle: s.leases.Register,
+			Query: inNS, Body: optionalBody, Loop: hotRegistration, id: params.IsID, tickets: byClaims, handle: s.leases.Register,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathLeases, operation: access.OpRegister, Kind: Write,
-			Query: inNS, Body: optionalBody, handle: s.leases.Register,
+			Query: inNS, Body: optionalBody, tickets: byClaims, handle: s.leases.Register,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathLeases + slashID, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness), id: params.IsID, handle: s.leases.GetLease,
+			Query: slices.Concat(inNS, freshness), id: params.IsID, tickets: ownID, handle: s.leases.GetLease,
 		},
 		{
 			Method: http.MethodPatch, Path: wire.PathLeases + slashID, operation: access.OpUpdate, Kind: Write,
-			Query: inNS, Body: requiredBody, id: params.IsID, handle: s.leases.PatchLease,
+			Query: inNS, Body: requiredBody, id: params.IsID, tickets: ownID, handle: s.leases.PatchLease,
 		},
 		{
 			Method: http.MethodDelete, Path: wire.PathLeases + slashID, operation: access.OpLeave, Kind: Write,
-			Query: slices.Concat(inNS, []string{params.Epoch, params.Evict}), id: params.IsID, handle: s.leases.DeleteLease,
+			Query: slices.Concat(inNS, []string{params.Epoch, params.Evict}), id: params.IsID, tickets: ownID, handle: s.leases.DeleteLease,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathLeases + slashID + "/heartbeat", operation: access.OpRenew, Kind: Write,
-			Query: inNS, Body: requiredBody, Loop: hotHeartbeat, Renews: true, id: params.IsID, handle: s.leases.PostHeartbeat,
+			Query: inNS, Body: requiredBody, Loop: hotHeartbeat, Renews: true, id: params.IsID, tickets: ownID, handle: s.leases.PostHeartbeat,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathHeartbeats, operation: access.OpRenewBatch, Kind: Write,
@@ -126,19 +136,19 @@ func (s *Server) routeTable() []Route {
 
 		{
 			Method: http.MethodPost, Path: wire.PathRegistrations, operation: access.OpRegister, Kind: Write,
-			Query: inNS, Body: requiredBody, filtered: true, handle: s.leases.PostRegistrations,
+			Query: inNS, Body: requiredBody, filtered: true, tickets: byClaims, handle: s.leases.PostRegistrations,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathOwners + slashID, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness), id: params.IsID, handle: s.lists.GetOwner,
+			Query: slices.Concat(inNS, freshness), id: params.IsID, tickets: byClaims, handle: s.lists.GetOwner,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathLookup, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness), Body: requiredBody, handle: s.lists.PostLookup,
+			Query: slices.Concat(inNS, freshness), Body: requiredBody, tickets: byClaims, handle: s.lists.PostLookup,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathAlive, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness, paged, aliveOnly), handle: s.lists.GetAlive,
+			Query: slices.Concat(inNS, freshness, paged, aliveOnly), tickets: byClaims, handle: s.lists.GetAlive,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathLeases + slashID + "/history", operation: access.OpFind, Kind: Read,
@@ -146,7 +156,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathWatch, operation: access.OpWatch, Kind: Read,
-			Query: slices.Concat(inNS, freshness, watchOnly), handle: s.watches.GetWatch,
+			Query: slices.Concat(inNS, freshness, watchOnly), tickets: byClaims, handle: s.watches.GetWatch,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathServices, operation: access.OpFind, Kind: Read,
@@ -184,27 +194,27 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathOwners + slashID + "/messages", operation: access.OpSend, Kind: Write,
-			Query: inNS, Body: requiredBody, id: params.IsID, handle: s.mail.PostOwnerMessage,
+			Query: inNS, Body: requiredBody, id: params.IsID, tickets: byClaims, handle: s.mail.PostOwnerMessage,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathServices + slashID + "/messages", operation: access.OpSend, Kind: Write,
-			Query: inNS, Body: requiredBody, id: params.IsName, handle: s.mail.PostServiceMessage,
+			Query: inNS, Body: requiredBody, id: params.IsName, tickets: byClaims, handle: s.mail.PostServiceMessage,
 		},
 		{
 			Method: http.MethodGet, Path: pathMessages, operation: access.OpReceive, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.After, params.Limit, params.Wait}), id: params.IsID, handle: s.mail.GetMessages,
+			Query: slices.Concat(inNS, freshness, []string{params.After, params.Limit, params.Wait}), id: params.IsID, tickets: ownID, handle: s.mail.GetMessages,
 		},
 		{
 			Method: http.MethodGet, Path: pathMessages + slashMsg, operation: access.OpReceive, Kind: Read,
-			Query: slices.Concat(inNS, freshness), id: params.IsID, message: true, handle: s.mail.GetMessage,
+			Query: slices.Concat(inNS, freshness), id: params.IsID, message: true, tickets: ownID, handle: s.mail.GetMessage,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathMailboxes + slashID + "/ack", operation: access.OpAcknowledge, Kind: Write,
-			Query: inNS, Body: requiredBody, id: params.IsID, handle: s.mail.PostAck,
+			Query: inNS, Body: requiredBody, id: params.IsID, tickets: ownID, handle: s.mail.PostAck,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathMailboxes + slashID + "/nack", operation: access.OpAcknowledge, Kind: Write,
-			Query: inNS, Body: requiredBody, id: params.IsID, handle: s.mail.PostNack,
+			Query: inNS, Body: requiredBody, id: params.IsID, tickets: ownID, handle: s.mail.PostNack,
 		},
 		{
 			Method: http.MethodGet, Path: pathDead, operation: access.OpReadDead, Kind: Read,
@@ -216,7 +226,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathMailboxes + slashID, operation: access.OpCountMail, Kind: Read,
-			Query: slices.Concat(inNS, freshness), id: params.IsID, handle: s.mail.GetMailbox,
+			Query: slices.Concat(inNS, freshness), id: params.IsID, tickets: ownID, handle: s.mail.GetMailbox,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathMailboxes, operation: access.OpCountMail, Kind: Read,
@@ -224,7 +234,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathSession, operation: access.OpSession, Kind: Write,
-			handle: s.sessions.GetSession,
+			tickets: byClaims, handle: s.sessions.GetSession,
 		},
 
 		{
@@ -269,8 +279,20 @@ func (s *Server) routeTable() []Route {
 			id: params.IsTokenID, handle: s.admin.DeleteToken,
 		},
 		{
+			Method: http.MethodPost, Path: wire.PathTicketKeys, operation: access.OpManageKeys, Kind: Write,
+			Query: inNS, Body: requiredBody, handle: s.keys.PostKey,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathTicketKeys, operation: access.OpManageKeys, Kind: Read,
+			Query: slices.Concat(inNS, freshness), handle: s.keys.GetKeys,
+		},
+		{
+			Method: http.MethodDelete, Path: wire.PathTicketKeys + slashID, operation: access.OpManageKeys, Kind: Write,
+			id: params.IsTicketKeyID, handle: s.keys.DeleteKey,
+		},
+		{
 			Method: http.MethodGet, Path: wire.PathAccess, operation: access.OpReadAccess, Kind: Read,
-			Query: freshness, Always: true, handle: s.admin.GetAccess,
+			Query: freshness, Always: true, tickets: byClaims, handle: s.admin.GetAccess,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathUnsecured, operation: access.OpReadUnsecured, Kind: Read,

@@ -421,10 +421,10 @@ func (c *Client) withNamespace(path string, query url.Values) url.Values {
 }
 
 // isNamespaced reports whether a path belongs to a namespace. That is so for all paths
-// under /v1, except those of tokens and of the cluster. Of these, only the release of held
-// leases has a namespace.
+// under /v1, except those of tokens, of ticket keys and of the cluster. Of these, only the
+// release of held leases always has a namespace.
 func isNamespaced(path string) bool {
-	if strings.HasPrefix(path, wire.PathTokens) || strings.HasPrefix(path, wire.PathAccess) {
+	if strings.HasPrefix(path, wire.PathTokens) || strings.HasPrefix(path, wire.PathAccess) || strings.HasPrefix(path, wire.PathTicketKeys) {
 		return false
 	}
 	return strings.HasPrefix(path, "/v1/") && (!strings.HasPrefix(path, wire.PathCluster) || path == wire.PathRelease)

@@ -65,6 +65,8 @@ const (
 	kindGrantBatch
 	kindLeaveIdle
 	kindDeliver
+	kindAddTicketKey
+	kindRevokeTicketKey
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -109,6 +111,10 @@ func (r *reader) command() Command {
 		return new(CreateToken).decode(r, kind)
 	case kindRevokeToken:
 		return new(RevokeToken).decode(r, kind)
+	case kindAddTicketKey:
+		return new(AddTicketKey).decode(r, kind)
+	case kindRevokeTicketKey:
+		return new(RevokeTicketKey).decode(r, kind)
 	case kindSetQuotas:
 		return new(SetQuotas).decode(r, kind)
 	case kindTxn:

@@ -34,6 +34,7 @@ type image struct {
 	holds        map[serviceName]bool    // the same
 	sightings    map[serviceName]bool    // the same, by namespace and owner
 	tokens       map[string]bool         // the same, by id
+	ticketKeys   map[string]bool         // the same, by namespace
 	blocked      map[uint64]*blockedSlot // by epoch; nil for one that the image must delete
 	bytes        int
 	mail         mailImage
@@ -51,6 +52,7 @@ func (m *image) init() {
 	m.services, m.holds = make(map[serviceName]bool), make(map[serviceName]bool)
 	m.tokens, m.blocked = make(map[string]bool), make(map[uint64]*blockedSlot)
 	m.sightings = make(map[serviceName]bool)
+	m.ticketKeys = make(map[string]bool)
 	m.mail.init()
 }
 
@@ -116,6 +118,7 @@ func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 	}
 	out.putMail()
 	out.putTokens()
+	out.putTicketKeys()
 	out.putBlockedSlots()
 	out.putSightings()
 	put(KindMeta, []byte(metaKey), s.appendMeta(nil))

@@ -23,6 +23,7 @@ type replay struct {
 	contenders   []*contender
 	kept         uint64 // how many events the image must have
 	tokens       uint64 // and how many tokens
+	keyRecords   uint64 // and how many namespaces with ticket keys
 	entered      int    // leases that can be found by epoch and id
 	mail         mailReplay
 	from         uint64 // index of the packed renewals
@@ -85,6 +86,9 @@ func (s *State) loadNamed(key string, r *reader) error {
 	if id, ok := strings.CutPrefix(key, tokenPrefix); ok {
 		return s.loadToken(id, r)
 	}
+	if ns, ok := strings.CutPrefix(key, ticketKeysPrefix); ok {
+		return s.loadTicketKeys(ns, r)
+	}
 	if strings.HasPrefix(key, blockedPrefix) {
 		return s.loadBlockedSlot(key, r)
 	}
@@ -127,7 +131,7 @@ func (s *State) loadCertificate(revision uint64, r *reader) error {
 func (s *State) Loaded() error {
 	for _, step := range [...]func() error{
 		s.settleMeta, s.settleLeases, s.settleServices, s.settleHolds, s.settleCertificates, s.settleEvents, s.settleMail, s.settleTokens,
-		s.settleLocks, s.settleSightings,
+		s.settleTicketKeys, s.settleLocks, s.settleSightings,
 	} {
 		if err := step(); err != nil {
 			return fmt.Errorf("finish load: %w", err)
@@ -382,7 +386,7 @@ type Restoration struct {
 //   - All events are forgotten, so that older watches are told `compacted`.
 //   - No lease is buried or held before the next Serve. Earlier decisions to do so were made
 //     about the state before.
-//   - The cluster keeps its tokens and quotas, and no token that it has revoked comes back.
+//   - The cluster keeps its tokens, ticket keys and quotas, and nothing that it has revoked comes back.
 func (r *Replica) Restart(c Restoration) {
 	r.restart(c)
 	r.version.applied++

@@ -12,8 +12,8 @@ const defaultNamespace = "default"
 // cannot multiply its Quotas by inventing names. A Grant or Send that would open one more gets
 // OverQuota; a Txn is exempt, because the operator chooses its namespaces.
 //
-// A namespace is ad hoc unless it is the default one or a token that is not revoked is bound
-// to it. Reaching the limit therefore never keeps a tenant out of its own namespace.
+// A namespace is ad hoc unless it is the default one or a token or ticket key that is not revoked
+// is bound to it. Reaching the limit therefore never keeps a tenant out of its own namespace.
 //
 // The codes are OK and RulesTooOld.
 type LimitNamespaces struct {
@@ -68,8 +68,8 @@ func (s *State) overNamespaceLimit(ns string) bool {
 
 func (s *State) isAdHoc(ns string) bool { return ns != defaultNamespace && s.bindings[ns] == 0 }
 
-// BoundNamespaces returns the number of namespaces to which tokens are bound, not counting
-// revoked tokens.
+// BoundNamespaces returns the number of namespaces to which tokens or ticket keys are bound, not
+// counting revoked ones.
 func (s *State) BoundNamespaces() int { return len(s.bindings) }
 
 // countBindings adds a token to s.bindings (delta 1), or removes it (delta -1).

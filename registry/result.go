@@ -24,7 +24,7 @@ const (
 	MailboxFull            // mailbox_full: a limit of the mailbox or of all mail
 	BeyondEnd              // an Ack up to an offset that was not given yet
 	OverQuota              // quota_exceeded: a Grant or a Send beyond the Quotas
-	TooManyTokens          // MaxTokens tokens are valid
+	TooManyTokens          // MaxTokens tokens are valid, or too many ticket keys
 	NoOtherAdmin           // the first token is the only one that can create tokens
 	RulesTooOld            // the command needs a higher rules level: no effect
 	Locked                 // the lock has no free slot for the contender

@@ -37,7 +37,7 @@ type State struct {
 	families     families
 	owners       ownerTable
 	policy       Policy
-	bindings     map[string]int // by namespace: the tokens that are bound to it and not revoked
+	bindings     map[string]int // by namespace: its ticket keys and the tokens that are bound to it, unless revoked
 
 	image  image
 	replay replay
@@ -99,6 +99,7 @@ func newState() *State {
 	s.mail.init()
 	s.locks, s.families, s.owners = newLockTable(), newFamilies(), newOwnerTable()
 	s.policy.tokens = make(map[string]*keptToken)
+	s.policy.ticketKeys = make(map[string][]TicketKey)
 	s.bindings = make(map[string]int)
 	s.image.init()
 	s.setRetention(Retention{})

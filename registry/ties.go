@@ -175,6 +175,8 @@ func (s *State) unindexTies(l *lease) {
 type LeaveIdle struct {
 	Leave Leave
 	Seq   uint64
+	// Always ends a lease without Spec.OnClose, too: the ticket of its session has ended.
+	Always bool
 }
 
 func (*LeaveIdle) rules() uint32  { return PresenceRules }
@@ -182,11 +184,12 @@ func (*LeaveIdle) effect() effect { return changesRecords }
 func (c *LeaveIdle) size() int    { return c.Leave.size() }
 
 func (c *LeaveIdle) encode(dst []byte) []byte {
-	return appendUvarints(appendString(appendString(kindLeaveIdle.append(dst), c.Leave.NS), c.Leave.ID), c.Leave.Epoch, c.Seq)
+	dst = appendUvarints(appendString(appendString(kindLeaveIdle.append(dst), c.Leave.NS), c.Leave.ID), c.Leave.Epoch, c.Seq)
+	return append(dst, boolBit(c.Always, 1))
 }
 
 func (*LeaveIdle) decode(r *reader, _ commandKind) Command {
-	return &LeaveIdle{Leave{NS: r.string(), ID: r.string(), Epoch: r.uvarint()}, r.uvarint()}
+	return &LeaveIdle{Leave{NS: r.string(), ID: r.string(), Epoch: r.uvarint()}, r.uvarint(), r.flags(1) != 0}
 }
 
 func (c *LeaveIdle) apply(s *State) Result {
@@ -194,7 +197,7 @@ func (c *LeaveIdle) apply(s *State) Result {
 	if !alive || s.leases.at(slot).epoch != c.Leave.Epoch {
 		return s.deadEpochResult(c.Leave.NS, c.Leave.ID, c.Leave.Epoch)
 	}
-	if l := s.leases.at(slot); l.seq > c.Seq && !(planted && s.faults.CloseIgnoresSeq) || !l.ties().OnClose.Leaves {
+	if l := s.leases.at(slot); l.seq > c.Seq && !(planted && s.faults.CloseIgnoresSeq) || !c.Always && !l.ties().OnClose.Leaves {
 		return Result{Code: StaleSequence, Revision: s.revision, CurrentSeq: l.seq}
 	}
 	return s.endByCommand(slot, ending{cause: CauseLeft}, EventLeft)

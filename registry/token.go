@@ -126,8 +126,8 @@ func (c *RevokeToken) apply(s *State) Result {
 	return s.unchangedResult(OK)
 }
 
-// Policy is the part of the state that says who may use the cluster, and how much: tokens
-// and quotas. It outlives a restore; see Restoration.
+// Policy is the part of the state that says who may use the cluster, and how much: tokens,
+// ticket keys and quotas. It outlives a restore; see Restoration.
 type Policy struct {
 	tokens       map[string]*keptToken
 	revokedFirst []revokedFirst // in the order in which they were last revoked
@@ -137,6 +137,9 @@ type Policy struct {
 	quotas      Quotas
 
 	maxNamespaces uint32 // see LimitNamespaces
+
+	ticketKeys      map[string][]TicketKey // by namespace; a slice is never changed, only replaced
+	keysTrustedFrom int64                  // trustedFrom for ticket keys
 }
 
 // keptToken is a token in the state. It is never changed, only replaced.
@@ -275,6 +278,7 @@ func (s *State) ageTokens(before uint64) {
 func (s *State) Policy() *Policy {
 	p := s.policy
 	p.tokens, p.revokedFirst = maps.Clone(p.tokens), slices.Clone(p.revokedFirst)
+	p.ticketKeys = maps.Clone(p.ticketKeys)
 	return &p
 }
 
@@ -303,4 +307,5 @@ func (s *State) mergePolicy(cluster *Policy) {
 	}
 	s.policy.trustedFrom = max(s.policy.trustedFrom, cluster.trustedFrom)
 	s.policy.quotas, s.policy.maxNamespaces = cluster.quotas, cluster.maxNamespaces
+	s.mergeTicketKeys(cluster)
 }

@@ -84,6 +84,9 @@ func (p *Policy) appendMeta(dst []byte, rules uint32) []byte {
 	if rules >= NamespaceRules {
 		dst = binary.AppendUvarint(dst, uint64(p.maxNamespaces))
 	}
+	if rules >= TicketRules {
+		dst = binary.AppendVarint(binary.AppendUvarint(dst, uint64(len(p.ticketKeys))), p.keysTrustedFrom)
+	}
 	return dst
 }
 
@@ -95,6 +98,9 @@ func (s *State) loadPolicyMeta(r *reader) {
 	}
 	if s.rules >= NamespaceRules {
 		p.maxNamespaces = r.uvarint32()
+	}
+	if s.rules >= TicketRules {
+		s.replay.keyRecords, p.keysTrustedFrom = r.uvarint(), r.varint()
 	}
 }
 

@@ -8,7 +8,7 @@ const (
 
 // Values of "op" in the frames that a client sends.
 const (
-	OpAuth       = "auth" // carries the token, as the first frame
+	OpAuth       = "auth" // carries a token or a ticket, as the first frame; later, the next ticket
 	OpRegister   = "register"
 	OpHeartbeat  = "heartbeat"
 	OpHeartbeats = "heartbeats"

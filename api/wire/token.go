@@ -110,7 +110,8 @@ type Tokens struct {
 // Access is the answer to GET /v1/access: what the node makes of the caller.
 type Access struct {
 	Mode        string   `json:"mode"`
-	Token       *Token   `json:"token,omitempty"` // nil without a token
+	Token       *Token   `json:"token,omitempty"`  // nil without a token
+	Ticket      *Ticket  `json:"ticket,omitempty"` // nil without a ticket
 	Permissions []string `json:"permissions"`
 
 	Rotating         bool `json:"rotating,omitempty"`            // the node has more than one secret

@@ -55,6 +55,7 @@ type Config struct {
 	Security Security
 	Rates    api.Rates
 	Quotas   Quotas
+	Owners   OwnerLimits
 
 	DNS    DNS
 	Consul Consul
@@ -134,6 +135,12 @@ type Security struct {
 	TLSCert, TLSKey string
 	AuditLog        string   // file to which audit records are appended; if empty, the node's log
 	AllowedOrigins  []string // origins of other web pages that may use the API
+}
+
+// OwnerLimits holds the limits on what the tickets of one owner hold; -1 is no limit.
+type OwnerLimits struct {
+	Leases            int // in the cluster
+	Sessions, Watches int // on this node
 }
 
 // Quotas holds the limits of each namespace; 0 is no limit.

@@ -274,6 +274,7 @@ func (n *Node) openAPI() error {
 			MaxBody: n.cfg.MaxBody, MinTTL: n.cfg.MinTTL, MaxTTL: n.cfg.MaxTTL, DefaultTTL: n.cfg.DefaultTTL,
 			MaxMessage: n.cfg.Mail.MaxMessage, Watches: n.cfg.MaxWatches, Sessions: n.cfg.MaxSessions,
 			NamespaceWatches: n.cfg.Quotas.Watches, TenantShare: n.cfg.Quotas.TenantShare,
+			OwnerLeases: n.cfg.Owners.Leases, OwnerSessions: n.cfg.Owners.Sessions, OwnerWatches: n.cfg.Owners.Watches,
 		},
 		AllowedHosts:   n.cfg.hostNames(),
 		AllowedOrigins: n.cfg.Security.AllowedOrigins,

@@ -1,4 +1,4 @@
-// Package access decides who may do what: tokens, roles, permissions and the audit log.
+// Package access decides who may do what: tokens, roles, tickets, permissions and the audit log.
 package access
 
 import (
@@ -26,7 +26,7 @@ type Mode uint8
 
 // The modes of access.
 const (
-	Open     Mode = iota // the node has no secret, and ignores tokens
+	Open     Mode = iota // the node has no secret, and ignores tokens, but not tickets
 	Optional             // a token is checked, and a request without one has all rights
 	Required
 )
@@ -62,6 +62,7 @@ type Guard struct {
 	log     *slog.Logger
 
 	knownTokens  knownTokens
+	knownKeys    knownKeys
 	tokenUses    tokenUses
 	catchUps     catchUps
 	refusalLogs  map[string]*refusalLog
@@ -81,9 +82,10 @@ func NewGuard(c Config, rates ratelimit.Rates, node backend.Node, m *metrics.Met
 	}
 }
 
-// Caller is the client that has sent a request. It has no token in mode Open.
+// Caller is the client that has sent a request. In mode Open it has no token, but may
+// have a ticket.
 type Caller struct {
-	Token     *knownToken // nil without a token
+	Token     *knownToken // nil without a token or a ticket
 	Address   netip.Addr  // of the connection; headers of proxies are not trusted
 	PlainText bool        // the connection has no TLS
 }
@@ -129,7 +131,7 @@ var commandPermissions = []string{
 
 // Authorize admits one request for an operation, and charges it to the caller's budget.
 func (g *Guard) Authorize(who Caller, op Operation, ns, id string) error {
-	if g.Mode == Open {
+	if g.Mode == Open && who.Token == nil {
 		return nil
 	}
 	if err := g.CheckCaller(who); err != nil {
@@ -151,11 +153,18 @@ func (g *Guard) Authorize(who Caller, op Operation, ns, id string) error {
 // forbid records that the caller's token lacks a permission, and returns the problem.
 func (g *Guard) forbid(who Caller, permission, ns, id, why string) error {
 	g.auditRefusal(who, string(wire.CodeForbidden), "permission", permission, "ns", ns, "id", id)
-	return wire.NewProblem(wire.CodeForbidden, problem.RedactTokens("token "+who.Token.ID+" "+why))
+	subject := "token " + who.Token.ID
+	if who.HasTicket() {
+		subject = "the ticket"
+	}
+	return wire.NewProblem(wire.CodeForbidden, problem.RedactTokens(subject+" "+why))
 }
 
 // chargeRequest takes a request from the budget of a token. Renewals have their own.
 func (g *Guard) chargeRequest(t *knownToken, op Operation) error {
+	if who := (Caller{Token: t}); who.HasTicket() {
+		return g.ChargeOwner(who, op, 1)
+	}
 	switch op {
 	case OpRenewBatch: // AuthorizeBatch charges each beat
 	case OpRenew:
@@ -185,9 +194,14 @@ func (g *Guard) BearerToken(header string) (string, bool) {
 	return strings.TrimSpace(token), strings.EqualFold(scheme, "Bearer")
 }
 
-// RefuseTokenInURL refuses a request that has a token in its path or query, before any
-// message can quote it.
+// RefuseTokenInURL refuses a request that has a token or a ticket in its path or query, before
+// any message can quote it.
 func (g *Guard) RefuseTokenInURL(r *http.Request) *wire.Problem {
+	if hasTicket(r.URL.Path) || hasTicket(r.URL.RawQuery) {
+		g.auditRefusal(Caller{Address: ClientAddress(r.RemoteAddr)}, reasonTokenInURL)
+		return problem.Invalid(problem.FieldQuery, "a ticket must not be in a URL, since proxies and browsers record it: "+
+			"send it as Authorization: Bearer TICKET, or in the first frame of a session")
+	}
 	if g.Mode == Open {
 		return nil
 	}
@@ -213,24 +227,26 @@ type Cached struct {
 	Who        Caller
 	hasAddress bool
 	header     []byte // the Authorization header that Who.Token came in
+	isTicket   bool   // header has a ticket
 }
 
 // AdmitCached is Authenticate and Authorize for a loop. While the header stays the same, a heartbeat
 // does not allocate, and looks at the replica only every tokenCheckAge. It never waits for a leader
-// and records no refusal: when it returns false, package http answers the request.
+// and records no refusal: when it returns false, as it does for every ticket, package http answers.
 func (g *Guard) AdmitCached(a *Cached, remote net.Addr, encrypted bool, op Operation, authorization []byte, ns, id string) bool {
 	if !a.hasAddress {
 		a.Who, a.hasAddress = Caller{Address: ClientAddress(remote.String()), PlainText: !encrypted}, true
 	}
-	if g.Mode == Open {
-		return true
-	}
 	// In constant time, because the clients behind a proxy share connections.
 	if subtle.ConstantTimeCompare(authorization, a.header) != 1 {
 		a.Who.Token, a.header = nil, append(a.header[:0], authorization...)
-		if text, ok := g.BearerToken(string(authorization)); ok {
+		_, a.isTicket = g.BearerTicket(string(authorization))
+		if text, ok := g.BearerToken(string(authorization)); ok && g.Mode != Open {
 			a.Who.Token, _ = g.FindToken(text)
 		}
+	}
+	if g.Mode == Open || a.isTicket {
+		return !a.isTicket
 	}
 	t := a.Who.Token
 	switch {
@@ -252,6 +268,9 @@ func (g *Guard) AdmitCached(a *Cached, remote net.Addr, encrypted bool, op Opera
 func (c Caller) Tenant() tenancy.Tenant {
 	if c.Token == nil {
 		return tenancy.Tenant{}
+	}
+	if t := c.ticket(); t != nil {
+		return tenancy.OfOwner(t.NS, t.Owner)
 	}
 	return tenancy.Of(c.Token.ID, c.Token.Namespaces)
 }

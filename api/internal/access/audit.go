@@ -53,6 +53,7 @@ func newRefusalLogs(m *metrics.Metrics) map[string]*refusalLog {
 	logs := make(map[string]*refusalLog)
 	for _, reason := range []string{
 		wire.ReasonNoToken, wire.ReasonUnknownToken, wire.ReasonExpiredToken, wire.ReasonRevokedToken,
+		wire.ReasonInvalidTicket, wire.ReasonExpiredTicket, wire.ReasonRevokedTicket,
 		string(wire.CodeForbidden), string(wire.CodeRateLimited), reasonTokenInURL,
 	} {
 		logs[reason] = &refusalLog{lines: rate.NewLimiter(refusalLinesASecond, refusalLinesAtOnce)}

@@ -54,6 +54,9 @@ func (g *Guard) AuditLease(who Caller, action, ns, id string, epoch uint64, err 
 	if !g.Audit.Enabled(context.Background(), slog.LevelWarn) {
 		return
 	}
+	if who.HasTicket() { // it reaches only its owner's leases
+		return
+	}
 	if !who.isPrivileged() && (isAboutNoLiveLease(err) || slices.Contains(who.Token.IDs, id) || g.recentGrants.has(epoch, who.Token.ID)) {
 		return
 	}
@@ -75,7 +78,7 @@ func (g *Guard) AuditGrant(who Caller, cmd *registry.Grant, result *registry.Res
 	switch {
 	case err == nil && result.Code == registry.OK:
 		replaced = result.ReplacedEpoch
-		if !who.isPrivileged() {
+		if !who.isPrivileged() && !who.HasTicket() {
 			g.recentGrants.add(result.Lease.Epoch, who.Token.ID)
 		}
 	case err != nil && !cmd.IfAbsent && !errors.Is(err, backend.ErrOverloaded):

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/ticket"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -31,6 +32,8 @@ type knownToken struct {
 	registry.Token // never changes; checked tells of a later revocation
 	checked        atomic.Pointer[tokenCheck]
 	oldPin         bool // the client's text of the token has one of Config.OldPins
+
+	ticket atomic.Pointer[verifiedTicket] // nil unless it stands for a ticket; see ticket.go
 }
 
 // tokenCheck is the result of a look at the replica.
@@ -109,6 +112,9 @@ func (g *Guard) FindToken(text string) (t *knownToken, mayBeNew bool) {
 
 // recheckToken looks at the replica again.
 func (g *Guard) recheckToken(t *knownToken) *tokenCheck {
+	if current := t.ticket.Load(); current != nil {
+		return g.recheckKey(current.key)
+	}
 	check := &tokenCheck{at: time.Now()}
 	_, check.reason = g.readToken(t.ID, t.Hash)
 	t.checked.Store(check)
@@ -117,6 +123,9 @@ func (g *Guard) recheckToken(t *knownToken) *tokenCheck {
 
 // whyInvalid returns the reason for which a token is refused by now, or "".
 func (g *Guard) whyInvalid(t *knownToken) string {
+	if current := t.ticket.Load(); current != nil {
+		return g.whyTicketInvalid(current)
+	}
 	now, check := time.Now(), t.checked.Load()
 	if now.Sub(check.at) >= tokenCheckAge {
 		check = g.recheckToken(t)
@@ -174,6 +183,10 @@ func (g *Guard) refuseCaller(who Caller, reason string) *wire.Problem {
 	g.auditRefusal(who, reason)
 	detail := "this cluster does not know the token: it is mistyped, or belongs to another cluster"
 	switch reason {
+	case wire.ReasonExpiredTicket:
+		return ticket.Expired(who.ticket().Expires)
+	case wire.ReasonRevokedTicket:
+		return ticket.Revoked(who.ticket().key.id)
 	case wire.ReasonNoToken:
 		detail = "this node requires a token: set ROLLCALL_TOKEN, or send the header Authorization: Bearer TOKEN"
 	case wire.ReasonExpiredToken:

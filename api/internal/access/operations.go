@@ -39,4 +39,5 @@ var (
 	OpReadAccess    = Operation{PermissionReadAccess, false}
 	OpReadUnsecured = Operation{PermissionReadUnsecured, false}
 	OpManageTokens  = Operation{PermissionManageTokens, true}
+	OpManageKeys    = Operation{PermissionManageKeys, true}
 )

@@ -36,6 +36,7 @@ const (
 	PermissionReadUnsecured = "access:unsecured"
 	PermissionRunCluster    = "cluster:admin"
 	PermissionManageTokens  = "token:admin"
+	PermissionManageKeys    = "ticket-key:admin"
 )
 
 // scope says how the bindings of a token restrict a permission.
@@ -44,6 +45,7 @@ type scope uint8
 const (
 	scopeCluster       scope = iota // the token must have no bindings
 	scopeAllNamespaces              // the token must not be bound to namespaces
+	scopeAllIDs                     // the token must not be bound to ids
 	scopeID                         // the namespace and the id must be among the token's
 	scopeNamespace                  // the namespace must be among the token's
 	scopeNone                       // bindings do not matter
@@ -84,6 +86,7 @@ var permissions = map[string]struct {
 	PermissionReadUnsecured: {scopeAllNamespaces, operatorRoles},
 	PermissionRunCluster:    {scopeCluster, adminRoles},
 	PermissionManageTokens:  {scopeCluster, adminRoles},
+	PermissionManageKeys:    {scopeAllIDs, adminRoles}, // AuthorizeKeys checks the namespace
 }
 
 // grants reports whether the token's role has a permission, whatever its bindings are.
@@ -126,18 +129,26 @@ func (t *knownToken) OwnID() string {
 func (t *knownToken) whyForbidden(permission, ns, id string) string {
 	p := permissions[permission]
 	switch {
+	case t.ticket.Load() != nil:
+		return t.whyTicketForbidden(permission, ns, id)
 	case !slices.Contains(p.roles, t.Role):
 		return fmt.Sprintf("has the role %s, which does not grant %s: use a token of the role %s", t.Role, permission, strings.Join(p.roles, " or "))
 	case p.scope == scopeCluster && len(t.Namespaces)+len(t.IDs) > 0, p.scope == scopeAllNamespaces && len(t.Namespaces) > 0:
 		return "is bound to a part of the cluster, and " + permission + " concerns all of it: use a token without bindings"
+	case p.scope == scopeAllIDs && !t.coversID(AnyID):
+		return t.boundToIDs(permission)
 	case (p.scope == scopeID || p.scope == scopeNamespace) && !t.coversNamespace(ns):
-		return fmt.Sprintf("is bound to the namespaces %s: use another token for %s", strings.Join(t.Namespaces, ", "), problem.Quote(ns))
+		return t.boundToNamespaces(ns)
 	case p.scope != scopeID || t.coversID(id):
 		return ""
 	case id == AnyID:
 		return t.boundToIDs("a request that names no id")
 	}
 	return t.boundToIDs(problem.Quote(id))
+}
+
+func (t *knownToken) boundToNamespaces(other string) string {
+	return fmt.Sprintf("is bound to the namespaces %s: use another token for %s", strings.Join(t.Namespaces, ", "), problem.Quote(other))
 }
 
 func (t *knownToken) boundToIDs(other string) string {
@@ -188,6 +199,17 @@ func (g *Guard) AuthorizePatch(who Caller, p *registry.Patch) error {
 		return g.forbid(who, PermissionRenew, p.NS, p.ID, "may change nothing of a lease but its state: send only epoch and state")
 	}
 	return nil
+}
+
+// CoversNamespace reports whether the caller's bindings include a namespace.
+func (c Caller) CoversNamespace(ns string) bool { return c.Token == nil || c.Token.coversNamespace(ns) }
+
+// AuthorizeKeys refuses a request for the ticket keys of a foreign namespace.
+func (g *Guard) AuthorizeKeys(who Caller, ns string) error {
+	if who.CoversNamespace(ns) {
+		return nil
+	}
+	return g.forbid(who, PermissionManageKeys, ns, AnyID, who.Token.boundToNamespaces(ns))
 }
 
 // AuthorizeSender refuses a message that is sent in the name of a foreign id.

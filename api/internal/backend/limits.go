@@ -21,12 +21,22 @@ type Limits struct {
 	// that is bound to none. By default it is DefaultTenantShare if a namespace quota is set and
 	// tokens are bound to several namespaces, and otherwise there is no limit.
 	TenantShare int
+	// OwnerLeases, OwnerSessions and OwnerWatches limit what the tickets of one owner hold: leases in
+	// the cluster, sessions and watches on this node; 200, 32, 400. A negative value is no limit.
+	OwnerLeases, OwnerSessions, OwnerWatches int
 }
 
 // How many watches and sessions one node serves at once, unless Limits says otherwise.
 const (
 	DefaultWatches  = 20_000
 	DefaultSessions = 20_000
+)
+
+// What the tickets of one owner may hold, unless Limits says otherwise.
+const (
+	DefaultOwnerLeases   = 200
+	DefaultOwnerSessions = 32
+	DefaultOwnerWatches  = 400
 )
 
 // mostMessage is what MaxMessage may be: an entry of Raft's log takes as much.
@@ -40,6 +50,9 @@ func CompleteLimits(l Limits) (Limits, error) {
 	l.MaxMessage = cmp.Or(l.MaxMessage, wire.MaxMessage)
 	l.Watches = cmp.Or(l.Watches, DefaultWatches)
 	l.Sessions = cmp.Or(l.Sessions, DefaultSessions)
+	l.OwnerLeases = cmp.Or(l.OwnerLeases, DefaultOwnerLeases)
+	l.OwnerSessions = cmp.Or(l.OwnerSessions, DefaultOwnerSessions)
+	l.OwnerWatches = cmp.Or(l.OwnerWatches, DefaultOwnerWatches)
 	l.MinTTL = cmp.Or(l.MinTTL, wire.MinTTL)
 	l.MaxTTL = cmp.Or(l.MaxTTL, wire.MaxTTL)
 	l.DefaultTTL = cmp.Or(l.DefaultTTL, min(max(wire.DefaultTTL, l.MinTTL), l.MaxTTL))

@@ -28,6 +28,8 @@ type Pool struct {
 	// LastWriteTimeout is how long a write in progress may still take when all are to
 	// close; with 0 it keeps its deadline.
 	LastWriteTimeout time.Duration
+	// PerOwner limits the places of one owner's tickets.
+	PerOwner tenancy.OwnerLimit
 
 	mu      sync.Mutex // guards the fields below
 	open    int
@@ -44,7 +46,7 @@ func NewPool(kind string, maxOpen int) *Pool {
 
 // Shared describes the pool for the ledger of tenants.
 func (p *Pool) Shared() tenancy.Pool {
-	return tenancy.Pool{Name: p.kind, Size: int64(p.maxOpen)}
+	return tenancy.Pool{Name: p.kind, Size: int64(p.maxOpen), PerOwner: p.PerOwner}
 }
 
 // Enter takes one of the places until Leave. It returns ErrOverloaded if

@@ -40,7 +40,7 @@ type Registration struct {
 // RegisterLease registers a lease as f, a wire.Registration, describes it. created
 // is true when the id was not alive before.
 func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.Members) (grant wire.Grant, created bool, err error) {
-	cmd, lock := f.Grant(s.Limits), f.Lock()
+	cmd, lock := f.Grant(s.limitsFor(l.Who)), f.Lock()
 	if err := f.Done(); err != nil {
 		return grant, false, err
 	}
@@ -49,8 +49,13 @@ func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.
 			return grant, false, err
 		}
 	}
+	if lock.Name != "" && l.Who.HasTicket() {
+		return grant, false, s.Access.RefuseTicket(l.Who, access.PermissionRegister, "locks")
+	}
 	if l.MadeID && lock.Name != "" {
 		l.ID = lock.Name + ":" + l.ID
+	} else if l.MadeID {
+		l.ID = l.Who.IDPrefix() + l.ID
 	}
 	cmd.NS, cmd.ID, cmd.Key, cmd.IfAbsent = l.NS, l.ID, l.Key, l.OnlyAbsent
 	if err := s.admitGrant(ctx, l.Who, cmd); err != nil {
@@ -84,6 +89,9 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id str
 		return wire.Lease{}, err
 	}
 	if err := s.Access.AuthorizePatch(who, patch); err != nil {
+		return wire.Lease{}, err
+	}
+	if err := s.authorizeMember(who, ns, id); err != nil {
 		return wire.Lease{}, err
 	}
 	if patch.Merge != nil {

@@ -22,6 +22,9 @@ func (s *Service) SendMessage(ctx context.Context, who access.Caller, ns, to str
 	if err := f.Done(); err != nil {
 		return wire.Sent{}, err
 	}
+	if err := s.Access.RefuseTicket(who, access.PermissionSend, "messages to an id instead of an owner or a service"); err != nil {
+		return wire.Sent{}, err
+	}
 	if err := s.Access.AuthorizeSender(who, ns, c.Body.From); err != nil {
 		return wire.Sent{}, err
 	}
@@ -46,9 +49,11 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 	if err := s.Access.AuthorizeRecipient(who, ns, owner, service); err != nil {
 		return wire.Delivered{}, err
 	}
-	if err := s.Access.AuthorizeSender(who, ns, m.Body.From); err != nil {
+	from, err := s.Access.StampSender(who, ns, m.Body.From)
+	if err != nil {
 		return wire.Delivered{}, err
 	}
+	m.Body.From = from
 	field := "owner"
 	if owner == "" {
 		field = "service"

@@ -28,6 +28,11 @@ func (s *Service) admitGrant(ctx context.Context, who access.Caller, c *registry
 	if err := s.Access.AuthorizeGrant(who, c); err != nil {
 		return err
 	}
+	if who.HasTicket() {
+		if err := s.limitTicketGrant(c); err != nil {
+			return err
+		}
+	}
 	switch {
 	case c.Spec.IsChild():
 		return s.RequireRules(ctx, registry.PresenceRules, params.Parent)
@@ -71,8 +76,11 @@ func (s *Service) refusedGrant(c *registry.Grant, result *registry.Result) error
 // RegisterLeases registers the leases that f, a wire.Registrations, describes. Each has its own
 // outcome, but a parent that cannot have children fails the request. l has no id.
 func (s *Service) RegisterLeases(ctx context.Context, l *Registration, f *params.Members) (wire.Registered, error) {
-	grants := f.Grants(s.Limits)
+	grants := f.Grants(s.limitsFor(l.Who))
 	if err := f.Done(); err != nil {
+		return wire.Registered{}, err
+	}
+	if err := s.Access.ChargeOwner(l.Who, access.OpRegister, len(grants)-1); err != nil { // the request has paid for one
 		return wire.Registered{}, err
 	}
 	if err := s.RequireRules(ctx, registry.PresenceRules, "leases"); err != nil {

@@ -64,6 +64,8 @@ func New(c Config) (*Service, error) {
 		Watches: longlived.NewPool("watches", limits.Watches), WatchQuota: longlived.WatchQuota{Limit: limits.NamespaceWatches},
 	}
 	s.Shares, s.Watches.LastWriteTimeout = s.newShares(), conns.ClosingWriteTimeout
+	s.Shares.OwnerLimits = map[tenancy.OwnerLimit]int{tenancy.OwnerSessions: limits.OwnerSessions, tenancy.OwnerWatches: limits.OwnerWatches}
+	s.Watches.PerOwner = tenancy.OwnerWatches
 	return s, nil
 }
 

@@ -117,12 +117,12 @@ func (f *Members) Text(name string, ok Rule) (string, bool) {
 	return v.Text, true
 }
 
-// Namespace takes the namespace of a request.
-func (f *Members) Namespace() string {
+// NamespaceOr takes the namespace of a request, or returns fallback if it names none.
+func (f *Members) NamespaceOr(fallback string) string {
 	if ns, ok := f.Text("ns", IsName); ok {
 		return ns
 	}
-	return wire.DefaultNS
+	return fallback
 }
 
 // LeaseID takes the id of the lease or mailbox that a request is about.

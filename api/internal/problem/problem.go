@@ -155,8 +155,24 @@ const secretPrefix = "rcsecret_"
 // tokenPattern matches the text of a token or a secret, also one whose end is cut off.
 var tokenPattern = regexp.MustCompile(`(?:` + wire.TokenPrefix + `[a-z0-9]{1,16}_|` + secretPrefix + `)[a-z2-7]{40}[a-z0-9_]*`)
 
-// RedactTokens removes tokens from a text that a client has sent.
-func RedactTokens(text string) string { return tokenPattern.ReplaceAllLiteralString(text, "[token]") }
+// jwtPattern matches a JWT whose signature is as long as those of tickets. That is longer than any id.
+var jwtPattern = regexp.MustCompile(`eyJ[\w-]{16,}\.ey[\w-]{24,}\.[\w-]{86,}`)
+
+// FindJWTs returns the parts of a text that look like tickets.
+func FindJWTs(text string) []string {
+	if !strings.Contains(text, ".ey") {
+		return nil
+	}
+	return jwtPattern.FindAllString(text, -1)
+}
+
+// RedactTokens removes tokens and tickets from a text that a client has sent.
+func RedactTokens(text string) string {
+	for _, jwt := range FindJWTs(text) {
+		text = strings.Replace(text, jwt, "[ticket]", 1)
+	}
+	return tokenPattern.ReplaceAllLiteralString(text, "[token]")
+}
 
 // ContainsToken reports whether text has a token or a secret in it.
 func ContainsToken(text string) bool {

@@ -1,4 +1,4 @@
-// Package ratelimit limits the request rates of tokens and addresses.
+// Package ratelimit limits the request rates of tokens, owners and addresses.
 package ratelimit
 
 import (
@@ -27,18 +27,33 @@ type Rates struct {
 	// Unfinished is how many connections of an address may stall before the head of their
 	// first request has arrived; DefaultUnfinished. The oldest beyond it are closed.
 	Unfinished int
+
+	// OwnerRequests, OwnerRenewals and OwnerMessages are how many of each the tickets of one owner
+	// may send in a second, together; DefaultOwnerRate, DefaultOwnerRenewalRate and
+	// DefaultOwnerMessageRate. Renewals and messages do not count as requests.
+	OwnerRequests, OwnerRenewals, OwnerMessages float64
 }
 
 // The defaults of Rates.
 const (
 	DefaultRefusalRate = 20
 	DefaultUnfinished  = 256
+
+	DefaultOwnerRate        = 50
+	DefaultOwnerRenewalRate = 20
+	DefaultOwnerMessageRate = 10
 )
 
 const (
 	// A full bucket holds what its rate allows in this time.
 	tokenBurst   = 2 * time.Second
 	refusalBurst = 5 * time.Second
+	ownerBurst   = 10 * time.Second // several tabs may rejoin all their rooms at once
+
+	// invalidTicketRate is how many invalid tickets per second a node checks for all addresses that
+	// are beyond Rates.Refusals. A ticket counts once more for each invalidTicketBytes.
+	invalidTicketRate  = 200
+	invalidTicketBytes = 8 << 10
 
 	// maxBuckets is how many keys one limit remembers, at about 150 bytes each.
 	maxBuckets = 32 << 10
@@ -49,6 +64,9 @@ const (
 type Limiter struct {
 	requests, renewals *buckets[string] // by the id of the token
 	refusals           *buckets[netip.Addr]
+
+	ownerRequests, ownerRenewals, ownerMessages *buckets[string] // by namespace and owner
+	invalidTickets                              *buckets[struct{}]
 }
 
 // New returns a limiter whose buckets are full.
@@ -57,6 +75,11 @@ func New(r Rates) *Limiter {
 		requests: newBuckets[string](r.Requests, tokenBurst),
 		renewals: newBuckets[string](r.Renewals, tokenBurst),
 		refusals: newBuckets[netip.Addr](cmp.Or(r.Refusals, DefaultRefusalRate), refusalBurst),
+
+		ownerRequests:  newBuckets[string](cmp.Or(r.OwnerRequests, DefaultOwnerRate), ownerBurst),
+		ownerRenewals:  newBuckets[string](cmp.Or(r.OwnerRenewals, DefaultOwnerRenewalRate), ownerBurst),
+		ownerMessages:  newBuckets[string](cmp.Or(r.OwnerMessages, DefaultOwnerMessageRate), ownerBurst),
+		invalidTickets: newBuckets[struct{}](invalidTicketRate, time.Second),
 	}
 }
 
@@ -73,6 +96,43 @@ func (l *Limiter) AllowRenewals(tokenID string, n int) (retryAfter time.Duration
 // AllowRefusal counts a token that was refused.
 func (l *Limiter) AllowRefusal(addr netip.Addr) (retryAfter time.Duration, ok bool) {
 	return l.refusals.spend(AddressKey(addr), 1)
+}
+
+// AllowOwnerRequests counts n requests of an owner that are neither heartbeats nor messages.
+func (l *Limiter) AllowOwnerRequests(owner string, n int) (retryAfter time.Duration, ok bool) {
+	return l.ownerRequests.spend(owner, n)
+}
+
+// AllowOwnerRenewals counts n heartbeats of an owner.
+func (l *Limiter) AllowOwnerRenewals(owner string, n int) (retryAfter time.Duration, ok bool) {
+	return l.ownerRenewals.spend(owner, n)
+}
+
+// AllowOwnerMessages counts n messages from an owner.
+func (l *Limiter) AllowOwnerMessages(owner string, n int) (retryAfter time.Duration, ok bool) {
+	return l.ownerMessages.spend(owner, n)
+}
+
+// MayVerify reports whether a ticket from an address is worth checking. It takes nothing. All users
+// behind a proxy share an address, so one that has spent its refusals is not shut out at once: it
+// draws on a budget of the node, which only a flood exhausts.
+func (l *Limiter) MayVerify(addr netip.Addr) (retryAfter time.Duration, ok bool) {
+	if l.invalidTickets.hasAny(struct{}{}) || l.refusals.hasAny(AddressKey(addr)) {
+		return 0, true
+	}
+	return time.Second, false
+}
+
+// CountInvalid counts an invalid ticket of size bytes, and reports whether its address was still
+// within Rates.Refusals.
+func (l *Limiter) CountInvalid(addr netip.Addr, size int) bool {
+	if _, ok := l.AllowRefusal(addr); ok {
+		return true
+	}
+	for range 1 + size/invalidTicketBytes { // one by one, so that the last of the budget is spent, too
+		l.invalidTickets.spend(struct{}{}, 1)
+	}
+	return false
 }
 
 // AddressKey returns the address under which a client is counted. One machine usually has a
@@ -121,6 +181,16 @@ func (b *buckets[K]) spend(key K, n int) (retryAfter time.Duration, ok bool) {
 		bucket.ReserveN(now, min(debt, b.burst))
 	}
 	return 0, true
+}
+
+// hasAny reports whether the bucket of key would allow one more.
+func (b *buckets[K]) hasAny(key K) bool {
+	if b == nil {
+		return true
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.findBucket(key).Tokens() >= 1
 }
 
 // findBucket returns the bucket of key, a full one if the key is new.

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/pagecache"
@@ -72,6 +73,12 @@ const aliveRounds = 16
 // GetAlive lists the leases that are alive, or were alive at a moment of the past.
 func (s *Lists) GetAlive(_ context.Context, r *exchange.Request) (exchange.Response, error) {
 	q, err := parseAlive(r)
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	if err = s.Access.AuthorizeList(r.Caller, &q.Query); err == nil && q.past != nil {
+		err = s.Access.RefuseTicket(r.Caller, access.PermissionFind, "lists of the past")
+	}
 	if err != nil {
 		return exchange.Response{}, err
 	}

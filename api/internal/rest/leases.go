@@ -134,6 +134,13 @@ func (s *Leases) PostHeartbeat(ctx context.Context, r *exchange.Request) (exchan
 	if err != nil {
 		return exchange.Response{}, err
 	}
+	lapsed, err := s.AdmitRenewal(r.Caller, r.NS, r.ID, b.Epoch)
+	if err == nil {
+		err = s.EndMemberships(ctx, lapsed)
+	}
+	if err != nil {
+		return exchange.Response{}, err
+	}
 	result, revision, err := s.Node.Beat(ctx, r.NS, r.ID, b.Epoch, b.Seq)
 	renewed, err := s.FinishBeat(r.NS, r.ID, b, result, revision, err)
 	if err != nil {

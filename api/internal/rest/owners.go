@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
@@ -14,9 +15,15 @@ import (
 
 // GetOwner says whether an owner is online, and lists its devices. An unknown owner is offline.
 func (s *Lists) GetOwner(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	if err := s.Access.AuthorizeFollow(r.Caller, access.PermissionFind, r.ID); err != nil {
+		return exchange.Response{}, err
+	}
 	owner := wire.Owner{NS: r.NS, Devices: []wire.Lease{}}
 	r.View(func(replica *registry.Replica, mono time.Duration) {
 		owner.Presence, owner.Revision = render.Presence(r.ID, replica.Presence(r.NS, r.ID)), replica.Revision()
+		if !r.Caller.SeesDevices(r.ID) {
+			return
+		}
 		for _, device := range replica.Devices(r.NS, r.ID) {
 			owner.Devices = append(owner.Devices, s.ShowLive(&device, replica, mono))
 		}
@@ -30,6 +37,9 @@ func (s *Lists) PostLookup(_ context.Context, r *exchange.Request) (exchange.Res
 	f := r.Members()
 	asked := f.Lookup()
 	if err := f.Done(); err != nil {
+		return exchange.Response{}, err
+	}
+	if err := s.Access.AuthorizeLookup(r.Caller, asked); err != nil {
 		return exchange.Response{}, err
 	}
 	var found wire.Found

@@ -181,7 +181,8 @@ func (s *Admin) GetAccess(_ context.Context, r *exchange.Request) (exchange.Resp
 	if expiry := s.Access.CertificateExpiry; expiry != nil {
 		body.TLSCertExpiresAt = wire.Time(expiry().UnixMilli())
 	}
-	if t := r.Caller.Token; t != nil {
+	body.Ticket = r.Caller.DescribeTicket()
+	if t := r.Caller.Token; t != nil && body.Ticket == nil {
 		body.Token = new(render.Token(&t.Token, time.Now()))
 	}
 	return exchange.OK(body), nil

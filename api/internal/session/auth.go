@@ -22,9 +22,9 @@ import (
 
 // Limits of sessions that have yet to show a token.
 const (
-	authWithin   = 5 * time.Second // for the first frame
-	maxAuthFrame = 4 << 10         // bytes of the first frame
-	maxInLobby   = 1024            // sessions
+	authWithin   = 5 * time.Second            // for the first frame
+	maxAuthFrame = wire.MaxTicketText + 1<<10 // bytes of the first frame
+	maxInLobby   = 1024                       // sessions
 )
 
 // lobby holds the sessions that wait for the token in their first frame. They take no place
@@ -115,7 +115,7 @@ func (c *session) beginServing() {
 	if c.stopTokenUse != nil { // the session began without its token
 		c.stopTokenUse()
 	}
-	c.stopTokenUse = c.server.Access.TrackStream(c.caller, func(err error) { c.refuseSession(rid{}, 0, err) })
+	c.stopTokenUse = c.server.Access.TrackStream(c.caller, c.endCredential)
 }
 
 // endAccess undoes enterLobby and beginServing, and gives up the place of the session.
@@ -132,8 +132,13 @@ func (c *session) endAccess() {
 	c.server.LeavePool(pool, c.caller)
 }
 
-// answerAuth answers a frame that brings a token. A session has one attempt.
+// answerAuth answers a frame that brings a token or a ticket. A session has one attempt, but may
+// refresh its ticket.
 func (c *session) answerAuth(q *call, f *params.Members) {
+	if c.caller.HasTicket() {
+		c.refreshTicket(*q, f)
+		return
+	}
 	if c.hadFrame || c.caller.Token != nil {
 		c.sendProblem(q.rid, q.weight, problem.Invalid("op", "op: auth must be the first frame of a session whose handshake had no token"))
 		return
@@ -142,17 +147,27 @@ func (c *session) answerAuth(q *call, f *params.Members) {
 		c.refuseSession(q.rid, q.weight, err)
 		return
 	}
+	if t := c.caller.DescribeTicket(); t != nil {
+		c.sendAnswer(q, t, nil)
+		return
+	}
 	c.sendAnswer(q, emptyAnswer{}, nil)
 }
 
 func (c *session) authenticate(f *params.Members) error {
 	s := c.server
-	text, found := f.Text("token", params.IsAnything)
-	f.Require("token", found)
-	if err := f.Done(); err != nil || s.Access.Mode == access.Open {
+	authenticate := s.Access.AuthenticateTicket
+	text, isTicket := f.Text("ticket", params.IsAnything)
+	if !isTicket {
+		var found bool
+		text, found = f.Text("token", params.IsAnything)
+		f.Require("token", found)
+		authenticate = s.Access.Authenticate
+	}
+	if err := f.Done(); err != nil || s.Access.Mode == access.Open && !isTicket {
 		return err
 	}
-	who, err := s.Access.Authenticate(context.Background(), c.caller, text)
+	who, err := authenticate(context.Background(), c.caller, text)
 	if err != nil {
 		return err
 	}
@@ -190,7 +205,12 @@ func (c *session) refuseSession(r rid, weight int, err error) {
 
 // admitCall authorizes a request. If it is refused, admitCall answers and returns false.
 func (c *session) admitCall(q *call, op access.Operation, id string) bool {
-	err := c.server.Access.Authorize(c.caller, op, q.ns, id)
+	var err error
+	if c.caller.HasTicket() && !slices.Contains(ticketOps, q.op) {
+		err = c.server.Access.RefuseTicket(c.caller, op.Permission, "the op "+q.op)
+	} else {
+		err = c.server.Access.Authorize(c.caller, op, q.ns, id)
+	}
 	if err != nil {
 		c.sendError(q, err)
 	}

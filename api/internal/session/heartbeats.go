@@ -16,7 +16,15 @@ func (c *session) renewLease(q *call) {
 	if !c.admitCall(q, access.OpRenew, q.id) {
 		return
 	}
-	if token, ok := c.beginCall(*q); ok {
+	lapsed, err := c.server.AdmitRenewal(c.caller, q.ns, q.id, q.beat.Epoch)
+	if err != nil {
+		c.sendError(q, err)
+		return
+	}
+	switch token, ok := c.beginCall(*q); {
+	case ok && len(lapsed) > 0:
+		c.renewWithout(lapsed, *q, token)
+	case ok:
 		c.server.Node.BeatLater(q.ns, q.id, q.beat.Epoch, q.beat.Seq, c, token)
 	}
 }

@@ -26,6 +26,9 @@ func (c *session) lookUp(_ context.Context, q *call, f *params.Members) (any, fu
 	if err := c.admitRead(f); err != nil {
 		return nil, nil, err
 	}
+	if err := c.server.Access.AuthorizeLookup(c.caller, asked); err != nil {
+		return nil, nil, err
+	}
 	var found wire.Found
 	c.server.Node.View(func(r *registry.Replica, mono time.Duration) { found = c.server.Lookup(q.ns, asked, r, mono) })
 	return found, nil, nil
@@ -35,6 +38,9 @@ func (c *session) lookUp(_ context.Context, q *call, f *params.Members) (any, fu
 func (c *session) listLeases(_ context.Context, q *call, f *params.Members) (any, func(), error) {
 	query := f.ListQuery(q.ns)
 	if err := c.admitRead(f); err != nil {
+		return nil, nil, err
+	}
+	if err := c.server.Access.AuthorizeList(c.caller, &query); err != nil {
 		return nil, nil, err
 	}
 	shown := wire.AlivePage{Alive: []wire.Lease{}}

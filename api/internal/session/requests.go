@@ -56,7 +56,7 @@ func (c *session) handleFrame(kind int, payload []byte) *closeReason {
 		c.sendProblem(rid{}, weight, problem.Invalid(fieldFrame, "the subprotocol %s has no frames of this type", c.ws.Subprotocol()))
 		return &closeReason{code: websocket.CloseUnsupportedData, text: "text frames are JSON, binary frames CBOR"}
 	}
-	if f, ok := c.format.scanHeartbeat(payload); ok {
+	if f, ok := c.format.scanHeartbeat(payload); ok && !c.caller.HasTicket() { // a ticket has another default namespace
 		c.renewLease(&call{rid: rid{kind: codec.Number, n: f.RID}, op: wire.OpHeartbeat, weight: weight, ns: f.NS, id: f.ID, beat: f.Beat})
 		return nil
 	}
@@ -99,7 +99,7 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 		c.sendProblem(r, weight, f.Problem)
 		return
 	}
-	q := call{rid: r, op: name.Text, weight: weight, ns: f.Namespace()}
+	q := call{rid: r, op: name.Text, weight: weight, ns: f.NamespaceOr(c.caller.DefaultNS())}
 	switch q.op {
 	case wire.OpAuth:
 		c.answerAuth(&q, f)

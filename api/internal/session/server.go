@@ -22,6 +22,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/snapshot"
+	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -42,6 +43,7 @@ func New(service *ops.Service, snapshots *snapshot.Reader) *Server {
 		Service: service, snapshots: snapshots, sessions: longlived.NewPool("sessions", service.Limits.Sessions),
 		lobby: newLobby(), leaseOwners: newLeaseOwners(maxOwnedLeases), departures: newDepartures(),
 	}
+	s.sessions.PerOwner = tenancy.OwnerSessions
 	s.sessions.LastWriteTimeout, s.lobby.pool.LastWriteTimeout = drainTimeout, conns.ClosingWriteTimeout
 	return s
 }

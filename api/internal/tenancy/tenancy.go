@@ -16,6 +16,7 @@ import (
 type Tenant struct {
 	namespaces string // sorted, and joined by commas
 	token      string // only without namespaces
+	owner      string // of a ticket: it has limits of its own, within the share of its namespace
 }
 
 // Of returns the tenant of a token. Tokens that are bound to the same set of namespaces are
@@ -29,6 +30,15 @@ func Of(tokenID string, namespaces []string) Tenant {
 		return Tenant{namespaces: namespaces[0]}
 	}
 	return Tenant{namespaces: strings.Join(slices.Compact(slices.Sorted(slices.Values(namespaces))), ",")}
+}
+
+// OfOwner returns the tenant of an owner's tickets.
+func OfOwner(ns, owner string) Tenant { return Tenant{namespaces: ns, owner: owner} }
+
+// Whole returns the tenant that an owner is part of, and any other tenant itself.
+func (t Tenant) Whole() Tenant {
+	t.owner = ""
+	return t
 }
 
 // Namespaces returns the number of namespaces to which the tenant is bound.
@@ -50,11 +60,27 @@ func (t Tenant) String() string {
 type Pool struct {
 	Name string // a plural noun, for messages
 	Size int64
+	// PerOwner is the limit for one owner. Without it, an owner gets 1/ownerFraction of Size.
+	PerOwner OwnerLimit
 }
+
+// OwnerLimit names a setting that limits what one owner holds of all pools that name it, together.
+type OwnerLimit string
+
+// The limits of owners.
+const (
+	OwnerSessions OwnerLimit = "owner-sessions"
+	OwnerWatches  OwnerLimit = "owner-watches"
+)
+
+const ownerFraction = 16
 
 // Ledger counts how much of each pool each tenant holds. It remembers a tenant only while that
 // holds something.
 type Ledger struct {
+	// OwnerLimits has the value of each limit; a negative one is no limit. Set it before the first use.
+	OwnerLimits map[OwnerLimit]int
+
 	percent int64
 	applies func(Tenant) bool
 
@@ -74,7 +100,7 @@ func NewLedger(percent int, applies func(Tenant) bool) *Ledger {
 }
 
 // Limits reports whether a tenant is held to its share.
-func (l *Ledger) Limits(t Tenant) bool { return t != Tenant{} && l.applies(t) }
+func (l *Ledger) Limits(t Tenant) bool { return t != Tenant{} && l.applies(t.Whole()) }
 
 // Share returns how much of a pool one tenant may hold.
 func (l *Ledger) Share(p Pool) int64 { return p.Size/100*l.percent + p.Size%100*l.percent/100 }
@@ -85,6 +111,36 @@ func (l *Ledger) Acquire(t Tenant, p Pool, n int64) error { return l.Grow(t, p, 
 
 // Grow is Acquire for a request that already holds some units and needs more.
 func (l *Ledger) Grow(t Tenant, p Pool, holds, more int64) error {
+	if t.owner == "" || more == 0 {
+		return l.growShare(t.Whole(), p, holds, more)
+	}
+	own, limit := l.ownerAccount(t, p)
+	if !l.addWithin(limit, own, holds, more) {
+		advice := "use fewer at once"
+		if p.PerOwner != "" {
+			advice = "close some, or raise " + string(p.PerOwner)
+		}
+		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf("owner %s has reached its limit of %d %s on this node: %s", t.owner, limit, p.Name, advice))
+	}
+	err := l.growShare(t.Whole(), p, holds, more)
+	if err != nil {
+		l.subtract(own, more)
+	}
+	return err
+}
+
+// ownerAccount returns the account in which an owner's part of a pool is counted, and its limit.
+func (l *Ledger) ownerAccount(t Tenant, p Pool) (_ account, limit int64) {
+	if p.PerOwner == "" {
+		return account{t, p}, p.Size / ownerFraction
+	}
+	if limit = int64(l.OwnerLimits[p.PerOwner]); limit < 0 {
+		limit = math.MaxInt64
+	}
+	return account{t, Pool{PerOwner: p.PerOwner}}, limit
+}
+
+func (l *Ledger) growShare(t Tenant, p Pool, holds, more int64) error {
 	if t == (Tenant{}) || more == 0 || l.addWithin(l.Share(p), account{t, p}, holds, more) {
 		return nil
 	}
@@ -112,9 +168,16 @@ func (l *Ledger) Release(t Tenant, p Pool, n int64) {
 	if t == (Tenant{}) || n == 0 {
 		return
 	}
+	if t.owner != "" {
+		own, _ := l.ownerAccount(t, p)
+		l.subtract(own, n)
+	}
+	l.subtract(account{t.Whole(), p}, n)
+}
+
+func (l *Ledger) subtract(a account, n int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	a := account{t, p}
 	if l.held[a] -= n; l.held[a] == 0 {
 		delete(l.held, a)
 	}

@@ -20,7 +20,7 @@ import (
 
 // Commands returns the top-level commands of this package.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newSecretCmd(), newTokenCmd()}
+	return []*cobra.Command{newSecretCmd(), newTokenCmd(), newTicketKeyCmd()}
 }
 
 // privateMode is the mode of a file with a new secret.

@@ -1,0 +1,232 @@
+package access
+
+import (
+	"context"
+	"crypto"
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/ticket"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// A caller with a ticket has a knownToken of its own, which is bound to the ticket's namespace and
+// id space and has no role. So code that knows only tokens never takes it for a caller without a
+// credential, who may have all rights, and ends its streams when the ticket ends.
+
+// verifiedTicket is a ticket and the key that verified it.
+type verifiedTicket struct {
+	*ticket.Claims
+	key *knownKey
+}
+
+// knownKey is a ticket key that this node has tried. All its tickets share it, so that one look at
+// the replica serves them all.
+type knownKey struct {
+	ns, id  string
+	public  crypto.PublicKey // nil if it does not parse, and then it verifies nothing
+	checked atomic.Pointer[tokenCheck]
+}
+
+// knownKeys holds the parsed keys. It is emptied when it is full.
+type knownKeys struct {
+	mu   sync.Mutex // guards byID
+	byID map[string]*knownKey
+}
+
+func (k *knownKeys) share(stored *registry.TicketKey) *knownKey {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	key := k.byID[stored.ID]
+	if key == nil || key.ns != stored.NS {
+		if k.byID == nil || len(k.byID) >= registry.MaxTicketKeys {
+			k.byID = make(map[string]*knownKey)
+		}
+		key = &knownKey{ns: stored.NS, id: stored.ID}
+		key.public, _ = x509.ParsePKIXPublicKey([]byte(stored.Public))
+		k.byID[stored.ID] = key
+	}
+	return key
+}
+
+// recheckKey looks at the replica again. A key that it lacks was revoked and then forgotten.
+func (g *Guard) recheckKey(key *knownKey) *tokenCheck {
+	check := &tokenCheck{at: time.Now()}
+	g.node.View(func(r *registry.Replica, _ time.Duration) {
+		if stored, found := r.TicketKey(key.ns, key.id); !found || stored.RevokedAt != 0 {
+			check.reason = wire.ReasonRevokedTicket
+		}
+	})
+	key.checked.Store(check)
+	return check
+}
+
+// whyTicketInvalid is whyInvalid for a ticket.
+func (g *Guard) whyTicketInvalid(t *verifiedTicket) string {
+	now, check := time.Now(), t.key.checked.Load()
+	if check == nil || now.Sub(check.at) >= tokenCheckAge {
+		check = g.recheckKey(t.key)
+	}
+	if check.reason == "" && !now.Before(t.Expires) {
+		return wire.ReasonExpiredTicket
+	}
+	return check.reason
+}
+
+// ticket returns the caller's current ticket, or nil.
+func (c Caller) ticket() *verifiedTicket {
+	if c.Token == nil {
+		return nil
+	}
+	return c.Token.ticket.Load()
+}
+
+// HasTicket reports whether the caller's credential is a ticket.
+func (c Caller) HasTicket() bool { return c.ticket() != nil }
+
+// IDPrefix returns the prefix of the ids of the caller's ticket, or "" without a ticket.
+func (c Caller) IDPrefix() string {
+	if !c.HasTicket() {
+		return ""
+	}
+	return strings.TrimSuffix(c.Token.IDs[0], "*")
+}
+
+// DefaultNS returns the namespace of the caller's requests that name none.
+func (c Caller) DefaultNS() string {
+	if t := c.ticket(); t != nil {
+		return t.NS
+	}
+	return wire.DefaultNS
+}
+
+// DescribeTicket returns what the node makes of the caller's ticket, or nil without a ticket.
+func (c Caller) DescribeTicket() *wire.Ticket {
+	t := c.ticket()
+	if t == nil {
+		return nil
+	}
+	return &wire.Ticket{Owner: t.Owner, NS: t.NS, IDPrefix: c.IDPrefix(), ExpiresInMS: max(0, time.Until(t.Expires).Milliseconds())}
+}
+
+// BearerTicket returns the ticket in an Authorization header, and false if it has none. Unless the
+// node requires a credential, a JWT for another audience is not a ticket: it may be for a proxy.
+func (g *Guard) BearerTicket(header string) (string, bool) {
+	scheme, text, _ := strings.Cut(header, " ")
+	text = strings.TrimSpace(text)
+	return text, strings.EqualFold(scheme, "Bearer") && ticket.IsJWT(text) && (g.Mode == Required || ticket.IsTicket(text))
+}
+
+// AuthenticateTicket returns the caller with the ticket that has this text.
+func (g *Guard) AuthenticateTicket(ctx context.Context, who Caller, text string) (Caller, error) {
+	t, err := g.verifyTicket(ctx, who, text)
+	if err != nil {
+		return who, err
+	}
+	who.Token = &knownToken{Token: registry.Token{
+		ID: "ticket:" + t.NS + "/" + t.Owner, Namespaces: []string{t.NS}, IDs: []string{wire.TicketPrefix(t.Owner) + "*"},
+	}}
+	who.Token.ticket.Store(t)
+	return who, nil
+}
+
+// RefreshTicket replaces the caller's ticket, for all copies of the caller. If it fails, the
+// former ticket stays in force.
+func (g *Guard) RefreshTicket(ctx context.Context, who Caller, text string) error {
+	if err := g.chargeRequest(who.Token, OpSession); err != nil {
+		return err
+	}
+	t, err := g.verifyTicket(ctx, who, text)
+	if err != nil {
+		return err
+	}
+	if old := who.ticket(); t.NS != old.NS || t.Owner != old.Owner {
+		return g.refuseTicket(who, ticket.Invalid("has other claims sub or aud than the one that it is to replace: open another session for it"))
+	}
+	who.Token.ticket.Store(t)
+	return nil
+}
+
+// verifyTicket checks a ticket. Only a signature tells a good ticket from a bad one, so the
+// limiter charges failures, and refuses to look at tickets from where too many have come.
+func (g *Guard) verifyTicket(ctx context.Context, who Caller, text string) (*verifiedTicket, error) {
+	if wait, ok := g.rates.MayVerify(who.Address); !ok {
+		g.auditRefusal(who, string(wire.CodeRateLimited))
+		return nil, problem.RateLimited(wait, "this address has sent too many invalid tickets, so this one was not checked: try again")
+	}
+	u, refusal := ticket.Parse(text, time.Now())
+	if refusal != nil {
+		g.rates.CountInvalid(who.Address, len(text))
+		if ticket.IsJWT(text) && !ticket.IsTicket(text) {
+			refusal.Reason = wire.ReasonUnknownToken // like any other bearer value that is not rollcall's
+		}
+		return nil, g.refuseTicket(who, refusal)
+	}
+	keys := g.readKeys(u.NS())
+	t := g.tryKeys(u, keys)
+	if t == nil && g.rates.CountInvalid(who.Address, len(text)) { // the key may have been added a moment ago
+		if err := g.catchUp(ctx); err != nil {
+			return nil, fmt.Errorf("this node does not know the ticket's key, which may be new: %w", err)
+		}
+		if newer := g.readKeys(u.NS()); !slices.Equal(keys, newer) {
+			keys, t = newer, g.tryKeys(u, newer)
+		}
+	}
+	switch {
+	case t == nil:
+		return nil, g.refuseTicket(who, unknownKey(u, keys))
+	case g.recheckKey(t.key).reason != "":
+		g.rates.CountInvalid(who.Address, len(text))
+		return nil, g.refuseTicket(who, ticket.Revoked(t.key.id))
+	}
+	return t, nil
+}
+
+func (g *Guard) readKeys(ns string) (keys []registry.TicketKey) {
+	g.node.View(func(r *registry.Replica, _ time.Duration) { keys = r.TicketKeys(ns) })
+	return keys
+}
+
+// revokedKeysTried is how many revoked keys are tried, only so that a refusal can say why.
+const revokedKeysTried = 2
+
+// tryKeys returns the ticket if one of the keys verifies it, or else nil. It tries the newest first.
+func (g *Guard) tryKeys(u *ticket.Unverified, keys []registry.TicketKey) *verifiedTicket {
+	revoked := 0
+	for _, stored := range slices.Backward(keys) {
+		if stored.RevokedAt != 0 {
+			if revoked++; revoked > revokedKeysTried {
+				continue
+			}
+		}
+		key := g.knownKeys.share(&stored)
+		if claims := u.Verify(stored.Algorithm, key.public); claims != nil {
+			return &verifiedTicket{claims, key}
+		}
+	}
+	return nil
+}
+
+// unknownKey returns the problem of a ticket that none of its namespace's keys verifies.
+func unknownKey(u *ticket.Unverified, keys []registry.TicketKey) *wire.Problem {
+	advice := "register the signer's public key with rollcall ticket-key add --ns " + u.NS()
+	if !slices.ContainsFunc(keys, func(k registry.TicketKey) bool { return k.RevokedAt == 0 && k.Algorithm == u.Algorithm() }) {
+		return ticket.Invalid("has the algorithm %s, and namespace %q has no key for it: check the claim aud, or %s", u.Algorithm(), u.NS(), advice)
+	}
+	return ticket.Invalid("has a signature that no key of namespace %q verifies: %s; an ES256 signature is r and s in 64 bytes, not DER", u.NS(), advice)
+}
+
+func (g *Guard) refuseTicket(who Caller, p *wire.Problem) *wire.Problem {
+	g.auditRefusal(who, p.Reason)
+	return p
+}
+
+// hasTicket reports whether a text has a ticket in it.
+func hasTicket(text string) bool { return slices.ContainsFunc(problem.FindJWTs(text), ticket.IsTicket) }

@@ -1,0 +1,217 @@
+package access
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// A request with a ticket passes three checks. Its route or op must admit tickets at all. Authorize
+// checks its namespace, its id and the owner's rates. Its handler passes the other parameters to
+// one of the methods in this file, which admit every caller that has no ticket.
+
+// ticketPermissions are the permissions that a ticket grants, within its claims.
+var ticketPermissions = []string{
+	PermissionFind, PermissionWatch, PermissionRegister, PermissionRenew, PermissionLeave,
+	PermissionSend, PermissionReceive, PermissionCountMail, PermissionSession, PermissionReadAccess,
+}
+
+func needsToken(what string) string {
+	return "does not admit " + what + ", whatever its claims are: that needs a token"
+}
+
+// whyTicketForbidden is whyForbidden for a ticket.
+func (t *knownToken) whyTicketForbidden(permission, ns, id string) string {
+	switch scope := permissions[permission].scope; {
+	case !slices.Contains(ticketPermissions, permission):
+		return needsToken(permission)
+	case scope == scopeNone:
+		return ""
+	case !t.coversNamespace(ns):
+		return fmt.Sprintf("is for the namespace %s (claim aud), not for %s", t.Namespaces[0], problem.Quote(ns))
+	case scope != scopeID, t.coversID(id), id == AnyID && permission == PermissionRegister: // the node makes the id
+		return ""
+	}
+	return t.foreignID(id)
+}
+
+func (t *knownToken) foreignID(id string) string {
+	return fmt.Sprintf("covers only ids that begin with %s (its id_prefix), not %s", strings.TrimSuffix(t.IDs[0], "*"), problem.Quote(id))
+}
+
+func notInClaim(claim, name string) string {
+	return fmt.Sprintf("does not list %s in its claim %s", problem.Quote(name), claim)
+}
+
+// RefuseTicket refuses a caller with a ticket. what names a request that no ticket may send.
+func (g *Guard) RefuseTicket(who Caller, permission, what string) error {
+	if !who.HasTicket() {
+		return nil
+	}
+	return g.forbid(who, permission, who.DefaultNS(), AnyID, needsToken(what))
+}
+
+// AuthorizeOwnID refuses an id outside the id space of the caller's ticket.
+func (g *Guard) AuthorizeOwnID(who Caller, permission, id string) error {
+	if !who.HasTicket() || who.Token.coversID(id) {
+		return nil
+	}
+	return g.forbid(who, permission, who.DefaultNS(), id, who.Token.foreignID(id))
+}
+
+// OwnsID reports whether an id is in the id space of the caller's ticket.
+func (c Caller) OwnsID(ns, id string) bool {
+	return c.HasTicket() && c.Token.coversNamespace(ns) && c.Token.coversID(id)
+}
+
+// MayJoin reports whether the caller may hold a lease of a service, which may be "".
+func (c Caller) MayJoin(service string) bool {
+	t := c.ticket()
+	return t == nil || service == "" || t.Join.Has(service)
+}
+
+// AuthorizeJoin refuses a lease of a service that the caller's ticket may not join.
+func (g *Guard) AuthorizeJoin(who Caller, permission, id, service string) error {
+	if who.MayJoin(service) {
+		return nil
+	}
+	return g.forbid(who, permission, who.DefaultNS(), id, notInClaim("join", service))
+}
+
+// stampGrant is AuthorizeGrant for a ticket. It gives the lease the ticket's owner.
+func (g *Guard) stampGrant(who Caller, cmd *registry.Grant) error {
+	t := who.ticket()
+	var why string
+	switch spec := &cmd.Spec; {
+	case !who.Token.coversID(cmd.ID):
+		why = who.Token.foreignID(cmd.ID)
+	case spec.Parent.ID != "" && !who.Token.coversID(spec.Parent.ID):
+		why = who.Token.foreignID(spec.Parent.ID)
+	case spec.Owner != "" && spec.Owner != t.Owner:
+		why = "is for the owner " + t.Owner + " (claim sub): leave owner out"
+	case !who.MayJoin(spec.Service):
+		why = notInClaim("join", spec.Service)
+	default:
+		spec.Owner = t.Owner
+		return nil
+	}
+	return g.forbid(who, PermissionRegister, cmd.NS, cmd.ID, why)
+}
+
+// AuthorizeWatch checks the filter of a watch, after Authorize has admitted its namespace.
+func (g *Guard) AuthorizeWatch(who Caller, f *watch.Filter) error {
+	switch {
+	case !who.HasTicket():
+		return nil
+	case f.View == watch.ViewOwners && len(f.Owners) > 0:
+		return g.AuthorizeFollow(who, PermissionWatch, f.Owners...)
+	case f.View == watch.ViewLeases && who.namesOnlyItself(f):
+		return nil
+	}
+	return g.authorizeSee(who, PermissionWatch, f.Service)
+}
+
+// AuthorizeList checks the query of a list, after Authorize has admitted its namespace.
+func (g *Guard) AuthorizeList(who Caller, q *registry.Query) error {
+	if t := who.ticket(); t == nil || q.Owner == t.Owner || who.Token.coversID(q.Prefix) {
+		return nil
+	}
+	return g.authorizeSee(who, PermissionFind, q.Service)
+}
+
+// namesOnlyItself reports whether a filter matches only leases of the ticket's owner or id space.
+func (c Caller) namesOnlyItself(f *watch.Filter) bool {
+	return c.Token.coversID(f.ID) || c.Token.coversID(f.Prefix) || slices.Equal(f.Owners, []string{c.ticket().Owner}) ||
+		len(f.IDs) > 0 && !slices.ContainsFunc(f.IDs, func(id string) bool { return !c.Token.coversID(id) })
+}
+
+func (g *Guard) authorizeSee(who Caller, permission, service string) error {
+	switch t := who.ticket(); {
+	case t.Join.Has(service) || t.See.Has(service):
+		return nil
+	case service == "":
+		return g.forbid(who, permission, t.NS, AnyID, "reads only its own leases, or one service of its claims join and see: name the service")
+	default:
+		return g.forbid(who, permission, t.NS, AnyID, notInClaim("join or see", service))
+	}
+}
+
+// AuthorizeFollow refuses owners whose presence the caller's ticket may not read.
+func (g *Guard) AuthorizeFollow(who Caller, permission string, owners ...string) error {
+	t := who.ticket()
+	if t == nil {
+		return nil
+	}
+	for _, owner := range owners {
+		if owner != t.Owner && !t.Follow.Has(owner) {
+			return g.forbid(who, permission, t.NS, owner, notInClaim("follow", owner))
+		}
+	}
+	return nil
+}
+
+// AuthorizeLookup checks the owners and ids of a lookup.
+func (g *Guard) AuthorizeLookup(who Caller, asked wire.Lookup) error {
+	for _, id := range asked.IDs {
+		if err := g.AuthorizeOwnID(who, PermissionFind, id); err != nil {
+			return err
+		}
+	}
+	return g.AuthorizeFollow(who, PermissionFind, asked.Owners...)
+}
+
+// SeesDevices reports whether the caller may read the devices of an owner.
+func (c Caller) SeesDevices(owner string) bool {
+	t := c.ticket()
+	return t == nil || t.Owner == owner
+}
+
+// AuthorizeRecipient checks the owner or the service to which a message is sent.
+func (g *Guard) AuthorizeRecipient(who Caller, ns, owner, service string) error {
+	switch t := who.ticket(); {
+	case t == nil:
+		return nil
+	case service != "" && !t.Join.Has(service):
+		return g.forbid(who, PermissionSend, ns, service, notInClaim("join", service))
+	case owner != "" && !t.Send.Has(owner):
+		return g.forbid(who, PermissionSend, ns, owner, notInClaim("send", owner))
+	}
+	return nil
+}
+
+// StampSender is AuthorizeSender for a message to an owner or a service, which a ticket may send.
+// It returns the sender: the owner of a ticket, or else from.
+func (g *Guard) StampSender(who Caller, ns, from string) (string, error) {
+	t := who.ticket()
+	switch {
+	case t == nil:
+		return from, g.AuthorizeSender(who, ns, from)
+	case cmp.Or(from, t.Owner) != t.Owner:
+		return "", g.forbid(who, PermissionSend, ns, AnyID, "is for the owner "+t.Owner+" (claim sub): leave from out")
+	}
+	return t.Owner, nil
+}
+
+// ChargeOwner takes n requests for an operation from the budget of the caller's owner.
+func (g *Guard) ChargeOwner(who Caller, op Operation, n int) error {
+	if !who.HasTicket() {
+		return nil
+	}
+	allow, setting := g.rates.AllowOwnerRequests, "owner-rate"
+	switch op {
+	case OpRenew:
+		allow, setting = g.rates.AllowOwnerRenewals, "owner-renewal-rate"
+	case OpSend:
+		allow, setting = g.rates.AllowOwnerMessages, "owner-message-rate"
+	}
+	if wait, ok := allow(who.Token.ID, n); !ok {
+		return problem.RateLimited(wait, "owner "+who.ticket().Owner+" sends more than "+setting+" allows: send less, or raise that setting")
+	}
+	return nil
+}

@@ -1,0 +1,112 @@
+package ops
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// ticketTTL returns the longest TTL of a ticket's leases. It bounds how long a membership outlasts
+// the ticket of a client that has disconnected.
+func (s *Service) ticketTTL() time.Duration { return max(wire.MaxTicketTTL, s.Limits.MinTTL) }
+
+// limitsFor returns the limits by which a caller's registrations are read.
+func (s *Service) limitsFor(who access.Caller) backend.Limits {
+	l := s.Limits
+	if who.HasTicket() {
+		l.DefaultTTL = min(l.DefaultTTL, s.ticketTTL())
+	}
+	return l
+}
+
+// limitTicketGrant applies the limits of tickets to a registration that the ticket allows.
+func (s *Service) limitTicketGrant(c *registry.Grant) error {
+	if most := s.ticketTTL().Milliseconds(); int64(c.TTL) > most {
+		return problem.Invalid("ttl_ms", "ttl_ms: a ticket registers leases for at most %d ms", most)
+	}
+	// The event of a takeover goes to the watches of both services, and would show each to the other.
+	if service, alive := s.serviceOf(c.NS, c.ID); alive && service != c.Spec.Service && !c.IfAbsent {
+		return problem.Invalid("service", "service: %s is alive in another service: leave it first, or use a new id", problem.Quote(c.ID))
+	}
+	c.OwnerLimit = uint32(max(0, s.Limits.OwnerLeases))
+	return nil
+}
+
+func (s *Service) serviceOf(ns, id string) (service string, alive bool) {
+	s.Node.View(func(r *registry.Replica, _ time.Duration) {
+		var l registry.Lease
+		l, alive = r.Lease(ns, id)
+		service = l.Spec.Service
+	})
+	return service, alive
+}
+
+// authorizeMember refuses a request of a ticket for a lease whose service it may not join.
+func (s *Service) authorizeMember(who access.Caller, ns, id string) error {
+	if !who.HasTicket() {
+		return nil
+	}
+	service, _ := s.serviceOf(ns, id)
+	return s.Access.AuthorizeJoin(who, access.PermissionRenew, id, service)
+}
+
+// AdmitRenewal checks a heartbeat against the caller's ticket, if it has one. It returns the leaves
+// that EndMemberships must commit before the lease may be renewed: those of the children that the
+// ticket does not allow. So a membership cannot move to a narrower ticket with its device.
+func (s *Service) AdmitRenewal(who access.Caller, ns, id string, epoch uint64) ([]registry.Command, error) {
+	if !who.HasTicket() {
+		return nil, nil
+	}
+	if err := s.authorizeMember(who, ns, id); err != nil {
+		return nil, err
+	}
+	return s.LapsedMemberships(who, epoch), nil
+}
+
+// LapsedMemberships returns a leave for each of these leases and their children that is in the id
+// space of the caller's ticket, and whose service the ticket may not join.
+func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves []registry.Command) {
+	check := func(l *registry.Lease) {
+		if !who.MayJoin(l.Spec.Service) && who.OwnsID(l.NS, l.ID) {
+			leaves = append(leaves, &registry.Leave{NS: l.NS, ID: l.ID, Epoch: l.Epoch})
+		}
+	}
+	s.Node.View(func(r *registry.Replica, _ time.Duration) {
+		for _, epoch := range epochs {
+			ns, id, lives := r.Holder(epoch)
+			if !lives || !who.OwnsID(ns, id) {
+				continue
+			}
+			l, _ := r.Lease(ns, id)
+			check(&l)
+			for child := range r.Children(epoch) {
+				check(&child)
+			}
+		}
+	})
+	return leaves
+}
+
+// leavesPerCommand bounds the work of one command of EndMemberships.
+const leavesPerCommand = 200
+
+// EndMemberships commits the leaves that AdmitRenewal or LapsedMemberships returned.
+func (s *Service) EndMemberships(ctx context.Context, leaves []registry.Command) error {
+	if len(leaves) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, backend.WriteTimeout)
+	defer cancel()
+	for some := range slices.Chunk(leaves, leavesPerCommand) {
+		if _, err := s.Commit(ctx, &registry.Txn{Then: some}); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,87 @@
+package session
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// ticketOps are the ops that a session with a ticket may send besides auth and unwatch. Each checks
+// its members against the claims. A batch of heartbeats is left out, because it names no ids.
+var ticketOps = []string{
+	wire.OpRegister, wire.OpRegistrations, wire.OpHeartbeat, wire.OpUpdate, wire.OpLeave,
+	wire.OpSend, wire.OpAck, wire.OpNack, wire.OpWatch, wire.OpLookup, wire.OpList,
+}
+
+// refreshTicket answers a frame that brings the session's next ticket. Later frames are checked
+// against the new one, and the response follows once everything that it does not allow has ended.
+func (c *session) refreshTicket(q call, f *params.Members) {
+	s := c.server
+	text, found := f.Text("ticket", params.IsAnything)
+	f.Require("ticket", found)
+	err := f.Done()
+	if err == nil {
+		err = s.Access.RefreshTicket(context.Background(), c.caller, text)
+	}
+	if err != nil {
+		c.sendError(&q, err)
+		return
+	}
+	c.mu.Lock()
+	epochs := slices.Collect(maps.Keys(c.leases.byEpoch))
+	c.mu.Unlock()
+	leaves := s.LapsedMemberships(c.caller, epochs...)
+	c.workers.Go(func() {
+		defer problem.LogPanic(s.Log, "refreshing a ticket")
+		_ = s.EndMemberships(context.Background(), leaves) // the next renewal tries again, and needs it to succeed
+		c.sendAnswer(&q, c.caller.DescribeTicket(), nil)
+	})
+}
+
+func (c *session) authorizeWatch(f *watch.Filter) error {
+	return c.server.Access.AuthorizeWatch(c.caller, f)
+}
+
+// renewWithout begins a heartbeat after it has ended the memberships that the ticket does not allow.
+func (c *session) renewWithout(leaves []registry.Command, q call, token uint64) {
+	c.workers.Go(func() {
+		defer problem.LogPanic(c.server.Log, "ending memberships")
+		if err := c.server.EndMemberships(context.Background(), leaves); err != nil {
+			c.mu.Lock()
+			c.calls.finish(token, false)
+			c.mu.Unlock()
+			c.sendError(&q, err)
+			return
+		}
+		c.server.Node.BeatLater(q.ns, q.id, q.beat.Epoch, q.beat.Seq, c, token)
+	})
+}
+
+// endCredential closes a session whose token or ticket has ended. The leases of a ticket end too,
+// unless another session has renewed them since: its client may have moved there with a new ticket,
+// while this connection only looks alive. Children follow their parents.
+func (c *session) endCredential(why error) {
+	s := c.server
+	var leaves []*registry.LeaveIdle
+	if c.caller.HasTicket() {
+		leaves = c.leases.idleLeaves()
+	}
+	c.refuseSession(rid{}, 0, why)
+	s.Node.View(func(r *registry.Replica, _ time.Duration) {
+		leaves = slices.DeleteFunc(leaves, func(leave *registry.LeaveIdle) bool {
+			l, alive := r.Lease(leave.Leave.NS, leave.Leave.ID)
+			return !alive || l.Spec.IsChild()
+		})
+	})
+	for _, leave := range leaves {
+		leave.Always = true
+		s.departures.schedule(s, leave, 0)
+	}
+}
