@@ -14,16 +14,16 @@ import (
 )
 
 // admitRequest reads the URL and decides whether the caller may send the request. It does
-// not read the body.
+// not read the body, unless that is a queryBody.
 func (s *Server) admitRequest(ep *endpoint, r *exchange.Request, in escaped) error {
 	if !s.guards(ep, r) {
-		return ep.takeURL(r, in)
+		return ep.takeURL(r, in, s.bodies)
 	}
 	if err := s.authenticateRequest(ep, r); err != nil {
 		r.Refused = true
 		return err
 	}
-	if err := ep.takeURL(r, in); err != nil {
+	if err := ep.takeURL(r, in, s.bodies); err != nil {
 		return err
 	}
 	err := s.authorizeRequest(ep, r)
@@ -106,17 +106,35 @@ func (s *Server) admitTicket(ep *endpoint, r *exchange.Request) error {
 type escaped struct{ id, msg string }
 
 // takeURL reads the path and the query, and checks them against the row of the route.
-func (ep *endpoint) takeURL(r *exchange.Request, in escaped) (err error) {
+func (ep *endpoint) takeURL(r *exchange.Request, in escaped, room *exchange.Bodies) (err error) {
 	if err := ep.takePath(r, in); err != nil {
 		return err
 	}
 	if r.Query, err = params.ParseQuery(r.HTTP.URL.RawQuery, ep.Query); err != nil {
 		return err
 	}
+	if ep.Body == queryBody {
+		if err := ep.takeQueryBody(r, room); err != nil {
+			return err
+		}
+	}
 	if r.NS = r.Query.Namespace(); !r.Query.Values.Has(params.NS) {
 		r.NS = r.Caller.DefaultNS()
 	}
 	return r.Query.Err()
+}
+
+// takeQueryBody adds the members of the body to the query. It precedes the authorization, since the
+// body may name the namespace.
+func (ep *endpoint) takeQueryBody(r *exchange.Request, room *exchange.Bodies) error {
+	defer r.ReleaseBody()
+	if err := r.ReadBody(room, false); err != nil {
+		return err
+	}
+	if err := ep.checkMedia(r); err != nil {
+		return err
+	}
+	return r.Query.AddBody(r.Members(), ep.Query)
 }
 
 // takePath unescapes and checks {id} and {msg}.
@@ -152,7 +170,7 @@ func pathParam(name, escaped string, ok params.Rule) (string, error) {
 
 // takeBody reads the body, and checks it against the row of the route.
 func (ep *endpoint) takeBody(r *exchange.Request, room *exchange.Bodies) error {
-	if ep.Body == noBody {
+	if ep.Body == noBody || ep.Body == queryBody {
 		return nil
 	}
 	if err := r.ReadBody(room, ep.Renews); err != nil {

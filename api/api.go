@@ -5,7 +5,7 @@
 // wires up the packages under internal, which do the work. Imports go down:
 //
 //	transports   rest, discovery, stream (watches), session (WebSocket), loop (heartbeats)
-//	shared       exchange (one HTTP request), snapshot (the start of a watch)
+//	shared       exchange (one HTTP request), snapshot (the start of a watch), feed (its events)
 //	operations   ops: each is written once, whichever transport offers it
 //	admission    access (tokens), ticket, origin (Host, CORS), conns (TLS), longlived, ratelimit, tenancy
 //	translation  params (in), render (out), problem (errors), codec
@@ -28,6 +28,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/discovery"
 	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/feed"
 	"github.com/rollcall/rollcall/api/internal/loop"
 	"github.com/rollcall/rollcall/api/internal/metrics"
 	"github.com/rollcall/rollcall/api/internal/ops"
@@ -90,7 +91,7 @@ func New(c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	snapshots := snapshot.NewReader(service)
+	snapshots, feeds := snapshot.NewReader(service), feed.NewOpener(service)
 	s := &Server{
 		service: service, gate: origin.NewGate(c.AllowedHosts).WithOrigins(c.AllowedOrigins), ids: exchange.NewRequestIDs(),
 		bodies: exchange.NewBodies(service.Limits.MaxBody, service.Shares), plain: c.plain, none: service.Metrics.Route("none"),
@@ -104,8 +105,8 @@ func New(c Config) (*Server, error) {
 		keys:      &rest.TicketKeys{Service: service},
 		info:      &rest.Info{Node: service.Node, Version: c.Version, Describe: c.Describe, Scrape: promhttp.HandlerFor(c.Registry, promhttp.HandlerOpts{})},
 		discovery: discovery.New(service),
-		watches:   &stream.Server{Service: service, Snapshots: snapshots},
-		sessions:  session.New(service, snapshots),
+		watches:   &stream.Server{Service: service, Snapshots: snapshots, Feeds: feeds},
+		sessions:  session.New(service, snapshots, feeds),
 	}
 	looped := make(map[hotKind]loop.Route)
 	for _, route := range s.routeTable() {

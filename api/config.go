@@ -118,3 +118,7 @@ const (
 // CheckOrigin returns an error unless text may stand in Config.AllowedOrigins: http or https,
 // a host, and perhaps a port.
 func CheckOrigin(text string) error { return origin.CheckOrigin(text) }
+
+// SessionWatches returns how many watches so many sessions may have together. The hub of a Node
+// needs capacity for them, beside Limits.Watches.
+func SessionWatches(sessions int) int { return backend.SessionWatches(sessions) }

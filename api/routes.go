@@ -34,6 +34,7 @@ const (
 	emptyBody                    // none, or an empty object
 	optionalBody                 // none at all is an empty object
 	requiredBody
+	queryBody // none, or an object with parameters that are too long for the query
 )
 
 // hotKind is the kind of a request that package loop can serve.
@@ -94,7 +95,7 @@ var (
 	inNS      = []string{params.NS}
 	freshness = []string{params.Consistency, params.MinRevision, params.MaxStale}
 	aliveOnly = []string{params.Service, params.Tag, params.Meta, params.Prefix, params.State, params.Flapping, params.Fields, params.At, params.AtRevision, params.Owner, params.Parent}
-	watchOnly = []string{params.Service, params.ID, params.Prefix, params.Tag, params.After, params.Wait, params.Restart, params.LastEventID}
+	watchOnly = []string{params.Service, params.ID, params.Owner, params.Prefix, params.Tag, params.View, params.After, params.Wait, params.Restart, params.LastEventID}
 	targeted  = []string{params.Service, params.Tag, params.State}
 	paged     = []string{params.Limit, params.Cursor}
 )
@@ -156,7 +157,11 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathWatch, operation: access.OpWatch, Kind: Read,
-			Query: slices.Concat(inNS, freshness, watchOnly), tickets: byClaims, handle: s.watches.GetWatch,
+			Query: slices.Concat(inNS, freshness, watchOnly), tickets: byClaims, handle: s.watches.Watch,
+		},
+		{
+			Method: http.MethodPost, Path: wire.PathWatch, operation: access.OpWatch, Kind: Read,
+			Query: slices.Concat(inNS, freshness, watchOnly), Body: queryBody, tickets: byClaims, handle: s.watches.Watch,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathServices, operation: access.OpFind, Kind: Read,

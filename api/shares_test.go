@@ -71,7 +71,7 @@ func TestTenantCannotTakeAllWatches(t *testing.T) {
 }
 
 func TestTenantCannotTakeAllSessionWatches(t *testing.T) {
-	testGuarded(t, api.Config{Limits: api.Limits{TenantShare: 1}}, func(t *testing.T, g *guardedServer) {
+	testGuarded(t, api.Config{Limits: api.Limits{TenantShare: 1, Sessions: 8192}}, func(t *testing.T, g *guardedServer) {
 		token := showing(g.addTenant())
 		var s *testSession
 		for i := range 655 {

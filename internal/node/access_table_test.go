@@ -66,6 +66,7 @@ var routeRows = []accessRow{
 	{"GET /v1/alive?ns=shop", "", allRoles, inNamespace, 200},
 	{"GET /v1/leases/{id}/history?ns=shop", "", allRoles, inNamespace, 200},
 	{"GET /v1/watch?ns=shop&after=0&wait_ms=0", "", allRoles, inNamespace, 200},
+	{"POST /v1/watch?ns=shop", `{"after":0,"wait_ms":0}`, allRoles, inNamespace, 200},
 	{"GET /v1/services?ns=shop", "", allRoles, inNamespace, 200},
 	{"GET /v1/silent?ns=shop", "", allRoles, inNamespace, 200},
 	{"GET /v1/sd/prometheus?ns=shop", "", allRoles, inNamespace, 200},

@@ -288,16 +288,13 @@ func (n *Node) AwaitRevision(ctx context.Context, revision uint64) error {
 func (n *Node) openHub() (err error) {
 	n.hub, err = watch.New(watch.Config{
 		Encode: api.EncodeEvent, Log: n.eventsAfter, Revision: n.currentRevision,
-		Subscriptions: n.cfg.MaxWatches + hubReserve,
+		Subscriptions: n.cfg.MaxWatches + api.SessionWatches(n.cfg.MaxSessions),
 	})
 	if err != nil {
 		return fmt.Errorf("prepare watches: %w", err)
 	}
 	return nil
 }
-
-// hubReserve is how many subscriptions sessions may have, beside those of watches.
-const hubReserve = 1 << 16
 
 // Hub returns the hub, which publishes the events that this replica applies.
 func (n *Node) Hub() *watch.Hub { return n.hub }

@@ -127,6 +127,43 @@ func BenchmarkElsewhere(b *testing.B) {
 	})
 }
 
+// BenchmarkUnconcerned delivers an event beside 10,000 subscriptions that it does not match,
+// although it meets some of their conditions. Those that are woken read.
+func BenchmarkUnconcerned(b *testing.B) {
+	for name, filter := range map[string]func(own string) Filter{
+		"tag":            func(own string) Filter { return Filter{Tags: []string{own}} },
+		"prefix":         func(own string) Filter { return Filter{Prefix: "web-" + own} },
+		"tag+tag":        func(own string) Filter { return Filter{Tags: []string{"eu", own}} },
+		"service+tag":    func(own string) Filter { return Filter{Service: "web", Tags: []string{own}} },
+		"service+prefix": func(own string) Filter { return Filter{Service: "web", Prefix: "web-" + own} },
+	} {
+		b.Run(name, func(b *testing.B) {
+			l, wake := newLively(b, 0), make(chan struct{}, 1)
+			for i := range 10_000 {
+				f := filter(fmt.Sprint("room", i))
+				f.NS = "default"
+				s, err := l.SubscribeOn(wake, f, l.revision)
+				if err != nil {
+					b.Fatal(err)
+				}
+				l.subscriptions = append(l.subscriptions, s)
+			}
+			read := func() {
+				if ready(wake) {
+					for _, s := range l.subscriptions {
+						_, _, _ = s.Next(100)
+					}
+				}
+			}
+			read()
+			for b.Loop() {
+				l.addEvent("web-room-elsewhere")
+				read()
+			}
+		})
+	}
+}
+
 // BenchmarkMatch matches one event with a filter.
 func BenchmarkMatch(b *testing.B) {
 	e := registry.Event{NS: "default", ID: "web-1", Lease: lease("web", "v2", "eu")}

@@ -1,15 +1,18 @@
 // Package watch hands the ordered events of a registry to many subscribers.
 //
 // Subscribers pull. A [Subscription] is a filter and a cursor, which is the revision up to
-// which all events were checked. It does not grow if its reader is slow. The [Hub] keeps a
+// which all events were checked. It hardly grows if its reader is slow. The [Hub] keeps a
 // ring of the newest events, each encoded once for all subscriptions. A subscription that is
 // behind the ring reads the event log of the registry, and one that is behind the log gets
 // ErrCompacted. So within one subscription no event is skipped, repeated or out of order.
 //
+// The hub indexes the filters, so an event costs in proportion to the subscriptions that it
+// matches. It queues the event for each of them, and their readers look at no other events.
+//
 // A [Listener] waits for new messages in the mailboxes of any number of ids.
 //
 // Hub.Publish is called while the replica is locked, and only stores the events. Hub.Run
-// encodes them and wakes the subscriptions that they may concern. The package starts no
+// encodes them and wakes the subscriptions that they match. The package starts no
 // goroutine: the owner of the hub calls Run in one. It reads no clock, and does not know how
 // events are encoded.
 package watch
@@ -20,7 +23,6 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -44,13 +46,23 @@ type Config struct {
 	Ring int
 	// RingBytes limits the encoded size of these events. Default 16 MiB.
 	RingBytes int
-	// Subscriptions limits the number of subscriptions; each takes about 300 bytes.
-	// Default 65,536.
+	// Subscriptions limits the number of subscriptions; each takes about 400 bytes, and
+	// 1 KiB more while its reader is behind. Default 65,536.
 	Subscriptions int
+	// Names limits the names in Filter.IDs and Filter.Owners of all subscriptions together;
+	// each takes about 15 bytes. Default [DefaultNames].
+	Names int
+	// Topics limits the different names and other conditions of all subscriptions, and one
+	// namespace may have half as many; each takes about 200 bytes and its text. Only filters
+	// with a list are refused for it. Default 1,048,576.
+	Topics int
 	// Bells limits the number of bells of all listeners together; each takes about 250
 	// bytes. Default 1,048,576.
 	Bells int
 }
+
+// DefaultNames is the default of Config.Names.
+const DefaultNames = 1 << 23
 
 func (c *Config) fill() error {
 	if c.Encode == nil || c.Log == nil || c.Revision == nil {
@@ -59,7 +71,10 @@ func (c *Config) fill() error {
 	for _, f := range []struct {
 		field     *int
 		otherwise int
-	}{{&c.Ring, 4096}, {&c.RingBytes, 16 << 20}, {&c.Subscriptions, 65_536}, {&c.Bells, 1 << 20}} {
+	}{
+		{&c.Ring, 4096}, {&c.RingBytes, 16 << 20}, {&c.Subscriptions, 65_536},
+		{&c.Names, DefaultNames}, {&c.Topics, 1 << 20}, {&c.Bells, 1 << 20},
+	} {
 		if *f.field == 0 {
 			*f.field = f.otherwise
 		}
@@ -74,7 +89,7 @@ var (
 	// ErrCompacted is returned when an event after the requested revision is no longer
 	// kept. The error is a [CompactedError].
 	ErrCompacted = errors.New("compacted")
-	// ErrTooMany is returned when the limit of subscriptions, or of bells, is reached.
+	// ErrTooMany is returned when a limit of subscriptions, names, topics or bells is reached.
 	ErrTooMany = errors.New("too many watch here already")
 	// ErrClosed is returned when the hub or the subscription was closed.
 	ErrClosed = errors.New("closed")
@@ -102,12 +117,11 @@ type Hub struct {
 
 	// mu guards the fields below, and the cursor of every subscription. It is not held
 	// while Config.Log or Config.Revision runs, since these lock the replica.
-	mu            sync.Mutex
-	ring          ring
-	revision      uint64 // every event up to it was delivered
-	topics        topics
-	subscriptions int
-	closed        bool
+	mu       sync.Mutex
+	ring     ring
+	revision uint64 // every event up to it was delivered
+	topics   topics
+	closed   bool
 }
 
 // New returns a hub, or an error if the configuration is incomplete. Subscriptions read from
@@ -118,7 +132,7 @@ func New(c Config) (*Hub, error) {
 	}
 	return &Hub{
 		cfg: c, intake: newIntake(c.Ring), bells: newBells(c.Bells),
-		ring: newRing(c.Ring, c.RingBytes), topics: make(topics),
+		ring: newRing(c.Ring, c.RingBytes), topics: newTopics(),
 	}, nil
 }
 
@@ -153,7 +167,7 @@ func (h *Hub) Run(ctx context.Context) {
 	}
 }
 
-// deliver adds a batch to the ring and wakes the subscriptions that it may concern.
+// deliver adds a batch to the ring and wakes the subscriptions that it matches.
 func (h *Hub) deliver(b batch) {
 	w := h.addToRing(&b, h.newRingEvents(&b))
 	w.wakeAll()
@@ -161,7 +175,7 @@ func (h *Hub) deliver(b batch) {
 	h.roused = w[:0]
 }
 
-// addToRing adds a batch to the ring and returns the subscriptions that it may concern.
+// addToRing adds a batch to the ring and returns the subscriptions that have to be woken.
 func (h *Hub) addToRing(b *batch, ready []Event) sleepers {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -171,7 +185,14 @@ func (h *Hub) addToRing(b *batch, ready []Event) sleepers {
 	}
 	for i := range ready {
 		h.ring.addNewest(ready[i])
-		h.topics.wakeConcerned(ready[i].Event, &w)
+		position := h.ring.dropped + uint64(h.ring.count) - 1
+		enqueue := func(t *topic) {
+			for _, slot := range t.members {
+				h.topics.subscriptions.items[slot].enqueue(position, ready[i].Revision, &w)
+			}
+		}
+		enqueue(h.topics.root)
+		h.topics.visitMatching(ready[i].Event, enqueue)
 	}
 	h.revision = max(h.revision, b.upTo)
 	return w
@@ -182,7 +203,10 @@ func (h *Hub) addToRing(b *batch, ready []Event) sleepers {
 func (h *Hub) newRingEvents(b *batch) []Event {
 	ready := make([]Event, len(b.events))
 	for i := range b.events {
-		ready[i].Event = &b.events[i]
+		e := &b.events[i]
+		if ready[i].Event = e; e.OwnerFirst || e.OwnerLast {
+			ready[i].owners = new(ownerEncodings)
+		}
 	}
 	for _, i := range h.findAwaited(b.events) {
 		ready[i].Raw = h.cfg.Encode(&b.events[i])
@@ -190,15 +214,14 @@ func (h *Hub) newRingEvents(b *batch) []Event {
 	return ready
 }
 
-// findAwaited returns the indexes of the events that may concern a subscription.
+// findAwaited returns the indexes of the events whose encoding a subscription needs.
 func (h *Hub) findAwaited(events []registry.Event) (list []int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.subscriptions == 0 {
-		return nil
-	}
 	for i := range events {
-		if h.topics.hasReader(&events[i]) {
+		awaited := false
+		h.topics.visitMatching(&events[i], func(t *topic) { awaited = awaited || t.kind != ofPresence })
+		if awaited {
 			list = append(list, i)
 		}
 	}
@@ -213,33 +236,63 @@ func (h *Hub) restartRing(b *batch, w *sleepers) {
 		floor = b.events[0].Revision - 1
 	}
 	h.ring.emptyRing(floor)
-	for _, g := range h.topics {
-		g.wakeIdle(h.revision, w)
+	h.interruptAll(w)
+}
+
+// interruptAll makes all live subscriptions search for their next events. The caller holds the
+// lock.
+func (h *Hub) interruptAll(w *sleepers) {
+	for _, s := range h.topics.subscriptions.items {
+		if s == nil || !s.live {
+			continue
+		}
+		if len(s.queue) == 0 {
+			s.cursor = max(s.cursor, h.revision)
+			w.add(s)
+		}
+		s.fallBehind()
 	}
 }
 
 // Subscribe returns a subscription to the events after a revision, which the replica must have
 // applied. Next may be called at once. The caller has to close the subscription. The error is
-// ErrTooMany or ErrClosed.
+// ErrTooMany or ErrClosed, or says which fields of the filter exclude each other.
 func (h *Hub) Subscribe(f Filter, after uint64) (*Subscription, error) {
 	return h.SubscribeOn(make(chan struct{}, 1), f, after)
 }
 
 // SubscribeOn is Subscribe for a reader of several subscriptions. They share wake, a channel of
-// capacity 1. When it is ready, the reader has to call Next of each.
+// capacity 1. When it is ready, the reader has to call Next of each that is Ready.
 func (h *Hub) SubscribeOn(wake chan struct{}, f Filter, after uint64) (*Subscription, error) {
+	if err := f.check(); err != nil {
+		return nil, err
+	}
+	kind, names := f.list()
+	s := &Subscription{hub: h, filter: f.withoutList(), listed: kind, wake: wake, cursor: after}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.closed {
-		return nil, ErrClosed
+	if err := h.admit(f.NS, len(names)); err != nil {
+		return nil, err
 	}
-	if h.subscriptions >= h.cfg.Subscriptions {
-		return nil, fmt.Errorf("%w: %d subscriptions", ErrTooMany, h.subscriptions)
-	}
-	h.subscriptions++
-	s := &Subscription{hub: h, filter: f, group: h.topics.join(f.topic()), wake: wake, cursor: after}
-	notify.Wake(s.wake)
+	h.topics.join(s, names)
+	s.wakeReader()
 	return s, nil
+}
+
+// admit checks the limits for a subscription that lists so many names, all of which may be new.
+// The caller holds the lock.
+func (h *Hub) admit(ns string, names int) error {
+	switch t := &h.topics; {
+	case h.closed:
+		return ErrClosed
+	case t.subscriptions.len() >= h.cfg.Subscriptions:
+		return fmt.Errorf("%w: %d subscriptions", ErrTooMany, t.subscriptions.len())
+	case t.names+names > h.cfg.Names:
+		return fmt.Errorf("%w: their lists have %d ids and owners, of at most %d", ErrTooMany, t.names, h.cfg.Names)
+	case names > 0 && (t.bySlot.len()+names > h.cfg.Topics || t.byNamespace[ns]+names > h.cfg.Topics/2):
+		return fmt.Errorf("%w: they have too many different ids, owners and other conditions", ErrTooMany)
+	}
+	return nil
 }
 
 // Close ends all subscriptions. It wakes their readers, and Next returns ErrClosed. Publish may
@@ -250,7 +303,5 @@ func (h *Hub) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.closed = true
-	for _, g := range h.topics {
-		g.wakeIdle(h.revision, &w)
-	}
+	h.interruptAll(&w)
 }

@@ -220,8 +220,8 @@ func TestSubscriptionsAreBounded(t *testing.T) {
 		a.Close()
 		b.Close()
 	}
-	if len(h.topics) != 0 {
-		t.Errorf("%d topics are left", len(h.topics))
+	if left := h.topics.bySlot.len() - 1; left != 0 {
+		t.Errorf("%d topics are left", left)
 	}
 }
 

@@ -2,8 +2,8 @@ package watch
 
 import (
 	"errors"
-	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -14,9 +14,10 @@ import (
 // reader is a subscription, with the results that it must have.
 type reader struct {
 	*Subscription
-	upTo  uint64 // what Next said last
-	begun bool   // Next was called
-	ended bool   // compacted
+	filter Filter // as it was subscribed
+	upTo   uint64 // what Next said last
+	begun  bool   // Next was called
+	ended  bool   // compacted
 }
 
 // world drives a hub step by step, and has a list of all events to compare with.
@@ -30,8 +31,17 @@ func (w *world) services(t *rapid.T) *registry.Lease {
 	if rapid.IntRange(0, 3).Draw(t, "lives") == 0 {
 		return nil
 	}
-	return lease(rapid.SampledFrom([]string{"a", "b"}).Draw(t, "service"), rapid.SampledFrom([]string{"x", "y"}).Draw(t, "tag"))
+	l := lease(rapid.SampledFrom([]string{"", "a", "b"}).Draw(t, "service"), some(t, "tags", 0, "x", "y", "z")...)
+	l.Spec.Owner = rapid.SampledFrom([]string{"", "ann", "bob", "cy"}).Draw(t, "owner")
+	return l
 }
+
+// some draws from least to two of the names, in any order, and perhaps one twice.
+func some(t *rapid.T, label string, least int, names ...string) []string {
+	return rapid.SliceOfN(rapid.SampledFrom(names), least, 2).Draw(t, label)
+}
+
+var modelIDs = []string{"i", "id1", "id10", "id2"}
 
 // makeChanges makes events and other changes, and returns them.
 func (w *world) makeChanges(t *rapid.T) (events []registry.Event) {
@@ -40,8 +50,11 @@ func (w *world) makeChanges(t *rapid.T) (events []registry.Event) {
 			w.addMailChange()
 			continue
 		}
-		id := fmt.Sprint("id", rapid.IntRange(0, 2).Draw(t, "id"))
-		events = append(events, w.addEvent(id, w.services(t), w.services(t)))
+		w.addEvent(rapid.SampledFrom(modelIDs).Draw(t, "id"), w.services(t), w.services(t))
+		e := &w.events[len(w.events)-1]
+		e.OwnerFirst = e.Lease != nil && e.Lease.Spec.Owner != "" && rapid.Bool().Draw(t, "first")
+		e.OwnerLast = e.Before != nil && e.Before.Spec.Owner != "" && rapid.Bool().Draw(t, "last")
+		events = append(events, *e)
 	}
 	return events
 }
@@ -65,24 +78,48 @@ func (w *world) forget(t *rapid.T) {
 	}
 }
 
-func (w *world) subscribe(t *rapid.T) {
-	f := Filter{NS: "default"}
-	switch rapid.IntRange(0, 4).Draw(t, "filter") {
-	case 0:
-		f.Service = "a"
+func drawFilter(t *rapid.T) Filter {
+	f := Filter{
+		NS: "default", Service: rapid.SampledFrom([]string{"", "", "a"}).Draw(t, "service"), Tags: some(t, "tags", 0, "x", "y"),
+		Prefix: rapid.SampledFrom([]string{"", "", "i", "id", "id1", "id100"}).Draw(t, "prefix"),
+	}
+	switch rapid.IntRange(0, 5).Draw(t, "names") {
 	case 1:
 		f.ID = "id1"
 	case 2:
-		f.Tags = []string{"x"}
+		f.IDs = some(t, "ids", 1, modelIDs...)
 	case 3:
-		f.Service, f.Tags, f.Prefix = "b", []string{"y"}, "id"
+		f.Owners = some(t, "owners", 1, "ann", "bob", "cy")
+	case 4:
+		f = Filter{NS: "default", View: ViewOwners, Owners: some(t, "owners", 1, "ann", "bob", "cy")}
 	}
+	return f
+}
+
+// expect says what an event means for a reader, without the code under test.
+func (r *reader) expect(e *registry.Event) verdict {
+	f := &r.filter
+	in := func(list []string, name string) bool { return len(list) == 0 || slices.Contains(list, name) }
+	if f.View == ViewOwners {
+		online, offline := e.OwnerFirst && in(f.Owners, e.Lease.Spec.Owner), e.OwnerLast && in(f.Owners, e.Before.Spec.Owner)
+		return verdict{matches: online || offline, online: online, offline: offline}
+	}
+	fits := func(l *registry.Lease) bool {
+		return l != nil && (f.ID == "" || f.ID == e.ID) && in(f.IDs, e.ID) && strings.HasPrefix(e.ID, f.Prefix) &&
+			(f.Service == "" || f.Service == l.Spec.Service) && in(f.Owners, l.Spec.Owner) &&
+			!slices.ContainsFunc(f.Tags, func(tag string) bool { return !slices.Contains(l.Spec.Tags, tag) })
+	}
+	return verdict{matches: fits(e.Before) || fits(e.Lease), leaves: fits(e.Before) && e.Lease != nil && !fits(e.Lease)}
+}
+
+func (w *world) subscribe(t *rapid.T) {
+	f := drawFilter(t)
 	after := rapid.Uint64Range(0, w.revision).Draw(t, "after")
 	s, err := w.hub.Subscribe(f, after)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.readers = append(w.readers, &reader{Subscription: s, upTo: after})
+	w.readers = append(w.readers, &reader{Subscription: s, filter: f, upTo: after})
 }
 
 func (w *world) close(t *rapid.T) {
@@ -131,11 +168,14 @@ func (w *world) checkNext(t *rapid.T, r *reader, most int) {
 func (w *world) compare(t *rapid.T, r *reader, got []Event, upTo uint64) {
 	for i := range w.events {
 		e := &w.events[i]
-		matches, leaves := r.filter.Match(e)
-		if e.Revision <= r.upTo || e.Revision > upTo || !matches {
+		want := r.expect(e)
+		if matches, leaves := r.filter.Match(e); matches != want.matches || leaves != want.leaves {
+			t.Fatalf("Match of revision %d: %v, %v", e.Revision, matches, leaves)
+		}
+		if e.Revision <= r.upTo || e.Revision > upTo || !want.matches {
 			continue
 		}
-		if len(got) == 0 || got[0].Revision != e.Revision || got[0].Leaves != leaves {
+		if len(got) == 0 || got[0].Revision != e.Revision || (verdict{true, got[0].Leaves, got[0].Online, got[0].Offline}) != want {
 			t.Fatalf("revision %d is missing in (%d, %d]: %v", e.Revision, r.upTo, upTo, got)
 		}
 		got = got[1:]
@@ -145,15 +185,21 @@ func (w *world) compare(t *rapid.T, r *reader, got []Event, upTo uint64) {
 	}
 }
 
-// checkIdle checks that an idle subscription has no delivered events to read.
+// checkIdle checks that an idle subscription has no delivered events to read, and that no
+// subscription is woken for an event that it does not match.
 func (w *world) checkIdle(t *rapid.T) {
 	for _, r := range w.readers {
-		if r.ended || len(r.wake) > 0 {
+		for _, position := range r.queue {
+			if position >= w.hub.ring.dropped && !r.expect(w.hub.ring.atPosition(position).Event).matches {
+				t.Fatalf("%+v is woken for revision %d", r.filter, w.hub.ring.atPosition(position).Revision)
+			}
+		}
+		if r.ended || len(r.wake) > 0 && r.Ready() {
 			continue
 		}
 		for i := range w.events {
 			e := &w.events[i]
-			if matches, _ := r.filter.Match(e); matches && e.Revision > r.upTo && e.Revision <= w.hub.revision {
+			if r.expect(e).matches && e.Revision > r.upTo && e.Revision <= w.hub.revision {
 				t.Fatalf("a reader sleeps at %d though %d matches and %d was delivered", r.upTo, e.Revision, w.hub.revision)
 			}
 		}
@@ -187,5 +233,11 @@ func TestHubIsTheList(t *testing.T) {
 			"subscribe": w.subscribe, "read": w.read, "close": w.close, "": w.checkIdle,
 		})
 		w.readAll(rt)
+		for _, r := range w.readers {
+			r.Close()
+		}
+		if left := &w.hub.topics; left.bySlot.len() != 1 || left.names != 0 || len(left.byNamespace) != 0 {
+			rt.Fatalf("the index is not empty: %+v", left)
+		}
 	})
 }

@@ -73,6 +73,9 @@ type ring struct {
 	bytes  int    // encoded size of all events
 	most   int    // limit of bytes
 	floor  uint64 // revision after which no event is missing
+	// dropped counts the events that have left the ring. The position of an event is its index
+	// plus dropped, and never changes.
+	dropped uint64
 }
 
 // beyondAll is the floor of a ring that has had no events yet.
@@ -83,6 +86,8 @@ func newRing(events, bytes int) ring {
 }
 
 func (r *ring) at(i int) *Event { return &r.events[(r.first+i)%len(r.events)] }
+
+func (r *ring) atPosition(position uint64) *Event { return r.at(int(position - r.dropped)) }
 
 // unencoded is the number of bytes that an event counts before it is encoded, which is about
 // its encoded size.
@@ -112,6 +117,7 @@ func (r *ring) dropOldest() {
 	*old = Event{}
 	r.first = (r.first + 1) % len(r.events)
 	r.count--
+	r.dropped++
 }
 
 // emptyRing empties the ring. From then on it has all events after floor.

@@ -2,104 +2,38 @@ package watch
 
 import (
 	"slices"
-	"strings"
+	"sync/atomic"
 
 	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
-// Event is an event for one subscription. Its parts are shared and must not be changed.
-type Event struct {
-	*registry.Event
-	Raw    []byte // the encoded event, with leaves_filter if Leaves is true; see Everything
-	Leaves bool   // the lease is still live, but does not match the filter any more
-}
-
-const leavesMember = `,"leaves_filter":true}`
-
-// withLeavesFilter returns the event with Leaves set, and with leaves_filter as the last member of its
-// encoded object.
-func (e Event) withLeavesFilter() Event {
-	raw := make([]byte, 0, len(e.Raw)+len(leavesMember))
-	raw = append(raw, e.Raw[:len(e.Raw)-1]...)
-	return Event{e.Event, append(raw, leavesMember...), true}
-}
-
-// Filter selects the events of a subscription. An event matches if all conditions are true for
-// its lease before the event or after it.
-type Filter struct {
-	NS      string // the namespace; "" does not match all
-	Service string // "" for any
-	ID      string // "" for any
-	Prefix  string // beginning of the id
-	Tags    []string
-	IDs     []string // the id is one of these; empty for any. Use either ID or IDs.
-	Owners  []string // the owner is one of these; empty for any
-	View    View
-
-	all bool // matches every event; the other fields are ignored
-}
-
-// View says what a subscription reports about the leases that match its filter.
-type View uint8
-
-// The views.
-const (
-	ViewLeases View = iota // every event
-	ViewOwners             // an owner of Filter.Owners comes online or goes offline
-	ViewCount              // the numbers of leases and owners of Filter.Service, or of the namespace
-)
-
-// Everything returns a filter that matches all events of all namespaces, for a reader that
-// serves many clients. Its events have Raw only if another subscription had them encoded.
-func Everything() Filter { return Filter{all: true} }
-
-// Match tells whether an event matches the filter. leaves is true if the lease is still live,
-// but does not match after the event.
-func (f *Filter) Match(e *registry.Event) (matches, leaves bool) {
-	if f.all {
-		return true, false
-	}
-	if e.NS != f.NS || f.ID != "" && e.ID != f.ID || !strings.HasPrefix(e.ID, f.Prefix) {
-		return false, false
-	}
-	if f.matchesLease(e.Lease) {
-		return true, false
-	}
-	matches = f.matchesLease(e.Before)
-	return matches, matches && e.Lease != nil
-}
-
-// matchesLease checks the conditions that an event can change, for a lease that may be nil.
-func (f *Filter) matchesLease(l *registry.Lease) bool {
-	if l == nil || f.Service != "" && l.Spec.Service != f.Service {
-		return false
-	}
-	for _, tag := range f.Tags {
-		if !slices.Contains(l.Spec.Tags, tag) {
-			return false
-		}
-	}
-	return true
-}
-
-// Subscription delivers the events of one filter to one reader. Only Close may be called by
-// other goroutines than the reader's.
+// Subscription delivers the events of one filter to one reader. Only Close and Filter may be
+// called by other goroutines than the reader's.
 type Subscription struct {
-	hub    *Hub
-	filter Filter
-	group  *group
-	kept   bool          // Begin has found that the log has all events after cursor; for the reader only
-	wake   chan struct{} // of capacity 1
-
-	// The hub's lock guards the fields below. If a subscription is not idle, then wake is
-	// ready, or the goroutine that ended its idleness is about to make it ready, or the
-	// reader is about to call Next.
-	cursor uint64 // all events up to this revision were checked
-	idle   bool   // no event that the hub has delivered after cursor can match
-	at     int    // index in group.idle
+	// The hub's lock guards the fields up to closed. Unless the subscription is live and its
+	// queue is empty, wake is ready, or is about to be made ready, or the reader is about to
+	// call Next.
+	cursor uint64   // all events up to this revision were checked
+	queue  []uint64 // positions in the ring of matching events, rising
+	live   bool     // queue has every matching event that the hub has delivered after cursor
+	links  []link   // sorted by topic
 	closed bool
+
+	ready atomic.Bool   // see Ready
+	wake  chan struct{} // of capacity 1
+	kept  bool          // Begin has found that the log has all events after cursor; for the reader only
+
+	hub    *Hub
+	slot   uint32        // in topics.subscriptions
+	listed conditionKind // of the names that the filter lists
+	filter Filter        // without its list, which links stands for
+	base   *topic        // of filter; the topics of listed names are its children
 }
+
+// maxQueued is how many events are queued for a subscription. A reader that falls further behind
+// searches the ring for its events.
+const maxQueued = 128
 
 // logBatch is how many events one Next reads from the log at most. The replica is locked for
 // reading meanwhile.
@@ -108,6 +42,31 @@ const logBatch = 64
 // Wait returns a channel that is ready when Next should be called, because there may be new
 // events or the last Next did not read all. Sometimes it is ready although there is nothing.
 func (s *Subscription) Wait() <-chan struct{} { return s.wake }
+
+// Ready tells whether Next should be called. A reader of subscriptions that share a channel
+// uses it to find those that have woken it.
+func (s *Subscription) Ready() bool { return s.ready.Load() }
+
+// Filter returns the filter of the subscription, with its listed names sorted. The list is
+// empty once the subscription is closed.
+func (s *Subscription) Filter() Filter {
+	f := s.filter
+	if s.listed == ofNothing {
+		return f
+	}
+	s.hub.mu.Lock()
+	names := make([]string, len(s.links))
+	for i, l := range s.links {
+		names[i] = s.hub.topics.bySlot.items[l.topic].text
+	}
+	s.hub.mu.Unlock()
+	if slices.Sort(names); s.listed == ofID {
+		f.IDs = names
+	} else {
+		f.Owners = names
+	}
+	return f
+}
 
 // Next returns the next matching events in order, at most most of them (1 or more). upTo is
 // the revision up to which all events were checked. Next does not wait, so it may return no
@@ -152,48 +111,66 @@ func (s *Subscription) fromRing(most int) (events []Event, upTo uint64, ok bool,
 	h := s.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	switch {
-	case h.closed || s.closed:
+	if h.closed || s.closed {
 		return nil, s.cursor, false, ErrClosed
-	case s.idle:
-		s.cursor = max(s.cursor, h.revision)
-		return nil, s.cursor, true, nil
+	}
+	s.ready.Store(false)
+	if len(s.queue) > 0 && s.queue[0] < h.ring.dropped {
+		s.fallBehind()
+	}
+	switch {
+	case s.live:
+		events = s.fromQueue(most)
+		return events, s.cursor, true, nil
 	case s.cursor < h.ring.floor:
 		return nil, s.cursor, false, nil
 	}
 	i := h.ring.indexAfter(s.cursor)
 	for ; i < h.ring.count && len(events) < most; i++ {
-		e := h.ring.at(i)
-		if matches, _ := s.filter.Match(e.Event); matches {
-			events = s.appendMatch(events, *h.ensureEncoded(e, &s.filter))
-		}
-		s.cursor = e.Revision
+		events = s.appendMatch(events, h.ring.at(i))
+		s.cursor = h.ring.at(i).Revision
 	}
 	s.finishRead(h.revision, i == h.ring.count)
 	return events, s.cursor, true, nil
 }
 
-// ensureEncoded encodes an event of the ring if that was not done yet, because nobody waited for it
-// when it came. Everything needs no encoding. The caller holds the lock.
-func (h *Hub) ensureEncoded(e *Event, f *Filter) *Event {
-	if e.Raw == nil && !f.all {
-		e.Raw = h.cfg.Encode(e.Event)
-		h.ring.bytes += len(e.Raw) - unencoded
+// fromQueue reads the next events of a live subscription. The caller holds the lock.
+func (s *Subscription) fromQueue(most int) (events []Event) {
+	ring, n := &s.hub.ring, min(most, len(s.queue))
+	events = slices.Grow(events, n)
+	for _, position := range s.queue[:n] {
+		events = s.appendMatch(events, ring.atPosition(position))
 	}
-	return e
-}
-
-// appendMatch appends an event if it matches.
-func (s *Subscription) appendMatch(events []Event, e Event) []Event {
-	matches, leaves := s.filter.Match(e.Event)
-	if leaves {
-		e = e.withLeavesFilter()
+	if s.queue = slices.Delete(s.queue, 0, n); len(s.queue) > 0 {
+		s.cursor = ring.atPosition(s.queue[0]).Revision - 1
+		s.wakeReader()
+		return events
 	}
-	if matches {
-		events = append(events, e)
+	if cap(s.queue) > maxQueued/16 {
+		s.queue = nil // a burst leaves no memory behind
 	}
+	s.cursor = max(s.cursor, s.hub.revision)
 	return events
 }
+
+// appendMatch appends an event of the ring if it matches, and encodes it if that was not done
+// yet, because nobody waited for it when it came. The caller holds the lock.
+func (s *Subscription) appendMatch(events []Event, e *Event) []Event {
+	v := s.judge(e.Event)
+	if !v.matches {
+		return events
+	}
+	if e.Raw == nil && s.needsRaw() {
+		e.Raw = s.hub.cfg.Encode(e.Event)
+		s.hub.ring.bytes += len(e.Raw) - unencoded
+	}
+	return append(events, e.as(v))
+}
+
+// judge matches an event with the filter. The caller holds the lock.
+func (s *Subscription) judge(e *registry.Event) verdict { return s.filter.judge(e, s.listed, s.lists) }
+
+func (s *Subscription) needsRaw() bool { return !s.filter.all && s.listed != ofPresence }
 
 // fromLog reads the next events from the event log, for a subscription that is behind the ring.
 func (s *Subscription) fromLog(most int, after uint64) (events []Event, upTo uint64, err error) {
@@ -203,49 +180,79 @@ func (s *Subscription) fromLog(most int, after uint64) (events []Event, upTo uin
 	if !kept {
 		return nil, after, &CompactedError{After: after, Oldest: oldest}
 	}
-	upTo = after
+	var verdicts []verdict
+	h.mu.Lock()
+	if s.closed { // its list is gone, so it would skip events
+		h.mu.Unlock()
+		return nil, after, ErrClosed
+	}
 	i := 0
 	for ; i < len(found) && len(events) < most; i++ {
-		e := &found[i]
-		if matches, _ := s.filter.Match(e); matches {
-			events = s.appendMatch(events, h.newLoggedEvent(e, &s.filter))
+		if v := s.judge(&found[i]); v.matches {
+			events, verdicts = append(events, Event{Event: &found[i]}), append(verdicts, v)
 		}
-		upTo = e.Revision
+		s.cursor = max(s.cursor, found[i].Revision)
 	}
-	all := i == len(found) && len(found) < logBatch
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	s.cursor = max(s.cursor, upTo)
-	s.finishRead(known, all)
-	return events, s.cursor, nil
+	s.finishRead(known, i == len(found) && len(found) < logBatch)
+	upTo = s.cursor
+	h.mu.Unlock()
+	for i, e := range events {
+		if s.needsRaw() {
+			e.Raw = h.cfg.Encode(e.Event)
+		}
+		events[i] = e.as(verdicts[i])
+	}
+	return events, upTo, nil
 }
 
-// newLoggedEvent returns an event of the log as an Event, encoded if the filter needs that.
-func (h *Hub) newLoggedEvent(e *registry.Event, f *Filter) Event {
-	if f.all {
-		return Event{Event: e}
-	}
-	return Event{Event: e, Raw: h.cfg.Encode(e)}
-}
-
-// finishRead ends a read. all says that all events up to revision known were checked. If the hub
-// has no newer ones, the subscription becomes idle, else its reader has to call Next again.
+// finishRead ends a search. all says that all events up to revision known were checked. If the hub
+// has no newer ones, the subscription becomes live, else its reader has to call Next again.
 func (s *Subscription) finishRead(known uint64, all bool) {
 	if all {
 		s.cursor = max(s.cursor, known)
 	}
-	if all && s.hub.revision <= s.cursor && !s.closed && !s.hub.closed {
-		s.group.addIdle(s)
-		return
+	if s.live = all && s.hub.revision <= s.cursor && !s.hub.closed; !s.live {
+		s.wakeReader()
 	}
+}
+
+func (s *Subscription) wakeReader() {
+	s.ready.Store(true)
 	notify.Wake(s.wake)
 }
 
-// endIdle ends the idleness of a subscription, because an event after revision seen may match.
-// The caller has to wake the reader.
-func (s *Subscription) endIdle(seen uint64) {
-	s.cursor, s.idle = max(s.cursor, seen), false
+// sleepers are the channels of subscriptions that have to be woken. They are woken after the
+// hub's lock was released: their readers need that lock first, and would all wait for it.
+type sleepers []chan struct{}
+
+func (w *sleepers) add(s *Subscription) {
+	s.ready.Store(true)
+	*w = append(*w, s.wake)
 }
+
+func (w sleepers) wakeAll() {
+	for _, c := range w {
+		notify.Wake(c)
+	}
+}
+
+// enqueue queues the newest event of the ring, which matches. The caller holds the lock.
+func (s *Subscription) enqueue(position, revision uint64, w *sleepers) {
+	switch n := len(s.queue); {
+	case !s.live, revision <= s.cursor, n > 0 && s.queue[n-1] == position:
+	case n == maxQueued:
+		s.fallBehind()
+	case n == 0:
+		s.cursor = revision - 1
+		w.add(s)
+		fallthrough
+	default:
+		s.queue = append(s.queue, position)
+	}
+}
+
+// fallBehind makes the reader search for the events after the cursor.
+func (s *Subscription) fallBehind() { s.live, s.queue = false, nil }
 
 // Close ends the subscription. It may be called again, and by any goroutine.
 func (s *Subscription) Close() {
@@ -256,10 +263,6 @@ func (s *Subscription) Close() {
 		return
 	}
 	s.closed = true
-	if s.idle {
-		s.group.removeIdle(s)
-	}
-	h.topics.leave(s.group)
-	h.subscriptions--
-	notify.Wake(s.wake)
+	h.topics.leave(s)
+	s.wakeReader()
 }

@@ -1,138 +1,254 @@
 package watch
 
 import (
-	"github.com/rollcall/rollcall/internal/notify"
+	"cmp"
+	"slices"
+	"strings"
+
 	"github.com/rollcall/rollcall/registry"
 )
 
-// topic says for which events a subscription is woken: those of its id, else of its service,
-// else of its namespace. Everything is woken for all events.
-type topic struct {
-	ns   string
-	kind topicKind
-	name string
+// condition is one condition of a filter.
+type condition struct {
+	kind conditionKind
+	text string
 }
 
-type topicKind uint8
+// conditionKind orders the conditions of a filter.
+type conditionKind uint8
 
 const (
-	ofNamespace topicKind = iota
+	ofNothing conditionKind = iota
+	ofNamespace
 	ofService
+	ofTag
+	ofPrefix
 	ofID
-	ofAll
+	ofOwner
+	ofPresence // the owner comes online or goes offline
 )
 
-func (f *Filter) topic() topic {
-	switch {
-	case f.all:
-		return topic{kind: ofAll}
-	case f.ID != "":
-		return topic{f.NS, ofID, f.ID}
-	case f.Service != "":
-		return topic{f.NS, ofService, f.Service}
+// topic is a node of a trie, and stands for the conditions on the path to it. An event descends
+// only along conditions that it meets, so it reaches exactly the subscriptions that it matches,
+// however many others share some of their conditions. The root is the topic of Everything.
+type topic struct {
+	condition
+	parent   *topic
+	slot     uint32   // in topics.bySlot
+	members  []uint32 // slots of subscriptions, in no order
+	children map[condition]*topic
+	prefixes map[int]int // number of children of kind ofPrefix, by length
+}
+
+// link is the membership of a subscription in a topic. A subscription has one for each listed
+// name, so links and members are small and have no pointers.
+type link struct {
+	topic uint32 // slot
+	at    uint32 // index in topic.members
+}
+
+// topics indexes the subscriptions of a hub. The hub's lock guards it.
+type topics struct {
+	root          *topic
+	bySlot        slots[topic]
+	subscriptions slots[Subscription]
+	names         int            // listed names of all subscriptions
+	byNamespace   map[string]int // number of topics below each namespace
+}
+
+func newTopics() topics {
+	t := topics{root: new(topic), byNamespace: make(map[string]int)}
+	t.root.slot = t.bySlot.add(t.root)
+	return t
+}
+
+// join adds a subscription to the topic of its filter, or to one topic for each listed name.
+func (t *topics) join(s *Subscription, names []string) {
+	s.slot, s.base = t.subscriptions.add(s), t.topicOf(&s.filter)
+	if s.listed == ofNothing {
+		s.links = []link{{topic: s.base.slot}}
+	} else {
+		s.links = make([]link, len(names))
+		for i, name := range names {
+			s.links[i].topic = t.child(s.base, s.filter.NS, condition{s.listed, name}).slot
+		}
+		slices.SortFunc(s.links, func(a, b link) int { return cmp.Compare(a.topic, b.topic) })
+		s.links = slices.Compact(s.links)
+		t.names += len(s.links)
 	}
-	return topic{f.NS, ofNamespace, ""}
-}
-
-// group has the subscriptions of one topic.
-type group struct {
-	topic   topic
-	members int
-	idle    []*Subscription // subscriptions that have checked all events
-}
-
-// addIdle makes a subscription idle.
-func (g *group) addIdle(s *Subscription) {
-	s.idle, s.at = true, len(g.idle)
-	g.idle = append(g.idle, s)
-}
-
-// removeIdle removes an idle subscription.
-func (g *group) removeIdle(s *Subscription) {
-	last := len(g.idle) - 1
-	moved := g.idle[last]
-	g.idle[s.at], moved.at = moved, s.at
-	g.idle[last] = nil
-	g.idle = g.idle[:last]
-	s.idle = false
-}
-
-// sleepers are the channels of subscriptions that have to be woken. They are woken after the
-// hub's lock was released: their readers need that lock first, and would all wait for it.
-type sleepers []chan struct{}
-
-func (w sleepers) wakeAll() {
-	for _, c := range w {
-		notify.Wake(c)
-	}
-}
-
-// wakeIdle ends the idleness of all subscriptions of the group. No event up to revision seen
-// concerns them, else they would not be idle.
-func (g *group) wakeIdle(seen uint64, w *sleepers) {
-	for _, s := range g.idle {
-		s.endIdle(seen)
-		*w = append(*w, s.wake)
-	}
-	clear(g.idle)
-	g.idle = g.idle[:0]
-}
-
-// topics finds the group of a topic.
-type topics map[topic]*group
-
-func (t topics) join(of topic) *group {
-	g := t[of]
-	if g == nil {
-		g = &group{topic: of}
-		t[of] = g
-	}
-	g.members++
-	return g
-}
-
-func (t topics) leave(g *group) {
-	if g.members--; g.members == 0 {
-		delete(t, g.topic)
+	for i := range s.links {
+		of := t.bySlot.items[s.links[i].topic]
+		s.links[i].at = uint32(len(of.members))
+		of.members = append(of.members, s.slot)
 	}
 }
 
-// wakeConcerned ends the idleness of the subscriptions that an event may concern.
-func (t topics) wakeConcerned(e *registry.Event, w *sleepers) {
-	t.visitConcerned(e, func(g *group) bool {
-		g.wakeIdle(e.Revision-1, w)
-		return true
-	})
-	if g := t[topic{kind: ofAll}]; g != nil {
-		g.wakeIdle(e.Revision-1, w)
+// topicOf returns the topic of a filter's conditions other than its list.
+func (t *topics) topicOf(f *Filter) *topic {
+	if f.all {
+		return t.root
+	}
+	at := t.child(t.root, f.NS, condition{ofNamespace, f.NS})
+	if f.Service != "" {
+		at = t.child(at, f.NS, condition{ofService, f.Service})
+	}
+	for _, tag := range slices.Compact(slices.Sorted(slices.Values(f.Tags))) {
+		at = t.child(at, f.NS, condition{ofTag, tag})
+	}
+	if f.Prefix != "" {
+		at = t.child(at, f.NS, condition{ofPrefix, f.Prefix})
+	}
+	if f.ID != "" {
+		at = t.child(at, f.NS, condition{ofID, f.ID})
+	}
+	return at
+}
+
+// child returns the child of a topic in namespace ns, and adds it if it is missing.
+func (t *topics) child(parent *topic, ns string, c condition) *topic {
+	if known := parent.children[c]; known != nil {
+		return known
+	}
+	c.text = strings.Clone(c.text)
+	added := &topic{condition: c, parent: parent}
+	added.slot = t.bySlot.add(added)
+	t.byNamespace[ns]++
+	if parent.children == nil {
+		parent.children = make(map[condition]*topic)
+	}
+	parent.children[c] = added
+	if c.kind == ofPrefix {
+		if parent.prefixes == nil {
+			parent.prefixes = make(map[int]int)
+		}
+		parent.prefixes[len(c.text)]++
+	}
+	return added
+}
+
+// leave removes a subscription. The work does not depend on how many members its topics have.
+func (t *topics) leave(s *Subscription) {
+	for _, l := range s.links {
+		of := t.bySlot.items[l.topic]
+		last := len(of.members) - 1
+		moved := of.members[last]
+		of.members[l.at] = moved
+		t.subscriptions.items[moved].linkTo(of).at = l.at
+		if of.members = of.members[:last]; last < cap(of.members)/4 {
+			of.members = slices.Clone(of.members)
+		}
+		t.prune(of, s.filter.NS)
+	}
+	if s.listed != ofNothing {
+		t.names -= len(s.links)
+	}
+	t.subscriptions.remove(s.slot)
+	s.links = nil
+}
+
+// prune removes a topic and its ancestors as far as they are unused.
+func (t *topics) prune(at *topic, ns string) {
+	for ; at != t.root && len(at.members) == 0 && len(at.children) == 0; at = at.parent {
+		if delete(at.parent.children, at.condition); len(at.parent.children) == 0 {
+			at.parent.children = nil // a map does not shrink
+		}
+		if at.kind == ofPrefix {
+			countDown(at.parent.prefixes, len(at.text))
+		}
+		countDown(t.byNamespace, ns)
+		t.bySlot.remove(at.slot)
 	}
 }
 
-// hasReader tells whether a subscription may need the encoding of an event.
-func (t topics) hasReader(e *registry.Event) (found bool) {
-	t.visitConcerned(e, func(*group) bool {
-		found = true
-		return false
-	})
-	return found
+func countDown[K comparable](counts map[K]int, key K) {
+	if counts[key]--; counts[key] == 0 {
+		delete(counts, key)
+	}
 }
 
-// visitConcerned visits the groups of the subscriptions that an event may concern, except the group
-// of Everything, until visit returns false.
-func (t topics) visitConcerned(e *registry.Event, visit func(*group) bool) {
-	of := [...]topic{{e.NS, ofID, e.ID}, {e.NS, ofNamespace, ""}, serviceOf(e.NS, e.Lease), serviceOf(e.NS, e.Before)}
-	for _, one := range of {
-		if g := t[one]; g != nil && !visit(g) {
-			return
+// linkTo returns the subscription's link to a topic, or nil.
+func (s *Subscription) linkTo(of *topic) *link {
+	i, found := slices.BinarySearchFunc(s.links, of.slot, func(l link, slot uint32) int { return cmp.Compare(l.topic, slot) })
+	if !found {
+		return nil
+	}
+	return &s.links[i]
+}
+
+// lists tells whether a name is in the list of the subscription's filter.
+func (s *Subscription) lists(name string) bool {
+	of := s.base.children[condition{s.listed, name}]
+	return of != nil && s.linkTo(of) != nil
+}
+
+// visitMatching visits the topics with members that an event matches, except the root. It may
+// visit a topic twice.
+func (t *topics) visitMatching(e *registry.Event, visit func(*topic)) {
+	ns := t.root.children[condition{ofNamespace, e.NS}]
+	if ns == nil {
+		return
+	}
+	if e.Lease != nil {
+		ns.descend(e.ID, &e.Lease.Spec, visit)
+	}
+	if e.Before != nil && (e.Lease == nil || !sameConditions(&e.Before.Spec, &e.Lease.Spec)) {
+		ns.descend(e.ID, &e.Before.Spec, visit)
+	}
+	if e.OwnerFirst {
+		ns.children[condition{ofPresence, e.Lease.Spec.Owner}].descend("", nil, visit)
+	}
+	if e.OwnerLast {
+		ns.children[condition{ofPresence, e.Before.Spec.Owner}].descend("", nil, visit)
+	}
+}
+
+func sameConditions(a, b *registry.Spec) bool {
+	return a.Service == b.Service && a.Owner == b.Owner && slices.Equal(a.Tags, b.Tags)
+}
+
+// descend visits a topic, which may be nil, and those below it whose conditions a lease meets.
+func (t *topic) descend(id string, spec *registry.Spec, visit func(*topic)) {
+	if t == nil {
+		return
+	}
+	if len(t.members) > 0 {
+		visit(t)
+	}
+	if len(t.children) == 0 {
+		return
+	}
+	t.children[condition{ofService, spec.Service}].descend(id, spec, visit)
+	for _, tag := range spec.Tags {
+		t.children[condition{ofTag, tag}].descend(id, spec, visit)
+	}
+	for n := range t.prefixes {
+		if n <= len(id) {
+			t.children[condition{ofPrefix, id[:n]}].descend(id, spec, visit)
 		}
 	}
+	t.children[condition{ofID, id}].descend(id, spec, visit)
+	t.children[condition{ofOwner, spec.Owner}].descend(id, spec, visit)
 }
 
-// serviceOf returns the topic of a lease's service. If there is none, it returns a topic without
-// subscriptions.
-func serviceOf(ns string, l *registry.Lease) topic {
-	if l == nil || l.Spec.Service == "" {
-		return topic{}
-	}
-	return topic{ns, ofService, l.Spec.Service}
+// slots numbers items, and reuses the numbers of removed ones.
+type slots[T any] struct {
+	items []*T // nil in a free slot
+	free  []uint32
 }
+
+func (s *slots[T]) add(item *T) (slot uint32) {
+	if last := len(s.free) - 1; last >= 0 {
+		slot, s.free = s.free[last], s.free[:last]
+		s.items[slot] = item
+		return slot
+	}
+	s.items = append(s.items, item)
+	return uint32(len(s.items) - 1)
+}
+
+func (s *slots[T]) remove(slot uint32) {
+	s.items[slot] = nil
+	s.free = append(s.free, slot)
+}
+
+func (s *slots[T]) len() int { return len(s.items) - len(s.free) }

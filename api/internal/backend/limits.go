@@ -39,6 +39,9 @@ const (
 	DefaultOwnerWatches  = 400
 )
 
+// SessionWatches returns how many watches the sessions of a node may have together.
+func SessionWatches(sessions int) int { return max(65_536, 8*sessions) }
+
 // mostMessage is what MaxMessage may be: an entry of Raft's log takes as much.
 const mostMessage = 1 << 20
 

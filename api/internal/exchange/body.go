@@ -68,6 +68,17 @@ func (r *Request) growBody(room *Bodies, n int64) error {
 	return nil
 }
 
+// ReleaseBody frees the memory that is reserved for the body. A request that waits for long calls
+// it once it has decoded the body.
+func (r *Request) ReleaseBody() {
+	if r.bodies != nil {
+		r.bodies.release(r.Caller.Tenant(), r.taken, r.renews)
+	}
+	if r.bodies, r.Body = nil, r.Body[:0]; cap(r.Body) > MaxKept {
+		r.Body = nil
+	}
+}
+
 // Members returns the members of the body. No body is an empty object.
 func (r *Request) Members() *params.Members {
 	if r.Media == codec.NoMedia {

@@ -69,13 +69,8 @@ func NewRequest(s *ops.Service, w http.ResponseWriter, hr *http.Request) *Reques
 // buffers are kept.
 func (r *Request) Release() {
 	r.Page.Release()
-	if r.bodies != nil {
-		r.bodies.release(r.Caller.Tenant(), r.taken, r.renews)
-	}
-	body, scratch := r.Body[:0], r.Scratch[:0]
-	if cap(body) > MaxKept {
-		body = nil
-	}
+	r.ReleaseBody()
+	body, scratch := r.Body, r.Scratch[:0]
 	if cap(scratch) > MaxKept {
 		scratch = nil
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
-	"github.com/rollcall/rollcall/registry/watch"
 )
 
 func milliseconds(d time.Duration) uint32 { return uint32(d.Milliseconds()) }
@@ -145,21 +144,6 @@ func metaComplaint(m codec.Member) string {
 		return "is " + m.Value.Kind.String() + ": want a string"
 	}
 	return isMetaValue(m.Value.Text)
-}
-
-// WatchFilter takes the members of a watch request. If named is true, events begin
-// after that revision; if not, the watch begins with a snapshot.
-func (f *Members) WatchFilter(ns string) (filter watch.Filter, after uint64, named bool) {
-	filter.NS = ns
-	filter.Service, _ = f.Text("service", IsService)
-	filter.ID, _ = f.Text("id", IsID)
-	filter.Prefix, _ = f.Text("prefix", IsPrefix)
-	if v := f.Peek("tag"); v != nil && v.Kind == codec.Text { // one tag stands for a list of it
-		*v = codec.Value{Kind: codec.List, List: []codec.Value{*v}}
-	}
-	filter.Tags, _ = f.tags("tag")
-	after, named = f.integer("after", 0, wire.Unknown)
-	return filter, after, named
 }
 
 // NewToken takes the members of a wire.NewToken. Its complaints quote no value, since a

@@ -57,8 +57,11 @@ type Query struct {
 	err    error
 }
 
-// isRepeatable tells whether a parameter may be given more than once.
-func isRepeatable(name string) bool { return name == Tag || name == State }
+// isRepeatable tells whether a parameter may be given more than once. Only a watch takes lists of
+// ids and owners.
+func isRepeatable(name string, known []string) bool {
+	return name == Tag || name == State || (name == ID || name == Owner) && slices.Contains(known, View)
+}
 
 // holdsIDs tells whether a parameter's values are ids. A plus that the client did not
 // escape is decoded as a space, which no id contains, so ParseQuery restores it.
@@ -79,7 +82,7 @@ func ParseQuery(raw string, known []string) (Query, error) {
 		if !isKnown(name, known) {
 			return Query{}, problem.Invalid(cmp.Or(name, problem.FieldQuery), "%s is not a query parameter of this request", problem.Quote(name))
 		}
-		if len(given) > 1 && !isRepeatable(name) {
+		if len(given) > 1 && !isRepeatable(name, known) {
 			return Query{}, problem.Invalid(name, "%s is given %d times", name, len(given))
 		}
 		if holdsIDs(name) {

@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/feed"
 	"github.com/rollcall/rollcall/api/internal/longlived"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/problem"
@@ -30,6 +31,7 @@ import (
 type Server struct {
 	*ops.Service
 	snapshots   *snapshot.Reader
+	feeds       *feed.Opener
 	sessions    *longlived.Pool
 	lobby       *lobby
 	leaseOwners *leaseOwners
@@ -38,9 +40,9 @@ type Server struct {
 
 // New returns a server without sessions. Its owner closes its pools, and
 // then calls Stop.
-func New(service *ops.Service, snapshots *snapshot.Reader) *Server {
+func New(service *ops.Service, snapshots *snapshot.Reader, feeds *feed.Opener) *Server {
 	s := &Server{
-		Service: service, snapshots: snapshots, sessions: longlived.NewPool("sessions", service.Limits.Sessions),
+		Service: service, snapshots: snapshots, feeds: feeds, sessions: longlived.NewPool("sessions", service.Limits.Sessions),
 		lobby: newLobby(), leaseOwners: newLeaseOwners(maxOwnedLeases), departures: newDepartures(),
 	}
 	s.sessions.PerOwner = tenancy.OwnerSessions

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/feed"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/internal/snapshot"
@@ -22,7 +23,7 @@ func newServer(t testing.TB, node backend.Node) *Server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return New(s, snapshot.NewReader(s))
+	return New(s, snapshot.NewReader(s), feed.NewOpener(s))
 }
 
 // leaderless is a node that commits nothing.

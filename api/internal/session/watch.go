@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/feed"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
-	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/internal/snapshot"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
@@ -18,14 +18,16 @@ import (
 )
 
 // watchPool stands for the subscriptions of the Node, which has at least this capacity.
-var watchPool = tenancy.Pool{Name: "watches of sessions", Size: 65_536}
+func (s *Server) watchPool() tenancy.Pool {
+	return tenancy.Pool{Name: "watches of sessions", Size: int64(backend.SessionWatches(s.Limits.Sessions))}
+}
 
 // watcher is one watch of a session. Except for opening and closing the
-// subscription, only the writer uses it.
+// feed, only the writer uses it.
 type watcher struct {
-	rid rid
-	ns  string
-	sub *watch.Subscription
+	rid  rid
+	ns   string
+	feed feed.Feed
 	// snapshot is nil if the client named a revision, and once all its parts are sent.
 	snapshot *snapshot.Snapshot
 	queued   bool // in writer.queuedWatches
@@ -37,6 +39,7 @@ type watcher struct {
 	readingPart bool           // a goroutine is reading a part of the snapshot
 	part        *snapshot.Part // the part that was read, to be pushed next
 	partErr     error          // why the part could not be read
+	refusal     error          // why the watch has to end; see recheckWatches
 }
 
 // eventsPerStep is how many events of one watch are read at once.
@@ -58,35 +61,55 @@ func (c *session) openWatch(_ context.Context, q *call, f *params.Members) (any,
 		return nil, nil, err
 	}
 	w := &watcher{rid: q.rid, ns: q.ns}
+	asked := feed.Request{Filter: filter, After: after, CBOR: c.format == cborFrames, Tenant: c.caller.Tenant(), Wake: c.watchReadyChannel()}
 	var err error
-	if !named {
-		if w.snapshot, err = c.server.snapshots.Begin(c.caller.Tenant(), filter, c.format == cborFrames); err != nil {
+	if !named && filter.View != watch.ViewCount {
+		if w.snapshot, err = c.server.snapshots.Begin(asked.Tenant, filter, asked.CBOR); err != nil {
 			return nil, nil, err
 		}
-		after = w.snapshot.Revision
+		asked.After, w.part = w.snapshot.Revision, w.snapshot.Take()
 	}
-	if w.sub, err = c.server.Node.Hub().SubscribeOn(c.watchReadyChannel(), filter, after); err != nil {
-		return nil, nil, fmt.Errorf("%w: %w", backend.ErrOverloaded, err)
+	if w.feed, after, err = c.server.feeds.Open(asked); err == nil {
+		if err = c.beginWatch(w); err != nil {
+			w.feed.Close()
+		}
 	}
-	if err := c.beginWatch(w); err != nil {
-		w.sub.Close()
+	if err != nil {
+		w.releasePart(c.server)
 		return nil, nil, err
 	}
 	return watchOpened{after}, func() { c.startWatch(w) }, nil
 }
 
+// recheckWatches ends the watches whose filters check refuses. Each gets the error under its rid,
+// in place of its next event. The caller does not hold mu.
+func (c *session) recheckWatches(check func(*watch.Filter) error) {
+	c.mu.Lock()
+	watches := slices.Clone(c.watches)
+	c.mu.Unlock()
+	for _, w := range watches {
+		filter := w.feed.Filter()
+		if err := check(&filter); err != nil {
+			c.mu.Lock()
+			w.refusal = err
+			notify.Wake(c.watchReady)
+			c.mu.Unlock()
+		}
+	}
+}
+
 // beginWatch returns an error if events after the watch's revision are compacted, as
 // the HTTP endpoint does, and adds the watch to the session.
 func (c *session) beginWatch(w *watcher) error {
-	if err := w.sub.Begin(); err != nil {
+	if err := w.feed.Begin(); err != nil {
 		return err
 	}
-	if err := c.server.Shares.Acquire(c.caller.Tenant(), watchPool, 1); err != nil {
+	if err := c.server.Shares.Acquire(c.caller.Tenant(), c.server.watchPool(), 1); err != nil {
 		return err
 	}
 	err := c.addWatch(w)
 	if err != nil {
-		c.server.Shares.Release(c.caller.Tenant(), watchPool, 1)
+		c.server.Shares.Release(c.caller.Tenant(), c.server.watchPool(), 1)
 	}
 	return err
 }
@@ -178,9 +201,9 @@ func (c *session) removeWatch(w *watcher) {
 // releaseWatch frees everything that a watch holds. The caller holds mu.
 func (c *session) releaseWatch(w *watcher) {
 	w.releasePart(c.server)
-	w.sub.Close()
+	w.feed.Close()
 	c.server.WatchQuota.Leave(w.ns)
-	c.server.Shares.Release(c.caller.Tenant(), watchPool, 1)
+	c.server.Shares.Release(c.caller.Tenant(), c.server.watchPool(), 1)
 	c.server.Metrics.Watches.Dec()
 }
 
@@ -191,8 +214,8 @@ func (w *watcher) releasePart(s *Server) {
 	w.part = nil
 }
 
-// queueWatches queues all open watches, to have their events read. With tick, which is
-// set at each ping, a watch that had nothing since the last ping is due a bookmark.
+// queueWatches queues the watches that have something to push. With tick, which is set at
+// each ping, it queues all, and a watch that had nothing since the last ping is due a bookmark.
 func (w *writer) queueWatches(tick bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -203,7 +226,7 @@ func (w *writer) queueWatches(tick bool) {
 		if tick {
 			sw.quiet, sw.busy = !sw.busy, false
 		}
-		if !sw.queued {
+		if !sw.queued && (tick || sw.feed.Ready() || sw.refusal != nil) {
 			sw.queued = true
 			w.queuedWatches = append(w.queuedWatches, sw)
 		}
@@ -229,28 +252,26 @@ func (w *writer) pushEvents(b []byte) (_ []byte, count int) {
 	return b, count
 }
 
-// pushWatch appends the next frames of one watch. If there are more, its subscription
+// pushWatch appends the next frames of one watch. If there are more, its feed
 // signals watchReady again.
 func (w *writer) pushWatch(b []byte, sw *watcher) ([]byte, int) {
 	w.mu.Lock()
-	closed := sw.closed
+	closed, refusal := sw.closed, sw.refusal
 	w.mu.Unlock()
-	if closed {
+	switch {
+	case closed:
 		return b, 0
-	}
-	if sw.snapshot != nil {
+	case refusal != nil:
+		return w.failWatch(b, sw, refusal)
+	case sw.snapshot != nil:
 		return w.pushSnapshot(b, sw)
 	}
-	events, upTo, err := sw.sub.Next(eventsPerStep)
+	events, upTo, err := sw.feed.Next(eventsPerStep)
 	if err != nil {
 		return w.failWatch(b, sw, err)
 	}
-	for i := range events {
-		if e := &events[i]; w.format == jsonFrames {
-			b = appendJSONEvent(b, sw.rid, e.Raw)
-		} else {
-			b = w.appendEvent(b, sw.rid, render.Watched(e))
-		}
+	for _, e := range events {
+		b = w.format.appendEvent(b, sw.rid, e.Raw)
 	}
 	count := len(events)
 	if count > 0 {

@@ -3,6 +3,7 @@
 package snapshot
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -36,23 +37,42 @@ type Snapshot struct {
 	filter   watch.Filter
 	AsCBOR   bool
 	Revision uint64
-	after    string // the last id of the previous part
+	from     position // of the next part
+	held     *Part    // see Take
 }
 
 // Next returns the next part, which the caller releases. The error is a
 // [watch.CompactedError] if the events since the snapshot's revision are no longer
 // kept.
 func (sn *Snapshot) Next() (*Part, error) {
+	if p := sn.Take(); p != nil {
+		return p, nil
+	}
 	p, err := sn.reader.nextPart(sn)
 	if err != nil {
 		return nil, err
 	}
-	sn.after = p.lastID
+	sn.from = p.next
 	return p, nil
 }
 
-// Part is one part of a snapshot, encoded as a wire.Snapshot. Clients that ask for the
-// same share it. Each releases it once it is written.
+// Take returns the only part of a snapshot that cannot be read again later, or else nil. The caller
+// releases it.
+func (sn *Snapshot) Take() (p *Part) {
+	p, sn.held = sn.held, nil
+	return p
+}
+
+// EventType returns the type of the events that the parts are.
+func (sn *Snapshot) EventType() string {
+	if sn.filter.View == watch.ViewOwners {
+		return wire.EventOwners
+	}
+	return wire.EventSnapshot
+}
+
+// Part is one part of a snapshot, encoded as a wire.Snapshot or wire.OwnersEvent. Clients that
+// ask for the same share it. Each releases it once it is written.
 type Part struct {
 	ready  chan struct{} // closed when the fields up to More are set
 	err    error
@@ -61,8 +81,8 @@ type Part struct {
 	Raw    []byte         // JSON or CBOR, without a newline
 
 	Revision uint64
-	lastID   string // the next part begins after this id
-	More     bool   // more parts follow
+	next     position // of the next part
+	More     bool     // more parts follow
 
 	users int // clients that use the part, and 1 for the cache; guarded by Reader.mu
 }
@@ -126,22 +146,27 @@ func NewReader(s *ops.Service) *Reader {
 	return r
 }
 
-// Begin begins a snapshot at a revision that is not older than the call.
+// Begin begins a snapshot at a revision that is not older than the call. Take or Next must
+// follow, since the snapshot may hold its first part.
 func (s *Reader) Begin(tenant tenancy.Tenant, f watch.Filter, asCBOR bool) (*Snapshot, error) {
 	sn := &Snapshot{reader: s, tenant: tenant, filter: f, AsCBOR: asCBOR}
 	p, err := s.firstPart(sn)
 	if err != nil {
 		return nil, err
 	}
-	defer s.Release(p) // Next finds the part in the cache
-	sn.Revision = p.Revision
+	if sn.Revision = p.Revision; sn.isLookup() {
+		sn.held = p
+	} else {
+		s.Release(p) // Next finds the part in the cache
+	}
 	return sn, nil
 }
 
 // question identifies the filter and the encoding of a snapshot.
 func (sn *Snapshot) question() params.ListKey {
 	f := &sn.filter
-	return params.ListKey("snapshot").With(f.NS, f.Service, f.ID, f.Prefix, strconv.FormatBool(sn.AsCBOR)).With(f.Tags...)
+	lists := sha256.Sum256(params.ListKey{byte(f.View)}.With(f.IDs...).With("").With(f.Owners...)) // the cache keeps its keys
+	return params.ListKey(lists[:]).With(f.NS, f.Service, f.ID, f.Prefix, strconv.FormatBool(sn.AsCBOR)).With(f.Tags...)
 }
 
 // firstPart returns the first part of a new snapshot.
@@ -157,7 +182,11 @@ func (s *Reader) firstPart(sn *Snapshot) (*Part, error) {
 	s.mu.Unlock()
 	if !joined {
 		s.readInTurn(p, sn, func() { delete(s.waiting, key) })
-		s.keepPart(sn.partKey(p.Revision), p)
+		if sn.isLookup() {
+			s.Release(p) // the cache's use
+		} else {
+			s.keepPart(sn.partKey(p.Revision), p)
+		}
 	}
 	return s.awaitPart(p)
 }
@@ -182,7 +211,7 @@ func (s *Reader) nextPart(sn *Snapshot) (*Part, error) {
 
 // partKey identifies the next part of a snapshot at this revision.
 func (sn *Snapshot) partKey(revision uint64) string {
-	return string(binary.BigEndian.AppendUint64(sn.question().With(sn.after), revision))
+	return string(binary.BigEndian.AppendUint64(sn.question().With(strconv.Itoa(sn.from.owner), sn.from.after), revision))
 }
 
 // awaitPart waits until a part has been read. That takes a turn, memory, for which it
@@ -312,29 +341,34 @@ func (s *Reader) releaseLocked(p *Part) {
 // revision, that is a plain query; later, ViewPage restores the leases as of that
 // revision.
 func (s *Reader) readPart(p *Part, sn *Snapshot) error {
+	if sn.isLookup() {
+		return s.readLookup(p, sn)
+	}
 	l := render.NewRows()
 	defer l.Release()
-	q := sn.query()
-	advance := func(page *registry.Page) { p.lastID, p.More = page.Next, page.More && sn.filter.ID == "" }
 	present := true
 	s.Node.View(func(replica *registry.Replica, mono time.Duration) {
 		if p.Revision == 0 {
 			p.Revision = replica.Revision()
 		}
 		if present = p.Revision == replica.Revision(); present {
-			var page registry.Page
-			l.List, page = replica.Rows(q, mono, l.List)
-			advance(&page)
+			_ = sn.fillPart(p, func(q registry.Query) (n int, page registry.Page, _ error) { // cannot fail
+				n = len(l.List)
+				l.List, page = replica.Rows(q, mono, l.List)
+				return len(l.List) - n, page, nil
+			})
 		}
 	})
 	var past []wire.Lease
 	if !present {
-		err := s.ViewPage(q, p.Revision, func(page *registry.Page, replica *registry.Replica, mono time.Duration) {
-			past = make([]wire.Lease, len(page.Leases))
-			for i := range page.Leases {
-				past[i] = s.showAsOf(&page.Leases[i], replica, mono)
-			}
-			advance(page)
+		err := sn.fillPart(p, func(q registry.Query) (n int, page registry.Page, err error) {
+			err = s.ViewPage(q, p.Revision, func(found *registry.Page, replica *registry.Replica, mono time.Duration) {
+				page = *found
+				for i := range page.Leases {
+					past = append(past, s.showAsOf(&page.Leases[i], replica, mono))
+				}
+			})
+			return len(page.Leases), page, err
 		})
 		if err != nil {
 			return err
@@ -357,10 +391,7 @@ func (s *Reader) readPart(p *Part, sn *Snapshot) error {
 func (s *Reader) encodePart(p *Part, l *render.Rows, past []wire.Lease, asCBOR bool) ([]byte, error) {
 	if asCBOR || len(past) > 0 {
 		body := wire.Snapshot{Revision: p.Revision, Type: wire.EventSnapshot, Leases: append(l.Leases(s.RTTs), past...), More: p.More}
-		if asCBOR {
-			return codec.MarshalCBOR(body)
-		}
-		return codec.EncodeJSONValue(body)
+		return encode(body, asCBOR)
 	}
 	b := make([]byte, 0, l.Size(nil))
 	b = strconv.AppendUint(append(b, `{"revision":`...), p.Revision, 10)
@@ -368,11 +399,18 @@ func (s *Reader) encodePart(p *Part, l *render.Rows, past []wire.Lease, asCBOR b
 	return append(strconv.AppendBool(append(b, `],"more":`...), p.More), '}'), nil
 }
 
-// query returns the query for the next part. A single id is queried as the first one
+func encode(body any, asCBOR bool) ([]byte, error) {
+	if asCBOR {
+		return codec.MarshalCBOR(body)
+	}
+	return codec.EncodeJSONValue(body)
+}
+
+// query returns the query for the first part. A single id is queried as the first one
 // with that prefix.
 func (sn *Snapshot) query() registry.Query {
 	f := &sn.filter
-	q := registry.Query{NS: f.NS, Service: f.Service, Prefix: f.Prefix, Tags: f.Tags, After: sn.after, Limit: wire.MaxLimit}
+	q := registry.Query{NS: f.NS, Service: f.Service, Prefix: f.Prefix, Tags: f.Tags, Limit: wire.MaxLimit}
 	if f.ID != "" && strings.HasPrefix(f.ID, f.Prefix) {
 		q.Prefix, q.Limit = f.ID, 1
 	}

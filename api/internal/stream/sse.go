@@ -100,12 +100,12 @@ func (w *httpWatch) sendSnapshot(out streamWriter) error {
 		if !w.part.More {
 			head = appendID(head, w.part.Revision)
 		}
-		if err := sendSharedEvent(out, head, wire.EventSnapshot, w.part.Raw); err != nil {
+		if err := sendSharedEvent(out, head, w.snapshot.EventType(), w.part.Raw); err != nil {
 			return err
 		}
 		if !w.part.More {
 			w.server.Snapshots.Release(w.part)
-			w.part = nil
+			w.part, w.snapshot = nil, nil
 			return nil
 		}
 		if notify.Closed(w.server.Watches.Done) || notify.Closed(out.gone()) {
@@ -127,7 +127,7 @@ func (w *httpWatch) sendEvents(out streamWriter) error {
 	}
 	var b []byte
 	for _, e := range w.events {
-		b = appendSSE(appendID(b, e.Revision), e.Type.String(), e.Raw)
+		b = appendSSE(appendID(b, e.Revision), e.Type, e.Raw)
 	}
 	w.server.Metrics.Events.Add(float64(len(w.events)))
 	w.events = nil

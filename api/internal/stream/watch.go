@@ -10,28 +10,30 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fxamacker/cbor/v2"
+
 	"github.com/rollcall/rollcall/api/internal/access"
-	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/feed"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
-	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/internal/snapshot"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
-// Server serves GET /v1/watch.
+// Server serves /v1/watch.
 type Server struct {
 	*ops.Service
 	Snapshots *snapshot.Reader
+	Feeds     *feed.Opener
 }
 
 const headerLastEventID = "Last-Event-Id"
 
-// watchQuery holds the parameters of GET /v1/watch.
+// watchQuery holds the parameters of /v1/watch.
 type watchQuery struct {
 	watch.Filter
 	after    uint64
@@ -42,16 +44,14 @@ type watchQuery struct {
 
 func parseWatch(r *exchange.Request) (q watchQuery, err error) {
 	in := &r.Query
-	q.Filter = watch.Filter{
-		NS: r.NS, Service: in.Text(params.Service, params.IsService), ID: in.Text(params.ID, params.IsID),
-		Prefix: in.Text(params.Prefix, params.IsPrefix), Tags: in.Tags(),
-	}
+	q.Filter = in.WatchFilter(strings.Clone(r.NS)) // which the watch keeps, unlike the request line
 	q.wait, q.restart = in.Wait(wire.DefaultWait), in.Yes(params.Restart)
 	q.after = in.Integer(params.After, 0, wire.Unknown, 0)
 	if err := in.Err(); err != nil {
 		return q, err
 	}
 	err = watchPosition(r, &q)
+	*in = params.Query{} // the request may wait for long, and its lists are large
 	return q, err
 }
 
@@ -77,10 +77,10 @@ func watchPosition(r *exchange.Request, q *watchQuery) (err error) {
 // httpWatch is a watch over HTTP: a stream of server-sent events, or one long poll.
 type httpWatch struct {
 	server *Server
-	*watch.Subscription
-	snapshot *snapshot.Snapshot // nil if a revision was named
+	feed.Feed
+	snapshot *snapshot.Snapshot // nil without one, and once a stream has sent it
 	part     *snapshot.Part     // the part of snapshot to be sent next
-	events   []watch.Event      // read, and not sent yet
+	events   []feed.Event       // read, and not sent yet
 	upTo     uint64             // the revision up to which events were read
 
 	ns           string
@@ -93,8 +93,8 @@ type httpWatch struct {
 	bookmarks  bool   // its value is wire.KeepaliveBookmarks
 }
 
-// GetWatch answers GET /v1/watch with a stream, or with one page of events.
-func (s *Server) GetWatch(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+// Watch answers GET and POST /v1/watch with a stream, or with one page of events.
+func (s *Server) Watch(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	q, err := parseWatch(r)
 	if err != nil {
 		return exchange.Response{}, err
@@ -155,15 +155,19 @@ func (s *Server) openWatch(r *exchange.Request, q *watchQuery, limit int) (w *ht
 			w.close()
 		}
 	}()
-	if q.snapshot {
-		if err := w.beginSnapshot(r, q.Filter, limit == maxPollEvents && r.WantsCBOR()); err != nil {
+	polled := limit == maxPollEvents
+	asked := feed.Request{Filter: q.Filter, CBOR: polled && r.WantsCBOR(), Tenant: r.Caller.Tenant(), Polled: polled && !q.snapshot}
+	asked.Paced = asked.Polled && q.wait >= time.Second // long enough to see the next sample
+	if q.snapshot && q.View != watch.ViewCount {
+		if err := w.beginSnapshot(r, q.Filter, asked.CBOR); err != nil {
 			return w, err
 		}
 	}
-	if w.Subscription, err = s.Node.Hub().Subscribe(q.Filter, w.upTo); err != nil {
-		return w, fmt.Errorf("%w: %w", backend.ErrOverloaded, err)
+	asked.After = w.upTo
+	if w.Feed, _, err = s.Feeds.Open(asked); err != nil {
+		return w, err
 	}
-	if !q.snapshot {
+	if w.snapshot == nil {
 		err = w.readEvents(limit)
 	}
 	s.Metrics.Watches.Inc()
@@ -172,13 +176,16 @@ func (s *Server) openWatch(r *exchange.Request, q *watchQuery, limit int) (w *ht
 
 // beginSnapshot begins a snapshot and reads its first part. The headers of the answer
 // name the snapshot's revision.
-func (w *httpWatch) beginSnapshot(r *exchange.Request, f watch.Filter, cbor bool) (err error) {
-	if w.snapshot, err = w.server.Snapshots.Begin(r.Caller.Tenant(), f, cbor); err != nil {
+func (w *httpWatch) beginSnapshot(r *exchange.Request, f watch.Filter, asCBOR bool) (err error) {
+	if w.snapshot, err = w.server.Snapshots.Begin(r.Caller.Tenant(), f, asCBOR); err != nil {
 		return err
 	}
 	w.upTo = w.snapshot.Revision
 	r.SetRevision(w.upTo)
-	return w.nextPart()
+	if w.part, err = w.snapshot.Next(); err != nil {
+		return err
+	}
+	return context.Cause(w.admitted)
 }
 
 // nextPart releases the current part of the snapshot and reads the next one.
@@ -204,8 +211,8 @@ func (w *httpWatch) readEvents(limit int) (err error) {
 func (w *httpWatch) close() {
 	w.server.Snapshots.Release(w.part)
 	w.part = nil
-	if w.Subscription != nil {
-		w.Subscription.Close()
+	if w.Feed != nil {
+		w.Feed.Close()
 		w.server.Metrics.Watches.Dec()
 	}
 	w.stopTokenUse()
@@ -281,11 +288,11 @@ func (w *httpWatch) awaitEvents(ctx context.Context, r *exchange.Request, wait t
 	return nil
 }
 
-func showEvents(events []watch.Event, asCBOR bool) []any {
+func showEvents(events []feed.Event, asCBOR bool) []any {
 	shown := make([]any, len(events))
 	for i := range events {
 		if asCBOR {
-			shown[i] = render.Watched(&events[i])
+			shown[i] = cbor.RawMessage(events[i].Raw)
 		} else {
 			shown[i] = json.RawMessage(events[i].Raw)
 		}

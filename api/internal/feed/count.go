@@ -1,0 +1,238 @@
+package feed
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+const (
+	// sampleEvery is the time between two samples of the watched counts.
+	sampleEvery = 250 * time.Millisecond
+	// samplesPerView is how many counts are read while the replica is locked once.
+	samplesPerView = 1024
+	// maxCheckedEvents is how many events a long poll looks through for a change of its count.
+	maxCheckedEvents = 256
+)
+
+// counts serves the view count. While it has viewers, one goroutine samples their counts from the
+// replica. So events cost it nothing, it cannot fall behind the event log, and all viewers of a
+// count share one read and one encoding.
+type counts struct {
+	node       backend.Node
+	maxViewers int
+
+	mu       sync.Mutex // guards the fields below; it is taken before the replica's lock
+	counters map[subject]*counter
+	viewers  int
+	stop     chan struct{} // ends the goroutine; nil without counters
+}
+
+// subject is what is counted: a service, or with the service "" a namespace.
+type subject struct{ ns, service string }
+
+// counter has the viewers of one subject.
+type counter struct {
+	subject
+	latest  atomic.Pointer[sample] // the last sample that was published
+	checked atomic.Uint64          // revision of the last sample, stored after latest
+
+	// counts.mu guards the fields below.
+	viewers map[*viewer]struct{}
+	resend  bool // a viewer may have other numbers than latest, so the next sample is published
+}
+
+// sample is a count at a revision.
+type sample struct {
+	registry.Count
+	revision   uint64
+	json, cbor func() []byte
+}
+
+func newSample(count registry.Count, revision uint64) *sample {
+	event := wire.CountEvent{Revision: revision, Type: wire.EventCount, Leases: count.Leases, Owners: count.Owners}
+	return &sample{
+		Count: count, revision: revision,
+		json: sync.OnceValue(func() []byte { return encode(event, false) }),
+		cbor: sync.OnceValue(func() []byte { return encode(event, true) }),
+	}
+}
+
+func newCounts(node backend.Node, maxViewers int) *counts {
+	return &counts{node: node, maxViewers: maxViewers, counters: make(map[subject]*counter)}
+}
+
+// open adds a viewer. It reads the replica itself, so that its first count includes the writes
+// that its client has made.
+func (cs *counts) open(r *Request) (Feed, uint64, error) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if cs.viewers >= cs.maxViewers {
+		return nil, 0, fmt.Errorf("%w: %d watches of counts are open", backend.ErrOverloaded, cs.viewers)
+	}
+	var now *sample
+	changed := true
+	cs.node.View(func(replica *registry.Replica, _ time.Duration) {
+		now = newSample(replica.Count(r.Filter.NS, r.Filter.Service), replica.Revision())
+		changed = !r.Polled || mayHaveChanged(replica, &r.Filter, r.After)
+	})
+	c := cs.counterOf(subject{strings.Clone(r.Filter.NS), strings.Clone(r.Filter.Service)}, now)
+	v := &viewer{counts: cs, counter: c, wake: r.Wake, cbor: r.CBOR, seen: c.latest.Load(), sent: now.Count, upTo: now.revision}
+	switch {
+	case changed && r.Paced:
+		v.sent, v.upTo = unknown, r.After
+	case changed:
+		v.first = now
+		v.wakeReader()
+	}
+	c.resend = c.resend || v.sent != v.seen.Count
+	c.viewers[v] = struct{}{}
+	cs.viewers++
+	return v, now.revision, nil
+}
+
+// mayHaveChanged tells whether a lease may have entered or left a filter after a revision.
+func mayHaveChanged(replica *registry.Replica, f *watch.Filter, after uint64) bool {
+	events, kept := replica.EventsAfter(after, maxCheckedEvents)
+	return !kept || len(events) == maxCheckedEvents || slices.ContainsFunc(events, func(e registry.Event) bool {
+		matches, _ := f.Match(&e)
+		return matches && (e.Before == nil || e.Certificate != nil || e.Before.Spec.Service != e.Lease.Spec.Service)
+	})
+}
+
+// counterOf returns the counter of a subject, or adds one that begins with a sample. The caller
+// holds mu.
+func (cs *counts) counterOf(of subject, first *sample) *counter {
+	c := cs.counters[of]
+	if c == nil {
+		c = &counter{subject: of, viewers: make(map[*viewer]struct{})}
+		c.latest.Store(first)
+		cs.counters[of] = c
+	}
+	if cs.stop == nil {
+		cs.stop = make(chan struct{})
+		go cs.run(cs.stop)
+	}
+	return c
+}
+
+// run samples all counts until the last viewer closes stop.
+func (cs *counts) run(stop <-chan struct{}) {
+	for {
+		select {
+		case <-stop:
+			return
+		case <-time.After(sampleEvery):
+		}
+		cs.mu.Lock()
+		all := slices.Collect(maps.Values(cs.counters))
+		cs.mu.Unlock()
+		for some := range slices.Chunk(all, samplesPerView) {
+			cs.sample(some)
+		}
+	}
+}
+
+// sample reads some counts, and wakes the viewers of those that have changed.
+func (cs *counts) sample(some []*counter) {
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	var changed []*counter
+	cs.node.View(func(replica *registry.Replica, _ time.Duration) {
+		for _, c := range some {
+			if count := replica.Count(c.ns, c.service); c.resend || count != c.latest.Load().Count {
+				c.latest.Store(newSample(count, replica.Revision()))
+				c.resend, changed = false, append(changed, c)
+			}
+			c.checked.Store(replica.Revision())
+		}
+	})
+	for _, c := range changed {
+		for v := range c.viewers {
+			v.wakeReader()
+		}
+	}
+}
+
+// unknown differs from every count.
+var unknown = registry.Count{Leases: -1}
+
+// viewer is the feed of one watch of a count.
+type viewer struct {
+	counts  *counts
+	counter *counter
+	wake    chan struct{}
+	ready   atomic.Bool
+	cbor    bool
+
+	// Only the reader uses the fields below.
+	first *sample        // to be sent before any other; nil once it was
+	seen  *sample        // the last value of counter.latest that was looked at
+	sent  registry.Count // the numbers that the client has after first
+	upTo  uint64
+}
+
+func (v *viewer) wakeReader() {
+	v.ready.Store(true)
+	notify.Wake(v.wake)
+}
+
+func (*viewer) Begin() error            { return nil }
+func (v *viewer) Wait() <-chan struct{} { return v.wake }
+func (v *viewer) Ready() bool           { return v.ready.Load() }
+
+func (v *viewer) Filter() watch.Filter {
+	return watch.Filter{NS: v.counter.ns, Service: v.counter.service, View: watch.ViewCount}
+}
+
+func (v *viewer) Next(int) ([]Event, uint64, error) {
+	v.ready.Store(false)
+	checked := v.counter.checked.Load() // before latest, which is then at least as new
+	latest := v.counter.latest.Load()
+	if first := v.first; first != nil {
+		if v.first = nil; latest != v.seen {
+			v.wakeReader()
+		}
+		return v.eventsOf(first), v.upTo, nil
+	}
+	var events []Event
+	if latest != v.seen && latest.Count != v.sent {
+		events, v.sent = v.eventsOf(latest), latest.Count
+	}
+	if v.seen = latest; v.sent == latest.Count {
+		v.upTo = max(v.upTo, checked, latest.revision)
+	}
+	return events, v.upTo, nil
+}
+
+func (v *viewer) eventsOf(s *sample) []Event {
+	encoded := s.json
+	if v.cbor {
+		encoded = s.cbor
+	}
+	return []Event{{s.revision, wire.EventCount, encoded()}}
+}
+
+func (v *viewer) Close() {
+	cs, c := v.counts, v.counter
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	cs.viewers--
+	if delete(c.viewers, v); len(c.viewers) == 0 {
+		delete(cs.counters, c.subject)
+	}
+	if cs.viewers == 0 {
+		close(cs.stop)
+		cs.stop = nil
+	}
+}

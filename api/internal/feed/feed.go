@@ -1,0 +1,134 @@
+// Package feed produces the encoded events of a watch, whatever its view and transport.
+package feed
+
+import (
+	"fmt"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// Event is an encoded event. Raw may be shared with other watches, and must not be changed.
+type Event struct {
+	Revision uint64
+	Type     string
+	Raw      []byte
+}
+
+// Feed is the source of one watch's events. Its methods are those of a [watch.Subscription],
+// but Close must be called exactly once.
+type Feed interface {
+	Begin() error
+	Wait() <-chan struct{}
+	Ready() bool
+	Next(most int) (events []Event, upTo uint64, err error)
+	Filter() watch.Filter
+	Close()
+}
+
+// Request describes the feed to open.
+type Request struct {
+	Filter watch.Filter
+	After  uint64 // events begin after this revision, which the replica has applied
+	CBOR   bool   // else JSON
+	Tenant tenancy.Tenant
+	Wake   chan struct{} // of capacity 1, which feeds may share; nil for a channel of its own
+
+	// A count begins with the current numbers, whatever After is. With Polled it does so only if
+	// they may have changed since, and with Paced also not before the next sample, so that a
+	// client cannot poll faster than a stream delivers.
+	Polled, Paced bool
+}
+
+// Opener opens the feeds of one node.
+type Opener struct {
+	service *ops.Service
+	counts  *counts
+}
+
+// NewOpener returns an opener without feeds.
+func NewOpener(s *ops.Service) *Opener {
+	return &Opener{service: s, counts: newCounts(s.Node, s.Limits.Watches+backend.SessionWatches(s.Limits.Sessions))}
+}
+
+// namePool stands for the listed names that the node's hub has capacity for.
+var namePool = tenancy.Pool{Name: "ids and owners in watches", Size: watch.DefaultNames}
+
+// Open opens a feed, and returns the revision at or after which its events begin.
+func (o *Opener) Open(r Request) (_ Feed, revision uint64, err error) {
+	if r.Wake == nil {
+		r.Wake = make(chan struct{}, 1)
+	}
+	if r.Filter.View == watch.ViewCount {
+		return o.counts.open(&r)
+	}
+	f := &eventFeed{shares: o.service.Shares, tenant: r.Tenant, names: int64(len(r.Filter.IDs) + len(r.Filter.Owners)), cbor: r.CBOR}
+	if err := f.shares.Acquire(f.tenant, namePool, f.names); err != nil {
+		return nil, 0, err
+	}
+	if f.Subscription, err = o.service.Node.Hub().SubscribeOn(r.Wake, r.Filter, r.After); err != nil {
+		f.shares.Release(f.tenant, namePool, f.names)
+		return nil, 0, fmt.Errorf("%w: %w", backend.ErrOverloaded, err)
+	}
+	return f, r.After, nil
+}
+
+// eventFeed is a feed of the views leases and owners.
+type eventFeed struct {
+	*watch.Subscription
+	shares *tenancy.Ledger
+	tenant tenancy.Tenant
+	names  int64 // taken from the tenant's share of namePool
+	cbor   bool
+}
+
+func (f *eventFeed) Next(most int) ([]Event, uint64, error) {
+	found, upTo, err := f.Subscription.Next(most)
+	events := make([]Event, len(found))
+	for i := range found {
+		e := &found[i]
+		events[i] = Event{e.Revision, e.Type.String(), e.Raw}
+		switch {
+		case e.Online || e.Offline:
+			events[i].Type = wire.EventOwners
+			events[i].Raw = e.EncodeOwners(f.cbor, func() []byte { return encode(ownersEvent(e), f.cbor) })
+		case f.cbor:
+			events[i].Raw = encode(render.Watched(e), true)
+		}
+	}
+	return events, upTo, err
+}
+
+func (f *eventFeed) Close() {
+	f.Subscription.Close()
+	f.shares.Release(f.tenant, namePool, f.names)
+}
+
+// ownersEvent has two owners if a takeover has passed a device from one to the other.
+func ownersEvent(e *watch.Event) wire.OwnersEvent {
+	shown := wire.OwnersEvent{Revision: e.Revision, Type: wire.EventOwners}
+	if e.Offline {
+		shown.Owners = append(shown.Owners, wire.Presence{Owner: e.Before.Spec.Owner, LastSeen: wire.Time(e.LastSeen)})
+	}
+	if e.Online {
+		shown.Owners = append(shown.Owners, wire.Presence{Owner: e.Lease.Spec.Owner, Online: true})
+	}
+	return shown
+}
+
+func encode(event any, asCBOR bool) []byte {
+	marshal := codec.EncodeJSONValue
+	if asCBOR {
+		marshal = codec.MarshalCBOR
+	}
+	raw, err := marshal(event)
+	if err != nil {
+		panic("encode event: " + err.Error()) // all texts in it were checked when they arrived
+	}
+	return raw
+}
