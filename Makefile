@@ -193,6 +193,10 @@ soak: build ## three processes under a mixed load for DURATION (1h); fails if a 
 bench-million: build ## a million leases: memory, restart, and a tenth of them expiring at once; ten minutes
 	internal/tools/scripts/million.sh
 
+.PHONY: bench-presence
+bench-presence: build ## 1,500 and 15,000 people who follow each other, and the highest rate of arrivals; PEOPLE=, DURATION=, PORTS=; eight minutes
+	internal/tools/scripts/presence.sh
+
 .PHONY: benchmarks
 benchmarks: ## the Go benchmarks of every hot path, into a file; BENCH is a pattern
 	@mkdir -p $(dir $(BENCHMARKS))

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"regexp"
 	"time"
 
 	gometrics "github.com/hashicorp/go-metrics"
@@ -159,6 +160,7 @@ func ConnectTelemetry(reg *prometheus.Registry) error {
 	if _, err := gometrics.NewGlobal(config, toPrometheus); err != nil {
 		return fmt.Errorf("collect metrics of raft and memberlist: %w", err)
 	}
-	reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	liveHeap := collectors.WithGoCollectorRuntimeMetrics(collectors.GoRuntimeMetricsRule{Matcher: regexp.MustCompile(`^/gc/heap/live:bytes$`)})
+	reg.MustRegister(collectors.NewGoCollector(liveHeap), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return nil
 }

@@ -125,10 +125,13 @@ func (c *conn) callJSON(method string, path, body []byte, v any) error {
 
 // getWithRetry repeats a GET until it succeeds, is refused for good, or has failed eight
 // times.
-func (c *conn) getWithRetry(path []byte, v any) (err error) {
+func (c *conn) getWithRetry(path []byte, v any) error { return c.callWithRetry("GET", path, nil, v) }
+
+// callWithRetry is getWithRetry for any idempotent request.
+func (c *conn) callWithRetry(method string, path, body []byte, v any) (err error) {
 	c.delay = retryDelays.First
 	for range 8 {
-		if err = c.callJSON("GET", path, nil, v); err == nil || isFinal(err) || c.ctx.Err() != nil {
+		if err = c.callJSON(method, path, body, v); err == nil || isFinal(err) || c.ctx.Err() != nil {
 			break
 		}
 		c.backOff()

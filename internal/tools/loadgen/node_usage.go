@@ -152,11 +152,16 @@ const (
 	metricLog        = "rollcall_store_log_bytes"
 	metricImage      = "rollcall_store_image_bytes"
 	metricLeases     = "rollcall_leases"
+	metricLiveHeap   = "go_gc_heap_live_bytes"
+	metricLastGC     = "go_memstats_last_gc_time_seconds"
+	metricStacks     = "go_memstats_stack_inuse_bytes"
+	metricMaxFiles   = "process_max_fds"
 )
 
 var metricNames = []string{
 	metricStart, metricCPU, metricResident, metricHeap, metricGoroutines, metricApplied,
 	metricHeapInUse, metricFiles, metricLog, metricImage, metricLeases,
+	metricLiveHeap, metricLastGC, metricStacks, metricMaxFiles,
 }
 
 // metricsTimeout is the time limit for reading one node's metrics.
