@@ -79,7 +79,7 @@ func (r *Replica) noteRetries(e *Entry, out *Outcome) {
 			if result.Beats[j].Code != Duplicate {
 				continue
 			}
-			if slot, alive := r.findEpoch(renewedEpoch(e.Commands[i], j)); alive {
+			if slot, alive := r.findEpoch(renewedEpoch(e.Commands[i], j)); alive && r.leases.at(slot).marks&follows == 0 {
 				_, _, ttl := d.leases(slot)
 				d.scheduleCheck(slot, d.present+LeaseTime(ttl)+2*delay)
 			}

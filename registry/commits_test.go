@@ -80,3 +80,17 @@ func TestBacklogStallsFromOneSlowCommitToTheNext(t *testing.T) {
 		}
 	}
 }
+
+func TestRetriedHeartbeatGivesAChildNoDeadline(t *testing.T) {
+	c := newTickingBench(t)
+	c.applyOne(&SetRules{Level: PresenceRules})
+	parent := Parent{ID: "parent", Epoch: c.hold("parent", 1000)}
+	r, _ := c.applyOne(&Grant{NS: "ns", ID: "child", Spec: Spec{Parent: parent}})
+	c.beat(r.Lease.Epoch, 1)
+	c.r.ObserveCommits(c.mono, Uncommitted{Oldest: time.Second})
+	c.beat(r.Lease.Epoch, 1)
+	for seq := range uint64(20) {
+		c.beat(parent.Epoch, seq+1)
+		c.runFor(500 * ms)
+	}
+}
