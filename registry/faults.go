@@ -49,8 +49,9 @@ type Faults struct {
 	BlockedTooLong    bool // a slot stays blocked for twice its TTL
 	QueueJumped       bool // a newcomer goes to the front of the waiters
 
-	// Of tokens, quotas and transactions.
+	// Of tokens, ticket keys, quotas and transactions.
 	RestoreRevives    bool // a restore brings back a token that was revoked after the backup
+	RestoreRevivesKey bool // the same for a ticket key
 	QuotaIgnoresSlots bool // blocked slots of locks do not count against the quota
 	TxnPartial        bool // a transaction drops the grants that exceed the quota
 
@@ -62,6 +63,11 @@ type Faults struct {
 	CloseIgnoresSeq   bool // a close ends a lease that was renewed since
 	TakeoverIsArrival bool // an owner comes online when its only device is taken over
 	SeenAtExpiry      bool // an owner was last seen when its device expired, not when it was renewed
+
+	// Of messages to owners and services.
+	CopiesInherited   bool // the next lease of an id gets the copies of the last one
+	WaitingSkipped    bool // a new device gets nothing of what waits for its owner
+	SharedBodyDropped bool // a body is deleted with the first message that shares it
 
 	// Of the log of events.
 	EventSkipped bool // of the burials of one entry only the first is logged

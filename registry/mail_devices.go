@@ -26,7 +26,7 @@ func (s *State) mailboxOf(slot uint32) *mailbox {
 // abandonCopies makes the copies in the mailbox of a lease stale. It takes no revision, so that a
 // caller may be between a change and its event.
 func (s *State) abandonCopies(slot uint32) {
-	if b := s.mailboxOf(slot); b != nil && b.copies > 0 {
+	if b := s.mailboxOf(slot); b != nil && b.copies > 0 && !(planted && s.faults.CopiesInherited) {
 		s.fallBehind(b, b.last)
 	}
 }
@@ -118,7 +118,7 @@ func (s *State) dropStale(b *mailbox, list sequence) {
 // not fit.
 func (s *State) copyWaiting(b *mailbox, owner string) {
 	home := s.mail.mailbox(b.NS, ownerMailbox+owner)
-	if home == nil {
+	if home == nil || planted && s.faults.WaitingSkipped {
 		return
 	}
 	s.entry.copied += len(home.pending)

@@ -77,7 +77,7 @@ func (s *State) releaseBody(slot uint32) {
 		s.changeMessage(slot, func(m *message) { m.marks &^= copied })
 		delete(r.sources, slot)
 	}
-	if h.refs--; h.refs > 0 {
+	if h.refs--; h.refs > 0 && !(planted && s.faults.SharedBodyDropped) {
 		r.shares[key] = h
 		return
 	}

@@ -184,7 +184,7 @@ func (s *State) mergeTicketKeys(cluster *Policy) {
 	}
 	for _, k := range slices.Backward(backup) {
 		switch kept, known := findTicketKey(cluster.ticketKeys[k.NS], k.ID); {
-		case known && kept.RevokedAt == 0 && k.RevokedAt != 0:
+		case known && kept.RevokedAt == 0 && k.RevokedAt != 0, planted && s.faults.RestoreRevivesKey:
 			s.putTicketKey(k)
 		case known:
 		case k.RevokedAt == 0 && k.CreatedAt < cluster.keysTrustedFrom:

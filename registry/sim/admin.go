@@ -11,10 +11,11 @@ import (
 const (
 	tokenIDs    = 6 // few enough that commands meet on the same token
 	firstTokens = 2
+	keyIDs      = registry.MaxActiveTicketKeys + 3
 )
 
-// admin is a client that creates and revokes tokens, changes the quotas, runs transactions and
-// takes backups. It waits for no response, because the oracle checks each result in the log.
+// admin is a client that creates and revokes tokens and ticket keys, changes the quotas, runs
+// transactions and takes backups. It waits for no response: the oracle checks each result in the log.
 type admin struct {
 	actor
 	backup disk // its records are nil until one is taken
@@ -60,7 +61,7 @@ func (a *admin) handleTimer() {
 		return
 	}
 	a.w.oracle.policy.checkState(n.name, n.replica.State, n.replica.Index())
-	switch r.n(12) {
+	switch r.n(15) {
 	case 0, 1:
 		a.createToken()
 	case 2:
@@ -74,12 +75,20 @@ func (a *admin) handleTimer() {
 			a.backup = n.disk
 			a.backup.records = maps.Clone(n.disk.records)
 		}
+	case 7, 8, 9:
+		if id := keyID(r.n(keyIDs)); r.p(0.7) {
+			a.submit(&registry.AddTicketKey{Key: registry.TicketKey{NS: ns, ID: id, Algorithm: "EdDSA", Public: id}})
+		} else {
+			a.submit(&registry.RevokeTicketKey{NS: ns, ID: id})
+		}
 	default:
 		a.transact(n)
 	}
 }
 
 func tokenID(i int) string { return "t" + strconv.Itoa(i) }
+
+func keyID(i int) string { return "k" + strconv.Itoa(i) }
 
 func firstToken(i int) [32]byte { return [32]byte{'f', byte(i)} }
 
@@ -107,7 +116,7 @@ func (a *admin) setQuotas(n *node) {
 	if r.p(0.6) {
 		q.Leases = uint32(max(1, n.replica.Len()-2+r.n(6)))
 	}
-	if r.p(0.6) {
+	if r.p(0.6) && !a.w.app.delivers {
 		q.MailBytes = uint64(1 + r.n(8*messageOverhead))
 	}
 	a.submit(&registry.SetQuotas{Quotas: q})

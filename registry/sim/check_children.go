@@ -87,11 +87,11 @@ func (g *oracle) checkBatch(e *entry, c *registry.GrantBatch, res *registry.Resu
 	}
 }
 
-// checkLeaveIdle checks that a close ends a lease exactly if the lease asked for that, and was not
-// renewed since.
+// checkLeaveIdle checks that a close ends a lease exactly if the lease asked for that or its ticket
+// has ended, and it was not renewed since.
 func (g *oracle) checkLeaveIdle(c *registry.LeaveIdle, events []registry.Event) {
 	l := g.leaseOf(c.Leave.Epoch)
-	switch leaves := l.live && l.spec.OnClose.Leaves && l.seq <= c.Seq; {
+	switch leaves := l.live && (l.spec.OnClose.Leaves || c.Always) && l.seq <= c.Seq; {
 	case leaves != (len(events) == 1):
 		g.w.fail("promise 3: a close at seq %d made %d events for epoch %d, which has seq %d and %+v", c.Seq, len(events), l.epoch, l.seq, l.spec.OnClose)
 	case leaves:

@@ -31,6 +31,10 @@ func (g *oracle) followEntry(n *node, e *entry, out *registry.Outcome) {
 		g.followLocks(n)
 	}
 	g.w.mail.oracle.endEntry(n, e)
+	if g.w.app.delivers {
+		g.deliveries.expire()
+		g.revision = max(g.revision, out.Revision)
+	}
 	if out.Revision != g.revision {
 		g.w.fail("promise 5: the revision is %d, the last event has %d", out.Revision, g.revision)
 	}
@@ -66,6 +70,7 @@ func (g *oracle) followEvents(events []registry.Event) {
 		}
 		l.revision, l.held = ev.Revision, ev.Lease != nil && ev.Lease.State == registry.Held
 		g.owners.followEvent(ev)
+		g.deliveries.followEvent(ev)
 	}
 }
 
@@ -112,7 +117,7 @@ func (g *oracle) followCommand(n *node, e *entry, c registry.Command, res *regis
 		g.checkExpire(n, e, c, events)
 	case *registry.Txn:
 		g.checkTxn(e, c, res, events)
-	case *registry.CreateToken, *registry.RevokeToken, *registry.SetQuotas:
+	case *registry.CreateToken, *registry.RevokeToken, *registry.SetQuotas, *registry.AddTicketKey, *registry.RevokeTicketKey:
 		g.policy.followCommand(e, c, res)
 	case *registry.Serve:
 		g.noteServe(e, c, res)
@@ -123,13 +128,19 @@ func (g *oracle) followCommand(n *node, e *entry, c registry.Command, res *regis
 			g.w.fail("promise 10: the check in entry %d was recorded for entry %d", e.index, index)
 		}
 	default:
-		g.w.mail.oracle.followCommand(e, c, res)
+		if g.w.app.delivers {
+			g.deliveries.followCommand(c, res)
+		} else {
+			g.w.mail.oracle.followCommand(e, c, res)
+		}
 	}
 }
 
 // checkEvent checks the revision and the time of an event.
 func (g *oracle) checkEvent(ev *registry.Event) {
-	g.revision++
+	if g.revision++; g.w.app.delivers { // the oracle does not predict the revisions that copies take
+		g.revision = max(g.revision, ev.Revision)
+	}
 	if ev.Revision != g.revision {
 		g.w.fail("promise 5: an event has revision %d, want %d", ev.Revision, g.revision)
 	}

@@ -322,6 +322,9 @@ func (g *mailOracle) checkMailbox(n *node, id string, b *mailbox) {
 
 // checkPendingCount checks the number of pending messages in the answer to a holder.
 func (g *mailOracle) checkPendingCount(l *lease, told int) {
+	if g.w.app.delivers {
+		return
+	}
 	if i := l.client; i < mailboxCount && told != g.mailboxes[i].countPending() || i >= mailboxCount && told != 0 {
 		g.w.fail("promise 8: the answer to epoch %d of %s has the wrong number of pending messages, %d", l.epoch, l.id, told)
 	}

@@ -9,20 +9,30 @@ import (
 // messageOverhead is what a message counts against the quota in addition to its body.
 const messageOverhead = 128
 
-// policyOracle knows the tokens and quotas after every entry. No run is long enough for the
-// registry to forget a token.
+// policyOracle knows the tokens, ticket keys and quotas after every entry. No run is long enough
+// for the registry to forget a token or a key.
 type policyOracle struct {
 	w            *World
 	tokens       []token
 	firstRevoked [firstTokens]uint64 // index of the entry that revoked each first token, or 0
+	keys         [keyIDs]lifespan
 	quotas       registry.Quotas
 	quotasSet    uint64 // index of the entry that set them
 }
 
-// token is a token with the indexes of the entries that created and revoked it.
+// lifespan has the indexes of the entries that created and revoked a token or key, or 0.
+type lifespan struct{ created, revoked uint64 }
+
+// matches reports whether a state is right about the token or key after an entry.
+func (s lifespan) matches(index uint64, known bool, revokedAt int64) bool {
+	return known == reached(s.created, index) && (revokedAt != 0) == reached(s.revoked, index)
+}
+
+func reached(entry, index uint64) bool { return entry != 0 && entry <= index }
+
 type token struct {
 	registry.Token
-	created, revoked uint64
+	lifespan
 }
 
 func (g *policyOracle) find(id string) *token {
@@ -32,10 +42,14 @@ func (g *policyOracle) find(id string) *token {
 	return nil
 }
 
-// followCommand checks the result of a command about tokens or quotas.
+// followCommand checks the result of a command about tokens, ticket keys or quotas.
 func (g *policyOracle) followCommand(e *entry, c registry.Command, res *registry.Result) {
-	want := registry.RulesTooOld
-	if g.w.oracle.rules >= registry.TokenRules {
+	want, level := registry.RulesTooOld, uint32(registry.TokenRules)
+	switch c.(type) {
+	case *registry.AddTicketKey, *registry.RevokeTicketKey:
+		level = registry.TicketRules
+	}
+	if g.w.oracle.rules >= level {
 		want = g.apply(e, c)
 	}
 	if res.Code != want {
@@ -51,7 +65,14 @@ func (g *policyOracle) apply(e *entry, c registry.Command) registry.Code {
 		if len(c.FirstTokens) > 0 {
 			return g.revokeFirst(e, &g.firstRevoked[c.FirstTokens[0][1]])
 		}
-		return g.revoke(e, g.find(c.ID))
+		if t := g.find(c.ID); t != nil {
+			return g.revoke(e, &t.lifespan)
+		}
+		return registry.NotFound
+	case *registry.AddTicketKey:
+		return g.addKey(e, g.key(c.Key.ID))
+	case *registry.RevokeTicketKey:
+		return g.revoke(e, g.key(c.ID))
 	case *registry.SetQuotas:
 		g.quotas, g.quotasSet = c.Quotas, e.index
 	}
@@ -61,7 +82,7 @@ func (g *policyOracle) apply(e *entry, c registry.Command) registry.Code {
 func (g *policyOracle) create(e *entry, t *registry.Token) registry.Code {
 	switch old := g.find(t.ID); {
 	case old == nil:
-		g.tokens = append(g.tokens, token{Token: *t, created: e.index})
+		g.tokens = append(g.tokens, token{*t, lifespan{created: e.index}})
 		return registry.OK
 	case old.Hash == t.Hash:
 		return registry.Duplicate
@@ -69,9 +90,30 @@ func (g *policyOracle) create(e *entry, t *registry.Token) registry.Code {
 	return registry.Taken
 }
 
-func (g *policyOracle) revoke(e *entry, t *token) registry.Code {
+func (g *policyOracle) key(id string) *lifespan { return &g.keys[id[1]-'0'] }
+
+func (g *policyOracle) addKey(e *entry, k *lifespan) registry.Code {
+	active := 0
+	for _, other := range g.keys {
+		if other.created != 0 && other.revoked == 0 {
+			active++
+		}
+	}
 	switch {
-	case t == nil:
+	case k.revoked != 0:
+		return registry.Ended
+	case k.created != 0:
+		return registry.Duplicate
+	case active >= registry.MaxActiveTicketKeys:
+		return registry.TooManyTokens
+	}
+	k.created = e.index
+	return registry.OK
+}
+
+func (g *policyOracle) revoke(e *entry, t *lifespan) registry.Code {
+	switch {
+	case t.created == 0:
 		return registry.NotFound
 	case t.revoked != 0:
 		return registry.Duplicate
@@ -96,19 +138,23 @@ func (g *policyOracle) revokeFirst(e *entry, revoked *uint64) registry.Code {
 	return registry.OK
 }
 
-// checkState checks that a state has the tokens and quotas of an index. So a revoked token
-// never comes back, neither with a restart nor with a restore.
+// checkState checks that a state has the tokens, keys and quotas of an index. So nothing that was
+// revoked ever comes back, neither with a restart nor with a restore.
 func (g *policyOracle) checkState(name string, s *registry.State, index uint64) {
-	reached := func(i uint64) bool { return i != 0 && i <= index }
+	for i, want := range g.keys {
+		if got, known := s.TicketKey(ns, keyID(i)); !want.matches(index, known, got.RevokedAt) {
+			g.w.fail("policy: key %d has the entries %+v, but %s has %+v after entry %d", i, want, name, got, index)
+		}
+	}
 	for _, want := range g.tokens {
 		got, known := s.Token(want.ID)
-		if known != reached(want.created) || (got.RevokedAt != 0) != reached(want.revoked) || known && got.Hash != want.Hash {
+		if !want.matches(index, known, got.RevokedAt) || known && got.Hash != want.Hash {
 			g.w.fail("policy: token %s was created by entry %d and revoked by entry %d, but %s has %+v after entry %d",
 				want.ID, want.created, want.revoked, name, got, index)
 		}
 	}
 	for i, revoked := range g.firstRevoked {
-		if s.FirstTokenRevoked(firstToken(i)) != reached(revoked) {
+		if s.FirstTokenRevoked(firstToken(i)) != reached(revoked, index) {
 			g.w.fail("policy: first token %d was revoked by entry %d, but %s disagrees after entry %d", i, revoked, name, index)
 		}
 	}

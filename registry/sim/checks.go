@@ -40,6 +40,7 @@ type oracle struct {
 	maybeBlocked int // contenders that the present entry has ended
 	policy       policyOracle
 	owners       ownerOracle
+	deliveries   deliveryOracle
 }
 
 // lease is one epoch of a lease.
@@ -85,6 +86,7 @@ func (g *oracle) reset(w *World) {
 		w: w, log: g.log[:0], digests: g.digests[:0], revisions: g.revisions[:0],
 		leases: g.leases[:0], byEpoch: g.byEpoch[:0], keys: keys, served: g.served[:0], events: g.events,
 		policy: policyOracle{w: w}, owners: ownerOracle{w: w},
+		deliveries: deliveryOracle{w: w, sent: make(map[registry.MessageID]*delivery)},
 	}
 	g.events.reset()
 }

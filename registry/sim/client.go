@@ -69,7 +69,7 @@ func (c *client) start(w *World, index int) {
 		c.namesake = w.clients[c.namesake].namesake
 		c.id = w.clients[c.namesake].id
 	}
-	if index >= firstContender && w.seed%4 >= 2 {
+	if index >= firstContender && w.hasLocks() {
 		c.behaviour, c.namesake, c.id = contending, index, lockNames[index%len(lockNames)]+":"+c.name
 	}
 	w.app.cast(c)

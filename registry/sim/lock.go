@@ -13,6 +13,8 @@ const firstContender = leases - 7
 
 var lockNames = [...]string{"a", "b"}
 
+func (w *World) hasLocks() bool { return w.seed%4 >= 2 }
+
 // turn is one lease of a contender, as the client sees it. The client is the worst that
 // promise 13 allows: it has the slowest clock, believes stale replicas, and keeps working
 // until its deadline even if it is told that its lease has ended.

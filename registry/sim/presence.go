@@ -31,7 +31,10 @@ type app struct {
 	on        bool
 	protected bool // devices may be held
 	step      int  // children that one entry ends, holds or releases
-	keys      int
+	keys      int  // idempotency keys and message ids that it has used
+
+	delivers bool // it sends messages to owners and rooms
+	lastSent *registry.Deliver
 }
 
 // plan decides whether the seed has presence. It has none beside the mail clients, whose oracle
@@ -40,6 +43,7 @@ func (a *app) plan(w *World) {
 	*a = app{actor: actor{w, random(w.seed*0xd6e8feb86659fd93 + 5)}}
 	if a.on = !w.mail.on && a.random.p(0.4); a.on {
 		a.protected, a.step = a.random.p(0.5), 1+a.random.n(3)
+		a.delivers = !w.hasLocks() // the oracle of locks counts on exact revisions
 		w.queue.push(time.Second, evApp, 0, 0)
 	}
 }
@@ -106,6 +110,11 @@ func (a *app) handleTimer() {
 	if n.replica.Index() == a.w.oracle.newest && r.p(0.3) {
 		a.w.oracle.owners.checkReads(n)
 	}
+	if a.delivers {
+		if a.readDeliveries(n); r.p(0.4) {
+			a.sendDelivery()
+		}
+	}
 	if r.p(0.6) {
 		a.registerChildren(n)
 	} else if l, alive := n.replica.Lease(ns, a.spareID()); alive {
@@ -167,8 +176,8 @@ func (a *app) changeChild(l *registry.Lease) {
 		a.submit(&leave)
 	case 1:
 		a.submit(&registry.Evict{NS: ns, ID: l.ID})
-	case 2: // it did not ask to leave on close
-		a.submit(&registry.LeaveIdle{Leave: leave, Seq: l.Seq})
+	case 2: // it did not ask to leave on close, but its ticket may have ended
+		a.submit(&registry.LeaveIdle{Leave: leave, Seq: l.Seq, Always: r.p(0.5)})
 	case 3, 4:
 		a.w.oracle.noteBeatSent(l.Epoch, l.Seq+1)
 		a.submit(&registry.RenewNamed{NS: ns, ID: l.ID, Epoch: l.Epoch, Seq: l.Seq + 1})

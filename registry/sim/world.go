@@ -19,11 +19,12 @@
 //   - all replicas have the same state, also after a reload (10);
 //   - a lock passes on in order, never has more workers than their limits allow, and does not
 //     stay stuck (13);
-//   - a revoked token never comes back, a quota refuses exactly what exceeds it, and a
-//     transaction takes effect as a whole or not at all;
+//   - a revoked token or ticket key never comes back, a quota refuses exactly what exceeds it,
+//     and a transaction takes effect as a whole or not at all;
 //   - a child ends with its parent, once and in bounded steps, and otherwise only by its own
 //     TTL or a command; a close ends no lease that was renewed since;
 //   - events and reads say who is online, and when the others were last seen;
+//   - a message to an owner waits until one of its devices acknowledges it, and reaches them all;
 //   - certificates, and lists of the past, are true.
 //
 // Commands:
@@ -62,9 +63,10 @@ type Report struct {
 	Messages, Expired, Forgotten                           int // messages committed; messages expired; mailboxes forgotten
 	Mail                                                   int // answers that mail clients got
 	Turns, Blocked                                         int // how often a contender started to work; slots of locks that were blocked
-	Revoked, OverQuota, Txns, Restores                     int // tokens revoked; grants that a quota refused; transactions that took effect; backups restored
+	Revoked, OverQuota, Txns, Restores                     int // tokens and keys revoked; grants that a quota refused; transactions that took effect; backups restored
 	Orphans, HeldChildren, Interrupted                     int // children that ended, or were held, with their parent; leaders killed during a cascade
 	Closed, Reloaded, Offline                              int // closes that ended a lease, or came after its next renewal; owners that went offline
+	Copies, Waited                                         int // of messages to owners and rooms: made at once, and for a later device
 }
 
 // Add adds the counts of another report.
@@ -102,6 +104,8 @@ func (r *Report) Add(o Report) {
 	r.Closed += o.Closed
 	r.Reloaded += o.Reloaded
 	r.Offline += o.Offline
+	r.Copies += o.Copies
+	r.Waited += o.Waited
 }
 
 // Failure is a broken promise.
