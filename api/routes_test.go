@@ -151,7 +151,7 @@ func TestEveryRouteHasARow(t *testing.T) {
 		if (route.Kind == api.Ops) == strings.HasPrefix(route.Path, "/v1/") {
 			t.Errorf("%s %s: kind %d", route.Method, route.Path, route.Kind)
 		}
-		if (route.Kind == api.Read) && route.Method != http.MethodGet {
+		if route.Kind == api.Read && route.Method != http.MethodGet && route.Path != wire.PathWatch && route.Path != wire.PathLookup {
 			t.Errorf("%s %s reads", route.Method, route.Path)
 		}
 	}

@@ -454,7 +454,7 @@ func TestBadWatches(t *testing.T) {
 	}
 	c.do("GET", "/v1/watch", "", header("Last-Event-ID", "0"), header("Last-Event-ID", "0")).invalid("Last-Event-ID")
 	c.do("GET", "/v1/watch?after=x", "", header("Last-Event-ID", "0")).invalid("after")
-	c.do("POST", "/v1/watch", "").refuses(wire.CodeMethodNotAllowed)
+	c.do("PUT", "/v1/watch", "").refuses(wire.CodeMethodNotAllowed)
 	if r := c.do("GET", "/v1/watch?max_stale_ms=0", "", asStream); r.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("status %d", r.StatusCode)
 	}

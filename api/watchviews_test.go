@@ -12,6 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/gorilla/websocket"
+
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
@@ -364,4 +366,43 @@ func TestTenantCannotTakeAllListedNames(t *testing.T) {
 		s.request(wire.OpUnwatch, object{"watch": 1}).ok(t)
 		s.request(wire.OpWatch, list).ok(t)
 	})
+}
+
+// TestFollowersAreSmall checks the memory of a session with a device that watches three rooms and
+// follows 300 owners, each of which has 100 followers. It includes the client's bare connection.
+func TestFollowersAreSmall(t *testing.T) {
+	if raceDetector {
+		t.Skip("the race detector takes memory of its own")
+	}
+	const sessions, people, most = 100, 300, 36 << 10
+	c := serve(t, api.Config{Node: newOwnersNode()})
+	person := func(i int) string { return fmt.Sprintf("person-%d@example.org", i%people) }
+	open := func(i int) {
+		dialer := websocket.Dialer{Subprotocols: []string{wire.SessionJSON}}
+		ws, _, err := dialer.Dial("ws"+strings.TrimPrefix(c.base, "http")+wire.PathSession, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn := ws.NetConn() // without the buffers of ws
+		t.Cleanup(func() { conn.Close() })
+		s, friends := &testSession{t: t, ws: ws}, make([]string, 300)
+		for j := range friends {
+			friends[j] = person(3*i + j)
+		}
+		s.request(wire.OpRegister, object{"owner": person(i)}).ok(t)
+		for room := range 3 {
+			sessionReader(s, object{"service": fmt.Sprint("room", i/20, "-", room)})()
+		}
+		sessionReader(s, object{"view": "owners", "owner": friends})()
+	}
+	open(0)
+	before := memoryInUse()
+	for i := range sessions {
+		open(i + 1)
+	}
+	each := (memoryInUse() - before) / sessions
+	t.Logf("%d bytes each", each)
+	if each > most {
+		t.Errorf("a follower takes %d bytes, want at most %d", each, most)
+	}
 }

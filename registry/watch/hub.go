@@ -53,8 +53,8 @@ type Config struct {
 	// each takes about 15 bytes. Default [DefaultNames].
 	Names int
 	// Topics limits the different names and other conditions of all subscriptions, and one
-	// namespace may have half as many; each takes about 200 bytes and its text. Only filters
-	// with a list are refused for it. Default 1,048,576.
+	// namespace may have half as many; each takes about 200 bytes and its text. Only a filter
+	// whose list adds topics is refused for it. Default 1,048,576.
 	Topics int
 	// Bells limits the number of bells of all listeners together; each takes about 250
 	// bytes. Default 1,048,576.
@@ -271,28 +271,23 @@ func (h *Hub) SubscribeOn(wake chan struct{}, f Filter, after uint64) (*Subscrip
 	s := &Subscription{hub: h, filter: f.withoutList(), listed: kind, wake: wake, cursor: after}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := h.admit(f.NS, len(names)); err != nil {
-		return nil, err
+	t := &h.topics
+	switch {
+	case h.closed:
+		return nil, ErrClosed
+	case t.subscriptions.len() >= h.cfg.Subscriptions:
+		return nil, fmt.Errorf("%w: %d subscriptions", ErrTooMany, t.subscriptions.len())
+	case t.names+len(names) > h.cfg.Names:
+		return nil, fmt.Errorf("%w: their lists have %d ids and owners, of at most %d", ErrTooMany, t.names, h.cfg.Names)
 	}
-	h.topics.join(s, names)
+	before := t.bySlot.len()
+	t.join(s, names)
+	if now := t.bySlot.len(); len(names) > 0 && now > before && (now > h.cfg.Topics || t.byNamespace[f.NS] > h.cfg.Topics/2) {
+		t.leave(s)
+		return nil, fmt.Errorf("%w: they have too many different ids, owners and other conditions", ErrTooMany)
+	}
 	s.wakeReader()
 	return s, nil
-}
-
-// admit checks the limits for a subscription that lists so many names, all of which may be new.
-// The caller holds the lock.
-func (h *Hub) admit(ns string, names int) error {
-	switch t := &h.topics; {
-	case h.closed:
-		return ErrClosed
-	case t.subscriptions.len() >= h.cfg.Subscriptions:
-		return fmt.Errorf("%w: %d subscriptions", ErrTooMany, t.subscriptions.len())
-	case t.names+names > h.cfg.Names:
-		return fmt.Errorf("%w: their lists have %d ids and owners, of at most %d", ErrTooMany, t.names, h.cfg.Names)
-	case names > 0 && (t.bySlot.len()+names > h.cfg.Topics || t.byNamespace[ns]+names > h.cfg.Topics/2):
-		return fmt.Errorf("%w: they have too many different ids, owners and other conditions", ErrTooMany)
-	}
-	return nil
 }
 
 // Close ends all subscriptions. It wakes their readers, and Next returns ErrClosed. Publish may

@@ -127,8 +127,9 @@ func (s *Subscription) fromRing(most int) (events []Event, upTo uint64, ok bool,
 	}
 	i := h.ring.indexAfter(s.cursor)
 	for ; i < h.ring.count && len(events) < most; i++ {
-		events = s.appendMatch(events, h.ring.at(i))
-		s.cursor = h.ring.at(i).Revision
+		e := h.ring.at(i)
+		events = s.appendMatch(events, e, s.judge(e.Event))
+		s.cursor = e.Revision
 	}
 	s.finishRead(h.revision, i == h.ring.count)
 	return events, s.cursor, true, nil
@@ -139,7 +140,8 @@ func (s *Subscription) fromQueue(most int) (events []Event) {
 	ring, n := &s.hub.ring, min(most, len(s.queue))
 	events = slices.Grow(events, n)
 	for _, position := range s.queue[:n] {
-		events = s.appendMatch(events, ring.atPosition(position))
+		e := ring.atPosition(position)
+		events = s.appendMatch(events, e, s.judgeQueued(e.Event))
 	}
 	if s.queue = slices.Delete(s.queue, 0, n); len(s.queue) > 0 {
 		s.cursor = ring.atPosition(s.queue[0]).Revision - 1
@@ -155,8 +157,7 @@ func (s *Subscription) fromQueue(most int) (events []Event) {
 
 // appendMatch appends an event of the ring if it matches, and encodes it if that was not done
 // yet, because nobody waited for it when it came. The caller holds the lock.
-func (s *Subscription) appendMatch(events []Event, e *Event) []Event {
-	v := s.judge(e.Event)
+func (s *Subscription) appendMatch(events []Event, e *Event, v verdict) []Event {
 	if !v.matches {
 		return events
 	}
@@ -169,6 +170,15 @@ func (s *Subscription) appendMatch(events []Event, e *Event) []Event {
 
 // judge matches an event with the filter. The caller holds the lock.
 func (s *Subscription) judge(e *registry.Event) verdict { return s.filter.judge(e, s.listed, s.lists) }
+
+// judgeQueued is judge for an event that the index has matched. Unless the event has two owners,
+// its name is known to be listed, which saves searching a list that is seldom in the CPU's cache.
+func (s *Subscription) judgeQueued(e *registry.Event) verdict {
+	if e.Before != nil && e.Lease != nil && e.Before.Spec.Owner != e.Lease.Spec.Owner {
+		return s.judge(e)
+	}
+	return s.filter.judge(e, s.listed, func(string) bool { return true })
+}
 
 func (s *Subscription) needsRaw() bool { return !s.filter.all && s.listed != ofPresence }
 

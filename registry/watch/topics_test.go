@@ -70,13 +70,14 @@ func TestHubRefusesContradictoryFilters(t *testing.T) {
 }
 
 func TestListedNamesAreBounded(t *testing.T) {
-	for name, c := range map[string]Config{"names": {Names: 5}, "topics of a namespace": {Topics: 12}} {
+	for name, c := range map[string]Config{"names": {Names: 5}, "topics of a namespace": {Topics: 10}} {
 		h := newTestHub(t, new(source), c)
 		first, second := subscribe(t, h, Filter{IDs: []string{"a", "b", "c"}}, 0), Filter{NS: "default", Owners: []string{"x", "y", "z"}}
 		if _, err := h.Subscribe(second, 0); !errors.Is(err, ErrTooMany) {
 			t.Errorf("%s: error %v", name, err)
 		}
 		subscribe(t, h, Filter{Service: "web"}, 0)
+		subscribe(t, h, Filter{IDs: []string{"a", "b"}}, 0).Close()
 		first.Close()
 		subscribe(t, h, second, 0)
 	}

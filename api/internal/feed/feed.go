@@ -56,8 +56,9 @@ func NewOpener(s *ops.Service) *Opener {
 	return &Opener{service: s, counts: newCounts(s.Node, s.Limits.Watches+backend.SessionWatches(s.Limits.Sessions))}
 }
 
-// namePool stands for the listed names that the node's hub has capacity for.
-var namePool = tenancy.Pool{Name: "ids and owners in watches", Size: watch.DefaultNames}
+// namePool stands for the listed names that the node's hub has capacity for. An owner's part is
+// small, because each of its names may be one more of the fewer different names.
+var namePool = tenancy.Pool{Name: "ids and owners in watches", Size: watch.DefaultNames, OwnerSize: 32_768}
 
 // Open opens a feed, and returns the revision at or after which its events begin.
 func (o *Opener) Open(r Request) (_ Feed, revision uint64, err error) {

@@ -3,6 +3,7 @@
 package tenancy
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -60,8 +61,10 @@ func (t Tenant) String() string {
 type Pool struct {
 	Name string // a plural noun, for messages
 	Size int64
-	// PerOwner is the limit for one owner. Without it, an owner gets 1/ownerFraction of Size.
-	PerOwner OwnerLimit
+	// PerOwner is the limit for one owner. Without it, an owner gets OwnerSize, or else
+	// 1/ownerFraction of Size.
+	PerOwner  OwnerLimit
+	OwnerSize int64
 }
 
 // OwnerLimit names a setting that limits what one owner holds of all pools that name it, together.
@@ -132,7 +135,7 @@ func (l *Ledger) Grow(t Tenant, p Pool, holds, more int64) error {
 // ownerAccount returns the account in which an owner's part of a pool is counted, and its limit.
 func (l *Ledger) ownerAccount(t Tenant, p Pool) (_ account, limit int64) {
 	if p.PerOwner == "" {
-		return account{t, p}, p.Size / ownerFraction
+		return account{t, p}, cmp.Or(p.OwnerSize, p.Size/ownerFraction)
 	}
 	if limit = int64(l.OwnerLimits[p.PerOwner]); limit < 0 {
 		limit = math.MaxInt64

@@ -1,0 +1,42 @@
+package session
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// A refused watch is the only one that the writer looks at, and the only one that ends.
+func TestWriterQueuesOnlyWatchesWithSomethingToPush(t *testing.T) {
+	c := newSession(newServer(t, backendtest.New(0)), jsonFrames)
+	defer c.releaseAll()
+	w := &writer{session: c}
+	for _, frame := range []string{
+		`{"op":"watch","rid":1,"view":"count"}`,
+		`{"op":"watch","rid":2,"view":"owners","owner":["ann","bob"]}`,
+		`{"op":"watch","rid":3,"id":["a","b"]}`,
+	} {
+		_ = c.handleFrame(frameText, []byte(frame))
+		c.workers.Wait()
+	}
+	for range 2 { // the snapshots, then the events since
+		w.queueWatches(false)
+		w.pushEvents(nil)
+	}
+	c.recheckWatches(func(f *watch.Filter) error {
+		if slices.Contains(f.Owners, "bob") {
+			return errors.New("not a friend")
+		}
+		return nil
+	})
+	if w.queueWatches(false); len(w.queuedWatches) != 1 {
+		t.Errorf("%d watches are queued", len(w.queuedWatches))
+	}
+	if got, n := w.pushEvents(nil); n != 1 || !bytes.Contains(got, []byte(`"op":"error","rid":2`)) || len(c.watches) != 2 {
+		t.Errorf("%q, with %d watches left", got, len(c.watches))
+	}
+}
