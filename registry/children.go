@@ -102,6 +102,7 @@ func (s *State) settleChild(parent uint64) bool {
 		s.setLeaseState(slot, Held, l.state, EventHeld)
 	} else {
 		s.setLeaseState(slot, l.resumes(), 0, EventReleased)
+		s.timer.renewLease(slot, l.ttl) // its holder gets the time to renew it, too
 	}
 	s.families.children.ReplaceOrInsert(kinOf(l, parent))
 	return true

@@ -8,18 +8,17 @@ const (
 
 // Values of "op" in the frames that a client sends.
 const (
-	OpAuth       = "auth" // carries a token or a ticket, as the first frame; later, the next ticket
-	OpRegister   = "register"
-	OpHeartbeat  = "heartbeat"
-	OpHeartbeats = "heartbeats"
-	OpUpdate     = "update"
-	OpLeave      = "leave"
-	OpSend       = "send"
-	OpAck        = "ack"
-	OpNack       = "nack"
-	OpWatch      = "watch"
-	OpUnwatch    = "unwatch"
-
+	OpAuth          = "auth" // carries a token or a ticket, as the first frame; later, the next ticket
+	OpRegister      = "register"
+	OpHeartbeat     = "heartbeat"
+	OpHeartbeats    = "heartbeats"
+	OpUpdate        = "update"
+	OpLeave         = "leave"
+	OpSend          = "send"
+	OpAck           = "ack"
+	OpNack          = "nack"
+	OpWatch         = "watch"
+	OpUnwatch       = "unwatch"
 	OpRegistrations = "registrations"
 	OpLookup        = "lookup"
 	OpList          = "list"

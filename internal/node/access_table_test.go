@@ -54,6 +54,7 @@ const (
 var routeRows = []accessRow{
 	{"PUT /v1/leases/{id}?ns=shop", `{"service":"web"}`, holderRoles, ownID, 200},
 	{"POST /v1/leases?ns=shop", `{"service":"web"}`, holderRoles, everyID, 201},
+	{"PUT /v1/leases/{id}?ns=shop", `{"owner":"ann"}`, holderRoles, everyID, 200},
 	{"GET /v1/leases/{id}?ns=shop", "", allRoles, inNamespace, 200},
 	{"PATCH /v1/leases/{id}?ns=shop", `{"epoch":{epoch},"port":80}`, holderRoles, ownID, 200},
 	{"PATCH /v1/leases/{id}?ns=shop", `{"epoch":{epoch},"state":"draining"}`, writerRoles, ownID, 200},
@@ -62,7 +63,10 @@ var routeRows = []accessRow{
 	{"DELETE /v1/leases/{id}?ns=shop&evict=true", "", operatorRoles, ownID, 200},
 	{"POST /v1/leases/{id}/heartbeat?ns=shop", `{"epoch":{epoch},"seq":1}`, holderRoles, ownID, 200},
 	{"POST /v1/heartbeats?ns=shop", `{"beats":[[{epoch},1]]}`, gatewayRoles, ownID, 200},
+	{"POST /v1/registrations?ns=shop", `{"leases":[{"id":"{id}"}]}`, holderRoles, ownID, 200},
 
+	{"GET /v1/owners/{id}?ns=shop", "", allRoles, inNamespace, 200},
+	{"POST /v1/lookup?ns=shop", `{"ids":["{id}"]}`, allRoles, inNamespace, 200},
 	{"GET /v1/alive?ns=shop", "", allRoles, inNamespace, 200},
 	{"GET /v1/leases/{id}/history?ns=shop", "", allRoles, inNamespace, 200},
 	{"GET /v1/watch?ns=shop&after=0&wait_ms=0", "", allRoles, inNamespace, 200},
@@ -127,6 +131,9 @@ var frameRows = []accessRow{
 	{"ack", `"id":"{id}","ids":["{msg}"]`, holderRoles, ownID, 200},
 	{"nack", `"id":"{id}","ids":["{msg}"]`, holderRoles, ownID, 200},
 	{"watch", `"service":"web"`, allRoles, inNamespace, 200},
+	{"registrations", `"leases":[{"id":"{id}"}]`, holderRoles, ownID, 200},
+	{"lookup", `"ids":["{id}"]`, allRoles, inNamespace, 200},
+	{"list", `"service":"web"`, allRoles, inNamespace, 200},
 	{"unwatch", `"watch":"none"`, allRoles, anyBinding, 400},
 }
 
