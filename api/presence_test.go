@@ -27,7 +27,7 @@ func parentMember(g wire.Grant) string {
 func TestOwnerWithADeviceAndARoom(t *testing.T) {
 	n, c := newPresenceServer(t)
 	const ann = "ann+chat@example.org"
-	events := c.watch("after=0")
+	events := c.watch("?after=0")
 	phone := c.register("phone", `{"owner":"`+ann+`","address":"10.0.0.1","tags":["ios"],"meta":{"app":"2"}}`)
 	member := c.register("phone.1", `{"service":"lobby",`+parentMember(phone)+`}`)
 	if first, joined := events.event("registered"), events.event("registered"); !first.OwnerFirst || joined.OwnerFirst || joined.Owner != ann || member.TTLMS != phone.TTLMS {

@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"encoding/json"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -27,6 +28,9 @@ type object map[string]any
 func (c *client) openSession(protocol string) *testSession {
 	c.t.Helper()
 	dialer := websocket.Dialer{Subprotocols: []string{"nonsense", protocol}}
+	if transport, ok := c.http.Transport.(*http.Transport); ok {
+		dialer.NetDialContext = transport.DialContext
+	}
 	ws, resp, err := dialer.Dial("ws"+strings.TrimPrefix(c.base, "http")+wire.PathSession, nil)
 	if err != nil {
 		c.t.Fatal(err)

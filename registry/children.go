@@ -186,5 +186,5 @@ func (d *Deadlines) sharesHold(slot uint32, now LeaseTime) bool {
 	if planted && d.faults.ChildIgnoresHold {
 		return false
 	}
-	return alive && (s.leases.at(parent).state == Held || d.guard.protects(parent) && *d.deadline(parent) <= now)
+	return alive && (s.leases.at(slot).state == Held || s.leases.at(parent).state == Held || d.guard.protects(parent) && *d.deadline(parent) <= now)
 }

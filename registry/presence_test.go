@@ -287,11 +287,17 @@ func drawPresenceCommand(t *rapid.T, s *State) Command {
 func TestPresenceFollowsFromTheLeases(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		steady, loaded, online := newPresenceBench(t), newPresenceBench(t), map[string]bool{}
+		saved := &disk{records: make(map[string][]byte)}
 		for range 40 {
 			steady.r.families.step, loaded.r.families.step = 1, 1
 			c := drawPresenceCommand(rt, steady.r.State)
 			loaded.entry(c)
-			loaded.reload()
+			saved.flush(loaded.r.State)
+			saved.renewals = loaded.r.Renewals()
+			var err error
+			if loaded.r, err = saved.loaded(); err != nil {
+				rt.Fatal(err)
+			}
 			before := steady.r.revision
 			events := steady.entry(c).Events
 			logged, _ := steady.r.EventsAfter(before, 100)
