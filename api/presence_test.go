@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"fmt"
+	"net/url"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -36,7 +37,7 @@ func TestOwnerWithADeviceAndARoom(t *testing.T) {
 	if owner := into[wire.Owner](c.do("GET", "/v1/owners/"+ann, "").is(200)); !owner.Online || len(owner.Devices) != 1 || owner.Devices[0].ID != "phone" {
 		t.Errorf("%+v", owner)
 	}
-	for query, want := range map[string]int{"owner=" + ann: 2, "parent=phone": 1, "owner=bob": 0, "parent=phone&at_revision=" + fmt.Sprint(phone.Revision): 0} {
+	for query, want := range map[string]int{"owner=" + url.QueryEscape(ann): 2, "parent=phone": 1, "owner=bob": 0, "parent=phone&at_revision=" + fmt.Sprint(phone.Revision): 0} {
 		if page := into[wire.AlivePage](c.do("GET", "/v1/alive?"+query, "").is(200)); page.Count != want {
 			t.Errorf("%s lists %+v", query, page)
 		}
