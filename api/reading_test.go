@@ -92,7 +92,7 @@ func TestNothingIsReadBeforeTheNodeHasCaughtUp(t *testing.T) {
 		if route.Kind != api.Read {
 			continue
 		}
-		answer := c.do(route.Method, path.Replace(route.Path), "")
+		answer := c.do(route.Method, path.Replace(route.Path), map[string]string{"POST": "{}"}[route.Method])
 		if route.Path == wire.PathCluster || route.Path == wire.PathNode || strings.HasPrefix(route.Path, wire.PathAccess) { // doctor needs these to say why
 			answer.is(200)
 			continue
