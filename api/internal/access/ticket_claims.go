@@ -185,6 +185,20 @@ func (g *Guard) AuthorizeRecipient(who Caller, ns, owner, service string) error 
 	return nil
 }
 
+// VisibleDelivery hides what the counts of a message to an owner would tell a ticket: how many
+// devices the owner has and, unless the ticket follows the owner, whether it is online.
+func (c Caller) VisibleDelivery(owner string, d wire.Delivered) wire.Delivered {
+	if owner == "" || c.SeesDevices(owner) {
+		return d
+	}
+	most := 0
+	if c.ticket().Follow.Has(owner) {
+		most = 1
+	}
+	d.Recipients, d.Skipped = min(d.Recipients, most), min(d.Skipped, most)
+	return d
+}
+
 // StampSender is AuthorizeSender for a message to an owner or a service, which a ticket may send.
 // It returns the sender: the owner of a ticket, or else from.
 func (g *Guard) StampSender(who Caller, ns, from string) (string, error) {

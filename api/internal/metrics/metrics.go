@@ -75,7 +75,7 @@ func New(reg prometheus.Registerer) (*Metrics, error) {
 		SlowSessions: counter("rollcall_session_cut_off_total",
 			"Sessions that were cut off because their client did not read."),
 		Refusals: counters("rollcall_access_refusals_total",
-			"Callers that were refused, by reason: no_token, unknown_token, expired_token, revoked_token, token_in_url, forbidden (the token lacks a permission) or rate_limited (too many unknown tokens from one address).", "reason"),
+			"Callers that were refused, by reason: no_token, unknown_token, expired_token, revoked_token, invalid_ticket, expired_ticket, revoked_ticket, token_in_url, forbidden (the token lacks a permission) or rate_limited (too many unknown tokens from one address).", "reason"),
 	}
 	pages := counters("rollcall_alive_pages_total",
 		"Pages of /v1/alive sent in JSON, by whether they were encoded for that request or shared with equal concurrent requests.", "source")

@@ -73,7 +73,7 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 	if err != nil {
 		return wire.Delivered{}, err
 	}
-	return render.Delivered(c.Message, &result), nil
+	return who.VisibleDelivery(owner, render.Delivered(c.Message, &result)), nil
 }
 
 // AckMessages ends the messages that f, a wire.Ack, names: they were dealt with. The

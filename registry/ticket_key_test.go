@@ -1,0 +1,109 @@
+package registry
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func newKeyBench(t testing.TB) *bench {
+	b := newBench(t)
+	b.entry(&SetRules{Level: TicketRules})
+	return b
+}
+
+func addKey(ns, id string) *AddTicketKey {
+	return &AddTicketKey{TicketKey{ID: id, NS: ns, Algorithm: "EdDSA", Public: "der"}}
+}
+
+// wantKeys compares the ids of all keys, with a minus before the revoked ones.
+func (b *bench) wantKeys(want string) {
+	b.t.Helper()
+	var ids []string
+	for _, k := range b.r.AllTicketKeys() {
+		if k.RevokedAt != 0 {
+			k.ID = "-" + k.ID
+		}
+		ids = append(ids, k.ID)
+	}
+	if got := strings.Join(ids, " "); got != want {
+		b.t.Fatalf("the keys are %q, want %q", got, want)
+	}
+	if loaded, err := b.saved().load(); err != nil || loaded.Digest() != b.r.Digest() {
+		b.t.Fatalf("the image has another digest: %v", err)
+	}
+}
+
+// churnKeys adds and revokes keys until the namespace has forgotten its earlier revoked ones.
+func (b *bench) churnKeys(ns string) {
+	for i := range maxNamespaceTicketKeys {
+		b.wantCode(OK, addKey(ns, fmt.Sprint(i)), &RevokeTicketKey{ns, fmt.Sprint(i)})
+	}
+}
+
+func TestRevokedTicketKeyStaysRevoked(t *testing.T) {
+	b := newKeyBench(t)
+	b.wantCode(OK, addKey("ns", "a"), addKey("ns", "b"), addKey("ns", "c"), addKey("ns", "d"), addKey("other", "e"))
+	b.wantCode(Duplicate, addKey("ns", "a"))
+	b.wantCode(TooManyTokens, addKey("ns", "f"))
+	b.wantCode(NotFound, &RevokeTicketKey{"other", "a"})
+	valid := b.r.sum
+	b.wantCode(OK, &RevokeTicketKey{"ns", "a"}, &RevokeTicketKey{"other", "e"})
+	if b.r.sum == valid || !b.r.Unchanged() || b.r.isAdHoc("ns") || !b.r.isAdHoc("other") {
+		t.Errorf("digest %x, bindings %v", b.r.sum, b.r.bindings)
+	}
+	b.wantCode(Duplicate, &RevokeTicketKey{"ns", "a"})
+	b.wantCode(Ended, addKey("ns", "a"))
+	b.wantCode(OK, addKey("ns", "f"))
+	b.wantKeys("-a b c d -e f")
+}
+
+func TestTicketKeysAreBounded(t *testing.T) {
+	b := newKeyBench(t)
+	b.wantCode(OK, addKey("ns", "a"))
+	b.churnKeys("ns")
+	if _, kept := b.r.TicketKey("ns", "a"); !kept || len(b.r.TicketKeys("ns")) != maxNamespaceTicketKeys {
+		t.Errorf("the keys are %v", b.r.TicketKeys("ns"))
+	}
+	for i := range MaxTicketKeys - 1 { // the last ones replace the revoked keys
+		b.wantCode(OK, addKey(fmt.Sprint("ns", i/MaxActiveTicketKeys), fmt.Sprint(i)))
+	}
+	b.wantCode(TooManyTokens, addKey("ns", "b"))
+}
+
+func TestRestoreBringsBackNoRevokedTicketKey(t *testing.T) {
+	b := newKeyBench(t)
+	b.wantCode(OK, addKey("ns", "forgotten"), addKey("x", "revoked"), addKey("x", "valid"))
+	backup := b.saved()
+	b.wantCode(OK, &RevokeTicketKey{"ns", "forgotten"}, &RevokeTicketKey{"x", "revoked"}, addKey("x", "young"))
+	b.churnKeys("ns")
+	want := fmt.Sprint(b.r.AllTicketKeys())
+	for range 2 {
+		b.restart(backup, Restoration{Policy: b.r.Policy()})
+		if got := fmt.Sprint(b.r.AllTicketKeys()); got != want || strings.Contains(got, "forgotten") {
+			t.Fatalf("the keys are %s, want %s", got, want)
+		}
+	}
+}
+
+func TestNewClusterGetsTheTicketKeysOfABackup(t *testing.T) {
+	lost, b := newKeyBench(t), newKeyBench(t)
+	lost.wantCode(OK, addKey("ns", "a"), addKey("ns", "b"), &RevokeTicketKey{"ns", "b"})
+	b.passDays(1)
+	b.wantCode(OK, addKey("ns", "b"), addKey("ns", "own"))
+	b.restart(lost.saved(), Restoration{Policy: b.r.Policy()})
+	if got, _ := b.r.TicketKey("ns", "b"); got.RevokedAt == 0 || countActive(b.r.TicketKeys("ns")) != 2 {
+		t.Errorf("the keys are %v", b.r.TicketKeys("ns"))
+	}
+}
+
+func TestLostTicketKeysAreNoticed(t *testing.T) {
+	b := newKeyBench(t)
+	b.wantCode(OK, addKey("ns", "a"))
+	d := b.saved()
+	delete(d.records, string(rune(KindMeta))+ticketKeysPrefix+"ns")
+	if _, err := d.load(); !errors.Is(err, ErrInconsistent) {
+		t.Errorf("got %v", err)
+	}
+}
