@@ -67,7 +67,7 @@ func testTickets(t *testing.T, mode api.AccessMode, c api.Config, test func(*tes
 		g.node.do(&registry.SetRules{Level: registry.TicketRules})
 		c.Node = g.node
 		c.Access = api.AccessConfig{Mode: mode, FirstTokens: [][32]byte{g.first.Hash()}, Audit: slog.New(slog.NewJSONHandler(&g.audit, nil))}
-		g.api, g.client = servePipes(t, c)
+		_, g.client = servePipes(t, c)
 		s := &ticketServer{guardedServer: g, signer: newSigner()}
 		s.keyID = s.addKey(s.signer).ID
 		test(t, s)

@@ -171,6 +171,9 @@ func (s *State) recount() (sum uint64) {
 		e := s.events.at(i)
 		sum += digestEvent(e.revision, e.record)
 	}
+	for _, keys := range s.policy.ticketKeys {
+		sum += digestTicketKeys(keys)
+	}
 	for _, t := range s.policy.tokens {
 		sum += t.digest()
 	}

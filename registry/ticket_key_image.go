@@ -34,6 +34,10 @@ func ticketKeysRecord(keys []TicketKey) []byte {
 	return dst
 }
 
+func digestTicketKeys(keys []TicketKey) uint64 {
+	return mixString(hashC, string(ticketKeysRecord(keys)))
+}
+
 // setTicketKeys replaces the keys of a namespace, in the durable image, too.
 func (s *State) setTicketKeys(ns string, keys []TicketKey) {
 	if _, noted := s.image.ticketKeys[ns]; !noted {
@@ -47,11 +51,11 @@ func (s *State) setTicketKeys(ns string, keys []TicketKey) {
 func (s *State) indexTicketKeys(ns string, keys []TicketKey) {
 	old := s.policy.ticketKeys[ns]
 	if len(old) > 0 {
-		s.sum -= mixString(hashC, string(ticketKeysRecord(old)))
+		s.sum -= digestTicketKeys(old)
 		delete(s.policy.ticketKeys, ns)
 	}
 	if len(keys) > 0 {
-		s.sum += mixString(hashC, string(ticketKeysRecord(keys)))
+		s.sum += digestTicketKeys(keys)
 		s.policy.ticketKeys[ns] = keys
 	}
 	if s.bindings[ns] += countActive(keys) - countActive(old); s.bindings[ns] == 0 {

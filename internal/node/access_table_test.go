@@ -31,13 +31,14 @@ type accessRow struct {
 type accessScope int
 
 const (
-	withoutToken  accessScope = iota // the request needs no token
-	anyBinding                       // every valid token will do
-	inNamespace                      // the namespaces of the token must cover it
-	ownID                            // the namespaces and the ids of the token must cover it
-	everyID                          // the namespaces of the token must cover it, and it must not be bound to ids
-	allNamespaces                    // the token must not be bound to namespaces
-	wholeCluster                     // the token must not be bound at all
+	withoutToken     accessScope = iota // the request needs no token
+	anyBinding                          // every valid token will do
+	inNamespace                         // the namespaces of the token must cover it
+	ownID                               // the namespaces and the ids of the token must cover it
+	everyID                             // the namespaces of the token must cover it, and it must not be bound to ids
+	everyIDSomewhere                    // the token must not be bound to ids
+	allNamespaces                       // the token must not be bound to namespaces
+	wholeCluster                        // the token must not be bound at all
 )
 
 const (
@@ -104,6 +105,9 @@ var routeRows = []accessRow{
 	{"POST /v1/tokens", `{"role":"admin"}`, adminRole, wholeCluster, 201},
 	{"GET /v1/tokens", "", adminRole, wholeCluster, 200},
 	{"DELETE /v1/tokens/{id}", "", adminRole, wholeCluster, 200},
+	{"POST /v1/ticket-keys?ns=shop", `{}`, adminRole, everyID, 400},
+	{"GET /v1/ticket-keys?ns=shop", "", adminRole, everyID, 200},
+	{"DELETE /v1/ticket-keys/{id}", "", adminRole, everyIDSomewhere, 404}, // as for the key of a foreign namespace
 	{"GET /v1/access", "", allRoles, anyBinding, 200},
 	{"GET /v1/access/unsecured", "", operatorRoles, allNamespaces, 200},
 
@@ -137,6 +141,80 @@ var frameRows = []accessRow{
 	{"unwatch", `"watch":"none"`, allRoles, anyBinding, 400},
 }
 
+// ticketRow is a request that a ticket may send, or that differs from one only in its parameters.
+// Tickets are refused on the routes and operations that have no such row. Here {id} is a lease of
+// the owner ann in the room web, and bob is another owner.
+type ticketRow struct {
+	request, body string
+	claims        string // the ticket needs one of these
+	ofAnn         bool   // and must be that of ann
+	status        int
+}
+
+const (
+	noClaim      = ""
+	anyRoomClaim = "join see"
+	never        = "never"
+)
+
+var ticketRouteRows = []ticketRow{
+	{"PUT /v1/leases/{id}?ns=shop", `{"service":"web"}`, "join", true, 200},
+	{"POST /v1/leases?ns=shop", `{}`, noClaim, false, 201},
+	{"POST /v1/leases?ns=shop", `{"parent":{"id":"{id}","epoch":{epoch}}}`, noClaim, true, 201},
+	{"POST /v1/leases?ns=shop", `{"lock":"{id}"}`, never, false, 0},
+	{"POST /v1/registrations?ns=shop", `{"leases":[{"id":"{id}","service":"web"}]}`, "join", true, 200},
+	{"GET /v1/leases/{id}?ns=shop", "", noClaim, true, 200},
+	{"PATCH /v1/leases/{id}?ns=shop", `{"epoch":{epoch},"port":80}`, "join", true, 200},
+	{"DELETE /v1/leases/{id}?ns=shop&epoch={epoch}", "", noClaim, true, 200},
+	{"DELETE /v1/leases/{id}?ns=shop&evict=true", "", never, false, 0},
+	{"POST /v1/leases/{id}/heartbeat?ns=shop", `{"epoch":{epoch},"seq":1}`, "join", true, 200},
+
+	{"GET /v1/owners/{id}?ns=shop", "", "follow", false, 200}, // {id} is bob
+	{"POST /v1/lookup?ns=shop", `{"owners":["bob"]}`, "follow", false, 200},
+	{"POST /v1/lookup?ns=shop", `{"ids":["{id}"]}`, noClaim, true, 200},
+	{"GET /v1/alive?ns=shop&service=web", "", anyRoomClaim, false, 200},
+	{"GET /v1/alive?ns=shop&owner=ann", "", noClaim, true, 200},
+	{"GET /v1/alive?ns=shop&owner=bob", "", never, false, 0},
+	{"GET /v1/alive?ns=shop", "", never, false, 0},
+	{"GET /v1/alive?ns=shop&service=web&at_revision={epoch}", "", never, false, 0},
+	{"GET /v1/watch?ns=shop&wait_ms=0&service=web", "", anyRoomClaim, false, 200},
+	{"GET /v1/watch?ns=shop&wait_ms=0&service=web&view=count", "", anyRoomClaim, false, 200},
+	{"GET /v1/watch?ns=shop&wait_ms=0&id={id}", "", noClaim, true, 200},
+	{"GET /v1/watch?ns=shop&wait_ms=0&view=count", "", never, false, 0},
+	{"GET /v1/watch?ns=shop&wait_ms=0&tag=x", "", never, false, 0},
+	{"POST /v1/watch?ns=shop", `{"wait_ms":0,"view":"owners","owner":["bob"]}`, "follow", false, 200},
+	{"POST /v1/watch?ns=shop", `{"wait_ms":0,"owner":["bob"]}`, never, false, 0},
+
+	{"POST /v1/owners/{id}/messages?ns=shop", `{"body":1}`, "send", false, 201},
+	{"POST /v1/owners/{id}/messages?ns=shop", `{"body":1,"from":"ann"}`, "send", true, 201},
+	{"POST /v1/services/{id}/messages?ns=shop", `{"body":1}`, "join", false, 201}, // {id} is web
+	{"GET /v1/mailboxes/{id}/messages?ns=shop&wait_ms=0", "", noClaim, true, 200},
+	{"GET /v1/mailboxes/{id}/messages/{msg}?ns=shop", "", noClaim, true, 200},
+	{"POST /v1/mailboxes/{id}/ack?ns=shop", `{"ids":["{msg}"]}`, noClaim, true, 200},
+	{"POST /v1/mailboxes/{id}/nack?ns=shop", `{"ids":["{msg}"]}`, noClaim, true, 200},
+	{"GET /v1/mailboxes/{id}?ns=shop", "", noClaim, true, 200},
+	{"GET /v1/access", "", noClaim, false, 200},
+}
+
+var ticketFrameRows = []ticketRow{
+	{"register", `"id":"{id}","service":"web"`, "join", true, 200},
+	{"registrations", `"leases":[{"id":"{id}","service":"web"}]`, "join", true, 200},
+	{"heartbeat", `"id":"{id}","epoch":{epoch},"seq":1`, "join", true, 200},
+	{"update", `"id":"{id}","epoch":{epoch},"port":80`, "join", true, 200},
+	{"leave", `"id":"{id}","epoch":{epoch}`, noClaim, true, 200},
+	{"send", `"to":"{id}","body":1`, never, false, 0},
+	{"send", `"owner":"bob","body":1`, "send", false, 200},
+	{"send", `"service":"web","body":1`, "join", false, 200},
+	{"ack", `"id":"{id}","ids":["{msg}"]`, noClaim, true, 200},
+	{"nack", `"id":"{id}","ids":["{msg}"]`, noClaim, true, 200},
+	{"lookup", `"owners":["bob"]`, "follow", false, 200},
+	{"list", `"service":"web"`, anyRoomClaim, false, 200},
+	{"list", `"owner":"bob"`, never, false, 0},
+	{"watch", `"service":"web"`, anyRoomClaim, false, 200},
+	{"watch", `"view":"owners","owner":"bob"`, "follow", false, 200},
+	{"unwatch", `"watch":"none"`, noClaim, false, 400},
+}
+
 // tokenKind is a column of the tables. Each role has one token of each kind.
 type tokenKind struct {
 	name            string
@@ -150,11 +228,11 @@ var tokenKinds = []tokenKind{
 	{name: "wrong key", reason: wire.ReasonUnknownToken},
 	{name: "expired", reason: wire.ReasonExpiredToken},
 	{name: "revoked", reason: wire.ReasonRevokedToken},
-	{name: "wrong namespace", namespaces: []string{"default", "sho", "shop2"}},
+	{name: "wrong namespace", namespaces: []string{"default", "sho", "shop2"}, covers: []accessScope{everyIDSomewhere}},
 	{name: "other id", ids: []string{"web", "web-10*", "db-*"}, covers: []accessScope{inNamespace, allNamespaces}},
 	{name: "right id", namespaces: []string{"shop"}, ids: []string{"db-1", "web-*"}, covers: []accessScope{inNamespace, ownID}},
-	{name: "right namespace", namespaces: []string{"lab", "shop"}, covers: []accessScope{inNamespace, ownID, everyID}},
-	{name: "unbound", covers: []accessScope{inNamespace, ownID, everyID, allNamespaces, wholeCluster}},
+	{name: "right namespace", namespaces: []string{"lab", "shop"}, covers: []accessScope{inNamespace, ownID, everyID, everyIDSomewhere}},
+	{name: "unbound", covers: []accessScope{inNamespace, ownID, everyID, everyIDSomewhere, allNamespaces, wholeCluster}},
 }
 
 // accessOutcome is the content of a cell.

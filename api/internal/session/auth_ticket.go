@@ -10,7 +10,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
-	"github.com/rollcall/rollcall/registry/watch"
 )
 
 // ticketOps are the ops that a session with a ticket may send besides auth and unwatch. Each checks
@@ -34,6 +33,7 @@ func (c *session) refreshTicket(q call, f *params.Members) {
 		c.sendError(&q, err)
 		return
 	}
+	c.recheckWatches()
 	c.mu.Lock()
 	epochs := slices.Collect(maps.Keys(c.leases.byEpoch))
 	c.mu.Unlock()
@@ -43,10 +43,6 @@ func (c *session) refreshTicket(q call, f *params.Members) {
 		_ = s.EndMemberships(context.Background(), leaves) // the next renewal tries again, and needs it to succeed
 		c.sendAnswer(&q, c.caller.DescribeTicket(), nil)
 	})
-}
-
-func (c *session) authorizeWatch(f *watch.Filter) error {
-	return c.server.Access.AuthorizeWatch(c.caller, f)
 }
 
 // renewWithout begins a heartbeat after it has ended the memberships that the ticket does not allow.

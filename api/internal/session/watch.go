@@ -19,7 +19,7 @@ import (
 
 // watchPool stands for the subscriptions of the Node, which has at least this capacity.
 func (s *Server) watchPool() tenancy.Pool {
-	return tenancy.Pool{Name: "watches of sessions", Size: int64(backend.SessionWatches(s.Limits.Sessions))}
+	return tenancy.Pool{Name: "watches of sessions", Size: int64(backend.SessionWatches(s.Limits.Sessions)), PerOwner: tenancy.OwnerWatches}
 }
 
 // watcher is one watch of a session. Except for opening and closing the
@@ -78,23 +78,27 @@ func (c *session) openWatch(_ context.Context, q *call, f *params.Members) (any,
 		w.releasePart(c.server)
 		return nil, nil, err
 	}
+	c.recheckWatch(w, &filter) // a refresh of the ticket may have missed it
 	return watchOpened{after}, func() { c.startWatch(w) }, nil
 }
 
-// recheckWatches ends the watches whose filters check refuses. Each gets the error under its rid,
-// in place of its next event. The caller does not hold mu.
-func (c *session) recheckWatches(check func(*watch.Filter) error) {
+// recheckWatches ends the watches whose filters the session's ticket does not allow. Each gets
+// the error under its rid, in place of its next event. The caller does not hold mu.
+func (c *session) recheckWatches() {
 	c.mu.Lock()
 	watches := slices.Clone(c.watches)
 	c.mu.Unlock()
 	for _, w := range watches {
-		filter := w.feed.Filter()
-		if err := check(&filter); err != nil {
-			c.mu.Lock()
-			w.refusal = err
-			notify.Wake(c.watchReady)
-			c.mu.Unlock()
-		}
+		c.recheckWatch(w, new(w.feed.Filter()))
+	}
+}
+
+func (c *session) recheckWatch(w *watcher, filter *watch.Filter) {
+	if err := c.server.Access.AuthorizeWatch(c.caller, filter); err != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		w.refusal = err
+		notify.Wake(c.watchReady)
 	}
 }
 

@@ -149,7 +149,7 @@ func NewReader(s *ops.Service) *Reader {
 // Begin begins a snapshot at a revision that is not older than the call. Take or Next must
 // follow, since the snapshot may hold its first part.
 func (s *Reader) Begin(tenant tenancy.Tenant, f watch.Filter, asCBOR bool) (*Snapshot, error) {
-	sn := &Snapshot{reader: s, tenant: tenant, filter: f, AsCBOR: asCBOR}
+	sn := &Snapshot{reader: s, tenant: tenant.Whole(), filter: f, AsCBOR: asCBOR}
 	p, err := s.firstPart(sn)
 	if err != nil {
 		return nil, err

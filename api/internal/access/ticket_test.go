@@ -1,0 +1,87 @@
+package access
+
+import (
+	"crypto/ed25519"
+	"crypto/x509"
+	"fmt"
+	"log/slog"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
+	"github.com/rollcall/rollcall/api/internal/metrics"
+	"github.com/rollcall/rollcall/api/internal/ratelimit"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// newTicketGuard returns a guard, and a valid ticket that follows so many UUIDs.
+func newTicketGuard(t testing.TB, follows int) (*Guard, string) {
+	public, private, _ := ed25519.GenerateKey(nil)
+	der, _ := x509.MarshalPKIXPublicKey(public)
+	node := backendtest.New(0)
+	node.Apply(&registry.SetRules{Level: registry.TicketRules}, &registry.AddTicketKey{Key: registry.TicketKey{ID: "k", NS: "chat", Algorithm: "EdDSA", Public: string(der)}})
+	m, err := metrics.New(prometheus.NewRegistry())
+	if err != nil {
+		t.Fatal(err)
+	}
+	follow := make([]string, follows)
+	for i := range follow {
+		follow[i] = fmt.Sprintf("%036d", i)
+	}
+	text, _ := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{
+		"aud": "rollcall:chat", "sub": "ann", "exp": time.Now().Add(time.Hour).Unix(), "join": []string{"a", "b", "c"}, "follow": follow,
+	}).SignedString(private)
+	return NewGuard(Config{Mode: Required}, ratelimit.Rates{}, node, m, slog.Default()), text
+}
+
+// holdTickets authenticates n times, and tracks each caller like a session.
+func holdTickets(t testing.TB, g *Guard, text string, n int) {
+	for range n {
+		who, err := g.AuthenticateTicket(t.Context(), Caller{}, string([]byte(text))) // a copy, so that keeping it shows
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(g.TrackStream(who, func(error) {}))
+	}
+}
+
+func TestTicketIsSmallInMemory(t *testing.T) {
+	const n = 100
+	g, text := newTicketGuard(t, 300)
+	heap := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC() // empties pools
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	holdTickets(t, g, text, 1)
+	before := heap()
+	holdTickets(t, g, text, n)
+	each := (heap() - before) / n
+	t.Logf("a ticket of %d bytes takes %d", len(text), each)
+	if each > 6<<10 {
+		t.Errorf("a ticket takes %d bytes, want at most 6 KiB", each)
+	}
+}
+
+func BenchmarkAuthenticateTicket(b *testing.B) {
+	g, text := newTicketGuard(b, 300)
+	for b.Loop() {
+		if _, err := g.AuthenticateTicket(b.Context(), Caller{}, text); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
+
+func BenchmarkSweep20000Tickets(b *testing.B) {
+	g, text := newTicketGuard(b, 0)
+	holdTickets(b, g, text, 20_000)
+	for b.Loop() {
+		g.sweepTokens()
+	}
+}
