@@ -11,6 +11,7 @@ import (
 // foreignNames look like names of this project, but belong to something else.
 var foreignNames = []string{
 	"EventSource", "readyState", "WebSocket", "Cookie", // browsers
+	"getTicket", "Infinity", "RollcallError", // JavaScript
 	"Checks.Status", "ContentHash", "SocketPath", // Consul
 	"grpc.WithAuthority", "grpc.WithIdleTimeout", "Unavailable", // grpc-go
 	"concurrency.Mutex",         // etcd

@@ -40,7 +40,7 @@ var Emitter = class {
 // src/errors.ts
 var RollcallError = class extends Error {
   name = "RollcallError";
-  /** The code of the server's problem, or `closed`, `disconnected`, `timeout` or `ticket_failed`. */
+  /** The code of the server's problem, or `closed`, `evicted`, `timeout` or `ticket_failed`. */
   code;
   /** The server's response, if the server refused. */
   problem;
@@ -103,9 +103,11 @@ var Inbox = class {
     await this.#acking;
   }
   #next() {
+    const unheard = /* @__PURE__ */ new Set();
     for (const mail of this.#waiting.values()) {
-      const handlers = this.#route(mail.service);
+      const handlers = unheard.has(mail.service) ? void 0 : this.#route(mail.service);
       if (handlers) return [mail, handlers];
+      unheard.add(mail.service);
     }
     return void 0;
   }
@@ -179,9 +181,6 @@ function within(ms, promise, late) {
   const expired = new Promise((resolve) => cancel = after(ms, resolve));
   return Promise.race([promise, expired.then(late)]).finally(() => cancel());
 }
-function clamp(value, min, max) {
-  return Math.min(Math.max(value, min), max);
-}
 function backoff(failures, max = 5e3) {
   return Math.min(max, 100 * 2 ** failures) * (0.25 + 0.75 * Math.random());
 }
@@ -206,6 +205,8 @@ var Notifier = class {
 
 // src/socket.ts
 var defaultSilence = 8e3;
+var stall = 1500;
+var catchUp = 100;
 var maxFrame = 1 << 20;
 var closeTimeout = 1e3;
 var closeNormal = 1e3;
@@ -254,10 +255,12 @@ var Socket = class {
   call(request, { silence = defaultSilence, accept } = {}) {
     const rid = ++this.#lastRID;
     let cancel;
-    const expectFrame = (received) => {
-      cancel = after(silence, () => {
-        if (this.#received === received) this.drop(`no response for ${silence} ms`);
-        else expectFrame(this.#received);
+    const expectFrame = (ms) => {
+      const [received, due] = [this.#received, Date.now() + ms];
+      cancel = after(ms, () => {
+        if (this.#received !== received) expectFrame(silence);
+        else if (Date.now() > due + stall) expectFrame(catchUp);
+        else this.drop(`no response for ${silence} ms`);
       });
     };
     return new Promise((resolve, reject) => {
@@ -269,7 +272,7 @@ var Socket = class {
         resolve(response);
       };
       this.#calls.set(rid, { length: text.length, resolve: succeed, reject });
-      expectFrame(this.#received);
+      expectFrame(silence);
       if (this.#unsent) this.#unsent.push(text);
       else this.#ws.send(text);
     }).finally(() => {
@@ -366,23 +369,22 @@ var Socket = class {
 
 // src/tickets.ts
 var fetchTimeout = 1e4;
+var minLife = 2e3;
 var minRefreshDelay = 500;
 var Tickets = class {
   #getTicket;
   #report;
-  #onRefresh;
   // The last ticket that a node accepted. It lets the client reconnect while the backend is down.
   #accepted;
   #cancelRefresh;
   #stopped = new AbortController();
-  constructor(getTicket, report, onRefresh) {
+  constructor(getTicket, report) {
     this.#getTicket = getTicket;
     this.#report = report;
-    this.#onRefresh = onRefresh;
   }
   /** Returns a ticket for a new socket. */
   async current() {
-    return this.#accepted && Date.now() < this.#accepted.expiresAt ? this.#accepted.ticket : this.#fetch();
+    return this.#accepted && Date.now() + minLife < this.#accepted.expiresAt ? this.#accepted.ticket : this.#fetch();
   }
   /** Presents a ticket on a socket, and schedules its refresh. */
   async present(socket, ticket, silence) {
@@ -395,7 +397,6 @@ var Tickets = class {
   /** Replaces the ticket of a socket with a new one. */
   async refresh(socket) {
     await this.present(socket, await this.#fetch());
-    this.#onRefresh();
   }
   /** Makes the next socket fetch a new ticket. */
   forget() {
@@ -442,7 +443,7 @@ var Tickets = class {
 var stableAfter = 5e3;
 var failoverAfter = 1500;
 function silenceFor(ttl) {
-  return clamp(ttl / 4, 1e3, 5e3);
+  return Math.min(Math.max(ttl / 4, 1e3), 5e3);
 }
 var Session = class extends Emitter {
   report;
@@ -458,10 +459,10 @@ var Session = class extends Emitter {
   #lastFailure;
   #changed = new Notifier();
   constructor(options) {
-    super(["change", "check", "push"], options.report);
+    super(["change", "wake", "push"], options.report);
     this.#options = options;
     this.report = options.report;
-    this.tickets = options.getTicket && new Tickets(options.getTicket, options.report, () => this.emit("check", void 0));
+    this.tickets = options.getTicket && new Tickets(options.getTicket, options.report);
   }
   get isOpen() {
     return this.#admitted && !this.#socket?.reason;
@@ -479,7 +480,6 @@ var Session = class extends Emitter {
       try {
         const socket = await this.#open(urls[next++ % urls.length]);
         this.#setAdmitted(true);
-        this.emit("check", void 0);
         const reason = this.#lastFailure = await socket.ended;
         if (hasCode(reason.cause, "unauthenticated")) this.tickets?.forget();
         if (Date.now() - began > stableAfter) failures = 0;
@@ -541,13 +541,14 @@ var Session = class extends Emitter {
     this.#setAdmitted(false);
   }
   resume() {
+    if (!this.suspended) return;
     this.suspended = false;
-    this.#setAdmitted(this.#admitted);
+    this.#setAdmitted(false);
   }
   /** Cuts pauses short and checks the leases, because the network or the page is back. */
   wake() {
     this.#changed.notify();
-    this.emit("check", void 0);
+    this.emit("wake", void 0);
   }
   async close(reason) {
     if (this.closed) return;
@@ -682,7 +683,7 @@ var Lease = class extends Emitter {
     const session = this.#session;
     const subscriptions = [
       session.on("change", () => this.#sessionChanged()),
-      session.on("check", () => this.#check()),
+      session.on("wake", () => this.#parent ?? this.#check()),
       session.on("push", (push) => this.#receive(push))
     ];
     if (this.#parent) this.#parent.#children.add(this);
@@ -750,9 +751,10 @@ var Lease = class extends Emitter {
       this.#due = false;
       this.#confirm(true);
     } catch (error) {
-      if (hasCode(error, "stale_sequence")) grant.seq = error.problem?.current_seq ?? grant.seq + 1;
-      else if (isGone(error)) this.#lose(epoch, error.problem?.certificate, error.code === "superseded");
-      else throw error;
+      if (isGone(error)) return this.#lose(epoch, error.problem?.certificate, error.code === "superseded");
+      if (!hasCode(error, "stale_sequence")) throw error;
+      grant.seq = error.problem?.current_seq ?? grant.seq + 1;
+      this.#due = true;
     }
   }
   async #release() {
@@ -804,6 +806,10 @@ var Lease = class extends Emitter {
     for (const child of this.#children) child.#lose(child.#epoch, void 0, false);
     this.emit("lost", record);
     if (replaced && !this.#parent) return this.#close(new RollcallError("superseded", `another client has registered the id ${this.#id}`));
+    const isDevice = this.#spec.leave_on_close_ms !== void 0;
+    if (record?.cause === "evicted" && !record.with_parent && !isDevice) {
+      return this.#close(new RollcallError("evicted", `an operator has evicted the lease ${this.#id}`));
+    }
     this.#confirm(false);
     this.#changed.notify();
   }
@@ -814,6 +820,7 @@ var Lease = class extends Emitter {
   #sessionChanged() {
     if (this.#session.closed) this.#close(this.#session.closed);
     else if (!this.#session.isOpen) this.#confirm(false);
+    else this.#check();
   }
   #close(reason) {
     if (this.#closed) return;
@@ -941,8 +948,7 @@ async function send(session, from, to, body, { ttl } = {}) {
 }
 
 // src/room.ts
-var minFlagTTL = 3e3;
-var maxFlagTTL = 3e4;
+var flagTTL = 1e4;
 var minFlagTime = 500;
 var Room = class extends Emitter {
   name;
@@ -1001,7 +1007,7 @@ var Room = class extends Emitter {
       return;
     }
     if (!lease) {
-      const spec = { service: this.name, tags: [flagPrefix + name], ttl_ms: Math.round(clamp(ms, minFlagTTL, maxFlagTTL)) };
+      const spec = { service: this.name, tags: [flagPrefix + name], ttl_ms: flagTTL };
       lease = new Lease(session, spec, { parent: device });
       lease.registered.catch(() => void 0);
       lease.on("closed", (reason) => {
@@ -1265,7 +1271,12 @@ var Client = class extends Emitter {
   async refreshTicket() {
     const { tickets } = this.#session;
     if (!tickets) throw new TypeError("refreshTicket needs the option getTicket");
-    await this.#session.limit("refreshTicket", (signal) => this.#session.retry((socket) => tickets.refresh(socket), { signal }));
+    const attempt = (socket) => tickets.refresh(socket).catch((error) => {
+      if (!hasCode(error, "unauthenticated")) throw error;
+      return error;
+    });
+    const refused = await this.#session.limit("refreshTicket", (signal) => this.#session.retry(attempt, { signal }));
+    if (refused) throw refused;
   }
   /** Disconnects for good. Registered services leave at once, and the device after its grace period. */
   close() {

@@ -6,6 +6,7 @@ import { type ConnectOptions, type Settings, settingsFrom } from './options.js';
 import { type JoinOptions, Room } from './room.js';
 import { type Recipient, send, type SendOptions, type Sent } from './send.js';
 import { Session } from './session.js';
+import type { Socket } from './socket.js';
 import { after, within } from './time.js';
 import { type Presence, Watches } from './watch.js';
 import type { LeaseEvent, LeaseInfo, Meta, Snapshot } from './wire.js';
@@ -202,7 +203,14 @@ export class Client extends Emitter<ClientEvents> {
   async refreshTicket(): Promise<void> {
     const { tickets } = this.#session;
     if (!tickets) throw new TypeError('refreshTicket needs the option getTicket');
-    await this.#session.limit('refreshTicket', (signal) => this.#session.retry((socket) => tickets.refresh(socket), { signal }));
+    // A refusal of the new ticket leaves the old one valid, so it must not reach retry, which would reconnect.
+    const attempt = (socket: Socket) =>
+      tickets.refresh(socket).catch((error: unknown) => {
+        if (!hasCode(error, 'unauthenticated')) throw error;
+        return error;
+      });
+    const refused = await this.#session.limit('refreshTicket', (signal) => this.#session.retry(attempt, { signal }));
+    if (refused) throw refused;
   }
 
   /** Disconnects for good. Registered services leave at once, and the device after its grace period. */

@@ -59,9 +59,11 @@ export class Inbox {
   }
 
   #next(): [Mail, Listener<Message>[]] | undefined {
+    const unheard = new Set<string | undefined>();
     for (const mail of this.#waiting.values()) {
-      const handlers = this.#route(mail.service);
+      const handlers = unheard.has(mail.service) ? undefined : this.#route(mail.service);
       if (handlers) return [mail, handlers];
+      unheard.add(mail.service);
     }
     return undefined;
   }

@@ -117,7 +117,7 @@ export class Lease extends Emitter<LeaseEvents> {
     const session = this.#session;
     const subscriptions = [
       session.on('change', () => this.#sessionChanged()),
-      session.on('check', () => this.#check()),
+      session.on('wake', () => this.#parent ?? this.#check()),
       session.on('push', (push) => this.#receive(push)),
     ];
     if (this.#parent) this.#parent.#children.add(this);
@@ -189,9 +189,10 @@ export class Lease extends Emitter<LeaseEvents> {
       this.#due = false;
       this.#confirm(true);
     } catch (error) {
-      if (hasCode(error, 'stale_sequence')) grant.seq = error.problem?.current_seq ?? grant.seq + 1;
-      else if (isGone(error)) this.#lose(epoch, error.problem?.certificate, error.code === 'superseded');
-      else throw error;
+      if (isGone(error)) return this.#lose(epoch, error.problem?.certificate, error.code === 'superseded');
+      if (!hasCode(error, 'stale_sequence')) throw error;
+      grant.seq = error.problem?.current_seq ?? grant.seq + 1;
+      this.#due = true;
     }
   }
 
@@ -249,6 +250,11 @@ export class Lease extends Emitter<LeaseEvents> {
     this.emit('lost', record);
     // Two holders of one id would take it from each other for ever.
     if (replaced && !this.#parent) return this.#close(new RollcallError('superseded', `another client has registered the id ${this.#id}`));
+    // A device comes back after an eviction, as it would after a reload.
+    const isDevice = this.#spec.leave_on_close_ms !== undefined;
+    if (record?.cause === 'evicted' && !record.with_parent && !isDevice) {
+      return this.#close(new RollcallError('evicted', `an operator has evicted the lease ${this.#id}`));
+    }
     this.#confirm(false);
     this.#changed.notify();
   }
@@ -261,6 +267,8 @@ export class Lease extends Emitter<LeaseEvents> {
   #sessionChanged(): void {
     if (this.#session.closed) this.#close(this.#session.closed);
     else if (!this.#session.isOpen) this.#confirm(false);
+    // Only the socket that renewed a lease last hears of its end. So a child without a TTL needs this heartbeat, too.
+    else this.#check();
   }
 
   #close(reason: Error | undefined): void {

@@ -5,7 +5,7 @@ import { Lease } from './lease.js';
 import { flagPrefix, type Person, Roster } from './roster.js';
 import { send, type SendOptions, type Sent } from './send.js';
 import type { Session } from './session.js';
-import { after, clamp } from './time.js';
+import { after } from './time.js';
 import type { Watches } from './watch.js';
 import type { CountEvent, LeaseEvent, Meta, MetaPatch, Snapshot } from './wire.js';
 
@@ -32,9 +32,7 @@ export interface RoomHost {
   owner: string;
 }
 
-// The client clears a flag on time. Its TTL only matters if the client disappears.
-const minFlagTTL = 3000;
-const maxFlagTTL = 30_000;
+const flagTTL = 10_000; // only matters if the client disappears: it clears a flag on time
 const minFlagTime = 500; // a flag that is set again and again must not flood the event log
 
 /** This client's membership of a room, and the people in it. */
@@ -104,7 +102,7 @@ export class Room extends Emitter<RoomEvents> {
       return;
     }
     if (!lease) {
-      const spec = { service: this.name, tags: [flagPrefix + name], ttl_ms: Math.round(clamp(ms, minFlagTTL, maxFlagTTL)) };
+      const spec = { service: this.name, tags: [flagPrefix + name], ttl_ms: flagTTL };
       lease = new Lease(session, spec, { parent: device });
       lease.registered.catch(() => undefined); // closed has the same reason
       lease.on('closed', (reason) => {

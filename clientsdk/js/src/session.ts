@@ -2,7 +2,7 @@ import { Emitter, type Report } from './emitter.js';
 import { hasCode, isTransient, RollcallError, toError } from './errors.js';
 import { type CallOptions, Socket, type WebSocketConstructor } from './socket.js';
 import { type GetTicket, Tickets } from './tickets.js';
-import { backoff, clamp, Notifier, within } from './time.js';
+import { backoff, Notifier, within } from './time.js';
 import type { Admission, Push, Request } from './wire.js';
 
 export interface SessionOptions {
@@ -19,8 +19,8 @@ export interface SessionOptions {
 interface SessionEvents {
   /** A socket was admitted or has ended, or the session was suspended or closed. */
   change: undefined;
-  /** Leases should be renewed at once: they may have ended, or the node may not know their session. */
-  check: undefined;
+  /** The machine or the page may have slept. */
+  wake: undefined;
   push: Push;
 }
 
@@ -35,7 +35,7 @@ const failoverAfter = 1500; // a node that has found no leader for this long may
 
 /** Returns how long a node may stay silent, so that a lease with this TTL has time to fail over. */
 export function silenceFor(ttl: number): number {
-  return clamp(ttl / 4, 1000, 5000);
+  return Math.min(Math.max(ttl / 4, 1000), 5000);
 }
 
 /** Keeps one admitted socket open to any of the nodes, and retries requests across sockets. */
@@ -55,10 +55,10 @@ export class Session extends Emitter<SessionEvents> {
   #changed = new Notifier();
 
   constructor(options: SessionOptions) {
-    super(['change', 'check', 'push'], options.report);
+    super(['change', 'wake', 'push'], options.report);
     this.#options = options;
     this.report = options.report;
-    this.tickets = options.getTicket && new Tickets(options.getTicket, options.report, () => this.emit('check', undefined));
+    this.tickets = options.getTicket && new Tickets(options.getTicket, options.report);
   }
 
   get isOpen(): boolean {
@@ -78,7 +78,6 @@ export class Session extends Emitter<SessionEvents> {
       try {
         const socket = await this.#open(urls[next++ % urls.length] as string);
         this.#setAdmitted(true);
-        this.emit('check', undefined);
         const reason = (this.#lastFailure = await socket.ended);
         if (hasCode(reason.cause, 'unauthenticated')) this.tickets?.forget();
         if (Date.now() - began > stableAfter) failures = 0;
@@ -148,14 +147,15 @@ export class Session extends Emitter<SessionEvents> {
   }
 
   resume(): void {
+    if (!this.suspended) return;
     this.suspended = false;
-    this.#setAdmitted(this.#admitted);
+    this.#setAdmitted(false);
   }
 
   /** Cuts pauses short and checks the leases, because the network or the page is back. */
   wake(): void {
     this.#changed.notify();
-    this.emit('check', undefined);
+    this.emit('wake', undefined);
   }
 
   async close(reason: Error): Promise<void> {

@@ -24,6 +24,8 @@ interface Stream {
 }
 
 const defaultSilence = 8000; // a node responds within 5 s, if only with a problem
+const stall = 1500; // a timer that is this late was blocked, and so were the frames
+const catchUp = 100; // for those frames
 const maxFrame = 1 << 20;
 const closeTimeout = 1000;
 const closeNormal = 1000; // ends leases that leave on close
@@ -77,10 +79,12 @@ export class Socket {
   call<T>(request: Request, { silence = defaultSilence, accept }: CallOptions<T> = {}): Promise<T> {
     const rid = ++this.#lastRID;
     let cancel: (() => void) | undefined;
-    const expectFrame = (received: number) => {
-      cancel = after(silence, () => {
-        if (this.#received === received) this.drop(`no response for ${silence} ms`);
-        else expectFrame(this.#received);
+    const expectFrame = (ms: number) => {
+      const [received, due] = [this.#received, Date.now() + ms];
+      cancel = after(ms, () => {
+        if (this.#received !== received) expectFrame(silence);
+        else if (Date.now() > due + stall) expectFrame(catchUp);
+        else this.drop(`no response for ${silence} ms`);
       });
     };
     return new Promise<T>((resolve, reject) => {
@@ -92,7 +96,7 @@ export class Socket {
         resolve(response);
       };
       this.#calls.set(rid, { length: text.length, resolve: succeed, reject });
-      expectFrame(this.#received);
+      expectFrame(silence);
       if (this.#unsent) this.#unsent.push(text);
       else this.#ws.send(text);
     }).finally(() => {

@@ -7,27 +7,26 @@ import type { Admission } from './wire.js';
 export type GetTicket = () => string | Promise<string>;
 
 const fetchTimeout = 10_000;
+const minLife = 2000; // of a ticket that is used again: the node ends the leases of one that expires
 const minRefreshDelay = 500; // for a backend that returns the same ticket until it expires
 
 /** Fetches tickets from the application, and replaces a socket's ticket before it expires. */
 export class Tickets {
   #getTicket: GetTicket;
   #report: Report;
-  #onRefresh: () => void;
   // The last ticket that a node accepted. It lets the client reconnect while the backend is down.
   #accepted: { ticket: string; expiresAt: number } | undefined;
   #cancelRefresh: (() => void) | undefined;
   #stopped = new AbortController();
 
-  constructor(getTicket: GetTicket, report: Report, onRefresh: () => void) {
+  constructor(getTicket: GetTicket, report: Report) {
     this.#getTicket = getTicket;
     this.#report = report;
-    this.#onRefresh = onRefresh;
   }
 
   /** Returns a ticket for a new socket. */
   async current(): Promise<string> {
-    return this.#accepted && Date.now() < this.#accepted.expiresAt ? this.#accepted.ticket : this.#fetch();
+    return this.#accepted && Date.now() + minLife < this.#accepted.expiresAt ? this.#accepted.ticket : this.#fetch();
   }
 
   /** Presents a ticket on a socket, and schedules its refresh. */
@@ -42,7 +41,6 @@ export class Tickets {
   /** Replaces the ticket of a socket with a new one. */
   async refresh(socket: Socket): Promise<void> {
     await this.present(socket, await this.#fetch());
-    this.#onRefresh();
   }
 
   /** Makes the next socket fetch a new ticket. */

@@ -28,10 +28,6 @@ export function within<T>(ms: number, promise: Promise<T>, late: () => T): Promi
   return Promise.race([promise, expired.then(late)]).finally(() => cancel());
 }
 
-export function clamp(value: number, min: number, max: number): number {
-  return Math.min(Math.max(value, min), max);
-}
-
 /** Returns the pause after a number of failures in a row: exponential, with jitter. */
 export function backoff(failures: number, max = 5000): number {
   return Math.min(max, 100 * 2 ** failures) * (0.25 + 0.75 * Math.random());

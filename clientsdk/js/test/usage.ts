@@ -1,0 +1,23 @@
+// Compiled against the installed package, to check its types. It does not run.
+import { connect, type Person, RollcallError } from '@rollcall/client';
+
+declare const url: string, friendIds: string[], input: HTMLInputElement;
+declare function getTicket(): Promise<string>;
+declare function draw(people: readonly Person[]): void;
+declare function dot(owner: string, online: boolean, lastSeen?: Date): void;
+
+const me = await connect(url, { getTicket });
+const room = await me.join('lobby', { name: 'Ann' });
+room.on('change', () => draw(room.people));
+input.oninput = () => room.flag('typing', 3000);
+me.follow(friendIds, (f) => dot(f.owner, f.online, f.lastSeen));
+
+me.on('message', (message) => message.sentAt.getTime());
+me.on('error', (error) => error instanceof RollcallError && error.problem?.field);
+me.watch({ service: 'web' }, (event) => (event.type === 'snapshot' ? event.leases : event.lease));
+// @ts-expect-error: no such event
+room.on('changed', () => undefined);
+// @ts-expect-error: values are strings
+await room.update({ age: 7 });
+// @ts-expect-error: internal
+room.close(undefined);
