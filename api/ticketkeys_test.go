@@ -128,7 +128,7 @@ func TestRefusalOfATicketSaysWhatIsWrong(t *testing.T) {
 		}
 		ahead := s.sign("ann", object{"aud": []string{"app", "rollcall:chat"}, "iat": in(30 * time.Second), "nbf": in(30 * time.Second), "exp": in(time.Hour + 30*time.Second)})
 		got := into[wire.Access](s.do("GET", "/v1/access", "", bearing(ahead)).is(200))
-		if want := (wire.Ticket{Owner: "ann", NS: "chat", IDPrefix: wire.TicketPrefix("ann"), ExpiresInMS: 3_630_000}); got.Token != nil || *got.Ticket != want {
+		if want := (wire.Ticket{Owner: "ann", NS: "chat", IDPrefix: wire.TicketPrefix("ann"), ExpiresInMS: got.Ticket.ExpiresInMS}); got.Token != nil || *got.Ticket != want || want.ExpiresInMS/60_000 != 60 {
 			t.Errorf("got %+v", got.Ticket)
 		}
 

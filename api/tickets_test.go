@@ -94,7 +94,7 @@ func TestFollowerSeesNoDevicesOrRooms(t *testing.T) {
 
 func TestNarrowerRefreshEndsWatchesAndMemberships(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
-		ann := s.arrive("ann", object{"join": []string{"lobby", "secret"}, "follow": []string{"bob"}}, "lobby", "secret")
+		ann := s.arrive("ann", object{"join": []string{"lobby", "secret"}, "follow": []string{"bob"}, "exp": time.Now().Unix() + 3}, "lobby", "secret")
 		for rid, members := range map[string]object{"lobby": {"service": "lobby"}, "secret": {"service": "secret"}, "bob": {"view": "owners", "owner": "bob"}} {
 			members["op"], members["rid"] = "watch", rid
 			ann.send(members)
@@ -104,10 +104,10 @@ func TestNarrowerRefreshEndsWatchesAndMemberships(t *testing.T) {
 		ann.request("auth", object{"ticket": "nonsense"}).refused(t, wire.CodeUnauthenticated, "")
 		s.wantLeases("ann", "d lobby secret")
 
-		ann.request("auth", object{"ticket": s.sign("ann", object{"join": []string{"lobby"}, "exp": time.Now().Add(time.Hour).Unix()})}).ok(t)
+		ann.request("auth", object{"ticket": s.sign("ann", joining("lobby"))}).ok(t)
 		s.wantLeases("ann", "d lobby")
-		for seq := range 21 { // beyond the end of the first ticket
-			time.Sleep(30 * time.Second)
+		for seq := range 5 { // beyond the end of the first ticket
+			time.Sleep(time.Second)
 			ann.beat(seq + 1).ok(t)
 		}
 		ended := map[any]any{}
