@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -49,6 +50,22 @@ func TestMessageWaitsForAnOwner(t *testing.T) {
 			t.Errorf("%s reads %+v", id, got)
 		}
 	}
+}
+
+func TestWhoSeesWhatWaitsForOwners(t *testing.T) {
+	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
+		g.node.do(&registry.SetRules{Level: registry.PresenceRules})
+		g.do("POST", mailToAnn, `{"body":1}`, showing(g.first)).is(201)
+		bound := g.addRole(wire.RoleService, "a")
+		for token, want := range map[string]int{g.addRole(wire.RoleOperator): 1, g.addRole(wire.RoleReader): 0, bound: 0} {
+			if got := into[wire.Owner](g.do("GET", "/v1/owners/auth0%7Cann", "", showing(token)).is(200)); got.Waiting != want {
+				t.Errorf("owner %+v, want %d waiting", got, want)
+			}
+		}
+		if list := into[wire.MailboxesPage](g.do("GET", "/v1/mailboxes", "", showing(bound)).is(200)); list.Waiting != 0 {
+			t.Errorf("a bound token lists %+v", list)
+		}
+	})
 }
 
 func TestSessionSendsToOwnersAndServices(t *testing.T) {

@@ -239,6 +239,7 @@ func (c *Ack) apply(s *State) Result {
 		for _, slot := range originals {
 			s.endOriginal(slot)
 		}
+		s.topUp(b)
 	}
 	return s.withMail(s.unchangedResult(OK), b, &MailResult{Acked: len(slots)})
 }

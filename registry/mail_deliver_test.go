@@ -2,6 +2,7 @@ package registry
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"testing"
 )
@@ -37,6 +38,9 @@ func (b ownerMail) expect(want Code, c Command) Result {
 		b.t.Fatalf("%+v: code %d, want %d", c, r.Code, want)
 	}
 	b.check()
+	if got, err := DecodeResults(AppendResults(nil, []Result{r})); err != nil || !reflect.DeepEqual(got[0].Fanout, r.Fanout) {
+		b.t.Fatalf("forwarded as %+v, %v", got, err)
+	}
 	return r
 }
 
@@ -194,6 +198,17 @@ func TestRoomReachesEachMailboxOnce(t *testing.T) {
 	b.shows("tab.1")
 	b.shows("elsewhere")
 	b.shows("m", 7)
+}
+
+func TestFullDeviceGetsWhatWaitsOnceItAcknowledges(t *testing.T) {
+	b := newOwnerMail(t)
+	b.limits(MailLimits{Messages: 2})
+	b.join("tab.1", b.expect(OK, deviceGrant("tab", "ann")))
+	b.deliver(toRoom(1), 1, 0)
+	b.deliver(toRoom(2), 1, 0)
+	b.deliver(toOwner("ann", 3), 0, 1)
+	b.acknowledge("tab", 1, 2)
+	b.shows("tab", 3)
 }
 
 // fillRoom adds n leases to the room, each with the owner that ownerOf returns.

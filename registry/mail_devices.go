@@ -34,13 +34,30 @@ func (s *State) abandonCopies(slot uint32) {
 // welcome gives a new lease the messages that wait for its owner, if it is a device.
 func (s *State) welcome(l *Lease) {
 	b := s.mailboxOf(l.Slot)
-	if l.Spec.IsDevice() && s.Waiting(l.NS, l.Spec.Owner) > 0 {
-		if b == nil || !b.behind {
-			b = s.prepareMailbox(l.NS, l.ID, b)
-			s.markMailboxChanged(b)
+	if l.Spec.IsDevice() && s.Waiting(l.NS, l.Spec.Owner) > 0 && (b == nil || !b.behind) {
+		b = s.prepareMailbox(l.NS, l.ID, b)
+		s.markMailboxChanged(b)
+		s.fallBehind(b, 0)
+	}
+	s.tryCatchUp(b)
+}
+
+// topUp gives a device that has acknowledged messages the waiting ones that did not fit before. A
+// device that has missed none has at least as many copies as wait, so most acks scan nothing.
+func (s *State) topUp(b *mailbox) {
+	if s.WaitingIn(b.NS) == 0 {
+		return
+	}
+	if slot, alive := s.findID(b.NS, b.ID); alive {
+		if spec := s.leases.at(slot).ties(); spec.IsDevice() && int(b.copies) < s.Waiting(b.NS, spec.Owner) {
 			s.fallBehind(b, 0)
+			s.tryCatchUp(b)
 		}
 	}
+}
+
+// tryCatchUp makes a mailbox, which may be nil, catch up if the entry has steps left.
+func (s *State) tryCatchUp(b *mailbox) {
 	if b != nil && b.behind && s.entry.copied < s.mail.steps {
 		s.catchUp(b)
 	}

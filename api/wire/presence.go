@@ -65,8 +65,11 @@ type Presence struct {
 type Owner struct {
 	NS string `json:"ns"`
 	Presence
-	Devices  []Lease `json:"devices"` // by id; empty for the ticket of another owner
-	Revision uint64  `json:"revision"`
+	Devices []Lease `json:"devices"` // by id; empty for the ticket of another owner
+	// Waiting counts the messages to the owner that no device has acknowledged. It is 0 for a caller
+	// that may not count the mail of every id.
+	Waiting  int    `json:"waiting,omitempty"`
+	Revision uint64 `json:"revision"`
 }
 
 // Lookup is the body of POST /v1/lookup. It names up to MaxNames owners and ids together.

@@ -38,6 +38,9 @@ test('the oldest mail comes first, pages reach the rest, and a body keeps its di
   const node = await startDev('--max-attempts=1');
   const tab = await openTab(t, node);
   const body = '{"order":12345678901234567891}';
+  await node.request('POST', '/v1/owners/ann/messages', { body: 1 });
+  await tab.visit('#/mail', /^No message waits in a mailbox/);
+  await tab.expectText('.lead', /^1 message to an owner waits/);
   await sendMessage(node, 'z-oldest', 1);
   await runCommand('send', '--addr', node.url, 'z-dead', body);
   const { messages } = await node.request('GET', '/v1/mailboxes/z-dead/messages');

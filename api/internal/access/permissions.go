@@ -212,6 +212,11 @@ func (g *Guard) AuthorizeKeys(who Caller, ns string) error {
 	return g.forbid(who, PermissionManageKeys, ns, AnyID, who.Token.boundToNamespaces(ns))
 }
 
+// CountsAllMail reports whether the caller may count the mail of every id in its namespaces.
+func (c Caller) CountsAllMail() bool {
+	return c.Token == nil || c.Token.grants(PermissionCountMail) && c.Token.coversID(AnyID)
+}
+
 // AuthorizeSender refuses a message that is sent in the name of a foreign id.
 func (g *Guard) AuthorizeSender(who Caller, ns, from string) error {
 	if who.Token == nil || from == "" || who.Token.coversID(from) {

@@ -58,12 +58,8 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 	if owner == "" {
 		field = "service"
 	}
-	switch reached, err := s.ReachedRules(ctx, registry.PresenceRules); {
-	case err != nil:
+	if err := s.RequireRules(ctx, registry.PresenceRules, field); err != nil {
 		return wire.Delivered{}, err
-	case !reached:
-		return wire.Delivered{}, problem.Invalid(field, "messages to owners and services need rules level %d, which the cluster takes about 10 s after "+
-			"every node runs a version that knows it: upgrade or remove the older nodes (see rollcall cluster status)", registry.PresenceRules)
 	}
 	c := &registry.Deliver{NS: ns, Owner: owner, Service: service, Message: m.Message, TTL: m.TTL, Body: m.Body}
 	result, err := s.Commit(ctx, c)

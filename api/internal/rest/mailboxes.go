@@ -157,7 +157,7 @@ func (s *Mail) GetMailboxes(ctx context.Context, r *exchange.Request) (exchange.
 	list := cmp.Or(res.value[r.NS], new(mailboxList))
 	ranges := list.visibleRanges(r.Caller)
 	body := wire.MailboxesPage{Totals: list.sumRanges(ranges), AgeMS: res.ageMS()}
-	if t := r.Caller.Token; t == nil || len(t.IDs) == 0 || slices.Contains(t.IDs, "*") {
+	if r.Caller.CountsAllMail() {
 		s.Node.View(func(replica *registry.Replica, _ time.Duration) { body.Waiting = replica.WaitingIn(r.NS) })
 	}
 	var more bool

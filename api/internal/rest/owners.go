@@ -24,6 +24,9 @@ func (s *Lists) GetOwner(_ context.Context, r *exchange.Request) (exchange.Respo
 		if !r.Caller.SeesDevices(r.ID) {
 			return
 		}
+		if r.Caller.CountsAllMail() {
+			owner.Waiting = replica.Waiting(r.NS, r.ID)
+		}
 		for _, device := range replica.Devices(r.NS, r.ID) {
 			owner.Devices = append(owner.Devices, s.ShowLive(&device, replica, mono))
 		}
