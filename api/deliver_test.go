@@ -57,8 +57,8 @@ func TestWhoSeesWhatWaitsForOwners(t *testing.T) {
 		g.node.do(&registry.SetRules{Level: registry.PresenceRules})
 		g.do("POST", mailToAnn, `{"body":1}`, showing(g.first)).is(201)
 		bound := g.addRole(wire.RoleService, "a")
-		for token, want := range map[string]int{g.addRole(wire.RoleOperator): 1, g.addRole(wire.RoleReader): 0, bound: 0} {
-			if got := into[wire.Owner](g.do("GET", "/v1/owners/auth0%7Cann", "", showing(token)).is(200)); got.Waiting != want {
+		for token, want := range map[*wire.Credential]int{new(g.addRole(wire.RoleOperator)): 1, new(g.addRole(wire.RoleReader)): 0, &bound: 0} {
+			if got := into[wire.Owner](g.do("GET", "/v1/owners/auth0%7Cann", "", showing(*token)).is(200)); got.Waiting != want {
 				t.Errorf("owner %+v, want %d waiting", got, want)
 			}
 		}
