@@ -3,6 +3,7 @@ package watch
 import (
 	"errors"
 	"slices"
+	"sort"
 	"strings"
 	"testing"
 
@@ -113,8 +114,13 @@ func (r *reader) expect(e *registry.Event) verdict {
 }
 
 func (w *world) subscribe(t *rapid.T) {
-	f := drawFilter(t)
-	after := rapid.Uint64Range(0, w.revision).Draw(t, "after")
+	for range 8 {
+		w.addReader(t, drawFilter(t))
+	}
+}
+
+func (w *world) addReader(t *rapid.T, f Filter) {
+	after := w.revision - rapid.Uint64Range(0, w.revision).Draw(t, "behind")
 	s, err := w.hub.Subscribe(f, after)
 	if err != nil {
 		t.Fatal(err)
@@ -163,16 +169,20 @@ func (w *world) checkNext(t *rapid.T, r *reader, most int) {
 	r.upTo = upTo
 }
 
+func (w *world) firstAfter(revision uint64) int {
+	return sort.Search(len(w.events), func(i int) bool { return w.events[i].Revision > revision })
+}
+
 // compare checks that a Next returned exactly the matching events since the last one, up
 // to upTo.
 func (w *world) compare(t *rapid.T, r *reader, got []Event, upTo uint64) {
-	for i := range w.events {
+	for i := w.firstAfter(r.upTo); i < len(w.events); i++ {
 		e := &w.events[i]
 		want := r.expect(e)
 		if matches, leaves := r.filter.Match(e); matches != want.matches || leaves != want.leaves {
 			t.Fatalf("Match of revision %d: %v, %v", e.Revision, matches, leaves)
 		}
-		if e.Revision <= r.upTo || e.Revision > upTo || !want.matches {
+		if e.Revision > upTo || !want.matches {
 			continue
 		}
 		if len(got) == 0 || got[0].Revision != e.Revision || (verdict{true, got[0].Leaves, got[0].Online, got[0].Offline}) != want {
@@ -197,9 +207,9 @@ func (w *world) checkIdle(t *rapid.T) {
 		if r.ended || len(r.wake) > 0 && r.Ready() {
 			continue
 		}
-		for i := range w.events {
+		for i := w.firstAfter(r.upTo); i < len(w.events); i++ {
 			e := &w.events[i]
-			if r.expect(e).matches && e.Revision > r.upTo && e.Revision <= w.hub.revision {
+			if r.expect(e).matches && e.Revision <= w.hub.revision {
 				t.Fatalf("a reader sleeps at %d though %d matches and %d was delivered", r.upTo, e.Revision, w.hub.revision)
 			}
 		}
@@ -216,9 +226,20 @@ func (w *world) readAll(t *rapid.T) {
 			}
 			w.checkNext(t, r, 3)
 		}
-		if _, upTo, err := r.Next(1); !r.ended && (err != nil || upTo < w.revision) {
-			t.Fatalf("a reader ends at %d of %d, %v", upTo, w.revision, err)
+		if w.checkNext(t, r, 1); !r.ended && r.upTo < w.revision {
+			t.Fatalf("a reader ends at %d of %d", r.upTo, w.revision)
 		}
+	}
+}
+
+// stream delivers events to readers that have caught up, as a node mostly does, and begins to read them.
+func (w *world) stream(t *rapid.T) {
+	w.readAll(t)
+	w.publish(t)
+	w.hub.run()
+	w.checkIdle(t)
+	for _, r := range w.readers {
+		w.checkNext(t, r, 2)
 	}
 }
 
@@ -227,10 +248,10 @@ func (w *world) readAll(t *rapid.T) {
 func TestHubIsTheList(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := new(world)
-		w.hub = newTestHub(t, &w.source, Config{Ring: rapid.IntRange(1, 8).Draw(rt, "ring")})
+		w.hub = newTestHub(t, &w.source, Config{Ring: rapid.SampledFrom([]int{32, 1, 3, 8}).Draw(rt, "ring")})
 		rt.Repeat(map[string]func(*rapid.T){
 			"publish": w.publish, "skip": w.skipEvents, "deliver": w.deliver, "forget": w.forget,
-			"subscribe": w.subscribe, "read": w.read, "close": w.close, "": w.checkIdle,
+			"subscribe": w.subscribe, "read": w.read, "close": w.close, "stream": w.stream, "": w.checkIdle,
 		})
 		w.readAll(rt)
 		for _, r := range w.readers {

@@ -16,8 +16,10 @@ func person(i int) string { return fmt.Sprintf("person-%d@example.org", i) }
 // following returns a filter that follows 300 of so many people.
 func following(people int) Filter {
 	f := Filter{NS: "default", View: ViewOwners}
-	for _, i := range rand.Perm(people)[:300] {
-		f.Owners = append(f.Owners, person(i))
+	for drawn := make(map[int]bool); len(drawn) < 300; {
+		if i := rand.N(people); !drawn[i] {
+			drawn[i], f.Owners = true, append(f.Owners, person(i))
+		}
 	}
 	return f
 }
@@ -86,8 +88,9 @@ func TestListedNamesAreBounded(t *testing.T) {
 func TestSlowReaderQueuesFewEventsAndMissesNone(t *testing.T) {
 	s := new(source)
 	h := newTestHub(t, s, Config{})
+	publish(h, s.addEvent("c", nil, lease("web")))
 	h.run()
-	sub := subscribe(t, h, Filter{IDs: []string{"a", "b"}}, 0)
+	sub := subscribe(t, h, Filter{IDs: []string{"a", "b"}}, 1)
 	revisions(t, sub)
 	for range 3 * maxQueued {
 		publish(h, s.addEvent("a", nil, lease("web")), s.addEvent("c", nil, lease("web")))
@@ -95,7 +98,7 @@ func TestSlowReaderQueuesFewEventsAndMissesNone(t *testing.T) {
 			t.Fatalf("%d events are queued", len(sub.queue))
 		}
 	}
-	if got := revisions(t, sub); len(got) != 3*maxQueued || got[0] != 1 {
+	if got := revisions(t, sub); len(got) != 3*maxQueued || got[0] != 2 {
 		t.Errorf("got %v", got)
 	}
 }
@@ -129,29 +132,30 @@ func owned(owner string) *registry.Lease {
 	return &registry.Lease{NS: "default", Spec: registry.Spec{Owner: owner}}
 }
 
-// BenchmarkFollowers delivers arrivals in batches of 100 on a node with a third of all people,
-// each of which follows 300.
+// BenchmarkFollowers delivers arrivals on a node with a third of all people, each of which
+// follows 300.
 func BenchmarkFollowers(b *testing.B) {
 	for _, people := range []int{1500, 15_000} {
 		b.Run(fmt.Sprintf("people=%d", people), func(b *testing.B) {
-			l := newLively(b, 0)
+			l, followers := newLively(b, 0), make(map[string][]*Subscription)
 			for range people / 3 {
-				l.readEvents(b, subscribe(b, l.Hub, following(people), l.revision), 0)
+				f := following(people)
+				s := subscribe(b, l.Hub, f, l.revision)
+				l.readEvents(b, s, 0)
+				for _, name := range f.Owners {
+					followers[name] = append(followers[name], s)
+				}
 			}
 			delivered := 0
 			for b.Loop() {
-				events := make([]registry.Event, 100)
-				for i := range events {
-					l.revision++
-					events[i] = registry.Event{Revision: l.revision, NS: "default", Lease: owned(person(rand.N(people))), OwnerFirst: true}
-				}
-				publish(l.Hub, events...)
+				name := person(rand.N(people))
+				l.revision++
+				publish(l.Hub, registry.Event{Revision: l.revision, NS: "default", Lease: owned(name), OwnerFirst: true})
 				l.run()
-				for _, s := range l.topics.subscriptions.items {
-					for s.Ready() {
-						got, _, _ := s.Next(64)
-						delivered += len(got)
-					}
+				for _, s := range followers[name] {
+					<-s.Wait()
+					got, _, _ := s.Next(64)
+					delivered += len(got)
 				}
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(delivered), "ns/delivery")
