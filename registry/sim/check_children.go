@@ -156,7 +156,7 @@ func (g *oracle) checkCascade(n *node, e *entry, events []registry.Event) {
 		g.followChild(&events[i])
 		g.followEvents(events[i : i+1])
 	}
-	if lagging > len(events) {
+	if lagging > len(events) && g.w.failure == nil {
 		if !n.replica.Overdue(n.monotonic()) {
 			g.w.fail("children: %s asks for no entry, although a cascade is unfinished", n.name)
 		}

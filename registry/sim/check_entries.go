@@ -209,6 +209,9 @@ func (g *oracle) checkGrant(e *entry, c *registry.Grant, res *registry.Result, e
 // followGrant adds the lease that a grant has made, and ends the one that it took over.
 func (g *oracle) followGrant(e *entry, c *registry.Grant, ev *registry.Event) {
 	if old := g.holderOf(c.ID); old != nil {
+		if parent := g.parentOf(old); parent != nil && !parent.live {
+			g.w.report.Adopted++
+		}
 		g.endLease(ev, old, registry.CauseReplaced)
 	}
 	client, epoch := g.w.clientIndex(c.ID), ev.Epoch

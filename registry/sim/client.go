@@ -76,7 +76,9 @@ func (c *client) start(w *World, index int) {
 	c.endpoint = w.random.n(replicas)
 	c.careless = w.random.p(0.2)
 	c.away = true
-	c.startTimer(w.random.between(0, 3*time.Second))
+	if !w.app.displaces(c) {
+		c.startTimer(w.random.between(0, 3*time.Second))
+	}
 }
 
 // idOf returns the id of a client, or a spare id.

@@ -69,6 +69,12 @@ func (a *app) cast(c *client) {
 	}
 }
 
+// displaces reports whether a client stays idle, so that a seed with presence takes no longer than
+// others.
+func (a *app) displaces(c *client) bool {
+	return a.on && c.index >= devices+childClients && c.behaviour != contending
+}
+
 // tie makes the lease of a client a device or a child.
 func (a *app) tie(c *client, g *registry.Grant) {
 	switch {
@@ -180,7 +186,9 @@ func (a *app) changeChild(l *registry.Lease) {
 		a.submit(&registry.LeaveIdle{Leave: leave, Seq: l.Seq, Always: r.p(0.5)})
 	case 3, 4:
 		a.w.oracle.noteBeatSent(l.Epoch, l.Seq+1)
-		a.submit(&registry.RenewNamed{NS: ns, ID: l.ID, Epoch: l.Epoch, Seq: l.Seq + 1})
+		for range 1 + r.n(2) { // a retry
+			a.submit(&registry.RenewNamed{NS: ns, ID: l.ID, Epoch: l.Epoch, Seq: l.Seq + 1})
+		}
 	default:
 		key := r.n(3)
 		merge := &registry.MetaMerge{Set: []registry.Pair{{Key: strconv.Itoa(key), Value: strconv.Itoa(r.n(2))}}}
@@ -192,8 +200,16 @@ func (a *app) changeChild(l *registry.Lease) {
 }
 
 // noteCascade is called after an entry that left a cascade unfinished. Cascades are too short for
-// random faults, so some are interrupted on purpose.
+// random faults and commands, so some are interrupted, and some lose a child to another parent.
 func (a *app) noteCascade() {
+	g := &a.w.oracle
+	if parent := g.holderOf(a.w.idOf(a.random.n(devices))); parent != nil && a.random.p(0.2) {
+		lagging := g.selectLive(g.lags)
+		if child := g.leaseOf(lagging[len(lagging)-1]); child.client >= leases {
+			spec := registry.Spec{Parent: registry.Parent{ID: parent.id, Epoch: parent.epoch}}
+			a.submit(&registry.Grant{NS: ns, ID: child.id, Spec: spec})
+		}
+	}
 	if a.w.now < Duration-calm-time.Second && a.random.p(0.05) {
 		a.w.queue.push(a.w.now, evInterrupt, 0, 0)
 	}

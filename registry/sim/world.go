@@ -65,6 +65,7 @@ type Report struct {
 	Turns, Blocked                                         int // how often a contender started to work; slots of locks that were blocked
 	Revoked, OverQuota, Txns, Restores                     int // tokens and keys revoked; grants that a quota refused; transactions that took effect; backups restored
 	Orphans, HeldChildren, Interrupted                     int // children that ended, or were held, with their parent; leaders killed during a cascade
+	Adopted                                                int // children that were registered again before the cascade reached them
 	Closed, Reloaded, Offline                              int // closes that ended a lease, or came after its next renewal; owners that went offline
 	Copies, Waited                                         int // of messages to owners and rooms: made at once, and for a later device
 }
@@ -101,6 +102,7 @@ func (r *Report) Add(o Report) {
 	r.Orphans += o.Orphans
 	r.HeldChildren += o.HeldChildren
 	r.Interrupted += o.Interrupted
+	r.Adopted += o.Adopted
 	r.Closed += o.Closed
 	r.Reloaded += o.Reloaded
 	r.Offline += o.Offline

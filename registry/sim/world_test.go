@@ -29,7 +29,7 @@ func TestEverythingHappens(t *testing.T) {
 		"stalls": r.Stalls, "leaves": r.Leaves, "lost entries": r.Lost, "watchers that begin anew": r.Compacted,
 		"expired messages": r.Expired, "blocked slots": r.Blocked, "turns": r.Turns,
 		"grants over a quota": r.OverQuota, "transactions": r.Txns, "orphans": r.Orphans, "held children": r.HeldChildren,
-		"closes": r.Closed, "reloads": r.Reloaded, "owners that went offline": r.Offline,
+		"adopted children": r.Adopted, "closes": r.Closed, "reloads": r.Reloaded, "owners that went offline": r.Offline,
 		"copies": r.Copies, "copies for later devices": r.Waited,
 	} {
 		if count < 10 {
