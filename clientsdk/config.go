@@ -61,6 +61,9 @@ type Config struct {
 	// place of Token. The client calls it before its first request, when half of the ticket's
 	// lifetime has passed, and when a node refuses the ticket; at most once a second. After an
 	// error the client keeps its last ticket. Ticket must return when its context ends.
+	//
+	// A node releases the leases of a ticket that has expired or was revoked. So with Ticket,
+	// the client registers a lease that somebody else released again, like one that expired.
 	Ticket func(context.Context) (string, error)
 
 	// CACert is the path of a PEM file with the certificate authorities that the client

@@ -179,6 +179,8 @@ type LostError struct {
 	CurrentEpoch uint64            // the epoch that holds the id now; 0 if it is not known
 	Certificate  *wire.Certificate // nil if the cluster sent none
 	Final        bool              // the client does not register the id again
+
+	lapsed bool // a node may have released the lease because its ticket had expired or was revoked
 }
 
 func (e *LostError) Error() string {
@@ -196,7 +198,7 @@ func (e *LostError) Unwrap() error {
 
 // mayReclaim reports whether the client registers the id again at once. It does so if the
 // holder did not lose the id to anybody.
-func (e *LostError) mayReclaim() bool { return e.Cause == Expired || e.Cause == Unknown }
+func (e *LostError) mayReclaim() bool { return e.Cause == Expired || e.Cause == Unknown || e.lapsed }
 
 // lostBy returns a *LostError if err means that the lease has ended, else nil.
 func lostBy(err error, id string, epoch uint64) *LostError {

@@ -96,6 +96,7 @@ func (k *keeper) giveBackUnanswered(err error) {
 // again, it waits until that may begin, and returns nil.
 func (k *keeper) recordLoss(ctx context.Context, gone *LostError) error {
 	reg := k.lease.currentRegistration()
+	gone.lapsed = gone.Cause == Left && k.client.tickets != nil
 	gone.Final = reg.SingleEpoch || !gone.mayReclaim() && !reg.Reclaim || gone.Certificate != nil && gone.Certificate.WithParent
 	k.lease.markEnded(gone)
 	k.watchEpochEnd(0)
@@ -358,10 +359,10 @@ func (k *keeper) takeGrant(g *wire.Grant, sent instant) {
 // key.
 func (k *keeper) handleRefusal(ctx context.Context, err error) (again bool, _ error) {
 	gone := lostBy(err, k.lease.ID(), 0)
-	switch parent := k.lease.currentRegistration().Parent; {
-	case gone != nil && parent != nil && (gone.Certificate == nil || gone.Certificate.Epoch == parent.Epoch):
+	switch p, _ := errors.AsType[*wire.Problem](err); {
+	case gone != nil && p.Field == "parent":
 		k.dropRequest()
-		return false, fmt.Errorf("the parent %s is not alive: %w", parent.ID, err)
+		return false, err
 	case gone != nil && gone.mayReclaim():
 		k.dropRequest()
 		return true, nil // the grant was made and has ended before its answer arrived

@@ -77,6 +77,20 @@ func TestViewsFailOnANodeThatIgnoresThem(t *testing.T) {
 	})
 }
 
+func TestEmptyListsDoNotSelectEverybody(t *testing.T) {
+	c := new(scriptedWatch).dial(t)
+	for _, err := range c.Watch(t.Context(), WatchQuery{Owners: []string{}}) {
+		if !IsInvalid(err) {
+			t.Errorf("Watch: %v", err)
+		}
+	}
+	for _, err := range c.Follow(t.Context()) {
+		if !IsInvalid(err) {
+			t.Errorf("Follow: %v", err)
+		}
+	}
+}
+
 func TestOnlyCloseLooksLikeALeave(t *testing.T) {
 	for name, c := range map[string]struct {
 		end   func(*bench, *sessions)

@@ -24,8 +24,8 @@ type WatchQuery struct {
 	Prefix  string   // prefix of the id
 	Tags    []string // the lease must have all of them
 
-	// IDs and Owners select the leases that have one of up to 1,000 ids or owners. An empty
-	// list selects all leases. ID counts as one more of IDs.
+	// Either IDs or Owners selects the leases that have one of up to 1,000 ids or owners. nil
+	// selects all leases, and an empty list is an error. ID counts as one more of IDs.
 	IDs, Owners []string
 
 	// After begins the watch after this revision and without a snapshot. It is the revision
@@ -97,6 +97,10 @@ func (c *Client) watchView(ctx context.Context, q WatchQuery, view string) iter.
 	return func(yield func(Change, error) bool) {
 		if err := c.checkUsable(); err != nil {
 			yield(Change{}, err)
+			return
+		}
+		if q.IDs != nil && len(q.IDs) == 0 || q.Owners != nil && len(q.Owners) == 0 {
+			yield(Change{}, invalidField("id", "the list of ids or owners is empty: want at least one, or nil for all leases"))
 			return
 		}
 		ctx, cancel := c.untilClosed(ctx)

@@ -67,6 +67,9 @@ func (c *watchCommand) watchRegistry(cmd *cobra.Command, r *command.Client, args
 		return c.watchView(cmd, r, cmp.Or(args...))
 	}
 	q := clientsdk.WatchQuery{Service: cmp.Or(args...), IDs: c.ids, Owners: c.owners, Prefix: c.prefix, Tags: c.tags}
+	if len(q.IDs) == 0 { // --id "" selects all ids
+		q.IDs = nil
+	}
 	if cmd.Flags().Changed("after") {
 		q.After = &c.after
 	}
