@@ -200,14 +200,16 @@ func (g *oracle) mayBeHeld(l *lease) bool {
 }
 
 // parentIsSilent reports whether a lease is a child that waits for the fate of its parent, because
-// the parent is held or about to be. It goes by what node n knows.
+// the parent is held or about to be, or the child is not released yet. It goes by what node n knows.
 func (g *oracle) parentIsSilent(n *node, l *lease) bool {
 	parent := g.parentOf(l)
 	if parent == nil || !g.mayBeHeld(parent) {
 		return false
 	}
 	known, _ := n.replica.Lease(ns, parent.id)
-	return known.Epoch == parent.epoch && (known.State == registry.Held || n.replica.Remaining(known.Slot, n.monotonic()) <= 0)
+	child, _ := n.replica.Lease(ns, l.id)
+	held := known.State == registry.Held || child.Epoch == l.epoch && child.State == registry.Held
+	return known.Epoch == parent.epoch && (held || n.replica.Remaining(known.Slot, n.monotonic()) <= 0)
 }
 
 // checkOrphan checks that a child without a TTL does not outlive its parent for long while s serves

@@ -194,7 +194,7 @@ func (g *oracle) noteDeadlines(n *node, e *entry, out *registry.Outcome) {
 		}
 	})
 	for i := range out.Events {
-		if ev := &out.Events[i]; ev.Type == registry.EventRegistered || ev.Type == registry.EventReplaced {
+		if ev := &out.Events[i]; ev.Type == registry.EventRegistered || ev.Type == registry.EventReplaced || ev.Type == registry.EventReleased {
 			if l := g.leaseOf(ev.Lease.Epoch); l != nil {
 				l.applied[n.id] = now
 			}
