@@ -147,8 +147,8 @@ func (c *Child) Update(ctx context.Context, patch wire.Patch) (*wire.Lease, erro
 	return lease, nil
 }
 
-// Renew restarts the TTL of a child that has one, without an event. If the child has expired,
-// IsEnded is true for the error; add it again then.
+// Renew restarts the TTL of a child that has one, without an event. If the error is ErrNotHeld
+// or IsEnded is true for it, the child has expired or ended with its parent; add it again.
 func (c *Child) Renew(ctx context.Context) error {
 	beat := wire.Heartbeat{Epoch: c.Epoch()}
 	if beat.Epoch == 0 {

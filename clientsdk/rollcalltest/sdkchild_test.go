@@ -135,6 +135,31 @@ func TestRefusedChildrenFailAlone(t *testing.T) {
 	}
 }
 
+func TestChildWaitsForAQuotaToReturn(t *testing.T) {
+	s, ctx := rollcalltest.New(t), t.Context()
+	c := s.Client(clientsdk.Config{Session: true})
+	gateway := keep(t, c, clientsdk.Registration{})
+	child := must(gateway.AddChild(ctx, clientsdk.ChildRegistration{Owner: "ann"}))(t)
+	s.Disconnect(c)
+	s.Expire(gateway.ID())
+
+	regs := sensors(wire.MaxDevices + 1)
+	for i := range regs {
+		regs[i].Owner = "ann"
+	}
+	others, err := keep(t, s.Client(), clientsdk.Registration{}).AddChildren(ctx, regs)
+	if clientsdk.CodeOf(err) != wire.CodeQuotaExceeded || others[wire.MaxDevices-1].Err() != nil {
+		t.Fatalf("error %v, want a refusal of the last device", err)
+	}
+	s.Reconnect(c)
+	must(gateway.AddChild(ctx, clientsdk.ChildRegistration{}))(t) // it is queued after the child
+	if child.Epoch() != 0 || child.Err() != nil {
+		t.Fatalf("over the quota, the child has epoch %d and error %v", child.Epoch(), child.Err())
+	}
+	must(0, others[0].Leave(ctx))(t)
+	until(t, "the child is back", func() bool { return child.Epoch() != 0 })
+}
+
 // lossyTransport loses the responses to batches of registrations while lose is set.
 type lossyTransport struct {
 	http.Transport
