@@ -250,11 +250,13 @@ func (c *crowd) churn(ctx context.Context, rate float64, duration time.Duration,
 		changes.Add(1)
 		away.Add(1)
 	}
-	awaitZero(ctx, c.TTL+2*c.Timeout, away.Load)
-	awaitZero(ctx, c.Timeout, func() int64 { return c.ledger.audit().Missed })
+	allBack := pollUntil(ctx, c.TTL+2*c.Timeout, func() bool { return away.Load() == 0 })
+	if allBack {
+		pollUntil(ctx, 3*c.Timeout, func() bool { return c.ledger.audit().Missed == 0 })
+	}
 
 	r.Seconds, r.Changes, r.Hearing, r.RoomEvents = time.Since(start).Seconds(), changes.Load(), c.ledger.audit(), c.roomEvents.Load()
-	if c.ledger.reset(); ctx.Err() != nil {
+	if c.ledger.reset(); !allBack || ctx.Err() != nil {
 		r.Missed = 0 // they may be on their way
 	}
 	mu.Lock()
@@ -288,16 +290,14 @@ func (c *crowd) takeFailures(r *Churn) {
 	r.ErrorCodes, c.codes = c.codes, map[string]int64{}
 }
 
-// awaitZero waits until a count is 0, until it has not fallen for the timeout, or until ctx ends.
-func awaitZero(ctx context.Context, timeout time.Duration, count func() int64) {
-	least, since := int64(math.MaxInt64), time.Now()
-	for backoff.Sleep(ctx, 100*time.Millisecond) && time.Since(since) < timeout {
-		if n := count(); n <= 0 {
-			return
-		} else if n < least {
-			least, since = n, time.Now()
+// pollUntil reports whether done returns true before the timeout has passed or ctx ends.
+func pollUntil(ctx context.Context, timeout time.Duration, done func() bool) bool {
+	for start := time.Now(); !done(); {
+		if time.Since(start) > timeout || !backoff.Sleep(ctx, 100*time.Millisecond) {
+			return false
 		}
 	}
+	return true
 }
 
 // footprint compares the metrics of the nodes before the setup with those at the end. The live heap is

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
@@ -178,14 +177,11 @@ func (c *crowd) disperse() (left int) {
 // awaitOffline reports whether all of some people go offline within the timeout.
 func (c *crowd) awaitOffline(admin *conn, people []*person) bool {
 	body, _ := json.Marshal(wire.Lookup{Owners: collect(people, func(p *person) string { return string(c.appendOwner(nil, p.number)) })})
-	for start := time.Now(); time.Since(start) < c.Timeout; backoff.Sleep(admin.ctx, 50*time.Millisecond) {
+	return pollUntil(admin.ctx, c.Timeout, func() bool {
 		var found wire.Found
 		err := admin.callJSON("POST", admin.pathOf(wire.PathLookup), body, &found)
-		if err == nil && !slices.ContainsFunc(found.Owners, func(p wire.Presence) bool { return p.Online }) {
-			return true
-		}
-	}
-	return false
+		return err == nil && !slices.ContainsFunc(found.Owners, func(p wire.Presence) bool { return p.Online })
+	})
 }
 
 // countBroken counts a session that ended, or could not be opened, against the person's will.

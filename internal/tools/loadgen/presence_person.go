@@ -26,6 +26,9 @@ const (
 // personBuffer is the size in bytes of a person's read buffer. The event of a room fits.
 const personBuffer = 1 << 10
 
+// reconnectDelays are long, because thousands of people may need a new session at once.
+var reconnectDelays = backoff.Exponential{First: 250 * time.Millisecond, Max: 10 * time.Second}
+
 var errLeaseLost = errors.New("a lease ended that was still renewed")
 
 // person is one user with a session, a device, rooms and friends. Its only goroutine connects and
@@ -79,8 +82,8 @@ func (p *person) live(ready func(), failed func(error)) {
 		failed(err)
 		p.crowd.countBroken(err)
 		p.conn.switchHost()
-		p.conn.delay = retryDelays.Next(p.conn.delay)
-		backoff.Sleep(stay, p.conn.delay)
+		p.conn.delay = reconnectDelays.Next(p.conn.delay)
+		backoff.Sleep(stay, backoff.HalfJitter(p.conn.delay))
 	}
 }
 
@@ -89,8 +92,7 @@ func (p *person) live(ready func(), failed func(error)) {
 func (p *person) stayAway(until time.Time) {
 	c := p.crowd
 	backoff.Sleep(c.stay, time.Until(until))
-	for c.ledger.isPending(p.number) && time.Since(until) < c.TTL+c.Timeout && backoff.Sleep(c.stay, 20*time.Millisecond) {
-	}
+	pollUntil(c.stay, c.TTL+c.Timeout, func() bool { return !c.ledger.isPending(p.number) })
 	p.visits++
 	p.returning = true
 }
@@ -142,7 +144,7 @@ func (p *person) handle(frame []byte, at time.Time) error {
 		return nil
 	}
 	if bytes.HasPrefix(frame, []byte(`{"op":"lost"`)) {
-		return p.lose(at)
+		return p.lose(frame, at)
 	}
 	rest, ok := bytes.CutPrefix(frame, []byte(`{"op":"error","rid":`))
 	if !ok {
@@ -155,7 +157,7 @@ func (p *person) handle(frame []byte, at time.Time) error {
 	case numberAt(rest) < ridBeat:
 		return problem
 	case isLeaseEnded(problem.Code):
-		return p.lose(at)
+		return p.lose(frame, at)
 	}
 	p.crowd.countError(problem) // the next heartbeat may succeed
 	return nil
@@ -169,6 +171,7 @@ func (p *person) handleEvent(rid uint64, event []byte, at time.Time) {
 	case rid != ridFollow:
 		p.crowd.roomEvents.Add(1)
 	case p.following == nil:
+		p.conn.delay = 0
 		p.following = p.crowd.ledger.open(p.number, numberAt(after(event, `"revision":`)))
 		p.advance()
 	default:
@@ -203,7 +206,6 @@ func (p *person) handleResponse(rid uint64, response []byte) {
 func (p *person) join(epoch uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.conn.delay = 0
 	p.out, p.epoch, p.renewed, p.pending = p.conn.nc, epoch, p.sent, 1+p.crowd.Rooms
 	if p.crowd.stay.Err() != nil {
 		p.leaveLocked()
@@ -251,12 +253,13 @@ func (p *person) continueLocked() {
 	}
 }
 
-// lose counts the loss of a lease, and returns the error that ends the session.
-func (p *person) lose(at time.Time) error {
+// lose counts a lost lease if it expired, and returns the error that ends the session. After a
+// reconnect, a late registration of the previous session may take the lease over.
+func (p *person) lose(frame []byte, at time.Time) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
-	case p.out == nil: // the person has left
+	case p.out == nil, !bytes.Contains(frame, []byte(`"cause":"expired"`)):
 	case at.Sub(p.renewed) < p.crowd.TTL:
 		p.crowd.falseExpiries.Add(1)
 	default:

@@ -88,7 +88,11 @@ func TestAnExpiryIsFalseOnlyWithinTheTTL(t *testing.T) {
 	defer c.sessions.stop()
 	p := c.people[0]
 	p.out, p.renewed = new(net.TCPConn), time.Now()
-	for _, frame := range []string{`{"op":"lost","id":"a"}`, `{"op":"error","rid":1001,"code":"lease_ended"}`} {
+	for _, frame := range []string{
+		`{"op":"lost","certificate":{"cause":"expired"}}`,
+		`{"op":"lost","certificate":{"cause":"superseded"}}`,
+		`{"op":"error","rid":1001,"code":"lease_ended","certificate":{"cause":"expired"}}`,
+	} {
 		for _, age := range []time.Duration{time.Second, 2 * time.Second, cfg.TTL} {
 			if p.handle([]byte(frame), p.renewed.Add(age)) == nil {
 				t.Errorf("the session continues after %s", frame)
