@@ -67,7 +67,9 @@ func testTickets(t *testing.T, mode api.AccessMode, c api.Config, test func(*tes
 		g.node.do(&registry.SetRules{Level: registry.TicketRules})
 		c.Node = g.node
 		c.Access = api.AccessConfig{Mode: mode, FirstTokens: [][32]byte{g.first.Hash()}, Audit: slog.New(slog.NewJSONHandler(&g.audit, nil))}
-		_, g.client = servePipes(t, c)
+		var server *api.Server
+		server, g.client = servePipes(t, c)
+		g.api = server
 		s := &ticketServer{guardedServer: g, signer: newSigner()}
 		s.keyID = s.addKey(s.signer).ID
 		test(t, s)

@@ -2,6 +2,7 @@ package api_test
 
 import (
 	"fmt"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -28,6 +29,7 @@ func TestTicketsAreCheckedInEveryMode(t *testing.T) {
 			s.dialSession(ann).request("list", object{"service": "secret"}).refused(t, wire.CodeForbidden, "")
 			s.connect("bob", nil).request("list", object{"service": "lobby"}).refused(t, wire.CodeForbidden, "")
 			s.dialSession().request("auth", object{"ticket": newSigner().sign("ann", nil)}).refused(t, wire.CodeUnauthenticated, "")
+			s.dialSession().request("auth", object{"token": newSigner().sign("ann", nil)}).refused(t, wire.CodeUnauthenticated, "")
 
 			forProxy := s.do("PUT", "/v1/leases/web-1", "{}", bearing(newSigner().sign("ann", object{"aud": "rollcall"})))
 			if mode == api.AccessRequired {
@@ -37,6 +39,15 @@ func TestTicketsAreCheckedInEveryMode(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestIntegrationsTakeNoTickets(t *testing.T) {
+	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
+		r := httptest.NewRequest("GET", "http://localhost/v1/catalog/services", nil)
+		if _, err := s.api.AuthorizeRequest(t.Context(), r, s.sign("ann", joining("*")), api.PermissionFind, "chat", ""); err == nil {
+			t.Error("a ticket was admitted")
+		}
+	})
 }
 
 func TestTicketRegistersOnlyAsItsOwner(t *testing.T) {

@@ -156,13 +156,16 @@ func (c *session) answerAuth(q *call, f *params.Members) {
 
 func (c *session) authenticate(f *params.Members) error {
 	s := c.server
-	authenticate := s.Access.AuthenticateTicket
 	text, isTicket := f.Text("ticket", params.IsAnything)
 	if !isTicket {
 		var found bool
 		text, found = f.Text("token", params.IsAnything)
 		f.Require("token", found)
-		authenticate = s.Access.Authenticate
+		_, isTicket = s.Access.BearerTicket("Bearer " + text) // as in a handshake, so that an open node does not ignore it
+	}
+	authenticate := s.Access.Authenticate
+	if isTicket {
+		authenticate = s.Access.AuthenticateTicket
 	}
 	if err := f.Done(); err != nil || s.Access.Mode == access.Open && !isTicket {
 		return err

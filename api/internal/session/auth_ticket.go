@@ -64,11 +64,11 @@ func (c *session) renewWithout(leaves []registry.Command, q call, token uint64) 
 // unless another session has renewed them since: its client may have moved there with a new ticket,
 // while this connection only looks alive. Children follow their parents.
 func (c *session) endCredential(why error) {
-	s := c.server
-	var leaves []*registry.LeaveIdle
-	if c.caller.HasTicket() {
-		leaves = c.leases.idleLeaves()
+	if !c.caller.HasTicket() {
+		c.refuseSession(rid{}, 0, why)
+		return
 	}
+	s, leaves := c.server, c.leases.idleLeaves() // before the session closes, and forgets them
 	c.refuseSession(rid{}, 0, why)
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
 		leaves = slices.DeleteFunc(leaves, func(leave *registry.LeaveIdle) bool {
