@@ -15,6 +15,8 @@ export class Network {
   down = false;
   /** The next response to a request with this op is lost, and its socket breaks. */
   loseResponseTo;
+  /** The field refuse of new sockets. */
+  refuse;
   /** What the client is told about the life of its tickets, instead of the truth. */
   ticketLife;
 
@@ -24,6 +26,8 @@ export class Network {
     this.WebSocket = class extends WebSocket {
       /** Nothing passes any more, and neither side is told. */
       dead = network.down;
+      /** Requests with this op do not reach the node, and get this problem instead: {op, code}. */
+      refuse = network.refuse;
       #doomed;
 
       constructor(url, protocol) {
@@ -36,7 +40,8 @@ export class Network {
         const frame = JSON.parse(text);
         network.sent.push(frame);
         if (frame.op === network.loseResponseTo) [this.#doomed, network.loseResponseTo] = [frame.rid, undefined];
-        super.send(text);
+        if (frame.op !== this.refuse?.op) return super.send(text);
+        setImmediate(() => this.emit('message', JSON.stringify({ op: 'error', rid: frame.rid, code: this.refuse.code })));
       }
 
       emit(name, ...args) {

@@ -30,9 +30,13 @@ describe('a bad network', { concurrency: true }, () => {
 
   test('a message whose ack was lost is handled once', async (t) => {
     const ns = namespace();
-    const ann = await client(t, node.url, { ns, owner: 'ann' });
-    const bodies = record(ann, 'message', ({ body }) => (body === 'first' && ann.network.socket.cut(), body));
+    const network = new Network({ refuse: { op: 'ack', code: 'overloaded' } });
+    const ann = await client(t, node.url, { network, ns, owner: 'ann' });
+    const bodies = record(ann, 'message', ({ body }) => (body === 'first' && network.socket.cut(), body));
     for (const body of ['first', 'last']) await ann.send({ id: ann.id }, body);
+    await becomes(() => bodies.at(-1), 'last');
+    network.refuse = undefined;
+    network.socket.cut();
     await becomes(async () => (await node.request('GET', `/v1/mailboxes/${ann.id}?ns=${ns}`)).pending, 0);
     assert.deepEqual(bodies, ['first', 'last']);
   });
@@ -46,6 +50,15 @@ describe('a bad network', { concurrency: true }, () => {
     await (await (await client(t, node.url, { ns, owner: 'bob' })).join('lobby')).leave();
     await becomes(() => [seen, ann.states.slice(0, 2)], [['ann', 'ann bob', 'ann'], ['reconnecting', 'connected']]);
   });
+
+  for (const [op, code] of [['list', 'no_leader'], ['heartbeat', 'overloaded']]) {
+    test(`a node that keeps refusing ${op} with ${code} is abandoned`, async (t) => {
+      const ann = await client(t, node.url, { ns: namespace(), owner: 'ann', ttl: 3000 });
+      ann.network.socket.refuse = { op, code };
+      await ann.list();
+      await becomes(() => [ann.network.sockets.length > 1, ann.state], [true, 'connected']);
+    });
+  }
 
   test('a client without leases notices a silent socket', async (t) => {
     const me = await client(t, node.url, { ttl: 1000 });
