@@ -116,7 +116,7 @@ js: $(JS_DIR)/node_modules ## build the JavaScript client into clientsdk/js/dist
 
 .PHONY: test-js
 test-js: build $(JS_DIR)/node_modules ## lint and pack the JavaScript client, and test the tarball against real nodes; needs Node.js 20
-	TMPDIR=$(SCRATCH) $(JS_DIR)/test/run.sh
+	TMPDIR=$(SCRATCH) node $(JS_DIR)/test/run.js
 
 .PHONY: test-dashboard
 test-dashboard: build $(BROWSER_DIR)/node_modules ## the dashboard's types, then Chromium against real nodes; needs Node.js 20 and chromium (or CHROMIUM=)
@@ -239,7 +239,7 @@ lint: ## golangci-lint on all modules and build tags (see .golangci.yml), action
 	cd internal/tools/interop/traefik && $(GO) run $(GOLANGCI) fmt --diff
 	$(GO) run $(ACTIONLINT) .github/workflows/*.yml
 	@if command -v shellcheck >/dev/null; then \
-		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh $(JS_DIR)/test/*.sh internal/tools/scripts/*.sh; \
+		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh internal/tools/scripts/*.sh; \
 	else \
 		echo 'shellcheck is not installed: the shell scripts were not checked'; test -z "$$CI"; \
 	fi

@@ -19,7 +19,7 @@ export const PATIENCE_MS = Number(process.env.PATIENCE_MS ?? 60_000);
 const program = process.env.ROLLCALL ?? fileURLToPath(new URL('../../../bin/rollcall', import.meta.url));
 // The caller's own ROLLCALL_ADDR or ROLLCALL_JOIN must not lead to another cluster.
 const environment = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('ROLLCALL')));
-const scratch = mkdtempSync(join(tmpdir(), 'rollcall-browser-'));
+export const scratch = mkdtempSync(join(tmpdir(), 'rollcall-browser-'));
 
 /** @type {Set<import('node:child_process').ChildProcess>} */
 const children = new Set();

@@ -1,0 +1,45 @@
+// Packs the client, installs it in an empty project, and runs the tests there against bin/rollcall.
+// Arguments go to node --test, such as --test-name-pattern=flag.
+
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { scratch as project } from '../../../api/dashboard/browser/nodes.js';
+
+const source = join(import.meta.dirname, '..');
+const root = join(source, '../..');
+process.env.ROLLCALL ??= join(root, 'bin/rollcall');
+
+/** Runs npm, and returns what it printed. */
+function npm(cwd, ...args) {
+  return execFileSync('npm', ['--silent', ...args], { cwd, encoding: 'utf8' });
+}
+
+/** Runs a command, and makes this process fail if it fails. */
+async function check(cwd, command, ...args) {
+  const [status] = await once(spawn(command, args, { cwd, stdio: 'inherit' }), 'exit');
+  if (status !== 0) process.exitCode = 1;
+}
+
+if (npm(source, 'run', 'bundle') !== readFileSync(join(source, 'dist/rollcall.js'), 'utf8')) {
+  console.error('clientsdk/js/dist/rollcall.js is out of date: run make js, and commit it');
+  process.exit(1);
+}
+await Promise.all([check(source, 'npm', '--silent', 'run', 'lint'), testTarball()]);
+
+async function testTarball() {
+  await check(source, 'npm', '--silent', 'run', 'types');
+  const tarball = npm(source, 'pack', '--ignore-scripts', '--pack-destination', project).trim();
+  writeFileSync(join(project, 'package.json'), '{"type": "module"}');
+  npm(project, 'install', '--offline', '--no-audit', '--no-fund', `./${tarball}`, join(source, 'node_modules/ws'));
+  cpSync(import.meta.dirname, project, { recursive: true });
+  cpSync(join(root, 'api/dashboard/browser/nodes.js'), join(project, 'nodes.js'));
+
+  const tsc = join(source, 'node_modules/.bin/tsc');
+  const tests = readdirSync(project).filter((name) => name.endsWith('.test.js'));
+  await Promise.all([
+    check(project, tsc, '--noEmit', '--strict', '--skipDefaultLibCheck', '--module', 'nodenext', '--lib', 'es2022,dom', 'usage.ts'),
+    check(project, process.execPath, '--test', '--test-reporter=spec', '--test-concurrency=8', '--test-timeout=180000', ...process.argv.slice(2), ...tests),
+  ]);
+}
