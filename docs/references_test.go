@@ -18,6 +18,7 @@ var foreignNames = []string{
 	"VerifyLeader",              // hashicorp/raft
 	"providersThrottleDuration", // Traefik
 	"Ki", "KiB", "Web",          // values in examples
+	"--nodes", // docs/examples/chat
 }
 
 // TestPagesNameOnlyWhatExists checks every Markdown file of the project: its links, and the
