@@ -122,12 +122,20 @@ test-js: build $(JS_DIR)/node_modules ## lint and pack the JavaScript client, an
 test-dashboard: build $(BROWSER_DIR)/node_modules ## the dashboard's types, then Chromium against real nodes; needs Node.js 20 and chromium (or CHROMIUM=)
 	cd $(BROWSER_DIR) && npm run -s types && TMPDIR=$(SCRATCH) npm -s test
 
+.PHONY: build-chat
+build-chat: ## build the example docs/examples/chat as bin/chat
+	$(GO) build -o bin/chat ./docs/examples/chat
+
+.PHONY: test-presence
+test-presence: build build-chat $(BROWSER_DIR)/node_modules ## the chat example in Chromium, and the snippets of docs/presence.md; also needs python3-jwt and openssl
+	cd $(BROWSER_DIR) && TMPDIR=$(SCRATCH) npm run -s test-presence
+
 .PHONY: bench-dashboard
 bench-dashboard: build $(BROWSER_DIR)/node_modules ## frames per second with 5,000 leases, and what 20 dashboards cost a node; Linux
 	cd $(BROWSER_DIR) && npm run -s bench
 
 .PHONY: pictures
-pictures: build $(BROWSER_DIR)/node_modules ## take docs/images/*.png from real nodes; six minutes, needs pngquant
+pictures: build build-chat $(BROWSER_DIR)/node_modules ## take docs/images/*.png from real nodes; six minutes, needs pngquant
 	cd $(BROWSER_DIR) && npm run -s pictures
 
 .PHONY: powercut

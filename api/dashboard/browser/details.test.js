@@ -21,9 +21,12 @@ async function readArguments(tab, title, program) {
 test('the snippets of an instance find it, whatever its names are', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
-  const id = '~a:b@c';
-  await node.request('PUT', `/v1/leases/${id}?ns=shop`, { service: '-f.x', address: '::1', port: 80, ttl_ms: 3_600_000 });
-  await tab.visit(`#/lease/${id}?ns=shop`, /is alive/);
+  const id = "~a:b@c+|='#";
+  await node.request('PUT', `/v1/leases/${encodeURIComponent(id)}?ns=shop`, { service: '-f.x', address: '::1', port: 80, ttl_ms: 3_600_000 });
+  await tab.visit('#/?ns=shop', /alive/);
+  await tab.row(id).click();
+  await tab.page.getByRole('link', { name: `History of ${id}` }).click();
+  await tab.expectText('h1', `${id} is alive`);
 
   const [, url] = await readArguments(tab, 'With curl', 'curl');
   assert.equal((await node.request('GET', url.replace(node.url, ''))).id, id);

@@ -16,9 +16,9 @@ import { promisify } from 'node:util';
 /** How long any condition is waited for. Only a failure takes that long. */
 export const PATIENCE_MS = Number(process.env.PATIENCE_MS ?? 60_000);
 
-const program = process.env.ROLLCALL ?? fileURLToPath(new URL('../../../bin/rollcall', import.meta.url));
+export const program = process.env.ROLLCALL ?? fileURLToPath(new URL('../../../bin/rollcall', import.meta.url));
 // The caller's own ROLLCALL_ADDR or ROLLCALL_JOIN must not lead to another cluster.
-const environment = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('ROLLCALL')));
+export const environment = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith('ROLLCALL')));
 export const scratch = mkdtempSync(join(tmpdir(), 'rollcall-browser-'));
 
 /** @type {Set<import('node:child_process').ChildProcess>} */
@@ -62,7 +62,17 @@ export async function runCommand(...args) {
  * @param {string[]} args
  */
 export function startCommand(...args) {
-  const child = spawn(program, args, { env: { ...environment, TMPDIR: scratch } });
+  return startProgram(program, args);
+}
+
+/**
+ * Starts any program, which ends with this process at the latest.
+ * @param {string} path
+ * @param {string[]} args
+ * @param {Record<string, string>} [variables]
+ */
+export function startProgram(path, args, variables) {
+  const child = spawn(path, args, { env: { ...environment, TMPDIR: scratch, ...variables } });
   children.add(child);
   child.on('exit', () => children.delete(child));
   child.stdout.resume();
@@ -73,7 +83,7 @@ export function startCommand(...args) {
 let portsTried = 0;
 
 /** Returns a free address below the ephemeral ports, so that no connection takes it while its node restarts. */
-function findFreeAddress() {
+export function findFreeAddress() {
   return eventually(async () => {
     const port = 10_000 + ((process.pid * 101 + portsTried++) % 7_000);
     const server = createServer().listen(port, '127.0.0.1');

@@ -8,6 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { drain, Fleet, numberIds, sendDeadLetter, sendMessage } from './clients.js';
 import { startCluster, startDev } from './nodes.js';
+import { Chat, say, select } from './presence/chat.js';
 import { DESKTOP, launchChromium, Tab } from './tab.js';
 
 /** @typedef {import('./nodes.js').RollcallNode} RollcallNode */
@@ -187,8 +188,30 @@ async function pictureFirstVisit() {
   }
 }
 
+async function pictureChat() {
+  const chat = await new Chat().start({ cluster: false });
+  const options = { viewport: { width: 1040, height: 560 }, deviceScaleFactor: 1.5, locale: 'en-GB' };
+  const [ann, bob, cleo, dev] = await Promise.all(['Ann', 'Bob', 'Cleo', 'Dev'].map((name) => chat.signIn(browser, name, options)));
+  await say(dev, 'The release is out. I am off for today.');
+  await say(ann, 'Thank you, Dev! Did anybody notice the restart?');
+  await select(dev, 'Ann');
+  await say(dev, 'Call me if anything breaks.');
+  await dev.close();
+  await say(bob, 'Not me. Nobody even dropped out of the room.');
+  await say(cleo, 'Then there is time for cake at four.');
+  await say(ann, 'I will bring plates.');
+  await select(cleo, 'private-ann');
+  await say(cleo, 'Does Bob suspect anything?');
+  await ann.expectText('#friends', 'last seen');
+  await bob.page.fill('#text', 'Whose birthday');
+  await ann.expectText('#hint', 'Bob is typing');
+  await takePicture(ann, 'chat');
+  await Promise.all([ann.close(), bob.close(), cleo.close()]);
+  await chat.stop();
+}
+
 /** @type {Record<string, () => Promise<void>>} */
-const scenes = { views: pictureViews, many: pictureMany, demo: pictureDemo, first: pictureFirstVisit };
+const scenes = { views: pictureViews, many: pictureMany, demo: pictureDemo, first: pictureFirstVisit, chat: pictureChat };
 const chosen = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(scenes);
 if (!chosen.every((name) => name in scenes)) throw new Error(`the scenes are: ${Object.keys(scenes).join(', ')}`);
 

@@ -15,14 +15,18 @@ export const DESKTOP = { width: 1440, height: 900 };
 
 const axeSource = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 
-export function launchChromium() {
+export function findChromium() {
   const candidates = ['chromium', 'chromium-browser', 'google-chrome'].flatMap((name) =>
     (process.env.PATH ?? '').split(delimiter).map((directory) => join(directory, name)),
   );
   const executablePath = process.env.CHROMIUM ?? candidates.find(existsSync);
   if (!executablePath) throw new Error('chromium is not in PATH: install it, or set CHROMIUM to its path');
+  return executablePath;
+}
+
+export function launchChromium() {
   const args = ['--disable-gpu', '--disable-quic', '--disable-lcd-text', '--font-render-hinting=none'];
-  return chromium.launch({ executablePath, args });
+  return chromium.launch({ executablePath: findChromium(), args });
 }
 
 /** Runs in the page before its own scripts. It counts their work, and reports violations of the CSP. */
@@ -50,6 +54,8 @@ export class Tab {
   faults = [];
   /** @type {RegExp | undefined} Chromium logs each failed request. These are the failures that a test causes. */
   expectedFailures;
+  /** @type {string[]} Origins besides its own to which the page may send requests. */
+  otherOrigins = [];
   /** @type {string[]} */
   requestedUrls = [];
   /** @type {Set<import('playwright-core').Request>} */
@@ -93,7 +99,7 @@ export class Tab {
     page.on('request', (request) => {
       const url = new URL(request.url());
       this.requestedUrls.push(url.href);
-      if (url.origin !== origin) this.faults.push(`request to another host: ${url}`);
+      if (url.origin !== origin && !this.otherOrigins.includes(url.origin)) this.faults.push(`request to another host: ${url}`);
       if (request.headers().accept?.includes('text/event-stream')) {
         this.openStreams.add(request);
         this.streamsOpened++;

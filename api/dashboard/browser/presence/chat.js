@@ -1,0 +1,98 @@
+// The chat example as a process, and its page.
+
+import { fileURLToPath } from 'node:url';
+import { eventually, findFreeAddress, startCluster, startProgram } from '../nodes.js';
+import { Tab } from '../tab.js';
+
+/** @typedef {import('../nodes.js').RollcallNode} RollcallNode */
+
+export const ANN = 'ann+chat@example.org';
+export const BOB = 'auth0|5f7c';
+export const CLEO = "o'brien@example.org";
+export const PRIVATE_ROOM = 'private-ann';
+export const GRACE_MS = 5000; // as in the page
+export const TTL_MS = 10_000;
+
+const program = fileURLToPath(new URL('../../../../bin/chat', import.meta.url));
+
+export class Chat {
+  /** @type {RollcallNode[]} */
+  nodes = [];
+  url = '';
+  /** @type {import('node:child_process').ChildProcess | undefined} */
+  #process;
+
+  /** Starts the example with three nodes that have a secret, or else with its own node. */
+  async start({ cluster = true } = {}) {
+    const address = await findFreeAddress();
+    this.url = `http://${address}`;
+    if (cluster) this.nodes = await startCluster({ size: 3, secured: true, flags: [`--allowed-origins=${this.url}`] });
+    const args = [`--addr=${address}`, `--nodes=${this.nodes.map(({ url }) => url)}`];
+    this.#process = startProgram(program, args, { ROLLCALL_TOKEN: this.nodes[0]?.admin?.token ?? '' });
+    this.#process.stderr?.pipe(process.stderr);
+    await eventually(() => fetch(this.url));
+    return this;
+  }
+
+  async stop() {
+    this.#process?.kill('SIGKILL');
+    await Promise.all(this.nodes.map((node) => node.kill()));
+  }
+
+  /**
+   * Opens a tab as a user, and waits until it is in the user's rooms.
+   * @param {import('playwright-core').Browser} browser
+   * @param {string} name
+   * @param {import('../tab.js').TabOptions} [options]
+   */
+  async signIn(browser, name, options) {
+    const tab = await Tab.create(browser, this, options);
+    tab.page.on('websocket', (socket) => tab.requestedUrls.push(socket.url()));
+    await tab.visit(`?user=${name}`, /lobby/);
+    return tab;
+  }
+
+  /**
+   * Reads the namespace of the chat as an admin.
+   * @param {string} path
+   * @param {Record<string, string>} [query]
+   */
+  read(path, query) {
+    const node = this.nodes.find((node) => !node.process?.killed) ?? this.nodes[0];
+    return node.request('GET', `${path}?${new URLSearchParams({ ns: 'chat', consistency: 'linearizable', ...query })}`);
+  }
+
+  /**
+   * @param {string} owner
+   * @returns {Promise<{id: string, epoch: number, ttl_ms: number}[]>}
+   */
+  async devices(owner) {
+    return (await this.read(`/v1/owners/${encodeURIComponent(owner)}`)).devices;
+  }
+
+  /** @returns {Promise<Record<string, number>>} the epoch of each live lease */
+  async epochs() {
+    const { alive } = await this.read('/v1/alive');
+    return Object.fromEntries(alive.map((/** @type {any} */ { id, epoch }) => [id, epoch]));
+  }
+}
+
+/**
+ * Goes to the conversation with a room or a friend.
+ * @param {Tab} tab
+ * @param {string} name
+ */
+export async function select(tab, name) {
+  await tab.page.click(`a[href="#${name}"]`);
+  await tab.expectText('#title', name);
+}
+
+/**
+ * @param {Tab} tab
+ * @param {string} text
+ */
+export async function say(tab, text) {
+  await tab.page.fill('#text', text);
+  await tab.page.press('#text', 'Enter');
+  await tab.expectText('#messages', text);
+}
