@@ -2,7 +2,6 @@ package params
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"math"
 
@@ -240,7 +239,7 @@ func (s *cborScanner) number(short byte) (n uint64, ok bool) {
 // BeatFrame is a heartbeat on a session.
 type BeatFrame struct {
 	RID    uint64
-	NS, ID string
+	NS, ID string // NS is empty if the frame names none
 	Beat   Beat
 }
 
@@ -269,7 +268,6 @@ func (f *frameScan) setNS(text []byte, ok bool) bool {
 
 // finish returns the frame, and whether it has all required members.
 func (f *frameScan) finish() (BeatFrame, bool) {
-	f.NS = cmp.Or(f.NS, wire.DefaultNS)
 	return f.BeatFrame, f.hasOp && f.RID != 0 && f.ID != "" && f.Beat.Epoch != 0 && f.Beat.Seq != 0
 }
 

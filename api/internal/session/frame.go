@@ -26,8 +26,13 @@ const (
 // appendFrame appends a whole unmasked frame, as a server sends it. Sessions do not
 // write with the WebSocket library, so that all pending frames can go out in one write.
 func appendFrame(dst []byte, opcode byte, payload []byte) []byte {
+	return append(appendFrameHead(dst, opcode, len(payload)), payload...)
+}
+
+// appendFrameHead appends the head of a frame whose payload has n bytes.
+func appendFrameHead(dst []byte, opcode byte, n int) []byte {
 	dst = append(dst, frameFinal|opcode)
-	switch n := len(payload); {
+	switch {
 	case n < 126:
 		dst = append(dst, byte(n))
 	case n <= math.MaxUint16:
@@ -35,7 +40,7 @@ func appendFrame(dst []byte, opcode byte, payload []byte) []byte {
 	default:
 		dst = binary.BigEndian.AppendUint64(append(dst, 127), uint64(n))
 	}
-	return append(dst, payload...)
+	return dst
 }
 
 // frameFormat is an encoding of frames: JSON in text frames, or CBOR in binary frames.
@@ -104,18 +109,19 @@ func cborMembers(body []byte) (n uint64, members []byte, ok bool) {
 
 // appendJSONEvent appends the frame of an event of a watch; body is the encoded event.
 func appendJSONEvent(dst []byte, r rid, body []byte) []byte {
-	payload := r.appendJSON(append(make([]byte, 0, len(body)+64), `{"op":"event","rid":`...))
-	payload = append(append(payload, `,"event":`...), body...)
-	return appendFrame(dst, frameText, append(payload, '}'))
+	var memory [64]byte
+	start := append(r.appendJSON(append(memory[:0], `{"op":"event","rid":`...)), `,"event":`...)
+	dst = appendFrameHead(dst, frameText, len(start)+len(body)+1)
+	return append(append(append(dst, start...), body...), '}')
 }
 
 // appendCBOREvent is appendJSONEvent in CBOR.
 func appendCBOREvent(dst []byte, r rid, body []byte) []byte {
-	payload := codec.AppendCBORHead(make([]byte, 0, len(body)+64), codec.CBORMap, 3)
-	payload = codec.AppendCBORText(codec.AppendCBORText(payload, "op"), wire.OpEvent)
-	payload = r.appendCBOR(codec.AppendCBORText(payload, "rid"))
-	payload = append(codec.AppendCBORText(payload, "event"), body...)
-	return appendFrame(dst, frameBinary, payload)
+	var memory [64]byte
+	start := codec.AppendCBORHead(memory[:0], codec.CBORMap, 3)
+	start = codec.AppendCBORText(codec.AppendCBORText(start, "op"), wire.OpEvent)
+	start = codec.AppendCBORText(r.appendCBOR(codec.AppendCBORText(start, "rid")), "event")
+	return append(append(appendFrameHead(dst, frameBinary, len(start)+len(body)), start...), body...)
 }
 
 // closePayload returns the payload of a close frame, which is empty for code 0.

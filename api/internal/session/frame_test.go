@@ -72,7 +72,7 @@ func checkScannedFrame(t *testing.T, format *frameFormat, payload []byte, scanne
 	f := params.MembersOf(v)
 	r, _ := takeRID(f, "rid")
 	op, _ := f.TakeKind("op", codec.Text)
-	general := params.BeatFrame{RID: r.n, NS: f.Namespace(), ID: f.LeaseID("id"), Beat: f.Beat()}
+	general := params.BeatFrame{RID: r.n, NS: f.NamespaceOr(""), ID: f.LeaseID("id"), Beat: f.Beat()}
 	if err := f.Done(); err != nil || op.Text != wire.OpHeartbeat || general != scanned || r != (rid{kind: codec.Number, n: r.n}) {
 		t.Fatalf("%q: scanned %+v, decoded %+v, %v", payload, scanned, general, err)
 	}

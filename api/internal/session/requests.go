@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -56,8 +57,9 @@ func (c *session) handleFrame(kind int, payload []byte) *closeReason {
 		c.sendProblem(rid{}, weight, problem.Invalid(fieldFrame, "the subprotocol %s has no frames of this type", c.ws.Subprotocol()))
 		return &closeReason{code: websocket.CloseUnsupportedData, text: "text frames are JSON, binary frames CBOR"}
 	}
-	if f, ok := c.format.scanHeartbeat(payload); ok && !c.caller.HasTicket() { // a ticket has another default namespace
-		c.renewLease(&call{rid: rid{kind: codec.Number, n: f.RID}, op: wire.OpHeartbeat, weight: weight, ns: f.NS, id: f.ID, beat: f.Beat})
+	if f, ok := c.format.scanHeartbeat(payload); ok {
+		ns := cmp.Or(f.NS, c.caller.DefaultNS())
+		c.renewLease(&call{rid: rid{kind: codec.Number, n: f.RID}, op: wire.OpHeartbeat, weight: weight, ns: ns, id: f.ID, beat: f.Beat})
 		return nil
 	}
 	v, err := codec.DecodeDeep(payload, c.format.media)

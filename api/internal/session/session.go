@@ -154,10 +154,7 @@ func (c *session) queueAnswer(payload []byte, weight int) {
 
 // queueFrameLocked queues a frame of any opcode. The caller holds mu.
 func (c *session) queueFrameLocked(opcode byte, payload []byte, weight int) {
-	if c.pending.memory == nil {
-		c.pending.memory = pendingBuffers.Get().(*[]byte)
-		c.pending.frames = (*c.pending.memory)[:0]
-	}
+	c.pending.borrow()
 	c.pending.frames = appendFrame(c.pending.frames, opcode, payload)
 	c.pending.count++
 	c.pending.weight += weight
@@ -166,6 +163,22 @@ func (c *session) queueFrameLocked(opcode byte, payload []byte, weight int) {
 
 // pendingBuffers reuses the buffers of pendingFrames.
 var pendingBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
+// borrow takes a buffer for the frames from the pool, unless they have one.
+func (p *pendingFrames) borrow() {
+	if p.memory == nil {
+		p.memory = pendingBuffers.Get().(*[]byte)
+		p.frames = (*p.memory)[:0]
+	}
+}
+
+// release returns the buffer of frames that were written.
+func (p *pendingFrames) release() {
+	if p.memory != nil && cap(p.frames) <= exchange.MaxKept {
+		*p.memory = p.frames[:0]
+		pendingBuffers.Put(p.memory)
+	}
+}
 
 // releaseWeight frees the weight of requests whose answers have been written.
 func (c *session) releaseWeight(weight int) {

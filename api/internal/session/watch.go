@@ -240,6 +240,7 @@ func (w *writer) queueWatches(tick bool) {
 // pushEvents appends events to b while there is room, some of each queued watch in
 // turn.
 func (w *writer) pushEvents(b []byte) (_ []byte, count int) {
+	w.stalenessMS = nil
 	for len(w.queuedWatches) > 0 {
 		if len(b) >= maxPushBytes {
 			w.hasMore = true
@@ -282,10 +283,13 @@ func (w *writer) pushWatch(b []byte, sw *watcher) ([]byte, int) {
 		w.server.Metrics.Events.Add(float64(count))
 		sw.busy = true
 	} else if sw.quiet {
-		if err := w.server.CheckQuiet(wire.Unknown); err != nil {
-			return w.failWatch(b, sw, err)
+		if w.stalenessMS == nil { // reading it takes a lock that all sessions share with the leader's pulses
+			if err := w.server.CheckQuiet(wire.Unknown); err != nil {
+				return w.failWatch(b, sw, err)
+			}
+			w.stalenessMS = new(w.server.StalenessMS())
 		}
-		b = w.appendEvent(b, sw.rid, wire.Bookmark{Revision: upTo, Type: wire.EventBookmark, StalenessMS: new(w.server.StalenessMS())})
+		b = w.appendEvent(b, sw.rid, wire.Bookmark{Revision: upTo, Type: wire.EventBookmark, StalenessMS: w.stalenessMS})
 		count = 1
 	}
 	sw.quiet = false

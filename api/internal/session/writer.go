@@ -7,7 +7,6 @@ import (
 
 	"github.com/gorilla/websocket"
 	"github.com/rollcall/rollcall/api/internal/conns"
-	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/notify"
@@ -32,7 +31,8 @@ type writer struct {
 	queuedWatches []*watcher               // watches that may have events
 	hasMore       bool                     // there was no room for all that could be pushed
 
-	mailFirst bool // mail was pushed before events the last time
+	stalenessMS *uint64 // for the bookmarks of one call of pushEvents; nil until the first
+	mailFirst   bool    // mail was pushed before events the last time
 }
 
 // runWriter writes frames until the session closes.
@@ -59,7 +59,9 @@ func (w *writer) writeFrames() {
 		if closing == nil {
 			w.appendPushed(&out)
 		}
-		if len(out.frames) > 0 && !w.flush(&out) {
+		busy := len(out.frames) > 0
+		flushed := !busy || w.flush(&out)
+		if out.release(); !flushed {
 			w.closeWith(&closeReason{silent: true})
 			w.conn.Close() // ends the reader, too
 			return
@@ -68,7 +70,7 @@ func (w *writer) writeFrames() {
 			w.sendClose(reason)
 			return
 		}
-		w.awaitWork(len(out.frames) > 0 || w.hasMore)
+		w.awaitWork(busy || w.hasMore)
 	}
 }
 
@@ -99,6 +101,7 @@ func (w *writer) takePending() (out pendingFrames, reason *closeReason) {
 // being first, so that neither has to wait for all of the other.
 func (w *writer) appendPushed(out *pendingFrames) {
 	w.hasMore = false
+	out.borrow()
 	sources := [...]func([]byte) ([]byte, int){w.pushEndedLeases, w.pushEvents, w.pushMail}
 	if w.mailFirst = !w.mailFirst; w.mailFirst {
 		sources[1], sources[2] = sources[2], sources[1]
@@ -121,18 +124,14 @@ func (w *writer) appendPushedFrame(b []byte, body any) ([]byte, int) {
 	return appendFrame(b, w.format.opcode, payload), 1
 }
 
-// flush writes frames, then reuses their buffer and releases the weight of their
-// requests. It returns false if the client is gone or reads too slowly.
+// flush writes frames, and releases the weight of their requests.
+// It returns false if the client is gone or reads too slowly.
 func (w *writer) flush(out *pendingFrames) bool {
 	err := conns.WritePieces(out.frames, w.setWriteDeadline, w.conn.Write)
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		w.server.Metrics.SlowSessions.Inc()
 	}
 	w.server.Metrics.FramesOut.Add(float64(out.count))
-	if out.memory != nil && cap(out.frames) <= exchange.MaxKept {
-		*out.memory = out.frames[:0]
-		pendingBuffers.Put(out.memory)
-	}
 	w.releaseWeight(out.weight)
 	return err == nil
 }
