@@ -90,7 +90,7 @@ func (cs *calls) finish(token uint64, watch bool) call {
 	} else {
 		delete(cs.rids, q.rid)
 	}
-	if len(cs.free) == len(cs.slots) && len(cs.slots) > fewCalls {
+	if len(cs.free) == len(cs.slots) && (watch || len(cs.slots) > fewCalls) { // watches end the burst with which a client begins
 		cs.slots, cs.free, cs.rids = nil, nil, nil
 	}
 	return q

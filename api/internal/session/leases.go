@@ -171,7 +171,9 @@ func (o *ownedLeases) openMailbox(epoch uint64) bool {
 		}
 	}
 	o.mailboxes[id] = l
-	delete(o.readEpochs, id)
+	if delete(o.readEpochs, id); len(o.readEpochs) == 0 {
+		o.readEpochs = nil // it is usually empty, and a map does not shrink
+	}
 	if err := o.mailListener.Add(&l.bell); err != nil {
 		o.session.server.Log.Warn("cannot push the mail of a lease", "request_id", o.session.requestID, "error", err)
 		return true

@@ -234,12 +234,7 @@ func (c *session) releaseAll() {
 
 // readFrames reads frames and begins their requests. It returns why the session closes.
 func (c *session) readFrames() (reason *closeReason) {
-	defer func() {
-		if p := recover(); p != nil {
-			c.fail(problem.PanicError(p))
-			reason = internalError
-		}
-	}()
+	defer c.recoverReader(&reason)
 	var extended time.Time
 	for {
 		if now := time.Now(); now.Sub(extended) > time.Second {
@@ -291,10 +286,35 @@ func (c *session) readFrame(kind int, r io.Reader) error {
 		return err
 	}
 	c.server.Metrics.FramesIn.Inc()
-	if e := c.handleFrame(kind, b.Bytes()); e != nil {
+	handle := c.handleFrame
+	if !c.hadFrame || c.caller.HasTicket() {
+		handle = c.handleFrameAside
+	}
+	if e := handle(kind, b.Bytes()); e != nil {
 		return e
 	}
 	return nil
+}
+
+// handleFrameAside is handleFrame on a goroutine for which the reader waits. Checking a ticket
+// needs a deep stack, and the runtime would not shrink the reader's below 8 KiB again. A node has
+// thousands of sessions with tickets, and each sends little.
+func (c *session) handleFrameAside(kind int, payload []byte) (reason *closeReason) {
+	var handler sync.WaitGroup
+	handler.Go(func() {
+		defer c.recoverReader(&reason)
+		reason = c.handleFrame(kind, payload)
+	})
+	handler.Wait()
+	return reason
+}
+
+// recoverReader turns a panic into a reason to close. It must be deferred.
+func (c *session) recoverReader(reason **closeReason) {
+	if p := recover(); p != nil {
+		c.fail(problem.PanicError(p))
+		*reason = internalError
+	}
 }
 
 // handlePing answers a ping of the client.
