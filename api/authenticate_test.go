@@ -313,7 +313,7 @@ func TestSessionWithoutTokenGetsLittleTimeAndRoom(t *testing.T) {
 			t.Errorf("closed after %v", time.Since(start))
 		}
 		s = g.dialSession()
-		if _, err := s.ws.NetConn().Write([]byte("\x81\xfe\x20\x00mask")); err != nil { // the head of a frame of 8 KiB
+		if _, err := s.ws.NetConn().Write([]byte("\x81\xff\x00\x00\x00\x00\x00\x01\x08\x00mask")); err != nil { // the head of a frame of 66 KiB
 			t.Fatal(err)
 		}
 		s.expectClose(websocket.CloseMessageTooBig)

@@ -139,19 +139,3 @@ func TestRefusalOfATicketSaysWhatIsWrong(t *testing.T) {
 		}
 	})
 }
-
-func TestFloodOfInvalidTicketsIsNotChecked(t *testing.T) {
-	testTickets(t, api.AccessRequired, api.Config{Rates: api.Rates{Refusals: 1}}, func(t *testing.T, s *ticketServer) {
-		good, bad := bearing(s.sign("ann", nil)), bearing(s.sign("ann", object{"exp": 1, "padding": strings.Repeat("x", 9000)}))
-		for range 10 {
-			s.do("GET", "/v1/access", "", bad).is(401)
-		}
-		s.do("GET", "/v1/access", "", good).is(200) // from the same address, as behind a proxy
-		for range 95 {
-			s.do("GET", "/v1/access", "", bad).is(401)
-		}
-		s.do("GET", "/v1/access", "", bad).refuses(wire.CodeRateLimited)
-		time.Sleep(time.Second)
-		s.do("GET", "/v1/access", "", good).is(200)
-	})
-}

@@ -5,8 +5,10 @@ import (
 	"crypto/x509"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -14,7 +16,9 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/api/internal/metrics"
+	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -67,6 +71,32 @@ func TestTicketIsSmallInMemory(t *testing.T) {
 	if each > 6<<10 {
 		t.Errorf("a ticket takes %d bytes, want at most 6 KiB", each)
 	}
+}
+
+func TestFloodOfInvalidTicketsIsNotChecked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, valid := newTicketGuard(t, 0)
+		proxy, other := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
+		send := func(from netip.Addr, text string, times int, want wire.Code) {
+			t.Helper()
+			for i := range times {
+				var got wire.Code
+				if _, err := g.AuthenticateTicket(t.Context(), Caller{Address: from}, text); err != nil {
+					got = problem.Of(nil, err, problem.Request{}).Code
+				}
+				if got != want {
+					t.Fatalf("ticket %d: got %q, want %q", i, got, want)
+				}
+			}
+		}
+		send(proxy, "nonsense", 299, wire.CodeUnauthenticated)
+		send(proxy, valid, 2, "") // the address is beyond its own budget
+		send(proxy, "nonsense", 1, wire.CodeUnauthenticated)
+		send(proxy, "nonsense", 1, wire.CodeRateLimited)
+		send(other, valid, 1, "")
+		time.Sleep(10 * time.Millisecond)
+		send(proxy, valid, 1, "")
+	})
 }
 
 func BenchmarkAuthenticateTicket(b *testing.B) {
