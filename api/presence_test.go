@@ -150,7 +150,7 @@ func TestSessionRegistersListsAndLooksUp(t *testing.T) {
 func TestLeaveOnClose(t *testing.T) {
 	closeWith := func(code int) func(*testSession) {
 		return func(s *testSession) {
-			s.ws.WriteMessage(websocket.CloseMessage, websocket.FormatCloseMessage(code, ""))
+			s.sendRaw(websocket.CloseMessage, string(websocket.FormatCloseMessage(code, "")))
 			s.expectClose(code)
 		}
 	}
