@@ -48,7 +48,7 @@ func (a *actor) pickRunning() *node {
 
 func (a *admin) start(w *World) {
 	*a = admin{actor: actor{w, random(w.seed*0x94d049bb133111eb + 3)}}
-	if a.random.p(0.25) {
+	if a.random.p(0.15) {
 		w.queue.push(a.random.between(0, 3*time.Second), evAdmin, 0, 0)
 	}
 }

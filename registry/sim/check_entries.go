@@ -19,7 +19,9 @@ func (g *oracle) followEntry(n *node, e *entry, out *registry.Outcome) {
 		res := &out.Results[i]
 		made := countEvents(events, res)
 		g.followCommand(n, e, c, res, events[:made])
-		g.followEvents(events[:made])
+		if g.followEvents(events[:made]); g.w.failure != nil {
+			return // the oracle and the replica differ from here on
+		}
 		if _, ok := c.(*registry.Renew); !ok && request < len(e.requests) {
 			g.countEffects(e.requests[request], min(made, 1))
 			request++
@@ -201,6 +203,9 @@ func (g *oracle) checkGrant(e *entry, c *registry.Grant, res *registry.Result, e
 		g.w.fail("promise 2: key %q was granted epoch %d and epoch %d", c.Key, g.keys[c.Key], res.Lease.Epoch)
 	case res.Created != (holder == 0):
 		g.w.fail("promise 5: %s has two holders", c.ID)
+	}
+	if g.w.failure != nil {
+		return
 	}
 	g.followGrant(e, c, &events[0])
 	g.w.mail.oracle.checkPendingCount(g.leaseOf(res.Lease.Epoch), res.Pending)

@@ -37,11 +37,10 @@ type app struct {
 	lastSent *registry.Deliver
 }
 
-// plan decides whether the seed has presence. It has none beside the mail clients, whose oracle
-// knows only their own mailboxes.
+// plan decides whether the seed has presence. Every ninth one does.
 func (a *app) plan(w *World) {
 	*a = app{actor: actor{w, random(w.seed*0xd6e8feb86659fd93 + 5)}}
-	if a.on = !w.mail.on && a.random.p(0.4); a.on {
+	if a.on = w.seed%9 == 4; a.on {
 		a.protected, a.step = a.random.p(0.5), 1+a.random.n(3)
 		a.delivers = !w.hasLocks() // the oracle of locks counts on exact revisions
 		w.queue.push(time.Second, evApp, 0, 0)
@@ -203,7 +202,7 @@ func (a *app) changeChild(l *registry.Lease) {
 // random faults and commands, so some are interrupted, and some lose a child to another parent.
 func (a *app) noteCascade() {
 	g := &a.w.oracle
-	if parent := g.holderOf(a.w.idOf(a.random.n(devices))); parent != nil && a.random.p(0.2) {
+	if parent := g.holderOf(a.w.idOf(a.random.n(devices))); parent != nil && a.random.p(0.5) {
 		lagging := g.selectLive(g.lags)
 		if child := g.leaseOf(lagging[len(lagging)-1]); child.client >= leases {
 			spec := registry.Spec{Parent: registry.Parent{ID: parent.id, Epoch: parent.epoch}}

@@ -212,8 +212,8 @@ func (w *World) reset(seed uint64, o Options) {
 
 // startAll starts the nodes, the clients and the faults.
 func (w *World) startAll() {
-	w.startMail()
 	w.app.plan(w)
+	w.startMail()
 	for i := range w.nodes {
 		w.nodes[i] = newNode(w, i, w.nodes[i])
 		w.nodes[i].start()

@@ -20,7 +20,7 @@ func TestSameSeedGivesSameRun(t *testing.T) {
 
 // A simulation in which nothing happens would find nothing.
 func TestEverythingHappens(t *testing.T) {
-	r, _, f := sweep(1, 40, Options{}, func(int) {})
+	r, _, f := sweep(1, 60, Options{}, func(int) {})
 	if f != nil {
 		t.Fatal(explain(f, Options{}))
 	}
@@ -33,7 +33,7 @@ func TestEverythingHappens(t *testing.T) {
 		"copies": r.Copies, "copies for later devices": r.Waited,
 	} {
 		if count < 10 {
-			t.Errorf("%d %s in 40 seeds", count, name)
+			t.Errorf("%d %s in 60 seeds", count, name)
 		}
 	}
 	for name, count := range map[string]int{
@@ -42,7 +42,7 @@ func TestEverythingHappens(t *testing.T) {
 		"watched": r.Watched,
 	} {
 		if count < 300 {
-			t.Errorf("%d %s in 40 seeds", count, name)
+			t.Errorf("%d %s in 60 seeds", count, name)
 		}
 	}
 }
