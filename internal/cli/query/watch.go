@@ -19,11 +19,10 @@ import (
 // watchCommand is rollcall watch.
 type watchCommand struct {
 	command.Remote
-	ids, owners  []string
-	prefix, view string
-	tags         []string
-	after        uint64
-	hook         hookFlags
+	ids, prefix, view string
+	owners, tags      []string
+	after             uint64
+	hook              hookFlags
 }
 
 func newWatchCmd() *cobra.Command {
@@ -46,7 +45,7 @@ With --state it resumes after a restart where it stopped. These flags and --on o
 			"  rollcall watch web --on expired,evicted,gap --exec ./page-me --state web.state",
 	}, c.watchRegistry, &c.hook)
 	f := cmd.Flags()
-	f.StringSliceVar(&c.ids, "id", nil, "only these ids, up to 1000; comma-separated or repeated")
+	f.StringVar(&c.ids, "id", "", "only this id, or up to 1000 comma-separated ids")
 	f.StringSliceVar(&c.owners, "owner", nil, "only leases of these owners, up to 1000; comma-separated or repeated")
 	f.StringVar(&c.view, "view", wire.ViewLeases, "what to print: leases, owners (needs --owner) or count")
 	f.StringVar(&c.prefix, "prefix", "", "only ids with this prefix")
@@ -66,9 +65,9 @@ func (c *watchCommand) watchRegistry(cmd *cobra.Command, r *command.Client, args
 	if c.view != wire.ViewLeases {
 		return c.watchView(cmd, r, cmp.Or(args...))
 	}
-	q := clientsdk.WatchQuery{Service: cmp.Or(args...), IDs: c.ids, Owners: c.owners, Prefix: c.prefix, Tags: c.tags}
-	if len(q.IDs) == 0 { // --id "" selects all ids
-		q.IDs = nil
+	q := clientsdk.WatchQuery{Service: cmp.Or(args...), Owners: c.owners, Prefix: c.prefix, Tags: c.tags}
+	if c.ids != "" {
+		q.IDs = strings.Split(c.ids, ",")
 	}
 	if cmd.Flags().Changed("after") {
 		q.After = &c.after
