@@ -22,7 +22,11 @@ const (
 // so that many large sends cannot hold up the heartbeats behind them.
 const deliverSteps = 25_000
 
-func (t *entryContext) isBusy() bool { return t.sent+t.copied >= deliverSteps }
+// scanSteps is the same limit for the members that an entry has looked at. A message to a service
+// that is too large, or whose mailboxes are full, costs a scan although it makes no copy.
+const scanSteps = 100_000
+
+func (t *entryContext) isBusy() bool { return t.sent+t.copied >= deliverSteps || t.scanned >= scanSteps }
 
 // The mailboxes of owners and services have these prefixes before the name. No id has a slash,
 // so no client can name them.
@@ -186,6 +190,7 @@ func (s *State) members(ns, service string) (slots []uint32, _ Code) {
 	if count.Leases > MaxRecipientLeases || count.Owners > MaxRecipients {
 		return nil, TooManyRecipients
 	}
+	s.entry.scanned += count.Leases // not the visits: collisions of hashes differ between replicas
 	people, seen := count.Owners, make(map[uint32]bool, count.Leases)
 	s.postings.visitFrom(s.postings.hash(byService, ns, service, ""), "", false, func(slot uint32, _ string) bool {
 		if s.leases.at(slot).group != group { // another attribute with the same hash

@@ -248,6 +248,20 @@ func TestEntryRefusesTooManyCopies(t *testing.T) {
 	b.deliver(toRoom(last), MaxRecipients, 0)
 }
 
+func TestEntryRefusesTooManyScansThatCopyLittle(t *testing.T) {
+	const leases = 2000
+	b := newOwnerMail(t)
+	b.fillRoom(leases, func(int) string { return "" })
+	var sends []Command
+	for i := range scanSteps/leases + 1 {
+		sends = append(sends, toRoom(i))
+	}
+	if results := b.entry(sends...).Results; results[0].Code != TooManyRecipients || results[len(sends)-1].Code != Busy {
+		t.Errorf("the first code is %d, the last %d", results[0].Code, results[len(sends)-1].Code)
+	}
+	b.expect(TooManyRecipients, toRoom(0))
+}
+
 func TestOneSenderCannotFillAnOwner(t *testing.T) {
 	from := func(sender string, n, size int) *Deliver {
 		c := toOwner("ann", n)

@@ -153,7 +153,7 @@ func (s *State) ageMail() {
 	s.expireMail()
 	forgotten := s.forgetTombstones()
 	s.forgetMailboxes(mailSteps + forgotten)
-	s.entry.sent, s.entry.ended = 0, 0
+	s.entry.sent, s.entry.ended, s.entry.scanned = 0, 0, 0
 }
 
 func (s *State) expireMail() {

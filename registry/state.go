@@ -65,6 +65,7 @@ type entryContext struct {
 	sent     int        // messages that were sent
 	ended    int        // messages that ended
 	copied   int        // messages that catchUp has looked at
+	scanned  int        // leases of the services that got a Deliver
 
 	results []Result // memory to reuse, see Replica.Reuse
 	beats   []BeatResult
