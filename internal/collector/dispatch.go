@@ -121,7 +121,7 @@ func (c *Collector) takeUnits() []*unit {
 func (c *Config) fits(sum load, u *unit) bool {
 	sum.add(u.load)
 	return (u.load.beats == 0 || sum.beats <= c.MaxBatchBeats) && sum.bytes <= c.MaxBatchBytes &&
-		max(sum.commands, sum.parts-sum.commands) <= c.MaxBatchCommands
+		max(sum.commands+sum.batched, sum.parts-sum.commands) <= c.MaxBatchCommands
 }
 
 const (

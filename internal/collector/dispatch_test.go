@@ -120,6 +120,24 @@ func TestBatchLimits(t *testing.T) {
 	})
 }
 
+func TestEachGrantOfABatchCountsAsACommand(t *testing.T) {
+	bubble(t, Config{MaxInFlight: 1, MaxBatchCommands: 4}, func(t *testing.T, b *bench) {
+		h := newHand()
+		b.Attach(h, true)
+		b.await(b.ctx)
+		last := h.next(t)
+		b.do(b.ctx, grant("a"))
+		b.do(b.ctx, &registry.GrantBatch{Grants: make([]registry.Grant, 5)})
+		b.do(b.ctx, grant("b"))
+		last.commit(1)
+		last = h.next(t)
+		checkShape(t, last, "grant-a ")
+		last.commit(1)
+		h.next(t).commit(1)
+		checkShape(t, h.next(t), "grant-b ")
+	})
+}
+
 // TestACommandFitsBesideALargeGroup: two gateways whose groups exceed the size of a
 // batch do not prevent other commands from being sent.
 func TestACommandFitsBesideALargeGroup(t *testing.T) {

@@ -89,6 +89,9 @@ func (u *unit) measure() {
 			u.load.commands++
 			u.retryable = false
 		}
+		if batch, ok := c.(*registry.GrantBatch); ok {
+			u.load.batched += len(batch.Grants) - 1
+		}
 		u.load.bytes += registry.CommandSize(c)
 	}
 	if u.trusted || u.load.beats > 0 || len(u.renews) > 0 {
@@ -245,6 +248,7 @@ type load struct {
 	groups   int // beats in groups and frames, at least groupMin for each
 	commands int // commands that are not renewals
 	parts    int // these commands and renewals by name
+	batched  int // grants in these commands, beyond the first of each
 	bytes    int // estimated size of parts
 	urgent   int // units that do not linger
 }
@@ -255,12 +259,13 @@ func (l *load) add(m load) {
 	l.groups += m.groups
 	l.commands += m.commands
 	l.parts += m.parts
+	l.batched += m.batched
 	l.bytes += m.bytes
 	l.urgent += m.urgent
 }
 
 func (l *load) sub(m load) {
-	l.add(load{-m.beats, -m.singles, -m.groups, -m.commands, -m.parts, -m.bytes, -m.urgent})
+	l.add(load{-m.beats, -m.singles, -m.groups, -m.commands, -m.parts, -m.batched, -m.bytes, -m.urgent})
 }
 
 func (l *load) hasRenewals() bool { return l.groups > 0 || l.singles > 0 }
