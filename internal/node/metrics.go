@@ -137,11 +137,17 @@ func (n *Node) countUnseenVoters() float64 {
 // runs under the replica's lock.
 func (n *Node) publishOutcome(o registry.Outcome) {
 	n.hub.Publish(&o)
-	n.metrics.holds.Add(float64(o.Holds))
+	n.metrics.countOutcome(&o)
+}
+
+func (m *metrics) countOutcome(o *registry.Outcome) {
+	m.holds.Add(float64(o.Holds))
 	for i := range o.Events {
 		if e := &o.Events[i]; e.Type == registry.EventExpired && e.Certificate != nil {
-			n.metrics.buried.Inc()
-			n.metrics.lateness.Observe(float64(e.Certificate.OverdueMS) / 1000)
+			m.buried.Inc()
+			if !e.Certificate.WithParent { // else it repeats the lateness of the parent
+				m.lateness.Observe(float64(e.Certificate.OverdueMS) / 1000)
+			}
 		}
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/rollcall/rollcall/registry"
 )
 
 var update = flag.Bool("update", false, "write docs/reference/metrics.md anew")
@@ -76,3 +78,21 @@ entries, and ` + "`rollcall_raft_thread_…_saturation`" + `, a share of the tim
 | metric | labels | meaning |
 | --- | --- | --- |
 `
+
+func TestLatenessLeavesOutChildrenThatEndWithTheirParent(t *testing.T) {
+	reg := prometheus.NewRegistry()
+	m := newMetrics(reg)
+	m.countOutcome(&registry.Outcome{Events: []registry.Event{
+		{Type: registry.EventExpired, Certificate: &registry.Certificate{}},
+		{Type: registry.EventExpired, Certificate: &registry.Certificate{WithParent: true}},
+	}})
+	families, err := reg.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range families {
+		if n := f.GetMetric()[0].GetHistogram().GetSampleCount(); f.GetName() == "rollcall_burial_lateness_seconds" && n != 1 {
+			t.Errorf("%d samples, want 1", n)
+		}
+	}
+}
