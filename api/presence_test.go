@@ -198,3 +198,35 @@ func TestLeaveOnClose(t *testing.T) {
 		})
 	}
 }
+
+// The client of a failed heartbeat retries the same seq, maybe after a proxy has closed its session.
+func TestRetryOfAFailedHeartbeatPreventsTheLeave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode()
+		n.do(&registry.SetRules{Level: registry.PresenceRules})
+		_, c := servePipes(t, api.Config{Node: n})
+		s := c.openJSONSession()
+		epoch := s.request("register", object{"id": "tab", "leave_on_close_ms": 2000}).ok(t).number(t, "epoch")
+		failWith := func(err error) {
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			n.fail = err
+		}
+		failWith(api.ErrNoLeader)
+		s.request("heartbeat", object{"id": "tab", "epoch": epoch, "seq": 1}).refused(t, wire.CodeNoLeader, "")
+		failWith(nil)
+		s.ws.WriteMessage(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseGoingAway, ""))
+		s.expectClose(websocket.CloseGoingAway)
+		c.beat("tab", epoch, 1).is(200)
+		time.Sleep(3 * time.Second)
+		c.beat("tab", epoch, 2).is(200)
+	})
+}
+
+func TestLookupReturnsALeaseOnce(t *testing.T) {
+	_, c := newPresenceServer(t)
+	c.register("a", "")
+	if found := into[wire.Found](c.do("POST", "/v1/lookup", `{"ids":["a","b","a"]}`).is(200)); len(found.Leases) != 1 {
+		t.Errorf("%+v", found)
+	}
+}

@@ -81,7 +81,7 @@ type Lookup struct {
 // Found is the response to a Lookup, all as of one revision.
 type Found struct {
 	Owners   []Presence `json:"owners"` // in the order of the request
-	Leases   []Lease    `json:"leases"` // the live ones, in the order of the request
+	Leases   []Lease    `json:"leases"` // the live ones, each once, in the order of the request
 	Revision uint64     `json:"revision"`
 }
 

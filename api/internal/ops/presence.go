@@ -137,8 +137,10 @@ func (s *Service) Lookup(ns string, asked wire.Lookup, replica *registry.Replica
 	for i, owner := range asked.Owners {
 		found.Owners[i] = render.Presence(owner, replica.Presence(ns, owner))
 	}
+	shown := make(map[string]bool) // else a short request could ask for one large lease a thousand times
 	for _, id := range asked.IDs {
-		if l, alive := replica.Lease(ns, id); alive {
+		if l, alive := replica.Lease(ns, id); alive && !shown[id] {
+			shown[id] = true
 			found.Leases = append(found.Leases, s.ShowLive(&l, replica, mono))
 		}
 	}

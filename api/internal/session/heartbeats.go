@@ -46,7 +46,8 @@ func (c *session) BeatDone(token uint64, r registry.BeatResult, revision uint64,
 	s := c.server
 	c.mu.Lock()
 	q := c.calls.finish(token, false)
-	if err != nil || r.Code == registry.OK || r.Code == registry.Duplicate { // after an error it may still be committed
+	// After an error the client may renew with the same seq elsewhere, which must prevent a leave on close.
+	if err == nil && (r.Code == registry.OK || r.Code == registry.Duplicate) {
 		c.leases.noteSeq(q.beat.Epoch, q.beat.Seq)
 	}
 	c.mu.Unlock()

@@ -64,12 +64,15 @@ type endedLease struct {
 
 // checkLimits returns ErrOverloaded if the session, or this node, cannot own one
 // more lease.
-func (o *ownedLeases) checkLimits() error {
+func (o *ownedLeases) checkLimits() error { return o.checkCapacity(1) }
+
+// checkCapacity is checkLimits for several leases.
+func (o *ownedLeases) checkCapacity(more int) error {
 	o.session.mu.Lock()
 	n := len(o.byEpoch)
 	o.session.mu.Unlock()
-	if n >= wire.MaxSessionLeases {
-		return fmt.Errorf("%w: a session owns at most %d leases: open another session", backend.ErrOverloaded, n)
+	if n+more > wire.MaxSessionLeases {
+		return fmt.Errorf("%w: a session owns at most %d leases: open another session", backend.ErrOverloaded, wire.MaxSessionLeases)
 	}
 	if o.session.server.leaseOwners.isFull() {
 		return fmt.Errorf("%w: the sessions of this node own too many leases", backend.ErrOverloaded)

@@ -63,3 +63,7 @@ func (c *session) listLeases(_ context.Context, q *call, f *params.Members) (any
 
 // maxListBytes ends a page of leases with large meta early, since its frame waits in memory.
 const maxListBytes = 256 << 10
+
+// readWeight is the least weight of a list or a lookup. Their frames are small and their responses
+// may be large, so few of them may wait for a client that does not read.
+const readWeight = maxWeight / 16

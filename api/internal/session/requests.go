@@ -109,6 +109,11 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 	case wire.OpHeartbeat:
 		c.renewDecoded(&q, f)
 		return
+	case wire.OpList, wire.OpLookup:
+		if q.weight = max(weight, readWeight); !c.reserveWeight(q.weight - weight) {
+			c.releaseWeight(weight)
+			return
+		}
 	case wire.OpUnwatch: // is not charged, so that a client at its rate can still close watches
 		err := c.server.Access.CheckCaller(c.caller)
 		if err == nil {
@@ -278,6 +283,11 @@ func (c *session) registerLease(ctx context.Context, q *call, f *params.Members)
 func (c *session) registerLeases(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
 	batch := &ops.Registration{Who: c.caller, NS: q.ns}
 	takeConditions(f, batch)
+	if v := f.Peek("leases"); v != nil && len(v.List) <= wire.MaxRegistrations { // a longer list is invalid
+		if err := c.leases.checkCapacity(len(v.List)); err != nil {
+			return nil, nil, err
+		}
+	}
 	done, err := c.server.RegisterLeases(ctx, batch, f)
 	if err != nil {
 		return nil, nil, err

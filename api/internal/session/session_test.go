@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/internal/snapshot"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -278,5 +279,27 @@ func BenchmarkAppendFrame(b *testing.B) {
 				dst = appendFrame(dst[:0], frameText, payload)
 			}
 		})
+	}
+}
+
+func TestReadsWeighAsMuchAsTheirResponsesMay(t *testing.T) {
+	for _, op := range []string{wire.OpList, wire.OpLookup} {
+		c := newSession(newHollow(t), jsonFrames)
+		c.handleFrame(int(jsonFrames.opcode), fmt.Appendf(nil, `{"op":%q,"rid":1}`, op))
+		if c.workers.Wait(); c.usedWeight != readWeight || c.pending.weight != readWeight {
+			t.Errorf("%s holds a weight of %d, and its response frees %d", op, c.usedWeight, c.pending.weight)
+		}
+	}
+}
+
+// A lease that its session does not own would get no messages, and would not leave on close.
+func TestBatchBeyondTheLeasesOfASessionIsRefused(t *testing.T) {
+	c := newSession(newHollow(t), jsonFrames)
+	for epoch := range uint64(wire.MaxSessionLeases - 1) {
+		c.leases.add(epoch+1, registry.Identity{NS: "default", ID: fmt.Sprint(epoch)})
+	}
+	c.handleFrame(int(jsonFrames.opcode), []byte(`{"op":"registrations","rid":1,"leases":[{"id":"a"},{"id":"b"}]}`))
+	if c.workers.Wait(); !bytes.Contains(c.pending.frames, []byte(wire.CodeOverloaded)) {
+		t.Errorf("the response is %s", c.pending.frames)
 	}
 }
