@@ -26,7 +26,9 @@ const deliverSteps = 25_000
 // that is too large, or whose mailboxes are full, costs a scan although it makes no copy.
 const scanSteps = 100_000
 
-func (t *entryContext) isBusy() bool { return t.sent+t.copied >= deliverSteps || t.scanned >= scanSteps }
+func (t *entryContext) isBusy() bool {
+	return t.sent+t.copied >= deliverSteps || t.scanned >= scanSteps
+}
 
 // The mailboxes of owners and services have these prefixes before the name. No id has a slash,
 // so no client can name them.

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -112,6 +113,7 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 	case wire.OpList, wire.OpLookup:
 		if q.weight = max(weight, readWeight); !c.reserveWeight(q.weight - weight) {
 			c.releaseWeight(weight)
+			notify.Wake(c.wake) // a draining writer waits for the weight to be free
 			return
 		}
 	case wire.OpUnwatch: // is not charged, so that a client at its rate can still close watches
