@@ -46,7 +46,8 @@ func run(ctx context.Context, listener net.Listener, nodes string) (err error) {
 	config := clientsdk.ConfigFromEnv()
 	if nodes == "" {
 		var stopNode func() error
-		if nodes, stopNode, err = startNode(ctx, origin, strings.Replace(origin, "127.0.0.1", "localhost", 1)); err != nil {
+		_, port, _ := net.SplitHostPort(listener.Addr().String())
+		if nodes, stopNode, err = startNode(ctx, origin, "http://localhost:"+port, "http://127.0.0.1:"+port); err != nil {
 			return fmt.Errorf("start a node: %w", err)
 		}
 		defer func() { err = errors.Join(err, stopNode()) }()
