@@ -374,13 +374,15 @@ var minRefreshDelay = 500;
 var Tickets = class {
   #getTicket;
   #report;
+  #onRefresh;
   // The last ticket that a node accepted. It lets the client reconnect while the backend is down.
   #accepted;
   #cancelRefresh;
   #stopped = new AbortController();
-  constructor(getTicket, report) {
+  constructor(getTicket, report, onRefresh) {
     this.#getTicket = getTicket;
     this.#report = report;
+    this.#onRefresh = onRefresh;
   }
   /** Returns a ticket for a new socket. */
   async current() {
@@ -397,6 +399,7 @@ var Tickets = class {
   /** Replaces the ticket of a socket with a new one. */
   async refresh(socket) {
     await this.present(socket, await this.#fetch());
+    this.#onRefresh();
   }
   /** Makes the next socket fetch a new ticket. */
   forget() {
@@ -462,7 +465,7 @@ var Session = class extends Emitter {
     super(["change", "wake", "push"], options.report);
     this.#options = options;
     this.report = options.report;
-    this.tickets = options.getTicket && new Tickets(options.getTicket, options.report);
+    this.tickets = options.getTicket && new Tickets(options.getTicket, options.report, () => this.wake());
   }
   get isOpen() {
     return this.#admitted && !this.#socket?.reason;
@@ -545,7 +548,7 @@ var Session = class extends Emitter {
     this.suspended = false;
     this.#setAdmitted(false);
   }
-  /** Cuts pauses short and checks the leases, because the network or the page is back. */
+  /** Cuts pauses short and checks the leases, because the network, the page or the ticket has changed. */
   wake() {
     this.#changed.notify();
     this.emit("wake", void 0);
@@ -738,6 +741,7 @@ var Lease = class extends Emitter {
     const sharesTTL = this.#parent && !this.#spec.ttl_ms;
     if (!this.#due) await this.#changed.wait(sharesTTL ? Infinity : delay);
     if (this.#closed || this.#grant !== grant) return;
+    this.#due = false;
     let retries = 0;
     const onRetry = () => {
       this.#confirm(false);
@@ -748,7 +752,6 @@ var Lease = class extends Emitter {
       const renewed = await this.#session.request({ op: "heartbeat", id, epoch, seq: grant.seq + 1 }, { silence, onRetry });
       if (this.#grant !== grant) return;
       this.#grant = renewed;
-      this.#due = false;
       this.#confirm(true);
     } catch (error) {
       if (isGone(error)) return this.#lose(epoch, error.problem?.certificate, error.code === "superseded");

@@ -176,6 +176,7 @@ export class Lease extends Emitter<LeaseEvents> {
     const sharesTTL = this.#parent && !this.#spec.ttl_ms;
     if (!this.#due) await this.#changed.wait(sharesTTL ? Infinity : delay);
     if (this.#closed || this.#grant !== grant) return;
+    this.#due = false;
     let retries = 0;
     const onRetry = () => {
       this.#confirm(false);
@@ -186,7 +187,6 @@ export class Lease extends Emitter<LeaseEvents> {
       const renewed = await this.#session.request<Grant>({ op: 'heartbeat', id, epoch, seq: grant.seq + 1 }, { silence, onRetry });
       if (this.#grant !== grant) return;
       this.#grant = renewed;
-      this.#due = false;
       this.#confirm(true);
     } catch (error) {
       if (isGone(error)) return this.#lose(epoch, error.problem?.certificate, error.code === 'superseded');

@@ -19,7 +19,7 @@ export interface SessionOptions {
 interface SessionEvents {
   /** A socket was admitted or has ended, or the session was suspended or closed. */
   change: undefined;
-  /** The machine or the page may have slept. */
+  /** Leases should be renewed at once. */
   wake: undefined;
   push: Push;
 }
@@ -58,7 +58,8 @@ export class Session extends Emitter<SessionEvents> {
     super(['change', 'wake', 'push'], options.report);
     this.#options = options;
     this.report = options.report;
-    this.tickets = options.getTicket && new Tickets(options.getTicket, options.report);
+    // A heartbeat ends the memberships that a new ticket does not allow, even if this socket has not renewed them yet.
+    this.tickets = options.getTicket && new Tickets(options.getTicket, options.report, () => this.wake());
   }
 
   get isOpen(): boolean {
@@ -152,7 +153,7 @@ export class Session extends Emitter<SessionEvents> {
     this.#setAdmitted(false);
   }
 
-  /** Cuts pauses short and checks the leases, because the network or the page is back. */
+  /** Cuts pauses short and checks the leases, because the network, the page or the ticket has changed. */
   wake(): void {
     this.#changed.notify();
     this.emit('wake', undefined);

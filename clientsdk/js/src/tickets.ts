@@ -14,14 +14,16 @@ const minRefreshDelay = 500; // for a backend that returns the same ticket until
 export class Tickets {
   #getTicket: GetTicket;
   #report: Report;
+  #onRefresh: () => void;
   // The last ticket that a node accepted. It lets the client reconnect while the backend is down.
   #accepted: { ticket: string; expiresAt: number } | undefined;
   #cancelRefresh: (() => void) | undefined;
   #stopped = new AbortController();
 
-  constructor(getTicket: GetTicket, report: Report) {
+  constructor(getTicket: GetTicket, report: Report, onRefresh: () => void) {
     this.#getTicket = getTicket;
     this.#report = report;
+    this.#onRefresh = onRefresh;
   }
 
   /** Returns a ticket for a new socket. */
@@ -41,6 +43,7 @@ export class Tickets {
   /** Replaces the ticket of a socket with a new one. */
   async refresh(socket: Socket): Promise<void> {
     await this.present(socket, await this.#fetch());
+    this.#onRefresh();
   }
 
   /** Makes the next socket fetch a new ticket. */

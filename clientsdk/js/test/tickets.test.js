@@ -66,7 +66,7 @@ describe('tickets', { concurrency: true }, () => {
     test(`a narrower ticket closes the rooms that it excludes${reconnect ? ', after a reconnect too' : ''}`, async (t) => {
       const { ticket } = await backend(node);
       let claims = { join: ['kept', 'hidden', 'visible'] };
-      const ann = await client(t, node.url, { getTicket: () => ticket('ann', claims) });
+      const ann = await client(t, node.url, { getTicket: () => ticket('ann', claims), ttl: 120_000 });
       const rooms = await Promise.all(claims.join.map((name) => ann.join(name)));
       const closed = rooms.map((room) => record(room, 'closed', (reason) => reason?.code));
       if (reconnect) ann.network.socket.cut();
