@@ -8,6 +8,9 @@ const (
 	defaultCertificateMax = 100_000
 )
 
+// maxDetailBytes limits the details in one list of certificates. It is part of the rules.
+const maxDetailBytes = 256 << 20
+
 // forgetFloor is how many certificates, and how many events, one entry may forget in
 // addition to twice those that it makes. So a shorter retention takes effect in steps, none
 // of which takes long.
@@ -41,6 +44,7 @@ type certificates struct {
 type certificateList struct {
 	oldest, last *certificate
 	count        int
+	detailBytes  int
 	newest       map[Identity]*certificate
 }
 
@@ -75,6 +79,7 @@ func (k *certificates) add(c *certificate) {
 	}
 	list.last = c
 	list.count++
+	list.detailBytes += len(c.details)
 	list.newest[c.identity()] = c
 	k.made++
 	k.byEpoch[c.Epoch] = c
@@ -90,6 +95,7 @@ func (k *certificates) forgetOldest(list *certificateList) {
 		list.last = nil
 	}
 	list.count--
+	list.detailBytes -= len(c.details)
 	if list.newest[c.identity()] == c {
 		delete(list.newest, c.identity())
 	}
@@ -118,14 +124,14 @@ func (s *State) setRetention(r Retention) {
 	s.retention, s.kept = r, r.withDefaults()
 }
 
-// forgetCertificates drops certificates that are too old or too many, in bounded steps.
+// forgetCertificates drops certificates that are too old, too many or too large, in bounded steps.
 func (s *State) forgetCertificates() {
 	k, keep := s.certificates, &s.kept
 	for i := range k.lists {
 		list := &k.lists[i]
 		for steps := forgetFloor + 2*k.made; steps > 0 && list.oldest != nil; steps-- {
 			old := list.oldest
-			if list.count <= int(keep.CertificateMax) && s.clusterMS-old.ended <= keep.CertificateMS {
+			if list.count <= int(keep.CertificateMax) && list.detailBytes <= maxDetailBytes && s.clusterMS-old.ended <= keep.CertificateMS {
 				break
 			}
 			k.forgetOldest(list)

@@ -248,6 +248,17 @@ func TestLastSeenAndEndRecordsHaveLimitsOfTheirOwn(t *testing.T) {
 	b.reload()
 }
 
+func TestLargeEndRecordsGiveWay(t *testing.T) {
+	b := newPresenceBench(t)
+	b.r.certificates.lists[0].detailBytes = maxDetailBytes - 250
+	for _, id := range []string{"a", "b", "c"} {
+		b.entry(&Grant{NS: "ns", ID: id, TTL: 1000, Spec: Spec{Address: strings.Repeat("x", 100)}}, &Evict{NS: "ns", ID: id})
+	}
+	if _, kept := b.r.Certificate("ns", "a"); kept || len(b.r.certificates.byEpoch) != 2 {
+		t.Errorf("%d end records are kept", len(b.r.certificates.byEpoch))
+	}
+}
+
 func TestLeaveIdleSparesARenewedLease(t *testing.T) {
 	b := newPresenceBench(t)
 	c := deviceOf("", "tab")
