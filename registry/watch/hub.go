@@ -72,8 +72,12 @@ func (c *Config) fill() error {
 		field     *int
 		otherwise int
 	}{
-		{&c.Ring, 4096}, {&c.RingBytes, 16 << 20}, {&c.Subscriptions, 65_536},
-		{&c.Names, DefaultNames}, {&c.Topics, 1 << 20}, {&c.Bells, 1 << 20},
+		{&c.Ring, 4096},
+		{&c.RingBytes, 16 << 20},
+		{&c.Subscriptions, 65_536},
+		{&c.Names, DefaultNames},
+		{&c.Topics, 1 << 20},
+		{&c.Bells, 1 << 20},
 	} {
 		if *f.field == 0 {
 			*f.field = f.otherwise

@@ -3,11 +3,9 @@ package session
 import (
 	"bytes"
 	"errors"
-	"slices"
 	"testing"
 
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
-	"github.com/rollcall/rollcall/registry/watch"
 )
 
 // A refused watch is the only one that the writer looks at, and the only one that ends.
@@ -27,12 +25,7 @@ func TestWriterQueuesOnlyWatchesWithSomethingToPush(t *testing.T) {
 		w.queueWatches(false)
 		w.pushEvents(nil)
 	}
-	c.recheckWatches(func(f *watch.Filter) error {
-		if slices.Contains(f.Owners, "bob") {
-			return errors.New("not a friend")
-		}
-		return nil
-	})
+	c.watches[1].refusal = errors.New("not a friend")
 	if w.queueWatches(false); len(w.queuedWatches) != 1 {
 		t.Errorf("%d watches are queued", len(w.queuedWatches))
 	}
