@@ -176,3 +176,12 @@ func TestPushedCBORKeepsItsLastByte(t *testing.T) {
 		}
 	}
 }
+
+func TestFramingAnEventAllocatesNothing(t *testing.T) {
+	for _, format := range []*frameFormat{jsonFrames, cborFrames} {
+		dst, body := make([]byte, 0, 1024), make([]byte, 600)
+		if n := testing.AllocsPerRun(10, func() { format.appendEvent(dst, rid{kind: codec.Number, n: 7}, body) }); n > 0 {
+			t.Errorf("%v allocations for opcode %d", n, format.opcode)
+		}
+	}
+}

@@ -332,7 +332,7 @@ func (r *PresenceResult) Failed() error {
 		r.violations(),
 		check(r.Broken == 0, "%d sessions broke or could not be opened; errors by code: %v", r.Broken, r.ErrorCodes),
 		check(r.absent == 0 || r.Interrupted, "%d people did not get all their snapshots after they returned", r.absent),
-		check(r.KeyError == "", "the key was not revoked: %s; see rollcall ticket-key list --ns %s", r.KeyError, r.NS),
+		check(r.KeyError == "", "the key was not revoked: %s; rollcall ticket-key list shows it in the namespace %s", r.KeyError, r.NS),
 	}
 	for _, step := range r.Steps {
 		errs = append(errs, step.violations())
