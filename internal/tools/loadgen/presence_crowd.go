@@ -174,10 +174,11 @@ func (c *crowd) disperse() (left int) {
 	return c.People - int(gone.Load())
 }
 
-// awaitOffline reports whether all of some people go offline within the timeout.
+// awaitOffline reports whether all of some people go offline. When thousands leave at once, that
+// takes longer than a request, but never much longer than the TTL.
 func (c *crowd) awaitOffline(admin *conn, people []*person) bool {
 	body, _ := json.Marshal(wire.Lookup{Owners: collect(people, func(p *person) string { return string(c.appendOwner(nil, p.number)) })})
-	return pollUntil(admin.ctx, c.Timeout, func() bool {
+	return pollUntil(admin.ctx, c.TTL+c.Timeout, func() bool {
 		var found wire.Found
 		err := admin.callJSON("POST", admin.pathOf(wire.PathLookup), body, &found)
 		return err == nil && !slices.ContainsFunc(found.Owners, func(p wire.Presence) bool { return p.Online })
