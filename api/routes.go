@@ -95,7 +95,7 @@ var (
 	inNS      = []string{params.NS}
 	freshness = []string{params.Consistency, params.MinRevision, params.MaxStale}
 	aliveOnly = []string{params.Service, params.Tag, params.Meta, params.Prefix, params.State, params.Flapping, params.Fields, params.At, params.AtRevision, params.Owner, params.Parent}
-	watchOnly = []string{params.Service, params.ID, params.Owner, params.Prefix, params.Tag, params.View, params.After, params.Wait, params.Restart, params.LastEventID}
+	watchOnly = []string{params.Service, params.ID, params.Owner, params.Prefix, params.Tag, params.After, params.Wait, params.Restart, params.LastEventID}
 	targeted  = []string{params.Service, params.Tag, params.State}
 	paged     = []string{params.Limit, params.Cursor}
 )
@@ -161,7 +161,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathWatch, operation: access.OpWatch, Kind: Read,
-			Query: slices.Concat(inNS, freshness, watchOnly), Body: queryBody, tickets: byClaims, handle: s.watches.Watch,
+			Query: slices.Concat(inNS, freshness, watchOnly, []string{params.View}), Body: queryBody, tickets: byClaims, handle: s.watches.Watch,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathServices, operation: access.OpFind, Kind: Read,

@@ -263,7 +263,7 @@ func TestCountsAreCoalesced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newOwnersNode()
 		_, c := servePipes(t, api.Config{Node: n})
-		first := c.watch("?view=count&service=lobby").reader()
+		first := c.watch("?view=count&service=lobby", posting(object{})).reader()
 		first.expect(t, "count 0 0")
 		time.Sleep(time.Millisecond)
 		for i := range 100 {
@@ -275,7 +275,7 @@ func TestCountsAreCoalesced(t *testing.T) {
 
 		// A viewer that starts between two samples gets the final state, although the samples agree.
 		brief := n.grantOwned("brief", "bob", "lobby")
-		second := c.watch("?view=count&service=lobby", header("Last-Event-ID", "1")).reader()
+		second := c.watch("?view=count&service=lobby", posting(object{}), header("Last-Event-ID", "1")).reader()
 		n.leaveOwned("brief", brief)
 		second.expect(t, "count 101 2", "count 100 1")
 		n.grantOwned("elsewhere", "bob", "")
@@ -294,7 +294,7 @@ func TestLongPollWaitsForAnotherCount(t *testing.T) {
 		check := func(waitMS, events int, took time.Duration, next uint64) {
 			t.Helper()
 			start := time.Now()
-			r := c.do("GET", fmt.Sprintf("/v1/watch?view=count&service=lobby&after=%d&wait_ms=%d", after, waitMS), "").is(200)
+			r := c.do("POST", fmt.Sprintf("/v1/watch?view=count&service=lobby&after=%d&wait_ms=%d", after, waitMS), "").is(200)
 			page := convert[struct {
 				Events []any
 				Next   uint64
@@ -340,6 +340,7 @@ func TestWatchRefusesBadListsAndViews(t *testing.T) {
 		body, _ := json.Marshal(test.members)
 		c.do("POST", wire.PathWatch, string(body)).invalid(test.field)
 	}
+	c.do("GET", "/v1/watch?view=count", "").invalid("view")
 	c.do("GET", "/v1/watch?id=a,,b", "").invalid("id")
 	c.do("POST", "/v1/watch?ns=a", `{"ns":"b"}`).invalid("ns")
 }

@@ -257,7 +257,7 @@ func (w *watcher) nextCall() call {
 	default:
 		k.query.Set("after", strconv.FormatUint(*w.after, 10))
 	}
-	if len(k.query["id"])+len(k.query["owner"]) > maxNamesInURL {
+	if len(k.query["id"])+len(k.query["owner"]) > maxNamesInURL || w.query.Has(paramView) {
 		k.moveQueryToBody()
 	}
 	return k
