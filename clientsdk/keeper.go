@@ -26,6 +26,8 @@ type keeper struct {
 	newLink      chan struct{}   // of capacity 1: the session has a new link, on which a heartbeat should be sent soon
 	watchedEpoch uint64          // the epoch whose end the session reports
 
+	leavesOnClose bool // Registration.LeaveOnClose is set; never changes, so the session may read it
+
 	request  *grantRequest   // the registration that has no answer yet; nil if there is none
 	grantCtx context.Context // context for registrations: after keepLease has ended, they may still be answered
 
@@ -50,7 +52,7 @@ func newKeeper(l *Lease) *keeper {
 		lost:        make(chan *LostError, 1),
 		newLink:     make(chan struct{}, 1),
 	}
-	k.onTry = k.recordRoundTrip
+	k.onTry, k.leavesOnClose = k.recordRoundTrip, l.reg.LeaveOnClose != 0
 	return k
 }
 

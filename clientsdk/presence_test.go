@@ -116,3 +116,26 @@ func TestOnlyCloseLooksLikeALeave(t *testing.T) {
 		})
 	}
 }
+
+// A proxy may have sent a close frame in the client's name. Only a seq that the lost link has not
+// carried keeps the lease then.
+func TestLostLinkRenewsLeaveOnCloseAtOnce(t *testing.T) {
+	for _, op := range []string{wire.OpRegister, wire.OpHeartbeat} {
+		t.Run(op, func(t *testing.T) {
+			inSession(t, func(t *testing.T, b *bench, s *sessions) {
+				s.with(func() { s.lag = 100 * time.Millisecond })
+				l := b.client.Start(t.Context(), Registration{ID: "tab", TTL: time.Minute, LeaveOnClose: time.Second})
+				for len(s.heard(op)) == 0 {
+					pass(50 * time.Millisecond)
+				}
+				s.with(func() { s.closed = true })
+				before := b.lease(l.ID()).seq
+				_ = s.last().ws.Close()
+				pass(time.Second)
+				if seq := b.lease(l.ID()).seq; seq <= before {
+					t.Errorf("the seq is still %d after the grace period", seq)
+				}
+			})
+		})
+	}
+}

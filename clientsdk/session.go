@@ -38,6 +38,7 @@ type session struct {
 	keepers        map[uint64]*keeper  // by epoch
 	inboxes        map[string][]*inbox // by mailbox
 	lastQuietCheck time.Time
+	lostLink       bool // at least one link has ended
 }
 
 func newSession(c *Client) *session {
@@ -161,15 +162,26 @@ func (s *session) setLink(l *link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.link = l
-	if l != nil {
-		for _, k := range s.keepers {
+	s.lostLink = s.lostLink || l == nil
+	for _, k := range s.keepers {
+		if l != nil {
 			notify.Wake(k.newLink)
 		}
+		k.cancelLeave()
 	}
 	for _, list := range s.inboxes {
 		for _, b := range list {
 			notify.Wake(b.pushReady)
 		}
+	}
+}
+
+// cancelLeave renews a lease with Registration.LeaveOnClose at once, over HTTP if there is no
+// link. A proxy may have closed a link in the client's name, and only a seq that this link has
+// not carried cancels that leave. The retry of a request that was in flight does not.
+func (k *keeper) cancelLeave() {
+	if k.leavesOnClose && k.client.base.Err() == nil {
+		notify.Wake(k.lease.renewNow)
 	}
 }
 
@@ -330,5 +342,8 @@ func (k *keeper) watchEpochEnd(epoch uint64) {
 	delete(s.keepers, k.watchedEpoch)
 	if k.watchedEpoch = epoch; epoch != 0 {
 		s.keepers[epoch] = k
+		if s.lostLink { // it may have carried the registration
+			k.cancelLeave()
+		}
 	}
 }
