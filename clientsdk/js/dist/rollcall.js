@@ -105,7 +105,7 @@ var Inbox = class {
   #next() {
     const unheard = /* @__PURE__ */ new Set();
     for (const mail of this.#waiting.values()) {
-      const handlers = unheard.has(mail.service) ? void 0 : this.#route(mail.service);
+      const handlers = unheard.has(mail.service) ? void 0 : this.#route(mail.service, this.#waiting.size);
       if (handlers) return [mail, handlers];
       unheard.add(mail.service);
     }
@@ -727,8 +727,8 @@ var Lease = class extends Emitter {
       this.#grant = grant;
       this.#id = grant.id;
       this.#epoch = grant.epoch;
-      this.#due = false;
     };
+    this.#due = false;
     const { id, epoch } = await this.#session.request(request, { accept });
     if (this.#draining) await this.#session.request({ op: "update", id, epoch, state: "draining" });
     this.#confirm(true);
@@ -1143,6 +1143,7 @@ var Watches = class {
 // src/client.ts
 var farewellTimeout = 2e3;
 var pageSize = 1e3;
+var maxUnheard = 100;
 async function connect(urls, options = {}) {
   const client = new Client(settingsFrom(urls, options));
   await client.start();
@@ -1314,17 +1315,17 @@ var Client = class extends Emitter {
   async #registerDevice() {
     const { id, owner, meta, ttl, grace } = this.#settings;
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
-    const device = this.#device = new Lease(this.#session, spec, { route: (room) => this.#handlersFor(room) });
+    const device = this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) });
     device.on("state", () => this.#updateState());
     device.on("closed", (reason) => reason && this.#session.close(reason));
     await device.registered;
   }
-  #handlersFor(name) {
+  #handlersFor(name, waiting) {
     const entry = name === void 0 ? void 0 : this.#rooms.get(name);
     if (entry && !entry.handedOver) return void 0;
     const handlers = [...entry?.room.listeners("message") ?? [], ...this.listeners("message")];
-    const wasLeft = name !== void 0 && !entry;
-    return handlers.length > 0 || wasLeft ? handlers : void 0;
+    const drop = name !== void 0 && (!entry || waiting > maxUnheard);
+    return handlers.length > 0 || drop ? handlers : void 0;
   }
   #watchCount(room, listener, fail) {
     let last;

@@ -51,6 +51,7 @@ export interface Count {
 
 const farewellTimeout = 2000; // for the last acks and leaves
 const pageSize = 1000;
+const maxUnheard = 100; // messages that wait before those of rooms without a listener are dropped
 
 /** Connects to any of the nodes, and registers a device if there is an owner. */
 export async function connect(urls: string | URL | (string | URL)[], options: ConnectOptions = {}): Promise<Client> {
@@ -248,18 +249,19 @@ export class Client extends Emitter<ClientEvents> {
   async #registerDevice(): Promise<void> {
     const { id, owner, meta, ttl, grace } = this.#settings;
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
-    const device = (this.#device = new Lease(this.#session, spec, { route: (room) => this.#handlersFor(room) }));
+    const device = (this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) }));
     device.on('state', () => this.#updateState());
     device.on('closed', (reason) => reason && this.#session.close(reason));
     await device.registered;
   }
 
-  #handlersFor(name: string | undefined): Listener<Message>[] | undefined {
+  #handlersFor(name: string | undefined, waiting: number): Listener<Message>[] | undefined {
     const entry = name === undefined ? undefined : this.#rooms.get(name);
     if (entry && !entry.handedOver) return undefined;
     const handlers = [...(entry?.room.listeners('message') ?? []), ...this.listeners('message')];
-    const wasLeft = name !== undefined && !entry; // nobody will ask for its messages
-    return handlers.length > 0 || wasLeft ? handlers : undefined;
+    // A page that only shows who is in a room must not fill its mailbox, or the namespace's quota.
+    const drop = name !== undefined && (!entry || waiting > maxUnheard);
+    return handlers.length > 0 || drop ? handlers : undefined;
   }
 
   #watchCount(room: string, listener: Listener<Count>, fail?: (error: unknown) => void): () => void {

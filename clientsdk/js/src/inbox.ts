@@ -14,8 +14,8 @@ export interface Message {
   room?: string;
 }
 
-/** Returns the handlers of a message, or undefined if it has to wait for one. */
-export type Router = (room: string | undefined) => Listener<Message>[] | undefined;
+/** Returns the handlers of a message, or undefined if it has to wait for one. `waiting` counts the unhandled messages. */
+export type Router = (room: string | undefined, waiting: number) => Listener<Message>[] | undefined;
 
 const maxRemembered = 10_000; // messages that wait, and ids of handled ones; a mailbox holds as many
 const maxAckIDs = 1000;
@@ -61,7 +61,7 @@ export class Inbox {
   #next(): [Mail, Listener<Message>[]] | undefined {
     const unheard = new Set<string | undefined>();
     for (const mail of this.#waiting.values()) {
-      const handlers = unheard.has(mail.service) ? undefined : this.#route(mail.service);
+      const handlers = unheard.has(mail.service) ? undefined : this.#route(mail.service, this.#waiting.size);
       if (handlers) return [mail, handlers];
       unheard.add(mail.service);
     }

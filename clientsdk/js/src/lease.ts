@@ -159,8 +159,8 @@ export class Lease extends Emitter<LeaseEvents> {
       this.#grant = grant;
       this.#id = grant.id;
       this.#epoch = grant.epoch;
-      this.#due = false;
     };
+    this.#due = false; // a reconnect during the request sets it again
     // A leave does not abort this request: only its response says which epoch has to be released.
     const { id, epoch } = await this.#session.request(request, { accept });
     if (this.#draining) await this.#session.request({ op: 'update', id, epoch, state: 'draining' });
@@ -267,6 +267,7 @@ export class Lease extends Emitter<LeaseEvents> {
   #sessionChanged(): void {
     if (this.#session.closed) this.#close(this.#session.closed);
     else if (!this.#session.isOpen) this.#confirm(false);
+    // A proxy may have closed the last socket in the client's name, and only a new seq cancels that leave.
     // Only the socket that renewed a lease last hears of its end. So a child without a TTL needs this heartbeat, too.
     else this.#check();
   }

@@ -28,6 +28,17 @@ describe('a bad network', { concurrency: true }, () => {
     await eventually(() => assert.equal(beats()[before + 1], beats()[before] ?? NaN));
   });
 
+  for (const op of ['register', 'heartbeat']) {
+    test(`a device is renewed at once when its socket breaks during a ${op}`, async (t) => {
+      const network = new Network({ loseResponseTo: op });
+      const ann = await client(t, node.url, { network, ns: namespace(), owner: 'ann', ttl: 600_000 });
+      if (op === 'heartbeat') network.socket.cut();
+      // After a proxy's close frame, only a seq that the broken socket has not carried keeps the lease.
+      const seqs = () => network.frames('heartbeat').filter(({ id }) => id === ann.id).map(({ seq }) => seq);
+      await becomes(seqs, op === 'register' ? [1] : [1, 1, 2]);
+    });
+  }
+
   test('a message whose ack was lost is handled once', async (t) => {
     const ns = namespace();
     const network = new Network({ refuse: { op: 'ack', code: 'overloaded' } });
@@ -39,6 +50,17 @@ describe('a bad network', { concurrency: true }, () => {
     network.socket.cut();
     await becomes(async () => (await node.request('GET', `/v1/mailboxes/${ann.id}?ns=${ns}`)).pending, 0);
     assert.deepEqual(bodies, ['first', 'last']);
+  });
+
+  test('a room without a listener keeps only its latest messages', async (t) => {
+    const ns = namespace();
+    const ann = await client(t, node.url, { ns, owner: 'ann' });
+    const room = await ann.join('lobby');
+    await ann.send({ owner: 'ann' }, 'personal');
+    await Promise.all(Array.from({ length: 110 }, (_, i) => room.send(i)));
+    await becomes(async () => (await node.request('GET', `/v1/mailboxes/${ann.id}?ns=${ns}`)).pending, 100);
+    const bodies = record(ann, 'message', ({ body }) => body);
+    await becomes(() => [bodies[0], bodies.length], ['personal', 100]);
   });
 
   test('an unanswered heartbeat replaces the socket, with no leave and no lost event', async (t) => {
