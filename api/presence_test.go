@@ -215,7 +215,7 @@ func TestRetryOfAFailedHeartbeatPreventsTheLeave(t *testing.T) {
 		failWith(api.ErrNoLeader)
 		s.request("heartbeat", object{"id": "tab", "epoch": epoch, "seq": 1}).refused(t, wire.CodeNoLeader, "")
 		failWith(nil)
-		s.ws.WriteMessage(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseGoingAway, ""))
+		s.sendRaw(websocket.CloseMessage, string(websocket.FormatCloseMessage(websocket.CloseGoingAway, "")))
 		s.expectClose(websocket.CloseGoingAway)
 		c.beat("tab", epoch, 1).is(200)
 		time.Sleep(3 * time.Second)

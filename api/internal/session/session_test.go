@@ -285,7 +285,9 @@ func BenchmarkAppendFrame(b *testing.B) {
 func TestReadsWeighAsMuchAsTheirResponsesMay(t *testing.T) {
 	for _, op := range []string{wire.OpList, wire.OpLookup} {
 		c := newSession(newHollow(t), jsonFrames)
-		c.handleFrame(int(jsonFrames.opcode), fmt.Appendf(nil, `{"op":%q,"rid":1}`, op))
+		if reason := c.handleFrame(int(jsonFrames.opcode), fmt.Appendf(nil, `{"op":%q,"rid":1}`, op)); reason != nil {
+			t.Fatal(reason)
+		}
 		if c.workers.Wait(); c.usedWeight != readWeight || c.pending.weight != readWeight {
 			t.Errorf("%s holds a weight of %d, and its response frees %d", op, c.usedWeight, c.pending.weight)
 		}
@@ -298,7 +300,9 @@ func TestBatchBeyondTheLeasesOfASessionIsRefused(t *testing.T) {
 	for epoch := range uint64(wire.MaxSessionLeases - 1) {
 		c.leases.add(epoch+1, registry.Identity{NS: "default", ID: fmt.Sprint(epoch)})
 	}
-	c.handleFrame(int(jsonFrames.opcode), []byte(`{"op":"registrations","rid":1,"leases":[{"id":"a"},{"id":"b"}]}`))
+	if reason := c.handleFrame(int(jsonFrames.opcode), []byte(`{"op":"registrations","rid":1,"leases":[{"id":"a"},{"id":"b"}]}`)); reason != nil {
+		t.Fatal(reason)
+	}
 	if c.workers.Wait(); !bytes.Contains(c.pending.frames, []byte(wire.CodeOverloaded)) {
 		t.Errorf("the response is %s", c.pending.frames)
 	}
