@@ -229,7 +229,7 @@ func (p *past) listNextFormer() bool {
 	p.former = p.former[1:]
 	ev := p.state.events.event(p.state.events.indexAfter(f.revision - 1))
 	if p.query.matches(ev.Before) {
-		if !p.countLease() {
+		if !p.countLease(f.id) {
 			return false
 		}
 		p.page.Leases = append(p.page.Leases, *ev.Before)

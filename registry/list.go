@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -101,6 +102,7 @@ type listing struct {
 	count    int               // leases on the page
 	budget   int               // leases that may still be checked
 	last     string            // id that was checked last
+	listed   string            // id that was put on the page last
 	addLease func(slot uint32) // puts a lease on the page
 	// changed tells whether to leave out a lease, because it has changed since the revision
 	// of the page. Nil leaves out none.
@@ -127,7 +129,7 @@ func (l *listing) visitLease(slot uint32, id string) bool {
 	}
 	l.budget--
 	if l.matches(slot) {
-		if !l.countLease() {
+		if !l.countLease(id) {
 			return false
 		}
 		l.addLease(slot)
@@ -140,13 +142,14 @@ func (l *listing) visitLease(slot uint32, id string) bool {
 func (l *listing) stopEarly() { l.page.More, l.page.Next = true, l.last }
 
 // countLease counts one more lease on the page. If the page is full, it ends the page and returns
-// false.
-func (l *listing) countLease() bool {
+// false. The next page then begins after the last listed id: the caller may not be allowed to see
+// the ids that were checked since.
+func (l *listing) countLease(id string) bool {
 	if l.count >= l.query.Limit {
-		l.stopEarly()
+		l.page.More, l.page.Next = true, cmp.Or(l.listed, l.last)
 		return false
 	}
-	l.count++
+	l.count, l.listed = l.count+1, id
 	return true
 }
 
