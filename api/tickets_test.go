@@ -103,6 +103,33 @@ func TestFollowerSeesNoDevicesOrRooms(t *testing.T) {
 	})
 }
 
+func TestCursorNamesNoHiddenLease(t *testing.T) {
+	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
+		ann := s.arrive("ann", joining("*"), "secret")
+		for _, id := range []string{"a", "z"} {
+			ann.request("register", object{"id": ann.prefix + id, "service": "lobby"}).ok(t)
+		}
+		for i := range 3 { // so that the node searches Ann's leases, not the room's
+			s.arrive(fmt.Sprint("guest", i), joining("lobby"), "lobby")
+		}
+		page := s.connect("bob", joining("lobby")).request("list", object{"service": "lobby", "owner": "ann", "limit": 1}).ok(t)
+		if got := page["next_cursor"]; got != ann.prefix+"a" {
+			t.Errorf("the cursor is %v, want the id of the listed lease", got)
+		}
+	})
+}
+
+func TestInvalidTicketsOfOthersDoNotBlockARefresh(t *testing.T) {
+	testTickets(t, api.AccessRequired, api.Config{Rates: api.Rates{Refusals: 1}}, func(t *testing.T, s *ticketServer) {
+		ann, expired := s.connect("ann", nil), s.sign("bob", object{"exp": 1, "pad": strings.Repeat("x", 7<<10)}) // counts twice
+		for range 110 { // from Ann's address, as behind a proxy
+			s.do("GET", "/v1/access", "", bearing(expired))
+		}
+		s.do("GET", "/v1/access", "", bearing(expired)).refuses(wire.CodeRateLimited)
+		ann.request("auth", object{"ticket": s.sign("ann", nil)}).ok(t)
+	})
+}
+
 func TestNarrowerRefreshEndsWatchesAndMemberships(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
 		ann := s.arrive("ann", object{"join": []string{"lobby", "secret"}, "follow": []string{"bob"}, "exp": time.Now().Unix() + 3}, "lobby", "secret")

@@ -124,8 +124,13 @@ func (g *Guard) BearerTicket(header string) (string, bool) {
 	return text, strings.EqualFold(scheme, "Bearer") && ticket.IsJWT(text) && (g.Mode == Required || ticket.IsTicket(text))
 }
 
-// AuthenticateTicket returns the caller with the ticket that has this text.
+// AuthenticateTicket returns the caller with the ticket that has this text. Only a signature tells
+// a good ticket from a bad one, so it refuses to look at tickets from where too many bad ones came.
 func (g *Guard) AuthenticateTicket(ctx context.Context, who Caller, text string) (Caller, error) {
+	if wait, ok := g.rates.MayVerify(who.Address); !ok {
+		g.auditRefusal(who, string(wire.CodeRateLimited))
+		return who, problem.RateLimited(wait, "this address has sent too many invalid tickets, so this one was not checked: try again")
+	}
 	t, err := g.verifyTicket(ctx, who, text)
 	if err != nil {
 		return who, err
@@ -138,7 +143,8 @@ func (g *Guard) AuthenticateTicket(ctx context.Context, who Caller, text string)
 }
 
 // RefreshTicket replaces the caller's ticket, for all copies of the caller. If it fails, the
-// former ticket stays in force.
+// former ticket stays in force. Only the owner's rate limits it: the invalid tickets of others at
+// the same address must not make the session and its leases end.
 func (g *Guard) RefreshTicket(ctx context.Context, who Caller, text string) error {
 	if err := g.chargeRequest(who.Token, OpSession); err != nil {
 		return err
@@ -154,13 +160,8 @@ func (g *Guard) RefreshTicket(ctx context.Context, who Caller, text string) erro
 	return nil
 }
 
-// verifyTicket checks a ticket. Only a signature tells a good ticket from a bad one, so the
-// limiter charges failures, and refuses to look at tickets from where too many have come.
+// verifyTicket checks a ticket, and charges a failure to the caller's address.
 func (g *Guard) verifyTicket(ctx context.Context, who Caller, text string) (*verifiedTicket, error) {
-	if wait, ok := g.rates.MayVerify(who.Address); !ok {
-		g.auditRefusal(who, string(wire.CodeRateLimited))
-		return nil, problem.RateLimited(wait, "this address has sent too many invalid tickets, so this one was not checked: try again")
-	}
 	u, refusal := ticket.Parse(text, time.Now())
 	if refusal != nil {
 		g.rates.CountInvalid(who.Address, len(text))
