@@ -186,7 +186,10 @@ func (p *person) handleResponse(rid uint64, response []byte) {
 	p.conn.allowSilence(max(sessionSilence, p.crowd.TTL))
 	switch {
 	case rid == ridDevice:
-		if p.visits == 0 {
+		p.mu.Lock()
+		inSetup := !p.watchful // later, followers may still wait for earlier events
+		p.mu.Unlock()
+		if inSetup {
 			p.crowd.ledger.ignore(numberAt(after(response, `"revision":`)))
 		}
 		p.join(numberAt(after(response, `"epoch":`)))
