@@ -40,7 +40,7 @@ var Emitter = class {
 // src/errors.ts
 var RollcallError = class extends Error {
   name = "RollcallError";
-  /** The code of the server's problem, or `closed`, `evicted`, `timeout` or `ticket_failed`. */
+  /** The code of the server's problem, or `closed`, `evicted`, `no_websocket`, `timeout` or `ticket_failed`. */
   code;
   /** The server's response, if the server refused. */
   problem;
@@ -64,6 +64,61 @@ function isTransient(error) {
 }
 function toError(thrown) {
   return thrown instanceof Error ? thrown : new Error(String(thrown));
+}
+
+// src/follow.ts
+var maxOwners = 1e3;
+var maxNamed = 10;
+function follow(session, watches, owners, listener) {
+  if (typeof owners === "string") throw new TypeError("follow takes a list of owners");
+  if (session.closed) throw session.closed;
+  const wanted = [...new Set(owners)];
+  const known = /* @__PURE__ */ new Map();
+  const stops = [];
+  let refused = /* @__PURE__ */ new Set();
+  let watching = false;
+  let stopped = false;
+  const deliver = (event) => {
+    for (const { owner, online, last_seen } of event.owners) {
+      const state = `${online} ${last_seen}`;
+      if (stopped || known.get(owner) === state) continue;
+      known.set(owner, state);
+      call(listener, { owner, online, lastSeen: last_seen ? new Date(last_seen) : void 0 }, session.report);
+    }
+  };
+  const fail = (error) => {
+    if (session.tickets && hasCode(error, "forbidden")) watching = false;
+    else session.report(error);
+  };
+  const sync = () => {
+    const now = new Set(wanted.filter((owner) => session.tickets?.mayFollow(owner) === false));
+    const added = [...now].filter((owner) => !refused.has(owner));
+    if (watching && added.length === 0 && now.size === refused.size) return;
+    refused = now;
+    for (const owner of added) known.delete(owner);
+    if (added.length > 0) queueMicrotask(() => session.report(notAllowed(added)));
+    for (const stopWatch of stops.splice(0)) stopWatch();
+    for (const rest = wanted.filter((owner) => !refused.has(owner)); rest.length > 0; ) {
+      stops.push(watches.start("owners", { owner: rest.splice(0, maxOwners) }, deliver, fail));
+    }
+    watching = true;
+  };
+  const subscriptions = ["wake", "change"].map((name) => session.on(name, () => session.isOpen && !stopped && sync()));
+  const stop = () => {
+    stopped = true;
+    for (const end of [...subscriptions, ...stops]) end();
+  };
+  try {
+    sync();
+  } catch (error) {
+    stop();
+    throw error;
+  }
+  return stop;
+}
+function notAllowed(owners) {
+  const names = owners.slice(0, maxNamed).join(", ") + (owners.length > maxNamed ? ` and ${owners.length - maxNamed} more` : "");
+  return new RollcallError("forbidden", `the ticket's claim follow lacks ${names}: add them to it, and call refreshTicket`);
 }
 
 // src/inbox.ts
@@ -377,6 +432,7 @@ var Tickets = class {
   #onRefresh;
   // The last ticket that a node accepted. It lets the client reconnect while the backend is down.
   #accepted;
+  #mayFollow;
   #cancelRefresh;
   #stopped = new AbortController();
   constructor(getTicket, report, onRefresh) {
@@ -393,6 +449,7 @@ var Tickets = class {
     const admission = await socket.call({ op: "auth", ticket }, { silence });
     const life = admission.expires_in_ms ?? 0;
     this.#accepted = { ticket, expiresAt: Date.now() + life };
+    this.#mayFollow = followClaim(ticket, admission.owner);
     this.#schedule(socket, Math.max(minRefreshDelay, life * (0.5 + 0.2 * Math.random())), 0);
     return admission;
   }
@@ -400,6 +457,10 @@ var Tickets = class {
   async refresh(socket) {
     await this.present(socket, await this.#fetch());
     this.#onRefresh();
+  }
+  /** Reports whether the last ticket that a node accepted may follow an owner. */
+  mayFollow(owner) {
+    return this.#mayFollow?.(owner) ?? true;
   }
   /** Makes the next socket fetch a new ticket. */
   forget() {
@@ -441,6 +502,13 @@ var Tickets = class {
     return ticket.trim();
   }
 };
+function followClaim(ticket, self) {
+  const payload = (ticket.split(".")[1] ?? "").replaceAll("-", "+").replaceAll("_", "/");
+  const entries = JSON.parse(atob(payload)).follow ?? [];
+  const names = /* @__PURE__ */ new Set([self, ...entries]);
+  const prefixes = entries.filter((entry) => entry.endsWith("*")).map((entry) => entry.slice(0, -1));
+  return (owner) => names.has(owner) || prefixes.some((prefix) => String(owner).startsWith(prefix));
+}
 
 // src/session.ts
 var stableAfter = 5e3;
@@ -705,10 +773,10 @@ var Lease = class extends Emitter {
           await session.pause(backoff(failures++));
         }
       }
-      await this.#release();
     } catch (error) {
       this.#close(toError(error));
     }
+    await this.#release();
     if (this.#parent) this.#parent.#children.delete(this);
     for (const unsubscribe of subscriptions) unsubscribe();
   }
@@ -763,7 +831,7 @@ var Lease = class extends Emitter {
   async #release() {
     if (!this.#grant) return;
     await this.#session.request({ op: "leave", id: this.#grant.id, epoch: this.#grant.epoch }).catch((error) => {
-      if (!isGone(error) && !this.#session.closed) this.#session.report(error);
+      if (!isGone(error) && !this.#session.closed && !this.#reason) this.#session.report(error);
     });
   }
   async #update({ meta, state, ...fields }, signal) {
@@ -843,31 +911,6 @@ var Lease = class extends Emitter {
   }
 };
 
-// src/options.ts
-function settingsFrom(urls, options) {
-  const { getTicket, token, owner, ns, id, meta, ttl = 3e4, grace = 3e3, timeout = 3e4 } = options;
-  const WebSocket = options.WebSocket ?? globalThis.WebSocket;
-  if (!WebSocket) throw new TypeError("this runtime has no WebSocket: import WebSocket from 'ws', and pass it to connect");
-  if (getTicket && token) throw new TypeError("connect takes getTicket or token, not both");
-  if (getTicket !== void 0 && typeof getTicket !== "function") throw new TypeError("getTicket must be a function that returns a ticket");
-  if (!(Number.isInteger(ttl) && ttl >= 500)) throw new RangeError("ttl is in ms, and must be an integer of at least 500");
-  if (!(timeout > 0)) throw new RangeError("timeout is in ms, and must be positive");
-  const endpoints = [urls].flat().map(sessionURL);
-  if (endpoints.length === 0) throw new TypeError("connect needs the URL of a node");
-  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, ttl, grace, timeout };
-}
-function sessionURL(node) {
-  let url;
-  try {
-    url = new URL(node, typeof location === "undefined" ? void 0 : location.href);
-  } catch {
-  }
-  if (!url || !(node instanceof URL || typeof node === "string") || !/^(http|ws)s?:$/.test(url.protocol)) {
-    throw new TypeError(`${String(node)} is not the URL of a node, such as https://n1.example:7700`);
-  }
-  return `${url.protocol.replace("http", "ws")}//${url.host}${url.pathname.replace(/(\/v1\/session)?\/*$/, "")}/v1/session`;
-}
-
 // src/roster.ts
 var flagPrefix = "flag:";
 var Roster = class {
@@ -883,6 +926,15 @@ var Roster = class {
   }
   has(id) {
     return this.#owners.has(id);
+  }
+  /** Returns the keys of a membership that its owner's other devices have overwritten, and the revision of their last write. */
+  overrides(id) {
+    const leases = this.#leases.get(this.#owners.get(id) ?? "");
+    const own = leases?.get(id);
+    if (!leases || !own) return { revision: 0, meta: [] };
+    const later = memberships([...leases.values()]).filter(({ revision }) => revision > own.revision);
+    const meta = Object.entries(mergeMeta(later)).filter(([key, value]) => Object.hasOwn(own.meta, key) && own.meta[key] !== value);
+    return { revision: later.at(-1)?.revision ?? 0, meta };
   }
   /** Applies an event, and returns the people whose entry differs afterwards. */
   apply(event) {
@@ -915,17 +967,128 @@ var Roster = class {
   }
 };
 function toPerson(owner, leases) {
-  const flags = /* @__PURE__ */ new Set();
-  let membership;
-  for (const lease of leases) {
-    const tag = lease.tags.find((tag2) => tag2.startsWith(flagPrefix));
-    if (tag) flags.add(tag.slice(flagPrefix.length));
-    else if (!membership || lease.revision > membership.revision) membership = lease;
-  }
-  return membership && { owner, meta: membership.meta, flags: [...flags].sort() };
+  const members = memberships(leases);
+  const flags = new Set(leases.flatMap((lease) => flagOf(lease) ?? []));
+  return members.length > 0 ? { owner, meta: mergeMeta(members), flags: [...flags].sort() } : void 0;
+}
+function flagOf(lease) {
+  return lease.tags.find((tag) => tag.startsWith(flagPrefix))?.slice(flagPrefix.length);
+}
+function memberships(leases) {
+  return leases.filter((lease) => flagOf(lease) === void 0).sort((a, b) => a.revision - b.revision);
+}
+function mergeMeta(leases) {
+  return Object.fromEntries(leases.flatMap(({ meta }) => Object.entries(meta)));
 }
 function fingerprint(person) {
   return person && JSON.stringify([person.flags, Object.entries(person.meta).sort(([a], [b]) => a < b ? -1 : 1)]);
+}
+
+// src/membership.ts
+var Membership = class {
+  host;
+  name;
+  lease;
+  #views = /* @__PURE__ */ new Map();
+  // with and without people
+  // The keys that this device has written since another device of the person wrote at this revision.
+  #written = { revision: 0, keys: /* @__PURE__ */ new Set() };
+  constructor(host, name, meta) {
+    this.host = host;
+    this.name = name;
+    this.lease = new Lease(host.session, { service: name, meta }, { parent: host.device });
+  }
+  /** Counts a join. Each needs one release. */
+  acquire(people) {
+    const view = this.#views.get(people) ?? new View(this, people);
+    this.#views.set(people, view);
+    view.users++;
+    return view;
+  }
+  release(view) {
+    if (--view.users > 0) return;
+    view.stop();
+    this.#views.delete(view.hasPeople);
+    if (this.#views.size === 0) void this.lease.stop();
+  }
+  /**
+   * Merges changes into the meta. That makes this membership the person's latest, so it first adopts
+   * the values that other devices have written over its own, which would otherwise come back.
+   */
+  async update(changes) {
+    const { revision, meta } = this.#views.get(true)?.roster.overrides(this.lease.id) ?? { revision: 0, meta: [] };
+    if (revision > this.#written.revision) this.#written = { revision, keys: /* @__PURE__ */ new Set() };
+    const adopted = meta.filter(([key]) => !this.#written.keys.has(key));
+    if (revision > 0) for (const key of Object.keys(changes)) this.#written.keys.add(key);
+    const patches = adopted.length > 0 ? [Object.fromEntries(adopted), changes] : [changes];
+    await Promise.all(patches.map((patch) => this.lease.update({ meta: patch })));
+  }
+};
+var View = class extends Emitter {
+  hasPeople;
+  roster = new Roster();
+  count;
+  // only without people
+  ready = false;
+  users = 0;
+  #stopWatch;
+  constructor({ host, name, lease }, people) {
+    super(["ready", "change", "join", "leave", "failed"], host.session.report);
+    this.hasPeople = people;
+    const fail = (error) => this.emit("failed", toError(error));
+    lease.registered.then(() => {
+      if (this.users === 0) return;
+      this.#stopWatch = people ? host.watches.start("leases", { service: name }, (event) => this.#applyLeases(event, lease.id), fail) : host.watches.start("count", { service: name }, (event) => this.#applyCount(event), fail);
+    }).catch(fail);
+  }
+  stop() {
+    this.#stopWatch?.();
+  }
+  #applyLeases(event, ownID) {
+    const changes = this.roster.apply(event);
+    if (this.roster.has(ownID)) this.#setReady();
+    for (const [before, after2] of changes) {
+      if (after2 && !before) this.emit("join", after2);
+      if (before && !after2) this.emit("leave", before);
+    }
+    if (changes.length > 0) this.emit("change", void 0);
+  }
+  #applyCount({ owners }) {
+    if (owners === this.count) return;
+    this.count = owners;
+    this.#setReady();
+    this.emit("change", void 0);
+  }
+  #setReady() {
+    if (this.ready) return;
+    this.ready = true;
+    this.emit("ready", void 0);
+  }
+};
+
+// src/options.ts
+function settingsFrom(urls, options) {
+  const { getTicket, token, owner, ns, id, meta, ttl = 3e4, grace = 3e3, timeout = 3e4 } = options;
+  const WebSocket = options.WebSocket ?? globalThis.WebSocket;
+  if (!WebSocket) throw new RollcallError("no_websocket", "this runtime has no WebSocket: import WebSocket from 'ws', and pass it to connect");
+  if (getTicket && token) throw new TypeError("connect takes getTicket or token, not both");
+  if (getTicket !== void 0 && typeof getTicket !== "function") throw new TypeError("getTicket must be a function that returns a ticket");
+  if (!(Number.isInteger(ttl) && ttl >= 500)) throw new RangeError("ttl is in ms, and must be an integer of at least 500");
+  if (!(timeout > 0)) throw new RangeError("timeout is in ms, and must be positive");
+  const endpoints = [urls].flat().map(sessionURL);
+  if (endpoints.length === 0) throw new TypeError("connect needs the URL of a node");
+  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, ttl, grace, timeout };
+}
+function sessionURL(node) {
+  let url;
+  try {
+    url = new URL(node, typeof location === "undefined" ? void 0 : location.href);
+  } catch {
+  }
+  if (!url || !(node instanceof URL || typeof node === "string") || !/^(http|ws)s?:$/.test(url.protocol)) {
+    throw new TypeError(`${String(node)} is not the URL of a node, such as https://n1.example:7700`);
+  }
+  return `${url.protocol.replace("http", "ws")}//${url.host}${url.pathname.replace(/(\/v1\/session)?\/*$/, "")}/v1/session`;
 }
 
 // src/send.ts
@@ -953,40 +1116,46 @@ async function send(session, from, to, body, { ttl } = {}) {
 // src/room.ts
 var flagTTL = 1e4;
 var minFlagTime = 500;
+var nobody = Object.freeze([]);
 var Room = class extends Emitter {
   name;
   /** @internal Resolves when the client is a member, and sees itself in the room. */
   joined;
+  /** @internal The caller of join has had the chance to add listeners. */
+  handedOver = false;
   #host;
   #membership;
-  #roster = new Roster();
-  #count;
-  // only without people
+  #view;
+  #subscriptions;
   #flags = /* @__PURE__ */ new Map();
   #joining;
-  #stopWatch;
-  #closed = false;
+  #closed;
+  // what the methods of a closed room reject with
   /** @internal */
-  constructor(host, name, meta, { people = true }) {
-    super(["change", "join", "leave", "message", "closed"], host.session.report);
-    this.name = name;
-    this.#host = host;
+  constructor(membership, { people = true }) {
+    super(["change", "join", "leave", "message", "closed"], membership.host.session.report);
+    this.name = membership.name;
+    this.#host = membership.host;
+    this.#membership = membership;
     this.joined = new Promise((resolve, reject) => this.#joining = { resolve, reject });
-    this.#membership = new Lease(host.session, { service: name, meta }, { parent: host.device });
-    this.#membership.on("closed", (reason) => this.close(reason));
-    const fail = (error) => this.close(toError(error));
-    this.#membership.registered.then(() => {
-      if (this.#closed) return;
-      this.#stopWatch = people ? host.watches.start("leases", { service: name }, (event) => this.#applyLeases(event), fail) : host.watches.start("count", { service: name }, (event) => this.#applyCount(event), fail);
-    }).catch(fail);
+    const view = this.#view = membership.acquire(people);
+    if (view.ready) this.#joining.resolve();
+    this.#subscriptions = [
+      membership.lease.on("closed", (reason) => this.close(reason)),
+      view.on("failed", (reason) => this.close(reason)),
+      view.on("ready", () => this.#joining.resolve()),
+      view.on("join", (person) => this.#closed ?? this.emit("join", person)),
+      view.on("leave", (person) => this.#closed ?? this.emit("leave", person)),
+      view.on("change", () => this.#closed ?? this.emit("change", this.people))
+    ];
   }
-  /** One entry for each owner, sorted by owner. */
+  /** One entry for each owner, sorted by owner. It is empty once the room is closed. */
   get people() {
-    return this.#roster.people;
+    return this.#closed ? nobody : this.#view.roster.people;
   }
-  /** The number of people. */
+  /** The number of people, or 0 once the room is closed. */
   get count() {
-    return this.#count ?? this.people.length;
+    return this.#closed ? 0 : this.#view.count ?? this.people.length;
   }
   on(name, listener) {
     if (name === "message") this.#host.device.inbox.deliver();
@@ -1020,46 +1189,39 @@ var Room = class extends Emitter {
     this.#flags.set(name, { lease, cancel: after(Math.max(ms, minFlagTime), () => this.flag(name, 0)) });
   }
   /** Merges changes into this client's meta; `null` removes a key. */
-  update(meta) {
-    return this.#membership.update({ meta });
+  async update(meta) {
+    if (this.#closed) throw this.#closed;
+    await this.#membership.update(meta).catch((error) => {
+      throw hasCode(error, "closed") && this.#closed || error;
+    });
   }
   /** Sends a message to every device in the room, this one included. */
-  send(body, options) {
+  async send(body, options) {
+    if (this.#closed) throw this.#closed;
     return send(this.#host.session, this.#host.owner, { room: this.name }, body, options);
   }
-  leave() {
-    return this.#membership.leave();
+  /** Ends this join. If it was the client's last one of the room, the client leaves. */
+  async leave() {
+    this.close(void 0);
+    const { lease } = this.#membership;
+    if (lease.state === "disconnected") await lease.leave();
   }
   /** @internal */
   close(reason) {
     if (this.#closed) return;
-    this.#closed = true;
-    this.#stopWatch?.();
-    void this.#membership.stop();
+    this.#closed = reason ?? new RollcallError("closed", `left the room ${this.name}: join it again`);
+    for (const unsubscribe of this.#subscriptions) unsubscribe();
+    this.#membership.release(this.#view);
     for (const name of this.#flags.keys()) this.flag(name, 0);
-    this.#joining.reject(reason ?? new RollcallError("closed", `left the room ${this.name} while joining it`));
-    this.emit("closed", reason instanceof RollcallError && reason.code === "closed" ? void 0 : reason);
-  }
-  #applyLeases(event) {
-    const changes = this.#roster.apply(event);
-    if (this.#roster.has(this.#membership.id)) this.#joining.resolve();
-    for (const [before, after2] of changes) {
-      if (after2 && !before) this.emit("join", after2);
-      if (before && !after2) this.emit("leave", before);
-    }
-    if (changes.length > 0) this.emit("change", this.people);
-  }
-  #applyCount({ owners }) {
-    if (owners === this.#count) return;
-    this.#count = owners;
-    this.#joining.resolve();
-    this.emit("change", this.people);
+    this.#joining.reject(this.#closed);
+    const failure = hasCode(reason, "closed") ? void 0 : reason;
+    if (failure) this.emit("change", this.people);
+    this.emit("closed", failure);
   }
 };
 
 // src/watch.ts
 var maxWatches = 100;
-var maxOwners = 1e3;
 var Watches = class {
   #session;
   #count = 0;
@@ -1081,34 +1243,6 @@ var Watches = class {
       fail(error);
     });
     return () => controller.abort();
-  }
-  /** Calls listener once for each owner, and then whenever an owner's presence changes. */
-  follow(owners, listener) {
-    if (typeof owners === "string") throw new TypeError("follow takes a list of owners");
-    const known = /* @__PURE__ */ new Map();
-    let stopped = false;
-    const deliver = (event) => {
-      for (const { owner, online, last_seen } of event.owners) {
-        const state = `${online} ${last_seen}`;
-        if (stopped || known.get(owner) === state) continue;
-        known.set(owner, state);
-        call(listener, { owner, online, lastSeen: last_seen ? new Date(last_seen) : void 0 }, this.#session.report);
-      }
-    };
-    const stops = [];
-    const stop = () => {
-      stopped = true;
-      for (const stopWatch of stops) stopWatch();
-    };
-    try {
-      for (const rest = [...new Set(owners)]; rest.length > 0; ) {
-        stops.push(this.start("owners", { owner: rest.splice(0, maxOwners) }, deliver));
-      }
-    } catch (error) {
-      stop();
-      throw error;
-    }
-    return stop;
   }
   async #run(query, deliver, signal) {
     let after2;
@@ -1182,41 +1316,37 @@ var Client = class extends Emitter {
     if (name === "message") this.#device?.inbox.deliver();
     return super.on(name, listener);
   }
-  /** Enters a room. For a room that the client is in, it merges meta and returns the same object. */
+  /** Enters a room. Each call returns its own Room, and the client stays until all of them have left. */
   async join(name, meta, options = {}) {
     const session = this.#session;
     if (session.closed) throw session.closed;
     if (!name) throw new TypeError("join takes the name of a room");
     if (!this.#device || !this.owner) throw new TypeError("join needs an owner: pass getTicket or owner to connect");
-    const existing = this.#rooms.get(name)?.room;
-    if (existing) {
-      await existing.joined;
-      if (meta) await existing.update(meta);
-      return existing;
-    }
     const device = this.#device;
-    const room = new Room({ session, watches: this.#watches, device, owner: this.owner }, name, meta, options);
-    const entry = { room, handedOver: false };
-    this.#rooms.set(name, entry);
+    const existing = this.#rooms.get(name);
+    const { membership, joins } = existing ?? this.#enter({ session, watches: this.#watches, device, owner: this.owner }, name, meta);
+    const room = new Room(membership, options);
+    joins.add(room);
     room.on("closed", () => {
-      this.#rooms.delete(name);
+      joins.delete(room);
       device.inbox.deliver();
     });
     try {
       await session.limit("join", () => room.joined);
+      if (existing && meta) await room.update(meta);
     } catch (error) {
       room.close(toError(error));
       throw error;
     }
     after(0, () => {
-      entry.handedOver = true;
+      room.handedOver = true;
       device.inbox.deliver();
     });
     return room;
   }
   /** Calls listener once for each owner, and then when one comes or goes. The result stops it. */
   follow(owners, listener) {
-    return this.#watches.follow(owners, listener);
+    return follow(this.#session, this.#watches, owners, listener);
   }
   /** Resolves when the cluster has stored the message. */
   send(to, body, options) {
@@ -1320,10 +1450,17 @@ var Client = class extends Emitter {
     device.on("closed", (reason) => reason && this.#session.close(reason));
     await device.registered;
   }
+  #enter(host, name, meta) {
+    const entry = { membership: new Membership(host, name, meta), joins: /* @__PURE__ */ new Set() };
+    this.#rooms.set(name, entry);
+    entry.membership.lease.on("closed", () => this.#rooms.delete(name));
+    return entry;
+  }
   #handlersFor(name, waiting) {
     const entry = name === void 0 ? void 0 : this.#rooms.get(name);
-    if (entry && !entry.handedOver) return void 0;
-    const handlers = [...entry?.room.listeners("message") ?? [], ...this.listeners("message")];
+    const joins = [...entry?.joins ?? []];
+    if (joins.some((room) => !room.handedOver)) return void 0;
+    const handlers = [...joins.flatMap((room) => room.listeners("message")), ...this.listeners("message")];
     const drop = name !== void 0 && (!entry || waiting > maxUnheard);
     return handlers.length > 0 || drop ? handlers : void 0;
   }

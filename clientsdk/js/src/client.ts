@@ -1,14 +1,16 @@
 import { call, Emitter, type Listener } from './emitter.js';
 import { hasCode, RollcallError, toError } from './errors.js';
+import { follow, type Presence } from './follow.js';
 import type { Message } from './inbox.js';
 import { Lease, type State } from './lease.js';
+import { Membership, type RoomHost } from './membership.js';
 import { type ConnectOptions, type Settings, settingsFrom } from './options.js';
 import { type JoinOptions, Room } from './room.js';
 import { type Recipient, send, type SendOptions, type Sent } from './send.js';
 import { Session } from './session.js';
 import type { Socket } from './socket.js';
 import { after, within } from './time.js';
-import { type Presence, Watches } from './watch.js';
+import { Watches } from './watch.js';
 import type { LeaseEvent, LeaseInfo, Meta, Snapshot } from './wire.js';
 
 export interface ClientEvents {
@@ -67,7 +69,7 @@ export class Client extends Emitter<ClientEvents> {
   #watches: Watches;
   #device: Lease | undefined;
   #leases = new Set<Lease>();
-  #rooms = new Map<string, { room: Room; handedOver: boolean }>();
+  #rooms = new Map<string, { membership: Membership; joins: Set<Room> }>();
   #state: State = 'connecting';
   #pageListeners = new AbortController();
   #closing: Promise<void> | undefined;
@@ -100,35 +102,31 @@ export class Client extends Emitter<ClientEvents> {
     return super.on(name, listener);
   }
 
-  /** Enters a room. For a room that the client is in, it merges meta and returns the same object. */
+  /** Enters a room. Each call returns its own Room, and the client stays until all of them have left. */
   async join(name: string, meta?: Meta, options: JoinOptions = {}): Promise<Room> {
     const session = this.#session;
     if (session.closed) throw session.closed;
     if (!name) throw new TypeError('join takes the name of a room');
     if (!this.#device || !this.owner) throw new TypeError('join needs an owner: pass getTicket or owner to connect');
-    const existing = this.#rooms.get(name)?.room;
-    if (existing) {
-      await existing.joined;
-      if (meta) await existing.update(meta);
-      return existing;
-    }
     const device = this.#device;
-    const room = new Room({ session, watches: this.#watches, device, owner: this.owner }, name, meta, options);
-    const entry = { room, handedOver: false };
-    this.#rooms.set(name, entry);
+    const existing = this.#rooms.get(name);
+    const { membership, joins } = existing ?? this.#enter({ session, watches: this.#watches, device, owner: this.owner }, name, meta);
+    const room = new Room(membership, options);
+    joins.add(room);
     room.on('closed', () => {
-      this.#rooms.delete(name);
+      joins.delete(room);
       device.inbox.deliver();
     });
     try {
       await session.limit('join', () => room.joined);
+      if (existing && meta) await room.update(meta);
     } catch (error) {
       room.close(toError(error));
       throw error;
     }
     // The room's messages wait until the caller has had the chance to add listeners.
     after(0, () => {
-      entry.handedOver = true;
+      room.handedOver = true;
       device.inbox.deliver();
     });
     return room;
@@ -136,7 +134,7 @@ export class Client extends Emitter<ClientEvents> {
 
   /** Calls listener once for each owner, and then when one comes or goes. The result stops it. */
   follow(owners: Iterable<string>, listener: Listener<Presence>): () => void {
-    return this.#watches.follow(owners, listener);
+    return follow(this.#session, this.#watches, owners, listener);
   }
 
   /** Resolves when the cluster has stored the message. */
@@ -255,10 +253,18 @@ export class Client extends Emitter<ClientEvents> {
     await device.registered;
   }
 
+  #enter(host: RoomHost, name: string, meta: Meta | undefined) {
+    const entry = { membership: new Membership(host, name, meta), joins: new Set<Room>() };
+    this.#rooms.set(name, entry);
+    entry.membership.lease.on('closed', () => this.#rooms.delete(name));
+    return entry;
+  }
+
   #handlersFor(name: string | undefined, waiting: number): Listener<Message>[] | undefined {
     const entry = name === undefined ? undefined : this.#rooms.get(name);
-    if (entry && !entry.handedOver) return undefined;
-    const handlers = [...(entry?.room.listeners('message') ?? []), ...this.listeners('message')];
+    const joins = [...(entry?.joins ?? [])];
+    if (joins.some((room) => !room.handedOver)) return undefined;
+    const handlers = [...joins.flatMap((room) => room.listeners('message')), ...this.listeners('message')];
     // A page that only shows who is in a room must not fill its mailbox, or the namespace's quota.
     const drop = name !== undefined && (!entry || waiting > maxUnheard);
     return handlers.length > 0 || drop ? handlers : undefined;

@@ -136,10 +136,10 @@ export class Lease extends Emitter<LeaseEvents> {
           await session.pause(backoff(failures++));
         }
       }
-      await this.#release();
     } catch (error) {
       this.#close(toError(error));
     }
+    await this.#release(); // after a failure too: a child would last as long as its parent
     if (this.#parent) this.#parent.#children.delete(this);
     for (const unsubscribe of subscriptions) unsubscribe();
   }
@@ -199,7 +199,7 @@ export class Lease extends Emitter<LeaseEvents> {
   async #release(): Promise<void> {
     if (!this.#grant) return;
     await this.#session.request({ op: 'leave', id: this.#grant.id, epoch: this.#grant.epoch }).catch((error: unknown) => {
-      if (!isGone(error) && !this.#session.closed) this.#session.report(error);
+      if (!isGone(error) && !this.#session.closed && !this.#reason) this.#session.report(error);
     });
   }
 

@@ -1,3 +1,4 @@
+import { RollcallError } from './errors.js';
 import type { WebSocketConstructor } from './socket.js';
 import type { GetTicket } from './tickets.js';
 import type { Meta } from './wire.js';
@@ -31,7 +32,7 @@ export type Settings = ReturnType<typeof settingsFrom>;
 export function settingsFrom(urls: string | URL | (string | URL)[], options: ConnectOptions) {
   const { getTicket, token, owner, ns, id, meta, ttl = 30_000, grace = 3000, timeout = 30_000 } = options;
   const WebSocket = options.WebSocket ?? (globalThis as { WebSocket?: WebSocketConstructor }).WebSocket;
-  if (!WebSocket) throw new TypeError("this runtime has no WebSocket: import WebSocket from 'ws', and pass it to connect");
+  if (!WebSocket) throw new RollcallError('no_websocket', "this runtime has no WebSocket: import WebSocket from 'ws', and pass it to connect");
   if (getTicket && token) throw new TypeError('connect takes getTicket or token, not both');
   if (getTicket !== undefined && typeof getTicket !== 'function') throw new TypeError('getTicket must be a function that returns a ticket');
   if (!(Number.isInteger(ttl) && ttl >= 500)) throw new RangeError('ttl is in ms, and must be an integer of at least 500');

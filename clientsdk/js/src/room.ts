@@ -1,13 +1,12 @@
 import { call, Emitter, type Listener } from './emitter.js';
-import { RollcallError, toError } from './errors.js';
+import { hasCode, RollcallError } from './errors.js';
 import type { Message } from './inbox.js';
 import { Lease } from './lease.js';
-import { flagPrefix, type Person, Roster } from './roster.js';
+import type { Membership, RoomHost, View } from './membership.js';
+import { flagPrefix, type Person } from './roster.js';
 import { send, type SendOptions, type Sent } from './send.js';
-import type { Session } from './session.js';
 import { after } from './time.js';
-import type { Watches } from './watch.js';
-import type { CountEvent, LeaseEvent, Meta, MetaPatch, Snapshot } from './wire.js';
+import type { MetaPatch } from './wire.js';
 
 export interface JoinOptions {
   /** With false the room has only `count`, which is much cheaper for a crowd. */
@@ -20,63 +19,57 @@ export interface RoomEvents {
   join: Person;
   leave: Person;
   message: Message;
-  /** The client is out of the room for good. There is no reason after `leave` or `close`. */
+  /** This join has ended for good. There is no reason after `leave` or `close`. */
   closed: Error | undefined;
-}
-
-/** What a room uses of its client. */
-export interface RoomHost {
-  session: Session;
-  watches: Watches;
-  device: Lease;
-  owner: string;
 }
 
 const flagTTL = 10_000; // only matters if the client disappears: it clears a flag on time
 const minFlagTime = 500; // a flag that is set again and again must not flood the event log
+const nobody: readonly Person[] = Object.freeze([]);
 
-/** This client's membership of a room, and the people in it. */
+/** One join of a room, with its own listeners and flags. The client is a member until its last join ends. */
 export class Room extends Emitter<RoomEvents> {
   readonly name: string;
   /** @internal Resolves when the client is a member, and sees itself in the room. */
   readonly joined: Promise<void>;
+  /** @internal The caller of join has had the chance to add listeners. */
+  handedOver = false;
 
   #host: RoomHost;
-  #membership: Lease;
-  #roster = new Roster();
-  #count: number | undefined; // only without people
+  #membership: Membership;
+  #view: View;
+  #subscriptions: (() => void)[];
   #flags = new Map<string, { lease: Lease; cancel: () => void }>();
   #joining!: { resolve: () => void; reject: (reason: Error) => void };
-  #stopWatch: (() => void) | undefined;
-  #closed = false;
+  #closed: Error | undefined; // what the methods of a closed room reject with
 
   /** @internal */
-  constructor(host: RoomHost, name: string, meta: Meta | undefined, { people = true }: JoinOptions) {
-    super(['change', 'join', 'leave', 'message', 'closed'], host.session.report);
-    this.name = name;
-    this.#host = host;
+  constructor(membership: Membership, { people = true }: JoinOptions) {
+    super(['change', 'join', 'leave', 'message', 'closed'], membership.host.session.report);
+    this.name = membership.name;
+    this.#host = membership.host;
+    this.#membership = membership;
     this.joined = new Promise((resolve, reject) => (this.#joining = { resolve, reject }));
-    this.#membership = new Lease(host.session, { service: name, meta }, { parent: host.device });
-    this.#membership.on('closed', (reason) => this.close(reason));
-    const fail = (error: unknown) => this.close(toError(error));
-    this.#membership.registered
-      .then(() => {
-        if (this.#closed) return;
-        this.#stopWatch = people
-          ? host.watches.start('leases', { service: name }, (event) => this.#applyLeases(event), fail)
-          : host.watches.start('count', { service: name }, (event) => this.#applyCount(event), fail);
-      })
-      .catch(fail);
+    const view = (this.#view = membership.acquire(people));
+    if (view.ready) this.#joining.resolve();
+    this.#subscriptions = [
+      membership.lease.on('closed', (reason) => this.close(reason)),
+      view.on('failed', (reason) => this.close(reason)),
+      view.on('ready', () => this.#joining.resolve()),
+      view.on('join', (person) => this.#closed ?? this.emit('join', person)),
+      view.on('leave', (person) => this.#closed ?? this.emit('leave', person)),
+      view.on('change', () => this.#closed ?? this.emit('change', this.people)),
+    ];
   }
 
-  /** One entry for each owner, sorted by owner. */
+  /** One entry for each owner, sorted by owner. It is empty once the room is closed. */
   get people(): readonly Person[] {
-    return this.#roster.people;
+    return this.#closed ? nobody : this.#view.roster.people;
   }
 
-  /** The number of people. */
+  /** The number of people, or 0 once the room is closed. */
   get count(): number {
-    return this.#count ?? this.people.length;
+    return this.#closed ? 0 : (this.#view.count ?? this.people.length);
   }
 
   override on<Name extends keyof RoomEvents>(name: Name, listener: Listener<RoomEvents[Name]>): () => void {
@@ -113,44 +106,36 @@ export class Room extends Emitter<RoomEvents> {
   }
 
   /** Merges changes into this client's meta; `null` removes a key. */
-  update(meta: MetaPatch): Promise<void> {
-    return this.#membership.update({ meta });
+  async update(meta: MetaPatch): Promise<void> {
+    if (this.#closed) throw this.#closed;
+    await this.#membership.update(meta).catch((error: unknown) => {
+      throw (hasCode(error, 'closed') && this.#closed) || error;
+    });
   }
 
   /** Sends a message to every device in the room, this one included. */
-  send(body: unknown, options?: SendOptions): Promise<Sent> {
+  async send(body: unknown, options?: SendOptions): Promise<Sent> {
+    if (this.#closed) throw this.#closed;
     return send(this.#host.session, this.#host.owner, { room: this.name }, body, options);
   }
 
-  leave(): Promise<void> {
-    return this.#membership.leave();
+  /** Ends this join. If it was the client's last one of the room, the client leaves. */
+  async leave(): Promise<void> {
+    this.close(undefined);
+    const { lease } = this.#membership;
+    if (lease.state === 'disconnected') await lease.leave();
   }
 
   /** @internal */
   close(reason: Error | undefined): void {
     if (this.#closed) return;
-    this.#closed = true;
-    this.#stopWatch?.();
-    void this.#membership.stop();
+    this.#closed = reason ?? new RollcallError('closed', `left the room ${this.name}: join it again`);
+    for (const unsubscribe of this.#subscriptions) unsubscribe();
+    this.#membership.release(this.#view);
     for (const name of this.#flags.keys()) this.flag(name, 0);
-    this.#joining.reject(reason ?? new RollcallError('closed', `left the room ${this.name} while joining it`));
-    this.emit('closed', reason instanceof RollcallError && reason.code === 'closed' ? undefined : reason);
-  }
-
-  #applyLeases(event: Snapshot | LeaseEvent): void {
-    const changes = this.#roster.apply(event);
-    if (this.#roster.has(this.#membership.id)) this.#joining.resolve();
-    for (const [before, after] of changes) {
-      if (after && !before) this.emit('join', after);
-      if (before && !after) this.emit('leave', before);
-    }
-    if (changes.length > 0) this.emit('change', this.people);
-  }
-
-  #applyCount({ owners }: CountEvent): void {
-    if (owners === this.#count) return;
-    this.#count = owners;
-    this.#joining.resolve();
-    this.emit('change', this.people);
+    this.#joining.reject(this.#closed);
+    const failure = hasCode(reason, 'closed') ? undefined : reason;
+    if (failure) this.emit('change', this.people);
+    this.emit('closed', failure);
   }
 }

@@ -3,7 +3,7 @@ import type { LeaseEvent, LeaseInfo, Meta, Snapshot } from './wire.js';
 /** Somebody in a room, however many devices they use. */
 export interface Person {
   readonly owner: string;
-  /** The meta of the membership that was written last. */
+  /** The meta of all devices, merged key by key. The latest write wins. */
   readonly meta: Readonly<Meta>;
   /** The flags of all devices, sorted. */
   readonly flags: readonly string[];
@@ -28,6 +28,16 @@ export class Roster {
 
   has(id: string): boolean {
     return this.#owners.has(id);
+  }
+
+  /** Returns the keys of a membership that its owner's other devices have overwritten, and the revision of their last write. */
+  overrides(id: string): { revision: number; meta: [string, string][] } {
+    const leases = this.#leases.get(this.#owners.get(id) ?? '');
+    const own = leases?.get(id);
+    if (!leases || !own) return { revision: 0, meta: [] };
+    const later = memberships([...leases.values()]).filter(({ revision }) => revision > own.revision);
+    const meta = Object.entries(mergeMeta(later)).filter(([key, value]) => Object.hasOwn(own.meta, key) && own.meta[key] !== value);
+    return { revision: later.at(-1)?.revision ?? 0, meta };
   }
 
   /** Applies an event, and returns the people whose entry differs afterwards. */
@@ -63,14 +73,22 @@ export class Roster {
 }
 
 function toPerson(owner: string, leases: LeaseInfo[]): Person | undefined {
-  const flags = new Set<string>();
-  let membership: LeaseInfo | undefined;
-  for (const lease of leases) {
-    const tag = lease.tags.find((tag) => tag.startsWith(flagPrefix));
-    if (tag) flags.add(tag.slice(flagPrefix.length));
-    else if (!membership || lease.revision > membership.revision) membership = lease;
-  }
-  return membership && { owner, meta: membership.meta, flags: [...flags].sort() };
+  const members = memberships(leases);
+  const flags = new Set(leases.flatMap((lease) => flagOf(lease) ?? []));
+  return members.length > 0 ? { owner, meta: mergeMeta(members), flags: [...flags].sort() } : undefined;
+}
+
+function flagOf(lease: LeaseInfo): string | undefined {
+  return lease.tags.find((tag) => tag.startsWith(flagPrefix))?.slice(flagPrefix.length);
+}
+
+/** Returns the leases that are not flags, with the latest write last. */
+function memberships(leases: LeaseInfo[]): LeaseInfo[] {
+  return leases.filter((lease) => flagOf(lease) === undefined).sort((a, b) => a.revision - b.revision);
+}
+
+function mergeMeta(leases: LeaseInfo[]): Meta {
+  return Object.fromEntries(leases.flatMap(({ meta }) => Object.entries(meta)));
 }
 
 function fingerprint(person: Person | undefined): string | undefined {

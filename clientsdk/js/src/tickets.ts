@@ -17,6 +17,7 @@ export class Tickets {
   #onRefresh: () => void;
   // The last ticket that a node accepted. It lets the client reconnect while the backend is down.
   #accepted: { ticket: string; expiresAt: number } | undefined;
+  #mayFollow: ((owner: string) => boolean) | undefined;
   #cancelRefresh: (() => void) | undefined;
   #stopped = new AbortController();
 
@@ -36,6 +37,7 @@ export class Tickets {
     const admission = await socket.call<Admission>({ op: 'auth', ticket }, { silence });
     const life = admission.expires_in_ms ?? 0;
     this.#accepted = { ticket, expiresAt: Date.now() + life };
+    this.#mayFollow = followClaim(ticket, admission.owner);
     this.#schedule(socket, Math.max(minRefreshDelay, life * (0.5 + 0.2 * Math.random())), 0);
     return admission;
   }
@@ -44,6 +46,11 @@ export class Tickets {
   async refresh(socket: Socket): Promise<void> {
     await this.present(socket, await this.#fetch());
     this.#onRefresh();
+  }
+
+  /** Reports whether the last ticket that a node accepted may follow an owner. */
+  mayFollow(owner: string): boolean {
+    return this.#mayFollow?.(owner) ?? true;
   }
 
   /** Makes the next socket fetch a new ticket. */
@@ -88,4 +95,13 @@ export class Tickets {
     if (typeof ticket !== 'string' || !ticket.trim()) throw new TypeError('getTicket must return the ticket as a string');
     return ticket.trim();
   }
+}
+
+/** Returns a test for the claim `follow` of a ticket that a node has verified. An owner may always follow itself. */
+function followClaim(ticket: string, self: string | undefined): (owner: string) => boolean {
+  const payload = (ticket.split('.')[1] ?? '').replaceAll('-', '+').replaceAll('_', '/');
+  const entries = (JSON.parse(atob(payload)) as { follow?: string[] | null }).follow ?? [];
+  const names = new Set([self, ...entries]);
+  const prefixes = entries.filter((entry) => entry.endsWith('*')).map((entry) => entry.slice(0, -1));
+  return (owner) => names.has(owner) || prefixes.some((prefix) => String(owner).startsWith(prefix));
 }

@@ -5,14 +5,6 @@ import type { Socket } from './socket.js';
 import { backoff } from './time.js';
 import type { CountEvent, LeaseEvent, LeaseInfo, OwnersEvent, Snapshot, WatchEvent } from './wire.js';
 
-/** Says whether a followed owner is online. */
-export interface Presence {
-  owner: string;
-  online: boolean;
-  /** Undefined while the owner is online, and if the cluster does not remember the owner. */
-  lastSeen: Date | undefined;
-}
-
 interface Views {
   leases: Snapshot | LeaseEvent;
   owners: OwnersEvent;
@@ -20,7 +12,6 @@ interface Views {
 }
 
 const maxWatches = 100; // of a session
-const maxOwners = 1000; // of a watch
 
 /** The watches of a client. Each continues on the next socket after its last revision. */
 export class Watches {
@@ -46,35 +37,6 @@ export class Watches {
       fail(error);
     });
     return () => controller.abort();
-  }
-
-  /** Calls listener once for each owner, and then whenever an owner's presence changes. */
-  follow(owners: Iterable<string>, listener: Listener<Presence>): () => void {
-    if (typeof owners === 'string') throw new TypeError('follow takes a list of owners');
-    const known = new Map<string, string>(); // a snapshot after a gap repeats every owner
-    let stopped = false;
-    const deliver = (event: OwnersEvent) => {
-      for (const { owner, online, last_seen } of event.owners) {
-        const state = `${online} ${last_seen}`;
-        if (stopped || known.get(owner) === state) continue;
-        known.set(owner, state);
-        call(listener, { owner, online, lastSeen: last_seen ? new Date(last_seen) : undefined }, this.#session.report);
-      }
-    };
-    const stops: (() => void)[] = [];
-    const stop = () => {
-      stopped = true;
-      for (const stopWatch of stops) stopWatch();
-    };
-    try {
-      for (const rest = [...new Set(owners)]; rest.length > 0; ) {
-        stops.push(this.start('owners', { owner: rest.splice(0, maxOwners) }, deliver));
-      }
-    } catch (error) {
-      stop();
-      throw error;
-    }
-    return stop;
   }
 
   async #run(query: { view: keyof Views }, deliver: (event: WatchEvent) => void, signal: AbortSignal): Promise<void> {

@@ -26,7 +26,7 @@ export class Network {
     this.WebSocket = class extends WebSocket {
       /** Nothing passes any more, and neither side is told. */
       dead = network.down;
-      /** Requests with this op do not reach the node, and get this problem instead: {op, code}. */
+      /** Requests with this op do not reach the node, and get this problem instead: {op, code, id?}. */
       refuse = network.refuse;
       #doomed;
 
@@ -40,7 +40,7 @@ export class Network {
         const frame = JSON.parse(text);
         network.sent.push(frame);
         if (frame.op === network.loseResponseTo) [this.#doomed, network.loseResponseTo] = [frame.rid, undefined];
-        if (frame.op !== this.refuse?.op) return super.send(text);
+        if (frame.op !== this.refuse?.op || frame.id !== (this.refuse.id ?? frame.id)) return super.send(text);
         setImmediate(() => this.emit('message', JSON.stringify({ op: 'error', rid: frame.rid, code: this.refuse.code })));
       }
 

@@ -25,7 +25,7 @@ describe('rooms', { concurrency: true }, () => {
     const closed = record(hers, 'closed');
     assert.equal(hers.count, 2);
     await hers.update({ mood: null, ['__proto__']: 'data' });
-    assert.equal(await ann.join('lobby', { name: 'Anna' }), hers);
+    await (await ann.join('lobby', { name: 'Anna' })).leave();
     await becomes(() => room.people[0].meta, JSON.parse('{"name":"Anna","__proto__":"data"}'));
     await hers.leave();
 
@@ -56,6 +56,66 @@ describe('rooms', { concurrency: true }, () => {
     await becomes(() => friends.slice(2), [['ann', false, true]]);
     assert.deepEqual(friends.slice(0, 2).sort(), [['__proto__', false, false], ['ann', true, false]]);
     assert.deepEqual(second.states, ['disconnected']);
+  });
+
+  test('the membership ends with the last leave of its joins', async (t) => {
+    const ann = await world(t)('ann');
+    const first = ann.join('lobby');
+    const left = first.then((room) => room.leave().then(() => room.leave())); // as React's strict mode does, and once more
+    const [room, other] = await Promise.all([ann.join('lobby'), ann.join('lobby'), left]);
+    const heard = [await first, room, other].map((each) => record(each, 'message', (m) => m.body));
+    await room.send('hello');
+    await becomes(() => heard, [[], ['hello'], ['hello']]);
+    await other.leave();
+    assert.deepEqual([room.count, other.count, ann.network.frames('watch').length], [1, 0, 1]);
+    assert.equal((await ann.list({ service: 'lobby' })).length, 1);
+    await room.leave();
+    assert.deepEqual(await ann.list({ service: 'lobby' }), []);
+  });
+
+  test('each join decides whether it gets people', async (t) => {
+    const ann = await world(t)('ann');
+    const counted = await ann.join('lobby', {}, { people: false });
+    const listed = await ann.join('lobby');
+    assert.deepEqual([counted.people, counted.count, listed.people.length], [[], 1, 1]);
+    await listed.leave();
+    await becomes(() => ann.network.frames('unwatch').filter((frame) => frame.watch).length, 1);
+  });
+
+  test("the meta of a person's devices is merged, and the latest write of each key wins", async (t) => {
+    const arrive = world(t);
+    const first = await (await arrive('ann')).join('lobby', { name: 'Ann', status: 'busy' });
+    const seen = record(first, 'change', ([ann]) => Object.values(ann.meta).sort().join(' '));
+    const second = await (await arrive('ann')).join('lobby', { name: 'Ann' });
+    assert.deepEqual(second.people[0].meta, { name: 'Ann', status: 'busy' });
+    await second.update({ status: 'away' });
+    await becomes(() => seen, ['Ann busy', 'Ann away']);
+    await first.update({ page: '7' });
+    await becomes(() => seen.slice(2), ['7 Ann away']);
+    await second.update({ status: 'out' });
+    await becomes(() => seen.at(-1), '7 Ann out');
+    await Promise.all([first.update({ status: 'back' }), first.update({ page: '8' })]);
+    await becomes(() => seen.at(-1), '8 Ann back');
+  });
+
+  test('a device can write a value again that another has overwritten', async (t) => {
+    const arrive = world(t);
+    const first = await (await arrive('ann')).join('lobby', { status: 'busy' });
+    await (await arrive('ann')).join('lobby', { status: 'away' });
+    await becomes(() => first.people[0].meta.status, 'away');
+    await first.update({ status: 'busy' });
+    await becomes(() => first.people[0].meta.status, 'busy');
+  });
+
+  test('a membership that fails for good is released', async (t) => {
+    const ann = await world(t)('ann');
+    const closed = record(await ann.join('lobby'), 'closed', (reason) => reason.code);
+    const [{ id }] = await ann.list({ service: 'lobby' });
+    ann.network.refuse = { op: 'heartbeat', id, code: 'invalid_request' };
+    ann.network.socket.cut();
+    await becomes(() => closed, ['invalid_request']);
+    await becomes(() => ann.list({ service: 'lobby' }), []);
+    assert.equal(ann.state, 'connected');
   });
 
   test('a flag is registered once however often it is set, and ends by time or on request', async (t) => {

@@ -91,6 +91,6 @@ describe('services', { concurrency: true }, () => {
     await assert.rejects(connect([], { WebSocket }), /needs the URL/);
     await assert.rejects(connect(node.url, { WebSocket, ttl: 30 }), /ttl is in ms/);
     await assert.rejects(connect(node.url, { WebSocket, owner: 'ann', grace: 1e6 }), { code: 'invalid_request' });
-    if (!globalThis.WebSocket) await assert.rejects(connect(node.url), /import WebSocket from 'ws'/);
+    if (!globalThis.WebSocket) await assert.rejects(connect(node.url), { code: 'no_websocket', message: /import WebSocket from 'ws'/ });
   });
 });

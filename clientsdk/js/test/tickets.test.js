@@ -73,10 +73,36 @@ describe('tickets', { concurrency: true }, () => {
       claims = { join: ['kept', 'new'], see: ['visible'] };
       await ann.refreshTicket();
       await becomes(() => closed, [[], ['forbidden'], ['forbidden']]);
+      for (const room of rooms.slice(1)) {
+        assert.deepEqual([room.people, room.count], [[], 0]);
+        await assert.rejects(room.update({ late: 'yes' }), { code: 'forbidden' });
+      }
       await ann.join('new');
       assert.deepEqual(ann.errors, []);
     });
   }
+
+  test('follow continues with the owners that each ticket allows', async (t) => {
+    const { ticket } = await backend(node);
+    const arrive = (owner) => client(t, node.url, { getTicket: () => ticket(owner) });
+    let follow = ['bob', 'team-*'];
+    const ann = await client(t, node.url, { getTicket: () => ticket('ann', { follow }) });
+    const seen = [];
+    ann.follow(['ann', 'bob', 'eve', 'team-1'], (f) => seen.push(`${f.owner} ${f.online}`));
+    await becomes(() => seen.toSorted(), ['ann true', 'bob false', 'team-1 false']);
+
+    follow = ['bob'];
+    await ann.refreshTicket();
+    await ann.refreshTicket();
+    await arrive('team-1');
+    await arrive('bob');
+    await becomes(() => seen.slice(3), ['bob true']);
+
+    follow = ['*'];
+    await ann.refreshTicket();
+    await becomes(() => seen.slice(4).sort(), ['eve false', 'team-1 true']);
+    assert.deepEqual(ann.errors.map(({ code, message }) => `${code} ${/lacks (.*):/.exec(message)?.[1]}`), ['forbidden eve', 'forbidden team-1']);
+  });
 
   test('a ticket of another owner ends the client', async (t) => {
     const { ticket } = await backend(node);
