@@ -206,7 +206,7 @@ bench-million: build ## a million leases: memory, restart, and a tenth of them e
 	internal/tools/scripts/million.sh
 
 .PHONY: bench-presence
-bench-presence: build ## 1,500 and 15,000 people who follow each other, and the highest rate of arrivals; PEOPLE=, DURATION=, PORTS=; eight minutes
+bench-presence: build ## 1,500 and 15,000 people who follow each other, and the highest rate of arrivals; PEOPLE=, DURATION=, PORTS=; six minutes
 	internal/tools/scripts/presence.sh
 
 .PHONY: benchmarks
