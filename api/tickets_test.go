@@ -122,7 +122,7 @@ func TestCursorNamesNoHiddenLease(t *testing.T) {
 func TestInvalidTicketsOfOthersDoNotBlockARefresh(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{Rates: api.Rates{Refusals: 1}}, func(t *testing.T, s *ticketServer) {
 		ann, expired := s.connect("ann", nil), s.sign("bob", object{"exp": 1, "pad": strings.Repeat("x", 7<<10)}) // counts twice
-		for range 110 { // from Ann's address, as behind a proxy
+		for range 110 {                                                                                           // from Ann's address, as behind a proxy
 			s.do("GET", "/v1/access", "", bearing(expired))
 		}
 		s.do("GET", "/v1/access", "", bearing(expired)).refuses(wire.CodeRateLimited)
