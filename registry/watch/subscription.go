@@ -138,7 +138,9 @@ func (s *Subscription) fromRing(most int) (events []Event, upTo uint64, ok bool,
 // fromQueue reads the next events of a live subscription. The caller holds the lock.
 func (s *Subscription) fromQueue(most int) (events []Event) {
 	ring, n := &s.hub.ring, min(most, len(s.queue))
-	events = slices.Grow(events, n)
+	if n > 0 {
+		events = make([]Event, 0, n)
+	}
 	for _, position := range s.queue[:n] {
 		e := ring.atPosition(position)
 		events = s.appendMatch(events, e, s.judgeQueued(e.Event))
