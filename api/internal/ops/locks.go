@@ -26,12 +26,8 @@ func (s *Service) contend(ctx context.Context, grant *registry.Grant, lock param
 	if grant.Spec.OnClose.Leaves {
 		return nil, problem.Invalid("leave_on_close_ms", "leave_on_close_ms: a holder may still work after its session has closed: release the lock instead")
 	}
-	switch reached, err := s.ReachedRules(ctx, registry.LockRules); {
-	case err != nil:
+	if err := s.RequireRules(ctx, registry.LockRules, "lock"); err != nil {
 		return nil, err
-	case !reached:
-		return nil, problem.Invalid("lock", "locks need rules level %d, which the cluster takes about 10 s after every node runs a version that knows it: "+
-			"upgrade or remove the older nodes (see rollcall cluster status)", registry.LockRules)
 	}
 	grant.IfAbsent = true
 	return &registry.Contend{Grant: *grant, Limit: lock.Limit, Try: lock.Try}, nil

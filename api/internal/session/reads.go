@@ -9,8 +9,8 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// The reads of a session are local, like its watches. They are refused on a node that is cut off,
-// since a frame cannot say how stale it is.
+// admitRead refuses a read that is invalid, or that reaches a node which is overloaded or cut off.
+// A session reads the local replica, and its response cannot say how stale that is.
 func (c *session) admitRead(f *params.Members) error {
 	if err := f.Done(); err != nil {
 		return err
