@@ -21,6 +21,8 @@ GOLANGCI    := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 ACTIONLINT  := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 BENCHSTAT   := golang.org/x/perf/cmd/benchstat@v0.0.0-20260908200009-22c9c6c9d4da
 ETCD        := v3.7.5
+# The toolchain of releases and images: the newest patch release of the Go version in go.mod.
+RELEASE_GO  := go1.26.10
 # The TMPDIR of tests that do not test a disk: /dev/shm if it has 4 GiB free, else the system's.
 SCRATCH     := $(shell test -w /dev/shm && ! grep -q ' /dev/shm .*noexec' /proc/mounts \
 	&& test "$$(df -k --output=avail /dev/shm 2>/dev/null | tail -1)" -gt 4194304 2>/dev/null && echo /dev/shm || echo $${TMPDIR:-/tmp})
@@ -59,20 +61,19 @@ cross: ## compile for the other systems
 	GOOS=js GOARCH=wasm $(GO) build ./clientsdk
 
 .PHONY: test
-test: | dist ## the tests of the main module; they need only Go. COVER=1 records coverage
+test: ## the tests of the main module; they need only Go. COVER=1 records coverage
+	@mkdir -p dist
 	TMPDIR=$(SCRATCH) $(GO) test $(call profile,main) ./...
 
 .PHONY: test-grpc
-test-grpc: | dist ## the tests of the module grpcresolver, with grpc-go against real nodes
+test-grpc: ## the tests of the module grpcresolver, with grpc-go against real nodes
+	@mkdir -p dist
 	$(GO) test -C grpcresolver -count 1 $(call profile,grpc) ./...
 
 .PHONY: cover
 cover: ## run test and test-grpc, print statement coverage per package, and fail below the floors in .ci/cover
 	$(MAKE) test test-grpc COVER=1
 	GO='$(GO)' .ci/cover dist/main.cover dist/grpc.cover
-
-dist:
-	@mkdir -p $@
 
 .PHONY: race
 race: ## the tests under the race detector; RACED= selects packages, SHORT=1 runs fewer repetitions
@@ -97,6 +98,18 @@ locks: ## 20 processes contend for a lock for DURATION (2m), under the faults of
 .PHONY: test-clients
 test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers; as root
 	$(GO) test -tags e2e,clients -count 1 -timeout 10m -v -run '^TestIntegrations' ./cmd/rollcall/e2e_test
+
+.PHONY: test-modules
+test-modules: ## go install, the SDK and the gRPC resolver from outside the checkout, through a local git URL
+	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/modules
+
+.PHONY: test-kubernetes
+test-kubernetes: build ## install the Helm chart into a real kube-apiserver, and roll three processes as it renders them; as root
+	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/kubernetes
+
+.PHONY: test-alerts
+test-alerts: build ## the alert rules and the Grafana dashboard's queries, with real Prometheus and Alertmanager
+	$(GO) test -tags deploy -count 1 -timeout 30m ./cmd/rollcall/e2e_test/alerts
 
 .PHONY: test-consul
 test-consul: build ## the published tests of hashicorp/consul/api against real nodes
@@ -241,7 +254,7 @@ test-peers: ## run each workload of bench-peers and bench-locks briefly, on roll
 
 .PHONY: lint
 lint: ## golangci-lint on all modules and build tags (see .golangci.yml), actionlint, and shellcheck if installed
-	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients
+	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients,deploy
 	$(GO) run $(GOLANGCI) run --build-tags failpoint,planted,e2e $(sort $(call tagged,failpoint,*.go) $(call tagged,planted,*.go))
 	for module in $(MODULES); do (cd $$module && $(GO) run $(GOLANGCI) run) || exit 1; done
 	cd internal/tools/interop/traefik && $(GO) run $(GOLANGCI) fmt --diff
@@ -255,7 +268,7 @@ lint: ## golangci-lint on all modules and build tags (see .golangci.yml), action
 .PHONY: image
 image: ## the container image, without pulling anything; an up-to-date binary is not relinked
 	mkdir -p dist/image/tree/data
-	GOOS=linux $(GO) build -ldflags '$(LDFLAGS)' -o dist/image/tree/rollcall ./cmd/rollcall
+	GOTOOLCHAIN=$(RELEASE_GO) GOOS=linux $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o dist/image/tree/rollcall ./cmd/rollcall
 	docker build --quiet --tag $(IMAGE) --file deploy/Dockerfile dist/image
 
 .PHONY: up

@@ -72,6 +72,11 @@ type Config struct {
 
 	Mail Mail
 
+	Backups Backups
+
+	// ServiceMetrics is how many services get series of their own in /metrics; -1 is none.
+	ServiceMetrics int
+
 	// SnapshotBytes is how much log lies between two snapshots. With less, a restart
 	// replays less log, and state.db is copied more often.
 	SnapshotBytes int64
@@ -108,6 +113,13 @@ type Config struct {
 	beforeTick func()                                // called before each tick of the judge, which it may block
 	faults     faults                                // planted bugs
 	freeSpace  func() (free, size uint64, err error) // replaces what the file system says of the disk
+}
+
+// Backups holds the settings of scheduled backups.
+type Backups struct {
+	Dir      string        // receives the files; if empty, the node makes no backups
+	Interval time.Duration // between two backups
+	Keep     int           // how many of its backups the node keeps
 }
 
 // Mail holds the limits of mailboxes. Ages count in cluster time.

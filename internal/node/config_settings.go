@@ -62,6 +62,13 @@ func (c *Config) Settings() []Setting {
 		row("protection", &c.Protection, nil, "rule that holds the leases of a service or namespace instead of expiring them when too many miss their TTL at once, "+
 			"such as namespace=default,service=web,threshold=0.3,min_population=20,max_hold=2m,rate=5; may be repeated", checkProtection),
 
+		// Backups and monitoring.
+		row("backup-dir", &c.Backups.Dir, "", "directory to which this node writes scheduled backups; off unless set").as(FormPath),
+		row("backup-interval", &c.Backups.Interval, 6*time.Hour, "time between two scheduled backups", atLeast(time.Second)),
+		row("backup-keep", &c.Backups.Keep, 28, "number of scheduled backups to keep", between(1, 10_000)),
+		row("service-metrics", &c.ServiceMetrics, 500, "maximum number of services that get their own series in /metrics; -1 means none",
+			within(-1, 100_000, "a number of services, or -1 for none")),
+
 		// Mail.
 		row("max-message", &mail.MaxMessage, wire.MaxMessage, "maximum size of a message body, in bytes", bytesBetween(1, 1<<20)).as(FormSize),
 		row("mailbox-messages", &mail.Messages, int(kept.Mail.Messages), "capacity of a mailbox, in pending messages", between(1, 10_000_000)),
