@@ -16,7 +16,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -63,11 +62,10 @@ type Server struct {
 	loops *loop.Server
 	plain bool // there are no loops
 
-	routes        []*endpoint
-	none          *metrics.Route // counts the requests that match no route
-	handler       http.Handler
-	nodeHeader    []string // the value of Rollcall-Node
-	maxUnfinished int      // see Rates.Unfinished
+	routes     []*endpoint
+	none       *metrics.Route // counts the requests that match no route
+	handler    http.Handler
+	nodeHeader []string // the value of Rollcall-Node
 }
 
 // New returns a server; it fails when the limits contradict each other or the
@@ -95,7 +93,7 @@ func New(c Config) (*Server, error) {
 	s := &Server{
 		service: service, gate: origin.NewGate(c.AllowedHosts).WithOrigins(c.AllowedOrigins), ids: exchange.NewRequestIDs(),
 		bodies: exchange.NewBodies(service.Limits.MaxBody, service.Shares), plain: c.plain, none: service.Metrics.Route("none"),
-		nodeHeader: []string{c.Node.ID()}, maxUnfinished: cmp.Or(c.Rates.Unfinished, DefaultUnfinished),
+		nodeHeader: []string{c.Node.ID()},
 
 		leases:    &rest.Leases{Service: service},
 		lists:     rest.NewLists(service),
@@ -122,6 +120,10 @@ func New(c Config) (*Server, error) {
 // Handler returns the handler of every path. It must not be wrapped in an
 // http.ServeMux, which cleans paths.
 func (s *Server) Handler() http.Handler { return http.HandlerFunc(s.handleRequest) }
+
+// SetRates replaces Config.Rates while the server runs, for open connections and sessions too.
+// A budget whose rate changes starts full, and the others keep their level.
+func (s *Server) SetRates(r Rates) { s.service.Access.Rates.SetRates(ratelimit.Rates(r)) }
 
 // Close ends all watches, sessions and loops, and returns when they have ended: a
 // heartbeat or registration that is under way is answered, and its client told to

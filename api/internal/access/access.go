@@ -56,8 +56,9 @@ type Config struct {
 // Guard authenticates callers, authorizes their requests and writes the audit log.
 type Guard struct {
 	Config
+	Rates *ratelimit.Limiter
+
 	node    backend.Node
-	rates   *ratelimit.Limiter
 	metrics *metrics.Metrics
 	log     *slog.Logger
 
@@ -77,7 +78,7 @@ func NewGuard(c Config, rates ratelimit.Rates, node backend.Node, m *metrics.Met
 		c.Audit = slog.New(slog.DiscardHandler)
 	}
 	return &Guard{
-		Config: c, node: node, rates: ratelimit.New(rates), metrics: m, log: log,
+		Config: c, node: node, Rates: ratelimit.New(rates), metrics: m, log: log,
 		refusalLogs: newRefusalLogs(m), catchUps: catchUps{turn: make(chan struct{}, 1)}, oldPins: clientList{byToken: true},
 	}
 }
@@ -168,11 +169,11 @@ func (g *Guard) chargeRequest(t *knownToken, op Operation) error {
 	switch op {
 	case OpRenewBatch: // AuthorizeBatch charges each beat
 	case OpRenew:
-		if wait, ok := g.rates.AllowRenewals(t.ID, 1); !ok {
+		if wait, ok := g.Rates.AllowRenewals(t.ID, 1); !ok {
 			return tooManyRenewals(t, wait)
 		}
 	default:
-		if wait, ok := g.rates.AllowRequest(t.ID); !ok {
+		if wait, ok := g.Rates.AllowRequest(t.ID); !ok {
 			return problem.RateLimited(wait, "token "+t.ID+" sends more requests than token-rate allows: send fewer, or raise that setting")
 		}
 	}

@@ -146,7 +146,7 @@ func (g *Guard) Authenticate(ctx context.Context, who Caller, text string) (Call
 	if who.Token, mayBeNew = g.FindToken(text); who.Token != nil {
 		return who, g.CheckCaller(who)
 	}
-	if wait, ok := g.rates.AllowRefusal(who.Address); !ok {
+	if wait, ok := g.Rates.AllowRefusal(who.Address); !ok {
 		if mayBeNew && g.isLagging() {
 			return who, fmt.Errorf("%w: this node lags and does not know the token, which may be new; ask another", backend.ErrTooStale)
 		}

@@ -232,7 +232,7 @@ func (g *Guard) AuthorizeBatch(ctx context.Context, who Caller, ns string, beats
 	if t == nil {
 		return beats, nil
 	}
-	if wait, ok := g.rates.AllowRenewals(t.ID, max(1, beats.Len())); !ok {
+	if wait, ok := g.Rates.AllowRenewals(t.ID, max(1, beats.Len())); !ok {
 		return nil, tooManyRenewals(t, wait)
 	}
 	if t.coversID(AnyID) {

@@ -127,7 +127,7 @@ func (g *Guard) BearerTicket(header string) (string, bool) {
 // AuthenticateTicket returns the caller with the ticket that has this text. Only a signature tells
 // a good ticket from a bad one, so it refuses to look at tickets from where too many bad ones came.
 func (g *Guard) AuthenticateTicket(ctx context.Context, who Caller, text string) (Caller, error) {
-	if wait, ok := g.rates.MayVerify(who.Address); !ok {
+	if wait, ok := g.Rates.MayVerify(who.Address); !ok {
 		g.auditRefusal(who, string(wire.CodeRateLimited))
 		return who, problem.RateLimited(wait, "this address has sent too many invalid tickets, so this one was not checked: try again")
 	}
@@ -164,7 +164,7 @@ func (g *Guard) RefreshTicket(ctx context.Context, who Caller, text string) erro
 func (g *Guard) verifyTicket(ctx context.Context, who Caller, text string) (*verifiedTicket, error) {
 	u, refusal := ticket.Parse(text, time.Now())
 	if refusal != nil {
-		g.rates.CountInvalid(who.Address, len(text))
+		g.Rates.CountInvalid(who.Address, len(text))
 		if ticket.IsJWT(text) && !ticket.IsTicket(text) {
 			refusal.Reason = wire.ReasonUnknownToken // like any other bearer value that is not rollcall's
 		}
@@ -172,7 +172,7 @@ func (g *Guard) verifyTicket(ctx context.Context, who Caller, text string) (*ver
 	}
 	keys := g.readKeys(u.NS())
 	t := g.tryKeys(u, keys)
-	if t == nil && g.rates.CountInvalid(who.Address, len(text)) { // the key may have been added a moment ago
+	if t == nil && g.Rates.CountInvalid(who.Address, len(text)) { // the key may have been added a moment ago
 		if err := g.catchUp(ctx); err != nil {
 			return nil, fmt.Errorf("this node does not know the ticket's key, which may be new: %w", err)
 		}
@@ -184,7 +184,7 @@ func (g *Guard) verifyTicket(ctx context.Context, who Caller, text string) (*ver
 	case t == nil:
 		return nil, g.refuseTicket(who, unknownKey(u, keys))
 	case g.recheckKey(t.key).reason != "":
-		g.rates.CountInvalid(who.Address, len(text))
+		g.Rates.CountInvalid(who.Address, len(text))
 		return nil, g.refuseTicket(who, ticket.Revoked(t.key.id))
 	}
 	return t, nil

@@ -217,12 +217,12 @@ func (g *Guard) ChargeOwner(who Caller, op Operation, n int) error {
 	if !who.HasTicket() {
 		return nil
 	}
-	allow, setting := g.rates.AllowOwnerRequests, "owner-rate"
+	allow, setting := g.Rates.AllowOwnerRequests, "owner-rate"
 	switch op {
 	case OpRenew:
-		allow, setting = g.rates.AllowOwnerRenewals, "owner-renewal-rate"
+		allow, setting = g.Rates.AllowOwnerRenewals, "owner-renewal-rate"
 	case OpSend:
-		allow, setting = g.rates.AllowOwnerMessages, "owner-message-rate"
+		allow, setting = g.Rates.AllowOwnerMessages, "owner-message-rate"
 	}
 	if wait, ok := allow(who.Token.ID, n); !ok {
 		return problem.RateLimited(wait, "owner "+who.ticket().Owner+" sends more than "+setting+" allows: send less, or raise that setting")

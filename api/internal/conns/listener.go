@@ -23,7 +23,7 @@ import (
 type Config struct {
 	TLS           *tls.Config // nil for plain HTTP
 	AllowPlain    bool        // a port with TLS serves plain HTTP, too
-	MaxUnfinished int         // stalled connections per address; negative for no limit
+	MaxUnfinished func() int  // stalled connections per address; negative for no limit
 	Table         *Table      // shared by all listeners of the process
 	Log           *slog.Logger
 	// Refusal encodes a problem as a whole response that closes the connection. If it is nil,

@@ -34,7 +34,7 @@ const (
 // clients may share the address of a flood: it closes the oldest that have stalled. It
 // remembers an address only while that has unfinished connections.
 type unfinished struct {
-	limit  int                               // negative: none
+	limit  func() int                        // may change at any time; negative: none
 	report func(addr netip.Addr, closed int) // is called without mu
 
 	mu      sync.Mutex // guards the fields below, all backlogs, and the places in them
@@ -64,15 +64,20 @@ type place struct {
 	since   time.Time // of the last step
 }
 
-func newUnfinished(limit int, report func(netip.Addr, int)) *unfinished {
+func newUnfinished(limit func() int, report func(netip.Addr, int)) *unfinished {
 	return &unfinished{limit: limit, report: report, byAddr: make(map[netip.Addr]*backlog)}
+}
+
+// excess returns by how many n connections of one address are over the limit.
+func (u *unfinished) excess(n int) int {
+	if limit := u.limit(); limit >= 0 {
+		return max(0, n-limit)
+	}
+	return 0
 }
 
 // addConn counts a new connection until finish or abandon is called.
 func (u *unfinished) addConn(c net.Conn, from netip.Addr) *place {
-	if u.limit < 0 {
-		return nil
-	}
 	key := ratelimit.AddressKey(from)
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -89,7 +94,7 @@ func (u *unfinished) addConn(c net.Conn, from netip.Addr) *place {
 
 // scheduleSweep starts the timer of a backlog that is over the limit. The caller holds mu.
 func (u *unfinished) scheduleSweep(b *backlog) {
-	if b.sweep == nil && b.places.Len() > u.limit && !u.stopped {
+	if b.sweep == nil && u.excess(b.places.Len()) > 0 && !u.stopped {
 		b.sweep = time.AfterFunc(sweepEvery, func() { u.closeAll(u.removeStalled(b)) })
 	}
 }
@@ -108,7 +113,7 @@ func (u *unfinished) removeStalled(b *backlog) []*place {
 			stalled = append(stalled, p)
 		}
 	}
-	stalled = stalled[:max(0, len(stalled)-u.limit-roomPerStep*b.steps)]
+	stalled = stalled[:max(0, u.excess(len(stalled))-roomPerStep*b.steps)]
 	for _, p := range stalled {
 		p.removeLocked()
 	}
@@ -124,7 +129,7 @@ func (u *unfinished) shedOldest() bool {
 	u.mu.Lock()
 	for _, b := range u.byAddr {
 		var oldest []*place
-		for b.places.Len() > u.limit && len(oldest) < shedAtOnce {
+		for u.excess(b.places.Len()) > 0 && len(oldest) < shedAtOnce {
 			p := b.places.Front().Value.(*place)
 			p.removeLocked()
 			oldest = append(oldest, p)

@@ -10,7 +10,7 @@ import (
 
 func TestUnfinishedAreCountedByAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		u := newUnfinished(1, func(netip.Addr, int) {})
+		u := newUnfinished(func() int { return 1 }, func(netip.Addr, int) {})
 		var places []*place
 		for _, addr := range []string{"192.0.2.1", "192.0.2.2", "2001:db8::1", "2001:db8::2"} {
 			c, _ := net.Pipe()

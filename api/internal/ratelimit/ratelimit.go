@@ -6,6 +6,7 @@ import (
 	"math"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -62,62 +63,72 @@ const (
 // Limiter enforces Rates. Its methods take from a budget; when that is spent, they take
 // nothing and return how long the client should wait. They allocate only for a new key.
 type Limiter struct {
-	requests, renewals *buckets[string] // by the id of the token
-	refusals           *buckets[netip.Addr]
+	requests, renewals budget[string] // by the id of the token
+	refusals           budget[netip.Addr]
 
-	ownerRequests, ownerRenewals, ownerMessages *buckets[string] // by namespace and owner
+	ownerRequests, ownerRenewals, ownerMessages budget[string] // by namespace and owner
 	invalidTickets                              *buckets[struct{}]
+
+	unfinished atomic.Int64
 }
 
 // New returns a limiter whose buckets are full.
 func New(r Rates) *Limiter {
-	return &Limiter{
-		requests: newBuckets[string](r.Requests, tokenBurst),
-		renewals: newBuckets[string](r.Renewals, tokenBurst),
-		refusals: newBuckets[netip.Addr](cmp.Or(r.Refusals, DefaultRefusalRate), refusalBurst),
-
-		ownerRequests:  newBuckets[string](cmp.Or(r.OwnerRequests, DefaultOwnerRate), ownerBurst),
-		ownerRenewals:  newBuckets[string](cmp.Or(r.OwnerRenewals, DefaultOwnerRenewalRate), ownerBurst),
-		ownerMessages:  newBuckets[string](cmp.Or(r.OwnerMessages, DefaultOwnerMessageRate), ownerBurst),
-		invalidTickets: newBuckets[struct{}](invalidTicketRate, time.Second),
-	}
+	l := &Limiter{invalidTickets: newBuckets[struct{}](invalidTicketRate, time.Second)}
+	l.SetRates(r)
+	return l
 }
+
+// SetRates replaces the rates while the limiter is in use. The buckets of a rate that changes
+// start full; the others keep their level, so that a reload of the settings refills nothing.
+func (l *Limiter) SetRates(r Rates) {
+	l.requests.setRate(r.Requests, tokenBurst)
+	l.renewals.setRate(r.Renewals, tokenBurst)
+	l.refusals.setRate(cmp.Or(r.Refusals, DefaultRefusalRate), refusalBurst)
+	l.ownerRequests.setRate(cmp.Or(r.OwnerRequests, DefaultOwnerRate), ownerBurst)
+	l.ownerRenewals.setRate(cmp.Or(r.OwnerRenewals, DefaultOwnerRenewalRate), ownerBurst)
+	l.ownerMessages.setRate(cmp.Or(r.OwnerMessages, DefaultOwnerMessageRate), ownerBurst)
+	l.unfinished.Store(int64(cmp.Or(r.Unfinished, DefaultUnfinished)))
+}
+
+// MaxUnfinished returns Rates.Unfinished, which the listeners enforce; negative for no limit.
+func (l *Limiter) MaxUnfinished() int { return int(l.unfinished.Load()) }
 
 // AllowRequest counts a request that renews no lease.
 func (l *Limiter) AllowRequest(tokenID string) (retryAfter time.Duration, ok bool) {
-	return l.requests.spend(tokenID, 1)
+	return l.requests.Load().spend(tokenID, 1)
 }
 
 // AllowRenewals counts n heartbeats.
 func (l *Limiter) AllowRenewals(tokenID string, n int) (retryAfter time.Duration, ok bool) {
-	return l.renewals.spend(tokenID, n)
+	return l.renewals.Load().spend(tokenID, n)
 }
 
 // AllowRefusal counts a token that was refused.
 func (l *Limiter) AllowRefusal(addr netip.Addr) (retryAfter time.Duration, ok bool) {
-	return l.refusals.spend(AddressKey(addr), 1)
+	return l.refusals.Load().spend(AddressKey(addr), 1)
 }
 
 // AllowOwnerRequests counts n requests of an owner that are neither heartbeats nor messages.
 func (l *Limiter) AllowOwnerRequests(owner string, n int) (retryAfter time.Duration, ok bool) {
-	return l.ownerRequests.spend(owner, n)
+	return l.ownerRequests.Load().spend(owner, n)
 }
 
 // AllowOwnerRenewals counts n heartbeats of an owner.
 func (l *Limiter) AllowOwnerRenewals(owner string, n int) (retryAfter time.Duration, ok bool) {
-	return l.ownerRenewals.spend(owner, n)
+	return l.ownerRenewals.Load().spend(owner, n)
 }
 
 // AllowOwnerMessages counts n messages from an owner.
 func (l *Limiter) AllowOwnerMessages(owner string, n int) (retryAfter time.Duration, ok bool) {
-	return l.ownerMessages.spend(owner, n)
+	return l.ownerMessages.Load().spend(owner, n)
 }
 
 // MayVerify reports whether a ticket from an address is worth checking. It takes nothing. All users
 // behind a proxy share an address, so one that has spent its refusals is not shut out at once: it
 // draws on a budget of the node, which only a flood exhausts.
 func (l *Limiter) MayVerify(addr netip.Addr) (retryAfter time.Duration, ok bool) {
-	if l.invalidTickets.hasAny(struct{}{}) || l.refusals.hasAny(AddressKey(addr)) {
+	if l.invalidTickets.hasAny(struct{}{}) || l.refusals.Load().hasAny(AddressKey(addr)) {
 		return 0, true
 	}
 	return time.Second, false
@@ -142,6 +153,15 @@ func AddressKey(addr netip.Addr) netip.Addr {
 		return netip.PrefixFrom(addr, 64).Masked().Addr()
 	}
 	return addr
+}
+
+// budget holds the buckets of one rate, or nil while that rate has no limit.
+type budget[K comparable] struct{ atomic.Pointer[buckets[K]] }
+
+func (b *budget[K]) setRate(perSecond float64, burst time.Duration) {
+	if old := b.Load(); old == nil || old.limit != rate.Limit(perSecond) {
+		b.Store(newBuckets[K](perSecond, burst))
+	}
 }
 
 // buckets has a token bucket for each key. A nil *buckets allows everything.
