@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -35,14 +34,23 @@ const (
 
 // Backup returns a copy of this node's replica.
 func (n *Node) Backup() (api.Backup, error) {
-	b, err := n.store.Backup()
+	b, err := n.copyReplica()
 	if err != nil {
 		return api.Backup{}, fmt.Errorf("%w: %w", api.ErrOverloaded, err)
 	}
-	return api.Backup{ReadCloser: b, Info: infoOf(b.Info)}, nil
+	return api.Backup{ReadCloser: b, Info: DescribeBackup(b.Info)}, nil
 }
 
-func infoOf(b raftstore.BackupInfo) wire.Backup {
+// copyReplica makes one copy at a time. A scheduled and a requested backup would otherwise
+// both count on the same free space.
+func (n *Node) copyReplica() (*raftstore.Backup, error) {
+	n.copying <- struct{}{}
+	defer func() { <-n.copying }()
+	return n.store.Backup()
+}
+
+// DescribeBackup returns the header of a backup as the API shows it.
+func DescribeBackup(b raftstore.BackupInfo) wire.Backup {
 	return wire.Backup{
 		ClusterID: b.ClusterID, Node: b.Node, MadeAt: wire.Time(b.Made.UnixMilli()),
 		Revision: b.Revision, Leases: b.Leases, Messages: b.Messages, Bytes: b.Bytes,
@@ -75,7 +83,7 @@ func (n *Node) Restore(ctx context.Context, backup io.Reader, force bool) (wire.
 		return wire.Restored{}, err
 	}
 	n.log.Warn("the backup was restored", "revision", revision)
-	return wire.Restored{ClusterID: own, Revision: revision, Backup: infoOf(u.Info)}, nil
+	return wire.Restored{ClusterID: own, Revision: revision, Backup: DescribeBackup(u.Info)}, nil
 }
 
 // refuseForeign refuses a backup of another cluster unless this cluster is empty. It asks
@@ -343,18 +351,4 @@ func (r *Recovery) probeVoters(ctx context.Context, network peer.Network, others
 	}
 	slices.Sort(r.Answers)
 	return nil
-}
-
-// ErrNewerBackup is returned by CheckBackup for an intact backup of a newer version.
-var ErrNewerBackup = raftstore.ErrNewerFormat
-
-// CheckBackup reads and checks a whole backup, and returns what it holds; see
-// raftstore.CheckBackup.
-func CheckBackup(f *os.File) (wire.Backup, error) {
-	info, err := f.Stat()
-	if err != nil {
-		return wire.Backup{}, err
-	}
-	b, err := raftstore.CheckBackup(f, info.Size())
-	return infoOf(b), err
 }

@@ -64,8 +64,8 @@ func (c *Config) Settings() []Setting {
 
 		// Backups and monitoring.
 		row("backup-dir", &c.Backups.Dir, "", "directory to which this node writes scheduled backups; off unless set").as(FormPath),
-		row("backup-interval", &c.Backups.Interval, 6*time.Hour, "time between two scheduled backups", atLeast(time.Second)),
-		row("backup-keep", &c.Backups.Keep, 28, "number of scheduled backups to keep", between(1, 10_000)),
+		row("backup-interval", &c.Backups.Interval, defaultBackupInterval, "time between two scheduled backups", atLeast(time.Second)),
+		row("backup-keep", &c.Backups.Keep, defaultBackupKeep, "number of scheduled backups to keep", between(1, 10_000)),
 		row("service-metrics", &c.ServiceMetrics, 500, "maximum number of services that get their own series in /metrics; -1 means none",
 			within(-1, 100_000, "a number of services, or -1 for none")),
 
@@ -148,6 +148,7 @@ func (c *Config) validate() error {
 			"TTL bounds: want 100ms <= min-ttl %v <= default-ttl %v <= max-ttl %v <= 1000h", c.MinTTL, c.DefaultTTL, c.MaxTTL),
 		requiref(m.Bytes >= int64(m.MaxMessage), "mailbox-bytes %d: want at least max-message %d", m.Bytes, m.MaxMessage),
 		requiref(m.TotalBytes >= m.Bytes, "mail-bytes %d: want at least mailbox-bytes %d", m.TotalBytes, m.Bytes),
+		c.checkBackupDir(),
 		c.checkSecretIsKept(),
 		requiref(secured || s.SecretMode == "", "secret-mode is set, but no secret: make one with rollcall secret new, and name it with --secret-file"),
 		requiref((s.TLSCert == "") == (s.TLSKey == ""), "tls-cert and tls-key belong together: set both or neither"),

@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/backup"
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/peer"
@@ -56,6 +57,9 @@ type Node struct {
 	http        *http.Server
 	dns         *dns.Server // nil unless it is configured
 	consul      *consulPort // likewise
+	backups     *backup.Scheduler
+
+	copying chan struct{} // holds a token while the replica is copied for a backup
 
 	leading    atomic.Uint64 // the term in which this node is Raft leader, else 0
 	serving    atomic.Uint64 // the term in which it serves, as its judge too, else 0
@@ -103,6 +107,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		metrics:   newMetrics(cfg.Registry),
 		newLeader: make(chan string, 1),
 		serveDone: make(chan serveDone),
+		copying:   make(chan struct{}, 1),
 	}
 	if n.credentials, err = cfg.loadCredentials(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
@@ -117,7 +122,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	}()
 	for _, open := range []func() error{
 		n.openHTTP, n.openDir, n.openLogs, n.openFence, n.rememberSecured, n.openPeerPort, n.openGossip, n.openHub, n.openStore,
-		n.openMembers, n.openAPI, n.openDNS, n.openConsul,
+		n.openMembers, n.openAPI, n.openDNS, n.openConsul, n.openBackups,
 	} {
 		if err := open(); err != nil {
 			return nil, err
@@ -367,6 +372,7 @@ func (n *Node) Run(ctx context.Context) error {
 	parts.Go(func() { n.collector.Run(n.ctx) })
 	parts.Go(func() { n.members.Run(n.ctx) })
 	parts.Go(func() { n.hub.Run(n.ctx) })
+	parts.Go(func() { n.backups.Run(n.ctx) })
 	parts.Go(n.serveHTTP)
 	parts.Go(n.serveDNS)
 	parts.Go(n.serveConsul)

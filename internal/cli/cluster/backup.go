@@ -2,12 +2,10 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/url"
 	"os"
-	"path/filepath"
 	"strconv"
 	"time"
 
@@ -15,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backup"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
@@ -52,7 +51,7 @@ after it is complete, synced to disk and verified.`,
 
 // verifyFile checks a backup and prints what it holds.
 func (c *backupCommand) verifyFile(cmd *cobra.Command, name string) error {
-	b, err := checkBackupFile(name)
+	b, err := checkBackupFile(cmd.Context(), name)
 	if err != nil {
 		return err
 	}
@@ -83,17 +82,17 @@ func byteSize(n int64) string {
 }
 
 // checkBackupFile reads a whole backup and checks it.
-func checkBackupFile(name string) (wire.Backup, error) {
+func checkBackupFile(ctx context.Context, name string) (wire.Backup, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return wire.Backup{}, err
 	}
 	defer f.Close()
-	b, err := node.CheckBackup(f)
+	b, err := backup.Verify(ctx, f)
 	if err != nil {
 		return wire.Backup{}, fmt.Errorf("%s: %w", name, err)
 	}
-	return b, nil
+	return node.DescribeBackup(b), nil
 }
 
 func (c *backupCommand) saveToFile(cmd *cobra.Command, r *command.Client, name string) error {
@@ -110,43 +109,14 @@ func (c *backupCommand) saveToFile(cmd *cobra.Command, r *command.Client, name s
 	if name == standardOutput {
 		return copyStream(cmd, cmd.OutOrStdout(), body, size)
 	}
-	b, err := saveBackup(cmd, name, body, size)
+	saved, err := backup.Save(cmd.Context(), name, func(w io.Writer) error { return copyStream(cmd, w, body, size) })
 	if err != nil {
-		return err
+		return fmt.Errorf("the backup was not saved: %w", err)
 	}
-	return c.printBackupSummary(cmd, &b)
-}
-
-// saveBackup writes a backup to a temporary file in the same directory, checks it,
-// and then renames it.
-func saveBackup(cmd *cobra.Command, name string, body io.Reader, size int64) (wire.Backup, error) {
-	f, err := os.CreateTemp(filepath.Dir(name), "."+filepath.Base(name)+".*.part")
-	if err != nil {
-		return wire.Backup{}, err
+	if saved.Newer != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: %v.\n", saved.Newer)
 	}
-	b, err := writeBackup(cmd, f, body, size)
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(f.Name(), name)
-	}
-	if err != nil {
-		return b, errors.Join(fmt.Errorf("the backup was not saved: %w", err), os.Remove(f.Name()))
-	}
-	return b, command.SyncDirectory(filepath.Dir(name))
-}
-
-func writeBackup(cmd *cobra.Command, f *os.File, body io.Reader, size int64) (wire.Backup, error) {
-	if err := copyStream(cmd, f, body, size); err != nil {
-		return wire.Backup{}, err
-	}
-	if err := f.Sync(); err != nil {
-		return wire.Backup{}, err
-	}
-	b, err := node.CheckBackup(f)
-	if errors.Is(err, node.ErrNewerBackup) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: %v.\n", err)
-		return b, nil
-	}
-	return b, err
+	return c.printBackupSummary(cmd, new(node.DescribeBackup(saved.BackupInfo)))
 }
 
 // copyStream copies a stream of a known size and prints the progress.
@@ -190,7 +160,7 @@ line other than yes.`,
 }
 
 func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, args []string) error {
-	b, err := checkBackupFile(args[0])
+	b, err := checkBackupFile(cmd.Context(), args[0])
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/cluster"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/disk"
 	"github.com/rollcall/rollcall/internal/node"
 )
 
@@ -366,7 +367,7 @@ func checkFiles(dir string) (out []finding) {
 }
 
 func checkSpace(dir string) finding {
-	free, total, err := diskSpace(dir)
+	free, total, err := disk.Space(dir)
 	if err != nil || total == 0 {
 		return finding{verdictWarn, "disk", fmt.Sprintf("the free space of %s is not known: %v", dir, err), ""}
 	}

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/disk"
 )
 
 // newHookProcess prepares a shell in a process group of its own, so that the end of ctx kills
@@ -36,5 +37,5 @@ func renameDurably(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	return command.SyncDirectory(filepath.Dir(to))
+	return disk.SyncDirectory(filepath.Dir(to))
 }

@@ -1,11 +1,11 @@
 //go:build linux || darwin
 
-package doctor
+package disk
 
 import "golang.org/x/sys/unix"
 
-// diskSpace returns the free and the total bytes of the file system of a directory.
-func diskSpace(dir string) (free, total uint64, err error) {
+// Space returns the free and the total bytes of the file system of a directory.
+func Space(dir string) (free, total uint64, err error) {
 	var s unix.Statfs_t
 	if err := unix.Statfs(dir, &s); err != nil {
 		return 0, 0, err

@@ -1,0 +1,69 @@
+// Package backup saves backups to files, on request and on a schedule. Package raftstore
+// defines their format.
+package backup
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+
+	"github.com/rollcall/rollcall/internal/disk"
+	"github.com/rollcall/rollcall/raftstore"
+)
+
+// Saved describes a file that Save has written.
+type Saved struct {
+	raftstore.BackupInfo
+	// Newer is set if a newer version made the backup, so that only its checksums were verified.
+	Newer error
+}
+
+// Save creates a file of mode 0600 with the backup that write produces. The file gets its name
+// only after it is synced, read back and verified.
+func Save(ctx context.Context, path string, write func(io.Writer) error) (Saved, error) {
+	var saved Saved
+	err := disk.WriteFile(path,
+		func(f *os.File) error { return write(interruptible{ctx, f}) },
+		func(f *os.File) (err error) {
+			saved.BackupInfo, err = Verify(ctx, f)
+			if errors.Is(err, raftstore.ErrNewerFormat) {
+				saved.Newer, err = err, nil
+			}
+			return err
+		})
+	return saved, err
+}
+
+// Verify reads and checks a whole backup; see raftstore.CheckBackup.
+func Verify(ctx context.Context, f *os.File) (raftstore.BackupInfo, error) {
+	stat, err := f.Stat()
+	if err != nil {
+		return raftstore.BackupInfo{}, err
+	}
+	info, err := raftstore.CheckBackup(interruptible{ctx, f}, stat.Size())
+	if err != nil && ctx.Err() != nil {
+		return info, context.Cause(ctx) // the backup may well be intact
+	}
+	return info, err
+}
+
+// interruptible is a file whose reads and writes fail after a context has ended.
+type interruptible struct {
+	ctx  context.Context
+	file *os.File
+}
+
+func (f interruptible) Write(p []byte) (int, error) {
+	if err := context.Cause(f.ctx); err != nil {
+		return 0, err
+	}
+	return f.file.Write(p)
+}
+
+func (f interruptible) ReadAt(p []byte, offset int64) (int, error) {
+	if err := context.Cause(f.ctx); err != nil {
+		return 0, err
+	}
+	return f.file.ReadAt(p, offset)
+}

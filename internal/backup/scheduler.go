@@ -1,0 +1,229 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"time"
+
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/raftstore"
+)
+
+const (
+	readyTimeout   = time.Minute      // how long after its start a node may be unready before that counts as a failure
+	staggerWindow  = time.Minute      // the nodes spread their first backups over this time
+	crashPause     = 10 * time.Minute // before the next backup, if the process has died during one
+	openTimeout    = 10 * time.Second // after this time the first look at the directory counts as failed
+	attemptTimeout = 15 * time.Minute // the same for a backup
+	stopTimeout    = time.Second      // how long a stopping node waits for the directory
+)
+
+var retries = backoff.Exponential{First: 5 * time.Second, Max: 5 * time.Minute}
+
+// Source is the node whose state is saved.
+type Source interface {
+	// ClusterID is empty while the node belongs to no cluster.
+	ClusterID() string
+	// Ready waits until the node is ready, or ctx ends.
+	Ready(ctx context.Context) error
+	// Rank returns the node's position among the cluster's nodes, from 0 to nodes-1.
+	Rank() (rank, nodes int)
+	// Copy returns a backup with every write that was acknowledged before the call. It fails
+	// without a quorum.
+	Copy(ctx context.Context) (io.ReadCloser, raftstore.BackupInfo, error)
+}
+
+// Config configures a Scheduler. All fields but Dir are required.
+type Config struct {
+	Dir      string        // receives the files; if empty, the Scheduler does nothing
+	Interval time.Duration // between two backups
+	Keep     int           // how many backups of this node and cluster are kept
+	Node     string        // id of this node
+	DataDir  string        // of this node
+	Source   Source
+	Space    func(dir string) (free, size uint64, err error) // measures a disk, in bytes
+	Logger   *slog.Logger
+}
+
+// Scheduler makes the scheduled backups of one node. It is a prometheus.Collector.
+type Scheduler struct {
+	cfg    Config
+	status status
+
+	// Only the goroutine of makeBackups uses these.
+	resumed bool // the schedule was derived from the files; from then on it follows the monotonic clock
+	crashed bool // an earlier process left an unfinished backup
+}
+
+// NewScheduler returns a Scheduler. It does not touch the directory before Run.
+func NewScheduler(cfg Config) *Scheduler { return &Scheduler{cfg: cfg} }
+
+// Run makes backups until ctx ends. A call to a file system cannot be interrupted, so if the
+// directory hangs, Run returns and leaves one goroutine behind.
+func (s *Scheduler) Run(ctx context.Context) {
+	if s.cfg.Dir == "" {
+		return
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		s.makeBackups(ctx)
+	}()
+	<-ctx.Done()
+	select {
+	case <-done:
+	case <-time.After(stopTimeout):
+		s.cfg.Logger.Warn("stopping without waiting for the backup directory", "dir", s.cfg.Dir)
+	}
+}
+
+func (s *Scheduler) makeBackups(ctx context.Context) {
+	s.cfg.Logger.Info("this node makes scheduled backups", "dir", s.cfg.Dir, "interval", s.cfg.Interval, "keep", s.cfg.Keep)
+	s.attempt(ctx, openTimeout, func() error {
+		_, _, err := s.openSeries()
+		return err
+	})
+	s.awaitCluster(ctx)
+	var wait time.Duration
+	for failures := 0; backoff.Sleep(ctx, wait); {
+		if s.attempt(ctx, attemptTimeout, func() (err error) {
+			wait, err = s.step(ctx)
+			return err
+		}) {
+			failures = 0
+			continue
+		}
+		failures++
+		wait = backoff.HalfJitter(min(retries.Delay(failures), s.cfg.Interval))
+	}
+}
+
+// attempt runs f and reports whether it succeeded. It logs and counts a failure, also while
+// f hangs.
+func (s *Scheduler) attempt(ctx context.Context, timeout time.Duration, f func() error) bool {
+	fail := func(err error) {
+		if ctx.Err() == nil {
+			s.cfg.Logger.Error("scheduled backups fail; the node keeps trying", "dir", s.cfg.Dir, "error", err)
+			s.status.update(func(s *status) { s.failing, s.failed = true, s.failed+1 })
+		}
+	}
+	slow := time.AfterFunc(timeout, func() { fail(fmt.Errorf("no result after %v: check whether the directory hangs", timeout)) })
+	err := f()
+	slow.Stop()
+	if err != nil {
+		fail(err)
+		return false
+	}
+	s.status.update(func(s *status) { s.failing = false })
+	return true
+}
+
+// awaitCluster waits until the node belongs to a cluster, and for a while until it is ready.
+func (s *Scheduler) awaitCluster(ctx context.Context) {
+	for {
+		waiting, cancel := context.WithTimeout(ctx, min(readyTimeout, s.cfg.Interval))
+		_ = s.cfg.Source.Ready(waiting) // if it is not, the first attempt says why
+		cancel()
+		if s.cfg.Source.ClusterID() != "" || !backoff.Sleep(ctx, time.Second) {
+			return
+		}
+	}
+}
+
+// openSeries checks the directory, deletes what a crash left, and updates the metrics.
+func (s *Scheduler) openSeries() (series, listing, error) {
+	own := series{s.cfg.Dir, s.cfg.Source.ClusterID(), s.cfg.Node}
+	unusable := s.prepareDirectory()
+	l, err := own.list() // a read-only directory still has a newest backup
+	if len(l.members) > 0 && !s.resumed {
+		newest := l.members[len(l.members)-1]
+		if now := time.Now(); newest.Made.After(now) {
+			newest.Made = now // a time in the future would silence the alert
+		}
+		s.status.update(func(s *status) { s.made, s.bytes = newest.Made, newest.Bytes })
+	}
+	if len(l.unfinished) > 0 {
+		s.crashed = true
+		s.cfg.Logger.Warn("deleting an unfinished backup; if the node has died of it, give it more memory", "file", l.unfinished[0])
+		if err := removeFiles(l.unfinished...); err != nil {
+			s.cfg.Logger.Warn("could not delete an unfinished backup", "error", err)
+		}
+	}
+	if unusable != nil {
+		err = unusable
+	}
+	return own, l, err
+}
+
+// step makes a backup, and returns how long to wait for the next one. The first step only
+// resumes the schedule.
+func (s *Scheduler) step(ctx context.Context) (wait time.Duration, err error) {
+	began := time.Now()
+	own, l, err := s.openSeries()
+	if err != nil {
+		return 0, err
+	}
+	if !s.resumed {
+		s.resumed = true
+		return s.firstWait(l.members), nil
+	}
+	if err := s.saveCopy(ctx, own, l.next); err != nil {
+		return 0, err
+	}
+	var expired []string
+	for _, m := range l.members[:max(0, len(l.members)+1-s.cfg.Keep)] {
+		expired = append(expired, m.path)
+	}
+	if err := removeFiles(expired...); err != nil {
+		s.cfg.Logger.Warn("could not delete an old backup", "error", err)
+	}
+	took := time.Since(began)
+	return max(s.cfg.Interval-took, min(took, s.cfg.Interval)), nil // slow backups do not run back to back
+}
+
+// firstWait returns the time until the first backup of this process. It counts from the newest
+// file, so that restarts neither postpone backups nor add any. If that file is from the far
+// future, a clock was wrong, and a backup is due.
+func (s *Scheduler) firstWait(members []member) time.Duration {
+	if len(members) > 0 {
+		if age := time.Since(members[len(members)-1].Made); age.Abs() < s.cfg.Interval {
+			return s.cfg.Interval - max(0, age)
+		}
+	}
+	var pause time.Duration
+	if s.crashed { // do not crash in a loop
+		pause = min(crashPause, s.cfg.Interval)
+	}
+	rank, nodes := s.cfg.Source.Rank()
+	return pause + min(staggerWindow, s.cfg.Interval)*time.Duration(rank)/time.Duration(max(1, nodes))
+}
+
+// saveCopy adds a verified backup to the series.
+func (s *Scheduler) saveCopy(ctx context.Context, own series, number uint64) error {
+	began := time.Now()
+	backup, info, err := s.cfg.Source.Copy(ctx)
+	if err != nil {
+		return err
+	}
+	defer backup.Close()
+	if info.ClusterID != own.cluster {
+		return errors.New("the cluster's id has changed during the backup")
+	}
+	if err := s.checkSpace(info.Bytes); err != nil {
+		return err
+	}
+	path := own.path(number, info.Made)
+	saved, err := Save(ctx, path, func(w io.Writer) error {
+		_, err := io.Copy(w, backup)
+		return err
+	})
+	if err = errors.Join(err, saved.Newer); err != nil {
+		return err
+	}
+	s.status.update(func(s *status) { s.made, s.bytes, s.ok = info.Made, info.Bytes, s.ok+1 })
+	s.cfg.Logger.Info("saved a backup", "file", path, "bytes", info.Bytes, "revision", info.Revision, "took", time.Since(began).Round(time.Millisecond))
+	return nil
+}

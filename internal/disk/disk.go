@@ -1,0 +1,60 @@
+// Package disk replaces files atomically and durably, and measures free space.
+package disk
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+)
+
+const partSuffix = ".part"
+
+// WriteFile calls write with a temporary file of mode 0600 next to path, syncs that file and
+// renames it. So path is either complete or unchanged. If verify is not nil, it gets the
+// synced file, and its error prevents the rename.
+func WriteFile(path string, write, verify func(*os.File) error) error {
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*"+partSuffix)
+	if err != nil {
+		return err
+	}
+	if err = write(f); err == nil {
+		err = f.Sync()
+	}
+	if err == nil && verify != nil {
+		err = verify(f)
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = os.Rename(f.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return SyncDirectory(filepath.Dir(path))
+}
+
+// Unfinished reports whether name is that of a temporary file of WriteFile, which a crash
+// leaves behind, and returns the name that the file was to get.
+func Unfinished(name string) (target string, ok bool) {
+	name, hidden := strings.CutPrefix(name, ".")
+	name, part := strings.CutSuffix(name, partSuffix)
+	return strings.TrimSuffix(name, filepath.Ext(name)), hidden && part
+}
+
+// SyncDirectory syncs a directory, so that a renamed file keeps its name after a
+// power failure.
+func SyncDirectory(path string) error {
+	if runtime.GOOS == "windows" { // it denies the sync of a read-only handle
+		return nil
+	}
+	d, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	if err := d.Sync(); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	return nil
+}
