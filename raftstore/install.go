@@ -76,6 +76,8 @@ func (in *snapshotReceiver) serveSnapshot(ctx context.Context, rpc raft.RPC, req
 
 // receiveSnapshot receives one snapshot and lets Raft install it.
 func (in *snapshotReceiver) receiveSnapshot(ctx context.Context, req *raft.InstallSnapshotRequest, source io.Reader) raft.RPCResponse {
+	in.store.arriving.Add(1)
+	defer in.store.arriving.Add(-1)
 	r := &receivedSnapshot{request: req}
 	in.setNewest(r)
 	answer, err := raft.RPCResponse{}, in.saveSnapshot(r, source)

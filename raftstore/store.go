@@ -55,6 +55,7 @@ type Store struct {
 	logGrown      chan struct{}             // capacity 1
 	diskFullSince atomic.Pointer[time.Time] // when the disk became nearly full; nil while it has room
 	stuck         atomic.Pointer[error]     // see Stuck
+	arriving      atomic.Int32              // snapshots that are being received or installed
 	askedToLead   askedServers
 
 	cancel       context.CancelFunc

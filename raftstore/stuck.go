@@ -32,6 +32,9 @@ func (s *Store) Stuck() error {
 	return nil
 }
 
+// Installing reports whether a snapshot is arriving, or a snapshot or backup is replacing the state.
+func (s *Store) Installing() bool { return s.arriving.Load() > 0 || s.machine.replacing.Load() }
+
 // stuckDetector finds out whether Raft is stuck or merely slow.
 type stuckDetector struct {
 	store               *Store
