@@ -3,6 +3,7 @@ package settings
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -29,7 +30,7 @@ func CheckConfig(cmd *cobra.Command, s *Server) error {
 	}
 	s.Node.Logger = log
 	s.WarnOfIgnoredSettings(cmd.Flags(), cmd.ErrOrStderr())
-	return exit.WithCode(exit.Usage, errors.Join(node.CheckConfig(s.NodeConfig()), CheckDebugAddr(s.DebugAddr)))
+	return exit.WithCode(exit.Usage, errors.Join(node.CheckConfig(s.NodeConfig()), s.CheckProcess()))
 }
 
 func printSettings(w io.Writer, flags *pflag.FlagSet) error {
@@ -52,6 +53,15 @@ func settingSource(f *pflag.Flag) string {
 		return "default"
 	}
 	return cmp.Or(flagparse.Source(f), "--"+f.Name)
+}
+
+// CheckProcess returns a usage error if a setting of the process cannot work.
+func (s *Server) CheckProcess() error {
+	mistakes := []error{CheckDebugAddr(s.DebugAddr), node.CheckListenAddr("monitor-addr", s.MonitorAddr)}
+	if s.whenRemoved != "exit" && !s.WaitsWhenRemoved() {
+		mistakes = append(mistakes, fmt.Errorf("when-removed %q: want exit or wait", s.whenRemoved))
+	}
+	return exit.WithCode(exit.Usage, errors.Join(mistakes...))
 }
 
 // CheckDebugAddr returns a usage error unless addr is empty or on loopback.

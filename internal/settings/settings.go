@@ -19,16 +19,18 @@ import (
 )
 
 // Server holds the settings of rollcall server and rollcall dev: the rows of
-// [node.Config.Settings], which the node validates, and three settings of the process.
+// [node.Config.Settings], which the node validates, and the settings of the process.
 //
 // Each setting is a flag, an environment variable and a YAML key with the same name. A flag
 // that is missing on the command line takes its value from the environment, else from the
 // file. Flags have hyphens between words, variables underscores, and keys either.
 type Server struct {
-	Node      node.Config
-	DebugAddr string // on which Go profiles are served; empty: not served
-	logLevel  string
-	logFormat string
+	Node        node.Config
+	DebugAddr   string // on which Go profiles are served; empty: not served
+	MonitorAddr string // on which probes and metrics are served in plain HTTP; empty: not served
+	whenRemoved string
+	logLevel    string
+	logFormat   string
 }
 
 // AddFlags adds a flag for each setting, and applies the environment and the file before cmd runs.
@@ -47,6 +49,8 @@ func (s *Server) flags() *pflag.FlagSet {
 		addFlag(f, row)
 	}
 	f.StringVar(&s.DebugAddr, "debug-addr", "", "loopback address to serve Go profiles on, under /debug/pprof; off unless set")
+	f.StringVar(&s.MonitorAddr, "monitor-addr", "", "address to serve /healthz, /readyz and /metrics on, in plain HTTP and without a token, such as :7703; off unless set")
+	f.StringVar(&s.whenRemoved, "when-removed", "exit", "what a node does when it was removed or fenced: exit, or wait, which keeps a supervisor from restarting it in a loop")
 	f.StringVar(&s.logLevel, "log-level", "info", "lowest level to log: debug, info, warn or error")
 	f.StringVar(&s.logFormat, "log-format", "text", "log format: text or json")
 	return f
@@ -92,6 +96,9 @@ func (s *Server) NodeConfig() node.Config {
 	}
 	return cfg
 }
+
+// WaitsWhenRemoved reports whether the process stays alive after its node was removed or fenced.
+func (s *Server) WaitsWhenRemoved() bool { return s.whenRemoved == "wait" }
 
 // NewLogger returns the logger of the node. Every line names the node, because the lines of
 // a whole cluster are often read together.

@@ -51,7 +51,7 @@ func runDev(cmd *cobra.Command, s *settings.Server) error {
 	cfg := s.NodeConfig()
 	return runInDirectory(cmd, cfg.DataDir, "rollcall-dev-", func(dir string) error {
 		cfg.DataDir = dir
-		return runNode(cmd.Context(), cfg, s.DebugAddr, func(n *node.Node) { printBanner(cmd.OutOrStdout(), n.HTTPAddr(), &cfg) })
+		return runNode(cmd.Context(), s, cfg, func(n *node.Node) { printBanner(cmd.OutOrStdout(), n.HTTPAddr(), &cfg) })
 	})
 }
 

@@ -2,18 +2,14 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
-	"sync"
 	"syscall"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
-	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/node"
 	"github.com/rollcall/rollcall/internal/settings"
 )
@@ -48,47 +44,9 @@ Every flag is also an environment variable (--data-dir is ROLLCALL_DATA_DIR) and
 }
 
 func runServer(cmd *cobra.Command, s *settings.Server) error {
-	return runNode(cmd.Context(), s.NodeConfig(), s.DebugAddr, func(n *node.Node) {
+	return runNode(cmd.Context(), s, s.NodeConfig(), func(n *node.Node) {
 		s.Node.Logger.Info("ready", "http", n.HTTPAddr())
 	})
-}
-
-// runNode runs a node until ctx is done. It calls ready when the node is ready.
-func runNode(ctx context.Context, cfg node.Config, debugAddr string, ready func(*node.Node)) error {
-	warnOfOpenPorts(cfg.Logger, &cfg)
-	profiles, err := listenForProfiles(debugAddr)
-	if err != nil {
-		return err
-	}
-	defer profiles.close()
-	cfg.Registry = prometheus.NewRegistry()
-	if err := node.ConnectTelemetry(cfg.Registry); err != nil {
-		return err
-	}
-	n, err := node.OpenWhenResolved(ctx, cfg, net.DefaultResolver)
-	if errors.Is(err, context.Canceled) {
-		return nil
-	}
-	if errors.Is(err, node.ErrConfig) {
-		return exit.WithCode(exit.Usage, err)
-	}
-	if err != nil {
-		return namePortOwner(err)
-	}
-	taskCtx, cancel := context.WithCancel(ctx)
-	var tasks sync.WaitGroup
-	tasks.Go(func() { tuneGarbageCollector(taskCtx) })
-	tasks.Go(func() { slowSchedulerMonitor(taskCtx) })
-	tasks.Go(func() { profiles.serve(taskCtx) })
-	tasks.Go(func() {
-		if n.Ready(taskCtx) == nil {
-			ready(n)
-		}
-	})
-	err = n.Run(ctx)
-	cancel()
-	tasks.Wait()
-	return err
 }
 
 // warnOfOpenPorts logs a warning for every port that other machines can reach,

@@ -1,0 +1,100 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"net"
+	"runtime/debug"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/service"
+	"github.com/rollcall/rollcall/internal/settings"
+)
+
+// runNode runs a node, and the reports to its supervisors, until ctx is done. It calls ready
+// when the node is ready.
+func runNode(ctx context.Context, s *settings.Server, cfg node.Config, ready func(*node.Node)) (err error) {
+	log, state := cfg.Logger, service.NewState()
+	systemd := service.NewNotifier(state, log)
+	defer func() { systemd.Stopping(err) }()
+	if err := s.CheckProcess(); err != nil {
+		return err
+	}
+	limitMemory(log)
+	cfg.Registry = prometheus.NewRegistry()
+	metrics := service.NewMetrics(state, cfg.Registry)
+	if s.MonitorAddr != "" {
+		monitor, err := service.ServeMonitor(s.MonitorAddr, state, metrics)
+		if err != nil {
+			return namePortOwner(err)
+		}
+		defer monitor.Close()
+		log.Info("serving probes and metrics in plain HTTP, without a token", "address", monitor.Addr())
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { systemd.Stopping(nil) })()
+	go systemd.Run(ctx) // not awaited: a deadlocked node blocks it, and must still exit
+
+	err = serveNode(ctx, cfg, s.DebugAddr, state, ready)
+	if !node.IsExcluded(err) || !s.WaitsWhenRemoved() {
+		return err
+	}
+	state.Exclude(err)
+	log.Error("this process serves nothing and waits to be stopped, because when-removed is wait", "reason", err)
+	debug.FreeOSMemory()
+	<-ctx.Done()
+	return nil
+}
+
+// serveNode opens a node and runs it until ctx is done or the node fails.
+func serveNode(ctx context.Context, cfg node.Config, debugAddr string, state *service.State, ready func(*node.Node)) error {
+	warnOfOpenPorts(cfg.Logger, &cfg)
+	profiles, err := listenForProfiles(debugAddr)
+	if err != nil {
+		return err
+	}
+	defer profiles.close()
+	if err := node.ConnectTelemetry(cfg.Registry); err != nil {
+		return err
+	}
+	n, err := node.OpenWhenResolved(ctx, cfg, observedResolver{state})
+	if errors.Is(err, context.Canceled) {
+		return nil
+	}
+	if errors.Is(err, node.ErrConfig) {
+		return exit.WithCode(exit.Usage, err)
+	}
+	if err != nil {
+		return namePortOwner(err)
+	}
+	taskCtx, cancel := context.WithCancel(ctx)
+	var tasks sync.WaitGroup
+	tasks.Go(func() { state.Observe(taskCtx, n) })
+	tasks.Go(func() { tuneGarbageCollector(taskCtx) })
+	tasks.Go(func() { slowSchedulerMonitor(taskCtx) })
+	tasks.Go(func() { profiles.serve(taskCtx) })
+	tasks.Go(func() {
+		if n.Ready(taskCtx) == nil {
+			ready(n)
+		}
+	})
+	err = n.Run(ctx)
+	cancel()
+	tasks.Wait()
+	return err
+}
+
+// observedResolver records in the state whether the advertised name resolves.
+type observedResolver struct{ state *service.State }
+
+func (r observedResolver) LookupHost(ctx context.Context, host string) ([]string, error) {
+	r.state.SetResolved(false)
+	addrs, err := net.DefaultResolver.LookupHost(ctx, host)
+	r.state.SetResolved(err == nil)
+	return addrs, err
+}
