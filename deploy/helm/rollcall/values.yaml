@@ -1,0 +1,73 @@
+# docs/kubernetes.md explains how to install, upgrade and scale a cluster.
+
+image:
+  # Both are required, because no image is published: build one and push it to your registry.
+  repository: ""
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: [] # [{name: my-registry}]
+
+# 1, 3 or 5. Remove nodes from the cluster before you lower it.
+replicas: 3
+
+# A Secret whose key cluster.secret holds the output of `rollcall secret new`. Without it the first
+# install generates one. Required with `helm template` and with tools that use it, such as Argo CD.
+existingSecret: ""
+
+# A Secret of type kubernetes.io/tls with your own certificate for the client port.
+tlsSecret: ""
+
+# Settings of every node, with the keys of docs/reference/configuration.md. A change restarts the pods.
+settings:
+  log-format: json
+
+# Names by which clients reach the cluster, besides those of the chart's services and pods.
+allowedHosts: []
+clusterDomain: cluster.local
+
+# The volume of each node. An empty storageClass means the default class.
+storage:
+  size: 10Gi
+  storageClass: ""
+
+# Scheduled backups, on a second volume of each node. Set backup-interval and backup-keep in settings.
+backups:
+  enabled: false
+  size: 20Gi
+  storageClass: ""
+
+# The limit allows for 750 MB of requests in flight and about 500,000 leases. A CPU limit would delay heartbeats.
+resources:
+  requests:
+    cpu: 100m
+    memory: 256Mi
+  limits:
+    memory: 1Gi
+
+service:
+  type: ClusterIP
+  annotations: {}
+  extraPorts: [] # for dns-addr or consul-addr: [{name: consul, port: 8500}]
+
+# A PodMonitor for the Prometheus Operator.
+podMonitor:
+  enabled: false
+  labels: {}
+
+# What the scheduler does with a pod that it cannot place evenly: DoNotSchedule or ScheduleAnyway.
+spread:
+  machines: DoNotSchedule
+  zones: ScheduleAnyway
+
+# The user of the image. Set all three to null where the platform assigns them, as OpenShift does.
+podSecurityContext:
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+
+fullnameOverride: ""
+podAnnotations: {}
+podLabels: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
