@@ -7,9 +7,10 @@ type group struct {
 	service string
 	counts  [Held + 1]uint32 // leases by state
 	leaseTally
-	owners   map[*owner]uint32 // leases by owner
-	revision uint64            // of the last change
-	marks    mark
+	instances instanceTally
+	owners    map[*owner]uint32 // leases by owner
+	revision  uint64            // of the last change
+	marks     mark
 }
 
 // leaseTally counts the leases of a group or a namespace.
@@ -34,6 +35,8 @@ type groups struct {
 	list       []group
 	free       []uint32
 	namespaces map[string]*namespace
+
+	withInstances int // groups that have an instance
 }
 
 func newGroups() *groups { return &groups{namespaces: make(map[string]*namespace)} }
@@ -63,6 +66,7 @@ func (g *groups) countLease(ns, service string, l *lease) {
 func (g *groups) changeCount(l *lease, state LeaseState, more int32) {
 	e := g.at(l.group)
 	e.counts[state] += uint32(more)
+	g.countInstance(l, state, more)
 	for _, t := range [...]*leaseTally{&e.leaseTally, &e.ns.leaseTally} {
 		t.leases += uint32(more)
 		if l.marks&child != 0 {

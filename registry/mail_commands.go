@@ -448,6 +448,7 @@ func (s *State) makeDeadLetters(b *mailbox, slots []uint32) {
 		})
 		s.mail.deadlines.fix(slot)
 		s.mail.insertInto(&b.dead, slot)
+		s.mail.dead++
 	}
 	b.deadBytes += s.mail.bodyBytes(slots)
 	s.trimDead(b, int(limits.Dead), 2*len(slots))

@@ -13,6 +13,7 @@ func (s *State) unlistMessages(b *mailbox, slots ...uint32) {
 	}
 	if s.mail.at(slots[0]).state == MessageDead {
 		s.mail.removeFrom(&b.dead, slots...)
+		s.mail.dead -= len(slots)
 		b.deadBytes -= s.mail.bodyBytes(slots)
 		return
 	}

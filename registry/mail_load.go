@@ -165,6 +165,7 @@ func (s *State) settleMessage(b *mailbox, slot uint32) bool {
 		s.settlePending(b, slot)
 	case MessageDead:
 		b.dead = append(b.dead, slot)
+		s.mail.dead++
 		b.deadBytes += uint64(m.size)
 		s.settleLive(slot)
 	case MessageExpired:

@@ -185,6 +185,7 @@ type mailroom struct {
 	bodies    uint64            // size of the bodies of pending messages and dead letters
 	used      map[string]uint64 // what each namespace with mail uses of Quotas.MailBytes
 	occupied  int               // mailboxes with pending messages or dead letters
+	dead      int               // dead letters of all mailboxes
 	seed      uint64            // so that nobody can choose ids that collide
 }
 

@@ -1,0 +1,108 @@
+package registry
+
+import "slices"
+
+// This file has the figures for monitoring. They are derived from the state: none is persisted
+// or part of the digest.
+
+// IsInstance reports whether the lease is an instance of a service: it has a service, and
+// neither an owner nor a parent. The devices and room memberships of presence are not instances.
+func (s *Spec) IsInstance() bool { return s.Service != "" && s.Owner == "" && !s.IsChild() }
+
+// instanceTally counts the instances of a group.
+type instanceTally struct {
+	all, alive uint32
+	first      uint64 // the lowest epoch that was counted
+}
+
+// countInstance adds to the tally of a lease's group if the lease is an instance.
+func (g *groups) countInstance(l *lease, state LeaseState, more int32) {
+	e := g.at(l.group)
+	if e.service == "" || l.marks&child != 0 || l.marks&tied != 0 && l.ties().Owner != "" {
+		return
+	}
+	t := &e.instances
+	g.withInstances -= int(min(t.all, 1))
+	t.all += uint32(more)
+	g.withInstances += int(min(t.all, 1))
+	if state == Alive {
+		t.alive += uint32(more)
+	}
+	if t.first == 0 || l.epoch < t.first {
+		t.first = l.epoch
+	}
+}
+
+// Instances returns how many instances of a service are in the state Alive, and how many it
+// has in any state.
+func (s *State) Instances(ns, service string) (alive, all int) {
+	number, ok := s.groups.find(ns, service)
+	if !ok {
+		return 0, 0
+	}
+	t := s.groups.at(number).instances
+	return int(t.alive), int(t.all)
+}
+
+// CountLiveServices returns how many services of all namespaces have an instance.
+func (s *State) CountLiveServices() int { return s.groups.withInstances }
+
+// ServiceTrace is evidence that a service has or had an instance.
+type ServiceTrace struct {
+	NS, Service string
+	Epoch       uint64 // of that instance; lower is older
+	Seen        int64  // when the instance ended, or the time of the last entry; Unix milliseconds
+}
+
+// LiveServices returns a trace of every service that has an instance, in no particular order.
+// Its epoch is the lowest that this replica has seen since the service last had no lease.
+func (s *State) LiveServices() []ServiceTrace {
+	list := make([]ServiceTrace, 0, s.groups.withInstances)
+	for i := range s.groups.list {
+		if g := &s.groups.list[i]; g.instances.all > 0 {
+			list = append(list, ServiceTrace{g.ns.name, g.service, g.instances.first, s.wall})
+		}
+	}
+	return list
+}
+
+// AppendEndedInstances appends a trace for every kept end record of an instance.
+func (s *State) AppendEndedInstances(list []ServiceTrace) []ServiceTrace {
+	ended := &s.certificates.lists[0] // the other list is of children
+	list = slices.Grow(list, ended.count)
+	for c := ended.oldest; c != nil; c = c.next {
+		if c.Service != "" && c.details.ties().Owner == "" {
+			list = append(list, ServiceTrace{c.NS, c.Service, c.Epoch, c.At})
+		}
+	}
+	return list
+}
+
+// MailTotals sums up all mailboxes.
+type MailTotals struct {
+	Pending, Dead int
+	Bytes         uint64 // what counts against LimitBytes
+	LimitBytes    uint64 // MailLimits.TotalBytes
+}
+
+// MailTotals returns the totals of all mailboxes, in constant time.
+func (s *State) MailTotals() MailTotals {
+	m := &s.mail
+	return MailTotals{len(m.deadlines.slots) - m.dead, m.dead, m.weight(s.rules), s.kept.Mail.TotalBytes}
+}
+
+// TokenExpiry says when a token expires, in Unix milliseconds.
+type TokenExpiry struct {
+	ID string
+	At int64
+}
+
+// TokenExpiries returns the tokens that have an expiry and are not revoked, in no particular order.
+func (s *State) TokenExpiries() (list []TokenExpiry) {
+	for _, t := range s.policy.tokens {
+		if t.ExpiresAt != 0 && t.RevokedAt == 0 {
+			list = append(list, TokenExpiry{t.ID, t.ExpiresAt})
+		}
+	}
+	return list
+}
