@@ -232,6 +232,7 @@ func (p *Port) answerHello(conn net.Conn, self Identity) (hello, error) {
 	p.reportPredecessorDial(conn, h, self)
 	reason := p.refusalReason(h, self)
 	p.rules.noteRules(h.From, h.Rules)
+	p.foreign.note(h.From, self)
 	if err := p.replyHello(conn, self, "", reason); err != nil {
 		return h, err
 	}
@@ -349,6 +350,7 @@ func (p *Port) sayHello(ctx context.Context, raw net.Conn, addr string, h hello,
 		return nil, Identity{}, fmt.Errorf("say hello to %s: %w", addr, err)
 	}
 	p.rules.noteRules(a.From, a.Rules)
+	p.foreign.note(a.From, h.From)
 	if err := checkAnswer(a, h, addr); err != nil {
 		return nil, Identity{}, &faultError{cmp.Or(a.Fault, clusterFault(h.From, a.From)), err}
 	}

@@ -162,6 +162,7 @@ type Port struct {
 	conns      connSet
 	raft       *raftLayer
 	rules      rulesBook
+	foreign    foreignBook
 
 	mu            sync.Mutex // guards the handlers, and prevents running.Go after Close has begun
 	calls         map[string]CallHandler
