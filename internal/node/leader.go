@@ -149,6 +149,7 @@ func (n *Node) beginService(lead *leader, done serveDone) {
 		return
 	}
 	lead.served, lead.checked = true, time.Now()
+	n.metrics.servingSince.Store(new(time.Now()))
 	n.serving.Store(lead.term)
 	n.route.useOwnLog(lead.log)
 	n.log.Info("serving", "term", lead.term)

@@ -3,12 +3,15 @@ package node
 import (
 	"fmt"
 	"regexp"
+	"sync/atomic"
 	"time"
 
 	gometrics "github.com/hashicorp/go-metrics"
 	sink "github.com/hashicorp/go-metrics/prometheus"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/rollcall/rollcall/internal/secret"
+	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -20,10 +23,15 @@ type metrics struct {
 	buried    prometheus.Counter
 	holds     prometheus.Counter
 	suspended prometheus.Counter
+
+	progress     *telemetry.Progress
+	services     *telemetry.Services
+	servingSince atomic.Pointer[time.Time] // set before Node.serving
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
+		progress: telemetry.NewProgress(),
 		elections: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "rollcall_elections_won_total",
 			Help: "How often this node became Raft leader.",
@@ -93,6 +101,15 @@ func (n *Node) registerGauges() error {
 			return err
 		}
 	}
+	expiry := telemetry.Expiry{View: n.View}
+	if own := n.credentials.own; own != nil {
+		expiry.Certificate = func() time.Time { return secret.ChainExpiry(own) }
+	}
+	for _, c := range []prometheus.Collector{telemetry.Cluster(n.clusterState), telemetry.Mail(n.View), n.metrics.services, expiry} {
+		if err := n.cfg.Registry.Register(c); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
@@ -126,7 +143,7 @@ func (n *Node) stalenessSeconds() float64 {
 func (n *Node) countUnseenVoters() float64 {
 	count := 0
 	for _, m := range n.gossip.Members() {
-		if id := m.Node + "/" + m.Incarnation; !m.Live() && n.isVoter(id) {
+		if !m.Live() && n.isVoter(serverOf(&m)) {
 			count++
 		}
 	}
@@ -138,6 +155,15 @@ func (n *Node) countUnseenVoters() float64 {
 func (n *Node) publishOutcome(o registry.Outcome) {
 	n.hub.Publish(&o)
 	n.metrics.countOutcome(&o)
+	n.metrics.progress.NoteApplied()
+	n.metrics.services.Observe(o.Events, n.metrics.progress.CaughtUp())
+}
+
+// publishRestore is publishOutcome for a snapshot or a backup that has replaced the replica.
+func (n *Node) publishRestore(revision uint64) {
+	n.hub.Reset(revision)
+	n.metrics.progress.NoteApplied()
+	n.metrics.services.Reload()
 }
 
 func (m *metrics) countOutcome(o *registry.Outcome) {

@@ -62,12 +62,13 @@ func metricsTable(reg *prometheus.Registry) []byte {
 	for _, row := range slices.Compact(rows) {
 		b.WriteString(row + "\n")
 	}
+	b.WriteString(strings.ReplaceAll(metricsTail, "´", "`"))
 	return b.Bytes()
 }
 
 const metricsHead = `# Metrics
 
-Every node serves these at ` + "`/metrics`" + ` in Prometheus' text format. No label identifies a client. The endpoint also has the metrics of
+Every node serves these at ` + "`/metrics`" + ` in Prometheus' text format. [Monitoring](../monitoring.md) has alerts and a dashboard for them. The endpoint also has the metrics of
 hashicorp/raft (` + "`rollcall_raft_…`" + `) and hashicorp/memberlist (` + "`rollcall_memberlist_…`" + `), and those of the Go
 runtime and the process (` + "`go_…`, `process_…`" + `), among them ` + "`go_gc_heap_live_bytes`" + `, the heap that survived the last garbage collection. A node that serves [DNS](dns.md) has more.
 
@@ -77,6 +78,28 @@ entries, and ` + "`rollcall_raft_thread_…_saturation`" + `, a share of the tim
 
 | metric | labels | meaning |
 | --- | --- | --- |
+`
+
+// metricsTail has ´ in place of backticks.
+const metricsTail = `
+## Who can read them
+
+On a secured cluster, ´/metrics´ needs a token that is bound to no namespace, so a tenant cannot read it. The port of ´--monitor-addr´ needs no token.
+Labels show the names of namespaces and services, and the ids of tokens. They never show lease ids, owners, rooms or the names of tokens.
+´--service-metrics -1´ removes the names of namespaces and services, too.
+
+## Services
+
+An *instance* is a lease that has a service, and neither an owner nor a parent. Consul registrations are instances. The devices and rooms of
+[presence](../presence.md) are not, and neither are locks; they get no series and do not count against the limit.
+
+- **A dead service stays at 0** for 24 hours after its last instance ended, for whatever cause. Then its series disappear. A node that restarts finds such
+  services in the end records that the cluster still keeps.
+- **At most ´--service-metrics´ services have series**, and a new service never displaces one of them. The others count in ´rollcall_services_unlisted´.
+  Free places go to the oldest of them within a minute. After a restart, age is judged by the live leases and the end records, so nodes over the limit may list different services.
+- **Every node reports every service**, so aggregate with ´max´, not ´sum´: ´max by (namespace, service) (increase(rollcall_service_expired_total[5m]))´.
+- **The counter starts at 0** when the service appears and when the node starts. It leaves out the entries that a starting node replays or catches up on, and the
+  contents of snapshots and backups. Its value therefore differs between nodes. ´increase´ misses expiries before the first scrape of a service.
 `
 
 func TestLatenessLeavesOutChildrenThatEndWithTheirParent(t *testing.T) {

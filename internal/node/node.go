@@ -23,6 +23,7 @@ import (
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
@@ -109,6 +110,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		serveDone: make(chan serveDone),
 		copying:   make(chan struct{}, 1),
 	}
+	n.metrics.services = telemetry.NewServices(n.View, cfg.ServiceMetrics)
 	if n.credentials, err = cfg.loadCredentials(); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
@@ -229,7 +231,7 @@ func (n *Node) openStore() (err error) {
 		Faults:     n.cfg.faults.registry,
 		FreeSpace:  n.cfg.freeSpace,
 		OnApply:    n.publishOutcome,
-		OnRestore:  n.hub.Reset,
+		OnRestore:  n.publishRestore,
 		OnHung:     n.port.DropRaft,
 		OnFatal:    n.stopWithError,
 
@@ -373,6 +375,7 @@ func (n *Node) Run(ctx context.Context) error {
 	parts.Go(func() { n.members.Run(n.ctx) })
 	parts.Go(func() { n.hub.Run(n.ctx) })
 	parts.Go(func() { n.backups.Run(n.ctx) })
+	parts.Go(func() { n.metrics.services.Run(n.ctx) })
 	parts.Go(n.serveHTTP)
 	parts.Go(n.serveDNS)
 	parts.Go(n.serveConsul)

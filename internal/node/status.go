@@ -57,6 +57,9 @@ func (n *Node) refreshStatus() {
 	}
 	n.reportLeader(s)
 	n.noteCaughtUp()
+	if p := n.metrics.progress; !p.CaughtUp() && n.Status().StalenessKnown {
+		p.NoteCaughtUp()
+	}
 	n.noteOwnFreshness(s)
 }
 

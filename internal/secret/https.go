@@ -192,6 +192,18 @@ func Expiry(own *tls.Config) time.Time {
 	return certificate.Leaf.NotAfter
 }
 
+// ChainExpiry is Expiry for the whole chain: it returns the earliest expiry of its certificates.
+func ChainExpiry(own *tls.Config) time.Time {
+	chain, _ := own.GetCertificate(nil) // never fails
+	earliest := chain.Leaf.NotAfter
+	for _, der := range chain.Certificate[1:] {
+		if c, err := x509.ParseCertificate(der); err == nil && c.NotAfter.Before(earliest) {
+			earliest = c.NotAfter
+		}
+	}
+	return earliest
+}
+
 // WithFallback returns a configuration that serves own, a result of OwnCertificate, where
 // its certificate matches, and derived elsewhere. derived may be nil.
 //

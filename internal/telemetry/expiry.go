@@ -1,0 +1,56 @@
+package telemetry
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Expired tokens have a bound of their own, so that they do not crowd out valid ones.
+const (
+	maxValidTokens   = 100
+	maxExpiredTokens = 20
+	keepExpiredToken = 24 * time.Hour
+)
+
+var (
+	tokenExpiry = describe("token_expiry_timestamp_seconds", "When a token expires, by its id: the 100 that expire next, and the last 20 that expired within 24 hours. Revoked tokens are left out.", "token")
+	tlsExpiry   = describe("tls_certificate_expiry_timestamp_seconds", "When the first certificate in the served chain of --tls-cert expires; the label is tls-cert. Absent without that setting, since a node renews the certificates that it derives from the secret.", "certificate")
+)
+
+// Expiry is a collector of the times at which credentials expire.
+type Expiry struct {
+	View        View
+	Certificate func() time.Time // of --tls-cert; nil without one
+}
+
+// Describe implements prometheus.Collector.
+func (Expiry) Describe(ch chan<- *prometheus.Desc) { send(ch, tokenExpiry, tlsExpiry) }
+
+// Collect implements prometheus.Collector.
+func (e Expiry) Collect(ch chan<- prometheus.Metric) {
+	var tokens []registry.TokenExpiry
+	e.View(func(r *registry.Replica, _ time.Duration) { tokens = r.TokenExpiries() })
+	for _, t := range nearest(tokens, time.Now()) {
+		ch <- gauge(tokenExpiry, float64(t.At)/1000, t.ID)
+	}
+	if e.Certificate != nil {
+		ch <- gauge(tlsExpiry, float64(e.Certificate().Unix()), "tls-cert")
+	}
+}
+
+// nearest returns the tokens that expired last and those that expire next. It sorts its argument.
+func nearest(tokens []registry.TokenExpiry, now time.Time) []registry.TokenExpiry {
+	slices.SortFunc(tokens, func(a, b registry.TokenExpiry) int {
+		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.ID, b.ID))
+	})
+	firstAfter := func(t time.Time) int {
+		return sort.Search(len(tokens), func(i int) bool { return tokens[i].At > t.UnixMilli() })
+	}
+	recent, valid := firstAfter(now.Add(-keepExpiredToken)), firstAfter(now)
+	return tokens[max(recent, valid-maxExpiredTokens):min(len(tokens), valid+maxValidTokens)]
+}

@@ -1,0 +1,226 @@
+package telemetry
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/registry"
+)
+
+const (
+	keepDeadService = 24 * time.Hour // how long a service without instances keeps its series
+	refreshEvery    = time.Minute    // how often series are retired and their places given to others
+	lookupsPerLock  = 1000           // services that a scrape looks up before it releases the replica
+)
+
+var (
+	serviceAlive     = describe("service_alive", "Instances of a service in the state alive; draining and held ones do not count.", "namespace", "service")
+	serviceExpired   = describe("service_expired_total", "Instances of a service that expired since this node started and caught up.", "namespace", "service")
+	servicesUnlisted = describe("services_unlisted", "Services that have instances but no series, because --service-metrics is reached.")
+)
+
+type serviceName struct{ ns, service string }
+
+type series struct {
+	serviceName
+	expired uint64
+	seen    int64 // when the service was last known to have an instance, in the log's wall time
+}
+
+// Services is a collector with series for a bounded number of services. Only instances count
+// (see registry.Spec.IsInstance), so the rooms of presence never appear. A service keeps its
+// series until it has had no instance for keepDeadService; no other service can displace it.
+type Services struct {
+	view  View
+	limit int
+	wake  chan struct{}
+
+	mu     sync.Mutex // guards the fields below and the series; taken after the replica's lock
+	listed map[serviceName]*series
+	queued bool // older services may be waiting for a place, so only refresh lists services
+	reload bool // refresh has not seen this replica yet
+}
+
+// NewServices returns a collector for at most limit services. If limit is not positive, it
+// collects nothing.
+func NewServices(view View, limit int) *Services {
+	return &Services{view: view, limit: limit, wake: make(chan struct{}, 1), listed: make(map[serviceName]*series), queued: true, reload: true}
+}
+
+// Observe takes the events of an applied entry, under the replica's write lock. Expiries count
+// only if recent is true: a node that starts applies entries that it has counted before.
+func (s *Services) Observe(events []registry.Event, recent bool) {
+	if len(events) == 0 || s.limit <= 0 {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range events {
+		e := &events[i]
+		for _, l := range [...]*registry.Lease{e.Before, e.Lease} {
+			if l == nil || !l.Spec.IsInstance() {
+				continue
+			}
+			if one := s.note(serviceName{l.NS, l.Spec.Service}, e.At, !s.queued); one != nil && recent && e.Type == registry.EventExpired {
+				one.expired++
+			}
+		}
+	}
+}
+
+// note records that a service had an instance at a wall time. It returns the series, which it
+// adds if that is allowed and there is a place, or nil.
+func (s *Services) note(name serviceName, wall int64, mayAdd bool) *series {
+	one := s.listed[name]
+	switch {
+	case one != nil:
+	case !mayAdd || len(s.listed) >= s.limit:
+		s.queued = true
+		return nil
+	default:
+		one = &series{serviceName: serviceName{strings.Clone(name.ns), strings.Clone(name.service)}}
+		s.listed[one.serviceName] = one
+	}
+	one.seen = max(one.seen, wall)
+	return one
+}
+
+// Reload reports that the replica was replaced. Existing series keep their counts. It may be
+// called under the replica's lock.
+func (s *Services) Reload() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.queued, s.reload = true, true
+	notify.Wake(s.wake)
+}
+
+// Run keeps the list of services up to date until ctx ends.
+func (s *Services) Run(ctx context.Context) {
+	tick := time.NewTicker(refreshEvery)
+	defer tick.Stop()
+	for s.limit > 0 {
+		s.refresh()
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		case <-s.wake:
+		}
+	}
+}
+
+// locked calls f with both locks held.
+func (s *Services) locked(f func(r *registry.Replica)) {
+	s.view(func(r *registry.Replica, _ time.Duration) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		f(r)
+	})
+}
+
+// refresh retires old series, and gives free places to the oldest services that have none.
+// It copies these services under the locks and sorts them without.
+func (s *Services) refresh() {
+	var (
+		found []registry.ServiceTrace
+		now   int64
+	)
+	s.locked(func(r *registry.Replica) {
+		_, now = r.Now()
+		s.retire(r, now)
+		if s.reload || s.queued && len(s.listed) < s.limit {
+			found = r.LiveServices()
+		}
+		if s.reload {
+			found, s.reload = r.AppendEndedInstances(found), false
+		}
+	})
+	slices.SortFunc(found, func(a, b registry.ServiceTrace) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	found = slices.DeleteFunc(found, func(t registry.ServiceTrace) bool { return isOld(t.Seen, now) })
+	for part := range slices.Chunk(found, lookupsPerLock) {
+		s.mu.Lock()
+		s.add(part)
+		s.mu.Unlock()
+	}
+	s.locked(func(r *registry.Replica) {
+		if s.queued && !s.reload && len(s.listed) < s.limit {
+			s.queued = false
+			s.add(r.LiveServices()) // some may have registered in the meantime
+		}
+	})
+}
+
+func (s *Services) add(found []registry.ServiceTrace) {
+	for _, t := range found {
+		s.note(serviceName{t.NS, t.Service}, t.Seen, true)
+	}
+}
+
+func (s *Services) retire(r *registry.Replica, now int64) {
+	for name, one := range s.listed {
+		if !isOld(one.seen, now) {
+			continue
+		}
+		if _, all := r.Instances(name.ns, name.service); all > 0 {
+			one.seen = now
+		} else {
+			delete(s.listed, name)
+		}
+	}
+}
+
+func isOld(seen, now int64) bool { return now-seen > keepDeadService.Milliseconds() }
+
+// Describe implements prometheus.Collector.
+func (*Services) Describe(ch chan<- *prometheus.Desc) {
+	send(ch, serviceAlive, serviceExpired, servicesUnlisted)
+}
+
+// Collect implements prometheus.Collector.
+func (s *Services) Collect(ch chan<- prometheus.Metric) {
+	if s.limit <= 0 {
+		return
+	}
+	rows, unlisted := s.read()
+	for _, row := range rows {
+		ch <- gauge(serviceAlive, row.alive, row.ns, row.service)
+		ch <- sample(serviceExpired, prometheus.CounterValue, float64(row.expired), row.ns, row.service)
+	}
+	ch <- gauge(servicesUnlisted, unlisted)
+}
+
+type serviceRow struct {
+	series
+	alive int
+}
+
+// read returns the listed services, and how many others have instances.
+func (s *Services) read() (rows []serviceRow, unlisted int) {
+	var full bool
+	s.locked(func(r *registry.Replica) {
+		rows = make([]serviceRow, 0, len(s.listed))
+		for _, one := range s.listed {
+			rows = append(rows, serviceRow{series: *one})
+		}
+		unlisted, full = r.CountLiveServices(), len(s.listed) >= s.limit
+	})
+	for part := range slices.Chunk(rows, lookupsPerLock) {
+		s.view(func(r *registry.Replica, _ time.Duration) {
+			for i := range part {
+				var all int
+				part[i].alive, all = r.Instances(part[i].ns, part[i].service)
+				unlisted -= min(all, 1)
+			}
+		})
+	}
+	if !full { // a difference only means that the replica changed between the locks
+		return rows, 0
+	}
+	return rows, max(0, unlisted)
+}
