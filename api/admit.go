@@ -44,7 +44,7 @@ func (s *Server) guards(route *endpoint, r *exchange.Request) bool {
 // authenticateRequest sets the caller of a request. An Authorization header of another
 // scheme, such as that of a proxy in between, counts as no token.
 func (s *Server) authenticateRequest(ep *endpoint, r *exchange.Request) (err error) {
-	r.Caller = access.Caller{Address: access.ClientAddress(r.HTTP.RemoteAddr), PlainText: !conns.IsEncrypted(r.HTTP)}
+	r.Caller.Address, r.Caller.PlainText = access.ClientAddress(r.HTTP.RemoteAddr), !conns.IsEncrypted(r.HTTP)
 	headers := r.HTTP.Header["Authorization"]
 	if len(headers) > 1 {
 		return problem.Invalid("Authorization", "Authorization: want it once")

@@ -8,7 +8,7 @@
 //	shared       exchange (one HTTP request), snapshot (the start of a watch), feed (its events)
 //	operations   ops: each is written once, whichever transport offers it
 //	admission    access (tokens), ticket, origin (Host, CORS), conns (TLS), longlived, ratelimit, tenancy
-//	translation  params (in), render (out), problem (errors), codec
+//	translation  params (in), render (out), problem (errors), codec, trace (traceparent)
 //	state        backend (the Node), metrics, pagecache, rtt
 //
 // Only serve.go knows echo. The package opens no port. Its goroutines belong to streams,
@@ -92,7 +92,7 @@ func New(c Config) (*Server, error) {
 	snapshots, feeds := snapshot.NewReader(service), feed.NewOpener(service)
 	s := &Server{
 		service: service, gate: origin.NewGate(c.AllowedHosts).WithOrigins(c.AllowedOrigins), ids: exchange.NewRequestIDs(),
-		bodies: exchange.NewBodies(service.Limits.MaxBody, service.Shares), plain: c.plain, none: service.Metrics.Route("none"),
+		bodies: exchange.NewBodies(service.Limits.MaxBody, service.Shares), plain: c.plain, none: service.Metrics.Route(noRoute),
 		nodeHeader: []string{c.Node.ID()},
 
 		leases:    &rest.Leases{Service: service},
@@ -110,7 +110,7 @@ func New(c Config) (*Server, error) {
 	for _, route := range s.routeTable() {
 		ep := &endpoint{route, service.Metrics.Route(route.Method + " " + route.Path)}
 		s.routes = append(s.routes, ep)
-		looped[route.Loop] = loop.Route{Method: route.Method, Operation: route.operation, Metrics: ep.metrics}
+		looped[route.Loop] = loop.Route{Method: route.Method, Path: route.Path, Operation: route.operation, Metrics: ep.metrics}
 	}
 	s.loops = loop.New(service, s.gate, s.ids, looped[hotHeartbeat], looped[hotRegistration])
 	s.handler = newRouter(s)

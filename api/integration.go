@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -9,8 +10,11 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/conns"
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/origin"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/api/internal/trace"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -27,12 +31,40 @@ func (s *Server) IntegrationListener(l net.Listener, c ListenerConfig) net.Liste
 func (s *Server) IntegrationServer(h http.Handler) *http.Server {
 	return conns.NewHTTPServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header()["X-Content-Type-Options"] = noSniff
+		if parent := trace.Of(r); s.service.LogsRequest(parent) {
+			logged, start := &statusWriter{w, http.StatusOK}, time.Now()
+			w = logged
+			defer func() {
+				s.service.LogRequest(parent, ops.Outcome{Route: cmp.Or(r.Pattern, noRoute), Status: logged.status, Took: time.Since(start)})
+			}()
+		}
 		if p := s.gate.Refuse(r); p != nil {
+			s.RecordRefusal(r, p)
 			http.Error(w, p.Detail, p.Status)
 			return
 		}
 		h.ServeHTTP(w, r)
 	}), s.service.Log)
+}
+
+// statusWriter remembers the status of a response.
+type statusWriter struct {
+	http.ResponseWriter
+	status int
+}
+
+func (w *statusWriter) WriteHeader(status int) {
+	w.status = status
+	w.ResponseWriter.WriteHeader(status)
+}
+
+// Unwrap serves http.ResponseController.
+func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+
+// RecordRefusal counts a failed request to an IntegrationServer in rollcall_refusals_total. An
+// error that is neither a *wire.Problem nor one of this package is internal, and is logged.
+func (s *Server) RecordRefusal(r *http.Request, err error) {
+	s.service.Refuse(err, exchange.Identify(r, ""))
 }
 
 // AuthorizeRequest is Authorize for a request to an IntegrationServer. It also refuses a
@@ -43,7 +75,8 @@ func (s *Server) AuthorizeRequest(ctx context.Context, r *http.Request, token, p
 		return "", p
 	}
 	token, _ = s.service.Access.BearerToken("Bearer " + token)
-	who := access.Caller{Address: access.ClientAddress(r.RemoteAddr), PlainText: !conns.IsEncrypted(r)}
+	who := access.CallerOf(r)
+	who.PlainText = !conns.IsEncrypted(r)
 	who, err = s.service.Access.AuthorizeToken(ctx, who, token, permission, ns, id)
 	if err == nil && r.Method == http.MethodGet && r.Context().Done() != nil {
 		s.service.Access.KeepListed(r.Context(), who) // a blocking query may outlast its place in the list
@@ -55,7 +88,7 @@ func (s *Server) AuthorizeRequest(ctx context.Context, r *http.Request, token, p
 // ended or drained a lease, unless the lease is known to be the caller's own. err is the
 // result of the action, and attrs are pairs of keys and values.
 func (s *Server) AuditRequest(r *http.Request, token, action, ns, id string, err error, attrs ...any) {
-	who := access.Caller{Address: access.ClientAddress(r.RemoteAddr)}
+	who := access.CallerOf(r)
 	if s.service.Access.Mode != access.Open {
 		token, _ = s.service.Access.BearerToken("Bearer " + token)
 		who.Token, _ = s.service.Access.FindToken(token)

@@ -49,6 +49,7 @@ func (s *Server) newListener(l net.Listener, c ListenerConfig, refusal func(*wir
 // closingAnswer returns a whole answer with a problem, after which the connection is closed.
 func (s *Server) closingAnswer(p *wire.Problem) []byte {
 	s.none.Observe(p.Status, 0)
+	s.service.Metrics.CountRefusal(problem.Cause(p.Code))
 	body := problem.Encode(s.service.Log, p)
 	answer := http.Response{
 		StatusCode: p.Status, ProtoMajor: 1, ProtoMinor: 1, Close: true,

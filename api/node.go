@@ -52,6 +52,7 @@ func (s Status) CheckDiscovery(empty bool) error { return backend.Status(s).Chec
 var (
 	ErrNoLeader    = backend.ErrNoLeader
 	ErrOverloaded  = backend.ErrOverloaded
+	ErrDiskFull    = backend.ErrDiskFull // wraps ErrOverloaded
 	ErrTooStale    = backend.ErrTooStale
 	ErrUnknownNode = backend.ErrUnknownNode
 	ErrRefused     = backend.ErrRefused

@@ -13,9 +13,13 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/loop"
+	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 )
+
+// noRoute stands for the route of a request that has none, in the metrics and the log.
+const noRoute = "none"
 
 var noSniff = []string{"nosniff"}
 
@@ -46,10 +50,17 @@ func (s *Server) serveRoute(ep *endpoint, w http.ResponseWriter, hr *http.Reques
 	r := exchange.NewRequest(s.service, w, hr)
 	s.service.Metrics.InFlight.Inc()
 	status := http.StatusInternalServerError
+	var code wire.Code
 	var next *loop.Loop // serves the connection from the next request on; nil for package http
 	defer func() {
 		s.service.Metrics.InFlight.Dec()
 		ep.metrics.Observe(status, time.Since(r.Start))
+		if s.service.LogsRequest(r.Caller.Trace) {
+			s.service.LogRequest(r.Caller.Trace, ops.Outcome{
+				RequestID: r.Header.Get(wire.HeaderRequestID), Route: ep.Method + " " + ep.Path, NS: r.NS, ID: r.ID,
+				Status: status, Code: code, Took: time.Since(r.Start),
+			})
+		}
 		r.Release()
 		if next != nil {
 			go next.ServeConnection()
@@ -64,7 +75,9 @@ func (s *Server) serveRoute(ep *endpoint, w http.ResponseWriter, hr *http.Reques
 	}
 	if err != nil {
 		r.DescribeRefusal(err)
-		status = exchange.WriteProblem(s.service.Log, w, hr, err)
+		p := s.problemOf(ep, r, err)
+		status, code = p.Status, p.Code
+		exchange.WriteProblem(s.service.Log, w, p)
 		return
 	}
 	status = a.Status
@@ -74,6 +87,16 @@ func (s *Server) serveRoute(ep *endpoint, w http.ResponseWriter, hr *http.Reques
 	if next == nil {
 		r.Write(a, ep.Kind == Read)
 	}
+}
+
+// problemOf returns the problem for a failed request. That a node is not ready is the answer to
+// a probe, and does not count as a refusal.
+func (s *Server) problemOf(ep *endpoint, r *exchange.Request, err error) *wire.Problem {
+	by := exchange.Identify(r.HTTP, r.Header.Get(wire.HeaderRequestID))
+	if ep.Checked {
+		return problem.Of(s.service.Log, err, by)
+	}
+	return s.service.Refuse(err, by)
 }
 
 // callHandler checks the request against its route and calls the handler. A panic
@@ -132,9 +155,13 @@ func (s *Server) serveNone(w http.ResponseWriter, r *http.Request, methodNotAllo
 
 // answerRefusal answers a request that was refused before a route was found.
 func (s *Server) answerRefusal(w http.ResponseWriter, r *http.Request, err error) {
-	start := time.Now()
-	status := exchange.WriteProblem(s.service.Log, w, r, err)
-	s.none.Observe(status, time.Since(start))
+	start, by := time.Now(), exchange.Identify(r, w.Header().Get(wire.HeaderRequestID))
+	p := s.service.Refuse(err, by)
+	exchange.WriteProblem(s.service.Log, w, p)
+	s.none.Observe(p.Status, time.Since(start))
+	if s.service.LogsRequest(by.Trace) {
+		s.service.LogRequest(by.Trace, ops.Outcome{RequestID: by.RequestID, Route: noRoute, Status: p.Status, Code: p.Code})
+	}
 }
 
 var echoParams = strings.NewReplacer(slashID, "/:id", slashMsg, "/:msg", slashFile, "/*")

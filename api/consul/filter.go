@@ -3,6 +3,7 @@ package consul
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"reflect"
 	"regexp/syntax"
 	"slices"
@@ -54,7 +55,7 @@ func filterRows[T any](r *request, rows []T) ([]T, error) {
 		case err != nil:
 			return nil, badRequest("Failed to evaluate the filter: %v", err)
 		case time.Since(began) > filterWithin:
-			return nil, fmt.Errorf("the filter took more than %v: simplify it, or select by service and tag", filterWithin)
+			return nil, refuse(http.StatusInternalServerError, "the filter took more than %v: simplify it, or select by service and tag", filterWithin)
 		case matches:
 			kept = append(kept, row)
 		}

@@ -72,6 +72,7 @@ func (s *Server) handlerOf(serve handler) http.HandlerFunc {
 			err = serve(r)
 		}
 		if err != nil {
+			s.recordRefusal(hr, err)
 			status, text := explainError(err)
 			r.write(status, plainText, []byte(text))
 		}

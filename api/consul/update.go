@@ -246,7 +246,7 @@ func (s *Server) commitUpdate(ctx context.Context, u *update) error {
 		return nil
 	}
 	if u.rules < registry.TxnRules { // older nodes could not decode the command
-		return errors.New("the cluster has nodes of an older version: upgrade them to register through the Consul API")
+		return refuse(http.StatusInternalServerError, "the cluster has nodes of an older version: upgrade them to register through the Consul API")
 	}
 	result, err := s.node.Do(ctx, &u.txn, func() {})
 	u.audit(ctx, result.Code, err)

@@ -111,7 +111,7 @@ func (n *Node) awaitApplied(ctx context.Context, commit collector.Commit) error 
 // of this node alone is no reason: it gets what other nodes accept, too.
 func (n *Node) checkDiskRoom(cmd registry.Command) error {
 	if registry.GrowsState(cmd) && (n.refusing.Load() || n.leaderFull.Load()) {
-		return fmt.Errorf("%w: the disks of too many voters are nearly full", api.ErrOverloaded)
+		return api.ErrDiskFull
 	}
 	return nil
 }

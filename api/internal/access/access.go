@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/api/internal/trace"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -86,9 +87,15 @@ func NewGuard(c Config, rates ratelimit.Rates, node backend.Node, m *metrics.Met
 // Caller is the client that has sent a request. In mode Open it has no token, but may
 // have a ticket.
 type Caller struct {
-	Token     *knownToken // nil without a token or a ticket
-	Address   netip.Addr  // of the connection; headers of proxies are not trusted
-	PlainText bool        // the connection has no TLS
+	Token     *knownToken  // nil without a token or a ticket
+	Address   netip.Addr   // of the connection; headers of proxies are not trusted
+	PlainText bool         // the connection has no TLS
+	Trace     trace.Parent // of the request, or of the one that opened the session
+}
+
+// CallerOf returns the client of a request, before it is authenticated.
+func CallerOf(r *http.Request) Caller {
+	return Caller{Address: ClientAddress(r.RemoteAddr), Trace: trace.Of(r)}
 }
 
 // TokenID returns the id of the caller's token, "" if it has none.
@@ -120,7 +127,7 @@ func (g *Guard) AuthorizeToken(ctx context.Context, who Caller, token, permissio
 		err = g.Authorize(who, Operation{Permission: permission}, ns, id)
 	}
 	if err != nil {
-		return Caller{}, problem.Of(g.log, err, problem.Request{Method: http.MethodGet})
+		return Caller{}, problem.Of(g.log, err, problem.Request{Method: http.MethodGet, Trace: who.Trace})
 	}
 	return who, nil
 }
@@ -199,7 +206,7 @@ func (g *Guard) BearerToken(header string) (string, bool) {
 // any message can quote it.
 func (g *Guard) RefuseTokenInURL(r *http.Request) *wire.Problem {
 	if hasTicket(r.URL.Path) || hasTicket(r.URL.RawQuery) {
-		g.auditRefusal(Caller{Address: ClientAddress(r.RemoteAddr)}, reasonTokenInURL)
+		g.auditRefusal(CallerOf(r), reasonTokenInURL)
 		return problem.Invalid(problem.FieldQuery, "a ticket must not be in a URL, since proxies and browsers record it: "+
 			"send it as Authorization: Bearer TICKET, or in the first frame of a session")
 	}
@@ -213,7 +220,7 @@ func (g *Guard) RefuseTokenInURL(r *http.Request) *wire.Problem {
 	if !problem.ContainsToken(r.URL.Path) && !problem.ContainsToken(query) {
 		return nil
 	}
-	g.auditRefusal(Caller{Address: ClientAddress(r.RemoteAddr)}, reasonTokenInURL)
+	g.auditRefusal(CallerOf(r), reasonTokenInURL)
 	const detail = "a token must not be in a URL, nor a secret, since proxies and browsers record it: replace it, and send tokens as Authorization: Bearer TOKEN"
 	if g.Mode == Optional || r.Header.Get("Authorization") != "" {
 		return problem.Invalid(problem.FieldQuery, detail)

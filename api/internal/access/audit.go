@@ -29,7 +29,7 @@ func (g *Guard) writeAudit(level slog.Level, who Caller, action string, attrs []
 			line[i] = problem.RedactTokens(text)
 		}
 	}
-	g.Audit.Log(context.Background(), level, "audit", line...)
+	who.Trace.Logger(g.Audit).Log(context.Background(), level, "audit", line...)
 }
 
 // reasonTokenInURL is a reason of refusals in the audit log and the metrics.
@@ -57,14 +57,14 @@ func newRefusalLogs(m *metrics.Metrics) map[string]*refusalLog {
 		string(wire.CodeForbidden), string(wire.CodeRateLimited), reasonTokenInURL,
 	} {
 		logs[reason] = &refusalLog{lines: rate.NewLimiter(refusalLinesASecond, refusalLinesAtOnce)}
-		m.Refusals.WithLabelValues(reason) // shown as 0 until the first
+		m.AccessRefusals.WithLabelValues(reason) // shown as 0 until the first
 	}
 	return logs
 }
 
 // auditRefusal counts a refusal, and writes it to the audit log if the budget allows.
 func (g *Guard) auditRefusal(who Caller, reason string, attrs ...any) {
-	g.metrics.Refusals.WithLabelValues(reason).Inc()
+	g.metrics.AccessRefusals.WithLabelValues(reason).Inc()
 	log := g.refusalLogs[reason]
 	if !log.lines.Allow() {
 		log.omitted.Add(1)

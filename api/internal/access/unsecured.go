@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/trace"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -72,6 +73,7 @@ func (g *Guard) noteStream(who Caller, delta int) {
 }
 
 func (l *clientList) countStream(who Caller, delta int) {
+	who.Trace = trace.Parent{} // the streams of a client share one entry
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.streams == nil {

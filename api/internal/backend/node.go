@@ -4,6 +4,7 @@ package backend
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -111,6 +112,14 @@ var (
 	// ErrRefused is returned when the cluster may not do that now, such as
 	// removing its only voter; the wrapped text says why.
 	ErrRefused = errors.New("refused")
+)
+
+// Kinds of ErrOverloaded that the metrics count apart.
+var (
+	// ErrDiskFull is returned for a command that would make the state grow.
+	ErrDiskFull = fmt.Errorf("%w: the disks of too many voters are nearly full", ErrOverloaded)
+	// ErrShuttingDown is returned for a watch or session that begins while the node stops.
+	ErrShuttingDown = fmt.Errorf("%w: this node is shutting down", ErrOverloaded)
 )
 
 // WriteTimeout is how long a node may work on a write, or on a read that must ask the

@@ -5,6 +5,7 @@ package exchange
 import (
 	"crypto/rand"
 	"encoding/hex"
+	"log/slog"
 	"net/http"
 	"strconv"
 	"sync"
@@ -17,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/pagecache"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/trace"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -62,8 +64,12 @@ var requests = sync.Pool{New: func() any { return new(Request) }}
 func NewRequest(s *ops.Service, w http.ResponseWriter, hr *http.Request) *Request {
 	r := requests.Get().(*Request)
 	r.service, r.HTTP, r.Writer, r.Header, r.Start = s, hr, w, w.Header(), time.Now()
+	r.Caller.Trace = trace.Of(hr)
 	return r
 }
+
+// Logger returns the node's logger with the trace of the request.
+func (r *Request) Logger() *slog.Logger { return r.Caller.Trace.Logger(r.service.Log) }
 
 // Release frees what the request has reserved, and returns it to the pool. Only its
 // buffers are kept.

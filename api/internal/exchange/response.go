@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/trace"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -102,11 +103,16 @@ func bearerChallenge(reason string) string {
 	return `Bearer realm="rollcall", error="invalid_token"`
 }
 
-// WriteProblem writes the problem for an error and returns its status. Problems are JSON
-// whatever Accept asks for.
-func WriteProblem(log *slog.Logger, w http.ResponseWriter, r *http.Request, err error) int {
+// Identify describes a request that has failed. requestID may be empty.
+func Identify(r *http.Request, requestID string) problem.Request {
+	return problem.Request{
+		RequestID: requestID, Method: r.Method, Path: r.URL.EscapedPath(), Trace: trace.Of(r), ClientGone: r.Context().Err() != nil,
+	}
+}
+
+// WriteProblem writes a problem, in JSON whatever Accept asks for.
+func WriteProblem(log *slog.Logger, w http.ResponseWriter, p *wire.Problem) {
 	h := w.Header()
-	p := problem.Of(log, err, problem.Request{RequestID: h.Get(wire.HeaderRequestID), Method: r.Method, Path: r.URL.EscapedPath()})
 	h["Content-Type"] = TypeProblem
 	if p.Retryable && h["Retry-After"] == nil {
 		h["Retry-After"] = oneSecond
@@ -118,7 +124,6 @@ func WriteProblem(log *slog.Logger, w http.ResponseWriter, r *http.Request, err 
 		h.Set("Connection", "close") // the rest of the body is not read
 	}
 	WriteBody(w, p.Status, problem.Encode(log, p))
-	return p.Status
 }
 
 // DescribeRefusal sets the headers of a problem that its code does not determine.

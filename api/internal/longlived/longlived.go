@@ -55,7 +55,7 @@ func (p *Pool) Enter() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closing {
-		return fmt.Errorf("%w: this node is shutting down", backend.ErrOverloaded)
+		return backend.ErrShuttingDown
 	}
 	if p.open >= p.maxOpen {
 		return fmt.Errorf("%w: this node has %d %s open, which is its limit", backend.ErrOverloaded, p.open, p.kind)

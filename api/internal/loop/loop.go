@@ -306,9 +306,15 @@ func (l *Loop) answerRequest() verdict {
 	}
 	s, route, start := l.server, &l.server.routes[l.asked.kind], time.Now()
 	s.Metrics.InFlight.Inc()
-	status := l.prepareAnswer(route)
+	l.access.Who.Trace = l.asked.trace
+	status, code := l.prepareAnswer(route)
 	s.Metrics.InFlight.Dec()
 	route.Metrics.Observe(status, l.now.Sub(start))
+	if s.LogsRequest(l.asked.trace) {
+		s.LogRequest(l.asked.trace, ops.Outcome{
+			RequestID: string(l.requestID), Route: route.Method + " " + route.Path, NS: l.ns, ID: l.id, Status: status, Code: code, Took: l.now.Sub(start),
+		})
+	}
 	if !l.writeAnswer() {
 		return gone
 	}
@@ -356,19 +362,20 @@ func reuseString(last string, text []byte) string {
 	return string(text)
 }
 
-// prepareAnswer performs the request, writes the answer into out and returns its status.
-func (l *Loop) prepareAnswer(route *Route) int {
+// prepareAnswer performs the request, writes the answer into out and returns its status,
+// with the code of a refusal.
+func (l *Loop) prepareAnswer(route *Route) (int, wire.Code) {
 	var memory [512]byte
 	status, body, err := l.perform(memory[:0])
 	l.now = time.Now()
 	l.last = l.panicked || l.serverCloses()
 	if err == nil {
 		l.appendAnswer(status, wire.TypeJSON, false, body)
-		return status
+		return status, ""
 	}
-	p := problem.Of(l.server.Log, err, problem.Request{RequestID: string(l.requestID), Method: route.Method, Path: string(l.asked.path)})
+	p := l.server.Refuse(err, problem.Request{RequestID: string(l.requestID), Method: route.Method, Path: string(l.asked.path), Trace: l.asked.trace})
 	l.appendAnswer(p.Status, wire.TypeProblem, p.Retryable, problem.Encode(l.server.Log, p))
-	return p.Status
+	return p.Status, p.Code
 }
 
 // appendAnswer writes an answer into out (RFC 9112 section 4). It has the headers of

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/trace"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -65,11 +66,12 @@ type hotRequest struct {
 	host, requestID []byte
 	key             []byte // of a registration
 	authorization   []byte // nil without the header
+	trace           trace.Parent
 	body            []byte
 	size            int // of all of it
 
-	length            int // of the body; 0 before it is known
-	typed, acceptable bool
+	length                    int // of the body; 0 before it is known
+	typed, acceptable, traced bool
 }
 
 const hotProto = " HTTP/1.1"
@@ -185,9 +187,14 @@ func (q *hotRequest) readField(name, value []byte) bool {
 		return q.kind == hotRegistration && setOnce(&q.key, value) && len(value) <= wire.MaxKey
 	case "authorization":
 		return setOnce(&q.authorization, value)
+	case "traceparent":
+		if q.trace = trace.Parse(value); !markSeen(&q.traced) {
+			q.trace = trace.Parent{} // as trace.Of does with two
+		}
+		return true
 	case "connection":
 		return bytes.EqualFold(value, []byte("keep-alive"))
-	case "user-agent", "accept-encoding", "accept-language", "traceparent", "tracestate",
+	case "user-agent", "accept-encoding", "accept-language", "tracestate", "baggage",
 		"forwarded", "via", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-real-ip":
 		return true
 	}

@@ -31,9 +31,9 @@ type Server struct {
 
 // Route is what a loop needs from a row of the table of routes.
 type Route struct {
-	Method    string
-	Operation access.Operation
-	Metrics   *metrics.Route
+	Method, Path string
+	Operation    access.Operation
+	Metrics      *metrics.Route
 }
 
 // New returns a server for the routes of heartbeats and registrations.

@@ -35,7 +35,9 @@ type Metrics struct {
 	FramesIn, FramesOut  prometheus.Counter
 	Pushed, SlowSessions prometheus.Counter
 
-	Refusals           *prometheus.CounterVec
+	refusals map[problem.Cause]prometheus.Counter // never changes
+
+	AccessRefusals     *prometheus.CounterVec
 	PlainText, NoToken prometheus.Counter // unsecured requests
 }
 
@@ -74,7 +76,7 @@ func New(reg prometheus.Registerer) (*Metrics, error) {
 			"Mail pushed to sessions; what is pushed again counts again."),
 		SlowSessions: counter("rollcall_session_cut_off_total",
 			"Sessions that were cut off because their client did not read."),
-		Refusals: counters("rollcall_access_refusals_total",
+		AccessRefusals: counters("rollcall_access_refusals_total",
 			"Callers that were refused, by reason: no_token, unknown_token, expired_token, revoked_token, invalid_ticket, expired_ticket, revoked_ticket, token_in_url, forbidden (the token lacks a permission) or rate_limited (too many unknown tokens from one address).", "reason"),
 	}
 	pages := counters("rollcall_alive_pages_total",
@@ -85,7 +87,13 @@ func New(reg prometheus.Registerer) (*Metrics, error) {
 		"Messages of sessions, by direction: in (from clients) or out (responses, pushes, pings and pongs).", "direction")
 	unsecured := counters("rollcall_unsecured_requests_total",
 		"Requests that this node admitted and would refuse under secret-mode require, by reason: plain_text or no_token. One request may count for both.", "reason")
+	refusals := counters("rollcall_refusals_total",
+		"Refused requests, frames of sessions and items of batches, without probes, by cause: the problem's code, or disk_full or shutting_down (both answered as overloaded), or canceled (the client hung up while it waited).", "cause")
 
+	m.refusals = make(map[problem.Cause]prometheus.Counter)
+	for _, cause := range problem.Causes() {
+		m.refusals[cause] = refusals.WithLabelValues(string(cause))
+	}
 	for code := range m.byCode {
 		m.byCode[code] = m.beats.WithLabelValues(outcome(registry.Code(code)))
 	}
@@ -106,6 +114,15 @@ func outcome(code registry.Code) string {
 		return "duplicate"
 	}
 	return string(problem.BeatCode(code))
+}
+
+// CountRefusal counts a refused request or item. An unknown cause counts as internal.
+func (m *Metrics) CountRefusal(cause problem.Cause) {
+	c, ok := m.refusals[cause]
+	if !ok {
+		c = m.refusals[problem.Cause(wire.CodeInternal)]
+	}
+	c.Inc()
 }
 
 // CountPage counts a page that is sent.

@@ -100,6 +100,7 @@ func (s *Service) sumUp(beats registry.Beats, results []registry.BeatResult) wir
 			}
 			batch.Rejected = append(batch.Rejected, rejected)
 			s.Metrics.BeatCounter(result.Code).Inc()
+			s.Metrics.CountRefusal(problem.Cause(rejected.Code))
 			continue
 		}
 		if result.Pending > 0 {

@@ -116,6 +116,7 @@ func (s *Service) RegisterLeases(ctx context.Context, l *Registration, f *params
 		default:
 			done.Leases[i].Code = problem.BeatCode(outcome.Code)
 			done.Rejected++
+			s.Metrics.CountRefusal(problem.Cause(done.Leases[i].Code))
 		}
 	}
 	return done, nil

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/trace"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -65,9 +66,11 @@ func RateLimited(wait time.Duration, detail string) error {
 	return &RateLimitError{wire.NewProblem(wire.CodeRateLimited, detail), wait}
 }
 
-// Request identifies the request that a problem answers, for the log.
+// Request identifies the request that a problem answers, for the log and the metrics.
 type Request struct {
 	RequestID, Method, Path string
+	Trace                   trace.Parent
+	ClientGone              bool
 }
 
 // Of returns the problem that tells the client of an error. Errors without a
@@ -91,7 +94,7 @@ func Of(log *slog.Logger, err error, by Request) *wire.Problem {
 	case errors.Is(err, backend.ErrNoLeader), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return wire.NewProblem(wire.CodeNoLeader, noQuorum(by.Method)+": "+err.Error())
 	}
-	log.Error("request failed", "request_id", RedactTokens(by.RequestID), "method", by.Method, "path", by.Path, "error", err)
+	by.Trace.Logger(log).Error("request failed", "request_id", RedactTokens(by.RequestID), "method", by.Method, "path", by.Path, "error", err)
 	return wire.NewProblem(wire.CodeInternal, "the node failed; its log has why under this answer's "+wire.HeaderRequestID)
 }
 

@@ -61,7 +61,7 @@ func (s *Admin) sendBackup(w http.ResponseWriter, r *exchange.Request, b io.Read
 		case errors.Is(err, io.EOF):
 			return
 		case err != nil:
-			s.Log.Warn("a backup was cut off", "request_id", r.Header.Get(wire.HeaderRequestID), "error", err)
+			r.Logger().Warn("a backup was cut off", "request_id", r.Header.Get(wire.HeaderRequestID), "error", err)
 			return
 		}
 	}

@@ -84,7 +84,7 @@ func (s *Admin) DeleteToken(ctx context.Context, r *exchange.Request) (exchange.
 		shown.Warning = lockoutWarning(all, time.Now())
 	}
 	if shown.Warning != "" {
-		s.Log.Warn("an admin token was revoked", "token", t.ID, "warning", shown.Warning)
+		r.Logger().Warn("an admin token was revoked", "token", t.ID, "warning", shown.Warning)
 	}
 	return exchange.OK(shown), nil
 }

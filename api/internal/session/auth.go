@@ -140,7 +140,7 @@ func (c *session) answerAuth(q *call, f *params.Members) {
 		return
 	}
 	if c.hadFrame || c.caller.Token != nil {
-		c.sendProblem(q.rid, q.weight, problem.Invalid("op", "op: auth must be the first frame of a session whose handshake had no token"))
+		c.sendError(q, problem.Invalid("op", "op: auth must be the first frame of a session whose handshake had no token"))
 		return
 	}
 	if err := c.authenticate(f); err != nil {

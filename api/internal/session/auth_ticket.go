@@ -39,7 +39,7 @@ func (c *session) refreshTicket(q call, f *params.Members) {
 	c.mu.Unlock()
 	leaves := s.LapsedMemberships(c.caller, epochs...)
 	c.workers.Go(func() {
-		defer problem.LogPanic(s.Log, "refreshing a ticket")
+		defer problem.LogPanic(c.logger(), "refreshing a ticket")
 		_ = s.EndMemberships(context.Background(), leaves) // the next renewal tries again, and needs it to succeed
 		c.sendAnswer(&q, c.caller.DescribeTicket(), nil)
 	})
@@ -48,7 +48,7 @@ func (c *session) refreshTicket(q call, f *params.Members) {
 // renewWithout begins a heartbeat after it has ended the memberships that the ticket does not allow.
 func (c *session) renewWithout(leaves []registry.Command, q call, token uint64) {
 	c.workers.Go(func() {
-		defer problem.LogPanic(c.server.Log, "ending memberships")
+		defer problem.LogPanic(c.logger(), "ending memberships")
 		if err := c.server.EndMemberships(context.Background(), leaves); err != nil {
 			c.mu.Lock()
 			c.calls.finish(token, false)

@@ -178,7 +178,7 @@ func (o *ownedLeases) openMailbox(epoch uint64) bool {
 		o.readEpochs = nil // it is usually empty, and a map does not shrink
 	}
 	if err := o.mailListener.Add(&l.bell); err != nil {
-		o.session.server.Log.Warn("cannot push the mail of a lease", "request_id", o.session.requestID, "error", err)
+		o.session.logger().Warn("cannot push the mail of a lease", "request_id", o.session.requestID, "error", err)
 		return true
 	}
 	o.markDirty(l)

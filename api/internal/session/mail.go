@@ -226,7 +226,7 @@ func (w *writer) recordRedelivery(box registry.Identity, messages []registry.Mes
 	w.workers.Go(func() {
 		resume := sync.OnceFunc(func() { close(queued) })
 		defer resume()
-		defer problem.LogPanic(w.server.Log, "recording a redelivery")
+		defer problem.LogPanic(w.logger(), "recording a redelivery")
 		w.server.RecordRedelivery(context.Background(), w.caller, box, messages, resume)
 	})
 	<-queued

@@ -55,7 +55,7 @@ func (c *session) handleFrame(kind int, payload []byte) *closeReason {
 		return nil
 	}
 	if kind != int(c.format.opcode) {
-		c.sendProblem(rid{}, weight, problem.Invalid(fieldFrame, "the subprotocol %s has no frames of this type", c.ws.Subprotocol()))
+		c.sendError(&call{weight: weight}, problem.Invalid(fieldFrame, "the subprotocol %s has no frames of this type", c.ws.Subprotocol()))
 		return &closeReason{code: websocket.CloseUnsupportedData, text: "text frames are JSON, binary frames CBOR"}
 	}
 	if f, ok := c.format.scanHeartbeat(payload); ok {
@@ -99,7 +99,7 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 		f.Fail("op", "%s is not an operation", problem.Quote(name.Text))
 	}
 	if f.Problem != nil {
-		c.sendProblem(r, weight, f.Problem)
+		c.sendError(&call{rid: r, weight: weight}, f.Problem)
 		return
 	}
 	q := call{rid: r, op: name.Text, weight: weight, ns: f.NamespaceOr(c.caller.DefaultNS())}
@@ -148,7 +148,7 @@ func (c *session) beginCall(q call) (token uint64, ok bool) {
 	token, ok = c.calls.add(q)
 	c.mu.Unlock()
 	if !ok {
-		c.sendProblem(q.rid, q.weight, ridInUseProblem())
+		c.sendError(&call{rid: q.rid, op: q.op, weight: q.weight}, ridInUseProblem())
 	}
 	return token, ok
 }
@@ -222,7 +222,7 @@ func (c *session) encodeAnswer(op string, r rid, body any) ([]byte, error) {
 	return c.format.appendAnswer(nil, op, r, raw)
 }
 
-// sendProblem queues a problem as the answer to a request.
+// sendProblem queues a problem from problemFor as the answer to a request.
 func (c *session) sendProblem(r rid, weight int, p *wire.Problem) {
 	payload, err := c.encodeAnswer(wire.OpError, r, p)
 	if err != nil {
@@ -232,8 +232,14 @@ func (c *session) sendProblem(r rid, weight int, p *wire.Problem) {
 	c.queueAnswer(payload, weight)
 }
 
+// problemFor returns the problem for an error, and records the refusal.
 func (c *session) problemFor(err error, op string) *wire.Problem {
-	return problem.Of(c.server.Log, err, problem.Request{RequestID: c.requestID, Method: op, Path: wire.PathSession})
+	s, parent := c.server, c.caller.Trace
+	p := s.Refuse(err, problem.Request{RequestID: c.requestID, Method: op, Path: wire.PathSession, Trace: parent})
+	if s.LogsRequest(parent) {
+		s.LogRequest(parent, ops.Outcome{RequestID: c.requestID, Route: cmp.Or(op, fieldFrame) + " " + wire.PathSession, Status: p.Status, Code: p.Code})
+	}
+	return p
 }
 
 func (c *session) updateLease(ctx context.Context, q *call, f *params.Members) (any, func(), error) {

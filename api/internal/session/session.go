@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"sync"
 	"time"
@@ -347,9 +348,12 @@ func closeReasonFor(err error) *closeReason {
 	return &closeReason{silent: true} // the connection is gone, or the library has sent a close frame
 }
 
+// logger returns the node's logger with the trace of the request that opened the session.
+func (c *session) logger() *slog.Logger { return c.caller.Trace.Logger(c.server.Log) }
+
 // fail logs an internal error and closes the session.
 func (c *session) fail(err error) {
-	c.server.Log.Error("session failed", "request_id", c.requestID, "error", err)
+	c.logger().Error("session failed", "request_id", c.requestID, "error", err)
 	c.closeWith(internalError)
 }
 

@@ -43,7 +43,7 @@ func (s *Server) streamWatch(rw http.ResponseWriter, r *exchange.Request, w *htt
 		w.sendAll(newFlushWriter(rw, r.HTTP))
 		return
 	}
-	head := streamHead(r)
+	head, log := streamHead(r), r.Logger()
 	s.Watches.TrackConn(conn)
 	_ = conn.SetDeadline(time.Time{}) // each write sets its own deadline
 	go func() {
@@ -51,7 +51,7 @@ func (s *Server) streamWatch(rw http.ResponseWriter, r *exchange.Request, w *htt
 		gone := notifyDisconnect(conn)
 		defer func() { <-gone }()
 		defer s.Watches.CloseConn(conn)
-		defer problem.LogPanic(s.Log, "stream")
+		defer problem.LogPanic(log, "stream")
 		if out := (connWriter{conn, s.Watches.Done, gone}); out.write(head) == nil {
 			w.sendAll(out)
 		}

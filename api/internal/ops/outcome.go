@@ -1,0 +1,48 @@
+package ops
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/trace"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// Refuse returns the problem that tells the client of an error, and counts the refusal. Every
+// transport calls it once for each request that fails.
+func (s *Service) Refuse(err error, by problem.Request) *wire.Problem {
+	p := problem.Of(s.Log, err, by)
+	s.Metrics.CountRefusal(problem.CauseOf(err, p.Code, by))
+	return p
+}
+
+// Outcome describes a finished request for the log. The line leaves out empty fields.
+type Outcome struct {
+	RequestID string
+	Route     string // method and pattern; the path is left out, because it may hold a token
+	NS, ID    string
+	Status    int
+	Code      wire.Code // of a refusal
+	Took      time.Duration
+}
+
+// LogsRequest reports whether a request gets a line of its own: it is traced, and the level is debug.
+func (s *Service) LogsRequest(parent trace.Parent) bool {
+	return parent.IsValid() && s.Log.Enabled(context.Background(), slog.LevelDebug)
+}
+
+// LogRequest writes the line of a request for which LogsRequest is true.
+func (s *Service) LogRequest(parent trace.Parent, o Outcome) {
+	attrs := []any{"route", o.Route, "status", o.Status}
+	for _, a := range [][2]string{{"code", string(o.Code)}, {"ns", o.NS}, {"id", o.ID}, {"request_id", o.RequestID}} {
+		if a[1] != "" {
+			attrs = append(attrs, a[0], problem.RedactTokens(a[1]))
+		}
+	}
+	if o.Took > 0 {
+		attrs = append(attrs, "took", o.Took)
+	}
+	parent.Logger(s.Log).Debug("request", attrs...)
+}
