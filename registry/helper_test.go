@@ -115,6 +115,9 @@ func audit(s *State) error {
 	if err := auditSharing(s); err != nil {
 		return err
 	}
+	if err := auditTotals(s); err != nil {
+		return err
+	}
 	return auditMail(s)
 }
 

@@ -91,7 +91,8 @@ Labels show the names of namespaces and services, and the ids of tokens. They ne
 ## Services
 
 An *instance* is a lease that has a service, and neither an owner nor a parent. Consul registrations are instances. The devices and rooms of
-[presence](../presence.md) are not, and neither are locks; they get no series and do not count against the limit.
+[presence](../presence.md) are not, and neither are locks; they get no series and do not count against the limit. A program that
+joins a room must give its lease an owner or a parent, or else the room counts as a service and its name appears.
 
 - **A dead service stays at 0** for 24 hours after its last instance ended, for whatever cause. Then its series disappear. A node that restarts finds such
   services in the end records that the cluster still keeps.

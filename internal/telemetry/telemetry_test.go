@@ -1,0 +1,255 @@
+package telemetry
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// testNode applies entries to a replica and reports them, as a node does.
+type testNode struct {
+	mu       sync.RWMutex
+	replica  *registry.Replica
+	index    uint64
+	services *Services
+}
+
+func newTestNode(limit int) *testNode {
+	n := &testNode{replica: registry.NewReplica("n1")}
+	n.services = NewServices(n.view, limit)
+	n.apply(&registry.SetRules{Level: registry.LatestRules, FirstRevision: 1}, &registry.Serve{Term: 1, ClusterID: "c"})
+	n.services.refresh()
+	return n
+}
+
+func (n *testNode) view(f func(*registry.Replica, time.Duration)) {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	f(n.replica, 0)
+}
+
+func (n *testNode) apply(commands ...registry.Command) registry.Outcome {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.index++
+	out := n.replica.Apply(registry.Position{Index: n.index, Term: 1}, &registry.Entry{Wall: time.Now().UnixMilli(), Commands: commands}, 0)
+	n.services.Observe(out.Events, true)
+	return out
+}
+
+func (n *testNode) grant(id, service string) (epoch uint64) {
+	return n.apply(&registry.Grant{NS: "ns", ID: id, TTL: 10_000, Spec: registry.Spec{Service: service}}).Results[0].Lease.Epoch
+}
+
+func (n *testNode) expire(epoch uint64) {
+	n.apply(&registry.Expire{Term: 1, Burials: []registry.Burial{{Epoch: epoch}}})
+}
+
+// idle lets time pass, commits an entry, and waits for the next refresh.
+func (n *testNode) idle(d time.Duration) {
+	<-time.After(d)
+	n.apply(&registry.Check{})
+	<-time.After(refreshEvery)
+	synctest.Wait()
+}
+
+// gather returns the samples of a collector, such as "service_alive ns web 1".
+func gather(t testing.TB, c prometheus.Collector) (lines []string) {
+	t.Helper()
+	reg := prometheus.NewPedanticRegistry()
+	reg.MustRegister(c)
+	families, err := reg.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range families {
+		for _, m := range f.GetMetric() {
+			line := strings.TrimPrefix(f.GetName(), "rollcall_")
+			for _, l := range m.GetLabel() {
+				line += " " + l.GetValue()
+			}
+			lines = append(lines, fmt.Sprintf("%s %.0f", line, m.GetGauge().GetValue()+m.GetCounter().GetValue()))
+		}
+	}
+	return lines
+}
+
+// want compares the samples whose names begin with a prefix.
+func want(t *testing.T, c prometheus.Collector, prefix string, lines ...string) {
+	t.Helper()
+	var got []string
+	for _, line := range gather(t, c) {
+		if rest, ok := strings.CutPrefix(line, prefix+" "); ok {
+			got = append(got, rest)
+		}
+	}
+	if !slices.Equal(got, lines) {
+		t.Errorf("%s: got %q, want %q", prefix, got, lines)
+	}
+}
+
+func TestDeadServicesRetireAndTheOldestWaitingOneMovesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestNode(2)
+		go n.services.Run(t.Context())
+		n.grant("1", "quiet")
+		dies := n.grant("2", "dead")
+		n.expire(n.grant("3", "gone"))
+		waits := n.grant("4", "z-older")
+		n.grant("5", "a-newer")
+		n.idle(30 * time.Hour)
+		n.expire(dies)
+		n.idle(23 * time.Hour)
+		want(t, n.services, "service_alive ns", "dead 0", "quiet 1")
+		want(t, n.services, "services_unlisted", "2")
+
+		n.idle(time.Hour)
+		n.expire(waits)
+		want(t, n.services, "service_expired_total ns", "quiet 0", "z-older 1")
+		want(t, n.services, "services_unlisted", "1")
+
+		n.services.Reload()
+		n.idle(25 * time.Hour)
+		want(t, n.services, "service_alive ns", "a-newer 1", "quiet 1")
+		want(t, n.services, "services_unlisted", "0")
+	})
+}
+
+func TestALeaseThatChangesItsServiceOrDrainsIsNotAlive(t *testing.T) {
+	n := newTestNode(10)
+	n.grant("1", "old")
+	epoch := n.grant("1", "new")
+	n.grant("2", "new")
+	n.apply(&registry.Patch{NS: "ns", ID: "1", Epoch: epoch, State: new(registry.Draining)})
+	want(t, n.services, "service_alive ns", "new 1", "old 0")
+	want(t, n.services, "service_expired_total ns", "new 0", "old 0")
+}
+
+func TestOddNamesStayDistinct(t *testing.T) {
+	n := newTestNode(10)
+	for i, name := range []string{"\xff", "\xfe", `"\xff"`, "größe", "a\"b\n"} {
+		n.grant(fmt.Sprint(i), name)
+	}
+	want(t, n.services, "service_alive ns", `"\"\\xff\"" 1`, `"\xfe" 1`, `"\xff" 1`, "a\"b\n 1", "größe 1")
+}
+
+func TestNoServiceIsMissedDuringARefresh(t *testing.T) {
+	const count = 300
+	n := newTestNode(count)
+	ctx, stop := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for ctx.Err() == nil {
+			n.services.Reload()
+			n.services.refresh()
+			n.services.read()
+		}
+	})
+	for i := range count {
+		n.grant(fmt.Sprint(i), fmt.Sprint(i))
+	}
+	stop()
+	wg.Wait()
+	if rows, unlisted := n.services.read(); len(rows) != count || unlisted != 0 {
+		t.Errorf("%d services are listed and %d are not, want %d and 0", len(rows), unlisted, count)
+	}
+}
+
+func TestExpiredTokensCrowdOutNoValidOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, start := newTestNode(0), time.Now()
+		for i := 1; i <= 300; i++ {
+			n.apply(&registry.CreateToken{Token: registry.Token{ID: fmt.Sprintf("%03d", i), ExpiresAt: start.Add(time.Duration(i) * time.Second).UnixMilli()}})
+		}
+		wantIDs := func(first, last int64) {
+			t.Helper()
+			var lines []string
+			for i := first; i <= last; i++ {
+				lines = append(lines, fmt.Sprintf("%03d %d", i, start.Unix()+i))
+			}
+			want(t, Expiry{View: n.view}, "token_expiry_timestamp_seconds", lines...)
+		}
+		wantIDs(1, 100)
+		<-time.After(150 * time.Second)
+		wantIDs(131, 250)
+		<-time.After(keepExpiredToken + 145*time.Second)
+		wantIDs(296, 300)
+		<-time.After(time.Minute)
+		wantIDs(1, 0)
+	})
+}
+
+func TestToleranceIsNeverNegative(t *testing.T) {
+	for _, tt := range []struct{ voters, healthy, want int }{{1, 1, 0}, {2, 2, 0}, {3, 3, 1}, {3, 1, 0}, {4, 4, 1}, {5, 5, 2}} {
+		state := ClusterState{ClusterID: "c", HasLeader: true, KnowsHealth: true, Voters: tt.voters, HealthyVoters: tt.healthy}
+		want(t, Cluster(func() ClusterState { return state }), "failure_tolerance", fmt.Sprint(tt.want))
+	}
+}
+
+func TestMailReportsTheLimitInForce(t *testing.T) {
+	n := newTestNode(0)
+	n.apply(&registry.Serve{Term: 1, ClusterID: "c", Retention: registry.Retention{Mail: registry.MailLimits{TotalBytes: 1000}}})
+	want(t, Mail(n.view), "mail_limit_bytes", "1000")
+}
+
+func TestCommitAgeIgnoresTheLeadersClockOnceCaughtUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestNode(0)
+		<-time.After(time.Hour)
+		p := NewProgress()
+		p.NoteApplied()
+		<-time.After(time.Second)
+		before := p.CommitAge(n.view)
+		p.NoteCaughtUp()
+		if after := p.CommitAge(n.view); before != time.Hour+time.Second || after != time.Second {
+			t.Errorf("ages %v and %v, want 1h0m1s and 1s", before, after)
+		}
+	})
+}
+
+// BenchmarkServices has 100,000 services with one instance and one end record each.
+func BenchmarkServices(b *testing.B) {
+	const count = 100_000
+	n, names := newTestNode(500), make([]string, count)
+	for i := range names {
+		names[i] = fmt.Sprint("service-", i)
+		n.expire(n.grant(names[i], names[i]))
+		n.grant(names[i], names[i])
+	}
+	b.Run("grant-and-expire", func(b *testing.B) {
+		for i := 0; b.Loop(); i++ {
+			n.expire(n.grant("x", names[i%count]))
+		}
+	})
+	b.Run("observe-of-that", func(b *testing.B) {
+		lease := &registry.Lease{NS: "ns"}
+		for i := 0; b.Loop(); i++ {
+			lease.Spec.Service = names[i%count]
+			n.services.Observe([]registry.Event{{Type: registry.EventRegistered, Lease: lease}}, true)
+			n.services.Observe([]registry.Event{{Type: registry.EventExpired, Before: lease}}, true)
+		}
+	})
+	b.Run("scrape-under-lock", func(b *testing.B) {
+		for b.Loop() {
+			n.services.read()
+		}
+	})
+	b.Run("refill-under-lock", func(b *testing.B) {
+		for b.Loop() {
+			n.replica.LiveServices()
+		}
+	})
+	b.Run("reload-under-lock", func(b *testing.B) {
+		for b.Loop() {
+			n.replica.AppendEndedInstances(n.replica.LiveServices())
+		}
+	})
+}

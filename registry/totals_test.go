@@ -1,0 +1,54 @@
+package registry
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+)
+
+// auditTotals compares the figures for monitoring with a recount.
+func auditTotals(s *State) error {
+	want, got := map[serviceName][2]int{}, map[serviceName][2]int{}
+	s.leases.each(func(slot uint32, _ *lease) {
+		if l := s.leaseCopy(slot); l.Spec.IsInstance() {
+			name := serviceName{l.NS, l.Spec.Service}
+			want[name] = [2]int{want[name][0] + int(boolBit(l.State == Alive, 1)), want[name][1] + 1}
+		}
+	})
+	for _, t := range s.LiveServices() {
+		alive, all := s.Instances(t.NS, t.Service)
+		got[serviceName{t.NS, t.Service}] = [2]int{alive, all}
+	}
+	if !maps.Equal(got, want) || s.CountLiveServices() != len(want) {
+		return fmt.Errorf("instances of %d services: %v, a recount gives %v", s.CountLiveServices(), got, want)
+	}
+	pending, dead := 0, 0
+	for _, b := range s.mail.boxes {
+		if b != nil {
+			pending, dead = pending+len(b.pending), dead+len(b.dead)
+		}
+	}
+	if t := s.MailTotals(); t.Pending != pending || t.Dead != dead {
+		return fmt.Errorf("mail totals %+v, a recount gives %d pending and %d dead", t, pending, dead)
+	}
+	return nil
+}
+
+func TestOnlyInstancesLeaveTraces(t *testing.T) {
+	b := newBench(t)
+	b.entry(&SetRules{Level: LatestRules, FirstRevision: 1})
+	parent := Parent{ID: "parent", Epoch: b.grant("parent")}
+	var want []ServiceTrace
+	for _, spec := range []Spec{{}, {Service: "web"}, {Service: "app", Owner: "ann"}, {Service: "room", Parent: parent}} {
+		granted, _ := b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 1000, Spec: spec})
+		b.check()
+		b.entry(&Leave{NS: "ns", ID: "a", Epoch: granted.Lease.Epoch})
+		if spec.Service == "web" {
+			want = append(want, ServiceTrace{"ns", "web", granted.Lease.Epoch, b.wall})
+		}
+	}
+	if got := b.r.AppendEndedInstances(nil); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
