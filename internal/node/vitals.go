@@ -2,11 +2,9 @@ package node
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/backoff"
-	"github.com/rollcall/rollcall/internal/membership"
 )
 
 // probePoll is how often Probe looks for the next round of the expiry loop.
@@ -35,10 +33,4 @@ func (n *Node) Applied() uint64 { return n.store.Applied() }
 func (n *Node) Behind() bool {
 	s := n.Status()
 	return s.Leader != "" && (!s.StalenessKnown || s.Staleness > maxReadyStaleness)
-}
-
-// IsExcluded reports whether an error of Open or Run says that the node was removed or fenced.
-// Only an operator can end that; a restart cannot.
-func IsExcluded(err error) bool {
-	return errors.Is(err, membership.ErrRemoved) || errors.Is(err, membership.ErrFenced)
 }

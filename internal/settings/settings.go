@@ -31,6 +31,7 @@ type Server struct {
 	whenRemoved string
 	logLevel    string
 	logFormat   string
+	level       *slog.LevelVar // of the logger that was made last; a reload changes it
 }
 
 // AddFlags adds a flag for each setting, and applies the environment and the file before cmd runs.
@@ -112,11 +113,11 @@ func (s *Server) NewLogger(w io.Writer) (*slog.Logger, error) {
 
 // NewProcessLogger returns a logger that names no node.
 func (s *Server) NewProcessLogger(w io.Writer) (*slog.Logger, error) {
-	var level slog.Level
-	if err := level.UnmarshalText([]byte(s.logLevel)); err != nil {
+	s.level = new(slog.LevelVar)
+	if err := s.level.UnmarshalText([]byte(s.logLevel)); err != nil {
 		return nil, exit.Usagef("log-level %q: want debug, info, warn or error", s.logLevel)
 	}
-	options := &slog.HandlerOptions{Level: level}
+	options := &slog.HandlerOptions{Level: s.level}
 	var handler slog.Handler
 	switch s.logFormat {
 	case "text":

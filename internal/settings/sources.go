@@ -25,6 +25,10 @@ func apply(flags *pflag.FlagSet, file string) error {
 	if err != nil {
 		return exit.WithCode(exit.Usage, err)
 	}
+	return applyValues(flags, values)
+}
+
+func applyValues(flags *pflag.FlagSet, values map[string]fileValue) error {
 	var mistakes []error
 	flags.VisitAll(func(f *pflag.Flag) {
 		if !f.Changed && IsSetting(f.Name) {

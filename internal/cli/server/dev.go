@@ -30,13 +30,15 @@ removes it on exit, unless --data-dir names a directory.
 With --demo it runs three nodes and thirty example clients, and accepts only --http-addr, --log-level and --log-format.`,
 	}
 	withDemo := cmd.Flags().Bool("demo", false, "run three nodes and thirty example clients, with buttons on the dashboard to break them")
+	hangups := make(chan os.Signal, 1)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *withDemo {
-			return runWithLog(cmd, &s, s.NewProcessLogger, runDemo)
+			return runWithLog(cmd, &s, s.NewProcessLogger, func() error { return runDemo(cmd, &s) })
 		}
-		return runWithLog(cmd, &s, s.NewLogger, runDev)
+		return runWithLog(cmd, &s, s.NewLogger, func() error { return runDev(cmd, &s, hangups) })
 	}
 	s.AddFlags(cmd)
+	catchHangups(cmd, hangups)
 	for flag, value := range map[string]string{
 		"node-id": "dev", "raft-addr": anyLoopbackPort, "gossip-addr": anyLoopbackPort, "log-level": "error",
 	} {
@@ -47,11 +49,11 @@ With --demo it runs three nodes and thirty example clients, and accepts only --h
 	return cmd
 }
 
-func runDev(cmd *cobra.Command, s *settings.Server) error {
+func runDev(cmd *cobra.Command, s *settings.Server, hangups <-chan os.Signal) error {
 	cfg := s.NodeConfig()
 	return runInDirectory(cmd, cfg.DataDir, "rollcall-dev-", func(dir string) error {
 		cfg.DataDir = dir
-		return runNode(cmd.Context(), s, cfg, func(n *node.Node) { printBanner(cmd.OutOrStdout(), n.HTTPAddr(), &cfg) })
+		return runNode(cmd, s, cfg, hangups, func(n *node.Node) { printBanner(cmd.OutOrStdout(), n.HTTPAddr(), &cfg) })
 	})
 }
 

@@ -11,7 +11,6 @@ import (
 
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
-	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/logqueue"
 	"github.com/rollcall/rollcall/internal/settings"
 )
@@ -21,11 +20,8 @@ const logFlushTimeout = 2 * time.Second
 
 // runWithLog runs a command that hosts nodes, with a logger in s.Node. No state of standard
 // output or standard error can block or kill the command, or keep it from exiting.
-func runWithLog(cmd *cobra.Command, s *settings.Server, newLogger func(io.Writer) (*slog.Logger, error), run func(*cobra.Command, *settings.Server) error) error {
+func runWithLog(cmd *cobra.Command, s *settings.Server, newLogger func(io.Writer) (*slog.Logger, error), run func() error) error {
 	defer command.DiscardSignal(syscall.SIGPIPE)()
-	if cmd.Name() != "dev" || !render.IsTerminal(cmd.ErrOrStderr()) { // rollcall dev ends with its terminal
-		defer command.DiscardSignal(syscall.SIGHUP)()
-	}
 
 	stdout, stderr := logqueue.New(cmd.OutOrStdout()), logqueue.New(cmd.ErrOrStderr())
 	defer stdout.Flush(logFlushTimeout)
@@ -43,7 +39,7 @@ func runWithLog(cmd *cobra.Command, s *settings.Server, newLogger func(io.Writer
 
 	s.Node.Logger, s.Node.LogDropped = log, stderr.Dropped
 	s.WarnOfIgnoredSettings(cmd.Flags(), stderr)
-	if err := run(cmd, s); err != nil {
+	if err := run(); err != nil {
 		return &exit.Error{Code: command.ReportError(stderr, err)}
 	}
 	return nil

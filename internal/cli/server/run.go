@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"net"
-	"runtime/debug"
+	"os"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/node"
@@ -15,9 +16,9 @@ import (
 	"github.com/rollcall/rollcall/internal/settings"
 )
 
-// runNode runs a node, and the reports to its supervisors, until ctx is done. It calls ready
-// when the node is ready.
-func runNode(ctx context.Context, s *settings.Server, cfg node.Config, ready func(*node.Node)) (err error) {
+// runNode runs a node, its reloads and the reports to its supervisors, until the context of cmd is
+// done. It calls ready when the node is ready.
+func runNode(cmd *cobra.Command, s *settings.Server, cfg node.Config, hangups <-chan os.Signal, ready func(*node.Node)) (err error) {
 	log, state := cfg.Logger, service.NewState()
 	systemd := service.NewNotifier(state, log)
 	defer func() { systemd.Stopping(err) }()
@@ -35,24 +36,26 @@ func runNode(ctx context.Context, s *settings.Server, cfg node.Config, ready fun
 		defer monitor.Close()
 		log.Info("serving probes and metrics in plain HTTP, without a token", "address", monitor.Addr())
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { systemd.Stopping(nil) })()
-	go systemd.Run(ctx) // not awaited: a deadlocked node blocks it, and must still exit
+	reloads := &reloader{settings: s.NewReloader(cmd.Flags()), dataDir: cfg.DataDir, log: log, success: metrics.ReloadSuccess}
+	// Neither is awaited: a deadlocked node or a disk that hangs blocks them, and the process must still exit.
+	go systemd.Run(ctx)
+	go reloads.run(ctx, hangups, systemd)
 
-	err = serveNode(ctx, cfg, s.DebugAddr, state, ready)
-	if !node.IsExcluded(err) || !s.WaitsWhenRemoved() {
+	if err = checkNotRemoved(cfg.DataDir); err == nil {
+		err = serveNode(ctx, cfg, s.DebugAddr, state, reloads, ready)
+	}
+	if !isExcluded(err) || !s.WaitsWhenRemoved() {
 		return err
 	}
-	state.Exclude(err)
-	log.Error("this process serves nothing and waits to be stopped, because when-removed is wait", "reason", err)
-	debug.FreeOSMemory()
-	<-ctx.Done()
+	waitExcluded(ctx, err, cfg.DataDir, state, log)
 	return nil
 }
 
 // serveNode opens a node and runs it until ctx is done or the node fails.
-func serveNode(ctx context.Context, cfg node.Config, debugAddr string, state *service.State, ready func(*node.Node)) error {
+func serveNode(ctx context.Context, cfg node.Config, debugAddr string, state *service.State, reloads *reloader, ready func(*node.Node)) error {
 	warnOfOpenPorts(cfg.Logger, &cfg)
 	profiles, err := listenForProfiles(debugAddr)
 	if err != nil {
@@ -72,6 +75,8 @@ func serveNode(ctx context.Context, cfg node.Config, debugAddr string, state *se
 	if err != nil {
 		return namePortOwner(err)
 	}
+	reloads.attach(n.SetRates)
+	defer reloads.attach(nil)
 	taskCtx, cancel := context.WithCancel(ctx)
 	var tasks sync.WaitGroup
 	tasks.Go(func() { state.Observe(taskCtx, n) })

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -25,7 +26,7 @@ func newServerCmd(version string) *cobra.Command {
 		Use:   "server",
 		Short: "Run a node of a cluster",
 		Long: `Run a node of a cluster. On SIGINT or SIGTERM it transfers leadership, leaves the cluster's gossip and stops; a second
-signal stops it immediately. It ignores SIGHUP.
+signal stops it immediately. On SIGHUP it reloads the log level and the rate limits from its configuration file.
 
 Every flag is also an environment variable (--data-dir is ROLLCALL_DATA_DIR) and a key in the YAML file that
 --config names. A flag overrides the variable, and the variable overrides the file.`,
@@ -33,18 +34,20 @@ Every flag is also an environment variable (--data-dir is ROLLCALL_DATA_DIR) and
 			"    --http-addr :7700 --raft-addr :7701 --gossip-addr :7702 --advertise n1",
 	}
 	check := cmd.Flags().Bool("check-config", false, "validate the settings, print each with its source, and exit")
+	hangups := make(chan os.Signal, 1)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *check {
 			return settings.CheckConfig(cmd, &s)
 		}
-		return runWithLog(cmd, &s, s.NewLogger, runServer)
+		return runWithLog(cmd, &s, s.NewLogger, func() error { return runServer(cmd, &s, hangups) })
 	}
 	s.AddFlags(cmd)
+	catchHangups(cmd, hangups)
 	return cmd
 }
 
-func runServer(cmd *cobra.Command, s *settings.Server) error {
-	return runNode(cmd.Context(), s, s.NodeConfig(), func(n *node.Node) {
+func runServer(cmd *cobra.Command, s *settings.Server, hangups <-chan os.Signal) error {
+	return runNode(cmd, s, s.NodeConfig(), hangups, func(n *node.Node) {
 		s.Node.Logger.Info("ready", "http", n.HTTPAddr())
 	})
 }

@@ -1,0 +1,115 @@
+package server
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/internal/cli/clitest"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/secret"
+)
+
+// inProcess is rollcall dev, running in the process of the test.
+type inProcess struct {
+	t       *testing.T
+	log     string // path
+	monitor string // URL
+}
+
+func startInProcess(t *testing.T, args ...string) *inProcess {
+	t.Helper()
+	p := &inProcess{t: t, log: filepath.Join(t.TempDir(), "log")}
+	log, err := os.Create(p.log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := newDevCmd("dev")
+	cmd.SetArgs(append(args, "--http-addr", anyLoopbackPort, "--monitor-addr", anyLoopbackPort))
+	cmd.SetOut(log)
+	cmd.SetErr(log)
+	done := make(chan error)
+	go func(ctx context.Context) { done <- cmd.ExecuteContext(ctx) }(t.Context())
+	t.Cleanup(func() {
+		if err := <-done; err != nil {
+			t.Errorf("the command ended with %v", err)
+		}
+		log.Close()
+	})
+	p.monitor = "http://" + p.awaitLog(`serving probes.* address=(\S+)`)[1]
+	return p
+}
+
+func (p *inProcess) awaitLog(pattern string) []string {
+	p.t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+		text, _ := os.ReadFile(p.log)
+		if match := regexp.MustCompile(pattern).FindStringSubmatch(string(text)); match != nil {
+			return match
+		}
+		if time.Now().After(deadline) {
+			p.t.Fatalf("no %q in\n%s", pattern, text)
+		}
+	}
+}
+
+func (p *inProcess) checkMetric(want string) {
+	p.t.Helper()
+	response, err := http.Get(p.monitor + "/metrics")
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	defer response.Body.Close()
+	if text, _ := io.ReadAll(response.Body); !strings.Contains(string(text), "\n"+want+"\n") {
+		p.t.Errorf("the metrics lack %s", want)
+	}
+}
+
+func hangUp(t *testing.T) {
+	t.Helper()
+	if err := syscall.Kill(os.Getpid(), syscall.SIGHUP); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestReloadIsLoggedAtEveryLevel(t *testing.T) {
+	file := clitest.WriteFile(t, "log-level: info\n")
+	p := startInProcess(t, "--config", file, "--owner-rate", "3")
+	p.awaitLog("READY")
+	reload := func(text string) {
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		hangUp(t)
+	}
+	reload("secret-file: " + secret.Prefix + strings.Repeat("x", 43))
+	if line := p.awaitLog("the configuration was not reloaded.*")[0]; strings.Contains(line, "xxxxxxxxxx") {
+		t.Errorf("the log shows a secret: %s", line)
+	}
+	p.checkMetric("rollcall_config_reload_success 0")
+	reload("owner-rate: 4\nedge: true\n")
+	p.awaitLog(`need a restart.* settings=edge\n.*overrides.* settings=owner-rate\n.*was reloaded.* changed="log-level: info -> error"`)
+	p.checkMetric("rollcall_config_reload_success 1")
+}
+
+func TestRemovalOutlastsARestart(t *testing.T) {
+	dir := t.TempDir()
+	if err := markRemoved(dir); err != nil {
+		t.Fatal(err)
+	}
+	if _, errOut := rollcall.Run(t, exit.Failed, "server", "--data-dir", dir); !strings.Contains(errOut, "empty data directory") {
+		t.Errorf("no remedy in %s", errOut)
+	}
+	p := startInProcess(t, "--data-dir", dir, "--when-removed", "wait", "--log-level", "info")
+	p.awaitLog("waits to be stopped.*was removed")
+	hangUp(t)
+	p.awaitLog("no configuration file")
+	p.checkMetric("rollcall_removed 1")
+}
