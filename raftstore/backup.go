@@ -98,12 +98,28 @@ func (s *Store) Backup() (*Backup, error) {
 // with that state. The error wraps ErrBackup. If it also wraps ErrNewerFormat, the
 // checksums are correct, and the BackupInfo has at least the size.
 func CheckBackup(f io.ReaderAt, size int64) (BackupInfo, error) {
+	return checkBackup(f, size, checkLoadable)
+}
+
+// ScanBackup is CheckBackup without the replica, so it needs little memory. It finds damaged
+// and missing records, but not records that contradict each other.
+func ScanBackup(f io.ReaderAt, size int64) (BackupInfo, error) {
+	return checkBackup(f, size, func(f io.ReaderAt, size int64) error {
+		check := &imageCheck{foreign: true}
+		if err := pages.Verify(f, size, check.visit); err != nil {
+			return err
+		}
+		return check.finish()
+	})
+}
+
+func checkBackup(f io.ReaderAt, size int64, checkCopy func(io.ReaderAt, int64) error) (BackupInfo, error) {
 	h, err := checkFrame(f, size)
 	if errors.Is(err, ErrNewerFormat) || errors.Is(err, registry.ErrNewerRules) {
 		return checkEnvelope(f, size)
 	}
 	if err == nil {
-		err = checkLoadable(io.NewSectionReader(f, h.copyOffset(), int64(h.Length)), int64(h.Length))
+		err = checkCopy(io.NewSectionReader(f, h.copyOffset(), int64(h.Length)), int64(h.Length))
 	}
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("%w: %w", ErrBackup, err)

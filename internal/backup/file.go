@@ -22,11 +22,18 @@ type Saved struct {
 // Save creates a file of mode 0600 with the backup that write produces. The file gets its name
 // only after it is synced, read back and verified.
 func Save(ctx context.Context, path string, write func(io.Writer) error) (Saved, error) {
+	return save(ctx, path, write, raftstore.CheckBackup)
+}
+
+// checker is raftstore.CheckBackup or raftstore.ScanBackup.
+type checker func(io.ReaderAt, int64) (raftstore.BackupInfo, error)
+
+func save(ctx context.Context, path string, write func(io.Writer) error, check checker) (Saved, error) {
 	var saved Saved
 	err := disk.WriteFile(path,
 		func(f *os.File) error { return write(interruptible{ctx, f}) },
 		func(f *os.File) (err error) {
-			saved.BackupInfo, err = Verify(ctx, f)
+			saved.BackupInfo, err = verify(ctx, f, check)
 			if errors.Is(err, raftstore.ErrNewerFormat) {
 				saved.Newer, err = err, nil
 			}
@@ -37,11 +44,15 @@ func Save(ctx context.Context, path string, write func(io.Writer) error) (Saved,
 
 // Verify reads and checks a whole backup; see raftstore.CheckBackup.
 func Verify(ctx context.Context, f *os.File) (raftstore.BackupInfo, error) {
+	return verify(ctx, f, raftstore.CheckBackup)
+}
+
+func verify(ctx context.Context, f *os.File, check checker) (raftstore.BackupInfo, error) {
 	stat, err := f.Stat()
 	if err != nil {
 		return raftstore.BackupInfo{}, err
 	}
-	info, err := raftstore.CheckBackup(interruptible{ctx, f}, stat.Size())
+	info, err := check(interruptible{ctx, f}, stat.Size())
 	if err != nil && ctx.Err() != nil {
 		return info, context.Cause(ctx) // the backup may well be intact
 	}

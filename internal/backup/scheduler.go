@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"runtime/metrics"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/backoff"
@@ -15,7 +16,7 @@ import (
 const (
 	readyTimeout   = time.Minute      // how long after its start a node may be unready before that counts as a failure
 	staggerWindow  = time.Minute      // the nodes spread their first backups over this time
-	crashPause     = 10 * time.Minute // before the next backup, if the process has died during one
+	crashPause     = 2 * time.Minute  // before the next backup, if the process has died during one
 	openTimeout    = 10 * time.Second // after this time the first look at the directory counts as failed
 	attemptTimeout = 15 * time.Minute // the same for a backup
 	stopTimeout    = time.Second      // how long a stopping node waits for the directory
@@ -55,7 +56,7 @@ type Scheduler struct {
 
 	// Only the goroutine of makeBackups uses these.
 	resumed bool // the schedule was derived from the files; from then on it follows the monotonic clock
-	crashed bool // an earlier process left an unfinished backup
+	crashed bool // an earlier process left an unfinished backup; it may have run out of memory
 }
 
 // NewScheduler returns a Scheduler. It does not touch the directory before Run.
@@ -216,14 +217,27 @@ func (s *Scheduler) saveCopy(ctx context.Context, own series, number uint64) err
 		return err
 	}
 	path := own.path(number, info.Made)
-	saved, err := Save(ctx, path, func(w io.Writer) error {
+	check, loaded := raftstore.ScanBackup, !s.crashed && heapCanDouble()
+	if loaded {
+		check = raftstore.CheckBackup
+	}
+	saved, err := save(ctx, path, func(w io.Writer) error {
 		_, err := io.Copy(w, backup)
 		return err
-	})
+	}, check)
 	if err = errors.Join(err, saved.Newer); err != nil {
 		return err
 	}
 	s.status.update(func(s *status) { s.made, s.bytes, s.ok = info.Made, info.Bytes, s.ok+1 })
-	s.cfg.Logger.Info("saved a backup", "file", path, "bytes", info.Bytes, "revision", info.Revision, "took", time.Since(began).Round(time.Millisecond))
+	s.cfg.Logger.Info("saved a backup", "file", path, "bytes", info.Bytes, "revision", info.Revision,
+		"test_load", loaded, "took", time.Since(began).Round(time.Millisecond))
 	return nil
+}
+
+// heapCanDouble reports whether Go's memory limit leaves space for a second replica, and a
+// quarter more for garbage.
+func heapCanDouble() bool {
+	samples := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
+	metrics.Read(samples)
+	return samples[0].Value.Uint64()*5/2 < samples[1].Value.Uint64()
 }

@@ -1,0 +1,223 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"runtime"
+	"runtime/debug"
+	"testing"
+	"time"
+)
+
+func TestKeepsTheNewestBackups(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *fakeNode) {
+		n.start()
+		n.expectFiles(1)
+		pass(4 * time.Hour)
+		n.expectFiles(3, 4, 5)
+		info, err := os.Stat(filepath.Join(n.dir, "rollcall-c1-n1-000005-20000101T040000Z.backup"))
+		check(t, err)
+		if runtime.GOOS != "windows" && info.Mode() != 0o600 {
+			t.Errorf("the mode is %v", info.Mode())
+		}
+		for name, want := range map[string]int64{
+			MetricLastSuccess: time.Now().Unix(), MetricInterval: 3600, MetricFailing: 0, "rollcall_backup_bytes": info.Size(), "ok": 5, "failed": 0,
+		} {
+			n.expectMetric(name, float64(want))
+		}
+		n.expectLog("test_load=true")
+	})
+}
+
+func TestRestartsNeitherAddNorPostponeBackups(t *testing.T) {
+	inBubble(t, func(_ *testing.T, n *fakeNode) {
+		began := time.Now()
+		for range 18 {
+			n.start()
+			pass(7 * time.Minute)
+		}
+		n.start()
+		n.expectFiles(1, 2, 3)
+		n.expectMetric(MetricLastSuccess, float64(began.Add(2*time.Hour).Unix()))
+	})
+}
+
+func TestWrongClockNeitherStopsBackupsNorChangesTheirOrder(t *testing.T) {
+	for _, wrong := range []time.Duration{1000 * time.Hour, -1000 * time.Hour} {
+		inBubble(t, func(_ *testing.T, n *fakeNode) {
+			n.start()
+			n.setFaults(faults{clock: wrong})
+			pass(2 * time.Hour)
+			n.expectFiles(1, 2, 3)
+			n.setFaults(faults{})
+			n.start()
+			n.start()
+			n.expectFiles(2, 3, 4)
+			pass(time.Hour)
+			n.expectFiles(3, 4, 5)
+		})
+	}
+}
+
+func TestDeletesOnlyItsOwnBackups(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *fakeNode) {
+		var others []*fakeNode
+		for _, names := range [][2]string{{"lost", "n1"}, {"c1", "n2"}, {"c1", "n1-000001"}} {
+			o := &fakeNode{t: t, state: n.state, dir: n.dir, cluster: names[0], id: names[1]}
+			o.start()
+			o.stop()
+			others = append(others, o)
+		}
+		lost, err := os.ReadFile(others[0].series().path(1, time.Now()))
+		check(t, err)
+		foreign := map[string][]byte{
+			filepath.Join(n.dir, "notes.txt"):                                             nil,
+			n.series().path(1, time.Now()):                                                []byte("no backup"),
+			n.series().path(2, time.Now()):                                                lost,
+			n.series().path(3, time.Now()) + ".gpg":                                       nil,
+			filepath.Join(n.dir, ".rollcall-c2-n1-000001-20000101T000000Z.backup.1.part"): nil,
+		}
+		for path, content := range foreign {
+			writeFile(t, path, content)
+		}
+		n.start()
+		pass(5 * time.Hour)
+		n.expectFiles(6, 7, 8)
+		for _, o := range others {
+			o.expectFiles(1)
+		}
+		if entries, _ := os.ReadDir(n.dir); len(entries) != 3+len(others)+len(foreign) {
+			t.Errorf("the directory has %v", entries)
+		}
+	})
+}
+
+func TestFailedAttemptKeepsOldBackupsAndIsRetried(t *testing.T) {
+	for logged, f := range map[string]faults{
+		"no quorum":          {copyError: errors.New("no quorum")},
+		"not a whole backup": {damage: true},
+		"10 GiB must stay":   {used: 90},
+	} {
+		inBubble(t, func(_ *testing.T, n *fakeNode) {
+			n.start()
+			pass(2 * time.Hour)
+			good := time.Now()
+			n.setFaults(f)
+			pass(90 * time.Minute)
+			n.expectFiles(1, 2, 3)
+			n.expectLog(logged)
+			n.expectMetric(MetricFailing, 1)
+			n.expectMetric(MetricLastSuccess, float64(good.Unix()))
+			n.setFaults(faults{})
+			pass(retries.Max)
+			n.expectFiles(2, 3, 4)
+			n.expectMetric(MetricFailing, 0)
+		})
+	}
+}
+
+func TestTruncatedBackupDoesNotCount(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *fakeNode) {
+		n.start()
+		check(t, os.Truncate(n.series().path(1, time.Now()), 1000))
+		n.start()
+		n.expectFiles(2)
+	})
+}
+
+func TestCrashDuringABackupDoesNotRepeat(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *fakeNode) {
+		writeFile(t, filepath.Join(n.dir, ".rollcall-c1-n1-000001-20000101T000000Z.backup.123.part"), nil)
+		n.start()
+		n.expectFiles()
+		pass(crashPause)
+		n.expectFiles(1)
+		n.expectLog("test_load=false")
+		n.setFaults(faults{damage: true})
+		pass(time.Hour)
+		n.expectFiles(1)
+	})
+}
+
+func TestVerificationStaysWithinTheMemoryLimit(t *testing.T) {
+	inBubble(t, func(_ *testing.T, n *fakeNode) {
+		ballast := make([]byte, 32<<20)
+		runtime.GC()
+		defer debug.SetMemoryLimit(debug.SetMemoryLimit(64 << 20))
+		n.start()
+		n.expectFiles(1)
+		n.expectLog("test_load=false")
+		runtime.KeepAlive(ballast)
+	})
+}
+
+func TestUnusableDirectoryIsReportedAtTheStart(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *fakeNode) {
+		n.cluster = "" // the node waits for its peers
+		writeFile(t, n.dir, nil)
+		n.start()
+		n.expectLog("backup-dir must be a directory")
+		n.expectMetric("failed", 1)
+		n.expectMetric(MetricLastSuccess, 0)
+
+		data := filepath.Join(filepath.Dir(n.dir), "data")
+		check(t, errors.Join(os.Remove(n.dir), os.Mkdir(data, 0o700), os.Symlink(data, n.dir)))
+		n.start()
+		n.expectLog("inside data-dir")
+	})
+}
+
+func TestHangingDirectoryIsReportedAndDoesNotDelayTheStop(t *testing.T) {
+	inBubble(t, func(_ *testing.T, n *fakeNode) {
+		hang := make(chan struct{})
+		n.setFaults(faults{hang: hang})
+		n.start()
+		pass(attemptTimeout)
+		n.expectMetric(MetricFailing, 1)
+		n.stop() // the bubble would report a deadlock
+		close(hang)
+		pass(time.Second)
+		n.expectFiles()
+	})
+}
+
+func TestNoDirectoryMeansNoMetrics(t *testing.T) {
+	n := &fakeNode{t: t, scheduler: NewScheduler(Config{})}
+	n.scheduler.Run(t.Context())
+	if got := n.metrics(); len(got) > 0 {
+		t.Error(got)
+	}
+}
+
+func TestInterruptedVerificationDoesNotBlameTheBackup(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *fakeNode) {
+		ctx, cancel := context.WithCancel(t.Context())
+		_, err := Save(ctx, n.dir, func(w io.Writer) error {
+			defer cancel()
+			b, _, _ := n.Copy(ctx)
+			_, err := io.Copy(w, b)
+			return err
+		})
+		if err == nil || err.Error() != context.Canceled.Error() {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+// FuzzParseName checks that a name never belongs to two nodes.
+func FuzzParseName(f *testing.F) {
+	f.Add("n1", "n1-000001", uint32(7))
+	f.Fuzz(func(t *testing.T, node, other string, number uint32) {
+		if filepath.Base("x"+node) != "x"+node {
+			return
+		}
+		name := series{cluster: "c1", node: node}.path(uint64(number), time.Unix(0, 0))
+		got, ok := series{cluster: "c1", node: other}.parseName(name)
+		if ok != (node == other) || ok && got != uint64(number) {
+			t.Errorf("node %q reads %q as %d, %v", other, name, got, ok)
+		}
+	})
+}
