@@ -101,7 +101,7 @@ func New(c Config) (*Server, error) {
 		mail:      rest.NewMail(service),
 		admin:     &rest.Admin{Service: service},
 		keys:      &rest.TicketKeys{Service: service},
-		info:      &rest.Info{Node: service.Node, Version: c.Version, Describe: c.Describe, Scrape: promhttp.HandlerFor(c.Registry, promhttp.HandlerOpts{})},
+		info:      &rest.Info{Node: service.Node, Version: c.Version, Describe: c.Describe, Settings: c.Settings, Scrape: promhttp.HandlerFor(c.Registry, promhttp.HandlerOpts{})},
 		discovery: discovery.New(service),
 		watches:   &stream.Server{Service: service, Snapshots: snapshots, Feeds: feeds},
 		sessions:  session.New(service, snapshots, feeds),

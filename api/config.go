@@ -27,6 +27,8 @@ type Config struct {
 	Rates          Rates
 	// Describe adds to the answer of GET /v1/node what else the node serves; may be nil.
 	Describe func(*wire.NodeInfo)
+	// Settings returns the settings for GET /v1/node/settings; may be nil.
+	Settings func() []wire.Setting
 	// Registry takes this package's metrics, and is what /metrics shows; a new
 	// one when nil.
 	Registry *prometheus.Registry

@@ -93,7 +93,7 @@ func TestNothingIsReadBeforeTheNodeHasCaughtUp(t *testing.T) {
 			continue
 		}
 		answer := c.do(route.Method, path.Replace(route.Path), map[string]string{"POST": "{}"}[route.Method])
-		if route.Path == wire.PathCluster || route.Path == wire.PathNode || strings.HasPrefix(route.Path, wire.PathAccess) { // doctor needs these to say why
+		if route.Path == wire.PathCluster || strings.HasPrefix(route.Path, wire.PathNode) || strings.HasPrefix(route.Path, wire.PathAccess) { // doctor needs these to say why
 			answer.is(200)
 			continue
 		}

@@ -247,6 +247,10 @@ func (s *Server) routeTable() []Route {
 			Query: freshness, Always: true, handle: s.info.GetNode,
 		},
 		{
+			Method: http.MethodGet, Path: wire.PathSettings, operation: access.OpReadSettings, Kind: Read,
+			Query: freshness, Always: true, handle: s.info.GetSettings,
+		},
+		{
 			Method: http.MethodGet, Path: wire.PathCluster, operation: access.OpReadCluster, Kind: Read,
 			Query: freshness, Always: true, handle: s.admin.GetCluster,
 		},

@@ -95,6 +95,7 @@ var routeRows = []accessRow{
 	{"GET /v1/mailboxes?ns=shop", "", writerRoles, inNamespace, 200}, // lists only the ids of the token
 
 	{"GET /v1/node", "", allRoles, anyBinding, 200},
+	{"GET /v1/node/settings", "", operatorRoles, allNamespaces, 200},
 	{"GET /v1/cluster", "", operatorRoles, anyBinding, 200},
 	{"DELETE /v1/cluster/nodes/{id}", "", adminRole, wholeCluster, 404},
 	{"POST /v1/cluster/transfer?to=nobody", "", adminRole, wholeCluster, 404},

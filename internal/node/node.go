@@ -41,6 +41,8 @@ type Node struct {
 	credentials credentials
 	audit       auditLog
 
+	reloadedRates atomic.Pointer[api.Rates] // replace cfg.Rates; nil before the first SetRates
+
 	// The parts, in the order in which they are opened.
 	listener    net.Listener
 	dir         *raftstore.Dir
@@ -288,6 +290,7 @@ func (n *Node) openAPI() error {
 		Access:         n.accessConfig(),
 		Rates:          n.cfg.Rates,
 		Describe:       n.describeNode,
+		Settings:       n.describeSettings,
 		Registry:       n.cfg.Registry,
 		Logger:         n.log.With("part", "api"),
 	})

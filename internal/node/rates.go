@@ -4,4 +4,7 @@ import "github.com/rollcall/rollcall/api"
 
 // SetRates replaces Config.Rates on all ports, for open connections and sessions too. It may be
 // called at any time after Open, from any goroutine. The caller validates the settings.
-func (n *Node) SetRates(r api.Rates) { n.api.SetRates(r) }
+func (n *Node) SetRates(r api.Rates) {
+	n.reloadedRates.Store(&r)
+	n.api.SetRates(r)
+}

@@ -38,6 +38,7 @@ var (
 
 	OpReadAccess    = Operation{PermissionReadAccess, false}
 	OpReadUnsecured = Operation{PermissionReadUnsecured, false}
+	OpReadSettings  = Operation{PermissionReadUnsecured, false} // the same audience: operators of the whole cluster
 	OpManageTokens  = Operation{PermissionManageTokens, true}
 	OpManageKeys    = Operation{PermissionManageKeys, true}
 )

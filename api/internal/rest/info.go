@@ -21,8 +21,9 @@ import (
 type Info struct {
 	Node     backend.Node
 	Version  string
-	Describe func(*wire.NodeInfo) // may be nil
-	Scrape   http.Handler         // serves /metrics
+	Describe func(*wire.NodeInfo)  // may be nil
+	Settings func() []wire.Setting // may be nil
+	Scrape   http.Handler          // serves /metrics
 }
 
 const typeText = "text/plain; charset=utf-8"
@@ -119,6 +120,15 @@ func answerFile(r *exchange.Request, f dashboard.File) exchange.Response {
 		return exchange.Response{Status: http.StatusNotModified, Media: f.MediaType}
 	}
 	return exchange.Response{Status: http.StatusOK, Raw: f.Body, Media: f.MediaType}
+}
+
+// GetSettings returns the settings with which this node runs.
+func (s *Info) GetSettings(context.Context, *exchange.Request) (exchange.Response, error) {
+	body := wire.NodeSettings{Settings: []wire.Setting{}}
+	if s.Settings != nil {
+		body.Settings = s.Settings()
+	}
+	return exchange.OK(body), nil
 }
 
 // GetNode describes the node that answers.

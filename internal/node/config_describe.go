@@ -1,0 +1,41 @@
+package node
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/secret"
+)
+
+// describeSettings returns the settings in force. They end up in bug reports, so they have
+// neither credentials nor the names of services.
+func (n *Node) describeSettings() (settings []wire.Setting) {
+	c := n.cfg
+	if rates := n.reloadedRates.Load(); rates != nil {
+		c.Rates = *rates
+	}
+	for _, s := range c.Settings() {
+		s.SetDefault()
+		settings = append(settings, wire.Setting{Name: s.Name, Value: secret.Redact(formatSetting(s.Field))})
+	}
+	return settings
+}
+
+func formatSetting(field any) string {
+	switch p := field.(type) {
+	case *[]string:
+		return strings.Join(*p, " ")
+	case *[]Protection:
+		rules := slices.Clone(*p)
+		for i := range rules {
+			if rules[i].Service != "" {
+				rules[i].Service = "(hidden)"
+			}
+		}
+		return fmt.Sprintf("%+v", rules)
+	}
+	return fmt.Sprint(reflect.ValueOf(field).Elem().Interface())
+}
