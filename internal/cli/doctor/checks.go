@@ -38,6 +38,7 @@ func (e *examination) findings() []finding {
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.nodes)) {
 		out = append(out, e.nodes[name].checkReady(), e.nodes[name].checkStaleness())
+		out = append(out, e.nodes[name].checkBackups()...)
 	}
 	out = append(out, e.checkClusterID(), e.checkLeader())
 	if c := e.clusterView(); c != nil && c.ClusterID != "" {

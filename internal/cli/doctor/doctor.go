@@ -47,6 +47,7 @@ type doctorCommand struct {
 	command.Connection
 	command.Output
 	dataDir string
+	bundle  bundleFlags
 }
 
 func newDoctorCmd() *cobra.Command {
@@ -58,32 +59,52 @@ func newDoctorCmd() *cobra.Command {
 	}
 	c.Connection.AddFlags(cmd)
 	c.Output.AddFlags(cmd)
+	c.bundle.AddFlags(cmd)
 	cmd.Flags().StringVar(&c.dataDir, "data-dir", "", "also check the data directory of a node on this machine")
 	return cmd
 }
 
 func (c *doctorCommand) examineCluster(cmd *cobra.Command, _ []string) error {
-	e, err := c.queryNodes(cmd.Context())
+	ctx, out := cmd.Context(), cmd.OutOrStdout()
+	if c.bundle.file != "" {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, bundleTimeout)
+		defer cancel()
+	}
+	if c.bundle.file == standardOutput {
+		out = cmd.ErrOrStderr()
+	}
+	e, err := c.queryNodes(ctx)
 	if err != nil {
 		return err
 	}
-	findings := e.findings()
+	var local []finding
 	if c.dataDir != "" {
-		findings = append(findings, checkDataDir(c.dataDir)...)
+		local = checkDataDir(c.dataDir)
 	}
-	if err := c.printFindings(cmd.OutOrStdout(), findings); err != nil {
+	findings := append(e.findings(), local...)
+	if err := c.printFindings(out, findings); err != nil {
 		return err
+	}
+	if c.bundle.file != "" {
+		if err := c.writeBundle(cmd, e, local); err != nil {
+			return err
+		}
 	}
 	return doctorError(findings, e)
 }
 
-// askEndpoint queries one endpoint with a client of its own. One client for all would ask
-// another endpoint if this one fails.
-func (c *doctorCommand) askEndpoint(ctx context.Context, addr string) (*endpointReport, error) {
+// openEndpoint returns a client for one endpoint. One client for all would ask another
+// endpoint if this one fails.
+func (c *doctorCommand) openEndpoint(addr string) (*command.Client, error) {
 	config := c.ClientConfig()
 	config.Endpoints = []string{addr}
 	config.Retry = clientsdk.Retry{Tries: 1}
-	r, err := command.NewClient(config)
+	return command.NewClient(config)
+}
+
+func (c *doctorCommand) askEndpoint(ctx context.Context, addr string) (*endpointReport, error) {
+	r, err := c.openEndpoint(addr)
 	if err != nil {
 		return nil, err
 	}
@@ -180,6 +201,7 @@ type endpointReport struct {
 	staleness int64         // how far the node is behind the leader, in milliseconds
 	cluster   *wire.Cluster // the cluster as the node sees it; nil if it did not say
 	unseen    error         // why cluster is nil
+	backups   *backupStatus // nil if the node makes none, or did not say
 
 	access    *wire.Access          // nil if the node did not say
 	unsecured wire.UnsecuredClients // of a node that does not require tokens yet, or has several secrets
@@ -205,6 +227,9 @@ func queryEndpoint(ctx context.Context, addr string, r *command.Client) *endpoin
 	v.readHeader(header, started.Add(v.took/2))
 	_, _, v.unready = r.Call(ctx, command.Request{Path: "/readyz"})
 	v.cluster, _, v.unseen = command.RequestJSON[wire.Cluster](ctx, r, command.Request{Path: wire.PathCluster})
+	if v.cluster != nil {
+		v.queryBackups(ctx, r)
+	}
 	return v
 }
 
