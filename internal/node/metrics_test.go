@@ -71,6 +71,7 @@ const metricsHead = `# Metrics
 Every node serves these at ` + "`/metrics`" + ` in Prometheus' text format. [Monitoring](../monitoring.md) has alerts and a dashboard for them. The endpoint also has the metrics of
 hashicorp/raft (` + "`rollcall_raft_…`" + `) and hashicorp/memberlist (` + "`rollcall_memberlist_…`" + `), and those of the Go
 runtime and the process (` + "`go_…`, `process_…`" + `), among them ` + "`go_gc_heap_live_bytes`" + `, the heap that survived the last garbage collection. A node that serves [DNS](dns.md) has more.
+[Two metrics](../service.md#the-monitor-port) report a failed reload and a removal.
 
 Durations in this table are in seconds. **The summaries of hashicorp/raft and hashicorp/memberlist are in milliseconds**, such as
 ` + "`rollcall_raft_commitTime`, `rollcall_raft_leader_lastContact` and `rollcall_memberlist_probeNode`. Only `rollcall_raft_fsm_applyBatchNum`" + `, a number of
