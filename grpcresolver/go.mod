@@ -3,7 +3,7 @@ module github.com/rollcall/rollcall/grpcresolver
 go 1.26.0
 
 require (
-	github.com/rollcall/rollcall v0.0.0
+	github.com/rollcall/rollcall v0.0.0-20261226071243-2c7347c92c33
 	go.uber.org/goleak v1.3.0
 	google.golang.org/grpc v1.85.0
 )
@@ -17,4 +17,6 @@ require (
 	google.golang.org/protobuf v1.36.12 // indirect
 )
 
+// Users of this module ignore the replacement and get the version required above. When the
+// resolver needs a newer SDK, raise that version; `make test-modules` checks it.
 replace github.com/rollcall/rollcall => ../
