@@ -269,7 +269,7 @@ lint: ## golangci-lint on all modules and build tags (see .golangci.yml), action
 image: ## the container image, without pulling anything; an up-to-date binary is not relinked
 	mkdir -p dist/image/tree/data
 	GOTOOLCHAIN=$(RELEASE_GO) GOOS=linux $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o dist/image/tree/rollcall ./cmd/rollcall
-	docker build --quiet --tag $(IMAGE) --file deploy/Dockerfile dist/image
+	docker build --quiet --tag $(IMAGE) --target prebuilt --file Dockerfile dist/image/tree
 
 .PHONY: up
 up: image ## three nodes in containers, and wait until they are healthy

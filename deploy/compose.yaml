@@ -8,6 +8,8 @@ x-environment: &environment
   ROLLCALL_BOOTSTRAP_EXPECT: "3"
   ROLLCALL_JOIN: n1,n2,n3
   ROLLCALL_LOG_FORMAT: json
+  # A removed node that exited would be restarted forever.
+  ROLLCALL_WHEN_REMOVED: wait
 
 x-node: &node
   image: ${ROLLCALL_IMAGE:-rollcall:local}
