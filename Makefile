@@ -17,6 +17,9 @@ BENCHTIME   ?= 200ms
 COUNT       ?= 6
 CUTS        ?= 100
 SEED        ?= 1
+PLATFORMS   ?= linux_amd64 linux_arm64 linux_armv7 darwin_arm64 windows_amd64
+VULNDB      ?= golang.org/x/vulndb@v0.0.0-20261105234957-e22db6528018
+GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
 GOLANGCI    := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 ACTIONLINT  := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 BENCHSTAT   := golang.org/x/perf/cmd/benchstat@v0.0.0-20260908200009-22c9c6c9d4da
@@ -52,13 +55,24 @@ help: ## this list
 build: ## the binary, in bin/
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/rollcall ./cmd/rollcall
 
-.PHONY: cross
-cross: ## compile for the other systems
-	GOOS=darwin GOARCH=arm64 $(GO) build -o /dev/null ./cmd/rollcall
-	GOOS=windows GOARCH=amd64 $(GO) build -o /dev/null ./cmd/rollcall
-	GOOS=linux GOARCH=arm64 $(GO) build -o /dev/null ./cmd/rollcall
-	GOOS=linux GOARCH=arm $(GO) build -o /dev/null ./cmd/rollcall
+.PHONY: dist
+dist: ## archives, packages, SBOMs and the npm tarball, in dist/release; PLATFORMS=linux_amd64 or all; needs goreleaser, syft, npm, jq
+	GOTOOLCHAIN=$(RELEASE_GO) PLATFORMS='$(PLATFORMS)' TAG='$(TAG)' .ci/dist
+
+.PHONY: wasm
+wasm: ## compile the Go client for browsers
 	GOOS=js GOARCH=wasm $(GO) build ./clientsdk
+
+# These two need only this machine's platform. After make dist, `make -o dist …` uses its files.
+vulncheck test-packages: PLATFORMS = linux_$(shell $(GO) env GOARCH)
+
+.PHONY: vulncheck
+vulncheck: dist ## govulncheck on the release binaries, with a pinned copy of the database; VULNDB=https://vuln.go.dev uses the live one
+	GOVULNCHECK=$(GOVULNCHECK) VULNDB='$(VULNDB)' .ci/vulncheck dist/release/*/rollcall*
+
+.PHONY: test-packages
+test-packages: dist ## install, upgrade and remove the .deb and the .rpm in a clean Debian that runs systemd; as root
+	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/packages
 
 .PHONY: test
 test: ## the tests of the main module; they need only Go. COVER=1 records coverage
@@ -260,7 +274,7 @@ lint: ## golangci-lint on all modules and build tags (see .golangci.yml), action
 	cd internal/tools/interop/traefik && $(GO) run $(GOLANGCI) fmt --diff
 	$(GO) run $(ACTIONLINT) .github/workflows/*.yml
 	@if command -v shellcheck >/dev/null; then \
-		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh internal/tools/scripts/*.sh; \
+		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh deploy/package/*.sh internal/tools/scripts/*.sh; \
 	else \
 		echo 'shellcheck is not installed: the shell scripts were not checked'; test -z "$$CI"; \
 	fi

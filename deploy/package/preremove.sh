@@ -1,0 +1,14 @@
+#!/bin/sh
+set -e
+
+case "$1" in
+remove | 0) ;;
+*) exit 0 ;; # during an upgrade the node runs until the new binary is in place
+esac
+
+if [ -d /run/systemd/system ]; then
+	systemctl stop rollcall.service || true
+fi
+if command -v systemctl >/dev/null; then
+	systemctl --no-reload disable rollcall.service || true
+fi
