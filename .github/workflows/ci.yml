@@ -29,6 +29,12 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 20
+      - uses: mamba-org/setup-micromamba@v2 # .ci/run installs goreleaser, Helm and others from conda-forge
+        with:
+          micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
+          init-shell: none
+      - name: Install Debian's keys, which the test of the packages needs on Ubuntu
+        run: sudo apt-get update -qq && sudo apt-get install -qq -y debian-archive-keyring
       # Root installs packages, and creates network namespaces, loop devices and control groups.
       - name: Run .ci/run as root
-        run: sudo env "PATH=$PATH" .ci/run
+        run: sudo env "PATH=$RUNNER_TEMP/bin:$PATH" .ci/run
