@@ -122,8 +122,8 @@ test-kubernetes: build ## install the Helm chart into a real kube-apiserver, and
 	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/kubernetes
 
 .PHONY: test-alerts
-test-alerts: build ## the alert rules and the Grafana dashboard's queries, with real Prometheus and Alertmanager
-	$(GO) test -tags deploy -count 1 -timeout 30m ./cmd/rollcall/e2e_test/alerts
+test-alerts: build ## the alert rules and the Grafana dashboard's queries, with real Prometheus and Alertmanager; SPEEDUP=1 keeps their durations
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -timeout 30m -v ./cmd/rollcall/e2e_test/alerts $(if $(SPEEDUP),-args -speedup $(SPEEDUP))
 
 .PHONY: test-consul
 test-consul: build ## the published tests of hashicorp/consul/api against real nodes
