@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"time"
 )
 
 // builderProxy is the module proxy inside the builder image.
@@ -45,13 +46,14 @@ func (c *compose) importBuilder() (name string) {
 	archive, w := io.Pipe()
 	defer archive.Close()
 	go func() { w.CloseWithError(files.writeTar(w)) }()
-	cmd := exec.Command("docker", "import",
+	cmd := exec.Command("docker", "import", "--change", "LABEL builder="+c.project,
 		"--change", "ENV PATH=/usr/local/go/bin:/bin GOCACHE=/cache GOPATH=/go GOTOOLCHAIN=local TMPDIR=/cache", "-", name)
 	cmd.Stdin = archive
 	if out, err := cmd.CombinedOutput(); err != nil {
 		c.t.Fatalf("docker import: %v\n%s", err, out)
 	}
-	c.t.Cleanup(func() { c.run("docker", "rmi", "--force", name) })
+	// The stages that the classic builder leaves behind inherit the label.
+	c.t.Cleanup(func() { c.run("docker", "image", "prune", "--all", "--force", "--filter", "label=builder="+c.project) })
 	return name
 }
 
@@ -139,7 +141,9 @@ func (f imageFiles) writeTar(w io.Writer) error {
 		if err != nil {
 			return err
 		}
-		if err := archive.WriteHeader(&tar.Header{Name: name[1:], Mode: 0o755, Size: int64(len(content))}); err != nil {
+		// go touches the old cache entries that it uses, and the engine would copy each of them.
+		header := tar.Header{Name: name[1:], Mode: 0o755, Size: int64(len(content)), ModTime: time.Now()}
+		if err := archive.WriteHeader(&header); err != nil {
 			return err
 		}
 		if _, err := archive.Write(content); err != nil {
