@@ -135,7 +135,8 @@ func TestANewLeaderReportsNoHealthyVoterAsLost(t *testing.T) {
 		c.awaitVoters(3)
 		sleep(5 * time.Second)
 		old := c.awaitLeader()
-		go old.members.Transfer(c.t.Context(), "")
+		transferred := make(chan error, 1)
+		go func() { transferred <- old.members.Transfer(c.t.Context(), "") }()
 		for range 40 {
 			sleep(5 * time.Millisecond)
 			for _, r := range c.nodes {
@@ -145,8 +146,8 @@ func TestANewLeaderReportsNoHealthyVoterAsLost(t *testing.T) {
 			}
 		}
 		sleep(time.Second)
-		if c.awaitLeader() == old {
-			c.t.Fatal("the leader is still the same")
+		if err := <-transferred; err != nil {
+			c.t.Fatal(err)
 		}
 		c.scrape(c.awaitLeader()).want(c.t, health(3, 3, 1))
 	})
