@@ -31,6 +31,7 @@ storage:
   storageClass: ""
 
 # Scheduled backups, on a second volume of each node. Set backup-interval and backup-keep in settings.
+# Turning them on later takes manual steps.
 backups:
   enabled: false
   size: 20Gi

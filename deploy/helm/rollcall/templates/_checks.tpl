@@ -29,16 +29,29 @@
 {{- $namespace := .Release.Namespace }}
 {{- with lookup "apps/v1" "StatefulSet" $namespace $name }}
   {{- if ne (dig "metadata" "annotations" "checksum/claims" "" .) (include "rollcall.claims" $ | sha256sum) }}
-    {{- fail (printf "Kubernetes cannot change the volumes of a StatefulSet. Run `kubectl -n %s delete statefulset %s --cascade=orphan`, which keeps the pods, and upgrade again. Existing volumes keep their size and class" $namespace $name) }}
+    {{- $then := "Existing volumes keep their size and class" }}
+    {{- if and $.Values.backups.enabled (eq (len .spec.volumeClaimTemplates) 1) }}
+      {{- /* The controller stops at the first pod that lacks a volume, and recreates none after it. */}}
+      {{- $then = printf "Then delete the pods in ascending order, beginning with %s-0, and wait until each is ready again" $name }}
+    {{- end }}
+    {{- fail (printf "Kubernetes cannot change the volumes of a StatefulSet. Run `kubectl -n %s delete statefulset %s --cascade=orphan`, which keeps the pods, and upgrade again. %s" $namespace $name $then) }}
   {{- end }}
   {{- $old := int .spec.replicas }}
   {{- $new := int $.Values.replicas }}
-  {{- range $i := untilStep $new $old 1 }}
+  {{- if and (eq $old 1) (eq $new 5) }}
+    {{- fail "grow to 3 replicas first: four new nodes could bootstrap a second cluster while they cannot reach the first node" }}
+  {{- end }}
+  {{- /* A removed node is not ready. Neither is any node without a quorum, so the remaining ones have to be. */}}
+  {{- range $i := until (ternary $old 0 (lt $new $old)) }}
     {{- $pod := printf "%s-%d" $name $i }}
+    {{- $ready := false }}
     {{- range dig "status" "conditions" list (lookup "v1" "Pod" $namespace $pod) }}
-      {{- if and (eq .type "Ready") (eq .status "True") }}
-        {{- fail (printf "%s is still a member of the cluster. Before you lower replicas, run `rollcall cluster remove %s`, and wait until the pod is not ready" $pod $pod) }}
-      {{- end }}
+      {{- $ready = or $ready (and (eq .type "Ready") (eq .status "True")) }}
+    {{- end }}
+    {{- if and $ready (ge $i $new) }}
+      {{- fail (printf "cannot lower replicas: %s is still a member. Run `rollcall cluster remove %s`, and wait until the pod is not ready" $pod $pod) }}
+    {{- else if and (not $ready) (lt $i $new) }}
+      {{- fail (printf "cannot lower replicas: %s would remain, and is not ready" $pod) }}
     {{- end }}
   {{- end }}
   {{- range $i := untilStep $old $new 1 }}

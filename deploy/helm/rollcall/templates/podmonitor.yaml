@@ -7,7 +7,6 @@ metadata:
   labels:
     {{- merge (dict) .Values.podMonitor.labels (include "rollcall.labels" . | fromYaml) | toYaml | nindent 4 }}
 spec:
-  jobLabel: app.kubernetes.io/name
   selector:
     matchLabels:
       {{- include "rollcall.selector" . | nindent 6 }}
