@@ -1,0 +1,45 @@
+//go:build deploy && linux
+
+package kubernetes_test
+
+import (
+	"strings"
+	"testing"
+)
+
+func render(values string) (string, error) {
+	return run("helm", "template", "rollcall", chart, "--set", image+",existingSecret=own", "--set", values)
+}
+
+func TestWrongValuesAreRefusedWithAdvice(t *testing.T) {
+	for values, advice := range map[string]string{
+		"image.repository=":       "No image of rollcall is published",
+		"existingSecret=":         "every run would generate another secret",
+		"replicas=2":              "must be 1, 3 or 5",
+		"replicaCount=3":          "replicaCount",
+		"storage.size=10GB":       "10GB",
+		"fullnameOverride=1.a":    "begins with a letter",
+		"settings.data_dir=/x":    "the chart decides it",
+		"settings.backup-dir=/x":  "backups.enabled",
+		"settings.allowed-hosts=": "allowedHosts",
+	} {
+		_, err := render(values)
+		wantRefusal(t, err, advice)
+	}
+}
+
+func TestOptionalValuesAreRendered(t *testing.T) {
+	for values, want := range map[string]string{
+		"podMonitor.enabled=true":             "kind: PodMonitor",
+		"tlsSecret=web":                       `secretName: "web"`,
+		"allowedHosts={a.example}":            `"a.example,rollcall,`,
+		"image.pullSecrets[0].name=registry":  `imagePullSecrets: [{"name":"registry"}]`,
+		"service.extraPorts[0].port=8500":     "- port: 8500",
+		"storage.storageClass=fast":           `storageClassName: "fast"`,
+		"settings=null,image.tag=12345678901": "rollcall:12345678901",
+	} {
+		if out, err := render(values); !strings.Contains(out, want) {
+			t.Errorf("%s gives no %s: %v", values, want, err)
+		}
+	}
+}
