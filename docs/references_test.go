@@ -18,7 +18,8 @@ var foreignNames = []string{
 	"VerifyLeader",              // hashicorp/raft
 	"providersThrottleDuration", // Traefik
 	"Ki", "KiB", "Web",          // values in examples
-	"--nodes", // docs/examples/chat
+	"--nodes",                         // docs/examples/chat
+	"tlsSecret", "podMonitor.enabled", // the Helm chart
 }
 
 // TestPagesNameOnlyWhatExists checks every Markdown file of the project: its links, and the
