@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -13,12 +12,6 @@ import (
 	"github.com/rollcall/rollcall/internal/disk"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
-)
-
-// Defaults of scheduled backups: one week of history.
-const (
-	defaultBackupInterval = 6 * time.Hour
-	defaultBackupKeep     = 28
 )
 
 // backupQuorumTimeout is how long a scheduled backup waits for a quorum; it outlasts an election.
@@ -66,12 +59,4 @@ func (c *Config) checkBackupDir() error {
 		return nil
 	}
 	return backup.CheckLocation(c.Backups.Dir, c.DataDir)
-}
-
-// checkBackupsAreOn finds settings that suggest backups which the node does not make.
-func (c *Config) checkBackupsAreOn() error {
-	if b := c.Backups; b.Dir == "" && (b.Interval != defaultBackupInterval || b.Keep != defaultBackupKeep) {
-		return errors.New("backup-interval or backup-keep is set, but this node makes no backups: set backup-dir")
-	}
-	return nil
 }

@@ -63,8 +63,6 @@ func TestBackupSettingsAreChecked(t *testing.T) {
 		{Backups{Dir: filepath.Dir(data)}, ""},
 		{Backups{Dir: data}, "inside data-dir"},
 		{Backups{Dir: data + "/../data/backups"}, "inside data-dir"},
-		{Backups{Interval: time.Hour}, "set backup-dir"},
-		{Backups{Keep: 3}, "set backup-dir"},
 	} {
 		err := CheckConfig(Config{NodeID: "n1", DataDir: data, Backups: c.backups})
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {

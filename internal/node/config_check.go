@@ -194,8 +194,8 @@ func requireHost(setting, value, host string) error {
 	return nil
 }
 
-// unusableEntries returns an error for each entry of a host list that can never work, and
-// for settings without effect. A node still starts with them, since it may not need them.
+// unusableEntries returns an error for each entry of a host list that can never work. A node
+// still starts with them, since the other entries may be all that it needs.
 func (c *Config) unusableEntries() (mistakes []error) {
 	for _, entry := range c.Join {
 		err := checkHostPort(entry)
@@ -214,9 +214,6 @@ func (c *Config) unusableEntries() (mistakes []error) {
 		if err := checkHostPort(host); err != nil && strings.TrimSpace(entry) != "" {
 			mistakes = append(mistakes, fmt.Errorf("allowed-hosts %q: %w", entry, err))
 		}
-	}
-	if err := c.checkBackupsAreOn(); err != nil {
-		mistakes = append(mistakes, err)
 	}
 	return mistakes
 }

@@ -88,4 +88,7 @@ func (s *Server) WarnOfIgnoredSettings(flags *pflag.FlagSet, w io.Writer) {
 	if s.Node.Security.SecretFile == "" && (flags.Changed("secret-file") || inEnvironment) {
 		log.Warn("secret-file is set but empty, so this node has no secret and admits every client")
 	}
+	if s.Node.Backups.Dir == "" && (flags.Changed("backup-interval") || flags.Changed("backup-keep")) {
+		log.Warn("backup-interval or backup-keep is set, but this node makes no backups: set backup-dir")
+	}
 }

@@ -76,7 +76,7 @@ func TestCheckConfigRefusesWhatCannotWork(t *testing.T) {
 }
 
 func TestCheckConfigWarnsOfLikelyMistakes(t *testing.T) {
-	for text, want := range map[string]string{"join: n2:7700": "gossip port", `secret-file: ""`: "set but empty"} {
+	for text, want := range map[string]string{"join: n2:7700": "gossip port", `secret-file: ""`: "set but empty", "backup-interval: 6h": "set backup-dir"} {
 		if _, errOut := checkFile(t, 0, text); !strings.Contains(errOut, want) {
 			t.Errorf("%q: want %q, got %s", text, want, errOut)
 		}
