@@ -2,6 +2,7 @@ package clientsdk
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -81,6 +82,9 @@ func New(config Config) (*Client, error) {
 		c.monitors[endpoint] = &nodeMonitor{client: c, endpoint: endpoint}
 	}
 	c.http, c.waiting = c.newHTTP(config.MaxConns), c.newHTTP(0)
+	if c.http.Transport == nil || c.waiting.Transport == nil { // package http would use its default, which has no pin
+		return nil, errors.New("rollcall client: Config.WrapTransport returned nil: return the transport that it was given, or a wrapper")
+	}
 	if config.Ticket != nil {
 		c.tickets = newTicketKeeper(c)
 	}
@@ -155,9 +159,10 @@ func (c *Client) Quality() Quality {
 	return c.meter.quality()
 }
 
-// contextPastClose returns a context that ends at the time d after the client was closed.
-func (c *Client) contextPastClose(d time.Duration) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(context.Background())
+// contextPastClose returns a context with the values of parent. It ends at the time d after
+// the client was closed, and not with parent.
+func (c *Client) contextPastClose(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(parent))
 	stop := context.AfterFunc(c.base, func() {
 		backoff.Sleep(ctx, d)
 		cancel(ErrClosed)

@@ -78,6 +78,13 @@ type Config struct {
 	// are not sent and leases are lost.
 	Transport http.RoundTripper
 
+	// WrapTransport wraps the transport of all HTTP requests, for example to trace them. Unlike
+	// Transport, it keeps the client's own connections with their pin, CACert and limits. New
+	// calls it twice: requests that may wait have a transport of their own. A request has the
+	// token, and the values of the caller's context unless it is background work that serves
+	// many calls. The WebSocket of Session does not go through it.
+	WrapTransport func(http.RoundTripper) http.RoundTripper
+
 	// Session sends requests over one WebSocket to one node where that is possible: to
 	// register, renew, change and give back leases, and to send, acknowledge and give back
 	// messages. The client then learns at once that a lease has ended, and receives

@@ -58,7 +58,7 @@ func newKeeper(l *Lease) *keeper {
 
 // keepLease keeps the lease until ctx ends or the lease is lost for good.
 func (k *keeper) keepLease(ctx context.Context) {
-	requestCtx, stop := k.client.contextPastClose(closeGrace)
+	requestCtx, stop := k.client.contextPastClose(ctx, closeGrace)
 	defer stop()
 	k.grantCtx = requestCtx
 	k.setState(Connecting, nil)

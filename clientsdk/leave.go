@@ -152,7 +152,7 @@ func (c *Client) keepGivingBack(h unreleased) {
 		return
 	}
 	defer c.givingBack.Add(-1)
-	ctx, stop := c.contextPastClose(closeGrace)
+	ctx, stop := c.contextPastClose(context.Background(), closeGrace)
 	defer stop()
 	began := c.clock.now()
 	for n := 1; c.clock.since(began) < h.ttl; n++ {

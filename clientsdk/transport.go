@@ -39,6 +39,9 @@ func (c *Client) newHTTP(most int) *http.Client {
 		}
 		transport = own
 	}
+	if wrap := c.config.WrapTransport; wrap != nil {
+		transport = wrap(transport)
+	}
 	return &http.Client{Transport: transport, CheckRedirect: noRedirect}
 }
 
