@@ -47,7 +47,8 @@ func TestPreflightNeedsNoToken(t *testing.T) {
 	page := header("Origin", appOrigin)
 	h := c.do("OPTIONS", "/v1/leases/a", "", page, header("Access-Control-Request-Method", "PUT")).is(204).Header
 	checkListed(t, h, allowOrigin, appOrigin)
-	checkListed(t, h, "Access-Control-Allow-Headers", "Authorization", "Content-Type", "Idempotency-Key", "If-None-Match", "Last-Event-ID", "Rollcall-Keepalive")
+	checkListed(t, h, "Access-Control-Allow-Headers", "Authorization", "Content-Type", "Idempotency-Key", "If-None-Match", "Last-Event-ID", "Rollcall-Keepalive",
+		"Traceparent", "Tracestate", "Baggage")
 	for _, route := range api.Routes() {
 		checkListed(t, h, "Access-Control-Allow-Methods", route.Method)
 	}

@@ -46,10 +46,11 @@ func newLoop(t *testing.T, c ops.Config) *Loop {
 // one that repeats a registration what the command takes.
 func TestLoopMakesNothing(t *testing.T) {
 	l := newLoop(t, ops.Config{Node: backendtest.New(0)})
+	tracedBeat := strings.Replace(hotBeat, "\r\n", "\r\nTraceparent: 00-0123456789abcdef0123456789abcdef-0123456789abcdef-01\r\nBaggage: a=b\r\n", 1)
 	for _, c := range []struct {
 		asked string
 		most  float64
-	}{{hotBeat, 0}, {hotGrant, mostPerGrant}} {
+	}{{hotBeat, 0}, {tracedBeat, 0}, {hotGrant, mostPerGrant}} {
 		each := testing.AllocsPerRun(1000, func() {
 			l.held = copy(l.in[:], c.asked)
 			if l.asked.read(l.in[:l.held], wire.MaxBody) != hot || l.answerRequest() != hot || l.held != 0 {

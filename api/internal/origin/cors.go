@@ -59,7 +59,7 @@ func (g Gate) sharesWith(origin string) bool {
 var (
 	corsMethods = []string{"GET, HEAD, POST, PUT, PATCH, DELETE"}
 	corsHeaders = []string{strings.Join([]string{
-		"Accept", "Authorization", "Cache-Control", "Content-Type", "Idempotency-Key", "If-None-Match",
+		"Accept", "Authorization", "Baggage", "Cache-Control", "Content-Type", "Idempotency-Key", "If-None-Match",
 		"Last-Event-ID", "Traceparent", "Tracestate", wire.HeaderKeepalive, wire.HeaderRequestID,
 	}, ", ")}
 	corsExposed = []string{strings.Join([]string{

@@ -2,6 +2,8 @@ package ratelimit
 
 import (
 	"net/netip"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -73,6 +75,50 @@ func TestBucketsForgetOnlyUnusedKeys(t *testing.T) {
 			if _, ok := b.spend(0, 1); ok || len(b.recent)+len(b.older) > maxBuckets {
 				t.Fatalf("after %d keys: %d are kept, a spent one is allowed: %v", key, len(b.recent)+len(b.older), ok)
 			}
+		}
+	})
+}
+
+func TestSetRatesChangesEveryBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New(Rates{Refusals: -1, OwnerRequests: -1, OwnerRenewals: -1, OwnerMessages: -1})
+		count := func(allow func(string, int) (time.Duration, bool)) int {
+			return countAllowed(func(key string) (time.Duration, bool) { return allow(key, 1) }, "a")
+		}
+		for _, c := range []struct {
+			rates Rates
+			want  [7]int
+		}{
+			{Rates{1, 2, 3, 4, 5, 6, 7}, [7]int{2, 4, 15, 4, 50, 60, 70}},
+			{Rates{1, 2, 3, 4, 5, 6, 8}, [7]int{0, 0, 0, 4, 0, 0, 80}}, // only a new rate refills its budget
+			{Rates{}, [7]int{1000, 1000, 100, DefaultUnfinished, 500, 200, 100}},
+			{Rates{-1, -1, -1, -1, -1, -1, -1}, [7]int{1000, 1000, 1000, -1, 1000, 1000, 1000}},
+		} {
+			l.SetRates(c.rates)
+			got := [7]int{
+				countAllowed(l.AllowRequest, "a"), count(l.AllowRenewals), countAllowed(l.AllowRefusal, netip.IPv6Loopback()), l.MaxUnfinished(),
+				count(l.AllowOwnerRequests), count(l.AllowOwnerRenewals), count(l.AllowOwnerMessages),
+			}
+			if got != c.want {
+				t.Errorf("%+v allow %v, want %v", c.rates, got, c.want)
+			}
+		}
+	})
+}
+
+// The race detector checks this one, too.
+func TestSettingTheSameRatesDuringUseRefillsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := New(Rates{Requests: 50})
+		var allowed atomic.Int64
+		var running sync.WaitGroup
+		for i := range 8 {
+			running.Go(func() { allowed.Add(int64(countAllowed(l.AllowRequest, "a"))) })
+			running.Go(func() { countAllowed(l.AllowRefusal, netip.IPv6Loopback()) })
+			running.Go(func() { l.SetRates(Rates{Requests: 50, Refusals: float64(i - 4)}) })
+		}
+		if running.Wait(); allowed.Load() != 100 {
+			t.Errorf("%d requests were allowed, want 100", allowed.Load())
 		}
 	})
 }
