@@ -6,13 +6,52 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
+
+func TestNodeTakesItsMemoryLimitFromTheCgroup(t *testing.T) {
+	const memory = 512 << 20
+	for name, c := range map[string]struct {
+		inChild bool // the limit is on the parent, as on a slice of systemd or a pod
+		env     []string
+		want    float64
+	}{
+		"own":        {want: memory / 4 * 3},
+		"parent":     {inChild: true, want: memory / 4 * 3},
+		"GOMEMLIMIT": {env: []string{"GOMEMLIMIT=100MiB"}, want: 100 << 20},
+	} {
+		t.Run(name, func(t *testing.T) {
+			group, err := newMemoryGroup(t, name, memory)
+			if err == nil && c.inChild {
+				group = filepath.Join(group, "child")
+				err = makeGroup(t, group)
+			}
+			if err != nil {
+				testenv.Missing(t, "needs control groups of memory: %v", err)
+			}
+			nodes := newCluster(t, 1, 1)
+			p := nodes[0]
+			p.env = append([]string{"GOMEMLIMIT="}, c.env...)
+			p.startIn(group)
+			nodes.awaitReady(t, 30*time.Second)
+			page := download(t, p.endpoint()+wire.PathMetrics)
+			if want := "\ngo_gc_gomemlimit_bytes " + strconv.FormatFloat(c.want, 'g', -1, 64) + "\n"; !strings.Contains(page, want) {
+				t.Errorf("the metrics lack %q", want)
+			}
+			if n := strings.Count(p.log(), "the memory limit comes from"); n != 1 {
+				t.Errorf("%d lines of the log name the limit, want 1", n)
+			}
+		})
+	}
+}
 
 // startWithin starts the node with that much memory, in bytes: Go's collector
 // works to stay within three quarters of it, and the kernel kills the process
@@ -20,23 +59,30 @@ import (
 // groups of memory, or this is not root, nobody is killed.
 func (p *process) startWithin(memory int) {
 	p.t.Helper()
-	p.env = append(p.env, fmt.Sprintf("GOMEMLIMIT=%d", memory/4*3))
 	group, err := newMemoryGroup(p.t, p.id, memory)
 	switch {
 	case err == nil:
+		p.startIn(group)
 	case testenv.CI():
 		p.t.Fatalf("needs control groups of memory: %v", err)
 	default:
 		p.t.Logf("nobody kills %s beyond %d MiB, without control groups of memory: %v", p.id, memory>>20, err)
+		p.env = append(p.env, fmt.Sprintf("GOMEMLIMIT=%d", memory/4*3))
+		p.start()
 	}
-	p.start()
-	if err != nil {
-		return
+}
+
+// startIn starts the node inside a control group. It reads its limit at once, so a shell
+// joins the group first.
+func (p *process) startIn(group string) {
+	p.t.Helper()
+	p.child.Launch = func(cmd *exec.Cmd) error {
+		cmd.Args = append([]string{"sh", "-c", `echo $$ >"$0" && exec "$@"`, filepath.Join(group, "cgroup.procs"), cmd.Path}, cmd.Args[1:]...)
+		cmd.Path = "/bin/sh"
+		return cmd.Start()
 	}
 	p.t.Cleanup(p.kill) // before the group goes
-	if err := writeGroup(group, "cgroup.procs", p.cmd.Process.Pid); err != nil {
-		p.t.Fatal(err)
-	}
+	p.start()
 }
 
 // newMemoryGroup makes a control group of the version that this machine has, and
@@ -51,17 +97,20 @@ func newMemoryGroup(t *testing.T, name string, memory int) (dir string, err erro
 			continue
 		}
 		dir = filepath.Join(root, fmt.Sprintf("rollcall-e2e-%d-%s", os.Getpid(), name))
-		if err := os.Mkdir(dir, 0o755); err != nil {
+		if err := makeGroup(t, dir); err != nil {
 			return "", err
 		}
-		t.Cleanup(func() {
-			eventually(t, time.Second, "the control group is empty", func() bool { return os.Remove(dir) == nil })
-		})
-		return dir, writeGroup(dir, limit, memory)
+		return dir, os.WriteFile(filepath.Join(dir, limit), []byte(strconv.Itoa(memory)), 0o600)
 	}
 	return "", errors.ErrUnsupported
 }
 
-func writeGroup(dir, file string, n int) error {
-	return os.WriteFile(filepath.Join(dir, file), []byte(strconv.Itoa(n)), 0o600)
+func makeGroup(t *testing.T, dir string) error {
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return err
+	}
+	t.Cleanup(func() {
+		eventually(t, time.Second, "the control group is empty", func() bool { return os.Remove(dir) == nil })
+	})
+	return nil
 }

@@ -1,0 +1,40 @@
+package server
+
+import (
+	"log/slog"
+	"math"
+	"os"
+	"runtime/debug"
+	"strings"
+	"testing"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+)
+
+func TestMemoryLimitIsThreeQuartersOfTheCgroup(t *testing.T) {
+	const unchanged = math.MaxInt64
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	for _, c := range []struct {
+		env    string
+		cgroup uint64
+		err    error
+		want   int64
+		logged string
+	}{
+		{"", 64 << 30, nil, 48 << 30, "limit_bytes=51539607552 cgroup_bytes=68719476736"},
+		{"", math.MaxUint64, nil, math.MaxInt64 / 4 * 3, "from the cgroup"},
+		{"1GiB", 64 << 30, nil, unchanged, "from GOMEMLIMIT"},
+		{"off", 64 << 30, nil, unchanged, "from GOMEMLIMIT"},
+		{"", 0, memlimit.ErrNoLimit, unchanged, "level=DEBUG"},
+		{"", 0, memlimit.ErrCgroupsNotSupported, unchanged, "level=DEBUG"},
+		{"", 0, os.ErrPermission, unchanged, "set GOMEMLIMIT"},
+	} {
+		t.Setenv("GOMEMLIMIT", c.env)
+		debug.SetMemoryLimit(unchanged)
+		var log strings.Builder
+		limitMemoryTo(func() (uint64, error) { return c.cgroup, c.err }, slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+		if got := debug.SetMemoryLimit(-1); got != c.want || !strings.Contains(log.String(), c.logged) || strings.Count(log.String(), "\n") != 1 {
+			t.Errorf("%+v: the limit is %d, and the log has %q", c, got, log.String())
+		}
+	}
+}
