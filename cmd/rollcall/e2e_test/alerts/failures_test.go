@@ -123,6 +123,7 @@ func serveClients(t *testing.T, m *monitor, c *cluster) {
 
 	m.await(t, c, "firing RollcallServiceDown web")
 	checkDashboard(t, m, c)
+	stop()
 	checkMetricsExist(t, m)
 	m.await(t, c, "firing RollcallNewDeadLetters")
 }
@@ -130,9 +131,9 @@ func serveClients(t *testing.T, m *monitor, c *cluster) {
 // keepBusy causes registrations, heartbeats, expiries and refusals, so that no rate is zero.
 func keepBusy(ctx context.Context, c *cluster) {
 	for ctx.Err() == nil {
-		// A query that misses these says so.
+		// If these fail, so does the query that needs them.
 		_ = c.command("register", "batch-1", "--service", "batch", "--ttl", "1s").Run()
-		_ = c.command("heartbeat", "batch-1").Run()
+		_ = c.command("heartbeat", "batch-2").Run()
 		_ = c.command("register", "batch-3", "--ttl", "48h").Run() // over max-ttl
 		time.Sleep(2 * time.Second)
 	}
