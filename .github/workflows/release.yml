@@ -51,7 +51,7 @@ jobs:
           cd ../assets
           sed -i -e "s|^  repository: \"\"|  repository: ghcr.io/${GITHUB_REPOSITORY,,}|" -e "s|^  tag: \"\"|  tag: $TAG|" ../../deploy/helm/rollcall/values.yaml
           helm package ../../deploy/helm/rollcall --version "${TAG#v}" --app-version "$TAG"
-          helm template "rollcall-${TAG#v}.tgz" | grep -F "ghcr.io/${GITHUB_REPOSITORY,,}:$TAG"
+          helm template "rollcall-${TAG#v}.tgz" --set existingSecret=any | grep -F "ghcr.io/${GITHUB_REPOSITORY,,}:$TAG"
           sha256sum "rollcall-${TAG#v}.tgz" >>checksums.txt
       - uses: actions/upload-artifact@v4
         with:
