@@ -64,7 +64,7 @@ func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 // RecordRefusal counts a failed request to an IntegrationServer in rollcall_refusals_total. An
 // error that is neither a *wire.Problem nor one of this package is internal, and is logged.
 func (s *Server) RecordRefusal(r *http.Request, err error) {
-	s.service.Refuse(err, exchange.Identify(r, ""))
+	_ = s.service.Refuse(err, exchange.Identify(r, "")) // the integration words its own response
 }
 
 // AuthorizeRequest is Authorize for a request to an IntegrationServer. It also refuses a
