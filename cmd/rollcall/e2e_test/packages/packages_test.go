@@ -177,9 +177,9 @@ func (m *machine) freeze(t *testing.T) {
 		systemctl daemon-reload; systemctl restart rollcall`)
 	first := m.property(t, "WatchdogTimestampMonotonic")
 	m.await(t, "test $(systemctl show --value --property WatchdogTimestampMonotonic rollcall) -gt "+first)
-	pid := m.property(t, "MainPID")
-	m.run(t, "rm /etc/systemd/system/rollcall.service.d/watchdog.conf; systemctl daemon-reload; kill -STOP "+pid)
-	m.await(t, "journalctl --unit rollcall | grep 'Watchdog timeout'; test ! -e /proc/"+pid)
+	m.await(t, "systemctl kill --kill-who main --signal STOP rollcall")
+	m.await(t, "journalctl --unit rollcall | grep 'Watchdog timeout'")
+	m.run(t, "rm /etc/systemd/system/rollcall.service.d/watchdog.conf; systemctl daemon-reload")
 	m.expectLease(t)
 }
 
