@@ -17,7 +17,7 @@ builds:
     env: [CGO_ENABLED=0]
     flags: [-trimpath]
     ldflags: ['-w -X main.version=v{{ .Version }}'] # no -s: govulncheck needs the symbols
-    mod_timestamp: '{{ .CommitTimestamp }}'
+    mod_timestamp: '{{ .Env.SOURCE_DATE_EPOCH }}'
   - {<<: *build, id: linux_arm64, targets: [linux_arm64_v8.0], skip: '{{ not (contains .Env.PLATFORMS "linux_arm64") }}'}
   - {<<: *build, id: linux_armv7, targets: [linux_arm_7], skip: '{{ not (contains .Env.PLATFORMS "linux_armv7") }}'}
   - {<<: *build, id: darwin_amd64, targets: [darwin_amd64_v1], skip: '{{ not (contains .Env.PLATFORMS "darwin_amd64") }}'}
@@ -30,7 +30,7 @@ archives:
     format_overrides: [{goos: windows, formats: [zip]}]
     builds_info: {owner: root, group: root, mode: 0755}
     files:
-      - {src: LICENSE, info: &file {owner: root, group: root, mode: 0644, mtime: '{{ .CommitDate }}'}}
+      - {src: LICENSE, info: &file {owner: root, group: root, mode: 0644, mtime: '{{ .Env.DIST_DATE }}'}}
       - {src: README.md, info: *file}
       - {src: CHANGELOG.md, info: *file}
       - {src: deploy/package/rollcall.*, strip_parent: true, dst: systemd, info: *file}
@@ -49,7 +49,7 @@ nfpms:
       Presence and liveness registry
       Processes, devices or players hold leases and renew them. A Raft cluster
       expires the silent ones on time and records why.
-    mtime: '{{ .CommitDate }}'
+    mtime: '{{ .Env.DIST_DATE }}'
     rpm: {buildhost: localhost}
     overrides: # useradd, and the kill of ExecReload
       deb: {dependencies: [passwd, procps]}
