@@ -35,7 +35,7 @@ SECURED     := $(COMPOSING) -f deploy/compose.secured.yaml
 BROWSER_DIR := api/dashboard/browser
 JS_DIR      := clientsdk/js
 # The modules beside the main one. Traefik's is only formatted: linting it would compile all of Traefik.
-MODULES     := grpcresolver internal/tools/interop internal/tools/peers
+MODULES     := grpcresolver docs/examples/traced internal/tools/interop internal/tools/peers
 
 # $(call tagged,TAG,FILES) lists the packages in which files of that pattern depend on a build tag.
 tagged = $(sort $(dir $(shell grep -rlE --include='$(2)' '^//go:build .*$(1)' .)))
@@ -84,6 +84,10 @@ test-grpc: ## the tests of the module grpcresolver, with grpc-go against real no
 	@mkdir -p dist
 	$(GO) test -C grpcresolver -count 1 $(call profile,grpc) ./...
 
+.PHONY: test-traced
+test-traced: ## the test of the example docs/examples/traced, which is a module of its own
+	$(GO) test -C docs/examples/traced -count 1 .
+
 .PHONY: cover
 cover: ## run test and test-grpc, print statement coverage per package, and fail below the floors in .ci/cover
 	$(MAKE) test test-grpc COVER=1
@@ -118,7 +122,7 @@ test-modules: ## go install, the SDK and the gRPC resolver from outside the chec
 	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/modules
 
 .PHONY: test-kubernetes
-test-kubernetes: build ## install the Helm chart into a real kube-apiserver, and roll three processes as it renders them; as root
+test-kubernetes: build ## install the Helm chart into a real control plane, and run its pods as processes; as root
 	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/kubernetes
 
 .PHONY: test-alerts
