@@ -104,7 +104,7 @@ func (r *release) rollcall(s *sandbox, args ...string) (out string) {
 	return out
 }
 
-// awaitVoters waits until the cluster has exactly n live voters, and returns its id.
+// awaitVoters waits until the cluster has exactly n live voters, each at its pod's address, and returns its id.
 func (r *release) awaitVoters(n int) (id string) {
 	r.t.Helper()
 	await(r.t, func(ctx context.Context) error {
@@ -115,6 +115,11 @@ func (r *release) awaitVoters(n int) (id string) {
 		voters := slices.DeleteFunc(slices.Clone(status.Nodes), func(n wire.Node) bool { return n.Role != "voter" && n.Role != "leader" })
 		if len(voters) != n || slices.ContainsFunc(voters, func(n wire.Node) bool { return n.Gossip != "alive" }) {
 			return fmt.Errorf("want %d live voters: %+v", n, status.Nodes)
+		}
+		for _, s := range r.pods() {
+			if !slices.ContainsFunc(voters, func(n wire.Node) bool { return n.GossipAddr == s.host.Addr+":7702" }) {
+				return fmt.Errorf("no voter announces %s, the address of %s: %+v", s.host.Addr, s.pod.Metadata.Name, voters)
+			}
 		}
 		id = status.ClusterID
 		return nil
