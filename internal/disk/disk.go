@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"syscall"
 )
 
 const partSuffix = ".part"
@@ -43,7 +44,7 @@ func Unfinished(name string) (target string, ok bool) {
 }
 
 // SyncDirectory syncs a directory, so that a renamed file keeps its name after a
-// power failure.
+// power failure. It succeeds on file systems that cannot sync a directory.
 func SyncDirectory(path string) error {
 	if runtime.GOOS == "windows" { // it denies the sync of a read-only handle
 		return nil
@@ -53,7 +54,7 @@ func SyncDirectory(path string) error {
 		return err
 	}
 	defer d.Close()
-	if err := d.Sync(); err != nil && !errors.Is(err, errors.ErrUnsupported) {
+	if err := d.Sync(); err != nil && !errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, syscall.EINVAL) {
 		return err
 	}
 	return nil
