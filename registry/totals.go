@@ -52,6 +52,7 @@ type ServiceTrace struct {
 	NS, Service string
 	Epoch       uint64 // of that instance; lower is older
 	Seen        int64  // when the instance ended, or the time of the last entry; Unix milliseconds
+	Expired     bool   // the instance ended by expiry
 }
 
 // LiveServices returns a trace of every service that has an instance, in no particular order.
@@ -60,7 +61,7 @@ func (s *State) LiveServices() []ServiceTrace {
 	list := make([]ServiceTrace, 0, s.groups.withInstances)
 	for i := range s.groups.list {
 		if g := &s.groups.list[i]; g.instances.all > 0 {
-			list = append(list, ServiceTrace{g.ns.name, g.service, g.instances.first, s.wall})
+			list = append(list, ServiceTrace{g.ns.name, g.service, g.instances.first, s.wall, false})
 		}
 	}
 	return list
@@ -72,7 +73,7 @@ func (s *State) AppendEndedInstances(list []ServiceTrace) []ServiceTrace {
 	list = slices.Grow(list, ended.count)
 	for c := ended.oldest; c != nil; c = c.next {
 		if c.Service != "" && c.details.ties().Owner == "" {
-			list = append(list, ServiceTrace{c.NS, c.Service, c.Epoch, c.At})
+			list = append(list, ServiceTrace{c.NS, c.Service, c.Epoch, c.At, c.Cause == CauseExpired})
 		}
 	}
 	return list

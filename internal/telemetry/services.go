@@ -14,9 +14,10 @@ import (
 )
 
 const (
-	keepDeadService = 24 * time.Hour // how long a service without instances keeps its series
-	refreshEvery    = time.Minute    // how often series are retired and their places given to others
-	lookupsPerLock  = 1000           // services that a scrape looks up before it releases the replica
+	keepDeadService = 24 * time.Hour   // how long a service without instances keeps its series
+	keepLeftService = 10 * time.Minute // the same if none of them expired and others wait; it outlasts a redeployment
+	refreshEvery    = time.Minute      // how often series are retired and their places given to others
+	lookupsPerLock  = 1000             // services that a scrape looks up before it releases the replica
 )
 
 var (
@@ -31,11 +32,13 @@ type series struct {
 	serviceName
 	expired uint64
 	seen    int64 // when the service was last known to have an instance, in the log's wall time
+	failed  bool  // an instance has expired, even if expired does not count it
 }
 
 // Services is a collector with series for a bounded number of services. Only instances count
 // (see registry.Spec.IsInstance), so the rooms of presence never appear. A service keeps its
-// series until it has had no instance for keepDeadService; no other service can displace it.
+// series until it has had no instance for keepDeadService. Before that, it gives them up only
+// to a waiting service, and only if no instance has expired: an alert may depend on them.
 type Services struct {
 	view  View
 	limit int
@@ -67,27 +70,28 @@ func (s *Services) Observe(events []registry.Event, recent bool) {
 			if l == nil || !l.Spec.IsInstance() {
 				continue
 			}
-			if one := s.note(serviceName{l.NS, l.Spec.Service}, e.At, !s.queued); one != nil && recent && e.Type == registry.EventExpired {
+			t := registry.ServiceTrace{NS: l.NS, Service: l.Spec.Service, Seen: e.At, Expired: e.Type == registry.EventExpired}
+			if one := s.note(t, !s.queued); one != nil && recent && t.Expired {
 				one.expired++
 			}
 		}
 	}
 }
 
-// note records that a service had an instance at a wall time. It returns the series, which it
-// adds if that is allowed and there is a place, or nil.
-func (s *Services) note(name serviceName, wall int64, mayAdd bool) *series {
-	one := s.listed[name]
+// note records that a service had an instance. It returns the series, which it adds if that
+// is allowed and there is a place, or nil.
+func (s *Services) note(t registry.ServiceTrace, mayAdd bool) *series {
+	one := s.listed[serviceName{t.NS, t.Service}]
 	switch {
 	case one != nil:
 	case !mayAdd || len(s.listed) >= s.limit:
 		s.queued = true
 		return nil
 	default:
-		one = &series{serviceName: serviceName{strings.Clone(name.ns), strings.Clone(name.service)}}
+		one = &series{serviceName: serviceName{strings.Clone(t.NS), strings.Clone(t.Service)}}
 		s.listed[one.serviceName] = one
 	}
-	one.seen = max(one.seen, wall)
+	one.seen, one.failed = max(one.seen, t.Seen), one.failed || t.Expired
 	return one
 }
 
@@ -134,6 +138,9 @@ func (s *Services) refresh() {
 	s.locked(func(r *registry.Replica) {
 		_, now = r.Now()
 		s.retire(r, now)
+		if s.queued && !s.reload { // before a reload, expiries in the new replica are unknown
+			s.makePlaces(r, now)
+		}
 		if s.reload || s.queued && len(s.listed) < s.limit {
 			found = r.LiveServices()
 		}
@@ -158,7 +165,7 @@ func (s *Services) refresh() {
 
 func (s *Services) add(found []registry.ServiceTrace) {
 	for _, t := range found {
-		s.note(serviceName{t.NS, t.Service}, t.Seen, true)
+		s.note(t, true)
 	}
 }
 
@@ -172,6 +179,25 @@ func (s *Services) retire(r *registry.Replica, now int64) {
 		} else {
 			delete(s.listed, name)
 		}
+	}
+}
+
+// makePlaces retires services whose instances have left, the longest gone first, until every
+// live service has a place.
+func (s *Services) makePlaces(r *registry.Replica, now int64) {
+	var left []*series
+	missing := r.CountLiveServices() - s.limit
+	for name, one := range s.listed {
+		if _, all := r.Instances(name.ns, name.service); all == 0 {
+			missing++
+			if !one.failed && now-one.seen > keepLeftService.Milliseconds() {
+				left = append(left, one)
+			}
+		}
+	}
+	slices.SortFunc(left, func(a, b *series) int { return cmp.Compare(a.seen, b.seen) })
+	for _, one := range left[:min(len(left), max(0, missing))] {
+		delete(s.listed, one.serviceName)
 	}
 }
 

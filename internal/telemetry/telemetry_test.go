@@ -123,6 +123,34 @@ func TestDeadServicesRetireAndTheOldestWaitingOneMovesUp(t *testing.T) {
 	})
 }
 
+func TestLiveServiceTakesThePlaceOfOneThatLeft(t *testing.T) {
+	for _, restart := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			n := newTestNode(3)
+			n.expire(n.grant("1", "crashed"))
+			for _, job := range []string{"job-1", "job-2"} {
+				<-time.After(time.Second)
+				n.apply(&registry.Leave{NS: "ns", ID: job, Epoch: n.grant(job, job)})
+			}
+			if restart {
+				n.services = NewServices(n.view, 3)
+			}
+			go n.services.Run(t.Context())
+			n.grant("2", "web")
+			n.idle(keepLeftService / 2)
+			want(t, n.services, "service_alive ns", "crashed 0", "job-1 0", "job-2 0")
+			n.idle(keepLeftService)
+			want(t, n.services, "service_alive ns", "crashed 0", "job-2 0", "web 1")
+
+			n.grant("3", "z-older")
+			n.grant("4", "a-newer")
+			n.idle(time.Hour)
+			want(t, n.services, "service_alive ns", "crashed 0", "web 1", "z-older 1")
+			want(t, n.services, "services_unlisted", "1")
+		})
+	}
+}
+
 func TestALeaseThatChangesItsServiceOrDrainsIsNotAlive(t *testing.T) {
 	n := newTestNode(10)
 	n.grant("1", "old")
