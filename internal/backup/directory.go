@@ -48,21 +48,27 @@ func unusableError(err error) error {
 	return fmt.Errorf("%w; backup-dir must be a directory to which user %d can write", err, os.Geteuid())
 }
 
-// checkSpace refuses a backup that would leave less than 10 % of the disk free. The disk may
-// be that of the data directory, and a node refuses writes below 5 %. Device numbers cannot
-// tell whether it is, since volumes can share a pool; but a larger disk must be another one,
-// and keeps only 10 % of the smaller one's size.
-func (s *Scheduler) checkSpace(bytes int64) error {
+// spaceMargin is how much of a disk a backup leaves free, unless 5 % is less.
+const spaceMargin = 1 << 30
+
+var errNoSpace = errors.New("free some space, or lower backup-keep")
+
+// checkSpace refuses a backup that would fill its disk, or bring the data directory close to
+// the 5 % below which a node refuses writes. Device numbers cannot tell whether the two
+// directories share their space, since volumes can share a pool. So the 5 % are reserved
+// unless the data directory could spare the whole backup.
+func (s *Scheduler) checkSpace(bytes uint64) error {
 	free, size, err := s.cfg.Space(s.cfg.Dir)
 	if err != nil || size == 0 {
 		return nil //nolint:nilerr // the space is unknown: the write fails if it runs out
 	}
-	if _, dataSize, err := s.cfg.Space(s.cfg.DataDir); err == nil {
-		size = min(size, dataSize)
+	reserve := min(size/20, spaceMargin)
+	if dataFree, dataSize, err := s.cfg.Space(s.cfg.DataDir); err == nil && dataFree < bytes+reserve+dataSize/20 {
+		reserve += min(size, dataSize) / 20
 	}
-	if reserve := size / 10; free < uint64(bytes)+reserve {
-		return fmt.Errorf("the backup needs %s, and the disk has %s free, of which %s must stay free: free some space, or delete old backups and lower backup-keep",
-			humanize.IBytes(uint64(bytes)), humanize.IBytes(free), humanize.IBytes(reserve))
+	if free < bytes+reserve {
+		return fmt.Errorf("the backup needs %s, and the disk has %s free, of which %s must stay free: %w",
+			humanize.IBytes(bytes), humanize.IBytes(free), humanize.IBytes(reserve), errNoSpace)
 	}
 	return nil
 }

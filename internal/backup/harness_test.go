@@ -68,6 +68,7 @@ type faults struct {
 	clock     time.Duration // is added to the time in the header
 	hang      chan struct{} // the disk waits for it
 	used      uint64        // percent of the disk
+	extra     int64         // is added to the size that Copy reports
 }
 
 func inBubble(t *testing.T, f func(*testing.T, *fakeNode)) {
@@ -146,6 +147,7 @@ func (n *fakeNode) Copy(context.Context) (io.ReadCloser, raftstore.BackupInfo, e
 		all[len(all)/2] ^= 1
 	}
 	info, err := raftstore.ReadBackupInfo(bytes.NewReader(all))
+	info.Bytes += f.extra
 	return io.NopCloser(bytes.NewReader(all)), info, err
 }
 

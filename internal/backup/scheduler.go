@@ -172,17 +172,25 @@ func (s *Scheduler) step(ctx context.Context) (wait time.Duration, err error) {
 		return s.firstWait(l.members), nil
 	}
 	if err := s.saveCopy(ctx, own, l.next); err != nil {
+		if errors.Is(err, errNoSpace) {
+			s.prune(l.members, s.cfg.Keep) // there are more if backup-keep was lowered
+		}
 		return 0, err
 	}
-	var expired []string
-	for _, m := range l.members[:max(0, len(l.members)+1-s.cfg.Keep)] {
-		expired = append(expired, m.path)
-	}
-	if err := removeFiles(expired...); err != nil {
-		s.cfg.Logger.Warn("could not delete an old backup", "error", err)
-	}
+	s.prune(l.members, s.cfg.Keep-1)
 	took := time.Since(began)
 	return max(s.cfg.Interval-took, min(took, s.cfg.Interval)), nil // slow backups do not run back to back
+}
+
+// prune deletes all but the newest keep of the members.
+func (s *Scheduler) prune(members []member, keep int) {
+	var paths []string
+	for _, m := range members[:max(0, len(members)-keep)] {
+		paths = append(paths, m.path)
+	}
+	if err := removeFiles(paths...); err != nil {
+		s.cfg.Logger.Warn("could not delete an old backup", "error", err)
+	}
 }
 
 // firstWait returns the time until the first backup of this process. It counts from the newest
@@ -213,7 +221,10 @@ func (s *Scheduler) saveCopy(ctx context.Context, own series, number uint64) err
 	if info.ClusterID != own.cluster {
 		return errors.New("the cluster's id has changed during the backup")
 	}
-	if err := s.checkSpace(info.Bytes); err != nil {
+	if info.Bytes > raftstore.MaxBackup { // it must not replace one that can be restored
+		return fmt.Errorf("the backup has %d bytes, but a restore takes at most %d GiB", info.Bytes, raftstore.MaxBackup>>30)
+	}
+	if err := s.checkSpace(uint64(info.Bytes)); err != nil {
 		return err
 	}
 	path := own.path(number, info.Made)

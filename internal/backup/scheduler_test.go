@@ -10,6 +10,8 @@ import (
 	"runtime/debug"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/raftstore"
 )
 
 func TestKeepsTheNewestBackups(t *testing.T) {
@@ -99,7 +101,8 @@ func TestFailedAttemptKeepsOldBackupsAndIsRetried(t *testing.T) {
 	for logged, f := range map[string]faults{
 		"no quorum":          {copyError: errors.New("no quorum")},
 		"not a whole backup": {damage: true},
-		"10 GiB must stay":   {used: 90},
+		"6.0 GiB must stay":  {used: 94},
+		"at most 16 GiB":     {extra: raftstore.MaxBackup},
 	} {
 		inBubble(t, func(_ *testing.T, n *fakeNode) {
 			n.start()
@@ -117,6 +120,48 @@ func TestFailedAttemptKeepsOldBackupsAndIsRetried(t *testing.T) {
 			n.expectMetric(MetricFailing, 0)
 		})
 	}
+}
+
+func TestBackupLeavesTheSpaceThatTheNodeNeeds(t *testing.T) {
+	type space struct{ free, size uint64 } // in MiB; the backup has 100
+	for _, c := range []struct {
+		name         string
+		backup, data space
+		fits         bool
+	}{
+		{"one large disk with 7 % free", space{280_000, 4_000_000}, space{280_000, 4_000_000}, true},
+		{"one large disk close to 5 %", space{201_000, 4_000_000}, space{201_000, 4_000_000}, false},
+		{"one small disk", space{300, 2000}, space{300, 2000}, true},
+		{"one small disk, fuller", space{299, 2000}, space{299, 2000}, false},
+		{"its own disk with 2 % free", space{2000, 100_000}, space{50_000, 100_000}, true},
+		{"its own disk, nearly full", space{1100, 100_000}, space{50_000, 100_000}, false},
+		{"its own disk, and a nearly full data disk", space{2000, 100_000}, space{60, 1000}, true},
+	} {
+		s := NewScheduler(Config{Dir: "backup", DataDir: "data", Space: func(dir string) (free, size uint64, err error) {
+			d := map[string]space{"backup": c.backup, "data": c.data}[dir]
+			return d.free << 20, d.size << 20, nil
+		}})
+		if err := s.checkSpace(100 << 20); (err == nil) != c.fits {
+			t.Errorf("%s: got %v", c.name, err)
+		}
+	}
+}
+
+func TestLoweringKeepFreesAFullDisk(t *testing.T) {
+	inBubble(t, func(t *testing.T, n *fakeNode) {
+		n.start()
+		first, err := os.ReadFile(n.series().path(1, time.Now()))
+		check(t, err)
+		for number := uint64(2); number <= 5; number++ { // as if backup-keep had been 5
+			writeFile(t, n.series().path(number, time.Now()), first)
+		}
+		n.setFaults(faults{damage: true})
+		pass(2 * time.Hour)
+		n.expectFiles(1, 2, 3, 4, 5)
+		n.setFaults(faults{used: 99})
+		pass(time.Hour)
+		n.expectFiles(3, 4, 5)
+	})
 }
 
 func TestTruncatedBackupDoesNotCount(t *testing.T) {
