@@ -7,7 +7,6 @@ import (
 )
 
 // credentialText matches a secret, a token, a ticket, and the user and password of a URL.
-// No match has a quote or a backslash, so redacted JSON stays valid.
 var credentialText = regexp.MustCompile(Prefix + `\w+|` + wire.TokenPrefix + `[a-z0-9]+_\w{16,}|eyJ[\w-]+\.[\w-]+\.[\w-]*|[^\s"\\]*:[^\s"\\]*@`)
 
 // Redact removes credentials from a text, such as a token that was pasted into the wrong setting.

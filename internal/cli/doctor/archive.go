@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -67,7 +68,17 @@ func (a *archive) addMissing(name string, why error) { a.add(name, "", nil, why)
 // addJSON is add for a value, from which it removes whatever looks like a credential.
 func (a *archive) addJSON(name, about string, value any, err error) {
 	content, encoding := json.MarshalIndent(value, "", "  ")
-	a.add(name, about, []byte(secret.Redact(string(content))+"\n"), cmp.Or(err, encoding))
+	a.add(name, about, append(jsonString.ReplaceAllFunc(content, redactString), '\n'), cmp.Or(err, encoding))
+}
+
+var jsonString = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+
+// redactString redacts a JSON string in its decoded form, since an escape could split a credential.
+func redactString(quoted []byte) []byte {
+	var text string
+	_ = json.Unmarshal(quoted, &text) // it comes from json.Marshal
+	quoted, _ = json.Marshal(secret.Redact(text))
+	return quoted
 }
 
 // write writes a compressed tar archive that unpacks into one directory.

@@ -107,7 +107,7 @@ func printBundleSummary(w io.Writer, file string, m *manifest) {
 	for _, f := range m.Missing {
 		fmt.Fprintf(w, "Not collected: %s: %s\n", f.Name, render.Printable(f.Why))
 	}
-	fmt.Fprintf(w, "It leaves out %s. It does have the nodes' names, addresses and paths.\n%s\n", leftOut, addLogs)
+	fmt.Fprintf(w, "It leaves out %s. It does have the nodes' names, addresses and paths, and may name namespaces.\n%s\n", leftOut, addLogs)
 }
 
 // collect adds the files of all nodes to a.

@@ -31,7 +31,7 @@ func (e *examination) removeNames() {
 func removeHeldNames(c *wire.Cluster) {
 	for i := range c.Protection.Holds {
 		if h := &c.Protection.Holds[i]; h.Service != "" {
-			h.Service = hiddenName
+			h.Service, h.Reason = hiddenName, hiddenName // the reason names the service
 		}
 	}
 }

@@ -3,12 +3,14 @@ package doctor
 import (
 	"archive/tar"
 	"compress/gzip"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -27,7 +29,7 @@ func serveNode(t *testing.T, id string) (addr string) {
 		wire.PathUnsecured: `{"clients":[{"address":"marker","id":"marker","no_token":true}]}`,
 		wire.PathNode:      `{"id":"n1","version":"v1","future":"marker"}`,
 		wire.PathSettings:  `{"settings":[{"name":"join","value":"http://me:marker@n2"}]}`,
-		wire.PathCluster: `{"cluster_id":"c1","leader":"n1","protection":{"holds":[{"service":"marker"}]},
+		wire.PathCluster: `{"cluster_id":"c1","leader":"n1","protection":{"holds":[{"service":"marker","reason":"9 of 20 leases of service marker fell silent"}]},
 			"nodes":[{"id":"n1","role":"leader","gossip":"alive"},{"id":"n2","role":"edge","gossip":"dead","http_addr":"bad address"}]}`,
 		wire.PathMetrics: "rollcall_leases 7\nrollcall_future{room=\"marker\"} 1\n" +
 			"# TYPE rollcall_backup_interval_seconds gauge\nrollcall_backup_interval_seconds 60\n" +
@@ -124,6 +126,15 @@ func TestBundleIsBounded(t *testing.T) {
 	}
 	if _, err := readBounded(strings.NewReader(string(large) + "x")); err == nil {
 		t.Error("a response above the limit was accepted")
+	}
+}
+
+func TestRedactionSeesThroughJSONEscapes(t *testing.T) {
+	var a archive
+	a.addJSON("file", "", []string{"http://me:pass&word@n1", "failed\nme:password@n2"}, nil)
+	var got []string
+	if err := json.Unmarshal(a.manifest.Files[0].content, &got); err != nil || !slices.Equal(got, []string{"(hidden)n1", "failed\n(hidden)n2"}) {
+		t.Errorf("%v: %s", err, a.manifest.Files[0].content)
 	}
 }
 
