@@ -1,5 +1,7 @@
 package node
 
+import "errors"
+
 // CheckListenAddr checks an address of the process by the rule for the node's own addresses.
 func CheckListenAddr(setting, addr string) error { return requireHostPort(setting, addr) }
 
@@ -11,5 +13,5 @@ func CheckStart(c Config) error {
 		return err
 	}
 	_, err := c.loadCredentials()
-	return err
+	return errors.Join(err, c.checkAuditPath())
 }

@@ -97,6 +97,7 @@ func TestReloadOfABadFileKeepsTheLevel(t *testing.T) {
 		"when-removed: stay":      "want exit or wait",
 		"monitor-addr: 7703":      "want host:port",
 		"secret-file: /not/there": "/not/there",
+		"audit-log: /not/there/a": "create the directory",
 		"[":                       "read configuration",
 	} {
 		if _, err := r.reload("log-level: debug\n" + text); err == nil || !strings.Contains(err.Error(), want) {
