@@ -34,3 +34,18 @@ func TestProbeNeedsTheExpiryLoopButNoQuorum(t *testing.T) {
 		}
 	})
 }
+
+// The monitor port and the notifier outlive a node, and learn of its end a moment late.
+func TestStoppedNodeCanBeObserved(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		r := c.awaitLeader()
+		c.killNode(r)
+		if probeReturns(r) || r.Installing() || r.Applied() == 0 {
+			t.Errorf("a stopped node passes its probe, is installing (%t), or has applied %d", r.Installing(), r.Applied())
+		}
+		if _, err := r.cfg.Registry.Gather(); err != nil {
+			t.Errorf("its metrics: %v", err)
+		}
+	})
+}
