@@ -122,7 +122,8 @@ type Report struct {
 	Excluded  bool
 }
 
-// Report returns the current state. If the node deadlocks, calls block until that is detected.
+// Report returns the current state. A call may block for good if the node has deadlocked and
+// that is not detected yet.
 func (s *State) Report() Report {
 	s.mu.Lock()
 	n, idle, excluded, blocked, stagnant := s.node, s.idle, s.excluded, s.blocked, s.stagnant

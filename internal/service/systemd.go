@@ -12,6 +12,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/secret"
 )
 
 const (
@@ -132,9 +133,10 @@ func (n *Notifier) Stopping(cause error) {
 	n.stopping = true
 }
 
-// statusLine keeps the text on one line, since systemd reads each line as an assignment.
+// statusLine keeps the text on one line, since systemd reads each line as an assignment. It hides
+// credentials, because errors quote settings and every user of the machine can read the status.
 func statusLine(text string) string {
-	return "STATUS=" + strings.Join(strings.Fields(strings.ToValidUTF8(text, "?")), " ")
+	return "STATUS=" + strings.Join(strings.Fields(strings.ToValidUTF8(secret.Redact(text), "?")), " ")
 }
 
 // sendLocked sends one message and reports whether that succeeded. A socket that nobody reads

@@ -16,8 +16,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api"
-	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/internal/service"
 	"github.com/rollcall/rollcall/internal/settings"
 )
@@ -85,10 +85,7 @@ func (r *reloader) reload() {
 	}
 	if err != nil {
 		r.success.Set(0)
-		var text strings.Builder
-		command.ReportError(&text, err) // cuts out a secret that was given instead of its file
-		r.report(slog.LevelError, "the configuration was not reloaded, and all settings stay as they are",
-			"error", strings.TrimSpace(strings.TrimPrefix(text.String(), "rollcall:")))
+		r.report(slog.LevelError, "the configuration was not reloaded, and all settings stay as they are", "error", secret.Redact(err.Error()))
 		return
 	}
 	r.mu.Lock()
