@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"crypto/rand"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -89,9 +91,9 @@ func TestReloadIsLoggedAtEveryLevel(t *testing.T) {
 		}
 		hangUp(t)
 	}
-	reload("secret-file: " + secret.Prefix + strings.Repeat("x", 43))
-	if line := p.awaitLog("the configuration was not reloaded.*")[0]; strings.Contains(line, "xxxxxxxxxx") {
-		t.Errorf("the log shows a secret: %s", line)
+	reload("tls-cert: /dev/null\ntls-key: " + secret.Prefix + strings.Repeat("x", 43))
+	if line := p.awaitLog("the configuration was not reloaded.*")[0]; !strings.Contains(line, "(hidden)") || strings.Contains(line, "xxxxxxxxxx") {
+		t.Errorf("want the secret hidden in %s", line)
 	}
 	p.checkMetric("rollcall_config_reload_success 0")
 	reload("owner-rate: 4\nedge: true\n")
@@ -104,7 +106,8 @@ func TestRemovalOutlastsARestart(t *testing.T) {
 	if err := markRemoved(dir); err != nil {
 		t.Fatal(err)
 	}
-	if _, errOut := rollcall.Run(t, exit.Failed, "server", "--data-dir", dir); !strings.Contains(errOut, "empty data directory") {
+	if _, errOut := rollcall.Run(t, exit.Failed, "server", "--data-dir", dir); !strings.Contains(errOut, "empty data directory") ||
+		!strings.Contains(errOut, "delete that file") {
 		t.Errorf("no remedy in %s", errOut)
 	}
 	p := startInProcess(t, "--data-dir", dir, "--when-removed", "wait", "--log-level", "info")
@@ -112,4 +115,28 @@ func TestRemovalOutlastsARestart(t *testing.T) {
 	hangUp(t)
 	p.awaitLog("no configuration file")
 	p.checkMetric("rollcall_removed 1")
+}
+
+// Every user of the machine can read the status of a unit.
+func TestStatusOfAFailedStartHasNoSecret(t *testing.T) {
+	name := "@rollcall-test-" + rand.Text()
+	socket, err := net.ListenPacket("unixgram", name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+	t.Setenv("NOTIFY_SOCKET", name)
+	rollcall.Run(t, exit.Usage, "server", "--data-dir", t.TempDir(), "--tls-cert", os.DevNull, "--tls-key", secret.Prefix+strings.Repeat("x", 43))
+	_ = socket.SetReadDeadline(time.Now().Add(time.Minute))
+	message := ""
+	for buffer := make([]byte, 4096); !strings.Contains(message, "STATUS=failed"); {
+		n, _, err := socket.ReadFrom(buffer)
+		if err != nil {
+			t.Fatal(err)
+		}
+		message = string(buffer[:n])
+	}
+	if !strings.Contains(message, "(hidden)") || strings.Contains(message, "xxxxxxxxxx") {
+		t.Errorf("want the secret hidden in %s", message)
+	}
 }
