@@ -23,7 +23,7 @@ func (n *Node) clusterState() telemetry.ClusterState {
 	if status := n.raftStatus.Load(); status != nil {
 		s.Voters = len(status.voters)
 		if n.serving.Load() != 0 && leader == n.serverID {
-			s.HealthyVoters = n.countHealthy(status.voters)
+			s.HealthyVoters, s.VoterHealth = n.voterHealth(status.voters)
 			// A new leader has not heard from its followers yet.
 			s.KnowsHealth = s.HealthyVoters == s.Voters || time.Since(*n.metrics.servingSince.Load()) > healthyStaleness
 		}
@@ -31,16 +31,21 @@ func (n *Node) clusterState() telemetry.ClusterState {
 	return s
 }
 
-// countHealthy returns how many voters are healthy, as the serving leader sees them.
-func (n *Node) countHealthy(voters []string) (healthy int) {
+// voterHealth returns how many voters are healthy and which, as the serving leader sees them.
+// If two incarnations of a node vote, its name is healthy only if both are.
+func (n *Node) voterHealth(voters []string) (healthy int, byName map[string]bool) {
 	members := n.gossip.Members()
+	byName = make(map[string]bool, len(voters))
 	for _, id := range voters {
 		left := slices.ContainsFunc(members, func(m gossip.Member) bool { return m.Status == gossip.StatusLeft && serverOf(&m) == id })
-		if id == n.serverID || !left && n.serverStaleness(id) <= healthyStaleness.Milliseconds() {
+		ok := id == n.serverID || !left && n.serverStaleness(id) <= healthyStaleness.Milliseconds()
+		if ok {
 			healthy++
 		}
+		other, seen := byName[nodeOf(id)]
+		byName[nodeOf(id)] = ok && (other || !seen)
 	}
-	return healthy
+	return healthy, byName
 }
 
 // countForeign returns how many nodes of other clusters are live in gossip or among the refused servers.

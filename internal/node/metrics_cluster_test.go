@@ -65,6 +65,8 @@ func health(voters, healthy, tolerance float64) samples {
 	return samples{"has_leader": 1, "voters": voters, "voters_healthy": healthy, "failure_tolerance": tolerance}
 }
 
+func voterHealthy(r *runningNode) string { return fmt.Sprintf("voter_healthy{voter=%q}", r.name) }
+
 func TestMetricsDescribeASingleNode(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, Version: "1.2\xff"})
@@ -99,8 +101,11 @@ func TestHealthMetricsNoticeALostVoter(t *testing.T) {
 				leader, follower := c.awaitLeader(), c.anyFollower()
 				c.scrape(leader).want(c.t, health(3, 3, 1))
 				c.scrape(follower).want(c.t, health(3, absent, absent))
+				c.scrape(leader).want(c.t, samples{voterHealthy(leader): 1, voterHealthy(follower): 1})
+				c.scrape(follower).want(c.t, samples{voterHealthy(leader): absent, voterHealthy(follower): absent})
 				lose(c, follower)
 				c.scrape(leader).want(c.t, health(3, 2, 0))
+				c.scrape(leader).want(c.t, samples{voterHealthy(leader): 1, voterHealthy(follower): 0})
 			})
 		})
 	}
@@ -116,6 +121,7 @@ func TestHealthMetricsOfFiveVotersAndAnEdge(t *testing.T) {
 		c.awaitReady()
 		leader := c.awaitLeader()
 		c.scrape(edge).want(c.t, health(5, absent, absent))
+		c.scrape(leader).want(c.t, samples{voterHealthy(edge): absent})
 		alive := 5.0
 		for _, r := range c.nodes {
 			if r != leader && r != edge && alive >= 3 {

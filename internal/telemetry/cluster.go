@@ -14,6 +14,7 @@ var (
 	hasLeader    = describe("has_leader", "1 while this node knows a leader, else 0.")
 	voters       = describe("voters", "Voters in Raft's configuration, as this node knows it.")
 	healthy      = describe("voters_healthy", "Voters that have not announced a stop and have confirmed within 3 s that they are up to date, including the leader. Only the serving leader has it.")
+	voterHealthy = describe("voter_healthy", "1 if the voter with this node name counts in rollcall_voters_healthy, else 0. Only the serving leader has it.", "voter")
 	tolerance    = describe("failure_tolerance", "How many more voters may fail before the majority is lost; never below 0. Only the serving leader has it.")
 	foreignNodes = describe("foreign_nodes", "Nodes of another cluster that are alive in gossip, or with which a peer connection was refused in the last minute. Nodes with another secret cannot be identified and do not count.")
 	commitAge    = describe("last_commit_age_seconds", "Time since this node last applied a committed entry; an idle leader commits one every 10 s. "+
@@ -29,7 +30,8 @@ type ClusterState struct {
 	HasLeader     bool
 	Voters        int
 	HealthyVoters int
-	KnowsHealth   bool // HealthyVoters is valid
+	VoterHealth   map[string]bool // by node name
+	KnowsHealth   bool            // HealthyVoters and VoterHealth are valid
 	ForeignNodes  int
 	CommitAge     time.Duration
 	Rules         uint32
@@ -40,7 +42,7 @@ type Cluster func() ClusterState
 
 // Describe implements prometheus.Collector.
 func (Cluster) Describe(ch chan<- *prometheus.Desc) {
-	send(ch, buildInfo, clusterInfo, hasLeader, voters, healthy, tolerance, foreignNodes, commitAge, rulesLevel, rulesSupported)
+	send(ch, buildInfo, clusterInfo, hasLeader, voters, healthy, voterHealthy, tolerance, foreignNodes, commitAge, rulesLevel, rulesSupported)
 }
 
 // Collect implements prometheus.Collector.
@@ -50,18 +52,24 @@ func (read Cluster) Collect(ch chan<- prometheus.Metric) {
 	if s.ClusterID != "" {
 		ch <- gauge(clusterInfo, 1, s.ClusterID, s.Node)
 	}
-	led := 0
-	if s.HasLeader {
-		led = 1
-	}
-	ch <- gauge(hasLeader, led)
+	ch <- gauge(hasLeader, oneIf(s.HasLeader))
 	ch <- gauge(voters, s.Voters)
 	if s.KnowsHealth {
 		ch <- gauge(healthy, s.HealthyVoters)
 		ch <- gauge(tolerance, max(0, s.HealthyVoters-(s.Voters/2+1)))
+		for name, ok := range s.VoterHealth {
+			ch <- gauge(voterHealthy, oneIf(ok), name)
+		}
 	}
 	ch <- gauge(foreignNodes, s.ForeignNodes)
 	ch <- gauge(commitAge, s.CommitAge.Seconds())
 	ch <- gauge(rulesLevel, s.Rules)
 	ch <- gauge(rulesSupported, uint32(registry.LatestRules))
+}
+
+func oneIf(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
 }
