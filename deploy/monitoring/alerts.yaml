@@ -18,19 +18,9 @@ groups:
       - record: job:rollcall_voters_unhealthy:max
         expr: max by (job) (rollcall_voters - rollcall_voters_healthy)
 
-      # By name, because a pod comes back with another address.
-      - record: job_node:rollcall_ready:max
-        expr: max by (job, node) (rollcall_cluster_info and on (job, instance) rollcall_ready == 1)
-
-      # A rolling restart keeps one voter down for as long as it lasts, but never the same one.
-      # So this subtracts the nodes that were ready a short time ago, until the alert fires.
-      - record: job:rollcall_voters_down:max
-        expr: |
-          job:rollcall_voters_unhealthy:max - (
-            count by (job) (max_over_time(job_node:rollcall_ready:max[3m]) unless job_node:rollcall_ready:max)
-            unless on (job) ALERTS{alertname="RollcallVoterDown", alertstate="firing"}
-          )
-          or job:rollcall_voters_unhealthy:max
+      # One series per voter, whichever node leads.
+      - record: job_voter:rollcall_voter_healthy:min
+        expr: min by (job, voter) (rollcall_voter_healthy)
 
       - record: instance:rollcall_unready:up
         expr: |
@@ -46,15 +36,27 @@ groups:
           summary: "{{ $labels.job }} has no leader, or none of its nodes responds."
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnoleader
 
+      # During an upgrade, a node that is ready but too old to have the metric may be the current one.
       - alert: RollcallCommitsStalled
         expr: |
           min by (job) (rollcall_last_commit_age_seconds) > 60
+          unless on (job) (rollcall_ready == 1 unless rollcall_last_commit_age_seconds)
           unless on (job) ALERTS{alertname="RollcallNoLeader", alertstate="firing"}
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has committed nothing for {{ $value | humanizeDuration }}."
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallcommitsstalled
+
+      - alert: RollcallExpirySuspended
+        expr: |
+          sum by (job) (rate(rollcall_expiry_suspended_seconds_total[5m])) > 0.5
+          unless on (job) ALERTS{alertname=~"RollcallNoLeader|RollcallCommitsStalled", alertstate="firing"}
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} expires no lease most of the time, because its commits are slow."
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallexpirysuspended
 
       - alert: RollcallSecondCluster
         expr: |
@@ -66,13 +68,14 @@ groups:
           summary: "{{ $labels.job }} has nodes of two clusters, or sees a node of another cluster."
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallsecondcluster
 
-      # The median ignores the moments in which the scrapes of two nodes disagree.
+      # The average also catches a voter that is healthy only for moments. A rolling restart
+      # may keep one voter down for as long as it lasts, but never the same one.
       - alert: RollcallVoterDown
-        expr: quantile_over_time(0.5, job:rollcall_voters_down:max[1m]) > 0
-        for: 2m
+        expr: avg_over_time(job_voter:rollcall_voter_healthy:min[2m]) < 0.5
+        for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "A voter of {{ $labels.job }} is down or cannot keep up."
+          summary: "Voter {{ $labels.voter }} of {{ $labels.job }} is down or cannot keep up."
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallvoterdown
 
       - alert: RollcallNoFailureTolerance
@@ -202,12 +205,13 @@ groups:
             "namespace", "$1", "exported_namespace", "(.+)"), "service", "$1", "exported_service", "(.+)"))
 
       - record: job:rollcall_leases_held:max
-        expr: max by (job) (rollcall_leases_held and on (job, instance) instance:rollcall_current:age_seconds)
+        expr: max by (job) (rollcall_leases_held and on (job, instance) rollcall_ready == 1)
 
       - record: job:rollcall_dead_letters:max
-        expr: max by (job) (rollcall_dead_letters and on (job, instance) instance:rollcall_current:age_seconds)
+        expr: max by (job) (rollcall_dead_letters and on (job, instance) rollcall_ready == 1)
 
       # It takes a recent expiry to begin, and then lasts until an instance is alive.
+      # The range of ALERTS carries it across a restart of Prometheus.
       - alert: RollcallServiceDown
         expr: |
           last_over_time(job_service:rollcall_service_alive:max[5m]) == 0
@@ -215,7 +219,7 @@ groups:
             label_replace(label_replace(
               increase(rollcall_service_expired_total[5m]) > 0,
               "namespace", "$1", "exported_namespace", "(.+)"), "service", "$1", "exported_service", "(.+)")
-            or ALERTS{alertname="RollcallServiceDown", alertstate="firing"}
+            or last_over_time(ALERTS{alertname="RollcallServiceDown", alertstate="firing"}[15m])
           )
         for: 2m
         labels: {severity: warning}

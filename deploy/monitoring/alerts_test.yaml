@@ -77,10 +77,14 @@ tests:
     interval: 1m
     input_series:
       - {series: 'rollcall_has_leader{job="a", instance="n1"}', values: 1x10}
+      - {series: 'rollcall_ready{job="a", instance="n1"}', values: 1x10}
       - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n1"}', values: 1x4 60+60x5}
       # Only one node is behind.
       - {series: 'rollcall_last_commit_age_seconds{job="b", instance="n1"}', values: 9x10}
       - {series: 'rollcall_last_commit_age_seconds{job="b", instance="n2"}', values: 0+60x10}
+      # Only the node that is behind has been upgraded to a version with the metric.
+      - {series: 'rollcall_last_commit_age_seconds{job="c", instance="n1"}', values: 0+60x10}
+      - {series: 'rollcall_ready{job="c", instance="n2"}', values: 1x10}
     alert_rule_test:
       - {eval_time: 6m, alertname: RollcallCommitsStalled}
       - eval_time: 7m
@@ -90,6 +94,24 @@ tests:
             exp_annotations:
               summary: "a has committed nothing for 3m 0s."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallcommitsstalled
+
+  - name: slow commits suspend expiry, whichever node leads
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_expiry_suspended_seconds_total{job="a", instance="n1"}', values: 0x5 60+60x4 300x15}
+      - {series: 'rollcall_expiry_suspended_seconds_total{job="a", instance="n2"}', values: 0x10 60+60x4 300x10}
+      # One stall of two minutes.
+      - {series: 'rollcall_expiry_suspended_seconds_total{job="b", instance="n1"}', values: 0x11 60 120x13}
+    alert_rule_test:
+      - {eval_time: 12m, alertname: RollcallExpirySuspended}
+      - eval_time: 14m
+        alertname: RollcallExpirySuspended
+        exp_alerts:
+          - exp_labels: {severity: critical, job: a}
+            exp_annotations:
+              summary: "a expires no lease most of the time, because its commits are slow."
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallexpirysuspended
+      - {eval_time: 19m, alertname: RollcallExpirySuspended}
 
   - name: a second cluster
     interval: 1m
@@ -118,30 +140,30 @@ tests:
               summary: "b has nodes of two clusters, or sees a node of another cluster."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallsecondcluster
 
-  - name: a stopped voter fires once, through changes of the leader and the stop of an edge
+  - name: a stopped voter fires once, through changes of the leader
     interval: 1m
     input_series:
       - {series: 'up{job="a", instance="n3"}', values: 1x4 0x39 1x5}
       - {series: 'rollcall_ready{job="a", instance="n3"}', values: 1x4 stale _x39 1x5}
-      - {series: 'rollcall_cluster_info{job="a", instance="n3", node="n3"}', values: 1x4 stale _x39 1x5}
-      - {series: 'rollcall_ready{job="a", instance="edge"}', values: 1x19 stale}
-      - {series: 'rollcall_cluster_info{job="a", instance="edge", node="edge"}', values: 1x19 stale}
       - {series: 'rollcall_has_leader{job="a", instance="n1"}', values: 1x50}
       - {series: 'rollcall_voters{job="a", instance="n1"}', values: 3x50}
       - {series: 'rollcall_voters{job="a", instance="n2"}', values: 3x50}
       # The leader changes while the alert is pending, and again while it fires.
       - {series: 'rollcall_voters_healthy{job="a", instance="n1"}', values: 3x4 2x3 stale _x5 2x29 3x5}
       - {series: 'rollcall_voters_healthy{job="a", instance="n2"}', values: _x9 2x5 stale}
+      - {series: 'rollcall_voter_healthy{job="a", instance="n1", voter="n3"}', values: 1x4 0x3 stale _x5 0x29 1x5}
+      - {series: 'rollcall_voter_healthy{job="a", instance="n2", voter="n3"}', values: _x9 0x5 stale}
+      - {series: 'rollcall_voter_healthy{job="a", instance="n1", voter="n2"}', values: 1x8 stale _x5 1x35}
       - {series: 'rollcall_failure_tolerance{job="a", instance="n1"}', values: 1x4 0x3 stale _x5 0x29 1x5}
       - {series: 'rollcall_failure_tolerance{job="a", instance="n2"}', values: _x9 0x5 stale}
     alert_rule_test:
-      - {eval_time: 9m, alertname: RollcallVoterDown}
-      - eval_time: 10m30s
+      - {eval_time: 10m30s, alertname: RollcallVoterDown}
+      - eval_time: 11m
         alertname: RollcallVoterDown
         exp_alerts:
-          - exp_labels: {severity: warning, job: a}
+          - exp_labels: {severity: warning, job: a, voter: n3}
             exp_annotations:
-              summary: "A voter of a is down or cannot keep up."
+              summary: "Voter n3 of a is down or cannot keep up."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallvoterdown
       - {eval_time: 46m, alertname: RollcallVoterDown}
       - {eval_time: 34m, alertname: RollcallNoFailureTolerance}
@@ -164,28 +186,43 @@ tests:
     input_series:
       - {series: 'rollcall_voters{job="a", instance="n1"}', values: 3x130}
       - {series: 'rollcall_voters{job="a", instance="n2"}', values: 3x130}
-      - {series: 'rollcall_voters_healthy{job="a", instance="n1"}', values: 2x3 stale}
-      - {series: 'rollcall_voters_healthy{job="a", instance="n2"}', values: _x6 2x124}
+      - {series: 'rollcall_voter_healthy{job="a", instance="n1", voter="n3"}', values: 0x3 stale}
+      - {series: 'rollcall_voter_healthy{job="a", instance="n2", voter="n3"}', values: _x6 0x124}
       - {series: 'rollcall_failure_tolerance{job="a", instance="n1"}', values: 0x3 stale}
       - {series: 'rollcall_failure_tolerance{job="a", instance="n2"}', values: _x6 0x124}
     promql_expr_test:
       - expr: count(ALERTS{alertname="RollcallVoterDown", alertstate="firing"}) # on time
-        eval_time: 2m
+        eval_time: 5m
         exp_samples: [{labels: "{}", value: 1}]
       - expr: count(count_over_time(ALERTS{alertstate="firing"}[1m])) # so is RollcallNoFailureTolerance
         eval_time: 30m
         exp_samples: [{labels: "{}", value: 2}]
 
+  - name: a voter that is healthy only for moments fires until it is removed
+    interval: 15s
+    input_series:
+      - {series: 'rollcall_voter_healthy{job="a", instance="n1", voter="n3"}', values: 0x9 1 0x9 1 0x9 stale}
+      # This one only misses a scrape at times.
+      - {series: 'rollcall_voter_healthy{job="a", instance="n1", voter="n2"}', values: 1 1 0 1 1 1 0 1 1 1 0 1 1 1 0 1 1 1 0 1 1 1 0 1 1 1 0 1x15}
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: RollcallVoterDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: a, voter: n3}
+            exp_annotations:
+              summary: "Voter n3 of a is down or cannot keep up."
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallvoterdown
+      - {eval_time: 10m, alertname: RollcallVoterDown}
+
   - name: a slow rolling restart of pods fires nothing, though a voter is down at every scrape
     interval: 1m
     input_series:
       # Each pod is away for four minutes, and returns with another address.
-      - {series: 'rollcall_cluster_info{job="a", instance="10.0.0.1", node="n1"}', values: 1x4 stale}
-      - {series: 'rollcall_cluster_info{job="a", instance="10.0.0.2", node="n2"}', values: 1x8 stale}
-      - {series: 'rollcall_cluster_info{job="a", instance="10.0.0.3", node="n3"}', values: 1x12 stale}
-      - {series: 'rollcall_cluster_info{job="a", instance="10.0.1.1", node="n1"}', values: _x9 1x30}
-      - {series: 'rollcall_cluster_info{job="a", instance="10.0.1.2", node="n2"}', values: _x13 1x30}
-      - {series: 'rollcall_cluster_info{job="a", instance="10.0.1.3", node="n3"}', values: _x17 1x30}
+      - {series: 'rollcall_voter_healthy{job="a", instance="10.0.0.3", voter="n1"}', values: 1x4 0x3 1x3 stale}
+      - {series: 'rollcall_voter_healthy{job="a", instance="10.0.0.3", voter="n2"}', values: 1x8 0x3 stale}
+      - {series: 'rollcall_voter_healthy{job="a", instance="10.0.0.3", voter="n3"}', values: 1x12 stale}
+      - {series: 'rollcall_voter_healthy{job="a", instance="10.0.1.1", voter="n2"}', values: _x13 1x26}
+      - {series: 'rollcall_voter_healthy{job="a", instance="10.0.1.1", voter="n3"}', values: _x13 0x3 1x22}
       - {series: 'rollcall_ready{job="a", instance="10.0.0.1"}', values: 1x4 stale}
       - {series: 'rollcall_ready{job="a", instance="10.0.0.2"}', values: 1x8 stale}
       - {series: 'rollcall_ready{job="a", instance="10.0.0.3"}', values: 1x12 stale}
@@ -357,6 +394,21 @@ tests:
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
       - {eval_time: 35m, alertname: RollcallServiceDown}
 
+  - name: a service is still down after Prometheus was stopped for ten minutes
+    interval: 1m
+    input_series:
+      - {series: 'ALERTS{alertname="RollcallServiceDown", alertstate="firing", job="a", namespace="shop", service="web"}', values: 1}
+      - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n1"}', values: _x10 1x10}
+      - {series: 'rollcall_service_alive{job="a", instance="n1", namespace="shop", service="web"}', values: _x10 0x10}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: RollcallServiceDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
+            exp_annotations:
+              summary: "Instances of shop/web in a have expired, and none is alive."
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
+
   - name: the target has labels named namespace and service
     interval: 1m
     input_series:
@@ -376,8 +428,8 @@ tests:
   - name: a hold fires at once, but not when a node replays it
     interval: 1m
     input_series:
-      - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n1"}', values: 1x20}
-      - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n2"}', values: 1x14 600 1x4}
+      - {series: 'rollcall_ready{job="a", instance="n1"}', values: 1x20}
+      - {series: 'rollcall_ready{job="a", instance="n2"}', values: 1x14 0 1x4}
       - {series: 'rollcall_leases_held{job="a", instance="n1"}', values: 0x4 40 0x14}
       - {series: 'rollcall_leases_held{job="a", instance="n2"}', values: 0x4 40 0x8 40 0x4}
     alert_rule_test:
@@ -414,7 +466,7 @@ tests:
       - {series: 'rollcall_mail_limit_bytes{job="a", instance="n1"}', values: 100x80}
       - {series: 'rollcall_mail_bytes{job="b", instance="n1"}', values: 70x80}
       - {series: 'rollcall_mail_limit_bytes{job="b", instance="n1"}', values: 100x80}
-      - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n1"}', values: 1x80}
+      - {series: 'rollcall_ready{job="a", instance="n1"}', values: 1x80}
       - {series: 'rollcall_dead_letters{job="a", instance="n1"}', values: 5x9 8x70}
     alert_rule_test:
       - eval_time: 10m

@@ -101,10 +101,14 @@ func reserveAddr(t *testing.T, ports *localcluster.Ports) string {
 	return localcluster.Loopback(port)
 }
 
-// command returns a client command for a secured cluster.
+// command returns a client command for the cluster.
 func (c *cluster) command(args ...string) *exec.Cmd {
+	var addrs []string
+	for _, n := range c.Nodes {
+		addrs = append(addrs, n.HTTP)
+	}
 	cmd := localcluster.Command(rollcall, args...)
-	cmd.Env = append(cmd.Env, "ROLLCALL_ADDR="+strings.Join(c.targets, ","), "ROLLCALL_TOKEN="+c.token)
+	cmd.Env = append(cmd.Env, "ROLLCALL_ADDR="+strings.Join(addrs, ","), "ROLLCALL_TOKEN="+c.token)
 	return cmd
 }
 

@@ -38,7 +38,7 @@ func TestPrometheusWatchesRealClusters(t *testing.T) {
 	for _, s := range scenarios {
 		running.Go(func() {
 			t.Run(s.name, func(t *testing.T) {
-				m.awaitData(t, fmt.Sprintf(`count by (job) (job_node:rollcall_ready:max{job=%q}) == 3 and job:rollcall_voters_unhealthy:max == 0`, s.job))
+				m.awaitData(t, fmt.Sprintf(`sum(job_voter:rollcall_voter_healthy:min{job=%q}) == 3`, s.job))
 				s.run(t, m, s.cluster)
 			})
 		})
@@ -78,13 +78,19 @@ func restartEachNode(t *testing.T, m *monitor, c *cluster) {
 	m.checkQuiet(t, c)
 }
 
-// stopVoter stops the leader, so that another node has to report it.
+// stopVoter stops the leader, so that another node has to report it. The leader changes
+// again while the alert is pending, which must not restart its delay.
 func stopVoter(t *testing.T, m *monitor, c *cluster) {
 	n := c.Nodes[c.leader(t)]
 	n.Stop(stopTimeout)
-	m.await(t, c, "firing RollcallVoterDown")
+	since := fmt.Sprintf(`ALERTS_FOR_STATE{alertname="RollcallVoterDown", job=%q, voter=%q}`, c.job, n.Name)
+	m.awaitData(t, since)
+	c.run(t, "cluster", "transfer")
+	m.await(t, c, "firing RollcallVoterDown "+n.Name)
+	m.awaitData(t, fmt.Sprintf(`count(min_over_time(rollcall_voter_healthy{job=%q, voter=%q}[1h]) == 0) >= 2`, c.job, n.Name))
+	m.awaitData(t, "changes("+since+"[1h]) == 0")
 	check(t, n.Start())
-	m.await(t, c, "resolved RollcallVoterDown")
+	m.await(t, c, "resolved RollcallVoterDown "+n.Name)
 	m.checkQuiet(t, c)
 }
 

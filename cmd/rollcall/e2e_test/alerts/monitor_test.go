@@ -137,7 +137,7 @@ func (m *monitor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer m.mu.Unlock()
 	for _, alert := range message.Alerts {
 		l := alert.Labels
-		words := strings.Fields(strings.Join([]string{alert.Status, l["alertname"], l["service"]}, " "))
+		words := strings.Fields(strings.Join([]string{alert.Status, l["alertname"], l["service"], l["voter"]}, " "))
 		m.received[l["job"]] = append(m.received[l["job"]], strings.Join(words, " "))
 	}
 }
