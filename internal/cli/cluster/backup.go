@@ -44,14 +44,14 @@ after it is complete, synced to disk and verified.`,
 		}
 		return c.saveToFile(cmd, r, args[0])
 	})
-	cmd.Flags().BoolVar(&c.verify, "verify", false, "only verify a file; needs no cluster")
+	cmd.Flags().BoolVar(&c.verify, "verify", false, "only verify a file, or list the backups in a directory; needs no cluster")
 	cmd.Flags().StringVar(&c.consistency, "consistency", "linearizable", "linearizable: includes every acknowledged write; local: the state of one node, even without a quorum")
 	return cmd
 }
 
 // verifyFile checks a backup and prints what it holds.
 func (c *backupCommand) verifyFile(cmd *cobra.Command, name string) error {
-	b, err := checkBackupFile(cmd.Context(), name)
+	b, err := checkBackupFile(cmd, name)
 	if err != nil {
 		return err
 	}
@@ -82,13 +82,16 @@ func byteSize(n int64) string {
 }
 
 // checkBackupFile reads a whole backup and checks it.
-func checkBackupFile(ctx context.Context, name string) (wire.Backup, error) {
+func checkBackupFile(cmd *cobra.Command, name string) (wire.Backup, error) {
+	if info, err := os.Stat(name); err == nil && info.IsDir() {
+		return wire.Backup{}, refuseDirectory(cmd.ErrOrStderr(), name)
+	}
 	f, err := os.Open(name)
 	if err != nil {
 		return wire.Backup{}, err
 	}
 	defer f.Close()
-	b, err := backup.Verify(ctx, f)
+	b, err := backup.Verify(cmd.Context(), f)
 	if err != nil {
 		return wire.Backup{}, fmt.Errorf("%s: %w", name, err)
 	}
@@ -153,14 +156,15 @@ TTL; all later changes are lost. New revisions, epochs and offsets are greater t
 watch starts over. The command and the node both verify the file first; if it is damaged, nothing changes.
 The cluster keeps its tokens and revocations, and adds the tokens that only the backup has.
 If standard input is a terminal, the command asks for confirmation. Otherwise it continues, unless standard input has a
-line other than yes.`,
+line other than yes.
+Given a directory, the command lists the backups in it and restores none.`,
 	}, c.restoreBackup, &c.Confirmation)
 	cmd.Flags().BoolVar(&c.force, "force", false, "accept a backup of another cluster, even if this cluster has data that would be lost")
 	return cmd
 }
 
 func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, args []string) error {
-	b, err := checkBackupFile(cmd.Context(), args[0])
+	b, err := checkBackupFile(cmd, args[0])
 	if err != nil {
 		return err
 	}

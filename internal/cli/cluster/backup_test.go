@@ -13,10 +13,12 @@ import (
 	"testing"
 )
 
+const futureContent = "records of an unknown kind"
+
 // futureBackup wraps a header in the envelope that all formats share.
 func futureBackup(header []byte) []byte {
 	be, table := binary.BigEndian, crc32.MakeTable(crc32.Castagnoli)
-	magic, content := []byte("ROLLSNAP"), []byte("records of an unknown kind")
+	magic, content := []byte("ROLLSNAP"), []byte(futureContent)
 	return slices.Concat(magic, be.AppendUint32(nil, uint32(len(header)+4)),
 		be.AppendUint32(header, crc32.Checksum(slices.Concat(magic, header), table)),
 		be.AppendUint32(content, crc32.Checksum(content, table)))

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -183,6 +184,8 @@ func testBackups(t *testing.T, k *kubelet) {
 	pod := r.awaitPods(1, pods...)[0]
 	_, err := pod.exec(r.token, "heartbeat", "kept", "--token-file", "/dev/stdin")
 	wantRefusal(t, err, "exit status 3")
+	_, err = pod.exec("", "cluster", "backup", "--verify", "/backups")
+	wantRefusal(t, err, path.Base(saved[1]))
 	r.rollcall(pod, "cluster", "restore", saved[1], "--yes")
 	r.rollcall(pod, "heartbeat", "kept")
 }
