@@ -184,7 +184,7 @@ func testBackups(t *testing.T, k *kubelet) {
 	pod := r.awaitPods(1, pods...)[0]
 	_, err := pod.exec(r.token, "heartbeat", "kept", "--token-file", "/dev/stdin")
 	wantRefusal(t, err, "exit status 3")
-	_, err = pod.exec("", "cluster", "backup", "--verify", "/backups")
+	_, err = pod.exec("", "cluster", "restore", "/backups")
 	wantRefusal(t, err, path.Base(saved[1]))
 	r.rollcall(pod, "cluster", "restore", saved[1], "--yes")
 	r.rollcall(pod, "heartbeat", "kept")
