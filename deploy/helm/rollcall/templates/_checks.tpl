@@ -28,7 +28,7 @@
 {{- $name := include "rollcall.name" . }}
 {{- $namespace := .Release.Namespace }}
 {{- with lookup "apps/v1" "StatefulSet" $namespace $name }}
-  {{- if ne (dig "metadata" "annotations" "checksum/claims" "" .) (include "rollcall.claims" $ | sha256sum) }}
+  {{- if ne (dig "metadata" "annotations" "checksum/claims" "" .) (include "rollcall.claims" $ | fromYamlArray | toJson | sha256sum) }}
     {{- $then := "Existing volumes keep their size and class" }}
     {{- if and $.Values.backups.enabled (eq (len .spec.volumeClaimTemplates) 1) }}
       {{- /* The controller stops at the first pod that lacks a volume, and recreates none after it. */}}

@@ -17,7 +17,7 @@ metadata:
   labels:
     {{- include "rollcall.labels" . | nindent 4 }}
   annotations:
-    checksum/claims: {{ include "rollcall.claims" . | sha256sum | quote }}
+    checksum/claims: {{ include "rollcall.claims" . | fromYamlArray | toJson | sha256sum | quote }}
 spec:
   replicas: {{ int .Values.replicas }}
   serviceName: {{ $name }}-nodes
