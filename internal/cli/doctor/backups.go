@@ -32,6 +32,9 @@ type backupStatus struct {
 
 // queryBackups sets v.backups if the node makes scheduled backups and shows its metrics.
 func (v *endpointReport) queryBackups(ctx context.Context, r *command.Client) {
+	if a := v.access; a != nil && a.Token != nil && len(a.Token.Namespaces) > 0 {
+		return // the node would refuse, and write an audit record
+	}
 	text, err := fetch(ctx, r, wire.PathMetrics)
 	if err != nil {
 		return

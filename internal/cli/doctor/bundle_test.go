@@ -138,6 +138,20 @@ func TestRedactionSeesThroughJSONEscapes(t *testing.T) {
 	}
 }
 
+func TestDoctorAsksForNoMetricsWithATenantsToken(t *testing.T) {
+	r, err := (&doctorCommand{}).openEndpoint(serveNode(t, "n1"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	for _, namespaces := range [][]string{nil, {"tenant"}} {
+		v := &endpointReport{access: &wire.Access{Token: &wire.Token{Namespaces: namespaces}}}
+		if v.queryBackups(t.Context(), r); (v.backups != nil) != (namespaces == nil) {
+			t.Errorf("namespaces %v: got %+v", namespaces, v.backups)
+		}
+	}
+}
+
 func TestDoctorWarnsOfBackups(t *testing.T) {
 	recent, old := time.Now().Add(-90*time.Minute), time.Now().Add(-3*time.Hour)
 	for want, status := range map[string]backupStatus{
