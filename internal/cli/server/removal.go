@@ -29,8 +29,7 @@ func isExcluded(err error) bool {
 func checkNotRemoved(dataDir string) error {
 	path := filepath.Join(dataDir, removedName)
 	if info, err := os.Lstat(path); dataDir != "" && err == nil && info.Mode().IsRegular() {
-		return fmt.Errorf("%w, as %s records: to add it again, start it with an empty data directory; "+
-			"to rescue its data after the cluster was lost, delete that file", membership.ErrRemoved, path)
+		return fmt.Errorf("%w, as %s records: to add it again, start it with an empty data directory", membership.ErrRemoved, path)
 	}
 	return nil
 }
