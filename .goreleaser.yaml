@@ -50,9 +50,10 @@ nfpms:
       Processes, devices or players hold leases and renew them. A Raft cluster
       expires the silent ones on time and records why.
     mtime: '{{ .Env.DIST_DATE }}'
+    deb: {predepends: [passwd]} # preinstall.sh runs before ordinary dependencies are installed
     rpm: {buildhost: localhost}
     overrides: # useradd, and the kill of ExecReload
-      deb: {dependencies: [passwd, procps]}
+      deb: {dependencies: [procps]}
       rpm: {dependencies: [/usr/sbin/useradd, /usr/bin/kill]}
     scripts:
       preinstall: deploy/package/preinstall.sh
