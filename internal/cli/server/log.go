@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/logqueue"
+	"github.com/rollcall/rollcall/internal/service"
 	"github.com/rollcall/rollcall/internal/settings"
 )
 
@@ -23,7 +24,7 @@ const logFlushTimeout = 2 * time.Second
 func runWithLog(cmd *cobra.Command, s *settings.Server, newLogger func(io.Writer) (*slog.Logger, error), run func() error) error {
 	defer command.DiscardSignal(syscall.SIGPIPE)()
 
-	stdout, stderr := logqueue.New(cmd.OutOrStdout()), logqueue.New(cmd.ErrOrStderr())
+	stdout, stderr := logqueue.New(cmd.OutOrStdout()), logqueue.New(service.WithPriorities(cmd.ErrOrStderr()))
 	defer stdout.Flush(logFlushTimeout)
 	defer stderr.Flush(logFlushTimeout)
 	log, err := newLogger(stderr)
