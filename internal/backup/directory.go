@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"github.com/dustin/go-humanize"
+
+	"github.com/rollcall/rollcall/internal/disk"
 )
 
 // CheckLocation refuses a backup directory inside the data directory. It compares the paths
@@ -45,7 +47,7 @@ func (s *Scheduler) prepareDirectory() error {
 }
 
 func unusableError(err error) error {
-	return fmt.Errorf("%w; backup-dir must be a directory to which user %d can write", err, os.Geteuid())
+	return fmt.Errorf("%w; backup-dir must be a directory to which user %d can write", disk.ExplainReadOnly(err), os.Geteuid())
 }
 
 // spaceMargin is how much of a disk a backup leaves free, unless 5 % is less.

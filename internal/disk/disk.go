@@ -3,6 +3,7 @@ package disk
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -58,4 +59,13 @@ func SyncDirectory(path string) error {
 		return err
 	}
 	return nil
+}
+
+// ExplainReadOnly adds the remedy to the error of a read-only file system, which is how the
+// sandbox of a systemd unit or a container presents every directory that it does not list.
+func ExplainReadOnly(err error) error {
+	if !errors.Is(err, syscall.EROFS) {
+		return err
+	}
+	return fmt.Errorf("%w (under systemd, add the directory to the unit's ReadWritePaths; in a container, mount a volume there)", err)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/disk"
 	"github.com/rollcall/rollcall/internal/node"
 	"github.com/rollcall/rollcall/internal/service"
 	"github.com/rollcall/rollcall/internal/settings"
@@ -66,6 +67,7 @@ func serveNode(ctx context.Context, cfg node.Config, debugAddr string, state *se
 		return err
 	}
 	n, err := node.OpenWhenResolved(ctx, cfg, observedResolver{state})
+	err = disk.ExplainReadOnly(err)
 	if errors.Is(err, context.Canceled) {
 		return nil
 	}

@@ -70,6 +70,7 @@ func TestPackages(t *testing.T) {
 		{"a reload keeps the process", m.reload},
 		{"the watchdog replaces a frozen process", m.freeze},
 		{"a wrong setting is not retried", m.misconfigure},
+		{"a directory outside the sandbox is refused", m.leaveSandbox},
 		{"an upgrade restarts and keeps data and settings", m.upgrade},
 		{"removal and purge keep the data", m.purge},
 		{"the rpm does the same", m.cycleRPM},
@@ -139,6 +140,7 @@ func (m *machine) compareVersions(t *testing.T) {
 
 func (m *machine) readManual(t *testing.T) {
 	m.expect(t, "man rollcall-cluster-backup", "--verify")
+	m.run(t, "cd /usr/share/rollcall; grep RollcallNoLeader alerts.yaml; grep RollcallNoLeader monitoring.md; test -s grafana.json")
 	m.expect(t, `set +eu; . /usr/share/bash-completion/bash_completion; __load_completion rollcall
 		COMP_WORDS=(rollcall cluster tra) COMP_CWORD=2 COMP_LINE='rollcall cluster tra' COMP_POINT=20
 		__start_rollcall; echo "${COMPREPLY[@]}"`, "transfer")
@@ -187,7 +189,17 @@ func (m *machine) misconfigure(t *testing.T) {
 	m.run(t, "echo 'max-voters: 4' >>"+config+"; ! systemctl restart rollcall")
 	m.expectProperty(t, "SubState", "failed") // instead of auto-restart
 	m.expectProperty(t, "ExecMainStatus", "2")
+	m.await(t, "journalctl --unit rollcall --priority warning | grep max-voters")
 	m.run(t, "sed -i '$d' "+config+"; systemctl start rollcall")
+}
+
+// leaveSandbox names directories that the unit does not list. A private /var/tmp would lose their files.
+func (m *machine) leaveSandbox(t *testing.T) {
+	m.run(t, "cp "+config+" /good.yaml; sed -i 's|^data-dir:.*|data-dir: /var/tmp/data|' "+config+"; ! systemctl restart rollcall")
+	m.await(t, "journalctl --unit rollcall --priority warning | grep '/var/tmp/data.*ReadWritePaths'")
+	m.run(t, "systemctl stop rollcall; cp /good.yaml "+config+"; echo 'backup-dir: /var/tmp/backups' >>"+config+"; systemctl start rollcall")
+	m.await(t, "journalctl --unit rollcall --priority warning | grep '/var/tmp/backups.*ReadWritePaths'")
+	m.run(t, "cp /good.yaml "+config+"; journalctl --unit rollcall --priority warning >/warnings; ! grep level=INFO /warnings")
 }
 
 // upgrade installs the same files under a higher version, with another default configuration.
@@ -196,7 +208,11 @@ func (m *machine) upgrade(t *testing.T) {
 		echo '# A new comment.' >>/tmp/next`+config+`; dpkg-deb -Znone --build /tmp/next /next.deb`)
 	m.expectRestart(t, "dpkg --force-confdef --install /next.deb")
 
-	m.run(t, "systemctl stop rollcall; dpkg --install /next.deb")
+	pid := m.property(t, "MainPID")
+	m.expect(t, "echo 'max-voters: 4' >>"+config+"; dpkg --install /next.deb; sed -i '$d' "+config, "still runs the previous version")
+	m.expectProperty(t, "MainPID", pid)
+
+	m.expect(t, "systemctl stop rollcall; dpkg --install /next.deb", "rollcall is not started")
 	m.expectProperty(t, "ActiveState", "inactive")
 	m.run(t, "systemctl start rollcall")
 }
