@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/backup"
-	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
@@ -18,7 +17,7 @@ const (
 )
 
 // refuseDirectory lists the backups in a directory, for operators who have no shell there, and
-// returns a usage error. It never chooses one: the newest may be that of a new, empty cluster.
+// returns an error. It never chooses one: the newest may be that of a new, empty cluster.
 func refuseDirectory(w io.Writer, dir string) error {
 	files, others, err := backup.List(dir)
 	if err != nil {
@@ -33,9 +32,9 @@ func refuseDirectory(w io.Writer, dir string) error {
 		fmt.Fprintf(w, "Not shown: %s (unreadable, incomplete or in another format).\n", render.Count(uint64(others), "other file"))
 	}
 	if len(files) == 0 {
-		return exit.Usagef("%s is a directory without readable backups: name a file", dir)
+		return fmt.Errorf("%s is a directory without readable backups: name a file", dir)
 	}
-	return exit.Usagef("%s is a directory: name one of its files. The newest may be that of a new, empty cluster", dir)
+	return fmt.Errorf("%s is a directory: name one of its files. The newest may be that of a new, empty cluster", dir)
 }
 
 func printBackupList(w io.Writer, files []backup.File) error {

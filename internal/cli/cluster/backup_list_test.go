@@ -30,8 +30,8 @@ func TestDirectoryIsListedAndNotRestored(t *testing.T) {
 	dir := t.TempDir()
 	refused := func() string {
 		t.Helper()
-		_, verify := rollcall.Run(t, 2, "cluster", "backup", "--verify", dir)
-		_, restore := rollcall.Run(t, 2, "cluster", "restore", dir, "--yes", "--force", "--addr", server.URL)
+		_, verify := rollcall.Run(t, 1, "cluster", "backup", "--verify", dir)
+		_, restore := rollcall.Run(t, 1, "cluster", "restore", dir, "--yes", "--force", "--addr", server.URL)
 		if table, _, _ := strings.Cut(restore, " is a directory"); !strings.HasPrefix(verify, table) {
 			t.Errorf("restore says:\n%s\n--verify says:\n%s", restore, verify)
 		}
