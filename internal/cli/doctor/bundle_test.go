@@ -146,7 +146,7 @@ func TestDoctorAsksForNoMetricsWithATenantsToken(t *testing.T) {
 	defer r.Close()
 	for _, namespaces := range [][]string{nil, {"tenant"}} {
 		v := &endpointReport{access: &wire.Access{Token: &wire.Token{Namespaces: namespaces}}}
-		if v.queryBackups(t.Context(), r); (v.backups != nil) != (namespaces == nil) {
+		if v.queryMetrics(t.Context(), r); (v.backups != nil) != (namespaces == nil) {
 			t.Errorf("namespaces %v: got %+v", namespaces, v.backups)
 		}
 	}

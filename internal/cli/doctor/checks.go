@@ -38,9 +38,13 @@ func (e *examination) findings() []finding {
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.nodes)) {
 		out = append(out, e.nodes[name].checkReady(), e.nodes[name].checkStaleness())
-		out = append(out, e.nodes[name].checkBackups()...)
+		out = append(out, e.nodes[name].checkMetrics()...)
 	}
-	out = append(out, e.checkClusterID(), e.checkLeader())
+	foreign := e.checkForeignNodes()
+	if f := e.checkClusterID(); f.Verdict != verdictOK || len(foreign) == 0 {
+		out = append(out, f)
+	}
+	out = append(append(out, foreign...), e.checkLeader())
 	if c := e.clusterView(); c != nil && c.ClusterID != "" {
 		out = append(out, e.checkQuorum(c), checkVersions(c), checkLag(c))
 		out = append(out, checkRulesLevel(c)...)

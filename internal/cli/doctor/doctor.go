@@ -201,7 +201,11 @@ type endpointReport struct {
 	staleness int64         // how far the node is behind the leader, in milliseconds
 	cluster   *wire.Cluster // the cluster as the node sees it; nil if it did not say
 	unseen    error         // why cluster is nil
-	backups   *backupStatus // nil if the node makes none, or did not say
+
+	backups      *backupStatus // nil if the node makes none, or did not say
+	foreignNodes uint64        // nodes of another cluster that it sees
+	reloadFailed bool
+	slowMetrics  bool // the three fields above are unknown, because the scrape timed out
 
 	access    *wire.Access          // nil if the node did not say
 	unsecured wire.UnsecuredClients // of a node that does not require tokens yet, or has several secrets
@@ -228,7 +232,7 @@ func queryEndpoint(ctx context.Context, addr string, r *command.Client) *endpoin
 	_, _, v.unready = r.Call(ctx, command.Request{Path: "/readyz"})
 	v.cluster, _, v.unseen = command.RequestJSON[wire.Cluster](ctx, r, command.Request{Path: wire.PathCluster})
 	if v.cluster != nil {
-		v.queryBackups(ctx, r)
+		v.queryMetrics(ctx, r)
 	}
 	return v
 }
