@@ -1,9 +1,13 @@
 package doctor
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 )
 
@@ -22,6 +26,33 @@ func TestHealthcheckFailsWithExitCode1(t *testing.T) {
 			if _, errOut := rollcall.Run(t, exit.Failed, "healthcheck"); !strings.Contains(errOut, test.want) {
 				t.Errorf("stderr %q, want %q", errOut, test.want)
 			}
+		})
+	}
+}
+
+func TestHealthcheckProbesAPlainPortWithoutTheToken(t *testing.T) {
+	pinned, unpinned := wire.NewCredential(wire.Pin{1}).Text(), wire.NewCredential(wire.Pin{}).Text()
+	for name, test := range map[string]struct {
+		variable, value, scheme string
+		sent                    string // the header Authorization
+		code                    int
+	}{
+		"token":          {"ROLLCALL_TOKEN", pinned, "", "", exit.Done},
+		"token file":     {"ROLLCALL_TOKEN_FILE", clitest.WriteFile(t, pinned), "", "", exit.Done},
+		"unpinned token": {"ROLLCALL_TOKEN", unpinned, "", "", exit.Done},
+		"http":           {"ROLLCALL_TOKEN", pinned, "http://", "", exit.Done},
+		"https":          {"ROLLCALL_TOKEN", pinned, "https://", "", exit.Failed},
+		"proxy token":    {"ROLLCALL_TOKEN", "sesame", "http://", "Bearer sesame", exit.Done},
+	} {
+		t.Run(name, func(t *testing.T) {
+			monitor := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+				if got := r.Header.Get("Authorization"); got != test.sent {
+					t.Errorf("sent %q, want %q", got, test.sent)
+				}
+			}))
+			defer monitor.Close()
+			t.Setenv(test.variable, test.value)
+			rollcall.Run(t, test.code, "healthcheck", "--addr", test.scheme+monitor.Listener.Addr().String())
 		})
 	}
 }
