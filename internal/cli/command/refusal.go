@@ -25,6 +25,10 @@ type Refusal struct {
 // AdviceNewToken is the advice for a token that is no longer valid.
 const AdviceNewToken = "ask an admin for a new one: rollcall token create"
 
+// advicePlainText is the advice for a secured node that was asked in plain text. The usual
+// cause is a missing token, since a token makes HTTPS the default.
+const advicePlainText = "set ROLLCALL_TOKEN or --token-file (sudo drops the variable), and write https:// in --addr or ROLLCALL_ADDR if the address has a scheme"
+
 // refusalsByReason are the refusals that nodes send.
 var refusalsByReason = map[string]*Refusal{
 	wire.ReasonNoToken: {
@@ -37,7 +41,7 @@ var refusalsByReason = map[string]*Refusal{
 	},
 	wire.ReasonExpiredToken: {"token", "says that the token has expired", AdviceNewToken},
 	wire.ReasonRevokedToken: {"token", "says that the token was revoked", AdviceNewToken},
-	wire.ReasonPlainText:    {"tls", "takes only HTTPS", "write https:// in --addr or ROLLCALL_ADDR, and set ROLLCALL_TOKEN"},
+	wire.ReasonPlainText:    {"tls", "takes only HTTPS", advicePlainText},
 }
 
 var refusalWithoutTLS = &Refusal{

@@ -50,6 +50,9 @@ func errorText(err error) string {
 	if ok && problem.Code == wire.CodeLeaseEnded && problem.Certificate != nil {
 		return EndedText(problem.Certificate.ID, problem.Certificate.Cause)
 	}
+	if ok && problem.Reason == wire.ReasonPlainText && problem.Detail != "" { // the node's advice is for any HTTP client
+		return strings.Replace(err.Error(), problem.Detail, "the node takes only HTTPS: "+advicePlainText, 1)
+	}
 	return err.Error()
 }
 
