@@ -19,7 +19,7 @@ func ReportError(w io.Writer, err error) int {
 	if err != nil && (!errors.As(err, &exited) || exited.Err != nil) {
 		fmt.Fprintln(w, "rollcall:", hideCredentials(errorText(err)))
 		if clientsdk.IsUnreachable(err) && ExplainRefusal(err) == nil { // errors of TLS have their advice
-			fmt.Fprintln(w, "Is a node running? Start one here with rollcall dev, or name the endpoints of a cluster with --addr or ROLLCALL_ADDR.")
+			fmt.Fprintln(w, "Is a node running? If not, "+AdviceStartNode+". For a cluster elsewhere, set --addr or ROLLCALL_ADDR.")
 		}
 		if answer, ok := errors.AsType[*clientsdk.StatusError](err); ok {
 			fmt.Fprintf(w, "A proxy answered, not a node: %s.\n", AdviceForProxy(answer.Status))
@@ -27,6 +27,9 @@ func ReportError(w io.Writer, err error) int {
 	}
 	return exit.Code(err)
 }
+
+// AdviceStartNode is the advice for an endpoint at which nothing listens.
+const AdviceStartNode = "start its service or container (systemctl status rollcall says why a service stopped), or run rollcall server, or rollcall dev for a trial"
 
 // AskNodes is the advice where a proxy keeps something from a command.
 const AskNodes = "name the nodes themselves with --addr, such as http://NODE:7700"

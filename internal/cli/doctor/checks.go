@@ -79,7 +79,7 @@ func (v *endpointReport) checkReachable() finding {
 	case v.err != nil:
 		return finding{
 			verdictFail, "endpoint", fmt.Sprintf("%s does not answer: %v", v.addr, connectError(v.err)),
-			"start a node there with rollcall server or rollcall dev, or correct --addr or ROLLCALL_ADDR",
+			"if the node is down, " + command.AdviceStartNode + "; otherwise correct --addr or ROLLCALL_ADDR",
 		}
 	default:
 		return finding{verdictOK, "endpoint", fmt.Sprintf("%s is %s, answered in %s", v.addr, v.node, render.Milliseconds(v.took.Milliseconds())), ""}

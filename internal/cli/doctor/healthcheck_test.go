@@ -56,3 +56,13 @@ func TestHealthcheckProbesAPlainPortWithoutTheToken(t *testing.T) {
 		})
 	}
 }
+
+func TestAdviceForAStoppedNodeFitsAService(t *testing.T) {
+	stopped := httptest.NewServer(nil)
+	stopped.Close()
+	for _, name := range []string{"doctor", "healthcheck"} {
+		if out, errOut := rollcall.Run(t, exit.Failed, name, "--addr", stopped.URL); !strings.Contains(out+errOut, "systemctl status rollcall") {
+			t.Errorf("%s: %s%s", name, out, errOut)
+		}
+	}
+}
