@@ -341,7 +341,11 @@ func checkDataDir(dir string) []finding {
 	if err != nil {
 		return []finding{{verdictFail, "data", fmt.Sprintf("%s cannot be read: %v", dir, err), "make the user that runs the node its owner"}}
 	}
-	return slices.Concat(checkFiles(dir), checkFence(dir), []finding{checkSpace(dir)})
+	files := checkFiles(dir)
+	if owners := checkOwners(dir); owners != nil {
+		files = append(slices.DeleteFunc(files, func(f finding) bool { return f.Verdict == verdictOK }), owners...)
+	}
+	return slices.Concat(files, checkFence(dir), []finding{checkSpace(dir)})
 }
 
 func checkFence(dir string) []finding {

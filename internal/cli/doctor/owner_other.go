@@ -1,0 +1,5 @@
+//go:build !unix
+
+package doctor
+
+func checkOwners(string) []finding { return nil }
