@@ -92,18 +92,6 @@ func contactText(ms int64) string {
 	return render.Milliseconds(ms) + " ago"
 }
 
-func newRemoveCmd() *cobra.Command {
-	var c command.Remote
-	return c.BindOperation(&cobra.Command{Use: "remove NODE", Short: "Remove a node that will not come back"},
-		func(cmd *cobra.Command, r *command.Client, args []string) error {
-			body, _, err := r.Call(cmd.Context(), command.Request{Method: "DELETE", Path: wire.PathCluster + "/nodes/" + url.PathEscape(args[0])})
-			if err != nil {
-				return err
-			}
-			return c.Printf(cmd.OutOrStdout(), body, "%s is removed.\n", args[0])
-		})
-}
-
 func newTransferCmd() *cobra.Command {
 	var c command.Remote
 	return c.BindOperation(&cobra.Command{Use: "transfer [NODE]", Short: "Transfer leadership to NODE, or to any other voter"},
