@@ -51,7 +51,7 @@ type backlog struct {
 	sweep    *time.Timer // nil unless a sweep is due
 }
 
-// place is the entry of a connection in a backlog.
+// place is the entry of a connection in a backlog. The methods of a nil *place do nothing.
 type place struct {
 	owner *unfinished
 	conn  net.Conn // beneath TLS, so that Close never waits
@@ -168,11 +168,15 @@ func (u *unfinished) stopSweeps() {
 }
 
 // awaitNode keeps the connection from counting as stalled until its next step.
-func (p *place) awaitNode() { p.queued.Store(true) }
+func (p *place) awaitNode() {
+	if p != nil {
+		p.queued.Store(true)
+	}
+}
 
 // noteStep records that the connection has made a step.
 func (p *place) noteStep() {
-	if p.left.Load() {
+	if p == nil || p.left.Load() {
 		return
 	}
 	p.owner.mu.Lock()
@@ -189,7 +193,7 @@ func (p *place) noteStep() {
 // forgivesTimeout tells whether a read that failed with err should be tried again, because the
 // connection is part of a burst that is still getting on.
 func (p *place) forgivesTimeout(err error) bool {
-	if p.left.Load() || !errors.Is(err, os.ErrDeadlineExceeded) {
+	if p == nil || p.left.Load() || !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
 	}
 	p.owner.mu.Lock()
@@ -218,7 +222,7 @@ func (p *place) finish() {
 
 // abandon stops counting the connection.
 func (p *place) abandon() {
-	if p.left.Load() {
+	if p == nil || p.left.Load() {
 		return
 	}
 	p.owner.mu.Lock()

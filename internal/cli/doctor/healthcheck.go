@@ -3,12 +3,9 @@ package doctor
 import (
 	"cmp"
 	"crypto/tls"
-	"errors"
 	"fmt"
 	"net/http"
 	"os"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -55,42 +52,9 @@ func (c *healthcheckCommand) checkHealth(cmd *cobra.Command) error {
 	config.Retry.Tries = 1
 	config.DialTimeout = c.Timeout
 	if cmd.Flags().Changed("addr") {
-		return c.askNamedNode(cmd, config)
+		return c.requestHealth(cmd, config)
 	}
 	return c.askLocalNode(cmd, config)
-}
-
-// askNamedNode asks the node at --addr. A token or a CA in the environment makes HTTPS the
-// default, but the monitor port is plain also on a secured node. A probe needs no token, so
-// none of a cluster is sent in plain text; that of a proxy is sent as by any other command.
-func (c *healthcheckCommand) askNamedNode(cmd *cobra.Command, config clientsdk.Config) error {
-	plain := config
-	plain.Token, plain.TokenFile, plain.CACert = "", "", ""
-	if hasClusterToken(config) && !slices.ContainsFunc(c.Addr, c.usesHTTPS) {
-		return c.requestHealth(cmd, plain)
-	}
-	err := c.requestHealth(cmd, config)
-	if errors.Is(err, clientsdk.ErrNotHTTPS) && !slices.ContainsFunc(c.Addr, hasScheme) {
-		return c.requestHealth(cmd, plain)
-	}
-	return err
-}
-
-func hasScheme(addr string) bool { return strings.Contains(addr, "://") }
-
-func (c *healthcheckCommand) usesHTTPS(addr string) bool {
-	if hasScheme(addr) {
-		return !strings.HasPrefix(strings.ToLower(addr), "http://")
-	}
-	return c.HasPin() || c.CACert != ""
-}
-
-func hasClusterToken(config clientsdk.Config) bool {
-	credentials, err := clientsdk.Config{Token: config.Token, TokenFile: config.TokenFile}.Credentials()
-	if err == nil {
-		_, err = wire.ParseCredential(credentials.Token())
-	}
-	return err == nil
 }
 
 // askLocalNode asks the node on this machine, over HTTPS if the environment or the node says
