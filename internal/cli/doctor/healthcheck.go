@@ -3,6 +3,7 @@ package doctor
 import (
 	"cmp"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -87,6 +88,9 @@ func (c *healthcheckCommand) requestHealth(cmd *cobra.Command, config clientsdk.
 		path = "/healthz"
 	}
 	if _, _, err := r.Call(cmd.Context(), command.Request{Path: path}); err != nil {
+		if errors.Is(err, clientsdk.ErrNotHTTPS) {
+			err = fmt.Errorf("%w; if this is its monitor port, which is always plain, begin the address with http://", err)
+		}
 		return exit.WithCode(exit.Failed, err)
 	}
 	fmt.Fprintln(cmd.OutOrStdout(), "ok")

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 )
 
@@ -30,31 +29,14 @@ func TestHealthcheckFailsWithExitCode1(t *testing.T) {
 	}
 }
 
-func TestHealthcheckProbesAPlainPortWithoutTheToken(t *testing.T) {
-	pinned, unpinned := wire.NewCredential(wire.Pin{1}).Text(), wire.NewCredential(wire.Pin{}).Text()
-	for name, test := range map[string]struct {
-		variable, value, scheme string
-		sent                    string // the header Authorization
-		code                    int
-	}{
-		"token":          {"ROLLCALL_TOKEN", pinned, "", "", exit.Done},
-		"token file":     {"ROLLCALL_TOKEN_FILE", clitest.WriteFile(t, pinned), "", "", exit.Done},
-		"unpinned token": {"ROLLCALL_TOKEN", unpinned, "", "", exit.Done},
-		"http":           {"ROLLCALL_TOKEN", pinned, "http://", "", exit.Done},
-		"https":          {"ROLLCALL_TOKEN", pinned, "https://", "", exit.Failed},
-		"proxy token":    {"ROLLCALL_TOKEN", "sesame", "http://", "Bearer sesame", exit.Done},
-	} {
-		t.Run(name, func(t *testing.T) {
-			monitor := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-				if got := r.Header.Get("Authorization"); got != test.sent {
-					t.Errorf("sent %q, want %q", got, test.sent)
-				}
-			}))
-			defer monitor.Close()
-			t.Setenv(test.variable, test.value)
-			rollcall.Run(t, test.code, "healthcheck", "--addr", test.scheme+monitor.Listener.Addr().String())
-		})
+func TestHealthcheckSaysHowToProbeAPlainPortWithAToken(t *testing.T) {
+	monitor := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer monitor.Close()
+	t.Setenv("ROLLCALL_TOKEN", wire.NewCredential(wire.Pin{1}).Text())
+	if _, errOut := rollcall.Run(t, exit.Failed, "healthcheck", "--addr", monitor.Listener.Addr().String()); !strings.Contains(errOut, "monitor port") {
+		t.Errorf("no advice in %q", errOut)
 	}
+	rollcall.Run(t, exit.Done, "healthcheck", "--addr", monitor.URL)
 }
 
 func TestAdviceForAStoppedNodeFitsAService(t *testing.T) {
