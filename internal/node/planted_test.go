@@ -52,6 +52,7 @@ func TestPlantedBugsAreCaught(t *testing.T) {
 				h := newVirtualRun(seed)
 				h.voters, h.edges, h.duration, h.maxPause = 3, 0, 15*time.Minute, time.Minute
 				h.violationDir = t.TempDir()
+				h.decideWithin = 10 * time.Second // an undecided history catches nothing, so try the next seed
 				bugs[name](h)
 				if _, err := h.runHours(t); errors.Is(err, history.ErrViolation) {
 					t.Logf("%s: %d seeds: %v", name, seed, err)

@@ -35,7 +35,8 @@ type virtualRun struct {
 	faults          faults
 	disksLoseWrites bool // see faultInjector
 
-	violationDir string // directory for drawings of histories that cannot be explained
+	violationDir string        // directory for drawings of histories that cannot be explained
+	decideWithin time.Duration // see the constant
 }
 
 // decideWithin is how long the check of one seed's histories may take. It also limits the
@@ -52,6 +53,7 @@ func newVirtualRun(seed uint64) *virtualRun {
 		seed: seed, voters: voters[seed%5], edges: edges[seed%5], clients: 4,
 		duration: hoursPerSeed * time.Hour, maxPause: 8 * time.Minute, calm: 20,
 		violationDir: filepath.Join(os.TempDir(), "rollcall-histories", fmt.Sprint("seed-", seed)),
+		decideWithin: decideWithin,
 	}
 }
 
@@ -155,7 +157,7 @@ func (h *virtualRun) runHours(t *testing.T) (got runSummary, err error) {
 		return got, nil // the test has failed already
 	}
 	got.requests, got.undecided = recorder.Len()
-	return got, recorder.Check(h.violationDir, decideWithin)
+	return got, recorder.Check(h.violationDir, h.decideWithin)
 }
 
 // runUnderFaults starts the cluster and its clients, and causes faults with long pauses
