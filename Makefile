@@ -185,7 +185,7 @@ planted: ## plant one bug after another; the simulator, the histories and the lo
 
 .PHONY: e2e-docker
 e2e-docker: ## end-to-end tests of three containers; starts a private Docker engine if none is running. TESTFLAGS= go to go test
-	.ci/with-docker $(GO) test -tags e2e_docker -count 1 -timeout 10m $(TESTFLAGS) ./cmd/rollcall/e2e_test
+	MAKEFLAGS= .ci/with-docker $(GO) test -tags e2e_docker -count 1 -timeout 10m $(TESTFLAGS) ./cmd/rollcall/e2e_test
 
 .PHONY: nemesis
 nemesis: build ## inject faults into real processes under client load; as root. SEED=, SCENARIOS=kill,pause+delay,all,pairs, DURATION=, NODES=
