@@ -61,6 +61,17 @@ type Spec struct {
 	Owner   string
 	Parent  Parent
 	OnClose OnClose
+
+	// Pinged marks a lease that is renewed without its epoch, and ages in cluster time.
+	Pinged bool
+	// Check is the health check that keeps the lease draining, or zero.
+	Check CheckResult
+}
+
+// CheckResult is the result of a health check.
+type CheckResult struct {
+	Critical bool
+	Output   string
 }
 
 // Pair is one entry of a lease's meta.
@@ -123,9 +134,16 @@ type Certificate struct {
 	JudgeStallMS uint32
 	EvictedBy    string // id of the token that evicted the lease, or ""
 	WithParent   bool   // the lease ended because its parent did
+	Failed       bool   // with CauseLeft: the holder left because it had failed
+	Reason       string // with Failed: what the holder said about it
 
 	details details // "" below PresenceRules
 	port    uint16
+}
+
+// Died reports whether the lease expired, was evicted, or left as failed.
+func (c *Certificate) Died() bool {
+	return c.Cause == CauseExpired || c.Cause == CauseEvicted || c.Failed
 }
 
 // Spec returns what the lease had registered. It is not known below PresenceRules.

@@ -201,6 +201,8 @@ type Lease struct {
 	Certificate *Certificate      `json:"certificate,omitempty"`
 	Owner       string            `json:"owner,omitempty"`
 	Parent      *Parent           `json:"parent,omitempty"`
+	Check       *Check            `json:"check,omitempty"`  // set while a critical check keeps the lease draining
+	Pinged      bool              `json:"pinged,omitempty"` // pings renew the lease, not heartbeats
 }
 
 // Gone is the answer of GET /v1/leases/{id} for a lease that has ended, as long as the
@@ -258,6 +260,10 @@ type Certificate struct {
 	Parent  *Parent            `json:"parent,omitempty"`
 	// WithParent says that the lease ended because its parent did.
 	WithParent bool `json:"with_parent,omitempty"`
+	// Failed says that the holder left because it had failed, and Reason why, if it said so.
+	Failed bool   `json:"failed,omitempty"`
+	Reason string `json:"reason,omitempty"`
+	Pinged bool   `json:"pinged,omitempty"` // pings renewed the lease, not heartbeats
 }
 
 // Patch is the body of PATCH /v1/leases/{id}. A field that is nil leaves its value

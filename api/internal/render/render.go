@@ -49,7 +49,17 @@ func mapLease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 		Revision:    l.Revision,
 		Owner:       l.Spec.Owner,
 		Parent:      parent(&l.Spec),
+		Check:       Check(&l.Spec),
+		Pinged:      l.Spec.Pinged,
 	}
+}
+
+// Check returns the critical check of a lease, or nil.
+func Check(spec *registry.Spec) *wire.Check {
+	if !spec.Check.Critical {
+		return nil
+	}
+	return &wire.Check{Status: wire.CheckCritical, Output: spec.Check.Output}
 }
 
 func parent(spec *registry.Spec) *wire.Parent {
@@ -96,8 +106,11 @@ func Certificate(c *registry.Certificate) *wire.Certificate {
 		JudgeStallMS:     uint64(c.JudgeStallMS),
 		EvictedBy:        c.EvictedBy,
 		WithParent:       c.WithParent,
+		Failed:           c.Failed,
+		Reason:           c.Reason,
 	}
 	if spec, known := c.Spec(); known {
+		shown.Pinged = spec.Pinged
 		shown.Address, shown.Port, shown.Owner, shown.Parent = spec.Address, int(spec.Port), spec.Owner, parent(&spec)
 		if len(spec.Tags) > 0 {
 			shown.Tags = &spec.Tags

@@ -1,0 +1,113 @@
+package wire
+
+// Paths of the summaries that a node computes for people.
+const (
+	PathOverview     = "/v1/overview"
+	PathAvailability = "/v1/availability"
+	PathNamespaces   = "/v1/namespaces"
+)
+
+// The statuses of a service, the worst first. Later releases may add more.
+const (
+	StatusDown      = "down"      // no instance is alive, and the last ones died, are critical or are held
+	StatusDegraded  = "degraded"  // some instances are alive, and others are missing, critical or held
+	StatusStopped   = "stopped"   // no instance is alive: the last ones left or are draining
+	StatusRecovered = "recovered" // instances died or were critical since Overview.Since, and are back or replaced
+	StatusOK        = "ok"
+)
+
+// SeriesLength is the number of equal intervals in ServiceHealth.Series.
+const SeriesLength = 60
+
+// Counts has the numbers of leases in each state.
+type Counts struct {
+	Alive    int `json:"alive"`
+	Draining int `json:"draining"` // without the critical ones
+	Critical int `json:"critical"` // draining because a check is critical
+	Held     int `json:"held"`
+	Missing  int `json:"missing"` // died, and neither came back nor was replaced
+}
+
+// StatusCounts has the numbers of services in each status.
+type StatusCounts struct {
+	Down      int `json:"down"`
+	Degraded  int `json:"degraded"`
+	Stopped   int `json:"stopped"`
+	Recovered int `json:"recovered"`
+	OK        int `json:"ok"`
+}
+
+// Window is the time that a summary covers.
+type Window struct {
+	Since Time `json:"since"` // as requested
+	Until Time `json:"until"` // when the node computed the summary
+	// KeptSince is set if the events before it are not kept, and it is later than Since.
+	KeptSince Time `json:"kept_since,omitempty"`
+}
+
+// ServiceHealth says how a service is doing, and how it did within a Window.
+type ServiceHealth struct {
+	Service     string `json:"service"` // "" for the leases without one
+	Status      string `json:"status"`
+	StatusSince Time   `json:"status_since,omitempty"` // left out if it is not known
+	Counts      Counts `json:"counts"`
+	Deaths      int    `json:"deaths"` // within the window
+	// LastDeath is the newest kept end record of an instance that died.
+	LastDeath *Certificate `json:"last_death,omitempty"`
+	// ObservedMS is the part of the window in which the service is known to have existed, and
+	// DownMS the part of that in which no instance was alive.
+	ObservedMS int64 `json:"observed_ms"`
+	DownMS     int64 `json:"down_ms"`
+	// Series has the fewest alive instances in each interval of the window, and -1 for an interval
+	// that was not observed. It is left out if every value equals Counts.Alive.
+	Series []int `json:"series,omitempty"`
+	// Instances are some of those that need attention. Only the first services of an Overview have them.
+	Instances []Instance `json:"instances,omitempty"`
+}
+
+// Overview is the response to GET /v1/overview.
+type Overview struct {
+	Window   Window          `json:"window"`
+	Counts   Counts          `json:"counts"`
+	Deaths   int             `json:"deaths"` // within the window
+	Statuses StatusCounts    `json:"statuses"`
+	Services []ServiceHealth `json:"services"` // one page: the worst status first
+	Voters   Voters          `json:"voters"`
+}
+
+// Voters says how many voters the cluster has, and how many of them do not respond.
+type Voters struct {
+	Total   int `json:"total"`
+	Missing int `json:"missing"`
+}
+
+// Availability is the response to GET /v1/availability.
+type Availability struct {
+	Window      Window        `json:"window"`
+	Health      ServiceHealth `json:"health"`
+	Outages     []Outage      `json:"outages"`      // the newest first; at most DefaultLimit
+	OutageCount int           `json:"outage_count"` // with those that are not listed
+}
+
+// Outage is a time in which a service was down or degraded, or had no alive instance.
+type Outage struct {
+	From   Time  `json:"from"`
+	To     Time  `json:"to,omitempty"` // left out while it lasts
+	DownMS int64 `json:"down_ms"`      // the part of it in which no instance was alive
+	Before int   `json:"before"`       // alive instances before it
+	Fewest int   `json:"fewest"`       // the fewest alive instances during it
+	Deaths int   `json:"deaths"`
+}
+
+// Namespaces is the response to GET /v1/namespaces.
+type Namespaces struct {
+	Namespaces []NamespaceHealth `json:"namespaces"` // one page: those with trouble first
+	Total      int               `json:"total"`
+}
+
+// NamespaceHealth summarises a namespace that has leases or kept end records.
+type NamespaceHealth struct {
+	NS       string       `json:"ns"`
+	Counts   Counts       `json:"counts"`
+	Statuses StatusCounts `json:"statuses"`
+}
