@@ -1,0 +1,57 @@
+// Package instances shows ids to people: live ones and ended ones, with their recent past.
+package instances
+
+import (
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Describe returns an id with its live or last lease, and its periods since a time in Unix
+// milliseconds. It returns false if the id has neither a lease nor a kept end record. It decodes
+// at most maxEvents events, so callers should describe only a few ids in one view.
+func Describe(r *registry.Replica, mono time.Duration, ns, id string, sinceMS int64) (wire.Instance, bool) {
+	in := wire.Instance{ID: id, Flapping: r.Flapping(ns, id, r.ClusterNow(mono))}
+	past := timeline{since: sinceMS}
+	l, lives := r.Lease(ns, id)
+	c, ended := r.Certificate(ns, id)
+	switch {
+	case lives:
+		in.Service, in.State, in.Epoch, in.TTLMS = l.Spec.Service, liveState(&l), l.Epoch, int64(l.TTL)
+		in.HeldReason, in.Check, in.Children = l.HeldReason, render.Check(&l.Spec), r.ChildCount(&l)
+		setSpec(&in, &l.Spec)
+		past.begin(&l, 0, "")
+	case ended:
+		in.Service, in.State, in.Epoch, in.TTLMS = c.Service, endState(&c), c.Epoch, int64(c.TTL)
+		spec, _ := c.Spec()
+		setSpec(&in, &spec)
+	default:
+		return wire.Instance{}, false
+	}
+	if ended {
+		in.Certificate, past.lastEnd = render.Certificate(&c), &c
+	}
+	in.Periods, in.KeptSince = past.read(r.State, ns, id)
+	return in, true
+}
+
+func setSpec(in *wire.Instance, spec *registry.Spec) {
+	in.Address, in.Port, in.Tags = spec.Address, int(spec.Port), spec.Tags
+	in.Owner, in.Parent, in.Pinged = spec.Owner, spec.Parent.ID, spec.Pinged
+}
+
+func liveState(l *registry.Lease) string {
+	if l.State == registry.Draining && l.Spec.Check.Critical {
+		return "critical"
+	}
+	return l.State.String()
+}
+
+func endState(c *registry.Certificate) string {
+	if c.Failed {
+		return "failed"
+	}
+	return c.Cause.String()
+}
