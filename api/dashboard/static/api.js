@@ -19,8 +19,6 @@ import { redraw } from './ui.js';
 export const UNKNOWN_MS = Number.MAX_SAFE_INTEGER;
 
 const REQUEST_TIMEOUT_MS = 15_000;
-/** A node sends a bookmark every 15 s, so a stream that misses two is broken. */
-const STREAM_TIMEOUT_MS = 35_000;
 
 let token = '';
 let clockOffsetMs = 0;
@@ -82,15 +80,14 @@ function adjustClock(headers, sentAt) {
 
 /**
  * @param {string} path
- * @param {string} accept
  * @param {Options} options
  */
-async function sendRequest(path, accept, { query = {}, method = 'GET', body, signal }) {
+async function sendRequest(path, { query = {}, method = 'GET', body, signal }) {
   const url = new URL(path, location.origin + location.pathname);
   for (const [name, value] of Object.entries(query)) {
     if (value !== undefined && value !== null && value !== '') url.searchParams.set(name, String(value));
   }
-  const headers = new Headers({ Accept: accept });
+  const headers = new Headers({ Accept: 'application/json' });
   if (token) headers.set('Authorization', `Bearer ${token}`);
   if (body !== undefined) headers.set('Content-Type', 'application/json');
   const sentAt = Date.now();
@@ -114,19 +111,15 @@ async function sendRequest(path, accept, { query = {}, method = 'GET', body, sig
  */
 function startDeadline(parent, ms) {
   const controller = new AbortController();
-  let timer = setTimeout(end, ms);
+  const timer = setTimeout(end, ms);
   function end() {
     clearTimeout(timer);
     parent?.removeEventListener('abort', end);
     controller.abort();
   }
-  function extend() {
-    clearTimeout(timer);
-    timer = setTimeout(end, ms);
-  }
   parent?.addEventListener('abort', end);
   if (parent?.aborted) end();
-  return { signal: controller.signal, extend, end };
+  return { signal: controller.signal, end };
 }
 
 /**
@@ -137,7 +130,7 @@ function startDeadline(parent, ms) {
 export async function requestWithHeaders(path, options = {}) {
   const deadline = startDeadline(options.signal, options.timeoutMs ?? REQUEST_TIMEOUT_MS);
   try {
-    const response = await sendRequest(path, 'application/json', { ...options, signal: deadline.signal });
+    const response = await sendRequest(path, { ...options, signal: deadline.signal });
     const body = await response.text().then((text) => JSON.parse(text, options.reviver)).catch(throwNoAnswer);
     if (options.signal?.aborted) throwNoAnswer();
     return { body, headers: response.headers };
@@ -153,43 +146,6 @@ export async function requestWithHeaders(path, options = {}) {
  */
 export async function request(path, options = {}) {
   return (await requestWithHeaders(path, options)).body;
-}
-
-/**
- * Yields the events of a watch in batches, the first of them empty, as soon as the stream
- * is open. EventSource cannot send a token. A node writes each event as one data line.
- * @param {Query} query
- * @param {AbortSignal} signal
- * @returns {AsyncGenerator<import('./wire.js').LeaseEvent[]>}
- */
-export async function* watchEvents(query, signal) {
-  const deadline = startDeadline(signal, STREAM_TIMEOUT_MS);
-  try {
-    const response = await sendRequest('v1/watch', 'text/event-stream', { query, signal: deadline.signal });
-    const reader = response.body?.getReader() ?? throwNoAnswer();
-    const decoder = new TextDecoder();
-    let unfinished = '';
-    yield [];
-    for (;;) {
-      const { done, value } = await reader.read().catch(throwNoAnswer);
-      if (done || signal.aborted) return;
-      deadline.extend();
-      const lines = (unfinished + decoder.decode(value, { stream: true })).split('\n');
-      unfinished = lines.pop() ?? '';
-      yield lines.filter((line) => line.startsWith('data:')).map(parseDataLine);
-    }
-  } finally {
-    deadline.end();
-  }
-}
-
-/** @param {string} line */
-function parseDataLine(line) {
-  try {
-    return JSON.parse(line.slice('data:'.length));
-  } catch {
-    throw new ApiError(0, { detail: 'an event is not JSON' });
-  }
 }
 
 /**

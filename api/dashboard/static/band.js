@@ -29,17 +29,6 @@ const REPORTS = {
     ],
   }),
   behind: reportBehind,
-  'stuck-stream': () => ({
-    headline: `No events reach this page since ${formatTime(store.awaited?.since ?? now())}. What you see may have changed.`,
-    notes: [
-      [`${nodeName()} answers, and has newer events.`, 'Reload the page to see them.'],
-      ['A proxy may hold them back.', html`Turn off its buffering for <code>/v1/watch</code>, or open the address of the node itself.`],
-    ],
-  }),
-  'no-stream': () => ({
-    headline: `${nodeName()} sends no events since ${formatTime(store.streamFailure?.since ?? now())}. Trying again.`,
-    notes: [['What you see may have changed.', `The last attempt failed: ${store.streamFailure?.error.message}.`]],
-  }),
 };
 
 /** @type {string | null} */

@@ -1,32 +1,41 @@
 // The view that says how to register. It is also the overview of an empty namespace.
 
+import { poll, request } from './api.js';
 import { bar } from './lines.js';
-import { stateShape, viewHead } from './parts.js';
+import { Reading, stateShape, viewHead } from './parts.js';
 import { href } from './router.js';
 import { credentialsNote, curlCommand, rollcallCommand, snippet } from './snippets.js';
-import { SPANS_MS, stateOf, store } from './store.js';
-import { chooseSpan } from './sync.js';
+import { shownState, store } from './store.js';
 import { contentWidth, html } from './ui.js';
+
+/** @import { Lease } from './wire.js' */
 
 /** The id of all examples. It is unlikely to take over the lease of a real instance. */
 const EXAMPLE_ID = 'hello';
 
-/** openConnect opens the view "Connect". */
-export function openConnect() {
-  return () => connectView('Connect a process');
+/**
+ * openConnect opens the view "Connect".
+ * @param {import('./router.js').Route} route
+ * @param {AbortSignal} signal
+ */
+export function openConnect({ ns }, signal) {
+  /** @type {Reading<{alive: Lease[]}>} */
+  const example = new Reading();
+  poll(signal, 1000, (turn) => example.update(request('v1/alive', { query: { ns, id: EXAMPLE_ID }, signal: turn })));
+  return () => {
+    const lease = example.value?.alive[0];
+    return connectView('Connect a process', lease && shownState(lease));
+  };
 }
 
-/** emptyView is the overview while no lease is known. */
-export function emptyView() {
-  return html`${connectView('Nobody is registered yet')}
-    <p class="note">This page looks back for an hour.
-      <button type="button" class="link" @click=${() => chooseSpan(Math.max(...SPANS_MS))}>Show who was alive within 24 hours</button></p>`;
-}
-
-/** @param {string} title */
-function connectView(title) {
-  return html`${viewHead(title, 'Give something a lease and it appears on this line at once. No reload is needed.')}
-    ${exampleLine()}
+/**
+ * @param {string} title
+ * @param {string} [state] of the example's lease
+ * @param {unknown} [remark] stands below the headline
+ */
+export function connectView(title, state, remark = '') {
+  return html`${viewHead(title, html`${remark} Give something a lease and it appears on this line at once. No reload is needed.`)}
+    ${exampleLine(state)}
     <div class="snippets">
       ${snippet(
         'With curl, to try it',
@@ -44,9 +53,8 @@ function connectView(title) {
     ${credentialsNote()}`;
 }
 
-/** exampleLine shows the state of the id that the examples register. */
-function exampleLine() {
-  const state = stateOf(EXAMPLE_ID);
+/** @param {string | undefined} state of the id that the examples register */
+function exampleLine(state) {
   const width = contentWidth() - 92;
   const lifeStart = width - (state ? 80 : 24);
   return html`<div class="example-line">

@@ -5,15 +5,20 @@ import { troubleBand } from './band.js';
 import { openCluster } from './cluster.js';
 import { openConnect } from './connect.js';
 import { openDemo } from './demo.js';
+import { openEvents } from './events.js';
 import { openLease } from './lease.js';
+import { openLocks } from './locks.js';
 import { openMail } from './mail.js';
+import { openNamespaces } from './namespaces.js';
 import { openOverview } from './overview.js';
 import { DEFAULT_NAMESPACE, currentRoute, href } from './router.js';
-import { closeFind, openFind, pageHeader, pageTitle } from './shell.js';
+import { openFind, openSearch } from './search.js';
+import { openService } from './service.js';
+import { pageHeader, pageTitle, unfoldTools } from './shell.js';
 import { showPrompt, store } from './store.js';
 import { startSync, stopSync } from './sync.js';
 import { explainRefusal, tokenPrompt } from './token.js';
-import { html, isShortcut, mountPage, redraw } from './ui.js';
+import { html, isShortcut, mountPage, redraw, redrawAndFocus } from './ui.js';
 
 /** @import { Route, View } from './router.js' */
 
@@ -21,7 +26,18 @@ import { html, isShortcut, mountPage, redraw } from './ui.js';
  * Opening a view starts its requests, which end with the signal, and returns its template.
  * @type {Record<View, (route: Route, signal: AbortSignal) => () => unknown>}
  */
-const VIEWS = { alive: openOverview, lease: openLease, mail: openMail, cluster: openCluster, connect: openConnect };
+const VIEWS = {
+  alive: openOverview,
+  service: openService,
+  lease: openLease,
+  events: openEvents,
+  locks: openLocks,
+  namespaces: openNamespaces,
+  search: openSearch,
+  mail: openMail,
+  cluster: openCluster,
+  connect: openConnect,
+};
 
 let route = currentRoute();
 let viewLifetime = new AbortController();
@@ -63,7 +79,7 @@ function useToken(token) {
     // Unless the address names a namespace, a bound token begins in one that it may read.
     const allowed = store.access?.token?.namespaces;
     if (route.ns === DEFAULT_NAMESPACE && allowed?.length && !allowed.includes(route.ns)) {
-      history.replaceState(null, '', href(route.view, route.id, allowed[0]));
+      history.replaceState(null, '', href(route.view, route.id, allowed[0], Object.fromEntries(route.params)));
       route = currentRoute();
       store.ns = route.ns;
     }
@@ -81,18 +97,22 @@ onUnauthenticated((error) => {
 });
 
 addEventListener('hashchange', () => {
+  const before = route;
   route = currentRoute();
   if (store.prompt && !store.access) return;
   store.prompt = null;
   if (route.ns !== store.ns) connect(openView);
   else if (store.access) openView();
-  const searching = route.view === 'alive' && store.find && document.activeElement?.id === 'find';
-  if (!searching) closeFind();
+  if (route.view === 'search' && document.activeElement?.id === 'find') return;
+  unfoldTools(false);
+  redrawAndFocus('main');
+  if (route.view !== before.view || route.id !== before.id || route.params.get('page') !== before.params.get('page')) scrollTo(0, 0);
 });
 
 addEventListener('keydown', (event) => {
   if (event.key !== '/' || !isShortcut(event)) return;
   event.preventDefault();
+  unfoldTools(true);
   openFind();
 });
 

@@ -1,25 +1,27 @@
-// The page's addresses: #/VIEW/ID?ns=NAMESPACE.
+// The page's addresses: #/VIEW/ID?ns=NAMESPACE&PARAMETER=VALUE.
 
 /**
- * @typedef {'alive' | 'lease' | 'mail' | 'cluster' | 'connect'} View
- * @typedef {{view: View, id: string, ns: string}} Route
+ * @typedef {'alive' | 'service' | 'lease' | 'events' | 'locks' | 'namespaces' | 'search' | 'mail' | 'cluster' | 'connect'} View
+ * @typedef {{view: View, id: string, ns: string, params: URLSearchParams}} Route
+ * @typedef {Record<string, string | number | null | undefined>} Params an empty value stands for no parameter
  */
 
 export const DEFAULT_NAMESPACE = 'default';
 
 /** @type {View[]} */
-const VIEWS = ['lease', 'mail', 'cluster', 'connect'];
+const VIEWS = ['service', 'lease', 'events', 'locks', 'namespaces', 'search', 'mail', 'cluster', 'connect'];
 
 /**
  * Returns the route of the address bar. An address that names no view means the overview.
  * @returns {Route}
  */
 export function currentRoute() {
-  const [path, query] = location.hash.split('?');
+  const [path, ...query] = location.hash.split('?');
+  const params = new URLSearchParams(query.join('?'));
   const [, name, encodedId = ''] = path.split('/');
   const id = decodeId(encodedId);
   const view = VIEWS.find((known) => known === name && (id || known !== 'lease')) ?? 'alive';
-  return { view, id, ns: new URLSearchParams(query).get('ns') || DEFAULT_NAMESPACE };
+  return { view, id, ns: params.get('ns') || DEFAULT_NAMESPACE, params };
 }
 
 /** @param {string} encoded */
@@ -32,8 +34,27 @@ function decodeId(encoded) {
   }
 }
 
-/** @param {View} view */
-export function href(view, id = '', ns = currentRoute().ns) {
+/**
+ * Returns the address of a view. It keeps the current time span.
+ * @param {View} view
+ * @param {Params} params
+ */
+export function href(view, id = '', ns = currentRoute().ns, params = {}) {
   const path = view === 'alive' ? '' : view + (id && `/${encodeURIComponent(id)}`);
-  return `#/${path}${ns === DEFAULT_NAMESPACE ? '' : `?ns=${encodeURIComponent(ns)}`}`;
+  const query = new URLSearchParams();
+  const all = { span: currentRoute().params.get('span'), ...params };
+  if (ns !== DEFAULT_NAMESPACE) query.set('ns', ns);
+  for (const [name, value] of Object.entries(all)) {
+    if (name !== 'ns' && (value || value === 0)) query.set(name, String(value));
+  }
+  return `#/${path}${String(query) && `?${query}`}`;
+}
+
+/**
+ * Returns the current address with some parameters changed.
+ * @param {Params} changes
+ */
+export function withParams(changes) {
+  const { view, id, ns, params } = currentRoute();
+  return href(view, id, ns, { ...Object.fromEntries(params), ...changes });
 }
