@@ -149,8 +149,12 @@ js: $(JS_DIR)/node_modules ## build the JavaScript client into clientsdk/js/dist
 test-js: build $(JS_DIR)/node_modules ## lint and pack the JavaScript client, and test the tarball against real nodes; needs Node.js 20
 	TMPDIR=$(SCRATCH) node $(JS_DIR)/test/run.js
 
+.PHONY: build-backdate
+build-backdate: ## build bin/backdate, which gives the dashboard's test nodes a past
+	$(GO) build -o bin/backdate ./internal/tools/backdate
+
 .PHONY: test-dashboard
-test-dashboard: build $(BROWSER_DIR)/node_modules ## the dashboard's types, then Chromium against real nodes; needs Node.js 20 and chromium (or CHROMIUM=)
+test-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## the dashboard's types, then Chromium against real nodes; needs Node.js 20 and chromium (or CHROMIUM=)
 	cd $(BROWSER_DIR) && npm run -s types && TMPDIR=$(SCRATCH) npm -s test
 
 .PHONY: build-chat
@@ -162,11 +166,11 @@ test-presence: build build-chat $(BROWSER_DIR)/node_modules ## the chat example 
 	cd $(BROWSER_DIR) && TMPDIR=$(SCRATCH) npm run -s test-presence
 
 .PHONY: bench-dashboard
-bench-dashboard: build $(BROWSER_DIR)/node_modules ## frames per second with 5,000 leases, and what 20 dashboards cost a node; Linux
+bench-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## frames per second with 5,000 leases, and what 20 dashboards cost a node; Linux
 	cd $(BROWSER_DIR) && npm run -s bench
 
 .PHONY: pictures
-pictures: build build-chat $(BROWSER_DIR)/node_modules ## take docs/images/*.png from real nodes; six minutes, needs pngquant
+pictures: build build-backdate build-chat $(BROWSER_DIR)/node_modules ## take docs/images/*.png from real nodes; six minutes, needs pngquant
 	cd $(BROWSER_DIR) && npm run -s pictures
 
 .PHONY: powercut

@@ -185,6 +185,34 @@ export async function startCluster({ size = 1, secured = false, flags = [] } = {
   );
 }
 
+/**
+ * @typedef {object} Step One change of a lease, as internal/tools/backdate reads it.
+ * @property {number} at
+ * @property {'register' | 'renew' | 'drain' | 'critical' | 'leave' | 'fail' | 'evict' | 'expire'} action
+ * @property {string} ns
+ * @property {string} id
+ * @property {object} [spec]
+ * @property {number} [ttl]
+ * @property {string} [text]
+ */
+
+/**
+ * Starts a node that has lived through some steps.
+ * @param {Step[]} steps in the order of time
+ */
+export async function startBackdatedNode(steps) {
+  const directory = join(mkdtempSync(join(scratch, 'cluster-')), 'n1');
+  const raftAddress = await findFreeAddress();
+  const writer = startProgram(fileURLToPath(new URL('../../../bin/backdate', import.meta.url)), [directory, 'n1', raftAddress]);
+  writer.stdin.on('error', () => {}); // its exit code tells
+  writer.stdin.end(steps.map((step) => JSON.stringify(step)).join('\n'));
+  writer.stderr.pipe(process.stderr, { end: false });
+  const [code] = await once(writer, 'close');
+  if (code !== 0) throw new Error(`backdate exited with ${code}`);
+  const flags = [`--data-dir=${directory}`, `--raft-addr=${raftAddress}`, `--gossip-addr=${await findFreeAddress()}`];
+  return new RollcallNode('n1', await findFreeAddress(), ['server', '--node-id=n1', ...flags]).start();
+}
+
 /** @param {string} file */
 async function createSecret(file) {
   writeFileSync(file, `${await runCommand('secret', 'new')}\n`, { mode: 0o600 });

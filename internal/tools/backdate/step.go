@@ -1,0 +1,40 @@
+package main
+
+import (
+	"fmt"
+
+	"github.com/rollcall/rollcall/registry"
+)
+
+// overdueMS is how late every lease expires.
+const overdueMS = 112
+
+// step is one change of a lease.
+type step struct {
+	At     int64 // Unix milliseconds
+	Action string
+	NS, ID string
+	Spec   registry.Spec // of register
+	TTL    uint32        // of register, in milliseconds
+	Text   string        // the reason of fail, or the output of critical
+}
+
+// command returns the command of a step. live is the lease of its id, as of an earlier time.
+func (s *step) command(live *registry.Lease, term uint64) (registry.Command, error) {
+	switch s.Action {
+	case "register":
+		return &registry.Grant{NS: s.NS, ID: s.ID, Spec: s.Spec, TTL: s.TTL}, nil
+	case "renew":
+		return &registry.RenewNamed{NS: s.NS, ID: s.ID, Epoch: live.Epoch, Seq: live.Seq + 1}, nil
+	case "drain":
+		return &registry.Patch{NS: s.NS, ID: s.ID, Epoch: live.Epoch, State: new(registry.Draining)}, nil
+	case "leave":
+		return &registry.Leave{NS: s.NS, ID: s.ID, Epoch: live.Epoch}, nil
+	case "evict":
+		return &registry.Evict{NS: s.NS, ID: s.ID}, nil
+	case "expire":
+		expiry := registry.Burial{Epoch: live.Epoch, Seq: live.Seq, AgeMS: live.TTL + overdueMS, OverdueMS: overdueMS}
+		return &registry.Expire{Term: term, Burials: []registry.Burial{expiry}}, nil
+	}
+	return nil, fmt.Errorf("unknown action %q", s.Action)
+}
