@@ -1,0 +1,41 @@
+// The summaries of services and namespaces. docs/openapi.yaml describes their fields.
+
+import type { Instance, Window } from './browse.js';
+import type { Certificate } from './wire.js';
+
+export type Status = 'down' | 'degraded' | 'stopped' | 'recovered' | 'ok';
+export type StatusCounts = Record<Status, number>;
+export type Counts = Record<'alive' | 'draining' | 'critical' | 'held' | 'missing', number>;
+
+export interface ServiceHealth {
+  service: string;
+  status: Status;
+  status_since?: string;
+  counts: Counts;
+  deaths: number;
+  last_death?: Certificate;
+  observed_ms: number;
+  down_ms: number;
+  series?: number[];
+  instances?: Instance[];
+}
+
+export interface Overview {
+  window: Window;
+  counts: Counts;
+  deaths: number;
+  statuses: StatusCounts;
+  services: ServiceHealth[];
+  voters: { total: number; missing: number };
+}
+
+export interface NamespaceHealth {
+  ns: string;
+  counts: Counts;
+  statuses: StatusCounts;
+}
+
+export interface Namespaces {
+  namespaces: NamespaceHealth[];
+  total: number;
+}
