@@ -116,6 +116,8 @@ func (s *State) endOrphan(slot uint32, parent uint64) {
 		how.cause, how.overdueMS, how.stallMS, kind = CauseExpired, clampMS(LeaseTime(c.OverdueMS)), c.JudgeStallMS, EventExpired
 	} else if c != nil && c.Cause == CauseEvicted {
 		how.cause, how.evictedBy, kind = CauseEvicted, c.EvictedBy, EventEvicted
+	} else if c != nil {
+		how.failed, how.reason = c.Failed, c.Reason
 	}
 	s.endByCommand(slot, how, kind)
 }

@@ -307,12 +307,13 @@ const (
 	certificateEvictedBy  = 0x40 // EvictedBy, from rules level 2 on
 	certificateSpec       = 0x20 // the port and the details, from PresenceRules on
 	certificateWithParent = 0x10 // nothing follows
+	certificateFailed     = 0x08 // Reason, from FailureRules on
 )
 
 func appendCertificate(dst []byte, c *Certificate) []byte {
 	dst = appendString(appendString(appendString(dst, c.NS), c.ID), c.Service)
 	follows := boolBit(c.RenewedAt != 0, certificateRenewed) | boolBit(c.EvictedBy != "", certificateEvictedBy) |
-		boolBit(c.details != "", certificateSpec) | boolBit(c.WithParent, certificateWithParent)
+		boolBit(c.details != "", certificateSpec) | boolBit(c.WithParent, certificateWithParent) | boolBit(c.Failed, certificateFailed)
 	dst = appendString(append(dst, byte(c.Cause)|follows), c.Judge)
 	dst = binary.AppendVarint(dst, c.At)
 	dst = appendUvarints(dst,
@@ -328,6 +329,9 @@ func appendCertificate(dst []byte, c *Certificate) []byte {
 	if c.details != "" {
 		dst = appendString(binary.AppendUvarint(dst, uint64(c.port)), string(c.details))
 	}
+	if c.Failed {
+		dst = appendString(dst, c.Reason)
+	}
 	return dst
 }
 
@@ -335,8 +339,8 @@ func (r *reader) certificate() Certificate {
 	c := Certificate{NS: r.string(), ID: r.string(), Service: r.string(), Cause: Cause(r.byte()), Judge: r.string()}
 	renewed, evictedBy := c.Cause&certificateRenewed != 0, c.Cause&certificateEvictedBy != 0
 	hasSpec := c.Cause&certificateSpec != 0
-	c.WithParent = c.Cause&certificateWithParent != 0
-	c.Cause &^= certificateRenewed | certificateEvictedBy | certificateSpec | certificateWithParent
+	c.WithParent, c.Failed = c.Cause&certificateWithParent != 0, c.Cause&certificateFailed != 0
+	c.Cause &^= certificateRenewed | certificateEvictedBy | certificateSpec | certificateWithParent | certificateFailed
 	c.At = r.varint()
 	c.Epoch, c.Revision, c.Term = r.uvarint(), r.uvarint(), r.uvarint()
 	c.LastSeq, c.LastRenewalAgeMS, c.TTL = r.uvarint(), r.uvarint(), r.uvarint32()
@@ -354,6 +358,9 @@ func (r *reader) certificate() Certificate {
 			r.fail()
 		}
 		c.setSpec(&spec)
+	}
+	if c.Failed {
+		c.Reason = r.string()
 	}
 	return c
 }

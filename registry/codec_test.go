@@ -79,12 +79,18 @@ func drawResult(t *rapid.T) Result {
 		if !l.Spec.OnClose.Leaves {
 			l.Spec.OnClose = OnClose{}
 		}
+		if !l.Spec.Check.Critical {
+			l.Spec.Check = CheckResult{}
+		}
 		r.Lease = &l
 	}
 	if rapid.Bool().Draw(t, "with a certificate") {
 		r.Certificate = new(rapid.Make[Certificate]().Draw(t, "certificate"))
 		r.Certificate.Cause %= CauseReplaced + 1
 		r.Certificate.details, r.Certificate.port = "", 0
+		if !r.Certificate.Failed {
+			r.Certificate.Reason = ""
+		}
 		if r.Lease != nil {
 			r.Certificate.setSpec(&r.Lease.Spec)
 		}
@@ -94,7 +100,7 @@ func drawResult(t *rapid.T) Result {
 }
 
 func TestDecodeRefuses(t *testing.T) {
-	good := (&Entry{Proposer: "n1", Commands: []Command{&Leave{"ns", "a", 1}}}).Append(nil)
+	good := (&Entry{Proposer: "n1", Commands: []Command{&Leave{NS: "ns", ID: "a", Epoch: 1}}}).Append(nil)
 	huge := append([]byte{entryVersion, 0, 0, 0}, 0xff, 0xff, 0xff, 0xff, 0x0f)
 	for name, data := range map[string][]byte{
 		"nothing":           nil,
@@ -118,10 +124,11 @@ func FuzzDecodeEntry(f *testing.F) {
 		&Grant{NS: "a", ID: "x", TTL: 500, Key: "k", Spec: Spec{Tags: []string{"t"}, Meta: []Pair{{"k", "v"}}}},
 		&Renew{Beats: Beats{}.Append(1, 1)}, &RenewNamed{"a", "x", 1, 2}, &Patch{NS: "a", ID: "x", Epoch: 1, Port: new(uint16(1))},
 		newSend(1), &Nack{NS: "ns", ID: "m", Messages: messageIDs(1)}, &Ack{NS: "ns", ID: "m", UpTo: 1}, &Requeue{"ns", "m", messageID(1)},
-		&Leave{"a", "x", 1}, &Evict{NS: "a", ID: "x"}, &Expire{Term: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Serve{Term: 1, ClusterID: "c"}, &Check{},
+		&Leave{NS: "a", ID: "x", Epoch: 1}, &Evict{NS: "a", ID: "x"}, &Expire{Term: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Serve{Term: 1, ClusterID: "c"}, &Check{},
 		&Hold{Term: 1, NS: "a", Service: "web", Reason: "1 of 1", MaxMS: 1, RestMS: 1, Burials: []Burial{{1, 1, 1, 1}}}, &Release{"a", "web"},
 		&SetRules{Level: TokenRules}, createToken("t", AdminRole), revokeFirst(1), &SetQuotas{Quotas{1, 1}}, &Evict{NS: "a", ID: "x", By: "t"},
 	}}).Append(nil))
+	f.Add((&Entry{Commands: failingCommands()}).Append(nil))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		e, err := DecodeEntry(data)
 		if err != nil {
@@ -165,6 +172,11 @@ func FuzzDecodeEvent(f *testing.F) {
 	b := newBench(f)
 	spec := Spec{Service: "web", Tags: []string{"t"}, Meta: []Pair{{"k", "v"}}}
 	b.entry(&Grant{NS: "a", ID: "x", TTL: 500, Spec: spec}, &Grant{NS: "a", ID: "x", TTL: 500, Spec: spec}, &Evict{NS: "a", ID: "x"})
+	failing := newBench(f)
+	failing.entry(failingCommands()...)
+	for i := range failing.r.events.count {
+		f.Add(uint64(i)+1, string(failing.r.events.at(i).record))
+	}
 	for i := range b.r.events.count {
 		f.Add(uint64(i)+1, string(b.r.events.at(i).record))
 	}

@@ -67,6 +67,7 @@ const (
 	kindDeliver
 	kindAddTicketKey
 	kindRevokeTicketKey
+	kindLeaveFailed
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -83,7 +84,7 @@ func (r *reader) command() Command {
 		return new(RenewNamed).decode(r, kind)
 	case kindPatch:
 		return new(Patch).decode(r, kind)
-	case kindLeave:
+	case kindLeave, kindLeaveFailed:
 		return new(Leave).decode(r, kind)
 	case kindEvict, kindEvictBy:
 		return new(Evict).decode(r, kind)

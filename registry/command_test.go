@@ -108,6 +108,8 @@ func TestEveryFieldIsEncodedAndCounted(t *testing.T) {
 		switch c := c.(type) {
 		case *SetRules:
 			c.Level = LatestRules // a higher one is refused
+		case *LeaveIdle:
+			c.Leave.Failed, c.Leave.Reason = false, "" // a closed session is no failure
 		case *Send:
 			c.Body.Wall, c.Body.Owner, c.Body.Service = 0, "", "" // Apply sets them
 		case *Deliver:

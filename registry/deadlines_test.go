@@ -391,7 +391,7 @@ func TestUsedSlotInheritsNothing(t *testing.T) {
 	c := newTickingBench(t)
 	first := c.hold("a", 1000)
 	c.runFor(800 * ms)
-	c.applyOne(&Leave{"ns", "a", first})
+	c.applyOne(&Leave{NS: "ns", ID: "a", Epoch: first})
 	began := c.mono
 	second := c.hold("b", 1000)
 	at, x := c.runUntilDue(3 * time.Second)

@@ -21,12 +21,13 @@ const (
 	eventAll       = 1<<iota - 1
 )
 
-// Bits of an event about a lease with ties.
+// Bits of an event about a lease with ties, or about a failure.
 const (
 	presenceFirst = 1 << iota
 	presenceLast  // LastSeen follows
 	presenceWithParent
-	presenceCalm // the end does not count towards flapping
+	presenceCalm   // the end does not count towards flapping
+	presenceFailed // the holder left as failed; the record ends with its reason
 
 	presenceAll = 1<<iota - 1
 )
@@ -39,12 +40,15 @@ type eventHead struct {
 	ns, id  string
 	kind    EventType
 	calm    bool // see presenceCalm
+	failed  bool // see presenceFailed
 }
 
 func (e eventRecord) head() eventHead {
 	c := cutter(e)
 	h := eventHead{cluster: c.uvarint(), wall: c.varint(), ns: c.string(), id: c.string()}
-	h.kind, h.calm = EventType(c[0]), c[1]&eventPresence != 0 && c[2]&presenceCalm != 0
+	if h.kind = EventType(c[0]); c[1]&eventPresence != 0 {
+		h.calm, h.failed = c[2]&presenceCalm != 0, c[2]&presenceFailed != 0
+	}
 	return h
 }
 
@@ -80,6 +84,9 @@ func appendEvent(dst []byte, ev *Event, cluster uint64) []byte {
 	if carried&eventEvictedBy != 0 {
 		dst = appendString(dst, ev.Certificate.EvictedBy)
 	}
+	if c := ev.Certificate; c != nil && c.Failed {
+		dst = appendString(dst, c.Reason)
+	}
 	return dst
 }
 
@@ -92,14 +99,14 @@ func (ev *Event) carried() byte {
 		boolBit(ev.Certificate != nil && ev.Certificate.details != "", eventSpec) | boolBit(ev.presence() != 0, eventPresence)
 }
 
-// presence returns the bits of an event about a lease with ties. People come and go, so only a
-// device that falls silent can flap.
+// presence returns the bits of an event about a lease with ties, or about a failure. People come
+// and go, so only a device that falls silent or fails can flap.
 func (ev *Event) presence() byte {
 	bits := boolBit(ev.OwnerFirst, presenceFirst) | boolBit(ev.OwnerLast, presenceLast)
 	if c := ev.Certificate; c != nil {
 		spec := &ev.Before.Spec
-		calm := c.WithParent || spec.Owner != "" && !(spec.IsDevice() && ev.Type == EventExpired)
-		bits |= boolBit(c.WithParent, presenceWithParent) | boolBit(calm, presenceCalm)
+		calm := c.WithParent || spec.Owner != "" && !(spec.IsDevice() && (ev.Type == EventExpired || c.Failed))
+		bits |= boolBit(c.WithParent, presenceWithParent) | boolBit(calm, presenceCalm) | boolBit(c.Failed, presenceFailed)
 	}
 	return bits
 }
@@ -147,6 +154,12 @@ func (e eventRecord) decode(revision uint64) (Event, error) {
 			ev.Certificate.setSpec(&ev.Before.Spec)
 		}
 		ev.Certificate.WithParent = presence&presenceWithParent != 0
+	}
+	if presence&presenceFailed != 0 {
+		if ev.Type != EventLeft {
+			return Event{}, ErrMalformed
+		}
+		ev.Certificate.Failed, ev.Certificate.Reason = true, r.string()
 	}
 	return ev, r.err()
 }

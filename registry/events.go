@@ -175,7 +175,12 @@ func (g *eventLog) add(revision uint64, record eventRecord) {
 	} else {
 		g.newest.insert(hash, slot)
 	}
-	if e.penalty = penalty; !h.calm {
+	switch {
+	case h.calm:
+		e.penalty = penalty
+	case h.failed: // a crash counts as much as an expiry
+		e.penalty = penalty.afterEvent(EventExpired)
+	default:
 		e.penalty = penalty.afterEvent(h.kind)
 	}
 	g.flaps += e.penalty.flapCount()

@@ -256,7 +256,7 @@ func drawCommand(t *rapid.T, revision uint64) Command {
 	case 8:
 		return drawPatch(t, ns, id, revision)
 	case 9:
-		return &Leave{ns, id, drawEpoch(t, revision)}
+		return &Leave{NS: ns, ID: id, Epoch: drawEpoch(t, revision)}
 	case 10:
 		return &Evict{NS: ns, ID: id}
 	case 11:

@@ -67,7 +67,7 @@ func (m *image) leaseChanged(l *lease) {
 func (m *image) certificateAdded(c *certificate) {
 	c.marks |= dirty
 	m.certificates = append(m.certificates, c.Epoch)
-	m.bytes += len(c.NS) + len(c.ID) + len(c.Service) + len(c.key) + len(c.details) + recordOverhead
+	m.bytes += len(c.NS) + len(c.ID) + len(c.Service) + len(c.key) + len(c.details) + len(c.Reason) + recordOverhead
 }
 
 // recordLost notes that the durable image must delete a record, if its marks say that the

@@ -138,7 +138,7 @@ func TestFlushHandsOutOnlyWhatChanged(t *testing.T) {
 	}
 	stays := b.grant("stays")
 	short := b.grant("short")
-	b.applyOne(&Leave{"ns", "short", short})
+	b.applyOne(&Leave{NS: "ns", ID: "short", Epoch: short})
 	if b.r.FlushSize() == 0 {
 		t.Error("nothing to flush after a grant")
 	}

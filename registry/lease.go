@@ -64,14 +64,14 @@ type Spec struct {
 
 	// Pinged marks a lease that is renewed without its epoch, and ages in cluster time.
 	Pinged bool
-	// Check is the health check that keeps the lease draining, or zero.
+	// Check is the health check that keeps the lease draining, or zero. It needs PresenceRules.
 	Check CheckResult
 }
 
 // CheckResult is the result of a health check.
 type CheckResult struct {
 	Critical bool
-	Output   string
+	Output   string // only with Critical
 }
 
 // Pair is one entry of a lease's meta.
@@ -222,7 +222,7 @@ const (
 	dirty   mark = 1 << iota // it changed since the last Flush
 	stored                   // the image has a record of it
 	drains                   // only for a lease: it is held, and was draining before
-	tied                     // only for a lease: it has an owner, a parent or Spec.OnClose
+	tied                     // only for a lease: its Spec has ties; see hasTies
 	child                    // only for a lease: it has a parent
 	follows                  // only for a lease: it is a child without a TTL of its own
 )

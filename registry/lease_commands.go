@@ -208,6 +208,9 @@ type Patch struct {
 	Tags    *[]string
 	Meta    *[]Pair
 	Merge   *MetaMerge // applied after Meta; it needs PresenceRules
+	// Check sets Spec.Check, or clears it if it is not critical. It needs PresenceRules. A lease
+	// that stops draining loses its check in any case.
+	Check *CheckResult
 }
 
 // Bits that say which fields a Patch changes.
@@ -218,11 +221,12 @@ const (
 	patchTags
 	patchMeta
 	patchMerge
+	patchCheck
 	patchAll = 1<<iota - 1
 )
 
 func (c *Patch) rules() uint32 {
-	if c.Merge != nil {
+	if c.Merge != nil || c.Check != nil {
 		return PresenceRules
 	}
 	return 0
@@ -244,6 +248,9 @@ func (c *Patch) size() int {
 	if c.Merge != nil {
 		n += pairsSize(c.Merge.Set) + stringsSize(c.Merge.Remove)
 	}
+	if c.Check != nil {
+		n += len(c.Check.Output)
+	}
 	return n
 }
 
@@ -252,7 +259,7 @@ func (c *Patch) encode(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, c.Epoch)
 	dst = append(dst, boolBit(c.State != nil, patchState)|boolBit(c.Address != nil, patchAddress)|
 		boolBit(c.Port != nil, patchPort)|boolBit(c.Tags != nil, patchTags)|boolBit(c.Meta != nil, patchMeta)|
-		boolBit(c.Merge != nil, patchMerge))
+		boolBit(c.Merge != nil, patchMerge)|boolBit(c.Check != nil, patchCheck))
 	if c.State != nil {
 		dst = append(dst, byte(*c.State))
 	}
@@ -270,6 +277,9 @@ func (c *Patch) encode(dst []byte) []byte {
 	}
 	if c.Merge != nil {
 		dst = appendStrings(appendPairs(dst, c.Merge.Set), c.Merge.Remove)
+	}
+	if c.Check != nil {
+		dst = appendString(append(dst, boolBit(c.Check.Critical, 1)), c.Check.Output)
 	}
 	return dst
 }
@@ -294,6 +304,9 @@ func (*Patch) decode(r *reader, _ commandKind) Command {
 	}
 	if named&patchMerge != 0 {
 		c.Merge = &MetaMerge{Set: r.pairs(), Remove: r.strings()}
+	}
+	if named&patchCheck != 0 {
+		c.Check = &CheckResult{Critical: r.flags(1) != 0, Output: r.string()}
 	}
 	return c
 }
@@ -349,6 +362,12 @@ func (c *Patch) patched(l Lease) Lease {
 	if c.Merge != nil {
 		l.Spec.Meta = c.Merge.applyTo(l.Spec.Meta)
 	}
+	if c.Check != nil {
+		l.Spec.Check = *c.Check
+	}
+	if !l.Spec.Check.Critical || !l.drains() {
+		l.Spec.Check = CheckResult{}
+	}
 	return l
 }
 
@@ -359,7 +378,7 @@ func sameLease(a, b *Lease) bool {
 func (s *Spec) equal(o *Spec) bool {
 	return s.Service == o.Service && s.Address == o.Address && s.Port == o.Port &&
 		slices.Equal(s.Tags, o.Tags) && slices.Equal(s.Meta, o.Meta) &&
-		s.Owner == o.Owner && s.Parent == o.Parent && s.OnClose == o.OnClose
+		s.Owner == o.Owner && s.Parent == o.Parent && s.OnClose == o.OnClose && s.Pinged == o.Pinged && s.Check == o.Check
 }
 
 // rewriteLease replaces the lease in a slot by a changed one, in every index, too.
@@ -369,6 +388,7 @@ func (s *State) rewriteLease(slot uint32, to *Lease) {
 	s.postings.removeLease(slot)
 	s.groups.moveLease(l, to.State)
 	l.packed = pack(to.ID, l.packed.origin(), &to.Spec)
+	l.marks = l.marks&^tied | to.Spec.tieMarks()
 	l.setState(to.State, to.Resumes)
 	l.port, l.revision = to.Spec.Port, s.revision
 	s.postings.addLease(slot)

@@ -173,7 +173,7 @@ func TestNamedRenewalOfAnotherEpoch(t *testing.T) {
 			t.Errorf("%s: %+v", tt.name, r)
 		}
 	}
-	b.applyOne(&Leave{"ns", "a", now})
+	b.applyOne(&Leave{NS: "ns", ID: "a", Epoch: now})
 	if r, _ := b.applyOne(&RenewNamed{"ns", "a", now, 2}); r.Code != Ended || r.Certificate.Epoch != now {
 		t.Errorf("after the end: %+v", r)
 	}
@@ -188,7 +188,7 @@ func TestNamedRenewalOfAnotherEpoch(t *testing.T) {
 func TestLeaveAndEvictAnswerTheSameAgain(t *testing.T) {
 	b := newBench(t)
 	epoch := b.grant("a")
-	left, ev := b.applyOne(&Leave{"ns", "a", epoch})
+	left, ev := b.applyOne(&Leave{NS: "ns", ID: "a", Epoch: epoch})
 	if left.Code != OK || left.Certificate.Cause != CauseLeft || ev.Type != EventLeft || ev.Lease != nil || ev.Epoch != epoch {
 		t.Errorf("leave: %+v, event %+v", left, ev)
 	}
@@ -198,16 +198,16 @@ func TestLeaveAndEvictAnswerTheSameAgain(t *testing.T) {
 			t.Errorf("%T again: %+v, want %+v", c, r, want)
 		}
 	}
-	again(&Leave{"ns", "a", epoch}, left)
+	again(&Leave{NS: "ns", ID: "a", Epoch: epoch}, left)
 	again(&Evict{NS: "ns", ID: "a"}, Result{Code: Ended, Revision: 2, Certificate: left.Certificate})
 	newer := b.grant("a")
-	again(&Leave{"ns", "a", epoch}, left)
+	again(&Leave{NS: "ns", ID: "a", Epoch: epoch}, left)
 	evicted, ev := b.applyOne(&Evict{NS: "ns", ID: "a"})
 	if evicted.Certificate.Cause != CauseEvicted || ev.Type != EventEvicted {
 		t.Errorf("evict: %+v", evicted)
 	}
 	again(&Evict{NS: "ns", ID: "a"}, evicted)
-	again(&Leave{"ns", "a", newer}, Result{Code: Ended, Revision: b.r.Revision(), Certificate: evicted.Certificate})
+	again(&Leave{NS: "ns", ID: "a", Epoch: newer}, Result{Code: Ended, Revision: b.r.Revision(), Certificate: evicted.Certificate})
 	again(&Evict{NS: "ns", ID: "nobody"}, Result{Code: NotFound, Revision: b.r.Revision()})
 	b.check()
 }
@@ -267,7 +267,7 @@ func TestBurialIsConditional(t *testing.T) {
 	b.beat(renewed, 1)
 	x := &Expire{Term: 1, StallMS: 450, Burials: []Burial{{silent, 2, 10_300, 300}, {renewed, 1, 10_300, 300}, {left, 0, 1, 1}, {99, 0, 1, 1}}}
 	b.beat(renewed, 2)
-	b.applyOne(&Leave{"ns", "left", left})
+	b.applyOne(&Leave{NS: "ns", ID: "left", Epoch: left})
 	b.at.Term = 2
 	if r, ev := b.applyOne(x); r.Code != WrongTerm || ev != nil {
 		t.Fatalf("in another term: %+v", r)

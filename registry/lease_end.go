@@ -12,7 +12,9 @@ type ending struct {
 	stallMS    uint32
 	evictedBy  string
 	withParent bool
-	keepsMail  bool // the same owner takes the id over
+	failed     bool
+	reason     string // with failed
+	keepsMail  bool   // the same owner takes the id over
 }
 
 // endLease removes a live lease from every index and adds its certificate, which has the
@@ -73,6 +75,7 @@ func (s *State) newCertificate(slot uint32, how ending) *certificate {
 			At: s.wall, Revision: s.revision, Judge: s.entry.proposer, Term: s.term, LastSeq: l.seq,
 			LastRenewalAgeMS: age, TTL: l.ttl, OverdueMS: uint64(how.overdueMS), Missed: l.missed(),
 			JudgeStallMS: how.stallMS, RenewedAt: renewed, EvictedBy: how.evictedBy, WithParent: how.withParent,
+			Failed: how.failed, Reason: how.reason,
 		},
 		key: l.packed.origin().key, ended: s.clusterMS,
 	}
@@ -86,18 +89,42 @@ func (s *State) newCertificate(slot uint32, how ending) *certificate {
 type Leave struct {
 	NS, ID string
 	Epoch  uint64
+	// Failed says that the holder leaves because it has failed. It needs FailureRules.
+	Failed bool
+	Reason string // only with Failed
 }
 
-func (*Leave) rules() uint32  { return 0 }
+// FailureRules is the rules level from which a Leave may be Failed.
+const FailureRules = 3
+
+func (c *Leave) rules() uint32 {
+	if c.Failed {
+		return FailureRules
+	}
+	return 0
+}
+
 func (*Leave) effect() effect { return changesRecords }
-func (c *Leave) size() int    { return namedSize(c.NS, c.ID) }
+func (c *Leave) size() int    { return namedSize(c.NS, c.ID) + len(c.Reason) }
 
 func (c *Leave) encode(dst []byte) []byte {
-	return binary.AppendUvarint(appendString(appendString(kindLeave.append(dst), c.NS), c.ID), c.Epoch)
+	kind := kindLeave
+	if c.Failed {
+		kind = kindLeaveFailed
+	}
+	dst = binary.AppendUvarint(appendString(appendString(kind.append(dst), c.NS), c.ID), c.Epoch)
+	if c.Failed {
+		dst = appendString(dst, c.Reason)
+	}
+	return dst
 }
 
-func (*Leave) decode(r *reader, _ commandKind) Command {
-	return &Leave{NS: r.string(), ID: r.string(), Epoch: r.uvarint()}
+func (*Leave) decode(r *reader, kind commandKind) Command {
+	c := &Leave{NS: r.string(), ID: r.string(), Epoch: r.uvarint(), Failed: kind == kindLeaveFailed}
+	if c.Failed {
+		c.Reason = r.string()
+	}
+	return c
 }
 
 // apply ends a lease for its holder. A repeated Leave gets the same certificate. So does
@@ -105,7 +132,11 @@ func (*Leave) decode(r *reader, _ commandKind) Command {
 func (c *Leave) apply(s *State) Result {
 	slot, alive := s.findID(c.NS, c.ID)
 	if alive && (s.leases.at(slot).epoch == c.Epoch || planted && s.faults.OldEpochLeaves) {
-		return s.endByCommand(slot, ending{cause: CauseLeft}, EventLeft)
+		how := ending{cause: CauseLeft, failed: c.Failed}
+		if c.Failed {
+			how.reason = c.Reason
+		}
+		return s.endByCommand(slot, how, EventLeft)
 	}
 	freed := s.releaseBlockedSlot(c)
 	switch old := s.endedCertificate(c.NS, c.ID, c.Epoch); {

@@ -86,7 +86,7 @@ func TestHoldIsConditional(t *testing.T) {
 		"another namespace": func(_ *holdBench, c *Hold) { c.NS = "other" },
 		"another service":   func(_ *holdBench, c *Hold) { c.Service = "db" },
 		"renewed since":     func(w *holdBench, _ *Hold) { w.beat(w.epochs["a"], 1) },
-		"left since":        func(w *holdBench, _ *Hold) { w.applyOne(&Leave{"ns", "a", w.epochs["a"]}) },
+		"left since":        func(w *holdBench, _ *Hold) { w.applyOne(&Leave{NS: "ns", ID: "a", Epoch: w.epochs["a"]}) },
 		"held already":      func(w *holdBench, c *Hold) { w.entry(c) },
 		"its scope rests": func(w *holdBench, _ *Hold) {
 			w.holdLeases("web", "b")
@@ -115,7 +115,7 @@ func TestHeldLeasesEndAsOthersDo(t *testing.T) {
 		command func(epoch uint64) Command
 		event   EventType
 	}{
-		"left":     {func(epoch uint64) Command { return &Leave{"ns", "a", epoch} }, EventLeft},
+		"left":     {func(epoch uint64) Command { return &Leave{NS: "ns", ID: "a", Epoch: epoch} }, EventLeft},
 		"evicted":  {func(uint64) Command { return &Evict{NS: "ns", ID: "a"} }, EventEvicted},
 		"replaced": {func(uint64) Command { return &Grant{NS: "ns", ID: "a", TTL: 500} }, EventReplaced},
 		"expired":  {func(epoch uint64) Command { return &Expire{Term: 1, Burials: []Burial{{Epoch: epoch}}} }, EventExpired},

@@ -95,14 +95,14 @@ func TestLockPassesInOrderOnReleaseAndExpiry(t *testing.T) {
 	if holds, waits := b.r.Turn("ns", "job:z", first), b.r.Turn("ns", "job:y", first+1); holds.Code != OK || waits.Code != Locked {
 		t.Errorf("the turns are %d and %d", holds.Code, waits.Code)
 	}
-	out := b.entry(&Leave{"ns", "job:z", first})
+	out := b.entry(&Leave{NS: "ns", ID: "job:z", Epoch: first})
 	if want := []Identity{{"ns", "job:z"}, {"ns", "job:y"}, {"ns", "job"}}; !slices.Equal(out.Locks, want) {
 		t.Errorf("the handover wakes %v, want %v", out.Locks, want)
 	}
 	b.wantLock("y | x |")
 	b.entry(&Expire{Term: 1, Burials: []Burial{{Epoch: first + 1}}})
 	b.wantLock("x | |")
-	b.entry(&Leave{"ns", "job:x", first + 2})
+	b.entry(&Leave{NS: "ns", ID: "job:x", Epoch: first + 2})
 	if l := b.r.Lock("ns", "job", 1); l.Version != 0 || b.r.locks.byName.Len() != 0 {
 		t.Errorf("a free lock is kept: %+v", l)
 	}
@@ -112,7 +112,7 @@ func TestSlotStaysBlockedUnlessItsHolderHasStopped(t *testing.T) {
 	for name, end := range map[string]Command{
 		"eviction":    &Evict{NS: "ns", ID: "job:a"},
 		"takeover":    &Grant{NS: "ns", ID: "job:a", TTL: 500},
-		"transaction": &Txn{Then: []Command{&Leave{"ns", "job:a", 1}}},
+		"transaction": &Txn{Then: []Command{&Leave{NS: "ns", ID: "job:a", Epoch: 1}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newLockBench(t)
@@ -140,9 +140,9 @@ func TestSlotStaysBlockedUnlessItsHolderHasStopped(t *testing.T) {
 func TestEvictedHolderFreesItsSlotByLeaving(t *testing.T) {
 	b := newLockBench(t)
 	first := b.contend(1, "a", "b")
-	b.entry(&Evict{NS: "ns", ID: "job:a"}, &Leave{"ns", "job:a", first + 5}, &Leave{"ns", "job:x", first}, &Txn{Then: []Command{&Leave{"ns", "job:a", first}}})
+	b.entry(&Evict{NS: "ns", ID: "job:a"}, &Leave{NS: "ns", ID: "job:a", Epoch: first + 5}, &Leave{NS: "ns", ID: "job:x", Epoch: first}, &Txn{Then: []Command{&Leave{NS: "ns", ID: "job:a", Epoch: first}}})
 	b.wantLock("| b | a")
-	b.wantCode(OK, &Leave{"ns", "job:a", first})
+	b.wantCode(OK, &Leave{NS: "ns", ID: "job:a", Epoch: first})
 	b.wantLock("b | |")
 }
 
@@ -183,9 +183,9 @@ func TestStrictestLimitCounts(t *testing.T) {
 	b.contend(1, "alone")
 	b.contend(3, "c", "d")
 	b.wantLock("a b | alone c d |")
-	b.entry(&Leave{"ns", "job:a", first}, &Leave{"ns", "job:b", first + 1})
+	b.entry(&Leave{NS: "ns", ID: "job:a", Epoch: first}, &Leave{NS: "ns", ID: "job:b", Epoch: first + 1})
 	b.wantLock("alone | c d |")
-	b.entry(&Leave{"ns", "job:alone", first + 2})
+	b.entry(&Leave{NS: "ns", ID: "job:alone", Epoch: first + 2})
 	b.wantLock("c d | |")
 }
 
@@ -197,7 +197,7 @@ func TestContendIsIdempotentAndTakesNoIDOver(t *testing.T) {
 	b.wantCode(Duplicate, try)
 	b.wantCode(Taken, newContend("a", 1))
 	b.contend(1, "b")
-	b.entry(&Leave{"ns", "job:a", 1})
+	b.entry(&Leave{NS: "ns", ID: "job:a", Epoch: 1})
 	b.wantCode(Ended, try)
 	b.wantLock("b | |")
 	if plain := b.grant("job:plain"); b.r.Turn("ns", "job:plain", plain).Code != NoLock {
@@ -320,7 +320,7 @@ func drawLockCommand(t *rapid.T, s *State) Command {
 		l.Epoch = ended.Epoch
 	}
 	return rapid.SampledFrom([]Command{
-		c, c, c, c, &c.Grant, &Leave{"ns", id, l.Epoch}, &Evict{NS: "ns", ID: id}, &Expire{Term: 1, Burials: []Burial{{Epoch: l.Epoch}}},
+		c, c, c, c, &c.Grant, &Leave{NS: "ns", ID: id, Epoch: l.Epoch}, &Evict{NS: "ns", ID: id}, &Expire{Term: 1, Burials: []Burial{{Epoch: l.Epoch}}},
 		&Patch{NS: "ns", ID: id, Epoch: l.Epoch, Port: new(uint16(c.Limit))},
 	}).Draw(t, "command")
 }
@@ -335,7 +335,7 @@ func BenchmarkLockHandover(b *testing.B) {
 			}
 			for b.Loop() {
 				h := bench.r.Lock("ns", "job", 0).Holders[0]
-				bench.entry(&Leave{"ns", h.ID, h.Epoch}, &Contend{Grant: Grant{NS: "ns", ID: h.ID, TTL: h.TTL}})
+				bench.entry(&Leave{NS: "ns", ID: h.ID, Epoch: h.Epoch}, &Contend{Grant: Grant{NS: "ns", ID: h.ID, TTL: h.TTL}})
 			}
 		})
 	}

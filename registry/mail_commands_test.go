@@ -250,7 +250,7 @@ func TestOnlyTheHolderAcksWithAnEpoch(t *testing.T) {
 			t.Errorf("%s: nack %d, ack %d", tt.name, nack.Code, ack.Code)
 		}
 	}
-	b.applyOne(&Leave{"ns", "m", live})
+	b.applyOne(&Leave{NS: "ns", ID: "m", Epoch: live})
 	for epoch, of := range map[uint64]uint64{old: old, live: live, other: live, 999: live} {
 		if r, _ := b.applyOne(&Ack{NS: "ns", ID: "m", Epoch: epoch, UpTo: 2}); r.Code != Ended || r.Certificate.Epoch != of {
 			t.Errorf("epoch %d after it left: %+v", epoch, r)

@@ -55,7 +55,7 @@ func (b *bench) wantEvents(want string, commands ...Command) []Event {
 
 func TestChildrenEndForTheCauseOfTheirParent(t *testing.T) {
 	for want, end := range map[string]func(*Lease) Command{
-		"left p, left c":       func(p *Lease) Command { return &Leave{"ns", "p", p.Epoch} },
+		"left p, left c":       func(p *Lease) Command { return &Leave{NS: "ns", ID: "p", Epoch: p.Epoch} },
 		"evicted p, evicted c": func(*Lease) Command { return &Evict{NS: "ns", ID: "p"} },
 		"expired p, expired c": func(p *Lease) Command { return &Expire{Term: 1, Burials: []Burial{{Epoch: p.Epoch}}} },
 		"replaced p, left c":   func(*Lease) Command { return deviceOf("", "p") },
@@ -190,7 +190,7 @@ func TestOwnerIsOnlineWhileItHasADevice(t *testing.T) {
 	if got := b.r.Count("ns", "lobby"); got != (Count{Leases: 2, Owners: 1}) || len(b.r.Devices("ns", "ann")) != 2 {
 		t.Errorf("the room has %+v", got)
 	}
-	b.wantEvents("left tab, left m2", &Leave{"ns", "tab", tab.Epoch})
+	b.wantEvents("left tab, left m2", &Leave{NS: "ns", ID: "tab", Epoch: tab.Epoch})
 	left := b.wall
 	events := b.wantEvents("expired phone last, expired m1", &Expire{Term: 1, Burials: []Burial{{Epoch: phone.Epoch}}})
 	b.reload()
@@ -229,7 +229,7 @@ func TestLastSeenAndEndRecordsHaveLimitsOfTheirOwn(t *testing.T) {
 	}
 	parent := b.mustGrant(deviceOf("typist", "p"))
 	for range 10 {
-		b.entry(childOf(parent, "flag", "room"), &Leave{"ns", "flag", b.r.revision + 1})
+		b.entry(childOf(parent, "flag", "room"), &Leave{NS: "ns", ID: "flag", Epoch: b.r.revision + 1})
 	}
 	if _, kept := b.r.Certificate("busy", "a"); !kept || len(b.r.certificates.byEpoch) != 6 || b.r.Flapping("ns", "flag", b.r.clusterMS) {
 		t.Errorf("flags have pushed out an end record, are not limited, or flap")
@@ -265,8 +265,8 @@ func TestLeaveIdleSparesARenewedLease(t *testing.T) {
 	c.Spec.OnClose = OnClose{Leaves: true, GraceMS: 3000}
 	tab, plain := b.mustGrant(c), b.grant("plain")
 	b.beat(tab.Epoch, 2)
-	b.wantEvents("", &LeaveIdle{Leave: Leave{"ns", "tab", tab.Epoch}, Seq: 1}, &LeaveIdle{Leave: Leave{"ns", "tab", plain}, Seq: 2}, &LeaveIdle{Leave: Leave{"ns", "plain", plain}, Seq: 0})
-	b.wantEvents("left tab", &LeaveIdle{Leave: Leave{"ns", "tab", tab.Epoch}, Seq: 2})
+	b.wantEvents("", &LeaveIdle{Leave: Leave{NS: "ns", ID: "tab", Epoch: tab.Epoch}, Seq: 1}, &LeaveIdle{Leave: Leave{NS: "ns", ID: "tab", Epoch: plain}, Seq: 2}, &LeaveIdle{Leave: Leave{NS: "ns", ID: "plain", Epoch: plain}, Seq: 0})
+	b.wantEvents("left tab", &LeaveIdle{Leave: Leave{NS: "ns", ID: "tab", Epoch: tab.Epoch}, Seq: 2})
 }
 
 func drawPresenceCommand(t *rapid.T, s *State) Command {
@@ -275,7 +275,7 @@ func drawPresenceCommand(t *rapid.T, s *State) Command {
 	burial := []Burial{{Epoch: l.Epoch, Seq: l.Seq}}
 	switch rapid.IntRange(0, 11).Draw(t, "command") {
 	case 0:
-		return &LeaveIdle{Leave: Leave{"ns", l.ID, l.Epoch}, Seq: l.Seq}
+		return &LeaveIdle{Leave: Leave{NS: "ns", ID: l.ID, Epoch: l.Epoch}, Seq: l.Seq}
 	case 1:
 		return &Expire{Term: 1, Burials: burial}
 	case 2:
@@ -367,7 +367,7 @@ func BenchmarkCascade(b *testing.B) {
 		}
 		r.entry(batch)
 		b.StartTimer()
-		for r.entry(&Leave{"ns", "gateway", parent.Epoch}); r.r.Len() > 0; {
+		for r.entry(&Leave{NS: "ns", ID: "gateway", Epoch: parent.Epoch}); r.r.Len() > 0; {
 			r.entry()
 		}
 	}

@@ -290,7 +290,7 @@ func TestNobodyWhoLeavesIsHeldBack(t *testing.T) {
 	f := newFleet(t, 100, third)
 	f.setSilent(0, 40, true)
 	f.runFor(1500 * ms)
-	f.apply(&Leave{"ns", "w0000", f.epochs[0]}, &Evict{NS: "ns", ID: "w0001"}, &Grant{NS: "ns", ID: "w0002", TTL: 10_000})
+	f.apply(&Leave{NS: "ns", ID: "w0000", Epoch: f.epochs[0]}, &Evict{NS: "ns", ID: "w0001"}, &Grant{NS: "ns", ID: "w0002", TTL: 10_000})
 	if f.countEvents(EventLeft) != 1 || f.countEvents(EventEvicted) != 1 || f.countEvents(EventReplaced) != 1 || f.r.Held() != 37 {
 		t.Errorf("%d held after %+v", f.r.Held(), f.seen[len(f.seen)-3:])
 	}

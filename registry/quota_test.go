@@ -13,7 +13,7 @@ func TestTheLeaseQuotaRefusesOnlyNewIDs(t *testing.T) {
 	b.wantCode(Duplicate, grant("ns", "b", "key"))
 	b.wantCode(OK, &RenewNamed{"ns", "a", epoch, 1}, grant("ns", "b", ""), &Evict{NS: "ns", ID: "b"})
 	b.wantCode(OverQuota, grant("ns", "c", ""))
-	b.wantCode(OK, &Leave{"ns", "a", epoch}, grant("ns", "c", ""))
+	b.wantCode(OK, &Leave{NS: "ns", ID: "a", Epoch: epoch}, grant("ns", "c", ""))
 	b.wantCode(OK, &SetQuotas{}, grant("ns", "d", ""))
 	b.check()
 }

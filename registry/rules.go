@@ -24,7 +24,8 @@ import (
 //   - Level 2: tokens; quotas of namespaces; the certificate of an eviction names a token;
 //     transactions; leases that drain from their grant on.
 //   - Level 3: Redeliver, after which an Ack up to an offset ends a nacked message;
-//     LimitNamespaces; locks; ticket keys; presence (see PresenceRules).
+//     LimitNamespaces; locks; ticket keys; presence (see PresenceRules); leaves as failed;
+//     critical checks.
 const LatestRules = 3
 
 // ErrNewerRules is returned for entries and records of a rules level that this

@@ -271,6 +271,9 @@ func digestCertificate(c *certificate) uint64 {
 	if c.details != "" {
 		h = mix(mixString(h, string(c.details)), uint64(c.port)<<1|uint64(boolBit(c.WithParent, 1)))
 	}
+	if c.Failed {
+		h = mixString(h, c.Reason)
+	}
 	return h
 }
 

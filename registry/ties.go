@@ -3,7 +3,8 @@ package registry
 import "encoding/binary"
 
 // PresenceRules is the rules level that brings the ties of a lease (Spec.Owner, Spec.Parent and
-// Spec.OnClose), the commands that use them, and certificates with a Spec.
+// Spec.OnClose), the commands that use them, and certificates with a Spec. Spec.Pinged and
+// Spec.Check are stored with the ties, and need this level, too.
 const PresenceRules = 3
 
 // Parent names the lease with which a child ends. It is zero for a lease that is no child.
@@ -28,19 +29,23 @@ func (s *Spec) IsDevice() bool { return s.Owner != "" && !s.Parent.SameOwner }
 // IsChild reports whether the lease has a parent.
 func (s *Spec) IsChild() bool { return s.Parent.Epoch != 0 }
 
-func (s *Spec) hasTies() bool { return s.Owner != "" || s.IsChild() || s.OnClose.Leaves }
+func (s *Spec) hasTies() bool {
+	return s.Owner != "" || s.IsChild() || s.OnClose.Leaves || s.Pinged || s.Check.Critical
+}
 
 // tieMarks returns the marks by which a live lease tells its ties without being unpacked.
 func (s *Spec) tieMarks() mark {
 	return mark(boolBit(s.hasTies(), byte(tied)) | boolBit(s.IsChild(), byte(child)) | boolBit(s.IsChild() && !s.Parent.OwnTTL, byte(follows)))
 }
 
-// Bits that begin the encoded ties.
+// Bits that begin the encoded ties. They must stay below 0x80, since a cutter reads them as a uvarint.
 const (
 	tieParent = 1 << iota
 	tieOwnTTL
 	tieSameOwner
 	tieLeaves
+	tiePinged
+	tieCritical
 
 	tieAll = 1<<iota - 1
 )
@@ -51,13 +56,17 @@ func appendTies(dst []byte, s *Spec) []byte {
 		return dst
 	}
 	dst = append(dst, boolBit(s.IsChild(), tieParent)|boolBit(s.Parent.OwnTTL, tieOwnTTL)|
-		boolBit(s.Parent.SameOwner, tieSameOwner)|boolBit(s.OnClose.Leaves, tieLeaves))
+		boolBit(s.Parent.SameOwner, tieSameOwner)|boolBit(s.OnClose.Leaves, tieLeaves)|
+		boolBit(s.Pinged, tiePinged)|boolBit(s.Check.Critical, tieCritical))
 	dst = appendString(dst, s.Owner)
 	if s.IsChild() {
 		dst = binary.AppendUvarint(appendString(dst, s.Parent.ID), s.Parent.Epoch)
 	}
 	if s.OnClose.Leaves {
 		dst = binary.AppendUvarint(dst, uint64(s.OnClose.GraceMS))
+	}
+	if s.Check.Critical {
+		dst = appendString(dst, s.Check.Output)
 	}
 	return dst
 }
@@ -66,7 +75,7 @@ func tiesSize(s *Spec) int {
 	if !s.hasTies() {
 		return 0
 	}
-	return len(s.Owner) + len(s.Parent.ID) + 24
+	return len(s.Owner) + len(s.Parent.ID) + len(s.Check.Output) + 26
 }
 
 func (r *reader) ties(s *Spec) {
@@ -78,6 +87,10 @@ func (r *reader) ties(s *Spec) {
 	if bits&tieLeaves != 0 {
 		s.OnClose = OnClose{true, r.uvarint32()}
 	}
+	s.Pinged = bits&tiePinged != 0
+	if bits&tieCritical != 0 {
+		s.Check = CheckResult{true, r.string()}
+	}
 	if !s.hasTies() || s.IsChild() != (bits&tieParent != 0) {
 		r.fail()
 	}
@@ -85,7 +98,7 @@ func (r *reader) ties(s *Spec) {
 
 // ties reads the end of a packed string, which may be empty.
 func (c cutter) ties(s *Spec) {
-	s.Owner, s.Parent, s.OnClose = "", Parent{}, OnClose{}
+	s.Owner, s.Parent, s.OnClose, s.Pinged, s.Check = "", Parent{}, OnClose{}, false, CheckResult{}
 	if len(c) == 0 {
 		return
 	}
@@ -96,6 +109,10 @@ func (c cutter) ties(s *Spec) {
 	}
 	if bits&tieLeaves != 0 {
 		s.OnClose = OnClose{true, uint32(c.uvarint())}
+	}
+	s.Pinged = bits&tiePinged != 0
+	if bits&tieCritical != 0 {
+		s.Check = CheckResult{true, c.string()}
 	}
 }
 
@@ -173,7 +190,7 @@ func (s *State) unindexTies(l *lease) {
 // LeaveIdle ends a lease with Spec.OnClose whose holder has closed its session, unless the lease
 // was renewed beyond Seq. The codes are those of Leave, and StaleSequence.
 type LeaveIdle struct {
-	Leave Leave
+	Leave Leave // without a failure
 	Seq   uint64
 	// Always ends a lease without Spec.OnClose, too: the ticket of its session has ended.
 	Always bool

@@ -53,6 +53,7 @@ type ServiceTrace struct {
 	Epoch       uint64 // of that instance; lower is older
 	Seen        int64  // when the instance ended, or the time of the last entry; Unix milliseconds
 	Expired     bool   // the instance ended by expiry
+	Failed      bool   // the instance left as failed
 }
 
 // LiveServices returns a trace of every service that has an instance, in no particular order.
@@ -61,7 +62,7 @@ func (s *State) LiveServices() []ServiceTrace {
 	list := make([]ServiceTrace, 0, s.groups.withInstances)
 	for i := range s.groups.list {
 		if g := &s.groups.list[i]; g.instances.all > 0 {
-			list = append(list, ServiceTrace{g.ns.name, g.service, g.instances.first, s.wall, false})
+			list = append(list, ServiceTrace{g.ns.name, g.service, g.instances.first, s.wall, false, false})
 		}
 	}
 	return list
@@ -73,7 +74,7 @@ func (s *State) AppendEndedInstances(list []ServiceTrace) []ServiceTrace {
 	list = slices.Grow(list, ended.count)
 	for c := ended.oldest; c != nil; c = c.next {
 		if c.Service != "" && c.details.ties().Owner == "" {
-			list = append(list, ServiceTrace{c.NS, c.Service, c.Epoch, c.At, c.Cause == CauseExpired})
+			list = append(list, ServiceTrace{c.NS, c.Service, c.Epoch, c.At, c.Cause == CauseExpired, c.Failed})
 		}
 	}
 	return list

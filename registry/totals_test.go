@@ -45,7 +45,7 @@ func TestOnlyInstancesLeaveTraces(t *testing.T) {
 		b.check()
 		b.entry(&Leave{NS: "ns", ID: "a", Epoch: granted.Lease.Epoch})
 		if spec.Service == "web" {
-			want = append(want, ServiceTrace{"ns", "web", granted.Lease.Epoch, b.wall, false})
+			want = append(want, ServiceTrace{"ns", "web", granted.Lease.Epoch, b.wall, false, false})
 		}
 	}
 	if got := b.r.AppendEndedInstances(nil); !slices.Equal(got, want) {

@@ -112,4 +112,4 @@ func (c *Txn) Grants() bool {
 }
 
 // txnKinds are the kinds of the commands in a Txn.
-var txnKinds = []commandKind{kindGrant, kindGrantDraining, kindPatch, kindLeave}
+var txnKinds = []commandKind{kindGrant, kindGrantDraining, kindPatch, kindLeave, kindLeaveFailed}

@@ -8,7 +8,7 @@ import (
 func TestATxnHasAllOfItsEffectsOrNone(t *testing.T) {
 	b := newTokenBench(t)
 	epoch := b.grant("a")
-	steps := []Command{&Leave{"ns", "a", epoch}, &Grant{NS: "ns", ID: "b", TTL: 1000, Draining: true}}
+	steps := []Command{&Leave{NS: "ns", ID: "a", Epoch: epoch}, &Grant{NS: "ns", ID: "b", TTL: 1000, Draining: true}}
 	b.wantCode(Superseded, &Txn{[]Condition{{"ns", "a", 0}}, steps}, &Txn{[]Condition{{"ns", "a", epoch}, {"ns", "b", epoch}}, steps})
 
 	txn := &Txn{[]Condition{{"ns", "a", epoch}, {"ns", "b", 0}}, steps}

@@ -1,0 +1,120 @@
+package registry
+
+import (
+	"reflect"
+	"testing"
+)
+
+// failingCommands returns the life of a lease that turns critical and fails, in a new state.
+func failingCommands() []Command {
+	return []Command{
+		&SetRules{Level: FailureRules},
+		&Grant{NS: "ns", ID: "a", TTL: 500, Spec: Spec{Pinged: true}},
+		&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(Draining), Check: &CheckResult{true, "disk full"}},
+		&Leave{NS: "ns", ID: "a", Epoch: 1, Failed: true, Reason: "exit code 7"},
+	}
+}
+
+// wantLogged checks that the event log has the events as Apply returned them.
+func (b *bench) wantLogged(events []Event) {
+	b.t.Helper()
+	for _, want := range events {
+		got, err := b.r.events.at(b.r.events.indexAfter(want.Revision - 1)).record.decode(want.Revision)
+		for _, l := range []*Lease{want.Lease, want.Before} {
+			if l != nil {
+				l.Slot = 0
+			}
+		}
+		if err != nil || !reflect.DeepEqual(got, want) {
+			b.t.Errorf("the log has %+v, %v, want %+v", got, err, want)
+		}
+	}
+}
+
+func TestFailureReachesChildrenAndSurvivesRestart(t *testing.T) {
+	b := newPresenceBench(t)
+	parent := b.mustGrant(deviceOf("", "p"))
+	b.mustGrant(childOf(parent, "c", "room"))
+	events := b.wantEvents("left p, left c", &Leave{NS: "ns", ID: "p", Epoch: parent.Epoch, Failed: true, Reason: "exit code 7"})
+	b.reload()
+	b.wantLogged(events)
+	for _, id := range []string{"p", "c"} {
+		if c, _ := b.r.Certificate("ns", id); c.Cause != CauseLeft || !c.Died() || c.Reason != "exit code 7" {
+			t.Errorf("the end record of %s is %+v", id, c)
+		}
+	}
+	if again, ev := b.applyOne(&Leave{NS: "ns", ID: "p", Epoch: parent.Epoch}); ev != nil || again.Code != OK || *again.Certificate != *events[0].Certificate {
+		t.Errorf("a repeated leave gets %+v", again)
+	}
+}
+
+func TestFailuresFlapAsSoonAsExpiries(t *testing.T) {
+	for _, failed := range []bool{false, true} {
+		b := newPresenceBench(t)
+		for range 3 {
+			b.entry(&Leave{NS: "ns", ID: "a", Epoch: b.grant("a"), Failed: failed})
+		}
+		if got := b.r.Flapping("ns", "a", b.r.clusterMS); got != failed {
+			t.Errorf("failed = %t: flapping = %t after three leaves", failed, got)
+		}
+	}
+}
+
+func TestCheckLastsWhileTheLeaseDrains(t *testing.T) {
+	b := newPresenceBench(t)
+	epoch, critical := b.grant("a"), CheckResult{true, "disk full"}
+	for i, step := range []struct {
+		state  *LeaseState
+		check  *CheckResult
+		events string
+		want   CheckResult
+	}{
+		{nil, &critical, "", CheckResult{}},
+		{new(Draining), &critical, "draining a", critical},
+		{new(Draining), nil, "", critical},
+		{nil, &CheckResult{Output: "fine"}, "updated a", CheckResult{}},
+		{nil, &critical, "updated a", critical},
+		{new(Alive), nil, "updated a", CheckResult{}},
+		{new(Draining), &critical, "draining a", critical},
+	} {
+		events := b.wantEvents(step.events, &Patch{NS: "ns", ID: "a", Epoch: epoch, State: step.state, Check: step.check})
+		slot, _ := b.r.findEpoch(epoch)
+		if got := b.r.leases.at(slot).ties().Check; got != step.want {
+			t.Errorf("step %d: the ties have the check %+v", i, got)
+		}
+		b.reload()
+		b.wantLogged(events)
+		if l, _ := b.r.Lease("ns", "a"); l.Spec.Check != step.want {
+			t.Errorf("step %d: the check is %+v", i, l.Spec.Check)
+		}
+	}
+	b.wantEvents("evicted a", &Evict{NS: "ns", ID: "a"})
+	b.reload()
+	ended, _ := b.r.Certificate("ns", "a")
+	if spec, _ := ended.Spec(); spec.Check != critical {
+		t.Errorf("the end record has the check %+v", spec.Check)
+	}
+}
+
+func TestPingedIsStored(t *testing.T) {
+	b := newBench(t)
+	events := b.wantEvents("registered a, draining a, left a", failingCommands()...)
+	b.mustGrant(&Grant{NS: "ns", ID: "b", TTL: 500, Spec: Spec{Pinged: true}})
+	b.reload()
+	b.wantLogged(events)
+	ended, _ := b.r.Certificate("ns", "a")
+	spec, _ := ended.Spec()
+	if l, _ := b.r.Lease("ns", "b"); !l.Spec.Pinged || !spec.Pinged {
+		t.Errorf("the lease has %+v, the end record %+v", l.Spec, spec)
+	}
+}
+
+func TestFailuresAndChecksNeedTheirRulesLevel(t *testing.T) {
+	b := newBenchAt(t, &SetRules{Level: FailureRules - 1})
+	critical := &Grant{NS: "ns", ID: "b", Draining: true, Spec: Spec{Check: CheckResult{Critical: true}}}
+	for _, c := range append(failingCommands()[1:], critical, &Txn{Then: []Command{critical}}) {
+		if r, _ := b.applyOne(c); r.Code != RulesTooOld {
+			t.Errorf("%+v: code %d", c, r.Code)
+		}
+	}
+}
