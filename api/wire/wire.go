@@ -264,6 +264,7 @@ type Certificate struct {
 	Failed bool   `json:"failed,omitempty"`
 	Reason string `json:"reason,omitempty"`
 	Pinged bool   `json:"pinged,omitempty"` // pings renewed the lease, not heartbeats
+	Check  *Check `json:"check,omitempty"`  // the critical check that the lease had
 }
 
 // Patch is the body of PATCH /v1/leases/{id}. A field that is nil leaves its value

@@ -110,7 +110,7 @@ func Certificate(c *registry.Certificate) *wire.Certificate {
 		Reason:           c.Reason,
 	}
 	if spec, known := c.Spec(); known {
-		shown.Pinged = spec.Pinged
+		shown.Pinged, shown.Check = spec.Pinged, Check(&spec)
 		shown.Address, shown.Port, shown.Owner, shown.Parent = spec.Address, int(spec.Port), spec.Owner, parent(&spec)
 		if len(spec.Tags) > 0 {
 			shown.Tags = &spec.Tags
