@@ -1,9 +1,10 @@
 // Rendering, and the small parts that all views share. The page is one lit-html
 // template: whatever changes some state calls redraw.
 
-import { html, render } from './third_party/lit-html/lit-html.js';
+import * as lit from './third_party/lit-html/lit-html.js';
+import { visibleText } from './visible.js';
 
-export { html, nothing, svg } from './third_party/lit-html/lit-html.js';
+export { nothing, render } from './third_party/lit-html/lit-html.js';
 export { guard } from './third_party/lit-html/directives/guard.js';
 export { ref } from './third_party/lit-html/directives/ref.js';
 export { repeat } from './third_party/lit-html/directives/repeat.js';
@@ -20,6 +21,21 @@ let timer = 0;
 let timerDue = Infinity;
 let pageWidth = document.body.clientWidth;
 let copied = { text: '', outcome: '', until: 0 };
+
+/** @type {(value: unknown) => unknown} */
+const visible = (value) => (typeof value === 'string' ? visibleText(value) : Array.isArray(value) ? value.map(visible) : value);
+
+/**
+ * Wraps a tag of lit-html so that every string passes through visibleText. The value of an input
+ * stays as it is, because it is read back.
+ * @param {typeof lit.html} tag
+ * @returns {typeof lit.html}
+ */
+const withVisibleText = (tag) => (strings, ...values) =>
+  tag(strings, ...values.map((value, index) => (strings[index].endsWith('.value=') ? value : visible(value))));
+
+export const html = withVisibleText(lit.html);
+export const svg = withVisibleText(lit.svg);
 
 export const isPhone = () => phoneQuery.matches;
 export const reducedMotion = () => motionQuery.matches;
@@ -62,7 +78,7 @@ export function redrawNow() {
   frame = 0;
   timerDue = Infinity;
   redrawWithin(1000);
-  render(pageTemplate(), document.body);
+  lit.render(pageTemplate(), document.body);
 }
 
 /** @param {string} selector the element to focus once the page is up to date */
@@ -74,7 +90,7 @@ export function redrawAndFocus(selector) {
 
 /** @param {string} text what a screen reader says when it is next idle */
 export function announce(text) {
-  document.getElementById('announcements')?.replaceChildren(text);
+  document.getElementById('announcements')?.replaceChildren(visibleText(text));
 }
 
 /**

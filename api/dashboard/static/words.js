@@ -1,4 +1,6 @@
-// Numbers, times and certificates in words. All times are UTC.
+// Numbers, times and certificates in words. Times are in the zone that the user chose.
+
+import { markControls } from './visible.js';
 
 /** @import { Certificate } from './wire.js' */
 
@@ -7,6 +9,8 @@ export const HOUR_MS = 60 * MINUTE_MS;
 
 /** An expiry this long after the TTL needs an explanation, as in `rollcall why`. */
 export const LATE_EXPIRY_MS = 1000;
+
+const ZONE_KEY = 'rollcall.zone';
 
 const numberFormat = new Intl.NumberFormat('en-US');
 
@@ -19,8 +23,54 @@ export const formatNumber = (number) => numberFormat.format(number);
  */
 export const formatCount = (count, noun, plural = `${noun}s`) => `${formatNumber(count)} ${count === 1 ? noun : plural}`;
 
+let utc = false;
+try {
+  utc = localStorage.getItem(ZONE_KEY) === 'utc';
+} catch {
+  // The browser forbids storage, so a choice lasts until the page is reloaded.
+}
+
+export const usesUTC = () => utc;
+
+/** @param {'local' | 'utc'} zone */
+export function chooseZone(zone) {
+  utc = zone === 'utc';
+  try {
+    localStorage.setItem(ZONE_KEY, zone);
+  } catch {
+    // As above.
+  }
+}
+
+/**
+ * Returns how far the chosen zone is ahead of UTC at a time.
+ * @param {number | string} time
+ */
+export const zoneOffsetMs = (time) => (utc ? 0 : -new Date(time).getTimezoneOffset() * MINUTE_MS);
+
+/**
+ * Returns "UTC" or "UTC+05:30". Abbreviations such as IST are ambiguous.
+ * @param {number | string} [time] matters in a zone with daylight saving time
+ */
+export function zoneName(time = Date.now()) {
+  const offset = zoneOffsetMs(time);
+  return offset ? `UTC${offset > 0 ? '+' : '-'}${new Date(Math.abs(offset)).toISOString().slice(11, 16)}` : 'UTC';
+}
+
+/**
+ * Returns the first moment of the day that includes a time.
+ * @param {number | string} time
+ */
+export const startOfDay = (time) => (utc ? new Date(time).setUTCHours(0, 0, 0, 0) : new Date(time).setHours(0, 0, 0, 0));
+
 /** @param {number | string} time */
-export const formatTime = (time) => new Date(time).toISOString().slice(11, 19);
+const wallClock = (time) => new Date(new Date(time).getTime() + zoneOffsetMs(time)).toISOString();
+
+/** @param {number | string} time */
+export const formatDate = (time) => wallClock(time).slice(0, 10);
+
+/** @param {number | string} time */
+export const formatTime = (time) => wallClock(time).slice(11, 19);
 
 /** @param {number | string} time */
 export const formatMinute = (time) => formatTime(time).slice(0, 5);
@@ -28,12 +78,16 @@ export const formatMinute = (time) => formatTime(time).slice(0, 5);
 /**
  * Returns a time of day, with its date unless that is today's.
  * @param {number | string} time
- * @param {number} today
  */
-export function formatMoment(time, today) {
-  const [day, currentDay] = [time, today].map((each) => new Date(each).toISOString().slice(0, 10));
-  return formatTime(time) + (day === currentDay ? '' : ` on ${day}`);
+export function formatMoment(time, today = Date.now()) {
+  return formatTime(time) + (formatDate(time) === formatDate(today) ? '' : ` on ${formatDate(time)}`);
 }
+
+/**
+ * Returns "03:10:07 UTC+01:00 on 2026-03-01", for text that leaves the page.
+ * @param {number | string} time
+ */
+export const formatInFull = (time) => `${formatTime(time)} ${zoneName(time)} on ${formatDate(time)}`;
 
 /**
  * Returns "102 ms", "5.1 s", "7 min 35 s", "2 h" or "1 day 3 h".
@@ -86,15 +140,37 @@ export function shortHoldReason(reason) {
 }
 
 /**
+ * Quotes a client's text, so that it cannot pass for the page's own words.
+ * @param {string} text
+ */
+export const quote = (text) => `“${markControls(text.trim())}”`;
+
+/**
  * Says why a lease ended.
  * @param {Certificate} certificate
  */
-export function certificateSentence(certificate) {
-  const { id, cause, evicted_by: tokenId } = certificate;
-  const at = formatTime(certificate.at);
+export const certificateSentence = (certificate) => explainEnd(certificate, formatMoment(certificate.at));
+
+/**
+ * Returns certificateSentence with the date and the zone, for the clipboard.
+ * @param {Certificate} certificate
+ */
+export const copiedSentence = (certificate) => explainEnd(certificate, formatInFull(certificate.at));
+
+/**
+ * @param {Certificate} certificate
+ * @param {string} at
+ */
+function explainEnd(certificate, at) {
+  const { id, cause, reason, evicted_by: tokenId } = certificate;
+  if (certificate.with_parent) {
+    const fate = certificate.failed ? 'failed' : { expired: 'went silent', evicted: 'was evicted', replaced: 'was taken over' }[cause] ?? cause;
+    return `${id} ended at ${at} with its parent ${certificate.parent?.id}, which ${fate}${reason ? `: ${quote(reason)}` : ''}.`;
+  }
+  if (certificate.failed) return `${id} failed at ${at}${reason ? `: ${quote(reason)}` : ', and gave no reason'}.`;
   switch (cause) {
     case 'expired':
-      return `${explainExpiry(certificate)} ${explainLeader(certificate)}`;
+      return certificate.pinged ? explainMissedPing(certificate, at) : `${explainExpiry(certificate, at)} ${explainLeader(certificate)}`;
     case 'left':
       return `${id} left by itself at ${at}.`;
     case 'evicted':
@@ -106,10 +182,22 @@ export function certificateSentence(certificate) {
   }
 }
 
-/** @param {Certificate} certificate */
-function explainExpiry({ id, at, judge, last_seq, last_renewal_age_ms, ttl_ms, overdue_ms }) {
+/**
+ * @param {Certificate} certificate
+ * @param {string} at
+ */
+function explainMissedPing({ id, last_renewal_age_ms, ttl_ms }, at) {
+  return `${id} missed its ping. Its lease expired at ${at}, ${formatDuration(last_renewal_age_ms)} after the last ping; ` +
+    `one was due within ${formatDuration(ttl_ms)}.`;
+}
+
+/**
+ * @param {Certificate} certificate
+ * @param {string} at
+ */
+function explainExpiry({ id, judge, last_seq, last_renewal_age_ms, ttl_ms, overdue_ms }, at) {
   const [what, since] = last_seq ? ['went silent', 'the last heartbeat'] : ['was never renewed', 'it registered'];
-  return `${id} ${what}. Its lease expired at ${formatTime(at)}, ${formatDuration(last_renewal_age_ms)} after ${since}: ` +
+  return `${id} ${what}. Its lease expired at ${at}, ${formatDuration(last_renewal_age_ms)} after ${since}: ` +
     `the TTL of ${formatDuration(ttl_ms)}, and ${formatDuration(overdue_ms)} until ${judge} decided.`;
 }
 

@@ -1,0 +1,176 @@
+// The search box of the header, and the view of its results.
+
+import { poll, request } from './api.js';
+import { Reading, outdatedNote, stateIcon, viewHead, waitingView } from './parts.js';
+import { currentRoute, href } from './router.js';
+import { hostAndPort } from './snippets.js';
+import { html, nothing, redraw, redrawAndFocus, repeat } from './ui.js';
+import { withoutIsolates } from './visible.js';
+import { formatCount, formatNumber, quote } from './words.js';
+
+/** @import { Route } from './router.js' */
+/**
+ * @typedef {object} Match
+ * @property {string} kind what matched: id, service, owner, address, tag, mailbox or lock
+ * @property {string} text its whole value
+ * @property {boolean} exact
+ * @property {string} ns
+ * @property {string} [id]
+ * @property {string} [service]
+ * @property {string} [state]
+ * @property {string} [address]
+ * @property {number} [port]
+ */
+
+const MAX_MATCHES = 100;
+/** A search reads every lease, so it is repeated less often than other requests. */
+const REPEAT_MS = 10_000;
+/** A time of day, with or without a date. */
+const TIME = /^(\d{4}-\d\d-\d\d[T ])?([01]?\d|2[0-3]):[0-5]\d(:[0-5]\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)?$/;
+
+/** On a narrow screen the box is folded away until "Find" is pressed. */
+let unfolded = false;
+/** The query that was just entered. Only then does an exact match open by itself, not after Back or a reload. */
+let entered = '';
+
+/** @param {Route} route */
+const queryOf = (route) => (route.view === 'search' ? route.params.get('q')?.trim() ?? '' : '');
+
+const findInput = () => /** @type {HTMLInputElement | null} */ (document.querySelector('#find'));
+
+/** @param {Route} route */
+export const isFindOpen = (route) => unfolded || route.view === 'search';
+
+export function openFind() {
+  unfolded = true;
+  redrawAndFocus('#find');
+  findInput()?.select();
+}
+
+/** Folds the box away, and drops text that was not entered. */
+export function closeFind() {
+  unfolded = false;
+  const input = findInput();
+  if (input) input.value = queryOf(currentRoute());
+  redrawAndFocus('main');
+}
+
+/** @param {Route} route */
+export function findBox(route) {
+  return html`<form class="find" role="search" @submit=${submitQuery}>
+    <input id="find" aria-label="Find" placeholder="Find id, service, IP, tag" aria-keyshortcuts="/" maxlength="256" .value=${queryOf(route)}
+      enterkeyhint="search" autocomplete="off" autocapitalize="off" spellcheck="false" @keydown=${handleKey}>
+    <kbd aria-hidden="true">/</kbd>
+  </form>`;
+}
+
+/** @param {KeyboardEvent} event */
+function handleKey(event) {
+  if (event.key === 'Escape') closeFind();
+  if (event.key !== 'ArrowDown') return;
+  event.preventDefault();
+  redrawAndFocus('.matches a');
+}
+
+/** @param {SubmitEvent} event */
+function submitQuery(event) {
+  event.preventDefault();
+  entered = withoutIsolates(findInput()?.value ?? '').trim();
+  if (!entered) return;
+  const address = href('search', '', undefined, { q: entered });
+  if (address === location.hash) dispatchEvent(new HashChangeEvent('hashchange'));
+  else location.hash = address;
+}
+
+/**
+ * @param {Route} route
+ * @param {AbortSignal} signal
+ */
+export function openSearch(route, signal) {
+  const q = queryOf(route);
+  let opensExact = q === entered && !TIME.test(q);
+  entered = '';
+  if (!q) return () => viewHead('Find', 'Enter an id, a service, an owner, an address, a tag, a mailbox, a lock or a time such as 03:10.');
+  /** @type {Reading<{matches: Match[], total: number}>} */
+  const found = new Reading();
+  poll(signal, REPEAT_MS, async (turn) => {
+    const page = await found.update(request('v1/search', { query: { ns: route.ns, q, everywhere: true, limit: MAX_MATCHES }, signal: turn }));
+    const target = opensExact && page && onlyExact(page.matches);
+    opensExact = false;
+    if (target) location.replace(matchHref(target));
+    redraw();
+  });
+  return () => {
+    const { value: page, error } = found;
+    const events = TIME.test(q) ? html`<p class="view-actions actions">
+      <a class="button primary" href=${href('events', '', route.ns, { at: q })}>Show the events at ${q}</a></p>` : nothing;
+    if (!page) return [waitingView(`Looking for ${quote(q)}`, error), events];
+    if (page.total === 0 && events !== nothing) return [viewHead(`What happened at ${q}?`, 'No name or address has this text.'), events];
+    return [resultsHead(q, page.matches, page.total), outdatedNote(error), events, page.total ? matchTable(page.matches, q) : nothing];
+  };
+}
+
+/**
+ * Returns the exact match if all exact matches lead to one place. An id and its own mailbox count as one.
+ * @param {Match[]} matches
+ */
+function onlyExact(matches) {
+  const exact = matches.filter((match) => match.exact);
+  const places = exact.filter(({ kind, ns, text }) => kind !== 'mailbox' || !exact.some((other) => other.id === text && other.ns === ns));
+  return new Set(places.map(matchHref)).size === 1 ? places[0] : undefined;
+}
+
+/** @param {Match} match */
+function matchHref({ kind, text, ns, id }) {
+  if (id) return href('lease', id, ns);
+  return href(kind === 'mailbox' ? 'mail' : kind === 'lock' ? 'locks' : 'service', text, ns);
+}
+
+/**
+ * @param {string} q
+ * @param {Match[]} matches
+ * @param {number} total
+ */
+function resultsHead(q, matches, total) {
+  if (total === 0) {
+    return viewHead(`Nothing matches ${quote(q)}`,
+      'No id, service, owner, address, tag, mailbox or lock has this text, in any namespace that you may read.');
+  }
+  const exact = matches.some((match) => match.exact) ? 'Exact matches come first.' : 'None is exact.';
+  const more = total > matches.length ? ` These are the first ${formatNumber(matches.length)}: enter more of the text to see fewer.` : '';
+  return viewHead(`${formatCount(total, 'match', 'matches')} for ${quote(q)}`, exact + more);
+}
+
+/**
+ * @param {Match[]} matches
+ * @param {string} q
+ */
+function matchTable(matches, q) {
+  /** @param {Match} match */
+  const row = (match) => {
+    const { kind, text, exact, ns, id, service, state } = match;
+    const named = !id || kind === 'id';
+    return html`<tr>
+      <th scope="row"><a href=${matchHref(match)}>${named ? highlight(text, q) : id}</a></th>
+      <td data-label="Matched">${exact ? html`<b>exact ${kind}</b>` : kind} ${named ? nothing : highlight(text, q)}</td>
+      <td data-label="State">${state ? html`${stateIcon(state)} ${state}` : nothing}</td>
+      <td data-label="Service">${id && service ? html`<a href=${href('service', service, ns)}>${service}</a>` : nothing}</td>
+      <td data-label="Address">${hostAndPort({ address: match.address ?? '', port: match.port ?? 0 }) || nothing}</td>
+      <td data-label="Namespace">${ns}</td>
+    </tr>`;
+  };
+  return html`<table class="matches" aria-label="Matches">
+    <thead><tr>${['Name', 'Matched', 'State', 'Service', 'Address', 'Namespace'].map((name) => html`<th scope="col">${name}</th>`)}</tr></thead>
+    <tbody>${repeat(matches, (/** @type {Match} */ { kind, ns, id, text }) => `${kind} ${ns} ${id} ${text}`, row)}</tbody>
+  </table>`;
+}
+
+/**
+ * @param {string} text
+ * @param {string} q
+ */
+function highlight(text, q) {
+  const from = text.toLowerCase().indexOf(q.toLowerCase());
+  if (from < 0) return text;
+  return html`${text.slice(0, from)}<mark>${text.slice(from, from + q.length)}</mark>${text.slice(from + q.length)}`;
+}
