@@ -63,6 +63,14 @@ func TestFailuresFlapAsSoonAsExpiries(t *testing.T) {
 func TestCheckLastsWhileTheLeaseDrains(t *testing.T) {
 	b := newPresenceBench(t)
 	epoch, critical := b.grant("a"), CheckResult{true, "disk full"}
+	d := b.saved()
+	reload := func() {
+		d.flush(b.r.State)
+		var err error
+		if b.r, err = d.loaded(); err != nil {
+			t.Fatal(err)
+		}
+	}
 	for i, step := range []struct {
 		state  *LeaseState
 		check  *CheckResult
@@ -82,14 +90,14 @@ func TestCheckLastsWhileTheLeaseDrains(t *testing.T) {
 		if got := b.r.leases.at(slot).ties().Check; got != step.want {
 			t.Errorf("step %d: the ties have the check %+v", i, got)
 		}
-		b.reload()
+		reload()
 		b.wantLogged(events)
 		if l, _ := b.r.Lease("ns", "a"); l.Spec.Check != step.want {
 			t.Errorf("step %d: the check is %+v", i, l.Spec.Check)
 		}
 	}
 	b.wantEvents("evicted a", &Evict{NS: "ns", ID: "a"})
-	b.reload()
+	reload()
 	ended, _ := b.r.Certificate("ns", "a")
 	if spec, _ := ended.Spec(); spec.Check != critical {
 		t.Errorf("the end record has the check %+v", spec.Check)
