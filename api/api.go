@@ -50,6 +50,7 @@ type Server struct {
 	// The handlers of the routes.
 	leases    *rest.Leases
 	lists     *rest.Lists
+	browser   *rest.Browser
 	locks     *rest.Locks
 	mail      *rest.Mail
 	admin     *rest.Admin
@@ -97,6 +98,7 @@ func New(c Config) (*Server, error) {
 
 		leases:    &rest.Leases{Service: service},
 		lists:     rest.NewLists(service),
+		browser:   rest.NewBrowser(service),
 		locks:     &rest.Locks{Service: service},
 		mail:      rest.NewMail(service),
 		admin:     &rest.Admin{Service: service},

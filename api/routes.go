@@ -156,6 +156,18 @@ func (s *Server) routeTable() []Route {
 			Query: slices.Concat(inNS, freshness, paged), id: params.IsID, handle: s.lists.GetHistory,
 		},
 		{
+			Method: http.MethodGet, Path: wire.PathInstances, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, []string{params.Service, params.Parent, params.Owner, params.State, params.Tag, params.Since, params.Offset, params.Limit}), handle: s.browser.GetInstances,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathEvents, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, paged, []string{params.Service, params.ID, params.Type, params.Since, params.Until}), handle: s.browser.GetEvents,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathSearch, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, []string{params.Search, params.Everywhere, params.Limit}), handle: s.browser.GetSearch,
+		},
+		{
 			Method: http.MethodGet, Path: wire.PathWatch, operation: access.OpWatch, Kind: Read,
 			Query: slices.Concat(inNS, freshness, watchOnly), tickets: byClaims, handle: s.watches.Watch,
 		},

@@ -1,5 +1,189 @@
 package registry
 
+import "slices"
+
+// browseStep is how many leases, end records, events or locks one step of a scan for people reads.
+const browseStep = 1024
+
+// Brief is the live or last lease of an id. It shares immutable strings with the registry, so it
+// is cheap to copy and may be kept.
+type Brief struct {
+	NS, ID, Service string
+	details         details
+	EndedAt         int64 // Unix milliseconds; 0 for a live lease
+	Port            uint16
+	State           LeaseState
+	Critical        bool // with Draining: because of a check
+	Failed          bool // with Left
+	WithParent      bool // it ended because its parent did
+	ParentSelected  bool // it is a child, and the same Selection has its parent
+}
+
+// Spec writes what the holder registered to spec, and reuses its slices.
+func (b *Brief) Spec(spec *Spec) {
+	if b.details == "" {
+		*spec = Spec{Tags: spec.Tags[:0], Meta: spec.Meta[:0]}
+	} else {
+		b.details.unpack(spec)
+	}
+	spec.Service, spec.Port = b.Service, b.Port
+}
+
+// Selection selects ids by their live or last lease. All its conditions must be true.
+type Selection struct {
+	NS            string  // "" for all
+	Service       *string // nil for any
+	Owner, Parent string  // "" for any
+	Tags          []string
+}
+
+// IDScan is an unfinished scan of the ids that have a lease or a kept end record. It sees every id
+// that has either from its first step to its last, and may see one twice that changes meanwhile.
+type IDScan struct {
+	Selection
+
+	began    uint64 // revision at the first step
+	after    string // the last id that was read, with NS
+	slot     uint32 // the next one to read, without NS
+	liveDone bool
+	ends     endScan
+	spec     Spec // memory to reuse
+}
+
+// ScanIDs appends the selected ids of one step to found, and reports whether another step follows.
+func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
+	keep := func(b Brief, isChild bool) {
+		if sc.selects(&b) {
+			b.ParentSelected = isChild && s.selectsID(sc, b.NS, b.details.ties().Parent.ID)
+			found = append(found, b)
+		}
+	}
+	if !sc.liveDone {
+		if sc.began == 0 {
+			sc.began = s.revision
+		}
+		sc.liveDone = !s.stepLeases(sc, func(l *lease) { keep(s.briefOfLease(l, &sc.spec), l.marks&child != 0) })
+		return found, true
+	}
+	more = s.stepEnds(&sc.ends, func(c *certificate, isChild bool) {
+		if sc.selectsGroup(c.NS, c.Service) && s.isLastEnd(c, sc.began) {
+			keep(c.brief(), isChild)
+		}
+	})
+	return found, more
+}
+
+// stepLeases visits the next live leases that may be selected.
+func (s *State) stepLeases(sc *IDScan, visit func(*lease)) (more bool) {
+	if sc.NS == "" {
+		end := uint32(len(s.leases.chunks) * chunkSize)
+		for next := min(sc.slot+browseStep, end); sc.slot < next; sc.slot++ {
+			if l := s.leases.at(sc.slot); l.epoch != 0 {
+				visit(l)
+			}
+		}
+		return sc.slot < end
+	}
+	q := Query{NS: sc.NS, Owner: sc.Owner, Parent: sc.Parent, Tags: sc.Tags}
+	if sc.Service != nil {
+		q.Service = *sc.Service
+	}
+	hash, _ := s.postings.smallestSet(&q) // every set is sorted by id, so it may differ between steps
+	left := browseStep
+	s.postings.visitFrom(hash, sc.after, true, func(slot uint32, id string) bool {
+		if more = left <= 0 && id != sc.after; !more { // namespaces with the same hash may share an id
+			visit(s.leases.at(slot))
+			sc.after, left = id, left-1
+		}
+		return !more
+	})
+	return more
+}
+
+// isLastEnd reports whether an end record stands for its id: it is the newest one, and the id has
+// no lease that is older than the scan. A newer lease may have come too late to be seen.
+func (s *State) isLastEnd(c *certificate, began uint64) bool {
+	if slot, lives := s.findID(c.NS, c.ID); lives && s.leases.at(slot).epoch <= began {
+		return false
+	}
+	return c.Cause != CauseReplaced && s.certificates.newest(c.NS, c.ID) == c
+}
+
+func (sc *IDScan) selectsGroup(ns, service string) bool {
+	return (sc.NS == "" || ns == sc.NS) && (sc.Service == nil || service == *sc.Service)
+}
+
+func (sc *IDScan) selects(b *Brief) bool {
+	if !sc.selectsGroup(b.NS, b.Service) {
+		return false
+	}
+	if sc.Owner == "" && sc.Parent == "" && len(sc.Tags) == 0 {
+		return true
+	}
+	spec := &sc.spec
+	b.Spec(spec)
+	return (sc.Owner == "" || spec.Owner == sc.Owner) && (sc.Parent == "" || spec.Parent.ID == sc.Parent) &&
+		every(sc.Tags, func(tag string) bool { return slices.Contains(spec.Tags, tag) })
+}
+
+func (s *State) selectsID(sc *IDScan, ns, id string) bool {
+	var b Brief
+	if slot, lives := s.findID(ns, id); lives {
+		b = s.briefOfLease(s.leases.at(slot), &sc.spec)
+	} else if c := s.certificates.newest(ns, id); c != nil {
+		b = c.brief()
+	}
+	return b.ID != "" && sc.selects(&b)
+}
+
+func (s *State) briefOfLease(l *lease, scratch *Spec) Brief {
+	g := s.groups.at(l.group)
+	b := Brief{NS: g.ns.name, ID: l.packed.id(), Service: g.service, details: l.packed.details(), Port: l.port, State: l.state}
+	if l.state == Draining {
+		b.Spec(scratch)
+		b.Critical = scratch.Check.Critical
+	}
+	return b
+}
+
+func (c *certificate) brief() Brief {
+	b := Brief{
+		NS: c.NS, ID: c.ID, Service: c.Service, details: c.details, EndedAt: c.At, Port: c.port,
+		State: Left, Failed: c.Failed, WithParent: c.WithParent,
+	}
+	if c.Cause == CauseExpired {
+		b.State = Expired
+	} else if c.Cause == CauseEvicted {
+		b.State = Evicted
+	}
+	return b
+}
+
+// endScan is an unfinished scan of all kept end records.
+type endScan struct {
+	list int    // index in certificates.lists
+	next uint64 // epoch of the next record, 0 for the oldest
+}
+
+// stepEnds visits the next end records. If the record at which it stopped was forgotten, so were
+// all that it has visited of that list.
+func (s *State) stepEnds(sc *endScan, visit func(c *certificate, isChild bool)) (more bool) {
+	k := s.certificates
+	c := k.byEpoch[sc.next]
+	if c == nil {
+		c = k.lists[sc.list].oldest
+	}
+	for left := browseStep; c != nil && left > 0; c, left = c.next, left-1 {
+		visit(c, sc.list == 1)
+	}
+	if c != nil {
+		sc.next = c.Epoch
+		return true
+	}
+	sc.list, sc.next = sc.list+1, 0
+	return sc.list < len(k.lists)
+}
+
 // ChildCount returns how many live children a lease has. It reads the count of the index, so that
 // it takes no longer for a parent of thousands.
 func (s *State) ChildCount(l *Lease) int {
@@ -7,4 +191,17 @@ func (s *State) ChildCount(l *Lease) int {
 		return 0
 	}
 	return int(s.postings.counts[s.postings.hash(byParent, l.NS, l.ID, "")])
+}
+
+// ScanLockNames appends the next locks after one, by namespace and name, to found. It appends none
+// after the last lock.
+func (s *State) ScanLockNames(after Identity, found []Identity) []Identity {
+	left := browseStep
+	s.locks.byName.AscendGreaterOrEqual(&lock{Identity: after}, func(l *lock) bool {
+		if l.Identity != after {
+			found, left = append(found, l.Identity), left-1
+		}
+		return left > 0
+	})
+	return found
 }

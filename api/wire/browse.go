@@ -7,6 +7,9 @@ const (
 	PathSearch    = "/v1/search"
 )
 
+// MaxSearch is the longest text of a search, in bytes.
+const MaxSearch = 512
+
 // Instance is an id with its live or last lease, and its recent past.
 type Instance struct {
 	ID       string   `json:"id"`

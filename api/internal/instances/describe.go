@@ -41,17 +41,3 @@ func setSpec(in *wire.Instance, spec *registry.Spec) {
 	in.Address, in.Port, in.Tags = spec.Address, int(spec.Port), spec.Tags
 	in.Owner, in.Parent, in.Pinged = spec.Owner, spec.Parent.ID, spec.Pinged
 }
-
-func liveState(l *registry.Lease) string {
-	if l.State == registry.Draining && l.Spec.Check.Critical {
-		return "critical"
-	}
-	return l.State.String()
-}
-
-func endState(c *registry.Certificate) string {
-	if c.Failed {
-		return "failed"
-	}
-	return c.Cause.String()
-}

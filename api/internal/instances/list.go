@@ -1,0 +1,88 @@
+package instances
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/scan"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// describedAtOnce is how many ids are described in one view.
+const describedAtOnce = 4
+
+// Query asks for one page of the ids of a namespace.
+type Query struct {
+	registry.Selection
+	States        []State // none for all
+	SinceMS       int64   // start of the periods; ids that left before it are not listed
+	Offset, Limit int
+}
+
+// entry is an id with its place in the list.
+type entry struct {
+	id   string
+	rank int64 // the negated time of a death, and else the state
+}
+
+func compareEntries(a, b *entry) int {
+	if a.rank != b.rank {
+		return cmp.Compare(a.rank, b.rank)
+	}
+	return scan.CompareNatural(a.id, b.id)
+}
+
+// List returns a page of ids, those that need attention first. The caller sets Window.Until.
+func List(s *scan.Scan, q *Query) wire.Instances {
+	list := wire.Instances{Window: wire.Window{Since: wire.Time(q.SinceMS)}, Instances: []wire.Instance{}, States: map[string]int{}}
+	var counts [len(stateNames)]int
+	top := scan.NewTop(q.Offset, q.Limit, compareEntries)
+	s.EachID(q.Selection, func(b *registry.Brief) {
+		state := StateOf(b)
+		if state == Left && b.EndedAt < q.SinceMS || belongsUnderParent(b, state) {
+			return
+		}
+		counts[state]++
+		if len(q.States) > 0 && !slices.Contains(q.States, state) {
+			return
+		}
+		list.Total++
+		if state <= Evicted {
+			top.Add(entry{b.ID, -b.EndedAt})
+		} else {
+			top.Add(entry{b.ID, int64(state)})
+		}
+	})
+	for state, n := range counts {
+		list.States[stateNames[state]] = n
+	}
+	var page []entry
+	s.Do(func() { page = top.Page() })
+	describePage(s, q, page, &list)
+	return list
+}
+
+// belongsUnderParent reports whether the line of its parent stands for a child. It does not for one
+// that needs attention for a reason of its own.
+func belongsUnderParent(b *registry.Brief, state State) bool {
+	return b.ParentSelected && (b.WithParent || state == Alive || state == Held || state == Left)
+}
+
+func describePage(s *scan.Scan, q *Query, page []entry, list *wire.Instances) {
+	seen := make(map[string]bool, len(page)) // a scan may see an id twice
+	s.Repeat(func(r *registry.Replica, mono time.Duration) bool {
+		if at := r.LastDropped(); at > q.SinceMS {
+			list.Window.KeptSince = wire.Time(at)
+		}
+		n := min(len(page), describedAtOnce)
+		for _, e := range page[:n] {
+			if in, known := Describe(r, mono, q.NS, e.id, q.SinceMS); known && !seen[e.id] {
+				list.Instances, seen[e.id] = append(list.Instances, in), true
+			}
+		}
+		page = page[n:]
+		return len(page) > 0
+	})
+}

@@ -1,0 +1,68 @@
+package instances
+
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry"
+)
+
+// State is a value of wire.Instance.State. Lists have them in this order, with the three kinds of
+// death mixed.
+type State uint8
+
+// The states.
+const (
+	Failed State = iota
+	Expired
+	Evicted
+	Critical
+	Held
+	Draining
+	Alive
+	Left
+)
+
+var stateNames = [...]string{"failed", "expired", "evicted", "critical", "held", "draining", "alive", "left"}
+
+func (s State) String() string { return stateNames[s] }
+
+// ParseStates returns the state of a name, or with "dead" the three kinds of death. It returns
+// none for an unknown name.
+func ParseStates(name string) []State {
+	if i := slices.Index(stateNames[:], name); i >= 0 {
+		return []State{State(i)}
+	}
+	if name == "dead" {
+		return []State{Failed, Expired, Evicted}
+	}
+	return nil
+}
+
+// StateOf returns the state of an id.
+func StateOf(b *registry.Brief) State {
+	switch {
+	case b.Failed:
+		return Failed
+	case b.Critical:
+		return Critical
+	}
+	return [...]State{
+		registry.Alive: Alive, registry.Draining: Draining, registry.Held: Held,
+		registry.Left: Left, registry.Expired: Expired, registry.Evicted: Evicted,
+	}[b.State]
+}
+
+func liveState(l *registry.Lease) string {
+	if l.State == registry.Draining && l.Spec.Check.Critical {
+		return Critical.String()
+	}
+	return l.State.String()
+}
+
+// endState returns the cause of an end, or "failed".
+func endState(c *registry.Certificate) string {
+	if c.Failed {
+		return Failed.String()
+	}
+	return c.Cause.String()
+}

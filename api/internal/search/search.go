@@ -1,0 +1,197 @@
+// Package search finds ids, services, owners, addresses, tags, mailboxes and locks by a part of
+// their names. It scans the replica, because an index would make every registration slower.
+package search
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/instances"
+	"github.com/rollcall/rollcall/api/internal/scan"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Caller says what the sender of a request may see.
+type Caller interface {
+	CoversNamespace(ns string) bool
+	MayCountMail(ns, id string) bool
+}
+
+// Query is a search.
+type Query struct {
+	Text       string // trimmed, and not empty
+	NS         string
+	Everywhere bool // also in the other namespaces that Caller covers
+	Caller     Caller
+	Limit      int
+}
+
+// kind is a value of wire.Match.Kind. Kinds of which there are few come first, so that thousands
+// of leases cannot push them off the page.
+type kind uint8
+
+const (
+	service kind = iota
+	lock
+	id
+	mailbox
+	address
+	owner
+	tag
+)
+
+var kindNames = [...]string{"service", "lock", "id", "mailbox", "address", "owner", "tag"}
+
+// hit is a match with its place in the results.
+type hit struct {
+	rank  uint32
+	kind  kind
+	grade grade
+	text  string
+	lease registry.Brief // only NS for a service, lock or mailbox
+}
+
+// rankOf packs what is compared before the text, the most important first.
+func rankOf(g grade, k kind, elsewhere, ended bool) uint32 {
+	bit := func(set bool) uint32 {
+		if set {
+			return 1
+		}
+		return 0
+	}
+	class := uint32(max(g, exact))<<1 | bit(elsewhere)
+	if g <= exact { // the one id of that name comes first, even if it has ended
+		return class<<16 | bit(k != id)<<12 | bit(k >= address)<<11 | bit(ended)<<8 | uint32(k)<<4 | uint32(g)
+	}
+	return class<<16 | bit(ended)<<8 | uint32(k)<<4
+}
+
+func compareHits(a, b *hit) int {
+	if a.rank != b.rank {
+		return cmp.Compare(a.rank, b.rank)
+	}
+	if a.text != b.text {
+		return scan.CompareNatural(a.text, b.text)
+	}
+	return cmp.Or(cmp.Compare(b.lease.EndedAt, a.lease.EndedAt), scan.CompareNatural(a.lease.ID, b.lease.ID), strings.Compare(a.lease.NS, b.lease.NS))
+}
+
+// finder is a running search.
+type finder struct {
+	*Query
+	words    needle
+	name     needle // for ids and owners: a plus that was not escaped in the URL arrives as a space
+	endpoint endpoint
+
+	top         *scan.Top[hit]
+	total       int
+	services    map[registry.Identity]bool // those that matched
+	lastService registry.Identity          // that was graded
+	spec        registry.Spec              // memory to reuse
+}
+
+// Find returns the best matches. A lease is listed once, for its best match.
+func Find(s *scan.Scan, q *Query) wire.Matches {
+	f := &finder{
+		Query: q, words: newNeedle(q.Text), name: newNeedle(strings.ReplaceAll(q.Text, " ", "+")), endpoint: parseEndpoint(q.Text),
+		top: scan.NewTop(0, q.Limit, compareHits), services: make(map[registry.Identity]bool),
+	}
+	selected := registry.Selection{NS: q.NS}
+	if q.Everywhere {
+		selected.NS = ""
+	}
+	s.EachID(selected, f.visitLease)
+	f.findLocks(s, selected.NS)
+	f.findMailboxes(s)
+
+	found := wire.Matches{Matches: []wire.Match{}, Total: f.total}
+	for _, h := range f.top.Page() {
+		m := f.render(&h)
+		if !slices.ContainsFunc(found.Matches, func(o wire.Match) bool { return o == m || m.ID != "" && o.ID == m.ID && o.NS == m.NS }) {
+			found.Matches = append(found.Matches, m) // a scan may see an id twice
+		}
+	}
+	return found
+}
+
+func (f *finder) covers(ns string) bool {
+	return ns == f.NS || f.Everywhere && f.Caller.CoversNamespace(ns)
+}
+
+func (f *finder) add(g grade, k kind, text string, b *registry.Brief) {
+	if g != none {
+		f.total++
+		f.top.Add(hit{rankOf(g, k, b.NS != f.NS, b.State >= registry.Left), k, g, text, *b})
+	}
+}
+
+func (f *finder) visitLease(b *registry.Brief) {
+	if !f.covers(b.NS) {
+		return
+	}
+	f.visitService(registry.Identity{NS: b.NS, ID: b.Service})
+	best, k, text := f.name.grade(b.ID), id, b.ID
+	consider := func(g grade, other kind, value string) {
+		if max(g, exact) < max(best, exact) {
+			best, k, text = g, other, value
+		}
+	}
+	b.Spec(&f.spec)
+	consider(min(f.words.grade(f.spec.Address), f.endpoint.grade(f.spec.Address, b.Port)), address, f.spec.Address)
+	consider(f.name.grade(f.spec.Owner), owner, f.spec.Owner)
+	for _, t := range f.spec.Tags {
+		consider(f.words.grade(t), tag, t)
+	}
+	f.add(best, k, text, b)
+}
+
+func (f *finder) visitService(name registry.Identity) {
+	if name == f.lastService {
+		return
+	}
+	f.lastService = name
+	if g := f.words.grade(name.ID); g != none && !f.services[name] {
+		f.services[name] = true
+		f.add(g, service, name.ID, &registry.Brief{NS: name.NS})
+	}
+}
+
+// findLocks searches the locks of a namespace, or with "" those of all.
+func (f *finder) findLocks(s *scan.Scan, ns string) {
+	after := registry.Identity{NS: ns}
+	scan.Each(s, func(r *registry.Replica, _ time.Duration, found []registry.Identity) ([]registry.Identity, bool) {
+		if found = r.ScanLockNames(after, found); len(found) == 0 {
+			return found, false
+		}
+		after = found[len(found)-1]
+		return found, ns == "" || after.NS == ns
+	}, func(l *registry.Identity) {
+		if f.covers(l.NS) {
+			f.add(f.name.grade(l.ID), lock, l.ID, &registry.Brief{NS: l.NS})
+		}
+	})
+}
+
+func (f *finder) findMailboxes(s *scan.Scan) {
+	position := 0
+	scan.Each(s, func(r *registry.Replica, mono time.Duration, found []registry.MailboxCount) (_ []registry.MailboxCount, more bool) {
+		found, position, more = r.ScanMailboxes(position, mono, found)
+		return found, more
+	}, func(b *registry.MailboxCount) {
+		if f.covers(b.NS) && f.Caller.MayCountMail(b.NS, b.ID) {
+			f.add(f.name.grade(b.ID), mailbox, b.ID, &registry.Brief{NS: b.NS})
+		}
+	})
+}
+
+func (f *finder) render(h *hit) wire.Match {
+	m := wire.Match{Kind: kindNames[h.kind], Text: h.text, Exact: h.grade <= exact, NS: h.lease.NS}
+	if b := &h.lease; b.ID != "" {
+		b.Spec(&f.spec)
+		m.ID, m.Service, m.State, m.Address, m.Port = b.ID, b.Service, instances.StateOf(b).String(), f.spec.Address, int(b.Port)
+	}
+	return m
+}
