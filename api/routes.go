@@ -124,7 +124,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodDelete, Path: wire.PathLeases + slashID, operation: access.OpLeave, Kind: Write,
-			Query: slices.Concat(inNS, []string{params.Epoch, params.Evict}), id: params.IsID, tickets: ownID, handle: s.leases.DeleteLease,
+			Query: slices.Concat(inNS, []string{params.Epoch, params.Evict, params.Failed, params.Reason}), id: params.IsID, tickets: ownID, handle: s.leases.DeleteLease,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathLeases + slashID + "/heartbeat", operation: access.OpRenew, Kind: Write,

@@ -113,10 +113,16 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id str
 	return shown, nil
 }
 
-// LeaveLease ends the lease with an epoch.
-func (s *Service) LeaveLease(ctx context.Context, who access.Caller, ns, id string, epoch uint64) (*wire.Certificate, error) {
-	ended, err := s.endLease(ctx, &registry.Leave{NS: ns, ID: id, Epoch: epoch}, ns, id, epoch)
-	s.Access.AuditLease(who, "leave", ns, id, epoch, err)
+// LeaveLease ends the lease with an epoch. A cluster that cannot record a failure yet gets a
+// plain leave, so that the lease still ends at once.
+func (s *Service) LeaveLease(ctx context.Context, who access.Caller, leave registry.Leave) (_ *wire.Certificate, err error) {
+	if leave.Failed {
+		if leave.Failed, err = s.ReachedRules(ctx, registry.FailureRules); err != nil {
+			return nil, err
+		}
+	}
+	ended, err := s.endLease(ctx, &leave, leave.NS, leave.ID, leave.Epoch)
+	s.Access.AuditLease(who, "leave", leave.NS, leave.ID, leave.Epoch, err)
 	return ended, err
 }
 

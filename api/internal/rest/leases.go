@@ -100,9 +100,13 @@ func (s *Leases) PatchLease(ctx context.Context, r *exchange.Request) (exchange.
 	return exchange.OK(lease), err
 }
 
-// DeleteLease ends a lease: its holder names the epoch, an operator says evict=true.
+// DeleteLease ends a lease: its holder names the epoch and may report a failure, an operator says evict=true.
 func (s *Leases) DeleteLease(ctx context.Context, r *exchange.Request) (_ exchange.Response, err error) {
 	epoch, evicts := endingEpoch(&r.Query)
+	failed, reason := r.Query.Failure()
+	if failed && evicts {
+		r.Query.Fail(params.Failed, "evict and failed are both given: only the holder, with its epoch, leaves as failed")
+	}
 	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
@@ -111,7 +115,7 @@ func (s *Leases) DeleteLease(ctx context.Context, r *exchange.Request) (_ exchan
 		certificate, err = s.EvictLease(ctx, r.Caller, r.NS, r.ID)
 		r.Audit("evict", err, "ns", r.NS, "id", r.ID)
 	} else {
-		certificate, err = s.LeaveLease(ctx, r.AuditedCaller(), r.NS, r.ID, epoch)
+		certificate, err = s.LeaveLease(ctx, r.AuditedCaller(), registry.Leave{NS: r.NS, ID: r.ID, Epoch: epoch, Failed: failed, Reason: reason})
 	}
 	return exchange.OK(certificate), err
 }

@@ -338,6 +338,7 @@ func takeConditions(f *params.Members, l *ops.Registration) {
 // leaveLease ends a lease at the request of its holder.
 func (c *session) leaveLease(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
 	id, epoch := f.LeaseID("id"), f.Epoch()
+	failed, reason := f.Failure()
 	if err := f.Done(); err != nil {
 		return nil, nil, err
 	}
@@ -346,7 +347,7 @@ func (c *session) leaveLease(ctx context.Context, q *call, f *params.Members) (a
 	// lost.
 	added := c.leases.add(epoch, registry.Identity{NS: q.ns, ID: id})
 	c.leases.expectEnd(epoch)
-	certificate, err := c.server.LeaveLease(ctx, c.caller, q.ns, id, epoch)
+	certificate, err := c.server.LeaveLease(ctx, c.caller, registry.Leave{NS: q.ns, ID: id, Epoch: epoch, Failed: failed, Reason: reason})
 	c.leases.requestDone(epoch, err == nil)
 	if err != nil && added {
 		c.leases.handOver(epoch)
