@@ -37,16 +37,16 @@ export function leaseActions(instance) {
 }
 
 /**
- * Returns the lock that a lease holds or waits for, or null. A contender's id begins with the lock's name and a colon.
+ * Returns the lock that a lease holds or waits for, or null. The id up to its last colon is the lock's name.
  * @param {{ns: string, id: string, epoch: number}} lease
  * @param {AbortSignal} signal
  * @returns {Promise<Contention | null>}
  */
 export async function readContention({ ns, id, epoch }, signal) {
-  const name = /^([\w.-]{1,90}):/.exec(id)?.[1];
-  if (!name || /^\.\.?$/.test(name)) return null;
+  const name = /^(.{1,90}):[^:]*$/.exec(id)?.[1];
+  if (!name || name === '.' || name === '..') return null;
   /** @type {{holders: Lease[], waiters: Lease[]}} */
-  const lock = await request(`v1/locks/${name}`, { query: { ns, limit: 1000 }, signal });
+  const lock = await request(`v1/locks/${encodeURIComponent(name)}`, { query: { ns, limit: 1000 }, signal });
   const holds = lock.holders.some((holder) => holder.epoch === epoch);
   return holds || lock.waiters.some((waiter) => waiter.epoch === epoch) ? { name, holds } : null;
 }

@@ -1,41 +1,44 @@
 // The view of one id: its lease, its past, and how other programs find it.
 
+import { leaseActions, readContention } from './actions.js';
 import { now, poll, request } from './api.js';
 import { chooseDemoClient } from './demo.js';
+import { checkOutput, leaseFacts } from './lease-facts.js';
 import { certificateDetails, eventList, lifeLength, livesLine, livesOf } from './lives.js';
-import { Reading, addSample, errorSentence, outdatedNote, sampleStrip, stateShape, viewHead, waitingView } from './parts.js';
+import { pageLinks, pageOffset } from './paging.js';
+import { Reading, addSample, errorSentence, outdatedNote, stateShape, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
-import { spanPicker } from './shell.js';
-import { hostAndPort, lookupSnippets } from './snippets.js';
-import { may, onEvent, stateOf, store, unknownSince } from './store.js';
+import { axis, instanceLines } from './rows.js';
+import { lookupSnippets } from './snippets.js';
+import { spanPicker, spanStart, spanWords } from './span.js';
+import { may, unknownSince } from './store.js';
 import { html, nothing, redraw, reducedMotion, svg } from './ui.js';
-import { whyNote } from './why.js';
-import { formatCount, formatDuration, formatMoment, formatNumber, formatTime, joinWords, shortHoldReason, spanWords } from './words.js';
+import { endOf, formatCount, formatDuration, formatMoment, isDeath, joinWords, shortHoldReason, stateOfLease } from './words.js';
 
-/** @typedef {import('./wire.js').Lease} Lease */
-/** @typedef {import('./lives.js').Life} Life */
-/** @typedef {import('./lives.js').LivingState | 'silent' | 'unknown'} ShownState */
+/** @import { Instances } from './browse.js' */
+/** @import { Life } from './lives.js' */
+/** @import { Route } from './router.js' */
+/** @import { Certificate, Lease } from './wire.js' */
 
 /** How many of the newest events are read, and how many more each click lists. */
 const MAX_EVENTS = 200;
 const EVENTS_PER_STEP = 12;
 
-/** How long the view waits before it asks again for an unknown id of which no event came. */
-const UNKNOWN_RETRY_MS = 30_000;
+const CHILDREN_PER_PAGE = 48;
+
+/** How long the view waits before it asks again for an unknown id. */
+const UNKNOWN_RETRY_MS = 3000;
 
 /**
  * openLease opens the view of an id.
- * @param {import('./router.js').Route} route
+ * @param {Route} route
  * @param {AbortSignal} signal
  */
-export function openLease({ id, ns }, signal) {
-  const view = new LeaseView(id, ns, signal);
-  chooseDemoClient(id);
+export function openLease(route, signal) {
+  const view = new LeaseView(route, signal);
+  chooseDemoClient(route.id);
   poll(signal, 1000, () => view.readLease());
-  poll(signal, 5000, () => view.readMailbox());
-  onEvent(signal, (event) => {
-    if (event.id === id) view.retryAt = 0;
-  });
+  poll(signal, 2000, () => view.readRelated());
   return () => view.render();
 }
 
@@ -46,6 +49,10 @@ class LeaseView {
   history = new Reading();
   /** @type {Reading<import('./mail.js').Mailbox>} */
   mailbox = new Reading();
+  /** @type {Reading<Instances>} Its window also says since when events are kept. */
+  children = new Reading();
+  /** @type {Reading<import('./actions.js').Contention | null>} */
+  lock = new Reading();
   /** @type {number[]} The times between heartbeats, as far as this view saw them. */
   intervals = [];
   /** @type {number | null} The revision of the open event; null until the user chooses. */
@@ -57,18 +64,18 @@ class LeaseView {
   retryAt = 0;
 
   /**
-   * @param {string} id
-   * @param {string} ns
+   * @param {Route} route
    * @param {AbortSignal} signal
    */
-  constructor(id, ns, signal) {
-    this.id = id;
-    this.ns = ns;
+  constructor(route, signal) {
+    this.route = route;
+    this.id = route.id;
+    this.ns = route.ns;
     this.signal = signal;
   }
 
   async readLease() {
-    if (now() < this.retryAt && !stateOf(this.id)) return;
+    if (now() < this.retryAt) return;
     const { ns, signal } = this;
     const path = `v1/leases/${encodeURIComponent(this.id)}`;
     const before = this.lease.value;
@@ -76,6 +83,7 @@ class LeaseView {
     if ([400, 404].includes(this.lease.error?.status ?? 0)) this.retryAt = now() + UNKNOWN_RETRY_MS;
     if (!lease) return;
     this.readAt = now();
+    if (!before) this.readRelated();
     if (before?.epoch !== lease.epoch) this.intervals = [];
     else if (lease.renewals > before.renewals) {
       const elapsed = Date.parse(lease.renewed_at) - Date.parse(before.renewed_at);
@@ -86,36 +94,55 @@ class LeaseView {
     if (await this.history.update(request(`${path}/history`, { query, signal }))) this.historyRevision = lease.revision;
   }
 
-  async readMailbox() {
-    if (!may('msg:count', this.id) || this.lease.error) return;
-    await this.mailbox.update(request(`v1/mailboxes/${encodeURIComponent(this.id)}`, { query: { ns: this.ns }, signal: this.signal }));
+  async readRelated() {
+    const { id, ns, signal, route, lease: { value: lease } } = this;
+    if (!lease) return;
+    const since = new Date(spanStart(route)).toISOString();
+    const query = { ns, parent: id, since, offset: pageOffset(route, CHILDREN_PER_PAGE), limit: CHILDREN_PER_PAGE };
+    await Promise.all([
+      this.children.update(request('v1/instances', { query, signal })),
+      this.lock.update(readContention(lease, signal)),
+      may('msg:count', id) && this.mailbox.update(request(`v1/mailboxes/${encodeURIComponent(id)}`, { query: { ns }, signal })),
+    ]);
+    redraw();
   }
 
   render() {
-    const { value: lease, error } = this.lease;
+    const { route, lease: { value: lease, error } } = this;
     if (error?.status === 404) return notFoundView(this.id, this.ns);
     if (!lease) return waitingView(this.id, error);
+    const { certificate, service } = lease;
     const lives = livesOf(this.history.value?.events ?? [], lease);
     const unknownFrom = unknownSince() ?? (error ? this.readAt : null);
+    const current = unknownFrom === null;
     const left = Math.max(0, Math.min(1, lease.expires_in_ms / lease.ttl_ms));
-    const state = unknownFrom === null ? shownState(lease, left) : 'unknown';
+    const state = current ? shownState(lease, left) : 'unknown';
     const truncated = !this.history.value || Boolean(this.history.value.next_cursor);
-    return html`<p class="crumbs soft"><a href=${href('alive')}>Alive</a> / ${lease.service || 'no service'}</p>
-      ${lease.certificate ? goneHead(lease.certificate, lives, state) : livingHead(lease, state, left, lives)} ${outdatedNote(error)}
+    const keptSince = truncated ? Infinity : Date.parse(this.children.value?.window.kept_since ?? '') || 0;
+    const flaps = flapSentences(lives, route, certificate ? 'Before that it' : 'It');
+    return html`<p class="crumbs soft"><a href=${href('alive')}>Alive</a> / <a href=${href('service', service)}>${service || 'no service'}</a></p>
+      ${certificate ? goneHead(certificate, lives, current, flaps) : livingHead(lease, state, left, flaps)} ${outdatedNote(error)}
       <div class="lease-lives">
-        ${spanPicker()} ${livesLine(lives, { state: lease.certificate ? null : state, left, unknownFrom, truncated })}
+        ${spanPicker(route)} ${livesLine(lives, route, { state: certificate ? null : state, left, unknownFrom, keptSince })}
       </div>
+      ${this.renderChildren()}
       <div class="lease-columns">
         <section><h2>What happened</h2>${this.renderHistory(lease, lives)}</section>
         <section>
-          <h2>${lease.certificate || state === 'unknown' ? 'Last known' : 'Now'}</h2>
-          <dl class="facts">
-            ${lease.certificate ? goneFacts(lease.certificate) : livingFacts(lease, state, this.intervals)}
-            ${fact('Mailbox', this.mailbox.value && mailboxWords(this.mailbox.value))}
-          </dl>
+          <h2>${certificate || !current ? 'Last known' : 'Now'}</h2>
+          ${leaseFacts(lease, { current, intervals: this.intervals, lock: this.lock.value, mailbox: this.mailbox.value })}
         </section>
       </div>
       <div class="lookups">${lookupSnippets(lease)}</div>`;
+  }
+
+  renderChildren() {
+    const page = this.children.value;
+    if (!page?.total) return nothing;
+    return html`<section class="lease-children">
+      <h2>${formatCount(page.total, 'child', 'children')}</h2>
+      ${axis(page.window)} ${instanceLines(page.instances, page.window)} ${pageLinks(this.route, page.total, CHILDREN_PER_PAGE)}
+    </section>`;
   }
 
   /**
@@ -126,8 +153,7 @@ class LeaseView {
     const { value: page, error } = this.history;
     if (!page) return html`<p class="soft">${error ? errorSentence(error) : 'Loading…'}</p>`;
     if (page.events.length === 0) return html`<p class="soft">Its events are no longer kept.</p>`;
-    // The last end of an id that is gone stands in the head already.
-    const lastDeath = lease.certificate ? undefined : page.events.find((event) => event.type === 'expired');
+    const lastDeath = lease.certificate ? undefined : page.events.find((event) => event.certificate && isDeath(endOf(event.certificate)));
     const open = (/** @type {number} */ revision) => {
       this.opened = revision;
       redraw();
@@ -137,7 +163,7 @@ class LeaseView {
       redraw();
     };
     const older = page.next_cursor ? html`<p class="note"><code>rollcall history</code> lists the older events.</p>` : nothing;
-    return html`${eventList(page.events.slice(0, this.listed), lives, this.opened ?? lastDeath?.revision ?? 0, open)}
+    return html`${eventList(page.events.slice(0, this.listed), lives, { opened: this.opened ?? lastDeath?.revision ?? 0, open, explained: lease.certificate?.epoch })}
     ${page.events.length > this.listed ? html`<button @click=${listMore}>Show older events</button>` : older}`;
   }
 }
@@ -151,7 +177,7 @@ function notFoundView(id, ns) {
   return viewHead(
     `Nobody is called ${id}`,
     html`The cluster remembers no earlier lease of it, either, in the namespace ${ns}. It appears here when it
-      <a href=${href('connect')}>registers</a>.`,
+      <a href=${href('connect')}>registers</a>. <a href=${href('search', '', ns, { q: id })}>Search for it</a> in all namespaces.`,
   );
 }
 
@@ -160,50 +186,51 @@ function notFoundView(id, ns) {
  * @param {number} left
  */
 function shownState(lease, left) {
-  return /** @type {ShownState} */ (lease.state !== 'held' && left < 0.5 ? 'silent' : lease.state);
+  const state = stateOfLease(lease);
+  return !lease.pinged && (state === 'alive' || state === 'draining') && left < 0.5 ? 'silent' : state;
 }
 
 /**
  * @param {Lease} lease
- * @param {ShownState} state
+ * @param {string} state
  * @param {number} left
- * @param {Life[]} lives
+ * @param {string} flaps
  */
-function livingHead(lease, state, left, lives) {
+function livingHead(lease, state, left, flaps) {
   let title = `${lease.id} is ${state}`;
-  if (state === 'unknown') title = `${lease.id} was ${lease.state} when last seen`;
+  if (state === 'unknown') title = `${lease.id} was ${stateOfLease(lease)} when last seen`;
   if (state === 'alive' && lease.flapping) title += ', but it comes and goes';
-  const flaps = flapSentences(lives);
   return html`<div class="lease-head">
     ${countdown(lease, state, left)}
     <h1>${title}</h1>
-    <p class="lead">${state === 'alive' && flaps ? '' : stateSentence(lease, state)} ${flaps}</p>
+    <p class="lead">${state === 'alive' && flaps && !lease.pinged ? '' : stateSentence(lease, state)} ${flaps}</p>
+    ${lease.check ? checkOutput(lease.check) : nothing}
+    ${leaseActions({ ...lease, state: stateOfLease(lease) })}
   </div>`;
 }
 
 /**
- * @param {import('./wire.js').Certificate} certificate
+ * @param {Certificate} certificate
  * @param {Life[]} lives
- * @param {ShownState} state
+ * @param {boolean} current
+ * @param {string} flaps
  */
-function goneHead(certificate, lives, state) {
+function goneHead(certificate, lives, current, flaps) {
   /** @type {Record<string, string>} */
-  const verbs = { expired: 'went silent', left: 'has left', evicted: 'was evicted' };
+  const verbs = { expired: certificate.pinged ? 'missed its ping' : 'went silent', failed: 'has failed', left: 'has left', evicted: 'was evicted' };
   const gone = formatDuration(Math.max(0, now() - Date.parse(certificate.at)));
   const length = lifeLength(lives.at(-1));
-  const absence = state === 'unknown'
-    ? 'This page cannot tell whether it has come back.'
-    : `It has been gone for ${gone}${length && `, after a life of ${length}`}.`;
+  const absence = current ? `It has been gone for ${gone}${length && `, after a life of ${length}`}.` : 'This page cannot tell whether it has come back.';
   return html`<div class="gone-head">
-    <h1>${certificate.id} ${verbs[certificate.cause] ?? 'is gone'}</h1>
-    <p class="lead">${absence} ${flapSentences(lives, 'Before that it')}</p>
-    <div class="opened">${certificateDetails(certificate)}${whyNote(certificate)}</div>
+    <h1>${certificate.id} ${certificate.with_parent ? 'ended with its parent' : verbs[endOf(certificate)] ?? 'is gone'}</h1>
+    <p class="lead">${absence} ${flaps}</p>
+    <div class="opened">${certificateDetails(certificate)}</div>
   </div>`;
 }
 
 /**
  * @param {Lease} lease
- * @param {ShownState} state
+ * @param {string} state
  */
 function stateSentence(lease, state) {
   switch (state) {
@@ -215,113 +242,52 @@ function stateSentence(lease, state) {
       return lease.expires_in_ms > 0
         ? `Its lease expires in ${formatDuration(lease.expires_in_ms)} unless a heartbeat comes.`
         : 'Its TTL is over, and the leader has yet to decide.';
+    case 'critical':
+      return 'Its health check is critical, so it gets no new work until the check passes.';
     case 'draining':
-      return 'It still renews its lease, but wants no new work.';
+      return `It keeps its lease, but gets no new work. ${lease.pinged ? pingSentence(lease) : ''}`;
     default:
-      return `Each heartbeat fills the ring. After ${formatDuration(lease.ttl_ms)} without one, its lease expires.`;
+      return lease.pinged ? pingSentence(lease) : `Each heartbeat fills the ring. After ${formatDuration(lease.ttl_ms)} without one, its lease expires.`;
   }
+}
+
+/** @param {Lease} lease */
+function pingSentence({ renewed_at: pingedAt, expires_in_ms: remaining, ttl_ms: ttl }) {
+  const last = Date.parse(pingedAt);
+  // The lease can outlast its TTL by the grace after a change of leader.
+  const next = remaining > 0 && last + ttl > now() ? `is due by ${formatMoment(last + ttl, now())}` : 'is overdue';
+  return `Its last ping came ${formatDuration(Math.max(0, now() - last))} ago. The next ${next}.`;
 }
 
 /**
  * flapSentences tells of the deaths within the span after which the id came back.
  * @param {Life[]} lives
+ * @param {Route} route
+ * @param {string} subject
  */
-function flapSentences(lives, subject = 'It') {
-  const earlier = lives.slice(0, -1);
-  const deaths = earlier.filter((life) => life.cause === 'expired' && (life.end ?? 0) > now() - store.spanMs).length;
+function flapSentences(lives, route, subject) {
+  const deaths = lives.slice(0, -1).filter((life) => isDeath(life.cause) && (life.end ?? 0) > spanStart(route)).length;
   if (deaths === 0) return '';
-  if (deaths === 1) return `${subject} fell silent once ${spanWords(store.spanMs)} and came back.`;
+  if (deaths === 1) return `${subject} died once ${spanWords(route)} and came back.`;
   const lengths = lives.map(lifeLength).filter(Boolean).slice(-3);
   const lasted = lengths.length > 1 ? ` Its last lives lasted ${joinWords(lengths, 'and')}.` : '';
-  return `${subject} fell silent ${deaths} times ${spanWords(store.spanMs)} and came back each time.${lasted}`;
+  return `${subject} died ${deaths} times ${spanWords(route)} and came back each time.${lasted}`;
 }
 
 /**
  * countdown is the large ring with what is left of the TTL.
  * @param {Lease} lease
- * @param {ShownState} state
+ * @param {string} state
  * @param {number} left
  */
 function countdown(lease, state, left) {
   const steps = reducedMotion() ? 4 : 25;
   const largestUnit = formatDuration(lease.expires_in_ms).split(/\s/).slice(0, 2).join(' ');
   const shape =
-    state === 'held' || state === 'unknown'
+    ['held', 'critical', 'unknown'].includes(state)
       ? svg`<g transform="scale(5)">${stateShape(state, 0, 0)}</g>`
       : svg`<circle class="countdown-spent" r="40"/>
         <circle class="countdown-left" r="40" transform="rotate(-90)" pathLength=${steps} stroke-dasharray="${Math.ceil(left * steps)} ${steps}"/>
         <text y="7" text-anchor="middle">${largestUnit}</text>`;
   return html`<svg class="countdown" data-state=${state} viewBox="-46 -46 92 92" aria-hidden="true">${shape}</svg>`;
-}
-
-/**
- * fact is a row of the list of facts, or nothing without a value.
- * @param {string} name
- * @param {unknown} value
- */
-function fact(name, value) {
-  return value ? html`<div><dt>${name}</dt><dd>${value}</dd></div>` : nothing;
-}
-
-/**
- * @param {Lease} lease
- * @param {ShownState} state
- * @param {number[]} intervals
- */
-function livingFacts(lease, state, intervals) {
-  const { rtt_ms: rtt, ttl_ms: ttl, expires_in_ms: remaining } = lease;
-  const runsDown = state !== 'unknown' && remaining > 0;
-  const renewed = runsDown ? `${formatDuration(ttl - remaining)} ago` : `at ${formatTime(lease.renewed_at)}`;
-  const tags = (lease.tags ?? []).map((tag) => html`<span class="lease-tag">${tag}</span> `);
-  return [
-    fact('Last renewed', lease.renewals ? `${renewed}, ${formatCount(lease.renewals, 'time')} in all` : 'never'),
-    fact('TTL', formatDuration(ttl) + (runsDown ? `, of which ${formatDuration(remaining)} are left` : '')),
-    fact('Interval', lease.renewals && intervalFigure(lease, intervals)),
-    fact('Left out', lease.missed && `${formatCount(lease.missed, 'heartbeat')} of ${formatNumber(lease.seq)}`),
-    fact('Round trip', rtt && `${rtt.mean.toFixed(1)} ms, 95 % within ${rtt.p95.toFixed(1)} ms`),
-    fact('Address', hostAndPort(lease)),
-    fact('Tags', tags.length && tags),
-    Object.entries(lease.meta ?? {}).map(([key, value]) => fact(key, value || html`<span class="soft">empty</span>`)),
-    fact('Epoch', `${lease.epoch}, since ${formatMoment(lease.granted_at, now())}`),
-  ];
-}
-
-/**
- * intervalFigure compares the time between heartbeats with the TTL.
- * @param {Lease} lease
- * @param {number[]} intervals
- */
-function intervalFigure(lease, intervals) {
-  const mean = Math.max(0, Date.parse(lease.renewed_at) - Date.parse(lease.granted_at)) / lease.renewals;
-  const alarm = lease.ttl_ms / 2;
-  const summary = intervals.length
-    ? `At most ${formatDuration(Math.max(...intervals))} while you watched.`
-    : 'Each heartbeat adds a column.';
-  return html`${formatDuration(mean)} on average, ${Math.round((100 * mean) / lease.ttl_ms)} % of the TTL
-    ${sampleStrip(intervals, { rule: lease.ttl_ms, ruleLabel: 'TTL', alarm, description: 'The times between heartbeats, against the TTL' })}
-    <p class="note">${summary}</p>
-    ${mean > alarm ? html`<p class="end">One lost heartbeat ends this lease. Renew it every ${formatDuration(lease.ttl_ms / 3)}.</p>` : nothing}`;
-}
-
-/** @param {import('./wire.js').Certificate} certificate */
-function goneFacts(certificate) {
-  const renewedAt = certificate.last_renewed_at ?? Date.parse(certificate.at) - certificate.last_renewal_age_ms;
-  return [
-    fact('Last renewed', certificate.last_seq ? `at ${formatTime(renewedAt)}, with seq ${formatNumber(certificate.last_seq)}` : 'never'),
-    fact('TTL', formatDuration(certificate.ttl_ms)),
-    fact('Left out', certificate.missed && formatCount(certificate.missed, 'heartbeat')),
-    fact('Decided by', certificate.judge && `${certificate.judge}, in term ${certificate.term}`),
-    fact('Evicted with', certificate.evicted_by && `the token ${certificate.evicted_by}`),
-    fact('Epoch', certificate.epoch),
-  ];
-}
-
-/** @param {import('./mail.js').Mailbox} mailbox */
-function mailboxWords({ id, pending, dead, oldest_age_ms: age }) {
-  if (!pending && !dead) return 'No message waits.';
-  return [
-    pending ? html`<a href=${href('mail', id)}>${formatNumber(pending)} waiting</a>, the oldest for ${formatDuration(age)}` : '',
-    pending && dead ? '; ' : '',
-    dead ? html`<a href=${href('mail', id)}>${formatCount(dead, 'dead letter')}</a>` : '',
-  ];
 }

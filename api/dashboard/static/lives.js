@@ -4,13 +4,15 @@ import { now } from './api.js';
 import { certificateFigure } from './certificate.js';
 import { bar, endMark, ring, timeTicks } from './lines.js';
 import { stateIcon } from './parts.js';
-import { store } from './store.js';
+import { spanStart, spanWords } from './span.js';
 import { contentWidth, copyButton, html, nothing, repeat, svg } from './ui.js';
-import { certificateSentence, formatCount, formatDuration, formatMinute, formatTime, shortHoldReason, spanWords } from './words.js';
+import {
+  certificateSentence, copiedSentence, endOf, formatCount, formatDate, formatDuration, formatInFull, formatMinute, formatTime, isDeath, quote,
+  shortHoldReason, stateOfLease,
+} from './words.js';
 
 /** @typedef {import('./wire.js').Lease} Lease */
 /** @typedef {import('./wire.js').LeaseEvent} LeaseEvent */
-/** @typedef {'alive' | 'draining' | 'held'} LivingState */
 
 /**
  * Life is one epoch of an id.
@@ -18,8 +20,8 @@ import { certificateSentence, formatCount, formatDuration, formatMinute, formatT
  * @property {number} epoch
  * @property {number | null} start null if no event that tells it is kept
  * @property {number | null} end null while it lasts
- * @property {string} cause why it ended
- * @property {{from: number, state: LivingState}[]} phases
+ * @property {string} cause why it ended, as endOf returns it
+ * @property {{from: number, state: string}[]} phases
  */
 
 /**
@@ -38,12 +40,12 @@ export function livesOf(events, current) {
   const addPhase = (/** @type {Lease} */ lease, /** @type {string} */ at) => {
     const start = Date.parse(lease.granted_at);
     const { phases } = lifeOf(lease.epoch, start, start);
-    const state = /** @type {LivingState} */ (lease.state);
+    const state = stateOfLease(lease);
     if (phases.at(-1)?.state !== state) phases.push({ from: Date.parse(at), state });
   };
   const addEnd = (/** @type {import('./wire.js').Certificate} */ certificate) => {
     const end = Date.parse(certificate.at);
-    Object.assign(lifeOf(certificate.epoch, null, end - certificate.last_renewal_age_ms), { end, cause: certificate.cause });
+    Object.assign(lifeOf(certificate.epoch, null, end - certificate.last_renewal_age_ms), { end, cause: endOf(certificate) });
   };
   for (const event of [...events].reverse()) {
     if (event.certificate) addEnd(event.certificate);
@@ -68,24 +70,25 @@ const LINE_Y = 32;
 /**
  * livesLine draws the lives within the chosen span.
  * @param {Life[]} lives
+ * @param {import('./router.js').Route} route
  * @param {object} present
- * @param {LivingState | 'silent' | 'unknown' | null} present.state null if the id is gone
+ * @param {string | null} present.state null if the id is gone
  * @param {number} present.left the part of the TTL that is left
  * @param {number | null} present.unknownFrom since when the page does not know what happens
- * @param {boolean} present.truncated whether there are older events than those of lives
+ * @param {number} present.keptSince before this time the id may have had other lives
  */
-export function livesLine(lives, { state, left, unknownFrom, truncated }) {
+export function livesLine(lives, route, { state, left, unknownFrom, keptSince }) {
   const to = now();
-  const from = to - store.spanMs;
+  const from = Math.min(spanStart(route), to - 1);
   const right = Math.max(0, contentWidth() - 22);
-  const xOf = (/** @type {number} */ time) => Math.round(Math.max(0, Math.min(1, (time - from) / store.spanMs)) * right);
+  const xOf = (/** @type {number} */ time) => Math.round(Math.max(0, Math.min(1, (time - from) / (to - from))) * right);
   const veil = (/** @type {number} */ x1, /** @type {number} */ x2) =>
     svg`<rect class="fill-veil" x=${x1} width=${x2 - x1} y=${LINE_Y - 7} height="14"/>`;
   const firstKnown = lives[0]?.phases[0]?.from ?? to;
-  const knownFrom = truncated || lives[0]?.start === null ? firstKnown : Math.min(firstKnown, store.roster?.keptSince ?? 0);
+  const knownFrom = lives[0]?.start === null ? firstKnown : Math.min(firstKnown, keptSince);
   const shown = lives.filter((life) => (life.end ?? to) > from);
   const ticks = timeTicks(from, to, Math.min(7, Math.floor(right / 70))).filter((tick) => xOf(tick) > 20 && xOf(tick) < right - 30);
-  return html`<svg class="lives" height="76" role="img" aria-label="${formatCount(shown.length, 'life', 'lives')} ${spanWords(store.spanMs)}">
+  return html`<svg class="lives" height="76" role="img" aria-label="${formatCount(shown.length, 'life', 'lives')} ${spanWords(route)}">
     ${ticks.map(
       (tick) => svg`<rect class="fill-grid" x=${xOf(tick)} y="20" width="1" height="36"/>
         <text x=${xOf(tick)} y="72" text-anchor="middle">${formatMinute(tick)}</text>`,
@@ -96,7 +99,7 @@ export function livesLine(lives, { state, left, unknownFrom, truncated }) {
     ${shown.map((life) => lifeBar(life, xOf, unknownFrom ?? to))}
     ${unknownFrom === null ? nothing : veil(xOf(unknownFrom), right)}
     ${shown.map(({ cause, end }) =>
-      end && (cause === 'expired' || cause === 'evicted')
+      end && isDeath(cause)
         ? svg`<rect class="fill-ground" x=${xOf(end)} y=${LINE_Y - 7} width="16" height="14"/>${enlarged(endMark(cause, 0, 0), xOf(end) + 8)}`
         : nothing,
     )}
@@ -136,17 +139,22 @@ function lifeBar(life, xOf, knownUntil) {
  * eventList lists events. One that ended a life opens to its certificate.
  * @param {LeaseEvent[]} events
  * @param {Life[]} lives
- * @param {number} opened the revision of the open event, or 0
- * @param {(revision: number) => void} open
+ * @param {object} choice
+ * @param {number} choice.opened the revision of the open event, or 0
+ * @param {(revision: number) => void} choice.open
+ * @param {number} [choice.explained] the epoch whose end the head of the page explains
  */
-export function eventList(events, lives, opened, open) {
+export function eventList(events, lives, { opened, open, explained }) {
   const item = (/** @type {LeaseEvent} */ event) => {
-    const { certificate, revision } = event;
+    const { certificate, revision, at } = event;
     const isOpen = revision === opened;
-    const cells = html`<time class="soft" datetime=${event.at} title=${event.at}>${formatTime(event.at)}</time>
-      ${stateIcon(event.lease?.state ?? event.type)} <span>${eventWords(event, lives, isOpen)}</span>
+    const opens = certificate && certificate.epoch !== explained;
+    const date = formatDate(at) === formatDate(now()) ? nothing : html`<small>${formatDate(at)}</small>`;
+    const cells = html`<time class="soft" datetime=${at} title=${formatInFull(at)}>${formatTime(at)} ${date}</time>
+      ${stateIcon(event.lease ? stateOfLease(event.lease) : certificate && endOf(certificate))}
+      <span>${eventWords(event, lives, isOpen || !opens)}</span>
       <span class="event-aside">${eventAside(event, lives)}</span>`;
-    if (!certificate) return html`<li><div class="event">${cells}</div></li>`;
+    if (!opens) return html`<li><div class="event">${cells}</div></li>`;
     const closeOnEscape = (/** @type {KeyboardEvent} */ press) => {
       if (press.key !== 'Escape') return;
       /** @type {HTMLElement} */ (press.currentTarget).querySelector('button')?.focus();
@@ -165,27 +173,29 @@ export function eventList(events, lives, opened, open) {
  * @param {import('./wire.js').Certificate} certificate
  */
 export function certificateDetails(certificate) {
-  const sentence = certificateSentence(certificate);
   return html`<div class="end-details">
-    <p class="sentence">${sentence}</p>
+    <p class="sentence">${certificateSentence(certificate)}</p>
     <div class="end-figure">${certificateFigure(certificate)}</div>
-    <div>${copyButton(sentence, 'Copy sentence', '')}</div>
+    <div>${copyButton(copiedSentence(certificate), 'Copy sentence', '')}</div>
   </div>`;
 }
 
 /**
  * @param {LeaseEvent} event
  * @param {Life[]} lives
- * @param {boolean} isOpen
+ * @param {boolean} brief whether the page explains the end elsewhere
  */
-function eventWords({ type, epoch, at, lease, certificate }, lives, isOpen) {
+function eventWords({ type, epoch, at, lease, certificate }, lives, brief) {
+  if (certificate?.with_parent) return html`<b class=${isDeath(endOf(certificate)) ? 'end' : ''}>ended with its parent</b>`;
+  if (certificate?.failed) return html`<b class="end">failed</b>${certificate.reason && !brief ? `: ${quote(certificate.reason)}` : ''}`;
   switch (type) {
     case 'registered': {
       const lastEnd = lives[lives.findIndex((life) => life.epoch === epoch) - 1]?.end;
       return html`<b>registered</b>${lastEnd ? ` again after ${formatDuration(Math.max(0, Date.parse(at) - lastEnd))}` : ''}`;
     }
     case 'expired':
-      if (isOpen || !certificate) return html`<b class="end">fell silent</b>`;
+      if (certificate?.pinged) return html`<b class="end">missed its ping</b>`;
+      if (brief || !certificate) return html`<b class="end">fell silent</b>`;
       return html`<b class="end">fell silent</b>: expired ${formatDuration(certificate.last_renewal_age_ms)} after
         ${certificate.last_seq ? 'its last heartbeat' : 'it registered'}, ${formatDuration(certificate.overdue_ms)} past its TTL`;
     case 'left':
@@ -195,7 +205,13 @@ function eventWords({ type, epoch, at, lease, certificate }, lives, isOpen) {
     case 'replaced':
       return html`<b>taken over</b> by a newer registration`;
     case 'draining':
-      return html`<b>began to drain</b>`;
+    case 'updated': {
+      const phases = lives.find((life) => life.epoch === epoch)?.phases ?? [];
+      const before = phases[phases.findIndex((phase) => phase.from === Date.parse(at)) - 1]?.state;
+      if (lease?.check) return html`<b class="end">check critical</b>${lease.check.output ? `: ${quote(lease.check.output)}` : ''}`;
+      if (type === 'draining') return html`<b>began to drain</b>`;
+      return html`<b>${before && before !== 'held' && lease?.state === 'alive' ? 'back in service' : 'updated'}</b>`;
+    }
     case 'held':
       return html`<b class="held">held</b> past its TTL${lease?.held_reason ? `: ${shortHoldReason(lease.held_reason)}` : ''}`;
     case 'released':

@@ -4,13 +4,13 @@ import { now, poll, request } from './api.js';
 import { Letters } from './letters.js';
 import { timeTicks } from './lines.js';
 import { Reading, forbiddenView, outdatedNote, stateIcon, viewHead, waitingView } from './parts.js';
-import { href } from './router.js';
+import { href, withParams } from './router.js';
 import { credentialsNote, rollcallCommand, snippet } from './snippets.js';
-import { may, stateOf } from './store.js';
+import { may } from './store.js';
 import { contentWidth, html, isPhone, nothing, redraw, redrawAndFocus, repeat, svg } from './ui.js';
 import { formatCount, formatDuration, formatMinute, formatNumber } from './words.js';
 
-/** @typedef {{id: string, pending: number, dead: number, oldest_age_ms: number}} Mailbox */
+/** @typedef {{id: string, pending: number, dead: number, oldest_age_ms: number, lease_state?: string}} Mailbox */
 /** @typedef {{mailboxes: Mailbox[], totals: {mailboxes: number, pending: number, dead: number}, next_cursor?: string, waiting?: number}} MailboxPage */
 
 const PAGE_SIZE = 100;
@@ -26,8 +26,8 @@ const LABEL_ROOM = 20;
  * @param {import('./router.js').Route} route
  * @param {AbortSignal} signal
  */
-export function openMail({ id, ns }, signal) {
-  const view = new MailView(ns, signal);
+export function openMail({ id, ns, params }, signal) {
+  const view = new MailView(ns, params, signal);
   view.select(id);
   poll(signal, 3000, () => view.read());
   return () => view.render();
@@ -36,23 +36,26 @@ export function openMail({ id, ns }, signal) {
 class MailView {
   /** @type {Reading<MailboxPage>} */
   page = new Reading();
-  /** @type {string[]} The cursors that led to the shown page of the list by id. Without any, the oldest mail is shown. */
-  cursors = [];
   /** @type {Letters | null} */
   letters = null;
 
   /**
    * @param {string} ns
+   * @param {URLSearchParams} params
    * @param {AbortSignal} signal
    */
-  constructor(ns, signal) {
+  constructor(ns, params, signal) {
     this.ns = ns;
+    this.params = Object.fromEntries(params);
+    this.byAge = params.get('order') !== 'id';
+    /** The cursors that led from the first to the shown page of the list by id. */
+    this.cursors = this.byAge ? [] : params.get('cursors')?.split(' ') ?? [];
     this.signal = signal;
   }
 
   async read() {
     if (!may('msg:count')) return;
-    const query = { ns: this.ns, limit: PAGE_SIZE, cursor: this.cursors.at(-1), order: this.cursors.length ? '' : 'oldest' };
+    const query = { ns: this.ns, limit: PAGE_SIZE, cursor: this.cursors.at(-1), order: this.byAge ? 'oldest' : '' };
     await Promise.all([this.page.update(request('v1/mailboxes', { query, signal: this.signal })), this.letters?.read()]);
     redraw();
   }
@@ -63,21 +66,15 @@ class MailView {
   }
 
   /**
-   * toggle opens or closes a mailbox. It passes by the router, so that the list keeps its page.
+   * toggle opens or closes a mailbox. It passes by the router, so that the list stays in place.
    * @param {string} id
    */
   toggle(id) {
     const opens = id !== this.letters?.id;
     this.select(opens ? id : '');
-    history.replaceState(null, '', href('mail', this.letters?.id));
+    history.replaceState(null, '', href('mail', this.letters?.id, this.ns, this.params));
     redrawAndFocus(opens ? '.letters h2' : `.mailboxes [data-id="${CSS.escape(id)}"] a`);
     this.letters?.read().then(redraw);
-  }
-
-  /** @param {string[]} cursors */
-  turnPage(cursors) {
-    this.cursors = [...new Set(cursors)];
-    this.read();
   }
 
   render() {
@@ -89,7 +86,7 @@ class MailView {
       return [page.waiting ? viewHead('No message waits in a mailbox', ownersLead(page)) : noMailView(), outdatedNote(error)];
     }
     const { mailboxes, totals } = page;
-    const byAge = this.cursors.length === 0;
+    const { byAge } = this;
     const complete = byAge && mailboxes.length >= totals.mailboxes;
     const close = () => letters && this.toggle(letters.id);
     return html`${viewHead(mailTitle(page, complete), [ownersLead(page), ...mailLead(mailboxes, totals.dead, byAge)])} ${outdatedNote(error)}
@@ -133,7 +130,7 @@ class MailView {
    * @param {Mailbox} mailbox
    * @param {unknown} oldest
    */
-  renderRow({ id, pending, dead }, oldest) {
+  renderRow({ id, pending, dead, lease_state: state }, oldest) {
     const isOpen = id === this.letters?.id;
     const toggle = (/** @type {MouseEvent} */ click) => {
       if (click.ctrlKey || click.metaKey || click.shiftKey) return;
@@ -142,8 +139,8 @@ class MailView {
     };
     return html`<tr class=${isOpen ? 'chosen' : ''} data-id=${id} @click=${toggle}>
       <th scope="row">
-        ${stateIcon(stateOf(id))}<a href=${href('mail', id)} aria-expanded=${isOpen}>${id}</a>
-        <span class="visually-hidden">${stateOf(id) ?? 'not seen'}</span>
+        ${stateIcon(state)}<a href=${href('mail', id, this.ns, this.params)} aria-expanded=${isOpen}>${id}</a>
+        <span class="visually-hidden">${state ?? 'not seen'}</span>
       </th>
       <td><b>${formatNumber(pending)}</b></td>
       <td>${oldest}</td>
@@ -153,16 +150,15 @@ class MailView {
 
   /** @param {MailboxPage} page */
   renderPager({ next_cursor: next, totals }) {
-    const { cursors } = this;
-    const byAge = cursors.length === 0;
-    const forward = byAge ? '' : next;
+    const { byAge, cursors } = this;
+    /** @type {(label: string, order: string, path?: string[]) => unknown} */
+    const link = (label, order, path = []) => html`<a class="button" href=${withParams({ order, cursors: path.join(' ') })}>${label}</a>`;
     const all = formatCount(totals.mailboxes, 'mailbox', 'mailboxes');
     return html`<div class="actions view-actions">
-      <button aria-disabled=${byAge} @click=${() => this.turnPage(cursors.slice(0, -1))}>${cursors.length > 1 ? 'Previous' : 'Oldest first'}</button>
-      <button aria-disabled=${forward === undefined} @click=${() => forward !== undefined && this.turnPage([...cursors, forward])}>
-        ${byAge ? 'List all by id' : 'Next'}
-      </button>
-      <span class="note">${byAge ? `The ${PAGE_SIZE} of ${all} whose mail has waited longest.` : `${all} by id, page ${cursors.length}.`}</span>
+      ${byAge ? link('List all by id', 'id') : link('Oldest first', '')}
+      ${cursors.length ? link('Previous', 'id', cursors.slice(0, -1)) : nothing}
+      ${next ? link('Next', 'id', [...cursors, next]) : nothing}
+      <span class="note">${byAge ? `The ${PAGE_SIZE} of ${all} whose mail has waited longest.` : `${all} by id, page ${cursors.length + 1}.`}</span>
     </div>`;
   }
 }
@@ -206,8 +202,7 @@ function mailLead(mailboxes, dead, byAge) {
   const sentences = [];
   const oldest = mailboxes[0];
   if (byAge && oldest?.pending) {
-    const state = stateOf(oldest.id);
-    const gone = ['expired', 'left', 'evicted'].includes(state ?? '') ? ', which is gone' : '';
+    const gone = ['expired', 'left', 'failed', 'evicted'].includes(oldest.lease_state ?? '') ? ', which is gone' : '';
     sentences.push(html`The oldest has waited ${formatDuration(oldest.oldest_age_ms)} for
       <a href=${href('lease', oldest.id)}>${oldest.id}</a>${gone}. `);
   }

@@ -116,11 +116,13 @@ export function stateShape(state, x, y) {
   switch (state) {
     case 'alive':
     case 'draining':
+    case 'critical':
     case 'held':
       return ring(state, x, y);
     case 'silent':
       return ring(state, x, y, 0.3);
     case 'expired':
+    case 'failed':
     case 'evicted':
       return endMark(state, x, y);
     case 'left':

@@ -2,7 +2,7 @@
 
 import { nodeName, showPrompt, store } from './store.js';
 import { commandBox, html, nothing, redraw, redrawAndFocus } from './ui.js';
-import { formatTime } from './words.js';
+import { formatMoment } from './words.js';
 
 let revealed = false;
 
@@ -16,7 +16,7 @@ export function explainRefusal(error) {
     case 'no_token':
       return '';
     case 'expired_token':
-      return expiresAt ? `This token ended at ${formatTime(expiresAt)}.` : 'This token has expired.';
+      return expiresAt ? `This token ended at ${formatMoment(expiresAt)}.` : 'This token has expired.';
     case 'revoked_token':
       return 'This token was revoked.';
     default:
@@ -57,7 +57,7 @@ export function tokenPrompt(useToken) {
       </div>
       <button class="primary">Open</button>
       <p id="token-refusal" class="end" role="alert">${refusal || nothing}</p>
-      <p id="token-note" class="soft">It stays in this tab until you close or reload it, and goes to this node only.</p>
+      <p id="token-note" class="soft">It stays in this tab until you sign out, close it or reload it, and goes to this node only.</p>
       ${store.access ? html`<p><button type="button" class="link" @click=${keepToken}>Go back</button></p>` : nothing}
     </form>
     <p>You have none? Whoever runs the cluster can make one that may only read:</p>

@@ -2,13 +2,13 @@
 
 import { markControls } from './visible.js';
 
-/** @import { Certificate } from './wire.js' */
+/** @import { Certificate, Lease } from './wire.js' */
 
 export const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;
 
 /** An expiry this long after the TTL needs an explanation, as in `rollcall why`. */
-export const LATE_EXPIRY_MS = 1000;
+const LATE_EXPIRY_MS = 1000;
 
 const ZONE_KEY = 'rollcall.zone';
 
@@ -138,6 +138,21 @@ export function countWords(counts, pastTense = false) {
 export function shortHoldReason(reason) {
   return reason.replace(/ leases of service \S+ fell/, ' fell').replace(/within 1m0s$/, 'within a minute');
 }
+
+/**
+ * Returns the cause of an end, or "failed" for a leave as failed.
+ * @param {Certificate} certificate
+ */
+export const endOf = ({ failed, cause }) => (failed ? 'failed' : cause);
+
+/** @param {string | undefined} end as endOf returns it */
+export const isDeath = (end) => end === 'expired' || end === 'evicted' || end === 'failed';
+
+/**
+ * Returns the state of a live lease, or "critical" if a check keeps it draining.
+ * @param {Lease} lease
+ */
+export const stateOfLease = ({ state, check }) => (state === 'draining' && check ? 'critical' : state);
 
 /**
  * Quotes a client's text, so that it cannot pass for the page's own words.
