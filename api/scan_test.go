@@ -101,6 +101,25 @@ func TestLargeScansAreCounted(t *testing.T) {
 	}
 }
 
+func TestMailboxesHaveTheStateOfTheirLease(t *testing.T) {
+	testGuarded(t, tokensOptional, func(t *testing.T, g *guardedServer) {
+		for _, id := range []string{"a", "b", "c"} {
+			g.node.sendTo("default", id)
+		}
+		g.node.grantFor("default", "a", 60_000)
+		g.node.grantFor("default", "b", 60_000)
+		g.node.grantFor("other", "c", 60_000)
+		g.node.do(&registry.Evict{NS: "default", ID: "b"})
+		var got []string
+		for _, b := range into[wire.MailboxesPage](g.do("GET", "/v1/mailboxes", "").is(200)).Mailboxes {
+			got = append(got, b.LeaseState)
+		}
+		if want := []string{"alive", "evicted", ""}; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	})
+}
+
 func TestMailboxesHaveOnlyTheIDsOfTheToken(t *testing.T) {
 	testGuarded(t, tokensOptional, func(t *testing.T, g *guardedServer) {
 		n := g.node

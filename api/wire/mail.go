@@ -138,6 +138,8 @@ type MailboxCount struct {
 	Pending     int    `json:"pending"`
 	Dead        int    `json:"dead"`
 	OldestAgeMS uint64 `json:"oldest_age_ms"` // age of the oldest pending message; 0 if there is none
+	// LeaseState is the Instance.State of the id, or "" if it has neither a lease nor a kept end record.
+	LeaseState string `json:"lease_state,omitempty"`
 }
 
 // MailboxTotals is the sum of a list of mailboxes.

@@ -52,6 +52,17 @@ func StateOf(b *registry.Brief) State {
 	}[b.State]
 }
 
+// StateName returns the wire.Instance.State of an id, or "" if nothing is known of it.
+func StateName(r *registry.Replica, ns, id string) string {
+	if l, lives := r.Lease(ns, id); lives {
+		return liveState(&l)
+	}
+	if c, ended := r.Certificate(ns, id); ended {
+		return endState(&c)
+	}
+	return ""
+}
+
 func liveState(l *registry.Lease) string {
 	if l.State == registry.Draining && l.Spec.Check.Critical {
 		return Critical.String()

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/instances"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
@@ -165,6 +166,13 @@ func (s *Mail) GetMailboxes(ctx context.Context, r *exchange.Request) (exchange.
 		body.Mailboxes = list.oldestRows(ranges, min(p.limit, body.Totals.Mailboxes))
 	} else {
 		body.Mailboxes, more = list.pageByID(ranges, p.from.After, p.limit)
+	}
+	for rows := range slices.Chunk(body.Mailboxes, wire.DefaultLimit) { // short views, so that renewals do not wait
+		s.Node.View(func(replica *registry.Replica, _ time.Duration) {
+			for i := range rows {
+				rows[i].LeaseState = instances.StateName(replica, r.NS, rows[i].ID)
+			}
+		})
 	}
 	if more {
 		body.NextCursor = p.nextCursor(r, body.Mailboxes[p.limit-1].ID)
