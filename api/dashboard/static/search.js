@@ -28,8 +28,6 @@ const REPEAT_MS = 10_000;
 /** A time of day, with or without a date. */
 const TIME = /^(\d{4}-\d\d-\d\d[T ])?([01]?\d|2[0-3]):[0-5]\d(:[0-5]\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)?$/;
 
-/** On a narrow screen the box is folded away until "Find" is pressed. */
-let unfolded = false;
 /** The query that was just entered. Only then does an exact match open by itself, not after Back or a reload. */
 let entered = '';
 
@@ -38,22 +36,18 @@ const queryOf = (route) => (route.view === 'search' ? route.params.get('q')?.tri
 
 const findInput = () => /** @type {HTMLInputElement | null} */ (document.querySelector('#find'));
 
-/** @param {Route} route */
-export const isFindOpen = (route) => unfolded || route.view === 'search';
-
 export function openFind() {
-  unfolded = true;
   redrawAndFocus('#find');
   findInput()?.select();
 }
 
-/** Folds the box away, and drops text that was not entered. */
-export function closeFind() {
-  unfolded = false;
+/** Drops text that was not entered, of which lit-html does not know. */
+function resetFind() {
   const input = findInput();
   if (input) input.value = queryOf(currentRoute());
-  redrawAndFocus('main');
 }
+
+addEventListener('hashchange', resetFind);
 
 /** @param {Route} route */
 export function findBox(route) {
@@ -66,7 +60,10 @@ export function findBox(route) {
 
 /** @param {KeyboardEvent} event */
 function handleKey(event) {
-  if (event.key === 'Escape') closeFind();
+  if (event.key === 'Escape') {
+    resetFind();
+    redrawAndFocus('main');
+  }
   if (event.key !== 'ArrowDown') return;
   event.preventDefault();
   redrawAndFocus('.matches a');

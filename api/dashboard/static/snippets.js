@@ -89,7 +89,7 @@ export function credentialsNote() {
 
 /**
  * hostAndPort returns the address of a lease as people write it.
- * @param {Lease} lease
+ * @param {{address: string, port: number}} lease
  */
 export function hostAndPort({ address, port }) {
   if (!port) return address;

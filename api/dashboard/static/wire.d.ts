@@ -24,6 +24,15 @@ export interface Lease {
   rtt_ms: RTT | null;
   revision: number;
   certificate?: Certificate;
+  owner?: string;
+  parent?: { id: string; epoch: number };
+  check?: Check;
+  pinged?: boolean;
+}
+
+export interface Check {
+  status: string;
+  output?: string;
 }
 
 export interface RTT {
@@ -52,6 +61,15 @@ export interface Certificate {
   evicted_by?: string;
   parent?: { id: string; epoch: number };
   with_parent?: boolean;
+  address?: string;
+  port?: number;
+  tags?: string[];
+  meta?: Record<string, string>;
+  owner?: string;
+  failed?: boolean;
+  reason?: string;
+  check?: Check;
+  pinged?: boolean;
 }
 
 export interface LeaseEvent {
