@@ -1,170 +1,152 @@
-// The lines of the overview in their columns, with the axis, the legend and the notice
-// of an opened line. Styles are set as properties, since the CSP forbids style attributes.
+// Instances as lines in columns, with the axis and the legend. Styles are set as
+// properties, since the CSP forbids style attributes.
 
 import { now } from './api.js';
-import { certificateFigure } from './certificate.js';
-import { demoClientButtons } from './demo.js';
-import { arcStep, bar, endMark, lifeLine, newScale, ring, zigzag } from './lines.js';
-import { isLive } from './roster.js';
-import { href } from './router.js';
-import { partOfTTLLeft, shownState, store, unknownSince } from './store.js';
-import { instanceSentence, stateWords } from './summary.js';
-import { contentWidth, copyButton, guard, html, isPhone, nothing, repeat, svg } from './ui.js';
-import { whyNote } from './why.js';
-import { formatMinute } from './words.js';
+import { isDead, isLive, notice, stateWords } from './notice.js';
+import { bar, endMark, lifeLine, newScale, ring, zigzag } from './lines.js';
+import { shortenNames } from './names.js';
+import { selection, toggleRow } from './selection.js';
+import { currentTrouble, partOfTTLLeft, shownState, unknownSince } from './store.js';
+import { contentWidth, html, nothing, redrawWithin, reducedMotion, repeat, svg } from './ui.js';
+import { MINUTE_MS, formatMinute, zoneName } from './words.js';
 
-/** @import { Group } from './groups.js' */
 /** @import { Scale } from './lines.js' */
-/** @import { Instance } from './roster.js' */
-
-/**
- * @typedef {{columns: number, scale: Scale}} Layout
- *
- * @typedef {object} Selection
- * @property {string} openId the id whose notice is open
- * @property {string} focusId the line that had the focus last, which Tab returns to
- * @property {(instance: Instance) => void} toggle
- */
+/** @import { Instance, Window } from './browse.js' */
 
 const GUTTER = 36;
 const MIN_COLUMN_WIDTH = 394;
-const MIN_ID_WIDTH = 92;
-const ID_LETTER_WIDTH = 7.4;
-const ID_TAIL_LETTERS = 6;
+const ID_PART = 0.42;
+/** What an id leaves free in its cell, for the zigzag and a gap. */
+const ID_MARGIN = 22;
+const ARC_REDRAW_MS = 150;
+const MAX_CACHED_LISTS = 64;
+
+const ruler = /** @type {CanvasRenderingContext2D} */ (document.createElement('canvas').getContext('2d'));
+/** @type {Map<string, Map<string, string>>} */
+const fitted = new Map();
 
 /**
- * Divides the page into columns. Long ids take room from the lines, up to a limit.
- * @param {Group[]} groups
- * @param {number} keptSince
- * @returns {Layout}
+ * Shortens ids until each fits into a width, so that the browser cuts off nothing that differs.
+ * @param {string[]} ids
+ * @param {number} width in pixels
  */
-export function newLayout(groups, keptSince) {
-  const columns = Math.max(1, Math.floor((contentWidth() + GUTTER) / (MIN_COLUMN_WIDTH + GUTTER)));
-  const columnWidth = (contentWidth() + GUTTER) / columns - GUTTER;
-  const letters = Math.max(0, ...groups.flatMap(({ lines }) => lines.map(({ id }) => id.length)));
-  const idWidth = Math.max(MIN_ID_WIDTH, Math.min(letters * ID_LETTER_WIDTH + 20, columnWidth * 0.45));
-  const width = Math.max(64, Math.floor(columnWidth - idWidth));
-  return { columns, scale: newScale({ width, time: now(), spanMs: store.spanMs, keptSince, unknownSince: unknownSince() }) };
+export function fitIds(ids, width) {
+  const key = [width, document.fonts.status, ids].join();
+  let labels = fitted.get(key);
+  if (labels) return labels;
+  ruler.font = `14px ${getComputedStyle(document.body).fontFamily}`;
+  for (let length = Math.floor(width / 6); ; ) {
+    labels = shortenNames(ids, length);
+    const widest = Math.max(...[...labels.values()].map((label) => ruler.measureText(label).width));
+    if (widest <= width || length <= 8) break;
+    length = Math.max(8, Math.min(length - 1, Math.ceil((length * width) / widest)));
+  }
+  if (fitted.size >= MAX_CACHED_LISTS) fitted.clear();
+  fitted.set(key, labels);
+  return labels;
 }
 
-/** @param {Layout} layout */
-export function axis({ columns, scale }) {
-  const labels = html`<svg width=${scale.width} height="20">
+/**
+ * Returns the scale of a line that shows a window.
+ * @param {Window} window
+ * @param {number} width
+ */
+export function windowScale({ since, until, kept_since: keptSince }, width) {
+  const unknown = unknownSince();
+  const time = unknown === null ? Date.parse(until) : now();
+  const spanMs = Math.max(1, Math.round((time - Date.parse(since)) / MINUTE_MS)) * MINUTE_MS;
+  return newScale({ width, time, spanMs, keptSince: keptSince ? Date.parse(keptSince) : 0, unknownSince: unknown });
+}
+
+/** @param {Window} window */
+function columnLayout(window) {
+  const columns = Math.max(1, Math.floor((contentWidth() + GUTTER) / (MIN_COLUMN_WIDTH + GUTTER)));
+  const columnWidth = (contentWidth() + GUTTER) / columns - GUTTER;
+  const idWidth = Math.ceil(columnWidth * ID_PART);
+  return { columns, idWidth, scale: windowScale(window, Math.max(64, Math.floor(columnWidth - idWidth))) };
+}
+
+/** @param {Scale} scale */
+export function axisLabels(scale) {
+  return html`<svg width=${scale.width} height="20">
     ${scale.ticks.map((tick) => svg`<text x=${scale.x(tick)} y="14" text-anchor="middle">${formatMinute(tick)}</text>`)}
     <text x=${scale.width} y="14" text-anchor="end">now</text>
   </svg>`;
+}
+
+/**
+ * Returns the times above the columns of instanceLines.
+ * @param {Window} window
+ */
+export function axis(window) {
+  const { columns, scale } = columnLayout(window);
   return html`<div class="axis line-columns" aria-hidden="true" .style=${`--columns: ${columns}`}>
-    ${Array.from({ length: columns }, (_, column) => html`<div><span>${column ? '' : 'UTC'}</span>${labels}</div>`)}
+    ${Array.from({ length: columns }, (_, column) => html`<div><span>${column ? '' : zoneName()}</span>${axisLabels(scale)}</div>`)}
   </div>`;
 }
 
-/** @param {Layout} layout */
-export function legend({ scale }) {
+export function legend() {
   /** @type {(name: string, shapes: unknown, width?: number) => unknown} */
-  const entry = (name, shapes, width = 34) => html`<li><svg width=${width} height="16">${shapes}</svg>${name}</li>`;
-  const line = bar('alive', 0, 18, 8);
-  const veiled = scale.unknownFrom !== null || scale.knownFrom > 0;
+  const entry = (name, shapes, width = 16) => html`<li><svg width=${width} height="16">${shapes}</svg>${name}</li>`;
   return html`<ul class="legend" aria-hidden="true">
-    ${entry('alive', [line, ring('alive', 26, 8)])}
-    ${entry('silent, TTL running out', [line, ring('silent', 26, 8, 0.35)])}
-    ${['draining', 'held'].map((state) => entry(state, [bar(state, 0, 18, 8), ring(state, 26, 8)]))}
-    ${entry('fell silent', [line, endMark('expired', 24, 8)])}
-    ${entry('left', [line, bar('absent', 22, 34, 8)])}
-    ${entry('comes and goes', zigzag, 14)}
-    ${veiled ? entry('not known', svg`<rect class="line-veil" y="1" width="14" height="14" />${ring('unknown', 25, 8)}`) : nothing}
+    ${entry('alive', ring('alive', 8, 8))}
+    ${entry('TTL running out', ring('silent', 8, 8, 0.35))}
+    ${['draining', 'critical', 'held'].map((state) => entry(state, ring(state, 8, 8)))}
+    ${entry('fell silent', endMark('expired', 8, 8))}
+    ${['failed', 'evicted'].map((cause) => entry(cause, endMark(cause, 8, 8)))}
+    ${entry('left', [bar('alive', 0, 8, 8), bar('absent', 12, 24, 8)], 24)}
+    ${entry('comes and goes', zigzag)}
+    ${entry('not known', svg`<rect class="line-veil" x="1" y="1" width="14" height="14" />`)}
   </ul>`;
 }
 
 /**
  * Places lines down the columns. A notice takes a whole row of the grid, below its line.
- * @param {Instance[]} lines
- * @param {Layout} layout
- * @param {Selection} selection
+ * @param {Instance[]} instances
+ * @param {Window} window
  */
-export function lineGrid(lines, { columns, scale }, selection) {
-  if (!lines.length) return nothing;
-  const rows = Math.ceil(lines.length / columns);
-  const tabStop = lines.find(({ id }) => id === selection.focusId) ?? lines[0];
+export function instanceLines(instances, window) {
+  if (!instances.length) return nothing;
+  const { columns, idWidth, scale } = columnLayout(window);
+  const rows = Math.ceil(instances.length / columns);
+  const list = newList(instances, idWidth, scale);
   /** @type {(instance: Instance, index: number) => unknown} */
-  const placeLine = (instance, index) => {
+  const place = (instance, index) => {
     const row = 2 * (index % rows) + 1; // Even rows are empty unless they have the notice.
-    const area = `grid-area: ${row} / ${Math.floor(index / rows) + 1}`;
-    const open = instance.id === selection.openId;
-    return html`<button type="button" class="row" .style=${area} data-id=${instance.id} data-state=${shownState(instance)}
-        aria-expanded=${open} tabindex=${instance === tabStop ? 0 : -1}
-        @click=${() => selection.toggle(instance)} @focus=${() => (selection.focusId = instance.id)}>${lineContent(instance, scale)}</button>
-      ${open ? notice(instance, row + 1) : nothing}`;
+    return html`${instanceRow(instance, list, { style: `grid-area: ${row} / ${Math.floor(index / rows) + 1}` })}
+      ${instance.id === selection.openId ? notice(instance, `grid-row: ${row + 1}`) : nothing}`;
   };
-  return html`<div class="line-columns" .style=${`--columns: ${columns}`} @keydown=${moveFocus}>${repeat(lines, ({ id }) => id, placeLine)}</div>`;
+  return html`<div class="line-columns" .style=${`--columns: ${columns}`}>${repeat(instances, ({ id }) => id, place)}</div>`;
 }
 
 /**
- * @param {Instance} instance
+ * Returns what the rows of one list share. Tab stops at one of them, and the arrows reach the others.
+ * @param {Instance[]} instances
+ * @param {number} idWidth
  * @param {Scale} scale
  */
-function lineContent(instance, scale) {
-  const ringState = isLive(instance) ? shownState(instance) : '';
-  const left = partOfTTLLeft(instance) ?? 1;
-  const flapping = store.flapping.has(instance.id);
-  return guard([instance, instance.version, scale.key, ringState, arcStep(left), flapping], () => html`
-    <span class="visually-hidden">${instance.id}, ${stateWords(instance)}</span>
-    <span class="row-id" title=${instance.id} aria-hidden="true">${idLabel(instance.id)}</span>
-    ${flapping ? html`<svg width="14" height="16" aria-hidden="true">${zigzag}</svg>` : nothing}
-    <svg class="row-line" width=${scale.width} aria-hidden="true">${lifeLine(instance, scale, ringState, left)}</svg>`);
+export function newList(instances, idWidth, scale) {
+  const ids = instances.map(({ id }) => id);
+  return { scale, labels: fitIds(ids, idWidth - ID_MARGIN), tabStop: ids.includes(selection.focusId) ? selection.focusId : ids[0] };
 }
 
 /**
- * An id that is too long loses its middle, since the ids of a service differ at their ends.
- * @param {string} id
- */
-function idLabel(id) {
-  if (id.length <= 2 * ID_TAIL_LETTERS) return html`<span>${id}</span>`;
-  return html`<span>${id.slice(0, -ID_TAIL_LETTERS)}</span>${id.slice(-ID_TAIL_LETTERS)}`;
-}
-
-/**
+ * Returns the line of an instance, as the button that opens its notice.
  * @param {Instance} instance
- * @param {number} row
+ * @param {ReturnType<typeof newList>} list
+ * @param {{style?: string, cells?: unknown}} extras cells follow the line
  */
-function notice(instance, row) {
-  const { id, certificate } = instance;
-  const sentence = instanceSentence(instance);
-  return html`<div class="notice opened" role="group" aria-label="About ${id}" .style=${`grid-row: ${row}`}>
-    <p class="sentence">${sentence}</p>
-    ${certificate && !isLive(instance) ? certificateFigure(certificate) : nothing}
-    <div class="actions">
-      ${copyButton(sentence, 'Copy sentence', '')}
-      <a class="button" href=${href('lease', id)}>${isPhone() ? 'History' : `History of ${id}`}</a>
-      ${store.node?.demo ? demoClientButtons(id) : nothing}
-    </div>
-    ${certificate && !isLive(instance) ? whyNote(certificate) : nothing}
-  </div>`;
-}
-
-/** @type {Record<string, [number, number]>} */
-export const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
-
-/** @param {KeyboardEvent} event */
-function moveFocus(event) {
-  const { target, key } = event;
-  if (!ARROWS[key] || event.altKey || event.metaKey || !(target instanceof HTMLElement) || !target.matches('.row')) return;
-  event.preventDefault();
-  focusNeighbour(target, ARROWS[key]);
-}
-
-/**
- * Moves the focus to the nearest line or field of rings in a direction, in any service.
- * @param {HTMLElement} element
- * @param {[number, number]} direction
- */
-export function focusNeighbour(element, [dx, dy]) {
-  const from = element.getBoundingClientRect();
-  let nearest = { element, distance: Infinity };
-  for (const other of /** @type {NodeListOf<HTMLElement>} */ (document.querySelectorAll('.service .row, .service canvas'))) {
-    const to = other.getBoundingClientRect();
-    const inLine = dx ? Math.abs(to.top - from.top) < from.height / 2 : to.left < from.right && to.right > from.left;
-    const distance = dx * (to.left - from.left) + dy * (to.top - from.top);
-    if (inLine && distance > 0 && distance < nearest.distance) nearest = { element: other, distance };
-  }
-  nearest.element.focus();
+export function instanceRow(instance, { scale, labels, tabStop }, { style = '', cells = nothing }) {
+  const { id } = instance;
+  const state = shownState(instance);
+  if (state === 'silent' && !currentTrouble() && !reducedMotion()) redrawWithin(ARC_REDRAW_MS);
+  const line = lifeLine(instance, scale, isLive(instance) ? state : '', partOfTTLLeft(instance) ?? 1);
+  return html`<button type="button" class="row" .style=${style} data-id=${id} data-state=${state} ?data-dead=${isDead(instance)}
+      .instance=${instance} aria-expanded=${id === selection.openId} tabindex=${id === tabStop ? 0 : -1}
+      @click=${() => toggleRow(instance)} @focus=${() => (selection.focusId = id)}>
+    <span class="visually-hidden">${id}, ${stateWords(instance)}</span>
+    <span class="row-id" title=${id} aria-hidden="true"><span>${labels.get(id)}</span>
+      ${instance.flapping ? html`<svg width="14" height="16">${zigzag}</svg>` : nothing}</span>
+    <svg class="row-line" width=${scale.width} aria-hidden="true">${line}</svg>${cells}
+  </button>`;
 }

@@ -1,0 +1,65 @@
+// Events in the few words that fit into a row. The page of a lease has the whole explanation.
+
+import { html } from './ui.js';
+import { formatDuration, shortHoldReason } from './words.js';
+
+/** @import { Certificate, LeaseEvent } from './wire.js' */
+
+/**
+ * Returns the type of an event, or "failed" or "critical", which are fields of other types.
+ * @param {LeaseEvent} event
+ */
+export function eventKind({ type, certificate, lease }) {
+  if (type === 'left' && certificate?.failed) return 'failed';
+  return (type === 'draining' || type === 'updated') && lease?.check ? 'critical' : type;
+}
+
+/**
+ * What follows an id, for each kind of event.
+ * @type {Record<string, string>}
+ */
+export const VERBS = {
+  registered: 'registered',
+  updated: 'changed',
+  draining: 'began to drain',
+  critical: 'went critical',
+  held: 'held past the TTL',
+  released: 'heard again',
+  left: 'left',
+  failed: 'failed',
+  expired: 'fell silent',
+  evicted: 'evicted',
+  replaced: 'registered anew',
+};
+
+/**
+ * Returns the cause of an end, without the figures that differ from one lease to the next.
+ * @param {Certificate} certificate
+ */
+export function endCause({ cause, failed, reason, with_parent: withParent }) {
+  if (withParent) return 'ended with a parent';
+  return failed ? `failed${reason ? `: ${reason}` : ''}` : (VERBS[cause] ?? cause);
+}
+
+/** @param {Certificate} certificate */
+export function endWords(certificate) {
+  const { cause, failed, reason, evicted_by: tokenId, last_seq: seq, pinged, parent } = certificate;
+  const colour = failed || cause === 'expired' || cause === 'evicted' ? 'end' : '';
+  if (certificate.with_parent) return html`<b class=${colour}>ended with its parent</b> ${parent?.id}`;
+  if (failed) return html`<b class="end">failed</b>${reason ? `: ${reason}` : ', and gave no reason'}`;
+  if (cause === 'evicted') return html`<b class="end">was evicted</b> ${tokenId ? `with token ${tokenId}` : 'by an operator'}`;
+  if (cause !== 'expired') return html`<b>${VERBS[cause] ?? cause}</b>${cause === 'left' ? ' by itself' : ''}`;
+  const silence = pinged ? 'no ping for' : seq ? 'no heartbeat for' : 'never renewed in';
+  return html`<b class="end">fell silent</b>: ${silence} ${formatDuration(certificate.last_renewal_age_ms)}, with a TTL of ${formatDuration(certificate.ttl_ms)}`;
+}
+
+/** @param {LeaseEvent} event */
+export function eventWords(event) {
+  const { certificate, lease } = event;
+  const kind = eventKind(event);
+  if (kind === 'replaced') return html`<b>${VERBS[kind]}</b>, replacing its earlier lease`;
+  if (certificate && !lease) return endWords(certificate);
+  if (kind === 'critical') return html`<b class="end">${VERBS[kind]}</b>${lease?.check?.output ? `: ${lease.check.output}` : ''}`;
+  if (kind === 'held') return html`<b class="held">${VERBS[kind]}</b>${lease?.held_reason ? `: ${shortHoldReason(lease.held_reason)}` : ''}`;
+  return html`<b>${VERBS[kind] ?? kind}</b>${kind === 'updated' && lease ? `, and is ${lease.state}` : ''}`;
+}

@@ -1,0 +1,222 @@
+// The events of a namespace by time: the newest ones, those of a range, or those around one minute.
+
+import { now, poll, request } from './api.js';
+import { burstKind } from './events-bursts.js';
+import { EventList } from './events-list.js';
+import { formatDate, formatDay, parseMinute } from './events-time.js';
+import { pageLink } from './paging.js';
+import { Reading, errorSentence, viewHead } from './parts.js';
+import { href, withParams } from './router.js';
+import { html, nothing, redraw, redrawAndFocus } from './ui.js';
+import { MINUTE_MS, formatCount, formatMinute, formatMoment, formatNumber, zoneName } from './words.js';
+
+/** @import { Events } from './browse.js' */
+/** @import { Route } from './router.js' */
+/** @typedef {{main: EventList, minute?: EventList, after?: EventList}} Lists with a minute, main has what came before it */
+
+/** Stands for the leases without a service. No service can have this name. */
+const NO_SERVICE = '(none)';
+const POLL_MS = 2000;
+const MAX_NEWS = 100;
+const AFTER_MS = 15 * MINUTE_MS;
+
+/** @param {number} time */
+const iso = (time) => new Date(time).toISOString();
+
+/**
+ * @param {Route} route
+ * @param {AbortSignal} signal
+ */
+export function openEvents(route, signal) {
+  const view = new EventsView(route, signal);
+  poll(signal, POLL_MS, (turn) => view.read(turn));
+  return () => view.render();
+}
+
+class EventsView {
+  /** @type {Reading<Lists>} */
+  lists = new Reading();
+  /** @type {import('./wire.js').LeaseEvent[]} What has happened since the lists were read. It waits, so that rows do not move. */
+  news = [];
+  /** What was typed as a time and is none. */
+  badTime = '';
+
+  /**
+   * @param {Route} route
+   * @param {AbortSignal} signal
+   */
+  constructor({ ns, params }, signal) {
+    this.signal = signal;
+    this.at = parseMinute(params.get('at') ?? '', now());
+    if (!this.at) this.badTime = params.get('at') ?? '';
+    this.type = params.get('type') ?? (this.at ? 'died' : 'all');
+    this.service = params.get('service') ?? '';
+    // An empty service has a meaning, and request would leave it out of the query.
+    this.path = this.service === NO_SERVICE ? 'v1/events?service=' : 'v1/events';
+    this.filter = { ns, type: this.type === 'all' ? '' : this.type, service: this.service === NO_SERVICE ? '' : this.service };
+    this.range = this.at ? { until: iso(this.at - 1) } : { since: params.get('since'), until: params.get('until') };
+    this.cursor = params.get('cursor');
+  }
+
+  /** Whether later events can still belong on the page. */
+  get open() {
+    const until = this.at ? this.at + MINUTE_MS + AFTER_MS : Date.parse(this.range.until ?? '') || Infinity;
+    return !this.cursor && now() < until + POLL_MS;
+  }
+
+  /** @param {AbortSignal} signal */
+  async read(signal) {
+    const { value: lists, error } = this.lists;
+    if (!lists) return error?.status === 400 ? null : this.lists.update(this.#readLists(signal));
+    if (!this.open || this.news.length >= MAX_NEWS) return null;
+    const newest = (lists.after?.events[0] ?? lists.minute?.events[0] ?? lists.main.events[0]);
+    /** @type {(limit: number) => Promise<Events>} */
+    const readNewest = (limit) => request(this.path, { query: { ...this.filter, ...(this.at ? {} : this.range), limit }, signal });
+    const [latest] = (await readNewest(1)).events;
+    if (!latest || latest.revision <= ((this.news[0] ?? newest)?.revision ?? 0)) return null;
+    if (!newest) return this.lists.update(this.#readLists(signal)); // Nobody is reading an empty list.
+    this.news = (await readNewest(MAX_NEWS)).events.filter(({ revision }) => revision > newest.revision);
+    return null;
+  }
+
+  /**
+   * @param {AbortSignal} signal
+   * @returns {Promise<Lists>}
+   */
+  async #readLists(signal) {
+    /** @param {import('./api.js').Query} range */
+    const read = (range) => EventList.read(this.path, { ...this.filter, ...range }, signal);
+    const next = this.at + MINUTE_MS;
+    const [main, minute, after] = await Promise.all([
+      read({ ...this.range, cursor: this.cursor }),
+      ...(this.at ? [read({ since: iso(this.at), until: iso(next - 1) }), read({ since: iso(next), until: iso(next + AFTER_MS - 1) })] : []),
+    ]);
+    return { main, minute, after };
+  }
+
+  async #showNews() {
+    if (await this.lists.update(this.#readLists(this.signal))) this.news = [];
+    redrawAndFocus('main');
+    scrollTo(0, 0);
+  }
+
+  render() {
+    const { value: lists, error } = this.lists;
+    return html`<div class="events-page">
+      ${viewHead(this.#headline(), this.#lead())} ${this.#filters()}
+      <div class="event-news">${this.#newsButton()}</div>
+      ${error ? html`<p class="view-warning end">${errorSentence(error)} <a href=${href('events')}>Show the newest events</a></p>` : nothing}
+      ${lists ? this.#body(lists) : error ? nothing : html`<p class="list-empty soft">Loading…</p>`}
+    </div>`;
+  }
+
+  get #noun() {
+    return this.type === 'died' ? 'death' : 'event';
+  }
+
+  #headline() {
+    const where = this.service === NO_SERVICE ? ' without a service' : this.service && ` in ${this.service}`;
+    const minute = this.lists.value?.minute;
+    if (!minute) return `${this.type === 'died' ? 'Deaths' : 'Events'}${where}`;
+    const count = minute.events.length;
+    const none = this.#isKept(this.at) ? `No ${this.#noun}` : `No kept ${this.#noun}`;
+    return `${count ? `${minute.nextCursor ? 'Over ' : ''}${formatCount(count, this.#noun)}` : none}${where} at ${formatMinute(this.at)}`;
+  }
+
+  /** @param {number} time */
+  #isKept(time) {
+    const keptSince = this.lists.value?.main.keptSince;
+    return !keptSince || Date.parse(keptSince) <= time;
+  }
+
+  #lead() {
+    const newest = html`<a href=${withParams({ at: '', since: '', until: '', cursor: '' })}>Show the newest</a>`;
+    if (this.at) return html`${formatDay(this.at, now())}, ${zoneName()}. ${this.#nearest()} ${newest}`;
+    const [since, until] = [this.range.since, this.range.until].map((time) => Date.parse(time ?? ''));
+    if (!since && !until) return this.cursor ? html`An older page. ${newest}` : 'The newest first. An id leads to its whole history.';
+    return html`${since ? `From ${formatMoment(since, now())} to` : 'Until'} ${until ? `${formatMoment(until, now())} ${zoneName()}` : 'now'}. ${newest}`;
+  }
+
+  /** Names the nearest event, if the minute has none. */
+  #nearest() {
+    const { main, minute, after } = this.lists.value ?? {};
+    if (minute?.events.length) return '';
+    /** @param {string} time */
+    const distance = (time) => Math.abs(Date.parse(time) - this.at - MINUTE_MS / 2);
+    const times = [main?.events[0], after?.events.at(-1)].flatMap((event) => event?.at ?? []).sort((a, b) => distance(a) - distance(b));
+    return times.length && distance(times[0]) < AFTER_MS && !after?.nextCursor ? `The nearest was at ${formatMoment(times[0], this.at)}.` : '';
+  }
+
+  #filters() {
+    const types = { all: 'All events', died: 'Deaths', critical: 'Critical checks' };
+    const today = this.at && parseMinute(formatMinute(this.at), now()) === this.at;
+    const time = this.at ? `${today ? '' : `${formatDate(this.at)} `}${formatMinute(this.at)}` : this.badTime;
+    return html`<div class="section-bar">
+      <div class="spans" role="group" aria-label="Kind of event">
+        ${Object.entries(types).map(([type, name]) => html`
+          <a href=${withParams({ type, cursor: '' })} aria-current=${type === this.type ? 'true' : nothing}>${name}</a>`)}
+      </div>
+      <form class="list-filter" @submit=${(/** @type {SubmitEvent} */ event) => this.#submit(event)}>
+        <label>Time <input name="at" placeholder="03:10" autocomplete="off" aria-describedby="time-help" aria-invalid=${Boolean(this.badTime)} .value=${time} /></label>
+        <label>Service <input name="service" placeholder="any" autocomplete="off" autocapitalize="off" .value=${this.service} /></label>
+        <button class="primary">Show</button>
+      </form>
+    </div>
+    <p id="time-help" class="end" role="alert">${this.badTime ? `“${this.badTime}” is not a time. Write 03:10, or ${formatDate(now())} 03:10.` : ''}</p>`;
+  }
+
+  /** @param {SubmitEvent} event */
+  #submit(event) {
+    event.preventDefault();
+    const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
+    const [text, service] = ['at', 'service'].map((name) => String(form.get(name)).trim());
+    const at = parseMinute(text, now());
+    this.badTime = at ? '' : text;
+    if (this.badTime) return redraw();
+    // The address has the absolute time, so that it means the same tomorrow and in another zone.
+    const time = at ? { at: iso(at).replace('.000', ''), since: '', until: '' } : { at: '' };
+    location.hash = withParams({ ...time, service, cursor: '' });
+    redraw();
+  }
+
+  #newsButton() {
+    const { news } = this;
+    if (!news.length) return nothing;
+    const deaths = news.filter((event) => burstKind(event) === 'died').length;
+    const count = news.length >= MAX_NEWS ? `${MAX_NEWS} or more new ${this.#noun}s` : formatCount(news.length, `new ${this.#noun}`);
+    const among = deaths && this.type !== 'died' ? ` (${formatNumber(deaths)} died)` : '';
+    return html`<button type="button" class="primary" @click=${() => this.#showNews()}>Show ${count}${among}</button>`;
+  }
+
+  /** @param {Lists} lists */
+  #body({ main, minute, after }) {
+    const none = html`<p class="list-empty soft">No ${this.#noun}s.</p>`;
+    if (!minute || !after) return html`${main.events.length ? main.render() : none}${this.#foot(main)}`;
+    /** @type {(list: EventList, since: number, length: number) => unknown} */
+    const rest = (list, since, length) => list.nextCursor
+      ? html`<p class="list-empty"><a href=${withParams({ at: '', type: this.type, since: iso(since), until: iso(since + length - 1) })}>Page through all of them</a></p>`
+      : nothing;
+    const next = this.at + MINUTE_MS;
+    return html`<section aria-label="In that minute">${minute.render(false)}${rest(minute, this.at, MINUTE_MS)}</section>
+      <section aria-label="After">
+        <h2>In the ${AFTER_MS / MINUTE_MS} minutes after</h2>
+        ${after.events.length ? after.render(false) : none}${rest(after, next, AFTER_MS)}
+      </section>
+      <section aria-label="Before"><h2>Before ${formatMinute(this.at)}</h2>${main.events.length ? main.render() : none}${this.#foot(main)}</section>`;
+  }
+
+  /** @param {EventList} list */
+  #foot({ events, nextCursor, keptSince, cutBurst }) {
+    const oldest = Date.parse(events.at(-1)?.at ?? '');
+    const reachedSince = nextCursor ? oldest : Date.parse(this.range.since ?? '') || 0;
+    const older = { at: '', type: this.type, ...this.range };
+    const minute = oldest - (oldest % MINUTE_MS);
+    return html`${keptSince && !this.#isKept(reachedSince) ? html`<p class="list-empty soft">
+        Events before ${formatMoment(keptSince, now())} are no longer kept. Of that time, the list has only the ends whose end records are kept.
+      </p>` : nothing}
+      ${nextCursor ? html`<div class="actions page-links">
+        ${pageLink('Older', withParams({ ...older, cursor: nextCursor }))}
+        ${cutBurst ? pageLink(`Skip to before ${formatMinute(minute)}`, withParams({ ...older, until: iso(minute - 1), cursor: '' })) : nothing}
+      </div>` : nothing}`;
+  }
+}

@@ -1,0 +1,87 @@
+// How available a service was within the chosen span, and its outages.
+
+import { now } from './api.js';
+import { href } from './router.js';
+import { spanPicker, spanWords } from './span.js';
+import { serviceStrip, stripAxis } from './strip.js';
+import { contentWidth, html, nothing } from './ui.js';
+import { MINUTE_MS, formatCount, formatDuration, formatMoment, formatNumber, zoneName } from './words.js';
+
+/** @import { Availability, Outage } from './browse.js' */
+/** @import { Route } from './router.js' */
+
+/** Earlier outages are folded, so that the instances stay on the first screen. */
+const UNFOLDED_OUTAGES = 3;
+
+/**
+ * Returns the available part of a time. It rounds down, so that only a time without an outage is 100 %.
+ * @param {number} observedMs
+ * @param {number} downMs
+ */
+export function formatAvailability(observedMs, downMs) {
+  if (!downMs) return '100 %';
+  return `${(Math.floor((10_000 * Math.max(0, observedMs - downMs)) / observedMs) / 100).toFixed(2)} %`;
+}
+
+/**
+ * @param {Availability} availability
+ * @param {Route} route
+ */
+export function availabilitySection(availability, route) {
+  const { health, window } = availability;
+  return html`<section class="availability" aria-label="Availability">
+    <header class="section-bar">${figure(availability, route)}${spanPicker(route)}</header>
+    ${serviceStrip(health, window, contentWidth())}${stripAxis(window, contentWidth())}
+    ${window.kept_since ? html`<p class="note">What happened before ${formatMoment(window.kept_since, now())} is no longer kept.</p>` : nothing}
+    ${outageList(availability, route)}
+  </section>`;
+}
+
+/**
+ * @param {Availability} availability
+ * @param {Route} route
+ */
+function figure({ health: { observed_ms: observedMs, down_ms: downMs }, outage_count: outages }, route) {
+  if (!observedMs) return html`<div><h2>Not observed ${spanWords(route)}</h2></div>`;
+  const down = downMs ? `No instance was alive for ${formatDuration(downMs)}.` : 'At least one instance was alive all that time.';
+  return html`<div>
+    <h2>Available ${formatAvailability(observedMs, downMs)} of the ${formatDuration(observedMs)} observed ${spanWords(route)}</h2>
+    <p class="soft">${down} ${outages ? `${formatCount(outages, 'outage')}, whole or partial:` : ''}</p>
+  </div>`;
+}
+
+/**
+ * @param {Availability} availability
+ * @param {Route} route
+ */
+function outageList({ outages, outage_count: count, window }, route) {
+  if (!outages?.length) return nothing;
+  /** @param {Outage[]} some */
+  const list = (some) => html`<ol class="outages">${some.map((outage) => outageRow(outage, Date.parse(window.until), route))}</ol>`;
+  const earlier = outages.slice(UNFOLDED_OUTAGES);
+  return html`${list(outages.slice(0, UNFOLDED_OUTAGES))}
+    ${earlier.length ? html`<details>
+      <summary>${formatCount(count - UNFOLDED_OUTAGES, 'earlier outage')}</summary>
+      ${list(earlier)}
+      ${count > outages.length ? html`<p class="note">Only the last ${formatNumber(outages.length)} are listed.</p>` : nothing}
+    </details>` : nothing}`;
+}
+
+/**
+ * @param {Outage} outage
+ * @param {number} until the end of the window
+ * @param {Route} route
+ */
+function outageRow({ from, to, down_ms: downMs, before, fewest, deaths }, until, { id, ns }) {
+  const lengthMs = (to ? Date.parse(to) : until) - Date.parse(from);
+  const partly = !fewest && formatDuration(downMs) !== formatDuration(lengthMs) ? ` for ${formatDuration(downMs)}` : '';
+  const depth = fewest ? `as few as ${formatNumber(fewest)}${before > fewest ? ` of ${formatNumber(before)}` : ''} alive` : `none alive${partly}`;
+  const range = { since: new Date(Date.parse(from) - MINUTE_MS).toISOString(), until: to && new Date(Date.parse(to) + MINUTE_MS).toISOString() };
+  return html`<li>
+    <b class=${fewest ? 'held' : 'end'}>${fewest ? 'Degraded' : 'Down'}</b>
+    <span>${formatMoment(from, now())} to ${to ? `${formatMoment(to, Date.parse(from))} ${zoneName()}` : 'now'}</span>
+    <span>${formatDuration(lengthMs)}${to ? '' : ' so far'}</span>
+    <span class="soft">${depth}${deaths ? `, ${formatCount(deaths, 'death')}` : ''}</span>
+    <a href=${href('events', '', ns, { service: id || '(none)', ...range })} aria-label="Events of the outage at ${formatMoment(from, now())}">Events</a>
+  </li>`;
+}

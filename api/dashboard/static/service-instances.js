@@ -1,0 +1,214 @@
+// The instances of a service, one to a row, with their children beneath them.
+
+import { request } from './api.js';
+import { addressOf, isDead, notice, stateName } from './notice.js';
+import { pageLinks, pageOffset } from './paging.js';
+import { Reading, errorSentence } from './parts.js';
+import { withParams } from './router.js';
+import { axisLabels, instanceRow, legend, newList, windowScale } from './rows.js';
+import { keyHelp, selection } from './selection.js';
+import { spanStart } from './span.js';
+import { shownState } from './store.js';
+import { contentWidth, html, nothing, redraw, repeat } from './ui.js';
+import { formatCount, formatNumber, zoneName } from './words.js';
+
+/** @import { Instance, Instances } from './browse.js' */
+/** @import { Scale } from './lines.js' */
+/** @import { Route } from './router.js' */
+/** @typedef {{idWidth: number, scale: Scale}} Layout */
+
+const PAGE_SIZE = 50;
+const CHILDREN_STEP = 20;
+/** Each unfolded parent costs a request in every poll. */
+const MAX_UNFOLDED = 5;
+const INDENT = 20;
+/** Below this width the address, the state and the tags go under the line. */
+const WIDE = 1000;
+const DETAILS_WIDTH = 520;
+
+const FILTERS = ['alive', 'dead', 'critical', 'held', 'draining', 'left'];
+
+export class InstanceList {
+  /** @type {Reading<Instances>} */
+  page = new Reading();
+  /** @type {Map<string, {offset: number, page: Reading<Instances>}>} The children of the unfolded parents. */
+  #unfolded = new Map();
+  /** @type {AbortSignal | undefined} */
+  #signal;
+
+  /** @param {Route} route */
+  constructor(route) {
+    this.route = route;
+  }
+
+  /**
+   * @param {Route} route
+   * @param {AbortSignal} signal
+   */
+  async read(route, signal) {
+    this.route = route;
+    this.#signal = signal;
+    const query = { state: route.params.get('state'), tag: route.params.get('tag'), offset: pageOffset(route, PAGE_SIZE), limit: PAGE_SIZE };
+    const page = this.page.update(this.#request(`v1/instances?service=${encodeURIComponent(route.id)}`, query));
+    await Promise.all([page, ...[...this.#unfolded.keys()].map((id) => this.#readChildren(id))]);
+  }
+
+  /**
+   * @param {string} path
+   * @param {import('./api.js').Query} query
+   */
+  #request(path, query) {
+    return request(path, { query: { ns: this.route.ns, since: new Date(spanStart(this.route)).toISOString(), ...query }, signal: this.#signal });
+  }
+
+  /** @param {string} parent */
+  async #readChildren(parent) {
+    const children = this.#unfolded.get(parent);
+    await children?.page.update(this.#request('v1/instances', { parent, offset: children.offset, limit: CHILDREN_STEP }));
+  }
+
+  /**
+   * @param {string} parent
+   * @param {number | null} offset of the children to show, or null to fold them
+   */
+  #unfold(parent, offset) {
+    if (offset === null) this.#unfolded.delete(parent);
+    else this.#unfolded.set(parent, { offset, page: this.#unfolded.get(parent)?.page ?? new Reading() });
+    for (const id of [...this.#unfolded.keys()].slice(0, -MAX_UNFOLDED)) this.#unfolded.delete(id);
+    redraw();
+    this.#readChildren(parent).then(redraw);
+  }
+
+  render() {
+    const { value, error } = this.page;
+    return html`<section class="instances" aria-label="Instances">
+      <header class="section-bar"><h2>Instances</h2>${stateFilter(this.route, value?.states ?? {})}${tagFilter(this.route, value?.instances ?? [])}</header>
+      ${value && error?.status !== 400 ? this.#table(value) : html`<p class="list-empty soft">${error ? errorSentence(error) : 'Loading…'}</p>`}
+    </section>`;
+  }
+
+  /** @param {Instances} page */
+  #table({ instances, total, window }) {
+    const links = pageLinks(this.route, total, PAGE_SIZE);
+    if (!instances.length) return total ? links : noInstances(this.route);
+    const room = contentWidth() >= WIDE ? contentWidth() - DETAILS_WIDTH : contentWidth();
+    const longest = Math.max(...instances.map(({ id }) => id.length));
+    const idWidth = Math.round(Math.min(room * 0.55, Math.max(170, longest * 8.4 + 24)));
+    const scale = windowScale(window, room - idWidth);
+    return html`<div class=${contentWidth() >= WIDE ? '' : 'stacked'} .style=${`--id: ${idWidth}px; --line-width: ${scale.width}px`}>
+        <div class="axis instance-axis" aria-hidden="true">
+          <span>${zoneName()}</span>${axisLabels(scale)}<span class="row-details"><span>State</span><span>Address</span><span>Tags</span></span>
+        </div>
+        ${this.#rows(instances, { idWidth, scale }, true)}
+      </div>
+      ${links}${legend()}${keyHelp()}`;
+  }
+
+  /**
+   * @param {Instance[]} instances
+   * @param {Layout} layout
+   * @param {boolean} mayHaveChildren
+   * @returns {unknown}
+   */
+  #rows(instances, layout, mayHaveChildren) {
+    const list = newList(instances, layout.idWidth, layout.scale);
+    /** @param {Instance} instance */
+    const item = (instance) => html`<li>
+      ${instanceRow(instance, list, { cells: details(instance, this.route.id) })}
+      ${instance.id === selection.openId ? notice(instance) : nothing}
+      ${mayHaveChildren ? this.#children(instance, layout) : nothing}
+    </li>`;
+    return html`<ul class="instance-rows">${repeat(instances, ({ id }) => id, item)}</ul>`;
+  }
+
+  /**
+   * @param {Instance} parent
+   * @param {Layout} layout
+   */
+  #children({ id, children = 0 }, { idWidth, scale }) {
+    const unfolded = this.#unfolded.get(id);
+    if (!children && !unfolded) return nothing;
+    const label = formatCount(children, 'child', 'children');
+    const { value, error } = unfolded?.page ?? {};
+    return html`<div class="children">
+      <button type="button" class="link fold" aria-expanded=${Boolean(unfolded)} aria-label="${label} of ${id}"
+        @click=${() => this.#unfold(id, unfolded ? null : 0)}>${label}</button>
+      ${value ? this.#rows(value.instances, { idWidth: idWidth - INDENT, scale }, false) : nothing}
+      ${error ? html`<p class="note end">${errorSentence(error)}</p>` : nothing}
+      ${value && unfolded ? this.#childPages(id, unfolded.offset, value.total) : nothing}
+    </div>`;
+  }
+
+  /**
+   * @param {string} parent
+   * @param {number} offset
+   * @param {number} total
+   */
+  #childPages(parent, offset, total) {
+    if (!offset && total <= CHILDREN_STEP) return nothing;
+    const next = offset + CHILDREN_STEP;
+    return html`<div class="actions page-links">
+      <button type="button" ?disabled=${!offset} @click=${() => this.#unfold(parent, offset - CHILDREN_STEP)}>Previous children</button>
+      <button type="button" ?disabled=${next >= total} @click=${() => this.#unfold(parent, next)}>Next children</button>
+      <span class="note">${formatNumber(Math.min(total, offset + 1))} to ${formatNumber(Math.min(total, next))} of ${formatNumber(total)}</span>
+    </div>`;
+  }
+}
+
+/**
+ * @param {Instance} instance
+ * @param {string} service of the page; a child may belong to another
+ */
+function details(instance, service) {
+  const { tags = [], certificate, check } = instance;
+  const state = shownState(instance);
+  const reason = state === 'failed' ? certificate?.reason : check?.output;
+  const words = state === 'unknown' ? `was ${instance.state}` : stateName(state) + (reason ? `: ${reason}` : '');
+  const colour = isDead(instance) || state === 'critical' || state === 'silent' ? 'end' : state === 'held' ? 'held' : '';
+  const address = addressOf(instance);
+  return html`<span class="row-details">
+    <span class=${colour} title=${words} aria-hidden="true">${words}</span>
+    <code title=${address}>${address}</code>
+    <span title=${tags.join(', ')}>${instance.service !== service && instance.service ? `in ${instance.service} ` : ''}${
+      tags.map((tag) => html`<span class="lease-tag">${tag}</span> `)}</span>
+  </span>`;
+}
+
+/**
+ * @param {Route} route
+ * @param {Record<string, number>} states
+ */
+function stateFilter({ params }, states) {
+  const chosen = params.get('state') ?? '';
+  /** @param {string} filter */
+  const count = (filter) => Object.entries(states)
+    .filter(([state]) => !filter || state === filter || (filter === 'dead' && isDead({ state })))
+    .reduce((sum, [, number]) => sum + number, 0);
+  const offered = [...new Set(['', ...FILTERS.filter(count), chosen])];
+  return html`<div class="spans" role="group" aria-label="State">
+    ${repeat(offered, (state) => state, (state) => html`<a href=${withParams({ state, page: '' })} aria-current=${state === chosen ? 'true' : nothing}
+      >${state || 'all'} ${formatNumber(count(state))}</a>`)}
+  </div>`;
+}
+
+/**
+ * @param {Route} route
+ * @param {Instance[]} instances whose tags are suggested
+ */
+function tagFilter({ params }, instances) {
+  const chosen = params.get('tag') ?? '';
+  const tags = [...new Set(instances.flatMap((instance) => instance.tags ?? []))].sort().slice(0, PAGE_SIZE);
+  /** @param {Event} event */
+  const apply = ({ target }) => (location.hash = withParams({ tag: /** @type {HTMLInputElement} */ (target).value.trim(), page: '' }));
+  return html`<div class="list-filter">
+    <label>Tag <input name="tag" list="tags" placeholder="any" autocomplete="off" autocapitalize="off" .value=${chosen} @change=${apply} /></label>
+    <datalist id="tags">${tags.map((tag) => html`<option value=${tag}></option>`)}</datalist>
+    ${chosen ? html`<a href=${withParams({ tag: '', page: '' })}>Any tag</a>` : nothing}
+  </div>`;
+}
+
+/** @param {Route} route */
+function noInstances({ params }) {
+  if (!params.get('state') && !params.get('tag')) return html`<p class="list-empty soft">It has had no instance in this time.</p>`;
+  return html`<p class="list-empty soft">No instance matches. <a href=${withParams({ state: '', tag: '', page: '' })}>Show all</a></p>`;
+}

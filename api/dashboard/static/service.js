@@ -1,0 +1,119 @@
+// The page of a service: how it is doing, how available it was, and its instances.
+
+import { now, poll, request } from './api.js';
+import { endWords } from './events-words.js';
+import { Reading, outdatedNote, viewHead, waitingView } from './parts.js';
+import { href } from './router.js';
+import { availabilitySection } from './service-availability.js';
+import { InstanceList } from './service-instances.js';
+import { credentialsNote, curlCommand, rollcallCommand, shellQuote, snippet } from './snippets.js';
+import { spanStart, spanWords } from './span.js';
+import { currentTrouble } from './store.js';
+import { html, nothing } from './ui.js';
+import { countWords, formatCount, formatMoment } from './words.js';
+
+/** @import { Availability } from './browse.js' */
+/** @import { ServiceHealth } from './health.js' */
+/** @import { Route } from './router.js' */
+
+const POLL_MS = 2000;
+
+/** @type {Record<string, string>} */
+const STATUS_WORDS = { down: 'down', degraded: 'degraded', stopped: 'stopped', recovered: 'up again', ok: 'up' };
+
+/** @type {ServiceView | null} The view that was closed in this turn of the event loop. */
+let justClosed = null;
+
+/**
+ * A change of the span, a filter or the page keeps the old responses in sight until the new ones
+ * arrive, so that the page keeps its scroll position and the focus.
+ * @param {Route} route
+ * @param {AbortSignal} signal
+ */
+export function openService(route, signal) {
+  const view = justClosed?.route.id === route.id && justClosed.route.ns === route.ns ? justClosed : new ServiceView(route);
+  signal.addEventListener('abort', () => {
+    justClosed = view;
+    queueMicrotask(() => (justClosed = null));
+  });
+  poll(signal, POLL_MS, (turn) => Promise.all([view.read(route, turn), view.instances.read(route, turn)]));
+  return () => view.render();
+}
+
+class ServiceView {
+  /** @type {Reading<Availability>} */
+  availability = new Reading();
+
+  /** @param {Route} route */
+  constructor(route) {
+    /** The address that the shown availability belongs to. */
+    this.route = route;
+    this.instances = new InstanceList(route);
+  }
+
+  /**
+   * @param {Route} route
+   * @param {AbortSignal} signal
+   */
+  async read(route, signal) {
+    const query = { ns: route.ns, since: new Date(spanStart(route)).toISOString() };
+    // An empty service has a meaning, and request would leave it out of the query.
+    const answer = request(`v1/availability?service=${encodeURIComponent(route.id)}`, { query, signal });
+    if (await this.availability.update(answer)) this.route = route;
+  }
+
+  render() {
+    const { route } = this;
+    const { value, error } = this.availability;
+    if (error?.status === 404) return unknownView(route);
+    if (!value) return waitingView(route.id || 'Leases without a service', error);
+    return html`<div class="service-page" data-status=${value.health.status}>
+      ${viewHead(headline(value.health), lead(value.health, route))} ${outdatedNote(error ?? this.instances.page.error)}
+      ${availabilitySection(value, route)} ${this.instances.render()} ${route.id ? lookups(route.id) : nothing}
+    </div>`;
+  }
+}
+
+/** @param {ServiceHealth} health */
+function headline({ service, status }) {
+  if (!service) return 'Leases without a service';
+  const colour = { down: 'end', degraded: 'held' }[/** @type {string} */ (status)] ?? '';
+  return html`${service} ${currentTrouble() ? 'was' : 'is'} <span class=${colour}>${STATUS_WORDS[status] ?? status}</span>`;
+}
+
+/**
+ * @param {ServiceHealth} health
+ * @param {Route} route
+ */
+function lead({ service, status, status_since: since, counts, deaths, last_death: last }, route) {
+  const past = currentTrouble() !== null;
+  const others = countWords({ ...counts, alive: 0 }, past);
+  const living = counts.alive ? countWords(counts, past) : `No instance ${past ? 'was' : 'is'} alive${others && `: ${others}`}`;
+  const begun = since && status !== 'ok' && service ? `Since ${formatMoment(since, now())}. ` : '';
+  const died = html`<a href=${href('events', '', route.ns, { service: service || '(none)', type: 'died' })}>${formatCount(deaths, 'death')}</a>
+    ${spanWords(route)}.`;
+  const explained = last && (deaths || counts.missing);
+  return html`${begun}${living}. ${deaths ? died : nothing}
+    ${explained ? html`<br />At ${formatMoment(last.at, now())} <a href=${href('lease', last.id)}>${last.id}</a> ${endWords(last)}` : nothing}`;
+}
+
+/** @param {Route} route */
+function unknownView({ id, ns }) {
+  if (!id) return viewHead('No lease is without a service', html`See <a href=${href('alive')}>all services</a>.`);
+  return viewHead(`No service is called ${id}`, html`The namespace ${ns} has no lease and no end record of it.
+    <a href=${href('search', '', ns, { q: id })}>Search for ${id}</a>`);
+}
+
+/** @param {string} service */
+function lookups(service) {
+  const name = shellQuote(service);
+  return html`<details class="service-lookups">
+    <summary>Commands for this service</summary>
+    <div class="snippets">
+      ${snippet('List it', 'The instances that have a lease.', rollcallCommand(`alive --service ${name}`))}
+      ${snippet('Hear of deaths', 'One line for each instance that dies.', rollcallCommand(`watch --service ${name} --on died`))}
+      ${snippet('With curl', 'The alive instances, as JSON.', curlCommand(`-sS -G -d state=alive --data-urlencode ${shellQuote(`service=${service}`)}`, 'v1/alive'))}
+    </div>
+    ${credentialsNote()}
+  </details>`;
+}
