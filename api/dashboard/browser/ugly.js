@@ -93,7 +93,7 @@ export async function startUglyNode({ neighbours = 30_000 } = {}) {
   story.expire(story.now - nightly.at, nightly.id);
   names(3, (n) => podName('video-transcoder', n)).forEach((id, index) => {
     story.register(begin, 'video-transcoder', id, mortal);
-    story.add(40 * MINUTE_MS - index * 4000, 'evict', id);
+    story.add(40 * MINUTE_MS - index * 4000, 'fail', id, { text: 'exit code 137' });
   });
   for (const id of names(4, (n) => podName('webhook-relay', n))) {
     story.register(begin, 'webhook-relay', id, mortal);
@@ -107,10 +107,11 @@ export async function startUglyNode({ neighbours = 30_000 } = {}) {
     story.register(HOUR_MS, 'storefront', podName('storefront', 1000 + index));
   });
 
-  // pay-1 is a prefix of its siblings, and so is its address. One sibling is dead, and one drains.
+  // pay-1 is a prefix of its siblings, and so is its address. One sibling is dead, one is critical, and one drains.
   names(12, (n) => `pay-${n}`).forEach((id, index) => story.register(begin, 'pay', id, { address: `10.20.0.${index + 1}`, ...(id === 'pay-7' && mortal) }));
   story.expire(25 * MINUTE_MS, 'pay-7');
   story.add(8 * MINUTE_MS, 'drain', 'pay-9');
+  story.add(6 * MINUTE_MS, 'critical', 'pay-4', { text: 'GET /health: 503, the database refuses connections' });
 
   for (const id of ['ledger-1', 'ledger-2']) {
     story.register(begin, 'ledger', id);

@@ -30,6 +30,11 @@ func (s *step) command(live *registry.Lease, term uint64) (registry.Command, err
 		return &registry.Patch{NS: s.NS, ID: s.ID, Epoch: live.Epoch, State: new(registry.Draining)}, nil
 	case "leave":
 		return &registry.Leave{NS: s.NS, ID: s.ID, Epoch: live.Epoch}, nil
+	case "fail":
+		return &registry.Leave{NS: s.NS, ID: s.ID, Epoch: live.Epoch, Failed: true, Reason: s.Text}, nil
+	case "critical":
+		check := registry.CheckResult{Critical: true, Output: s.Text}
+		return &registry.Patch{NS: s.NS, ID: s.ID, Epoch: live.Epoch, State: new(registry.Draining), Check: &check}, nil
 	case "evict":
 		return &registry.Evict{NS: s.NS, ID: s.ID}, nil
 	case "expire":
