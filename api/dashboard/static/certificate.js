@@ -3,7 +3,7 @@
 
 import { bar, endMark } from './lines.js';
 import { html, isPhone, nothing, svg } from './ui.js';
-import { formatDuration, formatNumber } from './words.js';
+import { formatDuration, formatNumber, formatTime } from './words.js';
 
 /** @import { Certificate } from './wire.js' */
 
@@ -19,7 +19,7 @@ const percent = (part) => `${(100 * part).toFixed(2)}%`;
  * @param {Certificate} certificate
  */
 export function certificateFigure(certificate) {
-  if (certificate.cause !== 'expired') return nothing;
+  if (certificate.cause !== 'expired' || certificate.pinged || certificate.with_parent) return nothing;
   const { id, judge, ttl_ms: ttlMs, overdue_ms: overdueMs } = certificate;
   const leastPart = isPhone() ? 0.045 : 0.018; // At least 6 px, so that a few milliseconds can be seen.
   const ttlPart = Math.min(1 - leastPart, ttlMs / (ttlMs + overdueMs));
@@ -44,11 +44,11 @@ export function certificateFigure(certificate) {
 
 /** @param {Certificate} certificate */
 function heartbeatLabels({ at, last_seq, last_renewed_at, last_renewal_age_ms }) {
-  const time = new Date(last_renewed_at ?? Date.parse(at) - last_renewal_age_ms).toISOString();
+  const time = new Date(last_renewed_at ?? Date.parse(at) - last_renewal_age_ms);
   const heartbeat = isPhone() ? 'last heartbeat' : `last heartbeat, seq ${formatNumber(last_seq)}`;
   const x = isPhone() ? -20 : -5;
   return svg`<text x=${x} y="14">${last_seq ? heartbeat : 'registered'}</text>
-    <text x=${x} y="112">${time.slice(11, isPhone() ? 19 : 23)}</text>`;
+    <text x=${x} y="112">${formatTime(time.getTime())}${isPhone() ? '' : time.toISOString().slice(19, 23)}</text>`;
 }
 
 /**

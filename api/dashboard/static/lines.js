@@ -2,7 +2,7 @@
 // ring while it lives. States differ by shape first; base.css adds the colours.
 
 import { nothing, reducedMotion, svg } from './ui.js';
-import { HOUR_MS, MINUTE_MS, formatMinute, startOfDay } from './words.js';
+import { HOUR_MS, MINUTE_MS, formatMinute, zoneOffsetMs } from './words.js';
 
 /** @import { Instance, Period } from './browse.js' */
 
@@ -105,8 +105,11 @@ export const zigzag = svg`<path class="mark-flapping" d="M1 11l3-7 3 7 3-7 3 7" 
 export function timeTicks(from, to, most) {
   const step = MINUTE_MS * (TICK_MINUTES.find((minutes) => minutes * MINUTE_MS * most >= to - from) ?? 24 * 60);
   const ticks = [];
-  const midnight = startOfDay(from);
-  for (let time = midnight + Math.ceil((from - midnight) / step) * step; time < to; time += step) ticks.push(time);
+  // Zones differ from UTC, and change, by quarters of an hour.
+  const stride = MINUTE_MS * (step < 15 * MINUTE_MS ? 1 : 15);
+  for (let time = Math.ceil(from / stride) * stride; time < to; time += stride) {
+    if ((time + zoneOffsetMs(time)) % step === 0) ticks.push(time);
+  }
   return ticks;
 }
 

@@ -8,7 +8,7 @@ import { href } from './router.js';
 import { hostAndPort } from './snippets.js';
 import { currentTrouble, partOfTTLLeft, shownState, store } from './store.js';
 import { copyButton, html, nothing } from './ui.js';
-import { certificateSentence, formatDuration, formatMoment, shortHoldReason, zoneName } from './words.js';
+import { certificateSentence, copiedSentence, formatDuration, formatInFull, formatMoment, quote, shortHoldReason } from './words.js';
 
 /** @import { Instance } from './browse.js' */
 
@@ -39,20 +39,21 @@ export function stateWords(instance) {
 /**
  * Says how an instance is, or why it ended.
  * @param {Instance} instance
+ * @param {boolean} copied whether times need their date and zone
  */
-export function instanceSentence(instance) {
+export function instanceSentence(instance, copied = false) {
   const { id, state, certificate, ttl_ms: ttlMs } = instance;
-  if (!isLive(instance)) return certificate ? certificateSentence(certificate) : `${id} ${stateName(state)}.`;
+  if (!isLive(instance)) return certificate ? (copied ? copiedSentence : certificateSentence)(certificate) : `${id} ${stateName(state)}.`;
   if (currentTrouble()) return `${id} was ${state}. What has happened since is not known.`;
   const left = partOfTTLLeft(instance);
   if (left !== null) return `${id} has been silent for ${formatDuration((1 - left) * ttlMs)} of ${formatDuration(ttlMs)}.`;
   if (state === 'held') {
     return `${id} is held. Its TTL has passed, but the cluster holds it instead of ending it: ${shortHoldReason(instance.held_reason ?? '')}.`;
   }
-  if (state === 'critical') return `${id} is out of service, because its check is critical${instance.check?.output ? `: ${instance.check.output}` : '.'}`;
+  if (state === 'critical') return `${id} is out of service, because its check is critical${instance.check?.output ? `: ${quote(instance.check.output)}` : ''}.`;
   const ttl = ttlMs ? `, with a TTL of ${formatDuration(ttlMs)}` : '';
   const death = instance.periods.findLast(({ cause }) => isDead({ state: cause ?? '' }));
-  const past = death?.to ? ` It last died at ${formatMoment(death.to, now())} ${zoneName()}.` : '';
+  const past = death?.to ? ` It last died at ${copied ? formatInFull(death.to) : formatMoment(death.to, now())}.` : '';
   return `${id} is ${state}${ttl}.${past}`;
 }
 
@@ -67,7 +68,7 @@ export function notice(instance, style = '') {
     <div><p class="sentence">${sentence}</p>${facts(instance)}</div>
     ${certificate && !isLive(instance) ? certificateFigure(certificate) : nothing}
     <div class="actions">
-      ${copyButton(sentence, 'Copy sentence', '')}
+      ${copyButton(instanceSentence(instance, true), 'Copy sentence', '')}
       <a class="button" href=${href('lease', id)} aria-label="History of ${id}">History</a>
       ${isLive(instance) ? leaseActions(instance) : nothing}
       ${store.node?.demo ? demoClientButtons(id) : nothing}

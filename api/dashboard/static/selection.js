@@ -71,7 +71,7 @@ addEventListener('keydown', (event) => {
   if (!isShortcut(event) || !document.querySelector('.row')) return;
   const [selected] = findRows(rowSelector(selection.openId || selection.focusId));
   if (key === 'n' || key === 'p') openDeath(key === 'n' ? 1 : -1);
-  else if (key === 'c' && selected) copyText(instanceSentence(selected.instance));
+  else if (key === 'c' && selected) copyText(instanceSentence(selected.instance, true));
   else if (key === 'Escape' && selected && selection.openId) toggleRow(selected.instance);
   else if (ARROWS[key] && target instanceof Element && target.matches('.row')) {
     event.preventDefault();
