@@ -51,6 +51,7 @@ type Server struct {
 	leases    *rest.Leases
 	lists     *rest.Lists
 	browser   *rest.Browser
+	health    *rest.Health
 	locks     *rest.Locks
 	mail      *rest.Mail
 	admin     *rest.Admin
@@ -99,6 +100,7 @@ func New(c Config) (*Server, error) {
 		leases:    &rest.Leases{Service: service},
 		lists:     rest.NewLists(service),
 		browser:   rest.NewBrowser(service),
+		health:    rest.NewHealth(service, c.Voters),
 		locks:     &rest.Locks{Service: service},
 		mail:      rest.NewMail(service),
 		admin:     &rest.Admin{Service: service},

@@ -29,6 +29,8 @@ type Config struct {
 	Describe func(*wire.NodeInfo)
 	// Settings returns the settings for GET /v1/node/settings; may be nil.
 	Settings func() []wire.Setting
+	// Voters counts the voters for GET /v1/overview, without blocking; may be nil.
+	Voters func() wire.Voters
 	// Registry takes this package's metrics, and is what /metrics shows; a new
 	// one when nil.
 	Registry *prometheus.Registry

@@ -156,6 +156,18 @@ func (s *Server) routeTable() []Route {
 			Query: slices.Concat(inNS, freshness, paged), id: params.IsID, handle: s.lists.GetHistory,
 		},
 		{
+			Method: http.MethodGet, Path: wire.PathOverview, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, []string{params.Since, params.Status, params.Offset, params.Limit}), handle: s.health.GetOverview,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathAvailability, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, []string{params.Service, params.Since}), handle: s.health.GetAvailability,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathNamespaces, operation: access.OpReadAccess, Kind: Read,
+			Query: slices.Concat(inNS, freshness, []string{params.Since, params.Offset, params.Limit}), handle: s.health.GetNamespaces,
+		},
+		{
 			Method: http.MethodGet, Path: wire.PathInstances, operation: access.OpFind, Kind: Read,
 			Query: slices.Concat(inNS, freshness, []string{params.Service, params.Parent, params.Owner, params.State, params.Tag, params.Since, params.Offset, params.Limit}), handle: s.browser.GetInstances,
 		},

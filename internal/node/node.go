@@ -290,6 +290,7 @@ func (n *Node) openAPI() error {
 		Access:         n.accessConfig(),
 		Rates:          n.cfg.Rates,
 		Describe:       n.describeNode,
+		Voters:         n.countMissingVoters,
 		Settings:       n.describeSettings,
 		Registry:       n.cfg.Registry,
 		Logger:         n.log.With("part", "api"),

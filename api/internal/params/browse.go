@@ -12,6 +12,7 @@ const (
 	Since      = "since"
 	Until      = "until"
 	Offset     = "offset"
+	Status     = "status"
 	Type       = "type"
 	Search     = "q"
 	Everywhere = "everywhere"

@@ -1,0 +1,164 @@
+// Package health says how the services of a replica are doing, and how they did. It replays the kept
+// end records and events once, into a Summary that serves requests about any namespace and any
+// span of time. docs/reference/http.md has the rules.
+package health
+
+import (
+	"cmp"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// View calls its argument with a locked replica.
+type View func(func(r *registry.Replica, mono time.Duration))
+
+// Summary is the health of all services at one revision. It does not change.
+type Summary struct {
+	// Records and Services are the numbers of the leases, events and end records that were read, and
+	// of their services. The work is proportional to them.
+	Records, Services int
+
+	mark       registry.CensusMark
+	wall       int64 // of the last entry
+	keptSince  int64 // the time after which all events are kept; 0 if none was dropped
+	namespaces map[string]*namespace
+	ordered    []*namespace // those with trouble first
+}
+
+type namespace struct {
+	name      string
+	keptSince int64
+	services  map[string]*service
+	absent    map[string]*absence // by id; only during the replay
+
+	counts wire.Counts
+	deaths []int64 // in order
+
+	// A service is in at most one of these lists.
+	down, degraded, stopped []*service // the latest change first
+	jobs                    []*service // finished ones, likewise
+	byName                  []*service // without trouble; those with only guests last
+
+	healed       []*service // those that had trouble and are neither down, degraded nor stopped, the latest first
+	healedByName []int      // how many of healed, up to each index, are in byName
+}
+
+// maxRestarts is how often a census may start over before it is taken in one view. That takes a
+// log of events so short that it turns over between two steps.
+const maxRestarts = 3
+
+// Summarize reads a replica in short steps. It returns last, which may be nil, if the replica has
+// not changed since.
+func Summarize(view View, last *Summary) *Summary {
+	var mark registry.CensusMark
+	view(func(r *registry.Replica, _ time.Duration) { mark = r.CensusMark() })
+	if last != nil && last.mark == mark {
+		return last
+	}
+	c := registry.NewCensus(mark)
+	for done, restarts := false, 0; !done; runtime.Gosched() { // renewals go first
+		view(func(r *registry.Replica, _ time.Duration) {
+			var restarted bool
+			if done, restarted = c.Step(r); restarted {
+				restarts++
+			}
+			for restarts >= maxRestarts && !done {
+				done, _ = c.Step(r)
+			}
+		})
+	}
+	c.Finish()
+	s := &Summary{mark: c.Mark, wall: c.Wall, namespaces: make(map[string]*namespace)}
+	r := replay{Census: c, summary: s}
+	r.correctTimes()
+	r.run()
+	s.Records = len(c.Leases) + len(c.Events) + 2*len(r.ends)
+	for _, n := range s.namespaces {
+		s.Services += len(n.services)
+		n.finish()
+		s.ordered = append(s.ordered, n)
+	}
+	slices.SortFunc(s.ordered, func(a, b *namespace) int {
+		return cmp.Or(cmp.Compare(len(b.down), len(a.down)), cmp.Compare(len(b.degraded), len(a.degraded)), strings.Compare(a.name, b.name))
+	})
+	return s
+}
+
+// finish sorts the services into their lists.
+func (n *namespace) finish() {
+	all := n.byName
+	n.byName, n.absent = nil, nil
+	for _, s := range all {
+		s.finish()
+		addCounts(&n.counts, s.counts)
+		addCounts(&n.counts, s.guests)
+		switch {
+		case s.status == wire.StatusDown:
+			n.down = append(n.down, s)
+		case s.status == wire.StatusDegraded:
+			n.degraded = append(n.degraded, s)
+		case s.status == wire.StatusStopped && !s.isJob():
+			n.stopped = append(n.stopped, s)
+		default:
+			if s.isFinished() {
+				n.jobs = append(n.jobs, s)
+			} else if s.isPresent() {
+				n.byName = append(n.byName, s)
+			}
+			if s.past != nil && s.troubleAt != 0 {
+				n.healed = append(n.healed, s)
+			}
+		}
+	}
+	latestFirst := func(list []*service, at func(*service) int64) {
+		slices.SortFunc(list, func(a, b *service) int {
+			if order := cmp.Compare(at(b), at(a)); order != 0 {
+				return order
+			}
+			return strings.Compare(a.name, b.name)
+		})
+	}
+	for _, list := range [...][]*service{n.down, n.degraded, n.stopped, n.jobs} {
+		latestFirst(list, func(s *service) int64 { return s.statusSince })
+	}
+	latestFirst(n.healed, func(s *service) int64 { return s.troubleAt })
+	present := 0
+	for _, s := range n.healed {
+		if s.isPresent() {
+			present++
+		}
+		n.healedByName = append(n.healedByName, present)
+	}
+	latestFirst(n.byName, func(s *service) int64 {
+		if s.showsGuests() {
+			return 0
+		}
+		return 1
+	})
+	slices.Sort(n.deaths)
+}
+
+// isFinished reports whether the service is a job that does not run.
+func (s *service) isFinished() bool {
+	return s.status == wire.StatusStopped && s.isJob() && s.name != "" && !s.isPresent()
+}
+
+func (s *service) isPresent() bool { return live(s.counts)+live(s.guests) > 0 }
+
+// showsGuests reports whether the service has nothing to show but its guests.
+func (s *service) showsGuests() bool {
+	return !s.known || s.isJob() && s.status == wire.StatusStopped && live(s.counts) == 0 && live(s.guests) > 0
+}
+
+func addCounts(sum *wire.Counts, c wire.Counts) {
+	sum.Alive += c.Alive
+	sum.Draining += c.Draining
+	sum.Critical += c.Critical
+	sum.Held += c.Held
+	sum.Missing += c.Missing
+}

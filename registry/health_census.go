@@ -1,0 +1,175 @@
+package registry
+
+import "slices"
+
+// The work of one step of a Census, which takes about 0.1 ms.
+const (
+	censusEventStep = 8192
+	censusEndStep   = 2048
+)
+
+// Census is a consistent copy of all that a replica knows of the past and present of its leases.
+// It is taken in steps, between which the replica may apply entries.
+type Census struct {
+	Mark CensusMark // at the first step
+
+	// Events has the events after the revision Base, oldest first.
+	Events []KeptEvent
+	Base   uint64
+	// BaseAt is the wall time of Base, or 0 if the cluster began with it.
+	BaseAt int64
+	// Leases has the leases that lived at Base, as they were then, in no particular order.
+	Leases   []BaseLease
+	Services []ServiceName
+	// Ends has the end records up to Base, oldest first: those of children, and the others.
+	Ends [2][]KeptEnd
+
+	ClusterMS uint64 // of the last entry
+	Wall      int64  // likewise
+
+	read     uint64          // Events is complete up to this revision
+	nextEnd  [2]*certificate // nil when a list has been read
+	nextSlot int
+	settled  int      // the changes of so many Events came before the first lease was read
+	groups   []uint32 // by the number of a group: its index in Services + 1
+}
+
+// BaseLease is a lease of a Census.
+type BaseLease struct {
+	ID        string
+	Epoch     uint64
+	GrantedAt int64
+	Service   uint32 // index in Census.Services, which may have a name more than once
+	Traits
+	Changed bool // since its grant
+}
+
+// ServiceName names a service.
+type ServiceName struct{ NS, Service string }
+
+// CensusMark is equal for two moments at which a Census has the same records.
+type CensusMark struct {
+	replica                  *byte
+	first, dropped, revision uint64
+	leases, events           int
+	ends                     [2]int
+}
+
+// CensusMark returns the mark that a Census would have now.
+func (r *Replica) CensusMark() CensusMark {
+	lists := &r.certificates.lists
+	return CensusMark{
+		r.version.replica, r.first, r.events.dropped.revision, r.revision,
+		r.leases.live, r.events.count, [2]int{lists[0].count, lists[1].count},
+	}
+}
+
+// Step copies some records, and reports whether all are copied; call Finish then. If the replica
+// was replaced or has dropped events that c has not read, c starts over, and restarted is true.
+func (c *Census) Step(r *Replica) (done, restarted bool) {
+	g := &r.events
+	if c.Mark.replica != r.version.replica || g.dropped.revision > c.read {
+		restarted = c.Mark.replica != nil
+		c.begin(r)
+	}
+	from := g.indexAfter(c.read)
+	to := min(g.count, from+censusEventStep)
+	for i := from; i < to; i++ {
+		e := g.at(i)
+		c.Events, c.read = append(c.Events, KeptEvent{e.record, e.revision}), e.revision
+	}
+	if to < g.count || c.copyEnds() || c.copyLeases(r.State) {
+		return false, restarted
+	}
+	c.ClusterMS, c.Wall = r.clusterMS, r.wall
+	return true, restarted
+}
+
+func (c *Census) begin(r *Replica) {
+	base := r.events.dropped.revision
+	*c = Census{Mark: r.CensusMark(), Base: base, read: base, Events: c.Events[:0], Leases: c.Leases[:0]}
+	if base > r.first {
+		c.BaseAt = r.events.dropped.wall
+	}
+	for i := range c.nextEnd {
+		c.nextEnd[i] = r.certificates.lists[i].oldest
+	}
+}
+
+// NewCensus returns a Census with the memory for a replica of that mark, so that no step has to
+// allocate much.
+func NewCensus(m CensusMark) *Census {
+	c := &Census{Events: make([]KeptEvent, 0, m.events+m.events/16)}
+	if m.dropped > m.first {
+		c.Leases = make([]BaseLease, 0, m.leases+m.leases/16)
+	}
+	return c
+}
+
+// copyEnds reports whether more end records follow. A forgotten record still leads to the next one.
+func (c *Census) copyEnds() (more bool) {
+	for i, e := range c.nextEnd {
+		for n := 0; e != nil && e.Revision <= c.Base; n, e = n+1, e.next {
+			if n == censusEndStep {
+				c.nextEnd[i] = e
+				return true
+			}
+			c.Ends[i] = append(c.Ends[i], KeptEnd{e, e.Revision, e.Epoch})
+		}
+		c.nextEnd[i] = nil
+	}
+	return false
+}
+
+// copyLeases copies leases that have not changed since Base, and reports whether more follow.
+func (c *Census) copyLeases(s *State) (more bool) {
+	if c.nextSlot == 0 {
+		c.settled = len(c.Events)
+	}
+	end := len(s.leases.chunks) * chunkSize
+	for to := min(c.nextSlot+leaseScanStep, end); c.nextSlot < to; c.nextSlot++ {
+		if l := s.leases.at(uint32(c.nextSlot)); l.epoch != 0 && l.revision <= c.Base {
+			traits := l.packed.details().traits(l.state, l.port, l.marks&tied != 0)
+			c.Leases = append(c.Leases, BaseLease{l.packed.id(), l.epoch, l.granted, c.serviceOf(s, l.group), traits, l.revision != l.epoch})
+		}
+	}
+	return c.nextSlot < end
+}
+
+// serviceOf returns the index of a group in Services. The group of a lease that has lived since
+// Base cannot have been reused.
+func (c *Census) serviceOf(s *State, number uint32) uint32 {
+	if int(number) >= len(c.groups) {
+		c.groups = append(c.groups, make([]uint32, len(s.groups.list)-len(c.groups))...)
+	}
+	if c.groups[number] == 0 {
+		g := s.groups.at(number)
+		c.Services = append(c.Services, ServiceName{g.ns.name, g.service})
+		c.groups[number] = uint32(len(c.Services))
+	}
+	return c.groups[number] - 1
+}
+
+// Finish adds the leases that changed after Base, from their first events. It needs no lock.
+func (c *Census) Finish() {
+	var ch Change
+	copied := len(c.Leases)
+	late := make(map[uint64]bool) // epochs that a step may have copied before they changed
+	for i, e := range c.Events {
+		if e.Read(&ch); ch.Before.State == 0 || ch.Before.Revision > c.Base {
+			continue
+		}
+		b := &ch.Before
+		if name, n := (ServiceName{ch.NS, b.Service}), len(c.Services); n == 0 || c.Services[n-1] != name {
+			c.Services = append(c.Services, name)
+		}
+		c.Leases = append(c.Leases, BaseLease{ch.ID, b.Epoch, b.GrantedAt, uint32(len(c.Services) - 1), b.Traits, b.Revision != b.Epoch})
+		if i >= c.settled {
+			late[b.Epoch] = true
+		}
+	}
+	if len(late) > 0 {
+		unchanged := slices.DeleteFunc(c.Leases[:copied], func(l BaseLease) bool { return late[l.Epoch] })
+		c.Leases = append(unchanged, c.Leases[copied:]...)
+	}
+}

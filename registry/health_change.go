@@ -1,0 +1,148 @@
+package registry
+
+// Traits has the facts about a lease on which the health of its service depends.
+type Traits struct {
+	State     LeaseState // 0 for no lease
+	Critical  bool
+	Pinged    bool
+	Owned     bool
+	Addressed bool // it has an address or a port
+}
+
+func traitsOf(state LeaseState, addressed bool, ties *Spec) Traits {
+	return Traits{state, ties.Check.Critical, ties.Pinged, ties.Owner != "", addressed}
+}
+
+// traits returns the traits of a lease with these details, which may be empty.
+func (d details) traits(state LeaseState, port uint16, hasTies bool) Traits {
+	var ties Spec
+	if hasTies {
+		ties = d.ties()
+	}
+	return traitsOf(state, port != 0 || d != "" && d[0] != 0, &ties)
+}
+
+// Outline is the part of a lease that a Change has.
+type Outline struct {
+	Traits
+	Service         string
+	Epoch, Revision uint64
+	GrantedAt       int64 // Unix milliseconds
+}
+
+// Change is an event or an end record without the addresses, tags and texts. Its strings share the
+// memory of the record.
+type Change struct {
+	Revision      uint64
+	NS, ID        string
+	At            int64   // Unix milliseconds
+	Before, After Outline // zero if there is no such lease
+
+	// If Before ended:
+	Cause    Cause
+	Died     bool
+	Renewed  bool   // it had sent a heartbeat
+	SilentMS uint64 // since its last renewal
+	TTL      uint32
+}
+
+// KeptEvent refers to an event of the log. It may be used without the replica's lock.
+type KeptEvent struct {
+	record   eventRecord
+	Revision uint64
+}
+
+// Time returns the cluster time and the wall time of the event.
+func (e KeptEvent) Time() (clusterMS uint64, wall int64) {
+	c := cutter(e.record)
+	return c.uvarint(), c.varint()
+}
+
+// Read overwrites ch with the event. Unlike eventRecord.decode, it does not allocate.
+func (e KeptEvent) Read(ch *Change) {
+	c := cutter(e.record)
+	c.uvarint()
+	*ch = Change{Revision: e.Revision, At: c.varint(), NS: c.string(), ID: c.string()}
+	kind, carried := EventType(c[0]), c[1]
+	var presence byte
+	if c = c[2:]; carried&eventPresence != 0 {
+		presence, c = c[0], c[1:]
+	}
+	if presence&presenceLast != 0 {
+		c.varint()
+	}
+	if carried&eventLease != 0 {
+		c.outlineSpec(&ch.After)
+		c.outlineLease(ch, &ch.After)
+	}
+	if carried&eventSameSpec != 0 {
+		ch.Before = ch.After
+	} else if carried&eventBefore != 0 {
+		c.outlineSpec(&ch.Before)
+	}
+	if carried&eventBefore != 0 {
+		c.outlineLease(ch, &ch.Before)
+	}
+	if carried&eventCertificate != 0 {
+		c.string() // the judge
+		c.uvarint()
+		ch.Cause, ch.SilentMS = kind.cause(), c.uvarint()
+		ch.Died = (&Certificate{Cause: ch.Cause, Failed: presence&presenceFailed != 0}).Died()
+	}
+}
+
+// outlineSpec reads what appendSpec wrote.
+func (c *cutter) outlineSpec(b *Outline) {
+	b.Service = c.string()
+	address, port := c.string(), c.uvarint()
+	for n := c.uvarint(); n > 0; n-- {
+		c.string()
+	}
+	for n := 2 * c.uvarint(); n > 0; n-- {
+		c.string()
+	}
+	var ties Spec
+	if port >= specTies {
+		c.ties(&ties)
+		var buffer [128]byte
+		*c = (*c)[len(appendTies(buffer[:0], &ties)):]
+	}
+	b.Traits = traitsOf(0, address != "" || port%specTies != 0, &ties)
+}
+
+// outlineLease reads what Event.appendLease wrote.
+func (c *cutter) outlineLease(ch *Change, b *Outline) {
+	b.State, *c = LeaseState((*c)[0]&0xf), (*c)[1:]
+	c.string()
+	b.Epoch, b.Revision = ch.Revision-c.uvarint(), ch.Revision-c.uvarint()
+	ch.Renewed, ch.TTL = c.uvarint() > 0, uint32(c.uvarint())
+	c.uvarint()
+	c.uvarint()
+	b.GrantedAt = ch.At - c.varint()
+	c.varint()
+}
+
+// KeptEnd refers to an end record. It may be used without the replica's lock.
+type KeptEnd struct {
+	record          *certificate
+	Revision, Epoch uint64
+}
+
+// Time returns the cluster time and the wall time of the end.
+func (e KeptEnd) Time() (clusterMS uint64, wall int64) { return e.record.ended, e.record.At }
+
+// Read overwrites ch with the end. An end record lacks the state of the lease, for which it gives
+// Alive, and the time of the grant, which it estimates from three heartbeats per TTL.
+func (e KeptEnd) Read(ch *Change) {
+	c := &e.record.Certificate
+	granted := c.At - int64(c.LastRenewalAgeMS)
+	if c.RenewedAt != 0 {
+		granted = c.RenewedAt
+	}
+	granted -= int64(min(c.LastSeq-c.Missed, 1<<30)) * int64(c.TTL/3)
+	*ch = Change{
+		Revision: c.Revision, NS: c.NS, ID: c.ID, At: c.At,
+		Before: Outline{c.details.traits(Alive, c.port, c.details != ""), c.Service, c.Epoch, c.Epoch, granted},
+		Cause:  c.Cause, Died: c.Died(), Renewed: c.LastSeq > 0, SilentMS: c.LastRenewalAgeMS, TTL: c.TTL,
+	}
+}
