@@ -68,6 +68,7 @@ const (
 	kindAddTicketKey
 	kindRevokeTicketKey
 	kindLeaveFailed
+	kindPing
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -130,6 +131,8 @@ func (r *reader) command() Command {
 		return new(Contend).decode(r, kind)
 	case kindGrantBatch:
 		return new(GrantBatch).decode(r, kind)
+	case kindPing:
+		return new(Ping).decode(r, kind)
 	case kindLeaveIdle:
 		return new(LeaveIdle).decode(r, kind)
 	}

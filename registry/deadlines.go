@@ -4,6 +4,8 @@ import (
 	"math"
 	"time"
 
+	"github.com/google/btree"
+
 	"github.com/rollcall/rollcall/registry/wheel"
 )
 
@@ -45,7 +47,8 @@ type Deadlines struct {
 	node    string
 	clock   clock
 	wheel   *wheel.Wheel
-	at      []*[deadChunk]LeaseTime // by slot
+	at      []*[deadChunk]LeaseTime     // by slot; in cluster time for a pinged lease
+	pings   *btree.BTreeG[pingDeadline] // pinged leases that are not in the wheel
 	leases  leaseOf
 	role    judgeRole
 	pauses  pauses
@@ -53,6 +56,8 @@ type Deadlines struct {
 	guard   *guard
 	present LeaseTime // time of the Apply that is running
 	faults  Faults
+
+	lastEntry LeaseTime // when the entry that set the cluster time was applied
 }
 
 // leaseOf tells which lease a slot holds.
@@ -61,6 +66,7 @@ type leaseOf func(slot uint32) (epoch, seq uint64, ttl uint32)
 func newDeadlines(node string, leases leaseOf, g *guard) *Deadlines {
 	return &Deadlines{
 		node: node, wheel: wheel.New(0), leases: leases, role: judgeRole{since: longAgo}, pauses: newPauses(), guard: g,
+		pings: newPingDeadlines(),
 	}
 }
 
@@ -73,6 +79,10 @@ func (d *Deadlines) deadline(slot uint32) *LeaseTime {
 
 // startLease gives a new lease its full TTL. Its slot may have held another lease before.
 func (d *Deadlines) startLease(slot, ttl uint32) {
+	if d.isPinged(slot) {
+		d.startPinged(slot, ttl)
+		return
+	}
 	if at := d.deadline(slot); !(planted && d.faults.SlotInherits) || *at == 0 {
 		*at = d.present + LeaseTime(ttl)
 	}
@@ -83,7 +93,12 @@ func (d *Deadlines) startLease(slot, ttl uint32) {
 
 func (d *Deadlines) renewLease(slot, ttl uint32) { *d.deadline(slot) = d.present + LeaseTime(ttl) }
 
-func (d *Deadlines) stopLease(slot uint32) { d.wheel.Cancel(slot) }
+func (d *Deadlines) stopLease(slot uint32) {
+	d.wheel.Cancel(slot)
+	if d.isPinged(slot) {
+		d.pings.Delete(pingDeadline{*d.deadline(slot), slot})
+	}
+}
 
 func (d *Deadlines) remaining(slot uint32) int64 { return d.remainingFrom(slot, d.present) }
 
@@ -98,8 +113,7 @@ func (d *Deadlines) remainingFrom(slot uint32, now LeaseTime) int64 {
 	if int(slot>>deadBits) >= len(d.at) {
 		return 0
 	}
-	slot = d.guard.state.timedBy(slot)
-	return int64(d.at[slot>>deadBits][slot%deadChunk] - now)
+	return int64(d.deadlineAt(d.guard.state.timedBy(slot), now) - now)
 }
 
 // now returns the judge's time at the last tick, and read the time at mono.
@@ -114,8 +128,8 @@ func (d *Deadlines) scheduleCheck(slot uint32, at LeaseTime) {
 	d.wheel.Schedule(slot, int64((at+wheelMS-1)/wheelMS))
 }
 
-// startLoaded gives a loaded lease a fresh TTL. If the clock runs already, up to TickCap
-// may have passed since its last tick, which is added.
+// startLoaded gives a loaded lease a fresh TTL, unless it is pinged. If the clock runs already,
+// up to TickCap may have passed since its last tick, which is added.
 func (d *Deadlines) startLoaded(slot, ttl uint32) {
 	d.present = d.now()
 	if d.clock.begun {
@@ -141,6 +155,7 @@ func (d *Deadlines) tick(mono time.Duration) (stall time.Duration) {
 	} else {
 		d.pauses.noteTickOnTime()
 	}
+	d.scheduleOverduePings()
 	d.wheel.Advance(int64(d.now()/wheelMS), tickWork)
 	for range tickWork {
 		slot, ok := d.wheel.Fired()
@@ -153,8 +168,7 @@ func (d *Deadlines) tick(mono time.Duration) (stall time.Duration) {
 }
 
 // handleFired handles a lease that fired. If its time has not come, it is scheduled again.
-// Otherwise it is parked for the judge, or, if this node does not judge, checked again
-// after half its TTL.
+// Otherwise it is parked for the judge, or, if this node does not judge, checked again later.
 func (d *Deadlines) handleFired(slot uint32) {
 	_, _, ttl := d.leases(slot)
 	switch due := d.burialTime(slot, ttl); {
@@ -163,7 +177,7 @@ func (d *Deadlines) handleFired(slot uint32) {
 	case d.role.judging:
 		d.wheel.Park(slot)
 	default:
-		d.scheduleCheck(slot, d.now()+max(tickMS, LeaseTime(ttl/2)))
+		d.scheduleCheck(slot, d.now()+d.recheckAfter(slot, ttl))
 	}
 }
 
@@ -177,6 +191,9 @@ func (d *Deadlines) handleFired(slot uint32) {
 // after T/4 at most, so a renewal has arrived by then, unless the judge never ran for T/4
 // without a break.
 func (d *Deadlines) burialTime(slot, ttl uint32) LeaseTime {
+	if d.isPinged(slot) {
+		return d.pingBurialTime(slot, ttl)
+	}
 	deadline, half := *d.deadline(slot), LeaseTime(ttl/2)
 	at := deadline + margin(ttl)
 	if planted && d.faults.NoMargin {

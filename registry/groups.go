@@ -17,6 +17,7 @@ type group struct {
 type leaseTally struct {
 	leases   uint32
 	children uint32
+	pinged   uint32
 	held     uint32 // without children, which are held only by way of their parent
 }
 
@@ -69,7 +70,9 @@ func (g *groups) changeCount(l *lease, state LeaseState, more int32) {
 	g.countInstance(l, state, more)
 	for _, t := range [...]*leaseTally{&e.leaseTally, &e.ns.leaseTally} {
 		t.leases += uint32(more)
-		if l.marks&child != 0 {
+		if l.marks&pinged != 0 {
+			t.pinged += uint32(more)
+		} else if l.marks&child != 0 {
 			t.children += uint32(more)
 		} else if state == Held {
 			t.held += uint32(more)
@@ -137,7 +140,7 @@ func (g *groups) uncountLease(l *lease) {
 }
 
 // countOf returns how many leases there are of a service, or with "" of a whole
-// namespace, and how many of them are held. Children do not count.
+// namespace, and how many of them are held. Children and pinged leases do not count.
 func (g *groups) countOf(name serviceName) (leases, held int) {
 	var t leaseTally
 	if name.service == "" {
@@ -147,7 +150,7 @@ func (g *groups) countOf(name serviceName) (leases, held int) {
 	} else if number, ok := g.find(name.ns, name.service); ok {
 		t = g.at(number).leaseTally
 	}
-	return int(t.leases - t.children), int(t.held)
+	return int(t.leases - t.children - t.pinged), int(t.held)
 }
 
 // Services counts the leases of each service of a namespace, by name: of those whose

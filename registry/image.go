@@ -301,7 +301,7 @@ func (s *State) loadMeta(r *reader) {
 }
 
 // appendLeaseRecord appends the record of a lease without the fields that renewals change.
-// A load restores these exactly from the packed renewals and the log.
+// A load restores these exactly from the packed renewals and the log, unless the lease is pinged.
 func (s *State) appendLeaseRecord(dst []byte, slot uint32) []byte {
 	l := s.leases.at(slot)
 	g := s.groups.at(l.group)
@@ -310,6 +310,9 @@ func (s *State) appendLeaseRecord(dst []byte, slot uint32) []byte {
 	dst = appendString(append(dst, byte(l.state), byte(l.resumes())), string(l.packed))
 	dst = appendUvarints(dst, uint64(l.port), uint64(l.ttl), l.revision, uint64(l.born))
 	dst = binary.AppendVarint(dst, l.granted)
+	if l.marks&pinged != 0 {
+		dst = s.appendPingRecord(dst, l)
+	}
 	if c := s.locks.contenders[l.epoch]; c != nil {
 		dst = binary.AppendUvarint(dst, uint64(c.limit))
 	}
@@ -328,7 +331,8 @@ type leaseRecord struct {
 	revision    uint64
 	born        moment
 	granted     int64
-	lockLimit   uint32 // 0 unless the lease contends for a lock
+	ping        pingRecord // with Spec.Pinged
+	lockLimit   uint32     // 0 unless the lease contends for a lock
 }
 
 func (r *reader) leaseRecord() leaseRecord {
@@ -338,6 +342,9 @@ func (r *reader) leaseRecord() leaseRecord {
 	l.spec = inner.details()
 	l.spec.Port, l.ttl, l.revision = r.uvarint16(), r.uvarint32(), r.uvarint()
 	l.born, l.granted = moment(r.uvarint()), r.varint()
+	if l.spec.Pinged {
+		l.ping = r.pingRecord()
+	}
 	if len(r.data) > 0 {
 		l.lockLimit = r.lockLimit()
 	}

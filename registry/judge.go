@@ -86,7 +86,7 @@ func (d *Deadlines) decideSuspect(slot uint32, suspect Suspect, s *judgement) {
 	case at > s.now:
 		d.scheduleCheck(slot, at)
 	case suspect.Heard && !(planted && d.faults.NoWaitingCheck), d.sharesHold(slot, s.now):
-		d.scheduleCheck(slot, s.now+max(tickMS, LeaseTime(ttl/2)))
+		d.scheduleCheck(slot, s.now+d.recheckAfter(slot, ttl))
 	case d.guard.protects(slot):
 		d.guard.due = append(d.guard.due, slot)
 	case s.decided >= s.limit:
@@ -155,7 +155,7 @@ func (d *Deadlines) newBurial(slot uint32, s *judgement) Burial {
 // lastRenewal returns when a lease was granted, renewed or loaded here.
 func (d *Deadlines) lastRenewal(slot uint32) LeaseTime {
 	_, _, ttl := d.leases(slot)
-	return *d.deadline(slot) - LeaseTime(ttl)
+	return d.deadlineAt(slot, d.now()) - LeaseTime(ttl)
 }
 
 // silentFor returns the time since the last renewal of a lease. It is for the certificate

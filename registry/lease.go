@@ -225,6 +225,7 @@ const (
 	tied                     // only for a lease: its Spec has ties; see hasTies
 	child                    // only for a lease: it has a parent
 	follows                  // only for a lease: it is a child without a TTL of its own
+	pinged                   // only for a lease: see Spec.Pinged
 )
 
 // The slab grows by chunks of this size, so that leases are never copied.

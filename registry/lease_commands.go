@@ -166,6 +166,9 @@ func (s *State) addLease(c *Grant, epoch, replaced uint64) *Lease {
 		revision: s.revision, born: s.entry.moment, ttl: c.TTL, marks: c.Spec.tieMarks(),
 		port: c.Spec.Port, state: state, box: s.mail.mailboxNumber(c.NS, c.ID),
 	}
+	if c.Spec.Pinged {
+		s.pingedAt[epoch] = s.clusterMS
+	}
 	s.groups.countLease(c.NS, c.Spec.Service, s.leases.at(slot))
 	s.indexLease(slot)
 	s.indexTies(s.leases.at(slot))
@@ -390,7 +393,7 @@ func (s *State) rewriteLease(slot uint32, to *Lease) {
 	l.packed = pack(to.ID, l.packed.origin(), &to.Spec)
 	l.marks = l.marks&^tied | to.Spec.tieMarks()
 	l.setState(to.State, to.Resumes)
-	l.port, l.revision = to.Spec.Port, s.revision
+	l.port, l.ttl, l.revision = to.Spec.Port, to.TTL, s.revision
 	s.postings.addLease(slot)
 	s.sum += s.digestLease(l)
 	s.markLeaseChanged(slot)

@@ -45,6 +45,7 @@ func (s *State) removeLease(slot uint32) {
 	s.markGroupChanged(l.group)
 	s.image.recordLost(KindLease, l.epoch, l.marks)
 	s.sum -= s.digestLease(l) + l.digestBeats()
+	delete(s.pingedAt, l.epoch)
 	s.postings.removeLease(slot)
 	s.unindexTies(l)
 	s.families.unsettle(l.epoch)

@@ -201,7 +201,7 @@ func (s *State) holdLease(c *Hold, b Burial) bool {
 	}
 	l := s.leases.at(slot)
 	name := s.groups.at(l.group).name()
-	if l.seq != b.Seq || l.state == Held || l.marks&child != 0 || name.ns != c.NS || c.Service != "" && name.service != c.Service {
+	if l.seq != b.Seq || l.state == Held || l.marks&(child|pinged) != 0 || name.ns != c.NS || c.Service != "" && name.service != c.Service {
 		return false
 	}
 	if h := s.holdOf(name); h == nil {

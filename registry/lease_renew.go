@@ -139,6 +139,8 @@ func (s *State) applyBeat(slot uint32, seq uint64) BeatResult {
 	switch {
 	case l.born > s.entry.moment: // only in a replay
 		return BeatResult{Code: NotFound}
+	case l.marks&pinged != 0:
+		return BeatResult{Code: NeedsPing}
 	case seq > l.seq && seq-l.seq <= MaxJump:
 		s.recordRenewal(l, seq)
 		s.timer.renewLease(slot, l.ttl)

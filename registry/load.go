@@ -222,6 +222,9 @@ func (s *State) loadLease(epoch uint64, r *reader) error {
 		revision: v.revision, born: v.born, ttl: v.ttl, port: v.spec.Port, marks: stored | v.spec.tieMarks(),
 	}
 	s.leases.at(slot).setState(v.state, v.resumes)
+	if v.spec.Pinged {
+		s.loadPingRecord(s.leases.at(slot), v.ping)
+	}
 	s.groups.countLease(v.ns, v.service, s.leases.at(slot))
 	if v.lockLimit > 0 {
 		s.replay.contenders = append(s.replay.contenders, &contender{epoch: epoch, limit: v.lockLimit, revision: v.revision})
@@ -267,7 +270,7 @@ const renewalSize = 20
 const renewalsRules = 2
 
 // Renewals packs the fields that renewals change, as of the current index: epoch, seq,
-// number of renewals and time of the last one, for every lease that was ever renewed. Save
+// number of renewals and time of the last one, for every lease that ever had a heartbeat. Save
 // them in one transaction with a Flush, or after a Flush of the same index, since packed
 // renewals must not be newer than the image.
 func (s *State) Renewals() []byte {
@@ -280,7 +283,7 @@ func (s *State) Renewals() []byte {
 	dst = binary.AppendUvarint(dst, s.index)
 	dst = binary.AppendVarint(dst, s.wall)
 	s.leases.each(func(_ uint32, l *lease) {
-		if l.renewals > 0 {
+		if l.renewals > 0 && l.marks&pinged == 0 {
 			dst = binary.AppendUvarint(dst, l.epoch)
 			dst = binary.AppendUvarint(dst, l.seq)
 			dst = binary.AppendUvarint(dst, l.missed())

@@ -123,10 +123,10 @@ func (g *guard) serviceOf(slot uint32) serviceName {
 
 // protects tells whether a lease belongs to a protected scope. A contender never does: once it
 // is overdue it has stopped working, and holding it would only stall its lock. Nor does a child,
-// which is held with its parent.
+// which is held with its parent, or a pinged lease: jobs that run at the same hour also die together.
 func (g *guard) protects(slot uint32) bool {
 	l := g.state.leases.at(slot)
-	return len(g.scopes) > 0 && g.scopeOf(g.serviceOf(slot)) != nil && g.state.locks.contenders[l.epoch] == nil && l.marks&child == 0
+	return len(g.scopes) > 0 && g.scopeOf(g.serviceOf(slot)) != nil && g.state.locks.contenders[l.epoch] == nil && l.marks&(child|pinged) == 0
 }
 
 // decisionPending tells whether an earlier decision has not been applied yet. Until then the
@@ -162,7 +162,7 @@ func (g *guard) countScope(s *scope, now LeaseTime, clusterMS uint64) {
 
 // countLeases returns how many live leases a scope has, and how many of them are held. The
 // scope of a namespace does not include services that have a scope of their own, nor contenders.
-// Children belong to no scope.
+// Children and pinged leases belong to no scope.
 func (g *guard) countLeases(s *scope) (living, held int) {
 	living, held = g.state.groups.countOf(s.scope())
 	if s.Service != "" {
@@ -210,7 +210,7 @@ func (g *guard) noteApplied(e *Entry, out *Outcome) {
 		return
 	}
 	for i := range out.Events {
-		if ev := &out.Events[i]; ev.Type == EventExpired && !ev.Before.Spec.IsChild() && !slices.Contains(out.Locks, Identity{ev.NS, ev.ID}) {
+		if ev := &out.Events[i]; ev.Type == EventExpired && !ev.Before.Spec.IsChild() && !ev.Before.Spec.Pinged && !slices.Contains(out.Locks, Identity{ev.NS, ev.ID}) {
 			if s := g.scopeOf(serviceName{ev.NS, ev.Service}); s != nil {
 				s.expired.add(g.state.clusterMS)
 			}

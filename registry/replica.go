@@ -34,6 +34,9 @@ func (r *Replica) Apply(at Position, e *Entry, mono time.Duration) Outcome {
 	d.present = d.read(mono)
 	r.version.applied++
 	fresh := at.Index > r.index
+	if fresh {
+		d.lastEntry = d.present
+	}
 	out := r.apply(at, e)
 	if fresh {
 		r.applied = d.clock.read(mono)
@@ -61,13 +64,13 @@ func (r *Replica) noteServes(e *Entry, out *Outcome) {
 	}
 }
 
-// Loaded ends a load, see State.Loaded. Every lease then has a fresh TTL.
+// Loaded ends a load, see State.Loaded. Every lease that is not pinged then has a fresh TTL.
 func (r *Replica) Loaded() error {
 	if err := r.State.Loaded(); err != nil {
 		return fmt.Errorf("replica: %w", err)
 	}
 	r.leases.each(func(slot uint32, l *lease) { r.deadlines.startLoaded(slot, l.ttl) })
-	r.applied = r.deadlines.clock.now
+	r.applied, r.deadlines.lastEntry = r.deadlines.clock.now, r.deadlines.now()
 	return nil
 }
 

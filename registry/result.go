@@ -30,12 +30,13 @@ const (
 	Locked                 // the lock has no free slot for the contender
 	NoLock                 // the lease contends for no lock
 	NoParent               // the parent of a Grant is not live: see State.WhyNotLive
-	BadParent              // the parent of a Grant is a child, or has the id of the Grant
+	BadParent              // the parent of a Grant is a child or pinged, or has the id of the Grant
 	OverOwnerLimit         // a Grant beyond Grant.OwnerLimit or MaxDevices
 	TooMuchMeta            // a MetaMerge beyond MaxMetaPairs
 	SenderFull             // the sender of a Deliver has used its share of what may wait for the owner
 	TooManyRecipients      // a Deliver beyond MaxRecipients or MaxRecipientLeases
 	Busy                   // the entry of a Deliver has copied too many messages; a later one may accept it
+	NeedsPing              // a heartbeat for a pinged lease
 )
 
 // MaxJump is the most by which a seq may exceed the last one.

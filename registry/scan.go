@@ -13,7 +13,8 @@ const (
 	mailboxScanStep = 512
 )
 
-// SilentLease is a lease that was not renewed for more than half its TTL.
+// SilentLease is a lease that was not renewed for more than half its TTL, or for all of it if
+// the lease is pinged.
 type SilentLease struct {
 	NS, ID      string
 	Epoch       uint64
@@ -22,8 +23,7 @@ type SilentLease struct {
 }
 
 // ScanSilent appends the silent leases of one step to found, except for held ones and children
-// that need no heartbeats. It
-// returns the position after the step, and whether another step follows.
+// that need no heartbeats. It returns the position after the step, and whether another step follows.
 func (r *Replica) ScanSilent(from int, mono time.Duration, found []SilentLease) (_ []SilentLease, next int, more bool) {
 	end, now := len(r.leases.chunks)*chunkSize, r.deadlines.read(mono)
 	next = min(from+leaseScanStep, end)
@@ -32,7 +32,7 @@ func (r *Replica) ScanSilent(from int, mono time.Duration, found []SilentLease) 
 		if l.epoch == 0 || l.state == Held || l.marks&follows != 0 {
 			continue
 		}
-		if remaining := r.deadlines.remainingFrom(slot, now); 2*remaining < int64(l.ttl) {
+		if remaining := r.deadlines.remainingFrom(slot, now); remaining < 0 || 2*remaining < int64(l.ttl) && l.marks&pinged == 0 {
 			found = append(found, SilentLease{r.groups.at(l.group).ns.name, l.packed.id(), l.epoch, l.ttl, remaining})
 		}
 	}

@@ -27,6 +27,7 @@ type State struct {
 	epochs       table // live leases by epoch
 	ids          table // live leases by namespace and id
 	idSeed       maphash.Seed
+	pingedAt     map[uint64]uint64 // by epoch: cluster time of the last ping of each live pinged lease
 	groups       *groups
 	postings     *index
 	certificates *certificates
@@ -102,6 +103,7 @@ func newState() *State {
 	s.policy.tokens = make(map[string]*keptToken)
 	s.policy.ticketKeys = make(map[string][]TicketKey)
 	s.bindings = make(map[string]int)
+	s.pingedAt = make(map[uint64]uint64)
 	s.image.init()
 	s.setRetention(Retention{})
 	return s
@@ -250,6 +252,9 @@ func (s *State) digestLease(l *lease) uint64 {
 	h := mixString(mixString(l.epoch, g.ns.name), g.service)
 	h = mixString(h, string(l.packed))
 	h = mix(mix(h, uint64(l.granted)), l.revision)
+	if l.marks&pinged != 0 {
+		h = mix(h, s.pingedAt[l.epoch])
+	}
 	return mix(h, uint64(l.ttl)<<32|uint64(l.port)<<8|uint64(l.resumes())<<4|uint64(l.state))
 }
 

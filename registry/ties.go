@@ -35,7 +35,8 @@ func (s *Spec) hasTies() bool {
 
 // tieMarks returns the marks by which a live lease tells its ties without being unpacked.
 func (s *Spec) tieMarks() mark {
-	return mark(boolBit(s.hasTies(), byte(tied)) | boolBit(s.IsChild(), byte(child)) | boolBit(s.IsChild() && !s.Parent.OwnTTL, byte(follows)))
+	return mark(boolBit(s.hasTies(), byte(tied)) | boolBit(s.IsChild(), byte(child)) |
+		boolBit(s.IsChild() && !s.Parent.OwnTTL, byte(follows)) | boolBit(s.Pinged, byte(pinged)))
 }
 
 // Bits that begin the encoded ties. They must stay below 0x80, since a cutter reads them as a uvarint.
@@ -148,7 +149,7 @@ func (s *State) resolveTies(c Grant) (*Grant, Code) {
 			return nil, NoParent
 		}
 		parent := s.leases.at(slot)
-		if parent.marks&child != 0 || p.ID == c.ID {
+		if parent.marks&(child|pinged) != 0 || p.ID == c.ID {
 			return nil, BadParent
 		}
 		owner := parent.ties().Owner

@@ -1,0 +1,79 @@
+package registry
+
+import "github.com/google/btree"
+
+// The deadline of a pinged lease is in cluster time, which every replica knows, so that neither a
+// new leader nor a restart gives it a fresh TTL. Cluster time and the judge's time drift apart: a
+// replica that catches up applies hours in a second. So the lease waits in a tree that is ordered by
+// cluster time, and enters the wheel only when its deadline has passed.
+
+// pingGraceMS is the most time that a pinged lease gets after a failover or a stall.
+const pingGraceMS = 60_000
+
+// pingDeadline is the deadline of a pinged lease, in cluster time.
+type pingDeadline struct {
+	at   LeaseTime
+	slot uint32
+}
+
+func newPingDeadlines() *btree.BTreeG[pingDeadline] {
+	const degree = 16
+	return btree.NewG(degree, func(a, b pingDeadline) bool { return a.at < b.at || a.at == b.at && a.slot < b.slot })
+}
+
+func (d *Deadlines) isPinged(slot uint32) bool {
+	return d.guard.state.leases.at(slot).marks&pinged != 0
+}
+
+func (d *Deadlines) startPinged(slot, ttl uint32) {
+	s := d.guard.state
+	at := LeaseTime(s.pingedAt[s.leases.at(slot).epoch]) + LeaseTime(ttl)
+	*d.deadline(slot) = at
+	d.pings.ReplaceOrInsert(pingDeadline{at, slot})
+}
+
+// clusterTime estimates the cluster time at a reading of the judge's time. On the leader the
+// estimate is never ahead, since an entry is applied after it got its time.
+func (d *Deadlines) clusterTime(now LeaseTime) LeaseTime {
+	return LeaseTime(d.guard.state.clusterMS) + min(now-d.lastEntry, aheadMax)
+}
+
+// deadlineAt returns the deadline of any lease in the judge's time, as of a reading of that time.
+// It changes nothing.
+func (d *Deadlines) deadlineAt(slot uint32, now LeaseTime) LeaseTime {
+	at := d.at[slot>>deadBits][slot%deadChunk]
+	if d.isPinged(slot) {
+		return now + at - d.clusterTime(now)
+	}
+	return at
+}
+
+// scheduleOverduePings moves pinged leases that are past their deadline to the wheel. Its work is bounded.
+func (d *Deadlines) scheduleOverduePings() {
+	now := d.now()
+	for range dueWork {
+		first, some := d.pings.Min()
+		if !some || first.at > d.clusterTime(now) {
+			return
+		}
+		d.pings.DeleteMin()
+		d.scheduleCheck(first.slot, now)
+	}
+}
+
+// pingBurialTime is burialTime for a pinged lease. After a failover or a stall, a job that retries
+// its ping gets a grace of 3T/4, at most pingGraceMS. However many there are, the lease is due two
+// such periods after its deadline.
+func (d *Deadlines) pingBurialTime(slot, ttl uint32) LeaseTime {
+	deadline, grace := d.deadlineAt(slot, d.now()), min(LeaseTime(ttl)*3/4, pingGraceMS)
+	resumed := max(d.role.since, d.pauses.graceFrom)
+	return max(deadline+margin(ttl), min(resumed+grace, deadline+2*grace))
+}
+
+// recheckAfter returns the time until an overdue lease that is not buried now is checked again.
+func (d *Deadlines) recheckAfter(slot, ttl uint32) LeaseTime {
+	if d.isPinged(slot) { // a new leader does not wait 3T/4 for it
+		return repeatMS
+	}
+	return max(tickMS, LeaseTime(ttl/2))
+}
