@@ -35,6 +35,7 @@ const (
 	optionalBody                 // none at all is an empty object
 	requiredBody
 	queryBody // none, or an object with parameters that are too long for the query
+	anyBody   // of any type and size; it is read and discarded
 )
 
 // hotKind is the kind of a request that package loop can serve.
@@ -129,6 +130,10 @@ func (s *Server) routeTable() []Route {
 		{
 			Method: http.MethodPost, Path: wire.PathLeases + slashID + "/heartbeat", operation: access.OpRenew, Kind: Write,
 			Query: inNS, Body: requiredBody, Loop: hotHeartbeat, Renews: true, id: params.IsID, tickets: ownID, handle: s.leases.PostHeartbeat,
+		},
+		{
+			Method: http.MethodPost, Path: wire.PathLeases + slashID + "/ping", operation: access.OpRegister, Kind: Write,
+			Query: slices.Concat(inNS, params.OfPing), Body: anyBody, id: params.IsID, handle: s.leases.PostPing,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathHeartbeats, operation: access.OpRenewBatch, Kind: Write,

@@ -63,6 +63,7 @@ var routeRows = []accessRow{
 	{"DELETE /v1/leases/{id}?ns=shop&epoch={epoch}", "", holderRoles, ownID, 200},
 	{"DELETE /v1/leases/{id}?ns=shop&evict=true", "", operatorRoles, ownID, 200},
 	{"POST /v1/leases/{id}/heartbeat?ns=shop", `{"epoch":{epoch},"seq":1}`, holderRoles, ownID, 200},
+	{"POST /v1/leases/{id}/ping?ns=shop", "", holderRoles, ownID, 409}, // the lease was registered with an epoch
 	{"POST /v1/heartbeats?ns=shop", `{"beats":[[{epoch},1]]}`, gatewayRoles, ownID, 200},
 	{"POST /v1/registrations?ns=shop", `{"leases":[{"id":"{id}"}]}`, holderRoles, ownID, 200},
 

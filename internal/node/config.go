@@ -61,6 +61,7 @@ type Config struct {
 	Consul Consul
 
 	MinTTL, MaxTTL, DefaultTTL time.Duration // of leases
+	MaxPingTTL                 time.Duration // of pinged leases, in place of MaxTTL
 	MaxBody                    int64         // largest body of a request, in bytes
 
 	CertificateAge time.Duration // how long end records are kept, in cluster time

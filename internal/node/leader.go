@@ -33,6 +33,7 @@ type leader struct {
 	log       *ownLog
 	proposing bool      // a Serve is proposed and not applied yet
 	served    bool      // the Serve was applied: this node judges leases and takes writes
+	began     time.Time // when it was applied
 	checked   time.Time // when the last Check was proposed
 	holding   bool      // the last tick held leases instead of ending them
 
@@ -148,7 +149,7 @@ func (n *Node) beginService(lead *leader, done serveDone) {
 	if !ok || term != lead.term {
 		return
 	}
-	lead.served, lead.checked = true, time.Now()
+	lead.served, lead.began, lead.checked = true, time.Now(), time.Now()
 	n.metrics.servingSince.Store(new(time.Now()))
 	n.serving.Store(lead.term)
 	n.route.useOwnLog(lead.log)
@@ -173,7 +174,7 @@ func (n *Node) tickJudge(lead *leader) {
 		if judging {
 			suspended = r.ObserveCommits(mono, pending)
 			suspects = r.Suspects(mono, maxJudged)
-			due.held, checkIn = r.Held(), checkInterval(r, mono)
+			due.held, checkIn = r.Held(), checkInterval(r, mono, time.Since(lead.began))
 		}
 	})
 	if stall > 0 {
@@ -214,12 +215,18 @@ func (n *Node) decideSuspects(suspects []registry.Suspect, due *decisions) {
 }
 
 // checkInterval returns the time between two Checks. It is short while work waits for an entry.
-func checkInterval(r *registry.Replica, mono time.Duration) time.Duration {
+//
+// Cluster time loses the time between the last entry of a term and the first of the next. So for
+// pinged leases the interval grows with the time that the leader has served: otherwise they would
+// never age under leaders that last less than checkEvery.
+func checkInterval(r *registry.Replica, mono, served time.Duration) time.Duration {
 	switch {
 	case r.Cascading():
 		return checkCascade
 	case r.Overdue(mono):
 		return checkOverdue
+	case r.HasPinged():
+		return min(max(checkOverdue, served/5), checkEvery)
 	}
 	return checkEvery
 }

@@ -280,7 +280,7 @@ func (n *Node) openAPI() error {
 		Node:    n,
 		Version: n.cfg.Version,
 		Limits: api.Limits{
-			MaxBody: n.cfg.MaxBody, MinTTL: n.cfg.MinTTL, MaxTTL: n.cfg.MaxTTL, DefaultTTL: n.cfg.DefaultTTL,
+			MaxBody: n.cfg.MaxBody, MinTTL: n.cfg.MinTTL, MaxTTL: n.cfg.MaxTTL, DefaultTTL: n.cfg.DefaultTTL, MaxPingTTL: n.cfg.MaxPingTTL,
 			MaxMessage: n.cfg.Mail.MaxMessage, Watches: n.cfg.MaxWatches, Sessions: n.cfg.MaxSessions,
 			NamespaceWatches: n.cfg.Quotas.Watches, TenantShare: n.cfg.Quotas.TenantShare,
 			OwnerLeases: n.cfg.Owners.Leases, OwnerSessions: n.cfg.Owners.Sessions, OwnerWatches: n.cfg.Owners.Watches,

@@ -110,10 +110,16 @@ func (n *Node) awaitApplied(ctx context.Context, commit collector.Commit) error 
 // the voters have room on their disks. Renewals, acks and ends of leases go on. The disk
 // of this node alone is no reason: it gets what other nodes accept, too.
 func (n *Node) checkDiskRoom(cmd registry.Command) error {
-	if registry.GrowsState(cmd) && (n.refusing.Load() || n.leaderFull.Load()) {
+	if registry.GrowsState(cmd) && (n.refusing.Load() || n.leaderFull.Load()) && !n.renewsByPing(cmd) {
 		return api.ErrDiskFull
 	}
 	return nil
+}
+
+// renewsByPing reports whether a command is a ping for a lease that this replica has.
+func (n *Node) renewsByPing(cmd registry.Command) bool {
+	c, ok := cmd.(*registry.Ping)
+	return ok && readReplica(n, func(r *registry.Replica) bool { return r.IsPinged(c.NS, c.ID) })
 }
 
 // toAPIError maps errors of the collector to those of the API.

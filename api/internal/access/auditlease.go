@@ -91,3 +91,16 @@ func (g *Guard) AuditGrant(who Caller, cmd *registry.Grant, result *registry.Res
 		g.AuditLease(who, "replace", cmd.NS, cmd.ID, replaced, err)
 	}
 }
+
+// AuditPing records a ping that ended a lease, or that failed with err and may still end one, as a
+// leave or a registration is recorded.
+func (g *Guard) AuditPing(who Caller, cmd *registry.Ping, result *registry.Result, err error) {
+	switch {
+	case !cmd.Failed:
+		g.AuditGrant(who, &registry.Grant{NS: cmd.NS, ID: cmd.ID, IfAbsent: true}, result, err)
+	case err != nil:
+		g.AuditLease(who, "leave", cmd.NS, cmd.ID, 0, err, "failed", true)
+	case result.Code == registry.OK:
+		g.AuditLease(who, "leave", cmd.NS, cmd.ID, result.Certificate.Epoch, nil, "failed", true)
+	}
+}

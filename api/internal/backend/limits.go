@@ -16,6 +16,7 @@ type Limits struct {
 	NamespaceWatches           int           // open at once in one namespace, those of sessions included; no limit
 	Sessions                   int           // open at once; 20,000
 	MinTTL, MaxTTL, DefaultTTL time.Duration // whole milliseconds; 500 ms, 24 h, 10 s
+	MaxPingTTL                 time.Duration // of pinged leases, in place of MaxTTL; 40 days
 	// TenantShare is the percentage of each pool, such as Sessions, that one tenant may hold; 100
 	// is no limit. A tenant is all tokens that are bound to the same namespaces, or one token
 	// that is bound to none. By default it is DefaultTenantShare if a namespace quota is set and
@@ -58,9 +59,13 @@ func CompleteLimits(l Limits) (Limits, error) {
 	l.OwnerWatches = cmp.Or(l.OwnerWatches, DefaultOwnerWatches)
 	l.MinTTL = cmp.Or(l.MinTTL, wire.MinTTL)
 	l.MaxTTL = cmp.Or(l.MaxTTL, wire.MaxTTL)
+	l.MaxPingTTL = cmp.Or(l.MaxPingTTL, max(wire.MaxPingTTL, l.MinTTL))
 	l.DefaultTTL = cmp.Or(l.DefaultTTL, min(max(wire.DefaultTTL, l.MinTTL), l.MaxTTL))
 	if l.MaxBody < 1 || l.Watches < 1 || l.Sessions < 1 || l.NamespaceWatches < 0 || l.MinTTL < time.Millisecond || l.DefaultTTL < l.MinTTL || l.MaxTTL < l.DefaultTTL || l.MaxTTL > longestTTL {
 		return l, fmt.Errorf("limits %+v: want a positive body, watches, sessions, and 1ms <= min <= default <= max <= %v", l, longestTTL)
+	}
+	if l.MaxPingTTL < l.MinTTL || l.MaxPingTTL > longestTTL {
+		return l, fmt.Errorf("limits: a longest TTL of pings of %v: want %v to %v", l.MaxPingTTL, l.MinTTL, longestTTL)
 	}
 	if l.TenantShare < 0 || l.TenantShare > 100 {
 		return l, fmt.Errorf("limits: a tenant share of %d: want a percentage from 1 to 100", l.TenantShare)

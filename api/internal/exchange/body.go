@@ -53,6 +53,15 @@ func (r *Request) ReadBody(room *Bodies, renews bool) error {
 	}
 }
 
+// maxDiscarded is how many bytes DiscardBody reads at most.
+const maxDiscarded = 64 << 20
+
+// DiscardBody reads the body without keeping it. Package http would close the connection after
+// 256 KiB, and a client that is still sending would report an error in place of the response.
+func (r *Request) DiscardBody() {
+	_, _ = io.CopyN(io.Discard, r.HTTP.Body, maxDiscarded) // the response does not depend on it
+}
+
 // growBody reserves n bytes in all for the body, and allocates them.
 func (r *Request) growBody(room *Bodies, n int64) error {
 	tenant, pool := r.Caller.Tenant(), room.shared(r.renews)

@@ -50,6 +50,8 @@ func (r *Refusal) Err() error {
 		return r.locked()
 	case registry.NoLock:
 		return Invalid("id", "%q contends for no lock: register it with the member lock", r.ID)
+	case registry.NeedsPing:
+		return Invalid("epoch", "%q is renewed by pings, not by heartbeats: use POST %s/{id}/ping, or rollcall ping", r.ID, wire.PathLeases)
 	case registry.Jump:
 		p := Invalid("seq", "seq is more than %d ahead of the last one accepted, %d", registry.MaxJump, r.Current)
 		p.CurrentSeq = &r.Current
@@ -63,7 +65,7 @@ func (r *Refusal) Err() error {
 			"namespace %q is over a quota: if it is new, bind a token to it or raise max-namespaces; "+
 				"otherwise end leases or acknowledge mail, or raise namespace-leases or namespace-mail-bytes", r.NS))
 	case registry.BadParent:
-		return Invalid("parent", "parent: want a lease that has another id and no parent itself")
+		return Invalid("parent", "parent: want a lease that has another id, has no parent itself, and is not renewed by pings")
 	case registry.OverOwnerLimit:
 		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
 			"the owner of %q has too many leases (owner-leases, for tickets) or %d devices: end some of them", r.ID, registry.MaxDevices))
@@ -145,5 +147,5 @@ func BeatCode(code registry.Code) wire.Code {
 	case registry.OverQuota, registry.OverOwnerLimit:
 		return wire.CodeQuotaExceeded
 	}
-	return wire.CodeInvalidRequest // registry.Jump
+	return wire.CodeInvalidRequest // registry.Jump, registry.NeedsPing
 }

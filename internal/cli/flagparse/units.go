@@ -10,6 +10,8 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/rollcall/rollcall/internal/duration"
 )
 
 var (
@@ -32,7 +34,7 @@ func AcceptUnits(cmd *cobra.Command) {
 		}
 		switch f.Value.Type() {
 		case "duration":
-			f.Value = &unitValue{f.Value, expandDays, errNotDuration}
+			f.Value = &unitValue{f.Value, duration.ExpandDays, errNotDuration}
 			if f.DefValue == "0s" {
 				f.DefValue = "0" // the only zero that pflag omits from the help of a custom type
 			}
@@ -74,27 +76,11 @@ func (v *unitValue) Set(text string) error {
 
 // Duration is time.ParseDuration with the further units d (24 hours) and w (7 days).
 func Duration(text string) (time.Duration, error) {
-	d, err := time.ParseDuration(expandDays(text))
+	d, err := duration.Parse(text)
 	if err != nil {
 		return 0, errNotDuration
 	}
 	return d, nil
-}
-
-var daysOrWeeks = regexp.MustCompile(`[0-9.]+[dw]`)
-
-// expandDays rewrites the days and weeks of a duration as hours.
-func expandDays(text string) string {
-	return daysOrWeeks.ReplaceAllStringFunc(strings.TrimSpace(text), func(part string) string {
-		days, err := strconv.ParseFloat(part[:len(part)-1], 64)
-		if err != nil {
-			return part
-		}
-		if strings.HasSuffix(part, "w") {
-			days *= 7
-		}
-		return strconv.FormatFloat(24*days, 'f', -1, 64) + "h"
-	})
 }
 
 // sizeWithUnit excludes 1,5GB and 65.536, whose separators mean different things in

@@ -1,0 +1,103 @@
+package params
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/duration"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Names of the query parameters that only a ping has.
+const (
+	pingTTL     = "ttl"
+	pingAddress = "address"
+	pingPort    = "port"
+	pingExit    = "exit"
+)
+
+// OfPing lists the query parameters that Query.Ping reads.
+var OfPing = []string{pingTTL, Service, pingAddress, pingPort, Tag, Meta, Failed, Reason, pingExit}
+
+// Ping reads the parameters of a ping. One that is left out keeps its value, and an empty one clears it.
+func (q *Query) Ping(ns, id string, limits backend.Limits) *registry.Ping {
+	c := &registry.Ping{
+		NS: ns, ID: id, TTL: q.pingTTL(limits),
+		DefaultTTL: milliseconds(min(max(wire.DefaultPingTTL, limits.MinTTL), limits.MaxPingTTL)),
+		Service:    optional(q.Text(Service, IsName), q.Values.Has(Service)),
+		Address:    optional(q.Text(pingAddress, isAddress), q.Values.Has(pingAddress)),
+		Port:       optional(uint16(0), q.Values.Has(pingPort)),
+		Tags:       optional(q.tagsInOrder(), q.Values.Has(Tag)),
+	}
+	if q.Values.Get(pingPort) != "" {
+		*c.Port = uint16(q.Integer(pingPort, 0, math.MaxUint16, 0))
+	}
+	for _, pair := range q.Meta() {
+		if pair.Value == "" {
+			c.Meta.Remove = append(c.Meta.Remove, pair.Key)
+		} else {
+			c.Meta.Set = append(c.Meta.Set, pair)
+		}
+	}
+	c.Failed, c.Reason = q.outcome()
+	return c
+}
+
+// pingTTL returns the TTL in milliseconds, or 0 if it is not given. A number without a unit is seconds.
+func (q *Query) pingTTL(limits backend.Limits) uint32 {
+	given, there := q.Get(pingTTL)
+	if !there {
+		return 0
+	}
+	text := given
+	if strings.Trim(text, "0123456789") == "" {
+		text += "s"
+	}
+	ttl, err := duration.Parse(text)
+	switch {
+	case err != nil:
+		q.Fail(pingTTL, "ttl %s: want a duration such as 90s, 10m, 25h or 8d", problem.Quote(given))
+	case ttl < limits.MinTTL || ttl > limits.MaxPingTTL:
+		q.Fail(pingTTL, "ttl %s: want %v to %v (this node's --min-ttl and --max-ping-ttl)", problem.Quote(given), limits.MinTTL, limits.MaxPingTTL)
+	}
+	return milliseconds(ttl + time.Millisecond - 1)
+}
+
+// tagsInOrder returns the tags in the order given, each once, as a registration keeps them.
+func (q *Query) tagsInOrder() []string {
+	tags, given := q.Tags(), q.Values[Tag]
+	if q.err == nil {
+		slices.SortFunc(tags, func(a, b string) int { return slices.Index(given, a) - slices.Index(given, b) })
+	}
+	return tags
+}
+
+// outcome returns whether a ping reports a failure, and why. A reason is cut instead of refused,
+// since the failure would be lost. With exit=0 it is ignored, so that one URL serves both outcomes.
+func (q *Query) outcome() (failed bool, reason string) {
+	text, saysFailed := q.Get(Failed)
+	if failed = text == "true"; saysFailed && !failed && text != "false" {
+		q.Fail(Failed, "failed %s: want true or false", problem.Quote(text))
+	}
+	reason = q.Values.Get(Reason)
+	text, saysExit := q.Get(pingExit)
+	switch code, err := strconv.ParseInt(text, 10, 64); {
+	case !saysExit && !saysFailed && reason != "":
+		q.Fail(Reason, "reason explains a failure: add failed=true, or exit with the job's exit code")
+	case saysExit && err != nil:
+		q.Fail(pingExit, "exit %s: want the job's exit code, such as 0 or 1; a shell replaces $? only outside single quotes", problem.Quote(text))
+	case code != 0:
+		failed, reason = true, strings.TrimSuffix(fmt.Sprintf("exit code %d: %s", code, reason), ": ")
+	}
+	if !failed {
+		return false, ""
+	}
+	return true, wire.FitReason(reason)
+}
