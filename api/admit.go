@@ -170,7 +170,7 @@ func pathParam(name, escaped string, ok params.Rule) (string, error) {
 
 // takeBody reads the body, and checks it against the row of the route.
 func (ep *endpoint) takeBody(r *exchange.Request, room *exchange.Bodies) error {
-	if ep.Body == noBody || ep.Body == queryBody || ep.Body == anyBody {
+	if ep.Body == noBody || ep.Body == queryBody {
 		return nil
 	}
 	if err := r.ReadBody(room, ep.Renews); err != nil {

@@ -35,7 +35,6 @@ const (
 	optionalBody                 // none at all is an empty object
 	requiredBody
 	queryBody // none, or an object with parameters that are too long for the query
-	anyBody   // of any type and size; it is read and discarded
 )
 
 // hotKind is the kind of a request that package loop can serve.
@@ -71,6 +70,7 @@ type Route struct {
 	Checked   bool        // load balancers may ask it with OPTIONS, too, which HAProxy does by default
 	Public    bool        // needs no token; any other route without a permission admits no token
 	id        params.Rule // of {id} in the path
+	discards  bool        // a body of any type and size is read and ignored
 	message   bool        // {msg} is in the path
 	filtered  bool        // the handler leaves out or refuses the ids that the caller's token does not cover
 	tickets   ticketRule
@@ -133,7 +133,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathLeases + slashID + "/ping", operation: access.OpRegister, Kind: Write,
-			Query: slices.Concat(inNS, params.OfPing), Body: anyBody, id: params.IsID, handle: s.leases.PostPing,
+			Query: slices.Concat(inNS, params.OfPing), discards: true, id: params.IsID, handle: s.leases.PostPing,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathHeartbeats, operation: access.OpRenewBatch, Kind: Write,

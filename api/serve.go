@@ -67,7 +67,7 @@ func (s *Server) serveRoute(ep *endpoint, w http.ResponseWriter, hr *http.Reques
 		}
 	}()
 	a, err := s.callHandler(ep, r, in)
-	if ep.Body == anyBody && !r.Refused {
+	if ep.discards && !r.Refused {
 		r.DiscardBody() // after the handler, so that a slow upload cannot lose the request
 	}
 	if ep.Kind == Read && !r.Refused {

@@ -3,6 +3,7 @@ package ops
 import (
 	"context"
 	"errors"
+	"net/http"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
@@ -44,6 +45,7 @@ func refusedPing(c *registry.Ping, result *registry.Result) error {
 	}
 	err := problem.OfResult(result, c.NS, c.ID, 0)
 	if p, ok := errors.AsType[*wire.Problem](err); ok && result.Code == registry.Taken {
+		p.Status = http.StatusConflict // a ping has no precondition that could fail
 		p.Detail += ", and its holder renews it with heartbeats: a ping does not change such a lease. Ping another id, or end that lease first"
 	}
 	return err

@@ -79,25 +79,20 @@ func (q *Query) tagsInOrder() []string {
 	return tags
 }
 
-// outcome returns whether a ping reports a failure, and why. A reason is cut instead of refused,
-// since the failure would be lost. With exit=0 it is ignored, so that one URL serves both outcomes.
+// outcome returns whether a ping reports a failure, and why. With exit=0 a reason is ignored, so that
+// one URL serves both outcomes.
 func (q *Query) outcome() (failed bool, reason string) {
-	text, saysFailed := q.Get(Failed)
-	if failed = text == "true"; saysFailed && !failed && text != "false" {
-		q.Fail(Failed, "failed %s: want true or false", problem.Quote(text))
+	text, there := q.Get(pingExit)
+	if !there {
+		return q.Failure()
 	}
-	reason = q.Values.Get(Reason)
-	text, saysExit := q.Get(pingExit)
 	switch code, err := strconv.ParseInt(text, 10, 64); {
-	case !saysExit && !saysFailed && reason != "":
-		q.Fail(Reason, "reason explains a failure: add failed=true, or exit with the job's exit code")
-	case saysExit && err != nil:
+	case q.Values.Has(Failed):
+		q.Fail(pingExit, "exit and failed are both given: want one of them")
+	case err != nil:
 		q.Fail(pingExit, "exit %s: want the job's exit code, such as 0 or 1; a shell replaces $? only outside single quotes", problem.Quote(text))
 	case code != 0:
-		failed, reason = true, strings.TrimSuffix(fmt.Sprintf("exit code %d: %s", code, reason), ": ")
+		return true, fitReason(strings.TrimSuffix(fmt.Sprintf("exit code %d: %s", code, q.Values.Get(Reason)), ": "))
 	}
-	if !failed {
-		return false, ""
-	}
-	return true, wire.FitReason(reason)
+	return false, ""
 }

@@ -1,5 +1,5 @@
-// Package lease holds the commands that change leases: run, lock, register, heartbeat, leave,
-// drain, meta and evict.
+// Package lease holds the commands that change leases: run, lock, register, heartbeat, ping,
+// leave, drain, meta and evict.
 package lease
 
 import (
@@ -26,7 +26,7 @@ import (
 
 // Commands returns the top-level commands of this package.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newRunCmd(), newLockCmd(), newRegisterCmd(), newHeartbeatCmd(), newLeaveCmd(), newDrainCmd(), newMetaCmd(), newEvictCmd()}
+	return []*cobra.Command{newRunCmd(), newLockCmd(), newRegisterCmd(), newHeartbeatCmd(), newPingCmd(), newLeaveCmd(), newDrainCmd(), newMetaCmd(), newEvictCmd()}
 }
 
 // registerCommand is rollcall register.

@@ -1,0 +1,65 @@
+package clientsdk
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// PingOptions are the options of [Client.Ping]. A field that is zero keeps the value of the
+// earlier pings.
+type PingOptions struct {
+	TTL     time.Duration // longest time until the next ping; wire.DefaultPingTTL for a new lease
+	Service string
+	Address string // HOST or HOST:PORT
+	Port    int
+	Tags    []string          // replace all tags; an empty slice that is not nil removes them
+	Meta    map[string]string // sets these keys and keeps the others; an empty value removes its key
+
+	// Failed reports that the job has failed, which ends the lease until the next ping.
+	Failed bool
+	Reason string // needs Failed; cut to wire.MaxReason bytes
+}
+
+// Ping registers or renews the lease of a job that runs now and then, without an epoch. It
+// returns the lease, which has a certificate after a failure. If the id has a lease that was
+// registered with an epoch, Ping changes nothing, and IsTaken is true for its error.
+//
+// A ping whose result is unknown is sent again, so a failure may be recorded twice.
+func (c *Client) Ping(ctx context.Context, id string, o PingOptions) (*wire.Lease, error) {
+	if id == "" {
+		return nil, errNoID
+	}
+	if err := c.checkUsable(); err != nil {
+		return nil, err
+	}
+	o.Address, o.Port = splitAddress(o.Address, o.Port)
+	o.Address = c.orOwnAddress(ctx, o.Address, o.Port, c.endpoints)
+	return callJSON[wire.Lease](ctx, c, call{method: http.MethodPost, path: leasePath(id) + "/ping", query: o.values(), repeat: true}, nil)
+}
+
+func (o *PingOptions) values() url.Values {
+	v := url.Values{}
+	set := func(name, value string, given bool) {
+		if given {
+			v.Set(name, value)
+		}
+	}
+	set("ttl", o.TTL.String(), o.TTL != 0)
+	set("service", o.Service, o.Service != "")
+	set("address", o.Address, o.Address != "")
+	set("port", strconv.Itoa(o.Port), o.Port != 0)
+	set("failed", "true", o.Failed)
+	set("reason", wire.FitReason(o.Reason), o.Reason != "")
+	if set("tag", "", o.Tags != nil); len(o.Tags) > 0 {
+		v["tag"] = o.Tags
+	}
+	for key, value := range o.Meta {
+		v.Set("meta."+key, value)
+	}
+	return v
+}
