@@ -2,10 +2,12 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -170,6 +172,9 @@ func (s *Server) openWatch(r *exchange.Request, q *watchQuery, limit int) (w *ht
 	if w.snapshot == nil {
 		err = w.readEvents(limit)
 	}
+	if err == nil && asked.Polled && q.View != watch.ViewCount {
+		err = w.catchUp(r.HTTP.Context())
+	}
 	s.Metrics.Watches.Inc()
 	return w, err
 }
@@ -206,6 +211,22 @@ func (w *httpWatch) readEvents(limit int) (err error) {
 	}
 	w.events, w.upTo, err = w.Next(limit)
 	return err
+}
+
+// catchUp adds events until the page of a long poll is full, or reaches the revision that the
+// replica has now. One read of the event log covers only a few revisions, and beside a busy
+// namespace most of them do not match.
+func (w *httpWatch) catchUp(ctx context.Context) error {
+	now, _ := w.server.Revisions()
+	for w.upTo < now && len(w.events) < maxPollEvents && w.Ready() {
+		runtime.Gosched() // renewals go first
+		earlier := w.events
+		if err := cmp.Or(ctx.Err(), w.readEvents(maxPollEvents-len(earlier))); err != nil {
+			return err
+		}
+		w.events = append(earlier, w.events...)
+	}
+	return nil
 }
 
 func (w *httpWatch) close() {
