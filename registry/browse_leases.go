@@ -38,7 +38,7 @@ type Selection struct {
 }
 
 // IDScan is an unfinished scan of the ids that have a lease or a kept end record. It sees every id
-// that has either from its first step to its last, and may see one twice that changes meanwhile.
+// that is selected from its first step to its last, and may see one twice that changes meanwhile.
 type IDScan struct {
 	Selection
 
@@ -58,15 +58,24 @@ func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 			found = append(found, b)
 		}
 	}
+	keepLease := func(l *lease) { keep(s.briefOfLease(l, &sc.spec), l.marks&child != 0) }
 	if !sc.liveDone {
 		if sc.began == 0 {
 			sc.began = s.revision
 		}
-		sc.liveDone = !s.stepLeases(sc, func(l *lease) { keep(s.briefOfLease(l, &sc.spec), l.marks&child != 0) })
+		sc.liveDone = !s.stepLeases(sc, keepLease)
 		return found, true
 	}
 	more = s.stepEnds(&sc.ends, func(c *certificate, isChild bool) {
-		if sc.selectsGroup(c.NS, c.Service) && s.isLastEnd(c, sc.began) {
+		if !sc.selectsGroup(c.NS, c.Service) {
+			return
+		}
+		slot, lives := s.findID(c.NS, c.ID)
+		switch {
+		case lives && s.leases.at(slot).epoch <= sc.began, s.certificates.newest(c.NS, c.ID) != c:
+		case lives: // it may have come too late to be seen among the leases
+			keepLease(s.leases.at(slot))
+		default:
 			keep(c.brief(), isChild)
 		}
 	})
@@ -98,15 +107,6 @@ func (s *State) stepLeases(sc *IDScan, visit func(*lease)) (more bool) {
 		return !more
 	})
 	return more
-}
-
-// isLastEnd reports whether an end record stands for its id: it is the newest one, and the id has
-// no lease that is older than the scan. A newer lease may have come too late to be seen.
-func (s *State) isLastEnd(c *certificate, began uint64) bool {
-	if slot, lives := s.findID(c.NS, c.ID); lives && s.leases.at(slot).epoch <= began {
-		return false
-	}
-	return c.Cause != CauseReplaced && s.certificates.newest(c.NS, c.ID) == c
 }
 
 func (sc *IDScan) selectsGroup(ns, service string) bool {

@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -90,7 +91,10 @@ func (b *Browser) GetEvents(ctx context.Context, r *exchange.Request) (exchange.
 	events := found.Events()
 	page := wire.Events{Events: make([]wire.Event, min(len(events), p.limit))}
 	for i := range page.Events {
-		page.Events[i] = render.Event(&events[i])
+		e := &page.Events[i]
+		if *e = render.Event(&events[i]); e.Lease == nil {
+			e.Owner = cmp.Or(e.Owner, e.Certificate.Owner) // for an event that was made from an end record
+		}
 	}
 	if len(events) > p.limit {
 		page.NextCursor = p.nextCursor(r, strconv.FormatUint(events[p.limit-1].Revision, 10))

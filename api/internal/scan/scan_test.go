@@ -1,0 +1,96 @@
+package scan
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
+	"github.com/rollcall/rollcall/registry"
+)
+
+func TestTopFindsThePageOfTheSortedList(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 2000 {
+		offset, limit, all := random.IntN(60), 1+random.IntN(20), make([]int, random.IntN(300))
+		top := NewTop(offset, limit, func(a, b *int) int { return cmp.Compare(*a, *b) })
+		for i := range all {
+			all[i] = random.IntN(100)
+			top.Add(all[i])
+		}
+		slices.Sort(all)
+		if got, want := top.Page(), all[min(offset, len(all)):min(offset+limit, len(all))]; !slices.Equal(got, want) {
+			t.Fatalf("offset %d of %d: got %v, want %v", offset, len(all), got, want)
+		}
+	}
+}
+
+func TestNumbersInNamesAreComparedByValue(t *testing.T) {
+	sorted := []string{"", "10.0.0.2", "10.0.0.11", "10.0.2.1", "web", "web-", "web-1", "web-1a", "web-2", "web-09", "web-10", "web-19", "web-100", "web-a"}
+	for i, a := range sorted {
+		for j, b := range sorted {
+			if got := CompareNatural(a, b); got != cmp.Compare(i, j) {
+				t.Errorf("%q and %q: %d", a, b, got)
+			}
+		}
+	}
+}
+
+func FuzzNaturalOrderIsTotal(f *testing.F) {
+	f.Add("a1", "a01", "a1-")
+	f.Add("9", "10", ":")
+	f.Fuzz(func(t *testing.T, a, b, c string) {
+		ab := CompareNatural(a, b)
+		if ab != -CompareNatural(b, a) || (ab == 0) != (a == b) || ab == CompareNatural(b, c) && ab != CompareNatural(a, c) {
+			t.Errorf("%q, %q and %q have no order", a, b, c)
+		}
+	})
+}
+
+func TestCancelledScanStopsAfterItsStep(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	seen := 0
+	err := NewGate().Run(ctx, backendtest.New(3000).View, func(s *Scan) {
+		s.EachID(registry.Selection{NS: "default"}, func(*registry.Brief) {
+			seen++
+			cancel()
+		})
+	})
+	if !errors.Is(err, context.Canceled) || seen != 1024 {
+		t.Errorf("%d ids, error %v", seen, err)
+	}
+}
+
+func TestScanSeesEveryIDThatChangesBetweenItsSteps(t *testing.T) {
+	const count = 3000
+	for _, ns := range []string{"default", ""} {
+		node, random := backendtest.New(count), rand.New(rand.NewPCG(3, 4))
+		change := func() {
+			for range 300 {
+				if g := backendtest.Grant(random.IntN(count)); random.IntN(2) == 0 {
+					node.Apply(g)
+				} else {
+					node.Apply(&registry.Evict{NS: g.NS, ID: g.ID})
+				}
+			}
+		}
+		for range 10 {
+			change()
+		}
+		seen := make(map[string]bool)
+		err := NewGate().Run(t.Context(), func(f func(*registry.Replica, time.Duration)) {
+			node.View(f)
+			change()
+		}, func(s *Scan) {
+			s.EachID(registry.Selection{NS: ns}, func(b *registry.Brief) { seen[b.ID] = true })
+		})
+		if err != nil || len(seen) != count {
+			t.Errorf("namespace %q: %d of %d ids, error %v", ns, len(seen), count, err)
+		}
+	}
+}
