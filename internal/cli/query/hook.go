@@ -17,11 +17,16 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/cli/webhook"
 )
 
 const (
 	// eventGap is the type of the event that this command makes when events were missed.
 	eventGap = "gap"
+
+	// onDied and onCritical are values of --on that select events of several types.
+	onDied     = "died"
+	onCritical = "critical"
 
 	// maxHookPause limits the pause between two tries, also if a receiver asks for more.
 	maxHookPause = time.Minute
@@ -32,12 +37,13 @@ const (
 )
 
 // hookEventTypes are the values of --on.
-var hookEventTypes = []string{"registered", "updated", "draining", "held", "released", "left", "expired", "evicted", "replaced", eventGap}
+var hookEventTypes = []string{"registered", "updated", "draining", "held", "released", "left", "expired", "evicted", "replaced", onDied, onCritical, eventGap}
 
 // hookFlags are the flags by which rollcall watch hands events to a command or a URL.
 type hookFlags struct {
 	on                       []string
 	command, post, statePath string
+	headerFile               string
 	timeout, pause           time.Duration
 	tries                    uint
 	skipFailed               bool
@@ -45,13 +51,15 @@ type hookFlags struct {
 
 func (h *hookFlags) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringSliceVar(&h.on, "on", nil, "only events of these types: "+strings.Join(hookEventTypes, ", ")+" (events were missed)")
+	f.StringSliceVar(&h.on, "on", nil, "only events of these types: "+strings.Join(hookEventTypes, ", ")+
+		" (events were missed); died means expired, evicted or left as failed")
 	f.StringVar(&h.command, "exec", "", "run this shell command for each event, with the event as JSON on standard input")
 	f.StringVar(&h.post, "post", "", "post each event as JSON to this URL; @FILE reads the URL from a file")
+	f.StringVar(&h.headerFile, "header-file", "", "add the headers in this file to each post, one NAME: VALUE per line")
 	f.StringVar(&h.statePath, "state", "", "save the position in this file, and resume from it after a restart")
 	f.DurationVar(&h.timeout, "hook-timeout", 30*time.Second, "timeout for each attempt of --exec or --post")
 	f.DurationVar(&h.pause, "retry-pause", time.Second, "delay after the first failed attempt; it doubles up to 1m")
-	f.UintVar(&h.tries, "tries", 10, "number of attempts per event before the command exits with 1; 0 means no limit")
+	f.UintVar(&h.tries, "tries", 10, "number of attempts per event before the command exits with 1; 0 means no limit, which is the default with --format")
 	f.BoolVar(&h.skipFailed, "skip-failed", false, "after the last attempt, continue with the next event instead of exiting")
 	command.AddPreRun(cmd, h.checkFlags)
 }
@@ -59,13 +67,19 @@ func (h *hookFlags) AddFlags(cmd *cobra.Command) {
 func (h *hookFlags) hasTarget() bool { return h.command != "" || h.post != "" }
 func (h *hookFlags) isUsed() bool    { return h.hasTarget() || len(h.on) > 0 || h.statePath != "" }
 
-func (h *hookFlags) wantsType(eventType string) bool {
-	return len(h.on) == 0 || slices.Contains(h.on, eventType)
+func (h *hookFlags) wantsEvent(e *wire.Event) bool {
+	return len(h.on) == 0 || slices.Contains(h.on, e.Type) ||
+		e.Certificate.Died() && slices.Contains(h.on, onDied) || turnsCritical(e) && slices.Contains(h.on, onCritical)
+}
+
+// turnsCritical reports whether a check has turned critical, or a lease has begun with such a check.
+func turnsCritical(e *wire.Event) bool {
+	return e.Lease != nil && e.Lease.Check != nil && (e.Type == "draining" || e.Type == "registered" || e.Type == "replaced")
 }
 
 func (h *hookFlags) checkFlags(cmd *cobra.Command) error {
 	h.on = command.TrimAll(h.on)
-	for name, value := range map[string]string{"on": strings.Join(h.on, ""), "exec": h.command, "post": h.post, "state": h.statePath} {
+	for name, value := range map[string]string{"on": strings.Join(h.on, ""), "exec": h.command, "post": h.post, "state": h.statePath, "header-file": h.headerFile} {
 		if cmd.Flags().Changed(name) && strings.TrimSpace(value) == "" {
 			return exit.Usagef("--%s is empty: give it a value, or leave it out", name)
 		}
@@ -83,6 +97,8 @@ func (h *hookFlags) checkFlags(cmd *cobra.Command) error {
 	switch {
 	case h.command != "" && h.post != "":
 		return exit.Usagef("--exec and --post exclude each other: run one watch for each")
+	case h.headerFile != "" && h.post == "":
+		return exit.Usagef("--header-file needs --post")
 	case h.timeout <= 0:
 		return exit.Usagef("--hook-timeout must be more than 0")
 	case h.pause <= 0 || h.pause > maxHookPause:
@@ -128,7 +144,7 @@ func (c *watchCommand) runHook(cmd *cobra.Command, r *command.Client, q clientsd
 	case h.command != "":
 		h.deliver = deliverToCommand(h.command, cmd.OutOrStdout(), h.errOut)
 	case h.post != "":
-		target, err := parsePostURL(h.post)
+		target, err := h.openTarget()
 		if err != nil {
 			return err
 		}
@@ -203,7 +219,7 @@ func (h *hookRunner) beginAt(ctx context.Context, revision uint64) error {
 
 // handleEvent delivers an event if it is wanted, and then moves the position past it.
 func (h *hookRunner) handleEvent(ctx context.Context, e *hookEvent) error {
-	wanted := e.Type != wire.EventBookmark && h.wantsType(e.Type)
+	wanted := e.Type != wire.EventBookmark && h.wantsEvent(&e.Event)
 	if wanted {
 		if err := h.deliverWithRetries(ctx, e); err != nil {
 			return err
@@ -243,8 +259,8 @@ func (h *hookRunner) deliverWithRetries(ctx context.Context, e *hookEvent) error
 				name, render.Times(uint64(try)), err, h.resumeFlag())
 		}
 		wait := pause
-		if refusal, ok := errors.AsType[*postRefusal](err); ok {
-			wait = max(wait, min(refusal.retryAfter, maxHookPause))
+		if refusal, ok := errors.AsType[*webhook.Refusal](err); ok {
+			wait = max(wait, min(refusal.RetryAfter, maxHookPause))
 		}
 		fmt.Fprintf(h.errOut, "rollcall: %s failed: %v; next try in %s\n", name, err, wait)
 		backoff.Sleep(ctx, wait)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/alert"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/textfile"
 )
@@ -23,6 +24,8 @@ type watchState struct {
 	Format   int     `json:"format"`
 	Filter   string  `json:"filter"`
 	Revision *uint64 `json:"revision"` // nil until the file exists
+
+	Alerts []*alert.Alert `json:"alerts,omitempty"` // of a watch with --format, as of Revision
 }
 
 // watchStateFile is a state file that this process has locked.
@@ -76,7 +79,7 @@ func openWatchState(path, filter string) (*watchStateFile, error) {
 }
 
 func (s *watchStateFile) readState(filter string) error {
-	content, err := textfile.Read(s.path, maxHookRead)
+	content, err := textfile.Read(s.path, textfile.MaxSize)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		s.watchState = watchState{Format: watchStateFormat, Filter: filter}
@@ -97,12 +100,15 @@ func (s *watchStateFile) saveRevision(revision uint64) error {
 	if s.Revision != nil && *s.Revision == revision {
 		return nil
 	}
-	next := s.watchState
-	next.Revision = &revision
-	if err := s.writeState(next); err != nil {
-		return fmt.Errorf("save revision %d in %s: %w", revision, s.path, err)
+	return s.saveAlerts(alert.State{Revision: &revision})
+}
+
+// saveAlerts is saveRevision with the alerts that belong to the revision.
+func (s *watchStateFile) saveAlerts(state alert.State) error {
+	if err := s.writeState(watchState{s.Format, s.Filter, state.Revision, state.Alerts}); err != nil {
+		return fmt.Errorf("save revision %d in %s: %w", *state.Revision, s.path, err)
 	}
-	s.watchState = next
+	s.Revision = state.Revision
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/webhook"
 )
 
 func TestHookPausesDoubleAndFollowRetryAfter(t *testing.T) {
@@ -23,7 +24,7 @@ func TestHookPausesDoubleAndFollowRetryAfter(t *testing.T) {
 			if len(pauses) > len(asked) {
 				return nil
 			}
-			return &postRefusal{retryAfter: asked[len(pauses)-1]}
+			return &webhook.Refusal{RetryAfter: asked[len(pauses)-1]}
 		}
 		if err := h.deliverWithRetries(t.Context(), &hookEvent{}); err != nil {
 			t.Fatal(err)
@@ -34,8 +35,9 @@ func TestHookPausesDoubleAndFollowRetryAfter(t *testing.T) {
 
 func TestHookRefusesWrongFlags(t *testing.T) {
 	clitest.StartFake(t, nil)
+	const slack = "--post http://127.0.0.1:0/hush --format slack "
 	for flags, want := range map[string]string{
-		"--on died":                           "want some of registered",
+		"--on dead":                           "want some of registered",
 		"--on ,":                              "--on is empty",
 		"--exec=":                             "--exec is empty",
 		"--exec true --post x":                "exclude each other",
@@ -45,7 +47,28 @@ func TestHookRefusesWrongFlags(t *testing.T) {
 		"--exec true --tries 0 --skip-failed": "needs a last try",
 		"--post hush":                         "want a URL",
 		"--post http:///hush%zz":              "want a URL",
-		"--state .":                           "want a regular file",
+		"--exec true --header-file x":         "needs --post",
+		"--post http://127.0.0.1:0 --header-file missing": "--header-file: open missing",
+		"--format slack": "--format needs --post",
+		"--post http://127.0.0.1:0 --format teams":                           "want alertmanager, slack or ntfy",
+		"--post http://127.0.0.1:0 --format=":                                "want alertmanager, slack or ntfy",
+		"--post http://127.0.0.1:0 --min-instances a=1":                      "--min-instances needs --format",
+		"--post http://127.0.0.1:0 --format ntfy":                            "URL of an ntfy topic",
+		"--post http://127.0.0.1:0/hush/api/v1/alerts --format alertmanager": "base URL",
+		slack + "--on left":                                                  "want some of died",
+		slack + "--view count":                                               "--view",
+		slack + "--min-instances 2":                                          "name the service",
+		slack + "--min-instances web=0":                                      "want N or SERVICE=N",
+		slack + "--min-instances =2":                                         "name the service",
+		slack + "--min-instances a/b=2":                                      "no name of a service",
+		slack + "--min-instances web=1,web=2":                                "twice",
+		slack + "web --min-instances db=2":                                   "sees only web",
+		slack + "--group-wait 0":                                             "--group-wait must",
+		slack + "--grace -1s":                                                "--grace must",
+		slack + "--forget-after 0":                                           "--forget-after must",
+		slack + "--label a-b=c":                                              "want NAME=VALUE",
+		slack + "--label id=c":                                               "sets id itself",
+		"--state .":                                                          "want a regular file",
 	} {
 		_, message := rollcall.Run(t, exit.Usage, strings.Fields("watch "+flags)...)
 		if !strings.Contains(message, want) || strings.Contains(message, "hush") {

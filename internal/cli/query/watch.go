@@ -23,6 +23,7 @@ type watchCommand struct {
 	owners, tags      []string
 	after             uint64
 	hook              hookFlags
+	alerts            alertFlags
 }
 
 func newWatchCmd() *cobra.Command {
@@ -39,11 +40,16 @@ the missed events, or was bootstrapped again, the command says so and starts ove
 leases and of owners in SERVICE, or in the namespace, whenever they change.
 
 With --exec or --post it delivers each event as JSON to a command or a URL, one at a time, and retries on failure.
-With --state it resumes after a restart where it stopped. These flags and --on omit the initial list of leases.`,
+With --state it resumes after a restart where it stopped. These flags and --on omit the initial list of leases.
+
+With --post and --format it sends alerts instead of events, to Alertmanager, Slack or ntfy: deaths, critical checks,
+services below --min-instances, and their recoveries. It groups what happens together, keeps trying while the receiver
+is down, and raises an alert when it cannot reach the cluster.`,
 		Example: "  rollcall watch web --tag eu\n  rollcall watch --id web-1 -o json\n  rollcall watch --after 3681569004873729\n" +
 			"  rollcall watch --view owners --owner ann,bob\n  rollcall watch lobby --view count\n" +
-			"  rollcall watch web --on expired,evicted,gap --exec ./page-me --state web.state",
-	}, c.watchRegistry, &c.hook)
+			"  rollcall watch web --on expired,evicted,gap --exec ./page-me --state web.state\n" +
+			"  rollcall watch --post @slack.url --format slack --min-instances web=3 --state alerts.state",
+	}, c.watchRegistry, &c.hook, &c.alerts)
 	f := cmd.Flags()
 	f.StringVar(&c.ids, "id", "", "only this id, or up to 1000 comma-separated ids")
 	f.StringSliceVar(&c.owners, "owner", nil, "only leases of these owners, up to 1000; comma-separated or repeated")
@@ -71,6 +77,9 @@ func (c *watchCommand) watchRegistry(cmd *cobra.Command, r *command.Client, args
 	}
 	if cmd.Flags().Changed("after") {
 		q.After = &c.after
+	}
+	if c.alerts.format != "" {
+		return c.runNotifier(cmd, r, q)
 	}
 	printChange := newChangePrinter(cmd.OutOrStdout(), c.Output).printChange
 	if c.hook.isUsed() {
