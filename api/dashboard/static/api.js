@@ -155,9 +155,10 @@ export async function request(path, options = {}) {
  * @param {AbortSignal} signal
  * @param {number} everyMs
  * @param {(signal: AbortSignal) => Promise<unknown>} task
+ * @param {{whileHidden?: boolean}} options whileHidden runs the task only while the tab is hidden instead
  */
-export function poll(signal, everyMs, task) {
-  let visible = new AbortController();
+export function poll(signal, everyMs, task, { whileHidden = false } = {}) {
+  let running = new AbortController();
   let timer = 0;
   /** @param {AbortSignal} turn */
   async function runTask(turn) {
@@ -171,11 +172,11 @@ export function poll(signal, everyMs, task) {
     timer = window.setTimeout(() => runTask(turn), everyMs);
   }
   function startOrStop() {
-    visible.abort();
+    running.abort();
     clearTimeout(timer);
-    if (document.hidden || signal.aborted) return;
-    visible = new AbortController();
-    runTask(visible.signal);
+    if (document.hidden !== whileHidden || signal.aborted) return;
+    running = new AbortController();
+    runTask(running.signal);
   }
   document.addEventListener('visibilitychange', startOrStop, { signal });
   signal.addEventListener('abort', startOrStop);

@@ -2,6 +2,7 @@
 // shown, why, and what to do.
 
 import { now } from './api.js';
+import { href } from './router.js';
 import { askForToken, currentTrouble, nodeName, store, unansweredSince } from './store.js';
 import { announce, html, nothing } from './ui.js';
 import { formatDuration, formatTime, joinWords } from './words.js';
@@ -10,7 +11,7 @@ import { formatDuration, formatTime, joinWords } from './words.js';
 
 const doctor = html`<code>rollcall doctor</code> says what is wrong.`;
 
-/** @type {Record<NonNullable<ReturnType<typeof currentTrouble>>, () => Report>} */
+/** @type {Record<import('./store.js').Trouble, () => Report>} */
 const REPORTS = {
   'no-quorum': reportNoQuorum,
   refused: reportRefusal,
@@ -29,6 +30,7 @@ const REPORTS = {
     ],
   }),
   behind: reportBehind,
+  'no-summary': reportNoSummary,
 };
 
 /** @type {string | null} */
@@ -48,6 +50,18 @@ export function troubleBand() {
     <p class="band-headline">${report.headline}</p>
     ${report.notes.map(([title, text]) => html`<p><b>${title}</b> ${text}</p>`)}
   </section>`;
+}
+
+/** @returns {Report} */
+function reportNoSummary() {
+  const { readAt = 0, error = null } = store.summary ?? {};
+  return {
+    headline: `${nodeName()} sends no summary of the services${readAt ? ` since ${formatTime(readAt)}` : ''}. Trying again.`,
+    notes: [
+      ['Services may be down.', error?.status ? `The last request failed: ${error.message}.` : 'The last request got no response.'],
+      ['Open the address of another node.', html`A proxy must pass <code>/v1/overview</code> and <code>/v1/instances</code>. ${doctor}`],
+    ],
+  };
 }
 
 /** @returns {Report} */
@@ -99,7 +113,7 @@ function reportRefusal() {
       headline: 'This token may not read this namespace.',
       notes: [[
         `It may read ${joinWords(allowed)}.`,
-        html`Change the namespace above, or <button type="button" class="link" @click=${askForToken}>use another token</button>.`,
+        html`<a href=${href('alive', '', allowed[0])}>Open ${allowed[0]}</a>, or <button type="button" class="link" @click=${askForToken}>use another token</button>.`,
       ]],
     };
   }

@@ -4,7 +4,7 @@ import { poll, request } from './api.js';
 import { bar } from './lines.js';
 import { Reading, stateShape, viewHead } from './parts.js';
 import { href } from './router.js';
-import { credentialsNote, curlCommand, rollcallCommand, snippet } from './snippets.js';
+import { credentialsNote, cronLine, curlCommand, rollcallCommand, snippet } from './snippets.js';
 import { shownState, store } from './store.js';
 import { contentWidth, html } from './ui.js';
 
@@ -21,9 +21,9 @@ const EXAMPLE_ID = 'hello';
 export function openConnect({ ns }, signal) {
   /** @type {Reading<{alive: Lease[]}>} */
   const example = new Reading();
-  poll(signal, 1000, (turn) => example.update(request('v1/alive', { query: { ns, id: EXAMPLE_ID }, signal: turn })));
+  poll(signal, 1000, (turn) => example.update(request('v1/alive', { query: { ns, prefix: EXAMPLE_ID, limit: 1 }, signal: turn })));
   return () => {
-    const lease = example.value?.alive[0];
+    const lease = example.value?.alive.find(({ id }) => id === EXAMPLE_ID);
     return connectView('Connect a process', lease && shownState(lease));
   };
 }
@@ -31,12 +31,13 @@ export function openConnect({ ns }, signal) {
 /**
  * @param {string} title
  * @param {string} [state] of the example's lease
- * @param {unknown} [remark] stands below the headline
+ * @param {unknown} [remark] begins the lead
+ * @param {unknown} [warnings] stand below the lead
  */
-export function connectView(title, state, remark = '') {
-  return html`${viewHead(title, html`${remark} Give something a lease and it appears on this line at once. No reload is needed.`)}
+export function connectView(title, state, remark = '', warnings = '') {
+  return html`${viewHead(title, html`${remark} Give something a lease and it appears here. No reload is needed.`)}${warnings}
     ${exampleLine(state)}
-    <div class="snippets">
+    <div class="snippets ways">
       ${snippet(
         'With curl, to try it',
         'Nobody renews it, so it lives for one TTL, 10\u00a0s by default. Then you can read here why it died.',
@@ -47,6 +48,11 @@ export function connectView(title, state, remark = '') {
         'Around a command',
         'The lease is renewed for exactly as long as the command runs. Put your server in the place of sleep.',
         rollcallCommand(`run --service web --id ${EXAMPLE_ID} \\\n  -- sleep 600`),
+      )}
+      ${snippet(
+        'From a crontab',
+        'Each run pings with its exit code. The job is dead when it fails, or when no ping comes for 25 hours.',
+        cronLine('0 3 * * * ./backup.sh', 'v1/leases/backup/ping', { ttl: '25h', service: 'cron' }),
       )}
       ${snippet('From Go', 'The client reads ROLLCALL_ADDR, renews the lease until the context ends, and finds another node by itself.', goExample())}
     </div>

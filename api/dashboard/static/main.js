@@ -12,11 +12,12 @@ import { openMail } from './mail.js';
 import { openNamespaces } from './namespaces.js';
 import { openOverview } from './overview.js';
 import { DEFAULT_NAMESPACE, currentRoute, href } from './router.js';
-import { openFind, openSearch } from './search.js';
+import { openSearch } from './search.js';
 import { openService } from './service.js';
-import { pageHeader, pageTitle, unfoldTools } from './shell.js';
+import { foldTools, pageHeader, unfoldTools } from './shell.js';
 import { showPrompt, store } from './store.js';
 import { startSync, stopSync } from './sync.js';
+import { showTitle } from './title.js';
 import { explainRefusal, tokenPrompt } from './token.js';
 import { html, isShortcut, mountPage, redraw, redrawAndFocus } from './ui.js';
 
@@ -45,6 +46,7 @@ let viewLifetime = new AbortController();
 let opened = null;
 
 function page() {
+  showTitle();
   if (store.prompt) return html`${pageHeader(route)}<main tabindex="-1">${tokenPrompt(useToken)}</main>`;
   return html`${pageHeader(route)}${troubleBand()}
     <main tabindex="-1">${opened?.demo?.()}${opened?.view() ?? html`<h1 class="soft">Asking the node…</h1>`}</main>`;
@@ -61,7 +63,6 @@ function openView() {
   viewLifetime = new AbortController();
   const { signal } = viewLifetime;
   opened = { view: VIEWS[route.view](route, signal), demo: store.node?.demo ? openDemo(signal) : null };
-  document.title = pageTitle(route);
 }
 
 /** @param {() => void} onAdmitted */
@@ -104,7 +105,7 @@ addEventListener('hashchange', () => {
   if (route.ns !== store.ns) connect(openView);
   else if (store.access) openView();
   if (route.view === 'search' && document.activeElement?.id === 'find') return;
-  unfoldTools(false);
+  foldTools();
   redrawAndFocus('main');
   if (route.view !== before.view || route.id !== before.id || route.params.get('page') !== before.params.get('page')) scrollTo(0, 0);
 });
@@ -112,8 +113,7 @@ addEventListener('hashchange', () => {
 addEventListener('keydown', (event) => {
   if (event.key !== '/' || !isShortcut(event)) return;
   event.preventDefault();
-  unfoldTools(true);
-  openFind();
+  unfoldTools();
 });
 
 connect(openView);

@@ -1,7 +1,67 @@
-// The list of namespaces.
+// The list of the namespaces that the token may read, those with trouble first.
 
-import { html } from './ui.js';
+import { poll, request } from './api.js';
+import { pageLinks, pageOffset } from './paging.js';
+import { Reading, outdatedNote, stateIcon, viewHead, waitingView } from './parts.js';
+import { href } from './router.js';
+import { currentTrouble } from './store.js';
+import { liveTotal, serviceTotal } from './summary.js';
+import { html, nothing, repeat } from './ui.js';
+import { countWords, formatCount, formatNumber } from './words.js';
 
-export function openNamespaces() {
-  return () => html`<h1>Namespaces</h1>`;
+/** @import { NamespaceHealth, Namespaces } from './health.js' */
+
+const PAGE_SIZE = 100;
+
+/**
+ * @param {import('./router.js').Route} route
+ * @param {AbortSignal} signal
+ */
+export function openNamespaces(route, signal) {
+  /** @type {Reading<Namespaces>} */
+  const list = new Reading();
+  const query = { offset: pageOffset(route, PAGE_SIZE), limit: PAGE_SIZE };
+  poll(signal, 2000, (turn) => list.update(request('v1/namespaces', { query, signal: turn })));
+  return () => {
+    if (!list.value) return [waitingView('Namespaces', list.error), nameForm()];
+    const { namespaces, total } = list.value;
+    if (!total) return [viewHead('No namespace has a lease', 'A namespace begins with its first lease.'), nameForm()];
+    return html`${viewHead(formatCount(total, 'namespace'), 'Namespaces with a service that is down or degraded come first.')}${outdatedNote(list.error)}
+      <table class="namespaces" aria-label="Namespaces">
+        <thead><tr><th scope="col">Namespace</th><th scope="col">Services</th><th scope="col">Instances</th></tr></thead>
+        <tbody>${repeat(namespaces, ({ ns }) => ns, (health) => namespaceRow(health, health.ns === route.ns))}</tbody>
+      </table>
+      ${pageLinks(route, total, PAGE_SIZE)}${nameForm()}`;
+  };
+}
+
+/** Opens a namespace that is not listed: it may have only mail, or nothing yet. */
+function nameForm() {
+  /** @param {SubmitEvent} event */
+  const open = (event) => {
+    event.preventDefault();
+    location.hash = href('alive', '', String(new FormData(/** @type {HTMLFormElement} */ (event.target)).get('ns')));
+  };
+  return html`<form class="actions namespace-form" @submit=${open}>
+    <label for="namespace">Another namespace</label>
+    <input id="namespace" name="ns" required pattern="[A-Za-z0-9._\\-]*" title="Letters, digits and ._-" autocomplete="off" autocapitalize="off" spellcheck="false">
+    <button>Open</button>
+  </form>`;
+}
+
+/**
+ * @param {NamespaceHealth} health
+ * @param {boolean} current
+ */
+function namespaceRow(health, current) {
+  const { ns, counts, statuses: { down, degraded, stopped } } = health;
+  const past = currentTrouble() !== null;
+  const trouble = countWords({ down, degraded }, past);
+  const state = trouble ? 'expired' : past ? 'unknown' : liveTotal(counts) ? 'alive' : 'left';
+  const { alive, draining, critical, held, missing } = counts;
+  return html`<tr>
+    <th scope="row">${stateIcon(state)} <a href=${href('alive', '', ns)} aria-current=${current ? 'true' : nothing}>${ns}</a></th>
+    <td>${formatNumber(serviceTotal(health))}${trouble ? html`, <b class="end">${trouble}</b>` : nothing}${stopped ? `, ${formatNumber(stopped)} stopped` : ''}</td>
+    <td>${countWords({ alive, draining, critical, held, missing }, past) || 'none'}</td>
+  </tr>`;
 }

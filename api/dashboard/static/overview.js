@@ -1,7 +1,226 @@
-// The overview: what is wrong or was wrong, and then the healthy services.
+// The overview: what is wrong or was wrong, and then the healthy services, one row each.
 
-import { html } from './ui.js';
+import { asApiError, now, poll, request } from './api.js';
+import { connectView } from './connect.js';
+import { axis, columnLayout, fitIds, instanceLines, legend } from './rows.js';
+import { isDead } from './notice.js';
+import { pageLinks, pageOffset } from './paging.js';
+import { Reading } from './parts.js';
+import { href, withParams } from './router.js';
+import { keyHelp, selection } from './selection.js';
+import { fitSpan, spanPicker, spanStart, spanWords } from './span.js';
+import { currentTrouble, shownState, store } from './store.js';
+import { serviceStrip } from './strip.js';
+import {
+  STATUS_NAMES, deathAnnouncer, elsewhereSentence, lastDeathWords, liveTotal, serviceName, serviceTotal, serviceWords, statusWords, summary,
+  warnings,
+} from './summary.js';
+import { readHealth } from './title.js';
+import { html, isPhone, nothing, repeat } from './ui.js';
+import { formatCount, formatMoment, formatNumber } from './words.js';
 
-export function openOverview() {
-  return () => html`<h1 class="soft">Reading who is alive…</h1>`;
+/** @import { Namespaces, Overview, ServiceHealth, Status } from './health.js' */
+/** @import { Instance, Instances, Window } from './browse.js' */
+/** @import { Route } from './router.js' */
+
+const READ_EVERY_MS = 2000;
+const NAMESPACES_EVERY_MS = 10_000;
+const PAGE_SIZE = 150;
+/** A namespace within these limits fits a screen or two with a line for every id. */
+const SMALL = { services: 6, ids: 72 };
+/** The room for the count in the row of a healthy service, for each letter and beside them. */
+const COUNT_WIDTH = { letter: 8, gaps: 20 };
+
+const byId = new Intl.Collator('en', { numeric: true });
+
+/**
+ * @param {Route} route
+ * @param {AbortSignal} signal
+ */
+export function openOverview(route, signal) {
+  const view = new OverviewView(route);
+  store.summary = view.freshness;
+  signal.addEventListener('abort', () => (store.summary = null));
+  poll(signal, READ_EVERY_MS, (turn) => view.read(turn));
+  poll(signal, NAMESPACES_EVERY_MS, (turn) => view.namespaces.update(request('v1/namespaces', { query: { limit: 20 }, signal: turn })));
+  return () => view.render();
+}
+
+class OverviewView {
+  /** @type {NonNullable<typeof store.summary>} */
+  freshness = { readAt: 0, askedAt: Infinity, error: null };
+  /** @type {Reading<Namespaces>} */
+  namespaces = new Reading();
+  /**
+   * The words come from the first page, whichever is listed. ids has all instances of a small namespace.
+   * @type {{first: Overview, listed: Overview, ids: Instance[] | null} | null}
+   */
+  #shown = null;
+  /** Is set when the namespace has few leases, but too many ended ones to be small. */
+  #tooManyIds = false;
+  /** @type {Route} The route with the span that is shown. Unless the address names one, a short past gets a short span. */
+  #fitted;
+  /** The earliest time that the lines have shown. It never grows, so the span does not swing back and forth. */
+  #earliest = Infinity;
+  #announceDeaths = deathAnnouncer();
+
+  /** @param {Route} route */
+  constructor(route) {
+    this.route = this.#fitted = route;
+    this.status = /** @type {Status[]} */ (Object.keys(STATUS_NAMES)).find((status) => status === route.params.get('status'));
+  }
+
+  /**
+   * @param {AbortSignal} signal
+   * @returns {Promise<void>}
+   */
+  async read(signal) {
+    const { route, status, freshness } = this;
+    const query = { ns: route.ns, since: new Date(spanStart(this.#fitted)).toISOString(), limit: PAGE_SIZE };
+    const offset = pageOffset(route, PAGE_SIZE);
+    freshness.askedAt = performance.now();
+    try {
+      const first = await readHealth(query, signal);
+      const listed = status || offset ? await request('v1/overview', { query: { ...query, status, offset }, signal }) : first;
+      const small = !this.#tooManyIds && serviceTotal(first) <= SMALL.services && liveTotal(first.counts) + first.counts.missing <= SMALL.ids;
+      /** @type {Instances | null} */
+      const all = small ? await request('v1/instances', { query: { ...query, limit: SMALL.ids }, signal }) : null;
+      this.#tooManyIds ||= all !== null && all.total > all.instances.length;
+      const asked = spanWords(this.#fitted);
+      if (all?.total && !this.#tooManyIds) this.#fitted = fitSpan(route, (this.#earliest = Math.min(this.#earliest, earliest(all.instances))));
+      else if (serviceTotal(first)) [this.#fitted, this.#earliest] = [route, 0];
+      if (spanWords(this.#fitted) !== asked) return await this.read(signal);
+      this.#shown = { first, listed, ids: all && !this.#tooManyIds ? all.instances.sort((a, b) => byId.compare(a.id, b.id)) : null };
+      Object.assign(freshness, { readAt: now(), askedAt: Infinity, error: null });
+      this.#announceDeaths(first);
+    } catch (error) {
+      if (!signal.aborted) freshness.error = asApiError(error);
+    }
+  }
+
+  render() {
+    const trouble = currentTrouble();
+    if (trouble && !(this.#shown && serviceTotal(this.#shown.first))) return html`<h1>Who is alive is not known</h1>`;
+    // Until the node has said how old its view is, the summary cannot be called the present.
+    if (!this.#shown || (!trouble && !store.currentAt)) return html`<h1 class="soft">Reading who is alive…</h1>`;
+    const { first, listed, ids } = this.#shown;
+    if (!serviceTotal(first)) return this.#emptyView(first);
+    const { window } = listed;
+    const route = this.#fitted;
+    const total = this.status ? listed.statuses[this.status] : serviceTotal(listed);
+    return html`${summary(first, ids, spanWords(route))}${warnings(first, this.namespaces)}
+      <div class="overview-bar">${spanPicker(route)}${legend()}</div>
+      ${ids && !this.status ? nothing : statusFilter(first, this.status)}
+      ${window.kept_since ? html`<p class="soft caveat">What happened before ${formatMoment(window.kept_since)} is no longer kept.</p>` : nothing}
+      ${listed.services.length ? axis(window) : html`<p class="caveat">No service is ${total ? 'on this page' : STATUS_NAMES[this.status ?? 'ok']}.</p>`}
+      ${serviceList(listed, ids, window)}
+      ${pageLinks(route, total, PAGE_SIZE)}${keyHelp()}`;
+  }
+
+  /** @param {Overview} overview */
+  #emptyView(overview) {
+    const { ns, params } = this.route;
+    const others = this.namespaces.value?.namespaces.filter((other) => other.ns !== ns) ?? [];
+    const title = others.length ? `Nobody is registered in ${ns}` : 'Nobody is registered yet';
+    return html`${connectView(title, undefined, elsewhereSentence(others), warnings(overview, this.namespaces))}
+      ${params.has('span') ? html`<p class="note caveat">Nobody was alive ${spanWords(this.route)}.</p>${spanPicker(this.route)}` : nothing}`;
+  }
+}
+
+/**
+ * Returns the time from which there is something to draw.
+ * @param {Instance[]} ids
+ */
+function earliest(ids) {
+  return Math.min(...ids.map(({ periods, kept_since }) => (periods.length ? Date.parse(kept_since ?? periods[0].from) : 0)));
+}
+
+/**
+ * @param {Overview} overview
+ * @param {Status | undefined} chosen
+ */
+function statusFilter(overview, chosen) {
+  /** @type {(status: string, name: string, count: number) => unknown} */
+  const link = (status, name, count) => html`<a href=${withParams({ status, page: '' })} aria-current=${status === (chosen ?? '') ? 'true' : nothing}
+    data-status=${status}>${formatNumber(count)} ${name}</a>`;
+  const statuses = /** @type {Status[]} */ (Object.keys(STATUS_NAMES)).filter((status) => overview.statuses[status] || status === chosen);
+  return html`<div class="spans status-filter" role="group" aria-label="Services shown">
+    ${link('', serviceTotal(overview) === 1 ? 'service' : 'services', serviceTotal(overview))}
+    ${statuses.map((status) => link(status, STATUS_NAMES[status], overview.statuses[status]))}
+  </div>`;
+}
+
+/**
+ * @param {Overview} overview
+ * @param {Instance[] | null} ids
+ * @param {Window} window
+ */
+function serviceList({ services }, ids, window) {
+  const entries = services.map((health) => ({ health, lines: ids ? linesOf(health, ids) : health.instances ?? [] }));
+  const sections = entries.filter(({ health, lines }) => health.status !== 'ok' || (ids && lines.length));
+  const healthy = entries.filter((entry) => !sections.includes(entry)).map(({ health }) => health);
+  return html`${repeat(sections, ({ health }) => health.service, ({ health, lines }) => serviceSection(health, lines, window, !ids))}
+    ${healthy.length ? healthyRows(healthy, window, sections.length > 0) : nothing}`;
+}
+
+/**
+ * Returns the lines of a service in a small namespace. A phone has room only for those that need attention.
+ * @param {ServiceHealth} health
+ * @param {Instance[]} ids
+ */
+function linesOf({ service, counts }, ids) {
+  const lines = ids.filter((instance) => instance.service === service && (instance.periods.length || counts.missing || !isDead(instance)));
+  if (!isPhone() || ids.length <= 12) return lines;
+  return lines.filter((line) => !['alive', 'left', 'unknown'].includes(shownState(line)) || line.flapping || line.id === selection.openId);
+}
+
+/**
+ * @param {ServiceHealth} health
+ * @param {Instance[]} lines
+ * @param {Window} window
+ * @param {boolean} withStrip
+ */
+function serviceSection(health, lines, window, withStrip) {
+  const { service, status, counts } = health;
+  const hurt = status === 'down' || status === 'degraded';
+  const shown = withStrip && !hurt ? [] : lines;
+  const more = counts.missing + counts.critical + counts.held - shown.length;
+  const reason = withStrip && lastDeathWords(health);
+  return html`<section class="service" data-service=${service} data-status=${status}>
+    <header>
+      <h2><a href=${href('service', service)}>${serviceName(service)}</a></h2>
+      <p class="soft">${status === 'ok' ? nothing : html`<b class="status">${statusWords(health)}</b>`} ${serviceWords(health, lines)}</p>
+      ${withStrip ? serviceStrip(health, window, columnLayout(window).scale.width) : nothing}
+    </header>
+    ${reason ? html`<p class="soft last-death">${reason}</p>` : nothing}
+    ${instanceLines(shown, window)}
+    ${hurt && withStrip && more > 0 && shown.length
+      ? html`<p class="note more-lines"><a href=${href('service', service)}>${formatCount(more, 'more needs', 'more need')} attention</a></p>`
+      : nothing}
+  </section>`;
+}
+
+/**
+ * Lists services down the columns.
+ * @param {ServiceHealth[]} services
+ * @param {Window} window
+ * @param {boolean} titled
+ */
+function healthyRows(services, window, titled) {
+  const { columns, idWidth, scale } = columnLayout(window);
+  const countWidth = COUNT_WIDTH.gaps + COUNT_WIDTH.letter * Math.max(...services.map(({ counts }) => formatNumber(counts.alive).length));
+  const labels = fitIds(services.map(({ service }) => serviceName(service)), idWidth - countWidth);
+  /** @param {ServiceHealth} health */
+  const row = (health) => html`<li><a href=${href('service', health.service)} data-service=${health.service}
+      title="${serviceName(health.service)}: ${serviceWords(health)}">
+    <span class="visually-hidden">${serviceName(health.service)}, ${serviceWords(health)}</span>
+    <span class="healthy-name" aria-hidden="true">${labels.get(serviceName(health.service))}</span>
+    <span class="soft" aria-hidden="true">${formatNumber(health.counts.alive)}</span>${serviceStrip(health, window, scale.width)}
+  </a></li>`;
+  return html`<section class="healthy">
+    <h2 class=${titled ? '' : 'visually-hidden'}>${currentTrouble() ? 'Were healthy' : 'Healthy'}</h2>
+    <ul class="line-columns" .style=${`--columns: ${columns}; --rows: ${Math.ceil(services.length / columns)}`}>
+      ${repeat(services, ({ service }) => service, row)}
+    </ul>
+  </section>`;
 }

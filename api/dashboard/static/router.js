@@ -45,7 +45,7 @@ export function href(view, id = '', ns = currentRoute().ns, params = {}) {
   const all = { span: currentRoute().params.get('span'), ...params };
   if (ns !== DEFAULT_NAMESPACE) query.set('ns', ns);
   for (const [name, value] of Object.entries(all)) {
-    if (name !== 'ns' && (value || value === 0)) query.set(name, String(value));
+    if (name !== 'ns' && value) query.set(name, String(value));
   }
   return `#/${path}${String(query) && `?${query}`}`;
 }

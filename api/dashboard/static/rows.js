@@ -59,7 +59,7 @@ export function windowScale({ since, until, kept_since: keptSince }, width) {
 }
 
 /** @param {Window} window */
-function columnLayout(window) {
+export function columnLayout(window) {
   const columns = Math.max(1, Math.floor((contentWidth() + GUTTER) / (MIN_COLUMN_WIDTH + GUTTER)));
   const columnWidth = (contentWidth() + GUTTER) / columns - GUTTER;
   const idWidth = Math.ceil(columnWidth * ID_PART);

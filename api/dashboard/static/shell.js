@@ -2,22 +2,28 @@
 
 import { accountTools } from './account.js';
 import { bar, ring } from './lines.js';
-import { DEFAULT_NAMESPACE, currentRoute, href } from './router.js';
+import { href } from './router.js';
 import { findBox, openFind } from './search.js';
 import { store } from './store.js';
+import { VIEW_NAMES } from './title.js';
 import { html, nothing, redraw } from './ui.js';
 
 /** @import { Route, View } from './router.js' */
 
-/** @type {[View, string][]} */
-const TABS = [['alive', 'Alive'], ['events', 'Events'], ['locks', 'Locks'], ['mail', 'Mail'], ['cluster', 'Cluster'], ['connect', 'Connect']];
+/** @type {View[]} */
+const TABS = ['alive', 'events', 'locks', 'mail', 'cluster', 'connect'];
 
-/** On a narrow screen the inputs are folded away until "Find" is pressed. */
-let toolsOpen = false;
+/** On a narrow screen the search and the personal controls are folded away until "Find" is pressed. */
+let unfolded = false;
 
-/** @param {Route} route */
-export function pageTitle({ view, id }) {
-  return `${id || TABS.find(([tab]) => tab === view)?.[1]} · rollcall`;
+export function unfoldTools() {
+  unfolded = true;
+  openFind();
+}
+
+export function foldTools() {
+  unfolded = false;
+  redraw();
 }
 
 /** @param {Route} route */
@@ -34,43 +40,18 @@ export function pageHeader(route) {
 function navigation(route) {
   const current = route.view === 'lease' || route.view === 'service' ? 'alive' : route.view;
   return html`<nav aria-label="Views">
-    ${TABS.map(([view, name]) => html`<a href=${href(view)} aria-current=${view === current ? 'page' : nothing}>${name}</a>`)}
-    <button type="button" aria-expanded=${toolsOpen} @click=${toggleTools}>Find</button>
+    ${TABS.map((view) => html`<a href=${href(view)} aria-current=${view === current ? 'page' : nothing}>${VIEW_NAMES[view]}</a>`)}
   </nav>`;
 }
 
 /** @param {Route} route */
 function tools(route) {
-  return html`<div class="tools ${toolsOpen || route.view === 'search' ? 'unfolded' : ''}">
-    ${accountTools()}
-    <form class="namespace" @submit=${changeNamespace}>
-      <label for="namespace">Namespace</label>
-      <input id="namespace" name="ns" .value=${store.ns} size=${Math.min(20, store.ns.length)} pattern="[A-Za-z0-9._\\-]*"
-        title="Type a name of letters, digits and ._- and press Enter" autocomplete="off" autocapitalize="off" spellcheck="false"
-        @blur=${(/** @type {Event} */ event) => (inputOf(event).value = store.ns)}>
-    </form>
-    ${findBox(route)}
-  </div>`;
-}
-
-/** @param {Event} event */
-const inputOf = (event) => /** @type {HTMLInputElement} */ (event.target);
-
-/** @param {SubmitEvent} event */
-function changeNamespace(event) {
-  event.preventDefault();
-  const ns = String(new FormData(/** @type {HTMLFormElement} */ (event.target)).get('ns'));
-  const { view } = currentRoute();
-  location.hash = href(view === 'lease' ? 'alive' : view, '', ns || DEFAULT_NAMESPACE);
-}
-
-/** @param {boolean} open */
-export function unfoldTools(open) {
-  toolsOpen = open;
-  redraw();
-}
-
-function toggleTools() {
-  unfoldTools(!toolsOpen);
-  if (toolsOpen) openFind();
+  const open = unfolded || route.view === 'search';
+  return html`<div class="namespace">
+      <a href=${href('namespaces')} aria-label="Namespace ${route.ns}" title="All namespaces" aria-current=${route.view === 'namespaces' ? 'page' : nothing}>
+        <span>Namespace</span> <b>${route.ns}</b>
+      </a>
+    </div>
+    <button type="button" class="find-toggle" aria-expanded=${open} @click=${unfolded ? foldTools : unfoldTools}>Find</button>
+    <div class="tools ${open ? 'unfolded' : ''}">${accountTools()}${findBox(route)}</div>`;
 }

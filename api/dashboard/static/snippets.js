@@ -52,6 +52,19 @@ export function curlCommand(flags, path) {
 }
 
 /**
+ * cronLine returns a line of a crontab that runs a job and then pings with its exit code.
+ * @param {string} job the schedule and the command
+ * @param {string} path
+ * @param {Record<string, string>} query
+ */
+export function cronLine(job, path, query) {
+  // Cron passes on no variables, so the token comes from a file. To cron, a percent sign ends the command.
+  const flags = `${needsToken() ? ' -H @rollcall.header' : ''}${needsCA() ? ' --cacert ca.pem' : ''}`;
+  const line = `${job}; curl -fsS -o /dev/null -m 10 --retry 3${flags} -X POST ${shellQuote(`${apiURL(path, query)}&exit=`)}$?`;
+  return (needsToken() ? '# rollcall.header has the line "Authorization: Bearer TOKEN".\n' : '') + line.replaceAll('%', '\\%');
+}
+
+/**
  * rollcallCommand returns a command for this node and namespace.
  * @param {string} words the arguments, quoted
  */

@@ -2,12 +2,11 @@
 
 import { now } from './api.js';
 import { withParams } from './router.js';
+import { store } from './store.js';
 import { html, nothing } from './ui.js';
 import { HOUR_MS, MINUTE_MS, startOfDay } from './words.js';
 
 /** @import { Route } from './router.js' */
-
-const DEFAULT_SPAN = '24h';
 
 /** A span without a length begins at midnight. */
 const SPANS = [
@@ -18,11 +17,12 @@ const SPANS = [
   { key: 'today', name: 'Today', words: 'today', ms: 0 },
 ];
 
-/** @param {string | null} key */
-const findSpan = (key) => SPANS.find((span) => span.key === key);
+const DEFAULT_SPAN = SPANS[3];
+/** The demo has no past, and what happens in it takes seconds. */
+const DEMO_SPAN = SPANS[0];
 
 /** @param {Route} route */
-const spanOf = (route) => findSpan(route.params.get('span')) ?? findSpan(DEFAULT_SPAN) ?? SPANS[0];
+const spanOf = (route) => SPANS.find(({ key }) => key === route.params.get('span')) ?? (store.node?.demo ? DEMO_SPAN : DEFAULT_SPAN);
 
 /**
  * Returns the time at which the span begins. It moves with the clock, so ask for each request.
@@ -38,6 +38,16 @@ export function spanStart(route) {
  * @param {Route} route
  */
 export const spanWords = (route) => spanOf(route).words;
+
+/**
+ * Returns the route with the shortest span that reaches back to a time, unless the address names a span.
+ * @param {Route} route
+ * @param {number} time
+ */
+export function fitSpan(route, time) {
+  const span = SPANS.find(({ ms }) => now() - time < ms);
+  return span && !route.params.has('span') ? { ...route, params: new URLSearchParams([...route.params, ['span', span.key]]) } : route;
+}
 
 /**
  * Returns the links that choose the span.

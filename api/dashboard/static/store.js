@@ -7,14 +7,20 @@ import { HOUR_MS } from './words.js';
 
 /** @import { ApiError } from './api.js' */
 /** @import { Access, Cluster, NodeInfo } from './wire.js' */
+/** @import { Overview } from './health.js' */
 /** @typedef {{error: ApiError, since: number}} Failure */
+/** @typedef {'no-answer' | 'refused' | 'no-quorum' | 'catching-up' | 'behind' | 'no-summary'} Trouble */
 
+/** "Today" has 25 hours when the clocks go back. */
+const LONGEST_SPAN_MS = 25 * HOUR_MS;
 const LIVE_STATES = ['alive', 'draining', 'critical', 'held'];
 
 /** An election takes less than this, and is not reported as a lost quorum. */
 const NO_QUORUM_MS = 2000;
 /** A view that is older than this is reported. */
 const BEHIND_MS = 5000;
+/** A summary that is older than this is reported. It is read every 2 s. */
+const OLD_SUMMARY_MS = 8000;
 /** A tab that is shown again passes for current this long while it waits for an answer. */
 const ANSWER_WITHIN_MS = 1000;
 
@@ -25,6 +31,8 @@ export function emptyState() {
     /** The leases that are silent for over half their TTL. */
     silent: /** @type {Map<string, {epoch: number, expiresAt: number}>} */ (new Map()),
     silentTotal: 0,
+    /** The newest summary of the namespace, for the tab's title. readAt is by performance.now. */
+    health: /** @type {{overview: Overview | null, trouble: Trouble | null, readAt: number} | null} */ (null),
     /** Is read only during a hold or without a quorum, if the token may. */
     cluster: /** @type {Cluster | null} */ (null),
     clusterReadAt: 0,
@@ -43,6 +51,8 @@ export const store = {
   stalenessMs: 0,
   /** The last time at which the node's view is known to have been current, or 0. */
   currentAt: 0,
+  /** Is set while the overview is open: its last response, its request that waits (by performance.now), and why one failed. */
+  summary: /** @type {{readAt: number, askedAt: number, error: ApiError | null} | null} */ (null),
   /** Is set while the page asks for a token. */
   prompt: /** @type {{refusal: string} | null} */ (null),
 };
@@ -72,17 +82,47 @@ export function showPrompt(refusal) {
 /** Returns the node's name, to begin a sentence with. */
 export const nodeName = () => store.nodeId || 'The node';
 
-/** Returns the reason why the page does not show the present, or null if it does. */
+/**
+ * @param {ApiError} error
+ * @returns {Trouble}
+ */
+export function troubleOfError(error) {
+  if (error.code === 'too_stale') return 'catching-up';
+  return error.code && error.nodeId ? 'refused' : 'no-answer';
+}
+
+/**
+ * @param {string} leader
+ * @param {number} stalenessMs
+ * @returns {Trouble | null}
+ */
+export function troubleOfAge(leader, stalenessMs) {
+  if (!leader && stalenessMs > NO_QUORUM_MS) return 'no-quorum';
+  if (stalenessMs === UNKNOWN_MS) return 'catching-up';
+  return stalenessMs > BEHIND_MS ? 'behind' : null;
+}
+
+/** @param {number} askedAt by performance.now */
+const waits = (askedAt) => performance.now() - askedAt > ANSWER_WITHIN_MS;
+
+/** Tells whether the overview is open, and its summary could not be read again. */
+function summaryIsOld() {
+  const { summary } = store;
+  if (!summary) return false;
+  const age = summary.readAt ? now() - summary.readAt : performance.now() - summary.askedAt;
+  return summary.error !== null || (waits(summary.askedAt) && age > OLD_SUMMARY_MS);
+}
+
+/**
+ * Returns the reason why the page does not show the present, or null if it does.
+ * @returns {Trouble | null}
+ */
 export function currentTrouble() {
-  const error = store.statusFailure?.error;
-  if (error?.code === 'too_stale') return 'catching-up';
-  if (error) return error.code && error.nodeId ? 'refused' : 'no-answer';
-  if (!store.leader && store.stalenessMs > NO_QUORUM_MS) return 'no-quorum';
-  if (store.stalenessMs === UNKNOWN_MS) return 'catching-up';
-  if (store.stalenessMs > BEHIND_MS) return 'behind';
-  const unanswered = performance.now() - store.statusAskedAt > ANSWER_WITHIN_MS;
-  if (unanswered && store.currentAt && now() - store.currentAt > BEHIND_MS) return 'no-answer';
-  return null;
+  if (store.statusFailure) return troubleOfError(store.statusFailure.error);
+  const trouble = troubleOfAge(store.leader, store.stalenessMs);
+  if (trouble) return trouble;
+  if (waits(store.statusAskedAt) && store.currentAt && now() - store.currentAt > BEHIND_MS) return 'no-answer';
+  return summaryIsOld() ? 'no-summary' : null;
 }
 
 /** Returns the time of the first status request that failed or still waits. */
@@ -90,7 +130,8 @@ export const unansweredSince = () => store.statusFailure?.since ?? now() - Math.
 
 /** Returns the time after which nothing is known, or null if the page shows the present. */
 export function unknownSince() {
-  return currentTrouble() ? store.currentAt || now() - 25 * HOUR_MS : null;
+  if (!currentTrouble()) return null;
+  return Math.min(store.currentAt || now() - LONGEST_SPAN_MS, (summaryIsOld() && store.summary?.readAt) || Infinity);
 }
 
 /**

@@ -1,49 +1,25 @@
 // A service as one line through time. The line is as thick as the share of its instances
 // that was alive, and red where instances were missing.
 
-import { now } from './api.js';
-import { bar, endMark, ring, timeTicks } from './lines.js';
-import { currentTrouble, unknownSince } from './store.js';
+import { bar, endMark, ring } from './lines.js';
+import { axisLabels, windowScale } from './rows.js';
+import { currentTrouble } from './store.js';
 import { html, nothing, svg } from './ui.js';
-import { formatMinute } from './words.js';
 
-/** @typedef {{since: string, until: string, kept_since?: string}} Window */
+/** @import { Window } from './browse.js' */
 /** @typedef {Pick<import('./health.js').ServiceHealth, 'status' | 'counts' | 'deaths' | 'series'>} Health */
 
-const RING_WIDTH = 16;
 const THICKNESS = 6;
 /** A loss is drawn thicker than the line, so that one of sixty intervals catches the eye. */
 const LOSS_THICKNESS = 12;
 const MIN_THICKNESS = 2;
 
 /**
- * Places the times of a window on a strip. While the page is stale, the window slides into the past.
+ * Returns the times that go with a strip.
  * @param {Window} window
  * @param {number} width
  */
-function stripScale(window, width) {
-  const [since, until] = [Date.parse(window.since), Date.parse(window.until)];
-  const length = Math.max(1, until - since);
-  const last = currentTrouble() ? Math.max(until, now()) : until;
-  const end = width - RING_WIDTH;
-  /** @param {number} time */
-  const x = (time) => Math.max(0, Math.min(end, Math.round(end - ((last - time) * end) / length)));
-  const ticks = timeTicks(last - length, last, Math.min(5, end / 44)).filter((tick) => x(tick) > 12 && x(tick) < end - 32);
-  return { since, length, end, x, ticks };
-}
-
-/**
- * Returns the labels of the times above strips.
- * @param {Window} window
- * @param {number} width
- */
-export function stripAxis(window, width) {
-  const { x, ticks } = stripScale(window, width);
-  return html`<svg width=${width} height="20" aria-hidden="true">
-    ${ticks.map((tick) => svg`<text x=${x(tick)} y="14" text-anchor="middle">${formatMinute(tick)}</text>`)}
-    <text x=${width} y="14" text-anchor="end">now</text>
-  </svg>`;
-}
+export const stripAxis = (window, width) => html`<div aria-hidden="true">${axisLabels(windowScale(window, width))}</div>`;
 
 /**
  * Draws the series of a service. It is decoration: words beside it have to say the same.
@@ -52,10 +28,10 @@ export function stripAxis(window, width) {
  * @param {number} width including the ring
  */
 export function serviceStrip(health, window, width) {
-  const { since, length, end, x, ticks } = stripScale(window, width);
-  const keptFrom = window.kept_since ? x(Date.parse(window.kept_since)) : 0;
-  const staleSince = unknownSince();
-  const knownTo = staleSince === null ? end : x(staleSince);
+  const { end, x, ticks, knownFrom: keptFrom, unknownFrom } = windowScale(window, width);
+  const since = Date.parse(window.since);
+  const length = Date.parse(window.until) - since;
+  const knownTo = unknownFrom ?? end;
   const series = health.series ?? [health.counts.alive];
   const most = Math.max(1, ...series);
   /** @param {number} index */
@@ -68,8 +44,8 @@ export function serviceStrip(health, window, width) {
   return html`<svg class="strip" width=${width} height="26" aria-hidden="true">
     <path class="line-grid" d=${ticks.map((tick) => `M${x(tick) + 0.5} 0v44`).join('')} />
     ${keptFrom ? svg`<rect class="line-veil" width=${keptFrom} height="100%" />` : nothing}
-    ${staleSince === null ? nothing : svg`<rect class="line-veil" x=${knownTo} width=${width - knownTo} height="100%" />`}
-    <svg y="50%" overflow="visible">${shapes}${presentShape(health, width - RING_WIDTH / 2 + 0.5)}</svg>
+    ${unknownFrom === null ? nothing : svg`<rect class="line-veil" x=${knownTo} width=${width - knownTo} height="100%" />`}
+    <svg y="50%" overflow="visible">${shapes}${presentShape(health, (end + 1 + width) / 2)}</svg>
   </svg>`;
 }
 
@@ -128,6 +104,7 @@ function presentShape({ status, counts }, x) {
   if (living && currentTrouble()) return ring('unknown', x, 0);
   if (counts.alive) return ring('alive', x, 0);
   if (counts.held) return ring('held', x, 0);
+  if (counts.critical) return ring('critical', x, 0);
   if (status === 'down') return endMark('expired', x, 0);
   return living ? ring('draining', x, 0) : nothing;
 }

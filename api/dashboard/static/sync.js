@@ -3,6 +3,7 @@
 
 import { UNKNOWN_MS, asApiError, now, poll, request, requestWithHeaders } from './api.js';
 import { currentTrouble, emptyState, may, store, unansweredSince } from './store.js';
+import { watchHealth } from './title.js';
 
 /** @import { SilentPage } from './wire.js' */
 
@@ -25,6 +26,7 @@ export function stopSync() {
 export function startSync(onAdmitted) {
   stopSync();
   session = new AbortController();
+  watchHealth(session.signal);
   poll(session.signal, STATUS_EVERY_MS, async (signal) => {
     try {
       if (!store.access) {
@@ -79,7 +81,7 @@ async function readStatus(signal) {
  */
 async function readCluster(signal) {
   if (store.statusFailure) return;
-  const needed = currentTrouble() === 'no-quorum';
+  const needed = currentTrouble() === 'no-quorum' || Boolean(store.summary && store.health?.overview?.counts.held);
   store.cluster = needed && may('cluster:read') ? await request('v1/cluster', { signal }) : null;
   store.clusterReadAt = now();
 }
