@@ -48,6 +48,14 @@ export async function drain(node, id) {
 }
 
 /**
+ * @param {RollcallNode} node
+ * @param {string} id
+ */
+export function evict(node, id, ns = 'default') {
+  return node.request('DELETE', `/v1/leases/${id}?evict=true&ns=${ns}`);
+}
+
+/**
  * Sends a message and returns its id.
  * @param {RollcallNode} node
  * @param {string} to

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { register } from './clients.js';
+import { evict, register } from './clients.js';
 import { openTab } from './fixture.js';
 import { eventually, startCluster, startDev } from './nodes.js';
 
@@ -22,10 +22,13 @@ test('the words change when the leader is killed, the quorum is lost, and it ret
   await tab.expectAccessible();
 
   await tab.visit('#/', /^1 alive$/);
+  await tab.expectText('.warning', '1 of 3 voters does not respond. If one more fails, the cluster stops.');
+  await tab.expectTitle('1 voter missing · Alive · rollcall');
   await third.kill();
   await tab.expectText('.band', /No quorum\. You see \d\d:\d\d:\d\d.*2 of 3/);
   await tab.expectText('h1', /^1 was alive$/);
   await tab.row('web-1', 'unknown').waitFor();
+  await tab.expectTitle('No quorum · Alive · rollcall');
   await tab.page.reload(); // people open the page when the trouble has begun
   await tab.expectText('.band', 'No quorum');
   await tab.expectText('h1', /^1 was alive$/);
@@ -50,13 +53,12 @@ test('the page recovers from a restarted node', async (t) => {
   await register(node, 'web-2');
   await tab.expectText('h1', /^2 alive$/);
   await tab.page.locator('.band').waitFor({ state: 'hidden' });
-  await eventually(() => assert.equal(tab.openStreams.size, 1));
 });
 
 test('the page forgets the leases of a cluster that was founded anew', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
-  tab.expectedFailures = /net::ERR_|status of (410|503)/;
+  tab.expectedFailures = /net::ERR_|status of 503/;
   await register(node, 'old-1');
   await tab.visit('#/', /^1 alive$/);
 
@@ -70,35 +72,33 @@ test('the page forgets the leases of a cluster that was founded anew', async (t)
   assert.equal(await tab.row('old-1').count(), 0);
 });
 
-test('the page recovers from a position that is no longer kept', async (t) => {
+test('a death stays on the page when its event is no longer kept', async (t) => {
   const node = await startDev('--event-max=10');
   const tab = await openTab(t, node);
-  tab.expectedFailures = /status of 410/;
   await register(node, 'web-1');
   await tab.visit('#/', /^1 alive$/);
 
   await tab.setHidden(true);
-  await eventually(() => assert.equal(tab.openStreams.size, 0));
-  await node.request('DELETE', '/v1/leases/web-1?evict=true');
-  const { revision } = await register(node, 'web-2');
+  await evict(node, 'web-1');
+  const { revision } = await register(node, 'busy-1');
   await eventually(async () => {
-    await register(node, 'web-3');
+    await register(node, 'busy-2');
     await assert.rejects(node.request('GET', `/v1/watch?after=${revision}`), /compacted/);
   });
   await tab.setHidden(false);
 
-  await tab.row('web-2', 'alive').waitFor();
+  await tab.row('web-1', 'evicted').waitFor();
+  await tab.expectText('h1', /^web is down$/);
   await tab.expectText('main', /What happened before .* is no longer kept/);
-  assert.equal(await tab.row('web-1', 'alive').count(), 0);
-  await register(node, 'web-4');
-  await tab.expectText('h1', /^3 alive$/);
+  await register(node, 'web-2');
+  await tab.expectText('h1', /^3 alive; web has recovered$/);
 });
 
 test('the buttons of the demo drain and kill a client, and kill and revive the leader', async (t) => {
   const demo = await startDev('--demo');
   const tab = await openTab(t, demo);
   tab.expectedFailures = /net::ERR_|status of 50[23]/;
-  await tab.visit('#/', /alive/);
+  await tab.visit('#/', /alive|degraded/);
   const notice = tab.page.locator('.notice');
   await tab.row('web-1', 'alive').click();
   await notice.getByRole('button', { name: 'Kill' }).click();

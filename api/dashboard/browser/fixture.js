@@ -3,7 +3,7 @@
 import { after } from 'node:test';
 import { launchChromium, Tab } from './tab.js';
 
-const browser = await launchChromium();
+export const browser = await launchChromium();
 after(() => browser.close());
 
 /**

@@ -1,9 +1,13 @@
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { drain, numberIds, register, registerAndFallSilent } from './clients.js';
-import { openTab } from './fixture.js';
+import { promisify } from 'node:util';
+import { drain, evict, numberIds, register, registerAndFallSilent } from './clients.js';
+import { browser, openTab } from './fixture.js';
 import { eventually, runCommand, startCommand, startDev } from './nodes.js';
+import { Tab } from './tab.js';
+import { startUglyNode } from './ugly.js';
 
 /**
  * Returns what the explanation of an expiry says: when, after which silence, TTL and delay, and whether the leader stalled.
@@ -24,6 +28,7 @@ test('a client appears, is frozen, runs out, and its death is explained as by ro
   const tab = await openTab(t, node);
   await tab.visit('#/', /Nobody is registered yet/);
   await tab.expectText('main', `${node.url}/v1/leases/hello`);
+  await tab.page.getByLabel('Time zone').selectOption('utc'); // as rollcall why
   await tab.expectAccessible();
 
   // cat ends when the client is killed, because its input is closed then.
@@ -42,6 +47,8 @@ test('a client appears, is frozen, runs out, and its death is explained as by ro
     return seen;
   });
   client.kill('SIGSTOP');
+  await tab.expectText('[role=status]', 'web-1 fell silent.');
+  await tab.expectText('h1', /^web is down$/);
   await tab.row('web-1', 'expired').click();
   assert.ok((await looks.evaluate((seen) => seen.size)) > 1, 'the ring did not run out before the lease expired');
 
@@ -51,7 +58,6 @@ test('a client appears, is frozen, runs out, and its death is explained as by ro
   assert.match(why, /fell silent and expired.* Node dev, the leader/s);
   assert.deepEqual(readFacts(sentence), readFacts(why));
   assert.equal(readFacts(why).durationsMs[1], 9000);
-  await tab.expectText('[role=status]', 'web-1');
 });
 
 test('the keyboard reaches lines, deaths and an instance', async (t) => {
@@ -59,7 +65,8 @@ test('the keyboard reaches lines, deaths and an instance', async (t) => {
   const tab = await openTab(t, node);
   await Promise.all(numberIds('web', 8).map((id) => register(node, id)));
   await Promise.all([drain(node, 'web-5'), registerAndFallSilent(node, 'web-9')]);
-  await tab.visit('#/', /^7 alive, 1 draining$/);
+  await tab.visit('#/', /^web is degraded$/);
+  await tab.expectText('.service header', '7 alive, 1 draining, 1 missing');
   const { keyboard } = tab.page;
   const focused = tab.page.locator(':focus');
 
@@ -80,50 +87,92 @@ test('the keyboard reaches lines, deaths and an instance', async (t) => {
   const sentence = await tab.expectText('.notice .sentence', /web-9 .*never renewed/);
   await keyboard.press('c');
   await eventually(async () => {
-    assert.equal((await tab.page.evaluate(() => navigator.clipboard.readText())).replace(/\s/g, ' '), sentence);
+    const copied = await tab.page.evaluate(() => navigator.clipboard.readText());
+    assert.equal(copied.replace(/ UTC\S* on [\d-]+/, '').replace(/\s/g, ' '), sentence);
   });
   await tab.expectAccessible();
 
   await keyboard.press('/');
-  await tab.page.getByLabel('Find an id').and(focused).waitFor();
+  await tab.page.getByRole('search').getByLabel('Find').and(focused).waitFor();
   await keyboard.type('web-5');
   await keyboard.press('Enter');
   await tab.expectText('h1', /web-5 .*drain/);
 });
 
-test('a large service is a canvas with a real list beside it', async (t) => {
-  const node = await startDev();
+test('on ugly data, the first screen names what is wrong or was wrong', async (t) => {
+  const node = await startUglyNode({ neighbours: 10 });
   const tab = await openTab(t, node);
-  await Promise.all(numberIds('job', 130).map((id) => register(node, id)));
-  await tab.visit('#/', /^130 alive$/);
-  const canvas = tab.page.getByRole('img', { name: /130/ });
-  const isPainted = (/** @type {HTMLCanvasElement} */ element) =>
-    element.getContext('2d')?.getImageData(0, 0, element.width, element.height).data.some(Boolean);
-  await eventually(async () => assert.ok(await canvas.evaluate(isPainted)));
+  await evict(node, 'meter-1', 'fleet');
+  await tab.visit('#/', /^3 services are down, \d (is|are) degraded$/);
+  const section = (/** @type {string} */ service) => `.service[data-service="${service}"]`;
+  for (const viewport of [{ width: 390, height: 844 }, { width: 1440, height: 900 }]) {
+    await tab.page.setViewportSize(viewport);
+    for (const service of [...node.facts.down, 'pay', 'ledger', 'storefront']) {
+      const box = await tab.page.locator('.summary').getByRole('link', { name: service, exact: true }).boundingBox();
+      assert.ok(box && box.y + box.height < viewport.height, `${service} is not on the first screen of ${viewport.width} px`);
+    }
+  }
+  await tab.expectText('.warning', 'in the namespace fleet (1 degraded)');
+  await tab.expectText(section('webhook-relay'), /down since .* \(1\d min\) none is alive, 4 missing Last death at .* fell silent\./);
+  assert.equal(await tab.page.locator(`${section('webhook-relay')} .row[data-state=expired]`).count(), 4);
+  await tab.expectText(section('ledger'), /^ledger stopped at .* none is left$/);
+  await tab.expectText(section('storefront'), /recovered at .* 120 alive, after 120 deaths and 18 min with none alive/);
+  assert.equal(await tab.page.locator(`${section('storefront')} .strip-loss`).count(), 1);
+  assert.equal(await tab.page.locator('.healthy .strip-loss').count(), 0);
+  assert.equal((await tab.page.locator('.healthy li').first().boundingBox())?.height, 26);
 
-  await node.request('DELETE', '/v1/leases/job-7?evict=true');
-  await tab.row('job-7', 'evicted').waitFor();
-  await tab.button(/^List/).click();
-  await tab.expectText('table', /job-1 alive/);
-  assert.equal(await tab.page.locator('tbody tr').count(), 100);
-  await tab.button(/^Next/).click();
-  await tab.expectText('table', /job-130 alive/);
+  // The filter and the page are in the address, and change neither the headline nor the lead.
+  await tab.page.getByRole('link', { name: /^\d+ healthy$/ }).click();
+  await tab.page.locator('.service').first().waitFor({ state: 'detached' });
+  await tab.page.getByRole('link', { name: 'Next' }).click();
+  await tab.expectText('.page-links', /151 to 29\d of 29\d/);
+  await tab.page.reload();
+  await tab.page.locator('.healthy [data-service=tax-api]').waitFor();
+  await tab.expectText('.summary', 'webhook-relay');
+
+  await tab.visit('#/?span=5m&status=recovered', /^3 services are down/);
+  await tab.expectText('main', 'No service is recovered.');
+  await tab.visit('#/?status=down', /^3 services are down/);
   await tab.expectAccessible();
 });
 
-test('all views share one stream, and none works in a hidden tab', async (t) => {
+test('the namespaces are listed, and an empty one says where the leases are', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  for (const ns of ['calm', 'shop']) await node.request('PUT', `/v1/leases/web-1?ns=${ns}`, { service: 'web', ttl_ms: 3_600_000 });
+  await evict(node, 'web-1', 'shop');
+  await tab.visit('#/', /^Nobody is registered in default$/);
+  await tab.expectText('.lead', 'There are leases in shop and calm.');
+
+  await tab.page.getByRole('link', { name: 'Namespace default' }).click();
+  await tab.expectText('tbody', /^shop 1, 1 down 1 missing calm 1 1 alive$/);
+  await tab.expectAccessible();
+  await tab.page.getByRole('link', { name: 'shop' }).click();
+  await tab.expectText('h1', /^web is down$/);
+  await tab.expectTitle('1 down · Alive · shop · rollcall');
+});
+
+test('the crontab line of Connect reports the exit code of its job', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  await tab.visit('#/connect', /Connect/);
+  const line = await tab.expectText('[aria-label="From a crontab"] pre', /^0 3 \* \* \* \.\/backup\.sh;/);
+  const runJob = (/** @type {string} */ job) => promisify(execFile)('sh', ['-c', line.replace(/^[^;]*/, job)]);
+  await runJob('true');
+  await tab.visit('#/', /^1 alive$/);
+  await runJob('(exit 7)');
+  await tab.row('backup', 'failed').waitFor();
+  await tab.expectText('h1', /^cron is down$/);
+});
+
+test('no view works in a hidden tab', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
   await register(node, 'web-1');
   const views = Object.entries({ '#/lease/web-1': /web-1/, '#/mail': /No message/, '#/cluster': /leads/, '#/': /alive/ });
-  for (const [route, headline] of views) await tab.visit(route, headline);
-  await eventually(() => assert.equal(tab.openStreams.size, 1));
-  assert.equal(tab.streamsOpened, 1);
-
   for (const [index, [route, headline]] of views.entries()) {
     await tab.visit(route, headline);
     await tab.setHidden(true);
-    await eventually(() => assert.equal(tab.openStreams.size, 0));
     const before = await tab.countWork();
     await register(node, `late-${index}`);
     await sleep(3200); // longer than a view waits between two requests
@@ -131,12 +180,48 @@ test('all views share one stream, and none works in a hidden tab', async (t) => 
     await tab.setHidden(false);
   }
   await tab.expectText('h1', /^5 alive$/);
-  await eventually(() => assert.equal(tab.openStreams.size, 1));
 });
 
-test('an empty overview leads to the deaths of a whole day', async (t) => {
-  const tab = await openTab(t, await startDev());
-  await tab.visit('#/', /Nobody is registered yet/);
-  await tab.page.getByRole('button', { name: 'Show who was alive within 24 hours' }).click();
-  await tab.expectText('.spans [aria-pressed=true]', '24 hours');
+test('the title and the icon show trouble in any view, and in a hidden tab', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  tab.expectedFailures = /net::ERR_/;
+  await tab.page.clock.install();
+  await Promise.all(['web-1', 'web-2'].map((id) => register(node, id)));
+  await tab.visit('#/mail', /No message/);
+  const icons = new Set();
+  /** @type {(title: string, stepMs: number) => Promise<void>} */
+  const expectAfterSteps = async (title, stepMs) => {
+    await eventually(async () => {
+      await tab.page.clock.fastForward(stepMs);
+      assert.equal(await tab.page.title(), title);
+    });
+    icons.add(await tab.page.locator('link[rel=icon]').getAttribute('href'));
+  };
+  await expectAfterSteps('Mail · rollcall', 0);
+  await evict(node, 'web-1');
+  await expectAfterSteps('1 degraded · Mail · rollcall', 500);
+
+  await tab.setHidden(true);
+  const asked = tab.requestedUrls.length;
+  await evict(node, 'web-2');
+  await expectAfterSteps('1 down · Mail · rollcall', 5000);
+  await node.kill();
+  await expectAfterSteps('No response · Mail · rollcall', 5000);
+  for (const url of tab.requestedUrls.slice(asked)) assert.match(url, /\/v1\/overview\?.*limit=1$/);
+  assert.equal(icons.size, 4);
+});
+
+test('ten visible windows share the six connections of HTTP/1.1', async (t) => {
+  const node = await startDev();
+  t.after(() => node.kill());
+  await register(node, 'web-1');
+  const context = await browser.newContext(); // Only the windows of one context share connections.
+  t.after(() => context.close());
+  const tabs = await Promise.all(Array.from({ length: 10 }, () => Tab.create({ newPage: () => context.newPage() }, node)));
+  await Promise.all(tabs.map((tab) => tab.visit('#/', /^1 alive$/)));
+  assert.equal(await tabs[0].page.evaluate('performance.getEntriesByType("navigation")[0].nextHopProtocol'), 'http/1.1');
+  await evict(node, 'web-1');
+  await Promise.all(tabs.map((tab) => tab.expectText('h1', /^web is down$/)));
+  await Promise.all(tabs.map((tab) => tab.close()));
 });

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { register, registerAndFallSilent } from './clients.js';
+import { evict, register, registerAndFallSilent } from './clients.js';
 import { openTab } from './fixture.js';
 import { eventually, startDev } from './nodes.js';
 
@@ -20,26 +20,35 @@ function skipTime(tab, ms) {
   }, ms);
 }
 
-test('the dead do not stay alive behind a stream that brings nothing', async (t) => {
+test('the dead do not stay alive behind a summary that fails or never comes', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
-  await tab.page.route('**/v1/watch?*', async (route) => {
-    if (route.request().headers().accept !== 'text/event-stream') await route.continue();
-  });
+  tab.expectedFailures = /status of 502/;
   await register(node, 'web-1');
   await tab.visit('#/', /^1 alive$/);
-  await node.request('DELETE', '/v1/leases/web-1?evict=true');
-  await eventually(async () => {
-    await skipTime(tab, 20_000);
-    assert.match((await tab.page.locator('.band').allInnerTexts()).join(), /No events reach this page/);
-  });
+  await tab.page.route('**/v1/overview?*', (route) => route.fulfill({ status: 502, body: 'Bad Gateway' }));
+  await evict(node, 'web-1');
+  await tab.expectText('.band', /sends no summary of the services since .* status 502/);
+  await tab.expectText('h1', /^1 was alive$/);
   await tab.row('web-1', 'unknown').waitFor();
+  await tab.expectTitle('Not up to date · Alive · rollcall');
+  await tab.page.reload();
+  await tab.expectText('h1', 'Who is alive is not known');
 
-  await tab.setHidden(true);
-  await tab.page.unroute('**/v1/watch?*');
-  await tab.setHidden(false);
+  await tab.page.unroute('**/v1/overview?*');
   await tab.row('web-1', 'evicted').waitFor();
   await tab.page.locator('.band').waitFor({ state: 'hidden' });
+
+  // This request is never answered, and does not time out either.
+  await tab.page.evaluate(() => {
+    const send = fetch;
+    window.fetch = (url, options) => (String(url).includes('/v1/overview') ? new Promise(() => {}) : send(url, options));
+  });
+  await eventually(async () => {
+    await skipTime(tab, 1000);
+    assert.match((await tab.page.locator('.band').allInnerTexts()).join(), /sends no summary/);
+  });
+  await tab.expectText('h1', /^web was down$/);
 });
 
 test('a tab that is shown again does not wait for a time-out to doubt its view', async (t) => {
@@ -64,7 +73,8 @@ test('a node that is behind does not say who is alive, gone or unknown', async (
   await Promise.all([register(node, 'web-1'), registerAndFallSilent(node, 'web-2')]);
   const headers = { 'Rollcall-Node': 'dev', 'Rollcall-Leader': 'n2', 'Rollcall-Staleness-Ms': '8000' };
   await tab.page.route('**/v1/silent?*', (route) => route.fulfill({ headers, json: { silent: [], total: 0 } }));
-  await tab.visit('#/', /^1 was alive$/);
+  await tab.visit('#/', /^web was degraded$/);
+  await tab.expectText('.service header', '1 was alive');
   await tab.expectText('.band', 'dev is 8 s behind n2.');
   headers['Rollcall-Leader'] = 'dev';
   await tab.expectText('.band', 'dev leads, but its view is 8 s old.');

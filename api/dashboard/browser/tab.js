@@ -58,18 +58,15 @@ export class Tab {
   otherOrigins = [];
   /** @type {string[]} */
   requestedUrls = [];
-  /** @type {Set<import('playwright-core').Request>} */
-  openStreams = new Set();
-  streamsOpened = 0;
 
   /**
    * Makes an empty tab that shares nothing with others.
-   * @param {import('playwright-core').Browser} browser
+   * @param {Pick<import('playwright-core').Browser, 'newPage'>} browser
    * @param {{url: string}} node
    * @param {TabOptions} [options]
    */
   static async create(browser, node, options) {
-    // The page shows UTC, whatever the zone. A secured node has a CA of its own.
+    // The zone is far from UTC, so that a mix-up shows. A secured node has a CA of its own.
     const page = await browser.newPage({ viewport: DESKTOP, timezoneId: 'Asia/Kolkata', ignoreHTTPSErrors: true, ...options });
     page.setDefaultTimeout(PATIENCE_MS);
     await page.addInitScript(instrumentPage);
@@ -100,13 +97,7 @@ export class Tab {
       const url = new URL(request.url());
       this.requestedUrls.push(url.href);
       if (url.origin !== origin && !this.otherOrigins.includes(url.origin)) this.faults.push(`request to another host: ${url}`);
-      if (request.headers().accept?.includes('text/event-stream')) {
-        this.openStreams.add(request);
-        this.streamsOpened++;
-      }
     });
-    page.on('requestfinished', (request) => this.openStreams.delete(request));
-    page.on('requestfailed', (request) => this.openStreams.delete(request));
   }
 
   /**
@@ -161,6 +152,14 @@ export class Tab {
       document.dispatchEvent(new Event('visibilitychange', { bubbles: true }));
       await new Promise((resolve) => requestAnimationFrame(resolve)); // a frame that was already asked for
     }, hidden);
+  }
+
+  /**
+   * Waits until the tab has a title.
+   * @param {string} wanted
+   */
+  expectTitle(wanted) {
+    return eventually(async () => assert.equal(await this.page.title(), wanted));
   }
 
   /** @returns {Promise<Work>} */

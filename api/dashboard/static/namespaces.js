@@ -20,7 +20,7 @@ const PAGE_SIZE = 100;
 export function openNamespaces(route, signal) {
   /** @type {Reading<Namespaces>} */
   const list = new Reading();
-  const query = { offset: pageOffset(route, PAGE_SIZE), limit: PAGE_SIZE };
+  const query = { ns: route.ns, offset: pageOffset(route, PAGE_SIZE), limit: PAGE_SIZE };
   poll(signal, 2000, (turn) => list.update(request('v1/namespaces', { query, signal: turn })));
   return () => {
     if (!list.value) return [waitingView('Namespaces', list.error), nameForm()];

@@ -42,7 +42,7 @@ export function openOverview(route, signal) {
   store.summary = view.freshness;
   signal.addEventListener('abort', () => (store.summary = null));
   poll(signal, READ_EVERY_MS, (turn) => view.read(turn));
-  poll(signal, NAMESPACES_EVERY_MS, (turn) => view.namespaces.update(request('v1/namespaces', { query: { limit: 20 }, signal: turn })));
+  poll(signal, NAMESPACES_EVERY_MS, (turn) => view.namespaces.update(request('v1/namespaces', { query: { ns: route.ns, limit: 20 }, signal: turn })));
   return () => view.render();
 }
 

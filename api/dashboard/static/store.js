@@ -109,7 +109,7 @@ const waits = (askedAt) => performance.now() - askedAt > ANSWER_WITHIN_MS;
 function summaryIsOld() {
   const { summary } = store;
   if (!summary) return false;
-  const age = summary.readAt ? now() - summary.readAt : performance.now() - summary.askedAt;
+  const age = Math.max(summary.readAt && now() - summary.readAt, performance.now() - summary.askedAt);
   return summary.error !== null || (waits(summary.askedAt) && age > OLD_SUMMARY_MS);
 }
 
