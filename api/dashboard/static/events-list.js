@@ -69,7 +69,7 @@ export class EventList {
       days.set(day, [...(days.get(day) ?? []), row]);
     }
     return [...days].map(([day, rows]) => html`
-      ${withDays ? html`<h3 class="event-day">${formatDay(day, now())} <span class="note">${zoneName()}</span></h3>` : nothing}
+      ${withDays ? html`<h3 class="event-day">${formatDay(day, now())} <span class="note">${zoneName(rows[0][0].at)}</span></h3>` : nothing}
       <ol class="event-rows">${rows.map((row) => (row.length > 1 ? this.#burst(row, labels) : eventRow(row[0], labels)))}</ol>`);
   }
 

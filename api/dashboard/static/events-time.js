@@ -1,21 +1,12 @@
 // Reads the time that a person asks about, and names days, both in the chosen zone.
 
-import { HOUR_MS, MINUTE_MS, formatMinute, startOfDay } from './words.js';
+import { HOUR_MS, MINUTE_MS, formatDate, formatMinute, startOfDay } from './words.js';
 
 const DAY_MS = 24 * HOUR_MS;
 /** Every zone's offset, and every change of it, is a multiple of this. */
 const ZONE_STEP_MS = 15 * MINUTE_MS;
 
 const dayFormat = new Intl.DateTimeFormat('en-GB', { weekday: 'long', day: 'numeric', month: 'long', year: 'numeric', timeZone: 'UTC' });
-
-/**
- * Returns the date that a time has in the chosen zone, as 2026-12-25.
- * @param {number} time
- */
-export function formatDate(time) {
-  const offsetAhead = startOfDay(time) !== Math.floor(time / DAY_MS) * DAY_MS;
-  return new Date(offsetAhead ? time - new Date(time).getTimezoneOffset() * MINUTE_MS : time).toISOString().slice(0, 10);
-}
 
 /**
  * @param {number} time

@@ -3,12 +3,12 @@
 import { now, poll, request } from './api.js';
 import { burstKind } from './events-bursts.js';
 import { EventList } from './events-list.js';
-import { formatDate, formatDay, parseMinute } from './events-time.js';
+import { formatDay, parseMinute } from './events-time.js';
 import { pageLink } from './paging.js';
 import { Reading, errorSentence, viewHead } from './parts.js';
 import { href, withParams } from './router.js';
 import { html, nothing, redraw, redrawAndFocus } from './ui.js';
-import { MINUTE_MS, formatCount, formatMinute, formatMoment, formatNumber, zoneName } from './words.js';
+import { MINUTE_MS, formatCount, formatDate, formatMinute, formatMoment, formatNumber, zoneName } from './words.js';
 
 /** @import { Events } from './browse.js' */
 /** @import { Route } from './router.js' */
@@ -58,20 +58,15 @@ class EventsView {
     this.cursor = params.get('cursor');
   }
 
-  /** Whether later events can still belong on the page. */
-  get open() {
-    const until = this.at ? this.at + MINUTE_MS + AFTER_MS : Date.parse(this.range.until ?? '') || Infinity;
-    return !this.cursor && now() < until + POLL_MS;
-  }
-
   /** @param {AbortSignal} signal */
   async read(signal) {
     const { value: lists, error } = this.lists;
     if (!lists) return error?.status === 400 ? null : this.lists.update(this.#readLists(signal));
-    if (!this.open || this.news.length >= MAX_NEWS) return null;
-    const newest = (lists.after?.events[0] ?? lists.minute?.events[0] ?? lists.main.events[0]);
+    if (this.cursor || this.news.length >= MAX_NEWS) return null;
+    const newest = lists.after?.events[0] ?? lists.minute?.events[0] ?? lists.main.events[0];
+    const range = this.at ? { until: iso(this.at + MINUTE_MS + AFTER_MS - 1) } : this.range;
     /** @type {(limit: number) => Promise<Events>} */
-    const readNewest = (limit) => request(this.path, { query: { ...this.filter, ...(this.at ? {} : this.range), limit }, signal });
+    const readNewest = (limit) => request(this.path, { query: { ...this.filter, ...range, limit }, signal });
     const [latest] = (await readNewest(1)).events;
     if (!latest || latest.revision <= ((this.news[0] ?? newest)?.revision ?? 0)) return null;
     if (!newest) return this.lists.update(this.#readLists(signal)); // Nobody is reading an empty list.
@@ -131,10 +126,10 @@ class EventsView {
 
   #lead() {
     const newest = html`<a href=${withParams({ at: '', since: '', until: '', cursor: '' })}>Show the newest</a>`;
-    if (this.at) return html`${formatDay(this.at, now())}, ${zoneName()}. ${this.#nearest()} ${newest}`;
+    if (this.at) return html`${formatDay(this.at, now())}, ${zoneName(this.at)}. ${this.#nearest()} ${newest}`;
     const [since, until] = [this.range.since, this.range.until].map((time) => Date.parse(time ?? ''));
     if (!since && !until) return this.cursor ? html`An older page. ${newest}` : 'The newest first. An id leads to its whole history.';
-    return html`${since ? `From ${formatMoment(since, now())} to` : 'Until'} ${until ? `${formatMoment(until, now())} ${zoneName()}` : 'now'}. ${newest}`;
+    return html`${since ? `From ${formatMoment(since, now())} to` : 'Until'} ${until ? `${formatMoment(until, now())} ${zoneName(until)}` : 'now'}. ${newest}`;
   }
 
   /** Names the nearest event, if the minute has none. */

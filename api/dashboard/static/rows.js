@@ -2,9 +2,9 @@
 // properties, since the CSP forbids style attributes.
 
 import { now } from './api.js';
-import { isDead, isLive, notice, stateWords } from './notice.js';
 import { bar, endMark, lifeLine, newScale, ring, zigzag } from './lines.js';
 import { shortenNames } from './names.js';
+import { isDead, isLive, notice, stateWords } from './notice.js';
 import { selection, toggleRow } from './selection.js';
 import { currentTrouble, partOfTTLLeft, shownState, unknownSince } from './store.js';
 import { contentWidth, html, nothing, redrawWithin, reducedMotion, repeat, svg } from './ui.js';
@@ -124,10 +124,12 @@ export function instanceLines(instances, window) {
  * @param {Instance[]} instances
  * @param {number} idWidth
  * @param {Scale} scale
+ * @param {string} prefix of the keys, for a list that may repeat an id of another list
  */
-export function newList(instances, idWidth, scale) {
+export function newList(instances, idWidth, scale, prefix = '') {
   const ids = instances.map(({ id }) => id);
-  return { scale, labels: fitIds(ids, idWidth - ID_MARGIN), tabStop: ids.includes(selection.focusId) ? selection.focusId : ids[0] };
+  const tabStop = ids.find((id) => prefix + id === selection.focusId) ?? ids[0];
+  return { scale, labels: fitIds(ids, idWidth - ID_MARGIN), tabStop, prefix };
 }
 
 /**
@@ -136,14 +138,15 @@ export function newList(instances, idWidth, scale) {
  * @param {ReturnType<typeof newList>} list
  * @param {{style?: string, cells?: unknown}} extras cells follow the line
  */
-export function instanceRow(instance, { scale, labels, tabStop }, { style = '', cells = nothing }) {
+export function instanceRow(instance, { scale, labels, tabStop, prefix }, { style = '', cells = nothing }) {
   const { id } = instance;
+  const key = prefix + id;
   const state = shownState(instance);
   if (state === 'silent' && !currentTrouble() && !reducedMotion()) redrawWithin(ARC_REDRAW_MS);
   const line = lifeLine(instance, scale, isLive(instance) ? state : '', partOfTTLLeft(instance) ?? 1);
-  return html`<button type="button" class="row" .style=${style} data-id=${id} data-state=${state} ?data-dead=${isDead(instance)}
-      .instance=${instance} aria-expanded=${id === selection.openId} tabindex=${id === tabStop ? 0 : -1}
-      @click=${() => toggleRow(instance)} @focus=${() => (selection.focusId = id)}>
+  return html`<button type="button" class="row" .style=${style} data-id=${id} data-key=${key} data-state=${state} ?data-dead=${isDead(instance)}
+      .instance=${instance} .key=${key} aria-expanded=${key === selection.openId} tabindex=${id === tabStop ? 0 : -1}
+      @click=${() => toggleRow({ instance, key })} @focus=${() => (selection.focusId = key)}>
     <span class="visually-hidden">${id}, ${stateWords(instance)}</span>
     <span class="row-id" title=${id} aria-hidden="true"><span>${labels.get(id)}</span>
       ${instance.flapping ? html`<svg width="14" height="16">${zigzag}</svg>` : nothing}</span>

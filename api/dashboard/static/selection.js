@@ -4,30 +4,30 @@ import { instanceSentence } from './notice.js';
 import { announce, copyText, html, isShortcut, redrawAndFocus } from './ui.js';
 
 /** @import { Instance } from './browse.js' */
-/** @typedef {HTMLElement & {instance: Instance}} Row */
+/** @typedef {HTMLElement & {instance: Instance, key: string}} Row */
 
 /** @type {Record<string, [number, number]>} */
 const ARROWS = { ArrowLeft: [-1, 0], ArrowRight: [1, 0], ArrowUp: [0, -1], ArrowDown: [0, 1] };
 
 export const selection = {
-  /** The id whose notice is open. */
+  /** The id whose notice is open. Under a parent it has a prefix, since a child may have a second line. */
   openId: '',
   /** The line that had the focus last, which Tab returns to. */
   focusId: '',
 };
 
-/** @param {string} id */
-const rowSelector = (id) => `.row[data-id="${CSS.escape(id)}"]`;
+/** @param {string} key */
+const rowSelector = (key) => `.row[data-key="${CSS.escape(key)}"]`;
 
 /** @param {string} selector */
 const findRows = (selector) => [.../** @type {NodeListOf<Row>} */ (document.querySelectorAll(selector))];
 
-/** @param {Instance} instance */
-export function toggleRow(instance) {
-  const opens = instance.id !== selection.openId;
-  selection.openId = opens ? instance.id : '';
-  selection.focusId = instance.id;
-  redrawAndFocus(rowSelector(instance.id));
+/** @param {{instance: Instance, key: string}} row */
+export function toggleRow({ instance, key }) {
+  const opens = key !== selection.openId;
+  selection.openId = opens ? key : '';
+  selection.focusId = key;
+  redrawAndFocus(rowSelector(key));
   if (!opens) return;
   document.querySelector('.notice')?.scrollIntoView({ block: 'nearest' });
   announce(instanceSentence(instance));
@@ -43,10 +43,10 @@ export function keyHelp() {
 /** @param {1 | -1} step */
 function openDeath(step) {
   const deaths = findRows('.row[data-dead]');
-  const current = deaths.findIndex(({ instance }) => instance.id === selection.openId);
+  const current = deaths.findIndex(({ key }) => key === selection.openId);
   const next = deaths.at(current < 0 ? Math.min(step, 0) : (current + step) % deaths.length);
   if (!next) announce('No instance on this page is dead.');
-  else if (next !== deaths[current]) toggleRow(next.instance);
+  else if (next !== deaths[current]) toggleRow(next);
 }
 
 /**
@@ -72,7 +72,7 @@ addEventListener('keydown', (event) => {
   const [selected] = findRows(rowSelector(selection.openId || selection.focusId));
   if (key === 'n' || key === 'p') openDeath(key === 'n' ? 1 : -1);
   else if (key === 'c' && selected) copyText(instanceSentence(selected.instance, true));
-  else if (key === 'Escape' && selected && selection.openId) toggleRow(selected.instance);
+  else if (key === 'Escape' && selected && selection.openId) toggleRow(selected);
   else if (ARROWS[key] && target instanceof Element && target.matches('.row')) {
     event.preventDefault();
     focusNeighbour(target, ARROWS[key]);

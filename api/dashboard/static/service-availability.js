@@ -79,7 +79,7 @@ function outageRow({ from, to, down_ms: downMs, before, fewest, deaths }, until,
   const range = { since: new Date(Date.parse(from) - MINUTE_MS).toISOString(), until: to && new Date(Date.parse(to) + MINUTE_MS).toISOString() };
   return html`<li>
     <b class=${fewest ? 'held' : 'end'}>${fewest ? 'Degraded' : 'Down'}</b>
-    <span>${formatMoment(from, now())} to ${to ? `${formatMoment(to, Date.parse(from))} ${zoneName()}` : 'now'}</span>
+    <span>${formatMoment(from, now())} to ${to ? `${formatMoment(to, Date.parse(from))} ${zoneName(to)}` : 'now'}</span>
     <span>${formatDuration(lengthMs)}${to ? '' : ' so far'}</span>
     <span class="soft">${depth}${deaths ? `, ${formatCount(deaths, 'death')}` : ''}</span>
     <a href=${href('events', '', ns, { service: id || '(none)', ...range })} aria-label="Events of the outage at ${formatMoment(from, now())}">Events</a>

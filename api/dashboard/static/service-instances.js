@@ -1,7 +1,7 @@
 // The instances of a service, one to a row, with their children beneath them.
 
 import { request } from './api.js';
-import { addressOf, isDead, notice, stateName } from './notice.js';
+import { addressOf, isDead, isLive, notice, stateName } from './notice.js';
 import { pageLinks, pageOffset } from './paging.js';
 import { Reading, errorSentence } from './parts.js';
 import { withParams } from './router.js';
@@ -33,6 +33,8 @@ export class InstanceList {
   page = new Reading();
   /** @type {Map<string, {offset: number, page: Reading<Instances>}>} The children of the unfolded parents. */
   #unfolded = new Map();
+  /** An instance counts only its live children, so those of an ended one are counted when it is opened. */
+  #ended = { parent: '', children: 0 };
   /** @type {AbortSignal | undefined} */
   #signal;
 
@@ -50,7 +52,14 @@ export class InstanceList {
     this.#signal = signal;
     const query = { state: route.params.get('state'), tag: route.params.get('tag'), offset: pageOffset(route, PAGE_SIZE), limit: PAGE_SIZE };
     const page = this.page.update(this.#request(`v1/instances?service=${encodeURIComponent(route.id)}`, query));
-    await Promise.all([page, ...[...this.#unfolded.keys()].map((id) => this.#readChildren(id))]);
+    await Promise.all([page, this.#countEndedChildren(), ...[...this.#unfolded.keys()].map((id) => this.#readChildren(id))]);
+  }
+
+  async #countEndedChildren() {
+    const opened = this.page.value?.instances.find(({ id }) => id === selection.openId);
+    if (!opened || isLive(opened) || opened.id === this.#ended.parent) return;
+    const { total } = await this.#request('v1/instances', { parent: opened.id, limit: 1 });
+    this.#ended = { parent: opened.id, children: total };
   }
 
   /**
@@ -99,7 +108,7 @@ export class InstanceList {
         <div class="axis instance-axis" aria-hidden="true">
           <span>${zoneName()}</span>${axisLabels(scale)}<span class="row-details"><span>State</span><span>Address</span><span>Tags</span></span>
         </div>
-        ${this.#rows(instances, { idWidth, scale }, true)}
+        ${this.#rows(instances, { idWidth, scale })}
       </div>
       ${links}${legend()}${keyHelp()}`;
   }
@@ -107,16 +116,16 @@ export class InstanceList {
   /**
    * @param {Instance[]} instances
    * @param {Layout} layout
-   * @param {boolean} mayHaveChildren
+   * @param {string} parent if they are children
    * @returns {unknown}
    */
-  #rows(instances, layout, mayHaveChildren) {
-    const list = newList(instances, layout.idWidth, layout.scale);
+  #rows(instances, layout, parent = '') {
+    const list = newList(instances, layout.idWidth, layout.scale, parent && `${parent} `);
     /** @param {Instance} instance */
     const item = (instance) => html`<li>
       ${instanceRow(instance, list, { cells: details(instance, this.route.id) })}
-      ${instance.id === selection.openId ? notice(instance) : nothing}
-      ${mayHaveChildren ? this.#children(instance, layout) : nothing}
+      ${list.prefix + instance.id === selection.openId ? notice(instance) : nothing}
+      ${parent ? nothing : this.#children(instance, layout)}
     </li>`;
     return html`<ul class="instance-rows">${repeat(instances, ({ id }) => id, item)}</ul>`;
   }
@@ -125,15 +134,16 @@ export class InstanceList {
    * @param {Instance} parent
    * @param {Layout} layout
    */
-  #children({ id, children = 0 }, { idWidth, scale }) {
+  #children({ id, children: live }, { idWidth, scale }) {
     const unfolded = this.#unfolded.get(id);
+    const children = unfolded?.page.value?.total ?? live ?? (id === this.#ended.parent ? this.#ended.children : 0);
     if (!children && !unfolded) return nothing;
     const label = formatCount(children, 'child', 'children');
     const { value, error } = unfolded?.page ?? {};
     return html`<div class="children">
       <button type="button" class="link fold" aria-expanded=${Boolean(unfolded)} aria-label="${label} of ${id}"
         @click=${() => this.#unfold(id, unfolded ? null : 0)}>${label}</button>
-      ${value ? this.#rows(value.instances, { idWidth: idWidth - INDENT, scale }, false) : nothing}
+      ${value ? this.#rows(value.instances, { idWidth: idWidth - INDENT, scale }, id) : nothing}
       ${error ? html`<p class="note end">${errorSentence(error)}</p>` : nothing}
       ${value && unfolded ? this.#childPages(id, unfolded.offset, value.total) : nothing}
     </div>`;
