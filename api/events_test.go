@@ -31,7 +31,7 @@ func (s stage) wantEvents(query, want string) {
 func (s stage) playEvents() {
 	s.start("a", registry.Spec{Service: "web", Owner: "ann"})
 	s.start("b", registry.Spec{Service: "web"})
-	s.start("c", registry.Spec{Service: "pay"})
+	s.start("c", registry.Spec{Service: "pay", Tags: []string{"eu"}, Meta: []registry.Pair{{Key: "k", Value: "v"}}})
 	s.start("d", registry.Spec{})
 	for _, step := range []string{"a expired", "b left", "c critical", "c updated", "c failed", "d draining"} {
 		id, state, _ := strings.Cut(step, " ")

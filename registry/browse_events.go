@@ -42,17 +42,22 @@ func (q *EventSelection) selectsType(t EventType) bool {
 	return slices.Contains(q.Types, t) || len(q.Types) == 0 && !q.Died && !q.Critical
 }
 
-// mightSelect rules out most records without decoding them.
+// mightSelect rules out a record without decoding it. Only for Critical does it let through some
+// that are not selected.
 func (q *EventSelection) mightSelect(record eventRecord, h *eventHead) bool {
 	if !q.selectsPlace(h.ns, h.id, h.wall) {
 		return false
 	}
 	ends := h.kind.cause() != 0 && h.kind != EventReplaced
-	died := ends && (h.kind != EventLeft || h.failed)
-	if !q.selectsType(h.kind) && !(q.Died && died) && !(q.Critical && !ends) {
+	wanted := q.selectsType(h.kind) || q.Died && ends && (h.kind != EventLeft || h.failed)
+	if !wanted && (!q.Critical || ends) {
 		return false
 	}
-	return q.Service == nil || record.service() == *q.Service
+	if wanted && q.Service == nil {
+		return true
+	}
+	service, critical := record.peekSpec()
+	return q.selectsService(service) && (wanted || critical)
 }
 
 func (q *EventSelection) selects(e *Event) bool {
@@ -61,21 +66,28 @@ func (q *EventSelection) selects(e *Event) bool {
 		q.Critical && critical(e.Lease) && (e.Certificate != nil || !critical(e.Before))
 }
 
-// service returns Event.Service without decoding the record.
-func (e eventRecord) service() string {
+// peekSpec reads the first Spec of a record, which is that of Lease, or else of Before. It does not
+// allocate.
+func (e eventRecord) peekSpec() (service string, critical bool) {
 	c := cutter(e)
-	c.uvarint()
-	c.uvarint()
-	c.string()
-	c.string()
+	_, _, _, _ = c.uvarint(), c.varint(), c.string(), c.string() // the head up to the type
 	carried := c[1]
 	if c = c[2:]; carried&eventPresence != 0 {
 		presence := c[0]
 		if c = c[1:]; presence&presenceLast != 0 {
-			c.uvarint()
+			c.varint()
 		}
 	}
-	return c.string()
+	service, _ = c.string(), c.string()
+	if port := c.uvarint(); port < specTies {
+		return service, false
+	}
+	for _, stringsPerItem := range [...]uint64{1, 2} { // tags and meta
+		for n := stringsPerItem * c.uvarint(); n > 0; n-- {
+			c.string()
+		}
+	}
+	return service, c[0]&tieCritical != 0
 }
 
 // EventScan is an unfinished search for the newest selected events before a revision. Beyond the

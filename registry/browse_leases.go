@@ -41,33 +41,58 @@ type Selection struct {
 // that is selected from its first step to its last, and may see one twice that changes meanwhile.
 type IDScan struct {
 	Selection
+	// WantsEnd, unless nil, rules out end records before the scan checks that they are the last
+	// word on their ids, which takes most of its time. It is called during a step.
+	WantsEnd func(*Brief) bool
 
-	began    uint64 // revision at the first step
-	after    string // the last id that was read, with NS
-	slot     uint32 // the next one to read, without NS
-	liveDone bool
-	ends     endScan
-	spec     Spec // memory to reuse
+	phase scanPhase
+	began uint64 // revision at the first step
+	slot  uint32 // the next one of the slab
+	after string // the last id of the index
+	ends  endScan
+	brief Brief // memory to reuse
+	spec  Spec  // likewise
 }
+
+type scanPhase uint8
+
+// A scan reads either the slab or the index, and then the end records.
+const (
+	notBegun scanPhase = iota
+	inSlab
+	inIndex
+	inEnds
+)
+
+// slabFraction: from this part of all leases on, reading the whole slab in the order of memory is
+// faster than following the index.
+const slabFraction = 16
 
 // ScanIDs appends the selected ids of one step to found, and reports whether another step follows.
 func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
-	keep := func(b Brief, isChild bool) {
-		if sc.selects(&b) {
+	keep := func(b *Brief, isChild bool) {
+		if sc.selects(b) {
 			b.ParentSelected = isChild && s.selectsID(sc, b.NS, b.details.ties().Parent.ID)
-			found = append(found, b)
+			found = append(found, *b)
 		}
 	}
-	keepLease := func(l *lease) { keep(s.briefOfLease(l, &sc.spec), l.marks&child != 0) }
-	if !sc.liveDone {
-		if sc.began == 0 {
-			sc.began = s.revision
+	keepLease := func(l *lease) {
+		if g := s.groups.at(l.group); sc.selectsGroup(g.ns.name, g.service) {
+			b := s.briefOfLease(l, &sc.spec)
+			keep(&b, l.marks&child != 0)
 		}
-		sc.liveDone = !s.stepLeases(sc, keepLease)
+	}
+	if sc.phase != inEnds {
+		if !s.stepLeases(sc, keepLease) {
+			sc.phase = inEnds
+		}
 		return found, true
 	}
 	more = s.stepEnds(&sc.ends, func(c *certificate, isChild bool) {
 		if !sc.selectsGroup(c.NS, c.Service) {
+			return
+		}
+		if sc.brief = c.brief(); c.Revision <= sc.began && sc.WantsEnd != nil && !sc.WantsEnd(&sc.brief) {
 			return
 		}
 		slot, lives := s.findID(c.NS, c.ID)
@@ -76,7 +101,7 @@ func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 		case lives: // it may have come too late to be seen among the leases
 			keepLease(s.leases.at(slot))
 		default:
-			keep(c.brief(), isChild)
+			keep(&sc.brief, isChild)
 		}
 	})
 	return found, more
@@ -84,8 +109,18 @@ func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 
 // stepLeases visits the next live leases that may be selected.
 func (s *State) stepLeases(sc *IDScan, visit func(*lease)) (more bool) {
-	if sc.NS == "" {
-		end := uint32(len(s.leases.chunks) * chunkSize)
+	q := Query{NS: sc.NS, Owner: sc.Owner, Parent: sc.Parent, Tags: sc.Tags}
+	if sc.Service != nil {
+		q.Service = *sc.Service
+	}
+	hash, _ := s.postings.smallestSet(&q) // every set is sorted by id, so it may differ between steps
+	end := uint32(len(s.leases.chunks) * chunkSize)
+	if sc.phase == notBegun {
+		if sc.began, sc.phase = s.revision, inIndex; sc.NS == "" || s.postings.counts[hash] > max(browseStep, end/slabFraction) {
+			sc.phase = inSlab
+		}
+	}
+	if sc.phase == inSlab {
 		for next := min(sc.slot+browseStep, end); sc.slot < next; sc.slot++ {
 			if l := s.leases.at(sc.slot); l.epoch != 0 {
 				visit(l)
@@ -93,11 +128,6 @@ func (s *State) stepLeases(sc *IDScan, visit func(*lease)) (more bool) {
 		}
 		return sc.slot < end
 	}
-	q := Query{NS: sc.NS, Owner: sc.Owner, Parent: sc.Parent, Tags: sc.Tags}
-	if sc.Service != nil {
-		q.Service = *sc.Service
-	}
-	hash, _ := s.postings.smallestSet(&q) // every set is sorted by id, so it may differ between steps
 	left := browseStep
 	s.postings.visitFrom(hash, sc.after, true, func(slot uint32, id string) bool {
 		if more = left <= 0 && id != sc.after; !more { // namespaces with the same hash may share an id
@@ -108,6 +138,10 @@ func (s *State) stepLeases(sc *IDScan, visit func(*lease)) (more bool) {
 	})
 	return more
 }
+
+// IDCount returns the number of live leases and kept end records, which no IDScan of an unchanging
+// state exceeds.
+func (s *State) IDCount() int { return s.leases.live + len(s.certificates.byEpoch) }
 
 func (sc *IDScan) selectsGroup(ns, service string) bool {
 	return (sc.NS == "" || ns == sc.NS) && (sc.Service == nil || service == *sc.Service)

@@ -39,9 +39,19 @@ func List(s *scan.Scan, q *Query) wire.Instances {
 	list := wire.Instances{Window: wire.Window{Since: wire.Time(q.SinceMS)}, Instances: []wire.Instance{}, States: map[string]int{}}
 	var counts [len(stateNames)]int
 	top := scan.NewTop(q.Offset, q.Limit, compareEntries)
-	s.EachID(q.Selection, func(b *registry.Brief) {
+	var most int
+	s.Repeat(func(r *registry.Replica, _ time.Duration) bool {
+		if at := r.LastDropped(); at > q.SinceMS {
+			list.Window.KeptSince = wire.Time(at)
+		}
+		most = r.IDCount()
+		return false
+	})
+	top.Reserve(most)
+	isRecent := func(b *registry.Brief) bool { return StateOf(b) != Left || b.EndedAt >= q.SinceMS }
+	s.EachID(&registry.IDScan{Selection: q.Selection, WantsEnd: isRecent}, func(b *registry.Brief) {
 		state := StateOf(b)
-		if state == Left && b.EndedAt < q.SinceMS || belongsUnderParent(b, state) {
+		if !isRecent(b) || belongsUnderParent(b, state) {
 			return
 		}
 		counts[state]++
@@ -73,9 +83,6 @@ func belongsUnderParent(b *registry.Brief, state State) bool {
 func describePage(s *scan.Scan, q *Query, page []entry, list *wire.Instances) {
 	seen := make(map[string]bool, len(page)) // a scan may see an id twice
 	s.Repeat(func(r *registry.Replica, mono time.Duration) bool {
-		if at := r.LastDropped(); at > q.SinceMS {
-			list.Window.KeptSince = wire.Time(at)
-		}
 		n := min(len(page), describedAtOnce)
 		for _, e := range page[:n] {
 			if in, known := Describe(r, mono, q.NS, e.id, q.SinceMS); known && !seen[e.id] {

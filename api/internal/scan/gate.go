@@ -90,9 +90,8 @@ func Each[T any](s *Scan, step func(r *registry.Replica, mono time.Duration, fou
 	}
 }
 
-// EachID visits the selected ids. See registry.IDScan.
-func (s *Scan) EachID(selected registry.Selection, visit func(*registry.Brief)) {
-	ids := &registry.IDScan{Selection: selected}
+// EachID visits the ids of a new scan.
+func (s *Scan) EachID(ids *registry.IDScan, visit func(*registry.Brief)) {
 	Each(s, func(r *registry.Replica, _ time.Duration, found []registry.Brief) ([]registry.Brief, bool) {
 		return r.ScanIDs(ids, found)
 	}, visit)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -15,11 +16,15 @@ import (
 
 func TestTopFindsThePageOfTheSortedList(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	for range 2000 {
-		offset, limit, all := random.IntN(60), 1+random.IntN(20), make([]int, random.IntN(300))
+	for round := range 2000 {
+		scale := 1
+		if round < 20 {
+			scale = 200 // long enough for samples
+		}
+		offset, limit, all := random.IntN(60*scale), 1+random.IntN(20), make([]int, random.IntN(300*scale))
 		top := NewTop(offset, limit, func(a, b *int) int { return cmp.Compare(*a, *b) })
 		for i := range all {
-			all[i] = random.IntN(100)
+			all[i] = random.IntN(100 * scale)
 			top.Add(all[i])
 		}
 		slices.Sort(all)
@@ -30,7 +35,7 @@ func TestTopFindsThePageOfTheSortedList(t *testing.T) {
 }
 
 func TestNumbersInNamesAreComparedByValue(t *testing.T) {
-	sorted := []string{"", "10.0.0.2", "10.0.0.11", "10.0.2.1", "web", "web-", "web-1", "web-1a", "web-2", "web-09", "web-10", "web-19", "web-100", "web-a"}
+	sorted := []string{"", "10.0.0.2", "10.0.0.11", "10.0.2.1", "web", "web-", "web-1", "web-1a", "web-2", "web-09", "web-10", "web-19", "web-100", "web-1234567", "web-12345678", "web-a"}
 	for i, a := range sorted {
 		for j, b := range sorted {
 			if got := CompareNatural(a, b); got != cmp.Compare(i, j) {
@@ -56,7 +61,7 @@ func TestCancelledScanStopsAfterItsStep(t *testing.T) {
 	defer cancel()
 	seen := 0
 	err := NewGate().Run(ctx, backendtest.New(3000).View, func(s *Scan) {
-		s.EachID(registry.Selection{NS: "default"}, func(*registry.Brief) {
+		s.EachID(&registry.IDScan{Selection: registry.Selection{NS: "default"}}, func(*registry.Brief) {
 			seen++
 			cancel()
 		})
@@ -68,8 +73,11 @@ func TestCancelledScanStopsAfterItsStep(t *testing.T) {
 
 func TestScanSeesEveryIDThatChangesBetweenItsSteps(t *testing.T) {
 	const count = 3000
-	for _, ns := range []string{"default", ""} {
+	for _, others := range []int{0, 16 * count} { // beside many others, the scan follows the index
 		node, random := backendtest.New(count), rand.New(rand.NewPCG(3, 4))
+		for i := range others {
+			node.Apply(&registry.Grant{NS: "other", ID: strconv.Itoa(i), TTL: 1000})
+		}
 		change := func() {
 			for range 300 {
 				if g := backendtest.Grant(random.IntN(count)); random.IntN(2) == 0 {
@@ -87,10 +95,10 @@ func TestScanSeesEveryIDThatChangesBetweenItsSteps(t *testing.T) {
 			node.View(f)
 			change()
 		}, func(s *Scan) {
-			s.EachID(registry.Selection{NS: ns}, func(b *registry.Brief) { seen[b.ID] = true })
+			s.EachID(&registry.IDScan{Selection: registry.Selection{NS: "default"}}, func(b *registry.Brief) { seen[b.ID] = true })
 		})
 		if err != nil || len(seen) != count {
-			t.Errorf("namespace %q: %d of %d ids, error %v", ns, len(seen), count, err)
+			t.Errorf("beside %d others: %d of %d ids, error %v", others, len(seen), count, err)
 		}
 	}
 }

@@ -20,12 +20,12 @@ func NewTop[T any](offset, limit int, compare func(a, b *T) int) *Top[T] {
 	return &Top[T]{compare: compare, offset: offset, limit: limit}
 }
 
+// Reserve allocates what a list of n items needs, so that a deep page does not grow step by step.
+func (t *Top[T]) Reserve(n int) { t.items = slices.Grow(t.items, min(n, 2*(t.offset+t.limit))) }
+
 // Add adds an item to the list.
 func (t *Top[T]) Add(item T) {
 	end, n := t.offset+t.limit, len(t.items)
-	if n == cap(t.items) {
-		t.items = slices.Grow(t.items, min(max(n, 64), 2*end-n))
-	}
 	t.items = append(t.items, item)
 	switch {
 	case t.trimmed && t.compare(&t.items[n], &t.items[end-1]) >= 0:
@@ -52,11 +52,11 @@ func (t *Top[T]) Page() []T {
 }
 
 // place moves the item that belongs at index k there, the smaller ones before it and the larger
-// ones after it (quickselect). Pivots are random, because clients choose the ids.
+// ones after it (quickselect).
 func (t *Top[T]) place(items []T, k int) {
 	pivot := new(T)
 	for low, high := 0, len(items)-1; low < high; {
-		*pivot = items[low+rand.IntN(high-low+1)]
+		*pivot = t.pickPivot(items[low:high+1], k-low)
 		i, j := low, high
 		for i <= j {
 			for t.compare(&items[i], pivot) < 0 {
@@ -78,10 +78,35 @@ func (t *Top[T]) place(items []T, k int) {
 	}
 }
 
+// pickPivot returns an item that belongs near index k. In a long list it looks at a sample, and aims
+// a little towards the middle, so that k is likely to end up in the smaller part. It is random,
+// because clients choose the ids.
+func (t *Top[T]) pickPivot(items []T, k int) T {
+	const size = 512
+	if len(items) < 16*size {
+		return items[rand.IntN(len(items))]
+	}
+	sample := make([]T, size)
+	for i := range sample {
+		sample[i] = items[rand.IntN(len(items))]
+	}
+	at := k / (len(items)/size + 1)
+	if at < size/2 {
+		at += size / 32
+	} else {
+		at -= size / 32
+	}
+	t.place(sample, at)
+	return sample[at]
+}
+
 // CompareNatural orders names as people do: web-2 before web-10. Of two runs of digits at the same
 // place the shorter comes first, so only equal names compare as equal.
 func CompareNatural(a, b string) int {
 	i := 0
+	for i+8 <= len(a) && i+8 <= len(b) && a[i:i+8] == b[i:i+8] { // names of pods share long prefixes
+		i += 8
+	}
 	for i < len(a) && i < len(b) && a[i] == b[i] {
 		i++
 	}

@@ -43,6 +43,9 @@ func appendLower(dst []byte, text string) []byte {
 	start := len(dst)
 	dst = append(dst, text...)
 	for i, c := range dst[start:] {
+		if c < 'A' || 'a' <= c && c < utf8.RuneSelf {
+			continue
+		}
 		if c >= utf8.RuneSelf {
 			dst = dst[:start+i]
 			for _, r := range text[i:] {
@@ -50,7 +53,7 @@ func appendLower(dst []byte, text string) []byte {
 			}
 			break
 		}
-		if 'A' <= c && c <= 'Z' {
+		if c <= 'Z' {
 			dst[start+i] += 'a' - 'A'
 		}
 	}
@@ -58,6 +61,9 @@ func appendLower(dst []byte, text string) []byte {
 }
 
 func (n *needle) grade(text string) grade {
+	if text == "" {
+		return none
+	}
 	var at int
 	if n.hasCase {
 		n.buffer = appendLower(n.buffer[:0], text)

@@ -103,7 +103,7 @@ func Find(s *scan.Scan, q *Query) wire.Matches {
 	if q.Everywhere {
 		selected.NS = ""
 	}
-	s.EachID(selected, f.visitLease)
+	s.EachID(&registry.IDScan{Selection: selected, WantsEnd: f.wantsEnd}, f.visitLease)
 	f.findLocks(s, selected.NS)
 	f.findMailboxes(s)
 
@@ -133,7 +133,23 @@ func (f *finder) visitLease(b *registry.Brief) {
 		return
 	}
 	f.visitService(registry.Identity{NS: b.NS, ID: b.Service})
-	best, k, text := f.name.grade(b.ID), id, b.ID
+	g, k, text := f.gradeLease(b)
+	f.add(g, k, text, b)
+}
+
+// wantsEnd reports whether an ended lease matches. Its service counts in any case.
+func (f *finder) wantsEnd(b *registry.Brief) bool {
+	if !f.covers(b.NS) {
+		return false
+	}
+	f.visitService(registry.Identity{NS: b.NS, ID: b.Service})
+	g, _, _ := f.gradeLease(b)
+	return g != none
+}
+
+// gradeLease returns the best match of a lease.
+func (f *finder) gradeLease(b *registry.Brief) (best grade, k kind, text string) {
+	best, k, text = f.name.grade(b.ID), id, b.ID
 	consider := func(g grade, other kind, value string) {
 		if max(g, exact) < max(best, exact) {
 			best, k, text = g, other, value
@@ -145,7 +161,7 @@ func (f *finder) visitLease(b *registry.Brief) {
 	for _, t := range f.spec.Tags {
 		consider(f.words.grade(t), tag, t)
 	}
-	f.add(best, k, text, b)
+	return best, k, text
 }
 
 func (f *finder) visitService(name registry.Identity) {
