@@ -47,19 +47,20 @@ type BaseLease struct {
 // ServiceName names a service.
 type ServiceName struct{ NS, Service string }
 
-// CensusMark is equal for two moments at which a Census has the same records.
+// CensusMark is equal for two moments at which a Census has the same records. Renewals and mail do
+// not change it.
 type CensusMark struct {
-	replica                  *byte
-	first, dropped, revision uint64
-	leases, events           int
-	ends                     [2]int
+	replica        *byte
+	first, dropped uint64
+	leases, events int
+	ends           [2]int
 }
 
 // CensusMark returns the mark that a Census would have now.
 func (r *Replica) CensusMark() CensusMark {
 	lists := &r.certificates.lists
 	return CensusMark{
-		r.version.replica, r.first, r.events.dropped.revision, r.revision,
+		r.version.replica, r.first, r.events.dropped.revision,
 		r.leases.live, r.events.count, [2]int{lists[0].count, lists[1].count},
 	}
 }
@@ -86,8 +87,9 @@ func (c *Census) Step(r *Replica) (done, restarted bool) {
 }
 
 func (c *Census) begin(r *Replica) {
-	base := r.events.dropped.revision
+	base, ends := r.events.dropped.revision, c.Ends
 	*c = Census{Mark: r.CensusMark(), Base: base, read: base, Events: c.Events[:0], Leases: c.Leases[:0]}
+	c.Ends = [2][]KeptEnd{ends[0][:0], ends[1][:0]}
 	if base > r.first {
 		c.BaseAt = r.events.dropped.wall
 	}
@@ -102,6 +104,7 @@ func NewCensus(m CensusMark) *Census {
 	c := &Census{Events: make([]KeptEvent, 0, m.events+m.events/16)}
 	if m.dropped > m.first {
 		c.Leases = make([]BaseLease, 0, m.leases+m.leases/16)
+		c.Ends = [2][]KeptEnd{make([]KeptEnd, 0, m.ends[0]), make([]KeptEnd, 0, m.ends[1])}
 	}
 	return c
 }

@@ -12,7 +12,7 @@ const (
 	StatusDown      = "down"      // no instance is alive, and the last ones died, are critical or are held
 	StatusDegraded  = "degraded"  // some instances are alive, and others are missing, critical or held
 	StatusStopped   = "stopped"   // no instance is alive: the last ones left or are draining
-	StatusRecovered = "recovered" // instances died or were critical since Overview.Since, and are back or replaced
+	StatusRecovered = "recovered" // instances died, were critical or were held within the window, and are back or replaced
 	StatusOK        = "ok"
 )
 
@@ -52,10 +52,10 @@ type ServiceHealth struct {
 	StatusSince Time   `json:"status_since,omitempty"` // left out if it is not known
 	Counts      Counts `json:"counts"`
 	Deaths      int    `json:"deaths"` // within the window
-	// LastDeath is the newest kept end record of an instance that died.
+	// LastDeath is the newest kept end record of an instance that died, without tags and meta.
 	LastDeath *Certificate `json:"last_death,omitempty"`
-	// ObservedMS is the part of the window in which the service is known to have existed, and
-	// DownMS the part of that in which no instance was alive.
+	// ObservedMS is the part of the window in which the service existed and of which the events are
+	// kept, and DownMS the part of that in which no instance was alive.
 	ObservedMS int64 `json:"observed_ms"`
 	DownMS     int64 `json:"down_ms"`
 	// Series has the fewest alive instances in each interval of the window, and -1 for an interval
@@ -105,7 +105,7 @@ type Namespaces struct {
 	Total      int               `json:"total"`
 }
 
-// NamespaceHealth summarises a namespace that has leases or kept end records.
+// NamespaceHealth summarises a namespace that has leases, kept end records or kept events.
 type NamespaceHealth struct {
 	NS       string       `json:"ns"`
 	Counts   Counts       `json:"counts"`

@@ -289,7 +289,7 @@ func (s *service) settle(exact bool) {
 	case n > 0 && s.now < s.ns.keptSince:
 		s.points[0] = p
 	case n > 0 && s.points[n-1].alive == p.alive && s.points[n-1].idle == p.idle:
-	case n > 0 && s.points[n-1].at == p.at && (n == 1 || s.points[n-2].alive <= s.points[n-1].alive):
+	case n > 0 && s.points[n-1].at == p.at && (n == 1 || min(s.points[n-2].alive, p.alive) <= s.points[n-1].alive):
 		s.points[n-1] = p // instances that start or end together; a dip stays
 	default:
 		s.points = append(s.points, p)

@@ -19,9 +19,7 @@ type View func(func(r *registry.Replica, mono time.Duration))
 
 // Summary is the health of all services at one revision. It does not change.
 type Summary struct {
-	// Records and Services are the numbers of the leases, events and end records that were read, and
-	// of their services. The work is proportional to them.
-	Records, Services int
+	records, services int // how many were read
 
 	mark       registry.CensusMark
 	wall       int64 // of the last entry
@@ -46,6 +44,19 @@ type namespace struct {
 
 	healed       []*service // those that had trouble and are neither down, degraded nor stopped, the latest first
 	healedByName []int      // how many of healed, up to each index, are in byName
+}
+
+// The pause after a summary, which is about ten times its work (BenchmarkSummarize).
+const (
+	minPause        = 250 * time.Millisecond
+	pausePerRecord  = 3 * time.Microsecond
+	pausePerService = 10 * time.Microsecond
+)
+
+// Pause returns how long to wait before the next summary, so that summaries take a bounded share
+// of a core.
+func (s *Summary) Pause() time.Duration {
+	return max(minPause, time.Duration(s.records)*pausePerRecord+time.Duration(s.services)*pausePerService)
 }
 
 // maxRestarts is how often a census may start over before it is taken in one view. That takes a
@@ -77,9 +88,9 @@ func Summarize(view View, last *Summary) *Summary {
 	r := replay{Census: c, summary: s}
 	r.correctTimes()
 	r.run()
-	s.Records = len(c.Leases) + len(c.Events) + 2*len(r.ends)
+	s.records = len(c.Leases) + len(c.Events) + 2*len(r.ends)
 	for _, n := range s.namespaces {
-		s.Services += len(n.services)
+		s.services += len(n.services)
 		n.finish()
 		s.ordered = append(s.ordered, n)
 	}

@@ -19,13 +19,6 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// The pause after a summary, which is about ten times its work (BenchmarkSummarize).
-const (
-	minSummaryPause = 250 * time.Millisecond
-	pausePerRecord  = 3 * time.Microsecond
-	pausePerService = 10 * time.Microsecond
-)
-
 const (
 	describedServices = 10  // so many services of a page have ServiceHealth.Instances
 	rowsPerView       = 100 // end records that are looked up under one lock
@@ -47,7 +40,7 @@ func NewHealth(s *ops.Service, voters func() wire.Voters) *Health {
 		if last = health.Summarize(node.View, before); last == before {
 			return last, 0
 		}
-		return last, max(minSummaryPause, time.Duration(last.Records)*pausePerRecord+time.Duration(last.Services)*pausePerService)
+		return last, last.Pause()
 	}
 	return h
 }
@@ -123,8 +116,7 @@ func completeRows(r *exchange.Request, rows []health.Row, w wire.Window) []wire.
 			for i := from; i < min(from+rowsPerView, len(rows)); i++ {
 				list[i] = rows[i].ServiceHealth
 				if c, kept := replica.CertificateOf(rows[i].LastDeathEpoch); kept && c.NS == r.NS {
-					list[i].LastDeath = render.Certificate(&c)
-					list[i].LastDeath.Tags, list[i].LastDeath.Meta = nil, nil // they may be large
+					list[i].LastDeath = withoutDetails(render.Certificate(&c))
 				}
 			}
 		})
@@ -133,10 +125,19 @@ func completeRows(r *exchange.Request, rows []health.Row, w wire.Window) []wire.
 		for _, id := range row.Examples {
 			r.View(func(replica *registry.Replica, mono time.Duration) {
 				if in, known := instances.Describe(replica, mono, r.NS, id, int64(w.Since)); known && in.Service == row.Service {
+					in.Certificate = withoutDetails(in.Certificate)
 					list[i].Instances = append(list[i].Instances, in)
 				}
 			})
 		}
 	}
 	return list
+}
+
+// withoutDetails removes the tags and the meta of an end record, which may be large. c may be nil.
+func withoutDetails(c *wire.Certificate) *wire.Certificate {
+	if c != nil {
+		c.Tags, c.Meta = nil, nil
+	}
+	return c
 }

@@ -1,0 +1,62 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// newFleet returns a replica whose logs of events and end records are full: a third of the leases
+// died and were replaced, and as many events followed.
+func newFleet(b *testing.B, leases, services int) *world {
+	w := newWorld(b, registry.Retention{EventMax: uint32(leases / 3), CertificateMax: uint32(leases / 3)})
+	each := func(verb string, from, to int) {
+		for i := from; i < to; i++ {
+			n := i * 7919 % (2 * leases) // so that neighbours differ
+			w.commit(1, w.command(verb, fmt.Sprintf("service-%d/pod-production-eu-central-1-primary-deployment-blue-%08d", i%leases*7919%services, n)))
+		}
+	}
+	each("up", 0, leases)
+	each("expire", 0, leases/3)
+	each("up", leases, leases+leases/3)
+	each("drain", leases/3, leases/3+leases/10)
+	return w
+}
+
+// BenchmarkSummarize measures the work that all requests share, and then that of one request.
+func BenchmarkSummarize(b *testing.B) {
+	leases := 300_000
+	if testing.Short() {
+		leases = 3000
+	}
+	for _, services := range []int{300, leases / 3} {
+		w := newFleet(b, leases, services)
+		s := Summarize(w.view, nil)
+		b.Run(fmt.Sprintf("services=%d/summary", services), func(b *testing.B) {
+			var views []time.Duration
+			b.ReportAllocs()
+			for b.Loop() {
+				Summarize(func(f func(*registry.Replica, time.Duration)) {
+					began := time.Now()
+					w.view(f)
+					views = append(views, time.Since(began))
+				}, nil)
+			}
+			slices.Sort(views)
+			b.ReportMetric(float64(views[len(views)*99/100].Microseconds()), "p99-µs/view")
+			b.ReportMetric(float64(s.Pause().Milliseconds()), "pause-ms")
+		})
+		b.Run(fmt.Sprintf("services=%d/page", services), func(b *testing.B) {
+			for b.Loop() {
+				o, _ := s.Overview("default", s.Window(w.now-hour, w.now), nil, Page{Limit: wire.DefaultLimit})
+				if live(o.Counts) != leases || o.Deaths != leases/3 || o.Counts.Missing != 0 {
+					b.Fatalf("%+v", o)
+				}
+			}
+		})
+	}
+}

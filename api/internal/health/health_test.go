@@ -1,0 +1,192 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+const hour = 60 * minute
+
+func TestStatusesWithinTheHour(t *testing.T) {
+	for _, c := range []struct {
+		name, script, want string
+		needsEvents        bool // end records do not tell
+	}{
+		{name: "dead for three hours", script: "up a b; 1h; expire a b; 3h", want: "web down 0-2"},
+		{name: "one of three crashed", script: "up a b c; 1h; fail b", want: "web degraded 2-1"},
+		{name: "a crash just after the start", script: "up a; 1s; up b; 1s; up c; 20s; expire a", want: "web degraded 2-1"},
+		{name: "120 came back under new names", script: "up" + ids("a#", 120) + "; 1h; expire" + ids("a#", 120) + "; 9m; up" + ids("b#", 120) + "; 30m", want: "web recovered 120"},
+		{name: "some came back", script: "up a b c; 1h; expire a b c; 1m; up d", want: "web degraded 1-2"},
+		{name: "healed before the window", script: "up a; 1h; expire a; 1m; up a; 61m", want: "web ok 1"},
+		{name: "died before the window and healed in it", script: "up a; 1h; expire a; 2h; up b; 1m", want: "web recovered 1"},
+		{name: "evicted and replaced", script: "up a b; 1h; evict a; 10s; up c", want: "web recovered 2"},
+		{name: "a surge before the death", script: "up a b; 1h; up c; 30s; expire a", want: "web recovered 2"},
+		{name: "a surge makes up for one death", script: "up a b; 1h; up c; 30s; expire a b", want: "web degraded 1-1"},
+		{name: "a scale-up long before the death", script: "up a b; 1h; up c; 10m; expire a", want: "web degraded 2-1"},
+		{name: "a young instance is replaced before it expires", script: "up a; 3s; beat a; 2s; up b; 8s; expire a", want: "web recovered 1"},
+		{name: "a rolling deploy with a surge", script: "up a b; 1h; up c; drain a; 9s; leave a; up d; 9s; leave b", want: "web ok 2"},
+		{name: "a crash in a deploy with a surge", script: "up a b; 1h; up c; 9s; leave a; fail b", want: "web degraded 1-1"},
+		{name: "a crash in a deploy without a surge", script: "up a b; 1h; leave a; 9s; up c; fail b", want: "web degraded 1-1"},
+		{name: "a takeover", script: "up a; 1h; up a", want: "web ok 1"},
+		{name: "a takeover replaces no other", script: "up a b; 1h; fail b; 1s; up a", want: "web degraded 1-1"},
+		{name: "a takeover by another service", script: "up a; 1h; up api/a", want: "web stopped 0, api ok 1"},
+		{name: "a scale-down after an outage", script: "up a b c; 1h; expire a b; 1m; up d e; 2h; leave c d", want: "web ok 1"},
+		{name: "a scale-down instead of a replacement", script: "up a b c; 1h; expire a; 10m; leave b; 2h", want: "web ok 1"},
+		{name: "a clean leave amid deaths", script: "up a b c; 1h; expire a b; 5s; leave c; 2h", want: "web down 0-2"},
+		{name: "all left", script: "up a b; 1m; leave a b; 3h", want: "web stopped 0"},
+		{name: "a worker without an address left", script: "run a; 2h; beat a; 1s; leave a; 3h", want: "web stopped 0", needsEvents: true},
+		{name: "all drain", script: "run a; 1h; drain a; 1h", want: "web stopped 0"},
+		{name: "one drains", script: "up a b; 1h; drain a", want: "web ok 1"},
+		{name: "one is critical", script: "up a b; 1h; critical a", want: "web degraded 1"},
+		{name: "all are critical", script: "up a; 1h; critical a; 2h", want: "web down 0"},
+		{name: "a check passes again", script: "up a b; 1h; critical a; 9s; pass a", want: "web recovered 2", needsEvents: true},
+		{name: "a new instance is critical until it is ready", script: "up a; 1h; unready b; 9s; pass b; leave a", want: "web ok 1"},
+		{name: "held", script: "up a b; 1h; hold a b", want: "web down 0"},
+		{name: "replaced while held", script: "up a; 1h; hold a; 1m; up b; 1m; expire a", want: "web recovered 1"},
+		{name: "another cron job replaces none", script: "ping cron/a cron/b; 1h; fail a; 1m; ping cron/c", want: "cron degraded 2-1"},
+		{name: "a cron job returns", script: "ping cron/a cron/b; 1h; fail a; 1m; ping cron/a", want: "cron recovered 2"},
+		{name: "a cron job returns in another service", script: "ping cron/a cron/b; 1h; fail a; 1m; ping daily/a", want: "cron recovered 1, daily ok 1"},
+		{name: "an id without a service", script: "run /a; 1h; expire a; 1m; run /b", want: " degraded 1-1"},
+		{name: "an id without a service returns", script: "run /a; 1h; expire a; 1m; run /a", want: " recovered 1"},
+		{name: "an id without a service left", script: "up /a /b; 2h; leave a b", want: ""},
+		{name: "an id with colons is no contender", script: "run /00:1b:44:11:3a:b7; 1h; expire 00:1b:44:11:3a:b7", want: " down 0-1"},
+		{name: "a contender crashed", script: "contend job:host-abcdefg234; 1h; fail job:host-abcdefg234", want: ""},
+		{name: "devices come last", script: "up x; device chat/a chat/b gone/c; 1h; expire a c", want: "web ok 1, chat ok 1"},
+		{name: "a device replaces no instance", script: "up a; 1h; expire a; device b", want: "web down 0-1"},
+		{name: "children die with their parent", script: "up hub; child meter/a meter/b; 1h; expire hub; 0s; 1s", want: "meter down 0-2, web down 0-1"},
+		{name: "a few jobs are listed", script: "run" + ids("j#/j#", 9) + "; 1m; leave" + ids("j#", 9), want: "j0 stopped 0, j1 stopped 0, j2 stopped 0"},
+		{name: "jobs are listed briefly", script: "run j/a; 1m; leave a; 16m", want: ""},
+		{name: "a job failed", script: "run j/a; 1m; leave a; 1h; run j/b; 1m; fail b; 2h", want: "j down 0-1"},
+		{name: "a job failed and ran again", script: "run j/a; 1m; fail a; 1m; run j/b; 1m; leave b", want: "j recovered 0"},
+		{name: "a restore keeps the dead", script: "up a b; 1h; expire a; 1m; restore", want: "web degraded 1-1"},
+		{name: "a replacement after a restore", script: "up a b; 1h; expire a; 1m; restore; 1s; up c", want: "web recovered 2"},
+		{name: "the clock steps back", script: "up a; 1h; expire a; 1m; -5h; up b; 1m", want: "web recovered 1"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			const events = 400
+			w := newWorld(t, registry.Retention{EventMax: events})
+			w.play(c.script)
+			for _, when := range []string{"with events", "without events"} {
+				o, rows := w.overview(hour)
+				if got := describe(rows); got != c.want {
+					t.Errorf("%s: %q, want %q", when, got, c.want)
+				}
+				if got := countRows(rows); got != o.Statuses {
+					t.Errorf("%s: the rows have %+v, the totals %+v", when, got, o.Statuses)
+				}
+				if w.pushOut(events); c.needsEvents {
+					break
+				}
+			}
+		})
+	}
+}
+
+func countRows(rows []Row) wire.StatusCounts {
+	n := make(map[string]int)
+	for _, r := range rows {
+		n[r.Status]++
+	}
+	return wire.StatusCounts{Down: n["down"], Degraded: n["degraded"], Stopped: n["stopped"], Recovered: n["recovered"], OK: n["ok"]}
+}
+
+func TestAvailabilityCountsObservedTime(t *testing.T) {
+	for _, c := range []struct {
+		name, script string
+		span         int64
+		want         string // minutes: down/observed, and outages as ago+down(before>fewest,deaths)
+	}{
+		{"younger than the window", "up a; 30m", 24 * hour, "0/30"},
+		{"one outage", "up a b; 1h; expire a; 5m; expire b; 10m; up c d; 45m", 24 * hour, "10/120 60+10(2>0,2)"},
+		{"the window cuts an outage", "up a; 1h; expire a; 1h; up a; 10m", 30 * minute, "20/30 70+60(1>0,1)"},
+		{"an outage before the window", "up a; 1h; expire a; 1h; up a; 2h", hour, "0/60"},
+		{"still down", "up a; 1h; fail a; 15m", 24 * hour, "15/75 15+15(1>0,1)"},
+		{"degraded is available", "up a b; 1h; critical a; 10m; pass a; 10m", 24 * hour, "0/80 20+0(2>1,0)"},
+		{"stopped is not", "up a; 1h; leave a; 10m; up b; 10m", 24 * hour, "10/80 20+10(1>0,0)"},
+		{"a job between its runs", "run a; 5m; leave a; 1h; run b; 5m; leave b; 1h", 24 * hour, "0/10"},
+		{"a restore", "up a; 1h; expire a; 10m; up b; 10m; restore; 5m", 24 * hour, "0/5 85+10(1>0,1)"},
+		{"the clock steps back", "up a; 1h; expire a; 4m; -3h; 6m; up b; 10m", 24 * hour, "10/80 20+10(1>0,1)"},
+		{"since is in the future", "up a; 1h", -hour, "0/0"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newWorld(t, registry.Retention{})
+			w.play(c.script)
+			a, row := w.availability("web", c.span)
+			got := fmt.Sprintf("%d/%d", row.DownMS/minute, row.ObservedMS/minute)
+			for _, o := range a.Outages {
+				got += fmt.Sprintf(" %d+%d(%d>%d,%d)", (w.now-int64(o.From))/minute, o.DownMS/minute, o.Before, o.Fewest, o.Deaths)
+			}
+			if got != c.want {
+				t.Errorf("%s, want %s", got, c.want)
+			}
+		})
+	}
+}
+
+func TestOutagesAreLimited(t *testing.T) {
+	w := newWorld(t, registry.Retention{})
+	for range 150 {
+		w.play("up a; 1s; fail a; 1s")
+	}
+	a, row := w.availability("web", hour)
+	if len(a.Outages) != wire.DefaultLimit || a.OutageCount != 150 || a.Outages[0].To != 0 || row.Deaths != 150 {
+		t.Errorf("%d of %d outages, %d deaths, the first %+v", len(a.Outages), a.OutageCount, row.Deaths, a.Outages[0])
+	}
+}
+
+func TestExamplesNeedAttention(t *testing.T) {
+	w := newWorld(t, registry.Retention{})
+	w.play("up" + ids("w#", 9) + " old/a old/b back/c fine/d; 1h; critical w8 w7 w6 w5; fail w0 w1 w2 c; up w1 back/e; leave a b")
+	_, rows := w.overview(hour)
+	var got []string
+	for _, r := range rows {
+		got = append(got, fmt.Sprint(r.Examples))
+	}
+	if want := []string{"[w2 w0 w5 w6 w7]", "[b a]", "[c]", "[]"}; !slices.Equal(got, want) {
+		t.Errorf("%v, want %v", got, want)
+	}
+}
+
+func TestPagesAndFilters(t *testing.T) {
+	w := newWorld(t, registry.Retention{})
+	w.play("up" + ids("s#/s#", 6) + "; 1h; fail s4; 1s; fail s5 s1; up s1/s1; leave s2")
+	w.pushOut(1)
+	s := Summarize(w.view, nil)
+	window := s.Window(w.now-hour, w.now)
+	for want, page := range map[string]func() (wire.Overview, []Row){
+		"s5 down 0-1, s4 down 0-1": func() (wire.Overview, []Row) { return s.Overview("default", window, nil, Page{0, 2}) },
+		"s1 recovered 1, s0 ok 1":  func() (wire.Overview, []Row) { return s.Overview("default", window, nil, Page{3, 2}) },
+		"s3 ok 1": func() (wire.Overview, []Row) {
+			return s.Overview("default", window, []string{"ok", "stopped"}, Page{2, 9})
+		},
+		"": func() (wire.Overview, []Row) { return s.Overview("unknown", window, nil, Page{0, 9}) },
+	} {
+		if _, rows := page(); describe(rows) != want {
+			t.Errorf("%q, want %q", describe(rows), want)
+		}
+	}
+	if list := s.Namespaces(window, func(string) bool { return true }, Page{1, 9}); list.Total != 2 || len(list.Namespaces) != 1 || list.Namespaces[0].NS != "busy" {
+		t.Errorf("the second namespace: %+v", list)
+	}
+}
+
+func TestOnlyChangesOfLeasesNeedANewSummary(t *testing.T) {
+	w := newWorld(t, registry.Retention{EventMS: hour, CertificateMS: 2 * hour})
+	w.play("up a b; fail b")
+	last := Summarize(w.view, nil)
+	for _, step := range []struct {
+		script  string
+		changes bool
+	}{{"1m; beat a", false}, {"1h", true}, {"1m", false}, {"1h", true}, {"drain a", true}} {
+		w.play(step.script)
+		s := Summarize(w.view, last)
+		if (s != last) != step.changes {
+			t.Errorf("after %q: a new summary is %v", step.script, s != last)
+		}
+		last = s
+	}
+}

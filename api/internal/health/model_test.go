@@ -1,0 +1,182 @@
+package health
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// model follows one service by the documented rules, with plain lists. After each step it counts
+// the leases of the replica.
+type model struct {
+	counts            wire.Counts
+	missing           []string
+	spares, vacancies []int64
+	deaths            []int64
+	alive             []int // for each second since dawn; -1 before the first instance
+}
+
+func (m *model) register(id string, named bool, now int64) {
+	switch i := slices.Index(m.missing, id); {
+	case i >= 0:
+		m.missing = slices.Delete(m.missing, i, i+1)
+	case named:
+	case len(m.missing) > 0:
+		m.missing = m.missing[1:]
+	case len(m.vacancies) > 0 && now <= m.vacancies[0]+handoverMS:
+		m.vacancies = m.vacancies[1:]
+	default:
+		m.spares = append(m.spares, now)
+	}
+}
+
+func (m *model) end(verb string, l *registry.Lease, now int64) {
+	stopped := now
+	if verb == "expire" {
+		stopped -= min(ttl, now-l.RenewedAt)
+	}
+	spare := slices.IndexFunc(m.spares, func(at int64) bool { return at >= stopped-handoverMS && at >= l.GrantedAt+generationMS })
+	if verb != "leave" {
+		m.deaths = append(m.deaths, now)
+	}
+	switch {
+	case spare >= 0:
+		m.spares = slices.Delete(m.spares, spare, spare+1)
+	case verb != "leave":
+		m.missing = append(m.missing, l.ID)
+	case !l.Spec.Pinged:
+		if len(m.vacancies) > 0 && now > m.vacancies[0]+handoverMS {
+			m.vacancies = nil
+		}
+		m.vacancies = slices.Repeat([]int64{now}, len(m.vacancies)+1)
+		if len(m.deaths) > 0 && now > slices.Max(m.deaths)+handoverMS {
+			m.missing = nil
+		}
+	}
+}
+
+func (m *model) count(w *world, service string) {
+	m.counts = wire.Counts{Missing: len(m.missing)}
+	for i := range modelIDs {
+		switch l, _ := w.Lease("default", fmt.Sprint(service, i)); {
+		case l.State == registry.Alive:
+			m.counts.Alive++
+		case l.State == registry.Held:
+			m.counts.Held++
+		case l.Spec.Check.Critical:
+			m.counts.Critical++
+		case l.State == registry.Draining:
+			m.counts.Draining++
+		}
+	}
+}
+
+const modelIDs = 6
+
+// step makes a random change of a service.
+func (m *model) step(w *world, rng *rand.Rand, service string) {
+	id, birth := fmt.Sprint(service, rng.IntN(modelIDs)), map[string]string{"web": "up", "cron": "ping"}[service]
+	verbs := []string{"leave", "fail", "evict", "expire", "drain", "critical", "pass", birth, "hold"}
+	if service == "cron" {
+		verbs = verbs[:4]
+	}
+	verb := verbs[rng.IntN(len(verbs))]
+	switch l, lives := w.Lease("default", id); {
+	case !lives:
+		verb = birth
+		m.register(id, service == "cron", w.now)
+	case slices.Index(verbs, verb) < 4:
+		m.end(verb, &l, w.now)
+	}
+	w.apply(w.command(verb, service+"/"+id))
+	m.count(w, service)
+}
+
+func TestAgainstANaiveReplay(t *testing.T) {
+	for seed := range uint64(150) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		w := newWorld(t, registry.Retention{EventMax: []uint32{0, 0, 5, 40}[seed%4]})
+		models := map[string]*model{"web": {}, "cron": {}}
+		for range 1 + rng.IntN(120) {
+			service := []string{"web", "web", "cron"}[rng.IntN(3)]
+			models[service].step(w, rng, service)
+			seconds := 1 + rng.IntN([]int{5, 60, 200}[rng.IntN(3)])
+			w.wait(int64(seconds) * 1000)
+			for name, m := range models {
+				alive := m.counts.Alive
+				if name != service && (len(m.alive) == 0 || m.alive[len(m.alive)-1] < 0) {
+					alive = -1
+				}
+				m.alive = append(m.alive, slices.Repeat([]int{alive}, seconds)...)
+			}
+		}
+		span := 1 + rng.IntN(150) // minutes, so that an interval of the series is whole seconds
+		o, rows := w.overview(int64(span) * minute)
+		for _, row := range rows {
+			want := models[row.Service].health(w.now, span, o.Window)
+			got := wire.ServiceHealth{Counts: row.Counts, Deaths: row.Deaths, ObservedMS: row.ObservedMS, DownMS: row.DownMS, Series: row.Series}
+			if fmt.Sprint(got) != fmt.Sprint(want) {
+				t.Errorf("seed %d, %s:\n got %+v\nwant %+v", seed, row.Service, got, want)
+			}
+		}
+		if live(o.Counts) != w.Len() {
+			t.Errorf("seed %d: %+v of %d leases", seed, o.Counts, w.Len())
+		}
+	}
+}
+
+func (m *model) health(now int64, span int, w wire.Window) wire.ServiceHealth {
+	h := wire.ServiceHealth{Counts: m.counts, Series: slices.Repeat([]int{-1}, wire.SeriesLength)}
+	for _, at := range m.deaths {
+		if at >= int64(w.Since) {
+			h.Deaths++
+		}
+	}
+	for second, alive := range m.alive {
+		at := dawn + int64(second)*1000
+		if alive < 0 || at < int64(max(w.Since, w.KeptSince)) || at >= now {
+			continue
+		}
+		if h.ObservedMS += 1000; alive == 0 {
+			h.DownMS += 1000
+		}
+		if fewest := &h.Series[int(at-int64(w.Since))/1000/span]; *fewest < 0 || alive < *fewest {
+			*fewest = alive
+		}
+	}
+	if slices.Min(h.Series) == m.counts.Alive && slices.Max(h.Series) == m.counts.Alive {
+		h.Series = nil
+	}
+	return h
+}
+
+// A log of 5 events turns over between any two steps; the longer one never does.
+func TestCountsAreExactWhileLeasesChange(t *testing.T) {
+	const leases = 7000
+	for _, events := range []uint32{5, 2000} {
+		w, rng := newWorld(t, registry.Retention{EventMax: events}), rand.New(rand.NewPCG(1, 0))
+		w.play("up" + ids("w#", leases))
+		var want wire.Service
+		views := 0
+		s := Summarize(func(f func(*registry.Replica, time.Duration)) {
+			for range 100 {
+				id, verb := fmt.Sprint("w", rng.IntN(leases)), []string{"up", "drain", "leave"}[rng.IntN(3)]
+				if _, lives := w.Lease("default", id); lives || verb == "up" {
+					w.apply(w.command(verb, id))
+				}
+			}
+			c := w.Services("default", "", 1)[0]
+			want, views = wire.Service{Alive: c.Alive, Draining: c.Draining}, views+1
+			w.view(f)
+		}, nil)
+		o, _ := s.Overview("default", s.Window(0, w.now), nil, Page{})
+		if o.Counts != (wire.Counts{Alive: want.Alive, Draining: want.Draining}) || views < 4 {
+			t.Errorf("%d events: %+v after %d views, want %+v", events, o.Counts, views, want)
+		}
+	}
+}

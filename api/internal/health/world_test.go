@@ -1,0 +1,158 @@
+package health
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+const (
+	dawn = 1_795_000_000_000
+	ttl  = 10_000
+)
+
+// world is a replica with a clock.
+type world struct {
+	testing.TB
+	*registry.Replica
+	now int64
+}
+
+func newWorld(t testing.TB, keep registry.Retention) *world {
+	w := &world{TB: t, Replica: registry.NewReplica("n1"), now: dawn}
+	w.apply(&registry.Serve{Term: 1, ClusterID: "c", Retention: keep}, &registry.SetRules{Level: registry.LatestRules, FirstRevision: registry.FirstRevision(dawn)})
+	return w
+}
+
+func (w *world) view(f func(*registry.Replica, time.Duration)) { f(w.Replica, 0) }
+
+func (w *world) commit(advance int64, commands ...registry.Command) {
+	w.Helper()
+	w.now += advance
+	e := registry.Entry{Wall: w.now, Advance: uint32(advance), Proposer: "n1", Commands: commands}
+	for i, r := range w.Apply(registry.Position{Index: w.Index() + 1, Term: 1}, &e, 0).Results {
+		if r.Code != registry.OK {
+			w.Fatalf("%+v: %v", commands[i], r.Code)
+		}
+	}
+}
+
+func (w *world) apply(commands ...registry.Command) { w.Helper(); w.commit(0, commands...) }
+
+func (w *world) wait(ms int64) {
+	for ; ms > 0; ms -= 5 * minute {
+		w.commit(min(ms, 5*minute))
+	}
+}
+
+// play runs steps that semicolons separate. A step is a duration to wait, or a verb and ids.
+func (w *world) play(script string) {
+	w.Helper()
+	for step := range strings.SplitSeq(script, ";") {
+		words := strings.Fields(step)
+		if d, err := time.ParseDuration(words[0]); err == nil && d < 0 {
+			w.now += d.Milliseconds() // the wall clock steps back
+			w.apply()
+		} else if err == nil {
+			w.wait(d.Milliseconds())
+		} else if words[0] == "restore" { // an hour after the backup
+			w.now += 60 * minute
+			w.Restart(registry.Restoration{At: registry.Position{Index: w.Index() + 1, Term: 1}, Revision: w.Revision() + 1000, Wall: w.now, ClusterID: "c"})
+			w.apply(&registry.Serve{Term: 1, ClusterID: "c"})
+		}
+		for _, id := range words[1:] {
+			w.apply(w.command(words[0], id))
+		}
+	}
+}
+
+// command returns the command of a verb. The service of an id is the part before a slash.
+func (w *world) command(verb, name string) registry.Command {
+	service, id, found := strings.Cut(name, "/")
+	if !found {
+		service, id = "web", name
+	}
+	l, _ := w.Lease("default", id)
+	grant := &registry.Grant{NS: "default", ID: id, TTL: ttl, Spec: registry.Spec{Service: service}}
+	patch := &registry.Patch{NS: "default", ID: id, Epoch: l.Epoch, State: new(registry.Draining)}
+	burials := []registry.Burial{{Epoch: l.Epoch, Seq: l.Seq, AgeMS: uint32(min(ttl, w.now-l.RenewedAt))}}
+	switch verb {
+	case "up":
+		grant.Spec.Address, grant.Spec.Tags, grant.Spec.Meta = "10.0.0.1", []string{"a", "b"}, []registry.Pair{{Key: "k", Value: "v"}}
+	case "run":
+	case "ping":
+		grant.Spec.Pinged = true
+	case "device":
+		grant.Spec.Owner = "ann"
+	case "child":
+		parent, _ := w.Lease("default", "hub")
+		grant.Spec.Parent = registry.Parent{ID: "hub", Epoch: parent.Epoch}
+	case "unready":
+		grant.Draining, grant.Spec.Check = true, registry.CheckResult{Critical: true}
+	case "contend":
+		return &registry.Contend{Grant: *grant, Limit: 1}
+	case "beat":
+		return &registry.Renew{NS: "default", Beats: registry.Beats(nil).Append(l.Epoch, l.Seq+1)}
+	case "leave", "fail":
+		return &registry.Leave{NS: "default", ID: id, Epoch: l.Epoch, Failed: verb == "fail"}
+	case "evict":
+		return &registry.Evict{NS: "default", ID: id, By: "token"}
+	case "expire":
+		return &registry.Expire{Term: 1, Burials: burials}
+	case "hold":
+		return &registry.Hold{Term: 1, NS: "default", Reason: "many", MaxMS: 1 << 40, Burials: burials}
+	case "drain":
+		return patch
+	case "critical":
+		patch.Check = &registry.CheckResult{Critical: true, Output: strings.Repeat("refused ", 30)}
+		return patch
+	case "pass":
+		patch.State = new(registry.Alive)
+		return patch
+	default:
+		w.Fatalf("unknown verb %q", verb)
+	}
+	return grant
+}
+
+// pushOut makes a neighbour push all events out of a log of that size.
+func (w *world) pushOut(events int) {
+	for range events {
+		w.apply(&registry.Grant{NS: "busy", ID: fmt.Sprint("n", w.Revision()), TTL: ttl})
+	}
+}
+
+func (w *world) overview(spanMS int64) (wire.Overview, []Row) {
+	s := Summarize(w.view, nil)
+	return s.Overview("default", s.Window(w.now-spanMS, w.now), nil, Page{Limit: wire.MaxLimit})
+}
+
+func (w *world) availability(service string, spanMS int64) (wire.Availability, Row) {
+	w.Helper()
+	s := Summarize(w.view, nil)
+	a, row, known := s.Availability("default", service, s.Window(w.now-spanMS, w.now))
+	if !known {
+		w.Fatalf("%q is not known", service)
+	}
+	return a, row
+}
+
+// describe returns rows as "web degraded 2-1": the alive instances, and the missing ones if any.
+func describe(rows []Row) string {
+	var list []string
+	for _, r := range rows {
+		list = append(list, strings.TrimSuffix(fmt.Sprintf("%s %s %d-%d", r.Service, r.Status, r.Counts.Alive, r.Counts.Missing), "-0"))
+	}
+	return strings.Join(list, ", ")
+}
+
+func ids(prefix string, n int) (list string) {
+	for i := range n {
+		list += " " + strings.ReplaceAll(prefix, "#", fmt.Sprint(i))
+	}
+	return list
+}
