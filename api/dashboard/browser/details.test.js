@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { numberIds, sendMessage } from './clients.js';
+import { numberIds, register, sendMessage } from './clients.js';
 import { openTab } from './fixture.js';
 import { runCommand, startDev } from './nodes.js';
 
@@ -23,7 +23,7 @@ test('the snippets of an instance find it, whatever its names are', async (t) =>
   const tab = await openTab(t, node);
   const id = "~a:b@c+|='#";
   await node.request('PUT', `/v1/leases/${encodeURIComponent(id)}?ns=shop`, { service: '-f.x', address: '::1', port: 80, ttl_ms: 3_600_000 });
-  await tab.visit('#/?ns=shop', /alive/);
+  await tab.visit('#/service/-f.x?ns=shop', /-f\.x/);
   await tab.row(id).click();
   await tab.page.getByRole('link', { name: `History of ${id}` }).click();
   await tab.expectText('h1', `${id} is alive`);
@@ -45,17 +45,25 @@ test('the oldest mail comes first, pages reach the rest, and a body keeps its di
   await tab.visit('#/mail', /^No message waits in a mailbox/);
   await tab.expectText('.lead', /^1 message to an owner waits/);
   await sendMessage(node, 'z-oldest', 1);
+  await register(node, 'z-oldest');
+  await node.request('DELETE', '/v1/leases/z-oldest?evict=true');
   await runCommand('send', '--addr', node.url, 'z-dead', body);
   const { messages } = await node.request('GET', '/v1/mailboxes/z-dead/messages');
   await node.request('POST', '/v1/mailboxes/z-dead/nack', { ids: [messages[0].id] });
   await Promise.all(numberIds('web', 100).map((id) => sendMessage(node, id, 1)));
 
   await tab.visit('#/mail', /^101 messages wait/);
-  await tab.expectText('.mailboxes tbody tr:first-child', 'z-oldest');
-  await tab.button(/^List all by id/).click();
-  await tab.button(/^Next/).click();
+  await tab.expectText('.mailboxes tbody tr:first-child', 'z-oldest evicted');
+  await tab.expectText('.lead', 'z-oldest, which is gone');
+  await tab.page.getByRole('link', { name: 'List all by id' }).click();
+  await tab.page.getByRole('link', { name: 'Next' }).click();
   await tab.page.getByRole('link', { name: 'z-dead' }).press('Enter');
   await tab.expectText('.letters pre', body);
+  await tab.page.reload();
+  await tab.expectText('.mail-columns', /by id, page 2\..*order/);
+  await tab.page.locator('.letters h2').focus();
   await tab.page.keyboard.press('Escape');
   await tab.expectText('a:focus', 'z-dead');
+  await tab.page.goBack();
+  await tab.expectText('.mail-columns', 'by id, page 1.');
 });

@@ -36,20 +36,24 @@ test('text that clients write stays text, and long text fits a phone', async (t)
     await tab.expectAccessible();
   };
 
-  await tab.visit('#/', /^1 alive$/);
+  await tab.visit(`#/service/${'s'.repeat(60)}`, /sss/);
   await tab.row(id).click();
   await tab.expectText('.notice', id);
-  await expectOnlyText();
-  await tab.page.locator('.notice').getByRole('link').click();
+  await expectOnlyText('address', 'tag');
+  await tab.page.getByRole('link', { name: `History of ${id}` }).click();
   await tab.expectText('h1', id);
   await expectOnlyText('address', 'tag', 'key', 'value');
   await tab.visit(`#/mail/${id}`, /message|letter/);
   await expectOnlyText('body', 'reason');
 
-  tab.expectedFailures = /status of 40[04]/;
-  await tab.page.getByLabel('Find an id').fill(markup('id'));
+  await tab.visit(`#/search?q=${encodeURIComponent('<b data-written>')}`, /^1 match/);
+  await expectOnlyText('address');
+  await tab.page.getByRole('textbox', { name: 'Find' }).fill(markup('id'));
   await tab.page.keyboard.press('Enter');
   await expectOnlyText('id');
+  tab.expectedFailures = /status of 400/;
+  await tab.visit(`#/lease/${encodeURIComponent(markup('link'))}`, /link/);
+  await expectOnlyText('link');
 });
 
 test('an instance shows its death, and Connect shows the address of the node', async (t) => {
@@ -73,12 +77,12 @@ test('a secured node asks for a token, which the page stores nowhere', async (t)
   await register(node, 'web-1');
   const { id, token } = await node.request('POST', '/v1/tokens', { role: 'reader' });
 
-  await tab.visit('#/', /asks for a token/);
+  await tab.visit('#/service/web', /asks for a token/);
   await enterToken(tab, 'rc_mistyped');
   await tab.expectText('main', 'n1 does not know this token.');
   await tab.expectAccessible();
   await enterToken(tab, token);
-  await tab.expectText('h1', /^1 alive$/);
+  await tab.row('web-1', 'alive').waitFor();
   await register(node, 'web-2');
   await tab.row('web-2', 'alive').waitFor();
 
@@ -93,7 +97,7 @@ test('a secured node asks for a token, which the page stores nowhere', async (t)
   await tab.expectText('h1', /asks for a token/);
 
   await enterToken(tab, token);
-  await tab.expectText('h1', /^2 alive$/);
+  await tab.row('web-2', 'alive').waitFor();
   await node.request('DELETE', `/v1/tokens/${id}`);
   await tab.expectText('main', /revoked/);
   assert.equal(await tab.row('web-1').count(), 0);
@@ -110,9 +114,9 @@ test('an admin requeues a dead letter and releases a hold; a reader sees neither
   /** @param {string} role */
   const enterAs = async (role) => {
     await tab.page.goto('about:blank');
-    await tab.visit('#/', /asks for a token/);
+    await tab.visit('#/lease/sensor-4', /asks for a token/);
     await enterToken(tab, (await node.request('POST', '/v1/tokens', { role })).token);
-    await tab.expectText('h1', /^3 alive, 1 held$/);
+    await tab.expectText('h1', /^sensor-4 is held$/);
   };
 
   await enterAs('reader');
