@@ -85,7 +85,7 @@ let portsTried = 0;
 /** Returns a free address below the ephemeral ports, so that no connection takes it while its node restarts. */
 export function findFreeAddress() {
   return eventually(async () => {
-    const port = 10_000 + ((process.pid * 101 + portsTried++) % 7_000);
+    const port = 10_100 + ((process.pid * 101 + portsTried++) % 6_900); // Chromium refuses port 10080.
     const server = createServer().listen(port, '127.0.0.1');
     await once(server, 'listening');
     await once(server.close(), 'close');
