@@ -1,8 +1,7 @@
 // Folds many like events at about the same time into one row, so that they do not bury the others.
 
 import { eventKind } from './events-words.js';
-import { isDead } from './notice.js';
-import { MINUTE_MS } from './words.js';
+import { MINUTE_MS, isDeath } from './words.js';
 
 /** @import { LeaseEvent } from './wire.js' */
 
@@ -17,7 +16,7 @@ const PAUSE_MS = 5000;
  * Returns "died" for every death, and the kind of any other event.
  * @param {LeaseEvent} event
  */
-export const burstKind = (event) => (isDead({ state: eventKind(event) }) ? 'died' : eventKind(event));
+export const burstKind = (event) => (isDeath(eventKind(event)) ? 'died' : eventKind(event));
 
 /**
  * Returns the rows of a list: each is one event or a burst. Events and rows have the newest first.

@@ -15,9 +15,9 @@ import { formatCount, formatNumber, formatTime, joinWords, startOfDay, zoneName 
 /** @import { Events } from './browse.js' */
 /** @import { LeaseEvent } from './wire.js' */
 
-/** A list is read in these steps, until it has enough rows and does not end inside a burst. */
+/** A list is read in these steps, until it has enough rows and does not end inside a burst of deaths. */
 const READ_LIMITS = [100, 400, 500, 1000];
-const ENOUGH_ROWS = 25;
+const ENOUGH_ROWS = 15;
 const BURST_STEP = 200;
 const NAMED = 3;
 /** The width of the id's column in service.css, and what the time and the icon take beside it. */
@@ -48,7 +48,8 @@ export class EventList {
       list.rows = foldBursts(list.events);
       list.nextCursor = page.next_cursor ?? '';
       list.keptSince = page.kept_since ?? '';
-      if (!list.nextCursor || (list.rows.length >= ENOUGH_ROWS && !list.cutBurst)) break;
+      const cutsDeaths = list.cutBurst && burstKind(list.cutBurst[0]) === 'died';
+      if (!list.nextCursor || (list.rows.length >= ENOUGH_ROWS && !cutsDeaths)) break;
     }
     return list;
   }

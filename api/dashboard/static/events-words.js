@@ -1,9 +1,12 @@
 // Events in the few words that fit into a row. The page of a lease has the whole explanation.
 
 import { html } from './ui.js';
-import { formatDuration, shortHoldReason } from './words.js';
+import { endOf, formatDuration, isDeath, quote, shortHoldReason } from './words.js';
 
 /** @import { Certificate, LeaseEvent } from './wire.js' */
+
+/** Stands for the leases without a service in the address of the events. No service can have this name. */
+export const NO_SERVICE = '(none)';
 
 /**
  * Returns the type of an event, or "failed" or "critical", which are fields of other types.
@@ -38,15 +41,15 @@ export const VERBS = {
  */
 export function endCause({ cause, failed, reason, with_parent: withParent }) {
   if (withParent) return 'ended with a parent';
-  return failed ? `failed${reason ? `: ${reason}` : ''}` : (VERBS[cause] ?? cause);
+  return failed ? `failed${reason ? `: ${quote(reason)}` : ''}` : (VERBS[cause] ?? cause);
 }
 
 /** @param {Certificate} certificate */
-export function endWords(certificate) {
+function endWords(certificate) {
   const { cause, failed, reason, evicted_by: tokenId, last_seq: seq, pinged, parent } = certificate;
-  const colour = failed || cause === 'expired' || cause === 'evicted' ? 'end' : '';
+  const colour = isDeath(endOf(certificate)) ? 'end' : '';
   if (certificate.with_parent) return html`<b class=${colour}>ended with its parent</b> ${parent?.id}`;
-  if (failed) return html`<b class="end">failed</b>${reason ? `: ${reason}` : ', and gave no reason'}`;
+  if (failed) return html`<b class="end">failed</b>${reason ? `: ${quote(reason)}` : ', and gave no reason'}`;
   if (cause === 'evicted') return html`<b class="end">was evicted</b> ${tokenId ? `with token ${tokenId}` : 'by an operator'}`;
   if (cause !== 'expired') return html`<b>${VERBS[cause] ?? cause}</b>${cause === 'left' ? ' by itself' : ''}`;
   const silence = pinged ? 'no ping for' : seq ? 'no heartbeat for' : 'never renewed in';
@@ -59,7 +62,7 @@ export function eventWords(event) {
   const kind = eventKind(event);
   if (kind === 'replaced') return html`<b>${VERBS[kind]}</b>, replacing its earlier lease`;
   if (certificate && !lease) return endWords(certificate);
-  if (kind === 'critical') return html`<b class="end">${VERBS[kind]}</b>${lease?.check?.output ? `: ${lease.check.output}` : ''}`;
+  if (kind === 'critical') return html`<b class="end">${VERBS[kind]}</b>${lease?.check?.output ? `: ${quote(lease.check.output)}` : ''}`;
   if (kind === 'held') return html`<b class="held">${VERBS[kind]}</b>${lease?.held_reason ? `: ${shortHoldReason(lease.held_reason)}` : ''}`;
   return html`<b>${VERBS[kind] ?? kind}</b>${kind === 'updated' && lease ? `, and is ${lease.state}` : ''}`;
 }

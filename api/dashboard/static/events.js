@@ -4,6 +4,7 @@ import { now, poll, request } from './api.js';
 import { burstKind } from './events-bursts.js';
 import { EventList } from './events-list.js';
 import { formatDay, parseMinute } from './events-time.js';
+import { NO_SERVICE } from './events-words.js';
 import { pageLink } from './paging.js';
 import { Reading, errorSentence, viewHead } from './parts.js';
 import { href, withParams } from './router.js';
@@ -14,8 +15,6 @@ import { MINUTE_MS, formatCount, formatDate, formatMinute, formatMoment, formatN
 /** @import { Route } from './router.js' */
 /** @typedef {{main: EventList, minute?: EventList, after?: EventList}} Lists with a minute, main has what came before it */
 
-/** Stands for the leases without a service. No service can have this name. */
-const NO_SERVICE = '(none)';
 const POLL_MS = 2000;
 const MAX_NEWS = 100;
 const AFTER_MS = 15 * MINUTE_MS;
@@ -66,7 +65,7 @@ class EventsView {
     const newest = lists.after?.events[0] ?? lists.minute?.events[0] ?? lists.main.events[0];
     const range = this.at ? { until: iso(this.at + MINUTE_MS + AFTER_MS - 1) } : this.range;
     /** @type {(limit: number) => Promise<Events>} */
-    const readNewest = (limit) => request(this.path, { query: { ...this.filter, ...range, limit }, signal });
+    const readNewest = (limit) => request(this.path, { query: { ...this.filter, ...range, ...(newest && { since: newest.at }), limit }, signal });
     const [latest] = (await readNewest(1)).events;
     if (!latest || latest.revision <= ((this.news[0] ?? newest)?.revision ?? 0)) return null;
     if (!newest) return this.lists.update(this.#readLists(signal)); // Nobody is reading an empty list.
@@ -128,7 +127,7 @@ class EventsView {
     const newest = html`<a href=${withParams({ at: '', since: '', until: '', cursor: '' })}>Show the newest</a>`;
     if (this.at) return html`${formatDay(this.at, now())}, ${zoneName(this.at)}. ${this.#nearest()} ${newest}`;
     const [since, until] = [this.range.since, this.range.until].map((time) => Date.parse(time ?? ''));
-    if (!since && !until) return this.cursor ? html`An older page. ${newest}` : 'The newest first. An id leads to its whole history.';
+    if (!since && !until) return this.cursor ? html`An older page. ${newest}` : 'The newest first. Enter a time, such as 03:10, to see what died then.';
     return html`${since ? `From ${formatMoment(since, now())} to` : 'Until'} ${until ? `${formatMoment(until, now())} ${zoneName(until)}` : 'now'}. ${newest}`;
   }
 
@@ -152,7 +151,7 @@ class EventsView {
           <a href=${withParams({ type, cursor: '' })} aria-current=${type === this.type ? 'true' : nothing}>${name}</a>`)}
       </div>
       <form class="list-filter" @submit=${(/** @type {SubmitEvent} */ event) => this.#submit(event)}>
-        <label>Time <input name="at" placeholder="03:10" autocomplete="off" aria-describedby="time-help" aria-invalid=${Boolean(this.badTime)} .value=${time} /></label>
+        <label>Time <input name="at" placeholder="hh:mm" autocomplete="off" aria-describedby="time-help" aria-invalid=${Boolean(this.badTime)} .value=${time} /></label>
         <label>Service <input name="service" placeholder="any" autocomplete="off" autocapitalize="off" .value=${this.service} /></label>
         <button class="primary">Show</button>
       </form>

@@ -45,6 +45,9 @@ export function openLocks(route, signal) {
  */
 const contenderLink = (id, name = '') => html`<a href=${href('lease', id)} title=${id}>${id.slice(name.length + 1)}</a>`;
 
+/** @param {string} time */
+const age = (time) => formatDuration(Math.max(1, Math.floor((now() - Date.parse(time)) / 1000)) * 1000);
+
 /** @param {string} name */
 function takeSnippet(name) {
   const command = rollcallCommand(`lock ${shellQuote(name)} -- sleep 60`);
@@ -116,13 +119,13 @@ function contenders(title, leases, name, numbered) {
       ${numbered ? html`<b class="lock-place">${index + 1}</b>` : nothing}${stateIcon(shownState(lease))} ${contenderLink(lease.id, name)}
       ${shownState(lease) === 'alive' ? nothing : html`<span class="soft">${shownState(lease)}</span>`}
     </th>
-    <td>${formatMoment(lease.granted_at, now())} <span class="soft">${formatDuration(Math.max(1000, Math.floor((now() - Date.parse(lease.granted_at)) / 1000) * 1000))} ago</span></td>
+    <td>asked at ${formatMoment(lease.granted_at, now())}<span class="soft">, ${age(lease.granted_at)} ago</span></td>
     <td><code>${addressOf(lease)}</code></td>
     <td>${Object.entries(lease.meta ?? {}).map(([key, value]) => html`<code class="lease-tag">${key}=${value}</code> `)}</td>
   </tr>`;
   return html`<h2>${title}</h2>
     <table class="lock-table contenders" aria-label=${title}>
-      <thead><tr><th scope="col">Contender</th><th scope="col">Asked for it at (${zoneName()})</th><th scope="col">Address</th><th scope="col">Meta</th></tr></thead>
+      <thead><tr><th scope="col">Contender</th><th scope="col">Time (${zoneName()})</th><th scope="col">Address</th><th scope="col">Meta</th></tr></thead>
       <tbody>${leases.map(row)}</tbody>
     </table>`;
 }

@@ -8,7 +8,7 @@ import { href } from './router.js';
 import { hostAndPort } from './snippets.js';
 import { currentTrouble, partOfTTLLeft, shownState, store } from './store.js';
 import { copyButton, html, nothing } from './ui.js';
-import { certificateSentence, copiedSentence, formatDuration, formatInFull, formatMoment, quote, shortHoldReason } from './words.js';
+import { certificateSentence, copiedSentence, formatDuration, formatInFull, formatMoment, isDeath, quote, shortHoldReason } from './words.js';
 
 /** @import { Instance } from './browse.js' */
 
@@ -16,7 +16,7 @@ import { certificateSentence, copiedSentence, formatDuration, formatInFull, form
 export const isLive = ({ state }) => ['alive', 'draining', 'critical', 'held'].includes(state);
 
 /** @param {{state: string}} instance */
-export const isDead = ({ state }) => ['expired', 'failed', 'evicted'].includes(state);
+export const isDead = ({ state }) => isDeath(state);
 
 /** @param {{address?: string, port?: number}} holder */
 export const addressOf = ({ address = '', port = 0 }) => hostAndPort({ address, port });
@@ -52,7 +52,7 @@ export function instanceSentence(instance, copied = false) {
   }
   if (state === 'critical') return `${id} is out of service, because its check is critical${instance.check?.output ? `: ${quote(instance.check.output)}` : ''}.`;
   const ttl = ttlMs ? `, with a TTL of ${formatDuration(ttlMs)}` : '';
-  const death = instance.periods.findLast(({ cause }) => isDead({ state: cause ?? '' }));
+  const death = instance.periods.findLast(({ cause }) => isDeath(cause));
   const past = death?.to ? ` It last died at ${copied ? formatInFull(death.to) : formatMoment(death.to, now())}.` : '';
   return `${id} is ${state}${ttl}.${past}`;
 }

@@ -1,6 +1,7 @@
 // How available a service was within the chosen span, and its outages.
 
 import { now } from './api.js';
+import { NO_SERVICE } from './events-words.js';
 import { href } from './router.js';
 import { spanPicker, spanWords } from './span.js';
 import { serviceStrip, stripAxis } from './strip.js';
@@ -41,12 +42,12 @@ export function availabilitySection(availability, route) {
  * @param {Availability} availability
  * @param {Route} route
  */
-function figure({ health: { observed_ms: observedMs, down_ms: downMs }, outage_count: outages }, route) {
+function figure({ health: { observed_ms: observedMs, down_ms: downMs } }, route) {
   if (!observedMs) return html`<div><h2>Not observed ${spanWords(route)}</h2></div>`;
   const down = downMs ? `No instance was alive for ${formatDuration(downMs)}.` : 'At least one instance was alive all that time.';
   return html`<div>
     <h2>Available ${formatAvailability(observedMs, downMs)} of the ${formatDuration(observedMs)} observed ${spanWords(route)}</h2>
-    <p class="soft">${down} ${outages ? `${formatCount(outages, 'outage')}, whole or partial:` : ''}</p>
+    <p class="soft">${down}</p>
   </div>`;
 }
 
@@ -57,7 +58,7 @@ function figure({ health: { observed_ms: observedMs, down_ms: downMs }, outage_c
 function outageList({ outages, outage_count: count, window }, route) {
   if (!outages?.length) return nothing;
   /** @param {Outage[]} some */
-  const list = (some) => html`<ol class="outages">${some.map((outage) => outageRow(outage, Date.parse(window.until), route))}</ol>`;
+  const list = (some) => html`<ol class="outages" aria-label="Outages">${some.map((outage) => outageRow(outage, Date.parse(window.until), route))}</ol>`;
   const earlier = outages.slice(UNFOLDED_OUTAGES);
   return html`${list(outages.slice(0, UNFOLDED_OUTAGES))}
     ${earlier.length ? html`<details>
@@ -78,10 +79,10 @@ function outageRow({ from, to, down_ms: downMs, before, fewest, deaths }, until,
   const depth = fewest ? `as few as ${formatNumber(fewest)}${before > fewest ? ` of ${formatNumber(before)}` : ''} alive` : `none alive${partly}`;
   const range = { since: new Date(Date.parse(from) - MINUTE_MS).toISOString(), until: to && new Date(Date.parse(to) + MINUTE_MS).toISOString() };
   return html`<li>
-    <b class=${fewest ? 'held' : 'end'}>${fewest ? 'Degraded' : 'Down'}</b>
+    <b class=${fewest ? '' : 'end'}>${fewest ? 'Degraded' : 'Down'}</b>
     <span>${formatMoment(from, now())} to ${to ? `${formatMoment(to, Date.parse(from))} ${zoneName(to)}` : 'now'}</span>
     <span>${formatDuration(lengthMs)}${to ? '' : ' so far'}</span>
     <span class="soft">${depth}${deaths ? `, ${formatCount(deaths, 'death')}` : ''}</span>
-    <a href=${href('events', '', ns, { service: id || '(none)', ...range })} aria-label="Events of the outage at ${formatMoment(from, now())}">Events</a>
+    <a href=${href('events', '', ns, { service: id || NO_SERVICE, ...range })} aria-label="Events of the outage at ${formatMoment(from, now())}">Events</a>
   </li>`;
 }

@@ -10,7 +10,7 @@ import { keyHelp, selection } from './selection.js';
 import { spanStart } from './span.js';
 import { shownState } from './store.js';
 import { contentWidth, html, nothing, redraw, repeat } from './ui.js';
-import { formatCount, formatNumber, zoneName } from './words.js';
+import { formatCount, formatNumber, quote, zoneName } from './words.js';
 
 /** @import { Instance, Instances } from './browse.js' */
 /** @import { Scale } from './lines.js' */
@@ -23,14 +23,23 @@ const CHILDREN_STEP = 20;
 const MAX_UNFOLDED = 5;
 const INDENT = 20;
 /** Below this width the address, the state and the tags go under the line. */
-const WIDE = 1000;
-const DETAILS_WIDTH = 520;
+const WIDE = 1100;
+const DETAILS_WIDTH = 600;
 
-const FILTERS = ['alive', 'dead', 'critical', 'held', 'draining', 'left'];
+const LIVE = ['alive', 'draining', 'critical', 'held'];
+/** @type {Record<string, string[]>} The states that each filter selects, in the order of the filters. */
+const FILTERS = {
+  all: [...LIVE, 'expired', 'failed', 'evicted', 'left'],
+  current: LIVE,
+  dead: ['expired', 'failed', 'evicted'],
+  ...Object.fromEntries([...LIVE, 'left'].map((state) => [state, [state]])),
+};
 
 export class InstanceList {
   /** @type {Reading<Instances>} */
   page = new Reading();
+  /** Applies unless the address names a state. */
+  defaultFilter = 'current';
   /** @type {Map<string, {offset: number, page: Reading<Instances>}>} The children of the unfolded parents. */
   #unfolded = new Map();
   /** An instance counts only its live children, so those of an ended one are counted when it is opened. */
@@ -50,9 +59,13 @@ export class InstanceList {
   async read(route, signal) {
     this.route = route;
     this.#signal = signal;
-    const query = { state: route.params.get('state'), tag: route.params.get('tag'), offset: pageOffset(route, PAGE_SIZE), limit: PAGE_SIZE };
+    const query = { state: statesOf(this.#filter).join(), tag: route.params.get('tag'), offset: pageOffset(route, PAGE_SIZE), limit: PAGE_SIZE };
     const page = this.page.update(this.#request(`v1/instances?service=${encodeURIComponent(route.id)}`, query));
     await Promise.all([page, this.#countEndedChildren(), ...[...this.#unfolded.keys()].map((id) => this.#readChildren(id))]);
+  }
+
+  get #filter() {
+    return this.route.params.get('state') || this.defaultFilter;
   }
 
   async #countEndedChildren() {
@@ -91,7 +104,7 @@ export class InstanceList {
   render() {
     const { value, error } = this.page;
     return html`<section class="instances" aria-label="Instances">
-      <header class="section-bar"><h2>Instances</h2>${stateFilter(this.route, value?.states ?? {})}${tagFilter(this.route, value?.instances ?? [])}</header>
+      <header class="section-bar"><h2>Instances</h2>${stateFilter(this.#filter, value?.states ?? {})}${tagFilter(this.route, value?.instances ?? [])}</header>
       ${value && error?.status !== 400 ? this.#table(value) : html`<p class="list-empty soft">${error ? errorSentence(error) : 'Loading…'}</p>`}
     </section>`;
   }
@@ -173,7 +186,7 @@ function details(instance, service) {
   const { tags = [], certificate, check } = instance;
   const state = shownState(instance);
   const reason = state === 'failed' ? certificate?.reason : check?.output;
-  const words = state === 'unknown' ? `was ${instance.state}` : stateName(state) + (reason ? `: ${reason}` : '');
+  const words = state === 'unknown' ? `was ${instance.state}` : stateName(state) + (reason ? `: ${quote(reason)}` : '');
   const colour = isDead(instance) || state === 'critical' || state === 'silent' ? 'end' : state === 'held' ? 'held' : '';
   const address = addressOf(instance);
   return html`<span class="row-details">
@@ -184,20 +197,23 @@ function details(instance, service) {
   </span>`;
 }
 
+/** @param {string} filter */
+const statesOf = (filter) => (Object.hasOwn(FILTERS, filter) ? FILTERS[filter] : filter.split(','));
+
 /**
- * @param {Route} route
+ * Offers the filters that select something. Without ended instances, "current" is the same as "all".
+ * @param {string} filter
  * @param {Record<string, number>} states
  */
-function stateFilter({ params }, states) {
-  const chosen = params.get('state') ?? '';
-  /** @param {string} filter */
-  const count = (filter) => Object.entries(states)
-    .filter(([state]) => !filter || state === filter || (filter === 'dead' && isDead({ state })))
-    .reduce((sum, [, number]) => sum + number, 0);
-  const offered = [...new Set(['', ...FILTERS.filter(count), chosen])];
+function stateFilter(filter, states) {
+  /** @param {string} name */
+  const count = (name) => statesOf(name).reduce((sum, state) => sum + (Number(states[state]) || 0), 0);
+  const noneEnded = count('current') === count('all');
+  const chosen = filter === 'current' && noneEnded ? 'all' : filter;
+  const useful = Object.keys(FILTERS).filter((name) => count(name) && (name !== 'current' || !noneEnded));
   return html`<div class="spans" role="group" aria-label="State">
-    ${repeat(offered, (state) => state, (state) => html`<a href=${withParams({ state, page: '' })} aria-current=${state === chosen ? 'true' : nothing}
-      >${state || 'all'} ${formatNumber(count(state))}</a>`)}
+    ${[...new Set(['all', ...useful, chosen])].map((state) => html`
+      <a href=${withParams({ state, page: '' })} aria-current=${state === chosen ? 'true' : nothing}>${state} ${formatNumber(count(state))}</a>`)}
   </div>`;
 }
 
@@ -219,6 +235,6 @@ function tagFilter({ params }, instances) {
 
 /** @param {Route} route */
 function noInstances({ params }) {
-  if (!params.get('state') && !params.get('tag')) return html`<p class="list-empty soft">It has had no instance in this time.</p>`;
-  return html`<p class="list-empty soft">No instance matches. <a href=${withParams({ state: '', tag: '', page: '' })}>Show all</a></p>`;
+  if ((params.get('state') ?? 'all') === 'all' && !params.get('tag')) return html`<p class="list-empty soft">It has had no instance in this time.</p>`;
+  return html`<p class="list-empty soft">No instance matches. <a href=${withParams({ state: 'all', tag: '', page: '' })}>Show all</a></p>`;
 }

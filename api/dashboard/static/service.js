@@ -1,7 +1,7 @@
 // The page of a service: how it is doing, how available it was, and its instances.
 
 import { now, poll, request } from './api.js';
-import { endWords } from './events-words.js';
+import { NO_SERVICE } from './events-words.js';
 import { Reading, outdatedNote, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
 import { availabilitySection } from './service-availability.js';
@@ -9,6 +9,7 @@ import { InstanceList } from './service-instances.js';
 import { credentialsNote, curlCommand, rollcallCommand, shellQuote, snippet } from './snippets.js';
 import { spanStart, spanWords } from './span.js';
 import { currentTrouble } from './store.js';
+import { lastDeathWords } from './summary.js';
 import { html, nothing } from './ui.js';
 import { countWords, formatCount, formatMoment } from './words.js';
 
@@ -18,15 +19,12 @@ import { countWords, formatCount, formatMoment } from './words.js';
 
 const POLL_MS = 2000;
 
-/** @type {Record<string, string>} */
-const STATUS_WORDS = { down: 'down', degraded: 'degraded', stopped: 'stopped', recovered: 'up again', ok: 'up' };
-
 /** @type {ServiceView | null} The view that was closed in this turn of the event loop. */
 let justClosed = null;
 
 /**
  * A change of the span, a filter or the page keeps the old responses in sight until the new ones
- * arrive, so that the page keeps its scroll position and the focus.
+ * arrive, so that the page keeps its scroll position.
  * @param {Route} route
  * @param {AbortSignal} signal
  */
@@ -36,7 +34,7 @@ export function openService(route, signal) {
     justClosed = view;
     queueMicrotask(() => (justClosed = null));
   });
-  poll(signal, POLL_MS, (turn) => Promise.all([view.read(route, turn), view.instances.read(route, turn)]));
+  poll(signal, POLL_MS, (turn) => view.read(route, turn));
   return () => view.render();
 }
 
@@ -59,7 +57,12 @@ class ServiceView {
     const query = { ns: route.ns, since: new Date(spanStart(route)).toISOString() };
     // An empty service has a meaning, and request would leave it out of the query.
     const answer = request(`v1/availability?service=${encodeURIComponent(route.id)}`, { query, signal });
-    if (await this.availability.update(answer)) this.route = route;
+    const value = await this.availability.update(answer);
+    if (!value) return;
+    this.route = route;
+    // The dead come first in the list, and would bury the living of a service that has replaced them.
+    if (value.health.counts.missing || !value.health.counts.alive) this.instances.defaultFilter = 'all';
+    await this.instances.read(route, signal);
   }
 
   render() {
@@ -77,24 +80,25 @@ class ServiceView {
 /** @param {ServiceHealth} health */
 function headline({ service, status }) {
   if (!service) return 'Leases without a service';
-  const colour = { down: 'end', degraded: 'held' }[/** @type {string} */ (status)] ?? '';
-  return html`${service} ${currentTrouble() ? 'was' : 'is'} <span class=${colour}>${STATUS_WORDS[status] ?? status}</span>`;
+  const past = currentTrouble() !== null;
+  if (status === 'stopped' || status === 'recovered') return `${service} ${past ? 'had' : 'has'} ${status}`;
+  return html`${service} ${past ? 'was' : 'is'} ${status === 'ok' ? 'healthy' : html`<span class="end">${status}</span>`}`;
 }
 
 /**
  * @param {ServiceHealth} health
  * @param {Route} route
  */
-function lead({ service, status, status_since: since, counts, deaths, last_death: last }, route) {
+function lead(health, route) {
+  const { service, status, status_since: since, counts, deaths } = health;
   const past = currentTrouble() !== null;
   const others = countWords({ ...counts, alive: 0 }, past);
   const living = counts.alive ? countWords(counts, past) : `No instance ${past ? 'was' : 'is'} alive${others && `: ${others}`}`;
   const begun = since && status !== 'ok' && service ? `Since ${formatMoment(since, now())}. ` : '';
-  const died = html`<a href=${href('events', '', route.ns, { service: service || '(none)', type: 'died' })}>${formatCount(deaths, 'death')}</a>
+  const died = html`<a href=${href('events', '', route.ns, { service: service || NO_SERVICE, type: 'died' })}>${formatCount(deaths, 'death')}</a>
     ${spanWords(route)}.`;
-  const explained = last && (deaths || counts.missing);
   return html`${begun}${living}. ${deaths ? died : nothing}
-    ${explained ? html`<br />At ${formatMoment(last.at, now())} <a href=${href('lease', last.id)}>${last.id}</a> ${endWords(last)}` : nothing}`;
+    ${lastDeathWords(health)}`;
 }
 
 /** @param {Route} route */
