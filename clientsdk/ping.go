@@ -27,7 +27,7 @@ type PingOptions struct {
 
 // Ping registers or renews the lease of a job that runs now and then, without an epoch. It
 // returns the lease, which has a certificate after a failure. If the id has a lease that was
-// registered with an epoch, Ping changes nothing, and IsTaken is true for its error.
+// registered with an epoch, Ping changes nothing, and IsSuperseded is true for its error.
 //
 // A ping whose result is unknown is sent again, so a failure may be recorded twice.
 func (c *Client) Ping(ctx context.Context, id string, o PingOptions) (*wire.Lease, error) {

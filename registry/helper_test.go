@@ -340,6 +340,9 @@ func drawEntry(t *rapid.T, revision uint64) Entry {
 		if rapid.IntRange(0, 7).Draw(t, "delivers") == 7 {
 			e.Commands = append(e.Commands, drawDeliver(t))
 		}
+		if rapid.IntRange(0, 3).Draw(t, "pings") == 3 {
+			e.Commands = append(e.Commands, drawPing(t))
+		}
 		if rapid.Bool().Draw(t, "of mail") {
 			e.Commands = append(e.Commands, drawMailCommand(t, rapid.SampledFrom([]uint64{0, 0, revision}).Draw(t, "mail epoch")))
 			continue

@@ -2,8 +2,7 @@ package ops
 
 import (
 	"context"
-	"errors"
-	"net/http"
+	"fmt"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
@@ -40,13 +39,15 @@ func (s *Service) PingLease(ctx context.Context, who access.Caller, c *registry.
 
 // refusedPing returns the problem for a Ping that was applied, or nil.
 func refusedPing(c *registry.Ping, result *registry.Result) error {
-	if result.Code == registry.TooMuchMeta {
+	switch result.Code {
+	case registry.TooMuchMeta:
 		return problem.Invalid(params.Meta, "the lease would have more than %d pairs of meta: remove some with meta.KEY=", registry.MaxMetaPairs)
+	case registry.Taken:
+		p := wire.NewProblem(wire.CodeSuperseded, fmt.Sprintf(
+			"%q was registered with epoch %d and is renewed by heartbeats, so a ping cannot change it: ping another id, or end that lease first",
+			c.ID, result.Lease.Epoch))
+		p.CurrentEpoch = result.Lease.Epoch
+		return p
 	}
-	err := problem.OfResult(result, c.NS, c.ID, 0)
-	if p, ok := errors.AsType[*wire.Problem](err); ok && result.Code == registry.Taken {
-		p.Status = http.StatusConflict // a ping has no precondition that could fail
-		p.Detail += ", and its holder renews it with heartbeats: a ping does not change such a lease. Ping another id, or end that lease first"
-	}
-	return err
+	return problem.OfResult(result, c.NS, c.ID, 0)
 }

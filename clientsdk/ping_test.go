@@ -1,0 +1,37 @@
+package clientsdk
+
+import (
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+)
+
+func TestPingSendsOnlyWhatIsSet(t *testing.T) {
+	var asked journal[string]
+	node := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+		if asked.add(r.Method + " " + r.RequestURI); len(asked.all()) == 1 {
+			panic(http.ErrAbortHandler) // the result is unknown, and the ping is sent again
+		}
+		w.Write([]byte(`{"id":"job","pinged":true}`))
+	})
+	c := openClient(t, Config{Endpoints: []string{node.Host}, Namespace: "ops"})
+	for _, o := range []PingOptions{
+		{},
+		{TTL: 25 * time.Hour, Service: "cron", Address: "db:22", Tags: []string{"a", "b"}, Meta: map[string]string{"k": ""}},
+		{Tags: []string{}, Failed: true, Reason: "disk full"},
+	} {
+		if !orPanic(c.Ping(t.Context(), "job", o)).Pinged {
+			t.Error("the response was not returned")
+		}
+	}
+	if _, err := c.Ping(t.Context(), "", PingOptions{}); !IsInvalid(err) {
+		t.Errorf("without an id: %v", err)
+	}
+	const post = "POST /v1/leases/job/ping?"
+	if want := []string{
+		post + "ns=ops", post + "ns=ops", post + "address=db&meta.k=&ns=ops&port=22&service=cron&tag=a&tag=b&ttl=25h0m0s", post + "failed=true&ns=ops&reason=disk+full&tag=",
+	}; !slices.Equal(asked.all(), want) {
+		t.Errorf("asked %q", asked.all())
+	}
+}

@@ -1,0 +1,93 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+func (c *cluster) startCalmNodes() {
+	for i := 1; i <= 3; i++ {
+		c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, calm: 20, TimeoutMultiplier: 10})
+	}
+	c.awaitReady()
+}
+
+func (c *cluster) transferLeadership() {
+	c.mustRequest(c.awaitLeader(), "POST", wire.PathTransfer, nil, 200)
+	c.awaitLeader()
+}
+
+// readJob returns the lease of the id job, once there is a leader.
+func (c *cluster) readJob() (l wire.Lease) {
+	c.mustRequest(c.awaitLeader(), "GET", "/v1/leases/job", nil, 200).decodeInto(c.t, &l)
+	return l
+}
+
+// A "week" of seven times three minutes, with a fault every day. A lease with an epoch would get
+// at least 3T/4 from each.
+func TestPingedLeaseExpiresOnTimeDespiteFaults(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		const day, ttl = 3 * time.Minute, 21 * time.Minute
+		c.startCalmNodes()
+		c.mustRequest(c.anyFollower(), "POST", "/v1/leases/job/ping?ttl=21m", nil, 201)
+		sleep(day)
+		c.mustRequest(c.anyFollower(), "POST", "/v1/leases/job/ping", nil, 200)
+		pinged := time.Now()
+		restartAll := func() {
+			for _, r := range c.nodes {
+				c.killNode(r)
+			}
+			c.startCalmNodes()
+		}
+		restore := func() { c.restoreBackup(c.awaitLeader(), "", c.takeBackup(c.awaitLeader())) }
+		var lost time.Duration // that cluster time may lack
+		for i, fault := range []func(){c.transferLeadership, restartAll, restore, c.transferLeadership, restartAll, restore} {
+			sleep(time.Until(pinged.Add(time.Duration(i+1) * day)))
+			began := time.Now()
+			fault()
+			left := time.Duration(c.readJob().ExpiresInMS) * time.Millisecond
+			lost += time.Since(began) + checkEvery
+			if want := ttl - time.Since(pinged); left < want-time.Second || left > want+lost {
+				c.t.Fatalf("day %d: %v are left, want %v and at most %v more", i+1, left, want, lost)
+			}
+		}
+		sleep(time.Until(pinged.Add(ttl)))
+		if l := c.readJob(); l.State != "alive" {
+			c.t.Fatalf("%s before its TTL had passed", l.State)
+		}
+		sleep(lost + time.Second)
+		if l := c.readJob(); l.State != "expired" || !l.Certificate.Pinged {
+			c.t.Errorf("%v after its TTL: %+v", lost, l)
+		}
+		c.awaitSameRevision()
+	})
+}
+
+// No leader lasts for checkEvery, nor for the grace of the lease.
+func TestFlappingLeadersDoNotHideADeadJob(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		c.mustRequest(c.awaitLeader(), "POST", "/v1/leases/job/ping?ttl=10s", nil, 201)
+		for began := time.Now(); c.readJob().State == "alive"; c.transferLeadership() {
+			if sleep(3 * time.Second); time.Since(began) > time.Minute {
+				c.t.Fatal("the lease lives after six times its TTL")
+			}
+		}
+	})
+}
+
+func TestFullDisksRefuseOnlyFirstPings(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		c.mustRequest(c.awaitLeader(), "POST", "/v1/leases/job/ping", nil, 201)
+		for _, r := range c.nodes {
+			r.diskNearlyFull.Store(true)
+		}
+		sleep(spaceSeen)
+		c.mustRequest(c.anyFollower(), "POST", "/v1/leases/new/ping", nil, 503)
+		c.mustRequest(c.anyFollower(), "POST", "/v1/leases/job/ping", nil, 200)
+		c.mustRequest(c.anyFollower(), "POST", "/v1/leases/job/ping?exit=1", nil, 200)
+	})
+}
