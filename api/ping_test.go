@@ -64,7 +64,7 @@ func TestPingReportsFailures(t *testing.T) {
 	c := newPingServer(t)
 	for query, reason := range map[string]string{
 		"failed=true": "", "failed=true&reason=disk+full": "disk full", "exit=7": "exit code 7", "exit=-1&reason=oh": "exit code -1: oh",
-		"failed=true&reason=" + strings.Repeat("x", 1000): strings.Repeat("x", wire.MaxReason),
+		"failed=true&reason=" + strings.Repeat("x", 2*wire.MaxReason): strings.Repeat("x", wire.MaxReason),
 	} {
 		if gone := into[wire.Gone](c.ping(query).is(200)); !gone.Certificate.Failed || gone.Certificate.Reason != reason || !gone.Certificate.Pinged {
 			t.Errorf("%s: %+v", query, gone.Certificate)
