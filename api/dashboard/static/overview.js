@@ -31,6 +31,10 @@ const SMALL = { services: 6, ids: 72 };
 /** The room for the count in the row of a healthy service, for each letter and beside them. */
 const COUNT_WIDTH = { letter: 8, gaps: 20 };
 
+/** Returns how many lines a service in trouble gets in a large namespace. */
+const maxLines = () => (isPhone() ? 2 : 6);
+
+const STATUSES = /** @type {Status[]} */ (Object.keys(STATUS_NAMES));
 const byId = new Intl.Collator('en', { numeric: true });
 
 /**
@@ -67,7 +71,7 @@ class OverviewView {
   /** @param {Route} route */
   constructor(route) {
     this.route = this.#fitted = route;
-    this.status = /** @type {Status[]} */ (Object.keys(STATUS_NAMES)).find((status) => status === route.params.get('status'));
+    this.status = STATUSES.find((status) => status === route.params.get('status'));
   }
 
   /**
@@ -108,13 +112,13 @@ class OverviewView {
     const { window } = listed;
     const route = this.#fitted;
     const total = this.status ? listed.statuses[this.status] : serviceTotal(listed);
+    const filtered = !ids || this.status;
     return html`${summary(first, ids, spanWords(route))}${warnings(first, this.namespaces)}
-      <div class="overview-bar">${spanPicker(route)}${legend()}</div>
-      ${ids && !this.status ? nothing : statusFilter(first, this.status)}
+      <div class="overview-bar">${spanPicker(route)}${filtered ? statusFilter(first, this.status) : legend()}</div>
       ${window.kept_since ? html`<p class="soft caveat">What happened before ${formatMoment(window.kept_since)} is no longer kept.</p>` : nothing}
       ${listed.services.length ? axis(window) : html`<p class="caveat">No service is ${total ? 'on this page' : STATUS_NAMES[this.status ?? 'ok']}.</p>`}
       ${serviceList(listed, ids, window)}
-      ${pageLinks(route, total, PAGE_SIZE)}${keyHelp()}`;
+      ${pageLinks(route, total, PAGE_SIZE)}${filtered ? legend() : nothing}${keyHelp()}`;
   }
 
   /** @param {Overview} overview */
@@ -143,7 +147,7 @@ function statusFilter(overview, chosen) {
   /** @type {(status: string, name: string, count: number) => unknown} */
   const link = (status, name, count) => html`<a href=${withParams({ status, page: '' })} aria-current=${status === (chosen ?? '') ? 'true' : nothing}
     data-status=${status}>${formatNumber(count)} ${name}</a>`;
-  const statuses = /** @type {Status[]} */ (Object.keys(STATUS_NAMES)).filter((status) => overview.statuses[status] || status === chosen);
+  const statuses = STATUSES.filter((status) => overview.statuses[status] || status === chosen);
   return html`<div class="spans status-filter" role="group" aria-label="Services shown">
     ${link('', serviceTotal(overview) === 1 ? 'service' : 'services', serviceTotal(overview))}
     ${statuses.map((status) => link(status, STATUS_NAMES[status], overview.statuses[status]))}
@@ -157,6 +161,8 @@ function statusFilter(overview, chosen) {
  */
 function serviceList({ services }, ids, window) {
   const entries = services.map((health) => ({ health, lines: ids ? linesOf(health, ids) : health.instances ?? [] }));
+  // Services of one status keep their places, so that lines do not move under the pointer.
+  if (ids) entries.sort(({ health: a }, { health: b }) => STATUSES.indexOf(a.status) - STATUSES.indexOf(b.status) || byId.compare(a.service, b.service));
   const sections = entries.filter(({ health, lines }) => health.status !== 'ok' || (ids && lines.length));
   const healthy = entries.filter((entry) => !sections.includes(entry)).map(({ health }) => health);
   return html`${repeat(sections, ({ health }) => health.service, ({ health, lines }) => serviceSection(health, lines, window, !ids))}
@@ -183,7 +189,7 @@ function linesOf({ service, counts }, ids) {
 function serviceSection(health, lines, window, withStrip) {
   const { service, status, counts } = health;
   const hurt = status === 'down' || status === 'degraded';
-  const shown = withStrip && !hurt ? [] : lines;
+  const shown = withStrip ? lines.slice(0, hurt ? maxLines() : 0) : lines;
   const more = counts.missing + counts.critical + counts.held - shown.length;
   const reason = withStrip && lastDeathWords(health);
   return html`<section class="service" data-service=${service} data-status=${status}>

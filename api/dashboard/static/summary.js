@@ -2,6 +2,7 @@
 // screen reader is told.
 
 import { now } from './api.js';
+import { shortenNames } from './names.js';
 import { href, withParams } from './router.js';
 import { currentTrouble, store, unknownSince } from './store.js';
 import { announce, html, nothing } from './ui.js';
@@ -21,12 +22,14 @@ export const STATUS_NAMES = { down: 'down', degraded: 'degraded', stopped: 'stop
 const MAX_NAMED = 3;
 /** A longer name would push the verb of the headline off a phone's first line. */
 const MAX_HEADLINE_NAME = 24;
+/** An id in a sentence is shortened to this length. */
+const MAX_ID_LENGTH = 32;
 const ANNOUNCE_EVERY_MS = 5000;
 /** Staleness is rounded up to one of these, so that the text stands still while all is well. */
 const STALENESS_STEPS_MS = [250, 1000, 2000, 5000];
 
 /** @param {string} service */
-export const serviceName = (service) => service || 'no service';
+export const serviceName = (service) => service || 'Without a service';
 
 /** @param {{statuses: Overview['statuses']}} summarised */
 export const serviceTotal = ({ statuses }) => Object.values(statuses).reduce((sum, count) => sum + count, 0);
@@ -65,14 +68,23 @@ function linkList(links, total, address) {
   return all.map((link, index) => html`${index === 0 ? '' : index === all.length - 1 ? ' and ' : ', '}${link}`);
 }
 
+/**
+ * Returns the name of the only service that has a status, if it suits a headline.
+ * @param {Overview} overview
+ * @param {Status} status
+ */
+function onlyName({ statuses, services }, status) {
+  const name = statuses[status] === 1 ? services.find((health) => health.status === status)?.service : undefined;
+  if (name === '' && status !== 'recovered') return 'The group without a service';
+  return name && name.length <= MAX_HEADLINE_NAME ? name : '';
+}
+
 /** @param {Overview} overview */
-function headline({ statuses: { down, degraded, recovered }, services, counts }) {
+function headline(overview) {
+  const { statuses: { down, degraded, recovered }, counts } = overview;
   /** @type {(status: Status, count: number) => string} */
-  const subject = (status, count) => {
-    const name = services.find((health) => health.status === status)?.service;
-    return count === 1 && name && name.length <= MAX_HEADLINE_NAME ? name : formatCount(count, 'service');
-  };
-  if (down) return `${subject('down', down)} ${be(down)} down${degraded ? `, ${formatNumber(degraded)} ${be(degraded)} degraded` : ''}`;
+  const subject = (status, count) => onlyName(overview, status) || formatCount(count, 'service');
+  if (down) return `${subject('down', down)} ${be(down)} down${degraded ? `, ${formatNumber(degraded)}\u00a0${be(degraded)}\u00a0degraded` : ''}`;
   if (degraded) return `${subject('degraded', degraded)} ${be(degraded)} degraded`;
   const living = liveWords(counts) || `Nobody ${be(1)} alive`;
   return recovered ? `${living}; ${subject('recovered', recovered)} ${have(recovered)} recovered` : living;
@@ -87,11 +99,12 @@ function headline({ statuses: { down, degraded, recovered }, services, counts })
 export function summary(overview, ids, span) {
   const { statuses, services, counts, deaths } = overview;
   const past = currentTrouble() !== null;
+  const inHeadline = /** @type {Status[]} */ (['down', 'degraded', 'recovered']).find((status) => statuses[status]);
   /** @type {(status: Status, predicate: string) => unknown} */
   const sentence = (status, predicate) => {
-    if (!statuses[status]) return nothing;
+    if (!statuses[status] || (status === inHeadline && onlyName(overview, status))) return nothing;
     const links = services.filter((health) => health.status === status)
-      .map(({ service }) => html`<a href=${href('service', service)}>${service || 'The group without a service'}</a>`);
+      .map(({ service }, index) => html`<a href=${href('service', service)}>${service || `${index ? 'the' : 'The'} group without a service`}</a>`);
     return html`${linkList(links, statuses[status], withParams({ status, page: '' }))} ${predicate}. `;
   };
   const hurt = statuses.down + statuses.degraded > 0;
@@ -102,21 +115,24 @@ export function summary(overview, ids, span) {
       ${sentence('stopped', `${have(statuses.stopped)} stopped`)}${sentence('recovered', `${have(statuses.recovered)} recovered`)}
       ${deaths ? html`<a href=${href('events', '', undefined, { type: 'died' })}>${formatCount(deaths, 'death')}</a> ${span}.` : nothing}
       ${past ? nothing : silentSentence()} ${flappingSentence(ids ?? services.flatMap(({ instances }) => instances ?? []))}
-      ${hurt && liveTotal(counts) ? `In all, ${liveWords(counts)}.` : nothing}
-      ${past ? 'Who has died since is not known.' : `You read from ${store.nodeId}, at most ${formatDuration(staleness)} behind.`}
+      <span class=${hurt ? 'totals' : ''}>${hurt && liveTotal(counts) ? `In all, ${liveWords(counts)}.` : nothing}
+        ${past ? 'Who has died since is not known.' : `You read from ${store.nodeId}, at most ${formatDuration(staleness)} behind.`}</span>
     </p>`;
 }
+
+/** @param {string} id */
+const idLink = (id) => html`<a href=${href('lease', id)} title=${id}>${shortenNames([id], MAX_ID_LENGTH).get(id)}</a>`;
 
 /**
  * @param {string} id
  * @param {number} total
  */
-const firstOf = (id, total) => html`<a href=${href('lease', id)}>${id}</a>${total > 1 ? ` and ${formatNumber(total - 1)} more` : ''}`;
+const firstOf = (id, total) => html`${idLink(id)}${total > 1 ? ` and ${formatNumber(total - 1)} more` : ''}`;
 
 function silentSentence() {
   const [id] = store.silent.keys();
-  const total = Math.max(store.silentTotal, store.silent.size);
-  return id ? html`${firstOf(id, total)} ${have(total)} been silent for more than half ${total === 1 ? 'its' : 'their'} TTL.` : nothing;
+  const total = store.silentTotal;
+  return total && id ? html`${firstOf(id, total)} ${have(total)} been silent for more than half ${total === 1 ? 'its' : 'their'} TTL.` : nothing;
 }
 
 /** @param {Instance[]} instances */
@@ -209,13 +225,12 @@ function deathWords({ cause, failed, reason, pinged, with_parent: withParent }) 
  * @param {ServiceHealth} health
  */
 export function lastDeathWords({ status, counts, deaths, last_death: death, instances }) {
-  const critical = instances?.find(({ check }) => check);
-  if (critical && !counts.missing) {
-    const output = critical.check?.output;
-    return html`<a href=${href('lease', critical.id)}>${critical.id}</a> ${have(1)} a critical check${output ? `: ${quote(output)}` : '.'}`;
-  }
-  if (!death || status === 'ok' || !(deaths || counts.missing)) return null;
-  return html`Last death at ${formatMoment(death.at)}: <a href=${href('lease', death.id)}>${death.id}</a> ${deathWords(death)}.`;
+  const critical = instances?.find(({ state }) => state === 'critical');
+  const died = death && status !== 'ok' && (deaths || counts.missing);
+  if (!died && !critical) return null;
+  const output = critical?.check?.output;
+  return html`${died ? html`Last death at ${formatMoment(death.at)}: ${idLink(death.id)} ${deathWords(death)}.` : nothing}
+    ${critical ? html`${idLink(critical.id)} ${have(1)} a critical check${output ? `: ${quote(output)}` : ''}.` : nothing}`;
 }
 
 /** Returns a function that tells a screen reader of the deaths that are new in an overview, several together. */

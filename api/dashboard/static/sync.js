@@ -9,6 +9,8 @@ import { watchHealth } from './title.js';
 
 const STATUS_EVERY_MS = 1000;
 const STATUS_TIMEOUT_MS = 6000;
+/** An expired lease keeps its empty ring this long. It would look alive until the view reads its end. */
+const RUN_OUT_MS = 4000;
 const CLUSTER_EVERY_MS = 3000;
 
 let session = new AbortController();
@@ -71,7 +73,9 @@ async function readStatus(signal) {
   const currentAt = time - store.stalenessMs;
   // The time of a view that stands still would otherwise waver with each round trip.
   if (store.stalenessMs !== UNKNOWN_MS && Math.abs(currentAt - store.currentAt) > 500) store.currentAt = currentAt;
+  const runOut = [...store.silent].filter(([, { expiresAt }]) => expiresAt < time + STATUS_EVERY_MS / 4 && time - expiresAt < RUN_OUT_MS);
   store.silent = new Map(body.silent.map(({ id, epoch, expires_in_ms }) => [id, { epoch, expiresAt: time + expires_in_ms }]));
+  for (const [id, silence] of runOut) if (!store.silent.has(id)) store.silent.set(id, silence);
   store.silentTotal = body.total;
 }
 
