@@ -104,7 +104,7 @@ test('the buttons of the demo drain and kill a client, and kill and revive the l
   await notice.getByRole('button', { name: 'Kill' }).click();
   await tab.row('web-2', 'alive').click();
   await tab.expectText('.notice', 'web-2');
-  await notice.getByRole('button', { name: 'Drain' }).click();
+  await notice.getByRole('button', { name: 'Drain', exact: true }).click();
   await tab.row('web-2', 'draining').waitFor();
   await tab.expectAccessible();
   await tab.row('web-1', 'expired').waitFor();

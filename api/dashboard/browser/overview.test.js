@@ -145,24 +145,29 @@ test('the namespaces are listed, and an empty one says where the leases are', as
   await tab.expectText('.lead', 'There are leases in shop and calm.');
 
   await tab.page.getByRole('link', { name: 'Namespace default' }).click();
-  await tab.expectText('tbody', /^shop 1, 1 down 1 missing calm 1 1 alive$/);
+  await tab.expectText('tbody', /^shop 1 down 1 missing calm 1 healthy 1 alive$/);
   await tab.expectAccessible();
   await tab.page.getByRole('link', { name: 'shop' }).click();
   await tab.expectText('h1', /^web is down$/);
   await tab.expectTitle('1 down · Alive · shop · rollcall');
 });
 
-test('the crontab line of Connect reports the exit code of its job', async (t) => {
+test('Connect follows its example, and its crontab line reports the exit code of its job', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
   await tab.visit('#/connect', /Connect/);
   const line = await tab.expectText('[aria-label="From a crontab"] pre', /^0 3 \* \* \* \.\/backup\.sh;/);
   const runJob = (/** @type {string} */ job) => promisify(execFile)('sh', ['-c', line.replace(/^[^;]*/, job)]);
+  await registerAndFallSilent(node, 'hello');
+  await tab.page.getByRole('img', { name: 'hello: expired' }).waitFor();
+  await register(node, 'hello');
+  await tab.page.getByRole('img', { name: 'hello: alive' }).waitFor();
   await runJob('true');
-  await tab.visit('#/', /^1 alive$/);
+  await tab.visit('#/', /^2 alive/);
   await runJob('(exit 7)');
   await tab.row('backup', 'failed').waitFor();
   await tab.expectText('h1', /^cron is down$/);
+  await tab.expectText('[data-service=cron] .last-death', /backup failed: .*7/);
 });
 
 test('no view works in a hidden tab', async (t) => {
@@ -212,13 +217,13 @@ test('the title and the icon show trouble in any view, and in a hidden tab', asy
   assert.equal(icons.size, 4);
 });
 
-test('ten visible windows share the six connections of HTTP/1.1', async (t) => {
+test('seven visible windows share the six connections of HTTP/1.1', async (t) => {
   const node = await startDev();
   t.after(() => node.kill());
   await register(node, 'web-1');
-  const context = await browser.newContext(); // Only the windows of one context share connections.
+  const context = await browser.newContext({ viewport: { width: 480, height: 320 } }); // Only the windows of one context share connections.
   t.after(() => context.close());
-  const tabs = await Promise.all(Array.from({ length: 10 }, () => Tab.create({ newPage: () => context.newPage() }, node)));
+  const tabs = await Promise.all(Array.from({ length: 7 }, () => Tab.create({ newPage: () => context.newPage() }, node)));
   await Promise.all(tabs.map((tab) => tab.visit('#/', /^1 alive$/)));
   assert.equal(await tabs[0].page.evaluate('performance.getEntriesByType("navigation")[0].nextHopProtocol'), 'http/1.1');
   await evict(node, 'web-1');

@@ -8,7 +8,7 @@ import { credentialsNote, cronLine, curlCommand, rollcallCommand, snippet } from
 import { shownState, store } from './store.js';
 import { contentWidth, html } from './ui.js';
 
-/** @import { Lease } from './wire.js' */
+/** @import { Certificate, Lease } from './wire.js' */
 
 /** The id of all examples. It is unlikely to take over the lease of a real instance. */
 const EXAMPLE_ID = 'hello';
@@ -19,13 +19,26 @@ const EXAMPLE_ID = 'hello';
  * @param {AbortSignal} signal
  */
 export function openConnect({ ns }, signal) {
-  /** @type {Reading<{alive: Lease[]}>} */
+  /** @type {Reading<Lease | Certificate | undefined>} */
   const example = new Reading();
-  poll(signal, 1000, (turn) => example.update(request('v1/alive', { query: { ns, prefix: EXAMPLE_ID, limit: 1 }, signal: turn })));
+  poll(signal, 1000, (turn) => example.update(readExample(ns, turn)));
   return () => {
-    const lease = example.value?.alive.find(({ id }) => id === EXAMPLE_ID);
-    return connectView('Connect a process', lease && shownState(lease));
+    const { value } = example;
+    if (!value) return connectView('Connect a process');
+    return connectView('Connect a process', 'state' in value ? shownState(value) : value.failed ? 'failed' : value.cause);
   };
+}
+
+/**
+ * Returns the example's lease, or else its end record. It reads lists, because browsers log each 404 as an error.
+ * @param {string} ns
+ * @param {AbortSignal} signal
+ */
+async function readExample(ns, signal) {
+  const { alive: [lease] } = await request('v1/alive', { query: { ns, prefix: EXAMPLE_ID, limit: 1 }, signal });
+  if (lease?.id === EXAMPLE_ID) return lease;
+  const { events: [last] } = await request('v1/events', { query: { ns, id: EXAMPLE_ID, limit: 1 }, signal });
+  return last?.certificate;
 }
 
 /**

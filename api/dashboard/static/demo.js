@@ -104,7 +104,7 @@ export function demoClientButtons(id) {
   if (opened.id !== id) opened = { id, group: new ControlGroup() };
   const controls = clientControls(client);
   return html`<div class="demo-client">
-    <div class="demo-buttons">${opened.group.buttons(controls)}</div>
+    <div class="demo-buttons" role="group" aria-label="Demo">${opened.group.buttons(controls)}</div>
     ${opened.group.sentence(controls, clientInvitation(client))}
   </div>`;
 }

@@ -5,9 +5,9 @@ import { pageLinks, pageOffset } from './paging.js';
 import { Reading, outdatedNote, stateIcon, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
 import { currentTrouble } from './store.js';
-import { liveTotal, serviceTotal } from './summary.js';
+import { liveTotal } from './summary.js';
 import { html, nothing, repeat } from './ui.js';
-import { countWords, formatCount, formatNumber } from './words.js';
+import { countWords, formatCount } from './words.js';
 
 /** @import { NamespaceHealth, Namespaces } from './health.js' */
 
@@ -54,14 +54,15 @@ function nameForm() {
  * @param {boolean} current
  */
 function namespaceRow(health, current) {
-  const { ns, counts, statuses: { down, degraded, stopped } } = health;
+  const { ns, counts, statuses: { down, degraded, stopped, recovered, ok } } = health;
   const past = currentTrouble() !== null;
   const trouble = countWords({ down, degraded }, past);
+  const others = countWords({ stopped, healthy: recovered + ok }, past);
   const state = trouble ? 'expired' : past ? 'unknown' : liveTotal(counts) ? 'alive' : 'left';
   const { alive, draining, critical, held, missing } = counts;
   return html`<tr>
     <th scope="row">${stateIcon(state)} <a href=${href('alive', '', ns)} aria-current=${current ? 'true' : nothing}>${ns}</a></th>
-    <td>${formatNumber(serviceTotal(health))}${trouble ? html`, <b class="end">${trouble}</b>` : nothing}${stopped ? `, ${formatNumber(stopped)} stopped` : ''}</td>
+    <td><b class="end">${trouble}</b>${trouble && others ? ', ' : ''}${others}</td>
     <td>${countWords({ alive, draining, critical, held, missing }, past) || 'none'}</td>
   </tr>`;
 }

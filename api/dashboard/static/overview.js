@@ -184,23 +184,23 @@ function linesOf({ service, counts }, ids) {
  * @param {ServiceHealth} health
  * @param {Instance[]} lines
  * @param {Window} window
- * @param {boolean} withStrip
+ * @param {boolean} large whether lines has only some of the instances
  */
-function serviceSection(health, lines, window, withStrip) {
+function serviceSection(health, lines, window, large) {
   const { service, status, counts } = health;
   const hurt = status === 'down' || status === 'degraded';
-  const shown = withStrip ? lines.slice(0, hurt ? maxLines() : 0) : lines;
+  const shown = large ? lines.slice(0, hurt ? maxLines() : 0) : lines;
   const more = counts.missing + counts.critical + counts.held - shown.length;
-  const reason = withStrip && lastDeathWords(health);
+  const reason = lastDeathWords(health);
   return html`<section class="service" data-service=${service} data-status=${status}>
     <header>
       <h2><a href=${href('service', service)}>${serviceName(service)}</a></h2>
       <p class="soft">${status === 'ok' ? nothing : html`<b class="status">${statusWords(health)}</b>`} ${serviceWords(health, lines)}</p>
-      ${withStrip ? serviceStrip(health, window, columnLayout(window).scale.width) : nothing}
+      ${large || !shown.length ? serviceStrip(health, window, columnLayout(window).scale.width) : nothing}
     </header>
     ${reason ? html`<p class="soft last-death">${reason}</p>` : nothing}
     ${instanceLines(shown, window)}
-    ${hurt && withStrip && more > 0 && shown.length
+    ${hurt && large && more > 0 && shown.length
       ? html`<p class="note more-lines"><a href=${href('service', service)}>${formatCount(more, 'more needs', 'more need')} attention</a></p>`
       : nothing}
   </section>`;
