@@ -168,6 +168,8 @@ func TestBadRequestsKeepTheSessionOpen(t *testing.T) {
 		{1.0, "id", `{"rid":1,"op":"update","epoch":1}`},
 		{1.0, "epoch", `{"rid":1,"op":"leave","id":"a"}`},
 		{1.0, "evict", `{"rid":1,"op":"leave","id":"a","epoch":1,"evict":true}`},
+		{1.0, "reason", `{"rid":1,"op":"leave","id":"a","epoch":1,"reason":"x"}`},
+		{1.0, "failed", `{"rid":1,"op":"leave","id":"a","epoch":1,"failed":"yes"}`},
 		{1.0, "to", `{"rid":1,"op":"send","body":1}`},
 		{1.0, "body", `{"rid":1,"op":"send","to":"a"}`},
 		{1.0, "id", `{"rid":1,"op":"send","to":"a","body":1,"id":"x"}`},
