@@ -66,6 +66,9 @@ type record struct {
 	Session *session     `json:",omitempty"`
 	Checks  []check      `json:",omitempty"`
 	Drained bool         `json:",omitempty"` // the lease drains because of a check, not an operator
+	// OutputDue is the cluster time until which changes of the output on the lease have used up
+	// their allowance; see leaseCheck.
+	OutputDue uint64 `json:",omitempty"`
 }
 
 // check is a check in a record.

@@ -34,6 +34,8 @@ type update struct {
 	record *record // as it shall be; nil removes it
 	// restart has the ids of the checks whose TTL begins anew.
 	restart []string
+	// overdue says that the record is removed because a check was critical for too long.
+	overdue bool
 
 	read     map[registry.Identity]*registry.Lease
 	txn      registry.Txn
@@ -149,7 +151,7 @@ func (u *update) planServiceLease() {
 	byOperator := isOurs(l) && drains(l) && !r.Drained
 	r.Drained = !byOperator && (r.isCritical() || node.isCritical())
 	g := newGrant(u.public(), r.Service.leaseSpec(host), main.TTL)
-	g.Draining = byOperator || r.Drained
+	g.Draining, g.Spec.Check = byOperator || r.Drained, u.leaseCheck(l, node)
 	if !isOurs(l) || main.ID != u.stored.mainCheck().ID {
 		u.txn.Then = append(u.txn.Then, g)
 		return
@@ -217,22 +219,32 @@ func (u *update) ensureLease(g *registry.Grant, renew bool) {
 		u.renewals = append(u.renewals, l)
 	}
 	if is := &l.Spec; drains(l) == g.Draining && is.Address == to.Address && is.Port == to.Port &&
-		slices.Equal(is.Tags, to.Tags) && slices.Equal(is.Meta, to.Meta) {
+		slices.Equal(is.Tags, to.Tags) && slices.Equal(is.Meta, to.Meta) && is.Check == to.Check {
 		return
 	}
 	state := registry.Alive
 	if g.Draining {
 		state = registry.Draining
 	}
-	u.txn.Then = append(u.txn.Then, &registry.Patch{
+	patch := &registry.Patch{
 		NS: l.NS, ID: l.ID, Epoch: l.Epoch, State: &state, Address: &to.Address, Port: &to.Port, Tags: &to.Tags, Meta: &to.Meta,
-	})
+	}
+	if l.Spec.Check != to.Check { // never below registry.PresenceRules
+		patch.Check = &to.Check
+	}
+	u.txn.Then = append(u.txn.Then, patch)
 }
 
 func (u *update) endLease(id registry.Identity) {
-	if l := u.readLease(id); l != nil {
-		u.txn.Then = append(u.txn.Then, &registry.Leave{NS: l.NS, ID: l.ID, Epoch: l.Epoch})
+	l := u.readLease(id)
+	if l == nil {
+		return
 	}
+	leave := &registry.Leave{NS: l.NS, ID: l.ID, Epoch: l.Epoch}
+	if u.overdue && l.Spec.Check.Critical {
+		leave.Failed, leave.Reason = true, "deregistered, because its check was critical for too long"
+	}
+	u.txn.Then = append(u.txn.Then, leave)
 }
 
 // commitUpdate sends the renewals first, because an overloaded node takes them longest.

@@ -85,7 +85,7 @@ func (s *Server) settleRecord(ctx context.Context, key string) error {
 // its own, which begin anew when it starts.
 func (u *update) applyTime() error {
 	if at := u.record.deregisterAt(); u.record == nil || at > 0 && at <= u.now {
-		u.record = nil
+		u.record, u.overdue = nil, u.record != nil
 		return nil
 	}
 	ids := []registry.Identity{u.hidden(u.key)}

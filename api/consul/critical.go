@@ -1,0 +1,51 @@
+package consul
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Every change of the output on a lease is an event, and many checks put a time or a counter into
+// theirs. So the lease follows outputBurst changes at once, and then one per outputEvery.
+const (
+	outputEvery = 5 * time.Minute
+	outputBurst = 3
+)
+
+// leaseCheck returns the check that the service's lease l shall carry. A drain by maintenance or
+// by an operator is planned, and has none: checks are expected to fail meanwhile. l and node may
+// be nil.
+func (u *update) leaseCheck(l *registry.Lease, node *record) registry.CheckResult {
+	r := u.record
+	checks := r.Checks
+	if node != nil {
+		checks = slices.Concat(checks, node.Checks)
+	}
+	if !r.Drained || u.rules < registry.PresenceRules || slices.ContainsFunc(checks, check.isMaintenance) {
+		r.OutputDue = 0
+		return registry.CheckResult{}
+	}
+	want := registry.CheckResult{Critical: true}
+	for _, c := range checks {
+		if c.Status == critical && want.Output == "" {
+			want.Output = strings.TrimSpace(wire.FitReason(strings.TrimSpace(c.Output)))
+		}
+	}
+	if !isOurs(l) || !l.Spec.Check.Critical || l.Spec.Check == want {
+		return want
+	}
+	every := uint64(outputEvery.Milliseconds())
+	if r.OutputDue > u.now+(outputBurst-1)*every {
+		return l.Spec.Check
+	}
+	r.OutputDue = max(r.OutputDue, u.now) + every
+	return want
+}
+
+func (c check) isMaintenance() bool {
+	return c.Status == critical && (c.ID == nodeMaintenance || strings.HasPrefix(c.ID, maintenancePrefix))
+}
