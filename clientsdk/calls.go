@@ -2,6 +2,7 @@ package clientsdk
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"iter"
 	"net/http"
@@ -304,6 +305,26 @@ func heartbeatCall(id string) call {
 // certificate.
 func (c *Client) Release(ctx context.Context, id string, epoch uint64) (*wire.Certificate, error) {
 	return c.endLease(ctx, id, releaseCall(id, epoch))
+}
+
+// ReleaseFailed is [Client.Release] for a holder that has failed. See [Lease.LeaveFailed].
+func (c *Client) ReleaseFailed(ctx context.Context, id string, epoch uint64, reason string) (*wire.Certificate, error) {
+	return c.release(ctx, releaseCall(id, epoch), epoch, &reason)
+}
+
+// release sends a releaseCall, with the reason of a failure unless that is nil. A node of an
+// older version refuses the failure, and then gets the plain call.
+func (c *Client) release(ctx context.Context, plain call, epoch uint64, failure *string) (*wire.Certificate, error) {
+	if failure != nil {
+		k, reason := plain, wire.FitReason(*failure)
+		quoted, _ := json.Marshal(reason) // every string can be encoded
+		k.query = url.Values{"epoch": plain.query["epoch"], "failed": {"true"}, "reason": {reason}}
+		k.fields = fmt.Appendf(nil, `{"epoch":%d,"failed":true,"reason":%s}`, epoch, quoted)
+		if certificate, err := c.endLease(ctx, k.about, k); !IsInvalid(err) {
+			return certificate, err
+		}
+	}
+	return c.endLease(ctx, plain.about, plain)
 }
 
 func releaseCall(id string, epoch uint64) call {

@@ -198,7 +198,8 @@ type Lease struct {
 	changed notify.Signal // broadcast when hold changes
 	request *grantRequest // the registration that has no answer yet; nil if there is none
 	status  Status
-	err     error // why the keeper has ended
+	err     error   // why the keeper has ended
+	failure *string // the reason of LeaveFailed; nil before
 }
 
 // heldLease is the current grant, with the data of the last acknowledged heartbeat.

@@ -50,6 +50,20 @@ func (l *Lease) Leave(ctx context.Context) (*wire.Certificate, error) {
 	return certificate, err
 }
 
+// LeaveFailed is [Lease.Leave] for a holder that has failed. The end record then counts as a
+// death, and has the reason. Any text is accepted: see [wire.FitReason]. A cluster that cannot
+// record failures yet ends the lease as Leave does.
+func (l *Lease) LeaveFailed(ctx context.Context, reason string) (*wire.Certificate, error) {
+	l.noteFailure(reason)
+	return l.Leave(ctx)
+}
+
+func (l *Lease) noteFailure(reason string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.failure = &reason
+}
+
 // unreleased is what the cluster may still keep for a holder that has left: an epoch, or a
 // grant whose answer is missing.
 type unreleased struct {
@@ -58,12 +72,13 @@ type unreleased struct {
 	ttl       time.Duration
 	request   *grantRequest // the registration without an answer; nil if there is none
 	endpoints *rotation     // begins at the node that last answered the holder; nil for the client's
+	failure   *string       // the reason, if the holder has failed
 }
 
 func (l *Lease) unreleased() unreleased {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h := unreleased{id: l.hold.id, epoch: l.hold.epoch, ttl: max(l.hold.ttl, l.reg.expectedTTL()), endpoints: l.endpoints}
+	h := unreleased{id: l.hold.id, epoch: l.hold.epoch, ttl: max(l.hold.ttl, l.reg.expectedTTL()), endpoints: l.endpoints, failure: l.failure}
 	if l.request != nil && l.request.unsettled.Load() > 0 {
 		h.request = l.request
 	}
@@ -88,7 +103,7 @@ func (c *Client) giveBack(ctx context.Context, h unreleased) (*wire.Certificate,
 	}
 	k := releaseCall(h.id, h.epoch)
 	k.afterClose, k.endpoints = true, h.endpoints
-	certificate, err := c.endLease(ctx, h.id, k)
+	certificate, err := c.release(ctx, k, h.epoch, h.failure)
 	if gone := lostBy(err, h.id, h.epoch); gone != nil {
 		return gone.Certificate, nil
 	}

@@ -154,6 +154,12 @@ func (l *Lock) Release(ctx context.Context) error {
 	return nil
 }
 
+// ReleaseFailed is [Lock.Release] for a holder whose work has failed. See [Lease.LeaveFailed].
+func (l *Lock) ReleaseFailed(ctx context.Context, reason string) error {
+	l.lease.noteFailure(reason)
+	return l.Release(ctx)
+}
+
 // guard ends the lock's context in time. Timers stand still while the machine sleeps, so it
 // also reads the clock now and then.
 func (l *Lock) guard() {

@@ -683,6 +683,10 @@ function uuid() {
 }
 
 // src/lease.ts
+var maxReason2 = 256;
+function fitReason(reason) {
+  return String(reason).slice(0, maxReason2).replace(/\p{Surrogate}/gu, "");
+}
 var Lease = class extends Emitter {
   /** @internal Settles with the outcome of the first registration. */
   registered;
@@ -705,6 +709,8 @@ var Lease = class extends Emitter {
   #state = "connecting";
   #closed = false;
   #reason;
+  #failure;
+  // the reason of a leave as failed
   #changed = new Notifier();
   #updates = Promise.resolve();
   #done;
@@ -741,8 +747,9 @@ var Lease = class extends Emitter {
       return update;
     });
   }
-  /** Ends the lease. After a timeout the client keeps trying. */
-  async leave() {
+  /** Ends the lease; with `failed` its end counts as a death. After a timeout the client keeps trying. */
+  async leave({ failed = false, reason = "" } = {}) {
+    if (failed) this.#failure ??= fitReason(reason);
     await this.#session.limit("leave", () => this.stop());
   }
   /** @internal Ends the lease, however long that takes. It never rejects. */
@@ -830,9 +837,16 @@ var Lease = class extends Emitter {
   }
   async #release() {
     if (!this.#grant) return;
-    await this.#session.request({ op: "leave", id: this.#grant.id, epoch: this.#grant.epoch }).catch((error) => {
+    const plain = { op: "leave", id: this.#grant.id, epoch: this.#grant.epoch };
+    const failure = this.#failure === void 0 ? void 0 : { failed: true, reason: this.#failure };
+    try {
+      await this.#session.request({ ...plain, ...failure }).catch((error) => {
+        if (!failure || !hasCode(error, "invalid_request")) throw error;
+        return this.#session.request(plain);
+      });
+    } catch (error) {
       if (!isGone(error) && !this.#session.closed && !this.#reason) this.#session.report(error);
-    });
+    }
   }
   async #update({ meta, state, ...fields }, signal) {
     for (; ; ) {

@@ -4,7 +4,7 @@ export { RollcallError } from './errors.js';
 export type { Client, ClientEvents, Count, ListFilter, Registration, WatchFilter } from './client.js';
 export type { Presence } from './follow.js';
 export type { Message } from './inbox.js';
-export type { Lease, LeaseEvents, LeaseUpdate, State } from './lease.js';
+export type { Lease, LeaseEvents, LeaseUpdate, LeaveOptions, State } from './lease.js';
 export type { ConnectOptions } from './options.js';
 export type { JoinOptions, Room, RoomEvents } from './room.js';
 export type { Person } from './roster.js';

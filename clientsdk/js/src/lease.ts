@@ -28,6 +28,19 @@ export interface LeaseUpdate {
   meta?: MetaPatch;
 }
 
+export interface LeaveOptions {
+  failed?: boolean;
+  /** With `failed`: why. The end record keeps the first 256 bytes. */
+  reason?: string;
+}
+
+const maxReason = 256;
+
+/** Returns a text that fits into a frame and has no half of a surrogate pair, which a node refuses. */
+function fitReason(reason: unknown): string {
+  return String(reason).slice(0, maxReason).replace(/\p{Surrogate}/gu, '');
+}
+
 export interface LeaseEvents {
   state: State;
   message: Message;
@@ -58,6 +71,7 @@ export class Lease extends Emitter<LeaseEvents> {
   #state: State = 'connecting';
   #closed = false;
   #reason: Error | undefined;
+  #failure: string | undefined; // the reason of a leave as failed
   #changed = new Notifier();
   #updates: Promise<unknown> = Promise.resolve();
   #done: Promise<void>;
@@ -102,8 +116,9 @@ export class Lease extends Emitter<LeaseEvents> {
     });
   }
 
-  /** Ends the lease. After a timeout the client keeps trying. */
-  async leave(): Promise<void> {
+  /** Ends the lease; with `failed` its end counts as a death. After a timeout the client keeps trying. */
+  async leave({ failed = false, reason = '' }: LeaveOptions = {}): Promise<void> {
+    if (failed) this.#failure ??= fitReason(reason);
     await this.#session.limit('leave', () => this.stop());
   }
 
@@ -198,9 +213,16 @@ export class Lease extends Emitter<LeaseEvents> {
 
   async #release(): Promise<void> {
     if (!this.#grant) return;
-    await this.#session.request({ op: 'leave', id: this.#grant.id, epoch: this.#grant.epoch }).catch((error: unknown) => {
+    const plain = { op: 'leave', id: this.#grant.id, epoch: this.#grant.epoch };
+    const failure = this.#failure === undefined ? undefined : { failed: true, reason: this.#failure };
+    try {
+      await this.#session.request({ ...plain, ...failure }).catch((error: unknown) => {
+        if (!failure || !hasCode(error, 'invalid_request')) throw error;
+        return this.#session.request(plain); // a node of an older version refuses the failure
+      });
+    } catch (error) {
       if (!isGone(error) && !this.#session.closed && !this.#reason) this.#session.report(error);
-    });
+    }
   }
 
   async #update({ meta, state, ...fields }: LeaseUpdate, signal: AbortSignal): Promise<void> {

@@ -29,6 +29,9 @@ export interface LeaseInfo {
   revision: number;
   owner?: string;
   parent?: { id: string; epoch: number };
+  /** The critical Consul check that keeps the lease draining. */
+  check?: { status: 'critical'; output?: string };
+  pinged?: boolean;
 }
 
 /** Says why a lease ended. */
@@ -38,6 +41,10 @@ export interface EndRecord {
   cause: 'expired' | 'left' | 'evicted' | 'replaced';
   at: string;
   with_parent?: boolean;
+  /** With the cause `left`: the holder had failed. */
+  failed?: boolean;
+  reason?: string;
+  pinged?: boolean;
 }
 
 /** All leases that match a watch. It replaces whatever the watch delivered before. */

@@ -32,6 +32,23 @@ describe('services', { concurrency: true }, () => {
     await assert.rejects(me.list(), { code: 'closed' });
   });
 
+  test('a lease leaves as failed, whatever the reason', async (t) => {
+    const ns = namespace();
+    const me = await client(t, node.url, { ns });
+    const ends = [];
+    let watching = false;
+    me.watch({}, ({ certificate }) => {
+      watching = true;
+      if (certificate) ends.push([certificate.cause, certificate.failed, certificate.reason]);
+    });
+    await becomes(() => watching, true);
+    for (const options of [{ failed: true, reason: 'out of\nmemory\ud83d' }, { failed: true, reason: 'x'.repeat(2 << 20) }, undefined]) {
+      await (await me.register({ id: 'web-1' })).leave(options);
+    }
+    await becomes(() => ends, [['left', true, 'out of memory'], ['left', true, 'x'.repeat(256)], ['left', undefined, undefined]]);
+    assert.deepEqual(me.errors, []);
+  });
+
   test('a lease that was taken over stays ended', async (t) => {
     const ns = namespace();
     const me = await client(t, node.url, { ns });

@@ -1,0 +1,45 @@
+package rollcalltest_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+)
+
+func TestLeaveFailedTakesAnyReason(t *testing.T) {
+	s := rollcalltest.New(t)
+	const start = `"a"&b; `
+	for _, session := range []bool{false, true} {
+		c := s.Client(clientsdk.Config{Session: session})
+		lease, err := c.Register(t.Context(), clientsdk.Registration{ID: "a"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		end, err := lease.LeaveFailed(t.Context(), "\"a\"&b;\n\xff"+strings.Repeat("x", 2<<20))
+		if err != nil || !end.Died() || end.Reason != start+strings.Repeat("x", wire.MaxReason-len(start)) {
+			t.Fatalf("session = %t: %+v, %v", session, end, err)
+		}
+		if again, err := c.ReleaseFailed(t.Context(), "a", end.Epoch, "other"); err != nil || again.Reason != end.Reason {
+			t.Errorf("session = %t: repeated: %+v, %v", session, again, err)
+		}
+	}
+}
+
+func TestReleaseFailedFreesTheLockAtOnce(t *testing.T) {
+	c := rollcalltest.New(t).Client()
+	lock := mustAcquire(t, c)
+	if err := lock.ReleaseFailed(t.Context(), "exit code 7"); err != nil {
+		t.Fatal(err)
+	}
+	if end, err := c.Release(t.Context(), lock.ID(), lock.Epoch()); err != nil || end.Reason != "exit code 7" {
+		t.Errorf("end record %+v, %v", end, err)
+	}
+	next, err := c.TryAcquire(t.Context(), "job")
+	if err != nil {
+		t.Fatal(err)
+	}
+	mustRelease(t, next)
+}
