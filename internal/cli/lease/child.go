@@ -35,6 +35,7 @@ type child struct {
 	args      []string // CMD and its arguments
 	errOut    io.Writer
 	interrupt supervise.Interrupt // to be raised last, after the release
+	failure   string              // why CMD has failed; "" if it has not
 }
 
 // find looks CMD up, so that a mistyped name fails before anything is registered.
@@ -79,9 +80,11 @@ type heldLease interface {
 // runGuarded runs CMD so that its process group has ended before the lease can expire, and
 // stops it when lost is closed.
 func (c *child) runGuarded(ctx context.Context, lease heldLease, lost <-chan struct{}, env []string) (supervise.Result, error) {
-	result, err := supervise.Run(ctx, supervise.Command{
-		Path: c.binary, Args: c.args, Env: env,
-		TTL: lease.TTL(), Grace: cmp.Or(c.grace, lease.TTL()/4), Remaining: lease.Remaining, Lost: lost,
+	result, err := c.runAndJudge(ctx, func() (supervise.Result, error) {
+		return supervise.Run(ctx, supervise.Command{
+			Path: c.binary, Args: c.args, Env: env,
+			TTL: lease.TTL(), Grace: cmp.Or(c.grace, lease.TTL()/4), Remaining: lease.Remaining, Lost: lost,
+		})
 	})
 	if errors.Is(err, supervise.ErrTooLate) {
 		return result, exit.WithCode(exit.Lost, err)
@@ -90,7 +93,7 @@ func (c *child) runGuarded(ctx context.Context, lease heldLease, lost <-chan str
 	if result.Survivors {
 		fmt.Fprintln(c.errOut, "rollcall: SIGKILL did not end all processes of the command; they may belong to another user")
 	}
-	return result, c.explainStartError(err)
+	return result, err
 }
 
 // environment returns the environment of CMD. It leaves out an empty id and epoch 0.

@@ -202,8 +202,10 @@ func fetchLiveLease(ctx context.Context, r *command.Client, id string) (*wire.Le
 // changeCommand is rollcall leave, evict or drain.
 type changeCommand struct {
 	command.Remote
-	epoch uint64
-	undo  bool
+	epoch  uint64
+	undo   bool
+	failed bool
+	reason string
 }
 
 // withEpoch returns run with the live lease's epoch in place of a missing --epoch.
@@ -222,23 +224,43 @@ func (c *changeCommand) withEpoch(run command.RunFunc) command.RunFunc {
 
 func newLeaveCmd() *cobra.Command {
 	var c changeCommand
-	cmd := c.Bind(&cobra.Command{Use: "leave ID", Short: "Release a lease as its holder"}, c.leave)
+	cmd := c.Bind(&cobra.Command{
+		Use:     "leave ID",
+		Short:   "Release a lease as its holder",
+		Example: "  rollcall leave web-1\n  rollcall leave web-1 --failed --reason 'out of memory'",
+	}, c.leave)
+	cmd.Flags().BoolVar(&c.failed, "failed", false, "the holder has failed: its end counts as a death")
+	cmd.Flags().StringVar(&c.reason, "reason", "", "with --failed: why, for the end record; cut to 256 bytes")
 	cmd.Flags().Uint64Var(&c.epoch, "epoch", 0, epochUsage+"; required for the holder of a lock")
 	return cmd
 }
 
 func (c *changeCommand) leave(cmd *cobra.Command, r *command.Client, args []string) (err error) {
+	if c.reason != "" && !c.failed {
+		return exit.Usagef("--reason needs --failed: only a failure has a reason")
+	}
 	if c.epoch == 0 {
 		if c.epoch, err = epochToLeave(cmd.Context(), r, args[0]); err != nil {
 			return err
 		}
 	}
-	return c.endLease(cmd, r, args[0], url.Values{"epoch": {strconv.FormatUint(c.epoch, 10)}}, func(end *wire.Certificate) string {
-		if end.Cause == "left" { // with another cause, a release succeeds only if it frees a blocked slot
-			return ""
+	lockNote := func(end *wire.Certificate) string {
+		if end.Cause != "left" { // with another cause, a release succeeds only if it frees a blocked slot
+			return "Its slot of the lock is free.\n"
 		}
-		return "Its slot of the lock is free.\n"
-	})
+		if c.failed && !end.Failed {
+			fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: the failure was not recorded: the lease had left before, or the cluster has nodes of an older version")
+		}
+		return ""
+	}
+	epoch := []string{strconv.FormatUint(c.epoch, 10)}
+	if c.failed {
+		query := url.Values{"epoch": epoch, "failed": {"true"}, "reason": {wire.FitReason(c.reason)}}
+		if err := c.endLease(cmd, r, args[0], query, lockNote); !clientsdk.IsInvalid(err) { // an older node refuses the parameters
+			return err
+		}
+	}
+	return c.endLease(cmd, r, args[0], url.Values{"epoch": epoch}, lockNote)
 }
 
 // epochToLeave returns the epoch of a live lease. It refuses the holder of a lock, whose release
@@ -287,7 +309,7 @@ func (c *changeCommand) endLease(cmd *cobra.Command, r *command.Client, id strin
 	if err != nil {
 		return err
 	}
-	return c.Printf(cmd.OutOrStdout(), body, "%s has ended: %s%s.\n%s", end.ID, render.Cause(end.Cause), c.IfWide(", epoch %d, revision %d", end.Epoch, end.Revision), lockNote(end))
+	return c.Printf(cmd.OutOrStdout(), body, "%s has ended: %s%s.\n%s", end.ID, render.Cause(end), c.IfWide(", epoch %d, revision %d", end.Epoch, end.Revision), lockNote(end))
 }
 
 func newDrainCmd() *cobra.Command {

@@ -51,7 +51,8 @@ rollcall itself is killed or stopped. On Linux, so do CMD's other descendants in
 In cron, --min-hold keeps a machine whose cron fires a little later from running a short job again.
 
 The exit code is 75 if the lock was not acquired, 76 if it was lost, and 1 or 4 if the cluster is unreachable or has no
-quorum. Otherwise it is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found, or 126 if it cannot be executed.`,
+quorum. Otherwise it is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found, or 126 if it cannot be executed.
+Unless CMD exits with 0 or was asked to stop, the lease ends as failed, with the exit code or the signal as its reason.`,
 		Example: "  rollcall lock scheduler -- ./scheduler\n" +
 			"  rollcall lock backup --wait 0 --min-hold 30s --quiet -- ./backup.sh\n" +
 			"  rollcall lock reboot --limit 2 --ttl 1m --wait 1h -- ./upgrade.sh",
@@ -275,7 +276,13 @@ func (c *lockCommand) release(lock *clientsdk.Lock) {
 	lost := lock.Context().Err() != nil
 	ctx, cancel := context.WithTimeout(context.Background(), min(leaveTimeout, lock.Remaining()))
 	defer cancel()
-	if err := lock.Release(ctx); err != nil && !lost {
+	var err error
+	if c.failure == "" {
+		err = lock.Release(ctx)
+	} else {
+		err = lock.ReleaseFailed(ctx, c.failure)
+	}
+	if err != nil && !lost {
 		fmt.Fprintf(c.errOut, "rollcall: the lock becomes free only after its TTL: %v\n", err)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/cli/supervise"
 )
 
 // pingCommand is rollcall ping.
@@ -114,18 +115,19 @@ func (c *pingCommand) fail(cause string) {
 // runJob runs CMD and reports its outcome. A ping that is lost does not change the exit code.
 func (c *pingCommand) runJob(cmd *cobra.Command, id string, args []string) error {
 	defer command.DiscardSignal(syscall.SIGPIPE)() // a log collector that exits must not end the job
-	code, err := 0, c.find(cmd, args)
+	var result supervise.Result
+	err := c.find(cmd, args)
 	if err == nil {
 		job := exec.Command(c.binary, args[1:]...)
 		job.Args[0], job.Env = args[0], environment(&c.Connection, id, 0)
 		job.Stdin, job.Stdout, job.Stderr = os.Stdin, os.Stdout, os.Stderr
-		code, err = superviseChild(cmd.Context(), job, nil)
+		result, err = superviseChild(cmd.Context(), job, nil)
 		err = c.explainStartError(err)
 	}
 	if err != nil {
 		c.fail(err.Error())
-	} else if err = (&exit.Error{Code: code}); code != 0 {
-		c.fail(fmt.Sprint("exit code ", code))
+	} else if err = (&exit.Error{Code: result.Code}); result.Code != 0 {
+		c.fail(describeFailure(result, nil))
 	}
 	ctx := cmd.Context()
 	if ctx.Err() != nil { // a signal has stopped the job, and whoever sent it waits

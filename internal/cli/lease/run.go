@@ -47,6 +47,7 @@ func newRunCmd() *cobra.Command {
 		Long: `Register a lease, run CMD with ROLLCALL_ID and ROLLCALL_EPOCH in its environment, renew the lease while CMD runs
 (with --check: only while a check succeeds), and release the lease when CMD exits. Signals are forwarded to CMD. The
 exit code is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found, or 126 if it cannot be executed.
+Unless CMD exits with 0 or was asked to stop, the lease ends as failed, with the exit code or the signal as its reason.
 
 With --check, CMD starts first and the lease is registered when a check succeeds, so CMD gets no ROLLCALL_EPOCH. If the
 cluster rejects the lease permanently, CMD gets SIGTERM.
@@ -121,7 +122,7 @@ func (c *runCommand) runChildUnderLease(ctx context.Context, r *command.Client, 
 		c.reportLeaseStates(lease, granted)
 	}()
 	defer func() {
-		neverGranted := lease.Epoch() == 0 && c.startsFirst() && c.refusal(lease) == nil
+		neverGranted := lease.TTL() == 0 && c.startsFirst() && c.reasonToStop(lease) == nil
 		c.giveLeaseBack(lease)
 		<-reported
 		if neverGranted {
@@ -137,8 +138,8 @@ func (c *runCommand) runChildUnderLease(ctx context.Context, r *command.Client, 
 		return c.runExclusively(ctx, r.Client, lease, checks)
 	}
 	code, err := c.startChild(ctx, lease)
-	if refusal := c.refusal(lease); err == nil && refusal != nil {
-		return 0, refusal
+	if reason := c.reasonToStop(lease); err == nil && reason != nil {
+		return 0, reason
 	}
 	return code, err
 }
@@ -147,15 +148,16 @@ func (c *runCommand) runChildUnderLease(ctx context.Context, r *command.Client, 
 // the registration waits for a check to succeed.
 func (c *runCommand) startsFirst() bool { return len(c.checks) > 0 && !c.guarded() }
 
-// refusal returns why the cluster refuses to register the lease at all. Without --check
-// awaitGrant has returned it before the command started.
-func (c *runCommand) refusal(lease *clientsdk.Lease) error {
-	select {
-	case <-lease.Done():
-		if lease.Epoch() == 0 && !errors.Is(lease.Err(), clientsdk.ErrLeft) {
-			return fmt.Errorf("the command was ended, because its lease was refused: %w", lease.Err())
-		}
-	default:
+// reasonToStop returns why the command must not run on: the cluster refuses to register the
+// lease at all, or the lease is lost and --stop-when-lost is given. Without --check awaitGrant
+// has returned a refusal before the command started.
+func (c *runCommand) reasonToStop(lease *clientsdk.Lease) error {
+	switch err := lease.Err(); {
+	case err == nil || errors.Is(err, clientsdk.ErrLeft):
+	case lease.TTL() == 0: // it was never granted
+		return fmt.Errorf("the command was ended, because its lease was refused: %w", err)
+	case c.stopWhenLost:
+		return fmt.Errorf("the command was ended, because its lease was lost: %w", err)
 	}
 	return nil
 }
@@ -226,21 +228,27 @@ func (c *runCommand) startChild(ctx context.Context, lease *clientsdk.Lease) (in
 	go func() {
 		select {
 		case <-lease.Done():
-			if c.stopWhenLost || c.refusal(lease) != nil {
+			if c.reasonToStop(lease) != nil {
 				close(stop)
 			}
 		case <-ended:
 		}
 	}()
-	code, err := superviseChild(ctx, child, stop)
-	return code, c.explainStartError(err)
+	result, err := c.runAndJudge(ctx, func() (supervise.Result, error) { return superviseChild(ctx, child, stop) })
+	return result.Code, err
 }
 
 // giveLeaseBack ends the lease, so that others need not wait for its TTL.
 func (c *runCommand) giveLeaseBack(lease *clientsdk.Lease) {
 	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 	defer cancel()
-	if _, err := lease.Leave(ctx); err != nil && !errors.Is(err, clientsdk.ErrNotHeld) {
+	var err error
+	if c.failure == "" {
+		_, err = lease.Leave(ctx)
+	} else {
+		_, err = lease.LeaveFailed(ctx, c.failure)
+	}
+	if err != nil && !errors.Is(err, clientsdk.ErrNotHeld) {
 		fmt.Fprintf(c.errOut, "rollcall: the lease could not be given back and ends after its TTL: %v\n", err)
 	}
 }
@@ -288,16 +296,16 @@ func parseCheck(check string) (clientsdk.Probe, error) {
 // code as a shell would. It passes signals on to the child, and sends it SIGTERM
 // when stop is closed; stop may be nil. If a signal has canceled ctx already, the
 // child is not started.
-func superviseChild(ctx context.Context, child *exec.Cmd, stop <-chan struct{}) (int, error) {
+func superviseChild(ctx context.Context, child *exec.Cmd, stop <-chan struct{}) (supervise.Result, error) {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, forwardedSignals...)
 	defer signal.Stop(signals)
 	if ctx.Err() != nil { // checked after Notify, so that no signal is missed
-		return 0, supervise.ErrInterrupted
+		return supervise.Result{}, supervise.ErrInterrupted
 	}
 	defer command.EndChildWithParent(child)()
 	if err := child.Start(); err != nil {
-		return 0, &supervise.StartError{Err: err}
+		return supervise.Result{}, &supervise.StartError{Err: err}
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- child.Wait() }()
@@ -311,7 +319,7 @@ func superviseChild(ctx context.Context, child *exec.Cmd, stop <-chan struct{}) 
 			_ = child.Process.Signal(syscall.SIGTERM)
 			stop = nil
 		case err := <-ended:
-			return childExitCode(child, err)
+			return childResult(child, err)
 		}
 	}
 }
@@ -323,13 +331,13 @@ func sentByTerminal(s os.Signal) bool {
 	return (s == os.Interrupt || s == syscall.SIGQUIT) && inForeground()
 }
 
-func childExitCode(child *exec.Cmd, err error) (int, error) {
+func childResult(child *exec.Cmd, err error) (supervise.Result, error) {
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
-		return 0, err
+		return supervise.Result{}, err
 	}
 	if status, ok := child.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
-		return 128 + int(status.Signal()), nil
+		return supervise.Result{Code: 128 + int(status.Signal()), Signal: status.Signal()}, nil
 	}
-	return child.ProcessState.ExitCode(), nil
+	return supervise.Result{Code: child.ProcessState.ExitCode()}, nil
 }

@@ -2,7 +2,10 @@
 
 package lease
 
-import "os"
+import (
+	"os"
+	"syscall"
+)
 
 // forwardedSignals are the signals that rollcall run passes on to its command.
 var forwardedSignals = []os.Signal{os.Interrupt}
@@ -10,3 +13,5 @@ var forwardedSignals = []os.Signal{os.Interrupt}
 // inForeground returns true: a console signals all processes that are attached to it, and
 // no other signal arrives here.
 func inForeground() bool { return true }
+
+func signalName(s syscall.Signal) string { return s.String() }

@@ -35,9 +35,9 @@ func TestRunSignalBeforeTheCommandStarts(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	started := filepath.Join(t.TempDir(), "started")
-	code, err := superviseChild(ctx, exec.Command("touch", started), nil)
+	result, err := superviseChild(ctx, exec.Command("touch", started), nil)
 	if err == nil || !strings.Contains(err.Error(), "interrupted before the command was started") {
-		t.Errorf("exit code %d, %v", code, err)
+		t.Errorf("exit code %d, %v", result.Code, err)
 	}
 	if _, err := os.Stat(started); err == nil {
 		t.Error("it was started")

@@ -3,6 +3,7 @@
 package lease
 
 import (
+	"cmp"
 	"os"
 	"syscall"
 
@@ -25,3 +26,6 @@ func inForeground() bool {
 	group, err := unix.IoctlGetInt(int(terminal.Fd()), unix.TIOCGPGRP)
 	return err == nil && group == unix.Getpgrp()
 }
+
+// signalName returns a name such as SIGKILL.
+func signalName(s syscall.Signal) string { return cmp.Or(unix.SignalName(s), "unnamed") }

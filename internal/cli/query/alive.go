@@ -234,6 +234,12 @@ func stateText(l *wire.Lease) string {
 	if l.HeldReason != "" {
 		state += " (" + l.HeldReason + ")"
 	}
+	if l.Check != nil {
+		state += " (" + briefCheck(l.Check) + ")"
+	}
+	if l.Pinged {
+		state += ", pinged"
+	}
 	if l.Late {
 		state += ", late"
 	}

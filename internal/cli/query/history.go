@@ -30,7 +30,8 @@ func newHistoryCmd() *cobra.Command {
 		Short: "List the events of an id across all its epochs, newest first",
 		Long: `List the events of an id across all its epochs, newest first, as far back as the cluster keeps events (see the setting
 event-age). SILENT is the time since the last renewal, LATE the time since the TTL ran out, and JUDGE the leader that
-expired the lease. The exit code is 3 if the cluster does not know the id.
+expired the lease. DETAIL shows failures, missed pings and critical checks. The exit code is 3 if the cluster
+does not know the id.
 With --watch the command runs until Ctrl-C and prints a line for each new event.`,
 		Example: "  rollcall history web-1\n  rollcall history web-1 --limit 1000 -o json\n  rollcall history web-1 --watch",
 	}, c.listHistory, &c.Consistency)
@@ -67,18 +68,25 @@ func (c *historyCommand) listHistory(cmd *cobra.Command, r *command.Client, args
 }
 
 // printHistory prints a table of events. It has a column for the service only if
-// the service is not the same in all events.
+// the service is not the same in all events, and one for details only if an event has some.
 func printHistory(w io.Writer, events []wire.Event, wide bool) error {
 	columns := []string{"AT (UTC)", "EVENT", "EPOCH", "TTL", "SILENT", "LATE", "JUDGE", "REVISION"}
 	moved := slices.ContainsFunc(events, func(e wire.Event) bool { return e.Service != events[0].Service })
 	if moved {
 		columns = append(columns, "SERVICE")
 	}
+	troubled := slices.ContainsFunc(events, func(e wire.Event) bool { return describeTrouble(&e) != "" })
+	if troubled {
+		columns = append(columns, "DETAIL")
+	}
 	t := render.NewWideTable(w, wide, columns...)
 	for i := range events {
 		row := historyRow(&events[i])
 		if moved {
 			row = append(row, events[i].Service)
+		}
+		if troubled {
+			row = append(row, describeTrouble(&events[i]))
 		}
 		t.AddRow(row...)
 	}

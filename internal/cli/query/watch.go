@@ -199,7 +199,7 @@ func (t *changePrinter) rememberLease(e *wire.Event) {
 func (t *changePrinter) eventLine(e *wire.Event) string {
 	words := describeEvent(e, t.wide)
 	if before, ok := t.known[e.ID]; ok && e.Type == "updated" && e.Lease != nil {
-		words = describeUpdate(&before, e.Lease)
+		words = afterTrouble(e, describeUpdate(&before, e.Lease))
 	}
 	if e.OwnerLast && e.Certificate != nil {
 		words += "; " + e.Certificate.Owner + " is offline"
@@ -220,7 +220,9 @@ func joinColumns(parts ...string) string {
 
 // describeEvent says what happened, as far as the event itself tells. What an
 // update has changed is known only by comparing: see describeUpdate.
-func describeEvent(e *wire.Event, wide bool) string {
+func describeEvent(e *wire.Event, wide bool) string { return afterTrouble(e, describeType(e, wide)) }
+
+func describeType(e *wire.Event, wide bool) string {
 	lease := "it"
 	if wide {
 		lease = fmt.Sprintf("epoch %d", e.Epoch)
@@ -253,7 +255,12 @@ func describeEnd(c *wire.Certificate, wide bool) string {
 	}
 	age := render.Milliseconds(int64(c.LastRenewalAgeMS))
 	lastSign := "registered " + age + " before, never renewed"
-	if c.LastSeq > 0 {
+	switch {
+	case c.Pinged && c.Failed: // the last ping was the failure
+		lastSign = ""
+	case c.Pinged:
+		lastSign = "last pinged " + age + " before"
+	case c.LastSeq > 0:
 		lastSign = fmt.Sprintf("last renewed %s before, with seq %d", age, c.LastSeq)
 	}
 	if c.Cause != "expired" {
@@ -295,8 +302,13 @@ func describeUpdate(before, after *wire.Lease) string {
 		}
 		return name + " " + cmp.Or(is, "none") + " (was " + cmp.Or(was, "none") + ")"
 	}
+	var cleared string
+	if before.Check != nil && after.Check == nil {
+		cleared = "check cleared"
+	}
 	return joinPhrases(
 		changed("state", before.State, after.State),
+		cleared,
 		changed("address", joinHostPort(before.Address, before.Port), joinHostPort(after.Address, after.Port)),
 		changed("tags", strings.Join(before.Tags, " "), strings.Join(after.Tags, " ")),
 		changed("meta", render.Meta(before.Meta), render.Meta(after.Meta)),

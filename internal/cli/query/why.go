@@ -125,6 +125,10 @@ func explainRegistration(l *wire.Lease) (lines []string) {
 
 func explainLease(l *wire.Lease, wide bool) []string {
 	lines := []string{l.ID + " is " + l.State + "."}
+	if l.Check != nil {
+		lines[0] = l.ID + " is " + l.State + ", because its check is " + l.Check.Status + "."
+		lines = append(lines, explainOutput(l.Check)...)
+	}
 	if l.HeldReason != "" {
 		lines = append(lines, "Its TTL has passed, but the cluster holds it instead of ending it: "+l.HeldReason+".")
 	}
@@ -151,7 +155,17 @@ func itOrEpoch(epoch uint64, wide bool) string {
 	return "It"
 }
 
+func explainOutput(c *wire.Check) []string {
+	if c.Output == "" {
+		return nil
+	}
+	return []string{"The check reported: " + c.Output}
+}
+
 func explainRenewals(l *wire.Lease) string {
+	if l.Pinged {
+		return fmt.Sprintf("Its last ping was %s ago. %s", render.Milliseconds(sinceRenewal(l)), explainDeadline(l, "another ping"))
+	}
 	if l.Renewals == 0 && l.Parent != nil { // it has a TTL of its own, or shows that of its parent
 		return explainDeadline(l, "a renewal")
 	}
@@ -170,21 +184,31 @@ func explainDeadline(l *wire.Lease, renewal string) string {
 }
 
 func explainEnd(c *wire.Certificate, wide bool) []string {
-	lines := []string{c.ID + " is not alive: " + render.Cause(c.Cause) + "."}
+	lines := []string{c.ID + " is not alive: " + render.Cause(c) + "."}
 	lines = append(lines, fmt.Sprintf("%s ended at %s%s.", itOrEpoch(c.Epoch, wide), render.Time(c.At), render.IfWide(wide, ", revision %d", c.Revision)))
 	if c.WithParent && c.Parent != nil {
 		lines[0] = c.ID + " is not alive: it ended with its parent " + c.Parent.ID + "."
+		if c.Failed {
+			lines = append(lines, withText("Its parent failed", strings.TrimSuffix(c.Reason, "."))+".")
+		}
 		return lines
+	}
+	if c.Check != nil {
+		lines = append(append(lines, "Its check was "+c.Check.Status+"."), explainOutput(c.Check)...)
 	}
 	if c.EvictedBy != "" {
 		lines = append(lines, "It was evicted with token "+c.EvictedBy+".")
 	}
-	if c.LastSeq == 0 {
-		lines = append(lines, fmt.Sprintf("It was registered %s before that, and never renewed.", render.Milliseconds(int64(c.LastRenewalAgeMS))))
-	} else {
-		lines = append(lines, fmt.Sprintf("Its last renewal, seq %d, was %s before that.", c.LastSeq, render.Milliseconds(int64(c.LastRenewalAgeMS))))
+	switch age := render.Milliseconds(int64(c.LastRenewalAgeMS)); {
+	case c.Pinged && c.Failed: // the last ping was the failure
+	case c.Pinged:
+		lines = append(lines, fmt.Sprintf("Its last ping was %s before that, and its TTL was %s.", age, render.Milliseconds(c.TTLMS)))
+	case c.LastSeq == 0:
+		lines = append(lines, fmt.Sprintf("It was registered %s before that, and never renewed.", age))
+	default:
+		lines = append(lines, fmt.Sprintf("Its last renewal, seq %d, was %s before that.", c.LastSeq, age))
 	}
-	if c.Cause == "expired" {
+	if c.Cause == "expired" && !c.Pinged {
 		lines = append(lines, explainExpiry(c)...)
 	}
 	if c.Missed > 0 {
@@ -212,10 +236,12 @@ func explainExpiry(c *wire.Certificate) []string {
 // maxWhyEvents is how many of the newest events of an id are summed up.
 const maxWhyEvents = 100
 
-// endEvents are the events that end an epoch, in the order in which they are
-// printed.
+// endEvents are the ways in which an epoch ends (see kindOfEvent), in the order in which
+// they are printed.
 var endEvents = []struct{ event, words string }{
 	{"expired", "fell silent and expired"},
+	{"missed", "missed its ping"},
+	{"failed", "failed"},
 	{"left", "left"},
 	{"evicted", "was evicted"},
 	{"replaced", "was taken over by a newer registration"},
@@ -246,7 +272,7 @@ func explainPast(events []wire.Event) []string {
 func countEvents(events []wire.Event) (ends []string, epochs int) {
 	kinds := make(map[string]int)
 	for i := range events {
-		kinds[events[i].Type]++
+		kinds[kindOfEvent(&events[i])]++
 	}
 	for _, e := range endEvents {
 		if n := kinds[e.event]; n > 0 {
@@ -256,6 +282,17 @@ func countEvents(events []wire.Event) (ends []string, epochs int) {
 	return ends, kinds["registered"] + kinds["replaced"]
 }
 
+// kindOfEvent returns the type of an event, but "failed" and "missed" for these ends.
+func kindOfEvent(e *wire.Event) string {
+	switch c := e.Certificate; {
+	case c != nil && c.Failed:
+		return "failed"
+	case c != nil && render.MissedPing(c):
+		return "missed"
+	}
+	return e.Type
+}
+
 // mostOverdueExpiry returns the certificate of the expiry that came latest after its
 // TTL, or nil if there were fewer than two expiries.
 func mostOverdueExpiry(events []wire.Event) *wire.Certificate {
@@ -263,7 +300,7 @@ func mostOverdueExpiry(events []wire.Event) *wire.Certificate {
 	expiries := 0
 	for i := range events {
 		c := events[i].Certificate
-		if c == nil || c.Cause != "expired" || c.WithParent {
+		if c == nil || c.Cause != "expired" || c.WithParent || c.Pinged {
 			continue
 		}
 		expiries++

@@ -90,4 +90,17 @@ var causeTexts = map[string]string{
 
 // Cause says why a lease ended. A cause that this version does not know, from a
 // newer node, is returned as it is.
-func Cause(cause string) string { return cmp.Or(causeTexts[cause], cause) }
+func Cause(c *wire.Certificate) string {
+	switch {
+	case c.Failed && c.Reason != "":
+		return "it failed: " + Printable(strings.TrimSuffix(c.Reason, "."))
+	case c.Failed:
+		return "it failed, and gave no reason"
+	case MissedPing(c):
+		return "it missed its ping and expired"
+	}
+	return cmp.Or(causeTexts[c.Cause], c.Cause)
+}
+
+// MissedPing reports whether a lease ended because no ping came in time.
+func MissedPing(c *wire.Certificate) bool { return c.Pinged && c.Cause == "expired" }

@@ -202,12 +202,13 @@ func (h *holder) killUnguarded() (result Result, _ error) {
 func (h *holder) result(end *outcome) (Result, error) {
 	r := Result{Code: end.Status.ExitStatus(), Stopped: end.Stopped, Survivors: end.Survivors}
 	if end.Status.Signaled() {
-		r.Code = 128 + int(end.Status.Signal())
+		r.Code, r.Signal = 128+int(end.Status.Signal()), end.Status.Signal()
 		if end.Status.Signal() == syscall.SIGINT {
 			r.Interrupt.missed = end.HadTerminal && !h.interrupted
 			r.Interrupt.typed = r.Interrupt.missed || h.interrupted && h.job.tty.belongsTo(h.job.tty.job)
 		}
 	}
+	r.Interrupted = end.HadTerminal && r.Code == 128+int(syscall.SIGINT)
 	switch {
 	case end.TooLate:
 		return r, ErrTooLate

@@ -13,6 +13,7 @@ package supervise
 import (
 	"context"
 	"errors"
+	"syscall"
 	"time"
 )
 
@@ -72,6 +73,11 @@ func (c *Command) pollInterval() time.Duration { return min(c.TTL/24, time.Secon
 type Result struct {
 	// Code is the exit code, or 128 + the signal that ended the command.
 	Code int
+	// Signal is the signal that ended the command, or 0.
+	Signal syscall.Signal
+	// Interrupted says that the command had the terminal and ended as after Ctrl-C, of which
+	// this process gets no signal.
+	Interrupted bool
 	// Stopped says that the command was stopped because of its lease.
 	Stopped bool
 	// Survivors says that the group still had members some seconds after SIGKILL.
