@@ -210,21 +210,21 @@ groups:
       - record: job:rollcall_dead_letters:max
         expr: max by (job) (rollcall_dead_letters and on (job, instance) rollcall_ready == 1)
 
-      # It takes a recent expiry to begin, and then lasts until an instance is alive.
+      # It takes a recent expiry or failure to begin, and then lasts until an instance is alive.
       # The range of ALERTS carries it across a restart of Prometheus.
       - alert: RollcallServiceDown
         expr: |
           last_over_time(job_service:rollcall_service_alive:max[5m]) == 0
           and on (job, namespace, service) (
             label_replace(label_replace(
-              increase(rollcall_service_expired_total[5m]) > 0,
+              increase(rollcall_service_expired_total[5m]) > 0 or increase(rollcall_service_failed_total[5m]) > 0,
               "namespace", "$1", "exported_namespace", "(.+)"), "service", "$1", "exported_service", "(.+)")
             or last_over_time(ALERTS{alertname="RollcallServiceDown", alertstate="firing"}[15m])
           )
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Instances of {{ $labels.namespace }}/{{ $labels.service }} in {{ $labels.job }} have expired, and none is alive."
+          summary: "Instances of {{ $labels.namespace }}/{{ $labels.service }} in {{ $labels.job }} have expired or failed, and none is alive."
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
 
       # No delay, because a hold lasts only two minutes by default.

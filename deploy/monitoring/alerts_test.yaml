@@ -390,9 +390,25 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
             exp_annotations:
-              summary: "Instances of shop/web in a have expired, and none is alive."
+              summary: "Instances of shop/web in a have expired or failed, and none is alive."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
       - {eval_time: 35m, alertname: RollcallServiceDown}
+
+  - name: a service is down after its last instance has failed
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n1"}', values: 1x20}
+      - {series: 'rollcall_service_alive{job="a", instance="n1", namespace="shop", service="web"}', values: 1x4 0x15}
+      - {series: 'rollcall_service_expired_total{job="a", instance="n1", namespace="shop", service="web"}', values: 0x20}
+      - {series: 'rollcall_service_failed_total{job="a", instance="n1", namespace="shop", service="web"}', values: 0x4 1x15}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: RollcallServiceDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
+            exp_annotations:
+              summary: "Instances of shop/web in a have expired or failed, and none is alive."
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
 
   - name: a service is still down after Prometheus was stopped for ten minutes
     interval: 1m
@@ -406,7 +422,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
             exp_annotations:
-              summary: "Instances of shop/web in a have expired, and none is alive."
+              summary: "Instances of shop/web in a have expired or failed, and none is alive."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
 
   - name: the target has labels named namespace and service
@@ -422,7 +438,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
             exp_annotations:
-              summary: "Instances of shop/web in a have expired, and none is alive."
+              summary: "Instances of shop/web in a have expired or failed, and none is alive."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
 
   - name: a hold fires at once, but not when a node replays it

@@ -98,11 +98,11 @@ joins a room must give its lease an owner or a parent, or else the room counts a
 - **A dead service stays at 0** for 24 hours after its last instance ended, for whatever cause. Then its series disappear. A node that restarts finds such
   services in the end records that the cluster still keeps.
 - **At most ´--service-metrics´ services have series**. The others count in ´rollcall_services_unlisted´.
-  They displace only services that have had no instance for 10 minutes and no expiry, such as finished jobs.
+  They displace only services that have had no instance for 10 minutes and no expiry or failure, such as finished jobs.
   Free places go to the oldest of them within a minute. After a restart, a node derives their age from the live leases and the end records, so nodes over the limit may list different services.
 - **Every node reports every service**, so aggregate with ´max´, not ´sum´: ´max by (namespace, service) (increase(rollcall_service_expired_total[5m]))´.
-- **The counter starts at 0** when the service appears and when the node starts. It leaves out the entries that a starting node replays or catches up on, and the
-  contents of snapshots and backups. Its value therefore differs between nodes. ´increase´ misses expiries before the first scrape of a service.
+- **The counters start at 0** when the service appears and when the node starts. They leave out the entries that a starting node replays or catches up on, and the
+  contents of snapshots and backups. Their values therefore differ between nodes. ´increase´ misses expiries before the first scrape of a service.
 `
 
 func TestLatenessLeavesOutChildrenThatEndWithTheirParent(t *testing.T) {

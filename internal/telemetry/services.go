@@ -15,7 +15,7 @@ import (
 
 const (
 	keepDeadService = 24 * time.Hour   // how long a service without instances keeps its series
-	keepLeftService = 10 * time.Minute // the same if none of them expired and others wait; it outlasts a redeployment
+	keepLeftService = 10 * time.Minute // the same if none of them expired or failed, and others wait; it outlasts a redeployment
 	refreshEvery    = time.Minute      // how often series are retired and their places given to others
 	lookupsPerLock  = 1000             // services that a scrape looks up before it releases the replica
 )
@@ -23,6 +23,7 @@ const (
 var (
 	serviceAlive     = describe("service_alive", "Instances of a service in the state alive; draining and held ones do not count.", "namespace", "service")
 	serviceExpired   = describe("service_expired_total", "Instances of a service that expired since this node started and caught up.", "namespace", "service")
+	serviceFailed    = describe("service_failed_total", "Instances of a service that left as failed since this node started and caught up.", "namespace", "service")
 	servicesUnlisted = describe("services_unlisted", "Services that have instances but no series, because --service-metrics is reached.")
 )
 
@@ -31,14 +32,15 @@ type serviceName struct{ ns, service string }
 type series struct {
 	serviceName
 	expired uint64
+	failed  uint64
 	seen    int64 // when the service was last known to have an instance, in the log's wall time
-	failed  bool  // an instance has expired, even if expired does not count it
+	died    bool  // an instance has expired or failed, even if the counts do not include it
 }
 
 // Services is a collector with series for a bounded number of services. Only instances count
 // (see registry.Spec.IsInstance), so the rooms of presence never appear. A service keeps its
 // series until it has had no instance for keepDeadService. Before that, it gives them up only
-// to a waiting service, and only if no instance has expired: an alert may depend on them.
+// to a waiting service, and only if no instance has expired or failed: an alert may depend on them.
 type Services struct {
 	view  View
 	limit int
@@ -56,8 +58,9 @@ func NewServices(view View, limit int) *Services {
 	return &Services{view: view, limit: limit, wake: make(chan struct{}, 1), listed: make(map[serviceName]*series), queued: true, reload: true}
 }
 
-// Observe takes the events of an applied entry, under the replica's write lock. Expiries count
-// only if recent is true: a node that starts applies entries that it has counted before.
+// Observe takes the events of an applied entry, under the replica's write lock. Expiries and
+// failures count only if recent is true: a node that starts applies entries that it has
+// counted before.
 func (s *Services) Observe(events []registry.Event, recent bool) {
 	if len(events) == 0 || s.limit <= 0 {
 		return
@@ -71,8 +74,13 @@ func (s *Services) Observe(events []registry.Event, recent bool) {
 				continue
 			}
 			t := registry.ServiceTrace{NS: l.NS, Service: l.Spec.Service, Seen: e.At, Expired: e.Type == registry.EventExpired}
-			if one := s.note(t, !s.queued); one != nil && recent && t.Expired {
+			t.Failed = e.Certificate != nil && e.Certificate.Failed
+			switch one := s.note(t, !s.queued); {
+			case one == nil || !recent:
+			case t.Expired:
 				one.expired++
+			case t.Failed:
+				one.failed++
 			}
 		}
 	}
@@ -91,7 +99,7 @@ func (s *Services) note(t registry.ServiceTrace, mayAdd bool) *series {
 		one = &series{serviceName: serviceName{strings.Clone(t.NS), strings.Clone(t.Service)}}
 		s.listed[one.serviceName] = one
 	}
-	one.seen, one.failed = max(one.seen, t.Seen), one.failed || t.Expired
+	one.seen, one.died = max(one.seen, t.Seen), one.died || t.Expired || t.Failed
 	return one
 }
 
@@ -190,7 +198,7 @@ func (s *Services) makePlaces(r *registry.Replica, now int64) {
 	for name, one := range s.listed {
 		if _, all := r.Instances(name.ns, name.service); all == 0 {
 			missing++
-			if !one.failed && now-one.seen > keepLeftService.Milliseconds() {
+			if !one.died && now-one.seen > keepLeftService.Milliseconds() {
 				left = append(left, one)
 			}
 		}
@@ -205,7 +213,7 @@ func isOld(seen, now int64) bool { return now-seen > keepDeadService.Millisecond
 
 // Describe implements prometheus.Collector.
 func (*Services) Describe(ch chan<- *prometheus.Desc) {
-	send(ch, serviceAlive, serviceExpired, servicesUnlisted)
+	send(ch, serviceAlive, serviceExpired, serviceFailed, servicesUnlisted)
 }
 
 // Collect implements prometheus.Collector.
@@ -217,6 +225,7 @@ func (s *Services) Collect(ch chan<- prometheus.Metric) {
 	for _, row := range rows {
 		ch <- gauge(serviceAlive, row.alive, row.ns, row.service)
 		ch <- sample(serviceExpired, prometheus.CounterValue, float64(row.expired), row.ns, row.service)
+		ch <- sample(serviceFailed, prometheus.CounterValue, float64(row.failed), row.ns, row.service)
 	}
 	ch <- gauge(servicesUnlisted, unlisted)
 }

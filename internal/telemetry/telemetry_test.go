@@ -281,3 +281,11 @@ func BenchmarkServices(b *testing.B) {
 		}
 	})
 }
+
+func TestFailuresAreCountedApartFromExpiries(t *testing.T) {
+	n := newTestNode(2)
+	n.apply(&registry.Leave{NS: "ns", ID: "1", Epoch: n.grant("1", "crashes"), Failed: true})
+	n.apply(&registry.Leave{NS: "ns", ID: "2", Epoch: n.grant("2", "stops")})
+	want(t, n.services, "service_failed_total ns", "crashes 1", "stops 0")
+	want(t, n.services, "service_expired_total ns", "crashes 0", "stops 0")
+}
