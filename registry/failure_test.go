@@ -3,6 +3,8 @@ package registry
 import (
 	"reflect"
 	"testing"
+
+	"pgregory.net/rapid"
 )
 
 // failingCommands returns the life of a lease that turns critical and fails, in a new state.
@@ -13,6 +15,17 @@ func failingCommands() []Command {
 		&Patch{NS: "ns", ID: "a", Epoch: 1, State: new(Draining), Check: &CheckResult{true, "disk full"}},
 		&Leave{NS: "ns", ID: "a", Epoch: 1, Failed: true, Reason: "exit code 7"},
 	}
+}
+
+// drawFailures returns commands that register an id, and may make it critical and let it fail.
+// They take effect if they are the first after revision.
+func drawFailures(t *rapid.T, revision uint64) []Command {
+	ns, id, text := someNS.Draw(t, "ns"), someID.Draw(t, "id"), rapid.SampledFrom([]string{"", "down"}).Draw(t, "text")
+	return []Command{
+		&Grant{NS: ns, ID: id, TTL: 1000},
+		&Patch{NS: ns, ID: id, Epoch: revision + 1, State: new(Draining), Check: &CheckResult{true, text}},
+		&Leave{NS: ns, ID: id, Epoch: revision + 1, Failed: true, Reason: text},
+	}[:rapid.IntRange(2, 3).Draw(t, "steps")]
 }
 
 // wantLogged checks that the event log has the events as Apply returned them.

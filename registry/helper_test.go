@@ -343,6 +343,9 @@ func drawEntry(t *rapid.T, revision uint64) Entry {
 		if rapid.IntRange(0, 3).Draw(t, "pings") == 3 {
 			e.Commands = append(e.Commands, drawPing(t))
 		}
+		if rapid.IntRange(0, 3).Draw(t, "fails") == 3 {
+			e.Commands = append(e.Commands, drawFailures(t, revision)...)
+		}
 		if rapid.Bool().Draw(t, "of mail") {
 			e.Commands = append(e.Commands, drawMailCommand(t, rapid.SampledFrom([]uint64{0, 0, revision}).Draw(t, "mail epoch")))
 			continue

@@ -178,7 +178,7 @@ func (g *oracle) followChild(ev *registry.Event) {
 		if cause == registry.CauseReplaced {
 			cause = registry.CauseLeft
 		}
-		want, l.withParent = endEvents[cause], true
+		want, l.withParent, l.failure = endEvents[cause], true, parent.failure
 		g.w.report.Orphans++
 		g.endLease(ev, l, cause)
 	case parent.held:

@@ -265,6 +265,7 @@ func (g *oracle) checkLeave(n *node, c *registry.Leave, res *registry.Result, ev
 		return
 	}
 	g.w.report.Leaves++
+	l.failure = c.Reason
 	g.endLease(&events[0], l, registry.CauseLeft)
 	g.checkCertificateKept(n, l.epoch)
 }
@@ -290,7 +291,8 @@ func (g *oracle) endLease(ev *registry.Event, l *lease, cause registry.Cause) {
 	case c == nil:
 		g.w.fail("certificate: epoch %d ended without a certificate", l.epoch)
 	case c.Epoch != l.epoch || c.Cause != cause || c.LastSeq != l.seq || c.Missed != l.seq-l.renewals ||
-		c.ID != l.id || time.Duration(c.TTL)*time.Millisecond != l.ttl || c.WithParent != l.withParent:
+		c.ID != l.id || time.Duration(c.TTL)*time.Millisecond != l.ttl || c.WithParent != l.withParent ||
+		c.Failed != (l.failure != "") || c.Reason != l.failure:
 		g.w.fail("certificate: epoch %d (seq %d, %d renewals, cause %v): %+v", l.epoch, l.seq, l.renewals, cause, *c)
 	}
 }

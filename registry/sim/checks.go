@@ -66,7 +66,8 @@ type lease struct {
 
 	spec       registry.Spec // with what it inherits; without tags
 	held       bool
-	heard      int64 // wall time of the grant or the last renewal
+	failure    string // the reason, if it or its parent left as failed
+	heard      int64  // wall time of the grant or the last renewal
 	ended      time.Duration
 	cause      registry.Cause
 	withParent bool // it ended because its parent did

@@ -150,7 +150,7 @@ func (c *client) deviate() bool {
 		c.forgetLease()
 		c.startTimer(r.between(c.ttl, 3*c.ttl+2*time.Second))
 	case leaving:
-		c.sendCommand(&registry.Leave{NS: ns, ID: c.id, Epoch: c.epoch})
+		c.sendCommand(c.newLeave())
 	case replaying:
 		c.away = true
 		c.replays = 2 + r.n(10)
@@ -291,6 +291,15 @@ func (w *World) deliverAnswer(r uint32) {
 		return
 	}
 	c.handleAnswer(req)
+}
+
+// newLeave returns a leave of the client's epoch. Every third epoch fails, once the rules allow it.
+func (c *client) newLeave() *registry.Leave {
+	leave := &registry.Leave{NS: ns, ID: c.id, Epoch: c.epoch}
+	if c.w.oracle.rules >= registry.FailureRules && c.epoch%3 == 0 {
+		leave.Failed, leave.Reason = true, "crash of "+c.id
+	}
+	return leave
 }
 
 // handleAnswer decides what the client does after a definite answer.

@@ -82,7 +82,7 @@ func (c *client) endTurn() bool {
 	switch r.n(10) {
 	case 0, 1, 2, 3:
 		c.turn.until, c.turn = 0, nil
-		c.sendCommand(&registry.Leave{NS: ns, ID: c.id, Epoch: c.epoch})
+		c.sendCommand(c.newLeave())
 		return true
 	case 4: // it stops renewing, and works until its deadline
 		c.forgetLease()
