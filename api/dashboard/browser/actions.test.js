@@ -48,7 +48,7 @@ test('drain, undo and evict ask first, and never touch a newer lease', async (t)
   await tab.expectText('h1', /^pay-1 was evicted/);
   assert.equal(await tab.page.locator('.lease-actions').count(), 0);
 
-  for (const id of ['cron:eu:a', 'cron:eu:b']) await register(node, id, { service: 'cron', lock: 'cron:eu' });
+  for (const id of ['cron:eu:a', 'cron:eu:b']) await register(node, id, { service: '', lock: 'cron:eu' });
   await tab.visit('#/lease/cron:eu:b', /cron:eu:b/);
   await tab.expectText('.facts', 'Lock waits for cron:eu');
   await tab.visit('#/lease/cron:eu:a', /cron:eu:a/);

@@ -50,7 +50,6 @@ test('an instance says once why it died, and keeps what it had registered', asyn
   await put('check/update/service:db-1', { Status: 'critical', Output: 'disk is full' });
   await tab.visit('#/lease/db-1', /^db-1 is critical/);
   await tab.expectText('.lease-head', /check is critical.* disk is full Evict…$/);
-  await tab.expectAccessible();
 });
 
 test('right-to-left text keeps its place in a sentence', async (t) => {

@@ -50,4 +50,10 @@ test('a search opens the one exact match, and else lists what matched', async (t
   await find('03:10', /03:10/);
   await page.getByRole('link', { name: 'Show the events at 03:10' }).click();
   assert.match(page.url(), /#\/events\?ns=shop&at=03%3A10$/);
+
+  await page.setViewportSize({ width: 390, height: 800 });
+  await page.locator('#find').waitFor({ state: 'hidden' });
+  await tab.button('Find').click();
+  await page.locator('#find:focus').press('Escape');
+  await page.locator('#find').waitFor({ state: 'hidden' });
 });

@@ -8,7 +8,7 @@ import { spanStart, spanWords } from './span.js';
 import { contentWidth, copyButton, html, nothing, repeat, svg } from './ui.js';
 import {
   certificateSentence, copiedSentence, endOf, formatCount, formatDate, formatDuration, formatInFull, formatMinute, formatTime, isDeath, quote,
-  shortHoldReason, stateOfLease,
+  shortHoldReason, stateOfLease, zoneName,
 } from './words.js';
 
 /** @typedef {import('./wire.js').Lease} Lease */
@@ -87,12 +87,13 @@ export function livesLine(lives, route, { state, left, unknownFrom, keptSince })
   const firstKnown = lives[0]?.phases[0]?.from ?? to;
   const knownFrom = lives[0]?.start === null ? firstKnown : Math.min(firstKnown, keptSince);
   const shown = lives.filter((life) => (life.end ?? to) > from);
-  const ticks = timeTicks(from, to, Math.min(7, Math.floor(right / 70))).filter((tick) => xOf(tick) > 20 && xOf(tick) < right - 30);
+  const ticks = timeTicks(from, to, Math.min(7, Math.floor(right / 70))).filter((tick) => xOf(tick) > 92 && xOf(tick) < right - 30);
   return html`<svg class="lives" height="76" role="img" aria-label="${formatCount(shown.length, 'life', 'lives')} ${spanWords(route)}">
     ${ticks.map(
       (tick) => svg`<rect class="fill-grid" x=${xOf(tick)} y="20" width="1" height="36"/>
         <text x=${xOf(tick)} y="72" text-anchor="middle">${formatMinute(tick)}</text>`,
     )}
+    <text y="72">${zoneName()}</text>
     <text x="100%" y="72" text-anchor="end">now</text>
     ${bar('absent', 0, right, LINE_Y)}
     ${veil(0, xOf(knownFrom))}

@@ -53,5 +53,7 @@ function tools(route) {
       </a>
     </div>
     <button type="button" class="find-toggle" aria-expanded=${open} @click=${unfolded ? foldTools : unfoldTools}>Find</button>
-    <div class="tools ${open ? 'unfolded' : ''}">${accountTools()}${findBox(route)}</div>`;
+    <div class="tools ${open ? 'unfolded' : ''}" @keydown=${(/** @type {KeyboardEvent} */ press) => press.key === 'Escape' && foldTools()}>
+      ${accountTools()}${findBox(route)}
+    </div>`;
 }

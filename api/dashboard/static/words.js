@@ -114,12 +114,6 @@ export function joinWords(words, conjunction = 'and') {
   return words.length < 2 ? words.join('') : `${words.slice(0, -1).join(', ')} ${conjunction} ${words.at(-1)}`;
 }
 
-/** @param {number} spanMs */
-export const spanName = (spanMs) => (spanMs < HOUR_MS ? formatCount(spanMs / MINUTE_MS, 'minute') : formatCount(spanMs / HOUR_MS, 'hour'));
-
-/** @param {number} spanMs */
-export const spanWords = (spanMs) => (spanMs === HOUR_MS ? 'within the hour' : `within ${spanName(spanMs)}`);
-
 /**
  * Returns "54 alive, 1 draining" or "54 were alive, 1 was draining", without the zeros.
  * @param {Record<string, number>} counts
