@@ -2,6 +2,7 @@
 // leader that decided below.
 
 import { bar, endMark } from './lines.js';
+import { shortenNames } from './names.js';
 import { html, isPhone, nothing, svg } from './ui.js';
 import { formatDuration, formatNumber, formatTime } from './words.js';
 
@@ -25,7 +26,7 @@ export function certificateFigure(certificate) {
   const ttlPart = Math.min(1 - leastPart, ttlMs / (ttlMs + overdueMs));
   const label = `${id} was silent for its TTL of ${formatDuration(ttlMs)} and ${formatDuration(overdueMs)} more`;
   return html`<div class="certificate-figure" role="img" aria-label=${label}>
-    <div><b>${id}</b><b>${judge}</b></div>
+    <div><b>${shortenNames([id], isPhone() ? 10 : 20).get(id)}</b><b>${judge}</b></div>
     <svg height="116">
       <rect class="overdue" x=${percent(ttlPart)} y="24" width=${percent(1 - ttlPart)} height="66" />
       <line class="bar-absent" x2="100%" y1=${LEASE_Y} y2=${LEASE_Y} />

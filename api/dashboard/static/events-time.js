@@ -6,6 +6,8 @@ const DAY_MS = 24 * HOUR_MS;
 /** Every zone's offset, and every change of it, is a multiple of this. */
 const ZONE_STEP_MS = 15 * MINUTE_MS;
 
+const TIME = /^(?:(\d{4}-\d\d-\d\d)[ T]+)?(\d\d?)[:.]?(\d\d)(?::\d\d(?:\.\d+)?)?(Z|[+-]\d\d:\d\d)?$/;
+
 const dayFormat = new Intl.DateTimeFormat('en-GB', { weekday: 'long', day: 'numeric', month: 'long', year: 'numeric', timeZone: 'UTC' });
 
 /**
@@ -20,20 +22,24 @@ export function formatDay(time, now) {
 }
 
 /**
- * Returns the start of the minute that a text names, or NaN. "03:10" is the most recent 03:10, and a
- * date may precede it. An RFC 3339 time names its own zone.
+ * Returns the start of the minute that a text names, or NaN. "03:10" is the most recent 03:10 in the
+ * chosen zone. A date may precede it, and a zone as in RFC 3339 may follow it.
  * @param {string} text
  * @param {number} now
  */
 export function parseMinute(text, now) {
-  if (/^\d{4}-\d\d-\d\dT.*(Z|[+-]\d\d:\d\d)$/.test(text.trim())) return Math.floor(Date.parse(text.trim()) / MINUTE_MS) * MINUTE_MS;
-  const [, date, hours, minutes] = /^(?:(\d{4}-\d\d-\d\d)[ T]+)?(\d\d?)[:.]?(\d\d)(?::\d\d)?$/.exec(text.trim()) ?? [];
-  const latest = date ? Date.parse(date) + 2 * DAY_MS : now;
-  if (!hours || !latest) return NaN;
+  const [, date, hours, minutes, zone] = TIME.exec(text.trim()) ?? [];
+  if (!hours) return NaN;
+  const minute = `${hours.padStart(2, '0')}:${minutes}`;
+  if (zone) {
+    const time = Date.parse(`${date ?? '1970-01-01'}T${minute}${zone}`);
+    return date ? time : now - ((now - time) % DAY_MS);
+  }
   // Trying each candidate is right on the days when the clocks change, too.
+  const latest = date ? Date.parse(date) + 2 * DAY_MS : now;
   const first = Math.floor(latest / ZONE_STEP_MS) * ZONE_STEP_MS + ((Number(minutes) * MINUTE_MS) % ZONE_STEP_MS);
   for (let time = first; time > latest - 3 * DAY_MS; time -= ZONE_STEP_MS) {
-    if (time <= latest && formatMinute(time) === `${hours.padStart(2, '0')}:${minutes}` && (!date || formatDate(time) === date)) return time;
+    if (time <= latest && formatMinute(time) === minute && (!date || formatDate(time) === date)) return time;
   }
   return NaN;
 }

@@ -1,13 +1,14 @@
 // The events of a namespace by time: the newest ones, those of a range, or those around one minute.
 
-import { now, poll, request } from './api.js';
+import { now, request } from './api.js';
 import { burstKind } from './events-bursts.js';
 import { EventList } from './events-list.js';
 import { formatDay, parseMinute } from './events-time.js';
 import { NO_SERVICE } from './events-words.js';
 import { pageLink } from './paging.js';
-import { Reading, errorSentence, viewHead } from './parts.js';
+import { Reading, errorSentence, refusalOf, viewHead } from './parts.js';
 import { href, withParams } from './router.js';
+import { pollPage } from './service-poll.js';
 import { html, nothing, redraw, redrawAndFocus } from './ui.js';
 import { MINUTE_MS, formatCount, formatDate, formatMinute, formatMoment, formatNumber, zoneName } from './words.js';
 
@@ -15,7 +16,6 @@ import { MINUTE_MS, formatCount, formatDate, formatMinute, formatMoment, formatN
 /** @import { Route } from './router.js' */
 /** @typedef {{main: EventList, minute?: EventList, after?: EventList}} Lists with a minute, main has what came before it */
 
-const POLL_MS = 2000;
 const MAX_NEWS = 100;
 const AFTER_MS = 15 * MINUTE_MS;
 
@@ -28,8 +28,8 @@ const iso = (time) => new Date(time).toISOString();
  */
 export function openEvents(route, signal) {
   const view = new EventsView(route, signal);
-  poll(signal, POLL_MS, (turn) => view.read(turn));
-  return () => view.render();
+  const warning = pollPage(signal, (turn) => view.read(turn));
+  return () => view.render(warning());
 }
 
 class EventsView {
@@ -59,18 +59,33 @@ class EventsView {
 
   /** @param {AbortSignal} signal */
   async read(signal) {
-    const { value: lists, error } = this.lists;
-    if (!lists) return error?.status === 400 ? null : this.lists.update(this.#readLists(signal));
-    if (this.cursor || this.news.length >= MAX_NEWS) return null;
-    const newest = lists.after?.events[0] ?? lists.minute?.events[0] ?? lists.main.events[0];
+    const { value, error } = this.lists;
+    if (value) return refusalOf(this.#readNews(value, signal));
+    if (error?.status !== 400) await this.lists.update(this.#readLists(signal));
+    return this.lists.error;
+  }
+
+  /**
+   * Asks for one event, and for more only if that one is new.
+   * @param {Lists} lists
+   * @param {AbortSignal} signal
+   */
+  async #readNews({ main, minute, after }, signal) {
+    if (this.cursor || this.#unseen.length >= MAX_NEWS) return;
+    const newest = after?.events[0] ?? minute?.events[0] ?? main.events[0];
     const range = this.at ? { until: iso(this.at + MINUTE_MS + AFTER_MS - 1) } : this.range;
     /** @type {(limit: number) => Promise<Events>} */
-    const readNewest = (limit) => request(this.path, { query: { ...this.filter, ...range, ...(newest && { since: newest.at }), limit }, signal });
-    const [latest] = (await readNewest(1)).events;
-    if (!latest || latest.revision <= ((this.news[0] ?? newest)?.revision ?? 0)) return null;
-    if (!newest) return this.lists.update(this.#readLists(signal)); // Nobody is reading an empty list.
-    this.news = (await readNewest(MAX_NEWS)).events.filter(({ revision }) => revision > newest.revision);
-    return null;
+    const read = (limit) => request(this.path, { query: { ...this.filter, ...range, ...(newest && { since: newest.at }), limit }, signal });
+    const [latest] = (await read(1)).events;
+    if (!latest || latest.revision <= ((this.news[0] ?? newest)?.revision ?? 0)) return;
+    if (!newest) await this.lists.update(this.#readLists(signal)); // Nobody is reading an empty list.
+    else this.news = (await read(MAX_NEWS)).events.filter(({ revision }) => revision > newest.revision);
+  }
+
+  /** The news that the lists lack. A poll may have been under way while they were read again. */
+  get #unseen() {
+    const shown = Math.max(0, ...Object.values(this.lists.value ?? {}).map((list) => list?.events[0]?.revision ?? 0));
+    return this.news.filter(({ revision }) => revision > shown);
   }
 
   /**
@@ -94,12 +109,13 @@ class EventsView {
     scrollTo(0, 0);
   }
 
-  render() {
+  /** @param {unknown} warning */
+  render(warning) {
     const { value: lists, error } = this.lists;
     return html`<div class="events-page">
       ${viewHead(this.#headline(), this.#lead())} ${this.#filters()}
       <div class="event-news">${this.#newsButton()}</div>
-      ${error ? html`<p class="view-warning end">${errorSentence(error)} <a href=${href('events')}>Show the newest events</a></p>` : nothing}
+      ${error ? html`<p class="view-warning end">${errorSentence(error)} <a href=${href('events')}>Show the newest events</a></p>` : warning}
       ${lists ? this.#body(lists) : error ? nothing : html`<p class="list-empty soft">Loading…</p>`}
     </div>`;
   }
@@ -174,7 +190,7 @@ class EventsView {
   }
 
   #newsButton() {
-    const { news } = this;
+    const news = this.#unseen;
     if (!news.length) return nothing;
     const deaths = news.filter((event) => burstKind(event) === 'died').length;
     const count = news.length >= MAX_NEWS ? `${MAX_NEWS} or more new ${this.#noun}s` : formatCount(news.length, `new ${this.#noun}`);

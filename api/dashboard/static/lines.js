@@ -124,7 +124,7 @@ export function newScale({ width, time, spanMs, keptSince, unknownSince }) {
   const pixelOf = (at) => Math.floor((at * end) / spanMs);
   /** @param {number} at */
   const x = (at) => Math.max(0, Math.min(end, end - pixelOf(time) + pixelOf(at)));
-  const ticks = timeTicks(time - spanMs, time, Math.min(5, end / 44)).filter((tick) => x(tick) > 12 && x(tick) < end - 32);
+  const ticks = timeTicks(time - spanMs, time, Math.min(5, end / 44)).filter((tick) => x(tick) > 17 && x(tick) < end - 32);
   const knownFrom = x(keptSince);
   const unknownFrom = unknownSince === null ? null : x(unknownSince);
   return { width, end, x, from: time - spanMs, now: time, ticks, knownFrom, unknownFrom };

@@ -1,10 +1,11 @@
 // The locks of a namespace: who holds each, and who waits for it.
 
-import { now, poll, request } from './api.js';
+import { now, request } from './api.js';
 import { addressOf } from './notice.js';
 import { pageLink } from './paging.js';
-import { Reading, outdatedNote, stateIcon, viewHead, waitingView } from './parts.js';
+import { Reading, stateIcon, viewHead, waitingView } from './parts.js';
 import { href, withParams } from './router.js';
+import { pollPage } from './service-poll.js';
 import { credentialsNote, rollcallCommand, shellQuote, snippet } from './snippets.js';
 import { currentTrouble, shownState } from './store.js';
 import { html, nothing } from './ui.js';
@@ -14,7 +15,6 @@ import { formatCount, formatDuration, formatMoment, formatNumber, zoneName } fro
 /** @import { Route } from './router.js' */
 /** @import { Lease } from './wire.js' */
 
-const POLL_MS = 2000;
 const PAGE_SIZE = 50;
 const NAMED_HOLDERS = 3;
 /** The most waiters that the page of a lock lists. */
@@ -30,12 +30,12 @@ export function openLocks(route, signal) {
   const reading = new Reading();
   const path = id ? `v1/locks/${encodeURIComponent(id)}` : 'v1/locks';
   const query = id ? { ns, limit: MAX_WAITERS } : { ns, limit: PAGE_SIZE, cursor: params.get('cursor') };
-  poll(signal, POLL_MS, (turn) => reading.update(request(path, { query, signal: turn })));
+  const warning = pollPage(signal, (turn) => reading.update(request(path, { query, signal: turn })).then(() => reading.error));
   return () => {
     const { value, error } = reading;
     const all = id || (params.has('cursor') && !value) ? html`<p class="crumbs"><a href=${href('locks')}>All locks</a></p>` : nothing;
     if (!value) return [all, waitingView(id || 'Locks', error)];
-    return html`<div class="locks-page">${all}${id ? lockView(value) : listView(value, params.has('cursor'))}${outdatedNote(error)}</div>`;
+    return html`<div class="locks-page">${all}${warning()}${id ? lockView(value) : listView(value, params.has('cursor'))}</div>`;
   };
 }
 

@@ -12,8 +12,10 @@ import { certificateSentence, copiedSentence, formatDuration, formatInFull, form
 
 /** @import { Instance } from './browse.js' */
 
+export const LIVE = ['alive', 'draining', 'critical', 'held'];
+
 /** @param {{state: string}} instance */
-export const isLive = ({ state }) => ['alive', 'draining', 'critical', 'held'].includes(state);
+export const isLive = ({ state }) => LIVE.includes(state);
 
 /** @param {{state: string}} instance */
 export const isDead = ({ state }) => isDeath(state);

@@ -44,7 +44,7 @@ export function availabilitySection(availability, route) {
  */
 function figure({ health: { observed_ms: observedMs, down_ms: downMs } }, route) {
   if (!observedMs) return html`<div><h2>Not observed ${spanWords(route)}</h2></div>`;
-  const down = downMs ? `No instance was alive for ${formatDuration(downMs)}.` : 'At least one instance was alive all that time.';
+  const down = downMs ? `For ${formatDuration(downMs)} of that, no instance was alive.` : 'At least one instance was alive all that time.';
   return html`<div>
     <h2>Available ${formatAvailability(observedMs, downMs)} of the ${formatDuration(observedMs)} observed ${spanWords(route)}</h2>
     <p class="soft">${down}</p>

@@ -1,9 +1,9 @@
 // The instances of a service, one to a row, with their children beneath them.
 
 import { request } from './api.js';
-import { addressOf, isDead, isLive, notice, stateName } from './notice.js';
+import { LIVE, addressOf, isDead, isLive, notice, stateName } from './notice.js';
 import { pageLinks, pageOffset } from './paging.js';
-import { Reading, errorSentence } from './parts.js';
+import { Reading, errorSentence, refusalOf } from './parts.js';
 import { withParams } from './router.js';
 import { axisLabels, instanceRow, legend, newList, windowScale } from './rows.js';
 import { keyHelp, selection } from './selection.js';
@@ -26,7 +26,6 @@ const INDENT = 20;
 const WIDE = 1100;
 const DETAILS_WIDTH = 600;
 
-const LIVE = ['alive', 'draining', 'critical', 'held'];
 /** @type {Record<string, string[]>} The states that each filter selects, in the order of the filters. */
 const FILTERS = {
   all: [...LIVE, 'expired', 'failed', 'evicted', 'left'],
@@ -61,7 +60,8 @@ export class InstanceList {
     this.#signal = signal;
     const query = { state: statesOf(this.#filter).join(), tag: route.params.get('tag'), offset: pageOffset(route, PAGE_SIZE), limit: PAGE_SIZE };
     const page = this.page.update(this.#request(`v1/instances?service=${encodeURIComponent(route.id)}`, query));
-    await Promise.all([page, this.#countEndedChildren(), ...[...this.#unfolded.keys()].map((id) => this.#readChildren(id))]);
+    await Promise.all([page, refusalOf(this.#countEndedChildren()), ...[...this.#unfolded.keys()].map((id) => this.#readChildren(id))]);
+    return this.page.error?.status === 400 ? null : this.page.error; // A bad filter is reported beside it.
   }
 
   get #filter() {

@@ -1,23 +1,22 @@
 // The page of a service: how it is doing, how available it was, and its instances.
 
-import { now, poll, request } from './api.js';
+import { request } from './api.js';
 import { NO_SERVICE } from './events-words.js';
-import { Reading, outdatedNote, viewHead, waitingView } from './parts.js';
+import { Reading, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
 import { availabilitySection } from './service-availability.js';
 import { InstanceList } from './service-instances.js';
+import { pollPage } from './service-poll.js';
 import { credentialsNote, curlCommand, rollcallCommand, shellQuote, snippet } from './snippets.js';
 import { spanStart, spanWords } from './span.js';
 import { currentTrouble } from './store.js';
-import { lastDeathWords } from './summary.js';
+import { lastDeathWords, statusWords } from './summary.js';
 import { html, nothing } from './ui.js';
-import { countWords, formatCount, formatMoment } from './words.js';
+import { countWords, formatCount } from './words.js';
 
 /** @import { Availability } from './browse.js' */
 /** @import { ServiceHealth } from './health.js' */
 /** @import { Route } from './router.js' */
-
-const POLL_MS = 2000;
 
 /** @type {ServiceView | null} The view that was closed in this turn of the event loop. */
 let justClosed = null;
@@ -34,8 +33,8 @@ export function openService(route, signal) {
     justClosed = view;
     queueMicrotask(() => (justClosed = null));
   });
-  poll(signal, POLL_MS, (turn) => view.read(route, turn));
-  return () => view.render();
+  const warning = pollPage(signal, (turn) => view.read(route, turn));
+  return () => view.render(warning());
 }
 
 class ServiceView {
@@ -58,20 +57,21 @@ class ServiceView {
     // An empty service has a meaning, and request would leave it out of the query.
     const answer = request(`v1/availability?service=${encodeURIComponent(route.id)}`, { query, signal });
     const value = await this.availability.update(answer);
-    if (!value) return;
+    if (!value) return this.availability.error;
     this.route = route;
     // The dead come first in the list, and would bury the living of a service that has replaced them.
     if (value.health.counts.missing || !value.health.counts.alive) this.instances.defaultFilter = 'all';
-    await this.instances.read(route, signal);
+    return this.instances.read(route, signal);
   }
 
-  render() {
+  /** @param {unknown} warning */
+  render(warning) {
     const { route } = this;
     const { value, error } = this.availability;
     if (error?.status === 404) return unknownView(route);
     if (!value) return waitingView(route.id || 'Leases without a service', error);
     return html`<div class="service-page" data-status=${value.health.status}>
-      ${viewHead(headline(value.health), lead(value.health, route))} ${outdatedNote(error ?? this.instances.page.error)}
+      ${viewHead(headline(value.health), lead(value.health, route))} ${warning}
       ${availabilitySection(value, route)} ${this.instances.render()} ${route.id ? lookups(route.id) : nothing}
     </div>`;
   }
@@ -94,7 +94,7 @@ function lead(health, route) {
   const past = currentTrouble() !== null;
   const others = countWords({ ...counts, alive: 0 }, past);
   const living = counts.alive ? countWords(counts, past) : `No instance ${past ? 'was' : 'is'} alive${others && `: ${others}`}`;
-  const begun = since && status !== 'ok' && service ? `Since ${formatMoment(since, now())}. ` : '';
+  const begun = since && status !== 'ok' ? `${statusWords(health).replace(/^./, (letter) => letter.toUpperCase())}. ` : '';
   const died = html`<a href=${href('events', '', route.ns, { service: service || NO_SERVICE, type: 'died' })}>${formatCount(deaths, 'death')}</a>
     ${spanWords(route)}.`;
   return html`${begun}${living}. ${deaths ? died : nothing}
