@@ -49,7 +49,7 @@ test('a service shows its availability, its outages, and its instances by state,
   await link('dead 1').click();
   await tab.expectText('.row', /^pay-old, failed at .* failed: “exit code 7” 10\.0\.0\.9:80$/);
   await link('all 54').click();
-  await page.getByLabel('Tag').fill('canary');
+  await page.getByRole('combobox', { name: 'Tag' }).fill('canary');
   await page.keyboard.press('Enter');
   await eventually(async () => assert.deepEqual(await rowIds(tab), ['pay-1', 'pay-2']));
   assert.match(page.url(), /#\/service\/pay\?span=today&state=all&tag=canary$/);
