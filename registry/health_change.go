@@ -43,7 +43,6 @@ type Change struct {
 	Died     bool
 	Renewed  bool   // it had sent a heartbeat
 	SilentMS uint64 // since its last renewal
-	TTL      uint32
 }
 
 // KeptEvent refers to an event of the log. It may be used without the replica's lock.
@@ -115,7 +114,8 @@ func (c *cutter) outlineLease(ch *Change, b *Outline) {
 	b.State, *c = LeaseState((*c)[0]&0xf), (*c)[1:]
 	c.string()
 	b.Epoch, b.Revision = ch.Revision-c.uvarint(), ch.Revision-c.uvarint()
-	ch.Renewed, ch.TTL = c.uvarint() > 0, uint32(c.uvarint())
+	ch.Renewed = c.uvarint() > 0
+	c.uvarint() // the TTL, and the renewals that came and were missed
 	c.uvarint()
 	c.uvarint()
 	b.GrantedAt = ch.At - c.varint()
@@ -143,6 +143,6 @@ func (e KeptEnd) Read(ch *Change) {
 	*ch = Change{
 		Revision: c.Revision, NS: c.NS, ID: c.ID, At: c.At,
 		Before: Outline{c.details.traits(Alive, c.port, c.details != ""), c.Service, c.Epoch, c.Epoch, granted},
-		Cause:  c.Cause, Died: c.Died(), Renewed: c.LastSeq > 0, SilentMS: c.LastRenewalAgeMS, TTL: c.TTL,
+		Cause:  c.Cause, Died: c.Died(), Renewed: c.LastSeq > 0, SilentMS: c.LastRenewalAgeMS,
 	}
 }

@@ -15,9 +15,14 @@ import (
 func newFleet(b *testing.B, leases, services int) *world {
 	w := newWorld(b, registry.Retention{EventMax: uint32(leases / 3), CertificateMax: uint32(leases / 3)})
 	each := func(verb string, from, to int) {
+		var batch []registry.Command
 		for i := from; i < to; i++ {
 			n := i * 7919 % (2 * leases) // so that neighbours differ
-			w.commit(1, w.command(verb, fmt.Sprintf("service-%d/pod-production-eu-central-1-primary-deployment-blue-%08d", i%leases*7919%services, n)))
+			batch = append(batch, w.command(verb, fmt.Sprintf("service-%d/pod-production-eu-central-1-primary-deployment-blue-%08d", i%leases*7919%services, n)))
+			if len(batch) == 100 || i == to-1 {
+				w.commit(100, batch...)
+				batch = nil
+			}
 		}
 	}
 	each("up", 0, leases)

@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/rollcall/rollcall/registry"
 )
@@ -185,6 +186,7 @@ func (r *replay) service(ns, name string) *service {
 		r.summary.namespaces[ns] = n
 	}
 	if r.last = n.services[name]; r.last == nil {
+		name = strings.Clone(name) // close to the other names, for lookups and sorting
 		r.last = &service{name: name, ns: n}
 		n.services[name], n.byName = r.last, append(n.byName, r.last)
 	}

@@ -46,7 +46,7 @@ type namespace struct {
 	healedByName []int      // how many of healed, up to each index, are in byName
 }
 
-// The pause after a summary, which is about ten times its work (BenchmarkSummarize).
+// The pause after a summary, which is several times its work (BenchmarkSummarize).
 const (
 	minPause        = 250 * time.Millisecond
 	pausePerRecord  = 3 * time.Microsecond
@@ -126,18 +126,10 @@ func (n *namespace) finish() {
 			}
 		}
 	}
-	latestFirst := func(list []*service, at func(*service) int64) {
-		slices.SortFunc(list, func(a, b *service) int {
-			if order := cmp.Compare(at(b), at(a)); order != 0 {
-				return order
-			}
-			return strings.Compare(a.name, b.name)
-		})
-	}
 	for _, list := range [...][]*service{n.down, n.degraded, n.stopped, n.jobs} {
-		latestFirst(list, func(s *service) int64 { return s.statusSince })
+		sortServices(list, func(s *service) int64 { return s.statusSince })
 	}
-	latestFirst(n.healed, func(s *service) int64 { return s.troubleAt })
+	sortServices(n.healed, func(s *service) int64 { return s.troubleAt })
 	present := 0
 	for _, s := range n.healed {
 		if s.isPresent() {
@@ -145,13 +137,35 @@ func (n *namespace) finish() {
 		}
 		n.healedByName = append(n.healedByName, present)
 	}
-	latestFirst(n.byName, func(s *service) int64 {
+	sortServices(n.byName, func(s *service) int64 {
 		if s.showsGuests() {
 			return 0
 		}
 		return 1
 	})
 	slices.Sort(n.deaths)
+}
+
+// sortServices sorts by rank, the highest first, and then by name.
+func sortServices(list []*service, rank func(*service) int64) {
+	type entry struct { // so that a comparison need not load the service
+		rank int64
+		name string
+		*service
+	}
+	entries := make([]entry, len(list))
+	for i, s := range list {
+		entries[i] = entry{rank(s), s.name, s}
+	}
+	slices.SortFunc(entries, func(a, b entry) int {
+		if a.rank != b.rank {
+			return cmp.Compare(b.rank, a.rank)
+		}
+		return strings.Compare(a.name, b.name)
+	})
+	for i, e := range entries {
+		list[i] = e.service
+	}
 }
 
 // isFinished reports whether the service is a job that does not run.

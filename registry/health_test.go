@@ -1,0 +1,80 @@
+package registry
+
+import (
+	"cmp"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+func outlineOf(l *Lease) Outline {
+	if l == nil {
+		return Outline{}
+	}
+	return Outline{traitsOf(l.State, l.Spec.Address != "" || l.Spec.Port != 0, &l.Spec), l.Spec.Service, l.Epoch, l.Revision, l.GrantedAt}
+}
+
+// drawTiedCommand returns a command whose event has the parts that rules level 3 adds.
+func drawTiedCommand(rt *rapid.T, b *bench) Command {
+	id := rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "id")
+	l, _ := b.r.Lease("tied", id)
+	parent, _ := b.r.Lease("tied", "a")
+	grant := func(s Spec) Command { return &Grant{NS: "tied", ID: id, TTL: 1000, Spec: s} }
+	return rapid.SampledFrom([]Command{
+		grant(Spec{Service: "web", Port: 80, Tags: []string{"x"}, Meta: []Pair{{"k", "v"}}, OnClose: OnClose{true, 300}}),
+		grant(Spec{Owner: "ann", Address: "host"}), grant(Spec{Pinged: true}), grant(Spec{Parent: Parent{ID: "a", Epoch: parent.Epoch}}),
+		&Patch{NS: "tied", ID: id, Epoch: l.Epoch, State: new(Draining), Check: &CheckResult{true, "refused"}},
+		&Leave{NS: "tied", ID: id, Epoch: l.Epoch, Failed: true, Reason: "exit code 7"},
+	}).Draw(rt, "tied")
+}
+
+// The readers of a Census skip through records by themselves, so they must follow every change of
+// the encoding.
+func TestCensusAgreesWithTheDecodedRecords(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		b := newBenchAt(t, &SetRules{Level: LatestRules})
+		b.entry(&Serve{Term: b.at.Term, ClusterID: b.r.ClusterID(), Retention: Retention{EventMax: rapid.Uint32Range(1, 20).Draw(rt, "events")}})
+		for range 20 {
+			b.entry(drawCommand(rt, b.r.Revision()), drawTiedCommand(rt, b))
+		}
+		c := NewCensus(b.r.CensusMark())
+		for done := false; !done; {
+			done, _ = c.Step(b.r)
+		}
+		c.Finish()
+
+		live := make(map[uint64]Traits)
+		for _, l := range c.Leases {
+			live[l.Epoch] = l.Traits
+		}
+		var got Change
+		for i, kept := range c.Events {
+			ev := b.r.events.event(i)
+			want := Change{Revision: ev.Revision, NS: ev.NS, ID: ev.ID, At: ev.At, Before: outlineOf(ev.Before), After: outlineOf(ev.Lease)}
+			last := cmp.Or(ev.Before, ev.Lease)
+			want.Renewed = last.Seq > 0
+			if end := ev.Certificate; end != nil {
+				want.Cause, want.Died, want.SilentMS = end.Cause, end.Died(), end.LastRenewalAgeMS
+			}
+			_, wall := kept.Time()
+			if kept.Read(&got); got != want || wall != ev.At || live[got.Before.Epoch] != got.Before.Traits {
+				rt.Fatalf("got %+v\nwant %+v\nafter %+v", got, want, live[got.Before.Epoch])
+			}
+			if delete(live, got.Before.Epoch); ev.Lease != nil {
+				live[got.After.Epoch] = got.After.Traits
+			}
+		}
+		if len(live) != b.r.Len() {
+			rt.Fatalf("%d leases, want %d", len(live), b.r.Len())
+		}
+		for _, kept := range slices.Concat(c.Ends[:]...) {
+			end, _ := b.r.CertificateOf(kept.Epoch)
+			spec, _ := end.Spec()
+			_, wall := kept.Time()
+			if kept.Read(&got); got.Revision > c.Base || got.Died != end.Died() || wall != end.At || got.Before.Traits != outlineOf(&Lease{State: Alive, Spec: spec}).Traits {
+				rt.Fatalf("got %+v for %+v", got, end)
+			}
+		}
+	})
+}
