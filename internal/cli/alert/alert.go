@@ -78,7 +78,7 @@ type Alert struct {
 	Rounds int       `json:"rounds"`          // how often it has begun to fire
 	Count  int       `json:"count,omitempty"` // of the deaths in this round, or of the alerts left out
 
-	Outcome   string `json:"outcome,omitempty"`   // why it ends
+	Outcome   string `json:"outcome,omitempty"`   // why it ends; if it is empty, no message says so
 	Recovered bool   `json:"recovered,omitempty"` // the outcome is good news
 
 	ToldAt  time.Time `json:"told_at,omitzero"` // when the receiver first heard of this round

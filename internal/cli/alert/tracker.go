@@ -142,7 +142,7 @@ func (t *tracker) applyEvent(e *wire.Event, now time.Time) {
 		}
 		t.noteLive(e.Lease, grace, now)
 	case c.Died() && t.covers(c.Owner) && (slices.Contains(t.On, string(kindDied)) || slices.Contains(t.On, c.Cause)):
-		t.resolve(key{kindCritical, e.ID}, e.ID+" has died", false, now)
+		t.resolve(key{kindCritical, e.ID}, "", false, now) // the death says it all
 		t.noteDeath(c, now)
 	default:
 		t.resolve(key{kindCritical, e.ID}, e.ID+" is gone", false, now)

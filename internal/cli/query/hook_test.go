@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/webhook"
@@ -73,6 +74,22 @@ func TestHookRefusesWrongFlags(t *testing.T) {
 		_, message := rollcall.Run(t, exit.Usage, strings.Fields("watch "+flags)...)
 		if !strings.Contains(message, want) || strings.Contains(message, "hush") {
 			t.Errorf("%s: %q, want %q", flags, message, want)
+		}
+	}
+}
+
+func TestOnCriticalSelectsTheTurnOfACheck(t *testing.T) {
+	h := hookFlags{on: []string{onCritical}}
+	critical := &wire.Lease{Check: &wire.Check{Status: wire.CheckCritical}}
+	for e, want := range map[*wire.Event]bool{
+		{Type: "draining", Lease: critical}:      true,
+		{Type: "registered", Lease: critical}:    true,
+		{Type: "updated", Lease: critical}:       false,
+		{Type: "draining", Lease: &wire.Lease{}}: false,
+		{Type: "expired"}:                        false,
+	} {
+		if h.wantsEvent(e) != want {
+			t.Errorf("%+v: want %t", e, want)
 		}
 	}
 }

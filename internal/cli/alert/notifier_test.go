@@ -1,0 +1,227 @@
+package alert
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+func TestRestartsLoseAndRepeatNothing(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.register("a-1", "b-1", "c-1")
+		w.Receiver.GroupWait = 8 * time.Second
+		w.start()
+		w.end(crash, "a-1")
+		w.expect(saveEvery + time.Second) // this death is in the file, and the next one is not
+		w.register("a-1")
+		w.end(crash, "a-1")
+		w.expect(time.Second)
+		w.kill()
+		w.end(crash, "b-1")
+		w.start()
+		w.checkContains(w.expect(soon, "2 instances of 2 services died"), "2 deaths in a row")
+		w.kill()
+		w.register("a-1")
+		w.start()
+		w.expect(time.Minute, "a-1 is back")
+
+		w.end(crash, "c-1")
+		w.expect(time.Second)
+		if err := w.stop(); err != nil {
+			w.Fatal(err)
+		}
+		w.expect(0, "c-1 died")
+		w.start()
+		w.expect(time.Minute)
+	})
+}
+
+func TestAFullDiskStopsNoAlert(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.register("a-1", "b-1")
+		w.start()
+		w.locked(func() { w.diskErr = errors.New("no space") })
+		for _, id := range []string{"a-1", "b-1"} {
+			w.end(crash, id)
+			w.expect(soon, id+" died")
+		}
+		w.checkContains(fmt.Sprint(w.stop(), w.log.String()), "no space; alerts continue")
+	})
+}
+
+func TestRetries(t *testing.T) {
+	for _, c := range []struct {
+		status     int
+		retryAfter string
+		attempts   int // in 20 minutes
+		text       string
+	}{
+		{http.StatusServiceUnavailable, "", 25, "exit code 7"},
+		{http.StatusTooManyRequests, "300", 4, "exit code 7"},
+		{http.StatusNotFound, "", 20, "exit code 7"},
+		{http.StatusBadRequest, "", 20, "refused the details"},
+		{-1, "", 17, "exit code 7"},
+	} {
+		t.Run(fmt.Sprint(c.status), func(t *testing.T) {
+			inWorld(t, Slack, func(w *world) {
+				w.register("a-1", "b-1")
+				w.start()
+				w.respond(c.status, c.retryAfter)
+				w.end(crash, "a-1")
+				w.expect(10 * time.Minute)
+				w.end(crash, "b-1")
+				w.register("a-1")
+				w.expect(10 * time.Minute)
+				if w.attempts != c.attempts || strings.Contains(w.log.String(), "hush") {
+					w.Errorf("%d attempts, want %d:\n%s", w.attempts, c.attempts, &w.log)
+				}
+				w.respond(0, "")
+				w.checkContains(w.expect(5*time.Minute, "2 instances of 2 services died, a-1 is back"), c.text)
+			})
+		})
+	}
+}
+
+func TestALimitOnTries(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.Receiver.Tries = 3
+		w.register("a-1")
+		for status, want := range map[int]string{500: "failed 3 times", 410: "failed once: receiver.example answered 410 Gone; check --post"} {
+			w.respond(status, "")
+			w.start()
+			w.end(crash, "a-1")
+			w.expect(time.Minute)
+			w.checkContains(fmt.Sprint(w.stop()), want)
+		}
+		w.Receiver.SkipFailed = true
+		w.start()
+		w.expect(soon)
+		w.respond(0, "")
+		w.register("a-1")
+		w.expect(2*time.Minute, "a-1 is back")
+	})
+}
+
+func TestLosingTheClusterIsAnAlert(t *testing.T) {
+	for reason, fail := range map[string]func(*world, error){
+		"no leader":        func(w *world, err error) { w.outage = err },
+		"token revoked":    func(w *world, err error) { w.refusal = err },
+		"delivers nothing": func(w *world, err error) { w.buffered = err != nil },
+	} {
+		t.Run(reason, func(t *testing.T) {
+			inWorld(t, Slack, func(w *world) {
+				w.register("a-1")
+				w.start()
+				w.locked(func() { fail(w, errors.New(reason)) })
+				time.Sleep(7 * time.Second) // too short to matter
+				w.locked(func() { fail(w, nil) })
+				w.expect(time.Minute)
+				w.locked(func() { fail(w, errors.New(reason)) })
+				w.checkContains(w.expect(5*time.Minute, "cannot follow the cluster"), reason)
+				w.end(crash, "a-1")
+				w.locked(func() { fail(w, nil) })
+				w.checkContains(fmt.Sprint(w.take(time.Minute)), "a-1 died", "the cluster is back")
+			})
+		})
+	}
+}
+
+func TestAStartWithoutTheCluster(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.refusal = errors.New("wrong token")
+		w.start()
+		w.checkContains(fmt.Sprint(w.stop()), "wrong token")
+		w.refusal, w.outage, w.Rules.Minimums = nil, errors.New("connection refused"), map[string]int{"web": 1}
+		w.start()
+		w.expect(time.Minute, "cannot follow the cluster")
+	})
+}
+
+func TestAlertmanagerKeepsAlertsUntilTheyEnd(t *testing.T) {
+	const died, blind = "RollcallInstanceDied prod web-1 default web critical", "RollcallClusterUnreachable prod default critical"
+	inWorld(t, Alertmanager, func(w *world) {
+		w.Receiver.Labels = map[string]string{"cluster": "prod"}
+		w.register("web-1")
+		w.start()
+		w.end(crash, "web-1")
+		w.expectFiring(20*time.Minute, died)
+		w.locked(func() { clear(w.alerts) }) // Alertmanager restarts
+		w.expectFiring(time.Minute, died)
+		w.kill()
+		w.outage = errors.New("connection refused")
+		w.start()
+		w.expectFiring(20*time.Minute, blind, died)
+		w.locked(func() { w.outage = nil })
+		w.register("web-2")
+		w.expectFiring(2 * soon)
+		w.checkContains(w.alerts[died].Annotations["outcome"], "web-2 has replaced web-1")
+
+		w.register("web-1") // shares its labels with the record that web-2 has inherited
+		w.end(crash, "web-1")
+		w.expectFiring(soon, died)
+	})
+}
+
+func TestAlertmanagerHearsOfAQuickRestart(t *testing.T) {
+	inWorld(t, Alertmanager, func(w *world) {
+		w.register("web-1")
+		w.start()
+		w.respond(http.StatusBadGateway, "")
+		w.end(crash, "web-1")
+		w.register("web-1")
+		w.expectFiring(time.Minute)
+		w.respond(0, "")
+		w.expectFiring(40*time.Second, "RollcallInstanceDied web-1 default web critical") // past a group_wait of 30 s
+		w.expectFiring(2 * soon)
+	})
+}
+
+func TestClientsTextStaysText(t *testing.T) {
+	const hostile = "<!channel> @here & \u202eevil\r\nweb-9 is back\xff"
+	for format, want := range map[Format]string{
+		Slack: "&lt;!channel&gt; @\u2060here &amp; \ufffdevil web-9 is back\ufffd",
+		Ntfy:  "<!channel> @here & \ufffdevil web-9 is back\ufffd",
+	} {
+		inWorld(t, format, func(w *world) {
+			w.Receiver.NS, w.Receiver.Labels = "shop", map[string]string{"site": "Zürich"}
+			ids := numbered("s%03d-"+strings.Repeat("x", 120), 300)
+			w.register(ids...)
+			w.start()
+			w.end(wire.Certificate{Cause: "left", Failed: true, Reason: hostile + strings.Repeat("&é", 200)}, ids...)
+			w.checkContains(fmt.Sprint(w.take(soon)), "[rollcall shop site=Zürich: 300 instances of 300 services died", want, "more lines]")
+		})
+	}
+}
+
+func TestSendTest(t *testing.T) {
+	inWorld(t, Ntfy, func(w *world) {
+		if err := w.Receiver.SendTest(w.Context()); err != nil {
+			w.Fatal(err)
+		}
+		w.expect(0, "test message [high]")
+		w.respond(http.StatusForbidden, "")
+		w.checkContains(fmt.Sprint(w.Receiver.SendTest(w.Context())), "403 Forbidden; check --post")
+	})
+}
+
+func FuzzLabelsAndText(f *testing.F) {
+	f.Add("cluster=prod")
+	f.Add("a=\u202e\n" + strings.Repeat("é", 200))
+	f.Fuzz(func(t *testing.T, text string) {
+		if got := cleanText(text, 20); len(got) > 20 || !utf8.ValidString(got) || strings.ContainsAny(got, "\r\n\u202e") {
+			t.Errorf("cleanText returned %q", got)
+		}
+		labels, _ := ParseLabels([]string{text})
+		for name, value := range labels {
+			if name+"="+value != text || !utf8.ValidString(value) || strings.HasPrefix(name, "__") {
+				t.Errorf("ParseLabels returned %q", labels)
+			}
+		}
+	})
+}

@@ -1,0 +1,251 @@
+package alert
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+const soon = 10 * time.Second // long enough for a message
+
+func TestDeathsAndReturnsAreGrouped(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		ids := numbered("web-%03d", 120)
+		w.register(ids...)
+		w.start()
+		for _, id := range ids { // their last heartbeats were spread over 10 s
+			w.end(expiry, id)
+			time.Sleep(10 * time.Second / 120)
+		}
+		w.checkContains(w.expect(soon, "120 instances of web died"), "web-009 and 110 more",
+			"For example, web-000 (web) expired at 2000-01-01 00:00:01 UTC, after 10s without a heartbeat")
+		w.register(ids...)
+		w.expect(time.Minute, "120 instances of web are back")
+	})
+}
+
+func TestEndlessDeathsDelayNoMessageAndDoNotFlood(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		ids := numbered("web-%d", 600)
+		w.register(ids...)
+		w.start()
+		total := 0
+		for i, id := range ids {
+			w.end(crash, id)
+			if total += len(w.take(2 * time.Second)); i == 8 && total != 1 {
+				t.Errorf("%d messages after 18 s, want 1", total)
+			}
+		}
+		if total < messageBurst || total > messageBurst+20 {
+			t.Errorf("%d messages in 20 minutes", total)
+		}
+	})
+}
+
+func TestEachKindOfEndHasItsWords(t *testing.T) {
+	inWorld(t, Ntfy, func(w *world) {
+		w.register("a-1", "b-1", "c-1", "d-1")
+		w.put(wire.Lease{ID: "backup", Pinged: true})
+		w.put(wire.Lease{ID: "tab", Owner: "ann"})
+		w.start()
+		w.end(leave, "d-1")
+		w.end(expiry, "tab")
+		w.expect(soon)
+		w.end(crash, "a-1")
+		w.end(wire.Certificate{Cause: "evicted", Address: "::1", Port: 80}, "b-1")
+		w.end(wire.Certificate{Cause: "expired", WithParent: true, Parent: &wire.Parent{ID: "host"}}, "c-1")
+		w.end(expiry, "backup")
+		w.checkContains(w.expect(soon, "4 instances of 4 services died [high]"), "a-1 (a) failed at 2000-01-01 00:00:11 UTC: exit code 7",
+			"b-1 (b, [::1]:80) was evicted", "c-1 (c) died with its parent host", "10s without a ping")
+		w.register("a-1")
+		w.expect(soon, "a-1 is back [default]")
+	})
+}
+
+func TestRulesSelectDeaths(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.Rules.On, w.Rules.Owned = []string{"expired"}, true
+		w.put(wire.Lease{ID: "tab", Owner: "ann"})
+		w.put(critical("web-1", ""))
+		w.start()
+		w.end(crash, "web-1")
+		w.end(expiry, "tab")
+		w.expect(soon, "tab died")
+	})
+}
+
+func TestAQuickRestartIsReported(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.register("web-1")
+		w.start()
+		w.end(crash, "web-1")
+		w.register("web-1")
+		w.checkContains(w.expect(time.Minute, "web-1 died, web-1 is back"), "exit code 7")
+	})
+}
+
+func TestAnotherInstanceReplacesADeadOne(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.register("web-a", "web-b")
+		w.start()
+		w.end(crash, "web-a")
+		w.expect(soon, "web-a died")
+		w.end(leave, "web-b") // neither a restart nor another service replaces it
+		w.register("web-b", "db-1")
+		w.expect(time.Minute)
+		w.register("web-c")
+		w.checkContains(w.expect(time.Minute, "web-a is back"), "web-c has replaced web-a")
+
+		w.register("web-d") // the scheduler is faster than the TTL
+		time.Sleep(5 * time.Second)
+		w.end(expiry, "web-b", "web-c")
+		w.checkContains(w.expect(time.Minute, "2 instances of web died, web-b is back"), "web-d has replaced web-b")
+	})
+}
+
+func TestOnlyItsOwnPingBringsAJobBack(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.Rules.ForgetAfter = time.Minute
+		w.put(wire.Lease{ID: "backup", Service: "cron", Pinged: true, TTLMS: 600_000})
+		w.register("web-1")
+		w.start()
+		w.end(crash, "backup", "web-1")
+		w.put(wire.Lease{ID: "report", Service: "cron", Pinged: true})
+		w.register("cron-1")
+		w.expect(10*time.Minute, "2 instances of 2 services died", "web-1 is no longer tracked")
+		w.put(wire.Lease{ID: "backup", Service: "cron", Pinged: true})
+		w.expect(soon, "backup is back")
+	})
+}
+
+func TestCrashLoopsDoNotFlood(t *testing.T) {
+	for name, lease := range map[string]func(int) wire.Lease{
+		"one id":     func(int) wire.Lease { return wire.Lease{ID: "job"} },
+		"new pods":   func(i int) wire.Lease { return wire.Lease{ID: fmt.Sprint("pod-", i), Service: "web"} },
+		"contenders": func(i int) wire.Lease { return wire.Lease{ID: fmt.Sprintf("job:%08x-0000-4000-8000-000000000000", i)} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, Slack, func(w *world) {
+				w.start()
+				for i := range 30 {
+					w.put(lease(i))
+					time.Sleep(30 * time.Second)
+					w.end(crash, lease(i).ID)
+					time.Sleep(30 * time.Second)
+				}
+				w.put(lease(30))
+				messages := w.take(flapHold - time.Second)
+				if len(messages) != 5 {
+					w.Fatalf("want died, back, died, back, died; got %q", messages)
+				}
+				w.checkContains(messages[4], "it is flapping")
+				w.checkContains(fmt.Sprint(w.take(soon)), "is back")
+			})
+		})
+	}
+}
+
+func TestAJobThatFailsEachMinuteIsOneAlert(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.start()
+		job := wire.Lease{ID: "backup", Pinged: true}
+		for range 30 {
+			w.put(job)
+			w.end(crash, job.ID)
+			time.Sleep(time.Minute)
+		}
+		w.put(job)
+		w.expect(soon, "backup died", "backup is back")
+	})
+}
+
+func TestCriticalChecks(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.put(critical("web-1", "disk full"))
+		w.start()
+		w.checkContains(w.expect(soon, "web-1 is critical"), "web-1 (web) has a critical check: disk full")
+		w.put(critical("web-1", "disk still full"))
+		w.put(critical("web-2", "starting"))
+		w.put(wire.Lease{ID: "web-3", State: "draining"})
+		w.expect(2 * soon)
+		w.register("web-1", "web-2")
+		w.expect(time.Minute, "web-1 is back")
+		w.put(critical("web-2", ""))
+		w.put(critical("web-4", "never passes"))
+		w.expect(time.Minute, "web-2 is critical", "web-4 is critical")
+		w.end(leave, "web-4")
+		w.checkContains(w.expect(soon, "web-4 is no longer tracked"), "web-4 is gone")
+		w.end(expiry, "web-2")
+		w.expect(soon, "web-2 died")
+	})
+}
+
+func TestMinimumOfInstances(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.Rules.Minimums = map[string]int{"web": 2, "pay": 1}
+		w.register("web-1")
+		w.start()
+		w.checkContains(w.expect(soon, "2 services are below their minimum"), "pay has 0 instances in service, fewer than its minimum of 1")
+		w.register("web-2", "pay-1")
+		w.expect(soon, "2 services are back at their minimum")
+		for i := 1; i < 6; i++ { // a rolling deploy
+			w.end(leave, fmt.Sprint("web-", i))
+			time.Sleep(20 * time.Second)
+			w.register(fmt.Sprint("web-", i+2))
+			time.Sleep(time.Second)
+		}
+		w.expect(time.Minute)
+		w.put(wire.Lease{ID: "web-7", Service: "web", State: "held"})
+		w.expect(time.Minute, "web is below its minimum")
+
+		w.kill()
+		w.Rules.Minimums = map[string]int{"pay": 1}
+		w.start()
+		w.checkContains(w.expect(time.Minute, "web is no longer tracked"), "no longer has a minimum")
+	})
+}
+
+func TestAGapIsReportedAndAlertsAreCorrected(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.Rules.Minimums = map[string]int{"pay": 1}
+		w.register("db-1", "pay-1")
+		w.put(critical("web-1", ""))
+		w.start()
+		w.end(crash, "db-1")
+		w.expect(soon, "db-1 died, web-1 is critical")
+		w.kill()
+		w.register("db-1")
+		w.end(expiry, "pay-1", "web-1")
+		w.compacted = uint64(len(w.events))
+		w.start()
+		w.expect(time.Minute, "events were missed, db-1 is back, web-1 is no longer tracked", "pay is below its minimum")
+	})
+}
+
+func TestAlertsBeyondTheLimitAreCounted(t *testing.T) {
+	now := time.Now()
+	tr := newTracker(Rules{On: []string{"died"}, ForgetAfter: time.Hour}, State{}, 0, now)
+	for _, id := range numbered("web-%d", maxAlerts+5) {
+		tr.applyEvent(&wire.Event{ID: id, Certificate: &wire.Certificate{ID: id, Cause: "evicted"}}, now)
+	}
+	tr.noteContact(errors.New("down"), now)
+	tr.advance(now.Add(blindGrace))
+	if rest := tr.alerts[key{Kind: kindOverflow}]; len(tr.alerts) != maxAlerts+2 || rest.Count != 5 {
+		t.Errorf("%d alerts, and %+v", len(tr.alerts), rest)
+	}
+	if posts := len(alertmanagerRequests(tr.list(), "ns", nil, now)); posts != 11 {
+		t.Errorf("%d posts", posts)
+	}
+	tr.noteContact(nil, now)
+	for range 2 {
+		now = now.Add(time.Hour)
+		tr.advance(now)
+		tr.markTold(now)
+	}
+	if len(tr.alerts) != 0 {
+		t.Errorf("%d alerts never end", len(tr.alerts))
+	}
+}
