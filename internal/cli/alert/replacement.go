@@ -9,8 +9,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// contenderID matches the id of a lease that contends for a lock: the lock's name and a UUID.
-var contenderID = regexp.MustCompile(`^(.+:)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+// contenderID matches the id that the SDK gives to a contender for a lock: NAME:HOST-RANDOM.
+var contenderID = regexp.MustCompile(`^(.+:)[^:]*-[a-z2-7]{10}$`)
 
 // poolOf names the instances that can replace each other: the contenders for a lock, or the members
 // of a service. It returns "" for an instance that only its own id brings back, such as one of
@@ -19,7 +19,7 @@ func poolOf(id, service string, pinged bool) string {
 	if pinged {
 		return ""
 	}
-	if match := contenderID.FindStringSubmatch(id); match != nil {
+	if match := contenderID.FindStringSubmatch(id); match != nil && service == "" {
 		return match[1]
 	}
 	return service

@@ -216,12 +216,12 @@ func (t *tracker) countInstance(e *wire.Event, now time.Time) {
 
 func (t *tracker) checkMinimum(service string, grace time.Duration, now time.Time) {
 	have, want := len(t.serving[service]), t.Minimums[service]
-	text := fmt.Sprintf("%s has %s in service", service, render.Count(uint64(have), "instance"))
 	if have >= want {
-		t.resolve(key{kindBelow, service}, text+" again", true, now)
+		t.resolve(key{kindBelow, service}, fmt.Sprintf("%s has at least %s in service again", service, render.Count(uint64(want), "instance")), true, now)
 		return
 	}
-	t.raise(key{kindBelow, service}, service, "", fmt.Sprintf("%s, fewer than its minimum of %d", text, want), grace, now)
+	text := fmt.Sprintf("%s has %s in service, fewer than its minimum of %d", service, render.Count(uint64(have), "instance"), want)
+	t.raise(key{kindBelow, service}, service, "", text, grace, now)
 }
 
 // blindGrace is how long the notifier may be without the cluster. An election is far shorter.

@@ -125,7 +125,7 @@ func TestCrashLoopsDoNotFlood(t *testing.T) {
 	for name, lease := range map[string]func(int) wire.Lease{
 		"one id":     func(int) wire.Lease { return wire.Lease{ID: "job"} },
 		"new pods":   func(i int) wire.Lease { return wire.Lease{ID: fmt.Sprint("pod-", i), Service: "web"} },
-		"contenders": func(i int) wire.Lease { return wire.Lease{ID: fmt.Sprintf("job:%08x-0000-4000-8000-000000000000", i)} },
+		"contenders": func(i int) wire.Lease { return wire.Lease{ID: fmt.Sprintf("job:host%d-abcdefg234", i)} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, Slack, func(w *world) {

@@ -142,11 +142,12 @@ func (c *watchCommand) runNotifier(cmd *cobra.Command, r *command.Client, q clie
 	n := alert.Notifier{
 		Log: command.NewImpatientWriter(cmd.ErrOrStderr()),
 		Watch: func(ctx context.Context, after *uint64) iter.Seq2[clientsdk.Change, error] {
+			q := q
 			q.After, q.Bookmarks = after, true
 			return r.Watch(ctx, q)
 		},
 		Probe: func(ctx context.Context) error {
-			_, _, err := r.Call(ctx, command.Request{Path: wire.PathLeases, Query: url.Values{"limit": {"1"}, "consistency": {"leader"}}})
+			_, _, err := r.Call(ctx, command.Request{Path: wire.PathAlive, Query: url.Values{"limit": {"1"}, "consistency": {"leader"}}})
 			return err
 		},
 	}
