@@ -52,7 +52,7 @@ type Notifier struct {
 // Run notifies until ctx ends, which is no error. It outlasts failures of the cluster, the receiver
 // and the disk. It ends early only if the settings prove wrong at the start, or by Receiver.Tries.
 func (n *Notifier) Run(ctx context.Context, saved State) error {
-	r := run{Notifier: n, heardAt: time.Now(), resumed: len(saved.Alerts) > 0}
+	r := run{Notifier: n, heardAt: time.Now(), resumed: saved.Revision != nil && n.Save != nil}
 	r.sender = sender{Receiver: &n.Receiver, logf: r.logf}
 	if n.Receiver.Format == Alertmanager {
 		r.tracker = newTracker(n.Rules, saved, minFiring, time.Now())
@@ -142,7 +142,7 @@ type run struct {
 	*Notifier
 	tracker *tracker
 	sender  sender
-	resumed bool // there were alerts at the start
+	resumed bool // the settings have worked before, so a failure at the start is no mistake in them
 
 	watchErr, probeErr error
 	heardAt            time.Time // of the last change or bookmark
@@ -169,7 +169,7 @@ func (r *run) handleUpdate(u *update) error {
 	r.heardAt = time.Now()
 	r.tracker.apply(&u.Change, r.heardAt)
 	if starting && u.Type == wire.EventSnapshot && !u.More {
-		if err := r.saveState(); err != nil {
+		if err := r.saveState(); err != nil && !r.resumed {
 			return err
 		}
 		r.logf("watching after revision %d", *r.tracker.position)

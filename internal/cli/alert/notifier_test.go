@@ -140,6 +140,13 @@ func TestAStartWithoutTheCluster(t *testing.T) {
 		w.refusal, w.outage, w.Rules.Minimums = nil, errors.New("connection refused"), map[string]int{"web": 1}
 		w.start()
 		w.expect(time.Minute, "cannot follow the cluster")
+		w.locked(func() { w.outage = nil })
+		w.checkContains(fmt.Sprint(w.take(time.Minute)), "web is below its minimum", "the cluster is back")
+
+		w.kill()
+		w.refusal = errors.New("token expired")
+		w.start()
+		w.expect(time.Minute, "cannot follow the cluster")
 	})
 }
 

@@ -75,19 +75,21 @@ func (t *tracker) noteDeparture(c *wire.Certificate) {
 	}
 }
 
-// noteArrival handles the registration of an id that was not dead.
+// noteArrival handles the registration of an id that was not dead. An id that has left before is
+// no newcomer, but the next run of another job.
 func (t *tracker) noteArrival(l *wire.Lease, now time.Time) {
 	pool := poolOf(l.ID, l.Service, l.Pinged)
 	if pool == "" {
 		return
 	}
 	switch a := t.oldestDeath(pool); {
-	case a != nil && a.Vacated == 0:
-		t.replace(a, l.ID, now)
-		return
-	case a != nil:
+	case a == nil:
+	case a.Vacated > 0:
 		a.Vacated--
 		t.changed = true
+	case !slices.ContainsFunc(t.moves, func(m move) bool { return m.departed && m.id == l.ID }):
+		t.replace(a, l.ID, now)
+		return
 	}
 	t.addMove(move{pool, l.ID, l.GrantedAt, false})
 }

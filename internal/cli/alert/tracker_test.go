@@ -89,12 +89,14 @@ func TestAQuickRestartIsReported(t *testing.T) {
 
 func TestAnotherInstanceReplacesADeadOne(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
-		w.register("web-a", "web-b")
+		w.register("web-a", "web-b", "web-job")
 		w.start()
+		w.end(leave, "web-job")
 		w.end(crash, "web-a")
 		w.expect(soon, "web-a died")
-		w.end(leave, "web-b") // neither a restart nor another service replaces it
-		w.register("web-b", "db-1")
+		w.register("web-job", "db-1") // neither a known id, another service nor a deploy replaces it
+		w.end(leave, "web-job")
+		w.register("web-job2")
 		w.expect(time.Minute)
 		w.register("web-c")
 		w.checkContains(w.expect(time.Minute, "web-a is back"), "web-c has replaced web-a")
