@@ -47,7 +47,7 @@ services below --min-instances, and their recoveries. It groups what happens tog
 is down, and raises an alert when it cannot reach the cluster.`,
 		Example: "  rollcall watch web --tag eu\n  rollcall watch --id web-1 -o json\n  rollcall watch --after 3681569004873729\n" +
 			"  rollcall watch --view owners --owner ann,bob\n  rollcall watch lobby --view count\n" +
-			"  rollcall watch web --on expired,evicted,gap --exec ./page-me --state web.state\n" +
+			"  rollcall watch web --on died,gap --exec ./page-me --state web.state\n" +
 			"  rollcall watch --post @slack.url --format slack --min-instances web=3 --state alerts.state",
 	}, c.watchRegistry, &c.hook, &c.alerts)
 	f := cmd.Flags()
