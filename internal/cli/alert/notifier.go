@@ -145,7 +145,7 @@ type run struct {
 	resumed bool // the settings have worked before, so a failure at the start is no mistake in them
 
 	watchErr, probeErr error
-	heardAt            time.Time // of the last change or bookmark
+	heardAt            time.Time // when the silence of the watch began
 	probed, blind      bool
 
 	savedAt       time.Time
@@ -199,7 +199,9 @@ func (r *run) handleTick(ctx context.Context) error {
 
 func (r *run) checkContact(now time.Time) {
 	failure := cmp.Or(r.watchErr, r.probeErr)
-	if failure == nil && now.Sub(r.heardAt) > maxSilence {
+	if failure != nil {
+		r.heardAt = now // the watch needs time to reconnect afterwards
+	} else if now.Sub(r.heardAt) > maxSilence {
 		failure = errors.New("the watch delivers nothing; a proxy may be buffering it")
 	}
 	if failure == nil && (!r.probed || r.tracker.listedAt == nil) {
