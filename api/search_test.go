@@ -72,8 +72,13 @@ func TestSearchFindsAddressesInAnyNotation(t *testing.T) {
 		id, address string
 		port        uint16
 	}{
-		{"old", "10.0.0.1", 80}, {"p", "10.0.0.1", 8080}, {"q", "10.0.0.11", 80}, {"r", "110.0.0.1", 0},
-		{"s", "2001:DB8:0:0::1", 443}, {"t", "2001:db8::11", 443}, {"u", "Db.Internal:5432", 0},
+		{"old", "10.0.0.1", 80},
+		{"p", "10.0.0.1", 8080},
+		{"q", "10.0.0.11", 80},
+		{"r", "110.0.0.1", 0},
+		{"s", "2001:DB8:0:0::1", 443},
+		{"t", "2001:db8::11", 443},
+		{"u", "Db.Internal:5432", 0},
 	} {
 		s.start(l.id, registry.Spec{Address: l.address, Port: l.port})
 	}

@@ -181,17 +181,15 @@ func (s *State) briefOfLease(l *lease, scratch *Spec) Brief {
 }
 
 func (c *certificate) brief() Brief {
-	b := Brief{
+	return Brief{
 		NS: c.NS, ID: c.ID, Service: c.Service, details: c.details, EndedAt: c.At, Port: c.port,
-		State: Left, Failed: c.Failed, WithParent: c.WithParent,
+		State: endStates[c.Cause], Failed: c.Failed, WithParent: c.WithParent,
 	}
-	if c.Cause == CauseExpired {
-		b.State = Expired
-	} else if c.Cause == CauseEvicted {
-		b.State = Evicted
-	}
-	return b
 }
+
+// endStates has the state of an id after each cause. A takeover is the last kept end of an id only
+// if the end record of the next lease, a child, was forgotten first.
+var endStates = [...]LeaseState{CauseExpired: Expired, CauseLeft: Left, CauseEvicted: Evicted, CauseReplaced: Left}
 
 // endScan is an unfinished scan of all kept end records.
 type endScan struct {

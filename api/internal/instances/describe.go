@@ -25,6 +25,9 @@ func Describe(r *registry.Replica, mono time.Duration, ns, id string, sinceMS in
 		past.begin(&l, 0, "")
 	case ended:
 		in.Service, in.State, in.Epoch, in.TTLMS = c.Service, endState(&c), c.Epoch, int64(c.TTL)
+		if c.Cause == registry.CauseReplaced { // the end record of its successor is gone
+			in.State = Left.String()
+		}
 		spec, _ := c.Spec()
 		setSpec(&in, &spec)
 	default:
