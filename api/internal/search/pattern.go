@@ -35,7 +35,7 @@ type needle struct {
 }
 
 func newNeedle(text string) needle {
-	hasCase := strings.ContainsFunc(text, func(r rune) bool { return unicode.SimpleFold(r) != r || unicode.ToLower(r) != r })
+	hasCase := strings.ContainsFunc(text, func(r rune) bool { return unicode.SimpleFold(r) != r || unicode.ToLower(r) != unicode.ToUpper(r) })
 	return needle{text: text, lower: appendLower(nil, text), hasCase: hasCase}
 }
 

@@ -7,7 +7,7 @@ import (
 )
 
 func FuzzTextFindsItself(f *testing.F) {
-	for _, seed := range []string{"Pay-1", "10.0.0.1:80", "[fe80::1%eth0]:443", "http://a/b", "]:[", "ΟΔΟΣ", "İı", ":"} {
+	for _, seed := range []string{"Pay-1", "10.0.0.1:80", "[fe80::1%eth0]:443", "http://a/b", "]:[", "ΟΔΟΣ", "İ", "ı", ":"} {
 		f.Add(seed, "10.0.0.1", uint16(80))
 	}
 	f.Fuzz(func(t *testing.T, text, address string, port uint16) {
