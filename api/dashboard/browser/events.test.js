@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { evict, numberIds, register } from './clients.js';
-import { openTab } from './fixture.js';
+import { browser, openTab } from './fixture.js';
 import { eventually, startBackdatedNode, startDev } from './nodes.js';
 
 /** @typedef {import('./nodes.js').Step} Step */
@@ -60,6 +60,29 @@ test('a typed time shows what died then and why, and a burst takes one row', asy
   await tab.expectText('[aria-label="In that minute"]', /^\S+ pay-3 pay left by itself \S+ \S+ pay-2 pay failed/);
   await tab.visit(`#/events?at=${localMinute(night + 5 * MINUTE_MS)}`, /^No death at/);
   await tab.expectText('.lead', `The nearest was at ${localMinute(night + MINUTE_MS)}:00`);
+});
+
+test('a time is the most recent one, also when the clocks change', async (t) => {
+  const page = await browser.newPage({ timezoneId: 'Europe/Berlin' });
+  const node = await startDev();
+  t.after(() => Promise.all([page.close(), node.kill()]));
+  await page.goto(node.url);
+  const autumn = '2026-10-25T05:00:30Z';
+  const cases = [
+    ['06:00', autumn, '2026-10-25T05:00'],
+    ['06:01', autumn, '2026-10-24T04:01'],
+    ['02:30', autumn, '2026-10-25T01:30'], // It came twice.
+    ['02:30', '2026-03-29T05:00Z', '2026-03-28T01:30'], // It was skipped today.
+    ['310', autumn, '2026-10-25T02:10'],
+    ['08:10+01:00', autumn, '2026-10-24T07:10'],
+    ['2026-10-20 03:10', autumn, '2026-10-20T01:10'],
+    ['2026-02-31 03:10', autumn, undefined],
+  ];
+  const parsed = await page.evaluate(async ({ module, cases }) => {
+    const { parseMinute } = await import(module);
+    return cases.map(([text, now]) => [text, now, new Date(parseMinute(text, Date.parse(String(now)))).toJSON()?.slice(0, 16)]);
+  }, { module: `${node.url}/dashboard/events-time.js`, cases });
+  assert.deepEqual(parsed, cases);
 });
 
 test('older events have pages, and a burst that fills a page can be skipped', async (t) => {

@@ -1,8 +1,11 @@
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { dirname } from 'node:path';
 import { test } from 'node:test';
+import { promisify } from 'node:util';
 import { evict, numberIds, register } from './clients.js';
 import { openTab } from './fixture.js';
-import { eventually, startBackdatedNode, startDev } from './nodes.js';
+import { environment, eventually, program, startBackdatedNode, startDev } from './nodes.js';
 
 /** @typedef {import('./nodes.js').Step} Step */
 
@@ -65,6 +68,11 @@ test('a service shows its availability, its outages, and its instances by state,
   await tab.expectText('.instances', /The node says: .*asleep/);
   await page.getByRole('link', { name: /^Events of the outage/ }).click();
   await tab.expectText('.events-page', /53 instances registered .* pay-old pay failed: “exit code 7” 10\.0\.0\.9:80$/);
+  await tab.visit('#/service/blip', /^blip /);
+  const env = { ...environment, PATH: `${dirname(program)}:${environment.PATH}` };
+  const [list, watch, curl] = await page.locator('.snippet pre').allTextContents();
+  for (const command of [list, curl]) assert.match((await promisify(execFile)('sh', ['-c', command], { env })).stdout, /^(?!.*pay-1).*blip-1/s);
+  assert.match((await promisify(execFile)('sh', ['-c', `${watch} --help`], { env })).stdout, /rollcall watch \[SERVICE]/);
   await tab.visit('#/service/nothing', /^No service is called nothing$/);
 
   await tab.visit('#/service/blip', /^blip /);

@@ -110,13 +110,13 @@ function unknownView({ id, ns }) {
 
 /** @param {string} service */
 function lookups(service) {
-  const name = shellQuote(service);
+  const name = `${service.startsWith('-') ? '-- ' : ''}${shellQuote(service)}`; // Else it would pass for a flag.
   return html`<details class="service-lookups">
     <summary>Commands for this service</summary>
     <div class="snippets">
-      ${snippet('List it', 'The instances that have a lease.', rollcallCommand(`alive --service ${name}`))}
-      ${snippet('Hear of deaths', 'One line for each instance that dies.', rollcallCommand(`watch --service ${name} --on died`))}
-      ${snippet('With curl', 'The alive instances, as JSON.', curlCommand(`-sS -G -d state=alive --data-urlencode ${shellQuote(`service=${service}`)}`, 'v1/alive'))}
+      ${snippet('List it', 'The instances that have a lease.', rollcallCommand(`alive ${name}`))}
+      ${snippet('Hear of deaths', 'One line for each instance that dies.', rollcallCommand(`watch --on died ${name}`))}
+      ${snippet('With curl', 'The alive instances, as JSON.', curlCommand('-sS', 'v1/alive', { service, state: 'alive' }))}
     </div>
     ${credentialsNote()}
   </details>`;

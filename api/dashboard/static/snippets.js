@@ -45,10 +45,11 @@ function apiURL(path, query = {}) {
  * users of a machine can read arguments.
  * @param {string} flags
  * @param {string} path
+ * @param {Record<string, string>} query
  */
-export function curlCommand(flags, path) {
+export function curlCommand(flags, path, query = {}) {
   const curl = needsToken() ? 'echo "Authorization: Bearer $ROLLCALL_TOKEN" |\n  curl -H @-' : 'curl';
-  return `${curl}${needsCA() ? ' --cacert ca.pem' : ''} ${flags} \\\n  ${shellQuote(apiURL(path))}`;
+  return `${curl}${needsCA() ? ' --cacert ca.pem' : ''} ${flags} \\\n  ${shellQuote(apiURL(path, query))}`;
 }
 
 /**

@@ -41,7 +41,7 @@ export const isPhone = () => phoneQuery.matches;
 export const reducedMotion = () => motionQuery.matches;
 
 /** Returns the width between the page's margins, which --margin in base.css sets. */
-export const contentWidth = () => Math.min(1344, pageWidth - (isPhone() ? 32 : 96));
+export const contentWidth = () => Math.max(200, Math.min(1344, pageWidth - (isPhone() ? 32 : 96)));
 
 /** @param {() => unknown} template the whole page */
 export function mountPage(template) {
