@@ -223,8 +223,12 @@ test('seven visible windows share the six connections of HTTP/1.1', async (t) =>
   await register(node, 'web-1');
   const context = await browser.newContext({ viewport: { width: 480, height: 320 } }); // Only the windows of one context share connections.
   t.after(() => context.close());
-  const tabs = await Promise.all(Array.from({ length: 7 }, () => Tab.create({ newPage: () => context.newPage() }, node)));
-  await Promise.all(tabs.map((tab) => tab.visit('#/', /^1 alive$/)));
+  const tabs = [];
+  while (tabs.length < 7) {
+    const tab = await Tab.create({ newPage: () => context.newPage() }, node);
+    await tab.visit('#/', /^1 alive$/);
+    tabs.push(tab);
+  }
   assert.equal(await tabs[0].page.evaluate('performance.getEntriesByType("navigation")[0].nextHopProtocol'), 'http/1.1');
   await evict(node, 'web-1');
   await Promise.all(tabs.map((tab) => tab.expectText('h1', /^web is down$/)));

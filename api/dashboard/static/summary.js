@@ -115,7 +115,7 @@ export function summary(overview, ids, span) {
       ${sentence('stopped', `${have(statuses.stopped)} stopped`)}${sentence('recovered', `${have(statuses.recovered)} recovered`)}
       ${deaths ? html`<a href=${href('events', '', undefined, { type: 'died' })}>${formatCount(deaths, 'death')}</a> ${span}.` : nothing}
       ${past ? nothing : silentSentence()} ${flappingSentence(ids ?? services.flatMap(({ instances }) => instances ?? []))}
-      <span class=${hurt ? 'totals' : ''}>${hurt && liveTotal(counts) ? `In all, ${liveWords(counts)}.` : nothing}
+      <span class="totals">${hurt && liveTotal(counts) ? `In all, ${liveWords(counts)}.` : nothing}
         ${past ? 'Who has died since is not known.' : `You read from ${store.nodeId}, at most ${formatDuration(staleness)} behind.`}</span>
     </p>`;
 }
