@@ -85,31 +85,6 @@ export interface LeaseEvent {
   leaves_filter?: boolean;
 }
 
-export interface AlivePage {
-  revision: number;
-  count: number;
-  alive: Lease[];
-  next_cursor?: string;
-}
-
-export interface EventPage {
-  events: LeaseEvent[];
-  next: number;
-}
-
-export interface Service {
-  service: string;
-  alive: number;
-  draining: number;
-  held: number;
-  revision: number;
-}
-
-export interface ServicesPage {
-  services: Service[];
-  next_cursor?: string;
-}
-
 export interface Cluster {
   cluster_id: string;
   leader: string;
