@@ -151,7 +151,7 @@ func (c *pingCommand) send(ctx context.Context, id string) (*wire.Lease, error) 
 	if !c.ping.Failed {
 		c.ping.Reason = ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.wait)
+	ctx, cancel := context.WithTimeoutCause(ctx, c.wait, fmt.Errorf("the ping was not acknowledged within %v", c.wait))
 	defer cancel()
 	return r.Ping(ctx, id, c.ping)
 }
