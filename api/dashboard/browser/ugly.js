@@ -76,9 +76,10 @@ const names = (count, name) => Array.from({ length: count }, (_, index) => name(
 
 /**
  * Starts the node. `facts` has what tests ask the dashboard for.
- * @param {{neighbours?: number}} [options] the number of leases in the namespace "fleet"
+ * @param {{neighbours?: number, crowd?: number}} [options] the number of leases in the namespace "fleet", and of
+ *   those that have just joined the default one, whose events push out the older ones
  */
-export async function startUglyNode({ neighbours = 30_000 } = {}) {
+export async function startUglyNode({ neighbours = 30_000, crowd = 0 } = {}) {
   const story = new Story();
   const begin = 9 * HOUR_MS;
   const mortal = { ttl: SHORT_TTL_MS };
@@ -86,6 +87,7 @@ export async function startUglyNode({ neighbours = 30_000 } = {}) {
   const healthy = TEAMS.flatMap((team) => PARTS.map((part) => `${team}-${part}`)).slice(0, 293);
   healthy.forEach((service, index) => names(2 + (index % 5), (n) => podName(service, n)).forEach((id) => story.register(begin, service, id)));
   for (const id of names(neighbours, (n) => `meter-${n}`)) story.register(begin, 'meter', id, { ns: 'fleet' });
+  names(crowd, (n) => `job-${n}`).forEach((id, index) => story.register(MINUTE_MS, `job-pool-${index % 300}`, id));
 
   // Three services are dead: one for hours, one by crashes, and one for minutes.
   const nightly = { id: podName('shipping-labels', 1), at: story.now - 5 * HOUR_MS + 20_000 };
