@@ -127,7 +127,7 @@ test-kubernetes: build ## install the Helm chart into a real control plane, and 
 
 .PHONY: test-alerts
 test-alerts: build ## the alert rules and the Grafana dashboard's queries, with real Prometheus and Alertmanager; SPEEDUP=1 keeps their durations
-	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -timeout 30m -v ./cmd/rollcall/e2e_test/alerts $(if $(SPEEDUP),-args -speedup $(SPEEDUP))
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 3 -timeout 30m -v ./cmd/rollcall/e2e_test/alerts $(if $(SPEEDUP),-args -speedup $(SPEEDUP))
 
 .PHONY: test-consul
 test-consul: build ## the published tests of hashicorp/consul/api against real nodes
