@@ -58,11 +58,8 @@ type CensusMark struct {
 
 // CensusMark returns the mark that a Census would have now.
 func (r *Replica) CensusMark() CensusMark {
-	lists := &r.certificates.lists
-	return CensusMark{
-		r.version.replica, r.first, r.events.dropped.revision,
-		r.leases.live, r.events.count, [2]int{lists[0].count, lists[1].count},
-	}
+	ends := [2]int{r.certificates.lists[0].count, r.certificates.lists[1].count}
+	return CensusMark{r.version.replica, r.first, r.events.dropped.revision, r.leases.live, r.events.count, ends}
 }
 
 // Step copies some records, and reports whether all are copied; call Finish then. If the replica

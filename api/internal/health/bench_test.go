@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -39,9 +40,12 @@ func BenchmarkSummarize(b *testing.B) {
 		leases = 3000
 	}
 	for _, services := range []int{300, leases / 3} {
-		w := newFleet(b, leases, services)
-		s := Summarize(w.view, nil)
+		fleet := sync.OnceValues(func() (*world, *Summary) { // only for the cases that run
+			w := newFleet(b, leases, services)
+			return w, Summarize(w.view, nil)
+		})
 		b.Run(fmt.Sprintf("services=%d/summary", services), func(b *testing.B) {
+			w, s := fleet()
 			var views []time.Duration
 			b.ReportAllocs()
 			for b.Loop() {
@@ -56,6 +60,7 @@ func BenchmarkSummarize(b *testing.B) {
 			b.ReportMetric(float64(s.Pause().Milliseconds()), "pause-ms")
 		})
 		b.Run(fmt.Sprintf("services=%d/page", services), func(b *testing.B) {
+			w, s := fleet()
 			for b.Loop() {
 				o, _ := s.Overview("default", s.Window(w.now-hour, w.now), nil, Page{Limit: wire.DefaultLimit})
 				if live(o.Counts) != leases || o.Deaths != leases/3 || o.Counts.Missing != 0 {
