@@ -51,9 +51,9 @@ func (b *pingBench) commit(commands ...Command) Outcome {
 func (b *pingBench) ping(c Ping) (Result, string) {
 	c.NS, c.ID, c.DefaultTTL = "ns", "job", 5000
 	out := b.commit(&c)
-	var types []EventType
+	var types []string
 	for _, ev := range out.Events {
-		types = append(types, ev.Type)
+		types = append(types, ev.Type.String())
 	}
 	b.check()
 	return out.Results[0], fmt.Sprint(types)
