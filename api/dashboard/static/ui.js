@@ -5,7 +5,6 @@ import * as lit from './third_party/lit-html/lit-html.js';
 import { visibleText } from './visible.js';
 
 export { nothing, render } from './third_party/lit-html/lit-html.js';
-export { guard } from './third_party/lit-html/directives/guard.js';
 export { ref } from './third_party/lit-html/directives/ref.js';
 export { repeat } from './third_party/lit-html/directives/repeat.js';
 
