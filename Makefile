@@ -166,7 +166,7 @@ test-presence: build build-chat $(BROWSER_DIR)/node_modules ## the chat example 
 	cd $(BROWSER_DIR) && TMPDIR=$(SCRATCH) npm run -s test-presence
 
 .PHONY: bench-dashboard
-bench-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## frames per second with 5,000 leases, and what 20 dashboards cost a node; Linux
+bench-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## the overview of 300,000 leases, frames per second, and what 20 dashboards cost a node; Linux
 	cd $(BROWSER_DIR) && npm run -s bench
 
 .PHONY: pictures

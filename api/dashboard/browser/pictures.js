@@ -1,5 +1,5 @@
 // Takes the pictures in docs/images from real nodes. The clients live through five minutes first,
-// which fill the dashboard's shortest span. `node pictures.js demo many` takes only those scenes.
+// which fill the dashboard's shortest span. `node pictures.js demo ugly` takes only those scenes.
 
 import { execFile, spawnSync } from 'node:child_process';
 import { statSync } from 'node:fs';
@@ -10,6 +10,7 @@ import { drain, Fleet, numberIds, sendDeadLetter, sendMessage } from './clients.
 import { startCluster, startDev } from './nodes.js';
 import { Chat, say, select } from './presence/chat.js';
 import { DESKTOP, launchChromium, Tab } from './tab.js';
+import { startUglyNode } from './ugly.js';
 
 /** @typedef {import('./nodes.js').RollcallNode} RollcallNode */
 /** @typedef {[second: number, action: () => unknown]} Step */
@@ -26,7 +27,7 @@ const browser = await launchChromium();
  * @param {import('./tab.js').TabOptions} [options]
  */
 async function openView(node, route, headline, options) {
-  const tab = await Tab.create(browser, node, { viewport: { ...DESKTOP, height: 620 }, deviceScaleFactor: 1.5, ...options });
+  const tab = await Tab.create(browser, node, { viewport: { ...DESKTOP, height: 620 }, deviceScaleFactor: 1.5, timezoneId: 'UTC', ...options });
   tab.expectedFailures = /status of (401|503)/;
   await tab.visit(route, headline);
   return tab;
@@ -36,12 +37,12 @@ async function openView(node, route, headline, options) {
  * @param {Tab} tab
  * @param {string} name
  */
-async function takePicture(tab, name) {
+async function takePicture(tab, name, fullPage = true) {
   await tab.page.mouse.move(0, 0);
   await sleep(500); // the requests that follow the headline
   await tab.page.evaluate(() => scrollTo({ top: 0, behavior: 'instant' })); // or the sticky axis covers a line
   const path = fileURLToPath(new URL(`${name}.png`, directory));
-  await tab.page.screenshot({ path, fullPage: true, caret: 'initial' });
+  await tab.page.screenshot({ path, fullPage, caret: 'initial' });
   // The heartbeats of the other scenes have to go on meanwhile.
   const env = { ...process.env, OMP_NUM_THREADS: '1' };
   await promisify(execFile)('pngquant', ['--nofs', '--strip', '--force', '--ext=.png', '96', path], { env });
@@ -106,29 +107,16 @@ async function pictureViews() {
     playSteps(planHistory(fleet)),
   ]);
 
-  const phone = await openView(nodes[0], '#/', /alive/, { viewport: { width: 360, height: 740 }, deviceScaleFactor: 2, hasTouch: true });
-  const tab = await openView(nodes[0], '#/', /alive/);
-  await tab.expectText('.lead', 'comes and goes');
-  await phone.row('web-7').click();
-  await takePicture(phone, 'phone');
+  const tab = await openView(nodes[0], '#/', /degraded/);
   await takePicture(cluster, 'cluster');
-  await Promise.all([phone.close(), cluster.close()]);
-
-  await tab.row('web-7').click();
-  fleet.freeze('web-18');
-  await tab.row('web-18', 'silent').waitFor();
-  await takePicture(tab, 'overview-light');
-  fleet.thaw('web-18');
-  await tab.page.emulateMedia({ colorScheme: 'dark' });
-  await takePicture(tab, 'overview-dark');
-  await tab.page.emulateMedia({ colorScheme: 'light' });
+  await cluster.close();
   await takePicture(lease, 'lease');
   await lease.close();
   await tab.visit('#/mail/worker-5', /messages wait/);
   await tab.expectText('main', 'no such customer');
   await takePicture(tab, 'mail');
 
-  await tab.visit('#/', /alive/);
+  await tab.visit('#/', /degraded/);
   await fleet.stop();
   await Promise.all([nodes[1].kill(), nodes[2].kill()]);
   await sleep(20_000); // the veil grows
@@ -138,20 +126,22 @@ async function pictureViews() {
   await nodes[0].kill();
 }
 
-async function pictureMany() {
-  const [node] = await startCluster();
-  const fleet = new Fleet(node);
-  const jobs = numberIds('job', 4200);
-  await fleet.join(...jobs, ...numberIds('web', 650), ...numberIds('sensor', 150));
-  const dying = ['job-118', 'job-902', 'sensor-2', 'job-1377', 'job-2210', 'job-3068', 'job-4011'];
-  await playSteps(dying.map((id, index) => [70 + index * 30, () => fleet.freeze(id)]));
-  await sleep(75_000);
-  const tab = await openView(node, '#/', /alive/);
-  fleet.freeze(...jobs.slice(2520, 2564));
-  await tab.expectText('.lead', /\b4\d\b.* silent/);
-  await takePicture(tab, 'many');
+async function pictureUgly() {
+  const node = await startUglyNode();
+  const phone = await openView(node, '#/', /are down/, { viewport: { width: 360, height: 1000 }, deviceScaleFactor: 2, hasTouch: true });
+  await takePicture(phone, 'phone', false);
+  await phone.close();
+  const tab = await openView(node, '#/', /are down/, { viewport: { ...DESKTOP, height: 1100 } });
+  await takePicture(tab, 'overview-light', false);
+  await tab.page.emulateMedia({ colorScheme: 'dark' });
+  await takePicture(tab, 'overview-dark', false);
+  await tab.page.emulateMedia({ colorScheme: 'light' });
+  await tab.page.setViewportSize({ ...DESKTOP, height: 720 });
+  await tab.visit('#/service/storefront', /storefront/);
+  await takePicture(tab, 'service', false);
+  await tab.visit(`#/events?at=${new Date(node.facts.outage.to + 20 * 60_000).toISOString()}`, /3 deaths/);
+  await takePicture(tab, 'events', false);
   await tab.close();
-  await fleet.stop();
   await node.kill();
 }
 
@@ -169,7 +159,7 @@ async function pictureDemo() {
     [240, press('web-9', 'drain')],
   ]);
   await sleep(50_000);
-  const tab = await openView(demo, '#/', /alive/);
+  const tab = await openView(demo, '#/', /degraded/);
   await tab.row('web-3').click();
   await press('worker-5', 'freeze')();
   await tab.row('worker-5', 'silent').waitFor();
@@ -211,7 +201,7 @@ async function pictureChat() {
 }
 
 /** @type {Record<string, () => Promise<void>>} */
-const scenes = { views: pictureViews, many: pictureMany, demo: pictureDemo, first: pictureFirstVisit, chat: pictureChat };
+const scenes = { views: pictureViews, ugly: pictureUgly, demo: pictureDemo, first: pictureFirstVisit, chat: pictureChat };
 const chosen = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(scenes);
 if (!chosen.every((name) => name in scenes)) throw new Error(`the scenes are: ${Object.keys(scenes).join(', ')}`);
 
