@@ -77,6 +77,8 @@ func ntfyRequest(m message) request {
 	title, priority, tag := m.title, "default", "white_check_mark"
 	if m.trouble {
 		priority, tag = "high", "rotating_light"
+	} else if m.untracked {
+		tag = "warning"
 	}
 	// ntfy decodes RFC 2047 in headers, so a title that only looks encoded needs encoding too.
 	if strings.Contains(title, "=?") || strings.ContainsFunc(title, func(r rune) bool { return r > unicode.MaxASCII }) {

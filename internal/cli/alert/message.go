@@ -87,9 +87,10 @@ func (a *Alert) describe() string {
 
 // message is news for people.
 type message struct {
-	title   string
-	lines   []string
-	trouble bool // it has bad news
+	title     string
+	lines     []string
+	trouble   bool // an alert has begun
+	untracked bool // an alert has ended without a recovery
 }
 
 // topic is one sort of news, with its words for one subject and for several.
@@ -135,6 +136,7 @@ func composeMessage(alerts []*Alert, origin string) (m message) {
 		}
 		headlines = append(headlines, t.headline(matches))
 		m.trouble = m.trouble || !t.ends
+		m.untracked = m.untracked || t.ends && !matches[0].Recovered
 		for len(matches) > 0 {
 			n := 1
 			for n < len(matches) && matches[n].Service == matches[0].Service {
@@ -150,12 +152,16 @@ func composeMessage(alerts []*Alert, origin string) (m message) {
 // headline returns words such as "web-1 died" or "120 instances of web died".
 func (t *topic) headline(alerts []*Alert) string {
 	first := alerts[0]
-	if len(alerts) == 1 {
-		return strings.TrimSpace(cmp.Or(first.ID, first.Service) + " " + t.one)
-	}
-	services := map[string]bool{}
+	names, services := map[string]bool{}, map[string]bool{} // an instance can be both dead and critical
 	for _, a := range alerts {
-		services[a.Service] = true
+		names[cmp.Or(a.ID, a.Service)], services[a.Service] = true, true
+	}
+	switch {
+	case len(names) > 1:
+	case first.Kind == kindOverflow && t.ends:
+		return "the rest " + t.one
+	default:
+		return strings.TrimSpace(cmp.Or(first.ID, first.Service) + " " + t.one)
 	}
 	subject := "instances"
 	switch {
@@ -166,7 +172,7 @@ func (t *topic) headline(alerts []*Alert) string {
 	case first.Service != "":
 		subject += " of " + first.Service
 	}
-	return fmt.Sprintf("%d %s %s", len(alerts), subject, t.many)
+	return fmt.Sprintf("%d %s %s", len(names), subject, t.many)
 }
 
 // linesOf describes the alerts of one service.

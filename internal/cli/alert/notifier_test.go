@@ -166,7 +166,7 @@ func TestAlertmanagerKeepsAlertsUntilTheyEnd(t *testing.T) {
 		w.expectFiring(20*time.Minute, blind, died)
 		w.locked(func() { w.outage = nil })
 		w.register("web-2")
-		w.expectFiring(2 * soon)
+		w.expectFiring(w.Rules.Grace + soon)
 		w.checkContains(w.alerts[died].Annotations["outcome"], "web-2 has replaced web-1")
 
 		w.register("web-1") // shares its labels with the record that web-2 has inherited

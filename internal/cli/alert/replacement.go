@@ -1,9 +1,9 @@
 package alert
 
 import (
-	"cmp"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -13,16 +13,27 @@ import (
 var contenderID = regexp.MustCompile(`^(.+:)[^:]*-[a-z2-7]{10}$`)
 
 // poolOf names the instances that can replace each other: the contenders for a lock, or the members
-// of a service. It returns "" for an instance that only its own id brings back, such as one of
-// the unrelated jobs that ping under the service cron.
+// of a service whose ids begin with the same word. So web-x7k2p can replace web-9fq4z, but the job
+// report cannot replace the job backup. Words with a digit count as equal, because programs
+// generate them. It returns "" for an instance that only its own id brings back.
 func poolOf(id, service string, pinged bool) string {
 	if pinged {
 		return ""
 	}
-	if match := contenderID.FindStringSubmatch(id); match != nil && service == "" {
-		return match[1]
+	if service == "" {
+		if match := contenderID.FindStringSubmatch(id); match != nil {
+			return match[1]
+		}
+		return ""
 	}
-	return service
+	word := id
+	if end := strings.IndexAny(id, "-_.:"); end >= 0 {
+		word = id[:end]
+	}
+	if strings.ContainsAny(word, "0123456789") {
+		return service
+	}
+	return service + " " + word
 }
 
 // maxMoves is how many arrivals and departures a tracker remembers.
@@ -30,10 +41,19 @@ const maxMoves = 1000
 
 // move is an arrival that has replaced nobody, or a departure that was no death.
 type move struct {
+	kind     moveKind
 	pool, id string
 	at       wire.Time
-	departed bool
 }
+
+type moveKind int
+
+const (
+	starting moveKind = iota // it has registered, but has yet to pass its check
+	arrived
+	returned // it has departed before, so it is no newcomer, but the next run of another job
+	departed
+)
 
 func (t *tracker) addMove(m move) {
 	if len(t.moves) == maxMoves {
@@ -42,56 +62,90 @@ func (t *tracker) addMove(m move) {
 	t.moves = append(t.moves, m)
 }
 
-// dropArrival forgets the arrival of an id, and reports whether there was one.
-func (t *tracker) dropArrival(id string) bool {
-	before := len(t.moves)
-	t.moves = slices.DeleteFunc(t.moves, func(m move) bool { return m.id == id && !m.departed })
-	return len(t.moves) < before
+// dropArrival forgets the arrival of an id, and reports whether it was still starting.
+func (t *tracker) dropArrival(id string) (wasStarting bool) {
+	i := slices.IndexFunc(t.moves, func(m move) bool { return m.kind != departed && m.id == id })
+	if i < 0 {
+		return false
+	}
+	wasStarting = t.moves[i].kind == starting
+	t.moves = slices.Delete(t.moves, i, i+1)
+	return wasStarting
+}
+
+func (t *tracker) hasMove(k moveKind, id string) bool {
+	return slices.ContainsFunc(t.moves, func(m move) bool { return m.kind == k && m.id == id })
+}
+
+// death is a place in the queue of a pool.
+type death struct {
+	alert *Alert
+	count int // of the alert at this death
+}
+
+// isOver reports whether the instance is back, or has a later place in a queue.
+func (d death) isOver() bool { return d.alert.Phase != firing || d.alert.Count != d.count }
+
+func (t *tracker) queueDeath(a *Alert) {
+	if a.Pool != "" {
+		t.deaths[a.Pool] = append(t.deaths[a.Pool], death{a, a.Count})
+	}
+}
+
+func (t *tracker) pruneDeaths() {
+	for pool, queue := range t.deaths {
+		if t.deaths[pool] = slices.DeleteFunc(queue, death.isOver); len(t.deaths[pool]) == 0 {
+			delete(t.deaths, pool)
+		}
+	}
 }
 
 // oldestDeath returns the alert of the instance of a pool that has been dead longest, or nil.
-func (t *tracker) oldestDeath(pool string) (oldest *Alert) {
-	for _, a := range t.alerts {
-		if a.Pool == pool && a.Phase == firing &&
-			(oldest == nil || cmp.Or(cmp.Compare(a.DiedAt, oldest.DiedAt), cmp.Compare(a.Name, oldest.Name)) < 0) {
-			oldest = a
+func (t *tracker) oldestDeath(pool string) *Alert {
+	for _, d := range t.deaths[pool] {
+		if !d.isOver() {
+			return d.alert
 		}
+		t.deaths[pool] = t.deaths[pool][1:]
 	}
-	return oldest
+	return nil
 }
 
 // noteDeparture handles an end that raises no alert. The next arrival in the pool fills that
 // place first, so that the restart of a healthy instance does not pass for a replacement.
 func (t *tracker) noteDeparture(c *wire.Certificate) {
 	pool := poolOf(c.ID, c.Service, c.Pinged)
-	if pool == "" {
+	if pool == "" || t.dropArrival(c.ID) {
 		return
 	}
-	t.dropArrival(c.ID)
-	t.addMove(move{pool, c.ID, c.At, true})
+	t.addMove(move{departed, pool, c.ID, c.At})
 	if a := t.oldestDeath(pool); a != nil {
 		a.Vacated++
 		t.changed = true
 	}
 }
 
-// noteArrival handles the registration of an id that was not dead. An id that has left before is
-// no newcomer, but the next run of another job.
+// noteArrival handles the registration of an id that was not dead, and its first passed check.
 func (t *tracker) noteArrival(l *wire.Lease, now time.Time) {
-	pool := poolOf(l.ID, l.Service, l.Pinged)
-	if pool == "" {
+	m := move{arrived, poolOf(l.ID, l.Service, l.Pinged), l.ID, l.GrantedAt}
+	if m.pool == "" {
 		return
 	}
-	switch a := t.oldestDeath(pool); {
+	if t.hasMove(departed, l.ID) {
+		m.kind = returned
+	}
+	switch a := t.oldestDeath(m.pool); {
+	case l.Check != nil:
+		m.kind = starting
 	case a == nil:
 	case a.Vacated > 0:
 		a.Vacated--
 		t.changed = true
-	case !slices.ContainsFunc(t.moves, func(m move) bool { return m.departed && m.id == l.ID }):
+	case m.kind == arrived:
 		t.replace(a, l.ID, now)
 		return
 	}
-	t.addMove(move{pool, l.ID, l.GrantedAt, false})
+	t.addMove(m)
 }
 
 // findEarlyReplacement looks for an instance that arrived while the dead one was silent. A
@@ -103,22 +157,28 @@ func (t *tracker) findEarlyReplacement(a *Alert, c *wire.Certificate, now time.T
 	newcomer, surplus := "", 0
 	for _, m := range t.moves {
 		switch {
-		case m.pool != a.Pool || m.at <= c.LastRenewedAt:
-		case m.departed:
+		case m.at <= c.LastRenewedAt || m.pool != a.Pool:
+		case m.kind == departed:
 			surplus--
-		default:
+		case m.kind == returned:
+			surplus++
+		case m.kind == arrived:
 			newcomer, surplus = m.id, surplus+1
 		}
 	}
-	if surplus > 0 {
+	if surplus > 0 && newcomer != "" {
 		t.dropArrival(newcomer)
 		t.replace(a, newcomer, now)
 	}
 }
 
 // replace resolves a death, and passes its record on to the successor unless that has its own.
+// The alert stays open for the grace period, so a successor that soon dies is no recovery.
 func (t *tracker) replace(a *Alert, successor string, now time.Time) {
 	t.resolve(a.key, successor+" has replaced "+a.Name, true, now)
+	if proven := now.Add(t.Grace); a.Due.Before(proven) {
+		a.Due = proven
+	}
 	if next := (key{kindDied, successor}); t.alerts[next] == nil {
 		delete(t.alerts, a.key)
 		a.key, t.alerts[next] = next, a

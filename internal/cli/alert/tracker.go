@@ -1,6 +1,7 @@
 package alert
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -19,7 +20,8 @@ type Rules struct {
 	Owned bool
 	// Minimums has the least number of instances in the state alive, by service.
 	Minimums map[string]int
-	// Grace is how long a service may be below its minimum, and a new instance critical.
+	// Grace is how long a service may be below its minimum, a new instance may be critical, and
+	// a replacement must stay alive.
 	Grace time.Duration
 	// ForgetAfter is when the alert of a dead instance ends if nothing has come back.
 	ForgetAfter time.Duration
@@ -38,7 +40,8 @@ type tracker struct {
 	listedAt *uint64
 	listing  *listing // nil unless a snapshot is incomplete
 
-	moves []move // oldest first
+	moves  []move             // oldest first
+	deaths map[string][]death // by pool, oldest first
 }
 
 // listing is what the parts of a snapshot have shown so far.
@@ -49,6 +52,7 @@ type listing struct {
 
 func newTracker(rules Rules, saved State, minFiring time.Duration, now time.Time) *tracker {
 	t := &tracker{Rules: rules, book: book{alerts: map[key]*Alert{}, minFiring: minFiring}, position: saved.Revision}
+	t.deaths = map[string][]death{}
 	for _, a := range saved.Alerts {
 		if a == nil || !slices.Contains(kinds, a.Kind) {
 			continue
@@ -60,7 +64,15 @@ func newTracker(rules Rules, saved State, minFiring time.Duration, now time.Time
 			t.resolve(a.key, a.Name+" no longer has a minimum", false, now)
 		}
 	}
+	for _, a := range slices.SortedStableFunc(slices.Values(t.list()), func(x, y *Alert) int { return cmp.Compare(x.DiedAt, y.DiedAt) }) {
+		t.queueDeath(a)
+	}
 	return t
+}
+
+func (t *tracker) advance(now time.Time) {
+	t.book.advance(now)
+	t.pruneDeaths()
 }
 
 func (t *tracker) apply(c *clientsdk.Change, now time.Time) {
@@ -139,6 +151,9 @@ func (t *tracker) applyEvent(e *wire.Event, now time.Time) {
 		}
 		if e.Type == "registered" && t.covers(e.Lease.Owner) && !t.isDead(e.ID) {
 			t.noteArrival(e.Lease, now)
+		} else if e.Lease.Check == nil && t.hasMove(starting, e.ID) {
+			t.dropArrival(e.ID)
+			t.noteArrival(e.Lease, now)
 		}
 		t.noteLive(e.Lease, grace, now)
 	case c.Died() && t.covers(c.Owner) && (slices.Contains(t.On, string(kindDied)) || slices.Contains(t.On, c.Cause)):
@@ -184,17 +199,21 @@ func (t *tracker) noteDeath(c *wire.Certificate, now time.Time) {
 	if c.Pinged { // a weekly job cannot be back before its next run
 		a.Due = a.Due.Add(time.Duration(c.TTLMS) * time.Millisecond)
 	}
+	t.queueDeath(a)
 	t.findEarlyReplacement(a, c, now)
 }
 
 // raiseForInstance is raise, except that it counts the alerts for which the book has no capacity.
+// Each of those is news again, or else one mass death would hide all later ones for ForgetAfter.
 func (t *tracker) raiseForInstance(k key, service, text string, grace time.Duration, now time.Time) *Alert {
 	a := t.raise(k, service, k.Name, text, grace, now)
 	if a == nil {
 		rest := t.raise(key{Kind: kindOverflow}, "", "", "", 0, now)
 		rest.Count++
-		rest.Due = now.Add(t.ForgetAfter)
-		rest.Text = fmt.Sprintf("%d more deaths or critical checks are not listed, because the notifier tracks at most %d", rest.Count, maxAlerts)
+		rest.Due, rest.Told = now.Add(t.ForgetAfter), ""
+		t.noteNews(now)
+		rest.Text = fmt.Sprintf("%d more deaths or critical checks are not listed, because the notifier tracks at most %d. The latest: %s",
+			rest.Count, maxAlerts, text)
 	}
 	return a
 }

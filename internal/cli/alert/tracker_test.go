@@ -104,7 +104,7 @@ func TestAnotherInstanceReplacesADeadOne(t *testing.T) {
 		w.register("web-d") // the scheduler is faster than the TTL
 		time.Sleep(5 * time.Second)
 		w.end(expiry, "web-b", "web-c")
-		w.checkContains(w.expect(time.Minute, "2 instances of web died, web-b is back"), "web-d has replaced web-b")
+		w.checkContains(w.expect(time.Minute, "2 instances of web died", "web-b is back"), "web-d has replaced web-b")
 	})
 }
 
@@ -131,6 +131,7 @@ func TestCrashLoopsDoNotFlood(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, Slack, func(w *world) {
+				w.Rules.Grace = soon
 				w.start()
 				for i := range 30 {
 					w.put(lease(i))
@@ -249,5 +250,40 @@ func TestAlertsBeyondTheLimitAreCounted(t *testing.T) {
 	}
 	if len(tr.alerts) != 0 {
 		t.Errorf("%d alerts never end", len(tr.alerts))
+	}
+}
+
+func TestADeathBeyondTheLimitIsStillHeard(t *testing.T) {
+	inWorld(t, Ntfy, func(w *world) {
+		w.Rules.ForgetAfter = 15 * time.Second
+		ids := numbered("web-%d", maxAlerts+1)
+		w.register("db-1")
+		w.start()
+		w.end(crash, ids...)
+		w.expect(5*time.Second, "too many alerts to list, 10000 instances died [high]")
+		w.end(crash, "db-1")
+		w.checkContains(w.expect(5*time.Second, "too many alerts to list [high]"), "2 more", "db-1 (db) failed")
+		w.expect(20*time.Second, "10000 instances are no longer tracked [default]", "the rest is no longer tracked [default]")
+	})
+}
+
+func TestADeathAndACheckOfOneInstanceEndTogether(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.register("web-1")
+		w.start()
+		w.end(crash, "web-1")
+		w.put(critical("web-1", "starting"))
+		w.expect(time.Minute, "web-1 died", "web-1 is critical")
+		w.register("web-1")
+		w.expect(soon, "web-1 is back")
+	})
+}
+
+func TestOnlyARecoveryGetsACheckMark(t *testing.T) {
+	for recovered, want := range map[bool]string{true: "white_check_mark", false: "warning"} {
+		a := &Alert{key: key{kindDied, "web-1"}, ID: "web-1", Phase: ended, Told: firing, Outcome: "over", Recovered: recovered}
+		if got := ntfyRequest(composeMessage([]*Alert{a}, "")).header.Get("Tags"); got != want {
+			t.Errorf("the tag is %q, want %q", got, want)
+		}
 	}
 }

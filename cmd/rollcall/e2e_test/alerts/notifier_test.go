@@ -66,7 +66,7 @@ func TestWatchNotifiesAlertmanager(t *testing.T) {
 	watch := &localcluster.Process{Name: "watch", LogFile: filepath.Join(dir, "watch.log")}
 	startWatch := func() {
 		check(t, watch.Start(localcluster.Command(rollcall, "watch", "--addr", c.Nodes[0].HTTP, "--post", "http://"+alertmanager,
-			"--format", "alertmanager", "--label", "cluster=shop", "--state", filepath.Join(dir, "state"), "--group-wait", "6s")))
+			"--format", "alertmanager", "--label", "cluster=shop", "--state", filepath.Join(dir, "state"), "--group-wait", "6s", "--grace", "1s")))
 	}
 	startWatch()
 	t.Cleanup(watch.Kill)
@@ -87,7 +87,7 @@ func TestWatchNotifiesAlertmanager(t *testing.T) {
 			check(t, err)
 		}
 	}
-	register("old-", 3*time.Second)
+	register("web-old-", 3*time.Second)
 
 	const labels = " 120 map[alertname:RollcallInstanceDied cluster:shop namespace:default service:web severity:critical]"
 	expect("firing"+labels, 2*time.Minute)
@@ -95,6 +95,6 @@ func TestWatchNotifiesAlertmanager(t *testing.T) {
 	watch.Kill()
 	startWatch()
 	expect("", 30*time.Second) // includes a resend
-	register("new-", time.Hour)
+	register("web-new-", time.Hour)
 	expect("resolved"+labels, 2*time.Minute)
 }
