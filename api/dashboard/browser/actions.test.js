@@ -26,7 +26,7 @@ test('drain, undo and evict ask first, and never touch a newer lease', async (t)
   await tab.expectText('h1', /^pay-1 is draining/);
   await tab.button('Put back in service…').click();
   await tab.button('Put back').click();
-  await tab.expectText('.events', /^\S+ back in service \S+ began to drain/);
+  await tab.expectText('.events', /^[\d: -]+ back in service [\d: -]+ began to drain/);
 
   for (const verb of ['Drain', 'Evict']) {
     await tab.button(`${verb}…`).click();
@@ -62,7 +62,7 @@ test('a token has only the actions and matches of its role and bindings, and sig
   const [node] = await startCluster({ secured: true });
   const tab = await openTab(t, node);
   const { page } = tab;
-  tab.expectedFailures = /status of 401/;
+  tab.expectedFailures = /status of 40[13]/;
   for (const id of ['web-1', 'web-2']) await register(node, id);
   await node.request('PUT', '/v1/leases/web-3?ns=shop', { ttl_ms: 3_600_000 });
   /** @param {object} fields */
@@ -81,6 +81,17 @@ test('a token has only the actions and matches of its role and bindings, and sig
   await signIn({ role: 'reader', namespaces: ['default'] });
   assert.deepEqual(await listActions('web-1'), []);
   await tab.visit('#/search?q=web-', /^2 matches/);
+  const views = { 'service/web': /web-1, alive/, events: /web-2 web registered/, locks: /^No lock is in use/, namespaces: /^1 namespace/ };
+  for (const [route, words] of Object.entries(views)) {
+    await tab.visit(`#/${route}`, /./);
+    await tab.expectText('main', words);
+  }
+  for (const route of ['service', 'events', 'locks']) {
+    await tab.visit(`#/${route}?ns=shop`, /./);
+    await tab.expectText('.band', 'This token may not read this namespace.');
+    assert.doesNotMatch(await tab.expectText('main', 'The node says'), /web-|No lock|No event/);
+  }
+  await tab.visit('#/', /^2 alive$/);
 
   await tab.button('As reader').click();
   await signIn({ role: 'service', ids: ['web-1'] });

@@ -60,6 +60,13 @@ test('a typed time shows what died then and why, and a burst takes one row', asy
   await tab.expectText('[aria-label="In that minute"]', /^\S+ pay-3 pay left by itself \S+ \S+ pay-2 pay failed/);
   await tab.visit(`#/events?at=${localMinute(night + 5 * MINUTE_MS)}`, /^No death at/);
   await tab.expectText('.lead', `The nearest was at ${localMinute(night + MINUTE_MS)}:00`);
+
+  tab.expectedFailures = /status of 400/;
+  for (const query of ['type=constructor', 'cursor=__proto__', 'since=%2B275760-09-13T00:00:00Z']) {
+    await tab.visit('#/connect', /Connect/);
+    await tab.visit(`#/events?${query}`, /^Events$/);
+    await tab.expectText('.view-warning', /^The node says: .* Show the newest events$/);
+  }
 });
 
 test('a time is the most recent one, also when the clocks change', async (t) => {

@@ -8,7 +8,7 @@ test('the words change when the leader is killed, the quorum is lost, and it ret
   const nodes = await startCluster({ size: 3 });
   const [reader, second, third] = nodes;
   const tab = await openTab(t, ...nodes);
-  tab.expectedFailures = /status of 503/;
+  tab.expectedFailures = /status of (404|503)/;
   await register(reader, 'web-1');
   await tab.visit('#/cluster', /leads/);
   await eventually(async () => {
@@ -33,6 +33,20 @@ test('the words change when the leader is killed, the quorum is lost, and it ret
   await tab.expectText('.band', 'No quorum');
   await tab.expectText('h1', /^1 was alive$/);
   await tab.expectAccessible();
+  const stale = {
+    'service/web': /^web was healthy 1 was alive\..* web-1, was alive, not known since/,
+    'service/new': /^This page does not know new/,
+    'events?type=died': /No known deaths\.$/,
+    locks: /^No lock was in use/,
+    'search?q=web-': /web-1 id was alive/,
+    'search?q=new': /^No match for “new” is known/,
+  };
+  for (const [route, words] of Object.entries(stale)) {
+    await tab.visit(`#/${route}`, /./);
+    await tab.expectText('main', words);
+    await tab.expectText('.band', 'No quorum');
+  }
+  await tab.visit('#/', /^1 was alive$/);
 
   await second.start();
   await register(reader, 'web-2');
@@ -104,7 +118,9 @@ test('the buttons of the demo drain and kill a client, and kill and revive the l
   await notice.getByRole('button', { name: 'Kill' }).click();
   await tab.row('web-2', 'alive').click();
   await tab.expectText('.notice', 'web-2');
-  await notice.getByRole('button', { name: 'Drain', exact: true }).click();
+  await tab.expectText('.notice button', /^Copy sentence Drain… Evict… Freeze Kill Revive$/);
+  await tab.page.getByLabel('Client').selectOption('web-2');
+  await tab.button('Drain').click();
   await tab.row('web-2', 'draining').waitFor();
   await tab.expectAccessible();
   await tab.row('web-1', 'expired').waitFor();

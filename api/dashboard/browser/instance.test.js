@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { register, registerAndFallSilent } from './clients.js';
 import { openTab } from './fixture.js';
-import { findFreeAddress, startDev } from './nodes.js';
+import { eventually, findFreeAddress, runCommand, startDev } from './nodes.js';
 import { Tab } from './tab.js';
 
 test('an instance says once why it died, and keeps what it had registered', async (t) => {
@@ -18,7 +19,7 @@ test('an instance says once why it died, and keeps what it had registered', asyn
 
   await node.request('DELETE', `/v1/leases/gate-1?epoch=${epoch}&failed=true&reason=${encodeURIComponent('exit code 7\u202E!')}`);
   await tab.expectText('h1', /^gate-1 has failed/);
-  await tab.expectText('.sentence', /^gate-1 failed at \S+: “exit code 7‹U\+202E›!”\.$/);
+  await tab.expectText('.sentence', /^gate-1 failed at \S+( on \S+)?: “exit code 7‹U\+202E›!”\.$/);
   await tab.expectText('.events', 'failed');
   const shown = await tab.expectText('main', 'Tags eu');
   assert.equal(shown.match(/exit code 7/g)?.length, 1);
@@ -50,6 +51,35 @@ test('an instance says once why it died, and keeps what it had registered', asyn
   await put('check/update/service:db-1', { Status: 'critical', Output: 'disk is full' });
   await tab.visit('#/lease/db-1', /^db-1 is critical/);
   await tab.expectText('.lease-head', /check is critical.* disk is full Evict…$/);
+});
+
+test('a stall of the leader and a leave are explained as by rollcall why', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  const { epoch } = await register(node, 'left-1');
+  for (const seq of [1, 4]) await node.request('POST', '/v1/leases/left-1/heartbeat', { epoch, seq });
+  await node.request('DELETE', `/v1/leases/left-1?epoch=${epoch}`);
+  await tab.visit('#/lease/left-1', /^left-1 has left/);
+  await tab.expectText('.sentence', /^left-1 left by itself at/);
+  await tab.expectText('.facts', /with seq 4 .* Left out 2 heartbeats/);
+
+  // On a busy machine the lease may expire before the node is stopped.
+  await eventually(async () => {
+    await register(node, 'stalled-1', { ttl_ms: 1000 });
+    node.process?.kill('SIGSTOP');
+    await sleep(1200); // the stall of the leader
+    node.process?.kill('SIGCONT');
+    const certificate = await eventually(async () => (await node.request('GET', '/v1/leases/stalled-1')).certificate ?? assert.fail('not expired'));
+    assert.ok(certificate.judge_stall_ms);
+  });
+  await tab.visit('#/lease/stalled-1', /^stalled-1 went silent/);
+  const stall = /dev itself had not run for another (.+), which was not counted against stalled-1/;
+  const [, shown] = stall.exec(await tab.expectText('.gone-head .sentence', stall)) ?? [];
+  const why = await runCommand('why', 'stalled-1', `--addr=${node.url}`);
+  const [, printed] = /had stalled for (.+), which/.exec(why) ?? [];
+  // From 10 s on, the command rounds more than the page.
+  if (!/^\d\d(\.\d)? s$/.test(shown)) assert.equal(printed, shown.replace(' ', ''), why);
+  await tab.expectText('.gone-head .certificate-figure', `stalled ${shown} in all`);
 });
 
 test('right-to-left text keeps its place in a sentence', async (t) => {

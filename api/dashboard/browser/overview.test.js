@@ -88,7 +88,7 @@ test('the keyboard reaches lines, deaths and an instance', async (t) => {
   await keyboard.press('c');
   await eventually(async () => {
     const copied = await tab.page.evaluate(() => navigator.clipboard.readText());
-    assert.equal(copied.replace(/ UTC\S* on [\d-]+/, '').replace(/\s/g, ' '), sentence);
+    assert.equal(copied.replace(/ UTC\S* on [\d-]+/, '').replace(/\s/g, ' '), sentence.replace(/ on [\d-]{10}/, ''));
   });
   await tab.expectAccessible();
 

@@ -41,6 +41,9 @@ test('a service shows its availability, its outages, and its instances by state,
   await tab.visit('#/', /recovered/);
   await link('pay').first().click();
   await tab.expectText('.availability', /Available 90\.\d\d % of the 10 h.* Down .* 1 h none alive, 1 death/);
+  const [loss, strip] = await Promise.all(['.strip-loss', '.strip'].map((selector) => page.locator(selector).boundingBox()));
+  const drawnMinutes = (24 * 60 * (loss?.width ?? 0)) / ((strip?.width ?? 0) - 16); // without the ring
+  assert.ok(Math.abs(drawnMinutes - 60) < 3, `the outage of an hour is drawn ${drawnMinutes} minutes wide`);
   await tab.expectText('.instances [aria-current]', 'current 53'); // The dead one is replaced.
   await link('Next').click();
   await eventually(async () => assert.deepEqual(await rowIds(tab), ['pay-51', 'pay-52', 'pay-53']));
@@ -77,7 +80,8 @@ test('a service shows its availability, its outages, and its instances by state,
 
   await tab.visit('#/service/blip', /^blip /);
   await page.route('**/v1/instances?*', (route) => route.fulfill({ status: 502, body: 'Bad Gateway' }));
-  await tab.expectText('.view-warning', /not been updated since .* status 502/);
+  await tab.expectText('.band', /sends no news of this service .*status 502/);
+  await tab.expectText('h1', /^blip had recovered$/);
 });
 
 test('children unfold under their parent, also from another service and after its death', async (t) => {
@@ -158,4 +162,6 @@ test('a lock shows its holder, its queue in order, and a blocked slot', async (t
   await tab.expectText('main', /cron:eu is blocked .* A slot is blocked for another .* Its holder west was evicted/);
   await tab.expectAccessible();
   await tab.visit('#/locks/unused', /^unused is free$/);
+  await tab.visit('#/locks/--addr=elsewhere', /is free$/);
+  assert.equal(await tab.page.locator('.snippet').count(), 0, 'a link has put a flag into a command');
 });

@@ -51,6 +51,21 @@ test('the dead do not stay alive behind a summary that fails or never comes', as
   await tab.expectText('h1', /^web was down$/);
 });
 
+test('no view passes for current when a proxy refuses its own request', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  tab.expectedFailures = /status of 404/;
+  await register(node, 'web-1');
+  await tab.page.route(/v1\/(availability|leases|events|locks|namespaces|search)/, (route) => route.fulfill({ status: 404, body: 'Not Found' }));
+  const views = { 'service/web': /^web$/, 'lease/web-1': /^web-1$/, events: /^Events$/, locks: /^Locks$/, namespaces: /^Namespaces$/, 'search?q=web': /^Looking/ };
+  for (const [route, headline] of Object.entries(views)) {
+    await tab.visit(`#/${route}`, headline);
+    await tab.expectText('.band', /sends no .* status 404/);
+    await tab.expectText('h1', headline);
+    assert.match(await tab.page.title(), /^Not up to date/);
+  }
+});
+
 test('a tab that is shown again does not wait for a time-out to doubt its view', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);

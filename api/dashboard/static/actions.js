@@ -4,7 +4,7 @@ import { asApiError, request } from './api.js';
 import { errorSentence } from './parts.js';
 import { may, store } from './store.js';
 import { announce, html, nothing, redrawAndFocus, render } from './ui.js';
-import { formatDuration } from './words.js';
+import { formatDuration, isLive } from './words.js';
 
 /** @import { ApiError } from './api.js' */
 /** @import { Lease } from './wire.js' */
@@ -29,7 +29,7 @@ export function leaseActions(instance) {
   const actions = [];
   if (mayDrain && state === 'alive') actions.push('drain');
   if (mayDrain && state === 'draining') actions.push('undo');
-  if (may('lease:evict', id) && ['alive', 'draining', 'critical', 'held'].includes(state)) actions.push('evict');
+  if (may('lease:evict', id) && isLive(instance)) actions.push('evict');
   if (actions.length === 0) return nothing;
   return html`<div class="actions lease-actions">${actions.map((action) => html`
     <button type="button" aria-haspopup="dialog" @click=${() => new Confirmation(action, instance).open()}>${ACTIONS[action].button}</button>`)}
@@ -100,11 +100,13 @@ class Confirmation {
     const { id, epoch } = this.target;
     /** @type {Lease} */
     const lease = await request(this.path, { query: { ns: this.ns, consistency: 'linearizable' }, signal: this.lifetime.signal });
-    if (lease.epoch === epoch && !lease.certificate) return lease;
+    let change = '';
+    if (lease.certificate) change = `the lease of ${id} has already ended`;
+    else if (lease.epoch !== epoch) change = `${id} has registered again, with epoch ${lease.epoch} instead of ${epoch}. Look at the new lease first`;
+    else if (lease.check && this.action === 'undo') change = `the check of ${id} has become critical`;
+    else return lease;
     this.obsolete = true;
-    this.problem = lease.certificate
-      ? `Nothing was changed: the lease of ${id} has already ended.`
-      : `Nothing was changed: ${id} has registered again, with epoch ${lease.epoch} instead of ${epoch}. Look at the new lease first.`;
+    this.problem = `Nothing was changed: ${change}.`;
     return null;
   }
 

@@ -37,6 +37,8 @@ export class ApiError extends Error {
     this.code = problem.code ?? '';
     this.problem = problem;
     this.nodeId = nodeId;
+    /** A proxy's 404 has no code, and says nothing about what the node knows. */
+    this.notFound = status === 404 && this.code !== '';
   }
 }
 

@@ -30,7 +30,7 @@ const REPORTS = {
     ],
   }),
   behind: reportBehind,
-  'no-summary': reportNoSummary,
+  'old-view': reportOldView,
 };
 
 /** @type {string | null} */
@@ -53,13 +53,13 @@ export function troubleBand() {
 }
 
 /** @returns {Report} */
-function reportNoSummary() {
-  const { readAt = 0, error = null } = store.summary ?? {};
+function reportOldView() {
+  const { what = '', readAt = 0, error = null } = store.view ?? {};
   return {
-    headline: `${nodeName()} sends no summary of the services${readAt ? ` since ${formatTime(readAt)}` : ''}. Trying again.`,
+    headline: `${nodeName()} sends no ${what}${readAt ? ` since ${formatTime(readAt)}` : ''}. Trying again.`,
     notes: [
       ['Services may be down.', error?.status ? `The last request failed: ${error.message}.` : 'The last request got no response.'],
-      ['Open the address of another node.', html`A proxy must pass <code>/v1/overview</code> and <code>/v1/instances</code>. ${doctor}`],
+      ['Open the address of another node.', html`A proxy must pass all routes that the dashboard reads. ${doctor}`],
     ],
   };
 }

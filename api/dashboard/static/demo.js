@@ -102,7 +102,7 @@ export function demoClientButtons(id) {
   const client = demo.value?.clients.find((candidate) => candidate.id === id);
   if (!client || store.ns !== 'default') return nothing;
   if (opened.id !== id) opened = { id, group: new ControlGroup() };
-  const controls = clientControls(client);
+  const controls = clientControls(client).filter(({ label }) => label !== 'Drain'); // The notice has its own.
   return html`<div class="demo-client">
     <div class="demo-buttons" role="group" aria-label="Demo">${opened.group.buttons(controls)}</div>
     ${opened.group.sentence(controls, clientInvitation(client))}

@@ -3,13 +3,13 @@
 import { now, request } from './api.js';
 import { burstKind, foldBursts } from './events-bursts.js';
 import { formatDay } from './events-time.js';
-import { VERBS, endCause, eventKind, eventWords } from './events-words.js';
-import { addressOf } from './notice.js';
+import { VERBS, eventKind, eventWords } from './events-words.js';
 import { stateIcon } from './parts.js';
 import { href } from './router.js';
 import { fitIds } from './rows.js';
+import { hostAndPort } from './snippets.js';
 import { contentWidth, html, nothing, redraw } from './ui.js';
-import { formatCount, formatNumber, formatTime, joinWords, startOfDay, zoneName } from './words.js';
+import { endCause, formatCount, formatNumber, formatTime, joinWords, startOfDay, zoneName } from './words.js';
 
 /** @import { Query } from './api.js' */
 /** @import { Events } from './browse.js' */
@@ -150,6 +150,6 @@ function eventRow(event, labels) {
     <a class="event-id" href=${href('lease', id)} title=${id} aria-label=${id}>${labels.get(id)}</a>
     <span class="event-service">${service ? html`<a href=${href('service', service)}>${service}</a>` : nothing}</span>
     <span class="event-words">${eventWords(event)}</span>
-    <code class="event-address">${addressOf(event.lease ?? event.certificate ?? {})}</code>
+    <code class="event-address">${hostAndPort(event.lease ?? event.certificate ?? {})}</code>
   </li>`;
 }

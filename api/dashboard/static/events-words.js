@@ -1,7 +1,7 @@
 // Events in the few words that fit into a row. The page of a lease has the whole explanation.
 
 import { html } from './ui.js';
-import { endOf, formatDuration, isDeath, quote, shortHoldReason } from './words.js';
+import { endOf, formatDuration, isDeath, quote, shortHoldReason, stateName } from './words.js';
 
 /** @import { Certificate, LeaseEvent } from './wire.js' */
 
@@ -18,7 +18,7 @@ export function eventKind({ type, certificate, lease }) {
 }
 
 /**
- * What follows an id, for each kind of event.
+ * What follows an id, for each kind of event that is no death.
  * @type {Record<string, string>}
  */
 export const VERBS = {
@@ -29,20 +29,8 @@ export const VERBS = {
   held: 'held past the TTL',
   released: 'heard again',
   left: 'left',
-  failed: 'failed',
-  expired: 'fell silent',
-  evicted: 'evicted',
   replaced: 'registered anew',
 };
-
-/**
- * Returns the cause of an end, without the figures that differ from one lease to the next.
- * @param {Certificate} certificate
- */
-export function endCause({ cause, failed, reason, with_parent: withParent }) {
-  if (withParent) return 'ended with a parent';
-  return failed ? `failed${reason ? `: ${quote(reason)}` : ''}` : (VERBS[cause] ?? cause);
-}
 
 /** @param {Certificate} certificate */
 function endWords(certificate) {
@@ -52,8 +40,8 @@ function endWords(certificate) {
   if (failed) return html`<b class="end">failed</b>${reason ? `: ${quote(reason)}` : ', and gave no reason'}`;
   if (cause === 'evicted') return html`<b class="end">was evicted</b> ${tokenId ? `with token ${tokenId}` : 'by an operator'}`;
   if (cause !== 'expired') return html`<b>${VERBS[cause] ?? cause}</b>${cause === 'left' ? ' by itself' : ''}`;
-  const silence = pinged ? 'no ping for' : seq ? 'no heartbeat for' : 'never renewed in';
-  return html`<b class="end">fell silent</b>: ${silence} ${formatDuration(certificate.last_renewal_age_ms)}, with a TTL of ${formatDuration(certificate.ttl_ms)}`;
+  const silence = pinged ? 'none for' : seq ? 'no heartbeat for' : 'never renewed in';
+  return html`<b class="end">${stateName(cause, pinged)}</b>: ${silence} ${formatDuration(certificate.last_renewal_age_ms)}, with a TTL of ${formatDuration(certificate.ttl_ms)}`;
 }
 
 /** @param {LeaseEvent} event */

@@ -8,7 +8,8 @@ import { NO_SERVICE } from './events-words.js';
 import { pageLink } from './paging.js';
 import { Reading, errorSentence, refusalOf, viewHead } from './parts.js';
 import { href, withParams } from './router.js';
-import { pollPage } from './service-poll.js';
+import { currentTrouble } from './store.js';
+import { pollView } from './sync.js';
 import { html, nothing, redraw, redrawAndFocus } from './ui.js';
 import { MINUTE_MS, formatCount, formatDate, formatMinute, formatMoment, formatNumber, zoneName } from './words.js';
 
@@ -28,8 +29,8 @@ const iso = (time) => new Date(time).toISOString();
  */
 export function openEvents(route, signal) {
   const view = new EventsView(route, signal);
-  const warning = pollPage(signal, (turn) => view.read(turn));
-  return () => view.render(warning());
+  pollView(signal, 'events', (turn) => view.read(turn));
+  return () => view.render();
 }
 
 class EventsView {
@@ -48,7 +49,7 @@ class EventsView {
     this.signal = signal;
     this.at = parseMinute(params.get('at') ?? '', now());
     if (!this.at) this.badTime = params.get('at') ?? '';
-    this.type = params.get('type') ?? (this.at ? 'died' : 'all');
+    this.type = params.get('type') || (this.at ? 'died' : 'all');
     this.service = params.get('service') ?? '';
     // An empty service has a meaning, and request would leave it out of the query.
     this.path = this.service === NO_SERVICE ? 'v1/events?service=' : 'v1/events';
@@ -62,7 +63,7 @@ class EventsView {
     const { value, error } = this.lists;
     if (value) return refusalOf(this.#readNews(value, signal));
     if (error?.status !== 400) await this.lists.update(this.#readLists(signal));
-    return this.lists.error;
+    return this.lists.failure;
   }
 
   /**
@@ -109,13 +110,12 @@ class EventsView {
     scrollTo(0, 0);
   }
 
-  /** @param {unknown} warning */
-  render(warning) {
+  render() {
     const { value: lists, error } = this.lists;
     return html`<div class="events-page">
       ${viewHead(this.#headline(), this.#lead())} ${this.#filters()}
       <div class="event-news">${this.#newsButton()}</div>
-      ${error ? html`<p class="view-warning end">${errorSentence(error)} <a href=${href('events')}>Show the newest events</a></p>` : warning}
+      ${error ? html`<p class="view-warning end">${errorSentence(error)} <a href=${href('events')}>Show the newest events</a></p>` : nothing}
       ${lists ? this.#body(lists) : error ? nothing : html`<p class="list-empty soft">Loading…</p>`}
     </div>`;
   }
@@ -129,7 +129,7 @@ class EventsView {
     const minute = this.lists.value?.minute;
     if (!minute) return `${this.type === 'died' ? 'Deaths' : 'Events'}${where}`;
     const count = minute.events.length;
-    const none = this.#isKept(this.at) ? `No ${this.#noun}` : `No kept ${this.#noun}`;
+    const none = `No ${currentTrouble() ? 'known ' : this.#isKept(this.at) ? '' : 'kept '}${this.#noun}`;
     return `${count ? `${minute.nextCursor ? 'Over ' : ''}${formatCount(count, this.#noun)}` : none}${where} at ${formatMinute(this.at)}`;
   }
 
@@ -144,6 +144,7 @@ class EventsView {
     if (this.at) return html`${formatDay(this.at, now())}, ${zoneName(this.at)}. ${this.#nearest()} ${newest}`;
     const [since, until] = [this.range.since, this.range.until].map((time) => Date.parse(time ?? ''));
     if (!since && !until) return this.cursor ? html`An older page. ${newest}` : 'The newest first. Enter a time, such as 03:10, to see what died then.';
+    if (!this.lists.value) return newest; // The node has not accepted the times yet.
     return html`${since ? `From ${formatMoment(since, now())} to` : 'Until'} ${until ? `${formatMoment(until, now())} ${zoneName(until)}` : 'now'}. ${newest}`;
   }
 
@@ -200,7 +201,7 @@ class EventsView {
 
   /** @param {Lists} lists */
   #body({ main, minute, after }) {
-    const none = html`<p class="list-empty soft">No ${this.#noun}s.</p>`;
+    const none = html`<p class="list-empty soft">No ${currentTrouble() ? 'known ' : ''}${this.#noun}s.</p>`;
     if (!minute || !after) return html`${main.events.length ? main.render() : none}${this.#foot(main)}`;
     /** @type {(list: EventList, since: number, length: number) => unknown} */
     const rest = (list, since, length) => list.nextCursor

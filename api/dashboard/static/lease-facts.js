@@ -21,7 +21,7 @@ import { formatCount, formatDuration, formatMoment, formatNumber } from './words
  */
 export function leaseFacts(lease, { current, intervals, lock, mailbox }) {
   const { certificate, service } = lease;
-  const { address = '', port = 0, tags, meta, owner, parent } = certificate ?? lease;
+  const { address, port, tags, meta, owner, parent } = certificate ?? lease;
   const entries = Object.entries(meta ?? {});
   return html`<dl class="facts">
       ${fact('Address', hostAndPort({ address, port }))}

@@ -6,12 +6,13 @@ import { chooseDemoClient } from './demo.js';
 import { checkOutput, leaseFacts } from './lease-facts.js';
 import { certificateDetails, eventList, lifeLength, livesLine, livesOf } from './lives.js';
 import { pageLinks, pageOffset } from './paging.js';
-import { Reading, addSample, errorSentence, outdatedNote, stateShape, viewHead, waitingView } from './parts.js';
+import { Reading, addSample, errorSentence, stateShape, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
 import { axis, instanceLines } from './rows.js';
 import { lookupSnippets } from './snippets.js';
 import { spanPicker, spanStart, spanWords } from './span.js';
 import { may, unknownSince } from './store.js';
+import { pollView } from './sync.js';
 import { html, nothing, redraw, reducedMotion, svg } from './ui.js';
 import { endOf, formatCount, formatDuration, formatMoment, isDeath, joinWords, shortHoldReason, stateOfLease } from './words.js';
 
@@ -37,7 +38,7 @@ const UNKNOWN_RETRY_MS = 3000;
 export function openLease(route, signal) {
   const view = new LeaseView(route, signal);
   chooseDemoClient(route.id);
-  poll(signal, 1000, () => view.readLease());
+  pollView(signal, 'news of this instance', () => view.readLease().then(() => view.lease.failure), 1000);
   poll(signal, 2000, () => view.readRelated());
   return () => view.render();
 }
@@ -60,7 +61,6 @@ class LeaseView {
   listed = EVENTS_PER_STEP;
   /** The lease's revision when the history was read. Renewals do not change it. */
   historyRevision = 0;
-  readAt = 0;
   retryAt = 0;
 
   /**
@@ -80,9 +80,8 @@ class LeaseView {
     const path = `v1/leases/${encodeURIComponent(this.id)}`;
     const before = this.lease.value;
     const lease = await this.lease.update(request(path, { query: { ns }, signal }));
-    if ([400, 404].includes(this.lease.error?.status ?? 0)) this.retryAt = now() + UNKNOWN_RETRY_MS;
+    if (this.lease.error && !this.lease.failure) this.retryAt = now() + UNKNOWN_RETRY_MS;
     if (!lease) return;
-    this.readAt = now();
     if (!before) this.readRelated();
     if (before?.epoch !== lease.epoch) this.intervals = [];
     else if (lease.renewals > before.renewals) {
@@ -109,11 +108,11 @@ class LeaseView {
 
   render() {
     const { route, lease: { value: lease, error } } = this;
-    if (error?.status === 404) return notFoundView(this.id, this.ns);
+    if (error?.notFound) return notFoundView(this.id, this.ns);
     if (!lease) return waitingView(this.id, error);
     const { certificate, service } = lease;
     const lives = livesOf(this.history.value?.events ?? [], lease);
-    const unknownFrom = unknownSince() ?? (error ? this.readAt : null);
+    const unknownFrom = unknownSince();
     const current = unknownFrom === null;
     const left = Math.max(0, Math.min(1, lease.expires_in_ms / lease.ttl_ms));
     const state = current ? shownState(lease, left) : 'unknown';
@@ -121,7 +120,7 @@ class LeaseView {
     const keptSince = truncated ? Infinity : Date.parse(this.children.value?.window.kept_since ?? '') || 0;
     const flaps = flapSentences(lives, route, certificate ? 'Before that it' : 'It');
     return html`<p class="crumbs soft"><a href=${href('alive')}>Alive</a> / <a href=${href('service', service)}>${service || 'no service'}</a></p>
-      ${certificate ? goneHead(certificate, lives, current, flaps) : livingHead(lease, state, left, flaps)} ${outdatedNote(error)}
+      ${certificate ? goneHead(certificate, lives, current, flaps) : livingHead(lease, state, left, flaps)}
       <div class="lease-lives">
         ${spanPicker(route)} ${livesLine(lives, route, { state: certificate ? null : state, left, unknownFrom, keptSince })}
       </div>

@@ -19,7 +19,7 @@ import { HOUR_MS, MINUTE_MS, formatMinute, zoneOffsetMs } from './words.js';
  */
 
 /** An arc drains in this many steps. */
-export const ARC_STEPS = 25;
+const ARC_STEPS = 25;
 
 const RING_RADIUS = 6.2;
 const RING_WIDTH = 15;
@@ -30,7 +30,7 @@ const TICK_MINUTES = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720];
  * Returns the step, from 1 to ARC_STEPS, that shows a part of a ring.
  * @param {number} part
  */
-export function arcStep(part) {
+function arcStep(part) {
   const shown = reducedMotion() ? Math.max(1, Math.ceil(part * 4)) / 4 : part;
   return Math.max(1, Math.round(shown * ARC_STEPS));
 }

@@ -1,13 +1,12 @@
 // The locks of a namespace: who holds each, and who waits for it.
 
 import { now, request } from './api.js';
-import { addressOf } from './notice.js';
 import { pageLink } from './paging.js';
 import { Reading, stateIcon, viewHead, waitingView } from './parts.js';
 import { href, withParams } from './router.js';
-import { pollPage } from './service-poll.js';
-import { credentialsNote, rollcallCommand, shellQuote, snippet } from './snippets.js';
+import { credentialsNote, hostAndPort, rollcallCommand, shellQuote, snippet } from './snippets.js';
 import { currentTrouble, shownState } from './store.js';
+import { pollView } from './sync.js';
 import { html, nothing } from './ui.js';
 import { formatCount, formatDuration, formatMoment, formatNumber, zoneName } from './words.js';
 
@@ -30,12 +29,12 @@ export function openLocks(route, signal) {
   const reading = new Reading();
   const path = id ? `v1/locks/${encodeURIComponent(id)}` : 'v1/locks';
   const query = id ? { ns, limit: MAX_WAITERS } : { ns, limit: PAGE_SIZE, cursor: params.get('cursor') };
-  const warning = pollPage(signal, (turn) => reading.update(request(path, { query, signal: turn })).then(() => reading.error));
+  pollView(signal, 'news of the locks', (turn) => reading.update(request(path, { query, signal: turn })).then(() => reading.failure));
   return () => {
     const { value, error } = reading;
     const all = id || (params.has('cursor') && !value) ? html`<p class="crumbs"><a href=${href('locks')}>All locks</a></p>` : nothing;
     if (!value) return [all, waitingView(id || 'Locks', error)];
-    return html`<div class="locks-page">${all}${warning()}${id ? lockView(value) : listView(value, params.has('cursor'))}</div>`;
+    return html`<div class="locks-page">${all}${id ? lockView(value) : listView(value, params.has('cursor'))}</div>`;
   };
 }
 
@@ -48,8 +47,12 @@ const contenderLink = (id, name = '') => html`<a href=${href('lease', id)} title
 /** @param {string} time */
 const age = (time) => formatDuration(Math.max(1, Math.floor((now() - Date.parse(time)) / 1000)) * 1000);
 
+/** @param {number} count */
+const waitWords = (count) => `${count ? formatCount(count, 'contender') : 'Nobody'} ${currentTrouble() ? 'waited' : count > 1 ? 'wait' : 'waits'}`;
+
 /** @param {string} name */
 function takeSnippet(name) {
+  if (name.startsWith('-')) return nothing; // The command would take it for a flag.
   const command = rollcallCommand(`lock ${shellQuote(name)} -- sleep 60`);
   return html`<div class="snippets">${snippet('Take a lock', 'The command waits for the lock, and runs while it is held.', command, 'primary')}</div>
     ${credentialsNote()}`;
@@ -63,9 +66,10 @@ function listView({ locks, next_cursor: cursor }, later) {
   const tense = currentTrouble() ? 'was' : 'is';
   if (!locks.length && !later) return [viewHead(`No lock ${tense} in use`, 'A lock is listed while somebody holds it or waits for it.'), takeSnippet('scheduler')];
   const paged = later || cursor;
+  const past = currentTrouble() ? (locks.length === 1 ? ' was' : ' were') : '';
   const waiting = locks.reduce((sum, lock) => sum + lock.waiting, 0);
-  const lead = paged ? 'By name.' : waiting ? `${formatCount(waiting, 'contender waits', 'contenders wait')}.` : 'Nobody waits.';
-  return html`${viewHead(paged ? 'Locks in use' : `${formatCount(locks.length, 'lock')} in use`, `${lead} A name leads to the addresses and the queue.`)}
+  const lead = paged ? 'By name.' : `${waitWords(waiting)}.`;
+  return html`${viewHead(paged ? 'Locks in use' : `${formatCount(locks.length, 'lock')}${past} in use`, `${lead} A name leads to the addresses and the queue.`)}
     <table class="lock-table" aria-label="Locks">
       <thead><tr><th scope="col">Lock</th><th scope="col">Held by</th><th scope="col">Waiting</th></tr></thead>
       <tbody>${locks.map(summaryRow)}</tbody>
@@ -91,10 +95,9 @@ function summaryRow({ name, holders, waiting, blocked }) {
 /** @param {Lock} lock */
 function lockView({ name, holders, waiters, waiting, blocked }) {
   const tense = currentTrouble() ? 'was' : 'is';
-  if (!holders.length && !waiting && !blocked.length) return [viewHead(`${name} ${tense} free`, 'Nobody holds it or waits for it.'), takeSnippet(name)];
+  if (!holders.length && !waiting && !blocked.length) return [viewHead(`${name} ${tense} free`, `${waitWords(0)} for it.`), takeSnippet(name)];
   const by = holders.length === 1 ? holders[0].id.slice(name.length + 1) : formatNumber(holders.length);
-  return html`${viewHead(`${name} ${tense} ${holders.length ? `held by ${by}` : 'blocked'}`,
-      waiting ? `${formatCount(waiting, 'contender waits', 'contenders wait')} for it.` : 'Nobody waits for it.')}
+  return html`${viewHead(`${name} ${tense} ${holders.length ? `held by ${by}` : 'blocked'}`, `${waitWords(waiting)} for it.`)}
     ${blocked.map(({ id, ends_in_ms: endsInMs }) => html`<p class="view-warning">
       <b class="held">A slot is blocked for another ${formatDuration(endsInMs)}.</b>
       Its holder ${contenderLink(id, name)} was evicted or replaced, and may still be running until then.
@@ -120,7 +123,7 @@ function contenders(title, leases, name, numbered) {
       ${shownState(lease) === 'alive' ? nothing : html`<span class="soft">${shownState(lease)}</span>`}
     </th>
     <td>asked at ${formatMoment(lease.granted_at, now())}<span class="soft">, ${age(lease.granted_at)} ago</span></td>
-    <td><code>${addressOf(lease)}</code></td>
+    <td><code>${hostAndPort(lease)}</code></td>
     <td>${Object.entries(lease.meta ?? {}).map(([key, value]) => html`<code class="lease-tag">${key}=${value}</code> `)}</td>
   </tr>`;
   return html`<h2>${title}</h2>

@@ -15,7 +15,7 @@ import { DEFAULT_NAMESPACE, currentRoute, href } from './router.js';
 import { openSearch } from './search.js';
 import { openService } from './service.js';
 import { foldTools, pageHeader, unfoldTools } from './shell.js';
-import { showPrompt, store } from './store.js';
+import { currentTrouble, showPrompt, store } from './store.js';
 import { startSync, stopSync } from './sync.js';
 import { showTitle } from './title.js';
 import { explainRefusal, tokenPrompt } from './token.js';
@@ -48,8 +48,10 @@ let opened = null;
 function page() {
   showTitle();
   if (store.prompt) return html`${pageHeader(route)}<main tabindex="-1">${tokenPrompt(useToken)}</main>`;
+  // Until the node has said how old its view is, nothing can be called the present.
+  const view = store.currentAt || currentTrouble() ? opened?.view() : null;
   return html`${pageHeader(route)}${troubleBand()}
-    <main tabindex="-1">${opened?.demo?.()}${opened?.view() ?? html`<h1 class="soft">Asking the node…</h1>`}</main>`;
+    <main tabindex="-1">${opened?.demo?.()}${view ?? html`<h1 class="soft">Asking the node…</h1>`}</main>`;
 }
 
 function closeView() {

@@ -1,11 +1,12 @@
 // The list of the namespaces that the token may read, those with trouble first.
 
-import { poll, request } from './api.js';
+import { request } from './api.js';
 import { pageLinks, pageOffset } from './paging.js';
-import { Reading, outdatedNote, stateIcon, viewHead, waitingView } from './parts.js';
+import { Reading, stateIcon, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
 import { currentTrouble } from './store.js';
 import { liveTotal } from './summary.js';
+import { pollView } from './sync.js';
 import { html, nothing, repeat } from './ui.js';
 import { countWords, formatCount } from './words.js';
 
@@ -21,12 +22,12 @@ export function openNamespaces(route, signal) {
   /** @type {Reading<Namespaces>} */
   const list = new Reading();
   const query = { ns: route.ns, offset: pageOffset(route, PAGE_SIZE), limit: PAGE_SIZE };
-  poll(signal, 2000, (turn) => list.update(request('v1/namespaces', { query, signal: turn })));
+  pollView(signal, 'list of namespaces', (turn) => list.update(request('v1/namespaces', { query, signal: turn })).then(() => list.failure));
   return () => {
     if (!list.value) return [waitingView('Namespaces', list.error), nameForm()];
     const { namespaces, total } = list.value;
-    if (!total) return [viewHead('No namespace has a lease', 'A namespace begins with its first lease.'), nameForm()];
-    return html`${viewHead(formatCount(total, 'namespace'), 'Namespaces with a service that is down or degraded come first.')}${outdatedNote(list.error)}
+    if (!total) return [viewHead(`No namespace ${currentTrouble() ? 'had' : 'has'} a lease`, 'A namespace begins with its first lease.'), nameForm()];
+    return html`${viewHead(formatCount(total, 'namespace'), 'Namespaces with a service that is down or degraded come first.')}
       <table class="namespaces" aria-label="Namespaces">
         <thead><tr><th scope="col">Namespace</th><th scope="col">Services</th><th scope="col">Instances</th></tr></thead>
         <tbody>${repeat(namespaces, ({ ns }) => ns, (health) => namespaceRow(health, health.ns === route.ns))}</tbody>

@@ -8,23 +8,11 @@ import { href } from './router.js';
 import { hostAndPort } from './snippets.js';
 import { currentTrouble, partOfTTLLeft, shownState, store } from './store.js';
 import { copyButton, html, nothing } from './ui.js';
-import { certificateSentence, copiedSentence, formatDuration, formatInFull, formatMoment, isDeath, quote, shortHoldReason } from './words.js';
+import {
+  certificateSentence, copiedSentence, formatDuration, formatInFull, formatMoment, isDeath, isLive, quote, shortHoldReason, stateName,
+} from './words.js';
 
 /** @import { Instance } from './browse.js' */
-
-export const LIVE = ['alive', 'draining', 'critical', 'held'];
-
-/** @param {{state: string}} instance */
-export const isLive = ({ state }) => LIVE.includes(state);
-
-/** @param {{state: string}} instance */
-export const isDead = ({ state }) => isDeath(state);
-
-/** @param {{address?: string, port?: number}} holder */
-export const addressOf = ({ address = '', port = 0 }) => hostAndPort({ address, port });
-
-/** @param {string} state */
-export const stateName = (state) => (state === 'expired' ? 'fell silent' : state);
 
 /**
  * Returns the state of an instance in a few words.
@@ -32,7 +20,7 @@ export const stateName = (state) => (state === 'expired' ? 'fell silent' : state
  */
 export function stateWords(instance) {
   const { certificate, flapping } = instance;
-  if (!isLive(instance)) return stateName(instance.state) + (certificate ? ` at ${formatMoment(certificate.at, now())}` : '');
+  if (!isLive(instance)) return stateName(instance.state, instance.pinged) + (certificate ? ` at ${formatMoment(certificate.at, now())}` : '');
   const state = shownState(instance);
   if (state === 'unknown') return `was ${instance.state}, not known since`;
   return flapping ? `${state}, comes and goes` : state;
@@ -45,7 +33,7 @@ export function stateWords(instance) {
  */
 export function instanceSentence(instance, copied = false) {
   const { id, state, certificate, ttl_ms: ttlMs } = instance;
-  if (!isLive(instance)) return certificate ? (copied ? copiedSentence : certificateSentence)(certificate) : `${id} ${stateName(state)}.`;
+  if (!isLive(instance)) return certificate ? (copied ? copiedSentence : certificateSentence)(certificate) : `${id} ${stateName(state, instance.pinged)}.`;
   if (currentTrouble()) return `${id} was ${state}. What has happened since is not known.`;
   const left = partOfTTLLeft(instance);
   if (left !== null) return `${id} has been silent for ${formatDuration((1 - left) * ttlMs)} of ${formatDuration(ttlMs)}.`;
@@ -81,7 +69,7 @@ export function notice(instance, style = '') {
 /** @param {Instance} instance */
 function facts(instance) {
   const { service, tags = [], owner, parent } = instance;
-  const address = addressOf(instance);
+  const address = hostAndPort(instance);
   if (!address && !tags.length && !owner && !parent) return nothing;
   return html`<p class="notice-facts soft">
     ${address ? html`<span>Address <code>${address}</code></span>` : nothing}

@@ -1,29 +1,28 @@
 // The overview: what is wrong or was wrong, and then the healthy services, one row each.
 
-import { asApiError, now, poll, request } from './api.js';
+import { poll, request } from './api.js';
 import { connectView } from './connect.js';
 import { axis, columnLayout, fitIds, instanceLines, legend } from './rows.js';
-import { isDead } from './notice.js';
 import { pageLinks, pageOffset } from './paging.js';
-import { Reading } from './parts.js';
+import { Reading, refusalOf } from './parts.js';
 import { href, withParams } from './router.js';
 import { keyHelp, selection } from './selection.js';
 import { fitSpan, spanPicker, spanStart, spanWords } from './span.js';
-import { currentTrouble, shownState, store } from './store.js';
+import { currentTrouble, shownState } from './store.js';
 import { serviceStrip } from './strip.js';
 import {
   STATUS_NAMES, deathAnnouncer, elsewhereSentence, lastDeathWords, liveTotal, serviceName, serviceTotal, serviceWords, statusWords, summary,
   warnings,
 } from './summary.js';
+import { pollView } from './sync.js';
 import { readHealth } from './title.js';
 import { html, isPhone, nothing, repeat } from './ui.js';
-import { formatCount, formatMoment, formatNumber } from './words.js';
+import { formatCount, formatMoment, formatNumber, isDead } from './words.js';
 
 /** @import { Namespaces, Overview, ServiceHealth, Status } from './health.js' */
 /** @import { Instance, Instances, Window } from './browse.js' */
 /** @import { Route } from './router.js' */
 
-const READ_EVERY_MS = 2000;
 const NAMESPACES_EVERY_MS = 10_000;
 const PAGE_SIZE = 150;
 /** A namespace within these limits fits a screen or two with a line for every id. */
@@ -43,16 +42,12 @@ const byId = new Intl.Collator('en', { numeric: true });
  */
 export function openOverview(route, signal) {
   const view = new OverviewView(route);
-  store.summary = view.freshness;
-  signal.addEventListener('abort', () => (store.summary = null));
-  poll(signal, READ_EVERY_MS, (turn) => view.read(turn));
+  pollView(signal, 'summary of the services', (turn) => refusalOf(view.read(turn)));
   poll(signal, NAMESPACES_EVERY_MS, (turn) => view.namespaces.update(request('v1/namespaces', { query: { ns: route.ns, limit: 20 }, signal: turn })));
   return () => view.render();
 }
 
 class OverviewView {
-  /** @type {NonNullable<typeof store.summary>} */
-  freshness = { readAt: 0, askedAt: Infinity, error: null };
   /** @type {Reading<Namespaces>} */
   namespaces = new Reading();
   /**
@@ -79,34 +74,26 @@ class OverviewView {
    * @returns {Promise<void>}
    */
   async read(signal) {
-    const { route, status, freshness } = this;
+    const { route, status } = this;
     const query = { ns: route.ns, since: new Date(spanStart(this.#fitted)).toISOString(), limit: PAGE_SIZE };
     const offset = pageOffset(route, PAGE_SIZE);
-    freshness.askedAt = performance.now();
-    try {
-      const first = await readHealth(query, signal);
-      const listed = status || offset ? await request('v1/overview', { query: { ...query, status, offset }, signal }) : first;
-      const small = !this.#tooManyIds && serviceTotal(first) <= SMALL.services && liveTotal(first.counts) + first.counts.missing <= SMALL.ids;
-      /** @type {Instances | null} */
-      const all = small ? await request('v1/instances', { query: { ...query, limit: SMALL.ids }, signal }) : null;
-      this.#tooManyIds ||= all !== null && all.total > all.instances.length;
-      const asked = spanWords(this.#fitted);
-      if (all?.total && !this.#tooManyIds) this.#fitted = fitSpan(route, (this.#earliest = Math.min(this.#earliest, earliest(all.instances))));
-      else if (serviceTotal(first)) [this.#fitted, this.#earliest] = [route, 0];
-      if (spanWords(this.#fitted) !== asked) return await this.read(signal);
-      this.#shown = { first, listed, ids: all && !this.#tooManyIds ? all.instances.sort((a, b) => byId.compare(a.id, b.id)) : null };
-      Object.assign(freshness, { readAt: now(), askedAt: Infinity, error: null });
-      this.#announceDeaths(first);
-    } catch (error) {
-      if (!signal.aborted) freshness.error = asApiError(error);
-    }
+    const first = await readHealth(query, signal);
+    const listed = status || offset ? await request('v1/overview', { query: { ...query, status, offset }, signal }) : first;
+    const small = !this.#tooManyIds && serviceTotal(first) <= SMALL.services && liveTotal(first.counts) + first.counts.missing <= SMALL.ids;
+    /** @type {Instances | null} */
+    const all = small ? await request('v1/instances', { query: { ...query, limit: SMALL.ids }, signal }) : null;
+    this.#tooManyIds ||= all !== null && all.total > all.instances.length;
+    const asked = spanWords(this.#fitted);
+    if (all?.total && !this.#tooManyIds) this.#fitted = fitSpan(route, (this.#earliest = Math.min(this.#earliest, earliest(all.instances))));
+    else if (serviceTotal(first)) [this.#fitted, this.#earliest] = [route, 0];
+    if (spanWords(this.#fitted) !== asked) return this.read(signal);
+    this.#shown = { first, listed, ids: all && !this.#tooManyIds ? all.instances.sort((a, b) => byId.compare(a.id, b.id)) : null };
+    this.#announceDeaths(first);
   }
 
   render() {
-    const trouble = currentTrouble();
-    if (trouble && !(this.#shown && serviceTotal(this.#shown.first))) return html`<h1>Who is alive is not known</h1>`;
-    // Until the node has said how old its view is, the summary cannot be called the present.
-    if (!this.#shown || (!trouble && !store.currentAt)) return html`<h1 class="soft">Reading who is alive…</h1>`;
+    if (currentTrouble() && !(this.#shown && serviceTotal(this.#shown.first))) return html`<h1>Who is alive is not known</h1>`;
+    if (!this.#shown) return html`<h1 class="soft">Reading who is alive…</h1>`;
     const { first, listed, ids } = this.#shown;
     if (!serviceTotal(first)) return this.#emptyView(first);
     const { window } = listed;

@@ -1,8 +1,8 @@
-// Parts that the views of a lease, of mail and of the cluster share.
+// Parts that several views share.
 
 import { asApiError } from './api.js';
 import { endMark, ring } from './lines.js';
-import { askForToken } from './store.js';
+import { askForToken, currentTrouble } from './store.js';
 import { html, nothing, svg } from './ui.js';
 
 /** @import { ApiError } from './api.js' */
@@ -31,8 +31,14 @@ export class Reading {
     if (turn < this.#answered) return null;
     this.#answered = turn;
     this.error = error;
-    if (!error || error.status === 404) this.value = value;
+    if (!error || error.notFound) this.value = value;
     return error ? null : this.value;
+  }
+
+  /** The error, unless it is the node's answer to the question: there is no such thing, or the question is wrong. */
+  get failure() {
+    const { error, value } = this;
+    return error?.notFound || (error?.status === 400 && !value) ? null : error;
   }
 }
 
@@ -76,12 +82,11 @@ export function waitingView(title, error) {
 }
 
 /**
- * outdatedNote warns that a view shows an old answer. A node that does not answer at all
- * is left to the band of the page.
+ * outdatedNote warns that a view shows an old answer, unless the band of the page does.
  * @param {ApiError | null} error
  */
 export function outdatedNote(error) {
-  return error?.status ? html`<p class="view-warning end">This may be out of date. ${errorSentence(error)}</p>` : nothing;
+  return error && !currentTrouble() ? html`<p class="view-warning end">This may be out of date. ${errorSentence(error)}</p>` : nothing;
 }
 
 /**

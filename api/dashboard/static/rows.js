@@ -4,11 +4,11 @@
 import { now } from './api.js';
 import { bar, endMark, lifeLine, newScale, ring, zigzag } from './lines.js';
 import { shortenNames } from './names.js';
-import { isDead, isLive, notice, stateWords } from './notice.js';
+import { notice, stateWords } from './notice.js';
 import { selection, toggleRow } from './selection.js';
 import { currentTrouble, partOfTTLLeft, shownState, unknownSince } from './store.js';
 import { contentWidth, html, nothing, redrawWithin, reducedMotion, repeat, svg } from './ui.js';
-import { MINUTE_MS, formatMinute, zoneName } from './words.js';
+import { MINUTE_MS, formatMinute, isDead, isLive, zoneName } from './words.js';
 
 /** @import { Scale } from './lines.js' */
 /** @import { Instance, Window } from './browse.js' */

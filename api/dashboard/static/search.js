@@ -1,12 +1,14 @@
 // The search box of the header, and the view of its results.
 
-import { poll, request } from './api.js';
-import { Reading, outdatedNote, stateIcon, viewHead, waitingView } from './parts.js';
+import { request } from './api.js';
+import { Reading, stateIcon, viewHead, waitingView } from './parts.js';
 import { currentRoute, href } from './router.js';
 import { hostAndPort } from './snippets.js';
-import { html, nothing, redraw, redrawAndFocus, repeat } from './ui.js';
+import { currentTrouble } from './store.js';
+import { pollView } from './sync.js';
+import { html, nothing, redrawAndFocus, repeat } from './ui.js';
 import { withoutIsolates } from './visible.js';
-import { formatCount, formatNumber, quote } from './words.js';
+import { formatCount, formatNumber, isLive, quote, stateName } from './words.js';
 
 /** @import { Route } from './router.js' */
 /**
@@ -90,20 +92,20 @@ export function openSearch(route, signal) {
   if (!q) return () => viewHead('Find', 'Enter an id, a service, an owner, an address, a tag, a mailbox, a lock or a time such as 03:10.');
   /** @type {Reading<{matches: Match[], total: number}>} */
   const found = new Reading();
-  poll(signal, REPEAT_MS, async (turn) => {
+  pollView(signal, 'matches', async (turn) => {
     const page = await found.update(request('v1/search', { query: { ns: route.ns, q, everywhere: true, limit: MAX_MATCHES }, signal: turn }));
     const target = opensExact && page && onlyExact(page.matches);
     opensExact = false;
     if (target) location.replace(matchHref(target));
-    redraw();
-  });
+    return found.failure;
+  }, REPEAT_MS);
   return () => {
     const { value: page, error } = found;
     const events = TIME.test(q) ? html`<p class="view-actions actions">
       <a class="button primary" href=${href('events', '', route.ns, { at: q })}>Show the events at ${q}</a></p>` : nothing;
     if (!page) return [waitingView(`Looking for ${quote(q)}`, error), events];
     if (page.total === 0 && events !== nothing) return [viewHead(`What happened at ${q}?`, 'No name or address has this text.'), events];
-    return [resultsHead(q, page.matches, page.total), outdatedNote(error), events, page.total ? matchTable(page.matches, q) : nothing];
+    return [resultsHead(q, page.matches, page.total), events, page.total ? matchTable(page.matches, q) : nothing];
   };
 }
 
@@ -130,6 +132,7 @@ function matchHref({ kind, text, ns, id }) {
  */
 function resultsHead(q, matches, total) {
   if (total === 0) {
+    if (currentTrouble()) return viewHead(`No match for ${quote(q)} is known`, 'It may have registered since the page was last up to date.');
     return viewHead(`Nothing matches ${quote(q)}`,
       'No id, service, owner, address, tag, mailbox or lock has this text, in any namespace that you may read.');
   }
@@ -150,9 +153,9 @@ function matchTable(matches, q) {
     return html`<tr>
       <th scope="row"><a href=${matchHref(match)}>${named ? highlight(text, q) : id}</a></th>
       <td data-label="Matched">${exact ? html`<b>exact ${kind}</b>` : kind} ${named ? nothing : highlight(text, q)}</td>
-      <td data-label="State">${state ? html`${stateIcon(state)} ${state}` : nothing}</td>
+      <td data-label="State">${state ? stateCell(state) : nothing}</td>
       <td data-label="Service">${id && service ? html`<a href=${href('service', service, ns)}>${service}</a>` : nothing}</td>
-      <td data-label="Address">${hostAndPort({ address: match.address ?? '', port: match.port ?? 0 }) || nothing}</td>
+      <td data-label="Address">${hostAndPort(match) || nothing}</td>
       <td data-label="Namespace">${ns}</td>
     </tr>`;
   };
@@ -160,6 +163,11 @@ function matchTable(matches, q) {
     <thead><tr>${['Name', 'Matched', 'State', 'Service', 'Address', 'Namespace'].map((name) => html`<th scope="col">${name}</th>`)}</tr></thead>
     <tbody>${repeat(matches, (/** @type {Match} */ { kind, ns, id, text }) => `${kind} ${ns} ${id} ${text}`, row)}</tbody>
   </table>`;
+}
+
+/** @param {string} state */
+function stateCell(state) {
+  return isLive({ state }) && currentTrouble() ? html`${stateIcon('unknown')} was ${state}` : html`${stateIcon(state)} ${stateName(state)}`;
 }
 
 /**

@@ -4,6 +4,7 @@ import { now } from './api.js';
 import { NO_SERVICE } from './events-words.js';
 import { href } from './router.js';
 import { spanPicker, spanWords } from './span.js';
+import { unknownSince } from './store.js';
 import { serviceStrip, stripAxis } from './strip.js';
 import { contentWidth, html, nothing } from './ui.js';
 import { MINUTE_MS, formatCount, formatDuration, formatMoment, formatNumber, zoneName } from './words.js';
@@ -19,7 +20,7 @@ const UNFOLDED_OUTAGES = 3;
  * @param {number} observedMs
  * @param {number} downMs
  */
-export function formatAvailability(observedMs, downMs) {
+function formatAvailability(observedMs, downMs) {
   if (!downMs) return '100 %';
   return `${(Math.floor((10_000 * Math.max(0, observedMs - downMs)) / observedMs) / 100).toFixed(2)} %`;
 }
@@ -29,10 +30,10 @@ export function formatAvailability(observedMs, downMs) {
  * @param {Route} route
  */
 export function availabilitySection(availability, route) {
-  const { health, window } = availability;
+  const { health, window, outages } = availability;
   return html`<section class="availability" aria-label="Availability">
     <header class="section-bar">${figure(availability, route)}${spanPicker(route)}</header>
-    ${serviceStrip(health, window, contentWidth())}${stripAxis(window, contentWidth())}
+    ${serviceStrip(health, window, contentWidth(), outages ?? [])}${stripAxis(window, contentWidth())}
     ${window.kept_since ? html`<p class="note">What happened before ${formatMoment(window.kept_since, now())} is no longer kept.</p>` : nothing}
     ${outageList(availability, route)}
   </section>`;
@@ -44,10 +45,11 @@ export function availabilitySection(availability, route) {
  */
 function figure({ health: { observed_ms: observedMs, down_ms: downMs } }, route) {
   if (!observedMs) return html`<div><h2>Not observed ${spanWords(route)}</h2></div>`;
+  const unknown = unknownSince();
   const down = downMs ? `For ${formatDuration(downMs)} of that, no instance was alive.` : 'At least one instance was alive all that time.';
   return html`<div>
     <h2>Available ${formatAvailability(observedMs, downMs)} of the ${formatDuration(observedMs)} observed ${spanWords(route)}</h2>
-    <p class="soft">${down}</p>
+    <p class="soft">${unknown === null ? down : `The time since ${formatMoment(unknown, now())} is not known, so this may be too high.`}</p>
   </div>`;
 }
 
@@ -58,7 +60,7 @@ function figure({ health: { observed_ms: observedMs, down_ms: downMs } }, route)
 function outageList({ outages, outage_count: count, window }, route) {
   if (!outages?.length) return nothing;
   /** @param {Outage[]} some */
-  const list = (some) => html`<ol class="outages" aria-label="Outages">${some.map((outage) => outageRow(outage, Date.parse(window.until), route))}</ol>`;
+  const list = (some) => html`<ol class="outages" aria-label="Outages">${some.map((outage) => outageRow(outage, unknownSince() ?? Date.parse(window.until), route))}</ol>`;
   const earlier = outages.slice(UNFOLDED_OUTAGES);
   return html`${list(outages.slice(0, UNFOLDED_OUTAGES))}
     ${earlier.length ? html`<details>
@@ -70,17 +72,17 @@ function outageList({ outages, outage_count: count, window }, route) {
 
 /**
  * @param {Outage} outage
- * @param {number} until the end of the window
+ * @param {number} until the last time of which anything is known
  * @param {Route} route
  */
 function outageRow({ from, to, down_ms: downMs, before, fewest, deaths }, until, { id, ns }) {
-  const lengthMs = (to ? Date.parse(to) : until) - Date.parse(from);
-  const partly = !fewest && formatDuration(downMs) !== formatDuration(lengthMs) ? ` for ${formatDuration(downMs)}` : '';
+  const lengthMs = Math.max(0, (to ? Date.parse(to) : until) - Date.parse(from));
+  const partly = !fewest && downMs < lengthMs && formatDuration(downMs) !== formatDuration(lengthMs) ? ` for ${formatDuration(downMs)}` : '';
   const depth = fewest ? `as few as ${formatNumber(fewest)}${before > fewest ? ` of ${formatNumber(before)}` : ''} alive` : `none alive${partly}`;
   const range = { since: new Date(Date.parse(from) - MINUTE_MS).toISOString(), until: to && new Date(Date.parse(to) + MINUTE_MS).toISOString() };
   return html`<li>
     <b class=${fewest ? '' : 'end'}>${fewest ? 'Degraded' : 'Down'}</b>
-    <span>${formatMoment(from, now())} to ${to ? `${formatMoment(to, Date.parse(from))} ${zoneName(to)}` : 'now'}</span>
+    <span>${formatMoment(from, now())} to ${to ? `${formatMoment(to, Date.parse(from))} ${zoneName(to)}` : unknownSince() === null ? 'now' : `at least ${formatMoment(until, now())}`}</span>
     <span>${formatDuration(lengthMs)}${to ? '' : ' so far'}</span>
     <span class="soft">${depth}${deaths ? `, ${formatCount(deaths, 'death')}` : ''}</span>
     <a href=${href('events', '', ns, { service: id || NO_SERVICE, ...range })} aria-label="Events of the outage at ${formatMoment(from, now())}">Events</a>

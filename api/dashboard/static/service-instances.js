@@ -1,16 +1,18 @@
 // The instances of a service, one to a row, with their children beneath them.
 
 import { request } from './api.js';
-import { LIVE, addressOf, isDead, isLive, notice, stateName } from './notice.js';
+import { notice } from './notice.js';
 import { pageLinks, pageOffset } from './paging.js';
 import { Reading, errorSentence, refusalOf } from './parts.js';
 import { withParams } from './router.js';
 import { axisLabels, instanceRow, legend, newList, windowScale } from './rows.js';
 import { keyHelp, selection } from './selection.js';
+import { hostAndPort } from './snippets.js';
 import { spanStart } from './span.js';
 import { shownState } from './store.js';
 import { contentWidth, html, nothing, redraw, repeat } from './ui.js';
-import { formatCount, formatNumber, quote, zoneName } from './words.js';
+import { withoutIsolates } from './visible.js';
+import { LIVE, formatCount, formatNumber, isDead, isLive, quote, stateName, zoneName } from './words.js';
 
 /** @import { Instance, Instances } from './browse.js' */
 /** @import { Scale } from './lines.js' */
@@ -186,9 +188,9 @@ function details(instance, service) {
   const { tags = [], certificate, check } = instance;
   const state = shownState(instance);
   const reason = state === 'failed' ? certificate?.reason : check?.output;
-  const words = state === 'unknown' ? `was ${instance.state}` : stateName(state) + (reason ? `: ${quote(reason)}` : '');
+  const words = state === 'unknown' ? `was ${instance.state}` : stateName(state, instance.pinged) + (reason ? `: ${quote(reason)}` : '');
   const colour = isDead(instance) || state === 'critical' || state === 'silent' ? 'end' : state === 'held' ? 'held' : '';
-  const address = addressOf(instance);
+  const address = hostAndPort(instance);
   return html`<span class="row-details">
     <span class=${colour} title=${words} aria-hidden="true">${words}</span>
     <code title=${address}>${address}</code>
@@ -225,7 +227,7 @@ function tagFilter({ params }, instances) {
   const chosen = params.get('tag') ?? '';
   const tags = [...new Set(instances.flatMap((instance) => instance.tags ?? []))].sort().slice(0, PAGE_SIZE);
   /** @param {Event} event */
-  const apply = ({ target }) => (location.hash = withParams({ tag: /** @type {HTMLInputElement} */ (target).value.trim(), page: '' }));
+  const apply = ({ target }) => (location.hash = withParams({ tag: withoutIsolates(/** @type {HTMLInputElement} */ (target).value).trim(), page: '' }));
   return html`<div class="list-filter">
     <label>Tag <input name="tag" list="tags" placeholder="any" autocomplete="off" autocapitalize="off" .value=${chosen} @change=${apply} /></label>
     <datalist id="tags">${tags.map((tag) => html`<option value=${tag}></option>`)}</datalist>

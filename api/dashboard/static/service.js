@@ -6,11 +6,11 @@ import { Reading, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
 import { availabilitySection } from './service-availability.js';
 import { InstanceList } from './service-instances.js';
-import { pollPage } from './service-poll.js';
 import { credentialsNote, curlCommand, rollcallCommand, shellQuote, snippet } from './snippets.js';
 import { spanStart, spanWords } from './span.js';
 import { currentTrouble } from './store.js';
 import { lastDeathWords, statusWords } from './summary.js';
+import { pollView } from './sync.js';
 import { html, nothing } from './ui.js';
 import { countWords, formatCount } from './words.js';
 
@@ -33,8 +33,8 @@ export function openService(route, signal) {
     justClosed = view;
     queueMicrotask(() => (justClosed = null));
   });
-  const warning = pollPage(signal, (turn) => view.read(route, turn));
-  return () => view.render(warning());
+  pollView(signal, 'news of this service', (turn) => view.read(route, turn));
+  return () => view.render();
 }
 
 class ServiceView {
@@ -57,21 +57,20 @@ class ServiceView {
     // An empty service has a meaning, and request would leave it out of the query.
     const answer = request(`v1/availability?service=${encodeURIComponent(route.id)}`, { query, signal });
     const value = await this.availability.update(answer);
-    if (!value) return this.availability.error;
+    if (!value) return this.availability.failure;
     this.route = route;
     // The dead come first in the list, and would bury the living of a service that has replaced them.
     if (value.health.counts.missing || !value.health.counts.alive) this.instances.defaultFilter = 'all';
     return this.instances.read(route, signal);
   }
 
-  /** @param {unknown} warning */
-  render(warning) {
+  render() {
     const { route } = this;
     const { value, error } = this.availability;
-    if (error?.status === 404) return unknownView(route);
+    if (error?.notFound) return unknownView(route);
     if (!value) return waitingView(route.id || 'Leases without a service', error);
     return html`<div class="service-page" data-status=${value.health.status}>
-      ${viewHead(headline(value.health), lead(value.health, route))} ${warning}
+      ${viewHead(headline(value.health), lead(value.health, route))}
       ${availabilitySection(value, route)} ${this.instances.render()} ${route.id ? lookups(route.id) : nothing}
     </div>`;
   }
@@ -103,6 +102,7 @@ function lead(health, route) {
 
 /** @param {Route} route */
 function unknownView({ id, ns }) {
+  if (currentTrouble()) return viewHead(`This page does not know ${id || 'a lease without a service'}`, 'It may have registered since the page was last up to date.');
   if (!id) return viewHead('No lease is without a service', html`See <a href=${href('alive')}>all services</a>.`);
   return viewHead(`No service is called ${id}`, html`The namespace ${ns} has no lease and no end record of it.
     <a href=${href('search', '', ns, { q: id })}>Search for ${id}</a>`);

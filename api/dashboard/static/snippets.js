@@ -15,7 +15,7 @@ export function shellQuote(text) {
 }
 
 /** needsToken reports whether clients of this node should send a token. */
-export function needsToken() {
+function needsToken() {
   return store.access?.mode === 'required' || Boolean(store.access?.token);
 }
 
@@ -103,9 +103,9 @@ export function credentialsNote() {
 
 /**
  * hostAndPort returns the address of a lease as people write it.
- * @param {{address: string, port: number}} lease
+ * @param {{address?: string, port?: number}} lease
  */
-export function hostAndPort({ address, port }) {
+export function hostAndPort({ address = '', port }) {
   if (!port) return address;
   return isIPv6(address.split('%')[0]) ? `[${address}]:${port}` : `${address}:${port}`;
 }

@@ -3,24 +3,23 @@
 
 import { UNKNOWN_MS, now } from './api.js';
 import { redrawAndFocus } from './ui.js';
-import { HOUR_MS } from './words.js';
+import { HOUR_MS, isLive } from './words.js';
 
 /** @import { ApiError } from './api.js' */
 /** @import { Access, Cluster, NodeInfo } from './wire.js' */
 /** @import { Overview } from './health.js' */
 /** @typedef {{error: ApiError, since: number}} Failure */
-/** @typedef {'no-answer' | 'refused' | 'no-quorum' | 'catching-up' | 'behind' | 'no-summary'} Trouble */
+/** @typedef {'no-answer' | 'refused' | 'no-quorum' | 'catching-up' | 'behind' | 'old-view'} Trouble */
 
 /** "Today" has 25 hours when the clocks go back. */
 const LONGEST_SPAN_MS = 25 * HOUR_MS;
-const LIVE_STATES = ['alive', 'draining', 'critical', 'held'];
 
 /** An election takes less than this, and is not reported as a lost quorum. */
 const NO_QUORUM_MS = 2000;
 /** A view that is older than this is reported. */
 const BEHIND_MS = 5000;
-/** A summary that is older than this is reported. It is read every 2 s. */
-const OLD_SUMMARY_MS = 8000;
+/** A view whose next response is this late is reported. */
+const LATE_VIEW_MS = 6000;
 /** A tab that is shown again passes for current this long while it waits for an answer. */
 const ANSWER_WITHIN_MS = 1000;
 
@@ -51,8 +50,8 @@ export const store = {
   stalenessMs: 0,
   /** The last time at which the node's view is known to have been current, or 0. */
   currentAt: 0,
-  /** Is set while the overview is open: its last response, its request that waits (by performance.now), and why one failed. */
-  summary: /** @type {{readAt: number, askedAt: number, error: ApiError | null} | null} */ (null),
+  /** What pollView knows of the open view: its last response, its request that waits (by performance.now), and why one failed. */
+  view: /** @type {{what: string, everyMs: number, readAt: number, askedAt: number, error: ApiError | null} | null} */ (null),
   /** Is set while the page asks for a token. */
   prompt: /** @type {{refusal: string} | null} */ (null),
 };
@@ -105,12 +104,12 @@ export function troubleOfAge(leader, stalenessMs) {
 /** @param {number} askedAt by performance.now */
 const waits = (askedAt) => performance.now() - askedAt > ANSWER_WITHIN_MS;
 
-/** Tells whether the overview is open, and its summary could not be read again. */
-function summaryIsOld() {
-  const { summary } = store;
-  if (!summary) return false;
-  const age = Math.max(summary.readAt && now() - summary.readAt, performance.now() - summary.askedAt);
-  return summary.error !== null || (waits(summary.askedAt) && age > OLD_SUMMARY_MS);
+/** Tells whether the open view could not be read again. */
+function viewIsOld() {
+  const { view } = store;
+  if (!view) return false;
+  const age = Math.max(view.readAt && now() - view.readAt, performance.now() - view.askedAt);
+  return view.error !== null || (waits(view.askedAt) && age > view.everyMs + LATE_VIEW_MS);
 }
 
 /**
@@ -122,7 +121,7 @@ export function currentTrouble() {
   const trouble = troubleOfAge(store.leader, store.stalenessMs);
   if (trouble) return trouble;
   if (waits(store.statusAskedAt) && store.currentAt && now() - store.currentAt > BEHIND_MS) return 'no-answer';
-  return summaryIsOld() ? 'no-summary' : null;
+  return viewIsOld() ? 'old-view' : null;
 }
 
 /** Returns the time of the first status request that failed or still waits. */
@@ -131,7 +130,7 @@ export const unansweredSince = () => store.statusFailure?.since ?? now() - Math.
 /** Returns the time after which nothing is known, or null if the page shows the present. */
 export function unknownSince() {
   if (!currentTrouble()) return null;
-  return Math.min(store.currentAt || now() - LONGEST_SPAN_MS, (summaryIsOld() && store.summary?.readAt) || Infinity);
+  return Math.min(store.currentAt || now() - LONGEST_SPAN_MS, (viewIsOld() && store.view?.readAt) || Infinity);
 }
 
 /**
@@ -149,6 +148,6 @@ export function partOfTTLLeft({ id, epoch, state, ttl_ms }) {
  * @param {{id: string, epoch: number, state: string}} instance
  */
 export function shownState({ id, epoch, state }) {
-  if (LIVE_STATES.includes(state) && currentTrouble()) return 'unknown';
+  if (isLive({ state }) && currentTrouble()) return 'unknown';
   return partOfTTLLeft({ id, epoch, state, ttl_ms: 1 }) === null ? state : 'silent';
 }

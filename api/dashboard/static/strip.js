@@ -6,13 +6,15 @@ import { axisLabels, windowScale } from './rows.js';
 import { currentTrouble } from './store.js';
 import { html, nothing, svg } from './ui.js';
 
-/** @import { Window } from './browse.js' */
+/** @import { Outage, Window } from './browse.js' */
 /** @typedef {Pick<import('./health.js').ServiceHealth, 'status' | 'counts' | 'deaths' | 'series'>} Health */
+/** @typedef {{from: number, to: number, alive: number, lost: number}} Piece from and to count intervals of the series */
 
 const THICKNESS = 6;
 /** A loss is drawn thicker than the line, so that one of sixty intervals catches the eye. */
 const LOSS_THICKNESS = 12;
 const MIN_THICKNESS = 2;
+const MIN_LOSS_WIDTH = 2;
 
 /**
  * Returns the times that go with a strip.
@@ -26,8 +28,9 @@ export const stripAxis = (window, width) => html`<div aria-hidden="true">${axisL
  * @param {Health} health
  * @param {Window} window
  * @param {number} width including the ring
+ * @param {Outage[]} outages the newest first. They place a loss more exactly than the series can.
  */
-export function serviceStrip(health, window, width) {
+export function serviceStrip(health, window, width, outages = []) {
   const { end, x, ticks, knownFrom: keptFrom, unknownFrom } = windowScale(window, width);
   const since = Date.parse(window.since);
   const length = Date.parse(window.until) - since;
@@ -36,9 +39,15 @@ export function serviceStrip(health, window, width) {
   const most = Math.max(1, ...series);
   /** @param {number} index */
   const startOf = (index) => Math.min(knownTo, x(since + (index * length) / series.length));
-  const shapes = runs(series, expected(series, health)).map(({ from, to, alive, lost }) => {
+  /** @param {string | undefined} time */
+  const indexOf = (time) => (time ? ((Date.parse(time) - since) * series.length) / length : Infinity);
+  const spans = outages.map(({ from, to }) => ({ from: indexOf(from), to: indexOf(to) })).reverse();
+  const wanted = expected(series, health);
+  const pieces = series.flatMap((alive, index) => cut({ from: index, to: index + 1, alive, lost: alive < 0 ? 0 : wanted[index] - alive }, spans));
+  // Losses are drawn last, because a short one is widened over its neighbour.
+  const shapes = runs(pieces).sort((a, b) => Math.sign(a.lost) - Math.sign(b.lost)).map(({ from, to, alive, lost }) => {
     const [x1, x2] = [alive < 0 ? Math.max(keptFrom, startOf(from)) : startOf(from), startOf(to)];
-    if (lost) return loss(x1, x2, lost / (alive + lost));
+    if (lost) return loss(Math.min(x1, x2 - MIN_LOSS_WIDTH), x2, lost / (alive + lost));
     return alive > 0 ? bar('alive', x1, x2, 0, Math.max(MIN_THICKNESS, (THICKNESS * alive) / most)) : bar('absent', x1 + 2, x2 - 2, 0);
   });
   return html`<svg class="strip" width=${width} height="26" aria-hidden="true">
@@ -68,18 +77,32 @@ function expected(series, { status, counts, deaths }) {
 }
 
 /**
- * Joins neighbouring intervals that look the same.
- * @param {number[]} series
- * @param {number[]} wanted
+ * Narrows the loss of an interval to the outages in it. An interval has only its lowest count, however briefly that lasted.
+ * @param {Piece} interval
+ * @param {{from: number, to: number}[]} outages the oldest first
+ * @returns {Piece[]}
  */
-function runs(series, wanted) {
-  /** @type {{from: number, to: number, alive: number, lost: number}[]} */
+function cut(interval, outages) {
+  const { from, to, alive, lost } = interval;
+  const inside = outages.filter((outage) => outage.from < to && outage.to > from);
+  if (!lost || !inside.length) return [interval];
+  const edges = [from, ...inside.flatMap((outage) => [Math.max(from, outage.from), Math.min(to, outage.to)]), to];
+  return edges.slice(1)
+    .map((edge, index) => ({ from: edges[index], to: edge, ...(index % 2 ? { alive, lost } : { alive: alive + lost, lost: 0 }) }))
+    .filter((piece) => piece.lost || piece.to > piece.from);
+}
+
+/**
+ * Joins neighbouring pieces that look the same.
+ * @param {Piece[]} pieces
+ */
+function runs(pieces) {
+  /** @type {Piece[]} */
   const all = [];
-  for (const [index, alive] of series.entries()) {
-    const lost = alive < 0 ? 0 : wanted[index] - alive;
+  for (const piece of pieces) {
     const last = all.at(-1);
-    if (last?.alive === alive && last.lost === lost) last.to++;
-    else all.push({ from: index, to: index + 1, alive, lost });
+    if (last?.alive === piece.alive && last.lost === piece.lost) last.to = piece.to;
+    else all.push(piece);
   }
   return all;
 }

@@ -7,7 +7,7 @@ import { href, withParams } from './router.js';
 import { currentTrouble, store, unknownSince } from './store.js';
 import { announce, html, nothing } from './ui.js';
 import {
-  countWords, formatCount, formatDuration, formatMinute, formatMoment, formatNumber, joinWords, quote, shortHoldReason,
+  countWords, endCause, formatCount, formatDuration, formatMinute, formatMoment, formatNumber, joinWords, quote, shortHoldReason,
 } from './words.js';
 
 /** @import { Counts, NamespaceHealth, Namespaces, Overview, ServiceHealth, Status } from './health.js' */
@@ -213,12 +213,7 @@ export function serviceWords({ service, status, counts, deaths, down_ms: downMs 
 }
 
 /** @param {Certificate} certificate */
-function deathWords({ cause, failed, reason, pinged, with_parent: withParent }) {
-  if (withParent) return 'ended with its parent';
-  if (failed) return reason ? `failed: ${quote(reason)}` : 'failed';
-  if (cause === 'evicted') return 'was evicted';
-  return pinged ? 'missed its ping' : 'fell silent';
-}
+const deathWords = (certificate) => endCause(certificate).replace(/^evicted/, 'was evicted');
 
 /**
  * Names the cause of a service's trouble. The notice of a line has the whole explanation.

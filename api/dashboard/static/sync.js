@@ -2,9 +2,11 @@
 // since a browser has only six for all its windows on HTTP/1.1.
 
 import { UNKNOWN_MS, asApiError, now, poll, request, requestWithHeaders } from './api.js';
+import { currentRoute } from './router.js';
 import { currentTrouble, emptyState, may, store, unansweredSince } from './store.js';
 import { watchHealth } from './title.js';
 
+/** @import { ApiError } from './api.js' */
 /** @import { SilentPage } from './wire.js' */
 
 const STATUS_EVERY_MS = 1000;
@@ -12,6 +14,7 @@ const STATUS_TIMEOUT_MS = 6000;
 /** An expired lease keeps its empty ring this long. It would look alive until the view reads its end. */
 const RUN_OUT_MS = 4000;
 const CLUSTER_EVERY_MS = 3000;
+const VIEW_EVERY_MS = 2000;
 
 let session = new AbortController();
 
@@ -46,6 +49,25 @@ export function startSync(onAdmitted) {
       store.nodeId = error.nodeId || store.nodeId;
       store.statusFailure = { error, since: unansweredSince() };
     }
+  });
+}
+
+/**
+ * Repeats the read of the open view. While it fails or hangs, currentTrouble says so, and thus
+ * the band, the title and the view's own words.
+ * @param {AbortSignal} signal
+ * @param {string} what follows "sends no" in the band
+ * @param {(signal: AbortSignal) => Promise<ApiError | null>} read returns why it failed
+ */
+export function pollView(signal, what, read, everyMs = VIEW_EVERY_MS) {
+  /** @type {NonNullable<typeof store.view>} */
+  const view = { what, everyMs, readAt: 0, askedAt: Infinity, error: null };
+  store.view = view;
+  signal.addEventListener('abort', () => (store.view = null));
+  poll(signal, everyMs, async (turn) => {
+    view.askedAt = performance.now();
+    const error = await read(turn);
+    if (!turn.aborted) Object.assign(view, { error, askedAt: Infinity, readAt: error ? view.readAt : now() });
   });
 }
 
@@ -85,7 +107,7 @@ async function readStatus(signal) {
  */
 async function readCluster(signal) {
   if (store.statusFailure) return;
-  const needed = currentTrouble() === 'no-quorum' || Boolean(store.summary && store.health?.overview?.counts.held);
+  const needed = currentTrouble() === 'no-quorum' || Boolean(currentRoute().view === 'alive' && store.health?.overview?.counts.held);
   store.cluster = needed && may('cluster:read') ? await request('v1/cluster', { signal }) : null;
   store.clusterReadAt = now();
 }

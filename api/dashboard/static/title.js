@@ -27,7 +27,7 @@ export const VIEW_NAMES = {
 const TROUBLE_WORDS = {
   'no-answer': 'No response',
   'no-quorum': 'No quorum',
-  'no-summary': 'Not up to date',
+  'old-view': 'Not up to date',
   'catching-up': 'Not up to date',
   behind: 'Not up to date',
   refused: 'Refused',

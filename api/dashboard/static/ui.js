@@ -72,7 +72,7 @@ export function redrawWithin(ms) {
 }
 
 /** Renders at once, for callers that go on to focus a new element. */
-export function redrawNow() {
+function redrawNow() {
   cancelAnimationFrame(frame);
   frame = 0;
   timerDue = Infinity;

@@ -142,6 +142,29 @@ export const endOf = ({ failed, cause }) => (failed ? 'failed' : cause);
 /** @param {string | undefined} end as endOf returns it */
 export const isDeath = (end) => end === 'expired' || end === 'evicted' || end === 'failed';
 
+export const LIVE = ['alive', 'draining', 'critical', 'held'];
+
+/** @param {{state: string}} instance */
+export const isLive = ({ state }) => LIVE.includes(state);
+
+/** @param {{state: string}} instance */
+export const isDead = ({ state }) => isDeath(state);
+
+/**
+ * Returns the name of a state, of a lease that lives or has ended.
+ * @param {string} state
+ */
+export const stateName = (state, pinged = false) => (state !== 'expired' ? state : pinged ? 'missed a ping' : 'fell silent');
+
+/**
+ * Returns the cause of an end in a few words, without the figures that differ from one lease to the next.
+ * @param {Certificate} certificate
+ */
+export function endCause({ cause, failed, reason, pinged, with_parent: withParent }) {
+  if (withParent) return 'ended with a parent';
+  return failed ? `failed${reason ? `: ${quote(reason)}` : ''}` : stateName(cause, pinged);
+}
+
 /**
  * Returns the state of a live lease, or "critical" if a check keeps it draining.
  * @param {Lease} lease
