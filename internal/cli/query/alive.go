@@ -12,6 +12,7 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -52,6 +53,7 @@ func newAliveCmd() *cobra.Command {
 		Use:   "alive [SERVICE]",
 		Short: "List the live leases; exit code 3 if there are none",
 		Long: `List the live leases, now or at a time in the past. The exit code is 3 if there are none.
+With -o wide, a column DETAIL follows if a lease is pinged or has a critical check.
 With --watch the command runs until Ctrl-C: on a terminal it redraws the list, otherwise it prints a line per change.`,
 		Example: "  rollcall alive web\n  rollcall alive web --tag eu --meta zone=a -o json\n  rollcall alive web --watch\n" +
 			"  rollcall alive web --at 2026-11-22T10:00:00Z\n  rollcall alive web --at 10m",
@@ -195,14 +197,29 @@ func (c *aliveCommand) printPages(w io.Writer, all *wire.AlivePage, bodies [][]b
 	})
 }
 
+// printLeases prints a table of leases. A wide one has a column for details if a lease has some.
 func printLeases(w io.Writer, leases []wire.Lease, wide bool) error {
-	t := render.NewWideTable(w, wide, "ID", "SERVICE", "ADDRESS", "STATE", "EPOCH", "SEQ", "RENEWED", "EXPIRES IN", "TAGS")
+	columns := []string{"ID", "SERVICE", "ADDRESS", "STATE", "EPOCH", "SEQ", "RENEWED", "EXPIRES IN", "TAGS"}
+	if wide && slices.ContainsFunc(leases, func(l wire.Lease) bool { return detailText(&l) != "" }) {
+		columns = append(columns, "DETAIL")
+	}
+	t := render.NewWideTable(w, wide, columns...)
 	for i := range leases {
 		l := &leases[i]
-		t.AddRow(l.ID, l.Service, joinHostPort(l.Address, l.Port), stateText(l), strconv.FormatUint(l.Epoch, 10),
-			strconv.FormatUint(l.Seq, 10), render.Milliseconds(sinceRenewal(l))+" ago", render.Milliseconds(l.ExpiresInMS), strings.Join(l.Tags, ","))
+		row := []string{
+			l.ID, l.Service, joinHostPort(l.Address, l.Port), stateText(l), strconv.FormatUint(l.Epoch, 10), strconv.FormatUint(l.Seq, 10),
+			render.Milliseconds(sinceRenewal(l)) + " ago", render.Milliseconds(l.ExpiresInMS), strings.Join(l.Tags, ","), detailText(l),
+		}
+		t.AddRow(row[:len(columns)]...)
 	}
 	return t.Print()
+}
+
+func detailText(l *wire.Lease) string {
+	if l.Pinged {
+		return "pinged"
+	}
+	return describeCheck(l.Check)
 }
 
 // printPastLeases prints leases of the past, whose seq and timing are not known.
@@ -233,12 +250,6 @@ func stateText(l *wire.Lease) string {
 	state := l.State
 	if l.HeldReason != "" {
 		state += " (" + l.HeldReason + ")"
-	}
-	if l.Check != nil {
-		state += " (" + briefCheck(l.Check) + ")"
-	}
-	if l.Pinged {
-		state += ", pinged"
 	}
 	if l.Late {
 		state += ", late"

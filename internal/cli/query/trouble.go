@@ -5,9 +5,6 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
-// maxCellOutput is how many characters of a check's output a list of leases shows.
-const maxCellOutput = 40
-
 // describeTrouble says what the type of an event does not: that the lease failed, missed its
 // ping, or has a critical check. It returns "" for other events.
 func describeTrouble(e *wire.Event) string {
@@ -42,14 +39,6 @@ func describeCheck(c *wire.Check) string {
 		return ""
 	}
 	return withText("check "+c.Status, c.Output)
-}
-
-// briefCheck is describeCheck for the cell of a table.
-func briefCheck(c *wire.Check) string {
-	if output := []rune(c.Output); len(output) > maxCellOutput {
-		return withText(c.Status, string(output[:maxCellOutput-1])+"…")
-	}
-	return withText(c.Status, c.Output)
 }
 
 func withText(words, text string) string { return joinNonEmpty(": ", []string{words, text}) }

@@ -36,13 +36,9 @@ func TestTroubleIsPutIntoWords(t *testing.T) {
 		{
 			event: wire.Event{Type: "draining", Lease: &wire.Lease{State: "draining", Check: check}},
 			why:   "is draining, because its check is critical.\n  The check reported: " + shown, line: "check critical: " + shown,
-			alive: "draining (critical: " + shown + ")",
+			alive: "check critical: " + shown,
 		},
-		{
-			event: wire.Event{Type: "draining", Lease: &wire.Lease{State: "draining", Check: &wire.Check{Status: "critical", Output: strings.Repeat("ä", 99)}}},
-			alive: "(critical: " + strings.Repeat("ä", maxCellOutput-1) + "…)",
-		},
-		{event: wire.Event{Type: "registered", Lease: &wire.Lease{State: "alive", Pinged: true}}, why: "Without another ping", alive: "alive, pinged"},
+		{event: wire.Event{Type: "registered", Lease: &wire.Lease{State: "alive", Pinged: true}}, why: "Without another ping", alive: "pinged"},
 	} {
 		var why, history, watch, alive bytes.Buffer
 		lease := wire.Lease{Certificate: tt.event.Certificate}
@@ -53,7 +49,7 @@ func TestTroubleIsPutIntoWords(t *testing.T) {
 		for _, err := range []error{
 			printHistory(&history, []wire.Event{tt.event}, false),
 			newChangePrinter(&watch, command.Output{}).printChange(&clientsdk.Change{Event: tt.event}),
-			printLeases(&alive, []wire.Lease{lease}, false),
+			printLeases(&alive, []wire.Lease{lease}, true),
 		} {
 			if err != nil {
 				t.Fatal(err)
@@ -64,5 +60,18 @@ func TestTroubleIsPutIntoWords(t *testing.T) {
 				t.Errorf("%q is not in\n%s", want, got)
 			}
 		}
+	}
+}
+
+// Scripts read these columns by their positions.
+func TestAliveKeepsItsColumnsForChecksAndPings(t *testing.T) {
+	var plain, got bytes.Buffer
+	leases := []wire.Lease{{ID: "a", State: "draining"}, {ID: "b", State: "alive"}}
+	if err := printLeases(&plain, leases, false); err != nil {
+		t.Fatal(err)
+	}
+	leases[0].Check, leases[1].Pinged = &wire.Check{Status: wire.CheckCritical, Output: "disk full"}, true
+	if err := printLeases(&got, leases, false); err != nil || got.String() != plain.String() {
+		t.Errorf("got\n%swant\n%serror: %v", &got, &plain, err)
 	}
 }
