@@ -26,16 +26,18 @@ const leaveTimeout = 5 * time.Second
 
 const graceUsage = "send SIGTERM to CMD this long before the lease can expire; at most half of the TTL (default: a quarter)"
 
-// child is the CMD of rollcall run and rollcall lock.
+// child is the CMD of rollcall run, lock and ping.
 type child struct {
 	grace time.Duration // the flag --grace
 
-	parent    string   // "run" or "lock"
+	parent    string   // "run", "lock" or "ping"
 	binary    string   // path of CMD
 	args      []string // CMD and its arguments
 	errOut    io.Writer
 	interrupt supervise.Interrupt // to be raised last, after the release
-	failure   string              // why CMD has failed; "" if it has not
+
+	askedToStop bool
+	failure     string // why CMD has failed; "" if it has not, or was asked to stop
 }
 
 // find looks CMD up, so that a mistyped name fails before anything is registered.

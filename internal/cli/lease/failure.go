@@ -16,7 +16,7 @@ import (
 // process. A terminal and a service manager signal both at once.
 const stopSignalDelay = 100 * time.Millisecond
 
-// runAndJudge calls run, which runs CMD, and notes in c.failure whether CMD has failed.
+// runAndJudge calls run, which runs CMD, and notes in c whether CMD was asked to stop or has failed.
 //
 // CMD has not failed if it was asked to stop: by SIGINT or SIGTERM, which end ctx, or by a SIGHUP
 // or SIGQUIT of which it died. Many programs live on after the last two, and may crash later.
@@ -40,7 +40,8 @@ func (c *child) runAndJudge(ctx context.Context, run func() (supervise.Result, e
 	for _, signals := range received {
 		signal.Stop(signals) // returns when pending signals are delivered
 	}
-	if !asked && ctx.Err() == nil && len(received[128+int(syscall.SIGINT)])+len(received[128+int(syscall.SIGTERM)]) == 0 {
+	c.askedToStop = asked || ctx.Err() != nil || len(received[128+int(syscall.SIGINT)])+len(received[128+int(syscall.SIGTERM)]) > 0
+	if !c.askedToStop {
 		c.failure = describeFailure(result, err)
 	}
 	return result, c.explainStartError(err)

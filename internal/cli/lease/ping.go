@@ -38,7 +38,8 @@ func newPingCmd() *cobra.Command {
 TTL. Flags that are left out keep the values of earlier pings.
 
 With CMD, run it and then report its outcome; nothing is printed unless that fails. CMD runs even if the cluster is
-down. The exit code is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found, or 126 if it cannot be executed.`,
+down. The exit code is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found, or 126 if it cannot be executed.
+No ping is sent for a CMD that was asked to stop.`,
 		Example: "  rollcall ping backup --ttl 25h --service cron\n" +
 			"  rollcall ping backup --failed --reason 'disk full'\n" +
 			"  rollcall ping backup --ttl 25h --service cron -- ./backup.sh",
@@ -113,30 +114,32 @@ func (c *pingCommand) fail(cause string) {
 }
 
 // runJob runs CMD and reports its outcome. A ping that is lost does not change the exit code.
+//
+// A job that was asked to stop has neither failed nor done its work, so its TTL runs on.
 func (c *pingCommand) runJob(cmd *cobra.Command, id string, args []string) error {
 	defer command.DiscardSignal(syscall.SIGPIPE)() // a log collector that exits must not end the job
 	var result supervise.Result
-	err := c.find(cmd, args)
-	if err == nil {
+	ctx, err := cmd.Context(), c.find(cmd, args)
+	if err != nil {
+		c.failure = describeFailure(result, err)
+	} else {
 		job := exec.Command(c.binary, args[1:]...)
 		job.Args[0], job.Env = args[0], environment(&c.Connection, id, 0)
 		job.Stdin, job.Stdout, job.Stderr = os.Stdin, os.Stdout, os.Stderr
-		result, err = superviseChild(cmd.Context(), job, nil)
-		err = c.explainStartError(err)
+		result, err = c.runAndJudge(ctx, func() (supervise.Result, error) { return superviseChild(ctx, job, nil) })
 	}
-	if err != nil {
-		c.fail(err.Error())
-	} else if err = (&exit.Error{Code: result.Code}); result.Code != 0 {
-		c.fail(describeFailure(result, nil))
+	if c.failure != "" {
+		c.fail(c.failure)
 	}
-	ctx := cmd.Context()
-	if ctx.Err() != nil { // a signal has stopped the job, and whoever sent it waits
-		ctx, c.wait = context.WithoutCancel(ctx), min(c.wait, leaveTimeout)
-	}
-	if _, lost := c.send(ctx, id); lost != nil {
+	if c.askedToStop {
+		fmt.Fprintf(c.errOut, "rollcall: %s was asked to stop, so no ping was sent\n", id)
+	} else if _, lost := c.send(ctx, id); lost != nil {
 		fmt.Fprintf(c.errOut, "rollcall: the outcome of %s was not reported: %v\n", id, lost)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return &exit.Error{Code: result.Code}
 }
 
 // send retries the ping for c.wait, because the next one may be a day away.
