@@ -31,12 +31,19 @@ const leadReleaseTimeout = 2 * time.Second
 //
 // Lead calls run at most once, and returns its error. If the lock was lost before run returned,
 // the error wraps ErrLockLost. To stand for election again, call Lead again.
+//
+// If run panics, the lease ends as failed. An error does not count as a failure, since the caller
+// may handle it: to report one, use [Client.Acquire] and [Lock.ReleaseFailed].
 func (c *Client) Lead(ctx context.Context, name string, run func(ctx context.Context, epoch uint64) error, options ...LockOption) error {
 	lock, err := c.acquire(ctx, ctx, newLockRequest(name, false, options))
 	if err != nil {
 		return err
 	}
+	returned := false
 	defer func() {
+		if !returned {
+			lock.lease.noteFailure("the leader's function panicked or ended its goroutine")
+		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leadReleaseTimeout)
 		defer cancel()
 		if err := lock.Release(ctx); err != nil {
@@ -44,6 +51,7 @@ func (c *Client) Lead(ctx context.Context, name string, run func(ctx context.Con
 		}
 	}()
 	err = run(lock.Context(), lock.Epoch())
+	returned = true
 	lost := context.Cause(lock.ctx)
 	if !errors.Is(lost, ErrLockLost) {
 		_, lost = lock.check()

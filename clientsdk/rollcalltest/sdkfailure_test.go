@@ -1,6 +1,8 @@
 package rollcalltest_test
 
 import (
+	"context"
+	"errors"
 	"strings"
 	"testing"
 
@@ -42,4 +44,32 @@ func TestReleaseFailedFreesTheLockAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustRelease(t, next)
+}
+
+func TestLeadReportsAPanicButNoError(t *testing.T) {
+	c := rollcalltest.New(t).Client()
+	for _, panics := range []bool{false, true} {
+		var id string
+		var epoch uint64
+		func() {
+			defer func() {
+				if got := recover() != nil; got != panics {
+					t.Errorf("the caller saw a panic: %t", got)
+				}
+			}()
+			_ = c.Lead(t.Context(), "job", func(ctx context.Context, e uint64) error {
+				lock, err := c.LockState(ctx, "job")
+				if err != nil {
+					return err
+				}
+				if id, epoch = lock.Holders[0].ID, e; panics {
+					panic("crash")
+				}
+				return errors.New("stepping down")
+			})
+		}()
+		if end, err := c.Release(t.Context(), id, epoch); err != nil || end.Failed != panics {
+			t.Errorf("panics = %t: end record %+v, %v", panics, end, err)
+		}
+	}
 }
