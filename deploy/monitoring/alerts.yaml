@@ -211,13 +211,16 @@ groups:
         expr: max by (job) (rollcall_dead_letters and on (job, instance) rollcall_ready == 1)
 
       # It takes a recent expiry or failure to begin, and then lasts until an instance is alive.
+      # A service that fails before its first scrape has a new series that begins above 0.
       # The range of ALERTS carries it across a restart of Prometheus.
       - alert: RollcallServiceDown
         expr: |
           last_over_time(job_service:rollcall_service_alive:max[5m]) == 0
           and on (job, namespace, service) (
             label_replace(label_replace(
-              increase(rollcall_service_expired_total[5m]) > 0 or increase(rollcall_service_failed_total[5m]) > 0,
+              increase(rollcall_service_expired_total[5m]) > 0 or increase(rollcall_service_failed_total[5m]) > 0
+              or (rollcall_service_failed_total > 0 unless rollcall_service_failed_total offset 5m)
+                and on (job, instance) rollcall_last_commit_age_seconds offset 5m,
               "namespace", "$1", "exported_namespace", "(.+)"), "service", "$1", "exported_service", "(.+)")
             or last_over_time(ALERTS{alertname="RollcallServiceDown", alertstate="firing"}[15m])
           )

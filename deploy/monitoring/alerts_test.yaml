@@ -410,6 +410,24 @@ tests:
               summary: "Instances of shop/web in a have expired or failed, and none is alive."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
 
+  - name: a service fails before its first scrape; an old failure on a new target does not count
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n1"}', values: 1x20}
+      - {series: 'rollcall_service_alive{job="a", instance="n1", namespace="shop", service="web"}', values: _x10 0x10}
+      - {series: 'rollcall_service_failed_total{job="a", instance="n1", namespace="shop", service="web"}', values: _x10 1x10}
+      - {series: 'rollcall_last_commit_age_seconds{job="b", instance="n2"}', values: _x10 1x10}
+      - {series: 'rollcall_service_alive{job="b", instance="n2", namespace="shop", service="web"}', values: _x10 0x10}
+      - {series: 'rollcall_service_failed_total{job="b", instance="n2", namespace="shop", service="web"}', values: _x10 1x10}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: RollcallServiceDown
+        exp_alerts:
+          - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
+            exp_annotations:
+              summary: "Instances of shop/web in a have expired or failed, and none is alive."
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
+
   - name: a service is still down after Prometheus was stopped for ten minutes
     interval: 1m
     input_series:

@@ -283,9 +283,10 @@ func BenchmarkServices(b *testing.B) {
 }
 
 func TestFailuresAreCountedApartFromExpiries(t *testing.T) {
-	n := newTestNode(2)
+	n := newTestNode(3)
 	n.apply(&registry.Leave{NS: "ns", ID: "1", Epoch: n.grant("1", "crashes"), Failed: true})
 	n.apply(&registry.Leave{NS: "ns", ID: "2", Epoch: n.grant("2", "stops")})
-	want(t, n.services, "service_failed_total ns", "crashes 1", "stops 0")
-	want(t, n.services, "service_expired_total ns", "crashes 0", "stops 0")
+	n.apply(&registry.Ping{NS: "ns", ID: "3", TTL: 1000, Service: new("job"), Failed: true}) // its first ping
+	want(t, n.services, "service_failed_total ns", "crashes 1", "job 1", "stops 0")
+	want(t, n.services, "service_expired_total ns", "crashes 0", "job 0", "stops 0")
 }
