@@ -2,6 +2,7 @@ package registry
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -56,7 +57,7 @@ func (b *pingBench) ping(c Ping) (Result, string) {
 		types = append(types, ev.Type.String())
 	}
 	b.check()
-	return out.Results[0], fmt.Sprint(types)
+	return out.Results[0], "[" + strings.Join(types, " ") + "]"
 }
 
 // elect begins a new term.

@@ -65,6 +65,39 @@ func TestPingedLeaseExpiresOnTimeDespiteFaults(t *testing.T) {
 	})
 }
 
+// The follower last applied a ping long ago, learns of the next one from a snapshot, and then leads.
+func TestPingedLeaseKeepsItsAgeInASnapshot(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		const ttl = 5 * time.Minute
+		c.startCalmNodes()
+		c.mustRequest(c.anyFollower(), "POST", "/v1/leases/job/ping?ttl=5m", nil, 201)
+		back := c.anyFollower()
+		c.killNode(back)
+		sleep(2 * time.Minute)
+		c.mustRequest(c.awaitLeader(), "POST", "/v1/leases/job/ping", nil, 200)
+		pinged := time.Now()
+		sleep(2 * time.Minute)
+		c.growLog(longLog)
+		counter := &responseLoss{c: c, node: back.name}
+		c.responseLoss.Store(counter)
+		back = c.startNodeAt(back.name, back.host, Config{BootstrapExpect: 3, calm: 20, TimeoutMultiplier: 10})
+		c.awaitReady()
+		c.mustRequest(c.awaitLeader(), "POST", wire.PathTransfer+"?to="+back.name, nil, 200)
+		if leader := c.awaitLeader(); leader != back || counter.snapshots.Load() == 0 {
+			c.t.Fatalf("%s leads, and %s got %d snapshots", leader.name, back.name, counter.snapshots.Load())
+		}
+		sleep(time.Until(pinged.Add(ttl)))
+		if l := c.readJob(); l.State != "alive" {
+			c.t.Fatalf("%s before its TTL had passed", l.State)
+		}
+		sleep(2*checkEvery + time.Second) // what two changes of leader may lose
+		if l := c.readJob(); l.State != "expired" {
+			c.t.Errorf("after its TTL: %+v", l)
+		}
+		c.awaitSameRevision()
+	})
+}
+
 // No leader lasts for checkEvery, nor for the grace of the lease.
 func TestFlappingLeadersDoNotHideADeadJob(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
