@@ -232,3 +232,18 @@ func FuzzLabelsAndText(f *testing.F) {
 		}
 	})
 }
+
+func TestARestartKeepsTheGraceOfANewInstance(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.register("db-1")
+		w.start()
+		w.kill()
+		w.put(critical("web-1", "never passes"))
+		time.Sleep(time.Minute)
+		w.put(critical("web-2", "starting"))
+		w.start()
+		w.expect(soon, "web-1 is critical")
+		w.register("web-2")
+		w.expect(time.Minute)
+	})
+}

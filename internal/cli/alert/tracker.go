@@ -103,7 +103,11 @@ func (t *tracker) applySnapshot(c *clientsdk.Change, now time.Time) {
 			ids[l.ID] = true
 		}
 		if gap || l.Check != nil {
-			t.noteLive(l, 0, now)
+			var grace time.Duration
+			if !first { // a new instance keeps the rest of its grace period
+				grace = min(max(0, l.GrantedAt.Time().Add(t.Grace).Sub(now)), t.Grace)
+			}
+			t.noteLive(l, grace, now)
 		}
 		if t.alerts[key{kindCritical, l.ID}] != nil {
 			t.listing.alerted[l.ID] = true
