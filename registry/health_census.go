@@ -62,6 +62,9 @@ func (r *Replica) CensusMark() CensusMark {
 	return CensusMark{r.version.replica, r.first, r.events.dropped.revision, r.leases.live, r.events.count, ends}
 }
 
+// LastWall returns the wall time of the last entry, in Unix milliseconds.
+func (s *State) LastWall() int64 { return s.wall }
+
 // Step copies some records, and reports whether all are copied; call Finish then. If the replica
 // was replaced or has dropped events that c has not read, c starts over, and restarted is true.
 func (c *Census) Step(r *Replica) (done, restarted bool) {

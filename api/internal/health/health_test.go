@@ -36,6 +36,12 @@ func TestStatusesWithinTheHour(t *testing.T) {
 		{name: "a takeover by another service", script: "up a; 1h; up api/a", want: "web stopped 0, api ok 1"},
 		{name: "a scale-down after an outage", script: "up a b c; 1h; expire a b; 1m; up d e; 2h; leave c d", want: "web ok 1"},
 		{name: "a scale-down instead of a replacement", script: "up a b c; 1h; expire a; 10m; leave b; 2h", want: "web ok 1"},
+		{name: "a survivor stops", script: "up a b c d; 1h; expire a b; 10m; leave c; 10m", want: "web degraded 1-1"},
+		{name: "a survivor has just stopped", script: "up a b c; 1h; expire a; 10m; leave b; 1m", want: "web degraded 1-1"},
+		{name: "a survivor restarts", script: "up a b c; 1h; expire a b; 10m; leave c; 5s; up c; 10m", want: "web degraded 1-2"},
+		{name: "a survivor restarts at once", script: "up a b; 1h; expire a; 30s; leave b; 5s; up c; 10m", want: "web degraded 1-1"},
+		{name: "all are restarted", script: "up a b c; 1h; expire a b; 10m; leave c; 5s; up a b c", want: "web recovered 3"},
+		{name: "a successor that left replaces none", script: "up a; 1h; up b; 5s; leave b; 10s; fail a", want: "web down 0-1"},
 		{name: "a clean leave amid deaths", script: "up a b c; 1h; expire a b; 5s; leave c; 2h", want: "web down 0-2"},
 		{name: "all left", script: "up a b; 1m; leave a b; 3h", want: "web stopped 0"},
 		{name: "a worker without an address left", script: "run a; 2h; beat a; 1s; leave a; 3h", want: "web stopped 0", needsEvents: true},
@@ -181,7 +187,10 @@ func TestOnlyChangesOfLeasesNeedANewSummary(t *testing.T) {
 	for _, step := range []struct {
 		script  string
 		changes bool
-	}{{"1m; beat a", false}, {"1h", true}, {"1m", false}, {"1h", true}, {"drain a", true}} {
+	}{
+		{"1m; beat a", false}, {"1h", true}, {"1m", false}, {"1h", true}, {"drain a", true},
+		{"up c d; 1h; fail c; 5m; leave d", true}, {"1m", false}, {"2m", true}, {"1m", false}, // a scale-down
+	} {
 		w.play(step.script)
 		s := Summarize(w.view, last)
 		if (s != last) != step.changes {

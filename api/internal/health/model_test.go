@@ -3,7 +3,11 @@ package health
 import (
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,6 +21,7 @@ type model struct {
 	counts            wire.Counts
 	missing           []string
 	spares, vacancies []int64
+	gaps              []int64 // each has the time of the first
 	deaths            []int64
 	alive             []int // for each second since dawn; -1 before the first instance
 }
@@ -26,6 +31,8 @@ func (m *model) register(id string, named bool, now int64) {
 	case i >= 0:
 		m.missing = slices.Delete(m.missing, i, i+1)
 	case named:
+	case len(m.gaps) > 0:
+		m.gaps = m.gaps[1:]
 	case len(m.missing) > 0:
 		m.missing = m.missing[1:]
 	case len(m.vacancies) > 0 && now <= m.vacancies[0]+handoverMS:
@@ -50,14 +57,28 @@ func (m *model) end(verb string, l *registry.Lease, now int64) {
 	case verb != "leave":
 		m.missing = append(m.missing, l.ID)
 	case !l.Spec.Pinged:
+		if own := slices.IndexFunc(m.spares, func(at int64) bool { return at >= l.GrantedAt }); own >= 0 {
+			m.spares = slices.Delete(m.spares, own, own+1)
+		}
+		if len(m.missing) > 0 {
+			m.gaps = append(m.gaps, slices.Min(append(m.gaps, now)))
+			return
+		}
 		if len(m.vacancies) > 0 && now > m.vacancies[0]+handoverMS {
 			m.vacancies = nil
 		}
 		m.vacancies = slices.Repeat([]int64{now}, len(m.vacancies)+1)
-		if len(m.deaths) > 0 && now > slices.Max(m.deaths)+handoverMS {
-			m.missing = nil
-		}
 	}
+}
+
+func (m *model) passTime(now int64) {
+	if len(m.gaps) == 0 || now <= m.gaps[0]+handoverMS {
+		return
+	}
+	if m.gaps[0] > slices.Max(m.deaths)+handoverMS {
+		m.missing = m.missing[min(len(m.gaps), len(m.missing)):]
+	}
+	m.gaps, m.counts.Missing = nil, len(m.missing)
 }
 
 func (m *model) count(w *world, service string) {
@@ -108,6 +129,7 @@ func TestAgainstANaiveReplay(t *testing.T) {
 			seconds := 1 + rng.IntN([]int{5, 60, 200}[rng.IntN(3)])
 			w.wait(int64(seconds) * 1000)
 			for name, m := range models {
+				m.passTime(w.now)
 				alive := m.counts.Alive
 				if name != service && (len(m.alive) == 0 || m.alive[len(m.alive)-1] < 0) {
 					alive = -1
@@ -153,6 +175,36 @@ func (m *model) health(now int64, span int, w wire.Window) wire.ServiceHealth {
 		h.Series = nil
 	}
 	return h
+}
+
+// For the race detector: a summary reads records after it has released the lock.
+func TestSummariesRunBesideAWriter(t *testing.T) {
+	w := newWorld(t, registry.Retention{EventMax: 50, CertificateMax: 100})
+	var mu sync.RWMutex
+	var readers sync.WaitGroup
+	var done atomic.Bool
+	readers.Go(func() {
+		for !done.Load() {
+			s := Summarize(func(f func(*registry.Replica, time.Duration)) {
+				mu.RLock()
+				defer mu.RUnlock()
+				w.view(f)
+			}, nil)
+			if o, _ := s.Overview("default", s.Window(0, 0), nil, Page{Limit: 1}); live(o.Counts) != 0 {
+				t.Errorf("%+v between two entries", o.Counts)
+			}
+		}
+	})
+	defer readers.Wait()
+	defer done.Store(true)
+	for i := range 300 {
+		func() {
+			mu.Lock()
+			defer mu.Unlock()
+			w.play(strings.ReplaceAll("up #; beat #; critical #; 1s; expire #", "#", fmt.Sprint("a", i)))
+		}()
+		runtime.Gosched()
+	}
 }
 
 // A log of 5 events turns over between any two steps; the longer one never does.

@@ -60,6 +60,8 @@ type past struct {
 	replaceable  []*absence // those of missing that any registration makes up for
 	vacancies    int        // clean leaves that no registration has followed
 	vacanciesEnd int64
+	gaps         int   // likewise, while instances were missing; see scaleDown
+	gapsEnd      int64 // handoverMS after the first of them
 
 	outages []outage
 	wanted  []string        // some ids that are missing, critical or held at the end
@@ -135,6 +137,7 @@ func (s *service) advance(at int64) {
 	if !s.known {
 		s.known, s.born, s.now = true, at, at
 	}
+	s.scaleDown(at)
 	at = max(at, s.now)
 	if o := s.openOutage(); o != nil && s.alive == 0 {
 		o.DownMS += at - s.now
@@ -185,6 +188,8 @@ func (s *service) register(id string, t registry.Traits) {
 	}
 	switch {
 	case s.isNamed(t):
+	case s.past != nil && s.gaps > 0: // a restart of a survivor adds no instance
+		s.gaps--
 	case s.past != nil && s.replaceOldest():
 	case s.past != nil && s.vacancies > 0 && s.now <= s.vacanciesEnd:
 		s.vacancies--
@@ -218,7 +223,7 @@ func (s *service) takeSpare(ch *registry.Change) bool {
 	if s.isNamed(ch.Before.Traits) {
 		return false
 	}
-	granted, stopped := s.now-(ch.At-ch.Before.GrantedAt), s.now
+	granted, stopped := s.grantTime(ch), s.now
 	if ch.Cause == registry.CauseExpired {
 		stopped -= int64(ch.SilentMS)
 	}
@@ -228,6 +233,9 @@ func (s *service) takeSpare(ch *registry.Change) bool {
 	}
 	return s.spares.take(earliest)
 }
+
+// grantTime returns the corrected time at which a lease that ends now began.
+func (s *service) grantTime(ch *registry.Change) int64 { return s.now - (ch.At - ch.Before.GrantedAt) }
 
 // die notes the death of an instance.
 func (s *service) die(ch *registry.Change) {
@@ -246,22 +254,40 @@ func (s *service) die(ch *registry.Change) {
 	}
 }
 
-// leave notes a clean end. Well after the last death, it shows that the service needs no more
-// instances than it has.
+// leave notes a clean end.
 func (s *service) leave(ch *registry.Change) {
 	s.needPast()
 	s.finished, s.left = true, remember(s.left, ch.ID)
 	if s.isNamed(ch.Before.Traits) || s.takeSpare(ch) {
 		return
 	}
+	s.spares.take(s.grantTime(ch)) // it cannot be the successor of another any more
+	if s.counts.Missing > 0 {
+		if s.gaps++; s.gaps == 1 {
+			s.gapsEnd = s.now + handoverMS
+		}
+		return
+	}
 	if s.now > s.vacanciesEnd {
 		s.vacancies = 0
 	}
 	s.vacancies, s.vacanciesEnd = s.vacancies+1, s.now+handoverMS
-	if n := len(s.deaths); n > 0 && s.now-s.deaths[n-1] > handoverMS {
-		for s.replaceOldest() {
-		}
+}
+
+// scaleDown closes the gaps that no registration has filled by a time. If they opened well after
+// the last death, the service needs fewer instances, and each makes up for one death.
+func (s *service) scaleDown(at int64) {
+	if s.past == nil || s.gaps == 0 || at <= s.gapsEnd {
+		return
 	}
+	gaps := s.gaps
+	if s.gaps = 0; s.gapsEnd-handoverMS <= s.deaths[len(s.deaths)-1]+handoverMS {
+		return
+	}
+	s.advance(s.gapsEnd)
+	for ; gaps > 0 && s.replaceOldest(); gaps-- {
+	}
+	s.settle(true)
 }
 
 // settle ends a change: it updates the status and the outages. exact is false if the time of the

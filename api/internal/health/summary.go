@@ -5,6 +5,7 @@ package health
 
 import (
 	"cmp"
+	"math"
 	"runtime"
 	"slices"
 	"strings"
@@ -23,6 +24,7 @@ type Summary struct {
 
 	mark       registry.CensusMark
 	wall       int64 // of the last entry
+	validUntil int64 // the wall time after which a status may change without an event
 	keptSince  int64 // the time after which all events are kept; 0 if none was dropped
 	namespaces map[string]*namespace
 	ordered    []*namespace // those with trouble first
@@ -67,8 +69,9 @@ const maxRestarts = 3
 // not changed since.
 func Summarize(view View, last *Summary) *Summary {
 	var mark registry.CensusMark
-	view(func(r *registry.Replica, _ time.Duration) { mark = r.CensusMark() })
-	if last != nil && last.mark == mark {
+	var wall int64
+	view(func(r *registry.Replica, _ time.Duration) { mark, wall = r.CensusMark(), r.LastWall() })
+	if last != nil && last.mark == mark && wall <= last.validUntil {
 		return last
 	}
 	c := registry.NewCensus(mark)
@@ -84,13 +87,18 @@ func Summarize(view View, last *Summary) *Summary {
 		})
 	}
 	c.Finish()
-	s := &Summary{mark: c.Mark, wall: c.Wall, namespaces: make(map[string]*namespace)}
+	s := &Summary{mark: c.Mark, wall: c.Wall, validUntil: math.MaxInt64, namespaces: make(map[string]*namespace)}
 	r := replay{Census: c, summary: s}
 	r.correctTimes()
 	r.run()
 	s.records = len(c.Leases) + len(c.Events) + 2*len(r.ends)
 	for _, n := range s.namespaces {
 		s.services += len(n.services)
+		for _, svc := range n.byName {
+			if svc.scaleDown(s.wall); svc.past != nil && svc.gaps > 0 {
+				s.validUntil = min(s.validUntil, svc.gapsEnd)
+			}
+		}
 		n.finish()
 		s.ordered = append(s.ordered, n)
 	}
