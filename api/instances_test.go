@@ -230,6 +230,20 @@ func TestChildrenAreListedUnderTheirParent(t *testing.T) {
 	s.put("host", "expired")
 	s.wantInstances("", "host:expired c3:failed of 2")
 	s.wantInstances("parent=host", "c1:expired c2:expired c3:failed of 3")
+	if states := s.listInstances("").States; states["expired"] != 3 {
+		t.Errorf("the states leave out children: %v", states)
+	}
+}
+
+func TestParentHidesNoChildInAnotherState(t *testing.T) {
+	s := newStage(t, registry.Retention{})
+	s.start("old", registry.Spec{Parent: registry.Parent{ID: "host", Epoch: s.start("host", registry.Spec{})}})
+	s.put("host", "expired")
+	parent := registry.Parent{ID: "host", Epoch: s.start("host", registry.Spec{})}
+	s.start("well", registry.Spec{Parent: parent})
+	s.wantInstances("", "old:expired host:alive of 2")
+	s.put("host", "draining")
+	s.wantInstances("state=alive", "well:alive of 1")
 }
 
 func TestPagesOfALargeServiceHaveEveryInstanceOnce(t *testing.T) {

@@ -174,7 +174,7 @@ func (n *stuckNode) View(f func(*registry.Replica, time.Duration)) {
 }
 
 func TestScansBeyondTheLimitAreRefusedWhileRenewalsContinue(t *testing.T) {
-	const limit = 16
+	const limit = 12 // of one client
 	synctest.Test(t, func(t *testing.T) {
 		n := &stuckNode{node: newNode(), release: make(chan struct{})}
 		_, c := servePipes(t, api.Config{Node: n})

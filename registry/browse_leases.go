@@ -12,11 +12,16 @@ type Brief struct {
 	details         details
 	EndedAt         int64 // Unix milliseconds; 0 for a live lease
 	Port            uint16
-	State           LeaseState
-	Critical        bool // with Draining: because of a check
-	Failed          bool // with Left
-	WithParent      bool // it ended because its parent did
-	ParentSelected  bool // it is a child, and the same Selection has its parent
+	Standing
+	WithParent bool     // it ended because its parent did
+	Parent     Standing // of the parent's id; zero unless it is a child, and the same Selection has that id
+}
+
+// Standing is the state of an id.
+type Standing struct {
+	State    LeaseState
+	Critical bool // with Draining: because of a check
+	Failed   bool // with Left
 }
 
 // Spec writes what the holder registered to spec, and reuses its slices.
@@ -72,7 +77,9 @@ const slabFraction = 16
 func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 	keep := func(b *Brief, isChild bool) {
 		if sc.selects(b) {
-			b.ParentSelected = isChild && s.selectsID(sc, b.NS, b.details.ties().Parent.ID)
+			if isChild {
+				b.Parent = s.selectedStanding(sc, b.NS, b.details.ties().Parent.ID)
+			}
 			found = append(found, *b)
 		}
 	}
@@ -160,19 +167,22 @@ func (sc *IDScan) selects(b *Brief) bool {
 		every(sc.Tags, func(tag string) bool { return slices.Contains(spec.Tags, tag) })
 }
 
-func (s *State) selectsID(sc *IDScan, ns, id string) bool {
+func (s *State) selectedStanding(sc *IDScan, ns, id string) Standing {
 	var b Brief
 	if slot, lives := s.findID(ns, id); lives {
 		b = s.briefOfLease(s.leases.at(slot), &sc.spec)
 	} else if c := s.certificates.newest(ns, id); c != nil {
 		b = c.brief()
 	}
-	return b.ID != "" && sc.selects(&b)
+	if !sc.selects(&b) {
+		return Standing{}
+	}
+	return b.Standing
 }
 
 func (s *State) briefOfLease(l *lease, scratch *Spec) Brief {
 	g := s.groups.at(l.group)
-	b := Brief{NS: g.ns.name, ID: l.packed.id(), Service: g.service, details: l.packed.details(), Port: l.port, State: l.state}
+	b := Brief{NS: g.ns.name, ID: l.packed.id(), Service: g.service, details: l.packed.details(), Port: l.port, Standing: Standing{State: l.state}}
 	if l.state == Draining {
 		b.Spec(scratch)
 		b.Critical = scratch.Check.Critical
@@ -183,7 +193,7 @@ func (s *State) briefOfLease(l *lease, scratch *Spec) Brief {
 func (c *certificate) brief() Brief {
 	return Brief{
 		NS: c.NS, ID: c.ID, Service: c.Service, details: c.details, EndedAt: c.At, Port: c.port,
-		State: endStates[c.Cause], Failed: c.Failed, WithParent: c.WithParent,
+		Standing: Standing{State: endStates[c.Cause], Failed: c.Failed}, WithParent: c.WithParent,
 	}
 }
 

@@ -47,7 +47,7 @@ type Instances struct {
 	Window    Window         `json:"window"`
 	Instances []Instance     `json:"instances"` // one page: those that need attention first
 	Total     int            `json:"total"`
-	States    map[string]int `json:"states"` // the number in each Instance.State, whatever state was asked for
+	States    map[string]int `json:"states"` // the ids in each Instance.State, listed or not
 }
 
 // Events is the response to GET /v1/events.

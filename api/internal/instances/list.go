@@ -48,14 +48,14 @@ func List(s *scan.Scan, q *Query) wire.Instances {
 		return false
 	})
 	top.Reserve(most)
-	isRecent := func(b *registry.Brief) bool { return StateOf(b) != Left || b.EndedAt >= q.SinceMS }
+	isRecent := func(b *registry.Brief) bool { return StateOf(b.Standing) != Left || b.EndedAt >= q.SinceMS }
 	s.EachID(&registry.IDScan{Selection: q.Selection, WantsEnd: isRecent}, func(b *registry.Brief) {
-		state := StateOf(b)
-		if !isRecent(b) || belongsUnderParent(b, state) {
+		state := StateOf(b.Standing)
+		if !isRecent(b) {
 			return
 		}
 		counts[state]++
-		if len(q.States) > 0 && !slices.Contains(q.States, state) {
+		if !q.lists(state) || q.listsUnderParent(b, state) {
 			return
 		}
 		list.Total++
@@ -74,10 +74,16 @@ func List(s *scan.Scan, q *Query) wire.Instances {
 	return list
 }
 
-// belongsUnderParent reports whether the line of its parent stands for a child. It does not for one
+func (q *Query) lists(s State) bool { return len(q.States) == 0 || slices.Contains(q.States, s) }
+
+// listsUnderParent reports whether the line of its parent stands for a child. It does not for one
 // that needs attention for a reason of its own.
-func belongsUnderParent(b *registry.Brief, state State) bool {
-	return b.ParentSelected && (b.WithParent || state == Alive || state == Held || state == Left)
+func (q *Query) listsUnderParent(b *registry.Brief, state State) bool {
+	if b.Parent.State == 0 {
+		return false
+	}
+	parent := StateOf(b.Parent)
+	return q.lists(parent) && (state == Alive || state == Held || state == Left || b.WithParent && state == parent)
 }
 
 func describePage(s *scan.Scan, q *Query, page []entry, list *wire.Instances) {

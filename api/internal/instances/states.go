@@ -39,7 +39,7 @@ func ParseStates(name string) []State {
 }
 
 // StateOf returns the state of an id.
-func StateOf(b *registry.Brief) State {
+func StateOf(b registry.Standing) State {
 	switch {
 	case b.Failed:
 		return Failed

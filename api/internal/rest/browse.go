@@ -39,7 +39,7 @@ func (b *Browser) runScan(ctx context.Context, r *exchange.Request, f func(*scan
 		return err
 	}
 	defer b.service.Shares.Release(tenant, scanPool, 1)
-	return b.gate.Run(ctx, r.View, f)
+	return b.gate.Run(ctx, scan.Client{Token: r.Caller.TokenID(), Address: r.Caller.Address}, r.View, f)
 }
 
 // GetInstances lists live and ended ids, those that need attention first.
@@ -78,8 +78,10 @@ func (b *Browser) GetEvents(ctx context.Context, r *exchange.Request) (exchange.
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	found, droppedAt := &registry.EventScan{EventSelection: selected, Before: before, Limit: p.limit + 1}, int64(0)
+	var found *registry.EventScan
+	var droppedAt int64
 	err = b.runScan(ctx, r, func(s *scan.Scan) {
+		found = &registry.EventScan{EventSelection: selected, Before: before, Limit: p.limit + 1}
 		s.Repeat(func(replica *registry.Replica, _ time.Duration) bool {
 			droppedAt = replica.LastDropped()
 			return replica.ScanEvents(found)

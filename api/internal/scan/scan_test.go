@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -60,7 +61,7 @@ func TestCancelledScanStopsAfterItsStep(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	seen := 0
-	err := NewGate().Run(ctx, backendtest.New(3000).View, func(s *Scan) {
+	err := NewGate().Run(ctx, Client{}, backendtest.New(3000).View, func(s *Scan) {
 		s.EachID(&registry.IDScan{Selection: registry.Selection{NS: "default"}}, func(*registry.Brief) {
 			seen++
 			cancel()
@@ -68,6 +69,41 @@ func TestCancelledScanStopsAfterItsStep(t *testing.T) {
 	})
 	if !errors.Is(err, context.Canceled) || seen != 1024 {
 		t.Errorf("%d ids, error %v", seen, err)
+	}
+}
+
+func TestOneClientCannotTakeAllPlaces(t *testing.T) {
+	g := NewGate()
+	admitted := func(token func(i int) string) (n int) {
+		for g.admit(Client{Token: token(n)}) == nil {
+			n++
+		}
+		return n
+	}
+	if own, others := admitted(func(int) string { return "busy" }), admitted(strconv.Itoa); own != 12 || others != 4 {
+		t.Errorf("%d scans of one client, and then %d of others", own, others)
+	}
+	if err := g.Run(t.Context(), Client{}, nil, nil); !errors.Is(err, backend.ErrOverloaded) {
+		t.Errorf("the 17th scan: %v", err)
+	}
+}
+
+func TestScanStartsOverInANewReplica(t *testing.T) {
+	const count = 3000
+	old, installed := backendtest.New(count), backendtest.New(0)
+	for i := range count {
+		installed.Apply(backendtest.Grant(count - 1 - i)) // in other slots
+	}
+	node, seen := old, make(map[string]int)
+	err := NewGate().Run(t.Context(), Client{}, func(f func(*registry.Replica, time.Duration)) {
+		node.View(f)
+		node = installed
+	}, func(s *Scan) {
+		clear(seen)
+		s.EachID(&registry.IDScan{}, func(b *registry.Brief) { seen[b.ID]++ })
+	})
+	if err != nil || len(seen) != count {
+		t.Errorf("%d of %d ids, error %v", len(seen), count, err)
 	}
 }
 
@@ -91,7 +127,7 @@ func TestScanSeesEveryIDThatChangesBetweenItsSteps(t *testing.T) {
 			change()
 		}
 		seen := make(map[string]bool)
-		err := NewGate().Run(t.Context(), func(f func(*registry.Replica, time.Duration)) {
+		err := NewGate().Run(t.Context(), Client{}, func(f func(*registry.Replica, time.Duration)) {
 			node.View(f)
 			change()
 		}, func(s *Scan) {

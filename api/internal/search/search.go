@@ -207,7 +207,7 @@ func (f *finder) render(h *hit) wire.Match {
 	m := wire.Match{Kind: kindNames[h.kind], Text: h.text, Exact: h.grade <= exact, NS: h.lease.NS}
 	if b := &h.lease; b.ID != "" {
 		b.Spec(&f.spec)
-		m.ID, m.Service, m.State, m.Address, m.Port = b.ID, b.Service, instances.StateOf(b).String(), f.spec.Address, int(b.Port)
+		m.ID, m.Service, m.State, m.Address, m.Port = b.ID, b.Service, instances.StateOf(b.Standing).String(), f.spec.Address, int(b.Port)
 	}
 	return m
 }
