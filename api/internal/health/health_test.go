@@ -188,8 +188,15 @@ func TestOnlyChangesOfLeasesNeedANewSummary(t *testing.T) {
 		script  string
 		changes bool
 	}{
-		{"1m; beat a", false}, {"1h", true}, {"1m", false}, {"1h", true}, {"drain a", true},
-		{"up c d; 1h; fail c; 5m; leave d", true}, {"1m", false}, {"2m", true}, {"1m", false}, // a scale-down
+		{"1m; beat a", false},
+		{"1h", true},
+		{"1m", false},
+		{"1h", true},
+		{"drain a", true},
+		{"up c d; 1h; fail c; 5m; leave d", true},
+		{"1m", false},
+		{"2m", true},
+		{"1m", false}, // a scale-down
 	} {
 		w.play(step.script)
 		s := Summarize(w.view, last)
