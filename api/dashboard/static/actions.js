@@ -100,13 +100,11 @@ class Confirmation {
     const { id, epoch } = this.target;
     /** @type {Lease} */
     const lease = await request(this.path, { query: { ns: this.ns, consistency: 'linearizable' }, signal: this.lifetime.signal });
-    let change = '';
-    if (lease.certificate) change = `the lease of ${id} has already ended`;
-    else if (lease.epoch !== epoch) change = `${id} has registered again, with epoch ${lease.epoch} instead of ${epoch}. Look at the new lease first`;
-    else if (lease.check && this.action === 'undo') change = `the check of ${id} has become critical`;
-    else return lease;
+    if (lease.epoch === epoch && !lease.certificate) return lease;
     this.obsolete = true;
-    this.problem = `Nothing was changed: ${change}.`;
+    this.problem = lease.certificate
+      ? `Nothing was changed: the lease of ${id} has already ended.`
+      : `Nothing was changed: ${id} has registered again, with epoch ${lease.epoch} instead of ${epoch}. Look at the new lease first.`;
     return null;
   }
 
