@@ -39,13 +39,14 @@ const (
 	kindGap      kind = "gap"      // it has missed events
 	kindOverflow kind = "overflow" // there are more than maxAlerts
 	kindBelow    kind = "below"    // a service has fewer instances than its minimum
+	kindEmpty    kind = "empty"    // it has none, and its minimum is above 1
 	kindDied     kind = "died"
 	kindCritical kind = "critical"
 	kindTest     kind = "test"
 )
 
 // kinds is the order in which messages list alerts.
-var kinds = []kind{kindBlind, kindGap, kindOverflow, kindBelow, kindDied, kindCritical, kindTest}
+var kinds = []kind{kindBlind, kindGap, kindOverflow, kindBelow, kindEmpty, kindDied, kindCritical, kindTest}
 
 // phase is a step in the life of an alert. Its values are stored in state files.
 type phase string
@@ -57,8 +58,8 @@ const (
 	ended    phase = "ended"    // the record only serves to notice flapping
 )
 
-// key identifies an alert. Name is an id, or a service for kindBelow. When another instance
-// replaces a dead one, Name becomes its id, so that a crash loop with changing ids is one alert.
+// key identifies an alert. Name is an id, or a service for kindBelow and kindEmpty. When another
+// instance replaces a dead one, Name becomes its id, so that a crash loop with changing ids is one alert.
 type key struct {
 	Kind kind   `json:"kind"`
 	Name string `json:"name,omitempty"`
@@ -80,6 +81,7 @@ type Alert struct {
 
 	Outcome   string `json:"outcome,omitempty"`   // why it ends; if it is empty, no message says so
 	Recovered bool   `json:"recovered,omitempty"` // the outcome is good news
+	Retired   bool   `json:"retired,omitempty"`   // the outcome is the clean leave of a pinged job
 
 	ToldAt  time.Time `json:"told_at,omitzero"` // when the receiver first heard of this round
 	EndedAt time.Time `json:"ended_at,omitzero"`
@@ -129,7 +131,7 @@ func (b *book) raise(k key, service, id, text string, grace time.Duration, now t
 			b.fire(a, now)
 		}
 	case a.Phase != pending && a.Phase != firing: // the receiver has not heard of the recovery
-		a.Phase, a.Due, a.Outcome, a.Recovered = firing, time.Time{}, "", false
+		a.Phase, a.Due, a.Outcome, a.Recovered, a.Retired = firing, time.Time{}, "", false, false
 	}
 	a.Text = text
 	return a
@@ -156,6 +158,20 @@ func (b *book) resolve(k key, outcome string, recovered bool, now time.Time) {
 	default:
 		a.Phase, a.Due, a.Outcome, a.Recovered = clearing, now.Add(settleTime), outcome, recovered
 	}
+	b.changed = true
+}
+
+// retire ends an alert with the words that its job was retired, unless the receiver has already
+// heard of another end.
+func (b *book) retire(k key, now time.Time) {
+	a := b.alerts[k]
+	if a == nil || a.Told == ended {
+		return
+	}
+	if a.isOpen() {
+		a.Phase, a.Due = clearing, now.Add(settleTime)
+	}
+	a.Outcome, a.Recovered, a.Retired = k.Name+" was retired", true, true
 	b.changed = true
 }
 

@@ -70,7 +70,11 @@ func slackRequest(m message) request {
 	for i := range lines {
 		lines[i] = slackEscaper.Replace(lines[i])
 	}
-	return jsonRequest(map[string]any{"text": fitLines(lines, maxMessage), "mrkdwn": false, "unfurl_links": false, "unfurl_media": false})
+	link := ""
+	if m.link != "" {
+		link = "\n" + slackEscaper.Replace(m.link)
+	}
+	return jsonRequest(map[string]any{"text": fitLines(lines, maxMessage-len(link)) + link, "mrkdwn": false, "unfurl_links": false, "unfurl_media": false})
 }
 
 func ntfyRequest(m message) request {
@@ -85,6 +89,9 @@ func ntfyRequest(m message) request {
 		title = "=?UTF-8?B?" + base64.StdEncoding.EncodeToString([]byte(title)) + "?="
 	}
 	header := http.Header{"Content-Type": {"text/plain; charset=utf-8"}, "Title": {title}, "Priority": {priority}, "Tags": {tag}}
+	if m.link != "" {
+		header.Set("Click", m.link)
+	}
 	return request{header, []byte(fitLines(m.lines, maxMessage))}
 }
 
@@ -107,7 +114,8 @@ const (
 
 var alertNames = map[kind]string{
 	kindBlind: "RollcallClusterUnreachable", kindGap: "RollcallEventsMissed", kindOverflow: "RollcallTooManyAlerts",
-	kindBelow: "RollcallTooFewInstances", kindDied: "RollcallInstanceDied", kindCritical: "RollcallCheckCritical", kindTest: "RollcallTest",
+	kindBelow: "RollcallTooFewInstances", kindEmpty: "RollcallNoInstances",
+	kindDied: "RollcallInstanceDied", kindCritical: "RollcallCheckCritical", kindTest: "RollcallTest",
 }
 
 // labelName matches the names that every version of Alertmanager accepts.
@@ -134,14 +142,15 @@ func ParseLabels(pairs []string) (map[string]string, error) {
 
 // postedAlert is an element of POST /api/v2/alerts.
 type postedAlert struct {
-	Labels      map[string]string `json:"labels"`
-	Annotations map[string]string `json:"annotations"`
-	StartsAt    time.Time         `json:"startsAt"`
-	EndsAt      time.Time         `json:"endsAt"`
+	Labels       map[string]string `json:"labels"`
+	Annotations  map[string]string `json:"annotations"`
+	StartsAt     time.Time         `json:"startsAt"`
+	EndsAt       time.Time         `json:"endsAt"`
+	GeneratorURL string            `json:"generatorURL,omitempty"`
 }
 
 // alertmanagerRequests returns the posts with all open alerts and those that have just ended.
-func alertmanagerRequests(alerts []*Alert, ns string, labels map[string]string, now time.Time) (requests []request) {
+func (r *Receiver) alertmanagerRequests(alerts []*Alert, now time.Time) (requests []request) {
 	type identity struct {
 		kind        kind
 		service, id string
@@ -156,7 +165,7 @@ func alertmanagerRequests(alerts []*Alert, ns string, labels map[string]string, 
 	for _, a := range alerts {
 		justEnded := a.Phase == ended && (a.isNews() || now.Sub(a.EndedAt) < validFor)
 		if a.isOpen() || justEnded && !open[identity{a.Kind, a.Service, a.ID}] {
-			posted = append(posted, newPostedAlert(a, ns, labels, now))
+			posted = append(posted, r.newPostedAlert(a, now))
 		}
 	}
 	for batch := range slices.Chunk(posted, alertsPerPost) {
@@ -165,10 +174,11 @@ func alertmanagerRequests(alerts []*Alert, ns string, labels map[string]string, 
 	return requests
 }
 
-func newPostedAlert(a *Alert, ns string, labels map[string]string, now time.Time) postedAlert {
+func (r *Receiver) newPostedAlert(a *Alert, now time.Time) postedAlert {
 	p := postedAlert{
-		Labels:      map[string]string{"alertname": alertNames[a.Kind], "severity": "critical", "namespace": ns, "service": a.Service, "id": a.ID},
-		Annotations: map[string]string{"summary": a.describe()},
+		Labels:       map[string]string{"alertname": alertNames[a.Kind], "severity": "critical", "namespace": r.NS, "service": a.Service, "id": a.ID},
+		Annotations:  map[string]string{"summary": a.describe()},
+		GeneratorURL: r.Dashboard.link(r.NS, a),
 		// Not the time of the death: Alertmanager skips group_wait for an alert that is older than
 		// that, and would notify of the first one alone.
 		StartsAt: now.UTC(),
@@ -177,7 +187,7 @@ func newPostedAlert(a *Alert, ns string, labels map[string]string, now time.Time
 	if a.Kind == kindGap {
 		p.Labels["severity"] = "warning"
 	}
-	maps.Copy(p.Labels, labels)
+	maps.Copy(p.Labels, r.Labels)
 	maps.DeleteFunc(p.Labels, func(_, value string) bool { return value == "" })
 	if a.Told != "" && a.ToldAt.Before(now) {
 		p.StartsAt = a.ToldAt.UTC()

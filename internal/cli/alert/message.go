@@ -89,8 +89,9 @@ func (a *Alert) describe() string {
 type message struct {
 	title     string
 	lines     []string
-	trouble   bool // an alert has begun
-	untracked bool // an alert has ended without a recovery
+	link      string // to the dashboard; may be empty
+	trouble   bool   // an alert has begun
+	untracked bool   // an alert has ended without a recovery
 }
 
 // topic is one sort of news, with its words for one subject and for several.
@@ -105,7 +106,9 @@ func raised(k kind) func(*Alert) bool {
 }
 
 func recovered(of ...kind) func(*Alert) bool {
-	return func(a *Alert) bool { return a.Phase == ended && a.Recovered && slices.Contains(of, a.Kind) }
+	return func(a *Alert) bool {
+		return a.Phase == ended && a.Recovered && !a.Retired && slices.Contains(of, a.Kind)
+	}
 }
 
 // topics are in the order of a message. An alert that began and ended unheard is in two of them.
@@ -114,12 +117,15 @@ var topics = []topic{
 	{has: raised(kindGap), one: "events were missed"},
 	{has: raised(kindOverflow), one: "too many alerts to list"},
 	{has: raised(kindBelow), one: "is below its minimum", many: "are below their minimum"},
+	{has: raised(kindEmpty), one: "is out of service", many: "are out of service"},
 	{has: raised(kindDied), one: "died", many: "died"},
 	{has: raised(kindCritical), one: "is critical", many: "are critical"},
 	{has: raised(kindTest), one: "test message"},
 	{has: recovered(kindBlind), one: "the cluster is back", ends: true},
 	{has: recovered(kindBelow), one: "is back at its minimum", many: "are back at their minimum", ends: true},
+	{has: recovered(kindEmpty), one: "is in service again", many: "are in service again", ends: true},
 	{has: recovered(kindDied, kindCritical), one: "is back", many: "are back", ends: true},
+	{has: func(a *Alert) bool { return a.Phase == ended && a.Retired }, one: "was retired", many: "were retired", ends: true},
 	{
 		has: func(a *Alert) bool { return a.Phase == ended && !a.Recovered && a.Outcome != "" },
 		one: "is no longer tracked", many: "are no longer tracked", ends: true,

@@ -147,6 +147,7 @@ type run struct {
 	watchErr, probeErr error
 	heardAt            time.Time // when the silence of the watch began
 	probed, blind      bool
+	sawLease           bool // in a snapshot
 
 	savedAt       time.Time
 	savedRevision uint64
@@ -168,11 +169,15 @@ func (r *run) handleUpdate(u *update) error {
 	}
 	r.heardAt = time.Now()
 	r.tracker.apply(&u.Change, r.heardAt)
+	r.sawLease = r.sawLease || len(u.Leases) > 0
 	if starting && u.Type == wire.EventSnapshot && !u.More {
 		if err := r.saveState(); err != nil && !r.resumed {
 			return err
 		}
 		r.logf("watching after revision %d", *r.tracker.position)
+		if !r.sawLease {
+			r.logf("the watch matches no live lease in the namespace %s; if you expect some, check --ns and the filters", r.Receiver.NS)
+		}
 	}
 	return nil
 }

@@ -31,10 +31,11 @@ const (
 
 // Receiver says where alerts go, and how.
 type Receiver struct {
-	Format Format
-	Target *webhook.Target
-	NS     string
-	Labels map[string]string // added to every alert, or to the title of every message
+	Format    Format
+	Target    *webhook.Target
+	NS        string
+	Labels    map[string]string // added to every alert, or to the title of every message
+	Dashboard Dashboard
 
 	GroupWait  time.Duration // news is sent when there has been no more for this long
 	Timeout    time.Duration // of one post
@@ -58,7 +59,7 @@ const checkSettings = "; check --post, --format and --header-file"
 // buildRequests encodes the news. terse leaves out all but the title of a message.
 func (r *Receiver) buildRequests(alerts []*Alert, terse bool, now time.Time) []request {
 	if r.Format == Alertmanager {
-		return alertmanagerRequests(alerts, r.NS, r.Labels, now)
+		return r.alertmanagerRequests(alerts, now)
 	}
 	origin := "rollcall"
 	if r.NS != wire.DefaultNS {
@@ -73,6 +74,8 @@ func (r *Receiver) buildRequests(alerts []*Alert, terse bool, now time.Time) []r
 	}
 	if terse {
 		m.lines = []string{"The receiver refused the details. The dashboard has them"}
+	} else {
+		m.link = r.Dashboard.link(r.NS, slices.DeleteFunc(slices.Clone(alerts), func(a *Alert) bool { return !a.isNews() })...)
 	}
 	if r.Format == Slack {
 		return []request{slackRequest(m)}

@@ -60,7 +60,7 @@ func newTracker(rules Rules, saved State, minFiring time.Duration, now time.Time
 		if t.alerts[a.key] = a; a.isNews() {
 			t.noteNews(now)
 		}
-		if a.Kind == kindBelow && rules.Minimums[a.Name] == 0 {
+		if want := rules.Minimums[a.Name]; want == 0 && (a.Kind == kindBelow || a.Kind == kindEmpty) {
 			t.resolve(a.key, a.Name+" no longer has a minimum", false, now)
 		}
 	}
@@ -168,6 +168,9 @@ func (t *tracker) applyEvent(e *wire.Event, now time.Time) {
 		if c != nil && t.covers(c.Owner) {
 			t.noteDeparture(c)
 		}
+		if c != nil && c.Pinged && c.Cause == "left" && !c.Failed {
+			t.retire(key{kindDied, e.ID}, now)
+		}
 	}
 	if t.listedAt != nil && e.Revision > *t.listedAt {
 		t.countInstance(e, now)
@@ -239,6 +242,11 @@ func (t *tracker) countInstance(e *wire.Event, now time.Time) {
 
 func (t *tracker) checkMinimum(service string, grace time.Duration, now time.Time) {
 	have, want := len(t.serving[service]), t.Minimums[service]
+	if have > 0 {
+		t.resolve(key{kindEmpty, service}, service+" has at least one instance in service again", true, now)
+	} else if want > 1 { // with a minimum of 1, kindBelow says the same
+		t.raise(key{kindEmpty, service}, service, "", service+" has no instance in service", grace, now)
+	}
 	if have >= want {
 		t.resolve(key{kindBelow, service}, fmt.Sprintf("%s has at least %s in service again", service, render.Count(uint64(want), "instance")), true, now)
 		return

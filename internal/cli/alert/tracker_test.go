@@ -239,7 +239,7 @@ func TestAlertsBeyondTheLimitAreCounted(t *testing.T) {
 	if rest := tr.alerts[key{Kind: kindOverflow}]; len(tr.alerts) != maxAlerts+2 || rest.Count != 5 {
 		t.Errorf("%d alerts, and %+v", len(tr.alerts), rest)
 	}
-	if posts := len(alertmanagerRequests(tr.list(), "ns", nil, now)); posts != 11 {
+	if posts := len(new(Receiver).alertmanagerRequests(tr.list(), now)); posts != 11 {
 		t.Errorf("%d posts", posts)
 	}
 	tr.noteContact(nil, now)
@@ -285,5 +285,55 @@ func TestOnlyARecoveryGetsACheckMark(t *testing.T) {
 		if got := ntfyRequest(composeMessage([]*Alert{a}, "")).header.Get("Tags"); got != want {
 			t.Errorf("the tag is %q, want %q", got, want)
 		}
+	}
+}
+
+func TestFallingToNoInstanceIsNewsOnce(t *testing.T) {
+	drain := func(w *world) { w.put(wire.Lease{ID: "web-1", Service: "web", State: "draining"}) }
+	inWorld(t, Slack, func(w *world) {
+		w.Rules.Minimums = map[string]int{"web": 3}
+		w.register("web-1")
+		w.start()
+		w.expect(soon, "web is below its minimum")
+		drain(w)
+		w.expect(w.Rules.Grace - time.Second)
+		w.expect(soon, "web is out of service")
+		w.kill()
+		w.start()
+		w.end(leave, "web-1")
+		w.expect(time.Hour)
+		w.register("web-2")
+		w.expect(soon, "web is in service again")
+		w.end(leave, "web-2")
+		w.expect(time.Minute, "web is out of service")
+		w.kill()
+		w.Rules.Minimums = nil
+		w.start()
+		w.expect(time.Minute, "web is no longer tracked")
+	})
+	inWorld(t, Alertmanager, func(w *world) {
+		w.Rules.Minimums = map[string]int{"web": 3}
+		w.register("web-1")
+		w.start()
+		drain(w)
+		w.expectFiring(time.Minute, "RollcallNoInstances default web critical", "RollcallTooFewInstances default web critical")
+	})
+}
+
+func TestADeadJobThatLeavesIsRetired(t *testing.T) {
+	job := wire.Lease{ID: "backup", Pinged: true}
+	for _, delay := range []time.Duration{0, 3 * time.Second} { // before and after its alert has ended
+		inWorld(t, Slack, func(w *world) {
+			w.start()
+			for range flapRounds {
+				w.put(job)
+				w.end(crash, job.ID)
+				w.expect(soon, "backup died")
+				w.put(job)
+				time.Sleep(delay)
+				w.end(leave, job.ID)
+				w.expect(soon, "backup was retired")
+			}
+		})
 	}
 }

@@ -27,7 +27,7 @@ var alertTypes = []string{onDied, "expired", "evicted", onCritical, eventGap}
 
 // alertFlags are the flags by which rollcall watch --post sends alerts instead of events.
 type alertFlags struct {
-	format                        string
+	format, dashboard             string
 	minimums, labels              []string
 	groupWait, grace, forgetAfter time.Duration
 	owned, test                   bool
@@ -41,6 +41,7 @@ func (a *alertFlags) AddFlags(cmd *cobra.Command) {
 	f.DurationVar(&a.groupWait, "group-wait", 3*time.Second, "send alerts when no more have come for this long, or after five times as long")
 	f.DurationVar(&a.forgetAfter, "forget-after", 24*time.Hour, "end the alert of a dead instance that is not back after this long")
 	f.StringArrayVar(&a.labels, "label", nil, "add NAME=VALUE to each alert, such as cluster=prod; may be repeated")
+	f.StringVar(&a.dashboard, "dashboard-url", "", "link alerts to the dashboard at this URL, or to none if it is empty (default: the first --addr, unless that is loopback)")
 	f.BoolVar(&a.owned, "include-owned", false, "also alert on leases that have an owner, such as people's devices")
 	f.BoolVar(&a.test, "test", false, "send one test alert and exit")
 	command.RefuseEmpty(cmd, "min-instances")
@@ -49,7 +50,7 @@ func (a *alertFlags) AddFlags(cmd *cobra.Command) {
 
 func (a *alertFlags) checkFlags(cmd *cobra.Command) error {
 	f := cmd.Flags()
-	for _, name := range []string{"min-instances", "grace", "group-wait", "forget-after", "label", "include-owned", "test"} {
+	for _, name := range []string{"min-instances", "grace", "group-wait", "forget-after", "label", "dashboard-url", "include-owned", "test"} {
 		if f.Changed(name) && !f.Changed("format") {
 			return exit.Usagef("--%s needs --format and --post", name)
 		}
@@ -127,6 +128,9 @@ func (c *watchCommand) alertReceiver(cmd *cobra.Command) (r alert.Receiver, err 
 	if r.Labels, err = alert.ParseLabels(c.alerts.labels); err != nil {
 		return r, exit.Usagef("--label: %w", err)
 	}
+	if r.Dashboard, err = c.alertDashboard(cmd); err != nil {
+		return r, err
+	}
 	if r.Target, err = h.openTarget(); err != nil {
 		return r, err
 	}
@@ -134,6 +138,24 @@ func (c *watchCommand) alertReceiver(cmd *cobra.Command) (r alert.Receiver, err 
 		return r, exit.Usagef("--post: %w", err)
 	}
 	return r, nil
+}
+
+func (c *watchCommand) alertDashboard(cmd *cobra.Command) (alert.Dashboard, error) {
+	if !cmd.Flags().Changed("dashboard-url") {
+		credentials, err := c.ClientConfig().Credentials() // completes an address such as n1
+		if err != nil {
+			return "", err
+		}
+		return alert.DashboardOf(credentials.Endpoints()[0]), nil
+	}
+	if c.alerts.dashboard == "" {
+		return "", nil
+	}
+	dashboard, err := alert.ParseDashboard(c.alerts.dashboard)
+	if err != nil {
+		return "", exit.Usagef("--dashboard-url: %w", err)
+	}
+	return dashboard, nil
 }
 
 // runNotifier is rollcall watch with --format.

@@ -69,7 +69,10 @@ func TestHookRefusesWrongFlags(t *testing.T) {
 		slack + "--forget-after 0":                                           "--forget-after must",
 		slack + "--label a-b=c":                                              "want NAME=VALUE",
 		slack + "--label id=c":                                               "sets id itself",
-		"--state .":                                                          "want a regular file",
+		slack + "--dashboard-url https://me:hush@n1.example":                 "without credentials",
+		slack + "--dashboard-url https://n1.example/#token=hush":             "without credentials",
+		slack + "--dashboard-url n1.example:7700":                            "want a URL",
+		"--state .": "want a regular file",
 	} {
 		_, message := rollcall.Run(t, exit.Usage, strings.Fields("watch "+flags)...)
 		if !strings.Contains(message, want) || strings.Contains(message, "hush") {
@@ -91,5 +94,13 @@ func TestOnCriticalSelectsTheTurnOfACheck(t *testing.T) {
 		if h.wantsEvent(e) != want {
 			t.Errorf("%+v: want %t", e, want)
 		}
+	}
+}
+
+func TestAlertsLinkToTheFirstAddressByDefault(t *testing.T) {
+	var c watchCommand
+	c.Addr = []string{"n1.example", "n2.example"}
+	if got, err := c.alertDashboard(newWatchCmd()); got != "http://n1.example:7700/" || err != nil {
+		t.Errorf("got %q, %v", got, err)
 	}
 }
