@@ -153,7 +153,7 @@ func (c *watchCommand) runHook(cmd *cobra.Command, r *command.Client, q clientsd
 		h.deliver = func(_ context.Context, e *hookEvent) error { return printChange(&clientsdk.Change{Event: e.Event}) }
 	}
 	if h.statePath != "" {
-		if h.state, err = openWatchState(h.statePath, watchFilterText(c.NS, q, h.on)); err != nil {
+		if h.state, err = openWatchState(h.statePath, watchFilterText(c.NS, q, h.on), maxPlainState); err != nil {
 			return err
 		}
 		defer h.state.close()

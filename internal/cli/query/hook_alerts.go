@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/alert"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/textfile"
 )
 
 // alertTypes are the values of --on that --format takes. Gaps are reported in any case, so
@@ -186,7 +187,7 @@ func (c *watchCommand) runNotifier(cmd *cobra.Command, r *command.Client, q clie
 		return printLine(cmd.OutOrStdout(), fmt.Sprintf("%s has accepted a test alert.", n.Receiver.Target.URL.Host))
 	}
 	if c.hook.statePath != "" {
-		state, err := openWatchState(c.hook.statePath, watchFilterText(c.NS, q, c.hook.on))
+		state, err := openWatchState(c.hook.statePath, watchFilterText(c.NS, q, c.hook.on), textfile.MaxSize)
 		if err != nil {
 			return err
 		}

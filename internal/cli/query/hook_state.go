@@ -18,6 +18,9 @@ import (
 
 const watchStateFormat = 1
 
+// maxPlainState limits a state file without alerts, in bytes.
+const maxPlainState = 64 << 10
+
 // watchState is the content of the file of --state. It needs no cluster id: a new or restored
 // cluster begins above all earlier revisions, and answers an earlier one with compacted.
 type watchState struct {
@@ -54,8 +57,8 @@ func watchFilterText(ns string, q clientsdk.WatchQuery, on []string) string {
 	return joinNonEmpty(" ", words)
 }
 
-// openWatchState locks a state file, and reads it if it exists. The caller closes it.
-func openWatchState(path, filter string) (*watchStateFile, error) {
+// openWatchState locks a state file, and reads up to maxSize bytes of it if it exists. The caller closes it.
+func openWatchState(path, filter string, maxSize int) (*watchStateFile, error) {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target // a save must replace the file, not a link to it
 	}
@@ -71,15 +74,15 @@ func openWatchState(path, filter string) (*watchStateFile, error) {
 		s.close()
 		return nil, fmt.Errorf("cannot lock %s (%w): if another rollcall watch uses it, stop that one or name another file", path, err)
 	}
-	if err := s.readState(filter); err != nil {
+	if err := s.readState(filter, maxSize); err != nil {
 		s.close()
 		return nil, err
 	}
 	return s, nil
 }
 
-func (s *watchStateFile) readState(filter string) error {
-	content, err := textfile.Read(s.path, textfile.MaxSize)
+func (s *watchStateFile) readState(filter string, maxSize int) error {
+	content, err := textfile.Read(s.path, maxSize)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		s.watchState = watchState{Format: watchStateFormat, Filter: filter}
