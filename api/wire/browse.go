@@ -72,6 +72,7 @@ type Match struct {
 	State   string `json:"state,omitempty"` // as in Instance
 	Address string `json:"address,omitempty"`
 	Port    int    `json:"port,omitempty"`
+	Pinged  bool   `json:"pinged,omitempty"`
 }
 
 // Matches is the response to GET /v1/search.

@@ -208,6 +208,7 @@ func (f *finder) render(h *hit) wire.Match {
 	if b := &h.lease; b.ID != "" {
 		b.Spec(&f.spec)
 		m.ID, m.Service, m.State, m.Address, m.Port = b.ID, b.Service, instances.StateOf(b.Standing).String(), f.spec.Address, int(b.Port)
+		m.Pinged = f.spec.Pinged
 	}
 	return m
 }
