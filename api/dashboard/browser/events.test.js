@@ -61,6 +61,14 @@ test('a typed time shows what died then and why, and a burst takes one row', asy
   await tab.visit(`#/events?at=${localMinute(night + 5 * MINUTE_MS)}`, /^No death at/);
   await tab.expectText('.lead', `The nearest was at ${localMinute(night + MINUTE_MS)}:00`);
 
+  const inUTC = new Date(night).toISOString().slice(11, 16);
+  await enter('Time', inUTC);
+  await tab.expectText('h1', `No death at ${inUTC}`);
+  await page.getByRole('link', { name: `${inUTC} UTC` }).click();
+  await tab.expectText('h1', `121 deaths at ${localMinute(night)}`);
+  await enter('Time', `${new Date(night + 5 * MINUTE_MS).toISOString().slice(11, 16)} UTC`);
+  assert.doesNotMatch(await tab.expectText('.lead', 'The nearest was'), /Did you mean/);
+
   tab.expectedFailures = /status of 400/;
   for (const query of ['type=constructor', 'cursor=__proto__', 'since=%2B275760-09-13T00:00:00Z']) {
     await tab.visit('#/connect', /Connect/);
@@ -83,6 +91,11 @@ test('a time is the most recent one, also when the clocks change', async (t) => 
     ['310', autumn, '2026-10-25T02:10'],
     ['08:10+01:00', autumn, '2026-10-24T07:10'],
     ['2026-10-20 03:10', autumn, '2026-10-20T01:10'],
+    ['02:10 utc', autumn, '2026-10-25T02:10'],
+    ['2026-10-20 03:10:31 UTC', autumn, '2026-10-20T03:10'],
+    ['2026-10-20 03:10:31.250 UTC.', autumn, '2026-10-20T03:10'],
+    ['03:10:07 UTC-03:30 on 2026-10-20', autumn, '2026-10-20T06:40'],
+    ['03:10:07 on 2026-10-20', autumn, '2026-10-20T01:10'],
     ['2026-02-31 03:10', autumn, undefined],
   ];
   const parsed = await page.evaluate(async ({ module, cases }) => {

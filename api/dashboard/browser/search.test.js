@@ -9,6 +9,7 @@ test('a search opens the one exact match, and else lists what matched', async (t
   const tab = await openTab(t, node);
   const { page } = tab;
   await Promise.all(numberIds('pay', 12).map((id, index) => register(node, id, { address: `10.20.0.${index + 1}`, port: 80, tags: ['blue'] })));
+  await node.request('POST', '/v1/leases/backup/ping?ttl=1s');
   await sendMessage(node, 'pay-1', 1);
   await sendMessage(node, 'archive', 1);
   await node.request('DELETE', '/v1/leases/pay-7?evict=true');
@@ -47,11 +48,15 @@ test('a search opens the one exact match, and else lists what matched', async (t
   await find('blue', /^12 matches/);
   await find('ann', /^cart-1 is alive/);
   await find('nobody', /^Nothing matches “nobody”/);
-  await find('03:10', /03:10/);
+  await find('backu', /^1 match/);
+  await tab.expectText('.matches tbody', 'missed a ping');
+  await find('2026-03-01 03:10:07 UTC', /^What happened at/);
+  await find('03:10', /at 03:10\?/);
   await page.getByRole('link', { name: 'Show the events at 03:10' }).click();
   assert.match(page.url(), /#\/events\?ns=shop&at=03%3A10$/);
 
-  await page.setViewportSize({ width: 390, height: 800 });
+  await page.setViewportSize({ width: 375, height: 800 });
+  await page.getByLabel('Time zone').selectOption('utc');
   await page.locator('#find').waitFor({ state: 'hidden' });
   await tab.button('Find').click();
   await page.locator('#find:focus').press('Escape');

@@ -24,6 +24,10 @@ test('a service shows its availability, its outages, and its instances by state,
   const node = await startBackdatedNode([
     join(10 * HOUR_MS, 'pay-old'),
     join(10 * HOUR_MS, 'blip-1'),
+    ...numberIds('cron', 2).map((id) => join(10 * HOUR_MS, id)),
+    step(4 * HOUR_MS, 'evict', 'cron-1'),
+    step(3 * HOUR_MS + 10 * MINUTE_MS, 'evict', 'cron-2'),
+    join(3 * HOUR_MS, 'cron-1'),
     step(3 * HOUR_MS, 'fail', 'pay-old', { text: 'exit code 7' }),
     ...numberIds('pay', 53).map((id, index) => join(2 * HOUR_MS, id, index < 2 ? ['canary'] : [])),
     step(HOUR_MS + 100, 'evict', 'blip-1'),
@@ -38,7 +42,12 @@ test('a service shows its availability, its outages, and its instances by state,
   await tab.visit('#/service/blip', /^blip has recovered$/);
   await tab.expectText('.availability', /Available 99\.99 % of the 10 h( \d min)? observed .* For 100 ms of that/);
 
-  await tab.visit('#/', /recovered/);
+  await tab.visit('#/service/cron', /^cron is degraded$/);
+  await tab.expectText('.availability', /, degraded for 3 h 5\d min .* Outage .* down for 10 min, degraded for 3 h 5\d min, 2 deaths/);
+  await link('1 hour').click();
+  await tab.expectText('.availability h2', 'Available 100 % of the 1 h observed within the hour, degraded for 1 h');
+
+  await tab.visit('#/', /degraded/);
   await link('pay').first().click();
   await tab.expectText('.availability', /Available 90\.\d\d % of the 10 h.* Down .* 1 h none alive, 1 death/);
   const [loss, strip] = await Promise.all(['.strip-loss', '.strip'].map((selector) => page.locator(selector).boundingBox()));

@@ -5,17 +5,19 @@ import { askForToken, store } from './store.js';
 import { html, nothing, redrawAndFocus } from './ui.js';
 import { chooseZone, usesUTC } from './words.js';
 
+export function zonePicker() {
+  return html`<select id="zone" aria-label="Time zone" title="Local time is that of ${Intl.DateTimeFormat().resolvedOptions().timeZone}" @change=${changeZone}>
+    <option value="local" ?selected=${!usesUTC()}>Local time</option>
+    <option value="utc" ?selected=${usesUTC()}>UTC</option>
+  </select>`;
+}
+
 export function accountTools() {
   const token = store.access?.token;
+  if (!token) return nothing;
   return html`<div class="account">
-    <select id="zone" aria-label="Time zone" title="Local time is that of ${Intl.DateTimeFormat().resolvedOptions().timeZone}" @change=${changeZone}>
-      <option value="local" ?selected=${!usesUTC()}>Local time</option>
-      <option value="utc" ?selected=${usesUTC()}>UTC</option>
-    </select>
-    ${token
-      ? html`<button type="button" class="link" title="Use another token" @click=${askForToken}>As ${token.role}</button>
-        <button type="button" class="link" @click=${signOut}>Sign out</button>`
-      : nothing}
+    <button type="button" class="link" title="Use another token" @click=${askForToken}>As ${token.role}</button>
+    <button type="button" class="link" @click=${signOut}>Sign out</button>
   </div>`;
 }
 

@@ -175,9 +175,11 @@ class Confirmation {
     const { action, warnings, obsolete, target: { id, service } } = this;
     const { verb } = ACTIONS[action];
     const effect = {
-      drain: 'It keeps running and keeps its lease, but DNS and clients that pick alive instances pass it over. You can put it back.',
+      drain: 'It keeps running and keeps its lease, but DNS and clients that pick alive instances pass it over. You can put it back. ' +
+        'The drain ends with the lease: if it restarts or expires and registers again, it is back in service.',
       undo: 'It counts as alive again, and clients send it new work.',
-      evict: 'Its lease ends at once, which counts as a death. This does not stop its program, which may register again: to keep work away from it, drain it.',
+      evict: 'Its lease ends at once, which counts as a death. This does not stop its program, which may register again. ' +
+        'A drain keeps work away while this lease lasts; to keep it away for good, stop the program.',
     }[action];
     render(html`<h2 id="confirmation-title">${verb} ${id}?</h2>
       <p class="soft">Namespace <b>${this.ns}</b>${service ? html`, service <b>${service}</b>` : nothing}</p>

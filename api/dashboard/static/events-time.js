@@ -6,7 +6,7 @@ const DAY_MS = 24 * HOUR_MS;
 /** Every zone's offset, and every change of it, is a multiple of this. */
 const ZONE_STEP_MS = 15 * MINUTE_MS;
 
-const TIME = /^(?:(\d{4}-\d\d-\d\d)[ T]+)?(\d\d?)[:.]?(\d\d)(?::\d\d(?:\.\d+)?)?(Z|[+-]\d\d:\d\d)?$/;
+const TIME = /^(?:(\d{4}-\d\d-\d\d)[ T]+)?(\d\d?)[:.]?(\d\d)(?::\d\d(?:[.,]\d+)?)? ?(Z|UTC|(?:UTC)?[+-]\d\d:\d\d)?(?: on (\d{4}-\d\d-\d\d))?[.,:]?$/i;
 
 const dayFormat = new Intl.DateTimeFormat('en-GB', { weekday: 'long', day: 'numeric', month: 'long', year: 'numeric', timeZone: 'UTC' });
 
@@ -23,16 +23,17 @@ export function formatDay(time, now) {
 
 /**
  * Returns the start of the minute that a text names, or NaN. "03:10" is the most recent 03:10 in the
- * chosen zone. A date may precede it, and a zone as in RFC 3339 may follow it.
+ * chosen zone. It may have a date and a zone, as RFC 3339, alerts, `rollcall why` and formatInFull write them.
  * @param {string} text
  * @param {number} now
  */
 export function parseMinute(text, now) {
-  const [, date, hours, minutes, zone] = TIME.exec(text.trim()) ?? [];
+  const [, dateBefore, hours, minutes, zone, dateAfter] = TIME.exec(text.trim()) ?? [];
   if (!hours) return NaN;
+  const date = dateBefore ?? dateAfter;
   const minute = `${hours.padStart(2, '0')}:${minutes}`;
   if (zone) {
-    const time = Date.parse(`${date ?? '1970-01-01'}T${minute}${zone}`);
+    const time = Date.parse(`${date ?? '1970-01-01'}T${minute}${zone.replace(/UTC|Z/i, '') || 'Z'}`);
     return date ? time : now - ((now - time) % DAY_MS);
   }
   // Trying each candidate is right on the days when the clocks change, too.

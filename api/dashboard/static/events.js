@@ -11,7 +11,7 @@ import { href, withParams } from './router.js';
 import { currentTrouble } from './store.js';
 import { pollView } from './sync.js';
 import { html, nothing, redraw, redrawAndFocus } from './ui.js';
-import { MINUTE_MS, formatCount, formatDate, formatMinute, formatMoment, formatNumber, zoneName } from './words.js';
+import { MINUTE_MS, formatCount, formatDate, formatMinute, formatMoment, formatNumber, zoneName, zoneOffsetMs } from './words.js';
 
 /** @import { Events } from './browse.js' */
 /** @import { Route } from './router.js' */
@@ -22,6 +22,11 @@ const AFTER_MS = 15 * MINUTE_MS;
 
 /** @param {number} time */
 const iso = (time) => new Date(time).toISOString();
+
+/** @param {number} time */
+const minuteInUTC = (time) => `${iso(time).slice(0, 16).replace('T', ' ')} UTC`;
+
+const UTC = /UTC/i;
 
 /**
  * @param {Route} route
@@ -49,6 +54,7 @@ class EventsView {
     this.signal = signal;
     this.at = parseMinute(params.get('at') ?? '', now());
     if (!this.at) this.badTime = params.get('at') ?? '';
+    this.namesZone = UTC.test(params.get('at') ?? '');
     this.type = params.get('type') || (this.at ? 'died' : 'all');
     this.service = params.get('service') ?? '';
     // An empty service has a meaning, and request would leave it out of the query.
@@ -141,7 +147,7 @@ class EventsView {
 
   #lead() {
     const newest = html`<a href=${withParams({ at: '', since: '', until: '', cursor: '' })}>Show the newest</a>`;
-    if (this.at) return html`${formatDay(this.at, now())}, ${zoneName(this.at)}. ${this.#nearest()} ${newest}`;
+    if (this.at) return html`${formatDay(this.at, now())}, ${zoneName(this.at)}. ${this.#nearest()} ${this.#sameInUTC()} ${newest}`;
     const [since, until] = [this.range.since, this.range.until].map((time) => Date.parse(time ?? ''));
     if (!since && !until) return this.cursor ? html`An older page. ${newest}` : 'The newest first. Enter a time, such as 03:10, to see what died then.';
     if (!this.lists.value) return newest; // The node has not accepted the times yet.
@@ -158,10 +164,21 @@ class EventsView {
     return times.length && distance(times[0]) < AFTER_MS && !after?.nextCursor ? `The nearest was at ${formatMoment(times[0], this.at)}.` : '';
   }
 
+  /** Offers an empty local minute in UTC, the zone of alerts and commands. */
+  #sameInUTC() {
+    if (this.namesZone || !zoneOffsetMs(this.at) || this.lists.value?.minute?.events.length !== 0) return nothing;
+    const name = `${formatMinute(this.at)} UTC`;
+    return html`Did you mean <a href=${withParams({ at: minuteInUTC(parseMinute(this.#datePrefix + name, now())) })}>${name}</a>?`;
+  }
+
+  /** The date of the minute, unless the time of day alone means that minute. */
+  get #datePrefix() {
+    return parseMinute(formatMinute(this.at), now()) === this.at ? '' : `${formatDate(this.at)} `;
+  }
+
   #filters() {
     const types = { all: 'All events', died: 'Deaths', critical: 'Critical checks' };
-    const today = this.at && parseMinute(formatMinute(this.at), now()) === this.at;
-    const time = this.at ? `${today ? '' : `${formatDate(this.at)} `}${formatMinute(this.at)}` : this.badTime;
+    const time = this.at ? this.#datePrefix + formatMinute(this.at) : this.badTime;
     return html`<div class="section-bar">
       <div class="spans" role="group" aria-label="Kind of event">
         ${Object.entries(types).map(([type, name]) => html`
@@ -173,7 +190,7 @@ class EventsView {
         <button class="primary">Show</button>
       </form>
     </div>
-    <p id="time-help" class="end" role="alert">${this.badTime ? `“${this.badTime}” is not a time. Write 03:10, or ${formatDate(now())} 03:10.` : ''}</p>`;
+    <p id="time-help" class="end" role="alert">${this.badTime ? `“${this.badTime}” is not a time. Write 03:10, 03:10 UTC or ${formatDate(now())} 03:10.` : ''}</p>`;
   }
 
   /** @param {SubmitEvent} event */
@@ -185,7 +202,7 @@ class EventsView {
     this.badTime = at ? '' : text;
     if (this.badTime) return redraw();
     // The address has the absolute time, so that it means the same tomorrow and in another zone.
-    const time = at ? { at: iso(at).replace('.000', ''), since: '', until: '' } : { at: '' };
+    const time = at ? { at: UTC.test(text) ? minuteInUTC(at) : iso(at).replace('.000', ''), since: '', until: '' } : { at: '' };
     location.hash = withParams({ ...time, service, cursor: '' });
     redraw();
   }

@@ -1,6 +1,7 @@
 // The search box of the header, and the view of its results.
 
-import { request } from './api.js';
+import { now, request } from './api.js';
+import { parseMinute } from './events-time.js';
 import { Reading, stateIcon, viewHead, waitingView } from './parts.js';
 import { currentRoute, href } from './router.js';
 import { hostAndPort } from './snippets.js';
@@ -22,13 +23,12 @@ import { formatCount, formatNumber, isLive, quote, stateName } from './words.js'
  * @property {string} [state]
  * @property {string} [address]
  * @property {number} [port]
+ * @property {boolean} [pinged]
  */
 
 const MAX_MATCHES = 100;
 /** A search reads every lease, so it is repeated less often than other requests. */
 const REPEAT_MS = 10_000;
-/** A time of day, with or without a date. */
-const TIME = /^(\d{4}-\d\d-\d\d[T ])?([01]?\d|2[0-3]):[0-5]\d(:[0-5]\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)?$/;
 
 /** The query that was just entered. Only then does an exact match open by itself, not after Back or a reload. */
 let entered = '';
@@ -87,7 +87,8 @@ function submitQuery(event) {
  */
 export function openSearch(route, signal) {
   const q = queryOf(route);
-  let opensExact = q === entered && !TIME.test(q);
+  const isTime = /\d:\d/.test(q) && parseMinute(q, now()) > 0; // Without a colon, 10.20 is part of an address.
+  let opensExact = q === entered && !isTime;
   entered = '';
   if (!q) return () => viewHead('Find', 'Enter an id, a service, an owner, an address, a tag, a mailbox, a lock or a time such as 03:10.');
   /** @type {Reading<{matches: Match[], total: number}>} */
@@ -101,7 +102,7 @@ export function openSearch(route, signal) {
   }, REPEAT_MS);
   return () => {
     const { value: page, error } = found;
-    const events = TIME.test(q) ? html`<p class="view-actions actions">
+    const events = isTime ? html`<p class="view-actions actions">
       <a class="button primary" href=${href('events', '', route.ns, { at: q })}>Show the events at ${q}</a></p>` : nothing;
     if (!page) return [waitingView(`Looking for ${quote(q)}`, error), events];
     if (page.total === 0 && events !== nothing) return [viewHead(`What happened at ${q}?`, 'No name or address has this text.'), events];
@@ -153,7 +154,7 @@ function matchTable(matches, q) {
     return html`<tr>
       <th scope="row"><a href=${matchHref(match)}>${named ? highlight(text, q) : id}</a></th>
       <td data-label="Matched">${exact ? html`<b>exact ${kind}</b>` : kind} ${named ? nothing : highlight(text, q)}</td>
-      <td data-label="State">${state ? stateCell(state) : nothing}</td>
+      <td data-label="State">${state ? stateCell(state, match.pinged) : nothing}</td>
       <td data-label="Service">${id && service ? html`<a href=${href('service', service, ns)}>${service}</a>` : nothing}</td>
       <td data-label="Address">${hostAndPort(match) || nothing}</td>
       <td data-label="Namespace">${ns}</td>
@@ -166,8 +167,8 @@ function matchTable(matches, q) {
 }
 
 /** @param {string} state */
-function stateCell(state) {
-  return isLive({ state }) && currentTrouble() ? html`${stateIcon('unknown')} was ${state}` : html`${stateIcon(state)} ${stateName(state)}`;
+function stateCell(state, pinged = false) {
+  return isLive({ state }) && currentTrouble() ? html`${stateIcon('unknown')} was ${state}` : html`${stateIcon(state)} ${stateName(state, pinged)}`;
 }
 
 /**

@@ -14,6 +14,8 @@ import { MINUTE_MS, formatCount, formatDuration, formatMoment, formatNumber, zon
 
 /** Earlier outages are folded, so that the instances stay on the first screen. */
 const UNFOLDED_OUTAGES = 3;
+/** Instances that die together do so some milliseconds apart, which is not worth calling degraded. */
+const MIN_DEGRADED_MS = 1000;
 
 /**
  * Returns the available part of a time. It rounds down, so that only a time without an outage is 100 %.
@@ -40,15 +42,32 @@ export function availabilitySection(availability, route) {
 }
 
 /**
+ * Returns how much of the window the listed outages cover while an instance was alive.
+ * @param {Availability} availability
+ */
+function timeDegraded({ health, window, outages }) {
+  const start = Date.parse(window.kept_since ?? window.since);
+  let [lengthMs, downMs] = [0, 0];
+  for (const outage of outages ?? []) {
+    lengthMs += Math.max(0, Date.parse(outage.to ?? window.until) - Math.max(start, Date.parse(outage.from)));
+    downMs += outage.down_ms;
+  }
+  return lengthMs - Math.min(downMs, health.down_ms); // The oldest outage may have been down before the window.
+}
+
+/**
  * @param {Availability} availability
  * @param {Route} route
  */
-function figure({ health: { observed_ms: observedMs, down_ms: downMs } }, route) {
+function figure(availability, route) {
+  const { health: { observed_ms: observedMs, down_ms: downMs }, outages, outage_count: count } = availability;
   if (!observedMs) return html`<div><h2>Not observed ${spanWords(route)}</h2></div>`;
   const unknown = unknownSince();
   const down = downMs ? `For ${formatDuration(downMs)} of that, no instance was alive.` : 'At least one instance was alive all that time.';
+  const degradedMs = timeDegraded(availability);
+  const degraded = degradedMs < MIN_DEGRADED_MS ? '' : `, degraded for ${count > outages.length ? 'at least ' : ''}${formatDuration(degradedMs)}`;
   return html`<div>
-    <h2>Available ${formatAvailability(observedMs, downMs)} of the ${formatDuration(observedMs)} observed ${spanWords(route)}</h2>
+    <h2>Available ${formatAvailability(observedMs, downMs)} of the ${formatDuration(observedMs)} observed ${spanWords(route)}${degraded}</h2>
     <p class="soft">${unknown === null ? down : `The time since ${formatMoment(unknown, now())} is not known, so this may be too high.`}</p>
   </div>`;
 }
@@ -77,11 +96,12 @@ function outageList({ outages, outage_count: count, window }, route) {
  */
 function outageRow({ from, to, down_ms: downMs, before, fewest, deaths }, until, { id, ns }) {
   const lengthMs = Math.max(0, (to ? Date.parse(to) : until) - Date.parse(from));
-  const partly = !fewest && downMs < lengthMs && formatDuration(downMs) !== formatDuration(lengthMs) ? ` for ${formatDuration(downMs)}` : '';
-  const depth = fewest ? `as few as ${formatNumber(fewest)}${before > fewest ? ` of ${formatNumber(before)}` : ''} alive` : `none alive${partly}`;
+  const mixed = !fewest && lengthMs - downMs >= MIN_DEGRADED_MS;
+  const parts = mixed ? `down for ${formatDuration(downMs)}, degraded for ${formatDuration(lengthMs - downMs)}` : 'none alive';
+  const depth = fewest ? `as few as ${formatNumber(fewest)}${before > fewest ? ` of ${formatNumber(before)}` : ''} alive` : parts;
   const range = { since: new Date(Date.parse(from) - MINUTE_MS).toISOString(), until: to && new Date(Date.parse(to) + MINUTE_MS).toISOString() };
   return html`<li>
-    <b class=${fewest ? '' : 'end'}>${fewest ? 'Degraded' : 'Down'}</b>
+    <b class=${fewest ? '' : 'end'}>${fewest ? 'Degraded' : mixed ? 'Outage' : 'Down'}</b>
     <span>${formatMoment(from, now())} to ${to ? `${formatMoment(to, Date.parse(from))} ${zoneName(to)}` : unknownSince() === null ? 'now' : `at least ${formatMoment(until, now())}`}</span>
     <span>${formatDuration(lengthMs)}${to ? '' : ' so far'}</span>
     <span class="soft">${depth}${deaths ? `, ${formatCount(deaths, 'death')}` : ''}</span>

@@ -1,6 +1,6 @@
 // What stands around every view: the header with its navigation, namespace and search.
 
-import { accountTools } from './account.js';
+import { accountTools, zonePicker } from './account.js';
 import { bar, ring } from './lines.js';
 import { href } from './router.js';
 import { findBox, openFind } from './search.js';
@@ -13,7 +13,7 @@ import { html, nothing, redraw } from './ui.js';
 /** @type {View[]} */
 const TABS = ['alive', 'events', 'locks', 'mail', 'cluster', 'connect'];
 
-/** On a narrow screen the search and the personal controls are folded away until "Find" is pressed. */
+/** On a narrow screen the search and the token's controls are folded away until "Find" is pressed. */
 let unfolded = false;
 
 export function unfoldTools() {
@@ -52,6 +52,7 @@ function tools(route) {
         <span>Namespace</span> <b>${route.ns}</b>
       </a>
     </div>
+    ${zonePicker()}
     <button type="button" class="find-toggle" aria-expanded=${open} @click=${unfolded ? foldTools : unfoldTools}>Find</button>
     <div class="tools ${open ? 'unfolded' : ''}" @keydown=${(/** @type {KeyboardEvent} */ press) => press.key === 'Escape' && foldTools()}>
       ${accountTools()}${findBox(route)}
