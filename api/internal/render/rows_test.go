@@ -16,7 +16,10 @@ func TestEveryFieldOfALeaseIsMapped(t *testing.T) {
 	l := registry.Lease{
 		NS: "ns", ID: "id", State: registry.Held, HeldReason: "many", Resumes: registry.Draining, Epoch: 1, Seq: 1, TTL: 1,
 		GrantedAt: 1, RenewedAt: 1, Renewals: 1, Missed: 1, Revision: 1,
-		Spec: registry.Spec{Service: "web", Address: "a", Port: 1, Tags: []string{"t"}, Owner: "ann", Parent: registry.Parent{ID: "p", Epoch: 1}},
+		Spec: registry.Spec{
+			Service: "web", Address: "a", Port: 1, Tags: []string{"t"}, Owner: "ann", Parent: registry.Parent{ID: "p", Epoch: 1},
+			Check: registry.CheckResult{Critical: true}, Pinged: true,
+		},
 	}
 	timely, late := reflect.ValueOf(Lease(&l, 1, &wire.RTT{})), reflect.ValueOf(Lease(&l, -1, nil))
 	for _, c := range leaseColumns {
