@@ -205,10 +205,11 @@ var endStates = [...]LeaseState{CauseExpired: Expired, CauseLeft: Left, CauseEvi
 type endScan struct {
 	list int    // index in certificates.lists
 	next uint64 // epoch of the next record, 0 for the oldest
+	from uint64 // its revision
 }
 
-// stepEnds visits the next end records. If the record at which it stopped was forgotten, so were
-// all that it has visited of that list.
+// stepEnds visits the next end records. If the record at which it stopped was forgotten, it skips
+// those that it has visited of that list.
 func (s *State) stepEnds(sc *endScan, visit func(c *certificate, isChild bool)) (more bool) {
 	k := s.certificates
 	c := k.byEpoch[sc.next]
@@ -216,13 +217,15 @@ func (s *State) stepEnds(sc *endScan, visit func(c *certificate, isChild bool)) 
 		c = k.lists[sc.list].oldest
 	}
 	for left := browseStep; c != nil && left > 0; c, left = c.next, left-1 {
-		visit(c, sc.list == 1)
+		if c.Revision >= sc.from {
+			visit(c, sc.list == childEnds)
+		}
 	}
 	if c != nil {
-		sc.next = c.Epoch
+		sc.next, sc.from = c.Epoch, max(sc.from, c.Revision)
 		return true
 	}
-	sc.list, sc.next = sc.list+1, 0
+	*sc = endScan{list: sc.list + 1}
 	return sc.list < len(k.lists)
 }
 

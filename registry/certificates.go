@@ -8,6 +8,19 @@ const (
 	defaultCertificateMax = 100_000
 )
 
+// pingedCertificateMS is the least age up to which the certificates of pinged leases are kept, so
+// that a monthly job is still missed at its next run. It is part of the rules.
+const pingedCertificateMS = 40 * 24 * 60 * 60 * 1000
+
+// The lists of certificates. Each has the whole limits of count and size, so that short-lived
+// children do not push out the others, and no other leases push out a dead job.
+const (
+	plainEnds = iota
+	childEnds
+	pingedEnds
+	endLists
+)
+
 // maxDetailBytes limits the details in one list of certificates. It is part of the rules.
 const maxDetailBytes = 256 << 20
 
@@ -22,7 +35,9 @@ type certificate struct {
 	key   string // idempotency key of the ended epoch
 	ended uint64 // cluster time
 	marks mark
-	next  *certificate // the certificate of the next lease that ended
+
+	previous, next *certificate // in its list
+	earlier        uint64       // epoch of the id's previous certificate in its list, which may be forgotten
 }
 
 // keyed is an Idempotency-Key with the id for which it was used.
@@ -31,11 +46,10 @@ type keyed struct {
 	key string
 }
 
-// certificates holds the kept certificates. Those of children have a list of their own, with the
-// same limits, so that short-lived children do not push out the others.
+// certificates holds the kept certificates.
 type certificates struct {
-	lists   [2]certificateList // of other leases, and of children
-	made    int                // certificates added since old ones were last forgotten
+	lists   [endLists]certificateList
+	made    int // certificates added since old ones were last forgotten
 	byEpoch map[uint64]*certificate
 	byKey   map[keyed]*certificate
 }
@@ -60,24 +74,32 @@ func (c *certificate) identity() Identity { return Identity{c.NS, c.ID} }
 func (c *certificate) keyed() keyed       { return keyed{c.identity(), c.key} }
 
 // newest returns the newest certificate of an id, or nil.
-func (k *certificates) newest(ns, id string) *certificate {
-	a, b := k.lists[0].newest[Identity{ns, id}], k.lists[1].newest[Identity{ns, id}]
-	if a == nil || b != nil && b.Revision > a.Revision {
-		return b
+func (k *certificates) newest(ns, id string) (newest *certificate) {
+	for i := range k.lists {
+		if c := k.lists[i].newest[Identity{ns, id}]; c != nil && (newest == nil || c.Revision > newest.Revision) {
+			newest = c
+		}
 	}
-	return a
+	return newest
 }
 
 // add appends the certificate of the lease that ended last.
 func (k *certificates) add(c *certificate) {
-	ties := c.details.ties()
-	list := &k.lists[boolBit(ties.IsChild(), 1)]
+	list := &k.lists[plainEnds]
+	if ties := c.details.ties(); ties.IsChild() {
+		list = &k.lists[childEnds]
+	} else if ties.Pinged {
+		list = &k.lists[pingedEnds]
+	}
+	if earlier := list.newest[c.identity()]; earlier != nil {
+		c.earlier = earlier.Epoch
+	}
 	if list.last == nil {
 		list.oldest = c
 	} else {
 		list.last.next = c
 	}
-	list.last = c
+	c.previous, list.last = list.last, c
 	list.count++
 	list.detailBytes += len(c.details)
 	list.newest[c.identity()] = c
@@ -88,12 +110,19 @@ func (k *certificates) add(c *certificate) {
 	}
 }
 
-// forgetOldest forgets the oldest certificate of a list.
-func (k *certificates) forgetOldest(list *certificateList) {
-	c := list.oldest
-	if list.oldest = c.next; list.oldest == nil {
-		list.last = nil
+// remove takes a certificate out of its list. It still leads to the next one.
+func (k *certificates) remove(list *certificateList, c *certificate) {
+	if c.previous == nil {
+		list.oldest = c.next
+	} else {
+		c.previous.next = c.next
 	}
+	if c.next == nil {
+		list.last = c.previous
+	} else {
+		c.next.previous = c.previous
+	}
+	c.previous = nil
 	list.count--
 	list.detailBytes -= len(c.details)
 	if list.newest[c.identity()] == c {
@@ -128,18 +157,36 @@ func (s *State) setRetention(r Retention) {
 func (s *State) forgetCertificates() {
 	k, keep := s.certificates, &s.kept
 	for i := range k.lists {
-		list := &k.lists[i]
+		list, age := &k.lists[i], keep.CertificateMS
+		if i == pingedEnds {
+			age = max(age, pingedCertificateMS)
+		}
 		for steps := forgetFloor + 2*k.made; steps > 0 && list.oldest != nil; steps-- {
 			old := list.oldest
-			if list.count <= int(keep.CertificateMax) && list.detailBytes <= maxDetailBytes && s.clusterMS-old.ended <= keep.CertificateMS {
+			if list.count <= int(keep.CertificateMax) && list.detailBytes <= maxDetailBytes && s.clusterMS-old.ended <= age {
 				break
 			}
-			k.forgetOldest(list)
-			s.sum -= digestCertificate(old)
-			s.image.recordLost(KindCertificate, old.Revision, old.marks)
+			if s.forgetCertificate(list, old); i != pingedEnds {
+				s.forgetPingedBefore(old)
+			}
 		}
 	}
 	k.made = 0
+}
+
+// forgetPingedBefore drops the certificates of an id's pinged leases if c came after them all.
+// Otherwise an old death of the job would become the id's newest end again.
+func (s *State) forgetPingedBefore(c *certificate) {
+	list := &s.certificates.lists[pingedEnds]
+	for old := list.newest[c.identity()]; old != nil && old.Revision < c.Revision; old = s.certificates.byEpoch[old.earlier] {
+		s.forgetCertificate(list, old)
+	}
+}
+
+func (s *State) forgetCertificate(list *certificateList, c *certificate) {
+	s.certificates.remove(list, c)
+	s.sum -= digestCertificate(c)
+	s.image.recordLost(KindCertificate, c.Revision, c.marks)
 }
 
 // Certificate returns the newest certificate of an id that is kept.

@@ -21,14 +21,14 @@ type Census struct {
 	// Leases has the leases that lived at Base, as they were then, in no particular order.
 	Leases   []BaseLease
 	Services []ServiceName
-	// Ends has the end records up to Base, oldest first: those of children, and the others.
-	Ends [2][]KeptEnd
+	// Ends has the end records up to Base, in several lists, each oldest first.
+	Ends [endLists][]KeptEnd
 
 	ClusterMS uint64 // of the last entry
 	Wall      int64  // likewise
 
-	read     uint64          // Events is complete up to this revision
-	nextEnd  [2]*certificate // nil when a list has been read
+	read     uint64                 // Events is complete up to this revision
+	nextEnd  [endLists]*certificate // nil when a list has been read
 	nextSlot int
 	settled  int      // the changes of so many Events came before the first lease was read
 	groups   []uint32 // by the number of a group: its index in Services + 1
@@ -53,12 +53,15 @@ type CensusMark struct {
 	replica        *byte
 	first, dropped uint64
 	leases, events int
-	ends           [2]int
+	ends           [endLists]int
 }
 
 // CensusMark returns the mark that a Census would have now.
 func (r *Replica) CensusMark() CensusMark {
-	ends := [2]int{r.certificates.lists[0].count, r.certificates.lists[1].count}
+	var ends [endLists]int
+	for i := range ends {
+		ends[i] = r.certificates.lists[i].count
+	}
 	return CensusMark{r.version.replica, r.first, r.events.dropped.revision, r.leases.live, r.events.count, ends}
 }
 
@@ -89,12 +92,11 @@ func (c *Census) Step(r *Replica) (done, restarted bool) {
 func (c *Census) begin(r *Replica) {
 	base, ends := r.events.dropped.revision, c.Ends
 	*c = Census{Mark: r.CensusMark(), Base: base, read: base, Events: c.Events[:0], Leases: c.Leases[:0]}
-	c.Ends = [2][]KeptEnd{ends[0][:0], ends[1][:0]}
 	if base > r.first {
 		c.BaseAt = r.events.dropped.wall
 	}
 	for i := range c.nextEnd {
-		c.nextEnd[i] = r.certificates.lists[i].oldest
+		c.Ends[i], c.nextEnd[i] = ends[i][:0], r.certificates.lists[i].oldest
 	}
 }
 
@@ -104,7 +106,9 @@ func NewCensus(m CensusMark) *Census {
 	c := &Census{Events: make([]KeptEvent, 0, m.events+m.events/16)}
 	if m.dropped > m.first {
 		c.Leases = make([]BaseLease, 0, m.leases+m.leases/16)
-		c.Ends = [2][]KeptEnd{make([]KeptEnd, 0, m.ends[0]), make([]KeptEnd, 0, m.ends[1])}
+		for i, n := range m.ends {
+			c.Ends[i] = make([]KeptEnd, 0, n)
+		}
 	}
 	return c
 }

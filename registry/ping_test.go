@@ -155,6 +155,63 @@ func TestEveryFailedPingMakesAnEvent(t *testing.T) {
 	fail(Ping{}, "[registered left]")
 }
 
+func TestEndRecordOfAJobIsKeptLonger(t *testing.T) {
+	const day = 24 * time.Hour
+	for age, want := range map[time.Duration]time.Duration{day: 40 * day, 50 * day: 50 * day} {
+		b := newPingBench(t)
+		b.ping(Ping{Service: new("cron"), Failed: true})
+		b.disk.flush(b.r.State)
+		b.restart()
+		b.commit(&Serve{Term: b.at.Term, ClusterID: "c", Retention: Retention{CertificateMS: uint64(age / ms), CertificateMax: 2}})
+		for range 3 {
+			b.commit(&Grant{NS: "busy", ID: "a", TTL: 1000}, &Evict{NS: "busy", ID: "a"})
+		}
+		b.follow(want - time.Minute)
+		if traces := b.r.AppendEndedInstances(nil); len(traces) != 1 || b.r.lastPinged("ns", "job").Spec.Service != "cron" {
+			t.Errorf("certificate-age %v: the job is forgotten before %v: %+v", age, want, traces)
+		}
+		b.follow(2 * time.Minute)
+		if _, kept := b.r.Certificate("ns", "job"); kept {
+			t.Errorf("certificate-age %v: the job is kept after %v", age, want)
+		}
+	}
+}
+
+func TestOldDeathsOfAJobGoWithTheNewerEndOfItsID(t *testing.T) {
+	b := newPingBench(t)
+	for _, id := range []string{"job", "other", "job", "last", "job"} {
+		b.commit(&Ping{NS: "ns", ID: id, TTL: 1000, Failed: true})
+	}
+	b.commit(&Grant{NS: "ns", ID: "job", TTL: 1000}, &Evict{NS: "ns", ID: "job"})
+	b.disk.flush(b.r.State)
+	b.restart()
+	b.follow(25 * time.Hour)
+	b.disk.flush(b.r.State)
+	b.check()
+	b.restart()
+	if c, kept := b.r.Certificate("ns", "job"); kept || b.r.IDCount() != 2 {
+		t.Errorf("%d end records are kept, of the job %+v", b.r.IDCount(), c)
+	}
+}
+
+func TestScanOfEndsContinuesAfterAForgottenJob(t *testing.T) {
+	b := newPingBench(t)
+	for i := range browseStep + 2 {
+		b.commit(&Ping{NS: "ns", ID: fmt.Sprint(i), TTL: 1000, Failed: true})
+	}
+	sc, visits := endScan{list: pingedEnds}, 0
+	visit := func(*certificate, bool) { visits++ }
+	b.r.stepEnds(&sc, visit)
+	next := fmt.Sprint(browseStep)
+	b.commit(&Grant{NS: "ns", ID: next, TTL: 1000}, &Evict{NS: "ns", ID: next})
+	b.follow(25 * time.Hour)
+	for b.r.stepEnds(&sc, visit) {
+	}
+	if visits != browseStep+1 {
+		t.Errorf("%d visits of %d end records", visits, browseStep+1)
+	}
+}
+
 func TestPingsAndEpochsDoNotMix(t *testing.T) {
 	b := newPingBench(t)
 	b.commit(&Grant{NS: "ns", ID: "job", TTL: 1000})

@@ -70,11 +70,13 @@ func (s *State) LiveServices() []ServiceTrace {
 
 // AppendEndedInstances appends a trace for every kept end record of an instance.
 func (s *State) AppendEndedInstances(list []ServiceTrace) []ServiceTrace {
-	ended := &s.certificates.lists[0] // the other list is of children
-	list = slices.Grow(list, ended.count)
-	for c := ended.oldest; c != nil; c = c.next {
-		if c.Service != "" && c.details.ties().Owner == "" {
-			list = append(list, ServiceTrace{c.NS, c.Service, c.Epoch, c.At, c.Cause == CauseExpired, c.Failed})
+	for _, i := range [...]int{plainEnds, pingedEnds} {
+		ended := &s.certificates.lists[i]
+		list = slices.Grow(list, ended.count)
+		for c := ended.oldest; c != nil; c = c.next {
+			if c.Service != "" && c.details.ties().Owner == "" {
+				list = append(list, ServiceTrace{c.NS, c.Service, c.Epoch, c.At, c.Cause == CauseExpired, c.Failed})
+			}
 		}
 	}
 	return list

@@ -18,7 +18,7 @@ type replay struct {
 	last    *service   // the result of the last lookup
 	indexed []*service // by index in Census.Services
 
-	ends           []registry.KeptEnd // of both lists
+	ends           []registry.KeptEnd // of all lists
 	endAt, eventAt []int64            // corrected times
 }
 
@@ -49,7 +49,9 @@ func (r *replay) run() {
 // correctTimes gives the records times that never decrease. Where the wall clock stepped back, it
 // believes the later clock, and keeps the distances that the cluster time has.
 func (r *replay) correctTimes() {
-	r.ends = mergeEnds(r.Ends[0], r.Ends[1])
+	for _, list := range r.Ends {
+		r.ends = mergeEnds(r.ends, list)
+	}
 	next, offset := r.Wall, r.Wall-int64(r.ClusterMS)
 	correct := func(clusterMS uint64, wall int64) int64 {
 		if offset = min(offset, wall-int64(clusterMS)); wall-int64(clusterMS) > offset+clockSlackMS {
@@ -72,6 +74,9 @@ func (r *replay) correctTimes() {
 }
 
 func mergeEnds(a, b []registry.KeptEnd) []registry.KeptEnd {
+	if len(a) == 0 {
+		return b
+	}
 	if len(b) == 0 {
 		return a
 	}

@@ -43,6 +43,7 @@ type service struct {
 	// Traits by which a job is recognised.
 	daemon   bool // it had an address, two instances at once, or a long run
 	finished bool // an instance has left cleanly
+	retired  bool // the last one that did was pinged
 	runSince int64
 
 	points []point // since the oldest kept event
@@ -123,6 +124,9 @@ func (s *service) inTrouble() bool { return s.counts.Missing+s.counts.Critical+s
 
 // isJob reports whether it is normal for the service to have no instance.
 func (s *service) isJob() bool {
+	if s.retired && live(s.counts) == 0 && !s.inTrouble() {
+		return true
+	}
 	return s.name == "" || s.finished && !s.daemon && (s.status != wire.StatusStopped || s.counts.Draining == 0)
 }
 
@@ -257,7 +261,7 @@ func (s *service) die(ch *registry.Change) {
 // leave notes a clean end.
 func (s *service) leave(ch *registry.Change) {
 	s.needPast()
-	s.finished, s.left = true, remember(s.left, ch.ID)
+	s.finished, s.retired, s.left = true, ch.Before.Pinged, remember(s.left, ch.ID)
 	if s.isNamed(ch.Before.Traits) || s.takeSpare(ch) {
 		return
 	}
