@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -164,7 +165,8 @@ func explainOutput(c *wire.Check) []string {
 
 func explainRenewals(l *wire.Lease) string {
 	if l.Pinged {
-		return fmt.Sprintf("Its last ping was %s ago. %s", render.Milliseconds(sinceRenewal(l)), explainDeadline(l, "another ping"))
+		age := max(sinceRenewal(l), time.Now().UnixMilli()-int64(l.RenewedAt)) // its TTL stands still without a leader
+		return fmt.Sprintf("Its last ping was at %s, %s ago. %s", render.Time(l.RenewedAt), render.Milliseconds(age), explainDeadline(l, "another ping"))
 	}
 	if l.Renewals == 0 && l.Parent != nil { // it has a TTL of its own, or shows that of its parent
 		return explainDeadline(l, "a renewal")
@@ -202,7 +204,7 @@ func explainEnd(c *wire.Certificate, wide bool) []string {
 	switch age := render.Milliseconds(int64(c.LastRenewalAgeMS)); {
 	case c.Pinged && c.Failed: // the last ping was the failure
 	case c.Pinged:
-		lines = append(lines, fmt.Sprintf("Its last ping was %s before that, and its TTL was %s.", age, render.Milliseconds(c.TTLMS)))
+		lines = append(lines, explainLastPing(c)...)
 	case c.LastSeq == 0:
 		lines = append(lines, fmt.Sprintf("It was registered %s before that, and never renewed.", age))
 	default:
@@ -220,6 +222,16 @@ func explainEnd(c *wire.Certificate, wide bool) []string {
 // lateBurialMS is a delay that needs an explanation: a leader that neither stalled
 // nor was just elected ends silent leases sooner.
 const lateBurialMS = 1000
+
+func explainLastPing(c *wire.Certificate) []string {
+	age := max(int64(c.LastRenewalAgeMS), int64(c.At-c.LastRenewedAt))
+	lines := []string{fmt.Sprintf("Its last ping was at %s, %s before that, and its TTL was %s.",
+		render.Time(c.LastRenewedAt), render.Milliseconds(age), render.Milliseconds(c.TTLMS))}
+	if c.Cause == "expired" && age > c.TTLMS+lateBurialMS {
+		lines = append(lines, "Time without a leader does not count against the TTL, and a job gets up to 2 minutes of grace after a change of leader or a stall.")
+	}
+	return lines
+}
 
 func explainExpiry(c *wire.Certificate) []string {
 	lines := []string{fmt.Sprintf("Its TTL was %s. Node %s, the leader of term %d, ended it %s after the TTL had passed.",
