@@ -185,7 +185,7 @@ func (c *heartbeatCommand) renewLease(cmd *cobra.Command, r *command.Client, arg
 	return c.Printf(cmd.OutOrStdout(), body, "%s %s: %sseq %d, expires in %s.\n", n.ID, result, c.IfWide("epoch %d, ", n.Epoch), n.Seq, render.Milliseconds(n.ExpiresInMS))
 }
 
-// fetchLiveLease asks the leader for a lease, and fails if the lease has ended.
+// fetchLiveLease asks the leader for a lease. If the lease has ended, it returns it with an error.
 func fetchLiveLease(ctx context.Context, r *command.Client, id string) (*wire.Lease, error) {
 	l, _, err := command.RequestJSON[wire.Lease](ctx, r, command.Request{
 		Path: command.LeasePath(id, ""), Query: url.Values{"consistency": {"leader"}},
@@ -194,7 +194,7 @@ func fetchLiveLease(ctx context.Context, r *command.Client, id string) (*wire.Le
 		return nil, err
 	}
 	if l.Certificate != nil {
-		return nil, exit.NotAlivef("%s", command.EndedText(id, l.State))
+		return l, exit.NotAlivef("%s", command.EndedText(id, l.State))
 	}
 	return l, nil
 }
@@ -227,6 +227,7 @@ func newLeaveCmd() *cobra.Command {
 	cmd := c.Bind(&cobra.Command{
 		Use:     "leave ID",
 		Short:   "Release a lease as its holder",
+		Long:    "Release a lease as its holder. For a pinged job that has died, this retires the job, so that it is no longer missed.",
 		Example: "  rollcall leave web-1\n  rollcall leave web-1 --failed --reason 'out of memory'",
 	}, c.leave)
 	cmd.Flags().BoolVar(&c.failed, "failed", false, "the holder has failed: its end counts as a death")
@@ -240,7 +241,7 @@ func (c *changeCommand) leave(cmd *cobra.Command, r *command.Client, args []stri
 		return exit.Usagef("--reason needs --failed: only a failure has a reason")
 	}
 	if c.epoch == 0 {
-		if c.epoch, err = epochToLeave(cmd.Context(), r, args[0]); err != nil {
+		if c.epoch, err = c.epochToLeave(cmd.Context(), r, args[0]); err != nil {
 			return err
 		}
 	}
@@ -264,9 +265,16 @@ func (c *changeCommand) leave(cmd *cobra.Command, r *command.Client, args []stri
 }
 
 // epochToLeave returns the epoch of a live lease. It refuses the holder of a lock, whose release
-// would let the next one start while it still runs.
-func epochToLeave(ctx context.Context, r *command.Client, id string) (uint64, error) {
+// would let the next one start while it still runs. A pinged job that has died is pinged first,
+// since only a live lease can leave.
+func (c *changeCommand) epochToLeave(ctx context.Context, r *command.Client, id string) (uint64, error) {
 	l, err := fetchLiveLease(ctx, r, id)
+	if l != nil && !c.failed && isDeadJob(l.Certificate) {
+		if l, err = r.Ping(ctx, id, clientsdk.PingOptions{}); err != nil {
+			return 0, fmt.Errorf("retire %s: %w", id, err)
+		}
+		return l.Epoch, nil
+	}
 	if err != nil && exit.Code(err) != exit.NotAlive {
 		return 0, err
 	}
@@ -285,6 +293,10 @@ func epochToLeave(ctx context.Context, r *command.Client, id string) (uint64, er
 			id, lock.Name, target, l.Epoch)
 	}
 	return l.Epoch, nil
+}
+
+func isDeadJob(end *wire.Certificate) bool {
+	return end != nil && end.Pinged && (end.Failed || end.Cause != "left")
 }
 
 func newEvictCmd() *cobra.Command {
