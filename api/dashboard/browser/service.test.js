@@ -40,7 +40,7 @@ test('a service shows its availability, its outages, and its instances by state,
   const link = (name) => page.getByRole('link', { name, exact: true });
 
   await tab.visit('#/service/blip', /^blip has recovered$/);
-  await tab.expectText('.availability', /Available 99\.99 % of the 10 h( \d min)? observed .* For 100 ms of that/);
+  await tab.expectText('.availability', /Available 99\.99 % of the 10 h( \d min)? observed .* No instance was alive for 100 ms/);
 
   await tab.visit('#/service/cron', /^cron is degraded$/);
   await tab.expectText('.availability', /, degraded for 3 h 5\d min .* Outage .* down for 10 min, degraded for 3 h 5\d min, 2 deaths/);

@@ -63,7 +63,7 @@ function figure(availability, route) {
   const { health: { observed_ms: observedMs, down_ms: downMs }, outages, outage_count: count } = availability;
   if (!observedMs) return html`<div><h2>Not observed ${spanWords(route)}</h2></div>`;
   const unknown = unknownSince();
-  const down = downMs ? `For ${formatDuration(downMs)} of that, no instance was alive.` : 'At least one instance was alive all that time.';
+  const down = downMs ? `No instance was alive for ${formatDuration(downMs)}.` : 'At least one instance was alive throughout.';
   const degradedMs = timeDegraded(availability);
   const degraded = degradedMs < MIN_DEGRADED_MS ? '' : `, degraded for ${count > outages.length ? 'at least ' : ''}${formatDuration(degradedMs)}`;
   return html`<div>
