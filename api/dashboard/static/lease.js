@@ -10,7 +10,7 @@ import { Reading, addSample, errorSentence, stateShape, viewHead, waitingView } 
 import { href } from './router.js';
 import { axis, instanceLines } from './rows.js';
 import { lookupSnippets } from './snippets.js';
-import { spanPicker, spanStart, spanWords } from './span.js';
+import { fitSpan, spanPicker, spanStart, spanWords } from './span.js';
 import { may, unknownSince } from './store.js';
 import { pollView } from './sync.js';
 import { html, nothing, redraw, reducedMotion, svg } from './ui.js';
@@ -107,11 +107,12 @@ class LeaseView {
   }
 
   render() {
-    const { route, lease: { value: lease, error } } = this;
+    const { value: lease, error } = this.lease;
     if (error?.notFound) return notFoundView(this.id, this.ns);
     if (!lease) return waitingView(this.id, error);
     const { certificate, service } = lease;
     const lives = livesOf(this.history.value?.events ?? [], lease);
+    const route = fitSpan(this.route, lives[0]?.start ?? 0);
     const unknownFrom = unknownSince();
     const current = unknownFrom === null;
     const left = Math.max(0, Math.min(1, lease.expires_in_ms / lease.ttl_ms));
