@@ -47,6 +47,8 @@ func TestRelease(t *testing.T) {
 	needTools(t)
 	o := newOutside(t)
 	const version = "v1.999.0" // above every real tag
+	// Go's build cache has an index of each version's files, and assumes that they never change.
+	o.env = append(o.env, "GODEBUG=goindex=0")
 	o.git("tag", version)
 	o.run(filepath.Join(o.repo, "grpcresolver"), "go", "mod", "edit", "-require", module+"@"+version)
 	o.git("commit", "--all", "--message", "require "+version)
