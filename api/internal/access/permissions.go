@@ -217,6 +217,12 @@ func (c Caller) CountsAllMail() bool {
 	return c.Token == nil || c.Token.grants(PermissionCountMail) && c.Token.coversID(AnyID)
 }
 
+// MayCountMail reports whether the caller may learn that the mailbox of an id has messages.
+func (c Caller) MayCountMail(ns, id string) bool {
+	t := c.Token
+	return t == nil || !c.HasTicket() && t.grants(PermissionCountMail) && t.coversNamespace(ns) && t.coversID(id)
+}
+
 // AuthorizeSender refuses a message that is sent in the name of a foreign id.
 func (g *Guard) AuthorizeSender(who Caller, ns, from string) error {
 	if who.Token == nil || from == "" || who.Token.coversID(from) {
