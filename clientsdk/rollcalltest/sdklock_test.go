@@ -143,21 +143,22 @@ func TestWaiterLeavesTheQueueOrJoinsItAgain(t *testing.T) {
 	c := s.Client()
 	mustAcquire(t, c)
 	failed := make(chan error)
-	wait := func(ctx context.Context) string {
+	wait := func(ctx context.Context) wire.Lease {
 		go func() { _, err := c.Acquire(ctx, "job"); failed <- err }()
-		return awaitLock(t, c, func(l *wire.Lock) bool { return l.Waiting == 1 }).Waiters[0].ID
+		return awaitLock(t, c, func(l *wire.Lock) bool { return l.Waiting == 1 }).Waiters[0]
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	id := wait(ctx)
-	s.Expire(id)
-	awaitLock(t, c, func(l *wire.Lock) bool { return l.Waiting == 1 && l.Waiters[0].ID != id })
+	first := wait(ctx)
+	s.Expire(first.ID)
+	// The waiter keeps its id if the lease has ended before the node answered the registration.
+	awaitLock(t, c, func(l *wire.Lock) bool { return l.Waiting == 1 && l.Waiters[0].Epoch > first.Epoch })
 	cancel()
 	if err := <-failed; !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
 	awaitLock(t, c, func(l *wire.Lock) bool { return l.Waiting == 0 })
 
-	if _, err := c.Evict(t.Context(), wait(t.Context())); err != nil {
+	if _, err := c.Evict(t.Context(), wait(t.Context()).ID); err != nil {
 		t.Fatal(err)
 	}
 	if err := <-failed; !errors.Is(err, clientsdk.ErrEvicted) {
