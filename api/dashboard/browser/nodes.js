@@ -1,6 +1,8 @@
 // Real rollcall processes for the tests, the benchmark and the pictures.
 
 import { execFile, spawn } from 'node:child_process';
+import { randomInt } from 'node:crypto';
+import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import http from 'node:http';
@@ -80,12 +82,15 @@ export function startProgram(path, args, variables) {
   return child;
 }
 
-let portsTried = 0;
-
-/** Returns a free address below the ephemeral ports, so that no connection takes it while its node restarts. */
+/**
+ * Reserves a free address until this process ends, as `Ports` in internal/tools/localcluster does: the port is below the
+ * ephemeral ports, and its lock against other tests is a socket bound to the port below it.
+ */
 export function findFreeAddress() {
   return eventually(async () => {
-    const port = 10_100 + ((process.pid * 101 + portsTried++) % 6_900); // Chromium refuses port 10080.
+    const port = 20_001 + 2 * randomInt(5_000);
+    const lock = createSocket('udp4').unref();
+    await once(lock.bind(port - 1, '127.0.0.1'), 'listening');
     const server = createServer().listen(port, '127.0.0.1');
     await once(server, 'listening');
     await once(server.close(), 'close');
