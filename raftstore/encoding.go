@@ -91,7 +91,7 @@ func (r *reader) uint64() uint64 {
 
 func (r *reader) uvarint() uint64 {
 	v, n := binary.Uvarint(r.b)
-	if n <= 0 {
+	if n <= 0 || n > 1 && r.b[n-1] == 0 { // only the shortest form is ever written
 		r.bad = true
 		return 0
 	}

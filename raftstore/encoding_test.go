@@ -98,6 +98,8 @@ func FuzzHeads(f *testing.F) {
 	} {
 		f.Add(byte(kind), record[:len(record)-4])
 	}
+	f.Add(byte(2), append(append([]byte{frameVersion}, make([]byte, 24)...), 0x80, 0))                    // a padded length
+	f.Add(byte(2), append(append([]byte{frameVersion + frameRules}, make([]byte, 24)...), 0, 0, 0, 0, 0)) // rules level 0
 	f.Add(byte(3), nodeFile{Format: nodeFormat, Node: "n1"}.encode())
 	f.Fuzz(func(t *testing.T, kind byte, b []byte) {
 		again, sealed, err := rehead(kind, bytes.Clone(b))

@@ -121,6 +121,7 @@ func decodeSnapshotHeader(b []byte) (frameHeader, error) {
 	h := frameHeader{Index: r.uint64(), Term: r.uint64(), Length: r.uint64(), ClusterID: r.string()}
 	if v > frameBackup {
 		h.Rules = r.uint32()
+		r.bad = r.bad || h.Rules == 0
 		v -= frameRules
 	}
 	if v == frameBackup {
