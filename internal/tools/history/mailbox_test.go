@@ -136,6 +136,21 @@ func TestOpenMailOperations(t *testing.T) {
 			s.answer(s.Send(0, "box", "m2", 0), 201, wire.Sent{ID: "m2", Offset: 2, State: "pending", Revision: 50})
 			s.recordAck(wire.Ack{IDs: []string{"m2"}}, 1, 0)
 		}, ""},
+		{"a late ack up to an offset, which ends the nacked message that an earlier one had spared", func(s *script) {
+			s.recordSend("m1", 1)
+			s.recordNack(wire.Nack{IDs: []string{"m1"}}, 1, 0, 1)
+			s.recordAck(wire.Ack{UpTo: 1}, 0, 1)
+			s.Ack(0, "box", wire.Ack{UpTo: 1})
+			s.recordPage(1, nil, newMessage("m1", 1, 1))
+			s.answer(s.Status(0, "box", "m1"), 200, wire.MessageStatus{ID: "m1", Offset: 1, State: "acked"})
+		}, ""},
+		{"an ack up to an offset that would have to come before its request", func(s *script) {
+			s.recordSend("m1", 1)
+			s.recordNack(wire.Nack{IDs: []string{"m1"}}, 1, 0, 1)
+			s.recordAck(wire.Ack{UpTo: 1}, 0, 1)
+			s.answer(s.Status(0, "box", "m1"), 200, wire.MessageStatus{ID: "m1", Offset: 1, State: "acked"})
+			s.Ack(0, "box", wire.Ack{UpTo: 1})
+		}, "box"},
 		{"an ack that came and went", func(s *script) {
 			s.recordSend("m1", 1)
 			s.Ack(0, "box", wire.Ack{IDs: []string{"m1"}})

@@ -143,9 +143,23 @@ func (s *evidence) provesMailObsolete(p, o *Op) bool {
 	case send:
 		return p.showsMessage(o.mail.ids[0])
 	case ack:
-		return p.kind == ack && p.mail.upTo >= o.mail.upTo && s.covers(p, o)
+		return p.kind == ack && p.mail.upTo >= o.mail.upTo && s.covers(p, o) && !s.mayHaveSpared(p, o)
 	case nack:
 		return p.kind == nack && o.mail.attempt > 0 && p.mail.attempt == o.mail.attempt && s.covers(p, o)
+	}
+	return false
+}
+
+// mayHaveSpared says whether the ack p may have spared a nacked message that o, an ack up
+// to an offset, can still end.
+func (s *evidence) mayHaveSpared(p, o *Op) bool {
+	if o.mail.upTo == 0 || p.mail.givenBack {
+		return false
+	}
+	for id, nacked := range s.nacked {
+		if at, finished := s.finished[id]; nacked <= p.ret && s.namesMessage(o, id) && (!finished || at > p.ret) {
+			return true
+		}
 	}
 	return false
 }
@@ -193,6 +207,7 @@ type evidence struct {
 	offsets  map[string]uint64
 	sent     map[string]int64 // by message id: the message was sent
 	finished map[string]int64 // by message id: the message was acknowledged
+	nacked   map[string]int64 // by message id: the first nack, with or without an answer, began
 }
 
 // delayOpen shortens operations on a mailbox that are open until the end, where that
@@ -215,8 +230,13 @@ func delayOpen(ops []*Op) []*Op {
 }
 
 func collectEvidence(ops []*Op) *evidence {
-	s := &evidence{offsets: make(map[string]uint64), sent: make(map[string]int64), finished: make(map[string]int64)}
+	s := &evidence{offsets: make(map[string]uint64), sent: make(map[string]int64), finished: make(map[string]int64), nacked: make(map[string]int64)}
 	for _, o := range ops {
+		if o.kind == nack {
+			for _, id := range o.mail.ids {
+				keepEarliest(s.nacked, id, o.call)
+			}
+		}
 		if o.verdict == decided {
 			s.answered = append(s.answered, o)
 			s.addAnswer(o)
@@ -255,8 +275,8 @@ func keepEarliest(at map[string]int64, id string, tick int64) {
 }
 
 // addFinished notes the messages that an acknowledged ack ended, or that had ended
-// before. An ack up to an offset may spare nacked messages, and the evidence does not say
-// which were nacked, so such an ack counts only if it ends those, too.
+// before. An ack up to an offset may spare nacked messages, so it counts only if it ends
+// those, too.
 func (s *evidence) addFinished(o *Op) {
 	for id := range s.sent {
 		if s.existedBefore(id, o) && s.namesMessage(o, id) && (o.mail.givenBack || slices.Contains(o.mail.ids, id)) {
