@@ -14,8 +14,8 @@ import (
 // blocks of ports that it tried. A machine has about 15 blocks. No other failure is tried again.
 const noPorts = "freeport: cannot allocate port block"
 
-// ownLoopback returns the words that run a command in a network namespace of its own, or none if
-// this system does not allow that. The harness binds any port from 10,000 up, including those that
+// ownLoopback returns a command prefix that creates a network namespace, or nil if this system
+// does not allow that. Consul's test harness binds any port from 10,000 up, including those that
 // other tests have reserved.
 func ownLoopback(t *testing.T) []string {
 	t.Helper()
