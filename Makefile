@@ -95,7 +95,7 @@ cover: ## run test and test-grpc, print statement coverage per package, and fail
 
 .PHONY: race
 race: ## the tests under the race detector; RACED= selects packages, SHORT=1 runs fewer repetitions
-	TMPDIR=$(SCRATCH) GO='$(GO)' .ci/race '-vet=off -timeout 30m $(if $(SHORT),-short)' $(RACED)
+	TMPDIR=$(SCRATCH) GO='$(GO)' .ci/race -vet=off -timeout 30m $(if $(SHORT),-short) $(RACED)
 
 .PHONY: flakes
 flakes: ## repeat the tests, shuffled and beside busy loops: ROUNDS (5), BUSY (one per CPU), TESTS (./...; also flags of go test)
