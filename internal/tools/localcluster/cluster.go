@@ -1,7 +1,8 @@
 // Package localcluster runs rollcall nodes as child processes on this machine, for tests
 // and benchmarks. A [Cluster] chooses the addresses and arguments of its nodes and waits
-// until they are ready; a [Process] starts, signals and stops any program and keeps its
-// log; [Ports] keeps clusters that run side by side from choosing the same port.
+// until they are ready; an [Agent] connects a machine to it; a [Process] starts, signals and
+// stops any program and keeps its log; [Ports] keeps clusters that run side by side from
+// choosing the same port.
 package localcluster
 
 import (
@@ -70,11 +71,14 @@ type Cluster struct {
 	Nodes []*Node
 	Ports Ports // released by Close; callers may reserve more
 	get   func(ctx context.Context, n *Node, path string, out any) error
+
+	binary, dir string
+	agents      []*Agent
 }
 
 // New prepares a cluster and starts nothing. The caller calls Close.
 func New(cfg Config) (*Cluster, error) {
-	c := &Cluster{get: cfg.Get}
+	c := &Cluster{get: cfg.Get, binary: cfg.Binary, dir: cfg.Dir}
 	if c.get == nil {
 		c.get = get
 	}
@@ -119,8 +123,11 @@ func (c *Cluster) Start() error {
 	return nil
 }
 
-// Close kills all nodes and releases their ports. Data and logs stay.
+// Close kills all agents and nodes and releases their ports. Data and logs stay.
 func (c *Cluster) Close() {
+	for _, a := range c.agents {
+		a.Kill()
+	}
 	for _, n := range c.Nodes {
 		n.Kill()
 	}
@@ -143,11 +150,14 @@ func (c *Cluster) Processes() (processes []*Process) {
 	return processes
 }
 
-// Logs returns the end of each node's log.
+// Logs returns the end of the log of each node and agent.
 func (c *Cluster) Logs() string {
 	var b strings.Builder
 	for _, n := range c.Nodes {
 		fmt.Fprintf(&b, "the end of the log of %s:\n%s\n", n.ID, n.LogTail())
+	}
+	for _, a := range c.agents {
+		fmt.Fprintf(&b, "the end of the log of %s:\n%s\n", a.Name, a.LogTail())
 	}
 	return b.String()
 }
@@ -226,7 +236,11 @@ func Poll(ctx context.Context, processes []*Process, probe func(context.Context)
 var probeClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: requestTimeout}
 
 func get(ctx context.Context, n *Node, path string, out any) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.HTTP+path, nil)
+	return getJSON(ctx, "http://"+n.HTTP+path, out)
+}
+
+func getJSON(ctx context.Context, url string, out any) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
 	}
