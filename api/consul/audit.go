@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -54,23 +55,19 @@ func (u *update) describe() (action, id string, attrs []any) {
 	}
 	// These changes reach leases later: maintenance outlasts a failing check, and the upkeep
 	// applies the state of a node to its services.
-	before, after := u.stored, u.record
+	before, after := u.Stored, u.Record
 	switch {
 	case after == nil && before != nil && before.Session != nil:
-		return "leave", leaseID(before.Session.Name), nil
+		return "leave", catalog.LeaseID(before.Session.Name), nil
 	case after == nil && before != nil && before.Service == nil:
 		return "leave", anyID, nil
 	case after == nil:
-	case after.inMaintenance() != before.inMaintenance():
-		return "drain", public.ID, stateAttr(after.isCritical())
-	case after.Service == nil && after.isCritical() != before.isCritical():
-		return "drain", anyID, stateAttr(after.isCritical())
+	case after.InMaintenance() != before.InMaintenance():
+		return "drain", public.ID, stateAttr(after.IsCritical())
+	case after.Service == nil && after.IsCritical() != before.IsCritical():
+		return "drain", anyID, stateAttr(after.IsCritical())
 	}
 	return "", "", nil
-}
-
-func (r *record) inMaintenance() bool {
-	return r != nil && r.Service != nil && r.findCheck(maintenancePrefix+r.Service.ID) != nil
 }
 
 func stateAttr(draining bool) []any {

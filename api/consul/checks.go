@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 const (
@@ -22,7 +23,7 @@ const (
 type checkDefinition struct {
 	ID, CheckID, Name, ServiceID        string
 	Status, Notes, Output               string
-	TTL, DeregisterCriticalServiceAfter duration
+	TTL, DeregisterCriticalServiceAfter catalog.Duration
 
 	HTTP, TCP, UDP, GRPC, H2PING, Script, OSService, AliasNode, AliasService string
 	Args, ScriptArgs                                                         []string
@@ -38,8 +39,8 @@ func (d checkDefinition) isEmpty() bool {
 	return d.TTL == 0 && d.DeregisterCriticalServiceAfter == 0 && !d.probes() && cmp.Or(d.CheckID, d.Name, d.Status) == ""
 }
 
-func (s *Server) parseTTLCheck(d checkDefinition) (check, error) {
-	c := check{ID: d.CheckID, Name: d.Name, Status: d.Status, Notes: d.Notes, Type: "ttl", TTL: time.Duration(d.TTL)}
+func (s *Server) parseTTLCheck(d checkDefinition) (catalog.Check, error) {
+	c := catalog.Check{ID: d.CheckID, Name: d.Name, Status: d.Status, Notes: d.Notes, Type: "ttl", TTL: time.Duration(d.TTL)}
 	if d.DeregisterCriticalServiceAfter > 0 {
 		c.DeregisterAfter = max(time.Duration(d.DeregisterCriticalServiceAfter), minDeregisterAfter)
 	}
@@ -50,27 +51,25 @@ func (s *Server) parseTTLCheck(d checkDefinition) (check, error) {
 		return c, badRequest("Invalid check: TTL must be from %v to %v", s.cfg.MinTTL, s.cfg.MaxTTL)
 	case !fitsPath(c.ID):
 		return c, badRequest("Invalid check ID: %s", pathRule)
-	case c.ID == serfHealth || c.ID == nodeMaintenance || strings.HasPrefix(c.ID, maintenancePrefix):
+	case c.ID == serfHealth || c.ID == catalog.NodeMaintenance || strings.HasPrefix(c.ID, catalog.MaintenancePrefix):
 		return c, badRequest("Invalid check: the ID %q is reserved", c.ID)
 	}
-	return c, c.validate()
+	return c, validateCheck(&c)
 }
 
-func (c *check) validate() error {
-	if !isText(c.ID, maxCheckID) {
+func validateCheck(c *catalog.Check) error {
+	if !catalog.IsText(c.ID, maxCheckID) {
 		return badRequest("Invalid check ID: want 1 to %d bytes without control characters", maxCheckID)
 	}
-	return validateStatus(cmp.Or(c.Status, critical))
+	return validateStatus(cmp.Or(c.Status, catalog.Critical))
 }
 
 func validateStatus(status string) error {
-	if !slices.Contains(statuses, status) {
+	if !slices.Contains(catalog.Statuses, status) {
 		return badRequest("Invalid check status %q: want passing, warning or critical", status)
 	}
 	return nil
 }
-
-func cutOutput(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxOutput)], "") }
 
 func unknownCheck(id string) error {
 	return refuse(http.StatusNotFound, "Unknown check ID %q. Ensure that the check ID is passed, not the check name.", id)
@@ -89,41 +88,41 @@ func (s *Server) registerCheck(r *request) error {
 	if err != nil {
 		return err
 	}
-	key := checkPrefix + leaseID(c.ID)
+	key := catalog.CheckPrefix + catalog.LeaseID(c.ID)
 	if d.ServiceID != "" {
-		key = serviceKey("", d.ServiceID)
+		key = catalog.ServiceKey("", d.ServiceID)
 	}
 	if err := s.admitRegistration(r, key, d.ServiceID, c); err != nil {
 		return err
 	}
 	return s.putRecord(r.Context(), key, func(u *update) error {
-		if u.record == nil && d.ServiceID != "" {
+		if u.Record == nil && d.ServiceID != "" {
 			return unknownService(d.ServiceID)
 		}
-		u.record, u.restart = cmp.Or(u.record, &record{}), []string{c.ID}
-		u.record.putCheck(c)
+		u.Record, u.Restart = cmp.Or(u.Record, &catalog.Record{}), []string{c.ID}
+		u.Record.PutCheck(c)
 		return nil
 	})
 }
 
 // admitRegistration admits the registration of a record with checks. A check with the default
 // ID of another service's check would keep that service out, so the token must cover it, too.
-func (s *Server) admitRegistration(r *request, key, serviceID string, checks ...check) error {
+func (s *Server) admitRegistration(r *request, key, serviceID string, checks ...catalog.Check) error {
 	for _, c := range checks {
 		if other, ok := strings.CutPrefix(c.ID, "service:"); ok && !strings.HasPrefix(other+":", serviceID+":") {
-			if err := s.authorize(r, api.PermissionRegister, leaseID(other)); err != nil {
+			if err := s.authorize(r, api.PermissionRegister, catalog.LeaseID(other)); err != nil {
 				return err
 			}
 		}
 	}
-	return s.admitWrite(r, api.PermissionRegister, idOfKey(key))
+	return s.admitWrite(r, api.PermissionRegister, catalog.IDOfKey(key))
 }
 
 // admitCheckWrite admits a write to the check that the path names, and returns the key of its record.
 func (s *Server) admitCheckWrite(r *request, permission string) (key string, err error) {
 	err = s.admitWriteOn(r, permission, func() (string, bool) {
 		key = s.findCheckKey("", r.name)
-		return idOfKey(key), key != ""
+		return catalog.IDOfKey(key), key != ""
 	})
 	if err == nil && key == "" {
 		err = unknownCheck(r.name)
@@ -141,10 +140,10 @@ func (s *Server) deregisterCheck(r *request) error {
 
 func (s *Server) removeCheck(ctx context.Context, key, id string) error {
 	return s.updateRecord(ctx, key, func(u *update) error {
-		if strings.HasPrefix(key, checkPrefix) {
-			u.record = nil
-		} else if u.record != nil {
-			u.record.removeCheck(id)
+		if strings.HasPrefix(key, catalog.CheckPrefix) {
+			u.Record = nil
+		} else if u.Record != nil {
+			u.Record.RemoveCheck(id)
 		}
 		return nil
 	})
@@ -172,9 +171,9 @@ func (s *Server) reportStatus(r *request, status, output string) error {
 	if err != nil {
 		return err
 	}
-	var first *check // as the first attempt found it
+	var first *catalog.Check // as the first attempt found it
 	return s.updateRecord(r.Context(), key, func(u *update) error {
-		c := u.record.findCheck(r.name)
+		c := u.Record.FindCheck(r.name)
 		switch {
 		case c == nil:
 			return unknownCheck(r.name)
@@ -183,10 +182,10 @@ func (s *Server) reportStatus(r *request, status, output string) error {
 		case first == nil:
 			first = new(*c)
 		}
-		u.restart = []string{c.ID}
+		u.Restart = []string{c.ID}
 		// If a concurrent report of the same status won, this one counts as the earlier of the two.
 		if overtaken := !c.Expired && c.Status == status && c.Output != first.Output; !overtaken {
-			c.Status, c.Output, c.Expired = status, cutOutput(output), false
+			c.Status, c.Output, c.Expired = status, catalog.CutOutput(output), false
 		}
 		return nil
 	})

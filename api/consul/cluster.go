@@ -39,7 +39,7 @@ func (s *Server) serveCluster(r *request, permission string, show func(wire.Clus
 		return err
 	}
 	index, _ := s.mirror.watchTopic(topicNothing)
-	r.setReadHeaders(index, s.node.Status(), "stale")
+	r.setReadHeaders(index, s.cluster.Status(), "stale")
 	return r.writeJSON(show(cluster))
 }
 
@@ -48,7 +48,7 @@ func (s *Server) serveCluster(r *request, permission string, show func(wire.Clus
 func (s *Server) getLeader(r *request) error {
 	return s.serveCluster(r, api.PermissionFind, func(c wire.Cluster) any {
 		for _, n := range c.Nodes {
-			if n.ID == c.Leader && s.node.Status().CheckDiscovery(true) == nil {
+			if n.ID == c.Leader && s.cluster.Status().CheckDiscovery(true) == nil {
 				return n.RaftAddr
 			}
 		}

@@ -2,7 +2,7 @@
 // written from the public documentation of that API; docs/reference/consul.md lists the subset.
 //
 //	request.go, routes.go    admit a request and find its handler
-//	register.go, checks.go   writes, each a change of one record (record.go)
+//	register.go, checks.go   writes, each a change of one record (package catalog)
 //	update.go                commits a record together with its leases
 //	upkeep.go                updates records when time has passed or a lease has changed
 //	mirror.go                follows the registry's events, and has the indexes
@@ -26,6 +26,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -44,6 +45,12 @@ type Node interface {
 	AwaitRevision(ctx context.Context, revision uint64) error
 	Status() api.Status
 	Cluster(ctx context.Context) (wire.Cluster, error)
+}
+
+// cluster tells how fresh the mirror is, and makes it fresher.
+type cluster interface {
+	Await(ctx context.Context, level api.Consistency) error
+	Status() api.Status
 }
 
 // Access admits requests. An *api.Server is one.
@@ -68,6 +75,8 @@ type Config struct {
 	Logger         *slog.Logger  // discarded
 }
 
+func (c *Config) recordNS() string { return catalog.RecordNS(c.Namespace) }
+
 // Validate checks the names.
 func (c Config) Validate() error {
 	for _, s := range [][2]string{{"datacenter", c.Datacenter}, {"namespace", c.Namespace}, {"node", c.NodeName}} {
@@ -81,7 +90,11 @@ func (c Config) Validate() error {
 // Server is the http.Handler of the Consul API.
 type Server struct {
 	cfg     Config
-	node    Node
+	node    Node          // nil on an agent
+	cluster cluster       // the node, or an agent's link
+	self    string        // how records name the node of /v1/agent: "" unless this is an agent
+	store   catalog.Store // has the records of that node
+	agent   *AgentConfig  // nil unless this is an agent
 	mirror  *mirror
 	answers *answers
 	mux     *http.ServeMux
@@ -103,10 +116,10 @@ func New(c Config) (*Server, error) {
 	c.MinTTL, c.MaxTTL = cmp.Or(c.MinTTL, wire.MinTTL), cmp.Or(c.MaxTTL, wire.MaxTTL)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{
-		cfg: c, node: c.Node, answers: newAnswers(), stopped: make(chan struct{}),
+		cfg: c, node: c.Node, cluster: c.Node, answers: newAnswers(), stopped: make(chan struct{}),
 		waiters: make(chan struct{}, cmp.Or(c.MaxWaiters, api.DefaultWatches)), writers: make(chan struct{}, maxWriters),
 	}
-	s.mirror = newMirror(&s.cfg)
+	s.mirror, s.store = newMirror(&s.cfg), sharedStore{s}
 	s.mux = s.newMux()
 	return s, nil
 }

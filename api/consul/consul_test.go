@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -81,7 +82,7 @@ func TestALeaseGetsWhatFitsOfARegistration(t *testing.T) {
 		n.want(register+`{"Name":"web","ID":"a b/c","Tags":["`+long+`","t","t"],"Checks":[{"HTTP":"/"},{"TTL":"1s"}]}`, 200)
 		n.want("PUT agent/check/pass/service:a%20b/c:2", 200)
 		n.want("GET catalog/service/web", 200, long, `"Address":"192.0.2.1"`, `"ServiceAddress":""`, `"ServiceID":"a b/c"`)
-		if l := n.wantLease(leaseID("a b/c"), registry.Alive); l.Spec.Address != "192.0.2.1" || !slices.Equal(l.Spec.Tags, []string{"t"}) {
+		if l := n.wantLease(catalog.LeaseID("a b/c"), registry.Alive); l.Spec.Address != "192.0.2.1" || !slices.Equal(l.Spec.Tags, []string{"t"}) {
 			n.t.Errorf("lease: %+v", l)
 		}
 	})
@@ -126,7 +127,7 @@ func TestTheUpkeepRenewsLeasesThatNoClientRenews(t *testing.T) {
 		n.want(register+`{"Name":"db"}`, 200)
 		n.View(func(*registry.Replica, time.Duration) { n.behind = 0 })
 		backoff.Sleep(n.t.Context(), 2*renewEvery)
-		u := n.beginUpdate(serviceKey("", "db"))
+		u := n.beginUpdate(catalog.ServiceKey("", "db"))
 		for _, id := range []registry.Identity{u.public(), u.hidden(u.key)} {
 			if l := u.readLease(id); l.Renewals != 1 {
 				n.t.Errorf("%v was renewed %d times, want once", id, l.Renewals)
@@ -279,7 +280,7 @@ func TestBadInputIsRefusedInPlainText(t *testing.T) {
 	n.want(register+`{"Name":"b","Check":{"HTTP":"/"}}`, 400, "does not probe")
 	n.want(register+`{"Name":"b","Check":{"TTL":"1ms"}}`, 400, "TTL must be")
 	n.want(register+`{"Name":"b","Check":{"TTL":"1s","CheckID":"service:a"}}`, 400, "unique")
-	n.want(register+strings.Repeat(" ", maxRecordBytes), 413)
+	n.want(register+strings.Repeat(" ", catalog.MaxRecordBytes), 413)
 	n.apply(&registry.SetQuotas{Quotas: registry.Quotas{Leases: 1}})
 	n.want(register+`{"Name":"b"}`, 429, "quota")
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -19,23 +20,23 @@ const (
 // leaseCheck returns the check that the service's lease l shall carry. A drain by maintenance or
 // by an operator is planned, and has none: checks are expected to fail meanwhile. l and node may
 // be nil.
-func (u *update) leaseCheck(l *registry.Lease, node *record) registry.CheckResult {
-	r := u.record
+func (u *update) leaseCheck(l *registry.Lease, node *catalog.Record) registry.CheckResult {
+	r := u.Record
 	checks := r.Checks
 	if node != nil {
 		checks = slices.Concat(checks, node.Checks)
 	}
-	if !r.Drained || u.rules < registry.PresenceRules || slices.ContainsFunc(checks, check.isMaintenance) {
+	if !r.Drained || u.rules < registry.PresenceRules || slices.ContainsFunc(checks, catalog.Check.IsMaintenance) {
 		r.OutputDue = 0
 		return registry.CheckResult{}
 	}
 	want := registry.CheckResult{Critical: true}
 	for _, c := range checks {
-		if c.Status == critical && want.Output == "" {
+		if c.Status == catalog.Critical && want.Output == "" {
 			want.Output = strings.TrimSpace(wire.FitReason(strings.TrimSpace(c.Output)))
 		}
 	}
-	if !isOurs(l) || !l.Spec.Check.Critical || l.Spec.Check == want {
+	if !catalog.IsMarked(l) || !l.Spec.Check.Critical || l.Spec.Check == want {
 		return want
 	}
 	every := uint64(outputEvery.Milliseconds())
@@ -44,8 +45,4 @@ func (u *update) leaseCheck(l *registry.Lease, node *record) registry.CheckResul
 	}
 	r.OutputDue = max(r.OutputDue, u.now) + every
 	return want
-}
-
-func (c check) isMaintenance() bool {
-	return c.Status == critical && (c.ID == nodeMaintenance || strings.HasPrefix(c.ID, maintenancePrefix))
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-bexpr"
 	"github.com/hashicorp/go-bexpr/grammar"
+	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 // The limits of one filter.
@@ -33,8 +34,8 @@ type filter struct {
 
 // entryWithCheck is what a filter with perCheck sees of a serviceEntry, once for each check.
 type entryWithCheck struct {
-	Node    catalogNode
-	Service service
+	Node    catalog.Node
+	Service catalog.Service
 	Checks  healthCheck
 }
 
@@ -144,7 +145,7 @@ func (f *filter) checkSelector(s grammar.Selector) error {
 			f.perCheck, t = true, t.Elem()
 		}
 		if t.Kind() == reflect.Struct {
-			if field, ok := t.FieldByName(name); ok && field.IsExported() && len(field.Index) == 1 {
+			if field, ok := t.FieldByName(name); ok && field.IsExported() && !field.Anonymous && len(field.Index) == 1 {
 				t = field.Type
 				continue
 			}
@@ -186,7 +187,7 @@ func (r *request) nodeMeta() []string {
 }
 
 // matchesNode tells whether a node has every ?node-meta.
-func (r *request) matchesNode(n catalogNode) bool {
+func (r *request) matchesNode(n catalog.Node) bool {
 	for _, pair := range r.nodeMeta() {
 		key, want, _ := strings.Cut(pair, ":")
 		if value, ok := n.Meta[key]; !ok || value != want {
@@ -197,7 +198,7 @@ func (r *request) matchesNode(n catalogNode) bool {
 }
 
 // matchesTags tells whether a service has every ?tag.
-func (r *request) matchesTags(s *service) bool {
+func (r *request) matchesTags(s *catalog.Service) bool {
 	for _, want := range r.params["tag"] {
 		if want != "" && !slices.ContainsFunc(s.Tags, func(tag string) bool { return strings.EqualFold(tag, want) }) {
 			return false

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -32,12 +33,12 @@ const (
 	topicNothing  topic = "nothing"
 )
 
-func serviceTopic(name string) topic { return topic(servicePrefix + name) }
+func serviceTopic(name string) topic { return topic(catalog.ServicePrefix + name) }
 
 // storedRecord is a record in the mirror. It never changes.
 type storedRecord struct {
-	*record
-	indexes
+	*catalog.Record
+	catalog.Indexes
 	size int
 }
 
@@ -125,7 +126,7 @@ func (m *mirror) applyEvents() (more bool) {
 		case e.NS == m.cfg.Namespace:
 			m.putLease(e.ID, e.Lease)
 		case e.NS != m.cfg.recordNS():
-		case !strings.HasPrefix(e.ID, timerPrefix):
+		case !strings.HasPrefix(e.ID, catalog.TimerPrefix):
 			m.putRecord(e.ID, e.Lease)
 		case e.Lease == nil:
 			m.markLocked(e.Before.Spec.Address)
@@ -156,7 +157,7 @@ func (m *mirror) loadNamespace(ns string, put func(id string, l *registry.Lease)
 			page, m.floor = r.List(registry.Query{NS: ns, After: page.Next, Limit: pageSize}), r.Revision()
 		})
 		for _, l := range page.Leases {
-			if !strings.HasPrefix(l.ID, timerPrefix) {
+			if !strings.HasPrefix(l.ID, catalog.TimerPrefix) {
 				put(l.ID, &l)
 			}
 		}
@@ -165,13 +166,13 @@ func (m *mirror) loadNamespace(ns string, put func(id string, l *registry.Lease)
 
 // putLease applies the state of an id in the served namespace. l is nil if its lease has ended.
 func (m *mirror) putLease(id string, l *registry.Lease) {
-	if isOurs(l) {
+	if catalog.IsMarked(l) {
 		m.leases[id] = l
 	} else {
 		delete(m.leases, id)
 	}
-	if m.records[servicePrefix+id] != nil {
-		m.markLocked(servicePrefix + id)
+	if m.records[catalog.ServicePrefix+id] != nil {
+		m.markLocked(catalog.ServicePrefix + id)
 	}
 	m.putInstance(id, m.describeInstance(id, l))
 }
@@ -179,17 +180,17 @@ func (m *mirror) putLease(id string, l *registry.Lease) {
 // putRecord applies the state of a record. l is nil if it was removed.
 func (m *mirror) putRecord(key string, l *registry.Lease) {
 	m.forgetRecord(key)
-	if r := decodeRecord(l); r != nil {
-		m.rememberRecord(key, &storedRecord{r, indexes{l.Epoch, l.Revision}, len(l.Spec.Address)})
+	if r := catalog.DecodeRecord(l); r != nil {
+		m.rememberRecord(key, &storedRecord{r, catalog.Indexes{l.Epoch, l.Revision}, len(l.Spec.Address)})
 	}
-	switch id := idOfKey(key); strings.TrimSuffix(key, id) {
-	case servicePrefix:
+	switch id := catalog.IDOfKey(key); strings.TrimSuffix(key, id) {
+	case catalog.ServicePrefix:
 		m.refreshService(key)
-	case sessionPrefix:
+	case catalog.SessionPrefix:
 		m.touch(topicSessions)
-	case checkPrefix:
+	case catalog.CheckPrefix:
 		m.touch(topicAll)
-	case nodePrefix:
+	case catalog.NodePrefix:
 		m.touch(topicAll, topicNodes)
 		if id == "" { // nearly every answer shows the shared node
 			m.floor = max(m.floor, m.revision)
@@ -205,7 +206,7 @@ func (m *mirror) putRecord(key string, l *registry.Lease) {
 func (m *mirror) rememberRecord(key string, r *storedRecord) {
 	m.records[key] = r
 	m.bytes += r.size
-	if at := r.deregisterAt(); at > 0 {
+	if at := r.DeregisterAt(); at > 0 {
 		m.deadlines[key] = at
 	}
 	if r.Service != nil && r.OnNode != "" {
@@ -233,7 +234,7 @@ func (m *mirror) forgetRecord(key string) {
 
 // refreshService describes the service of a record again, unless another holder has its id.
 func (m *mirror) refreshService(key string) {
-	id := idOfKey(key)
+	id := catalog.IDOfKey(key)
 	if old := m.instances[id]; old == nil || !old.native || m.leases[id] != nil {
 		m.putInstance(id, m.describeInstance(id, m.leases[id]))
 	}
@@ -244,7 +245,7 @@ func (m *mirror) refreshService(key string) {
 func (m *mirror) putInstance(id string, in *instance) {
 	old := m.instances[id]
 	if old != nil && in != nil {
-		in.indexes = old.indexes
+		in.Indexes = old.Indexes
 	}
 	if reflect.DeepEqual(old, in) {
 		return
@@ -302,7 +303,7 @@ func (m *mirror) touch(topics ...topic) {
 
 func (m *mirror) indexOf(t topic) uint64 {
 	index, known := m.changed[t]
-	if !known && strings.HasPrefix(string(t), servicePrefix) {
+	if !known && strings.HasPrefix(string(t), catalog.ServicePrefix) {
 		index = m.vanished
 	}
 	return max(1, m.floor, index)
@@ -325,7 +326,7 @@ func (m *mirror) watchTopic(t topic) (index uint64, moved <-chan struct{}) {
 }
 
 func (m *mirror) isFull() (full bool) {
-	m.read(func() { full = len(m.records) >= maxRecords || m.bytes >= maxTotalBytes })
+	m.read(func() { full = len(m.records) >= catalog.MaxRecords || m.bytes >= catalog.MaxTotalBytes })
 	return full
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 const (
@@ -72,7 +73,7 @@ func (s *Server) serveQuery(r *request, q query) error {
 	if err != nil {
 		return err
 	}
-	status := s.node.Status()
+	status := s.cluster.Status()
 	a, err := s.findAnswer(r, q, status)
 	if err != nil {
 		return err
@@ -102,7 +103,7 @@ func (r *request) blockingParams() (index uint64, wait time.Duration, err error)
 // blockQuery waits until the index of a query is greater than after, or the wait is over.
 func (s *Server) blockQuery(r *request, q query, after uint64, wait time.Duration) error {
 	// A query that would be refused after the wait is refused at once.
-	if a, err := s.findAnswer(r, q, s.node.Status()); err != nil || a.index > after {
+	if a, err := s.findAnswer(r, q, s.cluster.Status()); err != nil || a.index > after {
 		return err
 	}
 	if err := s.holdShare(r, "blocking queries", cap(s.waiters)); err != nil {
@@ -145,11 +146,11 @@ func (s *Server) awaitConsistency(r *request) (string, error) {
 	if r.params.Has("consistent") {
 		ctx, cancel := context.WithTimeout(r.Context(), writeWithin)
 		defer cancel()
-		return "consistent", s.node.Await(ctx, api.Linearizable)
+		return "consistent", s.cluster.Await(ctx, api.Linearizable)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), askLeaderFor)
 	defer cancel()
-	if r.params.Has("stale") || s.node.Status().Leader == "" || s.catchUp(ctx) != nil {
+	if r.params.Has("stale") || s.cluster.Status().Leader == "" || s.catchUp(ctx) != nil {
 		return "stale", nil
 	}
 	return "leader", nil
@@ -192,7 +193,7 @@ func (s *Server) findAnswer(r *request, q query, status api.Status) (*answer, er
 func (s *Server) renderAnswer(r *request, q query) (*answer, error) {
 	var ids []string
 	if q.byID {
-		ids = []string{leaseID(r.name), r.name} // a native lease is listed under its own id
+		ids = []string{catalog.LeaseID(r.name), r.name} // a native lease is listed under its own id
 	}
 	v := s.mirror.viewTopic(q.topic, ids)
 	res, err := q.render(r, v)

@@ -3,6 +3,8 @@ package consul
 import (
 	"net/http"
 	"slices"
+
+	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 func listResult[T any](rows []T, err error) (result, error) {
@@ -22,7 +24,7 @@ func showMissingKey(*request, *view) (result, error) {
 }
 
 func listNodes(r *request, v *view) (result, error) {
-	return listResult(filterRows(r, slices.DeleteFunc(v.nodes(), func(n catalogNode) bool { return !r.matchesNode(n) })))
+	return listResult(filterRows(r, slices.DeleteFunc(v.nodes(), func(n catalog.Node) bool { return !r.matchesNode(n) })))
 }
 
 // keepNode drops the instances of all other nodes from the view.
@@ -30,8 +32,8 @@ func (v *view) keepNode(name string) {
 	v.instances = slices.DeleteFunc(v.instances, func(in *instance) bool { return v.nodeName(in.node) != name })
 }
 
-func servicesByID(services []service) any {
-	byID := make(map[string]service, len(services))
+func servicesByID(services []catalog.Service) any {
+	byID := make(map[string]catalog.Service, len(services))
 	for _, s := range services {
 		byID[s.ID] = s
 	}
@@ -43,10 +45,10 @@ func showNodeWithServiceMap(r *request, v *view) (result, error) {
 }
 
 func showNodeWithServiceList(r *request, v *view) (result, error) {
-	return showNodeWithServices(r, v, func(services []service) any { return services })
+	return showNodeWithServices(r, v, func(services []catalog.Service) any { return services })
 }
 
-func showNodeWithServices(r *request, v *view, arrange func([]service) any) (result, error) {
+func showNodeWithServices(r *request, v *view, arrange func([]catalog.Service) any) (result, error) {
 	for _, n := range v.nodes() {
 		if n.Node == r.name || n.ID == r.name {
 			v.keepNode(n.Node)
@@ -87,9 +89,9 @@ func listServiceEntries(r *request, v *view) (result, error) {
 	}
 	entries, err := selectInstances(r, v, v.entryOf)
 	if onlyPassing {
-		entries = slices.DeleteFunc(entries, func(e serviceEntry) bool { return worstStatus(e.Checks) != passing })
+		entries = slices.DeleteFunc(entries, func(e serviceEntry) bool { return worstStatus(e.Checks) != catalog.Passing })
 	}
-	usable := slices.ContainsFunc(entries, func(e serviceEntry) bool { return worstStatus(e.Checks) != critical })
+	usable := slices.ContainsFunc(entries, func(e serviceEntry) bool { return worstStatus(e.Checks) != catalog.Critical })
 	return result{value: entries, empty: !usable}, err
 }
 
@@ -140,7 +142,7 @@ func showAgentService(r *request, v *view) (result, error) {
 	return result{value: v.serviceOf(v.instances[0])}, nil
 }
 
-var healthCodes = map[string]int{passing: http.StatusOK, warning: http.StatusTooManyRequests, critical: http.StatusServiceUnavailable}
+var healthCodes = map[string]int{catalog.Passing: http.StatusOK, catalog.Warning: http.StatusTooManyRequests, catalog.Critical: http.StatusServiceUnavailable}
 
 func showHealthByName(r *request, v *view) (result, error) {
 	if v.keepNode(v.shared.Node); len(v.instances) == 0 {
@@ -148,14 +150,14 @@ func showHealthByName(r *request, v *view) (result, error) {
 	}
 	worst := worstStatus(v.registeredChecks())
 	if r.wantsText() {
-		return result{value: worst, status: healthCodes[worst], empty: worst == critical}, nil
+		return result{value: worst, status: healthCodes[worst], empty: worst == catalog.Critical}, nil
 	}
 	var list []serviceHealth
 	for _, in := range v.instances {
 		checks := v.checksOf(in)
 		list = append(list, serviceHealth{worstStatus(checks), v.serviceOf(in), checks})
 	}
-	return result{value: list, status: healthCodes[worst], empty: worst == critical}, nil
+	return result{value: list, status: healthCodes[worst], empty: worst == catalog.Critical}, nil
 }
 
 func showHealthByID(r *request, v *view) (result, error) {

@@ -7,10 +7,12 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 const (
@@ -23,16 +25,16 @@ func unknownService(id string) error {
 	return refuse(http.StatusNotFound, "Unknown service ID %q. Ensure that the service ID is passed, not the service name.", id)
 }
 
-// normalize checks a service that a client sent, and fills in its defaults.
-func (s *service) normalize() error {
-	s.ID, s.Weights = cmp.Or(s.ID, s.Service), cmp.Or(s.Weights, defaultWeights)
-	s.Tags, s.Meta, s.Datacenter, s.indexes = listOrEmpty(s.Tags), mapOrEmpty(s.Meta), "", indexes{}
+// normalizeService checks a service that a client sent, and fills in its defaults.
+func normalizeService(s *catalog.Service) error {
+	s.ID, s.Weights = cmp.Or(s.ID, s.Service), cmp.Or(s.Weights, catalog.DefaultWeights)
+	s.Tags, s.Meta, s.Datacenter, s.Indexes = listOrEmpty(s.Tags), mapOrEmpty(s.Meta), "", catalog.Indexes{}
 	switch {
 	case s.Service == "":
 		return badRequest("Missing service name")
 	case params.IsName(s.Service) != "":
 		return badRequest("Invalid service name %q: %s", s.Service, params.IsName(s.Service))
-	case !isText(s.ID, maxName):
+	case !catalog.IsText(s.ID, maxName):
 		return badRequest("Invalid service ID: want at most %d bytes without control characters", maxName)
 	case !fitsPath(s.Service) || !fitsPath(s.ID):
 		return badRequest("Invalid service name or ID: %s", pathRule)
@@ -49,12 +51,12 @@ func (s *service) normalize() error {
 }
 
 func isAddress(text string) bool {
-	return isText(text, wire.MaxAddress) && text != "[::]" && !net.ParseIP(text).IsUnspecified()
+	return catalog.IsText(text, wire.MaxAddress) && text != "[::]" && !net.ParseIP(text).IsUnspecified()
 }
 
 // serviceRegistration is the body of /v1/agent/service/register.
 type serviceRegistration struct {
-	service
+	catalog.Service
 	Name, Namespace, Partition string
 	Check                      checkDefinition
 	Checks                     []checkDefinition
@@ -65,31 +67,31 @@ func (s *Server) registerService(r *request) error {
 	if err := r.decodeBody(&body); err != nil {
 		return err
 	}
-	body.Service = body.Name
+	body.Service.Service = body.Name
 	replace, err := r.flag("replace-existing-checks")
-	if err := cmp.Or(err, body.normalize(), s.checkScope("", body.Namespace, body.Partition)); err != nil {
+	if err := cmp.Or(err, normalizeService(&body.Service), s.checkScope("", body.Namespace, body.Partition)); err != nil {
 		return err
 	}
 	checks, err := s.parseServiceChecks(r, &body)
 	if err != nil {
 		return err
 	}
-	key := serviceKey("", body.ID)
+	key := catalog.ServiceKey("", body.ID)
 	if err := s.admitRegistration(r, key, body.ID, checks...); err != nil {
 		return err
 	}
 	return s.putRecord(r.Context(), key, func(u *update) error {
-		u.putService("", &body.service)
+		u.putService("", &body.Service)
 		if body.Address == "" {
-			u.record.Host, _, _ = net.SplitHostPort(r.RemoteAddr)
+			u.Record.Host, _, _ = net.SplitHostPort(r.RemoteAddr)
 		}
 		for _, c := range checks {
-			u.record.putCheck(c)
-			u.restart = append(u.restart, c.ID)
+			u.Record.PutCheck(c)
+			u.Restart = append(u.Restart, c.ID)
 		}
 		if replace {
-			u.record.Checks = slices.DeleteFunc(u.record.Checks, func(c check) bool {
-				return !slices.Contains(u.restart, c.ID) && c.ID != maintenancePrefix+body.ID
+			u.Record.Checks = slices.DeleteFunc(u.Record.Checks, func(c catalog.Check) bool {
+				return !slices.Contains(u.Restart, c.ID) && c.ID != catalog.MaintenancePrefix+body.ID
 			})
 		}
 		return nil
@@ -97,17 +99,17 @@ func (s *Server) registerService(r *request) error {
 }
 
 // putService sets the service of the record, which keeps its checks.
-func (u *update) putService(onNode string, s *service) {
-	u.record = cmp.Or(u.record, &record{})
-	u.record.OnNode, u.record.Service, u.record.Host = onNode, s, ""
+func (u *update) putService(onNode string, s *catalog.Service) {
+	u.Record = cmp.Or(u.Record, &catalog.Record{})
+	u.Record.OnNode, u.Record.Service, u.Record.Host = onNode, s, ""
 }
 
 // parseServiceChecks returns the TTL checks of a registration. Beside one of them it ignores
 // checks that would need probing, as Fabio registers both.
-func (s *Server) parseServiceChecks(r *request, body *serviceRegistration) (checks []check, err error) {
+func (s *Server) parseServiceChecks(r *request, body *serviceRegistration) (checks []catalog.Check, err error) {
 	given := slices.DeleteFunc(append([]checkDefinition{body.Check}, body.Checks...), checkDefinition.isEmpty)
-	if len(given) > maxChecks {
-		return nil, badRequest("Invalid service: want at most %d checks", maxChecks)
+	if len(given) > catalog.MaxChecks {
+		return nil, badRequest("Invalid service: want at most %d checks", catalog.MaxChecks)
 	}
 	hasTTL := slices.ContainsFunc(given, func(d checkDefinition) bool { return d.TTL != 0 })
 	for i, d := range given {
@@ -119,7 +121,7 @@ func (s *Server) parseServiceChecks(r *request, body *serviceRegistration) (chec
 		if len(given) > 1 {
 			id = fmt.Sprintf("%s:%d", id, i+1)
 		}
-		d.CheckID, d.Name = cmp.Or(d.CheckID, id), cmp.Or(d.Name, body.checkName())
+		d.CheckID, d.Name = cmp.Or(d.CheckID, id), cmp.Or(d.Name, body.CheckName())
 		c, err := s.parseTTLCheck(d)
 		if err != nil {
 			return nil, err
@@ -130,8 +132,8 @@ func (s *Server) parseServiceChecks(r *request, body *serviceRegistration) (chec
 }
 
 func (s *Server) deregisterService(r *request) error {
-	key := serviceKey("", r.name)
-	if err := s.admitWrite(r, api.PermissionLeave, idOfKey(key)); err != nil {
+	key := catalog.ServiceKey("", r.name)
+	if err := s.admitWrite(r, api.PermissionLeave, catalog.IDOfKey(key)); err != nil {
 		return err
 	}
 	found, err := s.removeRecord(r.Context(), key)
@@ -149,20 +151,20 @@ func (s *Server) setMaintenance(r *request) error {
 	if err != nil {
 		return err
 	}
-	key := serviceKey("", r.name)
-	if err := s.admitWrite(r, api.PermissionRenew, idOfKey(key)); err != nil {
+	key := catalog.ServiceKey("", r.name)
+	if err := s.admitWrite(r, api.PermissionRenew, catalog.IDOfKey(key)); err != nil {
 		return err
 	}
 	return s.updateRecord(r.Context(), key, func(u *update) error {
-		if u.record == nil {
+		if u.Record == nil {
 			return unknownService(r.name)
 		}
-		id := maintenancePrefix + u.record.Service.ID
+		id := catalog.MaintenancePrefix + u.Record.Service.ID
 		if enable {
-			reason := cmp.Or(cutOutput(r.params.Get("reason")), "No reason was given")
-			u.record.putCheck(check{ID: id, Name: "Service Maintenance Mode", Status: critical, Type: "maintenance", Notes: reason})
+			reason := cmp.Or(catalog.CutOutput(r.params.Get("reason")), "No reason was given")
+			u.Record.PutCheck(catalog.Check{ID: id, Name: "Service Maintenance Mode", Status: catalog.Critical, Type: "maintenance", Notes: reason})
 		} else {
-			u.record.removeCheck(id)
+			u.Record.RemoveCheck(id)
 		}
 		return nil
 	})
@@ -172,26 +174,26 @@ func (s *Server) setMaintenance(r *request) error {
 type catalogRegistration struct {
 	ID, Node, Address, Datacenter, Partition string
 	TaggedAddresses, NodeMeta                map[string]string
-	Locality                                 locality
+	Locality                                 catalog.Locality
 	SkipNodeUpdate                           bool
-	Service                                  *service
+	Service                                  *catalog.Service
 	Check                                    *checkDefinition
 	Checks                                   []checkDefinition
 }
 
 // parse checks a registration, and returns its checks by the id of their service.
-func (b *catalogRegistration) parse() (map[string][]check, error) {
+func (b *catalogRegistration) parse() (map[string][]catalog.Check, error) {
 	switch {
-	case !isText(b.Node, maxName):
+	case !catalog.IsText(b.Node, maxName):
 		return nil, badRequest("Must provide node: a name of at most %d bytes", maxName)
 	case !isAddress(b.Address) && (b.Address != "" || !b.SkipNodeUpdate):
 		return nil, badRequest("Must provide address if SkipNodeUpdate is not set: a host that clients can reach")
 	case len(b.NodeMeta) > maxMeta:
 		return nil, badRequest("Invalid NodeMeta: want at most %d pairs", maxMeta)
 	}
-	byService := make(map[string][]check)
+	byService := make(map[string][]catalog.Check)
 	if b.Service != nil {
-		if err := b.Service.normalize(); err != nil {
+		if err := normalizeService(b.Service); err != nil {
 			return nil, err
 		}
 		byService[b.Service.ID] = nil
@@ -200,8 +202,8 @@ func (b *catalogRegistration) parse() (map[string][]check, error) {
 		b.Checks = append(b.Checks, *b.Check)
 	}
 	for _, d := range b.Checks {
-		c := check{ID: cmp.Or(d.CheckID, d.Name), Name: d.Name, Status: cmp.Or(d.Status, critical), Notes: d.Notes, Output: cutOutput(d.Output)}
-		if err := c.validate(); err != nil {
+		c := catalog.Check{ID: cmp.Or(d.CheckID, d.Name), Name: d.Name, Status: cmp.Or(d.Status, catalog.Critical), Notes: d.Notes, Output: catalog.CutOutput(d.Output)}
+		if err := validateCheck(&c); err != nil {
 			return nil, err
 		}
 		byService[d.ServiceID] = append(byService[d.ServiceID], c)
@@ -241,36 +243,36 @@ func (s *Server) registerInCatalog(r *request) error {
 	return r.writeJSON(true)
 }
 
-func (s *Server) putCatalogNode(ctx context.Context, b *catalogRegistration, checks []check) error {
+func (s *Server) putCatalogNode(ctx context.Context, b *catalogRegistration, checks []catalog.Check) error {
 	onNode := s.onNode(b.Node)
-	return s.putRecord(ctx, nodeKey(onNode), func(u *update) error {
-		if u.record == nil && onNode == "" {
-			u.record = &record{Node: defaultSharedNode.Node}
+	return s.putRecord(ctx, catalog.NodeKey(onNode), func(u *update) error {
+		if u.Record == nil && onNode == "" {
+			u.Record = &catalog.Record{Node: defaultSharedNode.Node}
 		}
-		if u.record == nil || !b.SkipNodeUpdate {
-			u.record = cmp.Or(u.record, &record{OnNode: onNode})
-			u.record.Node = &catalogNode{ID: b.ID, Address: b.Address, TaggedAddresses: b.TaggedAddresses, Meta: b.NodeMeta, Locality: b.Locality}
+		if u.Record == nil || !b.SkipNodeUpdate {
+			u.Record = cmp.Or(u.Record, &catalog.Record{OnNode: onNode})
+			u.Record.Node = &catalog.Node{ID: b.ID, Address: b.Address, TaggedAddresses: b.TaggedAddresses, Meta: b.NodeMeta, Locality: b.Locality}
 		}
 		for _, c := range checks {
-			u.record.putCheck(c)
+			u.Record.PutCheck(c)
 		}
 		return nil
 	})
 }
 
-func (s *Server) putCatalogService(ctx context.Context, b *catalogRegistration, id string, checks []check) error {
+func (s *Server) putCatalogService(ctx context.Context, b *catalogRegistration, id string, checks []catalog.Check) error {
 	onNode := s.onNode(b.Node)
-	return s.putRecord(ctx, serviceKey(onNode, id), func(u *update) error {
+	return s.putRecord(ctx, catalog.ServiceKey(onNode, id), func(u *update) error {
 		if b.Service != nil && b.Service.ID == id {
 			if u.putService(onNode, b.Service); onNode == "" {
-				u.record.Host = b.Address
+				u.Record.Host = b.Address
 			}
 		}
-		if u.record == nil {
+		if u.Record == nil {
 			return unknownService(id)
 		}
 		for _, c := range checks {
-			u.record.putCheck(c)
+			u.Record.PutCheck(c)
 		}
 		return nil
 	})
@@ -292,11 +294,11 @@ func (s *Server) deregisterFromCatalog(r *request) error {
 	switch {
 	case err != nil:
 	case body.ServiceID != "":
-		_, err = s.removeRecord(ctx, serviceKey(onNode, body.ServiceID))
+		_, err = s.removeRecord(ctx, catalog.ServiceKey(onNode, body.ServiceID))
 	case body.CheckID != "":
 		err = s.removeCheck(ctx, s.findCheckKey(onNode, body.CheckID), body.CheckID)
 	default:
-		if _, err = s.removeRecord(ctx, nodeKey(onNode)); err == nil {
+		if _, err = s.removeRecord(ctx, catalog.NodeKey(onNode)); err == nil {
 			err = s.settleRecords(ctx, s.mirror.servicesOnNode(onNode))
 		}
 	}
@@ -305,3 +307,16 @@ func (s *Server) deregisterFromCatalog(r *request) error {
 	}
 	return r.writeJSON(true)
 }
+
+// fitsPath tells whether a name can be the end of a path. Clients and http.ServeMux drop
+// empty segments and dots, and Traefik stops at a listed service that it cannot ask for.
+func fitsPath(name string) bool {
+	for segment := range strings.SplitSeq(name, "/") {
+		if segment == "" || segment == "." || segment == ".." {
+			return false
+		}
+	}
+	return true
+}
+
+const pathRule = `it becomes part of a URL, so no part between slashes may be empty, "." or ".."`

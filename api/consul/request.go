@@ -15,6 +15,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 const (
@@ -168,9 +169,9 @@ func (s *Server) serveWrite(r *request, serve handler) (err error) {
 		r.w.Header().Set("Allow", http.MethodPut)
 		return refuse(http.StatusMethodNotAllowed, "Method %s not allowed: use PUT", r.Method)
 	}
-	r.body, err = io.ReadAll(http.MaxBytesReader(r.w, r.Body, maxRecordBytes))
+	r.body, err = io.ReadAll(http.MaxBytesReader(r.w, r.Body, catalog.MaxRecordBytes))
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
-		return refuse(http.StatusRequestEntityTooLarge, "Request body too large: want at most %d bytes", maxRecordBytes)
+		return refuse(http.StatusRequestEntityTooLarge, "Request body too large: want at most %d bytes", catalog.MaxRecordBytes)
 	} else if err != nil {
 		return badRequest("Request decode failed: %v", err)
 	}
@@ -230,20 +231,4 @@ func (r *request) write(status int, contentType string, body []byte) {
 	r.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	r.w.WriteHeader(status)
 	r.w.Write(body)
-}
-
-// duration is a time.Duration that JSON has as a text such as "10s", or as nanoseconds.
-type duration time.Duration
-
-func (d *duration) UnmarshalJSON(data []byte) error {
-	var text string
-	if json.Unmarshal(data, &text) != nil {
-		return json.Unmarshal(data, (*int64)(d))
-	}
-	if text == "" {
-		return nil
-	}
-	parsed, err := time.ParseDuration(text)
-	*d = duration(parsed)
-	return err
 }

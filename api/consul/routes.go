@@ -1,5 +1,7 @@
 package consul
 
+import "github.com/rollcall/rollcall/internal/catalog"
+
 import "net/http"
 
 // newMux returns the table of routes. The rest of a path is one name, which may have slashes.
@@ -25,9 +27,9 @@ func (s *Server) newMux() *http.ServeMux {
 		{"agent/service/maintenance/{name...}", s.setMaintenance, false},
 		{"agent/check/register", s.registerCheck, false},
 		{"agent/check/deregister/{name...}", s.deregisterCheck, true},
-		{"agent/check/pass/{name...}", s.reportWithNote(passing), true},
-		{"agent/check/warn/{name...}", s.reportWithNote(warning), true},
-		{"agent/check/fail/{name...}", s.reportWithNote(critical), true},
+		{"agent/check/pass/{name...}", s.reportWithNote(catalog.Passing), true},
+		{"agent/check/warn/{name...}", s.reportWithNote(catalog.Warning), true},
+		{"agent/check/fail/{name...}", s.reportWithNote(catalog.Critical), true},
 		{"agent/check/update/{name...}", s.updateCheck, false},
 		{"catalog/register", s.registerInCatalog, false},
 		{"catalog/deregister", s.deregisterFromCatalog, false},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 const (
@@ -16,27 +17,7 @@ const (
 	defaultLockDelay = 15 * time.Second
 )
 
-// session is a session of the Consul API. The lease of its record is its timer.
-type session struct {
-	ID, Name, Node string
-	LockDelay      duration
-	Behavior, TTL  string
-	NodeChecks     []string
-	ServiceChecks  []struct{ ID string }
-	indexes
-}
-
-// lifetime returns how long a session lives without a renewal: twice its TTL, as in Consul. It
-// is 0 without a TTL, and if s is nil.
-func (s *session) lifetime() time.Duration {
-	if s == nil {
-		return 0
-	}
-	ttl, _ := time.ParseDuration(s.TTL) // validate has refused all errors but that of ""
-	return 2 * ttl
-}
-
-func (s *session) validate(sharedNode string) error {
+func validateSession(s *catalog.Session, sharedNode string) error {
 	ttl, err := time.ParseDuration(cmp.Or(s.TTL, "0"))
 	switch {
 	case err != nil || ttl != 0 && (ttl < minSessionTTL || ttl > maxSessionTTL):
@@ -53,10 +34,10 @@ func (s *session) validate(sharedNode string) error {
 
 func (s *Server) createSession(r *request) error {
 	var body struct {
-		session
+		catalog.Session
 		Checks []string // the older name of NodeChecks
 	}
-	body.LockDelay = duration(defaultLockDelay)
+	body.LockDelay = catalog.Duration(defaultLockDelay)
 	if err := r.decodeBody(&body); err != nil {
 		return err
 	}
@@ -65,14 +46,14 @@ func (s *Server) createSession(r *request) error {
 	}
 	body.NodeChecks = append(body.NodeChecks, body.Checks...)
 	body.ID, body.Node, body.Behavior = uuid.NewString(), cmp.Or(body.Node, s.cfg.NodeName), cmp.Or(body.Behavior, "release")
-	if err := body.validate(s.cfg.NodeName); err != nil {
+	if err := validateSession(&body.Session, s.cfg.NodeName); err != nil {
 		return err
 	}
-	if err := s.admitWrite(r, api.PermissionRegister, leaseID(body.Name)); err != nil {
+	if err := s.admitWrite(r, api.PermissionRegister, catalog.LeaseID(body.Name)); err != nil {
 		return err
 	}
-	err := s.putRecord(r.Context(), sessionPrefix+body.ID, func(u *update) error {
-		u.record = &record{Session: &body.session}
+	err := s.putRecord(r.Context(), catalog.SessionPrefix+body.ID, func(u *update) error {
+		u.Record = &catalog.Record{Session: &body.Session}
 		return nil
 	})
 	if err != nil {
@@ -85,11 +66,11 @@ func (s *Server) createSession(r *request) error {
 // a token that is bound to ids, the name of a session is its id.
 func (s *Server) admitSessionWrite(r *request, permission string) (found bool, err error) {
 	err = s.admitWriteOn(r, permission, func() (string, bool) {
-		stored := s.beginUpdate(sessionPrefix + r.name).stored
+		stored := s.beginUpdate(catalog.SessionPrefix + r.name).Stored
 		if found = stored != nil; !found {
 			return "", false
 		}
-		return leaseID(stored.Session.Name), true
+		return catalog.LeaseID(stored.Session.Name), true
 	})
 	return found, err
 }
@@ -99,26 +80,26 @@ func (s *Server) renewSession(r *request) error {
 	if err != nil {
 		return err
 	}
-	var renewed session
-	err = s.updateRecord(r.Context(), sessionPrefix+r.name, func(u *update) error {
-		if !found || u.record == nil {
+	var renewed catalog.Session
+	err = s.updateRecord(r.Context(), catalog.SessionPrefix+r.name, func(u *update) error {
+		if !found || u.Record == nil {
 			return refuse(http.StatusNotFound, "Session id '%s' not found", r.name)
 		}
 		l := u.readLease(u.hidden(u.key))
-		u.renewals, renewed = append(u.renewals, l), *u.record.Session
-		renewed.indexes = indexes{l.Epoch, l.Revision}
+		u.renewals, renewed = append(u.renewals, l), *u.Record.Session
+		renewed.Indexes = catalog.Indexes{l.Epoch, l.Revision}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	return r.writeJSON([]session{renewed})
+	return r.writeJSON([]catalog.Session{renewed})
 }
 
 func (s *Server) destroySession(r *request) error {
 	found, err := s.admitSessionWrite(r, api.PermissionLeave)
 	if err == nil && found {
-		_, err = s.removeRecord(r.Context(), sessionPrefix+r.name)
+		_, err = s.removeRecord(r.Context(), catalog.SessionPrefix+r.name)
 	}
 	if err != nil {
 		return err
@@ -127,22 +108,22 @@ func (s *Server) destroySession(r *request) error {
 }
 
 func listSessions(_ *request, v *view) (result, error) {
-	return v.selectSessions(func(session) bool { return true })
+	return v.selectSessions(func(catalog.Session) bool { return true })
 }
 
 func listSessionWithID(r *request, v *view) (result, error) {
-	return v.selectSessions(func(s session) bool { return s.ID == r.name })
+	return v.selectSessions(func(s catalog.Session) bool { return s.ID == r.name })
 }
 
 func listSessionsOfNode(r *request, v *view) (result, error) {
-	return v.selectSessions(func(s session) bool { return s.Node == r.name })
+	return v.selectSessions(func(s catalog.Session) bool { return s.Node == r.name })
 }
 
-func (v *view) selectSessions(wanted func(session) bool) (result, error) {
-	var sessions []session
+func (v *view) selectSessions(wanted func(catalog.Session) bool) (result, error) {
+	var sessions []catalog.Session
 	for _, r := range v.records {
 		if s := *r.Session; wanted(s) {
-			s.indexes = r.indexes
+			s.Indexes = r.Indexes
 			sessions = append(sessions, s)
 		}
 	}

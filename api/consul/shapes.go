@@ -1,42 +1,9 @@
 package consul
 
+import "github.com/rollcall/rollcall/internal/catalog"
+
 // The JSON objects of the Consul API. Filters select their fields by name, and cannot see
 // into embedded structs.
-
-type indexes struct{ CreateIndex, ModifyIndex uint64 }
-
-type weights struct{ Passing, Warning int }
-
-var defaultWeights = weights{Passing: 1, Warning: 1}
-
-type locality struct{ Region, Zone string }
-
-type serviceAddress struct {
-	Address string
-	Port    uint16
-}
-
-type service struct {
-	Kind              string `json:",omitempty"`
-	ID, Service       string
-	Tags              []string
-	Address           string
-	TaggedAddresses   map[string]serviceAddress `json:",omitempty"`
-	Meta              map[string]string
-	Port              uint16
-	Weights           weights
-	EnableTagOverride bool
-	Locality          locality `json:",omitzero"`
-	Datacenter        string   `json:",omitempty"`
-	indexes
-}
-
-type catalogNode struct {
-	ID, Node, Address, Datacenter string
-	TaggedAddresses, Meta         map[string]string
-	Locality                      locality `json:",omitzero"`
-	indexes
-}
 
 type healthCheck struct {
 	Node, CheckID, Name, Status, Notes, Output string
@@ -44,13 +11,13 @@ type healthCheck struct {
 	ServiceTags                                []string
 	Type                                       string
 	Definition                                 struct{}
-	indexes
+	catalog.Indexes
 }
 
 // serviceEntry is an element of /v1/health/service.
 type serviceEntry struct {
-	Node    catalogNode
-	Service service
+	Node    catalog.Node
+	Service catalog.Service
 	Checks  []healthCheck
 }
 
@@ -61,19 +28,19 @@ type catalogService struct {
 	ServiceKind, ServiceID, ServiceName string
 	ServiceTags                         []string
 	ServiceAddress                      string
-	ServiceTaggedAddresses              map[string]serviceAddress `json:",omitempty"`
-	ServiceWeights                      weights
+	ServiceTaggedAddresses              map[string]catalog.ServiceAddress `json:",omitempty"`
+	ServiceWeights                      catalog.Weights
 	ServiceMeta                         map[string]string
 	ServicePort                         uint16
 	ServiceEnableTagOverride            bool
-	ServiceLocality                     locality `json:",omitzero"`
-	indexes
+	ServiceLocality                     catalog.Locality `json:",omitzero"`
+	catalog.Indexes
 }
 
 // serviceHealth is an element of /v1/agent/health/service.
 type serviceHealth struct {
 	AggregatedStatus string
-	Service          service
+	Service          catalog.Service
 	Checks           []healthCheck
 }
 

@@ -60,7 +60,7 @@ func TestTenantCannotTakeAllWrites(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.cfg.Access, n.node = tenantAccess{server}, laggingNode{n}
+		n.cfg.Access, n.cluster = tenantAccess{server}, laggingNode{n}
 		const write = "PUT session/destroy/unknown?as="
 		for range maxWriters / 100 {
 			go n.want(write+"a", 200)

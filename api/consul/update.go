@@ -14,26 +14,28 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
 // errConflict says that a lease changed after an update had read it.
 var errConflict = errors.New("other requests keep changing this registration: try again")
 
-// maxBackoff is the longest pause between two attempts of an update.
-const maxBackoff = 20 * time.Millisecond
+const (
+	maxBackoff = 20 * time.Millisecond // the longest pause between two attempts of an update
+
+	// lastingTTL is the TTL of leases that no client renews. The upkeep renews them.
+	lastingTTL = 40 * 24 * time.Hour
+)
 
 // update is one attempt to change a record. Every lease that it reads becomes a condition of
 // its transaction.
 type update struct {
-	cfg    *Config
-	key    string
-	now    uint64  // cluster time
-	rules  uint32  // rules level
-	stored *record // as it was read; nil if there is none
-	record *record // as it shall be; nil removes it
-	// restart has the ids of the checks whose TTL begins anew.
-	restart []string
+	cfg   *Config
+	key   string
+	now   uint64 // cluster time
+	rules uint32 // rules level
+	catalog.Edit
 	// overdue says that the record is removed because a check was critical for too long.
 	overdue bool
 
@@ -65,18 +67,18 @@ func (s *Server) beginUpdate(key string) *update {
 	u := &update{cfg: &s.cfg, key: key, read: make(map[registry.Identity]*registry.Lease)}
 	s.node.View(func(r *registry.Replica, mono time.Duration) { u.now, u.rules = r.ClusterNow(mono), r.Rules() })
 	l := u.readLease(u.hidden(key))
-	u.stored, u.record = decodeRecord(l), decodeRecord(l)
-	r := u.record
+	u.Stored, u.Record = catalog.DecodeRecord(l), catalog.DecodeRecord(l)
+	r := u.Record
 	if r == nil {
 		return u
 	}
 	for i := range r.Checks {
-		if c := &r.Checks[i]; c.hasTimer() && u.readLease(u.timerOf(r, c.ID)) == nil {
-			c.expire()
+		if c := &r.Checks[i]; c.HasTimer() && u.readLease(u.timerOf(r, c.ID)) == nil {
+			c.Expire()
 		}
 	}
-	if r.Service != nil && (r.isDisplaced(u.readLease(u.public())) || r.OnNode != "" && u.readNode() == nil) {
-		u.record = nil
+	if r.Service != nil && (r.IsDisplaced(u.readLease(u.public())) || r.OnNode != "" && u.readNode() == nil) {
+		u.Record = nil
 	}
 	return u
 }
@@ -87,14 +89,14 @@ func (u *update) hidden(id string) registry.Identity {
 
 // public names the lease of the service.
 func (u *update) public() registry.Identity {
-	return registry.Identity{NS: u.cfg.Namespace, ID: idOfKey(u.key)}
+	return registry.Identity{NS: u.cfg.Namespace, ID: catalog.IDOfKey(u.key)}
 }
 
-func (u *update) timerOf(r *record, checkID string) registry.Identity {
-	if r.mainCheck().ID == checkID {
+func (u *update) timerOf(r *catalog.Record, checkID string) registry.Identity {
+	if r.MainCheck().ID == checkID {
 		return u.public()
 	}
-	return u.hidden(timerID(u.key, checkID))
+	return u.hidden(catalog.TimerID(u.key, checkID))
 }
 
 // readLease returns a live lease or nil, and the same on every call.
@@ -115,20 +117,20 @@ func (u *update) readLease(id registry.Identity) *registry.Lease {
 }
 
 // readNode returns the record of the service's node, or nil for the shared node.
-func (u *update) readNode() *record {
-	if u.record.OnNode == "" {
+func (u *update) readNode() *catalog.Record {
+	if u.Record.OnNode == "" {
 		return nil
 	}
-	return decodeRecord(u.readLease(u.hidden(nodeKey(u.record.OnNode))))
+	return catalog.DecodeRecord(u.readLease(u.hidden(catalog.NodeKey(u.Record.OnNode))))
 }
 
 // planCommands finds the commands and renewals that make the leases agree with the record.
 func (u *update) planCommands() error {
-	if strings.HasPrefix(u.key, servicePrefix) {
+	if strings.HasPrefix(u.key, catalog.ServicePrefix) {
 		u.planServiceLease()
 	}
 	u.planTimers()
-	if u.record == nil {
+	if u.Record == nil {
 		u.endLease(u.hidden(u.key))
 		return nil
 	}
@@ -136,10 +138,10 @@ func (u *update) planCommands() error {
 }
 
 func (u *update) planServiceLease() {
-	r, l := u.record, u.readLease(u.public())
-	main := r.mainCheck()
+	r, l := u.Record, u.readLease(u.public())
+	main := r.MainCheck()
 	if r == nil || main.Expired {
-		if u.stored != nil && isOurs(l) {
+		if u.Stored != nil && catalog.IsMarked(l) {
 			u.endLease(u.public())
 		}
 		return
@@ -148,47 +150,38 @@ func (u *update) planServiceLease() {
 	if node != nil {
 		host = node.Node.Address
 	}
-	byOperator := isOurs(l) && drains(l) && !r.Drained
-	r.Drained = !byOperator && (r.isCritical() || node.isCritical())
-	g := newGrant(u.public(), r.Service.leaseSpec(host), main.TTL)
+	byOperator := catalog.IsMarked(l) && drains(l) && !r.Drained
+	r.Drained = !byOperator && (r.IsCritical() || node.IsCritical())
+	g := newGrant(u.public(), r.Service.LeaseSpec(host), main.TTL)
 	g.Draining, g.Spec.Check = byOperator || r.Drained, u.leaseCheck(l, node)
-	if !isOurs(l) || main.ID != u.stored.mainCheck().ID {
+	if !catalog.IsMarked(l) || main.ID != u.Stored.MainCheck().ID {
 		u.txn.Then = append(u.txn.Then, g)
 		return
 	}
-	u.ensureLease(g, slices.Contains(u.restart, main.ID))
+	u.ensureLease(g, slices.Contains(u.Restart, main.ID))
 }
 
 // planTimers grants and ends the timers of all checks but the main one.
 func (u *update) planTimers() {
-	wanted := u.record.hiddenTimers()
+	wanted := u.Record.HiddenTimers()
 	for _, c := range wanted {
-		g := newGrant(u.timerOf(u.record, c.ID), registry.Spec{Address: u.key}, c.TTL)
-		u.ensureLease(g, slices.Contains(u.restart, c.ID))
+		g := newGrant(u.timerOf(u.Record, c.ID), registry.Spec{Address: u.key}, c.TTL)
+		u.ensureLease(g, slices.Contains(u.Restart, c.ID))
 	}
-	for _, old := range u.stored.hiddenTimers() {
-		if !slices.ContainsFunc(wanted, func(c check) bool { return c.ID == old.ID }) {
-			u.endLease(u.timerOf(u.stored, old.ID))
+	for _, old := range u.Stored.HiddenTimers() {
+		if !slices.ContainsFunc(wanted, func(c catalog.Check) bool { return c.ID == old.ID }) {
+			u.endLease(u.timerOf(u.Stored, old.ID))
 		}
 	}
 }
 
-// hiddenTimers returns the checks that have a timer in recordNS. r may be nil.
-func (r *record) hiddenTimers() []check {
-	if r == nil {
-		return nil
-	}
-	main := r.mainCheck()
-	return slices.DeleteFunc(slices.Clone(r.Checks), func(c check) bool { return !c.hasTimer() || c.ID == main.ID })
-}
-
 func (u *update) planRecord() error {
-	r := u.record
+	r := u.Record
 	var spec registry.Spec
 	for i := range r.Checks {
 		c := &r.Checks[i]
-		spec.Tags = append(spec.Tags, checkTag(r.OnNode, c.ID))
-		if c.Status == critical && c.DeregisterAfter > 0 {
+		spec.Tags = append(spec.Tags, catalog.CheckTag(r.OnNode, c.ID))
+		if c.Status == catalog.Critical && c.DeregisterAfter > 0 {
 			c.CriticalSince = cmp.Or(c.CriticalSince, u.now, 1)
 		} else {
 			c.CriticalSince = 0
@@ -199,7 +192,7 @@ func (u *update) planRecord() error {
 		return fmt.Errorf("encode %s: %w", u.key, err)
 	}
 	spec.Address = string(data)
-	u.ensureLease(newGrant(u.hidden(u.key), spec, r.Session.lifetime()), false)
+	u.ensureLease(newGrant(u.hidden(u.key), spec, r.Session.Lifetime()), false)
 	return nil
 }
 
@@ -288,18 +281,18 @@ func (s *Server) putRecord(ctx context.Context, key string, change func(*update)
 		if err := change(u); err != nil {
 			return err
 		}
-		after, err := json.Marshal(u.record)
+		after, err := json.Marshal(u.Record)
 		if err != nil {
 			return fmt.Errorf("encode %s: %w", key, err)
 		}
-		if len(after) > maxRecordBytes || len(u.record.Checks) > maxChecks {
-			return badRequest("Registration too large: want at most %d bytes and %d checks", maxRecordBytes, maxChecks)
+		if len(after) > catalog.MaxRecordBytes || len(u.Record.Checks) > catalog.MaxChecks {
+			return badRequest("Registration too large: want at most %d bytes and %d checks", catalog.MaxRecordBytes, catalog.MaxChecks)
 		}
 		if old := u.readLease(u.hidden(key)); (old == nil || len(after) > len(old.Spec.Address)) && s.mirror.isFull() {
-			return refuse(http.StatusTooManyRequests, "The limit of %d registrations or %d MiB is reached: deregister some", maxRecords, maxTotalBytes>>20)
+			return refuse(http.StatusTooManyRequests, "The limit of %d registrations or %d MiB is reached: deregister some", catalog.MaxRecords, catalog.MaxTotalBytes>>20)
 		}
-		for _, c := range u.record.Checks {
-			if other := s.findCheckKey(u.record.OnNode, c.ID); other != "" && other != key && u.stored.findCheck(c.ID) == nil {
+		for _, c := range u.Record.Checks {
+			if other := s.findCheckKey(u.Record.OnNode, c.ID); other != "" && other != key && u.Stored.FindCheck(c.ID) == nil {
 				return badRequest("Check ID %q belongs to %s: all clients share one node, so choose a unique ID", c.ID, other)
 			}
 		}
@@ -310,8 +303,8 @@ func (s *Server) putRecord(ctx context.Context, key string, change func(*update)
 // removeRecord removes a record with its leases, and tells whether there was one.
 func (s *Server) removeRecord(ctx context.Context, key string) (found bool, err error) {
 	err = s.updateRecord(ctx, key, func(u *update) error {
-		found = found || u.record != nil
-		u.record = nil
+		found = found || u.Record != nil
+		u.Record = nil
 		return nil
 	})
 	return found, err
@@ -320,7 +313,7 @@ func (s *Server) removeRecord(ctx context.Context, key string) (found bool, err 
 // findCheckKey returns the key of the record that has a check, or "".
 func (s *Server) findCheckKey(onNode, id string) (key string) {
 	s.node.View(func(r *registry.Replica, _ time.Duration) {
-		for _, l := range r.List(registry.Query{NS: s.cfg.recordNS(), Tags: []string{checkTag(onNode, id)}, Limit: 1}).Leases {
+		for _, l := range r.List(registry.Query{NS: s.cfg.recordNS(), Tags: []string{catalog.CheckTag(onNode, id)}, Limit: 1}).Leases {
 			key = l.ID
 		}
 	})
@@ -328,4 +321,8 @@ func (s *Server) findCheckKey(onNode, id string) (key string) {
 }
 
 // catchUp returns when the replica has every write that was acknowledged before the call.
-func (s *Server) catchUp(ctx context.Context) error { return s.node.Await(ctx, api.Leader) }
+func (s *Server) catchUp(ctx context.Context) error { return s.cluster.Await(ctx, api.Leader) }
+
+func drains(l *registry.Lease) bool {
+	return l != nil && (l.State == registry.Draining || l.Resumes == registry.Draining)
+}

@@ -84,12 +84,12 @@ func (s *Server) settleRecord(ctx context.Context, key string) error {
 // quarter of their TTL. It counts by the wall clock, because each replica has deadlines of
 // its own, which begin anew when it starts.
 func (u *update) applyTime() error {
-	if at := u.record.deregisterAt(); u.record == nil || at > 0 && at <= u.now {
-		u.record, u.overdue = nil, u.record != nil
+	if at := u.Record.DeregisterAt(); u.Record == nil || at > 0 && at <= u.now {
+		u.Record, u.overdue = nil, u.Record != nil
 		return nil
 	}
 	ids := []registry.Identity{u.hidden(u.key)}
-	if u.record.Service != nil && u.record.mainCheck().TTL == 0 {
+	if u.Record.Service != nil && u.Record.MainCheck().TTL == 0 {
 		ids = append(ids, u.public())
 	}
 	for _, id := range ids {

@@ -8,52 +8,51 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
 const (
-	serfHealth        = "serfHealth" // the check that clients expect every agent's node to have
-	maintenancePrefix = "_service_maintenance:"
-	nodeMaintenance   = "_node_maintenance" // clients take a check of this id for the end of all services
-	sharedAddress     = "127.0.0.1"
+	serfHealth    = "serfHealth" // the check that clients expect every agent's node to have
+	sharedAddress = "127.0.0.1"
 )
 
 // instance is a service in the mirror. It never changes once it is there.
 type instance struct {
-	service service
-	checks  []check
+	service catalog.Service
+	checks  []catalog.Check
 	node    *storedRecord // nil for the shared node
 	host    string        // replaces the address of the shared node
 	native  bool          // it is a lease without a record
-	indexes
+	catalog.Indexes
 }
 
 // describeInstance returns the instance of an id with the lease l, or nil if there is none.
 func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
-	r := m.records[servicePrefix+id]
-	if r == nil || r.isDisplaced(l) {
+	r := m.records[catalog.ServicePrefix+id]
+	if r == nil || r.IsDisplaced(l) {
 		return describeLease(l)
 	}
-	in := &instance{service: *r.Service, checks: slices.Clone(r.Checks), host: r.Host, indexes: r.indexes}
+	in := &instance{service: *r.Service, checks: slices.Clone(r.Checks), host: r.Host, Indexes: r.Indexes}
 	if r.OnNode != "" {
-		if in.node = m.records[nodeKey(r.OnNode)]; in.node == nil {
+		if in.node = m.records[catalog.NodeKey(r.OnNode)]; in.node == nil {
 			return nil
 		}
 	}
-	main := r.mainCheck()
+	main := r.MainCheck()
 	for i := range in.checks {
 		c := &in.checks[i]
 		c.CriticalSince = 0 // no answer shows it, so it must not move an index
 		switch {
 		case c.ID != main.ID:
 		case l == nil:
-			c.expire()
-		case l.State == registry.Held && c.Status == passing:
-			c.Status, c.Output = warning, "held: "+l.HeldReason
+			c.Expire()
+		case l.State == registry.Held && c.Status == catalog.Passing:
+			c.Status, c.Output = catalog.Warning, "held: "+l.HeldReason
 		}
 	}
 	if drains(l) && !r.Drained {
-		in.checks = append(in.checks, check{ID: "draining:" + r.Service.ID, Name: "Drained by an operator", Status: critical})
+		in.checks = append(in.checks, catalog.Check{ID: "draining:" + r.Service.ID, Name: "Drained by an operator", Status: catalog.Critical})
 	}
 	return in
 }
@@ -63,29 +62,27 @@ func describeLease(l *registry.Lease) *instance {
 	if l == nil || !fitsPath(l.Spec.Service) || l.Spec.Address == "" {
 		return nil
 	}
-	s := service{ID: l.ID, Service: l.Spec.Service, Tags: listOrEmpty(l.Spec.Tags), Address: wire.BareHost(l.Spec.Address), Port: l.Spec.Port, Weights: defaultWeights}
+	s := catalog.Service{ID: l.ID, Service: l.Spec.Service, Tags: listOrEmpty(l.Spec.Tags), Address: wire.BareHost(l.Spec.Address), Port: l.Spec.Port, Weights: catalog.DefaultWeights}
 	s.Meta = make(map[string]string, len(l.Spec.Meta))
 	for _, p := range l.Spec.Meta {
 		s.Meta[p.Key] = p.Value
 	}
-	c := check{ID: "service:" + l.ID, Name: s.checkName(), Status: passing, Type: "ttl"}
+	c := catalog.Check{ID: "service:" + l.ID, Name: s.CheckName(), Status: catalog.Passing, Type: "ttl"}
 	switch {
 	case drains(l):
-		c.Status, c.Output = critical, "draining"
+		c.Status, c.Output = catalog.Critical, "draining"
 	case l.State == registry.Held:
-		c.Status, c.Output = warning, "held: "+l.HeldReason
+		c.Status, c.Output = catalog.Warning, "held: "+l.HeldReason
 	}
-	return &instance{service: s, checks: []check{c}, native: true, indexes: indexes{CreateIndex: l.Epoch}}
+	return &instance{service: s, checks: []catalog.Check{c}, native: true, Indexes: catalog.Indexes{CreateIndex: l.Epoch}}
 }
-
-func (s *service) checkName() string { return "Service '" + s.Service + "' check" }
 
 // view is a copy of what the mirror has on one topic, from which an answer is made without
 // any lock.
 type view struct {
 	cfg       *Config
 	index     uint64
-	shared    catalogNode
+	shared    catalog.Node
 	instances []*instance         // sorted by node and id
 	records   []*storedRecord     // those that are no services, oldest first
 	names     map[string][]string // the tags of each service; only for topicNames
@@ -95,7 +92,7 @@ type view struct {
 func (m *mirror) viewTopic(t topic, ids []string) *view {
 	v := &view{cfg: m.cfg}
 	m.read(func() {
-		v.index, v.shared = m.indexOf(t), v.showNode(cmp.Or(m.records[nodeKey("")], defaultSharedNode))
+		v.index, v.shared = m.indexOf(t), v.showNode(cmp.Or(m.records[catalog.NodeKey("")], defaultSharedNode))
 		if len(ids) == 0 {
 			m.copyTopic(t, v)
 		}
@@ -131,14 +128,14 @@ func (m *mirror) copyTopic(t topic, v *view) {
 			}
 		}
 	default:
-		if g := m.services[idOfKey(string(t))]; g != nil {
+		if g := m.services[catalog.IDOfKey(string(t))]; g != nil {
 			v.instances = slices.Collect(maps.Values(g.instances))
 		}
 	}
 }
 
 // defaultSharedNode describes the shared node until /v1/catalog/register does.
-var defaultSharedNode = &storedRecord{record: &record{Node: &catalogNode{Address: sharedAddress}}, indexes: indexes{1, 1}}
+var defaultSharedNode = &storedRecord{Record: &catalog.Record{Node: &catalog.Node{Address: sharedAddress}}, Indexes: catalog.Indexes{1, 1}}
 
 func (v *view) nodeName(r *storedRecord) string {
 	if r == nil || r.OnNode == "" {
@@ -147,9 +144,9 @@ func (v *view) nodeName(r *storedRecord) string {
 	return r.OnNode
 }
 
-func (v *view) showNode(r *storedRecord) catalogNode {
+func (v *view) showNode(r *storedRecord) catalog.Node {
 	n := *r.Node
-	n.Node, n.Datacenter, n.indexes = v.nodeName(r), v.cfg.Datacenter, r.indexes
+	n.Node, n.Datacenter, n.Indexes = v.nodeName(r), v.cfg.Datacenter, r.Indexes
 	n.TaggedAddresses, n.Meta = mapOrEmpty(n.TaggedAddresses), mapOrEmpty(n.Meta)
 	if n.ID == "" { // Traefik tells instances apart by the ids of node and service
 		n.ID = uuid.NewSHA1(uuid.NameSpaceDNS, []byte(n.Node)).String()
@@ -158,20 +155,20 @@ func (v *view) showNode(r *storedRecord) catalogNode {
 }
 
 // nodes returns all nodes, sorted by name.
-func (v *view) nodes() []catalogNode {
-	nodes := []catalogNode{v.shared}
+func (v *view) nodes() []catalog.Node {
+	nodes := []catalog.Node{v.shared}
 	for _, r := range v.records {
 		if r.Node != nil && r.OnNode != "" {
 			nodes = append(nodes, v.showNode(r))
 		}
 	}
-	slices.SortFunc(nodes, func(a, b catalogNode) int { return strings.Compare(a.Node, b.Node) })
+	slices.SortFunc(nodes, func(a, b catalog.Node) int { return strings.Compare(a.Node, b.Node) })
 	return nodes
 }
 
 // nodeOf returns the node of an instance. The shared node is no machine, so it appears with
 // the address of the instance.
-func (v *view) nodeOf(in *instance) catalogNode {
+func (v *view) nodeOf(in *instance) catalog.Node {
 	if in.node != nil {
 		return v.showNode(in.node)
 	}
@@ -180,32 +177,32 @@ func (v *view) nodeOf(in *instance) catalogNode {
 	return n
 }
 
-func (v *view) serviceOf(in *instance) service {
+func (v *view) serviceOf(in *instance) catalog.Service {
 	s := in.service
-	s.Datacenter, s.indexes = v.cfg.Datacenter, in.indexes
+	s.Datacenter, s.Indexes = v.cfg.Datacenter, in.Indexes
 	return s
 }
 
 // checksOf returns the checks of an instance. Their ModifyIndex is that of the instance,
 // because Traefik notices a new port only by a difference in /v1/health/state.
 func (v *view) checksOf(in *instance) []healthCheck {
-	return showChecks(in.checks, v.nodeName(in.node), &in.service, in.indexes)
+	return showChecks(in.checks, v.nodeName(in.node), &in.service, in.Indexes)
 }
 
 func (v *view) checksOfNode(r *storedRecord) []healthCheck {
-	return showChecks(r.Checks, v.nodeName(r), &service{}, r.indexes)
+	return showChecks(r.Checks, v.nodeName(r), &catalog.Service{}, r.Indexes)
 }
 
 func (v *view) serfCheck(modified uint64) []healthCheck {
-	return showChecks([]check{{ID: serfHealth, Name: "Serf Health Status", Status: passing}}, v.shared.Node, &service{}, indexes{1, modified})
+	return showChecks([]catalog.Check{{ID: serfHealth, Name: "Serf Health Status", Status: catalog.Passing}}, v.shared.Node, &catalog.Service{}, catalog.Indexes{1, modified})
 }
 
-func showChecks(checks []check, node string, of *service, at indexes) []healthCheck {
+func showChecks(checks []catalog.Check, node string, of *catalog.Service, at catalog.Indexes) []healthCheck {
 	shown := make([]healthCheck, len(checks))
 	for i, c := range checks {
 		shown[i] = healthCheck{
 			Node: node, CheckID: c.ID, Name: c.Name, Status: c.Status, Notes: c.Notes, Output: c.Output, Type: c.Type,
-			ServiceID: of.ID, ServiceName: of.Service, ServiceTags: listOrEmpty(of.Tags), indexes: at,
+			ServiceID: of.ID, ServiceName: of.Service, ServiceTags: listOrEmpty(of.Tags), Indexes: at,
 		}
 	}
 	return shown
@@ -238,14 +235,14 @@ func (v *view) catalogServiceOf(in *instance) catalogService {
 		ID: n.ID, Node: n.Node, Address: n.Address, Datacenter: n.Datacenter, TaggedAddresses: n.TaggedAddresses, NodeMeta: n.Meta,
 		ServiceID: s.ID, ServiceName: s.Service, ServiceTags: s.Tags, ServiceAddress: s.Address, ServicePort: s.Port,
 		ServiceTaggedAddresses: s.TaggedAddresses, ServiceWeights: s.Weights, ServiceMeta: s.Meta,
-		ServiceEnableTagOverride: s.EnableTagOverride, ServiceLocality: s.Locality, indexes: in.indexes,
+		ServiceEnableTagOverride: s.EnableTagOverride, ServiceLocality: s.Locality, Indexes: in.Indexes,
 	}
 }
 
 func worstStatus(checks []healthCheck) string {
 	worst := 0
 	for _, c := range checks {
-		worst = max(worst, slices.Index(statuses, c.Status))
+		worst = max(worst, slices.Index(catalog.Statuses, c.Status))
 	}
-	return statuses[worst]
+	return catalog.Statuses[worst]
 }

@@ -1,0 +1,84 @@
+package wire
+
+import "encoding/json"
+
+// Paths of the routes that agents use.
+const (
+	PathCatalog      = "/v1/catalog"
+	PathCatalogNodes = "/v1/catalog/nodes"
+	PathCatalogRelay = "/v1/catalog/relay"
+)
+
+// Catalog is a page of GET /v1/catalog.
+//
+// Without the parameter "after", the pages list everything; "cursor" continues. Later pages may be
+// newer than the first, whose Revision they repeat, and the changes after that revision bring all
+// entries to the same state.
+//
+// With "after", a page has the changes after that revision in order, and "wait" waits for one. The
+// next request continues after Revision. A transaction is whole only when More is false. A revision
+// that is too old, or from before a restore, gets the problem "compacted".
+type Catalog struct {
+	Revision uint64 `json:"revision"`
+	// FirstRevision is where the revisions began when the cluster was created or last restored.
+	FirstRevision uint64         `json:"first_revision"`
+	Datacenter    string         `json:"datacenter"`
+	SharedNode    string         `json:"shared_node"`
+	Entries       []CatalogEntry `json:"entries"`
+	More          bool           `json:"more"`
+	NextCursor    string         `json:"next_cursor,omitempty"`
+}
+
+// CatalogEntry is the state of a registration, if it has a Key, or else of a lease that offers a
+// service. With neither Record nor Lease it says that this is gone.
+type CatalogEntry struct {
+	Key      string          `json:"key,omitempty"`
+	ID       string          `json:"id,omitempty"`
+	Revision uint64          `json:"revision"`
+	Epoch    uint64          `json:"epoch,omitempty"`
+	Record   json.RawMessage `json:"record,omitempty"`
+	Lease    *CatalogLease   `json:"lease,omitempty"`
+}
+
+// CatalogLease is what the catalog shows of a lease.
+type CatalogLease struct {
+	Service    string            `json:"service"`
+	Address    string            `json:"address,omitempty"`
+	Port       uint16            `json:"port,omitempty"`
+	Tags       []string          `json:"tags,omitempty"`
+	Meta       map[string]string `json:"meta,omitempty"`
+	Draining   bool              `json:"draining,omitempty"`    // also while it is held
+	HeldReason string            `json:"held_reason,omitempty"` // set while it is held
+}
+
+// NodeUpdate is the body of PUT /v1/catalog/nodes/{id}. The records and the leases of their
+// services become children of the lease that the node's agent holds. A record that equals the
+// stored one changes nothing, unless its service has lost its lease.
+type NodeUpdate struct {
+	Epoch uint64 `json:"epoch"` // of the agent's lease
+	// Records has records by key; null removes one. The node's own record must be among them unless
+	// it is stored.
+	Records map[string]json.RawMessage `json:"records"`
+}
+
+// NodeState is the response to a NodeUpdate.
+type NodeState struct {
+	Revision uint64   `json:"revision"`
+	Keys     []string `json:"keys"` // of all records that the node has
+}
+
+// Relay is the body of POST /v1/catalog/relay: a request of the Consul API that an agent cannot
+// answer by itself. It needs the same permission as on the Consul port.
+type Relay struct {
+	Method string `json:"method"`
+	Path   string `json:"path"` // with the query, as in "/v1/session/create?dc=dc1"
+	Body   string `json:"body,omitempty"`
+}
+
+// RelayResult is the Consul API's response to a Relay.
+type RelayResult struct {
+	Status      int    `json:"status"`
+	ContentType string `json:"content_type,omitempty"`
+	Body        string `json:"body"`
+	Revision    uint64 `json:"revision"` // includes what the request changed
+}

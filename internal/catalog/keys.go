@@ -1,0 +1,68 @@
+package catalog
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// RecordNS returns the namespace of the records and timers that belong to the namespace ns.
+// Clients cannot name it, because of the colon.
+func RecordNS(ns string) string { return "consul:" + ns }
+
+// AgentService is the service of the leases that agents hold for their machines.
+const AgentService = "rollcall-agent"
+
+// MachineID returns the id of the lease that the agent of a node holds.
+func MachineID(node string) string { return "agent:" + strings.ToLower(node) }
+
+// The prefixes of the ids in RecordNS. The id of a record is called its key.
+const (
+	ServicePrefix = "service/" // and the id of the service's lease
+	CheckPrefix   = "check/"   // a check of the shared node without a service
+	NodePrefix    = "node/"
+	SessionPrefix = "session/"
+	TimerPrefix   = "timer/" // no record, but a lease with the TTL of a check
+)
+
+// notInID matches the characters that leaseID replaces. Native ids may have some of them,
+// but stored records and tokens depend on this mapping.
+var notInID = regexp.MustCompile(`[^A-Za-z0-9._~:@-]`)
+
+// LeaseID returns a name as it is if it is a valid id without a match of notInID. Otherwise
+// it replaces the matches and appends a hash.
+func LeaseID(name string) string {
+	if name != "" && len(name) <= wire.MaxID && name != "." && name != ".." && !notInID.MatchString(name) {
+		return name
+	}
+	id := notInID.ReplaceAllLiteralString(name, "_")
+	sum := sha256.Sum256([]byte(name))
+	suffix := fmt.Sprintf("~%x", sum[:8])
+	return id[:min(len(id), wire.MaxID-len(suffix))] + suffix
+}
+
+// ServiceKey returns the key of a service on a node, which is "" for the shared node.
+func ServiceKey(onNode, id string) string {
+	if onNode != "" {
+		id += "@" + onNode
+	}
+	return ServicePrefix + LeaseID(id)
+}
+
+// NodeKey returns the key of a node, which is "" for the shared node.
+func NodeKey(onNode string) string { return NodePrefix + onNode }
+
+// IDOfKey returns a key without its prefix.
+func IDOfKey(key string) string {
+	_, id, _ := strings.Cut(key, "/")
+	return id
+}
+
+// CheckTag returns the tag by which the record of a check is found.
+func CheckTag(onNode, id string) string { return onNode + "\n" + id }
+
+// TimerID returns the id of a check's timer. The address of the timer is the key.
+func TimerID(key, checkID string) string { return TimerPrefix + key + "/" + checkID }

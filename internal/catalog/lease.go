@@ -1,0 +1,50 @@
+package catalog
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// IsDisplaced tells whether the registration of a service is over because of its lease l:
+// another holder has taken the id, or the lease has ended and no pass can grant it again.
+func (r *Record) IsDisplaced(l *registry.Lease) bool {
+	if l == nil {
+		return r.MainCheck().TTL == 0
+	}
+	return !IsMarked(l)
+}
+
+// marker is in the meta of the leases of services that were registered here.
+var marker = registry.Pair{Key: "registered-by", Value: "consul"}
+
+// IsMarked tells whether a lease belongs to a record. l may be nil.
+func IsMarked(l *registry.Lease) bool { return l != nil && slices.Contains(l.Spec.Meta, marker) }
+
+// LeaseSpec describes a service to other readers, without the tags and meta that exceed the
+// limits of a lease.
+func (s *Service) LeaseSpec(host string) registry.Spec {
+	spec := registry.Spec{Service: s.Service, Address: cmp.Or(s.Address, host), Port: s.Port, Meta: []registry.Pair{marker}}
+	for _, tag := range s.Tags {
+		if len(spec.Tags) < wire.MaxTags && IsText(tag, wire.MaxTag) && !slices.Contains(spec.Tags, tag) {
+			spec.Tags = append(spec.Tags, tag)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(s.Meta)) {
+		if len(spec.Meta) < wire.MaxMetaPairs && IsText(key, wire.MaxMetaKey) && len(s.Meta[key]) <= wire.MaxMetaValue && key != marker.Key {
+			spec.Meta = append(spec.Meta, registry.Pair{Key: key, Value: s.Meta[key]})
+		}
+	}
+	slices.SortFunc(spec.Meta, func(a, b registry.Pair) int { return strings.Compare(a.Key, b.Key) })
+	return spec
+}
+
+// IsText tells whether text has 1 to limit bytes and no control characters.
+func IsText(text string, limit int) bool {
+	return text != "" && len(text) <= limit && !strings.ContainsFunc(text, unicode.IsControl)
+}
