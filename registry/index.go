@@ -81,7 +81,7 @@ func (x *index) eachHash(l *lease, f func(hash uint32)) {
 	if g.service != "" {
 		f(x.hash(byService, g.ns.name, g.service, ""))
 	}
-	l.packed.attributes(func(kind attribute, key, value string) bool {
+	l.packed.details().attributes(func(kind attribute, key, value string) bool {
 		f(x.hash(kind, g.ns.name, key, value))
 		return true
 	})

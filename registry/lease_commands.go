@@ -389,10 +389,11 @@ func (s *State) rewriteLease(slot uint32, to *Lease) {
 	l := s.leases.at(slot)
 	s.sum -= s.digestLease(l)
 	s.postings.removeLease(slot)
-	s.groups.moveLease(l, to.State)
+	s.groups.changeCount(l, l.state, -1) // not moveLease: the meta of a child decides whether it is an instance
 	l.packed = pack(to.ID, l.packed.origin(), &to.Spec)
 	l.marks = l.marks&^tied | to.Spec.tieMarks()
 	l.setState(to.State, to.Resumes)
+	s.groups.changeCount(l, l.state, 1)
 	l.port, l.ttl, l.revision = to.Spec.Port, to.TTL, s.revision
 	s.postings.addLease(slot)
 	s.sum += s.digestLease(l)

@@ -70,8 +70,8 @@ func (d details) unpack(spec *Spec) {
 
 // attributes calls f with every meta pair, and with every tag, the owner and the id of the parent
 // (in key, with value ""), until f returns false.
-func (p packed) attributes(f func(kind attribute, key, value string) bool) {
-	c := cutter(p.details())
+func (d details) attributes(f func(kind attribute, key, value string) bool) {
+	c := cutter(d)
 	c.string()
 	for n := c.uvarint(); n > 0; n-- {
 		if !f(byTag, c.string(), "") {
@@ -94,8 +94,8 @@ func (p packed) attributes(f func(kind attribute, key, value string) bool) {
 }
 
 // has tells whether the lease has an attribute.
-func (p packed) has(kind attribute, key, value string) (found bool) {
-	p.attributes(func(k attribute, a, b string) bool {
+func (d details) has(kind attribute, key, value string) (found bool) {
+	d.attributes(func(k attribute, a, b string) bool {
 		found = k == kind && a == key && b == value
 		return !found
 	})

@@ -167,16 +167,16 @@ func (l *listing) matches(slot uint32) bool {
 	if len(q.States) > 0 && !slices.Contains(q.States, e.state) {
 		return false
 	}
-	if q.Owner != "" && !e.packed.has(byOwner, q.Owner, "") || q.Parent != "" && !e.packed.has(byParent, q.Parent, "") {
+	if q.Owner != "" && !e.packed.details().has(byOwner, q.Owner, "") || q.Parent != "" && !e.packed.details().has(byParent, q.Parent, "") {
 		return false
 	}
 	for _, tag := range q.Tags {
-		if !e.packed.has(byTag, tag, "") {
+		if !e.packed.details().has(byTag, tag, "") {
 			return false
 		}
 	}
 	for _, p := range q.Meta {
-		if !e.packed.has(byMeta, p.Key, p.Value) {
+		if !e.packed.details().has(byMeta, p.Key, p.Value) {
 			return false
 		}
 	}

@@ -5,9 +5,22 @@ import "slices"
 // This file has the figures for monitoring. They are derived from the state: none is persisted
 // or part of the digest.
 
-// IsInstance reports whether the lease is an instance of a service: it has a service, and
-// neither an owner nor a parent. The devices and room memberships of presence are not instances.
-func (s *Spec) IsInstance() bool { return s.Service != "" && s.Owner == "" && !s.IsChild() }
+// consulMarker is in the meta of a service that was registered through the Consul API. It tells
+// the services of an agent, which are children of its machine, from room memberships.
+var consulMarker = Pair{Key: "registered-by", Value: "consul"}
+
+// IsInstance reports whether the lease is an instance of a service: it has a service and no owner,
+// and is no child unless an agent registered it. The devices and room memberships of presence are
+// not instances.
+func (s *Spec) IsInstance() bool {
+	return s.Service != "" && s.Owner == "" && (!s.IsChild() || slices.Contains(s.Meta, consulMarker))
+}
+
+// isInstance is Spec.IsInstance for a lease that has a service. It does not allocate.
+func (d details) isInstance() bool {
+	ties := d.ties()
+	return ties.Owner == "" && (!ties.IsChild() || d.has(byMeta, consulMarker.Key, consulMarker.Value))
+}
 
 // instanceTally counts the instances of a group.
 type instanceTally struct {
@@ -18,7 +31,7 @@ type instanceTally struct {
 // countInstance adds to the tally of a lease's group if the lease is an instance.
 func (g *groups) countInstance(l *lease, state LeaseState, more int32) {
 	e := g.at(l.group)
-	if e.service == "" || l.marks&child != 0 || l.marks&tied != 0 && l.ties().Owner != "" {
+	if e.service == "" || l.marks&tied != 0 && !l.packed.details().isInstance() {
 		return
 	}
 	t := &e.instances
@@ -70,11 +83,11 @@ func (s *State) LiveServices() []ServiceTrace {
 
 // AppendEndedInstances appends a trace for every kept end record of an instance.
 func (s *State) AppendEndedInstances(list []ServiceTrace) []ServiceTrace {
-	for _, i := range [...]int{plainEnds, pingedEnds} {
+	for i := range s.certificates.lists {
 		ended := &s.certificates.lists[i]
 		list = slices.Grow(list, ended.count)
 		for c := ended.oldest; c != nil; c = c.next {
-			if c.Service != "" && c.details.ties().Owner == "" {
+			if c.Service != "" && c.details.isInstance() {
 				list = append(list, ServiceTrace{c.NS, c.Service, c.Epoch, c.At, c.Cause == CauseExpired, c.Failed})
 			}
 		}

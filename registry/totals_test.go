@@ -40,7 +40,10 @@ func TestOnlyInstancesLeaveTraces(t *testing.T) {
 	b.entry(&SetRules{Level: LatestRules, FirstRevision: 1})
 	parent := Parent{ID: "parent", Epoch: b.grant("parent")}
 	var want []ServiceTrace
-	for _, spec := range []Spec{{}, {Service: "web"}, {Service: "app", Owner: "ann"}, {Service: "room", Parent: parent}} {
+	for _, spec := range []Spec{
+		{}, {Service: "web"}, {Service: "app", Owner: "ann"}, {Service: "room", Parent: parent},
+		{Service: "room", Parent: parent, Owner: "ann", Meta: []Pair{consulMarker}}, {Service: "web", Parent: parent, Meta: []Pair{consulMarker}},
+	} {
 		granted, _ := b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 1000, Spec: spec})
 		b.check()
 		b.entry(&Leave{NS: "ns", ID: "a", Epoch: granted.Lease.Epoch})
@@ -51,4 +54,29 @@ func TestOnlyInstancesLeaveTraces(t *testing.T) {
 	if got := b.r.AppendEndedInstances(nil); !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
+}
+
+func TestTalliesFollowTheMetaOfAChild(t *testing.T) {
+	b := newBench(t)
+	b.entry(&SetRules{Level: LatestRules, FirstRevision: 1})
+	machine := Parent{ID: "agent:n1", Epoch: b.grant("agent:n1")}
+	granted, _ := b.applyOne(&Grant{NS: "ns", ID: "web@n1", Spec: Spec{Service: "web", Parent: machine, Meta: []Pair{consulMarker}}})
+	for i, step := range []struct {
+		patch      Patch
+		alive, all int
+	}{
+		{Patch{}, 1, 1},
+		{Patch{Merge: &MetaMerge{Remove: []string{consulMarker.Key}}}, 0, 0},
+		{Patch{Meta: &[]Pair{consulMarker}, State: new(Draining)}, 0, 1},
+		{Patch{State: new(Alive)}, 1, 1},
+	} {
+		step.patch.NS, step.patch.ID, step.patch.Epoch = "ns", "web@n1", granted.Lease.Epoch
+		b.entry(&step.patch)
+		b.check()
+		if alive, all := b.r.Instances("ns", "web"); alive != step.alive || all != step.all {
+			t.Errorf("step %d: %d of %d are alive, want %d of %d", i, alive, all, step.alive, step.all)
+		}
+	}
+	b.entry(&Leave{NS: "ns", ID: machine.ID, Epoch: machine.Epoch})
+	b.check()
 }
