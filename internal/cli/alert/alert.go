@@ -89,6 +89,9 @@ type Alert struct {
 	Pool    string    `json:"pool,omitempty"`    // see poolOf
 	DiedAt  wire.Time `json:"died_at,omitempty"` // by the cluster's clock
 	Vacated int       `json:"vacated,omitempty"` // see tracker.noteDeparture
+
+	Parent   string   `json:"parent,omitempty"` // the id with which every death of this round came
+	children []*Alert // only in the copies that foldChildren makes
 }
 
 func (a *Alert) isOpen() bool     { return a.Phase == firing || a.Phase == clearing }

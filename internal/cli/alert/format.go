@@ -162,7 +162,7 @@ func (r *Receiver) alertmanagerRequests(alerts []*Alert, now time.Time) (request
 		}
 	}
 	var posted []postedAlert
-	for _, a := range alerts {
+	for _, a := range foldForAlertmanager(alerts, now) {
 		justEnded := a.Phase == ended && (a.isNews() || now.Sub(a.EndedAt) < validFor)
 		if a.isOpen() || justEnded && !open[identity{a.Kind, a.Service, a.ID}] {
 			posted = append(posted, r.newPostedAlert(a, now))

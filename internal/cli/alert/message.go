@@ -82,7 +82,7 @@ func (a *Alert) describe() string {
 	if a.isFlapping() && a.isOpen() {
 		text += "; it is flapping, so the next message comes when it has been stable for " + render.Duration(flapHold)
 	}
-	return text
+	return a.withChildren(text)
 }
 
 // message is news for people.
@@ -140,7 +140,13 @@ func composeMessage(alerts []*Alert, origin string) (m message) {
 		if len(matches) == 0 {
 			continue
 		}
-		headlines = append(headlines, t.headline(matches))
+		all := len(matches)
+		matches = foldForMessage(matches)
+		headline := t.headline(matches)
+		if folded := all - len(matches); folded > 0 {
+			headline += " with " + render.Count(uint64(folded), "dependent instance")
+		}
+		headlines = append(headlines, headline)
 		m.trouble = m.trouble || !t.ends
 		m.untracked = m.untracked || t.ends && !matches[0].Recovered
 		for len(matches) > 0 {
@@ -184,14 +190,7 @@ func (t *topic) headline(alerts []*Alert) string {
 // linesOf describes the alerts of one service.
 func (t *topic) linesOf(alerts []*Alert) (lines []string) {
 	if len(alerts) > maxLines {
-		var names []string
-		for _, a := range alerts[:min(len(alerts), maxNames)] {
-			names = append(names, a.ID)
-		}
-		line := t.headline(alerts) + ": " + strings.Join(names, ", ")
-		if len(alerts) > maxNames {
-			line += fmt.Sprintf(" and %d more", len(alerts)-maxNames)
-		}
+		line := t.headline(alerts) + ": " + listIDs(alerts, maxNames)
 		if t.ends {
 			return []string{line}
 		}
@@ -199,12 +198,25 @@ func (t *topic) linesOf(alerts []*Alert) (lines []string) {
 	}
 	for _, a := range alerts {
 		if t.ends {
-			lines = append(lines, a.Outcome)
+			lines = append(lines, a.withChildren(a.Outcome))
 		} else {
 			lines = append(lines, a.describe())
 		}
 	}
 	return lines
+}
+
+// listIDs names at most limit instances, and says how many it left out.
+func listIDs(alerts []*Alert, limit int) string {
+	var ids []string
+	for _, a := range alerts[:min(len(alerts), limit)] {
+		ids = append(ids, a.ID)
+	}
+	text := strings.Join(ids, ", ")
+	if len(alerts) > limit {
+		text += fmt.Sprintf(" and %d more", len(alerts)-limit)
+	}
+	return text
 }
 
 // fitLines joins as many whole lines as fit into limit bytes, and says how many it left out.

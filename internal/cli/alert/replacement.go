@@ -27,7 +27,7 @@ func poolOf(id, service string, pinged bool) string {
 		return ""
 	}
 	word := id
-	if end := strings.IndexAny(id, "-_.:"); end >= 0 {
+	if end := strings.IndexAny(id, "-_.:@"); end >= 0 {
 		word = id[:end]
 	}
 	if strings.ContainsAny(word, "0123456789") {

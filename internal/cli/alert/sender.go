@@ -75,7 +75,8 @@ func (r *Receiver) buildRequests(alerts []*Alert, terse bool, now time.Time) []r
 	if terse {
 		m.lines = []string{"The receiver refused the details. The dashboard has them"}
 	} else {
-		m.link = r.Dashboard.link(r.NS, slices.DeleteFunc(slices.Clone(alerts), func(a *Alert) bool { return !a.isNews() })...)
+		news := slices.DeleteFunc(slices.Clone(alerts), func(a *Alert) bool { return !a.isNews() })
+		m.link = r.Dashboard.link(r.NS, foldForMessage(news)...)
 	}
 	if r.Format == Slack {
 		return []request{slackRequest(m)}

@@ -201,7 +201,11 @@ func (t *tracker) noteDeath(c *wire.Certificate, now time.Time) {
 	if a == nil {
 		return
 	}
-	a.Count++
+	if a.Count++; !c.WithParent || c.Parent == nil {
+		a.Parent = ""
+	} else if a.Count == 1 {
+		a.Parent = c.Parent.ID
+	}
 	a.Pool, a.DiedAt, a.Due = poolOf(c.ID, c.Service, c.Pinged), c.At, now.Add(t.ForgetAfter)
 	if c.Pinged { // a weekly job cannot be back before its next run
 		a.Due = a.Due.Add(time.Duration(c.TTLMS) * time.Millisecond)

@@ -1,0 +1,94 @@
+package alert
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// startMachine registers the lease of an agent, and its services as children.
+func (w *world) startMachine(node string, services ...string) {
+	w.put(wire.Lease{ID: "agent:" + node, Service: "rollcall-agent"})
+	for _, name := range services {
+		w.put(wire.Lease{ID: name + "@" + node, Service: name, Parent: &wire.Parent{ID: "agent:" + node}})
+	}
+}
+
+func (w *world) killMachine(node string, services ...string) {
+	w.end(expiry, "agent:"+node)
+	for _, name := range services {
+		w.end(wire.Certificate{Cause: "expired", WithParent: true, Parent: &wire.Parent{ID: "agent:" + node}}, name+"@"+node)
+	}
+}
+
+func TestADeadMachineIsOneMessageThatNamesItsServices(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		services := numbered("s%02d", 20)
+		w.startMachine("n1", services...)
+		w.start()
+		w.killMachine("n1", services...)
+		text := w.expect(soon, "agent:n1 died with 20 dependent instances")
+		w.checkContains(text, "without a heartbeat. With it: "+strings.Join(services, "@n1, ")+"@n1")
+		if strings.Count(text, "\n") != 1 {
+			t.Errorf("want a title and one line, got:\n%s", text)
+		}
+		w.startMachine("n1", services[1:]...)
+		w.checkContains(w.expect(soon, "agent:n1 is back with 19 dependent instances"), "agent:n1 is back. With it: s01@n1, ")
+		w.startMachine("n1", "s00")
+		w.expect(soon, "s00@n1 is back")
+
+		failing := critical("s00@n1", "connection refused")
+		failing.Service, failing.Parent = "s00", &wire.Parent{ID: "agent:n1"}
+		w.put(failing)
+		w.checkContains(w.expect(soon, "s00@n1 is critical"), "connection refused")
+	})
+}
+
+func TestManyDeadMachinesAreSummedUp(t *testing.T) {
+	inWorld(t, Ntfy, func(w *world) {
+		nodes := numbered("n%d", 8)
+		for _, node := range nodes {
+			w.startMachine(node, "web", "db")
+		}
+		w.start()
+		for _, node := range nodes {
+			w.killMachine(node, "web", "db")
+		}
+		w.checkContains(w.expect(soon, "8 instances of rollcall-agent died with 16 dependent instances [high]"), "agent:n7", "With it: db@n0, web@n0")
+	})
+}
+
+func TestAServiceOnANewMachineReplacesADeadOne(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.startMachine("alpha", "web")
+		w.start()
+		w.killMachine("alpha", "web")
+		w.expect(soon, "agent:alpha died with 1 dependent instance")
+		w.startMachine("beta", "web")
+		w.expect(time.Minute, "agent:alpha is back with 1 dependent instance")
+	})
+}
+
+func TestAlertmanagerHearsOfChildrenThatStayDead(t *testing.T) {
+	const machine, db = "RollcallInstanceDied agent:n1 default rollcall-agent critical", "RollcallInstanceDied db@n1 default db critical"
+	inWorld(t, Alertmanager, func(w *world) {
+		w.startMachine("n1", "web", "db")
+		w.start()
+		w.killMachine("n1", "web", "db")
+		w.expectFiring(time.Minute, machine)
+		w.locked(func() { w.checkContains(w.alerts[machine].Annotations["summary"], "With it: db@n1, web@n1") })
+		_ = w.stop()
+		w.start()
+		w.expectFiring(time.Minute, machine)
+
+		w.startMachine("n1")
+		w.expectFiring(40 * time.Second)
+		w.startMachine("n1", "web")
+		w.expectFiring(soon)
+		w.expectFiring(time.Minute, db)
+		w.killMachine("n1", "web")
+		w.expectFiring(2*validFor, machine, db)
+	})
+}
