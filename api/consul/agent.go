@@ -1,9 +1,15 @@
 package consul
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"net/http"
 	"time"
 
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/origin"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 )
@@ -35,4 +41,103 @@ type AgentConfig struct {
 	Name  string // of the agent's node
 	Local LocalStore
 	Link  Link
+	Hosts []string // names under which clients may reach the agent, beside localhost and addresses
 }
+
+// Agent is the http.Handler of the Consul API of `rollcall agent`.
+type Agent struct {
+	server *Server
+	gate   origin.Gate
+	mux    *http.ServeMux // has the routes that are relayed; the server gets all others
+}
+
+// NewAgent returns the API of an agent, which needs no Config.Node. Its owner has to call Run.
+func NewAgent(c Config, own AgentConfig) (*Agent, error) {
+	if c.Access == nil || own.Name == "" || own.Local == nil || own.Link == nil {
+		return nil, errors.New("consul: an agent needs Access, Name, Local and Link")
+	}
+	s, err := newServer(c)
+	if err != nil {
+		return nil, err
+	}
+	s.cluster, s.self, s.store, s.agent = linkedCluster{own.Link}, own.Name, own.Local, &own
+	s.mux = s.newMux()
+	a := &Agent{server: s, gate: origin.NewGate(own.Hosts), mux: http.NewServeMux()}
+	a.mux.Handle("/", s)
+	for _, pattern := range []string{"PUT /v1/catalog/register", "PUT /v1/catalog/deregister", "PUT /v1/session/create", "PUT /v1/session/renew/", "PUT /v1/session/destroy/"} {
+		a.mux.Handle(pattern, s.handlerOf(func(r *request) error { return s.serveWrite(r, s.relayWrite) }))
+	}
+	for _, pattern := range []string{"GET /v1/status/leader", "GET /v1/status/peers"} {
+		a.mux.Handle(pattern, s.handlerOf(s.relayStatus))
+	}
+	return a, nil
+}
+
+// Run follows the catalog until ctx ends. Then queries stop blocking. Call it once.
+func (a *Agent) Run(ctx context.Context) {
+	defer close(a.server.stopped)
+	a.server.agent.Link.Follow(ctx, a.server.mirror.applyCatalog)
+}
+
+// ServeHTTP answers one request, unless it comes from a web page of another origin.
+func (a *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("X-Content-Type-Options", "nosniff")
+	if p := a.gate.Refuse(r); p != nil {
+		a.server.handlerOf(func(*request) error { return refuse(p.Status, "%s", p.Detail) })(w, r)
+		return
+	}
+	a.mux.ServeHTTP(w, r)
+}
+
+func (s *Server) relayWrite(r *request) error {
+	if err := s.authorize(r, api.PermissionRegister, anyID); err != nil {
+		return err
+	}
+	return s.relay(r.Context(), r)
+}
+
+func (s *Server) relayStatus(r *request) error {
+	ctx, cancel := context.WithTimeout(r.Context(), writeWithin)
+	defer cancel()
+	return s.relay(ctx, r)
+}
+
+// relay lets the cluster answer a request, with the agent's token.
+func (s *Server) relay(ctx context.Context, r *request) error {
+	path := *r.URL
+	r.params.Del("token")
+	path.RawQuery = r.params.Encode()
+	res, err := s.agent.Link.Relay(ctx, wire.Relay{Method: r.Method, Path: path.RequestURI(), Body: string(r.body)})
+	if _, refused := errors.AsType[*wire.Problem](err); err != nil && !refused {
+		err = fmt.Errorf("%w: %w", api.ErrNoLeader, err)
+	}
+	if err != nil {
+		return err
+	}
+	if res.Status >= http.StatusBadRequest {
+		return refuse(res.Status, "%s", res.Body)
+	}
+	r.write(res.Status, cmp.Or(res.ContentType, plainText), []byte(res.Body))
+	return nil
+}
+
+// linkedCluster is the cluster as an agent sees it.
+type linkedCluster struct{ link Link }
+
+func (c linkedCluster) Await(ctx context.Context, level api.Consistency) error {
+	if err := c.link.CatchUp(ctx, level == api.Linearizable); err != nil {
+		return fmt.Errorf("%w: %w", api.ErrNoLeader, err)
+	}
+	return nil
+}
+
+func (c linkedCluster) Status() api.Status {
+	leader, staleness, known := c.link.Contact()
+	status := api.Status{Staleness: staleness, StalenessKnown: known, NeverCaughtUp: !known}
+	if leader {
+		status.Leader = "known" // an agent does not learn its name
+	}
+	return status
+}
+
+func (m *mirror) applyCatalog(wire.Catalog, bool) {}

@@ -108,6 +108,17 @@ func New(c Config) (*Server, error) {
 	if c.Node == nil || c.Access == nil {
 		return nil, errors.New("consul: Config needs Node and Access")
 	}
+	s, err := newServer(c)
+	if err != nil {
+		return nil, err
+	}
+	s.node, s.cluster, s.store = c.Node, c.Node, sharedStore{s}
+	s.mux = s.newMux()
+	return s, nil
+}
+
+// newServer makes the parts that servers and agents share.
+func newServer(c Config) (*Server, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
@@ -116,11 +127,10 @@ func New(c Config) (*Server, error) {
 	c.MinTTL, c.MaxTTL = cmp.Or(c.MinTTL, wire.MinTTL), cmp.Or(c.MaxTTL, wire.MaxTTL)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{
-		cfg: c, node: c.Node, cluster: c.Node, answers: newAnswers(), stopped: make(chan struct{}),
+		cfg: c, answers: newAnswers(), stopped: make(chan struct{}),
 		waiters: make(chan struct{}, cmp.Or(c.MaxWaiters, api.DefaultWatches)), writers: make(chan struct{}, maxWriters),
 	}
-	s.mirror, s.store = newMirror(&s.cfg), sharedStore{s}
-	s.mux = s.newMux()
+	s.mirror = newMirror(&s.cfg)
 	return s, nil
 }
 
