@@ -1,0 +1,169 @@
+// Package servicefile reads the files that list an agent's services. A service has the keys of
+// Consul's /v1/agent/service/register, so the package only turns YAML into bodies of that request.
+package servicefile
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/rollcall/rollcall/internal/textfile"
+)
+
+const maxFileBytes = 1 << 20
+
+// Service is one service of a file.
+type Service struct {
+	Place string // file and line
+	Body  []byte // JSON
+}
+
+// Read returns the services of a file, or of the YAML and JSON files in a directory.
+func Read(path string) ([]Service, error) {
+	files, err := listFiles(path)
+	if err != nil {
+		return nil, fmt.Errorf("read the services: %w", err)
+	}
+	var all []Service
+	for _, file := range files {
+		content, err := textfile.Read(file, maxFileBytes)
+		if err != nil {
+			return nil, fmt.Errorf("read the services: %w", err)
+		}
+		services, err := parse(file, content)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, services...)
+	}
+	return all, nil
+}
+
+// listFiles leaves out hidden files, such as those of editors and of a Kubernetes ConfigMap.
+func listFiles(path string) (files []string, err error) {
+	if info, err := os.Stat(path); err != nil || !info.IsDir() {
+		return []string{path}, err
+	}
+	entries, err := os.ReadDir(path)
+	for _, e := range entries {
+		name := strings.ToLower(e.Name())
+		if !e.IsDir() && name[0] != '.' && slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(name)) {
+			files = append(files, filepath.Join(path, e.Name()))
+		}
+	}
+	return files, err
+}
+
+func parse(file string, content []byte) (services []Service, err error) {
+	documents := yaml.NewDecoder(bytes.NewReader(content))
+	for size := 0; ; {
+		var document yaml.Node
+		if err := documents.Decode(&document); errors.Is(err, io.EOF) {
+			return services, nil
+		} else if err != nil {
+			return nil, fmt.Errorf("%s: %w", file, err)
+		}
+		nodes, err := findServices(document.Content[0])
+		if err != nil {
+			return nil, fmt.Errorf("%s:%w", file, err)
+		}
+		typeScalars(&document, "")
+		for _, n := range nodes {
+			place := fmt.Sprintf("%s:%d", file, n.Line)
+			body, err := encodeService(n)
+			if size += len(body); err == nil && size > 4*maxFileBytes {
+				err = errors.New("the aliases make this file too large: split it")
+			}
+			if err != nil {
+				return nil, fmt.Errorf("%s: %w", place, err)
+			}
+			services = append(services, Service{place, body})
+		}
+	}
+}
+
+// findServices returns the services of a document. Its error begins with a line number.
+func findServices(root *yaml.Node) (services []*yaml.Node, err error) {
+	if root.Tag == "!!null" {
+		return nil, nil
+	}
+	if root.Kind != yaml.MappingNode {
+		return nil, fmt.Errorf("%d: want the key services, with a list of services below it", root.Line)
+	}
+	for pair := range slices.Chunk(root.Content, 2) {
+		switch key, value := strings.ToLower(pair[0].Value), pair[1]; {
+		case strings.HasPrefix(key, "x-"): // a place for anchors
+		case key != "services" && key != "service":
+			return nil, fmt.Errorf("%d: unknown key %q: want services or service", pair[0].Line, pair[0].Value)
+		case value.Kind == yaml.SequenceNode:
+			services = append(services, value.Content...)
+		case value.Tag != "!!null":
+			services = append(services, value)
+		}
+	}
+	return services, nil
+}
+
+// The keys whose values are not text, without case and underscores.
+var (
+	numberKeys = []string{"port", "passing", "warning", "successbeforepassing", "failuresbeforewarning", "failuresbeforecritical", "outputmaxsize"}
+	switchKeys = []string{"enabletagoverride", "tlsskipverify", "disableredirects", "tcpusetls"}
+	switches   = map[string]string{"true": "true", "yes": "true", "on": "true", "false": "false", "no": "false", "off": "false"}
+)
+
+// typeScalars gives each scalar the type that its key wants, instead of the one that YAML guesses:
+// the tag 1.10 stays that text, and the interval 10 lacks a unit instead of being nanoseconds.
+func typeScalars(n *yaml.Node, key string) {
+	_, notNumber := strconv.ParseUint(n.Value, 10, 32)
+	switch value := strings.ToLower(n.Value); {
+	case n.Kind == yaml.MappingNode:
+		for pair := range slices.Chunk(n.Content, 2) {
+			inner := strings.ToLower(strings.ReplaceAll(pair[0].Value, "_", ""))
+			if key == "meta" || key == "header" { // these have the user's own keys
+				inner = key
+			}
+			typeScalars(pair[0], "")
+			typeScalars(pair[1], inner)
+			if v := pair[1]; key == "header" && v.Kind == yaml.ScalarNode { // one value instead of a list
+				*v = yaml.Node{Kind: yaml.SequenceNode, Content: []*yaml.Node{new(*v)}}
+			}
+		}
+	case n.Kind != yaml.ScalarNode:
+		for _, element := range n.Content {
+			typeScalars(element, key)
+		}
+	case n.Tag == "!!null" || n.Tag == "!!merge":
+	case slices.Contains(numberKeys, key) && notNumber == nil:
+		n.Tag, n.Style, n.Value = "!!int", 0, trimZeros(n.Value)
+	case slices.Contains(switchKeys, key) && switches[value] != "":
+		n.Tag, n.Style, n.Value = "!!bool", 0, switches[value]
+	default:
+		n.Tag = "!!str"
+	}
+}
+
+// trimZeros keeps a number such as 0443 from being read as octal.
+func trimZeros(digits string) string {
+	last := len(digits) - 1
+	return strings.TrimLeft(digits[:last], "0") + digits[last:]
+}
+
+func encodeService(n *yaml.Node) ([]byte, error) {
+	if n.Kind != yaml.MappingNode && n.Kind != yaml.AliasNode {
+		return nil, errors.New("want a service with keys such as name and port")
+	}
+	var service map[string]any
+	if err := n.Decode(&service); err != nil {
+		return nil, err
+	}
+	return json.Marshal(service)
+}
