@@ -257,8 +257,11 @@ func (s *State) appendMeta(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, uint64(s.events.count))
 	dst = binary.AppendVarint(binary.AppendUvarint(dst, s.events.dropped.revision), s.events.dropped.wall)
 	if s.rules > 0 {
-		dst = append(dst, metaRules|boolBit(s.unserved, metaUnserved))
+		dst = append(dst, metaRules|boolBit(s.unserved, metaUnserved)|boolBit(s.origin > 0, metaOrigin))
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(s.rules)), s.first)
+		if s.origin > 0 {
+			dst = binary.AppendUvarint(dst, s.origin)
+		}
 		if s.rules >= TokenRules {
 			dst = s.policy.appendMeta(dst, s.rules)
 		}
@@ -274,6 +277,7 @@ func (s *State) appendMeta(dst []byte) []byte {
 const (
 	metaUnserved = 1 << iota
 	metaRules    // level and first revision follow, and from TokenRules on the policy
+	metaOrigin   // the origin of short indexes follows the first revision
 	metaAll      = 1<<iota - 1
 )
 
@@ -294,6 +298,9 @@ func (s *State) loadMeta(r *reader) {
 			r.newer = s.rules
 		}
 		s.first = r.uvarint()
+	}
+	if flags&metaOrigin != 0 {
+		s.origin = r.uvarint()
 	}
 	if s.rules >= TokenRules {
 		s.loadPolicyMeta(r)

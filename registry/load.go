@@ -401,6 +401,9 @@ func (s *State) restart(c Restoration) {
 	s.wall = max(s.wall, c.Wall)
 	s.clusterID = c.ClusterID
 	s.rules = max(s.rules, c.Rules)
+	if s.rules >= originRules {
+		s.origin = s.revision
+	}
 	s.check, s.unserved = checkpoint{}, true
 	s.replay.from, s.replay.at, s.replay.wall, s.replay.rules = s.index, s.index, s.wall, s.rules
 	s.dissolveLocks()

@@ -25,7 +25,7 @@ import (
 //     transactions; leases that drain from their grant on.
 //   - Level 3: Redeliver, after which an Ack up to an offset ends a nacked message;
 //     LimitNamespaces; locks; ticket keys; presence (see PresenceRules); leaves as failed;
-//     critical checks; Ping.
+//     critical checks; IndexOrigin; Ping.
 const LatestRules = 3
 
 // ErrNewerRules is returned for entries and records of a rules level that this
@@ -63,6 +63,9 @@ func (*SetRules) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *SetRules) apply(s *State) Result {
+	if s.rules < originRules && c.Level >= originRules {
+		s.inferOrigin()
+	}
 	s.rules = max(s.rules, c.Level)
 	if s.rules > 0 && s.revision == 0 && c.FirstRevision > 0 {
 		s.beginAt(c.FirstRevision)

@@ -17,6 +17,7 @@ type State struct {
 	clusterID string
 	rules     uint32     // level, see LatestRules
 	first     uint64     // revision at which the cluster began
+	origin    uint64     // see IndexOrigin; 0 stands for first
 	retention Retention  // as it was set, 0 for a default
 	kept      Retention  // the same with the defaults in place
 	check     checkpoint // of the last Check
@@ -231,6 +232,9 @@ func (s *State) Digest() uint64 {
 	}
 	if s.rules > 0 {
 		h = mix(mix(h, uint64(s.rules)), s.first)
+	}
+	if s.origin > 0 {
+		h = mix(h, s.origin)
 	}
 	if s.rules >= TokenRules {
 		h = mixString(h, string(s.policy.appendMeta(nil, s.rules)))
