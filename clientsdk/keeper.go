@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -99,7 +100,7 @@ func (k *keeper) giveBackUnanswered(err error) {
 func (k *keeper) recordLoss(ctx context.Context, gone *LostError) error {
 	reg := k.lease.currentRegistration()
 	gone.lapsed = gone.Cause == Left && k.client.tickets != nil
-	gone.Final = reg.SingleEpoch || !gone.mayReclaim() && !reg.Reclaim || gone.Certificate != nil && gone.Certificate.WithParent
+	gone.Final = reg.SingleEpoch || reg.Key != "" || !gone.mayReclaim() && !reg.Reclaim || gone.Certificate != nil && gone.Certificate.WithParent
 	k.lease.markEnded(gone)
 	k.watchEpochEnd(0)
 	queueCallback(k.lease.callbacks, "OnLost", reg.OnLost, gone)
@@ -303,7 +304,7 @@ func (k *keeper) reportDelay() {
 // the key returns it. With another key, that grant would look like one of another process.
 func (k *keeper) newRequest() {
 	if k.request == nil || !k.request.answered && k.request.unsettled.Load() == 0 {
-		k.request = &grantRequest{key: rand.Text()}
+		k.request = &grantRequest{key: cmp.Or(k.lease.currentRegistration().Key, rand.Text())}
 		k.lease.setRequest(k.request)
 	}
 }
@@ -345,6 +346,9 @@ func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 // may be the one that took effect. If the first try was long ago, the next heartbeat is
 // sent at once, and the state becomes Connected only when that is acknowledged.
 func (k *keeper) takeGrant(g *wire.Grant, sent instant) {
+	if k.lease.currentRegistration().Key != "" { // an earlier process may have got the grant
+		sent = sent.add(-time.Duration(g.TTLMS-g.ExpiresInMS) * time.Millisecond)
+	}
 	k.lease.applyGrant(g, sent)
 	k.watchEpochEnd(g.Epoch)
 	k.pace.ttl = k.lease.TTL()
@@ -365,7 +369,7 @@ func (k *keeper) handleRefusal(ctx context.Context, err error) (again bool, _ er
 	case gone != nil && p.Field == "parent":
 		k.dropRequest()
 		return false, err
-	case gone != nil && gone.mayReclaim():
+	case gone != nil && gone.mayReclaim() && k.lease.currentRegistration().Key == "":
 		k.dropRequest()
 		return true, nil // the grant was made and has ended before its answer arrived
 	case gone != nil:

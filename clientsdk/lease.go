@@ -64,6 +64,13 @@ type Registration struct {
 	// an expired lease again, under a new epoch. It overrides Reclaim.
 	SingleEpoch bool
 
+	// Key is the Idempotency-Key of the registration. A process that has stored it continues the
+	// same epoch after a restart, as long as that is alive; the lease then keeps the fields of its
+	// first registration. A key stands for one epoch, so it implies SingleEpoch, and once that
+	// epoch has ended the registration fails with a *LostError. Two processes must not use one key
+	// at the same time. "" means a random key for each epoch.
+	Key string
+
 	// Health is called before the registration and before every renewal. As long as it
 	// returns an error, the lease is not renewed, and so it finally expires. Health must
 	// return when its context ends. nil means that the application is always healthy.

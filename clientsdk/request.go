@@ -39,6 +39,7 @@ import (
 // ctx's end. The functions whose names begin with Is tell them apart.
 func (c *Client) Do(ctx context.Context, method, path string, query url.Values, body, out any) ([]byte, http.Header, error) {
 	k := call{method: method, path: path, query: query, repeat: isRepeatable(method, query)}
+	k.quotaIsFinal = strings.HasPrefix(path, wire.PathCatalogNodes) // an agent has other records to send
 	return c.sendCall(ctx, k, body, out)
 }
 
@@ -111,7 +112,7 @@ func (c *Client) retryCall(ctx context.Context, k call, out any) (reply, error) 
 		if c.credentials.wasReplaced(token, err) {
 			continue
 		}
-		if !IsRetryable(err) || !k.repeat && !hadNoEffect(err) {
+		if !IsRetryable(err) || !k.repeat && !hadNoEffect(err) || k.quotaIsFinal && CodeOf(err) == wire.CodeQuotaExceeded {
 			break
 		}
 	}
@@ -247,6 +248,8 @@ type call struct {
 
 	endpoints  *rotation // where retryCall sends it; nil means Client.endpoints
 	afterClose bool      // the request gives a lease back, so it may be sent after Close too
+
+	quotaIsFinal bool // the call is not repeated after CodeQuotaExceeded
 
 	// remake makes the body for a further try, or returns why there must be none. nil means
 	// that the body stays the same.
