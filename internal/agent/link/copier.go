@@ -1,0 +1,217 @@
+package link
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/notify"
+)
+
+const (
+	repairEvery   = time.Second      // least time between two repairs
+	fullCopyEvery = 10 * time.Minute // in case a repair was missed
+)
+
+var errNoLease = errors.New("the agent is not registered with the cluster")
+
+// Refusals has the reasons why the cluster refuses records, by key. Each wraps catalog.ErrFull or
+// catalog.ErrInvalid.
+type Refusals map[string]error
+
+func (r Refusals) Error() string {
+	first := slices.Min(slices.Collect(maps.Keys(r)))
+	text := fmt.Sprintf("the cluster refuses %s: %v", first, r[first])
+	if len(r) > 1 {
+		text += fmt.Sprintf(" (and %d more)", len(r)-1)
+	}
+	return text
+}
+
+func (r Refusals) Unwrap() []error { return slices.Collect(maps.Values(r)) }
+
+// copier decides when the records are copied to the cluster, and reports how that went.
+type copier struct {
+	config Config
+	log    *logger
+	wake   chan struct{} // there is something to repair
+	copied chan struct{} // closed after the first copy
+
+	mu       sync.Mutex        // guards the fields below
+	changes  map[string]uint64 // by key, the last revision at which the catalog showed a change
+	relisted bool              // changes may have been missed
+	version  uint64            // of the last snapshot that was copied
+	revision uint64            // includes that copy
+	refused  Refusals          // of that copy; never changed, only replaced
+	err      error             // why the last attempt failed
+	failures uint64
+	// behindSince is when the first attempt failed that left the cluster with a service as healthy
+	// that is critical or gone. It is zero if there is no such service.
+	behindSince time.Time
+	attempted   notify.Signal
+}
+
+func newCopier(config Config, log *logger) *copier {
+	return &copier{
+		config: config, log: log, wake: make(chan struct{}, 1), copied: make(chan struct{}),
+		changes: map[string]uint64{}, err: errNoLease,
+	}
+}
+
+// run copies the records under one epoch of the machine lease, until that or ctx ends.
+func (c *copier) run(ctx context.Context, epoch uint64) error {
+	defer c.report(catalog.Snapshot{}, nil, errNoLease)
+	r := newReplica(c.config, c.log, epoch)
+	var repaired time.Time
+	fullCopy := time.Now().Add(backoff.Jitter(fullCopyEvery, 4))
+	for failures := 0; ; {
+		if time.Now().After(fullCopy) {
+			r.doubtAll()
+			fullCopy = time.Now().Add(backoff.Jitter(fullCopyEvery, 4))
+		}
+		if time.Since(repaired) >= repairEvery && c.passDoubts(r) {
+			repaired = time.Now()
+		}
+		snapshot := c.config.Published()
+		err := r.update(ctx, snapshot.Records)
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case hasEnded(err) || isPermanent(err) && !c.hasCopied():
+			return err
+		}
+		c.report(snapshot, r, err)
+		if err != nil {
+			c.log.warn("the agent cannot copy its services to the cluster and tries again", "", err)
+			failures++
+			backoff.Sleep(ctx, max(retryPause(failures, c.config.TTL), min(clientsdk.RetryAfter(err), c.config.TTL/4)))
+			continue
+		}
+		failures = 0
+		repair, next := c.wake, r.nextRetry(fullCopy)
+		if allowed := repaired.Add(repairEvery); time.Now().Before(allowed) {
+			repair, next = nil, slices.MinFunc([]time.Time{next, allowed}, time.Time.Compare)
+		}
+		select {
+		case <-snapshot.Changed:
+		case <-repair:
+		case <-time.After(time.Until(next)):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// observe notes the changes of the catalog that concern this node. Most are the agent's own.
+func (c *copier) observe(changed wire.Catalog, replace bool) {
+	records, node := c.config.Published().Records, c.config.Node
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if replace {
+		c.relisted = true
+		notify.Wake(c.wake)
+		return
+	}
+	for _, e := range changed.Entries {
+		key := e.Key
+		if key == "" {
+			key = catalog.ServicePrefix + e.ID
+		}
+		if e.Key == "" && e.ID == catalog.MachineID(node) || records[key] == nil && e.Record != nil && strings.HasSuffix(key, "@"+node) {
+			key = catalog.NodeKey(node) // any update shows whether the lease lives, and which keys there are
+		}
+		if records[key] != nil {
+			c.changes[key] = e.Revision
+			notify.Wake(c.wake)
+		}
+	}
+}
+
+// passDoubts tells r what observe has noted, and returns whether something has to be repaired.
+func (c *copier) passDoubts(r *replica) (repair bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.relisted {
+		r.doubtAll()
+	}
+	for key, revision := range c.changes {
+		repair = r.doubt(key, revision) || repair
+	}
+	c.relisted = false
+	clear(c.changes)
+	return repair
+}
+
+// report publishes the result of an attempt to copy a snapshot. r is nil when the epoch is over.
+func (c *copier) report(snapshot catalog.Snapshot, r *replica, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	defer c.attempted.Broadcast()
+	c.err = err
+	if r == nil || !r.hidesFailure(snapshot.Records) {
+		c.behindSince = time.Time{}
+	} else if c.behindSince.IsZero() {
+		c.behindSince = time.Now()
+	}
+	if r == nil {
+		c.version = 0
+		return
+	}
+	c.failures += r.failures
+	r.failures = 0
+	if err == nil {
+		c.version, c.revision, c.refused = snapshot.Version, r.revision, r.refusals()
+		if !c.hasCopied() {
+			close(c.copied)
+		}
+	}
+}
+
+func (c *copier) hasCopied() bool { return notify.Closed(c.copied) }
+
+// checkWithdrawals is the health check of the machine lease. If the cluster takes heartbeats but not
+// the news that a service has failed, the lease has to expire, which removes all services.
+func (c *copier) checkWithdrawals(context.Context) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.behindSince.IsZero() || time.Since(c.behindSince) < c.config.TTL {
+		return nil
+	}
+	err := errors.New("the cluster lists a service as healthy that has failed or is gone")
+	c.log.warn("the agent does not renew its lease until it can copy its services", "", err)
+	return err
+}
+
+// flush waits until the current snapshot is copied, and returns a revision that includes it. It
+// fails at once while copying fails.
+func (c *copier) flush(ctx context.Context) (uint64, Refusals, error) {
+	wanted := c.config.Published().Version
+	for {
+		c.mu.Lock()
+		version, revision, refused, err, next := c.version, c.revision, c.refused, c.err, c.attempted.Next()
+		c.mu.Unlock()
+		switch {
+		case version >= wanted:
+			return revision, refused, nil
+		case err != nil:
+			return 0, nil, err
+		case !await(ctx, next):
+			return 0, nil, context.Cause(ctx)
+		}
+	}
+}
+
+func (c *copier) stats() (inSync bool, failures uint64) {
+	wanted := c.config.Published().Version
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.version >= wanted && c.err == nil && len(c.refused) == 0, c.failures
+}

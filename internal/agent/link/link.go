@@ -1,0 +1,246 @@
+// Package link connects an agent to the cluster. It holds the lease of the machine, copies the
+// records of the agent's node to the cluster, and follows the catalog.
+package link
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/loglimit"
+)
+
+// Config configures a Link.
+type Config struct {
+	Client    *clientsdk.Client // its namespace is the served one
+	Namespace string            // of the Client, for messages; "" is the default namespace
+
+	Node, Address, Datacenter string
+	// Dir keeps what a restarted agent needs to continue its lease. Only one process may use it at
+	// a time. With "", a restarted agent waits until its old lease has expired.
+	Dir string
+	TTL time.Duration // of the machine lease
+
+	// Published returns the records as the cluster shall have them. A record that has not changed
+	// keeps its pointer.
+	Published func() catalog.Snapshot
+	Logger    *slog.Logger
+}
+
+// Link is the connection of an agent to the cluster. Run and Follow must both be running.
+type Link struct {
+	config   Config
+	log      *logger
+	machine  *machine
+	copier   *copier
+	follower *follower
+	ready    chan struct{}
+}
+
+// Stats describes the state of a Link.
+type Stats struct {
+	Connected bool          // the machine lease is certainly held
+	InSync    bool          // the cluster has all records as they are
+	Failures  uint64        // attempts to copy records that failed or were refused
+	Staleness time.Duration // how old the catalog may be
+}
+
+// New returns a Link. It sends no request.
+func New(config Config) (*Link, error) {
+	if config.Client == nil || config.Published == nil || config.Node == "" {
+		return nil, errors.New("a link needs a client, a node and its records")
+	}
+	if config.TTL < wire.MinTTL || config.TTL > wire.MaxTTL {
+		return nil, fmt.Errorf("--ttl must be between %v and %v", wire.MinTTL, wire.MaxTTL)
+	}
+	log := &logger{cmp.Or(config.Logger, slog.New(slog.DiscardHandler)), loglimit.New(time.Minute, 256)}
+	l := &Link{config: config, log: log, ready: make(chan struct{})}
+	l.copier = newCopier(config, log)
+	l.machine = newMachine(config, log, l.copier.checkWithdrawals)
+	l.follower = newFollower(config.Client, log, func(c wire.Catalog, replace bool) {
+		l.machine.observe(c)
+		l.copier.observe(c, replace)
+	})
+	return l, nil
+}
+
+// Run holds the machine lease and copies the records until ctx ends. Then it releases the lease
+// and returns nil. It returns an error if the cluster refuses the agent before its first copy, or
+// if another agent has the name.
+func (l *Link) Run(ctx context.Context) error {
+	ctx, cancel := context.WithCancel(ctx)
+	announced := make(chan struct{})
+	go func() {
+		defer close(announced)
+		if await(ctx, l.copier.copied) && await(ctx, l.follower.listed) {
+			close(l.ready)
+		}
+	}()
+	defer func() { cancel(); <-announced }()
+
+	err := l.checkCluster(ctx)
+	for err == nil {
+		err = l.machine.hold(ctx, l.copier.run)
+		if !errors.Is(err, errNameTaken) && (l.copier.hasCopied() || !isPermanent(err)) && ctx.Err() == nil {
+			l.log.warn("the agent has no lease and registers again", "", err)
+			err = backoff.Wait(ctx, backoff.HalfJitter(min(l.config.TTL/3, time.Second)))
+		}
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+	return l.explain(err)
+}
+
+// checkCluster waits until a node responds, and returns an error if the agent does not fit the cluster.
+func (l *Link) checkCluster(ctx context.Context) error {
+	for failures := 1; ; failures++ {
+		var c wire.Catalog
+		_, _, err := l.config.Client.Do(ctx, http.MethodGet, wire.PathCatalog, url.Values{"limit": {"1"}}, nil, &c)
+		switch {
+		case err != nil && (isPermanent(err) || ctx.Err() != nil):
+			return err
+		case err != nil:
+			l.log.warn("the agent cannot reach the cluster and tries again", "", err)
+		case !strings.EqualFold(c.Datacenter, l.config.Datacenter):
+			return fmt.Errorf("the cluster is the datacenter %q, not %q: start the agent with --consul-datacenter %[1]s", c.Datacenter, l.config.Datacenter)
+		case strings.EqualFold(c.SharedNode, l.config.Node):
+			return fmt.Errorf("%q is the name of the servers' shared node: choose another one with --node", l.config.Node)
+		default:
+			return nil
+		}
+		if err := backoff.Wait(ctx, retryPause(failures, l.config.TTL)); err != nil {
+			return err
+		}
+	}
+}
+
+// isPermanent tells whether somebody has to act before the request can succeed.
+func isPermanent(err error) bool {
+	if p, ok := errors.AsType[*wire.Problem](err); ok {
+		return p.Status/100 == 4 && !p.Retryable && !hasEnded(err)
+	}
+	var untrusted *tls.CertificateVerificationError
+	return errors.As(err, &untrusted) || errors.Is(err, clientsdk.ErrNotHTTPS)
+}
+
+// hasEnded tells whether a request was refused because the machine lease has ended.
+func hasEnded(err error) bool {
+	return clientsdk.IsEnded(err) || clientsdk.IsSuperseded(err) || clientsdk.CodeOf(err) == wire.CodeLeaseNotFound
+}
+
+// explain adds the remedy to an error that ends Run.
+func (l *Link) explain(err error) error {
+	switch {
+	case errors.Is(err, errNameTaken):
+		return fmt.Errorf("node %s: %w: stop that one, or choose another name with --node", l.config.Node, err)
+	case clientsdk.IsDenied(err):
+		return fmt.Errorf("the cluster does not admit the agent: %w\nPut the output of this command into ROLLCALL_TOKEN: rollcall token create --role service --ns %s --id %s",
+			err, cmp.Or(l.config.Namespace, wire.DefaultNS), catalog.MachineID(l.config.Node))
+	case clientsdk.CodeOf(err) == wire.CodeNotFound:
+		return fmt.Errorf("the cluster is too old for agents: upgrade all of its nodes (%w)", err)
+	}
+	return err
+}
+
+// Ready returns a channel that is closed after the first copy of all records and the first catalog.
+func (l *Link) Ready() <-chan struct{} { return l.ready }
+
+// Stats returns the current state.
+func (l *Link) Stats() Stats {
+	s := Stats{Connected: l.machine.isHeld()}
+	s.InSync, s.Failures = l.copier.stats()
+	s.InSync = s.InSync && s.Connected
+	_, s.Staleness, _ = l.Contact()
+	return s
+}
+
+// Follow passes the catalog to apply until ctx ends: everything with replace, and then its changes.
+// apply is called by one goroutine at a time, and never with a part of a transaction.
+func (l *Link) Follow(ctx context.Context, apply func(c wire.Catalog, replace bool)) {
+	l.follower.run(ctx, apply)
+}
+
+// Contact tells whether the link reaches a node that has a leader, and how old the catalog may be.
+// known is false until apply has had a catalog.
+func (l *Link) Contact() (leader bool, staleness time.Duration, known bool) {
+	return l.follower.contact()
+}
+
+// CatchUp returns when apply has had every write that was acknowledged before the call.
+func (l *Link) CatchUp(ctx context.Context, linearizable bool) error {
+	return l.follower.catchUp(ctx, demand{leader: true, linearizable: linearizable})
+}
+
+// Flush returns when the cluster has the published records, and apply has had them. If the cluster
+// has all but some that it refuses, the error is a Refusals.
+func (l *Link) Flush(ctx context.Context) error {
+	if leader, _, _ := l.Contact(); !leader {
+		return errNoContact
+	}
+	revision, refused, err := l.copier.flush(ctx)
+	if err == nil {
+		err = l.follower.reach(ctx, revision)
+	}
+	if err == nil && len(refused) > 0 {
+		return refused
+	}
+	return err
+}
+
+// Relay sends a request to the cluster, and returns when apply has had what it changed. It returns
+// the result even if that wait fails, because the request has taken effect.
+func (l *Link) Relay(ctx context.Context, r wire.Relay) (wire.RelayResult, error) {
+	var result wire.RelayResult
+	if _, _, err := l.config.Client.Do(ctx, http.MethodPost, wire.PathCatalogRelay, nil, r, &result); err != nil {
+		return wire.RelayResult{}, err
+	}
+	if r.Method != http.MethodGet {
+		_ = l.follower.reach(ctx, result.Revision)
+	}
+	return result, nil
+}
+
+// retryPause returns the pause after that many failures in a row. It stays well below the TTL.
+func retryPause(failures int, ttl time.Duration) time.Duration {
+	return backoff.HalfJitter(backoff.Exponential{First: 100 * time.Millisecond, Max: min(ttl/4, 4*time.Second)}.Delay(failures))
+}
+
+// await tells whether ch was closed before ctx ended.
+func await(ctx context.Context, ch <-chan struct{}) bool {
+	select {
+	case <-ch:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// logger keeps faults that last from filling the log.
+type logger struct {
+	*slog.Logger
+	limit *loglimit.Limiter
+}
+
+// warn logs a message at most once a minute for each key of a record, which may be "".
+func (l *logger) warn(message, key string, err error) {
+	if _, due := l.limit.Allow(message + key); !due {
+		return
+	}
+	if key == "" {
+		l.Warn(message, "error", err)
+	} else {
+		l.Warn(message, "record", key, "error", err)
+	}
+}

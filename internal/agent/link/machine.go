@@ -1,0 +1,232 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/disk"
+	"github.com/rollcall/rollcall/internal/textfile"
+)
+
+const (
+	seedFile   = "lease"
+	leaveLimit = 3 * time.Second
+
+	metaAddress = "address"
+	metaProcess = "process"
+)
+
+var errNameTaken = errors.New("another agent has this name")
+
+// machine holds the lease of the machine.
+//
+// An epoch is registered with an Idempotency-Key that derives from a seed in Dir and from the
+// identity of the machine. So a restarted agent gets the same epoch, and a clone does not. Clones
+// that share even that identity are told apart by the meta "process": the last one to write it stays.
+type machine struct {
+	config  Config
+	log     *logger
+	id      string
+	process string
+	health  func(context.Context) error
+	seed    string // of the current or next epoch; only hold uses it
+
+	mu      sync.Mutex // guards the fields below
+	lease   *clientsdk.Lease
+	claimed uint64                  // revision at which the lease named this process
+	end     context.CancelCauseFunc // ends the work under that lease
+}
+
+func newMachine(config Config, log *logger, health func(context.Context) error) *machine {
+	m := &machine{config: config, log: log, id: catalog.MachineID(config.Node), process: rand.Text(), health: health}
+	if config.Dir != "" {
+		seed, _ := textfile.Read(filepath.Join(config.Dir, seedFile), 1<<10) // without it, the old lease has to expire
+		m.seed = string(seed)
+	}
+	return m
+}
+
+// hold gets one epoch of the lease and runs work until that returns, which it must when its context
+// ends. It returns why the epoch is over.
+func (m *machine) hold(ctx context.Context, work func(ctx context.Context, epoch uint64) error) error {
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	lease, err := m.acquire(ctx)
+	if err != nil {
+		return err
+	}
+	stopped := make(chan struct{})
+	go func() {
+		defer close(stopped)
+		<-lease.Done()
+		end(lease.Err())
+	}()
+	epoch := lease.Epoch()
+	if err = m.claim(ctx, lease, end); err == nil {
+		m.log.Info("the agent holds the lease of its machine", "id", m.id, "epoch", epoch)
+		err = work(ctx, epoch)
+	}
+	end(err)
+	<-stopped
+	if errors.Is(err, errNameTaken) { // the epoch goes on with the other agent
+		m.newSeed()
+		return err
+	}
+	m.leave(ctx, lease)
+	return err
+}
+
+func (m *machine) leave(ctx context.Context, lease *clientsdk.Lease) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveLimit)
+	defer cancel()
+	if _, err := lease.Leave(ctx); err != nil {
+		m.log.warn("the agent cannot release its lease, which expires after its TTL", "", err)
+	}
+}
+
+// acquire returns the lease once it is held. It is renewed until ctx ends.
+func (m *machine) acquire(ctx context.Context) (*clientsdk.Lease, error) {
+	if m.seed == "" {
+		m.newSeed()
+	}
+	for fresh := false; ; {
+		lease := m.config.Client.Start(ctx, clientsdk.Registration{
+			ID: m.id, Service: catalog.AgentService, TTL: m.config.TTL, Exclusive: true, Key: m.key(), Health: m.health,
+			Meta: map[string]string{metaAddress: m.config.Address, metaProcess: m.process},
+		})
+		err := m.awaitGrant(lease)
+		switch {
+		case err == nil:
+			return lease, nil
+		case ctx.Err() != nil:
+			m.leave(ctx, lease)
+		case clientsdk.IsTaken(err):
+			err = m.awaitVacancy(ctx)
+		case errors.As(err, new(*clientsdk.LostError)) && !fresh:
+			m.newSeed()
+			fresh, err = true, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (m *machine) awaitGrant(lease *clientsdk.Lease) error {
+	report := time.NewTicker(5 * time.Second)
+	defer report.Stop()
+	for {
+		select {
+		case status, open := <-lease.States():
+			if !open {
+				return lease.Err()
+			}
+			if status.State == clientsdk.Connected {
+				return nil
+			}
+		case <-report.C:
+			m.log.warn("the agent cannot register its machine and tries again", "", lease.Status().Err)
+		}
+	}
+}
+
+// awaitVacancy watches the lease of another process. It returns nil when that has ended, and
+// errNameTaken if it is renewed.
+func (m *machine) awaitVacancy(ctx context.Context) error {
+	m.log.Info("the name has a lease of another agent, which is either renewed or expires", "id", m.id)
+	// The last heartbeat of a process that has just died may still be on its way.
+	settled := time.Now().Add(min(m.config.TTL/3, time.Second))
+	var last *wire.Lease
+	for backoff.Sleep(ctx, min(m.config.TTL/10, 250*time.Millisecond)) {
+		other, err := m.config.Client.Lease(ctx, m.id, clientsdk.Linearizable)
+		switch {
+		case clientsdk.IsNotFound(err) || hasEnded(err) || err == nil && other.Certificate != nil:
+			return nil
+		case err != nil:
+			return err
+		case other.Service != catalog.AgentService:
+			return fmt.Errorf("%w (the lease %s belongs to another program)", errNameTaken, m.id)
+		case other.HeldReason != "": // overdue, and protection may keep it for long
+			_, err := m.config.Client.Release(ctx, m.id, other.Epoch)
+			return err
+		case last != nil && other.Epoch == last.Epoch && other.Seq > last.Seq:
+			return fmt.Errorf("%w (at %q)", errNameTaken, other.Meta[metaAddress])
+		case time.Now().After(settled):
+			last = other
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// claim writes the name of this process into the lease, which may be that of an earlier process.
+func (m *machine) claim(ctx context.Context, lease *clientsdk.Lease, end context.CancelCauseFunc) error {
+	patch := wire.Patch{Epoch: lease.Epoch(), Meta: &map[string]string{metaAddress: m.config.Address, metaProcess: m.process}}
+	for failures := 1; ; failures++ {
+		patched, err := m.config.Client.Patch(ctx, m.id, patch)
+		if err == nil {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.lease, m.claimed, m.end = lease, patched.Revision, end
+			return nil
+		}
+		if hasEnded(err) || isPermanent(err) {
+			return err
+		}
+		if err := backoff.Wait(ctx, retryPause(failures, m.config.TTL)); err != nil {
+			return err
+		}
+	}
+}
+
+// observe ends the work if the catalog shows that a clone has claimed the epoch.
+func (m *machine) observe(c wire.Catalog) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, e := range c.Entries {
+		if e.ID != m.id || e.Lease == nil || m.lease == nil || e.Epoch != m.lease.Epoch() || e.Revision <= m.claimed {
+			continue
+		}
+		if cmp.Or(e.Lease.Meta[metaProcess], m.process) != m.process {
+			m.end(fmt.Errorf("%w (it has a copy of this agent's data directory)", errNameTaken))
+		}
+	}
+}
+
+func (m *machine) isHeld() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.lease != nil && m.lease.Valid()
+}
+
+// key returns the Idempotency-Key. It covers the TTL, because an epoch keeps the one it began with.
+func (m *machine) key() string {
+	dir, _ := filepath.Abs(m.config.Dir)
+	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // Linux only
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q %d", m.seed, dir, boot, m.config.Address, m.config.TTL)))
+}
+
+func (m *machine) newSeed() {
+	m.seed = rand.Text()
+	if m.config.Dir == "" {
+		return
+	}
+	err := disk.WriteFile(filepath.Join(m.config.Dir, seedFile), func(f *os.File) error {
+		_, err := f.WriteString(m.seed)
+		return err
+	}, nil)
+	if err != nil {
+		m.log.warn("the agent cannot store its lease, and has to wait for its expiry after a crash", "", err)
+	}
+}

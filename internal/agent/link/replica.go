@@ -1,0 +1,258 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+const (
+	maxBatchBytes   = wire.MaxBody / 4 // a node with a lower limit refuses the batch, which is then split
+	maxBatchRecords = 100
+	maxRetries      = 4 // of refused records in one update, so that they do not delay the others
+)
+
+// refusalPauses are the pauses before a refused record is sent again.
+var refusalPauses = backoff.Exponential{First: time.Second, Max: 30 * time.Second}
+
+// replica knows which records the cluster has under one epoch of the machine lease, and sends those
+// that differ. One goroutine uses it.
+type replica struct {
+	client   *clientsdk.Client
+	log      *logger
+	node     string
+	epoch    uint64
+	stored   map[string]stored // has every key that the cluster may have
+	refused  map[string]refusal
+	revision uint64 // of the last response
+	failures uint64 // requests that failed
+}
+
+// stored is what is known about the cluster's copy of a record. The zero value knows nothing.
+type stored struct {
+	record   *catalog.Record // nil if it has to be sent again
+	revision uint64          // at which the cluster had it
+	critical bool            // certainly
+}
+
+type refusal struct {
+	record *catalog.Record // nil for a removal
+	err    error
+	count  int
+	retry  time.Time
+}
+
+// change sets a record, or removes it if that is nil.
+type change struct {
+	key    string
+	record *catalog.Record
+}
+
+func newReplica(config Config, log *logger, epoch uint64) *replica {
+	r := &replica{client: config.Client, log: log, node: config.Node, epoch: epoch, stored: map[string]stored{}, refused: map[string]refusal{}}
+	for key := range config.Published().Records { // an earlier process may have had the epoch
+		r.stored[key] = stored{}
+	}
+	return r
+}
+
+// doubt has a record sent again if the cluster changed it after it was sent, and tells whether so.
+func (r *replica) doubt(key string, changedAt uint64) bool {
+	if s, ok := r.stored[key]; !ok || changedAt <= s.revision {
+		return false
+	}
+	r.stored[key] = stored{}
+	return true
+}
+
+func (r *replica) doubtAll() {
+	for key, s := range r.stored {
+		r.stored[key] = stored{critical: s.critical}
+	}
+}
+
+// isWithdrawal tells whether the cluster may list something as healthy that ch fails or removes.
+func (r *replica) isWithdrawal(ch change) bool {
+	s, ok := r.stored[ch.key]
+	return ok && !s.critical && (ch.record == nil || ch.record.IsCritical())
+}
+
+// hidesFailure tells whether a withdrawal has not reached the cluster.
+func (r *replica) hidesFailure(records map[string]*catalog.Record) bool {
+	for key := range r.stored {
+		if r.isWithdrawal(change{key, records[key]}) {
+			return true
+		}
+	}
+	return false
+}
+
+// update makes the cluster have these records, except those that it refuses.
+func (r *replica) update(ctx context.Context, records map[string]*catalog.Record) error {
+	changes, retries := r.plan(records)
+	for batch := range slices.Chunk(changes, maxBatchRecords) {
+		if err := r.send(ctx, batch); err != nil {
+			return err
+		}
+	}
+	for batch := range slices.Chunk(retries, 1) {
+		if err := r.send(ctx, batch); err != nil {
+			return err
+		}
+	}
+	// The responses may have shown keys that the agent does not have. And a failed service whose
+	// record is refused must not stay as it was.
+	var removals []change
+	for key := range r.stored {
+		_, refused := r.refused[key]
+		record := records[key]
+		if record == nil && !refused || record != nil && record.Service != nil && refused && r.isWithdrawal(change{key, record}) {
+			removals = append(removals, change{key: key})
+		}
+	}
+	for batch := range slices.Chunk(removals, maxBatchRecords) {
+		if err := r.send(ctx, batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// plan returns the changes to send, the urgent ones first, and those that were refused before.
+func (r *replica) plan(records map[string]*catalog.Record) (changes, retries []change) {
+	add := func(ch change) {
+		switch last, refused := r.refused[ch.key]; {
+		case !refused || last.record != ch.record:
+			changes = append(changes, ch)
+		case !time.Now().Before(last.retry) && len(retries) < maxRetries:
+			retries = append(retries, ch)
+		}
+	}
+	for key, record := range records {
+		if r.stored[key].record != record {
+			add(change{key, record})
+		}
+	}
+	for key := range r.stored {
+		if records[key] == nil {
+			add(change{key: key})
+		}
+	}
+	for key := range r.refused {
+		if s, ok := r.stored[key]; s.record == records[key] && (s.record != nil || !ok) {
+			delete(r.refused, key)
+		}
+	}
+	rank := func(ch change) int {
+		switch {
+		case ch.key == catalog.NodeKey(r.node): // the others need it
+			return 0
+		case r.isWithdrawal(ch):
+			return 1
+		}
+		return 2
+	}
+	slices.SortFunc(changes, func(a, b change) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.key, b.key)) })
+	return changes, retries
+}
+
+// send sends a batch. It splits one that is too large or refused, to find the records at fault.
+func (r *replica) send(ctx context.Context, batch []change) error {
+	update, size := wire.NodeUpdate{Epoch: r.epoch, Records: map[string]json.RawMessage{}}, 0
+	for _, ch := range batch {
+		data, err := json.Marshal(ch.record)
+		if err != nil {
+			return fmt.Errorf("encode %s: %w", ch.key, err)
+		}
+		update.Records[ch.key] = data
+		size += len(ch.key) + len(data)
+	}
+	if size <= maxBatchBytes || len(batch) == 1 {
+		err := r.put(ctx, batch, update)
+		reason := reasonOf(err)
+		if reason == nil {
+			return err
+		}
+		if len(batch) == 1 {
+			r.noteRefusal(batch[0], fmt.Errorf("%w: %w", reason, err))
+			return nil
+		}
+	}
+	if err := r.send(ctx, batch[:len(batch)/2]); err != nil {
+		return err
+	}
+	return r.send(ctx, batch[len(batch)/2:])
+}
+
+// put makes one request, and notes what the cluster has after it.
+func (r *replica) put(ctx context.Context, batch []change, update wire.NodeUpdate) error {
+	var state wire.NodeState
+	_, _, err := r.client.Do(ctx, http.MethodPut, wire.PathCatalogNodes+"/"+url.PathEscape(r.node), nil, update, &state)
+	if err != nil {
+		r.failures++
+		for _, ch := range batch { // each may have taken effect, unless it was refused by itself
+			if s, ok := r.stored[ch.key]; len(batch) > 1 || reasonOf(err) == nil {
+				r.stored[ch.key] = stored{critical: (s.critical || !ok) && (ch.record == nil || ch.record.IsCritical())}
+			}
+		}
+		return err
+	}
+	r.revision = max(r.revision, state.Revision)
+	known := r.stored
+	r.stored = make(map[string]stored, len(state.Keys))
+	for _, key := range state.Keys {
+		r.stored[key] = known[key]
+	}
+	for _, ch := range batch {
+		if ch.record != nil {
+			r.stored[ch.key] = stored{ch.record, state.Revision, ch.record.IsCritical()}
+			delete(r.refused, ch.key)
+		}
+	}
+	return nil
+}
+
+// reasonOf returns the kind of a refusal that may be due to a single record, or else nil.
+func reasonOf(err error) error {
+	switch clientsdk.CodeOf(err) {
+	case wire.CodeQuotaExceeded:
+		return catalog.ErrFull
+	case wire.CodeInvalidRequest, wire.CodeTooLarge, wire.CodeIDTaken:
+		return catalog.ErrInvalid
+	}
+	return nil
+}
+
+func (r *replica) noteRefusal(ch change, err error) {
+	r.log.warn("the cluster refuses a record of the agent", ch.key, err)
+	count := r.refused[ch.key].count + 1
+	r.refused[ch.key] = refusal{ch.record, err, count, time.Now().Add(backoff.HalfJitter(refusalPauses.Delay(count)))}
+}
+
+// nextRetry returns when the next refused record is due, or latest if that is sooner.
+func (r *replica) nextRetry(latest time.Time) time.Time {
+	for _, refusal := range r.refused {
+		if refusal.retry.Before(latest) {
+			latest = refusal.retry
+		}
+	}
+	return latest
+}
+
+func (r *replica) refusals() Refusals {
+	all := Refusals{}
+	for key, refusal := range r.refused {
+		all[key] = refusal.err
+	}
+	return all
+}
