@@ -1,7 +1,6 @@
 package consul
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -85,6 +84,10 @@ func (s *Server) checkScope(datacenter, namespace, partition string) error {
 	if datacenter != "" && !strings.EqualFold(datacenter, s.cfg.Datacenter) {
 		return refuse(http.StatusInternalServerError, "No path to datacenter")
 	}
+	return checkTenancy(namespace, partition)
+}
+
+func checkTenancy(namespace, partition string) error {
 	for _, name := range []string{namespace, partition} {
 		if name != "" && name != "default" {
 			return badRequest("Invalid namespace or partition %q: leave it out; the setting consul-namespace selects the leases", name)
@@ -109,6 +112,10 @@ func explainError(err error) (status int, text string) {
 		return min(p.Status, http.StatusInternalServerError), p.Detail
 	}
 	switch {
+	case errors.Is(err, catalog.ErrInvalid):
+		return http.StatusBadRequest, err.Error()
+	case errors.Is(err, catalog.ErrFull):
+		return http.StatusTooManyRequests, err.Error()
 	case errors.Is(err, api.ErrOverloaded):
 		return http.StatusTooManyRequests, "Try again later: " + err.Error()
 	case errors.Is(err, api.ErrNoLeader), errors.Is(err, api.ErrTooStale), errors.Is(err, context.DeadlineExceeded):
@@ -133,12 +140,13 @@ func (s *Server) authorize(r *request, permission, id string) (err error) {
 	return err
 }
 
-// admitWrite authorizes a write, and lets the replica catch up for it.
+// admitWrite authorizes a write, and lets the replica catch up for it. An agent has the truth
+// about its node, and needs no leader.
 func (s *Server) admitWrite(r *request, permission, id string) error {
 	if err := s.authorize(r, permission, id); err != nil {
 		return err
 	}
-	if err := s.holdShare(r, "Consul writes in flight", maxWriters); err != nil {
+	if err := s.holdShare(r, "Consul writes in flight", maxWriters); err != nil || s.agent != nil {
 		return err
 	}
 	return s.catchUp(r.Context())
@@ -187,15 +195,9 @@ func (s *Server) serveWrite(r *request, serve handler) (err error) {
 	return serve(r)
 }
 
-// decodeBody decodes the body, if there is one. Keys may have any case; unknown ones are ignored.
-func (r *request) decodeBody(into any) error {
-	if len(bytes.TrimSpace(r.body)) == 0 {
-		return nil
-	}
-	if err := json.Unmarshal(r.body, into); err != nil {
-		return badRequest("Request decode failed: %v", err)
-	}
-	return nil
+// warn adds a Warning header to the response.
+func (r *request) warn(text string) {
+	r.w.Header().Add("Warning", "299 rollcall "+strconv.QuoteToASCII(text))
 }
 
 // flag returns a boolean parameter, which is also true without a value.

@@ -24,7 +24,8 @@ func (s *Server) newMux() *http.ServeMux {
 	}{
 		{"agent/service/register", s.registerService, false},
 		{"agent/service/deregister/{name...}", s.deregisterService, true},
-		{"agent/service/maintenance/{name...}", s.setMaintenance, false},
+		{"agent/service/maintenance/{name...}", s.setServiceMaintenance, false},
+		{"agent/maintenance", s.setNodeMaintenance, false},
 		{"agent/check/register", s.registerCheck, false},
 		{"agent/check/deregister/{name...}", s.deregisterCheck, true},
 		{"agent/check/pass/{name...}", s.reportWithNote(catalog.Passing), true},
@@ -43,13 +44,9 @@ func (s *Server) newMux() *http.ServeMux {
 			mux.Handle("GET /v1/"+route.path, h)
 		}
 	}
-	for pattern, why := range map[string]string{
-		"PUT /v1/kv/":               "rollcall has no key-value store",
-		"DELETE /v1/kv/":            "rollcall has no key-value store",
-		"PUT /v1/agent/maintenance": "All clients share one node: use /v1/agent/service/maintenance for each service",
-	} {
-		mux.Handle(pattern, s.handlerOf(func(*request) error { return refuse(http.StatusNotImplemented, "%s", why) }))
-	}
+	noStore := s.handlerOf(func(*request) error { return refuse(http.StatusNotImplemented, "rollcall has no key-value store") })
+	mux.Handle("PUT /v1/kv/", noStore)
+	mux.Handle("DELETE /v1/kv/", noStore)
 	return mux
 }
 

@@ -36,9 +36,11 @@ func (s *Server) createSession(r *request) error {
 	var body struct {
 		catalog.Session
 		Checks []string // the older name of NodeChecks
+
+		Namespace, Partition ignoredValue
 	}
 	body.LockDelay = catalog.Duration(defaultLockDelay)
-	if err := r.decodeBody(&body); err != nil {
+	if err := s.decodeBody(r, &body); err != nil {
 		return err
 	}
 	if body.NodeChecks == nil && body.Checks == nil {

@@ -29,7 +29,7 @@ func IsMarked(l *registry.Lease) bool { return l != nil && slices.Contains(l.Spe
 // LeaseSpec describes a service to other readers, without the tags and meta that exceed the
 // limits of a lease.
 func (s *Service) LeaseSpec(host string) registry.Spec {
-	spec := registry.Spec{Service: s.Service, Address: cmp.Or(s.Address, host), Port: s.Port, Meta: []registry.Pair{marker}}
+	spec := registry.Spec{Service: s.Service, Address: cmp.Or(s.Address, host), Port: s.DefaultPort(), Meta: []registry.Pair{marker}}
 	for _, tag := range s.Tags {
 		if len(spec.Tags) < wire.MaxTags && IsText(tag, wire.MaxTag) && !slices.Contains(spec.Tags, tag) {
 			spec.Tags = append(spec.Tags, tag)

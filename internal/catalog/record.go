@@ -5,6 +5,7 @@ package catalog
 import (
 	"cmp"
 	"encoding/json"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -110,22 +111,40 @@ func (r *Record) FindCheck(id string) *Check {
 	return nil
 }
 
-// PutCheck adds or replaces a check. One without a status keeps the state that it had, and
-// is critical if it is new.
+// PutCheck adds or redefines a check. Its status counts only if it is new, and is critical by
+// default: a client that registers again must not turn a failed check into a passing one.
 func (r *Record) PutCheck(c Check) {
+	if old := r.FindCheck(c.ID); old != nil {
+		c.Status, c.Output, c.Expired = old.Status, old.Output, old.Expired && c.TTL > 0
+	}
+	r.SetCheck(c)
+}
+
+// SetCheck adds or replaces a check with its status and output.
+func (r *Record) SetCheck(c Check) {
+	c.Status = cmp.Or(c.Status, Critical)
 	old := r.FindCheck(c.ID)
 	if old == nil {
-		c.Status = cmp.Or(c.Status, Critical)
 		r.Checks = append(r.Checks, c)
 		return
 	}
-	if c.Status == "" || c.Status == old.Status {
-		c.Status, c.CriticalSince = old.Status, old.CriticalSince
-		if c.TTL > 0 {
-			c.Output, c.Expired = old.Output, old.Expired
-		}
+	if c.Status == old.Status {
+		c.CriticalSince = old.CriticalSince
 	}
 	*old = c
+}
+
+// EqualButOutput tells whether two records differ at most in the output of checks. Either may be nil.
+func (r *Record) EqualButOutput(other *Record) bool {
+	if r == nil || other == nil {
+		return r == other
+	}
+	a, b := *r, *other
+	a.Checks, b.Checks = nil, nil
+	return reflect.DeepEqual(a, b) && slices.EqualFunc(r.Checks, other.Checks, func(c, d Check) bool {
+		c.Output = d.Output
+		return reflect.DeepEqual(c, d)
+	})
 }
 
 // RemoveCheck removes a check, if the record has it.

@@ -25,6 +25,13 @@ type ServiceAddress struct {
 	Port    uint16
 }
 
+// NamedPort is one of the ports of a service that has several.
+type NamedPort struct {
+	Name    string
+	Port    uint16
+	Default bool
+}
+
 // Service is a service without its checks.
 type Service struct {
 	Kind              string `json:",omitempty"`
@@ -34,11 +41,23 @@ type Service struct {
 	TaggedAddresses   map[string]ServiceAddress `json:",omitempty"`
 	Meta              map[string]string
 	Port              uint16
+	Ports             []NamedPort `json:",omitempty"`
+	SocketPath        string      `json:",omitempty"`
 	Weights           Weights
 	EnableTagOverride bool
 	Locality          Locality `json:",omitzero"`
 	Datacenter        string   `json:",omitempty"`
 	Indexes
+}
+
+// DefaultPort returns the port for clients that know of only one.
+func (s *Service) DefaultPort() uint16 {
+	for _, p := range s.Ports {
+		if p.Default && s.Port == 0 {
+			return p.Port
+		}
+	}
+	return s.Port
 }
 
 // Node is a node without its services and checks.

@@ -1,0 +1,128 @@
+package consul
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+)
+
+// decodeBody decodes the body, if there is one. An agent refuses unknown keys, as Consul does. The
+// shared node ignores the harmless ones, and says so in a header.
+func (s *Server) decodeBody(r *request, into any) error {
+	ignored, err := decodeJSON(r.body, into, s.agent != nil)
+	if ignored != "" {
+		r.warn(fmt.Sprintf("the unknown key %.64s is ignored", ignored))
+	}
+	return err
+}
+
+// strictObject is a JSON object in which no unknown key is harmless.
+type strictObject interface{ refusesUnknownKeys() }
+
+// ignoredValue is the type of a key that Consul takes and that has no effect here.
+type ignoredValue struct{}
+
+func (*ignoredValue) UnmarshalJSON([]byte) error { return nil }
+
+// decodeJSON decodes an object whose keys may have any case, and may be written in snake_case.
+// Unless strict is set it skips harmless unknown keys, and returns one of them.
+func decodeJSON(data []byte, into any, strict bool) (ignored string, err error) {
+	if len(bytes.TrimSpace(data)) == 0 {
+		return "", nil
+	}
+	var tree any
+	decoder, m := json.NewDecoder(bytes.NewReader(data)), keyMatcher{strict: strict}
+	decoder.UseNumber()
+	if err = decoder.Decode(&tree); err == nil && len(bytes.TrimSpace(data[decoder.InputOffset():])) > 0 {
+		err = errors.New("want one JSON object")
+	}
+	if err == nil {
+		err = m.renameKeys(tree, reflect.TypeOf(into))
+	}
+	if err == nil {
+		data, err = json.Marshal(tree)
+	}
+	if err == nil {
+		err = json.Unmarshal(data, into)
+	}
+	if err != nil {
+		return "", badRequest("Request decode failed: %v", err)
+	}
+	return m.ignored, nil
+}
+
+// keyMatcher gives the keys of a JSON value the names of the fields that they stand for.
+type keyMatcher struct {
+	strict  bool
+	ignored string // an unknown key that was dropped
+}
+
+// renameKeys changes value in place. It leaves values that do not fit t to json.Unmarshal.
+func (m *keyMatcher) renameKeys(value any, t reflect.Type) error {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	object, _ := value.(map[string]any)
+	elements, _ := value.([]any)
+	switch {
+	case t.Kind() == reflect.Struct && t != reflect.TypeFor[ignoredValue]():
+		return m.renameFields(object, t)
+	case t.Kind() == reflect.Map:
+		elements = slices.Collect(maps.Values(object))
+	case t.Kind() != reflect.Slice:
+		return nil
+	}
+	for _, element := range elements {
+		if err := m.renameKeys(element, t.Elem()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *keyMatcher) renameFields(object map[string]any, t reflect.Type) error {
+	fields, given := reflect.VisibleFields(t), maps.Clone(object)
+	clear(object)
+	for _, key := range slices.Sorted(maps.Keys(given)) {
+		value, name := given[key], foldKey(key)
+		i := slices.IndexFunc(fields, func(f reflect.StructField) bool { return !f.Anonymous && strings.EqualFold(f.Name, name) })
+		switch {
+		case value == nil: // some clients send every field that they know
+		case i >= 0:
+			if err := m.renameKeys(value, fields[i].Type); err != nil {
+				return err
+			}
+			if other := object[fields[i].Name]; other == nil || other == "" || other == false {
+				object[fields[i].Name] = value
+			}
+		case m.strict || t.Implements(reflect.TypeFor[strictObject]()) || definesCheck(key, value):
+			return fmt.Errorf("json: unknown field %.64q", key)
+		default:
+			m.ignored = key
+		}
+	}
+	return nil
+}
+
+func foldKey(key string) string { return strings.ToLower(strings.ReplaceAll(key, "_", "")) }
+
+// definesCheck tells whether an unknown key looks like a misspelled or misplaced check. Without
+// that check, its service would pass for ever.
+func definesCheck(key string, value any) bool {
+	switch v := value.(type) {
+	case []any:
+		return slices.ContainsFunc(v, func(element any) bool { return definesCheck(key, element) })
+	case map[string]any:
+		for inner, value := range v {
+			if definesCheck(inner, value) {
+				return true
+			}
+		}
+	}
+	return slices.Contains([]string{"ttl", "interval", "check", "checks"}, foldKey(key))
+}

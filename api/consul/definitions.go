@@ -1,0 +1,240 @@
+package consul
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+const (
+	maxName    = 255 // bytes of the id of a service or the name of a node
+	maxCheckID = 2 * maxName
+	maxTags    = 256
+	maxMeta    = 64
+	// minDeregisterAfter is Consul's documented minimum. Clients that ask for less rely on it
+	// for the time until their first pass.
+	minDeregisterAfter = time.Minute
+)
+
+// checkDefinition is a check as clients register it under /v1/agent.
+type checkDefinition struct {
+	ID, CheckID, Name, ServiceID, Status, Notes            string
+	TTL, Interval, Timeout, DeregisterCriticalServiceAfter catalog.Duration
+	catalog.Probe
+
+	// The kinds of checks that are refused.
+	UDP, GRPC, H2PING, Script, DockerContainerID, OSService, AliasNode, AliasService string
+	Args, ScriptArgs                                                                 []string
+
+	Namespace, Partition                                                 string
+	Output, Token, Shell, GRPCUseTLS, H2PingUseTLS, ProxyHTTP, ProxyGRPC ignoredValue
+}
+
+func (checkDefinition) refusesUnknownKeys() {}
+
+// unsupported returns why no agent runs the check, or "".
+func (d checkDefinition) unsupported() string {
+	switch {
+	case cmp.Or(d.Script, d.DockerContainerID) != "" || len(d.Args)+len(d.ScriptArgs) > 0:
+		return "rollcall runs no script or Docker checks, because any client could run commands with them: " +
+			"run the command yourself, and report its result to a TTL check"
+	case cmp.Or(d.GRPC, d.H2PING) != "":
+		return "rollcall has no gRPC or H2PING checks: use a TCP check on that port, or an HTTP or TTL check"
+	case cmp.Or(d.UDP, d.OSService) != "":
+		return "rollcall has no UDP or OSService checks: use an HTTP, TCP or TTL check"
+	case cmp.Or(d.AliasNode, d.AliasService) != "":
+		return "rollcall has no alias checks: give the service an HTTP, TCP or TTL check of its own"
+	}
+	return ""
+}
+
+// probes tells whether the agent would have to find out the status by itself.
+func (d checkDefinition) probes() bool { return cmp.Or(d.HTTP, d.TCP, d.unsupported()) != "" }
+
+func (d checkDefinition) isEmpty() bool {
+	probes := d.probes()
+	d.Header, d.Args, d.ScriptArgs = nil, nil, nil
+	return !probes && reflect.ValueOf(d).IsZero()
+}
+
+// checkRules says which checks a node takes.
+type checkRules struct {
+	onAgent        bool          // HTTP and TCP checks, and any TTL
+	minTTL, maxTTL time.Duration // on the shared node, where a TTL is that of a lease
+}
+
+func (s *Server) checkRules() checkRules {
+	return checkRules{onAgent: s.agent != nil, minTTL: s.cfg.MinTTL, maxTTL: s.cfg.MaxTTL}
+}
+
+// complain returns what is wrong with the kind and the times of a check, or "".
+func (rules checkRules) complain(d checkDefinition) string {
+	switch ttl := time.Duration(d.TTL); {
+	case d.unsupported() != "":
+		return d.unsupported()
+	case !rules.onAgent && d.probes():
+		return "a server does not probe services: run `rollcall agent` on the service's machine and register there, " +
+			"or register a check with only a TTL, and pass it"
+	case !rules.onAgent && (ttl < rules.minTTL || ttl > rules.maxTTL):
+		return fmt.Sprintf("TTL must be from %v to %v", rules.minTTL, rules.maxTTL)
+	case !rules.onAgent:
+	case d.Interval > 0 && ttl > 0:
+		return "Interval and TTL cannot both be specified"
+	case d.probes() && d.Interval <= 0:
+		return "Interval must be > 0 for HTTP and TCP checks"
+	case !d.probes() && ttl <= 0:
+		return "TTL must be > 0 for TTL checks"
+	case d.OutputMaxSize < 0:
+		return "OutputMaxSize must not be negative"
+	case d.FailuresBeforeWarning > d.FailuresBeforeCritical:
+		return "FailuresBeforeWarning must not exceed FailuresBeforeCritical"
+	}
+	return ""
+}
+
+func (rules checkRules) parseCheck(d checkDefinition) (catalog.Check, error) {
+	c := catalog.Check{ID: d.CheckID, Name: d.Name, Status: d.Status, Notes: d.Notes}
+	switch complaint := rules.complain(d); {
+	case complaint != "":
+		return c, badRequest("Invalid check: %s", complaint)
+	case !fitsPath(c.ID) && !d.probes():
+		return c, badRequest("Invalid check ID: %s", pathRule)
+	case c.ID == serfHealth || c.ID == catalog.NodeMaintenance || strings.HasPrefix(c.ID, catalog.MaintenancePrefix):
+		return c, badRequest("Invalid check: the ID %q is reserved", c.ID)
+	case d.HTTP != "":
+		c.Type, d.TCP = "http", ""
+	case d.TCP != "":
+		c.Type = "tcp"
+	default:
+		c.Type, c.TTL = "ttl", time.Duration(d.TTL)
+	}
+	if d.probes() {
+		c.Probe, c.Interval, c.Timeout = &d.Probe, time.Duration(d.Interval), max(0, time.Duration(d.Timeout))
+	}
+	if d.DeregisterCriticalServiceAfter > 0 {
+		c.DeregisterAfter = max(time.Duration(d.DeregisterCriticalServiceAfter), minDeregisterAfter)
+	}
+	return c, validateCheck(&c)
+}
+
+func validateCheck(c *catalog.Check) error {
+	if !catalog.IsText(c.ID, maxCheckID) {
+		return badRequest("Invalid check ID: want 1 to %d bytes without control characters", maxCheckID)
+	}
+	return validateStatus(cmp.Or(c.Status, catalog.Critical))
+}
+
+func validateStatus(status string) error {
+	if !slices.Contains(catalog.Statuses, status) {
+		return badRequest("Invalid check status %q: want passing, warning or critical", status)
+	}
+	return nil
+}
+
+// serviceFields has what the registrations under /v1/agent and /v1/catalog share.
+type serviceFields struct {
+	Namespace, Partition                      string
+	Proxy, Connect, AI, PeerName, ContentHash ignoredValue
+}
+
+// serviceDefinition is the body of /v1/agent/service/register.
+type serviceDefinition struct {
+	catalog.Service
+	serviceFields
+	Name   string
+	Check  checkDefinition
+	Checks []checkDefinition
+	Token  ignoredValue
+}
+
+// registration is a valid serviceDefinition.
+type registration struct {
+	service *catalog.Service
+	checks  []catalog.Check
+	skipped bool // some checks were left out
+}
+
+// parseService checks a definition, and fills in its defaults. Beside a TTL check the shared node
+// skips checks that would need probing, as Fabio registers both.
+func (rules checkRules) parseService(d *serviceDefinition) (*registration, error) {
+	d.Service.Service = d.Name
+	if err := cmp.Or(normalizeService(&d.Service), checkTenancy(d.Namespace, d.Partition)); err != nil {
+		return nil, err
+	}
+	given := slices.DeleteFunc(append([]checkDefinition{d.Check}, d.Checks...), checkDefinition.isEmpty)
+	if len(given) > catalog.MaxChecks {
+		return nil, badRequest("Invalid service: want at most %d checks", catalog.MaxChecks)
+	}
+	reg := &registration{service: &d.Service}
+	hasTTL := slices.ContainsFunc(given, func(c checkDefinition) bool { return c.TTL != 0 })
+	for i, c := range given {
+		if !rules.onAgent && hasTTL && c.TTL == 0 && c.probes() {
+			reg.skipped = true
+			continue
+		}
+		id := "service:" + d.ID
+		if len(given) > 1 {
+			id = fmt.Sprintf("%s:%d", id, i+1)
+		}
+		if rules.onAgent { // Consul's configuration files call it so
+			id = cmp.Or(c.ID, id)
+		}
+		c.CheckID, c.Name = cmp.Or(c.CheckID, id), cmp.Or(c.Name, d.CheckName())
+		check, err := rules.parseCheck(c)
+		if err != nil {
+			return nil, err
+		}
+		reg.checks = append(reg.checks, check)
+	}
+	return reg, nil
+}
+
+// normalizeService checks a service that a client sent, and fills in its defaults.
+func normalizeService(s *catalog.Service) error {
+	s.ID, s.Weights = cmp.Or(s.ID, s.Service), cmp.Or(s.Weights, catalog.DefaultWeights)
+	s.Tags, s.Meta, s.Datacenter, s.Indexes = listOrEmpty(s.Tags), mapOrEmpty(s.Meta), "", catalog.Indexes{}
+	switch {
+	case s.Service == "":
+		return badRequest("Missing service name")
+	case params.IsName(s.Service) != "":
+		return badRequest("Invalid service name %q: %s", s.Service, params.IsName(s.Service))
+	case !catalog.IsText(s.ID, maxName):
+		return badRequest("Invalid service ID: want at most %d bytes without control characters", maxName)
+	case !fitsPath(s.Service) || !fitsPath(s.ID):
+		return badRequest("Invalid service name or ID: %s", pathRule)
+	case s.Address != "" && !isAddress(s.Address):
+		return badRequest("Invalid service address: want a host that clients can reach")
+	case s.Kind != "":
+		return badRequest("Invalid service kind %q: rollcall has no service mesh", s.Kind)
+	case s.Weights.Passing < 1 || s.Weights.Warning < 0:
+		return badRequest("Invalid Weights: want Passing of at least 1, and Warning of at least 0")
+	case len(s.Tags) > maxTags || len(s.Meta) > maxMeta:
+		return badRequest("Invalid service: want at most %d tags and %d pairs of meta", maxTags, maxMeta)
+	}
+	return nil
+}
+
+func isAddress(text string) bool {
+	return catalog.IsText(text, wire.MaxAddress) && text != "[::]" && !net.ParseIP(text).IsUnspecified()
+}
+
+// fitsPath tells whether a name can be the end of a path. Clients and http.ServeMux drop
+// empty segments and dots, and Traefik stops at a listed service that it cannot ask for.
+func fitsPath(name string) bool {
+	for segment := range strings.SplitSeq(name, "/") {
+		if segment == "" || segment == "." || segment == ".." {
+			return false
+		}
+	}
+	return true
+}
+
+const pathRule = `it becomes part of a URL, so no part between slashes may be empty, "." or ".."`
