@@ -32,8 +32,8 @@ import (
 
 // The defaults of Config.
 const (
-	DefaultDatacenter = "dc1"
-	DefaultNodeName   = "rollcall"
+	DefaultDatacenter = catalog.DefaultDatacenter
+	DefaultNodeName   = catalog.DefaultNodeName
 )
 
 // Node is the part of api.Node that this package uses.

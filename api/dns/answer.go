@@ -2,7 +2,10 @@ package dns
 
 import (
 	"encoding/binary"
+	"errors"
 	"net/netip"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/miekg/dns"
@@ -20,6 +23,11 @@ const (
 const (
 	readyPriority   = 1
 	unreadyPriority = 2
+)
+
+const (
+	maxAliases    = 3   // CNAMEs within the zone that one response follows
+	maxTextLength = 255 // of one string of a TXT record
 )
 
 type transport string
@@ -70,6 +78,7 @@ func (s *Server) answerQuery(reply, query *dns.Msg, over transport) {
 		reply.Rcode = dns.RcodeBadVers
 	default:
 		reply.Rcode = s.answerQuestion(reply, query.Question[0], size)
+		s.followAliases(reply, query.Question[0], size)
 	}
 	reply.Authoritative = reply.Rcode == dns.RcodeSuccess || reply.Rcode == dns.RcodeNameError
 	if reply.Authoritative && len(reply.Answer) == 0 {
@@ -106,22 +115,45 @@ func (s *Server) answerQuestion(reply *dns.Msg, q dns.Question, size int) int {
 	if q.Qclass != dns.ClassINET && q.Qclass != dns.ClassANY || q.Qtype == dns.TypeAXFR || q.Qtype == dns.TypeIXFR {
 		return dns.RcodeRefused
 	}
-	switch name := parseName(q.Name, s.zone); name.kind {
+	switch name := s.naming.parseName(q.Name); name.kind {
 	case outsideZone:
+		if dns.IsSubDomain(consulZone, q.Name) && len(reply.Answer) == 0 {
+			s.logFailure("refused a DNS query", errConsulZone)
+		}
 		return dns.RcodeRefused
 	case unknownName:
 		return dns.RcodeNameError
 	case serviceName:
 		return s.answerService(reply, q, name, size)
+	case nodeName:
+		return s.answerNode(reply, q, name)
 	case zoneApex:
 		s.answerApex(reply, q)
 	case addressName:
 		if rr := s.addressRecord(q.Name, name.addr); q.Qtype == rr.Header().Rrtype || q.Qtype == dns.TypeANY {
-			reply.Answer = []dns.RR{rr}
+			reply.Answer = append(reply.Answer, rr)
 		}
 	case emptyName:
 	}
 	return dns.RcodeSuccess
+}
+
+var errConsulZone = errors.New("the name ends with .consul, which is outside the zone: to serve such names, set --dns-zone consul")
+
+// followAliases adds the addresses behind a CNAME that leads into the zone. Resolvers that only
+// forward, such as dnsmasq, do not ask for them.
+func (s *Server) followAliases(reply *dns.Msg, q dns.Question, size int) {
+	if q.Qtype != dns.TypeA && q.Qtype != dns.TypeAAAA {
+		return
+	}
+	for i := 0; i < maxAliases && len(reply.Answer) == i+1; i++ {
+		alias, ok := reply.Answer[i].(*dns.CNAME)
+		if !ok || slices.ContainsFunc(reply.Answer, func(rr dns.RR) bool { return foldCase(rr.Header().Name) == alias.Target }) {
+			return
+		}
+		q.Name = alias.Target
+		s.answerQuestion(reply, q, size) // whatever its code, the CNAME stays the response
+	}
 }
 
 func (s *Server) answerApex(reply *dns.Msg, q dns.Question) {
@@ -155,6 +187,39 @@ func (s *Server) answerService(reply *dns.Msg, q dns.Question, name parsedName, 
 		return dns.RcodeNameError
 	}
 	return dns.RcodeSuccess
+}
+
+func (s *Server) answerNode(reply *dns.Msg, q dns.Question, name parsedName) int {
+	if !s.catalog.servesNamespace(name.namespace) {
+		return dns.RcodeRefused
+	}
+	status := s.cfg.Node.Status() // first, as for a service
+	node, isParent := s.catalog.findNode(name.node)
+	switch {
+	case status.CheckDiscovery(node == nil) != nil:
+		return dns.RcodeServerFailure
+	case node == nil && !isParent:
+		return dns.RcodeNameError
+	case node == nil:
+	case q.Qtype == dns.TypeTXT:
+		for _, text := range node.texts {
+			reply.Answer = append(reply.Answer, &dns.TXT{Hdr: s.recordHeader(q.Name, dns.TypeTXT), Txt: splitText(text)})
+		}
+	default:
+		s.addRecords(reply, q, sortEndpoints([]*instance{{target: node.target}}), dns.MinMsgSize)
+	}
+	return dns.RcodeSuccess
+}
+
+// splitText returns the strings of a TXT record, with the escapes that package dns expects.
+func splitText(text string) (parts []string) {
+	for {
+		n := min(len(text), maxTextLength)
+		parts = append(parts, strings.ReplaceAll(text[:n], `\`, `\\`))
+		if text = text[n:]; text == "" {
+			return parts
+		}
+	}
 }
 
 // addRecords adds the records of a service. Of a large one it adds more than fit into size,
@@ -207,7 +272,7 @@ func (s *Server) addAddresses(reply *dns.Msg, name string, instances []*instance
 func (s *Server) addSRV(reply *dns.Msg, name string, instances []*instance) {
 	glued := make(map[netip.Addr]bool, len(instances))
 	for _, in := range instances {
-		srv := &dns.SRV{Hdr: s.recordHeader(name, dns.TypeSRV), Priority: readyPriority, Weight: in.weight, Port: in.port, Target: in.host}
+		srv := &dns.SRV{Hdr: s.recordHeader(name, dns.TypeSRV), Priority: readyPriority, Weight: s.catalog.weightOf(in), Port: in.port, Target: in.host}
 		if !in.ready {
 			srv.Priority = unreadyPriority
 		}

@@ -214,21 +214,21 @@ func TestOddQueriesGetTheirResponseCodes(t *testing.T) {
 }
 
 func FuzzParseName(f *testing.F) {
-	for _, seed := range []string{"a.B.service", "_a._tcp", `_a\.b._\000.service.x.y.ns`, "0a000001.addr", "_._", `\`, "", strings.Repeat("a.", 122) + "service"} {
+	for _, seed := range []string{"a.B.service", "_a._tcp", `_a\.b._\000.service.x.y.ns`, "0a000001.addr", "a.b.node.dc1", "_a._tcp.dc1.dc", "dc1.dc1.dc", "_._", `\`, "", strings.Repeat("a.", 122) + "service"} {
 		f.Add(seed + ".z.")
 	}
 	f.Fuzz(func(t *testing.T, name string) {
-		zone := []string{"z"}
-		got := parseName(name, zone)
-		if lower := parseName(foldCase(name), zone); fmt.Sprint(lower) != fmt.Sprint(got) {
+		names := newNaming(Config{Zone: "z"}.withDefaults())
+		got := names.parseName(name)
+		if lower := names.parseName(foldCase(name)); fmt.Sprint(lower) != fmt.Sprint(got) {
 			t.Fatalf("got %v, but in lower case %v", got, lower)
 		}
-		if got.kind == addressName && parseName(nameOfAddress(got.addr, "z."), zone).addr != got.addr {
+		if got.kind == addressName && names.parseName(nameOfAddress(got.addr, "z.")).addr != got.addr {
 			t.Fatalf("the name of %v does not resolve to it", got.addr)
 		}
 		whole := strings.Join(splitLabels(name), ".")
 		for _, sel := range got.selectors {
-			if sel.service == "" || got.namespace == "" || !strings.Contains(whole, sel.service) || !strings.Contains(whole, sel.tag) {
+			if sel.service == "" || got.namespace == consulNamespace && !strings.Contains(whole, "dc1") || !strings.Contains(whole, sel.service) || !strings.Contains(whole, sel.tag) {
 				t.Fatalf("%q gives %+v in the namespace %q", whole, sel, got.namespace)
 			}
 		}

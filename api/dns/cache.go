@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The size of a value is the number of its instances and their tags, or of its services.
+// The size of a value is the number of its instances and their tags, or of its names.
 const (
 	maxCacheEntries = 16_384
 	maxCacheSize    = 2_000_000

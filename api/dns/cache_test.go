@@ -10,7 +10,7 @@ import (
 func TestAServiceIsNotCopiedAgainWhenAnotherChanges(t *testing.T) {
 	f := startServer(t, Config{})
 	f.registerMany("web", 3)
-	name := parseName("web.service.rollcall.", f.server.zone)
+	name := f.server.naming.parseName("web.service.rollcall.")
 	first, _ := f.server.catalog.findEndpoints(name)
 	f.registerMany("db", 1)
 	if second, _ := f.server.catalog.findEndpoints(name); first == nil || second != first {

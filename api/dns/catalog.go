@@ -1,6 +1,7 @@
 package dns
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -11,34 +12,61 @@ import (
 const (
 	// pageSize is how many leases or services are copied while the replica is locked.
 	pageSize = 1000
-	// maxSpellings is how many services with capitals can share one name.
+	// maxSpellings is how many services or nodes with capitals can share one name.
 	maxSpellings = 8
 )
 
-// catalog finds the instances behind a name.
+// catalog finds the instances or the node behind a name.
 type catalog struct {
 	node        Node
 	namespaces  map[string]string // the served ones by their names in lower case; empty for all
 	listUnready bool
+
+	consulNamespace string
+	sharedName      string     // of the shared node, in lower case
+	self            netip.Addr // its address, unless it has a record
+
 	directories cache[*directory]
 	services    cache[*service]
+	records     cache[*record]
 }
 
-// directory has the names of a namespace that a lookup in lower case does not find.
+// directory has the names of services, or of nodes, that a lookup in lower case does not find.
 type directory struct {
-	spellings map[string][]string // services with capitals, by their names in lower case
-	parents   map[string]bool     // "b" if there is a service "a.b"
+	spellings map[string][]string // names with capitals, by their lower case
+	parents   map[string]bool     // "b" if there is a name "a.b"
 }
 
-func newCatalog(cfg Config) *catalog {
-	c := &catalog{node: cfg.Node, namespaces: make(map[string]string), listUnready: cfg.Unready == UnreadyLast}
+func newDirectory() *directory {
+	return &directory{spellings: make(map[string][]string), parents: make(map[string]bool)}
+}
+
+func (d *directory) addName(name string) {
+	folded := foldCase(name)
+	if folded != name && len(d.spellings[folded]) < maxSpellings {
+		d.spellings[folded] = append(d.spellings[folded], name)
+	}
+	for parent := range parentNames(folded) {
+		d.parents[parent] = true
+	}
+}
+
+func newCatalog(cfg Config, self netip.Addr) *catalog {
+	c := &catalog{
+		node: cfg.Node, namespaces: make(map[string]string), listUnready: cfg.Unready == UnreadyLast,
+		consulNamespace: cfg.ConsulNamespace, sharedName: foldCase(cfg.ConsulNode), self: self,
+	}
 	for _, ns := range cfg.Namespaces {
 		c.namespaces[foldCase(ns)] = ns
 	}
 	return c
 }
 
+// servesNamespace takes the namespace of a parsedName.
 func (c *catalog) servesNamespace(folded string) bool {
+	if folded == consulNamespace {
+		return len(c.namespaces) == 0 || c.namespaces[foldCase(c.consulNamespace)] == c.consulNamespace
+	}
 	return len(c.namespaces) == 0 || c.namespaces[folded] != ""
 }
 
@@ -49,7 +77,9 @@ func (c *catalog) findEndpoints(name parsedName) (found *endpoints, isParent boo
 	var revision uint64
 	c.node.View(func(r *registry.Replica, _ time.Duration) {
 		revision = r.Revision()
-		if len(c.namespaces) == 0 {
+		if name.namespace == consulNamespace {
+			ns = c.consulNamespace
+		} else if len(c.namespaces) == 0 {
 			ns = r.NamespaceIgnoringCase(name.namespace)
 		}
 	})
@@ -73,18 +103,12 @@ func (c *catalog) findEndpoints(name parsedName) (found *endpoints, isParent boo
 }
 
 func (c *catalog) readDirectory(ns string) (dir *directory, size int) {
-	dir = &directory{spellings: make(map[string][]string), parents: make(map[string]bool)}
+	dir = newDirectory()
 	for after := ""; ; {
 		var page []registry.ServiceCount
 		c.node.View(func(r *registry.Replica, _ time.Duration) { page = r.Services(ns, after, pageSize) })
 		for _, count := range page {
-			folded := foldCase(count.Service)
-			if folded != count.Service && len(dir.spellings[folded]) < maxSpellings {
-				dir.spellings[folded] = append(dir.spellings[folded], count.Service)
-			}
-			for parent := range parentNames(folded) {
-				dir.parents[parent] = true
-			}
+			dir.addName(count.Service)
 			after = count.Service
 		}
 		size += len(page)
@@ -112,7 +136,7 @@ func (c *catalog) findService(ns string, spellings []string) *service {
 	return c.services.load(key, revision, func() (*service, int) {
 		svc := newService()
 		for _, name := range spellings {
-			c.readInstances(svc, registry.Query{NS: ns, Service: name, Limit: pageSize})
+			c.readInstances(svc, ns, name)
 		}
 		return svc, svc.size
 	})
@@ -129,20 +153,25 @@ func countService(r *registry.Replica, ns, name string) (registry.ServiceCount, 
 	return registry.ServiceCount{}, false
 }
 
-// readInstances adds the leases of a query to svc. It unlocks the replica after each page.
-func (c *catalog) readInstances(svc *service, q registry.Query) {
-	var (
-		rows []registry.Row
-		spec registry.Spec
-	)
+// readInstances adds the listed instances of a service to svc.
+func (c *catalog) readInstances(svc *service, ns, name string) {
+	var spec registry.Spec
+	c.eachRow(registry.Query{NS: ns, Service: name}, func(row *registry.Row) {
+		if svc.size++; row.State == registry.Alive || c.listUnready {
+			row.Spec(&spec)
+			svc.addInstance(row, &spec)
+		}
+	})
+}
+
+// eachRow visits the leases of a query. It locks the replica only while it copies a page.
+func (c *catalog) eachRow(q registry.Query, visit func(*registry.Row)) {
+	var rows []registry.Row
+	q.Limit = pageSize
 	for page := (registry.Page{More: true}); page.More; q.After = page.Next {
 		c.node.View(func(r *registry.Replica, mono time.Duration) { rows, page = r.Rows(q, mono, rows[:0]) })
-		svc.size += len(rows)
 		for i := range rows {
-			if ready := rows[i].State == registry.Alive; ready || c.listUnready {
-				rows[i].Spec(&spec)
-				svc.addInstance(&spec, ready)
-			}
+			visit(&rows[i])
 		}
 	}
 }

@@ -20,6 +20,8 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/wire"
+	records "github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -39,6 +41,8 @@ const (
 	maxTTL        = 24 * time.Hour
 	maxUDPSize    = 8192
 	maxZoneLength = 128 // leaves room for the names in the zone
+
+	consulZone = "consul."
 )
 
 // Node is the part of api.Node that the server reads.
@@ -68,6 +72,10 @@ type Config struct {
 	// when it is not set.
 	Advertise netip.Addr
 
+	// The names of the Consul API, with its defaults. Names of nodes, and names with the
+	// datacenter, are looked up in ConsulNamespace.
+	ConsulDatacenter, ConsulNamespace, ConsulNode string
+
 	Node     Node
 	Registry prometheus.Registerer // takes the metrics; may be nil
 	Logger   *slog.Logger          // discarded when nil
@@ -77,6 +85,9 @@ func (c Config) withDefaults() Config {
 	c.Zone = dns.CanonicalName(cmp.Or(c.Zone, DefaultZone))
 	c.Unready = cmp.Or(c.Unready, UnreadyOmit)
 	c.UDPSize = cmp.Or(c.UDPSize, DefaultUDPSize)
+	c.ConsulDatacenter = cmp.Or(c.ConsulDatacenter, records.DefaultDatacenter)
+	c.ConsulNamespace = cmp.Or(c.ConsulNamespace, wire.DefaultNS)
+	c.ConsulNode = cmp.Or(c.ConsulNode, records.DefaultNodeName)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c
 }

@@ -136,10 +136,14 @@ func (f *fixture) expect(question, want string) {
 		query := newQuery(question)
 		reply := f.exchange(network, query)
 		var records []string
+		owner := reply.Question[0].Name
 		for _, rr := range reply.Answer {
 			records = append(records, recordData(rr))
-			if rr.Header().Name != reply.Question[0].Name {
+			if rr.Header().Name != owner {
 				f.t.Errorf("%s: the owner of %v is not the name as it was asked", question, rr)
+			}
+			if alias, ok := rr.(*dns.CNAME); ok {
+				owner = alias.Target
 			}
 		}
 		for _, rr := range reply.Extra {

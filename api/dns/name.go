@@ -20,10 +20,15 @@ const (
 
 // The labels that give the zone its structure.
 const (
-	serviceLabel   = "service"
-	namespaceLabel = "ns"
-	addressLabel   = "addr"
+	serviceLabel    = "service"
+	namespaceLabel  = "ns"
+	addressLabel    = "addr"
+	nodeLabel       = "node"
+	datacenterLabel = "dc"
 )
+
+// consulNamespace stands for Config.ConsulNamespace in a parsedName.
+const consulNamespace = ""
 
 type nameKind int
 
@@ -36,13 +41,15 @@ const (
 	emptyName
 	addressName
 	serviceName
+	nodeName
 )
 
 // parsedName is what the name of a question asks for. Its strings are in lower case.
 type parsedName struct {
 	kind      nameKind
 	addr      netip.Addr // of an addressName
-	namespace string     // of a serviceName
+	node      string     // of a nodeName
+	namespace string     // of a serviceName or a nodeName
 	// selectors are the ways to read a serviceName, the preferred one first. There are
 	// several because services and tags may contain dots and underscores.
 	selectors []selector
@@ -54,19 +61,66 @@ type parsedName struct {
 // selector selects the instances of a service that have a tag, or with tag "" all of them.
 type selector struct{ service, tag string }
 
-// parseName parses a name in presentation format, given the labels of the zone.
-func parseName(name string, zone []string) parsedName {
-	labels := splitLabels(name)
-	n := len(labels) - len(zone)
-	if n < 0 || !slices.Equal(labels[n:], zone) {
+// naming has the settings on which the meaning of a name depends.
+type naming struct {
+	zone        []string    // its labels
+	datacenters [2][]string // the labels of "dc1.dc" and of "dc1"
+	implied     string      // the namespace of a service that names neither one nor the datacenter
+}
+
+func newNaming(cfg Config) naming {
+	datacenter := strings.Split(foldCase(cfg.ConsulDatacenter), ".")
+	n := naming{zone: splitLabels(cfg.Zone), datacenters: [2][]string{append(slices.Clip(datacenter), datacenterLabel), datacenter}}
+	isDefault := func(ns string) bool { return foldCase(ns) == wire.DefaultNS }
+	if n.implied = consulNamespace; len(cfg.Namespaces) == 0 || slices.ContainsFunc(cfg.Namespaces, isDefault) {
+		n.implied = wire.DefaultNS
+	}
+	return n
+}
+
+// parseName parses a name in presentation format. The forms without the datacenter come first,
+// so a datacenter called service or ns hides no name.
+func (n *naming) parseName(name string) parsedName {
+	labels, inZone := cutLabels(splitLabels(name), n.zone)
+	if !inZone {
 		return parsedName{kind: outsideZone}
 	}
-	if n == 0 {
+	if len(labels) == 0 {
 		return parsedName{kind: zoneApex}
 	}
+	p := parseLabels(labels, n.implied)
+	for _, datacenter := range n.datacenters {
+		if p.kind != unknownName {
+			break
+		}
+		if _, isParent := cutLabels(datacenter, labels); isParent {
+			p.kind = emptyName
+		} else if rest, ok := cutLabels(labels, datacenter); ok {
+			p = parseLabels(rest, consulNamespace)
+		}
+	}
+	return p
+}
+
+// cutLabels returns labels without a suffix, and whether they have it.
+func cutLabels(labels, suffix []string) (rest []string, ok bool) {
+	n := len(labels) - len(suffix)
+	if n < 0 || !slices.Equal(labels[n:], suffix) {
+		return nil, false
+	}
+	return labels[:n], true
+}
+
+// parseLabels parses the labels before the zone or the datacenter, of which there is at least one.
+func parseLabels(labels []string, implied string) parsedName {
+	n := len(labels)
 	switch rest, last := labels[:n-1], labels[n-1]; {
 	case last == serviceLabel:
-		return parseService(rest, wire.DefaultNS)
+		return parseService(rest, implied)
+	case last == nodeLabel && n == 1:
+		return parsedName{kind: emptyName}
+	case last == nodeLabel:
+		return parsedName{kind: nodeName, node: strings.Join(rest, "."), namespace: consulNamespace}
 	case last == namespaceLabel:
 		for i := len(rest) - 2; i >= 0; i-- {
 			if rest[i] == serviceLabel {
@@ -77,7 +131,7 @@ func parseName(name string, zone []string) parsedName {
 	case last == addressLabel:
 		return parseAddress(rest)
 	case hasUnderscore(last): // _web._tcp.<zone>
-		return parseService(labels[:n], wire.DefaultNS)
+		return parseService(labels, implied)
 	}
 	return parsedName{kind: unknownName}
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/fdlimit"
 	"github.com/rollcall/rollcall/internal/loglimit"
 )
@@ -34,7 +35,7 @@ const (
 // Server is a DNS server on one UDP and one TCP port of the same number.
 type Server struct {
 	cfg      Config
-	zone     []string   // the labels of cfg.Zone
+	naming   naming
 	self     netip.Addr // for the NS record
 	catalog  *catalog
 	metrics  *metrics
@@ -62,9 +63,15 @@ func Listen(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dns-addr %s: %w", cfg.Addr, err)
 	}
+	self := ownAddress(tcp, cfg.Advertise)
+	names := newNaming(cfg)
+	if cfg.Zone == consulZone && names.implied == wire.DefaultNS && cfg.ConsulNamespace != wire.DefaultNS {
+		cfg.Logger.Warn("DNS names without a datacenter, such as web.service.consul, mean the namespace default: "+
+			"to make them mean --consul-namespace, set --dns-namespaces without default", "consul_namespace", cfg.ConsulNamespace)
+	}
 	return &Server{
-		cfg: cfg, zone: splitLabels(cfg.Zone), self: ownAddress(tcp, cfg.Advertise),
-		catalog: newCatalog(cfg), metrics: newMetrics(cfg.Registry), logLimit: loglimit.New(time.Minute, 8),
+		cfg: cfg, naming: names, self: self,
+		catalog: newCatalog(cfg, self), metrics: newMetrics(cfg.Registry), logLimit: loglimit.New(time.Minute, 8),
 		udp: udp, tcp: tcp, conns: make(map[net.Conn]time.Time),
 		connSlots: make(chan struct{}, maxConnections), tcpSlots: make(chan struct{}, workers),
 	}, nil

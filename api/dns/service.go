@@ -52,6 +52,8 @@ type instance struct {
 	target
 	weight uint16
 	ready  bool
+	// registration names the lease if it has a record, whose weights then count.
+	registration *registry.Identity
 }
 
 // service is a copy of the listed instances of a service. Queries share it.
@@ -72,12 +74,12 @@ func newService() *service {
 	return &service{byTag: make(map[string]*tagged), tagParents: make(map[string]bool)}
 }
 
-func (s *service) addInstance(spec *registry.Spec, ready bool) {
-	in := &instance{target: parseTarget(spec.Address, spec.Port), weight: 1, ready: ready}
+func (s *service) addInstance(row *registry.Row, spec *registry.Spec) {
+	in := &instance{target: parseTarget(spec.Address, spec.Port), weight: 1, ready: row.State == registry.Alive, registration: registrationOf(row, spec)}
 	for _, pair := range spec.Meta {
 		if pair.Key == weightKey {
 			if weight, err := strconv.ParseUint(pair.Value, 10, 16); err == nil {
-				in.weight = uint16(weight)
+				in.weight, in.registration = uint16(weight), nil
 			}
 		}
 	}

@@ -13,6 +13,12 @@ import (
 // Clients cannot name it, because of the colon.
 func RecordNS(ns string) string { return "consul:" + ns }
 
+// The default names of the datacenter and of the shared node, in the Consul API and in DNS.
+const (
+	DefaultDatacenter = "dc1"
+	DefaultNodeName   = "rollcall"
+)
+
 // AgentService is the service of the leases that agents hold for their machines.
 const AgentService = "rollcall-agent"
 

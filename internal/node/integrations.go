@@ -19,6 +19,7 @@ func (c *Config) dnsConfig() dns.Config {
 	advertised, _ := netip.ParseAddr(c.Advertise) // a host name gives none
 	return dns.Config{
 		Addr: c.DNS.Addr, Zone: c.DNS.Zone, TTL: c.DNS.TTL, Namespaces: c.DNS.Namespaces, Unready: c.DNS.Unready, UDPSize: c.DNS.UDPSize,
+		ConsulDatacenter: c.Consul.Datacenter, ConsulNamespace: c.Consul.Namespace, ConsulNode: c.Consul.Node,
 		Secured: c.Security.SecretFile != "", Advertise: advertised, Registry: c.Registry, Logger: c.Logger.With("part", "dns"),
 	}
 }
