@@ -91,7 +91,8 @@ Labels show the names of namespaces and services, and the ids of tokens. They ne
 
 ## Services
 
-An *instance* is a lease that has a service, and neither an owner nor a parent. Consul registrations are instances. The devices and rooms of
+An *instance* is a lease that has a service, and neither an owner nor a parent. Consul registrations are instances, including the services of an agent, which are children
+with the meta ´registered-by=consul´. Each agent is an instance of ´rollcall-agent´. The devices and rooms of
 [presence](../presence.md) are not, and neither are locks; they get no series and do not count against the limit. A program that
 joins a room must give its lease an owner or a parent, or else the room counts as a service and its name appears.
 
