@@ -10,10 +10,10 @@ const defaultNamespace = "default"
 
 // LimitNamespaces limits how many ad hoc namespaces may have leases or mail, so that a client
 // cannot multiply its Quotas by inventing names. A Grant or Send that would open one more gets
-// OverQuota; a Txn is exempt, because the operator chooses its namespaces.
+// OverQuota; a Txn is exempt, because the operator or an agent's lease has opened its namespace.
 //
-// A namespace is ad hoc unless it is the default one or a token or ticket key that is not revoked
-// is bound to it. Reaching the limit therefore never keeps a tenant out of its own namespace.
+// A namespace is ad hoc unless it is the default one, it is hidden, or a token or ticket key that is not
+// revoked is bound to it. Reaching the limit therefore never keeps a tenant out of its own namespace.
 //
 // The codes are OK and RulesTooOld.
 type LimitNamespaces struct {
@@ -66,7 +66,9 @@ func (s *State) overNamespaceLimit(ns string) bool {
 	return open >= limit
 }
 
-func (s *State) isAdHoc(ns string) bool { return ns != defaultNamespace && s.bindings[ns] == 0 }
+func (s *State) isAdHoc(ns string) bool {
+	return ns != defaultNamespace && s.bindings[ns] == 0 && !isHidden(ns)
+}
 
 // BoundNamespaces returns the number of namespaces to which tokens or ticket keys are bound, not
 // counting revoked ones.

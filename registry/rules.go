@@ -25,7 +25,7 @@ import (
 //     transactions; leases that drain from their grant on.
 //   - Level 3: Redeliver, after which an Ack up to an offset ends a nacked message;
 //     LimitNamespaces; locks; ticket keys; presence (see PresenceRules); leaves as failed;
-//     critical checks; IndexOrigin; Ping.
+//     critical checks; IndexOrigin; Ping; hidden children (see parentNamespace).
 const LatestRules = 3
 
 // ErrNewerRules is returned for entries and records of a rules level that this

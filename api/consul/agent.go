@@ -107,7 +107,7 @@ func (s *Server) relay(ctx context.Context, r *request) error {
 	path := *r.URL
 	r.params.Del("token")
 	path.RawQuery = r.params.Encode()
-	res, err := s.agent.Link.Relay(ctx, wire.Relay{Method: r.Method, Path: path.RequestURI(), Body: string(r.body)})
+	res, err := s.agent.Link.Relay(ctx, wire.Relay{Method: r.Method, Path: path.RequestURI(), Body: string(r.body), Node: s.self})
 	if _, refused := errors.AsType[*wire.Problem](err); err != nil && !refused {
 		err = fmt.Errorf("%w: %w", api.ErrNoLeader, err)
 	}

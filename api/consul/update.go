@@ -38,6 +38,10 @@ type update struct {
 	catalog.Edit
 	// overdue says that the record is removed because a check was critical for too long.
 	overdue bool
+	// parent is the lease of the agent with which the leases of the record end, or zero.
+	parent registry.Parent
+	// agentNode is the record of the node as it shall be, if its agent asks for the update.
+	agentNode *catalog.Record
 
 	read     map[registry.Identity]*registry.Lease
 	txn      registry.Txn
@@ -72,12 +76,13 @@ func (s *Server) beginUpdate(key string) *update {
 	if r == nil {
 		return u
 	}
+	u.parent = l.Spec.Parent
 	for i := range r.Checks {
 		if c := &r.Checks[i]; c.HasTimer() && u.readLease(u.timerOf(r, c.ID)) == nil {
 			c.Expire()
 		}
 	}
-	if r.Service != nil && (r.IsDisplaced(u.readLease(u.public())) || r.OnNode != "" && u.readNode() == nil) {
+	if r.Service != nil && (r.IsDisplaced(u.readLease(u.public())) || u.hasLostNode()) {
 		u.Record = nil
 	}
 	return u
@@ -118,14 +123,17 @@ func (u *update) readLease(id registry.Identity) *registry.Lease {
 
 // readNode returns the record of the service's node, or nil for the shared node.
 func (u *update) readNode() *catalog.Record {
-	if u.Record.OnNode == "" {
-		return nil
+	if u.Record.OnNode == "" || u.agentNode != nil {
+		return u.agentNode
 	}
 	return catalog.DecodeRecord(u.readLease(u.hidden(catalog.NodeKey(u.Record.OnNode))))
 }
 
 // planCommands finds the commands and renewals that make the leases agree with the record.
 func (u *update) planCommands() error {
+	if err := u.checkOwner(); err != nil {
+		return err
+	}
 	if strings.HasPrefix(u.key, catalog.ServicePrefix) {
 		u.planServiceLease()
 	}
@@ -152,7 +160,7 @@ func (u *update) planServiceLease() {
 	}
 	byOperator := catalog.IsMarked(l) && drains(l) && !r.Drained
 	r.Drained = !byOperator && (r.IsCritical() || node.IsCritical())
-	g := newGrant(u.public(), r.Service.LeaseSpec(host), main.TTL)
+	g := u.newGrant(u.public(), r.Service.LeaseSpec(host), main.TTL)
 	g.Draining, g.Spec.Check = byOperator || r.Drained, u.leaseCheck(l, node)
 	if !catalog.IsMarked(l) || main.ID != u.Stored.MainCheck().ID {
 		u.txn.Then = append(u.txn.Then, g)
@@ -165,7 +173,7 @@ func (u *update) planServiceLease() {
 func (u *update) planTimers() {
 	wanted := u.Record.HiddenTimers()
 	for _, c := range wanted {
-		g := newGrant(u.timerOf(u.Record, c.ID), registry.Spec{Address: u.key}, c.TTL)
+		g := u.newGrant(u.timerOf(u.Record, c.ID), registry.Spec{Address: u.key}, c.TTL)
 		u.ensureLease(g, slices.Contains(u.Restart, c.ID))
 	}
 	for _, old := range u.Stored.HiddenTimers() {
@@ -192,19 +200,25 @@ func (u *update) planRecord() error {
 		return fmt.Errorf("encode %s: %w", u.key, err)
 	}
 	spec.Address = string(data)
-	u.ensureLease(newGrant(u.hidden(u.key), spec, r.Session.Lifetime()), false)
+	if u.parent.Epoch != 0 {
+		spec.Service = tiedService
+	}
+	u.ensureLease(u.newGrant(u.hidden(u.key), spec, r.Session.Lifetime()), false)
 	return nil
 }
 
-// newGrant returns a grant. A ttl of 0 stands for lastingTTL.
-func newGrant(id registry.Identity, spec registry.Spec, ttl time.Duration) *registry.Grant {
-	return &registry.Grant{NS: id.NS, ID: id.ID, Spec: spec, TTL: uint32(cmp.Or(ttl, lastingTTL).Milliseconds())}
+// newGrant returns a grant. A ttl of 0 stands for the TTL of the parent, or else for lastingTTL.
+func (u *update) newGrant(id registry.Identity, spec registry.Spec, ttl time.Duration) *registry.Grant {
+	if spec.Parent = u.parent; !spec.IsChild() {
+		ttl = cmp.Or(ttl, lastingTTL)
+	}
+	return &registry.Grant{NS: id.NS, ID: id.ID, Spec: spec, TTL: uint32(ttl.Milliseconds())}
 }
 
 // ensureLease makes a lease what g would grant, and keeps its epoch if a patch is enough.
 func (u *update) ensureLease(g *registry.Grant, renew bool) {
 	l, to := u.readLease(registry.Identity{NS: g.NS, ID: g.ID}), &g.Spec
-	if l == nil || l.TTL != g.TTL || l.Spec.Service != to.Service {
+	if l == nil || g.TTL != 0 && l.TTL != g.TTL || l.Spec.Service != to.Service || l.Spec.Parent.Epoch != to.Parent.Epoch {
 		u.txn.Then = append(u.txn.Then, g)
 		return
 	}

@@ -69,6 +69,9 @@ func (s *Server) settleRecord(ctx context.Context, key string) error {
 		return err
 	}
 	trial := s.beginUpdate(key)
+	if byAgent(trial.Stored) {
+		return nil
+	}
 	if err := errors.Join(trial.applyTime(), trial.planCommands()); err != nil || len(trial.txn.Then)+len(trial.renewals) == 0 {
 		return err
 	}

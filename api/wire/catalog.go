@@ -9,14 +9,24 @@ const (
 	PathCatalogRelay = "/v1/catalog/relay"
 )
 
+// Limits of what an agent sends.
+const (
+	// MaxCatalogBody is the size of a NodeUpdate or Relay, in bytes of JSON, that every node takes
+	// whatever its MaxBody is.
+	MaxCatalogBody = 512 << 10
+	// MaxNodeRecords is how many records a node may have, and a NodeUpdate may name.
+	MaxNodeRecords = 4096
+)
+
 // Catalog is a page of GET /v1/catalog.
 //
 // Without the parameter "after", the pages list everything; "cursor" continues. Later pages may be
 // newer than the first, whose Revision they repeat, and the changes after that revision bring all
 // entries to the same state.
 //
-// With "after", a page has the changes after that revision in order, and "wait" waits for one. The
-// next request continues after Revision. A transaction is whole only when More is false. A revision
+// With "after", a page has the changes after that revision in order, and "wait_ms" waits for one. The
+// next request continues after Revision, also if the page is empty, which it may be before the wait
+// is over. A transaction is whole only when More is false. A revision
 // that is too old, or from before a restore, gets the problem "compacted".
 type Catalog struct {
 	Revision uint64 `json:"revision"`
@@ -53,9 +63,15 @@ type CatalogLease struct {
 
 // NodeUpdate is the body of PUT /v1/catalog/nodes/{id}. The records and the leases of their
 // services become children of the lease that the node's agent holds. A record that equals the
-// stored one changes nothing, unless its service has lost its lease.
+// stored one changes nothing, unless its service has lost its lease. If a record is invalid, exceeds
+// a limit or has the id of somebody else's lease, nothing is written.
 type NodeUpdate struct {
 	Epoch uint64 `json:"epoch"` // of the agent's lease
+	// Seq keeps a request that arrives late from undoing a newer one. An equal one is taken, and a
+	// lower one than the highest of this epoch gets the problem "stale_sequence" with that number, from
+	// which a restarted agent continues. The agent raises it after every request that has failed.
+	// Each raise costs a write.
+	Seq uint64 `json:"seq,omitempty"`
 	// Records has records by key; null removes one. The node's own record must be among them unless
 	// it is stored.
 	Records map[string]json.RawMessage `json:"records"`
@@ -73,6 +89,7 @@ type Relay struct {
 	Method string `json:"method"`
 	Path   string `json:"path"` // with the query, as in "/v1/session/create?dc=dc1"
 	Body   string `json:"body,omitempty"`
+	Node   string `json:"node,omitempty"` // of the agent; the default for the node of a session
 }
 
 // RelayResult is the Consul API's response to a Relay.

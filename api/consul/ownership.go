@@ -1,0 +1,33 @@
+package consul
+
+import (
+	"net/http"
+
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+// tiedService is the service of the leases in the record namespace that end with an agent's
+// lease. They need no upkeep, and this name lets the registry count them.
+const tiedService = "tied"
+
+// checkOwner refuses a change on the node of an agent, unless it comes from that agent. Consul
+// takes such a change, and its agent undoes it.
+func (u *update) checkOwner() error {
+	owned := u.Stored
+	if !byAgent(owned) && u.Record != nil && u.Record.Service != nil {
+		owned = u.readNode()
+	}
+	if u.agentNode != nil || !byAgent(owned) {
+		return nil
+	}
+	return refuse(http.StatusConflict, "Node %q belongs to a rollcall agent: change its services and checks under /v1/agent on that machine", owned.OnNode)
+}
+
+// byAgent tells whether a record is the copy of what an agent has. r may be nil.
+func byAgent(r *catalog.Record) bool { return r != nil && r.ByAgent }
+
+// hasLostNode tells whether the node of a service is gone, or an agent has taken its name.
+func (u *update) hasLostNode() bool {
+	node := u.readNode()
+	return u.Record.OnNode != "" && (node == nil || node.ByAgent != u.Record.ByAgent)
+}
