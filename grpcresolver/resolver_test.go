@@ -183,3 +183,12 @@ func TestOnlyAddressesThatOthersCanDialGetCalls(t *testing.T) {
 		}
 	}
 }
+
+func TestTheServiceOfAnAgentIsAnInstance(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := startScripted(t)
+		child := wire.Lease{ID: "web@n1", Address: "n1", Port: 1, State: "alive", Parent: &wire.Parent{ID: "agent:n1", Epoch: 1}}
+		p.sendFrame(wire.EventSnapshot, wire.Snapshot{Leases: []wire.Lease{child}})
+		p.checkUpdates(0, "[n1:1]")
+	})
+}

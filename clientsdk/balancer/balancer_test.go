@@ -50,6 +50,16 @@ func TestReadyInstancesTakeTurns(t *testing.T) {
 	})
 }
 
+func TestTheServiceOfAnAgentTakesTurns(t *testing.T) {
+	withBench(t, Config{}, "a", func(_ *testing.T, b *bench) {
+		child := lease("b", "alive")
+		child.Parent = &wire.Parent{ID: "agent:b", Epoch: 1}
+		b.update(child)
+		b.get(2)
+		b.wantHits("a:1 b:1")
+	})
+}
+
 func TestNoInstanceIsExplained(t *testing.T) {
 	withBench(t, Config{}, "", func(t *testing.T, b *bench) {
 		check := func(want string) {

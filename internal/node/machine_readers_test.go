@@ -1,10 +1,7 @@
 package node
 
 import (
-	"context"
 	"fmt"
-	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -12,7 +9,6 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/clientsdk/balancer"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -44,16 +40,6 @@ func TestReadersSeeTheServicesOfAgentsAsInstances(t *testing.T) {
 			c.t.Fatal(err)
 		}
 		defer view.Close()
-		dialed := make(chan string, 10)
-		balanced, err := balancer.New(view, balancer.Config{Transport: &http.Transport{
-			DialContext: func(_ context.Context, _, addr string) (net.Conn, error) {
-				dialed <- addr
-				return nil, &net.OpError{Op: "dial", Err: net.ErrClosed}
-			},
-		}})
-		if err != nil {
-			c.t.Fatal(err)
-		}
 		expect := func(status string, counts wire.Counts, expired float64, want ...string) {
 			c.t.Helper()
 			sleep(time.Second)
@@ -64,15 +50,15 @@ func TestReadersSeeTheServicesOfAgentsAsInstances(t *testing.T) {
 					c.t.Errorf("%s: want %v, got %s", path, want, body)
 				}
 			}
-			if response, err := (&http.Client{Transport: balanced}).Get("http://web/"); err == nil {
-				response.Body.Close()
+			var ready []string
+			leases, _ := view.List()
+			for i := range leases {
+				if address := clientsdk.ReadyAddress(&leases[i]); address != "" {
+					ready = append(ready, address)
+				}
 			}
-			var tried []string
-			for len(dialed) > 0 {
-				tried = append(tried, <-dialed)
-			}
-			if slices.Sort(tried); !slices.Equal(slices.Compact(tried), want) {
-				c.t.Errorf("the balancer tried %v, want %v", tried, want)
+			if !slices.Equal(ready, want) {
+				c.t.Errorf("a view has %v, want %v", ready, want)
 			}
 			var shown wire.Availability
 			c.mustRequest(r, "GET", wire.PathAvailability+"?service=web", nil, 200).decodeInto(c.t, &shown)
