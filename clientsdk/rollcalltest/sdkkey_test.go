@@ -1,0 +1,34 @@
+package rollcalltest_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+)
+
+func TestKeyStandsForOneEpoch(t *testing.T) {
+	s := rollcalltest.New(t)
+	reg := clientsdk.Registration{ID: "a", Exclusive: true, Key: "stored"}
+	ctx, crash := context.WithCancel(t.Context())
+	defer crash()
+	first, err := s.Client().Register(ctx, reg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	crash()
+	<-first.Done()
+	second, err := s.Client().Register(t.Context(), reg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if second.Epoch() != first.Epoch() {
+		t.Errorf("epoch %d, was %d", second.Epoch(), first.Epoch())
+	}
+	s.Expire("a")
+	if _, err := s.Client().Register(t.Context(), reg); !errors.Is(err, clientsdk.ErrExpired) {
+		t.Errorf("after the expiry: %v", err)
+	}
+}
