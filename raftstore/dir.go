@@ -15,6 +15,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
+
+	"github.com/rollcall/rollcall/internal/disk"
 )
 
 // Identity names a node.
@@ -87,9 +89,12 @@ func OpenDir(path, node string) (*Dir, error) {
 	if err := makeDir(path); err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}
-	lock, err := lockDir(path)
+	lock, err := disk.Lock(path)
+	if errors.Is(err, disk.ErrLocked) {
+		return nil, fmt.Errorf("%w: %s; stop that process or choose another --data-dir", ErrInUse, path)
+	}
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
 	d := &Dir{path: path, lock: lock, disk: newWatchdog()}
 	if err := d.open(node); err != nil {

@@ -1,4 +1,4 @@
-// Package disk replaces files atomically and durably, and measures free space.
+// Package disk replaces files atomically and durably, locks directories, and measures free space.
 package disk
 
 import (
@@ -12,6 +12,9 @@ import (
 )
 
 const partSuffix = ".part"
+
+// ErrLocked says that another process has locked a directory.
+var ErrLocked = errors.New("the directory is locked")
 
 // WriteFile calls write with a temporary file of mode 0600 next to path, syncs that file and
 // renames it. So path is either complete or unchanged. If verify is not nil, it gets the
