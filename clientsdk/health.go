@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"net/http"
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
@@ -80,9 +77,6 @@ type Probe = func(context.Context) error
 // ErrNoProbe is returned by a probe that Any or All made from no probes.
 var ErrNoProbe = errors.New("no probes were given")
 
-// maxProbeBody is how many bytes of an answer's body ProbeHTTP reads.
-const maxProbeBody = 64 << 10
-
 // ProbeAny returns a probe that makes two checks at the same time: whether tcpAddr
 // (host:port) accepts a connection, and whether a GET of httpURL is answered with a 2xx
 // status. Each may take as long as limit. One success is enough. If both fail, the error
@@ -93,50 +87,14 @@ func ProbeAny(tcpAddr, httpURL string, limit time.Duration) Probe {
 
 // ProbeTCP returns a probe that succeeds if addr accepts a connection within limit.
 func ProbeTCP(addr string, limit time.Duration) Probe {
-	dialer := net.Dialer{Timeout: limit, KeepAlive: -1}
-	return func(ctx context.Context) error {
-		conn, err := dialer.DialContext(ctx, "tcp", addr)
-		if err != nil {
-			return fmt.Errorf("probe tcp %s: %w", addr, err)
-		}
-		return conn.Close()
-	}
+	return TCPProbe{Addr: addr, Timeout: limit}.Check
 }
 
 // ProbeHTTP returns a probe that succeeds if a GET of url is answered with a 2xx status
 // within limit, including the body. The probe follows no redirects and opens a new
 // connection each time.
 func ProbeHTTP(url string, limit time.Duration) Probe {
-	client := &http.Client{
-		Timeout:       limit,
-		CheckRedirect: noRedirect,
-		Transport:     &http.Transport{DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeaderSize},
-	}
-	return func(ctx context.Context) error {
-		if err := probeURL(ctx, client, url); err != nil {
-			return fmt.Errorf("probe %s: %w", url, err)
-		}
-		return nil
-	}
-}
-
-func probeURL(ctx context.Context, client *http.Client, url string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return err
-	}
-	res, err := client.Do(req)
-	if err != nil {
-		return err
-	}
-	defer res.Body.Close()
-	if _, err := io.Copy(io.Discard, io.LimitReader(res.Body, maxProbeBody)); err != nil {
-		return err
-	}
-	if res.StatusCode/100 != 2 {
-		return fmt.Errorf("answered %s", res.Status)
-	}
-	return nil
+	return HTTPProbe{URL: url, Timeout: limit}.Check
 }
 
 // Any returns a probe that succeeds if at least one of the given probes does. It runs them
