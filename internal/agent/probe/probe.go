@@ -1,0 +1,151 @@
+// Package probe runs the HTTP and TCP checks of an agent as Consul does, on the probes of the SDK.
+// It never connects to a link-local address or to the metadata service of a cloud.
+package probe
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+// DefaultTimeout is the timeout of a check that names none.
+const DefaultTimeout = 10 * time.Second
+
+// defaultHeader is what Consul sends. Applications match the user agent to keep checks out of their logs.
+var defaultHeader = map[string]string{"User-Agent": "Consul Health Check", "Accept": "text/plain, text/*, */*"}
+
+// Result is the outcome of one probe.
+type Result struct{ Status, Output string }
+
+// Validate returns an error if p cannot be run, or names a refused address.
+func Validate(p *catalog.Probe) error {
+	host, err := targetHost(p)
+	if err != nil {
+		return err
+	}
+	if addr, err := netip.ParseAddr(host); err == nil {
+		return checkAddress(addr)
+	}
+	return nil
+}
+
+func targetHost(p *catalog.Probe) (string, error) {
+	if (p.HTTP == "") == (p.TCP == "") {
+		return "", errors.New("want either HTTP or TCP")
+	}
+	if p.TCP != "" {
+		host, port, _ := net.SplitHostPort(p.TCP)
+		if _, err := strconv.ParseUint(port, 10, 16); err != nil {
+			return "", fmt.Errorf("TCP is %q: want a host and a port, such as localhost:5432", p.TCP)
+		}
+		return host, nil
+	}
+	u, err := url.Parse(p.HTTP)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+		// Without the URL, which may have a password.
+		return "", errors.New("HTTP must be an http or https URL, such as http://localhost:8080/health")
+	}
+	return u.Hostname(), nil
+}
+
+// Run probes once. A timeout of 0 is DefaultTimeout.
+func (n Network) Run(ctx context.Context, p *catalog.Probe, timeout time.Duration) Result {
+	timeout = cmp.Or(timeout, DefaultTimeout)
+	config := &tls.Config{ServerName: p.TLSServerName, InsecureSkipVerify: p.TLSSkipVerify}
+	var r Result
+	if p.TCP != "" {
+		r = n.runTCP(ctx, p, timeout, config)
+	} else {
+		r = n.runHTTP(ctx, p, timeout, config)
+	}
+	r.Output = catalog.CutOutput(r.Output)
+	return r
+}
+
+func (n Network) runTCP(ctx context.Context, p *catalog.Probe, timeout time.Duration, config *tls.Config) Result {
+	tcp, kind := clientsdk.TCPProbe{Addr: p.TCP, Timeout: timeout, Dial: n.dialAllowed}, "TCP"
+	if p.TCPUseTLS {
+		tcp.TLS, kind = config, "TCP+TLS"
+	}
+	if err := tcp.Check(ctx); err != nil {
+		return Result{catalog.Critical, cmp.Or(errors.Unwrap(err), err).Error()}
+	}
+	return Result{catalog.Passing, kind + " connect " + p.TCP + ": Success"}
+}
+
+func (n Network) runHTTP(ctx context.Context, p *catalog.Probe, timeout time.Duration, config *tls.Config) Result {
+	header := make(http.Header)
+	for name, values := range p.Header {
+		for _, value := range values {
+			header.Add(name, value)
+		}
+	}
+	for name, value := range defaultHeader {
+		if header.Get(name) == "" {
+			header.Set(name, value)
+		}
+	}
+	method := cmp.Or(p.Method, http.MethodGet)
+	res, err := clientsdk.HTTPProbe{
+		URL: p.HTTP, Method: method, Header: header, Body: p.Body,
+		FollowRedirects: !p.DisableRedirects, Timeout: timeout, TLS: config, Dial: n.dialAllowed,
+	}.Fetch(ctx)
+	status := catalog.Critical
+	switch {
+	case res.StatusCode == 0: // otherwise the status counts, even if the body breaks off
+		return Result{status, err.Error()}
+	case res.StatusCode/100 == 2:
+		status = catalog.Passing
+	case res.StatusCode == http.StatusTooManyRequests:
+		status = catalog.Warning
+	}
+	head := fmt.Sprintf("HTTP %s %s: %s Output: ", method, hidePassword(p.HTTP), res.Status)
+	keep := min(len(res.Body), max(catalog.MaxOutput-len(head), 0))
+	if p.OutputMaxSize > 0 {
+		keep = min(keep, p.OutputMaxSize)
+	}
+	return Result{status, head + res.Body[len(res.Body)-keep:]}
+}
+
+// hidePassword keeps the password of a URL out of the output, which every reader of the catalog sees.
+func hidePassword(target string) string {
+	if u, err := url.Parse(target); err == nil && strings.Contains(u.User.String(), ":") {
+		return u.Redacted()
+	}
+	return target
+}
+
+// Streak counts equal results in a row, for the thresholds of a check. As in Consul, the first
+// result of all counts at once, and a warning counts as a success.
+type Streak struct {
+	failing bool
+	length  int  // 0 before the first result
+	broken  bool // there were both successes and failures
+}
+
+// Add counts a result, and returns the status that the check gets, or "" if it stays as it is.
+func (s *Streak) Add(p *catalog.Probe, status string) string {
+	if failing := status == catalog.Critical; failing != s.failing {
+		*s = Streak{failing: failing, broken: s.length > 0}
+	}
+	s.length++
+	switch {
+	case !s.broken, !s.failing && s.length >= p.SuccessBeforePassing, s.failing && s.length >= p.FailuresBeforeCritical:
+		return status
+	case s.failing && p.FailuresBeforeWarning > 0 && s.length >= p.FailuresBeforeWarning:
+		return catalog.Warning
+	}
+	return ""
+}

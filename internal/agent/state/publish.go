@@ -1,0 +1,82 @@
+package state
+
+import (
+	"math/rand/v2"
+	"reflect"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+// outputEvery is the mean time for which a change of output alone is deferred. Many checks put a
+// time or a counter there, and every published change wakes the watchers of the service.
+const outputEvery = 5 * time.Minute
+
+// publish brings the published record of a key up to date. Unless due is set, it defers a change
+// of output alone.
+func (s *Store) publish(key string, due bool) {
+	r, old := publicRecord(s.local.records[key]), s.published.records[key]
+	timer := s.deferred[key]
+	if !due && onlyOutputDiffers(old, r) {
+		if timer == nil {
+			s.deferred[key] = time.AfterFunc(outputEvery/2+rand.N(outputEvery), func() {
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				s.publish(key, true)
+			})
+		}
+		return
+	}
+	if timer != nil {
+		timer.Stop()
+		delete(s.deferred, key)
+	}
+	if fitOutput(r); !reflect.DeepEqual(r, old) {
+		s.published.set(key, r)
+	}
+}
+
+// publicRecord returns a copy of r without what only the agent needs, or nil for nil.
+func publicRecord(r *catalog.Record) *catalog.Record {
+	if r == nil {
+		return nil
+	}
+	r = copyChecks(r)
+	r.ByAgent, r.FromFile = true, false
+	for i := range r.Checks {
+		c := &r.Checks[i]
+		c.Probe, c.TTL, c.DeregisterAfter, c.Expired = nil, 0, 0, false
+	}
+	return r
+}
+
+// onlyOutputDiffers tells whether two published records are the same but for outputs that can wait.
+// The first output of a probe cannot, since it says why a new service does not become healthy.
+func onlyOutputDiffers(old, r *catalog.Record) bool {
+	if old == nil || r == nil || len(old.Checks) != len(r.Checks) {
+		return false
+	}
+	for i, c := range r.Checks {
+		if was := old.Checks[i].Output; was != "" || c.Interval == 0 {
+			c.Output = was
+		}
+		if c != old.Checks[i] {
+			return false
+		}
+	}
+	return reflect.DeepEqual(old.Service, r.Service) && reflect.DeepEqual(old.Node, r.Node)
+}
+
+// fitOutput shortens the outputs until the cluster accepts the record. r may be nil.
+func fitOutput(r *catalog.Record) {
+	for keep := catalog.MaxOutput / 2; keep > 0 && len(encode(r)) > catalog.MaxRecordBytes; keep /= 2 {
+		for i := range r.Checks {
+			r.Checks[i].Output = cutText(r.Checks[i].Output, keep)
+		}
+	}
+}
+
+func cutText(text string, limit int) string {
+	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
+}
