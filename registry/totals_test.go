@@ -41,8 +41,12 @@ func TestOnlyInstancesLeaveTraces(t *testing.T) {
 	parent := Parent{ID: "parent", Epoch: b.grant("parent")}
 	var want []ServiceTrace
 	for _, spec := range []Spec{
-		{}, {Service: "web"}, {Service: "app", Owner: "ann"}, {Service: "room", Parent: parent},
-		{Service: "room", Parent: parent, Owner: "ann", Meta: []Pair{consulMarker}}, {Service: "web", Parent: parent, Meta: []Pair{consulMarker}},
+		{},
+		{Service: "web"},
+		{Service: "app", Owner: "ann"},
+		{Service: "room", Parent: parent},
+		{Service: "room", Parent: parent, Owner: "ann", Meta: []Pair{consulMarker}},
+		{Service: "web", Parent: parent, Meta: []Pair{consulMarker}},
 	} {
 		granted, _ := b.applyOne(&Grant{NS: "ns", ID: "a", TTL: 1000, Spec: spec})
 		b.check()
