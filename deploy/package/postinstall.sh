@@ -25,3 +25,8 @@ else
 	"$(command -v deb-systemd-invoke || echo systemctl)" try-restart rollcall.service ||
 		echo 'rollcall did not restart: see journalctl -u rollcall' >&2
 fi
+
+if $upgrade && booted && systemctl --quiet is-active rollcall-agent.service; then
+	"$(command -v deb-systemd-invoke || echo systemctl)" try-restart rollcall-agent.service ||
+		echo 'rollcall-agent did not restart: see journalctl -u rollcall-agent' >&2
+fi

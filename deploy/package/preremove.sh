@@ -7,8 +7,8 @@ remove | 0) ;;
 esac
 
 if [ -d /run/systemd/system ]; then
-	systemctl stop rollcall.service || true
+	systemctl stop rollcall-agent.service rollcall.service || true
 fi
 if command -v systemctl >/dev/null; then
-	systemctl --no-reload disable rollcall.service || true
+	systemctl --no-reload disable rollcall-agent.service rollcall.service || true
 fi

@@ -72,6 +72,7 @@ func TestPackages(t *testing.T) {
 		{"a wrong setting is not retried", m.misconfigure},
 		{"a directory outside the sandbox is refused", m.leaveSandbox},
 		{"an upgrade restarts and keeps data and settings", m.upgrade},
+		{"the agent registers a file, and stays listed through an upgrade", m.runAgent},
 		{"removal and purge keep the data", m.purge},
 		{"the rpm does the same", m.cycleRPM},
 		{"every commented setting works", m.uncommentSettings},
@@ -120,6 +121,7 @@ func (m *machine) expectRemoved(t *testing.T) {
 	m.expectProperty(t, "LoadState", "not-found")
 	m.expectProperty(t, "MainPID", "0")
 	m.run(t, `test ! -e /usr/bin/rollcall; test ! -L /etc/systemd/system/multi-user.target.wants/rollcall.service
+		test ! -L /etc/systemd/system/multi-user.target.wants/rollcall-agent.service; test -z "$(pgrep -x rollcall)"
 		test -s /var/lib/rollcall/state.db; test -d /var/backups/rollcall; id rollcall`)
 }
 
@@ -215,6 +217,32 @@ func (m *machine) upgrade(t *testing.T) {
 	m.expect(t, "systemctl stop rollcall; dpkg --install /next.deb", "rollcall is not started")
 	m.expectProperty(t, "ActiveState", "inactive")
 	m.run(t, "systemctl start rollcall")
+}
+
+// runAgent leaves the agent running, for purge to stop.
+func (m *machine) runAgent(t *testing.T) {
+	const (
+		unit  = "/usr/lib/systemd/system/rollcall-agent.service"
+		file  = "/etc/rollcall-agent/services/self.yaml"
+		pid   = "systemctl show --value --property MainPID rollcall-agent"
+		epoch = `rollcall alive self -o json | grep -o '"epoch": *[0-9]*'`
+	)
+	m.run(t, "systemd-analyze verify --recursive-errors=no "+unit+"; systemd-analyze security --offline=yes --threshold=20 "+unit)
+	m.expectLease(t)
+	m.run(t, `echo 'service: {name: self, port: 7700, check: {tcp: "127.0.0.1:7700", interval: 1s}}' >`+file+`
+		echo 'AGENT_FLAGS=--node m1 --ttl 1m' >>/etc/rollcall-agent/agent.env; systemctl enable --now rollcall-agent`)
+	m.await(t, "rollcall alive self | grep self@m1")
+	m.run(t, "echo 'service: {nmae: db}' >"+file+".yml; ! systemctl reload rollcall-agent")
+	m.run(t, "echo 'service: {name: db}' >"+file+".yml; systemctl reload rollcall-agent")
+	m.await(t, "rollcall alive db | grep db@m1")
+
+	process, lease := m.run(t, pid), m.run(t, epoch)
+	m.run(t, "dpkg --install /next.deb; test $("+pid+") != "+process)
+	m.expectLease(t)
+	m.await(t, epoch+" | grep -F '"+lease+"'")
+	m.run(t, "systemctl stop rollcall-agent")
+	m.await(t, "rollcall why agent:m1 2>&1 | grep left")
+	m.run(t, "systemctl start rollcall-agent")
 }
 
 func (m *machine) purge(t *testing.T) {
