@@ -14,6 +14,9 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
+// statusWithin is how long an agent waits for the cluster to name its leader or peers.
+const statusWithin = 2 * time.Second
+
 // LocalStore has the records of an agent's node.
 type LocalStore interface {
 	catalog.Store
@@ -42,6 +45,8 @@ type AgentConfig struct {
 	Local LocalStore
 	Link  Link
 	Hosts []string // names under which clients may reach the agent, beside localhost and addresses
+	// Reload serves /v1/agent/reload, unless it is nil.
+	Reload func(context.Context) error
 }
 
 // Agent is the http.Handler of the Consul API of `rollcall agent`.
@@ -67,8 +72,10 @@ func NewAgent(c Config, own AgentConfig) (*Agent, error) {
 	for _, pattern := range []string{"PUT /v1/catalog/register", "PUT /v1/catalog/deregister", "PUT /v1/session/create", "PUT /v1/session/renew/", "PUT /v1/session/destroy/"} {
 		a.mux.Handle(pattern, s.handlerOf(func(r *request) error { return s.serveWrite(r, s.relayWrite) }))
 	}
-	for _, pattern := range []string{"GET /v1/status/leader", "GET /v1/status/peers"} {
-		a.mux.Handle(pattern, s.handlerOf(s.relayStatus))
+	a.mux.Handle("GET /v1/status/leader", s.handlerOf(s.relayLeader))
+	a.mux.Handle("GET /v1/status/peers", s.handlerOf(s.relayStatus))
+	if own.Reload != nil {
+		a.mux.Handle("PUT /v1/agent/reload", s.handlerOf(s.reload))
 	}
 	return a, nil
 }
@@ -89,6 +96,32 @@ func (a *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.mux.ServeHTTP(w, r)
 }
 
+// CheckFileService validates a service of an agent's file, which is written like the body of
+// /v1/agent/service/register, and returns its ID.
+func CheckFileService(body []byte) (id string, err error) {
+	reg, err := parseFileService(body)
+	if err != nil {
+		return "", err
+	}
+	return reg.service.ID, nil
+}
+
+// PutFileService registers a service of the agent's file, and removes its other checks.
+func (a *Agent) PutFileService(ctx context.Context, body []byte) error {
+	_, err := a.server.putFileService(ctx, body)
+	return err
+}
+
+func (s *Server) reload(r *request) error {
+	if err := s.authorize(r, api.PermissionRegister, anyID); err != nil {
+		return err
+	}
+	if err := s.agent.Reload(r.Context()); err != nil {
+		return refuse(http.StatusInternalServerError, "Failed to reload: %v", err)
+	}
+	return nil
+}
+
 func (s *Server) relayWrite(r *request) error {
 	if err := s.authorize(r, api.PermissionRegister, anyID); err != nil {
 		return err
@@ -96,8 +129,17 @@ func (s *Server) relayWrite(r *request) error {
 	return s.relay(r.Context(), r)
 }
 
+// relayLeader names no leader while the cluster is out of reach. It must not fail then: the health
+// endpoint of a Spring service asks for the leader, and the service would turn critical.
+func (s *Server) relayLeader(r *request) error {
+	if leader, _, _ := s.agent.Link.Contact(); leader && s.relayStatus(r) == nil {
+		return nil
+	}
+	return r.writeJSON("")
+}
+
 func (s *Server) relayStatus(r *request) error {
-	ctx, cancel := context.WithTimeout(r.Context(), writeWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), statusWithin)
 	defer cancel()
 	return s.relay(ctx, r)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/access"
+	"github.com/rollcall/rollcall/internal/cli/agent"
 	"github.com/rollcall/rollcall/internal/cli/bench"
 	"github.com/rollcall/rollcall/internal/cli/cluster"
 	"github.com/rollcall/rollcall/internal/cli/command"
@@ -36,7 +37,7 @@ func Run(version string, args []string, stdout, stderr io.Writer) int {
 // NewRoot returns the tree of all commands.
 func NewRoot(version string) *cobra.Command {
 	root := command.NewRoot(slices.Concat(
-		server.Commands(version), lease.Commands(), query.Commands(), mail.Commands(),
+		server.Commands(version), agent.Commands(), lease.Commands(), query.Commands(), mail.Commands(),
 		access.Commands(), cluster.Commands(), doctor.Commands(), bench.Commands(),
 		[]*cobra.Command{newVersionCmd(version)},
 	))

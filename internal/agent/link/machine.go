@@ -28,6 +28,9 @@ const (
 	metaProcess = "process"
 )
 
+// ErrRestart, as the cause with which the context of Run ends, keeps the lease for the next process.
+var ErrRestart = errors.New("the agent restarts")
+
 var errNameTaken = errors.New("another agent has this name")
 
 // machine holds the lease of the machine.
@@ -89,6 +92,9 @@ func (m *machine) hold(ctx context.Context, work func(ctx context.Context, epoch
 }
 
 func (m *machine) leave(ctx context.Context, lease *clientsdk.Lease) {
+	if errors.Is(context.Cause(ctx), ErrRestart) {
+		return
+	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveLimit)
 	defer cancel()
 	if _, err := lease.Leave(ctx); err != nil {

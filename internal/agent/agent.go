@@ -1,0 +1,169 @@
+// Package agent runs `rollcall agent`: the Consul API for the programs of one machine. It connects
+// the node's records (package state) and the cluster (package link) to package consul.
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/net/netutil"
+
+	"github.com/rollcall/rollcall/api/consul"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/agent/link"
+	"github.com/rollcall/rollcall/internal/agent/state"
+)
+
+// Limits of the agent's port.
+const (
+	maxWaiters     = 4096 // blocking queries
+	maxConnections = 2 * maxWaiters
+	maxHeaderBytes = 16 << 10
+	requestTimeout = 30 * time.Second // a blocking query extends it
+	idleTimeout    = 2 * time.Minute
+	finishWithin   = 2 * time.Second // for requests that are under way at the end
+)
+
+// Config configures an Agent. Only Meta, Services, Token and Hosts may be empty.
+type Config struct {
+	Client     *clientsdk.Client
+	Namespace  string
+	Datacenter string
+
+	Node, Address string // name and address of the catalog node
+	Meta          map[string]string
+	TTL           time.Duration // of the machine's lease
+	Dir           string
+	Services      string // a file or a directory
+
+	ConsulAddr string
+	Token      string   // that clients must send
+	Hosts      []string // under which clients may reach the port
+
+	Logger *slog.Logger
+}
+
+// Agent is a running agent.
+type Agent struct {
+	cfg      Config
+	store    *state.Store
+	link     *link.Link
+	api      *consul.Agent
+	metrics  *metrics
+	listener net.Listener
+	reloads  sync.Mutex
+}
+
+// Open loads the node's records and binds the port. It does not need the cluster. The caller
+// must call Run.
+func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
+	a := &Agent{cfg: cfg}
+	a.store, err = state.Open(state.Config{Dir: cfg.Dir, Node: cfg.Node, Address: cfg.Address, Meta: cfg.Meta, Logger: cfg.Logger})
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			a.close()
+		}
+	}()
+	if a.listener, err = net.Listen("tcp", cfg.ConsulAddr); err != nil {
+		return nil, fmt.Errorf("listen for the Consul API on %s: %w; stop what uses it, or choose another --consul-addr", cfg.ConsulAddr, err)
+	}
+	a.link, err = link.New(link.Config{
+		Client: cfg.Client, Namespace: cfg.Namespace, Node: cfg.Node, Address: cfg.Address, Datacenter: cfg.Datacenter,
+		Dir: cfg.Dir, TTL: cfg.TTL, Published: a.store.Published, Logger: cfg.Logger,
+	})
+	if err != nil {
+		return nil, err
+	}
+	a.metrics = newMetrics(a.store, a.link)
+	hostname, _ := os.Hostname() // only one more name under which clients are admitted
+	a.api, err = consul.NewAgent(
+		consul.Config{
+			Access: &access{cfg.Token, a.metrics}, Datacenter: cfg.Datacenter, Namespace: cfg.Namespace,
+			MaxWaiters: maxWaiters, Logger: cfg.Logger,
+		},
+		consul.AgentConfig{
+			Name: cfg.Node, Local: a.store, Link: a.link, Hosts: append([]string{cfg.Node, hostname, cfg.Address}, cfg.Hosts...),
+			Reload: a.Reload,
+		})
+	if err != nil {
+		return nil, err
+	}
+	return a, a.Reload(ctx)
+}
+
+func (a *Agent) close() {
+	if a.listener != nil {
+		a.listener.Close()
+	}
+	if err := a.store.Close(); err != nil {
+		a.cfg.Logger.Warn("could not save the states of the checks", "error", err)
+	}
+}
+
+// Addr returns the address of the Consul API.
+func (a *Agent) Addr() string { return a.listener.Addr().String() }
+
+// Ready is closed when the cluster has the node, and the agent has the catalog.
+func (a *Agent) Ready() <-chan struct{} { return a.link.Ready() }
+
+// Run serves until ctx ends or the agent cannot go on, and then leaves the cluster.
+func (a *Agent) Run(ctx context.Context) error {
+	defer a.close()
+	server := &http.Server{
+		Handler: a.routes(), MaxHeaderBytes: maxHeaderBytes,
+		ReadTimeout: requestTimeout, WriteTimeout: requestTimeout, IdleTimeout: idleTimeout,
+		ErrorLog: slog.NewLogLogger(a.cfg.Logger.Handler(), slog.LevelWarn),
+	}
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	var (
+		running  sync.WaitGroup
+		serveErr error
+	)
+	running.Go(func() { a.store.Run(ctx) })
+	running.Go(func() { a.api.Run(ctx) })
+	running.Go(func() {
+		if err := server.Serve(netutil.LimitListener(a.listener, maxConnections)); !errors.Is(err, http.ErrServerClosed) {
+			serveErr = fmt.Errorf("serve the Consul API: %w", err)
+			stop(serveErr)
+		}
+	})
+	running.Go(func() {
+		<-ctx.Done()
+		finishing, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishWithin)
+		defer cancel()
+		if server.Shutdown(finishing) != nil {
+			_ = server.Close()
+		}
+	})
+	err := a.link.Run(ctx)
+	stop(err)
+	running.Wait()
+	return errors.Join(err, serveErr)
+}
+
+func (a *Agent) routes() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("/", a.api)
+	mux.Handle("GET "+wire.PathMetrics, a.metrics.handler())
+	mux.HandleFunc("GET "+wire.PathHealth, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
+	mux.HandleFunc("GET "+wire.PathReady, func(w http.ResponseWriter, _ *http.Request) {
+		if leader, _, known := a.link.Contact(); !leader || !known {
+			http.Error(w, "the agent does not reach the cluster", http.StatusServiceUnavailable)
+			return
+		}
+		fmt.Fprintln(w, "ready")
+	})
+	return mux
+}

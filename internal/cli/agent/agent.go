@@ -1,0 +1,149 @@
+// Package agent holds the command `rollcall agent`.
+package agent
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/consul"
+	"github.com/rollcall/rollcall/internal/agent"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/flagparse"
+	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/settings"
+	"github.com/rollcall/rollcall/internal/textfile"
+)
+
+const (
+	defaultTTL    = 15 * time.Second
+	maxTokenBytes = 4 << 10
+)
+
+// options are the flags of the command.
+type options struct {
+	command.Connection
+	agent.Config
+	tokenFile, logFormat  string
+	insecure, checkConfig bool
+}
+
+// Commands returns the top-level commands of this package.
+func Commands() []*cobra.Command {
+	var o options
+	cmd := &cobra.Command{
+		Use:   "agent",
+		Short: "Serve the Consul API to the programs of this machine, and check their health",
+		Long: `Serve the Consul API to the programs of this machine, and run their HTTP, TCP and TTL checks. The agent is a client of the
+cluster and one node of the catalog. Its services leave every list within --ttl when the machine dies.
+
+On SIGINT or SIGTERM its services leave at once, and return with the next start. On SIGUSR2 it exits without leaving,
+for a restart that nobody notices. On SIGHUP it reads --services again.`,
+		Example: "  rollcall agent --addr n1,n2,n3 --token-file agent.token --services services.yaml",
+		RunE:    func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
+	}
+	o.Connection.AddFlags(cmd)
+	f := cmd.Flags()
+	f.StringVar(&o.Node, "node", "", "name of this machine in the catalog (default: the host name)")
+	f.StringVar(&o.Address, "advertise", "", "address by which others reach this machine (default: the one from which it reaches the cluster)")
+	f.StringToStringVar(&o.Meta, "node-meta", nil, "KEY=VALUE in the meta of the node; repeatable")
+	f.DurationVar(&o.TTL, "ttl", defaultTTL, "how long the services stay listed after the machine has fallen silent")
+	f.StringVar(&o.Services, "services", "", "YAML file with services to register, or a directory of such files")
+	f.StringVar(&o.Dir, "data-dir", "", "directory that keeps the registrations (default: ~/.local/state/rollcall/agent/NS/NODE)")
+	f.StringVar(&o.ConsulAddr, "consul-addr", "127.0.0.1:8500", "address of the Consul API")
+	f.StringVar(&o.Datacenter, "consul-datacenter", consul.DefaultDatacenter, "the datacenter, as the servers name it")
+	f.StringVar(&o.tokenFile, "consul-token-file", "", "file with a text that clients must send as their Consul token")
+	f.BoolVar(&o.insecure, "insecure", false, "serve on another address than loopback without --consul-token-file")
+	f.StringSliceVar(&o.Hosts, "allowed-hosts", nil, "other names under which clients reach the agent, separated by commas")
+	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
+	f.BoolVar(&o.checkConfig, "check-config", false, "validate the flags and the services, and exit")
+	command.RefuseEmpty(cmd, "node", "advertise", "services", "data-dir", "consul-addr", "consul-token-file")
+	return []*cobra.Command{cmd}
+}
+
+func (o *options) run(cmd *cobra.Command) error {
+	if err := o.complete(); err != nil {
+		return exit.WithCode(exit.Usage, err)
+	}
+	count, err := agent.CheckServices(o.Services)
+	if err != nil {
+		return exit.WithCode(exit.Usage, err)
+	}
+	if o.checkConfig {
+		fmt.Fprintf(cmd.OutOrStdout(), "node %s, %s from files\n", o.Node, render.Count(uint64(count), "service"))
+		return nil
+	}
+	return o.runWithLog(cmd)
+}
+
+var (
+	nodeName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,63}$`)
+	hostName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,252}$`)
+)
+
+// complete checks the flags, and fills in the defaults that need no network.
+func (o *options) complete() error {
+	hostname, _ := os.Hostname() // "" after an error, which is refused below
+	o.Node, o.Namespace = strings.ToLower(cmp.Or(o.Node, hostname)), o.NS
+	o.Services = flagparse.ExpandHome(o.Services)
+	ip, notIP := netip.ParseAddr(o.Address)
+	_, _, badAddr := net.SplitHostPort(o.ConsulAddr)
+	switch {
+	case !nodeName.MatchString(o.Node):
+		return fmt.Errorf("%q cannot be the name of a node: give --node at most 64 letters, digits, dots, hyphens and underscores", o.Node)
+	case ip.IsUnspecified() || o.Address != "" && notIP != nil && !hostName.MatchString(o.Address):
+		return fmt.Errorf("--advertise %q: want an IP address or a host name by which others reach this machine, without a port", o.Address)
+	case o.TTL < time.Second:
+		return fmt.Errorf("--ttl %v: want at least 1s", o.TTL)
+	case badAddr != nil:
+		return fmt.Errorf("--consul-addr %q: want HOST:PORT", o.ConsulAddr)
+	case !settings.IsLoopback(o.ConsulAddr) && o.tokenFile == "" && !o.insecure:
+		return fmt.Errorf("whoever reaches %s could register services and make this machine send requests: "+
+			"give --consul-token-file, or --insecure if only your own containers reach that address", o.ConsulAddr)
+	case o.logFormat != "text" && o.logFormat != "json":
+		return fmt.Errorf("--log-format %q: want text or json", o.logFormat)
+	}
+	if err := (consul.Config{Datacenter: o.Datacenter}).Validate(); err != nil {
+		return err
+	}
+	return cmp.Or(o.readToken(), o.findDir())
+}
+
+func (o *options) readToken() error {
+	if o.tokenFile == "" {
+		return nil
+	}
+	content, err := textfile.Read(flagparse.ExpandHome(o.tokenFile), maxTokenBytes)
+	if err != nil {
+		return fmt.Errorf("--consul-token-file: %w", err)
+	}
+	if o.Token = strings.TrimSpace(string(content)); o.Token == "" {
+		return fmt.Errorf("--consul-token-file %s is empty: write a long random text into it", o.tokenFile)
+	}
+	return nil
+}
+
+func (o *options) findDir() error {
+	if o.Dir = flagparse.ExpandHome(o.Dir); o.Dir != "" {
+		return nil
+	}
+	base := os.Getenv("XDG_STATE_HOME")
+	if base == "" {
+		home, err := os.UserHomeDir()
+		if err != nil {
+			return fmt.Errorf("%w: name a directory for the registrations with --data-dir", err)
+		}
+		base = filepath.Join(home, ".local", "state")
+	}
+	o.Dir = filepath.Join(base, "rollcall", "agent", o.NS, o.Node)
+	return nil
+}

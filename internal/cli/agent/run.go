@@ -1,0 +1,103 @@
+package agent
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/internal/agent"
+	"github.com/rollcall/rollcall/internal/agent/link"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/logqueue"
+	"github.com/rollcall/rollcall/internal/service"
+)
+
+const (
+	logFlushTimeout = 2 * time.Second
+	// readyGrace is how long systemd waits for the cluster before it starts the units that need the
+	// agent. They can register without the cluster.
+	readyGrace = 5 * time.Second
+)
+
+// runWithLog runs the agent. No state of standard error can block or kill it.
+func (o *options) runWithLog(cmd *cobra.Command) error {
+	defer command.DiscardSignal(syscall.SIGPIPE)()
+	stderr := logqueue.New(service.WithPriorities(cmd.ErrOrStderr()))
+	defer stderr.Flush(logFlushTimeout)
+	o.Logger = slog.New(slog.NewTextHandler(stderr, nil))
+	if o.logFormat == "json" {
+		o.Logger = slog.New(slog.NewJSONHandler(stderr, nil))
+	}
+	if err := o.runAgent(cmd.Context()); err != nil {
+		return &exit.Error{Code: command.ReportError(stderr, err)}
+	}
+	return nil
+}
+
+func (o *options) runAgent(ctx context.Context) error {
+	signals := make(chan os.Signal, 2)
+	signal.Notify(signals, append(restartSignals, syscall.SIGHUP)...)
+	defer signal.Stop(signals)
+
+	config := o.ClientConfig()
+	config.Logger = o.Logger
+	client, err := command.NewClient(config)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	if o.Client = client.Client; o.Address == "" {
+		if o.Address, err = agent.FindAddress(ctx, o.Client, o.Addr); err != nil {
+			return err
+		}
+	}
+	a, err := agent.Open(ctx, o.Config)
+	if err != nil {
+		return err
+	}
+	o.Logger.Info("listening for the Consul API", "address", a.Addr(), "node", o.Node, "advertise", o.Address, "data", o.Dir)
+
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	running.Go(func() { announceStart(ctx, a) })
+	running.Go(func() { o.handleSignals(ctx, a, signals, stop) })
+	return a.Run(ctx)
+}
+
+// announceStart tells systemd when the start is complete.
+func announceStart(ctx context.Context, a *agent.Agent) {
+	select {
+	case <-ctx.Done():
+		return
+	case <-a.Ready():
+	case <-time.After(readyGrace):
+	}
+	_, _ = daemon.SdNotify(false, daemon.SdNotifyReady) // systemd reports a start that it never hears of
+}
+
+func (o *options) handleSignals(ctx context.Context, a *agent.Agent, signals <-chan os.Signal, stop context.CancelCauseFunc) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case s := <-signals:
+			if s != syscall.SIGHUP {
+				stop(link.ErrRestart)
+			} else if err := a.Reload(ctx); err != nil {
+				o.Logger.Error("could not reload the services; correct the file, and reload again", "error", err)
+			} else {
+				o.Logger.Info("reloaded the services")
+			}
+		}
+	}
+}

@@ -1,0 +1,11 @@
+//go:build unix
+
+package agent
+
+import (
+	"os"
+	"syscall"
+)
+
+// restartSignals end the agent without a leave.
+var restartSignals = []os.Signal{syscall.SIGUSR2}
