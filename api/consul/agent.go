@@ -61,6 +61,7 @@ func NewAgent(c Config, own AgentConfig) (*Agent, error) {
 	if c.Access == nil || own.Name == "" || own.Local == nil || own.Link == nil {
 		return nil, errors.New("consul: an agent needs Access, Name, Local and Link")
 	}
+	c.Node, c.ShortIndexes = nil, true
 	s, err := newServer(c)
 	if err != nil {
 		return nil, err
@@ -181,5 +182,3 @@ func (c linkedCluster) Status() api.Status {
 	}
 	return status
 }
-
-func (m *mirror) applyCatalog(wire.Catalog, bool) {}

@@ -4,79 +4,131 @@ import (
 	"context"
 	"net"
 	"strconv"
+	"sync"
+	"time"
 
 	"github.com/rollcall/rollcall/api"
-	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 )
 
-// apiVersion is the version of Consul that the agent reports. Clients choose features by it.
-const apiVersion = "1.16.0"
+// The version of Consul that the agent reports. Clients choose features by it.
+const (
+	apiVersion  = "1.16.0"
+	apiRevision = "rollcall"
+)
+
+const raftKeptFor = time.Second
 
 // memberStatus has Consul's number for each state of gossip.
 var memberStatus = map[string]int{"alive": 1, "suspect": 1, "left": 3, "dead": 4}
 
-func showAgent(_ *request, v *view) (result, error) {
-	n := v.shared
-	return result{value: map[string]any{
-		"Config": map[string]any{
-			"Datacenter": n.Datacenter, "PrimaryDatacenter": n.Datacenter, "NodeName": n.Node, "NodeID": n.ID,
-			"Server": true, "Version": apiVersion,
-		},
-		"Member": member{Name: n.Node, Addr: n.Address, Tags: map[string]string{"dc": n.Datacenter}, Status: memberStatus["alive"]},
-		"Meta":   n.Meta,
-	}}, nil
+// raftView has Raft addresses.
+type raftView struct {
+	leader string
+	peers  []string
 }
 
-// serveCluster answers with what show makes of the cluster.
-func (s *Server) serveCluster(r *request, permission string, show func(wire.Cluster) any) error {
-	if err := s.authorize(r, permission, anyID); err != nil {
-		return err
+// raftCache keeps the answers under /v1/status. They need no token, so anybody could otherwise keep
+// the leader busy.
+type raftCache struct {
+	mu     sync.Mutex // protects all below; held while the cluster is asked
+	until  time.Time
+	leader string // of the api.Status for which it was asked
+	view   raftView
+	err    error
+}
+
+// viewRaft returns the Raft addresses as they were at most raftKeptFor ago.
+func (s *Server) viewRaft(ctx context.Context) (raftView, error) {
+	c := &s.raft
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if leader := s.cluster.Status().Leader; leader != c.leader || !time.Now().Before(c.until) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeWithin) // others wait for it, too
+		defer cancel()
+		c.view, c.err = s.askRaft(ctx)
+		c.leader, c.until = leader, time.Now().Add(raftKeptFor)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), writeWithin)
-	defer cancel()
-	cluster, err := s.node.Cluster(ctx)
-	if err != nil {
-		return err
+	return c.view, c.err
+}
+
+func (s *Server) askRaft(ctx context.Context) (v raftView, err error) {
+	c, err := s.node.Cluster(ctx)
+	for _, n := range c.Nodes {
+		if n.ID == c.Leader {
+			v.leader = n.RaftAddr
+		}
+		if n.Role == "leader" || n.Role == "voter" {
+			v.peers = append(v.peers, n.RaftAddr)
+		}
 	}
-	index, _ := s.mirror.watchTopic(topicNothing)
-	r.setReadHeaders(index, s.cluster.Status(), "stale")
-	return r.writeJSON(show(cluster))
+	return v, err
 }
 
 // getLeader names no leader until this node can answer queries, since clients wait for one
 // before they begin.
 func (s *Server) getLeader(r *request) error {
-	return s.serveCluster(r, api.PermissionFind, func(c wire.Cluster) any {
-		for _, n := range c.Nodes {
-			if n.ID == c.Leader && s.cluster.Status().CheckDiscovery(true) == nil {
-				return n.RaftAddr
-			}
-		}
-		return ""
-	})
+	v, err := s.viewRaft(r.Context())
+	if err != nil {
+		return err
+	}
+	if s.cluster.Status().CheckDiscovery(true) != nil {
+		v.leader = ""
+	}
+	return r.writeJSON(v.leader)
 }
 
 func (s *Server) getPeers(r *request) error {
-	return s.serveCluster(r, api.PermissionFind, func(c wire.Cluster) any {
-		peers := []string{}
-		for _, n := range c.Nodes {
-			if n.Role == "leader" || n.Role == "voter" {
-				peers = append(peers, n.RaftAddr)
-			}
-		}
-		return peers
-	})
+	v, err := s.viewRaft(r.Context())
+	if err != nil {
+		return err
+	}
+	return r.writeJSON(listOrEmpty(v.peers))
 }
 
+// getDatacenters needs no token either, as in Consul.
+func (s *Server) getDatacenters(r *request) error { return r.writeJSON([]string{s.cfg.Datacenter}) }
+
+func memberOf(n catalog.Node, isServer bool) member {
+	tags := map[string]string{"dc": n.Datacenter, "id": n.ID, "role": "node", "segment": "", "build": apiVersion + ":" + apiRevision}
+	if isServer {
+		tags["role"] = "consul"
+	}
+	return member{Name: n.Node, Addr: n.Address, Tags: tags, Status: memberStatus["alive"]}
+}
+
+// getMembers lists the agents, and on a server also the servers.
 func (s *Server) getMembers(r *request) error {
-	return s.serveCluster(r, api.PermissionReadCluster, func(c wire.Cluster) any {
-		members := []member{}
-		for _, n := range c.Nodes {
-			host, portText, _ := net.SplitHostPort(n.GossipAddr) // a node without gossip has neither
-			port, _ := strconv.ParseUint(portText, 10, 16)
-			tags := map[string]string{"dc": s.cfg.Datacenter, "role": "consul"}
-			members = append(members, member{Name: n.ID, Addr: host, Port: uint16(port), Tags: tags, Status: memberStatus[n.Gossip]})
+	if err := s.authorize(r, api.PermissionReadCluster, anyID); err != nil {
+		return err
+	}
+	members, err := s.listFirstMembers(r.Context())
+	if err != nil {
+		return err
+	}
+	v := s.mirror.viewTopic(topicNodes, nil)
+	for _, host := range v.hosts {
+		if n := host.node; n != nil && n.byAgent && n.shown.Node != s.self && !r.params.Has("wan") {
+			members = append(members, memberOf(n.shown, false))
 		}
-		return members
-	})
+	}
+	r.setReadHeaders(v.index, s.cluster.Status(), "stale", false)
+	return r.writeJSON(listOrEmpty(members))
+}
+
+// listFirstMembers returns the servers, or on an agent that agent.
+func (s *Server) listFirstMembers(ctx context.Context) (members []member, err error) {
+	if s.agent != nil {
+		return []member{memberOf(s.viewOwn().ownNode(), false)}, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, writeWithin)
+	defer cancel()
+	c, err := s.node.Cluster(ctx)
+	for _, n := range c.Nodes {
+		host, portText, _ := net.SplitHostPort(n.GossipAddr) // a node without gossip has neither
+		port, _ := strconv.ParseUint(portText, 10, 16)
+		tags := map[string]string{"dc": s.cfg.Datacenter, "role": "consul"}
+		members = append(members, member{Name: n.ID, Addr: host, Port: uint16(port), Tags: tags, Status: memberStatus[n.Gossip]})
+	}
+	return members, err
 }

@@ -6,7 +6,9 @@
 //	update.go                commits a record together with its leases
 //	upkeep.go                updates records when time has passed or a lease has changed
 //	mirror.go                follows the registry's events, and has the indexes
-//	query.go, filter.go      blocking queries, shared answers and filters
+//	instances.go, view.go    what the mirror derives from records and leases
+//	query.go, answers.go     blocking queries and shared answers
+//	filter.go, selection.go  filters, and what each has matched
 //	reads.go, shapes.go      what the answers contain
 //
 // All state is in leases of the registry, so every node can take every request. The package
@@ -69,6 +71,8 @@ type Config struct {
 	// NodeName names the shared node: the catalog node of all leases and of everything that
 	// is registered under /v1/agent. DefaultNodeName.
 	NodeName string
+	// ShortIndexes keeps indexes below 10^14; see registry.ShortIndex. An agent always does.
+	ShortIndexes bool
 
 	MinTTL, MaxTTL time.Duration // of checks; wire.MinTTL, wire.MaxTTL
 	MaxWaiters     int           // blocking queries at once, each with a connection; api.DefaultWatches
@@ -97,6 +101,7 @@ type Server struct {
 	agent   *AgentConfig  // nil unless this is an agent
 	mirror  *mirror
 	answers *answers
+	raft    raftCache
 	mux     *http.ServeMux
 	waiters chan struct{} // has an element for each query that blocks
 	writers chan struct{} // has an element for each write under way
@@ -127,10 +132,11 @@ func newServer(c Config) (*Server, error) {
 	c.MinTTL, c.MaxTTL = cmp.Or(c.MinTTL, wire.MinTTL), cmp.Or(c.MaxTTL, wire.MaxTTL)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{
-		cfg: c, answers: newAnswers(), stopped: make(chan struct{}),
+		cfg: c, stopped: make(chan struct{}),
 		waiters: make(chan struct{}, cmp.Or(c.MaxWaiters, api.DefaultWatches)), writers: make(chan struct{}, maxWriters),
 	}
 	s.mirror = newMirror(&s.cfg)
+	s.answers = newAnswers(s.mirror.onAgent())
 	return s, nil
 }
 

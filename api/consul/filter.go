@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"net/http"
 	"reflect"
+	"regexp"
 	"regexp/syntax"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/hashicorp/go-bexpr"
 	"github.com/hashicorp/go-bexpr/grammar"
 	"github.com/rollcall/rollcall/internal/catalog"
 )
@@ -24,101 +24,284 @@ const (
 	filterWithin   = 2 * time.Second
 )
 
-// filter is a parsed ?filter.
+var errSlowFilter = refuse(http.StatusInternalServerError, "the filter took more than %v: simplify it, or select by service and tag", filterWithin)
+
+// filter is a compiled ?filter. Only its grammar is that of go-bexpr, whose evaluator no longer
+// looks into lists as the one in Consul does: a term such as Checks.Status == critical is true if
+// it is for any check, whatever the other terms find.
 type filter struct {
-	evaluator  *bexpr.Evaluator
+	test       condition
 	row        reflect.Type
+	length     int // of its text
 	regexpSize int
-	perCheck   bool // it has a selector such as Checks.Status, which go-bexpr does not look up in a list
 }
 
-// entryWithCheck is what a filter with perCheck sees of a serviceEntry, once for each check.
-type entryWithCheck struct {
-	Node    catalog.Node
-	Service catalog.Service
-	Checks  healthCheck
-}
+// A condition gets the row, or inside any and all the key and the value of an element.
+type condition func(key, value reflect.Value) bool
+
+type predicate func(reflect.Value) bool
+
+// matches evaluates the filter for a pointer to a row.
+func (f *filter) matches(row any) bool { return f.test(reflect.Value{}, reflect.ValueOf(row).Elem()) }
+
+// size estimates the bytes that a filter takes.
+func (f *filter) size() int { return 32*f.length + 128*f.regexpSize }
+
+func (r *request) isFiltered() bool { return r.params.Get("filter") != "" }
 
 // filterRows returns the rows that match the request's filter. It reuses rows, and never
 // returns nil without an error.
 func filterRows[T any](r *request, rows []T) ([]T, error) {
-	text := r.params.Get("filter")
-	if text == "" {
+	if !r.isFiltered() {
 		return listOrEmpty(rows), nil
 	}
-	f, err := parseFilter(text, reflect.TypeFor[T]())
+	f, err := r.parseFilter(reflect.TypeFor[T]())
 	if err != nil {
-		return nil, badRequest("Failed to create boolean expression evaluator: %v", err)
+		return nil, err
 	}
 	kept, began := rows[:0], time.Now()
-	for _, row := range rows {
-		switch matches, err := f.matchRow(row); {
-		case err != nil:
-			return nil, badRequest("Failed to evaluate the filter: %v", err)
-		case time.Since(began) > filterWithin:
-			return nil, refuse(http.StatusInternalServerError, "the filter took more than %v: simplify it, or select by service and tag", filterWithin)
-		case matches:
-			kept = append(kept, row)
+	for i := range rows {
+		if f.matches(&rows[i]) {
+			kept = append(kept, rows[i])
+		}
+		if time.Since(began) > filterWithin {
+			return nil, errSlowFilter
 		}
 	}
 	return listOrEmpty(kept), nil
 }
 
-func parseFilter(text string, row reflect.Type) (*filter, error) {
+// parseFilter refuses unknown fields, operators that do not fit, and expressions that could take
+// long for a single row.
+func (r *request) parseFilter(row reflect.Type) (*filter, error) {
+	const failed = "Failed to create boolean expression evaluator: "
+	text := r.params.Get("filter")
 	if len(text) > maxFilterBytes {
-		return nil, fmt.Errorf("want at most %d bytes", maxFilterBytes)
+		return nil, badRequest(failed+"want at most %d bytes", maxFilterBytes)
 	}
+	f := &filter{row: row, length: len(text)}
 	tree, err := grammar.Parse("", []byte(text), grammar.MaxExpressions(maxParserSteps))
+	if err == nil {
+		f.test, err = f.compile(tree, nil)
+	}
 	if err != nil {
-		return nil, err
+		return nil, badRequest(failed+"%v", err)
 	}
-	f := &filter{row: row}
-	if err := f.checkExpression(tree, false); err != nil {
-		return nil, err
-	}
-	f.evaluator, err = bexpr.CreateEvaluator(text)
-	return f, err
+	return f, nil
 }
 
-// checkExpression refuses unknown fields, and expressions that could take long for a single row.
-func (f *filter) checkExpression(tree any, inLoop bool) error {
+// loop has the variables of any or all.
+type loop struct {
+	key, value         string // names; "" if there is none
+	keyType, valueType reflect.Type
+}
+
+func (f *filter) compile(tree any, in *loop) (condition, error) {
 	switch e := tree.(type) {
 	case *grammar.UnaryExpression:
-		return f.checkExpression(e.Operand, inLoop)
+		operand, err := f.compile(e.Operand, in)
+		return func(key, value reflect.Value) bool { return !operand(key, value) }, err
 	case *grammar.BinaryExpression:
-		return errors.Join(f.checkExpression(e.Left, inLoop), f.checkExpression(e.Right, inLoop))
+		left, leftErr := f.compile(e.Left, in)
+		right, err := f.compile(e.Right, in)
+		if err = errors.Join(leftErr, err); e.Operator == grammar.BinaryOpAnd {
+			return func(key, value reflect.Value) bool { return left(key, value) && right(key, value) }, err
+		}
+		return func(key, value reflect.Value) bool { return left(key, value) || right(key, value) }, err
 	case *grammar.CollectionExpression:
-		if inLoop {
-			return errors.New("any and all cannot be nested")
+		if in != nil {
+			return nil, errors.New("any and all cannot be nested")
 		}
-		return errors.Join(f.checkSelector(e.Selector), f.checkExpression(e.Inner, true))
+		return f.compileTerm(e.Selector, nil, e.Op == grammar.CollectionOpAll, func(t reflect.Type) (predicate, error) { return f.compileLoop(e, t) })
 	case *grammar.MatchExpression:
-		if e.Operator == grammar.MatchMatches || e.Operator == grammar.MatchNotMatches {
-			if err := f.checkRegexp(e.Value.Raw); err != nil {
-				return err
-			}
-		}
-		if !inLoop {
-			return f.checkSelector(e.Selector)
-		}
-		if path := e.Selector.Path; len(path) > 0 {
-			if _, isField := f.row.FieldByName(path[0]); isField {
-				return fmt.Errorf("move %q out of any or all, which may use only their variables", e.Selector)
-			}
-		}
+		return f.compileTerm(e.Selector, in, e.Operator.NotPresentDisposition(), func(t reflect.Type) (predicate, error) { return f.compileMatch(e, t) })
 	}
-	return nil
+	return nil, fmt.Errorf("unknown expression %T", tree)
 }
 
-func (f *filter) checkRegexp(text string) error {
+// compileTerm returns a condition that applies what last compiles to the value of a selector. It is
+// missing if a map lacks the key, or a list the element.
+func (f *filter) compileTerm(s grammar.Selector, in *loop, missing bool, last func(reflect.Type) (predicate, error)) (condition, error) {
+	t, path, onKey := f.row, s.Path, false
+	switch {
+	case in == nil:
+	case len(path) == 0 || path[0] == "" || path[0] != in.key && path[0] != in.value:
+		return nil, fmt.Errorf("move %q out of any or all, which may use only their variables", s)
+	case path[0] == in.key:
+		t, path, onKey = in.keyType, path[1:], true
+	default:
+		t, path = in.valueType, path[1:]
+	}
+	test, err := compilePath(t, path, missing, last)
+	if err != nil {
+		return nil, fmt.Errorf("selector %q %w", s, err)
+	}
+	if onKey {
+		return func(key, _ reflect.Value) bool { return test(key) }, nil
+	}
+	return func(_, value reflect.Value) bool { return test(value) }, nil
+}
+
+type (
+	meshConnect struct{ Native bool }
+	meshProxy   struct {
+		DestinationServiceName, DestinationServiceID, LocalServiceAddress, Mode string
+		LocalServicePort                                                        int
+	}
+)
+
+// absentFields has fields of Consul's mesh and peering, which are zero in every row.
+var absentFields = map[reflect.Type]map[string]any{
+	reflect.TypeFor[catalog.Service](): {"Connect": meshConnect{}, "Proxy": meshProxy{}, "PeerName": ""},
+	reflect.TypeFor[catalogService]():  {"ServiceConnect": meshConnect{}, "ServiceProxy": meshProxy{}, "PeerName": ""},
+	reflect.TypeFor[catalog.Node]():    {"PeerName": ""},
+	reflect.TypeFor[healthCheck]():     {"PeerName": ""},
+}
+
+func compilePath(t reflect.Type, path []string, missing bool, last func(reflect.Type) (predicate, error)) (predicate, error) {
+	if len(path) == 0 {
+		return last(t)
+	}
+	position, notNumber := strconv.Atoi(path[0])
+	var step func(reflect.Value) reflect.Value // gives the zero Value for what is missing
+	switch kind := t.Kind(); {
+	case kind == reflect.Map:
+		key := reflect.ValueOf(path[0])
+		t, step = t.Elem(), func(v reflect.Value) reflect.Value { return v.MapIndex(key) }
+	case kind == reflect.Slice && notNumber != nil:
+		test, err := compilePath(t.Elem(), path, missing, last)
+		return anyElement(test), err
+	case kind == reflect.Slice:
+		t, step = t.Elem(), func(v reflect.Value) (element reflect.Value) {
+			if position >= 0 && position < v.Len() {
+				element = v.Index(position)
+			}
+			return element
+		}
+	case absentFields[t][path[0]] != nil:
+		zero := reflect.ValueOf(absentFields[t][path[0]])
+		t, step = zero.Type(), func(reflect.Value) reflect.Value { return zero }
+	case kind == reflect.Struct:
+		if field, ok := t.FieldByName(path[0]); ok && field.IsExported() && !field.Anonymous && len(field.Index) == 1 {
+			t, step = field.Type, func(v reflect.Value) reflect.Value { return v.Field(field.Index[0]) }
+		}
+	}
+	if step == nil {
+		return nil, errors.New("is not valid")
+	}
+	test, err := compilePath(t, path[1:], missing, last)
+	return func(v reflect.Value) bool {
+		if v = step(v); v.IsValid() {
+			return test(v)
+		}
+		return missing
+	}, err
+}
+
+func anyElement(test predicate) predicate {
+	return func(list reflect.Value) bool {
+		for i := range list.Len() {
+			if test(list.Index(i)) {
+				return true
+			}
+		}
+		return false
+	}
+}
+
+func (f *filter) compileLoop(e *grammar.CollectionExpression, t reflect.Type) (predicate, error) {
+	names := e.NameBinding
+	in := &loop{key: names.Index, value: names.Value}
+	switch t.Kind() { // a single name stands for the key of a map, but for the value of a list
+	case reflect.Map:
+		in.key, in.keyType = in.key+names.Default, t.Key()
+	case reflect.Slice:
+		in.value, in.keyType = in.value+names.Default, reflect.TypeFor[int]()
+	default:
+		return nil, errors.New("is not a list or a map")
+	}
+	in.valueType = t.Elem()
+	test, err := f.compile(e.Inner, in)
+	all := e.Op == grammar.CollectionOpAll
+	return func(v reflect.Value) bool {
+		for key, value := range v.Seq2() {
+			if test(key, value) != all {
+				return !all
+			}
+		}
+		return all
+	}, err
+}
+
+// negated has the operators that deny another.
+var negated = map[grammar.MatchOperator]grammar.MatchOperator{
+	grammar.MatchNotEqual: grammar.MatchEqual, grammar.MatchNotIn: grammar.MatchIn, grammar.MatchNotContains: grammar.MatchIn,
+	grammar.MatchIsNotEmpty: grammar.MatchIsEmpty, grammar.MatchNotMatches: grammar.MatchMatches, grammar.MatchIsNotNil: grammar.MatchIsNil,
+}
+
+func (f *filter) compileMatch(e *grammar.MatchExpression, t reflect.Type) (predicate, error) {
+	if positive, ok := negated[e.Operator]; ok {
+		test, err := f.compileMatch(&grammar.MatchExpression{Operator: positive, Value: e.Value}, t)
+		return func(v reflect.Value) bool { return !test(v) }, err
+	}
+	op, kind := e.Operator, t.Kind()
+	contains, isCollection := op == grammar.MatchIn || op == grammar.MatchContains, kind == reflect.Map || kind == reflect.Slice
+	switch {
+	case op == grammar.MatchEqual:
+		return compileEqual(e.Value.Raw, t)
+	case contains && kind == reflect.String:
+		return func(v reflect.Value) bool { return strings.Contains(v.String(), e.Value.Raw) }, nil
+	case contains && kind == reflect.Map:
+		key := reflect.ValueOf(e.Value.Raw)
+		return func(v reflect.Value) bool { return v.MapIndex(key).IsValid() }, nil
+	case contains && kind == reflect.Slice:
+		test, err := compileEqual(e.Value.Raw, t.Elem())
+		return anyElement(test), err
+	case op == grammar.MatchIsEmpty && (isCollection || kind == reflect.String):
+		return func(v reflect.Value) bool { return v.Len() == 0 }, nil
+	case op == grammar.MatchIsNil && (isCollection || kind == reflect.Struct):
+		return func(v reflect.Value) bool { return isCollection && v.IsNil() }, nil
+	case op == grammar.MatchMatches && kind == reflect.String:
+		re, err := f.compileRegexp(e.Value.Raw)
+		return func(v reflect.Value) bool { return re.MatchString(v.String()) }, err
+	}
+	return nil, errOperator
+}
+
+var errOperator = errors.New("does not fit its operator")
+
+func compileEqual(text string, t reflect.Type) (test predicate, err error) {
+	switch zero := reflect.Zero(t); {
+	case t.Kind() == reflect.String:
+		return func(v reflect.Value) bool { return v.String() == text }, nil
+	case t.Kind() == reflect.Bool:
+		var want bool
+		want, err = strconv.ParseBool(text)
+		test = func(v reflect.Value) bool { return v.Bool() == want }
+	case zero.CanInt(), zero.CanUint():
+		var want int64
+		want, err = strconv.ParseInt(text, 0, 64)
+		test = func(v reflect.Value) bool {
+			return v.CanInt() && v.Int() == want || v.CanUint() && int64(v.Uint()) == want
+		}
+	default:
+		return nil, errOperator
+	}
+	if err != nil {
+		return nil, fmt.Errorf("cannot be %q", text)
+	}
+	return test, nil
+}
+
+func (f *filter) compileRegexp(text string) (*regexp.Regexp, error) {
 	parsed, err := syntax.Parse(text, syntax.Perl)
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("has a bad pattern: %w", err)
 	}
 	if f.regexpSize += regexpSize(parsed); f.regexpSize > maxRegexpSize {
-		return errors.New("the regular expressions are too large")
+		return nil, errors.New("makes the regular expressions too large")
 	}
-	return nil
+	return regexp.Compile(text)
 }
 
 // regexpSize estimates the instructions of a regular expression without compiling it.
@@ -131,55 +314,6 @@ func regexpSize(re *syntax.Regexp) int {
 		size += regexpSize(sub) * max(1, re.Min, re.Max)
 	}
 	return size
-}
-
-// checkSelector refuses a selector that no row can have, also when there are no rows.
-func (f *filter) checkSelector(s grammar.Selector) error {
-	t := f.row
-	for _, name := range s.Path {
-		if _, err := strconv.Atoi(name); t.Kind() == reflect.Map || t.Kind() == reflect.Slice && err == nil {
-			t = t.Elem()
-			continue
-		}
-		if t == reflect.TypeFor[[]healthCheck]() {
-			f.perCheck, t = true, t.Elem()
-		}
-		if t.Kind() == reflect.Struct {
-			if field, ok := t.FieldByName(name); ok && field.IsExported() && !field.Anonymous && len(field.Index) == 1 {
-				t = field.Type
-				continue
-			}
-		}
-		return fmt.Errorf("selector %q is not valid", s)
-	}
-	return nil
-}
-
-// matchRow evaluates the filter. With perCheck an entry matches if it does with one of its checks.
-func (f *filter) matchRow(row any) (matches bool, err error) {
-	entry, ok := row.(serviceEntry)
-	if !ok || !f.perCheck {
-		return f.evaluate(row)
-	}
-	for _, c := range entry.Checks {
-		if matches, err = f.evaluate(entryWithCheck{entry.Node, entry.Service, c}); matches || err != nil {
-			break
-		}
-	}
-	return matches, err
-}
-
-func (f *filter) evaluate(row any) (matches bool, err error) {
-	defer func() { // go-bexpr uses reflection with the operators that the client chose
-		if p := recover(); p != nil {
-			err = fmt.Errorf("an operator does not fit its field: %v", p)
-		}
-	}()
-	matches, err = f.evaluator.Evaluate(row)
-	if err != nil && strings.Contains(err.Error(), "error finding value") { // this row lacks a key or an element
-		return false, nil
-	}
-	return matches, err
 }
 
 func (r *request) nodeMeta() []string {
@@ -197,23 +331,12 @@ func (r *request) matchesNode(n catalog.Node) bool {
 	return true
 }
 
-// matchesTags tells whether a service has every ?tag.
-func (r *request) matchesTags(s *catalog.Service) bool {
+// matchesService tells whether an instance is a service with every ?tag and ?node-meta.
+func (r *request) matchesService(v *view, in *instance) bool {
 	for _, want := range r.params["tag"] {
-		if want != "" && !slices.ContainsFunc(s.Tags, func(tag string) bool { return strings.EqualFold(tag, want) }) {
+		if want != "" && !slices.ContainsFunc(in.service.Tags, func(tag string) bool { return strings.EqualFold(tag, want) }) {
 			return false
 		}
 	}
-	return true
-}
-
-// selectInstances shows the instances that match ?tag, ?node-meta and ?filter.
-func selectInstances[T any](r *request, v *view, show func(*instance) T) ([]T, error) {
-	var rows []T
-	for _, in := range v.instances {
-		if r.matchesTags(&in.service) && r.matchesNode(v.nodeOf(in)) {
-			rows = append(rows, show(in))
-		}
-	}
-	return filterRows(r, rows)
+	return !in.isHost() && r.matchesNode(v.nodeOf(in))
 }

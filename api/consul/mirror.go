@@ -4,7 +4,6 @@ import (
 	"context"
 	"hash/maphash"
 	"maps"
-	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -21,8 +20,8 @@ const (
 	followPause = 20 * time.Millisecond // lets changes gather before blocked queries are woken
 )
 
-// topic is a part of the catalog with an index of its own: the name of a service after
-// servicePrefix, or one of the constants.
+// topic is a part of the catalog with an index of its own: the name of a service in lower case
+// after catalog.ServicePrefix, or one of the constants.
 type topic string
 
 const (
@@ -33,7 +32,7 @@ const (
 	topicNothing  topic = "nothing"
 )
 
-func serviceTopic(name string) topic { return topic(catalog.ServicePrefix + name) }
+func serviceTopic(name string) topic { return topic(catalog.ServicePrefix + strings.ToLower(name)) }
 
 // storedRecord is a record in the mirror. It never changes.
 type storedRecord struct {
@@ -42,18 +41,12 @@ type storedRecord struct {
 	size int
 }
 
-// group has the instances of one service.
-type group struct {
-	instances map[string]*instance // by the id of the lease
-	tags      map[string]int       // how often each occurs
-}
-
-// mirror is the catalog as the events of the local replica describe it. Queries read it
-// instead of the replica, whose lock heartbeats need.
+// mirror is the catalog as the events of the local replica describe it, or on an agent those that
+// the cluster sends. Queries read it instead of the replica, whose lock heartbeats need.
 //
-// An index is a revision of the registry: not less than that of the last change of its topic,
-// and not more than the mirror has applied. So on every node, a change that a client has not
-// seen has a greater index than the one that the client was given.
+// An index stands for a revision of the registry: not less than that of the last change of its
+// topic, and not more than the mirror has applied. So on every node, a change that a client has
+// not seen has a greater index than the one that the client was given.
 type mirror struct {
 	cfg    *Config
 	seed   maphash.Seed
@@ -62,24 +55,59 @@ type mirror struct {
 	mu       sync.Mutex // protects all below; taken before the lock of the replica
 	version  registry.Version
 	revision uint64 // up to which events are applied
+	origin   uint64 // of short indexes
+	index    uint64 // of the change that is being applied, or else of revision
 	floor    uint64 // the least index: nothing is known about earlier changes
+	era      uint64 // grows when nothing that was derived from the mirror may be used any more
 	vanished uint64 // when a service last lost its last instance; the index of unknown services
 	changed  map[topic]uint64
 	wakes    [1024]notify.Signal // by the hash of a topic; broadcast when it changes
 
 	records   map[string]*storedRecord   // by key
 	bytes     int                        // of all records
-	leases    map[string]*registry.Lease // those with the marker, by id
-	instances map[string]*instance       // by the id of the lease
-	services  map[string]*group
+	leases    map[string]*registry.Lease // those with the marker and those of agents, by id
 	onNode    map[string]map[string]bool // keys of the services of each node but the shared one
 	deadlines map[string]uint64          // deregisterAt by key, where it is not 0
 	unsettled map[string]bool            // keys at which the upkeep has to look
+
+	sharedName string
+	shared     catalog.Node
+	onShared   int                            // instances and checks of the shared node
+	instances  map[string]*instance           // by the id of the lease
+	hosts      map[string]*instance           // nodes and checks without a service, by key
+	services   map[topic]map[string]*instance // by the id of the lease
+	names      map[string]*tally              // by the name of a service as it was registered
+	journal    journal                        // has instances and hosts
 }
 
 func newMirror(cfg *Config) *mirror {
-	return &mirror{cfg: cfg, seed: maphash.MakeSeed(), marked: make(chan struct{}, 1), unsettled: make(map[string]bool)}
+	m := &mirror{cfg: cfg, seed: maphash.MakeSeed(), marked: make(chan struct{}, 1), unsettled: make(map[string]bool), sharedName: cfg.NodeName}
+	m.reset()
+	return m
 }
+
+// onAgent tells whether applyCatalog feeds the mirror.
+func (m *mirror) onAgent() bool { return m.cfg.Node == nil }
+
+// indexAt returns the index of a revision.
+func (m *mirror) indexAt(revision uint64) uint64 {
+	if m.cfg.ShortIndexes {
+		return registry.ShortIndex(revision, m.origin)
+	}
+	return revision
+}
+
+func (m *mirror) indexesAt(l *registry.Lease) catalog.Indexes {
+	return catalog.Indexes{CreateIndex: m.indexAt(l.Epoch), ModifyIndex: m.indexAt(l.Revision)}
+}
+
+// indexesOf is indexesAt for callers without the lock.
+func (m *mirror) indexesOf(l *registry.Lease) (at catalog.Indexes) {
+	m.read(func() { at = m.indexesAt(l) })
+	return at
+}
+
+func (m *mirror) advanceTo(revision uint64) { m.revision, m.index = revision, m.indexAt(revision) }
 
 // followRegistry applies events as they come, until ctx ends.
 func (m *mirror) followRegistry(ctx context.Context) {
@@ -97,7 +125,7 @@ func (m *mirror) followRegistry(ctx context.Context) {
 func (m *mirror) read(f func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for more := true; more; {
+	for more := !m.onAgent(); more; {
 		more = m.applyEvents()
 	}
 	f()
@@ -111,17 +139,17 @@ func (m *mirror) applyEvents() (more bool) {
 		revision uint64
 	)
 	m.cfg.Node.View(func(r *registry.Replica, _ time.Duration) {
-		if r.Version().Reaches(m.version) { // else a snapshot or a backup has replaced the replica
+		if r.Version().Reaches(m.version) && r.IndexOrigin() == m.origin { // else a snapshot or a backup has replaced the replica
 			events, kept = r.EventsAfter(m.revision, pageSize)
 		}
-		m.version, revision = r.Version(), r.Revision()
+		m.version, m.origin, revision = r.Version(), r.IndexOrigin(), r.Revision()
 	})
 	if !kept {
 		m.reload(revision)
 		return true
 	}
 	for _, e := range events {
-		m.revision = e.Revision
+		m.advanceTo(e.Revision)
 		switch {
 		case e.NS == m.cfg.Namespace:
 			m.putLease(e.ID, e.Lease)
@@ -135,26 +163,33 @@ func (m *mirror) applyEvents() (more bool) {
 	if len(events) == pageSize {
 		return true
 	}
-	m.revision = revision
+	m.advanceTo(revision)
 	return false
 }
 
 // reload reads all leases. Later pages may be newer than revision; the events after it
 // bring them all to the same state.
 func (m *mirror) reload(revision uint64) {
-	m.changed, m.records, m.leases = map[topic]uint64{}, map[string]*storedRecord{}, map[string]*registry.Lease{}
-	m.instances, m.services = map[string]*instance{}, map[string]*group{}
-	m.onNode, m.deadlines = map[string]map[string]bool{}, map[string]uint64{}
-	m.revision, m.bytes, m.vanished = revision, 0, 0
+	m.advanceTo(revision)
+	m.reset()
 	m.loadNamespace(m.cfg.recordNS(), m.putRecord)
 	m.loadNamespace(m.cfg.Namespace, m.putLease)
-	m.wakeAll()
+}
+
+// reset empties the mirror, and wakes all queries.
+func (m *mirror) reset() {
+	m.changed, m.records, m.leases = map[topic]uint64{}, map[string]*storedRecord{}, map[string]*registry.Lease{}
+	m.onNode, m.deadlines = map[string]map[string]bool{}, map[string]uint64{}
+	m.instances, m.hosts = map[string]*instance{}, map[string]*instance{}
+	m.services, m.names, m.journal = map[topic]map[string]*instance{}, map[string]*tally{}, journal{}
+	m.bytes, m.vanished, m.onShared, m.floor = 0, 0, 0, 0
+	m.putRecord(catalog.NodeKey(""), nil)
 }
 
 func (m *mirror) loadNamespace(ns string, put func(id string, l *registry.Lease)) {
 	for page := (registry.Page{More: true}); page.More; {
 		m.cfg.Node.View(func(r *registry.Replica, _ time.Duration) {
-			page, m.floor = r.List(registry.Query{NS: ns, After: page.Next, Limit: pageSize}), r.Revision()
+			page, m.floor = r.List(registry.Query{NS: ns, After: page.Next, Limit: pageSize}), m.indexAt(r.Revision())
 		})
 		for _, l := range page.Leases {
 			if !strings.HasPrefix(l.ID, catalog.TimerPrefix) {
@@ -166,10 +201,14 @@ func (m *mirror) loadNamespace(ns string, put func(id string, l *registry.Lease)
 
 // putLease applies the state of an id in the served namespace. l is nil if its lease has ended.
 func (m *mirror) putLease(id string, l *registry.Lease) {
-	if catalog.IsMarked(l) {
+	name, ofAgent := strings.CutPrefix(id, catalog.MachineID(""))
+	if catalog.IsMarked(l) || ofAgent && l != nil && l.Spec.Service == catalog.AgentService {
 		m.leases[id] = l
 	} else {
 		delete(m.leases, id)
+	}
+	if ofAgent && name != "" {
+		m.refreshNode(name)
 	}
 	if m.records[catalog.ServicePrefix+id] != nil {
 		m.markLocked(catalog.ServicePrefix + id)
@@ -181,7 +220,7 @@ func (m *mirror) putLease(id string, l *registry.Lease) {
 func (m *mirror) putRecord(key string, l *registry.Lease) {
 	m.forgetRecord(key)
 	if r := catalog.DecodeRecord(l); r != nil {
-		m.rememberRecord(key, &storedRecord{r, catalog.Indexes{l.Epoch, l.Revision}, len(l.Spec.Address)})
+		m.rememberRecord(key, &storedRecord{r, m.indexesAt(l), len(l.Spec.Address)})
 	}
 	switch id := catalog.IDOfKey(key); strings.TrimSuffix(key, id) {
 	case catalog.ServicePrefix:
@@ -189,15 +228,14 @@ func (m *mirror) putRecord(key string, l *registry.Lease) {
 	case catalog.SessionPrefix:
 		m.touch(topicSessions)
 	case catalog.CheckPrefix:
-		m.touch(topicAll)
+		m.putHost(key, describeCheck(m.records[key]))
 	case catalog.NodePrefix:
-		m.touch(topicAll, topicNodes)
-		if id == "" { // nearly every answer shows the shared node
-			m.floor = max(m.floor, m.revision)
-			m.wakeAll()
+		if id == "" {
+			m.refreshShared()
+		} else {
+			m.refreshNode(id)
 		}
 		for service := range m.onNode[id] {
-			m.refreshService(service)
 			m.markLocked(service)
 		}
 	}
@@ -232,71 +270,10 @@ func (m *mirror) forgetRecord(key string) {
 	}
 }
 
-// refreshService describes the service of a record again, unless another holder has its id.
-func (m *mirror) refreshService(key string) {
-	id := catalog.IDOfKey(key)
-	if old := m.instances[id]; old == nil || !old.native || m.leases[id] != nil {
-		m.putInstance(id, m.describeInstance(id, m.leases[id]))
-	}
-}
-
-// putInstance replaces the instance of an id, or with nil removes it. An equal instance moves
-// no index.
-func (m *mirror) putInstance(id string, in *instance) {
-	old := m.instances[id]
-	if old != nil && in != nil {
-		in.Indexes = old.Indexes
-	}
-	if reflect.DeepEqual(old, in) {
-		return
-	}
-	delete(m.instances, id)
-	if in != nil { // before the old one goes, so that tags of both never vanish
-		in.ModifyIndex = max(m.revision, in.CreateIndex)
-		m.instances[id] = in
-		m.countInstance(in, 1).instances[id] = in
-	}
-	if old == nil {
-		return
-	}
-	g := m.countInstance(old, -1)
-	if g.instances[id] == old {
-		delete(g.instances, id)
-	}
-	if len(g.instances) == 0 {
-		delete(m.services, old.service.Service)
-		delete(m.changed, serviceTopic(old.service.Service))
-		m.vanished = m.revision
-		m.touch(topicNames)
-	}
-}
-
-// countInstance counts the tags of an instance that comes (1) or goes (-1), and returns its group.
-func (m *mirror) countInstance(in *instance, step int) *group {
-	name := in.service.Service
-	g := m.services[name]
-	if g == nil {
-		g = &group{instances: make(map[string]*instance), tags: make(map[string]int)}
-		m.services[name] = g
-		m.touch(topicNames)
-	}
-	before := len(g.tags)
-	for _, tag := range in.service.Tags {
-		if g.tags[tag] += step; g.tags[tag] == 0 {
-			delete(g.tags, tag)
-		}
-	}
-	if len(g.tags) != before {
-		m.touch(topicNames)
-	}
-	m.touch(topicAll, serviceTopic(name))
-	return g
-}
-
-// touch moves the indexes of topics to the current revision.
+// touch moves the indexes of topics to the current one.
 func (m *mirror) touch(topics ...topic) {
 	for _, t := range topics {
-		m.changed[t] = m.revision
+		m.changed[t] = m.index
 		m.wakeOf(t).Broadcast()
 	}
 }
@@ -319,10 +296,16 @@ func (m *mirror) wakeAll() {
 	}
 }
 
-// watchTopic returns the index of a topic, and a channel that is closed when it may have moved.
-func (m *mirror) watchTopic(t topic) (index uint64, moved <-chan struct{}) {
-	m.read(func() { index, moved = m.indexOf(t), m.wakeOf(t).Next() })
-	return index, moved
+// position is the state of a topic at one moment.
+type position struct {
+	era, index uint64
+	newest     uint64          // the index of the whole mirror
+	moved      <-chan struct{} // is closed when the index may have moved
+}
+
+func (m *mirror) watchTopic(t topic) (at position) {
+	m.read(func() { at = position{m.era, m.indexOf(t), m.index, m.wakeOf(t).Next()} })
+	return at
 }
 
 func (m *mirror) isFull() (full bool) {
@@ -332,8 +315,10 @@ func (m *mirror) isFull() (full bool) {
 
 // markLocked asks the upkeep to look at a record.
 func (m *mirror) markLocked(key string) {
-	m.unsettled[key] = true
-	notify.Wake(m.marked)
+	if !m.onAgent() {
+		m.unsettled[key] = true
+		notify.Wake(m.marked)
+	}
 }
 
 func (m *mirror) markRecord(key string) { m.read(func() { m.markLocked(key) }) }

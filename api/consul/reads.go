@@ -3,6 +3,7 @@ package consul
 import (
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/rollcall/rollcall/internal/catalog"
 )
@@ -11,11 +12,8 @@ func listResult[T any](rows []T, err error) (result, error) {
 	return result{value: listOrEmpty(rows), empty: len(rows) == 0}, err
 }
 
-func listDatacenters(_ *request, v *view) (result, error) {
-	return result{value: []string{v.cfg.Datacenter}}, nil
-}
-
-func listSegments(*request, *view) (result, error) { return result{value: []string{}}, nil }
+// listNothing answers for network segments and the service mesh.
+func listNothing(*request, *view) (result, error) { return result{value: []string{}}, nil }
 
 // showMissingKey answers for the key-value store, which is always empty. Fabio watches it,
 // and spins unless the answer blocks and has an index.
@@ -27,9 +25,21 @@ func listNodes(r *request, v *view) (result, error) {
 	return listResult(filterRows(r, slices.DeleteFunc(v.nodes(), func(n catalog.Node) bool { return !r.matchesNode(n) })))
 }
 
-// keepNode drops the instances of all other nodes from the view.
+// keepNode drops the instances and hosts of all other nodes from the view.
 func (v *view) keepNode(name string) {
-	v.instances = slices.DeleteFunc(v.instances, func(in *instance) bool { return v.nodeName(in.node) != name })
+	other := func(in *instance) bool { return !strings.EqualFold(v.nodeName(in), name) }
+	v.instances, v.hosts = slices.DeleteFunc(v.instances, other), slices.DeleteFunc(v.hosts, other)
+}
+
+// selectServices returns the services of a view that match ?tag, ?node-meta and ?filter.
+func selectServices(r *request, v *view) ([]catalog.Service, error) {
+	var services []catalog.Service
+	for _, in := range v.instances {
+		if r.matchesService(v, in) {
+			services = append(services, v.serviceOf(in))
+		}
+	}
+	return filterRows(r, services)
 }
 
 func servicesByID(services []catalog.Service) any {
@@ -41,34 +51,40 @@ func servicesByID(services []catalog.Service) any {
 }
 
 func showNodeWithServiceMap(r *request, v *view) (result, error) {
-	return showNodeWithServices(r, v, servicesByID)
+	return showNodeWithServices(r, v, nil, servicesByID)
 }
 
 func showNodeWithServiceList(r *request, v *view) (result, error) {
-	return showNodeWithServices(r, v, func(services []catalog.Service) any { return services })
+	unknown := map[string]any{"Node": nil, "Services": nil}
+	return showNodeWithServices(r, v, unknown, func(services []catalog.Service) any { return services })
 }
 
-func showNodeWithServices(r *request, v *view, arrange func([]catalog.Service) any) (result, error) {
+func showNodeWithServices(r *request, v *view, unknown any, arrange func([]catalog.Service) any) (result, error) {
 	for _, n := range v.nodes() {
-		if n.Node == r.name || n.ID == r.name {
+		if strings.EqualFold(n.Node, r.name) || strings.EqualFold(n.ID, r.name) {
 			v.keepNode(n.Node)
-			services, err := selectInstances(r, v, v.serviceOf)
+			services, err := selectServices(r, v)
 			return result{value: map[string]any{"Node": n, "Services": arrange(services)}, empty: len(services) == 0}, err
 		}
 	}
-	return result{empty: true}, nil // null
+	return result{value: unknown, empty: true}, nil
+}
+
+var catalogRows rowsOf[catalogService] = func(r *request, v *view, in *instance) []catalogService {
+	if !r.matchesService(v, in) {
+		return nil
+	}
+	return []catalogService{v.catalogServiceOf(in)}
 }
 
 func listServiceNames(r *request, v *view) (result, error) {
 	names := v.names
 	if names == nil { // the request selects instances
-		rows, err := selectInstances(r, v, v.catalogServiceOf)
-		if err != nil {
-			return result{}, err
-		}
 		names = make(map[string][]string)
-		for _, row := range rows {
-			names[row.ServiceName] = append(names[row.ServiceName], row.ServiceTags...)
+		for _, in := range v.instances {
+			if s := &in.service; r.matchesService(v, in) {
+				names[s.Service] = append(names[s.Service], s.Tags...)
+			}
 		}
 	}
 	for name, tags := range names {
@@ -79,91 +95,60 @@ func listServiceNames(r *request, v *view) (result, error) {
 }
 
 func listCatalogServices(r *request, v *view) (result, error) {
-	return listResult(selectInstances(r, v, v.catalogServiceOf))
+	return listResult(catalogRows.list(r, v), nil)
+}
+
+var entryRows rowsOf[serviceEntry] = func(r *request, v *view, in *instance) []serviceEntry {
+	if !r.matchesService(v, in) {
+		return nil
+	}
+	entry := v.entryOf(in)
+	onlyPassing, _ := r.flag("passing") // listServiceEntries refuses a bad one
+	if onlyPassing && worstStatus(entry.Checks) != catalog.Passing {
+		return nil
+	}
+	return []serviceEntry{entry}
 }
 
 func listServiceEntries(r *request, v *view) (result, error) {
-	onlyPassing, err := r.flag("passing")
-	if err != nil {
+	if _, err := r.flag("passing"); err != nil {
 		return result{}, err
 	}
-	entries, err := selectInstances(r, v, v.entryOf)
-	if onlyPassing {
-		entries = slices.DeleteFunc(entries, func(e serviceEntry) bool { return worstStatus(e.Checks) != catalog.Passing })
-	}
+	entries := entryRows.list(r, v)
 	usable := slices.ContainsFunc(entries, func(e serviceEntry) bool { return worstStatus(e.Checks) != catalog.Critical })
-	return result{value: entries, empty: !usable}, err
+	return result{value: entries, empty: !usable}, nil
 }
 
-func listChecksOfService(r *request, v *view) (result, error) {
-	v.instances = slices.DeleteFunc(v.instances, func(in *instance) bool { return !r.matchesNode(v.nodeOf(in)) })
-	return listResult(filterRows(r, v.registeredChecks()))
-}
-
-func listChecksOfNode(r *request, v *view) (result, error) {
-	return listChecks(r, v, func(c healthCheck) bool { return c.Node == r.name })
-}
-
-func listChecksInState(r *request, v *view) (result, error) {
-	return listChecks(r, v, func(c healthCheck) bool { return r.name == "any" || c.Status == r.name })
-}
-
-// listChecks lists checks of nodes and services. The ModifyIndex of serfHealth is the index of
-// the answer, so that Traefik also sees a difference when a service without checks changes.
-func listChecks(r *request, v *view, wanted func(healthCheck) bool) (result, error) {
-	nodes := make(map[string]bool)
-	for _, n := range v.nodes() {
-		nodes[n.Node] = r.matchesNode(n)
+var checkRows rowsOf[healthCheck] = func(r *request, v *view, in *instance) []healthCheck {
+	if !r.matchesNode(v.nodeOf(in)) {
+		return nil
 	}
-	checks := append(v.serfCheck(v.index), v.registeredChecks()...)
-	checks, err := filterRows(r, slices.DeleteFunc(checks, func(c healthCheck) bool { return !nodes[c.Node] || !wanted(c) }))
-	return result{value: checks, empty: !slices.ContainsFunc(checks, func(c healthCheck) bool { return c.CheckID != serfHealth })}, err
+	return v.checksOf(in)
 }
 
-func listAgentServices(r *request, v *view) (result, error) {
-	v.keepNode(v.shared.Node)
-	services, err := selectInstances(r, v, v.serviceOf)
-	return result{value: servicesByID(services), empty: len(services) == 0}, err
+var nodeCheckRows rowsOf[healthCheck] = func(r *request, v *view, in *instance) []healthCheck {
+	if !strings.EqualFold(v.nodeName(in), r.name) {
+		return nil
+	}
+	return checkRows(r, v, in)
 }
 
-func listAgentChecks(r *request, v *view) (result, error) {
-	checks, err := filterRows(r, slices.DeleteFunc(v.registeredChecks(), func(c healthCheck) bool { return c.Node != v.shared.Node }))
-	byID := make(map[string]healthCheck, len(checks))
-	for _, c := range checks {
-		byID[c.CheckID] = c
-	}
-	return result{value: byID, empty: len(checks) == 0}, err
+var stateCheckRows rowsOf[healthCheck] = func(r *request, v *view, in *instance) []healthCheck {
+	return slices.DeleteFunc(checkRows(r, v, in), func(c healthCheck) bool { return r.name != "any" && c.Status != r.name })
 }
 
-func showAgentService(r *request, v *view) (result, error) {
-	if v.keepNode(v.shared.Node); len(v.instances) == 0 {
-		return result{value: unknownService(r.name).Error(), status: http.StatusNotFound, empty: true}, nil
+// listChecks returns what lists checks of nodes and services. The ModifyIndex of serfHealth is the
+// index of the answer, so that Traefik also sees a difference when a service without checks changes.
+func listChecks(rows rowsOf[healthCheck]) func(*request, *view) (result, error) {
+	return func(r *request, v *view) (result, error) {
+		checks, empty := rows.list(r, v), true
+		for i, c := range checks {
+			if c.CheckID == serfHealth {
+				checks[i].ModifyIndex = v.index
+			} else {
+				empty = false
+			}
+		}
+		return result{value: checks, empty: empty}, nil
 	}
-	return result{value: v.serviceOf(v.instances[0])}, nil
-}
-
-var healthCodes = map[string]int{catalog.Passing: http.StatusOK, catalog.Warning: http.StatusTooManyRequests, catalog.Critical: http.StatusServiceUnavailable}
-
-func showHealthByName(r *request, v *view) (result, error) {
-	if v.keepNode(v.shared.Node); len(v.instances) == 0 {
-		return result{value: "Service " + r.name + " not found", status: http.StatusNotFound, empty: true}, nil
-	}
-	worst := worstStatus(v.registeredChecks())
-	if r.wantsText() {
-		return result{value: worst, status: healthCodes[worst], empty: worst == catalog.Critical}, nil
-	}
-	var list []serviceHealth
-	for _, in := range v.instances {
-		checks := v.checksOf(in)
-		list = append(list, serviceHealth{worstStatus(checks), v.serviceOf(in), checks})
-	}
-	return result{value: list, status: healthCodes[worst], empty: worst == catalog.Critical}, nil
-}
-
-func showHealthByID(r *request, v *view) (result, error) {
-	res, err := showHealthByName(r, v)
-	if list, ok := res.value.([]serviceHealth); ok {
-		res.value = list[0]
-	}
-	return res, err
 }

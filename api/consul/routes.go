@@ -11,9 +11,10 @@ func (s *Server) newMux() *http.ServeMux {
 		mux.Handle("GET /v1/"+path, s.handlerOf(func(r *request) error { return s.serveQuery(r, q) }))
 	}
 	for path, serve := range map[string]handler{
-		"status/leader": s.getLeader,
-		"status/peers":  s.getPeers,
-		"agent/members": s.getMembers,
+		"status/leader":       s.getLeader,
+		"status/peers":        s.getPeers,
+		"agent/members":       s.getMembers,
+		"catalog/datacenters": s.getDatacenters,
 	} {
 		mux.Handle("GET /v1/"+path, s.handlerOf(serve))
 	}
@@ -50,27 +51,28 @@ func (s *Server) newMux() *http.ServeMux {
 	return mux
 }
 
-// queries are the routes that answer from the mirror.
+// queries are the routes that answer from the mirror, or from an agent's own records.
 var queries = map[string]query{
-	"catalog/datacenters":                 {topic: topicNothing, render: listDatacenters},
 	"catalog/nodes":                       {topic: topicNodes, render: listNodes},
 	"catalog/node/{name...}":              {topic: topicAll, render: showNodeWithServiceMap},
 	"catalog/node-services/{name...}":     {topic: topicAll, render: showNodeWithServiceList},
-	"catalog/services":                    {topic: topicNames, render: listServiceNames},
-	"catalog/service/{name...}":           {render: listCatalogServices},
-	"health/service/{name...}":            {render: listServiceEntries},
-	"health/checks/{name...}":             {render: listChecksOfService},
-	"health/node/{name...}":               {topic: topicAll, render: listChecksOfNode},
-	"health/state/{name...}":              {topic: topicAll, render: listChecksInState},
-	"agent/self":                          {topic: topicNothing, render: showAgent},
-	"agent/services":                      {topic: topicAll, render: listAgentServices},
-	"agent/checks":                        {topic: topicAll, render: listAgentChecks},
-	"agent/service/{name...}":             {topic: topicAll, byID: true, render: showAgentService},
-	"agent/health/service/id/{name...}":   {topic: topicAll, byID: true, render: showHealthByID},
-	"agent/health/service/name/{name...}": {render: showHealthByName},
+	"catalog/services":                    {topic: topicNames, rows: catalogRows, byListing: true, render: listServiceNames},
+	"catalog/service/{name...}":           {rows: catalogRows, render: listCatalogServices},
+	"catalog/connect/{name...}":           {topic: topicNothing, render: listNothing},
+	"health/service/{name...}":            {rows: entryRows, render: listServiceEntries},
+	"health/checks/{name...}":             {rows: checkRows, render: listChecks(checkRows)},
+	"health/node/{name...}":               {topic: topicAll, rows: nodeCheckRows, render: listChecks(nodeCheckRows)},
+	"health/state/{name...}":              {topic: topicAll, rows: stateCheckRows, render: listChecks(stateCheckRows)},
+	"health/connect/{name...}":            {topic: topicNothing, render: listNothing},
+	"agent/self":                          {topic: topicNothing, own: true, render: showAgent},
+	"agent/services":                      {topic: topicAll, own: true, render: listAgentServices},
+	"agent/checks":                        {topic: topicAll, own: true, render: listAgentChecks},
+	"agent/service/{name...}":             {topic: topicAll, own: true, byID: true, render: showAgentService},
+	"agent/health/service/id/{name...}":   {topic: topicAll, own: true, byID: true, render: showHealthByID},
+	"agent/health/service/name/{name...}": {own: true, render: showHealthByName},
 	"session/list":                        {topic: topicSessions, render: listSessions},
 	"session/info/{name...}":              {topic: topicSessions, render: listSessionWithID},
 	"session/node/{name...}":              {topic: topicSessions, render: listSessionsOfNode},
-	"operator/segment":                    {topic: topicNothing, render: listSegments},
+	"operator/segment":                    {topic: topicNothing, render: listNothing},
 	"kv/":                                 {topic: topicNothing, render: showMissingKey},
 }

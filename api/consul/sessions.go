@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -89,7 +90,7 @@ func (s *Server) renewSession(r *request) error {
 		}
 		l := u.readLease(u.hidden(u.key))
 		u.renewals, renewed = append(u.renewals, l), *u.Record.Session
-		renewed.Indexes = catalog.Indexes{l.Epoch, l.Revision}
+		renewed.Indexes = s.mirror.indexesOf(l)
 		return nil
 	})
 	if err != nil {
@@ -118,7 +119,7 @@ func listSessionWithID(r *request, v *view) (result, error) {
 }
 
 func listSessionsOfNode(r *request, v *view) (result, error) {
-	return v.selectSessions(func(s catalog.Session) bool { return s.Node == r.name })
+	return v.selectSessions(func(s catalog.Session) bool { return strings.EqualFold(s.Node, r.name) })
 }
 
 func (v *view) selectSessions(wanted func(catalog.Session) bool) (result, error) {

@@ -9,7 +9,8 @@ type healthCheck struct {
 	Node, CheckID, Name, Status, Notes, Output string
 	ServiceID, ServiceName                     string
 	ServiceTags                                []string
-	Type                                       string
+	Type, Interval, Timeout                    string
+	ExposedPort                                int
 	Definition                                 struct{}
 	catalog.Indexes
 }
@@ -32,6 +33,8 @@ type catalogService struct {
 	ServiceWeights                      catalog.Weights
 	ServiceMeta                         map[string]string
 	ServicePort                         uint16
+	ServicePorts                        []catalog.NamedPort `json:",omitempty"`
+	ServiceSocketPath                   string
 	ServiceEnableTagOverride            bool
 	ServiceLocality                     catalog.Locality `json:",omitzero"`
 	catalog.Indexes
@@ -40,7 +43,7 @@ type catalogService struct {
 // serviceHealth is an element of /v1/agent/health/service.
 type serviceHealth struct {
 	AggregatedStatus string
-	Service          catalog.Service
+	Service          *catalog.Service
 	Checks           []healthCheck
 }
 

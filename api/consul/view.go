@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/rollcall/rollcall/api/wire"
@@ -17,27 +18,95 @@ const (
 	sharedAddress = "127.0.0.1"
 )
 
-// instance is a service in the mirror. It never changes once it is there.
+// instance is a service in the mirror. It never changes once it is there. One without a service is
+// called a host, and has the checks of a node that belong to no service.
 type instance struct {
 	service catalog.Service
 	checks  []catalog.Check
-	node    *storedRecord // nil for the shared node
-	host    string        // replaces the address of the shared node
-	native  bool          // it is a lease without a record
+	node    *node  // nil for the shared node
+	host    string // replaces the address of the shared node
+	native  bool   // it is a lease without a record
+	stamp   uint64 // its place in the journal
+	listing uint64 // hash of what /v1/catalog/services shows of it
 	catalog.Indexes
+}
+
+func (in *instance) isHost() bool { return in.service.Service == "" }
+
+// node is a node other than the shared one.
+type node struct {
+	shown   catalog.Node
+	checks  []catalog.Check
+	checked catalog.Indexes // of the checks
+	byAgent bool
+}
+
+var serfCheck = catalog.Check{ID: serfHealth, Name: "Serf Health Status", Status: catalog.Passing, Output: "Agent alive and reachable"}
+
+// describeNode returns the node of a name, or nil if there is none. That of an agent ends with the
+// agent's lease, whose children may follow much later.
+func (m *mirror) describeNode(name string) *node {
+	r := m.records[catalog.NodeKey(name)]
+	if r == nil || r.Node == nil {
+		return nil
+	}
+	n := &node{shown: m.cfg.showNode(r.OnNode, r.Node, r.Indexes), checks: r.Checks, checked: r.Indexes, byAgent: r.ByAgent}
+	if r.ByAgent {
+		machine, serf := m.leases[catalog.MachineID(name)], serfCheck
+		if machine == nil && !m.onAgent() {
+			return nil
+		}
+		if machine != nil && machine.State == registry.Held {
+			serf.Status, serf.Output = catalog.Warning, "held: "+machine.HeldReason
+		}
+		n.checks = append([]catalog.Check{serf}, r.Checks...)
+	}
+	return n
+}
+
+func (c *Config) showNode(name string, stored *catalog.Node, at catalog.Indexes) catalog.Node {
+	n := *stored
+	n.Node, n.Datacenter, n.Indexes = name, c.Datacenter, at
+	n.TaggedAddresses, n.Meta = mapOrEmpty(n.TaggedAddresses), mapOrEmpty(n.Meta)
+	if n.ID == "" { // Traefik tells instances apart by the ids of node and service
+		n.ID = uuid.NewSHA1(uuid.NameSpaceDNS, []byte(n.Node)).String()
+	}
+	return n
+}
+
+// asHost returns the host of a node, which may be nil.
+func (n *node) asHost() *instance {
+	if n == nil {
+		return nil
+	}
+	return &instance{node: n, checks: n.checks, Indexes: n.checked}
+}
+
+// describeCheck returns the host of a check of the shared node, whose record may be nil.
+func describeCheck(r *storedRecord) *instance {
+	if r == nil {
+		return nil
+	}
+	return &instance{checks: r.Checks, Indexes: r.Indexes}
 }
 
 // describeInstance returns the instance of an id with the lease l, or nil if there is none.
 func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
 	r := m.records[catalog.ServicePrefix+id]
 	if r == nil || r.IsDisplaced(l) {
-		return describeLease(l)
+		in := describeLease(l)
+		if in != nil {
+			in.CreateIndex = m.indexAt(l.Epoch)
+		}
+		return in
 	}
 	in := &instance{service: *r.Service, checks: slices.Clone(r.Checks), host: r.Host, Indexes: r.Indexes}
 	if r.OnNode != "" {
-		if in.node = m.records[catalog.NodeKey(r.OnNode)]; in.node == nil {
+		host := m.hosts[catalog.NodeKey(r.OnNode)]
+		if host == nil {
 			return nil
 		}
+		in.node = host.node
 	}
 	main := r.MainCheck()
 	for i := range in.checks {
@@ -74,7 +143,7 @@ func describeLease(l *registry.Lease) *instance {
 	case l.State == registry.Held:
 		c.Status, c.Output = catalog.Warning, "held: "+l.HeldReason
 	}
-	return &instance{service: s, checks: []catalog.Check{c}, native: true, Indexes: catalog.Indexes{CreateIndex: l.Epoch}}
+	return &instance{service: s, checks: []catalog.Check{c}, native: true}
 }
 
 // view is a copy of what the mirror has on one topic, from which an answer is made without
@@ -83,17 +152,22 @@ type view struct {
 	cfg       *Config
 	index     uint64
 	shared    catalog.Node
-	instances []*instance         // sorted by node and id
-	records   []*storedRecord     // those that are no services, oldest first
-	names     map[string][]string // the tags of each service; only for topicNames
+	self      *node                // on an agent, in a view of its own records
+	instances []*instance          // sorted by node and id
+	hosts     []*instance          // sorted by node, and oldest first
+	records   []*storedRecord      // sessions, oldest first
+	names     map[string][]string  // the tags of each service; only for topicNames
+	masks     map[*instance]uint32 // nil, or which rows have passed the filter; see rowsOf
+}
+
+func (m *mirror) newView(t topic) *view {
+	return &view{cfg: m.cfg, index: m.indexOf(t), shared: m.shared}
 }
 
 // viewTopic returns a view. With ids it has only the instance of the first lease that has one.
-func (m *mirror) viewTopic(t topic, ids []string) *view {
-	v := &view{cfg: m.cfg}
+func (m *mirror) viewTopic(t topic, ids []string) (v *view) {
 	m.read(func() {
-		v.index, v.shared = m.indexOf(t), v.showNode(cmp.Or(m.records[catalog.NodeKey("")], defaultSharedNode))
-		if len(ids) == 0 {
+		if v = m.newView(t); len(ids) == 0 {
 			m.copyTopic(t, v)
 		}
 		for _, id := range ids {
@@ -103,10 +177,7 @@ func (m *mirror) viewTopic(t topic, ids []string) *view {
 			}
 		}
 	})
-	slices.SortFunc(v.instances, func(a, b *instance) int {
-		return cmp.Or(strings.Compare(v.nodeName(a.node), v.nodeName(b.node)), strings.Compare(a.service.ID, b.service.ID))
-	})
-	slices.SortFunc(v.records, func(a, b *storedRecord) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
+	v.sort()
 	return v
 }
 
@@ -114,55 +185,68 @@ func (m *mirror) copyTopic(t topic, v *view) {
 	switch t {
 	case topicNothing:
 	case topicNames:
-		v.names = make(map[string][]string, len(m.services))
-		for name, g := range m.services {
-			v.names[name] = slices.Collect(maps.Keys(g.tags))
+		v.names = make(map[string][]string, len(m.names))
+		for name, counted := range m.names {
+			v.names[name] = slices.Collect(maps.Keys(counted.tags))
 		}
 	case topicAll:
 		v.instances = slices.Collect(maps.Values(m.instances))
 		fallthrough
-	case topicNodes, topicSessions:
+	case topicNodes:
+		v.hosts = slices.Collect(maps.Values(m.hosts))
+	case topicSessions:
 		for _, r := range m.records {
-			if r.Service == nil && (r.Session != nil) == (t == topicSessions) {
+			if r.Session != nil {
 				v.records = append(v.records, r)
 			}
 		}
 	default:
-		if g := m.services[catalog.IDOfKey(string(t))]; g != nil {
-			v.instances = slices.Collect(maps.Values(g.instances))
+		v.instances = slices.Collect(maps.Values(m.services[t]))
+	}
+}
+
+// viewOwn returns a view of an agent's own records, which needs nothing of the cluster.
+func (s *Server) viewOwn() *view {
+	snapshot := s.agent.Local.Snapshot()
+	own := snapshot.Records[catalog.NodeKey(s.self)]
+	v := &view{cfg: &s.cfg, index: snapshot.Version}
+	v.self = &node{shown: s.cfg.showNode(s.self, own.Node, catalog.Indexes{}), checks: own.Checks, byAgent: true}
+	v.hosts = []*instance{v.self.asHost()}
+	for _, r := range snapshot.Records {
+		if r.Service != nil {
+			v.instances = append(v.instances, &instance{service: *r.Service, checks: r.Checks, node: v.self})
 		}
 	}
+	v.sort()
+	return v
 }
 
-// defaultSharedNode describes the shared node until /v1/catalog/register does.
-var defaultSharedNode = &storedRecord{Record: &catalog.Record{Node: &catalog.Node{Address: sharedAddress}}, Indexes: catalog.Indexes{1, 1}}
-
-func (v *view) nodeName(r *storedRecord) string {
-	if r == nil || r.OnNode == "" {
-		return v.cfg.NodeName
+func (v *view) sort() {
+	order := func(a, b *instance) int {
+		if c := strings.Compare(v.nodeName(a), v.nodeName(b)); c != 0 {
+			return c
+		}
+		return cmp.Or(strings.Compare(a.service.ID, b.service.ID), cmp.Compare(a.CreateIndex, b.CreateIndex))
 	}
-	return r.OnNode
+	slices.SortFunc(v.instances, order)
+	slices.SortFunc(v.hosts, order)
+	slices.SortFunc(v.records, func(a, b *storedRecord) int { return cmp.Compare(a.CreateIndex, b.CreateIndex) })
 }
 
-func (v *view) showNode(r *storedRecord) catalog.Node {
-	n := *r.Node
-	n.Node, n.Datacenter, n.Indexes = v.nodeName(r), v.cfg.Datacenter, r.Indexes
-	n.TaggedAddresses, n.Meta = mapOrEmpty(n.TaggedAddresses), mapOrEmpty(n.Meta)
-	if n.ID == "" { // Traefik tells instances apart by the ids of node and service
-		n.ID = uuid.NewSHA1(uuid.NameSpaceDNS, []byte(n.Node)).String()
+func (v *view) nodeName(in *instance) string {
+	if in.node == nil {
+		return v.shared.Node
 	}
-	return n
+	return in.node.shown.Node
 }
 
 // nodes returns all nodes, sorted by name.
-func (v *view) nodes() []catalog.Node {
-	nodes := []catalog.Node{v.shared}
-	for _, r := range v.records {
-		if r.Node != nil && r.OnNode != "" {
-			nodes = append(nodes, v.showNode(r))
+func (v *view) nodes() (nodes []catalog.Node) {
+	for i, host := range v.hosts {
+		if i == 0 || host.node != v.hosts[i-1].node { // the shared node has a host for each check
+			nodes = append(nodes, v.nodeOf(host))
 		}
 	}
-	slices.SortFunc(nodes, func(a, b catalog.Node) int { return strings.Compare(a.Node, b.Node) })
 	return nodes
 }
 
@@ -170,7 +254,7 @@ func (v *view) nodes() []catalog.Node {
 // the address of the instance.
 func (v *view) nodeOf(in *instance) catalog.Node {
 	if in.node != nil {
-		return v.showNode(in.node)
+		return in.node.shown
 	}
 	n := v.shared
 	n.Address = cmp.Or(in.service.Address, in.host, n.Address)
@@ -186,15 +270,7 @@ func (v *view) serviceOf(in *instance) catalog.Service {
 // checksOf returns the checks of an instance. Their ModifyIndex is that of the instance,
 // because Traefik notices a new port only by a difference in /v1/health/state.
 func (v *view) checksOf(in *instance) []healthCheck {
-	return showChecks(in.checks, v.nodeName(in.node), &in.service, in.Indexes)
-}
-
-func (v *view) checksOfNode(r *storedRecord) []healthCheck {
-	return showChecks(r.Checks, v.nodeName(r), &catalog.Service{}, r.Indexes)
-}
-
-func (v *view) serfCheck(modified uint64) []healthCheck {
-	return showChecks([]catalog.Check{{ID: serfHealth, Name: "Serf Health Status", Status: catalog.Passing}}, v.shared.Node, &catalog.Service{}, catalog.Indexes{1, modified})
+	return showChecks(in.checks, v.nodeName(in), &in.service, in.Indexes)
 }
 
 func showChecks(checks []catalog.Check, node string, of *catalog.Service, at catalog.Indexes) []healthCheck {
@@ -203,29 +279,30 @@ func showChecks(checks []catalog.Check, node string, of *catalog.Service, at cat
 		shown[i] = healthCheck{
 			Node: node, CheckID: c.ID, Name: c.Name, Status: c.Status, Notes: c.Notes, Output: c.Output, Type: c.Type,
 			ServiceID: of.ID, ServiceName: of.Service, ServiceTags: listOrEmpty(of.Tags), Indexes: at,
+			Interval: showDuration(c.Interval), Timeout: showDuration(c.Timeout),
 		}
 	}
 	return shown
 }
 
-// registeredChecks returns all checks of the view but serfHealth.
-func (v *view) registeredChecks() (checks []healthCheck) {
-	for _, r := range v.records {
-		checks = append(checks, v.checksOfNode(r)...)
+func showDuration(d time.Duration) string {
+	if d == 0 {
+		return ""
 	}
-	for _, in := range v.instances {
-		checks = append(checks, v.checksOf(in)...)
-	}
-	return checks
+	return d.String()
 }
+
+// sharedSerf is the host of the shared node until /v1/catalog/register describes that.
+var sharedSerf = &instance{checks: []catalog.Check{serfCheck}, Indexes: catalog.Indexes{CreateIndex: 1, ModifyIndex: 1}}
 
 // entryOf returns an instance with the checks that decide about its health. Checks of the
 // shared node are not among them: one client could take every service out of traffic.
 func (v *view) entryOf(in *instance) serviceEntry {
-	checks := v.serfCheck(1)
+	host := sharedSerf
 	if in.node != nil {
-		checks = v.checksOfNode(in.node)
+		host = in.node.asHost()
 	}
+	checks := v.checksOf(host)
 	return serviceEntry{Node: v.nodeOf(in), Service: v.serviceOf(in), Checks: append(checks, v.checksOf(in)...)}
 }
 
@@ -235,6 +312,7 @@ func (v *view) catalogServiceOf(in *instance) catalogService {
 		ID: n.ID, Node: n.Node, Address: n.Address, Datacenter: n.Datacenter, TaggedAddresses: n.TaggedAddresses, NodeMeta: n.Meta,
 		ServiceID: s.ID, ServiceName: s.Service, ServiceTags: s.Tags, ServiceAddress: s.Address, ServicePort: s.Port,
 		ServiceTaggedAddresses: s.TaggedAddresses, ServiceWeights: s.Weights, ServiceMeta: s.Meta,
+		ServicePorts: s.Ports, ServiceSocketPath: s.SocketPath,
 		ServiceEnableTagOverride: s.EnableTagOverride, ServiceLocality: s.Locality, Indexes: in.Indexes,
 	}
 }

@@ -178,10 +178,11 @@ type DNS struct {
 
 // Consul holds the settings of the Consul API.
 type Consul struct {
-	Addr       string // host:port to bind; if empty, no server
-	Datacenter string // that it reports
-	Namespace  string // whose leases it shows
-	Node       string // the one catalog node that all instances are on
+	Addr         string // host:port to bind; if empty, no server
+	Datacenter   string // that it reports
+	Namespace    string // whose leases it shows
+	Node         string // the one catalog node that all instances are on
+	ShortIndexes bool   // keeps its indexes below 10^14
 }
 
 // ErrConfig is returned for an invalid configuration, joined with one error for each

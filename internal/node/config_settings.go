@@ -132,6 +132,7 @@ func (c *Config) Settings() []Setting {
 		row("consul-datacenter", &c.Consul.Datacenter, consul.DefaultDatacenter, "datacenter that the Consul API reports"),
 		row("consul-namespace", &c.Consul.Namespace, wire.DefaultNS, "namespace whose leases the Consul API exposes"),
 		row("consul-node", &c.Consul.Node, consul.DefaultNodeName, "catalog node under which the Consul API lists instances; use the same on all nodes"),
+		row("consul-short-indexes", &c.Consul.ShortIndexes, false, "keep the indexes of the Consul API below 10^14, for clients such as APISIX that round longer ones; use the same on all nodes"),
 	}
 }
 

@@ -1,0 +1,202 @@
+package consul
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+const (
+	turnWithin       = 10 * time.Second // for the turn to render an answer
+	maxCachedBytes   = 64 << 20
+	maxSelectedBytes = 32 << 20
+	agentCacheShare  = 16  // an agent keeps this many times less
+	cacheOverhead    = 256 // bytes that an entry of a cache takes beside its key and value
+)
+
+// answer is an encoded result. It never changes.
+type answer struct {
+	index       uint64
+	status      int
+	contentType string
+	body        []byte
+	empty       bool
+	hash        string
+}
+
+// answers keeps encoded answers while their index stays the same. One answer with a filter and
+// one without are rendered at a time, so that readers cannot take all processors, and slow
+// filters delay only each other.
+type answers struct {
+	turn, filterTurn chan struct{}
+	bodies           cache[answer]
+	selections       cache[selection] // changed only with filterTurn
+}
+
+func newAnswers(onAgent bool) *answers {
+	c := &answers{turn: make(chan struct{}, 1), filterTurn: make(chan struct{}, 1)}
+	c.bodies.limit, c.selections.limit = maxCachedBytes, maxSelectedBytes
+	if onAgent {
+		c.bodies.limit, c.selections.limit = maxCachedBytes/agentCacheShare, maxSelectedBytes/agentCacheShare
+	}
+	return c
+}
+
+// inTurn calls f when it is the turn of r.
+func (c *answers) inTurn(r *request, f func() error) error {
+	turn := c.turn
+	if r.isFiltered() {
+		turn = c.filterTurn
+	}
+	select {
+	case turn <- struct{}{}:
+		defer func() { <-turn }()
+		return f()
+	case <-r.Context().Done():
+		return r.Context().Err()
+	case <-time.After(turnWithin):
+		return fmt.Errorf("%w: too many different queries", api.ErrOverloaded)
+	}
+}
+
+// watchQuery returns the position of a query's answer, for a client that has seen the index after.
+func (s *Server) watchQuery(r *request, q query, after uint64) (position, error) {
+	if s.readsOwn(q) {
+		snapshot := s.agent.Local.Snapshot()
+		return position{index: snapshot.Version, moved: snapshot.Changed}, nil
+	}
+	at := s.mirror.watchTopic(q.topic)
+	if q.rows == nil || !r.isFiltered() {
+		return at, nil
+	}
+	key := r.cacheKey(at.era)
+	selected := s.answers.selections.get(key)
+	if !selected.isCurrent(at.index, after) {
+		err := s.answers.inTurn(r, func() (err error) {
+			if selected = s.answers.selections.get(key); !selected.isCurrent(at.index, after) {
+				selected, _, _, err = s.refreshSelection(r, q, after)
+			}
+			return err
+		})
+		if err != nil {
+			return at, err
+		}
+	}
+	at.index = selected.index
+	return at, nil
+}
+
+// shareAnswer returns a kept answer that is not older than a position, or else renders and keeps one.
+func (s *Server) shareAnswer(r *request, q query, at position) (a *answer, kept bool, err error) {
+	key := r.cacheKey(at.era)
+	lookUp := func() bool {
+		a = s.answers.bodies.get(key)
+		kept = a != nil && a.index >= at.index
+		return kept
+	}
+	if lookUp() {
+		return a, true, nil
+	}
+	err = s.answers.inTurn(r, func() (err error) {
+		if lookUp() {
+			return nil
+		}
+		if a, err = s.renderAnswer(r, q); err == nil {
+			s.answers.bodies.put(key, a, len(a.body))
+		}
+		return err
+	})
+	return a, kept, err
+}
+
+func (s *Server) viewQuery(r *request, q query) (*view, error) {
+	switch {
+	case s.readsOwn(q):
+		return s.viewOwn(), nil
+	case q.rows != nil && r.isFiltered():
+		return s.viewSelection(r, q)
+	case q.byID:
+		return s.mirror.viewTopic(q.topic, []string{catalog.LeaseID(r.name), r.name}), nil // a native lease is listed under its own id
+	}
+	return s.mirror.viewTopic(q.topic, nil), nil
+}
+
+func (s *Server) renderAnswer(r *request, q query) (*answer, error) {
+	v, err := s.viewQuery(r, q)
+	if err != nil {
+		return nil, err
+	}
+	res, err := q.render(r, v)
+	if err != nil {
+		return nil, err
+	}
+	a := &answer{index: v.index, status: cmp.Or(res.status, http.StatusOK), empty: res.empty, hash: res.hash, contentType: "application/json"}
+	if text, ok := res.value.(string); ok {
+		a.contentType, a.body = plainText, []byte(text)
+		return a, nil
+	}
+	a.body, err = r.encodeJSON(res.value)
+	return a, err
+}
+
+// cacheKey has everything but the index on which the body of an answer depends.
+type cacheKey struct {
+	era     uint64
+	request string
+}
+
+func (r *request) cacheKey(era uint64) cacheKey {
+	parts := url.Values{"name": {r.name}, "node-meta": r.nodeMeta(), "text": {strconv.FormatBool(r.wantsText())}}
+	for _, name := range []string{"tag", "passing", "filter", "pretty"} {
+		parts[name] = r.params[name]
+	}
+	return cacheKey{era, r.Pattern + "?" + parts.Encode()}
+}
+
+// cache keeps values up to a number of bytes.
+type cache[V any] struct {
+	limit int
+
+	mu    sync.Mutex // protects all below
+	byKey map[cacheKey]cached[V]
+	bytes int
+}
+
+type cached[V any] struct {
+	value *V
+	size  int
+}
+
+// get returns the value of a key, or nil.
+func (c *cache[V]) get(key cacheKey) *V {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.byKey[key].value
+}
+
+// put adds a value, and drops arbitrary others to make room for it.
+func (c *cache[V]) put(key cacheKey, value *V, size int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byKey == nil {
+		c.byKey = make(map[cacheKey]cached[V])
+	}
+	size += len(key.request) + cacheOverhead
+	c.bytes += size - c.byKey[key].size
+	delete(c.byKey, key)
+	for other, entry := range c.byKey {
+		if c.bytes <= c.limit {
+			break
+		}
+		c.bytes -= entry.size
+		delete(c.byKey, other)
+	}
+	c.byKey[key] = cached[V]{value, size}
+}

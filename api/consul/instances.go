@@ -1,0 +1,213 @@
+package consul
+
+import (
+	"cmp"
+	"hash/maphash"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+// tally counts the instances of one name.
+type tally struct {
+	instances int
+	tags      map[string]int // how often each occurs
+}
+
+// refreshService describes the service of a record again, unless another holder has its id.
+func (m *mirror) refreshService(key string) {
+	id := catalog.IDOfKey(key)
+	if old := m.instances[id]; old == nil || !old.native || m.leases[id] != nil {
+		m.putInstance(id, m.describeInstance(id, m.leases[id]))
+	}
+}
+
+// refreshNode describes a node other than the shared one again, and its services.
+func (m *mirror) refreshNode(name string) {
+	key, n := catalog.NodeKey(name), m.describeNode(name)
+	var before *node
+	if old := m.hosts[key]; old != nil {
+		before = old.node
+	}
+	if n == nil && before == nil || n != nil && !n.inherit(before, m.index) {
+		return
+	}
+	if n == nil || before == nil || n.shown.Indexes != before.shown.Indexes {
+		m.touch(topicNodes)
+	}
+	m.putHost(key, n.asHost())
+	for service := range m.onNode[name] {
+		m.refreshService(service)
+	}
+}
+
+// inherit gives a node the indexes of the one before, which may be nil, and moves those of what
+// differs to index. It tells whether anything does.
+func (n *node) inherit(before *node, index uint64) (differs bool) {
+	if before == nil {
+		return true
+	}
+	n.shown.Indexes, n.checked = before.shown.Indexes, before.checked
+	if !reflect.DeepEqual(n.shown, before.shown) || n.byAgent != before.byAgent {
+		n.shown.ModifyIndex, differs = index, true
+	}
+	if !reflect.DeepEqual(n.checks, before.checks) {
+		n.checked.ModifyIndex, differs = index, true
+	}
+	return differs
+}
+
+// defaultSharedNode describes the shared node until /v1/catalog/register does.
+var defaultSharedNode = &storedRecord{Record: &catalog.Record{Node: &catalog.Node{Address: sharedAddress}}, Indexes: catalog.Indexes{CreateIndex: 1, ModifyIndex: 1}}
+
+// refreshShared describes the shared node again, which nearly every answer shows.
+func (m *mirror) refreshShared() {
+	r := cmp.Or(m.records[catalog.NodeKey("")], defaultSharedNode)
+	m.shared = m.cfg.showNode(m.sharedName, r.Node, r.Indexes)
+	m.floor = max(m.floor, m.index)
+	m.era++
+	m.wakeAll()
+	m.listShared()
+}
+
+// listShared makes the host of the shared node. Agents leave it out while it has nothing, because
+// it is no machine.
+func (m *mirror) listShared() {
+	key := catalog.NodeKey("")
+	var host *instance
+	if r := m.records[key]; r != nil {
+		host = &instance{checks: append([]catalog.Check{serfCheck}, r.Checks...), Indexes: catalog.Indexes{CreateIndex: 1, ModifyIndex: r.ModifyIndex}}
+	} else if m.onShared > 0 || !m.onAgent() {
+		host = new(*sharedSerf)
+	}
+	m.touch(topicAll, topicNodes)
+	m.journal.replace(m.hosts, key, host)
+}
+
+// countShared notes that old is replaced by in. Either may be nil.
+func (m *mirror) countShared(old, in *instance) {
+	before := m.onShared
+	if old != nil && old.node == nil {
+		m.onShared--
+	}
+	if in != nil && in.node == nil {
+		m.onShared++
+	}
+	if m.onAgent() && (before == 0) != (m.onShared == 0) {
+		m.listShared()
+	}
+}
+
+// putHost replaces the host of a key, or with nil removes it.
+func (m *mirror) putHost(key string, host *instance) {
+	m.countShared(m.hosts[key], host)
+	m.journal.replace(m.hosts, key, host)
+	m.touch(topicAll)
+}
+
+// putInstance replaces the instance of an id, or with nil removes it. An equal instance moves
+// no index.
+func (m *mirror) putInstance(id string, in *instance) {
+	old := m.instances[id]
+	if old != nil && in != nil {
+		in.Indexes, in.stamp, in.listing = old.Indexes, old.stamp, old.listing
+	}
+	if reflect.DeepEqual(old, in) {
+		return
+	}
+	m.countShared(old, in)
+	m.journal.replace(m.instances, id, in)
+	if in != nil { // before the old one goes, so that tags of both never vanish
+		in.ModifyIndex = max(m.index, in.CreateIndex)
+		in.listing = maphash.String(m.seed, in.service.Service+"\n"+strings.Join(in.service.Tags, "\n"))
+		t := m.countInstance(in, 1)
+		if m.services[t] == nil {
+			m.services[t] = make(map[string]*instance)
+		}
+		m.services[t][id] = in
+	}
+	if old == nil {
+		return
+	}
+	t := m.countInstance(old, -1)
+	if m.services[t][id] == old {
+		delete(m.services[t], id)
+	}
+	if len(m.services[t]) == 0 {
+		delete(m.services, t)
+		delete(m.changed, t)
+		m.vanished = m.index
+	}
+}
+
+// countInstance counts an instance that comes (1) or goes (-1), and returns the topic of its service.
+func (m *mirror) countInstance(in *instance, step int) topic {
+	name := in.service.Service
+	counted := m.names[name]
+	if counted == nil {
+		counted = &tally{tags: make(map[string]int)}
+		m.names[name] = counted
+		m.touch(topicNames)
+	}
+	before := len(counted.tags)
+	for _, tag := range in.service.Tags {
+		if counted.tags[tag] += step; counted.tags[tag] == 0 {
+			delete(counted.tags, tag)
+		}
+	}
+	if counted.instances += step; counted.instances == 0 {
+		delete(m.names, name)
+	}
+	if len(counted.tags) != before || counted.instances == 0 {
+		m.touch(topicNames)
+	}
+	t := serviceTopic(name)
+	m.touch(topicAll, t)
+	return t
+}
+
+// journal has the instances and hosts of the mirror in the order in which they came. Each gets a
+// stamp that is greater than all before it in the era.
+type journal struct {
+	entries []journalEntry
+	gone    int // entries without an instance
+	last    uint64
+}
+
+type journalEntry struct {
+	stamp uint64
+	in    *instance
+}
+
+// replace puts an instance into a map, or with nil deletes the key, and notes that.
+func (j *journal) replace(byKey map[string]*instance, key string, in *instance) {
+	if old := byKey[key]; old != nil {
+		delete(byKey, key)
+		j.from(old.stamp)[0].in = nil
+		j.gone++
+	}
+	if j.gone > len(j.entries)/2 {
+		j.entries, j.gone = slices.DeleteFunc(j.entries, func(e journalEntry) bool { return e.in == nil }), 0
+	}
+	if in != nil {
+		j.last++
+		in.stamp, byKey[key] = j.last, in
+		j.entries = append(j.entries, journalEntry{j.last, in})
+	}
+}
+
+// from returns the entries that have at least a stamp.
+func (j *journal) from(stamp uint64) []journalEntry {
+	i, _ := slices.BinarySearchFunc(j.entries, stamp, func(e journalEntry, stamp uint64) int { return cmp.Compare(e.stamp, stamp) })
+	return j.entries[i:]
+}
+
+// find returns the instance of a stamp, or nil if it is gone.
+func (j *journal) find(stamp uint64) *instance {
+	if rest := j.from(stamp); len(rest) > 0 && rest[0].stamp == stamp {
+		return rest[0].in
+	}
+	return nil
+}

@@ -1,0 +1,128 @@
+package consul
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"net/http"
+	"slices"
+
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+// This file has the reads under /v1/agent. They describe an agent's node, or else the shared one.
+
+// ownNode returns that node.
+func (v *view) ownNode() catalog.Node {
+	if v.self != nil {
+		return v.self.shown
+	}
+	return v.shared
+}
+
+// showAgent has what Nomad reads, which wants an object under every key.
+func showAgent(_ *request, v *view) (result, error) {
+	const off = -1
+	n := v.ownNode()
+	return result{value: map[string]any{
+		"Config": map[string]any{
+			"Datacenter": n.Datacenter, "PrimaryDatacenter": n.Datacenter, "NodeName": n.Node, "NodeID": n.ID,
+			"Server": v.self == nil, "Version": apiVersion, "Revision": apiRevision,
+		},
+		"DebugConfig": map[string]any{
+			"Datacenter": n.Datacenter, "NodeName": n.Node, "AdvertiseAddrLAN": n.Address,
+			"ConnectEnabled": false, "GRPCPort": off, "GRPCTLSPort": off, "DNSPort": off, "DNSAddrs": []string{},
+		},
+		"Member": memberOf(n, v.self == nil),
+		"Meta":   n.Meta,
+	}}, nil
+}
+
+func listAgentServices(r *request, v *view) (result, error) {
+	v.keepNode(v.ownNode().Node)
+	services, err := selectServices(r, v)
+	return result{value: servicesByID(services), empty: len(services) == 0}, err
+}
+
+func listAgentChecks(r *request, v *view) (result, error) {
+	v.keepNode(v.ownNode().Node)
+	checks, err := filterRows(r, slices.DeleteFunc(checkRows.list(r, v), func(c healthCheck) bool { return c.CheckID == serfHealth }))
+	byID := make(map[string]healthCheck, len(checks))
+	for _, c := range checks {
+		byID[c.CheckID] = c
+	}
+	return result{value: byID, empty: len(checks) == 0}, err
+}
+
+// keepOwn drops all instances from the view but the wanted services of its own node.
+func (v *view) keepOwn(wanted func(*catalog.Service) bool) {
+	v.keepNode(v.ownNode().Node)
+	v.instances = slices.DeleteFunc(v.instances, func(in *instance) bool { return !wanted(&in.service) })
+}
+
+// keepID is keepOwn for the ID in the path. A view of the mirror has been made for that.
+func (v *view) keepID(r *request) {
+	v.keepOwn(func(s *catalog.Service) bool { return v.self == nil || s.ID == r.name })
+}
+
+func showAgentService(r *request, v *view) (result, error) {
+	if v.keepID(r); len(v.instances) == 0 {
+		return result{value: unknownService(r.name).Error(), status: http.StatusNotFound, empty: true}, nil
+	}
+	content, err := json.Marshal(v.instances[0].service)
+	sum := sha256.Sum256(content)
+	shown := struct {
+		catalog.Service
+		ContentHash string
+	}{v.serviceOf(v.instances[0]), hex.EncodeToString(sum[:8])}
+	return result{value: shown, hash: shown.ContentHash}, err
+}
+
+var healthCodes = map[string]int{catalog.Passing: http.StatusOK, catalog.Warning: http.StatusTooManyRequests, catalog.Critical: http.StatusServiceUnavailable}
+
+// aggregate returns the status and the HTTP code of checks. Only an agent tells maintenance from
+// other critical checks.
+func (v *view) aggregate(checks []healthCheck) (status string, code int) {
+	status = worstStatus(checks)
+	code = healthCodes[status]
+	if v.self != nil && slices.ContainsFunc(checks, func(c healthCheck) bool { return catalog.Check{ID: c.CheckID, Status: c.Status}.IsMaintenance() }) {
+		status = "maintenance"
+	}
+	return status, code
+}
+
+// showHealth answers with the worst status of the instances of a view, and with what arrange makes
+// of them. The checks of an agent's node count for each.
+func showHealth(r *request, v *view, arrange func([]serviceHealth) any) (result, error) {
+	list, all := []serviceHealth{}, []healthCheck(nil)
+	for _, in := range v.instances {
+		checks := v.checksOf(in)
+		if v.self != nil {
+			checks = append(checks, v.checksOf(v.self.asHost())...)
+		}
+		status, _ := v.aggregate(checks)
+		list, all = append(list, serviceHealth{status, new(v.serviceOf(in)), checks}), append(all, checks...)
+	}
+	text, code := v.aggregate(all)
+	if len(list) == 0 {
+		text, code = "Service "+r.name+" not found", http.StatusNotFound
+	}
+	res := result{value: text, status: code, empty: code == http.StatusNotFound || code == http.StatusServiceUnavailable}
+	if !r.wantsText() {
+		res.value = arrange(list)
+	}
+	return res, nil
+}
+
+// showHealthByName minds the case of the name, as Consul does here.
+func showHealthByName(r *request, v *view) (result, error) {
+	v.keepOwn(func(s *catalog.Service) bool { return s.Service == r.name })
+	return showHealth(r, v, func(list []serviceHealth) any { return list })
+}
+
+func showHealthByID(r *request, v *view) (result, error) {
+	v.keepID(r)
+	return showHealth(r, v, func(list []serviceHealth) any {
+		return append(list, serviceHealth{AggregatedStatus: catalog.Critical})[0]
+	})
+}
