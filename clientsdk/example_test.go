@@ -96,6 +96,14 @@ func ExampleProbeAny() {
 	})
 }
 
+func ExampleHTTPProbe() {
+	var client *clientsdk.Client
+
+	probe := clientsdk.HTTPProbe{URL: "http://127.0.0.1:8080/healthz", Header: http.Header{"Host": {"shop.example"}}, Timeout: time.Second}
+	registration := clientsdk.Registration{Service: "shop", Health: probe.Check}
+	_, _ = client.Register(context.Background(), registration)
+}
+
 func ExampleClient_AliveAll() {
 	var client *clientsdk.Client
 	ctx := context.Background()

@@ -109,7 +109,11 @@ func (s *Store) restore() error {
 		for i := range d.Record.Checks {
 			restoreState(&d.Record.Checks[i], states)
 		}
-		if err := s.normalize(d); err != nil {
+		err := s.normalize(d)
+		if other := s.dir.names[d.key]; other != "" { // it would come back after its deregistration
+			err = fmt.Errorf("%s has the same registration", other)
+		}
+		if err != nil {
 			if err := s.dir.setAside(f.name, err); err != nil {
 				return err
 			}
