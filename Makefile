@@ -34,7 +34,7 @@ COMPOSING   := ROLLCALL_IMAGE=$(IMAGE) $(COMPOSE) -p $(PROJECT) -f deploy/compos
 SECURED     := $(COMPOSING) -f deploy/compose.secured.yaml
 BROWSER_DIR := api/dashboard/browser
 JS_DIR      := clientsdk/js
-# The modules beside the main one. Traefik's is only formatted: linting it would compile all of Traefik.
+# The modules beside the main one.
 MODULES     := grpcresolver docs/examples/traced internal/tools/interop internal/tools/peers
 
 # $(call tagged,TAG,FILES) lists the packages in which files of that pattern depend on a build tag.
@@ -130,12 +130,12 @@ test-alerts: build ## the alert rules and the Grafana dashboard's queries, with 
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 3 -timeout 30m -v ./cmd/rollcall/e2e_test/alerts $(if $(SPEEDUP),-args -speedup $(SPEEDUP))
 
 .PHONY: test-consul
-test-consul: build ## the published tests of hashicorp/consul/api against real nodes
-	$(GO) test -C internal/tools/interop -count 1 -parallel 4 -timeout 30m -run '^TestPublished$$' .
+test-consul: build ## consul/api's published tests, replays of Spring, Nomad, Ocelot and APISIX, and Traefik through agents; needs consul and traefik
+	$(GO) test -C internal/tools/interop -count 1 -parallel 6 -timeout 30m -run '^Test(Published|Replays|Traefik)' .
 
 .PHONY: interop
-interop: build ## test-consul and test-grpc, and consul-template and Traefik's providers built from source; prints their delays
-	$(GO) test -C internal/tools/interop -count 1 -parallel 4 -timeout 30m -v .
+interop: build ## test-consul and test-grpc, and consul-template and Traefik through failovers; prints their delays
+	$(GO) test -C internal/tools/interop -count 1 -parallel 6 -timeout 30m -v .
 	$(GO) test -C grpcresolver -count 1 -v ./...
 
 %/node_modules: %/package-lock.json
@@ -236,6 +236,10 @@ bench-secured: build ## heartbeats without and with TLS and tokens, in turns; RO
 soak: build ## three processes under a mixed load for DURATION (1h); fails if a node's memory, files or goroutines grow
 	DURATION='$(or $(DURATION),1h)' internal/tools/scripts/soak.sh
 
+.PHONY: bench-agent
+bench-agent: build ## memory and CPU time of an agent with 100 HTTP checks, also beside 5,000 instances; Linux, two minutes
+	$(GO) test -C internal/tools/interop -run '^$$' -bench '^BenchmarkAgent$$' -benchtime 1x .
+
 .PHONY: bench-million
 bench-million: build ## a million leases: memory, restart, and a tenth of them expiring at once; ten minutes
 	internal/tools/scripts/million.sh
@@ -279,7 +283,6 @@ lint: ## golangci-lint on all modules and build tags (see .golangci.yml), action
 	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients,deploy
 	$(GO) run $(GOLANGCI) run --build-tags failpoint,planted,e2e $(sort $(call tagged,failpoint,*.go) $(call tagged,planted,*.go))
 	for module in $(MODULES); do (cd $$module && $(GO) run $(GOLANGCI) run) || exit 1; done
-	cd internal/tools/interop/traefik && $(GO) run $(GOLANGCI) fmt --diff
 	$(GO) run $(ACTIONLINT) .github/workflows/*.yml
 	@if command -v shellcheck >/dev/null; then \
 		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh deploy/package/*.sh internal/tools/scripts/*.sh; \

@@ -1,9 +1,7 @@
 package interop
 
 import (
-	"encoding/json"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -53,7 +51,7 @@ func (c *client) history() []view {
 }
 
 // waitForServers returns the time since which the client has exactly these servers.
-func (c *client) waitForServers(t *testing.T, servers string) (since time.Time) {
+func (c *client) waitForServers(t testing.TB, servers string) (since time.Time) {
 	t.Helper()
 	waitFor(t, func() error {
 		views := c.history()
@@ -70,16 +68,11 @@ func (c *client) waitForServers(t *testing.T, servers string) (since time.Time) 
 	return since
 }
 
-func buildClients(t *testing.T) {
-	runGo(t, "install", consulTemplate)
-	runGo(t, "build", "-C", "traefik", "-o", programDir(t), ".")
-}
-
 func (c *cluster) startClients(n *node) []*client {
 	return []*client{
 		c.startConsulTemplate(n),
-		c.startTraefik(n, "traefik-consul.yml"),
-		c.startTraefik(n, "traefik-http.yml"),
+		c.startTraefikSnippet(n, "traefik-consul.yml"),
+		c.startTraefikSnippet(n, "traefik-http.yml"),
 	}
 }
 
@@ -123,35 +116,9 @@ func (c *cluster) startConsulTemplate(n *node) *client {
 	return started
 }
 
-func (c *cluster) startTraefik(n *node, snippet string) *client {
-	started := &client{name: snippet + " at " + n.ID}
-	cmd := newCommand(c.copySnippet(n, snippet), filepath.Join(programDir(c.t), "traefik"), snippet)
-	output, err := cmd.StdoutPipe()
-	check(c.t, err)
-	var reader sync.WaitGroup
-	c.t.Cleanup(reader.Wait)
-	startProcess(c.t, started.name, cmd)
-	reader.Go(func() { started.readTraefik(output) })
-	return started
-}
-
-// readTraefik records configurations until the provider's process ends.
-func (c *client) readTraefik(output io.Reader) {
-	for decoder := json.NewDecoder(output); ; {
-		var config struct {
-			HTTP struct {
-				Services map[string]struct {
-					LoadBalancer struct{ Servers []struct{ URL string } }
-				}
-			}
-		}
-		if decoder.Decode(&config) != nil {
-			return
-		}
-		var servers []string
-		for _, server := range config.HTTP.Services["web"].LoadBalancer.Servers {
-			servers = append(servers, strings.TrimPrefix(server.URL, "http://"))
-		}
-		c.recordView(servers)
-	}
+// startTraefikSnippet runs Traefik without its throttle, so that it shows every change.
+func (c *cluster) startTraefikSnippet(n *node, snippet string) *client {
+	dir := c.copySnippet(n, snippet)
+	providers := readFile(c.t, filepath.Join(dir, snippet)) + "  providersThrottleDuration: 0\n"
+	return &startTraefik(c.t, snippet+" at "+n.ID, dir, providers, 20*time.Millisecond).client
 }

@@ -1,6 +1,7 @@
 package interop
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -18,52 +19,95 @@ import (
 // node is one process of rollcall.
 type node struct {
 	*localcluster.Node
-	consul string // address of its Consul API
+	consul, dns string // addresses of its Consul API and its DNS server
 }
 
-// cluster is three nodes on loopback.
+// layout describes a cluster. Its nodes serve DNS for the zone "consul." unless it is secured.
+type layout struct {
+	size       int
+	secured    bool
+	sharedNode bool // the nodes serve the Consul API, which agents do not need
+}
+
+// cluster is nodes on loopback.
 type cluster struct {
-	t      *testing.T
+	layout
+	t      testing.TB
+	local  *localcluster.Cluster
 	dir    string
 	nodes  []*node
 	client *http.Client
 	scheme string
 
-	secured                     bool
 	ca, adminToken, readerToken string
 }
 
-func startCluster(t *testing.T, secured bool) *cluster {
-	c := &cluster{t: t, dir: t.TempDir(), client: &http.Client{Timeout: patience}, scheme: "http", secured: secured}
-	cfg := localcluster.Config{Binary: findRollcall(t), Dir: c.dir, Size: 3, Args: []string{"--log-level", "warn"}}
-	if secured {
+func startCluster(t testing.TB, l layout) *cluster {
+	c := &cluster{layout: l, t: t, dir: t.TempDir(), client: &http.Client{Timeout: patience}, scheme: "http"}
+	cfg := localcluster.Config{Binary: findRollcall(t), Dir: c.dir, Size: l.size, Args: []string{"--log-level", "warn"}}
+	if c.secured {
 		c.createSecret()
 		cfg.Args = append(cfg.Args, "--secret-file", filepath.Join(c.dir, "secret"))
 	}
 	local, err := localcluster.New(cfg)
 	check(t, err)
+	c.local = local
 	t.Cleanup(func() {
 		if local.Close(); t.Failed() {
 			t.Log(local.Logs())
 		}
 	})
 	for _, n := range local.Nodes {
-		port, err := local.Ports.Reserve()
-		check(t, err)
-		consul := localcluster.Loopback(port)
-		n.Args = append(n.Args, "--consul-addr", consul)
-		c.nodes = append(c.nodes, &node{n, consul})
+		added := &node{Node: n}
+		if c.sharedNode {
+			added.consul = reserveAddr(t)
+			n.Args = append(n.Args, "--consul-addr", added.consul)
+		}
+		if !c.secured {
+			added.dns = reserveAddr(t)
+			n.Args = append(n.Args, "--dns-addr", added.dns, "--dns-zone", "consul.")
+		}
+		c.nodes = append(c.nodes, added)
 	}
 	check(t, local.Start())
 	for _, n := range c.nodes {
 		c.call(n, "GET", "/readyz", "", nil)
 	}
-	if secured {
-		var created struct{ Token string }
-		c.call(c.nodes[0], "POST", "/v1/tokens", `{"role":"reader"}`, &created)
-		c.readerToken = created.Token
+	if c.secured {
+		c.readerToken = c.createToken(`{"role":"reader"}`)
 	}
 	return c
+}
+
+func (c *cluster) createToken(request string) string {
+	var created struct{ Token string }
+	c.call(c.nodes[0], "POST", "/v1/tokens", request, &created)
+	return created.Token
+}
+
+// newAgent prepares an agent. In a secured cluster it has a token for its own node only.
+func (c *cluster) newAgent(name string, args ...string) *localcluster.Agent {
+	agent, err := c.local.NewAgent(name, append([]string{"--advertise", "127.0.0.1"}, args...)...)
+	check(c.t, err)
+	if c.secured {
+		file := filepath.Join(c.dir, name+".token")
+		check(c.t, os.WriteFile(file, []byte(c.createToken(`{"role":"service","ids":["agent:`+name+`"]}`)), 0o600))
+		agent.Args = append(agent.Args, "--token-file", file)
+		for i, n := range c.nodes {
+			agent.Endpoints[i] = "https://" + n.HTTP
+		}
+	}
+	return agent
+}
+
+// startAgent returns when the agent's node is in the catalog.
+func (c *cluster) startAgent(agent *localcluster.Agent) *localcluster.Agent {
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	defer cancel()
+	check(c.t, agent.Start())
+	check(c.t, agent.WaitReady(ctx))
+	return agent
 }
 
 func (c *cluster) createSecret() {

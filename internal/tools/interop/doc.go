@@ -1,8 +1,9 @@
-// Package interop tests rollcall with clients that have to be built from source: the published
-// tests of hashicorp/consul/api, consul-template, and two providers of Traefik. Run it with make
-// interop.
+// Package interop tests rollcall with programs that were written for Consul.
 //
-// The tests build the clients into dist/interop and run them as processes, so this package
-// imports none of them. They use bin/rollcall, or the program that ROLLCALL_BIN names by its
-// absolute path.
+// make test-consul runs the published tests of hashicorp/consul/api, replays the requests of
+// Spring Cloud Consul, Nomad, Ocelot and APISIX to agents of rollcall and of Consul, and has Traefik
+// follow a service through two agents. It needs consul and traefik in PATH. make interop adds
+// consul-template, which it builds into dist/interop. make bench-agent measures an agent.
+//
+// The tests use bin/rollcall, or the program that ROLLCALL_BIN names by its absolute path.
 package interop

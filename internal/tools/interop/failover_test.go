@@ -6,19 +6,22 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // TestClientsFollowAServiceThroughAFailover runs each client twice: at a follower, and at the
 // leader, which is killed and started again. With -v it prints the time until each client knows.
 func TestClientsFollowAServiceThroughAFailover(t *testing.T) {
-	buildClients(t)
+	testenv.NeedPrograms(t, "traefik")
+	runGo(t, "install", consulTemplate)
 	t.Run("open", func(t *testing.T) { followService(t, false) })
 	t.Run("secured", func(t *testing.T) { followService(t, true) })
 }
 
 func followService(t *testing.T, secured bool) {
 	const shortTTL = 2 * time.Second
-	c := startCluster(t, secured)
+	c := startCluster(t, layout{size: 3, secured: secured, sharedNode: true})
 	leader, follower := c.nodes[0], c.nodes[1]
 	atLeader, atFollower := c.startClients(leader), c.startClients(follower)
 	all := slices.Concat(atFollower, atLeader)

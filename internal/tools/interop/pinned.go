@@ -2,8 +2,5 @@
 
 package interop
 
-// No build has this file. It keeps the modules of the published tests in go.mod.
-import (
-	_ "github.com/hashicorp/consul/api"
-	_ "github.com/hashicorp/consul/sdk/testutil"
-)
+// No build has this file. It keeps the harness of the published tests in go.mod.
+import _ "github.com/hashicorp/consul/sdk/testutil"

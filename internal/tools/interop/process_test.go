@@ -14,14 +14,14 @@ import (
 // patience bounds every wait. The tests report times and assert none.
 const patience = time.Minute
 
-func check(t *testing.T, err error) {
+func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func readFile(t *testing.T, path string) string {
+func readFile(t testing.TB, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	check(t, err)
@@ -29,19 +29,31 @@ func readFile(t *testing.T, path string) string {
 }
 
 // waitFor calls try until it returns nil.
-func waitFor(t *testing.T, try func() error) {
+func waitFor(t testing.TB, try func() error) {
 	t.Helper()
 	deadline := time.Now().Add(patience)
+	pause := 10 * time.Millisecond
 	for err := try(); err != nil; err = try() {
 		if time.Now().After(deadline) {
 			t.Fatalf("after %s: %v", patience, err)
 		}
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(pause)
+		pause = min(2*pause, 200*time.Millisecond)
 	}
 }
 
+// reserveAddr returns an address on loopback that stays reserved until the test ends.
+func reserveAddr(t testing.TB) string {
+	t.Helper()
+	var ports localcluster.Ports
+	port, err := ports.Reserve()
+	check(t, err)
+	t.Cleanup(ports.Release)
+	return localcluster.Loopback(port)
+}
+
 // programDir is where the clients are built. It is kept, so that the next run links nothing.
-func programDir(t *testing.T) string {
+func programDir(t testing.TB) string {
 	t.Helper()
 	dir, err := filepath.Abs("../../../dist/interop")
 	check(t, err)
@@ -49,7 +61,7 @@ func programDir(t *testing.T) string {
 	return dir
 }
 
-func findRollcall(t *testing.T) string {
+func findRollcall(t testing.TB) string {
 	t.Helper()
 	path, err := filepath.Abs(cmp.Or(os.Getenv("ROLLCALL_BIN"), "../../../bin/rollcall"))
 	check(t, err)
@@ -59,7 +71,7 @@ func findRollcall(t *testing.T) string {
 	return path
 }
 
-func runGo(t *testing.T, args ...string) {
+func runGo(t testing.TB, args ...string) {
 	t.Helper()
 	cmd := exec.Command("go", args...)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOBIN="+programDir(t))
@@ -77,7 +89,7 @@ func newCommand(dir, program string, args ...string) *exec.Cmd {
 }
 
 // startProcess runs cmd until the test ends. A test that fails shows the end of its log.
-func startProcess(t *testing.T, name string, cmd *exec.Cmd) {
+func startProcess(t testing.TB, name string, cmd *exec.Cmd) *localcluster.Process {
 	t.Helper()
 	p := &localcluster.Process{Name: name, LogFile: filepath.Join(t.TempDir(), "log")}
 	check(t, p.Start(cmd))
@@ -86,4 +98,5 @@ func startProcess(t *testing.T, name string, cmd *exec.Cmd) {
 			t.Logf("log of %s:\n%s", name, p.LogTail())
 		}
 	})
+	return p
 }

@@ -1,0 +1,102 @@
+package interop
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"strconv"
+	"testing"
+
+	"github.com/hashicorp/consul/api"
+)
+
+// replayOcelot registers a service as Consul.NET does, and looks it up as Ocelot does. Ocelot
+// connects to the name of an instance's node, and skips an instance without an address.
+func (s *site) replayOcelot(t *testing.T) {
+	apps := map[string]*app{"m1": startApp(t), "m2": startApp(t)}
+	for _, m := range []*machine{s.m1, s.m2} {
+		m.put(t, "/v1/agent/service/register", fmt.Sprintf(`{"ID":"orders","Name":"OrderService","Port":%d,"Address":"127.0.0.1",
+			"EnableTagOverride":false,"Check":{"Interval":"10s","Timeout":"5s","HTTP":"http://%s/health","TLSSkipVerify":false,
+			"GRPCUseTLS":false,"DeregisterCriticalServiceAfter":"30s"}}`, apps[m.name].port, apps[m.name].addr))
+	}
+	const lookup = "/v1/health/service/orderservice?passing=1"
+	for _, entry := range s.m1.waitForNodes(t, lookup, "m1", "m2") {
+		if entry.Service.Address == "" {
+			t.Errorf("the instance on %s has no address", entry.Node.Node)
+		}
+		// As a resolver with the search domain node.consul would.
+		ips, err := s.resolver().LookupIP(t.Context(), "ip4", entry.Node.Node+".node.consul.")
+		check(t, err)
+		if !ips[0].IsLoopback() {
+			t.Fatalf("%s resolves to %s", entry.Node.Node, ips)
+		}
+		reached, err := fetch("http://"+net.JoinHostPort(ips[0].String(), strconv.Itoa(entry.Service.Port)), "")
+		if want := apps[entry.Node.Node].addr; err != nil || reached != want {
+			t.Errorf("the instance on %s leads to %q, want %s: %v", entry.Node.Node, reached, want, err)
+		}
+	}
+	var nodes []api.Node
+	for _, header := range []http.Header{s.m1.get(t, lookup, nil), s.m1.get(t, "/v1/catalog/nodes", &nodes)} {
+		indexOf(t, header) // Consul.NET throws an exception if it cannot parse one of these
+		_, err := strconv.ParseUint(header.Get("X-Consul-LastContact"), 10, 64)
+		if known := header.Get("X-Consul-KnownLeader"); err != nil || known != "true" {
+			t.Errorf("the headers are %v", header)
+		}
+	}
+	var names []string
+	for _, node := range nodes {
+		names = append(names, node.Node)
+	}
+	check(t, sameElements("catalog/nodes", names, []string{"m1", "m2"}))
+}
+
+// luaIndex returns the index of a response as APISIX sends it back: Lua has only floating-point
+// numbers, and prints 14 digits.
+func luaIndex(t *testing.T, header http.Header) string {
+	t.Helper()
+	// APISIX decodes no body of another type, and a charset makes it another.
+	if kind := header.Get("Content-Type"); kind != "application/json" {
+		t.Errorf("Content-Type is %q", kind)
+	}
+	index := indexOf(t, header)
+	printed := fmt.Sprintf("%.14g", float64(index))
+	if printed != fmt.Sprint(index) {
+		t.Fatalf("Lua prints the index %d as %s", index, printed)
+	}
+	return printed
+}
+
+// replayAPISIX follows a service from m1. APISIX blocks on the list of services and on all checks,
+// and reads every service again only when one of these two indexes has changed.
+func (s *site) replayAPISIX(t *testing.T) {
+	const services, checks = "/v1/catalog/services", "/v1/health/state/any"
+	// follow makes a change, and reads the service after each wake-up of one watch.
+	follow := func(watch string, change func(), want ...string) {
+		t.Helper()
+		index := luaIndex(t, s.m1.get(t, watch+"?wait=60s&index=0", nil))
+		change()
+		waitFor(t, func() error {
+			next := luaIndex(t, s.m1.get(t, watch+"?wait=60s&index="+index, nil))
+			if next == index {
+				t.Fatalf("%s did not wake from the index %s", watch, index)
+			}
+			index = next
+			var entries []api.ServiceEntry
+			luaIndex(t, s.m1.get(t, "/v1/health/service/search?passing", &entries))
+			var got []string
+			for _, entry := range entries {
+				got = append(got, fmt.Sprint(entry.Service.Address, ":", entry.Service.Port))
+			}
+			return sameElements("the upstream", got, want)
+		})
+	}
+	register := func(m *machine, port int, check string) func() {
+		return func() {
+			m.put(t, "/v1/agent/service/register", fmt.Sprintf(`{"Name":"search","Address":"127.0.0.1","Port":%d,"Check":%s}`, port, check))
+		}
+	}
+	follow(services, register(s.m1, 8001, "null"), "127.0.0.1:8001")
+	follow(checks, register(s.m2, 8002, `{"TTL":"10m","Status":"passing"}`), "127.0.0.1:8001", "127.0.0.1:8002")
+	follow(checks, func() { s.m2.put(t, "/v1/agent/check/fail/service:search", "") }, "127.0.0.1:8001")
+	follow(services, func() { s.m1.put(t, "/v1/agent/service/deregister/search", "") })
+}
