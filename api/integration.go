@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/origin"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/internal/trace"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -39,12 +40,21 @@ func (s *Server) IntegrationServer(h http.Handler) *http.Server {
 			}()
 		}
 		if p := s.gate.Refuse(r); p != nil {
+			if own, ok := h.(refusalServer); ok {
+				own.ServeRefusal(w, r, p)
+				return
+			}
 			s.RecordRefusal(r, p)
 			http.Error(w, p.Detail, p.Status)
 			return
 		}
 		h.ServeHTTP(w, r)
 	}), s.service.Log)
+}
+
+// refusalServer is a handler that answers and records refusals by itself.
+type refusalServer interface {
+	ServeRefusal(w http.ResponseWriter, r *http.Request, p *wire.Problem)
 }
 
 // statusWriter remembers the status of a response.

@@ -91,7 +91,7 @@ func (a *Agent) Run(ctx context.Context) {
 func (a *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if p := a.gate.Refuse(r); p != nil {
-		a.server.handlerOf(func(*request) error { return refuse(p.Status, "%s", p.Detail) })(w, r)
+		a.server.ServeRefusal(w, r, p)
 		return
 	}
 	a.mux.ServeHTTP(w, r)

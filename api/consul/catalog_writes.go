@@ -2,10 +2,13 @@ package consul
 
 import (
 	"cmp"
-	"context"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // catalogCheck is a check as clients register it under /v1/catalog.
@@ -48,42 +51,65 @@ type catalogRegistration struct {
 	Namespace, PeerName, Token, WriteRequest, CreateIndex, ModifyIndex ignoredValue
 }
 
-// parse checks a registration, and returns its checks by the id of their service.
-func (b *catalogRegistration) parse() (map[string][]catalog.Check, error) {
+// validate checks a registration, fills in its defaults, and moves Check to Checks.
+func (b *catalogRegistration) validate() error {
 	switch {
 	case !catalog.IsText(b.Node, maxName):
-		return nil, badRequest("Must provide node: a name of at most %d bytes", maxName)
+		return badRequest("Must provide node: a name of at most %d bytes", maxName)
 	case !isAddress(b.Address) && (b.Address != "" || !b.SkipNodeUpdate):
-		return nil, badRequest("Must provide address if SkipNodeUpdate is not set: a host that clients can reach")
+		return badRequest("Must provide address if SkipNodeUpdate is not set: a host that clients can reach")
 	case len(b.NodeMeta) > maxMeta:
-		return nil, badRequest("Invalid NodeMeta: want at most %d pairs", maxMeta)
-	}
-	byService := make(map[string][]catalog.Check)
-	if b.Service != nil {
-		if err := normalizeService(&b.Service.plainService); err != nil {
-			return nil, err
-		}
-		byService[b.Service.ID] = nil
+		return badRequest("Invalid NodeMeta: want at most %d pairs", maxMeta)
 	}
 	if b.Check != nil {
 		b.Checks = append(b.Checks, *b.Check)
 	}
 	for _, d := range b.Checks {
-		c := catalog.Check{ID: cmp.Or(d.CheckID, d.Name), Name: d.Name, Status: cmp.Or(d.Status, catalog.Critical), Notes: d.Notes, Output: catalog.CutOutput(d.Output)}
-		if err := validateCheck(&c); err != nil {
-			return nil, err
+		if d.Node != "" && !strings.EqualFold(d.Node, b.Node) {
+			return badRequest("Invalid check: its node %q is not the node %q of the registration", d.Node, b.Node)
 		}
-		byService[d.ServiceID] = append(byService[d.ServiceID], c)
+		if err := validateCheck(new(d.check())); err != nil {
+			return err
+		}
 	}
-	return byService, nil
+	if b.Service == nil {
+		return nil
+	}
+	return normalizeService(&b.Service.plainService)
 }
 
-// onNode returns how records name a node.
+func (d catalogCheck) check() catalog.Check {
+	return catalog.Check{ID: cmp.Or(d.CheckID, d.Name), Name: d.Name, Status: d.Status, Notes: d.Notes, Output: catalog.CutOutput(d.Output), Type: d.Type}
+}
+
+// onNode returns how records name a node. Names ignore case, and a node keeps its first spelling.
 func (s *Server) onNode(name string) string {
 	if name == s.cfg.NodeName {
 		return ""
 	}
+	if stored := s.findNodeName(name); stored != "" {
+		return stored
+	}
+	if strings.EqualFold(name, s.cfg.NodeName) {
+		return ""
+	}
 	return name
+}
+
+// findNodeName returns the stored spelling of a node's name, or "".
+func (s *Server) findNodeName(name string) (stored string) {
+	s.node.View(func(r *registry.Replica, _ time.Duration) {
+		for _, spelling := range []string{name, strings.ToLower(name)} {
+			if _, alive := r.Lease(s.cfg.recordNS(), catalog.NodeKey(spelling)); alive {
+				stored = spelling
+				return
+			}
+		}
+		for _, l := range r.List(registry.Query{NS: s.cfg.recordNS(), Tags: []string{catalog.NodeTag(name)}, Limit: 1}).Leases {
+			stored = catalog.IDOfKey(l.ID)
+		}
+	})
+	return stored
 }
 
 func (s *Server) registerInCatalog(r *request) error {
@@ -91,58 +117,79 @@ func (s *Server) registerInCatalog(r *request) error {
 	if err := s.decodeBody(r, &body); err != nil {
 		return err
 	}
-	checks, err := body.parse()
-	if err := cmp.Or(err, s.checkScope(body.Datacenter, "", body.Partition)); err != nil {
+	if err := cmp.Or(body.validate(), s.checkScope(body.Datacenter, "", body.Partition)); err != nil {
 		return err
 	}
 	if err := s.admitWrite(r, api.PermissionRegister, anyID); err != nil {
 		return err
 	}
-	if err := s.putCatalogNode(r.Context(), &body, checks[""]); err != nil {
+	if err := s.updateRecords(r.Context(), func() ([]*update, error) { return s.prepareCatalogUpdates(&body) }); err != nil {
 		return err
-	}
-	delete(checks, "")
-	for id := range checks {
-		if err := s.putCatalogService(r.Context(), &body, id, checks[id]); err != nil {
-			return err
-		}
 	}
 	return r.writeJSON(true)
 }
 
-func (s *Server) putCatalogNode(ctx context.Context, b *catalogRegistration, checks []catalog.Check) error {
+// prepareCatalogUpdates returns the updates of a registration, the node's first.
+func (s *Server) prepareCatalogUpdates(b *catalogRegistration) ([]*update, error) {
 	onNode := s.onNode(b.Node)
-	return s.putRecord(ctx, catalog.NodeKey(onNode), func(u *update) error {
-		if u.Record == nil && onNode == "" {
-			u.Record = &catalog.Record{Node: defaultSharedNode.Node}
+	node := s.beginUpdate(catalog.NodeKey(onNode))
+	if err := node.checkOwner(); err != nil {
+		return nil, err
+	}
+	b.putNode(&node.Edit, onNode)
+	updates := []*update{node}
+	updateOf := func(key string) *update {
+		i := slices.IndexFunc(updates, func(u *update) bool { return u.key == key })
+		if i < 0 {
+			i, updates = len(updates), append(updates, s.beginUpdate(key))
+			updates[i].plannedNode = node.Record
 		}
-		if u.Record == nil || !b.SkipNodeUpdate {
-			u.Record = cmp.Or(u.Record, &catalog.Record{OnNode: onNode})
-			u.Record.Node = &catalog.Node{ID: b.ID, Address: b.Address, TaggedAddresses: b.TaggedAddresses, Meta: b.NodeMeta, Locality: b.Locality}
+		return updates[i]
+	}
+	if b.Service != nil {
+		u := updateOf(catalog.ServiceKey(onNode, b.Service.ID))
+		if putService(&u.Edit, onNode, &b.Service.plainService); onNode == "" {
+			u.Record.Host = b.Address
 		}
-		for _, c := range checks {
-			u.Record.SetCheck(c)
+	}
+	for _, d := range b.Checks {
+		c, target := d.check(), node
+		if d.ServiceID != "" {
+			target = updateOf(catalog.ServiceKey(onNode, d.ServiceID))
 		}
-		return nil
-	})
-}
-
-func (s *Server) putCatalogService(ctx context.Context, b *catalogRegistration, id string, checks []catalog.Check) error {
-	onNode := s.onNode(b.Node)
-	return s.putRecord(ctx, catalog.ServiceKey(onNode, id), func(u *update) error {
-		if b.Service != nil && b.Service.ID == id {
-			if putService(&u.Edit, onNode, &b.Service.plainService); onNode == "" {
-				u.Record.Host = b.Address
+		if target.Record == nil {
+			return nil, unknownService(d.ServiceID)
+		}
+		// A check moves from another service. On the shared node that may be another client's.
+		if key := s.findCheckKey(onNode, c.ID); key != "" && onNode != "" {
+			updateOf(key)
+		}
+		for _, u := range updates {
+			if u != target && u.Record != nil {
+				u.Record.RemoveCheck(c.ID)
 			}
 		}
+		target.Record.SetCheck(c)
+	}
+	for _, u := range updates {
 		if u.Record == nil {
-			return unknownService(id)
+			continue
 		}
-		for _, c := range checks {
-			u.Record.SetCheck(c)
+		if err := s.checkLimits(u); err != nil {
+			return nil, err
 		}
-		return nil
-	})
+	}
+	return updates, nil
+}
+
+func (b *catalogRegistration) putNode(e *catalog.Edit, onNode string) {
+	if e.Record == nil && onNode == "" {
+		e.Record = &catalog.Record{Node: defaultSharedNode.Node}
+	}
+	if e.Record == nil || !b.SkipNodeUpdate {
+		e.Record = cmp.Or(e.Record, &catalog.Record{OnNode: onNode})
+		e.Record.Node = &catalog.Node{ID: b.ID, Address: b.Address, TaggedAddresses: b.TaggedAddresses, Meta: b.NodeMeta, Locality: b.Locality}
+	}
 }
 
 func (s *Server) deregisterFromCatalog(r *request) error {
@@ -156,8 +203,8 @@ func (s *Server) deregisterFromCatalog(r *request) error {
 	if err := s.checkScope(body.Datacenter, body.Namespace, body.Partition); err != nil {
 		return err
 	}
-	ctx, onNode := r.Context(), s.onNode(body.Node)
 	err := s.admitWrite(r, api.PermissionLeave, anyID)
+	ctx, onNode := r.Context(), s.onNode(body.Node)
 	switch {
 	case err != nil:
 	case body.ServiceID != "":

@@ -126,7 +126,7 @@ func (s *Server) reportStatus(r *request, status, output string) error {
 		e.Restart = []string{c.ID}
 		// If a concurrent report of the same status won, this one counts as the earlier of the two.
 		if overtaken := !c.Expired && c.Status == status && c.Output != first.Output; !overtaken {
-			c.Status, c.Output, c.Expired = status, catalog.CutOutput(output), false
+			c.Status, c.Output, c.Expired = status, c.FitOutput(output), false
 		}
 		return nil
 	})

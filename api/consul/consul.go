@@ -2,6 +2,7 @@
 // written from the public documentation of that API; docs/reference/consul.md lists the subset.
 //
 //	request.go, routes.go    admit a request and find its handler
+//	definitions.go           parses and checks what clients register
 //	register.go, checks.go   writes, each a change of one record (package catalog)
 //	update.go                commits a record together with its leases
 //	upkeep.go                updates records when time has passed or a lease has changed
@@ -24,6 +25,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/internal/params"
@@ -74,9 +77,10 @@ type Config struct {
 	// ShortIndexes keeps indexes below 10^14; see registry.ShortIndex. An agent always does.
 	ShortIndexes bool
 
-	MinTTL, MaxTTL time.Duration // of checks; wire.MinTTL, wire.MaxTTL
-	MaxWaiters     int           // blocking queries at once, each with a connection; api.DefaultWatches
-	Logger         *slog.Logger  // discarded
+	MinTTL, MaxTTL time.Duration         // of checks; wire.MinTTL, wire.MaxTTL
+	MaxWaiters     int                   // blocking queries at once, each with a connection; api.DefaultWatches
+	Logger         *slog.Logger          // discarded
+	Registry       prometheus.Registerer // takes the metrics; may be nil
 }
 
 func (c *Config) recordNS() string { return catalog.RecordNS(c.Namespace) }
@@ -93,19 +97,21 @@ func (c Config) Validate() error {
 
 // Server is the http.Handler of the Consul API.
 type Server struct {
-	cfg     Config
-	node    Node          // nil on an agent
-	cluster cluster       // the node, or an agent's link
-	self    string        // how records name the node of /v1/agent: "" unless this is an agent
-	store   catalog.Store // has the records of that node
-	agent   *AgentConfig  // nil unless this is an agent
-	mirror  *mirror
-	answers *answers
-	raft    raftCache
-	mux     *http.ServeMux
-	waiters chan struct{} // has an element for each query that blocks
-	writers chan struct{} // has an element for each write under way
-	stopped chan struct{} // closed when the context of Run has ended
+	cfg      Config
+	node     Node          // nil on an agent
+	cluster  cluster       // the node, or an agent's link
+	self     string        // how records name the node of /v1/agent: "" unless this is an agent
+	store    catalog.Store // has the records of that node
+	agent    *AgentConfig  // nil unless this is an agent
+	mirror   *mirror
+	answers  *answers
+	raft     raftCache
+	outputs  deferredOutputs
+	refusals *refusals
+	mux      *http.ServeMux
+	waiters  chan struct{} // has an element for each query that blocks
+	writers  chan struct{} // has an element for each write under way
+	stopped  chan struct{} // closed when the context of Run has ended
 }
 
 // New returns a server. Its owner has to call Run.
@@ -137,7 +143,9 @@ func newServer(c Config) (*Server, error) {
 	}
 	s.mirror = newMirror(&s.cfg)
 	s.answers = newAnswers(s.mirror.onAgent())
-	return s, nil
+	var err error
+	s.refusals, err = newRefusals(&s.cfg)
+	return s, err
 }
 
 // Run follows the registry and keeps registrations up to date until ctx ends. Then queries

@@ -72,17 +72,16 @@ func TestCheckOfANodeReachesItsServices(t *testing.T) {
 
 func TestChangingOutputMakesFewEvents(t *testing.T) {
 	runNode(t, func(n *testNode) {
-		n.want(registerWeb, 200)
-		n.want(passWeb, 200)
+		const report = `PUT catalog/register {"Node":"n","Address":"192.0.2.7","Service":{"Service":"a"},"Check":{"Name":"c","ServiceID":"a","Output":"%d"}}`
 		for i := range 50 {
-			n.want(fmt.Sprint(failWeb, i), 200)
+			n.want(fmt.Sprintf(report, i), 200)
 		}
-		n.wantCheck("a", fmt.Sprint(outputBurst))
+		n.wantCheck("a@n", fmt.Sprint(outputBurst))
 		n.want("GET health/state/critical", 200, `"Output":"49"`)
 		n.advance(outputEvery)
-		n.want(failWeb+"49", 200)
-		n.want(failWeb+"50", 200)
-		n.wantCheck("a", "49")
+		n.want(fmt.Sprintf(report, 49), 200)
+		n.want(fmt.Sprintf(report, 50), 200)
+		n.wantCheck("a@n", "49")
 	})
 }
 

@@ -3,19 +3,19 @@ package consul
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"net"
 	"reflect"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 const (
-	maxName    = 255 // bytes of the id of a service or the name of a node
+	maxName    = 255 // bytes of the id or name of a service, or the name of a node
 	maxCheckID = 2 * maxName
 	maxTags    = 256
 	maxMeta    = 64
@@ -114,7 +114,7 @@ func (rules checkRules) parseCheck(d checkDefinition) (catalog.Check, error) {
 	case d.TCP != "":
 		c.Type = "tcp"
 	default:
-		c.Type, c.TTL = "ttl", time.Duration(d.TTL)
+		c.Type, c.TTL, c.OutputMaxSize = "ttl", time.Duration(d.TTL), max(0, d.OutputMaxSize)
 	}
 	if d.probes() {
 		c.Probe, c.Interval, c.Timeout = &d.Probe, time.Duration(d.Interval), max(0, time.Duration(d.Timeout))
@@ -169,6 +169,7 @@ func (rules checkRules) parseService(d *serviceDefinition) (*registration, error
 	if err := cmp.Or(normalizeService(&d.Service), checkTenancy(d.Namespace, d.Partition)); err != nil {
 		return nil, err
 	}
+	addTaggedAddresses(&d.Service)
 	given := slices.DeleteFunc(append([]checkDefinition{d.Check}, d.Checks...), checkDefinition.isEmpty)
 	if len(given) > catalog.MaxChecks {
 		return nil, badRequest("Invalid service: want at most %d checks", catalog.MaxChecks)
@@ -197,6 +198,21 @@ func (rules checkRules) parseService(d *serviceDefinition) (*registration, error
 	return reg, nil
 }
 
+// addTaggedAddresses adds the tagged addresses that Consul's agent derives from an IP address.
+func addTaggedAddresses(s *catalog.Service) {
+	ip, family := net.ParseIP(s.Address), "_ipv6"
+	if ip == nil {
+		return
+	}
+	if ip.To4() != nil {
+		family = "_ipv4"
+	}
+	own := catalog.ServiceAddress{Address: s.Address, Port: s.DefaultPort()}
+	all := map[string]catalog.ServiceAddress{"lan" + family: own, "wan" + family: own}
+	maps.Copy(all, s.TaggedAddresses)
+	s.TaggedAddresses = all
+}
+
 // normalizeService checks a service that a client sent, and fills in its defaults.
 func normalizeService(s *catalog.Service) error {
 	s.ID, s.Weights = cmp.Or(s.ID, s.Service), cmp.Or(s.Weights, catalog.DefaultWeights)
@@ -204,10 +220,8 @@ func normalizeService(s *catalog.Service) error {
 	switch {
 	case s.Service == "":
 		return badRequest("Missing service name")
-	case params.IsName(s.Service) != "":
-		return badRequest("Invalid service name %q: %s", s.Service, params.IsName(s.Service))
-	case !catalog.IsText(s.ID, maxName):
-		return badRequest("Invalid service ID: want at most %d bytes without control characters", maxName)
+	case !catalog.IsText(s.Service, maxName) || !catalog.IsText(s.ID, maxName):
+		return badRequest("Invalid service name or ID: want at most %d bytes without control characters", maxName)
 	case !fitsPath(s.Service) || !fitsPath(s.ID):
 		return badRequest("Invalid service name or ID: %s", pathRule)
 	case s.Address != "" && !isAddress(s.Address):

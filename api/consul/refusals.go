@@ -3,10 +3,25 @@ package consul
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/loglimit"
+)
+
+const (
+	logRefusalEvery = time.Minute // for each route and status
+	maxRefusalKinds = 1024        // more than there are
+	maxLoggedText   = 512         // bytes of a path or a reason
+	otherRoutes     = "/"         // the pattern of requests that have no route
 )
 
 // refusalRecorder is an Access that counts refusals.
@@ -18,22 +33,97 @@ var _ refusalRecorder = (*api.Server)(nil)
 
 // refusalCodes has the problem code for the status of a refusal. All others are invalid requests.
 var refusalCodes = map[int]wire.Code{
+	http.StatusForbidden:             wire.CodeForbidden,
 	http.StatusNotFound:              wire.CodeNotFound,
 	http.StatusMethodNotAllowed:      wire.CodeMethodNotAllowed,
+	http.StatusConflict:              wire.CodeIDTaken,
 	http.StatusRequestEntityTooLarge: wire.CodeTooLarge,
 	http.StatusTooManyRequests:       wire.CodeQuotaExceeded,
+	http.StatusInternalServerError:   wire.CodeInternal,
 }
 
-// recordRefusal counts a failed request among those of the node's own API.
-func (s *Server) recordRefusal(r *http.Request, err error) {
-	recorder, ok := s.cfg.Access.(refusalRecorder)
-	if !ok {
-		return
+// refusals leaves a trace of each refusal, because some clients ignore them.
+type refusals struct {
+	cfg   *Config
+	count *prometheus.CounterVec
+	lines *loglimit.Limiter
+}
+
+func newRefusals(cfg *Config) (*refusals, error) {
+	count := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "rollcall_consul_refusals_total",
+		Help: "Requests that the Consul API refused, by route (method and path; none where no route matched) and HTTP status.",
+	}, []string{"route", "code"})
+	count.WithLabelValues("PUT /v1/agent/service/register", "400") // so that an alert sees the first one as an increase
+	if cfg.Registry != nil {
+		if err := cfg.Registry.Register(count); err != nil {
+			return nil, fmt.Errorf("register the metrics of the Consul API: %w", err)
+		}
 	}
+	return &refusals{cfg: cfg, count: count, lines: loglimit.New(logRefusalEvery, maxRefusalKinds)}, nil
+}
+
+// record counts and logs a failed request, which got a status and a text.
+func (f *refusals) record(r *http.Request, err error, status int, text string) {
+	if recorder, ok := f.cfg.Access.(refusalRecorder); ok {
+		recorder.RecordRefusal(r, causeOf(err))
+	}
+	if r.Context().Err() != nil && status == http.StatusInternalServerError {
+		return // the client hung up, as it does to end a blocking query
+	}
+	route, path, code := r.Pattern, r.URL.Path, strconv.Itoa(status)
+	if route == "" || route == otherRoutes {
+		route = "none"
+	}
+	if route == "none" || strings.Contains(route, "/session/") { // the rest may be a token of Consul, or a session
+		segments := strings.Split(path, "/")
+		path = strings.Join(segments[:min(len(segments), 4)], "/")
+	}
+	f.count.WithLabelValues(route, code).Inc()
+	if suppressed, ok := f.lines.Allow(route + code); ok {
+		f.cfg.Logger.Warn("refused a request of the Consul API", "route", route, "path", fitLog(path), "client", r.RemoteAddr,
+			"status", status, "reason", fitLog(text), "suppressed", suppressed)
+	}
+}
+
+func fitLog(text string) string {
+	text = problem.RedactTokens(text)
+	return strings.ToValidUTF8(text[:min(len(text), maxLoggedText)], "")
+}
+
+// causeOf returns the error as which a refusal counts among those of the node's own API.
+func causeOf(err error) error {
 	if own, ok := errors.AsType[*refusal](err); ok {
-		err = wire.NewProblem(cmp.Or(refusalCodes[own.status], wire.CodeInvalidRequest), own.text)
-	} else if errors.Is(err, errConflict) {
-		err = api.ErrOverloaded
+		return wire.NewProblem(cmp.Or(own.code, refusalCodes[own.status], wire.CodeInvalidRequest), own.text)
 	}
-	recorder.RecordRefusal(r, err)
+	if errors.Is(err, errConflict) {
+		return api.ErrOverloaded
+	}
+	return err
+}
+
+// ServeRefusal answers a request that the caller has refused for its Host or Origin.
+func (s *Server) ServeRefusal(w http.ResponseWriter, r *http.Request, p *wire.Problem) {
+	s.writeError(&request{Request: r, w: w}, &refusal{status: p.Status, text: p.Detail, code: p.Code})
+}
+
+func (s *Server) writeError(r *request, err error) {
+	status, text := explainError(err)
+	s.refusals.record(r.Request, err, status, text)
+	r.write(status, plainText, []byte(text))
+}
+
+// refuseRoute answers the requests that match no route of mux.
+func refuseRoute(mux *http.ServeMux, r *request) error {
+	var allowed []string
+	for _, method := range []string{http.MethodDelete, http.MethodHead, http.MethodGet, http.MethodPut} {
+		if _, pattern := mux.Handler(&http.Request{Method: method, Host: r.Host, URL: r.URL}); pattern != otherRoutes {
+			allowed = append(allowed, method)
+		}
+	}
+	if len(allowed) == 0 {
+		return refuse(http.StatusNotFound, "Invalid URL path: rollcall serves the catalog, health, services, checks and sessions of the Consul API")
+	}
+	r.w.Header().Set("Allow", strings.Join(allowed, ", "))
+	return refuse(http.StatusMethodNotAllowed, "Method %.16s not allowed: use %s", r.Method, allowed[len(allowed)-1])
 }

@@ -42,12 +42,13 @@ type handler func(*request) error
 type refusal struct {
 	status int
 	text   string
+	code   wire.Code // as which it is counted, if the status does not tell
 }
 
 func (r *refusal) Error() string { return r.text }
 
 func refuse(status int, format string, args ...any) error {
-	return &refusal{status, fmt.Sprintf(format, args...)}
+	return &refusal{status: status, text: fmt.Sprintf(format, args...)}
 }
 
 func badRequest(format string, args ...any) error {
@@ -72,9 +73,8 @@ func (s *Server) handlerOf(serve handler) http.HandlerFunc {
 			err = serve(r)
 		}
 		if err != nil {
-			s.recordRefusal(hr, err)
-			status, text := explainError(err)
-			r.write(status, plainText, []byte(text))
+			r.Request = hr // its context ends only if the client hangs up
+			s.writeError(r, err)
 		}
 	}
 }
@@ -82,7 +82,7 @@ func (s *Server) handlerOf(serve handler) http.HandlerFunc {
 // checkScope refuses a request for another datacenter, namespace or partition.
 func (s *Server) checkScope(datacenter, namespace, partition string) error {
 	if datacenter != "" && !strings.EqualFold(datacenter, s.cfg.Datacenter) {
-		return refuse(http.StatusInternalServerError, "No path to datacenter")
+		return &refusal{http.StatusInternalServerError, "No path to datacenter", wire.CodeNotFound}
 	}
 	return checkTenancy(namespace, partition)
 }

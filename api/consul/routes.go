@@ -1,8 +1,10 @@
 package consul
 
-import "github.com/rollcall/rollcall/internal/catalog"
+import (
+	"net/http"
 
-import "net/http"
+	"github.com/rollcall/rollcall/internal/catalog"
+)
 
 // newMux returns the table of routes. The rest of a path is one name, which may have slashes.
 func (s *Server) newMux() *http.ServeMux {
@@ -48,6 +50,7 @@ func (s *Server) newMux() *http.ServeMux {
 	noStore := s.handlerOf(func(*request) error { return refuse(http.StatusNotImplemented, "rollcall has no key-value store") })
 	mux.Handle("PUT /v1/kv/", noStore)
 	mux.Handle("DELETE /v1/kv/", noStore)
+	mux.Handle(otherRoutes, s.handlerOf(func(r *request) error { return refuseRoute(mux, r) }))
 	return mux
 }
 

@@ -47,7 +47,10 @@ func (s *Server) createSession(r *request) error {
 	if body.NodeChecks == nil && body.Checks == nil {
 		body.NodeChecks = []string{serfHealth}
 	}
-	body.NodeChecks = append(body.NodeChecks, body.Checks...)
+	body.NodeChecks = listOrEmpty(append(body.NodeChecks, body.Checks...))
+	if body.LockDelay > 0 && body.LockDelay < 1000 { // Consul takes a small number for seconds
+		body.LockDelay *= catalog.Duration(time.Second)
+	}
 	body.ID, body.Node, body.Behavior = uuid.NewString(), cmp.Or(body.Node, s.cfg.NodeName), cmp.Or(body.Behavior, "release")
 	if err := validateSession(&body.Session, s.cfg.NodeName); err != nil {
 		return err

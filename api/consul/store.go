@@ -43,11 +43,28 @@ func (s *Server) editRecord(r *request, edit editFunc, key string, change func(*
 type sharedStore struct{ *Server }
 
 func (s sharedStore) Update(ctx context.Context, key string, change func(*catalog.Edit) error) error {
-	return s.updateRecord(ctx, key, func(u *update) error { return change(&u.Edit) })
+	return s.edit(ctx, s.updateRecord, key, change)
 }
 
 func (s sharedStore) Put(ctx context.Context, key string, change func(*catalog.Edit) error) error {
-	return s.putRecord(ctx, key, func(u *update) error { return change(&u.Edit) })
+	return s.edit(ctx, s.putRecord, key, change)
+}
+
+// edit shows change the latest outputs, and defers them if nothing else changes.
+func (s sharedStore) edit(ctx context.Context, commit func(context.Context, string, func(*update) error) error, key string, change func(*catalog.Edit) error) error {
+	var reports map[checkRef]deferredOutput
+	err := commit(ctx, key, func(u *update) error {
+		s.outputs.restore(u, true)
+		err := change(&u.Edit)
+		reports = s.outputs.withhold(u)
+		return err
+	})
+	if err == nil {
+		for ref, o := range reports {
+			s.outputs.put(ref, o)
+		}
+	}
+	return err
 }
 
 func (s sharedStore) FindCheckKey(id string) string { return s.findCheckKey("", id) }

@@ -22,7 +22,8 @@ import (
 var errConflict = errors.New("other requests keep changing this registration: try again")
 
 const (
-	maxBackoff = 20 * time.Millisecond // the longest pause between two attempts of an update
+	maxBackoff  = 20 * time.Millisecond // the longest pause between two attempts of an update
+	maxTxnBytes = 4 << 20
 
 	// lastingTTL is the TTL of leases that no client renews. The upkeep renews them.
 	lastingTTL = 40 * 24 * time.Hour
@@ -42,6 +43,8 @@ type update struct {
 	parent registry.Parent
 	// agentNode is the record of the node as it shall be, if its agent asks for the update.
 	agentNode *catalog.Record
+	// plannedNode is the record of the node as it shall be, if the same transaction changes it.
+	plannedNode *catalog.Record
 
 	read     map[registry.Identity]*registry.Lease
 	txn      registry.Txn
@@ -51,15 +54,22 @@ type update struct {
 // updateRecord lets change edit a record, and commits it with its leases. It calls change again
 // after a conflict. The replica must have caught up with the leader since the request began.
 func (s *Server) updateRecord(ctx context.Context, key string, change func(*update) error) error {
-	for {
+	return s.updateRecords(ctx, func() ([]*update, error) {
 		u := s.beginUpdate(key)
-		if err := change(u); err != nil {
-			return err
+		return []*update{u}, change(u)
+	})
+}
+
+// updateRecords is updateRecord for several records, which change in one transaction or not at all.
+func (s *Server) updateRecords(ctx context.Context, prepare func() ([]*update, error)) error {
+	for {
+		updates, err := prepare()
+		for i := 0; err == nil && i < len(updates); i++ {
+			err = updates[i].planCommands()
 		}
-		if err := u.planCommands(); err != nil {
-			return err
+		if err == nil {
+			err = s.commitUpdate(ctx, updates...)
 		}
-		err := s.commitUpdate(ctx, u)
 		if !errors.Is(err, errConflict) || !backoff.Sleep(ctx, rand.N(maxBackoff)) {
 			return err
 		}
@@ -85,6 +95,7 @@ func (s *Server) beginUpdate(key string) *update {
 	if r.Service != nil && (r.IsDisplaced(u.readLease(u.public())) || u.hasLostNode()) {
 		u.Record = nil
 	}
+	s.outputs.restore(u, false)
 	return u
 }
 
@@ -121,10 +132,19 @@ func (u *update) readLease(id registry.Identity) *registry.Lease {
 	return l
 }
 
+// readEnd returns the latest end record of an id, or the zero value.
+func (u *update) readEnd(id registry.Identity) (end registry.Certificate) {
+	u.cfg.Node.View(func(r *registry.Replica, _ time.Duration) { end, _ = r.Certificate(id.NS, id.ID) })
+	return end
+}
+
 // readNode returns the record of the service's node, or nil for the shared node.
 func (u *update) readNode() *catalog.Record {
 	if u.Record.OnNode == "" || u.agentNode != nil {
 		return u.agentNode
+	}
+	if u.plannedNode != nil {
+		return u.plannedNode
 	}
 	return catalog.DecodeRecord(u.readLease(u.hidden(catalog.NodeKey(u.Record.OnNode))))
 }
@@ -147,7 +167,10 @@ func (u *update) planCommands() error {
 
 func (u *update) planServiceLease() {
 	r, l := u.Record, u.readLease(u.public())
-	main := r.MainCheck()
+	main, byOperator := r.MainCheck(), u.isDrainedByOperator(l)
+	if r != nil {
+		r.OperatorDrain = byOperator && u.rules >= registry.PresenceRules
+	}
 	if r == nil || main.Expired {
 		if u.Stored != nil && catalog.IsMarked(l) {
 			u.endLease(u.public())
@@ -158,15 +181,29 @@ func (u *update) planServiceLease() {
 	if node != nil {
 		host = node.Node.Address
 	}
-	byOperator := catalog.IsMarked(l) && drains(l) && !r.Drained
-	r.Drained = !byOperator && (r.IsCritical() || node.IsCritical())
+	r.Drained = (r.IsCritical() || node.IsCritical()) && byOperator == r.OperatorDrain
 	g := u.newGrant(u.public(), r.Service.LeaseSpec(host), main.TTL)
+	if r.OperatorDrain {
+		g.Spec.Meta = catalog.WithDrainMark(g.Spec.Meta)
+	}
 	g.Draining, g.Spec.Check = byOperator || r.Drained, u.leaseCheck(l, node)
 	if !catalog.IsMarked(l) || main.ID != u.Stored.MainCheck().ID {
 		u.txn.Then = append(u.txn.Then, g)
 		return
 	}
 	u.ensureLease(g, slices.Contains(u.Restart, main.ID))
+}
+
+// isDrainedByOperator tells whether an operator drains the service, whose lease is l or nil. The
+// end record knows of a drain that came too late for the record, or that ended with an agent's lease.
+func (u *update) isDrainedByOperator(l *registry.Lease) bool {
+	if l == nil {
+		end := u.readEnd(u.public())
+		if spec, known := end.Spec(); known && (u.Stored != nil || end.WithParent) {
+			return catalog.HasDrainMark(spec.Meta)
+		}
+	}
+	return u.Stored != nil && u.Stored.IsDrainedByOperator(l)
 }
 
 // planTimers grants and ends the timers of all checks but the main one.
@@ -194,6 +231,9 @@ func (u *update) planRecord() error {
 		} else {
 			c.CriticalSince = 0
 		}
+	}
+	if r.Node != nil && r.OnNode != strings.ToLower(r.OnNode) && u.rules >= registry.PresenceRules { // older nodes would remove it
+		spec.Tags = append(spec.Tags, catalog.NodeTag(r.OnNode))
 	}
 	data, err := json.Marshal(r)
 	if err != nil {
@@ -255,20 +295,28 @@ func (u *update) endLease(id registry.Identity) {
 }
 
 // commitUpdate sends the renewals first, because an overloaded node takes them longest.
-func (s *Server) commitUpdate(ctx context.Context, u *update) error {
-	for _, l := range u.renewals {
-		if err := s.renewLease(ctx, l); err != nil {
-			return err
+func (s *Server) commitUpdate(ctx context.Context, updates ...*update) error {
+	var txn registry.Txn
+	for _, u := range updates {
+		for _, l := range u.renewals {
+			if err := s.renewLease(ctx, l); err != nil {
+				return err
+			}
 		}
+		txn.If, txn.Then = append(txn.If, u.txn.If...), append(txn.Then, u.txn.Then...)
 	}
-	if len(u.txn.Then) == 0 {
+	switch {
+	case len(txn.Then) == 0:
 		return nil
+	case updates[0].rules < registry.TxnRules: // older nodes could not decode the command
+		return needsUpgrade("register through the Consul API")
+	case registry.CommandSize(&txn) > maxTxnBytes:
+		return badRequest("Registration too large: it changes more than %d MiB of records: send the checks of fewer services", maxTxnBytes>>20)
 	}
-	if u.rules < registry.TxnRules { // older nodes could not decode the command
-		return refuse(http.StatusInternalServerError, "the cluster has nodes of an older version: upgrade them to register through the Consul API")
+	result, err := s.node.Do(ctx, &txn, func() {})
+	for _, u := range updates {
+		u.audit(ctx, result.Code, err)
 	}
-	result, err := s.node.Do(ctx, &u.txn, func() {})
-	u.audit(ctx, result.Code, err)
 	switch {
 	case err != nil || result.Code == registry.OK:
 		return err
@@ -276,6 +324,10 @@ func (s *Server) commitUpdate(ctx context.Context, u *update) error {
 		return refuse(http.StatusTooManyRequests, "Namespace %q has reached its quota of leases: deregister something, or raise the quota", s.cfg.Namespace)
 	}
 	return errConflict
+}
+
+func needsUpgrade(purpose string) error {
+	return refuse(http.StatusInternalServerError, "the cluster has nodes of an older version: upgrade them to %s", purpose)
 }
 
 // renewLease renews a lease that was read after the request began. If its next seq is used
@@ -295,23 +347,33 @@ func (s *Server) putRecord(ctx context.Context, key string, change func(*update)
 		if err := change(u); err != nil {
 			return err
 		}
-		after, err := json.Marshal(u.Record)
-		if err != nil {
-			return fmt.Errorf("encode %s: %w", key, err)
-		}
-		if len(after) > catalog.MaxRecordBytes || len(u.Record.Checks) > catalog.MaxChecks {
-			return badRequest("Registration too large: want at most %d bytes and %d checks", catalog.MaxRecordBytes, catalog.MaxChecks)
-		}
-		if old := u.readLease(u.hidden(key)); (old == nil || len(after) > len(old.Spec.Address)) && s.mirror.isFull() {
-			return refuse(http.StatusTooManyRequests, "The limit of %d registrations or %d MiB is reached: deregister some", catalog.MaxRecords, catalog.MaxTotalBytes>>20)
-		}
-		for _, c := range u.Record.Checks {
-			if other := s.findCheckKey(u.Record.OnNode, c.ID); other != "" && other != key && u.Stored.FindCheck(c.ID) == nil {
-				return badRequest("Check ID %q belongs to %s: all clients share one node, so choose a unique ID", c.ID, other)
-			}
-		}
-		return nil
+		return s.checkLimits(u)
 	})
+}
+
+// checkLimits refuses an update that adds too much.
+func (s *Server) checkLimits(u *update) error {
+	r := u.Record
+	after, err := json.Marshal(r)
+	if err != nil {
+		return fmt.Errorf("encode %s: %w", u.key, err)
+	}
+	if len(after) > catalog.MaxRecordBytes || len(r.Checks) > catalog.MaxChecks {
+		return badRequest("Registration too large: want at most %d bytes and %d checks", catalog.MaxRecordBytes, catalog.MaxChecks)
+	}
+	if old := u.readLease(u.hidden(u.key)); (old == nil || len(after) > len(old.Spec.Address)) && s.mirror.isFull() {
+		return refuse(http.StatusTooManyRequests, "The limit of %d registrations or %d MiB is reached: deregister some", catalog.MaxRecords, catalog.MaxTotalBytes>>20)
+	}
+	if r.Service != nil && u.rules < registry.PresenceRules && catalog.LeaseService(r.Service.Service) != r.Service.Service {
+		return needsUpgrade("register a name beyond [A-Za-z0-9._-]{1,64}")
+	}
+	for i := 0; r.OnNode == "" && i < len(r.Checks); i++ {
+		id := r.Checks[i].ID
+		if other := s.findCheckKey("", id); other != "" && other != u.key && u.Stored.FindCheck(id) == nil {
+			return badRequest("Check ID %q belongs to %s: all clients share one node, so choose a unique ID", id, other)
+		}
+	}
+	return nil
 }
 
 // removeRecord removes a record with its leases, and tells whether there was one.
@@ -337,6 +399,4 @@ func (s *Server) findCheckKey(onNode, id string) (key string) {
 // catchUp returns when the replica has every write that was acknowledged before the call.
 func (s *Server) catchUp(ctx context.Context) error { return s.cluster.Await(ctx, api.Leader) }
 
-func drains(l *registry.Lease) bool {
-	return l != nil && (l.State == registry.Draining || l.Resumes == registry.Draining)
-}
+func drains(l *registry.Lease) bool { return catalog.Drains(l) }

@@ -33,6 +33,9 @@ func (s *Server) runUpkeep(ctx context.Context) {
 		case <-s.mirror.marked:
 		case <-tick.C:
 			s.mirror.markOverdue()
+			for _, key := range s.outputs.takeDue() {
+				s.mirror.markRecord(key)
+			}
 		case <-renew.C:
 			s.mirror.markAll()
 		}

@@ -120,7 +120,7 @@ func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
 			c.Status, c.Output = catalog.Warning, "held: "+l.HeldReason
 		}
 	}
-	if drains(l) && !r.Drained {
+	if r.IsDrainedByOperator(l) {
 		in.checks = append(in.checks, catalog.Check{ID: "draining:" + r.Service.ID, Name: "Drained by an operator", Status: catalog.Critical})
 	}
 	return in

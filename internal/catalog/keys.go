@@ -50,6 +50,24 @@ func LeaseID(name string) string {
 	return id[:min(len(id), wire.MaxID-len(suffix))] + suffix
 }
 
+// maxLeaseService is the length of the longest service name of a lease.
+const maxLeaseService = 64
+
+var notInService = regexp.MustCompile(`[^A-Za-z0-9._-]`)
+
+// LeaseService returns the name of a service as it is if a lease can have it. Otherwise it returns
+// a DNS label that ends with a hash, which like Consul's names ignores case.
+func LeaseService(name string) string {
+	if len(name) <= maxLeaseService && !notInService.MatchString(name) {
+		return name
+	}
+	name = strings.ToLower(name)
+	label := strings.ReplaceAll(notInService.ReplaceAllLiteralString(name, "-"), ".", "-")
+	sum := sha256.Sum256([]byte(name))
+	suffix := fmt.Sprintf("-%x", sum[:6])
+	return strings.TrimLeft(label[:min(len(label), maxLeaseService-1-len(suffix))]+suffix, "-")
+}
+
 // ServiceKey returns the key of a service on a node, which is "" for the shared node.
 func ServiceKey(onNode, id string) string {
 	if onNode != "" {
@@ -69,6 +87,10 @@ func IDOfKey(key string) string {
 
 // CheckTag returns the tag by which the record of a check is found.
 func CheckTag(onNode, id string) string { return onNode + "\n" + id }
+
+// NodeTag returns the tag by which the record of a node is found whose name has capitals. No
+// CheckTag equals it.
+func NodeTag(name string) string { return "\n\n" + strings.ToLower(name) }
 
 // TimerID returns the id of a check's timer. The address of the timer is the key.
 func TimerID(key, checkID string) string { return TimerPrefix + key + "/" + checkID }

@@ -29,14 +29,15 @@ func IsMarked(l *registry.Lease) bool { return l != nil && slices.Contains(l.Spe
 // LeaseSpec describes a service to other readers, without the tags and meta that exceed the
 // limits of a lease.
 func (s *Service) LeaseSpec(host string) registry.Spec {
-	spec := registry.Spec{Service: s.Service, Address: cmp.Or(s.Address, host), Port: s.DefaultPort(), Meta: []registry.Pair{marker}}
+	spec := registry.Spec{Service: LeaseService(s.Service), Address: cmp.Or(s.Address, host), Port: s.DefaultPort(), Meta: []registry.Pair{marker}}
 	for _, tag := range s.Tags {
 		if len(spec.Tags) < wire.MaxTags && IsText(tag, wire.MaxTag) && !slices.Contains(spec.Tags, tag) {
 			spec.Tags = append(spec.Tags, tag)
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(s.Meta)) {
-		if len(spec.Meta) < wire.MaxMetaPairs && IsText(key, wire.MaxMetaKey) && len(s.Meta[key]) <= wire.MaxMetaValue && key != marker.Key {
+		if len(spec.Meta) < wire.MaxMetaPairs && IsText(key, wire.MaxMetaKey) && len(s.Meta[key]) <= wire.MaxMetaValue &&
+			key != marker.Key && (registry.Pair{Key: key, Value: s.Meta[key]}) != drainMark {
 			spec.Meta = append(spec.Meta, registry.Pair{Key: key, Value: s.Meta[key]})
 		}
 	}

@@ -52,7 +52,11 @@ type Record struct {
 	Node    *Node    `json:",omitempty"`
 	Session *Session `json:",omitempty"`
 	Checks  []Check  `json:",omitempty"`
-	Drained bool     `json:",omitempty"` // the lease drains because of a check, not an operator
+	// Drained says that a check makes the lease drain. Below registry.PresenceRules it is false
+	// while an operator drains it.
+	Drained bool `json:",omitempty"`
+	// OperatorDrain keeps an operator's drain while the service has no lease.
+	OperatorDrain bool `json:",omitempty"`
 	// ByAgent says that the record is a copy of what an agent has. Its leases are children of the
 	// agent's lease, its checks have no TTL, and only that agent changes it.
 	ByAgent bool `json:",omitempty"`
@@ -70,6 +74,7 @@ type Check struct {
 	TTL                 time.Duration `json:",omitempty"`
 	Expired             bool          `json:",omitempty"` // the TTL ran out, and there is no timer
 	DeregisterAfter     time.Duration `json:",omitempty"`
+	OutputMaxSize       int           `json:",omitempty"` // of a TTL check; 0 is MaxOutput
 	CriticalSince       uint64        `json:",omitempty"` // cluster time; only with DeregisterAfter
 
 	Interval, Timeout time.Duration `json:",omitempty"` // of an HTTP or TCP check
@@ -200,6 +205,14 @@ func (c Check) IsMaintenance() bool {
 // InMaintenance tells whether a service is in maintenance. r may be nil.
 func (r *Record) InMaintenance() bool {
 	return r != nil && r.Service != nil && r.FindCheck(MaintenancePrefix+r.Service.ID) != nil
+}
+
+// FitOutput returns as much of a reported output as the check keeps.
+func (c *Check) FitOutput(text string) string {
+	if c.OutputMaxSize > 0 {
+		text = text[:min(len(text), c.OutputMaxSize)]
+	}
+	return CutOutput(text)
 }
 
 // CutOutput returns as much of a text as a check keeps.

@@ -27,7 +27,7 @@ func (c *Config) dnsConfig() dns.Config {
 func (c *Config) consulConfig() consul.Config {
 	return consul.Config{
 		Datacenter: c.Consul.Datacenter, Namespace: c.Consul.Namespace, NodeName: c.Consul.Node, ShortIndexes: c.Consul.ShortIndexes,
-		MinTTL: c.MinTTL, MaxTTL: c.MaxTTL, MaxWaiters: c.MaxWatches, Logger: c.Logger.With("part", "consul"),
+		MinTTL: c.MinTTL, MaxTTL: c.MaxTTL, MaxWaiters: c.MaxWatches, Registry: c.Registry, Logger: c.Logger.With("part", "consul"),
 	}
 }
 

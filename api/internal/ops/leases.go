@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -99,9 +100,13 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id str
 			return wire.Lease{}, err
 		}
 	}
+	asked := patch.State
+	if asked != nil {
+		s.Node.View(func(replica *registry.Replica, _ time.Duration) { catalog.CompleteDrain(replica, patch) })
+	}
 	result, err := s.CommitFor(ctx, patch, ns, id, patch.Epoch)
-	if patch.State != nil {
-		s.Access.AuditLease(who, "drain", ns, id, patch.Epoch, err, "state", patch.State.String())
+	if asked != nil {
+		s.Access.AuditLease(who, "drain", ns, id, patch.Epoch, err, "state", asked.String())
 	}
 	if err != nil {
 		return wire.Lease{}, err

@@ -1,0 +1,70 @@
+package catalog
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// drainMark is in the meta of a service's lease while an operator drains it. The state of the lease
+// cannot tell that, because a critical check drains it, too. It needs registry.PresenceRules, since
+// older nodes would remove it.
+var drainMark = registry.Pair{Key: "drained-by", Value: "operator"}
+
+// Drains tells whether a lease drains, also while it is held. l may be nil.
+func Drains(l *registry.Lease) bool {
+	return l != nil && (l.State == registry.Draining || l.Resumes == registry.Draining)
+}
+
+// IsDrainedByOperator tells whether an operator drains the service with the lease l, which may be nil.
+func (r *Record) IsDrainedByOperator(l *registry.Lease) bool {
+	if !IsMarked(l) {
+		return r.OperatorDrain
+	}
+	return Drains(l) && (!r.Drained || HasDrainMark(l.Spec.Meta))
+}
+
+// HasDrainMark tells whether the meta of a service's lease says that an operator drains it.
+func HasDrainMark(meta []registry.Pair) bool {
+	return slices.Contains(meta, marker) && slices.Contains(meta, drainMark)
+}
+
+// WithDrainMark returns sorted meta with the mark of an operator's drain, which may displace a pair.
+func WithDrainMark(meta []registry.Pair) []registry.Pair {
+	others := slices.DeleteFunc(slices.Clone(meta), func(p registry.Pair) bool { return p.Key == drainMark.Key || p == marker })
+	meta = append(others[:min(len(others), wire.MaxMetaPairs-2)], marker, drainMark)
+	slices.SortFunc(meta, func(a, b registry.Pair) int { return strings.Compare(a.Key, b.Key) })
+	return meta
+}
+
+// CompleteDrain adds to a patch of the state what the lease of a registered service needs. A drain
+// gets its mark. The end of a drain leaves the lease draining while a check is critical.
+func CompleteDrain(replica *registry.Replica, p *registry.Patch) {
+	l, alive := replica.Lease(p.NS, p.ID)
+	if p.State == nil || p.Meta != nil || !alive || !IsMarked(&l) || replica.Rules() < registry.PresenceRules {
+		return
+	}
+	read := func(key string) *Record {
+		stored, _ := replica.Lease(RecordNS(p.NS), key)
+		return DecodeRecord(&stored)
+	}
+	r := read(ServicePrefix + p.ID)
+	if r == nil {
+		return
+	}
+	if *p.State == registry.Draining {
+		p.Meta, p.Check = new(WithDrainMark(l.Spec.Meta)), &registry.CheckResult{}
+		return
+	}
+	p.Meta = new(r.Service.LeaseSpec("").Meta)
+	if r.Drained {
+		node := read(NodeKey(r.OnNode))
+		planned := r.InMaintenance() || r.OnNode != "" && node.FindCheck(NodeMaintenance) != nil
+		p.State, p.Check = new(registry.Draining), &registry.CheckResult{Critical: !planned}
+		if l.Spec.Check.Critical {
+			p.Check = nil
+		}
+	}
+}
