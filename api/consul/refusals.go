@@ -2,6 +2,7 @@ package consul
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/loglimit"
 )
 
@@ -73,11 +75,8 @@ func (f *refusals) record(r *http.Request, err error, status int, text string) {
 	}
 	route, path, code := r.Pattern, r.URL.Path, strconv.Itoa(status)
 	if route == "" || route == otherRoutes {
-		route = "none"
-	}
-	if route == "none" || strings.Contains(route, "/session/") { // the rest may be a token of Consul, or a session
-		segments := strings.Split(path, "/")
-		path = strings.Join(segments[:min(len(segments), 4)], "/")
+		segments := strings.Split(path, "/") // the fourth name may be a token, as in /v1/acl/info/TOKEN
+		route, path = "none", strings.Join(segments[:min(len(segments), 4)], "/")
 	}
 	f.count.WithLabelValues(route, code).Inc()
 	if suppressed, ok := f.lines.Allow(route + code); ok {
@@ -96,10 +95,22 @@ func causeOf(err error) error {
 	if own, ok := errors.AsType[*refusal](err); ok {
 		return wire.NewProblem(cmp.Or(own.code, refusalCodes[own.status], wire.CodeInvalidRequest), own.text)
 	}
-	if errors.Is(err, errConflict) {
-		return api.ErrOverloaded
+	var code wire.Code
+	switch {
+	case errors.Is(err, catalog.ErrInvalid):
+		code = wire.CodeInvalidRequest
+	case errors.Is(err, catalog.ErrFull):
+		code = wire.CodeQuotaExceeded
+	case errors.Is(err, errConflict), errors.Is(err, api.ErrOverloaded):
+		code = wire.CodeOverloaded
+	case errors.Is(err, api.ErrTooStale):
+		code = wire.CodeTooStale
+	case errors.Is(err, api.ErrNoLeader), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		code = wire.CodeNoLeader
+	default:
+		return err
 	}
-	return err
+	return errors.Join(err, wire.NewProblem(code, err.Error())) // a server counts a full disk by err
 }
 
 // ServeRefusal answers a request that the caller has refused for its Host or Origin.
