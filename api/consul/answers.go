@@ -29,6 +29,7 @@ type answer struct {
 	body        []byte
 	empty       bool
 	hash        string
+	outputs     uint64 // deferredOutputs.countChanges before it was rendered
 }
 
 // answers keeps encoded answers while their index stays the same. One answer with a filter and
@@ -95,10 +96,10 @@ func (s *Server) watchQuery(r *request, q query, after uint64) (position, error)
 
 // shareAnswer returns a kept answer that is not older than a position, or else renders and keeps one.
 func (s *Server) shareAnswer(r *request, q query, at position) (a *answer, kept bool, err error) {
-	key := r.cacheKey(at.era)
+	key, outputs := r.cacheKey(at.era), s.outputs.countChanges()
 	lookUp := func() bool {
 		a = s.answers.bodies.get(key)
-		kept = a != nil && a.index >= at.index
+		kept = a != nil && a.index >= at.index && (!q.deferred || a.outputs >= outputs)
 		return kept
 	}
 	if lookUp() {
@@ -109,6 +110,7 @@ func (s *Server) shareAnswer(r *request, q query, at position) (a *answer, kept 
 			return nil
 		}
 		if a, err = s.renderAnswer(r, q); err == nil {
+			a.outputs = outputs
 			s.answers.bodies.put(key, a, len(a.body))
 		}
 		return err
@@ -132,6 +134,9 @@ func (s *Server) renderAnswer(r *request, q query) (*answer, error) {
 	v, err := s.viewQuery(r, q)
 	if err != nil {
 		return nil, err
+	}
+	if q.deferred {
+		s.outputs.showIn(v)
 	}
 	res, err := q.render(r, v)
 	if err != nil {

@@ -33,6 +33,7 @@ type deferredOutputs struct {
 	mu      sync.Mutex // protects all below
 	outputs map[checkRef]deferredOutput
 	bytes   int
+	changes uint64
 }
 
 func (d *deferredOutputs) find(ref checkRef) (o deferredOutput, found, full bool) {
@@ -57,11 +58,13 @@ func (d *deferredOutputs) put(ref checkRef, o deferredOutput) {
 	}
 	d.outputs[ref] = o
 	d.bytes += deferredSize(ref, o)
+	d.changes++
 }
 
 func (d *deferredOutputs) removeLocked(ref checkRef) {
 	if o, found := d.outputs[ref]; found {
 		d.bytes -= deferredSize(ref, o)
+		d.changes++
 		delete(d.outputs, ref)
 	}
 }
@@ -148,10 +151,27 @@ func (u *update) lastRenewal(id registry.Identity) (epoch, seq uint64) {
 	return end.Epoch, end.LastSeq
 }
 
-// latest returns the output that this node was last sent for a check that shows as c.
-func (d *deferredOutputs) latest(key string, c catalog.Check) string {
-	if o, found, _ := d.find(checkRef{key, c.ID}); found && o.status == c.Status && o.stored == c.Output {
-		return o.output
+// countChanges returns a number that grows whenever showIn could show something else.
+func (d *deferredOutputs) countChanges() uint64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.changes
+}
+
+// showIn puts the deferred outputs into a view, because Consul's agent shows its latest ones.
+func (d *deferredOutputs) showIn(v *view) {
+	for i, in := range v.instances {
+		for j := 0; in.node == nil && !in.native && j < len(in.checks); j++ {
+			c := in.checks[j]
+			key := catalog.CheckPrefix + catalog.LeaseID(c.ID)
+			if !in.isHost() {
+				key = catalog.ServiceKey("", in.service.ID)
+			}
+			if o, found, _ := d.find(checkRef{key, c.ID}); found && o.status == c.Status && o.stored == c.Output {
+				in = new(*in)
+				in.checks = slices.Clone(in.checks)
+				in.checks[j].Output, v.instances[i] = o.output, in
+			}
+		}
 	}
-	return c.Output
 }

@@ -34,9 +34,15 @@ func TestOutputAloneIsDeferred(t *testing.T) {
 	runNode(t, func(n *testNode) {
 		n.want(registerWeb, 200)
 		n.want(notePass+"first", 200)
+		n.want(`PUT agent/check/register {"Name":"alone","TTL":"1h","Status":"passing"}`, 200)
 		before := n.revision()
+		n.want("PUT agent/check/pass/alone?note=by-itself", 200)
+		n.want("GET agent/checks", 200, "by-itself")
 		for i := range 10 {
 			n.want(fmt.Sprint(notePass, i), 200)
+			for _, path := range []string{"checks", "health/service/id/a", "health/service/name/web"} {
+				n.want("GET agent/"+path, 200, fmt.Sprintf(`"Output":"%d"`, i))
+			}
 			time.Sleep(10 * time.Second)
 		}
 		n.want(registerWeb, 200)

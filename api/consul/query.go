@@ -32,6 +32,7 @@ type query struct {
 	topic     topic     // "" for the service that the path names
 	byID      bool      // the path names one instance
 	own       bool      // an agent answers from its own records
+	deferred  bool      // a server shows the outputs that it has not stored yet
 	rows      rowSource // if it is set, ?filter has a selection
 	byListing bool      // the answer has only the names and tags of the rows
 	render    func(*request, *view) (result, error)
