@@ -136,7 +136,8 @@ func (s *Server) renderAnswer(r *request, q query) (*answer, error) {
 		return nil, err
 	}
 	if q.deferred {
-		s.outputs.showIn(v)
+		s.outputs.showIn(v.instances)
+		s.outputs.showIn(v.hosts)
 	}
 	res, err := q.render(r, v)
 	if err != nil {

@@ -158,9 +158,9 @@ func (d *deferredOutputs) countChanges() uint64 {
 	return d.changes
 }
 
-// showIn puts the deferred outputs into a view, because Consul's agent shows its latest ones.
-func (d *deferredOutputs) showIn(v *view) {
-	for i, in := range v.instances {
+// showIn puts the deferred outputs into the instances of a view, because Consul's agent shows its latest ones.
+func (d *deferredOutputs) showIn(instances []*instance) {
+	for i, in := range instances {
 		for j := 0; in.node == nil && !in.native && j < len(in.checks); j++ {
 			c := in.checks[j]
 			key := catalog.CheckPrefix + catalog.LeaseID(c.ID)
@@ -170,7 +170,7 @@ func (d *deferredOutputs) showIn(v *view) {
 			if o, found, _ := d.find(checkRef{key, c.ID}); found && o.status == c.Status && o.stored == c.Output {
 				in = new(*in)
 				in.checks = slices.Clone(in.checks)
-				in.checks[j].Output, v.instances[i] = o.output, in
+				in.checks[j].Output, instances[i] = o.output, in
 			}
 		}
 	}
