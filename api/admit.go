@@ -84,6 +84,9 @@ func (s *Server) authorizeRequest(ep *endpoint, r *exchange.Request) error {
 	if t := r.Caller.Token; ep.filtered && t != nil {
 		return s.service.Access.Authorize(r.Caller, op, r.NS, t.OwnID())
 	}
+	if ep.leaseOf != nil {
+		return s.service.Access.Authorize(r.Caller, op, r.NS, ep.leaseOf(r.ID))
+	}
 	return s.service.Access.Authorize(r.Caller, op, r.NS, r.ID)
 }
 
@@ -128,7 +131,7 @@ func (ep *endpoint) takeURL(r *exchange.Request, in escaped, room *exchange.Bodi
 // body may name the namespace.
 func (ep *endpoint) takeQueryBody(r *exchange.Request, room *exchange.Bodies) error {
 	defer r.ReleaseBody()
-	if err := r.ReadBody(room, false); err != nil {
+	if err := r.ReadBody(room, false, 0); err != nil {
 		return err
 	}
 	if err := ep.checkMedia(r); err != nil {
@@ -173,7 +176,7 @@ func (ep *endpoint) takeBody(r *exchange.Request, room *exchange.Bodies) error {
 	if ep.Body == noBody || ep.Body == queryBody {
 		return nil
 	}
-	if err := r.ReadBody(room, ep.Renews); err != nil {
+	if err := r.ReadBody(room, ep.Renews, ep.bodyFits); err != nil {
 		return err
 	}
 	if err := ep.checkMedia(r); err != nil || ep.Body != emptyBody || len(r.Body) == 0 {

@@ -5,7 +5,7 @@
 // wires up the packages under internal, which do the work. Imports go down:
 //
 //	transports   rest, discovery, stream (watches), session (WebSocket), loop (heartbeats)
-//	shared       exchange (one HTTP request), snapshot (the start of a watch), feed (its events)
+//	shared       exchange (one HTTP request), snapshot (the start of a watch), feed (its events), catalogfeed
 //	operations   ops: each is written once, whichever transport offers it
 //	admission    access (tokens), ticket, origin (Host, CORS), conns (TLS), longlived, ratelimit, tenancy
 //	translation  params (in), render (out), problem (errors), codec, trace (traceparent)
@@ -24,6 +24,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/catalogfeed"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/discovery"
 	"github.com/rollcall/rollcall/api/internal/exchange"
@@ -57,6 +58,7 @@ type Server struct {
 	admin     *rest.Admin
 	keys      *rest.TicketKeys
 	info      *rest.Info
+	catalog   *rest.Catalog
 	discovery *discovery.Server
 	watches   *stream.Server
 	sessions  *session.Server
@@ -106,6 +108,7 @@ func New(c Config) (*Server, error) {
 		admin:     &rest.Admin{Service: service},
 		keys:      &rest.TicketKeys{Service: service},
 		info:      &rest.Info{Node: service.Node, Version: c.Version, Describe: c.Describe, Settings: c.Settings, Scrape: promhttp.HandlerFor(c.Registry, promhttp.HandlerOpts{})},
+		catalog:   &rest.Catalog{Service: service, Feed: catalogfeed.New(service.Node)},
 		discovery: discovery.New(service),
 		watches:   &stream.Server{Service: service, Snapshots: snapshots, Feeds: feeds},
 		sessions:  session.New(service, snapshots, feeds),

@@ -19,6 +19,17 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
+// ConsulAPI performs the writes of agents. A *consul.Server is one. r is the request of the agent,
+// which has been admitted.
+type ConsulAPI interface {
+	Names() (datacenter, sharedNode string)
+	UpdateNode(r *http.Request, ns, node string, u wire.NodeUpdate) (wire.NodeState, error)
+	Relay(r *http.Request, ns string, relayed wire.Relay) (wire.RelayResult, error)
+}
+
+// ServeAgents enables the routes under /v1/catalog. Call it before the server gets requests.
+func (s *Server) ServeAgents(c ConsulAPI) { s.catalog.Consul = c }
+
 // IntegrationListener is ListenerWith for another HTTP port of the node, which an
 // IntegrationServer serves. It has the same TLS and the same limits on stalled connections,
 // but no loop answers heartbeats on it, and its refusals are plain text.

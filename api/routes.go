@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/rest"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 // Kind says what a route does with the registry.
@@ -73,7 +74,9 @@ type Route struct {
 	discards  bool        // a body of any type and size is read and ignored
 	message   bool        // {msg} is in the path
 	filtered  bool        // the handler leaves out or refuses the ids that the caller's token does not cover
+	bodyFits  int64       // a body of this size is taken whatever Limits.MaxBody is
 	tickets   ticketRule
+	leaseOf   func(id string) string // the lease that a token must cover, if that is not {id}
 	operation access.Operation
 	handle    handler
 }
@@ -207,6 +210,19 @@ func (s *Server) routeTable() []Route {
 		{
 			Method: http.MethodGet, Path: wire.PathTraefik, operation: access.OpFind, Kind: Read,
 			Query: slices.Concat(inNS, freshness, targeted), handle: s.discovery.GetTraefikServices,
+		},
+
+		{
+			Method: http.MethodGet, Path: wire.PathCatalog, operation: access.OpWatch, Kind: Read,
+			Query: slices.Concat(inNS, freshness, []string{params.After, params.Cursor, params.Wait}), handle: s.catalog.GetCatalog,
+		},
+		{
+			Method: http.MethodPut, Path: wire.PathCatalogNodes + slashID, operation: access.OpRegister, Kind: Write,
+			Query: inNS, Body: requiredBody, bodyFits: wire.MaxCatalogBody, id: params.IsName, leaseOf: catalog.MachineID, handle: s.catalog.PutNode,
+		},
+		{ // the Consul API checks the permission for the request that is relayed
+			Method: http.MethodPost, Path: wire.PathCatalogRelay, operation: access.OpFind, Kind: Write,
+			Query: inNS, Body: requiredBody, bodyFits: wire.MaxCatalogBody, handle: s.catalog.PostRelay,
 		},
 
 		{

@@ -6,6 +6,7 @@
 //	register.go, checks.go   writes, each a change of one record (package catalog)
 //	update.go                commits a record together with its leases
 //	upkeep.go                updates records when time has passed or a lease has changed
+//	nodeupdate.go, relay.go  what agents ask of a server, through the HTTP API
 //	mirror.go                follows the registry's events, and has the indexes
 //	instances.go, view.go    what the mirror derives from records and leases
 //	query.go, answers.go     blocking queries and shared answers
@@ -76,6 +77,9 @@ type Config struct {
 	NodeName string
 	// ShortIndexes keeps indexes below 10^14; see registry.ShortIndex. An agent always does.
 	ShortIndexes bool
+	// NoPort says that the server gets only the requests of agents. It then mirrors no leases but
+	// those of records, and nothing until a record needs upkeep.
+	NoPort bool
 
 	MinTTL, MaxTTL time.Duration         // of checks; wire.MinTTL, wire.MaxTTL
 	MaxWaiters     int                   // blocking queries at once, each with a connection; api.DefaultWatches
@@ -108,6 +112,7 @@ type Server struct {
 	raft     raftCache
 	outputs  deferredOutputs
 	refusals *refusals
+	sizes    recordSizes
 	mux      *http.ServeMux
 	waiters  chan struct{} // has an element for each query that blocks
 	writers  chan struct{} // has an element for each write under way
@@ -152,8 +157,10 @@ func newServer(c Config) (*Server, error) {
 // stop blocking. Call it once.
 func (s *Server) Run(ctx context.Context) {
 	var running sync.WaitGroup
-	running.Go(func() { s.mirror.followRegistry(ctx) })
-	running.Go(func() { s.runUpkeep(ctx) })
+	if !s.cfg.NoPort || s.awaitRecord(ctx) {
+		running.Go(func() { s.mirror.followRegistry(ctx) })
+		running.Go(func() { s.runUpkeep(ctx) })
+	}
 	<-ctx.Done()
 	close(s.stopped)
 	running.Wait()

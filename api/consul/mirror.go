@@ -201,6 +201,9 @@ func (m *mirror) loadNamespace(ns string, put func(id string, l *registry.Lease)
 
 // putLease applies the state of an id in the served namespace. l is nil if its lease has ended.
 func (m *mirror) putLease(id string, l *registry.Lease) {
+	if m.cfg.NoPort && !catalog.IsMarked(l) {
+		l = nil
+	}
 	name, ofAgent := strings.CutPrefix(id, catalog.MachineID(""))
 	if catalog.IsMarked(l) || ofAgent && l != nil && l.Spec.Service == catalog.AgentService {
 		m.leases[id] = l
@@ -244,7 +247,7 @@ func (m *mirror) putRecord(key string, l *registry.Lease) {
 func (m *mirror) rememberRecord(key string, r *storedRecord) {
 	m.records[key] = r
 	m.bytes += r.size
-	if at := r.DeregisterAt(); at > 0 {
+	if at := r.DeregisterAt(); at > 0 && !r.ByAgent {
 		m.deadlines[key] = at
 	}
 	if r.Service != nil && r.OnNode != "" {
@@ -313,9 +316,9 @@ func (m *mirror) isFull() (full bool) {
 	return full
 }
 
-// markLocked asks the upkeep to look at a record.
+// markLocked asks the upkeep to look at a record, unless an agent keeps it.
 func (m *mirror) markLocked(key string) {
-	if !m.onAgent() {
+	if r := m.records[key]; r != nil && !r.ByAgent && !m.onAgent() {
 		m.unsettled[key] = true
 		notify.Wake(m.marked)
 	}

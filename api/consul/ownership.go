@@ -1,9 +1,12 @@
 package consul
 
 import (
+	"context"
+	"errors"
 	"net/http"
 
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // tiedService is the service of the leases in the record namespace that end with an agent's
@@ -30,4 +33,20 @@ func byAgent(r *catalog.Record) bool { return r != nil && r.ByAgent }
 func (u *update) hasLostNode() bool {
 	node := u.readNode()
 	return u.Record.OnNode != "" && (node == nil || node.ByAgent != u.Record.ByAgent)
+}
+
+// endAgent ends the lease of a node's agent, and with it all that the node has. An agent that is
+// alive registers again, as Consul's does.
+func (s *Server) endAgent(ctx context.Context, node string) error {
+	for {
+		u := s.beginUpdate(catalog.NodeKey(node))
+		if !byAgent(u.Stored) {
+			return nil
+		}
+		u.Record = nil // for the audit log
+		u.endLease(registry.Identity{NS: s.cfg.Namespace, ID: u.parent.ID})
+		if err := s.commitUpdate(ctx, u); !errors.Is(err, errConflict) || ctx.Err() != nil {
+			return err
+		}
+	}
 }

@@ -18,15 +18,13 @@ const (
 	defaultLockDelay = 15 * time.Second
 )
 
-func validateSession(s *catalog.Session, sharedNode string) error {
+func validateSession(s *catalog.Session) error {
 	ttl, err := time.ParseDuration(cmp.Or(s.TTL, "0"))
 	switch {
 	case err != nil || ttl != 0 && (ttl < minSessionTTL || ttl > maxSessionTTL):
 		return badRequest("Invalid Session TTL %q: want %v to %v", s.TTL, minSessionTTL, maxSessionTTL)
 	case s.Behavior != "release" && s.Behavior != "delete":
 		return badRequest("Invalid Behavior setting %q: want release or delete", s.Behavior)
-	case s.Node != sharedNode:
-		return badRequest("Invalid Node %q: sessions are on the node %q", s.Node, sharedNode)
 	case len(s.ServiceChecks) > 0 || slices.ContainsFunc(s.NodeChecks, func(id string) bool { return id != serfHealth }):
 		return badRequest("Invalid checks: a session cannot depend on a check: give it a TTL")
 	}
@@ -51,16 +49,18 @@ func (s *Server) createSession(r *request) error {
 	if body.LockDelay > 0 && body.LockDelay < 1000 { // Consul takes a small number for seconds
 		body.LockDelay *= catalog.Duration(time.Second)
 	}
-	body.ID, body.Node, body.Behavior = uuid.NewString(), cmp.Or(body.Node, s.cfg.NodeName), cmp.Or(body.Behavior, "release")
-	if err := validateSession(&body.Session, s.cfg.NodeName); err != nil {
+	body.ID, body.Node, body.Behavior = uuid.NewString(), cmp.Or(body.Node, r.relayingNode(), s.cfg.NodeName), cmp.Or(body.Behavior, "release")
+	if err := validateSession(&body.Session); err != nil {
 		return err
 	}
-	if err := s.admitWrite(r, api.PermissionRegister, catalog.LeaseID(body.Name)); err != nil {
+	if err := s.admitWrite(r, api.PermissionRegister, s.idOfSession(&body.Session)); err != nil {
 		return err
 	}
 	err := s.putRecord(r.Context(), catalog.SessionPrefix+body.ID, func(u *update) error {
-		u.Record = &catalog.Record{Session: &body.Session}
-		return nil
+		if u.Record = (&catalog.Record{Session: &body.Session}); s.onNode(body.Node) == "" {
+			return nil
+		}
+		return u.tieToAgent(body.Node)
 	})
 	if err != nil {
 		return err
@@ -68,15 +68,23 @@ func (s *Server) createSession(r *request) error {
 	return r.writeJSON(map[string]string{"ID": body.ID})
 }
 
-// admitSessionWrite admits a write to the session that the path names, if that is found. For
-// a token that is bound to ids, the name of a session is its id.
+// idOfSession returns the id that a token must cover to write a session: that of its agent, or
+// on the shared node its name.
+func (s *Server) idOfSession(session *catalog.Session) string {
+	if s.onNode(session.Node) != "" {
+		return catalog.MachineID(session.Node)
+	}
+	return catalog.LeaseID(session.Name)
+}
+
+// admitSessionWrite admits a write to the session that the path names, if that is found.
 func (s *Server) admitSessionWrite(r *request, permission string) (found bool, err error) {
 	err = s.admitWriteOn(r, permission, func() (string, bool) {
 		stored := s.beginUpdate(catalog.SessionPrefix + r.name).Stored
 		if found = stored != nil; !found {
 			return "", false
 		}
-		return catalog.LeaseID(stored.Session.Name), true
+		return s.idOfSession(stored.Session), true
 	})
 	return found, err
 }

@@ -45,6 +45,8 @@ type update struct {
 	agentNode *catalog.Record
 	// plannedNode is the record of the node as it shall be, if the same transaction changes it.
 	plannedNode *catalog.Record
+	// recordSize is the size of the planned record in bytes.
+	recordSize int
 
 	read     map[registry.Identity]*registry.Lease
 	txn      registry.Txn
@@ -239,7 +241,7 @@ func (u *update) planRecord() error {
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", u.key, err)
 	}
-	spec.Address = string(data)
+	spec.Address, u.recordSize = string(data), len(data)
 	if u.parent.Epoch != 0 {
 		spec.Service = tiedService
 	}

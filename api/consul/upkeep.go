@@ -20,7 +20,7 @@ const (
 
 // runUpkeep does what no request does: it makes checks critical whose timer has ended, removes
 // services that were critical for too long, and renews leases with lastingTTL. Every node
-// that serves the Consul API runs it, since the leader may not. The first transaction wins.
+// runs it, and the first transaction wins.
 func (s *Server) runUpkeep(ctx context.Context) {
 	tick, renew := time.NewTicker(upkeepEvery), time.NewTicker(renewEvery)
 	defer tick.Stop()
@@ -45,6 +45,17 @@ func (s *Server) runUpkeep(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// awaitRecord returns true when there is a record that needs upkeep, and false when ctx ends.
+func (s *Server) awaitRecord(ctx context.Context) (found bool) {
+	ns := s.cfg.recordNS()
+	for !found && backoff.Sleep(ctx, upkeepEvery) {
+		s.node.View(func(r *registry.Replica, _ time.Duration) {
+			found = r.Count(ns, "").Leases > r.Count(ns, tiedService).Leases
+		})
+	}
+	return found
 }
 
 // settleRecords brings records up to date, and marks those again for which that failed.

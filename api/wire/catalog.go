@@ -15,7 +15,7 @@ const (
 	// whatever its MaxBody is.
 	MaxCatalogBody = 512 << 10
 	// MaxNodeRecords is how many records a node may have, and a NodeUpdate may name.
-	MaxNodeRecords = 4096
+	MaxNodeRecords = 2048
 )
 
 // Catalog is a page of GET /v1/catalog.

@@ -161,10 +161,7 @@ func (c *Config) validate() error {
 	if c.DNS.Addr != "" {
 		mistakes = append(mistakes, c.dnsConfig().Validate())
 	}
-	if c.Consul.Addr != "" {
-		mistakes = append(mistakes, c.consulConfig().Validate())
-	}
-	return errors.Join(mistakes...)
+	return errors.Join(append(mistakes, c.consulConfig().Validate())...)
 }
 
 // Setting is a row of [Config.Settings].

@@ -44,29 +44,30 @@ func (n *Node) openDNS() (err error) {
 	return nil
 }
 
-// consulPort is the Consul API with its listener.
+// consulPort is the port of the Consul API.
 type consulPort struct {
-	api      *consul.Server
 	listener net.Listener
 	http     *http.Server
 }
 
+// openConsul prepares the Consul API, which agents use through the HTTP port, and opens its own
+// port if it has one.
 func (n *Node) openConsul() error {
-	if n.cfg.Consul.Addr == "" {
-		return nil
-	}
 	config := n.cfg.consulConfig()
-	config.Node, config.Access = n, n.api
+	config.Node, config.Access, config.NoPort = n, n.api, n.cfg.Consul.Addr == ""
 	server, err := consul.New(config)
 	if err != nil {
 		return fmt.Errorf("prepare the Consul API: %w", err)
+	}
+	n.consulAPI = server
+	if n.api.ServeAgents(server); config.NoPort {
+		return nil
 	}
 	listener, err := net.Listen("tcp", n.cfg.Consul.Addr)
 	if err != nil {
 		return fmt.Errorf("listen for the Consul API on %s: %w; stop what uses it, or choose another --consul-addr", n.cfg.Consul.Addr, err)
 	}
 	n.consul = &consulPort{
-		api:      server,
 		listener: n.api.IntegrationListener(listener, n.credentials.listenerConfig()),
 		http:     n.api.IntegrationServer(server),
 	}
@@ -101,11 +102,12 @@ func (n *Node) serveDNS() {
 // queries.
 func (n *Node) serveConsul() {
 	if n.consul == nil {
+		n.consulAPI.Run(n.ctx)
 		return
 	}
 	ctx, cancel := context.WithCancel(n.ctx)
 	var running sync.WaitGroup
-	running.Go(func() { n.consul.api.Run(ctx) })
+	running.Go(func() { n.consulAPI.Run(ctx) })
 	if err := n.consul.http.Serve(n.consul.listener); !errors.Is(err, http.ErrServerClosed) {
 		n.stopWithError(fmt.Errorf("serve the Consul API: %w", err))
 	}

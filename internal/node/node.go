@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/consul"
 	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/backup"
@@ -60,6 +61,7 @@ type Node struct {
 	http        *http.Server
 	dns         *dns.Server // nil unless it is configured
 	consul      *consulPort // likewise
+	consulAPI   *consul.Server
 	backups     *backup.Scheduler
 
 	copying chan struct{} // holds a token while the replica is copied for a backup

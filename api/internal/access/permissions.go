@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -201,8 +202,11 @@ func (g *Guard) AuthorizePatch(who Caller, p *registry.Patch) error {
 	return nil
 }
 
-// CoversNamespace reports whether the caller's bindings include a namespace.
-func (c Caller) CoversNamespace(ns string) bool { return c.Token == nil || c.Token.coversNamespace(ns) }
+// CoversNamespace reports whether the caller's bindings include a namespace. None includes
+// the hidden namespaces of the Consul API.
+func (c Caller) CoversNamespace(ns string) bool {
+	return !strings.HasPrefix(ns, catalog.RecordNS("")) && (c.Token == nil || c.Token.coversNamespace(ns))
+}
 
 // AuthorizeKeys refuses a request for the ticket keys of a foreign namespace.
 func (g *Guard) AuthorizeKeys(who Caller, ns string) error {

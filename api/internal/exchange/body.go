@@ -16,12 +16,12 @@ import (
 // firstBody is how many bytes are reserved for a body before any of it has come.
 const firstBody = 512
 
-// ReadBody reads the body. It stops when the body is larger than MaxBody, and does not
-// begin when Content-Length says so or when the node has no room for it. Memory is
+// ReadBody reads the body. It stops when the body is larger than both MaxBody and always, and
+// does not begin when Content-Length says so or when the node has no room for it. Memory is
 // reserved as the body arrives, so that silent connections hold little.
-func (r *Request) ReadBody(room *Bodies, renews bool) error {
+func (r *Request) ReadBody(room *Bodies, renews bool, always int64) error {
 	r.bodies, r.renews = room, renews
-	limit := r.service.Limits.MaxBody
+	limit := max(r.service.Limits.MaxBody, always)
 	if r.HTTP.ContentLength > limit {
 		return problem.TooLarge(limit, "--max-body")
 	}

@@ -21,7 +21,7 @@ func TestHeartbeatsHaveCapacityThatOtherBodiesCannotTake(t *testing.T) {
 	read := func(renews bool) error {
 		r := NewRequest(s, httptest.NewRecorder(), httptest.NewRequest("POST", "/", strings.NewReader(body)))
 		open = append(open, r)
-		return r.ReadBody(bodies, renews)
+		return r.ReadBody(bodies, renews, 0)
 	}
 	for range roomForOthers >> 20 {
 		if err := read(false); err != nil {

@@ -32,6 +32,15 @@ func longPoll(ctx context.Context, s *ops.Service, r *exchange.Request, subject 
 	if err := listener.Add(&bell); err != nil {
 		return fmt.Errorf("%w: %w", backend.ErrOverloaded, err)
 	}
+	return pollOn(ctx, s, r, listener.C(), wait, func(ctx context.Context) (bool, uint64) {
+		listener.Take() // before the view: a bell rings again only after it was taken
+		return look(ctx)
+	})
+}
+
+// pollOn is the wait of a long poll that has its place in the pool. It calls look at once, and
+// whenever changed is ready.
+func pollOn(ctx context.Context, s *ops.Service, r *exchange.Request, changed <-chan struct{}, wait time.Duration, look pollFunc) error {
 	r.ExtendDeadlines(wait)
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -39,7 +48,6 @@ func longPoll(ctx context.Context, s *ops.Service, r *exchange.Request, subject 
 		defer s.Access.OnTokenEnd(r.Caller, func(error) { cancel() })()
 	}
 	for over := false; ; {
-		listener.Take() // before the view: a bell rings again only after it was taken
 		if err := s.Access.CheckCaller(r.Caller); err != nil {
 			return err
 		}
@@ -54,7 +62,7 @@ func longPoll(ctx context.Context, s *ops.Service, r *exchange.Request, subject 
 		if err := r.CheckPoll(over); over || err != nil {
 			return err
 		}
-		over = awaitChange(ctx, s, listener.C(), dueMS)
+		over = awaitChange(ctx, s, changed, dueMS)
 	}
 }
 

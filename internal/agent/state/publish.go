@@ -46,7 +46,7 @@ func publicRecord(r *catalog.Record) *catalog.Record {
 	r.ByAgent, r.FromFile = true, false
 	for i := range r.Checks {
 		c := &r.Checks[i]
-		c.Probe, c.TTL, c.DeregisterAfter, c.Expired = nil, 0, 0, false
+		c.Probe, c.TTL, c.Expired = nil, 0, false // DeregisterAfter tells the servers why a service is removed
 	}
 	return r
 }

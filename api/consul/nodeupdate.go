@@ -1,0 +1,233 @@
+package consul
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// A transaction of a node update ends with the record that reaches one of these limits.
+const (
+	batchCommands = 512
+	batchBytes    = 256 << 10
+)
+
+// overdueSlack is how much later than its agent the cluster may have learned that a check is critical.
+const overdueSlack = 10 * time.Second
+
+// nodeUpdate is a request of an agent to write the records of its node.
+type nodeUpdate struct {
+	cfg     Config // with the namespace of the agent
+	name    string
+	machine registry.Parent
+	seq     uint64
+	records map[string]*catalog.Record
+}
+
+// nodePlan is what a nodeUpdate still has to do.
+type nodePlan struct {
+	wire.NodeState           // before the updates
+	fence          *update   // has the conditions of every transaction, and writes the sequence number
+	updates        []*update // those with commands; the node's own is the first
+	bytes          int       // of the services of the node, before the updates
+}
+
+// UpdateNode writes the records that the agent of a node in the namespace ns sends. hr is its
+// request, which has been authorized for the lease of that agent.
+func (s *Server) UpdateNode(hr *http.Request, ns, node string, given wire.NodeUpdate) (_ wire.NodeState, err error) {
+	switch {
+	case strings.EqualFold(node, s.cfg.NodeName):
+		return wire.NodeState{}, problem.Invalid("id", "%q is the name of the cluster's shared node: start the agent with another --node", node)
+	case node != strings.ToLower(node):
+		return wire.NodeState{}, problem.Invalid("id", "id %q: want the name of the node in lower case", node)
+	case given.Epoch == 0 || max(given.Epoch, given.Seq) > wire.Unknown:
+		return wire.NodeState{}, problem.Invalid("epoch", "epoch: want that of the lease %s; it and seq are at most %d", catalog.MachineID(node), uint64(wire.Unknown))
+	}
+	n := &nodeUpdate{cfg: s.cfg, name: node, machine: registry.Parent{ID: catalog.MachineID(node), Epoch: given.Epoch}, seq: given.Seq}
+	n.cfg.Namespace = ns
+	if n.records, err = parseNodeRecords(node, given.Records); err != nil {
+		return wire.NodeState{}, err
+	}
+	ctx := context.WithValue(hr.Context(), requestKey{}, &request{Request: hr})
+	if err := s.catchUp(ctx); err != nil {
+		return wire.NodeState{}, err
+	}
+	// The last round finds nothing to do. It sees what an older request wrote before the fence stood.
+	for {
+		plan, err := n.plan()
+		if err == nil && len(plan.updates)+len(plan.fence.txn.Then) == 0 {
+			return plan.NodeState, nil
+		}
+		if err == nil {
+			err = s.checkNodeLimits(plan)
+		}
+		if err == nil {
+			err = s.commitNodePlan(ctx, plan)
+		}
+		switch {
+		case errors.Is(err, errConflict) && !backoff.Sleep(ctx, rand.N(maxBackoff)):
+			return wire.NodeState{}, fmt.Errorf("%w: %w", api.ErrOverloaded, err)
+		case err != nil && !errors.Is(err, errConflict):
+			return wire.NodeState{}, err
+		}
+	}
+}
+
+func (n *nodeUpdate) plan() (*nodePlan, error) {
+	nodeKey := catalog.NodeKey(n.name)
+	p := &nodePlan{fence: &update{cfg: &n.cfg, parent: n.machine, read: make(map[registry.Identity]*registry.Lease)}}
+	n.cfg.Node.View(func(r *registry.Replica, mono time.Duration) {
+		p.fence.now, p.fence.rules, p.Revision = r.ClusterNow(mono), r.Rules(), r.Revision()
+	})
+	if err := n.planFence(p.fence); err != nil {
+		return nil, err
+	}
+	p.Keys = []string{nodeKey}
+	eachLease(n.cfg.Node, registry.Query{NS: n.cfg.recordNS(), Parent: n.machine.ID, Prefix: catalog.ServicePrefix}, func(l *registry.Lease) {
+		if l.Spec.Parent.Epoch == n.machine.Epoch {
+			p.Keys, p.bytes = append(p.Keys, l.ID), p.bytes+len(l.Spec.Address)
+		}
+	})
+	keys := append(slices.Collect(maps.Keys(n.records)), nodeKey)
+	if n.records[nodeKey] != nil { // its services follow it
+		keys = append(keys, p.Keys...)
+	}
+	slices.Sort(keys) // which puts the node first
+	for _, key := range slices.Compact(keys) {
+		u, err := n.planKey(p.fence, key)
+		if err != nil {
+			return nil, err
+		}
+		if len(u.txn.Then) > 0 {
+			p.updates = append(p.updates, u)
+		}
+	}
+	return p, nil
+}
+
+// planFence checks the epoch and the sequence number. The number is the address of a hidden lease
+// that no catalog shows.
+func (n *nodeUpdate) planFence(fence *update) error {
+	machine := fence.readLease(registry.Identity{NS: n.cfg.Namespace, ID: n.machine.ID})
+	if machine == nil || machine.Epoch != n.machine.Epoch {
+		var why registry.Result
+		n.cfg.Node.View(func(r *registry.Replica, _ time.Duration) {
+			why = r.WhyNotLive(n.cfg.Namespace, n.machine.ID, n.machine.Epoch)
+		})
+		return problem.OfResult(&why, n.cfg.Namespace, n.machine.ID, n.machine.Epoch)
+	}
+	if !canBeMachine(machine) {
+		return problem.Invalid("epoch", "epoch: want a lease of the service %s that has no parent and no owner, and is not renewed by pings", catalog.AgentService)
+	}
+	id := fence.hidden(catalog.TimerPrefix + "sequence/" + n.name)
+	if l := fence.readLease(id); l != nil && l.Spec.Parent.Epoch == n.machine.Epoch {
+		if highest, _ := strconv.ParseUint(l.Spec.Address, 10, 64); n.seq < highest {
+			return (&problem.Refusal{Code: registry.StaleSequence, Current: highest}).Err()
+		}
+	}
+	fence.ensureLease(fence.newGrant(id, registry.Spec{Service: tiedService, Address: strconv.FormatUint(n.seq, 10)}, 0), false)
+	return nil
+}
+
+func canBeMachine(l *registry.Lease) bool {
+	return l.Spec.Service == catalog.AgentService && !l.Spec.IsChild() && l.Spec.Owner == "" && !l.Spec.Pinged
+}
+
+// planKey plans the update of one record. That of the node comes first, and sets fence.agentNode.
+func (n *nodeUpdate) planKey(fence *update, key string) (*update, error) {
+	u := &update{
+		cfg: &n.cfg, key: key, now: fence.now, rules: fence.rules, parent: n.machine, agentNode: fence.agentNode,
+		read: make(map[registry.Identity]*registry.Lease),
+	}
+	l := u.readLease(u.hidden(key))
+	u.Stored = catalog.DecodeRecord(l)
+	given, named := n.records[key]
+	if !named && l != nil && l.Spec.Parent.Epoch == n.machine.Epoch {
+		given = u.Stored
+	}
+	u.Record = withServerState(given, u.Stored)
+	if fence.agentNode == nil {
+		if u.Record == nil {
+			return nil, problem.Invalid("records", "records: %q is missing: send the record of the node first", key)
+		}
+		fence.agentNode, u.agentNode = u.Record, u.Record
+		return u, u.planCommands()
+	}
+	ownRecord := u.Stored != nil && strings.EqualFold(u.Stored.OnNode, n.name)
+	public := u.readLease(u.public())
+	ownLease := catalog.IsMarked(public) && (ownRecord || public.Spec.Parent.ID == n.machine.ID)
+	switch taken := u.Stored != nil && !ownRecord || public != nil && !ownLease; {
+	case u.Record == nil && !ownRecord, taken && !named:
+		return u, nil
+	case u.Record == nil:
+		at := u.Stored.DeregisterAt()
+		u.overdue = at > 0 && at <= u.now+uint64(overdueSlack.Milliseconds())
+	case taken:
+		return nil, problem.Invalid("records", "records: %q is the id of another lease or registration: end that, or give the service another ID", u.public().ID)
+	}
+	return u, u.planCommands()
+}
+
+// withServerState returns a copy of an agent's record with what the servers have noted in the
+// stored one. Both may be nil.
+func withServerState(given, stored *catalog.Record) *catalog.Record {
+	if given == nil {
+		return nil
+	}
+	r := *given
+	r.Checks = slices.Clone(r.Checks)
+	if stored != nil {
+		r.Drained, r.OutputDue = stored.Drained, stored.OutputDue
+	}
+	for i := range r.Checks {
+		if old := stored.FindCheck(r.Checks[i].ID); old != nil {
+			r.Checks[i].CriticalSince = old.CriticalSince
+		}
+	}
+	return &r
+}
+
+// commitNodePlan commits as many updates as fit into one transaction.
+func (s *Server) commitNodePlan(ctx context.Context, p *nodePlan) error {
+	txn, size, count := p.fence.txn, 0, 0
+	for ; count < len(p.updates) && len(txn.Then) < batchCommands && size < batchBytes; count++ {
+		own := &p.updates[count].txn
+		txn.If, txn.Then, size = append(txn.If, own.If...), append(txn.Then, own.Then...), size+registry.CommandSize(own)
+	}
+	result, err := s.node.Do(ctx, &txn, func() {})
+	for _, u := range p.updates[:count] {
+		u.audit(ctx, result.Code, err)
+	}
+	switch {
+	case err != nil || result.Code == registry.OK:
+		return err
+	case result.Code == registry.OverQuota:
+		return overQuota(p.fence.cfg.Namespace)
+	}
+	return errConflict
+}
+
+// eachLease calls f with the leases that match a query, and does not hold the lock of the replica.
+func eachLease(node Node, q registry.Query, f func(*registry.Lease)) {
+	q.Limit = pageSize
+	for page := (registry.Page{More: true}); page.More; q.After = page.Next {
+		node.View(func(r *registry.Replica, _ time.Duration) { page = r.List(q) })
+		for i := range page.Leases {
+			f(&page.Leases[i])
+		}
+	}
+}

@@ -1,0 +1,78 @@
+package consul
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/registry"
+)
+
+var _ api.ConsulAPI = (*Server)(nil)
+
+// relayable matches the method and path of the requests that an agent may relay.
+var relayable = regexp.MustCompile(`^(PUT /v1/(catalog/(de)?register|session/(create|(renew|destroy)/[^/]*))|GET /v1/status/(leader|peers))$`)
+
+// relayKey is the context key of the node of the agent that relays a request.
+type relayKey struct{}
+
+// Names returns the names of the datacenter and of the shared node.
+func (s *Server) Names() (datacenter, sharedNode string) { return s.cfg.Datacenter, s.cfg.NodeName }
+
+// Relay answers a request that the agent of the namespace ns has received. hr is the agent's own
+// request, whose token counts.
+func (s *Server) Relay(hr *http.Request, ns string, relayed wire.Relay) (wire.RelayResult, error) {
+	target, err := url.ParseRequestURI(relayed.Path)
+	if err != nil || target.Host != "" || !relayable.MatchString(relayed.Method+" "+target.Path) {
+		return wire.RelayResult{}, problem.Invalid("path", "path: want PUT of catalog/register, catalog/deregister or a session, or GET of status/leader or status/peers")
+	}
+	if relayed.Method == http.MethodPut && ns != s.cfg.Namespace {
+		return wire.RelayResult{}, problem.Invalid("ns", "the cluster takes sessions and writes under /v1/catalog only in its consul-namespace, and this agent serves %q: "+
+			"register under /v1/agent, or start the agent with --ns %s", ns, s.cfg.Namespace)
+	}
+	inner := hr.WithContext(context.WithValue(hr.Context(), relayKey{}, relayed.Node))
+	inner.Method, inner.URL, inner.RequestURI = relayed.Method, target, relayed.Path
+	inner.Header = http.Header{"Authorization": hr.Header["Authorization"], "Traceparent": hr.Header["Traceparent"]}
+	inner.Body, inner.ContentLength = io.NopCloser(strings.NewReader(relayed.Body)), int64(len(relayed.Body))
+	w := &recorder{header: http.Header{}, status: http.StatusOK}
+	s.mux.ServeHTTP(w, inner)
+	result := wire.RelayResult{Status: w.status, ContentType: w.header.Get("Content-Type"), Body: w.body.String()}
+	s.node.View(func(r *registry.Replica, _ time.Duration) { result.Revision = r.Revision() })
+	return result, nil
+}
+
+// relayingNode returns the node of the agent that relays a request, or "".
+func (r *request) relayingNode() string {
+	node, _ := r.Context().Value(relayKey{}).(string)
+	return node
+}
+
+// tieToAgent makes a new record end with the lease of a node's agent.
+func (u *update) tieToAgent(node string) error {
+	machine := u.readLease(registry.Identity{NS: u.cfg.Namespace, ID: catalog.MachineID(node)})
+	if machine == nil || !canBeMachine(machine) || u.rules < registry.PresenceRules {
+		return badRequest("Invalid Node %q: sessions are on the node %q or on that of a running agent", node, u.cfg.NodeName)
+	}
+	u.parent = registry.Parent{ID: machine.ID, Epoch: machine.Epoch}
+	return nil
+}
+
+// recorder keeps the response to a relayed request.
+type recorder struct {
+	header http.Header
+	status int
+	body   bytes.Buffer
+}
+
+func (w *recorder) Header() http.Header            { return w.header }
+func (w *recorder) WriteHeader(status int)         { w.status = status }
+func (w *recorder) Write(data []byte) (int, error) { return w.body.Write(data) }
