@@ -19,7 +19,8 @@ const (
 	stallGrace = 2 * time.Second
 
 	firstProbeWithin = 500 * time.Millisecond
-	probeGap         = time.Second / (2 * MaxProbeRate) // between the starts of any two probes
+	probeGap         = time.Second / (2 * MaxProbeRate) // the least mean time between the starts of two probes
+	probeBurst       = 16                               // probes that may start at once
 )
 
 // monitor has the timers and the probe of one check. Store.mu guards it.
@@ -162,7 +163,7 @@ func (s *Store) startAlarm(a *alarm, ring func()) {
 func (s *Store) runProbes(ctx context.Context, m *monitor, c catalog.Check) {
 	// The second wait is random, too, so that checks that were registered together spread out.
 	wait, next := rand.N(firstProbeWithin), MinInterval+rand.N(c.Interval-MinInterval+1)
-	for ; backoff.Sleep(ctx, wait); wait, next = next, c.Interval {
+	for ; backoff.Sleep(ctx, wait); wait, next = s.pacer.align(next, c.Interval), c.Interval {
 		result := s.probeOnce(ctx, c)
 		s.mu.Lock()
 		if ctx.Err() == nil { // otherwise the check was replaced, which happens under the lock
@@ -193,11 +194,23 @@ func (s *Store) probeOnce(ctx context.Context, c catalog.Check) (result probe.Re
 	return result
 }
 
-// pacer keeps probeGap between probes, also when all are due at once or checks are replaced
-// quickly. A probe's timeout begins after the wait.
+// pacer limits the rate of probes, also when all are due at once or checks are replaced quickly. A
+// probe's timeout begins after the wait.
 type pacer struct {
-	turn chan struct{} // has a token while somebody owns next
-	next time.Time
+	epoch time.Time
+	turn  chan struct{} // has a token while somebody owns next
+	next  time.Time
+}
+
+// align moves the end of a wait to the nearest tick that checks of such an interval share. Waking
+// the process costs more CPU than a probe does, so probes run in small groups.
+func (p *pacer) align(wait, interval time.Duration) time.Duration {
+	tick := time.Second
+	if interval < 5*time.Second {
+		tick /= 10
+	}
+	now := time.Since(p.epoch)
+	return (now + min(wait, 1<<62)).Round(tick) - now // the sum must not overflow
 }
 
 // wait returns true when a probe may start, and false if ctx ends first.
@@ -211,6 +224,9 @@ func (p *pacer) wait(ctx context.Context) bool {
 	if wait := time.Until(p.next); wait > 0 && !backoff.Sleep(ctx, wait) {
 		return false
 	}
-	p.next = time.Now().Add(probeGap)
+	if earliest := time.Now().Add(-(probeBurst - 1) * probeGap); p.next.Before(earliest) {
+		p.next = earliest
+	}
+	p.next = p.next.Add(probeGap)
 	return true
 }

@@ -89,7 +89,7 @@ func Open(cfg Config) (*Store, error) {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	s := &Store{
 		cfg: cfg, nodeKey: catalog.NodeKey(cfg.Node), node: newNode(cfg),
-		warnings: loglimit.New(time.Minute, MaxChecks), pacer: pacer{turn: make(chan struct{}, 1)}, closing: make(chan struct{}),
+		warnings: loglimit.New(time.Minute, MaxChecks), pacer: pacer{epoch: time.Now(), turn: make(chan struct{}, 1)}, closing: make(chan struct{}),
 		local: view{records: map[string]*catalog.Record{}}, published: view{records: map[string]*catalog.Record{}},
 		definitions: map[string][]byte{}, monitors: map[string]*monitor{}, deferred: map[string]*time.Timer{},
 		unsaved: map[string]bool{}, saveTimer: time.NewTimer(time.Hour),

@@ -146,7 +146,7 @@ func TestProbesFollowTheTarget(t *testing.T) {
 			t.Errorf("the first output is %q", got)
 		}
 		b.setTarget("80", "200")
-		sleep(10 * time.Second)
+		sleep(11 * time.Second)
 		b.expect("c", "passing")
 		b.setTarget("80", "503")
 		for range 20 { // registering again neither delays the probe nor resets its count
@@ -202,10 +202,30 @@ func TestHangingTargetsDelayNoOtherCheck(t *testing.T) {
 		if len(dials) != 200 || len(b.dialsOf("80")) < 7 {
 			t.Errorf("%d probes of hanging targets, and %d of the other", len(dials), len(b.dialsOf("80")))
 		}
-		for i := 1; i < len(dials); i++ {
-			if gap := dials[i].Sub(dials[i-1]); gap < probeGap {
-				t.Fatalf("two probes began within %v", gap)
+		for i := probeBurst; i < len(dials); i++ {
+			if gap := dials[i].Sub(dials[i-probeBurst]); gap < probeGap {
+				t.Fatalf("%d probes began within %v", probeBurst+1, gap)
 			}
+		}
+	})
+}
+
+func TestProbesSpreadOverSharedTicks(t *testing.T) {
+	inBubble(t, "", func(b *bench) {
+		for i := range 100 {
+			b.must(b.register(strconv.Itoa(i), httpCheck(strconv.Itoa(i), "80")))
+		}
+		sleep(20*time.Second + time.Second/2)
+		before := len(b.dialsOf("80"))
+		sleep(10 * time.Second)
+		dials, ticks := b.dialsOf("80")[before:], map[int64]bool{}
+		for _, at := range dials {
+			if ticks[at.Unix()] = true; at.Sub(at.Truncate(time.Second)) > 100*probeGap {
+				t.Fatalf("a probe began at %v", at)
+			}
+		}
+		if len(dials) != 100 || len(ticks) < 7 {
+			t.Errorf("%d probes in %d different seconds", len(dials), len(ticks))
 		}
 	})
 }
