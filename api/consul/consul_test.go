@@ -229,12 +229,25 @@ func TestFilters(t *testing.T) {
 		n.want(registerWeb, 200)
 		n.grant("b", "web", 81)
 		for text, count := range map[string]int{
-			`"prod" in Service.Tags`:                  2,
-			`Service.Meta.zone == x`:                  1,
-			`Service.Meta.zone != x`:                  1,
-			`Checks.Status == critical`:               1,
-			`all Checks as c { c.Status == passing }`: 1,
-			`Service.TaggedAddresses.lan.Port == 1`:   0,
+			`"prod" in Service.Tags`:                                                              2,
+			`Service.Meta.zone == x`:                                                              1,
+			`Service.Meta.zone != x`:                                                              1,
+			`Checks.Status == critical`:                                                           1,
+			`not Checks.Status == critical`:                                                       1,
+			`Checks.Status != critical`:                                                           2, // serfHealth is not
+			`Checks.CheckID == serfHealth and Checks.ServiceName == web`:                          2,
+			`Checks.Status == critical and Checks.Status == passing`:                              1,
+			`Service.Meta.nothing not matches a`:                                                  2,
+			`not Service.TaggedAddresses.lan.Port == 1`:                                           2,
+			`Service.TaggedAddresses.lan.Port != 1 and zone in Service.Meta`:                      1,
+			`Service.Meta is not empty and Service.Meta.zone is not empty`:                        1,
+			`Service.Connect.Native == false and Service.Weights.Passing == 1`:                    2,
+			`"/Service/Tags/0" == prod and Service.Tags.1 != prod and Service.ID not contains b`:  1,
+			`any Service.Meta as k, v { k == zone and v == x }`:                                   1,
+			`Service.Tags is not nil and (any Service.Meta as k { k == zone })`:                   1,
+			`any Service.Tags as i, _ { i == 0 }`:                                                 2,
+			`all Checks as c { c.Status == passing }`:                                             1,
+			`Service.TaggedAddresses.lan.Port == 1`:                                               0,
 			`(not (Service.Port == 80 or (Service.ID matches "^z" and Service.Tags contains x)))`: 1,
 		} {
 			n.wantInstances("web?filter="+url.QueryEscape(text), count)
@@ -242,6 +255,7 @@ func TestFilters(t *testing.T) {
 		n.want("GET catalog/services?filter=ServicePort==81", 200, `{"web":["prod"]}`)
 		for _, text := range []string{
 			`==`, `Nope == 1`, `Service.Port == x`, `Service.Port is empty`, `Service.ID matches "("`, `Service.ID matches "(a?){999}"`,
+			`any Checks as c { Service.Port == 1 }`, `any Service.ID as c { c == 1 }`, `Service.Tags == a`, `Service.Tags.x == a`,
 			`any Checks as c { any c.ServiceTags as t { t == x } }`, strings.Repeat("(", 50), strings.Repeat("x", 3000),
 		} {
 			n.want("GET health/service/web?filter="+url.QueryEscape(text), 400)

@@ -171,10 +171,12 @@ func (m *mirror) countInstance(in *instance, step int) topic {
 // journal has the instances and hosts of the mirror in the order in which they came. Each gets a
 // stamp that is greater than all before it in the era.
 type journal struct {
-	entries []journalEntry
+	entries journalEntries
 	gone    int // entries without an instance
 	last    uint64
 }
+
+type journalEntries []journalEntry
 
 type journalEntry struct {
 	stamp uint64
@@ -185,7 +187,7 @@ type journalEntry struct {
 func (j *journal) replace(byKey map[string]*instance, key string, in *instance) {
 	if old := byKey[key]; old != nil {
 		delete(byKey, key)
-		j.from(old.stamp)[0].in = nil
+		j.entries.from(old.stamp)[0].in = nil
 		j.gone++
 	}
 	if j.gone > len(j.entries)/2 {
@@ -199,15 +201,10 @@ func (j *journal) replace(byKey map[string]*instance, key string, in *instance) 
 }
 
 // from returns the entries that have at least a stamp.
-func (j *journal) from(stamp uint64) []journalEntry {
-	i, _ := slices.BinarySearchFunc(j.entries, stamp, func(e journalEntry, stamp uint64) int { return cmp.Compare(e.stamp, stamp) })
-	return j.entries[i:]
-}
-
-// find returns the instance of a stamp, or nil if it is gone.
-func (j *journal) find(stamp uint64) *instance {
-	if rest := j.from(stamp); len(rest) > 0 && rest[0].stamp == stamp {
-		return rest[0].in
+func (list journalEntries) from(stamp uint64) journalEntries {
+	if len(list) > 1 && list[1].stamp == stamp { // as for a filter that matches nearly everything
+		return list[1:]
 	}
-	return nil
+	i, _ := slices.BinarySearchFunc(list, stamp, func(e journalEntry, stamp uint64) int { return cmp.Compare(e.stamp, stamp) })
+	return list[i:]
 }

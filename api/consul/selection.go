@@ -1,33 +1,33 @@
 package consul
 
 import (
+	"cmp"
 	"hash/maphash"
 	"reflect"
 	"slices"
 	"time"
 )
 
-// rowsOf returns the rows that an answer has of an instance before ?filter applies. They are fewer
-// than the bits of a mask.
+// rowsOf returns the rows that an answer has of an instance before ?filter applies.
 type rowsOf[T any] func(*request, *view, *instance) []T
 
 // rowSource is a rowsOf of any type.
 type rowSource interface {
 	rowType() reflect.Type
-	// match returns a bit for each row that passes the filter.
-	match(*request, *view, *instance, *filter) uint32
+	// match returns the numbers of the rows that pass the filter.
+	match(*request, *view, *instance, *filter) []int
 }
 
 func (rowsOf[T]) rowType() reflect.Type { return reflect.TypeFor[T]() }
 
-func (of rowsOf[T]) match(r *request, v *view, in *instance, f *filter) (mask uint32) {
+func (of rowsOf[T]) match(r *request, v *view, in *instance, f *filter) (passed []int) {
 	rows := of(r, v, in)
 	for i := range rows {
 		if f.matches(&rows[i]) {
-			mask |= 1 << i
+			passed = append(passed, i)
 		}
 	}
-	return mask
+	return passed
 }
 
 // list returns the rows of a view.
@@ -35,7 +35,7 @@ func (of rowsOf[T]) list(r *request, v *view) []T {
 	list := []T{}
 	for _, in := range slices.Concat(v.hosts, v.instances) {
 		for i, row := range of(r, v, in) {
-			if v.masks == nil || v.masks[in]&(1<<i) != 0 {
+			if v.matched == nil || v.matched[match{in.stamp, i}] {
 				list = append(list, row)
 			}
 		}
@@ -47,19 +47,20 @@ func (of rowsOf[T]) list(r *request, v *view) []T {
 // are newer. It never changes, and keeps no instance from being collected.
 type selection struct {
 	filter  *filter
-	matches []match
-	stamp   uint64 // the last of the journal that it has seen
-	seen    uint64 // the index of the topic at that time
-	digest  uint64 // of what the answer shows
-	index   uint64 // of the answer: one at which the topic gave the same answer
+	matches []match // in the order of the journal
+	stamp   uint64  // the last of the journal that it has seen
+	seen    uint64  // the index of the topic at that time
+	sum     uint64  // of the hashes of what the answer shows of each match
+	digest  uint64  // the same without repetitions
+	index   uint64  // of the answer: one at which the topic gave the same answer
 }
 
+// match is a row of an instance.
 type match struct {
 	stamp uint64
-	mask  uint32
+	row   int
 }
 
-// matchBytes is the size of a match.
 const matchBytes = 16
 
 func (s *selection) size() int { return s.filter.size() + cap(s.matches)*matchBytes }
@@ -71,77 +72,90 @@ func (s *selection) isCurrent(index, after uint64) bool {
 	return s != nil && s.seen >= index && (after <= s.index || s.index == s.seen)
 }
 
-// refreshSelection brings the selection of a query up to date, and also returns the instances of its
-// matches, and a view without any. The caller has the turn for filters.
-func (s *Server) refreshSelection(r *request, q query, after uint64) (*selection, *view, []*instance, error) {
+// carryOver gives next the matches of old that are still there. It returns the instance of each,
+// and the instances of the topic that old has not seen. old may be nil.
+func (m *mirror) carryOver(t topic, old, next *selection) (kept, fresh []*instance) {
+	if old == nil {
+		var all view
+		m.copyTopic(t, &all)
+		return nil, append(all.hosts, all.instances...)
+	}
+	next.matches, kept = make([]match, 0, len(old.matches)+1), make([]*instance, 0, len(old.matches)+1)
+	rest := m.journal.entries
+	for _, was := range old.matches {
+		if rest = rest.from(was.stamp); len(rest) > 0 && rest[0].stamp == was.stamp && rest[0].in != nil {
+			next.matches, kept = append(next.matches, was), append(kept, rest[0].in)
+		}
+	}
+	for _, e := range rest.from(old.stamp + 1) {
+		if e.in != nil && (t == topicAll || serviceTopic(e.in.service.Service) == t) {
+			fresh = append(fresh, e.in)
+		}
+	}
+	return kept, fresh
+}
+
+// refreshSelection brings the selection of a query up to date, and also returns a view without
+// instances, and the instance of each match. The caller has the turn for filters.
+func (s *Server) refreshSelection(r *request, q query, after uint64) (next *selection, v *view, kept []*instance, err error) {
 	var (
-		m           = s.mirror
-		key         cacheKey
-		old         *selection
-		next        selection
-		v           *view
-		kept, fresh []*instance
+		m     = s.mirror
+		key   = r.cacheKey(0)
+		old   *selection
+		fresh []*instance
 	)
 	m.read(func() {
-		key = r.cacheKey(m.era)
+		key.era = m.era
 		old, v = s.answers.selections.get(key), m.newView(q.topic)
-		next = selection{stamp: m.journal.last, seen: v.index, index: v.index}
-		if old == nil {
-			m.copyTopic(q.topic, v)
-			fresh, v.hosts, v.instances = append(v.hosts, v.instances...), nil, nil
-			return
-		}
-		next.matches, kept = make([]match, 0, len(old.matches)+1), make([]*instance, 0, len(old.matches)+1)
-		for _, was := range old.matches {
-			if in := m.journal.find(was.stamp); in != nil {
-				next.matches, kept = append(next.matches, was), append(kept, in)
-			}
-		}
-		for _, e := range m.journal.from(old.stamp + 1) {
-			if e.in != nil && (q.topic == topicAll || serviceTopic(e.in.service.Service) == q.topic) {
-				fresh = append(fresh, e.in)
-			}
-		}
+		next = &selection{stamp: m.journal.last, seen: v.index, index: v.index}
+		kept, fresh = m.carryOver(q.topic, old, next)
 	})
-	var err error
 	if old != nil {
 		next.filter = old.filter
 	} else if next.filter, err = r.parseFilter(q.rows.rowType()); err != nil {
 		return nil, nil, nil, err
 	}
-	stayed, began := len(kept), time.Now()
+	slices.SortFunc(fresh, func(a, b *instance) int { return cmp.Compare(a.stamp, b.stamp) })
+	began := time.Now()
 	for _, in := range fresh {
-		if mask := q.rows.match(r, v, in, next.filter); mask != 0 {
-			next.matches, kept = append(next.matches, match{in.stamp, mask}), append(kept, in)
+		for _, row := range q.rows.match(r, v, in, next.filter) {
+			next.matches, kept = append(next.matches, match{in.stamp, row}), append(kept, in)
 		}
 		if time.Since(began) > filterWithin {
 			return nil, nil, nil, errSlowFilter
 		}
 	}
-	if old != nil && stayed == len(old.matches) && stayed == len(kept) {
-		next.digest = old.digest
-	} else {
-		next.digest = digestOf(m.seed, kept, q.byListing)
-	}
+	next.summarize(m.seed, kept, q.byListing, old)
 	if old != nil && next.digest == old.digest && after <= old.index {
 		next.index = old.index
 	}
-	s.answers.selections.put(key, &next, next.size())
-	return &next, v, kept, nil
+	s.answers.selections.put(key, next, next.size())
+	return next, v, kept, nil
 }
 
-// digestOf returns a hash of a set of instances, or of their different listings.
-func digestOf(seed maphash.Seed, instances []*instance, byListing bool) (sum uint64) {
-	listings := make(map[uint64]bool)
+// summarize sets sum and digest. old, which may be nil, can save work.
+func (s *selection) summarize(seed maphash.Seed, instances []*instance, byListing bool, old *selection) {
 	for _, in := range instances {
-		if !byListing {
-			sum += maphash.Comparable(seed, in.stamp)
-		} else if !listings[in.listing] {
-			listings[in.listing] = true
-			sum += in.listing
+		if byListing {
+			s.sum += in.listing
+		} else {
+			s.sum += maphash.Comparable(seed, in.stamp)
 		}
 	}
-	return sum
+	switch {
+	case !byListing:
+		s.digest = s.sum
+	case old != nil && old.sum == s.sum:
+		s.digest = old.digest
+	default:
+		listings := make(map[uint64]bool, len(instances))
+		for _, in := range instances {
+			if !listings[in.listing] {
+				listings[in.listing] = true
+				s.digest += in.listing
+			}
+		}
+	}
 }
 
 // viewSelection returns a view of what the filter of a query matches.
@@ -150,9 +164,12 @@ func (s *Server) viewSelection(r *request, q query) (*view, error) {
 	if err != nil {
 		return nil, err
 	}
-	v.index, v.masks = selected.index, make(map[*instance]uint32, len(instances))
-	for i, in := range instances {
-		if v.masks[in] = selected.matches[i].mask; in.isHost() {
+	v.index, v.matched = selected.index, make(map[match]bool, len(instances))
+	for _, row := range selected.matches {
+		v.matched[row] = true
+	}
+	for _, in := range slices.Compact(instances) {
+		if in.isHost() {
 			v.hosts = append(v.hosts, in)
 		} else {
 			v.instances = append(v.instances, in)

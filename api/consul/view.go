@@ -152,12 +152,12 @@ type view struct {
 	cfg       *Config
 	index     uint64
 	shared    catalog.Node
-	self      *node                // on an agent, in a view of its own records
-	instances []*instance          // sorted by node and id
-	hosts     []*instance          // sorted by node, and oldest first
-	records   []*storedRecord      // sessions, oldest first
-	names     map[string][]string  // the tags of each service; only for topicNames
-	masks     map[*instance]uint32 // nil, or which rows have passed the filter; see rowsOf
+	self      *node               // on an agent, in a view of its own records
+	instances []*instance         // sorted by node and id
+	hosts     []*instance         // sorted by node, and oldest first
+	records   []*storedRecord     // sessions, oldest first
+	names     map[string][]string // the tags of each service; only for topicNames
+	matched   map[match]bool      // nil, or the rows that have passed the filter
 }
 
 func (m *mirror) newView(t topic) *view {
