@@ -53,10 +53,10 @@ func (m *mirror) describeNode(name string) *node {
 	n := &node{shown: m.cfg.showNode(r.OnNode, r.Node, r.Indexes), checks: r.Checks, checked: r.Indexes, byAgent: r.ByAgent}
 	if r.ByAgent {
 		machine, serf := m.leases[catalog.MachineID(name)], serfCheck
-		if machine == nil && !m.onAgent() {
+		if machine == nil {
 			return nil
 		}
-		if machine != nil && machine.State == registry.Held {
+		if machine.State == registry.Held {
 			serf.Status, serf.Output = catalog.Warning, "held: "+machine.HeldReason
 		}
 		n.checks = append([]catalog.Check{serf}, r.Checks...)

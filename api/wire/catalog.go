@@ -40,7 +40,7 @@ type Catalog struct {
 }
 
 // CatalogEntry is the state of a registration, if it has a Key, or else of a lease that offers a
-// service. With neither Record nor Lease it says that this is gone.
+// service or that an agent holds. With neither Record nor Lease it says that this is gone.
 type CatalogEntry struct {
 	Key      string          `json:"key,omitempty"`
 	ID       string          `json:"id,omitempty"`

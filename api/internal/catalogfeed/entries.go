@@ -50,7 +50,7 @@ func isShown(l *registry.Lease) bool {
 	case strings.HasPrefix(l.NS, recordPrefix):
 		return !strings.HasPrefix(l.ID, catalog.TimerPrefix)
 	}
-	return l.Spec.Service != "" && l.Spec.Address != "" || catalog.IsMarked(l)
+	return l.Spec.Service != "" && l.Spec.Address != "" || catalog.IsMarked(l) || l.Spec.Service == catalog.AgentService
 }
 
 // entryOf returns the entry of a lease that is shown.
