@@ -84,6 +84,10 @@ var routeRows = []accessRow{
 	{"GET /v1/sd/prometheus?ns=shop", "", allRoles, inNamespace, 200},
 	{"GET /v1/sd/traefik?ns=shop", "", allRoles, inNamespace, 200},
 
+	{"GET /v1/catalog?ns=shop", "", allRoles, inNamespace, 200},
+	{"PUT /v1/catalog/nodes/{id}?ns=shop", `{"epoch":{epoch}}`, holderRoles, everyID, 404}, // no bound token covers agent:web-1
+	{"POST /v1/catalog/relay?ns=shop", `{"method":"GET","path":"/v1/status/leader"}`, allRoles, inNamespace, 200},
+
 	{"GET /v1/leases/{id}/lock?ns=shop&epoch={epoch}", "", allRoles, inNamespace, 400}, // the lease contends for no lock
 	{"GET /v1/locks/{id}?ns=shop", "", allRoles, inNamespace, 200},
 	{"GET /v1/locks?ns=shop", "", allRoles, inNamespace, 200},

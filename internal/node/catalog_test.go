@@ -133,6 +133,7 @@ func TestTheServicesOfAnAgentFollowTheirChecksAndNode(t *testing.T) {
 		a.put(200, "", "service/web@m1", serviceRecord("web", "passing"))
 		c.wantLeaseState("web@m1", "draining")
 
+		c.mustRequest(r, "PATCH", "/v1/leases/web@m1", map[string]any{"epoch": web.Epoch, "state": "alive"}, 200)
 		c.mustRequest(r, "DELETE", "/v1/leases/web@m1?evict=true", nil, 200)
 		sleep(5 * time.Second)
 		a.put(200, "", "service/web@m1", serviceRecord("web", "passing"), "service/db@m1", "null")
@@ -181,7 +182,7 @@ func TestBadNodeUpdatesWriteNothing(t *testing.T) {
 			{400, "only a service", "node/m1", "null"},
 			{400, "an address", "node/m1", `{"Node":{"Address":"0.0.0.0"}}`},
 			{400, "Invalid check status", "service/web@m1", serviceRecord("web", "fine")},
-			{400, "Invalid service name", "service/a_b@m1", `{"Service":{"Service":"a b"}}`},
+			{400, "Missing service name", "service/web@m1", `{"Service":{"ID":"web"}}`},
 			{400, "repeated", "service/web@m1", `{"Service":{"Service":"web"},"Checks":[{"ID":"a"},{"ID":"a"}]}`},
 			{400, "at most 16 checks", "service/web@m1", `{"Service":{"Service":"web"},"Checks":[{}` + strings.Repeat(",{}", 16) + `]}`},
 			{400, "at most 65536 bytes", "service/web@m1", `{"Service":{"Service":"web","Tags":["` + strings.Repeat("x", 65536) + `"]}}`},

@@ -76,6 +76,8 @@ function bodiesFor({ member, device, ownID, joins, filters, views }, id) {
     ackMessages: [{ epoch, up_to: 1 }],
     nackMessages: [{ epoch, ids: [randomUUID()] }],
     requeueMessage: [{}],
+    updateCatalogNode: [{ epoch }],
+    relayConsulRequest: [{ method: 'GET', path: '/v1/status/leader' }],
     transferLeadership: [{}],
     restoreCluster: [{}],
     releaseHeld: [{}],
