@@ -55,7 +55,7 @@ type mirror struct {
 	mu       sync.Mutex // protects all below; taken before the lock of the replica
 	version  registry.Version
 	revision uint64 // up to which events are applied
-	origin   uint64 // of short indexes
+	origin   uint64 // of short indexes; with 0 an index is the revision
 	index    uint64 // of the change that is being applied, or else of revision
 	floor    uint64 // the least index: nothing is known about earlier changes
 	era      uint64 // grows when nothing that was derived from the mirror may be used any more
@@ -90,21 +90,10 @@ func newMirror(cfg *Config) *mirror {
 func (m *mirror) onAgent() bool { return m.cfg.Node == nil }
 
 // indexAt returns the index of a revision.
-func (m *mirror) indexAt(revision uint64) uint64 {
-	if m.cfg.ShortIndexes {
-		return registry.ShortIndex(revision, m.origin)
-	}
-	return revision
-}
+func (m *mirror) indexAt(revision uint64) uint64 { return registry.ShortIndex(revision, m.origin) }
 
-func (m *mirror) indexesAt(l *registry.Lease) catalog.Indexes {
-	return catalog.Indexes{CreateIndex: m.indexAt(l.Epoch), ModifyIndex: m.indexAt(l.Revision)}
-}
-
-// indexesOf is indexesAt for callers without the lock.
-func (m *mirror) indexesOf(l *registry.Lease) (at catalog.Indexes) {
-	m.read(func() { at = m.indexesAt(l) })
-	return at
+func indexesOf(l *registry.Lease, origin uint64) catalog.Indexes {
+	return catalog.Indexes{CreateIndex: registry.ShortIndex(l.Epoch, origin), ModifyIndex: registry.ShortIndex(l.Revision, origin)}
 }
 
 func (m *mirror) advanceTo(revision uint64) { m.revision, m.index = revision, m.indexAt(revision) }
@@ -139,10 +128,14 @@ func (m *mirror) applyEvents() (more bool) {
 		revision uint64
 	)
 	m.cfg.Node.View(func(r *registry.Replica, _ time.Duration) {
-		if r.Version().Reaches(m.version) && r.IndexOrigin() == m.origin { // else a snapshot or a backup has replaced the replica
+		origin := m.origin
+		if m.cfg.ShortIndexes {
+			origin = r.IndexOrigin()
+		}
+		if r.Version().Reaches(m.version) && origin == m.origin { // else a snapshot or a backup has replaced the replica
 			events, kept = r.EventsAfter(m.revision, pageSize)
 		}
-		m.version, m.origin, revision = r.Version(), r.IndexOrigin(), r.Revision()
+		m.version, m.origin, revision = r.Version(), origin, r.Revision()
 	})
 	if !kept {
 		m.reload(revision)
@@ -223,7 +216,7 @@ func (m *mirror) putLease(id string, l *registry.Lease) {
 func (m *mirror) putRecord(key string, l *registry.Lease) {
 	m.forgetRecord(key)
 	if r := catalog.DecodeRecord(l); r != nil {
-		m.rememberRecord(key, &storedRecord{r, m.indexesAt(l), len(l.Spec.Address)})
+		m.rememberRecord(key, &storedRecord{r, indexesOf(l, m.origin), len(l.Spec.Address)})
 	}
 	switch id := catalog.IDOfKey(key); strings.TrimSuffix(key, id) {
 	case catalog.ServicePrefix:

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/registry"
 )
 
 const (
@@ -265,4 +267,13 @@ func (r *request) wantsText() bool {
 		return format == "text"
 	}
 	return strings.HasPrefix(r.Header.Get("Accept"), "text/plain")
+}
+
+// showIndexes returns the indexes of a lease for the answer to a write. Those for an agent are short.
+func (s *Server) showIndexes(r *request, l *registry.Lease) catalog.Indexes {
+	var origin uint64 // from which the index is the revision
+	if s.cfg.ShortIndexes || r.relayingNode() != "" {
+		s.node.View(func(replica *registry.Replica, _ time.Duration) { origin = replica.IndexOrigin() })
+	}
+	return indexesOf(l, origin)
 }

@@ -262,3 +262,22 @@ func TestAServiceBlocksOnItsHash(t *testing.T) {
 		n.want("GET agent/service/a?hash="+hash, 200, `"Port":81`)
 	})
 }
+
+// No filter makes the evaluator panic, whose reflection follows what the client wrote.
+func FuzzFilter(f *testing.F) {
+	for _, seed := range []string{
+		`not Checks.Status == critical or "a" in Service.Meta`, `any Service.Meta as k, v { k matches "a" and v is empty }`,
+		`all Checks as c { c.ServiceTags.0 != a }`, `"/Service/TaggedAddresses/lan/Port" == 1 and Service.Connect is not nil`,
+	} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, filter string) {
+		n := newTestNode(t)
+		n.want(registerWeb, 200)
+		for _, path := range []string{"health/service/web", "health/state/any", "catalog/services", "agent/services"} {
+			if w := n.send("GET " + path + "?filter=" + url.QueryEscape(filter)); w.Code != 200 && w.Code != 400 {
+				t.Errorf("%s: %d %s", path, w.Code, w.Body)
+			}
+		}
+	})
+}

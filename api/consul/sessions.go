@@ -101,7 +101,7 @@ func (s *Server) renewSession(r *request) error {
 		}
 		l := u.readLease(u.hidden(u.key))
 		u.renewals, renewed = append(u.renewals, l), *u.Record.Session
-		renewed.Indexes = s.mirror.indexesOf(l)
+		renewed.Indexes = s.showIndexes(r, l)
 		return nil
 	})
 	if err != nil {
