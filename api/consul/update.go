@@ -22,8 +22,8 @@ import (
 var errConflict = errors.New("other requests keep changing this registration: try again")
 
 const (
-	maxBackoff  = 20 * time.Millisecond // the longest pause between two attempts of an update
-	maxTxnBytes = 4 << 20
+	maxBackoff     = 20 * time.Millisecond // the longest pause between two attempts of an update
+	maxUpdateBytes = 4 << 20
 
 	// lastingTTL is the TTL of leases that no client renews. The upkeep renews them.
 	lastingTTL = 40 * 24 * time.Hour
@@ -312,8 +312,8 @@ func (s *Server) commitUpdate(ctx context.Context, updates ...*update) error {
 		return nil
 	case updates[0].rules < registry.TxnRules: // older nodes could not decode the command
 		return needsUpgrade("register through the Consul API")
-	case registry.CommandSize(&txn) > maxTxnBytes:
-		return badRequest("Registration too large: it changes more than %d MiB of records: send the checks of fewer services", maxTxnBytes>>20)
+	case registry.CommandSize(&txn) > maxUpdateBytes:
+		return badRequest("Registration too large: it changes more than %d MiB of records: send the checks of fewer services", maxUpdateBytes>>20)
 	}
 	result, err := s.node.Do(ctx, &txn, func() {})
 	for _, u := range updates {

@@ -88,6 +88,28 @@ func TestConsulChecksExpireAndReviveAcrossAFailover(t *testing.T) {
 	})
 }
 
+func TestDrainOfACriticalConsulServiceOutlastsItsTTL(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		a, b := c.startConsulOnFollowers()
+		setState := func(state string) {
+			leader := c.awaitLeader()
+			c.mustRequest(leader, "PATCH", "/v1/leases/web", wire.Patch{Epoch: c.readLease(leader, "web").Epoch, State: &state}, 200)
+		}
+		a.want(`PUT agent/service/register {"Name":"web","Check":{"TTL":"3s"}}`, 200, "")
+		setState("draining")
+		sleep(10 * time.Second)
+		c.wantLeaseState("web", "expired")
+		b.want("PUT agent/check/pass/service:web?note=up", 200, "")
+		c.wantLeaseState("web", "draining")
+		setState("alive")
+		a.want("GET health/service/web?passing", 200, `"Output":"up"`)
+
+		b.want("PUT agent/check/pass/service:web?note=deferred", 200, "")
+		sleep(10 * time.Second)
+		a.want("GET health/checks/web", 200, "follows): deferred")
+	})
+}
+
 func TestEachConsulCheckAndSessionHasItsOwnTTL(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		a, b := c.startConsulOnFollowers()
