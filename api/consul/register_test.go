@@ -2,7 +2,9 @@ package consul
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -210,6 +212,27 @@ func TestLiftingADrainDoesNotListACriticalService(t *testing.T) {
 		n.wantCheck("a", "down")
 		n.want(passWeb, 200)
 		n.wantLease("a", registry.Alive)
+	})
+}
+
+func TestDrainOutlastsTheLeaseOfAnAgent(t *testing.T) {
+	runNode(t, func(n *testNode) {
+		start := func() {
+			machine := n.apply(&registry.Grant{NS: wire.DefaultNS, ID: "agent:m", TTL: 10_000, Spec: registry.Spec{Service: catalog.AgentService}})
+			records := map[string]json.RawMessage{"node/m": []byte(`{"Node":{"Address":"h"}}`), "service/a@m": []byte(`{"Service":{"Service":"a"}}`)}
+			_, err := n.UpdateNode(httptest.NewRequest("PUT", "/", nil), wire.DefaultNS, "m", wire.NodeUpdate{Epoch: machine.Lease.Epoch, Records: records})
+			if err != nil {
+				n.t.Fatal(err)
+			}
+		}
+		for _, state := range []registry.LeaseState{registry.Draining, registry.Alive} {
+			start()
+			n.setState("a@m", state)
+			n.apply(&registry.Evict{NS: wire.DefaultNS, ID: "agent:m"})
+			n.wantNoLeases()
+			start()
+			n.wantLease("a@m", state)
+		}
 	})
 }
 
