@@ -86,7 +86,7 @@ func (c *copier) run(ctx context.Context, epoch uint64) error {
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case hasEnded(err) || isPermanent(err) && !c.hasCopied():
+		case hasEnded(err) || errors.Is(err, errNameTaken) || isPermanent(err) && !c.hasCopied():
 			return err
 		}
 		c.report(snapshot, r, err)
@@ -125,8 +125,8 @@ func (c *copier) observe(changed wire.Catalog, replace bool) {
 		if key == "" {
 			key = catalog.ServicePrefix + e.ID
 		}
-		if e.Key == "" && e.ID == catalog.MachineID(node) || records[key] == nil && e.Record != nil && strings.HasSuffix(key, "@"+node) {
-			key = catalog.NodeKey(node) // any update shows whether the lease lives, and which keys there are
+		if records[key] == nil && e.Record != nil && strings.HasSuffix(key, "@"+node) {
+			key = catalog.NodeKey(node) // any update shows which keys there are
 		}
 		if records[key] != nil {
 			c.changes[key] = e.Revision

@@ -113,7 +113,7 @@ func (f *follower) run(ctx context.Context, apply func(wire.Catalog, bool)) {
 			list, failures = true, 1
 		case ctx.Err() == nil:
 			f.loseContact()
-			if failures++; failures > 1 && notify.Closed(f.listed) { // before that, Run reports it
+			if failures++; notify.Closed(f.listed) && (failures > 1 || clientsdk.RetryAfter(err) > 0) {
 				f.log.warn("the agent cannot follow the catalog and serves its last view", "", err)
 			}
 		}
@@ -233,7 +233,7 @@ func (f *follower) fetch(ctx context.Context, query url.Values, limit int) (all 
 		all = fetched{page, header, time.Now(), all.pages + 1}
 		switch {
 		case page.NextCursor != "":
-			query = url.Values{"cursor": {page.NextCursor}, "min_revision": {number(page.Revision)}}
+			query = url.Values{"cursor": {page.NextCursor}}
 		case page.More:
 			query.Set("after", number(page.Revision))
 			query.Set("wait_ms", "0")

@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
@@ -68,10 +67,7 @@ func New(config Config) (*Link, error) {
 	l := &Link{config: config, log: log, ready: make(chan struct{})}
 	l.copier = newCopier(config, log)
 	l.machine = newMachine(config, log, l.copier.checkWithdrawals)
-	l.follower = newFollower(config.Client, log, func(c wire.Catalog, replace bool) {
-		l.machine.observe(c)
-		l.copier.observe(c, replace)
-	})
+	l.follower = newFollower(config.Client, log, l.copier.observe)
 	return l, nil
 }
 
@@ -107,7 +103,7 @@ func (l *Link) Run(ctx context.Context) error {
 func (l *Link) checkCluster(ctx context.Context) error {
 	for failures := 1; ; failures++ {
 		var c wire.Catalog
-		_, _, err := l.config.Client.Do(ctx, http.MethodGet, wire.PathCatalog, url.Values{"limit": {"1"}}, nil, &c)
+		_, _, err := l.config.Client.Do(ctx, http.MethodGet, wire.PathCatalog, nil, nil, &c)
 		switch {
 		case err != nil && (isPermanent(err) || ctx.Err() != nil):
 			return err

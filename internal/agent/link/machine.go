@@ -1,7 +1,6 @@
 package link
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -9,7 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -25,7 +24,6 @@ const (
 	leaveLimit = 3 * time.Second
 
 	metaAddress = "address"
-	metaProcess = "process"
 )
 
 // ErrRestart, as the cause with which the context of Run ends, keeps the lease for the next process.
@@ -37,23 +35,19 @@ var errNameTaken = errors.New("another agent has this name")
 //
 // An epoch is registered with an Idempotency-Key that derives from a seed in Dir and from the
 // identity of the machine. So a restarted agent gets the same epoch, and a clone does not. Clones
-// that share even that identity are told apart by the meta "process": the last one to write it stays.
+// that share even that identity are told apart by replica.seq: the one that started last stays.
 type machine struct {
-	config  Config
-	log     *logger
-	id      string
-	process string
-	health  func(context.Context) error
-	seed    string // of the current or next epoch; only hold uses it
+	config Config
+	log    *logger
+	id     string
+	health func(context.Context) error
+	seed   string // of the current or next epoch; only hold uses it
 
-	mu      sync.Mutex // guards the fields below
-	lease   *clientsdk.Lease
-	claimed uint64                  // revision at which the lease named this process
-	end     context.CancelCauseFunc // ends the work under that lease
+	lease atomic.Pointer[clientsdk.Lease] // the last one that was held
 }
 
 func newMachine(config Config, log *logger, health func(context.Context) error) *machine {
-	m := &machine{config: config, log: log, id: catalog.MachineID(config.Node), process: rand.Text(), health: health}
+	m := &machine{config: config, log: log, id: catalog.MachineID(config.Node), health: health}
 	if config.Dir != "" {
 		seed, _ := textfile.Read(filepath.Join(config.Dir, seedFile), 1<<10) // without it, the old lease has to expire
 		m.seed = string(seed)
@@ -76,10 +70,12 @@ func (m *machine) hold(ctx context.Context, work func(ctx context.Context, epoch
 		<-lease.Done()
 		end(lease.Err())
 	}()
-	epoch := lease.Epoch()
-	if err = m.claim(ctx, lease, end); err == nil {
+	m.lease.Store(lease)
+	if epoch := lease.Epoch(); epoch != 0 {
 		m.log.Info("the agent holds the lease of its machine", "id", m.id, "epoch", epoch)
 		err = work(ctx, epoch)
+	} else {
+		err = errNoLease
 	}
 	end(err)
 	<-stopped
@@ -110,7 +106,7 @@ func (m *machine) acquire(ctx context.Context) (*clientsdk.Lease, error) {
 	for fresh := false; ; {
 		lease := m.config.Client.Start(ctx, clientsdk.Registration{
 			ID: m.id, Service: catalog.AgentService, TTL: m.config.TTL, Exclusive: true, Key: m.key(), Health: m.health,
-			Meta: map[string]string{metaAddress: m.config.Address, metaProcess: m.process},
+			Meta: map[string]string{metaAddress: m.config.Address},
 		})
 		err := m.awaitGrant(lease)
 		switch {
@@ -176,44 +172,9 @@ func (m *machine) awaitVacancy(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// claim writes the name of this process into the lease, which may be that of an earlier process.
-func (m *machine) claim(ctx context.Context, lease *clientsdk.Lease, end context.CancelCauseFunc) error {
-	patch := wire.Patch{Epoch: lease.Epoch(), Meta: &map[string]string{metaAddress: m.config.Address, metaProcess: m.process}}
-	for failures := 1; ; failures++ {
-		patched, err := m.config.Client.Patch(ctx, m.id, patch)
-		if err == nil {
-			m.mu.Lock()
-			defer m.mu.Unlock()
-			m.lease, m.claimed, m.end = lease, patched.Revision, end
-			return nil
-		}
-		if hasEnded(err) || isPermanent(err) {
-			return err
-		}
-		if err := backoff.Wait(ctx, retryPause(failures, m.config.TTL)); err != nil {
-			return err
-		}
-	}
-}
-
-// observe ends the work if the catalog shows that a clone has claimed the epoch.
-func (m *machine) observe(c wire.Catalog) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, e := range c.Entries {
-		if e.ID != m.id || e.Lease == nil || m.lease == nil || e.Epoch != m.lease.Epoch() || e.Revision <= m.claimed {
-			continue
-		}
-		if cmp.Or(e.Lease.Meta[metaProcess], m.process) != m.process {
-			m.end(fmt.Errorf("%w (it has a copy of this agent's data directory)", errNameTaken))
-		}
-	}
-}
-
 func (m *machine) isHeld() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.lease != nil && m.lease.Valid()
+	lease := m.lease.Load()
+	return lease != nil && lease.Valid()
 }
 
 // key returns the Idempotency-Key. It covers the TTL, because an epoch keeps the one it began with.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -17,9 +18,11 @@ import (
 )
 
 const (
-	maxBatchBytes   = wire.MaxBody / 4 // a node with a lower limit refuses the batch, which is then split
+	maxBatchBytes   = wire.MaxCatalogBody / 2
 	maxBatchRecords = 100
 	maxRetries      = 4 // of refused records in one update, so that they do not delay the others
+
+	seqJump = 1 << 20 // puts a process ahead of an earlier one whose clock was ahead
 )
 
 // refusalPauses are the pauses before a refused record is sent again.
@@ -36,6 +39,8 @@ type replica struct {
 	refused  map[string]refusal
 	revision uint64 // of the last response
 	failures uint64 // requests that failed
+	// seq begins at the time of day, so that it is higher than that of an earlier process.
+	seq uint64
 }
 
 // stored is what is known about the cluster's copy of a record. The zero value knows nothing.
@@ -60,6 +65,7 @@ type change struct {
 
 func newReplica(config Config, log *logger, epoch uint64) *replica {
 	r := &replica{client: config.Client, log: log, node: config.Node, epoch: epoch, stored: map[string]stored{}, refused: map[string]refusal{}}
+	r.seq = uint64(max(time.Now().UnixMilli(), 0))
 	for key := range config.Published().Records { // an earlier process may have had the epoch
 		r.stored[key] = stored{}
 	}
@@ -180,7 +186,7 @@ func (r *replica) send(ctx context.Context, batch []change) error {
 	if size <= maxBatchBytes || len(batch) == 1 {
 		err := r.put(ctx, batch, update)
 		reason := reasonOf(err)
-		if reason == nil {
+		if reason == nil || r.revision == 0 && len(batch) == 1 { // the first is the node's record, which all others need
 			return err
 		}
 		if len(batch) == 1 {
@@ -197,11 +203,20 @@ func (r *replica) send(ctx context.Context, batch []change) error {
 // put makes one request, and notes what the cluster has after it.
 func (r *replica) put(ctx context.Context, batch []change, update wire.NodeUpdate) error {
 	var state wire.NodeState
+	update.Seq = r.seq
 	_, _, err := r.client.Do(ctx, http.MethodPut, wire.PathCatalogNodes+"/"+url.PathEscape(r.node), nil, update, &state)
+	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Code == wire.CodeStaleSequence && p.CurrentSeq != nil && *p.CurrentSeq > r.seq {
+		if r.revision > 0 {
+			return fmt.Errorf("%w (it has a copy of this agent's data directory)", errNameTaken)
+		}
+		r.seq = *p.CurrentSeq + seqJump
+		return r.put(ctx, batch, update)
+	}
 	if err != nil {
-		r.failures++
-		for _, ch := range batch { // each may have taken effect, unless it was refused by itself
-			if s, ok := r.stored[ch.key]; len(batch) > 1 || reasonOf(err) == nil {
+		if r.failures++; reasonOf(err) == nil { // it may have taken effect, or may still do so
+			r.seq++
+			for _, ch := range batch {
+				s, ok := r.stored[ch.key]
 				r.stored[ch.key] = stored{critical: (s.critical || !ok) && (ch.record == nil || ch.record.IsCritical())}
 			}
 		}

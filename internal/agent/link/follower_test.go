@@ -1,0 +1,160 @@
+package link
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/node"
+)
+
+func isPoll(r request) bool { return strings.Contains(r.query, "max_stale_ms") }
+
+func TestContactIsTruthful(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a")
+		a.sent(anyRequest)
+		for range 60 {
+			sleep(500 * time.Millisecond)
+			if leader, staleness, known := a.Contact(); !leader || !known || staleness > time.Second {
+				t.Fatalf("Contact: %v, %v, %v", leader, staleness, known)
+			}
+		}
+		if polls := a.sent(isPoll); len(polls) > 11 {
+			t.Errorf("an idle agent polls %d times in 30 s", len(polls))
+		}
+		heal := a.partition()
+		began := time.Now()
+		if err := a.CatchUp(t.Context(), false); !errors.Is(err, errNoContact) || time.Since(began) > 6*time.Second {
+			t.Errorf("CatchUp after %v: %v", time.Since(began), err)
+		}
+		sleep(10 * time.Second)
+		began, cut := time.Now(), time.Since(began)
+		if a.CatchUp(t.Context(), false) == nil || a.Flush(t.Context()) == nil || time.Since(began) > 0 || a.Stats().Staleness < cut {
+			t.Errorf("after %v without contact: %+v, and calls take %v", cut, a.Stats(), time.Since(began))
+		}
+		heal()
+		eventually(t, 3*time.Second, "contact", a.hasLeader)
+	})
+}
+
+func TestFollowerLeavesANodeThatIsCutOff(t *testing.T) {
+	inCluster(t, 3, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.newAgent("a", "web")
+		a.config.TTL = 15 * time.Second
+		a.start().awaitReady(5 * time.Second)
+		epoch := c.epoch("web@a")
+		for i, from := range [][]string{c.hosts, {a.host}} { // the other nodes, and then the agent
+			sleep(2 * pollWait)
+			polls := a.sent(isPoll)
+			used := polls[len(polls)-1].host
+			from = slices.DeleteFunc(slices.Clone(from), func(host string) bool { return host == used })
+			for _, host := range from {
+				c.peers.Cut(used, host)
+			}
+			sleep(4 * time.Second)
+			id := fmt.Sprint("new", i)
+			c.grant(id)
+			eventually(t, 4*time.Second, "the agent sees "+id, func() bool { return a.sees(id) && a.hasLeader() })
+			for _, host := range from {
+				c.peers.Heal(used, host)
+			}
+		}
+		if c.epoch("web@a") != epoch {
+			t.Error("the service has lost its lease")
+		}
+	})
+}
+
+func TestCompactedListsAgain(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a")
+		for i := range 11 { // more than a page
+			b := c.newAgent(fmt.Sprint("b", i))
+			for j := range 50 {
+				b.set(fmt.Sprint("web", j), catalog.Passing)
+			}
+			b.start().awaitReady(time.Second)
+		}
+		gone := c.grant("gone")
+		sleep(time.Second)
+		var compact, change sync.Once
+		a.intercept(func(r request) (err error) {
+			if isPoll(r) {
+				compact.Do(func() { err = wire.NewProblem(wire.CodeCompacted, "by the test") })
+			} else if strings.Contains(r.query, "cursor") {
+				change.Do(func() { must(c.admin.Release(t.Context(), "gone", gone.Epoch)); c.grant("added") })
+			}
+			return err
+		})
+		eventually(t, 2*pollWait, "a second listing", func() bool { return locked(a, func() bool { return a.listings == 2 }) })
+		if n := locked(a, func() int { return len(a.leases) }); n != 11*50+1 || a.sees("gone") || !a.sees("added") {
+			t.Errorf("%d leases; gone: %v; added: %v", n, a.sees("gone"), a.sees("added"))
+		}
+	})
+}
+
+func TestCatchUpSharesOnlyLaterRequests(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a")
+		isRound := func(r request) bool { return strings.Contains(r.query, "consistency") }
+		sleep(time.Second)
+		a.sent(anyRequest)
+		proceed := make(chan struct{})
+		a.intercept(func(r request) error {
+			if isRound(r) {
+				<-proceed
+			}
+			return nil
+		})
+		var callers sync.WaitGroup
+		for i := range 20 {
+			callers.Go(func() {
+				if err := a.CatchUp(t.Context(), i == 7); err != nil {
+					t.Error(err)
+				}
+			})
+			synctest.Wait()
+		}
+		close(proceed)
+		callers.Wait()
+		if rounds := a.sent(isRound); len(rounds) != 2 || !strings.Contains(rounds[0].query, "=leader") || !strings.Contains(rounds[1].query, "=linearizable") {
+			t.Errorf("sent %v", rounds)
+		}
+		for i := range 20 { // the poll and the round race for each change
+			id := fmt.Sprint("new", i)
+			c.grant(id)
+			if err := a.CatchUp(t.Context(), true); err != nil || !a.sees(id) {
+				t.Fatalf("CatchUp: %v; %s is there: %v", err, id, a.sees(id))
+			}
+		}
+	})
+}
+
+func TestRelayReturnsAfterApply(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a")
+		a.intercept(func(r request) error {
+			if isPoll(r) {
+				sleep(time.Second)
+			}
+			return nil
+		})
+		c.grant("ends-the-poll")
+		synctest.Wait()
+		result, err := a.Relay(t.Context(), wire.Relay{
+			Method: http.MethodPut, Path: "/v1/catalog/register", Body: `{"Node":"ext","Address":"192.0.2.1","Service":{"Service":"db"}}`,
+		})
+		if err != nil || result.Status != http.StatusOK || !a.sees("db@ext") {
+			t.Errorf("%+v, %v; the service is there: %v", result, err, a.sees("db@ext"))
+		}
+	})
+}

@@ -1,0 +1,184 @@
+package link
+
+import (
+	"bytes"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/registry"
+)
+
+func TestStopLeavesAndKillExpires(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a, b := c.startAgent("a", "web"), c.startAgent("b", "web")
+		if s := a.Stats(); !s.Connected || !s.InSync || s.Failures != 0 || !b.sees("web@a") {
+			t.Errorf("%+v; b sees a's service: %v", s, b.sees("web@a"))
+		}
+		a.stop()
+		if err := <-a.ended; err != nil || c.state("web@a") != "" {
+			t.Errorf("Run: %v; the service is %q", err, c.state("web@a"))
+		}
+		a.successor("web").start().awaitReady(time.Second)
+		b.kill()
+		c.awaitState("web@b", "alive", 0)
+		c.awaitState("web@b", "", testTTL+time.Second)
+	})
+}
+
+func TestStopDuringPartitionIsBounded(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a")
+		defer a.partition()()
+		began := time.Now()
+		if a.stop(); time.Since(began) > leaveLimit {
+			t.Errorf("the stop took %v", time.Since(began))
+		}
+	})
+}
+
+func TestRestartContinuesTheEpoch(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a", "web", "old")
+		epoch := c.epoch("web@a")
+		must(c.admin.Drain(t.Context(), "web@a", epoch))
+		a.kill()
+		sleep(testTTL * 5 / 6) // less than the interval of heartbeats is left
+		a.successor("web").start().awaitReady(time.Second)
+		sleep(2 * testTTL)
+		if c.epoch("web@a") != epoch || c.state("web@a") != "draining" || c.state("old@a") != "" {
+			t.Errorf("web is %q with epoch %d, was %d; old is %q", c.state("web@a"), c.epoch("web@a"), epoch, c.state("old@a"))
+		}
+	})
+}
+
+func TestSecondAgentIsRefused(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		first := c.startAgent("a", "web")
+		epoch := c.epoch("web@a")
+		stranger, clone := c.newAgent("a"), c.newAgent("a")
+		if err := os.CopyFS(clone.config.Dir, os.DirFS(first.config.Dir)); err != nil {
+			t.Fatal(err)
+		}
+		for _, second := range []*agent{stranger, clone} {
+			second.start().awaitError(`another agent has this name (at "10.0.1.1"): stop that one, or choose another name with --node`)
+		}
+		if c.epoch("web@a") != epoch || !first.Stats().InSync {
+			t.Errorf("the first agent was disturbed: %+v", first.Stats())
+		}
+		c.grant("agent:b")
+		c.newAgent("b").start().awaitError("belongs to another program")
+	})
+}
+
+func TestPerfectClonesDoNotShareAName(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		first := c.startAgent("a", "web")
+		sleep(time.Second)
+		first.successor("api").start().awaitReady(time.Second)
+		first.awaitError("a copy of this agent's data directory")
+		first.successor("web").start().awaitError("another agent has this name")
+		c.awaitState("api@a", "alive", 0)
+		c.awaitState("web@a", "", 0)
+	})
+}
+
+func TestAgentWithoutDirOutwaitsItsPredecessor(t *testing.T) {
+	hold := []registry.Protection{{NS: wire.DefaultNS, Threshold: 0.1, MinPopulation: 2, MaxHold: time.Hour, Window: time.Minute}}
+	for name, config := range map[string]node.Config{"expired": {}, "held": {Protection: hold}} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, 1, config, func(t *testing.T, c *cluster) {
+				a, b := c.startAgent("a", "old"), c.startAgent("b")
+				a.kill()
+				b.kill()
+				c.newAgent("a", "web").start().awaitReady(testTTL + 2*time.Second)
+				c.awaitState("web@a", "alive", 0)
+				c.awaitState("old@a", "", 0)
+			})
+		})
+	}
+}
+
+func TestRefusalsAtTheStartSayWhatToDo(t *testing.T) {
+	inCluster(t, 1, node.Config{Consul: node.Consul{Node: "Shared"}}, func(t *testing.T, c *cluster) {
+		const create = "rollcall token create --role service --ns default --id agent:a"
+		for _, tc := range []struct {
+			want   string
+			filter func(request) error
+		}{
+			{create, refuse(wire.CodeUnauthenticated, anyRequest)},
+			{create, refuse(wire.CodeForbidden, func(r request) bool { return r.method == "PUT" })},
+			{create, refuse(wire.CodeForbidden, request.isCopy)},
+			{"by the test", refuse(wire.CodeInvalidRequest, request.isCopy)}, // as below rules level 3
+			{"upgrade", refuse(wire.CodeNotFound, anyRequest)},
+		} {
+			a := c.newAgent("a")
+			a.intercept(tc.filter)
+			a.start().awaitError(tc.want)
+			c.awaitState("agent:a", "", 0)
+		}
+		c.newAgent("shared").start().awaitError("--node")
+		a := c.newAgent("a")
+		a.config.Datacenter = "west"
+		a.start().awaitError("--consul-datacenter dc1")
+	})
+}
+
+func TestAgentComesBack(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.newAgent("a", "web")
+		heal := a.partition()
+		a.start()
+		sleep(50 * time.Second)
+		if _, _, known := a.Contact(); known || strings.Count(a.logged(), "WARN") != 1 {
+			t.Errorf("known: %v; want one warning", known)
+		}
+		heal()
+		a.awaitReady(testTTL)
+
+		t.Log("after an eviction")
+		must(c.admin.Evict(t.Context(), "agent:a"))
+		c.awaitState("web@a", "alive", 3*time.Second)
+
+		t.Log("after a partition")
+		heal = a.partition()
+		a.set("api", "passing")
+		c.awaitState("web@a", "", testTTL+time.Second)
+		heal()
+		c.awaitState("web@a", "alive", testTTL)
+		c.awaitState("api@a", "alive", 0)
+
+		t.Log("after its token was refused")
+		a.intercept(refuse(wire.CodeUnauthenticated, anyRequest))
+		sleep(2 * testTTL)
+		a.intercept(nil)
+		c.awaitState("web@a", "alive", testTTL)
+
+		t.Log("not if another agent has the name")
+		heal = a.partition()
+		c.newAgent("a", "other").start().awaitReady(2 * testTTL)
+		heal()
+		a.awaitError("another agent has this name")
+		c.awaitState("other@a", "alive", 0)
+	})
+}
+
+func TestAgentComesBackAfterARestore(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a", "old")
+		backup, _, err := c.admin.Do(t.Context(), http.MethodGet, wire.PathCluster+"/snapshot", nil, nil, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.stop()
+		a = a.successor("web").start().awaitReady(time.Second)
+		must(c.nodes[0].Restore(t.Context(), bytes.NewReader(backup), true))
+		c.awaitState("old@a", "alive", 0)
+		c.awaitState("web@a", "alive", time.Minute)
+		eventually(t, time.Second, "the agent sees its service only", func() bool { return a.sees("web@a") && !a.sees("old@a") })
+	})
+}
