@@ -132,9 +132,6 @@ func (s *Store) normalize(d *draft) error {
 		if d.Record.FindCheck(c.ID) != c {
 			return fmt.Errorf("two checks have the ID %q", c.ID)
 		}
-		if old := d.Stored.FindCheck(c.ID); old != nil && c.Probe != nil && c.Output == "" && c.Status == old.Status && sameProbe(*c, *old) {
-			c.Output = old.Output // it is registered again
-		}
 	}
 	return nil
 }

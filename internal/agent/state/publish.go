@@ -46,7 +46,7 @@ func publicRecord(r *catalog.Record) *catalog.Record {
 	r.ByAgent, r.FromFile = true, false
 	for i := range r.Checks {
 		c := &r.Checks[i]
-		c.Probe, c.TTL, c.Expired = nil, 0, false // DeregisterAfter tells the servers why a service is removed
+		c.Probe, c.TTL, c.Expired, c.OutputMaxSize = nil, 0, false, 0 // DeregisterAfter tells the servers why a service is removed
 	}
 	return r
 }
@@ -54,18 +54,15 @@ func publicRecord(r *catalog.Record) *catalog.Record {
 // onlyOutputDiffers tells whether two published records are the same but for outputs that can wait.
 // The first output of a probe cannot, since it says why a new service does not become healthy.
 func onlyOutputDiffers(old, r *catalog.Record) bool {
-	if old == nil || r == nil || len(old.Checks) != len(r.Checks) {
+	if r == nil || !r.EqualButOutput(old) {
 		return false
 	}
 	for i, c := range r.Checks {
-		if was := old.Checks[i].Output; was != "" || c.Interval == 0 {
-			c.Output = was
-		}
-		if c != old.Checks[i] {
+		if c.Interval > 0 && old.Checks[i].Output == "" && c.Output != "" {
 			return false
 		}
 	}
-	return reflect.DeepEqual(old.Service, r.Service) && reflect.DeepEqual(old.Node, r.Node)
+	return true
 }
 
 // fitOutput shortens the outputs until the cluster accepts the record. r may be nil.

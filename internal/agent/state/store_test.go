@@ -39,7 +39,7 @@ func TestPublishedHasNothingPrivate(t *testing.T) {
 		b.setTarget("80", "refuse")
 		sleep(10 * time.Minute)
 		want := &catalog.Record{OnNode: "n1", ByAgent: true, Service: &catalog.Service{ID: "a", Service: "web"}, Checks: []catalog.Check{
-			{ID: "h", Name: "h", Status: "critical", Type: "http", Output: `Get "http://192.0.2.1:80": refused`, Interval: time.Second, Timeout: time.Second},
+			{ID: "h", Name: "h", Status: "critical", Type: "http", Output: `Get "http://192.0.2.1:80": refused`, DeregisterAfter: time.Hour, Interval: time.Second, Timeout: time.Second},
 			{ID: "t", Name: "t", Status: "critical", Type: "ttl", Output: "TTL expired"},
 		}}
 		if got := b.Published().Records[b.key("a")]; !reflect.DeepEqual(got, want) || !b.Snapshot().Records[b.key("a")].FromFile {
