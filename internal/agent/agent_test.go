@@ -1,0 +1,277 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+)
+
+func configOf(t *testing.T, server *rollcalltest.Server, node string) Config {
+	return Config{
+		Client: server.Client(), Datacenter: "dc1", Node: node, Address: "10.0.0.1", TTL: time.Minute, Dir: t.TempDir(),
+		ConsulAddr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler),
+	}
+}
+
+// running is an agent with a client of its port.
+type running struct {
+	*Agent
+	t      *testing.T
+	header http.Header
+	stop   func()
+}
+
+func start(t *testing.T, cfg Config) *running {
+	t.Helper()
+	a, err := Open(t.Context(), cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		if err := a.Run(ctx); err != nil {
+			t.Error(err)
+		}
+	}()
+	r := &running{Agent: a, t: t, header: http.Header{}, stop: func() { cancel(); <-done }}
+	t.Cleanup(r.stop)
+	select {
+	case <-a.Ready():
+	case <-done:
+		t.FailNow()
+	}
+	return r
+}
+
+// try sends "METHOD path body", and compares the status, and a part of the headers and the body.
+func (r *running) try(request string, status int, text string) error {
+	parts := strings.SplitN(request+" ", " ", 3)
+	req, err := http.NewRequestWithContext(r.t.Context(), parts[0], "http://"+r.Addr()+parts[1], strings.NewReader(parts[2]))
+	if err != nil {
+		return err
+	}
+	req.Header, req.Host, req.Close = r.header, r.header.Get("Host"), true
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	if got := fmt.Sprintf("%v\n%s", res.Header, body); err == nil && (res.StatusCode != status || !strings.Contains(got, text)) {
+		err = fmt.Errorf("%s: %d %s\nwant %d %q", request, res.StatusCode, got, status, text)
+	}
+	return err
+}
+
+func (r *running) want(request string, status int, text string) {
+	r.t.Helper()
+	if err := r.try(request, status, text); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *running) await(request string, status int, text string) {
+	r.t.Helper()
+	for end := time.Now().Add(time.Minute); r.try(request, status, text) != nil; time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			r.want(request, status, text)
+		}
+	}
+}
+
+const noInstances = "\n[]"
+
+func TestTwoAgentsKeepTheSameIDApart(t *testing.T) {
+	t.Parallel()
+	var status atomic.Int32
+	status.Store(http.StatusOK)
+	shop := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(status.Load())) }))
+	defer shop.Close()
+	server := rollcalltest.New(t)
+	first := configOf(t, server, "m1")
+	a, b := start(t, first), start(t, configOf(t, server, "m2"))
+
+	a.want(`PUT /v1/agent/service/register {"ID":"shop-8080","Name":"shop","Check":{"HTTP":"`+shop.URL+`","Interval":"1s"}}`, 200, "")
+	b.want(`PUT /v1/agent/service/register {"ID":"shop-8080","Name":"shop"}`, 200, "")
+	const onFirst = "GET /v1/health/service/shop?passing&filter=Node.Node==m1"
+	b.await(onFirst, 200, "shop-8080")
+	b.want("PUT /v1/agent/service/deregister/shop-8080", 200, "")
+	b.want(onFirst, 200, "shop-8080")
+
+	status.Store(http.StatusServiceUnavailable)
+	b.await(onFirst, 200, noInstances)
+	if l, err := server.Client().Lease(t.Context(), "shop-8080@m1"); err != nil || l.Check == nil || !strings.Contains(l.Check.Output, "503") {
+		t.Errorf("the lease is %+v, %v; want it to have the check's output", l, err)
+	}
+	a.want("GET /metrics", 200, `rollcall_agent_checks{status="critical"} 1`)
+
+	a.stop()
+	b.await("GET /v1/health/service/shop", 200, noInstances)
+	status.Store(http.StatusOK)
+	start(t, first)
+	b.await(onFirst, 200, "shop-8080")
+}
+
+func TestAgentServesItsLastViewWithoutTheCluster(t *testing.T) {
+	t.Parallel()
+	server := rollcalltest.New(t)
+	cfg := configOf(t, server, "m1")
+	a := start(t, cfg)
+	a.want(`PUT /v1/agent/service/register {"Name":"web"}`, 200, "")
+	a.await("GET /v1/catalog/service/web", 200, `"Node":"m1"`)
+	a.await("GET /v1/status/leader", 200, "127.0.0.1:")
+	a.await("GET /v1/status/peers", 200, "127.0.0.1:")
+	a.want("GET /readyz", 200, "ready")
+
+	server.Disconnect(cfg.Client)
+	a.await("GET /readyz", 503, "does not reach")
+	a.want("GET /healthz", 200, "ok")
+	a.want("GET /v1/catalog/service/web", 200, `"Node":"m1"`)
+	a.want("GET /v1/catalog/services", 200, "X-Consul-Knownleader:[false]")
+	a.want("GET /v1/status/leader", 200, "\n\"\"")
+	a.want("PUT /v1/session/create", 500, "No cluster leader")
+	a.want(`PUT /v1/agent/service/register {"Name":"late"}`, 200, "")
+	a.want("GET /v1/agent/services", 200, `"late"`)
+
+	server.Expire("agent:m1")
+	server.Reconnect(cfg.Client)
+	a.await("GET /v1/catalog/service/late", 200, `"Node":"m1"`)
+	a.await("GET /v1/catalog/service/web?consistent", 200, `"Node":"m1"`)
+}
+
+func TestAgentRelaysWritesToTheCatalog(t *testing.T) {
+	t.Parallel()
+	a := start(t, configOf(t, rollcalltest.New(t), "m1"))
+	a.want(`PUT /v1/catalog/register?token= {"Node":"rds","Address":"db.example","Service":{"Service":"db"}}`, 200, "true")
+	a.want("GET /v1/catalog/service/db", 200, "db.example")
+	a.want(`PUT /v1/catalog/register {"Node":"rds"}`, 400, "Must provide address")
+	a.want("GET /metrics", 200, "rollcall_agent_refusals_total{")
+}
+
+func TestReloadFollowsTheFiles(t *testing.T) {
+	t.Parallel()
+	cfg := configOf(t, rollcalltest.New(t), "m1")
+	cfg.Services = filepath.Join(t.TempDir(), "services.yaml")
+	write := func(text string) {
+		if err := os.WriteFile(cfg.Services, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("services: [{name: db, port: 5432}, {name: old}, {name: older}]")
+	a := start(t, cfg)
+	a.want(`PUT /v1/agent/service/register {"Name":"web"}`, 200, "")
+	a.want("PUT /v1/agent/service/maintenance/db?enable=true", 200, "")
+
+	for file, complaint := range map[string]string{
+		"services:\n- name: db\n  prot: 1":             `services.yaml:2: `,
+		"services: [{name: a}, {name: a}]":             "give each an id of its own",
+		"service: {name: a, check: {tcp: 'a:1'}}":      "Interval",
+		"service: {name: a, check: {ttl: 10}}":         "unit",
+		"service: {name: a, check: {args: [/bin/ls]}}": "cript",
+	} {
+		write(file)
+		a.want("PUT /v1/agent/reload", 500, complaint)
+	}
+	a.want("GET /v1/agent/service/old", 200, "")
+	a.want("GET /metrics", 200, "rollcall_agent_reload_success 0")
+
+	write("services: [{name: db, port: 5433}, {name: older}]")
+	a.want("PUT /v1/agent/reload", 200, "")
+	a.want("GET /v1/agent/service/old", 404, "")
+	a.await("GET /v1/catalog/service/db", 200, "5433")
+
+	a.stop()
+	write("service: {name: db}")
+	a = start(t, cfg)
+	a.want("GET /v1/agent/service/older", 404, "")
+	a.want("GET /v1/agent/service/web", 200, "")
+	a.want("GET /v1/agent/checks", 200, "_service_maintenance:db")
+}
+
+func TestPortAdmitsOnlyItsClients(t *testing.T) {
+	t.Parallel()
+	cfg := configOf(t, rollcalltest.New(t), "m1")
+	cfg.Token, cfg.Hosts = "sesame", []string{"consul"}
+	a := start(t, cfg)
+	a.header.Set("X-Consul-Token", "other")
+	for _, request := range []string{
+		"GET /v1/agent/services", "GET /v1/catalog/services", `PUT /v1/agent/service/register {"Name":"web"}`,
+		"PUT /v1/agent/reload", "PUT /v1/session/create", `PUT /v1/catalog/deregister {"Node":"m2"}`,
+	} {
+		a.want(request, 403, "--consul-token-file")
+	}
+	a.header.Set("X-Consul-Token", "sesame")
+	for host, status := range map[string]int{"consul:8500": 200, "m1": 200, "localhost": 200, "rebound.example": 403} {
+		a.header.Set("Host", host)
+		a.want("GET /v1/agent/services", status, "")
+	}
+	a.header.Del("Host")
+	a.header.Set("Origin", "https://page.example")
+	a.want(`PUT /v1/agent/service/register {"Name":"web"}`, 403, "")
+}
+
+func TestOpenReleasesEverythingAfterAnError(t *testing.T) {
+	t.Parallel()
+	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	cfg := configOf(t, rollcalltest.New(t), "m1")
+	wrong := cfg
+	wrong.ConsulAddr = taken.Addr().String()
+	if _, err := Open(t.Context(), wrong); err == nil || !strings.Contains(err.Error(), "--consul-addr") {
+		t.Fatalf("got %v", err)
+	}
+	start(t, cfg)
+}
+
+func TestSpansMachines(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		status int
+		body   string
+		want   bool
+	}{
+		{200, `{"nodes":[{"raft_addr":"127.0.0.1:7701"}]}`, false},
+		{200, `{"nodes":[{"raft_addr":"10.0.0.1:7701"}]}`, true},
+		{200, `{"nodes":[{"raft_addr":"n1:7701"}]}`, true},
+		{403, `{"status":403,"code":"forbidden"}`, true},
+	} {
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if c.status != http.StatusOK {
+				w.Header().Set("Content-Type", wire.TypeProblem)
+			}
+			w.WriteHeader(c.status)
+			io.WriteString(w, c.body)
+		}))
+		client, err := clientsdk.New(clientsdk.Config{Endpoints: []string{node.URL}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := spansMachines(t.Context(), client); got != c.want {
+			t.Errorf("%s: got %v", c.body, got)
+		}
+		if address, err := FindAddress(t.Context(), client, []string{node.Listener.Addr().String()}); !c.want && address != "127.0.0.1" {
+			t.Errorf("%s: got %q, %v", c.body, address, err)
+		}
+		client.Close()
+		node.Close()
+	}
+}

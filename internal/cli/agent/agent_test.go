@@ -1,0 +1,45 @@
+package agent
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/rollcall/rollcall/internal/cli/clitest"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+)
+
+var cli = clitest.Of(Commands)
+
+func TestWrongFlagsSayWhatToDo(t *testing.T) {
+	t.Setenv("XDG_STATE_HOME", t.TempDir())
+	for flags, want := range map[string]string{
+		"--node a@b":                   "give --node",
+		"--advertise 0.0.0.0":          "by which others reach",
+		"--advertise 10.0.0.1:80":      "without a port",
+		"--ttl 10ms":                   "at least 1s",
+		"--consul-addr 8500":           "HOST:PORT",
+		"--consul-addr :8500":          "--consul-token-file, or --insecure",
+		"--consul-datacenter a/b":      "consul-datacenter",
+		"--log-format xml":             "text or json",
+		"--services missing.yaml":      "missing.yaml",
+		"--consul-token-file no.token": "no.token",
+		"--consul-token-file " + clitest.WriteFile(t, "\n"):                 "is empty",
+		"--services " + clitest.WriteFile(t, "service: {name: a, prot: 1}"): "prot",
+	} {
+		_, complaint := cli.Run(t, exit.Usage, append([]string{"agent", "--check-config", "--node", "m1"}, strings.Fields(flags)...)...)
+		if !strings.Contains(complaint, want) {
+			t.Errorf("%s: got %q, want %q", flags, complaint, want)
+		}
+	}
+}
+
+func TestCheckConfigCountsTheServices(t *testing.T) {
+	t.Setenv("XDG_STATE_HOME", "")
+	t.Setenv("HOME", t.TempDir())
+	file := clitest.WriteFile(t, clitest.AsPowerShellSaves("services:\n- name: a\n- name: b\n"))
+	out, _ := cli.Run(t, 0, "agent", "--check-config", "--node", "M1", "--services", file,
+		"--consul-addr", ":8500", "--consul-token-file", clitest.WriteFile(t, "sesame\n"))
+	if want := "node m1, 2 services from files\n"; out != want {
+		t.Errorf("got %q, want %q", out, want)
+	}
+}
