@@ -84,7 +84,8 @@ func machineEntry(node, heldReason string) wire.CatalogEntry {
 // entriesOfAgent returns an agent with the service web, leases first.
 func entriesOfAgent(node string) []wire.CatalogEntry {
 	return []wire.CatalogEntry{
-		machineEntry(node, ""), {ID: "w@" + node, Lease: &wire.CatalogLease{Service: "web", Address: "10.0.0.1", Meta: map[string]string{"registered-by": "consul"}}},
+		machineEntry(node, ""),
+		{ID: "w@" + node, Lease: &wire.CatalogLease{Service: "web", Address: "10.0.0.1", Meta: map[string]string{"registered-by": "consul"}}},
 		recordEntry(catalog.ServiceKey(node, "w"), webRecord(node)), recordEntry(catalog.NodeKey(node), nodeRecord(node)),
 	}
 }
@@ -120,6 +121,8 @@ func TestServicesOfAnAgentFollowItsLease(t *testing.T) {
 		a.wantNodes("m2")
 		a.feed(false, wire.CatalogEntry{ID: "w@m2"})
 		a.want("GET catalog/services", 200, "{}")
+		a.feed(false, wire.CatalogEntry{Key: catalog.NodeKey("m2")})
+		a.wantNodes("")
 	})
 }
 

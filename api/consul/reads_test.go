@@ -55,6 +55,9 @@ func TestNamesIgnoreCase(t *testing.T) {
 		}
 		n.grant("b", "orderService", 80)
 		n.wantInstances("ORDERSERVICE", 2)
+		n.wantInstances("orderservice?tag=PROD", 1)
+		n.want("GET health/connect/orderservice", 200, "[]")
+		n.want("GET catalog/node-services/other", 200, `{"Node":null,"Services":null}`)
 		n.want("GET catalog/services", 200, `{"OrderService":[],"orderService":["prod"]}`)
 		n.want("GET catalog/service/orderservice?filter=ServicePort==80", 200, `"ServiceID":"b"`)
 		n.want("GET health/checks/orderservice", 200, "service:b")
@@ -246,9 +249,14 @@ func TestTheStatusNeedsNoToken(t *testing.T) {
 		n.status.Leader = "n2"
 		n.want("GET status/leader", 200, `"b:1"`)
 		n.want("GET agent/members", 403)
+		n.status.Staleness = time.Hour
+		n.want("GET status/leader", 200, `""`)
 		for path := range queries {
 			n.want("GET "+strings.Replace(path, "{name...}", "x", 1), 403)
 		}
+		n.cfg.Access = n.testNode
+		n.want("GET agent/members", 200, `"Name":"n2"`)
+		n.want("GET agent/self", 200, `"Server":true`, `"role":"consul"`)
 	})
 }
 

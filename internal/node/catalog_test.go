@@ -138,7 +138,7 @@ func TestTheServicesOfAnAgentFollowTheirChecksAndNode(t *testing.T) {
 		sleep(5 * time.Second)
 		a.put(200, "", "service/web@m1", serviceRecord("web", "passing"), "service/db@m1", "null")
 		c.wantLeaseState("web@m1", "alive")
-		c.wantCatalog(r, "", "node/m1 service/web@m1 web@m1")
+		c.wantCatalog(r, "", "node/m1 service/web@m1 agent:m1 web@m1")
 	})
 }
 
@@ -227,7 +227,7 @@ func TestALateNodeUpdateIsRefused(t *testing.T) {
 
 		next := c.startAgent(r, "m1", time.Hour)
 		a.put(409, "superseded", "service/web@m1", serviceRecord("web", "passing"))
-		c.wantCatalog(r, "", "node/m1")
+		c.wantCatalog(r, "", "node/m1 agent:m1")
 		c.mustRequest(r, "DELETE", fmt.Sprint("/v1/leases/agent:m1?epoch=", next.epoch), nil, 200)
 		next.put(410, "lease_ended")
 		c.wantCatalog(r, "", "")
@@ -255,6 +255,7 @@ func TestALargeCatalogComesInPages(t *testing.T) {
 					all[e.Key+e.ID] = e
 				}
 			}
+			delete(all, "agent:m1") // it is older than the changes
 			if len(all) != 1401 || pages < 2 {
 				t.Errorf("%d entries on %d pages", len(all), pages)
 			}
@@ -312,7 +313,7 @@ func TestNothingOfAnAgentOutlivesItsLease(t *testing.T) {
 			t.Fatal(err)
 		}
 		a.relay("PUT session/renew/"+session.ID, 200, `"Node":"m1"`)
-		whole := "node/m1 service/web@m1 session/" + session.ID + " web@m1"
+		whole := "node/m1 service/web@m1 session/" + session.ID + " agent:m1 web@m1"
 		page, backup := c.wantCatalog(leader, "", whole), c.takeBackup(leader)
 		for _, path := range []string{"search?everywhere=true&q=m1", "search?everywhere=true&q=tied", "namespaces", "alive?parent=agent:m1", "instances?parent=agent:m1", "events", "../metrics"} {
 			if body := string(c.mustRequest(leader, "GET", strings.Replace("/v1/"+path, "/v1/..", "", 1), nil, 200).body); strings.Contains(body, "consul:") || strings.Contains(body, `"tied"`) {
@@ -326,7 +327,7 @@ func TestNothingOfAnAgentOutlivesItsLease(t *testing.T) {
 		a.put(200, "", "service/web@m1", serviceRecord("web", "critical"))
 		page = c.wantCatalog(follower, after(page), "web@m1 service/web@m1")
 		sleep(30 * time.Second)
-		page = c.wantCatalog(follower, after(page), "-node/m1 -web@m1 -service/web@m1 -session/"+session.ID)
+		page = c.wantCatalog(follower, after(page), "-agent:m1 -node/m1 -web@m1 -service/web@m1 -session/"+session.ID)
 		c.wantLeaseState("web@m1", "expired")
 
 		c.restoreBackup(follower, "", backup)
@@ -353,7 +354,7 @@ func TestTheCatalogAPIRespectsTheNodesOfAgents(t *testing.T) {
 		a := c.startAgent(r, "m1", time.Hour)
 		a.put(200, "", "service/web@m1", serviceRecord("web", "passing"))
 		sleep(5 * time.Second)
-		before := c.wantCatalog(r, "", "node/m1 node/m2 service/web@m1 web@m1")
+		before := c.wantCatalog(r, "", "node/m1 node/m2 service/web@m1 agent:m1 agent:m2 web@m1")
 
 		for _, write := range []string{
 			`register {"Node":"m1","Address":"h"}`, `register {"Node":"m1","SkipNodeUpdate":true,"Service":{"Service":"new"}}`,
@@ -374,7 +375,7 @@ func TestTheCatalogAPIRespectsTheNodesOfAgents(t *testing.T) {
 		c.wantCatalog(r, after(before), "")
 
 		result := other.relay(`PUT catalog/deregister {"Node":"m1"}`, 200, "true")
-		if page := c.wantCatalog(r, "", "node/m2"); page.Revision != result.Revision {
+		if page := c.wantCatalog(r, "", "node/m2 agent:m2"); page.Revision != result.Revision {
 			t.Errorf("the relay names revision %d, the catalog %d", result.Revision, page.Revision)
 		}
 		a.put(410, "lease_ended")

@@ -182,7 +182,9 @@ func TestTheConsulAPIChecksTokens(t *testing.T) {
 			}
 			admin.want("PUT "+write, 200, "")
 		}
-		for _, read := range []string{"catalog/services", "agent/self", "status/leader", "status/peers"} {
+		nobody.want("GET status/leader", 200, ":7701")
+		nobody.want("GET status/peers", 200, ":7701")
+		for _, read := range []string{"catalog/services", "agent/self"} {
 			reader.want("GET "+read, 200, "")
 			nobody.want("GET "+read, 403, "Permission denied")
 			elsewhere.want("GET "+read, 403, "Permission denied")
