@@ -26,8 +26,9 @@ const (
 
 // checkDefinition is a check as clients register it under /v1/agent.
 type checkDefinition struct {
-	ID, CheckID, Name, ServiceID, Status, Notes            string
-	TTL, Interval, Timeout, DeregisterCriticalServiceAfter catalog.Duration
+	ID, CheckID, Name, ServiceID, Status, Notes       string
+	TTL                                               checkTTL
+	Interval, Timeout, DeregisterCriticalServiceAfter catalog.Duration
 	catalog.Probe
 
 	// The kinds of checks that are refused.
@@ -39,6 +40,15 @@ type checkDefinition struct {
 }
 
 func (checkDefinition) refusesUnknownKeys() {}
+
+// checkTTL is a duration that is negative if it is given as "", as by a template with an unset
+// variable. Such a check must not count as none.
+type checkTTL catalog.Duration
+
+func (t *checkTTL) UnmarshalJSON(data []byte) error {
+	*t = -1
+	return (*catalog.Duration)(t).UnmarshalJSON(data)
+}
 
 // unsupported returns why no agent runs the check, or "".
 func (d checkDefinition) unsupported() string {
@@ -170,14 +180,17 @@ func (rules checkRules) parseService(d *serviceDefinition) (*registration, error
 		return nil, err
 	}
 	addTaggedAddresses(&d.Service)
+	if rules.onAgent && slices.ContainsFunc(d.Checks, checkDefinition.isEmpty) {
+		return nil, badRequest("Invalid check: one of Checks is empty: want a TTL, or HTTP or TCP with an Interval")
+	}
 	given := slices.DeleteFunc(append([]checkDefinition{d.Check}, d.Checks...), checkDefinition.isEmpty)
 	if len(given) > catalog.MaxChecks {
 		return nil, badRequest("Invalid service: want at most %d checks", catalog.MaxChecks)
 	}
 	reg := &registration{service: &d.Service}
-	hasTTL := slices.ContainsFunc(given, func(c checkDefinition) bool { return c.TTL != 0 })
+	hasTTL := slices.ContainsFunc(given, func(c checkDefinition) bool { return c.TTL > 0 })
 	for i, c := range given {
-		if !rules.onAgent && hasTTL && c.TTL == 0 && c.probes() {
+		if !rules.onAgent && hasTTL && c.TTL <= 0 && c.probes() {
 			reg.skipped = true
 			continue
 		}

@@ -44,6 +44,7 @@ func TestMistakesThatWouldLoseACheckAreRefused(t *testing.T) {
 		register + `{"Name":"web","ttl":"1s"}`,
 		register + `{"Name":"web","Check":{"Interval":"1s"}}`,
 		register + `{"Name":"web","Check":{"Notes":"x"}}`,
+		register + `{"Name":"web","Check":{"TTL":""}}`,
 		register + `{"Name":"web"} {}`,
 		`PUT agent/check/register {"Name":"c","TTL":"1s","Service":"web"}`,
 		`PUT catalog/register {"Node":"n","Address":"h","Check":{"Name":"c","TTL":"1s"}}`,

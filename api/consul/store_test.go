@@ -97,6 +97,7 @@ func TestAgentTakesHTTPAndTCPChecks(t *testing.T) {
 		n.put(`service/register {"Name":"bad","Checks":[{"TTL":"1s"},{`+check+`}]}`, 400, text)
 		n.put(`check/register {"Name":"bad",`+check+`}`, 400, text)
 	}
+	n.put(`service/register {"Name":"bad","Checks":[{}]}`, 400, "empty")
 	n.put(`service/register {"Name":"bad","Owner":"a"}`, 400, `unknown field "Owner"`)
 }
 
