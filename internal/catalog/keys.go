@@ -19,6 +19,9 @@ const (
 	DefaultNodeName   = "rollcall"
 )
 
+// IsRecordNS tells whether a namespace is the RecordNS of another.
+func IsRecordNS(ns string) bool { return strings.HasPrefix(ns, RecordNS("")) }
+
 // AgentService is the service of the leases that agents hold for their machines.
 const AgentService = "rollcall-agent"
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/api/consul"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -315,8 +316,8 @@ func TestNothingOfAnAgentOutlivesItsLease(t *testing.T) {
 		a.relay("PUT session/renew/"+session.ID, 200, `"Node":"m1"`)
 		whole := "node/m1 service/web@m1 session/" + session.ID + " agent:m1 web@m1"
 		page, backup := c.wantCatalog(leader, "", whole), c.takeBackup(leader)
-		for _, path := range []string{"search?everywhere=true&q=m1", "search?everywhere=true&q=tied", "namespaces", "alive?parent=agent:m1", "instances?parent=agent:m1", "events", "../metrics"} {
-			if body := string(c.mustRequest(leader, "GET", strings.Replace("/v1/"+path, "/v1/..", "", 1), nil, 200).body); strings.Contains(body, "consul:") || strings.Contains(body, `"tied"`) {
+		for _, path := range []string{"search?everywhere=true&q=m1", "search?everywhere=true&q=tied", "namespaces", "alive?parent=agent:m1", "instances?parent=agent:m1", "events"} {
+			if body := string(c.mustRequest(leader, "GET", "/v1/"+path, nil, 200).body); strings.Contains(body, "consul:") || strings.Contains(body, `"tied"`) {
 				t.Errorf("%s shows hidden leases: %s", path, body)
 			}
 		}
@@ -329,6 +330,9 @@ func TestNothingOfAnAgentOutlivesItsLease(t *testing.T) {
 		sleep(30 * time.Second)
 		page = c.wantCatalog(follower, after(page), "-agent:m1 -node/m1 -web@m1 -service/web@m1 -session/"+session.ID)
 		c.wantLeaseState("web@m1", "expired")
+		if metrics := string(c.mustRequest(follower, "GET", wire.PathMetrics, nil, 200).body); !strings.Contains(metrics, "\nrollcall_leases_expired_total 2\n") {
+			t.Error("the agent and its service do not count as two expired leases")
+		}
 
 		c.restoreBackup(follower, "", backup)
 		c.mustRequest(follower, "GET", wire.PathCatalog+"?"+after(page), nil, 410)
@@ -379,6 +383,20 @@ func TestTheCatalogAPIRespectsTheNodesOfAgents(t *testing.T) {
 			t.Errorf("the relay names revision %d, the catalog %d", result.Revision, page.Revision)
 		}
 		a.put(410, "lease_ended")
+	})
+}
+
+func TestNodesWithoutTheConsulPortDoItsUpkeep(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		r := c.startSingleNode(Config{})
+		server, err := consul.New(consul.Config{Node: r.Node, Access: r.api}) // which never runs
+		if err != nil {
+			t.Fatal(err)
+		}
+		consulClient{t: t, server: server}.want(`PUT agent/service/register {"Name":"web","Check":{"TTL":"1h","DeregisterCriticalServiceAfter":"1m"}}`, 200, "")
+		c.wantCatalog(r, "", "service/web web")
+		sleep(70 * time.Second)
+		c.wantCatalog(r, "", "")
 	})
 }
 

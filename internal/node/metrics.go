@@ -10,6 +10,7 @@ import (
 	sink "github.com/hashicorp/go-metrics/prometheus"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/registry"
@@ -170,6 +171,9 @@ func (m *metrics) countOutcome(o *registry.Outcome) {
 	m.holds.Add(float64(o.Holds))
 	for i := range o.Events {
 		if e := &o.Events[i]; e.Type == registry.EventExpired && e.Certificate != nil {
+			if e.Certificate.WithParent && catalog.IsRecordNS(e.NS) { // no client sees it
+				continue
+			}
 			m.buried.Inc()
 			if !e.Certificate.WithParent { // else it repeats the lateness of the parent
 				m.lateness.Observe(float64(e.Certificate.OverdueMS) / 1000)

@@ -205,7 +205,7 @@ func (g *Guard) AuthorizePatch(who Caller, p *registry.Patch) error {
 // CoversNamespace reports whether the caller's bindings include a namespace. None includes
 // the hidden namespaces of the Consul API.
 func (c Caller) CoversNamespace(ns string) bool {
-	return !strings.HasPrefix(ns, catalog.RecordNS("")) && (c.Token == nil || c.Token.coversNamespace(ns))
+	return !catalog.IsRecordNS(ns) && (c.Token == nil || c.Token.coversNamespace(ns))
 }
 
 // AuthorizeKeys refuses a request for the ticket keys of a foreign namespace.

@@ -21,8 +21,6 @@ const (
 // viewStep is how many leases or events are read under one lock of the replica.
 const viewStep = 256
 
-var recordPrefix = catalog.RecordNS("")
-
 // tally adds up entries.
 type tally struct{ entries, bytes int }
 
@@ -47,7 +45,7 @@ func isShown(l *registry.Lease) bool {
 	switch {
 	case l == nil:
 		return false
-	case strings.HasPrefix(l.NS, recordPrefix):
+	case catalog.IsRecordNS(l.NS):
 		return !strings.HasPrefix(l.ID, catalog.TimerPrefix)
 	}
 	return l.Spec.Service != "" && l.Spec.Address != "" || catalog.IsMarked(l) || l.Spec.Service == catalog.AgentService
@@ -56,7 +54,7 @@ func isShown(l *registry.Lease) bool {
 // entryOf returns the entry of a lease that is shown.
 func entryOf(l *registry.Lease) wire.CatalogEntry {
 	e := wire.CatalogEntry{Revision: l.Revision, Epoch: l.Epoch}
-	if strings.HasPrefix(l.NS, recordPrefix) {
+	if catalog.IsRecordNS(l.NS) {
 		e.Key, e.Record = l.ID, json.RawMessage(l.Spec.Address)
 	} else {
 		e.ID, e.Lease = l.ID, showLease(l)
@@ -86,7 +84,7 @@ type change struct {
 
 // changeOf returns false for an event that leaves the catalog as it is.
 func changeOf(e *registry.Event) (c change, changes bool) {
-	ns, isRecord := strings.CutPrefix(e.NS, recordPrefix)
+	ns, isRecord := strings.CutPrefix(e.NS, catalog.RecordNS(""))
 	switch was := isShown(e.Before); {
 	case isShown(e.Lease):
 		c.CatalogEntry = entryOf(e.Lease)
