@@ -159,6 +159,7 @@ func TestTheIndexMovesOnlyWithChanges(t *testing.T) {
 		wantMoved("web any")
 		n.want(passWeb, 200)
 		n.want(registerWeb, 200)
+		n.want(strings.Replace(registerWeb, "10s", "20s", 1), 200)
 		n.want("PUT session/create", 200)
 		n.grant("no-service", "", 0)
 		epoch := n.grant("b", "web", 80)

@@ -205,7 +205,7 @@ func TestAnAgentDescribesItselfWithoutTheCluster(t *testing.T) {
 		a.want("GET agent/services?index=9", 200, `{"w":{"ID":"w"`)
 		a.want("GET agent/service/w", 200, `"Service":"web"`)
 		a.want("GET agent/service/x", 404)
-		a.want("GET agent/checks?filter=Type==http", 200, `{"c":{"Node":"own"`)
+		a.want("GET agent/checks?node-meta=a:b&filter=Type==http", 200, `{"c":{"Node":"own"`)
 		a.want("GET agent/health/service/name/web", 200, `[{"AggregatedStatus":"passing"`)
 		a.want("GET agent/health/service/name/db", 404, "[]")
 		a.want("GET agent/health/service/id/x", 404, `{"AggregatedStatus":"critical","Service":null`)

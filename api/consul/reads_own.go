@@ -46,7 +46,8 @@ func listAgentServices(r *request, v *view) (result, error) {
 
 func listAgentChecks(r *request, v *view) (result, error) {
 	v.keepNode(v.ownNode().Node)
-	checks, err := filterRows(r, slices.DeleteFunc(checkRows.list(r, v), func(c healthCheck) bool { return c.CheckID == serfHealth }))
+	all := rowsOf[healthCheck](func(_ *request, v *view, in *instance) []healthCheck { return v.checksOf(in) })
+	checks, err := filterRows(r, slices.DeleteFunc(all.list(r, v), func(c healthCheck) bool { return c.CheckID == serfHealth }))
 	byID := make(map[string]healthCheck, len(checks))
 	for _, c := range checks {
 		byID[c.CheckID] = c

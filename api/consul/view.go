@@ -50,7 +50,7 @@ func (m *mirror) describeNode(name string) *node {
 	if r == nil || r.Node == nil {
 		return nil
 	}
-	n := &node{shown: m.cfg.showNode(r.OnNode, r.Node, r.Indexes), checks: r.Checks, checked: r.Indexes, byAgent: r.ByAgent}
+	n := &node{shown: m.cfg.showNode(r.OnNode, r.Node, r.Indexes), checks: shownChecks(r.Checks), checked: r.Indexes, byAgent: r.ByAgent}
 	if r.ByAgent {
 		machine, serf := m.leases[catalog.MachineID(name)], serfCheck
 		if machine == nil {
@@ -59,9 +59,18 @@ func (m *mirror) describeNode(name string) *node {
 		if machine.State == registry.Held {
 			serf.Status, serf.Output = catalog.Warning, "held: "+machine.HeldReason
 		}
-		n.checks = append([]catalog.Check{serf}, r.Checks...)
+		n.checks = append([]catalog.Check{serf}, n.checks...)
 	}
 	return n
+}
+
+// shownChecks copies checks without what no answer shows, since that must not move an index.
+func shownChecks(checks []catalog.Check) []catalog.Check {
+	checks = slices.Clone(checks)
+	for i := range checks {
+		checks[i].TTL, checks[i].DeregisterAfter, checks[i].CriticalSince = 0, 0, 0
+	}
+	return checks
 }
 
 func (c *Config) showNode(name string, stored *catalog.Node, at catalog.Indexes) catalog.Node {
@@ -100,7 +109,7 @@ func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
 		}
 		return in
 	}
-	in := &instance{service: *r.Service, checks: slices.Clone(r.Checks), host: r.Host, Indexes: r.Indexes}
+	in := &instance{service: *r.Service, checks: shownChecks(r.Checks), host: r.Host, Indexes: r.Indexes}
 	if r.OnNode != "" {
 		host := m.hosts[catalog.NodeKey(r.OnNode)]
 		if host == nil {
@@ -111,7 +120,6 @@ func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
 	main := r.MainCheck()
 	for i := range in.checks {
 		c := &in.checks[i]
-		c.CriticalSince = 0 // no answer shows it, so it must not move an index
 		switch {
 		case c.ID != main.ID:
 		case l == nil:
