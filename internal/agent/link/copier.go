@@ -178,10 +178,14 @@ func (c *copier) report(snapshot catalog.Snapshot, r *replica, err error) {
 func (c *copier) hasCopied() bool { return notify.Closed(c.copied) }
 
 // checkWithdrawals is the health check of the machine lease. If the cluster takes heartbeats but not
-// the news that a service has failed, the lease has to expire, which removes all services.
-func (c *copier) checkWithdrawals(context.Context) error {
+// the news that a service has failed, the lease has to expire, which removes all services. An outage
+// that fails both does not count, so that the lease is renewed as soon as it is over.
+func (c *copier) checkWithdrawals(renewalFailed bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if renewalFailed {
+		c.behindSince = time.Time{}
+	}
 	if c.behindSince.IsZero() || time.Since(c.behindSince) < c.config.TTL {
 		return nil
 	}

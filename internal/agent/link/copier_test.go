@@ -48,7 +48,7 @@ func TestBatchesFitTheBodyLimit(t *testing.T) {
 			a.put(catalog.ServiceKey("a", id), r)
 		}
 		a.start().awaitReady(time.Second).flush()
-		if n := locked(a, func() int { return len(a.leases) }); n != 30 || a.Stats().Failures > 0 {
+		if n := a.count("web"); n != 30 || a.Stats().Failures > 0 {
 			t.Errorf("the catalog has %d leases; %+v", n, a.Stats())
 		}
 	})
@@ -152,6 +152,20 @@ func TestChangesByOthersAreRepaired(t *testing.T) {
 		}
 		if sent := a.sent(request.isCopy); len(sent) > 8 {
 			t.Errorf("%d repairs in 5 s", len(sent))
+		}
+	})
+}
+
+func TestOutageDoesNotStopRenewals(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a", "web")
+		a.intercept(refuse(wire.CodeNoLeader, anyRequest))
+		a.set("web", catalog.Critical)
+		sleep(2 * testTTL)
+		a.sent(anyRequest)
+		sleep(testTTL)
+		if len(a.sent(func(r request) bool { return strings.HasSuffix(r.path, "/heartbeat") })) == 0 {
+			t.Error("the agent sends no heartbeats")
 		}
 	})
 }

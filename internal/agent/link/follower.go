@@ -96,7 +96,7 @@ func (f *follower) run(ctx context.Context, apply func(wire.Catalog, bool)) {
 	defer rounds.Wait()
 	defer f.loseContact()
 	rounds.Go(func() { f.serveRounds(ctx) })
-	for list, failures := true, 0; backoff.Sleep(ctx, backoff.HalfJitter(followPauses.Delay(failures))); {
+	for list, failures, warned := true, 0, false; backoff.Sleep(ctx, backoff.HalfJitter(followPauses.Delay(failures))); {
 		var err error
 		if list {
 			err = f.list(ctx)
@@ -105,16 +105,16 @@ func (f *follower) run(ctx context.Context, apply func(wire.Catalog, bool)) {
 		}
 		switch {
 		case err == nil:
-			if failures > 1 {
+			if warned {
 				f.log.Info("the agent follows the catalog again")
 			}
-			list, failures = false, 0
+			list, failures, warned = false, 0, false
 		case !list && (clientsdk.IsCompacted(err) || errors.Is(err, errTooMuch)):
 			list, failures = true, 1
 		case ctx.Err() == nil:
 			f.loseContact()
 			if failures++; notify.Closed(f.listed) && (failures > 1 || clientsdk.RetryAfter(err) > 0) {
-				f.log.warn("the agent cannot follow the catalog and serves its last view", "", err)
+				warned = f.log.warn("the agent cannot follow the catalog and serves its last view", "", err) || warned
 			}
 		}
 	}

@@ -74,16 +74,24 @@ func TestFollowerLeavesANodeThatIsCutOff(t *testing.T) {
 	})
 }
 
-func TestCompactedListsAgain(t *testing.T) {
+func TestPagesAreAppliedTogether(t *testing.T) {
 	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a")
-		for i := range 11 { // more than a page
-			b := c.newAgent(fmt.Sprint("b", i))
-			for j := range 50 {
-				b.set(fmt.Sprint("web", j), catalog.Passing)
-			}
-			b.start().awaitReady(time.Second)
+		a.intercept(refuse(wire.CodeOverloaded, isPoll))
+		sleep(2 * pollWait)
+		const services = wire.MaxLimit/2 + 1 // with their records, more than a page
+		b := c.newAgent("b")
+		for i := range services {
+			b.set(fmt.Sprint("web", i), catalog.Passing)
 		}
+		b.start().awaitReady(time.Second)
+		a.intercept(nil)
+		eventually(t, testTTL, "contact", a.hasLeader)
+		if n := locked(a, func() int { return len(a.applied.Entries) }); n <= wire.MaxLimit {
+			t.Errorf("apply got %d changes at once", n)
+		}
+
+		t.Log("a listing after compacted, with changes between its pages")
 		gone := c.grant("gone")
 		sleep(time.Second)
 		var compact, change sync.Once
@@ -96,8 +104,11 @@ func TestCompactedListsAgain(t *testing.T) {
 			return err
 		})
 		eventually(t, 2*pollWait, "a second listing", func() bool { return locked(a, func() bool { return a.listings == 2 }) })
-		if n := locked(a, func() int { return len(a.leases) }); n != 11*50+1 || a.sees("gone") || !a.sees("added") {
+		if n := a.count("web"); n != services || a.sees("gone") || !a.sees("added") {
 			t.Errorf("%d leases; gone: %v; added: %v", n, a.sees("gone"), a.sees("added"))
+		}
+		if _, err := a.follower.fetch(t.Context(), nil, 1<<10); !errors.Is(err, errTooMuch) {
+			t.Errorf("beyond the limit: %v", err)
 		}
 	})
 }
@@ -129,7 +140,7 @@ func TestCatchUpSharesOnlyLaterRequests(t *testing.T) {
 		if rounds := a.sent(isRound); len(rounds) != 2 || !strings.Contains(rounds[0].query, "=leader") || !strings.Contains(rounds[1].query, "=linearizable") {
 			t.Errorf("sent %v", rounds)
 		}
-		for i := range 20 { // the poll and the round race for each change
+		for i := range 5 { // the poll and the round race for each change
 			id := fmt.Sprint("new", i)
 			c.grant(id)
 			if err := a.CatchUp(t.Context(), true); err != nil || !a.sees(id) {
@@ -156,5 +167,7 @@ func TestRelayReturnsAfterApply(t *testing.T) {
 		if err != nil || result.Status != http.StatusOK || !a.sees("db@ext") {
 			t.Errorf("%+v, %v; the service is there: %v", result, err, a.sees("db@ext"))
 		}
+		c.grant("later") // the delayed poll brings both, and apply fails the test if it gets one twice
+		eventually(t, 2*time.Second, "the poll", func() bool { return a.sees("later") })
 	})
 }

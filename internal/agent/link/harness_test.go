@@ -109,11 +109,11 @@ func (c *cluster) grant(id string) (g *wire.Grant) {
 // agent is a Link with a store of records, a mirror of the catalog, and a proxy.
 type agent struct {
 	*Link
-	c      *cluster
-	host   string
-	config Config
-	stop   func()
-	ended  chan error
+	c       *cluster
+	host    string
+	config  Config
+	stopFor func(cause error)
+	ended   chan error
 
 	mu       sync.Mutex // guards the fields below
 	snapshot catalog.Snapshot
@@ -148,11 +148,11 @@ func (c *cluster) newAgent(name string, services ...string) *agent {
 
 func (a *agent) start() *agent {
 	a.Link = must(New(a.config))
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancelCause(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { a.ended <- a.Run(ctx) })
 	running.Go(func() { a.Follow(ctx, a.apply) })
-	a.stop = func() { cancel(); running.Wait() }
+	a.stopFor = func(cause error) { cancel(cause); running.Wait() }
 	a.c.t.Cleanup(func() {
 		if a.stop(); a.c.t.Failed() {
 			a.c.t.Logf("log of %s:\n%s", a.host, a.logged())
@@ -190,11 +190,10 @@ func (a *agent) awaitError(text string) {
 	}
 }
 
+func (a *agent) stop() { a.stopFor(nil) }
+
 // kill stops the agent without letting it leave.
-func (a *agent) kill() {
-	a.intercept(func(request) error { return wire.NewProblem(wire.CodeForbidden, "killed") })
-	a.stop()
-}
+func (a *agent) kill() { a.stopFor(ErrRestart) }
 
 // successor returns another process on the same machine.
 func (a *agent) successor(services ...string) *agent {
@@ -267,6 +266,17 @@ func (a *agent) apply(c wire.Catalog, replace bool) {
 
 func (a *agent) sees(id string) bool {
 	return locked(a, func() bool { return a.leases[id].Service != "" })
+}
+
+func (a *agent) count(service string) (n int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, l := range a.leases {
+		if l.Service == service {
+			n++
+		}
+	}
+	return n
 }
 
 func (a *agent) hasLeader() bool {

@@ -229,14 +229,16 @@ type logger struct {
 	limit *loglimit.Limiter
 }
 
-// warn logs a message at most once a minute for each key of a record, which may be "".
-func (l *logger) warn(message, key string, err error) {
+// warn logs a message at most once a minute for each key of a record, which may be "". It tells
+// whether it did.
+func (l *logger) warn(message, key string, err error) bool {
 	if _, due := l.limit.Allow(message + key); !due {
-		return
+		return false
 	}
 	if key == "" {
 		l.Warn(message, "error", err)
 	} else {
 		l.Warn(message, "record", key, "error", err)
 	}
+	return true
 }

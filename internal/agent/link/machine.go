@@ -40,13 +40,13 @@ type machine struct {
 	config Config
 	log    *logger
 	id     string
-	health func(context.Context) error
+	health func(renewalFailed bool) error
 	seed   string // of the current or next epoch; only hold uses it
 
 	lease atomic.Pointer[clientsdk.Lease] // the last one that was held
 }
 
-func newMachine(config Config, log *logger, health func(context.Context) error) *machine {
+func newMachine(config Config, log *logger, health func(renewalFailed bool) error) *machine {
 	m := &machine{config: config, log: log, id: catalog.MachineID(config.Node), health: health}
 	if config.Dir != "" {
 		seed, _ := textfile.Read(filepath.Join(config.Dir, seedFile), 1<<10) // without it, the old lease has to expire
@@ -105,7 +105,7 @@ func (m *machine) acquire(ctx context.Context) (*clientsdk.Lease, error) {
 	}
 	for fresh := false; ; {
 		lease := m.config.Client.Start(ctx, clientsdk.Registration{
-			ID: m.id, Service: catalog.AgentService, TTL: m.config.TTL, Exclusive: true, Key: m.key(), Health: m.health,
+			ID: m.id, Service: catalog.AgentService, TTL: m.config.TTL, Exclusive: true, Key: m.key(), Health: m.checkHealth,
 			Meta: map[string]string{metaAddress: m.config.Address},
 		})
 		err := m.awaitGrant(lease)
@@ -170,6 +170,11 @@ func (m *machine) awaitVacancy(ctx context.Context) error {
 		}
 	}
 	return context.Cause(ctx)
+}
+
+func (m *machine) checkHealth(context.Context) error {
+	lease := m.lease.Load()
+	return m.health(lease != nil && lease.Status().State == clientsdk.Reconnecting)
 }
 
 func (m *machine) isHeld() bool {

@@ -56,6 +56,19 @@ func TestRestartContinuesTheEpoch(t *testing.T) {
 	})
 }
 
+func TestRestartWithAClockThatWentBack(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a", "old")
+		a.kill()
+		ahead := wire.NodeUpdate{Epoch: c.epoch("agent:a"), Seq: uint64(time.Now().Add(time.Hour).UnixMilli())}
+		if _, _, err := c.admin.Do(t.Context(), http.MethodPut, wire.PathCatalogNodes+"/a", nil, ahead, nil); err != nil {
+			t.Fatal(err)
+		}
+		a.successor("web").start().awaitReady(time.Second)
+		c.awaitState("web@a", "alive", 0)
+	})
+}
+
 func TestSecondAgentIsRefused(t *testing.T) {
 	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
 		first := c.startAgent("a", "web")
