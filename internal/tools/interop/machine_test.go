@@ -1,6 +1,7 @@
 package interop
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -39,8 +40,8 @@ type reply struct {
 }
 
 // send has an empty token in its header, as the requests of Spring and APISIX do.
-func (m *machine) send(method, path, body string) (reply, error) {
-	request, err := http.NewRequest(method, "http://"+m.addr+path, strings.NewReader(body))
+func (m *machine) send(ctx context.Context, method, path, body string) (reply, error) {
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+m.addr+path, strings.NewReader(body))
 	if err != nil {
 		return reply{}, err
 	}
@@ -57,7 +58,7 @@ func (m *machine) send(method, path, body string) (reply, error) {
 // expect fails the test unless the response has this status.
 func (m *machine) expect(t testing.TB, status int, method, path, body string) reply {
 	t.Helper()
-	r, err := m.send(method, path, body)
+	r, err := m.send(t.Context(), method, path, body)
 	check(t, err)
 	if r.status != status {
 		t.Fatalf("%s %s at %s: status %d, want %d: %s", method, path, m.name, r.status, status, r.body)

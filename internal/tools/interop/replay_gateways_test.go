@@ -1,6 +1,7 @@
 package interop
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/http"
@@ -66,37 +67,58 @@ func luaIndex(t *testing.T, header http.Header) string {
 	return printed
 }
 
-// replayAPISIX follows a service from m1. APISIX blocks on the list of services and on all checks,
-// and reads every service again only when one of these two indexes has changed.
-func (s *site) replayAPISIX(t *testing.T) {
-	const services, checks = "/v1/catalog/services", "/v1/health/state/any"
-	// follow makes a change, and reads the service after each wake-up of one watch.
-	follow := func(watch string, change func(), want ...string) {
-		t.Helper()
-		index := luaIndex(t, s.m1.get(t, watch+"?wait=60s&index=0", nil))
-		change()
-		waitFor(t, func() error {
-			next := luaIndex(t, s.m1.get(t, watch+"?wait=60s&index="+index, nil))
-			if next == index {
-				t.Fatalf("%s did not wake from the index %s", watch, index)
+// apisix follows the service search at one agent. It blocks on the list of services and on all
+// checks at once, and reads the service again only when one of these two indexes has changed.
+type apisix struct {
+	*machine
+	indexes map[string]string // by path
+}
+
+// waitForChange returns when either query does, and abandons the other.
+func (a *apisix) waitForChange(t *testing.T) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	results := make(chan error, len(a.indexes))
+	for path, index := range a.indexes {
+		go func() {
+			r, err := a.send(ctx, "GET", path+"?wait=60s&index="+index, "")
+			if err == nil && (r.status != http.StatusOK || r.header.Get("X-Consul-Index") == index) {
+				err = fmt.Errorf("%s did not move from the index %s: status %d: %.200s", path, index, r.status, r.body)
 			}
-			index = next
-			var entries []api.ServiceEntry
-			luaIndex(t, s.m1.get(t, "/v1/health/service/search?passing", &entries))
-			var got []string
-			for _, entry := range entries {
-				got = append(got, fmt.Sprint(entry.Service.Address, ":", entry.Service.Port))
-			}
-			return sameElements("the upstream", got, want)
-		})
+			results <- err
+		}()
 	}
-	register := func(m *machine, port int, check string) func() {
-		return func() {
-			m.put(t, "/v1/agent/service/register", fmt.Sprintf(`{"Name":"search","Address":"127.0.0.1","Port":%d,"Check":%s}`, port, check))
+	check(t, <-results)
+}
+
+func (a *apisix) waitForUpstream(t *testing.T, want ...string) {
+	t.Helper()
+	waitFor(t, func() error {
+		a.waitForChange(t)
+		for path := range a.indexes {
+			a.indexes[path] = luaIndex(t, a.get(t, path, nil))
 		}
-	}
-	follow(services, register(s.m1, 8001, "null"), "127.0.0.1:8001")
-	follow(checks, register(s.m2, 8002, `{"TTL":"10m","Status":"passing"}`), "127.0.0.1:8001", "127.0.0.1:8002")
-	follow(checks, func() { s.m2.put(t, "/v1/agent/check/fail/service:search", "") }, "127.0.0.1:8001")
-	follow(services, func() { s.m1.put(t, "/v1/agent/service/deregister/search", "") })
+		var entries []api.ServiceEntry
+		luaIndex(t, a.get(t, "/v1/health/service/search?passing", &entries))
+		var got []string
+		for _, entry := range entries {
+			got = append(got, fmt.Sprint(entry.Service.Address, ":", entry.Service.Port))
+		}
+		return sameElements("the upstream", got, want)
+	})
+}
+
+func (s *site) replayAPISIX(t *testing.T) {
+	gateway := &apisix{s.m1, map[string]string{"/v1/catalog/services": "0", "/v1/health/state/any": "0"}}
+	gateway.waitForUpstream(t)
+	s.m1.put(t, "/v1/agent/service/register", `{"Name":"search","Address":"127.0.0.1","Port":8001}`)
+	gateway.waitForUpstream(t, "127.0.0.1:8001")
+	s.m2.put(t, "/v1/agent/service/register", `{"Name":"search","Address":"127.0.0.1","Port":8002,"Check":{"TTL":"10m","Status":"passing"}}`)
+	gateway.waitForUpstream(t, "127.0.0.1:8001", "127.0.0.1:8002")
+	s.m2.put(t, "/v1/agent/check/fail/service:search", "")
+	gateway.waitForUpstream(t, "127.0.0.1:8001")
+	// This changes the body of neither list: the name stays, and the instance has no check.
+	s.m1.put(t, "/v1/agent/service/deregister/search", "")
+	gateway.waitForUpstream(t)
 }
