@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // tally counts the instances of one name.
@@ -20,8 +21,30 @@ type tally struct {
 func (m *mirror) refreshService(key string) {
 	id := catalog.IDOfKey(key)
 	if old := m.instances[id]; old == nil || !old.native || m.leases[id] != nil {
+		m.refreshInstance(id, m.leases[id])
+	}
+}
+
+// refreshInstance describes the id with the lease l again. A lease with the marker but no record has
+// to wait, because the rest of its transaction usually brings the record or ends the lease.
+func (m *mirror) refreshInstance(id string, l *registry.Lease) {
+	if !catalog.IsMarked(l) || m.records[catalog.ServicePrefix+id] != nil {
+		delete(m.orphans, id)
+		m.putInstance(id, m.describeInstance(id, l))
+		return
+	}
+	if m.orphans == nil {
+		m.orphans = make(map[string]bool)
+	}
+	m.orphans[id] = true
+}
+
+// showOrphans lists the leases that have waited in vain as native instances.
+func (m *mirror) showOrphans() {
+	for id := range m.orphans {
 		m.putInstance(id, m.describeInstance(id, m.leases[id]))
 	}
+	m.orphans = nil
 }
 
 // refreshNode describes a node other than the shared one again, and its services.

@@ -69,6 +69,7 @@ type mirror struct {
 	onNode    map[string]map[string]bool // keys of the services of each node but the shared one
 	deadlines map[string]uint64          // deregisterAt by key, where it is not 0
 	unsettled map[string]bool            // keys at which the upkeep has to look
+	orphans   map[string]bool            // ids that wait for showOrphans
 
 	sharedName string
 	shared     catalog.Node
@@ -117,6 +118,7 @@ func (m *mirror) read(f func()) {
 	for more := !m.onAgent(); more; {
 		more = m.applyEvents()
 	}
+	m.showOrphans()
 	f()
 }
 
@@ -173,7 +175,7 @@ func (m *mirror) reload(revision uint64) {
 func (m *mirror) reset() {
 	m.changed, m.records, m.leases = map[topic]uint64{}, map[string]*storedRecord{}, map[string]*registry.Lease{}
 	m.onNode, m.deadlines = map[string]map[string]bool{}, map[string]uint64{}
-	m.instances, m.hosts = map[string]*instance{}, map[string]*instance{}
+	m.instances, m.hosts, m.orphans = map[string]*instance{}, map[string]*instance{}, nil
 	m.services, m.names, m.journal = map[topic]map[string]*instance{}, map[string]*tally{}, journal{}
 	m.bytes, m.vanished, m.onShared, m.floor = 0, 0, 0, 0
 	m.putRecord(catalog.NodeKey(""), nil)
@@ -209,7 +211,7 @@ func (m *mirror) putLease(id string, l *registry.Lease) {
 	if m.records[catalog.ServicePrefix+id] != nil {
 		m.markLocked(catalog.ServicePrefix + id)
 	}
-	m.putInstance(id, m.describeInstance(id, l))
+	m.refreshInstance(id, l)
 }
 
 // putRecord applies the state of a record. l is nil if it was removed.

@@ -34,6 +34,7 @@ func (m *mirror) applyCatalog(c wire.Catalog, replace bool) {
 			m.putLease(e.ID, leaseOfEntry(e))
 		}
 	}
+	m.showOrphans()
 	m.index = max(m.index, m.indexAt(c.Revision))
 }
 

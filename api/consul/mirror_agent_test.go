@@ -138,6 +138,23 @@ func TestAnAgentListsTheSharedNodeWhileItHasSomething(t *testing.T) {
 	})
 }
 
+func TestALeaseWaitsForItsRecord(t *testing.T) {
+	runFedAgent(t, func(a *fedAgent) {
+		entries := entriesOfAgent("m1")
+		machine, lease, service, node := entries[0], entries[1], entries[2], entries[3]
+		a.feed(true, machine, node)
+		before := a.want("GET catalog/nodes", 200)
+		a.feed(false, lease, service)
+		a.wantInstances("web", 1)
+		a.feed(false, wire.CatalogEntry{Key: service.Key}, wire.CatalogEntry{ID: lease.ID})
+		if index := a.want("GET catalog/nodes", 200); index != before {
+			t.Errorf("the index of the nodes moved from %s to %s", before, index)
+		}
+		a.feed(false, lease) // as if a client had set the marker
+		a.want("GET health/service/web", 200, `"Node":"common"`)
+	})
+}
+
 func TestAFilterSeesAllChecksOfANode(t *testing.T) {
 	runFedAgent(t, func(a *fedAgent) {
 		r := nodeRecord("m1")
