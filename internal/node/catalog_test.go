@@ -368,8 +368,10 @@ func TestTheCatalogAPIRespectsTheNodesOfAgents(t *testing.T) {
 		}
 		other.relay(`PUT session/create {"Node":"m3"}`, 400, "Invalid Node")
 		for _, refused := range []wire.Relay{
-			{Method: "PUT", Path: "/v1/agent/service/register"}, {Method: "GET", Path: "/v1/catalog/register"},
-			{Method: "PUT", Path: "/v1/session/renew/../../agent/service/register"}, {Method: "GET", Path: "status/leader"},
+			{Method: "PUT", Path: "/v1/agent/service/register"},
+			{Method: "GET", Path: "/v1/catalog/register"},
+			{Method: "PUT", Path: "/v1/session/renew/../../agent/service/register"},
+			{Method: "GET", Path: "status/leader"},
 		} {
 			c.mustRequest(r, "POST", wire.PathCatalogRelay, refused, 400)
 		}
