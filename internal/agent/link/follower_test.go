@@ -160,7 +160,7 @@ func TestRelayReturnsAfterApply(t *testing.T) {
 			return nil
 		})
 		c.grant("ends-the-poll")
-		synctest.Wait()
+		sleep(100 * time.Millisecond)
 		result, err := a.Relay(t.Context(), wire.Relay{
 			Method: http.MethodPut, Path: "/v1/catalog/register", Body: `{"Node":"ext","Address":"192.0.2.1","Service":{"Service":"db"}}`,
 		})

@@ -58,7 +58,12 @@ func inCluster(t *testing.T, size int, config node.Config, f func(t *testing.T, 
 			ctx, stop := context.WithCancel(context.Background())
 			done := make(chan error)
 			go func() { done <- n.Run(ctx) }()
-			t.Cleanup(func() { stop(); <-done })
+			t.Cleanup(func() {
+				stop()
+				if err := <-done; err != nil {
+					t.Errorf("stop %s: %v", host, err)
+				}
+			})
 			c.nodes = append(c.nodes, n)
 		}
 		c.admin = c.client("10.0.9.9", nil)
