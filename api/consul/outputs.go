@@ -61,6 +61,12 @@ func (d *deferredOutputs) put(ref checkRef, o deferredOutput) {
 	d.changes++
 }
 
+func (d *deferredOutputs) remove(ref checkRef) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.removeLocked(ref)
+}
+
 func (d *deferredOutputs) removeLocked(ref checkRef) {
 	if o, found := d.outputs[ref]; found {
 		d.bytes -= deferredSize(ref, o)
@@ -113,14 +119,17 @@ func (d *deferredOutputs) restore(u *update, all bool) {
 // withhold takes the new outputs out of an update that changes nothing else. It returns what to put
 // once the update has been committed.
 func (d *deferredOutputs) withhold(u *update) map[checkRef]deferredOutput {
-	if u.Record == nil || u.Stored == nil {
+	if u.Record == nil {
 		return nil
 	}
-	onlyOutput := u.Record.EqualButOutput(u.Stored)
+	onlyOutput := u.Stored != nil && u.Record.EqualButOutput(u.Stored)
 	reports := make(map[checkRef]deferredOutput)
 	for i := range u.Record.Checks {
 		c, ref := &u.Record.Checks[i], checkRef{u.key, u.Record.Checks[i].ID}
 		old := u.Stored.FindCheck(c.ID)
+		if old == nil {
+			d.remove(ref) // the output of an earlier check with that ID
+		}
 		if old == nil || !old.HasTimer() {
 			continue
 		}

@@ -97,3 +97,16 @@ func TestOutputIsStoredWhenMemoryIsFull(t *testing.T) {
 		n.wantOutput(0, "now")
 	})
 }
+
+func TestANewCheckHasNoDeferredOutput(t *testing.T) {
+	for _, removal := range []string{"service/deregister/a", "check/deregister/service:a"} {
+		runNode(t, func(n *testNode) {
+			const register = `PUT agent/service/register {"ID":"a","Name":"web","Check":{"TTL":"1h","Status":"passing"}}`
+			n.want(register, 200)
+			n.want(notePass+"old", 200)
+			n.want("PUT agent/"+removal, 200)
+			n.want(register, 200)
+			n.want("GET agent/checks", 200, `"Output":""`)
+		})
+	}
+}
