@@ -25,10 +25,11 @@ func (m *mirror) refreshService(key string) {
 	}
 }
 
-// refreshInstance describes the id with the lease l again. A lease with the marker but no record has
-// to wait, because the rest of its transaction usually brings the record or ends the lease.
+// refreshInstance describes the id with the lease l again. A lease with the marker that has no
+// record, or drains although its record does not say so, has to wait: the rest of its transaction
+// usually brings the record or changes the lease.
 func (m *mirror) refreshInstance(id string, l *registry.Lease) {
-	if !catalog.IsMarked(l) || m.records[catalog.ServicePrefix+id] != nil {
+	if r := m.records[catalog.ServicePrefix+id]; !catalog.IsMarked(l) || r != nil && !r.IsDrainedByOperator(l) {
 		delete(m.orphans, id)
 		m.putInstance(id, m.describeInstance(id, l))
 		return
@@ -39,7 +40,7 @@ func (m *mirror) refreshInstance(id string, l *registry.Lease) {
 	m.orphans[id] = true
 }
 
-// showOrphans lists the leases that have waited in vain as native instances.
+// showOrphans lists the leases that have waited in vain, as native or drained instances.
 func (m *mirror) showOrphans() {
 	for id := range m.orphans {
 		m.putInstance(id, m.describeInstance(id, m.leases[id]))

@@ -289,3 +289,17 @@ func FuzzFilter(f *testing.F) {
 		}
 	})
 }
+
+func TestACriticalNodeMovesTheIndexOnce(t *testing.T) {
+	runNode(t, func(n *testNode) {
+		const register = `PUT catalog/register {"Node":"far","Address":"10.1.0.1",`
+		n.want(register+`"Service":{"Service":"web"}}`, 200)
+		n.wantLease("web@far", registry.Alive)
+		n.want(register+`"Check":{"Name":"disk","Status":"critical"}}`, 200)
+		before := n.want("GET health/service/web", 200)
+		n.wantLease("web@far", registry.Draining)
+		if index := n.want("GET health/service/web", 200); index != before {
+			t.Errorf("the drain of the lease moved the index from %s to %s", before, index)
+		}
+	})
+}
