@@ -12,7 +12,6 @@ import (
 var foreignNames = []string{
 	"EventSource", "readyState", "WebSocket", "Cookie", // browsers
 	"getTicket", "Infinity", "RollcallError", // JavaScript
-	"Checks.Status", "ContentHash", "SocketPath", // Consul
 	"grpc.WithAuthority", "grpc.WithIdleTimeout", "Unavailable", // grpc-go
 	"concurrency.Mutex",         // etcd
 	"VerifyLeader",              // hashicorp/raft
