@@ -34,9 +34,6 @@ archives:
       - {src: README.md, info: *file}
       - {src: CHANGELOG.md, info: *file}
       - {src: deploy/package/rollcall.*, strip_parent: true, dst: systemd, info: *file}
-      - {dst: /etc/rollcall-agent/services, type: dir, file_info: {mode: 0755}}
-      - {src: deploy/package/agent.env, dst: /etc/rollcall-agent/agent.env, type: config|noreplace, file_info: {mode: 0600}}
-      - {src: deploy/package/rollcall-agent.service, dst: /usr/lib/systemd/system/rollcall-agent.service, file_info: *readable}
       - {src: deploy/monitoring/alerts.yaml, dst: monitoring/alerts.yaml, info: *file}
       - {src: deploy/monitoring/grafana.json, dst: monitoring/grafana.json, info: *file}
       - {src: docs/monitoring.md, dst: monitoring/monitoring.md, info: *file}
@@ -71,6 +68,9 @@ nfpms:
       - {src: deploy/package/rollcall.yaml, dst: /etc/rollcall/rollcall.yaml, type: config|noreplace, file_info: &readable {mode: 0644}}
       - {src: deploy/package/logrotate.conf, dst: /etc/logrotate.d/rollcall, type: config|noreplace, file_info: *readable}
       - {src: deploy/package/rollcall.service, dst: /usr/lib/systemd/system/rollcall.service, file_info: *readable}
+      - {dst: /etc/rollcall-agent/services, type: dir, file_info: {mode: 0755}}
+      - {src: deploy/package/agent.env, dst: /etc/rollcall-agent/agent.env, type: config|noreplace, file_info: {mode: 0600}}
+      - {src: deploy/package/rollcall-agent.service, dst: /usr/lib/systemd/system/rollcall-agent.service, file_info: *readable}
       - {src: deploy/monitoring/alerts.yaml, dst: /usr/share/rollcall/alerts.yaml, file_info: *readable}
       - {src: deploy/monitoring/grafana.json, dst: /usr/share/rollcall/grafana.json, file_info: *readable}
       - {src: docs/monitoring.md, dst: /usr/share/rollcall/monitoring.md, file_info: *readable}
