@@ -16,7 +16,10 @@ import (
 const (
 	saveAgainAfter = 5 * time.Second // after a write has failed
 	confirmWithin  = 5 * time.Second // how long Open waits for probes
-	shortOutput    = 256             // bytes of an output in the log, and on disk until Close
+	// After a stop of at most briefStop, the saved states are as good as those of an agent that kept
+	// running. Open then waits only briefConfirm, since nobody renews the machine's lease meanwhile.
+	briefStop, briefConfirm = 10 * time.Second, time.Second
+	shortOutput             = 256 // bytes of an output in the log, and on disk until Close
 )
 
 // deadlineLag returns how long a pass may be missing on disk. A check loses that much of its TTL if
@@ -128,13 +131,16 @@ func (s *Store) restore() error {
 	if s.definitions[s.nodeKey] == nil {
 		s.setDefinition(s.nodeKey, encodeDefinition(s.local.records[s.nodeKey]))
 	}
-	s.confirmProbes(states)
+	s.confirmProbes(states, states != nil && age <= briefStop)
 	for id, m := range s.monitors {
 		if c := m.check; c.HasTimer() {
-			if m.expiry.set(began.Add(min(states[id].Left-age, c.TTL))); time.Until(m.expiry.at) <= 0 {
+			left := min(states[id].Left-age, c.TTL)
+			if m.expiry.set(began.Add(left)); left <= 0 {
 				c.Expire()
 				c.Output = catalog.CutOutput(c.Output)
 				s.setCheck(m, c)
+			} else if time.Until(m.expiry.at) <= 0 { // a pass may be waiting for the probes to end
+				m.expiry.set(time.Now().Add(stallGrace))
 			}
 		}
 	}
@@ -153,9 +159,14 @@ func restoreState(c *catalog.Check, states map[string]checkState) {
 }
 
 // confirmProbes probes the checks that were not known to be critical, so that their status is
-// neither old nor critical for a moment without a reason.
-func (s *Store) confirmProbes(states map[string]checkState) {
-	ctx, cancel := context.WithTimeout(context.Background(), confirmWithin)
+// neither old nor critical for a moment without a reason. If the states are recent, a target
+// that is slow to respond keeps its status until its first regular probe.
+func (s *Store) confirmProbes(states map[string]checkState, recent bool) {
+	limit := confirmWithin
+	if recent {
+		limit = briefConfirm
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	var probing sync.WaitGroup
 	s.mu.Lock()
@@ -164,6 +175,9 @@ func (s *Store) confirmProbes(states map[string]checkState) {
 			probing.Go(func() {
 				result := s.probeOnce(ctx, c)
 				if c.Status, c.Output = result.Status, result.Output; c.Status == catalog.Critical && ctx.Err() != nil {
+					if recent {
+						return
+					}
 					c.Output = fmt.Sprintf("No response within %v after the agent started", confirmWithin)
 				}
 				s.mu.Lock()

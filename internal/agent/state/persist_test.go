@@ -103,6 +103,25 @@ func TestRestartProbesBeforeItPublishes(t *testing.T) {
 	})
 }
 
+func TestBriefStopChangesNoStatus(t *testing.T) {
+	inBubble(t, t.TempDir(), func(b *bench) {
+		b.must(b.register("a", httpCheck("slow", "80"), httpCheck("died", "81"), ttlCheck("due", time.Second)))
+		sleep(time.Minute)
+		b.report("due", "passing", "")
+		b.must(b.Close())
+		b.setTarget("80", "hang")
+		b.setTarget("81", "refuse")
+		began := time.Now()
+		if b.open(); time.Since(began) != briefConfirm {
+			t.Errorf("Open took %v", time.Since(began))
+		}
+		sleep(time.Second)
+		b.expect("slow", "passing", "died", "critical", "due", "passing")
+		sleep(10 * time.Second)
+		b.expect("slow", "critical", "due", "critical")
+	})
+}
+
 // files returns the files of a directory, which have to be private.
 func (b *bench) files() map[string]fs.FileInfo {
 	files := make(map[string]fs.FileInfo)

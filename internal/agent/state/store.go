@@ -84,7 +84,7 @@ func (v *view) snapshot() catalog.Snapshot {
 }
 
 // Open locks the data directory and restores its records. It probes the checks that were not
-// critical before it returns, which takes at most 5 s.
+// critical before it returns, which takes at most 5 s, or 1 s after a brief stop.
 func Open(cfg Config) (*Store, error) {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	s := &Store{
