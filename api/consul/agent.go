@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/api"
@@ -46,7 +47,7 @@ type AgentConfig struct {
 	Link  Link
 	Hosts []string // names under which clients may reach the agent, beside localhost and addresses
 	// Reload serves /v1/agent/reload, unless it is nil.
-	Reload func(context.Context) error
+	Reload func() error
 }
 
 // Agent is the http.Handler of the Consul API of `rollcall agent`.
@@ -97,27 +98,44 @@ func (a *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.mux.ServeHTTP(w, r)
 }
 
-// CheckFileService validates a service of an agent's file, which is written like the body of
-// /v1/agent/service/register, and returns its ID.
-func CheckFileService(body []byte) (id string, err error) {
-	reg, err := parseFileService(body)
-	if err != nil {
-		return "", err
-	}
-	return reg.service.ID, nil
+// FileService is a service of an agent's file.
+type FileService struct {
+	ID       string
+	CheckIDs []string
+	reg      *registration
 }
 
-// PutFileService registers a service of the agent's file, and removes its other checks.
-func (a *Agent) PutFileService(ctx context.Context, body []byte) error {
-	_, err := a.server.putFileService(ctx, body)
-	return err
+// ParseFileService parses a service that is written like the body of /v1/agent/service/register.
+func ParseFileService(body []byte) (*FileService, error) {
+	var d serviceDefinition
+	if _, err := decodeJSON(body, &d, true); err != nil {
+		return nil, err
+	}
+	reg, err := checkRules{onAgent: true}.parseService(&d)
+	if err != nil {
+		return nil, err
+	}
+	f := &FileService{ID: reg.service.ID, reg: reg}
+	for i, c := range reg.checks {
+		reg.checks[i].FromFile, f.CheckIDs = true, append(f.CheckIDs, c.ID)
+	}
+	return f, nil
+}
+
+// ApplyTo makes a record agree with the file. Checks that programs have added to the service stay.
+// TTLs keep running, since reading a file says nothing about the service's health.
+func (f *FileService) ApplyTo(e *catalog.Edit, node string) {
+	takesOver := e.Record == nil || !e.Record.FromFile
+	f.reg.applyTo(e, node, takesOver)
+	e.Record.Checks = slices.DeleteFunc(e.Record.Checks, func(c catalog.Check) bool { return c.FromFile && !slices.Contains(f.CheckIDs, c.ID) })
+	e.Record.FromFile, e.Restart = true, nil
 }
 
 func (s *Server) reload(r *request) error {
 	if err := s.authorize(r, api.PermissionRegister, anyID); err != nil {
 		return err
 	}
-	if err := s.agent.Reload(r.Context()); err != nil {
+	if err := s.agent.Reload(); err != nil {
 		return refuse(http.StatusInternalServerError, "Failed to reload: %v", err)
 	}
 	return nil

@@ -2,7 +2,6 @@ package consul
 
 import (
 	"cmp"
-	"context"
 	"net"
 	"net/http"
 	"slices"
@@ -40,30 +39,6 @@ func (s *Server) registerService(r *request) error {
 		if body.Address == "" && s.agent == nil {
 			e.Record.Host, _, _ = net.SplitHostPort(r.RemoteAddr)
 		}
-		return nil
-	})
-}
-
-// parseFileService parses a service of an agent's file, which is written like the body of
-// /v1/agent/service/register.
-func parseFileService(body []byte) (*registration, error) {
-	var d serviceDefinition
-	if _, err := decodeJSON(body, &d, true); err != nil {
-		return nil, err
-	}
-	return checkRules{onAgent: true}.parseService(&d)
-}
-
-// putFileService registers a service of an agent's file, and removes its other checks.
-func (s *Server) putFileService(ctx context.Context, body []byte) (key string, err error) {
-	reg, err := parseFileService(body)
-	if err != nil {
-		return "", err
-	}
-	key = catalog.ServiceKey(s.self, reg.service.ID)
-	return key, s.store.Put(ctx, key, func(e *catalog.Edit) error {
-		reg.applyTo(e, s.self, true)
-		e.Record.FromFile = true
 		return nil
 	})
 }

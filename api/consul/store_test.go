@@ -141,15 +141,18 @@ func TestAgentWaitsBrieflyForTheCluster(t *testing.T) {
 }
 
 func TestFileServiceIsStrictAndReplacesChecks(t *testing.T) {
-	n, store, link := newWritingAgent(t)
+	n, store, _ := newWritingAgent(t)
 	for _, body := range []string{`{"name":"db","prot":1}`, `{"name":"db","weights":{"pasing":1}}`, `{"name":"db","check":{"tcp":"db:1"}}`} {
-		if _, err := consul.CheckFileService([]byte(body)); err == nil {
+		if _, err := consul.ParseFileService([]byte(body)); err == nil {
 			t.Errorf("%s was taken", body)
 		}
 	}
 	for _, id := range []string{"old", "new"} {
-		err := n.PutFileService(t.Context(), []byte(`{"name":"db","check":{"id":"`+id+`","ttl":"1s"}}`))
-		if r := store.Snapshot().Records["service/db@m"]; err != nil || !r.FromFile || len(r.Checks) != 1 || r.Checks[0].ID != id || link.flushes > 0 {
+		f, err := consul.ParseFileService([]byte(`{"name":"db","check":{"id":"` + id + `","ttl":"1s"}}`))
+		if err == nil {
+			err = store.Put(t.Context(), "service/db@m", func(e *catalog.Edit) error { f.ApplyTo(e, "m"); return nil })
+		}
+		if r := store.Snapshot().Records["service/db@m"]; err != nil || !r.FromFile || len(r.Checks) != 1 || r.Checks[0].ID != id {
 			t.Fatalf("%+v, %v", r, err)
 		}
 	}

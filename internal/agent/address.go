@@ -14,13 +14,14 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/backoff"
 )
 
 const findAddressWithin = 2 * time.Second
 
 // FindAddress returns the address under which other machines most likely reach this one: the one
 // from which it reaches the cluster, or else its private address. That is the loopback address only
-// for a cluster that lives on loopback, as that of `rollcall dev` does.
+// for a cluster that is known to live on loopback, as that of `rollcall dev` does.
 func FindAddress(ctx context.Context, client *clientsdk.Client, endpoints []string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, findAddressWithin)
 	defer cancel()
@@ -63,12 +64,18 @@ func sourceAddress(ctx context.Context, endpoint string) netip.Addr {
 	return netip.Addr{}
 }
 
-// spansMachines tells whether a cluster that is reached on loopback is also meant for other machines.
+// spansMachines tells whether a cluster that is reached on loopback may be meant for other machines.
+// One that has tokens or does not respond may be, and those must never be told to dial loopback.
 func spansMachines(ctx context.Context, client *clientsdk.Client) bool {
 	var cluster wire.Cluster
-	_, _, err := client.Do(ctx, http.MethodGet, wire.PathCluster, nil, nil, &cluster)
-	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Status == http.StatusForbidden {
-		return true // it has tokens
+	for {
+		_, _, err := client.Do(ctx, http.MethodGet, wire.PathCluster, nil, nil, &cluster)
+		if err == nil {
+			break
+		}
+		if !clientsdk.IsRetryable(err) || !backoff.Sleep(ctx, findAddressWithin/20) { // it may be starting, too
+			return true
+		}
 	}
 	for _, n := range cluster.Nodes {
 		if addr, err := netip.ParseAddrPort(n.RaftAddr); n.RaftAddr != "" && (err != nil || !addr.Addr().IsLoopback()) {

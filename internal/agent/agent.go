@@ -62,12 +62,17 @@ type Agent struct {
 	reloads  sync.Mutex
 }
 
-// Open loads the node's records and binds the port. It does not need the cluster. The caller
+// Open binds the port and loads the node's records. It does not need the cluster. The caller
 // must call Run.
-func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
+func Open(cfg Config) (_ *Agent, err error) {
 	a := &Agent{cfg: cfg}
+	// The port comes first, so that a pass that is sent while the store opens waits instead of failing.
+	if a.listener, err = net.Listen("tcp", cfg.ConsulAddr); err != nil {
+		return nil, fmt.Errorf("listen for the Consul API on %s: %w; stop what uses it, or choose another --consul-addr", cfg.ConsulAddr, err)
+	}
 	a.store, err = state.Open(state.Config{Dir: cfg.Dir, Node: cfg.Node, Address: cfg.Address, Meta: cfg.Meta, Logger: cfg.Logger})
 	if err != nil {
+		a.listener.Close()
 		return nil, err
 	}
 	defer func() {
@@ -75,9 +80,6 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 			a.close()
 		}
 	}()
-	if a.listener, err = net.Listen("tcp", cfg.ConsulAddr); err != nil {
-		return nil, fmt.Errorf("listen for the Consul API on %s: %w; stop what uses it, or choose another --consul-addr", cfg.ConsulAddr, err)
-	}
 	a.link, err = link.New(link.Config{
 		Client: cfg.Client, Namespace: cfg.Namespace, Node: cfg.Node, Address: cfg.Address, Datacenter: cfg.Datacenter,
 		Dir: cfg.Dir, TTL: cfg.TTL, Published: a.store.Published, Logger: cfg.Logger,
@@ -99,13 +101,11 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return a, a.Reload(ctx)
+	return a, a.Reload()
 }
 
 func (a *Agent) close() {
-	if a.listener != nil {
-		a.listener.Close()
-	}
+	a.listener.Close()
 	if err := a.store.Close(); err != nil {
 		a.cfg.Logger.Warn("could not save the states of the checks", "error", err)
 	}

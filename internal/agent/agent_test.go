@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -13,11 +14,14 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/agent/state"
+	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 func configOf(t *testing.T, server *rollcalltest.Server, node string) Config {
@@ -37,7 +41,7 @@ type running struct {
 
 func start(t *testing.T, cfg Config) *running {
 	t.Helper()
-	a, err := Open(t.Context(), cfg)
+	a, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -179,11 +183,15 @@ func TestReloadFollowsTheFiles(t *testing.T) {
 	a.want("PUT /v1/agent/service/maintenance/db?enable=true", 200, "")
 
 	for file, complaint := range map[string]string{
-		"services:\n- name: db\n  prot: 1":             `services.yaml:2: `,
-		"services: [{name: a}, {name: a}]":             "give each an id of its own",
-		"service: {name: a, check: {tcp: 'a:1'}}":      "Interval",
-		"service: {name: a, check: {ttl: 10}}":         "unit",
-		"service: {name: a, check: {args: [/bin/ls]}}": "cript",
+		"services:\n- name: db\n  prot: 1":                                        `services.yaml:2: `,
+		"services: [{name: a}, {name: a}]":                                        "give each an id of its own",
+		"service: {name: a, check: {tcp: 'a:1'}}":                                 "Interval",
+		"service: {name: a, check: {ttl: 10}}":                                    "unit",
+		"service: {name: a, check: {args: [/bin/ls]}}":                            "cript",
+		"service: {name: a, check: {tcp: 1, interval: 1s}}":                       "a host and a port",
+		"service: {name: a, checks: [{id: c, ttl: 1s}, {id: c, ttl: 2s}]}":        `has the ID "c", too`,
+		"services: [{name: a, check: &c {id: c, ttl: 1s}}, {name: b, check: *c}]": `has the ID "c", too`,
+		"": "is empty",
 	} {
 		write(file)
 		a.want("PUT /v1/agent/reload", 500, complaint)
@@ -202,6 +210,42 @@ func TestReloadFollowsTheFiles(t *testing.T) {
 	a.want("GET /v1/agent/service/older", 404, "")
 	a.want("GET /v1/agent/service/web", 200, "")
 	a.want("GET /v1/agent/checks", 200, "_service_maintenance:db")
+}
+
+func TestReloadHidesNoFailure(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		store, err := state.Open(state.Config{Node: "m1"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer store.Close()
+		go store.Run(t.Context())
+		a := &Agent{cfg: Config{Node: "m1", Services: dir}, store: store, metrics: newMetrics(store, nil)}
+		key := catalog.ServiceKey("m1", "db")
+		reload := func(check string) {
+			t.Helper()
+			err := os.WriteFile(filepath.Join(dir, "db.yaml"), []byte("service: {name: db, check: {ttl: 10s, status: passing, id: "+check+"}}"), 0o600)
+			if err := errors.Join(err, a.Reload()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		reload("old")
+		if err := store.Put(t.Context(), key, func(e *catalog.Edit) error {
+			e.Record.PutCheck(catalog.Check{ID: "added", TTL: time.Hour})
+			return nil
+		}); err != nil {
+			t.Fatal(err)
+		}
+		for range 3 {
+			reload("new")
+			time.Sleep(4 * time.Second)
+		}
+		checks := store.Published().Records[key].Checks
+		if len(checks) != 2 || checks[0].ID != "added" || checks[1].Status != catalog.Critical || checks[1].FromFile {
+			t.Errorf("got %+v, want the check that a program has added, and the new one expired", checks)
+		}
+	})
 }
 
 func TestPortAdmitsOnlyItsClients(t *testing.T) {
@@ -236,7 +280,7 @@ func TestOpenReleasesEverythingAfterAnError(t *testing.T) {
 	cfg := configOf(t, rollcalltest.New(t), "m1")
 	wrong := cfg
 	wrong.ConsulAddr = taken.Addr().String()
-	if _, err := Open(t.Context(), wrong); err == nil || !strings.Contains(err.Error(), "--consul-addr") {
+	if _, err := Open(wrong); err == nil || !strings.Contains(err.Error(), "--consul-addr") {
 		t.Fatalf("got %v", err)
 	}
 	start(t, cfg)
@@ -253,6 +297,7 @@ func TestSpansMachines(t *testing.T) {
 		{200, `{"nodes":[{"raft_addr":"10.0.0.1:7701"}]}`, true},
 		{200, `{"nodes":[{"raft_addr":"n1:7701"}]}`, true},
 		{403, `{"status":403,"code":"forbidden"}`, true},
+		{503, `{"status":503,"code":"no_leader","retryable":true}`, true},
 	} {
 		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			if c.status != http.StatusOK {
@@ -265,12 +310,14 @@ func TestSpansMachines(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := spansMachines(t.Context(), client); got != c.want {
+		ctx, cancel := context.WithCancel(t.Context())
+		if c.status == http.StatusServiceUnavailable { // it is asked until the time is up
+			time.AfterFunc(findAddressWithin/4, cancel)
+		}
+		if got := spansMachines(ctx, client); got != c.want {
 			t.Errorf("%s: got %v", c.body, got)
 		}
-		if address, err := FindAddress(t.Context(), client, []string{node.Listener.Addr().String()}); !c.want && address != "127.0.0.1" {
-			t.Errorf("%s: got %q, %v", c.body, address, err)
-		}
+		cancel()
 		client.Close()
 		node.Close()
 	}

@@ -79,6 +79,7 @@ type Check struct {
 
 	Interval, Timeout time.Duration `json:",omitempty"` // of an HTTP or TCP check
 	Probe             *Probe        `json:",omitempty"` // never leaves the agent, since it may have credentials
+	FromFile          bool          `json:",omitempty"` // as for a Record
 }
 
 // HasTimer tells whether the TTL of the check is running.

@@ -39,6 +39,9 @@ func Read(path string) ([]Service, error) {
 		if err != nil {
 			return nil, fmt.Errorf("read the services: %w", err)
 		}
+		if len(bytes.TrimSpace(content)) == 0 { // as a tool leaves it that has failed or still writes
+			return nil, fmt.Errorf("%s is empty: if it shall have no services, write `services: []` into it", file)
+		}
 		services, err := parse(file, content)
 		if err != nil {
 			return nil, err
@@ -123,6 +126,9 @@ var (
 // typeScalars gives each scalar the type that its key wants, instead of the one that YAML guesses:
 // the tag 1.10 stays that text, and the interval 10 lacks a unit instead of being nanoseconds.
 func typeScalars(n *yaml.Node, key string) {
+	if n.Kind == yaml.AliasNode && n.Alias.Kind == yaml.ScalarNode { // its own key decides, not that of the anchor
+		*n = *n.Alias
+	}
 	_, notNumber := strconv.ParseUint(n.Value, 10, 32)
 	switch value := strings.ToLower(n.Value); {
 	case n.Kind == yaml.MappingNode:
@@ -165,5 +171,21 @@ func encodeService(n *yaml.Node) ([]byte, error) {
 	if err := n.Decode(&service); err != nil {
 		return nil, err
 	}
+	for key, value := range service {
+		if check, ok := value.(map[string]any); ok && strings.EqualFold(key, "check") && hasOnlyBlanks(check) {
+			return nil, errors.New("the keys of the check have no values: want http or tcp with an interval, or a ttl")
+		}
+	}
 	return json.Marshal(service)
+}
+
+// hasOnlyBlanks finds what a template leaves of a check if a variable is not set. A registration
+// takes that for no check, and the service would always pass.
+func hasOnlyBlanks(check map[string]any) bool {
+	for _, value := range check {
+		if value != nil && value != "" {
+			return false
+		}
+	}
+	return len(check) > 0
 }

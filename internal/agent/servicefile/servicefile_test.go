@@ -23,6 +23,8 @@ var examples = []struct{ name, file, want string }{
 		`f:1 {"check":{"header":{"X-A":["1"],"X-B":["b"]},"interval":"10","tls_skip_verify":true},"port":443}`,
 	},
 	{"anchors", "x-base: &base {port: 80}\nservices:\n- {<<: *base, name: a}", `f:3 {"name":"a","port":80}`},
+	{"anchored number", "x-port: &p 80\nservice: {port: *p, tags: [*p]}", `f:2 {"port":80,"tags":["80"]}`},
+	{"unset variable", "service:\n  check:\n    ttl:", "f:2: the keys of the check have no values: want http or tcp with an interval, or a ttl"},
 	{"mistyped key", "\nservces: []", `f:2: unknown key "servces": want services or service`},
 	{"bare list", "- name: db", "f:1: want the key services, with a list of services below it"},
 	{"bare name", "services:\n- db", "f:2: want a service with keys such as name and port"},

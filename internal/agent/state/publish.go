@@ -46,7 +46,7 @@ func publicRecord(r *catalog.Record) *catalog.Record {
 	r.ByAgent, r.FromFile = true, false
 	for i := range r.Checks {
 		c := &r.Checks[i]
-		c.Probe, c.TTL, c.Expired, c.OutputMaxSize = nil, 0, false, 0 // DeregisterAfter tells the servers why a service is removed
+		c.Probe, c.TTL, c.Expired, c.OutputMaxSize, c.FromFile = nil, 0, false, 0, false // DeregisterAfter tells the servers why a service is removed
 	}
 	return r
 }

@@ -9,12 +9,14 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/consul"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/agent"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
@@ -27,6 +29,7 @@ import (
 const (
 	defaultTTL    = 15 * time.Second
 	maxTokenBytes = 4 << 10
+	maxMeta       = 64 // the cluster refuses a node with more
 )
 
 // options are the flags of the command.
@@ -74,7 +77,7 @@ func (o *options) run(cmd *cobra.Command) error {
 	if err := o.complete(); err != nil {
 		return exit.WithCode(exit.Usage, err)
 	}
-	count, err := agent.CheckServices(o.Services)
+	count, err := agent.CheckServices(o.Services, o.Node)
 	if err != nil {
 		return exit.WithCode(exit.Usage, err)
 	}
@@ -96,15 +99,18 @@ func (o *options) complete() error {
 	o.Node, o.Namespace = strings.ToLower(cmp.Or(o.Node, hostname)), o.NS
 	o.Services = flagparse.ExpandHome(o.Services)
 	ip, notIP := netip.ParseAddr(o.Address)
-	_, _, badAddr := net.SplitHostPort(o.ConsulAddr)
+	_, port, _ := net.SplitHostPort(o.ConsulAddr)
+	_, badPort := strconv.ParseUint(port, 10, 16)
 	switch {
 	case !nodeName.MatchString(o.Node):
 		return fmt.Errorf("%q cannot be the name of a node: give --node at most 64 letters, digits, dots, hyphens and underscores", o.Node)
 	case ip.IsUnspecified() || o.Address != "" && notIP != nil && !hostName.MatchString(o.Address):
 		return fmt.Errorf("--advertise %q: want an IP address or a host name by which others reach this machine, without a port", o.Address)
-	case o.TTL < time.Second:
-		return fmt.Errorf("--ttl %v: want at least 1s", o.TTL)
-	case badAddr != nil:
+	case o.TTL < time.Second || o.TTL > wire.MaxTTL:
+		return fmt.Errorf("--ttl %v: want at least 1s and at most %s", o.TTL, render.Duration(wire.MaxTTL))
+	case len(o.Meta) > maxMeta:
+		return fmt.Errorf("--node-meta has %d pairs: give at most %d", len(o.Meta), maxMeta)
+	case badPort != nil:
 		return fmt.Errorf("--consul-addr %q: want HOST:PORT", o.ConsulAddr)
 	case !settings.IsLoopback(o.ConsulAddr) && o.tokenFile == "" && !o.insecure:
 		return fmt.Errorf("whoever reaches %s could register services and make this machine send requests: "+

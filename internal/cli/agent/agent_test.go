@@ -13,18 +13,21 @@ var cli = clitest.Of(Commands)
 func TestWrongFlagsSayWhatToDo(t *testing.T) {
 	t.Setenv("XDG_STATE_HOME", t.TempDir())
 	for flags, want := range map[string]string{
-		"--node a@b":                   "give --node",
-		"--advertise 0.0.0.0":          "by which others reach",
-		"--advertise 10.0.0.1:80":      "without a port",
-		"--ttl 10ms":                   "at least 1s",
-		"--consul-addr 8500":           "HOST:PORT",
-		"--consul-addr :8500":          "--consul-token-file, or --insecure",
-		"--consul-datacenter a/b":      "consul-datacenter",
-		"--log-format xml":             "text or json",
-		"--services missing.yaml":      "missing.yaml",
-		"--consul-token-file no.token": "no.token",
-		"--consul-token-file " + clitest.WriteFile(t, "\n"):                 "is empty",
-		"--services " + clitest.WriteFile(t, "service: {name: a, prot: 1}"): "prot",
+		"--node a@b":                    "give --node",
+		"--advertise 0.0.0.0":           "by which others reach",
+		"--advertise 10.0.0.1:80":       "without a port",
+		"--ttl 10ms":                    "at least 1s",
+		"--ttl 25h":                     "at most",
+		"--consul-addr localhost:85000": "HOST:PORT",
+		"--consul-addr 8500":            "HOST:PORT",
+		"--consul-addr :8500":           "--consul-token-file, or --insecure",
+		"--consul-datacenter a/b":       "consul-datacenter",
+		"--log-format xml":              "text or json",
+		"--services missing.yaml":       "missing.yaml",
+		"--consul-token-file no.token":  "no.token",
+		"--consul-token-file " + clitest.WriteFile(t, "\n"):                                          "is empty",
+		"--services " + clitest.WriteFile(t, "service: {name: a, prot: 1}"):                          "prot",
+		"--services " + clitest.WriteFile(t, "service: {name: a, check: {tcp: 5432, interval: 1s}}"): "a host and a port",
 	} {
 		_, complaint := cli.Run(t, exit.Usage, append([]string{"agent", "--check-config", "--node", "m1"}, strings.Fields(flags)...)...)
 		if !strings.Contains(complaint, want) {

@@ -37,7 +37,11 @@ func (o *options) runWithLog(cmd *cobra.Command) error {
 		o.Logger = slog.New(slog.NewJSONHandler(stderr, nil))
 	}
 	if err := o.runAgent(cmd.Context()); err != nil {
-		return &exit.Error{Code: command.ReportError(stderr, err)}
+		code := command.ReportError(stderr, err)
+		if code == exit.NotAlive { // the 404 of a cluster that has no routes for agents
+			code = exit.Failed
+		}
+		return &exit.Error{Code: code}
 	}
 	return nil
 }
@@ -59,7 +63,7 @@ func (o *options) runAgent(ctx context.Context) error {
 			return err
 		}
 	}
-	a, err := agent.Open(ctx, o.Config)
+	a, err := agent.Open(o.Config)
 	if err != nil {
 		return err
 	}
@@ -93,7 +97,7 @@ func (o *options) handleSignals(ctx context.Context, a *agent.Agent, signals <-c
 		case s := <-signals:
 			if s != syscall.SIGHUP {
 				stop(link.ErrRestart)
-			} else if err := a.Reload(ctx); err != nil {
+			} else if err := a.Reload(); err != nil {
 				o.Logger.Error("could not reload the services; correct the file, and reload again", "error", err)
 			} else {
 				o.Logger.Info("reloaded the services")
