@@ -133,6 +133,10 @@ test-alerts: build ## the alert rules and the Grafana dashboard's queries, with 
 test-consul: build ## consul/api's published tests, replays of Spring, Nomad, Ocelot and APISIX, and Traefik through agents; needs consul and traefik
 	$(GO) test -C internal/tools/interop -count 1 -parallel 6 -timeout 30m -run '^Test(Published|Replays|Traefik)' .
 
+.PHONY: test-oracle
+test-oracle: build ## the same requests to Consul and to rollcall, from SEEDS (10) seeds; needs consul 1.7.3
+	TMPDIR=$(SCRATCH) $(GO) test -C internal/tools/interop/oracle -count 1 -parallel 2 -timeout 24h . $(if $(filter file,$(origin SEEDS)),,-seeds $(SEEDS))
+
 .PHONY: interop
 interop: build ## test-consul and test-grpc, and consul-template and Traefik through failovers; prints their delays
 	$(GO) test -C internal/tools/interop -count 1 -parallel 6 -timeout 30m -v .
