@@ -1,6 +1,9 @@
 package registry
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 func TestAHiddenChildFollowsItsParentInTheServedNamespace(t *testing.T) {
 	b := newPresenceBench(t)
@@ -23,4 +26,43 @@ func TestAHiddenChildFollowsItsParentInTheServedNamespace(t *testing.T) {
 	}
 	b.restart(b.saved(), Restoration{Revision: b.r.Revision() + 1, ClusterID: "c"})
 	b.wantEvents("evicted p, evicted c, evicted c", &Evict{NS: "ns", ID: "p"})
+}
+
+func TestReplicasAgreeOnACascadeOfHiddenChildrenAcrossLoads(t *testing.T) {
+	steady, loaded := newPresenceBench(t), newPresenceBench(t)
+	saved := &disk{records: make(map[string][]byte)}
+	apply := func(c Command) {
+		t.Helper()
+		for first := true; first || steady.r.Cascading(); first, c = false, new(Check) {
+			steady.entry(c)
+			loaded.entry(c)
+			saved.flush(loaded.r.State)
+			saved.renewals = loaded.r.Renewals()
+			var err error
+			if loaded.r, err = saved.loaded(); err != nil {
+				t.Fatal(err)
+			}
+			if steady.r.Digest() != loaded.r.Digest() || steady.r.Cascading() != loaded.r.Cascading() {
+				t.Fatalf("the replicas differ after %T", c)
+			}
+			loaded.check()
+		}
+	}
+	apply(deviceOf("", "p"))
+	parent, _ := steady.r.Lease("ns", "p")
+	txn := new(Txn)
+	for i := range cascadeStep + 2 {
+		c := childOf(&parent, fmt.Sprint("c", i), "")
+		c.NS = hiddenPrefix + "ns"
+		txn.Then = append(txn.Then, c)
+	}
+	apply(txn)
+	apply(&Hold{Term: 1, NS: "ns", Reason: "why", MaxMS: 1 << 20, Burials: []Burial{{Epoch: parent.Epoch}}})
+	if held := loaded.r.List(Query{NS: hiddenPrefix + "ns", States: []LeaseState{Held}, Limit: 2 * cascadeStep}).Leases; len(held) != len(txn.Then) {
+		t.Errorf("%d of %d children are held", len(held), len(txn.Then))
+	}
+	apply(&Leave{NS: "ns", ID: "p", Epoch: parent.Epoch})
+	if end, _ := loaded.r.Certificate(hiddenPrefix+"ns", "c0"); loaded.r.Len() != 0 || !end.WithParent {
+		t.Errorf("%d leases are left, and a child has the end record %+v", loaded.r.Len(), end)
+	}
 }
