@@ -33,7 +33,8 @@ type Node interface {
 // event once, however many agents follow it. The hub cannot do that: its filters would wake every
 // agent for the presence in its namespace. A Feed works only while somebody asks or listens.
 type Feed struct {
-	node Node
+	node     Node
+	listings listings
 
 	mu         sync.Mutex // guards all below; taken before the lock of the replica
 	version    registry.Version
@@ -51,7 +52,9 @@ type Feed struct {
 
 // New returns a feed that has read nothing yet.
 func New(node Node) *Feed {
-	return &Feed{node: node, listeners: make(map[string]map[chan struct{}]bool)}
+	f := &Feed{node: node, listeners: make(map[string]map[chan struct{}]bool)}
+	f.listings.waiting = make(map[place]func() listed)
+	return f
 }
 
 // Changes returns a page of the changes after a revision, which the replica has reached. due is

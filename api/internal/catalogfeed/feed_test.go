@@ -165,6 +165,31 @@ func TestAgentsThatComeFromAnotherNodeShareOneReadOfTheLog(t *testing.T) {
 	}
 }
 
+func TestAgentsShareTheReadOfAPageThatHasNotBegun(t *testing.T) {
+	n, at := newFakeNode(0), place{ns: "shop"}
+	feed := New(n)
+	var waiting []func() listed
+	for i := range 100 {
+		n.apply(offer("shop", i, "10.0.0.1"))
+		waiting = append(waiting, feed.joinRead(at))
+	}
+	var agents sync.WaitGroup
+	for _, read := range waiting {
+		agents.Go(func() {
+			if page := read(); len(page.Entries) != 100 {
+				t.Errorf("%d entries", len(page.Entries))
+			}
+		})
+	}
+	if agents.Wait(); n.views != 2 { // of the records and of the leases
+		t.Errorf("%d views of the replica", n.views)
+	}
+	revision := n.apply(offer("shop", 100, "10.0.0.1"))
+	if page := feed.List("shop", Cursor{}); len(page.Entries) != 101 || page.Revision != revision || len(feed.listings.waiting) > 0 {
+		t.Errorf("a later agent gets %d entries at revision %d, want all at %d", len(page.Entries), page.Revision, revision)
+	}
+}
+
 func TestAPollIsDueBeforeTheLogDropsItsRevision(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeNode(1000)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"sync"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/catalogfeed"
@@ -29,9 +30,14 @@ type Catalog struct {
 	*ops.Service
 	Feed   *catalogfeed.Feed
 	Consul ConsulAPI // nil if the node serves no agents
+
+	encoding sync.Mutex // held while a full page is encoded, so that a crowd of agents takes one processor
 }
 
-var errNoAgents = wire.NewProblem(wire.CodeNotFound, "this node serves no agents")
+// manyEntries is the number of entries from which a page counts as full.
+const manyEntries = 100
+
+var errNoAgents = wire.NewProblem(wire.CodeNotFound, "this node serves no agents: check its settings consul-datacenter, consul-namespace and consul-node")
 
 // GetCatalog lists the catalog, or returns its changes after a revision.
 func (s *Catalog) GetCatalog(ctx context.Context, r *exchange.Request) (_ exchange.Response, err error) {
@@ -51,6 +57,10 @@ func (s *Catalog) GetCatalog(ctx context.Context, r *exchange.Request) (_ exchan
 	}
 	r.SetRevision(page.Revision)
 	page.Datacenter, page.SharedNode = s.Consul.Names()
+	if len(page.Entries) >= manyEntries {
+		s.encoding.Lock()
+		defer s.encoding.Unlock()
+	}
 	return respondJSON(page, nil)
 }
 
