@@ -2,6 +2,7 @@ package node
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -437,6 +438,21 @@ func TestATokenOfAnAgentWritesOnlyItsNode(t *testing.T) {
 		revoked := time.Now()
 		if polling.Wait(); time.Since(revoked) > 5*time.Second {
 			t.Errorf("the poll outlived its token by %v", time.Since(revoked))
+		}
+	})
+}
+
+func TestInvalidConsulSettingsStopOnlyANodeWithThatPort(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		settings := Consul{Datacenter: "eu west"}
+		r := c.startSingleNode(Config{Consul: settings})
+		c.grantLease(r, "web-1", time.Hour)
+		if got := c.mustRequest(r, "GET", wire.PathCatalog, nil, 404); !strings.Contains(string(got.body), "consul-datacenter") {
+			t.Errorf("an agent is told: %s", got.body)
+		}
+		settings.Addr = "127.0.0.1:0"
+		if _, err := Open(Config{NodeID: "n2", DataDir: t.TempDir(), Consul: settings}); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "consul-datacenter") {
+			t.Errorf("with the port: %v", err)
 		}
 	})
 }

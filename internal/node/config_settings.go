@@ -161,7 +161,10 @@ func (c *Config) validate() error {
 	if c.DNS.Addr != "" {
 		mistakes = append(mistakes, c.dnsConfig().Validate())
 	}
-	return errors.Join(append(mistakes, c.consulConfig().Validate())...)
+	if c.Consul.Addr != "" {
+		mistakes = append(mistakes, c.consulConfig().Validate())
+	}
+	return errors.Join(mistakes...)
 }
 
 // Setting is a row of [Config.Settings].

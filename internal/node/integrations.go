@@ -55,6 +55,10 @@ type consulPort struct {
 func (n *Node) openConsul() error {
 	config := n.cfg.consulConfig()
 	config.Node, config.Access, config.NoPort = n, n.api, n.cfg.Consul.Addr == ""
+	if err := config.Validate(); err != nil && config.NoPort {
+		n.log.Warn("this node serves no agents until its setting is corrected", "error", err)
+		return nil
+	}
 	server, err := consul.New(config)
 	if err != nil {
 		return fmt.Errorf("prepare the Consul API: %w", err)
@@ -102,7 +106,9 @@ func (n *Node) serveDNS() {
 // queries.
 func (n *Node) serveConsul() {
 	if n.consul == nil {
-		n.consulAPI.Run(n.ctx)
+		if n.consulAPI != nil {
+			n.consulAPI.Run(n.ctx)
+		}
 		return
 	}
 	ctx, cancel := context.WithCancel(n.ctx)

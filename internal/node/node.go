@@ -59,9 +59,9 @@ type Node struct {
 	route       route
 	api         *api.Server
 	http        *http.Server
-	dns         *dns.Server // nil unless it is configured
-	consul      *consulPort // likewise
-	consulAPI   *consul.Server
+	dns         *dns.Server    // nil unless it is configured
+	consul      *consulPort    // likewise
+	consulAPI   *consul.Server // nil if its settings are invalid
 	backups     *backup.Scheduler
 
 	copying chan struct{} // holds a token while the replica is copied for a backup
