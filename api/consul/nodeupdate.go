@@ -164,6 +164,9 @@ func (n *nodeUpdate) planKey(fence *update, key string) (*update, error) {
 		if u.Record == nil {
 			return nil, problem.Invalid("records", "records: %q is missing: send the record of the node first", key)
 		}
+		if named {
+			showDrain(u.Record, fence.readLease(registry.Identity{NS: n.cfg.Namespace, ID: n.machine.ID}))
+		}
 		fence.agentNode, u.agentNode = u.Record, u.Record
 		return u, u.planCommands()
 	}
@@ -180,6 +183,14 @@ func (n *nodeUpdate) planKey(fence *update, key string) (*update, error) {
 		return nil, problem.Invalid("records", "records: %q is the id of another lease or registration: end that, or give the service another ID", u.public().ID)
 	}
 	return u, u.planCommands()
+}
+
+// showDrain puts a node into maintenance while the lease of its agent drains. The agent sends the
+// node's record again when that lease changes.
+func showDrain(node *catalog.Record, machine *registry.Lease) {
+	if drains(machine) && node.FindCheck(catalog.NodeMaintenance) == nil {
+		node.SetCheck(nodeMaintenance("An operator drains the lease " + machine.ID))
+	}
 }
 
 // withServerState returns a copy of an agent's record with what the servers have noted in the

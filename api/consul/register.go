@@ -92,6 +92,10 @@ func (s *Server) setNodeMaintenance(r *request) error {
 	return s.setMaintenance(r, catalog.NodeKey(s.self))
 }
 
+func nodeMaintenance(reason string) catalog.Check {
+	return catalog.Check{ID: catalog.NodeMaintenance, Name: "Node Maintenance Mode", Type: "maintenance", Notes: reason}
+}
+
 // setMaintenance adds a critical check to the record of a service or a node, or removes it.
 func (s *Server) setMaintenance(r *request, key string) error {
 	if r.params.Get("enable") == "" {
@@ -109,7 +113,7 @@ func (s *Server) setMaintenance(r *request, key string) error {
 		if e.Record == nil {
 			return unknownService(r.name)
 		}
-		c := catalog.Check{ID: catalog.NodeMaintenance, Name: "Node Maintenance Mode", Type: "maintenance", Notes: reason}
+		c := nodeMaintenance(reason)
 		if service := e.Record.Service; service != nil {
 			c.ID, c.Name = catalog.MaintenancePrefix+service.ID, "Service Maintenance Mode"
 		}

@@ -132,6 +132,27 @@ func TestTwoAgentsKeepTheSameIDApart(t *testing.T) {
 	b.await(onFirst, 200, "shop-8080")
 }
 
+func TestADrainOfTheMachineTakesItsServicesOutOfTraffic(t *testing.T) {
+	t.Parallel()
+	server := rollcalltest.New(t)
+	client, a := server.Client(), start(t, configOf(t, server, "m1"))
+	a.want(`PUT /v1/agent/service/register {"Name":"web"}`, 200, "")
+	a.await("GET /v1/health/service/web?passing", 200, `"web"`)
+	machine, err := client.Lease(t.Context(), "agent:m1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range [][2]string{{"draining", noInstances}, {"alive", `"web"`}} {
+		if _, err := client.Patch(t.Context(), machine.ID, wire.Patch{Epoch: machine.Epoch, State: &step[0]}); err != nil {
+			t.Fatal(err)
+		}
+		a.await("GET /v1/health/service/web?passing", 200, step[1])
+		if l, err := client.Lease(t.Context(), "web@m1"); err != nil || string(l.State) != step[0] || l.Check != nil {
+			t.Errorf("the service of a machine that is %s: %+v, %v", step[0], l, err)
+		}
+	}
+}
+
 func TestAgentServesItsLastViewWithoutTheCluster(t *testing.T) {
 	t.Parallel()
 	server := rollcalltest.New(t)

@@ -122,7 +122,9 @@ func (c *copier) observe(changed wire.Catalog, replace bool) {
 	}
 	for _, e := range changed.Entries {
 		key := e.Key
-		if key == "" {
+		if e.ID == catalog.MachineID(node) { // the cluster notes its drain in the node's record
+			key = catalog.NodeKey(node)
+		} else if key == "" {
 			key = catalog.ServicePrefix + e.ID
 		}
 		if records[key] == nil && e.Record != nil && strings.HasSuffix(key, "@"+node) {
