@@ -1,10 +1,13 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -51,10 +54,28 @@ With --demo it runs three nodes and thirty example clients, and accepts only --h
 
 func runDev(cmd *cobra.Command, s *settings.Server, hangups <-chan os.Signal) error {
 	cfg := s.NodeConfig()
+	if !cmd.Flags().Changed("log-level") {
+		cfg.Logger = slog.New(refusalLog{Handler: cfg.Logger.Handler()})
+	}
 	return runInDirectory(cmd, cfg.DataDir, "rollcall-dev-", func(dir string) error {
 		cfg.DataDir = dir
 		return runNode(cmd, s, cfg, hangups, func(n *node.Node) { printBanner(cmd.OutOrStdout(), n.HTTPAddr(), &cfg) })
 	})
+}
+
+// refusalLog lets the warnings of the Consul API through, which the default level of dev would hide.
+// Some clients ignore a refusal, so the log is where a developer sees it.
+type refusalLog struct {
+	slog.Handler
+	ofConsul bool
+}
+
+func (h refusalLog) Enabled(ctx context.Context, level slog.Level) bool {
+	return h.ofConsul && level >= slog.LevelWarn || h.Handler.Enabled(ctx, level)
+}
+
+func (h refusalLog) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return refusalLog{h.Handler.WithAttrs(attrs), h.ofConsul || slices.ContainsFunc(attrs, slog.String("part", "consul").Equal)}
 }
 
 // runInDirectory calls run with dir, or with a temporary directory if dir is empty, and
