@@ -54,8 +54,8 @@ type copier struct {
 	refused  Refusals          // of that copy; never changed, only replaced
 	err      error             // why the last attempt failed
 	failures uint64
-	// behindSince is when the first attempt failed that left the cluster with a service as healthy
-	// that is critical or gone. It is zero if there is no such service.
+	healthy  []string // keys that the cluster may list as healthy, after the last attempt
+	// behindSince is since when one of them is known to be critical or gone. It is zero if none is.
 	behindSince time.Time
 	attempted   notify.Signal
 }
@@ -86,7 +86,7 @@ func (c *copier) run(ctx context.Context, epoch uint64) error {
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case hasEnded(err) || errors.Is(err, errNameTaken) || isPermanent(err) && !c.hasCopied():
+		case hasEnded(err) || c.isFatal(err):
 			return err
 		}
 		c.report(snapshot, r, err)
@@ -158,18 +158,15 @@ func (c *copier) report(snapshot catalog.Snapshot, r *replica, err error) {
 	defer c.mu.Unlock()
 	defer c.attempted.Broadcast()
 	c.err = err
-	if r == nil || !r.hidesFailure(snapshot.Records) {
-		c.behindSince = time.Time{}
-	} else if c.behindSince.IsZero() {
-		c.behindSince = time.Now()
-	}
 	if r == nil {
-		c.version = 0
+		c.version, c.healthy, c.behindSince = 0, nil, time.Time{}
 		return
 	}
+	c.healthy = r.healthyKeys()
 	c.failures += r.failures
 	r.failures = 0
 	if err == nil {
+		c.noteBehind(snapshot.Records)
 		c.version, c.revision, c.refused = snapshot.Version, r.revision, r.refusals()
 		if !c.hasCopied() {
 			close(c.copied)
@@ -177,15 +174,30 @@ func (c *copier) report(snapshot catalog.Snapshot, r *replica, err error) {
 	}
 }
 
+// noteBehind updates behindSince. The caller holds c.mu.
+func (c *copier) noteBehind(records map[string]*catalog.Record) {
+	if !slices.ContainsFunc(c.healthy, func(key string) bool { return isDown(records[key]) }) {
+		c.behindSince = time.Time{}
+	} else if c.behindSince.IsZero() {
+		c.behindSince = time.Now()
+	}
+}
+
 func (c *copier) hasCopied() bool { return notify.Closed(c.copied) }
+
+// isFatal tells whether an error ends the agent. One that has worked waits for a fault to be repaired.
+func (c *copier) isFatal(err error) bool {
+	return errors.Is(err, errNameTaken) || isPermanent(err) && !isUpgrading(err) && !c.hasCopied()
+}
 
 // checkWithdrawals is the health check of the machine lease. If the cluster takes heartbeats but not
 // the news that a service has failed, the lease has to expire, which removes all services. An outage
 // that fails both does not count, so that the lease is renewed as soon as it is over.
 func (c *copier) checkWithdrawals(renewalFailed bool) error {
+	records := c.config.Published().Records // may be newer than those of an attempt that hangs
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if renewalFailed {
+	if c.noteBehind(records); renewalFailed {
 		c.behindSince = time.Time{}
 	}
 	if c.behindSince.IsZero() || time.Since(c.behindSince) < c.config.TTL {

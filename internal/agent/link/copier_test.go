@@ -169,3 +169,45 @@ func TestOutageDoesNotStopRenewals(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaseExpiresWhileACopyHangs(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a", "web")
+		sleep(2 * repairEvery)
+		a.intercept(func(r request) error {
+			if r.isCopy() { // as on a path that drops large packets
+				sleep(10 * time.Second)
+				return errors.New("timeout")
+			}
+			return nil
+		})
+		a.set("new", catalog.Passing)
+		sleep(time.Second)
+		a.set("web", catalog.Critical)
+		c.awaitState("web@a", "", 2*testTTL+testTTL/2)
+	})
+}
+
+func TestRemovalEndsARefusal(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a", "web")
+		sleep(2 * repairEvery)
+		a.intercept(refuse(wire.CodeInvalidRequest, func(r request) bool { return strings.Contains(r.body, catalog.Warning) }))
+		a.set("web", catalog.Warning)
+		if err := a.Flush(t.Context()); !errors.Is(err, catalog.ErrInvalid) {
+			t.Errorf("Flush: %v", err)
+		}
+		a.put(catalog.ServiceKey("a", "web"), nil)
+		a.flush()
+	})
+}
+
+func TestFailedServiceCannotBeUndrained(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a", "web")
+		a.set("web", catalog.Critical)
+		a.flush()
+		must(c.admin.Patch(t.Context(), "web@a", wire.Patch{Epoch: c.epoch("web@a"), State: new("alive")}))
+		c.awaitState("web@a", "draining", 2*repairEvery)
+	})
+}

@@ -25,6 +25,9 @@ const (
 	// counts as lost if the response is more than pollSlack late.
 	pollWait  = 3 * time.Second
 	pollSlack = 2 * time.Second
+	// pollEvery is the least time from one poll to the next, so that the load of many agents does
+	// not grow with the rate of changes.
+	pollEvery = 200 * time.Millisecond
 	// maxStale is how long a node may have been without a leader before the agent leaves it.
 	maxStale = 3 * time.Second
 
@@ -113,7 +116,7 @@ func (f *follower) run(ctx context.Context, apply func(wire.Catalog, bool)) {
 			list, failures = true, 1
 		case ctx.Err() == nil:
 			f.loseContact()
-			if failures++; notify.Closed(f.listed) && (failures > 1 || clientsdk.RetryAfter(err) > 0) {
+			if failures++; notify.Closed(f.listed) && failures > 1 || errors.Is(err, errTooMuch) {
 				warned = f.log.warn("the agent cannot follow the catalog and serves its last view", "", err) || warned
 			}
 		}
@@ -168,15 +171,26 @@ func merge(listing, changes []wire.CatalogEntry) []wire.CatalogEntry {
 // poll waits for changes and applies them. Without contact it does not wait, so that Contact learns
 // of the recovery at once.
 func (f *follower) poll(ctx context.Context) error {
+	next := time.Now().Add(backoff.HalfJitter(pollEvery))
+	pull := func(wait time.Duration) error {
+		return f.pull(ctx, url.Values{"wait_ms": {number(wait.Milliseconds())}, "max_stale_ms": {number(maxStale.Milliseconds())}})
+	}
 	wait := pollWait
 	if leader, _, _ := f.contact(); !leader {
 		wait = 0
 	}
-	err := f.pull(ctx, url.Values{"wait_ms": {number(wait.Milliseconds())}, "max_stale_ms": {number(maxStale.Milliseconds())}})
-	if leader, _, _ := f.contact(); err == nil && !leader {
+	err := pull(wait)
+	if code := clientsdk.CodeOf(err); wait > 0 && (code == wire.CodeOverloaded || code == wire.CodeQuotaExceeded) {
+		f.log.warn("the cluster has no watch for the agent, which sees changes late", "", err)
+		err = pull(0) // needs none
+	}
+	if err != nil {
+		return err
+	}
+	if leader, _, _ := f.contact(); !leader {
 		return errNoContact
 	}
-	return err
+	return backoff.Wait(ctx, time.Until(next))
 }
 
 // pull applies the changes since the current position.

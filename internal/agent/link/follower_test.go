@@ -171,3 +171,44 @@ func TestRelayReturnsAfterApply(t *testing.T) {
 		eventually(t, 2*time.Second, "the poll", func() bool { return a.sees("later") })
 	})
 }
+
+func TestBusyCatalogIsPolledAtALimitedPace(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a")
+		a.sent(anyRequest)
+		for i := range 100 {
+			c.grant(fmt.Sprint("new", i))
+			sleep(20 * time.Millisecond)
+		}
+		if polls := a.sent(isPoll); len(polls) > 25 {
+			t.Errorf("%d polls in 2 s", len(polls))
+		}
+		eventually(t, 300*time.Millisecond, "the last change", func() bool { return a.sees("new99") })
+	})
+}
+
+func TestAgentBeyondTheWatchLimitKeepsContact(t *testing.T) {
+	for name, config := range map[string]node.Config{"node": {MaxWatches: 1}, "namespace": {Quotas: node.Quotas{Watches: 1}}} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, 1, config, func(t *testing.T, c *cluster) {
+				a, b := c.startAgent("a"), c.startAgent("b")
+				a.sent(anyRequest)
+				b.sent(anyRequest)
+				lost := 0
+				for range 600 {
+					if sleep(50 * time.Millisecond); !a.hasLeader() || !b.hasLeader() {
+						lost++
+					}
+				}
+				if polls := len(a.sent(isPoll)) + len(b.sent(isPoll)); lost > 0 || polls > 100 {
+					t.Errorf("no contact in %d of 600 samples; %d polls in 30 s", lost, polls)
+				}
+				c.grant("new")
+				eventually(t, 2*time.Second, "the change", func() bool { return a.sees("new") && b.sees("new") })
+				if !strings.Contains(a.logged()+b.logged(), "WARN") {
+					t.Error("no warning")
+				}
+			})
+		})
+	}
+}

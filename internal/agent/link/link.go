@@ -88,7 +88,7 @@ func (l *Link) Run(ctx context.Context) error {
 	err := l.checkCluster(ctx)
 	for err == nil {
 		err = l.machine.hold(ctx, l.copier.run)
-		if !errors.Is(err, errNameTaken) && (l.copier.hasCopied() || !isPermanent(err)) && ctx.Err() == nil {
+		if !l.copier.isFatal(err) && ctx.Err() == nil {
 			l.log.warn("the agent has no lease and registers again", "", err)
 			err = backoff.Wait(ctx, backoff.HalfJitter(min(l.config.TTL/3, time.Second)))
 		}
@@ -129,6 +129,13 @@ func isPermanent(err error) bool {
 	}
 	var untrusted *tls.CertificateVerificationError
 	return errors.As(err, &untrusted) || errors.Is(err, clientsdk.ErrNotHTTPS)
+}
+
+// isUpgrading tells whether a cluster that has a node for agents still has older ones, or has not yet
+// raised its rules level.
+func isUpgrading(err error) bool {
+	p, ok := errors.AsType[*wire.Problem](err)
+	return ok && (p.Code == wire.CodeNotFound || p.Code == wire.CodeInvalidRequest && strings.Contains(p.Detail, " needs rules level "))
 }
 
 // hasEnded tells whether a request was refused because the machine lease has ended.

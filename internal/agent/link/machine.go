@@ -110,6 +110,10 @@ func (m *machine) acquire(ctx context.Context) (*clientsdk.Lease, error) {
 		})
 		err := m.awaitGrant(lease)
 		switch {
+		case err == nil && !fresh && lease.TTL() != m.config.TTL.Truncate(time.Millisecond): // an epoch keeps its TTL
+			m.leave(ctx, lease)
+			m.newSeed()
+			fresh = true
 		case err == nil:
 			return lease, nil
 		case ctx.Err() != nil:
@@ -145,12 +149,11 @@ func (m *machine) awaitGrant(lease *clientsdk.Lease) error {
 }
 
 // awaitVacancy watches the lease of another process. It returns nil when that has ended, and
-// errNameTaken if it is renewed.
+// errNameTaken if it is renewed twice: the last heartbeat of a dead process may arrive late.
 func (m *machine) awaitVacancy(ctx context.Context) error {
-	m.log.Info("the name has a lease of another agent, which is either renewed or expires", "id", m.id)
-	// The last heartbeat of a process that has just died may still be on its way.
-	settled := time.Now().Add(min(m.config.TTL/3, time.Second))
+	m.log.Info("another or an earlier agent has the name; waiting to see whether its lease expires", "id", m.id)
 	var last *wire.Lease
+	renewals := 0
 	for backoff.Sleep(ctx, min(m.config.TTL/10, 250*time.Millisecond)) {
 		other, err := m.config.Client.Lease(ctx, m.id, clientsdk.Linearizable)
 		switch {
@@ -163,11 +166,12 @@ func (m *machine) awaitVacancy(ctx context.Context) error {
 		case other.HeldReason != "": // overdue, and protection may keep it for long
 			_, err := m.config.Client.Release(ctx, m.id, other.Epoch)
 			return err
-		case last != nil && other.Epoch == last.Epoch && other.Seq > last.Seq:
-			return fmt.Errorf("%w (at %q)", errNameTaken, other.Meta[metaAddress])
-		case time.Now().After(settled):
-			last = other
+		case last != nil && other.Seq > last.Seq:
+			if renewals++; renewals == 2 {
+				return fmt.Errorf("%w (at %q)", errNameTaken, other.Meta[metaAddress])
+			}
 		}
+		last = other
 	}
 	return context.Cause(ctx)
 }
@@ -182,11 +186,11 @@ func (m *machine) isHeld() bool {
 	return lease != nil && lease.Valid()
 }
 
-// key returns the Idempotency-Key. It covers the TTL, because an epoch keeps the one it began with.
+// key returns the Idempotency-Key.
 func (m *machine) key() string {
 	dir, _ := filepath.Abs(m.config.Dir)
 	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // Linux only
-	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q %d", m.seed, dir, boot, m.config.Address, m.config.TTL)))
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", m.seed, dir, boot, m.config.Address)))
 }
 
 func (m *machine) newSeed() {

@@ -126,7 +126,7 @@ func TestRefusalsAtTheStartSayWhatToDo(t *testing.T) {
 			{create, refuse(wire.CodeUnauthenticated, anyRequest)},
 			{create, refuse(wire.CodeForbidden, func(r request) bool { return r.method == "PUT" })},
 			{create, refuse(wire.CodeForbidden, request.isCopy)},
-			{"by the test", refuse(wire.CodeInvalidRequest, request.isCopy)}, // as below rules level 3
+			{"by the test", refuse(wire.CodeInvalidRequest, request.isCopy)},
 			{"upgrade", refuse(wire.CodeNotFound, anyRequest)},
 		} {
 			a := c.newAgent("a")
@@ -193,5 +193,55 @@ func TestAgentComesBackAfterARestore(t *testing.T) {
 		c.awaitState("old@a", "alive", 0)
 		c.awaitState("web@a", "alive", time.Minute)
 		eventually(t, time.Second, "the agent sees its service only", func() bool { return a.sees("web@a") && !a.sees("old@a") })
+	})
+}
+
+func TestLateHeartbeatOfThePredecessorIsNoOtherAgent(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a", "old")
+		a.kill()
+		next := a.successor("web")
+		next.config.Address = "192.0.2.7"
+		next.start()
+		sleep(testTTL / 2)
+		late := wire.Heartbeat{Epoch: c.epoch("agent:a"), Seq: 1}
+		if _, _, err := c.admin.Do(t.Context(), http.MethodPost, wire.PathLeases+"/agent:a/heartbeat", nil, late, nil); err != nil {
+			t.Fatal(err)
+		}
+		next.awaitReady(testTTL + time.Second)
+	})
+}
+
+func TestRestartWithAnotherTTL(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.newAgent("a", "web")
+		a.config.TTL = time.Hour
+		a.start().awaitReady(time.Second)
+		a.kill()
+		a = a.successor("web").start().awaitReady(time.Second)
+		sleep(2 * testTTL)
+		c.awaitState("web@a", "alive", 0)
+		a.kill()
+		c.awaitState("web@a", "", testTTL+time.Second)
+	})
+}
+
+func TestAgentWaitsForTheEndOfAnUpgrade(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.newAgent("a", "web")
+		a.intercept(func(r request) error {
+			if r.isCopy() {
+				return wire.NewProblem(wire.CodeInvalidRequest, "records needs rules level 3")
+			}
+			return nil
+		})
+		a.start()
+		sleep(2 * testTTL)
+		a.intercept(refuse(wire.CodeNotFound, request.isCopy)) // a node of the old version
+		sleep(2 * testTTL)
+		a.intercept(nil)
+		if a.awaitReady(testTTL); !strings.Contains(a.logged(), "rules level 3") {
+			t.Error("the log does not say why the agent waits")
+		}
 	})
 }

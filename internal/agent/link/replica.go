@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -90,17 +91,20 @@ func (r *replica) doubtAll() {
 // isWithdrawal tells whether the cluster may list something as healthy that ch fails or removes.
 func (r *replica) isWithdrawal(ch change) bool {
 	s, ok := r.stored[ch.key]
-	return ok && !s.critical && (ch.record == nil || ch.record.IsCritical())
+	return ok && !s.critical && isDown(ch.record)
 }
 
-// hidesFailure tells whether a withdrawal has not reached the cluster.
-func (r *replica) hidesFailure(records map[string]*catalog.Record) bool {
-	for key := range r.stored {
-		if r.isWithdrawal(change{key, records[key]}) {
-			return true
+// isDown tells whether a record is critical or gone.
+func isDown(r *catalog.Record) bool { return r == nil || r.IsCritical() }
+
+// healthyKeys returns the keys that the cluster may list as healthy.
+func (r *replica) healthyKeys() (keys []string) {
+	for key, s := range r.stored {
+		if !s.critical {
+			keys = append(keys, key)
 		}
 	}
-	return false
+	return keys
 }
 
 // update makes the cluster have these records, except those that it refuses.
@@ -131,6 +135,10 @@ func (r *replica) update(ctx context.Context, records map[string]*catalog.Record
 			return err
 		}
 	}
+	maps.DeleteFunc(r.refused, func(key string, _ refusal) bool { // the cluster has what is wanted
+		s, ok := r.stored[key]
+		return s.record == records[key] && (s.record != nil || !ok)
+	})
 	return nil
 }
 
@@ -152,11 +160,6 @@ func (r *replica) plan(records map[string]*catalog.Record) (changes, retries []c
 	for key := range r.stored {
 		if records[key] == nil {
 			add(change{key: key})
-		}
-	}
-	for key := range r.refused {
-		if s, ok := r.stored[key]; s.record == records[key] && (s.record != nil || !ok) {
-			delete(r.refused, key)
 		}
 	}
 	rank := func(ch change) int {
@@ -217,7 +220,7 @@ func (r *replica) put(ctx context.Context, batch []change, update wire.NodeUpdat
 			r.seq++
 			for _, ch := range batch {
 				s, ok := r.stored[ch.key]
-				r.stored[ch.key] = stored{critical: (s.critical || !ok) && (ch.record == nil || ch.record.IsCritical())}
+				r.stored[ch.key] = stored{critical: (s.critical || !ok) && isDown(ch.record)}
 			}
 		}
 		return err
@@ -243,7 +246,9 @@ func reasonOf(err error) error {
 	case wire.CodeQuotaExceeded:
 		return catalog.ErrFull
 	case wire.CodeInvalidRequest, wire.CodeTooLarge, wire.CodeIDTaken:
-		return catalog.ErrInvalid
+		if !isUpgrading(err) {
+			return catalog.ErrInvalid
+		}
 	}
 	return nil
 }
