@@ -137,7 +137,7 @@ func TestTraefikFollowsAServiceThroughAgents(t *testing.T) {
 	c.startAgent(agent)
 	restored := expect("it starts again and restores its service", first, second)
 
-	// Agents use their first endpoint, so this also ends their connections.
+	// Each agent begins at a random node, so in some runs this is also the node that it uses.
 	c.makeLeader(c.nodes[0])
 	c.nodes[0].Kill()
 	third := startApp(t)
