@@ -32,7 +32,7 @@ var errSlowFilter = refuse(http.StatusInternalServerError, "the filter took more
 type filter struct {
 	test       condition
 	row        reflect.Type
-	length     int // of its text
+	size       int // estimates the bytes that it takes
 	regexpSize int
 }
 
@@ -43,9 +43,6 @@ type predicate func(reflect.Value) bool
 
 // matches evaluates the filter for a pointer to a row.
 func (f *filter) matches(row any) bool { return f.test(reflect.Value{}, reflect.ValueOf(row).Elem()) }
-
-// size estimates the bytes that a filter takes.
-func (f *filter) size() int { return 32*f.length + 128*f.regexpSize }
 
 func (r *request) isFiltered() bool { return r.params.Get("filter") != "" }
 
@@ -79,7 +76,7 @@ func (r *request) parseFilter(row reflect.Type) (*filter, error) {
 	if len(text) > maxFilterBytes {
 		return nil, badRequest(failed+"want at most %d bytes", maxFilterBytes)
 	}
-	f := &filter{row: row, length: len(text)}
+	f := &filter{row: row, size: 32 * len(text)}
 	tree, err := grammar.Parse("", []byte(text), grammar.MaxExpressions(maxParserSteps))
 	if err == nil {
 		f.test, err = f.compile(tree, nil)
@@ -298,22 +295,26 @@ func (f *filter) compileRegexp(text string) (*regexp.Regexp, error) {
 	if err != nil {
 		return nil, fmt.Errorf("has a bad pattern: %w", err)
 	}
-	if f.regexpSize += regexpSize(parsed); f.regexpSize > maxRegexpSize {
+	size, widest := measureRegexp(parsed)
+	if f.regexpSize += size; f.regexpSize > maxRegexpSize {
 		return nil, errors.New("makes the regular expressions too large")
 	}
+	f.size += size * (128 + 8*widest) // each instruction may get a copy of a class such as \pL
 	return regexp.Compile(text)
 }
 
-// regexpSize estimates the instructions of a regular expression without compiling it.
-func regexpSize(re *syntax.Regexp) int {
-	size := 1
+// measureRegexp estimates the instructions of a regular expression without compiling it, and returns
+// how many runes describe its widest class.
+func measureRegexp(re *syntax.Regexp) (size, widest int) {
 	if re.Op == syntax.OpLiteral {
-		size = len(re.Rune)
+		return len(re.Rune), 0
 	}
+	size, widest = 1, len(re.Rune)
 	for _, sub := range re.Sub {
-		size += regexpSize(sub) * max(1, re.Min, re.Max)
+		subSize, subWidest := measureRegexp(sub)
+		size, widest = size+subSize*max(1, re.Min, re.Max), max(widest, subWidest)
 	}
-	return size
+	return size, widest
 }
 
 func (r *request) nodeMeta() []string {

@@ -63,7 +63,7 @@ type match struct {
 
 const matchBytes = 16
 
-func (s *selection) size() int { return s.filter.size() + cap(s.matches)*matchBytes }
+func (s *selection) size() int { return s.filter.size + cap(s.matches)*matchBytes }
 
 // isCurrent tells whether the selection is right for a topic that has an index, and for a client
 // that has seen the index after. Of an index that it has not given, it cannot know whether
