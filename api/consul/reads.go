@@ -27,7 +27,7 @@ func listNodes(r *request, v *view) (result, error) {
 
 // keepNode drops the instances and hosts of all other nodes from the view.
 func (v *view) keepNode(name string) {
-	other := func(in *instance) bool { return !strings.EqualFold(v.nodeName(in), name) }
+	other := func(in *instance) bool { return v.nodeName(in) != name }
 	v.instances, v.hosts = slices.DeleteFunc(v.instances, other), slices.DeleteFunc(v.hosts, other)
 }
 
@@ -60,14 +60,17 @@ func showNodeWithServiceList(r *request, v *view) (result, error) {
 }
 
 func showNodeWithServices(r *request, v *view, unknown any, arrange func([]catalog.Service) any) (result, error) {
-	for _, n := range v.nodes() {
-		if strings.EqualFold(n.Node, r.name) || strings.EqualFold(n.ID, r.name) {
-			v.keepNode(n.Node)
-			services, err := selectServices(r, v)
-			return result{value: map[string]any{"Node": n, "Services": arrange(services)}, empty: len(services) == 0}, err
-		}
+	nodes := v.nodes()
+	i := slices.IndexFunc(nodes, func(n catalog.Node) bool { return n.Node == r.name }) // stored names may differ only in case
+	if i < 0 {
+		i = slices.IndexFunc(nodes, func(n catalog.Node) bool { return strings.EqualFold(n.Node, r.name) || strings.EqualFold(n.ID, r.name) })
 	}
-	return result{value: unknown, empty: true}, nil
+	if i < 0 {
+		return result{value: unknown, empty: true}, nil
+	}
+	v.keepNode(nodes[i].Node)
+	services, err := selectServices(r, v)
+	return result{value: map[string]any{"Node": nodes[i], "Services": arrange(services)}, empty: len(services) == 0}, err
 }
 
 var catalogRows rowsOf[catalogService] = func(r *request, v *view, in *instance) []catalogService {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -300,6 +301,28 @@ func TestACriticalNodeMovesTheIndexOnce(t *testing.T) {
 		n.wantLease("web@far", registry.Draining)
 		if index := n.want("GET health/service/web", 200); index != before {
 			t.Errorf("the drain of the lease moved the index from %s to %s", before, index)
+		}
+	})
+}
+
+// Earlier releases stored nodes whose names differ only in case.
+func TestNodesThatDifferInCaseStayApart(t *testing.T) {
+	runFedAgent(t, func(a *fedAgent) {
+		var entries []wire.CatalogEntry
+		for _, name := range []string{"Host", "host"} {
+			host, web := nodeRecord(name), webRecord(name)
+			host.ByAgent, web.Service.ID = false, name
+			entries = append(entries, recordEntry(catalog.NodeKey(name), host), recordEntry(catalog.ServiceKey(name, name), web),
+				wire.CatalogEntry{ID: name + "@" + name, Lease: &wire.CatalogLease{Meta: map[string]string{"registered-by": "consul"}}})
+		}
+		a.feed(true, entries...)
+		for asked, want := range map[string]string{"Host": "Host", "host": "host", "HOST": "Host"} {
+			for _, path := range []string{"catalog/node/", "catalog/node-services/"} {
+				body := a.send("GET " + path + asked).Body.String()
+				if !strings.Contains(body, `"Node":"`+want) || strings.Contains(body, `"Host"`) == strings.Contains(body, `"host"`) {
+					t.Errorf("%s%s: %s", path, asked, body)
+				}
+			}
 		}
 	})
 }
