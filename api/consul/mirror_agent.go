@@ -53,7 +53,7 @@ func leaseOfEntry(e wire.CatalogEntry) *registry.Lease {
 		return nil
 	}
 	l := &registry.Lease{ID: e.ID, Epoch: e.Epoch, Revision: e.Revision, State: registry.Alive}
-	l.Spec = registry.Spec{Service: shown.Service, Address: shown.Address, Port: shown.Port, Tags: shown.Tags}
+	l.Spec = registry.Spec{Service: shown.Service, Address: shown.Address, Port: shown.Port, Tags: shown.Tags, Parent: registry.Parent{ID: shown.Parent}}
 	for key, value := range shown.Meta {
 		l.Spec.Meta = append(l.Spec.Meta, registry.Pair{Key: key, Value: value})
 	}

@@ -85,7 +85,7 @@ func machineEntry(node, heldReason string) wire.CatalogEntry {
 func entriesOfAgent(node string) []wire.CatalogEntry {
 	return []wire.CatalogEntry{
 		machineEntry(node, ""),
-		{ID: "w@" + node, Lease: &wire.CatalogLease{Service: "web", Address: "10.0.0.1", Meta: map[string]string{"registered-by": "consul"}}},
+		{ID: "w@" + node, Lease: &wire.CatalogLease{Service: "web", Address: "10.0.0.1", Meta: map[string]string{"registered-by": "consul"}, Parent: catalog.MachineID(node)}},
 		recordEntry(catalog.ServiceKey(node, "w"), webRecord(node)), recordEntry(catalog.NodeKey(node), nodeRecord(node)),
 	}
 }
@@ -150,6 +150,7 @@ func TestALeaseWaitsForItsRecord(t *testing.T) {
 		if index := a.want("GET catalog/nodes", 200); index != before {
 			t.Errorf("the index of the nodes moved from %s to %s", before, index)
 		}
+		lease.Lease.Parent = ""
 		a.feed(false, lease) // as if a client had set the marker
 		a.want("GET health/service/web", 200, `"Node":"common"`)
 	})

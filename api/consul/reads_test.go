@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"reflect"
 	"regexp"
@@ -324,5 +325,31 @@ func TestNodesThatDifferInCaseStayApart(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+// The children of a machine end over several entries, so a lease may outlast its record.
+func TestAServiceOfADeadMachineDoesNotComeBack(t *testing.T) {
+	n := newTestNode(t)
+	n.replica.LimitCascade(1)
+	machine := n.apply(&registry.Grant{NS: wire.DefaultNS, ID: catalog.MachineID("m"), TTL: 10_000, Spec: registry.Spec{Service: catalog.AgentService}})
+	for _, name := range []string{"old", "web"} { // the new name brings a lease that is younger than its record
+		service := webRecord("m")
+		service.Service.Service, service.Service.Address, service.Service.Weights = name, "10.0.0.1", catalog.DefaultWeights
+		records := map[string]json.RawMessage{catalog.NodeKey("m"): recordEntry("", nodeRecord("m")).Record, catalog.ServiceKey("m", "w"): recordEntry("", service).Record}
+		if _, err := n.UpdateNode(httptest.NewRequest("PUT", "/", nil), wire.DefaultNS, "m", wire.NodeUpdate{Epoch: machine.Lease.Epoch, Records: records}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	n.wantInstances("web", 1)
+	for range 6 {
+		n.apply(&registry.Evict{NS: wire.DefaultNS, ID: catalog.MachineID("m")})
+		n.wantInstances("web", 0)
+	}
+	n.wantNoLeases()
+
+	runFedAgent(t, func(a *fedAgent) {
+		a.feed(true, entriesOfAgent("m1")[1]) // only the lease is left
+		a.wantInstances("web", 0)
 	})
 }

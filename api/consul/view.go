@@ -102,6 +102,9 @@ func describeCheck(r *storedRecord) *instance {
 // describeInstance returns the instance of an id with the lease l, or nil if there is none.
 func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
 	r := m.records[catalog.ServicePrefix+id]
+	if r == nil && catalog.IsMarked(l) && strings.HasPrefix(l.Spec.Parent.ID, catalog.MachineID("")) {
+		return nil // its machine has ended, and the lease has not followed yet
+	}
 	if r == nil || r.IsDisplaced(l) {
 		in := describeLease(l)
 		if in != nil {

@@ -59,6 +59,7 @@ type CatalogLease struct {
 	Meta       map[string]string `json:"meta,omitempty"`
 	Draining   bool              `json:"draining,omitempty"`    // also while it is held
 	HeldReason string            `json:"held_reason,omitempty"` // set while it is held
+	Parent     string            `json:"parent,omitempty"`      // its id
 }
 
 // NodeUpdate is the body of PUT /v1/catalog/nodes/{id}. The records and the leases of their

@@ -27,7 +27,7 @@ type tally struct{ entries, bytes int }
 func (t *tally) add(e *wire.CatalogEntry, n int) {
 	size := len(e.Key) + len(e.ID) + len(e.Record)
 	if l := e.Lease; l != nil {
-		size += len(l.Service) + len(l.Address) + len(l.HeldReason)
+		size += len(l.Service) + len(l.Address) + len(l.HeldReason) + len(l.Parent)
 		for _, tag := range l.Tags {
 			size += len(tag)
 		}
@@ -65,7 +65,7 @@ func entryOf(l *registry.Lease) wire.CatalogEntry {
 func showLease(l *registry.Lease) *wire.CatalogLease {
 	shown := &wire.CatalogLease{
 		Service: l.Spec.Service, Address: l.Spec.Address, Port: l.Spec.Port, Tags: l.Spec.Tags, HeldReason: l.HeldReason,
-		Draining: l.State == registry.Draining || l.Resumes == registry.Draining,
+		Draining: l.State == registry.Draining || l.Resumes == registry.Draining, Parent: l.Spec.Parent.ID,
 	}
 	if len(l.Spec.Meta) > 0 {
 		shown.Meta = make(map[string]string, len(l.Spec.Meta))
