@@ -75,7 +75,7 @@ func (s *Server) getLeader(r *request) error {
 	if s.cluster.Status().CheckDiscovery(true) != nil {
 		v.leader = ""
 	}
-	return r.writeJSON(v.leader)
+	return s.writeStatus(r, v.leader)
 }
 
 func (s *Server) getPeers(r *request) error {
@@ -83,11 +83,26 @@ func (s *Server) getPeers(r *request) error {
 	if err != nil {
 		return err
 	}
-	return r.writeJSON(listOrEmpty(v.peers))
+	return s.writeStatus(r, listOrEmpty(v.peers))
 }
 
-// getDatacenters needs no token either, as in Consul.
-func (s *Server) getDatacenters(r *request) error { return r.writeJSON([]string{s.cfg.Datacenter}) }
+// getDatacenters needs no token either, as in Consul. On a server it blocks for a caller who may read.
+func (s *Server) getDatacenters(r *request) error {
+	names := []string{s.cfg.Datacenter}
+	if s.agent == nil && r.params.Has("index") && s.authorize(r, api.PermissionFind, anyID) == nil {
+		return s.serveQuery(r, query{topic: topicNothing, render: func(*request, *view) (result, error) { return result{value: names}, nil }})
+	}
+	return s.writeStatus(r, names)
+}
+
+// writeStatus answers anybody. The port of a server adds the headers of a query, with an index that
+// no service moves.
+func (s *Server) writeStatus(r *request, value any) error {
+	if s.agent == nil && !s.cfg.NoPort {
+		r.setReadHeaders(s.mirror.watchTopic(topicNothing).index, s.cluster.Status(), "stale", false)
+	}
+	return r.writeJSON(value)
+}
 
 func memberOf(n catalog.Node, isServer bool) member {
 	tags := map[string]string{"dc": n.Datacenter, "id": n.ID, "role": "node", "segment": "", "build": apiVersion + ":" + apiRevision}

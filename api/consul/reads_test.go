@@ -241,8 +241,8 @@ func TestTheStatusNeedsNoToken(t *testing.T) {
 		n := &closedNode{testNode: newTestNode(t)}
 		n.Server, _ = New(Config{Node: n, Access: n})
 		for request, body := range map[string]string{"status/leader": `"a:1"`, "status/peers": `["a:1","b:1"]`, "catalog/datacenters": `["dc1"]`} {
-			if index := n.want("GET "+request, 200, body); index != "" {
-				t.Errorf("%s tells the index %s", request, index)
+			if index := n.want("GET "+request+"?index=100", 200, body); index != "100" {
+				t.Errorf("%s has the index %q", request, index)
 			}
 		}
 		if n.asked != 1 {
@@ -258,6 +258,11 @@ func TestTheStatusNeedsNoToken(t *testing.T) {
 		}
 		n.cfg.Access = n.testNode
 		n.want("GET agent/members", 200, `"Name":"n2"`)
+		n.status.Staleness = 0
+		began := time.Now()
+		if n.want("GET catalog/datacenters?index=100&wait=1m", 200, "dc1"); time.Since(began) < time.Minute {
+			t.Error("catalog/datacenters does not block")
+		}
 		n.want("GET agent/self", 200, `"Server":true`, `"role":"consul"`)
 	})
 }
