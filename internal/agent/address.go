@@ -17,17 +17,20 @@ import (
 	"github.com/rollcall/rollcall/internal/backoff"
 )
 
-const findAddressWithin = 2 * time.Second
+const (
+	findAddressWithin = 2 * time.Second  // for DNS, and for a node on loopback that is starting, too
+	askClusterWithin  = 10 * time.Second // for such a node if it is slow
+)
 
 // FindAddress returns the address under which other machines most likely reach this one: the one
 // from which it reaches the cluster, or else its private address. That is the loopback address only
 // for a cluster that is known to live on loopback, as that of `rollcall dev` does.
 func FindAddress(ctx context.Context, client *clientsdk.Client, endpoints []string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, findAddressWithin)
+	resolving, cancel := context.WithTimeout(ctx, findAddressWithin)
 	defer cancel()
 	var loopback netip.Addr
 	for _, endpoint := range endpoints {
-		switch source := sourceAddress(ctx, endpoint); {
+		switch source := sourceAddress(resolving, endpoint); {
 		case source.IsLoopback():
 			loopback = source
 		case source.IsGlobalUnicast():
@@ -67,13 +70,15 @@ func sourceAddress(ctx context.Context, endpoint string) netip.Addr {
 // spansMachines tells whether a cluster that is reached on loopback may be meant for other machines.
 // One that has tokens or does not respond may be, and those must never be told to dial loopback.
 func spansMachines(ctx context.Context, client *clientsdk.Client) bool {
+	ctx, cancel := context.WithTimeout(ctx, askClusterWithin)
+	defer cancel()
 	var cluster wire.Cluster
-	for {
+	for began := time.Now(); ; {
 		_, _, err := client.Do(ctx, http.MethodGet, wire.PathCluster, nil, nil, &cluster)
 		if err == nil {
 			break
 		}
-		if !clientsdk.IsRetryable(err) || !backoff.Sleep(ctx, findAddressWithin/20) { // it may be starting, too
+		if !clientsdk.IsRetryable(err) || time.Since(began) > findAddressWithin || !backoff.Sleep(ctx, findAddressWithin/20) {
 			return true
 		}
 	}

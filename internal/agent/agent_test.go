@@ -331,14 +331,14 @@ func TestSpansMachines(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ctx, cancel := context.WithCancel(t.Context())
-		if c.status == http.StatusServiceUnavailable { // it is asked until the time is up
-			time.AfterFunc(findAddressWithin/4, cancel)
-		}
-		if got := spansMachines(ctx, client); got != c.want {
+		if got := spansMachines(t.Context(), client); got != c.want {
 			t.Errorf("%s: got %v", c.body, got)
 		}
-		cancel()
+		if !c.want {
+			if address, err := FindAddress(t.Context(), client, []string{node.Listener.Addr().String()}); address != "127.0.0.1" {
+				t.Errorf("%s: got %q, %v", c.body, address, err)
+			}
+		}
 		client.Close()
 		node.Close()
 	}
