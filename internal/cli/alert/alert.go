@@ -90,7 +90,7 @@ type Alert struct {
 	DiedAt  wire.Time `json:"died_at,omitempty"` // by the cluster's clock
 	Vacated int       `json:"vacated,omitempty"` // see tracker.noteDeparture
 
-	Parent   string   `json:"parent,omitempty"` // the id with which every death of this round came
+	Parent   string   `json:"parent,omitempty"` // the agent with which every death of this round came
 	children []*Alert // only in the copies that foldChildren makes
 }
 

@@ -2,7 +2,11 @@ package alert
 
 import (
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 const (
@@ -15,6 +19,12 @@ const (
 	// The services of a machine register after its agent, and then have to pass their checks.
 	returnGrace = time.Minute
 )
+
+// diedWithAgent tells whether the alert of a death may be folded. The children of other parents keep
+// their own alerts, on which routes of Alertmanager may rely.
+func diedWithAgent(c *wire.Certificate) bool {
+	return c.WithParent && c.Parent != nil && strings.HasPrefix(c.Parent.ID, catalog.MachineID(""))
+}
 
 // foldChildren leaves out the alerts of instances that died with a parent, if
 // standsFor allows it. It replaces the parent's alert by a copy that has them as children, so

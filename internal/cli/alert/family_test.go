@@ -92,3 +92,15 @@ func TestAlertmanagerHearsOfChildrenThatStayDead(t *testing.T) {
 		w.expectFiring(2*validFor, machine, db)
 	})
 }
+
+func TestChildrenOfOtherParentsKeepTheirAlerts(t *testing.T) {
+	inWorld(t, Alertmanager, func(w *world) {
+		parent := &wire.Parent{ID: "host"}
+		w.put(wire.Lease{ID: "host", Service: "hosts"})
+		w.put(wire.Lease{ID: "pg", Service: "db", Parent: parent})
+		w.start()
+		w.end(expiry, "host")
+		w.end(wire.Certificate{Cause: "expired", WithParent: true, Parent: parent}, "pg")
+		w.expectFiring(time.Minute, "RollcallInstanceDied host default hosts critical", "RollcallInstanceDied pg default db critical")
+	})
+}

@@ -201,7 +201,7 @@ func (t *tracker) noteDeath(c *wire.Certificate, now time.Time) {
 	if a == nil {
 		return
 	}
-	if a.Count++; !c.WithParent || c.Parent == nil {
+	if a.Count++; !diedWithAgent(c) {
 		a.Parent = ""
 	} else if a.Count == 1 {
 		a.Parent = c.Parent.ID
