@@ -73,7 +73,7 @@ func (c *copier) run(ctx context.Context, epoch uint64) error {
 	r := newReplica(c.config, c.log, epoch)
 	var repaired time.Time
 	fullCopy := time.Now().Add(backoff.Jitter(fullCopyEvery, 4))
-	for failures := 0; ; {
+	for failures, warned := 0, false; ; {
 		if time.Now().After(fullCopy) {
 			r.doubtAll()
 			fullCopy = time.Now().Add(backoff.Jitter(fullCopyEvery, 4))
@@ -91,12 +91,15 @@ func (c *copier) run(ctx context.Context, epoch uint64) error {
 		}
 		c.report(snapshot, r, err)
 		if err != nil {
-			c.log.warn("the agent cannot copy its services to the cluster and tries again", "", err)
+			warned = c.log.warn("the agent cannot copy its services to the cluster and tries again", "", err) || warned
 			failures++
 			backoff.Sleep(ctx, max(retryPause(failures, c.config.TTL), min(clientsdk.RetryAfter(err), c.config.TTL/4)))
 			continue
 		}
-		failures = 0
+		if warned {
+			c.log.Info("the agent has copied its services to the cluster")
+		}
+		failures, warned = 0, false
 		repair, next := c.wake, r.nextRetry(fullCopy)
 		if allowed := repaired.Add(repairEvery); time.Now().Before(allowed) {
 			repair, next = nil, slices.MinFunc([]time.Time{next, allowed}, time.Time.Compare)
@@ -154,6 +157,9 @@ func (c *copier) passDoubts(r *replica) (repair bool) {
 
 // report publishes the result of an attempt to copy a snapshot. r is nil when the epoch is over.
 func (c *copier) report(snapshot catalog.Snapshot, r *replica, err error) {
+	if err != nil { // a service may have failed during the attempt
+		snapshot = c.config.Published()
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	defer c.attempted.Broadcast()
@@ -163,10 +169,10 @@ func (c *copier) report(snapshot catalog.Snapshot, r *replica, err error) {
 		return
 	}
 	c.healthy = r.healthyKeys()
+	c.noteBehind(snapshot.Records)
 	c.failures += r.failures
 	r.failures = 0
 	if err == nil {
-		c.noteBehind(snapshot.Records)
 		c.version, c.revision, c.refused = snapshot.Version, r.revision, r.refusals()
 		if !c.hasCopied() {
 			close(c.copied)
@@ -187,7 +193,7 @@ func (c *copier) hasCopied() bool { return notify.Closed(c.copied) }
 
 // isFatal tells whether an error ends the agent. One that has worked waits for a fault to be repaired.
 func (c *copier) isFatal(err error) bool {
-	return errors.Is(err, errNameTaken) || isPermanent(err) && !isUpgrading(err) && !c.hasCopied()
+	return errors.Is(err, errNameTaken) || isPermanent(err) && !c.hasCopied()
 }
 
 // checkWithdrawals is the health check of the machine lease. If the cluster takes heartbeats but not

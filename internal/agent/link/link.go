@@ -107,6 +107,8 @@ func (l *Link) checkCluster(ctx context.Context) error {
 		switch {
 		case err != nil && (isPermanent(err) || ctx.Err() != nil):
 			return err
+		case isUpgrading(err):
+			l.log.warn("the cluster is too old for agents; waiting until all of its nodes are upgraded", "", err)
 		case err != nil:
 			l.log.warn("the agent cannot reach the cluster and tries again", "", err)
 		case !strings.EqualFold(c.Datacenter, l.config.Datacenter):
@@ -122,17 +124,16 @@ func (l *Link) checkCluster(ctx context.Context) error {
 	}
 }
 
-// isPermanent tells whether somebody has to act before the request can succeed.
+// isPermanent tells whether the agent's settings have to change before the request can succeed.
 func isPermanent(err error) bool {
 	if p, ok := errors.AsType[*wire.Problem](err); ok {
-		return p.Status/100 == 4 && !p.Retryable && !hasEnded(err)
+		return p.Status/100 == 4 && !p.Retryable && !hasEnded(err) && !isUpgrading(err)
 	}
 	var untrusted *tls.CertificateVerificationError
 	return errors.As(err, &untrusted) || errors.Is(err, clientsdk.ErrNotHTTPS)
 }
 
-// isUpgrading tells whether a cluster that has a node for agents still has older ones, or has not yet
-// raised its rules level.
+// isUpgrading tells whether a node is too old for agents, or the cluster has not yet raised its rules level.
 func isUpgrading(err error) bool {
 	p, ok := errors.AsType[*wire.Problem](err)
 	return ok && (p.Code == wire.CodeNotFound || p.Code == wire.CodeInvalidRequest && strings.Contains(p.Detail, " needs rules level "))
@@ -151,8 +152,6 @@ func (l *Link) explain(err error) error {
 	case clientsdk.IsDenied(err):
 		return fmt.Errorf("the cluster does not admit the agent: %w\nPut the output of this command into ROLLCALL_TOKEN: rollcall token create --role service --ns %s --id %s",
 			err, cmp.Or(l.config.Namespace, wire.DefaultNS), catalog.MachineID(l.config.Node))
-	case clientsdk.CodeOf(err) == wire.CodeNotFound:
-		return fmt.Errorf("the cluster is too old for agents: upgrade all of its nodes (%w)", err)
 	}
 	return err
 }

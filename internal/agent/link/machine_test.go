@@ -127,7 +127,6 @@ func TestRefusalsAtTheStartSayWhatToDo(t *testing.T) {
 			{create, refuse(wire.CodeForbidden, func(r request) bool { return r.method == "PUT" })},
 			{create, refuse(wire.CodeForbidden, request.isCopy)},
 			{"by the test", refuse(wire.CodeInvalidRequest, request.isCopy)},
-			{"upgrade", refuse(wire.CodeNotFound, anyRequest)},
 		} {
 			a := c.newAgent("a")
 			a.intercept(tc.filter)
@@ -229,18 +228,20 @@ func TestRestartWithAnotherTTL(t *testing.T) {
 func TestAgentWaitsForTheEndOfAnUpgrade(t *testing.T) {
 	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("a", "web")
+		a.intercept(refuse(wire.CodeNotFound, anyRequest))
+		a.start()
+		sleep(2 * testTTL)
 		a.intercept(func(r request) error {
 			if r.isCopy() {
 				return wire.NewProblem(wire.CodeInvalidRequest, "records needs rules level 3")
 			}
 			return nil
 		})
-		a.start()
 		sleep(2 * testTTL)
 		a.intercept(refuse(wire.CodeNotFound, request.isCopy)) // a node of the old version
 		sleep(2 * testTTL)
 		a.intercept(nil)
-		if a.awaitReady(testTTL); !strings.Contains(a.logged(), "rules level 3") {
+		if a.awaitReady(testTTL); !strings.Contains(a.logged(), "too old") || !strings.Contains(a.logged(), "rules level 3") {
 			t.Error("the log does not say why the agent waits")
 		}
 	})
