@@ -26,12 +26,17 @@ func (s *Server) runUpkeep(ctx context.Context) {
 	defer tick.Stop()
 	defer renew.Stop()
 	warnings := loglimit.New(time.Minute, 1)
+	rules := s.readRules()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.mirror.marked:
 		case <-tick.C:
+			if now := s.readRules(); now != rules { // the leases of records get what it allows
+				rules = now
+				s.mirror.markAll()
+			}
 			s.mirror.markOverdue()
 			for _, key := range s.outputs.takeDue() {
 				s.mirror.markRecord(key)
@@ -45,6 +50,11 @@ func (s *Server) runUpkeep(ctx context.Context) {
 			}
 		}
 	}
+}
+
+func (s *Server) readRules() (level uint32) {
+	s.node.View(func(r *registry.Replica, _ time.Duration) { level = r.Rules() })
+	return level
 }
 
 // awaitRecord returns true when there is a record that needs upkeep, and false when ctx ends.
