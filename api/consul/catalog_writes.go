@@ -19,7 +19,10 @@ type catalogCheck struct {
 	Namespace, Partition, PeerName, CreateIndex, ModifyIndex                 ignoredValue
 }
 
-func (catalogCheck) refusesUnknownKeys() {}
+// A misspelled ServiceID would make it a check of the whole node, and a misspelled Status critical.
+func (catalogCheck) isComplete(given func(string) bool, _ bool) bool {
+	return given("Status") && given("ServiceID")
+}
 
 // catalogServiceDefinition is a service as clients register it under /v1/catalog.
 type catalogServiceDefinition struct {
@@ -37,7 +40,9 @@ type catalogDeregistration struct {
 }
 
 // With a misspelled ServiceID the request would remove the whole node.
-func (catalogDeregistration) refusesUnknownKeys() {}
+func (catalogDeregistration) isComplete(given func(string) bool, _ bool) bool {
+	return given("ServiceID") || given("CheckID")
+}
 
 // catalogRegistration is the body of /v1/catalog/register.
 type catalogRegistration struct {

@@ -21,8 +21,11 @@ func (s *Server) decodeBody(r *request, into any) error {
 	return err
 }
 
-// strictObject is a JSON object in which no unknown key is harmless.
-type strictObject interface{ refusesUnknownKeys() }
+// strictObject is a JSON object in which an unknown key may be the misspelling of one that matters.
+type strictObject interface {
+	// isComplete tells whether those that matter are given, so that unknown keys are harmless.
+	isComplete(given func(field string) bool, isBody bool) bool
+}
 
 // ignoredValue is the type of a key that Consul takes and that has no effect here.
 type ignoredValue struct{}
@@ -36,7 +39,7 @@ func decodeJSON(data []byte, into any, strict bool) (ignored string, err error) 
 		return "", nil
 	}
 	var tree any
-	decoder, m := json.NewDecoder(bytes.NewReader(data)), keyMatcher{strict: strict}
+	decoder, m := json.NewDecoder(bytes.NewReader(data)), keyMatcher{strict: strict, body: reflect.TypeOf(into).Elem()}
 	decoder.UseNumber()
 	if err = decoder.Decode(&tree); err == nil && len(bytes.TrimSpace(data[decoder.InputOffset():])) > 0 {
 		err = errors.New("want one JSON object")
@@ -59,6 +62,7 @@ func decodeJSON(data []byte, into any, strict bool) (ignored string, err error) 
 // keyMatcher gives the keys of a JSON value the names of the fields that they stand for.
 type keyMatcher struct {
 	strict  bool
+	body    reflect.Type
 	ignored string // an unknown key that was dropped
 }
 
@@ -88,6 +92,7 @@ func (m *keyMatcher) renameKeys(value any, t reflect.Type) error {
 func (m *keyMatcher) renameFields(object map[string]any, t reflect.Type) error {
 	fields, given := reflect.VisibleFields(t), maps.Clone(object)
 	clear(object)
+	unknown := ""
 	for _, key := range slices.Sorted(maps.Keys(given)) {
 		value, name := given[key], foldKey(key)
 		i := slices.IndexFunc(fields, func(f reflect.StructField) bool { return !f.Anonymous && strings.EqualFold(f.Name, name) })
@@ -100,14 +105,20 @@ func (m *keyMatcher) renameFields(object map[string]any, t reflect.Type) error {
 			if other := object[fields[i].Name]; other == nil || other == "" || other == false {
 				object[fields[i].Name] = value
 			}
-		case m.strict || t.Implements(reflect.TypeFor[strictObject]()) || definesCheck(key, value):
-			return fmt.Errorf("json: unknown field %.64q", key)
+		case m.strict || definesCheck(key, value):
+			return unknownField(key)
 		default:
-			m.ignored = key
+			m.ignored, unknown = key, key
 		}
+	}
+	has := func(field string) bool { return object[field] != nil && object[field] != "" }
+	if strict, ok := reflect.Zero(t).Interface().(strictObject); ok && unknown != "" && !strict.isComplete(has, t == m.body) {
+		return unknownField(unknown)
 	}
 	return nil
 }
+
+func unknownField(key string) error { return fmt.Errorf("json: unknown field %.64q", key) }
 
 func foldKey(key string) string { return strings.ToLower(strings.ReplaceAll(key, "_", "")) }
 
@@ -124,5 +135,5 @@ func definesCheck(key string, value any) bool {
 			}
 		}
 	}
-	return slices.Contains([]string{"ttl", "interval", "check", "checks"}, foldKey(key))
+	return slices.Contains([]string{"ttl", "interval", "check", "checks"}, foldKey(key)) || strings.HasPrefix(foldKey(key), "deregister")
 }

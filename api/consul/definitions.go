@@ -39,7 +39,10 @@ type checkDefinition struct {
 	Output, Token, Shell, GRPCUseTLS, H2PingUseTLS, ProxyHTTP, ProxyGRPC ignoredValue
 }
 
-func (checkDefinition) refusesUnknownKeys() {}
+// Without its TTL, or apart from its service, a check would leave that service passing for ever.
+func (checkDefinition) isComplete(given func(string) bool, isBody bool) bool {
+	return given("TTL") && (!isBody || given("ServiceID"))
+}
 
 // checkTTL is a duration that is negative if it is given as "", as by a template with an unset
 // variable. Such a check must not count as none.

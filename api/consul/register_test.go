@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/params"
@@ -59,6 +60,20 @@ func TestMistakesThatWouldLoseACheckAreRefused(t *testing.T) {
 	if w := n.send(register + `{"Name":"web","Owner":{"team":"a"},"Check":{"Header":{},"Args":[],"Unknown":null}}`); w.Code != 200 ||
 		!strings.Contains(w.Header().Get("Warning"), "Owner") {
 		t.Errorf("a harmless key: %d %v", w.Code, w.Header())
+	}
+}
+
+func TestUnknownKeysBesideAllThatMatterAreIgnored(t *testing.T) {
+	n := newTestNode(t)
+	for _, request := range []string{
+		register + `{"Name":"web","Check":{"TTL":"1m","Owner":"a"}}`,
+		`PUT agent/check/register {"Name":"c","TTL":"1m","service_id":"web","Owner":"a"}`,
+		`PUT catalog/register {"Node":"n","Address":"h","Service":{"Service":"db"},"Check":{"Name":"c","ServiceID":"db","Status":"passing","Owner":"a"}}`,
+		`PUT catalog/deregister {"Node":"n","ServiceID":"db","Owner":"a"}`,
+	} {
+		if w := n.send(request); w.Code != 200 || !strings.Contains(w.Header().Get("Warning"), "Owner") {
+			t.Errorf("%s: %d %s %v", request, w.Code, w.Body, w.Header())
+		}
 	}
 }
 
@@ -154,6 +169,21 @@ func TestNodeNamesIgnoreCase(t *testing.T) {
 			n.want(`PUT catalog/deregister {"Node":"`+names[2]+`"}`, 200)
 			n.wantNoLeases()
 		}
+	})
+}
+
+func TestNodesFromBeforeAnUpgradeAreFoundInAnyCase(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTestNode(t)
+		n.replica = registry.NewReplica("n1")
+		n.apply(&registry.SetRules{Level: registry.PresenceRules - 1, FirstRevision: 100})
+		go n.Run(t.Context())
+		n.want(`PUT catalog/register {"Node":"Ext1","Address":"h","Service":{"Service":"db"}}`, 200)
+		<-time.After(2 * upkeepEvery)
+		n.apply(&registry.SetRules{Level: registry.PresenceRules})
+		<-time.After(2 * upkeepEvery)
+		n.want(`PUT catalog/deregister {"Node":"ext1"}`, 200)
+		n.wantNoLeases()
 	})
 }
 

@@ -42,7 +42,7 @@ var rules = []rule{
 	{id: "limits", request: `"Port":(70000|-1)|"TTL":true|trailing|"Status":"unknown"`, consul: "200", rollcall: "400", diverges: true},
 	{id: "lenient-writes", request: `"Meta":\{"(a\.b|consul-a)"|no uuid|"Weights":\{(\}|"Passing":70000)|"other"`, consul: "400|500", rollcall: "200", diverges: true},
 	{id: "unknown-keys", request: `catalog/register.*"Colour"`, consul: "400", rollcall: "200", diverges: true},
-	{id: "unknown-keys", subject: shared, request: `(?i)(service/register|check/update).*[{,]"(Colour":"red|Service":"db)"\}$`, consul: "400", rollcall: "200", diverges: true},
+	{id: "unknown-keys", subject: shared, request: `(?i)(service/register|check/update).*[{,]"(Colour":"red|Service":"db)"\}+$`, consul: "400", rollcall: "200", diverges: true},
 	{id: "shared-lenient", subject: shared, request: `"TTL":"10m","Interval"|"Checks":\[\{\}`, consul: "400", rollcall: "200", diverges: true},
 	{id: "parameters", request: `(agent/\w+|health/node/\w+)\?(node-meta|dc=dc2|index=nonsense)|tag=$`},
 	{id: "methods", request: `GET agent/service/(register|maintenance)`, consul: "405", rollcall: "404"},
