@@ -3,6 +3,7 @@ package consul
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -109,4 +110,22 @@ func TestANewCheckHasNoDeferredOutput(t *testing.T) {
 			n.want("GET agent/checks", 200, `"Output":""`)
 		})
 	}
+}
+
+func TestConcurrentReportsLeaveTheirLastOutputs(t *testing.T) {
+	runNode(t, func(n *testNode) {
+		var clients sync.WaitGroup
+		for _, id := range []string{"a", "b", "c"} {
+			n.want(register+`{"Name":"`+id+`","Check":{"TTL":"1h","Status":"passing"}}`, 200)
+			clients.Go(func() {
+				for _, note := range []string{"first", "second", "last"} {
+					n.want("PUT agent/check/pass/service:"+id+"?note="+note+id, 200)
+					n.want("GET agent/checks", 200, note+id)
+				}
+			})
+		}
+		clients.Wait()
+		<-time.After(outputEvery + 2*upkeepEvery)
+		n.want("GET health/state/passing", 200, "lasta", "lastb", "lastc")
+	})
 }
