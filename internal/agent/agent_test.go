@@ -325,7 +325,7 @@ func TestSpansMachines(t *testing.T) {
 				w.Header().Set("Content-Type", wire.TypeProblem)
 			}
 			w.WriteHeader(c.status)
-			io.WriteString(w, c.body)
+			fmt.Fprint(w, c.body)
 		}))
 		client, err := clientsdk.New(clientsdk.Config{Endpoints: []string{node.URL}})
 		if err != nil {

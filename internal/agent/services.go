@@ -80,7 +80,7 @@ func tryServices(services []fileService, node string, records map[string]*catalo
 	if err != nil {
 		return err
 	}
-	defer trial.Close()
+	defer func() { _ = trial.Close() }() // it has no directory, so nothing can fail
 	for key, r := range records {
 		if err := trial.Update(context.Background(), key, func(e *catalog.Edit) error { e.Record = r; return nil }); err != nil {
 			return err
