@@ -9,7 +9,7 @@ import (
 )
 
 // rulesPage has a table row with the reason for each rule.
-const rulesPage = "../../../../docs/reference/consul-differences.md"
+const rulesPage = "../../../../docs/reference/consul.md"
 
 // The subjects that are compared with Consul.
 const (
