@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"sync"
 	"syscall"
 	"time"
@@ -25,6 +26,8 @@ const (
 	// readyGrace is how long systemd waits for the cluster before it starts the units that need the
 	// agent. They can register without the cluster.
 	readyGrace = 5 * time.Second
+	// gcPercent keeps the heap of an agent small. It allocates little, so collections cost little.
+	gcPercent = 50
 )
 
 // runWithLog runs the agent. No state of standard error can block or kill it.
@@ -47,6 +50,9 @@ func (o *options) runWithLog(cmd *cobra.Command) error {
 }
 
 func (o *options) runAgent(ctx context.Context) error {
+	if os.Getenv("GOGC") == "" {
+		defer debug.SetGCPercent(debug.SetGCPercent(gcPercent))
+	}
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, append(restartSignals, syscall.SIGHUP)...)
 	defer signal.Stop(signals)
