@@ -248,6 +248,9 @@ func (r *request) setReadHeaders(index uint64, status api.Status, consistency st
 // gives any that it has, because its clients have no other to ask.
 func (s *Server) findAnswer(r *request, q query, after uint64, status api.Status) (a *answer, kept bool, err error) {
 	if err := status.CheckDiscovery(false); err != nil && !s.readsOwn(q) {
+		if s.agent != nil {
+			err = fmt.Errorf("%w: this agent has not reached the cluster yet; its log says why", api.ErrTooStale)
+		}
 		return nil, false, err
 	}
 	at, err := s.watchQuery(r, q, after)
