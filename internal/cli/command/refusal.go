@@ -5,7 +5,9 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"os"
 	"regexp"
+	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -27,7 +29,18 @@ const AdviceNewToken = "ask an admin for a new one: rollcall token create"
 
 // advicePlainText is the advice for a secured node that was asked in plain text. The usual
 // cause is a missing token, since a token makes HTTPS the default.
-const advicePlainText = "set ROLLCALL_TOKEN or --token-file (sudo drops the variable), and write https:// in --addr or ROLLCALL_ADDR if the address has a scheme"
+const advicePlainText = "set ROLLCALL_TOKEN or --token-file (sudo drops the variable) to a token that begins with " + wire.TokenPrefix +
+	", and write https:// in --addr or ROLLCALL_ADDR if the address has a scheme"
+
+// explainPlainText returns the refusal of a request in plain text.
+func explainPlainText() *Refusal {
+	advice := advicePlainText
+	if token := strings.TrimSpace(os.Getenv(clientsdk.EnvToken)); token != "" && !strings.HasPrefix(token, wire.TokenPrefix) {
+		advice = "ROLLCALL_TOKEN is set, but not to a token of rollcall, which begins with " + wire.TokenPrefix +
+			": replace it with one from rollcall token create, and write https:// in --addr or ROLLCALL_ADDR if the address has a scheme"
+	}
+	return &Refusal{"tls", "takes only HTTPS", advice}
+}
 
 // refusalsByReason are the refusals that nodes send.
 var refusalsByReason = map[string]*Refusal{
@@ -41,7 +54,6 @@ var refusalsByReason = map[string]*Refusal{
 	},
 	wire.ReasonExpiredToken: {"token", "says that the token has expired", AdviceNewToken},
 	wire.ReasonRevokedToken: {"token", "says that the token was revoked", AdviceNewToken},
-	wire.ReasonPlainText:    {"tls", "takes only HTTPS", advicePlainText},
 }
 
 var refusalWithoutTLS = &Refusal{
@@ -56,6 +68,9 @@ func ExplainRefusal(err error) *Refusal {
 	}
 	if errors.Is(err, clientsdk.ErrNotHTTPS) {
 		return refusalWithoutTLS
+	}
+	if ReasonOf(err) == wire.ReasonPlainText {
+		return explainPlainText()
 	}
 	return refusalsByReason[ReasonOf(err)]
 }

@@ -54,7 +54,7 @@ func errorText(err error) string {
 		return EndedText(problem.Certificate.ID, problem.Certificate.Cause)
 	}
 	if ok && problem.Reason == wire.ReasonPlainText && problem.Detail != "" { // the node's advice is for any HTTP client
-		return strings.Replace(err.Error(), problem.Detail, "the node takes only HTTPS: "+advicePlainText, 1)
+		return strings.Replace(err.Error(), problem.Detail, "the node takes only HTTPS: "+explainPlainText().Advice, 1)
 	}
 	return err.Error()
 }

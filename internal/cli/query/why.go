@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
@@ -40,7 +42,7 @@ func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []str
 	return c.show(cmd, r, id, func(ctx context.Context, w io.Writer, query url.Values) (http.Header, error) {
 		body, header, err := r.Call(ctx, command.Request{Path: command.LeasePath(id, ""), Query: query})
 		if err != nil {
-			return nil, r.HintAtLock(ctx, id, err)
+			return nil, hintAtAgent(ctx, r, id, r.HintAtLock(ctx, id, err))
 		}
 		return header, c.Print(w, body, func(w io.Writer, wide bool) error {
 			l, err := command.DecodeResponse[wire.Lease](body)
@@ -50,6 +52,19 @@ func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []str
 			return err
 		})
 	})
+}
+
+// hintAtAgent adds advice to an error that says that an id is unknown, if the id is the name of a
+// machine with an agent.
+func hintAtAgent(ctx context.Context, r *command.Client, id string, err error) error {
+	if clientsdk.CodeOf(err) != wire.CodeLeaseNotFound {
+		return err
+	}
+	l, _, failed := command.RequestJSON[wire.Lease](ctx, r, command.Request{Path: command.LeasePath(catalog.MachineID(id), "")})
+	if failed != nil {
+		return err
+	}
+	return fmt.Errorf("%w; for the machine, see rollcall why %s%s", err, command.ShellWord(l.ID), command.NSFlag(l.NS))
 }
 
 // fetchEvents returns the events of an id, or nil if they cannot be read, for
