@@ -219,7 +219,7 @@ func TestAnAgentDescribesItselfWithoutTheCluster(t *testing.T) {
 	runFedAgent(t, func(a *fedAgent) {
 		a.silent = true
 		a.own.Records[catalog.ServiceKey("own", "w")] = webRecord("own")
-		a.want("GET agent/self", 200, `"NodeName":"own"`, `"Server":false`, `"build":"1.16.0:`, `"DNSAddrs":[]`)
+		a.want("GET agent/self", 200, `"NodeName":"own"`, `"Server":false`, `"build":"1.16.0:`, `"DNSAddrs":[]`, `"Stats":{"build":{`)
 		a.want("GET agent/services?index=9", 200, `{"w":{"ID":"w"`)
 		a.want("GET agent/service/w", 200, `"Service":"web"`)
 		a.want("GET agent/service/x", 404)

@@ -35,6 +35,7 @@ func showAgent(_ *request, v *view) (result, error) {
 		},
 		"Member": memberOf(n, v.self == nil),
 		"Meta":   n.Meta,
+		"Stats":  map[string]any{"build": map[string]string{"version": apiVersion, "revision": apiRevision}}, // `consul info` prints it
 	}}, nil
 }
 
