@@ -63,6 +63,13 @@ func (h hostTransports) RoundTrip(req *http.Request) (*http.Response, error) {
 	return nil, fmt.Errorf("%s is not an endpoint of the client", req.URL.Host)
 }
 
+// CloseIdleConnections lets what has the transport from Config.WrapTransport close them.
+func (h hostTransports) CloseIdleConnections() {
+	for _, transport := range h {
+		transport.CloseIdleConnections()
+	}
+}
+
 // newTransport returns a transport for at most this many connections to one node; 0 means
 // no limit. It uses HTTP/1.1, because there a broken connection fails only one request.
 // With HTTP/2 it would fail all of them, and nodes take longer to answer a heartbeat.

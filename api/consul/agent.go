@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api"
@@ -32,6 +33,7 @@ type Link interface {
 	// CatchUp returns when apply has had every write that was acknowledged before the call.
 	CatchUp(ctx context.Context, linearizable bool) error
 	// Flush returns when the cluster has the records of the LocalStore, and apply has had them.
+	// It fails at once while Contact reports no leader.
 	Flush(ctx context.Context) error
 	// Contact tells whether the link reaches a node that has a leader, and how old the catalog may
 	// be. known is false until apply has had a catalog.
@@ -108,7 +110,7 @@ type FileService struct {
 // ParseFileService parses a service that is written like the body of /v1/agent/service/register.
 func ParseFileService(body []byte) (*FileService, error) {
 	var d serviceDefinition
-	if _, err := decodeJSON(body, &d, true); err != nil {
+	if err := decodeFile(body, &d); err != nil {
 		return nil, err
 	}
 	reg, err := checkRules{onAgent: true}.parseService(&d)
@@ -120,6 +122,35 @@ func ParseFileService(body []byte) (*FileService, error) {
 		reg.checks[i].FromFile, f.CheckIDs = true, append(f.CheckIDs, c.ID)
 	}
 	return f, nil
+}
+
+// ParseFileCheck parses a check that is written like the body of /v1/agent/check/register.
+func ParseFileCheck(body []byte) (c catalog.Check, serviceID string, err error) {
+	var d checkDefinition
+	if err := decodeFile(body, &d); err != nil {
+		return c, "", err
+	}
+	if d.CheckID = cmp.Or(d.ID, d.CheckID, d.Name); d.CheckID == "" {
+		return c, "", errors.New("the check has neither a name nor an id: give it one")
+	}
+	d.Name = cmp.Or(d.Name, d.CheckID)
+	c, err = checkRules{onAgent: true}.parseCheck(d)
+	c.FromFile = true
+	return c, d.ServiceID, cmp.Or(err, checkTenancy(d.Namespace, d.Partition))
+}
+
+// decodeFile decodes a part of a file. An error about a key has the method Path.
+func decodeFile(body []byte, into any) error {
+	_, err := decodeJSON(body, into, true)
+	if wrong, ok := errors.AsType[*keyError](err); ok && wrong.unknown {
+		wrong.text = fmt.Sprintf("unknown key %.64q: correct its spelling or its indentation, or remove it", wrong.path[len(wrong.path)-1])
+	}
+	return err
+}
+
+// AddCheck adds a check that ParseFileCheck has returned.
+func (f *FileService) AddCheck(c catalog.Check) {
+	f.reg.checks, f.CheckIDs = append(f.reg.checks, c), append(f.CheckIDs, c.ID)
 }
 
 // ApplyTo makes a record agree with the file. Checks that programs have added to the service stay.
@@ -174,6 +205,10 @@ func (s *Server) relay(ctx context.Context, r *request) error {
 	}
 	if err != nil {
 		return err
+	}
+	if res.Status == http.StatusForbidden && strings.HasPrefix(path.Path, "/v1/catalog/") {
+		return refuse(res.Status, "Permission denied: writes under /v1/catalog need an agent whose token was created with --id '*'. "+
+			"Register under /v1/agent instead, or send the request to the Consul port of a server")
 	}
 	if res.Status >= http.StatusBadRequest {
 		return refuse(res.Status, "%s", res.Body)

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -18,7 +19,10 @@ func (s *Server) decodeBody(r *request, into any) error {
 	if ignored != "" {
 		r.warn(fmt.Sprintf("the unknown key %.64s is ignored", ignored))
 	}
-	return err
+	if err != nil {
+		return badRequest("Request decode failed: %v", err)
+	}
+	return nil
 }
 
 // strictObject is a JSON object in which an unknown key may be the misspelling of one that matters.
@@ -54,7 +58,7 @@ func decodeJSON(data []byte, into any, strict bool) (ignored string, err error) 
 		err = json.Unmarshal(data, into)
 	}
 	if err != nil {
-		return "", badRequest("Request decode failed: %v", err)
+		return "", err
 	}
 	return m.ignored, nil
 }
@@ -81,9 +85,9 @@ func (m *keyMatcher) renameKeys(value any, t reflect.Type) error {
 	case t.Kind() != reflect.Slice:
 		return nil
 	}
-	for _, element := range elements {
+	for i, element := range elements {
 		if err := m.renameKeys(element, t.Elem()); err != nil {
-			return err
+			return below(strconv.Itoa(i), err)
 		}
 	}
 	return nil
@@ -100,7 +104,10 @@ func (m *keyMatcher) renameFields(object map[string]any, t reflect.Type) error {
 		case value == nil: // some clients send every field that they know
 		case i >= 0:
 			if err := m.renameKeys(value, fields[i].Type); err != nil {
-				return err
+				return below(key, err)
+			}
+			if m.strict && !fits(value, fields[i].Type) {
+				return &keyError{path: []string{key}, text: fmt.Sprintf("the key %.64q wants %s", key, describeType(fields[i].Type))}
 			}
 			if other := object[fields[i].Name]; other == nil || other == "" || other == false {
 				object[fields[i].Name] = value
@@ -117,8 +124,6 @@ func (m *keyMatcher) renameFields(object map[string]any, t reflect.Type) error {
 	}
 	return nil
 }
-
-func unknownField(key string) error { return fmt.Errorf("json: unknown field %.64q", key) }
 
 func foldKey(key string) string { return strings.ToLower(strings.ReplaceAll(key, "_", "")) }
 

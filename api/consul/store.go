@@ -2,6 +2,7 @@ package consul
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -26,15 +27,16 @@ func (s *Server) editRecord(r *request, edit editFunc, key string, change func(*
 		changed = !e.Record.EqualButOutput(e.Stored)
 		return err
 	})
-	if err != nil || !changed {
+	if leader, _, _ := s.agent.Link.Contact(); err != nil || leader && !changed {
 		return err
 	}
-	if leader, _, _ := s.agent.Link.Contact(); leader {
-		ctx, cancel := context.WithTimeout(r.Context(), flushWithin)
-		defer cancel()
-		if err := s.agent.Link.Flush(ctx); err != nil && ctx.Err() == nil {
-			r.warn("the agent has the change, but the cluster has not taken it: " + err.Error())
+	ctx, cancel := context.WithTimeout(r.Context(), flushWithin)
+	defer cancel()
+	if err := s.agent.Link.Flush(ctx); err != nil {
+		if ctx.Err() != nil {
+			err = fmt.Errorf("no response within %v", flushWithin)
 		}
+		r.warn("the agent has the change, but the cluster has not taken it: " + err.Error())
 	}
 	return nil
 }

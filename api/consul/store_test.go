@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/consul"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/agent/state"
 	"github.com/rollcall/rollcall/internal/catalog"
 )
@@ -32,6 +33,10 @@ func (l *flushLink) Flush(ctx context.Context) error {
 		return ctx.Err()
 	}
 	return l.err
+}
+
+func (*flushLink) Relay(context.Context, wire.Relay) (wire.RelayResult, error) {
+	return wire.RelayResult{Status: http.StatusForbidden, Body: "bound to agent:m"}, nil
 }
 
 // writingAgent is an agent that admits everybody.
@@ -124,9 +129,14 @@ func TestAgentWaitsBrieflyForTheCluster(t *testing.T) {
 		n.put("check/pass/service:a", 200, "")
 		n.put(`service/register {"ID":"a","Name":"web","Check":{"TTL":"1m"}}`, 200, "")
 		n.put("check/pass/service:a?note=other", 200, "")
-		link.noLeader = true
-		if n.put("check/fail/service:a", 200, ""); link.flushes != 2 {
+		if link.flushes != 2 {
 			t.Errorf("%d flushes, want 2", link.flushes)
+		}
+		link.noLeader, link.err = true, errors.New("revoked")
+		for range 2 { // the cluster lacks a repeated write, too
+			if warning := n.put("check/fail/service:a", 200, ""); !strings.Contains(warning, "revoked") {
+				t.Errorf("the warning is %q", warning)
+			}
 		}
 		link.noLeader, link.err = false, errors.New("over quota")
 		if warning := n.put("check/pass/service:a", 200, ""); !strings.Contains(warning, "over quota") {
@@ -134,8 +144,8 @@ func TestAgentWaitsBrieflyForTheCluster(t *testing.T) {
 		}
 		link.hangs = true
 		began := time.Now()
-		if n.put("service/deregister/a", 200, ""); time.Since(began) != time.Second {
-			t.Errorf("the write took %v", time.Since(began))
+		if warning := n.put("service/deregister/a", 200, ""); time.Since(began) != time.Second || !strings.Contains(warning, "no response") {
+			t.Errorf("the write took %v, with the warning %q", time.Since(began), warning)
 		}
 	})
 }
@@ -172,4 +182,15 @@ func TestAgentTakesEveryKeyOfConsul(t *testing.T) {
 		"SocketPath":"","Weights":{"Passing":1,"Warning":1},"Token":"","EnableTagOverride":false,"Locality":{"Region":"","Zone":""},"Proxy":{"Mode":""},
 		"Connect":{"Native":false},"Namespace":"","Partition":"","Check":{},"Checks":[{"CheckID":"c","ProxyHTTP":"","ProxyGRPC":"",`+check+`}]}`, 200, "")
 	n.put(`check/register {"ID":"c","Token":"","Namespace":"default","Partition":"",`+check+`}`, 200, "")
+}
+
+func TestRefusedCatalogWriteNamesTheTokenThatItNeeds(t *testing.T) {
+	n, _, _ := newWritingAgent(t)
+	for path, want := range map[string]bool{"catalog/register": true, "catalog/deregister": true, "session/create": false} {
+		w := httptest.NewRecorder()
+		n.ServeHTTP(w, httptest.NewRequest(http.MethodPut, "http://localhost/v1/"+path, nil))
+		if w.Code != http.StatusForbidden || strings.Contains(w.Body.String(), "--id '*'") != want {
+			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+		}
+	}
 }

@@ -1,12 +1,14 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,51 +22,132 @@ import (
 const (
 	findAddressWithin = 2 * time.Second  // for DNS, and for a node on loopback that is starting, too
 	askClusterWithin  = 10 * time.Second // for such a node if it is slow
+
+	followAddressEvery = 2 * time.Second
+	lookUpEvery        = time.Minute     // the name of a node
+	lookUpAgainAfter   = 5 * time.Second // a failure
 )
 
-// FindAddress returns the address under which other machines most likely reach this one: the one
-// from which it reaches the cluster, or else its private address. That is the loopback address only
-// for a cluster that is known to live on loopback, as that of `rollcall dev` does.
-func FindAddress(ctx context.Context, client *clientsdk.Client, endpoints []string) (string, error) {
-	resolving, cancel := context.WithTimeout(ctx, findAddressWithin)
-	defer cancel()
-	var loopback netip.Addr
-	for _, endpoint := range endpoints {
-		switch source := sourceAddress(resolving, endpoint); {
-		case source.IsLoopback():
-			loopback = source
-		case source.IsGlobalUnicast():
-			return source.String(), nil
-		}
-	}
-	private, _ := sockaddr.GetPrivateIP() // "" after an error
-	switch {
-	case loopback.IsValid() && (private == "" || !spansMachines(ctx, client)):
-		return loopback.String(), nil
-	case private == "":
-		return "", errors.New("found no address of this machine: name the one by which others reach it with --advertise")
-	}
-	return private, nil
+// anyRemoteAddress is reserved for documentation, so the default route leads to it.
+var anyRemoteAddress = netip.MustParseAddr("203.0.113.1")
+
+// locator finds the address under which other machines most likely reach this one: the one from which
+// it reaches the cluster, or else its private address. That is a loopback address only for a cluster
+// that is known to live on loopback, as that of `rollcall dev` does. One goroutine uses it at a time.
+type locator struct {
+	endpoints []endpoint
+	lookup    func(ctx context.Context, network, host string) ([]netip.Addr, error)
+	source    func(ctx context.Context, target netip.Addr) netip.Addr
+	current   netip.Addr
+	confined  bool // the cluster is not meant for other machines
 }
 
-// sourceAddress asks the routing table for the address from which an endpoint is reached. It sends
-// nothing to the endpoint.
-func sourceAddress(ctx context.Context, endpoint string) netip.Addr {
-	if !strings.Contains(endpoint, "://") {
-		endpoint = "//" + endpoint
+// endpoint is the host of a node, with the addresses that it had last.
+type endpoint struct {
+	host       string
+	addrs      []netip.Addr // IPv4 first, since more programs listen on it
+	nextLookup time.Time
+}
+
+func newLocator(endpoints []string) *locator {
+	l := &locator{lookup: (&net.Resolver{StrictErrors: true}).LookupNetIP, source: sourceAddress}
+	for _, e := range endpoints {
+		if !strings.Contains(e, "://") {
+			e = "//" + e
+		}
+		if u, err := url.Parse(e); err == nil {
+			l.endpoints = append(l.endpoints, endpoint{host: u.Hostname()})
+		}
 	}
-	u, err := url.Parse(endpoint)
+	return l
+}
+
+// find returns the address to start with.
+func (l *locator) find(ctx context.Context, client *clientsdk.Client) (string, error) {
+	sources := l.findSources(ctx)
+	var loopback netip.Addr
+	for _, source := range sources {
+		if source.IsGlobalUnicast() {
+			l.current = source
+			return source.String(), nil
+		} else if source.IsLoopback() {
+			loopback = source
+		}
+	}
+	if l.confined = loopback.IsValid() && !spansMachines(ctx, client); !l.confined {
+		private, _ := sockaddr.GetPrivateIP() // "" after an error
+		l.current, _ = netip.ParseAddr(private)
+	}
+	if l.current = cmp.Or(l.current, loopback); !l.current.IsValid() {
+		return "", errors.New("found no address of this machine: name the one by which others reach it with --advertise")
+	}
+	return l.current.String(), nil
+}
+
+// follow reports each new address that it has seen twice in a row, until ctx ends.
+func (l *locator) follow(ctx context.Context, moved func(from, to string)) {
+	for last := l.current; !l.confined && backoff.Sleep(ctx, followAddressEvery); {
+		next := l.choose(ctx)
+		if next != l.current && next == last {
+			moved(l.current.String(), next.String())
+			l.current = next
+		}
+		last = next
+	}
+}
+
+// choose keeps the current address while it leads to a node, and while no other does.
+func (l *locator) choose(ctx context.Context) netip.Addr {
+	sources := l.findSources(ctx)
+	if !slices.ContainsFunc(sources, func(a netip.Addr) bool { return !a.IsLoopback() }) {
+		// The node is on this machine, so only the default route tells how others reach it.
+		if a := l.source(ctx, anyRemoteAddress); a.IsGlobalUnicast() && (a.IsPrivate() || l.source(ctx, l.current) != l.current) {
+			return a
+		}
+	}
+	if sources = slices.DeleteFunc(sources, func(a netip.Addr) bool { return !a.IsGlobalUnicast() }); len(sources) == 0 || slices.Contains(sources, l.current) {
+		return l.current
+	}
+	return sources[0]
+}
+
+// findSources returns the addresses from which the nodes are reached, and the zero address for an
+// endpoint without a route.
+func (l *locator) findSources(ctx context.Context) (sources []netip.Addr) {
+	resolving, cancel := context.WithTimeout(ctx, findAddressWithin)
+	defer cancel()
+	for i := range l.endpoints {
+		e := &l.endpoints[i]
+		if now := time.Now(); !now.Before(e.nextLookup) && resolving.Err() == nil {
+			e.nextLookup = now.Add(lookUpAgainAfter)
+			if addrs, err := l.lookup(resolving, "ip", e.host); err == nil {
+				for i := range addrs {
+					addrs[i] = addrs[i].Unmap()
+				}
+				slices.SortFunc(addrs, netip.Addr.Compare)
+				e.addrs, e.nextLookup = addrs, now.Add(lookUpEvery)
+			}
+		}
+		var source netip.Addr
+		for _, target := range e.addrs {
+			if source = l.source(ctx, target); source.IsValid() {
+				break
+			}
+		}
+		sources = append(sources, source)
+	}
+	return sources
+}
+
+// sourceAddress asks the routing table for the address from which target is reached. It sends nothing.
+func sourceAddress(ctx context.Context, target netip.Addr) netip.Addr {
+	conn, err := new(net.Dialer).DialContext(ctx, "udp", netip.AddrPortFrom(target, 9).String())
 	if err != nil {
 		return netip.Addr{}
 	}
-	for _, network := range []string{"udp4", "udp6"} { // more programs listen on IPv4
-		if conn, err := new(net.Dialer).DialContext(ctx, network, net.JoinHostPort(u.Hostname(), "9")); err == nil {
-			conn.Close()
-			local, _ := netip.ParseAddrPort(conn.LocalAddr().String()) // a connection has an address and a port
-			return local.Addr()
-		}
-	}
-	return netip.Addr{}
+	defer conn.Close()
+	local, _ := netip.ParseAddrPort(conn.LocalAddr().String()) // a connection has an address and a port
+	return local.Addr()
 }
 
 // spansMachines tells whether a cluster that is reached on loopback may be meant for other machines.

@@ -32,13 +32,16 @@ const (
 	finishWithin   = 2 * time.Second // for requests that are under way at the end
 )
 
-// Config configures an Agent. Only Meta, Services, Token and Hosts may be empty.
+// Config configures an Agent. Only Transports, Address, Meta, Services, Token and Hosts may be empty.
 type Config struct {
-	Client     *clientsdk.Client
+	Client    *clientsdk.Client
+	Endpoints []string // of the Client; needed without an Address
+	// Transports are those of the Client. Their connections are dead once the address has changed.
+	Transports []http.RoundTripper
 	Namespace  string
 	Datacenter string
 
-	Node, Address string // name and address of the catalog node
+	Node, Address string // name and address of the catalog node; without an address it follows that of the machine
 	Meta          map[string]string
 	TTL           time.Duration // of the machine's lease
 	Dir           string
@@ -59,13 +62,21 @@ type Agent struct {
 	api      *consul.Agent
 	metrics  *metrics
 	listener net.Listener
+	locator  *locator // nil if the address is given
 	reloads  sync.Mutex
 }
 
 // Open binds the port and loads the node's records. It does not need the cluster. The caller
 // must call Run.
-func Open(cfg Config) (_ *Agent, err error) {
-	a := &Agent{cfg: cfg}
+func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
+	a := &Agent{}
+	if cfg.Address == "" {
+		a.locator = newLocator(cfg.Endpoints)
+		if cfg.Address, err = a.locator.find(ctx, cfg.Client); err != nil {
+			return nil, err
+		}
+	}
+	a.cfg = cfg
 	// The port comes first, so that a pass that is sent while the store opens waits instead of failing.
 	if a.listener, err = net.Listen("tcp", cfg.ConsulAddr); err != nil {
 		return nil, fmt.Errorf("listen for the Consul API on %s: %w; stop what uses it, or choose another --consul-addr", cfg.ConsulAddr, err)
@@ -101,7 +112,21 @@ func Open(cfg Config) (_ *Agent, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return a, a.Reload()
+	if err := a.Reload(); err != nil {
+		return nil, err
+	}
+	cfg.Logger.Info("listening for the Consul API", "address", a.Addr(), "node", cfg.Node, "advertise", cfg.Address, "data", cfg.Dir)
+	return a, nil
+}
+
+// move publishes a new address of the machine.
+func (a *Agent) move(from, to string) {
+	a.cfg.Logger.Info("the address of the machine has changed", "from", from, "advertise", to)
+	for _, transport := range a.cfg.Transports {
+		(&http.Client{Transport: transport}).CloseIdleConnections()
+	}
+	a.store.SetAddress(to)
+	a.link.SetAddress(to)
 }
 
 func (a *Agent) close() {
@@ -133,6 +158,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	)
 	running.Go(func() { a.store.Run(ctx) })
 	running.Go(func() { a.api.Run(ctx) })
+	if a.locator != nil {
+		running.Go(func() { a.locator.follow(ctx, a.move) })
+	}
 	running.Go(func() {
 		if err := server.Serve(netutil.LimitListener(a.listener, maxConnections)); !errors.Is(err, http.ErrServerClosed) {
 			serveErr = fmt.Errorf("serve the Consul API: %w", err)
@@ -159,8 +187,8 @@ func (a *Agent) routes() http.Handler {
 	mux.Handle("GET "+wire.PathMetrics, a.metrics.handler())
 	mux.HandleFunc("GET "+wire.PathHealth, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET "+wire.PathReady, func(w http.ResponseWriter, _ *http.Request) {
-		if leader, _, known := a.link.Contact(); !leader || !known {
-			http.Error(w, "the agent does not reach the cluster", http.StatusServiceUnavailable)
+		if err := a.link.Fault(); err != nil {
+			http.Error(w, "the agent cannot use the cluster: "+err.Error(), http.StatusServiceUnavailable)
 			return
 		}
 		fmt.Fprintln(w, "ready")

@@ -41,7 +41,7 @@ type running struct {
 
 func start(t *testing.T, cfg Config) *running {
 	t.Helper()
-	a, err := Open(cfg)
+	a, err := Open(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,13 +165,13 @@ func TestAgentServesItsLastViewWithoutTheCluster(t *testing.T) {
 	a.want("GET /readyz", 200, "ready")
 
 	server.Disconnect(cfg.Client)
-	a.await("GET /readyz", 503, "does not reach")
+	a.await("GET /readyz", 503, "cannot use the cluster: ")
 	a.want("GET /healthz", 200, "ok")
 	a.want("GET /v1/catalog/service/web", 200, `"Node":"m1"`)
 	a.want("GET /v1/catalog/services", 200, "X-Consul-Knownleader:[false]")
 	a.want("GET /v1/status/leader", 200, "\n\"\"")
 	a.want("PUT /v1/session/create", 500, "No cluster leader")
-	a.want(`PUT /v1/agent/service/register {"Name":"late"}`, 200, "")
+	a.want(`PUT /v1/agent/service/register {"Name":"late"}`, 200, "the cluster has not taken it")
 	a.want("GET /v1/agent/services", 200, `"late"`)
 
 	server.Expire("agent:m1")
@@ -204,7 +204,14 @@ func TestReloadFollowsTheFiles(t *testing.T) {
 	a.want("PUT /v1/agent/service/maintenance/db?enable=true", 200, "")
 
 	for file, complaint := range map[string]string{
-		"services:\n- name: db\n  prot: 1":                                        `services.yaml:2: `,
+		"services:\n- name: db\n  prot: 1":                                        `services.yaml:3: unknown key "prot"`,
+		"service:\n  name: db\n  port: 99999":                                     `services.yaml:3: the key "port" wants a number from 0 to 65535`,
+		"service:\n  name: db\n  checks:\n  - ttl: 1s\n  - ttl: soon":             `services.yaml:5: the key "ttl" wants a duration`,
+		"service: {name: a, tags: v1}":                                            `the key "tags" wants a list`,
+		"check: {ttl: 1s}":                                                        "neither a name nor an id",
+		"checks: [disk]":                                                          "want a check",
+		"check: {name: c, ttl: 1s, service_id: web}":                              "a service in these files",
+		"checks: [{name: c, ttl: 1s}, {id: c, ttl: 2s}]":                          `has the ID "c", too`,
 		"services: [{name: a}, {name: a}]":                                        "give each an id of its own",
 		"service: {name: a, check: {tcp: 'a:1'}}":                                 "Interval",
 		"service: {name: a, check: {ttl: 10}}":                                    "unit",
@@ -231,6 +238,31 @@ func TestReloadFollowsTheFiles(t *testing.T) {
 	a.want("GET /v1/agent/service/older", 404, "")
 	a.want("GET /v1/agent/service/web", 200, "")
 	a.want("GET /v1/agent/checks", 200, "_service_maintenance:db")
+}
+
+func TestFilesHaveChecksBesideTheServices(t *testing.T) {
+	t.Parallel()
+	cfg := configOf(t, rollcalltest.New(t), "m1")
+	cfg.Services = t.TempDir()
+	a := start(t, cfg)
+	reload := func(name, text string, status int, complaint string) {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(cfg.Services, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		a.want("PUT /v1/agent/reload", status, complaint)
+	}
+	reload("z.yaml", "service: {name: db}", 200, "")
+	reload("a.yaml", "checks: [{name: disk, ttl: 1h}, {name: old, ttl: 1h}, {id: lag, service_id: db, ttl: 1h}]", 200, "")
+	a.want("GET /v1/agent/checks?filter=ServiceID==db", 200, `"lag"`)
+	a.want("PUT /v1/agent/check/pass/disk", 200, "")
+	a.want(`PUT /v1/agent/check/register {"Name":"own","TTL":"1h"}`, 200, "")
+	reload("a.yaml", "check: {name: disk, ttl: 1h}", 200, "")
+	a.want("GET /v1/agent/checks?filter=Status==passing", 200, `"disk"`)
+	for id, status := range map[string]int{"own": 200, "old": 404, "lag": 404} {
+		a.want("PUT /v1/agent/check/pass/"+id, status, "")
+	}
+	reload("web.hcl", `service { name = "web" }`, 500, "web.hcl: the agent reads no HCL: convert")
 }
 
 func TestReloadHidesNoFailure(t *testing.T) {
@@ -301,7 +333,7 @@ func TestOpenReleasesEverythingAfterAnError(t *testing.T) {
 	cfg := configOf(t, rollcalltest.New(t), "m1")
 	wrong := cfg
 	wrong.ConsulAddr = taken.Addr().String()
-	if _, err := Open(wrong); err == nil || !strings.Contains(err.Error(), "--consul-addr") {
+	if _, err := Open(t.Context(), wrong); err == nil || !strings.Contains(err.Error(), "--consul-addr") {
 		t.Fatalf("got %v", err)
 	}
 	start(t, cfg)
@@ -335,7 +367,7 @@ func TestSpansMachines(t *testing.T) {
 			t.Errorf("%s: got %v", c.body, got)
 		}
 		if !c.want {
-			if address, err := FindAddress(t.Context(), client, []string{node.Listener.Addr().String()}); address != "127.0.0.1" {
+			if address, err := newLocator([]string{node.Listener.Addr().String()}).find(t.Context(), client); address != "127.0.0.1" {
 				t.Errorf("%s: got %q, %v", c.body, address, err)
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/rollcall/rollcall/api/consul"
 	"github.com/rollcall/rollcall/internal/agent/servicefile"
@@ -17,13 +18,25 @@ type fileService struct {
 	place string
 }
 
+// files is what the files define.
+type files struct {
+	services []fileService
+	checks   []fileCheck // of the node
+}
+
+// fileCheck is a valid check that stands beside the services.
+type fileCheck struct {
+	catalog.Check
+	serviceID, place string
+}
+
 // CheckServices reads and validates the services of a file or a directory, and counts them.
 func CheckServices(path, node string) (int, error) {
-	services, err := readServices(path)
+	f, err := readServices(path)
 	if err != nil {
 		return 0, err
 	}
-	return len(services), tryServices(services, node, nil)
+	return len(f.services), tryServices(f, node, nil)
 }
 
 // Reload makes the services that came from files agree with the files. If a file has a mistake, it
@@ -32,23 +45,23 @@ func (a *Agent) Reload() (err error) {
 	a.reloads.Lock()
 	defer a.reloads.Unlock()
 	defer func() { a.metrics.noteReload(err) }()
-	services, err := readServices(a.cfg.Services)
+	f, err := readServices(a.cfg.Services)
 	if err != nil {
 		return err
 	}
-	if err := tryServices(services, a.cfg.Node, a.store.Snapshot().Records); err != nil {
+	if err := tryServices(f, a.cfg.Node, a.store.Snapshot().Records); err != nil {
 		return err
 	}
-	return applyServices(services, a.cfg.Node, a.store)
+	return applyServices(f, a.cfg.Node, a.store)
 }
 
-func readServices(path string) (services []fileService, err error) {
+func readServices(path string) (f files, err error) {
 	if path == "" {
-		return nil, nil
+		return f, nil
 	}
 	found, err := servicefile.Read(path)
 	if err != nil {
-		return nil, err
+		return f, err
 	}
 	var mistakes []error
 	places := make(map[string]string)
@@ -58,24 +71,56 @@ func readServices(path string) (services []fileService, err error) {
 		}
 		places[kind+id] = place
 	}
+	var checks []fileCheck
 	for _, s := range found {
+		if s.IsCheck {
+			c := fileCheck{place: s.Place}
+			if c.Check, c.serviceID, err = consul.ParseFileCheck(s.Body); err != nil {
+				mistakes = append(mistakes, locateMistake(s, err))
+				continue
+			}
+			claim("check", c.ID, s.Place)
+			checks = append(checks, c)
+			continue
+		}
 		parsed, err := consul.ParseFileService(s.Body)
 		if err != nil {
-			mistakes = append(mistakes, fmt.Errorf("%s: %w", s.Place, err))
+			mistakes = append(mistakes, locateMistake(s, err))
 			continue
 		}
 		claim("service", parsed.ID, s.Place)
 		for _, id := range parsed.CheckIDs { // the later service would take the check, and leave the other one unchecked
 			claim("check", id, s.Place)
 		}
-		services = append(services, fileService{parsed, s.Place})
+		f.services = append(f.services, fileService{parsed, s.Place})
 	}
-	return services, errors.Join(mistakes...)
+	if len(mistakes) > 0 {
+		return f, errors.Join(mistakes...)
+	}
+	for _, c := range checks {
+		if i := slices.IndexFunc(f.services, func(s fileService) bool { return s.ID == c.serviceID }); i >= 0 {
+			f.services[i].AddCheck(c.Check)
+		} else if c.serviceID == "" {
+			f.checks = append(f.checks, c)
+		} else {
+			mistakes = append(mistakes, fmt.Errorf("%s: service_id is %q: want the id of a service in these files", c.place, c.serviceID))
+		}
+	}
+	return f, errors.Join(mistakes...)
+}
+
+// locateMistake puts the file and the line in front of an error.
+func locateMistake(s servicefile.Service, err error) error {
+	var key interface{ Path() []string }
+	if errors.As(err, &key) {
+		s.Place = s.PlaceOf(key.Path())
+	}
+	return fmt.Errorf("%s: %w", s.Place, err)
 }
 
 // tryServices applies the services to a copy of the records in a store that runs no checks. That
 // finds what only a store refuses, such as a wrong target or too many probes.
-func tryServices(services []fileService, node string, records map[string]*catalog.Record) error {
+func tryServices(f files, node string, records map[string]*catalog.Record) error {
 	trial, err := state.Open(state.Config{Node: node})
 	if err != nil {
 		return err
@@ -86,15 +131,20 @@ func tryServices(services []fileService, node string, records map[string]*catalo
 			return err
 		}
 	}
-	return applyServices(services, node, trial)
+	return applyServices(f, node, trial)
 }
 
-func applyServices(services []fileService, node string, store *state.Store) error {
+func applyServices(f files, node string, store *state.Store) error {
 	ctx, listed := context.Background(), make(map[string]bool)
-	for _, s := range services {
+	for _, s := range f.services {
 		listed[s.ID] = true
 	}
-	var failures []error
+	failures := []error{store.Update(ctx, catalog.NodeKey(node), func(e *catalog.Edit) error {
+		e.Record.Checks = slices.DeleteFunc(e.Record.Checks, func(c catalog.Check) bool {
+			return c.FromFile && !slices.ContainsFunc(f.checks, func(kept fileCheck) bool { return kept.ID == c.ID })
+		})
+		return nil
+	})}
 	for key, r := range store.Snapshot().Records {
 		if r.FromFile && !listed[r.Service.ID] {
 			failures = append(failures, store.Update(ctx, key, func(e *catalog.Edit) error {
@@ -105,10 +155,15 @@ func applyServices(services []fileService, node string, store *state.Store) erro
 			}))
 		}
 	}
-	for _, s := range services {
+	for _, s := range f.services {
 		err := store.Put(ctx, catalog.ServiceKey(node, s.ID), func(e *catalog.Edit) error { s.ApplyTo(e, node); return nil })
 		if err != nil {
 			failures = append(failures, fmt.Errorf("%s: %w", s.place, err))
+		}
+	}
+	for _, c := range f.checks {
+		if err := store.Put(ctx, catalog.NodeKey(node), func(e *catalog.Edit) error { e.Record.PutCheck(c.Check); return nil }); err != nil {
+			failures = append(failures, fmt.Errorf("%s: %w", c.place, err))
 		}
 	}
 	return errors.Join(failures...)

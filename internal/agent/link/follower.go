@@ -59,6 +59,7 @@ type follower struct {
 	heard   time.Time // when the last response was applied
 	current time.Time // when its data were known to be current
 	leader  bool      // its node had a leader, and no poll has failed since
+	failure error     // of the last poll or listing
 	next    *round    // has not begun; nil if nobody waits
 }
 
@@ -106,6 +107,9 @@ func (f *follower) run(ctx context.Context, apply func(wire.Catalog, bool)) {
 		} else {
 			err = f.poll(ctx)
 		}
+		f.mu.Lock()
+		f.failure = err
+		f.mu.Unlock()
 		switch {
 		case err == nil:
 			if warned {
@@ -290,6 +294,15 @@ func (f *follower) contact() (leader bool, staleness time.Duration, known bool) 
 		return true, f.heard.Sub(f.current), true
 	}
 	return false, time.Since(f.current), true
+}
+
+func (f *follower) fault() error {
+	if leader, _, _ := f.contact(); leader {
+		return nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return cmp.Or(f.failure, errNoContact)
 }
 
 // reach returns when apply has had a revision.

@@ -212,3 +212,16 @@ func TestAgentBeyondTheWatchLimitKeepsContact(t *testing.T) {
 		})
 	}
 }
+
+func TestFaultSaysWhyThereIsNoContact(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a", "web")
+		heal := a.partition()
+		sleep(time.Minute)
+		if err := a.Fault(); err == nil || errors.Is(err, errNoContact) || !errors.Is(a.Flush(t.Context()), err) {
+			t.Errorf("got %v, want the error of the last request, also from Flush", err)
+		}
+		heal()
+		eventually(t, time.Minute, "the fault is over", func() bool { return a.Fault() == nil })
+	})
+}

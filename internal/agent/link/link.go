@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/loglimit"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // Config configures a Link.
@@ -159,6 +160,15 @@ func (l *Link) explain(err error) error {
 // Ready returns a channel that is closed after the first copy of all records and the first catalog.
 func (l *Link) Ready() <-chan struct{} { return l.ready }
 
+// SetAddress changes the address in the meta of the machine lease.
+func (l *Link) SetAddress(address string) {
+	l.machine.address.Store(&address)
+	notify.Wake(l.machine.moved)
+}
+
+// Fault returns why Contact reports no leader, or nil if it reports one.
+func (l *Link) Fault() error { return l.follower.fault() }
+
 // Stats returns the current state.
 func (l *Link) Stats() Stats {
 	s := Stats{Connected: l.machine.isHeld()}
@@ -188,8 +198,8 @@ func (l *Link) CatchUp(ctx context.Context, linearizable bool) error {
 // Flush returns when the cluster has the published records, and apply has had them. If the cluster
 // has all but some that it refuses, the error is a Refusals.
 func (l *Link) Flush(ctx context.Context) error {
-	if leader, _, _ := l.Contact(); !leader {
-		return errNoContact
+	if err := l.Fault(); err != nil {
+		return err
 	}
 	revision, refused, err := l.copier.flush(ctx)
 	if err == nil {

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,15 +44,23 @@ type machine struct {
 	id     string
 	health func(renewalFailed bool) error
 	seed   string // of the current or next epoch; only hold uses it
+	origin string // the address in the key, which outlasts a change of the address
+
+	address atomic.Pointer[string]
+	moved   chan struct{} // address has changed
 
 	lease atomic.Pointer[clientsdk.Lease] // the last one that was held
 }
 
 func newMachine(config Config, log *logger, health func(renewalFailed bool) error) *machine {
-	m := &machine{config: config, log: log, id: catalog.MachineID(config.Node), health: health}
+	m := &machine{config: config, log: log, id: catalog.MachineID(config.Node), health: health, origin: config.Address, moved: make(chan struct{}, 1)}
+	m.address.Store(&config.Address)
 	if config.Dir != "" {
 		seed, _ := textfile.Read(filepath.Join(config.Dir, seedFile), 1<<10) // without it, the old lease has to expire
-		m.seed = string(seed)
+		lines := strings.Split(string(seed), "\n")
+		if m.seed = lines[0]; len(lines) == 3 && lines[2] == config.Address {
+			m.origin = lines[1]
+		}
 	}
 	return m
 }
@@ -60,16 +70,17 @@ func newMachine(config Config, log *logger, health func(renewalFailed bool) erro
 func (m *machine) hold(ctx context.Context, work func(ctx context.Context, epoch uint64) error) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	lease, err := m.acquire(ctx)
+	address := *m.address.Load()
+	lease, err := m.acquire(ctx, address)
 	if err != nil {
 		return err
 	}
-	stopped := make(chan struct{})
-	go func() {
-		defer close(stopped)
+	var running sync.WaitGroup
+	running.Go(func() {
 		<-lease.Done()
 		end(lease.Err())
-	}()
+	})
+	running.Go(func() { m.showAddress(ctx, lease, address) })
 	m.lease.Store(lease)
 	if epoch := lease.Epoch(); epoch != 0 {
 		m.log.Info("the agent holds the lease of its machine", "id", m.id, "epoch", epoch)
@@ -78,13 +89,29 @@ func (m *machine) hold(ctx context.Context, work func(ctx context.Context, epoch
 		err = errNoLease
 	}
 	end(err)
-	<-stopped
+	running.Wait()
 	if errors.Is(err, errNameTaken) { // the epoch goes on with the other agent
 		m.newSeed()
 		return err
 	}
 	m.leave(ctx, lease)
 	return err
+}
+
+// showAddress keeps the address in the meta of a lease up to date, until ctx ends.
+func (m *machine) showAddress(ctx context.Context, lease *clientsdk.Lease, shown string) {
+	for failures := 0; ctx.Err() == nil; {
+		address := *m.address.Load()
+		if address == shown && failures == 0 {
+			await(ctx, m.moved)
+		} else if _, err := lease.Update(ctx, clientsdk.MergeMeta(map[string]string{metaAddress: address})); err != nil {
+			failures++ // the copier logs why writes fail
+			backoff.Sleep(ctx, retryPause(failures, m.config.TTL))
+		} else {
+			shown, failures = address, 0
+			m.saveSeed()
+		}
+	}
 }
 
 func (m *machine) leave(ctx context.Context, lease *clientsdk.Lease) {
@@ -99,14 +126,14 @@ func (m *machine) leave(ctx context.Context, lease *clientsdk.Lease) {
 }
 
 // acquire returns the lease once it is held. It is renewed until ctx ends.
-func (m *machine) acquire(ctx context.Context) (*clientsdk.Lease, error) {
+func (m *machine) acquire(ctx context.Context, address string) (*clientsdk.Lease, error) {
 	if m.seed == "" {
 		m.newSeed()
 	}
 	for fresh := false; ; {
 		lease := m.config.Client.Start(ctx, clientsdk.Registration{
 			ID: m.id, Service: catalog.AgentService, TTL: m.config.TTL, Exclusive: true, Key: m.key(), Health: m.checkHealth,
-			Meta: map[string]string{metaAddress: m.config.Address},
+			Meta: map[string]string{metaAddress: address},
 		})
 		err := m.awaitGrant(lease)
 		switch {
@@ -190,16 +217,21 @@ func (m *machine) isHeld() bool {
 func (m *machine) key() string {
 	dir, _ := filepath.Abs(m.config.Dir)
 	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // Linux only
-	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", m.seed, dir, boot, m.config.Address)))
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", m.seed, dir, boot, m.origin)))
 }
 
 func (m *machine) newSeed() {
 	m.seed = rand.Text()
+	m.saveSeed()
+}
+
+// saveSeed also notes the current address, at which a restarted agent may use the same key.
+func (m *machine) saveSeed() {
 	if m.config.Dir == "" {
 		return
 	}
 	err := disk.WriteFile(filepath.Join(m.config.Dir, seedFile), func(f *os.File) error {
-		_, err := f.WriteString(m.seed)
+		_, err := f.WriteString(m.seed + "\n" + m.origin + "\n" + *m.address.Load())
 		return err
 	}, nil)
 	if err != nil {

@@ -246,3 +246,19 @@ func TestAgentWaitsForTheEndOfAnUpgrade(t *testing.T) {
 		}
 	})
 }
+
+func TestLeaseOutlastsANewAddressAndARestart(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a", "web")
+		epoch := c.epoch("agent:a")
+		a.SetAddress("192.0.2.7")
+		sleep(time.Second)
+		a.kill()
+		next := a.successor("web")
+		next.config.Address = "192.0.2.7"
+		next.start().awaitReady(time.Second)
+		if l, err := c.admin.Lease(t.Context(), "agent:a"); err != nil || l.Epoch != epoch || l.Meta[metaAddress] != "192.0.2.7" {
+			t.Errorf("the lease is %+v, %v; want the epoch %d at the new address", l, err, epoch)
+		}
+	})
+}

@@ -4,6 +4,7 @@ package servicefile
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -21,10 +22,31 @@ import (
 
 const maxFileBytes = 1 << 20
 
-// Service is one service of a file.
+// Service is one service of a file, or a check beside the services.
 type Service struct {
-	Place string // file and line
-	Body  []byte // JSON
+	Place   string // file and line
+	Body    []byte // JSON
+	IsCheck bool
+
+	file string
+	node *yaml.Node
+}
+
+// PlaceOf returns the file and line that a path of keys and indexes leads to, as far as it does.
+func (s Service) PlaceOf(path []string) string {
+	n, line := s.node, s.node.Line
+	for _, step := range path {
+		parent := cmp.Or(n.Alias, n)
+		n = &yaml.Node{}
+		for i, child := range parent.Content {
+			if parent.Kind == yaml.SequenceNode && strconv.Itoa(i) == step {
+				n, line = child, child.Line
+			} else if parent.Kind == yaml.MappingNode && i%2 == 0 && child.Value == step {
+				n, line = parent.Content[i+1], child.Line
+			}
+		}
+	}
+	return fmt.Sprintf("%s:%d", s.file, line)
 }
 
 // Read returns the services of a file, or of the YAML and JSON files in a directory.
@@ -35,6 +57,9 @@ func Read(path string) ([]Service, error) {
 	}
 	var all []Service
 	for _, file := range files {
+		if strings.EqualFold(filepath.Ext(file), ".hcl") {
+			return nil, fmt.Errorf("%s: the agent reads no HCL: convert the file to YAML or JSON with the same keys, and remove it", file)
+		}
 		content, err := textfile.Read(file, maxFileBytes)
 		if err != nil {
 			return nil, fmt.Errorf("read the services: %w", err)
@@ -59,7 +84,7 @@ func listFiles(path string) (files []string, err error) {
 	entries, err := os.ReadDir(path)
 	for _, e := range entries {
 		name := strings.ToLower(e.Name())
-		if !e.IsDir() && name[0] != '.' && slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(name)) {
+		if !e.IsDir() && name[0] != '.' && slices.Contains([]string{".yaml", ".yml", ".json", ".hcl"}, filepath.Ext(name)) {
 			files = append(files, filepath.Join(path, e.Name()))
 		}
 	}
@@ -75,27 +100,28 @@ func parse(file string, content []byte) (services []Service, err error) {
 		} else if err != nil {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}
-		nodes, err := findServices(document.Content[0])
+		found, err := findServices(document.Content[0])
 		if err != nil {
 			return nil, fmt.Errorf("%s:%w", file, err)
 		}
 		typeScalars(&document, "")
-		for _, n := range nodes {
-			place := fmt.Sprintf("%s:%d", file, n.Line)
-			body, err := encodeService(n)
-			if size += len(body); err == nil && size > 4*maxFileBytes {
+		for _, s := range found {
+			s.file = file
+			s.Place = s.PlaceOf(nil)
+			s.Body, err = encodeService(s)
+			if size += len(s.Body); err == nil && size > 4*maxFileBytes {
 				err = errors.New("the aliases make this file too large: split it")
 			}
 			if err != nil {
-				return nil, fmt.Errorf("%s: %w", place, err)
+				return nil, fmt.Errorf("%s: %w", s.Place, err)
 			}
-			services = append(services, Service{place, body})
+			services = append(services, s)
 		}
 	}
 }
 
 // findServices returns the services of a document. Its error begins with a line number.
-func findServices(root *yaml.Node) (services []*yaml.Node, err error) {
+func findServices(root *yaml.Node) (services []Service, err error) {
 	if root.Tag == "!!null" {
 		return nil, nil
 	}
@@ -103,14 +129,17 @@ func findServices(root *yaml.Node) (services []*yaml.Node, err error) {
 		return nil, fmt.Errorf("%d: want the key services, with a list of services below it", root.Line)
 	}
 	for pair := range slices.Chunk(root.Content, 2) {
-		switch key, value := strings.ToLower(pair[0].Value), pair[1]; {
+		key, value := strings.ToLower(pair[0].Value), pair[1]
+		switch isCheck := key == "checks" || key == "check"; {
 		case strings.HasPrefix(key, "x-"): // a place for anchors
-		case key != "services" && key != "service":
-			return nil, fmt.Errorf("%d: unknown key %q: want services or service", pair[0].Line, pair[0].Value)
+		case key != "services" && key != "service" && !isCheck:
+			return nil, fmt.Errorf("%d: unknown key %q: want services or checks", pair[0].Line, pair[0].Value)
 		case value.Kind == yaml.SequenceNode:
-			services = append(services, value.Content...)
+			for _, n := range value.Content {
+				services = append(services, Service{IsCheck: isCheck, node: n})
+			}
 		case value.Tag != "!!null":
-			services = append(services, value)
+			services = append(services, Service{IsCheck: isCheck, node: value})
 		}
 	}
 	return services, nil
@@ -163,8 +192,12 @@ func trimZeros(digits string) string {
 	return strings.TrimLeft(digits[:last], "0") + digits[last:]
 }
 
-func encodeService(n *yaml.Node) ([]byte, error) {
-	if n.Kind != yaml.MappingNode && n.Kind != yaml.AliasNode {
+func encodeService(s Service) ([]byte, error) {
+	n := s.node
+	if cmp.Or(n.Alias, n).Kind != yaml.MappingNode {
+		if s.IsCheck {
+			return nil, errors.New("want a check with keys such as name and ttl")
+		}
 		return nil, errors.New("want a service with keys such as name and port")
 	}
 	var service map[string]any

@@ -25,7 +25,7 @@ var examples = []struct{ name, file, want string }{
 	{"anchors", "x-base: &base {port: 80}\nservices:\n- {<<: *base, name: a}", `f:3 {"name":"a","port":80}`},
 	{"anchored number", "x-port: &p 80\nservice: {port: *p, tags: [*p]}", `f:2 {"port":80,"tags":["80"]}`},
 	{"unset variable", "service:\n  check:\n    ttl:", "f:2: the keys of the check have no values: want http or tcp with an interval, or a ttl"},
-	{"mistyped key", "\nservces: []", `f:2: unknown key "servces": want services or service`},
+	{"mistyped key", "\nservces: []", `f:2: unknown key "servces": want services or checks`},
 	{"bare list", "- name: db", "f:1: want the key services, with a list of services below it"},
 	{"bare name", "services:\n- db", "f:2: want a service with keys such as name and port"},
 	{"repeated key", "service:\n  port: 1\n  port: 2", "f:2: yaml: unmarshal errors:\n  line 3: mapping key \"port\" already defined at line 2"},
@@ -67,7 +67,7 @@ func TestReadTakesTheServiceFilesOfADirectory(t *testing.T) {
 	}
 	services, err := Read(dir)
 	if err != nil || len(services) != 2 || string(services[0].Body) != `{"name":"a"}` {
-		t.Errorf("got %q, %v", services, err)
+		t.Errorf("got %+v, %v", services, err)
 	}
 	for _, name := range []string{"missing", "a.yaml~"} {
 		if _, err := Read(filepath.Join(dir, name)); err == nil || !strings.Contains(err.Error(), name) {

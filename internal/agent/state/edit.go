@@ -115,7 +115,7 @@ func (s *Store) makeDraft(key string, change func(*catalog.Edit) error) (*draft,
 func (s *Store) normalize(d *draft) error {
 	switch {
 	case d.key == s.nodeKey:
-		d.Record = &catalog.Record{Node: s.node, Checks: cmp.Or(d.Record, &catalog.Record{}).Checks}
+		d.Record = &catalog.Record{Node: s.node.Load(), Checks: cmp.Or(d.Record, &catalog.Record{}).Checks}
 	case d.Record == nil:
 		return nil
 	case d.Record.Service == nil || d.key != catalog.ServiceKey(s.cfg.Node, d.Record.Service.ID):

@@ -18,6 +18,8 @@ const (
 	stallAfter = 100 * time.Millisecond
 	stallGrace = 2 * time.Second
 
+	warnEvery = time.Minute // the least time between two messages about the same fault
+
 	firstProbeWithin = 500 * time.Millisecond
 	probeGap         = time.Second / (2 * MaxProbeRate) // the least mean time between the starts of two probes
 	probeBurst       = 16                               // probes that may start at once
@@ -29,6 +31,8 @@ type monitor struct {
 	check catalog.Check // as it is in the record
 
 	expiry, removal alarm
+	logged          string // the status that the log has
+	relog           alarm  // for a change that the log has not taken
 	streak          probe.Streak
 	stopProbe       context.CancelFunc // nil while no goroutine probes
 }
@@ -51,6 +55,7 @@ func (a *alarm) set(at time.Time) {
 func (m *monitor) stop() {
 	m.expiry.set(m.expiry.at)
 	m.removal.set(m.removal.at)
+	m.relog.set(m.relog.at)
 	m.endProbe()
 }
 
@@ -93,21 +98,34 @@ func (s *Store) monitorCheck(key string, c catalog.Check, restart bool) {
 		m.endProbe()
 	}
 	if c.Status != old.Status && old.Status != "" {
-		s.noteStatus(c)
+		s.noteStatus(m)
 	}
 	s.startMonitor(m)
 }
 
 // noteStatus logs and saves a change of status.
-func (s *Store) noteStatus(c catalog.Check) {
-	if suppressed, ok := s.warnings.Allow(c.Status + " " + c.ID); ok {
-		s.cfg.Logger.Info("a check changed its status", "check", c.ID, "status", c.Status, "output", cutText(c.Output, shortOutput), "suppressed", suppressed)
-	}
-	if c.Probe != nil {
+func (s *Store) noteStatus(m *monitor) {
+	if s.logStatus(m); m.check.Probe != nil {
 		s.saveWithin(time.Second) // a restart probes it anyway
 	} else {
 		s.saveWithin(0)
 	}
+}
+
+// logStatus logs each failure of a check at most once a minute, and the recovery from it at once.
+// What it suppresses it logs later, if that is still true.
+func (s *Store) logStatus(m *monitor) {
+	c := m.check
+	if m.relog.set(time.Time{}); c.Status == m.logged {
+		return
+	}
+	suppressed, ok := s.warnings.Allow(c.Status + " " + c.ID)
+	if !ok && (c.Status != catalog.Passing || m.logged == "") {
+		m.relog.set(time.Now().Add(warnEvery))
+		return
+	}
+	m.logged = c.Status
+	s.cfg.Logger.Info("a check changed its status", "check", c.ID, "status", c.Status, "output", cutText(c.Output, shortOutput), "suppressed", suppressed)
 }
 
 // startMonitor starts the timers and the probe that should run and do not.
@@ -120,6 +138,10 @@ func (s *Store) startMonitor(m *monitor) {
 		c.Expire()
 		c.Output = catalog.CutOutput(c.Output)
 		s.setCheck(m, c)
+	})
+	s.startAlarm(&m.relog, func() {
+		s.logStatus(m)
+		s.startMonitor(m)
 	})
 	s.startAlarm(&m.removal, func() {
 		s.cfg.Logger.Warn("deregistered a service, because its check was critical for too long",

@@ -107,7 +107,7 @@ func (s *Store) restore() error {
 		if f.record.Service != nil {
 			d.key = catalog.ServiceKey(s.cfg.Node, f.record.Service.ID)
 		} else if f.record.OnNode == s.cfg.Node { // a copy of the directory on another machine gets its own id
-			s.node.ID = f.record.Node.ID
+			s.node.Load().ID = f.record.Node.ID
 		}
 		for i := range d.Record.Checks {
 			restoreState(&d.Record.Checks[i], states)

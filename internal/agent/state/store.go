@@ -12,6 +12,7 @@ import (
 	"maps"
 	"net/netip"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/agent/probe"
@@ -37,7 +38,7 @@ type Config struct {
 type Store struct {
 	cfg      Config
 	nodeKey  string
-	node     *catalog.Node
+	node     atomic.Pointer[catalog.Node]
 	warnings *loglimit.Limiter
 	pacer    pacer
 	closing  chan struct{}
@@ -88,14 +89,15 @@ func (v *view) snapshot() catalog.Snapshot {
 func Open(cfg Config) (*Store, error) {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	s := &Store{
-		cfg: cfg, nodeKey: catalog.NodeKey(cfg.Node), node: newNode(cfg),
-		warnings: loglimit.New(time.Minute, MaxChecks), pacer: pacer{epoch: time.Now(), turn: make(chan struct{}, 1)}, closing: make(chan struct{}),
+		cfg: cfg, nodeKey: catalog.NodeKey(cfg.Node),
+		warnings: loglimit.New(warnEvery, MaxChecks), pacer: pacer{epoch: time.Now(), turn: make(chan struct{}, 1)}, closing: make(chan struct{}),
 		local: view{records: map[string]*catalog.Record{}}, published: view{records: map[string]*catalog.Record{}},
 		definitions: map[string][]byte{}, monitors: map[string]*monitor{}, deferred: map[string]*time.Timer{},
 		unsaved: map[string]bool{}, saveTimer: time.NewTimer(time.Hour),
 	}
 	s.saveTimer.Stop()
-	s.setRecord(s.nodeKey, &catalog.Record{OnNode: cfg.Node, Node: s.node}, nil)
+	s.node.Store(newNode(cfg))
+	s.setRecord(s.nodeKey, &catalog.Record{OnNode: cfg.Node, Node: s.node.Load()}, nil)
 	if cfg.Dir == "" {
 		return s, nil
 	}
@@ -127,6 +129,14 @@ func newNode(cfg Config) *catalog.Node {
 		n.TaggedAddresses["lan"+family], n.TaggedAddresses["wan"+family] = cfg.Address, cfg.Address
 	}
 	return n
+}
+
+// SetAddress changes the address of the node.
+func (s *Store) SetAddress(address string) {
+	n := newNode(Config{Node: s.cfg.Node, Address: address, Meta: s.cfg.Meta})
+	n.ID = s.node.Load().ID
+	s.node.Store(n)
+	_ = s.Update(context.Background(), s.nodeKey, func(e *catalog.Edit) error { e.Record.Node = n; return nil }) // fails only after Close
 }
 
 // Run runs the timers and probes, and saves the states of the checks, until ctx ends or the store

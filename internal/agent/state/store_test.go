@@ -379,3 +379,26 @@ func TestConcurrentEditsAreAllKept(t *testing.T) {
 		}
 	})
 }
+
+func TestLogEndsWithTheTrueStatus(t *testing.T) {
+	inBubble(t, "", func(b *bench) {
+		b.must(b.register("web", ttlCheck("c", time.Hour)))
+		want := func(lines int, status string) {
+			b.t.Helper()
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			if log := strings.Split(b.log.String(), " status=")[1:]; len(log) != lines || !strings.HasPrefix(log[lines-1], status) {
+				b.t.Fatalf("want %d lines, the last with %s:\n%s", lines, status, &b.log)
+			}
+		}
+		for range 10 {
+			b.report("c", catalog.Passing, "")
+			b.report("c", catalog.Critical, "")
+		}
+		want(3, catalog.Passing)
+		sleep(warnEvery)
+		want(4, catalog.Critical)
+		b.report("c", catalog.Passing, "")
+		want(5, catalog.Passing)
+	})
+}

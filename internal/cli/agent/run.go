@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"log/slog"
+	"net/http"
 	"os"
 	"os/signal"
 	"runtime/debug"
@@ -59,21 +60,20 @@ func (o *options) runAgent(ctx context.Context) error {
 
 	config := o.ClientConfig()
 	config.Logger = o.Logger
+	config.WrapTransport = func(t http.RoundTripper) http.RoundTripper {
+		o.Transports = append(o.Transports, t)
+		return t
+	}
 	client, err := command.NewClient(config)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
-	if o.Client = client.Client; o.Address == "" {
-		if o.Address, err = agent.FindAddress(ctx, o.Client, o.Addr); err != nil {
-			return err
-		}
-	}
-	a, err := agent.Open(o.Config)
+	o.Client, o.Endpoints = client.Client, o.Addr
+	a, err := agent.Open(ctx, o.Config)
 	if err != nil {
 		return err
 	}
-	o.Logger.Info("listening for the Consul API", "address", a.Addr(), "node", o.Node, "advertise", o.Address, "data", o.Dir)
 
 	var running sync.WaitGroup
 	defer running.Wait()
