@@ -25,6 +25,7 @@ func TestAddressFollowsTheRoutes(t *testing.T) {
 		"new lease":        {"n1", []routes{{}, {n1: "10.0.0.2"}, {}, {n1: "10.0.0.2"}}, "10.0.0.2"},
 		"two networks":     {"n1 n2", []routes{{n1: "10.1.0.1", n2: "10.0.0.1"}, {n1: "10.1.0.1"}, {n1: "10.1.0.1", n2: "10.0.0.1"}}, "10.1.0.1"},
 		"no names":         {"n1 n2", []routes{{n1: "10.0.0.1"}, {"no names": "", n1: "10.0.0.1", n2: "10.1.0.1"}}, ""},
+		"node returns":     {"n1 n2", []routes{{n2: "10.0.0.1"}, {n1: "10.1.0.1", n2: "10.0.0.1"}}, ""},
 		"late names":       {"n1", []routes{{"no names": ""}, {n1: "10.0.0.2"}}, "10.0.0.2"},
 		"link-local":       {"n1", []routes{{n1: "169.254.7.7"}}, ""},
 		"only loopback":    {"n1 self", []routes{{self: self, anywhere: "10.0.0.2"}}, ""},
