@@ -109,10 +109,10 @@ type Server struct {
 	agent    *AgentConfig  // nil unless this is an agent
 	mirror   *mirror
 	answers  *answers
-	raft     raftCache
-	outputs  deferredOutputs
+	raft     *raftCache
+	outputs  *deferredOutputs
 	refusals *refusals
-	sizes    recordSizes
+	sizes    *recordSizes
 	mux      *http.ServeMux
 	waiters  chan struct{} // has an element for each query that blocks
 	writers  chan struct{} // has an element for each write under way
@@ -144,6 +144,7 @@ func newServer(c Config) (*Server, error) {
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{
 		cfg: c, stopped: make(chan struct{}),
+		raft: new(raftCache), outputs: new(deferredOutputs), sizes: new(recordSizes),
 		waiters: make(chan struct{}, cmp.Or(c.MaxWaiters, api.DefaultWatches)), writers: make(chan struct{}, maxWriters),
 	}
 	s.mirror = newMirror(&s.cfg)
