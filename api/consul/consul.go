@@ -12,8 +12,9 @@
 //	query.go, answers.go     blocking queries and shared answers
 //	filter.go, selection.go  filters, and what each has matched
 //	reads.go, shapes.go      what the answers contain
+//	agent.go, reads_own.go   the same API in `rollcall agent`, whose parts are internal
 //
-// All state is in leases of the registry, so every node can take every request. The package
+// On a server all state is in leases of the registry, so every node can take every request. The package
 // opens no port, and its goroutines belong to [Server.Run].
 package consul
 
