@@ -59,7 +59,7 @@ var rules = []rule{
 	{id: "no-mesh", field: `.*(Connect|Proxy)`, rollcall: "absent"},
 	{id: "no-consul-service", field: `.*[.\[ ]consul\]?`, rollcall: "absent"},
 	{id: "no-consul-service", request: `DNS consul\.service`, rollcall: `"NXDOMAIN"`},
-	{id: "no-internals", request: `agent/(self|members)`, field: `body.*\.(DebugConfig.*|Stats|Coord|Revision|Version|PrimaryDatacenter|Server|Name|Port|Tags\..*|Delegate...|Protocol...)`},
+	{id: "no-internals", request: `agent/(self|members)`, field: `body.*\.(DebugConfig.*|Stats\..*|Coord|Revision|Version|PrimaryDatacenter|Server|Name|Port|Tags\..*|Delegate...|Protocol...)`},
 	{id: "no-internals", field: `.*consul-network-segment.*`, rollcall: "absent"},
 	{id: "no-internals", request: "agent/health/", field: `.*\.Definition\..*`, consul: `""|"0s"|null|false`, rollcall: "absent"},
 	{id: "more-fields", field: `headers\..*`, consul: `""|false`},
