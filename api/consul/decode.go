@@ -107,7 +107,7 @@ func (m *keyMatcher) renameFields(object map[string]any, t reflect.Type) error {
 				return below(key, err)
 			}
 			if m.strict && !fits(value, fields[i].Type) {
-				return &keyError{path: []string{key}, text: fmt.Sprintf("the key %.64q wants %s", key, describeType(fields[i].Type))}
+				return wrongValue(key, fields[i].Type)
 			}
 			if other := object[fields[i].Name]; other == nil || other == "" || other == false {
 				object[fields[i].Name] = value

@@ -25,6 +25,18 @@ func unknownField(key string) error {
 	return &keyError{path: []string{key}, text: fmt.Sprintf("json: unknown field %.64q", key), unknown: true}
 }
 
+func wrongValue(key string, t reflect.Type) error {
+	text := fmt.Sprintf("the key %.64q wants %s", key, describeType(t))
+	if isDuration(t) {
+		text = "invalid duration: " + text // clients of Consul look for these words
+	}
+	return &keyError{path: []string{key}, text: text}
+}
+
+func isDuration(t reflect.Type) bool {
+	return t == reflect.TypeFor[catalog.Duration]() || t == reflect.TypeFor[checkTTL]()
+}
+
 // below notes that err is about a part of the value of a key or an index.
 func below(step string, err error) error {
 	if e, ok := errors.AsType[*keyError](err); ok {
@@ -40,7 +52,7 @@ func fits(value any, t reflect.Type) bool {
 
 // describeType says in a user's words which values fit a type.
 func describeType(t reflect.Type) string {
-	if t == reflect.TypeFor[catalog.Duration]() || t == reflect.TypeFor[checkTTL]() {
+	if isDuration(t) {
 		return "a duration with a unit, such as 10s"
 	}
 	switch t.Kind() {

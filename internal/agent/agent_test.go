@@ -206,7 +206,7 @@ func TestReloadFollowsTheFiles(t *testing.T) {
 	for file, complaint := range map[string]string{
 		"services:\n- name: db\n  prot: 1":                                        `services.yaml:3: unknown key "prot"`,
 		"service:\n  name: db\n  port: 99999":                                     `services.yaml:3: the key "port" wants a number from 0 to 65535`,
-		"service:\n  name: db\n  checks:\n  - ttl: 1s\n  - ttl: soon":             `services.yaml:5: the key "ttl" wants a duration`,
+		"service:\n  name: db\n  checks:\n  - ttl: 1s\n  - ttl: soon":             `services.yaml:5: invalid duration: the key "ttl" wants a duration`,
 		"service: {name: a, tags: v1}":                                            `the key "tags" wants a list`,
 		"check: {ttl: 1s}":                                                        "neither a name nor an id",
 		"checks: [disk]":                                                          "want a check",
