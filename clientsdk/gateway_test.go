@@ -64,6 +64,7 @@ func TestGatewaySplitsBatches(t *testing.T) {
 		b.forgetHits()
 		for i := range 25 {
 			_ = g.Beat(fmt.Sprintf("d%d", i))
+			synctest.Wait() // both workers linger, so that neither takes a batch while the queue fills
 		}
 		pass(time.Second)
 		sizes := map[int]int{}
