@@ -36,6 +36,7 @@ type workload struct {
 	about     string   // what exactly is measured
 	columns   []column // of a sample; the first is the figure that matters most
 	entries   []*entry
+	ratios    []ratio
 	maxRounds int // it is measured in the first rounds only, because it takes long; 0: in all
 }
 
