@@ -24,6 +24,8 @@ GOLANGCI    := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 ACTIONLINT  := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 BENCHSTAT   := golang.org/x/perf/cmd/benchstat@v0.0.0-20260908200009-22c9c6c9d4da
 ETCD        := v3.7.5
+NATS        := v2.15.3
+CENTRIFUGO  := v6.9.1
 # The toolchain of releases and images: the newest patch release of the Go version in go.mod.
 RELEASE_GO  := go1.26.10
 # The TMPDIR of tests that do not test a disk: /dev/shm if it has 4 GiB free, else the system's.

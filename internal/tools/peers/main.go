@@ -202,6 +202,7 @@ func programs(o options) map[string]program {
 		"rollcall": {"rollcall", o.rollcall, "version", "make build makes it"},
 		"etcd":     {"etcd", "etcd", "--version", "apt-get install etcd-server"},
 		"redis":    {"Redis", "redis-server", "--version", "apt-get install redis-server"},
+		"nats":     {"NATS", "nats-server", "--version", "make bench-peers builds it"},
 	}
 }
 
