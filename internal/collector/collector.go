@@ -4,8 +4,9 @@
 // With one Raft entry for each heartbeat, the disk would limit the throughput; with
 // batches HTTP does. So everything that a node proposes waits here while earlier
 // batches are on their way, and then leaves together. There is no ticker: a batch
-// leaves as soon as the sink can take another one. Only a few beats alone wait for more
-// (see arrivalRate.waitFor), and commands that are not urgent (see Config.MayLinger).
+// leaves as soon as the sink can take another one. Only a few beats alone wait for more,
+// while that fills batches (see lingerCredit), and commands that are not urgent (see
+// Config.MayLinger).
 //
 // There are two queues: renewals, and other commands. A batch has renewals first, then
 // commands in the order of their arrival, then the judge's burials, which never
@@ -126,8 +127,8 @@ type Config struct {
 	// and fewer frames to the leader while little happens.
 	LingerBeats int
 	// MaxLinger is how long fewer beats wait for more, at most. Default 20 ms, and half
-	// of that on a follower. While little happens, this time adds to the latency of
-	// renewals.
+	// of that on a follower. While independent clients send little, this time adds to the
+	// latency of their renewals.
 	MaxLinger time.Duration
 
 	// MayLinger reports whether a command may wait for the next batch instead of getting its
@@ -174,6 +175,7 @@ type Collector struct {
 	barrier      *unit // the unit that barriers join
 	burials      burials
 	flights      []*flight
+	credit       lingerCredit
 	rate         arrivalRate
 	arrivedBeats int // beats since the last update of rate
 	refusing     bool
@@ -194,6 +196,7 @@ type attachment struct {
 	sink         Sink
 	leading      bool
 	inFlight     int
+	fewInFlight  int       // those of inFlight that have only a few beats, and so may linger on the leader
 	sentRenewals bool      // the last batch had renewals; on a follower the next one has other commands
 	failures     int       // in a row
 	pausedUntil  time.Time // until then nothing is sent
@@ -282,7 +285,7 @@ func (c *Collector) enqueueUnit(u *unit) error {
 	if err := c.checkRoom(u.load); err != nil {
 		return err
 	}
-	c.arrivedBeats += u.load.beats
+	c.noteArrival(u.load.beats)
 	c.appendUnit(u)
 	c.wakeRun()
 	return nil
@@ -340,15 +343,9 @@ func (c *Collector) wakeRun() {
 }
 
 // canSend says whether there is a sink that may get another batch, possibly after a
-// pause because of a failure.
+// pause because of a failure. A follower's commands do not wait for frames that may all be
+// lingering on the leader: they get one more batch, which ends that wait.
 func (c *Collector) canSend() bool {
-	return c.attached.sink != nil && c.attached.inFlight < c.cfg.MaxInFlight
-}
-
-// fewBeatsWait says whether there are fewer beats than LingerBeats, and nothing else but
-// commands that may linger. These linger on the leader. A follower holds them back only while it
-// has a batch in flight, which keeps its other batch free for urgent commands.
-func (c *Collector) fewBeatsWait() bool {
-	return c.waiting.beats < c.cfg.LingerBeats && c.waiting.urgent == 0 &&
-		(c.commands.front == nil || c.attached.leading || c.attached.inFlight > 0) && c.burials.isEmpty()
+	a := c.attached
+	return a.sink != nil && (a.inFlight < c.cfg.MaxInFlight || !a.leading && a.inFlight == a.fewInFlight && c.commands.front != nil)
 }

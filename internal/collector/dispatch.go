@@ -3,7 +3,6 @@ package collector
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -54,8 +53,13 @@ func (c *Collector) fillBatch(now time.Time) (*flight, time.Duration) {
 	}
 	c.rate.addArrivals(c.arrivedBeats, now)
 	c.arrivedBeats = 0
+	c.credit.noteBatch(c.waiting.beats >= c.cfg.LingerBeats)
 	f := &flight{target: c.attached, sent: now}
-	f.units = c.takeUnits()
+	var sum load
+	f.units, sum = c.takeUnits()
+	if f.few = sum.beats > 0 && sum.beats < c.cfg.LingerBeats && sum.parts == 0 && sum.urgent == 0; f.few {
+		c.attached.fewInFlight++
+	}
 	f.decisions = c.burials.takeUpTo(c.cfg.MaxBatchBurials, c.renewals.front, c.commands.front)
 	c.attached.inFlight++
 	c.flights = append(c.flights, f)
@@ -66,22 +70,6 @@ func (c *Collector) nothingWaits() bool {
 	return c.renewals.front == nil && c.commands.front == nil && c.burials.isEmpty()
 }
 
-// lingerFor returns how much longer a few waiting beats should wait for more. On a
-// follower they wait half as long, because its frames wait again on the leader.
-func (c *Collector) lingerFor(now time.Time) time.Duration {
-	if !c.fewBeatsWait() {
-		return 0
-	}
-	most := c.cfg.MaxLinger
-	if c.commands.front != nil {
-		return most/4 - now.Sub(c.commands.front.since)
-	}
-	if !c.attached.leading {
-		most /= 2
-	}
-	return c.rate.waitFor(c.cfg.LingerBeats, most) - now.Sub(c.renewals.front.since)
-}
-
 // nextQueues returns the queues for the next batch. A follower sends renewals and other
 // commands in separate batches, so that an overloaded leader can accept the renewals
 // and refuse the rest. If both are waiting, they take turns.
@@ -89,7 +77,7 @@ func (c *Collector) nextQueues() []*queue {
 	if c.attached.leading || c.renewals.front == nil || c.commands.front == nil {
 		return []*queue{&c.renewals, &c.commands}
 	}
-	c.attached.sentRenewals = !c.attached.sentRenewals
+	c.attached.sentRenewals = !c.attached.sentRenewals && c.attached.inFlight < c.cfg.MaxInFlight
 	if c.attached.sentRenewals {
 		return []*queue{&c.renewals}
 	}
@@ -98,9 +86,7 @@ func (c *Collector) nextQueues() []*queue {
 
 // takeUnits removes as many units from the queues as fit into one batch, renewals
 // first.
-func (c *Collector) takeUnits() []*unit {
-	var units []*unit
-	var sum load
+func (c *Collector) takeUnits() (units []*unit, sum load) {
 	for _, q := range c.nextQueues() {
 		for u := q.front; u != nil && (len(units) == 0 || c.cfg.fits(sum, u)); u = q.front {
 			if u == c.beatUnit {
@@ -112,7 +98,7 @@ func (c *Collector) takeUnits() []*unit {
 			units = append(units, u)
 		}
 	}
-	return units
+	return units, sum
 }
 
 // fits says whether u fits into a batch that has the load sum already. A unit without
@@ -137,6 +123,7 @@ type flight struct {
 	units  []*unit
 	sent   time.Time
 	batch  Batch
+	few    bool // it counts in target.fewInFlight
 
 	decisions []registry.Command // the Expire and Hold commands of batch
 }
@@ -180,6 +167,10 @@ func (c *Collector) endFlight(f *flight, err error) []*unit {
 	}
 	c.flights = slices.Delete(c.flights, i, i+1)
 	f.target.inFlight--
+	if f.few {
+		f.target.fewInFlight--
+	}
+	c.credit.since = time.Now()
 	defer c.wakeRun()
 	decided := c.decidedUnits(f, err)
 	for _, u := range decided {
@@ -275,48 +266,4 @@ func (u *unit) ownRenewal(results []registry.Result) registry.Result {
 	part := results[0]
 	part.Beats = part.Beats[u.place.verified:][:n:n]
 	return part
-}
-
-const (
-	// rateMemory is the time constant of the average arrival rate.
-	rateMemory = 250 * time.Millisecond
-	// lingerFloor is the shortest wait for which a timer is worth its cost. Shorter
-	// waits are skipped.
-	lingerFloor = time.Millisecond
-)
-
-// arrivalRate is how many beats arrive per second, as an exponentially weighted average
-// with the time constant rateMemory.
-type arrivalRate struct {
-	perSecond float64
-	last      time.Time
-}
-
-// addArrivals updates the average: n beats arrived since the last call.
-func (r *arrivalRate) addArrivals(n int, now time.Time) {
-	passed := now.Sub(r.last).Seconds()
-	r.last = now
-	if passed <= 0 {
-		r.perSecond += float64(n) / rateMemory.Seconds()
-		return
-	}
-	kept := math.Exp(-passed / rateMemory.Seconds())
-	r.perSecond = kept*r.perSecond + (1-kept)*float64(n)/passed
-}
-
-// waitFor returns how long it takes until so many beats have arrived, but not more than
-// most. If clients wait for each answer before they send the next request, the wait
-// shrinks to nothing: a shorter wait makes their rate higher.
-func (r *arrivalRate) waitFor(beats int, most time.Duration) time.Duration {
-	if r.perSecond <= 0 {
-		return most
-	}
-	d := float64(beats) / r.perSecond * float64(time.Second)
-	switch {
-	case d >= float64(most):
-		return most
-	case d < float64(lingerFloor):
-		return 0
-	}
-	return time.Duration(d)
 }

@@ -156,9 +156,17 @@ func (m *model) look(e *entry) {
 	if max(named, others) > m.cfg.MaxBatchCommands && m.callers(e, false) > 1 || beats > m.cfg.MaxBatchBeats && m.callers(e, true) > 1 {
 		m.fail("a batch of %d beats, %d renewals by name and %d commands", beats, named, others)
 	}
-	if n := len(m.flying(e.sink)); n >= m.cfg.MaxInFlight {
+	limit := m.cfg.MaxInFlight
+	if !e.sink.leading && beats+named == 0 && !slices.ContainsFunc(m.flying(e.sink), hasMoreThanBeats) {
+		limit++
+	}
+	if n := len(m.flying(e.sink)); n >= limit {
 		m.fail("%d batches are on their way already", n)
 	}
+}
+
+func hasMoreThanBeats(e *entry) bool {
+	return len(e.Commands) == 0 || slices.ContainsFunc(e.Commands, func(c registry.Command) bool { return !isRenew(c) })
 }
 
 // callers returns how many requests are in a batch. All single beats count as one. With
@@ -452,6 +460,7 @@ func TestModel(t *testing.T) {
 		script := steps().Draw(rt, "script")
 		var err error
 		bubble(t, cfg, func(t *testing.T, b *bench) {
+			b.earnCredit()
 			err = (&model{b: b, cfg: b.cfg, arrived: make(chan *entry, 64)}).run(script)
 		})
 		if err != nil {

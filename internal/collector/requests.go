@@ -40,6 +40,7 @@ func (c *Collector) joinBeatLocked(epoch, seq uint64) (*unit, int, error) {
 	if err := c.checkRoom(one); err != nil {
 		return nil, 0, err
 	}
+	c.noteArrival(1)
 	if c.beatUnit == nil {
 		c.beatUnit = newBeatUnit(c.usualBeats + c.usualBeats/8 + 16)
 		c.appendUnit(c.beatUnit)
@@ -47,7 +48,6 @@ func (c *Collector) joinBeatLocked(epoch, seq uint64) (*unit, int, error) {
 	u := c.beatUnit
 	ticket := u.addBeat(epoch, seq)
 	c.waiting.add(one)
-	c.arrivedBeats++
 	if ticket+1 == c.cfg.MaxBatchBeats {
 		c.beatUnit = nil
 	}
