@@ -199,10 +199,11 @@ type program struct {
 // programs returns the program that each peer needs.
 func programs(o options) map[string]program {
 	return map[string]program{
-		"rollcall": {"rollcall", o.rollcall, "version", "make build makes it"},
-		"etcd":     {"etcd", "etcd", "--version", "apt-get install etcd-server"},
-		"redis":    {"Redis", "redis-server", "--version", "apt-get install redis-server"},
-		"nats":     {"NATS", "nats-server", "--version", "make bench-peers builds it"},
+		"rollcall":   {"rollcall", o.rollcall, "version", "make build makes it"},
+		"etcd":       {"etcd", "etcd", "--version", "apt-get install etcd-server"},
+		"redis":      {"Redis", "redis-server", "--version", "apt-get install redis-server"},
+		"nats":       {"NATS", "nats-server", "--version", "make bench-peers builds it"},
+		"centrifugo": {"Centrifugo", "centrifugo", "version", "make bench-peers builds it; it also needs Redis"},
 	}
 }
 

@@ -30,6 +30,7 @@ func smallSizes() sizes {
 		writers: 8, sessionGrants: 200, listed: 50, listers: 4, watchers: 12, changeEvery: 10 * time.Millisecond,
 		silentLeases: 100, silentTTL: 5 * time.Second, memoryLeases: 200, settle: 10 * time.Millisecond, failoverWriters: 4,
 		fewContenders: 3, manyContenders: 12,
+		rooms: 2, joiners: 8, idlePeriod: 200 * time.Millisecond,
 	}
 }
 
@@ -101,7 +102,7 @@ func (r *report) findProblems(w *workload) (all error) {
 			all = errors.Join(all, fmt.Errorf("%s: %w", e.label, r.errors[e]))
 		case len(got) != 1:
 			all = errors.Join(all, fmt.Errorf("%s: ran %d times, not once", e.label, len(got)))
-		case !(got[0][0] > 0) && !slices.Contains([]string{"memory", "storm", "light"}, w.name): // these figures may be 0, and a lease may end a little early
+		case !(got[0][0] > 0) && !slices.Contains([]string{"memory", "storm", "light", "idle"}, w.name): // these figures may be 0, and a lease may end a little early
 			all = errors.Join(all, fmt.Errorf("%s: %v of %s", e.label, got[0][0], w.columns[0].title))
 		}
 	}

@@ -38,8 +38,8 @@ func startNATS(ctx context.Context, b *bench) (server, error) {
 	if err != nil {
 		return n, err
 	}
-	route := func(i int) string { return b.place.port(3 + i%3) }
-	for i := range 3 {
+	route := func(i int) string { return b.place.port(clusterSize + i%clusterSize) }
+	for i := range clusterSize {
 		name := fmt.Sprintf("nats%d", i)
 		store := filepath.Join(dir, name)
 		n.hosts = append(n.hosts, b.place.port(i))

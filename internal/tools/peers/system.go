@@ -156,6 +156,10 @@ type sizes struct {
 	failoverWriters int           // connections that write while the leader is killed
 
 	fewContenders, manyContenders int // for one lock
+
+	rooms      int           // of roomSize people each
+	joiners    int           // people who join at the same time
+	idlePeriod time.Duration // between two heartbeats of a person
 }
 
 // fullSizes are the sizes behind the table in docs/benchmarks.md.
@@ -165,6 +169,7 @@ func fullSizes() sizes {
 		writers: 64, sessionGrants: 20_000, listed: 1000, listers: 32, watchers: 500, changeEvery: 200 * time.Millisecond,
 		silentLeases: 10_000, silentTTL: 10 * time.Second, memoryLeases: 100_000, settle: 5 * time.Second, failoverWriters: 16,
 		fewContenders: 50, manyContenders: 1000,
+		rooms: 300, joiners: 256, idlePeriod: 25 * time.Second,
 	}
 }
 

@@ -14,7 +14,10 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
-const mailboxes = 100
+const (
+	mailboxes   = 100
+	clusterSize = 3 // nodes that serve clients
+)
 
 // messageBody is a JSON string of 256 bytes.
 var messageBody = []byte(`"` + strings.Repeat("0123456789abcdef", 16)[:254] + `"`)
@@ -65,7 +68,7 @@ func measureMessages[S mailServer](open func(s S, ctx context.Context, node int)
 			names[i] = "box-" + strconv.Itoa(i)
 		}
 		got, err := b.measureClients(ctx, s, b.size.writers, 0, func(ctx context.Context, n int) (driver.Client, error) {
-			c, err := open(s, ctx, n%len(s.nodes()))
+			c, err := open(s, ctx, n%clusterSize)
 			box := n
 			return client{func(ctx context.Context) error {
 				box = (box + 1) % mailboxes

@@ -27,7 +27,7 @@ var (
 )
 
 // peerNames are the names that --peers takes. The machine itself is always measured.
-var peerNames = []string{"rollcall", "etcd", "redis", "nats"}
+var peerNames = []string{"rollcall", "etcd", "redis", "nats", "centrifugo"}
 
 // workload is something that every peer is made to do. It becomes one table.
 type workload struct {
@@ -67,7 +67,7 @@ type column struct {
 func workloads() []*workload {
 	return []*workload{
 		yardstickWorkload(), renewWorkload(), lightWorkload(), grantWorkload(), listWorkload(),
-		messageWorkload(),
+		messageWorkload(), presenceWorkload(), idleWorkload(),
 		watchWorkload(), silenceWorkload(), memoryWorkload(), failoverWorkload(), lockWorkload(),
 	}
 }

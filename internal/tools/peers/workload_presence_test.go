@@ -1,0 +1,51 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
+)
+
+// fakeChat lists a room after 10 ms, and names its last member after another second.
+type fakeChat struct {
+	last int // whom person 0 hears of in place of its last member, person 38
+}
+
+func (fakeChat) nodes() []*localcluster.Process { return nil }
+
+func (fakeChat) signTokens(context.Context, []*person) error { return nil }
+
+func (f fakeChat) visit(ctx context.Context, p *person) error {
+	backoff.Sleep(ctx, 10*time.Millisecond)
+	p.noteList()
+	for number := p.number % 2; number < 2*roomSize; number += 2 {
+		named := number
+		if number == 38 && p.number == 0 {
+			backoff.Sleep(ctx, time.Second)
+			named = f.last
+		}
+		if err := p.noteMembers(fmt.Appendf(nil, `{"user":"person-%d"}`, named), personPrefix); err != nil {
+			return err
+		}
+	}
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestJoinsCountUntilEverybodyKnowsTheRoom(t *testing.T) {
+	for last, want := range map[int]error{38: nil, 36: errUninformed, 39: errStranger, 40: errStranger} {
+		synctest.Test(t, func(t *testing.T) {
+			got, err := measureJoins(t.Context(), &bench{size: sizes{rooms: 2, joiners: 4}}, fakeChat{last})
+			if !errors.Is(err, want) || err == nil && math.Abs(got[0]-40/1.01) > 0.01 {
+				t.Errorf("person %d named last: %v (%v), want 40 joins in 1.01 s or %v", last, got, err, want)
+			}
+		})
+	}
+}
