@@ -280,6 +280,15 @@ dist/etcd-%/etcd:
 	mkdir -p $(@D) && echo 'module etcd' >$(@D)/go.mod
 	cd $(@D) && $(GO) get go.etcd.io/etcd/server/v3@$* && $(GO) build -o etcd go.etcd.io/etcd/server/v3
 
+dist/nats-%/nats-server:
+	mkdir -p $(@D) && echo 'module nats' >$(@D)/go.mod
+	cd $(@D) && $(GO) get github.com/nats-io/nats-server/v2@$* && $(GO) build -o nats-server github.com/nats-io/nats-server/v2
+
+dist/centrifugo-v%/centrifugo:
+	mkdir -p $(@D) && echo 'module centrifugo' >$(@D)/go.mod
+	cd $(@D) && $(GO) get github.com/centrifugal/centrifugo/v6@v$* && $(GO) build -o centrifugo \
+		-ldflags '-X github.com/centrifugal/centrifugo/v6/internal/build.Version=$*' github.com/centrifugal/centrifugo/v6
+
 .PHONY: test-peers
 test-peers: ## run each workload of bench-peers and bench-locks briefly, on rollcall and on etcd and Redis if installed
 	$(GO) test -C internal/tools/peers ./...
