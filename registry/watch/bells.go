@@ -69,18 +69,22 @@ func ringFrom(one *Bell) {
 		if !one.rung {
 			one.rung = true
 			one.listener.rung = append(one.listener.rung, one)
-			notify.Wake(one.listener.wake)
+			one.listener.wake()
 		}
 	}
 }
 
-func (b *bells) newListener() *Listener { return &Listener{bells: b, wake: make(chan struct{}, 1)} }
+func (b *bells) newListener() *Listener {
+	woken := make(chan struct{}, 1)
+	return &Listener{bells: b, wake: func() { notify.Wake(woken) }, woken: woken}
+}
 
 // Listener waits for the mailboxes of any number of ids on one channel. Its methods may be
 // called concurrently.
 type Listener struct {
 	bells *bells
-	wake  chan struct{} // of capacity 1
+	wake  func()
+	woken chan struct{} // which wake makes ready; nil after ListenFunc
 
 	// The lock of bells guards the fields below.
 	last *Bell   // the bell that was added last; the others follow by earlier
@@ -88,7 +92,7 @@ type Listener struct {
 }
 
 // C returns the channel that is ready when Take has something to return.
-func (l *Listener) C() <-chan struct{} { return l.wake }
+func (l *Listener) C() <-chan struct{} { return l.woken }
 
 // Add listens to the mailbox of a bell, which must not have been added before. It does not
 // ring for earlier messages, so look into the mailbox after Add. The error is ErrTooMany.

@@ -23,6 +23,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -142,6 +143,10 @@ func New(c Config) (*Hub, error) {
 
 // Listen returns a listener without bells. The caller has to close it.
 func (h *Hub) Listen() *Listener { return h.bells.newListener() }
+
+// ListenFunc is Listen for a caller that keeps no goroutine waiting. Instead of making the
+// listener's channel ready, the hub calls wake, which must not block or call the hub.
+func (h *Hub) ListenFunc(wake func()) *Listener { return &Listener{bells: h.bells, wake: wake} }
 
 // Publish adds the events of an entry and rings for its mailboxes. Call it for every entry in
 // order, while the replica is locked. It does not wait. The events must not be changed
@@ -268,6 +273,16 @@ func (h *Hub) Subscribe(f Filter, after uint64) (*Subscription, error) {
 // SubscribeOn is Subscribe for a reader of several subscriptions. They share wake, a channel of
 // capacity 1. When it is ready, the reader has to call Next of each that is Ready.
 func (h *Hub) SubscribeOn(wake chan struct{}, f Filter, after uint64) (*Subscription, error) {
+	s, err := h.SubscribeFunc(func() { notify.Wake(wake) }, f, after)
+	if err == nil {
+		s.woken = wake
+	}
+	return s, err
+}
+
+// SubscribeFunc is SubscribeOn for a reader that keeps no goroutine waiting. Instead of making a
+// channel ready, the hub calls wake, which must not block or call the hub.
+func (h *Hub) SubscribeFunc(wake func(), f Filter, after uint64) (*Subscription, error) {
 	if err := f.check(); err != nil {
 		return nil, err
 	}

@@ -204,7 +204,7 @@ func (w *world) checkIdle(t *rapid.T) {
 				t.Fatalf("%+v is woken for revision %d", r.filter, w.hub.ring.atPosition(position).Revision)
 			}
 		}
-		if r.ended || len(r.wake) > 0 && r.Ready() {
+		if r.ended || len(r.woken) > 0 && r.Ready() {
 			continue
 		}
 		for i := w.firstAfter(r.upTo); i < len(w.events); i++ {
@@ -221,7 +221,7 @@ func (w *world) readAll(t *rapid.T) {
 	w.hub.run()
 	for _, r := range w.readers {
 		for range 1000 {
-			if len(r.wake) == 0 {
+			if len(r.woken) == 0 {
 				break
 			}
 			w.checkNext(t, r, 3)

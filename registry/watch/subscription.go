@@ -4,7 +4,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -12,7 +11,7 @@ import (
 // called by other goroutines than the reader's.
 type Subscription struct {
 	// The hub's lock guards the fields up to closed. Unless the subscription is live and its
-	// queue is empty, wake is ready, or is about to be made ready, or the reader is about to
+	// queue is empty, wake was called, or is about to be called, or the reader is about to
 	// call Next.
 	cursor uint64   // all events up to this revision were checked
 	queue  []uint64 // positions in the ring of matching events, rising
@@ -20,8 +19,9 @@ type Subscription struct {
 	links  []link   // sorted by topic
 	closed bool
 
-	ready atomic.Bool   // see Ready
-	wake  chan struct{} // of capacity 1
+	ready atomic.Bool // see Ready
+	wake  func()
+	woken chan struct{} // which wake makes ready; nil after SubscribeFunc
 	kept  bool          // Begin has found that the log has all events after cursor; for the reader only
 
 	hub    *Hub
@@ -41,7 +41,7 @@ const logBatch = 64
 
 // Wait returns a channel that is ready when Next should be called, because there may be new
 // events or the last Next did not read all. Sometimes it is ready although there is nothing.
-func (s *Subscription) Wait() <-chan struct{} { return s.wake }
+func (s *Subscription) Wait() <-chan struct{} { return s.woken }
 
 // Ready tells whether Next should be called. A reader of subscriptions that share a channel
 // uses it to find those that have woken it.
@@ -230,12 +230,12 @@ func (s *Subscription) finishRead(known uint64, all bool) {
 
 func (s *Subscription) wakeReader() {
 	s.ready.Store(true)
-	notify.Wake(s.wake)
+	s.wake()
 }
 
-// sleepers are the channels of subscriptions that have to be woken. They are woken after the
+// sleepers are the wake functions of subscriptions that have to be woken. They are called after the
 // hub's lock was released: their readers need that lock first, and would all wait for it.
-type sleepers []chan struct{}
+type sleepers []func()
 
 func (w *sleepers) add(s *Subscription) {
 	s.ready.Store(true)
@@ -243,8 +243,8 @@ func (w *sleepers) add(s *Subscription) {
 }
 
 func (w sleepers) wakeAll() {
-	for _, c := range w {
-		notify.Wake(c)
+	for _, wake := range w {
+		wake()
 	}
 }
 
