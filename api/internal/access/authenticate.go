@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/subtle"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -124,7 +123,7 @@ func (g *Guard) recheckToken(t *knownToken) *tokenCheck {
 // whyInvalid returns the reason for which a token is refused by now, or "".
 func (g *Guard) whyInvalid(t *knownToken) string {
 	if current := t.ticket.Load(); current != nil {
-		return g.whyTicketInvalid(current)
+		return g.whyTicketInvalid(current.key, current.Expires)
 	}
 	now, check := time.Now(), t.checked.Load()
 	if now.Sub(check.at) >= tokenCheckAge {
@@ -278,75 +277,6 @@ func (g *Guard) catchUp(ctx context.Context) error {
 	}
 	c.answered = question
 	return nil
-}
-
-// tokenUse is a watch, long poll or session that must end when its token does.
-type tokenUse struct {
-	who Caller
-	end func(error)
-}
-
-// tokenUses holds all uses. One timer checks their tokens, and the last use stops it.
-type tokenUses struct {
-	mu      sync.Mutex // guards the fields below
-	byToken map[*knownToken]map[*tokenUse]struct{}
-	timer   *time.Timer
-}
-
-// OnTokenEnd calls end with the problem once the caller's token is revoked or has expired.
-// end must not block. The caller must call stop, and may do so more than once.
-func (g *Guard) OnTokenEnd(who Caller, end func(error)) (stop func()) {
-	u, t, use := &g.tokenUses, who.Token, &tokenUse{who, end}
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if len(u.byToken) == 0 {
-		u.byToken = make(map[*knownToken]map[*tokenUse]struct{})
-		u.timer = time.AfterFunc(tokenSweepEvery, g.sweepTokens)
-	}
-	if u.byToken[t] == nil {
-		u.byToken[t] = make(map[*tokenUse]struct{})
-	}
-	u.byToken[t][use] = struct{}{}
-	return func() {
-		u.mu.Lock()
-		defer u.mu.Unlock()
-		if delete(u.byToken[t], use); len(u.byToken[t]) == 0 {
-			u.removeToken(t)
-		}
-	}
-}
-
-// removeToken removes all uses of a token. The caller holds mu.
-func (u *tokenUses) removeToken(t *knownToken) {
-	if delete(u.byToken, t); len(u.byToken) == 0 {
-		u.timer.Stop()
-	}
-}
-
-// sweepTokens ends the uses of tokens that are no longer valid.
-func (g *Guard) sweepTokens() {
-	u := &g.tokenUses
-	u.mu.Lock()
-	tokens := slices.Collect(maps.Keys(u.byToken))
-	u.mu.Unlock()
-	for _, t := range tokens {
-		reason := g.whyInvalid(t)
-		if reason == "" {
-			continue
-		}
-		u.mu.Lock()
-		ended := u.byToken[t]
-		u.removeToken(t)
-		u.mu.Unlock()
-		for use := range ended {
-			use.end(g.refuseCaller(use.who, reason))
-		}
-	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if len(u.byToken) > 0 {
-		u.timer.Reset(tokenSweepEvery)
-	}
 }
 
 // TrackStream combines noteStream and, if the caller has a token, OnTokenEnd. The caller

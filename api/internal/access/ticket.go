@@ -69,12 +69,12 @@ func (g *Guard) recheckKey(key *knownKey) *tokenCheck {
 }
 
 // whyTicketInvalid is whyInvalid for a ticket.
-func (g *Guard) whyTicketInvalid(t *verifiedTicket) string {
-	now, check := time.Now(), t.key.checked.Load()
+func (g *Guard) whyTicketInvalid(key *knownKey, expires time.Time) string {
+	now, check := time.Now(), key.checked.Load()
 	if check == nil || now.Sub(check.at) >= tokenCheckAge {
-		check = g.recheckKey(t.key)
+		check = g.recheckKey(key)
 	}
-	if check.reason == "" && !now.Before(t.Expires) {
+	if check.reason == "" && !now.Before(expires) {
 		return wire.ReasonExpiredTicket
 	}
 	return check.reason

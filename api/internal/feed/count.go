@@ -11,7 +11,6 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -87,7 +86,7 @@ func (cs *counts) open(r *Request) (Feed, uint64, error) {
 		changed = !r.Polled || mayHaveChanged(replica, &r.Filter, r.After)
 	})
 	c := cs.counterOf(subject{strings.Clone(r.Filter.NS), strings.Clone(r.Filter.Service)}, now)
-	v := &viewer{counts: cs, counter: c, wake: r.Wake, cbor: r.CBOR, seen: c.latest.Load(), sent: now.Count, upTo: now.revision}
+	v := &viewer{counts: cs, counter: c, wake: r.Wake, woken: r.woken, cbor: r.CBOR, seen: c.latest.Load(), sent: now.Count, upTo: now.revision}
 	switch {
 	case changed && r.Paced:
 		v.sent, v.upTo = unknown, r.After
@@ -171,7 +170,8 @@ var unknown = registry.Count{Leases: -1}
 type viewer struct {
 	counts  *counts
 	counter *counter
-	wake    chan struct{}
+	wake    func()
+	woken   chan struct{}
 	ready   atomic.Bool
 	cbor    bool
 
@@ -184,11 +184,11 @@ type viewer struct {
 
 func (v *viewer) wakeReader() {
 	v.ready.Store(true)
-	notify.Wake(v.wake)
+	v.wake()
 }
 
 func (*viewer) Begin() error            { return nil }
-func (v *viewer) Wait() <-chan struct{} { return v.wake }
+func (v *viewer) Wait() <-chan struct{} { return v.woken }
 func (v *viewer) Ready() bool           { return v.ready.Load() }
 
 func (v *viewer) Filter() watch.Filter {

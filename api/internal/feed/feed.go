@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -37,7 +38,8 @@ type Request struct {
 	After  uint64 // events begin after this revision, which the replica has applied
 	CBOR   bool   // else JSON
 	Tenant tenancy.Tenant
-	Wake   chan struct{} // of capacity 1, which feeds may share; nil for a channel of its own
+	Wake   func()        // is called instead of making Wait ready, unless it is nil; it must not block
+	woken  chan struct{} // for Wait
 
 	// A count begins with the current numbers, whatever After is. With Polled it does so only if
 	// they may have changed since, and with Paced also not before the next sample, so that a
@@ -63,16 +65,17 @@ var namePool = tenancy.Pool{Name: "ids and owners in watches", Size: watch.Defau
 // Open opens a feed, and returns the revision at or after which its events begin.
 func (o *Opener) Open(r Request) (_ Feed, revision uint64, err error) {
 	if r.Wake == nil {
-		r.Wake = make(chan struct{}, 1)
+		woken := make(chan struct{}, 1)
+		r.woken, r.Wake = woken, func() { notify.Wake(woken) }
 	}
 	if r.Filter.View == watch.ViewCount {
 		return o.counts.open(&r)
 	}
-	f := &eventFeed{shares: o.service.Shares, tenant: r.Tenant, names: int64(len(r.Filter.IDs) + len(r.Filter.Owners)), cbor: r.CBOR}
+	f := &eventFeed{shares: o.service.Shares, tenant: r.Tenant, names: int64(len(r.Filter.IDs) + len(r.Filter.Owners)), cbor: r.CBOR, woken: r.woken}
 	if err := f.shares.Acquire(f.tenant, namePool, f.names); err != nil {
 		return nil, 0, err
 	}
-	if f.Subscription, err = o.service.Node.Hub().SubscribeOn(r.Wake, r.Filter, r.After); err != nil {
+	if f.Subscription, err = o.service.Node.Hub().SubscribeFunc(r.Wake, r.Filter, r.After); err != nil {
 		f.shares.Release(f.tenant, namePool, f.names)
 		return nil, 0, fmt.Errorf("%w: %w", backend.ErrOverloaded, err)
 	}
@@ -86,7 +89,10 @@ type eventFeed struct {
 	tenant tenancy.Tenant
 	names  int64 // taken from the tenant's share of namePool
 	cbor   bool
+	woken  chan struct{}
 }
+
+func (f *eventFeed) Wait() <-chan struct{} { return f.woken }
 
 func (f *eventFeed) Next(most int) ([]Event, uint64, error) {
 	found, upTo, err := f.Subscription.Next(most)

@@ -34,14 +34,14 @@ type Pool struct {
 	mu      sync.Mutex // guards the fields below
 	open    int
 	closing bool
-	forced  bool                  // connections were closed without waiting
-	conns   map[net.Conn]struct{} // hijacked connections in use
+	forced  bool                // connections were closed without waiting
+	conns   map[net.Conn]func() // hijacked connections in use, with their onClosing or nil
 	running sync.WaitGroup
 }
 
 // NewPool returns a pool of maxOpen places. kind is a plural noun for error messages.
 func NewPool(kind string, maxOpen int) *Pool {
-	return &Pool{kind: kind, maxOpen: maxOpen, Done: make(chan struct{}), conns: make(map[net.Conn]struct{})}
+	return &Pool{kind: kind, maxOpen: maxOpen, Done: make(chan struct{}), conns: make(map[net.Conn]func())}
 }
 
 // Shared describes the pool for the ledger of tenants.
@@ -74,10 +74,17 @@ func (p *Pool) Leave() {
 }
 
 // TrackConn adds a connection, which CloseConn or UntrackConn removes.
-func (p *Pool) TrackConn(c net.Conn) {
+func (p *Pool) TrackConn(c net.Conn) { p.TrackConnFunc(c, nil) }
+
+// TrackConnFunc is TrackConn for a connection with no goroutine that waits for Done. When all are
+// to close, the pool calls onClosing, which must not block.
+func (p *Pool) TrackConnFunc(c net.Conn, onClosing func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.conns[c] = struct{}{}
+	p.conns[c] = onClosing
+	if p.closing && onClosing != nil {
+		onClosing()
+	}
 	if p.forced {
 		conns.Abort(c)
 	}
@@ -135,12 +142,15 @@ func (p *Pool) BeginClose() {
 	}
 	p.closing = true
 	close(p.Done)
-	for c := range p.conns {
+	for c, onClosing := range p.conns {
 		if p.LastWriteTimeout > 0 {
 			_ = c.SetWriteDeadline(time.Now().Add(p.LastWriteTimeout)) // fails only if the connection is broken
 		}
 		if p.WakeReaders {
 			_ = c.SetReadDeadline(time.Now())
+		}
+		if onClosing != nil {
+			onClosing()
 		}
 	}
 }

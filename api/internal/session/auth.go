@@ -101,7 +101,7 @@ func (c *session) leaveLobby(who access.Caller) error {
 	if err := s.EnterPool(s.sessions, who); err != nil {
 		return err
 	}
-	s.sessions.TrackConn(c.conn)
+	s.sessions.TrackConnFunc(c.conn, c.wakeToDrain)
 	s.lobby.remove(c)
 	s.lobby.pool.UntrackConn(c.conn)
 	s.lobby.pool.Leave()
@@ -112,7 +112,12 @@ func (c *session) leaveLobby(who access.Caller) error {
 func (c *session) beginServing() {
 	c.ws.SetReadLimit(max(wire.MaxFrame, c.server.Limits.MaxBody))
 	c.extendReadDeadline(time.Now())
-	if c.stopTokenUse != nil { // the session began without its token
+	c.trackCredential()
+}
+
+// trackCredential makes the session end with its current token or ticket.
+func (c *session) trackCredential() {
+	if c.stopTokenUse != nil { // the session began without it
 		c.stopTokenUse()
 	}
 	c.stopTokenUse = c.server.Access.TrackStream(c.caller, c.endCredential)

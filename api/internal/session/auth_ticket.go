@@ -33,6 +33,7 @@ func (c *session) refreshTicket(q call, f *params.Members) {
 		c.sendError(&q, err)
 		return
 	}
+	c.trackCredential()
 	c.recheckWatches()
 	c.mu.Lock()
 	epochs := slices.Collect(maps.Keys(c.leases.byEpoch))

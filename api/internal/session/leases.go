@@ -5,7 +5,6 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -109,7 +108,7 @@ func (o *ownedLeases) add(epoch uint64, id registry.Identity) bool {
 	}
 	if o.byEpoch == nil {
 		o.byEpoch, o.mailboxes = make(map[uint64]*heldLease), make(map[registry.Identity]*heldLease)
-		o.mailListener = o.session.server.Node.Hub().Listen()
+		o.mailListener = o.session.server.Node.Hub().ListenFunc(o.session.wakeForMail)
 	}
 	l := o.takenOver[epoch]
 	if l == nil {
@@ -182,7 +181,7 @@ func (o *ownedLeases) openMailbox(epoch uint64) bool {
 		return true
 	}
 	o.markDirty(l)
-	notify.Wake(o.session.wake)
+	o.session.wakeWriter(wakeFrames)
 	return true
 }
 
@@ -235,7 +234,7 @@ func (o *ownedLeases) noteEnd(epoch uint64, certificate *registry.Certificate) {
 func (o *ownedLeases) queueLost(epoch uint64, id registry.Identity, certificate *registry.Certificate) {
 	o.remove(epoch)
 	o.ended = append(o.ended, endedLease{id, epoch, certificate})
-	notify.Wake(o.session.wake)
+	o.session.wakeWriter(wakeFrames)
 }
 
 // expectTakeover is called before a request registers an id again, which ends the id's

@@ -15,17 +15,6 @@ import (
 // mailPageSize is how many messages of one mailbox are read at once.
 const mailPageSize = 64
 
-// notifications returns the channels that are signalled when mailboxes or watches of
-// the session may have something new. Either is nil while the session has none.
-func (w *writer) notifications() (mail, watches <-chan struct{}) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.leases.mailListener != nil {
-		mail = w.leases.mailListener.C()
-	}
-	return mail, w.watchReady
-}
-
 // markNotified marks the mailboxes dirty that have new messages.
 func (w *writer) markNotified() {
 	w.mu.Lock()

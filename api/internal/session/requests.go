@@ -14,7 +14,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -113,7 +112,7 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 	case wire.OpList, wire.OpLookup:
 		if q.weight = max(weight, readWeight); !c.reserveWeight(q.weight - weight) {
 			c.releaseWeight(weight)
-			notify.Wake(c.wake) // a draining writer waits for the weight to be free
+			c.wakeWriter(wakeFrames) // a draining writer waits for the weight to be free
 			return
 		}
 	case wire.OpUnwatch: // is not charged, so that a client at its rate can still close watches
@@ -137,7 +136,11 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 			t = ops.NextTurn(c.lastTurn)
 			c.lastTurn = t
 		}
-		c.workers.Go(func() { c.answerCall(token, q, op, f, t) })
+		c.workers.Add(1)
+		c.server.goroutines.Go(func() {
+			defer c.workers.Done()
+			c.answerCall(token, q, op, f, t)
+		})
 	}
 }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/snapshot"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/api/internal/workers"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -36,6 +37,8 @@ type Server struct {
 	lobby       *lobby
 	leaseOwners *leaseOwners
 	departures  *departures
+	goroutines  workers.Pool // for writers and requests
+	started     time.Time    // see alignTime
 }
 
 // New returns a server without sessions. Its owner closes its pools, and
@@ -43,7 +46,7 @@ type Server struct {
 func New(service *ops.Service, snapshots *snapshot.Reader, feeds *feed.Opener) *Server {
 	s := &Server{
 		Service: service, snapshots: snapshots, feeds: feeds, sessions: longlived.NewPool("sessions", service.Limits.Sessions),
-		lobby: newLobby(), leaseOwners: newLeaseOwners(maxOwnedLeases), departures: newDepartures(),
+		lobby: newLobby(), leaseOwners: newLeaseOwners(maxOwnedLeases), departures: newDepartures(), started: time.Now(),
 	}
 	s.sessions.PerOwner = tenancy.OwnerSessions
 	s.sessions.LastWriteTimeout, s.lobby.pool.LastWriteTimeout = drainTimeout, conns.ClosingWriteTimeout
@@ -57,6 +60,13 @@ func (s *Server) Pools() []*longlived.Pool { return []*longlived.Pool{s.sessions
 func (s *Server) Stop() {
 	s.leaseOwners.stop()
 	s.departures.stop()
+	s.goroutines.Stop()
+}
+
+// alignTime returns the last instant up to t at which the timers of all sessions may fire. Waking
+// the process costs more than a ping, so idle sessions share their wake-ups.
+func (s *Server) alignTime(t time.Time, step time.Duration) time.Time {
+	return s.started.Add(t.Sub(s.started).Truncate(step))
 }
 
 const (
@@ -172,10 +182,10 @@ func (s *Server) openSession(r *exchange.Request, protocol string) error {
 // startSession starts the reader and the writer of a session. They return when the
 // client disconnects, on an error, or after api.Server.Close.
 func (s *Server) startSession(c *session) {
-	s.poolFor(c.caller).TrackConn(c.conn)
+	s.poolFor(c.caller).TrackConnFunc(c.conn, c.wakeToDrain)
 	s.Metrics.Sessions.Inc()
 	s.leaseOwners.start(s)
-	go c.runWriter()
+	c.writer.start()
 	go func() {
 		defer c.endAccess()
 		c.runReader()

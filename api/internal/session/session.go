@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gorilla/websocket"
@@ -17,16 +18,15 @@ import (
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // session serves one client over a WebSocket. The client sends requests, which are
 // answered in any order, and the server pushes mail, events of watches and the ends of
 // leases.
 //
-// A session has two goroutines: the reader decodes frames and begins requests, the
-// writer writes answers and pushed frames. A heartbeat needs no further goroutine;
-// every other request has its own.
+// An idle session has one goroutine, the reader, which waits for frames and begins their
+// requests. The writer runs only while there are answers or pushed frames to write. A
+// heartbeat needs no further goroutine; every other request has its own.
 //
 // The memory of a session does not grow when its client reads slowly. Answers are
 // bounded by the limit on requests in flight, and the writer fetches mail and events
@@ -42,10 +42,12 @@ type session struct {
 
 	caller       access.Caller // the reader may set its token, before any request begins
 	hadFrame     bool          // only the reader uses it
+	isBusy       bool          // see busyFrames; only the reader uses it
 	stopTokenUse func()        // nil in the lobby; only the reader uses it
 
-	wake       chan struct{}  // of capacity 1: wakes the writer
-	writerDone chan struct{}  // closed when the writer has returned
+	writer     writer
+	wakeups    atomic.Uint32  // why the writer has to run; see wakeWriter
+	writerDone sync.WaitGroup // is done when the writer has written its last frame
 	workers    sync.WaitGroup // goroutines of requests and of snapshot parts
 	lastTurn   *ops.Turn      // turn of the latest command; only the reader uses it
 
@@ -57,11 +59,8 @@ type session struct {
 	writerTasks []func()      // functions for the writer to call, from callers that must not block
 	leases      ownedLeases
 	watches     []*watcher
-	// watchReady has capacity 1 and is signalled when a watch may have events. It is nil
-	// before the first watch.
-	watchReady chan struct{}
-	closing    *closeReason // why the session closes; nil while it is open
-	draining   bool         // true when no further request may begin
+	closing     *closeReason // why the session closes; nil while it is open
+	draining    bool         // true when no further request may begin
 }
 
 // pendingFrames are encoded frames that wait to be written.
@@ -102,8 +101,9 @@ const (
 
 // newSession returns a session, whose caller sets the connection.
 func newSession(s *Server, format *frameFormat) *session {
-	c := &session{server: s, format: format, wake: make(chan struct{}, 1), writerDone: make(chan struct{})}
-	c.weightFreed.L, c.leases.session = &c.mu, c
+	c := &session{server: s, format: format}
+	c.weightFreed.L, c.leases.session, c.writer.session = &c.mu, c, c
+	c.wakeups.Store(writerRuns) // until writer.start
 	return c
 }
 
@@ -133,7 +133,7 @@ func (c *session) closeWith(reason *closeReason) {
 		c.closing = reason
 	}
 	c.weightFreed.Broadcast()
-	notify.Wake(c.wake)
+	c.wakeWriter(wakeFrames)
 }
 
 // runOnWriter has the writer call task. Callers that must not wait for the node use it.
@@ -142,7 +142,7 @@ func (c *session) runOnWriter(task func()) {
 	defer c.mu.Unlock()
 	if c.closing == nil {
 		c.writerTasks = append(c.writerTasks, task)
-		notify.Wake(c.wake)
+		c.wakeWriter(wakeFrames)
 	}
 }
 
@@ -159,7 +159,7 @@ func (c *session) queueFrameLocked(opcode byte, payload []byte, weight int) {
 	c.pending.frames = appendFrame(c.pending.frames, opcode, payload)
 	c.pending.count++
 	c.pending.weight += weight
-	notify.Wake(c.wake)
+	c.wakeWriter(wakeFrames)
 }
 
 // pendingBuffers reuses the buffers of pendingFrames.
@@ -212,7 +212,7 @@ func (c *session) runReader() {
 	departs := reason.departs && c.acceptsRequests() // else the client only follows the node's lead
 	c.mu.Unlock()
 	c.closeWith(reason)
-	<-c.writerDone
+	c.writerDone.Wait()
 	if departs {
 		c.workers.Wait()
 		c.depart(closed)
@@ -237,11 +237,12 @@ func (c *session) releaseAll() {
 func (c *session) readFrames() (reason *closeReason) {
 	defer c.recoverReader(&reason)
 	var extended time.Time
-	for {
+	for frames := 0; ; frames++ {
 		if now := time.Now(); now.Sub(extended) > time.Second {
-			extended = now
+			extended, frames = now, 0
 			c.extendReadDeadline(now)
 		}
+		c.isBusy = c.isBusy || frames >= busyFrames
 		kind, r, err := c.ws.NextReader()
 		if err == nil {
 			err = c.readFrame(kind, r)
@@ -288,7 +289,7 @@ func (c *session) readFrame(kind int, r io.Reader) error {
 	}
 	c.server.Metrics.FramesIn.Inc()
 	handle := c.handleFrame
-	if !c.hadFrame || c.caller.HasTicket() {
+	if !c.isBusy {
 		handle = c.handleFrameAside
 	}
 	if e := handle(kind, b.Bytes()); e != nil {
@@ -297,12 +298,18 @@ func (c *session) readFrame(kind int, r io.Reader) error {
 	return nil
 }
 
-// handleFrameAside is handleFrame on a goroutine for which the reader waits. Checking a ticket
+// busyFrames is how many frames within a second make a session busy, for good. The reader of a
+// busy session handles the frames itself.
+const busyFrames = 16
+
+// handleFrameAside is handleFrame on a goroutine for which the reader waits. Handling a frame
 // needs a deep stack, and the runtime would not shrink the reader's below 8 KiB again. A node has
-// thousands of sessions with tickets, and each sends little.
+// thousands of sessions, and most send little.
 func (c *session) handleFrameAside(kind int, payload []byte) (reason *closeReason) {
 	var handler sync.WaitGroup
-	handler.Go(func() {
+	handler.Add(1)
+	c.server.goroutines.Go(func() {
+		defer handler.Done()
 		defer c.recoverReader(&reason)
 		reason = c.handleFrame(kind, payload)
 	})

@@ -13,7 +13,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/snapshot"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -61,7 +60,7 @@ func (c *session) openWatch(_ context.Context, q *call, f *params.Members) (any,
 		return nil, nil, err
 	}
 	w := &watcher{rid: q.rid, ns: q.ns}
-	asked := feed.Request{Filter: filter, After: after, CBOR: c.format == cborFrames, Tenant: c.caller.Tenant(), Wake: c.watchReadyChannel()}
+	asked := feed.Request{Filter: filter, After: after, CBOR: c.format == cborFrames, Tenant: c.caller.Tenant(), Wake: c.wakeForEvents}
 	var err error
 	if !named && filter.View != watch.ViewCount {
 		if w.snapshot, err = c.server.snapshots.Begin(asked.Tenant, filter, asked.CBOR); err != nil {
@@ -98,7 +97,7 @@ func (c *session) recheckWatch(w *watcher, filter *watch.Filter) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		w.refusal = err
-		notify.Wake(c.watchReady)
+		c.wakeForEvents()
 	}
 }
 
@@ -137,16 +136,6 @@ func (c *session) addWatch(w *watcher) error {
 	return nil
 }
 
-// watchReadyChannel returns watchReady, and makes it for the session's first watch.
-func (c *session) watchReadyChannel() chan struct{} {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.watchReady == nil {
-		c.watchReady = make(chan struct{}, 1)
-	}
-	return c.watchReady
-}
-
 // startWatch begins to push the events of a watch.
 func (c *session) startWatch(w *watcher) {
 	c.mu.Lock()
@@ -155,8 +144,7 @@ func (c *session) startWatch(w *watcher) {
 		return // the client has read the answer and closed the watch already
 	}
 	w.closed = false
-	notify.Wake(c.watchReady)
-	notify.Wake(c.wake) // the writer may not be waiting for watchReady yet
+	c.wakeForEvents()
 }
 
 // closeWatch closes the watch that an unwatch request names.
@@ -258,7 +246,7 @@ func (w *writer) pushEvents(b []byte) (_ []byte, count int) {
 }
 
 // pushWatch appends the next frames of one watch. If there are more, its feed
-// signals watchReady again.
+// wakes the writer again.
 func (w *writer) pushWatch(b []byte, sw *watcher) ([]byte, int) {
 	w.mu.Lock()
 	closed, refusal := sw.closed, sw.refusal
@@ -317,7 +305,7 @@ func (w *writer) pushSnapshot(b []byte, sw *watcher) ([]byte, int) {
 	}
 	defer w.server.snapshots.Release(p)
 	sw.busy = true
-	notify.Wake(w.watchReadyChannel()) // for the next part, or the events since
+	w.wakeForEvents() // for the next part, or the events since
 	return w.format.appendEvent(b, sw.rid, p.Raw), 1
 }
 
@@ -330,7 +318,7 @@ func (c *session) readSnapshotPart(sw *watcher) {
 		sw.releasePart(c.server)
 	}
 	c.mu.Unlock()
-	notify.Wake(c.watchReadyChannel())
+	c.wakeForEvents()
 }
 
 // appendEvent appends the frame of an event that is not encoded yet.

@@ -9,7 +9,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // maxPushBytes is the size in bytes at which a write takes no further pushed frames.
@@ -17,10 +16,11 @@ import (
 const maxPushBytes = 64 << 10
 
 // writer writes the frames of a session. Other goroutines queue answers for it. It
-// fetches mail and events itself, when there is room to push them.
+// fetches mail and events itself, when there is room to push them. It has a goroutine
+// only while it has work, and never more than one.
 type writer struct {
 	*session
-	serverClosing <-chan struct{} // closed when the server closes its sessions; nil once draining
+	task          func() // run, allocated once
 	timer         *time.Timer
 	timerAt       time.Time                // when timer fires
 	pingAt        time.Time                // when the next ping is due
@@ -35,43 +35,100 @@ type writer struct {
 	mailFirst   bool    // mail was pushed before events the last time
 }
 
-// runWriter writes frames until the session closes.
-func (c *session) runWriter() {
-	defer close(c.writerDone)
-	now := time.Now()
-	w := &writer{session: c, serverClosing: c.server.sessions.Done, timer: time.NewTimer(pingInterval), pingAt: now.Add(pingInterval)}
-	defer w.timer.Stop()
-	defer func() {
-		if p := recover(); p != nil {
-			c.fail(problem.PanicError(p))
-			c.conn.Close()
-		}
-	}()
-	w.writeFrames()
+// The bits of session.wakeups.
+const (
+	writerRuns = 1 << iota // or has ended; either way it must not be started
+	wakeFrames             // frames, tasks or a reason to close are pending
+	wakeEvents
+	wakeMail
+	wakeTimer
+	wakeDrain
+)
+
+// wakeWriter makes the writer run. It takes no lock of the session, and does not block.
+func (c *session) wakeWriter(why uint32) {
+	if c.wakeups.Or(why|writerRuns)&writerRuns == 0 {
+		c.server.goroutines.Go(c.writer.task)
+	}
 }
 
-// writeFrames is the loop of the writer: it takes pending answers, adds pushed frames,
-// writes them all at once, and waits for more.
-func (w *writer) writeFrames() {
-	for {
-		w.runTasks()
-		out, closing := w.takePending()
-		if closing == nil {
-			w.appendPushed(&out)
-		}
-		busy := len(out.frames) > 0
-		flushed := !busy || w.flush(&out)
-		if out.release(); !flushed {
-			w.closeWith(&closeReason{silent: true})
-			w.conn.Close() // ends the reader, too
-			return
-		}
-		if reason := w.checkClosing(); reason != nil {
-			w.sendClose(reason)
-			return
-		}
-		w.awaitWork(busy || w.hasMore)
+func (c *session) wakeForEvents() { c.wakeWriter(wakeEvents) }
+func (c *session) wakeForMail()   { c.wakeWriter(wakeMail) }
+func (c *session) wakeToDrain()   { c.wakeWriter(wakeDrain) }
+
+// pingStep is how much earlier than after pingInterval the first ping may be; see alignTime.
+const pingStep = 250 * time.Millisecond
+
+// start lets wakeWriter run the writer.
+func (w *writer) start() {
+	w.writerDone.Add(1)
+	w.task, w.pingAt = w.run, w.server.alignTime(time.Now().Add(pingInterval), pingStep)
+	w.timer, w.timerAt = time.AfterFunc(time.Until(w.pingAt), func() { w.wakeWriter(wakeTimer) }), w.pingAt
+	if !w.wakeups.CompareAndSwap(writerRuns, 0) {
+		w.server.goroutines.Go(w.task)
 	}
+}
+
+// run writes frames until there are none, or the session has closed.
+func (w *writer) run() {
+	open := false
+	defer func() {
+		if p := recover(); p != nil {
+			w.fail(problem.PanicError(p))
+			w.conn.Close()
+			open = false
+		}
+		if !open {
+			w.timer.Stop()
+			w.writerDone.Done()
+		}
+	}()
+	for {
+		w.handleWakeups(w.wakeups.Swap(writerRuns))
+		if open = w.writeFrames(); !open {
+			return
+		}
+		if w.setTimer(); !w.hasMore && w.wakeups.CompareAndSwap(writerRuns, 0) {
+			return
+		}
+	}
+}
+
+// handleWakeups finds out what there is to push.
+func (w *writer) handleWakeups(why uint32) {
+	if why&wakeDrain != 0 && w.drainDeadline.IsZero() {
+		w.startDraining()
+	}
+	if why&wakeEvents != 0 {
+		w.queueWatches(false)
+	}
+	if why&wakeMail != 0 {
+		w.markNotified()
+	}
+	if why&wakeTimer != 0 {
+		w.handleTimer()
+	}
+}
+
+// writeFrames takes pending answers, adds pushed frames, and writes them all at once. It
+// returns false when the session has closed.
+func (w *writer) writeFrames() (open bool) {
+	w.runTasks()
+	out, closing := w.takePending()
+	if closing == nil {
+		w.appendPushed(&out)
+	}
+	flushed := len(out.frames) == 0 || w.flush(&out)
+	if out.release(); !flushed {
+		w.closeWith(&closeReason{silent: true})
+		w.conn.Close() // ends the reader, too
+		return false
+	}
+	reason := w.checkClosing()
+	if reason != nil {
+		w.sendClose(reason)
+	}
+	return reason == nil
 }
 
 // runTasks calls the functions that other goroutines left to the writer.
@@ -149,7 +206,7 @@ func (w *writer) setWriteDeadline(end time.Time) error {
 	case !end.After(w.writeDeadline):
 		return nil
 	default:
-		w.writeDeadline = end.Add(deadlineStep)
+		w.writeDeadline = w.server.alignTime(end.Add(deadlineStep), deadlineStep)
 	}
 	return w.conn.SetWriteDeadline(w.writeDeadline)
 }
@@ -179,26 +236,6 @@ func (w *writer) sendClose(reason *closeReason) {
 	_ = w.conn.SetReadDeadline(time.Now().Add(closeTimeout))
 }
 
-// awaitWork waits until there may be something to write. With busy, it returns at once.
-func (w *writer) awaitWork(busy bool) {
-	w.setTimer()
-	mail, watches := w.notifications()
-	if busy {
-		notify.Wake(w.wake)
-	}
-	select {
-	case <-w.wake:
-	case <-w.serverClosing:
-		w.startDraining()
-	case <-watches:
-		w.queueWatches(false)
-	case <-mail:
-		w.markNotified()
-	case <-w.timer.C:
-		w.handleTimer()
-	}
-}
-
 // setTimer sets the timer to the first time at which something is due.
 func (w *writer) setTimer() {
 	next := w.pingAt
@@ -218,7 +255,7 @@ func (w *writer) handleTimer() {
 	now := time.Now()
 	w.timerAt = time.Time{}
 	if !now.Before(w.pingAt) {
-		w.pingAt = now.Add(pingInterval)
+		w.pingAt = w.server.alignTime(now.Add(pingInterval), pingStep)
 		w.mu.Lock()
 		w.queueFrameLocked(framePing, nil, 0)
 		w.mu.Unlock()
@@ -232,7 +269,6 @@ func (w *writer) handleTimer() {
 // startDraining tells the client to open a session on another node. Requests that were
 // read before are still answered.
 func (w *writer) startDraining() {
-	w.serverClosing = nil
 	w.drainDeadline = time.Now().Add(drainTimeout)
 	payload, err := w.format.encode(struct {
 		Op string `json:"op"`
