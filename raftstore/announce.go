@@ -24,7 +24,7 @@ func (p *quietPipeline) announceCommits(sent *raft.AppendEntriesRequest) error {
 	defer timeout.Stop()
 	for p.sentCommitIndex < last.index {
 		changed := p.progress.nextChange()
-		if _, stored := p.logBounds(); stored > last.index {
+		if _, stored := p.log.bounds(); stored > last.index {
 			return nil
 		}
 		if committed := p.progress.lastCommitted(); committed.term == sent.Term && committed.index > p.sentCommitIndex {

@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"fmt"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,13 +38,13 @@ func TestCommitsAreAnnouncedAtOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				var more atomic.Uint64
+				log := &logStore{head: logHead{first: 1, last: 12}}
 				progress, to := new(progressSignal), &recordingPipeline{began: time.Now()}
-				p := &quietPipeline{AppendPipeline: to, progress: progress, logBounds: func() (_, last uint64) { return 1, 12 + more.Load() }}
+				p := &quietPipeline{AppendPipeline: to, progress: progress, log: log}
 				for i, event := range tt.events {
 					time.AfterFunc(time.Duration(i+1)*time.Millisecond, func() {
 						if event == appended {
-							more.Add(1)
+							log.addJournaled([][]byte{nil})
 							progress.notify()
 						} else {
 							progress.noteCommitted(event)

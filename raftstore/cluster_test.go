@@ -71,6 +71,7 @@ func (c *cluster) open(name string) *member {
 	c.t.Helper()
 	d, err := OpenDir(c.path(name), name)
 	must(c.t, err)
+	d.log.wantsJournal.Store(true)
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(name))
 	m := &member{id: d.Identity().ServerID(), transport: transport}
 	m.Store, err = Open(Config{

@@ -52,6 +52,7 @@ func newIncarnation() string {
 const (
 	nodeName      = "node.json"
 	logName       = "raft.db"
+	journalName   = "raft.journal"
 	imageName     = "state.db"
 	snapshotsName = "snapshots"
 )
@@ -175,12 +176,20 @@ func (d *Dir) Rules() uint32 {
 }
 
 // setRules stores durably the rules level of the state, so that a program that does not
-// know this level refuses the directory.
+// know this level refuses the directory. A journal exists only while the stored level is at
+// least journalRules.
 func (d *Dir) setRules(level uint32) error {
-	return d.update(func(f *nodeFile) error {
+	if level < journalRules {
+		if err := d.log.removeJournal(); err != nil {
+			return err
+		}
+	}
+	err := d.update(func(f *nodeFile) error {
 		f.Format, f.Rules = nodeFormatRules, level
 		return nil
 	})
+	d.log.wantsJournal.Store(d.Rules() >= journalRules)
+	return err
 }
 
 // Promise returns the last promise of this node.
@@ -271,7 +280,7 @@ func ensureNodeFile(dir, node string) (nodeFile, error) {
 }
 
 // dataFiles lists all that a data directory may hold besides node.json and temporary files.
-var dataFiles = []string{logName, imageName, snapshotsName, caughtUpName, originName, securedName}
+var dataFiles = []string{logName, journalName, imageName, snapshotsName, caughtUpName, originName, securedName}
 
 // checkEmptyDir refuses a directory that has no node.json but other files.
 func checkEmptyDir(dir string) error {

@@ -24,6 +24,7 @@ const failExit = 86
 var failpoints = []string{
 	"directory-made", "file-written", "file-synced", "file-renamed", "database-made", "creation-done",
 	"log-append-before", "log-append-inside", "log-append-after",
+	"create-journal-before", "create-journal-after", "journal-written",
 	"stable-store-before", "stable-store-inside", "stable-store-after",
 	"log-cut-before", "log-cut-inside", "log-cut-after",
 	"log-clear-before", "log-clear-inside", "log-clear-after",
@@ -35,7 +36,7 @@ var failpoints = []string{
 }
 
 // tunables are the numbers that can be replaced: the bytes of log between two
-// snapshots, the size that counts as half of state.db there, and whether bbolt syncs.
+// snapshots, the size that counts as half of state.db there, and whether writes are synced.
 // With sync=0 acknowledged entries are lost in a power failure.
 var tunables = []string{"snapshot-bytes", "snapshot-half", "sync"}
 

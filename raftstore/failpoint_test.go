@@ -32,12 +32,14 @@ func where(point string) failingAt {
 	case "database-made":
 		return failingAt{first, []int{1, 2}}
 	case "file-written", "file-synced":
-		return failingAt{first, []int{1, 2, 3}} // node.json when it is created, when it is complete, and when the node joins a cluster
+		return failingAt{first, []int{1, 2, 3, 4, 5}} // node.json when it is created, complete, in a cluster and at a rules level; the journal
 	case "file-renamed":
-		return failingAt{first, []int{1, 2, 3, 4, 5}} // these, and two databases
+		return failingAt{first, []int{1, 2, 3, 4, 5, 6, 7}} // these, and two databases
+	case "log-append-before", "log-append-inside", "log-append-after":
+		return failingAt{first, []int{1, 2, 4, 5, 6}} // the fourth begins the journal
 	case "creation-done":
 		return failingAt{first, []int{1, 2, 3, 4}}
-	case "write-node.json-before", "write-node.json-after":
+	case "write-node.json-before", "write-node.json-after", "create-journal-before", "create-journal-after":
 		return failingAt{first, []int{1}}
 	}
 	switch doing, _, _ := strings.Cut(point, "-snapshot-"); {

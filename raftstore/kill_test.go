@@ -50,6 +50,9 @@ func writeForEver(path string) error {
 	if err := s.AwaitIndex(context.Background(), s.raft.LastIndex()); err != nil { // before that, no snapshot can be taken
 		return err
 	}
+	if _, err := s.Propose(entry(&registry.SetRules{Level: registry.LatestRules})).Wait(); err != nil { // for the journal
+		return err
+	}
 	go snapshotForEver(s)
 	for i := 0; ; i++ {
 		if err := writeOnce(s, fmt.Sprintf("%d-%d", os.Getpid(), i)); err != nil {

@@ -72,6 +72,13 @@ func (l *leadershipNotifier) setLocked(leading bool, term uint64) {
 	notify.Latest(l.ch, l.current)
 }
 
+// leadsIn reports whether this node is the leader, and was elected in the given term.
+func (l *leadershipNotifier) leadsIn(term uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.current == Leadership{Leading: true, Term: term}
+}
+
 // repeat reports the latest leadership once more, because a new replica has taken the
 // place of the one that knew of it.
 func (l *leadershipNotifier) repeat() {

@@ -3,13 +3,13 @@ package raftstore
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"math"
 	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
+
+	"github.com/rollcall/rollcall/internal/journal"
 )
 
 const logBucket = "log"
@@ -19,9 +19,8 @@ var (
 	errMiddle = errors.New("entries in the middle of the log cannot be deleted")
 )
 
-// logStore keeps Raft's log in bbolt. It writes each batch of entries in one
-// transaction, under sequential keys. Each record has a checksum, and a head record
-// says which entries must be there.
+// logStore keeps Raft's log in bbolt, under sequential keys, and its newest entries in a
+// journal. Each record has a checksum, and a head record says which entries must be there.
 //
 // It implements raft.LogStore, raft.MonotonicLogStore and raft.StableStore.
 type logStore struct {
@@ -35,8 +34,15 @@ type logStore struct {
 	// supersededBy is the index of the snapshot that replaces all entries, or 0; see supersede.
 	supersededBy atomic.Uint64
 
+	wantsJournal atomic.Bool
+	journal      *journal.Writer             // nil if there is none; writeLock guards it
+	batch        []byte                      // buffer for the journal; writeLock guards it
+	leadsIn      func(term uint64) bool      // reports whether this node is the leader of a term; may be nil
+	unsynced     atomic.Pointer[leaderWrite] // a write that is running or has failed, or nil
+
 	mu              sync.RWMutex // guards the fields below; never held during I/O
-	head            logHead      // as it is on disk
+	head            logHead      // as it is on disk, but last includes the journal
+	journaled       [][]byte     // the records of the last entries, which raft.db does not have
 	cache           logWindow
 	internalEntries map[uint64]struct{} // no-op and barrier entries, which Raft never gives to the state machine
 
@@ -56,7 +62,7 @@ var (
 )
 
 func newLogStore(db *bolt.DB, found *logCheck, disk *watchdog) *logStore {
-	s := &logStore{db: db, disk: disk, writeLock: newChannelLock(), head: found.head, internalEntries: found.internalEntries}
+	s := &logStore{db: db, disk: disk, writeLock: newChannelLock(), head: found.head, journaled: found.journaled, internalEntries: found.internalEntries}
 	s.appended.Store(found.bytes)
 	return s
 }
@@ -100,8 +106,11 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	if first, last := s.bounds(); index < first || index > last || index == 0 {
 		return raft.ErrLogNotFound
 	}
-	found := false
-	err := s.disk.read("log read", func() error {
+	found, err := s.readJournaled(index, l)
+	if found {
+		return err
+	}
+	err = s.disk.read("log read", func() error {
 		return s.db.View(func(tx *bolt.Tx) (err error) {
 			found, err = readLog(tx, index, l)
 			return err
@@ -151,8 +160,8 @@ func readLog(tx *bolt.Tx, index uint64, l *raft.Log) (found bool, err error) {
 // StoreLog stores one entry.
 func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs appends entries and returns when they are on disk. The entries must
-// continue the log without a gap; an empty log may begin at any index.
+// StoreLogs appends entries. It returns when they are on disk, except on a leader, see overlap.
+// The entries must continue the log without a gap; an empty log may begin at any index.
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
@@ -160,34 +169,55 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	if s.onAppend != nil {
 		s.onAppend()
 	}
+	records := encodeLogs(logs)
 	s.writeLock.Lock()
-	defer s.writeLock.Unlock()
 	head, err := s.headAfter(logs)
+	batch := s.journalBatch(records)
+	if err == nil && batch != nil && s.mayOverlap(logs) {
+		s.overlap(logs, records, batch)
+		return nil
+	}
+	defer s.writeLock.Unlock()
 	if err != nil {
 		return err
 	}
-	records, size := encodeLogs(logs)
+	if batch == nil {
+		err = s.appendToDB(&head, logs[0].Index, records)
+	} else if err = s.writeJournal(batch); err == nil {
+		s.addJournaled(records)
+	}
+	if err != nil {
+		return fmt.Errorf("append to the log: %w", err)
+	}
+	s.entriesStored(logs, records)
+	return nil
+}
+
+// appendToDB appends records to raft.db. The caller holds writeLock.
+func (s *logStore) appendToDB(head *logHead, first uint64, records [][]byte) error {
+	if err := s.createJournal(head.fileOwner); err != nil {
+		return err
+	}
 	superseded := s.supersededBy.Load() != 0
-	err = s.commit("log append", &head, func(tx *bolt.Tx) error {
+	err := s.commit("log append", head, func(tx *bolt.Tx) error {
 		if superseded {
 			if err := emptyLog(tx); err != nil {
 				return err
 			}
 		}
-		return putLogs(tx, logs, records)
+		return putLogs(tx, first, records)
 	})
 	if err != nil {
 		if s.truncated { // only a restart makes Raft read the end of its log again
 			s.disk.reportFatal(fmt.Errorf("%w: log append: %w", ErrDisk, err))
 		}
-		return fmt.Errorf("append to the log: %w", err)
+		return err
 	}
 	s.truncated = false
 	if superseded {
 		s.forgetFrom(0)
 		s.supersededBy.Store(0)
 	}
-	s.entriesStored(logs, size)
 	return nil
 }
 
@@ -212,35 +242,41 @@ func (s *logStore) headAfter(logs []*raft.Log) (logHead, error) {
 	return head, nil
 }
 
-func encodeLogs(logs []*raft.Log) (records [][]byte, size uint64) {
-	records = make([][]byte, len(logs))
+func encodeLogs(logs []*raft.Log) [][]byte {
+	records := make([][]byte, len(logs))
 	for i, l := range logs {
 		records[i] = encodeLog(l)
-		size += uint64(len(records[i]))
 	}
-	return records, size
+	return records
 }
 
-func putLogs(tx *bolt.Tx, logs []*raft.Log, records [][]byte) error {
+func sizeOf(records [][]byte) (size int) {
+	for _, record := range records {
+		size += len(record)
+	}
+	return size
+}
+
+func putLogs(tx *bolt.Tx, first uint64, records [][]byte) error {
 	b := tx.Bucket([]byte(logBucket))
 	b.FillPercent = 1 // keys only grow, so that no page needs room for later records
-	for i, l := range logs {
-		if err := putRecord(b, l.Index, records[i]); err != nil {
+	for i, record := range records {
+		if err := putRecord(b, first+uint64(i), record); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// entriesStored updates the memory after entries were written.
-func (s *logStore) entriesStored(logs []*raft.Log, size uint64) {
+// entriesStored updates the memory after entries were appended.
+func (s *logStore) entriesStored(logs []*raft.Log, records [][]byte) {
 	s.mu.Lock()
 	for _, l := range logs {
 		s.cache.push(l)
 		s.rememberInternalEntry(l.Index, l.Type)
 	}
 	s.mu.Unlock()
-	s.appended.Add(size)
+	s.appended.Add(uint64(sizeOf(records)))
 	if s.onGrown != nil {
 		s.onGrown()
 	}
@@ -268,11 +304,19 @@ func (s *logStore) skipInternalEntries(applied, limit uint64) uint64 {
 	return applied
 }
 
-// commit runs one transaction, and makes head the current one when the transaction is
-// on disk.
+// commit runs one transaction, which first takes over the entries of the journal. It makes head
+// the current one when the transaction is on disk. The caller holds writeLock.
 func (s *logStore) commit(op string, head *logHead, change func(*bolt.Tx) error) error {
+	var generation uint64
+	if s.journal != nil {
+		generation = head.journalGeneration() + 1
+	}
+	head.setJournalGeneration(generation)
 	err := s.disk.write(op, func() error {
 		return s.db.Update(func(tx *bolt.Tx) error {
+			if err := putLogs(tx, s.firstJournaled(), s.journaled); err != nil {
+				return err
+			}
 			if err := change(tx); err != nil {
 				return err
 			}
@@ -283,8 +327,11 @@ func (s *logStore) commit(op string, head *logHead, change func(*bolt.Tx) error)
 	if err != nil {
 		return err
 	}
+	if s.journal != nil {
+		s.journal.Restart(generation)
+	}
 	s.mu.Lock()
-	s.head = *head
+	s.head, s.journaled = *head, nil
 	s.mu.Unlock()
 	return nil
 }
@@ -298,128 +345,8 @@ func (s *logStore) currentHead() logHead {
 // unmap releases the memory of the pages that were read.
 func (s *logStore) unmap() error { return s.db.View(unmap) }
 
-func (s *logStore) close() error { return s.db.Close() }
-
-// deleteChunk bounds how many pieces one transaction deletes at the front of the log,
-// so that appends do not wait long.
-const deleteChunk = 1024
-
-// DeleteRange deletes the entries from low to high, which must include the first or the
-// last entry of the log. At the front it keeps entries that a lagging follower needs.
-func (s *logStore) DeleteRange(low, high uint64) error {
-	first, last := s.bounds()
-	low, high = max(low, first), min(high, last)
-	switch {
-	case last == 0 || low > high || s.supersededBy.Load() != 0:
-		return nil
-	case low == first && high == last:
-		return s.clear(high)
-	case high == last:
-		return s.cutBack(low)
-	case low == first:
-		return s.cutFront(s.lagging.removable(high, s.appended.Load()))
-	}
-	return fmt.Errorf("%w: entries %d to %d of %d to %d", errMiddle, low, high, first, last)
-}
-
-// clear deletes all entries up to high, the last one.
-func (s *logStore) clear(high uint64) error {
-	if done, err := s.tryClear(high); done || err != nil {
-		return err
-	}
-	return s.cutFront(high) // entries were appended in between
-}
-
-// tryClear removes every entry. It returns false, and does nothing, if high is no
-// longer the last entry.
-func (s *logStore) tryClear(high uint64) (done bool, err error) {
+func (s *logStore) close() error {
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
-	head := s.currentHead()
-	if head.last != high {
-		return false, nil
-	}
-	head.first, head.last = 0, 0
-	if err := s.commit("log clear", &head, emptyLog); err != nil {
-		return false, fmt.Errorf("clear the log: %w", err)
-	}
-	s.truncated = true
-	s.forgetFrom(0)
-	return true, nil
-}
-
-func emptyLog(tx *bolt.Tx) error {
-	if err := tx.DeleteBucket([]byte(logBucket)); err != nil {
-		return err
-	}
-	_, err := tx.CreateBucket([]byte(logBucket))
-	return err
-}
-
-// cutBack deletes the entries from low to the end.
-func (s *logStore) cutBack(low uint64) error {
-	s.writeLock.Lock()
-	defer s.writeLock.Unlock()
-	head := s.currentHead()
-	high := head.last
-	head.last = low - 1
-	err := s.commit("log cut", &head, func(tx *bolt.Tx) error {
-		_, err := deleteRecords(tx.Bucket([]byte(logBucket)), low, high, math.MaxInt)
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("cut the end of the log: %w", err)
-	}
-	s.truncated = true
-	s.forgetFrom(low)
-	return nil
-}
-
-// cutFront deletes the entries up to high, in several transactions.
-func (s *logStore) cutFront(high uint64) error {
-	for {
-		done, err := s.cutFrontChunk(high)
-		if err != nil {
-			return fmt.Errorf("cut the front of the log: %w", err)
-		}
-		if done {
-			return nil
-		}
-	}
-}
-
-// cutFrontChunk deletes up to deleteChunk pieces at the front. done says whether the
-// log now begins after high.
-func (s *logStore) cutFrontChunk(high uint64) (done bool, err error) {
-	s.writeLock.Lock()
-	defer s.writeLock.Unlock()
-	head := s.currentHead()
-	if head.last <= high || head.first > high { // the log has changed in between
-		return true, nil
-	}
-	err = s.commit("log cut", &head, func(tx *bolt.Tx) error {
-		until, err := deleteRecords(tx.Bucket([]byte(logBucket)), head.first, high, deleteChunk)
-		head.first = until + 1
-		return err
-	})
-	if err == nil {
-		s.forgetBefore(head.first)
-	}
-	return head.first > high, err
-}
-
-// forgetFrom removes the entries from low to the end from memory.
-func (s *logStore) forgetFrom(low uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.cache.cutBack(low)
-	maps.DeleteFunc(s.internalEntries, func(i uint64, _ struct{}) bool { return i >= low })
-}
-
-// forgetBefore removes the entries before first from memory.
-func (s *logStore) forgetBefore(first uint64) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.cache.cutFront(first)
-	maps.DeleteFunc(s.internalEntries, func(i uint64, _ struct{}) bool { return i < first })
+	return errors.Join(s.closeJournal(), s.db.Close())
 }

@@ -115,10 +115,14 @@ func openLog(t testing.TB, dir string) *logStore {
 	must(t, createDB(path, head.encode(), logBucket))
 	check := &logCheck{owner: head.fileOwner, internalEntries: make(map[uint64]struct{})}
 	must(t, verifyFile(path, check.visit, check.finish))
+	must(t, check.readJournal(dir))
 	db, err := openDB(path, 0)
 	must(t, err)
-	t.Cleanup(func() { db.Close() })
-	return newLogStore(db, check, newWatchdog())
+	s := newLogStore(db, check, newWatchdog())
+	t.Cleanup(func() { s.close() })
+	must(t, s.reopenJournal())
+	s.wantsJournal.Store(true)
+	return s
 }
 
 func TestLogStoreDoesWhatRaftExpects(t *testing.T) {
@@ -200,10 +204,14 @@ func TestLogStoreLikeModel(t *testing.T) {
 			s := openLog(t, path)
 			model := raft.NewInmemStore()
 			for range 60 {
-				if rng.IntN(10) == 0 {
+				switch rng.IntN(20) {
+				case 0, 1:
 					must(t, s.close())
 					s = openLog(t, path)
+				case 2:
+					must(t, s.removeJournal())
 				}
+				s.leadsIn = func(uint64) bool { return rng.IntN(2) == 0 }
 				randomStep(t, rng, s, model)
 				compareLogs(t, s, model)
 			}

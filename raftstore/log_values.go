@@ -60,8 +60,8 @@ type raftValues struct {
 	raftStopping <-chan struct{} // see Store.raftStopping
 }
 
-// termRetry is how long SetUint64 waits before it tries to store the term again.
-const termRetry = 100 * time.Millisecond
+// fullDiskRetry is how long a write that must not fail waits before it is tried again.
+const fullDiskRetry = 100 * time.Millisecond
 
 // SetUint64 stores a number, see logStore.SetUint64. Raft panics if it cannot store its
 // term, so this method does not return such an error.
@@ -76,7 +76,7 @@ func (v raftValues) SetUint64(key []byte, n uint64) error {
 		if err == nil || string(key) != keyCurrentTerm {
 			return err
 		}
-		again := time.After(termRetry)
+		again := time.After(fullDiskRetry)
 		if v.disk.writeError() != nil {
 			again = nil
 		}

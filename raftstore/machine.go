@@ -39,6 +39,8 @@ type machine struct {
 	onCommitted  func(logPosition) // called with the last entry of a batch, before the batch is applied; may be nil
 	onInstalled  func()            // called after Raft has restored a snapshot; may be nil
 	hasProposals func() bool       // says whether any caller on this node waits for the result of an entry; nil means yes
+	// awaitSynced waits until an entry is on this node's disk; may be nil.
+	awaitSynced func(index uint64) error
 
 	flushBytes int
 
@@ -90,8 +92,8 @@ func (m *machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0
 // ApplyBatch applies committed entries in order. The response to a command is
 // a *registry.Outcome, or an error if it could not be applied.
 func (m *machine) ApplyBatch(logs []*raft.Log) []any {
-	if n := len(logs); n > 0 && m.onCommitted != nil {
-		m.onCommitted(logPosition{logs[n-1].Index, logs[n-1].Term})
+	if n := len(logs); n > 0 {
+		m.awaitCommit(logs[n-1])
 	}
 	responses := make([]any, len(logs))
 	for i, l := range logs {
@@ -101,6 +103,22 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 	m.revisionWaiters.wake(m.revision.Load())
 	m.flushIfLarge()
 	return responses
+}
+
+// awaitCommit waits until an entry that Raft considers committed really is, see leaderWrite. If
+// the disk fails first, nothing is applied any more.
+func (m *machine) awaitCommit(l *raft.Log) {
+	if m.awaitSynced != nil {
+		if err := m.awaitSynced(l.Index); err != nil {
+			m.mu.Lock()
+			defer m.mu.Unlock()
+			m.broken = err // the watchdog reports it
+			return
+		}
+	}
+	if m.onCommitted != nil {
+		m.onCommitted(logPosition{l.Index, l.Term})
+	}
 }
 
 // applyLog applies an entry of the registry, or an entry with a piece of a backup.

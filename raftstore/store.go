@@ -1,11 +1,11 @@
 // Package raftstore replicates the entries of the registry with hashicorp/raft and
 // keeps them on disk.
 //
-// A data directory ([Dir]) holds raft.db (Raft's log, term and vote), state.db (the
-// durable image of the state machine), snapshots/ and node.json (the identity of this
-// node). [Open] starts Raft on the directory and returns a [Store]. A Store proposes
-// entries, lets callers read the replica under a lock, waits for an index or a
-// revision, and changes Raft's configuration.
+// A data directory ([Dir]) holds raft.db (Raft's log, term and vote), raft.journal (the
+// newest entries), state.db (the durable image of the state machine), snapshots/ and
+// node.json (the identity of this node). [Open] starts Raft on the directory and returns
+// a [Store]. A Store proposes entries, lets callers read the replica under a lock, waits
+// for an index or a revision, and changes Raft's configuration.
 //
 // The package promises three things. An entry whose [Proposal] succeeded is on the
 // disks of a majority. A directory in which a file is missing, empty, truncated,
@@ -99,6 +99,7 @@ func newStore(cfg Config) *Store {
 	s.disk.onHung, s.disk.onFatal, s.disk.observe = cfg.OnHung, s.reportFatal, s.metrics.observeDiskCall
 	s.disk.stuck = s.Stuck
 	s.disk.interval = cfg.idlePeriod(checkEvery)
+	s.log.leadsIn = s.leaderships.leadsIn
 	s.log.onAppend = s.progress.notify
 	s.log.onGrown = func() {
 		notify.Wake(s.logGrown)
@@ -109,6 +110,7 @@ func newStore(cfg Config) *Store {
 		clusterID: func() string { return d.Identity().ClusterID }, saveRules: d.setRules,
 		onApply: cfg.OnApply, onRestore: s.afterRestore, onFatal: s.reportFatal,
 		requestFlush: func() { notify.Wake(s.flushNow) }, onCommitted: s.progress.noteCommitted, hasProposals: s.proposals.hasPending,
+		awaitSynced: s.log.awaitSynced,
 	}
 	return s
 }
@@ -245,7 +247,7 @@ func (s *Store) AwaitRevision(ctx context.Context, revision uint64) error {
 // entries that Raft never gives to the state machine, such as the first entry of each
 // new leader. After a start it begins at the index of the last snapshot.
 func (s *Store) Applied() uint64 {
-	applied, committed := s.machine.applied.Load(), s.raft.CommitIndex()
+	applied, committed := s.machine.applied.Load(), s.Committed()
 	if applied >= committed {
 		return applied
 	}
@@ -256,7 +258,7 @@ func (s *Store) Applied() uint64 {
 func (s *Store) Rules() uint32 { return s.machine.rules.Load() }
 
 // Committed returns the highest index that this node knows to be committed.
-func (s *Store) Committed() uint64 { return s.raft.CommitIndex() }
+func (s *Store) Committed() uint64 { return s.log.limitToSynced(s.raft.CommitIndex()) }
 
 // Leader returns the server id and the address of the leader that this node knows; both
 // are empty if it knows none.
@@ -302,9 +304,9 @@ func (s *Store) DiskSlowFor() time.Duration { return s.disk.slowFor() }
 func (s *Store) DiskFast() bool { return s.disk.isFast() }
 
 // Close waits for pending proposals, stops Raft and the background tasks, writes
-// pending changes to state.db and closes the directory. A second Close waits for the
-// first. If the disk has failed, Close writes nothing and returns the error of the
-// disk.
+// the journal to raft.db and pending changes to state.db, and closes the directory. A
+// second Close waits for the first. If the disk has failed, Close writes nothing and
+// returns the error of the disk.
 func (s *Store) Close() error {
 	s.closeOnce.Do(func() { s.closeErr = s.close() })
 	return s.closeErr
@@ -325,5 +327,8 @@ func (s *Store) close() error {
 	s.tasks.Wait()
 	s.metrics.unregister()
 	s.machine.dropPartialBackup()
+	if moved := s.log.removeJournal(); !isNoSpace(moved) { // a journal that stays is read at the next start
+		err = errors.Join(err, moved)
+	}
 	return errors.Join(err, s.machine.flush(), s.cfg.Dir.Close())
 }

@@ -83,6 +83,7 @@ func closeTransport(t raft.Transport) error {
 // AppendEntries sends a request and waits for its answer. Raft uses it, and no
 // pipeline, when a leader begins and while a follower lags.
 func (t *quietTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	args.LeaderCommitIndex = t.log.limitToSynced(args.LeaderCommitIndex)
 	awaitConfigChange(args)
 	if nextPartLen(args.Entries) == len(args.Entries) {
 		return t.Transport.AppendEntries(id, target, args, resp)
@@ -107,7 +108,7 @@ func (t *quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 		return nil, err
 	}
 	t.log.lagging.remove(id)
-	return &quietPipeline{AppendPipeline: drainPipeline(p), progress: t.progress, logBounds: t.log.bounds}, nil
+	return &quietPipeline{AppendPipeline: drainPipeline(p), progress: t.progress, log: t.log}, nil
 }
 
 // quietPipeline is used by one goroutine only: the one in Raft that replicates to this
@@ -115,13 +116,14 @@ func (t *quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 type quietPipeline struct {
 	raft.AppendPipeline
 	progress        *progressSignal
-	logBounds       func() (first, last uint64)
+	log             *logStore
 	sentCommitIndex uint64 // the last commit index that was sent
 }
 
 // AppendEntries sends a request. It first waits if the request has nothing new or
 // changes the configuration. Afterwards it announces the commit of the entries.
 func (p *quietPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	args.LeaderCommitIndex = p.log.limitToSynced(args.LeaderCommitIndex)
 	if len(args.Entries) == 0 && args.LeaderCommitIndex == p.sentCommitIndex {
 		p.progress.wait(repeatAfter)
 	}

@@ -26,7 +26,7 @@ func (p *sentPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEnt
 func TestOnlyNewsIsSentAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, to := new(progressSignal), new(sentPipeline)
-		p := &quietPipeline{AppendPipeline: to, progress: n}
+		p := &quietPipeline{AppendPipeline: to, progress: n, log: new(logStore)}
 		send := func(commit uint64, want time.Duration, entries ...*raft.Log) {
 			t.Helper()
 			began := time.Now()

@@ -124,7 +124,7 @@ func (d *Dir) verifyDBs(logs *logCheck, state *imageCheck) error {
 	if inImage != nil {
 		return nameDamagedFile(d.path, imageName, inImage)
 	}
-	return nil
+	return logs.readJournal(d.path)
 }
 
 // verifyFile verifies a database without bbolt.
@@ -169,6 +169,9 @@ func (d *Dir) openDBs(logs *logCheck, state *imageCheck) error {
 	})
 	if err != nil {
 		return err
+	}
+	if err := d.log.reopenJournal(); err != nil {
+		return fmt.Errorf("open %s: %w", journalName, err)
 	}
 	if err := d.undoInterruptedFounding(); err != nil {
 		return err
@@ -344,6 +347,7 @@ type logCheck struct {
 	bytes           uint64 // size of the records after the snapshot
 	snapshotTerm    uint64 // term of the entry at the index snapshot; 0 if the log does not have it
 	internalEntries map[uint64]struct{}
+	journaled       [][]byte // the records of the entries in the journal
 }
 
 func (c *logCheck) visit(bucket string, key, value []byte) (err error) {

@@ -1,0 +1,133 @@
+package raftstore
+
+import (
+	"fmt"
+	"maps"
+	"math"
+
+	bolt "go.etcd.io/bbolt"
+)
+
+// deleteChunk bounds how many pieces one transaction deletes at the front of the log,
+// so that appends do not wait long.
+const deleteChunk = 1024
+
+// DeleteRange deletes the entries from low to high, which must include the first or the
+// last entry of the log. At the front it keeps entries that a lagging follower needs.
+func (s *logStore) DeleteRange(low, high uint64) error {
+	first, last := s.bounds()
+	low, high = max(low, first), min(high, last)
+	switch {
+	case last == 0 || low > high || s.supersededBy.Load() != 0:
+		return nil
+	case low == first && high == last:
+		return s.clear(high)
+	case high == last:
+		return s.cutBack(low)
+	case low == first:
+		return s.cutFront(s.lagging.removable(high, s.appended.Load()))
+	}
+	return fmt.Errorf("%w: entries %d to %d of %d to %d", errMiddle, low, high, first, last)
+}
+
+// clear deletes all entries up to high, the last one.
+func (s *logStore) clear(high uint64) error {
+	if done, err := s.tryClear(high); done || err != nil {
+		return err
+	}
+	return s.cutFront(high) // entries were appended in between
+}
+
+// tryClear removes every entry. It returns false, and does nothing, if high is no
+// longer the last entry.
+func (s *logStore) tryClear(high uint64) (done bool, err error) {
+	s.writeLock.Lock()
+	defer s.writeLock.Unlock()
+	head := s.currentHead()
+	if head.last != high {
+		return false, nil
+	}
+	head.first, head.last = 0, 0
+	if err := s.commit("log clear", &head, emptyLog); err != nil {
+		return false, fmt.Errorf("clear the log: %w", err)
+	}
+	s.truncated = true
+	s.forgetFrom(0)
+	return true, nil
+}
+
+func emptyLog(tx *bolt.Tx) error {
+	if err := tx.DeleteBucket([]byte(logBucket)); err != nil {
+		return err
+	}
+	_, err := tx.CreateBucket([]byte(logBucket))
+	return err
+}
+
+// cutBack deletes the entries from low to the end.
+func (s *logStore) cutBack(low uint64) error {
+	s.writeLock.Lock()
+	defer s.writeLock.Unlock()
+	head := s.currentHead()
+	high := head.last
+	head.last = low - 1
+	err := s.commit("log cut", &head, func(tx *bolt.Tx) error {
+		_, err := deleteRecords(tx.Bucket([]byte(logBucket)), low, high, math.MaxInt)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("cut the end of the log: %w", err)
+	}
+	s.truncated = true
+	s.forgetFrom(low)
+	return nil
+}
+
+// cutFront deletes the entries up to high, in several transactions.
+func (s *logStore) cutFront(high uint64) error {
+	for {
+		done, err := s.cutFrontChunk(high)
+		if err != nil {
+			return fmt.Errorf("cut the front of the log: %w", err)
+		}
+		if done {
+			return nil
+		}
+	}
+}
+
+// cutFrontChunk deletes up to deleteChunk pieces at the front. done says whether the
+// log now begins after high.
+func (s *logStore) cutFrontChunk(high uint64) (done bool, err error) {
+	s.writeLock.Lock()
+	defer s.writeLock.Unlock()
+	head := s.currentHead()
+	if head.last <= high || head.first > high { // the log has changed in between
+		return true, nil
+	}
+	err = s.commit("log cut", &head, func(tx *bolt.Tx) error {
+		until, err := deleteRecords(tx.Bucket([]byte(logBucket)), head.first, high, deleteChunk)
+		head.first = until + 1
+		return err
+	})
+	if err == nil {
+		s.forgetBefore(head.first)
+	}
+	return head.first > high, err
+}
+
+// forgetFrom removes the entries from low to the end from memory.
+func (s *logStore) forgetFrom(low uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cache.cutBack(low)
+	maps.DeleteFunc(s.internalEntries, func(i uint64, _ struct{}) bool { return i >= low })
+}
+
+// forgetBefore removes the entries before first from memory.
+func (s *logStore) forgetBefore(first uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.cache.cutFront(first)
+	maps.DeleteFunc(s.internalEntries, func(i uint64, _ struct{}) bool { return i < first })
+}

@@ -1,0 +1,198 @@
+package raftstore
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+
+	"github.com/hashicorp/raft"
+	bolt "go.etcd.io/bbolt"
+
+	"github.com/rollcall/rollcall/internal/journal"
+)
+
+// An append to raft.db takes two syncs, and one to the journal takes one. So the newest entries
+// are only in the journal and in memory, until the next transaction of raft.db takes them along.
+// See docs/decisions/0027-a-journal-before-the-log.md.
+const (
+	// journalRules is the rules level from which there is a journal. Releases that would
+	// overlook the journal refuse a directory of this level.
+	journalRules = 3
+	// keyJournal is the key, among Raft's own values, of the journal's generation. Without it
+	// raft.db has the whole log.
+	keyJournal = "Journal"
+)
+
+func (h *logHead) journalGeneration() uint64 {
+	r := reader{b: h.stable[keyJournal]}
+	return r.uint64()
+}
+
+// setJournalGeneration sets the generation; 0 stands for no journal.
+func (h *logHead) setJournalGeneration(generation uint64) {
+	h.stable = maps.Clone(h.stable)
+	delete(h.stable, keyJournal)
+	if generation != 0 {
+		h.stable[keyJournal] = binary.BigEndian.AppendUint64(nil, generation)
+	}
+}
+
+func (o fileOwner) journalOwner() string { return string(o.append(nil)) }
+
+// readJournal verifies the journal, and adds its entries to those that were found in raft.db.
+func (c *logCheck) readJournal(dir string) error {
+	generation := c.head.journalGeneration()
+	if generation == 0 {
+		return nil
+	}
+	path := filepath.Join(dir, journalName)
+	if err := checkPresent(path); err != nil {
+		return err
+	}
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return nameDamagedFile(dir, journalName, err)
+	}
+	batches, err := journal.Read(content, c.owner.journalOwner(), generation)
+	if errors.Is(err, journal.ErrNewer) {
+		return newDamageError(filepath.Join(dir, logName), "older than "+journalName, nil)
+	}
+	for i := 0; err == nil && i < len(batches); i++ {
+		err = c.visitBatch(batches[i])
+	}
+	if err != nil {
+		return nameDamagedFile(dir, journalName, err)
+	}
+	return nil
+}
+
+// journalBatch encodes the records of one append for the journal, or returns nil if they must go
+// to raft.db. They need no indexes, because they continue the log, and their checksums cover the
+// index. The caller holds writeLock.
+func (s *logStore) journalBatch(records [][]byte) []byte {
+	continues := s.entryCount() > 0 && !s.truncated && s.supersededBy.Load() == 0
+	if !continues || s.journal == nil || !s.journal.Fits(sizeOf(records)+len(records)*binary.MaxVarintLen32) {
+		return nil
+	}
+	s.batch = s.batch[:0]
+	for _, record := range records {
+		s.batch = append(binary.AppendUvarint(s.batch, uint64(len(record))), record...)
+	}
+	return s.batch
+}
+
+func (c *logCheck) visitBatch(batch []byte) error {
+	for r := (reader{b: batch}); len(r.b) > 0; {
+		record := r.takeBytes(r.uvarint())
+		if err := c.visitRecord(record); err != nil {
+			return err
+		}
+		c.journaled = append(c.journaled, record)
+		c.head.last++
+	}
+	return nil
+}
+
+func (s *logStore) journalPath() string { return filepath.Join(filepath.Dir(s.db.Path()), journalName) }
+
+// reopenJournal opens the journal that a crash has left, if there is one.
+func (s *logStore) reopenJournal() (err error) {
+	if s.head.journalGeneration() != 0 {
+		s.journal, err = journal.Open(s.journalPath(), s.head.journalOwner())
+	}
+	return err
+}
+
+// createJournal creates the journal if one is wanted. It is in use once the next transaction has
+// given it a generation. On a full disk the log does without. The caller holds writeLock.
+func (s *logStore) createJournal(owner fileOwner) error {
+	if s.journal != nil || !s.wantsJournal.Load() {
+		return nil
+	}
+	return s.disk.write("create journal", func() error {
+		path := s.journalPath()
+		err := replaceFile(path, journal.Empty(owner.journalOwner()))
+		if isNoSpace(err) {
+			s.wantsJournal.Store(false)
+			return os.Remove(path + temporary)
+		}
+		if err == nil {
+			s.journal, err = journal.Open(path, owner.journalOwner())
+		}
+		return err
+	})
+}
+
+// removeJournal moves the journal's entries to raft.db, and removes the file.
+func (s *logStore) removeJournal() error {
+	s.wantsJournal.Store(false)
+	s.writeLock.Lock()
+	defer s.writeLock.Unlock()
+	if s.journal == nil {
+		return nil
+	}
+	if err := errors.Join(s.closeJournal(), s.drainJournal()); err != nil {
+		return fmt.Errorf("move %s to %s: %w", journalName, logName, err)
+	}
+	if err := os.Remove(s.journalPath()); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// closeJournal closes the file, if it is open. The caller holds writeLock.
+func (s *logStore) closeJournal() (err error) {
+	if s.journal != nil {
+		err = s.journal.Close()
+	}
+	s.journal = nil
+	return err
+}
+
+// drainJournal moves the journal's entries to raft.db. The caller holds writeLock.
+func (s *logStore) drainJournal() error {
+	head := s.currentHead()
+	return s.commit("log append", &head, func(*bolt.Tx) error { return nil })
+}
+
+// writeJournal returns when a batch is on disk. The caller holds writeLock.
+func (s *logStore) writeJournal(batch []byte) error {
+	return s.disk.write("log append", func() error {
+		if err := s.journal.Append(batch); err != nil {
+			return err
+		}
+		failAt("journal", "written")
+		if tunedValue("sync", 1) == 0 { // never in normal builds
+			return nil
+		}
+		return s.journal.Sync()
+	})
+}
+
+// addJournaled extends the log by records that raft.db does not have.
+func (s *logStore) addJournaled(records [][]byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.journaled = append(s.journaled, records...)
+	s.head.last += uint64(len(records))
+}
+
+// firstJournaled returns the index of the first entry that raft.db does not have. The caller
+// holds mu or writeLock.
+func (s *logStore) firstJournaled() uint64 { return s.head.last + 1 - uint64(len(s.journaled)) }
+
+// readJournaled reads an entry if raft.db does not have it.
+func (s *logStore) readJournaled(index uint64, l *raft.Log) (found bool, err error) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	first := s.firstJournaled()
+	if index < first || index > s.head.last {
+		return false, nil
+	}
+	*l, err = decodeLog(index, s.journaled[index-first])
+	return true, err
+}

@@ -1,0 +1,73 @@
+package raftstore
+
+import (
+	"context"
+	"slices"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/internal/backoff"
+)
+
+// A leader writes entries to its disk while it sends them to the followers (section 10.2.1 of
+// Ongaro's dissertation). Raft believes that the leader has them as soon as StoreLogs returns, so
+// its commit index may be ahead of the truth. Three rules keep that from having any effect:
+//
+//   - The state machine waits for the write before it applies an entry (awaitSynced).
+//   - Followers and callers get a commit index that ends before the write (limitToSynced).
+//   - The write holds writeLock. So it ends before the node stores a later term, which precedes
+//     every vote and every acknowledgement to another leader.
+
+// leaderWrite is a write of the leader's own entries that Raft does not wait for.
+type leaderWrite struct {
+	first uint64        // index of its first entry
+	done  chan struct{} // closed when it has ended
+	err   error
+}
+
+// mayOverlap reports whether the entries are commands that this node has just created as the
+// leader. Raft acts on the commit of any other entry without the state machine.
+func (s *logStore) mayOverlap(logs []*raft.Log) bool {
+	return s.leadsIn != nil && s.leadsIn(logs[0].Term) &&
+		!slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type != raft.LogCommand })
+}
+
+// overlap adds entries to the log at once, and writes them in a goroutine. That takes over the
+// caller's writeLock, so Close waits for it.
+func (s *logStore) overlap(logs []*raft.Log, records [][]byte, batch []byte) {
+	w := &leaderWrite{first: logs[0].Index, done: make(chan struct{})}
+	s.unsynced.Store(w)
+	s.addJournaled(records)
+	s.entriesStored(logs, records)
+	go func() {
+		defer s.writeLock.Unlock()
+		defer close(w.done)
+		w.err = s.writeJournal(batch)
+		// Raft cannot be told of an error any more. The watchdog forgives a full disk twice.
+		for w.err != nil && s.disk.writeError() == nil {
+			backoff.Sleep(context.Background(), fullDiskRetry)
+			w.err = s.drainJournal()
+		}
+		if w.err == nil {
+			s.unsynced.Store(nil)
+		}
+	}()
+}
+
+// limitToSynced corrects a commit index of Raft.
+func (s *logStore) limitToSynced(index uint64) uint64 {
+	if w := s.unsynced.Load(); w != nil {
+		return min(index, w.first-1)
+	}
+	return index
+}
+
+// awaitSynced waits until an entry of the log is on this node's disk, or the disk has failed.
+func (s *logStore) awaitSynced(index uint64) error {
+	w := s.unsynced.Load()
+	if w == nil || index < w.first {
+		return nil
+	}
+	<-w.done
+	return w.err
+}
