@@ -24,6 +24,7 @@ GOLANGCI    := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 ACTIONLINT  := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 BENCHSTAT   := golang.org/x/perf/cmd/benchstat@v0.0.0-20260908200009-22c9c6c9d4da
 ETCD        := v3.7.5
+REDIS       := 8.8.0
 NATS        := v2.15.3
 CENTRIFUGO  := v6.9.1
 # The toolchain of releases and images: the newest patch release of the Go version in go.mod.
@@ -265,15 +266,37 @@ benchstat: ## compare two files of make benchmarks: OLD=… NEW=…
 	@test -n "$(OLD)" && test -n "$(NEW)" || { echo 'make benchstat OLD=before.txt NEW=after.txt'; exit 2; }
 	$(GO) run $(BENCHSTAT) $(OLD) $(NEW)
 
+# The server of each peer, and those that a run needs: Centrifugo needs Redis, and ROUNDS=0 none.
+server_etcd       := dist/etcd-$(ETCD)/etcd
+server_redis      := dist/redis-$(REDIS)/bin/redis-server
+server_nats       := dist/nats-$(NATS)/nats-server
+server_centrifugo := dist/centrifugo-$(CENTRIFUGO)/centrifugo $(server_redis)
+comma             := ,
+SERVERS           := $(if $(filter 0,$(ROUNDS)),,$(foreach peer,$(or $(subst $(comma), ,$(PEERS)),etcd redis nats centrifugo),$(server_$(peer))))
+BASELINE_BINARY   := $(if $(BASELINE),$(or $(realpath $(BASELINE)),dist/rollcall-$(shell git rev-parse --short '$(BASELINE)^{commit}')/rollcall))
+
 .PHONY: bench-peers
-bench-peers: build ## the same workloads on rollcall, etcd and Redis; writes the table of docs/benchmarks.md. PEERS=, WORKS=, ROUNDS=, DURATION=, PORTS=
+bench-peers: build $(SERVERS) $(BASELINE_BINARY) ## rollcall against etcd, Redis, NATS and Centrifugo; updates docs/benchmarks.md. PEERS=, WORKS=, ROUNDS=, DURATION=, PORTS=, BASELINE=, SYNC_DELAY=
 	$(GO) build -C internal/tools/peers -o ../../../bin/peers .
+	for server in $(SERVERS); do PATH='$(CURDIR)'/$${server%/*}:$$PATH; done; \
 	bin/peers --write docs/benchmarks.md $(if $(PEERS),--peers $(PEERS)) $(if $(WORKS),--works $(WORKS)) \
-		$(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(DURATION),--duration $(DURATION)) $(if $(PORTS),--ports $(PORTS))
+		$(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(DURATION),--duration $(DURATION)) $(if $(PORTS),--ports $(PORTS)) \
+		$(if $(BASELINE),--baseline $(BASELINE_BINARY)) $(if $(SYNC_DELAY),--sync-delay $(SYNC_DELAY))
 
 .PHONY: bench-locks
-bench-locks: build dist/etcd-$(ETCD)/etcd ## handovers of a lock on rollcall and etcd; writes their table in docs/benchmarks.md. ROUNDS=, DURATION=, PORTS=
-	PATH='$(CURDIR)/dist/etcd-$(ETCD)':"$$PATH" $(MAKE) -o build bench-peers PEERS=rollcall,etcd WORKS=locks ROUNDS=$(or $(ROUNDS),3) DURATION=$(or $(DURATION),5s)
+bench-locks: ## handovers of a lock on rollcall and etcd; writes their table in docs/benchmarks.md. ROUNDS=, DURATION=, PORTS=
+	$(MAKE) bench-peers PEERS=rollcall,etcd WORKS=locks ROUNDS=$(or $(ROUNDS),3) DURATION=$(or $(DURATION),5s)
+
+dist/rollcall-%/rollcall:
+	git cat-file -e '$*^{commit}'
+	rm -rf dist/baseline && mkdir -p dist/baseline && git archive $* | tar -x -C dist/baseline
+	$(GO) build -C dist/baseline -buildvcs=false -ldflags '-s -w -X main.version=$*' -o '$(CURDIR)/$@' ./cmd/rollcall
+	rm -rf dist/baseline
+
+# Without micromamba, bin/peers takes the Redis in PATH if it is new enough.
+dist/redis-%/bin/redis-server:
+	if command -v micromamba >/dev/null; then micromamba create -qy -p '$(CURDIR)/dist/redis-$*' --override-channels -c conda-forge redis-server=$*; \
+	else echo 'Install micromamba, which gets Redis $* from conda-forge, or put redis-server 8 into PATH.'; fi
 
 # go install refuses etcd's server because of its replace directives, so an empty module builds it.
 dist/etcd-%/etcd:
@@ -290,7 +313,7 @@ dist/centrifugo-v%/centrifugo:
 		-ldflags '-X github.com/centrifugal/centrifugo/v6/internal/build.Version=$*' github.com/centrifugal/centrifugo/v6
 
 .PHONY: test-peers
-test-peers: ## run each workload of bench-peers and bench-locks briefly, on rollcall and on etcd and Redis if installed
+test-peers: ## run each workload of bench-peers briefly, on rollcall and on the peers that are in PATH
 	$(GO) test -C internal/tools/peers ./...
 
 .PHONY: lint

@@ -1,8 +1,11 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"errors"
+	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -81,9 +84,27 @@ func TestConnectionsEndWithTheirContext(t *testing.T) {
 	}
 }
 
-func TestCommandsAreEncoded(t *testing.T) {
-	want := "*3\r\n$7\r\nPEXPIRE\r\n$1\r\nk\r\n$2\r\n50\r\n"
-	if got := string(encodeCommand("PEXPIRE", "k", "50")); got != want {
-		t.Errorf("encodeCommand = %q, want %q", got, want)
+func TestRedisWritesWaitAndCheckEveryResponse(t *testing.T) {
+	const want = "*3\r\n$7\r\nPEXPIRE\r\n$1\r\nk\r\n$2\r\n50\r\n*3\r\n$4\r\nWAIT\r\n$1\r\n1\r\n$1\r\n0\r\n" +
+		"*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$1\r\n1\r\n$1\r\n0\r\n"
+	for response, wantErr := range map[string]error{
+		":1 :2 *2 :1 :1": nil,
+		":0 :2 *2 :1 :1": errAnswer, // the key is gone
+		":1 :2 *2 :1 :0": errAnswer, // on no replica's disk
+		":1 :2 -ERR":     errAnswer,
+		":1 :2 *2 :1":    io.EOF,
+	} {
+		ours, theirs := net.Pipe()
+		sent := make(chan []byte, 1)
+		go func() {
+			request, _ := io.ReadAll(theirs)
+			sent <- request
+		}()
+		c := &redisConn{conn: ours, in: bufio.NewReader(strings.NewReader(strings.ReplaceAll(response+" ", " ", "\r\n")))}
+		err := c.renew([]lease{{id: "k"}}, 50*time.Millisecond, waitAOF)
+		c.Close()
+		if request := <-sent; string(request) != want || !errors.Is(err, wantErr) {
+			t.Errorf("%s: sent %q and got %v, want %v", response, request, err, wantErr)
+		}
 	}
 }

@@ -163,36 +163,6 @@ func (e *etcd) watch(ctx context.Context, node int, class string, ready func(), 
 	return readWatchEvents(stream, ready, seen)
 }
 
-// openUnary opens a client that calls KeepAliveOnce, which opens a gRPC stream for each
-// heartbeat.
-func (e *etcd) openUnary(ctx context.Context, node int, leases []lease) (driver.Client, error) {
-	c, err := e.dial(ctx, node)
-	if err != nil {
-		return nil, err
-	}
-	next := inTurn(leases)
-	return client{func(ctx context.Context) error {
-		_, err := c.KeepAliveOnce(ctx, clientv3.LeaseID(next().number))
-		return err
-	}, func() { c.Close() }}, nil
-}
-
-// openGateway opens a client of etcd's JSON gateway.
-func (e *etcd) openGateway(ctx context.Context, node int, leases []lease) (driver.Client, error) {
-	c, err := dialHTTP(ctx, e.hosts[node])
-	if err != nil {
-		return nil, err
-	}
-	next := inTurn(leases)
-	return client{func(context.Context) error {
-		answer, err := c.exchange(c.composeRequest("POST", "/v3/lease/keepalive", fmt.Appendf(nil, `{"ID":"%d"}`, next().number)))
-		if err == nil && textBetween(answer, `"TTL":"`, `"`) == "" {
-			return fmt.Errorf("%w: %s", errAnswer, answer)
-		}
-		return err
-	}, c.Close}, nil
-}
-
 // keepAliveStream renews leases in turn over one stream of one connection.
 type keepAliveStream struct {
 	client *clientv3.Client

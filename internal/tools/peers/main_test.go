@@ -1,7 +1,10 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"os"
@@ -12,14 +15,15 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-// TestMain lets the test binary serve the yardsticks, as the program does.
+var firstPort = flag.Int("ports", 18950, "the first of the ports that TestEveryWorkloadRuns uses")
+
+// TestMain lets the test binary start itself as a server, as the program does.
 func TestMain(m *testing.M) {
-	if len(os.Args) == 3 && os.Args[1] == yardstickArgument {
-		serveYardsticks(os.Args[2])
-	}
+	serveIfChild()
 	os.Exit(m.Run())
 }
 
@@ -27,115 +31,111 @@ func TestMain(m *testing.M) {
 func smallSizes() sizes {
 	return sizes{
 		connections: 16, pipelines: 4, depth: 10, leases: 64, batched: 64, batch: 16,
-		writers: 8, sessionGrants: 200, listed: 50, listers: 4, watchers: 12, changeEvery: 10 * time.Millisecond,
-		silentLeases: 100, silentTTL: 5 * time.Second, memoryLeases: 200, settle: 10 * time.Millisecond, failoverWriters: 4,
+		writers: 8, listed: 50, listers: 4, watchers: 12, changeEvery: 10 * time.Millisecond,
+		silentLeases: 100, silentTTL: 4 * time.Second, memoryLeases: 200, settle: 10 * time.Millisecond, failoverWriters: 4,
 		fewContenders: 3, manyContenders: 12,
 		rooms: 2, joiners: 8, idlePeriod: 200 * time.Millisecond,
 	}
 }
 
 // TestEveryWorkloadRuns starts the real servers and measures every workload for a moment.
-// Every entry must have a figure, and no server may be left running. If CI is set, every
-// program must be installed.
+// Every entry must have a figure, and no server may be left running. A system that does not
+// start ends the test at once.
 func TestEveryWorkloadRuns(t *testing.T) {
-	o := options{rounds: 1, ports: 18920, rollcall: filepath.Join(t.TempDir(), "rollcall"), workloads: workloadNames()}
-	if out, err := exec.Command("go", "build", "-C", "../../..", "-o", o.rollcall, "./cmd/rollcall").CombinedOutput(); err != nil {
+	o := options{rollcall: filepath.Join(t.TempDir(), "rollcall"), workloads: workloadNames()}
+	if out, err := exec.Command("go", "build", "-C", "../../..", "-ldflags", "-s -w", "-o", o.rollcall, "./cmd/rollcall").CombinedOutput(); err != nil {
 		t.Fatalf("build rollcall: %v\n%s", err, out)
 	}
-	for _, name := range peerNames {
-		only := options{peers: []string{name}, rollcall: o.rollcall}
-		switch err := checkPrograms(only); {
-		case err == nil:
-			o.peers = append(o.peers, name)
-		case testenv.CI() && name != "nats" && name != "centrifugo": // too slow to build in CI
-			t.Error(err)
-		default:
-			t.Logf("left out: %v", err)
+	o.peers = installedPeers(t, o)
+	selected := selectWorkloads(o)
+	const lanes = 4 // a fresh cluster mostly waits for its election, so several start side by side
+	jobs := make(chan func(context.Context, *bench) error, len(selected)*len(peerNames))
+	for _, w := range slices.Backward(selected) { // the last ones wait longest
+		for _, p := range w.peers() {
+			jobs <- func(ctx context.Context, b *bench) error { return checkPeer(ctx, t, b, w, p) }
 		}
 	}
-	at, err := newPlace(t.TempDir(), o.ports)
+	close(jobs)
+	err := driver.RunAll(t.Context(), lanes, func(ctx context.Context, lane int) error {
+		at := &place{dir: t.TempDir(), ports: *firstPort + lane*portsNeeded}
+		b := &bench{place: at, rollcall: o.rollcall, driver: o.rollcall, duration: 200 * time.Millisecond, size: smallSizes()}
+		err := at.checkPorts()
+		for job := range jobs {
+			if err = cmp.Or(err, ctx.Err()); err != nil {
+				return err
+			}
+			err = cmp.Or(job(ctx, b), at.checkPorts())
+		}
+		return err
+	})
 	if err != nil {
-		t.Fatal(err)
-	}
-	b := &bench{place: at, rollcall: o.rollcall, duration: 200 * time.Millisecond, size: smallSizes()}
-	r := newReport(t.Context(), o, time.Now())
-	for _, w := range r.workloads {
-		t.Run(w.name, func(t *testing.T) { checkWorkload(t, b, r, w) })
-	}
-	if err := at.remove(); err != nil {
 		t.Error(err)
 	}
-	if err := at.checkPorts(); err != nil {
-		t.Errorf("a server was left: %v", err)
-	}
 }
 
-// checkWorkload measures a workload up to three times. If the machine stands still for a
-// moment, a cluster has no leader, and the requests that it refuses then fail an entry.
-func checkWorkload(t *testing.T, b *bench, r *report, w *workload) {
-	for again := 2; ; again-- {
-		r.progress = t.Output()
-		r.runRound(t.Context(), b, w, 0)
-		r.progress = io.Discard
-		problems := r.findProblems(w)
-		if problems == nil {
-			return
+// installedPeers returns the systems that the test can run. CI must have etcd and Redis; it
+// does not build the other servers.
+func installedPeers(t *testing.T, o options) (names []string) {
+	for _, name := range peerNames {
+		p := programs(o)[name]
+		if name == "etcd" {
+			p.oldest = "3.4" // Debian 12 has it, and it can do every workload
 		}
-		if again == 0 {
-			t.Error(problems)
-			return
+		switch err := p.check(t.Context()); {
+		case err == nil:
+			names = append(names, name)
+		case testenv.CI() && (name == "etcd" || name == "redis"):
+			t.Error(err)
+		default:
+			t.Logf("skipped: %v", err)
+		}
+	}
+	return names
+}
+
+// checkPeer measures the entries of one peer up to three times. If the machine stands still
+// for a moment, a cluster has no leader, and the requests that it refuses then fail an entry.
+func checkPeer(ctx context.Context, t *testing.T, b *bench, w *workload, p *peer) error {
+	for again := 2; ; again-- {
+		r := newRun(w)
+		if err := r.measurePeer(ctx, *b, p); err != nil {
+			return fmt.Errorf("%s: %s: %w", w.name, p.name, err)
+		}
+		problems := cmp.Or(r.failures, r.findZeros(p))
+		if problems == nil || again == 0 || ctx.Err() != nil {
+			return problems
 		}
 		t.Logf("once more, with fresh servers: %v", problems)
-		for _, e := range w.entries {
-			delete(r.samples, e)
-			delete(r.errors, e)
-		}
 	}
 }
 
-// findProblems returns an error for every entry without the expected figure after one
-// round.
-func (r *report) findProblems(w *workload) (all error) {
+// findZeros returns an error for every entry of a peer without a figure above 0.
+func (r *run) findZeros(p *peer) (all error) {
+	w := r.workload
+	mayBeZero := slices.Contains([]string{"memory", "storm", "light", "idle"}, w.name) // and a lease may end a little early
 	for _, e := range w.entries {
-		switch got := r.samples[e]; {
-		case r.errors[e] != nil:
-			all = errors.Join(all, fmt.Errorf("%s: %w", e.label, r.errors[e]))
-		case len(got) != 1:
-			all = errors.Join(all, fmt.Errorf("%s: ran %d times, not once", e.label, len(got)))
-		case !(got[0][0] > 0) && !slices.Contains([]string{"memory", "storm", "light", "idle"}, w.name): // these figures may be 0, and a lease may end a little early
-			all = errors.Join(all, fmt.Errorf("%s: %v of %s", e.label, got[0][0], w.columns[0].title))
+		if got := r.result.Samples[e.label]; e.peer == p && (len(got) != 1 || !(got[0][0] > 0) && !mayBeZero) {
+			all = errors.Join(all, fmt.Errorf("%s: %s: samples %v", w.name, e.label, got))
 		}
 	}
 	return all
 }
 
-func TestOptions(t *testing.T) {
-	o, err := parseOptions(nil, io.Discard)
-	if err != nil || o.section() != "peers" || o.command() != "make bench-peers ROUNDS=5 DURATION=5s" {
-		t.Errorf("no flags: %+v, %q (%v)", o, o.command(), err)
+func TestOptionsSelectEntries(t *testing.T) {
+	o, err := parseOptions(strings.Fields("--peers redis,rollcall,redis --works storm,machine --baseline old"), io.Discard)
+	if err != nil {
+		t.Fatal(err)
 	}
-	o, err = parseOptions([]string{"--peers", "redis,rollcall,redis", "--works", "storm", "--rounds", "2", "--duration", "1s"}, io.Discard)
-	if err != nil || o.section() != "" || !slices.Equal(o.peers, []string{"redis", "rollcall"}) {
-		t.Errorf("some: %+v (%v)", o, err)
-	}
-	if want := "make bench-peers ROUNDS=2 DURATION=1s PEERS=redis,rollcall WORKS=storm"; o.command() != want {
-		t.Errorf("command = %q, want %q", o.command(), want)
-	}
-	for args, want := range map[string]string{
-		"--works locks --peers etcd,rollcall": locksName,
-		"--works locks --peers rollcall":      "",
-		"--works locks,storm":                 "",
-	} {
-		if o, err := parseOptions(strings.Fields(args), io.Discard); err != nil || o.section() != want {
-			t.Errorf("%s: writes section %q (%v), want %q", args, o.section(), err, want)
-		}
+	selected := selectWorkloads(o)
+	if got := peersOf(selected...); len(selected) != 2 || !slices.Equal(got, []string{"rollcall", "redis", baselineName}) {
+		t.Errorf("%d workloads with %v", len(selected), got)
 	}
 }
 
 func TestUnknownOptionsAreRefused(t *testing.T) {
 	for _, args := range []string{
-		"--peers consul", "--works nothing", "--rounds 0", "--rounds 101", "--duration 0s", "--duration 11m",
-		"--ports 0", "--ports 65530", "--nothing", "word",
+		"--peers consul", "--works nothing", "--rounds -1", "--rounds 101", "--duration 0s", "--duration 11m",
+		"--sync-delay -1ms", "--sync-delay 1s", "--ports 0", "--ports 65530", "--nothing", "word",
 	} {
 		if _, err := parseOptions(strings.Fields(args), io.Discard); !errors.Is(err, errUsage) {
 			t.Errorf("%s: %v", args, err)
@@ -143,20 +143,23 @@ func TestUnknownOptionsAreRefused(t *testing.T) {
 	}
 }
 
-func TestMissingProgramsAreNamed(t *testing.T) {
-	t.Setenv("PATH", t.TempDir())
-	o := options{peers: []string{"etcd", "redis"}}
-	err := checkPrograms(o)
-	if !errors.Is(err, errMissing) {
-		t.Fatalf("nothing is installed: %v", err)
-	}
-	for _, want := range []string{"apt-get install etcd-server", "apt-get install redis-server", "PEERS="} {
-		if !strings.Contains(err.Error(), want) {
-			t.Errorf("%v does not say %q", err, want)
+func TestMissingAndOldProgramsAreRefused(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir)
+	o := options{peers: []string{"etcd", "redis"}, workloads: []string{"failover"}} // which needs no Redis
+	for _, c := range []struct {
+		prints string
+		want   error
+	}{{"", errMissing}, {"etcd Version: 3.4.23", errOld}, {"no idea", errOld}, {"etcd Version: 3.7.0", nil}, {"etcd Version: 3.10.1", nil}} {
+		if c.prints != "" {
+			if err := os.WriteFile(filepath.Join(dir, "etcd"), []byte("#!/bin/sh\necho "+c.prints), 0o700); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if o.peers = nil; checkPrograms(o) != nil {
-		t.Error("nothing is asked for, and something is missing")
+		err := checkPrograms(t.Context(), o, selectWorkloads(o))
+		if !errors.Is(err, c.want) || err != nil && !strings.Contains(err.Error(), "make bench-peers builds it") {
+			t.Errorf("%q: %v, want %v and advice", c.prints, err, c.want)
+		}
 	}
 }
 
@@ -165,12 +168,19 @@ func TestWorkloadsAreComplete(t *testing.T) {
 		if w.name == "" || w.title == "" || w.about == "" || len(w.columns) == 0 || len(w.entries) == 0 {
 			t.Errorf("%q lacks something", w.name)
 		}
+		labels := make(map[string]bool)
 		for _, e := range w.entries {
-			if e.measure == nil || e.label == "" || strings.ContainsAny(e.label+e.means, "|\n") {
+			if labels[e.label] || e.measure == nil || e.label == "" || strings.ContainsAny(e.label+e.means, "|\n") {
 				t.Errorf("%s: entry %q cannot be a row", w.name, e.label)
 			}
 			if e.peer != machinePeer && !slices.Contains(peerNames, e.peer.name) {
 				t.Errorf("%s: %s cannot be chosen", e.label, e.peer.name)
+			}
+			labels[e.label] = true
+		}
+		for _, r := range w.ratios {
+			if !labels[r.ours] || !labels[r.theirs] || r.column >= len(w.columns) || len(r.work) > 45 {
+				t.Errorf("%s: ratio %+v cannot be a row", w.name, r)
 			}
 		}
 	}

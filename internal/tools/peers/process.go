@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -55,6 +56,22 @@ func checkDisk(parent string) error {
 		return fmt.Errorf("%s %w", parent, errInMemory)
 	}
 	return nil
+}
+
+// describeTrouble returns what may explain why a server does not work: the free space on its
+// disk, and the end of its logs.
+func describeTrouble(dir string, s server) string {
+	var out strings.Builder
+	var fs syscall.Statfs_t
+	if syscall.Statfs(dir, &fs) == nil {
+		fmt.Fprintf(&out, "the disk under TMPDIR has %d of %d MiB free", fs.Bavail*uint64(fs.Bsize)>>20, fs.Blocks*uint64(fs.Bsize)>>20)
+	}
+	for _, p := range s.nodes() {
+		if tail := p.LogTail(); tail != "" {
+			fmt.Fprintf(&out, "\nthe end of the log of %s:\n%s", p.Name, tail)
+		}
+	}
+	return out.String()
 }
 
 // newPlace makes a directory for the run, and removes the directories of runs that were

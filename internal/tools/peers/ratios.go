@@ -1,5 +1,13 @@
 package main
 
+import (
+	"fmt"
+	"html"
+	"math"
+	"slices"
+	"strings"
+)
+
 // ratio compares one column of two entries of a workload. It becomes a row of the table
 // and a bar of the chart at the top of the page.
 type ratio struct {
@@ -9,4 +17,127 @@ type ratio struct {
 	column       int
 	unit         string // follows both figures, as "/s" does
 	lowerWins    bool
+}
+
+// comparison is a ratio with its medians.
+type comparison struct {
+	ratio
+	format                    func(float64) string
+	rollcall, other, baseline float64 // baseline is unknown unless the workload has its entry
+}
+
+// compare returns the ratios of the workloads for which both sides have a figure above 0.
+func (rs results) compare(workloads []*workload) (rows []comparison) {
+	for _, w := range workloads {
+		for _, r := range w.ratios {
+			figure := func(label string) float64 {
+				if !slices.ContainsFunc(w.entries, func(e *entry) bool { return e.label == label }) {
+					return unknown
+				}
+				return median(rs.figures(w, label, r.column))
+			}
+			c := comparison{r, w.columns[r.column].format, figure(r.ours), figure(r.theirs), figure(baselineLabel(r.ours))}
+			if c.rollcall > 0 && c.other > 0 {
+				rows = append(rows, c)
+			}
+		}
+	}
+	return rows
+}
+
+// advantage returns how many times better a figure is than the peer's. Below 1 the peer wins.
+func (c comparison) advantage(figure float64) float64 {
+	if c.lowerWins {
+		return c.other / figure
+	}
+	return figure / c.other
+}
+
+func formatRatio(r float64) string { return formatFigure(r) + "×" }
+
+// ratioTable returns the table of ratios, with columns for the baseline if it was measured.
+func ratioTable(rows []comparison) string {
+	var out strings.Builder
+	switch {
+	case slices.ContainsFunc(rows, func(c comparison) bool { return c.baseline > 0 }):
+		out.WriteString("| work | rollcall | peer | ratio | baseline | its ratio |\n| --- | --- | --- | --- | --- | --- |\n")
+	case len(rows) > 0:
+		out.WriteString("| work | rollcall | peer | ratio |\n| --- | --- | --- | --- |\n")
+	}
+	for _, c := range rows {
+		fmt.Fprintf(&out, "| %s | %s | %s: %s | %s |", c.work, c.format(c.rollcall)+c.unit, c.peer, c.format(c.other)+c.unit, formatRatio(c.advantage(c.rollcall)))
+		if c.baseline > 0 {
+			fmt.Fprintf(&out, " %s | %s |", c.format(c.baseline)+c.unit, formatRatio(c.advantage(c.baseline)))
+		}
+		out.WriteString("\n")
+	}
+	return out.String()
+}
+
+// describeChart returns the chart's text for readers who cannot see it.
+func describeChart(rows []comparison) string {
+	ahead := 0
+	for _, c := range rows {
+		if c.advantage(c.rollcall) > 1 {
+			ahead++
+		}
+	}
+	return fmt.Sprintf("Bar chart of the ratios in the table below. rollcall is ahead in %d of %d comparisons.", ahead, len(rows))
+}
+
+// The layout of the chart, in pixels.
+const (
+	chartWidth = 860
+	plotLeft   = 450 // the labels stand to the left of it
+	plotRight  = 810
+	plotTop    = 40
+	rowHeight  = 24
+)
+
+// chartStyle gives the chart a background of its own, so that it stays legible on a page
+// whose theme differs from the browser's.
+const chartStyle = `<style>
+svg { font: 13px system-ui, sans-serif; --paper: #fff; --ink: #1f2328; --faint: #59636e; --grid: #d1d9e0; --ahead: #0969da; --behind: #bc4c00 }
+@media (prefers-color-scheme: dark) { svg { --paper: #0d1117; --ink: #f0f6fc; --faint: #9198a1; --grid: #3d444d; --ahead: #4493f8; --behind: #f0883e } }
+text { fill: var(--ink) } line { stroke: var(--grid) } .one { stroke: var(--ink) }
+.paper { fill: var(--paper) } .faint { fill: var(--faint) } .ahead { fill: var(--ahead) } .behind { fill: var(--behind) }
+.figure { stroke: var(--paper); stroke-width: 4px; paint-order: stroke }
+</style>`
+
+// drawChart returns an SVG with one bar for each ratio, from 1 on a logarithmic scale.
+func drawChart(rows []comparison) string {
+	least, most := 0.25, 4.0
+	for _, c := range rows {
+		least, most = min(least, c.advantage(c.rollcall)), max(most, c.advantage(c.rollcall))
+	}
+	x := func(r float64) float64 {
+		return plotLeft + (plotRight-plotLeft)*math.Log(r/least)/math.Log(most/least)
+	}
+	bottom := plotTop + len(rows)*rowHeight
+	var out strings.Builder
+	line := func(format string, args ...any) { fmt.Fprintf(&out, format+"\n", args...) }
+	line(`<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %[1]d %[2]d" role="img">`, chartWidth, bottom+34)
+	line("<title>%s</title>\n%s", describeChart(rows), chartStyle)
+	line(`<rect class="paper" width="100%%" height="100%%" rx="6"/>`)
+	line(`<text class="behind" x="%.0f" y="24" text-anchor="end">← the peer is better</text>`, x(1)-8)
+	line(`<text class="ahead" x="%.0f" y="24">rollcall is better →</text>`, x(1)+8)
+	for _, tick := range []float64{0.01, 0.03, 0.1, 0.3, 1, 3, 10, 30, 100} {
+		if least <= tick && tick <= most {
+			line(`<line x1="%.0f" x2="%.0[1]f" y1="%d" y2="%d"/>`, x(tick), plotTop, bottom)
+			line(`<text class="faint" x="%.0f" y="%d" text-anchor="middle">%g×</text>`, x(tick), bottom+20, tick)
+		}
+	}
+	for i, c := range rows {
+		r, y := c.advantage(c.rollcall), plotTop+i*rowHeight
+		class, anchor, gap := "ahead", "start", 5.0
+		if r < 1 {
+			class, anchor, gap = "behind", "end", -5
+		}
+		line(`<text x="12" y="%d">%s <tspan class="faint">· %s</tspan></text>`, y+16, html.EscapeString(c.work), html.EscapeString(c.peer))
+		line(`<rect class="%s" x="%.1f" y="%d" width="%.1f" height="16"/>`, class, min(x(1), x(r)), y+4, math.Abs(x(r)-x(1)))
+		line(`<text class="figure" x="%.0f" y="%d" text-anchor="%s">%s</text>`, x(r)+gap, y+16, anchor, formatRatio(r))
+	}
+	line(`<line class="one" x1="%.0f" x2="%.0[1]f" y1="%d" y2="%d"/>`, x(1), plotTop, bottom)
+	line("</svg>")
+	return out.String()
 }

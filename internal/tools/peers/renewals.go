@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"errors"
+	"slices"
+	"strconv"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
@@ -12,29 +14,34 @@ import (
 // connection renews the leases in turn.
 type renewerOpener[S system, C any] = func(s S, ctx context.Context, node int, leases []lease) (C, error)
 
-// shareLeases returns a function that opens one of several connections, which share the
-// leases of the bench. They go to all nodes in turn, or to the leader.
+// shareLeases grants n leases, and returns a function that opens one of several connections
+// that share them. The connections go to all nodes in turn, or to the leader.
 func shareLeases[S system, C any](
-	ctx context.Context, b *bench, s S, leaderOnly bool, connections int, open renewerOpener[S, C],
+	ctx context.Context, b *bench, s S, leaderOnly bool, n, connections int, open renewerOpener[S, C],
 ) (func(context.Context, int) (C, error), error) {
 	leader, err := s.findLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	leases, err := b.grantLeases(ctx, s, "beat", b.size.leases)
-	return func(ctx context.Context, n int) (C, error) {
-		node := n % len(s.nodes())
-		if leaderOnly {
-			node = leader
-		}
-		return open(s, ctx, node, leasesOf(leases, n, connections))
+	leases, err := b.grantLeases(ctx, s, "beat"+strconv.Itoa(n), n)
+	return func(ctx context.Context, i int) (C, error) {
+		return open(s, ctx, chooseNode(s, leader, i, leaderOnly), leasesOf(leases, i, connections))
 	}, err
+}
+
+// chooseNode returns the node of connection n. The first connection goes to a follower, as
+// two of three do.
+func chooseNode(s server, leader, n int, leaderOnly bool) int {
+	if leaderOnly {
+		return leader
+	}
+	return (leader + 1 + n) % len(s.nodes())
 }
 
 // measureRenewals measures connections with one heartbeat in flight on each.
 func measureRenewals[S system](leaderOnly bool, open renewerOpener[S, driver.Client]) measurement {
 	return on(func(ctx context.Context, b *bench, s S) (sample, error) {
-		openNth, err := shareLeases(ctx, b, s, leaderOnly, b.size.connections, open)
+		openNth, err := shareLeases(ctx, b, s, leaderOnly, b.size.leases, b.size.connections, open)
 		if err != nil {
 			return nil, err
 		}
@@ -45,29 +52,63 @@ func measureRenewals[S system](leaderOnly bool, open renewerOpener[S, driver.Cli
 // measureLightly measures connections that send heartbeats at the rate of a light load.
 func measureLightly[S system](open renewerOpener[S, driver.Client]) measurement {
 	return on(func(ctx context.Context, b *bench, s S) (sample, error) {
-		openNth, err := shareLeases(ctx, b, s, false, b.size.pipelines, open)
+		openNth, err := shareLeases(ctx, b, s, false, b.size.leases, b.size.pipelines, open)
 		if err != nil {
 			return nil, err
 		}
-		rates, err := b.measureClients(ctx, s, b.size.pipelines, float64(b.lightRate()), openNth)
+		rates, err := b.measureClients(ctx, s, b.size.pipelines, lightRate, openNth)
 		if err != nil {
 			return nil, err
 		}
-		return lightSample(rates, len(s.nodes())), nil
+		rate, cost := rates[0], rates[3]
+		return sample{rate * cost / 1e6 / float64(len(s.nodes())) * 100, rate, rates[1], cost}, nil
 	})
 }
 
-// measurePipelines measures connections with b.size.depth heartbeats in flight on each.
-func measurePipelines[S system](leaderOnly bool, open renewerOpener[S, driver.Pipeline]) measurement {
+// measureAlone measures the heartbeats of a few clients, and then their grants, each for
+// half of the duration.
+func measureAlone[S system](clients int, open renewerOpener[S, driver.Client]) measurement {
 	return on(func(ctx context.Context, b *bench, s S) (sample, error) {
-		openNth, err := shareLeases(ctx, b, s, leaderOnly, b.size.pipelines, open)
+		half := *b
+		half.duration /= 2
+		openNth, err := shareLeases(ctx, b, s, false, 8*clients, clients, open)
 		if err != nil {
 			return nil, err
 		}
-		return rateSample(driver.MeasurePipelines(ctx, driver.Load{
-			Connections: b.size.pipelines, Duration: b.duration, Depth: b.size.depth, ProcessorTime: cpuTimeOf(s),
-		}, openNth))
+		beats, err := half.measureClients(ctx, s, clients, 0, openNth)
+		if err != nil {
+			return nil, err
+		}
+		grants, err := half.measureGrants(ctx, s, clients, false)
+		if err != nil {
+			return nil, err
+		}
+		return sample{beats[1], beats[2], grants[1], beats[1] / grants[1]}, nil
 	})
+}
+
+// measureEtcdPipelines measures streams to the leader, with b.size.depth heartbeats in
+// flight on each.
+func measureEtcdPipelines(ctx context.Context, b *bench, e *etcd) (sample, error) {
+	openNth, err := shareLeases(ctx, b, e, true, b.size.pipelines*b.size.depth, b.size.pipelines, (*etcd).openKeepAlive)
+	if err != nil {
+		return nil, err
+	}
+	return rateSample(driver.MeasurePipelines(ctx, driver.Load{
+		Connections: b.size.pipelines, Duration: b.duration, Depth: b.size.depth, ProcessorTime: cpuTimeOf(e),
+	}, openNth))
+}
+
+// measureRedisPipelines measures connections that send b.size.depth heartbeats and then
+// wait once for all of them.
+func measureRedisPipelines(ctx context.Context, b *bench, r *redisServer) (sample, error) {
+	openNth, err := shareLeases(ctx, b, r, true, b.size.pipelines*b.size.depth, b.size.pipelines, redisRenewer(waitAOF, b.size.depth))
+	if err != nil {
+		return nil, err
+	}
+	m, err := driver.MeasureClients(ctx, driver.Load{Connections: b.size.pipelines, Duration: b.duration, ProcessorTime: cpuTimeOf(r)}, openNth)
+	m.Requests *= int64(b.size.depth)
+	return rateSample(m, err)
 }
 
 // oneInFlight opens pipelines as clients that wait for each response.
@@ -93,6 +134,17 @@ func inTurn[T any](items []T) func() T {
 		i = (i + 1) % len(items)
 		return items[i]
 	}
+}
+
+// renewInBatches renews a thousand leases at a time, and returns when each renewal was sent.
+func renewInBatches(leases []lease, renew func([]lease) error) (sent []time.Time, err error) {
+	for batch := range slices.Chunk(leases, 1000) {
+		sent = append(sent, slices.Repeat([]time.Time{time.Now()}, len(batch))...)
+		if err := renew(batch); err != nil {
+			return nil, err
+		}
+	}
+	return sent, nil
 }
 
 // renewPipelined sends n renewals, with up to a hundred in flight, and returns when

@@ -1,89 +1,17 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"math"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // unknown is the value of a figure that was not measured.
 var unknown = math.NaN()
-
-// report holds the samples of all rounds.
-type report struct {
-	workloads []*workload
-	facts     []string // date, machine and versions
-	samples   map[*entry][]sample
-	errors    map[*entry]error // the first error of each entry
-
-	progress io.Writer
-}
-
-// newReport selects the workloads and entries that the options name.
-func newReport(ctx context.Context, o options, now time.Time) *report {
-	r := &report{samples: make(map[*entry][]sample), errors: make(map[*entry]error), progress: io.Discard, facts: facts(ctx, o, now)}
-	for _, w := range workloads() {
-		if slices.Contains(o.workloads, w.name) {
-			w.entries = slices.DeleteFunc(w.entries, func(e *entry) bool {
-				return e.peer != machinePeer && !slices.Contains(o.peers, e.peer.name)
-			})
-			r.workloads = append(r.workloads, w)
-		}
-	}
-	return r
-}
-
-// measure measures an entry and keeps the sample or the error.
-func (r *report) measure(e *entry, w *workload, measureEntry func() (sample, error)) {
-	began := time.Now()
-	got, err := measureEntry()
-	if err == nil && len(got) != len(w.columns) {
-		err = fmt.Errorf("%w: %d figures for %d columns", errAnswer, len(got), len(w.columns))
-	}
-	if err != nil {
-		r.addError(e, err)
-		return
-	}
-	r.samples[e] = append(r.samples[e], got)
-	fmt.Fprintf(r.progress, "%8.1fs  %s: %s\n", time.Since(began).Seconds(), e.label, w.columns[0].format(got[0]))
-}
-
-func (r *report) addError(e *entry, err error) {
-	if r.errors[e] == nil {
-		r.errors[e] = err
-	}
-	fmt.Fprintf(r.progress, "          %s: %v\n", e.label, err)
-}
-
-// failure returns an error that names every entry that could not be measured.
-func (r *report) failure() error {
-	var all error
-	for _, w := range r.workloads {
-		for _, e := range w.entries {
-			if err := r.errors[e]; err != nil {
-				all = errors.Join(all, fmt.Errorf("%w: %s: %s: %w", errPartial, w.name, e.label, err))
-			}
-		}
-	}
-	return all
-}
-
-// sortedFigures returns the figures of one column over all rounds.
-func sortedFigures(samples []sample, column int) []float64 {
-	var out []float64
-	for _, s := range samples {
-		out = append(out, s[column])
-	}
-	slices.Sort(out)
-	return out
-}
 
 // median returns the median of sorted figures, or unknown if there are none.
 func median(sorted []float64) float64 {
@@ -101,44 +29,61 @@ func markers(section string) (begin, end string) {
 
 var errMarkers = errors.New("lacks the markers")
 
-// markdown returns the report as the text of a page.
-func (r *report) markdown() string {
-	var out strings.Builder
-	for _, fact := range r.facts {
-		fmt.Fprintf(&out, "- %s\n", fact)
+// summary returns all that a run prints: the tables of the workloads, then the ratios.
+func (rs results) summary(workloads []*workload) string {
+	if len(rs) == 0 {
+		return ""
 	}
-	for _, w := range r.workloads {
-		if len(w.entries) > 0 {
-			r.writeTable(&out, w)
+	return rs.details(workloads) + "\n" + ratioTable(rs.compare(workloads))
+}
+
+// details returns a table for each of the workloads that has a result.
+func (rs results) details(workloads []*workload) string {
+	var out strings.Builder
+	out.WriteString(rs.facts(workloads))
+	for _, w := range workloads {
+		if rs[w.name] != nil {
+			rs.writeTable(&out, w)
 		}
 	}
 	return out.String()
 }
 
-func (r *report) writeTable(out *strings.Builder, w *workload) {
-	fmt.Fprintf(out, "\n### %s\n\n%s\n\n|", w.title, w.description())
+// facts lists what a reader of the figures must know: dates, machines and versions.
+func (rs results) facts(workloads []*workload) string {
+	var runs, machines, servers []string
+	for _, w := range workloads {
+		if r := rs[w.name]; r != nil {
+			runs, machines, servers = append(runs, r.Run), append(machines, r.Machine), append(servers, r.Servers...)
+		}
+	}
+	if runs == nil {
+		return "Not measured.\n"
+	}
+	distinct := func(items []string) []string { return slices.Compact(slices.Sorted(slices.Values(items))) }
+	return fmt.Sprintf("- Measured %s.\n- Machine: %s; driver and servers share it.\n- Servers: %s.\n",
+		strings.Join(distinct(runs), ", and "), strings.Join(distinct(machines), "; "), strings.Join(distinct(servers), ", "))
+}
+
+func (rs results) writeTable(out *strings.Builder, w *workload) {
+	rounds := 0
+	for _, samples := range rs[w.name].Samples {
+		rounds = max(rounds, len(samples))
+	}
+	fmt.Fprintf(out, "\n### %s\n\n%s (`WORKS=%s ROUNDS=%d`)\n\n|", w.title, w.about, w.name, rounds)
 	for _, c := range w.columns {
 		fmt.Fprintf(out, " | %s", c.title)
 	}
 	fmt.Fprintf(out, " | what a response means |\n|%s\n", strings.Repeat(" --- |", len(w.columns)+2))
 	for _, e := range w.entries {
-		fmt.Fprintf(out, "| %s |", e.label)
-		for i, c := range w.columns {
-			fmt.Fprintf(out, " %s |", formatCell(sortedFigures(r.samples[e], i), c, i == 0))
+		fmt.Fprintf(out, "| %s", e.label)
+		if failed := rounds - len(rs.figures(w, e.label, 0)); failed > 0 {
+			fmt.Fprintf(out, " (no figure in %d of %d rounds)", failed, rounds)
 		}
-		fmt.Fprintf(out, " %s |\n", e.means)
-	}
-}
-
-// description says what is measured, and in how many rounds if not in all.
-func (w *workload) description() string {
-	switch w.maxRounds {
-	case 0:
-		return w.about
-	case 1:
-		return w.about + " In the first round only."
-	default:
-		return fmt.Sprintf("%s In the first %d rounds at most.", w.about, w.maxRounds)
+		for i, c := range w.columns {
+			fmt.Fprintf(out, " | %s", formatCell(rs.figures(w, e.label, i), c, i == 0))
+		}
+		fmt.Fprintf(out, " | %s |\n", e.means)
 	}
 }
 
@@ -158,19 +103,23 @@ func formatCell(sorted []float64, c column, first bool) string {
 	}
 }
 
-// replaceTable replaces the text between the two markers of a section.
-func replaceTable(page, section, table string) error {
-	tableBegin, tableEnd := markers(section)
-	text, err := os.ReadFile(page)
+// replaceSections replaces the text between the two markers of each section.
+func replaceSections(page string, sections map[string]string) error {
+	content, err := os.ReadFile(page)
 	if err != nil {
 		return fmt.Errorf("read the page: %w", err)
 	}
-	before, rest, found := strings.Cut(string(text), tableBegin)
-	_, after, found2 := strings.Cut(rest, tableEnd)
-	if !found || !found2 {
-		return fmt.Errorf("%s %w: want %s before %s", page, errMarkers, tableBegin, tableEnd)
+	text := string(content)
+	for section, inside := range sections {
+		begin, end := markers(section)
+		before, rest, found := strings.Cut(text, begin)
+		_, after, found2 := strings.Cut(rest, end)
+		if !found || !found2 {
+			return fmt.Errorf("%s %w: want %s before %s", page, errMarkers, begin, end)
+		}
+		text = before + begin + "\n" + inside + end + after
 	}
-	return os.WriteFile(page, []byte(before+tableBegin+"\n"+table+tableEnd+after), 0o644)
+	return os.WriteFile(page, []byte(text), 0o644)
 }
 
 // formatCount writes a whole number with commas. Numbers from ten thousand are rounded

@@ -8,143 +8,134 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
-var update = flag.Bool("update", false, "write the golden files anew")
+var update = flag.Bool("update", false, "write the golden files again")
 
-// someReport returns a report with invented figures.
-func someReport() *report {
-	fast := &entry{peer: rollcallPeer, label: "rollcall, one way", means: "on the disks of a majority"}
-	slow := &entry{peer: etcdPeer, label: "etcd, another", means: "in memory"}
-	never := &entry{peer: redisAlways, label: "Redis, that failed"}
-	late := &entry{peer: rollcallPeer, label: "rollcall", means: "an entry"}
-	return &report{
-		facts:    []string{"Measured some day.", "Machine: none."},
-		progress: io.Discard,
-		workloads: []*workload{
-			{name: "first", title: "First", about: "What is done.", columns: rateColumns(), entries: []*entry{fast, slow, never}},
-			{name: "none", title: "Nobody does this", columns: rateColumns()},
-			{name: "second", title: "Second", about: "How late.", maxRounds: 1, columns: []column{{"late by", formatMillis}, {"bytes", formatCount}, {"in", formatSeconds}}, entries: []*entry{late}},
+// someResults returns invented workloads and figures.
+func someResults() ([]*workload, results) {
+	first := &workload{
+		name: "first", title: "First", about: "What is done.", columns: rateColumns(),
+		entries: []*entry{
+			{peer: rollcallPeer, label: "rollcall, one way", means: "on the disks of a majority"},
+			{peer: etcdPeer, label: "etcd, another", means: "in memory"},
+			{peer: redisPeer, label: "Redis, that failed"},
 		},
-		samples: map[*entry][]sample{
-			fast: {{70_123, 1.26, 9.96, 31.4}, {69_000, 1.3, 11, 30}, {81_456, 0.012, 10, 32}},
-			slow: {{999.4, 512, 1234.5, unknown}, {1000.4, 514, 1300, unknown}},
-			late: {{-3, 12_345_678, 4.04}},
+		ratios: []ratio{
+			{work: "rates & more", ours: "rollcall, one way", theirs: "etcd, another", peer: "etcd", unit: "/s"},
+			{work: "unknown", ours: "rollcall, one way", theirs: "Redis, that failed"},
+			{work: "p99", ours: "rollcall, one way", theirs: "etcd, another", peer: "etcd", column: 2, lowerWins: true},
 		},
-		errors: map[*entry]error{never: errAnswer},
+	}
+	first.addBaseline("old")
+	return []*workload{first, {name: "none", title: "Nobody did this"}}, results{"first": {
+		Run: "some day", Machine: "none", Servers: []string{"rollcall 1", "etcd 2"},
+		Samples: map[string][]sample{
+			"rollcall, one way": {{70_123, 1.26, 9.96, 31.4}, {69_000, 1.3, 11, 30}, {81_456, 0.012, 10, 32}},
+			"etcd, another":     {{999.4, 512, 2, unknown}, {1000.4, 514, 3, unknown}},
+			"baseline, one way": {{500, 1, 5, 1}, {500, 1, 5, 1}, {500, 1, 5, 1}},
+		},
+	}}
+}
+
+func TestTablesAndChart(t *testing.T) {
+	workloads, rs := someResults()
+	for name, got := range map[string]string{"table.md": rs.summary(workloads), "chart.svg": drawChart(rs.compare(workloads))} {
+		golden := filepath.Join("testdata", name)
+		if *update {
+			if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got != readFile(t, golden) {
+			t.Errorf("%s differs (-update writes it again):\n%s", golden, got)
+		}
 	}
 }
 
-func TestTable(t *testing.T) {
-	golden := filepath.Join("testdata", "table.md")
-	got := someReport().markdown()
-	if *update {
-		if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(golden)
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got != string(want) {
-		t.Errorf("the table is not that of %s (-update writes it anew):\n%s", golden, got)
-	}
-}
-
-func TestFailureNamesTheEntry(t *testing.T) {
-	err := someReport().failure()
-	if !errors.Is(err, errPartial) || !errors.Is(err, errAnswer) || !strings.Contains(err.Error(), "first: Redis, that failed") {
-		t.Errorf("failure = %v", err)
-	}
+	return string(text)
 }
 
 func TestMedian(t *testing.T) {
 	for _, c := range []struct {
-		samples []sample
-		want    string
+		sorted []float64
+		want   string
 	}{
 		{nil, "-"},
-		{[]sample{{3}}, "3.0 s (one run)"},
-		{[]sample{{9}, {1}, {4}}, "4.0 s (1.0 s; 9.0 s)"},
-		{[]sample{{9}, {1}, {4}, {5}}, "4.5 s (1.0 s; 9.0 s)"},
+		{[]float64{3}, "3.0 s (one run)"},
+		{[]float64{1, 4, 9}, "4.0 s (1.0 s; 9.0 s)"},
+		{[]float64{1, 4, 5, 9}, "4.5 s (1.0 s; 9.0 s)"},
 	} {
-		if got := formatCell(sortedFigures(c.samples, 0), column{format: formatSeconds}, true); got != c.want {
-			t.Errorf("cell of %v = %s, want %s", c.samples, got, c.want)
+		if got := formatCell(c.sorted, column{format: formatSeconds}, true); got != c.want {
+			t.Errorf("cell of %v = %s, want %s", c.sorted, got, c.want)
 		}
 	}
 }
 
 func TestLongWorkloadsRunInFewerRounds(t *testing.T) {
-	for _, c := range []struct {
-		most, rounds int
-		about        string
-	}{
-		{0, 5, "So."}, {1, 1, "So. In the first round only."}, {3, 3, "So. In the first 3 rounds at most."},
-	} {
-		w := &workload{about: "So.", maxRounds: c.most}
-		rounds := 0
-		for round := range 5 {
-			if !w.skips(round) {
-				rounds++
-			}
-		}
-		if rounds != c.rounds || w.description() != c.about {
-			t.Errorf("most %d: %d rounds, %s", c.most, rounds, w.description())
+	for most, want := range map[int]int{0: 5, 1: 1, 7: 5} {
+		if got := (&workload{maxRounds: most}).rounds(5); got != want {
+			t.Errorf("at most %d: %d rounds, want %d", most, got, want)
 		}
 	}
 }
 
-func TestReplaceTable(t *testing.T) {
-	tableBegin, tableEnd := markers("peers")
-	page := filepath.Join(t.TempDir(), "page.md")
-	write := func(text string) {
-		t.Helper()
-		if err := os.WriteFile(page, []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	write("above\n" + tableBegin + "\nold\n" + tableEnd + "\nbelow\n")
-	for _, table := range []string{"one\n", "another\n"} {
-		if err := replaceTable(page, "peers", table); err != nil {
-			t.Fatal(err)
-		}
-		got, err := os.ReadFile(page)
-		if want := "above\n" + tableBegin + "\n" + table + tableEnd + "\nbelow\n"; err != nil || string(got) != want {
-			t.Errorf("the page is %q (%v), want %q", got, err, want)
-		}
-	}
-	write("above\n" + tableEnd + "\n" + tableBegin + "\nbelow\n")
-	if err := replaceTable(page, "peers", "one\n"); !errors.Is(err, errMarkers) {
-		t.Errorf("markers the wrong way round: %v", err)
-	}
-}
+const docs = "../../../docs"
 
-// TestTheRealPageHasTheMarkers reads the page that make bench-peers and make bench-locks write.
-func TestTheRealPageHasTheMarkers(t *testing.T) {
-	text, err := os.ReadFile("../../../docs/benchmarks.md")
+// copyPage copies the real page, and returns options that write the copy.
+func copyPage(t *testing.T) options {
+	dir := t.TempDir()
+	o := options{write: filepath.Join(dir, "benchmarks.md"), results: filepath.Join(dir, "results.json")}
+	err := errors.Join(os.WriteFile(o.write, []byte(readFile(t, docs+"/benchmarks.md")), 0o644), os.Mkdir(filepath.Join(dir, "images"), 0o700))
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := filepath.Join(t.TempDir(), "benchmarks.md")
-	if err := os.WriteFile(page, text, 0o644); err != nil {
+	return o
+}
+
+func TestPageShowsTheSavedResults(t *testing.T) {
+	o := copyPage(t)
+	o.results = "results.json"
+	if err := showSaved(o, nil, io.Discard); err != nil {
 		t.Fatal(err)
 	}
-	for _, section := range []string{"peers", locksName} {
-		if err := replaceTable(page, section, "table\n"); err != nil {
-			t.Error(err)
+	for _, name := range []string{"benchmarks.md", chartPath} {
+		if readFile(t, filepath.Join(filepath.Dir(o.write), name)) != readFile(t, filepath.Join(docs, name)) {
+			t.Errorf("docs/%s is outdated: run make bench-peers ROUNDS=0", name)
 		}
 	}
 }
 
-func TestVersions(t *testing.T) {
-	for line, want := range map[string]string{
-		"etcd Version: 3.4.23":                         "3.4.23",
-		"Redis server v=7.0.15 sha=00000000:0 bits=64": "7.0.15",
-		"etcd of unknown version":                      "etcd of unknown version",
+func TestRunUpdatesOnlyItsOwnRows(t *testing.T) {
+	o := copyPage(t)
+	slow := o
+	slow.syncDelay = time.Millisecond
+	took := func(ms float64) *result {
+		return &result{Samples: map[string][]sample{"rollcall": {{ms, unknown}}, "etcd": {{900}}, "Redis": {{900}}, "baseline": {{1}}}}
+	}
+	if err := errors.Join(save(o, "failover", took(100)), save(o, "storm", took(200)), save(o, "failover", took(300)), save(slow, "failover", took(400))); err != nil {
+		t.Fatal(err)
+	}
+	page := readFile(t, o.write)
+	for text, want := range map[string]bool{
+		"| 100 ms | etcd: 900 ms |": false, "| 200 ms | Redis: 900 ms | 4.5× |": true, "| 300 ms | etcd: 900 ms | 3.0× |": true,
+		"| 400 ms | etcd: 900 ms |": true, "| rollcall | 200 ms (one run) | - |": true, "| baseline": false,
 	} {
-		if got := versionNumber(line); got != want {
-			t.Errorf("versionNumber(%q) = %q, want %q", line, got, want)
+		if strings.Contains(page, text) != want {
+			t.Errorf("the page has %q: %v, want %v", text, !want, want)
 		}
+	}
+	if !took(1).isComplete("failover") || took(1).isComplete("memory") {
+		t.Error("a result is complete if and only if it has every entry of its workload")
+	}
+	if err := replaceSections(o.write, map[string]string{"absent": ""}); !errors.Is(err, errMarkers) {
+		t.Errorf("a section without markers: %v", err)
 	}
 }

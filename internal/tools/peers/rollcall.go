@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"os/exec"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -23,12 +22,12 @@ import (
 type rollcall struct {
 	group
 	cluster *localcluster.Cluster
-	binary  string
-	seq     int // of the last heartbeats that renewOnce sent
+	binary  string // runs `rollcall bench`
+	seq     int    // of the last heartbeats that renewOnce sent
 }
 
 func startRollcall(ctx context.Context, b *bench) (server, error) {
-	r := &rollcall{binary: b.rollcall}
+	r := &rollcall{binary: b.driver}
 	dir, err := b.place.newDir("rollcall")
 	if err != nil {
 		return r, err
@@ -84,6 +83,23 @@ func (w *rollcallWriter) end(_ context.Context, l lease) error {
 	return err
 }
 
+// openHeartbeats opens a client that renews leases in turn, one per request.
+func (r *rollcall) openHeartbeats(ctx context.Context, node int, leases []lease) (driver.Client, error) {
+	c, err := dialHTTP(ctx, r.hosts[node])
+	if err != nil {
+		return nil, err
+	}
+	next, sent := inTurn(leases), 0
+	var body []byte
+	return client{func(context.Context) error {
+		l := next()
+		body = fmt.Appendf(body[:0], `{"epoch":%d,"seq":%d}`, l.number, 1+sent/len(leases))
+		sent++
+		_, err := c.exchange(c.composeRequest("POST", "/v1/leases/"+l.id+"/heartbeat", body))
+		return err
+	}, c.Close}, nil
+}
+
 // renewOnce sends the renewals in batches of a thousand.
 func (r *rollcall) renewOnce(ctx context.Context, leases []lease, _ time.Duration) ([]time.Time, error) {
 	c, err := dialHTTP(ctx, r.hosts[0])
@@ -92,17 +108,7 @@ func (r *rollcall) renewOnce(ctx context.Context, leases []lease, _ time.Duratio
 	}
 	defer c.Close()
 	r.seq++
-	var sent []time.Time
-	for batch := range slices.Chunk(leases, 1000) {
-		now := time.Now()
-		if err := renewBatch(c, batch, r.seq); err != nil {
-			return nil, err
-		}
-		for range batch {
-			sent = append(sent, now)
-		}
-	}
-	return sent, nil
+	return renewInBatches(leases, func(batch []lease) error { return renewBatch(c, batch, r.seq) })
 }
 
 func renewBatch(c *httpConn, leases []lease, seq int) error {
@@ -164,13 +170,12 @@ func (r *rollcall) runBench(ctx context.Context, args ...string) (benchResult, e
 // benchResult holds the members of a result of `rollcall bench` that this program needs.
 type benchResult struct {
 	RenewalsPerS float64 `json:"renewals_per_s"`
-	GrantsPerS   float64 `json:"grants_per_s"` // of a run of renewals: how fast its leases were granted before
 	Errors       int64   `json:"errors"`
 	Latency      struct {
 		P50 float64 `json:"p50"`
 		P99 float64 `json:"p99"`
 	} `json:"latency_ms"`
-	BeatsPerRequest float64 `json:"beats_per_request"` // 0 of a run of grants
+	BeatsPerRequest float64 `json:"beats_per_request"`
 	AllNodes        struct {
 		Microseconds *float64 `json:"cpu_us_per_request"` // nil if a node did not report its processor time
 	} `json:"all_nodes"`
@@ -183,13 +188,6 @@ func (r *benchResult) renewals() sample {
 		cost = *r.AllNodes.Microseconds / max(1, r.BeatsPerRequest)
 	}
 	return sample{r.RenewalsPerS, r.Latency.P50, r.Latency.P99, cost}
-}
-
-// grants returns the sample of a run of grants.
-func (r *benchResult) grants() sample {
-	s := r.renewals()
-	s[0] = r.GrantsPerS
-	return s
 }
 
 // watch reads server-sent events.

@@ -11,26 +11,19 @@ import (
 func TestResultsAreRead(t *testing.T) {
 	for _, c := range []struct {
 		name, result string
-		sample       func(*benchResult) sample
 		want         sample
 	}{
 		{
 			"renewals", `{"renewals_per_s":1000,"grants_per_s":4500,"latency_ms":{"p50":2,"p99":3},"beats_per_request":10,"all_nodes":{"cpu_us_per_request":500}}`,
-			(*benchResult).renewals,
 			sample{1000, 2, 3, 50},
 		},
-		{
-			"grants", `{"grants_per_s":4500,"latency_ms":{"p50":2,"p99":3},"all_nodes":{"cpu_us_per_request":500}}`,
-			(*benchResult).grants,
-			sample{4500, 2, 3, 500},
-		},
-		{"nodes that do not report their processor time", `{"renewals_per_s":1000,"beats_per_request":1}`, (*benchResult).renewals, sample{1000, 0, 0, unknown}},
+		{"nodes that do not report their processor time", `{"renewals_per_s":1000,"beats_per_request":1}`, sample{1000, 0, 0, unknown}},
 	} {
 		var r benchResult
 		if err := json.Unmarshal([]byte(c.result), &r); err != nil {
 			t.Fatal(err)
 		}
-		if got := c.sample(&r); fmt.Sprint(got) != fmt.Sprint(c.want) { // as text, because NaN is not equal to itself
+		if got := r.renewals(); fmt.Sprint(got) != fmt.Sprint(c.want) { // as text, because NaN is not equal to itself
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}

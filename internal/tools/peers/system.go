@@ -12,7 +12,7 @@ import (
 
 const (
 	portsNeeded = 9                // three nodes of rollcall need three ports each; the other systems need fewer
-	readyWithin = 30 * time.Second // a system must serve within this time after its start
+	readyWithin = 15 * time.Second // a system must serve within this time after its start
 )
 
 // server is a group of processes that a workload runs against.
@@ -124,30 +124,43 @@ func waitReady(ctx context.Context, s server, probe func(context.Context) error)
 	})
 }
 
+// waitListening waits until an address accepts connections.
+func waitListening(ctx context.Context, s server, host string) error {
+	return waitReady(ctx, s, func(ctx context.Context) error {
+		conn, err := dial(ctx, host)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+}
+
 // bench holds what every measurement needs.
 type bench struct {
 	place    *place
-	rollcall string        // path of the binary
+	rollcall string        // path of the binary that the nodes run
+	driver   string        // path of the binary that runs `rollcall bench`, also against the baseline
 	duration time.Duration // of each measurement that goes on for a while
 	size     sizes
 	granted  map[string][]lease // by class: the leases that all entries of the running server share
+
+	syncsDelayed bool // by --sync-delay
 }
 
 // sizes say how large the workloads are. Tests use smaller ones than fullSizes.
 type sizes struct {
 	connections int // that renew, with one heartbeat in flight on each
-	pipelines   int // connections that renew, with depth heartbeats in flight on each
-	depth       int
 	leases      int // that these connections renew
+	pipelines   int // connections that renew, with depth heartbeats in flight on each
+	depth       int // each of them has that many leases
 	batched     int // leases that are renewed in batches
 	batch       int // heartbeats in one batch
 
-	writers       int           // connections that grant
-	sessionGrants int           // leases that are granted over sessions
-	listed        int           // leases in a list
-	listers       int           // connections that list
-	watchers      int           // each with a connection of its own
-	changeEvery   time.Duration // time between two changes that are watched
+	writers     int           // connections that grant
+	listed      int           // leases in a list
+	listers     int           // connections that list
+	watchers    int           // each with a connection of its own
+	changeEvery time.Duration // time between two changes that are watched
 
 	silentLeases    int // that fall silent at once
 	silentTTL       time.Duration
@@ -165,9 +178,9 @@ type sizes struct {
 // fullSizes are the sizes behind the table in docs/benchmarks.md.
 func fullSizes() sizes {
 	return sizes{
-		connections: 512, pipelines: 64, depth: 100, leases: 10_000, batched: 20_000, batch: 1000,
-		writers: 64, sessionGrants: 20_000, listed: 1000, listers: 32, watchers: 500, changeEvery: 200 * time.Millisecond,
-		silentLeases: 10_000, silentTTL: 10 * time.Second, memoryLeases: 100_000, settle: 5 * time.Second, failoverWriters: 16,
+		connections: 512, pipelines: 64, depth: 100, leases: 2048, batched: 16_000, batch: 1000,
+		writers: 64, listed: 1000, listers: 32, watchers: 500, changeEvery: 200 * time.Millisecond,
+		silentLeases: 10_000, silentTTL: 5 * time.Second, memoryLeases: 100_000, settle: 5 * time.Second, failoverWriters: 16,
 		fewContenders: 50, manyContenders: 1000,
 		rooms: 300, joiners: 256, idlePeriod: 25 * time.Second,
 	}

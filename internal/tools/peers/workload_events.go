@@ -14,6 +14,7 @@ import (
 
 // watchWorkload measures how long a change takes to reach the last of many watchers.
 func watchWorkload() *workload {
+	const ours, theirs = "rollcall, server-sent events", "etcd, Watch"
 	return &workload{
 		name:  "watch",
 		title: "Watches",
@@ -24,10 +25,11 @@ func watchWorkload() *workload {
 			{"write acknowledged, p50", formatMillis},
 		},
 		entries: []*entry{
-			{rollcallPeer, "rollcall, server-sent events, all nodes", "once and in order; resumes without a gap", on(measureWatches)},
-			{etcdPeer, "etcd, Watch, all nodes", "once and in order; resumes without a gap", on(measureWatches)},
-			{redisAlways, "Redis, keyspace notifications, appendfsync always", "at most once; lost while disconnected", on(measureWatches)},
+			{rollcallPeer, ours, "once and in order; resumes without a gap", on(measureWatches)},
+			{etcdPeer, theirs, "once and in order; resumes without a gap", on(measureWatches)},
+			{redisPeer, "Redis, keyspace notifications", "at most once; lost while disconnected", on(measureWatches)},
 		},
+		ratios: []ratio{{work: "a change reaches 500 watchers, p50", ours: ours, theirs: theirs, peer: "etcd", lowerWins: true}},
 	}
 }
 
@@ -143,7 +145,7 @@ func silenceWorkload() *workload {
 	return &workload{
 		name:  "storm",
 		title: "Expiry",
-		about: "10,000 leases with a TTL of 10 s stop renewing at the same time. The delay runs from a lease's deadline, one TTL after its last renewal was sent, until a watcher receives its expiry.",
+		about: "10,000 leases with a TTL of 5 s stop renewing at the same time. The delay runs from a lease's deadline, one TTL after its last renewal was sent, until a watcher receives its expiry.",
 		columns: []column{
 			{"expiry delay, last lease: median (min; max)", formatMillis},
 			{"p50", formatMillis},
@@ -152,8 +154,9 @@ func silenceWorkload() *workload {
 		entries: []*entry{
 			{rollcallPeer, "rollcall", "an entry on the disks of a majority, with an end record", on(measureSilence)},
 			{etcdPeer, "etcd", "one entry per lease on the disks of a majority", on(measureSilence)},
-			{redisAlways, "Redis, appendfsync always", "on one disk; a replica would follow later", on(measureSilence)},
+			{redisPeer, "Redis", "on the primary's disk; the replicas follow later", on(measureSilence)},
 		},
+		ratios: []ratio{{work: "delay of the last of 10,000 expiries", ours: "rollcall", theirs: "Redis", peer: "Redis", lowerWins: true}},
 	}
 }
 
@@ -259,6 +262,7 @@ func failoverWorkload() *workload {
 			{rollcallPeer, "rollcall", "the other two nodes elect a leader", on(measureFailover)},
 			{etcdPeer, "etcd", "the other two nodes elect a leader", on(measureFailover)},
 		},
+		ratios: []ratio{{work: "first write after the leader is killed", ours: "rollcall", theirs: "etcd", peer: "etcd", lowerWins: true}},
 	}
 }
 

@@ -1,9 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
@@ -19,11 +19,10 @@ type peer struct {
 }
 
 var (
-	machinePeer   = &peer{"machine", startYardsticks}
-	rollcallPeer  = &peer{"rollcall", startRollcall}
-	etcdPeer      = &peer{"etcd", startEtcd}
-	redisAlways   = &peer{"redis", startRedis("always")}
-	redisEverysec = &peer{"redis", startRedis("everysec")}
+	machinePeer  = &peer{"machine", startYardsticks}
+	rollcallPeer = &peer{"rollcall", startRollcall}
+	etcdPeer     = &peer{"etcd", startEtcd}
+	redisPeer    = &peer{"redis", startRedis}
 )
 
 // peerNames are the names that --peers takes. The machine itself is always measured.
@@ -40,8 +39,8 @@ type workload struct {
 	maxRounds int // it is measured in the first rounds only, because it takes long; 0: in all
 }
 
-// skips says that a round, counted from 0, leaves the workload out.
-func (w *workload) skips(round int) bool { return w.maxRounds > 0 && round >= w.maxRounds }
+// rounds returns in how many of a run's rounds the workload is measured.
+func (w *workload) rounds(ofRun int) int { return min(ofRun, cmp.Or(w.maxRounds, ofRun)) }
 
 // entry is one way in which one peer does a workload. It becomes one row.
 type entry struct {
@@ -66,7 +65,7 @@ type column struct {
 // workloads returns all workloads in the order in which they are done.
 func workloads() []*workload {
 	return []*workload{
-		yardstickWorkload(), renewWorkload(), lightWorkload(), grantWorkload(), listWorkload(),
+		yardstickWorkload(), singleWorkload(), renewWorkload(), bulkWorkload(), lightWorkload(), grantWorkload(), listWorkload(),
 		messageWorkload(), presenceWorkload(), idleWorkload(),
 		watchWorkload(), silenceWorkload(), memoryWorkload(), failoverWorkload(), lockWorkload(),
 	}
@@ -78,11 +77,6 @@ func workloadNames() []string {
 		names = append(names, w.name)
 	}
 	return names
-}
-
-// defaultWorkloads returns the names of the workloads of make bench-peers.
-func defaultWorkloads() []string {
-	return slices.DeleteFunc(workloadNames(), func(name string) bool { return name == locksName })
 }
 
 // on turns a function that measures one kind of server into the function of an entry.
@@ -123,39 +117,71 @@ func percentile(h *driver.Histogram, p float64) float64 {
 
 func inMillis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// What an acknowledged heartbeat means.
+// What an acknowledged write means.
 const (
-	meansMajority      = "on the disks of a majority"
-	meansEtcdBeat      = "in the leader's memory; neither on a disk nor at a follower"
-	meansRedisAlways   = "on one disk; a replica would follow later"
-	meansRedisEverysec = "in memory, on one disk within a second; a replica would follow later"
+	meansMajority = "on the disks of a majority"
+	meansEtcdBeat = "only in the leader's memory"
+	meansReplica  = "on the primary's disk, and received by a replica"
 )
 
+// singleWorkload measures how long a heartbeat takes on a cluster that has nothing else to do.
+func singleWorkload() *workload {
+	const ours, theirs = "rollcall, HTTP, 1 client", "Redis, WAITAOF, 1 client"
+	return &workload{
+		name:  "single",
+		title: "One heartbeat",
+		about: "1 or 8 clients send heartbeats in a closed loop, and then grants. A single client of rollcall talks to a follower.",
+		columns: []column{
+			{"heartbeat, p50: median (min; max)", formatMillis},
+			{"p99", formatMillis},
+			{"grant, p50", formatMillis},
+			{"heartbeat / grant", formatFigure},
+		},
+		entries: []*entry{
+			{rollcallPeer, ours, meansMajority, measureAlone(1, (*rollcall).openHeartbeats)},
+			{rollcallPeer, "rollcall, HTTP, 8 clients", meansMajority, measureAlone(8, (*rollcall).openHeartbeats)},
+			{redisPeer, theirs, meansMajority, measureAlone(1, redisRenewer(waitAOF, 1))},
+			{redisPeer, "Redis, WAITAOF, 8 clients", meansMajority, measureAlone(8, redisRenewer(waitAOF, 1))},
+		},
+		ratios: []ratio{{work: "one heartbeat from one client, p50", ours: ours, theirs: theirs, peer: "Redis", lowerWins: true}},
+	}
+}
+
 func renewWorkload() *workload {
+	const ours, synced, received = "rollcall, HTTP", "Redis, PEXPIRE and WAITAOF", "Redis, PEXPIRE and WAIT 1"
 	return &workload{
 		name:    "renew",
 		title:   "Heartbeats",
-		about:   "10,000 leases, renewed in a closed loop over 512 connections with one in flight on each, or over 64 with 100 in flight; batches: 20,000 leases over 16 connections.",
+		about:   "2,048 leases, renewed in a closed loop over 512 connections with one heartbeat in flight on each.",
 		columns: rateColumns(),
 		entries: []*entry{
-			{rollcallPeer, "rollcall, HTTP, one in flight", meansMajority, on(renewByBench("single"))},
-			{rollcallPeer, "rollcall, session, one in flight", meansMajority, on(renewByBench("session"))},
-			{rollcallPeer, "rollcall, session, 64 x 100 in flight", meansMajority, on(renewByBench("pipeline"))},
-			{rollcallPeer, "rollcall, batches of 1,000, JSON", meansMajority, on(renewByBench("json"))},
-			{rollcallPeer, "rollcall, batches of 1,000, binary", meansMajority, on(renewByBench("binary"))},
-			{etcdPeer, "etcd, KeepAliveOnce, all nodes", meansEtcdBeat, measureRenewals(false, (*etcd).openUnary)},
-			{etcdPeer, "etcd, KeepAliveOnce, the leader only", meansEtcdBeat, measureRenewals(true, (*etcd).openUnary)},
-			{etcdPeer, "etcd, HTTP (JSON gateway), all nodes", meansEtcdBeat, measureRenewals(false, (*etcd).openGateway)},
-			{etcdPeer, "etcd, HTTP (JSON gateway), the leader only", meansEtcdBeat, measureRenewals(true, (*etcd).openGateway)},
-			{etcdPeer, "etcd, streams, one in flight, all nodes", meansEtcdBeat, measureRenewals(false, oneInFlight((*etcd).openKeepAlive))},
-			{etcdPeer, "etcd, streams, one in flight, the leader only", meansEtcdBeat, measureRenewals(true, oneInFlight((*etcd).openKeepAlive))},
-			{etcdPeer, "etcd, streams, 64 x 100 in flight, all nodes", meansEtcdBeat, measurePipelines(false, (*etcd).openKeepAlive)},
-			{etcdPeer, "etcd, streams, 64 x 100 in flight, the leader only", meansEtcdBeat, measurePipelines(true, (*etcd).openKeepAlive)},
-			{redisAlways, "Redis, PEXPIRE, one in flight, appendfsync always", meansRedisAlways, measureRenewals(false, oneInFlight((*redisServer).openRenewals))},
-			{redisAlways, "Redis, PEXPIRE, 64 x 100 in flight, appendfsync always", meansRedisAlways, measurePipelines(false, (*redisServer).openRenewals)},
-			{redisEverysec, "Redis, PEXPIRE, one in flight, appendfsync everysec", meansRedisEverysec, measureRenewals(false, oneInFlight((*redisServer).openRenewals))},
-			{redisEverysec, "Redis, PEXPIRE, 64 x 100 in flight, appendfsync everysec", meansRedisEverysec, measurePipelines(false, (*redisServer).openRenewals)},
+			{rollcallPeer, ours, meansMajority, measureRenewals(false, (*rollcall).openHeartbeats)},
+			{rollcallPeer, "rollcall, session", meansMajority, on(renewByBench("session"))},
+			{etcdPeer, "etcd, streams to the leader", meansEtcdBeat, measureRenewals(true, oneInFlight((*etcd).openKeepAlive))},
+			{redisPeer, synced, meansMajority, measureRenewals(true, redisRenewer(waitAOF, 1))},
+			{redisPeer, received, meansReplica, measureRenewals(true, redisRenewer(waitReplica, 1))},
 		},
+		ratios: []ratio{
+			{work: "heartbeats on 512 connections", ours: ours, theirs: synced, peer: "Redis", unit: "/s"},
+			{work: "heartbeats on 512 connections", ours: ours, theirs: received, peer: "Redis, only WAIT 1", unit: "/s"},
+		},
+	}
+}
+
+func bulkWorkload() *workload {
+	const ours, theirs = "rollcall, session, 64 x 100 in flight", "Redis, 64 x 100 PEXPIRE and one WAITAOF"
+	return &workload{
+		name:    "bulk",
+		title:   "Heartbeats in bulk",
+		about:   "64 connections renew 100 leases each, all in flight at once. For batches, 16 connections renew 1,000 leases each.",
+		columns: rateColumns(),
+		entries: []*entry{
+			{rollcallPeer, ours, meansMajority, on(renewByBench("pipeline"))},
+			{rollcallPeer, "rollcall, binary batches of 1,000", meansMajority, on(renewByBench("binary"))},
+			{etcdPeer, "etcd, streams to the leader, 64 x 100 in flight", meansEtcdBeat, on(measureEtcdPipelines)},
+			{redisPeer, theirs, meansMajority, on(measureRedisPipelines)},
+		},
+		ratios: []ratio{{work: "heartbeats, 100 in flight per connection", ours: ours, theirs: theirs, peer: "Redis", unit: "/s"}},
 	}
 }
 
@@ -170,114 +196,86 @@ func renewByBench(mode string) func(context.Context, *bench, *rollcall) (sample,
 // benchFlags returns the flags of `rollcall bench` for one way of renewing.
 func (b *bench) benchFlags(mode string) []string {
 	z, n := &b.size, strconv.Itoa
-	single := []string{"--leases", n(z.leases)}
-	batches := []string{"--leases", n(z.batched), "--workers", "16", "--mode", "batch", "--batch", n(z.batch)}
 	switch mode {
-	case "single":
-		return append(single, "--workers", n(z.connections))
 	case "session":
-		return append(single, "--workers", n(z.connections), "--mode", "session")
+		return []string{"--leases", n(z.leases), "--workers", n(z.connections), "--mode", "session"}
 	case "pipeline":
-		return append(single, "--workers", n(z.pipelines), "--mode", "session", "--pipeline", n(z.depth))
+		return []string{"--leases", n(z.pipelines * z.depth), "--workers", n(z.pipelines), "--mode", "session", "--pipeline", n(z.depth)}
 	default:
-		return append(batches, "--codec", mode)
+		return []string{"--leases", n(z.batched), "--workers", "16", "--mode", "batch", "--batch", n(z.batch), "--codec", mode}
 	}
 }
+
+// lightRate is the heartbeats per second of a light load.
+const lightRate = 1000
 
 // lightWorkload measures what a few heartbeats per second cost.
 func lightWorkload() *workload {
 	return &workload{
 		name:  "light",
 		title: "A light load",
-		about: "10,000 leases, each renewed every 10 s: 1,000 heartbeats per second at a fixed rate, over 64 connections to all nodes.",
+		about: "1,000 heartbeats per second at a fixed rate, over 64 connections.",
 		columns: []column{
 			{"CPU per node, of one core: median (min; max)", formatPercent},
 			{"heartbeats per second", formatCount},
+			{"p50", formatMillis},
 			{"server CPU per operation", formatMicros},
 		},
 		entries: []*entry{
-			{rollcallPeer, "rollcall, HTTP", meansMajority, on(renewLightlyByBench("single"))},
-			{rollcallPeer, "rollcall, session", meansMajority, on(renewLightlyByBench("session"))},
-			{etcdPeer, "etcd, KeepAliveOnce", meansEtcdBeat, measureLightly((*etcd).openUnary)},
+			{rollcallPeer, "rollcall, HTTP", meansMajority, measureLightly((*rollcall).openHeartbeats)},
 			{etcdPeer, "etcd, streams", meansEtcdBeat, measureLightly(oneInFlight((*etcd).openKeepAlive))},
-			{redisAlways, "Redis, PEXPIRE, appendfsync always", meansRedisAlways, measureLightly(oneInFlight((*redisServer).openRenewals))},
-			{redisEverysec, "Redis, PEXPIRE, appendfsync everysec", meansRedisEverysec, measureLightly(oneInFlight((*redisServer).openRenewals))},
+			{redisPeer, "Redis, PEXPIRE and WAITAOF", meansMajority, measureLightly(redisRenewer(waitAOF, 1))},
 		},
 	}
 }
 
-// lightRate returns the heartbeats per second of a light load, in which each lease is
-// renewed every 10 s.
-func (b *bench) lightRate() int { return max(1, b.size.leases/10) }
-
-func renewLightlyByBench(mode string) func(context.Context, *bench, *rollcall) (sample, error) {
-	return func(ctx context.Context, b *bench, r *rollcall) (sample, error) {
-		result, err := r.runBench(ctx, "--leases", strconv.Itoa(b.size.leases), "--workers", strconv.Itoa(b.size.pipelines),
-			"--mode", mode, "--rate", strconv.Itoa(b.lightRate()), "--duration", b.duration.String())
-		if err != nil {
-			return nil, err
-		}
-		return lightSample(result.renewals(), len(r.processes)), nil
-	}
-}
-
-// lightSample turns the sample of a rate into that of a light load on some nodes.
-func lightSample(rates sample, nodes int) sample {
-	rate, cost := rates[0], rates[3]
-	return sample{rate * cost / 1e6 / float64(nodes) * 100, rate, cost}
-}
-
 func grantWorkload() *workload {
-	const twoEntries = "both on the disks of a majority"
+	const ours, ofEtcd, ofRedis = "rollcall, PUT over HTTP", "etcd, LeaseGrant and Put to the leader", "Redis, SET with PX and WAITAOF"
+	grants := func(leaderOnly bool) measurement {
+		return on(func(ctx context.Context, b *bench, s system) (sample, error) {
+			return b.measureGrants(ctx, s, b.size.writers, leaderOnly)
+		})
+	}
 	return &workload{
 		name:    "grant",
 		title:   "Grants",
 		about:   "A new lease with an id of 40 bytes, a service, an address, a port, two tags and one meta pair, over 64 connections.",
 		columns: rateColumns(),
 		entries: []*entry{
-			{rollcallPeer, "rollcall, PUT over HTTP, all nodes", meansMajority, on(measureGrants(false))},
-			{rollcallPeer, "rollcall, session, 64 x 16 in flight", meansMajority, on(grantByBench)},
-			{etcdPeer, "etcd, LeaseGrant and Put, all nodes", twoEntries, on(measureGrants(false))},
-			{etcdPeer, "etcd, LeaseGrant and Put, the leader only", twoEntries, on(measureGrants(true))},
-			{redisAlways, "Redis, SET with PX, appendfsync always", meansRedisAlways, on(measureGrants(false))},
-			{redisEverysec, "Redis, SET with PX, appendfsync everysec", meansRedisEverysec, on(measureGrants(false))},
+			{rollcallPeer, ours, meansMajority, grants(false)},
+			{etcdPeer, ofEtcd, "both " + meansMajority, grants(true)},
+			{redisPeer, ofRedis, meansMajority, grants(true)},
+		},
+		ratios: []ratio{
+			{work: "registrations on 64 connections", ours: ours, theirs: ofEtcd, peer: "etcd", unit: "/s"},
+			{work: "registrations on 64 connections", ours: ours, theirs: ofRedis, peer: "Redis", unit: "/s"},
 		},
 	}
 }
 
-// grantByBench grants over sessions with `rollcall bench grant`.
-func grantByBench(ctx context.Context, b *bench, r *rollcall) (sample, error) {
-	result, err := r.runBench(ctx, "grant", "--leases", strconv.Itoa(b.size.sessionGrants), "--workers", strconv.Itoa(b.size.writers),
-		"--mode", "session", "--pipeline", "16")
-	return result.grants(), err
-}
-
-func measureGrants(leaderOnly bool) func(context.Context, *bench, system) (sample, error) {
-	return func(ctx context.Context, b *bench, s system) (sample, error) {
-		leader, err := s.findLeader(ctx)
+// measureGrants measures clients that each grant one new lease after another.
+func (b *bench) measureGrants(ctx context.Context, s system, clients int, leaderOnly bool) (sample, error) {
+	leader, err := s.findLeader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	class := "grant" + strconv.Itoa(clients)
+	return b.measureClients(ctx, s, clients, 0, func(ctx context.Context, n int) (driver.Client, error) {
+		w, err := s.openWriter(ctx, chooseNode(s, leader, n, leaderOnly))
 		if err != nil {
 			return nil, err
 		}
-		return b.measureClients(ctx, s, b.size.writers, 0, func(ctx context.Context, n int) (driver.Client, error) {
-			node, class := n%len(s.nodes()), "grant"
-			if leaderOnly {
-				node, class = leader, "lead"
-			}
-			w, err := s.openWriter(ctx, node)
-			if err != nil {
-				return nil, err
-			}
-			next := n
-			return client{func(ctx context.Context) error {
-				_, err := w.grant(ctx, leaseID(class, next), longTTL)
-				next += b.size.writers
-				return err
-			}, w.Close}, nil
-		})
-	}
+		next := n
+		return client{func(ctx context.Context) error {
+			_, err := w.grant(ctx, leaseID(class, next), longTTL)
+			next += clients
+			return err
+		}, w.Close}, nil
+	})
 }
 
 func listWorkload() *workload {
+	const ours, theirs = "rollcall, HTTP, linearizable", "etcd, Range, linearizable"
 	return &workload{
 		name:    "list",
 		title:   "Lists",
@@ -285,11 +283,11 @@ func listWorkload() *workload {
 		columns: rateColumns(),
 		entries: []*entry{
 			{rollcallPeer, "rollcall, HTTP, local", "the queried node's local state", on(measureLists(local))},
-			{rollcallPeer, "rollcall, HTTP, linearizable", "confirmed by a majority", on(measureLists(linearizable))},
-			{etcdPeer, "etcd, Range, serializable", "the queried node's local state", on(measureLists(local))},
-			{etcdPeer, "etcd, Range, linearizable", "confirmed by a majority", on(measureLists(linearizable))},
-			{redisAlways, "Redis, SCAN and MGET", "not a consistent snapshot; single process", on(measureLists(local))},
+			{rollcallPeer, ours, "confirmed by a majority", on(measureLists(linearizable))},
+			{etcdPeer, theirs, "confirmed by a majority", on(measureLists(linearizable))},
+			{redisPeer, "Redis, SCAN and MGET", "the queried node's local state; not a snapshot", on(measureLists(local))},
 		},
+		ratios: []ratio{{work: "linearizable lists of 1,000 leases", ours: ours, theirs: theirs, peer: "etcd", unit: "/s"}},
 	}
 }
 
@@ -337,8 +335,9 @@ func memoryWorkload() *workload {
 		entries: []*entry{
 			{rollcallPeer, "rollcall", "leader of three nodes", on(measureMemory)},
 			{etcdPeer, "etcd, a lease and its key", "leader of three nodes", on(measureMemory)},
-			{redisAlways, "Redis, a key", "single process", on(measureMemory)},
+			{redisPeer, "Redis, a key", "primary of three nodes", on(measureMemory)},
 		},
+		ratios: []ratio{{work: "memory per lease", ours: "rollcall", theirs: "Redis, a key", peer: "Redis", unit: " B", lowerWins: true}},
 	}
 }
 

@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"io"
 	"log"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"time"
 
@@ -21,11 +19,10 @@ func yardstickWorkload() *workload {
 	return &workload{
 		name:    "machine",
 		title:   "The machine",
-		about:   "The same closed loop over 512 connections against servers that do nothing, in Go, and a write of 4 KiB with fdatasync, one after another.",
+		about:   "The same closed loop over 512 connections against a Go server that does nothing, and a write of 4 KiB with fdatasync, one after another.",
 		columns: rateColumns(),
 		entries: []*entry{
 			{machinePeer, "an empty net/http server", "reads the body, responds with 137 bytes", on(measureEmptyHTTP)},
-			{machinePeer, "a TCP echo of 128 bytes", "", on(measureEcho)},
 			{machinePeer, "the disk: 4 KiB and fdatasync", "on this machine's disk", on(measureDisk)},
 		},
 	}
@@ -43,23 +40,6 @@ func measureEmptyHTTP(ctx context.Context, b *bench, y *yardsticks) (sample, err
 			_, err := c.exchange(request)
 			return err
 		}, c.Close}, nil
-	})
-}
-
-func measureEcho(ctx context.Context, b *bench, y *yardsticks) (sample, error) {
-	return b.measureClients(ctx, y, b.size.connections, 0, func(ctx context.Context, _ int) (driver.Client, error) {
-		conn, err := dial(ctx, y.echoAddr)
-		if err != nil {
-			return nil, err
-		}
-		sent, received := make([]byte, 128), make([]byte, 128)
-		return client{func(context.Context) error {
-			if _, err := conn.Write(sent); err != nil {
-				return err
-			}
-			_, err := io.ReadFull(conn, received)
-			return err
-		}, func() { conn.Close() }}, nil
 	})
 }
 
@@ -86,77 +66,37 @@ func measureDisk(ctx context.Context, b *bench, y *yardsticks) (sample, error) {
 	return figures, nil
 }
 
-// yardstickArgument makes this program serve the yardsticks, on the two addresses that
-// follow it.
+// yardstickArgument makes this program serve the yardsticks, on the address that follows it.
 const yardstickArgument = "yardsticks"
 
 // emptyAnswer has the length of rollcall's answer to a heartbeat.
 var emptyAnswer = make([]byte, 137)
 
-// yardsticks is a process with an empty HTTP server and a TCP echo.
+// yardsticks is a process with an empty HTTP server.
 type yardsticks struct {
 	group
 	httpAddr string
-	echoAddr string
 	dir      string // on the disk to which all servers write
 }
 
 func startYardsticks(ctx context.Context, b *bench) (server, error) {
-	y := &yardsticks{httpAddr: b.place.port(0), echoAddr: b.place.port(1), dir: b.place.dir}
+	y := &yardsticks{httpAddr: b.place.port(0), dir: b.place.dir}
 	self, err := os.Executable()
 	if err != nil {
 		return y, err
 	}
-	if err := y.start(y.dir, "yardsticks", self, yardstickArgument, y.httpAddr+","+y.echoAddr); err != nil {
+	if err := y.start(y.dir, "yardsticks", self, yardstickArgument, y.httpAddr); err != nil {
 		return y, err
 	}
-	return y, waitReady(ctx, y, func(ctx context.Context) error {
-		nc, err := dial(ctx, y.echoAddr) // the echo listens last
-		if err != nil {
-			return err
-		}
-		return nc.Close()
-	})
+	return y, waitListening(ctx, y, y.httpAddr)
 }
 
-// serveYardsticks serves until the process is killed. The HTTP server listens before the
-// echo does, so a client that reaches the echo can reach both.
-func serveYardsticks(addresses string) {
-	httpAddr, echoAddr, _ := strings.Cut(addresses, ",")
-	web, echo := mustListen(httpAddr), mustListen(echoAddr)
-	go func() { log.Fatal(http.Serve(web, http.HandlerFunc(serveEmpty))) }()
-	for {
-		nc, err := echo.Accept()
-		if err != nil {
-			log.Fatal(err)
-		}
-		go serveEcho(nc)
-	}
-}
-
-func mustListen(address string) net.Listener {
-	l, err := net.Listen("tcp", address)
-	if err != nil {
-		log.Fatal(err)
-	}
-	return l
+// serveYardsticks serves until the process is killed.
+func serveYardsticks(address string) {
+	log.Fatal(http.ListenAndServe(address, http.HandlerFunc(serveEmpty)))
 }
 
 func serveEmpty(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body) // an error means that the client has hung up
 	_, _ = w.Write(emptyAnswer)
-}
-
-func serveEcho(nc net.Conn) {
-	defer nc.Close()
-	buffer := make([]byte, 4<<10)
-	for {
-		n, err := nc.Read(buffer)
-		if err != nil {
-			return
-		}
-		if _, err := nc.Write(buffer[:n]); err != nil {
-			return
-		}
-	}
 }

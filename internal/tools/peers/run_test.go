@@ -1,0 +1,59 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
+)
+
+func newRun(w *workload) *run {
+	return &run{workload: w, result: &result{Samples: make(map[string][]sample)}, progress: io.Discard}
+}
+
+func TestSystemsAlternateAndSurviveEachOthersFailures(t *testing.T) {
+	var started []string
+	ours := &peer{"rollcall", func(_ context.Context, b *bench) (server, error) {
+		started = append(started, b.rollcall)
+		return &group{}, nil
+	}}
+	figure := func(context.Context, *bench, server) (sample, error) { return sample{1}, nil }
+	failure := func(context.Context, *bench, server) (sample, error) { return nil, errAnswer }
+	w := &workload{name: "some", columns: rateColumns()[:1], entries: []*entry{{ours, "rollcall, bad", "", failure}, {ours, "rollcall, good", "", figure}}}
+	w.addBaseline("old")
+	r := newRun(w)
+	for round := range 2 {
+		r.measureRound(t.Context(), &bench{place: &place{dir: t.TempDir()}, rollcall: "new"}, round)
+	}
+	if want := []string{"new", "old", "old", "new"}; !slices.Equal(started, want) {
+		t.Errorf("started %v, want %v", started, want)
+	}
+	if got := r.result.Samples; len(got) != 2 || len(got["rollcall, good"]) != 2 || len(got["baseline, good"]) != 2 {
+		t.Errorf("samples: %v", got)
+	}
+	if !errors.Is(r.failures, errAnswer) || !strings.Contains(r.failures.Error(), "some: baseline, bad") {
+		t.Errorf("failures: %v", r.failures)
+	}
+}
+
+// fullSystem is ready, and refuses every write.
+type fullSystem struct{ system }
+
+func (fullSystem) nodes() []*localcluster.Process { return nil }
+
+func (fullSystem) openWriter(context.Context, int) (writer, error) { return nil, errAnswer }
+
+func TestSystemThatRefusesWritesIsNotMeasured(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		full := &peer{"full", func(context.Context, *bench) (server, error) { return fullSystem{}, nil }}
+		err := newRun(&workload{}).measurePeer(t.Context(), bench{place: &place{dir: t.TempDir()}}, full)
+		if !errors.Is(err, errStart) || !errors.Is(err, errAnswer) || !strings.Contains(err.Error(), "MiB free") {
+			t.Errorf("measurePeer = %v", err)
+		}
+	})
+}
