@@ -63,7 +63,8 @@ func (h hostTransports) RoundTrip(req *http.Request) (*http.Response, error) {
 	return nil, fmt.Errorf("%s is not an endpoint of the client", req.URL.Host)
 }
 
-// CloseIdleConnections lets what has the transport from Config.WrapTransport close them.
+// CloseIdleConnections closes the idle connections to all nodes. A wrapper from
+// Config.WrapTransport may call it.
 func (h hostTransports) CloseIdleConnections() {
 	for _, transport := range h {
 		transport.CloseIdleConnections()

@@ -14,8 +14,8 @@
 //	reads.go, shapes.go      what the answers contain
 //	agent.go, reads_own.go   the same API in `rollcall agent`, whose parts are internal
 //
-// On a server all state is in leases of the registry, so every node can take every request. The package
-// opens no port, and its goroutines belong to [Server.Run].
+// On a server all state is in leases of the registry, so every node can take every request.
+// The package opens no port, and its goroutines belong to [Server.Run].
 package consul
 
 import (

@@ -27,7 +27,8 @@ func (s *Server) decodeBody(r *request, into any) error {
 
 // strictObject is a JSON object in which an unknown key may be the misspelling of one that matters.
 type strictObject interface {
-	// isComplete tells whether those that matter are given, so that unknown keys are harmless.
+	// isComplete reports whether every key that matters is given, so that an unknown key cannot
+	// be its misspelling. isBody is set if the object is the whole body, not a part of it.
 	isComplete(given func(field string) bool, isBody bool) bool
 }
 
