@@ -46,6 +46,21 @@ func (p *quietPipeline) announceCommits(sent *raft.AppendEntriesRequest) error {
 	return nil
 }
 
+// awaitEntries waits until an entry is logged or applied, for repeatAfter at most. It reports
+// whether the log has entries after the one at index sent.
+func (p *quietPipeline) awaitEntries(sent uint64) bool {
+	changed := p.progress.nextChange()
+	if _, stored := p.log.bounds(); stored > sent {
+		return true
+	}
+	select {
+	case <-changed:
+	case <-time.After(repeatAfter):
+	}
+	_, stored := p.log.bounds()
+	return stored > sent
+}
+
 // noteCommitted records that the state machine has been given an entry, and wakes the waiting goroutines.
 func (n *progressSignal) noteCommitted(at logPosition) {
 	n.mu.Lock()

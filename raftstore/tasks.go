@@ -41,10 +41,11 @@ func (s *Store) flushPeriodically(ctx context.Context) {
 }
 
 // wakeIndexWaiters releases callers that wait for no-op and barrier entries, which Raft
-// never gives to the state machine.
+// never gives to the state machine. It polls only while there are callers.
 func (s *Store) wakeIndexWaiters(ctx context.Context) {
-	for range backoff.Ticks(ctx, s.cfg.idlePeriod(wakeEvery)) {
-		s.machine.indexWaiters.wake(s.Applied())
+	waiters := &s.machine.indexWaiters
+	for waiters.awaitAny(ctx) && backoff.Sleep(ctx, s.cfg.idlePeriod(wakeEvery)) {
+		waiters.wake(s.Applied())
 	}
 }
 

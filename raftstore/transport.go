@@ -30,8 +30,8 @@ const configChangeDelay = 10 * time.Millisecond
 // cluster.
 //
 // quietTransport holds such a message back until an entry is logged or applied, but for
-// repeatAfter at most. It neither drops the message nor answers it for the follower,
-// because the answers tell a leader that it still leads.
+// repeatAfter at most. It drops the message only if new entries follow at once, and never
+// answers it for the follower, because the answers tell a leader that it still leads.
 type quietTransport struct {
 	raft.Transport
 	progress *progressSignal
@@ -124,8 +124,8 @@ type quietPipeline struct {
 // changes the configuration. Afterwards it announces the commit of the entries.
 func (p *quietPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
 	args.LeaderCommitIndex = p.log.limitToSynced(args.LeaderCommitIndex)
-	if len(args.Entries) == 0 && args.LeaderCommitIndex == p.sentCommitIndex {
-		p.progress.wait(repeatAfter)
+	if len(args.Entries) == 0 && args.LeaderCommitIndex == p.sentCommitIndex && p.awaitEntries(args.PrevLogEntry) {
+		return nil, nil // Raft ignores the future, and sends the entries next
 	}
 	awaitConfigChange(args)
 	p.sentCommitIndex = args.LeaderCommitIndex
@@ -153,14 +153,6 @@ type progressSignal struct {
 	mu        sync.Mutex
 	next      notify.Signal
 	committed logPosition // the last entry that the state machine was given
-}
-
-// wait waits for the next notify, for at most the given time.
-func (n *progressSignal) wait(most time.Duration) {
-	select {
-	case <-n.nextChange():
-	case <-time.After(most):
-	}
 }
 
 // nextChange returns a channel that the next notify closes.

@@ -47,8 +47,15 @@ func TestOnlyNewsIsSentAtOnce(t *testing.T) {
 		time.AfterFunc(10*time.Millisecond, n.notify)
 		send(8, 10*time.Millisecond)
 		send(8, repeatAfter)
-		if len(to.sent) != 7 {
-			t.Errorf("%d were sent", len(to.sent))
+		began := time.Now()
+		time.AfterFunc(time.Millisecond, func() { p.log.addJournaled([][]byte{nil}); n.notify() })
+		for range 2 { // new entries replace a repetition, whether they come during its wait or before
+			if _, err := p.AppendEntries(&raft.AppendEntriesRequest{LeaderCommitIndex: 8}, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if took := time.Since(began); len(to.sent) != 7 || took != time.Millisecond {
+			t.Errorf("%d were sent, and the last two took %v", len(to.sent), took)
 		}
 	})
 }

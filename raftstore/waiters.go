@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 // maxWaiters bounds how many callers may wait for the same kind of number at once.
@@ -20,6 +22,7 @@ var ErrTooMany = errors.New("too many requests are waiting for this replica")
 type waiters struct {
 	mu   sync.Mutex
 	heap waiterHeap
+	added notify.Signal
 }
 
 // waiter is one waiting caller.
@@ -39,7 +42,25 @@ func (w *waiters) add(target uint64) (*waiter, error) {
 	}
 	one := &waiter{target: target, woken: make(chan struct{})}
 	heap.Push(&w.heap, one)
+	w.added.Broadcast()
 	return one, nil
+}
+
+// awaitAny waits until there is a waiter, or has been one. It returns false if ctx ends first.
+func (w *waiters) awaitAny(ctx context.Context) bool {
+	w.mu.Lock()
+	if len(w.heap) > 0 {
+		w.mu.Unlock()
+		return true
+	}
+	added := w.added.Next()
+	w.mu.Unlock()
+	select {
+	case <-added:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }
 
 func (w *waiters) remove(one *waiter) {
