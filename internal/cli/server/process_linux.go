@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	_ "unsafe" // for go:linkname
 )
 
 // portOwner returns the process that holds a local port, such as
@@ -96,6 +97,12 @@ func slowSchedulerMonitor(ctx context.Context) {
 	for ctx.Err() == nil {
 		nap := syscall.NsecToTimespec(monitorSleep.Nanoseconds())
 		_ = syscall.Nanosleep(&nap, nil) // a signal may end it early, which does no harm
-		runtime.Gosched()                // else the monitor would preempt this goroutine as a long-running one
+		goyield()                        // else the monitor would preempt this goroutine as a long-running one
 	}
 }
+
+// goyield is runtime.Gosched, except that it wakes no other thread to look for work. The
+// runtime keeps it available to other packages (go.dev/issue/67401).
+//
+//go:linkname goyield runtime.goyield
+func goyield()
