@@ -119,7 +119,7 @@ func New(c Config) (*Server, error) {
 		s.routes = append(s.routes, ep)
 		looped[route.Loop] = loop.Route{Method: route.Method, Path: route.Path, Operation: route.operation, Metrics: ep.metrics}
 	}
-	s.loops = loop.New(service, s.gate, s.ids, looped[hotHeartbeat], looped[hotRegistration])
+	s.loops = loop.New(service, s.gate, s.ids, looped[hotHeartbeat], looped[hotRegistration], looped[hotMessage])
 	s.handler = newRouter(s)
 	return s, nil
 }

@@ -152,7 +152,7 @@ func TestLoopFailsAsPackageHTTPDoes(t *testing.T) {
 // FuzzLoop holds what a loop says to any bytes, cut anywhere, against what
 // package http says to them.
 func FuzzLoop(f *testing.F) {
-	for _, request := range slices.Concat(rough, roughGrants) {
+	for _, request := range slices.Concat(rough, roughGrants, roughMessages) {
 		f.Add([]byte(request), uint16(0), uint16(40))
 	}
 	w := newTwins(f)

@@ -45,6 +45,7 @@ const (
 	notHot hotKind = iota
 	hotHeartbeat
 	hotRegistration
+	hotMessage
 )
 
 // ticketRule says whether a route admits tickets.
@@ -240,7 +241,7 @@ func (s *Server) routeTable() []Route {
 
 		{
 			Method: http.MethodPost, Path: pathMessages, operation: access.OpSend, Kind: Write,
-			Query: inNS, Body: requiredBody, id: params.IsID, handle: s.mail.PostMessage,
+			Query: inNS, Body: requiredBody, Loop: hotMessage, id: params.IsID, handle: s.mail.PostMessage,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathOwners + slashID + "/messages", operation: access.OpSend, Kind: Write,

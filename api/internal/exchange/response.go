@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/url"
 	"strconv"
 	"time"
 
@@ -156,3 +157,15 @@ func GrantStatus(created bool) int {
 	}
 	return http.StatusOK
 }
+
+// SentStatus returns the status of the response to a message, and its Location header: 201 with
+// the URL of the message, or 200 and "" for a duplicate.
+func SentStatus(ns, mailbox string, sent *wire.Sent) (status int, location string) {
+	if sent.Duplicate {
+		return http.StatusOK, ""
+	}
+	return http.StatusCreated, Location(wire.PathMailboxes+"/"+url.PathEscape(mailbox)+"/messages/"+sent.ID, ns)
+}
+
+// Location returns the Location header for a path in a namespace.
+func Location(path, ns string) string { return path + "?" + params.NS + "=" + url.QueryEscape(ns) }

@@ -1,7 +1,6 @@
 package loop
 
 import (
-	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
-	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/exchange"
@@ -23,8 +21,8 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// Loop serves an HTTP/1.1 connection (RFC 9112) on which only heartbeats and
-// registrations arrive. It costs less than package http: one goroutine, one buffer, one
+// Loop serves an HTTP/1.1 connection (RFC 9112) on which only heartbeats, registrations
+// and messages arrive. It costs less than package http: one goroutine, one buffer, one
 // write for each answer, and no allocation for a heartbeat. It reads only requests in the
 // form that clients usually send ([hotRequest]), and its answers are byte for byte those of
 // package http and the handlers of package rest. When another request arrives, it hands the
@@ -43,6 +41,7 @@ type Loop struct {
 
 	id, ns, host string // of the last request; the next one reuses equal strings
 	requestID    []byte // of this answer
+	location     string // the Location header of this answer, if any
 	made         []byte // memory for the id of a request that has none
 
 	access access.Cached // what is known of the last token
@@ -251,7 +250,7 @@ func (l *Loop) perform(dst []byte) (status int, body []byte, err error) {
 	if beating {
 		return l.renewLease(dst)
 	}
-	return l.registerLease(dst)
+	return l.performWrite(dst)
 }
 
 // renewLease gives the beat to the node and waits for BeatDone, which the node calls
@@ -270,32 +269,10 @@ func (l *Loop) renewLease(dst []byte) (int, []byte, error) {
 	return http.StatusOK, render.AppendRenewed(dst, &renewed), nil
 }
 
-// BeatDone implements [backend.BeatWaiter].
+// BeatDone implements backend.BeatWaiter.
 func (l *Loop) BeatDone(_ uint64, r registry.BeatResult, revision uint64, err error) {
 	l.result, l.revision, l.err = r, revision, err
 	l.answered <- struct{}{} // never blocks: only one beat is under way
-}
-
-// registerLease registers the id. It waits for backend.WriteTimeout at most, even when the client
-// has hung up, which is less time than api.Server.Close gives to loops.
-func (l *Loop) registerLease(dst []byte) (int, []byte, error) {
-	s := l.server
-	v, err := codec.Decode(l.asked.body, codec.JSON)
-	if err != nil {
-		return 0, nil, err
-	}
-	write, err := s.BeginWrite(l.access.Who, len(l.asked.body)) // checkAccess has confirmed the token
-	if err != nil {
-		return 0, nil, err
-	}
-	defer write.End()
-	ctx, cancel := context.WithTimeout(context.Background(), backend.WriteTimeout)
-	defer cancel()
-	grant, created, err := s.RegisterLease(ctx, &ops.Registration{Who: l.access.Who, NS: l.ns, ID: l.id, Key: string(l.asked.key)}, params.MembersOf(v))
-	if err != nil {
-		return 0, nil, err
-	}
-	return exchange.GrantStatus(created), render.AppendGrant(dst, &grant), nil
 }
 
 // answerRequest answers the request that was read. It returns hot when the loop goes on.
@@ -321,7 +298,7 @@ func (l *Loop) answerRequest() verdict {
 	l.dropRead(l.asked.size)
 	l.waits.requestEnded()
 	l.answers++
-	l.blank, l.further, l.posted = 0, true, l.asked.kind == hotHeartbeat
+	l.blank, l.further, l.posted = 0, true, route.Method == http.MethodPost
 	return hot
 }
 
@@ -370,28 +347,39 @@ func (l *Loop) prepareAnswer(route *Route) (int, wire.Code) {
 	l.now = time.Now()
 	l.last = l.panicked || l.serverCloses()
 	if err == nil {
-		l.appendAnswer(status, wire.TypeJSON, false, body)
+		l.appendAnswer(status, nil, body)
 		return status, ""
 	}
 	p := l.server.Refuse(err, problem.Request{RequestID: string(l.requestID), Method: route.Method, Path: string(l.asked.path), Trace: l.asked.trace})
-	l.appendAnswer(p.Status, wire.TypeProblem, p.Retryable, problem.Encode(l.server.Log, p))
+	l.appendAnswer(p.Status, p, problem.Encode(l.server.Log, p))
 	return p.Status, p.Code
 }
 
 // appendAnswer writes an answer into out (RFC 9112 section 4). It has the headers of
 // serveRoute and exchange.WriteProblem in the order in which package http writes them:
-// Content-Length comes first when exchange.WriteBody sets it, and last when package http does.
-func (l *Loop) appendAnswer(status int, contentType string, retryable bool, body []byte) {
+// Content-Length comes first when exchange.WriteBody sets it, and last when package http does. So
+// does Connection. p is nil unless the body is a problem.
+func (l *Loop) appendAnswer(status int, p *wire.Problem, body []byte) {
+	contentType, tooLarge := wire.TypeJSON, false
+	if p != nil {
+		contentType, tooLarge = wire.TypeProblem, p.Code == wire.CodeTooLarge
+	}
 	b := append(l.out[:0], "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(status), 10)
 	b = append(b, ' ')
 	b = append(b, http.StatusText(status)...)
+	if tooLarge {
+		b, l.last = append(b, "\r\nConnection: close"...), true
+	}
 	if len(body) >= exchange.SmallBody {
 		b = appendLength(b, body)
 	}
 	b = append(b, "\r\nContent-Type: "...)
 	b = append(b, contentType...)
-	if retryable {
+	if l.location != "" {
+		b, l.location = append(append(b, "\r\nLocation: "...), l.location...), ""
+	}
+	if p != nil && p.Retryable {
 		b = append(b, "\r\nRetry-After: 1"...)
 	}
 	b = append(b, "\r\n"+wire.HeaderNode+": "...)
@@ -403,7 +391,7 @@ func (l *Loop) appendAnswer(status int, contentType string, retryable bool, body
 	if len(body) < exchange.SmallBody {
 		b = appendLength(b, body)
 	}
-	if l.last {
+	if l.last && !tooLarge {
 		b = append(b, "\r\nConnection: close"...)
 	}
 	b = append(b, "\r\n\r\n"...)

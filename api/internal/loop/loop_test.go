@@ -38,7 +38,8 @@ func newLoop(t *testing.T, c ops.Config) *Loop {
 	there, here := net.Pipe()
 	t.Cleanup(func() { there.Close() })
 	server := New(s, origin.NewGate(nil), exchange.NewRequestIDs(),
-		Route{"POST", "", access.OpRenew, s.Metrics.Route("heartbeat")}, Route{"PUT", "", access.OpRegister, s.Metrics.Route("registration")})
+		Route{"POST", "", access.OpRenew, s.Metrics.Route("heartbeat")}, Route{"PUT", "", access.OpRegister, s.Metrics.Route("registration")},
+		Route{"POST", "", access.OpSend, s.Metrics.Route("message")})
 	return server.newLoop(&conns.Conn{Conn: discard{here}})
 }
 

@@ -2,6 +2,7 @@ package loop
 
 import (
 	"bytes"
+	"strings"
 
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/params"
@@ -16,15 +17,15 @@ const (
 	notHot          hotKind = iota
 	hotHeartbeat            // POST /v1/leases/{id}/heartbeat
 	hotRegistration         // PUT /v1/leases/{id}
+	hotMessage              // POST /v1/mailboxes/{id}/messages
 	hotKinds                // the number of kinds, notHot included
 )
 
-const hotPath = wire.PathLeases + "/"
-
 // hotForms has the text before and after the id in the request line of each kind.
 var hotForms = [hotKinds]struct{ begin, end string }{
-	hotHeartbeat:    {"POST " + hotPath, "/heartbeat"},
-	hotRegistration: {"PUT " + hotPath, ""},
+	hotHeartbeat:    {"POST " + wire.PathLeases + "/", "/heartbeat"},
+	hotRegistration: {"PUT " + wire.PathLeases + "/", ""},
+	hotMessage:      {"POST " + wire.PathMailboxes + "/", "/messages"},
 }
 
 // kindOf returns the kind of the request that data begins, or notHot. data may be shorter
@@ -49,8 +50,8 @@ const (
 	gone                   // nothing: the connection has ended
 )
 
-// hotRequest is a heartbeat or a registration that a loop has read. Its slices point into
-// the buffer of the loop.
+// hotRequest is a heartbeat, a registration or a message that a loop has read. Its slices
+// point into the buffer of the loop.
 //
 // The reader is much stricter than RFC 9112, so that no other reader of the same bytes (a
 // proxy before the node, package http) can find a different request in them. Lines end
@@ -124,9 +125,9 @@ func (q *hotRequest) requestLine(line []byte) bool {
 	if !ok {
 		return false
 	}
-	path, query, asks := bytes.Cut(target[len(form.begin)-len(hotPath):], []byte{'?'})
-	q.path = path
-	q.id, ok = bytes.CutSuffix(path[len(hotPath):], []byte(form.end))
+	rest, query, asks := bytes.Cut(target[len(form.begin):], []byte{'?'})
+	q.path = target[strings.IndexByte(form.begin, '/') : len(form.begin)+len(rest)]
+	q.id, ok = bytes.CutSuffix(rest, []byte(form.end))
 	if !ok || !isHotID(q.id) {
 		return false
 	}

@@ -1,4 +1,4 @@
-// Package loop serves single heartbeats and registrations over HTTP/1.1 without net/http,
+// Package loop serves single heartbeats, registrations and messages over HTTP/1.1 without net/http,
 // and passes every other request on to it.
 package loop
 
@@ -36,10 +36,10 @@ type Route struct {
 	Metrics      *metrics.Route
 }
 
-// New returns a server for the routes of heartbeats and registrations.
-func New(service *ops.Service, gate origin.Gate, ids *exchange.RequestIDs, heartbeats, registrations Route) *Server {
+// New returns a server for the routes of heartbeats, registrations and messages.
+func New(service *ops.Service, gate origin.Gate, ids *exchange.RequestIDs, heartbeats, registrations, messages Route) *Server {
 	s := &Server{Service: service, gate: gate, ids: ids, nodeID: service.Node.ID(), Pool: longlived.NewPool("connections", math.MaxInt)}
-	s.routes[hotHeartbeat], s.routes[hotRegistration] = heartbeats, registrations
+	s.routes[hotHeartbeat], s.routes[hotRegistration], s.routes[hotMessage] = heartbeats, registrations, messages
 	s.Pool.WakeReaders = true
 	return s
 }
@@ -94,8 +94,8 @@ func (s *Server) ComeBack(r *exchange.Request, a *exchange.Response) *Loop {
 	c.Moves++
 	l := s.newLoop(c)
 	l.further, l.posted = true, r.HTTP.Method == http.MethodPost
-	l.requestID = []byte(r.Header[wire.HeaderRequestID][0])
-	l.appendAnswer(a.Status, wire.TypeJSON, false, a.Raw)
+	l.requestID, l.location = []byte(r.Header[wire.HeaderRequestID][0]), r.Header.Get("Location")
+	l.appendAnswer(a.Status, nil, a.Raw)
 	return l
 }
 

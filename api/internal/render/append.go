@@ -32,6 +32,16 @@ func AppendGrant(dst []byte, g *wire.Grant) []byte {
 	return append(dst, "}\n"...)
 }
 
+// AppendSent appends the JSON of the response to a message.
+func AppendSent(dst []byte, s *wire.Sent) []byte {
+	dst = appendPlain(dst, `{"id":"`, s.ID)
+	dst = appendUint(dst, `","offset":`, s.Offset)
+	dst = strconv.AppendBool(append(dst, `,"duplicate":`...), s.Duplicate)
+	dst = appendPlain(dst, `,"state":"`, s.State)
+	dst = appendUint(dst, `","revision":`, s.Revision)
+	return append(dst, "}\n"...)
+}
+
 // AppendRenewed appends the answer to a heartbeat as JSON. Ids have no characters that
 // JSON escapes.
 func AppendRenewed(dst []byte, a *wire.Renewed) []byte {

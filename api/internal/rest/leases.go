@@ -40,7 +40,7 @@ func (s *Leases) Register(ctx context.Context, r *exchange.Request) (exchange.Re
 		return exchange.Response{}, err
 	}
 	if created && r.ID == "" {
-		setLocation(r, wire.PathLeases+"/"+url.PathEscape(l.ID))
+		r.Header.Set("Location", exchange.Location(wire.PathLeases+"/"+url.PathEscape(l.ID), r.NS))
 	}
 	status := exchange.GrantStatus(created)
 	if r.WantsCBOR() {
@@ -71,11 +71,6 @@ func registrationOf(r *exchange.Request) (*ops.Registration, error) {
 		return nil, problem.Invalid(headerIfNoneMatch, "%s: a registration takes * only", headerIfNoneMatch)
 	}
 	return &ops.Registration{Who: r.AuditedCaller(), NS: r.NS, ID: r.ID, Key: key, OnlyAbsent: len(match) > 0}, nil
-}
-
-// setLocation sets the Location header to a path in the namespace of the request.
-func setLocation(r *exchange.Request, path string) {
-	r.Header.Set("Location", path+"?"+url.Values{params.NS: {r.NS}}.Encode())
 }
 
 // GetLease returns a lease, or the certificate of its end while that is kept.

@@ -3,7 +3,6 @@ package rest
 import (
 	"context"
 	"net/http"
-	"net/url"
 
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/ops"
@@ -29,10 +28,7 @@ func (s *Mail) PostMessage(ctx context.Context, r *exchange.Request) (exchange.R
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	if sent.Duplicate {
-		return exchange.OK(sent), nil
-	}
-	return messageCreated(r, sent), nil
+	return sentResponse(r, sent), nil
 }
 
 // PostOwnerMessage sends a message to the devices of an owner.
@@ -53,9 +49,12 @@ func (s *Mail) deliver(ctx context.Context, r *exchange.Request, owner, service 
 	return exchange.Response{Status: http.StatusCreated, Body: delivered}, err
 }
 
-func messageCreated(r *exchange.Request, sent wire.Sent) exchange.Response {
-	setLocation(r, wire.PathMailboxes+"/"+url.PathEscape(r.ID)+"/messages/"+sent.ID)
-	return exchange.Response{Status: http.StatusCreated, Body: sent}
+func sentResponse(r *exchange.Request, sent wire.Sent) exchange.Response {
+	status, location := exchange.SentStatus(r.NS, r.ID, &sent)
+	if location != "" {
+		r.Header.Set("Location", location)
+	}
+	return exchange.Response{Status: status, Body: sent}
 }
 
 // PostAck ends messages that were dealt with.
@@ -77,5 +76,5 @@ func (s *Mail) PostRequeue(ctx context.Context, r *exchange.Request) (exchange.R
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	return messageCreated(r, render.Sent(&result)), nil
+	return sentResponse(r, render.Sent(&result)), nil
 }
