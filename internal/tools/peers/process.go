@@ -58,20 +58,23 @@ func checkDisk(parent string) error {
 	return nil
 }
 
-// describeTrouble returns what may explain why a server does not work: the free space on its
-// disk, and the end of its logs.
-func describeTrouble(dir string, s server) string {
-	var out strings.Builder
+// describeDisk says how full the disk of a directory is.
+func describeDisk(dir string) string {
 	var fs syscall.Statfs_t
-	if syscall.Statfs(dir, &fs) == nil {
-		fmt.Fprintf(&out, "the disk under TMPDIR has %d of %d MiB free", fs.Bavail*uint64(fs.Bsize)>>20, fs.Blocks*uint64(fs.Bsize)>>20)
+	if err := syscall.Statfs(dir, &fs); err != nil {
+		return err.Error()
 	}
+	return fmt.Sprintf("its disk has %d of %d MiB free; rollcall needs 5 %%", fs.Bavail*uint64(fs.Bsize)>>20, fs.Blocks*uint64(fs.Bsize)>>20)
+}
+
+// logTails returns the last line of each log of a server.
+func logTails(s server) (lines string) {
 	for _, p := range s.nodes() {
 		if tail := p.LogTail(); tail != "" {
-			fmt.Fprintf(&out, "\nthe end of the log of %s:\n%s", p.Name, tail)
+			lines += fmt.Sprintf("\n%s logged: %s", p.Name, tail[strings.LastIndex(tail, "\n")+1:])
 		}
 	}
-	return out.String()
+	return lines
 }
 
 // newPlace makes a directory for the run, and removes the directories of runs that were

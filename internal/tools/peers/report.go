@@ -37,12 +37,15 @@ func (rs results) summary(workloads []*workload) string {
 	return rs.details(workloads) + "\n" + ratioTable(rs.compare(workloads))
 }
 
-// details returns a table for each of the workloads that has a result.
+// details returns a table for each of the workloads.
 func (rs results) details(workloads []*workload) string {
 	var out strings.Builder
 	out.WriteString(rs.facts(workloads))
 	for _, w := range workloads {
-		if rs[w.name] != nil {
+		fmt.Fprintf(&out, "\n### %s\n\n", w.title) // other pages link to it
+		if rs[w.name] == nil {
+			fmt.Fprintf(&out, "Not measured (`WORKS=%s`).\n", w.name)
+		} else {
 			rs.writeTable(&out, w)
 		}
 	}
@@ -70,7 +73,7 @@ func (rs results) writeTable(out *strings.Builder, w *workload) {
 	for _, samples := range rs[w.name].Samples {
 		rounds = max(rounds, len(samples))
 	}
-	fmt.Fprintf(out, "\n### %s\n\n%s (`WORKS=%s ROUNDS=%d`)\n\n|", w.title, w.about, w.name, rounds)
+	fmt.Fprintf(out, "%s (`WORKS=%s ROUNDS=%d`)\n\n|", w.about, w.name, rounds)
 	for _, c := range w.columns {
 		fmt.Fprintf(out, " | %s", c.title)
 	}

@@ -118,7 +118,7 @@ func (r *run) measurePeer(ctx context.Context, b bench, p *peer) (err error) {
 		err = checkWrites(ctx, s)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w\n%s", errStart, err, describeTrouble(b.place.dir, s))
+		return fmt.Errorf("%w (%s): %w%s", errStart, describeDisk(b.place.dir), err, logTails(s))
 	}
 	b.granted = make(map[string][]lease)
 	for _, e := range r.workload.entries {

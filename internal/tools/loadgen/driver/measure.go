@@ -6,7 +6,7 @@
 //   - `rollcall bench` (package loadgen) drives a cluster that somebody else runs.
 //     It knows rollcall's contract, counts failures by their code, goes on after
 //     them, and checks what it is told: order, gaps, lost leases.
-//   - `make bench-peers` (the module internal/tools/peers) starts rollcall, etcd and Redis
+//   - `make bench-peers` (the module internal/tools/peers) starts rollcall and its peers
 //     itself and compares them. It implements Client and Pipeline for each of them,
 //     and MeasureClients and MeasurePipelines drive these. A failure makes a
 //     measurement void, since a figure with failures in it cannot be compared.
