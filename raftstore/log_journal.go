@@ -75,7 +75,8 @@ func (c *logCheck) readJournal(dir string) error {
 // index. The caller holds writeLock.
 func (s *logStore) journalBatch(records [][]byte) []byte {
 	continues := s.entryCount() > 0 && !s.truncated && s.supersededBy.Load() == 0
-	if !continues || s.journal == nil || !s.journal.Fits(sizeOf(records)+len(records)*binary.MaxVarintLen32) {
+	failed := s.unsynced.Load() != nil // and a later leaderWrite must not take its place
+	if !continues || failed || s.journal == nil || !s.journal.Fits(sizeOf(records)+len(records)*binary.MaxVarintLen32) {
 		return nil
 	}
 	s.batch = s.batch[:0]
@@ -102,7 +103,7 @@ func (s *logStore) journalPath() string { return filepath.Join(filepath.Dir(s.db
 // reopenJournal opens the journal that a crash has left, if there is one.
 func (s *logStore) reopenJournal() (err error) {
 	if s.head.journalGeneration() != 0 {
-		s.journal, err = journal.Open(s.journalPath(), s.head.journalOwner())
+		s.journal, err = journal.Reopen(s.journalPath(), s.head.journalOwner())
 	}
 	return err
 }
@@ -114,6 +115,11 @@ func (s *logStore) createJournal(owner fileOwner) error {
 		return nil
 	}
 	return s.disk.write("create journal", func() error {
+		// A process that was killed in removeJournal may have left its transaction in the page
+		// cache. Until that is on disk, the old journal must stay.
+		if err := s.db.Sync(); err != nil {
+			return err
+		}
 		path := s.journalPath()
 		err := replaceFile(path, journal.Empty(owner.journalOwner()))
 		if isNoSpace(err) {

@@ -174,3 +174,53 @@ func TestNothingIsCommittedBeforeTheLeaderHasWritten(t *testing.T) {
 		})
 	}
 }
+
+// The next append waits for the write that fails, and must not hide the failure.
+func TestFailedWriteIsNotCommittedByTheNextAppend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, "n1", "n2")
+		leader := c.leader()
+		leader.disk.onFatal = nil
+		write := make(chan error)
+		onAppend(leader, func() error { return <-write })
+		before := leader.Applied()
+		first := leader.Propose(entry(grant("first")))
+		synctest.Wait()
+		leader.Propose(entry(grant("second")))
+		synctest.Wait()
+		write <- syscall.EIO
+		backoff.Sleep(t.Context(), time.Second)
+		for _, m := range c.nodes {
+			if m.Committed() != before || m.Applied() != before {
+				t.Errorf("%s has committed %d and applied %d, want %d", m.id, m.Committed(), m.Applied(), before)
+			}
+		}
+		delete(c.nodes, leader.cfg.Dir.Identity().Node)
+		closeErr := leader.Close()
+		if _, err := first.Wait(); !isIndeterminate(err) || !errors.Is(closeErr, ErrDisk) {
+			t.Fatalf("the proposal: %v; Close: %v", err, closeErr)
+		}
+	})
+}
+
+func TestLeaderStopsOnAFullDiskWhileReadsSucceed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := newCluster(t, "n1", "n2").leader()
+		fatal := make(chan error, 1)
+		leader.disk.onFatal = func(err error) { fatal <- err }
+		onAppend(leader, func() error {
+			leader.disk.recordResult("log read", nil)
+			return &fs.PathError{Op: "write", Err: syscall.ENOSPC}
+		})
+		defer leader.cfg.Dir.Inject(nil)
+		leader.Propose(entry(grant("web")))
+		select {
+		case err := <-fatal:
+			if !errors.Is(err, ErrDisk) || !errors.Is(err, syscall.ENOSPC) {
+				t.Fatal(err)
+			}
+		case <-time.After(time.Second):
+			t.Fatal("the leader is still retrying")
+		}
+	})
+}

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -42,16 +43,23 @@ func (s *logStore) overlap(logs []*raft.Log, records [][]byte, batch []byte) {
 	go func() {
 		defer s.writeLock.Unlock()
 		defer close(w.done)
-		w.err = s.writeJournal(batch)
-		// Raft cannot be told of an error any more. The watchdog forgives a full disk twice.
-		for w.err != nil && s.disk.writeError() == nil {
-			backoff.Sleep(context.Background(), fullDiskRetry)
-			w.err = s.drainJournal()
+		if w.err = s.writeOverlapped(batch); w.err != nil {
+			s.disk.reportFatal(fmt.Errorf("%w: log append: %w", ErrDisk, w.err))
+			return
 		}
-		if w.err == nil {
-			s.unsynced.Store(nil)
-		}
+		s.unsynced.Store(nil)
 	}()
+}
+
+// writeOverlapped retries on a full disk, because Raft cannot be told of an error any more. It
+// counts the attempts itself: any successful read resets the watchdog's count.
+func (s *logStore) writeOverlapped(batch []byte) error {
+	err := s.writeJournal(batch)
+	for tries := 1; err != nil && tries < maxSoftErrors && s.disk.writeError() == nil; tries++ {
+		backoff.Sleep(context.Background(), fullDiskRetry)
+		err = s.drainJournal()
+	}
+	return err
 }
 
 // limitToSynced corrects a commit index of Raft.

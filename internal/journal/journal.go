@@ -127,16 +127,33 @@ type Writer struct {
 	buffer     []byte
 }
 
-// Open opens a journal and syncs it, because a killed process may have left its last record in
-// the page cache. The Writer has no room until Restart, since a torn write may have left sectors
-// of the current generation.
+// Open opens a new journal. The Writer has no room until Restart.
 func Open(path, owner string) (*Writer, error) {
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return nil, err
 	}
-	w := &Writer{file: file, owner: ownerSum(owner), next: fileSectors}
-	if err := w.Sync(); err != nil {
+	return &Writer{file: file, owner: ownerSum(owner), next: fileSectors}, nil
+}
+
+// Reopen is Open for a journal that another process has used, and makes its content durable. The
+// last record may be only in the page cache. If its sync failed, the kernel considers it written,
+// so Reopen writes the content again.
+//
+// Restart must begin a later generation, since a torn write may have left sectors of the last one.
+func Reopen(path, owner string) (*Writer, error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	w, err := Open(path, owner)
+	if err != nil {
+		return nil, err
+	}
+	if _, err = w.file.WriteAt(content, 0); err == nil {
+		err = w.Sync()
+	}
+	if err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
 	return w, nil

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 )
 
 func must(t testing.TB, err error) {
@@ -149,4 +150,22 @@ func FuzzRead(f *testing.F) {
 			t.Fatalf("%d records in %d sectors", len(records), len(headers)/3)
 		}
 	})
+}
+
+// After a failed sync, only another write gets the cached pages onto the disk.
+func TestReopenWritesTheContentAgain(t *testing.T) {
+	w := open(t)
+	w.Restart(1)
+	write(t, w, record(10))
+	path, old := w.file.Name(), time.Unix(1e9, 0)
+	must(t, os.Chtimes(path, old, old))
+	again, err := Reopen(path, "n1")
+	must(t, err)
+	defer again.Close()
+	info, err := os.Stat(path)
+	must(t, err)
+	if info.ModTime().Equal(old) {
+		t.Error("nothing was written")
+	}
+	expect(t, write(t, again), 1, record(10))
 }
