@@ -123,7 +123,7 @@ type Config struct {
 	MaxBurials int
 
 	// LingerBeats is how many beats are sent without waiting for more. Default 16. With
-	// a higher value there are fewer entries (each costs two fdatasyncs on every node)
+	// a higher value there are fewer entries (each costs an fdatasync on every node)
 	// and fewer frames to the leader while little happens.
 	LingerBeats int
 	// MaxLinger is how long fewer beats wait for more, at most. Default 20 ms, and half

@@ -116,7 +116,7 @@ func TestHungDiskDeposesTheLeader(t *testing.T) {
 }
 
 // TestSlowSyncs: nobody dies of slow disks, and what is slow is not lost. A commit
-// takes two syncs on the leader and two on a follower after them, a vote takes six.
+// takes one sync on the leader and one on a follower at the same time, a vote takes six.
 func TestSlowSyncs(t *testing.T) {
 	needs(t, "strace")
 	for _, slow := range []struct {
