@@ -69,6 +69,10 @@ func newNode() *node {
 	}
 	hub, err := watch.New(watch.Config{
 		Encode: api.EncodeEvent, Revision: n.revision,
+		Sift: func(sv *registry.Sieve, after uint64, limit int) (events []registry.Event, upTo uint64, kept bool) {
+			n.View(func(r *registry.Replica, _ time.Duration) { events, upTo, kept = r.SiftEvents(sv, after, limit) })
+			return events, upTo, kept
+		},
 		Log: func(after uint64, limit int) (events []registry.Event, oldest uint64, kept bool) {
 			n.View(func(r *registry.Replica, _ time.Duration) {
 				events, kept = r.EventsAfter(after, limit)

@@ -3,6 +3,7 @@ package registry
 import (
 	"cmp"
 	"slices"
+	"sort"
 )
 
 // decodeWeight is the cost of decoding an event, in events whose head is read.
@@ -42,52 +43,31 @@ func (q *EventSelection) selectsType(t EventType) bool {
 	return slices.Contains(q.Types, t) || len(q.Types) == 0 && !q.Died && !q.Critical
 }
 
-// mightSelect rules out a record without decoding it. Only for Critical does it let through some
-// that are not selected.
-func (q *EventSelection) mightSelect(record eventRecord, h *eventHead) bool {
-	if !q.selectsPlace(h.ns, h.id, h.wall) {
-		return false
-	}
-	ends := h.kind.cause() != 0 && h.kind != EventReplaced
-	wanted := q.selectsType(h.kind) || q.Died && ends && (h.kind != EventLeft || h.failed)
-	if !wanted && (!q.Critical || ends) {
-		return false
-	}
-	if wanted && q.Service == nil {
-		return true
-	}
-	service, critical := record.peekSpec()
-	return q.selectsService(service) && (wanted || critical)
-}
-
 func (q *EventSelection) selects(e *Event) bool {
 	critical := func(l *Lease) bool { return l != nil && l.Spec.Check.Critical }
-	return q.selectsType(e.Type) || q.Died && e.Certificate != nil && e.Certificate.Died() ||
-		q.Critical && critical(e.Lease) && (e.Certificate != nil || !critical(e.Before))
+	return q.selectsPlace(e.NS, e.ID, e.At) && q.selectsService(e.Service) &&
+		(q.selectsType(e.Type) || q.Died && e.Certificate != nil && e.Certificate.Died() ||
+			q.Critical && critical(e.Lease) && (e.Certificate != nil || !critical(e.Before)))
 }
 
-// peekSpec reads the first Spec of a record, which is that of Lease, or else of Before. It does not
-// allocate.
-func (e eventRecord) peekSpec() (service string, critical bool) {
-	c := cutter(e)
-	_, _, _, _ = c.uvarint(), c.varint(), c.string(), c.string() // the head up to the type
-	carried := c[1]
-	if c = c[2:]; carried&eventPresence != 0 {
-		presence := c[0]
-		if c = c[1:]; presence&presenceLast != 0 {
-			c.varint()
-		}
+func (q *EventSelection) newSieve() *Sieve {
+	sv := NewSieve(Interest{NS: q.NS})
+	sv.requireIfSet(byID, q.ID)
+	if q.Service != nil {
+		sv.require(byService, *q.Service)
 	}
-	service, _ = c.string(), c.string()
-	if port := c.uvarint(); port < specTies {
-		return service, false
+	var types []string
+	for _, t := range q.Types {
+		types = append(types, t.String())
 	}
-	for _, stringsPerItem := range [...]uint64{1, 2} { // tags and meta
-		for n := stringsPerItem * c.uvarint(); n > 0; n-- {
-			c.string()
-		}
+	if q.Died {
+		types = append(types, typeDied)
 	}
-	return service, c[0]&tieCritical != 0
+	if q.Critical {
+		types = append(types, typeCritical)
+	}
+	sv.require(byType, types...)
+	return sv
 }
 
 // EventScan is an unfinished search for the newest selected events before a revision. Beyond the
@@ -108,27 +88,32 @@ func (s *State) ScanEvents(sc *EventScan) (more bool) {
 	if sc.logDone {
 		return s.stepEnds(&sc.ends, sc.visitEnd)
 	}
+	if sc.ends.sieve == nil {
+		sc.ends.sieve = sc.newSieve()
+	}
 	g := &s.events
 	sc.Before = cmp.Or(sc.Before, s.revision+1)
-	i := g.indexAfter(sc.Before-1) - 1
-	for left := browseStep; i >= 0 && left > 0; i, left = i-1, left-1 {
-		e := g.at(i)
-		h := e.record.head()
-		if h.wall < sc.Since && g.stepsBack == 0 {
-			return false
-		}
-		if sc.Before = e.revision; !sc.mightSelect(e.record, &h) {
-			continue
+	from, tooOld := g.indexAfter(sc.Before-1)-1, -1
+	if g.stepsBack == 0 {
+		from = min(from, g.lastAt(sc.Until))
+		tooOld = sort.Search(from+1, func(i int) bool { return g.at(i).record.head().wall >= sc.Since }) - 1
+	}
+	left := browseStep
+	next := g.sift(sc.ends.sieve, from, tooOld, browseStep, func(i int) bool {
+		if ev := g.event(i); sc.selects(&ev) {
+			sc.events = append(sc.events, ev)
 		}
 		left -= decodeWeight
-		if ev := g.event(i); sc.selects(&ev) {
-			if sc.events = append(sc.events, ev); len(sc.events) == sc.Limit {
-				return false
-			}
-		}
+		return left > 0 && len(sc.events) != sc.Limit
+	})
+	if next+1 < g.count {
+		sc.Before = min(sc.Before, g.at(next+1).revision)
 	}
-	sc.logDone = i < 0
-	return !sc.logDone || s.LastDropped() != 0
+	if len(sc.events) == sc.Limit {
+		return false
+	}
+	sc.logDone = next == tooOld
+	return !sc.logDone || tooOld < 0 && s.LastDropped() != 0
 }
 
 func (sc *EventScan) visitEnd(c *certificate, _ bool) {

@@ -42,6 +42,25 @@ type Selection struct {
 	Tags          []string
 }
 
+// newSieve returns a sieve for the end records that may be selected, or nil for all.
+func (q *Selection) newSieve(rules uint32) *Sieve {
+	if q.NS == "" {
+		return nil
+	}
+	sv := NewSieve(Interest{NS: q.NS})
+	if q.Service != nil {
+		sv.require(byService, *q.Service)
+	}
+	sv.requireIfSet(byOwner, q.Owner)
+	sv.requireIfSet(byParent, q.Parent)
+	if rules >= PresenceRules { // else an end record has no tags, but may lead to a lease that has
+		for _, tag := range q.Tags {
+			sv.require(byTag, tag)
+		}
+	}
+	return sv
+}
+
 // IDScan is an unfinished scan of the ids that have a lease or a kept end record. It sees every id
 // that is selected from its first step to its last, and may see one twice that changes meanwhile.
 type IDScan struct {
@@ -91,7 +110,7 @@ func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 	}
 	if sc.phase != inEnds {
 		if !s.stepLeases(sc, keepLease) {
-			sc.phase = inEnds
+			sc.phase, sc.ends.sieve = inEnds, sc.newSieve(s.rules)
 		}
 		return found, true
 	}
@@ -201,11 +220,12 @@ func (c *certificate) brief() Brief {
 // if the end record of the next lease, a child, was forgotten first.
 var endStates = [...]LeaseState{CauseExpired: Expired, CauseLeft: Left, CauseEvicted: Evicted, CauseReplaced: Left}
 
-// endScan is an unfinished scan of all kept end records.
+// endScan is an unfinished scan of the kept end records.
 type endScan struct {
-	list int    // index in certificates.lists
-	next uint64 // epoch of the next record, 0 for the oldest
-	from uint64 // its revision
+	sieve *Sieve // nil for none
+	list  int    // index in certificates.lists
+	next  uint64 // epoch of the next record, 0 for the oldest
+	from  uint64 // its revision
 }
 
 // stepEnds visits the next end records. If the record at which it stopped was forgotten, it skips
@@ -216,7 +236,15 @@ func (s *State) stepEnds(sc *endScan, visit func(c *certificate, isChild bool)) 
 	if c == nil {
 		c = k.lists[sc.list].oldest
 	}
+	var checked *endBlock
 	for left := browseStep; c != nil && left > 0; c, left = c.next, left-1 {
+		if b := c.block; b != checked && b.added == blockSize && sc.sieve != nil {
+			out, spent := sc.sieve.rulesOut(b, &b.summary)
+			if checked, left = b, left-spent; out {
+				c = b.last
+				continue
+			}
+		}
 		if c.Revision >= sc.from {
 			visit(c, sc.list == childEnds)
 		}
@@ -225,7 +253,7 @@ func (s *State) stepEnds(sc *endScan, visit func(c *certificate, isChild bool)) 
 		sc.next, sc.from = c.Epoch, max(sc.from, c.Revision)
 		return true
 	}
-	*sc = endScan{list: sc.list + 1}
+	*sc = endScan{sieve: sc.sieve, list: sc.list + 1}
 	return sc.list < len(k.lists)
 }
 

@@ -37,7 +37,15 @@ type certificate struct {
 	marks mark
 
 	previous, next *certificate // in its list
-	earlier        uint64       // epoch of the id's previous certificate in its list, which may be forgotten
+	block          *endBlock
+	earlier        uint64 // epoch of the id's previous certificate in its list, which may be forgotten
+}
+
+// endBlock is a run of certificates in a list, which a Sieve can skip.
+type endBlock struct {
+	summary
+	last  *certificate
+	added int // it is full at blockSize, even if some were removed
 }
 
 // keyed is an Idempotency-Key with the id for which it was used.
@@ -99,6 +107,13 @@ func (k *certificates) add(c *certificate) {
 	} else {
 		list.last.next = c
 	}
+	if list.last == nil || list.last.block.added == blockSize {
+		c.block = new(endBlock)
+	} else {
+		c.block = list.last.block
+	}
+	c.block.last = c
+	c.block.added++
 	c.previous, list.last = list.last, c
 	list.count++
 	list.detailBytes += len(c.details)
@@ -122,7 +137,10 @@ func (k *certificates) remove(list *certificateList, c *certificate) {
 	} else {
 		c.next.previous = c.previous
 	}
-	c.previous = nil
+	if c.block.last == c {
+		c.block.last = c.previous
+	}
+	c.previous, c.block = nil, nil
 	list.count--
 	list.detailBytes -= len(c.details)
 	if list.newest[c.identity()] == c {

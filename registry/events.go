@@ -70,11 +70,17 @@ type loggedEvent struct {
 	penalty  penalty // of the id, after this event
 }
 
+// eventBlock is one chunk of the log.
+type eventBlock struct {
+	summary
+	events [eventChunk]loggedEvent
+}
+
 // eventLog keeps the newest events, oldest first, and finds the events of an id without
 // a scan. An event has an index, which is its place among the kept events, and a slot,
 // which stays the same as long as the event is kept.
 type eventLog struct {
-	chunks  []*[eventChunk]loggedEvent
+	chunks  []*eventBlock
 	first   uint32 // slot of the oldest
 	count   int
 	bytes   uint64 // the weight of all kept events
@@ -108,7 +114,7 @@ func (g *eventLog) index(slot uint32) int { return int((slot - g.first) % eventS
 
 func (g *eventLog) at(index int) *loggedEvent {
 	place := int(g.first%eventChunk) + index
-	return &g.chunks[place>>eventBits][place%eventChunk]
+	return &g.chunks[place>>eventBits].events[place%eventChunk]
 }
 
 // indexAfter returns the index of the first event after a revision.
@@ -201,7 +207,7 @@ func (g *eventLog) stepBackTo(index int) int {
 // grow makes room for one more event.
 func (g *eventLog) grow() {
 	if place := int(g.first%eventChunk) + g.count; place>>eventBits == len(g.chunks) {
-		g.chunks = append(g.chunks, new([eventChunk]loggedEvent))
+		g.chunks = append(g.chunks, new(eventBlock))
 	}
 	g.count++
 }

@@ -102,11 +102,16 @@ func (c *cutter) outlineSpec(b *Outline) {
 	}
 	var ties Spec
 	if port >= specTies {
-		c.ties(&ties)
-		var buffer [128]byte
-		*c = (*c)[len(appendTies(buffer[:0], &ties)):]
+		c.cutTies(&ties)
 	}
 	b.Traits = traitsOf(0, address != "" || port%specTies != 0, &ties)
+}
+
+// cutTies reads ties that are followed by something else.
+func (c *cutter) cutTies(ties *Spec) {
+	c.ties(ties)
+	var buffer [128]byte
+	*c = (*c)[len(appendTies(buffer[:0], ties)):]
 }
 
 // outlineLease reads what Event.appendLease wrote.

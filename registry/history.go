@@ -112,6 +112,7 @@ func (s *State) ListAt(q Query, revision uint64) (page Page, kept bool) {
 // release the lock between two steps.
 type PageAt struct {
 	query    Query
+	sieve    *Sieve
 	revision uint64
 	read     uint64   // events up to this revision were read
 	former   []former // the first ids (by name) that changed since; sorted when all events were read
@@ -121,7 +122,10 @@ type PageAt struct {
 // NewPageAt begins a page as of a revision.
 func NewPageAt(q Query, revision uint64) *PageAt {
 	q.Flapping = nil
-	return &PageAt{query: q, revision: revision, read: revision}
+	sv := NewSieve(Interest{NS: q.NS, Service: q.Service, Prefix: q.Prefix, Tags: q.Tags})
+	sv.requireIfSet(byOwner, q.Owner)
+	sv.requireIfSet(byParent, q.Parent)
+	return &PageAt{query: q, sieve: sv, revision: revision, read: revision}
 }
 
 // StepAt reads some of the events after the revision. When it has read the last one, it
@@ -133,8 +137,10 @@ func (s *State) StepAt(at *PageAt) (page Page, done, kept bool) {
 		return Page{}, false, false
 	}
 	since, next := g.indexAfter(revision), g.indexAfter(max(revision, at.read))
-	end := min(g.count, next+eventsAtOnce)
-	at.collectFormer(g, since, next, end)
+	end := g.sift(at.sieve, next, g.count, eventsAtOnce, func(i int) bool {
+		at.collectFormer(g, since, i)
+		return true
+	})
 	if end < g.count {
 		at.read = g.at(end - 1).revision
 		return Page{}, false, true
@@ -172,21 +178,19 @@ func (p *past) hasChanged(ns, id string) bool {
 	return g.newestOf(g.hash(ns, id), ns, id) >= p.since
 }
 
-// collectFormer reads the events with the indexes from from to to, and collects the first ids (by
-// name) that the page may have to list as they were before their events. since is the
-// index of the first event after the revision.
-func (at *PageAt) collectFormer(g *eventLog, since, from, to int) {
-	for i := from; i < to; i++ {
-		if g.previous(i) >= since {
-			continue
-		}
-		h := g.at(i).record.head()
-		if h.kind != EventRegistered && at.query.mayInclude(h.ns, h.id) && (at.horizon == "" || h.id < at.horizon) {
-			at.former = append(at.former, former{h.id, g.at(i).revision})
-		}
-		if len(at.former) == 2*changedMax {
-			at.keepLeast()
-		}
+// collectFormer reads the event with index i, to collect the first ids (by name) that the page may
+// have to list as they were before their events. since is the index of the first event after the
+// revision.
+func (at *PageAt) collectFormer(g *eventLog, since, i int) {
+	if g.previous(i) >= since {
+		return
+	}
+	h := g.at(i).record.head()
+	if h.kind != EventRegistered && at.query.mayInclude(h.ns, h.id) && (at.horizon == "" || h.id < at.horizon) {
+		at.former = append(at.former, former{h.id, g.at(i).revision})
+	}
+	if len(at.former) == 2*changedMax {
+		at.keepLeast()
 	}
 }
 

@@ -17,6 +17,10 @@ const (
 	byMeta
 	byOwner
 	byParent
+	byID   // only in a Sieve
+	byType // of the event; only in a Sieve
+
+	lastAttribute = byType
 )
 
 // index finds the leases of a namespace, service, tag, meta pair, owner or parent, sorted by id. One tree

@@ -293,7 +293,7 @@ func (n *Node) AwaitRevision(ctx context.Context, revision uint64) error {
 // openHub opens the hub, which reads from the store after Run only.
 func (n *Node) openHub() (err error) {
 	n.hub, err = watch.New(watch.Config{
-		Encode: api.EncodeEvent, Log: n.eventsAfter, Revision: n.currentRevision,
+		Encode: api.EncodeEvent, Log: n.eventsAfter, Sift: n.siftEvents, Revision: n.currentRevision,
 		Subscriptions: n.cfg.MaxWatches + api.SessionWatches(n.cfg.MaxSessions),
 	})
 	if err != nil {
@@ -311,6 +311,11 @@ func (n *Node) eventsAfter(after uint64, limit int) (events []registry.Event, ol
 		oldest = r.OldestEvent()
 	})
 	return events, oldest, kept
+}
+
+func (n *Node) siftEvents(sv *registry.Sieve, after uint64, limit int) (events []registry.Event, upTo uint64, kept bool) {
+	n.store.View(func(r *registry.Replica, _ time.Duration) { events, upTo, kept = r.SiftEvents(sv, after, limit) })
+	return events, upTo, kept
 }
 
 // Record returns a message's body, or the reason of its last nack.

@@ -89,6 +89,15 @@ func (f *Filter) Match(e *registry.Event) (matches, leaves bool) {
 	return v.matches, v.leaves
 }
 
+// Sieve returns a sieve that every matching event passes. Everything has none.
+func (f *Filter) Sieve() *registry.Sieve {
+	in := registry.Interest{NS: f.NS, Service: f.Service, Prefix: f.Prefix, Tags: f.Tags, IDs: f.IDs, Owners: f.Owners}
+	if f.ID != "" {
+		in.IDs = []string{f.ID}
+	}
+	return registry.NewSieve(in)
+}
+
 // verdict says what an event means for a filter. The fields are those of Event.
 type verdict struct{ matches, leaves, online, offline bool }
 

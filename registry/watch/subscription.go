@@ -21,8 +21,9 @@ type Subscription struct {
 
 	ready atomic.Bool // see Ready
 	wake  func()
-	woken chan struct{} // which wake makes ready; nil after SubscribeFunc
-	kept  bool          // Begin has found that the log has all events after cursor; for the reader only
+	woken chan struct{}   // which wake makes ready; nil after SubscribeFunc
+	kept  bool            // Begin has found that the log has all events after cursor; for the reader only
+	sieve *registry.Sieve // of the filter, while the subscription is behind the ring; likewise
 
 	hub    *Hub
 	slot   uint32        // in topics.subscriptions
@@ -77,6 +78,7 @@ func (s *Subscription) Next(most int) (events []Event, upTo uint64, err error) {
 	}
 	events, upTo, ok, err := s.fromRing(most)
 	if ok || err != nil {
+		s.sieve = nil
 		return events, upTo, err
 	}
 	return s.fromLog(most, upTo)
@@ -187,9 +189,9 @@ func (s *Subscription) needsRaw() bool { return !s.filter.all && s.listed != ofP
 // fromLog reads the next events from the event log, for a subscription that is behind the ring.
 func (s *Subscription) fromLog(most int, after uint64) (events []Event, upTo uint64, err error) {
 	h := s.hub
-	known := h.cfg.Revision() // read before the log, so that the log has all events up to it
-	found, oldest, kept := h.cfg.Log(after, logBatch)
+	found, known, kept := s.readLog(after)
 	if !kept {
+		_, oldest, _ := h.cfg.Log(after, 0)
 		return nil, after, &CompactedError{After: after, Oldest: oldest}
 	}
 	var verdicts []verdict
@@ -205,7 +207,10 @@ func (s *Subscription) fromLog(most int, after uint64) (events []Event, upTo uin
 		}
 		s.cursor = max(s.cursor, found[i].Revision)
 	}
-	s.finishRead(known, i == len(found) && len(found) < logBatch)
+	s.finishRead(known, i == len(found))
+	if s.live {
+		s.sieve = nil
+	}
 	upTo = s.cursor
 	h.mu.Unlock()
 	for i, e := range events {
@@ -215,6 +220,23 @@ func (s *Subscription) fromLog(most int, after uint64) (events []Event, upTo uin
 		events[i] = e.as(verdicts[i])
 	}
 	return events, upTo, nil
+}
+
+// readLog returns events after a revision, among which are all that match up to the revision known.
+func (s *Subscription) readLog(after uint64) (events []registry.Event, known uint64, kept bool) {
+	cfg := &s.hub.cfg
+	if cfg.Sift != nil && !s.filter.all {
+		if s.sieve == nil {
+			f := s.Filter()
+			s.sieve = f.Sieve()
+		}
+		return cfg.Sift(s.sieve, after, logBatch)
+	}
+	known = cfg.Revision() // read before the log, so that the log has all events up to it
+	if events, _, kept = cfg.Log(after, logBatch); len(events) == logBatch {
+		known = events[logBatch-1].Revision
+	}
+	return events, known, kept
 }
 
 // finishRead ends a search. all says that all events up to revision known were checked. If the hub

@@ -20,7 +20,7 @@ const (
 	sampleEvery = 250 * time.Millisecond
 	// samplesPerView is how many counts are read while the replica is locked once.
 	samplesPerView = 1024
-	// maxCheckedEvents is how many events a long poll looks through for a change of its count.
+	// maxCheckedEvents is how many events of its subject a long poll looks through for a change of its count.
 	maxCheckedEvents = 256
 )
 
@@ -102,8 +102,8 @@ func (cs *counts) open(r *Request) (Feed, uint64, error) {
 
 // mayHaveChanged tells whether a lease may have entered or left a filter after a revision.
 func mayHaveChanged(replica *registry.Replica, f *watch.Filter, after uint64) bool {
-	events, kept := replica.EventsAfter(after, maxCheckedEvents)
-	return !kept || len(events) == maxCheckedEvents || slices.ContainsFunc(events, func(e registry.Event) bool {
+	events, upTo, kept := replica.SiftEvents(f.Sieve(), after, maxCheckedEvents)
+	return !kept || upTo < replica.Revision() || slices.ContainsFunc(events, func(e registry.Event) bool {
 		matches, _ := f.Match(&e)
 		return matches && (e.Before == nil || e.Certificate != nil || e.Before.Spec.Service != e.Lease.Spec.Service)
 	})

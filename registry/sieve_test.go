@@ -1,0 +1,125 @@
+package registry
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"testing"
+)
+
+// churn makes events of every kind. A few ids have attributes that most blocks lack.
+func (b *bench) churn(random *rand.Rand, commands int) {
+	pick := func(common string) string {
+		if random.IntN(400) == 0 {
+			return "rare"
+		}
+		return common
+	}
+	for range commands / 50 {
+		var entry []Command
+		for range 50 {
+			ns, id := pick("ns"), pick(fmt.Sprint("id", random.IntN(20)))
+			spec := Spec{Service: pick("web"), Owner: pick(""), Tags: []string{"a", pick("b")}, Meta: []Pair{{"k", "v"}}}
+			if entry = append(entry, &Grant{NS: ns, ID: id, TTL: 10_000, Spec: spec}); pick("") != "" {
+				entry = append(entry, &Evict{NS: ns, ID: id})
+			}
+		}
+		b.entry(entry...)
+	}
+}
+
+func TestASievePassesExactlyTheEventsOfItsInterest(t *testing.T) {
+	b := newBenchAt(t, &SetRules{Level: LatestRules})
+	b.limit(Retention{EventMax: 3000})
+	b.churn(rand.New(rand.NewPCG(1, 2)), 4000)
+	start := b.r.OldestEvent() - 1
+	all, _ := b.r.EventsAfter(start, math.MaxInt32)
+	for _, c := range []struct {
+		Interest
+		wants func(*Lease) bool
+	}{
+		{Interest{NS: "rare"}, func(*Lease) bool { return true }},
+		{Interest{NS: "ns", Service: "rare"}, func(l *Lease) bool { return l.Spec.Service == "rare" }},
+		{Interest{NS: "ns", Prefix: "ra"}, func(l *Lease) bool { return l.ID == "rare" }},
+		{Interest{NS: "ns", IDs: []string{"absent", "rare"}}, func(l *Lease) bool { return l.ID == "rare" }},
+		{Interest{NS: "ns", Owners: []string{"rare", "absent"}}, func(l *Lease) bool { return l.Spec.Owner == "rare" }},
+		{Interest{NS: "ns", Tags: []string{"a", "rare"}}, func(l *Lease) bool { return l.Spec.Tags[1] == "rare" }},
+	} {
+		want := slices.DeleteFunc(slices.Clone(all), func(e Event) bool {
+			return e.NS != c.NS || (e.Lease == nil || !c.wants(e.Lease)) && (e.Before == nil || !c.wants(e.Before))
+		})
+		var got []Event
+		for sv, upTo := NewSieve(c.Interest), start; upTo < b.r.Revision(); {
+			var some []Event
+			some, upTo, _ = b.r.SiftEvents(sv, upTo, 2)
+			got = append(got, some...)
+		}
+		if len(want) == 0 || !reflect.DeepEqual(got, want) {
+			t.Errorf("%+v: %d events, want %d", c.Interest, len(got), len(want))
+		}
+	}
+	if _, _, kept := b.r.SiftEvents(NewSieve(Interest{NS: "ns"}), start-1, 1); kept {
+		t.Error("a forgotten event is skipped")
+	}
+}
+
+func TestAScanFindsRareEventsInTheLogAndAmongEndRecords(t *testing.T) {
+	short, long := newBenchAt(t, &SetRules{Level: LatestRules}), newBenchAt(t, &SetRules{Level: LatestRules})
+	short.limit(Retention{EventMax: 1000})
+	long.limit(Retention{})
+	short.churn(rand.New(rand.NewPCG(3, 4)), 4000)
+	long.churn(rand.New(rand.NewPCG(3, 4)), 4000)
+	all, _ := long.r.EventsAfter(0, math.MaxInt32)
+	slices.Reverse(all)
+	for _, q := range []EventSelection{{NS: "ns", Died: true}, {NS: "ns", ID: "rare", Types: []EventType{EventReplaced}}} {
+		q.Until = math.MaxInt64
+		sc := EventScan{EventSelection: q, Limit: 100}
+		for short.r.ScanEvents(&sc) {
+		}
+		want := slices.DeleteFunc(slices.Clone(all), func(e Event) bool { return !q.selects(&e) })
+		if got := sc.Events(); len(want) < 3 || !slices.EqualFunc(got, want, func(a, b Event) bool { return a.Revision == b.Revision }) {
+			t.Errorf("%+v: %d events, want %d", q, len(got), len(want))
+		}
+	}
+}
+
+// Each step reads a bounded number of records, so the steps count the records that were read.
+func TestReadsSkipTheRecordsOfOtherServices(t *testing.T) {
+	b := newBenchAt(t, &SetRules{Level: LatestRules})
+	b.limit(Retention{EventMax: 2 * eventsAtOnce})
+	b.churn(rand.New(rand.NewPCG(5, 6)), 3*eventsAtOnce)
+	start, quiet := b.r.OldestEvent(), "quiet"
+	for name, c := range map[string]struct {
+		begin func() (step func() bool)
+		most  int
+	}{
+		"a watch": {func() func() bool {
+			sv, upTo := NewSieve(Interest{NS: "ns", Service: quiet}), start
+			return func() bool { _, upTo, _ = b.r.SiftEvents(sv, upTo, 1); return upTo < b.r.Revision() }
+		}, 1},
+		"a list of the past": {func() func() bool {
+			at := NewPageAt(Query{NS: "ns", Service: quiet, Limit: 1}, start)
+			return func() bool { _, done, _ := b.r.StepAt(at); return !done }
+		}, 1},
+		"a list of events": {func() func() bool {
+			sc := &EventScan{EventSelection: EventSelection{NS: "ns", Service: &quiet, Until: math.MaxInt64}, Limit: 1}
+			return func() bool { return b.r.ScanEvents(sc) }
+		}, 1 + endLists},
+		"a list of instances": {func() func() bool {
+			sc := &IDScan{Selection: Selection{NS: "ns", Service: &quiet}}
+			return func() bool { _, more := b.r.ScanIDs(sc, nil); return more }
+		}, 1 + endLists},
+	} {
+		var steps int
+		for range 2 { // the first read makes the summaries
+			steps = 1
+			for step := c.begin(); step(); steps++ {
+			}
+		}
+		if steps > c.most {
+			t.Errorf("%s takes %d steps, want %d", name, steps, c.most)
+		}
+	}
+}
