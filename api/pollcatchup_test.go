@@ -19,7 +19,7 @@ func TestOnePollReachesThePresentBesideABusyNamespace(t *testing.T) {
 	poll := func(query string, after uint64) wire.EventPage {
 		return into[wire.EventPage](c.do("GET", fmt.Sprintf("/v1/watch?%s&after=%d", query, after), "", header("Accept", wire.TypeJSON)).is(200))
 	}
-	for query, want := range map[string]int{"wait_ms=0": 30, "wait_ms=30000": 30, "wait_ms=0&ns=empty": 0} {
+	for query, want := range map[string]int{"wait_ms=0": 30, "wait_ms=30000": 30, "wait_ms=0&ns=empty": 0, "wait_ms=0&id=q0": 1, "wait_ms=0&prefix=q": 30} {
 		page := poll(query, start)
 		if len(page.Events) != want || page.Next != n.revision() {
 			t.Errorf("%s: %d events up to %d, want %d up to %d", query, len(page.Events), page.Next, want, n.revision())

@@ -26,7 +26,8 @@ type namespace struct {
 	services map[string]uint32 // numbers of its groups
 	byName   order             // the same, sorted by service
 	leaseTally
-	online uint32 // owners with a device
+	online    uint32 // owners with a device
+	irregular uint64 // see IrregularServices
 }
 
 func (e *group) name() serviceName { return serviceName{e.ns.name, e.service} }
@@ -36,11 +37,14 @@ type groups struct {
 	list       []group
 	free       []uint32
 	namespaces map[string]*namespace
+	spellings  spellings // of namespaces
 
 	withInstances int // groups that have an instance
 }
 
-func newGroups() *groups { return &groups{namespaces: make(map[string]*namespace)} }
+func newGroups() *groups {
+	return &groups{namespaces: make(map[string]*namespace), spellings: make(spellings)}
+}
 
 func (g *groups) at(number uint32) *group { return &g.list[number] }
 
@@ -91,7 +95,9 @@ func (g *groups) addGroup(ns, service string) uint32 {
 	if n == nil {
 		n = &namespace{name: ns, services: make(map[string]uint32), byName: order{id: g.serviceOf}}
 		g.namespaces[ns] = n
+		g.spellings.add(ns)
 	}
+	n.irregular += hashIrregular(service)
 	number := g.freeNumber()
 	*g.at(number) = group{ns: n, service: service}
 	n.services[service] = number
@@ -131,9 +137,11 @@ func (g *groups) uncountLease(l *lease) {
 		return
 	}
 	delete(e.ns.services, e.service)
+	e.ns.irregular -= hashIrregular(e.service)
 	e.ns.byName.remove(newPosting(0, number), g.beforeService(e.service))
 	if len(e.ns.services) == 0 {
 		delete(g.namespaces, e.ns.name)
+		g.spellings.remove(e.ns.name)
 	}
 	*e = group{}
 	g.free = append(g.free, number)

@@ -17,8 +17,10 @@ const (
 	byMeta
 	byOwner
 	byParent
-	byID   // only in a Sieve
-	byType // of the event; only in a Sieve
+	byUnready // the state is not Alive
+	byID      // only in a Sieve
+	byPrefix  // the first 1, 2, 4, 8 and so on bytes of the id; only in a Sieve
+	byType    // of the event; only in a Sieve
 
 	lastAttribute = byType
 )
@@ -85,6 +87,9 @@ func (x *index) eachHash(l *lease, f func(hash uint32)) {
 	if g.service != "" {
 		f(x.hash(byService, g.ns.name, g.service, ""))
 	}
+	if l.state != Alive {
+		f(x.hash(byUnready, g.ns.name, "", ""))
+	}
 	l.packed.details().attributes(func(kind attribute, key, value string) bool {
 		f(x.hash(kind, g.ns.name, key, value))
 		return true
@@ -94,27 +99,44 @@ func (x *index) eachHash(l *lease, f func(hash uint32)) {
 func (x *index) addLease(slot uint32) {
 	l := x.slab.at(slot)
 	id := l.packed.id()
-	x.eachHash(l, func(h uint32) {
-		p := newPosting(h, slot)
-		if x.insert(p, x.placeOf(p, id)) {
-			x.counts[h]++
-		}
-	})
+	x.eachHash(l, func(h uint32) { x.addPosting(newPosting(h, slot), id) })
 }
 
 // removeLease removes a lease, which must not have changed since it was added.
 func (x *index) removeLease(slot uint32) {
 	l := x.slab.at(slot)
 	id := l.packed.id()
-	x.eachHash(l, func(h uint32) {
-		p := newPosting(h, slot)
-		if !x.remove(p, x.placeOf(p, id)) {
-			return
-		}
-		if x.counts[h]--; x.counts[h] == 0 {
-			delete(x.counts, h)
-		}
-	})
+	x.eachHash(l, func(h uint32) { x.removePosting(newPosting(h, slot), id) })
+}
+
+// moveLease indexes a lease under the state that it is about to get.
+func (x *index) moveLease(slot uint32, to LeaseState) {
+	l := x.slab.at(slot)
+	p := newPosting(x.hash(byUnready, x.groups.at(l.group).ns.name, "", ""), slot)
+	if to != Alive {
+		x.addPosting(p, l.packed.id())
+		return
+	}
+	shared := 0 // another attribute of the lease may have the same hash, and needs the posting
+	x.eachHash(l, func(h uint32) { shared += int(boolBit(h == p.hash(), 1)) })
+	if shared == 1 {
+		x.removePosting(p, l.packed.id())
+	}
+}
+
+func (x *index) addPosting(p posting, id string) {
+	if x.insert(p, x.placeOf(p, id)) {
+		x.counts[p.hash()]++
+	}
+}
+
+func (x *index) removePosting(p posting, id string) {
+	if !x.remove(p, x.placeOf(p, id)) {
+		return
+	}
+	if x.counts[p.hash()]--; x.counts[p.hash()] == 0 {
+		delete(x.counts, p.hash())
+	}
 }
 
 // visitFrom visits the slots with that hash whose id is at least id, or with beyond greater than

@@ -237,6 +237,7 @@ func (s *State) setLeaseState(slot uint32, to, resumes LeaseState, kind EventTyp
 	l, before := s.leases.at(slot), new(s.leaseCopy(slot))
 	s.sum -= s.digestLease(l)
 	s.groups.moveLease(l, to)
+	s.postings.moveLease(slot, to)
 	s.families.unsettle(l.epoch)
 	l.setState(to, resumes)
 	l.revision = s.revision

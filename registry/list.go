@@ -85,6 +85,9 @@ func (x *index) smallestSet(q *Query) (best uint32, some bool) {
 	if q.Parent != "" {
 		consider(x.hash(byParent, q.NS, q.Parent, ""))
 	}
+	if len(q.States) > 0 && !slices.Contains(q.States, Alive) {
+		consider(x.hash(byUnready, q.NS, "", ""))
+	}
 	for _, tag := range q.Tags {
 		consider(x.hash(byTag, q.NS, tag, ""))
 	}

@@ -218,3 +218,43 @@ func (l *loaded) epochOf(g *Grant) uint64 {
 	held, _ := l.Lease(g.NS, g.ID)
 	return held.Epoch
 }
+
+func TestAListByStateReadsOnlyLeasesThatAreNotAlive(t *testing.T) {
+	w := newHoldBench(t)
+	wantRead := func(want uint32) {
+		t.Helper()
+		hash, _ := w.r.postings.smallestSet(&Query{NS: "ns", States: []LeaseState{Draining, Held}})
+		if got := w.r.postings.counts[hash]; got != want {
+			t.Errorf("it reads %d leases, want %d", got, want)
+		}
+		w.check()
+	}
+	wantRead(0)
+	w.holdLeases("web", "a", "b")
+	w.entry(&Patch{NS: "ns", ID: "c", Epoch: w.epochs["c"], State: new(Draining)})
+	wantRead(3)
+	w.entry(&Renew{Beats: Beats{}.Append(w.epochs["a"], 1)})
+	w.entry(&Evict{NS: "ns", ID: "b"})
+	wantRead(1)
+}
+
+func TestNamesWithCapitalsAreForgottenWithTheirLeases(t *testing.T) {
+	b := newBench(t)
+	for _, ns := range []string{"shop", "Shop", "SHOP"} {
+		b.entry(&Grant{NS: ns, ID: "a", TTL: 10_000, Spec: Spec{Service: "web"}})
+	}
+	b.entry(&Grant{NS: "shop", ID: "b", TTL: 10_000, Spec: Spec{Service: "Web"}})
+	with := b.r.IrregularServices("shop")
+	if b.entry(&Evict{NS: "shop", ID: "b"}); with == 0 || b.r.IrregularServices("shop") != 0 {
+		t.Errorf("the hash is %d with Web, and %d without", with, b.r.IrregularServices("shop"))
+	}
+	for _, want := range []string{"SHOP", "Shop", "shop", ""} {
+		if got := b.r.NamespaceIgnoringCase("sHOP"); got != want {
+			t.Errorf("found %q, want %q", got, want)
+		}
+		b.entry(&Evict{NS: want, ID: "a"})
+	}
+	if len(b.r.groups.spellings) > 0 {
+		t.Errorf("still kept: %v", b.r.groups.spellings)
+	}
+}

@@ -1,24 +1,57 @@
 package registry
 
-import "strings"
+import (
+	"hash/maphash"
+	"slices"
+	"strings"
+)
 
-// foldedNamespacesMax is how many namespaces NamespaceIgnoringCase compares.
-const foldedNamespacesMax = 4096
+// spellings has the names with capitals, sorted, by their lower case.
+type spellings map[string][]string
 
-// NamespaceIgnoringCase returns the namespace with leases that has this name in any case,
-// or "". The exact spelling wins, then the first in byte order. Among more than 4,096
-// namespaces it finds only the exact spelling, so that its work is bounded.
-func (s *State) NamespaceIgnoringCase(name string) (found string) {
-	if s.groups.namespaces[name] != nil {
-		return name
+func (s spellings) add(name string) {
+	if lower := strings.ToLower(name); lower != name {
+		i, _ := slices.BinarySearch(s[lower], name)
+		s[lower] = slices.Insert(s[lower], i, name)
 	}
-	if len(s.groups.namespaces) > foldedNamespacesMax {
-		return ""
-	}
-	for ns := range s.groups.namespaces {
-		if len(ns) == len(name) && strings.EqualFold(ns, name) && (found == "" || ns < found) {
-			found = ns
+}
+
+func (s spellings) remove(name string) {
+	lower := strings.ToLower(name)
+	if i, found := slices.BinarySearch(s[lower], name); found {
+		if s[lower] = slices.Delete(s[lower], i, i+1); len(s[lower]) == 0 {
+			delete(s, lower)
 		}
 	}
-	return found
+}
+
+// NamespaceIgnoringCase returns the namespace with leases that has this name in any case,
+// or "". The exact spelling wins, then the first in byte order.
+func (s *State) NamespaceIgnoringCase(name string) string {
+	lower := strings.ToLower(name)
+	switch others := s.groups.spellings[lower]; {
+	case s.groups.namespaces[name] != nil:
+		return name
+	case len(others) > 0:
+		return others[0]
+	case s.groups.namespaces[lower] != nil:
+		return lower
+	}
+	return ""
+}
+
+// IrregularServices returns a hash of those service names of a namespace that have a capital or a
+// dot, for which DNS needs a directory. It is 0 if there are none, and valid in this process only.
+func (s *State) IrregularServices(ns string) uint64 {
+	if n := s.groups.namespaces[ns]; n != nil {
+		return n.irregular
+	}
+	return 0
+}
+
+func hashIrregular(service string) uint64 {
+	if !strings.ContainsFunc(service, func(c rune) bool { return c == '.' || 'A' <= c && c <= 'Z' }) {
+		return 0
+	}
+	return maphash.String(nameSeed, service)
 }

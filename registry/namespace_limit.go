@@ -47,6 +47,9 @@ func (s *State) overNamespaceLimit(ns string) bool {
 	if limit == 0 || s.groups.namespaces[ns] != nil || s.mail.used[ns] > 0 || s.locks.blockedIn[ns] > 0 || !s.isAdHoc(ns) {
 		return false
 	}
+	if len(s.groups.namespaces)+len(s.mail.used)+len(s.locks.blockedIn) < int(limit) {
+		return false // so that only a cluster near its limit has to count
+	}
 	var open uint32
 	for name := range s.groups.namespaces {
 		if s.isAdHoc(name) {

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"hash/maphash"
+	"math/bits"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -41,6 +42,9 @@ func NewSieve(in Interest) *Sieve {
 	sv.requireIfSet(byService, in.Service)
 	for _, tag := range in.Tags {
 		sv.require(byTag, tag)
+	}
+	if n := len(in.Prefix); n > 0 {
+		sv.require(byPrefix, in.Prefix[:1<<(bits.Len(uint(n))-1)])
 	}
 	if len(sv.conditions) == 0 { // every key includes the namespace
 		sv.require(byNamespace, "")
@@ -147,7 +151,10 @@ func (e eventRecord) appendKeys(dst []uint32, kind attribute) []uint32 {
 		}
 	}
 	add(byNamespace, "")
-	if add(byID, id); kind == byNamespace || kind == byID {
+	for n := 1; n <= len(id) && kind == byPrefix; n *= 2 {
+		add(byPrefix, id[:n])
+	}
+	if add(byID, id); kind == byNamespace || kind == byID || kind == byPrefix {
 		return dst
 	}
 	t, carried := EventType(c[0]), c[1]
@@ -199,6 +206,7 @@ func (b *eventBlock) appendKeys(dst []uint32, kind attribute) []uint32 {
 	return dst
 }
 
+// appendKeys knows no byPrefix, for which no reader of end records asks.
 func (b *endBlock) appendKeys(dst []uint32, kind attribute) []uint32 {
 	for c := b.last; c != nil && c.block == b; c = c.previous {
 		add := func(of attribute, value, _ string) bool {

@@ -9,6 +9,13 @@ import (
 	"testing"
 )
 
+func newBenchKeeping(t *testing.T, events uint32) *bench {
+	t.Helper()
+	b := newBench(t)
+	b.entry(&SetRules{Level: LatestRules}, &Serve{Term: 1, Retention: Retention{EventMax: events}})
+	return b
+}
+
 // churn makes events of every kind. A few ids have attributes that most blocks lack.
 func (b *bench) churn(random *rand.Rand, commands int) {
 	pick := func(common string) string {
@@ -31,8 +38,7 @@ func (b *bench) churn(random *rand.Rand, commands int) {
 }
 
 func TestASievePassesExactlyTheEventsOfItsInterest(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: LatestRules})
-	b.limit(Retention{EventMax: 3000})
+	b := newBenchKeeping(t, 3000)
 	b.churn(rand.New(rand.NewPCG(1, 2)), 4000)
 	start := b.r.OldestEvent() - 1
 	all, _ := b.r.EventsAfter(start, math.MaxInt32)
@@ -42,7 +48,7 @@ func TestASievePassesExactlyTheEventsOfItsInterest(t *testing.T) {
 	}{
 		{Interest{NS: "rare"}, func(*Lease) bool { return true }},
 		{Interest{NS: "ns", Service: "rare"}, func(l *Lease) bool { return l.Spec.Service == "rare" }},
-		{Interest{NS: "ns", Prefix: "ra"}, func(l *Lease) bool { return l.ID == "rare" }},
+		{Interest{NS: "ns", Prefix: "rar"}, func(l *Lease) bool { return l.ID == "rare" }},
 		{Interest{NS: "ns", IDs: []string{"absent", "rare"}}, func(l *Lease) bool { return l.ID == "rare" }},
 		{Interest{NS: "ns", Owners: []string{"rare", "absent"}}, func(l *Lease) bool { return l.Spec.Owner == "rare" }},
 		{Interest{NS: "ns", Tags: []string{"a", "rare"}}, func(l *Lease) bool { return l.Spec.Tags[1] == "rare" }},
@@ -66,9 +72,7 @@ func TestASievePassesExactlyTheEventsOfItsInterest(t *testing.T) {
 }
 
 func TestAScanFindsRareEventsInTheLogAndAmongEndRecords(t *testing.T) {
-	short, long := newBenchAt(t, &SetRules{Level: LatestRules}), newBenchAt(t, &SetRules{Level: LatestRules})
-	short.limit(Retention{EventMax: 1000})
-	long.limit(Retention{})
+	short, long := newBenchKeeping(t, 1000), newBenchKeeping(t, 10_000)
 	short.churn(rand.New(rand.NewPCG(3, 4)), 4000)
 	long.churn(rand.New(rand.NewPCG(3, 4)), 4000)
 	all, _ := long.r.EventsAfter(0, math.MaxInt32)
@@ -87,8 +91,7 @@ func TestAScanFindsRareEventsInTheLogAndAmongEndRecords(t *testing.T) {
 
 // Each step reads a bounded number of records, so the steps count the records that were read.
 func TestReadsSkipTheRecordsOfOtherServices(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: LatestRules})
-	b.limit(Retention{EventMax: 2 * eventsAtOnce})
+	b := newBenchKeeping(t, 2 * eventsAtOnce)
 	b.churn(rand.New(rand.NewPCG(5, 6)), 3*eventsAtOnce)
 	start, quiet := b.r.OldestEvent(), "quiet"
 	for name, c := range map[string]struct {
@@ -97,6 +100,10 @@ func TestReadsSkipTheRecordsOfOtherServices(t *testing.T) {
 	}{
 		"a watch": {func() func() bool {
 			sv, upTo := NewSieve(Interest{NS: "ns", Service: quiet}), start
+			return func() bool { _, upTo, _ = b.r.SiftEvents(sv, upTo, 1); return upTo < b.r.Revision() }
+		}, 1},
+		"a watch of a prefix": {func() func() bool {
+			sv, upTo := NewSieve(Interest{NS: "ns", Prefix: "idle-"}), start
 			return func() bool { _, upTo, _ = b.r.SiftEvents(sv, upTo, 1); return upTo < b.r.Revision() }
 		}, 1},
 		"a list of the past": {func() func() bool {

@@ -74,20 +74,20 @@ func (c *catalog) servesNamespace(folded string) bool {
 // has, it returns nil and tells whether there are names below this one.
 func (c *catalog) findEndpoints(name parsedName) (found *endpoints, isParent bool) {
 	ns := c.namespaces[name.namespace]
-	var revision uint64
+	var irregular uint64
 	c.node.View(func(r *registry.Replica, _ time.Duration) {
-		revision = r.Revision()
 		if name.namespace == consulNamespace {
 			ns = c.consulNamespace
 		} else if len(c.namespaces) == 0 {
 			ns = r.NamespaceIgnoringCase(name.namespace)
 		}
+		irregular = r.IrregularServices(ns)
 	})
 	isParent = name.parentOfSRV
 	if ns == "" {
 		return nil, isParent
 	}
-	dir := c.directories.load(ns, revision, func() (*directory, int) { return c.readDirectory(ns) })
+	dir := c.findDirectory(ns, irregular)
 	for _, sel := range name.selectors {
 		isParent = isParent || sel.tag == "" && dir.parents[sel.service]
 		svc := c.findService(ns, append([]string{sel.service}, dir.spellings[sel.service]...))
@@ -101,6 +101,16 @@ func (c *catalog) findEndpoints(name parsedName) (found *endpoints, isParent boo
 	}
 	return nil, isParent
 }
+
+// findDirectory returns the directory of a namespace whose IrregularServices is given.
+func (c *catalog) findDirectory(ns string, irregular uint64) *directory {
+	if irregular == 0 {
+		return noNames
+	}
+	return c.directories.load(ns, irregular, func() (*directory, int) { return c.readDirectory(ns) })
+}
+
+var noNames = new(directory)
 
 func (c *catalog) readDirectory(ns string) (dir *directory, size int) {
 	dir = newDirectory()
