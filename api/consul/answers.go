@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
-	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 const (
@@ -124,10 +123,8 @@ func (s *Server) viewQuery(r *request, q query) (*view, error) {
 		return s.viewOwn(), nil
 	case q.rows != nil && r.isFiltered():
 		return s.viewSelection(r, q)
-	case q.byID:
-		return s.mirror.viewTopic(q.topic, []string{catalog.LeaseID(r.name), r.name}), nil // a native lease is listed under its own id
 	}
-	return s.mirror.viewTopic(q.topic, nil), nil
+	return s.mirror.viewTopic(r, q), nil
 }
 
 func (s *Server) renderAnswer(r *request, q query) (*answer, error) {

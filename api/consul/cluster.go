@@ -121,7 +121,7 @@ func (s *Server) getMembers(r *request) error {
 	if err != nil {
 		return err
 	}
-	v := s.mirror.viewTopic(topicNodes, nil)
+	v := s.mirror.viewTopic(r, query{topic: topicNodes})
 	for _, host := range v.hosts {
 		if n := host.node; n != nil && n.byAgent && n.shown.Node != s.self && !r.params.Has("wan") {
 			members = append(members, memberOf(n.shown, false))

@@ -9,6 +9,7 @@
 //	nodeupdate.go, relay.go  what agents ask of a server, through the HTTP API
 //	mirror.go                follows the registry's events, and has the indexes
 //	instances.go, view.go    what the mirror derives from records and leases
+//	parts.go                 the parts of the mirror that small answers need
 //	query.go, answers.go     blocking queries and shared answers
 //	filter.go, selection.go  filters, and what each has matched
 //	reads.go, shapes.go      what the answers contain

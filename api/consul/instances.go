@@ -143,6 +143,7 @@ func (m *mirror) putInstance(id string, in *instance) {
 	}
 	m.countShared(old, in)
 	m.journal.replace(m.instances, id, in)
+	m.indexParts(id, old, in)
 	if in != nil { // before the old one goes, so that tags of both never vanish
 		in.ModifyIndex = max(m.index, in.CreateIndex)
 		in.listing = maphash.String(m.seed, in.service.Service+"\n"+strings.Join(in.service.Tags, "\n"))

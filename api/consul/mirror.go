@@ -73,12 +73,14 @@ type mirror struct {
 
 	sharedName string
 	shared     catalog.Node
-	onShared   int                            // instances and checks of the shared node
-	instances  map[string]*instance           // by the id of the lease
-	hosts      map[string]*instance           // nodes and checks without a service, by key
-	services   map[topic]map[string]*instance // by the id of the lease
-	names      map[string]*tally              // by the name of a service as it was registered
-	journal    journal                        // has instances and hosts
+	onShared   int                                 // instances and checks of the shared node
+	instances  map[string]*instance                // by the id of the lease
+	unhealthy  map[string]*instance                // those with a check that is not passing
+	hosts      map[string]*instance                // nodes and checks without a service, by key
+	services   map[topic]map[string]*instance      // by the id of the lease
+	tagged     map[serviceTag]map[string]*instance // likewise
+	names      map[string]*tally                   // by the name of a service as it was registered
+	journal    journal                             // has instances and hosts
 }
 
 func newMirror(cfg *Config) *mirror {
@@ -175,8 +177,9 @@ func (m *mirror) reload(revision uint64) {
 func (m *mirror) reset() {
 	m.changed, m.records, m.leases = map[topic]uint64{}, map[string]*storedRecord{}, map[string]*registry.Lease{}
 	m.onNode, m.deadlines = map[string]map[string]bool{}, map[string]uint64{}
-	m.instances, m.hosts, m.orphans = map[string]*instance{}, map[string]*instance{}, nil
+	m.instances, m.unhealthy, m.hosts, m.orphans = map[string]*instance{}, map[string]*instance{}, map[string]*instance{}, nil
 	m.services, m.names, m.journal = map[topic]map[string]*instance{}, map[string]*tally{}, journal{}
+	m.tagged = map[serviceTag]map[string]*instance{}
 	m.bytes, m.vanished, m.onShared, m.floor = 0, 0, 0, 0
 	m.putRecord(catalog.NodeKey(""), nil)
 }

@@ -31,12 +31,13 @@ const (
 
 // query is a route that answers from the mirror, and may block.
 type query struct {
-	topic     topic     // "" for the service that the path names
-	byID      bool      // the path names one instance
-	own       bool      // an agent answers from its own records
-	deferred  bool      // a server shows the outputs that it has not stored yet
-	rows      rowSource // if it is set, ?filter has a selection
-	byListing bool      // the answer has only the names and tags of the rows
+	topic     topic                          // "" for the service that the path names
+	byID      bool                           // the path names one instance
+	own       bool                           // an agent answers from its own records
+	deferred  bool                           // a server shows the outputs that it has not stored yet
+	rows      rowSource                      // if it is set, ?filter has a selection
+	byListing bool                           // the answer has only the names and tags of the rows
+	part      func(*mirror, *request, *view) // copies what render needs of the topic; nil for all of it
 	render    func(*request, *view) (result, error)
 }
 

@@ -175,17 +175,12 @@ func (m *mirror) newView(t topic) *view {
 	return &view{cfg: m.cfg, index: m.indexOf(t), shared: m.shared}
 }
 
-// viewTopic returns a view. With ids it has only the instance of the first lease that has one.
-func (m *mirror) viewTopic(t topic, ids []string) (v *view) {
+func (m *mirror) viewTopic(r *request, q query) (v *view) {
 	m.read(func() {
-		if v = m.newView(t); len(ids) == 0 {
-			m.copyTopic(t, v)
-		}
-		for _, id := range ids {
-			if in := m.instances[id]; in != nil {
-				v.instances = []*instance{in}
-				break
-			}
+		if v = m.newView(q.topic); q.part != nil {
+			q.part(m, r, v)
+		} else {
+			m.copyTopic(q.topic, v)
 		}
 	})
 	v.sort()
