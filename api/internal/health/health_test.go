@@ -179,7 +179,7 @@ func TestPagesAndFilters(t *testing.T) {
 			t.Errorf("%q, want %q", describe(rows), want)
 		}
 	}
-	if list := s.Namespaces(window, func(string) bool { return true }, Page{1, 9}); list.Total != 2 || len(list.Namespaces) != 1 || list.Namespaces[0].NS != "busy" {
+	if list := s.Namespaces(window, nil, Page{1, 9}); list.Total != 2 || len(list.Namespaces) != 1 || list.Namespaces[0].NS != "busy" {
 		t.Errorf("the second namespace: %+v", list)
 	}
 }

@@ -100,16 +100,22 @@ func (s *service) countOutages() int {
 	return len(s.outages)
 }
 
-// Namespaces returns one page of the namespaces that covers accepts.
-func (s *Summary) Namespaces(w wire.Window, covers func(ns string) bool, p Page) wire.Namespaces {
-	list := wire.Namespaces{Namespaces: []wire.NamespaceHealth{}}
-	for _, n := range s.ordered {
-		if !covers(n.name) {
-			continue
+// Namespaces returns one page of the namespaces that are named, or of all if none is.
+func (s *Summary) Namespaces(w wire.Window, named []string, p Page) wire.Namespaces {
+	all := s.ordered
+	if len(named) > 0 {
+		all = nil
+		for _, name := range named {
+			if n := s.namespaces[name]; n != nil && !slices.Contains(all, n) {
+				all = append(all, n)
+			}
 		}
-		if list.Total++; list.Total > p.Offset && len(list.Namespaces) < p.Limit {
-			list.Namespaces = append(list.Namespaces, wire.NamespaceHealth{NS: n.name, Counts: n.counts, Statuses: n.countStatuses(w)})
-		}
+		slices.SortFunc(all, compareNamespaces)
+	}
+	list := wire.Namespaces{Namespaces: []wire.NamespaceHealth{}, Total: len(all)}
+	all = all[min(p.Offset, len(all)):]
+	for _, n := range all[:min(p.Limit, len(all))] {
+		list.Namespaces = append(list.Namespaces, wire.NamespaceHealth{NS: n.name, Counts: n.counts, Statuses: n.countStatuses(w)})
 	}
 	return list
 }

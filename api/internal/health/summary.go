@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -27,7 +28,7 @@ type Summary struct {
 	validUntil int64 // the wall time after which a status may change without an event
 	keptSince  int64 // the time after which all events are kept; 0 if none was dropped
 	namespaces map[string]*namespace
-	ordered    []*namespace // those with trouble first
+	ordered    []*namespace // those that clients can name, with trouble first
 }
 
 type namespace struct {
@@ -99,13 +100,16 @@ func Summarize(view View, last *Summary) *Summary {
 				s.validUntil = min(s.validUntil, svc.gapsEnd)
 			}
 		}
-		n.finish()
-		s.ordered = append(s.ordered, n)
+		if n.finish(); !catalog.IsRecordNS(n.name) {
+			s.ordered = append(s.ordered, n)
+		}
 	}
-	slices.SortFunc(s.ordered, func(a, b *namespace) int {
-		return cmp.Or(cmp.Compare(len(b.down), len(a.down)), cmp.Compare(len(b.degraded), len(a.degraded)), strings.Compare(a.name, b.name))
-	})
+	slices.SortFunc(s.ordered, compareNamespaces)
 	return s
+}
+
+func compareNamespaces(a, b *namespace) int {
+	return cmp.Or(cmp.Compare(len(b.down), len(a.down)), cmp.Compare(len(b.degraded), len(a.degraded)), strings.Compare(a.name, b.name))
 }
 
 // finish sorts the services into their lists.

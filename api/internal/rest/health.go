@@ -105,7 +105,11 @@ func (h *Health) GetNamespaces(ctx context.Context, r *exchange.Request) (exchan
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	return exchange.OK(summary.Namespaces(window, r.Caller.CoversNamespace, page)), nil
+	var covered []string
+	if token := r.Caller.Token; token != nil {
+		covered = token.Namespaces
+	}
+	return exchange.OK(summary.Namespaces(window, covered, page)), nil
 }
 
 // completeRows adds the end records and instances to which the rows refer.
