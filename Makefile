@@ -247,6 +247,10 @@ soak: build ## three processes under a mixed load for DURATION (1h); fails if a 
 bench-agent: build ## memory and CPU time of an agent with 100 HTTP checks, also beside 5,000 instances; Linux, two minutes
 	$(GO) test -C internal/tools/interop -run '^$$' -bench '^BenchmarkAgent$$' -benchtime 1x .
 
+.PHONY: bench-growth
+bench-growth: ## how time and memory of every request grow with ten times the state; under a minute
+	$(GO) test -run '^$$' -bench '^BenchmarkGrowth$$' -benchtime 1x ./api
+
 .PHONY: bench-million
 bench-million: build ## a million leases: memory, restart, and a tenth of them expiring at once; ten minutes
 	internal/tools/scripts/million.sh
