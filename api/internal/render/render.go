@@ -87,7 +87,20 @@ func Certificate(c *registry.Certificate) *wire.Certificate {
 	if c == nil {
 		return nil
 	}
-	shown := &wire.Certificate{
+	spec, _ := c.Spec()
+	shown := mapCertificate(c, &spec)
+	if len(spec.Tags) > 0 {
+		shown.Tags = &spec.Tags
+	}
+	if len(spec.Meta) > 0 {
+		shown.Meta = new(metaMap(spec.Meta))
+	}
+	return &shown
+}
+
+// mapCertificate is Certificate without Tags and Meta. spec is zero if it is not known.
+func mapCertificate(c *registry.Certificate, spec *registry.Spec) wire.Certificate {
+	return wire.Certificate{
 		NS:               c.NS,
 		ID:               c.ID,
 		Service:          c.Service,
@@ -108,18 +121,13 @@ func Certificate(c *registry.Certificate) *wire.Certificate {
 		WithParent:       c.WithParent,
 		Failed:           c.Failed,
 		Reason:           c.Reason,
+		Address:          spec.Address,
+		Port:             int(spec.Port),
+		Owner:            spec.Owner,
+		Parent:           parent(spec),
+		Pinged:           spec.Pinged,
+		Check:            Check(spec),
 	}
-	if spec, known := c.Spec(); known {
-		shown.Pinged, shown.Check = spec.Pinged, Check(&spec)
-		shown.Address, shown.Port, shown.Owner, shown.Parent = spec.Address, int(spec.Port), spec.Owner, parent(&spec)
-		if len(spec.Tags) > 0 {
-			shown.Tags = &spec.Tags
-		}
-		if len(spec.Meta) > 0 {
-			shown.Meta = new(metaMap(spec.Meta))
-		}
-	}
-	return shown
 }
 
 // Gone returns what the certificate says about an id that is not alive.
@@ -158,6 +166,9 @@ func Grant(result *registry.Result) wire.Grant {
 // EncodeEvent returns an event as JSON without a line break. A [watch.Hub] encodes the
 // events for all watches with it.
 func EncodeEvent(e *registry.Event) []byte {
+	if e.Lease == nil && e.Certificate != nil && e.Before != nil {
+		return encodeEnd(e)
+	}
 	raw, err := codec.EncodeJSONValue(Event(e))
 	if err != nil {
 		panic("encode event: " + err.Error()) // all texts in it were checked when they arrived

@@ -23,6 +23,9 @@ import (
 // maxStreamEvents is how many events a stream reads at once.
 const maxStreamEvents = 64
 
+// sseOverhead is enough for the id and the name of an event, in bytes.
+const sseOverhead = 64
+
 // noBuffering is a header value that asks proxies not to buffer the stream.
 var noBuffering = []string{"no"}
 
@@ -125,7 +128,11 @@ func (w *httpWatch) sendEvents(out streamWriter) error {
 	if len(w.events) == 0 {
 		return nil
 	}
-	var b []byte
+	size := 0
+	for _, e := range w.events {
+		size += len(e.Raw) + sseOverhead
+	}
+	b := make([]byte, 0, size)
 	for _, e := range w.events {
 		b = appendSSE(appendID(b, e.Revision), e.Type, e.Raw)
 	}
