@@ -58,6 +58,13 @@ func (c *Collector) Bury(decision registry.Command) bool {
 	return true
 }
 
+// QueuedBurials returns the number of leases in the decisions that were not sent yet.
+func (c *Collector) QueuedBurials() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.burials.count
+}
+
 // countLeases returns the number of leases in a decision.
 func countLeases(decision registry.Command) int { return len(registry.BurialsOf(decision)) }
 

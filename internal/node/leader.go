@@ -158,9 +158,12 @@ func (n *Node) beginService(lead *leader, done serveDone) {
 
 func (n *Node) tickJudge(lead *leader) {
 	judging := lead != nil && lead.served
-	var pending registry.Uncommitted
+	var (
+		pending registry.Uncommitted
+		busy    bool // the log has enough to do until the next tick, so due leases stay parked
+	)
 	if judging {
-		pending = n.uncommitted()
+		pending, busy = n.uncommitted(), n.collector.QueuedBurials() >= maxJudged
 	}
 	var (
 		stall     time.Duration
@@ -173,7 +176,9 @@ func (n *Node) tickJudge(lead *leader) {
 		stall = r.Tick(mono)
 		if judging {
 			suspended = r.ObserveCommits(mono, pending)
-			suspects = r.Suspects(mono, maxJudged)
+			if !busy {
+				suspects = r.Suspects(mono, maxJudged)
+			}
 			due.held, checkIn = r.Held(), checkInterval(r, mono, time.Since(lead.began))
 		}
 	})

@@ -174,6 +174,32 @@ func TestSilentLeaseThroughRestarts(t *testing.T) {
 	})
 }
 
+// In a mass expiry the leader decides only as fast as the log commits. Decisions beyond the
+// collector's limit would be dropped, and made again every half second.
+func TestMassExpiryIsDecidedAtThePaceOfTheLog(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		r := c.startNode(1, 1)
+		c.awaitReady()
+		for batch := range 3 * maxJudged / 1000 {
+			grants := make([]registry.Grant, 1000)
+			for i := range grants {
+				grants[i] = registry.Grant{NS: "default", ID: fmt.Sprint(batch, "-", i), TTL: 1000}
+			}
+			if _, _, err := r.collector.Propose(t.Context(), &registry.GrantBatch{Grants: grants}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.delayWrites(50 * time.Millisecond)
+		most := 0
+		for end := time.Now().Add(5 * time.Second); time.Now().Before(end); sleep(registry.TickEvery) {
+			most = max(most, r.collector.QueuedBurials())
+		}
+		if left := readReplica(r.Node, (*registry.Replica).Len); left > 0 || most < maxJudged || most >= 2*maxJudged {
+			t.Errorf("%d leases are left, and up to %d decisions waited", left, most)
+		}
+	})
+}
+
 // TestDecisionsInParts: the parts have all leases in the order of the judge, and each part
 // repeats what holds for all of them.
 func TestDecisionsInParts(t *testing.T) {
