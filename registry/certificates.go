@@ -205,6 +205,7 @@ func (s *State) forgetCertificate(list *certificateList, c *certificate) {
 	s.certificates.remove(list, c)
 	s.sum -= digestCertificate(c)
 	s.image.recordLost(KindCertificate, c.Revision, c.marks)
+	c.marks = 0
 }
 
 // Certificate returns the newest certificate of an id that is kept.

@@ -3,7 +3,6 @@ package registry
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"sort"
 )
@@ -56,7 +55,7 @@ const (
 const (
 	// eventSlots is the number of slots of the event log. Each event gets the next slot,
 	// and after the last one comes the first again. Only kept events use memory.
-	eventSlots = 1 << 31
+	eventSlots = (maxSlots + 1) / 2
 
 	eventBits  = 8
 	eventChunk = 1 << eventBits // events in a chunk
@@ -217,7 +216,7 @@ func (g *eventLog) forgetOldest() {
 	e := g.at(0)
 	h := e.record.head()
 	hash := g.hash(h.ns, h.id)
-	if g.newestOf(hash, h.ns, h.id) == 0 {
+	if _, newest := g.newest.find(hash, func(slot uint32) bool { return slot == g.first }); newest {
 		g.newest.remove(hash, g.first)
 		g.flaps -= e.penalty.flapCount()
 	}
@@ -234,7 +233,7 @@ func (g *eventLog) forgetOldest() {
 
 // overLimit tells whether the oldest event exceeds a limit and has to go.
 func (g *eventLog) overLimit(limits *Retention, clusterMS uint64) bool {
-	return g.count > int(min(limits.EventMax, math.MaxInt32)) || g.bytes > limits.EventBytes ||
+	return g.count > int(min(limits.EventMax, eventSlots/2)) || g.bytes > limits.EventBytes ||
 		clusterMS-g.at(0).record.head().cluster > limits.EventMS
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"time"
 )
 
 // event returns a kept event.
@@ -131,6 +132,38 @@ func NewPageAt(q Query, revision uint64) *PageAt {
 // StepAt reads some of the events after the revision. When it has read the last one, it
 // returns the page and done. kept is false if an event that it needs is no longer kept.
 func (s *State) StepAt(at *PageAt) (page Page, done, kept bool) {
+	p := new(past)
+	p.addLease = p.addCopy
+	p.addFormer = func(l *Lease) { p.page.Leases = append(p.page.Leases, *l) }
+	return s.stepAt(at, p)
+}
+
+// StepRowsAt is StepAt for [Replica.Rows]. A lease that is still alive has its current seq and
+// timing; one that has ended since looks as if it was never renewed.
+func (r *Replica) StepRowsAt(at *PageAt, mono time.Duration, rows []Row) (_ []Row, page Page, done, kept bool) {
+	p, now, cluster := new(past), r.deadlines.read(mono), r.ClusterNow(mono)
+	p.addLease = func(slot uint32) {
+		rows = append(rows, Row{})
+		row := &rows[len(rows)-1]
+		r.fillRow(row, slot)
+		row.RemainingMS, row.Flapping = r.deadlines.remainingFrom(slot, now), r.Flapping(row.NS, row.ID(), cluster)
+	}
+	p.addFormer = func(l *Lease) {
+		if slot, lives := r.findEpoch(l.Epoch); lives {
+			p.addLease(slot)
+		} else {
+			rows = append(rows, Row{NS: l.NS, Epoch: l.Epoch, GrantedAt: l.GrantedAt, RenewedAt: l.GrantedAt})
+		}
+		row := &rows[len(rows)-1]
+		row.said, row.Service, row.Port = pack(l.ID, origin{}, &l.Spec), l.Spec.Service, l.Spec.Port
+		row.State, row.Resumes, row.HeldReason, row.TTL, row.Revision = l.State, l.Resumes, l.HeldReason, l.TTL, l.Revision
+	}
+	page, done, kept = r.stepAt(at, p)
+	return rows, page, done, kept
+}
+
+// stepAt is StepAt for a page whose addLease and addFormer are set.
+func (s *State) stepAt(at *PageAt, p *past) (page Page, done, kept bool) {
 	g := &s.events
 	revision := s.effectiveRevision(at.revision)
 	if revision < g.dropped.revision {
@@ -146,8 +179,8 @@ func (s *State) StepAt(at *PageAt) (page Page, done, kept bool) {
 		return Page{}, false, true
 	}
 	at.keepLeast()
-	p := past{listing: listing{state: s, query: &at.query, budget: candidatesMax}, since: since, former: at.former, horizon: at.horizon}
-	p.listing.changed, p.listing.addLease = p.hasChanged, p.addCopy
+	p.state, p.query, p.budget, p.changed = s, &at.query, candidatesMax, p.hasChanged
+	p.since, p.former, p.horizon = since, at.former, at.horizon
 	if hash, some := s.postings.smallestSet(&at.query); some {
 		start, beyond := at.query.pageStart()
 		s.postings.visitFrom(hash, start, beyond, p.visitLease)
@@ -163,6 +196,8 @@ type past struct {
 	since   int      // index of the first event after the revision
 	former  []former // leases that changed since and are not listed yet
 	horizon string   // see PageAt
+
+	addFormer func(*Lease) // puts a lease on the page as it was before it changed
 }
 
 // former is an id that has events after the revision, with the revision of the first one.
@@ -236,7 +271,7 @@ func (p *past) listNextFormer() bool {
 		if !p.countLease(f.id) {
 			return false
 		}
-		p.page.Leases = append(p.page.Leases, *ev.Before)
+		p.addFormer(ev.Before)
 	}
 	p.last = f.id
 	return true

@@ -28,7 +28,7 @@ const recordOverhead = 64
 // FlushSize. A lease that was granted and ended in between is only in certificates.
 type image struct {
 	leases       []uint64 // epochs
-	certificates []uint64 // epochs
+	certificates []*certificate
 	gone         []record
 	services     map[serviceName]bool    // true: the image holds a record of it
 	holds        map[serviceName]bool    // the same
@@ -66,7 +66,7 @@ func (m *image) leaseChanged(l *lease) {
 
 func (m *image) certificateAdded(c *certificate) {
 	c.marks |= dirty
-	m.certificates = append(m.certificates, c.Epoch)
+	m.certificates = append(m.certificates, c)
 	m.bytes += len(c.NS) + len(c.ID) + len(c.Service) + len(c.key) + len(c.details) + len(c.Reason) + recordOverhead
 }
 
@@ -103,8 +103,8 @@ func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 	for _, epoch := range s.image.leases {
 		out.putLease(epoch)
 	}
-	for _, epoch := range s.image.certificates {
-		out.putCertificate(epoch)
+	for _, c := range s.image.certificates {
+		out.putCertificate(c)
 	}
 	out.putEvents()
 	for _, r := range s.image.gone {
@@ -174,9 +174,8 @@ func (f *flushing) putLease(epoch uint64) {
 	f.put(KindLease, f.appendKey(epoch), value)
 }
 
-func (f *flushing) putCertificate(epoch uint64) {
-	c := f.state.certificates.byEpoch[epoch]
-	if c == nil {
+func (f *flushing) putCertificate(c *certificate) {
+	if c.marks&dirty == 0 { // it was forgotten
 		return
 	}
 	c.marks = stored

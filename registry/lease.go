@@ -1,10 +1,6 @@
 package registry
 
-import (
-	"math"
-	"math/bits"
-	"slices"
-)
+import "slices"
 
 // LeaseState is the state of a live lease, or of an id whose lease has ended.
 type LeaseState uint8
@@ -281,119 +277,6 @@ func (s *slab) each(f func(slot uint32, l *lease)) {
 			if l := &chunk[i]; l.epoch != 0 {
 				f(uint32(c)<<chunkBits|uint32(i), l)
 			}
-		}
-	}
-}
-
-// table is a hash table of slots with open addressing and linear probing. A cell has four
-// bytes and no pointer. The table has no keys, so callers compare with the lease in the
-// slab. It consists of segments that grow one by one, so that no single insert has to move
-// all slots.
-type table struct {
-	segments [segments]segment
-	hash     func(slot uint32) uint64 // returns the hash of a slot in the table
-}
-
-const (
-	segmentBits = 6
-	segments    = 1 << segmentBits
-	segmentMin  = 8 // fewest cells of a segment that has slots
-)
-
-// segment is one part of a table. A cell holds a slot + 1, or 0 if it is free.
-type segment struct {
-	cells []uint32
-	used  int
-}
-
-func (t *table) segment(hash uint64) *segment {
-	return &t.segments[hash>>(64-segmentBits)]
-}
-
-// find returns the slot with that hash for which match returns true.
-func (t *table) find(hash uint64, match func(slot uint32) bool) (uint32, bool) {
-	g := t.segment(hash)
-	if g.used == 0 {
-		return 0, false
-	}
-	for i := g.home(hash); g.cells[i] != 0; i = g.next(i) {
-		if slot := g.cells[i] - 1; match(slot) {
-			return slot, true
-		}
-	}
-	return 0, false
-}
-
-// insert adds a slot, which must not be in the table.
-func (t *table) insert(hash uint64, slot uint32) {
-	g := t.segment(hash)
-	if g.used*3 >= len(g.cells)*2 {
-		g.resize(max(segmentMin, 2*len(g.cells)), t.hash)
-	}
-	g.place(hash, slot)
-	g.used++
-}
-
-// swap replaces a slot of the table by another one with the same hash.
-func (t *table) swap(hash uint64, old, slot uint32) {
-	g := t.segment(hash)
-	i := g.home(hash)
-	for g.cells[i] != old+1 {
-		i = g.next(i)
-	}
-	g.cells[i] = slot + 1
-}
-
-// remove removes a slot, which must be in the table. Slots behind it move back, so that no
-// tombstones are needed.
-func (t *table) remove(hash uint64, slot uint32) {
-	g := t.segment(hash)
-	hole := g.home(hash)
-	for g.cells[hole] != slot+1 {
-		hole = g.next(hole)
-	}
-	for i := g.next(hole); g.cells[i] != 0; i = g.next(i) {
-		home := g.home(t.hash(g.cells[i] - 1))
-		if g.distance(home, i) >= g.distance(hole, i) {
-			g.cells[hole], hole = g.cells[i], i
-		}
-	}
-	g.cells[hole] = 0
-	g.used--
-	if n := len(g.cells); n > segmentMin && g.used*8 < n {
-		g.resize(n/2, t.hash)
-	}
-}
-
-// reserve makes room for n slots in an empty table. The number of slots in a segment varies
-// by about its square root. Three times that root is added, so that hardly any segment has
-// to grow.
-func (t *table) reserve(n int) {
-	each := float64(n) / segments
-	cells := 3 * int(each+3*math.Sqrt(each)) / 2
-	for i := range t.segments {
-		t.segments[i].cells = make([]uint32, max(segmentMin, 1<<bits.Len(uint(cells))))
-	}
-}
-
-func (g *segment) home(hash uint64) int      { return int(hash) & (len(g.cells) - 1) }
-func (g *segment) next(i int) int            { return (i + 1) & (len(g.cells) - 1) }
-func (g *segment) distance(from, to int) int { return (to - from) & (len(g.cells) - 1) }
-
-func (g *segment) place(hash uint64, slot uint32) {
-	i := g.home(hash)
-	for g.cells[i] != 0 {
-		i = g.next(i)
-	}
-	g.cells[i] = slot + 1
-}
-
-func (g *segment) resize(size int, hash func(uint32) uint64) {
-	old := g.cells
-	g.cells = make([]uint32, size)
-	for _, c := range old {
-		if c != 0 {
-			g.place(hash(c-1), c-1)
 		}
 	}
 }

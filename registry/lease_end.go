@@ -1,6 +1,9 @@
 package registry
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"slices"
+)
 
 // ending says how a lease ends. If the judge has not measured the age of the last renewal,
 // the certificate computes it from wall times.
@@ -255,6 +258,7 @@ func (c *Expire) apply(s *State) Result {
 		return s.unchangedResult(WrongTerm)
 	}
 	buried := 0
+	s.entry.events = slices.Grow(s.entry.events, len(c.Burials))
 	s.eachBurial(c, func(b Burial) {
 		if s.buryLease(b, c.StallMS) {
 			buried++
@@ -271,9 +275,48 @@ func (s *State) eachBurial(c *Expire, f func(Burial)) {
 		c.eachShuffled(f)
 		return
 	}
-	for _, b := range c.Burials {
-		f(b)
+	for next := range slices.Chunk(c.Burials, fetchAhead) {
+		s.prefetchBurials(next)
+		for _, b := range next {
+			f(b)
+		}
 	}
+}
+
+// prefetchBurials is prefetchBeats for leases that are about to end. Each loop reads what the
+// one before it has found.
+//
+//go:noinline
+func (s *State) prefetchBurials(next []Burial) (read uint64) {
+	var (
+		leases [fetchAhead]*lease
+		hashes [fetchAhead]uint64
+	)
+	for _, b := range next {
+		read ^= uint64(s.epochs.homeCell(hashEpoch(b.Epoch)))
+	}
+	for _, b := range next {
+		if c := s.epochs.homeCell(hashEpoch(b.Epoch)); c != 0 {
+			l := s.leases.at(c.slot())
+			read ^= l.epoch ^ l.revision
+		}
+	}
+	found := leases[:0]
+	for _, b := range next {
+		if slot, alive := s.findEpoch(b.Epoch); alive {
+			found = append(found, s.leases.at(slot))
+		}
+	}
+	for _, l := range found {
+		read ^= uint64(l.packed[0] ^ l.packed[len(l.packed)-1])
+	}
+	for i, l := range found {
+		hashes[i] = s.hashID(s.groups.at(l.group).ns.name, l.packed.id())
+	}
+	for _, hash := range hashes[:len(found)] {
+		read ^= uint64(s.ids.homeCell(hash) ^ s.events.newest.homeCell(hash))
+	}
+	return read
 }
 
 func (s *State) buryLease(b Burial, stallMS uint32) bool {

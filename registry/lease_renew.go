@@ -92,17 +92,14 @@ const fetchAhead = 32
 //
 //go:noinline
 func (s *State) prefetchBeats(next Beats) (read uint64) {
-	var cells [fetchAhead]uint32
+	var cells [fetchAhead]cell
 	for i := range min(fetchAhead, next.Len()) {
 		epoch, _ := next.At(i)
-		hash := hashEpoch(epoch)
-		if g := s.epochs.segment(hash); g.used > 0 {
-			cells[i] = g.cells[g.home(hash)]
-		}
+		cells[i] = s.epochs.homeCell(hashEpoch(epoch))
 	}
 	for _, c := range cells {
 		if c != 0 {
-			l := s.leases.at(c - 1)
+			l := s.leases.at(c.slot())
 			read ^= l.epoch ^ uint64(l.state) // these are usually on two cache lines
 		}
 	}

@@ -165,9 +165,9 @@ func (s *State) findEpoch(epoch uint64) (uint32, bool) {
 	if g.used == 0 {
 		return 0, false
 	}
-	for i := g.home(hash); g.cells[i] != 0; i = g.next(i) {
-		if slot := g.cells[i] - 1; s.leases.at(slot).epoch == epoch {
-			return slot, true
+	for i, d := g.home(hash), 0; g.cells[i] != 0; i, d = g.next(i), d+1 {
+		if c := g.cells[i]; c.mayBeAt(d) && s.leases.at(c.slot()).epoch == epoch {
+			return c.slot(), true
 		}
 	}
 	return 0, false
