@@ -19,6 +19,13 @@ import (
 // 110 ms.
 const flushSteps = 8
 
+// An entry that expires massExpiry leases or more is part of a mass expiry, which is over when no
+// other has followed for massExpiryGap.
+const (
+	massExpiry    = 100
+	massExpiryGap = 250 * time.Millisecond
+)
+
 var errReplaying = errors.New("entries from before the start are still being replayed")
 
 // machine is Raft's state machine. It passes entries to the registry's replica, and
@@ -42,7 +49,8 @@ type machine struct {
 	// awaitSynced waits until an entry is on this node's disk; may be nil.
 	awaitSynced func(index uint64) error
 
-	flushBytes int
+	flushBytes    int
+	expiringUntil atomic.Int64 // when the present mass expiry counts as over, by monotonicNow
 
 	mu          sync.RWMutex // guards the fields below
 	replica     *registry.Replica
@@ -194,6 +202,9 @@ func (m *machine) applyToReplica(at registry.Position, e *registry.Entry) regist
 		apply = m.replica.Apply
 	}
 	out := apply(at, e, m.monotonicNow())
+	if n := len(out.Results); n > 0 && out.Results[n-1].Buried >= massExpiry { // expiries come last
+		m.expiringUntil.Store(int64(m.monotonicNow() + massExpiryGap))
+	}
 	if m.onApply != nil {
 		m.onApply(out)
 	}
@@ -223,6 +234,13 @@ func (m *machine) flushIfLarge() {
 	case size >= m.flushBytes && m.requestFlush != nil:
 		m.requestFlush()
 	}
+}
+
+// postponesFlush tells whether a mass expiry is going on, and its changes may still wait. Its leases
+// are spread over the pages of state.db, so each flush would rewrite nearly all of those pages,
+// with CPU time that the expiries and renewals need.
+func (m *machine) postponesFlush() bool {
+	return int64(m.monotonicNow()) < m.expiringUntil.Load() && m.image.queue.size() < 2*m.flushBytes
 }
 
 // flush writes the changes since the last flush to state.db, except renewals.

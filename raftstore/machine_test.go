@@ -196,6 +196,33 @@ func TestFlushAmidARestore(t *testing.T) {
 	}
 }
 
+func TestMassExpiryPostponesFlushes(t *testing.T) {
+	m := newMachine(t)
+	var grants []registry.Command
+	for i := range massExpiry + 1 {
+		grants = append(grants, grant(fmt.Sprint("lease-", i)))
+	}
+	var burials []registry.Burial
+	for _, r := range m.apply(t, 1, grants...).Results {
+		burials = append(burials, registry.Burial{Epoch: r.Lease.Epoch})
+	}
+	if m.apply(t, 2, &registry.Expire{Term: 1, Burials: burials[:1]}); m.postponesFlush() {
+		t.Error("one expiry postpones the flush")
+	}
+	m.apply(t, 3, &registry.Expire{Term: 1, Burials: burials[1:]})
+	if m.start = time.Now().Add(time.Hour); !m.postponesFlush() { // the clock must not matter here
+		t.Error("a mass expiry does not postpone the flush")
+	}
+	m.captureChanges(nil)
+	if m.flushBytes = m.image.queue.size() / 2; m.postponesFlush() {
+		t.Error("the flush is postponed although twice FlushBytes wait")
+	}
+	m.flushBytes, m.start = 8<<20, time.Now().Add(-time.Hour)
+	if m.postponesFlush() {
+		t.Error("the flush is postponed after the mass expiry")
+	}
+}
+
 // TestSlowFlushHoldsBack: when too many changes wait, the goroutine that applies
 // entries writes them itself.
 func TestSlowFlushHoldsBack(t *testing.T) {

@@ -20,20 +20,25 @@ const (
 	wakeEvery       = 20 * time.Millisecond
 	unmapEvery      = 5 * time.Second
 	retryCutting    = 10 * time.Second
+	maxPostponed    = 5 // for how many times FlushEvery a mass expiry may postpone a flush
 )
 
 // flushPeriodically writes changes to state.db every FlushEvery, and at once when more
-// than FlushBytes wait.
+// than FlushBytes wait. A mass expiry postpones both.
 func (s *Store) flushPeriodically(ctx context.Context) {
 	tick := time.NewTicker(s.cfg.FlushEvery)
 	defer tick.Stop()
-	for {
+	for flushed := time.Now(); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		case <-s.flushNow:
 		}
+		if time.Since(flushed) < maxPostponed*s.cfg.FlushEvery && s.machine.postponesFlush() {
+			continue
+		}
+		flushed = time.Now()
 		if err := s.machine.flush(); err != nil {
 			s.cfg.Logger.Error("cannot write changes to state.db", "error", err)
 		}
