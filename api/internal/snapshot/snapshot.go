@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
+	"golang.org/x/time/rate"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/codec"
@@ -39,6 +40,7 @@ type Snapshot struct {
 	Revision uint64
 	from     position // of the next part
 	held     *Part    // see Take
+	size     int      // of the part that was read last, in bytes
 }
 
 // Next returns the next part, which the caller releases. The error is a
@@ -48,11 +50,12 @@ func (sn *Snapshot) Next() (*Part, error) {
 	if p := sn.Take(); p != nil {
 		return p, nil
 	}
+	sn.reader.awaitPace(sn.size)
 	p, err := sn.reader.nextPart(sn)
 	if err != nil {
 		return nil, err
 	}
-	sn.from = p.next
+	sn.from, sn.size = p.next, len(p.Raw)
 	return p, nil
 }
 
@@ -116,6 +119,7 @@ const (
 type Reader struct {
 	*ops.Service
 	turns chan struct{} // holds a token for each part that is being read
+	pace  *rate.Limiter // of large parts, in bytes
 
 	mu          sync.Mutex             // guards the fields below
 	memoryFreed sync.Cond              // signalled when bytes falls
@@ -139,7 +143,7 @@ var partPool = tenancy.Pool{Name: "bytes of snapshots", Size: maxPartBytes - max
 // NewReader returns a reader with an empty cache.
 func NewReader(s *ops.Service) *Reader {
 	r := &Reader{
-		Service: s, turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
+		Service: s, turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), pace: newPace(),
 		waiting: make(map[string]*Part), parts: make(map[string]*Part), byTenant: make(map[tenancy.Tenant]int),
 	}
 	r.memoryFreed.L = &r.mu
@@ -154,7 +158,7 @@ func (s *Reader) Begin(tenant tenancy.Tenant, f watch.Filter, asCBOR bool) (*Sna
 	if err != nil {
 		return nil, err
 	}
-	if sn.Revision = p.Revision; sn.isLookup() {
+	if sn.Revision, sn.size = p.Revision, len(p.Raw); sn.isLookup() {
 		sn.held = p
 	} else {
 		s.Release(p) // Next finds the part in the cache
@@ -338,7 +342,7 @@ func (s *Reader) releaseLocked(p *Part) {
 }
 
 // readPart reads and encodes a part. While the replica is at the snapshot's
-// revision, that is a plain query; later, ViewPage restores the leases as of that
+// revision, that is a plain query; later, addRowsAt restores the leases as of that
 // revision.
 func (s *Reader) readPart(p *Part, sn *Snapshot) error {
 	if sn.isLookup() {
@@ -359,38 +363,38 @@ func (s *Reader) readPart(p *Part, sn *Snapshot) error {
 			})
 		}
 	})
-	var past []wire.Lease
 	if !present {
-		err := sn.fillPart(p, func(q registry.Query) (n int, page registry.Page, err error) {
-			err = s.ViewPage(q, p.Revision, func(found *registry.Page, replica *registry.Replica, mono time.Duration) {
-				page = *found
-				for i := range page.Leases {
-					past = append(past, s.showAsOf(&page.Leases[i], replica, mono))
-				}
-			})
-			return len(page.Leases), page, err
-		})
+		err := sn.fillPart(p, func(q registry.Query) (int, registry.Page, error) { return s.addRowsAt(l, q, p.Revision) })
 		if err != nil {
 			return err
 		}
 	}
-	if id := sn.filter.ID; id != "" { // the query returned the first id with this prefix
-		if len(l.List) > 0 && l.List[0].ID() != id {
-			l.List = l.List[:0]
-		}
-		if len(past) > 0 && past[0].ID != id {
-			past = nil
-		}
+	if id := sn.filter.ID; id != "" && len(l.List) > 0 && l.List[0].ID() != id { // the query returned the first id with this prefix
+		l.List = l.List[:0]
 	}
-	raw, err := s.encodePart(p, l, past, sn.AsCBOR)
+	raw, err := s.encodePart(p, l, sn.AsCBOR)
 	p.Raw = raw
 	return err
 }
 
-// encodePart encodes a wire.Snapshot of current rows, or of past leases.
-func (s *Reader) encodePart(p *Part, l *render.Rows, past []wire.Lease, asCBOR bool) ([]byte, error) {
-	if asCBOR || len(past) > 0 {
-		body := wire.Snapshot{Revision: p.Revision, Type: wire.EventSnapshot, Leases: append(l.Leases(s.RTTs), past...), More: p.More}
+// addRowsAt adds a page as of a revision to l, and returns the number of its rows. When much has
+// happened since, it takes several short views of the replica.
+func (s *Reader) addRowsAt(l *render.Rows, q registry.Query, revision uint64) (n int, page registry.Page, err error) {
+	at, before := registry.NewPageAt(q, revision), len(l.List)
+	for done, kept := false, true; !done && kept; {
+		s.Node.View(func(replica *registry.Replica, mono time.Duration) {
+			if l.List, page, done, kept = replica.StepRowsAt(at, mono, l.List); !kept {
+				err = &watch.CompactedError{After: revision, Oldest: replica.OldestEvent()}
+			}
+		})
+	}
+	return len(l.List) - before, page, err
+}
+
+// encodePart encodes a wire.Snapshot.
+func (s *Reader) encodePart(p *Part, l *render.Rows, asCBOR bool) ([]byte, error) {
+	if asCBOR {
+		body := wire.Snapshot{Revision: p.Revision, Type: wire.EventSnapshot, Leases: l.Leases(s.RTTs), More: p.More}
 		return encode(body, asCBOR)
 	}
 	b := make([]byte, 0, l.Size(nil))
@@ -415,18 +419,6 @@ func (sn *Snapshot) query() registry.Query {
 		q.Prefix, q.Limit = f.ID, 1
 	}
 	return q
-}
-
-// showAsOf shows a lease as of a past revision. If it is still alive, it has its
-// current seq and timing.
-func (s *Reader) showAsOf(l *registry.Lease, replica *registry.Replica, mono time.Duration) wire.Lease {
-	now, lives := replica.Lease(l.NS, l.ID)
-	if !lives || now.Epoch != l.Epoch {
-		l.RenewedAt = max(l.RenewedAt, l.GrantedAt)
-		return render.Lease(l, 0, nil)
-	}
-	l.Seq, l.RenewedAt, l.Renewals, l.Missed, l.Slot = now.Seq, now.RenewedAt, now.Renewals, now.Missed, now.Slot
-	return s.ShowLive(l, replica, mono)
 }
 
 // Users returns how many clients use a part, plus 1 while the cache keeps it.

@@ -5,9 +5,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
@@ -197,6 +200,78 @@ func TestUnreadSnapshotsDelayOnlyTheirTenant(t *testing.T) {
 		for range cap(refused) {
 			if err := <-refused; !errors.Is(err, backend.ErrOverloaded) {
 				t.Errorf("over its share: %v", err)
+			}
+		}
+	})
+}
+
+// A snapshot that is read after other writes must not differ from one that is read at once.
+func TestLaterPartsShowTheSnapshotsRevision(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s := newCountingNode(t, 1_200)
+		close(c.release)
+		begin := func() *Snapshot {
+			sn, err := s.Begin(tenancy.Tenant{}, watch.Filter{NS: "default", Service: "web"}, false)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return sn
+		}
+		want, late := begin().readAll(t), begin()
+		id := func(i int) string { return backendtest.Grant(i).ID }
+		c.Apply(
+			&registry.Patch{NS: "default", ID: id(3), Epoch: 4, State: new(registry.Draining)},
+			&registry.Evict{NS: "default", ID: id(1_100)}, backendtest.Grant(1_101), backendtest.Grant(1_200),
+		)
+		time.Sleep(maxPartAge)
+		for _, ended := range []int{1_100, 1_101} { // no time is left of them
+			before, after, _ := strings.Cut(want[1], id(ended))
+			want[1] = before + id(ended) + strings.Replace(after, `"expires_in_ms":10000`, `"expires_in_ms":0`, 1)
+		}
+		if got := late.readAll(t); !slices.Equal(got, want) {
+			t.Error("the parts differ")
+		}
+	})
+}
+
+// Large parts leave at a rate, also to clients that never finish reading them, but none waits
+// longer than maxPause. Small parts do not wait behind them.
+func TestLargePartsArePaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const watches, perSecond = 100, 10
+		c, s := newCountingNode(t, 200)
+		close(c.release)
+		var sent atomic.Int64
+		start := func(f watch.Filter, n int) {
+			for range n {
+				go func() {
+					sn, err := s.Begin(tenancy.Tenant{}, f, false)
+					if err == nil {
+						_, err = sn.Next()
+					}
+					if err != nil {
+						t.Error(err)
+					}
+					sent.Add(1)
+				}()
+			}
+			synctest.Wait()
+		}
+		first, err := s.Begin(tenancy.Tenant{}, watch.Filter{NS: "default"}, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.pace.SetLimit(rate.Limit(perSecond * first.size))
+		s.pace.AllowN(time.Now(), burstBytes)
+		start(watch.Filter{NS: "default"}, watches)
+		start(watch.Filter{NS: "default", Tags: []string{"us"}}, 3)
+		for _, step := range []struct {
+			pause time.Duration
+			want  int64
+		}{{0, 3}, {1050 * time.Millisecond, 3 + perSecond}, {maxPause - time.Second, 3 + watches}} {
+			time.Sleep(step.pause)
+			if synctest.Wait(); sent.Load() != step.want {
+				t.Errorf("%d parts were sent, want %d", sent.Load(), step.want)
 			}
 		}
 	})
