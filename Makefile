@@ -255,6 +255,10 @@ bench-growth: ## how time and memory of every request grow with ten times the st
 bench-million: build ## a million leases: memory, restart, and a tenth of them expiring at once; ten minutes
 	internal/tools/scripts/million.sh
 
+.PHONY: bench-expiry
+bench-expiry: build ## that mass expiry, in turn with the older program BASELINE=; ROUNDS=, LEASES=, PORTS=; ten minutes
+	internal/tools/scripts/expiry.sh
+
 .PHONY: bench-presence
 bench-presence: build ## 1,500 and 15,000 people who follow each other, and the highest rate of arrivals; PEOPLE=, DURATION=, PORTS=; six minutes
 	internal/tools/scripts/presence.sh

@@ -22,7 +22,7 @@ func Commands() []*cobra.Command {
 	cmd := newRenewCmd("bench")
 	cmd.Short = "Measure how fast a cluster is"
 	cmd.Long += "\nPlain bench is the same as bench renew. The other subcommands create other loads, compare results, or calculate the\ncapacity of a cluster."
-	cmd.AddCommand(newRenewCmd("renew"), newGrantCmd(), newWatchCmd(), newMailCmd(), newIdleCmd(), newPresenceCmd(),
+	cmd.AddCommand(newRenewCmd("renew"), newGrantCmd(), newWatchCmd(), newSnapshotsCmd(), newMailCmd(), newIdleCmd(), newPresenceCmd(),
 		newListCmd(), newStormCmd(), newFailoverCmd(), newSoakCmd(), newCompareCmd(), newScaleCmd())
 	return []*cobra.Command{cmd}
 }

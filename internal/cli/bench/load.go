@@ -72,6 +72,34 @@ func printWatch(p *report, r *loadgen.WatchResult) {
 	p.ending(r.ErrorCodes, 0, r.Interrupted)
 }
 
+func newSnapshotsCmd() *cobra.Command {
+	c := loadgen.SnapshotsDefaults()
+	cmd := &cobra.Command{
+		Use:   "snapshots",
+		Short: "Measure how much watches that start at once delay writes",
+		Long: "Register leases of one service, with address, tags and metadata. Then start many watches of them at once, and close\n" +
+			"each when it has its snapshot. Meanwhile register and release leases of another service on a fixed schedule, and print\n" +
+			"how long that took. The command fails if a watch does not get its snapshot.",
+		Example: "  rollcall bench snapshots --watchers 1000 --leases 10000\n" +
+			"  rollcall bench snapshots --kind session --selections 100 -o json",
+	}
+	f := cmd.Flags()
+	f.StringVar(&c.Kind, "kind", c.Kind, "session: WebSockets; watch: streams of events")
+	f.IntVar(&c.Watchers, "watchers", c.Watchers, "how many watchers, 1 to 100000")
+	f.IntVar(&c.Leases, "leases", c.Leases, "how many leases each snapshot has, 1 to 1000000")
+	f.IntVar(&c.Selections, "selections", c.Selections, "how many different filters the watchers use, 1 to 100; each matches all leases")
+	f.Float64Var(&c.Rate, "rate", c.Rate, "writes per second")
+	return withScenario(cmd, &c, &c.Target, loadgen.RunSnapshots, printSnapshots, nonZero("watchers", "leases", "selections", "rate"))
+}
+
+func printSnapshots(p *report, r *loadgen.SnapshotsResult) {
+	p.printf("%s of %s watchers (%s) got a snapshot of %s leases within %.1f s; %s writes meanwhile\n",
+		num(r.Snapshots), num(r.Watchers), r.Kind, num(r.Leases), r.Seconds, num(r.Writes))
+	p.latencies("REQUEST", latencyRow("snapshot", r.Snapshot), latencyRow("write", r.Write))
+	p.usage(r.Usage)
+	p.ending(r.ErrorCodes, r.LeasesLeft, r.Interrupted)
+}
+
 func newMailCmd() *cobra.Command {
 	c := loadgen.MailDefaults()
 	cmd := &cobra.Command{

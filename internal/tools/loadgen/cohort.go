@@ -139,9 +139,10 @@ type cohort struct {
 }
 
 const (
-	// grantWorkers is how many connections grant and end leases. More connections would
-	// only wait for the Raft log.
-	grantWorkers = 128
+	// grantWorkers is how many connections grant and end leases. A large cohort is granted
+	// over up to manyGrantWorkers, so that more grants share a Raft entry.
+	grantWorkers     = 128
+	manyGrantWorkers = 768
 
 	cleanupMax = 60 * time.Second // the time limit for ending all leases
 )
@@ -177,7 +178,7 @@ var errTooShort = errors.New("leases ended while others were granted: their TTL 
 // be more leases than can be granted within a TTL. If a lease ends meanwhile, that is an
 // error, too: the cohort must be complete.
 func (c *cohort) grantWhileRenewing(ctx context.Context) (*tally, error) {
-	p := c.newPool(ctx, c.leases, grantWorkers)
+	p := c.newPool(ctx, c.leases, max(grantWorkers, min(len(c.leases)/100, manyGrantWorkers)))
 	defer p.close()
 	var beats tallies
 	for range p.workers {

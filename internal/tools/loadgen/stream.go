@@ -70,23 +70,28 @@ func (c *conn) keepOpen(hold func() error, failed func(error)) {
 // bookmarks.
 const streamSilence = 3 * wire.BookmarkEvery
 
-// readStream watches a service until the stream breaks. It resumes after the revision
-// lastID, unless that is empty. A refusal is returned as a *wire.Problem.
-func (c *conn) readStream(service, lastID string, opened func(), handle func(sse.Event) error) error {
+// openStream requests a watch as server-sent events, and returns the body of the response.
+func (c *conn) openStream(query, lastID string) (*bufio.Reader, error) {
 	c.header = appendField(c.header[:0], "Accept: ", wire.TypeEvents)
 	if lastID != "" {
 		c.header = appendField(c.header, "Last-Event-ID: ", lastID)
 	}
-	if err := c.send("GET", c.pathOf(wire.PathWatch, "?service=", service), "", nil); err != nil {
-		return err
+	if err := c.send("GET", c.pathOf(wire.PathWatch, "?", query), "", nil); err != nil {
+		return nil, err
 	}
 	h, err := c.expectHead(http.StatusOK)
+	if err == nil && h.Chunked {
+		return bufio.NewReaderSize(httputil.NewChunkedReader(c.in.In), c.buffer), nil
+	}
+	return c.in.In, err
+}
+
+// readStream watches a service until the stream breaks. It resumes after the revision
+// lastID, unless that is empty. A refusal is returned as a *wire.Problem.
+func (c *conn) readStream(service, lastID string, opened func(), handle func(sse.Event) error) error {
+	body, err := c.openStream("service="+service, lastID)
 	if err != nil {
 		return err
-	}
-	body := c.in.In
-	if h.Chunked {
-		body = bufio.NewReaderSize(httputil.NewChunkedReader(body), c.buffer)
 	}
 	opened()
 	for events := sse.NewReader(body, driver.MaxBody); err == nil; {

@@ -1,0 +1,49 @@
+#!/bin/sh
+# The mass expiry of million.sh, for two programs in turn: BASELINE, an older one, and ROLLCALL.
+# The older one grants LEASES (1000000) once, and each of ROUNDS (5) starts both on copies of
+# that data. SILENT (a tenth) more leases with a TTL (10s) then fall silent at once. With a
+# million leases, each run keeps about 1.2 GB under TMPDIR until the script ends.
+set -eu
+
+baseline=${BASELINE:?the path of an older rollcall}
+leases=${LEASES:-1000000}
+silent=${SILENT:-$((leases / 10))}
+ports=${PORTS:-179}
+. "${0%/*}/nodes.sh"
+current=$rollcall
+
+# nodes PROGRAM runs the cluster with that program. The current one drives the load.
+nodes() {
+	rollcall=$1
+	cluster
+	rollcall=$current
+}
+
+# shelve NAME ends the nodes and moves their data into a directory of that name.
+shelve() {
+	kill "${pid_0:?}" "${pid_1:?}" "${pid_2:?}"
+	wait
+	mkdir "$root/$1"
+	mv "$root"/n? "$root/$1"
+}
+
+# storm SIDE PROGRAM measures once, and adds the result to SIDE.json.
+storm() {
+	cp -R "$root"/filled/n? "$root"
+	sync
+	nodes "$2"
+	echo "round $round: $2"
+	"$current" bench storm --leases $((silent + silent / 10)) --silent "$silent" --ttl "${TTL:-10s}" \
+		--endpoints "$endpoints" -o json >>"$root/$1.json"
+	shelve "$1.$round"
+}
+
+nodes "$baseline"
+bench grant --mode session --workers $((leases / 10000 + 28)) --pipeline 16 --leases "$leases" --ttl 24h --keep
+shelve filled
+for round in $(seq "${ROUNDS:-5}"); do
+	storm old "$baseline"
+	storm new "$current"
+done
+"$current" bench compare "$root/old.json" "$root/new.json" |
+	grep -E '^(FIGURE|late_ms\.(p50|max)|live_storm_ms\.(p50|p99)|all_nodes\.cpu_us_per_request) '
