@@ -349,30 +349,29 @@ func parseKind(bucket string) (k registry.Kind, ok bool) {
 	return registry.Kind(n), err == nil
 }
 
-// encodeRecord returns the stored form of a value. The checksum covers kind and key,
+// appendRecord appends the stored form of a value. The checksum covers kind and key,
 // too, so that a record under the key of another one is detected.
-func encodeRecord(k registry.Kind, key, value []byte) []byte {
-	return appendChecksum(recordChecksumKey(k, key), append(make([]byte, 0, len(value)+4), value...))
+func appendRecord(dst []byte, k registry.Kind, key, value []byte) []byte {
+	return binary.BigEndian.AppendUint32(append(dst, value...), crc32.Update(keyChecksum(k, key), castagnoli, value))
 }
 
 func decodeRecord(k registry.Kind, key, stored []byte) ([]byte, error) {
-	value, err := verifyChecksumFrom(crc32.Update(crc32.Checksum(kindByte(k), castagnoli), castagnoli, key), stored)
+	value, err := verifyChecksumFrom(keyChecksum(k, key), stored)
 	if err != nil {
 		return nil, fmt.Errorf("record %x of kind %d: %w", key, k, err)
 	}
 	return value, nil
 }
 
-func recordChecksumKey(k registry.Kind, key []byte) []byte {
-	return append([]byte{byte(k)}, key...)
+func keyChecksum(k registry.Kind, key []byte) uint32 {
+	return crc32.Update(crc32.Checksum(kindByte(k), castagnoli), castagnoli, key)
 }
 
 // recordHash is the share of one stored record in the sum in the head. It combines two
 // CRCs of different polynomials, because processors compute both in hardware.
 func recordHash(k registry.Kind, key, stored []byte) uint64 {
-	kind := kindByte(k)
-	a := crc32.Update(crc32.Update(crc32.ChecksumIEEE(kind), crc32.IEEETable, key), crc32.IEEETable, stored)
-	b := crc32.Update(crc32.Update(crc32.Checksum(kind, castagnoli), castagnoli, key), castagnoli, stored)
+	a := crc32.Update(crc32.Update(crc32.ChecksumIEEE(kindByte(k)), crc32.IEEETable, key), crc32.IEEETable, stored)
+	b := crc32.Update(keyChecksum(k, key), castagnoli, stored)
 	return uint64(a)<<32 | uint64(b)
 }
 

@@ -135,10 +135,10 @@ func rehead(kind byte, b []byte) (again, sealed []byte, err error) {
 
 // FuzzImageRecords decodes records and packed renewals of state.db.
 func FuzzImageRecords(f *testing.F) {
-	f.Add([]byte("key"), encodeRecord(1, []byte("key"), []byte("value")), uint64(0), uint64(1))
+	f.Add([]byte("key"), appendRecord(nil, 1, []byte("key"), []byte("value")), uint64(0), uint64(1))
 	f.Add([]byte("key"), encodeChunk(0, 1, []byte("data")), uint64(0), uint64(1))
 	f.Fuzz(func(t *testing.T, key, stored []byte, i, generation uint64) {
-		if v, err := decodeRecord(1, key, stored); err == nil && !bytes.Equal(encodeRecord(1, key, v), stored) {
+		if v, err := decodeRecord(1, key, stored); err == nil && !bytes.Equal(appendRecord(nil, 1, key, v), stored) {
 			t.Errorf("record %x is %x", stored, v)
 		}
 		if v, err := decodeChunk(i, generation, stored); err == nil && !bytes.Equal(encodeChunk(i, generation, v), stored) {

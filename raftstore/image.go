@@ -2,11 +2,10 @@ package raftstore
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -47,41 +46,6 @@ type image struct {
 	copyTimeout time.Duration // the constant copyTimeout, unless a test changes it
 
 	queue captureQueue
-}
-
-// capture holds the changes up to one index, as the registry's Flush returned them.
-type capture struct {
-	index   uint64
-	records []change
-	size    int                   // bytes of keys and values
-	mail    map[mailRecord][]byte // the records of them that readers ask for by key
-	// renewals are the packed renewals at the same index; nil if none were captured.
-	renewals []byte
-	reader   *imageReader // reads the file as of this capture; may be nil
-}
-
-// change is the new value of one record, or its deletion.
-type change struct {
-	kind       registry.Kind
-	key, value []byte // a nil value deletes the record
-}
-
-// mailRecord is the key of a message body or of the reason of a nack.
-type mailRecord struct {
-	kind registry.Kind
-	key  registry.BodyKey
-}
-
-// addChange adds one record; the registry's Flush calls it.
-func (c *capture) addChange(kind registry.Kind, key, value []byte) {
-	c.records = append(c.records, change{kind, key, value})
-	c.size += len(key) + len(value)
-	if kind == registry.KindBody || kind == registry.KindReason {
-		if c.mail == nil {
-			c.mail = make(map[mailRecord][]byte)
-		}
-		c.mail[mailRecord{kind, registry.BodyKey(key)}] = value
-	}
 }
 
 func newImage(path string, db *bolt.DB, mapping int64, head imageHead, disk *watchdog) *image {
@@ -163,100 +127,21 @@ func (m *image) renewalsIndex() uint64 {
 	return m.head.renewals
 }
 
-var errReplaced = errors.New("the state was replaced by a snapshot in the meantime")
-
-// captureQueue holds the captures that are not on disk yet, including the ones that are
-// being written.
-type captureQueue struct {
-	mu      sync.Mutex
-	list    []*capture
-	writing int // how many of the oldest captures are being written
-	bytes   int // bytes of the captures that are not being written
-}
-
-func (q *captureQueue) push(c *capture) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.list = append(q.list, c)
-	q.bytes += c.size
-}
-
-// takeBatch returns the oldest captures for writing, up to and including the first one
-// with a reader. The caller must call finishBatch afterwards.
-func (q *captureQueue) takeBatch() []*capture {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	n := 0
-	for n < len(q.list) {
-		q.bytes -= q.list[n].size
-		n++
-		if q.list[n-1].reader != nil {
-			break
-		}
-	}
-	q.writing = n
-	return q.list[:n:n]
-}
-
-// finishBatch removes the captures of the batch. If writing failed, they stay for the
-// next batch.
-func (q *captureQueue) finishBatch(err error) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if err == nil {
-		q.list = q.list[q.writing:]
-	} else {
-		for _, c := range q.list[:q.writing] {
-			q.bytes += c.size
-		}
-	}
-	q.writing = 0
-}
-
-// findRecord looks for a record in the queue, in the newest capture first. known says
-// whether any capture has it; value is nil if that capture deletes it.
-func (q *captureQueue) findRecord(kind registry.Kind, key registry.BodyKey) (value []byte, known bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, c := range slices.Backward(q.list) {
-		if value, known = c.mail[mailRecord{kind, key}]; known {
-			return value, true
-		}
-	}
-	return nil, false
-}
-
-// size returns how many bytes wait to be written.
-func (q *captureQueue) size() int {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.bytes
-}
-
-// clear removes all captures, because the state that they belong to was replaced.
-func (q *captureQueue) clear() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	for _, c := range q.list {
-		if c.reader != nil {
-			c.reader.setError(errReplaced)
-		}
-	}
-	q.list, q.bytes = nil, 0
-}
-
-// imageWriter writes captures in one transaction and updates the head to match.
+// imageWriter writes one batch of captures in one transaction and updates the head to match.
 type imageWriter struct {
 	tx      *bolt.Tx
 	head    *imageHead
 	buckets [1 << 8]*kindWriter // by kind; nil until first used
+	block   []byte              // has the stored values, which bbolt needs until the commit
 }
 
 // kindWriter writes to the bucket of one kind.
 type kindWriter struct {
 	*bolt.Bucket
-	cursor  *bolt.Cursor
-	lastKey []byte // the greatest key in the bucket
+	cursor *bolt.Cursor
+	// nextKey is the first stored key after those that were written, and atEnd says that there is none.
+	nextKey []byte
+	atEnd   bool
 }
 
 // writeCaptures writes captures with ascending indexes; only the last one may have
@@ -276,28 +161,6 @@ func (w *imageWriter) writeCaptures(batch ...*capture) error {
 	return w.writeRenewals(last)
 }
 
-// latestChanges returns the newest change of each record, sorted by kind and key.
-func latestChanges(batch []*capture) []*change {
-	var all []*change
-	for _, c := range batch {
-		for i := range c.records {
-			all = append(all, &c.records[i])
-		}
-	}
-	slices.SortStableFunc(all, (*change).compare)
-	kept := all[:0]
-	for i, r := range all {
-		if i+1 == len(all) || r.compare(all[i+1]) != 0 {
-			kept = append(kept, r)
-		}
-	}
-	return kept
-}
-
-func (r *change) compare(o *change) int {
-	return cmp.Or(cmp.Compare(r.kind, o.kind), bytes.Compare(r.key, o.key))
-}
-
 // writeRecord writes or deletes one record, and updates the count and the sum in the
 // head.
 func (w *imageWriter) writeRecord(r *change) error {
@@ -312,7 +175,7 @@ func (w *imageWriter) writeRecord(r *change) error {
 	}
 	switch {
 	case r.value != nil:
-		stored := encodeRecord(r.kind, r.key, r.value)
+		stored := w.encode(r)
 		w.head.sum += recordHash(r.kind, r.key, stored)
 		w.head.count++
 		return b.Put(r.key, stored)
@@ -322,25 +185,42 @@ func (w *imageWriter) writeRecord(r *change) error {
 	return nil
 }
 
-// find returns the value stored under a key, and leaves the cursor there. It does not
-// search for a key that is greater than all stored ones, as the keys of new events and
-// certificates are.
+// storedBlock is the size in bytes up to which the blocks of an imageWriter grow.
+const storedBlock = 64 << 10
+
+// encode returns the stored form of a value.
+func (w *imageWriter) encode(r *change) []byte {
+	if size := len(r.value) + crc32.Size; cap(w.block)-len(w.block) < size {
+		w.block = make([]byte, 0, max(size, min(2*cap(w.block), storedBlock)))
+	}
+	start := len(w.block)
+	w.block = appendRecord(w.block, r.kind, r.key, r.value)
+	return w.block[start:]
+}
+
+// find returns the value stored under a key, and leaves the cursor there. Keys must ascend from
+// call to call. So one search serves all new keys between two stored ones, such as the new messages
+// of a mailbox.
 func (k *kindWriter) find(key []byte) []byte {
-	if bytes.Compare(key, k.lastKey) > 0 {
-		k.lastKey = key
+	if k.atEnd || bytes.Compare(key, k.nextKey) < 0 {
 		return nil
 	}
-	if found, stored := k.cursor.Seek(key); bytes.Equal(found, key) {
+	found, stored := k.cursor.Seek(key)
+	if k.nextKey, k.atEnd = found, found == nil; bytes.Equal(found, key) {
 		return stored
 	}
 	return nil
 }
 
-// hasAscendingKeys says whether new keys of a kind are greater than all earlier ones.
-// The pages of such a kind can be filled more, because records are rarely inserted in
-// their middle.
+// hasAscendingKeys says whether new keys of a kind are greater than all earlier ones, or than
+// all of their mailbox. The pages of such a kind can be filled more, because records are rarely
+// inserted in their middle.
 func hasAscendingKeys(kind registry.Kind) bool {
-	return kind == registry.KindLease || kind == registry.KindCertificate || kind == registry.KindEvent
+	switch kind {
+	case registry.KindLease, registry.KindCertificate, registry.KindEvent, registry.KindMessage, registry.KindBody:
+		return true
+	}
+	return false
 }
 
 // bucket returns the writer for a kind. It creates the bucket if necessary.
@@ -353,8 +233,7 @@ func (w *imageWriter) bucket(kind registry.Kind) (*kindWriter, error) {
 		if hasAscendingKeys(kind) {
 			b.FillPercent = 0.9
 		}
-		last, _ := b.Cursor().Last()
-		w.buckets[kind] = &kindWriter{b, b.Cursor(), bytes.Clone(last)}
+		w.buckets[kind] = &kindWriter{Bucket: b, cursor: b.Cursor()}
 	}
 	return w.buckets[kind], nil
 }

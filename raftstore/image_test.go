@@ -124,6 +124,24 @@ func recordsOf(t *testing.T, m *image) (text string) {
 	return text
 }
 
+// TestMessagesFillTheirPages: messages that arrive in turn at many mailboxes take little more
+// of state.db than their own size.
+func TestMessagesFillTheirPages(t *testing.T) {
+	const mailboxes, flushes, each, size = 20, 4, 50, 260
+	m := newMachine(t).image
+	for flush := range uint64(flushes) {
+		c := &capture{index: flush + 1}
+		for i := range uint64(each * mailboxes) {
+			key := append(revision(i%mailboxes), revision(flush*each+i/mailboxes)...)
+			c.addChange(registry.KindBody, key, make([]byte, size))
+		}
+		must(t, m.writeBatch([]*capture{c}))
+	}
+	if got := m.size.Load() / (mailboxes * flushes * each); got > size*7/4 {
+		t.Errorf("a body of %d bytes takes %d", size, got)
+	}
+}
+
 // BenchmarkFlushBurials flushes a thousand burials: each deletes a lease, and adds an
 // event and a certificate. The leases were also granted a thousand per flush.
 func BenchmarkFlushBurials(b *testing.B) {

@@ -52,9 +52,9 @@ func someCapture(index, round uint64) *capture {
 	c := &capture{index: index, renewals: bytes.Repeat([]byte{byte(round)}, 3000)}
 	for i := range uint64(300) {
 		kind := registry.Kind(1 + i%2)
-		c.records = append(c.records, change{kind, indexKey(i * (round + 1)), fmt.Appendf(nil, "value %d of round %d", i, round)})
+		c.addChange(kind, indexKey(i*(round+1)), fmt.Appendf(nil, "value %d of round %d", i, round))
 	}
-	c.records = append(c.records, change{registry.KindMeta, indexKey(4), nil})
+	c.addChange(registry.KindMeta, indexKey(4), nil)
 	return c
 }
 

@@ -1,0 +1,167 @@
+package raftstore
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/rollcall/rollcall/registry"
+)
+
+// capture holds the changes up to one index, as the registry's Flush returned them.
+type capture struct {
+	index   uint64
+	records []change
+	size    int // bytes of keys and values
+	// renewals are the packed renewals at the same index; nil if none were captured.
+	renewals []byte
+	reader   *imageReader // reads the file as of this capture; may be nil
+
+	sortOnce sync.Once
+	sorted   []*change // see latest
+}
+
+// change is the new value of one record, or its deletion.
+type change struct {
+	kind       registry.Kind
+	position   uint32 // in its capture
+	key, value []byte // a nil value deletes the record
+}
+
+// addChange adds one record; the registry's Flush calls it.
+func (c *capture) addChange(kind registry.Kind, key, value []byte) {
+	n := len(c.records)
+	if n == cap(c.records) {
+		c.records = slices.Grow(c.records, n) // append grows a long slice by only a quarter
+	}
+	c.records = append(c.records, change{kind, uint32(n), key, value})
+	c.size += len(key) + len(value)
+}
+
+// latest returns the newest change of each record, sorted by kind and key. The first caller
+// sorts them, so that the lock of the replica is not held meanwhile.
+func (c *capture) latest() []*change {
+	c.sortOnce.Do(func() {
+		all := make([]*change, len(c.records))
+		for i := range c.records {
+			all[i] = &c.records[i]
+		}
+		slices.SortFunc(all, func(a, b *change) int { return cmp.Or(a.compare(b), cmp.Compare(b.position, a.position)) })
+		c.sorted = slices.CompactFunc(all, func(a, b *change) bool { return a.compare(b) == 0 })
+	})
+	return c.sorted
+}
+
+// latestChanges is capture.latest for one or more captures, the oldest first.
+func latestChanges(batch []*capture) []*change {
+	if len(batch) == 1 {
+		return batch[0].latest()
+	}
+	older, newer := latestChanges(batch[:len(batch)/2]), latestChanges(batch[len(batch)/2:])
+	all := make([]*change, 0, len(older)+len(newer))
+	for len(older) > 0 && len(newer) > 0 {
+		switch order := older[0].compare(newer[0]); {
+		case order < 0:
+			all, older = append(all, older[0]), older[1:]
+		case order > 0:
+			all, newer = append(all, newer[0]), newer[1:]
+		default:
+			older = older[1:]
+		}
+	}
+	return append(append(all, older...), newer...)
+}
+
+func (r *change) compare(o *change) int {
+	if r.kind != o.kind {
+		return cmp.Compare(r.kind, o.kind)
+	}
+	return bytes.Compare(r.key, o.key)
+}
+
+var errReplaced = errors.New("the state was replaced by a snapshot in the meantime")
+
+// captureQueue holds the captures that are not on disk yet, including the ones that are
+// being written.
+type captureQueue struct {
+	mu      sync.Mutex
+	list    []*capture
+	writing int // how many of the oldest captures are being written
+	bytes   int // bytes of the captures that are not being written
+}
+
+func (q *captureQueue) push(c *capture) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.list = append(q.list, c)
+	q.bytes += c.size
+}
+
+// takeBatch returns the oldest captures for writing, up to and including the first one
+// with a reader. The caller must call finishBatch afterwards.
+func (q *captureQueue) takeBatch() []*capture {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	n := 0
+	for n < len(q.list) {
+		q.bytes -= q.list[n].size
+		n++
+		if q.list[n-1].reader != nil {
+			break
+		}
+	}
+	q.writing = n
+	return q.list[:n:n]
+}
+
+// finishBatch removes the captures of the batch. If writing failed, they stay for the
+// next batch.
+func (q *captureQueue) finishBatch(err error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if err == nil {
+		q.list = q.list[q.writing:]
+	} else {
+		for _, c := range q.list[:q.writing] {
+			q.bytes += c.size
+		}
+	}
+	q.writing = 0
+}
+
+// findRecord looks for a record in the queue, in the newest capture first. known says
+// whether any capture has it; value is nil if that capture deletes it.
+func (q *captureQueue) findRecord(kind registry.Kind, key registry.BodyKey) (value []byte, known bool) {
+	q.mu.Lock()
+	list := q.list // its elements never change
+	q.mu.Unlock()
+	wanted := &change{kind: kind, key: key[:]}
+	for _, c := range slices.Backward(list) {
+		changes := c.latest()
+		if i, found := slices.BinarySearchFunc(changes, wanted, (*change).compare); found {
+			return changes[i].value, true
+		}
+	}
+	return nil, false
+}
+
+// size returns how many bytes wait to be written.
+func (q *captureQueue) size() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.bytes
+}
+
+// clear removes all captures, because the state that they belong to was replaced.
+func (q *captureQueue) clear() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, c := range q.list {
+		if c.reader != nil {
+			c.reader.setError(errReplaced)
+		}
+	}
+	q.list, q.bytes = nil, 0
+}
