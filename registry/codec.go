@@ -389,7 +389,7 @@ func (r *reader) messageIDs() []MessageID { return readList(r, len(MessageID{}),
 const commandHead = 5
 
 func appendCommands(dst []byte, commands []Command) []byte {
-	dst = slices.Grow(dst, beatBytes(commands))
+	dst = slices.Grow(dst, expectedBytes(commands))
 	dst = binary.AppendUvarint(dst, uint64(len(commands)))
 	for _, c := range commands {
 		start := len(dst)
@@ -399,12 +399,14 @@ func appendCommands(dst []byte, commands []Command) []byte {
 	return dst
 }
 
-// beatBytes returns about how many bytes the beats among the commands take. The room is
-// reserved at once, so that a batch of thousands is not copied while it grows.
-func beatBytes(commands []Command) (n int) {
+// expectedBytes returns about how many bytes the beats, grants and messages among the commands
+// take. They are reserved at once, so that a large batch is not copied while it grows.
+func expectedBytes(commands []Command) (n int) {
 	for _, c := range commands {
 		if r, ok := c.(*Renew); ok {
 			n += len(r.Beats) + len(r.NS) + 2*commandHead
+		} else if GrowsState(c) {
+			n += c.size()
 		}
 	}
 	if n > 0 {

@@ -3,7 +3,6 @@ package registry
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 )
 
 // mailImage lists the changes of mailboxes and messages that the durable image lacks.
@@ -130,7 +129,7 @@ func (f *flushing) putMail() {
 		f.put(KindReason, key[:], record)
 	}
 	for _, r := range m.gone {
-		f.put(r.kind, r.key[:], nil)
+		f.put(r.kind, f.appendBodyKey(r.key), nil)
 	}
 	for name := range m.gaps {
 		if g := f.state.mail.gaps.find(name); g.To != 0 {
@@ -142,6 +141,12 @@ func (f *flushing) putMail() {
 	if m.floor {
 		f.put(KindMeta, []byte(floorKey), f.state.appendFloor(nil))
 	}
+}
+
+func (f *flushing) appendBodyKey(key BodyKey) []byte {
+	start := f.reserveRoom()
+	f.block = append(f.block, key[:]...)
+	return f.cutRecord(start)
 }
 
 func (f *flushing) putMailbox(name Identity, kept bool) {
@@ -163,13 +168,13 @@ func (f *flushing) putMessage(slot uint32) {
 		return
 	}
 	m.marks = m.marks&^dirty | stored
-	key := f.state.mail.bodyKey(slot)
+	key := f.appendBodyKey(f.state.mail.bodyKey(slot))
 	start := f.reserveRoom()
 	f.block = f.state.mail.appendRecord(f.block, slot)
-	f.put(KindMessage, key[:], f.cutRecord(start))
+	f.put(KindMessage, key, f.cutRecord(start))
 	content := f.state.mail.contentKey(slot)
 	if body, ok := f.state.image.mail.bodies[content]; ok && !(planted && f.state.faults.BodyUnsaved) {
-		f.put(KindBody, slices.Clone(content[:]), body)
+		f.put(KindBody, f.appendBodyKey(content), body)
 		delete(f.state.image.mail.bodies, content) // other messages may share it
 	}
 }

@@ -3,6 +3,7 @@ package registry
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 )
 
 // Code is the outcome of a command or of one beat.
@@ -118,8 +119,9 @@ func DecodeResults(data []byte) ([]Result, error) {
 	if r.byte() != resultsVersion {
 		return nil, fmt.Errorf("decode results: version: %w", ErrMalformed)
 	}
-	var results []Result
-	for n := r.count(resultSizeMin); n > 0 && !r.bad; n-- {
+	n := r.count(resultSizeMin)
+	results := slices.Grow([]Result(nil), n)
+	for ; n > 0 && !r.bad; n-- {
 		results = append(results, r.result())
 	}
 	if err := r.err(); err != nil {
