@@ -3,6 +3,7 @@ package codec
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf16"
@@ -102,10 +103,16 @@ func (r *jsonReader) value(depth int) (Value, error) {
 	}
 }
 
+// usualMembers is how many members most bodies and frames have at most.
+const usualMembers = 8
+
 func (r *jsonReader) object(depth int) (Value, error) {
 	v := Value{Kind: Object}
 	if r.next('}') {
 		return v, nil
+	}
+	if depth == 1 {
+		v.Members = make([]Member, 0, usualMembers)
 	}
 	for {
 		m, err := r.member(depth)
@@ -222,15 +229,16 @@ func (r *jsonReader) str() (string, error) {
 	r.at++
 	var unescaped []byte // the string up to its last escape; nil without one
 	for from := r.at; ; {
-		switch b := r.peek(); {
-		case b == '"':
+		r.at += plainLength(r.data[r.at:])
+		switch r.peek() {
+		case '"':
 			s := r.data[from:r.at]
 			if unescaped != nil {
 				s = append(unescaped, s...)
 			}
 			r.at++
 			return string(s), nil
-		case b == '\\':
+		case '\\':
 			unescaped = append(unescaped, r.data[from:r.at]...)
 			r.at++
 			char, err := r.escape()
@@ -238,12 +246,20 @@ func (r *jsonReader) str() (string, error) {
 				return "", err
 			}
 			unescaped, from = utf8.AppendRune(unescaped, char), r.at
-		case b < 0x20:
-			return "", r.wrong("a string that does not end, or a control character in it")
 		default:
-			r.at++
+			return "", r.wrong("a string that does not end, or a control character in it")
 		}
 	}
+}
+
+// plainLength returns how many bytes at the start of a text stand for themselves in a JSON string.
+func plainLength[T string | []byte](text T) int {
+	for i := range len(text) {
+		if b := text[i]; b < ' ' || b == '"' || b == '\\' {
+			return i
+		}
+	}
+	return len(text)
 }
 
 // escape reads what follows a backslash.
@@ -339,8 +355,9 @@ const hexDigits = "0123456789abcdef"
 
 // AppendJSONText appends a string; what is not valid UTF-8 cannot be in it.
 func AppendJSONText(dst []byte, text string) []byte {
-	dst = append(dst, '"')
-	for i := range len(text) {
+	plain := plainLength(text)
+	dst = append(append(slices.Grow(dst, len(text)+len(`""`)), '"'), text[:plain]...)
+	for i := plain; i < len(text); i++ {
 		switch b := text[i]; {
 		case b == '"' || b == '\\':
 			dst = append(dst, '\\', b)

@@ -88,9 +88,9 @@ func firstRepeated(members []Member) (string, bool) {
 	if len(members) < 2 {
 		return "", false
 	}
-	names := make([]string, len(members))
-	for i, m := range members {
-		names[i] = m.Name
+	names := slices.Grow(make([]string, 0, 2*usualMembers), len(members)) // on the stack, unless they are many
+	for i := range members {
+		names = append(names, members[i].Name)
 	}
 	slices.Sort(names)
 	for i, name := range names[1:] {
