@@ -20,7 +20,8 @@ const (
 	framePing   = 9
 	framePong   = 10
 
-	frameFinal = 0x80
+	frameFinal  = 0x80 // in the first byte
+	frameMasked = 0x80 // in the second
 )
 
 // appendFrame appends a whole unmasked frame, as a server sends it. Sessions do not

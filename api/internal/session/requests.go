@@ -133,14 +133,30 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 	if token, ok := c.beginCall(q); ok {
 		var t *ops.Turn // only a request that commits a command has a turn
 		if op.Commits {
-			t = ops.NextTurn(c.lastTurn)
-			c.lastTurn = t
+			t = c.takeTurn()
 		}
 		c.workers.Add(1)
 		c.server.goroutines.Go(func() {
 			defer c.workers.Done()
 			c.answerCall(token, q, op, f, t)
 		})
+	}
+}
+
+// takeTurn returns the turn of a command, for which endTurn must be called.
+func (c *session) takeTurn() *ops.Turn {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lastTurn = ops.NextTurn(c.lastTurn)
+	return c.lastTurn
+}
+
+func (c *session) endTurn(t *ops.Turn) {
+	t.End()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.lastTurn == t {
+		c.lastTurn = nil
 	}
 }
 
@@ -166,7 +182,7 @@ func (c *session) answerCall(token uint64, q call, op operation, f *params.Membe
 	defer cancel()
 	if t != nil {
 		ctx = ops.WithTurn(ctx, t)
-		defer t.End()
+		defer c.endTurn(t)
 	}
 	body, then, err := c.performOp(ctx, &q, op, f)
 	c.mu.Lock()

@@ -77,8 +77,8 @@ const (
 )
 
 // idleBuffer is the size in bytes of a session's read buffer while the client sends
-// little; see conns.Burst.
-const idleBuffer = 256
+// little; see conns.Burst. The library replaces a buffer of 256 bytes or less.
+const idleBuffer = 288
 
 // GetSession upgrades a request to a session, which goes on after the handler returns.
 func (s *Server) GetSession(_ context.Context, r *exchange.Request) (exchange.Response, error) {
@@ -130,7 +130,6 @@ func chooseProtocol(r *http.Request) (string, error) {
 // request.
 var upgrader = websocket.Upgrader{
 	HandshakeTimeout: 10 * time.Second,
-	ReadBufferSize:   idleBuffer,
 	WriteBufferSize:  idleBuffer,
 	WriteBufferPool:  &upgradeBuffers,
 	CheckOrigin:      func(*http.Request) bool { return true },
@@ -140,15 +139,21 @@ var upgrader = websocket.Upgrader{
 // upgradeBuffers is for the few frames that the library writes itself.
 var upgradeBuffers sync.Pool
 
-// burstHijacker is a ResponseWriter whose hijacked connection is a conns.Burst.
-type burstHijacker struct{ http.ResponseWriter }
+// burstHijacker is a ResponseWriter whose hijacked connection is a conns.Burst, which the
+// library reads through input.
+type burstHijacker struct {
+	http.ResponseWriter
+	input *bufio.Reader
+}
 
-func (b burstHijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+func (b *burstHijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	conn, rw, err := http.NewResponseController(b.ResponseWriter).Hijack()
-	if err != nil {
-		return nil, nil, err
+	if err != nil || rw.Reader.Buffered() > 0 { // the library refuses data before the handshake
+		return conn, rw, err
 	}
-	return &conns.Burst{Conn: conn}, rw, nil
+	burst := &conns.Burst{Conn: conn}
+	b.input = bufio.NewReaderSize(burst, idleBuffer)
+	return burst, bufio.NewReadWriter(b.input, rw.Writer), nil
 }
 
 // openSession upgrades the connection and starts the session.
@@ -159,7 +164,8 @@ func (s *Server) openSession(r *exchange.Request, protocol string) error {
 		wire.HeaderNode:      r.Header[wire.HeaderNode],
 		wire.HeaderRequestID: r.Header[wire.HeaderRequestID],
 	}
-	ws, err := upgrader.Upgrade(burstHijacker{r.Writer}, r.HTTP, h)
+	hijacker := &burstHijacker{ResponseWriter: r.Writer}
+	ws, err := upgrader.Upgrade(hijacker, r.HTTP, h)
 	if refusal := new(websocket.HandshakeError); errors.As(err, refusal) {
 		return problem.Invalid(headerUpgrade, "%s: %v", headerUpgrade, *refusal)
 	}
@@ -172,7 +178,7 @@ func (s *Server) openSession(r *exchange.Request, protocol string) error {
 		format = cborFrames
 	}
 	c := newSession(s, format)
-	c.ws, c.conn = ws, ws.NetConn()
+	c.ws, c.conn, c.input = ws, ws.NetConn(), hijacker.input
 	c.requestID, c.caller = strings.Clone(r.Header.Get(wire.HeaderRequestID)), r.AuditedCaller()
 	c.isGoSDK = r.HTTP.UserAgent() == goSDKUserAgent
 	s.startSession(c)
@@ -186,8 +192,5 @@ func (s *Server) startSession(c *session) {
 	s.Metrics.Sessions.Inc()
 	s.leaseOwners.start(s)
 	c.writer.start()
-	go func() {
-		defer c.endAccess()
-		c.runReader()
-	}()
+	c.startReader()
 }

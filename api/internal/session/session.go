@@ -1,10 +1,6 @@
 package session
 
 import (
-	"bytes"
-	"errors"
-	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"sync"
@@ -16,7 +12,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/ops"
-	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -41,20 +36,19 @@ type session struct {
 	isGoSDK   bool         // see recordRedelivery
 
 	caller       access.Caller // the reader may set its token, before any request begins
-	hadFrame     bool          // only the reader uses it
-	isBusy       bool          // see busyFrames; only the reader uses it
 	stopTokenUse func()        // nil in the lobby; only the reader uses it
 
+	reader
 	writer     writer
 	wakeups    atomic.Uint32  // why the writer has to run; see wakeWriter
 	writerDone sync.WaitGroup // is done when the writer has written its last frame
 	workers    sync.WaitGroup // goroutines of requests and of snapshot parts
-	lastTurn   *ops.Turn      // turn of the latest command; only the reader uses it
 
 	mu          sync.Mutex // guards the fields below
 	weightFreed sync.Cond  // signalled when usedWeight falls or the session closes
 	usedWeight  int        // weight of the requests whose answers are not written yet
 	calls       calls
+	lastTurn    *ops.Turn     // of the latest command, while it is in flight
 	pending     pendingFrames // frames that wait for the writer
 	writerTasks []func()      // functions for the writer to call, from callers that must not block
 	leases      ownedLeases
@@ -189,39 +183,6 @@ func (c *session) releaseWeight(weight int) {
 	c.weightFreed.Signal()
 }
 
-// incomingBuffers reuses the buffers that frames are read into.
-var incomingBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
-
-// runReader reads frames until the session closes, waits for the writer and all
-// requests, and releases what the session holds.
-func (c *session) runReader() {
-	if c.inLobby() {
-		c.enterLobby()
-	} else {
-		c.beginServing()
-	}
-	c.ws.SetPingHandler(c.handlePing)
-	c.ws.SetPongHandler(func(string) error {
-		c.extendReadDeadline(time.Now())
-		return nil
-	})
-	c.ws.SetCloseHandler(func(int, string) error { return nil })
-	reason := c.readFrames()
-	closed := time.Now()
-	c.mu.Lock()
-	departs := reason.departs && c.acceptsRequests() // else the client only follows the node's lead
-	c.mu.Unlock()
-	c.closeWith(reason)
-	c.writerDone.Wait()
-	if departs {
-		c.workers.Wait()
-		c.depart(closed)
-	}
-	c.awaitClientClose()
-	c.workers.Wait()
-	c.releaseAll()
-}
-
 // releaseAll releases the leases and watches of a session that has closed.
 func (c *session) releaseAll() {
 	c.mu.Lock()
@@ -231,128 +192,6 @@ func (c *session) releaseAll() {
 		c.releaseWatch(w)
 	}
 	c.watches, c.writerTasks = nil, nil
-}
-
-// readFrames reads frames and begins their requests. It returns why the session closes.
-func (c *session) readFrames() (reason *closeReason) {
-	defer c.recoverReader(&reason)
-	var extended time.Time
-	for frames := 0; ; frames++ {
-		if now := time.Now(); now.Sub(extended) > time.Second {
-			extended, frames = now, 0
-			c.extendReadDeadline(now)
-		}
-		c.isBusy = c.isBusy || frames >= busyFrames
-		kind, r, err := c.ws.NextReader()
-		if err == nil {
-			err = c.readFrame(kind, r)
-		}
-		if err != nil {
-			if errors.Is(err, websocket.ErrReadLimit) { // the library tells the client only of some sizes; a second close frame is not sent
-				tooBig := websocket.FormatCloseMessage(websocket.CloseMessageTooBig, "")
-				_ = c.ws.WriteControl(websocket.CloseMessage, tooBig, time.Now().Add(closeTimeout))
-			}
-			if late, ok := errors.AsType[net.Error](err); ok && late.Timeout() && c.inLobby() {
-				return missingAuth
-			}
-			return closeReasonFor(err)
-		}
-		if !c.hadFrame {
-			c.hadFrame = true
-			if c.inLobby() { // the first frame has not brought the token
-				c.closeWith(missingAuth)
-			}
-		}
-	}
-}
-
-// extendReadDeadline gives the client maxSilence from now for its next frame, unless
-// the session is closing or has yet to show a token.
-func (c *session) extendReadDeadline(now time.Time) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closing == nil && !c.inLobby() {
-		_ = c.conn.SetReadDeadline(now.Add(maxSilence))
-	}
-}
-
-// readFrame reads one message to its end and handles it.
-func (c *session) readFrame(kind int, r io.Reader) error {
-	b := incomingBuffers.Get().(*bytes.Buffer)
-	defer func() {
-		if b.Reset(); b.Cap() <= exchange.MaxKept {
-			incomingBuffers.Put(b)
-		}
-	}()
-	if _, err := b.ReadFrom(r); err != nil {
-		return err
-	}
-	c.server.Metrics.FramesIn.Inc()
-	handle := c.handleFrame
-	if !c.isBusy {
-		handle = c.handleFrameAside
-	}
-	if e := handle(kind, b.Bytes()); e != nil {
-		return e
-	}
-	return nil
-}
-
-// busyFrames is how many frames within a second make a session busy, for good. The reader of a
-// busy session handles the frames itself.
-const busyFrames = 16
-
-// handleFrameAside is handleFrame on a goroutine for which the reader waits. Handling a frame
-// needs a deep stack, and the runtime would not shrink the reader's below 8 KiB again. A node has
-// thousands of sessions, and most send little.
-func (c *session) handleFrameAside(kind int, payload []byte) (reason *closeReason) {
-	var handler sync.WaitGroup
-	handler.Add(1)
-	c.server.goroutines.Go(func() {
-		defer handler.Done()
-		defer c.recoverReader(&reason)
-		reason = c.handleFrame(kind, payload)
-	})
-	handler.Wait()
-	return reason
-}
-
-// recoverReader turns a panic into a reason to close. It must be deferred.
-func (c *session) recoverReader(reason **closeReason) {
-	if p := recover(); p != nil {
-		c.fail(problem.PanicError(p))
-		*reason = internalError
-	}
-}
-
-// handlePing answers a ping of the client.
-func (c *session) handlePing(data string) error {
-	c.extendReadDeadline(time.Now())
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	// A client that sends pings and reads no pongs gets fewer.
-	if c.closing == nil && c.pending.count < maxWeight {
-		c.queueFrameLocked(framePong, []byte(data), 0)
-	}
-	return nil
-}
-
-// closeReasonFor returns how a session closes after an error of its reader.
-func closeReasonFor(err error) *closeReason {
-	var e *closeReason
-	var closed *websocket.CloseError
-	var late net.Error
-	switch {
-	case errors.As(err, &e):
-		return e
-	case errors.As(err, &closed) && closed.Code == websocket.CloseNoStatusReceived:
-		return &closeReason{departs: true}
-	case errors.As(err, &closed) && closed.Code != websocket.CloseAbnormalClosure:
-		return &closeReason{code: closed.Code, departs: closed.Code == websocket.CloseNormalClosure || closed.Code == websocket.CloseGoingAway}
-	case errors.As(err, &late) && late.Timeout():
-		return &closeReason{code: websocket.ClosePolicyViolation, text: fmt.Sprintf("nothing was heard for %v", maxSilence)}
-	}
-	return &closeReason{silent: true} // the connection is gone, or the library has sent a close frame
 }
 
 // logger returns the node's logger with the trace of the request that opened the session.
@@ -365,15 +204,3 @@ func (c *session) fail(err error) {
 }
 
 var internalError = &closeReason{code: websocket.CloseInternalServerErr, text: "the node failed"}
-
-// awaitClientClose shuts down the sending side and discards input until the client
-// closes, for closeTimeout at most. If the server closed a connection with unread
-// input, TCP would reset it, and the client might never see the close frame. Where the
-// connection is gone already, awaitClientClose returns at once.
-func (c *session) awaitClientClose() {
-	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() != nil {
-		return
-	}
-	_ = c.conn.SetReadDeadline(time.Now().Add(closeTimeout))
-	_, _ = io.CopyN(io.Discard, c.conn, 1<<20)
-}

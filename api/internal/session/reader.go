@@ -1,0 +1,211 @@
+package session
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/gorilla/websocket"
+
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/problem"
+)
+
+// reader is the state of a session's reader, which moves between goroutines and is on one at a
+// time. Handling a frame needs a deep stack, which the runtime would not shrink below 8 KiB again.
+// So the reader of a session that sends little waits on a new goroutine, with a stack of 2 KiB.
+type reader struct {
+	input    *bufio.Reader // from which ws reads
+	extended time.Time     // when a frame last extended the read deadline
+	frames   int32         // since extended
+	wasBusy  bool          // there were busyFrames before extended
+	hadFrame bool
+}
+
+// busyFrames is how many frames within a second keep the reader on its goroutine.
+const busyFrames = 16
+
+// startReader begins to read frames.
+func (c *session) startReader() {
+	if c.inLobby() {
+		c.enterLobby()
+	} else {
+		c.beginServing()
+	}
+	c.ws.SetPingHandler(c.handlePing)
+	c.ws.SetPongHandler(func(string) error {
+		c.extendReadDeadline(time.Now())
+		return nil
+	})
+	c.ws.SetCloseHandler(func(int, string) error { return nil })
+	go c.awaitInput()
+}
+
+// emptyPong is the beginning of the response to the server's ping. Only its mask follows.
+var emptyPong = []byte{frameFinal | framePong, frameMasked}
+
+const emptyPongSize = 6
+
+// awaitInput waits until there is something to read. It takes a lone pong itself, because the
+// library would not return before the next message.
+func (c *session) awaitInput() {
+	_, _ = c.input.Peek(1) // after an error the next read fails, too
+	if got, _ := c.input.Peek(c.input.Buffered()); len(got) != emptyPongSize || !bytes.HasPrefix(got, emptyPong) {
+		c.server.goroutines.Go(c.runReader)
+		return
+	}
+	_, _ = c.input.Discard(emptyPongSize) // buffered bytes, so this does not fail
+	c.extendReadDeadline(time.Now())
+	go c.awaitInput()
+}
+
+// runReader reads the frames that have arrived. When the session closes, it waits for the writer
+// and all requests, and releases what the session holds.
+func (c *session) runReader() {
+	reason := c.readFrames()
+	if reason == nil {
+		go c.awaitInput()
+		return
+	}
+	defer c.endAccess()
+	closed := time.Now()
+	c.mu.Lock()
+	departs := reason.departs && c.acceptsRequests() // else the client only follows the node's lead
+	c.mu.Unlock()
+	c.closeWith(reason)
+	c.writerDone.Wait()
+	if departs {
+		c.workers.Wait()
+		c.depart(closed)
+	}
+	c.awaitClientClose()
+	c.workers.Wait()
+	c.releaseAll()
+}
+
+// readFrames reads frames and begins their requests. It returns why the session closes, or nil
+// when a session that is not busy has no more input.
+func (c *session) readFrames() (reason *closeReason) {
+	defer c.recoverReader(&reason)
+	for {
+		kind, r, err := c.ws.NextReader()
+		if err == nil {
+			err = c.readFrame(kind, r)
+		}
+		if err != nil {
+			if errors.Is(err, websocket.ErrReadLimit) { // the library tells the client only of some sizes; a second close frame is not sent
+				tooBig := websocket.FormatCloseMessage(websocket.CloseMessageTooBig, "")
+				_ = c.ws.WriteControl(websocket.CloseMessage, tooBig, time.Now().Add(closeTimeout))
+			}
+			if late, ok := errors.AsType[net.Error](err); ok && late.Timeout() && c.inLobby() {
+				return missingAuth
+			}
+			return closeReasonFor(err)
+		}
+		if !c.hadFrame {
+			c.hadFrame = true
+			if c.inLobby() { // the first frame has not brought the token
+				c.closeWith(missingAuth)
+			}
+		}
+		if busy := c.countFrame(); !busy && c.input.Buffered() == 0 {
+			return nil
+		}
+	}
+}
+
+// countFrame extends the read deadline at most once per second, and reports whether the session is busy.
+func (c *session) countFrame() (busy bool) {
+	if now := time.Now(); now.Sub(c.extended) > time.Second {
+		c.extended, c.frames, c.wasBusy = now, 0, c.frames >= busyFrames
+		c.extendReadDeadline(now)
+	}
+	c.frames++
+	return c.wasBusy || c.frames >= busyFrames
+}
+
+// extendReadDeadline gives the client maxSilence from now for its next frame, unless
+// the session is closing or has yet to show a token.
+func (c *session) extendReadDeadline(now time.Time) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closing == nil && !c.inLobby() {
+		_ = c.conn.SetReadDeadline(now.Add(maxSilence))
+	}
+}
+
+// incomingBuffers reuses the buffers that frames are read into.
+var incomingBuffers = sync.Pool{New: func() any { return new(bytes.Buffer) }}
+
+// readFrame reads one message to its end and handles it.
+func (c *session) readFrame(kind int, r io.Reader) error {
+	b := incomingBuffers.Get().(*bytes.Buffer)
+	defer func() {
+		if b.Reset(); b.Cap() <= exchange.MaxKept {
+			incomingBuffers.Put(b)
+		}
+	}()
+	if _, err := b.ReadFrom(r); err != nil {
+		return err
+	}
+	c.server.Metrics.FramesIn.Inc()
+	if e := c.handleFrame(kind, b.Bytes()); e != nil {
+		return e
+	}
+	return nil
+}
+
+// recoverReader turns a panic into a reason to close. It must be deferred.
+func (c *session) recoverReader(reason **closeReason) {
+	if p := recover(); p != nil {
+		c.fail(problem.PanicError(p))
+		*reason = internalError
+	}
+}
+
+// handlePing answers a ping of the client.
+func (c *session) handlePing(data string) error {
+	c.extendReadDeadline(time.Now())
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	// A client that sends pings and reads no pongs gets fewer.
+	if c.closing == nil && c.pending.count < maxWeight {
+		c.queueFrameLocked(framePong, []byte(data), 0)
+	}
+	return nil
+}
+
+// closeReasonFor returns how a session closes after an error of its reader.
+func closeReasonFor(err error) *closeReason {
+	var e *closeReason
+	var closed *websocket.CloseError
+	var late net.Error
+	switch {
+	case errors.As(err, &e):
+		return e
+	case errors.As(err, &closed) && closed.Code == websocket.CloseNoStatusReceived:
+		return &closeReason{departs: true}
+	case errors.As(err, &closed) && closed.Code != websocket.CloseAbnormalClosure:
+		return &closeReason{code: closed.Code, departs: closed.Code == websocket.CloseNormalClosure || closed.Code == websocket.CloseGoingAway}
+	case errors.As(err, &late) && late.Timeout():
+		return &closeReason{code: websocket.ClosePolicyViolation, text: fmt.Sprintf("nothing was heard for %v", maxSilence)}
+	}
+	return &closeReason{silent: true} // the connection is gone, or the library has sent a close frame
+}
+
+// awaitClientClose shuts down the sending side and discards input until the client
+// closes, for closeTimeout at most. If the server closed a connection with unread
+// input, TCP would reset it, and the client might never see the close frame. Where the
+// connection is gone already, awaitClientClose returns at once.
+func (c *session) awaitClientClose() {
+	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() != nil {
+		return
+	}
+	_ = c.conn.SetReadDeadline(time.Now().Add(closeTimeout))
+	_, _ = io.CopyN(io.Discard, c.conn, 1<<20)
+}
