@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/origin"
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry/watch"
 )
 
 // Config is what a Server is made of.
@@ -126,3 +127,11 @@ func CheckOrigin(text string) error { return origin.CheckOrigin(text) }
 // SessionWatches returns how many watches so many sessions may have together. The hub of a Node
 // needs capacity for them, beside Limits.Watches.
 func SessionWatches(sessions int) int { return backend.SessionWatches(sessions) }
+
+// HubLimits returns the limits that the hub of a Node needs for so many watches and sessions.
+func HubLimits(watches, sessions int) watch.Config {
+	return watch.Config{
+		Subscriptions: watches + SessionWatches(sessions), Names: backend.ForSessions(watch.DefaultNames, sessions),
+		Topics: backend.ForSessions(watch.DefaultTopics, sessions), Bells: backend.ForSessions(watch.DefaultBells, sessions),
+	}
+}

@@ -49,6 +49,31 @@ func TestPingsKeepSessionOpen(t *testing.T) {
 	})
 }
 
+// TestIdleSessionOnlyAwaitsInput checks that neither a request nor a pong leaves a goroutine with
+// a deep stack behind.
+func TestIdleSessionOnlyAwaitsInput(t *testing.T) {
+	withVirtualTime(t, func(t *testing.T, _ *node, _ *api.Server, l *testSession) {
+		l.request("watch", nil).ok(t)
+		l.ws.SetReadDeadline(time.Now().Add(20 * time.Second))
+		for err := error(nil); err == nil; { // responds to the ping
+			_, _, err = l.ws.ReadMessage()
+		}
+		synctest.Wait()
+		dump := make([]byte, 4<<20)
+		own, _, _ := strings.Cut(string(dump[:runtime.Stack(dump, false)]), "]")
+		_, bubble, _ := strings.Cut(own, ", ")
+		var found []string
+		for g := range strings.SplitSeq(string(dump[:runtime.Stack(dump, true)]), "\n\n") {
+			if strings.Contains(g, bubble+"]") && (strings.Contains(g, "session.(*session)") || strings.Contains(g, "session.(*writer)")) {
+				found = append(found, g)
+			}
+		}
+		if len(found) != 1 || !strings.Contains(found[0], "awaitInput(") {
+			t.Errorf("the session has these goroutines:\n%s", strings.Join(found, "\n\n"))
+		}
+	})
+}
+
 func isTimeout(err error) bool {
 	late, ok := err.(net.Error)
 	return ok && late.Timeout()
@@ -204,14 +229,21 @@ func TestMailIsNotDelayedByEvents(t *testing.T) {
 	})
 }
 
+func TestHubLimitsGrowWithTheSessions(t *testing.T) {
+	few, usual, many := api.HubLimits(1, 10), api.HubLimits(1, api.DefaultSessions), api.HubLimits(1, 5*api.DefaultSessions)
+	if few.Names != usual.Names || many.Names != 5*usual.Names || many.Topics != 5*usual.Topics || many.Bells != 5*usual.Bells {
+		t.Errorf("for few sessions %+v, by default %+v, for five times as many %+v", few, usual, many)
+	}
+}
+
 // TestIdleSessionsAreSmall checks the memory of an idle session with one lease. That is
-// about 12 KiB, 8 KiB of them the stacks of its goroutines. The measurement includes
+// about 8 KiB, 2 to 4 KiB of them the stack of its reader. The measurement includes
 // the lease and the client's end, a bare connection.
 func TestIdleSessionsAreSmall(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector takes memory of its own")
 	}
-	const sessions, most = 400, 17 << 10
+	const sessions, most = 400, 12 << 10
 	_, c := newServer(t)
 	open := func(i int) net.Conn {
 		conn := c.dial(time.Minute)

@@ -262,3 +262,13 @@ func TestDefaultLimitsAdmitSeveralTabsInManyRooms(t *testing.T) {
 		}
 	})
 }
+
+func TestSessionEndsWithAShorterRefresh(t *testing.T) {
+	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
+		ann := s.connect("ann", nil)
+		ann.request("auth", object{"ticket": s.sign("ann", object{"exp": time.Now().Unix() + 2})}).ok(t)
+		if got := ann.awaitAnswer(nil).refused(t, wire.CodeUnauthenticated, ""); got["reason"] != wire.ReasonExpiredTicket {
+			t.Errorf("pushed %v", got)
+		}
+	})
+}

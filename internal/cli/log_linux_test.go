@@ -185,6 +185,15 @@ func TestRunSurvivesAClosedStderr(t *testing.T) {
 	n.stop()
 }
 
+func TestMoreSessionsThanFilesGetAWarning(t *testing.T) {
+	for sessions, want := range map[string]bool{"20000": false, "100000": true} {
+		const script = "ulimit -n 500 && rollcall server --check-config --node-id n1 --data-dir data --max-sessions $0"
+		if out, err := exec.Command("sh", "-c", script, sessions).CombinedOutput(); err != nil || strings.Contains(string(out), "raise ulimit") != want {
+			t.Errorf("%s sessions: %v\n%s", sessions, err, out)
+		}
+	}
+}
+
 func TestSharesBeyondTheFileLimitGetAWarning(t *testing.T) {
 	for sessions, want := range map[string]bool{"100": false, "1000": true} {
 		const script = "ulimit -n 500 && rollcall server --check-config --node-id n1 --data-dir data --namespace-leases 50 --max-watches 100 --max-sessions $0"

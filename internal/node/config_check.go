@@ -227,6 +227,8 @@ func (c *Config) warnOfLikelyMistakes() {
 	}
 	if need := c.MaxSessions + c.MaxWatches; c.Quotas != (Quotas{}) && fdlimit.IsBelow(need) {
 		c.Logger.Warn("one tenant can use up the file descriptors within its share: raise ulimit -n, or lower --max-sessions and --max-watches", "needed", need)
+	} else if c.MaxSessions > api.DefaultSessions && fdlimit.IsBelow(need) {
+		c.Logger.Warn("too few file descriptors for --max-sessions and --max-watches: raise ulimit -n (LimitNOFILE= in systemd)", "needed", need)
 	}
 	if placeholder.MatchString(c.DataDir) {
 		c.Logger.Warn("rollcall expands no variables or templates, so the data directory has exactly this name", "data-dir", c.DataDir)

@@ -292,11 +292,9 @@ func (n *Node) AwaitRevision(ctx context.Context, revision uint64) error {
 
 // openHub opens the hub, which reads from the store after Run only.
 func (n *Node) openHub() (err error) {
-	n.hub, err = watch.New(watch.Config{
-		Encode: api.EncodeEvent, Log: n.eventsAfter, Sift: n.siftEvents, Revision: n.currentRevision,
-		Subscriptions: n.cfg.MaxWatches + api.SessionWatches(n.cfg.MaxSessions),
-	})
-	if err != nil {
+	c := api.HubLimits(n.cfg.MaxWatches, n.cfg.MaxSessions)
+	c.Encode, c.Log, c.Sift, c.Revision = api.EncodeEvent, n.eventsAfter, n.siftEvents, n.currentRevision
+	if n.hub, err = watch.New(c); err != nil {
 		return fmt.Errorf("prepare watches: %w", err)
 	}
 	return nil

@@ -65,8 +65,12 @@ type Config struct {
 	Bells int
 }
 
-// DefaultNames is the default of Config.Names.
-const DefaultNames = 1 << 23
+// The defaults of Config.Names, Config.Topics and Config.Bells.
+const (
+	DefaultNames  = 1 << 23
+	DefaultTopics = 1 << 20
+	DefaultBells  = 1 << 20
+)
 
 func (c *Config) fill() error {
 	if c.Encode == nil || c.Log == nil || c.Revision == nil {
@@ -80,8 +84,8 @@ func (c *Config) fill() error {
 		{&c.RingBytes, 16 << 20},
 		{&c.Subscriptions, 65_536},
 		{&c.Names, DefaultNames},
-		{&c.Topics, 1 << 20},
-		{&c.Bells, 1 << 20},
+		{&c.Topics, DefaultTopics},
+		{&c.Bells, DefaultBells},
 	} {
 		if *f.field == 0 {
 			*f.field = f.otherwise

@@ -115,3 +115,17 @@ func BenchmarkSweep20000Tickets(b *testing.B) {
 		g.sweepTokens()
 	}
 }
+
+func TestSweepChecksTicketsInGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, text := newTicketGuard(t, 1)
+		holdTickets(t, g, text, 10)
+		if n := len(g.tokenUses.byGroup); n != 1 {
+			t.Errorf("tickets that end together make %d groups", n)
+		}
+		time.Sleep(time.Hour + tokenSweepEvery)
+		if synctest.Wait(); len(g.tokenUses.byGroup) != 0 {
+			t.Error("expired tickets are still in use")
+		}
+	})
+}

@@ -3,6 +3,7 @@ package backend
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -42,6 +43,11 @@ const (
 
 // SessionWatches returns how many watches the sessions of a node may have together.
 func SessionWatches(sessions int) int { return max(65_536, 8*sessions) }
+
+// ForSessions scales a limit that suits DefaultSessions, so that each of more sessions gets as much.
+func ForSessions(limit, sessions int) int {
+	return int(min(int64(limit)*int64(max(sessions, DefaultSessions))/DefaultSessions, math.MaxInt32))
+}
 
 // mostMessage is what MaxMessage may be: an entry of Raft's log takes as much.
 const mostMessage = 1 << 20

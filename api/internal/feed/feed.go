@@ -60,7 +60,10 @@ func NewOpener(s *ops.Service) *Opener {
 
 // namePool stands for the listed names that the node's hub has capacity for. An owner's part is
 // small, because each of its names may be one more of the fewer different names.
-var namePool = tenancy.Pool{Name: "ids and owners in watches", Size: watch.DefaultNames, OwnerSize: 32_768}
+func (o *Opener) namePool() tenancy.Pool {
+	size := backend.ForSessions(watch.DefaultNames, o.service.Limits.Sessions)
+	return tenancy.Pool{Name: "ids and owners in watches", Size: int64(size), OwnerSize: 32_768}
+}
 
 // Open opens a feed, and returns the revision at or after which its events begin.
 func (o *Opener) Open(r Request) (_ Feed, revision uint64, err error) {
@@ -71,12 +74,12 @@ func (o *Opener) Open(r Request) (_ Feed, revision uint64, err error) {
 	if r.Filter.View == watch.ViewCount {
 		return o.counts.open(&r)
 	}
-	f := &eventFeed{shares: o.service.Shares, tenant: r.Tenant, names: int64(len(r.Filter.IDs) + len(r.Filter.Owners)), cbor: r.CBOR, woken: r.woken}
-	if err := f.shares.Acquire(f.tenant, namePool, f.names); err != nil {
+	f := &eventFeed{opener: o, tenant: r.Tenant, names: int64(len(r.Filter.IDs) + len(r.Filter.Owners)), cbor: r.CBOR, woken: r.woken}
+	if err := o.service.Shares.Acquire(f.tenant, o.namePool(), f.names); err != nil {
 		return nil, 0, err
 	}
 	if f.Subscription, err = o.service.Node.Hub().SubscribeFunc(r.Wake, r.Filter, r.After); err != nil {
-		f.shares.Release(f.tenant, namePool, f.names)
+		f.releaseNames()
 		return nil, 0, fmt.Errorf("%w: %w", backend.ErrOverloaded, err)
 	}
 	return f, r.After, nil
@@ -85,7 +88,7 @@ func (o *Opener) Open(r Request) (_ Feed, revision uint64, err error) {
 // eventFeed is a feed of the views leases and owners.
 type eventFeed struct {
 	*watch.Subscription
-	shares *tenancy.Ledger
+	opener *Opener
 	tenant tenancy.Tenant
 	names  int64 // taken from the tenant's share of namePool
 	cbor   bool
@@ -113,7 +116,11 @@ func (f *eventFeed) Next(most int) ([]Event, uint64, error) {
 
 func (f *eventFeed) Close() {
 	f.Subscription.Close()
-	f.shares.Release(f.tenant, namePool, f.names)
+	f.releaseNames()
+}
+
+func (f *eventFeed) releaseNames() {
+	f.opener.service.Shares.Release(f.tenant, f.opener.namePool(), f.names)
 }
 
 // ownersEvent has two owners if a takeover has passed a device from one to the other.

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// maxDepartures limits the leases that wait for their grace period on one node. Further
-	// ones, like those of a node that stops, end with their TTL.
+	// maxDepartures limits the leases that wait for their grace period on one node, for each
+	// backend.DefaultSessions. Further ones, like those of a node that stops, end with their TTL.
 	maxDepartures = 50_000
 	// A leave that cannot be committed, as during an election, is tried again.
 	departureAttempts   = 20
@@ -22,16 +22,17 @@ const (
 
 // departures ends leases with leave_on_close_ms after their clients have closed their sessions.
 type departures struct {
-	ctx     context.Context
-	cancel  context.CancelFunc
-	running sync.WaitGroup
+	maxWaiting int
+	ctx        context.Context
+	cancel     context.CancelFunc
+	running    sync.WaitGroup
 
 	mu      sync.Mutex // guards the field below, and orders running.Go before running.Wait
 	waiting int
 }
 
-func newDepartures() *departures {
-	d := new(departures)
+func newDepartures(maxWaiting int) *departures {
+	d := &departures{maxWaiting: maxWaiting}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	return d
 }
@@ -47,7 +48,7 @@ func (d *departures) stop() {
 func (d *departures) schedule(s *Server, leave *registry.LeaveIdle, delay time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.ctx.Err() != nil || d.waiting >= maxDepartures {
+	if d.ctx.Err() != nil || d.waiting >= d.maxWaiting {
 		return
 	}
 	d.waiting++

@@ -26,8 +26,8 @@ type leaseOwners struct {
 	byEpoch map[uint64]*ownedLeases
 }
 
-// maxOwnedLeases limits the leases that the sessions of one node own together. Each
-// takes about 350 bytes.
+// maxOwnedLeases limits the leases that the sessions of one node own together, for each
+// backend.DefaultSessions. Each takes about 350 bytes.
 const maxOwnedLeases = 1_000_000
 
 // resubscribeAfter is the pause before a refused subscription is tried again.

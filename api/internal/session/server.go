@@ -46,7 +46,8 @@ type Server struct {
 func New(service *ops.Service, snapshots *snapshot.Reader, feeds *feed.Opener) *Server {
 	s := &Server{
 		Service: service, snapshots: snapshots, feeds: feeds, sessions: longlived.NewPool("sessions", service.Limits.Sessions),
-		lobby: newLobby(), leaseOwners: newLeaseOwners(maxOwnedLeases), departures: newDepartures(), started: time.Now(),
+		lobby: newLobby(), leaseOwners: newLeaseOwners(backend.ForSessions(maxOwnedLeases, service.Limits.Sessions)),
+		departures: newDepartures(backend.ForSessions(maxDepartures, service.Limits.Sessions)), started: time.Now(),
 	}
 	s.sessions.PerOwner = tenancy.OwnerSessions
 	s.sessions.LastWriteTimeout, s.lobby.pool.LastWriteTimeout = drainTimeout, conns.ClosingWriteTimeout
