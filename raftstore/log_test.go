@@ -119,7 +119,7 @@ func openLog(t testing.TB, dir string) *logStore {
 	db, err := openDB(path, 0)
 	must(t, err)
 	s := newLogStore(db, check, newWatchdog())
-	t.Cleanup(func() { s.close() })
+	t.Cleanup(func() { _ = s.close() })
 	must(t, s.reopenJournal())
 	s.wantsJournal.Store(true)
 	return s
