@@ -80,7 +80,7 @@ func (rs results) writeTable(out *strings.Builder, w *workload) {
 	fmt.Fprintf(out, " | what a response means |\n|%s\n", strings.Repeat(" --- |", len(w.columns)+2))
 	for _, e := range w.entries {
 		fmt.Fprintf(out, "| %s", e.label)
-		if failed := rounds - len(rs.figures(w, e.label, 0)); failed > 0 {
+		if failed := rounds - len(rs.figures(w, e.label, 0)); failed > 0 && !slices.Contains(w.once, e.label) {
 			fmt.Fprintf(out, " (no figure in %d of %d rounds)", failed, rounds)
 		}
 		for i, c := range w.columns {

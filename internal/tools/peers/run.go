@@ -96,10 +96,20 @@ func (r *run) measureRound(ctx context.Context, b *bench, round int) {
 	peers := r.workload.peers()
 	for i := 0; i < len(peers) && ctx.Err() == nil; i++ {
 		p := peers[(i+round)%len(peers)]
+		if len(r.entriesOf(p)) == 0 {
+			continue
+		}
 		if err := r.measurePeer(ctx, *b, p); err != nil {
 			r.fail(p.name, err)
 		}
 	}
+}
+
+// entriesOf returns the entries of a peer that need another sample.
+func (r *run) entriesOf(p *peer) []*entry {
+	return slices.DeleteFunc(slices.Clone(r.workload.entries), func(e *entry) bool {
+		return e.peer != p || slices.Contains(r.workload.once, e.label) && len(r.result.Samples[e.label]) > 0
+	})
 }
 
 // measurePeer starts a peer afresh, measures its entries, and removes it with its data.
@@ -121,10 +131,8 @@ func (r *run) measurePeer(ctx context.Context, b bench, p *peer) (err error) {
 		return fmt.Errorf("%w (%s): %w%s", errStart, describeDisk(b.place.dir), err, logTails(s))
 	}
 	b.granted = make(map[string][]lease)
-	for _, e := range r.workload.entries {
-		if e.peer == p {
-			r.measure(ctx, &b, e, s)
-		}
+	for _, e := range r.entriesOf(p) {
+		r.measure(ctx, &b, e, s)
 	}
 	return nil
 }

@@ -26,6 +26,7 @@ func TestSystemsAlternateAndSurviveEachOthersFailures(t *testing.T) {
 	failure := func(context.Context, *bench, server) (sample, error) { return nil, errAnswer }
 	w := &workload{name: "some", columns: rateColumns()[:1], entries: []*entry{{ours, "rollcall, bad", "", failure}, {ours, "rollcall, good", "", figure}}}
 	w.addBaseline("old")
+	w.once = []string{"baseline, good"}
 	r := newRun(w)
 	for round := range 2 {
 		r.measureRound(t.Context(), &bench{place: &place{dir: t.TempDir()}, rollcall: "new"}, round)
@@ -33,7 +34,7 @@ func TestSystemsAlternateAndSurviveEachOthersFailures(t *testing.T) {
 	if want := []string{"new", "old", "old", "new"}; !slices.Equal(started, want) {
 		t.Errorf("started %v, want %v", started, want)
 	}
-	if got := r.result.Samples; len(got) != 2 || len(got["rollcall, good"]) != 2 || len(got["baseline, good"]) != 2 {
+	if got := r.result.Samples; len(got) != 2 || len(got["rollcall, good"]) != 2 || len(got["baseline, good"]) != 1 {
 		t.Errorf("samples: %v", got)
 	}
 	if !errors.Is(r.failures, errAnswer) || !strings.Contains(r.failures.Error(), "some: baseline, bad") {

@@ -156,6 +156,7 @@ func silenceWorkload() *workload {
 			{etcdPeer, "etcd", "one entry per lease on the disks of a majority", on(measureSilence)},
 			{redisPeer, "Redis", "on the primary's disk; the replicas follow later", on(measureSilence)},
 		},
+		once:   []string{"etcd"},
 		ratios: []ratio{{work: "delay of the last of 10,000 expiries", ours: "rollcall", theirs: "Redis", peer: "Redis", lowerWins: true}},
 	}
 }

@@ -49,6 +49,7 @@ func lockWorkload() *workload {
 			{etcdPeer, "etcd, 50 contenders", meansEtcd, few},
 			{etcdPeer, "etcd, 1,000 contenders", meansEtcd, many},
 		},
+		once:   []string{"etcd, 1,000 contenders"},
 		ratios: []ratio{{work: "lock handovers among 50 contenders", ours: "rollcall, 50 contenders", theirs: "etcd, 50 contenders", peer: "etcd", unit: "/s"}},
 	}
 }

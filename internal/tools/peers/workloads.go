@@ -36,7 +36,8 @@ type workload struct {
 	columns   []column // of a sample; the first is the figure that matters most
 	entries   []*entry
 	ratios    []ratio
-	maxRounds int // it is measured in the first rounds only, because it takes long; 0: in all
+	maxRounds int      // it is measured in the first rounds only, because it takes long; 0: in all
+	once      []string // labels of entries that take long, and are measured in one round only
 }
 
 // rounds returns in how many of a run's rounds the workload is measured.
