@@ -185,8 +185,8 @@ func TestMassExpiryIsDecidedAtThePaceOfTheLog(t *testing.T) {
 			for i := range grants {
 				grants[i] = registry.Grant{NS: "default", ID: fmt.Sprint(batch, "-", i), TTL: 1000}
 			}
-			if _, _, err := r.collector.Propose(t.Context(), &registry.GrantBatch{Grants: grants}); err != nil {
-				t.Fatal(err)
+			if _, _, err := r.collector.Propose(c.t.Context(), &registry.GrantBatch{Grants: grants}); err != nil {
+				c.t.Fatal(err)
 			}
 		}
 		c.delayWrites(50 * time.Millisecond)
@@ -194,8 +194,9 @@ func TestMassExpiryIsDecidedAtThePaceOfTheLog(t *testing.T) {
 		for end := time.Now().Add(5 * time.Second); time.Now().Before(end); sleep(registry.TickEvery) {
 			most = max(most, r.collector.QueuedBurials())
 		}
+		c.delayWrites(0)
 		if left := readReplica(r.Node, (*registry.Replica).Len); left > 0 || most < maxJudged || most >= 2*maxJudged {
-			t.Errorf("%d leases are left, and up to %d decisions waited", left, most)
+			c.t.Errorf("%d leases are left, and up to %d decisions waited", left, most)
 		}
 	})
 }
