@@ -108,6 +108,7 @@ func (c *SnapshotsConfig) measureSnapshots(ctx context.Context, watched, written
 	started, gate := time.Now(), make(turnstile, 1)
 	inParallel(watchers, func(i int, w client) {
 		defer w.close()
+		gate.pass()
 		if err := read(w.conn, watched.selection(i%c.Selections), gate); err != nil {
 			w.countFailure(err, 1)
 			return
@@ -166,7 +167,7 @@ func (c *cohort) selection(n int) selection {
 	return selection{c.service, prefix, choices[n%len(choices)]}
 }
 
-// turnstile lets one watcher at a time go on reading. Otherwise hundreds would be ready to run,
+// turnstile lets one watcher at a time connect or read. Otherwise hundreds would be ready to run,
 // and the writes would be timed with the driver's own run queue.
 type turnstile chan struct{}
 
@@ -209,6 +210,7 @@ func (c *conn) readSessionSnapshot(s selection, gate turnstile) error {
 	}
 	filter, _ := json.Marshal(s) // cannot fail for plain values
 	socket.writeFrame(frameText, slices.Concat(fmt.Appendf(nil, `{"op":"watch","rid":1,"ns":%q,`, c.target.NS), filter[1:]))
+	socket.tail = 256
 	socket.refill = func() (time.Duration, error) {
 		gate.pass()
 		c.allowSilence(sessionSilence)
@@ -221,7 +223,7 @@ func (c *conn) readSessionSnapshot(s selection, gate turnstile) error {
 			return err
 		case bytes.HasPrefix(message, []byte(`{"op":"error"`)):
 			return fmt.Errorf("watch: %s", message)
-		case bytes.Contains(message[max(0, len(message)-32):], []byte(`"more":false`)):
+		case bytes.Contains(message, []byte(`"more":false`)):
 			return nil
 		}
 	}

@@ -57,6 +57,7 @@ type socket struct {
 	arrived time.Time     // when the last read returned
 	out     []byte        // frames to send; reused
 	key     [4]byte       // masks all frames
+	tail    uint64        // if not 0, only so many last bytes are kept of a frame that exceeds the read buffer
 
 	// refill, unless it is nil, writes more frames before each read. If it returns a
 	// duration other than 0, it is called again after that time, unless input arrives.
@@ -181,6 +182,12 @@ func (s *socket) readFrame() (first byte, err error) {
 			return 0, err
 		}
 		length = binary.BigEndian.Uint64(head)
+	}
+	if s.tail > 0 && length > uint64(s.in.Size()) && length <= driver.MaxBody {
+		if _, err := s.in.Discard(int(length - s.tail)); err != nil {
+			return 0, err
+		}
+		length = s.tail
 	}
 	have := len(s.message)
 	if length > uint64(driver.MaxBody-have) {
