@@ -47,7 +47,7 @@ func startCentrifugo(ctx context.Context, b *bench) (server, error) {
 	if err := c.start(dir, "redis", "redis-server", "--port", portOf(redis), "--bind", "127.0.0.1", "--dir", dir, "--save", ""); err != nil {
 		return c, err
 	}
-	if err := waitReady(ctx, c, func(ctx context.Context) error { return probeRedis(ctx, redis) }); err != nil {
+	if err := waitListening(ctx, c, redis); err != nil {
 		return c, err
 	}
 	pongTimeout := min(8*time.Second, b.size.idlePeriod*9/10) // its default, but it must be below the interval
@@ -63,15 +63,6 @@ func startCentrifugo(ctx context.Context, b *bench) (server, error) {
 		}
 	}
 	return c, waitReady(ctx, c, c.checkHealth)
-}
-
-// probeRedis fails until Redis listens.
-func probeRedis(ctx context.Context, host string) error {
-	conn, err := dial(ctx, host)
-	if err != nil {
-		return err
-	}
-	return conn.Close()
 }
 
 func (c *centrifugo) checkHealth(ctx context.Context) error {

@@ -125,7 +125,7 @@ func TestRunUpdatesOnlyItsOwnRows(t *testing.T) {
 	}
 	page := readFile(t, o.write)
 	for text, want := range map[string]bool{
-		"| 100 ms | etcd: 900 ms |": false, "| 200 ms | Redis: 900 ms | 4.5× |": true, "| 300 ms | etcd: 900 ms | 3.0× |": true,
+		"| 100 ms | etcd: 900 ms |": false, "| 200 ms | Redis, one disk: 900 ms | 4.5× |": true, "| 300 ms | etcd: 900 ms | 3.0× |": true,
 		"| 400 ms | etcd: 900 ms |": true, "| rollcall | 200 ms (one run) | - |": true, "| baseline": false,
 	} {
 		if strings.Contains(page, text) != want {

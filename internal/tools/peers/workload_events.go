@@ -157,7 +157,7 @@ func silenceWorkload() *workload {
 			{redisPeer, "Redis", "on the primary's disk; the replicas follow later", on(measureSilence)},
 		},
 		once:   []string{"etcd"},
-		ratios: []ratio{{work: "delay of the last of 10,000 expiries", ours: "rollcall", theirs: "Redis", peer: "Redis", lowerWins: true}},
+		ratios: []ratio{{work: "delay of the last of 10,000 expiries", ours: "rollcall", theirs: "Redis", peer: "Redis, one disk", lowerWins: true}},
 	}
 }
 
