@@ -222,6 +222,9 @@ func (p posting) slot() uint32 { return uint32(p) }
 type order struct {
 	root *orderNode
 	id   idOf
+	// neighbor is the slot behind which a posting was last inserted. It is only a guess for the
+	// next insert: leases with adjacent ids tend to have the same attributes.
+	neighbor uint32
 }
 
 // idOf returns the id of the lease that a posting in the tree stands for.
@@ -302,7 +305,7 @@ func (o *order) insert(p posting, place before) bool {
 	if o.root == nil {
 		o.root = &orderNode{}
 	}
-	split, added := o.root.insert(p, place, o.id)
+	split, added := o.root.insert(p, place, o)
 	if split != nil {
 		o.root = newParent([]*orderNode{o.root, split}, o.id)
 	}
@@ -310,22 +313,25 @@ func (o *order) insert(p posting, place before) bool {
 }
 
 // insert returns the new right sibling of n if n had to be split.
-func (n *orderNode) insert(p posting, place before, id idOf) (split *orderNode, added bool) {
-	i := n.search(place)
+func (n *orderNode) insert(p posting, place before, o *order) (split *orderNode, added bool) {
 	if n.kids == nil {
+		i := n.searchBehind(newPosting(p.hash(), o.neighbor), place)
 		if i < len(n.items) && n.items[i] == p {
 			return nil, false
+		}
+		if i > 0 && n.items[i-1].hash() == p.hash() {
+			o.neighbor = n.items[i-1].slot()
 		}
 		n.items = slices.Insert(n.items, i, p)
 		return n.split(i), true
 	}
-	i = n.child(i, p)
-	below, added := n.kids[i].insert(p, place, id)
-	n.updateLeast(i, id)
+	i := n.child(n.search(place), p)
+	below, added := n.kids[i].insert(p, place, o)
+	n.updateLeast(i, o.id)
 	if below == nil {
 		return nil, added
 	}
-	n.addChild(i+1, below, id)
+	n.addChild(i+1, below, o.id)
 	return n.split(i + 1), added
 }
 
@@ -340,6 +346,16 @@ func (n *orderNode) search(place before) int {
 		}
 	}
 	return low
+}
+
+// searchBehind is search for a leaf, but it first tries the place behind a guess. That reads two
+// leases instead of seven, each of which may miss the CPU's cache.
+func (n *orderNode) searchBehind(guess posting, place before) int {
+	i := slices.Index(n.items, guess) + 1
+	if i > 0 && (i == len(n.items) || !place(n.items[i], "")) && place(guess, "") {
+		return i
+	}
+	return n.search(place)
 }
 
 // name returns the id of item i, "" in a leaf.
