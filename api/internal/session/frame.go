@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -61,9 +62,21 @@ type frameFormat struct {
 }
 
 var (
-	jsonFrames = &frameFormat{frameText, codec.JSON, params.ScanBeatFrame, codec.FindJSON, codec.EncodeJSONValue, appendJSONAnswer, appendJSONEvent}
+	jsonFrames = &frameFormat{frameText, codec.JSON, params.ScanBeatFrame, codec.FindJSON, encodeJSON, appendJSONAnswer, appendJSONEvent}
 	cborFrames = &frameFormat{frameBinary, codec.CBOR, params.ScanBeatFrameCBOR, codec.FindCBOR, codec.EncodeCBOR, appendCBORAnswer, appendCBOREvent}
 )
+
+// encodeJSON is codec.EncodeJSONValue, without reflection for the most frequent responses.
+func encodeJSON(body any) ([]byte, error) {
+	const usualSize = 256
+	switch body := body.(type) {
+	case wire.Sent:
+		return bytes.TrimSpace(render.AppendSent(make([]byte, 0, usualSize), &body)), nil
+	case wire.Grant:
+		return bytes.TrimSpace(render.AppendGrant(make([]byte, 0, usualSize), &body)), nil
+	}
+	return codec.EncodeJSONValue(body)
+}
 
 // errNoObject is returned if an answer is not an object, so that op and rid cannot be
 // added to it. The error leaves the answer out, which may be large.

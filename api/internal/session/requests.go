@@ -238,7 +238,7 @@ func (c *session) encodeAnswer(op string, r rid, body any) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode answer: %w", err)
 	}
-	return c.format.appendAnswer(nil, op, r, raw)
+	return c.format.appendAnswer(make([]byte, 0, len(raw)+len(`{"op":"error","rid":4294967295,`)), op, r, raw)
 }
 
 // sendProblem queues a problem from problemFor as the answer to a request.
