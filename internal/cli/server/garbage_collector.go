@@ -24,6 +24,14 @@ const (
 	minGCPercentChange = 10          // in percent of the present value; a smaller change is not made
 )
 
+// A node that allocates little, such as one that holds idle sessions, collects so seldom that
+// collecting twice as often costs next to nothing.
+const (
+	calmHeapRoom   = 16 << 20 // replaces minHeapRoom …
+	calmAllocation = 4 << 20  // … after at most so many bytes were allocated between two looks …
+	calmLooks      = 5        // … so many times in a row
+)
+
 // tuneGarbageCollector adapts GOGC to the size of the live heap and to the load
 // of the collector until ctx is done. If GOGC is set in the environment it does
 // nothing, because the operator has decided. The setting holds for the whole
@@ -34,11 +42,14 @@ func tuneGarbageCollector(ctx context.Context) {
 	}
 	tick := time.NewTicker(gcTuneInterval)
 	defer tick.Stop()
-	set, gcShare, before := 100, 0.0, readGCSample()
+	set, gcShare, calm, before := 100, 0.0, 0, readGCSample()
 	for {
 		now := readGCSample()
 		gcShare = max(now.gcShareSince(before), gcShare*gcShareDecay)
-		if want := gcPercent(now.liveBytes, set, gcShare); differsEnough(set, want) {
+		if calm++; now.allocatedBytes-before.allocatedBytes > calmAllocation {
+			calm = 0
+		}
+		if want := gcPercent(now.liveBytes, set, gcShare, calm >= calmLooks); differsEnough(set, want) {
 			debug.SetGCPercent(want)
 			if want < set {
 				debug.FreeOSMemory() // by itself the runtime returns memory to the system only within minutes
@@ -56,20 +67,21 @@ func tuneGarbageCollector(ctx context.Context) {
 }
 
 // gcSample holds figures of the last garbage collection: the live heap that it
-// left, and the processor time used until then, in seconds.
+// left, and the processor time used until then, in seconds. allocatedBytes is current.
 type gcSample struct {
-	liveBytes             uint64
-	gcSeconds, allSeconds float64
+	liveBytes, allocatedBytes uint64
+	gcSeconds, allSeconds     float64
 }
 
 func readGCSample() gcSample {
 	samples := []metrics.Sample{
 		{Name: "/gc/heap/live:bytes"},
+		{Name: "/gc/heap/allocs:bytes"},
 		{Name: "/cpu/classes/gc/total:cpu-seconds"},
 		{Name: "/cpu/classes/total:cpu-seconds"},
 	}
 	metrics.Read(samples)
-	return gcSample{samples[0].Value.Uint64(), samples[1].Value.Float64(), samples[2].Value.Float64()}
+	return gcSample{samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Float64(), samples[3].Value.Float64()}
 }
 
 // gcShareSince returns the collector's share of all processor time since an
@@ -84,8 +96,12 @@ func (l gcSample) gcShareSince(before gcSample) float64 {
 // gcPercent returns the GOGC value for a live heap of liveBytes, if the collector
 // has taken gcShare of the processor time with the present value set. It grows by
 // at most a half at a time, because the effect shows only after the next collection.
-func gcPercent(liveBytes uint64, set int, gcShare float64) int {
-	room := max(minHeapRoom, heapRoomShare*float64(liveBytes))
+func gcPercent(liveBytes uint64, set int, gcShare float64, calm bool) int {
+	least := float64(minHeapRoom)
+	if calm {
+		least = calmHeapRoom
+	}
+	room := max(least, heapRoomShare*float64(liveBytes))
 	want := 100 * room / float64(max(liveBytes, 1))
 	switch {
 	case gcShare > maxGCShare:

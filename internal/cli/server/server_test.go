@@ -43,8 +43,16 @@ func TestGCPercent(t *testing.T) {
 		{1 << 40, 100, 0.02, 35},
 		{64 << 20, 67, 0, 50},
 	} {
-		if got := gcPercent(c.live, c.set, c.busy); got != c.want {
+		if got := gcPercent(c.live, c.set, c.busy, false); got != c.want {
 			t.Errorf("gcPercent(%d, %d, %v) = %d, want %d", c.live, c.set, c.busy, got, c.want)
+		}
+	}
+}
+
+func TestCalmNodeCollectsEarlier(t *testing.T) {
+	for live, want := range map[uint64]int{16 << 20: 100, 32 << 20: 50, 64 << 20: 35} {
+		if got := gcPercent(live, 100, 0, true); got != want {
+			t.Errorf("%d live bytes get GOGC=%d, want %d", live, got, want)
 		}
 	}
 }
