@@ -4,7 +4,7 @@
 // With one Raft entry for each heartbeat, the disk would limit the throughput; with
 // batches HTTP does. So everything that a node proposes waits here while earlier
 // batches are on their way, and then leaves together. There is no ticker: a batch
-// leaves as soon as the sink can take another one. Only a few beats alone wait for more,
+// leaves as soon as the sink can take another one (but see Collector.trails). Only a few beats alone wait for more,
 // while that fills batches (see lingerCredit), and commands that are not urgent (see
 // Config.MayLinger).
 //
@@ -83,8 +83,12 @@ type Sink interface {
 // named at the field.
 type Config struct {
 	// MaxInFlight is how many batches may be on their way to one sink. Default 2: with 1
-	// the throughput is 10 % to 20 % lower, and 4 only add latency.
+	// the throughput of large batches is 10 % to 20 % lower, and 4 only add latency. On the leader
+	// a small batch joins another in flight only when that has taken half of MaxLinger.
 	MaxInFlight int
+	// MaxSmallFrames replaces MaxInFlight on a follower while its batches in flight are small.
+	// Default 4: with 2, the first two requests after a commit make all others miss the next entry.
+	MaxSmallFrames int
 
 	// MaxBatchBeats is how many beats one batch has, 16 bytes each. Default 8,000 (128
 	// kB). With a higher value each entry, and the delay of everything behind it, gets
@@ -141,6 +145,7 @@ type Config struct {
 
 func (c *Config) withDefaults() {
 	c.MaxInFlight = cmp.Or(c.MaxInFlight, 2)
+	c.MaxSmallFrames = cmp.Or(c.MaxSmallFrames, 4)
 	c.MaxBatchBeats = cmp.Or(c.MaxBatchBeats, 8000)
 	c.MaxBatchCommands = cmp.Or(c.MaxBatchCommands, 1024)
 	c.MaxBatchBurials = cmp.Or(c.MaxBatchBurials, 200)
@@ -188,6 +193,7 @@ type pause uint8
 const (
 	noPause    pause = iota
 	lingering        // a few beats wait for more; any other request ends the pause
+	trailing         // a small batch waits for the one in flight
 	backingOff       // the sink has failed; only a new sink ends the pause
 )
 
@@ -196,7 +202,8 @@ type attachment struct {
 	sink         Sink
 	leading      bool
 	inFlight     int
-	fewInFlight  int       // those of inFlight that have only a few beats, and so may linger on the leader
+	lastSent     time.Time
+	carried      load      // sum of the batches in flight
 	sentRenewals bool      // the last batch had renewals; on a follower the next one has other commands
 	failures     int       // in a row
 	pausedUntil  time.Time // until then nothing is sent
@@ -335,7 +342,7 @@ func (c *Collector) removeUnit(u *unit) {
 // single beat, so it avoids useless signals: if Run was woken already, if the sink can
 // take no batch, or if Run's timer will wake it early enough.
 func (c *Collector) wakeRun() {
-	if c.waking || !c.canSend() || c.pause == backingOff || c.pause == lingering && c.fewBeatsWait() {
+	if c.waking || !c.canSend() || c.pause == backingOff || c.pause == lingering && c.fewBeatsWait() || c.pause == trailing && c.trails() {
 		return
 	}
 	c.waking = true
@@ -343,9 +350,24 @@ func (c *Collector) wakeRun() {
 }
 
 // canSend says whether there is a sink that may get another batch, possibly after a
-// pause because of a failure. A follower's commands do not wait for frames that may all be
-// lingering on the leader: they get one more batch, which ends that wait.
+// pause because of a failure.
 func (c *Collector) canSend() bool {
 	a := c.attached
-	return a.sink != nil && (a.inFlight < c.cfg.MaxInFlight || !a.leading && a.inFlight == a.fewInFlight && c.commands.front != nil)
+	switch {
+	case a.sink == nil:
+		return false
+	case a.inFlight < c.cfg.MaxInFlight:
+		return true
+	case a.leading || !a.carried.isSmall():
+		return false
+	}
+	// Frames with nothing but beats may all be lingering on the leader. Commands get one more,
+	// which ends that wait.
+	return a.inFlight < c.cfg.MaxSmallFrames || c.commands.front != nil && a.carried.parts == 0 && a.carried.urgent == 0
+}
+
+// trails reports whether the leader's next batch is small and should wait for the one in flight.
+// The disks write one entry after the other anyway, so more entries would only cost more.
+func (c *Collector) trails() bool {
+	return c.attached.leading && c.attached.inFlight > 0 && c.waiting.isSmall() && c.burials.isEmpty()
 }

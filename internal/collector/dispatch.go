@@ -47,6 +47,10 @@ func (c *Collector) fillBatch(now time.Time) (*flight, time.Duration) {
 		c.pause = backingOff
 		return nil, rest
 	}
+	if rest := c.cfg.MaxLinger/2 - now.Sub(c.attached.lastSent); rest > 0 && c.trails() {
+		c.pause = trailing
+		return nil, rest
+	}
 	if wait := c.lingerFor(now); wait > 0 {
 		c.pause = lingering
 		return nil, wait
@@ -55,11 +59,9 @@ func (c *Collector) fillBatch(now time.Time) (*flight, time.Duration) {
 	c.arrivedBeats = 0
 	c.credit.noteBatch(c.waiting.beats >= c.cfg.LingerBeats)
 	f := &flight{target: c.attached, sent: now}
-	var sum load
-	f.units, sum = c.takeUnits()
-	if f.few = sum.beats > 0 && sum.beats < c.cfg.LingerBeats && sum.parts == 0 && sum.urgent == 0; f.few {
-		c.attached.fewInFlight++
-	}
+	f.units, f.load = c.takeUnits()
+	c.attached.carried.add(f.load)
+	c.attached.lastSent = now
 	f.decisions = c.burials.takeUpTo(c.cfg.MaxBatchBurials, c.renewals.front, c.commands.front)
 	c.attached.inFlight++
 	c.flights = append(c.flights, f)
@@ -77,7 +79,7 @@ func (c *Collector) nextQueues() []*queue {
 	if c.attached.leading || c.renewals.front == nil || c.commands.front == nil {
 		return []*queue{&c.renewals, &c.commands}
 	}
-	c.attached.sentRenewals = !c.attached.sentRenewals && c.attached.inFlight < c.cfg.MaxInFlight
+	c.attached.sentRenewals = !c.attached.sentRenewals && c.attached.inFlight < max(c.cfg.MaxInFlight, c.cfg.MaxSmallFrames)
 	if c.attached.sentRenewals {
 		return []*queue{&c.renewals}
 	}
@@ -123,7 +125,7 @@ type flight struct {
 	units  []*unit
 	sent   time.Time
 	batch  Batch
-	few    bool // it counts in target.fewInFlight
+	load   load // of its units when it was sent
 
 	decisions []registry.Command // the Expire and Hold commands of batch
 }
@@ -167,9 +169,7 @@ func (c *Collector) endFlight(f *flight, err error) []*unit {
 	}
 	c.flights = slices.Delete(c.flights, i, i+1)
 	f.target.inFlight--
-	if f.few {
-		f.target.fewInFlight--
-	}
+	f.target.carried.sub(f.load)
 	c.credit.since = time.Now()
 	defer c.wakeRun()
 	decided := c.decidedUnits(f, err)

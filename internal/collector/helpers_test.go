@@ -134,6 +134,7 @@ type bench struct {
 // starts must end with it.
 func bubble(t *testing.T, cfg Config, f func(t *testing.T, b *bench)) {
 	cfg.MaxLinger = cmp.Or(cfg.MaxLinger, time.Nanosecond) // by default beats do not wait for others
+	cfg.MaxSmallFrames = cmp.Or(cfg.MaxSmallFrames, 1)     // and MaxInFlight holds for all frames
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		b := &bench{Collector: New(cfg), t: t, ctx: ctx}

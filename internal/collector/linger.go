@@ -7,7 +7,7 @@ import (
 
 // fewBeatsWait says whether there are fewer beats than LingerBeats, and nothing else but
 // commands that may linger. These linger on the leader. A follower holds them back only while it
-// has a batch in flight, which keeps its other batch free for urgent commands.
+// has a batch in flight, which keeps its other batches free for urgent commands.
 func (c *Collector) fewBeatsWait() bool {
 	return c.waiting.beats < c.cfg.LingerBeats && c.waiting.urgent == 0 &&
 		(c.commands.front == nil || c.attached.leading || c.attached.inFlight > 0) && c.burials.isEmpty()
@@ -37,18 +37,17 @@ func (c *Collector) lingerFor(now time.Time) time.Duration {
 func (c *Collector) noteArrival(beats int) {
 	c.arrivedBeats += beats
 	if beats > 0 && c.waiting.beats < c.cfg.LingerBeats {
-		c.credit.noteArrival(time.Now(), c.waiting.beats > 0 || c.attached.fewInFlight > 0, c.cfg.MaxLinger/4)
+		c.credit.noteArrival(time.Now(), c.waiting.beats > 0 || c.attached.carried.beats > 0, c.cfg.MaxLinger/4)
 	}
 }
 
 const (
-	// A beat that only waiting can gain pays for creditLate further waits, and a wait that
-	// filled its batch for creditFull. At most creditMax are saved, so lingering ends soon
-	// after it has stopped paying.
-	creditLate, creditFull, creditMax = 2, 4, 16
+	// A beat that only waiting can gain earns creditLate, and a wait that filled its batch
+	// creditMax. Each wait halves the credit, so lingering ends after five that earn nothing.
+	creditLate, creditMax = 4, 16
 	// Without credit a batch lingers as a probe, after probeArrivals beats have found
 	// others pending. The pause between probes doubles until a batch is filled.
-	probeArrivals                = 64
+	probeArrivals                = 32
 	probePauseMin, probePauseMax = 20 * time.Millisecond, time.Second
 )
 
@@ -60,7 +59,7 @@ const (
 // arrives well after both the first of those and the last response. Fast commits leave no
 // such gap, hence the probes. A lone client never causes one.
 type lingerCredit struct {
-	waits    int       // how many more batches may linger
+	balance  int       // batches may linger while it is positive
 	spent    bool      // the next batch has paid for its wait
 	since    time.Time // the last response, or the last beat that found no other pending
 	overlaps int       // arrivals since the last probe that found other beats pending
@@ -73,8 +72,8 @@ func (l *lingerCredit) noteArrival(now time.Time, pending bool, gap time.Duratio
 	case !pending:
 		l.since = now
 	case now.Sub(l.since) >= gap:
-		l.earn(creditLate)
-	case l.waits == 0:
+		l.balance = min(l.balance+creditLate, creditMax)
+	case l.balance == 0:
 		l.overlaps++
 	}
 }
@@ -82,20 +81,17 @@ func (l *lingerCredit) noteArrival(now time.Time, pending bool, gap time.Duratio
 // noteBatch is called when a batch leaves; full says that it has LingerBeats beats.
 func (l *lingerCredit) noteBatch(full bool) {
 	if l.spent && full {
-		l.earn(creditFull)
-		l.pause = 0
+		l.balance, l.pause = creditMax, 0
 	}
 	l.spent = false
 }
-
-func (l *lingerCredit) earn(waits int) { l.waits = min(l.waits+waits, creditMax) }
 
 // spend reports whether the next batch may linger. It charges each batch once.
 func (l *lingerCredit) spend(now time.Time) bool {
 	switch {
 	case l.spent:
-	case l.waits > 0:
-		l.waits, l.spent = l.waits-1, true
+	case l.balance > 0:
+		l.balance, l.spent = l.balance/2, true
 	case l.overlaps >= probeArrivals && now.Sub(l.probed) >= l.pause:
 		l.overlaps, l.probed, l.spent = 0, now, true
 		l.pause = min(max(2*l.pause, probePauseMin), probePauseMax)

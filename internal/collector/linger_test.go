@@ -15,7 +15,7 @@ import (
 func (b *bench) earnCredit() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.credit.waits = creditMax
+	b.credit.balance = creditMax
 }
 
 // TestLinger checks when the first batch is sent, if it has credit.
@@ -218,19 +218,61 @@ func TestCommandOvertakesLingeringFrames(t *testing.T) {
 	bubble(t, usual(), func(t *testing.T, b *bench) {
 		h := newHand()
 		b.Attach(h, false)
-		for epoch := range uint64(3) {
+		for epoch := range uint64(5) {
 			b.beat(b.ctx, epoch, 1)
 		}
-		first, second := h.next(t), h.next(t)
+		if len(h) != 4 {
+			t.Fatalf("%d small frames are in flight", len(h))
+		}
 		b.do(b.ctx, grant("a"))
-		third := h.next(t)
-		checkShape(t, third, "grant-a ")
 		b.do(b.ctx, grant("b"))
+		for _, want := range []string{"renew()1 ", "renew()1 ", "renew()1 ", "renew()1 ", "grant-a "} {
+			checkShape(t, h.next(t), want)
+		}
 		h.none(t)
-		for _, s := range []sent{first, second, third} {
-			s.commit(1)
+	})
+}
+
+func TestOnlyTwoLargeFramesAreInFlight(t *testing.T) {
+	bubble(t, usual(), func(t *testing.T, b *bench) {
+		h := newHand()
+		b.Attach(h, false)
+		for range 3 {
+			b.group(b.ctx, "n", span(1, smallCount/2))
+		}
+		if len(h) != 2 {
+			t.Errorf("%d frames are in flight", len(h))
 		}
 	})
+}
+
+func TestSmallBatchWaitsForTheEntryInFlight(t *testing.T) {
+	for _, test := range []struct {
+		name string
+		then func(b *bench, first sent)
+		want time.Duration
+	}{
+		{"until it is committed", func(_ *bench, first sent) { first.commit(1) }, time.Millisecond},
+		{"or slow", func(b *bench, _ sent) { b.do(b.ctx, grant("c")) }, 10 * time.Millisecond},
+		{"or the batch is large", func(b *bench, _ sent) { b.group(b.ctx, "n", span(1, smallCount)) }, time.Millisecond},
+		{"or a lease expires", func(b *bench, _ sent) { b.Bury(&registry.Expire{}) }, time.Millisecond},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			bubble(t, usual(), func(t *testing.T, b *bench) {
+				h, began := newHand(), time.Now()
+				b.Attach(h, true)
+				b.do(b.ctx, grant("a"))
+				first := h.next(t)
+				b.do(b.ctx, grant("b"))
+				time.Sleep(time.Millisecond)
+				test.then(b, first)
+				<-h
+				if got := time.Since(began); got != test.want {
+					t.Errorf("left after %v, want %v", got, test.want)
+				}
+			})
+		})
+	}
 }
 
 // link is a follower's sink: it passes frames to the leader's collector, and counts them.
@@ -323,7 +365,7 @@ func TestFewClientsRenewAsFastAsTheyRegister(t *testing.T) {
 				}
 				beat, want := &registry.Renew{Beats: span(1, 1)}, send(100, grant("a"))*6/5
 				c.sendIndependently(1000, 1)
-				send(3*creditMax, beat) // uses up the credit
+				send(15, beat) // uses up the credit
 				if got := send(400, beat); got > want {
 					t.Errorf("a beat takes %v, want at most %v", got, want)
 				}

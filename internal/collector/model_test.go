@@ -157,6 +157,9 @@ func (m *model) look(e *entry) {
 		m.fail("a batch of %d beats, %d renewals by name and %d commands", beats, named, others)
 	}
 	limit := m.cfg.MaxInFlight
+	if !e.sink.leading {
+		limit = max(limit, m.cfg.MaxSmallFrames)
+	}
 	if !e.sink.leading && beats+named == 0 && !slices.ContainsFunc(m.flying(e.sink), hasMoreThanBeats) {
 		limit++
 	}
@@ -450,6 +453,7 @@ func TestModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		cfg := Config{
 			MaxInFlight:      rapid.IntRange(1, 3).Draw(rt, "in flight"),
+			MaxSmallFrames:   rapid.IntRange(1, 4).Draw(rt, "frames"),
 			MaxBatchBeats:    rapid.SampledFrom([]int{5, 20, 100}).Draw(rt, "batch"),
 			MaxBatchCommands: rapid.IntRange(2, 5).Draw(rt, "commands"),
 			MaxSingles:       rapid.SampledFrom([]int{8, 1000}).Draw(rt, "singles"),

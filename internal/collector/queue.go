@@ -239,6 +239,8 @@ const (
 	// namedSingles is as how many single beats a renewal by name counts, because it
 	// takes about as much memory.
 	namedSingles = 4
+	// A small load has fewer beats and commands than smallCount, and fewer bytes than smallBytes.
+	smallCount, smallBytes = 256, 256 << 10
 )
 
 // load is the size of one unit, or of all waiting units.
@@ -267,6 +269,9 @@ func (l *load) add(m load) {
 func (l *load) sub(m load) {
 	l.add(load{-m.beats, -m.singles, -m.groups, -m.commands, -m.parts, -m.batched, -m.bytes, -m.urgent})
 }
+
+// isSmall reports whether the fixed cost of an entry weighs more than a batch with that load.
+func (l *load) isSmall() bool { return l.beats+l.parts+l.batched < smallCount && l.bytes < smallBytes }
 
 func (l *load) hasRenewals() bool { return l.groups > 0 || l.singles > 0 }
 

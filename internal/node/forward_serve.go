@@ -14,7 +14,7 @@ import (
 
 const (
 	// followerBatches is how many batches of one follower may be in progress. With
-	// more its stream is not read. Followers send two at a time.
+	// more its stream is not read. Followers send up to five at a time.
 	followerBatches = 8
 	// followerReads is the same for read indexes, of which followers ask for four at a
 	// time.
