@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
@@ -67,8 +68,8 @@ func (f *Feed) Changes(ns string, after uint64) (page wire.Catalog, due bool, er
 		return page, true, &watch.CompactedError{After: after, Oldest: f.oldest}
 	}
 	changes, upTo := f.changes, f.upTo
-	if after < f.from {
-		if changes, upTo, err = f.readOlder(after); err != nil {
+	if from := f.skipOthers(ns, after); from < f.from {
+		if changes, upTo, err = f.readOlder(from); err != nil {
 			return page, true, err
 		}
 	}
@@ -87,6 +88,27 @@ func (f *Feed) Changes(ns string, after uint64) (page wire.Catalog, due bool, er
 		size.add(&c.CatalogEntry, 1)
 	}
 	return page, len(page.Entries) > 0 || page.More || after < f.bookmark, nil
+}
+
+// skipOthers returns the last revision, from after up to f.from, until which the catalog of a
+// namespace has no event. So its agents need not page through the changes of other namespaces.
+func (f *Feed) skipOthers(ns string, after uint64) uint64 {
+	first := max(after, f.from)
+	for _, name := range []string{ns, catalog.RecordNS(ns)} {
+		for upTo := after; upTo < first; {
+			var events []registry.Event
+			var kept bool
+			sieve, before := registry.NewSieve(registry.Interest{NS: name}), upTo
+			f.node.View(func(r *registry.Replica, _ time.Duration) { events, upTo, kept = r.SiftEvents(sieve, before, 1) })
+			if !kept || upTo <= before { // the events are forgotten, or the replica was replaced
+				return after
+			}
+			if len(events) > 0 {
+				first = min(first, events[0].Revision-1)
+			}
+		}
+	}
+	return first
 }
 
 // readOlder reads the changes after a revision that is before f.from, and returns up to which

@@ -252,3 +252,15 @@ func BenchmarkList(b *testing.B) {
 		}
 	}
 }
+
+func TestAnAgentSkipsTheChangesOfOtherNamespacesInOnePage(t *testing.T) {
+	n := newFakeNode(0)
+	after := n.apply(offer("shop", 0, "10.0.0.1"))
+	for i := range 2 * maxPageEntries {
+		n.apply(offer("bank", i, "10.0.0.1"))
+	}
+	last := n.apply(offer("consul:shop", 1, "{}"), offer("shop", 2, "10.0.0.1"))
+	if page, _, err := New(n).Changes("shop", after); err != nil || len(page.Entries) != 2 || page.More || page.Revision != last {
+		t.Errorf("%+v, %v", page, err)
+	}
+}
