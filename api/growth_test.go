@@ -18,7 +18,7 @@ import (
 
 // growthRequests has every kind of request, each with a small response. See world.prepare for their
 // form. Requests before a "; " prepare the last one, and their responses set $epoch and $id. A
-// request with "!" allocates more in a larger state, for a reason that docs/scaling.md gives.
+// request with "!" may have to renew the summary of all services; see docs/scaling.md.
 var growthRequests = strings.Split(strings.TrimSpace(`
 GET /v1/leases/pay-1
 GET /v1/leases/pay-0
@@ -52,9 +52,9 @@ GET /v1/instances?ns=quiet&since=2026-01-01T00:00:00Z
 GET /v1/instances?service=web&limit=2
 GET /v1/search?q=pay-1
 GET /v1/search?ns=quiet&q=pay-1
-GET /v1/overview?limit=2
-GET /v1/availability?service=pay
-GET /v1/namespaces?limit=2
+!GET /v1/overview?limit=2
+!GET /v1/availability?service=pay
+!GET /v1/namespaces?limit=2
 !cold GET /v1/overview?limit=2
 GET /v1/silent
 cold GET /v1/silent

@@ -274,3 +274,19 @@ func TestAddressesThatOnlyTheHolderCanUseAreLeftOut(t *testing.T) {
 	f.expect("web.service.rollcall SRV", "+10.0.0.1, 1 1 80 0a000001.addr.rollcall.")
 	f.expect("web.service.rollcall AAAA", "NODATA")
 }
+
+func TestOnlyIrregularNamesRenewTheDirectory(t *testing.T) {
+	f := startServer(t, Config{})
+	directory := func() *cached[*directory] {
+		f.expect("absent.service.rollcall A", "NXDOMAIN")
+		return f.server.catalog.directories.findEntry("default").current.Load()
+	}
+	f.register("default", "Web", "10.0.0.1")
+	first := directory()
+	if f.register("default", "plain", "10.0.0.2"); directory() != first {
+		t.Error("a name in lower case renews it")
+	}
+	if f.register("default", "a.b", "10.0.0.3"); directory() == first {
+		t.Error("a name with a dot does not renew it")
+	}
+}
