@@ -14,6 +14,7 @@ var foreignNames = []string{
 	"getTicket", "Infinity", "RollcallError", // JavaScript
 	"grpc.WithAuthority", "grpc.WithIdleTimeout", "Unavailable", // grpc-go
 	"concurrency.Mutex",         // etcd
+	"NoSync",                    // bbolt
 	"VerifyLeader",              // hashicorp/raft
 	"providersThrottleDuration", // Traefik
 	"Ki", "KiB", "Web",          // values in examples

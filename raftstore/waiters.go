@@ -20,8 +20,8 @@ var ErrTooMany = errors.New("too many requests are waiting for this replica")
 // waiters holds the callers that wait until a growing number, an index or a revision,
 // has reached their target.
 type waiters struct {
-	mu   sync.Mutex
-	heap waiterHeap
+	mu    sync.Mutex
+	heap  waiterHeap
 	added notify.Signal
 }
 
