@@ -11,6 +11,7 @@ import (
 	"github.com/gorilla/websocket"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -197,6 +198,40 @@ func TestLeaveOnClose(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPacedSnapshotsDoNotDelayTheLeave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const watches = 60 // their snapshots exceed the burst
+		n := newNode()
+		n.do(&registry.SetRules{Level: registry.PresenceRules})
+		for i := range 900 {
+			n.do(backendtest.Grant(i))
+		}
+		_, c := servePipes(t, api.Config{Node: n})
+		s := c.openJSONSession()
+		s.request("register", object{"id": "tab", "leave_on_close_ms": 0}).ok(t)
+		frames := make(chan int)
+		go func() {
+			read := 0
+			for _, _, err := s.ws.NextReader(); err == nil; _, _, err = s.ws.NextReader() {
+				read++
+			}
+			frames <- read
+		}()
+		for rid := range watches {
+			s.send(object{"op": "watch", "rid": rid})
+		}
+		synctest.Wait()
+		s.sendRaw(websocket.CloseMessage, string(websocket.FormatCloseMessage(websocket.CloseGoingAway, "")))
+		if <-frames >= 2*watches {
+			t.Fatal("no snapshot had to wait")
+		}
+		synctest.Wait()
+		if l := into[wire.Lease](c.do("GET", "/v1/leases/tab", "").is(200)); l.State != "left" {
+			t.Errorf("the lease is %s", l.State)
+		}
+	})
 }
 
 // The client of a failed heartbeat retries the same seq, maybe after a proxy has closed its session.

@@ -85,6 +85,7 @@ func (c *session) runReader() {
 	}
 	c.awaitClientClose()
 	c.workers.Wait()
+	c.partReaders.Wait() // only after depart, because a part may wait for seconds
 	c.releaseAll()
 }
 

@@ -39,10 +39,11 @@ type session struct {
 	stopTokenUse func()        // nil in the lobby; only the reader uses it
 
 	reader
-	writer     writer
-	wakeups    atomic.Uint32  // why the writer has to run; see wakeWriter
-	writerDone sync.WaitGroup // is done when the writer has written its last frame
-	workers    sync.WaitGroup // goroutines of requests and of snapshot parts
+	writer      writer
+	wakeups     atomic.Uint32  // why the writer has to run; see wakeWriter
+	writerDone  sync.WaitGroup // is done when the writer has written its last frame
+	workers     sync.WaitGroup // goroutines of requests
+	partReaders sync.WaitGroup // goroutines that read parts of snapshots
 
 	mu          sync.Mutex // guards the fields below
 	weightFreed sync.Cond  // signalled when usedWeight falls or the session closes

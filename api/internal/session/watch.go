@@ -292,7 +292,7 @@ func (w *writer) pushSnapshot(b []byte, sw *watcher) ([]byte, int) {
 	sw.part = nil
 	if p == nil && failed == nil && !sw.readingPart {
 		sw.readingPart = true
-		w.workers.Go(func() { w.readSnapshotPart(sw) })
+		w.partReaders.Go(func() { w.readSnapshotPart(sw) })
 	}
 	w.mu.Unlock()
 	switch {
