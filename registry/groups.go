@@ -27,7 +27,7 @@ type namespace struct {
 	byName   order             // the same, sorted by service
 	leaseTally
 	online    uint32 // owners with a device
-	irregular uint64 // see IrregularServices
+	irregular irregularNames
 }
 
 func (e *group) name() serviceName { return serviceName{e.ns.name, e.service} }
@@ -97,7 +97,7 @@ func (g *groups) addGroup(ns, service string) uint32 {
 		g.namespaces[ns] = n
 		g.spellings.add(ns)
 	}
-	n.irregular += hashIrregular(service)
+	n.irregular.countService(service, 1)
 	number := g.freeNumber()
 	*g.at(number) = group{ns: n, service: service}
 	n.services[service] = number
@@ -137,7 +137,7 @@ func (g *groups) uncountLease(l *lease) {
 		return
 	}
 	delete(e.ns.services, e.service)
-	e.ns.irregular -= hashIrregular(e.service)
+	e.ns.irregular.countService(e.service, -1)
 	e.ns.byName.remove(newPosting(0, number), g.beforeService(e.service))
 	if len(e.ns.services) == 0 {
 		delete(g.namespaces, e.ns.name)

@@ -246,7 +246,7 @@ func TestNamesWithCapitalsAreForgottenWithTheirLeases(t *testing.T) {
 	b.entry(&Grant{NS: "shop", ID: "b", TTL: 10_000, Spec: Spec{Service: "Web"}})
 	with := b.r.IrregularServices("shop")
 	if b.entry(&Evict{NS: "shop", ID: "b"}); with == 0 || b.r.IrregularServices("shop") != 0 {
-		t.Errorf("the hash is %d with Web, and %d without", with, b.r.IrregularServices("shop"))
+		t.Errorf("the version is %d with Web, and %d without", with, b.r.IrregularServices("shop"))
 	}
 	for _, want := range []string{"SHOP", "Shop", "shop", ""} {
 		if got := b.r.NamespaceIgnoringCase("sHOP"); got != want {

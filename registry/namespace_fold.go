@@ -1,9 +1,9 @@
 package registry
 
 import (
-	"hash/maphash"
 	"slices"
 	"strings"
+	"sync/atomic"
 )
 
 // spellings has the names with capitals, sorted, by their lower case.
@@ -40,18 +40,28 @@ func (s *State) NamespaceIgnoringCase(name string) string {
 	return ""
 }
 
-// IrregularServices returns a hash of those service names of a namespace that have a capital or a
-// dot, for which DNS needs a directory. It is 0 if there are none, and valid in this process only.
+// IrregularServices returns the version of those service names of a namespace that have a capital
+// or a dot, for which DNS needs a directory. It is 0 if there are none. No other version recurs in
+// a process, even if the same names return, so a caller may read the names later than their version.
 func (s *State) IrregularServices(ns string) uint64 {
-	if n := s.groups.namespaces[ns]; n != nil {
-		return n.irregular
+	if n := s.groups.namespaces[ns]; n != nil && n.irregular.count > 0 {
+		return n.irregular.version
 	}
 	return 0
 }
 
-func hashIrregular(service string) uint64 {
-	if !strings.ContainsFunc(service, func(c rune) bool { return c == '.' || 'A' <= c && c <= 'Z' }) {
-		return 0
+// irregularNames describes the names of IrregularServices.
+type irregularNames struct {
+	count   int
+	version uint64
+}
+
+// irregularVersions is shared, because a snapshot replaces the replica.
+var irregularVersions atomic.Uint64
+
+// countService counts a service that comes (1) or goes (-1), if its name is irregular.
+func (n *irregularNames) countService(name string, step int) {
+	if strings.ContainsFunc(name, func(c rune) bool { return c == '.' || 'A' <= c && c <= 'Z' }) {
+		n.count, n.version = n.count+step, irregularVersions.Add(1)
 	}
-	return maphash.String(nameSeed, service)
 }

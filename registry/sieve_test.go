@@ -91,7 +91,7 @@ func TestAScanFindsRareEventsInTheLogAndAmongEndRecords(t *testing.T) {
 
 // Each step reads a bounded number of records, so the steps count the records that were read.
 func TestReadsSkipTheRecordsOfOtherServices(t *testing.T) {
-	b := newBenchKeeping(t, 2 * eventsAtOnce)
+	b := newBenchKeeping(t, 2*eventsAtOnce)
 	b.churn(rand.New(rand.NewPCG(5, 6)), 3*eventsAtOnce)
 	start, quiet := b.r.OldestEvent(), "quiet"
 	for name, c := range map[string]struct {

@@ -290,3 +290,13 @@ func TestOnlyIrregularNamesRenewTheDirectory(t *testing.T) {
 		t.Error("a name with a dot does not renew it")
 	}
 }
+
+func TestAServiceThatRestartsDuringAQueryIsFoundAgain(t *testing.T) {
+	f := startServer(t, Config{})
+	f.register("default", "Web", "10.0.0.1")
+	irregular := f.replica.IrregularServices("default") // the first half of a query
+	f.apply(&registry.Evict{NS: "default", ID: "Web@10.0.0.1"})
+	f.server.catalog.findDirectory("default", irregular) // the second half
+	f.register("default", "Web", "10.0.0.1")
+	f.expect("web.service.rollcall A", "10.0.0.1")
+}
