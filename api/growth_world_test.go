@@ -82,7 +82,7 @@ type world struct {
 	authorization string
 	api, consul   http.Handler
 	sessions      *httptest.Server
-	resolver      *miekg.Conn
+	dnsAddr       string
 	values        map[string]any // of the placeholders in requests
 	serial        int
 }
@@ -152,10 +152,8 @@ func (w *world) open() (stop func()) {
 	var running sync.WaitGroup
 	running.Go(func() { names.Run(ctx) })
 	running.Go(func() { w.hub.Run(ctx) })
-	w.resolver, err = miekg.Dial("tcp", names.Addr())
-	w.check(err)
+	w.dnsAddr = names.Addr()
 	return func() {
-		w.resolver.Close()
 		w.sessions.Close()
 		w.check(server.Close(ctx))
 		cancel()
@@ -194,7 +192,9 @@ func (w *world) prepare(line string) func() responseBody {
 	handler := w.api
 	switch first, rest, _ := strings.Cut(line, " "); {
 	case first == "dns":
-		return func() responseBody { return w.resolve(rest) }
+		conn, err := miekg.Dial("tcp", w.dnsAddr) // the server closes one that is idle for long
+		w.check(err)
+		return func() responseBody { return w.resolve(conn, rest) }
 	case rest == wire.PathSession:
 		return w.openSession
 	case first == "consul":
@@ -216,10 +216,12 @@ func (w *world) prepare(line string) func() responseBody {
 	}
 }
 
-func (w *world) resolve(name string) responseBody {
-	w.check(w.resolver.SetDeadline(time.Now().Add(time.Minute)))
-	w.check(w.resolver.WriteMsg(new(miekg.Msg).SetQuestion(name, miekg.TypeA)))
-	reply, err := w.resolver.ReadMsgHeader(nil)
+// resolve sends one query, and closes the connection.
+func (w *world) resolve(conn *miekg.Conn, name string) responseBody {
+	defer conn.Close()
+	w.check(conn.SetDeadline(time.Now().Add(time.Minute)))
+	w.check(conn.WriteMsg(new(miekg.Msg).SetQuestion(name, miekg.TypeA)))
+	reply, err := conn.ReadMsgHeader(nil)
 	w.check(err)
 	return reply
 }
