@@ -180,7 +180,7 @@ func TestSessionReleasesSnapshotParts(t *testing.T) {
 		c.workers.Wait()
 		w.queueWatches(false)
 		w.pushEvents(nil) // begins to read the first part
-		c.workers.Wait()
+		c.partReaders.Wait()
 		p := c.watches[0].part
 		before := s.snapshots.Users(p)
 		if test.end(c, w); before != 2 || s.snapshots.Users(p) != 1 { // the cache is one user
