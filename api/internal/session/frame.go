@@ -21,8 +21,7 @@ const (
 	framePing   = 9
 	framePong   = 10
 
-	frameFinal  = 0x80 // in the first byte
-	frameMasked = 0x80 // in the second
+	frameFinal = 0x80
 )
 
 // appendFrame appends a whole unmasked frame, as a server sends it. Sessions do not

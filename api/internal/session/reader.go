@@ -18,7 +18,7 @@ import (
 
 // reader is the state of a session's reader, which moves between goroutines and is on one at a
 // time. Handling a frame needs a deep stack, which the runtime would not shrink below 8 KiB again.
-// So the reader of a session that sends little waits on a new goroutine, with a stack of 2 KiB.
+// So the reader of a session that sends little waits on a new goroutine, with a stack of 2 to 4 KiB.
 type reader struct {
 	input    *bufio.Reader // from which ws reads
 	extended time.Time     // when a frame last extended the read deadline
@@ -46,28 +46,23 @@ func (c *session) startReader() {
 	go c.awaitInput()
 }
 
-// emptyPong is the beginning of the response to the server's ping. Only its mask follows.
-var emptyPong = []byte{frameFinal | framePong, frameMasked}
-
-const emptyPongSize = 6
-
-// awaitInput waits until there is something to read. It takes a lone pong itself, because the
-// library would not return before the next message.
+// awaitInput waits for the next message. Peek needs less stack than the library does.
 func (c *session) awaitInput() {
 	_, _ = c.input.Peek(1) // after an error the next read fails, too
-	if got, _ := c.input.Peek(c.input.Buffered()); len(got) != emptyPongSize || !bytes.HasPrefix(got, emptyPong) {
-		c.server.goroutines.Go(c.runReader)
-		return
-	}
-	_, _ = c.input.Discard(emptyPongSize) // buffered bytes, so this does not fail
-	c.extendReadDeadline(time.Now())
-	go c.awaitInput()
+	c.awaitMessage()
 }
 
-// runReader reads the frames that have arrived. When the session closes, it waits for the writer
-// and all requests, and releases what the session holds.
-func (c *session) runReader() {
-	reason := c.readFrames()
+// awaitMessage lets the library handle pings and pongs until a message begins, and leaves that
+// message to a goroutine with a deep stack.
+func (c *session) awaitMessage() {
+	kind, r, err := c.ws.NextReader()
+	c.server.goroutines.Go(func() { c.runReader(kind, r, err) })
+}
+
+// runReader reads the frames that have arrived, beginning with a result of NextReader. When the
+// session closes, it waits for the writer and all requests, and releases what the session holds.
+func (c *session) runReader(kind int, r io.Reader, err error) {
+	reason := c.readFrames(kind, r, err)
 	if reason == nil {
 		go c.awaitInput()
 		return
@@ -91,10 +86,9 @@ func (c *session) runReader() {
 
 // readFrames reads frames and begins their requests. It returns why the session closes, or nil
 // when a session that is not busy has no more input.
-func (c *session) readFrames() (reason *closeReason) {
+func (c *session) readFrames(kind int, r io.Reader, err error) (reason *closeReason) {
 	defer c.recoverReader(&reason)
-	for {
-		kind, r, err := c.ws.NextReader()
+	for ; ; kind, r, err = c.ws.NextReader() {
 		if err == nil {
 			err = c.readFrame(kind, r)
 		}
