@@ -366,7 +366,8 @@ func TestFewClientsRenewAsFastAsTheyRegister(t *testing.T) {
 				beat, want := &registry.Renew{Beats: span(1, 1)}, send(100, grant("a"))*6/5
 				c.sendIndependently(1000, 1)
 				send(15, beat) // uses up the credit
-				if got := send(400, beat); got > want {
+				// Enough beats that the first probes, whose cost varies with the scheduler, weigh little.
+				if got := send(1200, beat); got > want {
 					t.Errorf("a beat takes %v, want at most %v", got, want)
 				}
 			})
