@@ -132,7 +132,7 @@ type imageWriter struct {
 	tx      *bolt.Tx
 	head    *imageHead
 	buckets [1 << 8]*kindWriter // by kind; nil until first used
-	block   []byte              // has the stored values, which bbolt needs until the commit
+	block   []byte              // holds the stored values, which bbolt needs until the commit
 }
 
 // kindWriter writes to the bucket of one kind.

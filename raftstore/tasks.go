@@ -20,7 +20,7 @@ const (
 	wakeEvery       = 20 * time.Millisecond
 	unmapEvery      = 5 * time.Second
 	retryCutting    = 10 * time.Second
-	maxPostponed    = 5 // for how many times FlushEvery a mass expiry may postpone a flush
+	maxPostponed    = 5 // how long a mass expiry may postpone a flush, in multiples of FlushEvery
 )
 
 // flushPeriodically writes changes to state.db every FlushEvery, and at once when more

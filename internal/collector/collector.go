@@ -4,9 +4,10 @@
 // With one Raft entry for each heartbeat, the disk would limit the throughput; with
 // batches HTTP does. So everything that a node proposes waits here while earlier
 // batches are on their way, and then leaves together. There is no ticker: a batch
-// leaves as soon as the sink can take another one (but see Collector.trails). Only a few beats alone wait for more,
-// while that fills batches (see lingerCredit), and commands that are not urgent (see
-// Config.MayLinger).
+// leaves as soon as the sink can take another one, with three exceptions. On the leader
+// a small batch waits for the one in flight (see Collector.trails). A few beats wait for
+// more as long as that fills batches (see lingerCredit). And commands that are not urgent
+// wait for the next batch (see Config.MayLinger).
 //
 // There are two queues: renewals, and other commands. A batch has renewals first, then
 // commands in the order of their arrival, then the judge's burials, which never
@@ -84,7 +85,7 @@ type Sink interface {
 type Config struct {
 	// MaxInFlight is how many batches may be on their way to one sink. Default 2: with 1
 	// the throughput of large batches is 10 % to 20 % lower, and 4 only add latency. On the leader
-	// a small batch joins another in flight only when that has taken half of MaxLinger.
+	// a small batch waits for the one in flight until that has taken half of MaxLinger.
 	MaxInFlight int
 	// MaxSmallFrames replaces MaxInFlight on a follower while its batches in flight are small.
 	// Default 4: with 2, the first two requests after a commit make all others miss the next entry.

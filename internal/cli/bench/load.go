@@ -78,7 +78,7 @@ func newSnapshotsCmd() *cobra.Command {
 		Use:   "snapshots",
 		Short: "Measure how much watches that start at once delay writes",
 		Long: "Register leases of one service, with address, tags and metadata. Then start many watches of them at once, and close\n" +
-			"each when it has its snapshot. Meanwhile register and release leases of another service on a fixed schedule, and print\n" +
+			"each when it has its snapshot. Meanwhile register and release other leases on a fixed schedule, and print\n" +
 			"how long that took. The command fails if a watch does not get its snapshot.",
 		Example: "  rollcall bench snapshots --watchers 1000 --leases 10000\n" +
 			"  rollcall bench snapshots --kind session --selections 100 -o json",

@@ -23,7 +23,7 @@ type SnapshotsConfig struct {
 	Watchers   int     // each has a connection of its own
 	Leases     int     // full leases, of a service that only this run uses
 	Selections int     // different filters, each of which matches all leases
-	Rate       float64 // writes per second, to another service
+	Rate       float64 // writes per second, to leases that nobody watches
 }
 
 // SnapshotsResult is the JSON object that `bench snapshots -o json` prints.

@@ -57,7 +57,7 @@ type socket struct {
 	arrived time.Time     // when the last read returned
 	out     []byte        // frames to send; reused
 	key     [4]byte       // masks all frames
-	tail    uint64        // if not 0, only so many last bytes are kept of a frame that exceeds the read buffer
+	tail    uint64        // if not 0, how many bytes are kept from the end of a frame that exceeds the read buffer
 
 	// refill, unless it is nil, writes more frames before each read. If it returns a
 	// duration other than 0, it is called again after that time, unless input arrives.
