@@ -3,7 +3,6 @@ package registry
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 )
 
 // Code is the outcome of a command or of one beat.
@@ -120,7 +119,10 @@ func DecodeResults(data []byte) ([]Result, error) {
 		return nil, fmt.Errorf("decode results: version: %w", ErrMalformed)
 	}
 	n := r.count(resultSizeMin)
-	results := slices.Grow([]Result(nil), n)
+	var results []Result
+	if n > 0 {
+		results = make([]Result, 0, n)
+	}
 	for ; n > 0 && !r.bad; n-- {
 		results = append(results, r.result())
 	}
