@@ -170,7 +170,7 @@ func (c *Collector) endFlight(f *flight, err error) []*unit {
 	c.flights = slices.Delete(c.flights, i, i+1)
 	f.target.inFlight--
 	f.target.carried.sub(f.load)
-	c.credit.since = time.Now()
+	c.credit.noteResponse(time.Now())
 	defer c.wakeRun()
 	decided := c.decidedUnits(f, err)
 	for _, u := range decided {

@@ -58,25 +58,36 @@ const (
 // follow a response closely. So a beat earns credit only if it finds others pending, and
 // arrives well after both the first of those and the last response. Fast commits leave no
 // such gap, hence the probes. A lone client never causes one.
+//
+// On a busy machine some beats of such clients are late by chance. The debt of the punctual
+// ones outweighs them.
 type lingerCredit struct {
-	balance  int       // batches may linger while it is positive
-	spent    bool      // the next batch has paid for its wait
-	since    time.Time // the last response, or the last beat that found no other pending
-	overlaps int       // arrivals since the last probe that found other beats pending
-	probed   time.Time
-	pause    time.Duration // from probed until the next probe may begin
+	balance   int       // batches may linger while it is positive
+	debt      int       // beats that followed a response closely; it is repaid before balance grows
+	responded time.Time // the last response
+	spent     bool      // the next batch has paid for its wait
+	since     time.Time // the last response, or the last beat that found no other pending
+	overlaps  int       // arrivals since the last probe that found other beats pending
+	probed    time.Time
+	pause     time.Duration // from probed until the next probe may begin
 }
 
 func (l *lingerCredit) noteArrival(now time.Time, pending bool, gap time.Duration) {
+	if now.Sub(l.responded) < gap {
+		l.debt = min(l.debt+1, creditMax)
+	}
 	switch {
 	case !pending:
 		l.since = now
 	case now.Sub(l.since) >= gap:
-		l.balance = min(l.balance+creditLate, creditMax)
+		repaid := min(l.debt, creditLate)
+		l.debt, l.balance = l.debt-repaid, min(l.balance+creditLate-repaid, creditMax)
 	case l.balance == 0:
 		l.overlaps++
 	}
 }
+
+func (l *lingerCredit) noteResponse(now time.Time) { l.since, l.responded = now, now }
 
 // noteBatch is called when a batch leaves; full says that it has LingerBeats beats.
 func (l *lingerCredit) noteBatch(full bool) {
@@ -93,7 +104,7 @@ func (l *lingerCredit) spend(now time.Time) bool {
 	case l.balance > 0:
 		l.balance, l.spent = l.balance/2, true
 	case l.overlaps >= probeArrivals && now.Sub(l.probed) >= l.pause:
-		l.overlaps, l.probed, l.spent = 0, now, true
+		l.debt, l.overlaps, l.probed, l.spent = 0, 0, now, true
 		l.pause = min(max(2*l.pause, probePauseMin), probePauseMax)
 	}
 	return l.spent

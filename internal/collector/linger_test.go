@@ -323,8 +323,22 @@ func (c *trio) sendIndependently(perSecond, seconds int) {
 	calls.Wait()
 }
 
+type pauseFunc func(*rand.Rand) time.Duration
+
+func atLeast(d time.Duration) pauseFunc {
+	return func(rnd *rand.Rand) time.Duration { return d + time.Duration(rnd.Int64N(int64(d))) }
+}
+
+// onBusyMachine stalls three of ten pauses for 6 ms on average.
+func onBusyMachine(rnd *rand.Rand) time.Duration {
+	if rnd.IntN(10) < 3 {
+		return time.Duration(rnd.ExpFloat64() * float64(6*time.Millisecond))
+	}
+	return 100 * time.Microsecond
+}
+
 // sendInTurn runs clients that pause after each response, and returns the mean latency.
-func (c *trio) sendInTurn(nodes []*Collector, clients, each int, pause time.Duration, cmd registry.Command) time.Duration {
+func (c *trio) sendInTurn(nodes []*Collector, clients, each int, pause pauseFunc, cmd registry.Command) time.Duration {
 	var sum atomic.Int64
 	var calls sync.WaitGroup
 	for i := range clients {
@@ -334,7 +348,7 @@ func (c *trio) sendInTurn(nodes []*Collector, clients, each int, pause time.Dura
 				began := time.Now()
 				_, _, _ = nodes[i%len(nodes)].Propose(c.ctx, cmd)
 				sum.Add(int64(time.Since(began)))
-				time.Sleep(pause + time.Duration(rnd.Int64N(int64(pause))))
+				time.Sleep(pause(rnd))
 			}
 		})
 	}
@@ -343,20 +357,20 @@ func (c *trio) sendInTurn(nodes []*Collector, clients, each int, pause time.Dura
 }
 
 func TestFewClientsRenewAsFastAsTheyRegister(t *testing.T) {
-	const brief = 100 * time.Microsecond
+	brief := atLeast(100 * time.Microsecond)
 	for _, test := range []struct {
 		name     string
 		from, to int // the nodes that get the requests
 		clients  int
-		pause    time.Duration
+		pause    pauseFunc
 	}{
 		{"one on the leader", 0, 1, 1, brief},
 		{"one on a follower", 1, 2, 1, brief},
-		{"one with long pauses", 1, 2, 1, 10 * time.Millisecond},
+		{"one with long pauses", 1, 2, 1, atLeast(10 * time.Millisecond)},
 		{"eight on the leader", 0, 1, 8, brief},
 		{"eight on a follower", 1, 2, 8, brief},
 		{"eight on all nodes", 0, 3, 8, brief},
-		{"eight far away", 0, 3, 8, time.Millisecond},
+		{"eight far away", 0, 3, 8, atLeast(time.Millisecond)},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			withTrio(t, func(t *testing.T, c *trio) {
@@ -375,10 +389,19 @@ func TestFewClientsRenewAsFastAsTheyRegister(t *testing.T) {
 	}
 }
 
+func TestStallsDoNotMakeFewClientsLinger(t *testing.T) {
+	withTrio(t, func(t *testing.T, c *trio) {
+		want := 2 * c.sendInTurn(c.nodes, 8, 100, onBusyMachine, grant("a"))
+		if got := c.sendInTurn(c.nodes, 8, 600, onBusyMachine, &registry.Renew{Beats: span(1, 1)}); got > want {
+			t.Errorf("a beat takes %v, want at most %v", got, want)
+		}
+	})
+}
+
 func TestIndependentClientsShareEntriesAndFrames(t *testing.T) {
 	for _, test := range []struct{ perSecond, entriesMax, framesMax int }{{240, 45, 100}, {1000, 70, 170}, {4000, 350, 260}} {
 		withTrio(t, func(t *testing.T, c *trio) {
-			c.sendInTurn(c.nodes, 8, 100, time.Millisecond, &registry.Renew{Beats: span(1, 1)})
+			c.sendInTurn(c.nodes, 8, 100, atLeast(time.Millisecond), &registry.Renew{Beats: span(1, 1)})
 			c.sendIndependently(test.perSecond, 2)
 			entries, frames := c.log.entries, c.frames.Load()
 			c.sendIndependently(test.perSecond, 2)
