@@ -150,6 +150,31 @@ func (s *logStore) removeJournal() error {
 	return nil
 }
 
+// replaceDeletedJournal moves the entries to raft.db if somebody has deleted the journal, which
+// a start after a crash would need. The next append creates a new one.
+func (s *logStore) replaceDeletedJournal() (deleted bool, err error) {
+	isDeleted := func() bool {
+		_, err := os.Stat(s.journalPath())
+		head := s.currentHead()
+		return errors.Is(err, fs.ErrNotExist) && head.journalGeneration() != 0
+	}
+	if !isDeleted() { // without writeLock, which a hung disk keeps
+		return false, nil
+	}
+	s.writeLock.Lock()
+	defer s.writeLock.Unlock()
+	if !isDeleted() {
+		return false, nil
+	}
+	open := s.journal
+	s.journal = nil
+	if err := s.drainJournal(); err != nil || open == nil {
+		s.journal = open // else createJournal would put an empty journal in the place of the entries
+		return true, err
+	}
+	return true, open.Close()
+}
+
 // closeJournal closes the file, if it is open. The caller holds writeLock.
 func (s *logStore) closeJournal() (err error) {
 	if s.journal != nil {

@@ -58,10 +58,39 @@ func TestDamagedJournalIsRefused(t *testing.T) {
 		must(t, os.WriteFile(file, content, 0o600))
 		_, err := OpenDir(path, "n1")
 		refused(t, err, journalName)
+		refused(t, VerifyLog(path), journalName)
 	}
 	must(t, os.Remove(file))
+	refused(t, VerifyLog(path), journalName)
 	_, err = OpenDir(path, "n1")
 	refused(t, err, journalName)
+}
+
+func TestVerifyLogDoesNotJudgeARunningNode(t *testing.T) {
+	path := crashedWithJournal(t)
+	must(t, VerifyLog(path))
+	openDir(t, path)
+	must(t, os.Truncate(filepath.Join(path, journalName), 4096))
+	if err := VerifyLog(path); !errors.Is(err, ErrInUse) {
+		t.Errorf("VerifyLog = %v", err)
+	}
+}
+
+func TestRunningNodeReplacesADeletedJournal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path, crashed := t.TempDir(), t.TempDir()
+		s := openSingle(t, path)
+		propose(t, s, &registry.SetRules{Level: registry.LatestRules})
+		fill(t, s, 3)
+		must(t, os.Remove(filepath.Join(path, journalName)))
+		time.Sleep(2 * s.cfg.idlePeriod(spaceCheckEvery))
+		synctest.Wait()
+		must(t, os.CopyFS(crashed, os.DirFS(path)))
+		checkSurvived(t, crashed, &acknowledged{leases: map[string]uint64{"web-2": 3}})
+		if fill(t, s, 1); !hasJournal(path) {
+			t.Error("the next append has not created a journal")
+		}
+	})
 }
 
 func TestLogOlderThanItsJournalIsRefused(t *testing.T) {

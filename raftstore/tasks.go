@@ -54,6 +54,15 @@ func (s *Store) wakeIndexWaiters(ctx context.Context) {
 	}
 }
 
+func (s *Store) checkJournal() {
+	switch deleted, err := s.log.replaceDeletedJournal(); {
+	case err != nil:
+		s.cfg.Logger.Error("raft.journal was deleted, and its entries cannot be moved to raft.db", "error", err)
+	case deleted:
+		s.cfg.Logger.Warn("raft.journal was deleted, so its entries were moved to raft.db; do not delete it, because a node needs it after a crash")
+	}
+}
+
 // watchDiskSpace measures the free space of the disk and the size of the log file. It stops
 // the node if that file is gone: writes to a deleted file succeed, but do not survive a restart.
 func (s *Store) watchDiskSpace(ctx context.Context) {
@@ -65,6 +74,7 @@ func (s *Store) watchDiskSpace(ctx context.Context) {
 		}
 		if log, err := os.Stat(filepath.Join(s.cfg.Dir.path, logName)); err == nil {
 			s.metrics.logSize.Set(float64(log.Size()))
+			s.checkJournal()
 		} else if errors.Is(err, os.ErrNotExist) {
 			s.disk.recordResult("check "+logName, fmt.Errorf("the data directory was deleted or moved while this node ran: "+
 				"move it back, or replace the node as after a lost disk: %w", err))

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"github.com/rollcall/rollcall/internal/disk"
 	"github.com/rollcall/rollcall/raftstore/pages"
 )
 
@@ -127,6 +128,30 @@ func (d *Dir) verifyDBs(logs *logCheck, state *imageCheck) error {
 	return logs.readJournal(d.path)
 }
 
+// VerifyLog verifies raft.db and its journal in a data directory, and changes nothing. It returns
+// a *DamageError as OpenDir does, or ErrInUse if a running node prevents a verdict.
+func VerifyLog(dir string) error {
+	f, err := readNodeFile(dir)
+	if err != nil {
+		return err
+	}
+	logs := &logCheck{owner: f.owner(), internalEntries: make(map[uint64]struct{})}
+	if err = verifyFile(filepath.Join(dir, logName), logs.visit, logs.finish); err != nil {
+		err = nameDamagedFile(dir, logName, err)
+	} else if err = logs.readJournal(dir); err == nil {
+		return nil
+	}
+	// The lock comes last and briefly, because it keeps a node from starting.
+	lock, lockErr := disk.Lock(dir)
+	if errors.Is(lockErr, disk.ErrLocked) {
+		return ErrInUse
+	}
+	if lockErr == nil {
+		lockErr = lock.Close()
+	}
+	return errors.Join(err, lockErr)
+}
+
 // verifyFile verifies a database without bbolt.
 func verifyFile(path string, visit pages.Visitor, finish func() error) error {
 	f, err := os.Open(path)
@@ -234,6 +259,9 @@ func (d *Dir) checkConsistent(logs *logCheck, state *imageCheck) error {
 	case logs.head.first > s.Index+1 && !d.hadGap:
 		return newDamageError(filepath.Join(dir, snapshotsName), fmt.Sprintf(
 			"a snapshot is missing: the log begins at entry %d, the newest snapshot ends at %d", logs.head.first, s.Index), nil)
+	case state.head.index > last && logs.head.journalGeneration() != 0:
+		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
+			"it, or %s, is older than %s: they end at entry %d, not at %d or later", journalName, imageName, last, state.head.index), nil)
 	case state.head.index > last:
 		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
 			"older than %s: it ends at entry %d, not at %d or later", imageName, last, state.head.index), nil)

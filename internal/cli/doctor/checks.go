@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/disk"
 	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/raftstore"
 )
 
 // Up to these limits a check finds nothing wrong.
@@ -369,10 +370,15 @@ func checkFiles(dir string) (out []finding) {
 			})
 		}
 	}
-	if len(out) == 0 {
-		out = append(out, finding{verdictOK, "data", dir + " has all its files", ""})
+	if len(out) > 0 {
+		return out
 	}
-	return out
+	// Only raft.db says whether there must be a journal. Other checks report missing permissions.
+	err := raftstore.VerifyLog(dir)
+	if damage, ok := errors.AsType[*raftstore.DamageError](err); ok && !errors.Is(err, os.ErrPermission) {
+		return []finding{{verdictFail, "data", strings.TrimSuffix(damage.Error(), "; "+damage.Remedy), damage.Remedy}}
+	}
+	return []finding{{verdictOK, "data", dir + " has all its files", ""}}
 }
 
 func checkSpace(dir string) finding {

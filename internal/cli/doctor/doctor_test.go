@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/raftstore"
 )
 
 var rollcall = clitest.Of(Commands)
@@ -206,6 +207,26 @@ func TestDoctorFindsProblems(t *testing.T) {
 				t.Errorf("exit code %d, want %d", code, test.code)
 			}
 		})
+	}
+}
+
+func TestDoctorVerifiesTheLogOfAStoppedNode(t *testing.T) {
+	dir := t.TempDir()
+	d, err := raftstore.OpenDir(dir, "n1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := d.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if f := checkFiles(dir); f[0].Verdict != verdictOK {
+		t.Errorf("sound: %+v", f)
+	}
+	if err := os.Truncate(filepath.Join(dir, "raft.db"), 5000); err != nil {
+		t.Fatal(err)
+	}
+	if f := checkFiles(dir); f[0].Verdict != verdictFail || !strings.Contains(f[0].Found, "raft.db: damaged") {
+		t.Errorf("truncated: %+v", f)
 	}
 }
 
