@@ -293,7 +293,7 @@ bench-peers: build $(SERVERS) $(BASELINE_BINARY) ## rollcall against etcd, Redis
 
 .PHONY: bench-locks
 bench-locks: ## handovers of a lock on rollcall and etcd; writes their table in docs/benchmarks.md. ROUNDS=, DURATION=, PORTS=
-	$(MAKE) bench-peers PEERS=rollcall,etcd WORKS=locks ROUNDS=$(or $(ROUNDS),3) DURATION=$(or $(DURATION),5s)
+	$(MAKE) bench-peers PEERS=rollcall,etcd WORKS=locks
 
 dist/rollcall-%/rollcall:
 	git cat-file -e '$*^{commit}'

@@ -69,6 +69,9 @@ type options struct {
 	results   string        // path of the file that keeps the results of the page
 }
 
+// minRounds is the least number of rounds behind a figure on the page.
+const minRounds = 5
+
 func parseOptions(args []string, usage io.Writer) (options, error) {
 	var o options
 	var peers, named string
@@ -76,7 +79,7 @@ func parseOptions(args []string, usage io.Writer) (options, error) {
 	f.SetOutput(usage)
 	f.StringVar(&peers, "peers", "", "of "+strings.Join(peerNames, ",")+"; all unless given")
 	f.StringVar(&named, "works", "", "of "+strings.Join(workloadNames(), ",")+"; all unless given")
-	f.IntVar(&o.rounds, "rounds", 5, "how often everything is measured; 0 only shows the saved results")
+	f.IntVar(&o.rounds, "rounds", minRounds, "how often everything is measured; 0 only shows the saved results")
 	f.DurationVar(&o.duration, "duration", 2*time.Second, "of each measurement")
 	f.IntVar(&o.ports, "ports", 18900, fmt.Sprintf("the first of %d ports on the loopback", portsNeeded))
 	f.StringVar(&o.rollcall, "rollcall", "bin/rollcall", "the binary of rollcall")
@@ -168,11 +171,12 @@ func measureAll(ctx context.Context, o options, selected []*workload, at *place,
 		return measured, err
 	}
 	b := &bench{place: at, rollcall: o.rollcall, driver: o.rollcall, duration: o.duration, size: fullSizes(), syncsDelayed: o.syncDelay > 0}
+	b.steal = stealGuard{read: readSteal, budget: stealBudget}
 	var failures error
 	for _, w := range selected {
 		r, began := &run{workload: w, result: newResult(ctx, o, w), progress: progress}, time.Now()
-		for round := range w.rounds(o.rounds) {
-			fmt.Fprintf(progress, "%s, round %d of %d\n", w.name, round+1, w.rounds(o.rounds))
+		for round := range o.rounds {
+			fmt.Fprintf(progress, "%s, round %d of %d\n", w.name, round+1, o.rounds)
 			r.measureRound(ctx, b, round)
 			if ctx.Err() != nil {
 				return measured, errors.Join(failures, context.Cause(ctx))
@@ -181,10 +185,10 @@ func measureAll(ctx context.Context, o options, selected []*workload, at *place,
 		fmt.Fprintf(progress, "%s took %v\n", w.name, time.Since(began).Round(time.Second))
 		measured[w.name] = r.result
 		failures = errors.Join(failures, r.failures)
-		if o.write != "" && r.result.isComplete(w.name) {
+		if o.write != "" && o.rounds >= minRounds && r.result.isComplete(w.name) {
 			failures = errors.Join(failures, save(o, w.name, r.result))
 		} else {
-			fmt.Fprintf(progress, "%s was not saved: that needs --write, and a figure of every system\n", w.name)
+			fmt.Fprintf(progress, "%s was not saved: that needs --write, %d rounds, and a figure of every system\n", w.name, minRounds)
 		}
 	}
 	return measured, failures

@@ -96,7 +96,7 @@ func newResult(ctx context.Context, o options, w *workload) *result {
 		Samples: make(map[string][]sample),
 	}
 	if o.syncDelay > 0 {
-		r.Run += fmt.Sprintf(" and `SYNC_DELAY=%v ROUNDS=%d`", o.syncDelay, w.rounds(o.rounds))
+		r.Run += fmt.Sprintf(" and `SYNC_DELAY=%v ROUNDS=%d`", o.syncDelay, o.rounds)
 	}
 	for _, name := range peersOf(w) {
 		if p := programs(o)[name]; name != baselineName {

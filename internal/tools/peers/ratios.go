@@ -53,7 +53,12 @@ func (c comparison) advantage(figure float64) float64 {
 	return figure / c.other
 }
 
-func formatRatio(r float64) string { return formatFigure(r) + "×" }
+func formatRatio(r float64) string {
+	if r < 10 {
+		return fmt.Sprintf("%.2f×", r)
+	}
+	return formatFigure(r) + "×"
+}
 
 // ratioTable returns the table of ratios, with columns for the baseline if it was measured.
 func ratioTable(rows []comparison) string {
@@ -82,7 +87,7 @@ func describeChart(rows []comparison) string {
 			ahead++
 		}
 	}
-	return fmt.Sprintf("Bar chart of the ratios in the table below. rollcall is ahead in %d of %d comparisons.", ahead, len(rows))
+	return fmt.Sprintf("Bar chart of the ratios in the table below, on a logarithmic scale. rollcall is ahead in %d of %d comparisons.", ahead, len(rows))
 }
 
 // The layout of the chart, in pixels.

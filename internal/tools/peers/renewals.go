@@ -50,9 +50,9 @@ func measureRenewals[S system](leaderOnly bool, open renewerOpener[S, driver.Cli
 }
 
 // measureLightly measures connections that send heartbeats at the rate of a light load.
-func measureLightly[S system](open renewerOpener[S, driver.Client]) measurement {
+func measureLightly[S system](leaderOnly bool, open renewerOpener[S, driver.Client]) measurement {
 	return on(func(ctx context.Context, b *bench, s S) (sample, error) {
-		openNth, err := shareLeases(ctx, b, s, false, b.size.leases, b.size.pipelines, open)
+		openNth, err := shareLeases(ctx, b, s, leaderOnly, b.size.leases, b.size.pipelines, open)
 		if err != nil {
 			return nil, err
 		}

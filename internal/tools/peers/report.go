@@ -55,17 +55,19 @@ func (rs results) details(workloads []*workload) string {
 // facts lists what a reader of the figures must know: dates, machines and versions.
 func (rs results) facts(workloads []*workload) string {
 	var runs, machines, servers []string
+	steal := 0
 	for _, w := range workloads {
 		if r := rs[w.name]; r != nil {
 			runs, machines, servers = append(runs, r.Run), append(machines, r.Machine), append(servers, r.Servers...)
+			steal = max(steal, r.Steal)
 		}
 	}
 	if runs == nil {
 		return "Not measured.\n"
 	}
 	distinct := func(items []string) []string { return slices.Compact(slices.Sorted(slices.Values(items))) }
-	return fmt.Sprintf("- Measured %s.\n- Machine: %s; driver and servers share it.\n- Servers: %s.\n",
-		strings.Join(distinct(runs), ", and "), strings.Join(distinct(machines), "; "), strings.Join(distinct(servers), ", "))
+	return fmt.Sprintf("- Measured %s.\n- Machine: %s; driver and servers share it. Steal time: at most %d %%.\n- Servers: %s.\n",
+		strings.Join(distinct(runs), ", and "), strings.Join(distinct(machines), "; "), steal, strings.Join(distinct(servers), ", "))
 }
 
 func (rs results) writeTable(out *strings.Builder, w *workload) {

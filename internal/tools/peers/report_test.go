@@ -79,14 +79,6 @@ func TestMedian(t *testing.T) {
 	}
 }
 
-func TestLongWorkloadsRunInFewerRounds(t *testing.T) {
-	for most, want := range map[int]int{0: 5, 1: 1, 7: 5} {
-		if got := (&workload{maxRounds: most}).rounds(5); got != want {
-			t.Errorf("at most %d: %d rounds, want %d", most, got, want)
-		}
-	}
-}
-
 const docs = "../../../docs"
 
 // copyPage copies the real page, and returns options that write the copy.
@@ -125,7 +117,7 @@ func TestRunUpdatesOnlyItsOwnRows(t *testing.T) {
 	}
 	page := readFile(t, o.write)
 	for text, want := range map[string]bool{
-		"| 100 ms | etcd: 900 ms |": false, "| 200 ms | Redis, one disk: 900 ms | 4.5× |": true, "| 300 ms | etcd: 900 ms | 3.0× |": true,
+		"| 100 ms | etcd: 900 ms |": false, "| 200 ms | Redis*: 900 ms | 4.50× |": true, "| 300 ms | etcd: 900 ms | 3.00× |": true,
 		"| 400 ms | etcd: 900 ms |": true, "| rollcall | 200 ms (one run) | - |": true, "| baseline": false,
 	} {
 		if strings.Contains(page, text) != want {

@@ -20,6 +20,7 @@ type result struct {
 	Run     string              `json:"run"`
 	Machine string              `json:"machine"`
 	Servers []string            `json:"servers"`
+	Steal   int                 `json:"steal"`   // the highest steal time of a measurement, in percent
 	Samples map[string][]sample `json:"samples"` // by the label of the entry, one for each round
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -99,9 +100,25 @@ func (r *run) measureRound(ctx context.Context, b *bench, round int) {
 		if len(r.entriesOf(p)) == 0 {
 			continue
 		}
+		r.measureUndisturbed(ctx, b, p)
+	}
+}
+
+// measureUndisturbed repeats the measurement of a peer, whatever its outcome, while the
+// hypervisor takes the processors away.
+func (r *run) measureUndisturbed(ctx context.Context, b *bench, p *peer) {
+	for {
+		samples, failures, end := maps.Clone(r.result.Samples), r.failures, b.steal.begin()
 		if err := r.measurePeer(ctx, *b, p); err != nil {
 			r.fail(p.name, err)
 		}
+		percent, repeat := end()
+		if !repeat || ctx.Err() != nil {
+			r.result.Steal = max(r.result.Steal, percent)
+			return
+		}
+		r.result.Samples, r.failures = samples, failures
+		fmt.Fprintf(r.progress, "   again  %s: the hypervisor took %d %% of the CPU time\n", p.name, percent)
 	}
 }
 

@@ -3,11 +3,13 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
@@ -40,6 +42,27 @@ func TestSystemsAlternateAndSurviveEachOthersFailures(t *testing.T) {
 	if !errors.Is(r.failures, errAnswer) || !strings.Contains(r.failures.Error(), "some: baseline, bad") {
 		t.Errorf("failures: %v", r.failures)
 	}
+}
+
+func TestMeasurementsAreRepeatedWhileTimeIsStolen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var stolen time.Duration
+		percents := []int{40, 2, 30, 20}
+		measure := func(context.Context, *bench, server) (sample, error) {
+			percent := percents[0]
+			percents, stolen = percents[1:], stolen+time.Duration(percent)*time.Second
+			time.Sleep(100 * time.Second)
+			return sample{float64(percent)}, nil
+		}
+		some := &peer{"some", func(context.Context, *bench) (server, error) { return &group{}, nil }}
+		r := newRun(&workload{columns: rateColumns()[:1], entries: []*entry{{some, "some", "", measure}}})
+		b := &bench{place: &place{dir: t.TempDir()}, steal: stealGuard{func() time.Duration { return stolen }, 150 * time.Second}}
+		r.measureRound(t.Context(), b, 0)
+		r.measureRound(t.Context(), b, 1)
+		if got := fmt.Sprint(r.result.Samples["some"], r.result.Steal); got != "[[2] [20]] 20" {
+			t.Errorf("samples and steal time: %s", got)
+		}
+	})
 }
 
 // fullSystem is ready, and refuses every write.

@@ -145,6 +145,7 @@ type bench struct {
 	granted  map[string][]lease // by class: the leases that all entries of the running server share
 
 	syncsDelayed bool // by --sync-delay
+	steal        stealGuard
 }
 
 // sizes say how large the workloads are. Tests use smaller ones than fullSizes.
@@ -162,11 +163,11 @@ type sizes struct {
 	watchers    int           // each with a connection of its own
 	changeEvery time.Duration // time between two changes that are watched
 
-	silentLeases    int // that fall silent at once
-	silentTTL       time.Duration
-	memoryLeases    int           // leases whose memory is measured
-	settle          time.Duration // wait after they were granted
-	failoverWriters int           // connections that write while the leader is killed
+	silentLeases     int // that fall silent at once
+	silentTTL        time.Duration
+	memoryLeases     int           // leases whose memory is measured
+	settle           time.Duration // wait after they were granted
+	writesBeforeKill int           // of the leader
 
 	fewContenders, manyContenders int // for one lock
 
@@ -179,8 +180,8 @@ type sizes struct {
 func fullSizes() sizes {
 	return sizes{
 		connections: 512, pipelines: 64, depth: 100, leases: 2048, batched: 16_000, batch: 1000,
-		writers: 64, listed: 1000, listers: 32, watchers: 500, changeEvery: 200 * time.Millisecond,
-		silentLeases: 10_000, silentTTL: 5 * time.Second, memoryLeases: 100_000, settle: 5 * time.Second, failoverWriters: 16,
+		writers: 64, listed: 1000, listers: 32, watchers: 500, changeEvery: 50 * time.Millisecond,
+		silentLeases: 10_000, silentTTL: 5 * time.Second, memoryLeases: 100_000, settle: 5 * time.Second, writesBeforeKill: 16,
 		fewContenders: 50, manyContenders: 1000,
 		rooms: 300, joiners: 256, idlePeriod: 25 * time.Second,
 	}

@@ -7,29 +7,30 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // watchWorkload measures how long a change takes to reach the last of many watchers.
 func watchWorkload() *workload {
-	const ours, theirs = "rollcall, server-sent events", "etcd, Watch"
+	const ours, theirs, lossy = "rollcall, server-sent events", "etcd, Watch", "Redis, keyspace notifications"
 	return &workload{
 		name:  "watch",
 		title: "Watches",
-		about: "500 watchers of one service, each over a connection of its own; one of its leases is granted or released every 200 ms. The time runs from sending the change until the last watcher has received it.",
+		about: "500 watchers of one service, each over a connection of its own; one of its leases is granted or released every 50 ms. The time runs from sending the change until the last watcher has received it.",
 		columns: []column{
 			{"delivery to the last watcher, p50: median (min; max)", formatMillis},
-			{"p99", formatMillis},
+			{"slowest", formatMillis},
 			{"write acknowledged, p50", formatMillis},
 		},
 		entries: []*entry{
 			{rollcallPeer, ours, "once and in order; resumes without a gap", on(measureWatches)},
 			{etcdPeer, theirs, "once and in order; resumes without a gap", on(measureWatches)},
-			{redisPeer, "Redis, keyspace notifications", "at most once; lost while disconnected", on(measureWatches)},
+			{redisPeer, lossy, "at most once; lost while disconnected", on(measureWatches)},
 		},
-		ratios: []ratio{{work: "a change reaches 500 watchers, p50", ours: ours, theirs: theirs, peer: "etcd", lowerWins: true}},
+		ratios: []ratio{
+			{work: "a change reaches 500 watchers, p50", ours: ours, theirs: theirs, peer: "etcd", lowerWins: true},
+			{work: "a change reaches 500 watchers, p50", ours: ours, theirs: lossy, peer: "Redis*", lowerWins: true},
+		},
 	}
 }
 
@@ -42,7 +43,11 @@ func measureWatches(ctx context.Context, b *bench, s system) (sample, error) {
 	if err != nil {
 		return nil, err
 	}
-	w, err := s.openWriter(ctx, 0)
+	leader, err := s.findLeader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	w, err := s.openWriter(ctx, leader)
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +75,7 @@ func measureWatches(ctx context.Context, b *bench, s system) (sample, error) {
 		driver.Record(delivered, last.Sub(began))
 		next.gone = !next.gone
 	}
-	return sample{percentile(delivered, 50), percentile(delivered, 99), percentile(acknowledged, 50)}, nil
+	return sample{percentile(delivered, 50), percentile(delivered, 100), percentile(acknowledged, 50)}, nil
 }
 
 // seenWithin is how long a change may take to reach the last watcher, and how long the
@@ -157,7 +162,7 @@ func silenceWorkload() *workload {
 			{redisPeer, "Redis", "on the primary's disk; the replicas follow later", on(measureSilence)},
 		},
 		once:   []string{"etcd"},
-		ratios: []ratio{{work: "delay of the last of 10,000 expiries", ours: "rollcall", theirs: "Redis", peer: "Redis, one disk", lowerWins: true}},
+		ratios: []ratio{{work: "delay of the last of 10,000 expiries", ours: "rollcall", theirs: "Redis", peer: "Redis*", lowerWins: true}},
 	}
 }
 
@@ -176,7 +181,7 @@ func measureSilence(ctx context.Context, b *bench, s system) (sample, error) {
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
-	if _, err := receive(ctx, r.all, b.size.silentTTL+time.Minute, "every lease to expire"); err != nil {
+	if _, err := receive(ctx, r.all, b.size.silentTTL+setupTime/2, "every lease to expire"); err != nil {
 		return nil, err
 	}
 	return r.lateness(leases, renewed, b.size.silentTTL), nil
@@ -246,7 +251,7 @@ func (r *endRecorder) lateness(leases []lease, renewed []time.Time, ttl time.Dur
 
 const (
 	attemptTimeout = 500 * time.Millisecond // of one write while there is no leader
-	retryAfter     = 10 * time.Millisecond  // wait after a write that failed
+	attemptEvery   = 10 * time.Millisecond  // a write begins, whether or not the earlier ones have ended
 	leaderWithin   = 30 * time.Second       // the other nodes must have a new leader within this time
 )
 
@@ -255,7 +260,8 @@ func failoverWorkload() *workload {
 	return &workload{
 		name:  "failover",
 		title: "Failover",
-		about: "kill -9 of the leader while 16 connections to the other two nodes write grants, each attempt for at most 500 ms: until the first that was sent after the kill is acknowledged.",
+		about: "A grant goes to one of the followers every 10 ms, and the leader gets kill -9. The time runs until a grant that was sent after the kill is acknowledged. " +
+			"It mostly shows the default election timeouts: 300 ms in rollcall, and 1,000 ms in etcd.",
 		columns: []column{
 			{"first commit after: median (min; max)", formatMillis},
 		},
@@ -273,71 +279,35 @@ func measureFailover(ctx context.Context, b *bench, s system) (sample, error) {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, leaderWithin)
+	var attempts sync.WaitGroup
+	defer attempts.Wait()
 	defer cancel()
-	f := &failover{ready: make(chan struct{}, b.size.failoverWriters), firstCommit: make(chan time.Time, 1)}
-	writing, stop := context.WithCancel(ctx)
-	var writers sync.WaitGroup
-	for i := range b.size.failoverWriters {
-		node := (leader + 1 + i%(len(s.nodes())-1)) % len(s.nodes())
-		writers.Go(func() { f.writeUntilCommit(writing, s, node, i) })
-	}
-	defer writers.Wait()
-	defer stop()
-	return f.killLeader(ctx, s.nodes()[leader], b.size.failoverWriters)
-}
-
-// failover is shared by the writers that write before and after the leader is killed.
-type failover struct {
-	ready       chan struct{}  // gets one value from each writer after its first write
-	firstCommit chan time.Time // when the first write after the kill was acknowledged
-
-	mu     sync.Mutex
-	killed time.Time // zero before the kill
-}
-
-// killLeader lets every writer write once, kills the leader, and waits for the first
-// commit after that.
-func (f *failover) killLeader(ctx context.Context, leader *localcluster.Process, writers int) (sample, error) {
-	for range writers {
-		if _, err := receive(ctx, f.ready, leaderWithin, "the writes before the kill"); err != nil {
-			return nil, err
-		}
-	}
-	f.mu.Lock()
-	leader.Kill()
-	f.killed = time.Now()
-	f.mu.Unlock()
-	at, err := receive(ctx, f.firstCommit, leaderWithin, "a commit after the kill")
-	return sample{inMillis(at.Sub(f.killed))}, err
-}
-
-// isAfterKill says that a write sent at that time was sent after the kill.
-func (f *failover) isAfterKill(sent time.Time) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return !f.killed.IsZero() && sent.After(f.killed)
-}
-
-// writeUntilCommit grants one lease after the other until a grant that was sent after
-// the kill is acknowledged.
-func (f *failover) writeUntilCommit(ctx context.Context, s system, node, number int) {
-	wrote := false
-	for n := number; ctx.Err() == nil; n += 1000 {
-		sent := time.Now()
-		if err := grantOnce(ctx, s, node, leaseID("hope", n)); err != nil {
-			backoff.Sleep(ctx, retryAfter)
-			continue
-		}
-		if f.isAfterKill(sent) {
-			select {
-			case f.firstCommit <- time.Now():
-			default: // another writer was first
+	acknowledged := make(chan time.Time) // gets the time at which each successful write was sent
+	tick := time.NewTicker(attemptEvery)
+	defer tick.Stop()
+	var killed time.Time
+	for begun, done := 0, 0; ; {
+		select {
+		case <-tick.C:
+			begun++
+			node, id := (leader+1+begun%(len(s.nodes())-1))%len(s.nodes()), leaseID("hope", begun)
+			attempts.Go(func() {
+				if sent := time.Now(); grantOnce(ctx, s, node, id) == nil {
+					select {
+					case acknowledged <- sent:
+					case <-ctx.Done():
+					}
+				}
+			})
+		case sent := <-acknowledged:
+			if done++; done == b.size.writesBeforeKill {
+				s.nodes()[leader].Kill()
+				killed = time.Now()
+			} else if !killed.IsZero() && sent.After(killed) {
+				return sample{inMillis(time.Since(killed))}, nil
 			}
-			return
-		}
-		if !wrote {
-			wrote = true
-			f.ready <- struct{}{}
+		case <-ctx.Done():
+			return nil, fmt.Errorf("wait for a write after the kill: %w", context.Cause(ctx))
 		}
 	}
 }

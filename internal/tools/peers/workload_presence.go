@@ -66,17 +66,16 @@ func presenceWorkload() *workload {
 			{centrifugoPeer, theirsInRooms, meansCentrifugo, on(measureJoins)},
 		},
 		ratios: []ratio{
-			{work: "people join rooms of 20", ours: oursInRooms, theirs: theirsInRooms, peer: "Centrifugo", unit: "/s"},
-			{work: "memory per person", ours: oursInRooms, theirs: theirsInRooms, peer: "Centrifugo", column: 4, unit: " B", lowerWins: true},
+			{work: "people join rooms of 20", ours: oursInRooms, theirs: theirsInRooms, peer: "Centrifugo*", unit: "/s"},
+			{work: "memory per person", ours: oursInRooms, theirs: theirsInRooms, peer: "Centrifugo*", column: 4, unit: " B", lowerWins: true},
 		},
 	}
 }
 
 func idleWorkload() *workload {
 	return &workload{
-		name:      "idle",
-		maxRounds: 3,
-		title:     "People stay in rooms",
+		name:  "idle",
+		title: "People stay in rooms",
 		about: "The same people arrive evenly over 25 s, which spreads their timers, and are measured for the next 25 s. " +
 			"In that time each sends one heartbeat to rollcall and responds to its pings, or responds to one ping of Centrifugo, which also refreshes their presence once.",
 		columns: []column{
@@ -89,7 +88,7 @@ func idleWorkload() *workload {
 			{centrifugoPeer, theirsInRooms, meansCentrifugo, on(measureIdle)},
 		},
 		ratios: []ratio{
-			{work: "CPU for idle people", ours: oursInRooms, theirs: theirsInRooms, peer: "Centrifugo", lowerWins: true},
+			{work: "CPU for idle people", ours: oursInRooms, theirs: theirsInRooms, peer: "Centrifugo*", lowerWins: true},
 		},
 	}
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -30,18 +29,14 @@ var peerNames = []string{"rollcall", "etcd", "redis", "nats", "centrifugo"}
 
 // workload is something that every peer is made to do. It becomes one table.
 type workload struct {
-	name      string // as in --works
-	title     string
-	about     string   // what exactly is measured
-	columns   []column // of a sample; the first is the figure that matters most
-	entries   []*entry
-	ratios    []ratio
-	maxRounds int      // it is measured in the first rounds only, because it takes long; 0: in all
-	once      []string // labels of entries that take long, and are measured in one round only
+	name    string // as in --works
+	title   string
+	about   string   // what exactly is measured
+	columns []column // of a sample; the first is the figure that matters most
+	entries []*entry
+	ratios  []ratio
+	once    []string // labels of entries that take long, and are measured in one round only
 }
-
-// rounds returns in how many of a run's rounds the workload is measured.
-func (w *workload) rounds(ofRun int) int { return min(ofRun, cmp.Or(w.maxRounds, ofRun)) }
 
 // entry is one way in which one peer does a workload. It becomes one row.
 type entry struct {
@@ -164,7 +159,7 @@ func renewWorkload() *workload {
 		},
 		ratios: []ratio{
 			{work: "heartbeats on 512 connections", ours: ours, theirs: synced, peer: "Redis", unit: "/s"},
-			{work: "heartbeats on 512 connections", ours: ours, theirs: received, peer: "Redis, only WAIT 1", unit: "/s"},
+			{work: "heartbeats on 512 connections", ours: ours, theirs: received, peer: "Redis*", unit: "/s"},
 		},
 	}
 }
@@ -189,7 +184,7 @@ func bulkWorkload() *workload {
 // renewByBench renews with `rollcall bench`, the driver that rollcall's users have.
 func renewByBench(mode string) func(context.Context, *bench, *rollcall) (sample, error) {
 	return func(ctx context.Context, b *bench, r *rollcall) (sample, error) {
-		result, err := r.runBench(ctx, append(b.benchFlags(mode), "--duration", b.duration.String())...)
+		result, err := r.runBench(ctx, append(b.benchFlags(mode), "--full", "--duration", b.duration.String())...)
 		return result.renewals(), err
 	}
 }
@@ -212,10 +207,11 @@ const lightRate = 1000
 
 // lightWorkload measures what a few heartbeats per second cost.
 func lightWorkload() *workload {
+	const ours, theirs = "rollcall, HTTP", "Redis, PEXPIRE and WAITAOF"
 	return &workload{
 		name:  "light",
 		title: "A light load",
-		about: "1,000 heartbeats per second at a fixed rate, over 64 connections.",
+		about: "1,000 heartbeats per second at a fixed rate, over 64 connections. rollcall lets such heartbeats wait for each other, which saves syncs.",
 		columns: []column{
 			{"CPU per node, of one core: median (min; max)", formatPercent},
 			{"heartbeats per second", formatCount},
@@ -223,10 +219,11 @@ func lightWorkload() *workload {
 			{"server CPU per operation", formatMicros},
 		},
 		entries: []*entry{
-			{rollcallPeer, "rollcall, HTTP", meansMajority, measureLightly((*rollcall).openHeartbeats)},
-			{etcdPeer, "etcd, streams", meansEtcdBeat, measureLightly(oneInFlight((*etcd).openKeepAlive))},
-			{redisPeer, "Redis, PEXPIRE and WAITAOF", meansMajority, measureLightly(redisRenewer(waitAOF, 1))},
+			{rollcallPeer, ours, meansMajority, measureLightly(false, (*rollcall).openHeartbeats)},
+			{etcdPeer, "etcd, streams to the leader", meansEtcdBeat, measureLightly(true, oneInFlight((*etcd).openKeepAlive))},
+			{redisPeer, theirs, meansMajority, measureLightly(true, redisRenewer(waitAOF, 1))},
 		},
+		ratios: []ratio{{work: "1,000 heartbeats per second, p50", ours: ours, theirs: theirs, peer: "Redis", column: 2, lowerWins: true}},
 	}
 }
 
@@ -276,19 +273,18 @@ func (b *bench) measureGrants(ctx context.Context, s system, clients int, leader
 }
 
 func listWorkload() *workload {
-	const ours, theirs = "rollcall, HTTP, linearizable", "etcd, Range, linearizable"
 	return &workload{
-		name:    "list",
-		title:   "Lists",
-		about:   "All of 1,000 leases with their data in one response, over 32 connections. The driver decodes what etcd's and Redis's clients decode, and only counts rollcall's leases.",
+		name:  "list",
+		title: "Lists",
+		about: "All of 1,000 leases with their data in one response, over 32 connections. " +
+			"This favours rollcall, so it has no ratio: nothing changes, which lets a node reuse its last response, and the driver decodes only the responses of the others.",
 		columns: rateColumns(),
 		entries: []*entry{
 			{rollcallPeer, "rollcall, HTTP, local", "the queried node's local state", on(measureLists(local))},
-			{rollcallPeer, ours, "confirmed by a majority", on(measureLists(linearizable))},
-			{etcdPeer, theirs, "confirmed by a majority", on(measureLists(linearizable))},
+			{rollcallPeer, "rollcall, HTTP, linearizable", "confirmed by a majority", on(measureLists(linearizable))},
+			{etcdPeer, "etcd, Range, linearizable", "confirmed by a majority", on(measureLists(linearizable))},
 			{redisPeer, "Redis, SCAN and MGET", "the queried node's local state; not a snapshot", on(measureLists(local))},
 		},
-		ratios: []ratio{{work: "linearizable lists of 1,000 leases", ours: ours, theirs: theirs, peer: "etcd", unit: "/s"}},
 	}
 }
 
@@ -324,10 +320,9 @@ func (b *bench) grantListed(ctx context.Context, s system) error {
 
 func memoryWorkload() *workload {
 	return &workload{
-		name:      "memory",
-		maxRounds: 1,
-		title:     "Memory",
-		about:     "100,000 leases with the data of a grant: by how much the resident memory of the leader grew, 5 s after the last grant, against a node that was just started.",
+		name:  "memory",
+		title: "Memory",
+		about: "100,000 leases with the data of a grant: by how much the resident memory of the leader grew, 5 s after the last grant, against a node that was just started.",
 		columns: []column{
 			{"bytes per lease: median (min; max)", formatCount},
 			{"without memory-mapped files", formatCount},
@@ -338,6 +333,7 @@ func memoryWorkload() *workload {
 			{etcdPeer, "etcd, a lease and its key", "leader of three nodes", on(measureMemory)},
 			{redisPeer, "Redis, a key", "primary of three nodes", on(measureMemory)},
 		},
+		once:   []string{"etcd, a lease and its key"},
 		ratios: []ratio{{work: "memory per lease", ours: "rollcall", theirs: "Redis, a key", peer: "Redis", unit: " B", lowerWins: true}},
 	}
 }

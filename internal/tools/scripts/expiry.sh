@@ -42,8 +42,9 @@ nodes "$baseline"
 bench grant --mode session --workers $((leases / 10000 + 28)) --pipeline 16 --leases "$leases" --ttl 24h --keep
 shelve filled
 for round in $(seq "${ROUNDS:-5}"); do
+	[ $((round % 2)) = 1 ] || storm new "$current"
 	storm old "$baseline"
-	storm new "$current"
+	[ $((round % 2)) = 0 ] || storm new "$current"
 done
 "$current" bench compare "$root/old.json" "$root/new.json" |
 	grep -E '^(FIGURE|late_ms\.(p50|max)|live_storm_ms\.(p50|p99)|all_nodes\.cpu_us_per_request) '
