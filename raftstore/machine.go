@@ -238,9 +238,10 @@ func (m *machine) flushIfLarge() {
 
 // postponesFlush tells whether a mass expiry is going on, and its changes may still wait. Its leases
 // are spread over the pages of state.db, so each flush would rewrite nearly all of those pages,
-// with CPU time that the expiries and renewals need.
+// with CPU time that the expiries and renewals need. The flush begins a few captures before
+// flushIfLarge would hold up Raft.
 func (m *machine) postponesFlush() bool {
-	return int64(m.monotonicNow()) < m.expiringUntil.Load() && m.image.queue.size() < 2*m.flushBytes
+	return int64(m.monotonicNow()) < m.expiringUntil.Load() && m.image.queue.size() < 7*m.flushBytes/2
 }
 
 // flush writes the changes since the last flush to state.db, except renewals.

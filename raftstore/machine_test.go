@@ -214,8 +214,11 @@ func TestMassExpiryPostponesFlushes(t *testing.T) {
 		t.Error("a mass expiry does not postpone the flush")
 	}
 	m.captureChanges(nil)
-	if m.flushBytes = m.image.queue.size() / 2; m.postponesFlush() {
-		t.Error("the flush is postponed although twice FlushBytes wait")
+	if m.flushBytes = m.image.queue.size() / 3; !m.postponesFlush() {
+		t.Error("the flush is not postponed while three times FlushBytes wait")
+	}
+	if m.flushBytes = m.image.queue.size() * 2 / 7; m.postponesFlush() {
+		t.Error("the flush is postponed close to the size at which it holds up Raft")
 	}
 	m.flushBytes, m.start = 8<<20, time.Now().Add(-time.Hour)
 	if m.postponesFlush() {

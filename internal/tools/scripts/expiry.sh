@@ -15,7 +15,7 @@ current=$rollcall
 # nodes PROGRAM runs the cluster with that program. The current one drives the load.
 nodes() {
 	rollcall=$1
-	cluster
+	cluster --log-level error
 	rollcall=$current
 }
 
