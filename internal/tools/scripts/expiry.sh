@@ -1,8 +1,8 @@
 #!/bin/sh
 # The mass expiry of million.sh, for two programs in turn: BASELINE, an older one, and ROLLCALL.
 # The older one grants LEASES (1000000) once, and each of ROUNDS (5) starts both on copies of
-# that data. SILENT (a tenth) more leases with a TTL (10s) then fall silent at once. With a
-# million leases, each run keeps about 1.2 GB under TMPDIR until the script ends.
+# that data. SILENT (a tenth) more leases with a TTL (10s) then fall silent at once. A million
+# leases need about 4 GB under TMPDIR.
 set -eu
 
 baseline=${BASELINE:?the path of an older rollcall}
@@ -19,12 +19,9 @@ nodes() {
 	rollcall=$current
 }
 
-# shelve NAME ends the nodes and moves their data into a directory of that name.
-shelve() {
+end_nodes() {
 	kill "${pid_0:?}" "${pid_1:?}" "${pid_2:?}"
 	wait
-	mkdir "$root/$1"
-	mv "$root"/n? "$root/$1"
 }
 
 # storm SIDE PROGRAM measures once, and adds the result to SIDE.json.
@@ -35,12 +32,15 @@ storm() {
 	echo "round $round: $2"
 	"$current" bench storm --leases $((silent + silent / 10)) --silent "$silent" --ttl "${TTL:-10s}" \
 		--endpoints "$endpoints" -o json >>"$root/$1.json"
-	shelve "$1.$round"
+	end_nodes
+	(cd "$root" && rm -r n0 n1 n2)
 }
 
 nodes "$baseline"
 bench grant --mode session --workers $((leases / 10000 + 28)) --pipeline 16 --leases "$leases" --ttl 24h --keep
-shelve filled
+end_nodes
+mkdir "$root/filled"
+mv "$root"/n? "$root/filled"
 for round in $(seq "${ROUNDS:-5}"); do
 	[ $((round % 2)) = 1 ] || storm new "$current"
 	storm old "$baseline"
