@@ -133,6 +133,7 @@ func Open(path, owner string) (*Writer, error) {
 	if err != nil {
 		return nil, err
 	}
+	dropCache(file)
 	return &Writer{file: file, owner: ownerSum(owner), next: fileSectors}, nil
 }
 
@@ -156,6 +157,7 @@ func Reopen(path, owner string) (*Writer, error) {
 	if err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
+	dropCache(w.file)
 	return w, nil
 }
 

@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // syncData leaves out the time of the last change, which would cost another write.
@@ -18,4 +20,11 @@ func syncData(f *os.File) error {
 			return &fs.PathError{Op: "fdatasync", Path: f.Name(), Err: err}
 		}
 	}
+}
+
+// dropCache removes the synced content from the page cache. The kernel may hold the whole file in
+// one folio, and would then walk it at each sync and account it as written. Appends bring the
+// blocks back in folios of their own size.
+func dropCache(f *os.File) {
+	_ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) // only advice
 }
