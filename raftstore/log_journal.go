@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/rollcall/rollcall/internal/disk"
 	"github.com/rollcall/rollcall/internal/journal"
 )
 
@@ -68,6 +69,30 @@ func (c *logCheck) readJournal(dir string) error {
 		return nameDamagedFile(dir, journalName, err)
 	}
 	return nil
+}
+
+// VerifyLog verifies raft.db and its journal in a data directory, and changes nothing. It returns
+// a *DamageError as OpenDir does, or ErrInUse if a running node prevents a verdict.
+func VerifyLog(dir string) error {
+	f, err := readNodeFile(dir)
+	if err != nil {
+		return err
+	}
+	logs := &logCheck{owner: f.owner(), internalEntries: make(map[uint64]struct{})}
+	if err = verifyFile(filepath.Join(dir, logName), logs.visit, logs.finish); err != nil {
+		err = nameDamagedFile(dir, logName, err)
+	} else if err = logs.readJournal(dir); err == nil {
+		return nil
+	}
+	// The lock comes last and briefly, because it keeps a node from starting.
+	lock, lockErr := disk.Lock(dir)
+	if errors.Is(lockErr, disk.ErrLocked) {
+		return ErrInUse
+	}
+	if lockErr == nil {
+		lockErr = lock.Close()
+	}
+	return errors.Join(err, lockErr)
 }
 
 // journalBatch encodes the records of one append for the journal, or returns nil if they must go

@@ -15,7 +15,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	"github.com/rollcall/rollcall/internal/disk"
 	"github.com/rollcall/rollcall/raftstore/pages"
 )
 
@@ -126,30 +125,6 @@ func (d *Dir) verifyDBs(logs *logCheck, state *imageCheck) error {
 		return nameDamagedFile(d.path, imageName, inImage)
 	}
 	return logs.readJournal(d.path)
-}
-
-// VerifyLog verifies raft.db and its journal in a data directory, and changes nothing. It returns
-// a *DamageError as OpenDir does, or ErrInUse if a running node prevents a verdict.
-func VerifyLog(dir string) error {
-	f, err := readNodeFile(dir)
-	if err != nil {
-		return err
-	}
-	logs := &logCheck{owner: f.owner(), internalEntries: make(map[uint64]struct{})}
-	if err = verifyFile(filepath.Join(dir, logName), logs.visit, logs.finish); err != nil {
-		err = nameDamagedFile(dir, logName, err)
-	} else if err = logs.readJournal(dir); err == nil {
-		return nil
-	}
-	// The lock comes last and briefly, because it keeps a node from starting.
-	lock, lockErr := disk.Lock(dir)
-	if errors.Is(lockErr, disk.ErrLocked) {
-		return ErrInUse
-	}
-	if lockErr == nil {
-		lockErr = lock.Close()
-	}
-	return errors.Join(err, lockErr)
 }
 
 // verifyFile verifies a database without bbolt.
