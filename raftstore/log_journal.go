@@ -74,25 +74,29 @@ func (c *logCheck) readJournal(dir string) error {
 // VerifyLog verifies raft.db and its journal in a data directory, and changes nothing. It returns
 // a *DamageError as OpenDir does, or ErrInUse if a running node prevents a verdict.
 func VerifyLog(dir string) error {
+	if verifyLog(dir) == nil { // without the lock, which would keep a node from starting
+		return nil
+	}
+	lock, err := disk.Lock(dir)
+	if errors.Is(err, disk.ErrLocked) {
+		return ErrInUse
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(verifyLog(dir), lock.Close())
+}
+
+func verifyLog(dir string) error {
 	f, err := readNodeFile(dir)
 	if err != nil {
 		return err
 	}
 	logs := &logCheck{owner: f.owner(), internalEntries: make(map[uint64]struct{})}
-	if err = verifyFile(filepath.Join(dir, logName), logs.visit, logs.finish); err != nil {
-		err = nameDamagedFile(dir, logName, err)
-	} else if err = logs.readJournal(dir); err == nil {
-		return nil
+	if err := verifyFile(filepath.Join(dir, logName), logs.visit, logs.finish); err != nil {
+		return nameDamagedFile(dir, logName, err)
 	}
-	// The lock comes last and briefly, because it keeps a node from starting.
-	lock, lockErr := disk.Lock(dir)
-	if errors.Is(lockErr, disk.ErrLocked) {
-		return ErrInUse
-	}
-	if lockErr == nil {
-		lockErr = lock.Close()
-	}
-	return errors.Join(err, lockErr)
+	return logs.readJournal(dir)
 }
 
 // journalBatch encodes the records of one append for the journal, or returns nil if they must go
@@ -175,25 +179,17 @@ func (s *logStore) removeJournal() error {
 	return nil
 }
 
-// replaceDeletedJournal moves the entries to raft.db if somebody has deleted the journal, which
-// a start after a crash would need. The next append creates a new one.
-func (s *logStore) replaceDeletedJournal() (deleted bool, err error) {
-	isDeleted := func() bool {
-		_, err := os.Stat(s.journalPath())
-		head := s.currentHead()
-		return errors.Is(err, fs.ErrNotExist) && head.journalGeneration() != 0
-	}
-	if !isDeleted() { // without writeLock, which a hung disk keeps
-		return false, nil
-	}
+// abandonLostJournal moves the entries to raft.db if somebody has deleted or replaced the journal,
+// which a start after a crash would need. The next append creates a new one.
+func (s *logStore) abandonLostJournal() (lost bool, err error) {
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
-	if !isDeleted() {
+	open := s.journal
+	if open == nil || !open.IsLost() {
 		return false, nil
 	}
-	open := s.journal
 	s.journal = nil
-	if err := s.drainJournal(); err != nil || open == nil {
+	if err := s.drainJournal(); err != nil {
 		s.journal = open // else createJournal would put an empty journal in the place of the entries
 		return true, err
 	}

@@ -93,6 +93,22 @@ func TestRunningNodeReplacesADeletedJournal(t *testing.T) {
 	})
 }
 
+func TestReplacedJournalLosesNoEntries(t *testing.T) {
+	path := crashedWithJournal(t)
+	d := openDir(t, path)
+	must(t, d.log.StoreLogs(commands(10, 10)))
+	file := filepath.Join(path, journalName)
+	stale, err := os.ReadFile(file)
+	must(t, errors.Join(err, d.log.StoreLogs(commands(11, 11))))
+	if lost, err := d.log.abandonLostJournal(); lost || err != nil {
+		t.Fatalf("a sound journal is lost: %v, %v", lost, err)
+	}
+	must(t, replaceFile(file, stale))
+	_, err = d.log.abandonLostJournal()
+	must(t, errors.Join(err, d.Close()))
+	checkLog(t, openDir(t, path).log, 1, 11)
+}
+
 func TestLogOlderThanItsJournalIsRefused(t *testing.T) {
 	path := crashedWithJournal(t)
 	putBack := copyOf(t, path, logName)

@@ -55,11 +55,11 @@ func (s *Store) wakeIndexWaiters(ctx context.Context) {
 }
 
 func (s *Store) checkJournal() {
-	switch deleted, err := s.log.replaceDeletedJournal(); {
+	switch lost, err := s.log.abandonLostJournal(); {
 	case err != nil:
-		s.cfg.Logger.Error("raft.journal was deleted, and its entries cannot be moved to raft.db", "error", err)
-	case deleted:
-		s.cfg.Logger.Warn("raft.journal was deleted, so its entries were moved to raft.db; do not delete it, because a node needs it after a crash")
+		s.cfg.Logger.Error("raft.journal was deleted or replaced, and its entries cannot be moved to raft.db", "error", err)
+	case lost:
+		s.cfg.Logger.Warn("raft.journal was deleted or replaced, so its entries were moved to raft.db; leave it alone, because a node needs it after a crash")
 	}
 }
 

@@ -186,5 +186,15 @@ func (w *Writer) Append(record []byte) error {
 // Sync returns when the appended record is on the disk.
 func (w *Writer) Sync() error { return syncData(w.file) }
 
+// IsLost reports whether the file was deleted, or another one has taken its name.
+func (w *Writer) IsLost() bool {
+	named, err := os.Stat(w.file.Name())
+	if err != nil {
+		return errors.Is(err, os.ErrNotExist)
+	}
+	open, err := w.file.Stat()
+	return err == nil && !os.SameFile(named, open)
+}
+
 // Close closes the file.
 func (w *Writer) Close() error { return w.file.Close() }

@@ -373,12 +373,14 @@ func checkFiles(dir string) (out []finding) {
 	if len(out) > 0 {
 		return out
 	}
-	// Only raft.db says whether there must be a journal. Other checks report missing permissions.
-	err := raftstore.VerifyLog(dir)
-	if damage, ok := errors.AsType[*raftstore.DamageError](err); ok && !errors.Is(err, os.ErrPermission) {
+	err := raftstore.VerifyLog(dir) // only raft.db says whether there must be a journal
+	switch damage, damaged := errors.AsType[*raftstore.DamageError](err); {
+	case err == nil, errors.Is(err, raftstore.ErrInUse):
+		return []finding{{verdictOK, "data", dir + " has all its files", ""}}
+	case damaged && !errors.Is(err, os.ErrPermission):
 		return []finding{{verdictFail, "data", strings.TrimSuffix(damage.Error(), "; "+damage.Remedy), damage.Remedy}}
 	}
-	return []finding{{verdictOK, "data", dir + " has all its files", ""}}
+	return []finding{{verdictWarn, "data", fmt.Sprintf("the log in %s cannot be verified: %v", dir, err), "run rollcall doctor as the user that runs the node"}}
 }
 
 func checkSpace(dir string) finding {

@@ -105,10 +105,10 @@ func (r *run) measureRound(ctx context.Context, b *bench, round int) {
 }
 
 // measureUndisturbed repeats the measurement of a peer, whatever its outcome, while the
-// hypervisor takes the processors away.
+// hypervisor takes the processors away. Failures still count.
 func (r *run) measureUndisturbed(ctx context.Context, b *bench, p *peer) {
 	for {
-		samples, failures, end := maps.Clone(r.result.Samples), r.failures, b.steal.begin()
+		samples, end := maps.Clone(r.result.Samples), b.steal.begin()
 		if err := r.measurePeer(ctx, *b, p); err != nil {
 			r.fail(p.name, err)
 		}
@@ -117,7 +117,7 @@ func (r *run) measureUndisturbed(ctx context.Context, b *bench, p *peer) {
 			r.result.Steal = max(r.result.Steal, percent)
 			return
 		}
-		r.result.Samples, r.failures = samples, failures
+		r.result.Samples = samples
 		fmt.Fprintf(r.progress, "   again  %s: the hypervisor took %d %% of the CPU time\n", p.name, percent)
 	}
 }
