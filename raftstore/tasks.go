@@ -63,8 +63,8 @@ func (s *Store) checkJournal() {
 	}
 }
 
-// watchDiskSpace measures the free space of the disk and the size of the log file. It stops
-// the node if that file is gone: writes to a deleted file succeed, but do not survive a restart.
+// watchDiskSpace measures the free space of the disk and the size of raft.db, and checks the journal.
+// It stops the node if raft.db is gone: writes to a deleted file succeed, but do not survive a restart.
 func (s *Store) watchDiskSpace(ctx context.Context) {
 	tick := time.NewTicker(s.cfg.idlePeriod(spaceCheckEvery))
 	defer tick.Stop()

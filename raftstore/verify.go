@@ -236,7 +236,7 @@ func (d *Dir) checkConsistent(logs *logCheck, state *imageCheck) error {
 			"a snapshot is missing: the log begins at entry %d, the newest snapshot ends at %d", logs.head.first, s.Index), nil)
 	case state.head.index > last && logs.head.journalGeneration() != 0:
 		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
-			"it, or %s, is older than %s: they end at entry %d, not at %d or later", journalName, imageName, last, state.head.index), nil)
+			"this file or %s is older than %s: the log ends at entry %d, not at %d or later", journalName, imageName, last, state.head.index), nil)
 	case state.head.index > last:
 		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
 			"older than %s: it ends at entry %d, not at %d or later", imageName, last, state.head.index), nil)

@@ -59,11 +59,12 @@ const (
 // arrives well after both the first of those and the last response. Fast commits leave no
 // such gap, hence the probes. A lone client never causes one.
 //
-// On a busy machine some beats of such clients are late by chance. The debt of the punctual
-// ones outweighs them.
+// On a busy machine, clients that wait for their response also send some beats late by chance.
+// So each beat that follows a response closely adds to a debt, which late beats repay before
+// they earn credit.
 type lingerCredit struct {
 	balance   int       // batches may linger while it is positive
-	debt      int       // beats that followed a response closely; it is repaid before balance grows
+	debt      int       // must be repaid before balance grows
 	responded time.Time // the last response
 	spent     bool      // the next batch has paid for its wait
 	since     time.Time // the last response, or the last beat that found no other pending

@@ -9,7 +9,7 @@ import (
 
 const (
 	// maxSteal is the steal time, in percent, above which a measurement is repeated. At 40 %,
-	// rates fall to a quarter, and by a different factor for each system.
+	// rollcall's rates fall to a quarter.
 	maxSteal = 5
 	// stealBudget is how long one command spends on measurements that it discards.
 	stealBudget = 10 * time.Minute

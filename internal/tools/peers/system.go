@@ -167,7 +167,7 @@ type sizes struct {
 	silentTTL        time.Duration
 	memoryLeases     int           // leases whose memory is measured
 	settle           time.Duration // wait after they were granted
-	writesBeforeKill int           // of the leader
+	writesBeforeKill int           // acknowledged writes after which the leader is killed
 
 	fewContenders, manyContenders int // for one lock
 
