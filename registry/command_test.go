@@ -127,7 +127,7 @@ func TestEveryFieldIsEncodedAndCounted(t *testing.T) {
 
 // A released node fails on a kind that it does not know, so a new kind needs a new level.
 func TestNewCommandsNeedANewRulesLevel(t *testing.T) {
-	const lastReleasedKind, lastReleasedRules = 22, 2 // of e59425b
+	const lastReleasedKind, lastReleasedRules = 32, 3 // of ea832491
 	for kind, c := range decodableKinds() {
 		if c.rules() > LatestRules || kind > lastReleasedKind && c.rules() <= lastReleasedRules {
 			t.Errorf("%T has rules level %d: raise LatestRules in rules.go, and return that level from its method rules", c, c.rules())

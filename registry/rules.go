@@ -26,7 +26,8 @@ import (
 //   - Level 3: Redeliver, after which an Ack up to an offset ends a nacked message;
 //     LimitNamespaces; locks; ticket keys; presence (see PresenceRules); leaves as failed;
 //     critical checks; IndexOrigin; Ping; hidden children (see parentNamespace).
-const LatestRules = 3
+//   - Level 4: the rules of level 3.
+const LatestRules = 4
 
 // ErrNewerRules is returned for entries and records of a rules level that this
 // program does not know. Only a newer program can read them.
