@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -24,6 +25,7 @@ type Config struct {
 	Multiplier float64
 	Logger     *slog.Logger          // default: discard all messages
 	Registerer prometheus.Registerer // default: metrics are not registered
+	Failing    *failing.Tasks        // gets the results of background tasks; default: they are only logged
 
 	// ElectAtOnce makes Bootstrap start the first election, which otherwise begins after one
 	// or two election timeouts.

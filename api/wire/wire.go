@@ -406,6 +406,9 @@ type NodeInfo struct {
 	DNS     *DNSInfo    `json:"dns,omitempty"`    // nil without a DNS server
 	Consul  *ConsulInfo `json:"consul,omitempty"` // nil without the Consul API
 	Demo    bool        `json:"demo,omitempty"`   // the node belongs to rollcall dev --demo
+	// Failing lists the background tasks that keep failing. It is nil if there are none, or if the
+	// caller may not read the metrics.
+	Failing *[]FailingTask `json:"failing,omitempty"`
 }
 
 // DNSInfo describes the DNS server of a node.

@@ -59,6 +59,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/internal/loglimit"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/raftstore"
@@ -155,7 +156,8 @@ type Config struct {
 	// name or because its node was removed or fenced. It may be called several times, must
 	// not block, and must not wait for Run.
 	OnRefused func(error)
-	Logger    *slog.Logger // default: discard all messages
+	Failing   *failing.Tasks // gets the results of the rounds; default: they are only logged
+	Logger    *slog.Logger   // default: discard all messages
 }
 
 func (c *Config) setDefaults() {

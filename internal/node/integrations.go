@@ -79,9 +79,9 @@ func (n *Node) openConsul() error {
 	return nil
 }
 
-// describeNode adds the ports that were bound, and whether this is a demo.
+// describeNode adds the ports that were bound, the failing tasks, and whether this is a demo.
 func (n *Node) describeNode(info *wire.NodeInfo) {
-	info.Demo = n.cfg.Demo
+	info.Demo, info.Failing = n.cfg.Demo, n.describeFailing()
 	if n.dns != nil {
 		info.DNS = &wire.DNSInfo{Port: boundPort(n.dns.Addr()), Zone: strings.TrimSuffix(n.cfg.DNS.Zone, ".") + "."}
 	}

@@ -106,7 +106,7 @@ func (n *Node) registerGauges() error {
 	if own := n.credentials.own; own != nil {
 		expiry.Certificate = func() time.Time { return secret.ChainExpiry(own) }
 	}
-	for _, c := range []prometheus.Collector{telemetry.Cluster(n.clusterState), telemetry.Mail(n.View), n.metrics.services, expiry} {
+	for _, c := range []prometheus.Collector{telemetry.Cluster(n.clusterState), telemetry.Mail(n.View), n.metrics.services, expiry, telemetry.FailingTasks(n.failing.List)} {
 		if err := n.cfg.Registry.Register(c); err != nil {
 			return err
 		}

@@ -22,6 +22,7 @@ import (
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/backup"
 	"github.com/rollcall/rollcall/internal/collector"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/internal/telemetry"
@@ -41,6 +42,7 @@ type Node struct {
 
 	credentials credentials
 	audit       auditLog
+	failing     failing.Tasks // every part reports its background tasks here
 
 	reloadedRates atomic.Pointer[api.Rates] // replace cfg.Rates; nil before the first SetRates
 
@@ -231,6 +233,7 @@ func (n *Node) openStore() (err error) {
 		Multiplier: n.cfg.TimeoutMultiplier,
 		Logger:     n.log.With("part", "raft"),
 		Registerer: n.cfg.Registry,
+		Failing:    &n.failing,
 		Protect:    n.cfg.Protection,
 		Faults:     n.cfg.faults.registry,
 		FreeSpace:  n.cfg.freeSpace,
@@ -272,6 +275,7 @@ func (n *Node) openMembers() (err error) {
 		Contact:           n.contactOf,
 		CannotReachLeader: n.cannotReachLeader,
 		OnRefused:         n.stopWithError,
+		Failing:           &n.failing,
 		Logger:            n.log.With("part", "membership"),
 	})
 	return err

@@ -132,10 +132,11 @@ func (s *Info) GetSettings(context.Context, *exchange.Request) (exchange.Respons
 }
 
 // GetNode describes the node that answers.
-func (s *Info) GetNode(context.Context, *exchange.Request) (exchange.Response, error) {
+func (s *Info) GetNode(_ context.Context, r *exchange.Request) (exchange.Response, error) {
 	info := wire.NodeInfo{ID: s.Node.ID(), Version: s.Version}
 	if s.Describe != nil {
 		s.Describe(&info)
 	}
+	info.Failing = r.Caller.VisibleFailing(info.Failing)
 	return exchange.OK(info), nil
 }

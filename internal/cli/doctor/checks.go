@@ -39,6 +39,7 @@ func (e *examination) findings() []finding {
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.nodes)) {
 		out = append(out, e.nodes[name].checkReady(), e.nodes[name].checkStaleness())
+		out = append(out, e.nodes[name].checkTasks()...)
 		out = append(out, e.nodes[name].checkMetrics()...)
 	}
 	foreign := e.checkForeignNodes()

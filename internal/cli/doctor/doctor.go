@@ -202,6 +202,9 @@ type endpointReport struct {
 	cluster   *wire.Cluster // the cluster as the node sees it; nil if it did not say
 	unseen    error         // why cluster is nil
 
+	failing      []wire.FailingTask
+	tasksUnknown error // why the node did not say which tasks fail
+
 	backups      *backupStatus // nil if the node makes none, or did not say
 	foreignNodes uint64        // nodes of another cluster that it sees
 	reloadFailed bool
@@ -230,6 +233,7 @@ func queryEndpoint(ctx context.Context, addr string, r *command.Client) *endpoin
 	}
 	v.readHeader(header, started.Add(v.took/2))
 	_, _, v.unready = r.Call(ctx, command.Request{Path: "/readyz"})
+	v.queryTasks(ctx, r)
 	v.cluster, _, v.unseen = command.RequestJSON[wire.Cluster](ctx, r, command.Request{Path: wire.PathCluster})
 	if v.cluster != nil {
 		v.queryMetrics(ctx, r)
