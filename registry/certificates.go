@@ -184,6 +184,9 @@ func (s *State) forgetCertificates() {
 			if list.count <= int(keep.CertificateMax) && list.detailBytes <= maxDetailBytes && s.clusterMS-old.ended <= age {
 				break
 			}
+			if s.hasOrphans(old.Epoch) {
+				break // skipping it could make it the newest end record of its id again
+			}
 			if s.forgetCertificate(list, old); i != pingedEnds {
 				s.forgetPingedBefore(old)
 			}

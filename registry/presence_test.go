@@ -93,6 +93,32 @@ func TestCascadeSurvivesALoadAndSparesAChildThatWasRegisteredAgain(t *testing.T)
 	}
 }
 
+func TestParentsEndRecordOutlastsItsChildren(t *testing.T) {
+	limits := map[string]Retention{"count": {CertificateMax: 1}, "age": {CertificateMS: 1}}
+	for level, want := range map[uint32]EventType{orphanRules - 1: EventLeft, orphanRules: EventExpired} {
+		for name, retention := range limits {
+			t.Run(fmt.Sprint(name, " at level ", level), func(t *testing.T) {
+				b := newBenchAt(t, &SetRules{Level: level})
+				b.entry(&Serve{Term: 1, ClusterID: "c", Retention: retention})
+				parent, batch := b.mustGrant(deviceOf("", "gateway")), new(GrantBatch)
+				for i := range 3*cascadeStep + 1 {
+					batch.Grants = append(batch.Grants, *childOf(parent, fmt.Sprint("d", i), "sensors"))
+				}
+				b.entry(batch)
+				b.entry(&Expire{Term: 1, Burials: []Burial{{Epoch: parent.Epoch}}})
+				b.r.clusterMS += 10
+				b.entry(deviceOf("", "other"), &Evict{NS: "ns", ID: "other"})
+				b.entry()
+				b.reload()
+				b.wantEvents(fmt.Sprint(want, " d", 3*cascadeStep), &Check{})
+				if _, kept := b.r.CertificateOf(parent.Epoch); kept {
+					t.Error("the parent's end record is kept after its last child has ended")
+				}
+			})
+		}
+	}
+}
+
 func TestGrantsWithTiesThatAreRefused(t *testing.T) {
 	b := newPresenceBench(t)
 	parent := b.mustGrant(deviceOf("ann", "p"))
