@@ -74,14 +74,12 @@ func (b *Backup) Close() error { return b.file.Close() }
 // working meanwhile, and a slow reader of the copy delays nothing. The error is
 // ErrNoRoom, or another one after which the caller may try again.
 func (s *Store) Backup() (*Backup, error) {
-	if err := s.checkRoom(s.image.size.Load()); err != nil {
-		return nil, fmt.Errorf("backup: %w", err)
-	}
 	snapshot, err := s.machine.snapshot(&imageReader{backup: true})
 	if err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
 	defer snapshot.Release()
+	snapshot.checkSpace = s.checkRoom
 	f, err := newSpool(s.cfg.Dir.path)
 	if err != nil {
 		return nil, fmt.Errorf("backup: %w", err)

@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"errors"
-	"io"
 	"maps"
 	"math/bits"
 	"os"
@@ -117,7 +116,7 @@ func (c *openCopies) remove(f *imageReader) {
 }
 
 // abort makes all copies fail with errOutgrown: a copy that has not begun fails at
-// once, the others fail at their next write.
+// once, the others fail at their next record.
 func (c *openCopies) abort() {
 	c.mu.Lock()
 	open := slices.Collect(maps.Keys(c.open))
@@ -174,25 +173,13 @@ func (r *imageReader) beginRead(db *bolt.DB, all *openCopies) {
 	}
 }
 
-// copyTo writes the whole file as of the transaction. It stops with errOutgrown if the
-// mapping has to grow.
-func (r *imageReader) copyTo(tx *bolt.Tx, w io.Writer) (int64, error) {
-	n, err := tx.WriteTo(writerFunc(func(p []byte) (int, error) {
-		if r.outgrown.Load() {
-			return 0, errOutgrown
-		}
-		return w.Write(p)
-	}))
-	if err != nil && r.outgrown.Load() {
-		err = errOutgrown // bbolt returns only the text of the writer's error
+// interrupted returns errOutgrown if the copy has to end.
+func (r *imageReader) interrupted() error {
+	if r.outgrown.Load() {
+		return errOutgrown
 	}
-	return n, err
+	return nil
 }
-
-type writerFunc func([]byte) (int, error)
-
-// Write calls f.
-func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
 func (r *imageReader) setError(err error) {
 	if r == nil {
@@ -212,7 +199,7 @@ func (r *imageReader) startCopy() (*bolt.Tx, error) {
 }
 
 // endForGrowth ends a transaction that is not being copied yet, and makes a running
-// copy stop at its next write. It must not wait for a copy to begin, because that waits
+// copy stop at its next record. It must not wait for a copy to begin, because that waits
 // for the write that needs the mapping.
 func (r *imageReader) endForGrowth() {
 	r.mu.Lock()

@@ -186,3 +186,7 @@ func TestReadPagesAreLetGo(t *testing.T) {
 	}
 	read()
 }
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }

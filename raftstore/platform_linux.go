@@ -2,6 +2,8 @@ package raftstore
 
 import (
 	"fmt"
+	"os"
+	"unsafe"
 
 	bolt "go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
@@ -19,6 +21,14 @@ func unmap(tx *bolt.Tx) error {
 		return fmt.Errorf("release the memory of %s: %w", tx.DB().Path(), errno)
 	}
 	return nil
+}
+
+// prefetch asks the kernel to read a part of a mapped file in one request. bbolt turns
+// read-ahead off, so each page that is not cached would take a request of its own.
+func prefetch(mapped []byte) {
+	start := uintptr(unsafe.Pointer(unsafe.SliceData(mapped)))
+	offset := start % uintptr(os.Getpagesize())
+	_, _, _ = unix.Syscall(unix.SYS_MADVISE, start-offset, offset+uintptr(len(mapped)), unix.MADV_WILLNEED) // only advice
 }
 
 // addressLimit returns the limit on this process's address space in bytes (ulimit -v);

@@ -11,3 +11,6 @@ func unmap(*bolt.Tx) error { return nil }
 
 // addressLimit does not know the limit on this system.
 func addressLimit() uint64 { return 0 }
+
+// prefetch does nothing on this system.
+func prefetch([]byte) {}

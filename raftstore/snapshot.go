@@ -16,7 +16,7 @@ import (
 )
 
 // A snapshot is one stream, both for a follower that lags too far and for a backup:
-// magic, length of the header, header with a checksum, copy of state.db, and the
+// magic, length of the header, header with a checksum, packed copy of state.db, and the
 // CRC-32C of that copy.
 //
 // The header of a backup has more fields, which describe it to people, and a format
@@ -403,6 +403,8 @@ type imageSnapshot struct {
 	image  *image
 	reader *imageReader
 	header frameHeader
+	// checkSpace refuses a copy that is too large for the disk; may be nil.
+	checkSpace func(bytes uint64) error
 }
 
 // Persist writes the queued captures to the image, and then copies the image as of its
@@ -420,8 +422,17 @@ func (s *imageSnapshot) writeTo(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	s.header.Length = uint64(tx.Size())
-	return writeFrame(w, s.header, func(w io.Writer) (int64, error) { return s.reader.copyTo(tx, w) })
+	packed, err := pack(tx, s.reader.interrupted)
+	if err != nil {
+		return err
+	}
+	s.header.Length = packed.size()
+	if s.checkSpace != nil {
+		if err := s.checkSpace(packed.size()); err != nil {
+			return err
+		}
+	}
+	return writeFrame(w, s.header, packed.writeTo)
 }
 
 // Release ends the read transaction on the image.

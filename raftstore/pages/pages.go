@@ -1,11 +1,12 @@
-// Package pages verifies the pages of a bbolt file before bbolt opens it.
+// Package pages verifies the pages of a bbolt file before bbolt opens it ([Verify]), and
+// writes files without free pages ([Pack]).
 //
 // bbolt trusts the file. With one flipped byte it may return a wrong value, lose the
 // newest transaction, loop for ever, or crash the process in a goroutine of its own,
 // where the caller cannot recover. So this package first reads every used page without
 // bbolt.
 //
-// It verifies the structure only. The pages have no checksums, so that the caller must
+// Verify checks the structure only. The pages have no checksums, so that the caller must
 // detect a flipped byte in a key or a value. The caller also holds bbolt's lock, or one
 // of its own, so that no other process writes to the file meanwhile.
 package pages

@@ -1,0 +1,57 @@
+package raftstore
+
+import (
+	"io"
+
+	"github.com/rollcall/rollcall/raftstore/pages"
+	bolt "go.etcd.io/bbolt"
+)
+
+// packedCopy is a copy of a database that has only its records. Snapshots, backups and
+// compactions write such copies. The file itself also has deleted records, in its free pages.
+type packedCopy struct {
+	file    *pages.Packed
+	writing bool // values are read, not only measured
+}
+
+// pack lays out a copy of the database as of tx, which must stay open until the copy is written.
+// Both steps end early when interrupted returns an error.
+func pack(tx *bolt.Tx, interrupted func() error) (*packedCopy, error) {
+	c, pageSize := new(packedCopy), tx.DB().Info().PageSize
+	records := func(b *bolt.Bucket) func(func(key, value []byte) error) error {
+		return func(add func(key, value []byte) error) error {
+			return b.ForEach(func(key, value []byte) error {
+				if err := interrupted(); err != nil {
+					return err
+				}
+				if c.writing && len(value) > 2*pageSize {
+					prefetch(value)
+				}
+				return add(key, value)
+			})
+		}
+	}
+	return c, catchPanic(func() error {
+		var buckets []pages.Bucket
+		err := tx.ForEach(func(name []byte, b *bolt.Bucket) error {
+			buckets = append(buckets, pages.Bucket{Name: string(name), ForEach: records(b)})
+			return nil
+		})
+		if err == nil {
+			c.file, err = pages.Pack(pageSize, buckets)
+		}
+		return err
+	})
+}
+
+// size returns the size of the copy in bytes.
+func (c *packedCopy) size() uint64 { return uint64(c.file.Size()) }
+
+func (c *packedCopy) writeTo(w io.Writer) (n int64, err error) {
+	c.writing = true
+	err = catchPanic(func() error {
+		n, err = c.file.WriteTo(w)
+		return err
+	})
+	return n, err
+}
