@@ -47,7 +47,7 @@ type failure struct {
 	tuned map[string]uint64
 }
 
-var failing = mustReadFailure(os.Getenv(failEnv))
+var injected = mustReadFailure(os.Getenv(failEnv))
 
 func mustReadFailure(text string) *failure {
 	f, err := readFailure(text)
@@ -93,17 +93,17 @@ func (f *failure) parseSetting(name, value string) error {
 // failAt ends the process at once if the environment names this failpoint. No deferred
 // function runs.
 func failAt(doing, stage string) {
-	if failing.exit == "" || failing.exit != strings.ReplaceAll(doing, " ", "-")+"-"+stage {
+	if injected.exit == "" || injected.exit != strings.ReplaceAll(doing, " ", "-")+"-"+stage {
 		return
 	}
-	if failing.left.Add(-1) == 0 {
-		fmt.Fprintln(os.Stderr, "failpoint", failing.exit)
+	if injected.left.Add(-1) == 0 {
+		fmt.Fprintln(os.Stderr, "failpoint", injected.exit)
 		os.Exit(failExit)
 	}
 }
 
 func tunedValue(name string, normal uint64) uint64 {
-	if n, ok := failing.tuned[name]; ok {
+	if n, ok := injected.tuned[name]; ok {
 		return n
 	}
 	return normal
