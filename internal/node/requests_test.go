@@ -367,6 +367,7 @@ func TestARemovedNodeEnds(t *testing.T) {
 				c.renewLease(r, "web-1", g.Epoch, uint64(seq+1))
 			}
 		}
+		c.awaitSameRevision() // a follower acknowledges a renewal before it has applied it
 		for _, r := range c.nodes {
 			if l := c.readLease(r, "web-1"); l.State != "alive" || l.Seq != 2 {
 				c.t.Errorf("%s shows %s", r.name, fmt.Sprint(l))
