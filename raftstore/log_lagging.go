@@ -1,6 +1,8 @@
 package raftstore
 
 import (
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -19,25 +21,41 @@ type laggingFollowers struct {
 	need map[raft.ServerID]keptLog
 }
 
-// keptLog is the first entry that a follower needs, and how many bytes had been
-// appended to the log when the snapshot began.
-type keptLog struct{ index, appended uint64 }
+// keptLog describes the snapshot that a follower is sent.
+type keptLog struct {
+	index    uint64 // its last entry, which is the first that the follower needs
+	term     uint64 // in which this node sends it
+	appended uint64 // bytes that had been appended to the log by then
+}
 
-// add registers a follower that is being sent a snapshot of the entry at index.
-func (l *laggingFollowers) add(id raft.ServerID, index, appended uint64) {
+// add registers a follower that is being sent a snapshot.
+func (l *laggingFollowers) add(id raft.ServerID, need keptLog) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.need == nil {
 		l.need = make(map[raft.ServerID]keptLog)
 	}
-	l.need[id] = keptLog{index, appended}
+	l.need[id] = need
 }
 
-// remove unregisters a follower that has caught up.
+// remove unregisters a follower that has caught up, or that needs another snapshot anyway.
 func (l *laggingFollowers) remove(id raft.ServerID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.need, id)
+}
+
+// releaseLog unregisters the followers to which this node sends nothing any more: those that
+// were removed, and all of a term in which it has stopped leading.
+func (s *Store) releaseLog() {
+	servers, err := s.Servers()
+	l := &s.log.lagging
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.need, func(id raft.ServerID, need keptLog) bool {
+		removed := err == nil && !slices.ContainsFunc(servers, func(m Server) bool { return m.ID == string(id) })
+		return removed || !s.leaderships.leadsIn(need.term)
+	})
 }
 
 // removable returns up to which entry, at most high, the log may be cut. It gives up

@@ -166,6 +166,7 @@ func (s *Store) snapshotAndCutLog(entries uint64) error {
 // Snapshot takes a snapshot now, and removes from the log what it covers. It returns
 // nil if nothing was applied since the last snapshot.
 func (s *Store) Snapshot() error {
+	s.releaseLog()
 	started := time.Now()
 	err := s.awaitFuture("snapshot", s.raft.Snapshot())
 	if errors.Is(err, raft.ErrNothingNewToSnapshot) {

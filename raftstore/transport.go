@@ -96,8 +96,12 @@ func (t *quietTransport) AppendEntries(id raft.ServerID, target raft.ServerAddre
 // InstallSnapshot sends a snapshot. The entries after it stay in the log until the
 // follower has caught up.
 func (t *quietTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	t.log.lagging.add(id, args.LastLogIndex, t.log.appended.Load())
-	return t.Transport.InstallSnapshot(id, target, args, resp, data)
+	t.log.lagging.add(id, keptLog{index: args.LastLogIndex, term: args.Term, appended: t.log.appended.Load()})
+	err := t.Transport.InstallSnapshot(id, target, args, resp, data)
+	if err != nil {
+		t.log.lagging.remove(id) // the next attempt sends the newest snapshot
+	}
+	return err
 }
 
 // AppendEntriesPipeline returns a pipeline that delays messages with nothing new. Raft
