@@ -132,6 +132,7 @@ func (d *Dir) open(node string) error {
 		}
 	}
 	if !f.Complete {
+		disk.SyncParents(d.path)
 		if err := completeDir(d.path, &f); err != nil {
 			return err
 		}

@@ -93,6 +93,9 @@ func (d *Dir) openFiles() error {
 	if err := d.checkConsistent(logs, state); err != nil {
 		return err
 	}
+	if err := d.syncFiles(); err != nil {
+		return err
+	}
 	return d.openDBs(logs, state)
 }
 

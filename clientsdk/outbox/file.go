@@ -200,7 +200,16 @@ func openFile(path string, visit visitor) (*bbolt.DB, error) {
 	if err := verifyFile(path); err != nil {
 		return nil, err
 	}
-	return openVerified(path, visit)
+	db, err := openVerified(path, visit)
+	if err != nil {
+		return nil, err
+	}
+	// A killed process may have left its last transaction, or the file's name, in the page cache only.
+	_ = syncDir(filepath.Dir(path)) // an existing file may be in a directory that cannot be read
+	if err := db.Sync(); err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	return db, nil
 }
 
 // openVerified opens a file that was verified, locks it, and calls visit for every record.

@@ -64,6 +64,15 @@ func SyncDirectory(path string) error {
 	return nil
 }
 
+// SyncParents makes the path of a new directory durable, also if a process that was killed has
+// created it. A parent that cannot be synced is skipped: this user has hardly changed it.
+func SyncParents(path string) {
+	path, _ = filepath.Abs(path)
+	for parent := filepath.Dir(path); parent != path; path, parent = parent, filepath.Dir(parent) {
+		_ = SyncDirectory(parent)
+	}
+}
+
 // ExplainReadOnly adds the remedy to the error of a read-only file system, which is how the
 // sandbox of a systemd unit or a container presents every directory that it does not list.
 func ExplainReadOnly(err error) error {

@@ -64,12 +64,14 @@ func openDirectory(path string, log *slog.Logger) (*directory, error) {
 	if err := os.MkdirAll(filepath.Join(path, recordsDir), 0o700); err != nil {
 		return nil, fmt.Errorf("create the data directory, or choose another --data-dir: %w", disk.ExplainReadOnly(err))
 	}
+	disk.SyncParents(path)
 	lock, err := disk.Lock(path)
 	if errors.Is(err, disk.ErrLocked) {
 		return nil, fmt.Errorf("another process uses the data directory %s: stop it, or choose another --data-dir", path)
 	}
 	if err == nil {
-		if err = disk.SyncDirectory(path); err != nil {
+		// A killed agent may have left the name of a record in the page cache only.
+		if err = errors.Join(disk.SyncDirectory(filepath.Join(path, recordsDir)), disk.SyncDirectory(path)); err != nil {
 			lock.Close()
 		}
 	}
