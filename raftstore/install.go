@@ -9,8 +9,10 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/registry"
 	bolt "go.etcd.io/bbolt"
 )
@@ -24,7 +26,7 @@ import (
 type snapshotReceiver struct {
 	store             *Store
 	transportRequests <-chan raft.RPC
-	installLock       channelLock // held while a snapshot is loaded and installed
+	installLock       channelLock // held while a snapshot is loaded and installed; see also orderedSnapshot
 	receiving         sync.WaitGroup
 
 	mu     sync.Mutex // guards the fields below
@@ -62,6 +64,12 @@ func (in *snapshotReceiver) run(ctx context.Context) {
 	}
 }
 
+var receiveTask = failing.Task{
+	Name: "snapshot_receive", Grace: 10 * time.Second, Expiry: 2 * time.Minute,
+	Problem: "cannot install the snapshots that the leader sends, so it does not catch up",
+	Cure:    "check its free space and its link to the leader; if the snapshots arrive damaged, let another node lead with rollcall cluster transfer",
+}
+
 var errSuperseded = errors.New("a newer snapshot is arriving")
 
 // serveSnapshot responds to a leader that sends a snapshot.
@@ -86,6 +94,9 @@ func (in *snapshotReceiver) receiveSnapshot(ctx context.Context, req *raft.Insta
 	}
 	if err != nil {
 		answer = in.store.gate.failure(err)
+	}
+	if !errors.Is(answer.Error, errSuperseded) {
+		in.store.cfg.Failing.Report(receiveTask, answer.Error)
 	}
 	if answer.Error != nil {
 		in.store.cfg.Logger.Warn("a snapshot was not installed", "from", string(req.ID), "index", req.LastLogIndex, "error", answer.Error)

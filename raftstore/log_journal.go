@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
 
-	"github.com/rollcall/rollcall/internal/disk"
 	"github.com/rollcall/rollcall/internal/journal"
 )
 
@@ -73,19 +72,7 @@ func (c *logCheck) readJournal(dir string) error {
 
 // VerifyLog verifies raft.db and its journal in a data directory, and changes nothing. It returns
 // a *DamageError as OpenDir does, or ErrInUse if a running node prevents a verdict.
-func VerifyLog(dir string) error {
-	if verifyLog(dir) == nil { // without the lock, which would keep a node from starting
-		return nil
-	}
-	lock, err := disk.Lock(dir)
-	if errors.Is(err, disk.ErrLocked) {
-		return ErrInUse
-	}
-	if err != nil {
-		return err
-	}
-	return errors.Join(verifyLog(dir), lock.Close())
-}
+func VerifyLog(dir string) error { return verifyOffline(dir, verifyLog) }
 
 func verifyLog(dir string) error {
 	f, err := readNodeFile(dir)

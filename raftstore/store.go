@@ -41,6 +41,7 @@ type Store struct {
 	raft      *raft.Raft
 	gate      *requestGate
 	snapshots checkedSnapshots
+	keeper    *snapshotKeeper
 	log       *logStore
 	image     *image
 	disk      *watchdog
@@ -129,11 +130,12 @@ func (s *Store) start() error {
 	}
 	receiver := newSnapshotReceiver(s, s.cfg.Transport)
 	s.machine.onInstalled = receiver.supersedeLog
-	s.snapshots = checkedSnapshots{files, filepath.Join(s.cfg.Dir.path, snapshotsName), receiver}
+	s.keeper = newSnapshotKeeper(s, files)
+	s.snapshots = checkedSnapshots{s.keeper, s.keeper.dir, receiver}
 	if err := s.loadReplica(); err != nil {
 		return err
 	}
-	s.raft, err = raft.NewRaft(s.cfg.raftConfig(), s.machine, s.log, raftValues{s.log, s.raftStopping}, s.snapshots, newQuietTransport(s.cfg.Transport, s.progress, s.gate, s.log))
+	s.raft, err = raft.NewRaft(s.cfg.raftConfig(), orderedMachine{s.machine, s}, s.log, raftValues{s.log, s.raftStopping}, s.snapshots, newQuietTransport(s.cfg.Transport, s.progress, s.gate, s.log))
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
@@ -142,7 +144,7 @@ func (s *Store) start() error {
 	s.cancel = cancel
 	s.cfg.Transport.SetHeartbeatHandler(func(rpc raft.RPC) { s.gate.heartbeat(ctx, rpc) })
 	detector := &stuckDetector{store: s, receiver: receiver}
-	for _, task := range []func(context.Context){s.disk.watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, detector.run} {
+	for _, task := range []func(context.Context){s.disk.watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, s.keeper.run, detector.run} {
 		s.tasks.Go(func() { task(ctx) })
 	}
 	return nil
@@ -154,6 +156,9 @@ func (s *Store) loadReplica() error {
 	d := s.cfg.Dir
 	if d.snapshot.Index > min(d.image.index.Load(), d.image.renewalsIndex()) {
 		return s.loadSnapshot(d.snapshot)
+	}
+	if err := verifySnapshotCopy(d.path, d.snapshot.ID); err != nil {
+		return err
 	}
 	r := s.machine.newReplica()
 	if err := loadImage(d.image.db, r); err != nil {

@@ -76,6 +76,9 @@ func (d *Dir) openFiles() error {
 			return err
 		}
 	}
+	if err := removeIncompleteSnapshots(d.path); err != nil {
+		return err
+	}
 	snapshot, err := newestSnapshot(d.path)
 	if err != nil {
 		return err
@@ -277,7 +280,8 @@ func newestSnapshot(dir string) (raft.SnapshotMeta, error) {
 }
 
 // verifySnapshot verifies the header and the size of the newest snapshot, and the
-// checksum of its metadata. The copy of state.db in it is verified when it is loaded.
+// checksum of its metadata. Open verifies the copy of state.db in it, which a recovery
+// can do without.
 func verifySnapshot(dir string, s raft.SnapshotMeta, clusterID, former string) error {
 	if s.Index == 0 {
 		return nil
@@ -307,25 +311,33 @@ func verifySnapshot(dir string, s raft.SnapshotMeta, clusterID, former string) e
 	return err
 }
 
+// removeIncompleteSnapshots removes the snapshots that a crash has interrupted.
+func removeIncompleteSnapshots(dir string) error {
+	path := filepath.Join(dir, snapshotsName)
+	entries, err := os.ReadDir(path)
+	for _, e := range entries {
+		if strings.HasSuffix(e.Name(), ".tmp") {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(path, e.Name())))
+		}
+	}
+	return err
+}
+
 // newestSnapshotName finds the newest snapshot by the names of the directories
-// (term-index-milliseconds). It removes incomplete snapshots that a crash left behind.
+// (term-index-milliseconds).
 func newestSnapshotName(path string) (name string, index, term uint64, err error) {
 	entries, err := os.ReadDir(path)
 	if err != nil {
 		return "", 0, 0, err
 	}
 	for _, e := range entries {
-		if strings.HasSuffix(e.Name(), ".tmp") {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(path, e.Name())))
-			continue
-		}
 		t, i, ok := parseSnapshotName(e.Name())
 		// Raft has the same order: term, index, name.
 		if ok && cmp.Or(cmp.Compare(t, term), cmp.Compare(i, index), cmp.Compare(e.Name(), name)) > 0 {
 			name, index, term = e.Name(), i, t
 		}
 	}
-	return name, index, term, err
+	return name, index, term, nil
 }
 
 func parseSnapshotName(name string) (term, index uint64, ok bool) {

@@ -288,7 +288,7 @@ func OpenRecovery(ctx context.Context, dataDir string, network peer.Network) (*R
 }
 
 // checkNeeded returns ErrNotRecovered unless this node is a voter whose cluster has
-// lost its majority.
+// lost its majority, or the only voter and unable to start.
 func (r *Recovery) checkNeeded(ctx context.Context, network peer.Network) error {
 	own := r.Info().ServerID()
 	votes := false
@@ -306,6 +306,8 @@ func (r *Recovery) checkNeeded(ctx context.Context, network peer.Network) error 
 	switch {
 	case !votes:
 		return fmt.Errorf("%w: %s does not vote in its cluster; start it, take a backup from it with rollcall cluster backup, and restore that in a new cluster", ErrNotRecovered, nodeOf(own))
+	case len(others) == 0 && r.SnapshotDamaged():
+		return nil
 	case len(others) == 0:
 		return fmt.Errorf("%w: %s is the only voter already; just start it", ErrNotRecovered, nodeOf(own))
 	}

@@ -450,3 +450,42 @@ func TestTheLostDoNotComeBack(t *testing.T) {
 		c.mustRequest(n2, "PUT", "/v1/leases/web-2", wire.Registration{}, 503)
 	})
 }
+
+func TestOnlyVoterRecoversFromADamagedSnapshot(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		r := c.startNode(1, 1)
+		c.awaitReady()
+		c.grantLease(r, "before", time.Minute)
+		if err := r.store.Snapshot(); err != nil {
+			t.Fatal(err)
+		}
+		g := c.grantLease(r, "after", time.Minute)
+		c.killNode(r)
+		files, err := filepath.Glob(filepath.Join(c.dataDir("n1"), "snapshots", "*", "state.bin"))
+		if err != nil || len(files) != 1 {
+			t.Fatalf("snapshots %v, %v", files, err)
+		}
+		content, err := os.ReadFile(files[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		content[len(content)/2] ^= 1
+		if err := os.WriteFile(files[0], content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+
+		recovery, err := c.openRecovery("n1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = recovery.Commit()
+		if err := errors.Join(err, recovery.Close()); err != nil {
+			t.Fatal(err)
+		}
+		r = c.startNode(1, 1)
+		c.awaitReady()
+		if l := c.readLease(r, "after"); l.State != "alive" || l.Epoch != g.Epoch {
+			t.Errorf("after the recovery: %+v", l)
+		}
+	})
+}

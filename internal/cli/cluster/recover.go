@@ -42,7 +42,8 @@ func newRecoverCmd() *cobra.Command {
 old cluster's voters is lost permanently. Run it on the machine of the node with the newest log: the command prints the
 last entry before it asks for confirmation. Changes that only the lost nodes had are gone. Never start the other nodes
 with their old data directories: empty the directories, and the nodes join as new members. The command refuses to run
-while the node runs, if its directory is damaged, or if a majority of the voters still responds.`,
+while the node runs, if its directory is damaged, or if a majority of the voters still responds. It also replaces a
+damaged snapshot of a cluster's only voter, which keeps its data.`,
 		Example: "  rollcall cluster recover --data-dir /var/lib/rollcall",
 		Args:    command.RequireArgs(0, 0, ""),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return c.recoverNode(cmd) },

@@ -18,7 +18,6 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/disk"
 	"github.com/rollcall/rollcall/internal/node"
-	"github.com/rollcall/rollcall/raftstore"
 )
 
 // Up to these limits a check finds nothing wrong.
@@ -374,14 +373,7 @@ func checkFiles(dir string) (out []finding) {
 	if len(out) > 0 {
 		return out
 	}
-	err := raftstore.VerifyLog(dir) // only raft.db says whether there must be a journal
-	switch damage, damaged := errors.AsType[*raftstore.DamageError](err); {
-	case err == nil, errors.Is(err, raftstore.ErrInUse):
-		return []finding{{verdictOK, "data", dir + " has all its files", ""}}
-	case damaged && !errors.Is(err, os.ErrPermission):
-		return []finding{{verdictFail, "data", strings.TrimSuffix(damage.Error(), "; "+damage.Remedy), damage.Remedy}}
-	}
-	return []finding{{verdictWarn, "data", fmt.Sprintf("the log in %s cannot be verified: %v", dir, err), "run rollcall doctor as the user that runs the node"}}
+	return checkContents(dir)
 }
 
 func checkSpace(dir string) finding {

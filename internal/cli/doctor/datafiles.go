@@ -1,0 +1,37 @@
+package doctor
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/rollcall/rollcall/raftstore"
+)
+
+// checkContents verifies the files of a data directory that has all of them.
+func checkContents(dir string) (out []finding) {
+	for _, part := range []struct {
+		name   string
+		verify func(dir string) error
+	}{
+		{"log", raftstore.VerifyLog}, // only raft.db says whether there must be a journal
+		{"state", raftstore.VerifyState},
+		{"snapshot", raftstore.VerifySnapshot},
+	} {
+		err := part.verify(dir)
+		switch damage, damaged := errors.AsType[*raftstore.DamageError](err); {
+		case err == nil, errors.Is(err, raftstore.ErrInUse):
+		case damaged && !errors.Is(err, os.ErrPermission):
+			out = append(out, finding{verdictFail, "data", strings.TrimSuffix(damage.Error(), "; "+damage.Remedy), damage.Remedy})
+		default:
+			found := fmt.Sprintf("the %s in %s cannot be verified: %v", part.name, dir, err)
+			return append(out, finding{verdictWarn, "data", found, "run rollcall doctor as the user that runs the node"})
+		}
+	}
+	if len(out) == 0 {
+		return []finding{{verdictOK, "data", dir + " has all its files", ""}}
+	}
+	return slices.Compact(out) // each part reads node.json
+}

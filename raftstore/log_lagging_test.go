@@ -1,0 +1,51 @@
+package raftstore
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+func TestLogIsKeptOnlyForAFollowerThatCanUseIt(t *testing.T) {
+	for name, tc := range map[string]struct {
+		then func(c *cluster, l, f *member)
+		kept bool
+	}{
+		"on its way":   {func(*cluster, *member, *member) {}, true},
+		"removed":      {func(c *cluster, l, f *member) { must(c.t, l.Remove(f.id)) }, false},
+		"other leader": {func(c *cluster, l, _ *member) { must(c.t, l.Transfer(c.nodes["n2"].id)) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCluster(t, "n1", "n2", "n3")
+				l, f := c.leader(), c.nodes["n3"]
+				fill(t, l.Store, 3)
+				c.stop("n3")
+				l.log.lagging.add(raft.ServerID(f.id), keptLog{index: l.Applied(), term: l.Term()})
+				tc.then(c, l, f)
+				fill(t, c.leader().Store, 5)
+				c.same()
+				trail(t, l.Store, 1)
+				must(t, l.Snapshot())
+				if n := l.log.entryCount(); (n > 1) != tc.kept {
+					t.Errorf("%d entries are kept", n)
+				}
+			})
+		})
+	}
+}
+
+func TestLogIsNotKeptForAFollowerThatIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := cutOffFollower(t)
+		time.Sleep(time.Minute) // the leader tries to send the snapshot
+		l := c.leader().Store
+		fill(t, l, 5)
+		must(t, l.Snapshot())
+		if n := l.log.entryCount(); n > 1 {
+			t.Errorf("%d entries are kept", n)
+		}
+	})
+}

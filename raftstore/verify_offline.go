@@ -1,0 +1,45 @@
+package raftstore
+
+import (
+	"errors"
+	"path/filepath"
+
+	"github.com/rollcall/rollcall/internal/disk"
+)
+
+// VerifyState verifies state.db in a data directory, and changes nothing. Its errors are those of
+// VerifyLog.
+func VerifyState(dir string) error { return verifyOffline(dir, verifyState) }
+
+func verifyState(dir string) error {
+	f, err := readNodeFile(dir)
+	if err != nil {
+		return err
+	}
+	state := &imageCheck{owner: f.owner()}
+	if err := verifyFile(filepath.Join(dir, imageName), state.visit, state.finish); err != nil {
+		return nameDamagedFile(dir, imageName, err)
+	}
+	return nil
+}
+
+// verifyOffline verifies files that a running node changes, so a failure counts only while the
+// node is stopped.
+func verifyOffline(dir string, verify func(dir string) error) error {
+	if verify(dir) == nil { // without the lock, which would keep a node from starting
+		return nil
+	}
+	return whileStopped(dir, func() error { return verify(dir) })
+}
+
+// whileStopped calls f with the directory locked, or returns ErrInUse.
+func whileStopped(dir string, f func() error) error {
+	lock, err := disk.Lock(dir)
+	if errors.Is(err, disk.ErrLocked) {
+		return ErrInUse
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(), lock.Close())
+}
