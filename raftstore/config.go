@@ -19,16 +19,15 @@ type Config struct {
 	Dir *Dir
 	// Transport carries Raft's traffic. The Store closes it if it has a Close method.
 	Transport raft.Transport
-	// Multiplier scales Raft's time-outs: 300 ms for heartbeats and elections, 150 ms
-	// for the leader lease. A higher value tolerates slower networks and disks, and
-	// makes a failover take longer in proportion. Default 1.
+	// Multiplier scales the timeouts of elections, see ElectionTimeout. A higher value tolerates
+	// longer pauses of the leader, and makes a failover take longer. Default 1.
 	Multiplier float64
 	Logger     *slog.Logger          // default: discard all messages
 	Registerer prometheus.Registerer // default: metrics are not registered
 	Failing    *failing.Tasks        // gets the results of background tasks; default: they are only logged
 
-	// ElectAtOnce makes Bootstrap start the first election, which otherwise begins after one
-	// or two election timeouts.
+	// ElectAtOnce makes Bootstrap start the first election, which otherwise begins no sooner
+	// than 200 ms after Open.
 	ElectAtOnce bool
 
 	// Protect lists the rules by which this node decides whether a silent lease may end,
@@ -114,19 +113,13 @@ const (
 	never       = 365 * 24 * time.Hour
 )
 
-// ElectionTimeout returns how long followers wait for a message of their leader before
-// they elect another one: 300 ms times Config.Multiplier.
-func ElectionTimeout(multiplier float64) time.Duration {
-	return time.Duration(multiplier * float64(300*time.Millisecond))
-}
-
 // raftConfig returns Raft's configuration. docs/benchmarks.md shows what these values
 // achieve.
 func (c *Config) raftConfig() *raft.Config {
-	timeout := ElectionTimeout(c.Multiplier)
+	t := newTiming(c.Multiplier)
 	r := raft.DefaultConfig()
 	r.LocalID = raft.ServerID(c.Dir.Identity().ServerID())
-	r.HeartbeatTimeout, r.ElectionTimeout, r.LeaderLeaseTimeout = timeout, timeout, timeout/2
+	r.HeartbeatTimeout, r.ElectionTimeout, r.LeaderLeaseTimeout = t.raftTimeout(), t.candidacyAt(0), t.raftTimeout()
 	r.CommitTimeout = c.idlePeriod(commitTimeout)
 	r.BatchApplyCh = true
 	r.MaxAppendEntries = batchEntries

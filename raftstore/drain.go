@@ -21,19 +21,20 @@ type drainedPipeline struct {
 	stopped   chan struct{}
 }
 
-// drainPipeline starts a goroutine that ends with Close.
-func drainPipeline(inner raft.AppendPipeline) *drainedPipeline {
+// drainPipeline starts a goroutine that ends with Close. It calls observe before Raft gets a response.
+func drainPipeline(inner raft.AppendPipeline, observe func(raft.AppendFuture)) *drainedPipeline {
 	ctx, stop := context.WithCancel(context.Background())
 	p := &drainedPipeline{AppendPipeline: inner, responses: make(chan raft.AppendFuture, unreadResponses), stop: stop, stopped: make(chan struct{})}
-	go p.drain(ctx, inner.Consumer())
+	go p.drain(ctx, inner.Consumer(), observe)
 	return p
 }
 
-func (p *drainedPipeline) drain(ctx context.Context, from <-chan raft.AppendFuture) {
+func (p *drainedPipeline) drain(ctx context.Context, from <-chan raft.AppendFuture, observe func(raft.AppendFuture)) {
 	defer close(p.stopped)
 	for {
 		select {
 		case response := <-from:
+			observe(response)
 			select {
 			case p.responses <- response:
 			case <-ctx.Done():

@@ -20,7 +20,7 @@ func (p unbufferedPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.Appe
 
 func TestRequestsDoNotBlockWhenRaftStopsReading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // which fails if a goroutine blocks forever
-		p := drainPipeline(make(unbufferedPipeline))
+		p := drainPipeline(make(unbufferedPipeline), func(raft.AppendFuture) {})
 		for range 20 {
 			_, err := p.AppendEntries(nil, nil)
 			must(t, err)

@@ -35,7 +35,14 @@ func newRequestGate(s *Store) *requestGate {
 func (g *requestGate) forward(ctx context.Context, rpc raft.RPC) {
 	g.lock.Lock()
 	defer g.lock.Unlock()
-	g.sendLocked(ctx, rpc)
+	switch req := rpc.Command.(type) {
+	case *raft.RequestPreVoteRequest:
+		rpc.RespChan <- g.preVoteLocked(ctx, req) // never blocks: the channel has capacity for the response
+	case *raft.RequestVoteRequest:
+		rpc.RespChan <- g.voteLocked(ctx, req)
+	default:
+		g.sendLocked(ctx, rpc)
+	}
 }
 
 // heartbeat lets a heartbeat bypass Raft's main loop, which may be waiting for the disk, unless
@@ -45,6 +52,7 @@ func (g *requestGate) forward(ctx context.Context, rpc raft.RPC) {
 func (g *requestGate) heartbeat(ctx context.Context, rpc raft.RPC) {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if ok && req.Term == g.store.Term() && g.store.raft.State() == raft.Follower {
+		g.store.elector.noteRequest(req)
 		g.fastPath(rpc)
 		return
 	}
@@ -53,13 +61,9 @@ func (g *requestGate) heartbeat(ctx context.Context, rpc raft.RPC) {
 
 // sendLocked corrects a copy of the request, because the sender may share the original.
 func (g *requestGate) sendLocked(ctx context.Context, rpc raft.RPC) {
-	switch req := rpc.Command.(type) {
-	case *raft.AppendEntriesRequest:
+	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok {
+		g.store.elector.noteRequest(req)
 		rpc.Command = g.correctAppend(*req)
-	case *raft.RequestVoteRequest:
-		rpc.Command = g.store.log.voteFloor().restrictVote(*req)
-	case *raft.RequestPreVoteRequest:
-		rpc.Command = g.store.log.voteFloor().restrictPreVote(*req)
 	}
 	select {
 	case g.requests <- rpc:

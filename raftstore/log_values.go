@@ -1,27 +1,39 @@
 package raftstore
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	bolt "go.etcd.io/bbolt"
 )
 
-// keyCurrentTerm is the key under which hashicorp/raft stores its term.
-const keyCurrentTerm = "CurrentTerm"
+// The keys under which hashicorp/raft stores its term and its last vote.
+const (
+	keyCurrentTerm   = "CurrentTerm"
+	keyVoteTerm      = "LastVoteTerm"
+	keyVoteCandidate = "LastVoteCand"
+)
 
 // Set stores one of Raft's own values, see logHead.stable.
 func (s *logStore) Set(key, value []byte) error {
+	return s.setAll(map[string][]byte{string(key): bytes.Clone(value)})
+}
+
+// setAll stores values in one transaction.
+func (s *logStore) setAll(values map[string][]byte) error {
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
 	head := s.currentHead()
 	head.stable = maps.Clone(head.stable)
-	head.stable[string(key)] = append([]byte(nil), value...)
+	maps.Copy(head.stable, values)
 	err := s.commit("stable store", &head, func(*bolt.Tx) error { return nil })
 	if err != nil {
-		return fmt.Errorf("store %s: %w", key, err)
+		return fmt.Errorf("store %s: %w", strings.Join(slices.Sorted(maps.Keys(values)), " and "), err)
 	}
 	return nil
 }
@@ -58,6 +70,17 @@ func (s *logStore) GetUint64(key []byte) (uint64, error) {
 type raftValues struct {
 	*logStore
 	raftStopping <-chan struct{} // see Store.raftStopping
+	voteTerm     uint64          // of the vote that Raft is storing; only its main loop uses it
+}
+
+// Set stores a value. It stores the candidate of a vote together with the term, which Raft passes
+// first. After a crash between two writes, the node would take its previous vote for one in the new
+// term, and confirm it without comparing logs (hashicorp/raft#661).
+func (v *raftValues) Set(key, value []byte) error {
+	if string(key) != keyVoteCandidate {
+		return v.logStore.Set(key, value)
+	}
+	return v.setAll(map[string][]byte{keyVoteTerm: binary.BigEndian.AppendUint64(nil, v.voteTerm), keyVoteCandidate: bytes.Clone(value)})
 }
 
 // fullDiskRetry is how long a write that must not fail waits before it is tried again.
@@ -70,7 +93,11 @@ const fullDiskRetry = 100 * time.Millisecond
 // other error the watchdog has asked the node to stop, and the method waits for that.
 // Then it returns nil. That is safe, because no other node learns of the term any more,
 // and no vote is stored.
-func (v raftValues) SetUint64(key []byte, n uint64) error {
+func (v *raftValues) SetUint64(key []byte, n uint64) error {
+	if string(key) == keyVoteTerm {
+		v.voteTerm = n // see Set
+		return nil
+	}
 	for {
 		err := v.logStore.SetUint64(key, n)
 		if err == nil || string(key) != keyCurrentTerm {

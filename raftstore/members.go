@@ -45,18 +45,7 @@ func (s *Store) Bootstrap(addr string) error {
 	if err := s.awaitFuture("bootstrap", f); err != nil || !s.cfg.ElectAtOnce {
 		return err
 	}
-	return s.fireHeartbeatTimer()
-}
-
-// fireHeartbeatTimer makes a follower that has never heard from a leader start an election.
-// hashicorp/raft has no call for that, but it fires the timer when the timeout gets shorter.
-func (s *Store) fireHeartbeatTimer() error {
-	usual := s.raft.ReloadableConfig()
-	shorter := usual
-	shorter.HeartbeatTimeout--
-	if err := errors.Join(s.raft.ReloadConfig(shorter), s.raft.ReloadConfig(usual)); err != nil {
-		return fmt.Errorf("start the first election: %w", err)
-	}
+	s.elector.skipFirstTimeout()
 	return nil
 }
 
@@ -115,7 +104,7 @@ func (s *Store) Transfer(to string) error {
 // reports the result of a transfer first, and refuses the next one until its request to
 // the voter has returned.
 func (s *Store) transferTo(to Server) error {
-	timeout := ElectionTimeout(s.cfg.Multiplier)
+	timeout := s.elector.timing.raftTimeout()
 	deadline := time.Now().Add(2 * timeout) // Raft waits this long for one transfer
 	for {
 		f := s.raft.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.Addr))
@@ -123,7 +112,7 @@ func (s *Store) transferTo(to Server) error {
 		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || time.Now().After(deadline) {
 			return err
 		}
-		time.Sleep(timeout / 30)
+		time.Sleep(10 * time.Millisecond)
 	}
 }
 

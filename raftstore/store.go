@@ -40,6 +40,8 @@ type Store struct {
 	cfg       Config
 	raft      *raft.Raft
 	gate      *requestGate
+	elector   *elector
+	lease     leaderLease
 	snapshots checkedSnapshots
 	keeper    *snapshotKeeper
 	log       *logStore
@@ -95,7 +97,7 @@ func newStore(cfg Config) *Store {
 		cfg: cfg, log: d.log, image: d.image, disk: d.disk, proposals: newProposals(), leaderships: newLeadershipNotifier(), progress: new(progressSignal),
 		flushNow: make(chan struct{}, 1), logGrown: make(chan struct{}, 1), raftStopping: make(chan struct{}), raftStopped: make(chan struct{}),
 	}
-	s.gate = newRequestGate(s)
+	s.gate, s.elector = newRequestGate(s), newElector(s)
 	s.metrics = newMetrics(s)
 	s.disk.onHung, s.disk.onFatal, s.disk.observe = cfg.OnHung, s.reportFatal, s.metrics.observeDiskCall
 	s.disk.stuck = s.Stuck
@@ -135,7 +137,7 @@ func (s *Store) start() error {
 	if err := s.loadReplica(); err != nil {
 		return err
 	}
-	s.raft, err = raft.NewRaft(s.cfg.raftConfig(), orderedMachine{s.machine, s}, s.log, raftValues{s.log, s.raftStopping}, s.snapshots, newQuietTransport(s.cfg.Transport, s.progress, s.gate, s.log))
+	s.raft, err = raft.NewRaft(s.cfg.raftConfig(), orderedMachine{s.machine, s}, s.log, &raftValues{logStore: s.log, raftStopping: s.raftStopping}, s.snapshots, newQuietTransport(s.cfg.Transport, s))
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
@@ -144,7 +146,7 @@ func (s *Store) start() error {
 	s.cancel = cancel
 	s.cfg.Transport.SetHeartbeatHandler(func(rpc raft.RPC) { s.gate.heartbeat(ctx, rpc) })
 	detector := &stuckDetector{store: s, receiver: receiver}
-	for _, task := range []func(context.Context){s.disk.watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, s.keeper.run, detector.run} {
+	for _, task := range []func(context.Context){s.disk.watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, s.keeper.run, detector.run, s.elector.run} {
 		s.tasks.Go(func() { task(ctx) })
 	}
 	return nil
@@ -266,8 +268,11 @@ func (s *Store) Rules() uint32 { return s.machine.rules.Load() }
 func (s *Store) Committed() uint64 { return s.log.limitToSynced(s.raft.CommitIndex()) }
 
 // Leader returns the server id and the address of the leader that this node knows; both
-// are empty if it knows none.
+// are empty if it knows none, or has given up on it.
 func (s *Store) Leader() (serverID, addr string) {
+	if s.elector.lostLeader() {
+		return "", ""
+	}
 	a, id := s.raft.LeaderWithID()
 	return string(id), string(a)
 }

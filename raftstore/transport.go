@@ -37,6 +37,8 @@ type quietTransport struct {
 	progress *progressSignal
 	gate     *requestGate // passes on the requests of other nodes
 	log      *logStore
+	elector  *elector
+	lease    *leaderLease
 }
 
 // Consumer returns the channel from which Raft reads the requests of other nodes.
@@ -47,27 +49,33 @@ func (t *quietTransport) SetHeartbeatHandler(fastPath func(raft.RPC)) { t.gate.f
 
 // quietPreVote is a quietTransport for a transport that supports pre-votes. Raft
 // detects the support by a type assertion.
-type quietPreVote struct {
-	quietTransport
-	raft.WithPreVote
-}
+type quietPreVote struct{ quietTransport }
 
-func newQuietTransport(t raft.Transport, n *progressSignal, gate *requestGate, log *logStore) raft.Transport {
-	quiet := quietTransport{t, n, gate, log}
-	if votes, ok := t.(raft.WithPreVote); ok {
-		return &quietPreVote{quiet, votes}
+func newQuietTransport(t raft.Transport, s *Store) raft.Transport {
+	quiet := quietTransport{t, s.progress, s.gate, s.log, s.elector, &s.lease}
+	if _, ok := t.(raft.WithPreVote); ok {
+		return &quietPreVote{quiet}
 	}
 	return &quiet
 }
 
-// RequestVote asks for a vote, subject to this node's voteFloor.
+// RequestVote asks for a vote, subject to this node's voteFloor. Raft takes an election that the
+// elector has started for a transfer, whose request would override the voters' trust in their leader.
 func (t *quietTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return t.Transport.RequestVote(id, target, t.log.voteFloor().restrictVote(*args), resp)
+	args = t.log.voteFloor().restrictVote(*args)
+	args.LeadershipTransfer = args.LeadershipTransfer && args.Term != t.elector.ownTerm.Load()
+	return t.Transport.RequestVote(id, target, args, resp)
 }
 
-// RequestPreVote asks for a pre-vote, subject to this node's voteFloor.
+// RequestPreVote asks for a pre-vote until it is granted, see elector.pollVoter.
 func (t *quietPreVote) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return t.WithPreVote.RequestPreVote(id, target, t.log.voteFloor().restrictPreVote(*args), resp)
+	return t.elector.pollForRaft(id, target, args, resp)
+}
+
+// TimeoutNow asks a voter to take over, which ends this leader's lease.
+func (t *quietTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	t.lease.giveUp(t.elector.store.Term())
+	return t.Transport.TimeoutNow(id, target, args, resp)
 }
 
 // Close closes the transport. Raft calls it when it stops.
@@ -112,7 +120,7 @@ func (t *quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 		return nil, err
 	}
 	t.log.lagging.remove(id)
-	return &quietPipeline{AppendPipeline: drainPipeline(p), progress: t.progress, log: t.log}, nil
+	return &quietPipeline{AppendPipeline: drainPipeline(p, func(f raft.AppendFuture) { t.lease.noteResponse(id, f) }), progress: t.progress, log: t.log}, nil
 }
 
 // quietPipeline is used by one goroutine only: the one in Raft that replicates to this

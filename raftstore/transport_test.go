@@ -64,11 +64,11 @@ func TestOnlyNewsIsSentAtOnce(t *testing.T) {
 // pre-votes.
 func TestPreVotesGoThrough(t *testing.T) {
 	_, memory := raft.NewInmemTransport("a")
-	if _, ok := newQuietTransport(memory, new(progressSignal), nil, nil).(raft.WithPreVote); !ok {
+	if _, ok := newQuietTransport(memory, new(Store)).(raft.WithPreVote); !ok {
 		t.Error("a transport with pre-votes has lost them")
 	}
 	type bare struct{ raft.Transport }
-	if _, ok := newQuietTransport(bare{memory}, new(progressSignal), nil, nil).(raft.WithPreVote); ok {
+	if _, ok := newQuietTransport(bare{memory}, new(Store)).(raft.WithPreVote); ok {
 		t.Error("a transport without pre-votes has got them")
 	}
 }
@@ -185,7 +185,7 @@ func TestTheLogIsKeptBehindASnapshotOnItsWay(t *testing.T) {
 	_, memory := raft.NewInmemTransport("a")
 	_, other := raft.NewInmemTransport("b")
 	memory.Connect("b", other)
-	transport := newQuietTransport(memory, new(progressSignal), nil, log)
+	transport := newQuietTransport(memory, &Store{log: log})
 	refuse := func() {
 		rpc := <-other.Consumer()
 		rpc.Respond(&raft.InstallSnapshotResponse{}, nil)

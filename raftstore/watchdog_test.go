@@ -140,7 +140,9 @@ func TestAFailedStoreEndsInOrder(t *testing.T) {
 			s.Propose(entry(grant("a")))
 			term := make(chan error, 1)
 			if op == "stable store" {
-				go func() { term <- raftValues{s.log, s.raftStopping}.SetUint64([]byte(keyCurrentTerm), 99) }()
+				go func() {
+					term <- (&raftValues{logStore: s.log, raftStopping: s.raftStopping}).SetUint64([]byte(keyCurrentTerm), 99)
+				}()
 			}
 			if err := <-fatal; !errors.Is(err, ErrDisk) || !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), op) {
 				t.Errorf("after a failed %s: fatal: %v", op, err)

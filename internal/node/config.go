@@ -43,8 +43,8 @@ type Config struct {
 	Edge            bool // this node never votes: it holds a replica, serves reads and forwards writes
 	MaxVoters       int  // the largest number of voters
 
-	// TimeoutMultiplier is a factor for Raft's heartbeat and election timeouts. Raise it on
-	// slow networks. A dead leader is then noticed later.
+	// TimeoutMultiplier scales the timeouts of elections, see raftstore.ElectionTimeout. With
+	// a higher value the leader may pause for longer, and a dead one is noticed later.
 	TimeoutMultiplier float64
 	// DeadNodeAfter is how long a voter must be silent for gossip and for Raft
 	// before it is removed.

@@ -42,7 +42,7 @@ func (c *Config) Settings() []Setting {
 			within(0, 5, "1 to 5")),
 		row("edge", &c.Edge, false, "run as an edge node: keep a replica, serve reads and forward writes, but never vote"),
 		row("max-voters", &c.MaxVoters, 5, "maximum number of voters: 1, 3 or 5", checkMaxVoters),
-		row("raft-multiplier", &c.TimeoutMultiplier, 1, "factor for Raft's timeouts of 300ms; raise it on slow networks", between(0.5, 50)),
+		row("raft-multiplier", &c.TimeoutMultiplier, 1, "lengthens the election timeout of 1s by 300ms per step above 1, or shortens it in proportion", between(0.5, 50)),
 		row("dead-node-after", &c.DeadNodeAfter, time.Hour, "remove a voter that has been unreachable for this long"),
 		row("allowed-hosts", &c.AllowedHosts, nil, "host names that clients may use, besides IPs, localhost and the advertised names").ofNames(),
 

@@ -17,13 +17,12 @@ import (
 // Bounds of the judge, the part of the leader that decides which leases have expired.
 // The rules themselves are in package registry.
 const (
-	maxJudged     = 2_000                  // leases that are looked at in one tick
-	maxBurials    = 200                    // burials in one log entry: about 6 kB, and 3 ms to apply
-	obstructAfter = 400 * time.Millisecond // a leader that has waited this long for its disk may have been replaced
-	checkEvery    = 10 * time.Second       // how often an idle leader proposes a Check, which advances cluster time
-	mostCalm      = 100 * time.Millisecond // longest time between ticks in tests: less than registry.TickCap
-	checkOverdue  = 100 * time.Millisecond // the same while a message or a blocked slot is overdue: the next entry ends it
-	checkCascade  = 30 * time.Millisecond  // the same while children have yet to follow their parent
+	maxJudged    = 2_000                  // leases that are looked at in one tick
+	maxBurials   = 200                    // burials in one log entry: about 6 kB, and 3 ms to apply
+	checkEvery   = 10 * time.Second       // how often an idle leader proposes a Check, which advances cluster time
+	mostCalm     = 100 * time.Millisecond // longest time between ticks in tests: less than registry.TickCap
+	checkOverdue = 100 * time.Millisecond // the same while a message or a blocked slot is overdue: the next entry ends it
+	checkCascade = 30 * time.Millisecond  // the same while children have yet to follow their parent
 )
 
 // leader is the state of one term in which this node leads. Only the goroutine of
@@ -62,6 +61,8 @@ func (n *Node) runJudge(ctx context.Context) {
 			return
 		case change := <-changes:
 			lead = n.changeLeadership(lead, change)
+			n.refreshStatus()
+			n.proposeServe(lead)
 		case done := <-n.serveDone:
 			n.beginService(lead, done)
 		case <-tick.C:

@@ -68,6 +68,9 @@ func (n *Node) holdStream(ctx context.Context, leader string) error {
 	}
 	stream, err := n.port.DialStream(ctx, addr, leader)
 	if err != nil {
+		if ctx.Err() == nil {
+			n.store.NoteUnreachable(leader)
+		}
 		return fmt.Errorf("dial leader: %w", err)
 	}
 	link := newForwarder(stream, n.handlePulse)

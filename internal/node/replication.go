@@ -8,47 +8,50 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Bounds of a request that waits until its peer answers heartbeats again.
+// Bounds of a request that is repeated until its peer is back.
 const (
-	replicationWait = time.Minute // longest wait: the peer may have been removed
-	replicationLook = 100 * time.Millisecond
-	peersMax        = 1024 // remembered peers; with more all are forgotten until they answer again
+	replicationWait  = time.Minute // the peer may have been removed
+	replicationRetry = 100 * time.Millisecond
+	peersMax         = 1024 // remembered peers; with more all are forgotten until they answer again
 )
 
 // replication is Raft's transport with shorter waits. While a peer is away, Raft pauses
 // between attempts to send it entries, for up to 10 s, and nothing ends the pause early.
 // A peer that is back would not count for a majority for that long. So an attempt that
-// fails does not return at once: it is repeated as soon as the peer answers a heartbeat,
-// which Raft sends all the time.
+// fails does not return at once, but is repeated.
 type replication struct {
 	*raft.NetworkTransport
 	leads    func(term uint64) bool // whether this node leads in that term
 	patience time.Duration          // how long a peer that is asked to lead may take to answer
 
-	mu       sync.Mutex                      // guards what follows
-	answered map[raft.ServerID]chan struct{} // closed at the next answer to a heartbeat
-	last     map[raft.ServerID]time.Time     // when the last one came
+	mu   sync.Mutex
+	last map[raft.ServerID]time.Time // when a peer last answered a heartbeat; mu guards it
 }
 
 func newReplication(t *raft.NetworkTransport, leads func(term uint64) bool, patience time.Duration) *replication {
-	return &replication{NetworkTransport: t, leads: leads, patience: patience, answered: make(map[raft.ServerID]chan struct{}), last: make(map[raft.ServerID]time.Time)}
+	return &replication{NetworkTransport: t, leads: leads, patience: patience, last: make(map[raft.ServerID]time.Time)}
 }
 
-// AppendEntries sends heartbeats and entries. Where sending entries fails, it tries once
-// more as soon as the peer answers a heartbeat.
+// AppendEntries sends heartbeats and entries. It repeats a request for entries that fails.
 func (r *replication) AppendEntries(id raft.ServerID, at raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	err := r.NetworkTransport.AppendEntries(id, at, args, resp)
-	if isHeartbeat(args) {
-		if err == nil {
-			r.noteAnswer(id)
-			r.wakeWaiting(id)
+	send := func() error { return r.NetworkTransport.AppendEntries(id, at, args, resp) }
+	if !isHeartbeat(args) {
+		return r.retry(args.Term, send)
+	}
+	err := send()
+	if err == nil {
+		r.noteAnswer(id)
+	}
+	return err
+}
+
+// retry calls send until it succeeds, this node has stopped leading, or replicationWait has passed.
+func (r *replication) retry(term uint64, send func() error) error {
+	for began := time.Now(); ; time.Sleep(replicationRetry) {
+		if err := send(); err == nil || !r.leads(term) || time.Since(began) >= replicationWait {
+			return err
 		}
-		return err
 	}
-	if err == nil || !r.awaitHeartbeat(id, args.Term) {
-		return err
-	}
-	return r.NetworkTransport.AppendEntries(id, at, args, resp)
 }
 
 // errNoTakeover is returned for a peer that was asked to lead and did not answer.
@@ -92,48 +95,11 @@ func (r *replication) noteAnswer(id raft.ServerID) {
 	r.last[id] = time.Now()
 }
 
-// answersHeartbeats says that a peer answered a heartbeat in the last three election
-// time-outs, in each of which Raft sends ten.
+// answersHeartbeats says that a peer answered a heartbeat within the election timeout, in
+// which Raft sends two to five.
 func (r *replication) answersHeartbeats(id raft.ServerID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last, known := r.last[id]
-	return known && time.Since(last) < 3*r.patience
-}
-
-// wakeWaiting wakes the requests that wait for a peer.
-func (r *replication) wakeWaiting(id raft.ServerID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if answered, ok := r.answered[id]; ok {
-		close(answered)
-		delete(r.answered, id)
-	}
-}
-
-// nextAnswer returns a channel that is closed when the peer answers a heartbeat.
-func (r *replication) nextAnswer(id raft.ServerID) <-chan struct{} {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.answered[id] == nil {
-		r.answered[id] = make(chan struct{})
-	}
-	return r.answered[id]
-}
-
-// awaitHeartbeat waits until the peer answers a heartbeat. It returns false after
-// replicationWait, and when this node leads no longer.
-func (r *replication) awaitHeartbeat(id raft.ServerID, term uint64) bool {
-	answered := r.nextAnswer(id)
-	tick := time.NewTicker(replicationLook)
-	defer tick.Stop()
-	for began := time.Now(); r.leads(term) && time.Since(began) < replicationWait; {
-		select {
-		case <-answered:
-			return true
-		case <-tick.C:
-		}
-	}
-	r.wakeWaiting(id) // forgets the channel
-	return false
+	return known && time.Since(last) < r.patience
 }

@@ -94,18 +94,25 @@ func TestReplicationGivesUp(t *testing.T) {
 		var term atomic.Uint64
 		r := newReplication(nil, func(asked uint64) bool { return term.Load() == asked }, 0)
 		term.Store(7)
+		var back atomic.Bool
+		send := func() error {
+			if back.Load() {
+				return nil
+			}
+			return io.EOF
+		}
 		began := time.Now()
-		if r.awaitHeartbeat("n2", 7) || time.Since(began) > replicationWait+replicationLook {
+		if r.retry(7, send) == nil || time.Since(began) > replicationWait+replicationRetry {
 			t.Errorf("nobody answered; it took %v", time.Since(began))
 		}
 		time.AfterFunc(time.Second, func() { term.Store(8) })
 		began = time.Now()
-		if r.awaitHeartbeat("n2", 7) || time.Since(began) > time.Second+replicationLook {
+		if r.retry(7, send) == nil || time.Since(began) > time.Second+replicationRetry {
 			t.Errorf("another term began; it took %v", time.Since(began))
 		}
-		time.AfterFunc(time.Second, func() { r.wakeWaiting("n3"); r.wakeWaiting("n2") })
+		time.AfterFunc(time.Second-time.Millisecond, func() { back.Store(true) })
 		began = time.Now()
-		if !r.awaitHeartbeat("n2", 8) || time.Since(began) != time.Second {
+		if r.retry(8, send) != nil || time.Since(began) != time.Second {
 			t.Errorf("it answered; it took %v", time.Since(began))
 		}
 	})

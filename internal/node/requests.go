@@ -249,9 +249,8 @@ func (n *Node) tryReadIndex(ctx context.Context, linearizable bool) (uint64, err
 	return index, toAPIError(err)
 }
 
-// ReadIndex returns the leader's read index. With linearizable that is the index of an
-// entry that was proposed after the call; else it is what the leader has applied, if a
-// quorum answered its pulses a moment ago.
+// ReadIndex returns the leader's read index: what it has applied, if it works and holds the leader
+// lease. Otherwise, and with linearizable, it is the index of an entry that was proposed after the call.
 func (n *Node) ReadIndex(ctx context.Context, linearizable bool) (uint64, error) {
 	term := n.serving.Load()
 	if term == 0 {
@@ -260,20 +259,11 @@ func (n *Node) ReadIndex(ctx context.Context, linearizable bool) (uint64, error)
 	if n.Crowded() {
 		return 0, toAPIError(fmt.Errorf("%w: too many renewals wait on %s", collector.ErrOverloaded, n.cfg.NodeID))
 	}
-	if linearizable {
-		index, err := n.collector.Barrier(ctx)
-		return index, toAPIError(err)
+	if !linearizable && n.store.Stuck() == nil && n.store.DiskWait() < registry.StallAfter && n.store.HoldsLease(term) {
+		return n.store.Applied(), nil
 	}
-	if !n.store.IsLeader() || n.store.Stuck() != nil || n.store.DiskWait() >= obstructAfter {
-		return 0, fmt.Errorf("%w: %s may have been replaced as one", api.ErrNoLeader, n.cfg.NodeID)
-	}
-	index := n.store.Applied()
-	lease := n.electionTimeout() / 2 // as Raft's own leader lease
-	since, ok := n.contacts.quorumSince(n.raftStatus.Load().voters, n.serverID)
-	if !ok || time.Since(since) > lease {
-		return 0, fmt.Errorf("%w: no quorum has answered %s for %v", api.ErrNoLeader, n.cfg.NodeID, lease)
-	}
-	return index, nil
+	index, err := n.collector.Barrier(ctx)
+	return index, toAPIError(err)
 }
 
 // Crowded tells whether so many renewals wait that everything else is refused.

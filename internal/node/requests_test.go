@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/clientsdk"
 )
 
@@ -387,7 +388,7 @@ func TestALeaderThatWaitsForItsDiskVouchesForNothing(t *testing.T) {
 		c.mustRequest(leader, "GET", read, nil, 200)
 		leader.disk.close()
 		go func() { _, _ = c.sendRequest(leader, "PUT", "/v1/leases/b", nil) }()
-		sleep(obstructAfter + 100*time.Millisecond)
+		sleep(registry.StallAfter + 100*time.Millisecond)
 		c.mustRequest(leader, "GET", read, nil, 503)
 		leader.disk.open()
 		sleep(time.Second)

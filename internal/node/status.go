@@ -85,7 +85,7 @@ type leaderReport struct {
 // A lack of a leader is logged when it has lasted for longer than an election does, and
 // then once per leaderlessInterval.
 const (
-	leaderlessElections = 10 // election time-outs
+	leaderlessElections = 3 // election time-outs
 	leaderlessInterval  = time.Minute
 )
 
@@ -211,7 +211,7 @@ const askCluster = "cluster"
 
 // askLeaderFor is how long this node waits for the leader's answer to a question that it
 // can also answer by itself, less well.
-const askLeaderFor = 500 * time.Millisecond
+const askLeaderFor = time.Second
 
 // Cluster returns the cluster as the leader sees it, or as this node sees it if the leader
 // does not answer.

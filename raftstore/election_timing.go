@@ -1,0 +1,49 @@
+package raftstore
+
+import "time"
+
+// timing holds the timeouts of elections. docs/decisions/0028-elections.md explains how they
+// depend on each other.
+type timing struct {
+	// silence is how long a follower waits for a message of its leader.
+	silence time.Duration
+	// unreachable replaces silence once the leader's port has refused a connection. No follower
+	// votes sooner after a message of its leader.
+	unreachable time.Duration
+	// lease is how long a leader relies on that. The difference allows for the rates of clocks.
+	lease time.Duration
+}
+
+func newTiming(multiplier float64) timing {
+	scale := func(d time.Duration) time.Duration { return time.Duration(multiplier * float64(d)) }
+	return timing{silence: ElectionTimeout(multiplier), unreachable: scale(200 * time.Millisecond), lease: scale(150 * time.Millisecond)}
+}
+
+// ElectionTimeout returns how long followers wait for a message of their leader before they
+// elect another one: 1 s. A multiplier below 1 scales all of that time, and a higher one 300 ms of it.
+func ElectionTimeout(multiplier float64) time.Duration {
+	return time.Duration(min(multiplier*1000, 700+multiplier*300) * float64(time.Millisecond))
+}
+
+// raftTimeout is hashicorp/raft's own timeout, 1.8 s, after which a leader without a majority steps
+// down, and a follower starts an election unless the elector has.
+func (t timing) raftTimeout() time.Duration { return t.silenceAt(maxBackoff) }
+
+const (
+	// settleTimeouts is how many times timing.silence a leader must last until the timeouts
+	// return to their normal values.
+	settleTimeouts = 10
+	// maxBackoff is the number of steps by which the timeouts grow.
+	maxBackoff = 4
+)
+
+// silenceAt returns timing.silence after some steps of backoff.
+func (t timing) silenceAt(steps int) time.Duration {
+	return t.silence + t.silence*time.Duration(steps)/5
+}
+
+// candidacyAt returns the shortest time for which a candidate waits for votes. It is long, because
+// an election takes eight syncs, and the elector prevents the split votes that a short one would resolve.
+func (t timing) candidacyAt(steps int) time.Duration {
+	return time.Duration(4+2*steps) * t.silence
+}
