@@ -28,14 +28,16 @@ type Uncommitted struct {
 	Oldest   time.Duration // age of the oldest request, queued or proposed
 	Refusing bool          // the leader refuses renewals, because its queue is full
 	Backlog  bool          // a follower has queued more renewals than fit into its next batch
+	// Unreachable says that too few followers can forward renewals to the leader.
+	Unreachable bool
 }
 
 // ObserveCommits tells a serving leader how its commits progress. Call it after every Tick.
 // It calls Obstruct, and returns whether commits are stalled.
 //
-// Commits are stalled while renewals are refused, and while a proposal has taken StallAfter
-// and also twice as long as the slowest recent one. So when commits become slow the first
-// one is a stall, and then time counts again.
+// Commits are stalled while renewals are refused or cannot arrive, and while a proposal has
+// taken StallAfter and also twice as long as the slowest recent one. So when commits become
+// slow the first one is a stall, and then time counts again.
 //
 // Slow commits only delay expiry: a lease waits for every request that the leader accepted
 // before the lease was due. Its renewal may be queued on a follower behind such a request,
@@ -52,7 +54,7 @@ func (r *Replica) ObserveCommits(mono time.Duration, u Uncommitted) (stalled boo
 	if u.InFlight >= StallAfter {
 		c.slowUntil = mono + 2*StallAfter
 	}
-	stalled = u.Refusing || u.InFlight >= c.stallAfter() || u.Backlog && mono < c.slowUntil
+	stalled = u.Refusing || u.Unreachable || u.InFlight >= c.stallAfter() || u.Backlog && mono < c.slowUntil
 	r.Obstruct(mono, stalled)
 	return stalled
 }

@@ -26,7 +26,21 @@ func (n *Node) uncommitted() registry.Uncommitted {
 		Oldest:   n.collector.OldestRequest(),
 		Refusing: n.collector.Refusing(),
 		Backlog:  n.followers.haveBacklog() || n.mayHideRenewals(),
+
+		Unreachable: !n.reachedByQuorum(),
 	}
+}
+
+// reachedByQuorum reports whether a majority of the voters can forward renewals to this leader.
+// Raft's commits do not show that, because they use only connections that the leader opens.
+func (n *Node) reachedByQuorum() bool {
+	voters, reaching := n.raftStatus.Load().voters, 0
+	for _, v := range voters {
+		if v == n.serverID || !n.contacts.isSilent(v, uint64(registry.StallAfter/pulseEvery)) {
+			reaching++
+		}
+	}
+	return reaching > len(voters)/2
 }
 
 // mayHideRenewals reports whether a node runs a release that drops renewals when their
@@ -88,7 +102,7 @@ func (s *suspension) observe(log *slog.Logger, seconds prometheus.Counter, suspe
 		s.since = now
 	case !s.logged && now.Sub(s.since) >= suspensionLogAfter:
 		s.logged = true
-		log.Warn("expiry is suspended because renewals cannot be committed in time: check the voters' disks and the load, and finish any upgrade",
-			"oldest_proposal", cause.InFlight.Round(time.Millisecond), "overloaded", cause.Refusing, "backlog_or_old_node", cause.Backlog)
+		log.Warn("expiry is suspended because renewals cannot be committed in time: check the voters' disks, the load and this node's peer port, and finish any upgrade",
+			"oldest_proposal", cause.InFlight.Round(time.Millisecond), "overloaded", cause.Refusing, "backlog_or_old_node", cause.Backlog, "unreachable", cause.Unreachable)
 	}
 }

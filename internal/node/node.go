@@ -321,8 +321,8 @@ func (n *Node) settleTime() time.Duration {
 }
 
 // unreachedPulses is how many pulses in a row a voter that answers Raft may leave
-// unanswered: those of 5 s.
-const unreachedPulses = 100
+// unanswered: those of 2.5 s.
+const unreachedPulses = 50
 
 // cannotReachLeader tells membership that a server answers Raft but has no stream to this leader:
 // it cannot connect.

@@ -67,8 +67,8 @@ func (a *pulseAck) unpack(b []byte) error {
 
 // contact is the last answer of one server to a pulse.
 type contact struct {
-	n          uint64    // number of that pulse
-	sent       time.Time // when that pulse was sent
+	n          uint64    // number of the newest pulse when the answer arrived
+	sent       time.Time // when the pulse that it answers was sent
 	applied    uint64
 	checkIndex uint64
 	digest     uint64
@@ -114,7 +114,7 @@ func (c *contacts) noteAck(server string, a pulseAck) {
 		fresh.noteCommit(c.sent[i], c.committed[i])
 	}
 	fresh.staleness(a.Applied) // drops the notes that are applied
-	c.of[server] = contact{a.N, c.sent[i], a.Applied, a.CheckIndex, a.Digest, fresh}
+	c.of[server] = contact{c.n, c.sent[i], a.Applied, a.CheckIndex, a.Digest, fresh}
 }
 
 func (c *contacts) lastContact(server string) (contact, bool) {
@@ -124,8 +124,8 @@ func (c *contacts) lastContact(server string) (contact, bool) {
 	return got, ok
 }
 
-// isSilent says that a server has not answered that many pulses in a row. Time would say
-// less: after a pause of this process every answer is old.
+// isSilent says that more than that many pulses were sent since a server's last answer
+// arrived. Time would say less: after a pause of this process every answer is old.
 func (c *contacts) isSilent(server string, pulses uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
