@@ -38,6 +38,8 @@ type cluster struct {
 	nodes        map[string]*runningNode
 	readyTimeout time.Duration // how long awaitReady and awaitLeader wait; a minute
 
+	conditions   *conditions   // nil: a perfect network, fast disks, no pauses
+
 	responseLoss atomic.Pointer[responseLoss] // nil unless that fault is active
 }
 
@@ -53,7 +55,7 @@ type runningNode struct {
 
 	diskNearlyFull atomic.Bool  // 4 % of the disk are free
 	diskFull       atomic.Bool  // nothing is free: writes fail
-	writeDelay     atomic.Int64 // how long each write of the log takes, in nanoseconds
+	writeDelay     atomic.Int64 // how long each sync of the log, the term or a vote takes, in nanoseconds
 }
 
 // diskSpace returns the free space that the node sees.
@@ -107,7 +109,7 @@ func (c *cluster) startNodeAt(name, host string, cfg Config) *runningNode {
 	c.t.Helper()
 	cfg.NodeID, cfg.DataDir, cfg.Advertise = name, filepath.Join(c.dir, name), host
 	cfg.RaftAddr, cfg.GossipAddr = host+":7701", host+":7702"
-	cfg.GossipTransport = c.gossip.Transport(host + ":7702")
+	cfg.GossipTransport = c.conditions.delayGossip(host, c.gossip.Transport(host+":7702"))
 	if cfg.Network == nil {
 		cfg.Network = c.peers.Host(host)
 	}
@@ -118,14 +120,21 @@ func (c *cluster) startNodeAt(name, host string, cfg Config) *runningNode {
 		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", name)
 	}
 	r := &runningNode{name: name, host: host, done: make(chan error, 1)}
-	cfg.beforeTick, cfg.freeSpace = r.tick.wait, r.diskSpace
+	cfg.beforeTick, cfg.freeSpace = func() { r.tick.wait(); c.conditions.awaitRunning(host) }, r.diskSpace
+	if c.conditions != nil {
+		r.writeDelay.Store(int64(c.conditions.sync))
+	}
 	n := c.openNode(host, cfg)
 	var ctx context.Context
 	ctx, r.stop = context.WithCancel(context.Background())
 	r.Node = n
 	n.dir.Inject(func(op string) error {
 		c.responseLoss.Load().beforeDiskCall(r, op)
-		return r.beforeDiskCall(op)
+		err := r.beforeDiskCall(op)
+		if syncsOf[op] > 0 {
+			c.conditions.awaitRunning(host)
+		}
+		return err
 	})
 	go func() { r.done <- n.Run(ctx) }()
 	c.nodes[name] = r
@@ -157,6 +166,9 @@ func (c *cluster) openNode(host string, cfg Config) *Node {
 	}
 }
 
+// syncsOf says how many syncs the writes take that Raft waits for.
+var syncsOf = map[string]time.Duration{"log append": 1, "stable store": 2, "log clear": 2, "create journal": 3}
+
 // beforeDiskCall is called before each call to the disk. Only calls for the log wait at
 // the gate: others hold locks, and synctest does not count a goroutine that waits for a
 // lock as blocked.
@@ -164,9 +176,9 @@ func (r *runningNode) beforeDiskCall(op string) error {
 	if r.diskFull.Load() && !strings.HasSuffix(op, " read") {
 		return &fs.PathError{Op: "write", Path: op, Err: syscall.ENOSPC}
 	}
-	if strings.HasPrefix(op, "log ") {
+	if strings.HasPrefix(op, "log ") || syncsOf[op] > 0 {
 		r.disk.wait()
-		if lag := time.Duration(r.writeDelay.Load()); lag > 0 && op == "log append" {
+		if lag := syncsOf[op] * time.Duration(r.writeDelay.Load()); lag > 0 {
 			sleep(lag)
 		}
 	}

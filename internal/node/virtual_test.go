@@ -64,8 +64,7 @@ func (h *virtualRun) String() string {
 func (h *virtualRun) nodeConfig(i int) Config {
 	return Config{
 		BootstrapExpect: min(h.voters, 3), Edge: i > h.voters, SnapshotBytes: 32 << 10, calm: h.calm,
-		TimeoutMultiplier: max(1, float64(h.calm)/2), faults: h.faults,
-		Join: []string{testHost(1) + ":7702", testHost(2) + ":7702", testHost(3) + ":7702"},
+		faults: h.faults, Join: []string{testHost(1) + ":7702", testHost(2) + ":7702", testHost(3) + ":7702"},
 	}
 }
 
@@ -271,7 +270,7 @@ func TestHoursOfTheSameLeaveNothing(t *testing.T) {
 // steadyConfig has limits so small that all histories reach them soon.
 func steadyConfig() Config {
 	return Config{
-		BootstrapExpect: 3, SnapshotBytes: 16 << 10, calm: 20, TimeoutMultiplier: 10,
+		BootstrapExpect: 3, SnapshotBytes: 16 << 10, calm: 20,
 		CertificateMax: 100, EventMax: 300, Mail: Mail{Tombstones: 40, Dead: 3},
 	}
 }

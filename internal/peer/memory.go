@@ -1,13 +1,16 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"strconv"
 	"sync"
+	"time"
 
+	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/notify"
 )
 
@@ -22,6 +25,7 @@ type Memory struct {
 	cuts      map[direction]bool
 	healed    notify.Signal // broadcast by every Heal
 	ports     int           // last port that was given for port 0
+	latency   Latency       // nil: data arrive at once
 }
 
 // direction is the way from one host to another.
@@ -47,6 +51,35 @@ func NewMemory() *Memory {
 // Host returns the network for the host with that name. The host can listen on its own
 // name only. A node that changes its address is a new host.
 func (m *Memory) Host(name string) Network { return memoryHost{m, name} }
+
+// Latency returns how long data take that one host sends to another now. It may be called concurrently.
+type Latency func(from, to string) time.Duration
+
+// SetLatency delays new connections and their data.
+func (m *Memory) SetLatency(l Latency) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.latency = l
+}
+
+// delayOf returns the latency of one direction, or nil. The caller holds the lock.
+func (m *Memory) delayOf(from, to string) func() time.Duration {
+	if l := m.latency; l != nil {
+		return func() time.Duration { return l(from, to) }
+	}
+	return nil
+}
+
+// travel waits for as long as a packet takes.
+func (m *Memory) travel(ctx context.Context, from, to string) error {
+	m.mu.Lock()
+	delay := m.delayOf(from, to)
+	m.mu.Unlock()
+	if delay == nil {
+		return nil
+	}
+	return backoff.Wait(ctx, delay())
+}
 
 // Cut stops all data between two hosts.
 func (m *Memory) Cut(a, b string) {
@@ -140,7 +173,8 @@ func (m *Memory) connect(from, addr string) (net.Conn, error) {
 	if listener == nil {
 		return nil, fmt.Errorf("connect to %s: %w", addr, errMemoryRefused)
 	}
-	link := &memoryLink{dialler: from, acceptor: listener.host, toAcceptor: &pipe{}, toDialler: &pipe{}, openEnds: 2}
+	link := &memoryLink{dialler: from, acceptor: listener.host, openEnds: 2}
+	link.toAcceptor, link.toDialler = &pipe{delay: m.delayOf(from, listener.host)}, &pipe{delay: m.delayOf(listener.host, from)}
 	near, far := newMemoryConns(m, link, memoryAddr(from+":0"), memoryAddr(addr))
 	select {
 	case listener.backlog <- far:
@@ -164,7 +198,7 @@ func (h memoryHost) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := h.memory.awaitReachable(ctx, h.name, host); err != nil {
+	if err := cmp.Or(h.memory.travel(ctx, h.name, host), h.memory.awaitReachable(ctx, h.name, host), h.memory.travel(ctx, host, h.name)); err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", addr, err)
 	}
 	return h.memory.connect(h.name, addr)

@@ -85,6 +85,28 @@ type pipe struct {
 	ended   bool          // the writer's end was closed
 	broken  error         // set when the reader's end was closed or the connection was reset
 	changed notify.Signal // broadcast by every change
+
+	delay       func() time.Duration // nil: data arrive at once
+	inFlight    int                  // bytes at the end of buffer that have not arrived
+	lastArrival time.Time
+}
+
+// send lets n bytes arrive after the delay, and after all earlier ones. The caller holds the lock.
+func (p *pipe) send(n int) {
+	if p.delay == nil || n == 0 {
+		return
+	}
+	wait := max(p.delay(), time.Until(p.lastArrival))
+	if wait <= 0 {
+		return
+	}
+	p.inFlight, p.lastArrival = p.inFlight+n, time.Now().Add(wait)
+	time.AfterFunc(wait, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.inFlight -= n
+		p.changed.Broadcast()
+	})
 }
 
 // awaitChange releases the lock until something changes or the deadline has passed.
@@ -111,12 +133,12 @@ func (p *pipe) read(b []byte, until *deadline) (int, error) {
 			return 0, p.broken
 		case len(b) == 0:
 			return 0, nil
-		case !p.held && len(p.buffer) > 0:
-			n := copy(b, p.buffer)
+		case !p.held && len(p.buffer) > p.inFlight:
+			n := copy(b, p.buffer[:len(p.buffer)-p.inFlight])
 			p.buffer = p.buffer[n:]
 			p.changed.Broadcast()
 			return n, nil
-		case !p.held && p.ended:
+		case !p.held && p.ended && p.inFlight == 0:
 			return 0, io.EOF
 		}
 		if err := p.awaitChange(until); err != nil {
@@ -139,6 +161,7 @@ func (p *pipe) write(b []byte, until *deadline) (int, error) {
 		}
 		n := min(len(b)-written, pipeBuffer-len(p.buffer))
 		p.buffer = append(p.buffer, b[written:written+n]...)
+		p.send(n)
 		written += n
 		p.changed.Broadcast()
 		if written == len(b) {

@@ -1,0 +1,344 @@
+package node
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+)
+
+var (
+	allConditions  = flag.Bool("conditions", false, "run every cell of TestConditions instead of a few")
+	conditionsSeed = flag.Uint64("conditions-seed", 1, "decides when the nodes of TestConditions pause, and what its clients send")
+	quietFor       = flag.Duration("quiet", time.Minute, "how long TestConditions runs without faults")
+)
+
+// recoverWithin is how soon after the loss of a leader another one must serve, in any conditions.
+const recoverWithin = 15 * time.Second
+
+// TestConditions runs clusters with default settings across regions, on slow disks and under a CPU
+// quota. make conditions runs the whole matrix.
+func TestConditions(t *testing.T) {
+	events := []struct {
+		name     string
+		machines int
+		do       func(*trial)
+	}{
+		{"killed", 3, func(r *trial) { r.loseLeader(r.crashNode) }},
+		{"stopped", 3, func(r *trial) { r.loseLeader(r.stopNode) }},
+		{"silent", 3, func(r *trial) { r.loseLeader(r.freezeNode) }},
+		{"restart", 3, (*trial).restartAll},
+		{"replacement", 6, (*trial).replaceAll},
+		{"quiet", 3, (*trial).stayQuiet},
+	}
+	for i, in := range conditionsMatrix() {
+		for j, event := range events {
+			worst := in.roundTrip == 300*time.Millisecond && in.sync == 250*time.Millisecond && in.pauses
+			if !*allConditions && !worst && (testing.Short() || i != j*4) {
+				continue
+			}
+			t.Run(in.String()+"/"+event.name, func(t *testing.T) {
+				t.Parallel()
+				runTrial(t, in, event.machines, event.do)
+			})
+		}
+	}
+}
+
+func conditionsMatrix() (all []conditions) {
+	for _, roundTrip := range []time.Duration{0, 80, 160, 300} {
+		for _, sync := range []time.Duration{0, 100, 250} {
+			for _, pauses := range []bool{false, true} {
+				all = append(all, conditions{roundTrip * time.Millisecond, sync * time.Millisecond, pauses, *conditionsSeed})
+			}
+		}
+	}
+	return all
+}
+
+// trial is a cluster of three whose clients check the promises while something happens to it.
+type trial struct {
+	*cluster
+	hosts   []string // of all nodes that the trial may start
+	holders []*clientsdk.Lease
+	epochs  []uint64 // of the holders at the beginning
+
+	mu    sync.Mutex
+	acked []string // ids of the leases that the writer has registered
+}
+
+func runTrial(t *testing.T, in conditions, machines int, event func(*trial)) {
+	var shared *sharedClients
+	runInBubble(t, func(c *cluster) {
+		in.apply(c)
+		c.client.Timeout = 5 * time.Second
+		r := &trial{cluster: c}
+		for i := 1; i <= machines; i++ {
+			r.hosts = append(r.hosts, testHost(i))
+		}
+		c.startThreeNodes()
+		r.await("three voters", time.Minute, func() bool { return c.awaitLeader().countVoters() == 3 })
+
+		ctx, stop := context.WithCancel(c.t.Context())
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		defer stop()
+		defer r.startHolders(ctx)()
+		shared = newSharedClients(c, r.hosts)
+		shared.speedUp()
+		time.AfterFunc(2*time.Minute, shared.slowDown) // long histories take long to check
+		clients.Go(func() { shared.runClient(ctx, 0, rand.New(rand.NewPCG(in.seed, 0))) })
+		clients.Go(func() { shared.runClient(ctx, 1, rand.New(rand.NewPCG(in.seed, 1))) })
+		clients.Go(func() { r.writeAndRead(ctx, rand.New(rand.NewPCG(in.seed, 2))) })
+		sleep(5 * time.Second)
+
+		event(r)
+
+		c.awaitReady()
+		r.checkExpiry()
+		r.checkHolders()
+		stop()
+		clients.Wait()
+		r.checkAcknowledged()
+		c.checkReplicasEqual()
+	})
+	if shared != nil {
+		if err := shared.history.Check(t.TempDir(), decideWithin); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// await returns how long it took until done was true.
+func (c *cluster) await(what string, limit time.Duration, done func() bool) time.Duration {
+	c.t.Helper()
+	began := time.Now()
+	for ; !done(); sleep(10 * time.Millisecond) {
+		if time.Since(began) > limit {
+			c.t.Fatalf("waited %v for %s", limit, what)
+		}
+	}
+	return time.Since(began)
+}
+
+// awaitService returns how long it took until a leader of a later term served.
+func (c *cluster) awaitService(after uint64, limit time.Duration) time.Duration {
+	c.t.Helper()
+	return c.await("a new leader", limit, func() bool {
+		for _, r := range c.nodes {
+			if r.serving.Load() > after {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// crashNode ends a node as kill -9 does: its connections close, and its ports refuse new ones.
+// Like stopNode and freezeNode, it returns a function that brings the node back.
+func (c *cluster) crashNode(r *runningNode) (undo func()) {
+	_ = r.port.Close()
+	r.stopWithError(errKilled)
+	return c.forgetNode(r)
+}
+
+func (c *cluster) stopNode(r *runningNode) (undo func()) {
+	r.stop()
+	return c.forgetNode(r)
+}
+
+func (c *cluster) forgetNode(r *runningNode) (restart func()) {
+	delete(c.nodes, r.name)
+	return func() {
+		r.stopAndCheck(c.t)
+		c.startNodeAt(r.name, r.host, Config{BootstrapExpect: 3})
+	}
+}
+
+// freezeNode makes a node fall silent, for other nodes and for clients.
+func (c *cluster) freezeNode(r *runningNode) (undo func()) {
+	c.isolateNode(r)
+	c.peers.Cut(r.host, clientHost)
+	r.tick.close()
+	return func() {
+		r.tick.open()
+		c.peers.Heal(r.host, clientHost)
+		c.reconnectNode(r)
+	}
+}
+
+func (r *trial) loseLeader(lose func(*runningNode) (undo func())) {
+	old := r.awaitLeader()
+	term := old.store.Term()
+	undo := lose(old)
+	r.t.Logf("a leader serves after %v", r.awaitService(term, recoverWithin))
+	sleep(15 * time.Second) // longer than a TTL
+	undo()
+}
+
+func (r *trial) restartAll() {
+	term := r.awaitLeader().store.Term()
+	var restarts []func()
+	for _, name := range r.nodeNames() {
+		restarts = append(restarts, r.crashNode(r.nodes[name]))
+	}
+	sleep(3 * time.Second)
+	for _, restart := range restarts {
+		restart()
+	}
+	r.t.Logf("a leader serves after %v", r.awaitService(term, recoverWithin))
+}
+
+// replaceAll does what a scaling group does: it starts a machine with a new name, waits until that is
+// ready, and stops an old one.
+func (r *trial) replaceAll() {
+	var join []string
+	for _, host := range r.hosts {
+		join = append(join, host+":7702")
+	}
+	for i := 1; i <= 3; i++ {
+		r.startNodeAt(testNodeID(i+3), testHost(i+3), Config{BootstrapExpect: 3, Join: join})
+		r.awaitReady()
+		old := r.nodes[testNodeID(i)]
+		led := old.serving.Load()
+		r.stopNode(old)
+		r.t.Logf("a leader serves after %v", r.awaitService(led, recoverWithin))
+		old.stopAndCheck(r.t)
+	}
+	r.await("the new machines to be the voters", time.Minute, func() bool {
+		l := r.awaitLeader()
+		for _, n := range r.nodes {
+			if !l.isVoter(n.serverID) {
+				return false
+			}
+		}
+		return l.countVoters() == 3
+	})
+}
+
+func (r *trial) stayQuiet() {
+	term := r.awaitLeader().store.Term()
+	sleep(*quietFor)
+	for _, n := range r.nodes {
+		if got := n.store.Term(); got != term {
+			r.t.Errorf("%s saw %d elections in %v without faults", n.name, got-term, *quietFor)
+		}
+	}
+}
+
+// startHolders registers leases with the default TTL, which SDK clients with default settings renew.
+func (r *trial) startHolders(ctx context.Context) (closeAll func()) {
+	var sdks []*clientsdk.Client
+	for i := range 3 {
+		sdk, err := clientsdk.New(clientsdk.Config{Transport: r.client.Transport, Endpoints: r.hosts})
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		sdks = append(sdks, sdk)
+		r.holders = append(r.holders, sdk.Start(ctx, clientsdk.Registration{ID: fmt.Sprint("holder-", i)}))
+	}
+	for _, h := range r.holders {
+		for began := time.Now(); !h.Valid() && time.Since(began) < time.Minute; {
+			sleep(100 * time.Millisecond)
+		}
+		r.epochs = append(r.epochs, h.Epoch())
+	}
+	return func() {
+		for _, sdk := range sdks {
+			sdk.Close()
+		}
+	}
+}
+
+func (r *trial) checkHolders() {
+	for i, h := range r.holders {
+		if l := r.readCurrent(r.awaitLeader(), h.ID()); l.State != "alive" || l.Epoch != r.epochs[i] {
+			r.t.Errorf("%s was renewed all the time, but is %s with epoch %d instead of %d", h.ID(), l.State, l.Epoch, r.epochs[i])
+		}
+	}
+}
+
+// checkExpiry makes sure that the holders have not survived because expiry is suspended.
+func (r *trial) checkExpiry() {
+	r.retry(r.awaitLeader(), "PUT", "/v1/leases/silent", wire.Registration{})
+	r.await("a silent lease to expire", 25*time.Second, func() bool {
+		sleep(time.Second)
+		return r.readCurrent(r.awaitLeader(), "silent").State == "expired"
+	})
+}
+
+// writeAndRead registers leases, and reads each from another node as soon as it is acknowledged.
+func (r *trial) writeAndRead(ctx context.Context, rnd *rand.Rand) {
+	began := time.Now()
+	for i := 0; ctx.Err() == nil; i++ {
+		sleep(100*time.Millisecond + time.Since(began)/100)
+		id := fmt.Sprint("kept-", i)
+		a, err := r.sendRequestTo(r.hosts[rnd.IntN(len(r.hosts))], "PUT", "/v1/leases/"+id, wire.Registration{TTLMS: wire.MaxTTL.Milliseconds()})
+		if err != nil || a.status != http.StatusCreated {
+			continue
+		}
+		acked := time.Now()
+		r.mu.Lock()
+		r.acked = append(r.acked, id)
+		r.mu.Unlock()
+		for _, level := range []string{"local", "leader"} {
+			age := time.Since(acked)
+			a, err := r.sendRequestTo(r.hosts[rnd.IntN(len(r.hosts))], "GET", "/v1/leases/"+id+"?consistency="+level, nil)
+			if err != nil || a.status != http.StatusNotFound {
+				continue
+			}
+			stale, _ := strconv.ParseInt(a.header.Get(wire.HeaderStaleness), 10, 64)
+			if level == "leader" || stale < age.Milliseconds() {
+				r.t.Errorf("a %s read misses %s, acknowledged %v before it, and reports %d ms of staleness", level, id, age, stale)
+			}
+		}
+	}
+}
+
+// checkAcknowledged reads from every node with each consistency that needs the leader.
+func (r *trial) checkAcknowledged() {
+	if len(r.acked) == 0 {
+		r.t.Error("no registration was acknowledged")
+	}
+	for _, n := range r.nodes {
+		for _, level := range []string{"leader", "linearizable"} {
+			var page wire.AlivePage
+			r.retry(n, "GET", "/v1/alive?prefix=kept-&limit=1000&consistency="+level, nil).decodeInto(r.t, &page)
+			alive := make(map[string]bool)
+			for _, l := range page.Alive {
+				alive[l.ID] = true
+			}
+			for _, id := range r.acked {
+				if !alive[id] {
+					r.t.Errorf("%s was acknowledged, but a %s read on %s misses it", id, level, n.name)
+				}
+			}
+		}
+	}
+}
+
+func (r *trial) readCurrent(n *runningNode, id string) (l wire.Lease) {
+	r.retry(n, "GET", "/v1/leases/"+id+"?consistency=leader", nil).decodeInto(r.t, &l)
+	return l
+}
+
+// retry sends a request up to three times, as the SDK would.
+func (r *trial) retry(n *runningNode, method, path string, body any) (a answer) {
+	r.t.Helper()
+	var err error
+	for range 3 {
+		if a, err = r.sendRequest(n, method, path, body); err == nil && a.status/100 == 2 {
+			return a
+		}
+	}
+	r.t.Fatalf("%s %s on %s: %d %s %v", method, path, n.name, a.status, a.body, err)
+	return a
+}
