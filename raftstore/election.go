@@ -145,12 +145,17 @@ func (e *elector) run(ctx context.Context) {
 		case <-e.wake:
 		}
 		term := e.store.Term()
-		if leader, _ := e.store.Leader(); leader == "" || term != ledTerm {
+		switch leader, _ := e.store.Leader(); {
+		case leader == "":
+			ledTerm = 0
+		case term != ledTerm:
 			ledTerm, ledSince = term, time.Now()
-		} else if time.Since(ledSince) >= settleTimeouts*e.timing.silence {
+			e.forgetPreVotes()
+		case time.Since(ledSince) >= settleTimeouts*e.timing.silence:
 			e.settledTerm.Store(term)
 		}
 		e.adjustRaftTimeout()
+		e.reportElections()
 		if e.shouldCampaign() && backoff.Sleep(ctx, rand.N(campaignJitter)) {
 			e.campaign(ctx)
 		}
@@ -254,6 +259,9 @@ func (e *elector) pollVoter(ctx context.Context, id raft.ServerID, addr raft.Ser
 		if e.backs(req) {
 			*resp = raft.RequestPreVoteResponse{}
 			err = transport.RequestPreVote(id, addr, req, resp)
+			if wanted() { // else there may be a leader
+				e.reportPreVote(string(id), err)
+			}
 			if resp.Granted = resp.Granted && e.backs(req); resp.Granted || resp.Term > req.Term {
 				break
 			}

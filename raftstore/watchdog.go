@@ -187,6 +187,13 @@ func (w *watchdog) slowFor() time.Duration {
 	return max(1, time.Since(w.pace.slowSince))
 }
 
+// meanWrite returns how long writes take on average; worstPace at most.
+func (w *watchdog) meanWrite() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.pace.mean
+}
+
 // isFast says whether writes take at most fastWrite on average.
 func (w *watchdog) isFast() bool {
 	w.mu.Lock()

@@ -2,11 +2,13 @@ package node
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -76,6 +78,30 @@ func (f *followers) haveBacklog() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return time.Now().Before(f.backlogUntil)
+}
+
+var (
+	taskUnreachable = failing.Task{
+		Name: "leader_unreachable", Problem: "leads, but too few voters can connect to it, so it has suspended expiry", Grace: suspensionLogAfter, Expiry: time.Second,
+		Cure: "check that its peer port (--raft-addr) accepts connections at its --advertise address, and start the voters that are down, so that another can lead",
+	}
+	errUnreachable = errors.New("fewer than a majority of the voters respond to its pulses")
+
+	taskCommits = failing.Task{
+		Name: "commits", Problem: "leads, but cannot commit renewals in time, so it has suspended expiry", Grace: suspensionLogAfter, Expiry: time.Second,
+		Cure: "check the voters' disks and the load, and finish any upgrade",
+	}
+	errCommits = errors.New("commits are stalled, or renewals are queued or refused")
+)
+
+// reportSuspension is called at every tick of a serving leader. Its reports expire when they cease.
+func (n *Node) reportSuspension(suspended bool, cause registry.Uncommitted) {
+	switch {
+	case cause.Unreachable:
+		n.failing.Report(taskUnreachable, errUnreachable)
+	case suspended:
+		n.failing.Report(taskCommits, errCommits)
+	}
 }
 
 // suspension reports the time in which stalled commits suspend expiry. The zero value is ready.

@@ -38,7 +38,7 @@ type cluster struct {
 	nodes        map[string]*runningNode
 	readyTimeout time.Duration // how long awaitReady and awaitLeader wait; a minute
 
-	conditions   *conditions   // nil: a perfect network, fast disks, no pauses
+	conditions *conditions // nil: a perfect network, fast disks, no pauses
 
 	responseLoss atomic.Pointer[responseLoss] // nil unless that fault is active
 }

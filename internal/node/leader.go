@@ -191,6 +191,7 @@ func (n *Node) tickJudge(lead *leader) {
 		return
 	}
 	lead.suspension.observe(n.log, n.metrics.suspended, suspended, pending)
+	n.reportSuspension(suspended, pending)
 	if len(suspects) > 0 {
 		n.decideSuspects(suspects, &due)
 	}

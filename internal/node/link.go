@@ -10,12 +10,18 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/collector"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
 )
 
 // relinkAfter is the pause before this node dials a leader again.
 const relinkAfter = 50 * time.Millisecond
+
+var taskLink = failing.Task{
+	Name: "leader_link", Problem: "cannot connect to the leader, so it takes no writes or renewals", Grace: 2 * time.Second, Expiry: 6 * time.Second,
+	Cure: "check that the peer port (--raft-addr) of the named node accepts connections at its --advertise address: firewall, port mapping, file descriptors",
+}
 
 // followLeaders keeps one stream to the leader, over which this node's batches go. There
 // is none while this node leads, or no leader is known.
@@ -67,10 +73,12 @@ func (n *Node) holdStream(ctx context.Context, leader string) error {
 		return fmt.Errorf("no address of leader %s is known", leader)
 	}
 	stream, err := n.port.DialStream(ctx, addr, leader)
+	if err != nil && ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	n.failing.Report(taskLink.For(nodeOf(leader)), err)
 	if err != nil {
-		if ctx.Err() == nil {
-			n.store.NoteUnreachable(leader)
-		}
+		n.store.NoteUnreachable(leader)
 		return fmt.Errorf("dial leader: %w", err)
 	}
 	link := newForwarder(stream, n.handlePulse)

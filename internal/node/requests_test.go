@@ -14,8 +14,8 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // TestANodeAnswersNoReadsUntilItHasCaughtUp: its replica is empty, and the cluster

@@ -1,0 +1,45 @@
+package raftstore
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/internal/failing"
+)
+
+var (
+	taskPreVote = failing.Task{
+		Name: "pre_vote", Problem: "has no leader, and cannot reach another voter", Grace: 3 * time.Second, Expiry: 6 * time.Second,
+		Cure: "start the named node; if it runs, check that its peer port (--raft-addr) is open to the other nodes at its --advertise address",
+	}
+	taskElections = failing.Task{
+		Name: "elections", Problem: "sees one election after another, because no leader lasts", Grace: 15 * time.Second,
+		Cure: "give the voters more CPU if rollcall_judge_stall_seconds grows, and faster disks if a write takes long; " +
+			"if the network between them is slow or loses packets, raise --raft-multiplier on all of them",
+	}
+)
+
+// reportPreVote records whether a voter responded to a request for a pre-vote.
+func (e *elector) reportPreVote(voter string, err error) {
+	node, _, _ := strings.Cut(voter, "/")
+	e.store.cfg.Failing.Report(taskPreVote.For(node), err)
+}
+
+// forgetPreVotes is called when a leader has appeared.
+func (e *elector) forgetPreVotes() {
+	servers, _ := e.store.Servers() // without them the reports expire
+	for _, m := range servers {
+		e.reportPreVote(m.ID, nil)
+	}
+}
+
+// reportElections records whether three elections or more have followed each other closely.
+func (e *elector) reportElections() {
+	var err error
+	if e.backoffSteps() >= 2 {
+		err = fmt.Errorf("%d elections since a leader last stayed for %v; a write to this node's log takes %v on average",
+			e.store.Term()-e.settledTerm.Load(), settleTimeouts*e.timing.silence, e.store.disk.meanWrite().Round(time.Millisecond))
+	}
+	e.store.cfg.Failing.Report(taskElections, err)
+}
