@@ -69,6 +69,7 @@ const (
 	kindRevokeTicketKey
 	kindLeaveFailed
 	kindPing
+	kindRecordRemoval
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -135,6 +136,8 @@ func (r *reader) command() Command {
 		return new(Ping).decode(r, kind)
 	case kindLeaveIdle:
 		return new(LeaveIdle).decode(r, kind)
+	case kindRecordRemoval:
+		return new(RecordRemoval).decode(r, kind)
 	}
 	return nil
 }

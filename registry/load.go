@@ -410,6 +410,7 @@ func (s *State) restart(c Restoration) {
 	s.forgetAllEvents()
 	s.capBirthMoments()
 	s.jumpOffsets()
+	s.policy.removedServers = nil // a recovery begins a new cluster, perhaps on one of them
 	if c.Policy != nil {
 		s.mergePolicy(c.Policy)
 	}

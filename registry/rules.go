@@ -26,7 +26,7 @@ import (
 //   - Level 3: Redeliver, after which an Ack up to an offset ends a nacked message;
 //     LimitNamespaces; locks; ticket keys; presence (see PresenceRules); leaves as failed;
 //     critical checks; IndexOrigin; Ping; hidden children (see parentNamespace).
-//   - Level 4: the end record of a parent is kept until its last child has ended.
+//   - Level 4: the end record of a parent is kept until its last child has ended; RecordRemoval.
 const LatestRules = 4
 
 // ErrNewerRules is returned for entries and records of a rules level that this

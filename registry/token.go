@@ -127,7 +127,7 @@ func (c *RevokeToken) apply(s *State) Result {
 }
 
 // Policy is the part of the state that says who may use the cluster, and how much: tokens,
-// ticket keys and quotas. It outlives a restore; see Restoration.
+// ticket keys, quotas and removed servers. It outlives a restore; see Restoration.
 type Policy struct {
 	tokens       map[string]*keptToken
 	revokedFirst []revokedFirst // in the order in which they were last revoked
@@ -140,6 +140,8 @@ type Policy struct {
 
 	ticketKeys      map[string][]TicketKey // by namespace; a slice is never changed, only replaced
 	keysTrustedFrom int64                  // trustedFrom for ticket keys
+
+	removedServers []string // see RecordRemoval; never changed, only replaced
 }
 
 // keptToken is a token in the state. It is never changed, only replaced.
@@ -307,5 +309,6 @@ func (s *State) mergePolicy(cluster *Policy) {
 	}
 	s.policy.trustedFrom = max(s.policy.trustedFrom, cluster.trustedFrom)
 	s.policy.quotas, s.policy.maxNamespaces = cluster.quotas, cluster.maxNamespaces
+	s.policy.removedServers = cluster.removedServers
 	s.mergeTicketKeys(cluster)
 }

@@ -87,6 +87,9 @@ func (p *Policy) appendMeta(dst []byte, rules uint32) []byte {
 	if rules >= TicketRules {
 		dst = binary.AppendVarint(binary.AppendUvarint(dst, uint64(len(p.ticketKeys))), p.keysTrustedFrom)
 	}
+	if rules >= RemovalRules {
+		dst = appendStrings(dst, p.removedServers)
+	}
 	return dst
 }
 
@@ -101,6 +104,9 @@ func (s *State) loadPolicyMeta(r *reader) {
 	}
 	if s.rules >= TicketRules {
 		s.replay.keyRecords, p.keysTrustedFrom = r.uvarint(), r.varint()
+	}
+	if s.rules >= RemovalRules {
+		p.removedServers = r.strings()
 	}
 }
 

@@ -252,6 +252,7 @@ func drawPolicyCommand(t *rapid.T) Command {
 		create, &RevokeToken{ID: id}, revokeFirst(id[0]), &Evict{NS: "a", ID: id, By: id},
 		&SetRules{Level: NamespaceRules}, &LimitNamespaces{}, &LimitNamespaces{Max: 1},
 		addKey("a", id), addKey("x:a", id), &RevokeTicketKey{"a", id},
+		&SetRules{Level: RemovalRules}, &RecordRemoval{Server: id},
 		&SetRules{Level: TokenRules}, &SetQuotas{}, &SetQuotas{Quotas{Leases: 2, MailBytes: 300}},
 		&Txn{If: []Condition{{NS: "a", ID: id}}, Then: []Command{&Grant{NS: "a", ID: id, TTL: 1000, Draining: true}, &Grant{NS: "x:a", ID: id, TTL: 1000}}},
 	}).Draw(t, "policy")

@@ -1,0 +1,34 @@
+package registry
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+)
+
+func TestRemovedServersAreLimited(t *testing.T) {
+	b := newBench(t)
+	b.wantCode(RulesTooOld, &RecordRemoval{Server: "0"})
+	b.wantCode(OK, &SetRules{Level: RemovalRules})
+	for i := range MaxRemovedServers + 1 {
+		b.wantCode(OK, &RecordRemoval{Server: fmt.Sprint(i)})
+	}
+	b.wantCode(Duplicate, &RecordRemoval{Server: "1"})
+	if got := b.r.RemovedServers(); len(got) != MaxRemovedServers || got[0] != "1" {
+		t.Errorf("%d servers, from %s on", len(got), got[0])
+	}
+}
+
+func TestRemovedServersBelongToTheCluster(t *testing.T) {
+	removing := func(server string) *Replica {
+		b := newBench(t)
+		b.wantCode(OK, &SetRules{Level: RemovalRules}, &RecordRemoval{Server: server})
+		return b.r
+	}
+	restored, recovered := removing("in the backup"), removing("in the old cluster")
+	restored.Restart(Restoration{At: Position{100, 1}, Policy: removing("since").Policy()})
+	recovered.Restart(Restoration{At: Position{100, 1}})
+	if a, b := restored.RemovedServers(), recovered.RemovedServers(); !slices.Equal(a, []string{"since"}) || b != nil {
+		t.Errorf("after a restore %q, after a recovery %q", a, b)
+	}
+}
