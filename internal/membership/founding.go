@@ -17,8 +17,9 @@ import (
 	"github.com/rollcall/rollcall/raftstore"
 )
 
-// callTimeout bounds each call to another node.
-const callTimeout = 2 * time.Second
+// callTimeout bounds each call to another node. A call takes four round trips, and may wait for
+// several syncs.
+const callTimeout = 5 * time.Second
 
 // founding is this node's part in founding a cluster. The comment of the package
 // explains the rules.
@@ -254,6 +255,7 @@ const (
 	methodGossipAddr    = "gossip-addr"
 	methodRefuse        = "refuse"
 	methodRemove        = "remove"
+	methodRetire        = "retire"
 	methodTransfer      = "transfer"
 	methodTransferTo    = "transfer-to" // a leader that does not know it refuses, and does not pick a voter itself
 )

@@ -14,8 +14,8 @@ import (
 )
 
 // successorMaxAge is how old the last message from a voter may be that is asked to
-// lead. Each voter sends several messages in that time.
-const successorMaxAge = time.Second
+// lead. The age includes a round trip, and pauses of both processes.
+const successorMaxAge = 1500 * time.Millisecond
 
 // Disk is the state of a server's disk as the leader knows it.
 type Disk uint8

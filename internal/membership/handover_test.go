@@ -109,7 +109,9 @@ func TestTransferToANamedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld()
 		n1, n2, n3 := three(t, w)
-		w.start(t, voter("n4")) // does not vote
+		n4 := voter("n4")
+		n4.Role = roleEdge
+		w.start(t, n4)
 		<-time.After(soon)
 		for _, to := range []string{"n3", "n2", "n2", "n1"} {
 			if err := n3.m.Transfer(t.Context(), to); err != nil {

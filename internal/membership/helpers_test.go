@@ -388,6 +388,13 @@ func (s fakeStore) set(id, addr string, voter bool) error {
 	})
 }
 
+func (s fakeStore) DemoteVoter(id string) error {
+	return s.change("demote "+id, func(r *config) error {
+		findServer(r.servers, id).Voter = false
+		return nil
+	})
+}
+
 func (s fakeStore) Remove(id string) error {
 	return s.change("remove "+id, func(r *config) error {
 		r.servers = slices.DeleteFunc(r.servers, func(o raftstore.Server) bool { return o.ID == id })

@@ -36,8 +36,9 @@
 // # Joining
 //
 // The leader adopts every live node that belongs to no cluster, and adds it as a
-// non-voter. When the node has caught up, and Voters says that one more voter is
-// wanted, the leader makes it a voter. Plan makes all of these decisions.
+// non-voter. Unless it is an edge, it is a spare. A spare that has caught up gets a vote if
+// the cluster grows, or in place of a voter that has stopped. Plan makes all of these
+// decisions.
 //
 // # Names
 //
@@ -56,6 +57,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/gossip"
@@ -74,6 +76,7 @@ type Store interface {
 	Servers() ([]raftstore.Server, error)
 	AddNonvoter(id, addr string) error
 	AddVoter(id, addr string) error
+	DemoteVoter(id string) error
 	Remove(id string) error
 	Transfer(to string) error
 }
@@ -132,6 +135,8 @@ type Config struct {
 	Peers  Peers
 	Book   *AddressBook // the address book of Raft's transport, which membership keeps up to date
 	Fence  *Fence       // from OpenFence; default: the node is never fenced
+	// Removals outlasts the leader. Default: a removal counts while its leader leads.
+	Removals RemovalLog
 
 	RaftAddr string // advertised host:port of the peer port
 	Expect   int    // the value of --bootstrap-expect; 0: found no cluster, only join one
@@ -143,6 +148,7 @@ type Config struct {
 
 	MaxVoters     int           // 1, 3 or 5; default 5
 	DeadNodeAfter time.Duration // how long a node must be silent before it is removed; default 1 h
+	GrowAfter     time.Duration // how long two spares that do not ask to grow wait for their votes; 0: not at all
 	Interval      time.Duration // between rounds; default 500 ms
 
 	// Contact returns the last message that the leader received from a server; false if
@@ -169,6 +175,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.Fence == nil {
 		c.Fence = &Fence{dir: c.Dir}
+	}
+	if c.Removals == nil {
+		c.Removals = noRemovalLog{}
 	}
 	if c.Book == nil {
 		c.Book = NewAddressBook()
@@ -203,13 +212,16 @@ type Membership struct {
 	warn      *loglimit.Limiter
 	opened    time.Time
 
-	// removeLock is full while a node is being removed, so that only one removal at a
+	// removeLock is full while a node is being removed or demoted, so that only one of these at a
 	// time relies on the present quorum.
 	removeLock chan struct{}
 
-	mu      sync.Mutex      // guards the fields below
-	removed map[string]bool // server ids that the operator removed while this node leads
-	waits   string          // what a node without a cluster waits for, see Waits
+	removals        removals
+	arrivals        arrivals
+	votersResponded atomic.Bool // see awaitVoters
+
+	mu    sync.Mutex // guards the field below
+	waits string     // what a node without a cluster waits for, see Waits
 }
 
 // Waits says what this node waits for while it belongs to no cluster. It is empty once
@@ -235,30 +247,36 @@ func New(c Config) (*Membership, error) {
 	}
 	m := &Membership{
 		config: c, log: c.Logger, warn: loglimit.New(logInterval, maxLogSubjects), opened: time.Now(),
-		removed: make(map[string]bool), removeLock: make(chan struct{}, 1),
+		removals: removals{log: c.Removals, unrecorded: make(map[string]bool)}, removeLock: make(chan struct{}, 1),
 	}
 	m.founding = &founding{
 		dir: c.Dir, peers: c.Peers, bootstrap: c.Store.Bootstrap, updateLocal: c.Gossip.Update, processes: c.Gossip.Processes,
 		fence: c.Fence, isSettling: m.isSettling, raftAddr: c.RaftAddr, expect: c.Expect, edge: c.Edge, log: c.Logger,
 	}
 	m.names = nameGuard{peers: c.Peers, processes: c.Gossip.Processes, servers: c.Store.Servers, onRefused: c.OnRefused}
-	m.reconcile = reconciler{config: &m.config, log: c.Logger}
+	m.reconcile = m.newReconciler()
 	m.founding.registerHandlers(c.Peers)
 	adopter{m.founding}.registerHandler(c.Peers)
 	m.names.registerHandler(c.Peers)
 	m.registerOperatorCalls()
+	c.Peers.HandleCall(methodRetire, m.handleRetire)
 	rejoiner{&m.config}.registerHandler()
 	c.Peers.HandlePredecessorDial(m.handlePredecessorDial)
 	m.refreshAddresses()
 	return m, nil
 }
 
+func (m *Membership) newReconciler() reconciler {
+	return reconciler{config: &m.config, log: m.log, arrivals: &m.arrivals, removals: &m.removals, demote: m.demote}
+}
+
 // Run does one round of work in each interval, and whenever gossip reports a change,
 // until ctx ends.
 func (m *Membership) Run(ctx context.Context) {
-	var rejoining sync.WaitGroup
-	defer rejoining.Wait()
-	rejoining.Go(func() { rejoiner{&m.config}.run(ctx) })
+	var callers sync.WaitGroup
+	defer callers.Wait()
+	callers.Go(func() { rejoiner{&m.config}.run(ctx) })
+	callers.Go(func() { m.awaitVoters(ctx) })
 	ticker := time.NewTicker(m.config.Interval)
 	defer ticker.Stop()
 	for ctx.Err() == nil {
@@ -274,6 +292,7 @@ func (m *Membership) Run(ctx context.Context) {
 // runRound does one round of work. Errors are logged, and the next round tries again.
 func (m *Membership) runRound(ctx context.Context) {
 	processes, servers := m.refreshAddresses()
+	m.arrivals.update(processes, servers)
 	m.reportConflicts(processes)
 	if err := m.config.Fence.disarmIfGrown(servers); err != nil {
 		m.logRarely(slog.LevelWarn, "cannot record that the cluster has grown", "error", err)
@@ -302,8 +321,8 @@ func (m *Membership) refreshAddresses() ([]gossip.Member, []raftstore.Server) {
 // m.reconcile belongs to the goroutine of Run.
 func (m *Membership) currentView() View {
 	processes, servers := m.refreshAddresses()
-	viewer := reconciler{config: &m.config, log: m.log}
-	return viewer.newView(processes, servers, nil)
+	viewer := m.newReconciler()
+	return viewer.newView(processes, servers)
 }
 
 // foundOrLead helps to found a cluster if this node has none. Otherwise it updates
@@ -311,28 +330,59 @@ func (m *Membership) currentView() View {
 func (m *Membership) foundOrLead(ctx context.Context, processes []gossip.Member, servers []raftstore.Server) error {
 	if !m.config.Store.IsLeader() {
 		m.reconcile.reset()
-		m.forgetAllRemoved()
+		m.removals.forgetUnrecorded()
 	}
 	if m.config.Dir.Identity().ClusterID == "" {
 		return m.foundCluster(ctx, processes)
 	}
 	m.setWaits("")
 	if m.config.Store.IsLeader() {
-		m.reconcileServers(ctx, processes, servers)
+		for m.reconcileServers(ctx, processes, servers) {
+			processes, servers = m.refreshAddresses()
+		}
 		return nil
 	}
 	return m.founding.resumeBootstrap()
 }
 
-// reconcileServers makes at most one change of Raft's configuration, and stops the
-// processes of removed nodes.
-func (m *Membership) reconcileServers(ctx context.Context, processes []gossip.Member, servers []raftstore.Server) {
+// reconcileServers stops the processes of removed nodes, and makes at most one change of Raft's
+// configuration. It returns whether another change may follow at once.
+func (m *Membership) reconcileServers(ctx context.Context, processes []gossip.Member, servers []raftstore.Server) (more bool) {
 	m.stopRemovedProcesses(ctx, processes, servers)
-	action, err := m.reconcile.runRound(ctx, processes, servers, m.removedServers())
-	if err != nil && ctx.Err() == nil {
+	if err := m.removals.flush(ctx); err != nil && ctx.Err() == nil {
+		m.logRarely(slog.LevelWarn, "a later leader may add a removed node again", "error", err)
+	}
+	action, err := m.reconcile.runRound(ctx, processes, servers)
+	if action.Verb == Nothing || ctx.Err() != nil {
+		return false
+	}
+	m.config.Failing.Report(changeTask.For(nodeName(action.ServerID)), err)
+	if err != nil {
 		m.logRarely(slog.LevelWarn, "cannot change raft's configuration",
 			"verb", action.Verb, "server", action.ServerID, "addr", action.Addr, "error", err)
 	}
+	return err == nil && (action.Verb == Demote || action.Verb == Promote)
+}
+
+var changeTask = failing.Task{
+	Name:    "members",
+	Problem: "cannot add a node, move it or change its vote",
+	Cure:    "check that the nodes reach each other's Raft ports at the advertised addresses, and that they have the same secret",
+	Grace:   30 * time.Second, Expiry: 30 * time.Second,
+}
+
+// demote takes the vote from a server, if the spare and the other voters respond.
+func (m *Membership) demote(ctx context.Context, id string) error {
+	select {
+	case m.removeLock <- struct{}{}:
+		defer func() { <-m.removeLock }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if !m.confirm(ctx, func(v *View) bool { return v.mayDemote(id) }) {
+		return fmt.Errorf("%w without %s, or its successor does not respond", ErrQuorum, id)
+	}
+	return m.config.Store.DemoteVoter(id)
 }
 
 // foundCluster takes the next step to found a cluster. It does nothing while this node

@@ -264,26 +264,19 @@ func TestWhoSleptThroughItsReplacementIsDismissed(t *testing.T) {
 	})
 }
 
-func TestADeadVoterMakesRoomAfterAnHour(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld()
-		_, _, n3 := three(t, w)
-		w.start(t, voter("n4"))
-		n3.kill(gossip.StatusDead)
-		w.expect(t, 59*time.Minute, "n1/i-n1 voter@n1:7701", "n2/i-n2 voter@n2:7701", "n3/i-n3 voter@n3:7701", "n4/i-n4 nonvoter@n4:7701")
-		w.expect(t, 2*time.Minute, "n1/i-n1 voter@n1:7701", "n2/i-n2 voter@n2:7701", "n4/i-n4 voter@n4:7701")
-	})
-}
-
-func TestAStoppedVoterIsReplacedByAWaitingNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld()
-		_, _, n3 := three(t, w, func(c *Config) { c.Expect, c.DeadNodeAfter = 3, time.Minute })
-		w.start(t, voter("n4"))
-		n3.kill(gossip.StatusLeft)
-		w.expect(t, 59*time.Second, "n1/i-n1 voter@n1:7701", "n2/i-n2 voter@n2:7701", "n3/i-n3 voter@n3:7701", "n4/i-n4 nonvoter@n4:7701")
-		w.expect(t, 5*time.Second, "n1/i-n1 voter@n1:7701", "n2/i-n2 voter@n2:7701", "n4/i-n4 voter@n4:7701")
-	})
+func TestSpareTakesOverAndStoppedVoterIsRemovedLater(t *testing.T) {
+	for _, status := range []string{gossip.StatusDead, gossip.StatusLeft} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld()
+			_, _, n3 := three(t, w, func(c *Config) { c.DeadNodeAfter = time.Minute })
+			w.start(t, voter("n4"))
+			n3.kill(status)
+			for _, after := range []time.Duration{4 * time.Second, 55 * time.Second} {
+				w.expect(t, after, "n1/i-n1 voter@n1:7701", "n2/i-n2 voter@n2:7701", "n3/i-n3 nonvoter@n3:7701", "n4/i-n4 voter@n4:7701")
+			}
+			w.expect(t, 5*time.Second, "n1/i-n1 voter@n1:7701", "n2/i-n2 voter@n2:7701", "n4/i-n4 voter@n4:7701")
+		})
+	}
 }
 
 func TestANodeThatBecomesAnEdgeLosesItsVote(t *testing.T) {

@@ -96,7 +96,8 @@ func (m *Membership) Nodes(leader string) ([]NodeView, error) {
 	if err != nil {
 		return nil, err
 	}
-	return listNodes(m.config.Gossip.Processes(), servers, m.config.Dir.Identity().ClusterID, m.removedServers(), leader), nil
+	removed, _ := m.removals.all()
+	return listNodes(m.config.Gossip.Processes(), servers, m.config.Dir.Identity().ClusterID, removed, leader), nil
 }
 
 // listNodes combines the servers in Raft's configuration with the processes that gossip
@@ -123,30 +124,6 @@ func listNodes(processes []gossip.Member, servers []raftstore.Server, clusterID 
 	}
 	slices.SortFunc(list, func(a, b NodeView) int { return cmp.Compare(a.ID, b.ID) })
 	return list
-}
-
-// NeedsVote says whether the cluster needs the vote of this node, which is one of the
-// servers and does not vote yet. It needs that of a third or a fifth node, and that of a
-// node that replaces a voter. Such a node should not count as ready before it votes: until
-// then the cluster may not survive the stop of another node. A second or a fourth node
-// gets its vote when the next one joins.
-func (m *Membership) NeedsVote(servers []raftstore.Server) bool {
-	if m.config.Edge {
-		return false
-	}
-	processes := currentProcesses(m.config.Gossip.Processes(), serverID)
-	voters, candidates := 0, 0
-	for _, s := range servers {
-		p, known := processes[s.ID]
-		switch {
-		case !known || !p.Live():
-		case s.Voter:
-			voters++
-		case p.Role != roleEdge:
-			candidates++
-		}
-	}
-	return Voters(voters+candidates, 1, m.config.MaxVoters) > voters
 }
 
 func newNodeView(p gossip.Member) NodeView {

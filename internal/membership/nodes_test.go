@@ -33,8 +33,8 @@ func TestNodes(t *testing.T) {
 		want := []NodeView{
 			{ID: "n1", Role: RoleLeader, Gossip: gossip.StatusAlive},
 			{ID: "n2", Role: RoleVoter, Gossip: gossip.StatusAlive},
-			{ID: "n3", Role: RoleVoter, Gossip: gossip.StatusDead},
-			{ID: "n4", Role: RoleJoining, Gossip: gossip.StatusAlive},
+			{ID: "n3", Role: RoleJoining, Gossip: gossip.StatusDead},
+			{ID: "n4", Role: RoleVoter, Gossip: gossip.StatusAlive},
 			{ID: "n5", Role: RoleEdge, Gossip: gossip.StatusAlive, Version: "v1"},
 		}
 		if len(got) != len(want) {

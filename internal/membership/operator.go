@@ -100,7 +100,7 @@ func (m *Membership) registerOperatorCall(method string, f func(context.Context,
 
 // RemoveNode removes a node from Raft's configuration and tells its process to stop. It
 // works on any node, which forwards the request to the leader. The node cannot return
-// with the same data directory while that leader leads. The error is ErrUnknownNode,
+// with the same data directory; see RemovalLog. The error is ErrUnknownNode,
 // ErrQuorum, ErrNoLeader, or that of the change.
 //
 // If the leader itself is removed, it may stop before its answer arrives. So after a
@@ -149,26 +149,32 @@ func (m *Membership) Transfer(ctx context.Context, to string) error {
 
 // forwardToLeader sends an operator's request to the leader.
 func (m *Membership) forwardToLeader(ctx context.Context, method string, req leaderRequest) error {
+	var answer leaderAnswer
+	if err := m.callLeader(ctx, method, req, &answer); err != nil {
+		return err
+	}
+	return answer.decodeError()
+}
+
+// callLeader calls the leader, which must be another node.
+func (m *Membership) callLeader(ctx context.Context, method string, req, resp any) error {
 	leader, _ := m.config.Store.Leader()
 	addr, known := m.config.Book.Addr(leader)
 	if leader == "" || !known || leader == m.config.Dir.Identity().ServerID() {
 		return ErrNoLeader
 	}
-	var answer leaderAnswer
-	if err := m.config.Peers.Call(ctx, addr, leader, method, req, &answer); err != nil {
+	if err := m.config.Peers.Call(ctx, addr, leader, method, req, resp); err != nil {
 		return fmt.Errorf("%w: ask %s: %w", errLeaderSilent, leader, err)
 	}
-	return answer.decodeError()
+	return nil
 }
 
 const (
 	// retryPause is the pause between two attempts while the leadership changes.
 	retryPause = 50 * time.Millisecond
 	// contactGrace is how long after its election a leader waits for messages of the
-	// other servers before their silence counts.
-	contactGrace = 500 * time.Millisecond
-	// removedMax is how many removed servers are remembered.
-	removedMax = 1024
+	// other servers before their silence counts. They need five round trips for the first.
+	contactGrace = 3 * time.Second
 )
 
 // removeOnLeader removes every server that belongs to the node. If that is the leader
@@ -189,7 +195,7 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 		return fmt.Errorf("%w: %s", ErrUnknownNode, node)
 	}
 	for _, s := range doomed {
-		if s.Voter && !m.quorumRemains(ctx, s.ID) {
+		if s.Voter && !m.confirm(ctx, func(v *View) bool { return v.quorumWithout(s.ID) }) {
 			if !m.config.Store.IsLeader() {
 				return ErrNoLeader // the voters respond only to a leader
 			}
@@ -198,13 +204,12 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 		if s.ID == v.Self {
 			return m.handOverAndRemove(ctx, node)
 		}
-		m.rememberRemoved(s.ID)
-		if err := m.config.Store.Remove(s.ID); err != nil {
-			m.forgetRemoved(s.ID)
-			if !m.config.Store.IsLeader() {
-				return fmt.Errorf("%w: the removal of %s may yet take effect: %w", errLeaderSilent, s.ID, err)
-			}
-			return fmt.Errorf("remove %s: %w", s.ID, err)
+		err := m.removals.add(ctx, s.ID) // first, so that the next leader completes the removal
+		if err == nil {
+			err = m.config.Store.Remove(s.ID)
+		}
+		if err != nil {
+			return fmt.Errorf("%w: the removal of %s may yet take effect: %w", errLeaderSilent, s.ID, err)
 		}
 		m.log.Warn("the operator has removed a node", "server", s.ID)
 	}
@@ -213,15 +218,14 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 	return nil
 }
 
-// quorumRemains says whether a healthy majority would remain without the server. Only voters
-// that respond from now on count, because one may have died since its last message. It waits
-// up to successorMaxAge for them.
-func (m *Membership) quorumRemains(ctx context.Context, server string) bool {
+// confirm says whether a condition holds if only servers count that respond from now on, because
+// one may have died since its last message. It waits up to successorMaxAge for them.
+func (m *Membership) confirm(ctx context.Context, holds func(*View) bool) bool {
 	for began := time.Now(); ; {
 		waited := time.Since(began)
 		v := m.currentView()
 		maps.DeleteFunc(v.Contacts, func(_ string, c Contact) bool { return c.Age >= waited })
-		if v.quorumWithout(server) {
+		if holds(&v) {
 			return true
 		}
 		if waited > successorMaxAge || !backoff.Sleep(ctx, retryPause) {
@@ -257,41 +261,12 @@ func (m *Membership) handOverAndRemove(ctx context.Context, node string) error {
 	}
 }
 
-func (m *Membership) rememberRemoved(id string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if len(m.removed) >= removedMax {
-		clear(m.removed)
-	}
-	m.removed[id] = true
-}
-
-func (m *Membership) forgetRemoved(id string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	delete(m.removed, id)
-}
-
-// forgetAllRemoved forgets the servers that were removed while this node led. The next
-// leader may have added them again.
-func (m *Membership) forgetAllRemoved() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	clear(m.removed)
-}
-
-// removedServers returns a copy of the ids of the removed servers.
-func (m *Membership) removedServers() map[string]bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return maps.Clone(m.removed)
-}
-
 // stopRemovedProcesses tells live processes to stop that do not belong to the cluster
 // any more: those that the operator removed, and those whose node has returned as
 // another server.
 func (m *Membership) stopRemovedProcesses(ctx context.Context, processes []gossip.Member, servers []raftstore.Server) {
-	removed, own := m.removedServers(), m.config.Dir.Identity().ClusterID
+	removed, _ := m.removals.all()
+	own := m.config.Dir.Identity().ClusterID
 	for _, p := range processes {
 		out := findServer(servers, serverID(p)) == nil && (removed[serverID(p)] || m.isReplaced(p, processes, servers))
 		if p.Self || !p.Live() || p.ClusterID != own || !out {

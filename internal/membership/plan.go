@@ -23,8 +23,14 @@ type View struct {
 	// Silent is how long a server has been neither live in gossip nor in contact, by
 	// server id.
 	Silent map[string]time.Duration
+	// Waiting is how long a process has run without a vote, by server id.
+	Waiting map[string]time.Duration
+	// Behind are the ids of the non-voters that lack what was committed a few seconds ago.
+	Behind map[string]bool
 	// Removed are the ids of the servers that the operator removed.
 	Removed map[string]bool
+	// RemovedIsStale says that Removed may lack the newest ones, so that no node may be added.
+	RemovedIsStale bool
 	// Deferred are the ids of the servers for which a change has just failed.
 	Deferred map[string]bool
 	// RecentlyHandedOver says that this leader handed over a short time ago, and leads
@@ -34,6 +40,7 @@ type View struct {
 	Expect        int
 	MaxVoters     int
 	DeadNodeAfter time.Duration
+	GrowAfter     time.Duration
 }
 
 // Verb is the kind of an Action.
@@ -44,6 +51,7 @@ const (
 	Nothing   Verb = ""
 	Add       Verb = "add"       // add a node as a non-voter
 	Promote   Verb = "promote"   // make a non-voter a voter
+	Demote    Verb = "demote"    // make a voter a non-voter
 	Readdress Verb = "readdress" // change the address of a server
 	Remove    Verb = "remove"
 	StepDown  Verb = "step-down" // hand over the leadership
@@ -68,7 +76,7 @@ const replaceAfter = 5 * time.Second
 // Plan decides what to change next; only one thing at a time. It is a pure function of
 // the view.
 func Plan(v View) Action {
-	for _, rule := range []func(*View) Action{planDisk, planUnreached, planReplace, planEdge, planAddress, planAdd, planPromote, planDead} {
+	for _, rule := range []func(*View) Action{planDisk, planUnreached, planReplace, planUnwanted, planAddress, planPromote, planTakeover, planAdd, planDead} {
 		if action := rule(&v); action.Verb != Nothing && !v.Deferred[action.ServerID] {
 			return action
 		}
@@ -95,6 +103,9 @@ func (v *View) hasLeft(id string) bool {
 // newcomers returns the live processes that may be added: they belong to this cluster
 // or to none, and the operator has not removed them. They are sorted by name.
 func (v *View) newcomers() []gossip.Member {
+	if v.RemovedIsStale {
+		return nil
+	}
 	var list []gossip.Member
 	for id, p := range currentProcesses(v.Processes, serverID) {
 		ours := p.ClusterID == "" || p.ClusterID == v.ClusterID
@@ -129,17 +140,23 @@ func planReplace(v *View) Action {
 	return Action{}
 }
 
-// planEdge takes the vote from a node that was restarted as an edge. It removes the
-// server, and planAdd adds it again as a non-voter.
-func planEdge(v *View) Action {
+// planUnwanted completes a removal that its leader recorded and did not carry out. It also
+// takes the vote from a node that was restarted as an edge: it removes the server, and planAdd
+// adds it again as a non-voter.
+func planUnwanted(v *View) Action {
 	for _, s := range v.Servers {
-		p, known := v.currentProcess(s.ID)
+		why := ""
+		if p, known := v.currentProcess(s.ID); v.Removed[s.ID] {
+			why = "the operator has removed it"
+		} else if s.Voter && known && p.Live() && p.Role == roleEdge {
+			why = "it is an edge now"
+		}
 		switch {
-		case !s.Voter || !known || !p.Live() || p.Role != roleEdge || v.Deferred[s.ID] || !v.quorumWithout(s.ID):
+		case why == "" || v.Deferred[s.ID] || s.Voter && !v.quorumWithout(s.ID):
 		case s.ID == v.Self:
-			return v.planStepDown(anyDisk, "it is an edge now")
+			return v.planStepDown(anyDisk, why)
 		default:
-			return Action{Verb: Remove, ServerID: s.ID, Why: "it is an edge now"}
+			return Action{Verb: Remove, ServerID: s.ID, Why: why}
 		}
 	}
 	return Action{}
@@ -208,32 +225,12 @@ func (v *View) hasRival(p gossip.Member) bool {
 	})
 }
 
-// planPromote makes a non-voter that has caught up a voter, if one more is wanted.
-func planPromote(v *View) Action {
-	var ready []raftstore.Server
-	for _, s := range v.Servers {
-		p, known := v.currentProcess(s.ID)
-		if !s.Voter && known && p.Live() && p.Role != roleEdge && v.caughtUp(s.ID) && !v.Deferred[s.ID] {
-			ready = append(ready, s)
-		}
-	}
-	voters := v.countLiveVoters()
-	if len(ready) == 0 || voters >= Voters(voters+len(ready), v.Expect, v.MaxVoters) {
-		return Action{}
-	}
-	if countVoters(v.Servers) == 1 && len(ready) == 1 && v.Expect != 2 {
-		return Action{} // a second voter without a third only doubles the risk, as after a recovery
-	}
-	first := slices.MinFunc(ready, func(a, b raftstore.Server) int { return strings.Compare(a.ID, b.ID) })
-	return Action{Verb: Promote, ServerID: first.ID, Addr: first.Addr, Why: "it has caught up"}
-}
-
 // planDead removes servers that have been silent for too long. It never leaves fewer
 // voters than the cluster was told to expect: the cluster would no longer be ready, and
 // two voters tolerate no more failures than three with a dead one.
 //
-// A voter that was stopped gracefully is likely to return, so it stays until the cluster has
-// a voter too many, as it does after planPromote has replaced it.
+// A voter that was stopped gracefully is likely to return, so it stays unless the cluster has
+// a voter too many.
 func planDead(v *View) Action {
 	count := countVoters(v.Servers)
 	surplus := count > Voters(count, v.Expect, v.MaxVoters)
@@ -246,19 +243,6 @@ func planDead(v *View) Action {
 		}
 	}
 	return Action{}
-}
-
-// Voters returns how many voters are wanted if candidates nodes could vote. Up to
-// expect all of them are, because the cluster does not serve with fewer. Beyond that it
-// is the greatest of 1, 3 and 5 that is at most candidates and at most limit. An even
-// number of voters would need a larger quorum and tolerate no more failures, so one
-// node stays a non-voter until another one joins.
-func Voters(candidates, expect, limit int) int {
-	odd := min(candidates, max(limit, expect))
-	if odd%2 == 0 {
-		odd--
-	}
-	return max(odd, min(candidates, expect))
 }
 
 // firstServer returns the first server that matches, or nil.
@@ -297,13 +281,18 @@ func (v *View) caughtUp(id string) bool {
 
 // quorumWithout says whether a healthy majority remains if the server is removed.
 func (v *View) quorumWithout(id string) bool {
+	return v.majorityWithout(id, func(id string) bool { return v.inContact(id) && !v.hasLeft(id) })
+}
+
+// majorityWithout says whether most of the other voters are healthy.
+func (v *View) majorityWithout(id string, isHealthy func(id string) bool) bool {
 	voters, healthy := 0, 0
 	for _, s := range v.Servers {
 		if !s.Voter || s.ID == id {
 			continue
 		}
 		voters++
-		if v.inContact(s.ID) && !v.hasLeft(s.ID) {
+		if isHealthy(s.ID) {
 			healthy++
 		}
 	}
@@ -317,17 +306,6 @@ func countVoters(servers []raftstore.Server) int {
 	n := 0
 	for _, s := range servers {
 		if s.Voter {
-			n++
-		}
-	}
-	return n
-}
-
-// countLiveVoters returns the number of voters that are not dead.
-func (v *View) countLiveVoters() int {
-	n := 0
-	for _, s := range v.Servers {
-		if s.Voter && !v.isDead(s.ID) {
 			n++
 		}
 	}

@@ -49,7 +49,8 @@ func healthy() View {
 	v := View{
 		Self: "n1/a", ClusterID: "c", Committed: 10_000,
 		Contacts: map[string]Contact{}, CannotReachLeader: map[string]bool{}, Silent: map[string]time.Duration{}, Removed: map[string]bool{}, Deferred: map[string]bool{},
-		Expect: 3, MaxVoters: 5, DeadNodeAfter: time.Hour,
+		Waiting: map[string]time.Duration{}, Behind: map[string]bool{},
+		Expect: 3, MaxVoters: 5, DeadNodeAfter: time.Hour, GrowAfter: 30 * time.Minute,
 	}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		here(name, "a")(&v)
@@ -212,7 +213,7 @@ func TestPlan(t *testing.T) {
 		{"not dead yet", all(silent("n3/a", time.Hour-1), expecting(2)), Action{}},
 		{"left is not dead", all(silent("n3/a", 2*time.Hour), process("n3/a", hasLeft), expecting(2)), Action{}},
 		{"dead, no quorum without", all(silent("n3/a", 2*time.Hour), noContact("n2/a"), expecting(1)), Action{}},
-		{"dead, replaced first", all(silent("n3/a", time.Hour), joined), Action{Verb: Promote, ServerID: "n4/a", Addr: "n4:1"}},
+		{"dead, replaced first", all(silent("n3/a", time.Hour), spare("n4", 0, time.Hour)), Action{Verb: Demote, ServerID: "n3/a"}},
 		{"dead, then removed", all(silent("n3/a", time.Hour), here("n4", "a"), server("n4/a", true)), Action{Verb: Remove, ServerID: "n3/a"}},
 		{"a stopped non-voter", all(joined, silent("n4/a", time.Hour), process("n4/a", hasLeft)), Action{Verb: Remove, ServerID: "n4/a"}},
 		{"a dead non-voter", all(joined, silent("n4/a", time.Hour)), Action{Verb: Remove, ServerID: "n4/a"}},

@@ -29,22 +29,29 @@ type reconciler struct {
 	config *Config
 	log    *slog.Logger
 
+	arrivals *arrivals
+	removals *removals
+	// demote takes the vote from a server, if the others confirm that this is safe.
+	demote func(ctx context.Context, id string) error
+
 	lastRound time.Time
 	silent    map[string]time.Duration
 	deferred  map[string]time.Time // by server id: until when it is not changed
+	catchUps  map[string]catchUp   // by server id
 	stepDowns stepDowns            // kept while another node leads
 }
 
 // reset forgets the silence and the failed changes. It is called while this node does
 // not lead, because they are out of date when it leads again.
 func (r *reconciler) reset() {
-	r.lastRound, r.silent, r.deferred = time.Time{}, nil, nil
+	r.lastRound, r.silent, r.deferred, r.catchUps = time.Time{}, nil, nil, nil
 }
 
 // runRound carries out at most one action, and returns it.
-func (r *reconciler) runRound(ctx context.Context, processes []gossip.Member, servers []raftstore.Server, removed map[string]bool) (Action, error) {
-	v := r.newView(processes, servers, removed)
+func (r *reconciler) runRound(ctx context.Context, processes []gossip.Member, servers []raftstore.Server) (Action, error) {
+	v := r.newView(processes, servers)
 	r.updateSilence(&v)
+	r.updateCatchUps(&v)
 	action := Plan(v)
 	if action.Verb == Nothing {
 		return action, nil
@@ -63,14 +70,16 @@ func (r *reconciler) runRound(ctx context.Context, processes []gossip.Member, se
 }
 
 // newView collects what Plan has to know.
-func (r *reconciler) newView(processes []gossip.Member, servers []raftstore.Server, removed map[string]bool) View {
+func (r *reconciler) newView(processes []gossip.Member, servers []raftstore.Server) View {
+	removed, current := r.removals.all()
 	self := r.config.Dir.Identity()
 	v := View{
 		Self: self.ServerID(), ClusterID: self.ClusterID,
 		Servers: servers, Processes: processes, Contacts: make(map[string]Contact, len(servers)), CannotReachLeader: make(map[string]bool),
-		Committed: r.config.Store.Committed(), Removed: removed, Deferred: make(map[string]bool),
+		Committed: r.config.Store.Committed(), Removed: removed, RemovedIsStale: !current, Deferred: make(map[string]bool),
 		RecentlyHandedOver: r.stepDowns.isRecent(time.Now()),
 		Expect:             r.config.Expect, MaxVoters: r.config.MaxVoters, DeadNodeAfter: r.config.DeadNodeAfter,
+		GrowAfter: r.config.GrowAfter, Waiting: r.arrivals.waiting(),
 	}
 	for _, s := range servers {
 		v.CannotReachLeader[s.ID] = r.config.CannotReachLeader(s.ID)
@@ -112,6 +121,19 @@ func (r *reconciler) updateSilence(v *View) {
 	r.silent, v.Silent = silent, silent
 }
 
+// updateCatchUps finds the non-voters that are behind.
+func (r *reconciler) updateCatchUps(v *View) {
+	catchUps := make(map[string]catchUp)
+	v.Behind = make(map[string]bool)
+	for _, s := range v.Servers {
+		if c := r.catchUps[s.ID]; !s.Voter {
+			v.Behind[s.ID] = c.isBehind(v.Contacts[s.ID].Applied, v.Committed, time.Now())
+			catchUps[s.ID] = c
+		}
+	}
+	r.catchUps = catchUps
+}
+
 // applyAction carries out an action. A new server must first prove that it answers at
 // its address.
 func (r *reconciler) applyAction(ctx context.Context, clusterID string, a Action) error {
@@ -124,6 +146,8 @@ func (r *reconciler) applyAction(ctx context.Context, clusterID string, a Action
 		return store.AddNonvoter(a.ServerID, a.Addr)
 	case Promote:
 		return store.AddVoter(a.ServerID, a.Addr)
+	case Demote:
+		return r.demote(ctx, a.ServerID)
 	case Readdress:
 		return r.changeAddress(ctx, clusterID, a)
 	case Remove:

@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"errors"
 	"sync"
 
 	"github.com/rollcall/rollcall/internal/backoff"
@@ -53,7 +52,7 @@ func (r rejoiner) joinVoter(ctx context.Context, id, raftAddr, gossipAddr string
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	err := r.config.Peers.Call(ctx, raftAddr, id, methodGossipAddr, nil, &gossipAddr)
-	if reached := err == nil || errors.As(err, new(*peer.RemoteError)); !reached || gossipAddr == "" {
+	if !wasReached(err) || gossipAddr == "" {
 		return err
 	}
 	return r.config.Gossip.Join(gossipAddr)

@@ -49,6 +49,9 @@ type Config struct {
 	// DeadNodeAfter is how long a voter must be silent for gossip and for Raft
 	// before it is removed.
 	DeadNodeAfter time.Duration
+	// GrowAfter is how long two more nodes wait for their votes if the cluster has as many
+	// voters as their BootstrapExpect. Until then they count as replacements.
+	GrowAfter time.Duration
 
 	AllowedHosts []string // names that Host headers may have, besides IPs, localhost and advertised names
 

@@ -78,11 +78,10 @@ func TestAReplacementIsReadyWhenItVotes(t *testing.T) {
 		c.nodes["n3"].stopAndCheck(t)
 		delete(c.nodes, "n3")
 		heir := c.startNodeAt("n4", testHost(4), Config{})
-		sleep(time.Minute)
+		sleep(2 * time.Second)
 		if err := heir.Status().Ready; err == nil || !strings.Contains(err.Error(), "rollcall cluster remove") {
 			t.Errorf("n3 has the vote, and n4: %v", err)
 		}
-		c.mustRequest(heir, "DELETE", wire.PathNodes+"/n3", nil, 200)
 		c.awaitReady()
 		if !heir.isVoter(heir.serverID) {
 			t.Error("it is ready and does not vote")

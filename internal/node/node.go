@@ -272,6 +272,8 @@ func (n *Node) openMembers() (err error) {
 		Interval:          membershipEvery * time.Duration(n.cfg.calm),
 		MaxVoters:         n.cfg.MaxVoters,
 		DeadNodeAfter:     n.cfg.DeadNodeAfter,
+		GrowAfter:         n.cfg.GrowAfter,
+		Removals:          removalLog{n},
 		Contact:           n.contactOf,
 		CannotReachLeader: n.cannotReachLeader,
 		OnRefused:         n.stopWithError,

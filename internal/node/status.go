@@ -24,14 +24,15 @@ var errStopping = errors.New("this node is stopping")
 // raftStatus is what Raft knows of the cluster and of this node's part in it. It is read
 // at every tick, so that requests need not ask Raft.
 type raftStatus struct {
-	leader    string   // server id, or empty
-	voters    []string // server ids
-	member    bool     // this node is in Raft's configuration
-	voter     bool     // this node is a voter
-	needsVote bool     // this node does not vote yet, and the cluster needs its vote
-	founded   bool
-	waits     string // what this node waits for while it belongs to no cluster
-	readError error
+	leader     string   // server id, or empty
+	voters     []string // server ids
+	member     bool     // this node is in Raft's configuration
+	voter      bool     // this node is a voter
+	needsVote  bool     // this node does not vote yet, and the cluster needs its vote
+	readySpare bool     // this node has been ready without a vote, and stays so while others join or stop
+	founded    bool
+	waits      string // what this node waits for while it belongs to no cluster
+	readError  error
 }
 
 func (n *Node) refreshStatus() {
@@ -49,8 +50,10 @@ func (n *Node) refreshStatus() {
 	}
 	s.founded = n.isFounded()
 	before := n.raftStatus.Load()
-	wasReady := before != nil && before.member && !before.needsVote // and stays so while others join
-	s.needsVote = s.member && !s.voter && !wasReady && n.members.NeedsVote(servers)
+	if s.member && !s.voter {
+		s.readySpare = before != nil && before.member && !before.voter && (before.readySpare || n.Status().Ready == nil)
+		s.needsVote = !s.readySpare && n.members.NeedsVote(servers)
+	}
 	n.raftStatus.Store(s)
 	if before == nil || before.leader != s.leader {
 		n.leaderChanged(s.leader)
@@ -190,7 +193,7 @@ func (n *Node) whyNotReady(s *raftStatus, stale time.Duration, known bool) error
 	case !s.member:
 		return errors.New("this node is not part of the cluster yet")
 	case s.needsVote:
-		return errors.New("this node does not vote yet: it is catching up, or takes the place of a voter that is away (rollcall cluster remove takes that one out)")
+		return errors.New("this node does not vote yet, and the cluster may need its vote: it is catching up, replaces a voter that is away, or cannot reach the Raft ports of the voters")
 	case !s.founded && len(s.voters) < n.cfg.BootstrapExpect:
 		return fmt.Errorf("only %d of %d expected voters have joined and vote", len(s.voters), n.cfg.BootstrapExpect)
 	case s.leader == n.serverID && n.serving.Load() == 0:

@@ -17,8 +17,9 @@ var (
 const (
 	transferWithin = 2 * time.Second
 	leaveWithin    = 2 * time.Second
-	partWithin     = 5 * time.Second // to end watches, sessions and loops
-	finishWithin   = 2 * time.Second // to finish other requests
+	partWithin     = 5 * time.Second  // to end watches, sessions and loops
+	finishWithin   = 2 * time.Second  // to finish other requests
+	retireWithin   = 20 * time.Second // from the start of the stop, for a spare to take over the vote
 	closeWithin    = 10 * time.Second
 )
 
@@ -27,6 +28,8 @@ const (
 func (n *Node) stopGracefully() {
 	n.log.Info("stopping")
 	n.draining.Store(true)
+	retiring, cancel := context.WithTimeout(n.ctx, retireWithin)
+	defer cancel()
 	tried := n.store.Term()
 	if n.store.IsLeader() {
 		n.handOver()
@@ -40,6 +43,7 @@ func (n *Node) stopGracefully() {
 	if err := withTimeout(finishWithin, n.finishRequests); err != nil {
 		n.log.Warn("requests were cut off", "error", err)
 	}
+	n.members.Retire(retiring)
 	if n.store.IsLeader() && n.store.Term() != tried { // elected again meanwhile
 		n.handOver()
 	}

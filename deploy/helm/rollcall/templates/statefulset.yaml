@@ -75,6 +75,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             - {name: ROLLCALL_JOIN, value: {{ join "," $seeds | quote }}}
             - {name: ROLLCALL_BOOTSTRAP_EXPECT, value: {{ len $seeds | quote }}}
+            # A StatefulSet starts no replacements beside its pods, so more pods mean more voters.
+            - {name: ROLLCALL_GROW_AFTER, value: 1s}
             - {name: ROLLCALL_ALLOWED_HOSTS, value: {{ include "rollcall.allowedHosts" . | quote }}}
             - {name: ROLLCALL_HTTP_ADDR, value: ":7700"}
             - {name: ROLLCALL_RAFT_ADDR, value: ":7701"}

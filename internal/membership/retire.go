@@ -1,0 +1,72 @@
+package membership
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/peer"
+)
+
+const (
+	// retirePause is the pause between two queries of a stopping voter.
+	retirePause = 200 * time.Millisecond
+	// retireLeaderless is how long a stopping voter waits while no leader responds.
+	retireLeaderless = 5 * time.Second
+)
+
+// Retire waits until a spare has taken over the vote of this node, which has left gossip and is
+// about to stop. So the cluster keeps its majority if several voters are stopped at once. Retire
+// returns at once if no spare waits, and when ctx ends. Run must still be running.
+func (m *Membership) Retire(ctx context.Context) {
+	self := m.config.Dir.Identity().ServerID()
+	for heard := time.Now(); time.Since(heard) < retireLeaderless; {
+		if v := m.currentView(); !v.hasSuccessor(self, func(string) bool { return true }) {
+			return
+		}
+		switch wait, err := m.askToRetire(ctx); {
+		case err == nil && wait:
+			heard = time.Now()
+		case wasReached(err): // a leader of an earlier version does not know the call, and moves no vote
+			return
+		}
+		if !backoff.Sleep(ctx, retirePause) {
+			return
+		}
+	}
+}
+
+// askToRetire asks the leader whether this node should wait for a spare. If this node leads,
+// it hands over as soon as there is a voter that is not stopping.
+func (m *Membership) askToRetire(ctx context.Context) (wait bool, err error) {
+	if m.config.Store.IsLeader() {
+		if err := m.HandOver(ctx); err != nil {
+			m.log.Debug("cannot hand over the leadership yet", "error", err)
+		}
+		return true, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	err = m.callLeader(ctx, methodRetire, nil, &wait)
+	return wait, err
+}
+
+// handleRetire tells a stopping voter whether to wait. A node that has just lost or won the
+// leadership cannot know, and says yes.
+func (m *Membership) handleRetire(_ context.Context, from peer.Identity, _ []byte) (any, error) {
+	v := m.currentView()
+	return !m.config.Store.IsLeader() || v.hasSuccessor(from.ServerID(), func(id string) bool {
+		_, heard := v.Contacts[id]
+		return !heard || v.inContact(id)
+	}), nil
+}
+
+// hasSuccessor says whether a server is one of several voters, and a spare that responds is a
+// server, too.
+func (v *View) hasSuccessor(id string, responds func(id string) bool) bool {
+	return isVoter(v.Servers, id) && countVoters(v.Servers) > 1 && slices.ContainsFunc(v.spares(), func(p gossip.Member) bool {
+		return findServer(v.Servers, serverID(p)) != nil && responds(serverID(p))
+	})
+}

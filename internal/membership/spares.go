@@ -1,0 +1,149 @@
+package membership
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/raftstore"
+)
+
+// arrivals remembers since when each process runs without a vote. Every node does so, and a
+// change of leader therefore restarts no wait. The zero value is ready.
+type arrivals struct {
+	mu    sync.Mutex
+	since map[string]arrival // by server id
+}
+
+type arrival struct {
+	started int64 // tells the processes of one server apart
+	at      time.Time
+}
+
+// update notes new processes, and forgets the voters and those that gossip has forgotten.
+func (a *arrivals) update(processes []gossip.Member, servers []raftstore.Server) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	since := make(map[string]arrival)
+	for id, p := range currentProcesses(processes, serverID) {
+		known, ok := a.since[id]
+		switch {
+		case isVoter(servers, id):
+		case ok && known.started == p.Started:
+			since[id] = known
+		default:
+			since[id] = arrival{p.Started, time.Now()}
+		}
+	}
+	a.since = since
+}
+
+// waiting returns View.Waiting.
+func (a *arrivals) waiting() map[string]time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	now, waiting := time.Now(), make(map[string]time.Duration, len(a.since))
+	for id, known := range a.since {
+		waiting[id] = now.Sub(known.at)
+	}
+	return waiting
+}
+
+// catchUpMax is how old the state of a spare may be when it gets a vote.
+const catchUpMax = 5 * time.Second
+
+// catchUp follows the progress of one non-voter. Its distance in entries would say too little:
+// a few entries or one snapshot may hold the whole state.
+type catchUp struct {
+	goal    uint64 // the commit index at goalSet; 0 while the leader knows none
+	goalSet time.Time
+	reached time.Time // the server has all that was committed at that time
+}
+
+// isBehind says whether the server may lack what was committed catchUpMax ago.
+func (c *catchUp) isBehind(applied, committed uint64, now time.Time) bool {
+	if c.goal != 0 && applied >= c.goal {
+		c.reached, c.goal = c.goalSet, 0
+	}
+	if c.goal == 0 {
+		c.goal, c.goalSet = committed, now
+	}
+	if committed != 0 && applied >= committed {
+		c.reached = now
+	}
+	return now.Sub(c.reached) > catchUpMax
+}
+
+// NeedsVote says whether the cluster needs the vote of this node, which is one of the
+// servers and does not vote yet. It needs the votes of two nodes by which it grows, and the vote
+// of a node that replaces a voter. Such a node should not count as ready before it votes: until
+// then the cluster may not survive the stop of another node.
+func (m *Membership) NeedsVote(servers []raftstore.Server) bool {
+	if m.config.Edge {
+		return false
+	}
+	if !m.votersResponded.Load() {
+		return true
+	}
+	v := View{
+		ClusterID: m.config.Dir.Identity().ClusterID, Servers: servers, Processes: m.config.Gossip.Processes(),
+		Waiting: m.arrivals.waiting(), MaxVoters: m.config.MaxVoters,
+		GrowAfter: m.config.GrowAfter - pairWindow, // a growth that is about to begin counts
+		Contacts:  make(map[string]Contact),
+	}
+	v.Processes = slices.DeleteFunc(v.Processes, func(p gossip.Member) bool { return findServer(servers, serverID(p)) == nil })
+	voters := 0
+	for _, s := range servers {
+		if s.Voter && v.isLive(s.ID) {
+			v.Contacts[s.ID] = Contact{}
+			voters++
+		}
+	}
+	return Voters(voters+len(v.spares()), 1, v.voterLimit()) > voters
+}
+
+// awaitVoters sets votersResponded as soon as this node, as a spare, has reached so many voters
+// that one more may stop. Gossip takes seconds to miss a voter that was killed just before this
+// node started.
+func (m *Membership) awaitVoters(ctx context.Context) {
+	for !m.config.Edge && backoff.Sleep(ctx, m.config.Interval) {
+		servers, err := m.config.Store.Servers()
+		if self := findServer(servers, m.config.Dir.Identity().ServerID()); err != nil || self == nil || self.Voter {
+			continue
+		}
+		if voters := countVoters(servers); m.reachesVoters(ctx, servers, min(voters, voters/2+2)) {
+			m.votersResponded.Store(true)
+			return
+		}
+	}
+}
+
+// reachesVoters says whether at least need voters respond to a call.
+func (m *Membership) reachesVoters(ctx context.Context, servers []raftstore.Server, need int) bool {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	var (
+		calls   sync.WaitGroup
+		reached atomic.Int64
+	)
+	for _, s := range servers {
+		if addr, known := m.config.Book.Addr(s.ID); s.Voter && known {
+			calls.Go(func() {
+				if wasReached(m.config.Peers.Call(ctx, addr, s.ID, methodGossipAddr, nil, nil)) && reached.Add(1) >= int64(need) {
+					cancel()
+				}
+			})
+		}
+	}
+	calls.Wait()
+	return reached.Load() >= int64(need)
+}
+
+// wasReached says whether a call has reached its server, which may not know the method.
+func wasReached(err error) bool { return err == nil || errors.As(err, new(*peer.RemoteError)) }
