@@ -56,6 +56,7 @@ type Server struct {
 	locks     *rest.Locks
 	mail      *rest.Mail
 	admin     *rest.Admin
+	rules     *rest.Rules
 	keys      *rest.TicketKeys
 	info      *rest.Info
 	catalog   *rest.Catalog
@@ -106,6 +107,7 @@ func New(c Config) (*Server, error) {
 		locks:     &rest.Locks{Service: service},
 		mail:      rest.NewMail(service),
 		admin:     &rest.Admin{Service: service},
+		rules:     &rest.Rules{Raise: c.RaiseRules},
 		keys:      &rest.TicketKeys{Service: service},
 		info:      &rest.Info{Node: service.Node, Version: c.Version, Describe: c.Describe, Settings: c.Settings, Scrape: promhttp.HandlerFor(c.Registry, promhttp.HandlerOpts{})},
 		catalog:   &rest.Catalog{Service: service, Feed: catalogfeed.New(service.Node)},

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"context"
 	"log/slog"
 	"time"
 
@@ -32,6 +33,8 @@ type Config struct {
 	Settings func() []wire.Setting
 	// Voters counts the voters for GET /v1/overview, without blocking; may be nil.
 	Voters func() wire.Voters
+	// RaiseRules raises the rules level for POST /v1/cluster/raise-rules, and returns it; may be nil.
+	RaiseRules func(context.Context) (level uint32, err error)
 	// Registry takes this package's metrics, and is what /metrics shows; a new
 	// one when nil.
 	Registry *prometheus.Registry

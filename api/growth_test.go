@@ -141,7 +141,7 @@ func TestGrowthCoversEveryRoute(t *testing.T) {
 	}
 	// These reach Raft instead of the replica, or carry the whole state.
 	for _, line := range slices.Concat(growthRequests, []string{
-		"DELETE /v1/cluster/nodes/n2", "POST /v1/cluster/transfer", "GET /v1/cluster/snapshot", "POST /v1/cluster/restore",
+		"DELETE /v1/cluster/nodes/n2", "POST /v1/cluster/transfer", "POST /v1/cluster/raise-rules", "GET /v1/cluster/snapshot", "POST /v1/cluster/restore",
 	}) {
 		if parts := strings.Fields(requestName(line)); parts[1][0] == '/' {
 			_, pattern := mux.Handler(httptest.NewRequest(parts[0], parts[1], nil))

@@ -309,6 +309,10 @@ func (s *Server) routeTable() []Route {
 			Query: []string{params.To}, Body: emptyBody, handle: s.admin.PostTransfer,
 		},
 		{
+			Method: http.MethodPost, Path: wire.PathRaiseRules, operation: access.OpRunCluster, Kind: Write,
+			Body: emptyBody, handle: s.rules.PostRaise,
+		},
+		{
 			Method: http.MethodPost, Path: wire.PathRelease, operation: access.OpRelease, Kind: Write,
 			Query: slices.Concat(inNS, []string{params.Service}), Body: emptyBody, handle: s.admin.PostRelease,
 		},

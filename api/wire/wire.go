@@ -334,6 +334,9 @@ type Cluster struct {
 	// RulesBlocked is set while some nodes keep RulesLevel below the level that the leader
 	// supports. It is nil if no leader responds.
 	RulesBlocked *RulesBlocked `json:"rules_blocked,omitempty"`
+	// RulesHeld is set while an operator holds RulesLevel below that level. It is nil if no
+	// leader responds.
+	RulesHeld *RulesHeld `json:"rules_held,omitempty"`
 }
 
 // RulesBlocked names the nodes that must be upgraded or removed before the rules level can
@@ -394,6 +397,9 @@ type Node struct {
 	DiskSlow      bool   `json:"disk_slow,omitempty"` // writes to the node's disk take more than 200 ms
 	// BootstrapsAlone says that the node could bootstrap a cluster by itself if it lost its data.
 	BootstrapsAlone bool `json:"bootstraps_alone,omitempty"`
+	// LostVoterData says that the node has returned with another data directory, and that its
+	// earlier one still counts as a voter.
+	LostVoterData bool `json:"lost_voter_data,omitempty"`
 	// StalenessMS is how old the node's replica may be, or Unknown. Nodes of the first
 	// release do not send it.
 	StalenessMS *int64 `json:"staleness_ms,omitempty"`

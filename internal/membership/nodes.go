@@ -87,6 +87,8 @@ type NodeView struct {
 	Version    string
 	// BootstrapsAlone says that the node could bootstrap a cluster by itself if it lost its data.
 	BootstrapsAlone bool
+	// LostVoterData says that a voter has the name of the node, and another data directory.
+	LostVoterData bool
 }
 
 // Nodes returns the nodes in Raft's configuration, and the live nodes that may still be
@@ -107,9 +109,10 @@ func listNodes(processes []gossip.Member, servers []raftstore.Server, clusterID 
 	for _, s := range servers {
 		views[nodeName(s.ID)] = NodeView{ID: nodeName(s.ID), ServerID: s.ID, RaftAddr: s.Addr, Gossip: gossip.StatusDead, Role: RoleJoining}
 	}
-	// A node of another cluster must not stand in for the member whose name it has.
+	// A node of another cluster must not stand in for the member whose name it has. A node without
+	// a cluster lists them all, which leads an operator to the cluster that it waits for.
 	ours := slices.DeleteFunc(slices.Clone(processes), func(p gossip.Member) bool {
-		return !p.Self && p.ClusterID != "" && p.ClusterID != clusterID
+		return !p.Self && clusterID != "" && p.ClusterID != "" && p.ClusterID != clusterID
 	})
 	for node, p := range currentProcesses(ours, memberNode) {
 		_, member := views[node]
@@ -120,6 +123,7 @@ func listNodes(processes []gossip.Member, servers []raftstore.Server, clusterID 
 	list := make([]NodeView, 0, len(views))
 	for _, view := range views {
 		view.Role = displayedRole(view, servers, leader)
+		view.LostVoterData = slices.ContainsFunc(serversOfNode(servers, view.ID), func(s raftstore.Server) bool { return s.Voter && s.ID != view.ServerID })
 		list = append(list, view)
 	}
 	slices.SortFunc(list, func(a, b NodeView) int { return cmp.Compare(a.ID, b.ID) })

@@ -78,3 +78,16 @@ func TestForeignNamesakeIsNotListedAsTheMember(t *testing.T) {
 		t.Errorf("got %+v, want a dead voter", n3)
 	}
 }
+
+func TestVoterThatReturnsEmptyIsMarked(t *testing.T) {
+	v := healthy()
+	all(silent("n3/a", 0), here("n3", "b"), process("n3/b", unadopted))(&v)
+	for _, n := range listNodes(v.Processes, v.Servers, v.ClusterID, nil, "") {
+		if n.LostVoterData != (n.ID == "n3") {
+			t.Errorf("got %+v", n)
+		}
+	}
+	if got := listNodes(v.Processes, nil, "", nil, ""); len(got) != 3 {
+		t.Errorf("the empty node lists %+v", got)
+	}
+}

@@ -110,6 +110,7 @@ var routeRows = []accessRow{
 	{"GET /v1/cluster", "", operatorRoles, anyBinding, 200},
 	{"DELETE /v1/cluster/nodes/{id}", "", adminRole, wholeCluster, 404},
 	{"POST /v1/cluster/transfer?to=nobody", "", adminRole, wholeCluster, 404},
+	{"POST /v1/cluster/raise-rules", "", adminRole, wholeCluster, 200},
 	{"POST /v1/cluster/release?ns=shop", "", operatorRoles, everyID, 200},
 	{"GET " + wire.PathSnapshot, "", adminRole, wholeCluster, 200},
 	{"POST " + wire.PathRestore, `{}`, adminRole, wholeCluster, 415},

@@ -52,6 +52,9 @@ type Config struct {
 	// GrowAfter is how long two more nodes wait for their votes if the cluster has as many
 	// voters as their BootstrapExpect. Until then they count as replacements.
 	GrowAfter time.Duration
+	// HoldRules keeps the rules level of the whole cluster from rising until an operator raises
+	// it, so that an upgrade can be rolled back. Newer features stay off meanwhile.
+	HoldRules bool
 
 	AllowedHosts []string // names that Host headers may have, besides IPs, localhost and advertised names
 

@@ -165,8 +165,10 @@ func (n *Node) openPeerPort() (err error) {
 		Keys:     n.credentials.keys,
 		Mode:     n.credentials.mode,
 		Identity: func() peer.Identity { return peer.Identity(n.dir.Identity()) },
-		Rules:    func() peer.Rules { return peer.Rules{Knows: registry.LatestRules, Follows: n.dir.Rules()} },
-		Logger:   n.log.With("part", "peer"),
+		Rules: func() peer.Rules {
+			return peer.Rules{Knows: registry.LatestRules, Follows: n.dir.Rules(), Holds: n.cfg.HoldRules}
+		},
+		Logger: n.log.With("part", "peer"),
 	})
 	if err != nil {
 		return fmt.Errorf("listen for peers on %s: %w; stop what uses it, or choose another --raft-addr", n.cfg.RaftAddr, err)
@@ -300,6 +302,7 @@ func (n *Node) openAPI() error {
 		Describe:       n.describeNode,
 		Voters:         n.countMissingVoters,
 		Settings:       n.describeSettings,
+		RaiseRules:     n.raiseRules,
 		Registry:       n.cfg.Registry,
 		Logger:         n.log.With("part", "api"),
 	})

@@ -43,9 +43,16 @@ func (n *Node) allowedRules() (level uint32, blockers wire.RulesBlocked) {
 }
 
 // nextRules returns the command that raises the cluster's rules level as far as all servers
-// allow, or nil if the cluster has that level already.
+// allow, or nil if the cluster has that level already or a server holds it.
 func (n *Node) nextRules() *registry.SetRules {
-	level, _ := n.allowedRules()
+	level, _ := n.allowedRules() // first: one hello tells both the level and the hold
+	if n.heldRules() != nil {
+		return nil
+	}
+	return n.riseTo(level)
+}
+
+func (n *Node) riseTo(level uint32) *registry.SetRules {
 	if n.store.Rules() >= level {
 		return nil
 	}

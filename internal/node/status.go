@@ -193,7 +193,8 @@ func (n *Node) whyNotReady(s *raftStatus, stale time.Duration, known bool) error
 	case !s.member:
 		return errors.New("this node is not part of the cluster yet")
 	case s.needsVote:
-		return errors.New("this node does not vote yet, and the cluster may need its vote: it is catching up, replaces a voter that is away, or cannot reach the Raft ports of the voters")
+		return errors.New("this node does not vote yet, and the cluster may need its vote: it is catching up, " +
+			"cannot reach the Raft ports of the voters, or replaces a voter that is away (rollcall cluster remove takes that one out)")
 	case !s.founded && len(s.voters) < n.cfg.BootstrapExpect:
 		return fmt.Errorf("only %d of %d expected voters have joined and vote", len(s.voters), n.cfg.BootstrapExpect)
 	case s.leader == n.serverID && n.serving.Load() == 0:
@@ -248,14 +249,16 @@ func (n *Node) clusterView() (wire.Cluster, error) {
 	n.store.View(func(r *registry.Replica, mono time.Duration) {
 		c.Revision, c.Protection = r.Revision(), toWireProtection(r.Holds(r.ClusterNow(mono)))
 	})
-	c.RulesBlocked = n.blockedRules()
+	if n.serving.Load() != 0 {
+		c.RulesBlocked, c.RulesHeld = n.blockedRules(), n.heldRules()
+	}
 	nodes, err := n.members.Nodes(leader)
 	for _, v := range nodes {
 		applied, since := n.serverProgress(v.ServerID)
 		disk := n.diskOf(v.ServerID)
 		c.Nodes = append(c.Nodes, wire.Node{
 			ID: v.ID, HTTPAddr: v.HTTPAddr, RaftAddr: v.RaftAddr, GossipAddr: v.GossipAddr,
-			Role: v.Role, Gossip: v.Gossip, Version: v.Version, BootstrapsAlone: v.BootstrapsAlone,
+			Role: v.Role, Gossip: v.Gossip, Version: v.Version, BootstrapsAlone: v.BootstrapsAlone, LostVoterData: v.LostVoterData,
 			Applied: applied, LastContactMS: since, DiskFull: disk == membership.DiskFull, DiskSlow: disk == membership.DiskSlow,
 			StalenessMS: new(n.serverStaleness(v.ServerID)),
 		})
@@ -367,6 +370,8 @@ func (n *Node) Ask(ctx context.Context, method string, body []byte) (any, error)
 	case askBacklog:
 		n.followers.noteBacklog()
 		return struct{}{}, nil
+	case askRaiseRules:
+		return n.raiseRulesOnLeader(ctx)
 	case askPiece:
 		return n.answerPiece(ctx, body)
 	}

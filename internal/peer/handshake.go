@@ -413,6 +413,7 @@ func (b boundConn) release() error {
 type Rules struct {
 	Knows   uint32 `json:"knows_rules,omitempty"`
 	Follows uint32 `json:"follows_rules,omitempty"`
+	Holds   bool   `json:"holds_rules,omitempty"` // the level must not rise by itself
 }
 
 // rulesBook remembers which rules levels other nodes know, from their last hellos.
@@ -420,7 +421,7 @@ type rulesBook struct {
 	own func() Rules
 
 	mu    sync.Mutex
-	known map[string]uint32 // level by server id
+	known map[string]Rules // by server id
 }
 
 // rulesMost is how many servers a rulesBook remembers. A node whose data directory was
@@ -434,7 +435,7 @@ func (b *rulesBook) noteRules(from Identity, r Rules) {
 	if len(b.known) >= rulesMost {
 		clear(b.known)
 	}
-	b.known[from.ServerID()] = r.Knows
+	b.known[from.ServerID()] = r
 }
 
 // KnownRules returns the highest rules level that a server's program knows. said is
@@ -442,8 +443,15 @@ func (b *rulesBook) noteRules(from Identity, r Rules) {
 func (p *Port) KnownRules(serverID string) (level uint32, said bool) {
 	p.rules.mu.Lock()
 	defer p.rules.mu.Unlock()
-	level, said = p.rules.known[serverID]
-	return level, said
+	r, said := p.rules.known[serverID]
+	return r.Knows, said
+}
+
+// HoldsRules says whether a server held the rules level when it last connected.
+func (p *Port) HoldsRules(serverID string) bool {
+	p.rules.mu.Lock()
+	defer p.rules.mu.Unlock()
+	return p.rules.known[serverID].Holds
 }
 
 // rulesMismatch returns why two nodes must not be connected, because the program of one

@@ -203,7 +203,7 @@ func newPort(c Config, listener net.Listener) *Port {
 		arrivals:   connlimit.New(handshakesMax, handshakesMax),
 		plain:      connlimit.New(plainMax, plainPerSource),
 		calls:      make(map[string]CallHandler),
-		rules:      rulesBook{own: c.Rules, known: make(map[string]uint32)},
+		rules:      rulesBook{own: c.Rules, known: make(map[string]Rules)},
 	}
 	if c.Keys != nil {
 		p.peers = c.Keys.NewPeers()

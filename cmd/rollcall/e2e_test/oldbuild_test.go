@@ -17,6 +17,7 @@ import (
 const (
 	firstRelease  = "459531a"
 	secondRelease = "e59425b"
+	thirdRelease  = "ea832491"
 )
 
 // oldBuild builds a commit or tag from the history of this tree. It returns the binary and

@@ -23,7 +23,7 @@ import (
 // node back and forth. No lease ends, what was acknowledged is there, watches have
 // no gap, and the replicas are the same: also while builds are mixed, whoever leads.
 func TestRollingUpgradeUnderClients(t *testing.T) {
-	releases := strings.Fields(cmp.Or(os.Getenv("ROLLCALL_UPGRADE_FROM"), firstRelease+" "+secondRelease))
+	releases := strings.Fields(cmp.Or(os.Getenv("ROLLCALL_UPGRADE_FROM"), firstRelease+" "+secondRelease+" "+thirdRelease))
 	for _, from := range releases {
 		oldBuild(t, from) // the compiler saturates the CPUs, so it runs before the parallel tests
 	}
@@ -70,7 +70,7 @@ func upgradeUnderClients(t *testing.T, from string) {
 }
 
 // latestRules is the rules level of this build.
-const latestRules = 3
+const latestRules = 4
 
 // awaitRules waits until the cluster follows the rules that only the new build knows.
 func (c cluster) awaitRules(t *testing.T) {

@@ -24,7 +24,7 @@ func Commands() []*cobra.Command {
 
 func newClusterCmd() *cobra.Command {
 	return command.Group(&cobra.Command{Use: "cluster", Short: "Show the cluster's status, change its members, back it up and restore it"},
-		newStatusCmd(), newRemoveCmd(), newTransferCmd(), newReleaseCmd(), newBackupCmd(), newRestoreCmd(), newRecoverCmd())
+		newStatusCmd(), newRemoveCmd(), newTransferCmd(), newRaiseRulesCmd(), newReleaseCmd(), newBackupCmd(), newRestoreCmd(), newRecoverCmd())
 }
 
 func newStatusCmd() *cobra.Command {
@@ -68,6 +68,10 @@ func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 	if c.RulesBlocked != nil {
 		problem, advice := ExplainBlockedRules(c)
 		fmt.Fprintf(w, "\n%s\n%s\n", render.Printable(problem), render.Printable(advice))
+	}
+	if c.RulesHeld != nil {
+		problem, advice := ExplainHeldRules(c)
+		fmt.Fprintf(w, "\n%s\n%s\n", render.Printable(problem), advice)
 	}
 	return printHolds(w, c.Protection.Holds)
 }

@@ -5,8 +5,30 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
 )
+
+func newRaiseRulesCmd() *cobra.Command {
+	var c command.Remote
+	return c.BindOperation(&cobra.Command{Use: "raise-rules", Short: "Complete an upgrade under --hold-rules; no rollback is possible afterwards"},
+		func(cmd *cobra.Command, r *command.Client, _ []string) error {
+			raised, body, err := command.RequestJSON[wire.RulesRaised](cmd.Context(), r, command.Request{Method: "POST", Path: wire.PathRaiseRules})
+			if err != nil {
+				return err
+			}
+			return c.Printf(cmd.OutOrStdout(), body, "The rules level is %d.\n", raised.RulesLevel)
+		})
+}
+
+// ExplainHeldRules returns who holds the rules level, and how to raise it. c.RulesHeld must be set.
+func ExplainHeldRules(c *wire.Cluster) (problem, advice string) {
+	return fmt.Sprintf("the rules level is held at %d instead of %d by --hold-rules on %s, so a rollback is possible and newer features are off",
+			c.RulesLevel, c.RulesHeld.LatestLevel, strings.Join(c.RulesHeld.By, ", ")),
+		"when all nodes are upgraded and you will not roll back: rollcall cluster raise-rules"
+}
 
 // ExplainBlockedRules returns why the rules level cannot rise, and what to do about it.
 // c.RulesBlocked must be set.

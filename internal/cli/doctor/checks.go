@@ -49,6 +49,8 @@ func (e *examination) findings() []finding {
 	if c := e.clusterView(); c != nil && c.ClusterID != "" {
 		out = append(out, e.checkQuorum(c), checkVersions(c), checkLag(c))
 		out = append(out, checkRulesLevel(c)...)
+		out = append(out, checkRulesHold(c)...)
+		out = append(out, e.checkVotes(c)...)
 		out = append(out, checkDisks(c)...)
 		out = append(out, e.checkMembers(c)...)
 		out = append(out, checkJoin(c)...)
@@ -101,7 +103,7 @@ func (v *endpointReport) checkReady() finding {
 		return finding{verdictWarn, "ready", fmt.Sprintf("a proxy hides whether %s is ready: %v", v.node, v.unready), command.AskNodes}
 	}
 	if v.unready != nil {
-		return finding{verdictFail, "ready", fmt.Sprintf("%s is not ready: %v", v.node, v.unready), "read its log; it becomes ready when it has caught up with a leader and, if it replaces a voter, after rollcall cluster remove of that voter"}
+		return finding{verdictFail, "ready", fmt.Sprintf("%s is not ready: %v", v.node, v.unready), "read its log; it becomes ready when it has caught up with a leader and, if it replaces a voter, has that vote, which rollcall cluster remove of the voter frees at once"}
 	}
 	return finding{verdictOK, "ready", v.node + " is ready", ""}
 }
@@ -180,9 +182,9 @@ func (e *examination) isRunning(n *wire.Node) bool {
 func (e *examination) checkQuorum(c *wire.Cluster) finding {
 	voters, alive := 0, 0
 	for i := range c.Nodes {
-		if isVoter(&c.Nodes[i]) {
+		if n := &c.Nodes[i]; isVoter(n) || n.LostVoterData {
 			voters++
-			if e.isRunning(&c.Nodes[i]) {
+			if isVoter(n) && e.isRunning(n) {
 				alive++
 			}
 		}
@@ -191,7 +193,7 @@ func (e *examination) checkQuorum(c *wire.Cluster) finding {
 	found := fmt.Sprintf("%d of %s alive, %d needed", alive, render.Count(uint64(voters), "voter"), need)
 	switch {
 	case alive < need:
-		return finding{verdictFail, "quorum", found, "start the missing voters; only if their disks are lost for ever: rollcall cluster recover --help"}
+		return finding{verdictFail, "quorum", found, "start the missing voters; " + adviceRecover}
 	case alive == need && voters > 1:
 		return finding{verdictWarn, "quorum", found + ": if another one fails, nothing can be written", "start the missing voters, or add one"}
 	case voters == 1:
@@ -254,6 +256,8 @@ func (e *examination) checkMembers(c *wire.Cluster) (out []finding) {
 			out = append(out, finding{verdictWarn, "node", found, "check that it has the secret of the others, and the right time"})
 		case e.isRunning(n):
 			out = append(out, finding{verdictWarn, "node", found + ", but it runs", "let its gossip port through, for TCP and for UDP"})
+		case n.Role == "joining":
+			out = append(out, finding{verdictWarn, "node", found + "; it has no vote", "if it was replaced, the leader removes it after dead-node-after, or now: rollcall cluster remove " + n.ID})
 		case e.lacksLeader(): // without a quorum no node can be removed
 			out = append(out, finding{verdictWarn, "node", found, "start it again"})
 		default:

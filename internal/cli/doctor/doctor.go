@@ -289,10 +289,10 @@ func (e *examination) unaskedNodes() (nodes []wire.Node) {
 }
 
 // clusterView returns the cluster as a node sees it that knows a leader. If no node
-// knows one, any node's view will do.
+// knows one, the view of any member will do.
 func (e *examination) clusterView() (view *wire.Cluster) {
 	for _, v := range e.reports {
-		if v.cluster != nil && (view == nil || (view.Leader == "" && v.cluster.Leader != "")) {
+		if v.cluster != nil && (view == nil || view.Leader == "" && v.cluster.Leader != "" || view.ClusterID == "" && v.cluster.ClusterID != "") {
 			view = v.cluster
 		}
 	}

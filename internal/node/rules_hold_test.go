@@ -1,0 +1,70 @@
+package node
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+func TestOneNodeHoldsTheRulesLevelUntilItIsRaised(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		const latest = registry.LatestRules
+		start := func(i, level int, hold bool) {
+			if r := c.nodes[testNodeID(i)]; r != nil {
+				c.stopTogether(r)
+			}
+			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, HoldRules: hold, Network: olderNetwork{c.peers.Host(testHost(i)), level}})
+		}
+		check := func(level uint32, held *wire.RulesHeld) {
+			t.Helper()
+			sleep(checkEvery + 5*time.Second)
+			var got wire.Cluster
+			c.mustRequest(c.anyFollower(), "GET", wire.PathCluster, nil, 200).decodeInto(c.t, &got)
+			if got.RulesLevel != level || !reflect.DeepEqual(got.RulesHeld, held) {
+				c.t.Fatalf("level %d, held %+v; want %d, %+v", got.RulesLevel, got.RulesHeld, level, held)
+			}
+		}
+		for i := 1; i <= 3; i++ {
+			start(i, latest-1, false)
+		}
+		c.awaitReady()
+		start(3, latest, true)
+		c.awaitReady()
+		if a := c.mustRequest(c.nodes["n3"], "POST", wire.PathRaiseRules, nil, 400); !strings.Contains(string(a.body), "older or unknown version") {
+			c.t.Errorf("the refusal: %s", a.body)
+		}
+		start(1, latest, false)
+		start(2, latest, false)
+		held := &wire.RulesHeld{LatestLevel: latest, By: []string{"n3"}}
+		check(latest-1, held)
+		for _, to := range []string{"n3", "n2"} {
+			c.mustRequest(c.awaitLeader(), "POST", wire.PathTransfer+"?to="+to, nil, 200)
+			check(latest-1, held)
+		}
+
+		c.stopTogether(c.leaderFirst()...)
+		start(1, latest, false)
+		start(2, latest, false)
+		check(latest-1, nil) // n3 is unreachable
+		start(3, latest, true)
+		check(latest-1, held)
+
+		for range 2 {
+			c.mustRequest(c.anyFollower(), "POST", wire.PathRaiseRules, nil, 200)
+		}
+		check(latest, nil)
+	})
+}
+
+func TestNewClusterIgnoresAHold(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, HoldRules: true})
+		if c.awaitReady(); r.store.Rules() != registry.LatestRules {
+			c.t.Errorf("level %d", r.store.Rules())
+		}
+	})
+}
