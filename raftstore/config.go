@@ -134,3 +134,12 @@ func (c *Config) raftConfig() *raft.Config {
 	r.Logger = newRaftLogger(c.Logger)
 	return r
 }
+
+// reloadConfig changes the configuration of the running Raft.
+func (s *Store) reloadConfig(change func(*raft.ReloadableConfig)) error {
+	s.reloading.Lock()
+	defer s.reloading.Unlock()
+	c := s.raft.ReloadableConfig()
+	change(&c)
+	return s.raft.ReloadConfig(c)
+}

@@ -23,8 +23,8 @@ const (
 	watchEvery = 50 * time.Millisecond
 )
 
-// preVoteRetry is the pause before a voter that has refused a pre-vote is asked again.
-var preVoteRetry = backoff.Exponential{First: 10 * time.Millisecond, Max: 200 * time.Millisecond}
+// voteRetry is the pause before a voter is asked again.
+var voteRetry = backoff.Exponential{First: 10 * time.Millisecond, Max: 200 * time.Millisecond}
 
 // elector decides when this node gives up on its leader, and then starts an election.
 //
@@ -149,6 +149,9 @@ func (e *elector) run(ctx context.Context) {
 		case leader == "":
 			ledTerm = 0
 		case term != ledTerm:
+			if ledSince.IsZero() { // the elections before this node's first leader may be long ago
+				e.settledTerm.Store(term - 1)
+			}
 			ledTerm, ledSince = term, time.Now()
 			e.forgetPreVotes()
 		case time.Since(ledSince) >= settleTimeouts*e.timing.silence:
@@ -174,13 +177,10 @@ func (e *elector) run(ctx context.Context) {
 func (e *elector) adjustRaftTimeout() {
 	want := e.timing.candidacyAt(e.backoffSteps())
 	if e.store.IsLeader() {
-		want = e.timing.raftTimeout()
+		want = e.timing.transferTimeout()
 	}
-	if c := e.store.raft.ReloadableConfig(); c.ElectionTimeout != want {
-		c.ElectionTimeout = want
-		if err := e.store.raft.ReloadConfig(c); err != nil {
-			e.store.cfg.Logger.Error("cannot change the election timeout", "error", err)
-		}
+	if err := e.store.reloadConfig(func(c *raft.ReloadableConfig) { c.ElectionTimeout = want }); err != nil {
+		e.store.cfg.Logger.Error("cannot change the election timeout", "error", err)
 	}
 }
 
@@ -222,14 +222,16 @@ func (e *elector) campaign(ctx context.Context) {
 			return
 		}
 	}
-	s.gate.startElection(ctx, req.RPCHeader, func() bool {
+	started := s.gate.startElection(ctx, req.RPCHeader, func() bool {
 		if !unchanged() || !e.backs(req) {
 			return false
 		}
 		e.ownTerm.Store(req.Term)
-		s.cfg.Logger.Info("a majority of the voters has no leader: starting an election", "term", req.Term)
 		return true
 	})
+	if started {
+		s.cfg.Logger.Info("a majority of the voters has no leader: starting an election", "term", req.Term)
+	}
 }
 
 // preVoteRequest returns the request that Raft would send. Only its statistics name the term of the last entry.
@@ -266,19 +268,40 @@ func (e *elector) pollVoter(ctx context.Context, id raft.ServerID, addr raft.Ser
 				break
 			}
 		}
-		if !backoff.Sleep(ctx, preVoteRetry.Delay(tries)) {
+		if !backoff.Sleep(ctx, voteRetry.Delay(tries)) {
 			break
 		}
 	}
 	return err
 }
 
-// pollForRaft is pollVoter for a pre-vote that Raft has started, and repeats after its election timeout.
+// pollForRaft is pollVoter for a pre-vote that Raft has started.
 func (e *elector) pollForRaft(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return e.pollVoter(context.Background(), id, addr, req, resp, e.whileCandidate(req.Term-1))
+}
+
+// requestVote asks for a vote until the voter has decided. Raft would ask only once in each election.
+func (e *elector) requestVote(id raft.ServerID, addr raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	wanted := e.whileCandidate(req.Term)
+	req = e.store.log.voteFloor().restrictVote(*req)
+	// Raft takes the elector's election for a transfer, which would override the voters' trust in their leader.
+	req.LeadershipTransfer = req.LeadershipTransfer && req.Term != e.ownTerm.Load()
+	for tries := 1; ; tries++ {
+		err := e.store.cfg.Transport.RequestVote(id, addr, req, resp)
+		if err == nil && resp.Term >= req.Term {
+			return nil
+		}
+		if time.Sleep(voteRetry.Delay(tries)); !wanted() {
+			return err
+		}
+	}
+}
+
+// whileCandidate returns a function that reports whether the round of requests that Raft begins now
+// may still be running. It ends with Raft's election timeout at the latest.
+func (e *elector) whileCandidate(term uint64) func() bool {
 	<-e.running
 	r := e.store.raft
 	end := time.Now().Add(2 * r.ReloadableConfig().ElectionTimeout)
-	return e.pollVoter(context.Background(), id, addr, req, resp, func() bool {
-		return r.State() == raft.Candidate && r.CurrentTerm() < req.Term && time.Now().Before(end)
-	})
+	return func() bool { return r.State() == raft.Candidate && r.CurrentTerm() == term && time.Now().Before(end) }
 }

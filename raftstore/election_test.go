@@ -62,8 +62,8 @@ func TestFollowerVotesOnlyAfterGivingUpOnItsLeader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withFollower(t, func(t *testing.T, f *scriptedFollower) {
 				f.follow()
-				f.restart() // or the first term would count as many elections
-				f.follow()
+				f.wait(time.Second / 2)
+				f.append(2, 3, grantEntries(3, 3, 2))
 				c.evidence(f)
 				f.wait(c.after - time.Millisecond)
 				if f.preVotes("new", 3) || f.votes("new", scriptedTerm+1, 3) || f.Term() != scriptedTerm {
@@ -129,6 +129,40 @@ func TestInterruptedVoteElectsNoStaleCandidate(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestOnlyTheLeaderCanAskAFollowerToTakeOver(t *testing.T) {
+	withFollower(t, func(t *testing.T, f *scriptedFollower) {
+		f.follow()
+		for _, from := range []string{"former", "leader"} {
+			err := f.leader.TimeoutNow("n1", "n1", &raft.TimeoutNowRequest{RPCHeader: headerOf(from)}, new(raft.TimeoutNowResponse))
+			if synctest.Wait(); (err == nil) != (from == "leader") || (f.Term() > scriptedTerm) != (from == "leader") {
+				t.Errorf("asked by %s: %v, in term %d", from, err, f.Term())
+			}
+		}
+	})
+}
+
+func TestALostRequestForAVoteIsRepeated(t *testing.T) {
+	withFollower(t, func(t *testing.T, f *scriptedFollower) {
+		f.append(0, 1, []*raft.Log{{Index: 1, Term: 2, Type: raft.LogConfiguration, Data: f.configuration(raft.Voter)}})
+		for began, lost := time.Now(), 0; !f.IsLeader(); synctest.Wait() {
+			rpc := <-f.leader.Consumer()
+			switch req := rpc.Command.(type) {
+			case *raft.RequestPreVoteRequest:
+				rpc.Respond(&raft.RequestPreVoteResponse{Term: req.Term, Granted: true}, nil)
+			case *raft.RequestVoteRequest:
+				if req.LeadershipTransfer || req.Term != scriptedTerm+1 || time.Since(began) > 1500*time.Millisecond {
+					t.Fatalf("after %v: %+v", time.Since(began), req)
+				}
+				if lost++; lost < 3 {
+					rpc.Respond(nil, syscall.ECONNRESET)
+				} else {
+					rpc.Respond(&raft.RequestVoteResponse{Term: req.Term, Granted: true}, nil)
+				}
+			}
+		}
+	})
 }
 
 func TestLeaderLeaseEndsBeforeAFollowerVotes(t *testing.T) {

@@ -7,7 +7,7 @@ import "time"
 type timing struct {
 	// silence is how long a follower waits for a message of its leader.
 	silence time.Duration
-	// unreachable replaces silence once the leader's port has refused a connection. No follower
+	// unreachable replaces silence once a connection to the leader has failed. No follower
 	// votes sooner after a message of its leader.
 	unreachable time.Duration
 	// lease is how long a leader relies on that. The difference allows for the rates of clocks.
@@ -29,6 +29,10 @@ func ElectionTimeout(multiplier float64) time.Duration {
 // down, and a follower starts an election unless the elector has.
 func (t timing) raftTimeout() time.Duration { return t.silenceAt(maxBackoff) }
 
+// transferTimeout is how long a leader refuses writes while it waits for a voter to take over. The
+// holder of a lock with the default TTL survives that.
+func (t timing) transferTimeout() time.Duration { return 3 * t.silence }
+
 const (
 	// settleTimeouts is how many times timing.silence a leader must last until the timeouts
 	// return to their normal values.
@@ -45,5 +49,5 @@ func (t timing) silenceAt(steps int) time.Duration {
 // candidacyAt returns the shortest time for which a candidate waits for votes. It is long, because
 // an election takes eight syncs, and the elector prevents the split votes that a short one would resolve.
 func (t timing) candidacyAt(steps int) time.Duration {
-	return time.Duration(4+2*steps) * t.silence
+	return time.Duration(4+steps) * t.silence
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -95,11 +96,21 @@ func (g *requestGate) knownVoter(candidate []byte) []byte {
 
 // startElection makes Raft campaign without a pre-vote, if confirm agrees. That is called when Raft
 // has handled all earlier requests, so that a late decision cannot unseat a new leader.
-func (g *requestGate) startElection(ctx context.Context, header raft.RPCHeader, confirm func() bool) {
+func (g *requestGate) startElection(ctx context.Context, header raft.RPCHeader, confirm func() bool) (started bool) {
 	g.lock.Lock()
 	defer g.lock.Unlock()
 	g.callLocked(ctx, raft.RPC{}) // Raft refuses it silently
-	if ctx.Err() == nil && confirm() {
-		g.callLocked(ctx, raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: header}})
+	return ctx.Err() == nil && confirm() && g.callLocked(ctx, raft.RPC{Command: &raft.TimeoutNowRequest{RPCHeader: header}}).Error == nil
+}
+
+var errFormerLeader = errors.New("this node follows another leader, or none")
+
+// takeOverLocked responds to a request to take over. hashicorp/raft obeys any sender, so a delayed
+// request would unseat a later leader, even during its lease.
+func (g *requestGate) takeOverLocked(ctx context.Context, req *raft.TimeoutNowRequest) raft.RPCResponse {
+	g.callLocked(ctx, raft.RPC{}) // waits until Raft has handled all earlier requests
+	if _, leader := g.store.raft.LeaderWithID(); string(leader) != string(req.ID) {
+		return raft.RPCResponse{Response: &raft.TimeoutNowResponse{}, Error: errFormerLeader}
 	}
+	return g.callLocked(ctx, raft.RPC{Command: req})
 }

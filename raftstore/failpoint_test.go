@@ -37,6 +37,8 @@ func where(point string) failingAt {
 		return failingAt{first, []int{1, 2, 3, 4, 5, 6, 7}} // these, and two databases
 	case "log-append-before", "log-append-inside", "log-append-after":
 		return failingAt{first, []int{1, 2, 4, 5, 6}} // the fourth begins the journal
+	case "stable-store-before", "stable-store-inside", "stable-store-after":
+		return failingAt{first, []int{1, 2, 3}} // the term of the bootstrap, that of the election, and the vote
 	case "creation-done":
 		return failingAt{first, []int{1, 2, 3, 4}}
 	case "write-node.json-before", "write-node.json-after", "create-journal-before", "create-journal-after":

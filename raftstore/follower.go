@@ -40,6 +40,8 @@ func (g *requestGate) forward(ctx context.Context, rpc raft.RPC) {
 		rpc.RespChan <- g.preVoteLocked(ctx, req) // never blocks: the channel has capacity for the response
 	case *raft.RequestVoteRequest:
 		rpc.RespChan <- g.voteLocked(ctx, req)
+	case *raft.TimeoutNowRequest:
+		rpc.RespChan <- g.takeOverLocked(ctx, req)
 	default:
 		g.sendLocked(ctx, rpc)
 	}

@@ -70,8 +70,8 @@ func (s *Store) Remove(id string) error {
 var ErrAsked = errors.New("this server was asked to take over earlier in this term, and did not")
 
 // Transfer hands the leadership over to another voter. It returns nil when this node
-// has stopped leading, and an error if the voter has not taken over within the election
-// time-out.
+// has stopped leading, and an error if the voter has not taken over within three
+// election timeouts.
 //
 // No voter is asked twice in one term. hashicorp/raft 1.8.0 passes the request to bring
 // the voter up to date to the goroutine that replicates to it. If that goroutine has
@@ -104,7 +104,7 @@ func (s *Store) Transfer(to string) error {
 // reports the result of a transfer first, and refuses the next one until its request to
 // the voter has returned.
 func (s *Store) transferTo(to Server) error {
-	timeout := s.elector.timing.raftTimeout()
+	timeout := s.elector.timing.transferTimeout()
 	deadline := time.Now().Add(2 * timeout) // Raft waits this long for one transfer
 	for {
 		f := s.raft.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.Addr))

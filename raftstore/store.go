@@ -59,6 +59,7 @@ type Store struct {
 	diskFullSince atomic.Pointer[time.Time] // when the disk became nearly full; nil while it has room
 	stuck         atomic.Pointer[error]     // see Stuck
 	arriving      atomic.Int32              // snapshots that are being received or installed
+	reloading     sync.Mutex                // see reloadConfig
 	askedToLead   askedServers
 
 	cancel       context.CancelFunc

@@ -155,9 +155,7 @@ func (s *Store) snapshotWhenLogGrows(ctx context.Context) {
 // snapshotAndCutLog takes a snapshot and keeps half of the entries since the last one
 // in the log, so that a follower that lags by less needs no snapshot.
 func (s *Store) snapshotAndCutLog(entries uint64) error {
-	rc := s.raft.ReloadableConfig()
-	rc.TrailingLogs = max(minTrailing, entries/2)
-	if err := s.raft.ReloadConfig(rc); err != nil {
+	if err := s.reloadConfig(func(c *raft.ReloadableConfig) { c.TrailingLogs = max(minTrailing, entries/2) }); err != nil {
 		return err
 	}
 	return s.Snapshot()

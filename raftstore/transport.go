@@ -59,12 +59,9 @@ func newQuietTransport(t raft.Transport, s *Store) raft.Transport {
 	return &quiet
 }
 
-// RequestVote asks for a vote, subject to this node's voteFloor. Raft takes an election that the
-// elector has started for a transfer, whose request would override the voters' trust in their leader.
+// RequestVote asks for a vote, see elector.requestVote.
 func (t *quietTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	args = t.log.voteFloor().restrictVote(*args)
-	args.LeadershipTransfer = args.LeadershipTransfer && args.Term != t.elector.ownTerm.Load()
-	return t.Transport.RequestVote(id, target, args, resp)
+	return t.elector.requestVote(id, target, args, resp)
 }
 
 // RequestPreVote asks for a pre-vote until it is granted, see elector.pollVoter.

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -68,6 +69,7 @@ func conditionsMatrix() (all []conditions) {
 type trial struct {
 	*cluster
 	hosts   []string // of all nodes that the trial may start
+	sdks    []*clientsdk.Client
 	holders []*clientsdk.Lease
 	epochs  []uint64 // of the holders at the beginning
 
@@ -104,6 +106,7 @@ func runTrial(t *testing.T, in conditions, machines int, event func(*trial)) {
 
 		c.awaitReady()
 		r.checkExpiry()
+		r.checkLock(ctx)
 		r.checkHolders()
 		stop()
 		clients.Wait()
@@ -236,13 +239,12 @@ func (r *trial) stayQuiet() {
 
 // startHolders registers leases with the default TTL, which SDK clients with default settings renew.
 func (r *trial) startHolders(ctx context.Context) (closeAll func()) {
-	var sdks []*clientsdk.Client
 	for i := range 3 {
 		sdk, err := clientsdk.New(clientsdk.Config{Transport: r.client.Transport, Endpoints: r.hosts})
 		if err != nil {
 			r.t.Fatal(err)
 		}
-		sdks = append(sdks, sdk)
+		r.sdks = append(r.sdks, sdk)
 		r.holders = append(r.holders, sdk.Start(ctx, clientsdk.Registration{ID: fmt.Sprint("holder-", i)}))
 	}
 	for _, h := range r.holders {
@@ -252,7 +254,7 @@ func (r *trial) startHolders(ctx context.Context) (closeAll func()) {
 		r.epochs = append(r.epochs, h.Epoch())
 	}
 	return func() {
-		for _, sdk := range sdks {
+		for _, sdk := range r.sdks {
 			sdk.Close()
 		}
 	}
@@ -264,6 +266,34 @@ func (r *trial) checkHolders() {
 			r.t.Errorf("%s was renewed all the time, but is %s with epoch %d instead of %d", h.ID(), l.State, l.Epoch, r.epochs[i])
 		}
 	}
+}
+
+// checkLock lets all SDK clients hold a lock for a second, one after the other.
+func (r *trial) checkLock(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	var holding atomic.Int32
+	var contenders sync.WaitGroup
+	for _, sdk := range r.sdks {
+		contenders.Go(func() {
+			lock, err := sdk.Acquire(ctx, "job")
+			if err != nil {
+				r.t.Errorf("acquire the lock: %v", err)
+				return
+			}
+			if holding.Add(1) > 1 {
+				r.t.Error("the lock has two holders")
+			}
+			select {
+			case <-lock.Context().Done():
+				r.t.Errorf("a holder lost the lock: %v", context.Cause(lock.Context()))
+			case <-time.After(time.Second):
+			}
+			holding.Add(-1)
+			_ = lock.Release(ctx) // or it expires
+		})
+	}
+	contenders.Wait()
 }
 
 // checkExpiry makes sure that the holders have not survived because expiry is suspended.

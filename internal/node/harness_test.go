@@ -53,6 +53,8 @@ type runningNode struct {
 	disk gate // every call to the disk passes it
 	tick gate // every tick of the judge passes it
 
+	conditions *conditions
+
 	diskNearlyFull atomic.Bool  // 4 % of the disk are free
 	diskFull       atomic.Bool  // nothing is free: writes fail
 	writeDelay     atomic.Int64 // how long each sync of the log, the term or a vote takes, in nanoseconds
@@ -119,7 +121,7 @@ func (c *cluster) startNodeAt(name, host string, cfg Config) *runningNode {
 	if os.Getenv("ROLLCALL_TEST_LOG") != "" {
 		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", name)
 	}
-	r := &runningNode{name: name, host: host, done: make(chan error, 1)}
+	r := &runningNode{name: name, host: host, done: make(chan error, 1), conditions: c.conditions}
 	cfg.beforeTick, cfg.freeSpace = func() { r.tick.wait(); c.conditions.awaitRunning(host) }, r.diskSpace
 	if c.conditions != nil {
 		r.writeDelay.Store(int64(c.conditions.sync))
@@ -130,11 +132,7 @@ func (c *cluster) startNodeAt(name, host string, cfg Config) *runningNode {
 	r.Node = n
 	n.dir.Inject(func(op string) error {
 		c.responseLoss.Load().beforeDiskCall(r, op)
-		err := r.beforeDiskCall(op)
-		if syncsOf[op] > 0 {
-			c.conditions.awaitRunning(host)
-		}
-		return err
+		return r.beforeDiskCall(op)
 	})
 	go func() { r.done <- n.Run(ctx) }()
 	c.nodes[name] = r
@@ -178,9 +176,12 @@ func (r *runningNode) beforeDiskCall(op string) error {
 	}
 	if strings.HasPrefix(op, "log ") || syncsOf[op] > 0 {
 		r.disk.wait()
-		if lag := syncsOf[op] * time.Duration(r.writeDelay.Load()); lag > 0 {
+	}
+	if lag := syncsOf[op] * time.Duration(r.writeDelay.Load()); syncsOf[op] > 0 && r.store.Term() > 0 { // a bootstrap holds a lock
+		if lag > 0 {
 			sleep(lag)
 		}
+		r.conditions.awaitRunning(r.host)
 	}
 	return nil
 }

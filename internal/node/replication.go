@@ -22,7 +22,7 @@ const (
 type replication struct {
 	*raft.NetworkTransport
 	leads    func(term uint64) bool // whether this node leads in that term
-	patience time.Duration          // how long a peer that is asked to lead may take to answer
+	patience time.Duration          // how long a peer may take to answer a heartbeat
 
 	mu   sync.Mutex
 	last map[raft.ServerID]time.Time // when a peer last answered a heartbeat; mu guards it
@@ -57,9 +57,9 @@ func (r *replication) retry(term uint64, send func() error) error {
 // errNoTakeover is returned for a peer that was asked to lead and did not answer.
 var errNoTakeover = errors.New("no answer in time")
 
-// TimeoutNow asks a peer to lead, and waits for its answer as long as for an
-// election. Raft takes no entries until this returns, and would wait for as long as
-// the transport does where the peer hangs: 5 s.
+// TimeoutNow asks a peer to lead. Raft takes no entries until this returns, and would wait 5 s for a
+// peer that hangs. So it gives up when the peer has not answered heartbeats either. For a peer that is
+// only slow it waits: if the leader asked another one, the two would split the vote.
 func (r *replication) TimeoutNow(id raft.ServerID, at raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	type answer struct {
 		resp raft.TimeoutNowResponse
@@ -71,12 +71,16 @@ func (r *replication) TimeoutNow(id raft.ServerID, at raft.ServerAddress, args *
 		a.err = r.NetworkTransport.TimeoutNow(id, at, args, &a.resp)
 		answered <- a
 	}()
-	select {
-	case a := <-answered:
-		*resp = a.resp
-		return a.err
-	case <-time.After(r.patience):
-		return errNoTakeover
+	for {
+		select {
+		case a := <-answered:
+			*resp = a.resp
+			return a.err
+		case <-time.After(r.patience):
+			if !r.answersHeartbeats(id) {
+				return errNoTakeover
+			}
+		}
 	}
 }
 
