@@ -213,6 +213,17 @@ virtual: ## whole nodes under faults for HOURS of virtual time; checks the histo
 	$(GO) test -c -o dist/node.test ./internal/node
 	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test $(HOURS)
 
+.PHONY: conditions
+conditions: conditions-virtual ## default settings across regions, on slow disks and under pauses: in virtual time, from SEED and with QUIET (1h) without faults; then real processes
+	$(GO) test -tags e2e -count 1 -timeout 20m -run '^TestConditions' ./cmd/rollcall/e2e_test
+
+# One process for each half of the matrix is faster than one for both, see .ci/virtual. CELLS and EVENTS are patterns.
+.PHONY: conditions-virtual
+conditions-virtual:
+	$(GO) test -c -o dist/conditions.test ./internal/node
+	printf '%s\n' true false | TMPDIR=$(SCRATCH) GOGC=400 GOMAXPROCS=1 xargs -P 2 -I PAUSES dist/conditions.test -test.timeout 2h $(TESTFLAGS) \
+		-test.run '^TestConditions$$/$(CELLS).*pauses=PAUSES/$(EVENTS)' -conditions -conditions-seed $(SEED) -quiet $(or $(QUIET),1h)
+
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOBS packages at once; FUZZDEPS=no collects no coverage in dependencies
 	@grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n 1 dirname | sort -u | \
@@ -224,6 +235,7 @@ torture: build ## the long runs of what .ci/run keeps short, as root: SEEDS, HOU
 	$(MAKE) race
 	$(MAKE) sim
 	$(MAKE) virtual
+	$(MAKE) conditions
 	$(MAKE) planted
 	$(MAKE) failpoints
 	$(MAKE) powercut

@@ -261,7 +261,7 @@ func failoverWorkload() *workload {
 		name:  "failover",
 		title: "Failover",
 		about: "A grant goes to one of the followers every 10 ms, and the leader gets kill -9. The time runs until a grant that was sent after the kill is acknowledged. " +
-			"It mostly shows the default election timeouts: 300 ms in rollcall, and 1,000 ms in etcd.",
+			"It mostly shows how long followers wait by default: 200 ms in rollcall, once the leader's port is closed, and 1,000 ms in etcd.",
 		columns: []column{
 			{"first commit after: median (min; max)", formatMillis},
 		},
