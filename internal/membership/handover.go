@@ -15,7 +15,7 @@ import (
 
 // successorMaxAge is how old the last message from a voter may be that is asked to
 // lead. The age includes a round trip, and pauses of both processes.
-const successorMaxAge = 1500 * time.Millisecond
+const successorMaxAge = 1200 * time.Millisecond
 
 // Disk is the state of a server's disk as the leader knows it.
 type Disk uint8
