@@ -42,7 +42,8 @@ func (s *Server) ListenerWith(l net.Listener, c ListenerConfig) net.Listener {
 // newListener returns a listener. refusal and serve are as in conns.Config.
 func (s *Server) newListener(l net.Listener, c ListenerConfig, refusal func(*wire.Problem) []byte, serve func(*conns.Conn) bool) net.Listener {
 	return conns.NewListener(l, conns.Config{
-		TLS: c.TLS, AllowPlain: c.AllowPlain, MaxUnfinished: s.service.Access.Rates.MaxUnfinished, Table: &s.conns, Log: s.service.Log, Refusal: refusal, Serve: serve,
+		TLS: c.TLS, AllowPlain: c.AllowPlain, MaxUnfinished: s.service.Access.Rates.MaxUnfinished, Table: &s.conns,
+		Gates: s.service.Gates, Log: s.service.Log, Refusal: refusal, Serve: serve,
 	})
 }
 

@@ -55,6 +55,7 @@ func (n *Node) runJudge(ctx context.Context) {
 	changes := n.store.Leadership()
 	var lead *leader
 	for {
+		idleSince := time.Now()
 		select {
 		case <-ctx.Done():
 			n.stopLeading(lead)
@@ -65,7 +66,8 @@ func (n *Node) runJudge(ctx context.Context) {
 			n.proposeServe(lead)
 		case done := <-n.serveDone:
 			n.beginService(lead, done)
-		case <-tick.C:
+		case due := <-tick.C:
+			n.metrics.starvation.NoteTick(due, idleSince)
 			n.cfg.beforeTick()
 			n.tickJudge(lead)
 			n.proposeServe(lead)

@@ -26,13 +26,15 @@ type metrics struct {
 	suspended prometheus.Counter
 
 	progress     *telemetry.Progress
+	starvation   *telemetry.Starvation
 	services     *telemetry.Services
 	servingSince atomic.Pointer[time.Time] // set before Node.serving
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
-		progress: telemetry.NewProgress(),
+		progress:   telemetry.NewProgress(),
+		starvation: new(telemetry.Starvation),
 		elections: prometheus.NewCounter(prometheus.CounterOpts{
 			Name: "rollcall_elections_won_total",
 			Help: "How often this node became Raft leader.",
@@ -82,6 +84,7 @@ func (n *Node) registerGauges() error {
 			_, delay := n.expiryStatus()
 			return delay.Seconds()
 		}},
+		{"cpu_starved_ratio", "Share of the last 30 s in which this node waited for CPU time or was paused, in stretches of 100 ms or more.", n.metrics.starvation.Ratio},
 		{"ready", "1 while /readyz returns 200, else 0.", func() float64 { return boolValue(n.Status().Ready == nil) }},
 		{"staleness_seconds", "Age of this node's view (Rollcall-Staleness-Ms); -1 where it is not known.", n.stalenessSeconds},
 		{"collector_waiting_beats", "Heartbeats that wait to be proposed or forwarded.", func() float64 {

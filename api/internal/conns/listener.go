@@ -9,11 +9,11 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"runtime"
 	"sync"
 	"syscall"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/admission"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/fdlimit"
 	"github.com/rollcall/rollcall/internal/loglimit"
@@ -21,10 +21,11 @@ import (
 
 // Config says what a listener accepts, and who serves its connections.
 type Config struct {
-	TLS           *tls.Config // nil for plain HTTP
-	AllowPlain    bool        // a port with TLS serves plain HTTP, too
-	MaxUnfinished func() int  // stalled connections per address; negative for no limit
-	Table         *Table      // shared by all listeners of the process
+	TLS           *tls.Config      // nil for plain HTTP
+	AllowPlain    bool             // a port with TLS serves plain HTTP, too
+	MaxUnfinished func() int       // stalled connections per address; negative for no limit
+	Table         *Table           // shared by all listeners of the process
+	Gates         *admission.Gates // likewise
 	Log           *slog.Logger
 	// Refusal encodes a problem as a whole response that closes the connection. If it is nil,
 	// refusals are plain text.
@@ -38,8 +39,7 @@ type Config struct {
 // which starts one for each handshake. Close ends them.
 func NewListener(l net.Listener, c Config) net.Listener {
 	own := &listener{
-		Listener: l, Config: c, passed: make(chan arrival),
-		turns: make(chan struct{}, runtime.GOMAXPROCS(0)), warnings: loglimit.New(warnEvery, maxWarnings),
+		Listener: l, Config: c, passed: make(chan arrival), warnings: loglimit.New(warnEvery, maxWarnings),
 	}
 	own.open, own.cancel = context.WithCancel(context.Background())
 	own.unfinished = newUnfinished(c.MaxUnfinished, func(addr netip.Addr, closed int) {
@@ -55,8 +55,7 @@ func NewListener(l net.Listener, c Config) net.Listener {
 type listener struct {
 	net.Listener
 	Config
-	tls        *tls.Config   // nil for plain HTTP
-	turns      chan struct{} // has an element for each handshake that computes its keys
+	tls        *tls.Config // nil for plain HTTP
 	unfinished *unfinished
 	warnings   *loglimit.Limiter
 	passed     chan arrival
@@ -101,6 +100,7 @@ func (l *listener) acceptLoop() {
 		c, err := fdlimit.Accept(l.Listener)
 		if err == nil {
 			l.admitConn(c)
+			l.Gates.Accept.Wait()
 			continue
 		}
 		if (errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)) && (l.unfinished.shedOldest() || l.shedIdle() || l.awaitDescriptors()) {

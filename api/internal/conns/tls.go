@@ -20,7 +20,7 @@ const (
 	// handshakeStepWithin is how long a client may take for its hello after the first byte,
 	// and again for the rest of the handshake.
 	handshakeStepWithin = 10 * time.Second
-	// handshakeWithin bounds a whole handshake in a burst, the wait for a turn included.
+	// handshakeWithin bounds a whole handshake in a burst, the wait for admission included.
 	handshakeWithin = 2 * time.Minute
 	// closeNotifyWithin is how long Close waits to send the last record of TLS. It waits at
 	// all only when the client has stopped reading.
@@ -60,7 +60,7 @@ func IsEncrypted(r *http.Request) bool {
 func serverTLS(given *tls.Config) *tls.Config {
 	config := withProtocols(given)
 	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if err := hello.Conn.(*socket).awaitTurn(hello.Context()); err != nil || given.GetConfigForClient == nil {
+		if err := hello.Conn.(*socket).awaitAdmission(hello.Context()); err != nil || given.GetConfigForClient == nil {
 			return nil, err
 		}
 		chosen, err := given.GetConfigForClient(hello)
@@ -122,7 +122,6 @@ func (l *listener) negotiate(c *Conn) bool {
 // shakeHands puts TLS beneath c. first is what was read already.
 func (l *listener) shakeHands(c *Conn, first []byte) error {
 	c.socket = &socket{Conn: c.Conn, from: l, place: c.place, entry: c.entry, first: first}
-	defer c.socket.endTurn()
 	_ = c.SetReadDeadline(time.Now().Add(handshakeStepWithin))
 	ctx, cancel := context.WithTimeout(l.open, handshakeWithin)
 	defer cancel()
@@ -173,36 +172,22 @@ type socket struct {
 	place *place
 	entry *connEntry
 
-	// Only the goroutine of the handshake changes these four.
+	// Only the goroutine of the handshake changes these three.
 	first   []byte // was read already
-	hasTurn bool
-	secured bool // the handshake is over
+	secured bool   // the handshake is over
 	http2   bool
 
 	prefaced atomic.Bool // the preface of HTTP/2 has arrived
 }
 
-// awaitTurn waits until the handshake may compute its keys and signature. Without turns, Raft
-// and heartbeats would wait for a processor behind thousands of handshakes. A turn begins when
-// the client's hello is complete and ends before the answer is written, so no client can hold it.
-func (s *socket) awaitTurn(ctx context.Context) error {
+// awaitAdmission waits until the handshake may compute its keys and signature. The wait does not
+// count against the client.
+func (s *socket) awaitAdmission(ctx context.Context) error {
 	s.place.awaitNode()
-	select {
-	case s.from.turns <- struct{}{}:
-		s.hasTurn = true
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (s *socket) endTurn() {
-	if s.hasTurn {
-		s.hasTurn = false
-		<-s.from.turns
-		s.place.noteStep()
-		_ = s.SetReadDeadline(time.Now().Add(handshakeStepWithin))
-	}
+	s.from.Gates.Handshake.Wait()
+	s.place.noteStep()
+	_ = s.SetReadDeadline(time.Now().Add(handshakeStepWithin))
+	return ctx.Err()
 }
 
 func (s *socket) Read(b []byte) (int, error) {
@@ -215,11 +200,6 @@ func (s *socket) Read(b []byte) (int, error) {
 	n := copy(b, s.first)
 	s.first = s.first[n:]
 	return n, nil
-}
-
-func (s *socket) Write(b []byte) (int, error) {
-	s.endTurn()
-	return s.Conn.Write(b)
 }
 
 // SetWriteDeadline shortens the deadlines of HTTP/2 once the listener is closed. Package http

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/admission"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/longlived"
@@ -30,6 +31,7 @@ type Service struct {
 	Limits  backend.Limits
 	Log     *slog.Logger
 	Metrics *metrics.Metrics
+	Gates   *admission.Gates
 	RTTs    *rtt.Hints
 	Shares  *tenancy.Ledger
 
@@ -54,14 +56,19 @@ func New(c Config) (*Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, err := metrics.New(cmp.Or(c.Registry, prometheus.NewRegistry()))
+	reg := cmp.Or(c.Registry, prometheus.NewRegistry())
+	m, err := metrics.New(reg)
+	if err != nil {
+		return nil, fmt.Errorf("register metrics: %w", err)
+	}
+	gates, err := admission.New(reg)
 	if err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
 	log := cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	s := &Service{
 		Node: c.Node, Access: access.NewGuard(c.Access, c.Rates, c.Node, m, log), Limits: limits, Log: log, Metrics: m, RTTs: rtt.New(rtt.MaxHints),
-		Watches: longlived.NewPool("watches", limits.Watches), WatchQuota: longlived.WatchQuota{Limit: limits.NamespaceWatches},
+		Gates: gates, Watches: longlived.NewPool("watches", limits.Watches), WatchQuota: longlived.WatchQuota{Limit: limits.NamespaceWatches},
 	}
 	s.Shares, s.Watches.LastWriteTimeout = s.newShares(), conns.ClosingWriteTimeout
 	s.Shares.OwnerLimits = map[tenancy.OwnerLimit]int{tenancy.OwnerSessions: limits.OwnerSessions, tenancy.OwnerWatches: limits.OwnerWatches}

@@ -148,6 +148,7 @@ func (c *session) answerAuth(q *call, f *params.Members) {
 		c.sendError(q, problem.Invalid("op", "op: auth must be the first frame of a session whose handshake had no token"))
 		return
 	}
+	c.server.Gates.Auth.Wait()
 	if err := c.authenticate(f); err != nil {
 		c.refuseSession(q.rid, q.weight, err)
 		return

@@ -25,6 +25,7 @@ type reader struct {
 	frames   int32         // since extended
 	wasBusy  bool          // there were busyFrames before extended
 	hadFrame bool
+	arrival  arrival
 }
 
 // busyFrames is how many frames within a second keep the reader on its goroutine.

@@ -135,9 +135,14 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 		if op.Commits {
 			t = c.takeTurn()
 		}
+		var admission admissionTurn
+		if q.op != wire.OpHeartbeats {
+			admission = c.arrival.nextTurn()
+		}
 		c.workers.Add(1)
 		c.server.goroutines.Go(func() {
 			defer c.workers.Done()
+			admission.await(c.server.Gates.Request)
 			c.answerCall(token, q, op, f, t)
 		})
 	}

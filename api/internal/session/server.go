@@ -88,6 +88,7 @@ func (s *Server) GetSession(_ context.Context, r *exchange.Request) (exchange.Re
 		r.Header.Set(headerVersion, socketVersion)
 		return exchange.Response{}, err
 	}
+	s.Gates.Upgrade.Wait()
 	if s.Node.Status().NeverCaughtUp {
 		return exchange.Response{}, backend.ErrNeverCaughtUp
 	}

@@ -40,7 +40,7 @@ func removeHeldNames(c *wire.Cluster) {
 // any other label stays out, so that one of a newer node cannot leak a name.
 var safeLabels = []string{
 	"cause", "certificate", "cluster_id", "code", "direction", "go_version", "node", "operation", "outcome",
-	"peer_id", "reason", "result", "route", "source", "task", "transport", "type", "version", "voter",
+	"peer_id", "reason", "result", "route", "source", "step", "task", "transport", "type", "version", "voter",
 }
 
 // removeNamedSeries replaces each metric that has an unsafe label with a comment.

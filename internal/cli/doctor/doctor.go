@@ -208,7 +208,8 @@ type endpointReport struct {
 	backups      *backupStatus // nil if the node makes none, or did not say
 	foreignNodes uint64        // nodes of another cluster that it sees
 	reloadFailed bool
-	slowMetrics  bool // the three fields above are unknown, because the scrape timed out
+	cpu          cpuStatus
+	slowMetrics  bool // the four fields above are unknown, because the scrape timed out
 
 	access    *wire.Access          // nil if the node did not say
 	unsecured wire.UnsecuredClients // of a node that does not require tokens yet, or has several secrets

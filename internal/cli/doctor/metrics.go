@@ -58,6 +58,7 @@ func (v *endpointReport) queryMetrics(ctx context.Context, r *command.Client) {
 		return
 	}
 	v.backups = readBackupStatus(m)
+	v.cpu = readCPUStatus(m)
 	v.foreignNodes = uint64(max(0, m.gauge(metricForeignNodes)))
 	v.reloadFailed = m[metricReloadSuccess] != nil && m.gauge(metricReloadSuccess) == 0
 }
@@ -70,7 +71,7 @@ func (v *endpointReport) checkMetrics() []finding {
 			"check whether the node or its network is overloaded, and run rollcall doctor again",
 		}}
 	}
-	out := v.checkBackups()
+	out := append(v.checkBackups(), v.checkCPU()...)
 	if v.reloadFailed {
 		out = append(out, finding{
 			verdictWarn, "config", v.node + " could not reload its configuration: it keeps its old settings, but may fail at its next start",

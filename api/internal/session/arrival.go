@@ -1,0 +1,43 @@
+package session
+
+import "github.com/rollcall/rollcall/api/internal/admission"
+
+// arrivalRequests is how many requests of a session pass the admission gate: those with which a
+// client registers, joins its rooms and opens its watches.
+const arrivalRequests = 16
+
+// arrival admits the first requests of a session, one after the other. They wait on their own
+// goroutines, so the reader goes on to the heartbeats behind them. Only the reader uses it.
+type arrival struct {
+	requests int
+	last     chan struct{} // closed when the latest of those requests is admitted
+}
+
+// admissionTurn is the place of one request in its session's arrival. The zero value does not wait.
+type admissionTurn struct {
+	previous <-chan struct{}
+	admitted chan struct{} // nil after the first arrivalRequests
+}
+
+// nextTurn returns the turn of the next request, for which await must be called.
+func (a *arrival) nextTurn() admissionTurn {
+	t := admissionTurn{previous: a.last}
+	if a.requests < arrivalRequests {
+		a.requests++
+		a.last = make(chan struct{})
+		t.admitted = a.last
+	}
+	return t
+}
+
+// await returns when the request may begin. Later requests wait for the gated ones too: their
+// commands keep the order of the frames, and the wait must not use up their timeout.
+func (t admissionTurn) await(gate admission.Gate) {
+	if t.previous != nil {
+		<-t.previous
+	}
+	if t.admitted != nil {
+		gate.Wait()
+		close(t.admitted)
+	}
+}
