@@ -154,6 +154,17 @@ func (q *captureQueue) size() int {
 	return q.bytes
 }
 
+// unwritten returns the bytes of all captures, including those that are being written.
+func (q *captureQueue) unwritten() uint64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	bytes := q.bytes
+	for _, c := range q.list[:min(q.writing, len(q.list))] {
+		bytes += c.size
+	}
+	return uint64(bytes)
+}
+
 // clear removes all captures, because the state that they belong to was replaced.
 func (q *captureQueue) clear() {
 	q.mu.Lock()

@@ -33,6 +33,8 @@ var failpoints = []string{
 	"snapshot-drained", "snapshot-begun", "snapshot-whole", "snapshot-kept",
 	"receive-snapshot-before", "receive-snapshot-after", "install-snapshot-adopted",
 	"install-snapshot-before", "install-snapshot-inside", "install-snapshot-after",
+	"compact-image-copied", "compact-image-before", "compact-image-synced", "compact-image-renamed", "compact-image-after",
+	"compact-log-copied", "compact-log-before", "compact-log-synced", "compact-log-renamed", "compact-log-after",
 }
 
 // tunables are the numbers that can be replaced: the bytes of log between two

@@ -24,12 +24,13 @@ type image struct {
 	disk  *watchdog
 	owner fileOwner
 
-	// writeLock is held while the file is written or replaced. It guards db, mapping and
-	// head.
+	// writeLock is held while the file is written or replaced. It guards db, mapping,
+	// head and changed.
 	writeLock sync.Mutex
 	db        *bolt.DB
 	mapping   int64 // size of the memory mapping when db was opened, in bytes
 	head      imageHead
+	changed   changedRecords // nil unless a compaction is running
 	// swapLock is held, in addition, while a new file and its replica replace the
 	// present ones. So readers do not wait for writers. A reader that found a record's
 	// name in the old replica reads the old file, or finds the new replica in place as
@@ -39,8 +40,8 @@ type image struct {
 	// when its last reader ends, and close waits for them.
 	closingFiles sync.WaitGroup
 	// index and count are copies of head.index and head.count for readers without the
-	// lock, and size is the number of bytes in use.
-	index, count, size atomic.Uint64
+	// lock, and size and live are the file's usage.
+	index, count, size, live atomic.Uint64
 
 	openCopies  openCopies
 	copyTimeout time.Duration // the constant copyTimeout, unless a test changes it
@@ -51,7 +52,7 @@ type image struct {
 func newImage(path string, db *bolt.DB, mapping int64, head imageHead, disk *watchdog) *image {
 	m := &image{path: path, disk: disk, owner: head.fileOwner, db: db, mapping: mapping, copyTimeout: copyTimeout}
 	m.setHead(head)
-	m.size.Store(usedBytes(db))
+	m.measure()
 	return m
 }
 
@@ -59,6 +60,28 @@ func (m *image) setHead(h imageHead) {
 	m.head = h
 	m.index.Store(h.index)
 	m.count.Store(h.count)
+}
+
+// measure updates size and live. The caller holds writeLock.
+func (m *image) measure() {
+	_ = m.db.View(func(tx *bolt.Tx) error { // fails only if the file is closed
+		u := usageOf(tx)
+		m.size.Store(u.size)
+		m.live.Store(u.live)
+		return nil
+	})
+}
+
+func (m *image) usage() usage { return usage{size: m.size.Load(), live: m.live.Load()} }
+
+// useFile replaces the open database after another file has taken its name. The old file is closed
+// when its last reader ends. That may be a backup, and nothing here waits for it. The caller holds
+// writeLock and swapLock.
+func (m *image) useFile(db *bolt.DB, mapping int64) {
+	old := m.db
+	m.closingFiles.Go(func() { _ = old.Close() }) // the file was replaced
+	m.db, m.mapping = db, mapping
+	m.measure()
 }
 
 // writeQueue writes all queued captures, and returns when they are on disk.
@@ -95,8 +118,9 @@ func (m *image) writeBatch(batch []*capture) error {
 		})
 	})
 	if err == nil {
+		m.noteChanges(batch, head)
 		m.setHead(head)
-		m.size.Store(usedBytes(m.db))
+		m.measure()
 	}
 	return err
 }

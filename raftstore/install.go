@@ -127,6 +127,9 @@ func (in *snapshotReceiver) isNewest(r *receivedSnapshot) bool {
 // it contains.
 func (in *snapshotReceiver) saveSnapshot(r *receivedSnapshot, source io.Reader) error {
 	s, req := in.store, r.request
+	if err := s.checkFits(2 * uint64(req.Size)); err != nil {
+		return fmt.Errorf("receive snapshot: %w", err)
+	}
 	sink, err := s.snapshots.create(req.SnapshotVersion, req.LastLogIndex, req.LastLogTerm,
 		raft.DecodeConfiguration(req.Configuration), req.ConfigurationIndex, s.cfg.Transport)
 	if err != nil {
@@ -452,8 +455,7 @@ func (a *installRequest) restartReplica(w *imageWriter) error {
 }
 
 // swapFile renames the received file to state.db, and makes it and its replica the
-// current ones. The old file is closed when its last reader ends. That may be a backup,
-// and nothing here waits for it.
+// current ones.
 func (m *image) swapFile(next *preparedImage, put func()) error {
 	m.writeLock.Lock()
 	defer m.writeLock.Unlock()
@@ -464,11 +466,8 @@ func (m *image) swapFile(next *preparedImage, put func()) error {
 		return err
 	}
 	failAt("install snapshot", "inside")
-	old := m.db
-	m.closingFiles.Go(func() { _ = old.Close() }) // the file was replaced
-	m.db, m.mapping = next.db, next.mapping
+	m.useFile(next.db, next.mapping)
 	m.setHead(next.head)
-	m.size.Store(usedBytes(next.db))
 	put()
 	return nil
 }

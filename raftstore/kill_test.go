@@ -54,6 +54,7 @@ func writeForEver(path string) error {
 		return err
 	}
 	go snapshotForEver(s)
+	go compactForEver(s)
 	for i := 0; ; i++ {
 		if err := writeOnce(s, fmt.Sprintf("%d-%d", os.Getpid(), i)); err != nil {
 			return err
@@ -75,6 +76,18 @@ func snapshotForEver(s *Store) {
 		backoff.Sleep(context.Background(), 10*time.Millisecond)
 	}
 	fmt.Println("error", err)
+}
+
+// compactForEver compacts both databases, which have too few free pages for the store to do that
+// by itself.
+func compactForEver(s *Store) {
+	ctx := context.Background()
+	for backoff.Sleep(ctx, 10*time.Millisecond) {
+		if err := errors.Join(s.compact(imageName, func() error { return s.image.compact(ctx, s.checkFits) }),
+			s.compact(logName, func() error { return s.log.compact(ctx, s.checkFits) })); err != nil {
+			fmt.Println("error", err)
+		}
+	}
 }
 
 // writeOnce grants a lease and renews it with seq 5.

@@ -3,6 +3,7 @@ package raftstore
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 
@@ -24,8 +25,12 @@ var (
 //
 // It implements raft.LogStore, raft.MonotonicLogStore and raft.StableStore.
 type logStore struct {
-	db   *bolt.DB
+	dir  string // the data directory
 	disk *watchdog
+
+	// A compaction replaces db while it holds writeLock and swapLock. Either is enough to read it.
+	db       *bolt.DB
+	swapLock sync.RWMutex
 
 	writeLock channelLock // held while the file is written
 	// truncated is set from a deletion of the last entry until the next append. Raft
@@ -62,7 +67,7 @@ var (
 )
 
 func newLogStore(db *bolt.DB, found *logCheck, disk *watchdog) *logStore {
-	s := &logStore{db: db, disk: disk, writeLock: newChannelLock(), head: found.head, journaled: found.journaled, internalEntries: found.internalEntries}
+	s := &logStore{dir: filepath.Dir(db.Path()), db: db, disk: disk, writeLock: newChannelLock(), head: found.head, journaled: found.journaled, internalEntries: found.internalEntries}
 	s.appended.Store(found.bytes)
 	return s
 }
@@ -111,7 +116,7 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 		return err
 	}
 	err = s.disk.read("log read", func() error {
-		return s.db.View(func(tx *bolt.Tx) (err error) {
+		return s.view(func(tx *bolt.Tx) (err error) {
 			found, err = readLog(tx, index, l)
 			return err
 		})
@@ -343,7 +348,28 @@ func (s *logStore) currentHead() logHead {
 }
 
 // unmap releases the memory of the pages that were read.
-func (s *logStore) unmap() error { return s.db.View(unmap) }
+func (s *logStore) unmap() error { return s.view(unmap) }
+
+// view runs a read transaction on the present file.
+func (s *logStore) view(f func(*bolt.Tx) error) error {
+	s.swapLock.RLock()
+	tx, err := s.db.Begin(false)
+	s.swapLock.RUnlock()
+	if err != nil {
+		return err
+	}
+	defer tx.Rollback()
+	return f(tx)
+}
+
+// usage returns the usage of raft.db; zero if it is closed.
+func (s *logStore) usage() (u usage) {
+	_ = s.view(func(tx *bolt.Tx) error {
+		u = usageOf(tx)
+		return nil
+	})
+	return u
+}
 
 func (s *logStore) close() error {
 	s.writeLock.Lock()

@@ -114,7 +114,7 @@ func (c *logCheck) visitBatch(batch []byte) error {
 	return nil
 }
 
-func (s *logStore) journalPath() string { return filepath.Join(filepath.Dir(s.db.Path()), journalName) }
+func (s *logStore) journalPath() string { return filepath.Join(s.dir, journalName) }
 
 // reopenJournal opens the journal that a crash has left, if there is one.
 func (s *logStore) reopenJournal() (err error) {
@@ -205,7 +205,7 @@ func (s *logStore) writeJournal(batch []byte) error {
 			return err
 		}
 		failAt("journal", "written")
-		if tunedValue("sync", 1) == 0 { // never in normal builds
+		if !syncsWrites() {
 			return nil
 		}
 		return s.journal.Sync()

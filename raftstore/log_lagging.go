@@ -45,6 +45,12 @@ func (l *laggingFollowers) remove(id raft.ServerID) {
 	delete(l.need, id)
 }
 
+func (l *laggingFollowers) isEmpty() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.need) == 0
+}
+
 // releaseLog unregisters the followers to which this node sends nothing any more: those that
 // were removed, and all of a term in which it has stopped leading.
 func (s *Store) releaseLog() {

@@ -48,6 +48,7 @@ type machine struct {
 	hasProposals func() bool       // says whether any caller on this node waits for the result of an entry; nil means yes
 	// awaitSynced waits until an entry is on this node's disk; may be nil.
 	awaitSynced func(index uint64) error
+	checkSpace  func(bytes uint64) error // refuses a snapshot that is too large for the disk; may be nil
 
 	flushBytes    int
 	expiringUntil atomic.Int64 // when the present mass expiry counts as over, by monotonicNow
@@ -331,7 +332,7 @@ func (m *machine) snapshot(r *imageReader) (*imageSnapshot, error) {
 		// The packed renewals would be older than the index with which they are stored.
 		return nil, errReplaying
 	}
-	return &imageSnapshot{image: m.image, reader: r, header: m.captureChanges(r)}, nil
+	return &imageSnapshot{image: m.image, reader: r, header: m.captureChanges(r), checkSpace: m.checkSpace}, nil
 }
 
 // newReplica returns an empty replica.

@@ -46,9 +46,12 @@ func defaultMapping(allowed uint64) int64 {
 func openDB(path string, mapping int64) (*bolt.DB, error) {
 	return bolt.Open(path, 0o600, &bolt.Options{
 		Timeout: time.Second, NoFreelistSync: true, FreelistType: bolt.FreelistMapType, InitialMmapSize: clampInt(mapping),
-		NoSync: tunedValue("sync", 1) == 0, // always false in normal builds
+		NoSync: !syncsWrites(),
 	})
 }
+
+// syncsWrites is always true in normal builds.
+func syncsWrites() bool { return tunedValue("sync", 1) != 0 }
 
 // openWithRoom opens a database with a mapping that leaves it room to grow, and returns
 // the size of the mapping. The mapping is at least twice the size of the file, unless
@@ -75,16 +78,6 @@ func clampInt(n int64) int {
 	return int(n)
 }
 
-// usedBytes returns how many bytes of a database are in use, including its free pages;
-// 0 if the database is closed.
-func usedBytes(db *bolt.DB) (size uint64) {
-	_ = db.View(func(tx *bolt.Tx) error {
-		size = uint64(tx.Size())
-		return nil
-	})
-	return size
-}
-
 // errOutgrown is the error of a copy of state.db that was ended so that the mapping
 // could grow. The copy can be started again at once.
 var errOutgrown = errors.New("state.db has outgrown its mapping while it was copied: try again")
@@ -93,8 +86,8 @@ var errOutgrown = errors.New("state.db has outgrown its mapping while it was cop
 // running copies before it ends them.
 const copyTimeout = time.Second
 
-// openCopies holds the long-lived readers of state.db: one for each snapshot or backup
-// that is being written.
+// openCopies holds the long-lived readers of state.db: one for each snapshot, backup
+// or compaction that is being written.
 type openCopies struct {
 	mu   sync.Mutex
 	open map[*imageReader]struct{}

@@ -133,8 +133,8 @@ func TestSizeIsKnownAtTheStart(t *testing.T) {
 	var stream sink
 	must(t, snapshot.writeTo(&stream))
 	must(t, m.restoreSnapshot(&stream, 0))
-	if got := m.image.size.Load(); got < before {
-		t.Errorf("an installed snapshot of %d bytes is said to have %d", before, got)
+	if got := m.image.size.Load(); got < snapshot.header.Length {
+		t.Errorf("an installed snapshot of %d bytes is said to have %d", snapshot.header.Length, got)
 	}
 }
 

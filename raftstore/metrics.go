@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"math"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -12,11 +13,12 @@ type metrics struct {
 	registerer prometheus.Registerer
 	collectors []prometheus.Collector
 
-	calls     *prometheus.HistogramVec
-	snapshots *prometheus.CounterVec
-	duration  prometheus.Histogram
-	free      prometheus.Gauge
-	logSize   prometheus.Gauge
+	calls       *prometheus.HistogramVec
+	snapshots   *prometheus.CounterVec
+	compactions *prometheus.CounterVec
+	duration    prometheus.Histogram
+	free        prometheus.Gauge
+	logSize     prometheus.Gauge
 }
 
 func newMetrics(s *Store) *metrics {
@@ -30,6 +32,10 @@ func newMetrics(s *Store) *metrics {
 			Name: "rollcall_store_snapshots_total",
 			Help: "Snapshots taken on this node, by result (ok or failed).",
 		}, []string{"result"}),
+		compactions: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "rollcall_store_compactions_total",
+			Help: "Compactions, which return free pages to the file system, by file and result (ok or failed).",
+		}, []string{"file", "result"}),
 		duration: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "rollcall_store_snapshot_seconds",
 			Help:    "How long snapshots took, the cutting of the log included.",
@@ -41,10 +47,10 @@ func newMetrics(s *Store) *metrics {
 		}),
 		logSize: prometheus.NewGauge(prometheus.GaugeOpts{
 			Name: "rollcall_store_log_bytes",
-			Help: "Size of raft.db; truncated space is reused, not returned to the file system.",
+			Help: "Size of raft.db, including its free pages.",
 		}),
 	}
-	m.collectors = append([]prometheus.Collector{m.calls, m.snapshots, m.duration, m.free, m.logSize}, gauges(s)...)
+	m.collectors = append([]prometheus.Collector{m.calls, m.snapshots, m.compactions, m.duration, m.free, m.logSize}, gauges(s)...)
 	return m
 }
 
@@ -65,6 +71,16 @@ func gauges(s *Store) []prometheus.Collector {
 		}},
 		{"image_bytes", "Size of state.db as of the last write.", func() float64 {
 			return float64(s.image.size.Load())
+		}},
+		{"state_bytes", "Size of state.db without its free pages, and with the changes that wait for it.", func() float64 {
+			space, _ := s.StateSpace()
+			return float64(space.Used)
+		}},
+		{"state_capacity_bytes", "Size of the state from which this node's disk makes the cluster refuse mail; +Inf if the free space is unknown.", func() float64 {
+			if space, ok := s.StateSpace(); ok {
+				return float64(space.Capacity)
+			}
+			return math.Inf(1)
 		}},
 		{"image_records", "Records in state.db as of the last write: leases, end records, events, messages and all others.", func() float64 {
 			return float64(s.image.count.Load())
@@ -127,10 +143,17 @@ func (m *metrics) observeDiskCall(op string, took time.Duration) {
 }
 
 func (m *metrics) observeSnapshot(took time.Duration, err error) {
-	result := "ok"
-	if err != nil {
-		result = "failed"
-	}
-	m.snapshots.WithLabelValues(result).Inc()
+	m.snapshots.WithLabelValues(resultLabel(err)).Inc()
 	m.duration.Observe(took.Seconds())
+}
+
+func (m *metrics) observeCompaction(file string, err error) {
+	m.compactions.WithLabelValues(file, resultLabel(err)).Inc()
+}
+
+func resultLabel(err error) string {
+	if err != nil {
+		return "failed"
+	}
+	return "ok"
 }

@@ -295,9 +295,9 @@ func (c *frameCheck) finish() (frameHeader, error) {
 	return c.header, c.err
 }
 
-// retainSnapshots is how many snapshots are kept: the newest, and the one before it,
-// which may still be in use while the newest is being written or sent.
-const retainSnapshots = 2
+// retainSnapshots is how many snapshots are kept. The log does not continue an older one, and one
+// that is being sent stays readable after its removal.
+const retainSnapshots = 1
 
 // checkedSnapshots keeps only complete snapshots. So an incomplete or damaged stream
 // from another node never becomes the newest snapshot of this one.

@@ -54,8 +54,10 @@ type Store struct {
 	proposals     *proposals
 	leaderships   *leadershipNotifier
 	restores      restoreAdmission
-	flushNow      chan struct{}             // capacity 1
-	logGrown      chan struct{}             // capacity 1
+	flushNow      chan struct{} // capacity 1
+	logGrown      chan struct{} // capacity 1
+	spaceFreed    chan struct{} // capacity 1
+	space         measuredSpace
 	diskFullSince atomic.Pointer[time.Time] // when the disk became nearly full; nil while it has room
 	stuck         atomic.Pointer[error]     // see Stuck
 	arriving      atomic.Int32              // snapshots that are being received or installed
@@ -96,7 +98,8 @@ func newStore(cfg Config) *Store {
 	d := cfg.Dir
 	s := &Store{
 		cfg: cfg, log: d.log, image: d.image, disk: d.disk, proposals: newProposals(), leaderships: newLeadershipNotifier(), progress: new(progressSignal),
-		flushNow: make(chan struct{}, 1), logGrown: make(chan struct{}, 1), raftStopping: make(chan struct{}), raftStopped: make(chan struct{}),
+		flushNow: make(chan struct{}, 1), logGrown: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1),
+		raftStopping: make(chan struct{}), raftStopped: make(chan struct{}),
 	}
 	s.gate, s.elector = newRequestGate(s), newElector(s)
 	s.metrics = newMetrics(s)
@@ -114,7 +117,7 @@ func newStore(cfg Config) *Store {
 		clusterID: func() string { return d.Identity().ClusterID }, saveRules: d.setRules,
 		onApply: cfg.OnApply, onRestore: s.afterRestore, onFatal: s.reportFatal,
 		requestFlush: func() { notify.Wake(s.flushNow) }, onCommitted: s.progress.noteCommitted, hasProposals: s.proposals.hasPending,
-		awaitSynced: s.log.awaitSynced,
+		awaitSynced: s.log.awaitSynced, checkSpace: s.checkFits,
 	}
 	return s
 }
@@ -126,6 +129,9 @@ func (s *Store) start() error {
 	}
 	if err := s.metrics.register(s.cfg.Registerer); err != nil {
 		return err
+	}
+	if err := s.cfg.Dir.removeOldSnapshots(); err != nil {
+		s.cfg.Logger.Warn("cannot remove an old snapshot", "error", err)
 	}
 	files, err := openSnapshots(s.cfg.Dir.path, newRaftLogger(s.cfg.Logger))
 	if err != nil {
@@ -147,7 +153,7 @@ func (s *Store) start() error {
 	s.cancel = cancel
 	s.cfg.Transport.SetHeartbeatHandler(func(rpc raft.RPC) { s.gate.heartbeat(ctx, rpc) })
 	detector := &stuckDetector{store: s, receiver: receiver}
-	for _, task := range []func(context.Context){s.disk.watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, s.keeper.run, detector.run, s.elector.run} {
+	for _, task := range []func(context.Context){s.disk.watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.reclaimSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, s.keeper.run, detector.run, s.elector.run} {
 		s.tasks.Go(func() { task(ctx) })
 	}
 	return nil

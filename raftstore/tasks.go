@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/loglimit"
+	"github.com/rollcall/rollcall/internal/notify"
 )
 
 const (
@@ -69,9 +70,7 @@ func (s *Store) watchDiskSpace(ctx context.Context) {
 	tick := time.NewTicker(s.cfg.idlePeriod(spaceCheckEvery))
 	defer tick.Stop()
 	for {
-		if free, size, err := s.cfg.FreeSpace(); err == nil {
-			s.updateDiskSpace(free, size)
-		}
+		s.measureSpace()
 		if log, err := os.Stat(filepath.Join(s.cfg.Dir.path, logName)); err == nil {
 			s.metrics.logSize.Set(float64(log.Size()))
 			s.checkJournal()
@@ -83,6 +82,7 @@ func (s *Store) watchDiskSpace(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+		case <-s.spaceFreed:
 		}
 	}
 }
@@ -117,14 +117,19 @@ func (s *Store) unmapPeriodically(ctx context.Context) {
 const maxSnapshotThreshold = 1 << 30
 
 // snapshotThreshold returns after how many bytes of new log the next snapshot is taken:
-// SnapshotBytes, or half the size of state.db if that is more. So copying state.db
-// never costs more than writing the log.
+// SnapshotBytes, or half the size of the state if that is more. So copying the state
+// never costs more than writing the log, unless the disk is too small for that.
 func (s *Store) snapshotThreshold() uint64 {
-	return max(s.cfg.SnapshotBytes, min(tunedValue("snapshot-half", s.image.size.Load()/2), maxSnapshotThreshold))
+	return s.thresholdFor(s.image.live.Load(), s.space.diskSize())
+}
+
+// thresholdFor is snapshotThreshold for a state of so many bytes.
+func (s *Store) thresholdFor(state uint64, disk diskSize) uint64 {
+	return min(max(s.cfg.SnapshotBytes, min(tunedValue("snapshot-half", state/2), maxSnapshotThreshold)), disk.maxSnapshotThreshold())
 }
 
 // snapshotWhenLogGrows takes a snapshot whenever the log has grown by
-// snapshotThreshold. Raft then removes the entries that the snapshot covers.
+// snapshotThreshold, or when that frees space. Raft then removes the entries that the snapshot covers.
 func (s *Store) snapshotWhenLogGrows(ctx context.Context) {
 	var base, first uint64 // bytes appended, and last index, at the last snapshot
 	first = s.cfg.Dir.snapshot.Index
@@ -136,7 +141,7 @@ func (s *Store) snapshotWhenLogGrows(ctx context.Context) {
 		case <-s.logGrown:
 		}
 		size, last := s.log.appended.Load(), s.raft.LastIndex()
-		if size-base < s.snapshotThreshold() {
+		if size-base < s.snapshotThreshold() && !s.snapshotFreesSpace() {
 			continue
 		}
 		if err := s.snapshotAndCutLog(last - min(first, last)); err != nil {
@@ -155,7 +160,8 @@ func (s *Store) snapshotWhenLogGrows(ctx context.Context) {
 // snapshotAndCutLog takes a snapshot and keeps half of the entries since the last one
 // in the log, so that a follower that lags by less needs no snapshot.
 func (s *Store) snapshotAndCutLog(entries uint64) error {
-	if err := s.reloadConfig(func(c *raft.ReloadableConfig) { c.TrailingLogs = max(minTrailing, entries/2) }); err != nil {
+	trailing := s.log.entriesWithin(max(minTrailing, entries/2), s.trailingBytes())
+	if err := s.reloadConfig(func(c *raft.ReloadableConfig) { c.TrailingLogs = trailing }); err != nil {
 		return err
 	}
 	return s.Snapshot()
@@ -171,6 +177,8 @@ func (s *Store) Snapshot() error {
 		return nil
 	}
 	s.metrics.observeSnapshot(time.Since(started), err)
+	s.measureFiles()
+	notify.Wake(s.spaceFreed)
 	return err
 }
 

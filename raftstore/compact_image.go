@@ -1,0 +1,166 @@
+package raftstore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	bolt "go.etcd.io/bbolt"
+)
+
+// maxChangedRecords bounds the memory of a compaction. It gives up if more records change during
+// one round.
+const maxChangedRecords = 1 << 20
+
+// recordName names a record of state.db.
+type recordName struct{ bucket, key string }
+
+func (n recordName) compare(o recordName) int {
+	return cmp.Or(cmp.Compare(n.bucket, o.bucket), cmp.Compare(n.key, o.key))
+}
+
+// changedRecords holds the records that were written or deleted since a compaction last read them.
+type changedRecords map[recordName]struct{}
+
+// noteChanges records what a batch changes, if a compaction is running. head is the head after the
+// batch. The caller holds writeLock.
+func (m *image) noteChanges(batch []*capture, head imageHead) {
+	if m.changed == nil || len(m.changed) > maxChangedRecords {
+		return
+	}
+	var buckets [1 << 8]string
+	for _, c := range batch {
+		for _, r := range c.records {
+			if buckets[r.kind] == "" {
+				buckets[r.kind] = kindBucket(r.kind)
+			}
+			m.changed[recordName{buckets[r.kind], string(r.key)}] = struct{}{}
+		}
+	}
+	if head.generation != m.head.generation {
+		for i := range max(head.chunks, m.head.chunks) {
+			m.changed[recordName{renewalsBucket, string(chunkKey(i))}] = struct{}{}
+		}
+	}
+	m.changed[recordName{headBucket, string(headKey)}] = struct{}{}
+}
+
+// imageCompaction is a compaction of state.db.
+type imageCompaction struct {
+	compaction
+	image  *image
+	source *bolt.DB // the file that is copied; a snapshot may replace it meanwhile
+}
+
+// compact replaces state.db with a packed copy. Only one call may run at a time.
+func (m *image) compact(ctx context.Context, checkSpace func(bytes uint64) error) (err error) {
+	reader, check := new(imageReader), &imageCheck{owner: m.owner}
+	c := &imageCompaction{image: m, compaction: compaction{
+		op: "compact image", path: m.path, checkSpace: checkSpace, visit: check.visit, finish: check.finish,
+		interrupted: func() error { return cmp.Or(ctx.Err(), reader.interrupted()) },
+	}}
+	m.writeLock.Lock()
+	c.source, m.changed = m.db, make(changedRecords)
+	reader.beginRead(m.db, &m.openCopies)
+	m.writeLock.Unlock()
+	defer func() {
+		c.takeChanged(nil)
+		err = errors.Join(err, c.close())
+	}()
+
+	tx, err := reader.startCopy()
+	if err == nil {
+		err = c.copyFrom(tx)
+	}
+	if err := errors.Join(err, reader.release()); err != nil {
+		return err
+	}
+	if err := c.openCopy(); err != nil {
+		return err
+	}
+	if err := c.catchUp(func() (int, error) { return c.copyChanged(c.takeChanged(make(changedRecords))) }); err != nil {
+		return err
+	}
+	return c.swap()
+}
+
+// takeChanged returns the changed records, and collects further ones in next.
+func (c *imageCompaction) takeChanged(next changedRecords) changedRecords {
+	c.image.writeLock.Lock()
+	defer c.image.writeLock.Unlock()
+	changed := c.image.changed
+	c.image.changed = next
+	return changed
+}
+
+// copyChanged brings some records of the copy up to date.
+func (c *imageCompaction) copyChanged(changed changedRecords) (bytes int, err error) {
+	if len(changed) > maxChangedRecords {
+		return 0, errOvertaken
+	}
+	for names := slices.SortedFunc(maps.Keys(changed), recordName.compare); len(names) > 0; {
+		copied, size, err := c.copySome(names)
+		if err != nil {
+			return 0, err
+		}
+		names, bytes = names[copied:], bytes+size
+	}
+	return bytes, nil
+}
+
+// copySome copies the first of some records, up to catchUpBytes, in one transaction.
+func (c *imageCompaction) copySome(names []recordName) (copied, bytes int, err error) {
+	from, err := c.image.beginRead()
+	if err != nil {
+		return 0, 0, err
+	}
+	defer from.Rollback()
+	if from.DB() != c.source {
+		return 0, 0, errReplaced
+	}
+	err = c.db.Update(func(to *bolt.Tx) error {
+		for ; copied < len(names) && bytes < catchUpBytes; copied++ {
+			size, err := copyRecord(from, to, names[copied])
+			if err != nil {
+				return err
+			}
+			bytes += size
+		}
+		return c.interrupted()
+	})
+	return copied, bytes, err
+}
+
+// copyRecord copies a record, or its absence.
+func copyRecord(from, to *bolt.Tx, name recordName) (bytes int, err error) {
+	b, err := to.CreateBucketIfNotExists([]byte(name.bucket))
+	if err != nil {
+		return 0, err
+	}
+	key := []byte(name.key)
+	value := from.Bucket([]byte(name.bucket)).Get(key)
+	if value == nil {
+		return len(key), b.Delete(key)
+	}
+	return len(key) + len(value), b.Put(key, value)
+}
+
+// swap puts the copy in the place of state.db.
+func (c *imageCompaction) swap() error {
+	m := c.image
+	m.writeLock.Lock()
+	defer m.writeLock.Unlock()
+	if m.db != c.source {
+		return errReplaced
+	}
+	if err := c.replace(m.disk.writeInBackground, func() (int, error) { return c.copyChanged(m.changed) }); err != nil {
+		return err
+	}
+	m.swapLock.Lock()
+	defer m.swapLock.Unlock()
+	m.useFile(c.db, c.mapping)
+	c.db = nil
+	return nil
+}

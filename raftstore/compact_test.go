@@ -1,0 +1,164 @@
+package raftstore
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/hashicorp/raft"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// sendBacklog sends messages of 50 kB, each to a mailbox of its own, and returns their acks.
+func sendBacklog(t testing.TB, s *Store, from, to int) (acks []registry.Command) {
+	t.Helper()
+	for n := from; n < to; n++ {
+		c := sendBody(n, "backlog", 50_000)
+		c.ID = fmt.Sprint("box", n)
+		if out := propose(t, s, c); out.Results[0].Code != registry.OK {
+			t.Fatalf("message %d: %v", n, out.Results[0].Code)
+		}
+		acks = append(acks, &registry.Ack{NS: c.NS, ID: c.ID, Messages: []registry.MessageID{c.Message}})
+	}
+	return acks
+}
+
+// afterCrash opens a copy of the files of an idle store, and requires the same state.
+func afterCrash(t *testing.T, s *Store) *Store {
+	t.Helper()
+	synctest.Wait()
+	path := t.TempDir()
+	must(t, os.CopyFS(path, os.DirFS(s.cfg.Dir.path)))
+	again := openSingle(t, path)
+	want, _ := digest(s)
+	if got, _ := digest(again); got != want {
+		t.Fatalf("the digest is %x after a crash, and was %x", got, want)
+	}
+	return again
+}
+
+// The compactions call checkSpace after they have begun to read, so tests use it to write meanwhile.
+func TestCompactionKeepsWhatIsWrittenMeanwhile(t *testing.T) {
+	for _, backlog := range []int{1, 200} { // 200 need several transactions and rounds
+		synctest.Test(t, func(t *testing.T) {
+			s := openSingle(t, t.TempDir())
+			propose(t, s, &registry.SetRules{Level: registry.LatestRules})
+			epochs := fill(t, s, 10)
+			propose(t, s, send(1), send(2))
+			must(t, s.Snapshot())
+			must(t, s.image.compact(t.Context(), func(uint64) error {
+				propose(t, s, ack(1), send(3), renew(epochs[0], 50), &registry.Evict{NS: "default", ID: "web-1"})
+				sendBacklog(t, s, 1000, 1000+backlog)
+				return s.Snapshot() // also replaces the packed renewals
+			}))
+			afterCrash(t, s).machine.hasBody(t, 3, true)
+			must(t, s.log.compact(t.Context(), func(uint64) error {
+				sendBacklog(t, s, 2000, 2000+backlog)
+				must(t, s.log.Set([]byte("value"), []byte("new")))
+				propose(t, s, send(4)) // only in the journal
+				return nil
+			}))
+			propose(t, s, send(5))
+			again := afterCrash(t, s)
+			for n := 1; n <= 5; n++ {
+				again.machine.hasBody(t, n, n != 1)
+			}
+			if value, _ := again.log.Get([]byte("value")); string(value) != "new" {
+				t.Errorf("Raft's value is %q", value)
+			}
+			if s.log.db.NoSync || s.image.db.NoSync {
+				t.Error("a compacted database is not synced")
+			}
+		})
+	}
+}
+
+func TestCompactionsBesideWritersAndReaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openSingle(t, t.TempDir())
+		const messages = 300
+		var writer sync.WaitGroup
+		done := make(chan struct{})
+		writer.Go(func() {
+			defer close(done)
+			for n := range messages {
+				propose(t, s, send(n))
+				must(t, s.machine.flush())
+				s.machine.hasBody(t, n/2, true)
+			}
+		})
+		fits := func(uint64) error { return nil }
+		for running := true; running; {
+			if err := errors.Join(s.image.compact(t.Context(), fits), s.log.compact(t.Context(), fits)); err != nil {
+				t.Error(err)
+			}
+			select {
+			case <-done:
+				running = false
+			default:
+			}
+		}
+		writer.Wait()
+		again := afterCrash(t, s)
+		for n := range messages {
+			again.machine.hasBody(t, n, true)
+		}
+	})
+}
+
+func TestLogCompactionYieldsToDeletions(t *testing.T) {
+	other := large(5, 1)
+	other.Term++
+	for name, change := range map[string]func(*logStore) error{
+		"front":    func(s *logStore) error { return s.DeleteRange(1, 2) },
+		"back":     func(s *logStore) error { return s.DeleteRange(4, 5) },
+		"all":      func(s *logStore) error { return s.DeleteRange(1, 5) },
+		"conflict": func(s *logStore) error { return errors.Join(s.DeleteRange(5, 5), s.StoreLogs([]*raft.Log{other})) },
+	} {
+		dir := t.TempDir()
+		s := openDir(t, dir).log
+		for i := range uint64(5) {
+			must(t, s.StoreLog(large(i+1, 1)))
+		}
+		if err := s.compact(t.Context(), func(uint64) error { return change(s) }); !errors.Is(err, errOvertaken) || spools(t, dir) != 0 {
+			t.Errorf("%s: %v, and %d spools are left", name, err, spools(t, dir))
+		}
+		must(t, s.compact(t.Context(), func(uint64) error { return nil }))
+		must(t, VerifyLog(dir))
+	}
+}
+
+func TestCompactionDoesNotUndoAnInstalledSnapshot(t *testing.T) {
+	source, m := newMachine(t), newMachine(t)
+	source.apply(t, 9, send(1))
+	snapshot, err := source.snapshot(new(imageReader))
+	must(t, err)
+	defer snapshot.Release()
+	var stream sink
+	must(t, snapshot.writeTo(&stream))
+	err = m.image.compact(t.Context(), func(uint64) error { return m.restoreSnapshot(&stream, 0) })
+	if !errors.Is(err, errReplaced) || spools(t, filepath.Dir(m.image.path)) != 0 {
+		t.Errorf("the compaction ended with %v", err)
+	}
+	m.hasBody(t, 1, true)
+}
+
+func TestABackupOutlivesACompaction(t *testing.T) {
+	m := newMachine(t)
+	m.apply(t, 1, send(1))
+	snapshot, err := m.snapshot(&imageReader{backup: true})
+	must(t, err)
+	defer snapshot.Release()
+	m.apply(t, 2, ack(1))
+	must(t, m.flush())
+	must(t, m.image.compact(t.Context(), func(uint64) error { return nil }))
+	var stream sink
+	must(t, snapshot.writeTo(&stream))
+	other := newMachine(t)
+	must(t, other.restoreSnapshot(&stream, 0))
+	other.hasBody(t, 1, true)
+}

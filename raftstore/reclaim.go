@@ -1,0 +1,181 @@
+package raftstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"time"
+
+	bolt "go.etcd.io/bbolt"
+
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/failing"
+	"github.com/rollcall/rollcall/internal/loglimit"
+	"github.com/rollcall/rollcall/internal/notify"
+)
+
+const (
+	// logReuseWithin is how soon the log must fill its free pages again for them to stay. A busy
+	// log frees and fills most of its file between any two snapshots.
+	logReuseWithin  = 10 * time.Minute
+	retryCompaction = time.Minute
+	pieceOverhead   = 16 + pieceKeyLen // bytes that a page needs for a piece of the log, beside the piece
+)
+
+var compactionTask = failing.Task{
+	Name:    "compaction",
+	Problem: "cannot compact a database, so its free pages do not return to the file system",
+	Cure:    "if the disk lacks space, enlarge it or delete other files from it; if a record is damaged, replace the node",
+	Grace:   time.Minute,
+}
+
+// usage is the size of a database, and the part of it that is not free pages, in bytes.
+type usage struct{ size, live uint64 }
+
+// usageOf returns the usage of the database of a transaction.
+func usageOf(tx *bolt.Tx) usage {
+	stats, size := tx.DB().Stats(), uint64(tx.Size())
+	free := uint64(stats.FreePageN+stats.PendingPageN) * uint64(tx.DB().Info().PageSize)
+	return usage{size: size, live: subOrZero(size, free)}
+}
+
+// reclaimable returns the bytes of the free pages if a compaction is worth its cost, and else 0.
+// It is if it frees more than it copies, or an eighth of that when space is short.
+func (u usage) reclaimable(slack uint64, short bool) uint64 {
+	cost := u.live
+	if short {
+		cost /= 8
+	}
+	if free := subOrZero(u.size, u.live); free > max(cost, slack) {
+		return free
+	}
+	return 0
+}
+
+// reclaimSpace returns the space of deleted records and entries to the file system.
+func (s *Store) reclaimSpace(ctx context.Context) {
+	if runtime.GOOS == "windows" { // an open file cannot be replaced
+		return
+	}
+	period, appended := s.cfg.idlePeriod(spaceCheckEvery), s.log.appended.Load()
+	warnings := loglimit.New(repeatInterval, 1)
+	for backoff.Sleep(ctx, period) {
+		before := appended
+		appended = s.log.appended.Load()
+		err := s.reclaimOnce(ctx, (appended-before)*uint64(logReuseWithin/period))
+		if err == nil || ctx.Err() != nil {
+			continue
+		}
+		if suppressed, ok := warnings.Allow(""); ok {
+			s.cfg.Logger.Warn("cannot return free pages to the file system", "error", err, "suppressed", suppressed)
+		}
+		if !errors.Is(err, ErrNoRoom) { // the attempt may have copied gigabytes
+			backoff.Sleep(ctx, retryCompaction)
+		}
+	}
+}
+
+// reclaimOnce compacts the databases that need it, and asks for a snapshot if that frees space.
+// The log is expected to need logReuse bytes soon.
+func (s *Store) reclaimOnce(ctx context.Context, logReuse uint64) error {
+	space, known := s.StateSpace()
+	slack := s.space.diskSize().slack()
+	var inImage, inLog error
+	if s.image.usage().reclaimable(slack, known && space.Used >= space.Capacity) > 0 {
+		inImage = s.compact(imageName, func() error { return s.image.compact(ctx, s.checkFits) })
+	}
+	if s.snapshotFreesSpace() {
+		notify.Wake(s.logGrown)
+	}
+	log, short := s.log.usage(), s.FreeSpaceLow()
+	if free := log.reclaimable(slack, short); free > logReuse || free > 0 && (short || log.size > logCopies*s.snapshotThreshold()) {
+		inLog = s.compact(logName, func() error { return s.log.compact(ctx, s.checkFits) })
+	}
+	s.cfg.Failing.Report(compactionTask.For(imageName), inImage)
+	s.cfg.Failing.Report(compactionTask.For(logName), inLog)
+	return errors.Join(inImage, inLog)
+}
+
+// compact runs the compaction of a file, and records its result.
+func (s *Store) compact(name string, run func() error) error {
+	started := time.Now()
+	err := run()
+	if errors.Is(err, errOvertaken) || errors.Is(err, errReplaced) || errors.Is(err, errOutgrown) {
+		s.cfg.Logger.Debug("a compaction was abandoned", "file", name, "error", err)
+		return nil
+	}
+	s.metrics.observeCompaction(name, err)
+	if err != nil {
+		return fmt.Errorf("compact %s: %w", name, err)
+	}
+	s.cfg.Logger.Info("returned free pages to the file system", "file", name, "took", time.Since(started).Round(time.Millisecond))
+	notify.Wake(s.spaceFreed)
+	return nil
+}
+
+// snapshotFreesSpace reports whether a snapshot is worth taking although the log has not grown.
+func (s *Store) snapshotFreesSpace() bool {
+	if s.snapshotIsOversized() {
+		return true
+	}
+	if !s.space.logOvergrown.Load() {
+		return false
+	}
+	s.releaseLog()
+	return s.log.lagging.isEmpty()
+}
+
+// snapshotIsOversized reports whether the state has shrunk to less than half of the snapshot. A
+// new snapshot then frees the space of the old one, and of the log that filled it.
+func (s *Store) snapshotIsOversized() bool {
+	return s.space.snapshot.Load() > 2*s.image.live.Load()+s.space.diskSize().slack()
+}
+
+// trailingBytes bounds the log that stays after a snapshot. A count of entries alone may keep
+// gigabytes of mail.
+func (s *Store) trailingBytes() uint64 {
+	bytes := s.snapshotThreshold()
+	if s.snapshotIsOversized() { // a follower that lags by more is served faster by the new snapshot
+		bytes = min(bytes, s.image.live.Load()/2)
+	}
+	return max(bytes, s.space.diskSize().slack())
+}
+
+// entriesWithin returns how many of the newest entries, at most limit and at least one, fit into so
+// many bytes of raft.db.
+func (s *logStore) entriesWithin(limit, bytes uint64) uint64 {
+	if s.usage().live <= bytes {
+		return limit
+	}
+	var entries, size uint64
+	_ = s.view(func(tx *bolt.Tx) error { // fails only if the log is closed
+		c := tx.Bucket([]byte(logBucket)).Cursor()
+		for key, piece := c.Last(); key != nil && entries < limit; key, piece = c.Prev() {
+			if size += uint64(len(piece) + pieceOverhead); size > bytes {
+				return nil
+			}
+			if len(key) < pieceKeyLen {
+				entries++
+			}
+		}
+		entries = limit
+		return nil
+	})
+	return max(entries, 1)
+}
+
+// removeOldSnapshots removes all snapshots but the newest: those that an earlier release has kept,
+// and those whose removal a crash has interrupted.
+func (d *Dir) removeOldSnapshots() error {
+	dir := filepath.Join(d.path, snapshotsName)
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if _, _, ok := parseSnapshotName(e.Name()); ok && e.Name() != d.snapshot.ID {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+		}
+	}
+	return err
+}

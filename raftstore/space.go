@@ -1,0 +1,142 @@
+package raftstore
+
+import (
+	"fmt"
+	"io/fs"
+	"math"
+	"os"
+	"path"
+	"sync/atomic"
+)
+
+const (
+	// stateCopies is how often the state may be on the disk at once: state.db, the snapshot, and
+	// two of the next snapshot, a backup and a compaction. A snapshot that is being installed
+	// counts as two.
+	stateCopies = 4
+	// logCopies is the size of raft.db in multiples of the snapshot threshold: the entries that
+	// stay after a snapshot, those up to the next one, and those that arrive while it is taken.
+	logCopies = 3
+	// maxHeadroom bounds the space that stays free for leases, beyond the part of the disk that
+	// makes it nearly full.
+	maxHeadroom        = 256 << 20
+	minSlack, maxSlack = 1 << 20, 16 << 20 // see diskSize.slack
+)
+
+// diskSize is the size of a disk in bytes; 0 if it is unknown. Its methods are the limits that
+// depend on it.
+type diskSize uint64
+
+// slack is the amount of space that is too small to matter.
+func (d diskSize) slack() uint64 {
+	if d == 0 {
+		return maxSlack
+	}
+	return min(maxSlack, max(minSlack, uint64(d)/64))
+}
+
+// reserve is the space that mail must leave free.
+func (d diskSize) reserve() uint64 {
+	roomy := uint64(d) / diskRoomyFrom
+	return roomy + min(roomy, maxHeadroom)
+}
+
+// maxSnapshotThreshold bounds the log between two snapshots, so that it fits a small disk.
+func (d diskSize) maxSnapshotThreshold() uint64 {
+	if d == 0 {
+		return math.MaxUint64
+	}
+	return max(uint64(d)/16, minSlack)
+}
+
+// StateSpace compares the state of a node with its disk. All sizes are in bytes.
+type StateSpace struct {
+	// Used is the size of state.db without its free pages, and with the changes that wait for it.
+	Used uint64
+	// Capacity is the size up to which the disk has space for the state, its log, its snapshots,
+	// a backup and a compaction, and still does not become nearly full.
+	Capacity uint64
+	// Allowance is how much mail is too little to matter on this disk, whatever the capacity. It is
+	// 0 while the log cannot be cut, because then every message takes space, even after its ack.
+	Allowance uint64
+}
+
+// StateSpace returns the present size of the state, and the capacity as of the last measurement,
+// which is at most 5 s old. ok is false if the free space is unknown.
+func (s *Store) StateSpace() (space StateSpace, ok bool) {
+	size := s.space.diskSize()
+	space = StateSpace{Used: s.image.live.Load() + s.image.queue.unwritten(), Capacity: s.space.capacity.Load()}
+	if !s.space.logOvergrown.Load() {
+		space.Allowance = size.slack()
+	}
+	return space, size != 0
+}
+
+// measuredSpace is the last measurement of the disk.
+type measuredSpace struct {
+	size, capacity atomic.Uint64
+	snapshot       atomic.Uint64 // size of the snapshot
+	logOvergrown   atomic.Bool   // the log is far larger than snapshots would leave it
+}
+
+func (m *measuredSpace) diskSize() diskSize { return diskSize(m.size.Load()) }
+
+// measureSpace measures the disk and the files, and computes the capacity. The node's own files
+// count as available, so the capacity does not change while a copy is written.
+func (s *Store) measureSpace() {
+	log, copies := s.measureFiles()
+	free, size, err := s.cfg.FreeSpace()
+	if err != nil {
+		return
+	}
+	s.updateDiskSpace(free, size)
+	disk, image := diskSize(size), s.image.size.Load()
+	available := subOrZero(free+image+log+copies, disk.reserve())
+	available = subOrZero(available, max(log, logCopies*s.thresholdFor(available/stateCopies, disk)))
+	// The free pages of state.db take new records, but no copies.
+	s.space.capacity.Store(min(available/stateCopies, subOrZero(available, image)/(stateCopies-1)))
+	s.space.size.Store(size)
+}
+
+func subOrZero(a, b uint64) uint64 { return a - min(a, b) }
+
+// measureFiles updates what is known of the log and the snapshot. It returns the size of raft.db,
+// and the size of all other copies of the state.
+func (s *Store) measureFiles() (log, copies uint64) {
+	snapshot, copies := sizeOfCopies(s.cfg.Dir.path)
+	s.space.snapshot.Store(snapshot)
+	u := s.log.usage()
+	s.space.logOvergrown.Store(u.live > logCopies*max(s.snapshotThreshold(), s.space.diskSize().slack()))
+	return u.size, copies
+}
+
+// sizeOfCopies returns the size of the snapshot in a data directory, and the size of all snapshots
+// and spools together, finished or not. Files that cannot be measured count as another program's.
+func sizeOfCopies(dir string) (snapshot, all uint64) {
+	files := os.DirFS(dir)
+	for _, pattern := range []string{snapshotsName + "/*/state.bin", spoolPattern} {
+		names, _ := fs.Glob(files, pattern) // fails only for a malformed pattern
+		for _, name := range names {
+			info, err := fs.Stat(files, name)
+			if err != nil {
+				continue
+			}
+			all += uint64(info.Size())
+			if _, _, finished := parseSnapshotName(path.Base(path.Dir(name))); finished {
+				snapshot = max(snapshot, uint64(info.Size()))
+			}
+		}
+	}
+	return snapshot, all
+}
+
+// checkFits returns ErrNoRoom if a copy of that size would fill the disk, so that writes to the
+// log would fail. Unlike checkRoom it lets the disk become nearly full, because snapshots and
+// compactions free space.
+func (s *Store) checkFits(bytes uint64) error {
+	free, size, err := s.cfg.FreeSpace()
+	if need := bytes + min(bytes, diskSize(size).slack()); err == nil && free < need {
+		return fmt.Errorf("%w: %d bytes are needed and %d are free", ErrNoRoom, need, free)
+	}
+	return nil
+}
