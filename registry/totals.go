@@ -108,6 +108,9 @@ func (s *State) MailTotals() MailTotals {
 	return MailTotals{len(m.deadlines.slots) - m.dead, m.dead, m.weight(s.rules), s.kept.Mail.TotalBytes}
 }
 
+// TombstoneBytes returns the weight of the tombstones, which MailTotals.Bytes leaves out.
+func (s *State) TombstoneBytes() uint64 { return s.mail.tombstoneWeight() }
+
 // TokenExpiry says when a token expires, in Unix milliseconds.
 type TokenExpiry struct {
 	ID string

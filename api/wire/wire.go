@@ -395,6 +395,8 @@ type Node struct {
 	Version       string `json:"version"`
 	DiskFull      bool   `json:"disk_full,omitempty"` // less than 5 % of the node's disk is free
 	DiskSlow      bool   `json:"disk_slow,omitempty"` // writes to the node's disk take more than 200 ms
+	// BlocksMail says that messages are refused, because the state has reached the capacity of the node's disk.
+	BlocksMail bool `json:"blocks_mail,omitempty"`
 	// BootstrapsAlone says that the node could bootstrap a cluster by itself if it lost its data.
 	BootstrapsAlone bool `json:"bootstraps_alone,omitempty"`
 	// LostVoterData says that the node has returned with another data directory, and that its

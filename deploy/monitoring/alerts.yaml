@@ -133,6 +133,16 @@ groups:
             {{- range printf "rollcall_store_disk_full{job=%q} == 1" $labels.job | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcalldiskfull
 
+      - alert: RollcallStateNearCapacity
+        expr: count by (job) (last_over_time(rollcall_store_state_bytes[5m]) > 0.8 * last_over_time(rollcall_store_state_capacity_bytes[5m]))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A disk of {{ $labels.job }} has little space for more mail:
+            {{- range printf "rollcall_store_state_bytes{job=%q} > 0.8 * rollcall_store_state_capacity_bytes" $labels.job | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallstatenearcapacity
+
       - alert: RollcallDiskSlow
         expr: max by (job) (avg_over_time(rollcall_store_disk_slow[5m])) > 0.5
         for: 10m

@@ -320,7 +320,21 @@ tests:
       - {series: 'rollcall_store_disk_full{job="b", instance="n1"}', values: 1 0x19}
       - {series: 'rollcall_store_disk_slow{job="a", instance="n1"}', values: 1x6 0 1x12}
       - {series: 'rollcall_store_disk_slow{job="b", instance="n1"}', values: 1x2 0x17}
+      - {series: 'rollcall_store_state_bytes{job="a", instance="n1"}', values: 90x20}
+      - {series: 'rollcall_store_state_capacity_bytes{job="a", instance="n1"}', values: 100x20}
+      - {series: 'rollcall_store_state_bytes{job="a", instance="n2"}', values: 90x20}
+      - {series: 'rollcall_store_state_capacity_bytes{job="a", instance="n2"}', values: 1000x20}
+      - {series: 'rollcall_store_state_bytes{job="b", instance="n1"}', values: 70x20}
+      - {series: 'rollcall_store_state_capacity_bytes{job="b", instance="n1"}', values: 100x20}
     alert_rule_test:
+      - {eval_time: 9m, alertname: RollcallStateNearCapacity}
+      - eval_time: 10m
+        alertname: RollcallStateNearCapacity
+        exp_alerts:
+          - exp_labels: {severity: warning, job: a}
+            exp_annotations:
+              summary: "A disk of a has little space for more mail: n1"
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallstatenearcapacity
       - {eval_time: 4m, alertname: RollcallDiskFull}
       - eval_time: 5m
         alertname: RollcallDiskFull

@@ -21,10 +21,16 @@ const (
 
 // diskReport describes the disk of a node.
 type diskReport struct {
-	Server string `json:"server"`
-	Full   bool   `json:"full"`
-	Slow   bool   `json:"slow"`
-	Fast   bool   `json:"fast"`
+	Server string     `json:"server"`
+	Full   bool       `json:"full"`
+	Slow   bool       `json:"slow"`
+	Fast   bool       `json:"fast"`
+	Space  *diskSpace `json:"space,omitempty"` // nil from an older node, or if the free space is unknown
+}
+
+// diskResponse is the leader's response to a diskReport.
+type diskResponse struct {
+	Tightest *diskSpace `json:"tightest,omitempty"` // the disk with the least space for mail
 }
 
 // toDisk returns the report as membership needs it.
@@ -77,12 +83,15 @@ func (n *Node) diskOf(server string) membership.Disk {
 	if server == n.serverID {
 		return n.ownDiskReport().toDisk()
 	}
-	return n.disks.diskOf(server, 3*diskReportEvery*time.Duration(n.cfg.calm))
+	return n.disks.diskOf(server, n.diskReportAge())
 }
+
+// diskReportAge returns for how long a report counts.
+func (n *Node) diskReportAge() time.Duration { return 3 * diskReportEvery * time.Duration(n.cfg.calm) }
 
 // ownDiskReport describes this node's disk.
 func (n *Node) ownDiskReport() diskReport {
-	return diskReport{Server: n.serverID, Full: n.store.FreeSpaceLow(), Slow: n.store.DiskSlowFor() > 0, Fast: n.store.DiskFast()}
+	return diskReport{Server: n.serverID, Full: n.store.FreeSpaceLow(), Slow: n.store.DiskSlowFor() > 0, Fast: n.store.DiskFast(), Space: n.ownSpace()}
 }
 
 // ownDisk returns the state of this node's disk by which membership decides whether to
@@ -102,9 +111,11 @@ func (n *Node) reportDisk(ctx context.Context, link *forwarder) {
 	tick := time.NewTicker(diskReportEvery * time.Duration(n.cfg.calm))
 	defer tick.Stop()
 	for {
-		if err := link.Ask(ctx, askDisk, n.ownDiskReport(), nil); err != nil && ctx.Err() == nil {
+		var response diskResponse
+		if err := link.Ask(ctx, askDisk, n.ownDiskReport(), &response); err != nil && ctx.Err() == nil {
 			n.log.Debug("the leader did not hear of this node's disk", "error", err)
 		}
+		n.noteSpace(response.Tightest)
 		select {
 		case <-ctx.Done():
 			return
@@ -119,7 +130,8 @@ func (n *Node) noteDiskReport(body []byte) (any, error) {
 		return nil, err
 	}
 	n.disks.noteReport(t)
-	return struct{}{}, nil
+	n.noteSpace(t.Space)
+	return diskResponse{Tightest: n.tightestSpace()}, nil
 }
 
 // tooManyDisksFull says that fewer than a majority of the voters have room on their

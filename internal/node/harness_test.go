@@ -2,6 +2,7 @@ package node
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -55,17 +56,23 @@ type runningNode struct {
 
 	conditions *conditions
 
-	diskNearlyFull atomic.Bool  // 4 % of the disk are free
-	diskFull       atomic.Bool  // nothing is free: writes fail
-	writeDelay     atomic.Int64 // how long each sync of the log, the term or a vote takes, in nanoseconds
+	diskNearlyFull atomic.Bool   // 4 % of the disk are free
+	diskSize       atomic.Uint64 // in bytes; 0: 100 GiB
+	diskFull       atomic.Bool   // nothing is free: writes fail
+	writeDelay     atomic.Int64  // how long each sync of the log, the term or a vote takes, in nanoseconds
 }
 
 // diskSpace returns the free space that the node sees.
 func (r *runningNode) diskSpace() (free, size uint64, err error) {
+	size = cmp.Or(r.diskSize.Load(), 100<<30)
 	if r.diskNearlyFull.Load() {
-		return 4 << 30, 100 << 30, nil
+		return size / 25, size, nil
 	}
-	return 50 << 30, 100 << 30, nil
+	if r.diskSize.Load() != 0 { // state.db, the log and the snapshot
+		space, _ := r.store.StateSpace()
+		return size - min(size, 3*space.Used), size, nil
+	}
+	return size / 2, size, nil
 }
 
 // runInBubble runs f with an empty cluster in virtual time, and stops all nodes after it.

@@ -77,6 +77,7 @@ type Node struct {
 	refusing   atomic.Bool // this node leads, and too few voters have room on their disks
 	leaderFull atomic.Bool // the leader says the same in its pulses
 	disks      disks
+	mailGate   mailGate
 	caughtUp   atomic.Bool // the replica was once as new as the leader's
 	// caughtUpNoted says that caughtUp is written to the data directory, or is being
 	// written. Only the goroutine of runJudge uses it.

@@ -24,6 +24,12 @@ func (n *Node) Do(ctx context.Context, cmd registry.Command, taken func()) (regi
 	if err := n.checkDiskRoom(cmd); err != nil {
 		return registry.Result{}, err
 	}
+	if size := mailSize(cmd); size > 0 {
+		defer n.mailGate.admitted.Add(-size)
+		if err := n.checkMailSpace(n.mailGate.admitted.Add(size) - size); err != nil {
+			return registry.Result{}, err
+		}
+	}
 	if result, wrong := n.plantedAck(cmd); wrong {
 		taken()
 		return result, nil

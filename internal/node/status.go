@@ -260,7 +260,7 @@ func (n *Node) clusterView() (wire.Cluster, error) {
 			ID: v.ID, HTTPAddr: v.HTTPAddr, RaftAddr: v.RaftAddr, GossipAddr: v.GossipAddr,
 			Role: v.Role, Gossip: v.Gossip, Version: v.Version, BootstrapsAlone: v.BootstrapsAlone, LostVoterData: v.LostVoterData,
 			Applied: applied, LastContactMS: since, DiskFull: disk == membership.DiskFull, DiskSlow: disk == membership.DiskSlow,
-			StalenessMS: new(n.serverStaleness(v.ServerID)),
+			BlocksMail: n.blocksMail(v.ServerID), StalenessMS: new(n.serverStaleness(v.ServerID)),
 		})
 	}
 	return c, err

@@ -129,6 +129,7 @@ export interface ClusterNode {
   version: string;
   disk_full?: boolean;
   disk_slow?: boolean;
+  blocks_mail?: boolean;
   staleness_ms?: number;
 }
 

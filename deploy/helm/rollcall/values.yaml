@@ -26,6 +26,7 @@ allowedHosts: []
 clusterDomain: cluster.local
 
 # The volume of each node. An empty storageClass means the default class.
+# Allow six times the pending mail that you expect: with 10Gi, messages are refused from 1.8 GiB.
 storage:
   size: 10Gi
   storageClass: ""

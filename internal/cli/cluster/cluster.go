@@ -61,6 +61,9 @@ func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 		if n.DiskFull {
 			fmt.Fprintf(w, "\n%s: less than 5 %% of its disk is free\n", render.Printable(n.ID))
 		}
+		if n.BlocksMail {
+			fmt.Fprintf(w, "\n%s: its disk is too small for more mail, so messages are refused\n", render.Printable(n.ID))
+		}
 		if n.DiskSlow {
 			fmt.Fprintf(w, "\n%s: its disk is slow, writes take more than 200 ms\n", render.Printable(n.ID))
 		}

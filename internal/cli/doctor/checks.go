@@ -222,7 +222,7 @@ func checkDisks(c *wire.Cluster) []finding {
 			}
 		}
 	}
-	var out []finding
+	out := checkMailSpace(c)
 	found := "less than 5 % of the disk is free on " + strings.Join(full, ", ")
 	switch {
 	case len(full) == 0:

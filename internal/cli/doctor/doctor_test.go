@@ -173,6 +173,10 @@ func TestDoctorFindsProblems(t *testing.T) {
 			func(e *examination) { e.reports[0].cluster.Nodes[1].DiskFull = true },
 			verdictWarn, "less than 5 % of the disk is free on n2", exit.Done,
 		},
+		"a disk that is too small for the mail": {
+			func(e *examination) { e.reports[0].cluster.Nodes[1].BlocksMail = true },
+			verdictFail, "messages are refused, because the state has reached the capacity of the disk on n2", exit.Failed,
+		},
 		"a slow disk": {
 			func(e *examination) { e.reports[0].cluster.Nodes[2].DiskSlow = true },
 			verdictWarn, "more than 200 ms on n3", exit.Done,

@@ -1,0 +1,159 @@
+package node
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Every node stores all mail, so the smallest disk limits it. Followers report the capacity of
+// their disks, and the leader responds with the tightest of all. Reports are seconds old, in which
+// mail could fill a disk. So each node compares the capacities with the present size of its own
+// state, before it passes a message to the leader.
+
+// messageSize is about the size on disk of a message without its body, or of a copy.
+const messageSize = 128
+
+// mailSize returns by how many bytes a command may make the mail grow; 0 for other commands.
+func mailSize(cmd registry.Command) int64 {
+	switch c := cmd.(type) {
+	case *registry.Send:
+		return int64(len(c.Body.Data)) + messageSize
+	case *registry.Deliver:
+		if c.Owner == "" {
+			return int64(len(c.Body.Data)) + registry.MaxRecipients*messageSize
+		}
+		return int64(len(c.Body.Data)) + 2*messageSize // most owners have few devices
+	}
+	return 0
+}
+
+// diskSpace is the raftstore.StateSpace of a server.
+type diskSpace struct {
+	Server    string `json:"server"`
+	Used      uint64 `json:"used"`
+	Capacity  uint64 `json:"capacity"`
+	Allowance uint64 `json:"allowance"`
+}
+
+// stateSize is the size of this node's state in bytes, and the part of it that is mail.
+type stateSize struct{ all, mail uint64 }
+
+// leftForMail returns how many more bytes of mail the disk takes; it may be negative. Because of
+// the allowance, a disk that other files have filled stops only a backlog.
+func (d *diskSpace) leftForMail(state stateSize) int64 {
+	return max(int64(d.Capacity)-int64(max(d.Used, state.all)), int64(d.Allowance)-int64(state.mail))
+}
+
+// mailGate holds what a node needs to admit messages. The zero value is ready.
+type mailGate struct {
+	admitted atomic.Int64 // mailSize of the commands that this node has not applied yet
+	warned   atomic.Int64 // when a refusal was last logged, in Unix seconds
+
+	mu     sync.Mutex
+	others map[string]notedSpace // by server id; at most diskReportsMax
+}
+
+type notedSpace struct {
+	space *diskSpace
+	until time.Time
+}
+
+// ownSpace returns nil if the free space is unknown.
+func (n *Node) ownSpace() *diskSpace {
+	s, ok := n.store.StateSpace()
+	if !ok {
+		return nil
+	}
+	return &diskSpace{Server: n.serverID, Used: s.Used, Capacity: s.Capacity, Allowance: s.Allowance}
+}
+
+// noteSpace remembers the space of another server. It ignores nil.
+func (n *Node) noteSpace(d *diskSpace) {
+	if d == nil || d.Server == n.serverID {
+		return
+	}
+	g, now := &n.mailGate, time.Now()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	maps.DeleteFunc(g.others, func(_ string, s notedSpace) bool { return now.After(s.until) })
+	if g.others == nil || len(g.others) >= diskReportsMax {
+		g.others = make(map[string]notedSpace)
+	}
+	g.others[d.Server] = notedSpace{d, now.Add(n.diskReportAge())}
+}
+
+// stateSize reads the replica, unless quick is set. Then the mail counts as beyond every allowance.
+func (n *Node) stateSize(quick bool) stateSize {
+	space, _ := n.store.StateSpace()
+	if quick {
+		return stateSize{all: space.Used, mail: math.MaxInt64}
+	}
+	return stateSize{space.Used, readReplica(n, func(r *registry.Replica) uint64 { return r.MailTotals().Bytes + r.TombstoneBytes() })}
+}
+
+// tightest returns the known disk with the least space for mail, and that space. With a server id
+// it looks only at that server's disk.
+func (n *Node) tightest(state stateSize, server string) (tightest *diskSpace, left int64) {
+	left = math.MaxInt64
+	consider := func(d *diskSpace) {
+		if d != nil && (server == "" || d.Server == server) && d.leftForMail(state) < left {
+			tightest, left = d, d.leftForMail(state)
+		}
+	}
+	consider(n.ownSpace())
+	g, now := &n.mailGate, time.Now()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, s := range g.others {
+		if !now.After(s.until) {
+			consider(s.space)
+		}
+	}
+	return tightest, left
+}
+
+// tightestSpace returns the known disk with the least space for mail; nil if none is known.
+func (n *Node) tightestSpace() *diskSpace {
+	d, _ := n.tightest(n.stateSize(false), "")
+	return d
+}
+
+// blocksMail reports whether messages are refused for the sake of a server's disk.
+func (n *Node) blocksMail(server string) bool {
+	_, left := n.tightest(n.stateSize(false), server)
+	return server != "" && left <= 0
+}
+
+// checkMailSpace refuses a message unless every disk has space left after the messages that this
+// node has admitted before it.
+func (n *Node) checkMailSpace(admitted int64) error {
+	if _, left := n.tightest(n.stateSize(true), ""); left > admitted {
+		return nil
+	}
+	d, left := n.tightest(n.stateSize(false), "")
+	if left > admitted {
+		return nil
+	}
+	const warnEvery = 60 // seconds
+	if last, now := n.mailGate.warned.Load(), time.Now().Unix(); now-last >= warnEvery && n.mailGate.warned.CompareAndSwap(last, now) {
+		n.log.Warn("messages are refused, because the state has reached the capacity of a disk: acknowledge pending messages, or enlarge the disk",
+			"disk_of", nodeOf(d.Server), "capacity_bytes", d.Capacity)
+	}
+	return mailSpaceError{nodeOf(d.Server)}
+}
+
+// mailSpaceError is api.ErrDiskFull with a text of its own.
+type mailSpaceError struct{ node string }
+
+func (e mailSpaceError) Error() string {
+	return fmt.Sprintf("%v: the disk of %s has no space for more mail until pending messages are acknowledged", api.ErrOverloaded, e.node)
+}
+
+func (mailSpaceError) Unwrap() error { return api.ErrDiskFull }
