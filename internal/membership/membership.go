@@ -219,6 +219,7 @@ type Membership struct {
 	removals        removals
 	arrivals        arrivals
 	votersResponded atomic.Bool // see awaitVoters
+	changing        atomic.Bool // Raft's configuration may have a change that is not committed
 
 	mu    sync.Mutex // guards the field below
 	waits string     // what a node without a cluster waits for, see Waits
@@ -292,7 +293,7 @@ func (m *Membership) Run(ctx context.Context) {
 // runRound does one round of work. Errors are logged, and the next round tries again.
 func (m *Membership) runRound(ctx context.Context) {
 	processes, servers := m.refreshAddresses()
-	m.arrivals.update(processes, servers)
+	m.arrivals.update(&m.config, processes, servers)
 	m.reportConflicts(processes)
 	if err := m.config.Fence.disarmIfGrown(servers); err != nil {
 		m.logRarely(slog.LevelWarn, "cannot record that the cluster has grown", "error", err)
@@ -352,7 +353,9 @@ func (m *Membership) reconcileServers(ctx context.Context, processes []gossip.Me
 	if err := m.removals.flush(ctx); err != nil && ctx.Err() == nil {
 		m.logRarely(slog.LevelWarn, "a later leader may add a removed node again", "error", err)
 	}
+	m.changing.Store(true)
 	action, err := m.reconcile.runRound(ctx, processes, servers)
+	m.changing.Store(false)
 	if action.Verb == Nothing || ctx.Err() != nil {
 		return false
 	}

@@ -48,7 +48,7 @@ func TestFiveNodesAndAnEdge(t *testing.T) {
 		edge := voter("a-edge")
 		edge.Role = roleEdge
 		for _, local := range []gossip.Local{edge, voter("n5"), voter("n4"), voter("n3"), voter("n2"), voter("n1")} {
-			w.start(t, local)
+			w.start(t, local, func(c *Config) { c.GrowAfter = time.Hour })
 		}
 		w.expect(t, soon, "a-edge/i-a-edge nonvoter@a-edge:7701",
 			"n1/i-n1 voter@n1:7701", "n2/i-n2 voter@n2:7701", "n3/i-n3 voter@n3:7701", "n4/i-n4 voter@n4:7701", "n5/i-n5 voter@n5:7701")

@@ -39,18 +39,27 @@ func (m *Membership) Retire(ctx context.Context) {
 }
 
 // askToRetire asks the leader whether this node should wait for a spare. If this node leads,
-// it hands over as soon as there is a voter that is not stopping.
+// it hands over as soon as there is a voter that is not stopping. If that fails, it leads until
+// the others can elect a leader, who then moves its vote.
 func (m *Membership) askToRetire(ctx context.Context) (wait bool, err error) {
 	if m.config.Store.IsLeader() {
-		if err := m.HandOver(ctx); err != nil {
-			m.log.Debug("cannot hand over the leadership yet", "error", err)
-		}
-		return true, nil
+		return m.HandOver(ctx) == nil || !m.othersCanElect(), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	err = m.callLeader(ctx, methodRetire, nil, &wait)
 	return wait, err
+}
+
+// othersCanElect says whether the voters that are not stopping are a majority without this leader.
+func (m *Membership) othersCanElect() bool {
+	v, staying := m.currentView(), 0
+	for _, s := range v.Servers {
+		if s.Voter && s.ID != v.Self && v.inContact(s.ID) && !v.hasLeft(s.ID) {
+			staying++
+		}
+	}
+	return staying > countVoters(v.Servers)/2 && !m.changing.Load()
 }
 
 // handleRetire tells a stopping voter whether to wait. A node that has just lost or won the

@@ -19,6 +19,8 @@ import (
 type arrivals struct {
 	mu    sync.Mutex
 	since map[string]arrival // by server id
+	// bootstrapping lasts from when this node is the only voter until there are as many as expected.
+	bootstrapping bool
 }
 
 type arrival struct {
@@ -26,15 +28,20 @@ type arrival struct {
 	at      time.Time
 }
 
-// update notes new processes, and forgets the voters and those that gossip has forgotten.
-func (a *arrivals) update(processes []gossip.Member, servers []raftstore.Server) {
+// update notes new processes, and forgets the voters and those that gossip has forgotten. A
+// process that arrives during the bootstrap replaces nobody, so it need not wait for GrowAfter.
+func (a *arrivals) update(c *Config, processes []gossip.Member, servers []raftstore.Server) {
+	voters, self := countVoters(servers), c.Dir.Identity().ServerID()
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	a.bootstrapping = voters < c.Expect && (a.bootstrapping || voters == 1 && isVoter(servers, self))
 	since := make(map[string]arrival)
 	for id, p := range currentProcesses(processes, serverID) {
 		known, ok := a.since[id]
 		switch {
 		case isVoter(servers, id):
+		case a.bootstrapping:
+			since[id] = arrival{p.Started, time.Now().Add(-c.GrowAfter)}
 		case ok && known.started == p.Started:
 			since[id] = known
 		default:

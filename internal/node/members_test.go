@@ -207,3 +207,35 @@ func TestRemovedNodeStaysOut(t *testing.T) {
 		c.expectVoters(time.Second, "n1 n2 n3")
 	})
 }
+
+func TestVotesMoveUnderTheWorstConditions(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		conditions{roundTrip: 300 * time.Millisecond, sync: 250 * time.Millisecond, pauses: true, seed: *conditionsSeed}.apply(c)
+		c.startThreeNodes()
+		for i := 4; i <= 6; i++ {
+			c.startMachine(i, 3)
+		}
+		c.awaitReady()
+		term := c.awaitLeader().store.Term()
+		c.expectVoters(20*time.Second, "n1 n2 n3")
+		old := c.awaitLeader()
+		if old.store.Term() != term {
+			c.t.Error("the leader has changed, though all disks are equally slow")
+		}
+		c.killNode(old)
+		c.await("a spare to replace the leader", 30*time.Second, func() bool {
+			l := c.awaitLeader()
+			return !l.isVoter(old.serverID) && l.countVoters() == 3
+		})
+		var rest []*runningNode
+		for i := 1; i <= 3; i++ {
+			if r := c.nodes[testNodeID(i)]; r != nil {
+				rest = append(rest, r)
+			}
+		}
+		began := time.Now()
+		c.stopTogether(rest...)
+		t.Log("the stop took", time.Since(began))
+		c.await("the last votes to move", 30*time.Second, func() bool { return c.voterNames() == "n4 n5 n6" })
+	})
+}
