@@ -106,7 +106,7 @@ var goodbyePrefix = []byte("bye ")
 func (g *Gossip) sendGoodbyes() {
 	message := append(goodbyePrefix[:len(goodbyePrefix):len(goodbyePrefix)], g.name...)
 	// Memberlist.Members would return nodes that memberlist keeps writing to.
-	for name, addr := range g.table.liveAddrs() {
+	for name, addr := range g.table.goodbyeAddrs() {
 		if err := g.list.SendToAddress(memberlist.Address{Addr: addr, Name: name}, message); err != nil {
 			g.config.Logger.Warn("cannot tell a member that this node is leaving", "member", name, "error", err)
 		}

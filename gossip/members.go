@@ -300,13 +300,17 @@ func (g *Gossip) warnConflict(c Conflict) {
 	g.config.Logger.Error("several live processes have the same node id; "+remedy, "name", c.Node, "addrs", c.Addrs)
 }
 
-// liveAddrs returns the gossip addresses of the other live processes, by memberlist name.
-func (t *processTable) liveAddrs() map[string]string {
+// lingerMax is how long a process may still run after it has left.
+const lingerMax = 30 * time.Second
+
+// goodbyeAddrs returns the gossip addresses of the other processes that may run, by memberlist
+// name. One that has just left may still lead, and must not hand over to this node.
+func (t *processTable) goodbyeAddrs() map[string]string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	addrs := make(map[string]string)
 	for name, p := range t.processes {
-		if p.Live() {
+		if p.Live() || p.Status == StatusLeft && time.Since(p.Since) < lingerMax {
 			addrs[name] = p.GossipAddr
 		}
 	}

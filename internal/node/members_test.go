@@ -233,9 +233,7 @@ func TestVotesMoveUnderTheWorstConditions(t *testing.T) {
 				rest = append(rest, r)
 			}
 		}
-		began := time.Now()
 		c.stopTogether(rest...)
-		t.Log("the stop took", time.Since(began))
 		c.await("the last votes to move", 30*time.Second, func() bool { return c.voterNames() == "n4 n5 n6" })
 	})
 }
