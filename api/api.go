@@ -94,6 +94,7 @@ func New(c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	service.Failing = c.Failing
 	snapshots, feeds := snapshot.NewReader(service), feed.NewOpener(service)
 	s := &Server{
 		service: service, gate: origin.NewGate(c.AllowedHosts).WithOrigins(c.AllowedOrigins), ids: exchange.NewRequestIDs(),

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/origin"
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -38,7 +39,8 @@ type Config struct {
 	// Registry takes this package's metrics, and is what /metrics shows; a new
 	// one when nil.
 	Registry *prometheus.Registry
-	Logger   *slog.Logger // discarded when nil
+	Logger   *slog.Logger   // discarded when nil
+	Failing  *failing.Tasks // gets the results of background tasks; may be nil
 
 	plain bool // package http answers all: for tests that hold the loops against it
 }

@@ -43,7 +43,7 @@ func (s *Server) ListenerWith(l net.Listener, c ListenerConfig) net.Listener {
 func (s *Server) newListener(l net.Listener, c ListenerConfig, refusal func(*wire.Problem) []byte, serve func(*conns.Conn) bool) net.Listener {
 	return conns.NewListener(l, conns.Config{
 		TLS: c.TLS, AllowPlain: c.AllowPlain, MaxUnfinished: s.service.Access.Rates.MaxUnfinished, Table: &s.conns,
-		Gates: s.service.Gates, Log: s.service.Log, Refusal: refusal, Serve: serve,
+		Gates: s.service.Gates, Log: s.service.Log, Failing: s.service.Failing, Refusal: refusal, Serve: serve,
 	})
 }
 

@@ -24,6 +24,7 @@ import (
 
 	"github.com/hashicorp/go-metrics"
 	"github.com/hashicorp/memberlist"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/internal/loglimit"
 	"github.com/rollcall/rollcall/internal/notify"
 )
@@ -63,6 +64,8 @@ type Config struct {
 	Transport memberlist.NodeAwareTransport
 	// Resolver resolves Join, Advertise and Bind. Default: the resolver of the system.
 	Resolver Resolver
+	// Failing gets the conflicts of names that last. Default: they are only logged.
+	Failing *failing.Tasks
 	// Logger receives all log messages. Default: discard them.
 	Logger *slog.Logger
 	// MetricLabels are added to memberlist's own metrics, which go to the global sink of

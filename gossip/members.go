@@ -3,11 +3,13 @@ package gossip
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/internal/notify"
 )
 
@@ -290,12 +292,16 @@ func (g *Gossip) watchMembers(ctx context.Context) {
 }
 
 func (g *Gossip) warnConflict(c Conflict) {
-	if _, ok := g.warn.Allow("conflict " + c.Node); !ok {
-		return
-	}
 	remedy := "two nodes have the same --node-id: give one of them another name and an empty data directory"
 	if c.SameIncarnation {
 		remedy = "two processes have copies of one data directory: stop one of them, and never start a node on a copied data directory"
+	}
+	g.config.Failing.Report(failing.Task{
+		Name: "node_id", Subject: c.Node, Problem: "sees several live processes with one node id", Cure: remedy,
+		Grace: time.Minute, Expiry: 10 * checkEvery, // a restarted node conflicts with its former process until gossip declares that dead
+	}, fmt.Errorf("they gossip at %v", c.Addrs))
+	if _, ok := g.warn.Allow("conflict " + c.Node); !ok {
+		return
 	}
 	g.config.Logger.Error("several live processes have the same node id; "+remedy, "name", c.Node, "addrs", c.Addrs)
 }

@@ -40,9 +40,11 @@ func (s *Store) flushPeriodically(ctx context.Context) {
 			continue
 		}
 		flushed = time.Now()
-		if err := s.machine.flush(); err != nil {
+		err := s.machine.flush()
+		if err != nil {
 			s.cfg.Logger.Error("cannot write changes to state.db", "error", err)
 		}
+		s.cfg.Failing.Report(taskFlush, err)
 	}
 }
 
@@ -56,7 +58,9 @@ func (s *Store) wakeIndexWaiters(ctx context.Context) {
 }
 
 func (s *Store) checkJournal() {
-	switch lost, err := s.log.abandonLostJournal(); {
+	lost, err := s.log.abandonLostJournal()
+	s.cfg.Failing.Report(taskJournal, err)
+	switch {
 	case err != nil:
 		s.cfg.Logger.Error("raft.journal was deleted or replaced, and its entries cannot be moved to raft.db", "error", err)
 	case lost:
@@ -174,8 +178,10 @@ func (s *Store) Snapshot() error {
 	started := time.Now()
 	err := s.awaitFuture("snapshot", s.raft.Snapshot())
 	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
+		s.cfg.Failing.Report(taskSnapshot, nil)
 		return nil
 	}
+	s.cfg.Failing.Report(taskSnapshot, err)
 	s.metrics.observeSnapshot(time.Since(started), err)
 	s.measureFiles()
 	notify.Wake(s.spaceFreed)

@@ -35,6 +35,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -87,6 +88,7 @@ type Config struct {
 	MaxWaiters     int                   // blocking queries at once, each with a connection; api.DefaultWatches
 	Logger         *slog.Logger          // discarded
 	Registry       prometheus.Registerer // takes the metrics; may be nil
+	Failing        *failing.Tasks        // gets the results of the upkeep; may be nil
 }
 
 func (c *Config) recordNS() string { return catalog.RecordNS(c.Namespace) }

@@ -239,7 +239,7 @@ func (u *update) planRecord() error {
 	}
 	data, err := json.Marshal(r)
 	if err != nil {
-		return fmt.Errorf("encode %s: %w", u.key, err)
+		return fmt.Errorf("encode a registration: %w", err)
 	}
 	spec.Address, u.recordSize = string(data), len(data)
 	if u.parent.Epoch != 0 {
@@ -358,7 +358,7 @@ func (s *Server) checkLimits(u *update) error {
 	r := u.Record
 	after, err := json.Marshal(r)
 	if err != nil {
-		return fmt.Errorf("encode %s: %w", u.key, err)
+		return fmt.Errorf("encode a registration: %w", err)
 	}
 	if len(after) > catalog.MaxRecordBytes || len(r.Checks) > catalog.MaxChecks {
 		return badRequest("Registration too large: want at most %d bytes and %d checks", catalog.MaxRecordBytes, catalog.MaxChecks)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/internal/loglimit"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -17,6 +18,11 @@ const (
 	upkeepBatch = 64 // records that are updated at once
 	renewEvery  = time.Hour
 )
+
+var taskUpkeep = failing.Task{
+	Name: "consul_upkeep", Problem: "cannot update the checks and registrations of the Consul API", Grace: 30 * time.Second,
+	Cure: "fix the other findings first; then check the quota of the namespace of --consul-namespace, and finish any upgrade",
+}
 
 // runUpkeep does what no request does: it makes checks critical whose timer has ended, removes
 // services that were critical for too long, and renews leases with lastingTTL. Every node
@@ -44,7 +50,7 @@ func (s *Server) runUpkeep(ctx context.Context) {
 		case <-renew.C:
 			s.mirror.markAll()
 		}
-		if err := s.settleRecords(ctx, s.mirror.takeMarked()); err != nil && backoff.Sleep(ctx, upkeepEvery) {
+		if err := s.cfg.Failing.Track(taskUpkeep, s.settleRecords(ctx, s.mirror.takeMarked())); err != nil && backoff.Sleep(ctx, upkeepEvery) {
 			if suppressed, ok := warnings.Allow("upkeep"); ok {
 				s.cfg.Logger.Warn("could not update registrations of the Consul API; trying again", "error", err, "suppressed", suppressed)
 			}

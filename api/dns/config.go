@@ -22,6 +22,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	records "github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -79,6 +80,7 @@ type Config struct {
 	Node     Node
 	Registry prometheus.Registerer // takes the metrics; may be nil
 	Logger   *slog.Logger          // discarded when nil
+	Failing  *failing.Tasks        // gets the failures of the sockets; may be nil
 }
 
 func (c Config) withDefaults() Config {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/ipv6"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/internal/fdlimit"
 	"github.com/rollcall/rollcall/internal/loglimit"
 )
@@ -141,6 +142,12 @@ func (s *Server) Close() {
 	_ = s.tcp.Close()
 }
 
+// Only failures are reported, which keeps the list's lock off the path of a query.
+var taskUDP = failing.Task{
+	Name: "dns", Problem: "cannot read DNS queries", Grace: 5 * time.Second, Expiry: 30 * time.Second,
+	Cure: "check the network interface of its --dns-addr and the memory of its machine, and restart the node",
+}
+
 func (s *Server) serveUDP() {
 	packet := make([]byte, dns.MaxMsgSize)
 	for {
@@ -149,6 +156,7 @@ func (s *Server) serveUDP() {
 			return
 		}
 		if err != nil {
+			s.cfg.Failing.Report(taskUDP, err)
 			s.logFailure("cannot read a DNS query", err)
 			time.Sleep(retryPause)
 			continue
@@ -168,6 +176,7 @@ func (s *Server) acceptConnections(running *sync.WaitGroup) {
 			return
 		}
 		if err != nil {
+			s.cfg.Failing.Report(failing.Accepting("DNS port"), err)
 			s.logFailure("cannot accept a DNS connection", err)
 			time.Sleep(retryPause)
 			continue

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -24,6 +25,20 @@ const (
 
 var retries = backoff.Exponential{First: 5 * time.Second, Max: 5 * time.Minute}
 
+// TaskName is the name under which failing backups are listed.
+const TaskName = "backup"
+
+var (
+	taskBackup = failing.Task{
+		Name: TaskName, Problem: "cannot make its scheduled backups", Grace: 10 * time.Second,
+		Cure: "check that its --backup-dir is writable, that it and the data directory have free space, and that the cluster has a quorum",
+	}
+	taskPrune = failing.Task{
+		Name: "backup_prune", Problem: "cannot delete its old backups",
+		Cure: "let the node delete files in its --backup-dir; it tries again after the next backup",
+	}
+)
+
 // Source is the node whose state is saved.
 type Source interface {
 	// ClusterID is empty while the node belongs to no cluster.
@@ -37,7 +52,7 @@ type Source interface {
 	Copy(ctx context.Context) (io.ReadCloser, raftstore.BackupInfo, error)
 }
 
-// Config configures a Scheduler. All fields but Dir are required.
+// Config configures a Scheduler. All fields but Dir and Failing are required.
 type Config struct {
 	Dir      string        // receives the files; if empty, the Scheduler does nothing
 	Interval time.Duration // between two backups
@@ -46,6 +61,7 @@ type Config struct {
 	DataDir  string        // of this node
 	Source   Source
 	Space    func(dir string) (free, size uint64, err error) // measures a disk, in bytes
+	Failing  *failing.Tasks
 	Logger   *slog.Logger
 }
 
@@ -105,19 +121,23 @@ func (s *Scheduler) makeBackups(ctx context.Context) {
 // attempt runs f and reports whether it succeeded. It logs and counts a failure, also while
 // f hangs.
 func (s *Scheduler) attempt(ctx context.Context, timeout time.Duration, f func() error) bool {
-	fail := func(err error) {
+	fail := func(task failing.Task, err error) {
 		if ctx.Err() == nil {
+			s.cfg.Failing.Report(task, err)
 			s.cfg.Logger.Error("scheduled backups fail; the node keeps trying", "dir", s.cfg.Dir, "error", err)
 			s.status.update(func(s *status) { s.failing, s.failed = true, s.failed+1 })
 		}
 	}
-	slow := time.AfterFunc(timeout, func() { fail(fmt.Errorf("no result after %v: check whether the directory hangs", timeout)) })
+	hung := taskBackup
+	hung.Grace = 0 // no second failure follows
+	slow := time.AfterFunc(timeout, func() { fail(hung, fmt.Errorf("no result after %v: check whether the directory hangs", timeout)) })
 	err := f()
 	slow.Stop()
 	if err != nil {
-		fail(err)
+		fail(taskBackup, err)
 		return false
 	}
+	s.cfg.Failing.Report(taskBackup, nil)
 	s.status.update(func(s *status) { s.failing = false })
 	return true
 }
@@ -188,7 +208,7 @@ func (s *Scheduler) prune(members []member, keep int) {
 	for _, m := range members[:max(0, len(members)-keep)] {
 		paths = append(paths, m.path)
 	}
-	if err := removeFiles(paths...); err != nil {
+	if err := s.cfg.Failing.Track(taskPrune, removeFiles(paths...)); err != nil {
 		s.cfg.Logger.Warn("could not delete an old backup", "error", err)
 	}
 }

@@ -86,6 +86,21 @@ func (l *Tasks) Report(t Task, err error) {
 	l.failures[k] = Failure{Task: t, Cause: strings.ToValidUTF8(cause[:min(len(cause), maxCauseBytes)], "?"), First: f.First, Last: now}
 }
 
+// Track is Report that returns err, for use around a call.
+func (l *Tasks) Track(t Task, err error) error {
+	l.Report(t, err)
+	return err
+}
+
+// Accepting returns the task of a port that accepts connections. Report only its failures: under
+// a lack of descriptors they alternate with successes.
+func Accepting(port string) Task {
+	return Task{
+		Name: "accept", Subject: port, Problem: "cannot accept connections", Grace: 5 * time.Second, Expiry: 30 * time.Second,
+		Cure: "raise its limit of file descriptors (ulimit -n, LimitNOFILE= in systemd), or move clients to other nodes",
+	}
+}
+
 func (l *Tasks) expire(now time.Time) {
 	maps.DeleteFunc(l.failures, func(_ key, f Failure) bool { return f.Expiry > 0 && now.Sub(f.Last) >= f.Expiry })
 }

@@ -295,13 +295,13 @@ func (m *Membership) runRound(ctx context.Context) {
 	processes, servers := m.refreshAddresses()
 	m.arrivals.update(&m.config, processes, servers)
 	m.reportConflicts(processes)
-	if err := m.config.Fence.disarmIfGrown(servers); err != nil {
+	if err := m.config.Failing.Track(taskFence, m.config.Fence.disarmIfGrown(servers)); err != nil {
 		m.logRarely(slog.LevelWarn, "cannot record that the cluster has grown", "error", err)
 	}
 	if err := m.names.defendName(ctx); err != nil {
 		m.logRarely(slog.LevelWarn, "another process has the name of this node", "error", err)
 	}
-	if err := m.foundOrLead(ctx, processes, servers); err != nil && ctx.Err() == nil {
+	if err := m.config.Failing.Track(taskJoin, m.foundOrLead(ctx, processes, servers)); err != nil && ctx.Err() == nil {
 		m.logRarely(slog.LevelWarn, "cannot update the membership of this node", "error", err)
 	}
 }
@@ -350,7 +350,7 @@ func (m *Membership) foundOrLead(ctx context.Context, processes []gossip.Member,
 // configuration. It returns whether another change may follow at once.
 func (m *Membership) reconcileServers(ctx context.Context, processes []gossip.Member, servers []raftstore.Server) (more bool) {
 	m.stopRemovedProcesses(ctx, processes, servers)
-	if err := m.removals.flush(ctx); err != nil && ctx.Err() == nil {
+	if err := m.config.Failing.Track(taskRemovals, m.removals.flush(ctx)); err != nil && ctx.Err() == nil {
 		m.logRarely(slog.LevelWarn, "a later leader may add a removed node again", "error", err)
 	}
 	m.changing.Store(true)

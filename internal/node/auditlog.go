@@ -8,10 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/internal/logqueue"
 )
 
@@ -21,17 +22,26 @@ const (
 	auditWriteTimeout = 50 * time.Millisecond
 	// auditFileTimeout is how long a node waits for the file when it starts or stops.
 	auditFileTimeout = 2 * time.Second
+	// logCheckEvery is how often a node looks whether its logs work.
+	logCheckEvery = 5 * time.Second
 )
+
+// A node may log rarely, so a check without a dropped record is no success.
+var taskLog = failing.Task{
+	Name: "log", Problem: "loses log records", Expiry: time.Minute,
+	Cure: "check the program or the file that takes its standard error",
+}
 
 // auditLog is the destination of audit records: a file, the node's log, or nothing.
 type auditLog struct {
 	logger *slog.Logger    // nil if nothing is recorded
 	queue  *logqueue.Queue // in front of the file; stays empty without one
+	file   *auditFile
 }
 
-func openAuditLog(c *Config) (auditLog, error) {
-	file := &auditFile{path: c.Security.AuditLog, log: c.Logger}
-	a := auditLog{queue: logqueue.New(file)}
+func openAuditLog(c *Config, tasks *failing.Tasks) (auditLog, error) {
+	file := &auditFile{path: c.Security.AuditLog, node: c.NodeID, log: c.Logger, tasks: tasks}
+	a := auditLog{queue: logqueue.New(file), file: file}
 	a.queue.OnResume = func(dropped uint64) {
 		c.Logger.Error("records are missing from the audit log because its file did not accept them", "records", dropped)
 	}
@@ -62,7 +72,7 @@ func (c *Config) checkAuditPath() error {
 
 // openLogs opens the audit log, and exports how many records each log has dropped.
 func (n *Node) openLogs() (err error) {
-	if n.audit, err = openAuditLog(&n.cfg); err != nil {
+	if n.audit, err = openAuditLog(&n.cfg, &n.failing); err != nil {
 		return err
 	}
 	register := func(name, help string, dropped func() uint64) error {
@@ -73,6 +83,18 @@ func (n *Node) openLogs() (err error) {
 		register("rollcall_log_dropped_total", "Log records that were lost because standard error was blocked or failed.", n.cfg.LogDropped),
 		register("rollcall_audit_dropped_total", "Records that are missing from the file of --audit-log because it was blocked or failed.", n.audit.queue.Dropped),
 	)
+}
+
+// watchLogs retries a failed audit file, and reports dropped log records, until ctx ends.
+func (n *Node) watchLogs(ctx context.Context) {
+	var reported uint64
+	for range backoff.Ticks(ctx, logCheckEvery*time.Duration(n.cfg.calm)) {
+		n.audit.file.retry()
+		if dropped := n.cfg.LogDropped(); dropped > reported {
+			n.failing.Report(taskLog, fmt.Errorf("standard error has not accepted %d records", dropped))
+			reported = dropped
+		}
+	}
 }
 
 // auditHandler passes on every record, whatever the level of the handler that it wraps.
@@ -96,47 +118,4 @@ func (h auditHandler) Handle(ctx context.Context, r slog.Record) error {
 		defer h.queue.Flush(auditWriteTimeout)
 	}
 	return h.Handler.Handle(ctx, r)
-}
-
-// auditFile appends audit records to a file. It opens the file for each record, so that a
-// program such as logrotate can rename it without telling the node.
-type auditFile struct {
-	path string
-	log  *slog.Logger
-}
-
-// check returns an error if the path is wrong. A file that is only full or blocked, such as
-// a named pipe without a reader, does not keep a node from starting.
-func (a *auditFile) check() error {
-	result := make(chan error, 1)
-	go func() { result <- a.appendRecord(nil) }() // cannot be canceled; ends with the process at the latest
-	var err error
-	select {
-	case err = <-result:
-		if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
-			return err
-		}
-	case <-time.After(auditFileTimeout):
-		err = os.ErrDeadlineExceeded
-	}
-	a.log.Warn("the audit log does not accept records yet", "path", a.path, "error", err)
-	return nil
-}
-
-// Write appends one record. A record that the file does not take goes to the node's log.
-func (a *auditFile) Write(record []byte) (int, error) {
-	if err := a.appendRecord(record); err != nil {
-		a.log.Error("cannot write the audit log", "error", err, "record", string(record))
-		return 0, err
-	}
-	return len(record), nil
-}
-
-func (a *auditFile) appendRecord(record []byte) error {
-	f, err := os.OpenFile(a.path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(record)
-	return errors.Join(err, f.Close())
 }

@@ -25,7 +25,7 @@ func (n *Node) openBackups() error {
 	b := n.cfg.Backups
 	n.backups = backup.NewScheduler(backup.Config{
 		Dir: b.Dir, Interval: b.Interval, Keep: b.Keep, Node: n.cfg.NodeID, DataDir: n.cfg.DataDir,
-		Source: backupSource{n}, Space: space, Logger: n.log.With("part", "backup"),
+		Source: backupSource{n}, Space: space, Failing: &n.failing, Logger: n.log.With("part", "backup"),
 	})
 	return n.cfg.Registry.Register(n.backups)
 }

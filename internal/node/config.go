@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -106,6 +107,8 @@ type Config struct {
 	Logger     *slog.Logger         // must not block; nothing is logged if nil
 	LogDropped func() uint64        // counts the records that Logger has dropped; may be nil
 	Registry   *prometheus.Registry // for metrics; a new one if nil
+	// StartupHandler serves the HTTP port while OpenWhenResolved waits and loads; may be nil.
+	StartupHandler http.Handler
 
 	// Network and GossipTransport replace TCP and UDP in tests. HTTPListener
 	// replaces the listener at HTTPAddr.

@@ -35,7 +35,7 @@ func CheckConfig(c Config) error {
 	c.warnOfLikelyMistakes()
 	err := c.validate()
 	if err == nil {
-		_, err = c.loadCredentials()
+		_, err = c.loadCredentials(nil)
 	}
 	return errors.Join(append(c.unusableEntries(), c.checkAuditPath(), err)...)
 }

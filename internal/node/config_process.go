@@ -12,6 +12,6 @@ func CheckStart(c Config) error {
 	if err := c.validate(); err != nil {
 		return err
 	}
-	_, err := c.loadCredentials()
+	_, err := c.loadCredentials(nil)
 	return errors.Join(err, c.checkAuditPath())
 }

@@ -36,7 +36,7 @@ func (n *Node) openDNS() (err error) {
 		return nil
 	}
 	config := n.cfg.dnsConfig()
-	config.Node = n
+	config.Node, config.Failing = n, &n.failing
 	if n.dns, err = dns.Listen(config); err != nil {
 		return fmt.Errorf("%w; stop what uses it, or choose another --dns-addr", err)
 	}
@@ -55,7 +55,9 @@ type consulPort struct {
 func (n *Node) openConsul() error {
 	config := n.cfg.consulConfig()
 	config.Node, config.Access, config.NoPort = n, n.api, n.cfg.Consul.Addr == ""
+	config.Failing = &n.failing
 	if err := config.Validate(); err != nil && config.NoPort {
+		n.failing.Report(taskAgents, err)
 		n.log.Warn("this node serves no agents until its setting is corrected", "error", err)
 		return nil
 	}

@@ -118,7 +118,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		copying:   make(chan struct{}, 1),
 	}
 	n.metrics.services = telemetry.NewServices(n.View, cfg.ServiceMetrics)
-	if n.credentials, err = cfg.loadCredentials(); err != nil {
+	if n.credentials, err = cfg.loadCredentials(&n.failing); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
@@ -169,7 +169,8 @@ func (n *Node) openPeerPort() (err error) {
 		Rules: func() peer.Rules {
 			return peer.Rules{Knows: registry.LatestRules, Follows: n.dir.Rules(), Holds: n.cfg.HoldRules}
 		},
-		Logger: n.log.With("part", "peer"),
+		Failing: &n.failing,
+		Logger:  n.log.With("part", "peer"),
 	})
 	if err != nil {
 		return fmt.Errorf("listen for peers on %s: %w; stop what uses it, or choose another --raft-addr", n.cfg.RaftAddr, err)
@@ -205,6 +206,7 @@ func (n *Node) openGossip() error {
 		Calm:       n.cfg.calm,
 		Transport:  n.cfg.GossipTransport,
 		Encryption: n.credentials.gossipEncryption(),
+		Failing:    &n.failing,
 		Logger:     n.log.With("part", "gossip"),
 		Local: gossip.Local{
 			Node: id.Node, Incarnation: id.Incarnation, ClusterID: id.ClusterID,
@@ -232,7 +234,7 @@ func (n *Node) openStore() (err error) {
 	n.replication = newReplication(transport, func(term uint64) bool { return n.leading.Load() == term }, n.electionTimeout())
 	n.store, err = raftstore.Open(raftstore.Config{
 		Dir:        n.dir,
-		Transport:  n.replication,
+		Transport:  reportingTransport{n.replication, &n.failing},
 		Multiplier: n.cfg.TimeoutMultiplier,
 		Logger:     n.log.With("part", "raft"),
 		Registerer: n.cfg.Registry,
@@ -305,6 +307,7 @@ func (n *Node) openAPI() error {
 		Settings:       n.describeSettings,
 		RaiseRules:     n.raiseRules,
 		Registry:       n.cfg.Registry,
+		Failing:        &n.failing,
 		Logger:         n.log.With("part", "api"),
 	})
 	if err != nil {
@@ -392,6 +395,7 @@ func (n *Node) Run(ctx context.Context) error {
 	parts.Go(func() { n.hub.Run(n.ctx) })
 	parts.Go(func() { n.backups.Run(n.ctx) })
 	parts.Go(func() { n.metrics.services.Run(n.ctx) })
+	parts.Go(func() { n.watchLogs(n.ctx) })
 	parts.Go(n.serveHTTP)
 	parts.Go(n.serveDNS)
 	parts.Go(n.serveConsul)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
@@ -30,7 +31,7 @@ type credentials struct {
 }
 
 // loadCredentials reads the secret and the certificate of a valid configuration.
-func (c *Config) loadCredentials() (cr credentials, err error) {
+func (c *Config) loadCredentials(tasks *failing.Tasks) (cr credentials, err error) {
 	s := &c.Security
 	if cr.mode, err = secret.ParseMode(s.SecretMode); err != nil {
 		return cr, err
@@ -45,7 +46,7 @@ func (c *Config) loadCredentials() (cr credentials, err error) {
 		cr.https = cr.keys.HTTPConfig(c.hostNames())
 	}
 	if s.TLSCert != "" {
-		if cr.own, err = secret.OwnCertificate(s.TLSCert, s.TLSKey, c.Logger.With("part", "api")); err == nil {
+		if cr.own, err = secret.OwnCertificate(s.TLSCert, s.TLSKey, c.Logger.With("part", "api"), tasks); err == nil {
 			cr.https = secret.WithFallback(cr.own, cr.https, c.AllowedHosts)
 		}
 	}

@@ -129,7 +129,7 @@ func (n *Node) noteCaughtUp() {
 		return
 	}
 	n.caughtUpNoted = n.workers.Go(func() {
-		if err := n.store.NoteCaughtUp(); err != nil {
+		if err := n.failing.Track(taskCaughtUp, n.store.NoteCaughtUp()); err != nil {
 			n.log.Warn("could not note that this node has caught up: after a start without its peers it will answer no reads", "error", err)
 		}
 	})

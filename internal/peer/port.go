@@ -48,6 +48,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/connlimit"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/internal/loglimit"
 	"github.com/rollcall/rollcall/internal/secret"
 )
@@ -135,6 +136,7 @@ type Config struct {
 	Identity  func() Identity // returns the identity of this node; the cluster id may be set later
 	Rules     func() Rules    // returns the rules levels of this node; default: none
 	Logger    *slog.Logger    // default: discard all messages
+	Failing   *failing.Tasks  // gets the failures to accept; default: they are only logged
 	Keys      *secret.Keys    // default: no secret, and only plain text
 	Mode      secret.Mode     // has an effect only with Keys; default: secret.Require
 
@@ -149,6 +151,7 @@ type Port struct {
 	identity  func() Identity
 	log       *slog.Logger
 	warn      *loglimit.Limiter
+	failing   *failing.Tasks
 	peers     *secret.Peers // nil without a secret
 	mode      secret.Mode
 	wallClock func() time.Time
@@ -191,6 +194,7 @@ func Open(c Config) (*Port, error) {
 
 func newPort(c Config, listener net.Listener) *Port {
 	p := &Port{
+		failing:    c.Failing,
 		network:    c.Network,
 		listener:   listener,
 		advertise:  cmp.Or(c.Advertise, listener.Addr().String()),
@@ -258,6 +262,7 @@ func (p *Port) pauseAccept(last time.Duration, cause error) time.Duration {
 	if p.ctx.Err() != nil {
 		return next
 	}
+	p.failing.Report(failing.Accepting("Raft port"), cause)
 	if suppressed, ok := p.warn.Allow("accept"); ok {
 		p.log.Error("cannot accept a peer's connection", "error", cause, "pause", next, "suppressed", suppressed)
 	}

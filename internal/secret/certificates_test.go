@@ -163,12 +163,12 @@ func TestOwnCertificateIsReloaded(t *testing.T) {
 		writeFile(t, certFile, append([]byte("\ufeff"), certificate...))
 		writeFile(t, keyFile, key)
 		for _, wrong := range []string{certFile, keyFile + ".missing", string(key)} {
-			if _, err := OwnCertificate(certFile, wrong, nil); err == nil || !strings.Contains(err.Error(), "--tls-key") || strings.Contains(err.Error(), string(key)) {
+			if _, err := OwnCertificate(certFile, wrong, nil, nil); err == nil || !strings.Contains(err.Error(), "--tls-key") || strings.Contains(err.Error(), string(key)) {
 				t.Errorf("got %v", err)
 			}
 		}
 		var log bytes.Buffer
-		config, err := OwnCertificate(certFile, keyFile, slog.New(slog.NewTextHandler(&log, nil)))
+		config, err := OwnCertificate(certFile, keyFile, slog.New(slog.NewTextHandler(&log, nil)), nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/internal/loglimit"
 	"github.com/rollcall/rollcall/internal/textfile"
 )
@@ -172,13 +173,13 @@ func (c *certificateCache) findFresh(extra extraHosts) (*tls.Certificate, bool) 
 // OwnCertificate returns the TLS configuration of an HTTP port with the user's own
 // certificate. Handshakes read the files again, at most once a second. While the files
 // are unusable, as when only one of them has been replaced, the last good pair is served.
-// log may be nil.
-func OwnCertificate(certFile, keyFile string, log *slog.Logger) (*tls.Config, error) {
+// log and tasks may be nil.
+func OwnCertificate(certFile, keyFile string, log *slog.Logger, tasks *failing.Tasks) (*tls.Config, error) {
 	if strings.Contains(certFile+keyFile, "-----BEGIN") {
 		return nil, errors.New("--tls-cert and --tls-key take the names of files, not their content")
 	}
 	log = cmp.Or(log, slog.New(slog.DiscardHandler))
-	o := &ownCertificate{certFile: certFile, keyFile: keyFile, log: log, warn: loglimit.New(time.Minute, 2)}
+	o := &ownCertificate{certFile: certFile, keyFile: keyFile, log: log, tasks: tasks, warn: loglimit.New(time.Minute, 2)}
 	if err := o.loadFiles(); err != nil {
 		return nil, err
 	}
@@ -245,6 +246,7 @@ func matchesHello(leaf *x509.Certificate, hello *tls.ClientHelloInfo, direct []s
 type ownCertificate struct {
 	certFile, keyFile string
 	log               *slog.Logger
+	tasks             *failing.Tasks
 	warn              *loglimit.Limiter
 	current           atomic.Pointer[tls.Certificate]
 
@@ -263,8 +265,13 @@ func (o *ownCertificate) certificateFor(*tls.ClientHelloInfo) (*tls.Certificate,
 	return o.current.Load(), nil
 }
 
+var taskReload = failing.Task{
+	Name: "tls_reload", Problem: "cannot reload its TLS certificate, so it serves the previous one and would not start again",
+	Cure: "make --tls-cert and --tls-key a matching pair that the node can read",
+}
+
 func (o *ownCertificate) reloadFiles() {
-	if err := o.loadFiles(); err != nil {
+	if err := o.tasks.Track(taskReload, o.loadFiles()); err != nil {
 		if _, ok := o.warn.Allow("load"); ok {
 			o.log.Warn("cannot reload the TLS certificate; the previous one stays in use", "error", err)
 		}

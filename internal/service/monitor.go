@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -75,17 +76,32 @@ func monitorRoutes(state *State, metrics *Metrics) http.Handler {
 	})
 	mux := http.NewServeMux()
 	mux.Handle("GET "+wire.PathMetrics, promhttp.HandlerFor(gather, promhttp.HandlerOpts{MaxRequestsInFlight: maxScrapes}))
-	mux.HandleFunc("GET "+wire.PathHealth, func(w http.ResponseWriter, _ *http.Request) {
+	handleProbes(mux, "GET ", state)
+	return mux
+}
+
+// StartupHandler serves the HTTP port until the node does: the probes as on the monitor port, and
+// for every other request a problem that sends a client to the next node.
+func StartupHandler(state *State) http.Handler {
+	mux := http.NewServeMux()
+	handleProbes(mux, "", state) // load balancers also use OPTIONS
+	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+		writeProbe(w, "", wire.CodeTooStale, cmp.Or(state.Report().Unready, errLoading))
+	})
+	return mux
+}
+
+func handleProbes(mux *http.ServeMux, method string, state *State) {
+	mux.HandleFunc(method+wire.PathHealth, func(w http.ResponseWriter, _ *http.Request) {
 		writeProbe(w, "ok\n", wire.CodeTooStale, state.Report().Unhealthy)
 	})
-	mux.HandleFunc("GET "+wire.PathReady, func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc(method+wire.PathReady, func(w http.ResponseWriter, _ *http.Request) {
 		r, code := state.Report(), wire.CodeNoLeader
 		if r.HasLeader {
 			code = wire.CodeTooStale
 		}
 		writeProbe(w, "ready\n", code, r.Unready)
 	})
-	return mux
 }
 
 // writeProbe responds as the API does: with the text, or with a problem if there is a failure.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/admission"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/internal/fdlimit"
 	"github.com/rollcall/rollcall/internal/loglimit"
 )
@@ -27,6 +28,7 @@ type Config struct {
 	Table         *Table           // shared by all listeners of the process
 	Gates         *admission.Gates // likewise
 	Log           *slog.Logger
+	Failing       *failing.Tasks // may be nil
 	// Refusal encodes a problem as a whole response that closes the connection. If it is nil,
 	// refusals are plain text.
 	Refusal func(*wire.Problem) []byte
@@ -130,6 +132,7 @@ const descriptorRetry = 50 * time.Millisecond
 // would log every attempt.
 func (l *listener) awaitDescriptors() bool {
 	const message = "out of file descriptors: new connections wait until others close; raise ulimit -n (LimitNOFILE= in systemd)"
+	l.Failing.Report(failing.Accepting("HTTP port"), syscall.EMFILE)
 	if _, ok := l.warnings.Allow(message); ok {
 		l.Log.Warn(message)
 	}

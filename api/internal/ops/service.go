@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/internal/rtt"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -30,6 +31,7 @@ type Service struct {
 	Access  *access.Guard
 	Limits  backend.Limits
 	Log     *slog.Logger
+	Failing *failing.Tasks // may be nil
 	Metrics *metrics.Metrics
 	Gates   *admission.Gates
 	RTTs    *rtt.Hints

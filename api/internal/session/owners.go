@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/internal/failing"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -110,6 +111,7 @@ func (o *leaseOwners) reportEnds(s *Server) {
 		if problem.IsCompacted(err) {
 			continue // the subscription fell behind; the next one begins with reportMissedEnds
 		}
+		s.Failing.Report(taskFollow, err)
 		s.Log.Warn("cannot follow the ends of leases for sessions", "error", err)
 		select {
 		case <-o.done:
@@ -117,6 +119,12 @@ func (o *leaseOwners) reportEnds(s *Server) {
 		case <-time.After(resubscribeAfter):
 		}
 	}
+}
+
+// A success does not return, so the failure expires.
+var taskFollow = failing.Task{
+	Name: "session_events", Problem: "cannot tell sessions that their leases have ended", Grace: 10 * time.Second, Expiry: 10 * resubscribeAfter,
+	Cure: "save rollcall doctor --bundle for a bug report, and restart the node",
 }
 
 // followEvents subscribes to all events, reports the ends that happened before, and

@@ -2,8 +2,10 @@ package doctor
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/backup"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
@@ -27,10 +29,10 @@ func readBackupStatus(m metricFamilies) *backupStatus {
 	return b
 }
 
-// checkBackups never fails: the cluster works without backups, and scripts rely on the exit code.
+// checkBackups only warns. Backups that keep failing are a finding of checkTasks.
 func (v *endpointReport) checkBackups() []finding {
 	b := v.backups
-	if b == nil {
+	if b == nil || slices.ContainsFunc(v.failing, func(t wire.FailingTask) bool { return t.Task == backup.TaskName }) {
 		return nil
 	}
 	const advice = "look for \"scheduled backups fail\" in its log, which names the cause"

@@ -65,6 +65,11 @@ func (v *endpointReport) checkReachable() finding {
 	}
 	answer, fromProxy := errors.AsType[*clientsdk.StatusError](v.err)
 	switch {
+	case v.starting != nil:
+		return finding{
+			verdictFail, "endpoint", fmt.Sprintf("the node at %s is starting: %v", v.addr, v.starting),
+			"wait while it loads its data; if it waits for its name, correct --advertise or the DNS of its machine",
+		}
 	case fromProxy:
 		return finding{verdictFail, "endpoint", fmt.Sprintf("a proxy answers at %s, not a node: %v", v.addr, v.err), command.AdviceForProxy(answer.Status)}
 	case v.err != nil && v.access != nil:

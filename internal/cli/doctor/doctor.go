@@ -189,11 +189,12 @@ func doctorError(findings []finding, e *examination) error {
 
 // endpointReport holds the answers of one endpoint.
 type endpointReport struct {
-	addr    string
-	knownAs string // id of the node, if the user did not name this endpoint but other nodes did
-	node    string // id of the node that answered
-	err     error  // set if no node answered
-	unready error  // why the node is not ready; nil if it is
+	addr     string
+	knownAs  string // id of the node, if the user did not name this endpoint but other nodes did
+	node     string // id of the node that answered
+	err      error  // set if no node answered
+	starting error  // set if the process responds, but its node does not run yet
+	unready  error  // why the node is not ready; nil if it is
 
 	took      time.Duration // how long the first answer took
 	skew      time.Duration // how far the node's clock is ahead of this machine's, to about a second
@@ -234,7 +235,9 @@ func queryEndpoint(ctx context.Context, addr string, r *command.Client) *endpoin
 	}
 	v.readHeader(header, started.Add(v.took/2))
 	_, _, v.unready = r.Call(ctx, command.Request{Path: "/readyz"})
-	v.queryTasks(ctx, r)
+	if v.queryTasks(ctx, r); clientsdk.CodeOf(v.tasksUnknown) == wire.CodeTooStale { // a running node always describes itself
+		return &endpointReport{addr: addr, starting: v.tasksUnknown, staleness: wire.Unknown}
+	}
 	v.cluster, _, v.unseen = command.RequestJSON[wire.Cluster](ctx, r, command.Request{Path: wire.PathCluster})
 	if v.cluster != nil {
 		v.queryMetrics(ctx, r)

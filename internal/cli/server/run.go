@@ -66,6 +66,7 @@ func serveNode(ctx context.Context, cfg node.Config, debugAddr string, state *se
 	if err := node.ConnectTelemetry(cfg.Registry); err != nil {
 		return err
 	}
+	cfg.StartupHandler = service.StartupHandler(state)
 	n, err := node.OpenWhenResolved(ctx, cfg, observedResolver{state})
 	err = disk.ExplainReadOnly(err)
 	if errors.Is(err, context.Canceled) {
@@ -102,6 +103,6 @@ type observedResolver struct{ state *service.State }
 func (r observedResolver) LookupHost(ctx context.Context, host string) ([]string, error) {
 	r.state.SetResolved(false)
 	addrs, err := net.DefaultResolver.LookupHost(ctx, host)
-	r.state.SetResolved(err == nil)
+	r.state.SetResolved(err == nil && len(addrs) > 0)
 	return addrs, err
 }

@@ -1,0 +1,27 @@
+package membership
+
+import (
+	"time"
+
+	"github.com/rollcall/rollcall/internal/failing"
+)
+
+// failingGrace outlasts an election and the restart of a node.
+const failingGrace = 15 * time.Second
+
+// The steps of a round, as they are reported to Config.Failing.
+var (
+	taskFence = failing.Task{
+		Name: "fence", Problem: "cannot record that its cluster has grown", Grace: failingGrace,
+		Cure: "check the free space and the permissions of its data directory",
+	}
+	taskJoin = failing.Task{
+		Name: "join", Problem: "cannot bootstrap or join a cluster", Grace: failingGrace,
+		Cure: "check that the nodes reach each other's Raft ports at their --advertise addresses, and that its data directory is writable",
+	}
+	// Attempts cease without a success when another node leads.
+	taskRemovals = failing.Task{
+		Name: "removals", Problem: "cannot record a removal, so a later leader may add the removed node again", Grace: failingGrace, Expiry: 20 * time.Second,
+		Cure: "stop the removed node, and check that the cluster commits writes",
+	}
+)
