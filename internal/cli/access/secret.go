@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/inherited"
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
@@ -46,13 +47,21 @@ full access. If standard output is a file, that file gets mode 0600.`,
 		Example: "  rollcall secret new > cluster.secret\n  rollcall secret new --out cluster.secret",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			line := []byte(secret.New() + "\n")
-			if cmd.Flags().Changed("out") {
+			out := cmd.OutOrStdout()
+			if _, isDescriptor := inherited.Descriptor(path); isDescriptor {
+				f, err := inherited.OpenFile(path, os.O_WRONLY, 0)
+				if err != nil {
+					return err
+				}
+				defer f.Close()
+				out = f
+			} else if cmd.Flags().Changed("out") {
 				return createSecretFile(flagparse.ExpandHome(path), line)
 			}
-			if err := makePrivate(cmd.OutOrStdout()); err != nil {
+			if err := makePrivate(out); err != nil {
 				return fmt.Errorf("set mode 0600 on standard output: %w; create the file with --out", err)
 			}
-			return render.PrintText(cmd.OutOrStdout(), line)
+			return render.PrintText(out, line)
 		},
 	}
 	cmd.Flags().StringVar(&path, "out", "", "create this file with mode 0600; an existing file is never overwritten")

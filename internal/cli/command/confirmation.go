@@ -4,6 +4,9 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
+	"io"
+	"os"
+	"runtime"
 	"strings"
 	"time"
 
@@ -50,16 +53,38 @@ func (c *Confirmation) ConfirmUnlessSilent(cmd *cobra.Command, format string, ar
 	return c.Confirm(cmd, format, args...)
 }
 
+// ConfirmOnTerminal is ConfirmUnlessSilent for a command whose standard input has its data. It asks
+// on the process's terminal if standard error is a terminal, and otherwise continues.
+func (c *Confirmation) ConfirmOnTerminal(cmd *cobra.Command, format string, args ...any) error {
+	if c.yes = c.yes || !render.IsTerminal(cmd.ErrOrStderr()); c.yes {
+		return c.Confirm(cmd, format, args...)
+	}
+	name := "/dev/tty"
+	if runtime.GOOS == "windows" {
+		name = "CONIN$"
+	}
+	terminal, err := os.Open(name)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errNotConfirmed, err)
+	}
+	defer terminal.Close()
+	return c.ask(cmd, terminal, format, args...)
+}
+
 // Confirm prints on standard error what will happen, and returns an error unless the
 // user types yes or has given --yes.
 func (c *Confirmation) Confirm(cmd *cobra.Command, format string, args ...any) error {
+	return c.ask(cmd, cmd.InOrStdin(), format, args...)
+}
+
+func (c *Confirmation) ask(cmd *cobra.Command, in io.Reader, format string, args ...any) error {
 	w := cmd.ErrOrStderr()
 	fmt.Fprintf(w, format+"\n", args...)
 	if c.yes {
 		return nil
 	}
 	fmt.Fprint(w, "Type yes to go on: ")
-	answer := bufio.NewScanner(cmd.InOrStdin())
+	answer := bufio.NewScanner(in)
 	if answer.Scan() && answer.Text() == "yes" {
 		return nil
 	}

@@ -1,11 +1,13 @@
 package command
 
 import (
+	"io"
 	"log/slog"
 	"net"
 	"os"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
+	"github.com/rollcall/rollcall/internal/inherited"
 )
 
 // Connection holds the flags by which a command finds the cluster. Each is also
@@ -30,6 +33,9 @@ type Connection struct {
 	// ClusterWide is set before AddFlags by commands that work in no namespace. They get no
 	// flag --ns from it, and ignore ROLLCALL_NS.
 	ClusterWide bool
+	// DataOnStdin is set by commands that may read data from standard input, and reports whether
+	// they do. --token-file /dev/stdin then takes only the first line.
+	DataOnStdin func(args []string) bool
 }
 
 // AddFlags adds the flags, and applies the environment to them before cmd runs.
@@ -49,6 +55,9 @@ func (c *Connection) AddFlags(cmd *cobra.Command) {
 			c.token = strings.TrimSpace(os.Getenv(clientsdk.EnvToken))
 		}
 		if err := flagparse.ApplyEnvironment(f, names...); err != nil {
+			return err
+		}
+		if err := c.readTokenLine(cmd); err != nil {
 			return err
 		}
 		if err := c.readTokenPipe(); err != nil {
@@ -83,6 +92,29 @@ func (c *Connection) readTokenPipe() error {
 		return exit.WithCode(exit.Usage, err)
 	}
 	c.token, c.TokenFile = credentials.Token(), ""
+	return nil
+}
+
+// maxTokenLine allows for the token of a proxy, which may be much longer than that of a cluster.
+const maxTokenLine = 16 << 10
+
+// readTokenLine takes the token from the first line of a standard input that also has the
+// command's data. In a container without a shell, kubectl exec has no other way to pass both.
+func (c *Connection) readTokenLine(cmd *cobra.Command) error {
+	if c.DataOnStdin == nil || c.token != "" || !inherited.Names(c.TokenFile, inherited.Stdin) || !c.DataOnStdin(cmd.Flags().Args()) {
+		return nil
+	}
+	var line []byte
+	for b := make([]byte, 1); len(line) < maxTokenLine; line = append(line, b[0]) { // unbuffered, to leave the data
+		if _, err := io.ReadFull(cmd.InOrStdin(), b); err != nil || b[0] == '\n' {
+			break
+		}
+	}
+	token := strings.TrimSpace(string(line))
+	if token == "" || strings.ContainsFunc(token, unicode.IsControl) {
+		return exit.Usagef("with --token-file %s, standard input must have a line with the token, and then the data", c.TokenFile)
+	}
+	c.token, c.TokenFile = token, ""
 	return nil
 }
 

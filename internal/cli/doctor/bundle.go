@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/disk"
+	"github.com/rollcall/rollcall/internal/inherited"
 	"github.com/rollcall/rollcall/internal/settings"
 )
 
@@ -51,6 +52,10 @@ func (b *bundleFlags) AddFlags(cmd *cobra.Command) {
 }
 
 func (b *bundleFlags) check(cmd *cobra.Command) error {
+	fd, isDescriptor := inherited.Descriptor(b.file)
+	if isDescriptor && fd == inherited.Stdout {
+		b.file = standardOutput // so that the findings go to standard error
+	}
 	switch info, err := os.Stat(b.file); {
 	case b.file == "" && len(b.debugAddrs) > 0:
 		return exit.Usagef("--debug-addr needs --bundle")
@@ -58,7 +63,7 @@ func (b *bundleFlags) check(cmd *cobra.Command) error {
 		return nil
 	case b.file == standardOutput && render.IsTerminal(cmd.OutOrStdout()):
 		return exit.Usagef("a bundle is not text: name a file, or redirect standard output")
-	case b.file != standardOutput && err == nil && !info.Mode().IsRegular():
+	case b.file != standardOutput && !isDescriptor && err == nil && !info.Mode().IsRegular():
 		return exit.Usagef("%s is a directory or a device: name a file, such as rollcall-bundle.tar.gz", b.file)
 	}
 	if err := flagparse.ApplyEnvironment(cmd.Flags(), "debug-addr"); err != nil {
@@ -82,10 +87,15 @@ func (c *doctorCommand) writeBundle(cmd *cobra.Command, e *examination, local []
 	a.addJSON("findings.json", "the findings of rollcall doctor", map[string]any{"findings": append(e.findings(), local...)}, nil)
 	c.collect(cmd.Context(), a, e)
 	err := context.Cause(cmd.Context())
-	switch {
+	switch _, isDescriptor := inherited.Descriptor(c.bundle.file); {
 	case err != nil:
 	case c.bundle.file == standardOutput:
 		err = a.write(cmd.OutOrStdout())
+	case isDescriptor:
+		var f *os.File
+		if f, err = inherited.OpenFile(c.bundle.file, os.O_WRONLY, 0); err == nil {
+			err = errors.Join(a.write(f), f.Close())
+		}
 	default:
 		err = disk.WriteFile(c.bundle.file, func(f *os.File) error { return a.write(f) }, nil)
 	}
