@@ -120,6 +120,7 @@ const (
 	PermissionReadMetrics   = access.PermissionReadMetrics
 	PermissionReadCluster   = access.PermissionReadCluster
 	PermissionReadUnsecured = access.PermissionReadUnsecured
+	PermissionBackup        = access.PermissionBackup
 	PermissionRunCluster    = access.PermissionRunCluster
 	PermissionManageTokens  = access.PermissionManageTokens
 	PermissionManageKeys    = access.PermissionManageKeys

@@ -317,7 +317,7 @@ func (s *Server) routeTable() []Route {
 			Query: slices.Concat(inNS, []string{params.Service}), Body: emptyBody, handle: s.admin.PostRelease,
 		},
 		{
-			Method: http.MethodGet, Path: wire.PathSnapshot, operation: access.OpRunCluster, Kind: Read,
+			Method: http.MethodGet, Path: wire.PathSnapshot, operation: access.OpBackup, Kind: Read,
 			Query: freshness, handle: s.admin.GetSnapshot,
 		},
 		{

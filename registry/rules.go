@@ -26,7 +26,8 @@ import (
 //   - Level 3: Redeliver, after which an Ack up to an offset ends a nacked message;
 //     LimitNamespaces; locks; ticket keys; presence (see PresenceRules); leaves as failed;
 //     critical checks; IndexOrigin; Ping; hidden children (see parentNamespace).
-//   - Level 4: the end record of a parent is kept until its last child has ended; RecordRemoval.
+//   - Level 4: the end record of a parent is kept until its last child has ended; RecordRemoval;
+//     tokens for backups (see BackupRole).
 const LatestRules = 4
 
 // ErrNewerRules is returned for entries and records of a rules level that this

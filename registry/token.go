@@ -27,6 +27,14 @@ const (
 // AdminRole is the role that may create tokens. Other roles mean nothing to this package.
 const AdminRole = "admin"
 
+// BackupRole is the stored role of a reader's token that may also take backups. The API shows it as
+// a reader's, because responses gain no roles. Nobody may propose it below BackupTokenRules: an
+// earlier release would grant it nothing, but would show it under this name.
+const (
+	BackupRole       = "reader+backup"
+	BackupTokenRules = 4
+)
+
 // Token is what the cluster knows of a client's token. Its slices are shared and must not
 // be changed. Times are Unix milliseconds.
 type Token struct {

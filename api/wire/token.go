@@ -77,6 +77,9 @@ type NewToken struct {
 	// prefixes that end in *. Empty means all, and is refused for RoleService.
 	IDs         []string `json:"ids,omitempty"`
 	ExpiresInMS int64    `json:"expires_in_ms,omitempty"` // 0: never
+	// Backup lets the token take backups, which hold all leases and mail, but not restore them. It
+	// needs RoleReader without bindings.
+	Backup bool `json:"backup,omitempty"`
 }
 
 // CreatedToken is the answer to POST /v1/tokens, the only one that has the token's text.
@@ -90,6 +93,7 @@ type Token struct {
 	ID         string   `json:"id"`
 	Name       string   `json:"name,omitempty"`
 	Role       string   `json:"role"`
+	Backup     bool     `json:"backup,omitempty"` // see NewToken.Backup
 	State      string   `json:"state"`
 	Namespaces []string `json:"namespaces,omitempty"`
 	IDs        []string `json:"ids,omitempty"`

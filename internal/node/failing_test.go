@@ -36,13 +36,6 @@ func (c *cluster) expectFailing(r *runningNode, want ...string) {
 	}
 }
 
-func (c *cluster) must(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
 func TestFailingBackupsAreListedUntilOneSucceeds(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		obstacle := filepath.Join(c.t.TempDir(), "file")

@@ -33,6 +33,7 @@ var (
 	OpSession = Operation{PermissionSession, false} // each frame needs the permission of its own operation, too
 
 	OpReadCluster = Operation{PermissionReadCluster, false}
+	OpBackup      = Operation{PermissionBackup, false}
 	OpRunCluster  = Operation{PermissionRunCluster, true}
 	OpReadMetrics = Operation{PermissionReadMetrics, false}
 

@@ -35,6 +35,7 @@ const (
 	PermissionReadMetrics   = "metrics:read"
 	PermissionReadCluster   = "cluster:read"
 	PermissionReadUnsecured = "access:unsecured"
+	PermissionBackup        = "cluster:backup"
 	PermissionRunCluster    = "cluster:admin"
 	PermissionManageTokens  = "token:admin"
 	PermissionManageKeys    = "ticket-key:admin"
@@ -53,7 +54,7 @@ const (
 )
 
 var (
-	everyRole     = wire.Roles()
+	everyRole     = append(wire.Roles(), registry.BackupRole)
 	holderRoles   = []string{wire.RoleService, wire.RoleGateway, wire.RoleAdmin}
 	operatorRoles = []string{wire.RoleOperator, wire.RoleAdmin}
 	adminRoles    = []string{wire.RoleAdmin}
@@ -85,6 +86,7 @@ var permissions = map[string]struct {
 	PermissionReadMetrics:   {scopeAllNamespaces, everyRole},
 	PermissionReadCluster:   {scopeNone, operatorRoles}, // GetCluster leaves out other namespaces
 	PermissionReadUnsecured: {scopeAllNamespaces, operatorRoles},
+	PermissionBackup:        {scopeCluster, []string{registry.BackupRole, wire.RoleAdmin}},
 	PermissionRunCluster:    {scopeCluster, adminRoles},
 	PermissionManageTokens:  {scopeCluster, adminRoles},
 	PermissionManageKeys:    {scopeAllIDs, adminRoles}, // AuthorizeKeys checks the namespace
@@ -132,6 +134,8 @@ func (t *knownToken) whyForbidden(permission, ns, id string) string {
 	switch {
 	case t.ticket.Load() != nil:
 		return t.whyTicketForbidden(permission, ns, id)
+	case !slices.Contains(p.roles, t.Role) && permission == PermissionBackup:
+		return fmt.Sprintf("has the role %s, which does not grant %s: use a token of the role admin, or one from rollcall token create --backup", t.Role, permission)
 	case !slices.Contains(p.roles, t.Role):
 		return fmt.Sprintf("has the role %s, which does not grant %s: use a token of the role %s", t.Role, permission, strings.Join(p.roles, " or "))
 	case p.scope == scopeCluster && len(t.Namespaces)+len(t.IDs) > 0, p.scope == scopeAllNamespaces && len(t.Namespaces) > 0:

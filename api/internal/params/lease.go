@@ -156,6 +156,11 @@ func (f *Members) NewToken(now time.Time) registry.Token {
 	if role == wire.RoleService && len(t.IDs) == 0 {
 		f.Fail("ids", "a service token needs the ids that it may hold, such as web-1 or web-*; * allows all")
 	}
+	if backup, _ := f.TakeKind("backup", codec.Bool); backup.Text == "true" {
+		if t.Role = registry.BackupRole; role != wire.RoleReader || len(t.Namespaces)+len(t.IDs) > 0 {
+			f.Fail("backup", "a token for backups has the role reader and no bindings, because a backup has the whole cluster")
+		}
+	}
 	if ms, _ := f.integer("expires_in_ms", 0, uint64(wire.MaxTokenLife.Milliseconds())); ms > 0 {
 		t.ExpiresAt = now.UnixMilli() + int64(ms)
 	}

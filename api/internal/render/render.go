@@ -250,8 +250,12 @@ func Token(t *registry.Token, now time.Time) wire.Token {
 	case t.Expired(now.UnixMilli()):
 		state = wire.TokenExpired
 	}
+	role, backup := t.Role, t.Role == registry.BackupRole
+	if backup {
+		role = wire.RoleReader
+	}
 	return wire.Token{
-		ID: t.ID, Name: t.Name, Role: t.Role, State: state, Namespaces: t.Namespaces, IDs: t.IDs,
+		ID: t.ID, Name: t.Name, Role: role, Backup: backup, State: state, Namespaces: t.Namespaces, IDs: t.IDs,
 		CreatedAt: wire.Time(t.CreatedAt), CreatedBy: t.CreatedBy, ExpiresAt: wire.Time(t.ExpiresAt), RevokedAt: wire.Time(t.RevokedAt),
 	}
 }

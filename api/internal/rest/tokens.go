@@ -28,6 +28,9 @@ func (s *Admin) PostToken(ctx context.Context, r *exchange.Request) (exchange.Re
 	if err := f.Done(); err != nil {
 		return exchange.Response{}, err
 	}
+	if err := s.checkBackupRules(ctx, &t); err != nil {
+		return exchange.Response{}, err
+	}
 	credential := wire.NewCredential(s.Access.Pin)
 	t.ID, t.Hash, t.CreatedBy = credential.ID, credential.Hash(), r.Caller.TokenID()
 	err := s.commitToken(ctx, &registry.CreateToken{Token: t}, t.ID)
@@ -36,6 +39,19 @@ func (s *Admin) PostToken(ctx context.Context, r *exchange.Request) (exchange.Re
 		return exchange.Response{}, err
 	}
 	return exchange.Response{Status: http.StatusCreated, Body: wire.CreatedToken{ID: t.ID, Token: credential.Text()}}, nil
+}
+
+// checkBackupRules refuses a token for backups while an earlier release may still read the tokens.
+func (s *Admin) checkBackupRules(ctx context.Context, t *registry.Token) error {
+	if t.Role != registry.BackupRole {
+		return nil
+	}
+	reached, err := s.ReachedRules(ctx, registry.BackupTokenRules)
+	if err != nil || reached {
+		return err
+	}
+	return problem.Invalid(fieldTokens, "tokens for backups need rules level %d: rollcall cluster status says what keeps the cluster below it; "+
+		"an admin token takes backups meanwhile", registry.BackupTokenRules)
 }
 
 // GetTokens lists the first token and then the stored ones, oldest first.

@@ -47,11 +47,15 @@ func newTokenCreateCmd() *cobra.Command {
   service   reader; holds the leases and reads the mail of its ids, and sends messages
   gateway   service; renews many leases in one request
   operator  reader; evicts, drains, releases held leases and reads the cluster's status
-  admin     everything; tokens, backups and nodes only if it has neither --ns nor --id`,
-		Example: "  rollcall token create --role service --id 'web-*' --expires 90d\n  rollcall token create --role reader --ns shop --name dashboard",
+  admin     everything; tokens, backups and nodes only if it has neither --ns nor --id
+
+With --backup, a reader's token may also take backups, and so read all mail. It cannot restore.`,
+		Example: "  rollcall token create --role service --id 'web-*' --expires 90d\n  rollcall token create --role reader --ns shop --name dashboard\n" +
+			"  rollcall token create --backup --name nightly",
 	}, c.createToken)
 	f := cmd.Flags()
 	f.StringVar(&c.token.Role, "role", "", "role of the token: "+strings.Join(wire.Roles(), ", "))
+	f.BoolVar(&c.token.Backup, "backup", false, "let the token take backups, but not restore them; implies --role reader")
 	f.StringVar(&c.token.Name, "name", "", "description of the token, shown by token list")
 	f.StringSliceVar(&c.token.IDs, "id", nil, "id that the token may write and whose mail it may read, or a prefix that ends in *; may be repeated (default: all)")
 	f.StringSliceVar(&c.token.Namespaces, "ns", nil, "namespace that the token is bound to; may be repeated (default: all, regardless of ROLLCALL_NS)")
@@ -60,6 +64,9 @@ func newTokenCreateCmd() *cobra.Command {
 }
 
 func (c *tokenCreateCommand) createToken(cmd *cobra.Command, r *command.Client, _ []string) error {
+	if c.token.Backup && !cmd.Flags().Changed("role") {
+		c.token.Role = wire.RoleReader
+	}
 	if !slices.Contains(wire.Roles(), c.token.Role) {
 		return exit.Usagef("--role %q: want one of %s", c.token.Role, strings.Join(wire.Roles(), ", "))
 	}
@@ -115,7 +122,7 @@ func printTokens(w io.Writer, tokens []wire.Token, wide bool) error {
 	t := render.NewTable(w, columns...)
 	for _, token := range tokens {
 		cells := []string{
-			token.ID, token.Name, token.Role, formatBinding(token.Namespaces), formatBinding(token.IDs), token.State,
+			token.ID, token.Name, render.Role(&token), formatBinding(token.Namespaces), formatBinding(token.IDs), token.State,
 			cmp.Or(render.Minute(token.ExpiresAt), neverExpires), render.Minute(token.CreatedAt), token.CreatedBy, render.Minute(token.RevokedAt),
 		}
 		t.AddRow(cells[:len(columns)]...)

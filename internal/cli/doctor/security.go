@@ -142,7 +142,7 @@ func checkModes(byMode map[string][]string) (out []finding) {
 }
 
 func checkToken(token *wire.Token) finding {
-	found := fmt.Sprintf("token %s has the role %s", token.ID, token.Role)
+	found := fmt.Sprintf("token %s has the role %s", token.ID, render.Role(token))
 	if token.ExpiresAt == 0 {
 		return finding{verdictOK, "token", found + " and does not expire", ""}
 	}

@@ -104,3 +104,11 @@ func Cause(c *wire.Certificate) string {
 
 // MissedPing reports whether a lease ended because no ping came in time.
 func MissedPing(c *wire.Certificate) bool { return c.Pinged && c.Cause == "expired" }
+
+// Role returns the role of a token, and says if it may also take backups.
+func Role(t *wire.Token) string {
+	if t.Backup {
+		return t.Role + "+backup"
+	}
+	return t.Role
+}
