@@ -60,6 +60,12 @@ podMonitor:
 spread:
   machines: DoNotSchedule
   zones: ScheduleAnyway
+  # Whether the node of a drained machine waits for a free machine, rather than share one with another node.
+  #   auto:  it waits if there are three replicas. Tainted machines count as free, so with a control plane
+  #          and fewer than three other machines, set false. A cluster of one machine works.
+  #   true:  nodes never share a machine.
+  #   false: nodes share machines when there are too few, and stay there.
+  keepApart: auto
 
 # The user of the image. Set all three to null where the platform assigns them, as OpenShift does.
 podSecurityContext:
@@ -67,9 +73,26 @@ podSecurityContext:
   runAsGroup: 65532
   fsGroup: 65532
 
+# The pods' service account. rollcall needs none; a sidecar or a cloud's workload identity may.
+serviceAccount:
+  create: false
+  name: "" # if it is created, the name of the StatefulSet by default
+  annotations: {}
+  automountToken: false
+
+# Additions to the container of rollcall, in the form of a pod's spec. Prefer settings to variables of rollcall.
+extraEnv: [] # [{name: GOMAXPROCS, value: "2"}]
+extraVolumeMounts: [] # [{name: audit, mountPath: /audit}]
+
+# Additions to the pod. Its containers may also mount the volumes data and backups.
+extraVolumes: [] # [{name: audit, emptyDir: {}}]
+sidecars: [] # while one is not ready, the node gets no requests from the service
+initContainers: []
+
 fullnameOverride: ""
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
+affinity: {}
 tolerations: []
 priorityClassName: ""

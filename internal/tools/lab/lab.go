@@ -37,12 +37,12 @@ import (
 // Addresses of a lab. Peers contains all hosts, which are numbered from 1. Caller is
 // the address of the program that uses the lab.
 const (
-	Peers  = "10.199.0.0/27"
+	Peers  = "10.199.0.0/26"
 	Caller = "10.199.0.254"
 )
 
 // MaxHosts is the number of addresses in Peers.
-const MaxHosts = 30
+const MaxHosts = 62
 
 // Lab is a number of hosts on one bridge.
 type Lab struct {

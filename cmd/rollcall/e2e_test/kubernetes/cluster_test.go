@@ -25,7 +25,7 @@ func TestChartInKubernetes(t *testing.T) {
 	must(t, unix.Mount("tmpfs", labDir, "tmpfs", 0, ""))
 	t.Setenv("NO_PROXY", "*")
 	unix.Umask(0o022)
-	network, err := lab.Open(lab.MaxHosts, labDir)
+	network, err := lab.Open(maxPods, labDir)
 	must(t, err)
 	t.Cleanup(network.Close)
 	// The lab's control group has the CPU weight of one process, and about fifteen nodes run in it. One of these files exists.
@@ -39,10 +39,12 @@ func TestChartInKubernetes(t *testing.T) {
 	var scenarios sync.WaitGroup
 	for name, scenario := range map[string]func(*testing.T, *kubelet){
 		"roll": testRoll, "scale": testScale, "reinstall": testReinstall, "backups": testBackups,
+		"additions": testAdditions, "few machines": testFewMachines,
 	} {
 		scenarios.Go(func() { t.Run(name, func(t *testing.T) { scenario(t, k) }) })
 	}
 	scenarios.Wait()
+	t.Run("drain", func(t *testing.T) { testDrain(t, k) }) // alone, because it cordons a machine
 }
 
 // testRoll installs the defaults and upgrades them under load.
@@ -101,7 +103,8 @@ func testScale(t *testing.T, k *kubelet) {
 	must(t, r.apply("replicas=3"))
 	first := r.awaitPods(3, pods...)
 	must(t, r.apply("replicas=5"))
-	pods = r.awaitPods(5)
+	pods = r.awaitPods(5, first...) // five nodes may share machines, so the pods change
+	first = pods[:3]
 	r.awaitVoters(5)
 
 	wantRefusal(t, r.apply("replicas=3"), "cannot lower replicas")
@@ -113,7 +116,7 @@ func testScale(t *testing.T, k *kubelet) {
 		}
 		return err
 	})
-	await(t, func(context.Context) error { return r.apply("replicas=3") })
+	await(t, func(context.Context) error { return r.apply("replicas=3,spread.keepApart=false") })
 	r.awaitPods(3)
 	r.awaitVoters(3)
 
@@ -187,5 +190,16 @@ func testBackups(t *testing.T, k *kubelet) {
 	_, err = pod.exec("", "cluster", "restore", "/backups")
 	wantRefusal(t, err, path.Base(saved[1]))
 	r.rollcall(pod, "cluster", "restore", saved[1], "--yes")
+	r.rollcall(pod, "heartbeat", "kept")
+
+	// A job's token takes a backup through a pipe, and only the admin's restores it.
+	job := r.rollcall(pod, "token", "create", "--backup")
+	piped, err := pod.execRaw(job+"\n", "cluster", "backup", "-", "--token-file", "/dev/stdin")
+	must(t, err)
+	r.rollcall(pod, "evict", "kept")
+	_, err = pod.exec(job+"\n"+piped, "cluster", "restore", "-", "--token-file", "/dev/stdin")
+	wantRefusal(t, err, "forbidden")
+	_, err = pod.exec(r.token+"\n"+piped, "cluster", "restore", "-", "--token-file", "/dev/stdin")
+	must(t, err)
 	r.rollcall(pod, "heartbeat", "kept")
 }

@@ -29,6 +29,7 @@ const (
 	apiURL   = "https://127.0.0.1:6443"
 	apiToken = "test"
 	machines = 3
+	maxPods  = 48 // that ever run, each with an address of its own
 )
 
 // controlPlane is a client of the API server.
@@ -85,7 +86,7 @@ func (c *controlPlane) addMachinesAndVolumes(t *testing.T) {
 	for i := range machines {
 		addMachine(fmt.Sprint("machine-", i), "")
 	}
-	for i := range lab.MaxHosts {
+	for i := range maxPods {
 		must(t, c.call("POST", "/api/v1/persistentvolumes", fmt.Sprintf(`{"metadata": {"name": "volume-%d"},
 			"spec": {"capacity": {"storage": "100Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/unused"}}}`, i), nil))
 	}
@@ -131,10 +132,10 @@ type (
 	pod struct {
 		Metadata metadata
 		Spec     struct {
-			NodeName, Hostname string
-			SecurityContext    struct{ RunAsUser, RunAsGroup, FSGroup int }
-			Containers         []container
-			Volumes            []volume
+			NodeName, Hostname, ServiceAccountName string
+			SecurityContext                        struct{ RunAsUser, RunAsGroup, FSGroup int }
+			Containers                             []container
+			Volumes                                []volume
 		}
 	}
 	container struct {
@@ -161,6 +162,7 @@ type (
 	volume      struct {
 		Name                  string
 		PersistentVolumeClaim *struct{ ClaimName string }
+		EmptyDir              *struct{}
 		Secret                *struct {
 			SecretName  string
 			DefaultMode os.FileMode

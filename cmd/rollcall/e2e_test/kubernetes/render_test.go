@@ -22,6 +22,12 @@ func TestWrongValuesAreRefusedWithAdvice(t *testing.T) {
 		"settings.data_dir=/x":    "the chart decides it",
 		"settings.backup-dir=/x":  "backups.enabled",
 		"settings.allowed-hosts=": "allowedHosts",
+
+		"extraEnv[0].name=ROLLCALL_DATA_DIR":                   "remove ROLLCALL_DATA_DIR from extraEnv",
+		"extraEnv[0].name=ROLLCALL_CONFIG":                     "use the value settings",
+		"extraVolumes[0].name=data":                            "rename the volume data",
+		"sidecars[0].image=busybox":                            "name",
+		"spread.keepApart=true,spread.machines=ScheduleAnyway": "needs spread.machines",
 	} {
 		_, err := render(values)
 		wantRefusal(t, err, advice)
@@ -37,6 +43,11 @@ func TestOptionalValuesAreRendered(t *testing.T) {
 		"service.extraPorts[0].port=8500":     "- port: 8500",
 		"storage.storageClass=fast":           `storageClassName: "fast"`,
 		"settings=null,image.tag=12345678901": "rollcall:12345678901",
+
+		"serviceAccount.name=own":                   `serviceAccountName: "own"`,
+		"serviceAccount.automountToken=true":        "automountServiceAccountToken: true",
+		"spread.keepApart=true,replicas=5":          "minDomains: 5",
+		"serviceAccount=null,spread.keepApart=null": "nodeTaintsPolicy: Ignore", // as with --reuse-values
 	} {
 		if out, err := render(values); !strings.Contains(out, want) {
 			t.Errorf("%s gives no %s: %v", values, want, err)

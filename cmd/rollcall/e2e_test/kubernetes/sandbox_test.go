@@ -71,13 +71,22 @@ func (s *sandbox) field(source fieldSource) string {
 
 // exec runs rollcall in the container, as kubectl exec -i does, and returns its standard output.
 func (s *sandbox) exec(input string, args ...string) (string, error) {
+	out, err := s.execRaw(input, args...)
+	return strings.TrimSpace(out), err
+}
+
+// execRaw is exec for output that is not text.
+func (s *sandbox) execRaw(input string, args ...string) (string, error) {
 	stdin, w, err := os.Pipe()
 	if err != nil {
 		return "", err
 	}
 	defer stdin.Close()
-	_, err = w.WriteString(input)
-	if err := errors.Join(err, w.Close(), stdin.Chown(s.pod.Spec.SecurityContext.RunAsUser, -1)); err != nil { // as runc does
+	go func() {
+		_, _ = w.WriteString(input) // fails if the command reads less
+		w.Close()
+	}()
+	if err := stdin.Chown(s.pod.Spec.SecurityContext.RunAsUser, -1); err != nil { // as runc does
 		return "", err
 	}
 	var stdout strings.Builder
@@ -90,7 +99,7 @@ func (s *sandbox) exec(input string, args ...string) (string, error) {
 	if <-p.Done(); !cmd.ProcessState.Success() {
 		return "", fmt.Errorf("%v: %w\n%s", args, p.ExitError(), &stdout)
 	}
-	return strings.TrimSpace(stdout.String()), nil
+	return stdout.String(), nil
 }
 
 var probeClient = &http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
@@ -156,6 +165,8 @@ func (s *sandbox) prepareVolume(api *controlPlane, v volume) (string, error) {
 		}
 		dir = filepath.Join(labDir, object.Metadata.UID)
 		return dir, errors.Join(os.MkdirAll(filepath.Join(dir, "lost+found"), 0o700), giveToGroup(dir, group, 0o660))
+	case v.EmptyDir != nil:
+		return dir, errors.Join(os.MkdirAll(dir, 0o777), giveToGroup(dir, group, 0o660))
 	case v.Secret != nil:
 		err := api.get(inNamespace(namespace, "secrets/"+v.Secret.SecretName), &object)
 		return dir, errors.Join(err, project(dir, object.Data, v.Secret.DefaultMode), giveToGroup(dir, group, 0o440))

@@ -11,15 +11,32 @@
   {{- fail (printf "%s cannot be the name of a service: set fullnameOverride to a name that begins with a letter and has only a-z, 0-9 and -" $name) }}
 {{- end }}
 {{- $instead := dict "allowed-hosts" "allowedHosts" "backup-dir" "backups.enabled" "bootstrap-expect" "replicas" "max-voters" "replicas"
-  "secret-file" "existingSecret" "tls-cert" "tlsSecret" "tls-key" "tlsSecret" }}
+  "secret-file" "existingSecret" "tls-cert" "tlsSecret" "tls-key" "tlsSecret" "config" "settings" }}
 {{- $fixed := list "node-id" "advertise" "join" "edge" "data-dir" "http-addr" "raft-addr" "gossip-addr" "monitor-addr" "when-removed" }}
+{{- $given := dict }}
 {{- range $key, $_ := .Values.settings }}
-  {{- with get $instead (replace "_" "-" $key) }}
-    {{- fail (printf "remove settings.%s, and use the value %s" $key .) }}
+  {{- $_ := set $given (print "settings." $key) (replace "_" "-" $key) }}
+{{- end }}
+{{- range .Values.extraEnv }}
+  {{- if hasPrefix "ROLLCALL_" .name }}
+    {{- $_ := set $given (print .name " from extraEnv") (trimPrefix "ROLLCALL_" .name | lower | replace "_" "-") }}
   {{- end }}
-  {{- if has (replace "_" "-" $key) $fixed }}
-    {{- fail (printf "remove settings.%s: the chart decides it" $key) }}
+{{- end }}
+{{- range $where, $setting := $given }}
+  {{- with get $instead $setting }}
+    {{- fail (printf "remove %s, and use the value %s" $where .) }}
   {{- end }}
+  {{- if has $setting $fixed }}
+    {{- fail (printf "remove %s: the chart decides it" $where) }}
+  {{- end }}
+{{- end }}
+{{- range .Values.extraVolumes }}
+  {{- if has .name (list "data" "backups" "config" "secret" "tls") }}
+    {{- fail (printf "rename the volume %s in extraVolumes: the chart uses that name" .name) }}
+  {{- end }}
+{{- end }}
+{{- if and (eq (dig "keepApart" "" .Values.spread | toString) "true") (ne .Values.spread.machines "DoNotSchedule") }}
+  {{- fail "spread.keepApart needs spread.machines: DoNotSchedule" }}
 {{- end }}
 {{- end }}
 

@@ -11,6 +11,37 @@
 {{ .Values.existingSecret | default (include "rollcall.name" .) }}
 {{- end }}
 
+{{/* Empty for the default account. An upgrade with --reuse-values may lack the defaults of values.yaml. */}}
+{{- define "rollcall.serviceAccountName" -}}
+{{- $account := .Values.serviceAccount | default dict }}
+{{- $account.name | default (ternary (include "rollcall.name" .) "" (not (not $account.create))) }}
+{{- end }}
+
+{{/*
+The machines over which the pods must spread evenly. If a drained one counts, no other may take a second
+pod. The scheduler cannot tell a drain from other taints, and five nodes on fewer machines could not be
+drained at all, so auto applies to three replicas only. It also spares a running release whose pods share
+a machine, because the upgrade might never finish.
+*/}}
+{{- define "rollcall.countedMachines" -}}
+{{- $name := include "rollcall.name" . }}
+{{- $keepApart := dig "keepApart" "auto" .Values.spread | toString }}
+{{- $countTainted := and (eq $keepApart "auto") (eq (int .Values.replicas) 3) }}
+{{- range dig "spec" "template" "spec" "topologySpreadConstraints" list (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+  {{- if and $countTainted (eq .topologyKey "kubernetes.io/hostname") (ne (.nodeTaintsPolicy | default "") "Ignore") }}
+    {{- $machines := list }}
+    {{- range until 3 }}
+      {{- $machines = append $machines (dig "spec" "nodeName" "" (lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .))) | compact }}
+    {{- end }}
+    {{- $countTainted = eq (len $machines) (len (uniq $machines)) }}
+  {{- end }}
+{{- end }}
+nodeTaintsPolicy: {{ ternary "Ignore" "Honor" $countTainted }}
+{{- if eq $keepApart "true" }}
+minDomains: {{ int .Values.replicas }}
+{{- end }}
+{{- end }}
+
 {{/* Selectors and volume claim templates cannot change, so these labels have no version. */}}
 {{- define "rollcall.selector" -}}
 app.kubernetes.io/name: rollcall

@@ -1,9 +1,10 @@
 {{- include "rollcall.checkValues" . }}
 {{- include "rollcall.checkUpgrade" . }}
 {{- $name := include "rollcall.name" . }}
+{{- $account := .Values.serviceAccount | default dict }}
 {{- /*
-Every majority of five includes one of the first three pods, so only these are named, and scaling
-between three and five restarts no pod. The DNS search path adds the cluster's domain.
+Every majority of five includes one of the first three pods, so only these are named, and the
+list is the same for three and five. The DNS search path adds the cluster's domain.
 */}}
 {{- $seeds := list }}
 {{- range until (min .Values.replicas 3 | int) }}
@@ -36,7 +37,7 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
     spec:
-      automountServiceAccountToken: false
+      automountServiceAccountToken: {{ $account.automountToken | default false }}
       enableServiceLinks: false
       terminationGracePeriodSeconds: 30
       securityContext:
@@ -51,12 +52,17 @@ spec:
         - topologyKey: {{ $key }}
           maxSkew: 1
           whenUnsatisfiable: {{ $action }}
-          nodeTaintsPolicy: Honor # the control plane and drained machines do not count
+          {{- if and (eq $key "kubernetes.io/hostname") (eq $action "DoNotSchedule") }}
+          {{- include "rollcall.countedMachines" $ | trim | nindent 10 }}
+          {{- else }}
+          nodeTaintsPolicy: Honor
+          {{- end }}
           labelSelector:
             matchLabels:
               {{- include "rollcall.selector" $ | nindent 14 }}
         {{- end }}
-      {{- range $key, $value := dict "imagePullSecrets" .Values.image.pullSecrets "nodeSelector" .Values.nodeSelector "tolerations" .Values.tolerations "priorityClassName" .Values.priorityClassName }}
+      {{- range $key, $value := dict "imagePullSecrets" .Values.image.pullSecrets "nodeSelector" .Values.nodeSelector "tolerations" .Values.tolerations "priorityClassName" .Values.priorityClassName
+        "affinity" .Values.affinity "initContainers" .Values.initContainers "serviceAccountName" (include "rollcall.serviceAccountName" .) }}
       {{- if $value }}
       {{ $key }}: {{ toJson $value }}
       {{- end }}
@@ -92,6 +98,9 @@ spec:
             {{- if .Values.tlsSecret }}
             - {name: ROLLCALL_TLS_CERT, value: /tls/tls.crt}
             - {name: ROLLCALL_TLS_KEY, value: /tls/tls.key}
+            {{- end }}
+            {{- with .Values.extraEnv }}
+            {{- toYaml . | nindent 12 }}
             {{- end }}
           ports:
             - {name: https, containerPort: 7700}
@@ -135,6 +144,12 @@ spec:
             {{- if .Values.tlsSecret }}
             - {name: tls, mountPath: /tls, readOnly: true}
             {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+        {{- with .Values.sidecars }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
       volumes:
         - name: config
           downwardAPI:
@@ -148,6 +163,9 @@ spec:
         {{- with .Values.tlsSecret }}
         - name: tls
           secret: {secretName: {{ quote . }}, defaultMode: 288}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
   volumeClaimTemplates:
     {{- include "rollcall.claims" . | trim | nindent 4 }}
