@@ -20,9 +20,9 @@ func (g *oracle) checkStall(n *node, stalled bool) {
 		n.slowCommits = append(n.slowCommits, slowCommit{n.moment(), n.proposalAge})
 	}
 	n.proposalAge = age
-	if n.isRefusing() {
+	if n.isRefusing() || n.isUnreachable() {
 		if !stalled {
-			g.w.fail("rule 4: %s counts time while it refuses renewals", n.name)
+			g.w.fail("rule 4: %s counts time while it refuses renewals or cannot receive them", n.name)
 		}
 		return
 	}

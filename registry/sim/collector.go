@@ -129,7 +129,7 @@ func (n *node) markResent(req *request) {
 func (n *node) takeForwarded(r uint32) {
 	req := &n.w.requests[r]
 	switch {
-	case n.w.links.nodes[req.node][n.id]:
+	case n.w.links.nodes[req.node][n.id] || n.w.links.closed[n.id] != 0:
 	case n.leadTerm != 0:
 		n.enqueue(r)
 	default: // this node does not lead: the request goes back
@@ -166,6 +166,12 @@ func (n *node) enqueue(r uint32) {
 func (n *node) isRefusing() bool {
 	left := n.overloadUntil - n.w.now
 	return left > 0 && left%(500*time.Millisecond) < 50*time.Millisecond
+}
+
+// isUnreachable says whether a leader has noticed that its followers cannot forward to it.
+func (n *node) isUnreachable() bool {
+	since := n.w.links.closed[n.id]
+	return since != 0 && n.w.now-since > registry.StallAfter
 }
 
 // queueBurials queues burials behind all waiting requests. If some are queued already,

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/rollcall/rollcall/registry"
@@ -24,6 +25,7 @@ const (
 	faultCrashAll
 	faultSlowCommits // every node applies entries up to 1.5 s late, and the leader stays
 	faultOverload    // a leader refuses renewals in bursts
+	faultClosedPort  // a node's peer port takes no connections
 	faultKinds
 )
 
@@ -125,6 +127,10 @@ func (w *World) injectFault(f fault, n *node, d time.Duration) {
 		w.report.Partitions++
 		w.cutNetwork(f, n)
 		w.queue.push(w.now+d, evHeal, 0, 0)
+	case faultClosedPort:
+		w.report.Partitions++
+		w.links.closed[n.id] = cmp.Or(w.links.closed[n.id], w.now)
+		w.queue.push(w.now+d, evHeal, 0, 0)
 	case faultDisk:
 		w.report.Stalls++
 		n.diskUntil = max(n.diskUntil, w.now+d)
@@ -154,6 +160,9 @@ func (w *World) crash(n *node, d time.Duration) {
 	w.report.Crashes++
 	w.logf("%s crashes", n.name)
 	n.crash()
+	for _, follower := range w.nodes {
+		follower.noticeCrash(n)
+	}
 	w.findNextTick()
 	if w.options.Bugs.LoseLogTail {
 		n.log = n.log[:max(int(n.disk.index), len(n.log)-w.random.n(200), 0):len(n.log)]
@@ -237,23 +246,24 @@ func (w *World) proposeCheck() {
 // Bugs are planted in the code around the registry: the collector, the log, the storage
 // and the node. The checkers must catch each of them.
 type Bugs struct {
-	AckBeforeCommit  bool // renewals are acknowledged when they are proposed
-	BurialByFollower bool // a node that has lost the leadership goes on ending leases, in the name of the new leader
-	DropWaiting      bool // the collector sometimes loses a renewal
-	NoWaiting        bool // the judge does not know which renewals wait
-	RetryNewSeq      bool // a renewal that is sent again gets a new seq
-	LoseLogTail      bool // a restarted node has lost the end of its log
-	ForgetTerm       bool // a restarted node has forgotten its term and its vote
-	CommitAlone      bool // the leader commits an entry that only it holds
-	NoObstruction    bool // the judge does not know that proposals are stuck
-	SkipReplay       bool // a restarted node replays the log from its image, not from the older packed renewals
-	CommandTwice     bool // a command that may have taken effect is proposed again
-	RefuseLocally    bool // a node refuses a heartbeat because its own replica does not know the epoch
-	RestampBurial    bool // a burial carries Raft's present term instead of the term in which it was decided
-	PackAhead        bool // renewals are packed without saving the image that they belong to
-	ForgetKey        bool // a repeated grant lacks its idempotency key
-	ResendNewID      bool // a message that is sent again gets a new id
-	MailBeforeCommit bool // commands for mailboxes are acknowledged when they are proposed
+	AckBeforeCommit   bool // renewals are acknowledged when they are proposed
+	BurialByFollower  bool // a node that has lost the leadership goes on ending leases, in the name of the new leader
+	DropWaiting       bool // the collector sometimes loses a renewal
+	NoWaiting         bool // the judge does not know which renewals wait
+	RetryNewSeq       bool // a renewal that is sent again gets a new seq
+	LoseLogTail       bool // a restarted node has lost the end of its log
+	ForgetTerm        bool // a restarted node has forgotten its term and its vote
+	CommitAlone       bool // the leader commits an entry that only it holds
+	NoObstruction     bool // the judge does not know that proposals are stuck
+	IgnoreUnreachable bool // the judge does not know that followers cannot forward renewals
+	SkipReplay        bool // a restarted node replays the log from its image, not from the older packed renewals
+	CommandTwice      bool // a command that may have taken effect is proposed again
+	RefuseLocally     bool // a node refuses a heartbeat because its own replica does not know the epoch
+	RestampBurial     bool // a burial carries Raft's present term instead of the term in which it was decided
+	PackAhead         bool // renewals are packed without saving the image that they belong to
+	ForgetKey         bool // a repeated grant lacks its idempotency key
+	ResendNewID       bool // a message that is sent again gets a new id
+	MailBeforeCommit  bool // commands for mailboxes are acknowledged when they are proposed
 
 	Registry registry.Faults
 }

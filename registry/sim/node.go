@@ -86,7 +86,7 @@ func (n *node) start() {
 	n.loadImage()
 	n.raft.reset(n)
 	n.tickAt = w.now + w.random.between(0, registry.TickEvery)
-	n.startTimer(w.random.between(0, 2*w.p.election)+w.p.election, evElection)
+	n.startElectionTimer()
 	n.startTimer(w.random.about(w.p.saveEvery), evSave)
 }
 
@@ -234,8 +234,10 @@ func (n *node) tick() {
 
 // judgeLeases proposes to end the leases that the replica reports as due.
 func (n *node) judgeLeases(mono time.Duration) {
-	stuck := !n.w.options.Bugs.NoObstruction &&
-		n.replica.ObserveCommits(mono, registry.Uncommitted{InFlight: n.oldestProposalAge(), Oldest: n.oldestRequestAge(), Refusing: n.isRefusing()})
+	stuck := !n.w.options.Bugs.NoObstruction && n.replica.ObserveCommits(mono, registry.Uncommitted{
+		InFlight: n.oldestProposalAge(), Oldest: n.oldestRequestAge(), Refusing: n.isRefusing(),
+		Unreachable: n.isUnreachable() && !n.w.options.Bugs.IgnoreUnreachable,
+	})
 	n.w.oracle.checkStall(n, stuck)
 	if n.stuck { // the judge did not count this time
 		n.mostUncounted += n.w.now - n.lastTick

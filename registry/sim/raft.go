@@ -13,13 +13,14 @@ type raft struct {
 	term uint64
 	log  []*entry
 
-	leading         bool
-	leader          int           // -1: unknown
-	heard           time.Duration // when a leader was last heard
-	electionTimeout time.Duration // until the next election, drawn anew after each one
-	commit          uint64
-	applied         uint64
-	applying        bool // an evApply is on its way
+	leading    bool
+	leader     int           // -1: unknown
+	heard      time.Duration // when a leader was last heard
+	refused    time.Duration // when the leader's port refused a connection; void if before heard
+	electionAt time.Duration // when the election timer fires; earlier evElections are ignored
+	commit     uint64
+	applied    uint64
+	applying   bool // an evApply is on its way
 
 	match      [replicas]uint64
 	acked      [replicas]time.Duration
@@ -28,6 +29,14 @@ type raft struct {
 	toldCommit uint64        // commit index in the last broadcast
 	asked      time.Duration // when the last broadcast was sent that asks for answers
 }
+
+// The timing of elections with default settings, as in package raftstore.
+const (
+	defaultElection = time.Second            // a follower gives up on a silent leader
+	earlyElection   = 200 * time.Millisecond // a follower gives up on a leader whose port refuses connections
+	campaignJitter  = 30 * time.Millisecond
+	campaignRetry   = 200 * time.Millisecond // longest pause after a failed campaign
+)
 
 // tellAfter is how long a leader may wait before it tells the followers of a commit.
 const tellAfter = 8 * time.Millisecond
@@ -47,11 +56,14 @@ type raftMessage struct {
 type links struct {
 	nodes   [replicas][replicas]bool // by sender and receiver
 	clients [leases][replicas]bool   // in both directions
+	// closed says since when a node's peer port has taken no connections, or is 0. The
+	// connections that the node opens still work, so a leader keeps committing.
+	closed [replicas]time.Duration
 }
 
 func (r *raft) reset(n *node) {
-	r.leading, r.leader, r.heard = false, -1, n.w.now
-	r.electionTimeout = n.w.random.between(n.w.p.election, 2*n.w.p.election)
+	r.leading, r.leader = false, -1
+	r.heard, r.refused = n.w.now-1, n.w.now // a start counts as a message and a refused connection
 	r.commit, r.applied = n.replica.Index(), n.replica.ReplayFrom()
 	if n.w.options.Bugs.SkipReplay {
 		r.applied = n.replica.Index()
@@ -220,8 +232,8 @@ func (n *node) setCommitted(commit uint64) {
 	}
 }
 
-// sendHeartbeat sends heartbeats to the followers. If none of them has answered for an
-// election time-out, the leader steps down.
+// sendHeartbeat sends heartbeats to the followers. If none of them has answered for 1.8
+// election timeouts, the leader steps down.
 func (n *node) sendHeartbeat() {
 	n.beating = false
 	if !n.leading {
@@ -233,7 +245,7 @@ func (n *node) sendHeartbeat() {
 			last = max(last, at)
 		}
 	}
-	if n.w.now-last > n.w.p.election {
+	if n.w.now-last > n.w.p.election*9/5 {
 		n.w.logf("%s has lost its quorum", n.name)
 		n.stepDown(n.term)
 		return
@@ -277,17 +289,45 @@ func (n *node) appendEntry(e *entry) {
 
 // checkElectionTimeout starts an election if no leader was heard for too long.
 func (n *node) checkElectionTimeout() {
-	deadline := n.heard + n.electionTimeout
-	if n.leading {
-		deadline = n.w.now + n.electionTimeout
-	}
-	if n.w.now < deadline {
-		n.startTimer(deadline-n.w.now, evElection)
+	if n.w.now < n.electionAt {
 		return
 	}
-	n.electionTimeout = n.w.random.between(n.w.p.election, 2*n.w.p.election)
-	n.startTimer(n.electionTimeout, evElection)
-	n.campaign(false)
+	if n.lostLeader() {
+		n.campaign(false)
+	}
+	n.startElectionTimer()
+}
+
+// startElectionTimer replaces the election timer.
+func (n *node) startElectionTimer() {
+	wait := n.leaderDeadline() - n.w.now
+	if n.leading {
+		wait = n.w.p.election
+	} else if wait <= 0 {
+		wait = n.w.random.between(campaignJitter, campaignRetry)
+	}
+	wait += n.w.random.between(0, campaignJitter)
+	n.electionAt = n.w.now + wait
+	n.startTimer(wait, evElection)
+}
+
+// leaderDeadline returns when this node gives up on its leader.
+func (n *node) leaderDeadline() time.Duration {
+	if n.refused > n.heard {
+		return min(n.heard+n.w.p.election, n.refused+earlyElection)
+	}
+	return n.heard + n.w.p.election
+}
+
+func (n *node) lostLeader() bool { return !n.leading && n.w.now >= n.leaderDeadline() }
+
+// noticeCrash lets a follower find the port of its crashed leader closed, unless the network
+// hides that. The leader's last messages arrive before.
+func (n *node) noticeCrash(of *node) {
+	if w := n.w; n.up && n.leader == of.id && !w.links.nodes[n.id][of.id] && !w.links.nodes[of.id][n.id] {
+		n.refused = max(w.now, n.resumeAt) + 2*w.p.netMax
+		n.startElectionTimer()
+	}
 }
 
 // campaign runs an election in one step. Unless it is forced, nodes that hear a leader
@@ -322,7 +362,7 @@ func (n *node) grantsVote(c *node, forced bool) bool {
 	if !n.up || n.isPaused() || n.diskUntil > w.now || w.links.nodes[n.id][c.id] || w.links.nodes[c.id][n.id] {
 		return false
 	}
-	if !forced && (n.leading || w.now-n.heard < w.p.election) {
+	if w.links.closed[n.id] != 0 || !forced && !n.lostLeader() {
 		return false
 	}
 	return !n.hasNewerLog(c)

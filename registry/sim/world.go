@@ -386,7 +386,7 @@ type params struct {
 	batchWait            time.Duration // how long a batch waits for more requests
 	noticeWithin         time.Duration // until a process notices that it has become leader or lost the leadership
 	applyWithin          time.Duration // longest time from the commit of an entry until it is applied
-	election             time.Duration // shortest election time-out
+	election             time.Duration // how long a follower waits for a silent leader
 	idleTick             time.Duration // time between two ticks of a node that does not lead
 	saveEvery, packEvery time.Duration // time between two saves of the durable image, and of packed renewals
 	faults               []fault       // the kinds of faults in this run
@@ -399,10 +399,12 @@ func drawParams(r *random) params {
 	p := params{
 		netMin: r.between(50*time.Microsecond, time.Millisecond), edgeMax: r.between(time.Millisecond, 20*time.Millisecond),
 		batchWait: time.Duration(r.n(21)) * time.Millisecond, noticeWithin: r.between(100*time.Microsecond, 60*time.Millisecond),
-		election: r.between(250*time.Millisecond, 600*time.Millisecond),
-		idleTick: 100 * time.Millisecond, encoded: r.p(0.2),
+		election: defaultElection, idleTick: 100 * time.Millisecond, encoded: r.p(0.2),
 		saveEvery: r.between(2*time.Second, 30*time.Second), packEvery: r.between(5*time.Second, 60*time.Second),
 		faultEvery: r.between(2*time.Second, 15*time.Second), checkEvery: r.between(2*time.Second, 10*time.Second),
+	}
+	if r.p(0.25) {
+		p.election = r.between(250*time.Millisecond, 1800*time.Millisecond)
 	}
 	if r.p(0.2) {
 		p.noticeWithin *= 8
