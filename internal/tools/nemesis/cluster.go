@@ -162,7 +162,7 @@ func (f *fleet) monitorLeader(ctx context.Context) {
 		a := f.ask(ctx, f.nodes[at%len(f.nodes)], get(wire.PathCluster, 300*time.Millisecond))
 		if a.isOK() && a.decode(&view) == nil && view.Leader != "" && view.Term >= term {
 			if term != 0 && (view.Term != term || view.Leader != leader) {
-				f.unrest.noteChange(before, time.Now())
+				f.unrest.noteChange(before.Add(-stepDownAfter), time.Now()) // nodes keep naming a silent leader
 			}
 			leader, term, before = view.Leader, view.Term, a.sent
 		}

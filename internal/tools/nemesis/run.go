@@ -18,13 +18,17 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/lab"
 )
 
+// stepDownAfter is how long nodes with default settings keep a leader that has lost contact
+// with them, at most. The followers usually replace it after 1 s.
+const stepDownAfter = 1800 * time.Millisecond
+
 // Time limits of a run.
 const (
-	foundLimit   = 30 * time.Second // for the nodes to found a cluster
-	recoverLimit = 30 * time.Second // for the cluster to recover after a scenario
-	shortest     = 3 * time.Second  // shortest duration of a fault
-	longest      = 11 * time.Second // longest duration of a fault, longer than every TTL; a fault that needs at least so long may take half as long again
-	catchUp      = 20 * time.Second // for watchers and lease holders to catch up after a recovery
+	foundLimit   = 30 * time.Second  // for the nodes to found a cluster
+	recoverLimit = 30 * time.Second  // for the cluster to recover after a scenario
+	shortest     = 2 * stepDownAfter // shortest duration of a fault, so that a new leader serves before it ends
+	longest      = 11 * time.Second  // longest duration of a fault, longer than every TTL; a fault that needs at least so long may take half as long again
+	catchUp      = 20 * time.Second  // for watchers and lease holders to catch up after a recovery
 )
 
 // testRun is one run of nemesis: a cluster, its clients, and one scenario after
