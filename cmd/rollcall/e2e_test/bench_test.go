@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -37,8 +38,20 @@ func nodesBelow(dir string) (n int) {
 	return n
 }
 
+// Followers wait 200 ms times the multiplier for a leader that is gone.
 func TestBenchKillsLeadersOfItsOwn(t *testing.T) {
-	cmd, dir := failoverBench(t, "--rounds", "2", "--server-arg", "--raft-multiplier=2")
+	checkFailoverBench(t, 2, 400, "--server-arg", "--raft-multiplier=2")
+}
+
+// Followers wait for a second from the leader's last message.
+func TestBenchSilencesALeader(t *testing.T) {
+	t.Parallel()
+	checkFailoverBench(t, 1, 700, "--silent")
+}
+
+func checkFailoverBench(t *testing.T, rounds int, leastMS float64, args ...string) {
+	t.Helper()
+	cmd, dir := failoverBench(t, append(args, "--rounds", strconv.Itoa(rounds))...)
 	out, err := cmd.Output()
 	var got struct {
 		Rounds []struct {
@@ -53,11 +66,11 @@ func TestBenchKillsLeadersOfItsOwn(t *testing.T) {
 	if err != nil || json.Unmarshal(out, &got) != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	if len(got.Rounds) != 2 || got.Lost != 0 || got.Ended != 0 || got.Renewals == 0 {
+	if len(got.Rounds) != rounds || got.Lost != 0 || got.Ended != 0 || got.Renewals == 0 {
 		t.Errorf("got %s", out)
 	}
 	for _, r := range got.Rounds {
-		if r.FirstCommit < 50 || r.Gap < r.FirstCommit/2 || r.Ready <= 0 {
+		if r.FirstCommit < leastMS || r.Gap < r.FirstCommit/2 || r.Ready <= 0 {
 			t.Errorf("round %+v", r)
 		}
 	}

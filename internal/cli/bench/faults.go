@@ -74,16 +74,19 @@ func newFailoverCmd() *cobra.Command {
 	c := loadgen.FailoverDefaults()
 	cmd := &cobra.Command{
 		Use:   "failover",
-		Short: "Measure how long writes fail after the leader is killed",
+		Short: "Measure how long writes fail after the leader is killed or falls silent",
 		Long: "Start three nodes on loopback with their data in a temporary directory, and kill the leader repeatedly, as kill -9\n" +
 			"does, while clients write. At the end of each round all three nodes are ready, and the command reads back from the\n" +
 			"leader what was written. It fails if an acknowledged write is lost or a renewed lease expired. The nodes stop with the\n" +
-			"command, and their data is removed.",
+			"command, and their data is removed.\n\n" +
+			"Followers notice a killed leader by its closed port. With --silent the leader is paused instead, like a machine that\n" +
+			"loses its power or network, so they wait for the election timeout.",
 		Example: "  rollcall bench failover --rounds 10\n" +
-			"  rollcall bench failover --leases 100000 --server-arg --raft-multiplier=2 -o json",
+			"  rollcall bench failover --silent --leases 100000 -o json",
 	}
 	f := cmd.Flags()
 	f.IntVar(&c.Rounds, "rounds", c.Rounds, "how often to kill the leader, 1 to 1000")
+	f.BoolVar(&c.Silent, "silent", false, "pause the leader with SIGSTOP, and kill it only after it was replaced; not on Windows")
 	f.IntVar(&c.Leases, "leases", c.Leases, "how many leases to hold meanwhile, 1 to 1000000")
 	f.DurationVar(&c.TTL, "ttl", c.TTL, "TTL of the leases")
 	f.DurationVar(&c.Steady, "steady", c.Steady, "how long to write before each kill")
@@ -106,8 +109,8 @@ func newFailoverCmd() *cobra.Command {
 }
 
 func printFailover(p *report, r *loadgen.FailoverResult) {
-	p.printf("%d leaders killed in %.1f s in a cluster of three nodes, with %s leases of TTL %s\n\n",
-		len(r.Rounds), r.Seconds, num(r.Leases), render.Milliseconds(r.TTLMS))
+	p.printf("%d leaders %s in %.1f s in a cluster of three nodes, with %s leases of TTL %s\n\n",
+		len(r.Rounds), cmp.Or(when(r.Silent, "silenced"), "killed"), r.Seconds, num(r.Leases), render.Milliseconds(r.TTLMS))
 	reached := func(ms float64) string { return when(ms > 0, formatMS(ms)) } // 0: the round ended before that point
 	var rows []row
 	for i, round := range r.Rounds {

@@ -26,6 +26,7 @@ type FailoverConfig struct {
 	Binary     string   // path of the program that runs as a node; required
 	ServerArgs []string // more arguments for each node
 	Rounds     int
+	Silent     bool   // pause the leader, so that its connections stay open, and kill it after the failover
 	Leases     int    // full leases that are held meanwhile
 	Prefix     string // of all ids
 
@@ -44,6 +45,7 @@ type FailoverResult struct {
 	Mode    string          `json:"mode"`
 	Seconds float64         `json:"seconds"` // of all rounds
 	Rounds  []FailoverRound `json:"rounds"`
+	Silent  bool            `json:"silent,omitempty"` // the leaders were paused, and times count from the pause
 
 	FirstCommit Spread `json:"first_commit_ms"`
 	Gap         Spread `json:"gap_ms"`
@@ -149,9 +151,10 @@ const (
 	failoverRenewers = 4 // connections that each renew one lease, as fast as the cluster answers
 )
 
-// process is a node that a run starts and kills. Kill returns when it has ended.
+// process is a node that a run starts and kills. Suspend and Kill return when it has stopped running.
 type process interface {
 	Start() error
+	Suspend() error
 	Kill()
 }
 
@@ -198,6 +201,7 @@ func runFailover(ctx context.Context, cfg FailoverConfig, cluster *localcluster.
 	r := &failoverRun{cfg: cfg, cluster: cluster, processes: processes, cohort: newFullCohort(target, cfg.Leases, cfg.TTL), writes: sum()}
 	r.result = FailoverResult{
 		Mode: "failover", Rounds: []FailoverRound{}, Leases: cfg.Leases, TTLMS: cfg.TTL.Milliseconds(), ServerArgs: cfg.ServerArgs,
+		Silent: cfg.Silent,
 	}
 	err := r.run(ctx)
 	r.result.ErrorCodes = r.writes.Errors
@@ -291,16 +295,23 @@ func (r *failoverRun) runRound(ctx context.Context) error {
 	return err
 }
 
-// killAndRestart kills a node. When every writer has written again, it starts the node
-// again.
+// killAndRestart kills or pauses a node. When every writer has written again, it starts the
+// node again.
 func (r *failoverRun) killAndRestart(ctx context.Context, i int, o *outage, one *FailoverRound) error {
 	killed := time.Now()
-	r.processes[i].Kill()
+	if !r.cfg.Silent {
+		r.processes[i].Kill()
+	} else if err := r.processes[i].Suspend(); err != nil {
+		return err
+	}
 	o.noteKill(killed, time.Now())
 	if !waitFor(ctx, o.back, r.cfg.Patience) {
 		return r.timeoutError("nothing could be written")
 	}
 	one.FirstCommit = inMS(o.firstCommit())
+	if r.cfg.Silent {
+		r.processes[i].Kill()
+	}
 	started := time.Now()
 	if err := r.processes[i].Start(); err != nil {
 		return err

@@ -82,8 +82,9 @@ type fakeProcess struct {
 	i     int
 }
 
-func (p fakeProcess) Start() error { return p.nodes.start(p.i) }
-func (p fakeProcess) Kill()        { p.nodes.kill(p.i) }
+func (p fakeProcess) Start() error   { return p.nodes.start(p.i) }
+func (p fakeProcess) Suspend() error { return errors.ErrUnsupported }
+func (p fakeProcess) Kill()          { p.nodes.kill(p.i) }
 
 // runOnFakes runs the scenario on fake nodes, and kills them afterwards.
 func runOnFakes(ctx context.Context, t *testing.T, cfg FailoverConfig, f *fakeNodes) (*FailoverResult, error) {
