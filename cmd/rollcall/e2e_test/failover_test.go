@@ -138,8 +138,8 @@ func checkFailover(t *testing.T, c cluster, ttl time.Duration) (wrong, spoiled s
 	}()
 	leaderless := firstCommit(t, others.endpoints())
 	t.Logf("first commit %v after kill -9 of %s", leaderless, leader.id)
-	if leaderless > 1500*time.Millisecond {
-		return fmt.Sprintf("first commit after %v, want at most 1.5 s", leaderless), disturbed()
+	if leaderless > 900*time.Millisecond { // without the early election it takes a second
+		return fmt.Sprintf("first commit after %v, want at most 0.9 s", leaderless), disturbed()
 	}
 	if r, a := renew(others[0].endpoint(), "twice", g.Epoch, 1); !a.ok() || !r.Duplicate {
 		t.Errorf("the same seq after the failover: %s, %+v", a, r)

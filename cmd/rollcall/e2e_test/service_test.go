@@ -132,9 +132,6 @@ func TestServiceStartsWithoutItsPeers(t *testing.T) {
 func TestServiceRestartsAndIsRemoved(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 3, 3)
-	for _, p := range c { // only the leader remembers a removal, so a busy machine must not cause an election
-		p.args = append(p.args, "--raft-multiplier", "2")
-	}
 	units := startUnits(t, c)
 	for _, u := range units {
 		u.stop()

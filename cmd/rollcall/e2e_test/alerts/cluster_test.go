@@ -30,10 +30,7 @@ func (c *cluster) secured() bool { return c.token != "" }
 
 func newCluster(t *testing.T, job string, args ...string) *cluster {
 	t.Helper()
-	nodes, err := localcluster.New(localcluster.Config{
-		Binary: rollcall, Dir: t.TempDir(), Size: 3,
-		Args: append(args, "--raft-multiplier", "3"), // a busy machine must not cause elections
-	})
+	nodes, err := localcluster.New(localcluster.Config{Binary: rollcall, Dir: t.TempDir(), Size: 3, Args: args})
 	check(t, err)
 	t.Cleanup(func() {
 		nodes.Close()

@@ -44,7 +44,7 @@ func newRelease(t *testing.T, k *kubelet, namespace, name string) *release {
 
 // apply installs or upgrades the release with these values, each KEY=VALUE.
 func (r *release) apply(values ...string) error {
-	values = append(values, image, "clusterDomain="+clusterDomain, "settings.raft-multiplier=2") // for a busy machine
+	values = append(values, image, "clusterDomain="+clusterDomain)
 	return r.helm("upgrade", "--install", r.name, chart, "--set", strings.Join(values, ","))
 }
 
