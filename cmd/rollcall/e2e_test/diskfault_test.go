@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -21,11 +22,25 @@ import (
 // syncs are the calls that wait for a disk: bbolt's and those of files.
 const syncs = "fdatasync,fsync"
 
+func straceArgs(how string) []string {
+	return []string{"-f", "-o", os.DevNull, "-e", "trace=" + syncs, "-e", "inject=" + syncs + ":" + how}
+}
+
+// tamperFromStart is tamper for every later start of a node. With -D the node stays a child of the test.
+func tamperFromStart(p *process, how string) {
+	p.child.Launch = func(cmd *exec.Cmd) (err error) {
+		if cmd.Path, err = exec.LookPath("strace"); err != nil {
+			return err
+		}
+		cmd.Args = slices.Concat([]string{"strace", "-D", "--seccomp-bpf"}, straceArgs(how), cmd.Args)
+		return cmd.Start()
+	}
+}
+
 // tamper has strace treat a node's syncs so, until stop.
 func tamper(t *testing.T, p *process, how string) (stop func()) {
 	t.Helper()
-	cmd := exec.Command("strace", "-f", "-o", os.DevNull, "-e", "trace="+syncs, "-e", "inject="+syncs+":"+how,
-		"-p", strconv.Itoa(p.cmd.Process.Pid))
+	cmd := exec.Command("strace", append(straceArgs(how), "-p", strconv.Itoa(p.cmd.Process.Pid))...)
 	says, err := cmd.StderrPipe()
 	if err != nil {
 		t.Fatal(err)

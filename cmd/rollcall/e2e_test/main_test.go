@@ -22,6 +22,9 @@ import (
 // rollcall is the path of the binary under test.
 var rollcall string
 
+// binaryVariable passes that path to a test that runs itself again in a child process.
+const binaryVariable = "ROLLCALL_E2E_BINARY"
+
 func TestMain(m *testing.M) {
 	for variable, run := range programs {
 		if value := os.Getenv(variable); value != "" {
@@ -40,6 +43,9 @@ func become(variable, value string, run func(string) error) int {
 }
 
 func buildAndRun(m *testing.M) int {
+	if rollcall = os.Getenv(binaryVariable); rollcall != "" {
+		return m.Run()
+	}
 	dir, err := os.MkdirTemp("", "rollcall-e2e-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
