@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/rollcall/rollcall/raftstore/pages"
 	bolt "go.etcd.io/bbolt"
@@ -112,8 +113,12 @@ func (c *compaction) replace(run func(op string, f func() error) error, round fu
 			return nil
 		}
 		failAt(c.op, "synced")
-		if err := os.Rename(c.spool, c.path); err != nil {
+		switch err := os.Rename(c.spool, c.path); {
+		case errors.Is(err, syscall.EIO): // the only error after which either file may have the name
 			return err
+		case err != nil:
+			abandoned = err
+			return nil
 		}
 		c.spool, c.db.NoSync = "", !syncsWrites()
 		failAt(c.op, "renamed")
