@@ -59,13 +59,15 @@ type StateSpace struct {
 	// Allowance is how much mail is too little to matter on this disk, whatever the capacity. It is
 	// 0 while the log cannot be cut, because then every message takes space, even after its ack.
 	Allowance uint64
+	// MaxRestore is the size of the largest backup that the free space lets this node restore.
+	MaxRestore uint64
 }
 
 // StateSpace returns the present size of the state, and the capacity as of the last measurement,
 // which is at most 5 s old. ok is false if the free space is unknown.
 func (s *Store) StateSpace() (space StateSpace, ok bool) {
 	size := s.space.diskSize()
-	space = StateSpace{Used: s.image.live.Load() + s.image.queue.unwritten(), Capacity: s.space.capacity.Load()}
+	space = StateSpace{Used: s.image.live.Load() + s.image.queue.unwritten(), Capacity: s.space.capacity.Load(), MaxRestore: s.space.free.Load() / roomFactor}
 	if !s.space.logOvergrown.Load() {
 		space.Allowance = size.slack()
 	}
@@ -74,9 +76,9 @@ func (s *Store) StateSpace() (space StateSpace, ok bool) {
 
 // measuredSpace is the last measurement of the disk.
 type measuredSpace struct {
-	size, capacity atomic.Uint64
-	snapshot       atomic.Uint64 // size of the snapshot
-	logOvergrown   atomic.Bool   // the log is far larger than snapshots would leave it
+	size, free, capacity atomic.Uint64
+	snapshot             atomic.Uint64 // size of the snapshot
+	logOvergrown         atomic.Bool   // the log is far larger than snapshots would leave it
 }
 
 func (m *measuredSpace) diskSize() diskSize { return diskSize(m.size.Load()) }
@@ -95,6 +97,7 @@ func (s *Store) measureSpace() {
 	available = subOrZero(available, max(log, logCopies*s.thresholdFor(available/stateCopies, disk)))
 	// The free pages of state.db take new records, but no copies.
 	s.space.capacity.Store(min(available/stateCopies, subOrZero(available, image)/(stateCopies-1)))
+	s.space.free.Store(free)
 	s.space.size.Store(size)
 }
 

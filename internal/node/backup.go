@@ -69,6 +69,9 @@ func (n *Node) Restore(ctx context.Context, backup io.Reader, force bool) (wire.
 		return wire.Restored{}, uploadError(err)
 	}
 	defer u.Close() //nolint:errcheck // it removes a temporary file
+	if err := n.checkRestoreSpace(ctx, uint64(u.Info.Bytes)); err != nil {
+		return wire.Restored{}, uploadError(err)
+	}
 	if u.Info.ClusterID != own && !force {
 		// Once before all is sent, and once after: leases may be granted meanwhile.
 		u.BeforeCommit = func(ctx context.Context) error { return n.refuseForeign(ctx, u.Info.ClusterID, own) }

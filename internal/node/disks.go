@@ -31,6 +31,7 @@ type diskReport struct {
 // diskResponse is the leader's response to a diskReport.
 type diskResponse struct {
 	Tightest *diskSpace `json:"tightest,omitempty"` // the disk with the least space for mail
+	Fullest  *diskSpace `json:"fullest,omitempty"`  // the disk with the least space for a restore
 }
 
 // toDisk returns the report as membership needs it.
@@ -111,17 +112,23 @@ func (n *Node) reportDisk(ctx context.Context, link *forwarder) {
 	tick := time.NewTicker(diskReportEvery * time.Duration(n.cfg.calm))
 	defer tick.Stop()
 	for {
-		var response diskResponse
-		if err := link.Ask(ctx, askDisk, n.ownDiskReport(), &response); err != nil && ctx.Err() == nil {
-			n.log.Debug("the leader did not hear of this node's disk", "error", err)
-		}
-		n.noteSpace(response.Tightest)
+		n.reportDiskOnce(ctx, link)
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
 	}
+}
+
+// reportDiskOnce sends one report, and remembers the disks in the response.
+func (n *Node) reportDiskOnce(ctx context.Context, link *forwarder) {
+	var response diskResponse
+	if err := link.Ask(ctx, askDisk, n.ownDiskReport(), &response); err != nil && ctx.Err() == nil {
+		n.log.Debug("the leader did not hear of this node's disk", "error", err)
+	}
+	n.noteSpace(response.Tightest)
+	n.noteSpace(response.Fullest)
 }
 
 func (n *Node) noteDiskReport(body []byte) (any, error) {
@@ -131,7 +138,7 @@ func (n *Node) noteDiskReport(body []byte) (any, error) {
 	}
 	n.disks.noteReport(t)
 	n.noteSpace(t.Space)
-	return diskResponse{Tightest: n.tightestSpace()}, nil
+	return diskResponse{Tightest: n.tightestSpace(), Fullest: n.fullestSpace()}, nil
 }
 
 // tooManyDisksFull says that fewer than a majority of the voters have room on their

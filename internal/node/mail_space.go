@@ -36,10 +36,11 @@ func mailSize(cmd registry.Command) int64 {
 
 // diskSpace is the raftstore.StateSpace of a server.
 type diskSpace struct {
-	Server    string `json:"server"`
-	Used      uint64 `json:"used"`
-	Capacity  uint64 `json:"capacity"`
-	Allowance uint64 `json:"allowance"`
+	Server     string `json:"server"`
+	Used       uint64 `json:"used"`
+	Capacity   uint64 `json:"capacity"`
+	Allowance  uint64 `json:"allowance"`
+	MaxRestore uint64 `json:"max_restore"`
 }
 
 // stateSize is the size of this node's state in bytes, and the part of it that is mail.
@@ -71,7 +72,7 @@ func (n *Node) ownSpace() *diskSpace {
 	if !ok {
 		return nil
 	}
-	return &diskSpace{Server: n.serverID, Used: s.Used, Capacity: s.Capacity, Allowance: s.Allowance}
+	return &diskSpace{Server: n.serverID, Used: s.Used, Capacity: s.Capacity, Allowance: s.Allowance, MaxRestore: s.MaxRestore}
 }
 
 // noteSpace remembers the space of another server. It ignores nil.
@@ -98,22 +99,28 @@ func (n *Node) stateSize(quick bool) stateSize {
 	return stateSize{space.Used, readReplica(n, func(r *registry.Replica) uint64 { return r.MailTotals().Bytes + r.TombstoneBytes() })}
 }
 
-// tightest returns the known disk with the least space for mail, and that space. With a server id
-// it looks only at that server's disk.
-func (n *Node) tightest(state stateSize, server string) (tightest *diskSpace, left int64) {
-	left = math.MaxInt64
-	consider := func(d *diskSpace) {
-		if d != nil && (server == "" || d.Server == server) && d.leftForMail(state) < left {
-			tightest, left = d, d.leftForMail(state)
-		}
+// knownSpaces yields the space of this node, and that of the servers whose reports still count.
+func (n *Node) knownSpaces(yield func(*diskSpace) bool) {
+	if own := n.ownSpace(); own != nil && !yield(own) {
+		return
 	}
-	consider(n.ownSpace())
 	g, now := &n.mailGate, time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, s := range g.others {
-		if !now.After(s.until) {
-			consider(s.space)
+		if !now.After(s.until) && !yield(s.space) {
+			return
+		}
+	}
+}
+
+// tightest returns the known disk with the least space for mail, and that space. With a server id
+// it looks only at that server's disk.
+func (n *Node) tightest(state stateSize, server string) (tightest *diskSpace, left int64) {
+	left = math.MaxInt64
+	for d := range n.knownSpaces {
+		if (server == "" || d.Server == server) && d.leftForMail(state) < left {
+			tightest, left = d, d.leftForMail(state)
 		}
 	}
 	return tightest, left
