@@ -215,7 +215,7 @@ virtual: ## whole nodes under faults for HOURS of virtual time; checks the histo
 
 .PHONY: conditions
 conditions: conditions-virtual ## default settings across regions, on slow disks and under pauses: in virtual time, from SEED and with QUIET (1h) without faults; then real processes
-	$(GO) test -tags e2e -count 1 -timeout 20m -run '^TestConditions' ./cmd/rollcall/e2e_test
+	$(GO) test -tags e2e -count 1 -parallel $(E2EJOBS) -timeout 20m -run '^TestConditions' ./cmd/rollcall/e2e_test
 
 # One process for each half of the matrix is faster than one for both, see .ci/virtual. CELLS and EVENTS are patterns.
 .PHONY: conditions-virtual

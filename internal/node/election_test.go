@@ -204,7 +204,8 @@ func TestAnUnreachableLeaderExpiresNoLease(t *testing.T) {
 				defer stop()
 				go func() {
 					for ; ctx.Err() == nil; sleep(time.Second / 3) {
-						go c.sendRequest(follower, "POST", "/v1/leases/web/heartbeat", wire.Heartbeat{Epoch: g.Epoch, Seq: seq.Add(1)})
+						beat := wire.Heartbeat{Epoch: g.Epoch, Seq: seq.Add(1)}
+						go func() { _, _ = c.sendRequest(follower, "POST", "/v1/leases/web/heartbeat", beat) }()
 					}
 				}()
 				sleep(2 * time.Second)

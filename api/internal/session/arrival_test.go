@@ -47,10 +47,10 @@ func TestFirstRequestsWaitInOrderAndHeartbeatsOvertakeThem(t *testing.T) {
 		c, start := newSession(s, jsonFrames), time.Now()
 		var want []uint64
 		for epoch := uint64(1); epoch <= 2*arrivalRequests; epoch++ {
-			c.handleFrame(websocket.TextMessage, fmt.Appendf(nil, `{"op":"leave","rid":%d,"id":"a","epoch":%[1]d}`, epoch))
+			_ = c.handleFrame(websocket.TextMessage, fmt.Appendf(nil, `{"op":"leave","rid":%d,"id":"a","epoch":%[1]d}`, epoch))
 			want = append(want, epoch)
 		}
-		c.handleFrame(websocket.TextMessage, []byte(`{"op":"heartbeats","rid":100}`))
+		_ = c.handleFrame(websocket.TextMessage, []byte(`{"op":"heartbeats","rid":100}`))
 		synctest.Wait()
 		c.mu.Lock()
 		if frames := string(c.pending.frames); c.pending.count != 1 || !strings.Contains(frames, `"rid":100`) || time.Since(start) > 0 {

@@ -97,7 +97,7 @@ func (in *input) readInBackground(ctx context.Context, source io.Reader) {
 	stop, closeSource := context.AfterFunc(ctx, func() { w.CloseWithError(context.Cause(ctx)) }), in.close
 	in.stream, in.close = r, func() {
 		stop()
-		r.Close()
+		_ = r.Close() // never fails
 		closeSource()
 	}
 }
@@ -110,7 +110,7 @@ func (in *input) verify(ctx context.Context) (wire.Backup, error) {
 		if f, err = os.CreateTemp("", "rollcall-verify-*"); err != nil {
 			return wire.Backup{}, fmt.Errorf("verifying a pipe takes a temporary file: %w; set TMPDIR, or name a file", err)
 		}
-		defer os.Remove(f.Name())
+		defer func() { _ = os.Remove(f.Name()) }()
 		defer f.Close()
 		if _, err := io.Copy(f, io.LimitReader(in.stream, raftstore.MaxBackup+1)); err != nil {
 			return wire.Backup{}, fmt.Errorf("%s: %w", in.name, err)
