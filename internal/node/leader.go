@@ -129,8 +129,11 @@ func (n *Node) proposeServe(lead *leader) {
 	})
 }
 
+// mayServe takes a cluster for a new one only once the log is applied: after a crash state.db may
+// lack even the first Serve, and a new cluster begins at the latest rules level despite a hold.
 func (n *Node) mayServe() bool {
-	return n.isFounded() || n.countVoters() >= n.cfg.BootstrapExpect
+	committed := n.store.Committed()
+	return n.isFounded() || committed > 0 && n.store.Applied() >= committed && n.countVoters() >= n.cfg.BootstrapExpect
 }
 
 // isFounded tells whether this replica belongs to a cluster that has served before.

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"os"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -57,6 +59,38 @@ func TestOneNodeHoldsTheRulesLevelUntilItIsRaised(t *testing.T) {
 			c.mustRequest(c.anyFollower(), "POST", wire.PathRaiseRules, nil, 200)
 		}
 		check(latest, nil)
+	})
+}
+
+// A leader whose state.db lacks the first entries must not take its cluster for a new one.
+func TestAHoldOutlastsAReplayOfTheWholeLog(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		const latest = registry.LatestRules
+		start := func(level int) {
+			for i := 1; i <= 3; i++ {
+				c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, HoldRules: true, Network: olderNetwork{c.peers.Host(testHost(i)), level}})
+			}
+		}
+		start(latest - 1)
+		unflushed := make(map[string][]byte) // by path
+		for name := range c.nodes {
+			path := filepath.Join(c.dir, name, "state.db")
+			data, err := os.ReadFile(path)
+			c.must(err)
+			unflushed[path] = data
+		}
+		c.awaitReady()
+		for _, r := range c.leaderFirst() {
+			c.killNode(r)
+		}
+		for path, data := range unflushed {
+			c.must(os.WriteFile(path, data, 0o600))
+		}
+		start(latest)
+		c.awaitReady()
+		if got := c.awaitLeader().store.Rules(); got != latest-1 {
+			c.t.Errorf("level %d", got)
+		}
 	})
 }
 
