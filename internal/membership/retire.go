@@ -72,10 +72,10 @@ func (m *Membership) handleRetire(_ context.Context, from peer.Identity, _ []byt
 	}), nil
 }
 
-// hasSuccessor says whether a server is one of several voters, and a spare that responds is a
-// server, too.
+// hasSuccessor says whether a server is one of several voters that the cluster may have, and a
+// spare that responds is a server, too.
 func (v *View) hasSuccessor(id string, responds func(id string) bool) bool {
-	return isVoter(v.Servers, id) && countVoters(v.Servers) > 1 && slices.ContainsFunc(v.spares(), func(p gossip.Member) bool {
+	return isVoter(v.Servers, id) && min(countVoters(v.Servers), v.MaxVoters) > 1 && slices.ContainsFunc(v.spares(), func(p gossip.Member) bool {
 		return findServer(v.Servers, serverID(p)) != nil && responds(serverID(p))
 	})
 }

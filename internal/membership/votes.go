@@ -109,6 +109,9 @@ func planPromote(v *View) Action {
 //
 // The server stays a member until planDead removes it, and is a spare if it returns.
 func planTakeover(v *View) Action {
+	if v.MaxVoters == 1 {
+		return Action{} // no promotion would follow, and two voters are worse than one or three
+	}
 	grows := v.grows()
 	available := func(p gossip.Member) bool {
 		waited := v.Waiting[serverID(p)]

@@ -43,6 +43,7 @@ func TestVotes(t *testing.T) {
 		{"the spare is stopping", all(n4, left, stopping("n4/a")), Action{}},
 		{"no majority would remain", all(n4, left, noContact("n2/a")), Action{}},
 		{"the silent voter before the stopping one", all(n4, stopping("n2/a"), silent("n3/a", takeOverAfter)), demote},
+		{"max-voters would allow no promotion", all(n4, left, func(v *View) { v.Expect, v.MaxVoters = 1, 1 }), Action{}},
 		{"the leader keeps its vote", all(n4, stopping("n1/a")), Action{}},
 		{"the spare follows a demotion", all(n4, demoted), promote},
 		{"one spare, one demotion", all(five, n4, demoted, stopping("n2/a")), promote},
