@@ -265,7 +265,7 @@ func TestBackupsAndRules(t *testing.T) {
 	if info.Rules != 1 {
 		t.Errorf("the backup says level %d", info.Rules)
 	}
-	if _, err := older.Upload(bytes.NewReader(stream)); !errors.Is(err, ErrBackup) || !strings.Contains(err.Error(), "upgrade them first") {
+	if _, err := older.Upload(bytes.NewReader(stream)); !errors.Is(err, ErrBackup) || !strings.Contains(err.Error(), "upgrade them first") || !strings.Contains(err.Error(), "raise-rules") {
 		t.Errorf("a cluster of level 0 takes a backup of level 1: %v", err)
 	}
 	stream, _ = backupOf(t, older)

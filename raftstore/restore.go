@@ -129,7 +129,8 @@ func (s *Store) Upload(r io.Reader) (*Upload, error) {
 	u := &Upload{file: f}
 	err = u.receive(r, s.checkRoom)
 	if err == nil && u.Info.Rules > s.machine.rules.Load() {
-		err = fmt.Errorf("%w: it was made by a newer version of rollcall than some nodes of this cluster run; upgrade them first", ErrBackup)
+		err = fmt.Errorf("%w: it has rules level %d, which this cluster has not reached: if some nodes run an older version, upgrade them first; "+
+			"if the level is held, run rollcall cluster raise-rules", ErrBackup, u.Info.Rules)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("receive backup: %w", err), u.Close())
