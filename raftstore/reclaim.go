@@ -32,6 +32,12 @@ var compactionTask = failing.Task{
 	Grace:   time.Minute,
 }
 
+// overtakenTask is compactionTask while writes overtake every attempt, as a burst may for a while.
+var overtakenTask = failing.Task{
+	Name: compactionTask.Name, Problem: compactionTask.Problem, Grace: 10 * time.Minute,
+	Cure: "give the node a faster disk, or write less for a while",
+}
+
 // usage is the size of a database, and the part of it that is not free pages, in bytes.
 type usage struct{ size, live uint64 }
 
@@ -94,18 +100,26 @@ func (s *Store) reclaimOnce(ctx context.Context, logReuse uint64) error {
 	if free := log.reclaimable(slack, short); free > logReuse || free > 0 && (short || log.size > logCopies*s.snapshotThreshold()) {
 		inLog = s.compact(logName, func() error { return s.log.compact(ctx, s.checkFits) })
 	}
-	s.cfg.Failing.Report(compactionTask.For(imageName), inImage)
-	s.cfg.Failing.Report(compactionTask.For(logName), inLog)
-	return errors.Join(inImage, inLog)
+	return errors.Join(s.reportCompaction(imageName, inImage), s.reportCompaction(logName, inLog))
 }
 
-// compact runs the compaction of a file, and records its result.
+// reportCompaction reports the result of compact, and returns it unless the next attempt may follow at once.
+func (s *Store) reportCompaction(name string, err error) error {
+	if errors.Is(err, errOvertaken) {
+		s.cfg.Failing.Report(overtakenTask.For(name), err)
+		return nil
+	}
+	return s.cfg.Failing.Track(compactionTask.For(name), err)
+}
+
+// compact runs the compaction of a file, and records its result. It returns errOvertaken for
+// every attempt that a change of the file has ended.
 func (s *Store) compact(name string, run func() error) error {
 	started := time.Now()
 	err := run()
 	if errors.Is(err, errOvertaken) || errors.Is(err, errReplaced) || errors.Is(err, errOutgrown) {
 		s.cfg.Logger.Debug("a compaction was abandoned", "file", name, "error", err)
-		return nil
+		return errOvertaken
 	}
 	s.metrics.observeCompaction(name, err)
 	if err != nil {

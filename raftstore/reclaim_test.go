@@ -163,6 +163,30 @@ func TestACopyThatDoesNotFitIsNotBegun(t *testing.T) {
 	})
 }
 
+func TestACompactionThatWritesKeepOvertakingIsListed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const name = "busy.db" // the store's own rounds report the real files
+		var disk smallDisk
+		s := disk.open(t, t.TempDir())
+		attempt := func(result error) []failing.Failure {
+			must(t, s.reportCompaction(name, s.compact(name, func() error { return result })))
+			return disk.tasks.List()
+		}
+		for range overtakenTask.Grace / time.Minute {
+			if list := attempt(errOvertaken); len(list) != 0 {
+				t.Fatalf("in a burst, failing are %+v", list)
+			}
+			backoff.Sleep(t.Context(), time.Minute)
+		}
+		if list := attempt(errOvertaken); len(list) != 1 || list[0].Cure != overtakenTask.Cure {
+			t.Errorf("failing are %+v", list)
+		}
+		if list := attempt(nil); len(list) != 0 {
+			t.Errorf("after a success, failing are %+v", list)
+		}
+	})
+}
+
 func TestAStartRemovesOldSnapshots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := t.TempDir()

@@ -153,6 +153,17 @@ groups:
             {{- range printf "rollcall_store_disk_slow{job=%q} == 1" $labels.job | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcalldiskslow
 
+      # The value is a duration on one node, so brief failures on one node after another do not add up.
+      - alert: RollcallTaskFailing
+        expr: max by (job, task) (last_over_time(rollcall_task_failing_seconds{task!="backup"}[2m])) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            The task {{ $labels.task }} of {{ $labels.job }} keeps failing:
+            {{- range printf "rollcall_task_failing_seconds{job=%q, task=%q}" $labels.job $labels.task | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcalltaskfailing
+
       - alert: RollcallBackupFailing
         expr: max by (job) (max_over_time(rollcall_backup_failing[5m])) == 1
         for: 30m

@@ -352,6 +352,26 @@ tests:
               summary: "A disk of a takes over 200 ms per write: n1"
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcalldiskslow
 
+  - name: a task keeps failing, but not in a rolling restart
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_task_failing_seconds{job="a", instance="n1", task="flush"}', values: 30+60x14 stale}
+      - {series: 'rollcall_task_failing_seconds{job="a", instance="n1", task="backup"}', values: 30+60x20}
+      # Some node fails at every scrape, and none for long.
+      - {series: 'rollcall_task_failing_seconds{job="b", instance="n1", task="leader_link"}', values: 30+60x3 stale}
+      - {series: 'rollcall_task_failing_seconds{job="b", instance="n2", task="leader_link"}', values: _x4 30+60x3 stale}
+      - {series: 'rollcall_task_failing_seconds{job="b", instance="n3", task="leader_link"}', values: _x8 30+60x3 stale}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: RollcallTaskFailing}
+      - eval_time: 10m
+        alertname: RollcallTaskFailing
+        exp_alerts:
+          - exp_labels: {severity: warning, job: a, task: flush}
+            exp_annotations:
+              summary: "The task flush of a keeps failing: n1"
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcalltaskfailing
+      - {eval_time: 17m, alertname: RollcallTaskFailing}
+
   - name: a certificate has 13 days left, and then is renewed
     interval: 1m
     input_series:
