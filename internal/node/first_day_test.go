@@ -78,10 +78,13 @@ func TestAReplacementIsReadyWhenItVotes(t *testing.T) {
 		c.nodes["n3"].stopAndCheck(t)
 		delete(c.nodes, "n3")
 		heir := c.startNodeAt("n4", testHost(4), Config{})
-		sleep(2 * time.Second)
-		if err := heir.Status().Ready; err == nil || !strings.Contains(err.Error(), "rollcall cluster remove") {
-			t.Errorf("n3 has the vote, and n4: %v", err)
-		}
+		c.await("n4 to say that it waits for a vote", 10*time.Second, func() bool {
+			err := heir.Status().Ready
+			if err == nil {
+				t.Fatal("n4 is ready, and has never waited for the vote of n3")
+			}
+			return strings.Contains(err.Error(), "rollcall cluster remove")
+		})
 		c.awaitReady()
 		if !heir.isVoter(heir.serverID) {
 			t.Error("it is ready and does not vote")
