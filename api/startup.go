@@ -16,7 +16,7 @@ import (
 func StartupServer(l net.Listener, c ListenerConfig, h http.Handler, log *slog.Logger) (*http.Server, net.Listener) {
 	server := conns.NewHTTPServer(h, log)
 	server.SetKeepAlivesEnabled(false)
-	gates, _ := admission.New(prometheus.NewRegistry()) // a new registry refuses no metric
+	gates, _ := admission.New(prometheus.NewRegistry(), nil) // a new registry refuses no metric, and there are no sessions
 	return server, conns.NewListener(l, conns.Config{
 		TLS: c.TLS, AllowPlain: c.AllowPlain, MaxUnfinished: func() int { return DefaultUnfinished }, Table: new(conns.Table), Gates: gates, Log: log,
 	})

@@ -5,6 +5,7 @@
 package admission
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -45,8 +46,12 @@ type gateMetrics struct {
 	waits   prometheus.Observer
 }
 
-// New returns the gates of a node. It fails if reg has their metrics already.
-func New(reg prometheus.Registerer) (*Gates, error) {
+// maxDrain bounds how long a gate waits for a commit, because the cluster may have no leader.
+const maxDrain = time.Second
+
+// New returns the gates of a node. awaitCommit returns when this node has applied an entry that was
+// proposed after the call. New fails if reg has the metrics of gates already.
+func New(reg prometheus.Registerer, awaitCommit func(context.Context) error) (*Gates, error) {
 	waiting := prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "rollcall_admission_waiting",
 		Help: "Arriving clients that wait for CPU time, by step: accept (at most 1 per port; the others are in the kernel's backlog), handshake, upgrade, auth or request.",
@@ -55,14 +60,24 @@ func New(reg prometheus.Registerer) (*Gates, error) {
 		Name: "rollcall_admission_wait_seconds", Buckets: []float64{.001, .01, .1, 1, 3, 10},
 		Help: "How long arriving clients waited for CPU time, by step. Steps that did not wait are not counted.",
 	}, []string{"step"})
-	gate := func(step string, p pace) Gate {
+	gate := func(step string, p pace) *roundGate {
 		return newGate(p, awaitRound, gateMetrics{waiting.WithLabelValues(step), waits.WithLabelValues(step)})
+	}
+	// The work for a session is done on every node, so its steps also wait for the cluster.
+	sessionGate := func(step string, p pace) Gate {
+		g := gate(step, p)
+		g.drain = func() {
+			ctx, cancel := context.WithTimeout(context.Background(), maxDrain)
+			defer cancel()
+			_ = awaitCommit(ctx) // the gate admits in any case
+		}
+		return g
 	}
 	return &Gates{
 		Accept:    gate("accept", acceptPace),
 		Handshake: gate("handshake", handshakePace),
-		Upgrade:   gate("upgrade", upgradePace),
-		Auth:      gate("auth", authPace),
-		Request:   gate("request", requestPace),
+		Upgrade:   sessionGate("upgrade", upgradePace),
+		Auth:      sessionGate("auth", authPace),
+		Request:   sessionGate("request", requestPace),
 	}, errors.Join(reg.Register(waiting), reg.Register(waits))
 }

@@ -29,6 +29,7 @@ const (
 type roundGate struct {
 	pace
 	awaitRound func() // returns when a round is over
+	drain      func() // returns when the commands of the admitted callers are committed; may be nil
 	metrics    gateMetrics
 
 	mu      sync.Mutex // guards the fields below
@@ -81,6 +82,9 @@ func (g *roundGate) runRounds() {
 		g.awaitRound()
 		if excess := time.Since(start) - promptRound; excess > 0 {
 			time.Sleep(min(restFactor*excess, g.maxRest))
+			if g.drain != nil {
+				g.drain()
+			}
 		}
 		exhausted = g.beginRound()
 	}

@@ -77,6 +77,19 @@ func TestSlowRoundsSlowAdmissionButNeverStopIt(t *testing.T) {
 	}
 }
 
+func TestOnlySlowRoundsWaitForCommits(t *testing.T) {
+	const commit = 700 * time.Millisecond
+	for round, want := range map[time.Duration]time.Duration{promptRound: promptRound, 15 * time.Millisecond: 35*time.Millisecond + commit} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newTestGate(requestPace, func() { time.Sleep(round) })
+			g.drain = func() { time.Sleep(commit) }
+			if longest := slices.Max(arrive(g, 2*g.perRound()-1)()); longest != want {
+				t.Errorf("with rounds of %v, a caller waited %v, want %v", round, longest, want)
+			}
+		})
+	}
+}
+
 func TestTheOldestAndTheNewestAreAdmittedFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(handshakePace, func() { time.Sleep(time.Millisecond) })

@@ -63,7 +63,7 @@ func New(c Config) (*Service, error) {
 	if err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}
-	gates, err := admission.New(reg)
+	gates, err := admission.New(reg, func(ctx context.Context) error { return c.Node.Await(ctx, backend.Linearizable) })
 	if err != nil {
 		return nil, fmt.Errorf("register metrics: %w", err)
 	}

@@ -15,17 +15,19 @@ import (
 	"github.com/gorilla/websocket"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
 )
 
 const crowdSize = 2_000
 
 // TestACrowdCausesNoElection lets thousands of clients open a session with the leader at once, over
-// TLS and with the token in the first frame, as browsers do.
+// TLS and with the token in the first frame, as browsers do. Leases with the default TTL survive that.
 func TestACrowdCausesNoElection(t *testing.T) {
 	s := newSecret(t)
 	c := startSecured(t, 3, s)
 	leader := c.leader(t)
 	term := leader.view().Term
+	checkHolder := holdThrough(t, leader, s)
 
 	dialer := &websocket.Dialer{Subprotocols: []string{wire.SessionJSON}, TLSClientConfig: trustCA(t, s.caPEM)}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -53,7 +55,29 @@ func TestACrowdCausesNoElection(t *testing.T) {
 			t.Errorf("the term of %s went from %d to %d", p.id, term, now)
 		}
 	}
+	checkHolder()
 	checkEveryStepWaited(t, leader, s)
+}
+
+// holdThrough keeps a lease through one node, over a new connection for each renewal.
+func holdThrough(t *testing.T, p *process, s secretFile) (check func()) {
+	t.Helper()
+	transport := &http.Transport{TLSClientConfig: trustCA(t, s.caPEM), DisableKeepAlives: true}
+	client, err := clientsdk.New(clientsdk.Config{Endpoints: []string{p.endpoint()}, Token: p.token, Transport: transport})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Close() })
+	lease, err := client.Register(t.Context(), clientsdk.Registration{ID: "holder"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	epoch := lease.Epoch()
+	return func() {
+		if now, valid := lease.Fence(); now != epoch || !valid {
+			t.Errorf("the holder has epoch %d instead of %d, valid: %t", now, epoch, valid)
+		}
+	}
 }
 
 // arrive opens a session that lasts until ctx ends, registers a lease and watches its service.
