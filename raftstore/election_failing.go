@@ -15,7 +15,7 @@ var (
 	}
 	taskElections = failing.Task{
 		Name: "elections", Problem: "sees one election after another, because no leader lasts", Grace: 15 * time.Second,
-		Cure: "give the voters more CPU if rollcall_judge_stall_seconds grows, and faster disks if a write takes long; " +
+		Cure: "unless the nodes are being restarted, give the voters more CPU if rollcall_judge_stall_seconds grows, and faster disks if a write takes long; " +
 			"if the network between them is slow or loses packets, raise --raft-multiplier on all of them",
 	}
 )
