@@ -75,6 +75,10 @@ func (b *Backup) Close() error { return b.file.Close() }
 // ErrNoRoom, or another one after which the caller may try again.
 func (s *Store) Backup() (*Backup, error) {
 	snapshot, err := s.machine.snapshot(&imageReader{backup: true})
+	if errors.Is(err, errReplaying) {
+		return nil, fmt.Errorf("backup: %w, which takes a leader: try again when this node is ready; "+
+			"if most voters are lost permanently, stop it, copy its data directory, and run rollcall cluster recover", err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}

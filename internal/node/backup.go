@@ -270,7 +270,8 @@ const methodProbe = "probe"
 // the majority of its old one is lost.
 type Recovery struct {
 	*raftstore.Recovery
-	Voters  []string // node ids of all voters, including this one
+	Votes   bool     // false for a spare or an edge
+	Voters  []string // node ids of all voters, including this one if it votes
 	Answers []string // node ids of the other voters that answered
 }
 
@@ -290,25 +291,27 @@ func OpenRecovery(ctx context.Context, dataDir string, network peer.Network) (*R
 	return r, nil
 }
 
-// checkNeeded returns ErrNotRecovered unless this node is a voter whose cluster has
-// lost its majority, or the only voter and unable to start.
+// checkNeeded returns ErrNotRecovered unless this node is a member whose cluster has
+// lost its majority, or the only voter and unable to start. A node that finds itself in its own
+// Raft configuration has the cluster's state at least up to the entry that added it.
 func (r *Recovery) checkNeeded(ctx context.Context, network peer.Network) error {
 	own := r.Info().ServerID()
-	votes := false
+	member := false
 	var others []raftstore.Server
 	for _, s := range r.Servers() {
+		member = member || s.ID == own
 		if !s.Voter {
 			continue
 		}
 		r.Voters = append(r.Voters, nodeOf(s.ID))
-		votes = votes || s.ID == own
+		r.Votes = r.Votes || s.ID == own
 		if s.ID != own {
 			others = append(others, s)
 		}
 	}
 	switch {
-	case !votes:
-		return fmt.Errorf("%w: %s does not vote in its cluster; start it, take a backup from it with rollcall cluster backup, and restore that in a new cluster", ErrNotRecovered, nodeOf(own))
+	case !member:
+		return fmt.Errorf("%w: %s has not received the state of its cluster, or was removed from it; recover another node, or restore a backup in a new cluster", ErrNotRecovered, nodeOf(own))
 	case len(others) == 0 && r.SnapshotDamaged():
 		return nil
 	case len(others) == 0:
@@ -317,7 +320,11 @@ func (r *Recovery) checkNeeded(ctx context.Context, network peer.Network) error 
 	if err := r.probeVoters(ctx, network, others); err != nil {
 		return err
 	}
-	if have := len(r.Answers) + 1; have > len(r.Voters)/2 {
+	switch majority := len(r.Voters)/2 + 1; {
+	case !r.Votes && len(r.Answers) >= majority:
+		return fmt.Errorf("%w: these voters answer: %s; they are a majority of %s: start this node as usual, and nothing is lost",
+			ErrNotRecovered, strings.Join(r.Answers, ", "), strings.Join(r.Voters, ", "))
+	case r.Votes && len(r.Answers)+1 >= majority:
 		return fmt.Errorf("%w: these voters answer: %s; with %s they are a majority of %s: start this node as usual, and nothing is lost",
 			ErrNotRecovered, strings.Join(r.Answers, ", "), nodeOf(own), strings.Join(r.Voters, ", "))
 	}

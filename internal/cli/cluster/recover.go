@@ -39,11 +39,11 @@ func newRecoverCmd() *cobra.Command {
 		Use:   "recover --data-dir DIR",
 		Short: "Make a stopped node the only voter, after the permanent loss of a majority",
 		Long: `Make a stopped node the only voter of a new cluster, which keeps the node's state. Use this only when a majority of the
-old cluster's voters is lost permanently. Run it on the machine of the node with the newest log: the command prints the
-last entry before it asks for confirmation. Changes that only the lost nodes had are gone. Never start the other nodes
-with their old data directories: empty the directories, and the nodes join as new members. The command refuses to run
-while the node runs, if its directory is damaged, or if a majority of the voters still responds. It also replaces a
-damaged snapshot of a cluster's only voter, which keeps its data.`,
+old cluster's voters is lost permanently. Run it on the machine of the node with the newest log, which may be a spare or
+an edge: the command prints the last entry before it asks for confirmation. Changes that only the lost nodes had are
+gone. Never start the other nodes with their old data directories: empty the directories, and the nodes join as new
+members. The command refuses to run while the node runs, if its directory is damaged, or if a majority of the voters
+still responds. It also replaces a damaged snapshot of a cluster's only voter, which keeps its data.`,
 		Example: "  rollcall cluster recover --data-dir /var/lib/rollcall",
 		Args:    command.RequireArgs(0, 0, ""),
 		RunE:    func(cmd *cobra.Command, _ []string) error { return c.recoverNode(cmd) },
@@ -92,4 +92,7 @@ func describeRecovery(w io.Writer, r *node.Recovery) {
 	fmt.Fprintf(w, "It has %s and %s; the last entry of its log is %d of term %d, appended %s.\n",
 		render.Count(had.Leases, "lease"), render.Count(had.Messages, "message"), had.Index, had.Term, last)
 	fmt.Fprintln(w, "All changes that were acknowledged after that entry are lost.")
+	if !r.Votes {
+		fmt.Fprintln(w, "It has no vote, so no write waited for it: compare its last entry with those of the other remaining nodes. If it is an edge, start it without --edge afterwards.")
+	}
 }
