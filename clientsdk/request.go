@@ -158,6 +158,9 @@ func (k *call) needsFreshData() bool {
 			return false
 		}
 	}
+	if k.path == wire.PathNode { // describes the process, whatever data it has
+		return false
+	}
 	return k.method == http.MethodGet && isNamespaced(k.path) || k.path == wire.PathLookup
 }
 

@@ -3,6 +3,7 @@ package cluster
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
@@ -35,12 +37,35 @@ func newStatusCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if status.ClusterID == "" && len(c.Addr) > 1 {
+				if member, memberBody := findMemberView(cmd.Context(), c.ClientConfig()); member != nil {
+					status, body = member, memberBody
+				}
+			}
 			err = c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error { return printCluster(w, status, wide) })
 			if err == nil && status.Leader == "" {
 				return exit.WithCode(exit.NoQuorum, errors.New("no leader is known; rollcall doctor says more"))
 			}
 			return err
 		})
+}
+
+// findMemberView returns the view of the first endpoint whose node belongs to a cluster, or nil.
+func findMemberView(ctx context.Context, config clientsdk.Config) (*wire.Cluster, []byte) {
+	config.Retry = clientsdk.Retry{Tries: 1}
+	for _, endpoint := range config.Endpoints {
+		config.Endpoints = []string{endpoint}
+		r, err := command.NewClient(config)
+		if err != nil {
+			continue
+		}
+		view, body, err := command.RequestJSON[wire.Cluster](ctx, r, command.Request{Path: wire.PathCluster})
+		r.Close()
+		if err == nil && view.ClusterID != "" {
+			return view, body
+		}
+	}
+	return nil, nil
 }
 
 func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
@@ -57,7 +82,13 @@ func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 	if err := t.Print(); err != nil {
 		return err
 	}
+	if c.ClusterID == "" && len(c.Nodes) > 1 {
+		fmt.Fprint(w, "\nThe node that responded has no data, and cannot tell whether the others have any: run rollcall doctor before you empty a data directory\n")
+	}
 	for _, n := range c.Nodes {
+		if n.LostVoterData {
+			fmt.Fprintf(w, "\n%s: it was a voter, and has returned without its data\n", render.Printable(n.ID))
+		}
 		if n.DiskFull {
 			fmt.Fprintf(w, "\n%s: less than 5 %% of its disk is free\n", render.Printable(n.ID))
 		}

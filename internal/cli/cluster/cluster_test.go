@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"io"
+	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -90,4 +92,24 @@ default    web      40    12s ago   1m48s    40 of 100 fell silent
 acme       -        3     2m5s ago  0s       3 of 9 fell silent
 `)
 	clitest.CheckText(t, func(w io.Writer) error { return printHolds(w, nil) }, "")
+}
+
+func TestStatusPrefersANodeThatBelongsToACluster(t *testing.T) {
+	serve := func(view string) string {
+		server := httptest.NewServer(&clitest.FakeNode{Responses: map[string]string{"GET /v1/cluster": view}})
+		t.Cleanup(server.Close)
+		return server.URL
+	}
+	const blank = `{"nodes":[{"id":"n1","role":"joining"},{"id":"n2","role":"joining"}]}`
+	emptied := serve(blank) + "," + serve(blank)
+	member := serve(`{"cluster_id":"c1","nodes":[{"id":"n1","role":"voter"},{"id":"n2","role":"joining","lost_voter_data":true}]}`)
+	for range 20 { // the client starts at a random endpoint
+		out, _ := rollcall.Run(t, exit.NoQuorum, "cluster", "status", "--addr", emptied+","+member)
+		if !strings.HasPrefix(out, "cluster c1") || !strings.Contains(out, "n2: it was a voter") {
+			t.Fatalf("with a member:\n%s", out)
+		}
+	}
+	if out, _ := rollcall.Run(t, exit.NoQuorum, "cluster", "status", "--addr", emptied); !strings.Contains(out, "before you empty") {
+		t.Errorf("without a member:\n%s", out)
+	}
 }

@@ -38,7 +38,7 @@ func (e *examination) findings() []finding {
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.nodes)) {
 		out = append(out, e.nodes[name].checkReady(), e.nodes[name].checkStaleness())
-		out = append(out, e.nodes[name].checkTasks()...)
+		out = append(out, e.checkTasks(e.nodes[name])...)
 		out = append(out, e.nodes[name].checkMetrics()...)
 	}
 	foreign := e.checkForeignNodes()
@@ -56,7 +56,7 @@ func (e *examination) findings() []finding {
 		out = append(out, checkJoin(c)...)
 	}
 	out = append(out, e.checkClocks())
-	return append(out, e.checkSecurity()...)
+	return e.putCauseFirst(append(out, e.checkSecurity()...))
 }
 
 func (v *endpointReport) checkReachable() finding {
@@ -198,7 +198,7 @@ func (e *examination) checkQuorum(c *wire.Cluster) finding {
 	found := fmt.Sprintf("%d of %s alive, %d needed", alive, render.Count(uint64(voters), "voter"), need)
 	switch {
 	case alive < need:
-		return finding{verdictFail, "quorum", found, "start the missing voters; " + adviceRecover}
+		return finding{verdictFail, "quorum", found, "start the missing voters; " + e.adviseRecovery(c)}
 	case alive == need && voters > 1:
 		return finding{verdictWarn, "quorum", found + ": if another one fails, nothing can be written", "start the missing voters, or add one"}
 	case voters == 1:

@@ -136,7 +136,7 @@ func (c *doctorCommand) queryNodes(ctx context.Context) (*examination, error) {
 		v.knownAs = n.ID
 		e.refused[n.ID] = command.ExplainRefusal(v.err) != nil
 		switch {
-		case e.refused[n.ID] && c.namesEndpoint(addr): // it has its finding already
+		case (e.refused[n.ID] || v.starting != nil) && c.namesEndpoint(addr): // it has its finding already
 		case v.err == nil || n.Gossip == "alive" || e.refused[n.ID]: // that a dead node does not answer is no finding of its own
 			e.addReport(v)
 		}
@@ -235,7 +235,7 @@ func queryEndpoint(ctx context.Context, addr string, r *command.Client) *endpoin
 	}
 	v.readHeader(header, started.Add(v.took/2))
 	_, _, v.unready = r.Call(ctx, command.Request{Path: "/readyz"})
-	if v.queryTasks(ctx, r); clientsdk.CodeOf(v.tasksUnknown) == wire.CodeTooStale { // a running node always describes itself
+	if v.queryTasks(ctx, r); v.node == "" && clientsdk.CodeOf(v.tasksUnknown) == wire.CodeTooStale { // a running node always names itself
 		return &endpointReport{addr: addr, starting: v.tasksUnknown, staleness: wire.Unknown}
 	}
 	v.cluster, _, v.unseen = command.RequestJSON[wire.Cluster](ctx, r, command.Request{Path: wire.PathCluster})

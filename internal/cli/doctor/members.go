@@ -1,13 +1,64 @@
 package doctor
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/cluster"
+	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
-const adviceRecover = "only if their disks are lost for ever: rollcall cluster recover --help"
+// adviseRecovery names the running nodes that have the cluster's data.
+func (e *examination) adviseRecovery(c *wire.Cluster) string {
+	var holders []string
+	for i := range c.Nodes {
+		n := &c.Nodes[i]
+		own := e.nodes[n.ID]
+		isMember := own != nil && own.cluster != nil && own.cluster.ClusterID == c.ClusterID
+		if !n.LostVoterData && (isMember || isVoter(n) && e.isRunning(n)) {
+			holders = append(holders, render.Printable(n.ID))
+		}
+	}
+	const condition, help = "only if their disks are lost for ever: ", "rollcall cluster recover --help"
+	switch len(holders) {
+	case 0:
+		return condition + help
+	case 1:
+		return condition + "recover " + holders[0] + ", which has the data, so keep its data directory; see " + help
+	}
+	return condition + "recover the node with the newest log among " + strings.Join(holders, ", ") + "; see " + help
+}
+
+// putCauseFirst moves the findings about a lost majority to the front. If voters have lost
+// their data, it drops the findings that follow from that, whose advice would mislead.
+func (e *examination) putCauseFirst(findings []finding) []finding {
+	failure := func(check string) int {
+		return slices.IndexFunc(findings, func(f finding) bool { return f.Check == check && f.Verdict == verdictFail })
+	}
+	if !e.lacksLeader() || failure("quorum") < 0 {
+		return findings
+	}
+	lostData := failure("votes") >= 0
+	var causes, rest []finding
+	for _, f := range findings {
+		switch {
+		case f.Check == "quorum", f.Check == "votes":
+			causes = append(causes, f)
+		case lostData && (f.Check == "ready" || f.Check == "staleness"):
+		default:
+			rest = append(rest, f)
+		}
+	}
+	slices.Reverse(causes) // the lost data explains the lost quorum
+	return append(causes, rest...)
+}
+
+// isExplainedByLostData reports whether a task fails only because a voter has lost its data.
+func (e *examination) isExplainedByLostData(t wire.FailingTask) bool {
+	c := e.clusterView()
+	return t.Task == "pre_vote" && c != nil && slices.ContainsFunc(c.Nodes, func(n wire.Node) bool { return n.LostVoterData && n.ID == t.Subject })
+}
 
 // checkVotes explains why nodes that run have no vote.
 func (e *examination) checkVotes(c *wire.Cluster) (out []finding) {
@@ -21,7 +72,7 @@ func (e *examination) checkVotes(c *wire.Cluster) (out []finding) {
 		}
 	}
 	if found := "these voters have returned without their data, and cannot vote: " + strings.Join(emptied, ", "); len(emptied) > 0 && e.lacksLeader() {
-		out = append(out, finding{verdictFail, "votes", found, "start them on their old data directories; " + adviceRecover})
+		out = append(out, finding{verdictFail, "votes", found, "start them on their old data directories; " + e.adviseRecovery(c)})
 	} else if len(emptied) > 0 {
 		out = append(out, finding{verdictWarn, "votes", found, "wait: the leader replaces them within seconds"})
 	}

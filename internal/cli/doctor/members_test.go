@@ -2,10 +2,15 @@ package doctor
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/clitest"
+	"github.com/rollcall/rollcall/internal/cli/exit"
 )
 
 func TestDoctorExplainsVotesAndHolds(t *testing.T) {
@@ -44,5 +49,31 @@ func TestDoctorExplainsVotesAndHolds(t *testing.T) {
 				t.Errorf("%s: doctor does not say %q:\n%s", name, want, got)
 			}
 		}
+	}
+}
+
+func TestDoctorNamesTheNodeToRecoverFirst(t *testing.T) {
+	serve := func(id, staleness, info, view string) string {
+		fake := &clitest.FakeNode{Responses: map[string]string{
+			"GET /readyz": `{"status":503,"code":"no_leader"}`, "GET /v1/node": info, "GET /v1/cluster": view,
+		}}
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set(wire.HeaderNode, id)
+			w.Header().Set(wire.HeaderStaleness, staleness)
+			fake.ServeHTTP(w, r)
+		}))
+		t.Cleanup(server.Close)
+		return server.URL
+	}
+	unknown := fmt.Sprint(wire.Unknown)
+	addr := serve("n2", unknown, `{}`, `{}`) + "," + serve("n3", unknown, `{}`, `{}`) + "," +
+		serve("n1", "12000", `{"failing":[{"task":"pre_vote","subject":"n2"}]}`, `{"cluster_id":"c1","nodes":[
+			{"id":"n1","role":"voter","gossip":"alive"},
+			{"id":"n2","role":"joining","gossip":"alive","lost_voter_data":true},
+			{"id":"n3","role":"joining","gossip":"alive","lost_voter_data":true}]}`)
+	out, _ := rollcall.Run(t, exit.NoQuorum, "doctor", "--addr", addr)
+	if !regexp.MustCompile(`^fail +votes .*n2, n3\n.*recover n1, .*\nfail +quorum`).MatchString(out) ||
+		strings.Count(out, "\nfail") != 2 || strings.Contains(out, "background tasks") {
+		t.Errorf("want only the failures votes, quorum and leader:\n%s", out)
 	}
 }

@@ -23,11 +23,14 @@ func (v *endpointReport) queryTasks(ctx context.Context, r *command.Client) {
 }
 
 // checkTasks fails for each background task that keeps failing on a node.
-func (v *endpointReport) checkTasks() (out []finding) {
+func (e *examination) checkTasks(v *endpointReport) (out []finding) {
 	if v.tasksUnknown != nil {
 		return []finding{{verdictWarn, "tasks", fmt.Sprintf("%s did not say whether its background tasks work: %v", v.node, v.tasksUnknown), command.AskNodes}}
 	}
 	for _, t := range v.failing {
+		if e.isExplainedByLostData(t) {
+			continue
+		}
 		about := render.Duration((time.Duration(t.SinceMS) * time.Millisecond).Round(time.Second))
 		if t.Subject != "" {
 			about = t.Subject + ", " + about
