@@ -54,9 +54,13 @@ const warnStaleAfter = 2 * time.Second
 // nothing else in its answer shows that.
 func WarnOfStaleness(w io.Writer, header http.Header) {
 	ms, err := strconv.ParseInt(header.Get(wire.HeaderStaleness), 10, 64)
-	if err == nil && ms >= warnStaleAfter.Milliseconds() {
-		fmt.Fprintf(w, "rollcall: this may be out of date: %s last heard from the leader %s ago\n",
-			render.Printable(header.Get(wire.HeaderNode)), render.Milliseconds(ms))
+	node := render.Printable(header.Get(wire.HeaderNode))
+	switch {
+	case err != nil:
+	case ms >= wire.Unknown:
+		fmt.Fprintf(w, "rollcall: this may be out of date: %s has not caught up with a leader since it started\n", node)
+	case ms >= warnStaleAfter.Milliseconds():
+		fmt.Fprintf(w, "rollcall: this may be out of date: %s last heard from the leader %s ago\n", node, render.Milliseconds(ms))
 	}
 }
 
