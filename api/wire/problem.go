@@ -1,6 +1,9 @@
 package wire
 
-import "net/http"
+import (
+	"net/http"
+	"strings"
+)
 
 // Code identifies the kind of a problem.
 type Code string
@@ -73,7 +76,14 @@ func NewProblem(code Code, detail string) *Problem {
 	}
 }
 
-func (p *Problem) Error() string { return string(p.Code) + ": " + p.Detail }
+func (p *Problem) Error() string {
+	code := string(p.Code)
+	text := code + ": " + p.Detail
+	for text == code+": "+code || strings.HasPrefix(text, code+": "+code+": ") { // a detail may begin with its code
+		text = text[len(code+": "):]
+	}
+	return text
+}
 
 // Status returns the HTTP status of a code, or 500 if the code is unknown.
 func (c Code) Status() int {

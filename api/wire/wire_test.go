@@ -77,3 +77,16 @@ func TestReasonsFit(t *testing.T) {
 		}
 	}
 }
+
+func TestProblemNamesItsCodeOnce(t *testing.T) {
+	for detail, want := range map[string]string{
+		"overloaded":                      "overloaded",
+		"overloaded: no space":            "overloaded: no space",
+		"overloaded: overloaded: a queue": "overloaded: a queue",
+		"overloaded disks":                "overloaded: overloaded disks",
+	} {
+		if got := wire.NewProblem(wire.CodeOverloaded, detail).Error(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
