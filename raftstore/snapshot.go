@@ -98,6 +98,9 @@ func (h frameHeader) append(dst []byte) []byte {
 
 // headerLength checks the magic and returns the length of the header.
 func headerLength(fixed []byte) (int, error) {
+	if string(fixed[:len(gzipMagic)]) == gzipMagic {
+		return 0, fmt.Errorf("snapshot header: %w: it is compressed with gzip, so pass it through gunzip first", errFrame)
+	}
 	n := binary.BigEndian.Uint32(fixed[len(frameMagic):])
 	if string(fixed[:len(frameMagic)]) != frameMagic || n > headerLimit {
 		return 0, fmt.Errorf("snapshot header: %w", errFrame)
@@ -150,6 +153,9 @@ func readHeader(r io.Reader) (frameHeader, error) {
 	}
 	return decodeSnapshotHeader(b)
 }
+
+// gzipMagic begins a file that is compressed with gzip, as archived backups often are.
+const gzipMagic = "\x1f\x8b"
 
 // writeFrame writes a whole stream. copy must write exactly h.Length bytes.
 func writeFrame(w io.Writer, h frameHeader, copy func(io.Writer) (int64, error)) error {

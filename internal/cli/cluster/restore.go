@@ -31,6 +31,7 @@ func newRestoreCmd() *cobra.Command {
 		Long: `Replace the cluster's state with a backup. Every lease in the backup is alive again, with its old epoch and a fresh
 TTL; all later changes are lost. New revisions, epochs and offsets are greater than any that were used before, and every
 watch starts over. The command and the node both verify the file first; if it is damaged, nothing changes.
+Every lock loses its holders: they stop at their next renewal, and waiters join again.
 The cluster keeps its tokens and revocations, and adds the tokens that only the backup has.
 If standard input is a terminal, the command asks for confirmation. Otherwise it continues, unless standard input has a
 line other than yes.
@@ -58,6 +59,9 @@ func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, ar
 		return err
 	}
 	current, _, err := command.RequestJSON[wire.Cluster](cmd.Context(), r, command.Request{Path: wire.PathCluster})
+	if err == nil || clientsdk.CodeOf(err) == wire.CodeForbidden {
+		err = cmp.Or(checkRestoreRole(cmd.Context(), r), err)
+	}
 	if err != nil {
 		return err
 	}
@@ -65,7 +69,7 @@ func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, ar
 	if isStandardInput(args[0]) {
 		confirm = c.ConfirmOnTerminal
 	}
-	err = confirm(cmd, "\nThis replaces everything that cluster %s has%s on %s.",
+	err = confirm(cmd, "\nThis replaces everything that cluster %s has%s on %s. Every lock loses its holders.",
 		render.Printable(current.ClusterID), c.IfWide(" at revision %d", current.Revision), render.Count(uint64(len(current.Nodes)), "node"))
 	if err != nil {
 		return err
@@ -83,6 +87,15 @@ func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, ar
 	}
 	return c.Printf(cmd.OutOrStdout(), body, "Restored: %s and %s%s.\n",
 		render.Count(got.Backup.Leases, "lease"), render.Count(got.Backup.Messages, "message"), c.IfWide("; the cluster goes on at revision %d", got.Revision))
+}
+
+// checkRestoreRole refuses a token whose role cannot restore. The node's own refusal would name
+// the role for reading the cluster's status, or come after the confirmation.
+func checkRestoreRole(ctx context.Context, r *command.Client) error {
+	if access, err := r.Access(ctx); err == nil && access.Token != nil && access.Token.Role != wire.RoleAdmin {
+		return wire.NewProblem(wire.CodeForbidden, "token "+access.Token.ID+" may not restore a backup: use a token of the role admin")
+	}
+	return nil
 }
 
 // uploadBackup sends a backup to a node and returns the body of the response.
