@@ -406,8 +406,7 @@ func TestANodeThatOnlyJoinsEndsItsCandidacy(t *testing.T) {
 		n1 := w.start(t, voter("n1"))
 		n1.kill(gossip.StatusDead)
 		n1.promise = raftstore.Promise{Founder: n1.id(), ClusterID: "c1"}
-		n2 := w.start(t, voter("n2"))
-		n2.promise = n1.promise
+		n2 := w.start(t, voter("n2"), func(c *Config) { c.Dir.(fakeDir).promise = n1.promise })
 		local := n1.said()
 		local.Expect = 0
 		again := w.start(t, local, func(c *Config) { c.Dir = fakeDir{n1} })
