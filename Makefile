@@ -217,12 +217,12 @@ virtual: ## whole nodes under faults for HOURS of virtual time; checks the histo
 conditions: conditions-virtual ## default settings across regions, on slow disks and under pauses: in virtual time, from SEED and with QUIET (1h) without faults; then real processes
 	$(GO) test -tags e2e -count 1 -parallel $(E2EJOBS) -timeout 20m -run '^TestConditions' ./cmd/rollcall/e2e_test
 
-# One process for each half of the matrix is faster than one for both, see .ci/virtual. CELLS and EVENTS are patterns.
+# One process for each half of the matrix is faster than one for both, see .ci/virtual.
 .PHONY: conditions-virtual
 conditions-virtual:
 	$(GO) test -c -o dist/conditions.test ./internal/node
 	printf '%s\n' true false | TMPDIR=$(SCRATCH) GOGC=400 GOMAXPROCS=1 xargs -P 2 -I PAUSES dist/conditions.test -test.timeout 2h $(TESTFLAGS) \
-		-test.run '^TestConditions$$/$(CELLS).*pauses=PAUSES/$(EVENTS)' -conditions -conditions-seed $(SEED) -quiet $(or $(QUIET),1h)
+		-test.run '^TestConditions$$/pauses=PAUSES' -conditions -conditions-seed $(SEED) -quiet $(or $(QUIET),1h)
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOBS packages at once; FUZZDEPS=no collects no coverage in dependencies

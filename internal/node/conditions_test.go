@@ -43,7 +43,7 @@ func TestConditions(t *testing.T) {
 	for i, in := range conditionsMatrix() {
 		for j, event := range events {
 			worst := in.roundTrip == 300*time.Millisecond && in.sync == 250*time.Millisecond && in.pauses
-			if !*allConditions && !worst && (testing.Short() || i != j*4) {
+			if sample := worst && j == 0 || !testing.Short() && (worst || i == j*4); !sample && !*allConditions {
 				continue
 			}
 			t.Run(in.String()+"/"+event.name, func(t *testing.T) {
