@@ -79,6 +79,7 @@ function bodiesFor({ member, device, ownID, joins, filters, views }, id) {
     updateCatalogNode: [{ epoch }],
     relayConsulRequest: [{ method: 'GET', path: '/v1/status/leader' }],
     transferLeadership: [{}],
+    raiseRules: [{}],
     restoreCluster: [{}],
     releaseHeld: [{}],
     createToken: [{ role: 'admin' }],
