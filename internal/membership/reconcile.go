@@ -127,6 +127,7 @@ func (r *reconciler) updateCatchUps(v *View) {
 	v.Behind = make(map[string]bool)
 	for _, s := range v.Servers {
 		if c := r.catchUps[s.ID]; !s.Voter {
+			c.round = r.config.Interval
 			v.Behind[s.ID] = c.isBehind(v.Contacts[s.ID].Applied, v.Committed, time.Now())
 			catchUps[s.ID] = c
 		}

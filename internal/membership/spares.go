@@ -70,10 +70,12 @@ const catchUpMax = 5 * time.Second
 type catchUp struct {
 	goal    uint64 // the commit index at goalSet; 0 while the leader knows none
 	goalSet time.Time
-	reached time.Time // the server has all that was committed at that time
+	reached time.Time     // the server has all that was committed at that time
+	round   time.Duration // between two calls of isBehind
 }
 
-// isBehind says whether the server may lack what was committed catchUpMax ago.
+// isBehind says whether the server may lack what was committed catchUpMax ago, or two rounds
+// ago if that is longer: a goal can be found reached only in the next round.
 func (c *catchUp) isBehind(applied, committed uint64, now time.Time) bool {
 	if c.goal != 0 && applied >= c.goal {
 		c.reached, c.goal = c.goalSet, 0
@@ -84,7 +86,7 @@ func (c *catchUp) isBehind(applied, committed uint64, now time.Time) bool {
 	if committed != 0 && applied >= committed {
 		c.reached = now
 	}
-	return now.Sub(c.reached) > catchUpMax
+	return now.Sub(c.reached) > max(catchUpMax, 2*c.round)
 }
 
 // NeedsVote says whether the cluster needs the vote of this node, which is one of the
