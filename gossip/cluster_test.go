@@ -413,3 +413,19 @@ func TestTwoNodesOfOneName(t *testing.T) {
 		})
 	}
 }
+
+func TestCloseDoesNotWaitForAnAnnouncement(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := newCluster(t, addr(1))
+		defer c.close()
+		g := c.start(1, addr(1))
+		c.start(2, addr(2))
+		c.expectAllJoined(2)
+		g.Update(func(l *Local) { l.Version = "next" })
+		synctest.Wait()
+		began := time.Now()
+		if err := g.Close(); err != nil || time.Since(began) > 10*time.Millisecond {
+			t.Errorf("Close took %v: %v", time.Since(began), err)
+		}
+	})
+}

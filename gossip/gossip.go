@@ -132,8 +132,9 @@ func memberlistConfig(name string, c *Config) *memberlist.Config {
 	return m
 }
 
-// announceTimeout bounds how long announcing one change may take.
-const announceTimeout = 5 * time.Second
+// announceWait is how long an announcement waits for its broadcast, which stays queued after that.
+// Nothing interrupts the wait, so it delays Leave and Close. memberlist takes 0 for no limit.
+const announceWait = time.Millisecond
 
 // Gossip exchanges information with the other nodes. Its methods are safe for
 // concurrent use.
@@ -341,9 +342,7 @@ func (g *Gossip) announceChanges(ctx context.Context) {
 			return
 		case <-g.metaChanged:
 		}
-		if err := g.list.UpdateNode(announceTimeout); err != nil {
-			g.config.Logger.Warn("cannot announce a change of this node", "error", err)
-		}
+		_ = g.list.UpdateNode(announceWait) // its only error is the timeout
 	}
 }
 
