@@ -165,17 +165,29 @@ func appendField(b []byte, name, value string) []byte {
 	return append(append(append(b, name...), value...), "\r\n"...)
 }
 
-// connect connects if necessary and keeps the deadline ahead. It fails if the run was
-// stopped.
+// errNotSent is the outcome of a request that the end of the run has forestalled. It says
+// nothing about the cluster.
+var errNotSent = errors.New("not sent")
+
+// connect connects if necessary and keeps the deadline ahead. It returns errNotSent if
+// the run has ended.
 func (c *conn) connect() error {
+	var err error
 	if c.nc == nil {
-		if err := c.dial(); err != nil {
-			c.endpoint = (c.endpoint + 1) % len(c.target.Endpoints)
-			return fmt.Errorf("connect: %w", err)
-		}
+		err = c.dial()
+	}
+	if end, ok := c.ctx.Deadline(); ok && err != nil && !time.Now().Before(end) {
+		<-c.ctx.Done() // a dial can notice the deadline before the context does
+	}
+	if c.ctx.Err() != nil {
+		return fmt.Errorf("%w: %w", errNotSent, c.ctx.Err())
+	}
+	if err != nil {
+		c.endpoint = (c.endpoint + 1) % len(c.target.Endpoints)
+		return fmt.Errorf("connect: %w", err)
 	}
 	c.extendDeadline()
-	return c.ctx.Err()
+	return nil
 }
 
 // extendDeadline moves the deadline at most once per second, so that it is always at least
@@ -262,7 +274,9 @@ func (c *client) succeed(n int64, from time.Time) {
 
 // countFailure counts a request with n operations that was refused or got no response.
 func (c *client) countFailure(err error, n int) {
-	c.tally.CountFailedRequest(errorCode(c.ctx, err), int64(n))
+	if !errors.Is(err, errNotSent) {
+		c.tally.CountFailedRequest(errorCode(c.ctx, err), int64(n))
+	}
 }
 
 // fail counts a failure and backs off.
