@@ -127,7 +127,7 @@ func (c *compaction) replace(run func(op string, f func() error) error, round fu
 	return errors.Join(abandoned, err)
 }
 
-// close closes db, which is the copy or the database that it has replaced, and removes the spool.
+// close closes c.db, which is the copy or the database that it has replaced, and removes the spool.
 func (c *compaction) close() error {
 	var errs []error
 	if c.db != nil {

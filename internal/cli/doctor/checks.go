@@ -108,7 +108,7 @@ func (v *endpointReport) checkReady() finding {
 		return finding{verdictWarn, "ready", fmt.Sprintf("a proxy hides whether %s is ready: %v", v.node, v.unready), command.AskNodes}
 	}
 	if v.unready != nil {
-		return finding{verdictFail, "ready", fmt.Sprintf("%s is not ready: %v", v.node, v.unready), "read its log; it becomes ready when it has caught up with a leader and, if it replaces a voter, has that vote, which rollcall cluster remove of the voter frees at once"}
+		return finding{verdictFail, "ready", fmt.Sprintf("%s is not ready: %v", v.node, v.unready), "read its log. It is ready once it has caught up with a leader. If it replaces a voter, it also needs that vote: rollcall cluster remove frees it at once"}
 	}
 	return finding{verdictOK, "ready", v.node + " is ready", ""}
 }
