@@ -362,3 +362,37 @@ func ringWeight(h *Hub) (sum int) {
 	}
 	return sum
 }
+
+func TestASubscriptionReachesWhatTheHubHasNotDelivered(t *testing.T) {
+	src := &source{}
+	h := newTestHub(t, src, Config{})
+	publish(h, src.addEvent("a", nil, lease("web")))
+	h.run()
+	publish(h, src.addEvent("b", nil, lease("web")))
+	s := subscribe(t, h, Filter{}, 0)
+	if got := revisions(t, s); !slices.Equal(got, []uint64{1, 2}) {
+		t.Errorf("before the delivery: %v", got)
+	}
+	publish(h, src.addEvent("c", nil, lease("web")))
+	h.run()
+	if got := revisions(t, s); !slices.Equal(got, []uint64{3}) {
+		t.Errorf("after the delivery: %v", got)
+	}
+}
+
+func TestASubscriptionSettlesAfterARestore(t *testing.T) {
+	src := &source{revision: 5}
+	s := subscribe(t, newTestHub(t, src, Config{}), Filter{}, 2)
+	if err := s.Begin(); err != nil {
+		t.Fatal(err)
+	}
+	src.revision = 3
+	for range 3 {
+		if _, _, err := s.Next(100); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if s.Ready() {
+		t.Error("the reader still has to call Next")
+	}
+}

@@ -24,6 +24,7 @@ type Subscription struct {
 	woken chan struct{}   // which wake makes ready; nil after SubscribeFunc
 	kept  bool            // Begin has found that the log has all events after cursor; for the reader only
 	sieve *registry.Sieve // of the filter, while the subscription is behind the ring; likewise
+	began uint64          // the registry's revision at Begin, which the hub may not have delivered yet; likewise
 
 	hub    *Hub
 	slot   uint32        // in topics.subscriptions
@@ -97,7 +98,7 @@ func (s *Subscription) Begin() error {
 	if !kept {
 		return &CompactedError{After: after, Oldest: oldest}
 	}
-	s.kept = true
+	s.kept, s.began = true, s.hub.cfg.Revision()
 	return nil
 }
 
@@ -107,8 +108,8 @@ func (s *Subscription) position() uint64 {
 	return s.cursor
 }
 
-// fromRing reads the next events from the ring. If the ring does not reach back to the cursor,
-// ok is false and upTo is the cursor.
+// fromRing reads the next events from the ring. If only the log has them, ok is false and upTo is
+// the cursor.
 func (s *Subscription) fromRing(most int) (events []Event, upTo uint64, ok bool, err error) {
 	h := s.hub
 	h.mu.Lock()
@@ -124,7 +125,7 @@ func (s *Subscription) fromRing(most int) (events []Event, upTo uint64, ok bool,
 	case s.live:
 		events = s.fromQueue(most)
 		return events, s.cursor, true, nil
-	case s.cursor < h.ring.floor:
+	case s.cursor < h.ring.floor, h.revision <= s.cursor && s.cursor < s.began:
 		return nil, s.cursor, false, nil
 	}
 	i := h.ring.indexAfter(s.cursor)
@@ -207,6 +208,9 @@ func (s *Subscription) fromLog(most int, after uint64) (events []Event, upTo uin
 		}
 		s.cursor = max(s.cursor, found[i].Revision)
 	}
+	if i == len(found) && known <= after {
+		s.began = 0 // a restore has taken the registry back
+	}
 	s.finishRead(known, i == len(found))
 	if s.live {
 		s.sieve = nil
@@ -240,12 +244,13 @@ func (s *Subscription) readLog(after uint64) (events []registry.Event, known uin
 }
 
 // finishRead ends a search. all says that all events up to revision known were checked. If the hub
-// has no newer ones, the subscription becomes live, else its reader has to call Next again.
+// has no newer ones, and the registry had none at Begin, the subscription becomes live. Otherwise
+// its reader has to call Next again.
 func (s *Subscription) finishRead(known uint64, all bool) {
 	if all {
 		s.cursor = max(s.cursor, known)
 	}
-	if s.live = all && s.hub.revision <= s.cursor && !s.hub.closed; !s.live {
+	if s.live = all && max(s.hub.revision, s.began) <= s.cursor && !s.hub.closed; !s.live {
 		s.wakeReader()
 	}
 }
