@@ -14,15 +14,24 @@ type packedCopy struct {
 	writing bool // values are read, not only measured
 }
 
+// minUnmapStep is how many bytes a copy reads before it releases their pages, which count as memory
+// of the process. Each release walks the whole mapping, so a large file takes larger steps.
+const minUnmapStep = 8 << 20
+
 // pack lays out a copy of the database as of tx, which must stay open until the copy is written.
 // Both steps end early when interrupted returns an error.
 func pack(tx *bolt.Tx, interrupted func() error) (*packedCopy, error) {
 	c, pageSize := new(packedCopy), tx.DB().Info().PageSize
+	unmapStep, mapped := max(minUnmapStep, tx.Size()/64), int64(0)
 	records := func(b *bolt.Bucket) func(func(key, value []byte) error) error {
 		return func(add func(key, value []byte) error) error {
 			return b.ForEach(func(key, value []byte) error {
 				if err := interrupted(); err != nil {
 					return err
+				}
+				if mapped += int64(len(key) + len(value)); mapped > unmapStep {
+					mapped = 0
+					_ = unmap(tx) // a failure only costs memory
 				}
 				if c.writing && len(value) > 2*pageSize {
 					prefetch(value)

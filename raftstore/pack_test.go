@@ -2,12 +2,15 @@ package raftstore
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 	"testing/synctest"
 
 	"github.com/rollcall/rollcall/registry"
+	bolt "go.etcd.io/bbolt"
 )
 
 // sendBody is send with a body that repeats a text up to a size.
@@ -46,4 +49,24 @@ func TestCopiesHaveNoAcknowledgedBodies(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestACopyDoesNotMapTheWholeFile(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("pages are released on Linux only")
+	}
+	s := openLog(t, t.TempDir())
+	for i := range uint64(4 * minUnmapStep / (16 * logPiece)) {
+		must(t, s.StoreLog(large(i+1, 16)))
+	}
+	must(t, s.unmap())
+	must(t, s.view(func(tx *bolt.Tx) error {
+		c, err := pack(tx, t.Context().Err)
+		must(t, err)
+		_, err = c.writeTo(io.Discard)
+		if kb := mapped(t, logName, "Rss:"); c.size() < 3*minUnmapStep || kb > 2*minUnmapStep>>10 {
+			t.Errorf("%d kB are mapped after a copy of %d bytes", kb, c.size())
+		}
+		return err
+	}))
 }

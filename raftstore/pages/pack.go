@@ -2,6 +2,7 @@ package pages
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"hash/fnv"
 	"io"
@@ -166,7 +167,7 @@ func (t *tree) writeLeaf() error {
 	id, err := t.writePage(flagLeaf, len(t.pairs), t.size, t.appendLeaf)
 	leaf := branchElement{child: id}
 	if len(t.pairs) > 0 {
-		leaf.key = t.pairs[0].key
+		leaf.key = bytes.Clone(t.pairs[0].key) // the branches would otherwise map every page of the source again
 	}
 	t.leaves, t.pairs, t.size = append(t.leaves, leaf), t.pairs[:0], 0
 	return err
