@@ -4,12 +4,13 @@ import (
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
-	"crypto/sha256"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"strings"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/ticketid"
 )
 
 // PathTicketKeys is the path of the keys that verify tickets.
@@ -49,10 +50,12 @@ type Ticket struct {
 
 // TicketPrefix returns the prefix of all ids that the tickets of an owner may write. It is a hash,
 // so that no owner's prefix begins with another's, and a long owner leaves space for the rest.
-func TicketPrefix(owner string) string {
-	sum := sha256.Sum256([]byte(owner))
-	return tokenEncoding.EncodeToString(sum[:15]) + "."
-}
+func TicketPrefix(owner string) string { return ticketid.Prefix(owner) }
+
+// ByTicket reports whether the lease is a ticket's: it has an owner, and an id under the
+// TicketPrefix of this owner. An end user chooses the address of such a lease, so send it no
+// requests. A list with chosen fields needs id and owner for this.
+func (l *Lease) ByTicket() bool { return ticketid.Matches(l.ID, l.Owner) }
 
 // NewTicketKey is the body of POST /v1/ticket-keys.
 type NewTicketKey struct {
