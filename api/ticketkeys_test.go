@@ -110,6 +110,8 @@ func TestRefusalOfATicketSaysWhatIsWrong(t *testing.T) {
 			{s.sign("ann", object{"nbf": in(2 * time.Minute)}), "invalid_ticket", "nbf"},
 			{s.sign("ann", object{"iat": in(2 * time.Minute)}), "invalid_ticket", "iat"},
 			{s.sign("", nil), "invalid_ticket", "lacks the claim sub"},
+			{s.sign("ann", object{"sub": nil, "SUB": "bob"}), "invalid_ticket", "lacks the claim sub"},
+			{s.sign("ann", object{"exp": nil, "Exp": in(time.Minute)}), "invalid_ticket", "lacks the claim exp"},
 			{s.sign("ann smith", nil), "invalid_ticket", "cannot be an owner"},
 			{s.sign("", object{"sub": 7}), "invalid_ticket", "claim sub of the wrong type"},
 			{s.sign("ann", object{"join": "lobby"}), "invalid_ticket", "claim join of the wrong type"},
@@ -137,5 +139,16 @@ func TestRefusalOfATicketSaysWhatIsWrong(t *testing.T) {
 		if text := string(r.body) + s.audit.String(); strings.Contains(text, "eyJ") {
 			t.Errorf("a ticket is repeated in %s", text)
 		}
+	})
+}
+
+func TestClaimsAreReadByTheirExactNames(t *testing.T) {
+	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
+		// encoding/json would take ſub, which is signed after sub, for it.
+		eve := s.sign("eve", object{"SUB": "bob", "ſub": "bob", "JOIN": []string{"*"}, "See": 7})
+		if got := into[wire.Access](s.do("GET", "/v1/access", "", bearing(eve)).is(200)); got.Ticket.Owner != "eve" {
+			t.Errorf("the owner is %s", got.Ticket.Owner)
+		}
+		s.do("GET", "/v1/alive?service=staff", "", bearing(eve)).refuses(wire.CodeForbidden)
 	})
 }

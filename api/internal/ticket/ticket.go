@@ -40,13 +40,44 @@ type Unverified struct {
 	signed string // header and payload, as they were sent
 }
 
-// payload is the JSON of a ticket. Other members are ignored.
+// payload is the JSON of a ticket.
 type payload struct {
 	jwt.RegisteredClaims
-	Join   []string `json:"join"`
-	See    []string `json:"see"`
-	Follow []string `json:"follow"`
-	Send   []string `json:"send"`
+	Join, See, Follow, Send []string
+}
+
+// claimTypeError names a claim whose value has the wrong type.
+type claimTypeError string
+
+func (e claimTypeError) Error() string { return "claim " + string(e) + " has the wrong type" }
+
+// UnmarshalJSON reads the claims by their exact names (RFC 7519, section 10.1.1), and ignores other
+// members. With struct tags, encoding/json would take "SUB" for "sub", and a backend may let its
+// users choose further claims.
+func (p *payload) UnmarshalJSON(data []byte) error {
+	var members map[string]json.RawMessage
+	if err := json.Unmarshal(data, &members); err != nil {
+		return err
+	}
+	for _, claim := range []struct {
+		name string
+		into any
+	}{
+		{"aud", &p.Audience},
+		{"sub", &p.Subject},
+		{"exp", &p.ExpiresAt},
+		{"nbf", &p.NotBefore},
+		{"iat", &p.IssuedAt},
+		{"join", &p.Join},
+		{"see", &p.See},
+		{"follow", &p.Follow},
+		{"send", &p.Send},
+	} {
+		if value, found := members[claim.name]; found && json.Unmarshal(value, claim.into) != nil {
+			return claimTypeError(claim.name)
+		}
+	}
+	return nil
 }
 
 // IsJWT reports whether text has the three parts of a JWT. No token has a dot.
@@ -58,10 +89,12 @@ func IsTicket(text string) bool {
 		return false
 	}
 	raw, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(strings.Split(text, ".")[1], "="))
-	var p struct {
-		Audience jwt.ClaimStrings `json:"aud"`
+	if err != nil || !bytes.Contains(raw, []byte(wire.TicketAudience)) {
+		return false
 	}
-	return err == nil && bytes.Contains(raw, []byte(wire.TicketAudience)) && json.Unmarshal(raw, &p) == nil && slices.ContainsFunc(p.Audience, isOurs)
+	var p payload
+	_ = p.UnmarshalJSON(raw) // aud is read first, whatever is wrong with other claims
+	return slices.ContainsFunc(p.Audience, isOurs)
 }
 
 func isOurs(audience string) bool { return strings.HasPrefix(audience, wire.TicketAudience) }
@@ -73,9 +106,8 @@ func Parse(text string, now time.Time) (*Unverified, *wire.Problem) {
 	}
 	var p payload
 	token, _, err := jwt.NewParser().ParseUnverified(text, &p)
-	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
-		return nil, Invalid("has a claim %s of the wrong type: sub is a string, exp a number, and join, see, follow and send are lists of strings",
-			strings.TrimPrefix(wrong.Field, "RegisteredClaims."))
+	if wrong, ok := errors.AsType[claimTypeError](err); ok {
+		return nil, Invalid("has a claim %s of the wrong type: sub is a string, exp a number, and join, see, follow and send are lists of strings", string(wrong))
 	}
 	if errors.Is(err, jwt.ErrTokenMalformed) {
 		return nil, Invalid("is not a well-formed JWT: send what your library returns, with no quotes or other text around it")
@@ -87,10 +119,10 @@ func Parse(text string, now time.Time) (*Unverified, *wire.Problem) {
 	if _, critical := token.Header["crit"]; critical {
 		return nil, Invalid("has the header crit, and no extensions are supported")
 	}
-	claims, refusal := p.claims()
-	if refusal == nil {
-		refusal = p.checkTimes(now)
+	if refusal := p.checkTimes(now); refusal != nil { // first, so that an expired ticket costs little
+		return nil, refusal
 	}
+	claims, refusal := p.claims()
 	if refusal != nil {
 		return nil, refusal
 	}
@@ -106,8 +138,6 @@ func (p *payload) claims() (*Claims, *wire.Problem) {
 		return nil, Invalid("lacks the claim sub, which names the owner")
 	case params.IsID(p.Subject) != "":
 		return nil, Invalid("has a claim sub that cannot be an owner: %s", params.IsID(p.Subject))
-	case p.ExpiresAt == nil:
-		return nil, Invalid("lacks the claim exp: set it to a time within the next hour, in seconds since 1970")
 	}
 	c := &Claims{NS: audience[0][len(wire.TicketAudience):], Owner: p.Subject, Expires: p.ExpiresAt.Time}
 	for _, claim := range []struct {
@@ -131,6 +161,8 @@ func (p *payload) claims() (*Claims, *wire.Problem) {
 
 func (p *payload) checkTimes(now time.Time) *wire.Problem {
 	switch latest := now.Add(leeway); {
+	case p.ExpiresAt == nil:
+		return Invalid("lacks the claim exp: set it to a time within the next hour, in seconds since 1970")
 	case !now.Before(p.ExpiresAt.Time):
 		return Expired(p.ExpiresAt.Time)
 	case p.ExpiresAt.After(latest.Add(wire.MaxTicketLife)):
