@@ -119,14 +119,13 @@ func TestCursorNamesNoHiddenLease(t *testing.T) {
 	})
 }
 
-func TestInvalidTicketsOfOthersDoNotBlockARefresh(t *testing.T) {
+func TestExpiredTicketsOfOthersBlockNobody(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{Rates: api.Rates{Refusals: 1}}, func(t *testing.T, s *ticketServer) {
-		ann, expired := s.connect("ann", nil), s.sign("bob", object{"exp": 1, "pad": strings.Repeat("x", 7<<10)}) // counts twice
-		for range 110 {                                                                                           // from Ann's address, as behind a proxy
-			s.do("GET", "/v1/access", "", bearing(expired))
+		expired := s.sign("bob", object{"exp": 1, "pad": strings.Repeat("x", 7<<10)})
+		for range 500 { // from Ann's address, as behind a proxy
+			s.do("GET", "/v1/access", "", bearing(expired)).refuses(wire.CodeUnauthenticated)
 		}
-		s.do("GET", "/v1/access", "", bearing(expired)).refuses(wire.CodeRateLimited)
-		ann.request("auth", object{"ticket": s.sign("ann", nil)}).ok(t)
+		s.do("GET", "/v1/access", "", bearing(s.sign("ann", nil))).is(200)
 	})
 }
 

@@ -160,11 +160,14 @@ func (g *Guard) RefreshTicket(ctx context.Context, who Caller, text string) erro
 	return nil
 }
 
-// verifyTicket checks a ticket, and charges a failure to the caller's address.
+// verifyTicket checks a ticket, and charges a failure to the caller's address. Expiry is free: it
+// takes no signature check, and a crowd of devices may wake with expired tickets.
 func (g *Guard) verifyTicket(ctx context.Context, who Caller, text string) (*verifiedTicket, error) {
 	u, refusal := ticket.Parse(text, time.Now())
 	if refusal != nil {
-		g.Rates.CountInvalid(who.Address, len(text))
+		if refusal.Reason != wire.ReasonExpiredTicket {
+			g.countInvalid(ctx, who, text)
+		}
 		if ticket.IsJWT(text) && !ticket.IsTicket(text) {
 			refusal.Reason = wire.ReasonUnknownToken // like any other bearer value that is not rollcall's
 		}
@@ -172,7 +175,7 @@ func (g *Guard) verifyTicket(ctx context.Context, who Caller, text string) (*ver
 	}
 	keys := g.readKeys(u.NS())
 	t := g.tryKeys(u, keys)
-	if t == nil && g.Rates.CountInvalid(who.Address, len(text)) { // the key may have been added a moment ago
+	if t == nil && g.countInvalid(ctx, who, text) { // the key may have been added a moment ago
 		if err := g.catchUp(ctx); err != nil {
 			return nil, fmt.Errorf("this node does not know the ticket's key, which may be new: %w", err)
 		}
@@ -184,10 +187,23 @@ func (g *Guard) verifyTicket(ctx context.Context, who Caller, text string) (*ver
 	case t == nil:
 		return nil, g.refuseTicket(who, unknownKey(u, keys))
 	case g.recheckKey(t.key).reason != "":
-		g.Rates.CountInvalid(who.Address, len(text))
+		g.countInvalid(ctx, who, text)
 		return nil, g.refuseTicket(who, ticket.Revoked(t.key.id))
 	}
 	return t, nil
+}
+
+// countInvalid charges an invalid ticket, and reports whether its address was within its rate. If not,
+// it may wait.
+func (g *Guard) countInvalid(ctx context.Context, who Caller, text string) bool {
+	delay, ok := g.Rates.CountInvalid(who.Address, min(len(text), wire.MaxTicketText))
+	if delay > 0 {
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+		}
+	}
+	return ok
 }
 
 func (g *Guard) readKeys(ns string) (keys []registry.TicketKey) {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,7 +40,7 @@ func newTicketGuard(t testing.TB, follows int) (*Guard, string) {
 	text, _ := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{
 		"aud": "rollcall:chat", "sub": "ann", "exp": time.Now().Add(time.Hour).Unix(), "join": []string{"a", "b", "c"}, "follow": follow,
 	}).SignedString(private)
-	return NewGuard(Config{Mode: Required}, ratelimit.Rates{}, node, m, slog.Default()), text
+	return NewGuard(Config{Mode: Required}, ratelimit.Rates{}, node, m, slog.New(slog.DiscardHandler)), text
 }
 
 // holdTickets authenticates n times, and tracks each caller like a session.
@@ -76,27 +77,79 @@ func TestTicketIsSmallInMemory(t *testing.T) {
 func TestFloodOfInvalidTicketsIsNotChecked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, valid := newTicketGuard(t, 0)
-		proxy, other := netip.MustParseAddr("192.0.2.1"), netip.MustParseAddr("192.0.2.2")
-		send := func(from netip.Addr, text string, times int, want wire.Code) {
-			t.Helper()
-			for i := range times {
-				var got wire.Code
-				if _, err := g.AuthenticateTicket(t.Context(), Caller{Address: from}, text); err != nil {
-					got = problem.Of(nil, err, problem.Request{}).Code
-				}
-				if got != want {
-					t.Fatalf("ticket %d: got %q, want %q", i, got, want)
-				}
-			}
+		session, _ := g.AuthenticateTicket(t.Context(), Caller{Address: proxy}, valid)
+		var flood sync.WaitGroup
+		for range 1000 {
+			flood.Go(func() { codeOf(t, g, proxy, "nonsense") })
 		}
-		send(proxy, "nonsense", 299, wire.CodeUnauthenticated)
-		send(proxy, valid, 2, "") // the address is beyond its own budget
-		send(proxy, "nonsense", 1, wire.CodeUnauthenticated)
-		send(proxy, "nonsense", 1, wire.CodeRateLimited)
-		send(other, valid, 1, "")
+		synctest.Wait()
+		if got := codeOf(t, g, proxy, valid); got != wire.CodeRateLimited {
+			t.Errorf("a ticket from the flood's address got %q", got)
+		}
+		if got := codeOf(t, g, proxy.Next(), valid); got != "" {
+			t.Errorf("a ticket from another address got %q", got)
+		}
+		if err := g.RefreshTicket(t.Context(), session, valid); err != nil {
+			t.Errorf("a session at the flood's address cannot refresh its ticket: %v", err)
+		}
 		time.Sleep(10 * time.Millisecond)
-		send(proxy, valid, 1, "")
+		if got := codeOf(t, g, proxy, valid); got != "" {
+			t.Errorf("after the flood a ticket got %q", got)
+		}
+		flood.Wait()
 	})
+}
+
+func TestLoopingClientsDoNotShutOutTheirAddress(t *testing.T) {
+	_, stranger, _ := ed25519.GenerateKey(nil)
+	sign := func(life time.Duration) string {
+		text, _ := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{"aud": "rollcall:chat", "sub": "eve", "exp": time.Now().Add(life).Unix()}).SignedString(stranger)
+		return text
+	}
+	for name, c := range map[string]struct {
+		clients int
+		ticket  func() string
+	}{
+		"expired":     {2000, func() string { return sign(-time.Second) }},
+		"another key": {400, func() string { return sign(time.Hour) }},
+		"nonsense":    {400, func() string { return "nonsense" }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g, valid := newTicketGuard(t, 0)
+				bad := c.ticket()
+				var clients sync.WaitGroup
+				for range c.clients {
+					clients.Go(func() {
+						for range 4 {
+							if got := codeOf(t, g, proxy, bad); got != wire.CodeUnauthenticated {
+								t.Errorf("the bad ticket got %q", got)
+							}
+							time.Sleep(time.Millisecond)
+						}
+					})
+				}
+				for range 100 {
+					began := time.Now()
+					if got := codeOf(t, g, proxy, valid); got != "" || time.Since(began) > 0 {
+						t.Errorf("the valid ticket got %q after %v", got, time.Since(began))
+					}
+					time.Sleep(50 * time.Millisecond)
+				}
+				clients.Wait()
+			})
+		})
+	}
+}
+
+var proxy = netip.MustParseAddr("192.0.2.1")
+
+// codeOf returns the code with which a ticket is refused, or "".
+func codeOf(t *testing.T, g *Guard, from netip.Addr, text string) wire.Code {
+	if _, err := g.AuthenticateTicket(t.Context(), Caller{Address: from}, text); err != nil {
+		return problem.Of(nil, err, problem.Request{}).Code
+	}
+	return ""
 }
 
 func BenchmarkAuthenticateTicket(b *testing.B) {

@@ -55,6 +55,8 @@ const (
 	// are beyond Rates.Refusals. A ticket counts once more for each invalidTicketBytes.
 	invalidTicketRate  = 200
 	invalidTicketBytes = 8 << 10
+	// maxRefusalDelay is how far behind that rate refusals may fall.
+	maxRefusalDelay = 3 * time.Second
 
 	// maxBuckets is how many keys one limit remembers, at about 150 bytes each.
 	maxBuckets = 32 << 10
@@ -67,14 +69,14 @@ type Limiter struct {
 	refusals           budget[netip.Addr]
 
 	ownerRequests, ownerRenewals, ownerMessages budget[string] // by namespace and owner
-	invalidTickets                              *buckets[struct{}]
+	invalidTickets                              *rate.Limiter
 
 	unfinished atomic.Int64
 }
 
 // New returns a limiter whose buckets are full.
 func New(r Rates) *Limiter {
-	l := &Limiter{invalidTickets: newBuckets[struct{}](invalidTicketRate, time.Second)}
+	l := &Limiter{invalidTickets: rate.NewLimiter(invalidTicketRate, invalidTicketRate)}
 	l.SetRates(r)
 	return l
 }
@@ -125,25 +127,29 @@ func (l *Limiter) AllowOwnerMessages(owner string, n int) (retryAfter time.Durat
 }
 
 // MayVerify reports whether a ticket from an address is worth checking. It takes nothing. All users
-// behind a proxy share an address, so one that has spent its refusals is not shut out at once: it
-// draws on a budget of the node, which only a flood exhausts.
+// behind a proxy share an address, so one that has spent its refusals is shut out only by a flood:
+// by senders of invalid tickets that do not wait for their delayed refusals.
 func (l *Limiter) MayVerify(addr netip.Addr) (retryAfter time.Duration, ok bool) {
-	if l.invalidTickets.hasAny(struct{}{}) || l.refusals.Load().hasAny(AddressKey(addr)) {
+	if !l.isFlooded() || l.refusals.Load().hasAny(AddressKey(addr)) {
 		return 0, true
 	}
 	return time.Second, false
 }
 
+func (l *Limiter) isFlooded() bool {
+	return l.invalidTickets.Tokens() <= -invalidTicketRate*maxRefusalDelay.Seconds()
+}
+
 // CountInvalid counts an invalid ticket of size bytes, and reports whether its address was still
-// within Rates.Refusals.
-func (l *Limiter) CountInvalid(addr netip.Addr, size int) bool {
+// within Rates.Refusals. If not, the refusal is to be delayed, which slows down a client that loops.
+func (l *Limiter) CountInvalid(addr netip.Addr, size int) (delay time.Duration, ok bool) {
 	if _, ok := l.AllowRefusal(addr); ok {
-		return true
+		return 0, true
 	}
-	for range 1 + size/invalidTicketBytes { // one by one, so that the last of the budget is spent, too
-		l.invalidTickets.spend(struct{}{}, 1)
+	if l.isFlooded() {
+		return 0, false
 	}
-	return false
+	return l.invalidTickets.ReserveN(time.Now(), 1+size/invalidTicketBytes).Delay(), false
 }
 
 // AddressKey returns the address under which a client is counted. One machine usually has a
