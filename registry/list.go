@@ -27,7 +27,8 @@ type Query struct {
 
 // Page is a part of the answer to a Query, sorted by id. If More is true, further leases
 // may match: ask again with After set to Next. A page may be short or even empty, because
-// the work for one page is bounded.
+// the work for one page is bounded. In a list of the present, Next has the query's prefix, service
+// and owner.
 type Page struct {
 	Leases []Lease
 	More   bool
@@ -119,6 +120,26 @@ func (l *listing) visitPostings(hash uint32) {
 	}
 	start, beyond := l.query.pageStart()
 	l.state.postings.visitFrom(hash, start, beyond, l.visitLease)
+	if l.page.More && l.page.Next != l.listed {
+		l.stopInScope()
+	}
+}
+
+// stopInScope moves the early end of a page on to the next lease of the query's service and owner.
+// The caller may not be allowed to see the id of any other.
+func (l *listing) stopInScope() {
+	scope := listing{state: l.state, query: &Query{NS: l.query.NS, Service: l.query.Service, Owner: l.query.Owner}}
+	hash, _ := l.state.postings.smallestSet(scope.query)
+	l.page.More, l.page.Next, l.budget = false, "", 1
+	l.state.postings.visitFrom(hash, l.last, true, func(slot uint32, id string) bool {
+		if !scope.matches(slot) {
+			return strings.HasPrefix(id, l.query.Prefix)
+		}
+		if l.visitLease(slot, id) {
+			l.stopEarly()
+		}
+		return false
+	})
 }
 
 // visitLease checks one lease, lists it if it matches, and tells whether to go on.

@@ -3,6 +3,7 @@ package registry
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 )
@@ -256,5 +257,42 @@ func TestNamesWithCapitalsAreForgottenWithTheirLeases(t *testing.T) {
 	}
 	if len(b.r.groups.spellings) > 0 {
 		t.Errorf("still kept: %v", b.r.groups.spellings)
+	}
+}
+
+// The set of a tag has leases of other services and owners, whose ids the caller may not see.
+func TestCursorStaysInsideServiceAndOwner(t *testing.T) {
+	const n = candidatesMax + 1000
+	r := NewReplica("n1")
+	grant := func(format string, count int, spec Spec) {
+		for i := 0; i < count; i += 1000 {
+			var e Entry
+			for j := range min(1000, count-i) {
+				e.Commands = append(e.Commands, &Grant{NS: "ns", ID: fmt.Sprintf(format, i+j), TTL: 1000, Spec: spec})
+			}
+			r.Apply(Position{Index: r.Index() + 1, Term: 1}, &e, 0)
+		}
+	}
+	r.Apply(Position{Index: 1, Term: 1}, &Entry{Commands: []Command{&SetRules{Level: LatestRules}}}, 0)
+	grant("device-%d", 1, Spec{Owner: "eve"})
+	device, _ := r.Lease("ns", "device-0")
+	eve := Parent{ID: device.ID, Epoch: device.Epoch}
+	grant("a-%06d", n+100, Spec{Service: "lobby", Owner: "eve", Parent: eve})
+	grant("private-%06d", n, Spec{Service: "staff", Tags: []string{"typing"}})
+	grant("z-%d", 3, Spec{Service: "lobby", Owner: "eve", Parent: eve, Tags: []string{"typing"}})
+	for _, q := range []Query{{Service: "lobby"}, {Owner: "eve"}, {Service: "lobby", Owner: "eve"}, {Service: "lobby", Prefix: "p"}} {
+		q.NS, q.Tags, q.Limit = "ns", []string{"typing"}, 10
+		var got []string
+		for page := (Page{More: true}); page.More; q.After = page.Next {
+			if page = r.List(q); strings.HasPrefix(page.Next, "private") {
+				t.Errorf("%+v: the cursor is %s", q, page.Next)
+			}
+			for _, l := range page.Leases {
+				got = append(got, l.ID)
+			}
+		}
+		if want := []string{"z-0", "z-1", "z-2"}; q.Prefix == "" && !slices.Equal(got, want) || q.Prefix != "" && got != nil {
+			t.Errorf("%+v lists %v", q, got)
+		}
 	}
 }
