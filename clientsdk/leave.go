@@ -73,12 +73,14 @@ type unreleased struct {
 	request   *grantRequest // the registration without an answer; nil if there is none
 	endpoints *rotation     // begins at the node that last answered the holder; nil for the client's
 	failure   *string       // the reason, if the holder has failed
+	isLock    bool
 }
 
 func (l *Lease) unreleased() unreleased {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h := unreleased{id: l.hold.id, epoch: l.hold.epoch, ttl: max(l.hold.ttl, l.reg.expectedTTL()), endpoints: l.endpoints, failure: l.failure}
+	h.isLock = l.lock.name != ""
 	if l.request != nil && l.request.unsettled.Load() > 0 {
 		h.request = l.request
 	}
@@ -104,6 +106,11 @@ func (c *Client) giveBack(ctx context.Context, h unreleased) (*wire.Certificate,
 	k := releaseCall(h.id, h.epoch)
 	k.afterClose, k.endpoints = true, h.endpoints
 	certificate, err := c.release(ctx, k, h.epoch, h.failure)
+	// Another lease is left to expire, which records its death. A lock must not make others wait.
+	if h.isLock && h.failure != nil && err != nil && !IsRetryable(err) && lostBy(err, h.id, h.epoch) == nil && ctx.Err() == nil {
+		c.log.Warn("the report of a failure was refused, so the lock is released without it", "id", h.id, "error", err)
+		certificate, err = c.release(ctx, k, h.epoch, nil)
+	}
 	if gone := lostBy(err, h.id, h.epoch); gone != nil {
 		return gone.Certificate, nil
 	}

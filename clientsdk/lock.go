@@ -163,6 +163,7 @@ func (l *Lock) Release(ctx context.Context) error {
 }
 
 // ReleaseFailed is [Lock.Release] for a holder whose work has failed. See [Lease.LeaveFailed].
+// If the report is refused, as by a proxy, it releases the lock without it.
 func (l *Lock) ReleaseFailed(ctx context.Context, reason string) error {
 	l.lease.noteFailure(reason)
 	return l.Release(ctx)

@@ -3,6 +3,7 @@ package rollcalltest_test
 import (
 	"context"
 	"errors"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -71,5 +72,35 @@ func TestLeadReportsAPanicButNoError(t *testing.T) {
 		if end, err := c.Release(t.Context(), id, epoch); err != nil || end.Failed != panics {
 			t.Errorf("panics = %t: end record %+v, %v", panics, end, err)
 		}
+	}
+}
+
+// refusingReports is a proxy that knows only the plain release.
+type refusingReports struct{ next http.RoundTripper }
+
+func (p refusingReports) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Query().Has("failed") {
+		return &http.Response{StatusCode: http.StatusForbidden, Body: http.NoBody, Request: r}, nil
+	}
+	return p.next.RoundTrip(r)
+}
+
+func TestARefusedReportFreesALockButHidesNoDeath(t *testing.T) {
+	c := rollcalltest.New(t).Client(clientsdk.Config{WrapTransport: func(next http.RoundTripper) http.RoundTripper { return refusingReports{next} }})
+	if err := mustAcquire(t, c).ReleaseFailed(t.Context(), "exit code 7"); err != nil {
+		t.Fatal(err)
+	}
+	next, err := c.TryAcquire(t.Context(), "job")
+	if err != nil {
+		t.Fatal(err)
+	}
+	mustRelease(t, next)
+
+	lease, err := c.Register(t.Context(), clientsdk.Registration{ID: "a"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if end, err := lease.LeaveFailed(t.Context(), "exit code 7"); err == nil {
+		t.Errorf("the lease has left, instead of expiring: %+v", end)
 	}
 }
