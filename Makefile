@@ -117,8 +117,8 @@ locks: ## 20 processes contend for a lock for DURATION (2m), under the faults of
 	$(GO) test -tags e2e -count 1 -timeout 24h -v ./cmd/rollcall/e2e_test/locks -args -seed $(SEED) -duration $(or $(DURATION),2m)
 
 .PHONY: test-clients
-test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers; as root
-	$(GO) test -tags e2e,clients -count 1 -timeout 10m -v -run '^TestIntegrations' ./cmd/rollcall/e2e_test
+test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers, and the proxies of docs/proxies.md work; as root
+	$(GO) test -tags e2e,clients -count 1 -timeout 10m -v -run '^Test(Integrations|Proxies)' ./cmd/rollcall/e2e_test
 
 .PHONY: test-modules
 test-modules: ## go install, the SDK and the gRPC resolver from outside the checkout, through a local git URL

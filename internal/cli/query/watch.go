@@ -3,8 +3,10 @@ package query
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -114,6 +116,9 @@ func watchChanges(ctx context.Context, r *command.Client, errOut io.Writer, q cl
 // address would try for ever and say nothing.
 func checkReachable(ctx context.Context, r *command.Client) error {
 	_, _, err := r.Call(ctx, command.Request{Path: wire.PathHealth})
+	if _, fromProxy := errors.AsType[*clientsdk.StatusError](err); fromProxy && !clientsdk.IsRetryable(err) { // it exposes only the paths of clients
+		_, _, err = r.Call(ctx, command.Request{Path: wire.PathAlive, Query: url.Values{"limit": {"1"}}})
+	}
 	return err
 }
 

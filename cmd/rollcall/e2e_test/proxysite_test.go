@@ -1,0 +1,156 @@
+//go:build e2e && clients
+
+package e2e_test
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// proxyProgram says how to run a proxy with the blocks of docs/proxies.md.
+type proxyProgram struct {
+	name, language string
+	// withToken and secured put a further block where its first line says.
+	withToken, secured func(config, block string) string
+	wrapper            string // what the package's own files provide around the configuration
+	args               []string
+}
+
+// before returns config with text in front of each anchor.
+func before(config, anchor, text string) string {
+	if !strings.Contains(config, anchor) {
+		panic("docs/proxies.md lacks " + anchor)
+	}
+	return strings.ReplaceAll(config, anchor, "\n"+text+"\n"+anchor)
+}
+
+var proxyPrograms = []proxyProgram{
+	{
+		name: "nginx", language: "nginx",
+		withToken: func(config, block string) string { return before(config, "location / {", block) },
+		secured: func(config, block string) string {
+			return strings.ReplaceAll(before(config, "location / {", block), "proxy_pass http:", "proxy_pass https:")
+		},
+		wrapper: "daemon off; user root; pid nginx.pid; events {}\nhttp { access_log off;\n%s\n}",
+		args:    []string{"-e", "stderr", "-p", ".", "-c", "config"},
+	},
+	{
+		name: "haproxy", language: "haproxy",
+		withToken: func(config, block string) string { return before(config, "use_backend", block) },
+		secured:   func(config, block string) string { return before(config, "server n1", block) },
+		wrapper:   "%s",
+		args:      []string{"-f", "config"},
+	},
+	{
+		name: "caddy", language: "caddyfile",
+		withToken: func(config, block string) string {
+			return before(before(config, "@evicts {\n\t\tmethod", block), "lb_policy", "header_up -Authorization")
+		},
+		secured: func(config, block string) string {
+			config = before(config, "dial_timeout", block)
+			last := strings.LastIndex(config, "lb_policy")
+			return config[:last] + "transport http {\n" + block + "}\n" + config[last:]
+		},
+		wrapper: "{\nadmin off\nauto_https disable_redirects\n}\n%s",
+		args:    []string{"run", "--adapter", "caddyfile", "--config", "config"},
+	},
+}
+
+// documentedConfig returns the configuration for an open or a secured cluster.
+func (p proxyProgram) documentedConfig(t *testing.T, secured bool) string {
+	t.Helper()
+	page, err := os.ReadFile(filepath.Join(repository, "docs/proxies.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	blocks := regexp.MustCompile("(?s)```"+p.language+"\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	if len(blocks) != 3 {
+		t.Fatalf("docs/proxies.md has %d blocks for %s, want the configuration, a token and a secured cluster", len(blocks), p.name)
+	}
+	if secured {
+		return p.secured(blocks[0][1], blocks[2][1])
+	}
+	return p.withToken(blocks[0][1], blocks[1][1])
+}
+
+// runningProxy is the public address of a cluster.
+type runningProxy struct{ url, caFile, caPEM, token string }
+
+// start runs the proxy at localhost:port until the test ends. caPEM is empty for an open cluster.
+func (p proxyProgram) start(t *testing.T, c cluster, port int, caPEM, token string) runningProxy {
+	t.Helper()
+	dir := t.TempDir()
+	if out, err := run(dir, "sh", "-ec", `openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 1 -subj /CN=localhost \
+		-addext subjectAltName=DNS:localhost,IP:127.0.0.1 -keyout rollcall.key -out rollcall.crt; cat rollcall.crt rollcall.key > rollcall.pem`); err != nil {
+		t.Fatalf("openssl: %v: %s", err, out)
+	}
+	public := "localhost:" + strconv.Itoa(port)
+	config := strings.NewReplacer(
+		"/etc/ssl/", dir+"/", "/etc/haproxy/", dir+"/", "SECRET", token,
+		"rollcall.example.com {", public+" {\nbind 127.0.0.1", "rollcall.example.com", "localhost",
+		"listen 443", fmt.Sprint("listen 127.0.0.1:", port), "bind :443", fmt.Sprint("bind 127.0.0.1:", port),
+		"n1.example:7700", c[0].http, "n2.example:7700", c[1].http, "n3.example:7700", c[2].http,
+	).Replace(p.documentedConfig(t, caPEM != ""))
+	writePrivateFile(t, filepath.Join(dir, "config"), fmt.Sprintf(p.wrapper, config))
+	writePrivateFile(t, filepath.Join(dir, "rollcall-ca.pem"), caPEM)
+
+	cmd := exec.Command(p.name, p.args...)
+	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir}
+	startProgram(t, cmd)
+
+	own, err := os.ReadFile(filepath.Join(dir, "rollcall.crt"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := runningProxy{url: "https://" + public, caFile: filepath.Join(dir, "rollcall.crt"), caPEM: string(own), token: token}
+	trust := trustCA(t, r.caPEM)
+	trust.ServerName = "localhost" // Caddy chooses its certificate by SNI
+	trustedNodes.Store(public, trustedNode{&http.Transport{TLSClientConfig: trust, DisableKeepAlives: true}, token})
+	t.Cleanup(func() { trustedNodes.Delete(public) })
+	eventually(t, patience, p.name+" reaches the cluster", func() bool { return get(r.url, "/v1/alive", nil).ok() })
+	return r
+}
+
+// command prepares a client command that knows only the proxy.
+func (r runningProxy) command(ns string, args ...string) *exec.Cmd {
+	cmd := exec.Command(rollcall, args...)
+	cmd.Env = append(os.Environ(), "ROLLCALL_ADDR="+r.url, "ROLLCALL_CACERT="+r.caFile, "ROLLCALL_TOKEN="+r.token, "ROLLCALL_NS="+ns)
+	return cmd
+}
+
+// startProgram runs a program until the test ends, and returns a function that reads its output.
+func startProgram(t *testing.T, cmd *exec.Cmd) (output func() string) {
+	t.Helper()
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	output = func() string {
+		text, _ := os.ReadFile(log.Name())
+		return string(text)
+	}
+	t.Cleanup(func() {
+		_ = cmd.Process.Signal(syscall.SIGTERM)
+		kill := time.AfterFunc(2*time.Second, func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) })
+		defer kill.Stop()
+		_ = cmd.Wait()
+		if text := output(); t.Failed() {
+			t.Logf("the last of the output of %s:\n%s", cmd, text[max(0, len(text)-2_000):])
+		}
+	})
+	return output
+}
