@@ -8,6 +8,7 @@ type group struct {
 	counts  [Held + 1]uint32 // leases by state
 	leaseTally
 	instances instanceTally
+	tickets   uint32            // leases of tickets
 	owners    map[*owner]uint32 // leases by owner
 	revision  uint64            // of the last change
 	marks     mark
@@ -15,10 +16,11 @@ type group struct {
 
 // leaseTally counts the leases of a group or a namespace.
 type leaseTally struct {
-	leases   uint32
-	children uint32
-	pinged   uint32
-	held     uint32 // without children, which are held only by way of their parent
+	leases uint32
+	held   uint32 // without children, which are held only by way of their parent
+	// The leases that count for a Protection. held may have more than heldProtected, because a
+	// leader of an earlier release holds the leases of tickets, too.
+	protected, heldProtected uint32
 }
 
 type namespace struct {
@@ -65,6 +67,11 @@ func (g *groups) countLease(ns, service string, l *lease) {
 	}
 	l.group = number
 	g.changeCount(l, l.state, 1)
+	if e := g.at(number); l.byTicket() {
+		e.tickets++
+	} else if e.leases == e.tickets+1 {
+		e.ns.irregular.countService(service, 1)
+	}
 }
 
 // changeCount adds to the numbers that a lease in a state belongs to.
@@ -72,14 +79,17 @@ func (g *groups) changeCount(l *lease, state LeaseState, more int32) {
 	e := g.at(l.group)
 	e.counts[state] += uint32(more)
 	g.countInstance(l, state, more)
+	held, protected := state == Held && l.marks&(child|pinged) == 0, l.isProtectable()
 	for _, t := range [...]*leaseTally{&e.leaseTally, &e.ns.leaseTally} {
 		t.leases += uint32(more)
-		if l.marks&pinged != 0 {
-			t.pinged += uint32(more)
-		} else if l.marks&child != 0 {
-			t.children += uint32(more)
-		} else if state == Held {
+		if held {
 			t.held += uint32(more)
+		}
+		if protected {
+			t.protected += uint32(more)
+		}
+		if held && protected {
+			t.heldProtected += uint32(more)
 		}
 	}
 }
@@ -97,7 +107,6 @@ func (g *groups) addGroup(ns, service string) uint32 {
 		g.namespaces[ns] = n
 		g.spellings.add(ns)
 	}
-	n.irregular.countService(service, 1)
 	number := g.freeNumber()
 	*g.at(number) = group{ns: n, service: service}
 	n.services[service] = number
@@ -133,11 +142,15 @@ func (g *groups) freeNumber() uint32 {
 func (g *groups) uncountLease(l *lease) {
 	number, e := l.group, g.at(l.group)
 	g.changeCount(l, l.state, -1)
+	if l.byTicket() {
+		e.tickets--
+	} else if e.leases == e.tickets {
+		e.ns.irregular.countService(e.service, -1)
+	}
 	if e.leases > 0 {
 		return
 	}
 	delete(e.ns.services, e.service)
-	e.ns.irregular.countService(e.service, -1)
 	e.ns.byName.remove(newPosting(0, number), g.beforeService(e.service))
 	if len(e.ns.services) == 0 {
 		delete(g.namespaces, e.ns.name)
@@ -147,10 +160,8 @@ func (g *groups) uncountLease(l *lease) {
 	g.free = append(g.free, number)
 }
 
-// countOf returns how many leases there are of a service, or with "" of a whole
-// namespace, and how many of them are held. Children and pinged leases do not count.
-func (g *groups) countOf(name serviceName) (leases, held int) {
-	var t leaseTally
+// tallyOf returns the counts of a service, or with "" of a whole namespace.
+func (g *groups) tallyOf(name serviceName) (t leaseTally) {
 	if name.service == "" {
 		if n := g.namespaces[name.ns]; n != nil {
 			t = n.leaseTally
@@ -158,7 +169,16 @@ func (g *groups) countOf(name serviceName) (leases, held int) {
 	} else if number, ok := g.find(name.ns, name.service); ok {
 		t = g.at(number).leaseTally
 	}
-	return int(t.leases - t.children - t.pinged), int(t.held)
+	return t
+}
+
+// heldIn returns how many leases of a scope are held, without children.
+func (g *groups) heldIn(name serviceName) int { return int(g.tallyOf(name).held) }
+
+// protectedIn returns how many leases of a scope are protectable, and how many of those are held.
+func (g *groups) protectedIn(name serviceName) (leases, held int) {
+	t := g.tallyOf(name)
+	return int(t.protected), int(t.heldProtected)
 }
 
 // Services counts the leases of each service of a namespace, by name: of those whose
@@ -178,7 +198,7 @@ func (s *State) Services(ns, after string, limit int) (list []ServiceCount) {
 		}
 		list = append(list, ServiceCount{
 			Service: g.service, Alive: int(g.counts[Alive]), Draining: int(g.counts[Draining]),
-			Held: int(g.counts[Held]), Revision: g.revision, Owners: len(g.owners),
+			Held: int(g.counts[Held]), Revision: g.revision, Owners: len(g.owners), Tickets: int(g.tickets),
 		})
 		return true
 	})

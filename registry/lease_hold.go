@@ -66,14 +66,13 @@ func (s *State) Held() (count int) {
 
 // heldUnder returns the number of leases under the hold of a scope.
 func (s *State) heldUnder(name serviceName) int {
-	_, held := s.groups.countOf(name)
+	held := s.groups.heldIn(name)
 	if name.service != "" {
 		return held
 	}
 	for other := range s.holds {
 		if other.ns == name.ns && other.service != "" {
-			_, own := s.groups.countOf(other)
-			held -= own
+			held -= s.groups.heldIn(other)
 		}
 	}
 	return held
@@ -110,7 +109,7 @@ func (s *State) dropEmptyHolds(name serviceName) {
 		if h == nil || h.hasEnded(s.clusterMS) {
 			continue
 		}
-		if _, held := s.groups.countOf(scope); held == 0 {
+		if s.groups.heldIn(scope) == 0 {
 			s.dropHold(h)
 		}
 	}
@@ -122,7 +121,7 @@ func (s *State) forgetHolds() {
 		if s.clusterMS < h.rests {
 			continue
 		}
-		if _, held := s.groups.countOf(name); held == 0 {
+		if s.groups.heldIn(name) == 0 {
 			s.dropHold(h)
 		}
 	}
@@ -269,7 +268,7 @@ func (*Release) decode(r *reader, _ commandKind) Command {
 // apply ends the holds of a namespace or of one service. Their rest begins.
 func (c *Release) apply(s *State) Result {
 	scope := serviceName{c.NS, c.Service}
-	_, held := s.groups.countOf(scope)
+	held := s.groups.heldIn(scope)
 	if held > 0 && s.holds[scope] == nil {
 		s.splitHold(scope)
 	}

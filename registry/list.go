@@ -41,6 +41,7 @@ type ServiceCount struct {
 	Alive, Draining, Held int
 	Revision              uint64 // of the last change
 	Owners                int    // distinct owners of the leases
+	Tickets               int    // how many of the leases are those of tickets
 }
 
 // candidatesMax is how many leases are checked for one page.

@@ -19,6 +19,8 @@ type contender struct {
 	limit    uint32
 	revision uint64        // of the last change of its lease
 	waits    *list.Element // its place in lock.waiters; nil for a holder
+
+	protectable bool // its lease is, so the guard has to subtract it
 }
 
 func (c *contender) digest() uint64  { return mix(c.epoch, uint64(c.limit)) }
@@ -99,7 +101,7 @@ type lockTable struct {
 	contenders   map[uint64]*contender // by epoch
 	blocked      *btree.BTreeG[*blockedSlot]
 	blockedIn    map[string]uint32 // number of blocked slots by namespace
-	contendersIn map[string]int    // and of contenders
+	contendersIn map[string]int    // and of protectable contenders
 }
 
 func newLockTable() lockTable {
@@ -128,7 +130,7 @@ func (t *lockTable) find(ns, name string) *lock {
 func (t *lockTable) enqueue(c *contender) {
 	t.byName.ReplaceOrInsert(c.lock)
 	t.contenders[c.epoch] = c
-	t.contendersIn[c.lock.NS]++
+	t.contendersIn[c.lock.NS] += int(boolBit(c.protectable, 1))
 	c.waits = c.lock.waiters.PushBack(c)
 	c.lock.version += c.version()
 }
@@ -136,7 +138,7 @@ func (t *lockTable) enqueue(c *contender) {
 func (t *lockTable) dequeue(c *contender) {
 	l := c.lock
 	delete(t.contenders, c.epoch)
-	if t.contendersIn[l.NS]--; t.contendersIn[l.NS] == 0 {
+	if t.contendersIn[l.NS] -= int(boolBit(c.protectable, 1)); t.contendersIn[l.NS] == 0 {
 		delete(t.contendersIn, l.NS)
 	}
 	l.version -= c.version()

@@ -65,6 +65,8 @@ func (c *Contend) apply(s *State) Result {
 }
 
 func (s *State) addContender(c *contender) {
+	slot, _ := s.findEpoch(c.epoch)
+	c.protectable = s.leases.at(slot).isProtectable()
 	s.locks.enqueue(c)
 	s.sum += c.digest()
 	if planted && s.faults.QueueJumped {

@@ -41,8 +41,9 @@ func (s *State) NamespaceIgnoringCase(name string) string {
 }
 
 // IrregularServices returns the version of those service names of a namespace that have a capital
-// or a dot, for which DNS needs a directory. It is 0 if there are none. No other version recurs in
-// a process, even if the same names return, so a caller may read the names later than their version.
+// or a dot, for which DNS needs a directory. Names that only tickets use do not count. It is 0 if
+// there are none. No other version recurs in a process, even if the same names return, so a caller
+// may read the names later than their version.
 func (s *State) IrregularServices(ns string) uint64 {
 	if n := s.groups.namespaces[ns]; n != nil && n.irregular.count > 0 {
 		return n.irregular.version

@@ -122,12 +122,19 @@ func (g *guard) serviceOf(slot uint32) serviceName {
 }
 
 // protects tells whether a lease belongs to a protected scope. A contender never does: once it
-// is overdue it has stopped working, and holding it would only stall its lock. Nor does a child,
-// which is held with its parent, or a pinged lease: jobs that run at the same hour also die together.
+// is overdue it has stopped working, and holding it would only stall its lock.
 func (g *guard) protects(slot uint32) bool {
 	l := g.state.leases.at(slot)
-	return len(g.scopes) > 0 && g.scopeOf(g.serviceOf(slot)) != nil && g.state.locks.contenders[l.epoch] == nil && l.marks&(child|pinged) == 0
+	return len(g.scopes) > 0 && g.scopeOf(g.serviceOf(slot)) != nil && g.state.locks.contenders[l.epoch] == nil && l.isProtectable()
 }
+
+// isProtectable reports whether a lease can be held, and counts towards a hold. A child is held with
+// its parent instead. Pinged jobs that run at the same hour also die together. The leases of tickets
+// would let any visitor begin or prevent a hold.
+func (l *lease) isProtectable() bool { return l.marks&(child|pinged) == 0 && !l.byTicket() }
+
+// isProtectable is lease.isProtectable for a copy.
+func (l *Lease) isProtectable() bool { return !l.Spec.IsChild() && !l.Spec.Pinged && !l.ByTicket() }
 
 // decisionPending tells whether an earlier decision has not been applied yet. Until then the
 // leases cannot be counted. If the decision got lost, the guard waits only for timeout.
@@ -160,18 +167,17 @@ func (g *guard) countScope(s *scope, now LeaseTime, clusterMS uint64) {
 	s.refill(now)
 }
 
-// countLeases returns how many live leases a scope has, and how many of them are held. The
+// countLeases returns how many protectable leases a scope has, and how many of them are held. The
 // scope of a namespace does not include services that have a scope of their own, nor contenders.
-// Children and pinged leases belong to no scope.
 func (g *guard) countLeases(s *scope) (living, held int) {
-	living, held = g.state.groups.countOf(s.scope())
+	living, held = g.state.groups.protectedIn(s.scope())
 	if s.Service != "" {
 		return living, held
 	}
 	living -= g.state.locks.contendersIn[s.NS]
 	for name := range g.scopes {
 		if name.ns == s.NS && name.service != "" {
-			l, h := g.state.groups.countOf(name)
+			l, h := g.state.groups.protectedIn(name)
 			living, held = living-l, held-h
 		}
 	}
@@ -210,7 +216,7 @@ func (g *guard) noteApplied(e *Entry, out *Outcome) {
 		return
 	}
 	for i := range out.Events {
-		if ev := &out.Events[i]; ev.Type == EventExpired && !ev.Before.Spec.IsChild() && !ev.Before.Spec.Pinged && !slices.Contains(out.Locks, Identity{ev.NS, ev.ID}) {
+		if ev := &out.Events[i]; ev.Type == EventExpired && ev.Before.isProtectable() && !slices.Contains(out.Locks, Identity{ev.NS, ev.ID}) {
 			if s := g.scopeOf(serviceName{ev.NS, ev.Service}); s != nil {
 				s.expired.add(g.state.clusterMS)
 			}
