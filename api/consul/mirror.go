@@ -199,7 +199,7 @@ func (m *mirror) loadNamespace(ns string, put func(id string, l *registry.Lease)
 
 // putLease applies the state of an id in the served namespace. l is nil if its lease has ended.
 func (m *mirror) putLease(id string, l *registry.Lease) {
-	if m.cfg.NoPort && !catalog.IsMarked(l) {
+	if l != nil && l.ByTicket() || m.cfg.NoPort && !catalog.IsMarked(l) {
 		l = nil
 	}
 	name, ofAgent := strings.CutPrefix(id, catalog.MachineID(""))

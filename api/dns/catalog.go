@@ -118,7 +118,9 @@ func (c *catalog) readDirectory(ns string) (dir *directory, size int) {
 		var page []registry.ServiceCount
 		c.node.View(func(r *registry.Replica, _ time.Duration) { page = r.Services(ns, after, pageSize) })
 		for _, count := range page {
-			dir.addName(count.Service)
+			if !hasOnlyTickets(count) {
+				dir.addName(count.Service)
+			}
 			after = count.Service
 		}
 		size += len(page)
@@ -136,7 +138,7 @@ func (c *catalog) findService(ns string, spellings []string) *service {
 		spellings = slices.DeleteFunc(spellings, func(name string) bool {
 			count, ok := countService(r, ns, name)
 			revision = max(revision, count.Revision)
-			return !ok || count.Alive == 0 && !c.listUnready
+			return !ok || hasOnlyTickets(count) || count.Alive == 0 && !c.listUnready
 		})
 	})
 	if len(spellings) == 0 {
@@ -163,11 +165,14 @@ func countService(r *registry.Replica, ns, name string) (registry.ServiceCount, 
 	return registry.ServiceCount{}, false
 }
 
+// hasOnlyTickets reports whether a service is only a room, whose name its visitors may have chosen.
+func hasOnlyTickets(c registry.ServiceCount) bool { return c.Tickets == c.Alive+c.Draining+c.Held }
+
 // readInstances adds the listed instances of a service to svc.
 func (c *catalog) readInstances(svc *service, ns, name string) {
 	var spec registry.Spec
 	c.eachRow(registry.Query{NS: ns, Service: name}, func(row *registry.Row) {
-		if svc.size++; row.State == registry.Alive || c.listUnready {
+		if svc.size++; !row.ByTicket() && (row.State == registry.Alive || c.listUnready) {
 			row.Spec(&spec)
 			svc.addInstance(row, &spec)
 		}

@@ -23,8 +23,11 @@ func (r *Record) IsDisplaced(l *registry.Lease) bool {
 // marker is in the meta of the leases of services that were registered here.
 var marker = registry.Pair{Key: "registered-by", Value: "consul"}
 
-// IsMarked tells whether a lease belongs to a record. l may be nil.
-func IsMarked(l *registry.Lease) bool { return l != nil && slices.Contains(l.Spec.Meta, marker) }
+// IsMarked tells whether a lease belongs to a record. l may be nil. A ticket can copy the marker,
+// but has no records.
+func IsMarked(l *registry.Lease) bool {
+	return l != nil && slices.Contains(l.Spec.Meta, marker) && !l.ByTicket()
+}
 
 // LeaseSpec describes a service to other readers, without the tags and meta that exceed the
 // limits of a lease.

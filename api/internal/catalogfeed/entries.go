@@ -41,7 +41,11 @@ func (t *tally) add(e *wire.CatalogEntry, n int) {
 func (t tally) fillsPage() bool { return t.entries >= maxPageEntries || t.bytes >= maxPageBytes }
 
 // isShown tells whether the catalog has an entry for a lease. l may be nil.
-func isShown(l *registry.Lease) bool {
+func isShown(l *registry.Lease) bool { return mayBeKnown(l) && !l.ByTicket() }
+
+// mayBeKnown reports whether an agent may have an entry for a lease, which may be nil. Nodes of
+// earlier releases list the leases of tickets, too, and only a removal takes them from an agent.
+func mayBeKnown(l *registry.Lease) bool {
 	switch {
 	case l == nil:
 		return false
@@ -85,7 +89,7 @@ type change struct {
 // changeOf returns false for an event that leaves the catalog as it is.
 func changeOf(e *registry.Event) (c change, changes bool) {
 	ns, isRecord := strings.CutPrefix(e.NS, catalog.RecordNS(""))
-	switch was := isShown(e.Before); {
+	switch was := mayBeKnown(e.Before); {
 	case isShown(e.Lease):
 		c.CatalogEntry = entryOf(e.Lease)
 		if was && !isRecord && e.Before.Epoch == c.Epoch && reflect.DeepEqual(showLease(e.Before), c.Lease) {

@@ -92,7 +92,7 @@ func targetQuery(r *exchange.Request) registry.Query {
 	return registry.Query{NS: r.NS, Service: r.Query.Text(params.Service, params.IsService), Tags: r.Query.Tags(), States: r.Query.States()}
 }
 
-// answerTargets answers with all leases that match q.
+// answerTargets answers with all leases that match q, except those of tickets.
 func (s *Server) answerTargets(ctx context.Context, r *exchange.Request, q registry.Query, format targetFormat) (exchange.Response, error) {
 	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
@@ -147,6 +147,9 @@ func (s *Server) makeTargetList(q registry.Query, format targetFormat) *targetLi
 	for page := (registry.Page{More: true}); page.More; q.After = page.Next {
 		s.Node.View(func(r *registry.Replica, mono time.Duration) { rows, page = r.Rows(q, mono, rows[:0]) })
 		for i := range rows {
+			if rows[i].ByTicket() {
+				continue
+			}
 			rows[i].Spec(&spec)
 			if spec.Port != 0 { // leases that only show presence do not count
 				count++

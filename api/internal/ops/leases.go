@@ -92,7 +92,7 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id str
 	if err := s.Access.AuthorizePatch(who, patch); err != nil {
 		return wire.Lease{}, err
 	}
-	if err := s.authorizeMember(who, ns, id); err != nil {
+	if err := s.admitTicketPatch(ctx, who, patch); err != nil {
 		return wire.Lease{}, err
 	}
 	if patch.Merge != nil {

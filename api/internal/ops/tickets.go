@@ -56,6 +56,36 @@ func (s *Service) authorizeMember(who access.Caller, ns, id string) error {
 	return s.Access.AuthorizeJoin(who, access.PermissionRenew, id, service)
 }
 
+// admitTicketPatch checks a patch against the caller's ticket, if it has one. A token may register
+// an instance in a ticket's id space, and discovery lists that. So the ticket may change no more of
+// it than its state.
+func (s *Service) admitTicketPatch(ctx context.Context, who access.Caller, p *registry.Patch) error {
+	if !who.HasTicket() {
+		return nil
+	}
+	if has, _ := s.Revisions(); p.Epoch > has {
+		if err := s.AwaitConsistency(ctx, backend.Linearizable); err != nil {
+			return err
+		}
+	}
+	var (
+		l      registry.Lease
+		unborn error
+	)
+	s.Node.View(func(r *registry.Replica, _ time.Duration) {
+		if l, _ = r.Lease(p.NS, p.ID); p.Epoch > r.Revision() { // it could be granted before the patch is applied
+			unborn = problem.OfResult(new(r.WhyNotLive(p.NS, p.ID, p.Epoch)), p.NS, p.ID, p.Epoch)
+		}
+	})
+	if err := s.Access.AuthorizeJoin(who, access.PermissionRenew, p.ID, l.Spec.Service); err != nil {
+		return err
+	}
+	if l.Epoch == p.Epoch && !l.ByTicket() && *p != (registry.Patch{NS: p.NS, ID: p.ID, Epoch: p.Epoch, State: p.State}) {
+		return s.Access.RefuseTicket(who, access.PermissionRenew, "changes of a lease that was registered without its owner")
+	}
+	return unborn
+}
+
 // AdmitRenewal checks a heartbeat against the caller's ticket, if it has one. It returns the leaves
 // that EndMemberships must commit before the lease may be renewed: those of the children that the
 // ticket does not allow. So a membership cannot move to a narrower ticket with its device.
