@@ -148,13 +148,14 @@ func (v *View) Close() {
 }
 
 // ReadyAddress returns the HOST:PORT at which an instance takes requests. It returns "" if the
-// lease drains, also while it is held, or lacks a host or a port. 0.0.0.0 and :: are no hosts.
+// lease drains, also while it is held, lacks a host or a port, or is a ticket's (see
+// [wire.Lease.ByTicket]). 0.0.0.0 and :: are no hosts.
 func ReadyAddress(l *wire.Lease) string {
 	host := wire.BareHost(l.Address)
 	if before, port, err := net.SplitHostPort(host); err == nil && strings.Trim(port, "0123456789") == "" {
 		host = before // the port of the lease wins, as in DNS
 	}
-	if isDraining(l) || l.Port == 0 || host == "" || net.ParseIP(host).IsUnspecified() {
+	if isDraining(l) || l.Port == 0 || host == "" || net.ParseIP(host).IsUnspecified() || l.ByTicket() {
 		return ""
 	}
 	return net.JoinHostPort(host, strconv.Itoa(l.Port))

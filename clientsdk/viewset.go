@@ -82,7 +82,7 @@ func (s *leaseSet) wasDraining(l *wire.Lease) bool {
 // leases with a port are unusable.
 func (s *leaseSet) lostAll(before *leaseSet) bool {
 	if before == nil {
-		return len(s.byID) == 0 || s.ready == 0 && slices.ContainsFunc(s.list(), func(l wire.Lease) bool { return l.Port != 0 })
+		return len(s.byID) == 0 || s.ready == 0 && slices.ContainsFunc(s.list(), func(l wire.Lease) bool { return l.Port != 0 && !l.ByTicket() })
 	}
 	return len(s.byID) == 0 && len(before.byID) > 0 || s.ready == 0 && before.ready > 0
 }

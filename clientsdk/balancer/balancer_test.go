@@ -24,12 +24,16 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 )
 
+// visitor is the lease of a ticket in a room that is named like the service.
+var visitor = wire.Lease{ID: wire.TicketPrefix("eve") + "tab", Owner: "eve", Address: "eve", Port: 80, State: "alive"}
+
 func TestReadyInstancesTakeTurns(t *testing.T) {
 	withBench(t, Config{}, "a b fd00::1", func(_ *testing.T, b *bench) {
 		b.update(wire.Lease{ID: "no port", Address: "x"})
 		b.update(wire.Lease{ID: "no address", Port: 80})
 		b.update(wire.Lease{ID: "socket", Address: "/run/web.sock", Port: 80})
 		b.update(wire.Lease{ID: "twin", Address: "a", Port: 80})
+		b.update(visitor)
 		b.update(lease("held", "held"))
 		b.get(3)
 		b.wantHits("a:1 b:1 fd00::1:1")
@@ -80,6 +84,8 @@ func TestNoInstanceIsExplained(t *testing.T) {
 		b.update(lease("a", "draining"))
 		check("(1) drain")
 		b.remove("a")
+		check("none is registered")
+		b.update(visitor)
 		check("none is registered")
 		b.update(lease("a", "alive"))
 		b.view.Close()

@@ -38,6 +38,7 @@ type members struct {
 	alive, held []*instance
 	byAddress   map[string]*instance
 	leases      []wire.Lease
+	registered  int // leases, without those of tickets
 	changed     <-chan struct{}
 	keepUntil   time.Time
 }
@@ -72,8 +73,8 @@ func (p *pool) current() (*members, error) {
 	reason := "none is registered"
 	if m.leases == nil {
 		reason = "the view has no list yet"
-	} else if len(m.leases) > 0 {
-		reason = fmt.Sprintf("all that are registered (%d) drain, or lack an address or a port", len(m.leases))
+	} else if m.registered > 0 {
+		reason = fmt.Sprintf("all that are registered (%d) drain, or lack an address or a port", m.registered)
 	}
 	if err := p.view.Err(); err != nil {
 		return nil, fmt.Errorf("%w: %s, and the registry cannot be read: %w", ErrNoInstance, reason, err)
@@ -107,6 +108,9 @@ func (p *pool) load(known map[string]*instance) *members {
 	addresses := make([]string, len(m.leases))
 	newest := make(map[string]int, len(m.leases))
 	for i := range m.leases {
+		if !m.leases[i].ByTicket() {
+			m.registered++
+		}
 		addresses[i] = clientsdk.ReadyAddress(&m.leases[i])
 		if j, ok := newest[addresses[i]]; !ok || m.leases[i].Epoch > m.leases[j].Epoch {
 			newest[addresses[i]] = i
