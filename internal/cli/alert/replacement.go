@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/ticketid"
 )
 
 // contenderID matches the id that the SDK gives to a contender for a lock: NAME:HOST-RANDOM.
@@ -15,8 +16,9 @@ var contenderID = regexp.MustCompile(`^(.+:)[^:]*-[a-z2-7]{10}$`)
 // poolOf names the instances that can replace each other: the contenders for a lock, or the members
 // of a service whose ids begin with the same word. So web-x7k2p can replace web-9fq4z, but the job
 // report cannot replace the job backup. Words with a digit count as equal, because programs
-// generate them. It returns "" for an instance that only its own id brings back.
-func poolOf(id, service string, pinged bool) string {
+// generate them. The leases of tickets replace only those of the same owner. It returns "" for an
+// instance that only its own id brings back.
+func poolOf(id, service, owner string, pinged bool) string {
 	if pinged {
 		return ""
 	}
@@ -25,6 +27,9 @@ func poolOf(id, service string, pinged bool) string {
 			return match[1]
 		}
 		return ""
+	}
+	if ticketid.Matches(id, owner) {
+		return service + "/" + owner
 	}
 	word := id
 	if end := strings.IndexAny(id, "-_.:@"); end >= 0 {
@@ -114,7 +119,7 @@ func (t *tracker) oldestDeath(pool string) *Alert {
 // noteDeparture handles an end that raises no alert. The next arrival in the pool fills that
 // place first, so that the restart of a healthy instance does not pass for a replacement.
 func (t *tracker) noteDeparture(c *wire.Certificate) {
-	pool := poolOf(c.ID, c.Service, c.Pinged)
+	pool := poolOf(c.ID, c.Service, c.Owner, c.Pinged)
 	if pool == "" || t.dropArrival(c.ID) {
 		return
 	}
@@ -127,7 +132,7 @@ func (t *tracker) noteDeparture(c *wire.Certificate) {
 
 // noteArrival handles the registration of an id that was not dead, and its first passed check.
 func (t *tracker) noteArrival(l *wire.Lease, now time.Time) {
-	m := move{arrived, poolOf(l.ID, l.Service, l.Pinged), l.ID, l.GrantedAt}
+	m := move{arrived, poolOf(l.ID, l.Service, l.Owner, l.Pinged), l.ID, l.GrantedAt}
 	if m.pool == "" {
 		return
 	}

@@ -88,7 +88,7 @@ func TestRepeatedDeathsTakeNoMemory(t *testing.T) {
 		tr.noteDeath(&wire.Certificate{ID: fmt.Sprint("web-", i%2), Service: fmt.Sprint("s", i/10)}, now)
 	}
 	tr.advance(now)
-	if pool := poolOf("web-1", "s9", false); len(tr.deaths) != 1 || len(tr.deaths[pool]) != 2 {
+	if pool := poolOf("web-1", "s9", "", false); len(tr.deaths) != 1 || len(tr.deaths[pool]) != 2 {
 		t.Errorf("the tracker keeps %v", tr.deaths)
 	}
 }

@@ -99,7 +99,7 @@ func (t *tracker) applySnapshot(c *clientsdk.Change, now time.Time) {
 	first, gap := t.position == nil, t.listedAt != nil
 	for i := range c.Leases {
 		l := &c.Leases[i]
-		if ids := t.listing.serving[l.Service]; ids != nil && l.State == stateAlive {
+		if ids := t.listing.serving[l.Service]; ids != nil && t.isServing(l) {
 			ids[l.ID] = true
 		}
 		if gap || l.Check != nil {
@@ -179,6 +179,11 @@ func (t *tracker) applyEvent(e *wire.Event, now time.Time) {
 
 func (t *tracker) covers(owner string) bool { return owner == "" || t.Owned }
 
+// isServing reports whether a lease counts towards the minimum of its service.
+func (t *tracker) isServing(l *wire.Lease) bool {
+	return l.State == stateAlive && t.covers(l.Owner) && !l.ByTicket()
+}
+
 func (t *tracker) isDead(id string) bool {
 	a := t.alerts[key{kindDied, id}]
 	return a != nil && a.Phase == firing
@@ -206,7 +211,7 @@ func (t *tracker) noteDeath(c *wire.Certificate, now time.Time) {
 	} else if a.Count == 1 {
 		a.Parent = c.Parent.ID
 	}
-	a.Pool, a.DiedAt, a.Due = poolOf(c.ID, c.Service, c.Pinged), c.At, now.Add(t.ForgetAfter)
+	a.Pool, a.DiedAt, a.Due = poolOf(c.ID, c.Service, c.Owner, c.Pinged), c.At, now.Add(t.ForgetAfter)
 	if c.Pinged { // a weekly job cannot be back before its next run
 		a.Due = a.Due.Add(time.Duration(c.TTLMS) * time.Millisecond)
 	}
@@ -238,7 +243,7 @@ func (t *tracker) countInstance(e *wire.Event, now time.Time) {
 	if ids == nil {
 		return
 	}
-	if delete(ids, e.ID); e.Lease != nil && !e.LeavesFilter && e.Lease.State == stateAlive {
+	if delete(ids, e.ID); e.Lease != nil && !e.LeavesFilter && t.isServing(e.Lease) {
 		ids[e.ID] = true
 	}
 	t.checkMinimum(e.Service, t.Grace, now)
