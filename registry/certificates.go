@@ -39,6 +39,9 @@ type certificate struct {
 	previous, next *certificate // in its list
 	block          *endBlock
 	earlier        uint64 // epoch of the id's previous certificate in its list, which may be forgotten
+
+	queue        *endQueue
+	older, newer *certificate // in its queue
 }
 
 // endBlock is a run of certificates in a list, which a Sieve can skip.
@@ -68,12 +71,14 @@ type certificateList struct {
 	count        int
 	detailBytes  int
 	newest       map[Identity]*certificate
+	shares       endShares
 }
 
 func newCertificates() *certificates {
 	k := &certificates{byEpoch: make(map[uint64]*certificate), byKey: make(map[keyed]*certificate)}
 	for i := range k.lists {
 		k.lists[i].newest = make(map[Identity]*certificate)
+		k.lists[i].shares.namespaces = make(map[string]*endShare)
 	}
 	return k
 }
@@ -93,8 +98,8 @@ func (k *certificates) newest(ns, id string) (newest *certificate) {
 
 // add appends the certificate of the lease that ended last.
 func (k *certificates) add(c *certificate) {
-	list := &k.lists[plainEnds]
-	if ties := c.details.ties(); ties.IsChild() {
+	list, ties := &k.lists[plainEnds], c.details.ties()
+	if ties.IsChild() {
 		list = &k.lists[childEnds]
 	} else if ties.Pinged {
 		list = &k.lists[pingedEnds]
@@ -118,6 +123,7 @@ func (k *certificates) add(c *certificate) {
 	list.count++
 	list.detailBytes += len(c.details)
 	list.newest[c.identity()] = c
+	list.shares.add(c, c.queueName(&ties))
 	k.made++
 	k.byEpoch[c.Epoch] = c
 	if c.key != "" {
@@ -131,6 +137,7 @@ func (k *certificates) remove(list *certificateList, c *certificate) {
 		list.oldest = c.next
 	} else {
 		c.previous.next = c.next
+		c.block.summary = summary{} // the rest of the block may stay for long, and needs less memory
 	}
 	if c.next == nil {
 		list.last = c.previous
@@ -141,6 +148,7 @@ func (k *certificates) remove(list *certificateList, c *certificate) {
 		c.block.last = c.previous
 	}
 	c.previous, c.block = nil, nil
+	list.shares.remove(c)
 	list.count--
 	list.detailBytes -= len(c.details)
 	if list.newest[c.identity()] == c {
@@ -181,13 +189,18 @@ func (s *State) forgetCertificates() {
 		}
 		for steps := forgetFloor + 2*k.made; steps > 0 && list.oldest != nil; steps-- {
 			old := list.oldest
-			if list.count <= int(keep.CertificateMax) && list.detailBytes <= maxDetailBytes && s.clusterMS-old.ended <= age {
-				break
+			if s.clusterMS-old.ended <= age {
+				if list.count <= int(keep.CertificateMax) && list.detailBytes <= maxDetailBytes {
+					break
+				}
+				if s.rules >= endShareRules {
+					old = list.shares.victim()
+				}
 			}
-			if s.hasOrphans(old.Epoch) {
+			if !s.forgetWithEarlier(list, old) {
 				break // skipping it could make it the newest end record of its id again
 			}
-			if s.forgetCertificate(list, old); i != pingedEnds {
+			if i != pingedEnds {
 				s.forgetPingedBefore(old)
 			}
 		}
@@ -195,11 +208,33 @@ func (s *State) forgetCertificates() {
 	k.made = 0
 }
 
+// forgetWithEarlier drops c and the earlier certificates of its id in the list, so that none of
+// them becomes the id's newest end again. If children still need one, it drops none and returns false.
+func (s *State) forgetWithEarlier(list *certificateList, c *certificate) bool {
+	for old := c; old != nil; old = s.certificates.before(old) {
+		if s.hasOrphans(old.Epoch) {
+			return false
+		}
+	}
+	for old := c; old != nil; old = s.certificates.before(old) {
+		s.forgetCertificate(list, old)
+	}
+	return true
+}
+
+// before returns the previous certificate of c's id in its list, or nil.
+func (k *certificates) before(c *certificate) *certificate {
+	if c.earlier == 0 {
+		return nil
+	}
+	return k.byEpoch[c.earlier]
+}
+
 // forgetPingedBefore drops the certificates of an id's pinged leases if c came after them all.
 // Otherwise an old death of the job would become the id's newest end again.
 func (s *State) forgetPingedBefore(c *certificate) {
 	list := &s.certificates.lists[pingedEnds]
-	for old := list.newest[c.identity()]; old != nil && old.Revision < c.Revision; old = s.certificates.byEpoch[old.earlier] {
+	for old := list.newest[c.identity()]; old != nil && old.Revision < c.Revision; old = s.certificates.before(old) {
 		s.forgetCertificate(list, old)
 	}
 }

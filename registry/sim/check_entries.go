@@ -29,6 +29,7 @@ func (g *oracle) followEntry(n *node, e *entry, out *registry.Outcome) {
 		events = events[made:]
 	}
 	g.checkCascade(n, e, events)
+	g.checkEnds(n)
 	if len(out.Locks) > 0 {
 		g.followLocks(n)
 	}
@@ -199,7 +200,7 @@ func (g *oracle) checkGrant(e *entry, c *registry.Grant, res *registry.Result, e
 	case len(events) != 1 || res.Lease.Epoch <= g.epoch:
 		g.w.fail("promise 5: epoch %d was granted after %d", res.Lease.Epoch, g.epoch)
 		return
-	case c.Key != "" && g.keys[c.Key] != 0:
+	case c.Key != "" && g.keys[c.Key] != 0 && !g.mayForget(g.keys[c.Key]):
 		g.w.fail("promise 2: key %q was granted epoch %d and epoch %d", c.Key, g.keys[c.Key], res.Lease.Epoch)
 	case res.Created != (holder == 0):
 		g.w.fail("promise 5: %s has two holders", c.ID)
@@ -299,7 +300,7 @@ func (g *oracle) endLease(ev *registry.Event, l *lease, cause registry.Cause) {
 
 // checkCertificateKept checks that the replica can find the certificate of an epoch.
 func (g *oracle) checkCertificateKept(n *node, epoch uint64) {
-	if _, ok := n.replica.CertificateOf(epoch); !ok {
+	if _, ok := n.replica.CertificateOf(epoch); !ok && !g.mayForget(epoch) {
 		g.w.fail("certificate: the replica has lost the certificate of epoch %d", epoch)
 	}
 }

@@ -71,6 +71,7 @@ type lease struct {
 	ended      time.Duration
 	cause      registry.Cause
 	withParent bool // it ended because its parent did
+	forgotten  bool // checkEnds has seen that its end record is gone
 }
 
 // moment is a time in a node's life. It also holds the least and the most time that the

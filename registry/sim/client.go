@@ -388,6 +388,9 @@ func (g *oracle) checkBeatAnswer(c *client, req *request) {
 			g.w.fail("promise 2: the answer to %s says that epoch %d has ended (code %d), but it lives", c.name, l.epoch, req.code)
 		}
 	default: // no other client sends heartbeats of this epoch, and they are in order
+		if req.code == registry.NotFound && g.mayForget(l.epoch) {
+			return
+		}
 		g.w.fail("promise 2: seq %d of epoch %d was answered with code %d", c.seq, l.epoch, req.code)
 	}
 }

@@ -98,3 +98,13 @@ func TestSeed(t *testing.T) {
 	}
 	t.Logf("%+v", report)
 }
+
+func TestSeedsWithFewEndRecords(t *testing.T) {
+	r, _, f := sweep(*first, *seeds/6, Options{EndRecords: 6}, func(int) {})
+	if f != nil {
+		t.Fatal(f)
+	}
+	if r.DroppedEnds == 0 {
+		t.Error("no end record gave way")
+	}
+}

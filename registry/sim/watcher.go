@@ -241,6 +241,7 @@ func (w *World) drawRetention() (keep registry.Retention) {
 	if w.watchRandom.p(0.5) {
 		keep.EventMS = uint64(2000 + w.watchRandom.n(60_000))
 	}
+	keep.CertificateMax = w.options.EndRecords
 	if keep.Mail = mailLimits; w.app.delivers {
 		keep.Mail = deliveryLimits
 	}

@@ -50,6 +50,10 @@ import (
 type Options struct {
 	Bugs  Bugs
 	Trace bool // keep the last steps, to print them after a failure
+
+	// EndRecords limits the end records of the replicas; with 0 they keep all. It must be below 64,
+	// so that one end of a device outweighs all deaths.
+	EndRecords uint32
 }
 
 // Report counts what happened in a run.
@@ -68,6 +72,7 @@ type Report struct {
 	Adopted                                                int // children that were registered again before the cascade reached them
 	Closed, Reloaded, Offline                              int // closes that ended a lease, or came after its next renewal; owners that went offline
 	Copies, Waited                                         int // of messages to owners and rooms: made at once, and for a later device
+	DroppedEnds                                            int // end records that gave way
 }
 
 // Add adds the counts of another report.
@@ -86,6 +91,7 @@ func (r *Report) Add(o Report) {
 	r.Entries += o.Entries
 	r.Lost += o.Lost
 	r.Acked += o.Acked
+	r.DroppedEnds += o.DroppedEnds
 	r.Bounded += o.Bounded
 	r.Watched += o.Watched
 	r.Compacted += o.Compacted

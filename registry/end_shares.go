@@ -1,0 +1,175 @@
+package registry
+
+import (
+	binheap "container/heap"
+	"strings"
+)
+
+// endShareRules is the rules level from which a full list of end records drops the record that
+// endShares.victim names, instead of its oldest.
+const endShareRules = 4
+
+// The weights of end records. They are part of the rules.
+const (
+	// endWeight is the weight of a record without its details. With it the weights follow whichever
+	// default limit is reached first, that of count or that of bytes.
+	endWeight = 2048
+	// routineAcross multiplies routine records where namespaces are compared. So visits cannot take
+	// the last three quarters of a list from the deaths of another namespace, nor deaths the last quarter.
+	routineAcross = 3
+	// routineWithin multiplies routine records where the queues of a namespace are compared. It is
+	// finite, so that a service that keeps failing leaves space for the latest ends of other leases.
+	routineWithin = 64
+)
+
+// endShares divides a list of end records by namespace and service, to find the record that gives
+// way. It has no persisted state: its order depends only on the kept records, so a loaded replica
+// has the same.
+type endShares struct {
+	namespaces map[string]*endShare
+	heaviest   weightHeap[*endShare]
+}
+
+// endShare has the end records of one namespace in one list.
+type endShare struct {
+	rank
+	ns       string
+	queues   map[string]*endQueue // by queueName
+	heaviest weightHeap[*endQueue]
+}
+
+// endQueue has the end records of one service, or the visits of a namespace. Its records are routine
+// unless one of them is a death. A service keeps its clean ends together with its deaths, because
+// they tell which deaths were made up for.
+type endQueue struct {
+	rank
+	share        *endShare
+	name         string
+	oldest, last *certificate
+	size         uint64 // the sum of endWeight and the details of its records
+	deaths       int    // 0 for visits
+}
+
+// visits names the queue of the ends that say nothing about a service. No service has this name.
+const visits = ":"
+
+// queueName returns the service of an end record, or visits for a device, a membership, a lease
+// whose id can be that of a contender, and a clean end without a service.
+func (c *certificate) queueName(ties *Spec) string {
+	switch {
+	case ties.Owner != "", ties.IsChild() && !c.details.isInstance():
+		return visits
+	case c.Service == "" && (!c.Died() || !ties.Pinged && strings.Contains(c.ID, ":")):
+		return visits
+	}
+	return c.Service
+}
+
+// victim returns the oldest record of the heaviest queue of the heaviest namespace. The list must
+// not be empty.
+func (e *endShares) victim() *certificate { return e.heaviest[0].heaviest[0].oldest }
+
+// add appends the newest record of the list to the queue of that name.
+func (e *endShares) add(c *certificate, name string) {
+	share := e.namespaces[c.NS]
+	if share == nil {
+		share = &endShare{ns: c.NS, queues: make(map[string]*endQueue)}
+		e.namespaces[c.NS] = share
+		binheap.Push(&e.heaviest, share)
+	}
+	q := share.queues[name]
+	if q == nil {
+		q = &endQueue{share: share, name: name, oldest: c}
+		share.queues[name] = q
+		binheap.Push(&share.heaviest, q)
+	} else {
+		q.last.newer = c
+	}
+	c.queue, c.older, q.last = q, q.last, c
+	e.reweigh(q, c, 1)
+}
+
+func (e *endShares) remove(c *certificate) {
+	q := c.queue
+	if c.older == nil {
+		q.oldest = c.newer
+	} else {
+		c.older.newer = c.newer
+	}
+	if c.newer == nil {
+		q.last = c.older
+	} else {
+		c.newer.older = c.older
+	}
+	c.queue, c.older, c.newer = nil, nil, nil
+	e.reweigh(q, c, -1)
+}
+
+// reweigh counts a record that a queue has gained (1) or lost (-1), and restores the order.
+func (e *endShares) reweigh(q *endQueue, c *certificate, more int) {
+	share := q.share
+	share.weight -= q.weigh(routineAcross)
+	q.size += uint64(more * (endWeight + len(c.details)))
+	if q.name != visits && c.Died() {
+		q.deaths += more
+	}
+	share.weight += q.weigh(routineAcross)
+	if q.oldest == nil {
+		binheap.Remove(&share.heaviest, q.index)
+		delete(share.queues, q.name)
+	} else {
+		q.weight, q.since = q.weigh(routineWithin), q.oldest.Revision
+		binheap.Fix(&share.heaviest, q.index)
+	}
+	if len(share.queues) == 0 {
+		binheap.Remove(&e.heaviest, share.index)
+		delete(e.namespaces, share.ns)
+	} else {
+		share.since = share.heaviest[0].since
+		binheap.Fix(&e.heaviest, share.index)
+	}
+}
+
+func (q *endQueue) weigh(routine uint64) uint64 {
+	if q.deaths > 0 {
+		return q.size
+	}
+	return q.size * routine
+}
+
+// rank is the place of an element in a weightHeap.
+type rank struct {
+	weight uint64
+	since  uint64 // revision of the record that the element would lose; it is unique, and breaks ties
+	index  int
+}
+
+func (r *rank) ranking() *rank { return r }
+
+// weightHeap is a heap.Interface that has the heaviest element first.
+type weightHeap[T interface{ ranking() *rank }] []T
+
+func (h weightHeap[T]) Len() int { return len(h) }
+
+func (h weightHeap[T]) Less(i, j int) bool {
+	a, b := h[i].ranking(), h[j].ranking()
+	return a.weight > b.weight || a.weight == b.weight && a.since < b.since
+}
+
+func (h weightHeap[T]) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].ranking().index, h[j].ranking().index = i, j
+}
+
+func (h *weightHeap[T]) Push(element any) {
+	added, _ := element.(T)
+	added.ranking().index = len(*h)
+	*h = append(*h, added)
+}
+
+func (h *weightHeap[T]) Pop() any {
+	last := len(*h) - 1
+	clear((*h)[last:])
+	*h = (*h)[:last]
+	return nil // no caller needs it
+}

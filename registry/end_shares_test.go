@@ -1,0 +1,188 @@
+package registry
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+// newEndsBench returns a bench at a rules level that keeps so many end records in each list.
+func newEndsBench(t testing.TB, level, most uint32) *bench {
+	b := newBench(t)
+	b.entry(&SetRules{Level: level}, &Serve{Term: 1, ClusterID: "c", Retention: Retention{CertificateMax: most}})
+	return b
+}
+
+// come grants a lease and ends it, as failed or cleanly.
+func (b *bench) come(ns, id string, spec Spec, failed bool) {
+	b.t.Helper()
+	l := b.mustGrant(&Grant{NS: ns, ID: id, TTL: 1000, Spec: spec})
+	b.entry(&Leave{NS: ns, ID: id, Epoch: l.Epoch, Failed: failed})
+}
+
+func (b *bench) keeps(ns, id string) bool {
+	_, kept := b.r.Certificate(ns, id)
+	return kept
+}
+
+func TestFloodsSpareTheDeathsOfAService(t *testing.T) {
+	floods := map[string]func(b *bench, ns, n string){
+		"devices":         func(b *bench, ns, n string) { b.come(ns, "tab"+n, Spec{Owner: "u" + n}, false) },
+		"dead devices":    func(b *bench, ns, n string) { b.come(ns, "tab"+n, Spec{Owner: "u" + n, Service: "pay"}, true) },
+		"turns of a lock": func(b *bench, ns, n string) { b.come(ns, "lock:"+n, Spec{}, false) },
+		"failed turns":    func(b *bench, ns, n string) { b.come(ns, "lock"+n+":a", Spec{}, true) },
+		"runs of a job":   func(b *bench, ns, n string) { b.come(ns, "run"+n, Spec{Service: "job"}, false) },
+		"many jobs":       func(b *bench, ns, n string) { b.come(ns, "run"+n, Spec{Service: "job" + n}, false) },
+		"a crash loop":    func(b *bench, ns, n string) { b.come(ns, "web"+n, Spec{Service: "web"}, true) },
+	}
+	for name, flood := range floods {
+		for _, ns := range []string{"shop", "chat"} {
+			for level, want := range map[uint32]bool{endShareRules - 1: false, endShareRules: true} {
+				b := newEndsBench(t, level, 20)
+				b.come("shop", "pay-1", Spec{Service: "pay"}, true)
+				b.come("shop", "pay-2", Spec{Service: "pay"}, false)
+				b.come("quiet", "tab", Spec{Owner: "ann"}, false)
+				for i := range 100 {
+					if flood(b, ns, fmt.Sprint(i)); i == 50 {
+						b.reload()
+					}
+				}
+				got := []bool{b.keeps("shop", "pay-1"), b.keeps("shop", "pay-2"), b.keeps("quiet", "tab")}
+				if b.check(); slices.Contains(got, !want) || b.r.IDCount() != 20 {
+					t.Errorf("level %d, %s in %s: kept are %v, of %d records", level, name, ns, got, b.r.IDCount())
+				}
+			}
+		}
+	}
+}
+
+func TestFloodsOfChildrenAndPingsSpareOtherDeaths(t *testing.T) {
+	b := newEndsBench(t, endShareRules, 20)
+	machine := b.mustGrant(&Grant{NS: "ns", ID: "agent:a", TTL: 1000})
+	service := childOf(machine, "pay@a", "pay")
+	service.Spec.Meta = []Pair{consulMarker}
+	b.entry(service, &Evict{NS: "ns", ID: "pay@a"}, &Ping{NS: "ns", ID: "backup", TTL: 1000, Failed: true})
+	for i := range 100 {
+		id := fmt.Sprint("flag", i)
+		b.entry(childOf(machine, id, id), &Evict{NS: "ns", ID: id}, &Ping{NS: "other", ID: id, TTL: 1000, Failed: true})
+	}
+	if !b.keeps("ns", "pay@a") || !b.keeps("ns", "backup") {
+		t.Errorf("kept: the agent's service %v, the job %v", b.keeps("ns", "pay@a"), b.keeps("ns", "backup"))
+	}
+}
+
+func TestVisitsLeaveMostOfAListToTheDeathsOfAnotherNamespace(t *testing.T) {
+	b := newEndsBench(t, endShareRules, 100)
+	for i := range 70 {
+		b.come("shop", fmt.Sprint("pay", i), Spec{Service: "pay"}, true)
+	}
+	for i := range 200 {
+		b.come("chat", fmt.Sprint("tab", i), Spec{Owner: "ann"}, false)
+	}
+	if !b.keeps("shop", "pay0") || !b.keeps("chat", "tab199") {
+		t.Error("the oldest death or the newest visit is gone")
+	}
+}
+
+func TestLargeEndRecordsPushOutTheirOwnKind(t *testing.T) {
+	b := newEndsBench(t, endShareRules, 0)
+	b.r.certificates.lists[plainEnds].detailBytes = maxDetailBytes - 100_000
+	for i := range 20 {
+		b.come("shop", fmt.Sprint("pay", i), Spec{Service: "pay"}, true)
+	}
+	for i := range 20 {
+		b.come("other", fmt.Sprint("web", i), Spec{Service: "web", Address: strings.Repeat("x", 20_000)}, true)
+	}
+	if !b.keeps("shop", "pay0") || b.keeps("other", "web0") {
+		t.Error("the small records gave way")
+	}
+}
+
+func TestOlderEndsOfAnIDGoWithItsNewerEnd(t *testing.T) {
+	b := newEndsBench(t, endShareRules, 5)
+	b.come("ns", "a", Spec{Service: "pay"}, true)
+	b.come("ns", "a", Spec{Owner: "ann"}, false)
+	for i := range 10 {
+		b.come("ns", fmt.Sprint(i), Spec{Owner: "ann"}, false)
+	}
+	if b.reload(); b.keeps("ns", "a") {
+		t.Error("an old death is the newest end of its id again")
+	}
+}
+
+// weighedEnd is an end record in the model of endShares.
+type weighedEnd struct {
+	ns, id, queue string
+	epoch, size   uint64
+	died          bool
+}
+
+// modelVictim returns the index of the record that gives way, by weighing all records.
+func modelVictim(ends []weighedEnd) int {
+	weigh := func(of weighedEnd, wholeNS bool, routine uint64) (sum uint64) {
+		for _, e := range ends {
+			if e.ns != of.ns || !wholeNS && e.queue != of.queue {
+				continue
+			}
+			if slices.ContainsFunc(ends, func(o weighedEnd) bool { return o.ns == e.ns && o.queue == e.queue && o.queue != visits && o.died }) {
+				sum += e.size
+			} else {
+				sum += e.size * routine
+			}
+		}
+		return sum
+	}
+	var candidates []weighedEnd // one for each namespace, oldest first
+	for _, e := range ends {
+		own := slices.DeleteFunc(slices.Clone(ends), func(o weighedEnd) bool { return o.ns != e.ns })
+		if e == slices.MaxFunc(own, func(a, b weighedEnd) int {
+			return cmp.Compare(weigh(a, false, routineWithin), weigh(b, false, routineWithin))
+		}) {
+			candidates = append(candidates, e)
+		}
+	}
+	return slices.Index(ends, slices.MaxFunc(candidates, func(a, b weighedEnd) int {
+		return cmp.Compare(weigh(a, true, routineAcross), weigh(b, true, routineAcross))
+	}))
+}
+
+func TestEndRecordsGiveWayAsInTheModel(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		most := rapid.IntRange(1, 12).Draw(rt, "most")
+		b := newEndsBench(t, endShareRules, uint32(most))
+		var ends []weighedEnd
+		reloadAt := rapid.IntRange(0, 39).Draw(rt, "reload")
+		for i := range 40 {
+			spec := Spec{
+				Service: rapid.SampledFrom([]string{"pay", "web", "job"}).Draw(rt, "service"),
+				Owner:   rapid.SampledFrom([]string{"", "", "ann"}).Draw(rt, "owner"),
+				Address: rapid.SampledFrom([]string{"", "", "10.0.0.1"}).Draw(rt, "address"),
+			}
+			e := weighedEnd{
+				ns: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "ns"), id: fmt.Sprint(rapid.IntRange(0, 9).Draw(rt, "id")),
+				queue: spec.Service, epoch: b.r.revision + 1, died: rapid.Bool().Draw(rt, "died"),
+				size: uint64(endWeight + len(appendDetails(nil, &spec))),
+			}
+			if spec.Owner != "" {
+				e.queue = visits
+			}
+			b.come(e.ns, e.id, spec, e.died)
+			if ends = append(ends, e); len(ends) > most {
+				victim := ends[modelVictim(ends)]
+				ends = slices.DeleteFunc(ends, func(o weighedEnd) bool { return o.ns == victim.ns && o.id == victim.id && o.epoch <= victim.epoch })
+			}
+			if i == reloadAt {
+				b.reload()
+			}
+			lost := slices.ContainsFunc(ends, func(e weighedEnd) bool { _, kept := b.r.CertificateOf(e.epoch); return !kept })
+			if lost || b.r.IDCount() != len(ends) {
+				rt.Fatalf("%d records are kept, want %+v", b.r.IDCount(), ends)
+			}
+		}
+		b.check()
+	})
+}
