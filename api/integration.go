@@ -109,19 +109,37 @@ func (s *Server) AuthorizeRequest(ctx context.Context, r *http.Request, token, p
 // ended or drained a lease, unless the lease is known to be the caller's own. err is the
 // result of the action, and attrs are pairs of keys and values.
 func (s *Server) AuditRequest(r *http.Request, token, action, ns, id string, err error, attrs ...any) {
+	s.service.Access.AuditLease(s.admittedCaller(r, token), action, ns, id, 0, err, attrs...)
+}
+
+// ServiceBinding returns the check of the services that a request may write in a namespace, after
+// AuthorizeRequest has admitted it. It returns nil if the token is not bound to services. The check
+// audits a refusal, which is a *wire.Problem.
+func (s *Server) ServiceBinding(r *http.Request, token, ns string) func(id, service string) error {
+	who := s.admittedCaller(r, token)
+	if !who.BoundToServices() {
+		return nil
+	}
+	return func(id, service string) error {
+		return s.service.Access.AuthorizeService(who, access.PermissionRegister, ns, id, service)
+	}
+}
+
+// admittedCaller returns the caller of a request that AuthorizeRequest has admitted.
+func (s *Server) admittedCaller(r *http.Request, token string) access.Caller {
 	who := access.CallerOf(r)
 	if s.service.Access.Mode != access.Open {
 		token, _ = s.service.Access.BearerToken("Bearer " + token)
 		who.Token, _ = s.service.Access.FindToken(token)
 	}
-	s.service.Access.AuditLease(who, action, ns, id, 0, err, attrs...)
+	return who
 }
 
 // Authorize lets another listener of the node admit a request by the rules of the HTTP API:
 // it checks a token's text ("" for none) for a permission on a namespace and an id ("" for
 // any), applies the rate limits and audits a refusal. It returns the id of the token. An
 // error is a *wire.Problem. It may wait for a leader. PermissionRenewBatch covers no ids:
-// ask for PermissionRenew for each lease.
+// ask for PermissionRenew for each lease. A write must also pass ServiceBinding.
 func (s *Server) Authorize(ctx context.Context, from netip.Addr, token, permission, ns, id string) (tokenID string, err error) {
 	who, err := s.service.Access.AuthorizeToken(ctx, access.Caller{Address: from.Unmap()}, token, permission, ns, id)
 	return who.TokenID(), err

@@ -136,8 +136,8 @@ func (g *Gateway) sendBeats(ctx context.Context, a *retrier, batch []batchedBeat
 }
 
 // withoutForeignIDs returns the heartbeats to send again after a batch was forbidden. A node
-// refuses the whole batch if the token is not bound to one of its ids, and that must not cost
-// the other devices their leases. If the ids are not the reason, it returns none.
+// refuses the whole batch if the token is not bound to one of its ids or services, and that must not
+// cost the other devices their leases. If the bindings are not the reason, it returns none.
 func (g *Gateway) withoutForeignIDs(ctx context.Context, batch []batchedBeat) []batchedBeat {
 	ctx, cancel := context.WithTimeout(ctx, pace{shortestTTL(batch)}.tryTimeout())
 	defer cancel()
@@ -145,16 +145,46 @@ func (g *Gateway) withoutForeignIDs(ctx context.Context, batch []batchedBeat) []
 	if err != nil || access.Token == nil {
 		return nil
 	}
+	var services map[uint64]string
+	if len(access.Token.Services) > 0 {
+		services = g.servicesOf(ctx, batch)
+	}
 	own := slices.DeleteFunc(slices.Clone(batch), func(b batchedBeat) bool {
-		return !slices.ContainsFunc(access.Token.IDs, func(pattern string) bool {
-			prefix, isPrefix := strings.CutSuffix(pattern, "*")
-			return b.lease.id == pattern || isPrefix && strings.HasPrefix(b.lease.id, prefix)
-		})
+		service := services[b.lease.epoch]
+		return !bindingCovers(access.Token.IDs, b.lease.id) || service != "" && !bindingCovers(access.Token.Services, service)
 	})
 	if len(own) == len(batch) {
 		return nil
 	}
 	return own
+}
+
+// servicesOf returns the services of the live leases of a batch by epoch, as far as it can read them.
+func (g *Gateway) servicesOf(ctx context.Context, batch []batchedBeat) map[uint64]string {
+	const lookupSize = 1000
+	services := make(map[uint64]string)
+	for some := range slices.Chunk(batch, lookupSize) {
+		var names wire.Lookup
+		for _, b := range some {
+			names.IDs = append(names.IDs, b.lease.id)
+		}
+		found, err := g.client.Lookup(ctx, names)
+		if err != nil {
+			break
+		}
+		for i := range found.Leases {
+			services[found.Leases[i].Epoch] = found.Leases[i].Service
+		}
+	}
+	return services
+}
+
+// bindingCovers reports whether the patterns of a token's binding allow a name. No patterns allow all.
+func bindingCovers(patterns []string, name string) bool {
+	return len(patterns) == 0 || slices.ContainsFunc(patterns, func(pattern string) bool {
+		prefix, isPrefix := strings.CutSuffix(pattern, "*")
+		return name == pattern || isPrefix && strings.HasPrefix(name, prefix)
+	})
 }
 
 // skipSeq increases the seq of a heartbeat to follow the cluster's, and returns true, if

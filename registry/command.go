@@ -70,6 +70,7 @@ const (
 	kindLeaveFailed
 	kindPing
 	kindRecordRemoval
+	kindCreateServiceToken
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -110,7 +111,7 @@ func (r *reader) command() Command {
 		return new(Requeue).decode(r, kind)
 	case kindSetRules:
 		return new(SetRules).decode(r, kind)
-	case kindCreateToken:
+	case kindCreateToken, kindCreateServiceToken:
 		return new(CreateToken).decode(r, kind)
 	case kindRevokeToken:
 		return new(RevokeToken).decode(r, kind)

@@ -129,6 +129,9 @@ func TestEveryFieldIsEncodedAndCounted(t *testing.T) {
 func TestNewCommandsNeedANewRulesLevel(t *testing.T) {
 	const lastReleasedKind, lastReleasedRules = 32, 3 // of ea832491
 	for kind, c := range decodableKinds() {
+		if kind == kindCreateServiceToken { // no valid encoding of this kind lacks services
+			c = &CreateToken{Token: Token{Services: []string{"pay"}}}
+		}
 		if c.rules() > LatestRules || kind > lastReleasedKind && c.rules() <= lastReleasedRules {
 			t.Errorf("%T has rules level %d: raise LatestRules in rules.go, and return that level from its method rules", c, c.rules())
 		}

@@ -144,6 +144,14 @@ func (s *State) lastPinged(ns, id string) Lease {
 	return Lease{}
 }
 
+// PingedService returns the service that a Ping of an id keeps if it names none.
+func (s *State) PingedService(ns, id string) string {
+	if slot, alive := s.findID(ns, id); alive {
+		return s.groups.at(s.leases.at(slot).group).service
+	}
+	return s.lastPinged(ns, id).Spec.Service
+}
+
 // renewPinged counts a ping as the next seq, so that an Expire that was decided before it has no
 // effect. It makes no event and no revision. Unlike a heartbeat it is not replayed, but changes the
 // record of the lease.

@@ -145,6 +145,15 @@ func (s *State) Holder(epoch uint64) (ns, id string, ok bool) {
 	return s.groups.at(l.group).ns.name, l.packed.id(), true
 }
 
+// ServiceOf returns the service of a live epoch, or "".
+func (s *State) ServiceOf(epoch uint64) string {
+	slot, ok := s.findEpoch(epoch)
+	if !ok {
+		return ""
+	}
+	return s.groups.at(s.leases.at(slot).group).service
+}
+
 // LastCheck returns the index of the last applied Check, and the digest at that index.
 func (s *State) LastCheck() (index, digest uint64) { return s.check.index, s.check.digest }
 

@@ -35,6 +35,10 @@ const (
 	BackupTokenRules = 4
 )
 
+// ServiceTokenRules is the rules level that brings Token.Services. An earlier release could not
+// enforce that binding.
+const ServiceTokenRules = 4
+
 // Token is what the cluster knows of a client's token. Its slices are shared and must not
 // be changed. Times are Unix milliseconds.
 type Token struct {
@@ -42,10 +46,14 @@ type Token struct {
 	Hash            [32]byte // of the token's id and key
 	Namespaces, IDs []string // what it is bound to; empty: all
 	CreatedAt       int64
-	ExpiresAt       int64  // 0: never
-	CreatedBy       string // id of a token, or ""
-	RevokedAt       int64  // 0: it was not revoked
+	ExpiresAt       int64    // 0: never
+	CreatedBy       string   // id of a token, or ""
+	RevokedAt       int64    // 0: it was not revoked
+	Services        []string // a further binding; empty: all
 }
+
+// IsBound reports whether the token is bound to namespaces, ids or services.
+func (t *Token) IsBound() bool { return len(t.Namespaces)+len(t.IDs)+len(t.Services) > 0 }
 
 // Expired tells whether the token has expired at a wall time.
 func (t *Token) Expired(wall int64) bool { return t.ExpiresAt != 0 && wall >= t.ExpiresAt }
@@ -57,20 +65,34 @@ func (t *Token) valid(wall int64) bool { return t.RevokedAt == 0 && !t.Expired(w
 // The codes are OK, Duplicate, Taken, TooManyTokens and RulesTooOld.
 type CreateToken struct{ Token Token }
 
-func (*CreateToken) rules() uint32  { return TokenRules }
+func (c *CreateToken) rules() uint32 {
+	if len(c.Token.Services) > 0 {
+		return ServiceTokenRules
+	}
+	return TokenRules
+}
+
 func (*CreateToken) effect() effect { return changesRecords }
 
 func (c *CreateToken) size() int {
 	t := &c.Token
-	return namedSize(t.ID, t.Name) + len(t.Role) + len(t.Hash) + len(t.CreatedBy) + stringsSize(t.Namespaces) + stringsSize(t.IDs)
+	return namedSize(t.ID, t.Name) + len(t.Role) + len(t.Hash) + len(t.CreatedBy) +
+		stringsSize(t.Namespaces) + stringsSize(t.IDs) + stringsSize(t.Services)
 }
 
 func (c *CreateToken) encode(dst []byte) []byte {
-	return appendToken(kindCreateToken.append(dst), &c.Token)
+	if len(c.Token.Services) == 0 {
+		return appendToken(kindCreateToken.append(dst), &c.Token)
+	}
+	return appendStrings(appendToken(kindCreateServiceToken.append(dst), &c.Token), c.Token.Services)
 }
 
-func (*CreateToken) decode(r *reader, _ commandKind) Command {
-	return &CreateToken{Token: r.token()}
+func (*CreateToken) decode(r *reader, kind commandKind) Command {
+	c := &CreateToken{Token: r.token()}
+	if kind == kindCreateServiceToken {
+		c.Token.Services = r.tokenServices()
+	}
+	return c
 }
 
 func (c *CreateToken) apply(s *State) Result {
@@ -221,7 +243,7 @@ func (s *State) keepRevokedFirst(f revokedFirst) {
 // hasAdminToken tells whether a stored token can create others.
 func (s *State) hasAdminToken() bool {
 	for _, t := range s.policy.tokens {
-		if t.Role == AdminRole && t.valid(s.wall) && len(t.Namespaces)+len(t.IDs) == 0 {
+		if t.Role == AdminRole && t.valid(s.wall) && !t.IsBound() {
 			return true
 		}
 	}

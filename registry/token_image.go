@@ -25,6 +25,15 @@ func (r *reader) token() Token {
 	}
 }
 
+// tokenServices reads Token.Services, which is encoded only if it is not empty.
+func (r *reader) tokenServices() []string {
+	services := r.strings()
+	if len(services) == 0 {
+		r.fail()
+	}
+	return services
+}
+
 func (r *reader) tokenHash() (hash [32]byte) {
 	if len(r.data) < len(hash) {
 		r.fail()
@@ -35,7 +44,11 @@ func (r *reader) tokenHash() (hash [32]byte) {
 
 func (t *keptToken) record() []byte {
 	dst := append(make([]byte, 0, tokenRecordSize), imageVersion)
-	return binary.AppendUvarint(appendToken(dst, &t.Token), t.forgetAt)
+	dst = binary.AppendUvarint(appendToken(dst, &t.Token), t.forgetAt)
+	if len(t.Services) > 0 {
+		dst = appendStrings(dst, t.Services)
+	}
+	return dst
 }
 
 func (t *keptToken) digest() uint64 { return mixString(hashC, string(t.record())) }
@@ -61,6 +74,9 @@ func (f *flushing) putTokens() {
 
 func (s *State) loadToken(id string, r *reader) error {
 	t := &keptToken{Token: r.token(), forgetAt: r.uvarint()}
+	if len(r.data) > 0 {
+		t.Services = r.tokenServices()
+	}
 	if err := r.err(); err != nil {
 		return err
 	}

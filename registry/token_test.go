@@ -277,3 +277,17 @@ func TestImageAndLogMakeTheSamePolicy(t *testing.T) {
 		}
 	})
 }
+
+func TestServicesOfATokenNeedTheirLevelAndAreStored(t *testing.T) {
+	b := newBenchAt(t, &SetRules{Level: ServiceTokenRules - 1})
+	create := &CreateToken{Token: Token{ID: "a", Role: AdminRole, Services: []string{"pay", "web-*"}}}
+	if r, _ := b.applyOne(create); r.Code != RulesTooOld {
+		t.Errorf("below the level: code %d", r.Code)
+	}
+	b.entry(&SetRules{Level: ServiceTokenRules}, create)
+	b.reload()
+	b.check()
+	if got, _ := b.r.Token("a"); len(got.Services) != 2 || b.r.hasAdminToken() {
+		t.Errorf("the token is loaded as %+v, or counts as that of an admin", got)
+	}
+}

@@ -206,7 +206,7 @@ func (s *Server) relay(ctx context.Context, r *request) error {
 	if err != nil {
 		return err
 	}
-	if res.Status == http.StatusForbidden && strings.HasPrefix(path.Path, "/v1/catalog/") {
+	if res.Status == http.StatusForbidden && strings.HasPrefix(path.Path, "/v1/catalog/") && !strings.Contains(res.Body, "is bound to the services") {
 		return refuse(res.Status, "Permission denied: writes under /v1/catalog need an agent whose token was created with --id '*'. "+
 			"Register under /v1/agent instead, or send the request to the Consul port of a server")
 	}

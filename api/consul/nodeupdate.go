@@ -36,6 +36,7 @@ type nodeUpdate struct {
 	machine registry.Parent
 	seq     uint64
 	records map[string]*catalog.Record
+	bound   binding // of the agent's token
 }
 
 // nodePlan is what a nodeUpdate still has to do.
@@ -62,7 +63,13 @@ func (s *Server) UpdateNode(hr *http.Request, ns, node string, given wire.NodeUp
 	if n.records, err = parseNodeRecords(node, given.Records); err != nil {
 		return wire.NodeState{}, err
 	}
+	hr = hr.Clone(hr.Context())
+	hr.Header.Del(tokenHeader) // the token in Authorization was admitted
 	ctx := context.WithValue(hr.Context(), requestKey{}, &request{Request: hr})
+	n.bound = n.cfg.bindingOf(ctx)
+	if err := n.bound.checkAgentRecords(n.records); err != nil {
+		return wire.NodeState{}, err
+	}
 	if err := s.catchUp(ctx); err != nil {
 		return wire.NodeState{}, err
 	}
@@ -156,8 +163,8 @@ func (n *nodeUpdate) planKey(fence *update, key string) (*update, error) {
 	l := u.readLease(u.hidden(key))
 	u.Stored = catalog.DecodeRecord(l)
 	given, named := n.records[key]
-	if !named && l != nil && l.Spec.Parent.Epoch == n.machine.Epoch {
-		given = u.Stored
+	if !named && l != nil && l.Spec.Parent.Epoch == n.machine.Epoch && n.bound.checkRecord(key, u.Stored) == nil {
+		given = u.Stored // else it is removed, as is a service that only an earlier token of the agent covered
 	}
 	u.Record = withServerState(given, u.Stored)
 	if fence.agentNode == nil {

@@ -21,6 +21,7 @@ const (
 	writeWithin = 5 * time.Second // for the cluster to commit a write
 	maxWriters  = 4096            // writes under way
 	plainText   = "text/plain; charset=utf-8"
+	tokenHeader = "X-Consul-Token"
 )
 
 // request is a request with its parsed parts.
@@ -128,7 +129,7 @@ func explainError(err error) (status int, text string) {
 const anyID = ""
 
 func (r *request) token() string {
-	token := r.Header.Get("X-Consul-Token")
+	token := r.Header.Get(tokenHeader)
 	if scheme, rest, _ := strings.Cut(r.Header.Get("Authorization"), " "); token == "" && strings.EqualFold(scheme, "Bearer") {
 		token = strings.TrimSpace(rest)
 	}

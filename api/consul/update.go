@@ -298,6 +298,12 @@ func (u *update) endLease(id registry.Identity) {
 
 // commitUpdate sends the renewals first, because an overloaded node takes them longest.
 func (s *Server) commitUpdate(ctx context.Context, updates ...*update) error {
+	bound := s.cfg.bindingOf(ctx)
+	for _, u := range updates {
+		if err := bound.checkUpdate(u); err != nil {
+			return err
+		}
+	}
 	var txn registry.Txn
 	for _, u := range updates {
 		for _, l := range u.renewals {

@@ -64,7 +64,7 @@ const FirstTokenID = "first"
 // The limits of a NewToken.
 const (
 	MaxTokenName     = 64 // bytes
-	MaxTokenBindings = 16 // namespaces, and as many id patterns
+	MaxTokenBindings = 16 // namespaces, and as many patterns of ids and of services
 	MaxTokenLife     = 100 * 365 * 24 * time.Hour
 )
 
@@ -80,6 +80,9 @@ type NewToken struct {
 	// Backup lets the token take backups, which hold all leases and mail, but not restore them. It
 	// needs RoleReader without bindings.
 	Backup bool `json:"backup,omitempty"`
+	// Services are the services whose leases the token may write: exact names, or prefixes that end
+	// in *. Empty means all. It may always write leases without a service.
+	Services []string `json:"services,omitempty"`
 }
 
 // CreatedToken is the answer to POST /v1/tokens, the only one that has the token's text.
@@ -104,6 +107,8 @@ type Token struct {
 	// Warning is set only in the response to a revocation that leaves the cluster without a
 	// lasting admin token.
 	Warning string `json:"warning,omitempty"`
+
+	Services []string `json:"services,omitempty"` // see NewToken.Services
 }
 
 // Tokens is the answer to GET /v1/tokens.

@@ -236,6 +236,7 @@ type Cached struct {
 	hasAddress bool
 	header     []byte // the Authorization header that Who.Token came in
 	isTicket   bool   // header has a ticket
+	renewable  uint64 // an epoch whose service Who.Token covers, or 0
 }
 
 // AdmitCached is Authenticate and Authorize for a loop. While the header stays the same, a heartbeat
@@ -247,7 +248,7 @@ func (g *Guard) AdmitCached(a *Cached, remote net.Addr, encrypted bool, op Opera
 	}
 	// In constant time, because the clients behind a proxy share connections.
 	if subtle.ConstantTimeCompare(authorization, a.header) != 1 {
-		a.Who.Token, a.header = nil, append(a.header[:0], authorization...)
+		a.Who.Token, a.renewable, a.header = nil, 0, append(a.header[:0], authorization...)
 		_, a.isTicket = g.BearerTicket(string(authorization))
 		if text, ok := g.BearerToken(string(authorization)); ok && g.Mode != Open {
 			a.Who.Token, _ = g.FindToken(text)

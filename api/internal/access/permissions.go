@@ -47,7 +47,7 @@ type scope uint8
 const (
 	scopeCluster       scope = iota // the token must have no bindings
 	scopeAllNamespaces              // the token must not be bound to namespaces
-	scopeAllIDs                     // the token must not be bound to ids
+	scopeAllIDs                     // the token must not be bound to ids or services
 	scopeID                         // the namespace and the id must be among the token's
 	scopeNamespace                  // the namespace must be among the token's
 	scopeNone                       // bindings do not matter
@@ -138,10 +138,12 @@ func (t *knownToken) whyForbidden(permission, ns, id string) string {
 		return fmt.Sprintf("has the role %s, which does not grant %s: use a token of the role admin, or one from rollcall token create --backup", t.Role, permission)
 	case !slices.Contains(p.roles, t.Role):
 		return fmt.Sprintf("has the role %s, which does not grant %s: use a token of the role %s", t.Role, permission, strings.Join(p.roles, " or "))
-	case p.scope == scopeCluster && len(t.Namespaces)+len(t.IDs) > 0, p.scope == scopeAllNamespaces && len(t.Namespaces) > 0:
+	case p.scope == scopeCluster && t.IsBound(), p.scope == scopeAllNamespaces && len(t.Namespaces) > 0:
 		return "is bound to a part of the cluster, and " + permission + " concerns all of it: use a token without bindings"
 	case p.scope == scopeAllIDs && !t.coversID(AnyID):
 		return t.boundToIDs(permission)
+	case (p.scope == scopeAllIDs || permission == PermissionRelease) && !t.coversService(AnyID, AnyService):
+		return t.boundToServices(permission)
 	case (p.scope == scopeID || p.scope == scopeNamespace) && !t.coversNamespace(ns):
 		return t.boundToNamespaces(ns)
 	case p.scope != scopeID || t.coversID(id):
@@ -240,7 +242,7 @@ func (g *Guard) AuthorizeSender(who Caller, ns, from string) error {
 }
 
 // AuthorizeBatch charges a batch to the caller's budget of renewals, and refuses it if it
-// would renew a lease of a foreign id. It returns the beats to commit.
+// would renew a lease of a foreign id or service. It returns the beats to commit.
 func (g *Guard) AuthorizeBatch(ctx context.Context, who Caller, ns string, beats registry.Beats) (registry.Beats, error) {
 	t := who.Token
 	if t == nil {
@@ -249,17 +251,19 @@ func (g *Guard) AuthorizeBatch(ctx context.Context, who Caller, ns string, beats
 	if wait, ok := g.Rates.AllowRenewals(t.ID, max(1, beats.Len())); !ok {
 		return nil, tooManyRenewals(t, wait)
 	}
-	if t.coversID(AnyID) {
+	if t.coversID(AnyID) && !who.BoundToServices() {
 		return beats, nil
 	}
-	foreign, revision, ahead := g.findForeignID(t, ns, beats)
+	foreign, service, revision, ahead := g.findForeignID(t, ns, beats)
 	if foreign == "" && ahead {
 		if err := g.catchUp(ctx); err != nil {
 			return nil, err
 		}
-		foreign, revision, ahead = g.findForeignID(t, ns, beats)
+		foreign, service, revision, ahead = g.findForeignID(t, ns, beats)
 	}
 	switch {
+	case foreign != "" && t.coversID(foreign):
+		return nil, g.AuthorizeService(who, PermissionRenewBatch, ns, foreign, service)
 	case foreign != "":
 		return nil, g.forbid(who, PermissionRenewBatch, ns, foreign, t.boundToIDs(problem.Quote(foreign)))
 	case ahead:
@@ -268,22 +272,29 @@ func (g *Guard) AuthorizeBatch(ctx context.Context, who Caller, ns string, beats
 	return beats, nil
 }
 
-// findForeignID returns an id outside the token's patterns whose lease a batch names, or
-// "". ahead is true if the batch has an epoch beyond the revision of the replica, whose id
+// findForeignID returns the id and the service of a lease that a batch names and the token does not
+// cover, or "". ahead is true if the batch has an epoch beyond the revision of the replica, whose id
 // the replica cannot know.
-func (g *Guard) findForeignID(t *knownToken, ns string, beats registry.Beats) (foreign string, revision uint64, ahead bool) {
+func (g *Guard) findForeignID(t *knownToken, ns string, beats registry.Beats) (foreign, service string, revision uint64, ahead bool) {
 	g.node.View(func(r *registry.Replica, _ time.Duration) {
 		revision = r.Revision()
 		for i := range beats.Len() {
 			epoch, _ := beats.At(i)
 			ahead = ahead || epoch > revision
-			if in, id, lives := r.Holder(epoch); lives && in == ns && !t.coversID(id) {
+			in, id, lives := r.Holder(epoch)
+			if !lives || in != ns {
+				continue
+			}
+			if len(t.Services) > 0 {
+				service = r.ServiceOf(epoch)
+			}
+			if !t.coversID(id) || !t.coversService(id, service) {
 				foreign = id
 				return
 			}
 		}
 	})
-	return foreign, revision, ahead
+	return foreign, service, revision, ahead
 }
 
 // maskFutureEpochs replaces the epochs beyond a revision by one that no lease will have.

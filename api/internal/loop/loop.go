@@ -257,6 +257,9 @@ func (l *Loop) perform(dst []byte) (status int, body []byte, err error) {
 // within 2 s.
 func (l *Loop) renewLease(dst []byte) (int, []byte, error) {
 	b, err := params.DecodeBeat(l.asked.body, codec.JSON)
+	if err == nil {
+		err = l.server.Access.AuthorizeCachedRenewal(&l.access, l.ns, l.id, b.Epoch)
+	}
 	if err != nil {
 		return 0, nil, err
 	}

@@ -68,6 +68,9 @@ func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.
 			return grant, false, err
 		}
 	}
+	if err := s.Access.AuthorizeTakeovers(ctx, l.Who, *cmd); err != nil {
+		return grant, false, err
+	}
 	result, err := s.Commit(ctx, proposed)
 	s.Access.AuditGrant(l.Who, cmd, &result, err)
 	if err != nil {
@@ -93,6 +96,9 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id str
 		return wire.Lease{}, err
 	}
 	if err := s.admitTicketPatch(ctx, who, patch); err != nil {
+		return wire.Lease{}, err
+	}
+	if err := s.Access.AuthorizeEpoch(ctx, who, access.PermissionRenew, ns, id, patch.Epoch); err != nil {
 		return wire.Lease{}, err
 	}
 	if patch.Merge != nil {
@@ -121,6 +127,9 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id str
 // LeaveLease ends the lease with an epoch. A cluster that cannot record a failure yet gets a
 // plain leave, so that the lease still ends at once.
 func (s *Service) LeaveLease(ctx context.Context, who access.Caller, leave registry.Leave) (_ *wire.Certificate, err error) {
+	if err := s.Access.AuthorizeEpoch(ctx, who, access.PermissionLeave, leave.NS, leave.ID, leave.Epoch); err != nil {
+		return nil, err
+	}
 	if leave.Failed {
 		if leave.Failed, err = s.ReachedRules(ctx, registry.FailureRules); err != nil {
 			return nil, err
@@ -133,6 +142,9 @@ func (s *Service) LeaveLease(ctx context.Context, who access.Caller, leave regis
 
 // EvictLease ends a lease for an operator, whichever epoch lives.
 func (s *Service) EvictLease(ctx context.Context, who access.Caller, ns, id string) (*wire.Certificate, error) {
+	if err := s.Access.AuthorizeEviction(ctx, who, ns, id); err != nil {
+		return nil, err
+	}
 	cmd := &registry.Evict{NS: ns, ID: id}
 	if who.Token != nil && s.followsRules(registry.TokenRules) { // older nodes could not decode the command
 		cmd.By = who.Token.ID

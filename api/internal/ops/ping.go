@@ -19,6 +19,9 @@ func (s *Service) PingLease(ctx context.Context, who access.Caller, c *registry.
 	if err := s.RequireRules(ctx, registry.PingRules, "ping"); err != nil {
 		return nil, false, err
 	}
+	if err := s.Access.AuthorizePing(ctx, who, c); err != nil {
+		return nil, false, err
+	}
 	result, err := s.Commit(ctx, c)
 	s.Access.AuditPing(who, c, &result, err)
 	if err != nil {

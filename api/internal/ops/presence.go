@@ -25,7 +25,7 @@ func (s *Service) RequireRules(ctx context.Context, level uint32, field string) 
 
 // admitGrant checks a registration that is known to be valid.
 func (s *Service) admitGrant(ctx context.Context, who access.Caller, c *registry.Grant) error {
-	if err := s.Access.AuthorizeGrant(who, c); err != nil {
+	if err := s.Access.AuthorizeGrant(ctx, who, c); err != nil {
 		return err
 	}
 	if who.HasTicket() {
@@ -95,6 +95,9 @@ func (s *Service) RegisterLeases(ctx context.Context, l *Registration, f *params
 		if c.ID == c.Spec.Parent.ID {
 			return wire.Registered{}, s.refusedGrant(c, &registry.Result{Code: registry.BadParent})
 		}
+	}
+	if err := s.Access.AuthorizeTakeovers(ctx, l.Who, grants...); err != nil {
+		return wire.Registered{}, err
 	}
 	result, err := s.Commit(ctx, &registry.GrantBatch{Grants: grants})
 	if err != nil {

@@ -86,12 +86,13 @@ func (s *Service) admitTicketPatch(ctx context.Context, who access.Caller, p *re
 	return unborn
 }
 
-// AdmitRenewal checks a heartbeat against the caller's ticket, if it has one. It returns the leaves
+// AdmitRenewal checks a heartbeat against the caller's services or ticket. It returns the leaves
 // that EndMemberships must commit before the lease may be renewed: those of the children that the
 // ticket does not allow. So a membership cannot move to a narrower ticket with its device.
 func (s *Service) AdmitRenewal(who access.Caller, ns, id string, epoch uint64) ([]registry.Command, error) {
 	if !who.HasTicket() {
-		return nil, nil
+		_, err := s.Access.AuthorizeRenewal(who, ns, id, epoch)
+		return nil, err
 	}
 	if err := s.authorizeMember(who, ns, id); err != nil {
 		return nil, err

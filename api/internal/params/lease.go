@@ -152,12 +152,13 @@ func (f *Members) NewToken(now time.Time) registry.Token {
 	role, ok := f.Text("role", isRole)
 	f.Require("role", ok)
 	t := registry.Token{Role: role, Namespaces: f.bindings("namespaces", IsName), IDs: f.bindings("ids", isIDPattern)}
+	t.Services = f.bindings("services", isServicePattern)
 	t.Name, _ = f.Text("name", isTokenName)
 	if role == wire.RoleService && len(t.IDs) == 0 {
 		f.Fail("ids", "a service token needs the ids that it may hold, such as web-1 or web-*; * allows all")
 	}
 	if backup, _ := f.TakeKind("backup", codec.Bool); backup.Text == "true" {
-		if t.Role = registry.BackupRole; role != wire.RoleReader || len(t.Namespaces)+len(t.IDs) > 0 {
+		if t.Role = registry.BackupRole; role != wire.RoleReader || t.IsBound() {
 			f.Fail("backup", "a token for backups has the role reader and no bindings, because a backup has the whole cluster")
 		}
 	}
@@ -167,7 +168,7 @@ func (f *Members) NewToken(now time.Time) registry.Token {
 	return t
 }
 
-// bindings takes the namespaces or the id patterns of a token.
+// bindings takes the namespaces, the ids or the services of a token.
 func (f *Members) bindings(name string, ok Rule) []string {
 	v, _ := f.TakeKind(name, codec.List)
 	if len(v.List) > wire.MaxTokenBindings {

@@ -188,6 +188,17 @@ func isIDPattern(text string) string {
 	return "want an id such as web-1, or a prefix with one * at its end such as web-*"
 }
 
+// isServicePattern is the rule of what a token is bound to: a service, or a prefix of services and a star.
+func isServicePattern(text string) string {
+	if problem.ContainsToken(text) {
+		return pastedToken
+	}
+	if text == "*" || IsName(strings.TrimSuffix(text, "*")) == "" {
+		return ""
+	}
+	return "want a service such as pay, or a prefix with one * at its end such as web-*"
+}
+
 // IsTokenID is the rule of a token's id in a path.
 func IsTokenID(text string) string {
 	if !wire.IsTokenID(text) {

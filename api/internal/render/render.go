@@ -255,7 +255,7 @@ func Token(t *registry.Token, now time.Time) wire.Token {
 		role = wire.RoleReader
 	}
 	return wire.Token{
-		ID: t.ID, Name: t.Name, Role: role, Backup: backup, State: state, Namespaces: t.Namespaces, IDs: t.IDs,
+		ID: t.ID, Name: t.Name, Role: role, Backup: backup, State: state, Namespaces: t.Namespaces, IDs: t.IDs, Services: t.Services,
 		CreatedAt: wire.Time(t.CreatedAt), CreatedBy: t.CreatedBy, ExpiresAt: wire.Time(t.ExpiresAt), RevokedAt: wire.Time(t.RevokedAt),
 	}
 }

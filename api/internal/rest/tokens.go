@@ -28,21 +28,25 @@ func (s *Admin) PostToken(ctx context.Context, r *exchange.Request) (exchange.Re
 	if err := f.Done(); err != nil {
 		return exchange.Response{}, err
 	}
-	if err := s.checkBackupRules(ctx, &t); err != nil {
+	if err := s.checkTokenRules(ctx, &t); err != nil {
 		return exchange.Response{}, err
 	}
 	credential := wire.NewCredential(s.Access.Pin)
 	t.ID, t.Hash, t.CreatedBy = credential.ID, credential.Hash(), r.Caller.TokenID()
 	err := s.commitToken(ctx, &registry.CreateToken{Token: t}, t.ID)
-	r.Audit("token_create", err, "subject", t.ID, "role", t.Role, "namespaces", t.Namespaces, "ids", t.IDs)
+	r.Audit("token_create", err, "subject", t.ID, "role", t.Role, "namespaces", t.Namespaces, "ids", t.IDs, "services", t.Services)
 	if err != nil {
 		return exchange.Response{}, err
 	}
 	return exchange.Response{Status: http.StatusCreated, Body: wire.CreatedToken{ID: t.ID, Token: credential.Text()}}, nil
 }
 
-// checkBackupRules refuses a token for backups while an earlier release may still read the tokens.
-func (s *Admin) checkBackupRules(ctx context.Context, t *registry.Token) error {
+// checkTokenRules refuses a token for backups, or one that is bound to services, while an earlier
+// release may still read the tokens.
+func (s *Admin) checkTokenRules(ctx context.Context, t *registry.Token) error {
+	if len(t.Services) > 0 {
+		return s.RequireRules(ctx, registry.ServiceTokenRules, "services")
+	}
 	if t.Role != registry.BackupRole {
 		return nil
 	}
@@ -106,7 +110,7 @@ func (s *Admin) DeleteToken(ctx context.Context, r *exchange.Request) (exchange.
 }
 
 func managesTokens(t *registry.Token) bool {
-	return t.Role == wire.RoleAdmin && len(t.Namespaces)+len(t.IDs) == 0
+	return t.Role == wire.RoleAdmin && !t.IsBound()
 }
 
 // lockoutWarning returns a warning unless one of the tokens can manage tokens indefinitely.
@@ -165,7 +169,7 @@ func tokenCommandError(code registry.Code, id string) error {
 		return wire.NewProblem(wire.CodeNotFound, fmt.Sprintf("no token has the id %q: rollcall token list shows the ids", id))
 	case registry.NoOtherAdmin:
 		return problem.Invalid("id", "the first token is the only one that can create tokens: "+
-			"create another with rollcall token create --role admin, without --ns and --id, before you revoke it")
+			"create another with rollcall token create --role admin, without --ns, --id and --service, before you revoke it")
 	case registry.TooManyTokens:
 		return problem.Invalid(fieldTokens, "the cluster has %d valid tokens, which is the limit: revoke one that is not needed", registry.MaxTokens)
 	case registry.RulesTooOld:

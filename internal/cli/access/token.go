@@ -47,10 +47,10 @@ func newTokenCreateCmd() *cobra.Command {
   service   reader; holds the leases and reads the mail of its ids, and sends messages
   gateway   service; renews many leases in one request
   operator  reader; evicts, drains, releases held leases and reads the cluster's status
-  admin     everything; tokens, backups and nodes only if it has neither --ns nor --id
+  admin     everything; tokens, backups and nodes only without --ns, --id and --service
 
 With --backup, a reader's token may also take backups, and so read all mail. It cannot restore.`,
-		Example: "  rollcall token create --role service --id 'web-*' --expires 90d\n  rollcall token create --role reader --ns shop --name dashboard\n" +
+		Example: "  rollcall token create --role service --id 'web-*' --service web --expires 90d\n  rollcall token create --role reader --ns shop --name dashboard\n" +
 			"  rollcall token create --backup --name nightly",
 	}, c.createToken)
 	f := cmd.Flags()
@@ -58,6 +58,7 @@ With --backup, a reader's token may also take backups, and so read all mail. It 
 	f.BoolVar(&c.token.Backup, "backup", false, "let the token take backups, but not restore them; implies --role reader")
 	f.StringVar(&c.token.Name, "name", "", "description of the token, shown by token list")
 	f.StringSliceVar(&c.token.IDs, "id", nil, "id that the token may write and whose mail it may read, or a prefix that ends in *; may be repeated (default: all)")
+	f.StringSliceVar(&c.token.Services, "service", nil, "service whose leases the token may write, or a prefix that ends in *; may be repeated (default: all)")
 	f.StringSliceVar(&c.token.Namespaces, "ns", nil, "namespace that the token is bound to; may be repeated (default: all, regardless of ROLLCALL_NS)")
 	f.StringVar(&c.expires, "expires", neverExpires, "time after which the token expires, such as 90d or 12h")
 	return cmd
@@ -71,7 +72,7 @@ func (c *tokenCreateCommand) createToken(cmd *cobra.Command, r *command.Client, 
 		return exit.Usagef("--role %q: want one of %s", c.token.Role, strings.Join(wire.Roles(), ", "))
 	}
 	// A shell variable that is not set must not make a token for everything.
-	for flag, values := range map[string][]string{"id": c.token.IDs, "ns": c.token.Namespaces} {
+	for flag, values := range map[string][]string{"id": c.token.IDs, "ns": c.token.Namespaces, "service": c.token.Services} {
 		if cmd.Flags().Changed(flag) && (len(values) == 0 || slices.Contains(values, "")) {
 			return exit.Usagef("--%s is empty: give it a value, or leave it out for a token that is not bound", flag)
 		}
@@ -117,13 +118,14 @@ func newTokenListCmd() *cobra.Command {
 func printTokens(w io.Writer, tokens []wire.Token, wide bool) error {
 	columns := []string{"ID", "NAME", "ROLE", "NAMESPACES", "IDS", "STATE", "EXPIRES"}
 	if wide {
-		columns = append(columns, "CREATED", "CREATED BY", "REVOKED")
+		columns = append(columns, "CREATED", "CREATED BY", "REVOKED", "SERVICES")
 	}
 	t := render.NewTable(w, columns...)
 	for _, token := range tokens {
 		cells := []string{
 			token.ID, token.Name, render.Role(&token), formatBinding(token.Namespaces), formatBinding(token.IDs), token.State,
 			cmp.Or(render.Minute(token.ExpiresAt), neverExpires), render.Minute(token.CreatedAt), token.CreatedBy, render.Minute(token.RevokedAt),
+			formatBinding(token.Services),
 		}
 		t.AddRow(cells[:len(columns)]...)
 	}
