@@ -71,6 +71,10 @@ const (
 	kindPing
 	kindRecordRemoval
 	kindCreateServiceToken
+	kindSendAs
+	kindDeliverAs
+	kindLimitOwnerMail
+	kindDeleteMail
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -101,7 +105,7 @@ func (r *reader) command() Command {
 		return new(Hold).decode(r, kind)
 	case kindRelease:
 		return new(Release).decode(r, kind)
-	case kindSend:
+	case kindSend, kindSendAs:
 		return new(Send).decode(r, kind)
 	case kindAck:
 		return new(Ack).decode(r, kind)
@@ -127,8 +131,12 @@ func (r *reader) command() Command {
 		return new(Redeliver).decode(r, kind)
 	case kindLimitNamespaces:
 		return new(LimitNamespaces).decode(r, kind)
-	case kindDeliver:
+	case kindDeliver, kindDeliverAs:
 		return new(Deliver).decode(r, kind)
+	case kindLimitOwnerMail:
+		return new(LimitOwnerMail).decode(r, kind)
+	case kindDeleteMail:
+		return new(DeleteMail).decode(r, kind)
 	case kindContend:
 		return new(Contend).decode(r, kind)
 	case kindGrantBatch:

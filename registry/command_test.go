@@ -16,6 +16,9 @@ func decodableKinds() map[commandKind]Command {
 	commands := make(map[commandKind]Command)
 	for kind := range math.MaxUint8 + 1 {
 		r := reader{data: []byte{byte(kind)}}
+		if k := commandKind(kind); k == kindSendAs || k == kindDeliverAs {
+			r.data = appendString(r.data, "sender") // only the sender tells these from the older kinds
+		}
 		if c := r.command(); c != nil {
 			commands[commandKind(kind)] = c
 		}

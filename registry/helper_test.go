@@ -118,6 +118,9 @@ func audit(s *State) error {
 	if err := auditTotals(s); err != nil {
 		return err
 	}
+	if err := auditSenders(s); err != nil {
+		return err
+	}
 	return auditMail(s)
 }
 
@@ -365,7 +368,9 @@ func drawMessageIDs(t *rapid.T) []MessageID {
 
 func drawMailCommand(t *rapid.T, epoch uint64) Command {
 	ns, id := rapid.SampledFrom([]string{"a", "a", "a", "b"}).Draw(t, "ns"), rapid.SampledFrom([]string{"x", "x", "x", "y"}).Draw(t, "id")
-	switch rapid.IntRange(0, 11).Draw(t, "mail") {
+	switch rapid.IntRange(0, 12).Draw(t, "mail") {
+	case 12:
+		return drawSenderCommand(t, ns, id)
 	case 10, 11:
 		c := &Redeliver{NS: ns, ID: id}
 		for offset := range rapid.Uint64Range(0, 6).Draw(t, "delivered") {
@@ -375,7 +380,7 @@ func drawMailCommand(t *rapid.T, epoch uint64) Command {
 	case 0, 1, 2, 3:
 		return &Send{
 			NS: ns, ID: id, Message: drawMessageID(t), TTL: rapid.SampledFrom([]uint64{0, 3000, 60_000, 60_000}).Draw(t, "ttl"),
-			Body: Body{From: "f", Data: slices.Repeat([]byte{'x'}, rapid.IntRange(0, 9).Draw(t, "size"))},
+			Body: Body{From: "f", Data: slices.Repeat([]byte{'x'}, rapid.IntRange(0, 9).Draw(t, "size"))}, Sender: someSender.Draw(t, "sender"),
 		}
 	case 4, 5:
 		return &Ack{NS: ns, ID: id, Epoch: epoch, UpTo: rapid.SampledFrom([]uint64{0, 0, 1, 2, 3, 6}).Draw(t, "up to"), Messages: drawMessageIDs(t)}

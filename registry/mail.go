@@ -78,10 +78,10 @@ type MessagePage struct {
 // MailResult is the result of a command for a mailbox.
 type MailResult struct {
 	Message Message // the message of a Send or a Requeue
-	Acked   int     // messages that an Ack ended
+	Acked   int     // messages that an Ack or a DeleteMail ended
 	Nacked  int     // messages that a Nack gave back, with those in Dead
 	Dead    int     // messages that became dead letters by the Nack
-	Pending int     // messages that are pending in the mailbox afterwards
+	Pending int     // messages that are pending in the mailbox afterwards; those that a DeleteMail has left
 }
 
 // Mailbox returns the counts of the mailbox of an id. They are all zero if it was never

@@ -14,14 +14,19 @@ type Send struct {
 	Message MessageID
 	TTL     uint64 // milliseconds of cluster time
 	Body    Body
+	// Sender is charged for the message: SenderToken or another prefix, and a name. It needs
+	// SenderRules, and may be empty.
+	Sender string
 }
 
-func (*Send) rules() uint32  { return 0 }
-func (*Send) effect() effect { return growsState }
-func (c *Send) size() int    { return namedSize(c.NS, c.ID) + len(c.Body.From) + len(c.Body.Data) }
+func (c *Send) rules() uint32 { return rulesWithSender(0, c.Sender) }
+func (*Send) effect() effect  { return growsState }
+func (c *Send) size() int {
+	return namedSize(c.NS, c.ID) + len(c.Body.From) + len(c.Body.Data) + len(c.Sender)
+}
 
 func (c *Send) encode(dst []byte) []byte {
-	dst = append(appendString(appendString(kindSend.append(dst), c.NS), c.ID), c.Message[:]...)
+	dst = append(appendString(appendString(appendKindAndSender(dst, kindSend, kindSendAs, c.Sender), c.NS), c.ID), c.Message[:]...)
 	return appendContent(binary.AppendUvarint(dst, c.TTL), &c.Body)
 }
 
@@ -36,8 +41,33 @@ func (r *reader) content() Body {
 	return Body{From: r.string(), Binary: r.flags(1) != 0, Data: r.bytes()}
 }
 
-func (*Send) decode(r *reader, _ commandKind) Command {
-	return &Send{NS: r.string(), ID: r.string(), Message: r.messageID(), TTL: r.uvarint(), Body: r.content()}
+func (*Send) decode(r *reader, kind commandKind) Command {
+	return &Send{Sender: r.sender(kind == kindSendAs), NS: r.string(), ID: r.string(), Message: r.messageID(), TTL: r.uvarint(), Body: r.content()}
+}
+
+// rulesWithSender returns the rules level of a command that needs the given one without a sender.
+func rulesWithSender(level uint32, sender string) uint32 {
+	if sender != "" {
+		return SenderRules
+	}
+	return level
+}
+
+// appendKindAndSender appends the kind plain, or if there is a sender, the kind as and the sender.
+func appendKindAndSender(dst []byte, plain, as commandKind, sender string) []byte {
+	if sender == "" {
+		return plain.append(dst)
+	}
+	return appendString(as.append(dst), sender)
+}
+
+func (r *reader) sender(present bool) (sender string) {
+	if present {
+		if sender = r.string(); sender == "" {
+			r.fail()
+		}
+	}
+	return sender
 }
 
 // apply puts a message at the end of a mailbox. A repeated Send changes nothing and gets
@@ -54,6 +84,9 @@ func (c *Send) apply(s *State) Result {
 	}
 	if s.overMailQuota(c.NS, uint64(len(c.Body.Data))) || s.overNamespaceLimit(c.NS) {
 		return s.unchangedResult(OverQuota)
+	}
+	if code := s.admitSender(c.NS, c.Sender, len(c.Body.Data), 1, 0); code != OK {
+		return s.unchangedResult(code)
 	}
 	b = s.prepareMailbox(c.NS, c.ID, b)
 	slot := s.addMessage(b, c, 0)
@@ -88,18 +121,19 @@ func (s *State) addMessage(b *mailbox, c *Send, marks mark) uint32 {
 	m := s.mail.at(slot)
 	m.id, m.size, m.marks = c.Message, uint32(len(c.Body.Data)), marks
 	m.ttl = uint32(min(c.TTL, math.MaxUint32))
-	s.insertMessage(b, slot, addMS(s.clusterMS, uint64(m.ttl)))
+	s.insertMessage(b, slot, addMS(s.clusterMS, uint64(m.ttl)), s.mail.senders.open(b.NS, c.Sender))
 	s.image.mail.keepBody(s.mail.bodyKey(slot), appendBody(&c.Body, s.wall))
 	return slot
 }
 
 // insertMessage adds the new message in a slot to a mailbox and to every index.
-func (s *State) insertMessage(b *mailbox, slot uint32, until uint64) {
+func (s *State) insertMessage(b *mailbox, slot uint32, until uint64, sender *account) {
 	m := s.mail.at(slot)
 	m.box = b.local
 	s.mail.ids.insert(s.mail.hash(b.local, m.id), slot)
 	s.enqueue(b, slot, until)
 	s.mail.retainBody(slot)
+	s.mail.senders.add(sender, slot, m, s.revision)
 	s.sum += s.mail.digest(slot)
 	s.mail.deadlines.add(slot)
 	s.mail.countBody(slot)

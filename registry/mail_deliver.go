@@ -46,7 +46,7 @@ const (
 // result again, with the code Duplicate.
 //
 // The other codes are OK and, without effect, MailboxFull, SenderFull, TooManyRecipients,
-// OverQuota, Busy and RulesTooOld.
+// OverQuota, Busy, RulesTooOld and those of LimitOwnerMail.
 type Deliver struct {
 	NS      string
 	Owner   string // the recipient; if it is empty, Service is
@@ -54,6 +54,7 @@ type Deliver struct {
 	Message MessageID
 	TTL     uint64 // milliseconds of cluster time
 	Body    Body
+	Sender  string // is charged for the original and each copy; see Send.Sender
 }
 
 // Fanout is the result of a Deliver.
@@ -68,20 +69,24 @@ func (f Fanout) append(dst []byte) []byte {
 
 func (r *reader) fanout() Fanout { return Fanout{int(r.uvarint32()), int(r.uvarint32())} }
 
-func (*Deliver) rules() uint32  { return PresenceRules }
-func (*Deliver) effect() effect { return growsState }
+func (c *Deliver) rules() uint32 { return rulesWithSender(PresenceRules, c.Sender) }
+func (*Deliver) effect() effect  { return growsState }
 
 func (c *Deliver) size() int {
-	return namedSize(c.NS, c.Owner) + len(c.Service) + len(c.Body.From) + len(c.Body.Data)
+	return namedSize(c.NS, c.Owner) + len(c.Service) + len(c.Body.From) + len(c.Body.Data) + len(c.Sender)
 }
 
 func (c *Deliver) encode(dst []byte) []byte {
-	dst = appendString(appendString(appendString(kindDeliver.append(dst), c.NS), c.Owner), c.Service)
+	dst = appendKindAndSender(dst, kindDeliver, kindDeliverAs, c.Sender)
+	dst = appendString(appendString(appendString(dst, c.NS), c.Owner), c.Service)
 	return appendContent(binary.AppendUvarint(append(dst, c.Message[:]...), c.TTL), &c.Body)
 }
 
-func (*Deliver) decode(r *reader, _ commandKind) Command {
-	return &Deliver{NS: r.string(), Owner: r.string(), Service: r.string(), Message: r.messageID(), TTL: r.uvarint(), Body: r.content()}
+func (*Deliver) decode(r *reader, kind commandKind) Command {
+	return &Deliver{
+		Sender: r.sender(kind == kindDeliverAs), NS: r.string(), Owner: r.string(), Service: r.string(),
+		Message: r.messageID(), TTL: r.uvarint(), Body: r.content(),
+	}
 }
 
 // home returns the id of the mailbox that keeps the original.
@@ -116,6 +121,9 @@ func (c *Deliver) apply(s *State) Result {
 	}
 	leases, done := c.sortOut(s, leases)
 	if code := c.checkCapacity(s, home, leases); code != OK {
+		return s.unchangedResult(code)
+	}
+	if code := s.admitSender(c.NS, c.Sender, len(c.Body.Data), int(boolBit(c.Owner != "", 1)), len(leases)); code != OK {
 		return s.unchangedResult(code)
 	}
 	slot := c.addOriginal(s)
@@ -220,11 +228,12 @@ func (s *State) members(ns, service string) (slots []uint32, _ Code) {
 // the message id.
 func (c *Deliver) sortOut(s *State, leases []uint32) (open []uint32, done Fanout) {
 	open = leases[:0]
+	backlogs := s.newBacklogs(c.NS)
 	for _, slot := range leases {
 		switch b := s.mailboxOf(slot); {
 		case s.mail.knows(b, c.Message):
 			done.Recipients++
-		case s.kept.Mail.admit(b, uint64(len(c.Body.Data))):
+		case s.kept.Mail.admit(b, uint64(len(c.Body.Data))) && backlogs.admit(slot, len(c.Body.Data)):
 			done.Recipients++
 			open = append(open, slot)
 		default:
@@ -266,7 +275,7 @@ func (c *Deliver) addOriginal(s *State) uint32 {
 		body.Service = c.Service
 	}
 	home := s.prepareMailbox(c.NS, c.home(), s.mail.mailbox(c.NS, c.home()))
-	return s.addMessage(home, &Send{Message: c.Message, TTL: c.TTL, Body: body}, original)
+	return s.addMessage(home, &Send{Message: c.Message, TTL: c.TTL, Body: body, Sender: c.Sender}, original)
 }
 
 // Waiting returns how many messages wait for an owner: no device has acknowledged them.

@@ -110,7 +110,7 @@ func (s *State) catchUp(b *mailbox) {
 	}
 	if slot, alive := s.findID(b.NS, b.ID); alive {
 		if spec := s.leases.at(slot).ties(); spec.IsDevice() {
-			s.copyWaiting(b, spec.Owner)
+			s.copyWaiting(b, slot, spec.Owner)
 		}
 	}
 	s.mail.behind.remove(b.local)
@@ -131,24 +131,25 @@ func (s *State) dropStale(b *mailbox, list sequence) {
 	}
 }
 
-// copyWaiting copies the messages that wait for an owner into a mailbox, in order, until one does
-// not fit.
-func (s *State) copyWaiting(b *mailbox, owner string) {
+// copyWaiting copies the messages that wait for an owner into the mailbox of a device, in order,
+// until one does not fit.
+func (s *State) copyWaiting(b *mailbox, device uint32, owner string) {
 	home := s.mail.mailbox(b.NS, ownerMailbox+owner)
 	if home == nil || planted && s.faults.WaitingSkipped {
 		return
 	}
 	s.entry.copied += len(home.pending)
-	quota := s.policy.quotas.MailBytes
+	quota, backlogs := s.policy.quotas.MailBytes, s.newBacklogs(b.NS)
 	for _, slot := range home.pending {
 		m := s.mail.at(slot)
 		if m.marks&original == 0 || s.mail.knows(b, m.id) {
 			continue
 		}
 		if !s.kept.Mail.admit(b, uint64(m.size)) || s.mail.weight(s.rules)/catchUpHeadroom >= s.kept.Mail.TotalBytes ||
-			quota != 0 && s.mail.used[b.NS]/catchUpHeadroom >= quota {
+			quota != 0 && s.mail.used[b.NS]/catchUpHeadroom >= quota || !backlogs.admit(device, int(m.size)) {
 			break
 		}
+		s.makeSpaceForCopy(slot)
 		s.nextRevision() // no offset may exceed the revision
 		s.addCopy(b, slot)
 	}

@@ -62,6 +62,7 @@ func (s *State) makeTombstone(b *mailbox, slot uint32, state MessageState) {
 func (s *State) releaseMessage(b *mailbox, slot uint32) {
 	s.mail.deadlines.remove(slot)
 	s.forgetReason(slot)
+	s.uncharge(slot)
 	s.releaseBody(slot)
 	s.mail.uncountBody(slot)
 	s.mail.recordOccupied(b)

@@ -215,6 +215,7 @@ const (
 	recordReasoned = 1 << iota
 	recordCopied
 	recordOriginal
+	recordAttributed
 	recordAll = 1<<iota - 1
 )
 
@@ -224,9 +225,10 @@ func (r *mailroom) appendRecord(dst []byte, slot uint32) []byte {
 	m := r.at(slot)
 	dst = append(append(dst, imageVersion), m.id[:]...)
 	dst = append(dst, byte(m.state), boolBit(m.marks&reasoned != 0, recordReasoned)|
-		boolBit(m.marks&copied != 0, recordCopied)|boolBit(m.marks&original != 0, recordOriginal))
+		boolBit(m.marks&copied != 0, recordCopied)|boolBit(m.marks&original != 0, recordOriginal)|
+		boolBit(m.marks&attributed != 0, recordAttributed))
 	dst = appendUvarints(dst, m.offset, m.until, m.due, uint64(m.ttl), uint64(m.size), uint64(m.attempts))
-	return r.appendSharing(dst, slot)
+	return r.appendSender(r.appendSharing(dst, slot), slot)
 }
 
 func (r *reader) messageRecord() message {
@@ -240,6 +242,11 @@ func (r *reader) messageRecord() message {
 	}
 	if flags&recordCopied != 0 {
 		if m.marks |= copied; m.marks&original != 0 || m.state > MessageDead {
+			r.fail()
+		}
+	}
+	if flags&recordAttributed != 0 {
+		if m.marks |= attributed; m.state > MessageDead {
 			r.fail()
 		}
 	}

@@ -10,8 +10,9 @@ import (
 // mailReplay is what a load of mailboxes needs until all records are there.
 type mailReplay struct {
 	numbers map[uint64]*loadedMailbox
-	bodies  tally // the bodies in the image
-	reasons tally // the reasons in the image
+	bodies  tally          // the bodies in the image
+	reasons tally          // the reasons in the image
+	charges []loadedCharge // by slot
 }
 
 // loadedMailbox is a mailbox during a load. Its messages may come before its own record.
@@ -107,6 +108,7 @@ func (s *State) loadMessage(key BodyKey, r *reader) error {
 	*s.mail.at(slot) = m
 	l.slots = append(l.slots, slot)
 	s.mail.loadSharing(r, slot)
+	s.loadSender(r, slot)
 	return r.err()
 }
 
@@ -188,6 +190,7 @@ func (s *State) settlePending(b *mailbox, slot uint32) {
 }
 
 func (s *State) settleLive(slot uint32) {
+	s.settleSender(slot)
 	s.mail.countBody(slot)
 	s.mail.retainBody(slot)
 	s.mail.deadlines.add(slot)

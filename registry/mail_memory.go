@@ -24,10 +24,11 @@ type message struct {
 
 // The marks that only messages have.
 const (
-	moved    mark = 4 << iota // it was requeued: the keys of its records have its first offset
-	reasoned                  // its last nack had a reason
-	copied                    // it is a pending or dead copy of an original, whose body it shares
-	original                  // a Deliver made it, in the mailbox of an owner or a service
+	moved      mark = 4 << iota // it was requeued: the keys of its records have its first offset
+	reasoned                    // its last nack had a reason
+	copied                      // it is a pending or dead copy of an original, whose body it shares
+	original                    // a Deliver made it, in the mailbox of an owner or a service
+	attributed                  // it is pending or a dead letter, and has a sender
 )
 
 // messages is a slab of messages, like the slab of leases.

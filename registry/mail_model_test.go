@@ -16,6 +16,7 @@ type mailModel struct {
 	rules                uint32
 	now, revision, floor uint64
 	limits               MailLimits
+	ownerLimit           uint64
 	boxes                map[Identity]*modelBox
 	gaps                 map[Identity]forgottenGap // of mailboxes that were forgotten
 	rung                 []Identity                // by the entry being applied
@@ -32,6 +33,8 @@ type modelMessage struct {
 	Message
 	ttl, until, due, ended uint64
 	waiting                bool // nacked, and not delivered since
+	sender                 string
+	sent                   uint64 // revision
 }
 
 // mailAnswer is the model's result of one command.
@@ -42,7 +45,15 @@ type mailAnswer struct {
 }
 
 func (m *mailModel) apply(c Command) mailAnswer {
+	if m.rules < c.rules() {
+		return m.say(RulesTooOld, nil, MailResult{})
+	}
 	switch c := c.(type) {
+	case *LimitOwnerMail:
+		m.ownerLimit = c.Bytes
+		return m.say(OK, nil, MailResult{})
+	case *DeleteMail:
+		return m.deleteMail(c)
 	case *Send:
 		return m.send(c)
 	case *Ack:
@@ -57,10 +68,38 @@ func (m *mailModel) apply(c Command) mailAnswer {
 	panic("not of mail")
 }
 
-func (m *mailModel) redeliver(c *Redeliver) mailAnswer {
-	if m.rules < RedeliveryRules {
-		return m.say(RulesTooOld, nil, MailResult{})
+// sentBy returns the pending messages and dead letters of a sender, oldest first, and their mailboxes.
+func (m *mailModel) sentBy(ns, sender string) (list []*modelMessage, boxes map[*modelMessage]*modelBox) {
+	boxes = make(map[*modelMessage]*modelBox)
+	for _, b := range m.boxes {
+		for _, v := range b.in(MessagePending, MessageDead) {
+			if b.NS == ns && v.sender == sender {
+				list, boxes[v] = append(list, v), b
+			}
+		}
 	}
+	slices.SortFunc(list, func(x, y *modelMessage) int { return cmp.Compare(x.sent, y.sent) })
+	return list, boxes
+}
+
+func (m *mailModel) charged(ns, sender string) uint64 {
+	list, _ := m.sentBy(ns, sender)
+	return bodies(list) + uint64(len(list))*ChargeOverhead
+}
+
+func (m *mailModel) deleteMail(c *DeleteMail) mailAnswer {
+	b := m.boxes[Identity{c.NS, c.Mailbox}]
+	list, boxes := slices.Concat(b.in(MessagePending), b.in(MessageDead)), map[*modelMessage]*modelBox{}
+	if c.Sender != "" {
+		list, boxes = m.sentBy(c.NS, c.Sender)
+	}
+	for _, v := range list {
+		m.expire(cmp.Or(b, boxes[v]), v)
+	}
+	return m.say(OK, nil, MailResult{Acked: len(list)})
+}
+
+func (m *mailModel) redeliver(c *Redeliver) mailAnswer {
 	for _, v := range m.boxes[Identity{c.NS, c.ID}].in(MessagePending) {
 		if slices.Contains(c.Deliveries, Delivery{v.Offset, v.Attempts}) {
 			v.waiting, v.due = false, 0
@@ -169,6 +208,9 @@ func (m *mailModel) send(c *Send) mailAnswer {
 	if m.full(b, size) || m.total()+more > m.limits.TotalBytes {
 		return m.say(MailboxFull, nil, MailResult{})
 	}
+	if c.Sender == "owner:ann" && m.charged(c.NS, c.Sender)+size+ChargeOverhead > cmp.Or(m.ownerLimit, DefaultOwnerMail)/2 {
+		return m.say(OwnerWaitingFull, nil, MailResult{})
+	}
 	if b == nil {
 		b = &modelBox{Identity: who, made: m.revision + 1, last: m.floor}
 		if g, known := m.gaps[who]; known {
@@ -178,7 +220,7 @@ func (m *mailModel) send(c *Send) mailAnswer {
 		m.boxes[who] = b
 	}
 	m.change(b)
-	v := &modelMessage{Message: Message{ID: c.Message, Size: uint32(size)}, ttl: c.TTL}
+	v := &modelMessage{Message: Message{ID: c.Message, Size: uint32(size)}, ttl: c.TTL, sender: c.Sender, sent: m.revision}
 	m.enqueue(b, v)
 	v.Key = newBodyKey(b.made, v.Offset)
 	b.messages = append(b.messages, v)
@@ -400,7 +442,7 @@ func TestMailIsTheModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newState()
 		limits := drawMailLimits(t)
-		rules := rapid.Uint32Range(0, LatestRules).Draw(t, "rules")
+		rules := min(rapid.Uint32Range(0, LatestRules+2).Draw(t, "rules"), LatestRules)
 		s.apply(Position{1, 1}, &Entry{Commands: []Command{&SetRules{Level: rules}, &Serve{Term: 1, Retention: Retention{Mail: limits}}}})
 		m := &mailModel{rules: rules, limits: limits.withDefaults(), boxes: make(map[Identity]*modelBox), gaps: make(map[Identity]forgottenGap)}
 		for i := range rapid.IntRange(1, 40).Draw(t, "entries") {
@@ -440,6 +482,12 @@ func compareMail(t *rapid.T, out Outcome, m *mailModel, e *Entry) {
 func compareBoxes(t *rapid.T, s *State, m *mailModel) {
 	if len(s.mail.names) != len(m.boxes) || s.mail.floor != m.floor || s.mail.weight(m.rules) != m.total() {
 		t.Fatalf("%d mailboxes, floor %d, %d bytes, want %d, %d, %d", len(s.mail.names), s.mail.floor, s.mail.weight(m.rules), len(m.boxes), m.floor, m.total())
+	}
+	senders, _, _ := (&Replica{State: s}).ScanSenders(0, 0, nil)
+	for _, u := range senders {
+		if want := m.charged(u.NS, u.Name); u.Bytes != want {
+			t.Fatalf("%+v, want %d bytes", u, want)
+		}
 	}
 	for who, b := range m.boxes {
 		pending, dead := b.in(MessagePending), b.in(MessageDead)

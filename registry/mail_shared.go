@@ -91,7 +91,7 @@ func (s *State) addCopy(b *mailbox, of uint32) {
 	m := s.mail.at(slot)
 	m.id, m.size, m.ttl, m.marks = from.id, from.size, from.ttl, copied
 	s.mail.sources[slot] = s.mail.bodyKey(of)
-	s.insertMessage(b, slot, from.until)
+	s.insertMessage(b, slot, from.until, s.mail.senders.of(of))
 }
 
 // waitingOriginals returns the pending originals of the copies among some messages.

@@ -60,7 +60,7 @@ func drawDeliver(t *rapid.T) Command {
 	return &Deliver{
 		NS: rapid.SampledFrom([]string{"a", "a", "a", "b"}).Draw(t, "ns"), Owner: someRecipient.Draw(t, "owner"), Service: someService.Draw(t, "service"),
 		Message: drawMessageID(t), TTL: rapid.SampledFrom([]uint64{60_000, 60_000, 3000, 0}).Draw(t, "ttl"),
-		Body: Body{From: "f", Data: []byte("xyz")},
+		Body: Body{From: "f", Data: []byte("xyz")}, Sender: someSender.Draw(t, "sender"),
 	}
 }
 
@@ -89,10 +89,11 @@ func TestDevicesGetTheMailOfTheirOwner(t *testing.T) {
 		d, r := &disk{records: make(map[string][]byte)}, NewReplica("n1")
 		r.mail.steps = steps
 		serve := &Serve{Term: 1, ClusterID: "c"}
+		e := Entry{Commands: []Command{&SetRules{Level: rapid.SampledFrom([]uint32{SenderRules, PresenceRules}).Draw(t, "rules")}, serve}}
 		if tight {
 			serve.Retention.Mail = drawMailLimits(t)
+			e.Commands = append(e.Commands, &LimitOwnerMail{Bytes: 5 * ChargeOverhead})
 		}
-		e := Entry{Commands: []Command{&SetRules{Level: PresenceRules}, serve}}
 		var twin *Replica // loaded at the last restart
 		for i := range rapid.Uint64Range(5, 40).Draw(t, "entries") {
 			for range rapid.IntRange(1, 4).Draw(t, "commands") {

@@ -171,6 +171,7 @@ func (s *State) raiseFloor(last uint64) {
 type mailroom struct {
 	messages
 	sharing
+	senders   senderTable
 	ids       table    // messages by mailbox and id
 	deadlines slotHeap // pending messages and dead letters, by until
 	boxes     []*mailbox
@@ -238,6 +239,7 @@ func (r *mailroom) init() {
 	r.used = make(map[string]uint64)
 	r.gaps.init()
 	r.sharing.init()
+	r.senders.init(&r.messages)
 	r.seed = maphash.String(maphash.MakeSeed(), "")
 	r.ids.hash = func(slot uint32) uint64 { return r.hash(r.at(slot).box, r.at(slot).id) }
 	r.deadlines = slotHeap{before: r.expiresSooner, place: func(slot uint32) *uint32 { return &r.at(slot).place }}
@@ -343,7 +345,7 @@ func (r *mailroom) digest(slot uint32) uint64 {
 	h := mix(binary.LittleEndian.Uint64(m.id[:]), binary.LittleEndian.Uint64(m.id[8:]))
 	h = mix(h, r.boxes[m.box].number)
 	h = mix(mix(h, m.offset), r.firstOffset(slot))
-	h = r.digestSharing(mix(mix(h, m.until), m.due), slot)
+	h = r.digestSender(r.digestSharing(mix(mix(h, m.until), m.due), slot), slot)
 	return mix(mix(h, uint64(m.ttl)<<32|uint64(m.size)), uint64(m.attempts)<<8|uint64(m.state))
 }
 

@@ -37,6 +37,9 @@ const (
 	TooManyRecipients      // a Deliver beyond MaxRecipients or MaxRecipientLeases
 	Busy                   // the entry of a Deliver has copied too many messages; a later one may accept it
 	NeedsPing              // a heartbeat for a pinged lease
+	OwnerMailFull          // the sender's recent copies leave no space for the message; see LimitOwnerMail
+	OwnerWaitingFull       // too much of the sender's mail waits for owners
+	OwnerMailTooLarge      // the copies of this one message exceed what its sender may have
 )
 
 // MaxJump is the most by which a seq may exceed the last one.
@@ -71,7 +74,7 @@ type Result struct {
 	// Buried is the number of leases that an Expire ended or a Hold held. For a Release
 	// it is the number of held leases in its scope, which may now be buried.
 	Buried int
-	// Mail is the result of a Send, an Ack, a Nack or a Requeue.
+	// Mail is the result of a Send, an Ack, a Nack, a Requeue or a DeleteMail.
 	Mail *MailResult
 	// Fanout is the result of a Deliver that was not refused.
 	Fanout *Fanout

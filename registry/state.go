@@ -66,7 +66,7 @@ type entryContext struct {
 	locks    []Identity // see Outcome.Locks
 	sent     int        // messages that were sent
 	ended    int        // messages that ended
-	copied   int        // messages that catchUp has looked at
+	copied   int        // messages that catchUp has looked at, or that were dropped
 	scanned  int        // leases of the services that got a Deliver
 
 	results []Result // memory to reuse, see Replica.Reuse

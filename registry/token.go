@@ -167,6 +167,7 @@ type Policy struct {
 	quotas      Quotas
 
 	maxNamespaces uint32 // see LimitNamespaces
+	ownerMail     uint64 // see LimitOwnerMail
 
 	ticketKeys      map[string][]TicketKey // by namespace; a slice is never changed, only replaced
 	keysTrustedFrom int64                  // trustedFrom for ticket keys
@@ -339,6 +340,7 @@ func (s *State) mergePolicy(cluster *Policy) {
 	}
 	s.policy.trustedFrom = max(s.policy.trustedFrom, cluster.trustedFrom)
 	s.policy.quotas, s.policy.maxNamespaces = cluster.quotas, cluster.maxNamespaces
+	s.policy.ownerMail = cluster.ownerMail
 	s.policy.removedServers = cluster.removedServers
 	s.mergeTicketKeys(cluster)
 }

@@ -106,6 +106,9 @@ func (p *Policy) appendMeta(dst []byte, rules uint32) []byte {
 	if rules >= RemovalRules {
 		dst = appendStrings(dst, p.removedServers)
 	}
+	if rules >= SenderRules {
+		dst = binary.AppendUvarint(dst, p.ownerMail)
+	}
 	return dst
 }
 
@@ -123,6 +126,9 @@ func (s *State) loadPolicyMeta(r *reader) {
 	}
 	if s.rules >= RemovalRules {
 		p.removedServers = r.strings()
+	}
+	if s.rules >= SenderRules {
+		p.ownerMail = r.uvarint()
 	}
 }
 

@@ -12,6 +12,9 @@ type deliveryOracle struct {
 	sent    map[registry.MessageID]*delivery
 	waiting []*delivery // for owners, and not acknowledged yet
 	inboxes [ids][]messageCopy
+
+	limited       bool // a LimitOwnerMail has taken effect
+	sentUnlimited bool // limitedSender has sent before that
 }
 
 // delivery is one message to an owner or a room.
@@ -23,7 +26,7 @@ type delivery struct {
 }
 
 // messageCopy is a message in a mailbox. The copy for a new device is not certain: it may be made
-// some entries later, if the message still waits then.
+// some entries later, if the message still waits then. Nor are those from limitedSender.
 type messageCopy struct {
 	*delivery
 	certain bool
@@ -33,13 +36,17 @@ func (o *deliveryOracle) followCommand(c registry.Command, res *registry.Result)
 	switch c := c.(type) {
 	case *registry.Deliver:
 		o.checkDeliver(c, res)
+	case *registry.DeleteMail:
+		o.followDelete(c, res)
+	case *registry.LimitOwnerMail:
+		o.limited = res.Code == registry.OK
 	case *registry.Ack:
 		o.checkAck(c, res.Mail != nil && res.Mail.Acked > 0)
 	}
 }
 
 func (o *deliveryOracle) checkDeliver(c *registry.Deliver, res *registry.Result) {
-	if o.w.oracle.rules < registry.PresenceRules {
+	if o.w.oracle.rules < registry.PresenceRules || o.isExcused(c, res.Code) {
 		return
 	}
 	d, want := o.sent[c.Message], registry.Duplicate
@@ -60,8 +67,9 @@ func (o *deliveryOracle) add(c *registry.Deliver) *delivery {
 	}
 	for _, epoch := range receivers {
 		inbox := &o.inboxes[g.leaseOf(epoch).client]
-		*inbox = append(*inbox, messageCopy{d, true})
+		*inbox = append(*inbox, messageCopy{d, c.Sender != limitedSender})
 	}
+	o.sentUnlimited = o.sentUnlimited || c.Sender == limitedSender && !o.limited
 	o.w.report.Copies += len(receivers)
 	return d
 }
@@ -137,11 +145,12 @@ func (o *deliveryOracle) checkMailbox(n *node, id string) {
 	inbox, owner := o.inboxes[index], o.w.oracle.owners.devices[index]
 	read := o.checkMessages(n, id, inbox)
 	for _, c := range inbox {
-		due := c.certain || c.Owner == owner && slices.Contains(o.waiting, c.delivery) && !n.replica.Cascading()
+		due := c.certain || c.Sender != limitedSender && c.Owner == owner && slices.Contains(o.waiting, c.delivery) && !n.replica.Cascading()
 		if due && !slices.Contains(read, c.delivery) {
 			o.w.fail("promise 8: message %s is missing in the mailbox of %s on %s", c.Body.Data, id, n.name)
 		}
 	}
+	o.checkLimit(n)
 	for _, owner := range owners {
 		want := len(slices.DeleteFunc(slices.Clone(o.waiting), func(d *delivery) bool { return d.Owner != owner }))
 		if got := n.replica.Waiting(ns, owner); got != want {

@@ -41,6 +41,8 @@ type mailMessage struct {
 	sent, over      uint64        // indexes of the entries that sent and ended it; over is 0 while it waits
 	stamped         time.Duration // when the entry that sent it was proposed
 	text            string
+	sender          string
+	added           uint64 // revision of the send
 }
 
 func (g *mailOracle) reset(w *World) {
@@ -119,6 +121,9 @@ func (l *mailMessage) message() registry.Message {
 }
 
 func (g *mailOracle) applySend(e *entry, c *registry.Send) mailAnswer {
+	if c.Sender != "" && g.w.oracle.rules < registry.SenderRules {
+		return g.refuse(registry.RulesTooOld)
+	}
 	b := g.mailboxOf(c.ID)
 	if l := b.findMessage(c.Message); l != nil {
 		return g.makeAnswer(registry.Duplicate, g.w.oracle.revision, b, registry.MailResult{Message: l.message()})
@@ -133,7 +138,7 @@ func (g *mailOracle) applySend(e *entry, c *registry.Send) mailAnswer {
 	if !b.open {
 		b.open, b.made, b.last = true, revision, g.floor
 	}
-	l := &mailMessage{id: c.Message, ttl: c.TTL, text: string(c.Body.Data)}
+	l := &mailMessage{id: c.Message, ttl: c.TTL, text: string(c.Body.Data), sender: c.Sender, added: revision}
 	g.appendMessage(e, b, l)
 	g.w.report.Messages++
 	if id, known := g.texts[l.text]; known && id != l.id {
@@ -223,7 +228,7 @@ func (g *mailOracle) applyRequeue(e *entry, c *registry.Requeue) mailAnswer {
 		return g.refuse(registry.MailboxFull)
 	}
 	revision := g.nextRevision(b)
-	again := &mailMessage{id: l.id, ttl: l.ttl, text: l.text}
+	again := &mailMessage{id: l.id, ttl: l.ttl, text: l.text, sender: l.sender, added: l.added}
 	l.state, l.kept = 0, false
 	g.appendMessage(e, b, again)
 	return g.makeAnswer(registry.OK, revision, b, registry.MailResult{Message: again.message()})
@@ -259,6 +264,8 @@ func (g *mailOracle) followCommand(e *entry, c registry.Command, res *registry.R
 		return
 	case *registry.Requeue:
 		want = g.applyRequeue(e, c)
+	case *registry.DeleteMail:
+		want = g.applyDelete(e, c)
 	default:
 		g.w.fail("the oracle has no model of %T: add a case to followCommand in check_entries.go", c)
 		return
@@ -303,6 +310,7 @@ func (g *mailOracle) endEntry(n *node, e *entry) {
 	for i := range g.mailboxes {
 		g.checkMailbox(n, g.w.clients[i].name, &g.mailboxes[i])
 	}
+	g.checkCharges(n)
 }
 
 func (g *mailOracle) checkMailbox(n *node, id string, b *mailbox) {

@@ -11,9 +11,14 @@ import (
 // deliveryLimits have capacity for every copy, and make the registry forget empty mailboxes.
 var deliveryLimits = registry.MailLimits{Idle: 1}
 
-// sendDelivery sends a message to an owner or a room, and sometimes the last one again.
+// sendDelivery sends a message to an owner or a room, and sometimes the last one again. Now and then
+// it deletes mail instead.
 func (a *app) sendDelivery() {
 	r := &a.random
+	if r.p(0.05) {
+		a.deleteDeliveries()
+		return
+	}
 	if a.lastSent == nil || r.p(0.9) {
 		a.keys++
 		c := &registry.Deliver{NS: ns, TTL: uint64(1000 + r.n(30_000)), Body: registry.Body{Data: []byte(strconv.Itoa(a.keys))}}
@@ -23,6 +28,7 @@ func (a *app) sendDelivery() {
 		} else {
 			c.Service = rooms[r.n(len(rooms))]
 		}
+		a.pickSender(c)
 		a.lastSent = c
 	}
 	a.submit(a.lastSent)

@@ -59,6 +59,8 @@ func (w *World) startMail() {
 
 func (p *mailClient) id() string { return p.w.clients[p.box].name }
 
+func (p *mailClient) sender() string { return registry.SenderToken + p.id() }
+
 func (p *mailClient) isReader() bool { return p.index >= mailboxCount }
 
 // startTimer sets the timer. The mail client ignores earlier timers and answers from
@@ -159,9 +161,17 @@ func (p *mailClient) planNext(code registry.Code) {
 	}
 }
 
-// sendMessage sends the next message, or sometimes an earlier one again.
+// sendMessage sends the next message, or sometimes an earlier one again, or deletes mail.
 func (p *mailClient) sendMessage() {
 	r := &p.w.mail.random
+	switch r.n(40) {
+	case 0:
+		p.sendCommand(&registry.DeleteMail{NS: ns, Mailbox: p.id()})
+		return
+	case 1:
+		p.sendCommand(&registry.DeleteMail{NS: ns, Sender: p.sender()})
+		return
+	}
 	n := p.written + 1
 	if p.written > 0 && r.p(0.15) {
 		n -= 1 + r.n(min(p.written, 5))
@@ -175,6 +185,9 @@ func (p *mailClient) makeMessage(n int) *registry.Send {
 	s := &registry.Send{NS: ns, ID: p.id(), TTL: [...]uint64{1500, 8000, 30_000, 60_000}[n%4]}
 	binary.BigEndian.PutUint32(s.Message[8:], uint32(p.index))
 	binary.BigEndian.PutUint32(s.Message[12:], uint32(n))
+	if n%3 == 0 {
+		s.Sender = p.sender()
+	}
 	s.Body.Data = fmt.Appendf(nil, "letter %d of %d", n, p.index)
 	return s
 }

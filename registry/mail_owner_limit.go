@@ -1,0 +1,150 @@
+package registry
+
+import (
+	"cmp"
+	"encoding/binary"
+	"math"
+	"strings"
+)
+
+const (
+	// DefaultOwnerMail is the limit of LimitOwnerMail until one sets another. It holds the largest
+	// message, with a copy for each of MaxRecipients.
+	DefaultOwnerMail = 64 << 20
+	// NoOwnerMailLimit turns that limit off.
+	NoOwnerMailLimit = math.MaxUint64
+	// CopyGraceMS is how long after a send no other send drops its copies, in cluster time.
+	CopyGraceMS = 30_000
+)
+
+// LimitOwnerMail limits the mail that is charged to each sender with the prefix SenderOwner.
+//
+// Recipients decide how many copies a message has and how long they stay, so a refusal would let them
+// silence the sender. At the limit the sender's oldest copies expire instead. A message is refused
+// only if
+//
+//   - it would drop a copy within CopyGraceMS: OwnerMailFull. Older copies stay dropped;
+//   - the originals that wait for owners, which are never dropped, would exceed half of the limit:
+//     OwnerWaitingFull;
+//   - its own copies do not fit beside these originals: OwnerMailTooLarge.
+//
+// Half of the limit also bounds what the devices of one owner receive; see backlogs.
+//
+// The codes of LimitOwnerMail itself are OK and RulesTooOld.
+type LimitOwnerMail struct {
+	Bytes uint64 // 0 takes DefaultOwnerMail
+}
+
+func (*LimitOwnerMail) rules() uint32  { return SenderRules }
+func (*LimitOwnerMail) effect() effect { return changesRecords }
+func (*LimitOwnerMail) size() int      { return fixedSize }
+
+func (c *LimitOwnerMail) encode(dst []byte) []byte {
+	return binary.AppendUvarint(kindLimitOwnerMail.append(dst), c.Bytes)
+}
+
+func (*LimitOwnerMail) decode(r *reader, _ commandKind) Command {
+	return &LimitOwnerMail{Bytes: r.uvarint()}
+}
+
+func (c *LimitOwnerMail) apply(s *State) Result {
+	s.policy.ownerMail = c.Bytes
+	return s.unchangedResult(OK)
+}
+
+// OwnerMailLimit returns the limit of LimitOwnerMail, in bytes. It has no effect below SenderRules.
+func (s *State) OwnerMailLimit() uint64 { return cmp.Or(s.policy.ownerMail, DefaultOwnerMail) }
+
+// admitSender makes space for a number of originals and copies with a body of that size, or returns
+// the code of a refusal. After Busy, the next attempt continues where this one stopped.
+func (s *State) admitSender(ns, sender string, size, originals, copies int) Code {
+	if !strings.HasPrefix(sender, SenderOwner) {
+		return OK
+	}
+	a, limit, each := s.mail.senders.find(ns, sender), s.OwnerMailLimit(), uint64(size)+ChargeOverhead
+	if a == nil {
+		a = new(account)
+	}
+	need := each * uint64(originals+copies)
+	switch {
+	case originals > 0 && a.kept+each > limit/2:
+		return OwnerWaitingFull
+	case a.kept+need > limit:
+		return OwnerMailTooLarge
+	}
+	for a.bytes+need > limit {
+		oldest, _ := a.queue.first() // a copy, since the rest fits
+		if s.isInGrace(s.mail.at(oldest)) {
+			return OwnerMailFull
+		}
+		if s.entry.isBusy() {
+			return Busy
+		}
+		s.dropMessage(oldest)
+	}
+	return OK
+}
+
+// isInGrace reports whether a copy is pending since a send within CopyGraceMS.
+func (s *State) isInGrace(m *message) bool {
+	return m.state == MessagePending && m.marks&moved == 0 && addMS(m.until-uint64(m.ttl), CopyGraceMS) > s.clusterMS
+}
+
+// makeSpaceForCopy drops copies so that a new device's copy of an original does not take the sender
+// beyond the limit, or further beyond it. Nobody could retry that copy, so no grace applies.
+func (s *State) makeSpaceForCopy(of uint32) {
+	a := s.mail.senders.of(of)
+	if !strings.HasPrefix(a.sender, SenderOwner) {
+		return
+	}
+	limit, need := max(s.OwnerMailLimit(), a.bytes), s.mail.at(of).charge()
+	for a.bytes+need > limit && a.bytes > a.kept {
+		oldest, _ := a.queue.first()
+		s.dropMessage(oldest)
+	}
+}
+
+// backlogs limits the copies for the devices of a ticket by what all devices of its owner hold.
+// Without it an owner with many idle devices would multiply the mail of all other senders. A value
+// serves one Deliver or one catch-up.
+type backlogs struct {
+	state *State
+	ns    string
+	limit uint64
+	held  map[*owner]uint64 // the charge for the mailboxes of its devices
+}
+
+func (s *State) newBacklogs(ns string) backlogs {
+	l := backlogs{state: s, ns: ns, limit: NoOwnerMailLimit}
+	if s.rules >= SenderRules {
+		l.limit = s.OwnerMailLimit() / 2
+	}
+	return l
+}
+
+// admit reports whether a lease may get a copy with a body of that size, and if so counts the copy.
+// A device that keeps up with its mail always may, whatever the owner's other devices hold.
+func (l *backlogs) admit(lease uint32, size int) bool {
+	s := l.state
+	if s.mailboxOf(lease).charge() <= l.limit/MaxDevices || !s.leases.at(lease).byTicket() {
+		return true
+	}
+	o := s.owners.find(l.ns, s.leases.at(lease).ties().Owner)
+	held, known := l.held[o]
+	if !known {
+		s.entry.scanned += len(o.devices)
+		for _, epoch := range o.devices {
+			device, _ := s.findEpoch(epoch)
+			held += s.mailboxOf(device).charge()
+		}
+	}
+	fits := held < l.limit
+	if fits {
+		held += uint64(size) + ChargeOverhead
+	}
+	if l.held == nil {
+		l.held = make(map[*owner]uint64)
+	}
+	l.held[o] = held
+	return fits
+}

@@ -1,0 +1,110 @@
+package sim
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/rollcall/rollcall/registry"
+)
+
+// The senders of messages to owners and rooms. The limit is so low that a run reaches it.
+const (
+	limitedSender = registry.SenderOwner + "eve"
+	freeSender    = registry.SenderToken + "app"
+	ownerLimit    = 8 * (registry.ChargeOverhead + 3)
+)
+
+// pickSender gives most messages a sender.
+func (a *app) pickSender(c *registry.Deliver) {
+	if c.Sender = [...]string{"", freeSender, limitedSender}[a.random.n(3)]; c.Sender == limitedSender {
+		c.TTL += 2 * registry.CopyGraceMS
+		a.submit(&registry.LimitOwnerMail{Bytes: ownerLimit})
+	}
+}
+
+func (a *app) deleteDeliveries() {
+	if r := &a.random; r.p(0.5) {
+		a.submit(&registry.DeleteMail{NS: ns, Owner: owners[r.n(len(owners))]})
+	} else {
+		a.submit(&registry.DeleteMail{NS: ns, Sender: [...]string{freeSender, limitedSender}[r.n(2)]})
+	}
+}
+
+// isExcused reports whether the sender of a message is a reason for the code of a refusal.
+func (o *deliveryOracle) isExcused(c *registry.Deliver, code registry.Code) bool {
+	switch code {
+	case registry.RulesTooOld:
+		return c.Sender != "" && o.w.oracle.rules < registry.SenderRules
+	case registry.OwnerMailFull, registry.OwnerWaitingFull, registry.OwnerMailTooLarge:
+		return c.Sender == limitedSender && o.sent[c.Message] == nil
+	}
+	return false
+}
+
+func (o *deliveryOracle) followDelete(c *registry.DeleteMail, res *registry.Result) {
+	if res.Code != registry.OK {
+		return
+	}
+	sent := func(d *delivery) bool { return c.Sender != "" && d.Sender == c.Sender }
+	o.waiting = slices.DeleteFunc(o.waiting, func(d *delivery) bool { return sent(d) || d.Owner == c.Owner })
+	for i, inbox := range &o.inboxes {
+		owned := c.Owner != "" && o.w.oracle.owners.devices[i] == c.Owner
+		o.inboxes[i] = slices.DeleteFunc(inbox, func(m messageCopy) bool { return owned || sent(m.delivery) })
+	}
+}
+
+// checkLimit checks that neither sends nor new devices have taken a sender beyond the limit.
+// It cannot tell if a message was accepted before the limit was set.
+func (o *deliveryOracle) checkLimit(n *node) {
+	charged := chargeOf(n, limitedSender)
+	if charged > ownerLimit && !o.sentUnlimited {
+		o.w.fail("%s is charged %d bytes on %s, beyond the limit of %d", limitedSender, charged, n.name, ownerLimit)
+	}
+}
+
+func chargeOf(n *node, sender string) uint64 {
+	found, _, _ := n.replica.ScanSenders(0, 0, nil)
+	if i := slices.IndexFunc(found, func(u registry.MailUsage) bool { return u.Name == sender }); i >= 0 {
+		return found[i].Bytes
+	}
+	return 0
+}
+
+// unended returns the pending messages of a mailbox, and then its dead letters.
+func (b *mailbox) unended() []*mailMessage {
+	return slices.Concat(b.inState(registry.MessagePending), b.inState(registry.MessageDead))
+}
+
+// applyDelete relies on each sender having one mailbox.
+func (g *mailOracle) applyDelete(e *entry, c *registry.DeleteMail) mailAnswer {
+	if g.w.oracle.rules < registry.SenderRules {
+		return g.refuse(registry.RulesTooOld)
+	}
+	b := g.mailboxOf(cmp.Or(c.Mailbox, strings.TrimPrefix(c.Sender, registry.SenderToken)))
+	list := b.unended()
+	if c.Sender != "" {
+		list = slices.DeleteFunc(list, func(l *mailMessage) bool { return l.sender != c.Sender })
+		slices.SortFunc(list, func(x, y *mailMessage) int { return cmp.Compare(x.added, y.added) })
+	}
+	for _, l := range list {
+		g.nextRevision(b)
+		g.endMessage(e, b, l, registry.MessageExpired)
+	}
+	return mailAnswer{registry.OK, g.w.oracle.revision, registry.MailResult{Acked: len(list)}}
+}
+
+// checkCharges checks that each sender is charged for exactly its pending messages and dead letters.
+func (g *mailOracle) checkCharges(n *node) {
+	for i := range g.mailboxes {
+		sender, want := g.w.mail.clients[i].sender(), uint64(0)
+		for _, l := range g.mailboxes[i].unended() {
+			if l.sender == sender {
+				want += uint64(len(l.text)) + registry.ChargeOverhead
+			}
+		}
+		if got := chargeOf(n, sender); got != want {
+			g.w.fail("%s is charged %d bytes on %s, want %d", sender, got, n.name, want)
+		}
+	}
+}
