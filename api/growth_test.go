@@ -60,6 +60,8 @@ GET /v1/silent
 cold GET /v1/silent
 GET /v1/mailboxes?limit=1
 cold GET /v1/mailboxes?limit=1
+GET /v1/mail?limit=1
+cold GET /v1/mail?limit=1
 GET /v1/sd/prometheus?service=pay
 GET /v1/sd/traefik?tag=rare
 GET /v1/catalog?ns=quiet
@@ -119,6 +121,7 @@ POST /v1/mailboxes/box/messages {"body":1}; POST /v1/mailboxes/box/nack {"ids":[
 POST /v1/mailboxes/box/messages {"body":1}; `+strings.Repeat(`POST /v1/mailboxes/box/nack {"ids":["$id"]}; `, 5)+`POST /v1/mailboxes/box/dead/$id/requeue
 PUT /v1/catalog/nodes/m1 {"epoch":$agent,"records":{"node/m1":{"Node":{"Address":"h$n"}}}}
 POST /v1/catalog/relay {"method":"GET","path":"/v1/status/leader"}
+POST /v1/mailboxes/box/messages {"body":1}; DELETE /v1/mail?mailbox=box
 POST /v1/cluster/release
 POST /v1/tokens {"role":"admin"}
 POST /v1/tokens {"role":"admin"}; DELETE /v1/tokens/$id

@@ -284,6 +284,14 @@ func (s *Server) routeTable() []Route {
 			Query: slices.Concat(inNS, freshness, paged, []string{params.Order}), filtered: true, handle: s.mail.GetMailboxes,
 		},
 		{
+			Method: http.MethodGet, Path: wire.PathMail, operation: access.OpMailUsage, Kind: Read,
+			Query: slices.Concat(inNS, freshness, []string{params.Limit}), handle: s.mail.GetUsage,
+		},
+		{
+			Method: http.MethodDelete, Path: wire.PathMail, operation: access.OpDeleteMail, Kind: Write,
+			Query: []string{params.NS, params.Mailbox, params.Owner, params.Sender}, handle: s.mail.DeleteMail,
+		},
+		{
 			Method: http.MethodGet, Path: wire.PathSession, operation: access.OpSession, Kind: Write,
 			tickets: byClaims, handle: s.sessions.GetSession,
 		},

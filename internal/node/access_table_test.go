@@ -104,6 +104,8 @@ var routeRows = []accessRow{
 	{"POST /v1/mailboxes/{id}/dead/{msg}/requeue?ns=shop", "", holderRoles, ownID, 201},
 	{"GET /v1/mailboxes/{id}?ns=shop", "", writerRoles, ownID, 200},
 	{"GET /v1/mailboxes?ns=shop", "", writerRoles, inNamespace, 200}, // lists only the ids of the token
+	{"GET /v1/mail?ns=shop", "", operatorRoles, everyID, 200},
+	{"DELETE /v1/mail?ns=shop&owner=ann", "", operatorRoles, everyID, 200},
 
 	{"GET /v1/node", "", allRoles, anyBinding, 200},
 	{"GET /v1/node/settings", "", operatorRoles, allNamespaces, 200},

@@ -161,8 +161,9 @@ type Security struct {
 
 // OwnerLimits holds the limits on what the tickets of one owner hold; -1 is no limit.
 type OwnerLimits struct {
-	Leases            int // in the cluster
-	Sessions, Watches int // on this node
+	Leases            int   // in the cluster
+	Sessions, Watches int   // on this node
+	MailBytes         int64 // in the cluster; see registry.LimitOwnerMail
 }
 
 // Quotas holds the limits of each namespace; 0 is no limit.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"time"
@@ -123,6 +124,10 @@ func (n *Node) nextQuotas(rules uint32) (commands []registry.Command) {
 		}
 		if limit := uint32(n.cfg.Quotas.Namespaces); rules >= registry.NamespaceRules && r.MaxNamespaces() != limit {
 			commands = append(commands, &registry.LimitNamespaces{Max: limit})
+		}
+		// -1 becomes registry.NoOwnerMailLimit.
+		if limit := uint64(cmp.Or(n.cfg.Owners.MailBytes, registry.DefaultOwnerMail)); rules >= registry.SenderRules && r.OwnerMailLimit() != limit {
+			commands = append(commands, &registry.LimitOwnerMail{Bytes: limit})
 		}
 	})
 	return commands

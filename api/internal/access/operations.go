@@ -29,6 +29,8 @@ var (
 	OpCountMail   = Operation{PermissionCountMail, false}
 	OpReadDead    = Operation{PermissionDeadLetters, false}
 	OpRequeue     = Operation{PermissionDeadLetters, true}
+	OpMailUsage   = Operation{PermissionManageMail, false}
+	OpDeleteMail  = Operation{PermissionManageMail, true}
 
 	OpSession = Operation{PermissionSession, false} // each frame needs the permission of its own operation, too
 

@@ -29,6 +29,7 @@ const (
 	PermissionReceive     = "msg:receive"
 	PermissionDeadLetters = "msg:admin"
 	PermissionCountMail   = "msg:count"
+	PermissionManageMail  = "msg:manage"
 
 	PermissionSession       = "session"
 	PermissionReadAccess    = "access:read"
@@ -80,6 +81,7 @@ var permissions = map[string]struct {
 	PermissionReceive:     {scopeID, holderRoles},
 	PermissionDeadLetters: {scopeID, holderRoles},
 	PermissionCountMail:   {scopeID, []string{wire.RoleService, wire.RoleGateway, wire.RoleOperator, wire.RoleAdmin}},
+	PermissionManageMail:  {scopeAllIDs, operatorRoles}, // AuthorizeNamespace checks the namespace
 
 	PermissionSession:       {scopeNone, everyRole},
 	PermissionReadAccess:    {scopeNone, everyRole},
@@ -216,10 +218,15 @@ func (c Caller) CoversNamespace(ns string) bool {
 
 // AuthorizeKeys refuses a request for the ticket keys of a foreign namespace.
 func (g *Guard) AuthorizeKeys(who Caller, ns string) error {
+	return g.AuthorizeNamespace(who, PermissionManageKeys, ns)
+}
+
+// AuthorizeNamespace refuses a foreign namespace, for a permission whose scope does not check it.
+func (g *Guard) AuthorizeNamespace(who Caller, permission, ns string) error {
 	if who.CoversNamespace(ns) {
 		return nil
 	}
-	return g.forbid(who, PermissionManageKeys, ns, AnyID, who.Token.boundToNamespaces(ns))
+	return g.forbid(who, permission, ns, AnyID, who.Token.boundToNamespaces(ns))
 }
 
 // CountsAllMail reports whether the caller may count the mail of every id in its namespaces.
@@ -231,6 +238,19 @@ func (c Caller) CountsAllMail() bool {
 func (c Caller) MayCountMail(ns, id string) bool {
 	t := c.Token
 	return t == nil || !c.HasTicket() && t.grants(PermissionCountMail) && t.coversNamespace(ns) && t.coversID(id)
+}
+
+// Sender returns the name to which the caller's message is charged. from is that of the message.
+func (c Caller) Sender(from string) string {
+	switch t := c.ticket(); {
+	case t != nil:
+		return registry.SenderOwner + t.Owner
+	case c.Token != nil:
+		return registry.SenderToken + c.Token.ID
+	case from != "":
+		return registry.SenderFrom + from
+	}
+	return ""
 }
 
 // AuthorizeSender refuses a message that is sent in the name of a foreign id.

@@ -31,7 +31,7 @@ func (s *Service) SendMessage(ctx context.Context, who access.Caller, ns, to str
 	if err := s.admitID(ctx, to); err != nil {
 		return wire.Sent{}, err
 	}
-	c.NS, c.ID = ns, to
+	c.NS, c.ID, c.Sender = ns, to, s.senderOf(who, c.Body.From)
 	result, err := s.CommitFor(ctx, &c, ns, to, 0)
 	if err != nil {
 		return wire.Sent{}, err
@@ -61,15 +61,33 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 	if err := s.RequireRules(ctx, registry.PresenceRules, field); err != nil {
 		return wire.Delivered{}, err
 	}
-	c := &registry.Deliver{NS: ns, Owner: owner, Service: service, Message: m.Message, TTL: m.TTL, Body: m.Body}
+	c := &registry.Deliver{NS: ns, Owner: owner, Service: service, Message: m.Message, TTL: m.TTL, Body: m.Body, Sender: s.senderOf(who, from)}
 	result, err := s.Commit(ctx, c)
 	if err == nil {
-		err = problem.OfDelivery(&result, c)
+		err = s.refusedDelivery(c, &result)
 	}
 	if err != nil {
 		return wire.Delivered{}, err
 	}
 	return who.VisibleDelivery(owner, render.Delivered(c.Message, &result)), nil
+}
+
+// senderOf returns the sender to charge, or "" while an older node could not decode it.
+func (s *Service) senderOf(who access.Caller, from string) string {
+	if sender := who.Sender(from); sender != "" && s.followsRules(registry.SenderRules) {
+		return sender
+	}
+	return ""
+}
+
+// refusedDelivery returns the problem for a Deliver that this node has applied, or nil.
+func (s *Service) refusedDelivery(c *registry.Deliver, result *registry.Result) error {
+	if result.Code == registry.OK {
+		return nil
+	}
+	var limit uint64
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { limit = r.OwnerMailLimit() })
+	return problem.OfDelivery(result, c, limit)
 }
 
 // AckMessages ends the messages that f, a wire.Ack, names: they were dealt with. The

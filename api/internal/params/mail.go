@@ -2,6 +2,7 @@ package params
 
 import (
 	"encoding/base64"
+	"strings"
 
 	"github.com/google/uuid"
 
@@ -120,4 +121,35 @@ func (f *Members) Nack() registry.Nack {
 	reason, _ := f.TakeKind("reason", codec.Text)
 	c.Reason = wire.FitReason(reason.Text) // never refused: the message would be lost to its reader
 	return c
+}
+
+// MailToDelete takes mailbox, owner or sender, exactly one of which must be there, and returns which.
+func (q *Query) MailToDelete(ns string) (c *registry.DeleteMail, field string) {
+	c = &registry.DeleteMail{NS: ns, Mailbox: q.Text(Mailbox, IsID), Owner: q.Text(Owner, IsID), Sender: q.Text(Sender, isSender)}
+	for _, name := range []string{Mailbox, Owner, Sender} {
+		if q.Values.Get(name) == "" {
+			continue
+		}
+		if field != "" {
+			q.Fail(name, "%s: %s is there too: want one of them", name, field)
+		}
+		field = name
+	}
+	if field == "" {
+		q.Fail(Mailbox, "want one of mailbox, owner and sender, to say whose mail is deleted")
+	}
+	return c, field
+}
+
+func isSender(text string) string {
+	kind, name, _ := strings.Cut(text, ":")
+	switch kind + ":" {
+	case registry.SenderOwner:
+		return IsID(name)
+	case registry.SenderToken:
+		return IsTokenID(name)
+	case registry.SenderFrom:
+		return isWords(name, 1, wire.MaxFrom)
+	}
+	return "want owner:NAME, token:ID or from:NAME, as rollcall mail usage lists them"
 }

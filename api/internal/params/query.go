@@ -40,6 +40,8 @@ const (
 	ID          = "id"
 	Owner       = "owner"
 	Parent      = "parent"
+	Mailbox     = "mailbox"
+	Sender      = "sender"
 	Flapping    = "flapping"
 	At          = "at"
 	AtRevision  = "at_revision"
@@ -66,7 +68,7 @@ func isRepeatable(name string, known []string) bool {
 // holdsIDs tells whether a parameter's values are ids. A plus that the client did not
 // escape is decoded as a space, which no id contains, so ParseQuery restores it.
 func holdsIDs(name string) bool {
-	return name == ID || name == Prefix || name == Owner || name == Parent
+	return name == ID || name == Prefix || name == Owner || name == Parent || name == Mailbox
 }
 
 // ParseQuery parses a query string that may have only the known parameters.

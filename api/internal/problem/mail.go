@@ -3,18 +3,18 @@ package problem
 import (
 	"fmt"
 
-	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
-// OfDelivery returns the refusal of a message to an owner or a service, or nil.
-func OfDelivery(result *registry.Result, c *registry.Deliver) error {
+// OfDelivery returns the refusal of a message to an owner or a service, or nil. ownerLimit is
+// that of registry.LimitOwnerMail.
+func OfDelivery(result *registry.Result, c *registry.Deliver, ownerLimit uint64) error {
 	switch result.Code {
 	case registry.MailboxFull:
 		if c.Owner == "" {
 			return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf(
-				"the cluster has no capacity for a copy of the message for each member of %q: acknowledge mail, or raise --mail-bytes", c.Service))
+				"the cluster has no capacity for a copy of the message for each member of %q: acknowledge or delete mail (see rollcall mail usage), or raise --mail-bytes", c.Service))
 		}
 		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf(
 			"too much mail waits for owner %q in namespace %q (%d messages at most, --mailbox-messages, --mailbox-bytes), or in the cluster (--mail-bytes): "+
@@ -26,8 +26,18 @@ func OfDelivery(result *registry.Result, c *registry.Deliver) error {
 	case registry.TooManyRecipients:
 		return Invalid("service", "service: %q has more than %d people or %d leases, so nobody got the message: split it, or send to each owner",
 			c.Service, registry.MaxRecipients, registry.MaxRecipientLeases)
-	case registry.Busy:
-		return fmt.Errorf("%w: too many messages are being copied at once", backend.ErrOverloaded)
+	case registry.OwnerMailFull:
+		return overOwnerMail(c, "has sent too much in the last %d s that is not acknowledged yet (--owner-mail-bytes, %d, counts every copy): retry after that time",
+			registry.CopyGraceMS/1000, ownerLimit)
+	case registry.OwnerWaitingFull:
+		return overOwnerMail(c, "has too much mail waiting for other owners (half of --owner-mail-bytes, %d): retry when some is acknowledged or has expired, "+
+			"or ask an operator to delete it with rollcall mail delete", ownerLimit)
+	case registry.OwnerMailTooLarge:
+		return overOwnerMail(c, "has no space for a copy of this message for each recipient (--owner-mail-bytes, %d): send a smaller one, or raise the setting", ownerLimit)
 	}
 	return OfResult(result, c.NS, c.Owner, 0)
+}
+
+func overOwnerMail(c *registry.Deliver, format string, args ...any) error {
+	return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf("owner %s in namespace %q ", Quote(c.Body.From), c.NS)+fmt.Sprintf(format, args...))
 }

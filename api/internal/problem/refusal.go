@@ -3,6 +3,7 @@ package problem
 import (
 	"fmt"
 
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
@@ -71,6 +72,8 @@ func (r *Refusal) Err() error {
 			"the owner of %q has too many leases (owner-leases, for tickets) or %d devices: end some of them", r.ID, registry.MaxDevices))
 	case registry.TooMuchMeta:
 		return Invalid("merge_meta", "merge_meta: the lease would have more than %d pairs: remove some with null", registry.MaxMetaPairs)
+	case registry.Busy:
+		return fmt.Errorf("%w: too many messages are being copied or deleted at once", backend.ErrOverloaded)
 	case registry.BeyondEnd:
 		return Invalid("up_to", "up_to: no message of that offset was sent to %q yet", r.ID)
 	}

@@ -15,11 +15,12 @@ import (
 type Mail struct {
 	*ops.Service
 	mailboxes sharedScan[mailboxLists]
+	usage     sharedScan[mailUsage]
 }
 
 // NewMail returns handlers with an empty cache.
 func NewMail(service *ops.Service) *Mail {
-	return &Mail{Service: service, mailboxes: sharedScan[mailboxLists]{scan: scanMailboxes}}
+	return &Mail{Service: service, mailboxes: sharedScan[mailboxLists]{scan: scanMailboxes}, usage: sharedScan[mailUsage]{scan: scanMailUsage}}
 }
 
 // PostMessage puts a message into a mailbox.
