@@ -73,19 +73,12 @@ func (c *backupCommand) printBackupSummary(cmd *cobra.Command, b *wire.Backup) e
 func printBackup(w io.Writer, b *wire.Backup, wide bool) error {
 	t := render.NewWideTable(w, wide, "CLUSTER", "MADE", "BY", "REVISION", "LEASES", "MESSAGES", "SIZE")
 	if b.MadeAt == 0 { // the header has a newer format
-		t.AddRow("-", "-", "-", "-", "-", "-", byteSize(b.Bytes))
+		t.AddRow("-", "-", "-", "-", "-", "-", render.Size(b.Bytes))
 		return t.Print()
 	}
 	t.AddRow(b.ClusterID, b.MadeAt.Time().Format(time.RFC3339), b.Node, strconv.FormatUint(b.Revision, 10),
-		strconv.FormatUint(b.Leases, 10), strconv.FormatUint(b.Messages, 10), byteSize(b.Bytes))
+		strconv.FormatUint(b.Leases, 10), strconv.FormatUint(b.Messages, 10), render.Size(b.Bytes))
 	return t.Print()
-}
-
-func byteSize(n int64) string {
-	if n < 1<<20 {
-		return fmt.Sprintf("%.1f KiB", float64(n)/(1<<10))
-	}
-	return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
 }
 
 func (c *backupCommand) saveToFile(cmd *cobra.Command, r *command.Client, name string) error {
@@ -171,7 +164,7 @@ func (p *transferProgress) Write(b []byte) (int, error) {
 	p.done.Add(int64(len(b)))
 	if p.shown && time.Since(p.last) > 200*time.Millisecond {
 		p.last = time.Now()
-		fmt.Fprintf(p.w, "\r%s of %s ", byteSize(p.done.Load()), byteSize(p.size))
+		fmt.Fprintf(p.w, "\r%s of %s ", render.Size(p.done.Load()), render.Size(p.size))
 	}
 	return len(b), nil
 }
@@ -181,5 +174,5 @@ func (p *transferProgress) finish() {
 	if p.shown {
 		fmt.Fprint(p.w, "\r")
 	}
-	fmt.Fprintf(p.w, "%s of %s transferred.\n", byteSize(p.done.Load()), byteSize(p.size))
+	fmt.Fprintf(p.w, "%s of %s transferred.\n", render.Size(p.done.Load()), render.Size(p.size))
 }

@@ -47,7 +47,7 @@ func printBackupList(w io.Writer, files []backup.File) error {
 		listed++
 		perCluster[f.ClusterID]++
 		t.AddRow(f.Made.Format(time.RFC3339), f.ClusterID, f.Node,
-			strconv.FormatUint(f.Leases, 10), strconv.FormatUint(f.Messages, 10), byteSize(f.Bytes), f.Name)
+			strconv.FormatUint(f.Leases, 10), strconv.FormatUint(f.Messages, 10), render.Size(f.Bytes), f.Name)
 	}
 	err := t.Print()
 	if listed < len(files) {

@@ -55,6 +55,7 @@ func (e *examination) findings() []finding {
 		out = append(out, e.checkMembers(c)...)
 		out = append(out, checkJoin(c)...)
 	}
+	out = append(out, e.checkMailLimit()...)
 	out = append(out, e.checkClocks())
 	return e.putCauseFirst(append(out, e.checkSecurity()...))
 }

@@ -210,7 +210,8 @@ type endpointReport struct {
 	foreignNodes uint64        // nodes of another cluster that it sees
 	reloadFailed bool
 	cpu          cpuStatus
-	slowMetrics  bool // the four fields above are unknown, because the scrape timed out
+	mailShare    float64 // of --mail-bytes
+	slowMetrics  bool    // the five fields above are unknown, because the scrape timed out
 
 	access    *wire.Access          // nil if the node did not say
 	unsecured wire.UnsecuredClients // of a node that does not require tokens yet, or has several secrets

@@ -59,6 +59,7 @@ func (v *endpointReport) queryMetrics(ctx context.Context, r *command.Client) {
 	}
 	v.backups = readBackupStatus(m)
 	v.cpu = readCPUStatus(m)
+	v.mailShare = readMailShare(m)
 	v.foreignNodes = uint64(max(0, m.gauge(metricForeignNodes)))
 	v.reloadFailed = m[metricReloadSuccess] != nil && m.gauge(metricReloadSuccess) == 0
 }

@@ -1,4 +1,4 @@
-// Package mail holds the commands for messages: send, recv and mailbox.
+// Package mail holds the commands for messages: send, recv, mailbox and mail.
 package mail
 
 import (
@@ -17,7 +17,7 @@ import (
 
 // Commands returns the top-level commands of this package.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newSendCmd(), newRecvCmd(), newMailboxCmd()}
+	return []*cobra.Command{newSendCmd(), newRecvCmd(), newMailboxCmd(), newMailCmd()}
 }
 
 // mailboxCommand is rollcall mailbox or one of its subcommands, which read and settle messages

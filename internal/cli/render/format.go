@@ -112,3 +112,11 @@ func Role(t *wire.Token) string {
 	}
 	return t.Role
 }
+
+// Size formats a number of bytes in KiB or MiB.
+func Size(n int64) string {
+	if n < 1<<20 {
+		return fmt.Sprintf("%.1f KiB", float64(n)/(1<<10))
+	}
+	return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
+}
