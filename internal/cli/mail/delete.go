@@ -23,7 +23,7 @@ type deleteCommand struct {
 
 func newDeleteCmd() *cobra.Command {
 	var c deleteCommand
-	cmd := c.Bind(&cobra.Command{
+	cmd := c.BindOperation(&cobra.Command{
 		Use:   "delete",
 		Short: "Delete the unacknowledged mail of a mailbox, an owner or a sender",
 		Long: `Delete the pending messages, copies and dead letters of a mailbox, an owner or a sender. They count as expired,
