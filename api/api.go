@@ -7,7 +7,7 @@
 //	transports   rest, discovery, stream (watches), session (WebSocket), loop (heartbeats)
 //	shared       exchange (one HTTP request), snapshot (the start of a watch), feed (its events), catalogfeed
 //	operations   ops: each is written once, whichever transport offers it
-//	admission    access (tokens), ticket, origin (Host, CORS), conns (TLS), admission (crowds), longlived, ratelimit, tenancy
+//	admission    access (tokens), ticket, origin (Host, CORS), conns (TLS), admission (crowds), longlived, ratelimit, tenancy, budget
 //	translation  params (in), render (out), problem (errors), codec, trace (traceparent)
 //	state        backend (the Node), metrics, pagecache, rtt
 //

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
+	"github.com/rollcall/rollcall/api/internal/session"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -19,6 +20,15 @@ func Plain(c Config) Config {
 	c.plain = true
 	return c
 }
+
+// BytesInFlight returns what all budgets of the server hold.
+func (s *Server) BytesInFlight() int {
+	b := s.service.Budgets
+	return b.Lists.Bytes() + b.Replies.Bytes() + b.Frames.Bytes()
+}
+
+// SessionOps are the operations of a session.
+var SessionOps = session.Ops
 
 // ListedConns returns the size of the server's table of connections.
 func (s *Server) ListedConns() int { return s.conns.Len() }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/ops"
@@ -149,15 +150,25 @@ func (s *Server) Authorize(ctx context.Context, from netip.Addr, token, permissi
 // which has size places and a plural noun as its name. It takes one place for the tenant of a
 // token that Authorize has admitted, until release is called. An error is a *wire.Problem.
 func (s *Server) AcquireShare(tokenID, name string, size int) (release func(), err error) {
-	var token registry.Token
-	if tokenID != "" {
-		s.service.Node.View(func(r *registry.Replica, _ time.Duration) { token, _ = r.Token(tokenID) })
-	}
-	tenant, pool := tenancy.Of(tokenID, token.Namespaces), tenancy.Pool{Name: name, Size: int64(size)}
+	tenant, pool := s.tenantOf(tokenID), tenancy.Pool{Name: name, Size: int64(size)}
 	if err := s.service.Shares.Acquire(tenant, pool, 1); err != nil {
 		return nil, err
 	}
 	return func() { s.service.Shares.Release(tenant, pool, 1) }, nil
+}
+
+// HoldResponse lets the Consul API count a response against the node's budget for the caller of a
+// request that AuthorizeRequest has admitted.
+func (s *Server) HoldResponse(r *http.Request, tokenID string) budget.Hold {
+	return s.service.Budgets.Lists.For(budget.Caller{Token: tokenID, Tenant: s.tenantOf(tokenID), Address: access.ClientAddress(r.RemoteAddr)})
+}
+
+func (s *Server) tenantOf(tokenID string) tenancy.Tenant {
+	var token registry.Token
+	if tokenID != "" {
+		s.service.Node.View(func(r *registry.Replica, _ time.Duration) { token, _ = r.Token(tokenID) })
+	}
+	return tenancy.Of(tokenID, token.Namespaces)
 }
 
 // GuardHandler gives a handler outside a node the node's check of Host and Origin, without

@@ -57,6 +57,16 @@ const (
 	byClaims                   // the handler checks the parameters against the ticket's claims
 )
 
+// responseRule says when the response to a read gets its part of the caller's budget. That to a
+// write is always short.
+type responseRule uint8
+
+const (
+	list  responseRule = iota // before the handler builds it
+	short                     // afterwards: it has one lease at most, or takes no memory of its own
+	later                     // when the handler reserves it, as a long poll does after its wait
+)
+
 // Route is one row of the table of routes.
 type Route struct {
 	Method    string // GET answers HEAD too
@@ -77,6 +87,7 @@ type Route struct {
 	filtered  bool        // the handler leaves out or refuses the ids that the caller's token does not cover
 	bodyFits  int64       // a body of this size is taken whatever Limits.MaxBody is
 	tickets   ticketRule
+	response  responseRule
 	leaseOf   func(id string) string // the lease that a token must cover, if that is not {id}
 	operation access.Operation
 	handle    handler
@@ -121,7 +132,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathLeases + slashID, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness), id: params.IsID, tickets: ownID, handle: s.leases.GetLease,
+			Query: slices.Concat(inNS, freshness), id: params.IsID, tickets: ownID, response: short, handle: s.leases.GetLease,
 		},
 		{
 			Method: http.MethodPatch, Path: wire.PathLeases + slashID, operation: access.OpUpdate, Kind: Write,
@@ -178,23 +189,23 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathInstances, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.Service, params.Parent, params.Owner, params.State, params.Tag, params.Since, params.Offset, params.Limit}), handle: s.browser.GetInstances,
+			Query: slices.Concat(inNS, freshness, []string{params.Service, params.Parent, params.Owner, params.State, params.Tag, params.Since, params.Offset, params.Limit}), response: later, handle: s.browser.GetInstances,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathEvents, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness, paged, []string{params.Service, params.ID, params.Type, params.Since, params.Until}), handle: s.browser.GetEvents,
+			Query: slices.Concat(inNS, freshness, paged, []string{params.Service, params.ID, params.Type, params.Since, params.Until}), response: later, handle: s.browser.GetEvents,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathSearch, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.Search, params.Everywhere, params.Limit}), handle: s.browser.GetSearch,
+			Query: slices.Concat(inNS, freshness, []string{params.Search, params.Everywhere, params.Limit}), response: later, handle: s.browser.GetSearch,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathWatch, operation: access.OpWatch, Kind: Read,
-			Query: slices.Concat(inNS, freshness, watchOnly), tickets: byClaims, handle: s.watches.Watch,
+			Query: slices.Concat(inNS, freshness, watchOnly), tickets: byClaims, response: later, handle: s.watches.Watch,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathWatch, operation: access.OpWatch, Kind: Read,
-			Query: slices.Concat(inNS, freshness, watchOnly, []string{params.View}), Body: queryBody, tickets: byClaims, handle: s.watches.Watch,
+			Query: slices.Concat(inNS, freshness, watchOnly, []string{params.View}), Body: queryBody, tickets: byClaims, response: later, handle: s.watches.Watch,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathServices, operation: access.OpFind, Kind: Read,
@@ -215,7 +226,7 @@ func (s *Server) routeTable() []Route {
 
 		{
 			Method: http.MethodGet, Path: wire.PathCatalog, operation: access.OpWatch, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.After, params.Cursor, params.Wait}), handle: s.catalog.GetCatalog,
+			Query: slices.Concat(inNS, freshness, []string{params.After, params.Cursor, params.Wait}), response: later, handle: s.catalog.GetCatalog,
 		},
 		{
 			Method: http.MethodPut, Path: wire.PathCatalogNodes + slashID, operation: access.OpRegister, Kind: Write,
@@ -228,11 +239,11 @@ func (s *Server) routeTable() []Route {
 
 		{
 			Method: http.MethodGet, Path: wire.PathLeases + slashID + "/lock", operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.Epoch, params.Wait}), id: params.IsID, handle: s.locks.GetTurn,
+			Query: slices.Concat(inNS, freshness, []string{params.Epoch, params.Wait}), id: params.IsID, response: short, handle: s.locks.GetTurn,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathLocks + slashID, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.Limit, params.Version, params.Wait}), id: params.IsLockName, handle: s.locks.GetLock,
+			Query: slices.Concat(inNS, freshness, []string{params.Limit, params.Version, params.Wait}), id: params.IsLockName, response: later, handle: s.locks.GetLock,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathLocks, operation: access.OpFind, Kind: Read,
@@ -253,11 +264,11 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: pathMessages, operation: access.OpReceive, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.After, params.Limit, params.Wait}), id: params.IsID, tickets: ownID, handle: s.mail.GetMessages,
+			Query: slices.Concat(inNS, freshness, []string{params.After, params.Limit, params.Wait}), id: params.IsID, tickets: ownID, response: later, handle: s.mail.GetMessages,
 		},
 		{
 			Method: http.MethodGet, Path: pathMessages + slashMsg, operation: access.OpReceive, Kind: Read,
-			Query: slices.Concat(inNS, freshness), id: params.IsID, message: true, tickets: ownID, handle: s.mail.GetMessage,
+			Query: slices.Concat(inNS, freshness), id: params.IsID, message: true, tickets: ownID, response: short, handle: s.mail.GetMessage,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathMailboxes + slashID + "/ack", operation: access.OpAcknowledge, Kind: Write,
@@ -277,7 +288,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathMailboxes + slashID, operation: access.OpCountMail, Kind: Read,
-			Query: slices.Concat(inNS, freshness), id: params.IsID, tickets: ownID, handle: s.mail.GetMailbox,
+			Query: slices.Concat(inNS, freshness), id: params.IsID, tickets: ownID, response: short, handle: s.mail.GetMailbox,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathMailboxes, operation: access.OpCountMail, Kind: Read,
@@ -298,15 +309,15 @@ func (s *Server) routeTable() []Route {
 
 		{
 			Method: http.MethodGet, Path: wire.PathNode, operation: access.OpReadAccess, Kind: Read,
-			Query: freshness, Always: true, handle: s.info.GetNode,
+			Query: freshness, Always: true, response: short, handle: s.info.GetNode,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathSettings, operation: access.OpReadSettings, Kind: Read,
-			Query: freshness, Always: true, handle: s.info.GetSettings,
+			Query: freshness, Always: true, response: short, handle: s.info.GetSettings,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathCluster, operation: access.OpReadCluster, Kind: Read,
-			Query: freshness, Always: true, handle: s.admin.GetCluster,
+			Query: freshness, Always: true, response: short, handle: s.admin.GetCluster,
 		},
 		{
 			Method: http.MethodDelete, Path: wire.PathNodes + slashID, operation: access.OpRunCluster, Kind: Write,
@@ -326,7 +337,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathSnapshot, operation: access.OpBackup, Kind: Read,
-			Query: freshness, handle: s.admin.GetSnapshot,
+			Query: freshness, response: short, handle: s.admin.GetSnapshot,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathRestore, operation: access.OpRunCluster, Kind: Write,
@@ -359,22 +370,22 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathAccess, operation: access.OpReadAccess, Kind: Read,
-			Query: freshness, Always: true, tickets: byClaims, handle: s.admin.GetAccess,
+			Query: freshness, Always: true, tickets: byClaims, response: short, handle: s.admin.GetAccess,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathUnsecured, operation: access.OpReadUnsecured, Kind: Read,
 			Query: freshness, Always: true, handle: s.admin.GetUnsecured,
 		},
 
-		{Method: http.MethodGet, Path: wire.PathHealth, Kind: Ops, Public: true, Checked: true, handle: s.info.GetHealth},
-		{Method: http.MethodGet, Path: wire.PathReady, Kind: Ops, Public: true, Checked: true, handle: s.info.GetReady},
+		{Method: http.MethodGet, Path: wire.PathHealth, Kind: Ops, Public: true, Checked: true, response: short, handle: s.info.GetHealth},
+		{Method: http.MethodGet, Path: wire.PathReady, Kind: Ops, Public: true, Checked: true, response: short, handle: s.info.GetReady},
 		{
 			Method: http.MethodGet, Path: wire.PathMetrics, operation: access.OpReadMetrics, Kind: Ops,
 			handle: s.info.GetMetrics,
 		},
-		{Method: http.MethodGet, Path: wire.PathOpenAPI, Kind: Ops, Public: true, handle: s.info.GetOpenAPI},
-		{Method: http.MethodGet, Path: "/", Kind: Ops, Public: true, handle: s.info.GetRoot},
-		{Method: http.MethodGet, Path: rest.PathDashboard + slashFile, Kind: Ops, Public: true, handle: s.info.GetDashboardFile},
+		{Method: http.MethodGet, Path: wire.PathOpenAPI, Kind: Ops, Public: true, response: short, handle: s.info.GetOpenAPI},
+		{Method: http.MethodGet, Path: "/", Kind: Ops, Public: true, response: short, handle: s.info.GetRoot},
+		{Method: http.MethodGet, Path: rest.PathDashboard + slashFile, Kind: Ops, Public: true, response: short, handle: s.info.GetDashboardFile},
 	}
 }
 

@@ -74,13 +74,16 @@ func (s *Server) serveRoute(ep *endpoint, w http.ResponseWriter, hr *http.Reques
 		r.DescribeView()
 	}
 	if err == nil {
-		err = r.Encode(&a)
+		if err = r.Encode(&a); err != nil && ep.Kind == Write {
+			status = s.problemOf(ep, r, err).Status
+			panic(http.ErrAbortHandler) // a refusal would say that the write had no effect
+		}
 	}
 	if err != nil {
 		r.DescribeRefusal(err)
 		p := s.problemOf(ep, r, err)
 		status, code = p.Status, p.Code
-		exchange.WriteProblem(s.service.Log, w, p)
+		r.WriteProblem(p)
 		return
 	}
 	status = a.Status
@@ -120,6 +123,13 @@ func (s *Server) callHandler(ep *endpoint, r *exchange.Request, in escaped) (a e
 		if err := r.PrepareReading(ep.Always); err != nil {
 			return exchange.Response{}, err
 		}
+	}
+	if ep.response == list && ep.Kind != Write {
+		if err := r.Reserve(); err != nil {
+			return exchange.Response{}, err
+		}
+	}
+	if ep.Kind == Read {
 		return ep.handle(r.HTTP.Context(), r)
 	}
 	if ep.Renews {

@@ -237,6 +237,9 @@ type Row struct {
 // ID returns the id of the lease.
 func (r *Row) ID() string { return r.said.id() }
 
+// Size returns about how many bytes the id, address, tags and meta have together.
+func (r *Row) Size() int { return len(r.said) }
+
 // Spec writes what the holder registered to spec, and reuses its slices.
 func (r *Row) Spec(spec *Spec) {
 	r.said.unpack(spec)

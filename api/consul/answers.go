@@ -2,6 +2,7 @@ package consul
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -10,14 +11,17 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/budget"
+	"github.com/rollcall/rollcall/api/internal/codec"
 )
 
 const (
 	turnWithin       = 10 * time.Second // for the turn to render an answer
 	maxCachedBytes   = 64 << 20
 	maxSelectedBytes = 32 << 20
-	agentCacheShare  = 16  // an agent keeps this many times less
-	cacheOverhead    = 256 // bytes that an entry of a cache takes beside its key and value
+	maxAnswerTexts   = 64 << 20 // bytes of the strings in one answer
+	agentCacheShare  = 16       // an agent keeps this many times less
+	cacheOverhead    = 256      // bytes that an entry of a cache takes beside its key and value
 )
 
 // answer is an encoded result. It never changes.
@@ -93,6 +97,8 @@ func (s *Server) watchQuery(r *request, q query, after uint64) (position, error)
 	return at, nil
 }
 
+var errOverdrawn = errors.New("the caller has to wait for its budget again")
+
 // shareAnswer returns a kept answer that is not older than a position, or else renders and keeps one.
 func (s *Server) shareAnswer(r *request, q query, at position) (a *answer, kept bool, err error) {
 	key, outputs := r.cacheKey(at.era), s.outputs.countChanges()
@@ -104,16 +110,27 @@ func (s *Server) shareAnswer(r *request, q query, at position) (a *answer, kept 
 	if lookUp() {
 		return a, true, nil
 	}
+	if err := s.holdOf(r).Reserve(r.Context(), budget.Page); err != nil {
+		return nil, false, err
+	}
 	err = s.answers.inTurn(r, func() (err error) {
 		if lookUp() {
 			return nil
 		}
+		if r.hold.IsOverdrawn() { // by the answers that were rendered meanwhile
+			return errOverdrawn
+		}
 		if a, err = s.renderAnswer(r, q); err == nil {
 			a.outputs = outputs
 			s.answers.bodies.put(key, a, len(a.body))
+			r.hold.ForceShared(len(a.body), a)
 		}
 		return err
 	})
+	if errors.Is(err, errOverdrawn) {
+		r.hold.Release()
+		return s.shareAnswer(r, q, at)
+	}
 	return a, kept, err
 }
 
@@ -144,6 +161,9 @@ func (s *Server) renderAnswer(r *request, q query) (*answer, error) {
 	if text, ok := res.value.(string); ok {
 		a.contentType, a.body = plainText, []byte(text)
 		return a, nil
+	}
+	if codec.TextsSize(res.value) > maxAnswerTexts {
+		return nil, badRequest("The response would have more than %d MiB: ask for a part with ?tag or ?filter", maxAnswerTexts>>20)
 	}
 	a.body, err = r.encodeJSON(res.value)
 	return a, err

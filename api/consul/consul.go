@@ -32,6 +32,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -105,22 +106,23 @@ func (c Config) Validate() error {
 
 // Server is the http.Handler of the Consul API.
 type Server struct {
-	cfg      Config
-	node     Node          // nil on an agent
-	cluster  cluster       // the node, or an agent's link
-	self     string        // how records name the node of /v1/agent: "" unless this is an agent
-	store    catalog.Store // has the records of that node
-	agent    *AgentConfig  // nil unless this is an agent
-	mirror   *mirror
-	answers  *answers
-	raft     *raftCache
-	outputs  *deferredOutputs
-	refusals *refusals
-	sizes    *recordSizes
-	mux      *http.ServeMux
-	waiters  chan struct{} // has an element for each query that blocks
-	writers  chan struct{} // has an element for each write under way
-	stopped  chan struct{} // closed when the context of Run has ended
+	cfg       Config
+	node      Node          // nil on an agent
+	cluster   cluster       // the node, or an agent's link
+	self      string        // how records name the node of /v1/agent: "" unless this is an agent
+	store     catalog.Store // has the records of that node
+	agent     *AgentConfig  // nil unless this is an agent
+	mirror    *mirror
+	answers   *answers
+	responses *budget.Budget // unless Config.Access has one
+	raft      *raftCache
+	outputs   *deferredOutputs
+	refusals  *refusals
+	sizes     *recordSizes
+	mux       *http.ServeMux
+	waiters   chan struct{} // has an element for each query that blocks
+	writers   chan struct{} // has an element for each write under way
+	stopped   chan struct{} // closed when the context of Run has ended
 }
 
 // New returns a server. Its owner has to call Run.
@@ -147,7 +149,7 @@ func newServer(c Config) (*Server, error) {
 	c.MinTTL, c.MaxTTL = cmp.Or(c.MinTTL, wire.MinTTL), cmp.Or(c.MaxTTL, wire.MaxTTL)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{
-		cfg: c, stopped: make(chan struct{}),
+		cfg: c, stopped: make(chan struct{}), responses: budget.NewSet().Lists,
 		raft: new(raftCache), outputs: new(deferredOutputs), sizes: new(recordSizes),
 		waiters: make(chan struct{}, cmp.Or(c.MaxWaiters, api.DefaultWatches)), writers: make(chan struct{}, maxWriters),
 	}

@@ -10,6 +10,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/wire"
 )
 
 // decodeBody decodes the body, if there is one. An agent refuses unknown keys, as Consul does. The
@@ -43,6 +46,17 @@ func decodeJSON(data []byte, into any, strict bool) (ignored string, err error) 
 	if len(bytes.TrimSpace(data)) == 0 {
 		return "", nil
 	}
+	err = codec.Guard(data, func() (err error) {
+		ignored, err = decodeFolded(data, into, strict)
+		return err
+	})
+	if p, ok := errors.AsType[*wire.Problem](err); ok {
+		err = errors.New(p.Detail)
+	}
+	return ignored, err
+}
+
+func decodeFolded(data []byte, into any, strict bool) (ignored string, err error) {
 	var tree any
 	decoder, m := json.NewDecoder(bytes.NewReader(data)), keyMatcher{strict: strict, body: reflect.TypeOf(into).Elem()}
 	decoder.UseNumber()

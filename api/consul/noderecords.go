@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -15,6 +16,9 @@ import (
 
 // maxNodeChecks is the number of checks in the record of an agent's node, without maintenance.
 const maxNodeChecks = 64
+
+// maxSentRecord is the size in bytes of a record before the fields that servers ignore are removed.
+const maxSentRecord = 2 * catalog.MaxRecordBytes
 
 // parseNodeRecords checks the records that the agent of a node sends. nil removes a record.
 func parseNodeRecords(node string, given map[string]json.RawMessage) (map[string]*catalog.Record, error) {
@@ -35,7 +39,10 @@ func parseNodeRecords(node string, given map[string]json.RawMessage) (map[string
 // parseNodeRecord keeps only what an agent may decide, and ignores the fields of newer agents.
 func parseNodeRecord(node, key string, data []byte) (*catalog.Record, error) {
 	var given *catalog.Record
-	if err := json.Unmarshal(data, &given); err != nil {
+	if len(data) > maxSentRecord {
+		return nil, fmt.Errorf("want at most %d bytes", catalog.MaxRecordBytes)
+	}
+	if err := codec.Guard(data, func() error { return json.Unmarshal(data, &given) }); err != nil {
 		return nil, err
 	}
 	if given == nil {

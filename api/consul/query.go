@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -81,6 +82,7 @@ func (s *Server) serveQuery(r *request, q query) error {
 			return err
 		}
 	}
+	r.hold.Release()
 	var consistency string
 	if !s.readsOwn(q) {
 		if consistency, err = s.awaitConsistency(r, o); err != nil {
@@ -91,6 +93,11 @@ func (s *Server) serveQuery(r *request, q query) error {
 	a, kept, err := s.findAnswer(r, q, o.after, status)
 	if err != nil {
 		return err
+	}
+	if len(a.body) > budget.Small {
+		if err := s.holdOf(r).Settle(r.Context(), len(a.body), a); err != nil {
+			return err
+		}
 	}
 	if a.hash != "" {
 		r.w.Header().Set("X-Consul-ContentHash", a.hash)
@@ -190,6 +197,7 @@ func (s *Server) awaitChange(r *request, q query, o readOptions) error {
 				return err
 			}
 		}
+		r.hold.Release()
 		select {
 		case <-at.moved:
 		case <-r.Context().Done():

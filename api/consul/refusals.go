@@ -120,6 +120,10 @@ func (s *Server) ServeRefusal(w http.ResponseWriter, r *http.Request, p *wire.Pr
 
 func (s *Server) writeError(r *request, err error) {
 	status, text := explainError(err)
+	text = problem.Shorten(text)
+	if r.hold.Release(); status == http.StatusTooManyRequests {
+		r.w.Header().Set("Retry-After", "1")
+	}
 	s.refusals.record(r.Request, err, status, text)
 	r.write(status, plainText, []byte(text))
 }

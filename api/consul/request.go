@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 )
@@ -32,8 +33,9 @@ type request struct {
 	name   string // the end of the path
 	body   []byte // only of writes
 
-	tokenID      string // set by authorize
-	releaseShare func() // set by holdShare
+	tokenID      string      // set by authorize
+	releaseShare func()      // set by holdShare
+	hold         budget.Hold // see holdOf
 }
 
 // handler serves a request. If it returns an error, it has written nothing.
@@ -66,6 +68,7 @@ func (s *Server) handlerOf(serve handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, hr *http.Request) {
 		r := &request{Request: hr, w: w, params: hr.URL.Query(), name: hr.PathValue("name")}
 		defer r.dropShare()
+		defer r.hold.Release()
 		err := s.checkScope(r.params.Get("dc"), r.params.Get("ns"), r.params.Get("partition"))
 		if err == nil && r.name == "" && strings.HasSuffix(r.Pattern, "}") {
 			err = badRequest("Missing name or ID at the end of the path")
@@ -233,5 +236,5 @@ func (r *request) write(status int, contentType string, body []byte) {
 	r.w.Header().Set("Content-Type", contentType)
 	r.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	r.w.WriteHeader(status)
-	r.w.Write(body)
+	_ = r.hold.Write(r.w, body) // an error means that the client is gone
 }

@@ -1,6 +1,8 @@
 package watch
 
 import (
+	"errors"
+	"math"
 	"slices"
 	"sync/atomic"
 
@@ -74,15 +76,52 @@ func (s *Subscription) Filter() Filter {
 // the revision up to which all events were checked. Next does not wait, so it may return no
 // events although upTo has grown. The error is a [CompactedError] or ErrClosed.
 func (s *Subscription) Next(most int) (events []Event, upTo uint64, err error) {
+	return s.NextWithin(Limit{Events: most, Bytes: math.MaxInt})
+}
+
+// Limit bounds what one call of NextWithin returns.
+type Limit struct {
+	Events int  // 1 or more
+	Bytes  int  // of their encodings, which may be overestimated
+	Strict bool // Bytes applies to the first event, too
+}
+
+// ErrTooLarge is returned if the next event exceeds a strict Limit. The subscription stays ready.
+var ErrTooLarge = errors.New("the next event is too large")
+
+// reading is the result of one NextWithin.
+type reading struct {
+	left   Limit
+	events []Event
+	full   bool // an event was left for its size
+}
+
+func (b *reading) wantsMore() bool { return len(b.events) < b.left.Events && !b.full }
+
+// add adds an event of that size, if it fits.
+func (b *reading) add(e Event, size int) bool {
+	if b.full = size > b.left.Bytes && (len(b.events) > 0 || b.left.Strict); !b.full {
+		b.events, b.left.Bytes = append(b.events, e), b.left.Bytes-size
+	}
+	return !b.full
+}
+
+// NextWithin is Next with a limit in bytes.
+func (s *Subscription) NextWithin(limit Limit) (events []Event, upTo uint64, err error) {
 	if err := s.Begin(); err != nil {
 		return nil, 0, err
 	}
-	events, upTo, ok, err := s.fromRing(most)
+	b := reading{left: limit}
+	upTo, ok, err := s.fromRing(&b)
 	if ok || err != nil {
 		s.sieve = nil
-		return events, upTo, err
+	} else {
+		upTo, err = s.fromLog(&b, upTo)
 	}
-	return s.fromLog(most, upTo)
+	if b.full && len(b.events) == 0 {
+		err = ErrTooLarge
+	}
+	return b.events, upTo, err
 }
 
 // Begin checks once that the event log still has all events after the cursor. So a client with
@@ -110,12 +149,12 @@ func (s *Subscription) position() uint64 {
 
 // fromRing reads the next events from the ring. If only the log has them, ok is false and upTo is
 // the cursor.
-func (s *Subscription) fromRing(most int) (events []Event, upTo uint64, ok bool, err error) {
+func (s *Subscription) fromRing(b *reading) (upTo uint64, ok bool, err error) {
 	h := s.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closed || s.closed {
-		return nil, s.cursor, false, ErrClosed
+		return s.cursor, false, ErrClosed
 	}
 	s.ready.Store(false)
 	if len(s.queue) > 0 && s.queue[0] < h.ring.dropped {
@@ -123,54 +162,83 @@ func (s *Subscription) fromRing(most int) (events []Event, upTo uint64, ok bool,
 	}
 	switch {
 	case s.live:
-		events = s.fromQueue(most)
-		return events, s.cursor, true, nil
+		s.fromQueue(b)
+		return s.cursor, true, nil
 	case s.cursor < h.ring.floor, h.revision <= s.cursor && s.cursor < s.began:
-		return nil, s.cursor, false, nil
+		return s.cursor, false, nil
 	}
 	i := h.ring.indexAfter(s.cursor)
-	for ; i < h.ring.count && len(events) < most; i++ {
+	for ; i < h.ring.count && b.wantsMore(); i++ {
 		e := h.ring.at(i)
-		events = s.appendMatch(events, e, s.judge(e.Event))
+		if !s.addMatch(b, e, s.judge(e.Event)) {
+			break
+		}
 		s.cursor = e.Revision
 	}
 	s.finishRead(h.revision, i == h.ring.count)
-	return events, s.cursor, true, nil
+	return s.cursor, true, nil
 }
 
 // fromQueue reads the next events of a live subscription. The caller holds the lock.
-func (s *Subscription) fromQueue(most int) (events []Event) {
-	ring, n := &s.hub.ring, min(most, len(s.queue))
+func (s *Subscription) fromQueue(b *reading) {
+	ring, n := &s.hub.ring, min(b.left.Events, len(s.queue))
 	if n > 0 {
-		events = make([]Event, 0, n)
+		b.events = make([]Event, 0, n)
 	}
-	for _, position := range s.queue[:n] {
-		e := ring.atPosition(position)
-		events = s.appendMatch(events, e, s.judgeQueued(e.Event))
+	for i, position := range s.queue[:n] {
+		if e := ring.atPosition(position); !s.addMatch(b, e, s.judgeQueued(e.Event)) {
+			n = i
+			break
+		}
 	}
 	if s.queue = slices.Delete(s.queue, 0, n); len(s.queue) > 0 {
 		s.cursor = ring.atPosition(s.queue[0]).Revision - 1
 		s.wakeReader()
-		return events
+		return
 	}
 	if cap(s.queue) > maxQueued/16 {
 		s.queue = nil // a burst leaves no memory behind
 	}
 	s.cursor = max(s.cursor, s.hub.revision)
-	return events
 }
 
-// appendMatch appends an event of the ring if it matches, and encodes it if that was not done
-// yet, because nobody waited for it when it came. The caller holds the lock.
-func (s *Subscription) appendMatch(events []Event, e *Event, v verdict) []Event {
+// addMatch adds an event of the ring if it matches, and encodes it if that was not done
+// yet, because nobody waited for it when it came. It returns false if the event does not fit. The
+// caller holds the lock.
+func (s *Subscription) addMatch(b *reading, e *Event, v verdict) bool {
 	if !v.matches {
-		return events
+		return true
 	}
 	if e.Raw == nil && s.needsRaw() {
 		e.Raw = s.hub.cfg.Encode(e.Event)
 		s.hub.ring.bytes += len(e.Raw) - unencoded
 	}
-	return append(events, e.as(v))
+	if !s.needsRaw() {
+		return b.add(e.as(v), bareSize)
+	}
+	return b.add(e.as(v), len(e.Raw))
+}
+
+// bareSize is about the size of an encoded event without the address, tags and meta of a lease.
+const bareSize = 256
+
+// mostSize returns about the largest size that the encoding of an event can have.
+func mostSize(e *registry.Event) int {
+	const escaped = len(`\u0000`)
+	size := 0
+	for _, l := range []*registry.Lease{e.Lease, e.Before} {
+		if l == nil || l == e.Before && e.Certificate == nil { // an end record has the texts of Before
+			continue
+		}
+		size += len(l.Spec.Address)
+		for _, tag := range l.Spec.Tags {
+			size += len(tag)
+		}
+		for _, p := range l.Spec.Meta {
+			size += len(p.Key) + len(p.Value)
+		}
+	}
+	return bareSize + escaped*size
 }
 
 // judge matches an event with the filter. The caller holds the lock.
@@ -188,23 +256,30 @@ func (s *Subscription) judgeQueued(e *registry.Event) verdict {
 func (s *Subscription) needsRaw() bool { return !s.filter.all && s.listed != ofPresence }
 
 // fromLog reads the next events from the event log, for a subscription that is behind the ring.
-func (s *Subscription) fromLog(most int, after uint64) (events []Event, upTo uint64, err error) {
+func (s *Subscription) fromLog(b *reading, after uint64) (upTo uint64, err error) {
 	h := s.hub
 	found, known, kept := s.readLog(after)
 	if !kept {
 		_, oldest, _ := h.cfg.Log(after, 0)
-		return nil, after, &CompactedError{After: after, Oldest: oldest}
+		return after, &CompactedError{After: after, Oldest: oldest}
 	}
 	var verdicts []verdict
 	h.mu.Lock()
 	if s.closed { // its list is gone, so it would skip events
 		h.mu.Unlock()
-		return nil, after, ErrClosed
+		return after, ErrClosed
 	}
 	i := 0
-	for ; i < len(found) && len(events) < most; i++ {
+	for ; i < len(found) && b.wantsMore(); i++ {
 		if v := s.judge(&found[i]); v.matches {
-			events, verdicts = append(events, Event{Event: &found[i]}), append(verdicts, v)
+			size := bareSize
+			if s.needsRaw() {
+				size = mostSize(&found[i])
+			}
+			if !b.add(Event{Event: &found[i]}, size) {
+				break
+			}
+			verdicts = append(verdicts, v)
 		}
 		s.cursor = max(s.cursor, found[i].Revision)
 	}
@@ -217,13 +292,13 @@ func (s *Subscription) fromLog(most int, after uint64) (events []Event, upTo uin
 	}
 	upTo = s.cursor
 	h.mu.Unlock()
-	for i, e := range events {
+	for i, e := range b.events {
 		if s.needsRaw() {
 			e.Raw = h.cfg.Encode(e.Event)
 		}
-		events[i] = e.as(verdicts[i])
+		b.events[i] = e.as(verdicts[i])
 	}
-	return events, upTo, nil
+	return upTo, nil
 }
 
 // readLog returns events after a revision, among which are all that match up to the revision known.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/metrics"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
@@ -282,6 +283,11 @@ func (c Caller) Tenant() tenancy.Tenant {
 		return tenancy.OfOwner(t.NS, t.Owner)
 	}
 	return tenancy.Of(c.Token.ID, c.Token.Namespaces)
+}
+
+// Payer returns the caller as the budgets of responses know it.
+func (c Caller) Payer() budget.Caller {
+	return budget.Caller{Token: c.TokenID(), IsOwner: c.HasTicket(), Tenant: c.Tenant(), Address: c.Address}
 }
 
 // NeedsToken reports whether the caller has no token although the node requires one.

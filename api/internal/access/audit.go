@@ -26,7 +26,7 @@ func (g *Guard) writeAudit(level slog.Level, who Caller, action string, attrs []
 	line := append([]any{"action", action, "token", who.TokenID(), "address", who.Address.String()}, attrs...)
 	for i, value := range line {
 		if text, ok := value.(string); ok {
-			line[i] = problem.RedactTokens(text)
+			line[i] = problem.RedactTokens(problem.Shorten(text))
 		}
 	}
 	who.Trace.Logger(g.Audit).Log(context.Background(), level, "audit", line...)

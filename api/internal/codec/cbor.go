@@ -16,7 +16,7 @@ import (
 
 // The modes read and write CBOR (RFC 8949) with the names of the JSON, and times as RFC 3339 text.
 var (
-	cborEncoder                  = must(cbor.EncOptions{TextMarshaler: cbor.TextMarshalerTextString}.EncMode())
+	cborEncoder                  = must(cbor.EncOptions{TextMarshaler: cbor.TextMarshalerTextString}.UserBufferEncMode())
 	cborDecoder, deepCBORDecoder = newCBORDecoder(MaxDepth), newCBORDecoder(messageDepth)
 )
 
@@ -47,6 +47,9 @@ func DecodeCBOR(body []byte, deepest int) (Value, error) {
 	dec := cborDecoder
 	if deepest > MaxDepth {
 		dec = deepCBORDecoder
+	}
+	if countCBOR(body) > 2*maxValues { // names count, too. The library would decode them all first
+		return Value{}, tooManyValues(WholeBody)
 	}
 	var decoded any
 	err := dec.Unmarshal(body, &decoded)
@@ -127,6 +130,7 @@ func cborScalar(decoded any) Value {
 const (
 	CBORUint   = 0 << 5
 	cborNegint = 1 << 5
+	cborBytes  = 2 << 5
 	CBORText   = 3 << 5
 	CBORList   = 4 << 5
 	CBORMap    = 5 << 5

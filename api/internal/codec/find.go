@@ -22,6 +22,7 @@ func FindJSON(body []byte, name string) (v Value, wellFormed bool) {
 	if !utf8.Valid(body) || !json.Valid(body) {
 		return Value{}, false
 	}
+	defer takeTurn(body)()
 	var members map[string]json.RawMessage
 	_ = json.Unmarshal(body, &members) // any other value has no members
 	v, _ = DecodeJSON(members[name], 1)
@@ -33,6 +34,7 @@ func FindCBOR(body []byte, name string) (v Value, wellFormed bool) {
 	if lenientCBOR.Wellformed(body) != nil {
 		return Value{}, false
 	}
+	defer takeTurn(body)()
 	var members map[string]cbor.RawMessage
 	_ = lenientCBOR.Unmarshal(body, &members)
 	v, _ = DecodeCBOR(members[name], 1)

@@ -96,6 +96,7 @@ func DecodeDeep(body []byte, m Media) (Value, error) {
 }
 
 func decodeAs(body []byte, m Media, deepest int) (Value, error) {
+	defer takeTurn(body)()
 	if m == CBOR {
 		return DecodeCBOR(body, deepest)
 	}

@@ -79,7 +79,10 @@ func (b *budget) take() error {
 	if b.used++; b.used <= maxValues {
 		return nil
 	}
-	field := cmp.Or(b.field, WholeBody)
+	return tooManyValues(cmp.Or(b.field, WholeBody))
+}
+
+func tooManyValues(field string) error {
 	return invalid(field, "%s: the body holds more than %d values", field, maxValues)
 }
 

@@ -39,8 +39,6 @@ const (
 	// maxCachedLists and maxCachedListBytes limit the cache of lists.
 	maxCachedLists     = 1024
 	maxCachedListBytes = maxTargetBytes
-	// maxSendingListBytes limits the lists that slow clients keep in memory.
-	maxSendingListBytes = 2 * maxTargetBytes
 	// maxListWaiters is how many requests may wait for their turn to make a list, and
 	// listTurnWithin for how long. Traefik gives up after 5 s.
 	maxListWaiters = 1024
@@ -49,7 +47,7 @@ const (
 
 var (
 	listWaiterPool = tenancy.Pool{Name: "requests that wait for a list of targets", Size: maxListWaiters}
-	listBytesPool  = tenancy.Pool{Name: "bytes of lists of targets in flight", Size: maxSendingListBytes}
+	listBytesPool  = tenancy.Pool{Name: "bytes of lists of targets in flight", Size: 2 * maxTargetBytes}
 )
 
 // targetFormat encodes one list for a program that polls for its targets.
@@ -61,13 +59,12 @@ type targetFormat interface {
 	finishList() (body []byte, empty bool)
 }
 
-// targetList is an encoded answer, which requests share. Only senders changes.
+// targetList is an encoded answer, which requests share. It never changes.
 type targetList struct {
 	listPoint // before the first lease was read
 	body      []byte
 	empty     bool
 	tooLarge  bool // there is no body
-	senders   int  // guarded by targetLists.mu
 }
 
 // listPoint is a state of the replica. Renewals do not change its revision.
@@ -122,16 +119,8 @@ func (s *Server) answerTargets(ctx context.Context, r *exchange.Request, q regis
 	if err := s.Shares.Acquire(tenant, listBytesPool, size); err != nil {
 		return exchange.Response{}, err
 	}
-	if !s.targets.beginSending(list) {
-		s.Shares.Release(tenant, listBytesPool, size)
-		return exchange.Response{}, fmt.Errorf("%w: too many large lists of targets are being sent; ask again", backend.ErrOverloaded)
-	}
-	return exchange.Response{Status: http.StatusOK, Stream: func(w http.ResponseWriter) {
-		defer s.targets.endSending(list)
-		defer s.Shares.Release(tenant, listBytesPool, size)
-		w.Header()["Content-Type"] = exchange.TypeJSON
-		exchange.WriteBody(w, http.StatusOK, list.body)
-	}}, nil
+	r.OnRelease = func() { s.Shares.Release(tenant, listBytesPool, size) }
+	return exchange.Response{Status: http.StatusOK, Raw: list.body, Shared: list}, nil
 }
 
 // makeTargetList reads the leases page by page, and encodes them while the replica is not
@@ -171,10 +160,9 @@ type targetLists struct {
 	turn    chan struct{} // of capacity 1; held while a list is made
 	waiting atomic.Int32
 
-	mu           sync.Mutex // guards the fields below
-	byKey        map[string]*targetList
-	cachedBytes  int
-	sendingBytes int // of the lists that have senders
+	mu          sync.Mutex // guards the fields below
+	byKey       map[string]*targetList
+	cachedBytes int
 }
 
 func newTargetLists() *targetLists {
@@ -243,28 +231,5 @@ func (ls *targetLists) removeList(key string) {
 	if list := ls.byKey[key]; list != nil {
 		ls.cachedBytes -= len(list.body)
 		delete(ls.byKey, key)
-	}
-}
-
-// beginSending reports whether there is room to send a list. If so, the caller must call
-// endSending. A list counts once, however many clients receive it.
-func (ls *targetLists) beginSending(list *targetList) bool {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	if list.senders == 0 {
-		if ls.sendingBytes+len(list.body) > maxSendingListBytes {
-			return false
-		}
-		ls.sendingBytes += len(list.body)
-	}
-	list.senders++
-	return true
-}
-
-func (ls *targetLists) endSending(list *targetList) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	if list.senders--; list.senders == 0 {
-		ls.sendingBytes -= len(list.body)
 	}
 }

@@ -28,21 +28,11 @@ func FuzzTargetIsOnlyAHost(f *testing.F) {
 
 func TestTargetListsHaveBoundedMemory(t *testing.T) {
 	ls, body := newTargetLists(), make([]byte, 1<<20)
-	var sent []*targetList
 	for i := range 2 * maxCachedLists {
-		list := &targetList{body: body}
-		if ls.keepList(strconv.Itoa(i), list); ls.beginSending(list) {
-			sent = append(sent, list)
-		}
+		ls.keepList(strconv.Itoa(i), &targetList{body: body})
 	}
-	if len(ls.byKey) != maxCachedListBytes>>20 || len(sent) != maxSendingListBytes>>20 {
-		t.Fatalf("%d MiB are cached and %d MiB are being sent", len(ls.byKey), len(sent))
-	}
-	if !ls.beginSending(sent[0]) {
-		t.Error("a second receiver of a list needs room")
-	}
-	if ls.endSending(sent[1]); !ls.beginSending(&targetList{body: body}) {
-		t.Error("a list that was sent left no room")
+	if len(ls.byKey) != maxCachedListBytes>>20 {
+		t.Fatalf("%d MiB are cached", len(ls.byKey))
 	}
 	for i := range 2 * maxCachedLists {
 		ls.keepList(strconv.Itoa(i), &targetList{})

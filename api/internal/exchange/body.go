@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/api/wire"
 )
 
 // firstBody is how many bytes are reserved for a body before any of it has come.
@@ -25,7 +26,7 @@ func (r *Request) ReadBody(room *Bodies, renews bool, always int64) error {
 	if r.HTTP.ContentLength > limit {
 		return problem.TooLarge(limit, "--max-body")
 	}
-	if err := room.fits(r.HTTP.ContentLength, r.renews); err != nil {
+	if err := room.fits(r.HTTP.ContentLength, r.renews, r.isLight()); err != nil {
 		return err
 	}
 	whole := limit + 1
@@ -53,6 +54,16 @@ func (r *Request) ReadBody(room *Bodies, renews bool, always int64) error {
 	}
 }
 
+// isLight reports whether a body must not be kept out by the large bodies of others: it is small,
+// or its tenant has no more than one large body.
+func (r *Request) isLight() bool {
+	if length := r.HTTP.ContentLength; r.renews || length >= 0 && length <= SmallBody {
+		return true
+	}
+	tenant := r.Caller.Tenant()
+	return tenant != tenancy.Tenant{} && r.bodies.shares.Held(tenant, r.bodies.shared(false)) <= wire.MaxBody+1
+}
+
 // maxDiscarded is how many bytes DiscardBody reads at most.
 const maxDiscarded = 64 << 20
 
@@ -68,7 +79,7 @@ func (r *Request) growBody(room *Bodies, n int64) error {
 	if err := room.shares.Grow(tenant, pool, r.taken, n-r.taken); err != nil {
 		return err
 	}
-	if err := room.reserve(n-r.taken, r.renews); err != nil {
+	if err := room.reserve(n-r.taken, r.renews, r.isLight()); err != nil {
 		room.shares.Release(tenant, pool, n-r.taken)
 		return err
 	}
@@ -107,6 +118,7 @@ func (r *Request) MessageMembers() *params.Members {
 const (
 	roomForBodies = 64 << 20
 	roomForOthers = 16 << 20 // the part for requests that renew no lease: as much as may wait to be proposed
+	roomForLight  = 8 << 20  // what light ones may take beyond that; see isLight
 )
 
 // Bodies bounds the memory for the bodies of requests. Heartbeats may use all of it and
@@ -128,17 +140,17 @@ func NewBodies(largest int64, shares *tenancy.Ledger) *Bodies {
 }
 
 // fits returns ErrOverloaded when there is no room for a body of n bytes.
-func (b *Bodies) fits(n int64, renews bool) error {
+func (b *Bodies) fits(n int64, renews, light bool) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.whyFull(n, renews)
+	return b.whyFull(n, renews, light)
 }
 
 // reserve reserves n bytes until release, or returns ErrOverloaded.
-func (b *Bodies) reserve(n int64, renews bool) error {
+func (b *Bodies) reserve(n int64, renews, light bool) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := b.whyFull(n, renews); err != nil {
+	if err := b.whyFull(n, renews, light); err != nil {
 		return err
 	}
 	b.count(n, renews)
@@ -146,8 +158,12 @@ func (b *Bodies) reserve(n int64, renews bool) error {
 }
 
 // whyFull returns ErrOverloaded when n more bytes do not fit. The caller holds the lock.
-func (b *Bodies) whyFull(n int64, renews bool) error {
-	if b.held+n > b.room || !renews && b.others+n > b.forOthers {
+func (b *Bodies) whyFull(n int64, renews, light bool) error {
+	forOthers := b.forOthers
+	if light {
+		forOthers += roomForLight
+	}
+	if b.held+n > b.room || !renews && b.others+n > forOthers {
 		return fmt.Errorf("%w: this node reads and answers as many bodies as it has room for", backend.ErrOverloaded)
 	}
 	return nil

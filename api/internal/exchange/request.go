@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/pagecache"
@@ -26,11 +27,12 @@ import (
 // Request is an HTTP request that a handler answers, with the memory that it needs.
 // The memory is reused once the answer is sent.
 type Request struct {
-	HTTP    *http.Request
-	Writer  http.ResponseWriter
-	Header  http.Header // of the answer
-	Start   time.Time
-	service *ops.Service
+	HTTP     *http.Request
+	Writer   http.ResponseWriter
+	Header   http.Header // of the answer
+	Start    time.Time
+	service  *ops.Service
+	extended bool // by ExtendDeadlines
 
 	Caller  access.Caller
 	Refused bool // the caller was not admitted, so the answer says nothing of the replica
@@ -46,9 +48,12 @@ type Request struct {
 	renews bool        // the body counts as a heartbeat in bodies
 	Media  codec.Media // of Body
 
-	Reading reading
-	Scratch []byte          // for JSON that append functions write
-	Page    *pagecache.Page // the shared page that the answer is sent from
+	Reading   reading
+	Scratch   []byte          // for JSON that append functions write
+	Page      *pagecache.Page // the shared page that the answer is sent from
+	OnRelease func()          // is called when the response has been sent; may be nil
+	hold      budget.Hold     // of the response
+	encoded   codec.Encoded   // its body
 }
 
 // WaitSlack is how much longer than its wait a long poll may take, to read the request
@@ -74,6 +79,10 @@ func (r *Request) Logger() *slog.Logger { return r.Caller.Trace.Logger(r.service
 // Release frees what the request has reserved, and returns it to the pool. Only its
 // buffers are kept.
 func (r *Request) Release() {
+	if r.OnRelease != nil {
+		r.OnRelease()
+	}
+	r.hold.Release()
 	r.Page.Release()
 	r.ReleaseBody()
 	body, scratch := r.Body, r.Scratch[:0]
@@ -82,6 +91,29 @@ func (r *Request) Release() {
 	}
 	*r = Request{Body: body, Scratch: scratch}
 	requests.Put(r)
+}
+
+// Reserve waits until the caller may have a list built. A handler calls it after its last long
+// wait, unless its route does. Encode then counts the size that the response turned out to have.
+func (r *Request) Reserve() error { return r.ListHold().Reserve(r.HTTP.Context(), budget.Page) }
+
+// ListHold returns the hold of the response, in the budget of lists.
+func (r *Request) ListHold() *budget.Hold { return r.holdIn(r.service.Budgets.Lists) }
+
+// holdIn returns the hold of the response, which is in b unless it has something already.
+func (r *Request) holdIn(b *budget.Budget) *budget.Hold {
+	if r.hold.IsEmpty() {
+		r.hold = b.For(r.Payer())
+	}
+	return &r.hold
+}
+
+// Payer returns the caller whose budgets the response counts against.
+func (r *Request) Payer() budget.Caller {
+	if r.Caller.Token != nil {
+		return r.Caller.Payer()
+	}
+	return r.AuditedCaller().Payer()
 }
 
 // HeaderOnce returns a header that may be given only once, with at most so many bytes
@@ -100,6 +132,7 @@ func (r *Request) HeaderOnce(name string, most int) (string, error) {
 // ExtendDeadlines moves the deadlines of the connection, which package http sets for
 // short requests, so that this one can wait.
 func (r *Request) ExtendDeadlines(wait time.Duration) {
+	r.extended = true
 	end := r.Start.Add(wait + WaitSlack)
 	c := http.NewResponseController(r.Writer)
 	_ = c.SetReadDeadline(end) // not every ResponseWriter has deadlines

@@ -2,14 +2,16 @@ package exchange
 
 import (
 	"errors"
-	"fmt"
 	"log/slog"
 	"net/http"
 	"net/url"
 	"strconv"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/conns"
+	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/trace"
@@ -23,6 +25,7 @@ type Response struct {
 	Body   any
 	Raw    []byte
 	Media  string // of Raw; JSON when empty
+	Shared any    // a pointer that stands for Raw, if other responses are sent from it, too
 	Stream func(http.ResponseWriter)
 }
 
@@ -42,27 +45,35 @@ var (
 // SmallBody is the size in bytes below which package http sets Content-Length itself.
 const SmallBody = 2048
 
-// Encode encodes the body of an answer and sets its Content-Type.
-func (r *Request) Encode(a *Response) (err error) {
-	h := r.Header
+// Encode encodes the body of a response, counts it against the caller's budget, for which it may
+// wait, and sets its Content-Type.
+func (r *Request) Encode(a *Response) error {
+	if a.Stream != nil { // it writes its headers, and counts its bytes, itself
+		r.hold.Release()
+		return nil
+	}
+	media, contentType := codec.JSON, TypeJSON
 	switch {
-	case a.Stream != nil: // it writes its headers itself
 	case a.Body == nil && a.Media != "":
-		h.Set("Content-Type", a.Media)
-	case a.Body == nil:
-		h["Content-Type"] = TypeJSON
-	case r.WantsCBOR():
-		h["Content-Type"] = TypeCBOR
-		a.Raw, err = codec.EncodeCBOR(a.Body)
+		contentType = []string{a.Media}
+	case a.Body != nil && r.WantsCBOR():
+		media, contentType = codec.CBOR, TypeCBOR
+	}
+	r.Header["Content-Type"] = contentType
+	var err error
+	switch {
+	case a.Body != nil:
+		r.encoded, err = ops.EncodeBody(r.HTTP.Context(), r.replyHold(), a.Body, media)
+		a.Body, a.Raw = nil, r.encoded.Head
+	case len(a.Raw) > budget.Small:
+		err = r.replyHold().Settle(r.HTTP.Context(), len(a.Raw), a.Shared)
 	default:
-		h["Content-Type"] = TypeJSON
-		a.Raw, err = codec.EncodeJSON(a.Body)
+		r.hold.Release()
 	}
-	if err != nil {
-		return fmt.Errorf("encode answer: %w", err)
-	}
-	return nil
+	return err
 }
+
+func (r *Request) replyHold() *budget.Hold { return r.holdIn(r.service.Budgets.Replies) }
 
 // Write writes an encoded answer. Errors of Write are ignored: they mean that the
 // client is gone.
@@ -82,7 +93,28 @@ func (r *Request) Write(a Response, isRead bool) {
 		w.WriteHeader(a.Status)
 		return
 	}
-	WriteBody(w, a.Status, a.Raw)
+	r.encoded.Head = a.Raw
+	r.writeCounted(a.Status, &r.encoded)
+}
+
+// writeCounted writes the body that the hold of the request counts.
+func (r *Request) writeCounted(status int, body *codec.Encoded) {
+	r.ReleaseBody() // a client that does not read must not keep the bodies of others out
+	if r.hold.IsEmpty() && !body.IsLarge() {
+		WriteBody(r.Writer, status, body.Head)
+		return
+	}
+	if r.extended || time.Since(r.Start) > time.Second {
+		_ = http.NewResponseController(r.Writer).SetWriteDeadline(time.Now().Add(conns.ResponseTimeout))
+	}
+	if !body.IsLarge() {
+		r.Header.Set("Content-Length", strconv.Itoa(len(body.Head)))
+	}
+	r.Writer.WriteHeader(status)
+	write := func(piece []byte) error { return r.hold.Write(r.Writer, piece) }
+	if r.HTTP.Method != http.MethodHead && write(body.Head) == nil && body.WriteRest(write) != nil {
+		panic(http.ErrAbortHandler) // so that the client cannot mistake the body for a whole one
+	}
 }
 
 // WriteBody writes the status and a whole body.
@@ -113,7 +145,21 @@ func Identify(r *http.Request, requestID string) problem.Request {
 
 // WriteProblem writes a problem, in JSON whatever Accept asks for.
 func WriteProblem(log *slog.Logger, w http.ResponseWriter, p *wire.Problem) {
-	h := w.Header()
+	describeProblem(w.Header(), p)
+	WriteBody(w, p.Status, problem.Encode(log, p))
+}
+
+// WriteProblem is the function of this name for a request that has a route, and so a budget.
+func (r *Request) WriteProblem(p *wire.Problem) {
+	r.hold.Release()
+	r.encoded = codec.Encoded{}
+	delete(r.Header, "Etag")
+	describeProblem(r.Header, p)
+	body := ops.EncodeProblem(r.replyHold(), p, func(p *wire.Problem) []byte { return problem.Encode(r.service.Log, p) })
+	r.writeCounted(p.Status, &codec.Encoded{Head: body})
+}
+
+func describeProblem(h http.Header, p *wire.Problem) {
 	h["Content-Type"] = TypeProblem
 	if p.Retryable && h["Retry-After"] == nil {
 		h["Retry-After"] = oneSecond
@@ -124,7 +170,6 @@ func WriteProblem(log *slog.Logger, w http.ResponseWriter, p *wire.Problem) {
 	if p.Code == wire.CodeTooLarge {
 		h.Set("Connection", "close") // the rest of the body is not read
 	}
-	WriteBody(w, p.Status, problem.Encode(log, p))
 }
 
 // DescribeRefusal sets the headers of a problem that its code does not determine.

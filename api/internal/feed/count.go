@@ -195,7 +195,7 @@ func (v *viewer) Filter() watch.Filter {
 	return watch.Filter{NS: v.counter.ns, Service: v.counter.service, View: watch.ViewCount}
 }
 
-func (v *viewer) Next(int) ([]Event, uint64, error) {
+func (v *viewer) Next(watch.Limit) ([]Event, uint64, error) {
 	v.ready.Store(false)
 	checked := v.counter.checked.Load() // before latest, which is then at least as new
 	latest := v.counter.latest.Load()

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/render"
@@ -27,9 +28,22 @@ type Feed interface {
 	Begin() error
 	Wait() <-chan struct{}
 	Ready() bool
-	Next(most int) (events []Event, upTo uint64, err error)
+	Next(watch.Limit) (events []Event, upTo uint64, err error)
 	Filter() watch.Filter
 	Close()
+}
+
+// Size returns the bytes of events.
+func Size(events []Event) (n int) {
+	for i := range events {
+		n += len(events[i].Raw)
+	}
+	return n
+}
+
+// SmallLimit returns the limit of a reader that has reserved nothing.
+func SmallLimit(events int) watch.Limit {
+	return watch.Limit{Events: events, Bytes: budget.Small, Strict: true}
 }
 
 // Request describes the feed to open.
@@ -97,8 +111,8 @@ type eventFeed struct {
 
 func (f *eventFeed) Wait() <-chan struct{} { return f.woken }
 
-func (f *eventFeed) Next(most int) ([]Event, uint64, error) {
-	found, upTo, err := f.Subscription.Next(most)
+func (f *eventFeed) Next(limit watch.Limit) ([]Event, uint64, error) {
+	found, upTo, err := f.Subscription.NextWithin(limit)
 	events := make([]Event, len(found))
 	for i := range found {
 		e := &found[i]

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/exchange"
@@ -31,6 +32,8 @@ import (
 // While a request is answered, nobody reads from the connection. A client that hangs up is
 // noticed when the answer is written; its request takes effect.
 type Loop struct {
+	hold *budget.Hold // of out, if that has an end record; no other response can be large
+
 	conn   *conns.Conn
 	server *Server
 
@@ -354,7 +357,14 @@ func (l *Loop) prepareAnswer(route *Route) (int, wire.Code) {
 		return status, ""
 	}
 	p := l.server.Refuse(err, problem.Request{RequestID: string(l.requestID), Method: route.Method, Path: string(l.asked.path), Trace: l.asked.trace})
-	l.appendAnswer(p.Status, p, problem.Encode(l.server.Log, p))
+	if p.Certificate == nil {
+		l.appendAnswer(p.Status, p, problem.Encode(l.server.Log, p))
+		return p.Status, p.Code
+	}
+	who := l.access.Who
+	who.Address = access.ClientAddress(l.conn.RemoteAddr().String())
+	l.hold = new(l.server.Budgets.Replies.For(who.Payer()))
+	l.appendAnswer(p.Status, p, ops.EncodeProblem(l.hold, p, func(p *wire.Problem) []byte { return problem.Encode(l.server.Log, p) }))
 	return p.Status, p.Code
 }
 
@@ -417,6 +427,9 @@ func (l *Loop) dateHeader() []byte {
 func (l *Loop) writeAnswer() bool {
 	l.setWriteDeadline()
 	_, err := l.conn.Conn.Write(l.out)
-	l.out = l.out[:0]
+	if l.out = l.out[:0]; l.hold != nil {
+		l.hold.Release()
+		l.hold, l.out = nil, nil
+	}
 	return err == nil && !l.last
 }

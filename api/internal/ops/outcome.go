@@ -2,9 +2,12 @@ package ops
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/budget"
+	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/trace"
 	"github.com/rollcall/rollcall/api/wire"
@@ -16,6 +19,34 @@ func (s *Service) Refuse(err error, by problem.Request) *wire.Problem {
 	p := problem.Of(s.Log, err, by)
 	s.Metrics.CountRefusal(problem.CauseOf(err, p.Code, by))
 	return p
+}
+
+// EncodeBody encodes the body of a response, and counts it in hold. While it waits for the budget
+// it keeps only the body, whose texts are those of the replica.
+func EncodeBody(ctx context.Context, hold *budget.Hold, body any, media codec.Media) (codec.Encoded, error) {
+	e, err := codec.Encode(body, media, budget.Page)
+	if err == nil && !hold.TrySettle(e.Memory()) {
+		if err := hold.Settle(ctx, e.Memory(), nil); err != nil {
+			return codec.Encoded{}, err
+		}
+		e, err = codec.Encode(body, media, budget.Page)
+	}
+	if err != nil {
+		return codec.Encoded{}, fmt.Errorf("encode response: %w", err)
+	}
+	return e, nil
+}
+
+// EncodeProblem encodes a problem, and counts it in hold. It does not wait: if the budget is used
+// up, it leaves out the tags and meta of an end record, without which a problem is small.
+func EncodeProblem(hold *budget.Hold, p *wire.Problem, encode func(*wire.Problem) []byte) []byte {
+	body := encode(p)
+	if hold.TrySettle(len(body)) || p.Certificate == nil {
+		return body
+	}
+	short, ended := *p, *p.Certificate
+	short.Certificate, ended.Tags, ended.Meta = &ended, nil, nil
+	return encode(&short)
 }
 
 // Outcome describes a finished request for the log. The line leaves out empty fields.

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/admission"
 	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/longlived"
 	"github.com/rollcall/rollcall/api/internal/metrics"
@@ -36,6 +37,7 @@ type Service struct {
 	Gates   *admission.Gates
 	RTTs    *rtt.Hints
 	Shares  *tenancy.Ledger
+	Budgets budget.Set
 
 	Watches    *longlived.Pool // holds streams and long polls
 	WatchQuota longlived.WatchQuota
@@ -70,7 +72,7 @@ func New(c Config) (*Service, error) {
 	log := cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	s := &Service{
 		Node: c.Node, Access: access.NewGuard(c.Access, c.Rates, c.Node, m, log), Limits: limits, Log: log, Metrics: m, RTTs: rtt.New(rtt.MaxHints),
-		Gates: gates, Watches: longlived.NewPool("watches", limits.Watches), WatchQuota: longlived.WatchQuota{Limit: limits.NamespaceWatches},
+		Gates: gates, Budgets: budget.NewSet(), Watches: longlived.NewPool("watches", limits.Watches), WatchQuota: longlived.WatchQuota{Limit: limits.NamespaceWatches},
 	}
 	s.Shares, s.Watches.LastWriteTimeout = s.newShares(), conns.ClosingWriteTimeout
 	s.Shares.OwnerLimits = map[tenancy.OwnerLimit]int{tenancy.OwnerSessions: limits.OwnerSessions, tenancy.OwnerWatches: limits.OwnerWatches}

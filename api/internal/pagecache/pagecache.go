@@ -48,7 +48,8 @@ type Page struct {
 	ReadAt   ReadPoint // zero if making the page failed
 	Revision uint64
 	Tag      string
-	Text     *Text // nil if only the tag was requested
+	Text     *Text // nil if only the tag was requested, or with TooLarge
+	TooLarge bool  // each request encodes the page for itself, piece by piece
 }
 
 // Text is a reusable buffer for the body of a page.

@@ -74,8 +74,18 @@ type Request struct {
 }
 
 // Of returns the problem that tells the client of an error. Errors without a
-// code of their own are logged and become an internal error.
+// code of their own are logged and become an internal error. Its texts are short.
 func Of(log *slog.Logger, err error, by Request) *wire.Problem {
+	p := problemOf(log, err, by)
+	if len(p.Detail) <= maxText && len(p.Field) <= maxQuoted {
+		return p
+	}
+	short := *p // p may be shared
+	short.Detail, short.Field = Shorten(p.Detail), shorten(p.Field, maxQuoted)
+	return &short
+}
+
+func problemOf(log *slog.Logger, err error, by Request) *wire.Problem {
 	var p *wire.Problem
 	var c *watch.CompactedError
 	switch {
@@ -94,7 +104,7 @@ func Of(log *slog.Logger, err error, by Request) *wire.Problem {
 	case errors.Is(err, backend.ErrNoLeader), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return wire.NewProblem(wire.CodeNoLeader, noQuorum(by.Method)+": "+err.Error())
 	}
-	by.Trace.Logger(log).Error("request failed", "request_id", RedactTokens(by.RequestID), "method", by.Method, "path", by.Path, "error", err)
+	by.Trace.Logger(log).Error("request failed", "request_id", RedactTokens(by.RequestID), "method", by.Method, "path", Shorten(by.Path), "error", err)
 	return wire.NewProblem(wire.CodeInternal, "the node failed; its log has why under this answer's "+wire.HeaderRequestID)
 }
 
@@ -144,12 +154,32 @@ func LogPanic(log *slog.Logger, what string) {
 
 // Quote quotes a text of a client for a message: valid UTF-8, not too long, and without tokens.
 func Quote(text string) string {
-	const most = 100
 	text = RedactTokens(text)
-	if len(text) > most {
-		text = text[:most] + "…"
+	if len(text) > maxQuoted {
+		text = text[:maxQuoted] + "…"
 	}
 	return `"` + strings.ToValidUTF8(text, "?") + `"`
+}
+
+// The most bytes of a quotation, and of a whole message.
+const (
+	maxQuoted = 100
+	maxText   = 600
+)
+
+// Shorten cuts the middle out of a message that is too long for a refusal or a log line, which
+// happens only if it quotes a client. The beginning says what is wrong, and the end what to do.
+func Shorten(text string) string { return shorten(text, maxText) }
+
+func shorten(text string, most int) string {
+	if len(text) <= most {
+		return text
+	}
+	if text = RedactTokens(text); len(text) <= most { // a token that is cut would not be found later
+		return text
+	}
+	keep := most / 3
+	return strings.ToValidUTF8(text[:keep]+"…"+text[len(text)-keep:], "")
 }
 
 // secretPrefix begins the secret of the nodes, which a user may mistake for a token.

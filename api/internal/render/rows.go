@@ -97,14 +97,57 @@ const (
 	pageHead  = 512
 	wholeSize = 440 // of a lease
 	fieldSize = 48
+
+	typicalRow = 256 // not in JSON, but by registry.Row.Size
 )
 
 // Size estimates the size in JSON of a page with these fields, nil for all.
 func (l *Rows) Size(fields []string) int {
+	size := pageHead + len(l.List)*fieldSize*len(fields)
 	if fields == nil {
-		return pageHead + len(l.List)*wholeSize
+		size += len(l.List) * wholeSize
 	}
-	return pageHead + len(l.List)*fieldSize*len(fields)
+	if fields == nil || slices.Contains(fields, "meta") || slices.Contains(fields, "tags") {
+		for i := range l.List {
+			size += l.extraSize(&l.List[i])
+		}
+	}
+	return size
+}
+
+// Fit removes the rows, from the index from on, that do not fit into so many bytes of JSON, but
+// leaves at least one. It returns the bytes that remain, and whether it removed any.
+func (l *Rows) Fit(from, bytes int) (left int, cut bool) {
+	for i := from; i < len(l.List); i++ {
+		if bytes <= 0 && i > from {
+			clear(l.List[i:])
+			l.List = l.List[:i]
+			return bytes, true
+		}
+		bytes -= wholeSize + l.extraSize(&l.List[i])
+	}
+	return bytes, false
+}
+
+// extraSize returns how much larger than wholeSize a row is, unless it is typical.
+func (l *Rows) extraSize(row *registry.Row) int {
+	if row.Size() <= typicalRow {
+		return 0
+	}
+	row.Spec(&l.lease.Spec)
+	return SpecSize(&l.lease.Spec)
+}
+
+// SpecSize returns the size in JSON of the address, tags and meta of a lease.
+func SpecSize(spec *registry.Spec) int {
+	size := codec.TextSize(spec.Address)
+	for _, tag := range spec.Tags {
+		size += codec.TextSize(tag) + len(`"",`)
+	}
+	for _, p := range spec.Meta {
+		size += codec.TextSize(p.Key) + codec.TextSize(p.Value) + len(`"":"",`)
+	}
+	return size
 }
 
 // AppendJSON appends the rows with these fields, nil for all, separated by commas. It writes

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/pagecache"
@@ -124,15 +125,17 @@ func (s *Lists) aliveText(r *exchange.Request, q *aliveQuery) (exchange.Response
 		now = pagecache.ReadPoint{Version: replica.Version(), Mono: mono}
 	})
 	given := r.HTTP.Header["If-None-Match"]
-	enough := func(p *pagecache.Page) bool { return p.Text != nil || params.Matches(given, p.Tag) }
+	enough := func(p *pagecache.Page) bool { return p.Text != nil || p.TooLarge || params.Matches(given, p.Tag) }
 	p, shared := s.pages.Get(q.pageKey(), now, enough, func(p *pagecache.Page) { s.writePage(r, q, p) })
 	r.Page = p // until it is sent
 	r.SetRevision(p.Revision)
 	if r.IsUnchanged(p.Tag) {
 		return exchange.Response{Status: http.StatusNotModified}, nil
 	}
-	s.Metrics.CountPage(shared)
-	return exchange.Response{Status: http.StatusOK, Raw: p.Text.Body}, nil
+	if s.Metrics.CountPage(shared && !p.TooLarge); p.TooLarge {
+		return s.aliveAny(r, q)
+	}
+	return exchange.Response{Status: http.StatusOK, Raw: p.Text.Body, Shared: p}, nil
 }
 
 // pageKey returns the key under which a page is shared: everything that its text depends
@@ -142,14 +145,17 @@ func (q *aliveQuery) pageKey() []byte {
 }
 
 // writePage reads a page from the registry and encodes it, unless If-None-Match says that
-// the client has it.
+// the client has it, or it is too large to be encoded at once.
 func (s *Lists) writePage(r *exchange.Request, q *aliveQuery, p *pagecache.Page) {
 	l := s.listRows(r, q.Query)
 	defer l.Release()
 	p.Tag, p.Revision = rowsTag(q, l), l.revision
 	if !params.Matches(r.HTTP.Header["If-None-Match"], p.Tag) {
-		p.Text = pagecache.NewText(l.Size(q.fields))
-		p.Text.Body = s.appendPage(p.Text.Body, q, l)
+		size := l.Size(q.fields)
+		if p.TooLarge = size > budget.Page; !p.TooLarge {
+			p.Text = pagecache.NewText(size)
+			p.Text.Body = s.appendPage(p.Text.Body, q, l)
+		}
 	}
 	p.ReadAt = l.seen
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/instances"
 	"github.com/rollcall/rollcall/api/internal/ops"
@@ -34,6 +35,9 @@ var scanPool = tenancy.Pool{Name: "searches and lists of instances or events", S
 
 // runScan runs a scan within the share of the caller's tenant.
 func (b *Browser) runScan(ctx context.Context, r *exchange.Request, f func(*scan.Scan)) error {
+	if err := r.ListHold().Reserve(ctx, budget.Page/2); err != nil { // less, so that the gate limits the scans
+		return err
+	}
 	tenant := r.Caller.Tenant()
 	if err := b.service.Shares.Acquire(tenant, scanPool, 1); err != nil {
 		return err

@@ -55,6 +55,11 @@ func (s *Catalog) GetCatalog(ctx context.Context, r *exchange.Request) (_ exchan
 	if err != nil {
 		return exchange.Response{}, err
 	}
+	if len(page.Entries) > 0 {
+		if err := r.Reserve(); err != nil {
+			return exchange.Response{}, err
+		}
+	}
 	r.SetRevision(page.Revision)
 	page.Datacenter, page.SharedNode = s.Consul.Names()
 	if len(page.Entries) >= manyEntries {
@@ -73,6 +78,9 @@ func (s *Catalog) listCatalog(ctx context.Context, r *exchange.Request) (page wi
 		return page, err
 	}
 	if err := s.AwaitPosition(ctx, from.Revision); err != nil {
+		return page, err
+	}
+	if err := r.Reserve(); err != nil {
 		return page, err
 	}
 	page = s.Feed.List(r.NS, from)
@@ -152,6 +160,10 @@ func (s *Catalog) decodeWrite(r *exchange.Request, into any) error {
 			return problem.Invalid(problem.FieldBody, "the body has a value that JSON cannot express")
 		}
 	}
+	return codec.Guard(body, func() error { return decodeWhole(body, into) })
+}
+
+func decodeWhole(body []byte, into any) error {
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(into); err != nil {

@@ -54,14 +54,27 @@ func (s *Locks) GetLock(ctx context.Context, r *exchange.Request) (exchange.Resp
 	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
-	var shown wire.Lock
-	err := longPoll(ctx, s.Service, r, registry.Identity{NS: r.NS, ID: r.ID}, wait, func(context.Context) (bool, uint64) {
-		r.View(func(replica *registry.Replica, mono time.Duration) {
-			shown = s.showLock(r.NS, replica.Lock(r.NS, r.ID, limit), replica, mono)
+	var err error
+	if wait > 0 {
+		err = longPoll(ctx, s.Service, r, registry.Identity{NS: r.NS, ID: r.ID}, wait, func(context.Context) (changed bool, _ uint64) {
+			r.View(func(replica *registry.Replica, _ time.Duration) {
+				changed = replica.Lock(r.NS, r.ID, 0).Version != known
+			})
+			return changed, 0
 		})
-		return shown.Version != known, 0
+	}
+	if err == nil {
+		err = r.Reserve()
+	}
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	var shown wire.Lock
+	r.Reading.Viewed = false // the response has the revision of the last view
+	r.View(func(replica *registry.Replica, mono time.Duration) {
+		shown = s.showLock(r.NS, replica.Lock(r.NS, r.ID, limit), replica, mono)
 	})
-	return exchange.OK(shown), err
+	return exchange.OK(shown), nil
 }
 
 func (s *Locks) showLock(ns string, l registry.LockStatus, replica *registry.Replica, mono time.Duration) wire.Lock {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
@@ -60,6 +61,11 @@ func (s *Mail) GetMessages(ctx context.Context, r *exchange.Request) (exchange.R
 		if err != nil {
 			return exchange.Response{}, err
 		}
+		if isLarge(page.Messages) {
+			if err := r.Reserve(); err != nil {
+				return exchange.Response{}, err
+			}
+		}
 		letters, err := s.ReadMessages(q.box, page.Messages)
 		if err != nil {
 			return exchange.Response{}, err
@@ -73,6 +79,16 @@ func (s *Mail) GetMessages(ctx context.Context, r *exchange.Request) (exchange.R
 		}
 	}
 	return exchange.Response{}, fmt.Errorf("%w: the mailbox changes faster than it can be read", backend.ErrOverloaded)
+}
+
+// isLarge reports whether messages take more than a small response.
+func isLarge(messages []registry.Message) bool {
+	const envelope = 256
+	bytes := 0
+	for i := range messages {
+		bytes += int(messages[i].Size) + envelope
+	}
+	return bytes > budget.Small
 }
 
 // pageTries is how often a page of a mailbox is read again because messages ended before

@@ -46,6 +46,7 @@ func (sc *sharedScan[T]) resultFor(ctx context.Context, s *ops.Service, r *excha
 		if wait > wire.MaxMinRevWait {
 			return nil, fmt.Errorf("%w: this list is computed again in %v; ask then, or accept an older one", backend.ErrTooStale, wait.Round(time.Second))
 		}
+		r.ListHold().Release()
 		select {
 		case <-ctx.Done():
 			return nil, ctx.Err()
@@ -53,6 +54,9 @@ func (sc *sharedScan[T]) resultFor(ctx context.Context, s *ops.Service, r *excha
 		}
 		if err := s.Access.RecheckCaller(r.Caller); err != nil {
 			r.Refused = true
+			return nil, err
+		}
+		if err := r.Reserve(); err != nil {
 			return nil, err
 		}
 		res = sc.latest(s)

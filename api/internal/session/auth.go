@@ -110,13 +110,14 @@ func (c *session) leaveLobby(who access.Caller) error {
 
 // beginServing lets an admitted session send requests, for as long as its token is valid.
 func (c *session) beginServing() {
-	c.ws.SetReadLimit(max(wire.MaxFrame, c.server.Limits.MaxBody))
+	c.ws.SetReadLimit(c.server.maxFrame())
 	c.extendReadDeadline(time.Now())
 	c.trackCredential()
 }
 
 // trackCredential makes the session end with its current token or ticket.
 func (c *session) trackCredential() {
+	c.admitted.Store(new(c.caller.Payer()))
 	if c.stopTokenUse != nil { // the session began without it
 		c.stopTokenUse()
 	}

@@ -55,7 +55,9 @@ func (w *writer) pushMail(b []byte) (_ []byte, count int) {
 			w.mu.Lock()
 			w.leases.markDirty(lease)
 			w.mu.Unlock()
-			w.hasMore = true
+			if w.postponePush(b); w.reserved.IsEmpty() {
+				return b, count + n
+			}
 		}
 		count += n
 	}
@@ -83,7 +85,7 @@ func (w *writer) pushMailbox(b []byte, lease *heldLease) (_ []byte, count int, a
 		if !lease.needsPush(m) {
 			continue
 		}
-		if len(b) >= maxPushBytes {
+		if len(b) >= maxPushBytes || !w.mayPush(b, int(m.Size)) {
 			return b, count, false
 		}
 		n := 0
@@ -190,9 +192,18 @@ func (w *writer) pushEndedLeases(b []byte) (_ []byte, count int) {
 	lost := w.leases.ended
 	w.leases.ended = nil
 	w.mu.Unlock()
-	for _, l := range lost {
-		n := 0
-		b, n = w.appendPushedFrame(b, wire.LostLease{Op: wire.OpLost, ID: l.id.ID, Epoch: l.epoch, Certificate: render.Certificate(l.certificate)})
+	for i, l := range lost {
+		if len(b) >= maxPushBytes && i > 0 {
+			w.mu.Lock()
+			w.leases.ended, w.hasMore = append(lost[i:], w.leases.ended...), true
+			w.mu.Unlock()
+			break
+		}
+		ended, n := render.Certificate(l.certificate), 0
+		if ended != nil && !w.reservePush() { // a loss must not wait
+			ended.Tags, ended.Meta = nil, nil
+		}
+		b, n = w.appendPushedFrame(b, wire.LostLease{Op: wire.OpLost, ID: l.id.ID, Epoch: l.epoch, Certificate: ended})
 		count += n
 	}
 	return b, count

@@ -12,8 +12,11 @@ import (
 
 	"github.com/gorilla/websocket"
 
+	"github.com/rollcall/rollcall/api/internal/budget"
+	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
 )
 
 // reader is the state of a session's reader, which moves between goroutines and is on one at a
@@ -26,6 +29,7 @@ type reader struct {
 	wasBusy  bool          // there were busyFrames before extended
 	hadFrame bool
 	arrival  arrival
+	limited  io.LimitedReader // here, so that it is not allocated for each frame
 }
 
 // busyFrames is how many frames within a second keep the reader on its goroutine.
@@ -146,7 +150,9 @@ func (c *session) readFrame(kind int, r io.Reader) error {
 			incomingBuffers.Put(b)
 		}
 	}()
-	if _, err := b.ReadFrom(r); err != nil {
+	hold := c.server.Budgets.Frames.For(c.payer())
+	defer hold.Release()
+	if err := c.readCounted(b, r, &hold); err != nil {
 		return err
 	}
 	c.server.Metrics.FramesIn.Inc()
@@ -155,6 +161,26 @@ func (c *session) readFrame(kind int, r io.Reader) error {
 	}
 	return nil
 }
+
+// uncountedFrame is how many bytes of a frame are read without the caller's budget.
+const uncountedFrame = 16 << 10
+
+// readCounted reads a message into b. For a long one it reserves the most that it may take, because
+// frames that waited for more could block each other. The lobby has a limit of its own.
+func (c *session) readCounted(b *bytes.Buffer, r io.Reader, hold *budget.Hold) error {
+	c.limited = io.LimitedReader{R: r, N: uncountedFrame}
+	if _, err := b.ReadFrom(&c.limited); err != nil || c.limited.N > 0 {
+		return err
+	}
+	if !c.inLobby() && hold.Reserve(c.open, int(c.server.maxFrame())) != nil {
+		return overBudgetReason
+	}
+	_, err := b.ReadFrom(r)
+	return err
+}
+
+// maxFrame returns the size in bytes of the longest frame of an admitted client.
+func (s *Server) maxFrame() int64 { return max(wire.MaxFrame, s.Limits.MaxBody) }
 
 // recoverReader turns a panic into a reason to close. It must be deferred.
 func (c *session) recoverReader(reason **closeReason) {
@@ -194,14 +220,21 @@ func closeReasonFor(err error) *closeReason {
 	return &closeReason{silent: true} // the connection is gone, or the library has sent a close frame
 }
 
+// maxDiscardTime is how long a client may take to finish a frame after the close frame.
+const maxDiscardTime = 10 * time.Second
+
 // awaitClientClose shuts down the sending side and discards input until the client
-// closes, for closeTimeout at most. If the server closed a connection with unread
+// closes, or stops sending a long frame for closeTimeout. If the server closed a connection with unread
 // input, TCP would reset it, and the client might never see the close frame. Where the
 // connection is gone already, awaitClientClose returns at once.
 func (c *session) awaitClientClose() {
 	if half, ok := c.conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() != nil {
 		return
 	}
-	_ = c.conn.SetReadDeadline(time.Now().Add(closeTimeout))
-	_, _ = io.CopyN(io.Discard, c.conn, 1<<20)
+	for end := time.Now().Add(maxDiscardTime); time.Now().Before(end); {
+		_ = c.conn.SetReadDeadline(time.Now().Add(closeTimeout))
+		if _, err := io.CopyN(io.Discard, c.conn, conns.WritePieceSize); err != nil {
+			return
+		}
+	}
 }

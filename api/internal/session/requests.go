@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/gorilla/websocket"
 
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
@@ -45,6 +48,9 @@ var operations = map[string]operation{
 	wire.OpLookup:        {access.OpFind, (*session).lookUp},
 	wire.OpList:          {access.OpFind, (*session).listLeases},
 }
+
+// Ops returns the names of the operations, for tests that must cover them all.
+func Ops() []string { return slices.Sorted(maps.Keys(operations)) }
 
 // handleFrame begins the request in a frame. A frame of the wrong type, or one that is
 // not JSON or CBOR, ends the session; any other fault is answered with a problem.
@@ -189,18 +195,24 @@ func (c *session) answerCall(token uint64, q call, op operation, f *params.Membe
 		ctx = ops.WithTurn(ctx, t)
 		defer c.endTurn(t)
 	}
-	body, then, err := c.performOp(ctx, &q, op, f)
+	hold := c.server.Budgets.Replies.For(c.payer())
+	defer hold.Release()
+	body, then, err := c.performOp(ctx, &q, op, f, &hold)
 	c.mu.Lock()
 	c.calls.finish(token, err == nil && q.op == wire.OpWatch)
 	c.mu.Unlock()
-	c.sendAnswer(&q, body, err)
+	if err != nil {
+		c.sendError(&q, err)
+	} else if err := c.sendCounted(&q, body, &hold); err != nil {
+		c.refuseAnswer(&q, err)
+	}
 	if err == nil && then != nil {
 		then()
 	}
 }
 
 // performOp performs an operation, and turns a panic into an error.
-func (c *session) performOp(ctx context.Context, q *call, op operation, f *params.Members) (body any, then func(), err error) {
+func (c *session) performOp(ctx context.Context, q *call, op operation, f *params.Members, hold *budget.Hold) (body any, then func(), err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = problem.PanicError(p)
@@ -216,10 +228,16 @@ func (c *session) performOp(ctx context.Context, q *call, op operation, f *param
 			return nil, nil, err
 		}
 	}
+	if q.op == wire.OpList || q.op == wire.OpLookup {
+		*hold = c.server.Budgets.Lists.For(c.payer())
+		if err := hold.Reserve(c.open, budget.Page); err != nil {
+			return nil, nil, err
+		}
+	}
 	return op.perform(c, ctx, q, f)
 }
 
-// sendAnswer queues an answer, or a problem if err is not nil.
+// sendAnswer queues a small answer, or a problem if err is not nil.
 func (c *session) sendAnswer(q *call, body any, err error) {
 	var payload []byte
 	if err == nil {
@@ -243,12 +261,18 @@ func (c *session) encodeAnswer(op string, r rid, body any) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode answer: %w", err)
 	}
-	return c.format.appendAnswer(make([]byte, 0, len(raw)+len(`{"op":"error","rid":4294967295,`)), op, r, raw)
+	return c.format.appendAnswer(make([]byte, 0, len(raw)+answerOverhead), op, r, raw)
 }
 
 // sendProblem queues a problem from problemFor as the answer to a request.
 func (c *session) sendProblem(r rid, weight int, p *wire.Problem) {
-	payload, err := c.encodeAnswer(wire.OpError, r, p)
+	var err error
+	hold := c.server.Budgets.Replies.For(c.payer())
+	defer hold.Release()
+	payload := ops.EncodeProblem(&hold, p, func(p *wire.Problem) (payload []byte) {
+		payload, err = c.encodeAnswer(wire.OpError, r, p)
+		return payload
+	})
 	if err != nil {
 		c.fail(err)
 		return

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"context"
 	"log/slog"
 	"net"
 	"sync"
@@ -10,6 +11,8 @@ import (
 	"github.com/gorilla/websocket"
 
 	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/budget"
+	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/wire"
@@ -24,7 +27,8 @@ import (
 // heartbeat needs no further goroutine; every other request has its own.
 //
 // The memory of a session does not grow when its client reads slowly. Answers are
-// bounded by the limit on requests in flight, and the writer fetches mail and events
+// bounded by the limit on requests in flight and by the caller's budget, and
+// the writer fetches mail and events
 // only when there is room to write them. A client that does not read at all is
 // disconnected; its leases run on.
 type session struct {
@@ -35,8 +39,12 @@ type session struct {
 	requestID string       // X-Request-Id of the handshake, for the log
 	isGoSDK   bool         // see recordRedelivery
 
-	caller       access.Caller // the reader may set its token, before any request begins
-	stopTokenUse func()        // nil in the lobby; only the reader uses it
+	caller       access.Caller                 // the reader may set its token, before any request begins
+	admitted     atomic.Pointer[budget.Caller] // see payer; nil in the lobby
+	stopTokenUse func()                        // nil in the lobby; only the reader uses it
+
+	open    context.Context // ends when the session closes, and with it all waits for a budget
+	endOpen context.CancelFunc
 
 	reader
 	writer      writer
@@ -55,15 +63,46 @@ type session struct {
 	leases      ownedLeases
 	watches     []*watcher
 	closing     *closeReason // why the session closes; nil while it is open
+	released    bool         // by releaseAll
 	draining    bool         // true when no further request may begin
 }
 
 // pendingFrames are encoded frames that wait to be written.
 type pendingFrames struct {
-	frames []byte
-	memory *[]byte // the pooled buffer that frames is in
-	count  int     // number of frames
-	weight int     // weight of the requests that the frames answer
+	frames  []byte
+	memory  *[]byte      // the pooled buffer that frames is in
+	count   int          // number of frames
+	weight  int          // weight of the requests that the frames answer
+	hold    *budget.Hold // of frames; nil while they are small
+	counted int          // bytes in hold
+	large   []*largeAnswer
+}
+
+// largeAnswer is an answer that is written from its own memory, or piece by piece.
+type largeAnswer struct {
+	body codec.Encoded
+	size int
+	hold budget.Hold
+}
+
+// countFrames counts frames that are not small against the budget of the caller.
+func (c *session) countFrames(p *pendingFrames) {
+	if len(p.frames) <= max(budget.Small, p.counted) {
+		return
+	}
+	if p.hold == nil {
+		p.hold = new(c.server.Budgets.Replies.For(c.payer()))
+	}
+	p.counted = cap(p.frames)
+	p.hold.Force(p.counted)
+}
+
+// payer returns the caller whose budgets the frames of the session count against.
+func (c *session) payer() budget.Caller {
+	if who := c.admitted.Load(); who != nil {
+		return *who
+	}
+	return budget.Caller{Address: c.caller.Address}
 }
 
 // closeReason is the code and text of the close frame that ends a session. With silent,
@@ -98,16 +137,18 @@ const (
 func newSession(s *Server, format *frameFormat) *session {
 	c := &session{server: s, format: format}
 	c.weightFreed.L, c.leases.session, c.writer.session = &c.mu, c, c
+	c.open, c.endOpen = context.WithCancel(context.Background())
 	c.wakeups.Store(writerRuns) // until writer.start
 	return c
 }
 
 // reserveWeight waits until a request of this weight fits under maxWeight, and reserves
-// it. It returns false when no further request may begin.
+// it. While the caller is over its budget, it also waits until the pending frames are being written.
+// It returns false when no further request may begin.
 func (c *session) reserveWeight(weight int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for c.usedWeight+weight > maxWeight && c.acceptsRequests() {
+	for (c.usedWeight+weight > maxWeight || c.pending.hold != nil && c.pending.hold.IsOverdrawn()) && c.acceptsRequests() {
 		c.weightFreed.Wait()
 	}
 	if !c.acceptsRequests() {
@@ -127,6 +168,7 @@ func (c *session) closeWith(reason *closeReason) {
 	if c.closing == nil {
 		c.closing = reason
 	}
+	c.endOpen()
 	c.weightFreed.Broadcast()
 	c.wakeWriter(wakeFrames)
 }
@@ -150,10 +192,14 @@ func (c *session) queueAnswer(payload []byte, weight int) {
 
 // queueFrameLocked queues a frame of any opcode. The caller holds mu.
 func (c *session) queueFrameLocked(opcode byte, payload []byte, weight int) {
+	if c.released { // a heartbeat may be answered after that
+		return
+	}
 	c.pending.borrow()
 	c.pending.frames = appendFrame(c.pending.frames, opcode, payload)
 	c.pending.count++
 	c.pending.weight += weight
+	c.countFrames(&c.pending)
 	c.wakeWriter(wakeFrames)
 }
 
@@ -168,8 +214,14 @@ func (p *pendingFrames) borrow() {
 	}
 }
 
-// release returns the buffer of frames that were written.
+// release frees the memory of frames that were written.
 func (p *pendingFrames) release() {
+	if p.hold != nil {
+		p.hold.Release()
+	}
+	for _, a := range p.large {
+		a.hold.Release()
+	}
 	if p.memory != nil && cap(p.frames) <= exchange.MaxKept {
 		*p.memory = p.frames[:0]
 		pendingBuffers.Put(p.memory)
@@ -192,7 +244,9 @@ func (c *session) releaseAll() {
 	for _, w := range c.watches {
 		c.releaseWatch(w)
 	}
-	c.watches, c.writerTasks = nil, nil
+	c.pending.release()
+	c.released = true
+	c.watches, c.writerTasks, c.pending = nil, nil, pendingFrames{}
 }
 
 // logger returns the node's logger with the trace of the request that opened the session.

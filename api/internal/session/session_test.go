@@ -163,9 +163,9 @@ func TestSessionWatchEndsWhenCompacted(t *testing.T) {
 
 // TestSessionReleasesSnapshotParts checks that a snapshot part which waits for a slow
 // client stays in use until it is written or its watch ends. Parts in use count against
-// maxPartBytes.
+// the budget.
 func TestSessionReleasesSnapshotParts(t *testing.T) {
-	s := newServer(t, backendtest.New(10))
+	s := newServer(t, backendtest.New(100))
 	for _, test := range []struct {
 		name string
 		end  func(*session, *writer)
@@ -181,10 +181,9 @@ func TestSessionReleasesSnapshotParts(t *testing.T) {
 		w.queueWatches(false)
 		w.pushEvents(nil) // begins to read the first part
 		c.partReaders.Wait()
-		p := c.watches[0].part
-		before := s.snapshots.Users(p)
-		if test.end(c, w); before != 2 || s.snapshots.Users(p) != 1 { // the cache is one user
-			t.Errorf("%s: %d users, then %d", test.name, before, s.snapshots.Users(p))
+		before := s.Budgets.Lists.Bytes()
+		if test.end(c, w); before == 0 || s.Budgets.Lists.Bytes() != 0 {
+			t.Errorf("%s: %d bytes, then %d", test.name, before, s.Budgets.Lists.Bytes())
 		}
 		c.releaseAll()
 	}

@@ -63,7 +63,7 @@ func (c *session) openWatch(_ context.Context, q *call, f *params.Members) (any,
 	asked := feed.Request{Filter: filter, After: after, CBOR: c.format == cborFrames, Tenant: c.caller.Tenant(), Wake: c.wakeForEvents}
 	var err error
 	if !named && filter.View != watch.ViewCount {
-		if w.snapshot, err = c.server.snapshots.Begin(asked.Tenant, filter, asked.CBOR); err != nil {
+		if w.snapshot, err = c.server.snapshots.Begin(c.payer(), filter, asked.CBOR); err != nil {
 			return nil, nil, err
 		}
 		asked.After, w.part = w.snapshot.Revision, w.snapshot.Take()
@@ -229,6 +229,9 @@ func (w *writer) queueWatches(tick bool) {
 // turn.
 func (w *writer) pushEvents(b []byte) (_ []byte, count int) {
 	w.stalenessMS = nil
+	if w.retryAt.IsZero() {
+		w.queuedWatches, w.postponed = append(w.queuedWatches, w.postponed...), nil
+	}
 	for len(w.queuedWatches) > 0 {
 		if len(b) >= maxPushBytes {
 			w.hasMore = true
@@ -259,7 +262,17 @@ func (w *writer) pushWatch(b []byte, sw *watcher) ([]byte, int) {
 	case sw.snapshot != nil:
 		return w.pushSnapshot(b, sw)
 	}
-	events, upTo, err := sw.feed.Next(eventsPerStep)
+	limit := watch.Limit{Events: eventsPerStep, Bytes: pushReserve / 2}
+	if !w.reservePush() {
+		limit = feed.SmallLimit(eventsPerStep)
+		limit.Bytes -= len(b)
+	}
+	events, upTo, err := sw.feed.Next(limit)
+	if errors.Is(err, watch.ErrTooLarge) {
+		w.postponePush(b)
+		w.postponeWatch(sw)
+		return b, 0
+	}
 	if err != nil {
 		return w.failWatch(b, sw, err)
 	}
@@ -284,11 +297,19 @@ func (w *writer) pushWatch(b []byte, sw *watcher) ([]byte, int) {
 	return b, count
 }
 
+// postponeWatch queues a watch for the call of pushEvents that postponePush has arranged.
+func (w *writer) postponeWatch(sw *watcher) { sw.queued, w.postponed = true, append(w.postponed, sw) }
+
 // pushSnapshot appends the next part of a watch's snapshot if it has been read, or else
 // has a goroutine read it. So answers do not wait while a part is read.
 func (w *writer) pushSnapshot(b []byte, sw *watcher) ([]byte, int) {
 	w.mu.Lock()
 	p, failed := sw.part, sw.partErr
+	if p != nil && !w.mayPush(b, len(p.Raw)) {
+		w.mu.Unlock()
+		w.postponeWatch(sw)
+		return b, 0
+	}
 	sw.part = nil
 	if p == nil && failed == nil && !sw.readingPart {
 		sw.readingPart = true

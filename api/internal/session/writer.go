@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
-	"github.com/rollcall/rollcall/api/internal/conns"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 )
@@ -26,9 +26,12 @@ type writer struct {
 	pingAt        time.Time                // when the next ping is due
 	drainDeadline time.Time                // when a draining session closes at the latest; else zero
 	redeliverAt   time.Time                // when the next nacked message is due; zero if none is known
+	retryAt       time.Time                // see retryPushAfter; else zero
+	reserved      budget.Hold              // see pushReserve
 	writeDeadline time.Time                // the write deadline of conn
 	redeliveries  map[*heldLease]time.Time // when mailboxes have a nacked message due
 	queuedWatches []*watcher               // watches that may have events
+	postponed     []*watcher               // see postponeWatch
 	hasMore       bool                     // there was no room for all that could be pushed
 
 	stalenessMS *uint64 // for the bookmarks of one call of pushEvents; nil until the first
@@ -79,6 +82,7 @@ func (w *writer) run() {
 			open = false
 		}
 		if !open {
+			w.reserved.Release()
 			w.timer.Stop()
 			w.writerDone.Done()
 		}
@@ -118,7 +122,7 @@ func (w *writer) writeFrames() (open bool) {
 	if closing == nil {
 		w.appendPushed(&out)
 	}
-	flushed := len(out.frames) == 0 || w.flush(&out)
+	flushed := len(out.frames)+len(out.large) == 0 || w.flush(&out)
 	if out.release(); !flushed {
 		w.closeWith(&closeReason{silent: true})
 		w.conn.Close() // ends the reader, too
@@ -149,7 +153,8 @@ func (w *writer) takePending() (out pendingFrames, reason *closeReason) {
 	defer w.mu.Unlock()
 	out, w.pending = w.pending, pendingFrames{}
 	if w.closing != nil && w.closing.silent {
-		out.frames = out.frames[:0]
+		out.release()
+		out = pendingFrames{}
 	}
 	return out, w.closing
 }
@@ -168,6 +173,43 @@ func (w *writer) appendPushed(out *pendingFrames) {
 		out.frames, n = source(out.frames)
 		out.count += n
 	}
+	w.countFrames(out)
+	w.reserved.Release()
+}
+
+// pushReserve is reserved while the writer fetches what it pushes: maxPushBytes, and one of the
+// largest events.
+const pushReserve = 512 << 10
+
+// retryPushAfter is the pause after the caller's budget did not admit a push. The writer does not
+// wait for the budget, because it also sends the responses to heartbeats.
+const retryPushAfter = 100 * time.Millisecond
+
+// reservePush reports whether the caller's budget admits frames that are not small.
+func (w *writer) reservePush() bool {
+	if !w.reserved.IsEmpty() {
+		return true
+	}
+	w.reserved = w.server.Budgets.Replies.For(w.payer())
+	return w.reserved.TryReserve(pushReserve)
+}
+
+// mayPush reports whether n more bytes may be appended to b. If not, the writer runs again soon.
+func (w *writer) mayPush(b []byte, n int) bool {
+	if len(b)+n <= budget.Small || w.reservePush() {
+		return true
+	}
+	w.postponePush(b)
+	return false
+}
+
+// postponePush makes the writer run again: when b is written, or after a pause if it is empty.
+func (w *writer) postponePush(b []byte) {
+	if len(b) > 0 {
+		w.hasMore = true
+	} else if w.retryAt.IsZero() {
+		w.retryAt = time.Now().Add(retryPushAfter)
+	}
 }
 
 // appendPushedFrame appends one pushed frame. If body cannot be encoded, the session
@@ -184,7 +226,10 @@ func (w *writer) appendPushedFrame(b []byte, body any) ([]byte, int) {
 // flush writes frames, and releases the weight of their requests.
 // It returns false if the client is gone or reads too slowly.
 func (w *writer) flush(out *pendingFrames) bool {
-	err := conns.WritePieces(out.frames, w.setWriteDeadline, w.conn.Write)
+	_, err := w.Write(out.frames)
+	for i := 0; i < len(out.large) && err == nil; i++ {
+		err = w.writeLarge(out.large[i])
+	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		w.server.Metrics.SlowSessions.Inc()
 	}
@@ -239,7 +284,7 @@ func (w *writer) sendClose(reason *closeReason) {
 // setTimer sets the timer to the first time at which something is due.
 func (w *writer) setTimer() {
 	next := w.pingAt
-	for _, at := range [...]time.Time{w.drainDeadline, w.redeliverAt} {
+	for _, at := range [...]time.Time{w.drainDeadline, w.redeliverAt, w.retryAt} {
 		if !at.IsZero() && at.Before(next) {
 			next = at
 		}
@@ -253,7 +298,7 @@ func (w *writer) setTimer() {
 // handleTimer sends a ping if one is due, and finds the mailboxes with messages due.
 func (w *writer) handleTimer() {
 	now := time.Now()
-	w.timerAt = time.Time{}
+	w.timerAt, w.retryAt = time.Time{}, time.Time{}
 	if !now.Before(w.pingAt) {
 		w.pingAt = w.server.alignTime(now.Add(pingInterval), pingStep)
 		w.mu.Lock()

@@ -3,11 +3,11 @@
 package snapshot
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"runtime"
 	"strconv"
 	"strings"
@@ -17,12 +17,11 @@ import (
 	"github.com/fxamacker/cbor/v2"
 	"golang.org/x/time/rate"
 
-	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/render"
-	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
@@ -34,13 +33,14 @@ import (
 // number of leases. The seq and timing of a lease are those at which its part was read.
 type Snapshot struct {
 	reader   *Reader
-	tenant   tenancy.Tenant
+	payer    budget.Caller
 	filter   watch.Filter
 	AsCBOR   bool
 	Revision uint64
-	from     position // of the next part
-	held     *Part    // see Take
-	size     int      // of the part that was read last, in bytes
+	from     position     // of the next part
+	held     *Part        // see Take
+	rest     []wire.Lease // of a lookup, for its next parts
+	size     int          // of the part that was read last, in bytes
 }
 
 // Next returns the next part, which the caller releases. The error is a
@@ -51,7 +51,11 @@ func (sn *Snapshot) Next() (*Part, error) {
 		return p, nil
 	}
 	sn.reader.awaitPace(sn.size)
-	p, err := sn.reader.nextPart(sn)
+	next := sn.reader.nextPart
+	if sn.isLookup() {
+		next = sn.reader.nextOfLookup
+	}
+	p, err := next(sn)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +63,7 @@ func (sn *Snapshot) Next() (*Part, error) {
 	return p, nil
 }
 
-// Take returns the only part of a snapshot that cannot be read again later, or else nil. The caller
+// Take returns the first part of a snapshot that cannot be read again later, or else nil. The caller
 // releases it.
 func (sn *Snapshot) Take() (p *Part) {
 	p, sn.held = sn.held, nil
@@ -74,21 +78,34 @@ func (sn *Snapshot) EventType() string {
 	return wire.EventSnapshot
 }
 
-// Part is one part of a snapshot, encoded as a wire.Snapshot or wire.OwnersEvent. Clients that
-// ask for the same share it. Each releases it once it is written.
+// Part is one part of a snapshot, encoded as a wire.Snapshot or wire.OwnersEvent. It counts against
+// the budget of its client, which releases it once it is written.
 type Part struct {
+	*sharedPart
+	hold budget.Hold
+}
+
+// sharedPart is a part that all clients who ask for the same share.
+type sharedPart struct {
 	ready  chan struct{} // closed when the fields up to More are set
 	err    error
 	readAt time.Time
-	tenant tenancy.Tenant // the part counts for the tenant that asked first
-	Raw    []byte         // JSON or CBOR, without a newline
+	Raw    []byte // JSON or CBOR, without a newline
 
 	Revision uint64
-	next     position // of the next part
-	More     bool     // more parts follow
-
-	users int // clients that use the part, and 1 for the cache; guarded by Reader.mu
+	next     position     // of the next part
+	More     bool         // more parts follow
+	rest     []wire.Lease // of a lookup: the leases of those parts
 }
+
+// memory returns about how many bytes the part keeps alive.
+func (p *sharedPart) memory() int {
+	const largestLease = 24 << 10
+	return len(p.Raw) + len(p.rest)*largestLease
+}
+
+// HandOver passes what the part holds of its client's budget to an empty hold.
+func (p *Part) HandOver(to *budget.Hold) { *to, p.hold = p.hold, budget.Hold{} }
 
 // Encoded returns the part as a value that encodes to itself.
 func (p *Part) Encoded(asCBOR bool) any {
@@ -102,14 +119,12 @@ const (
 	// maxPartAge is how long a part is kept for other clients. Its expires_in_ms may be
 	// wrong by that much.
 	maxPartAge = 500 * time.Millisecond
-	// maxKeptPartBytes limits the parts that are kept for other clients. maxPartBytes
-	// limits those and the parts that are being written to clients; above it, the next
-	// part has to wait.
+	// maxKeptPartBytes limits the parts that are kept for other clients.
 	maxKeptPartBytes = 16 << 20
-	maxPartBytes     = 64 << 20
-	// partMemoryTimeout is how long a part may wait to be read, for its turn and for
-	// memory.
-	partMemoryTimeout = 5 * time.Second
+	// maxPartBytes ends a part of leases with large meta early.
+	maxPartBytes = 1 << 20
+	// partReserve is reserved while a part is read.
+	partReserve = 2 * maxPartBytes
 )
 
 // Reader reads the parts of all snapshots. Many watches may begin at once, such as
@@ -121,45 +136,38 @@ type Reader struct {
 	turns chan struct{} // holds a token for each part that is being read
 	pace  *rate.Limiter // of large parts, in bytes
 
-	mu          sync.Mutex             // guards the fields below
-	memoryFreed sync.Cond              // signalled when bytes falls
-	bytes       int                    // size of all parts that are kept or in use
-	byTenant    map[tenancy.Tenant]int // the same for each tenant that has any
+	mu sync.Mutex // guards the fields below
 	// waiting has the first parts that wait for their turn, by question. An equal request
 	// may share such a part, because the replica has not been read for it yet.
-	waiting   map[string]*Part
-	parts     map[string]*Part // all other parts, by partKey
-	kept      []keptPart       // finished parts, the oldest first
-	keptBytes int              // size of kept
+	waiting   map[string]*sharedPart
+	parts     map[string]*sharedPart // all other parts, by partKey
+	kept      []keptPart             // finished parts, the oldest first
+	keptBytes int                    // size of kept
 }
 
 type keptPart struct {
 	key string
-	*Part
+	*sharedPart
 }
-
-var partPool = tenancy.Pool{Name: "bytes of snapshots", Size: maxPartBytes - maxKeptPartBytes}
 
 // NewReader returns a reader with an empty cache.
 func NewReader(s *ops.Service) *Reader {
-	r := &Reader{
+	return &Reader{
 		Service: s, turns: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), pace: newPace(),
-		waiting: make(map[string]*Part), parts: make(map[string]*Part), byTenant: make(map[tenancy.Tenant]int),
+		waiting: make(map[string]*sharedPart), parts: make(map[string]*sharedPart),
 	}
-	r.memoryFreed.L = &r.mu
-	return r
 }
 
 // Begin begins a snapshot at a revision that is not older than the call. Take or Next must
 // follow, since the snapshot may hold its first part.
-func (s *Reader) Begin(tenant tenancy.Tenant, f watch.Filter, asCBOR bool) (*Snapshot, error) {
-	sn := &Snapshot{reader: s, tenant: tenant.Whole(), filter: f, AsCBOR: asCBOR}
+func (s *Reader) Begin(payer budget.Caller, f watch.Filter, asCBOR bool) (*Snapshot, error) {
+	sn := &Snapshot{reader: s, payer: payer, filter: f, AsCBOR: asCBOR}
 	p, err := s.firstPart(sn)
 	if err != nil {
 		return nil, err
 	}
 	if sn.Revision, sn.size = p.Revision, len(p.Raw); sn.isLookup() {
-		sn.held = p
+		sn.held, sn.rest = p, p.rest
 	} else {
 		s.Release(p) // Next finds the part in the cache
 	}
@@ -176,41 +184,61 @@ func (sn *Snapshot) question() params.ListKey {
 // firstPart returns the first part of a new snapshot.
 func (s *Reader) firstPart(sn *Snapshot) (*Part, error) {
 	key := string(sn.question())
-	s.mu.Lock()
-	p, joined := s.waiting[key]
-	if !joined {
-		p = &Part{ready: make(chan struct{}), users: 1}
-		s.waiting[key] = p
-	}
-	p.users++
-	s.mu.Unlock()
-	if !joined {
+	return s.sharePart(sn, s.waiting, key, func(p *sharedPart) {
 		s.readInTurn(p, sn, func() { delete(s.waiting, key) })
-		if sn.isLookup() {
-			s.Release(p) // the cache's use
-		} else {
+		if !sn.isLookup() {
 			s.keepPart(sn.partKey(p.Revision), p)
 		}
-	}
-	return s.awaitPart(p)
+	})
 }
 
 // nextPart returns the part that follows those that sn has read.
 func (s *Reader) nextPart(sn *Snapshot) (*Part, error) {
 	key := sn.partKey(sn.Revision)
-	s.mu.Lock()
-	p, shared := s.parts[key]
-	if shared = shared && (!notify.Closed(p.ready) || p.err == nil && time.Since(p.readAt) < maxPartAge); !shared {
-		p = &Part{ready: make(chan struct{}), users: 1, Revision: sn.Revision}
-		s.parts[key] = p
-	}
-	p.users++
-	s.mu.Unlock()
-	if !shared {
+	return s.sharePart(sn, s.parts, key, func(p *sharedPart) {
 		s.readInTurn(p, sn, func() {})
 		s.keepPart(key, p)
+	})
+}
+
+// sharePart returns the part with a key in parts, and calls read if there is none yet. The client
+// first gets its reservation, so that no other waits for its budget.
+func (s *Reader) sharePart(sn *Snapshot, parts map[string]*sharedPart, key string, read func(*sharedPart)) (*Part, error) {
+	p, done := &Part{hold: s.Budgets.Lists.For(sn.payer)}, false
+	defer func() {
+		if !done { // reading may panic, too
+			p.hold.Release()
+		}
+	}()
+	for p.sharedPart == nil {
+		reads := false
+		s.mu.Lock()
+		if found := parts[key]; found != nil && (!notify.Closed(found.ready) || found.err == nil && time.Since(found.readAt) < maxPartAge) {
+			p.sharedPart = found
+		} else if reads = !p.hold.IsEmpty(); reads {
+			p.sharedPart = &sharedPart{ready: make(chan struct{}), Revision: sn.Revision}
+			parts[key] = p.sharedPart
+		}
+		s.mu.Unlock()
+		switch {
+		case reads:
+			read(p.sharedPart)
+		case p.sharedPart != nil:
+			p.hold.Release() // for the next client, which may share the part, too
+		default:
+			if err := p.hold.Reserve(context.Background(), partReserve); err != nil {
+				return nil, err
+			}
+		}
 	}
-	return s.awaitPart(p)
+	if <-p.ready; p.err != nil {
+		return nil, p.err
+	}
+	if err := p.hold.Settle(context.Background(), p.memory(), p.sharedPart); err != nil {
+		return nil, err
+	}
+	done = true
+	return p, nil
 }
 
 // partKey identifies the next part of a snapshot at this revision.
@@ -218,94 +246,27 @@ func (sn *Snapshot) partKey(revision uint64) string {
 	return string(binary.BigEndian.AppendUint64(sn.question().With(strconv.Itoa(sn.from.owner), sn.from.after), revision))
 }
 
-// awaitPart waits until a part has been read. That takes a turn, memory, for which it
-// waits until partMemoryTimeout at most, and the replica's lock.
-func (s *Reader) awaitPart(p *Part) (*Part, error) {
-	<-p.ready
-	if p.err != nil {
-		s.Release(p)
-		return nil, p.err
-	}
-	return p, nil
-}
-
 var errPartFailed = errors.New("a part of a snapshot could not be read")
 
-// readInTurn reads a part when it has a turn and there is memory for it. It calls begin
-// with mu held, before it reads the replica.
-func (s *Reader) readInTurn(p *Part, sn *Snapshot, begin func()) {
-	// Counted from before the turn, so that parts that wait for memory time out together.
-	refuseAt := time.Now().Add(partMemoryTimeout)
-	room := s.awaitTurn(sn.tenant, refuseAt)
-	p.tenant = sn.tenant
+// readInTurn reads a part when it has a turn. It calls begin with mu held, before it reads the
+// replica.
+func (s *Reader) readInTurn(p *sharedPart, sn *Snapshot, begin func()) {
+	s.turns <- struct{}{}
 	p.err = errPartFailed // in case that reading panics
 	defer func() {
-		s.mu.Lock()
-		s.countBytes(p.tenant, len(p.Raw))
-		s.mu.Unlock()
 		close(p.ready)
 		<-s.turns
 	}()
 	s.mu.Lock()
 	begin()
 	s.mu.Unlock()
-	if room {
-		p.err = s.readPart(p, sn)
-	} else {
-		p.err = fmt.Errorf("%w: too many watches are beginning, and their clients read slowly", backend.ErrOverloaded)
-	}
+	p.err = s.readPart(p, sn)
 	p.readAt = time.Now()
-}
-
-// countBytes adds to the size of all parts. The caller holds mu.
-func (s *Reader) countBytes(tenant tenancy.Tenant, n int) {
-	s.bytes += n
-	if s.byTenant[tenant] += n; s.byTenant[tenant] == 0 {
-		delete(s.byTenant, tenant)
-	}
-}
-
-// awaitTurn takes a turn, and reports whether there was memory for a part by refuseAt. It does
-// not hold the turn while it waits for memory, which another tenant may still have.
-func (s *Reader) awaitTurn(tenant tenancy.Tenant, refuseAt time.Time) bool {
-	fits := func() bool { return s.bytes <= maxPartBytes }
-	if shares := s.Shares; shares.Limits(tenant) {
-		// The size of a part is known only afterwards, so a tenant overshoots its share. The higher
-		// total keeps that from blocking the others. All kept parts may be this tenant's.
-		share := maxKeptPartBytes + int(shares.Share(partPool))
-		fits = func() bool { return s.byTenant[tenant] <= share && s.bytes <= 2*maxPartBytes }
-	}
-	for {
-		s.turns <- struct{}{}
-		s.mu.Lock()
-		if ok := fits(); ok || !time.Now().Before(refuseAt) {
-			s.mu.Unlock()
-			return ok
-		}
-		<-s.turns
-		s.awaitMemory(fits, refuseAt)
-		s.mu.Unlock()
-	}
-}
-
-// awaitMemory waits until fits returns true, or until refuseAt. The caller holds mu.
-func (s *Reader) awaitMemory(fits func() bool, refuseAt time.Time) {
-	over := false
-	timer := time.AfterFunc(time.Until(refuseAt), func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		over = true
-		s.memoryFreed.Broadcast()
-	})
-	defer timer.Stop()
-	for !fits() && !over {
-		s.memoryFreed.Wait()
-	}
 }
 
 // keepPart keeps a part for requests that follow soon, and removes kept parts that are
 // too old or beyond maxKeptPartBytes.
-func (s *Reader) keepPart(key string, p *Part) {
+func (s *Reader) keepPart(key string, p *sharedPart) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.parts[key] = p
@@ -316,35 +277,23 @@ func (s *Reader) keepPart(key string, p *Part) {
 		s.kept[0] = keptPart{}
 		s.kept = s.kept[1:]
 		s.keptBytes -= len(old.Raw)
-		if s.parts[old.key] == old.Part {
+		if s.parts[old.key] == old.sharedPart {
 			delete(s.parts, old.key)
 		}
-		s.releaseLocked(old.Part)
 	}
 }
 
 // Release ends the use of a part, which may be nil.
-func (s *Reader) Release(p *Part) {
-	if p == nil {
-		return
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.releaseLocked(p)
-}
-
-// releaseLocked is Release for a caller that holds mu.
-func (s *Reader) releaseLocked(p *Part) {
-	if p.users--; p.users == 0 {
-		s.countBytes(p.tenant, -len(p.Raw))
-		s.memoryFreed.Broadcast()
+func (*Reader) Release(p *Part) {
+	if p != nil {
+		p.hold.Release()
 	}
 }
 
 // readPart reads and encodes a part. While the replica is at the snapshot's
 // revision, that is a plain query; later, addRowsAt restores the leases as of that
 // revision.
-func (s *Reader) readPart(p *Part, sn *Snapshot) error {
+func (s *Reader) readPart(p *sharedPart, sn *Snapshot) error {
 	if sn.isLookup() {
 		return s.readLookup(p, sn)
 	}
@@ -356,7 +305,7 @@ func (s *Reader) readPart(p *Part, sn *Snapshot) error {
 			p.Revision = replica.Revision()
 		}
 		if present = p.Revision == replica.Revision(); present {
-			_ = sn.fillPart(p, func(q registry.Query) (n int, page registry.Page, _ error) { // cannot fail
+			_ = sn.fillPart(p, l, func(q registry.Query) (n int, page registry.Page, _ error) { // cannot fail
 				n = len(l.List)
 				l.List, page = replica.Rows(q, mono, l.List)
 				return len(l.List) - n, page, nil
@@ -364,7 +313,7 @@ func (s *Reader) readPart(p *Part, sn *Snapshot) error {
 		}
 	})
 	if !present {
-		err := sn.fillPart(p, func(q registry.Query) (int, registry.Page, error) { return s.addRowsAt(l, q, p.Revision) })
+		err := sn.fillPart(p, l, func(q registry.Query) (int, registry.Page, error) { return s.addRowsAt(l, q, p.Revision) })
 		if err != nil {
 			return err
 		}
@@ -392,7 +341,7 @@ func (s *Reader) addRowsAt(l *render.Rows, q registry.Query, revision uint64) (n
 }
 
 // encodePart encodes a wire.Snapshot.
-func (s *Reader) encodePart(p *Part, l *render.Rows, asCBOR bool) ([]byte, error) {
+func (s *Reader) encodePart(p *sharedPart, l *render.Rows, asCBOR bool) ([]byte, error) {
 	if asCBOR {
 		body := wire.Snapshot{Revision: p.Revision, Type: wire.EventSnapshot, Leases: l.Leases(s.RTTs), More: p.More}
 		return encode(body, asCBOR)
@@ -419,11 +368,4 @@ func (sn *Snapshot) query() registry.Query {
 		q.Prefix, q.Limit = f.ID, 1
 	}
 	return q
-}
-
-// Users returns how many clients use a part, plus 1 while the cache keeps it.
-func (s *Reader) Users(p *Part) int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return p.users
 }

@@ -12,10 +12,10 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/ops"
-	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -78,7 +78,7 @@ func TestSnapshotsAreShared(t *testing.T) {
 		got := make([][]string, watches)
 		for i := range watches {
 			clients.Go(func() {
-				sn, err := s.Begin(tenancy.Tenant{}, watch.Filter{NS: "default", Service: "web"}, false)
+				sn, err := s.Begin(budget.Caller{}, watch.Filter{NS: "default", Service: "web"}, false)
 				if err != nil {
 					t.Error(err)
 					return
@@ -99,15 +99,15 @@ func TestSnapshotsAreShared(t *testing.T) {
 			}
 		}
 		time.Sleep(2 * maxPartAge)
-		other, err := s.Begin(tenancy.Tenant{}, watch.Filter{NS: "default", ID: backendtest.Grant(7).ID}, false)
+		other, err := s.Begin(budget.Caller{}, watch.Filter{NS: "default", ID: backendtest.Grant(7).ID}, false)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if parts := other.readAll(t); len(parts) != 1 || strings.Count(parts[0], `"id":`) != 1 {
 			t.Errorf("one lease: %q", parts)
 		}
-		if s.bytes != s.keptBytes || s.bytes > 1_000 || len(s.parts) != 1 || len(s.waiting) != 0 {
-			t.Errorf("%d bytes are left, of which %d are kept, in %d parts", s.bytes, s.keptBytes, len(s.parts))
+		if held := s.Budgets.Lists.Bytes(); held != 0 || s.keptBytes > 1_000 || len(s.parts) != 1 || len(s.waiting) != 0 {
+			t.Errorf("%d bytes are held, and %d are kept in %d parts", held, s.keptBytes, len(s.parts))
 		}
 	})
 }
@@ -119,7 +119,7 @@ func TestSnapshotHasAllEarlierWrites(t *testing.T) {
 	close(c.release)
 	for i := range 100 {
 		c.Apply(backendtest.Grant(i))
-		sn, err := s.Begin(tenancy.Tenant{}, watch.Filter{NS: "default"}, false)
+		sn, err := s.Begin(budget.Caller{}, watch.Filter{NS: "default"}, false)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -129,49 +129,56 @@ func TestSnapshotHasAllEarlierWrites(t *testing.T) {
 	}
 }
 
+// exhaust uses up the budget of a caller, until the hold is released.
+func exhaust(s *Reader, who budget.Caller) *budget.Hold {
+	hold := s.Budgets.Lists.For(who)
+	hold.Force(64 << 20)
+	return &hold
+}
+
 // TestUnreadSnapshotsAreBounded checks that new snapshots wait for a short time, and
 // are then refused, while the parts that slow clients have not read take too much
 // memory.
 func TestUnreadSnapshotsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, s := newCountingNode(t, 10)
+		c, s := newCountingNode(t, 1000)
 		close(c.release)
-		s.bytes += maxPartBytes
 		begin := func() error {
-			_, err := s.Begin(tenancy.Tenant{}, watch.Filter{NS: "default"}, false)
+			sn, err := s.Begin(budget.Caller{}, watch.Filter{NS: "default"}, false)
+			if err == nil {
+				_, err = sn.Next() // and never released
+			}
 			return err
 		}
-		if err := begin(); err != nil { // the limit was not exceeded yet
-			t.Fatal(err)
-		}
-		if err := begin(); !errors.Is(err, backend.ErrOverloaded) {
+		hold := exhaust(s, budget.Caller{})
+		if err := begin(); !errors.As(err, new(*problem.RateLimitError)) {
 			t.Errorf("above the memory limit: %v", err)
 		}
-		time.AfterFunc(time.Second, func() {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.bytes -= maxPartBytes
-			s.memoryFreed.Broadcast()
-		})
+		time.AfterFunc(time.Second, hold.Release)
 		if err := begin(); err != nil {
 			t.Errorf("below the memory limit again: %v", err)
+		}
+		for n := 0; begin() == nil; n++ {
+			if n > 200 {
+				t.Fatal("unread parts do not count")
+			}
 		}
 	})
 }
 
 // TestSnapshotsTimeOutTogether checks that different snapshots which wait for memory
-// are all refused within partMemoryTimeout, and not one after the other.
+// are all refused within seconds, and not one after the other.
 func TestSnapshotsTimeOutTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s := newCountingNode(t, 100)
 		close(c.release)
-		s.bytes += maxPartBytes + 1
+		exhaust(s, budget.Caller{})
 		var clients sync.WaitGroup
 		for i := range 100 {
 			clients.Go(func() {
 				start := time.Now()
-				_, err := s.Begin(tenancy.Tenant{}, watch.Filter{NS: "default", ID: backendtest.Grant(i).ID}, false)
-				if waited := time.Since(start); !errors.Is(err, backend.ErrOverloaded) || waited > partMemoryTimeout {
+				_, err := s.Begin(budget.Caller{}, watch.Filter{NS: "default", ID: backendtest.Grant(i).ID}, false)
+				if waited := time.Since(start); !errors.As(err, new(*problem.RateLimitError)) || waited > 5*time.Second {
 					t.Errorf("after %v: %v", waited, err)
 				}
 			})
@@ -180,26 +187,26 @@ func TestSnapshotsTimeOutTogether(t *testing.T) {
 	})
 }
 
-func TestUnreadSnapshotsDelayOnlyTheirTenant(t *testing.T) {
+func TestUnreadSnapshotsDelayOnlyTheirCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := NewReader(newService(t, ops.Config{Node: backendtest.New(10), Limits: backend.Limits{TenantShare: 90}}))
-		slow := tenancy.Of("slow", nil)
-		s.countBytes(slow, maxPartBytes+1)
+		s := NewReader(newService(t, ops.Config{Node: backendtest.New(10)}))
+		slow := budget.Caller{Token: "slow"}
+		exhaust(s, slow)
 		refused := make(chan error, cap(s.turns))
-		for i := range cap(refused) {
+		for range cap(refused) {
 			go func() {
-				_, err := s.Begin(slow, watch.Filter{NS: "a", ID: backendtest.Grant(i).ID}, false)
+				_, err := s.Begin(slow, watch.Filter{NS: "default"}, false)
 				refused <- err
 			}()
 		}
 		synctest.Wait()
 		start := time.Now()
-		if _, err := s.Begin(tenancy.Of("other", nil), watch.Filter{NS: "b"}, false); err != nil || time.Since(start) > 0 {
-			t.Errorf("another tenant waited %v: %v", time.Since(start), err)
+		if _, err := s.Begin(budget.Caller{Token: "other"}, watch.Filter{NS: "default"}, false); err != nil || time.Since(start) > 0 {
+			t.Errorf("another caller waited %v: %v", time.Since(start), err)
 		}
 		for range cap(refused) {
-			if err := <-refused; !errors.Is(err, backend.ErrOverloaded) {
-				t.Errorf("over its share: %v", err)
+			if err := <-refused; !errors.As(err, new(*problem.RateLimitError)) {
+				t.Errorf("over its budget: %v", err)
 			}
 		}
 	})
@@ -211,7 +218,7 @@ func TestLaterPartsShowTheSnapshotsRevision(t *testing.T) {
 		c, s := newCountingNode(t, 1_200)
 		close(c.release)
 		begin := func() *Snapshot {
-			sn, err := s.Begin(tenancy.Tenant{}, watch.Filter{NS: "default", Service: "web"}, false)
+			sn, err := s.Begin(budget.Caller{}, watch.Filter{NS: "default", Service: "web"}, false)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -245,7 +252,7 @@ func TestLargePartsArePaced(t *testing.T) {
 		start := func(f watch.Filter, n int) {
 			for range n {
 				go func() {
-					sn, err := s.Begin(tenancy.Tenant{}, f, false)
+					sn, err := s.Begin(budget.Caller{}, f, false)
 					if err == nil {
 						_, err = sn.Next()
 					}
@@ -257,7 +264,7 @@ func TestLargePartsArePaced(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		first, err := s.Begin(tenancy.Tenant{}, watch.Filter{NS: "default"}, false)
+		first, err := s.Begin(budget.Caller{}, watch.Filter{NS: "default"}, false)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -138,6 +138,7 @@ func (w *httpWatch) sendEvents(out streamWriter) error {
 	}
 	w.server.Metrics.Events.Add(float64(len(w.events)))
 	w.events = nil
+	defer w.hold.Release()
 	return out.write(b)
 }
 

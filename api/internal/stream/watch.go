@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"runtime"
@@ -15,6 +16,7 @@ import (
 	"github.com/fxamacker/cbor/v2"
 
 	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/feed"
@@ -84,6 +86,8 @@ type httpWatch struct {
 	part     *snapshot.Part     // the part of snapshot to be sent next
 	events   []feed.Event       // read, and not sent yet
 	upTo     uint64             // the revision up to which events were read
+	hold     *budget.Hold       // of events; that of the request in a long poll
+	polled   bool
 
 	ns           string
 	caller       access.Caller
@@ -158,6 +162,11 @@ func (s *Server) openWatch(r *exchange.Request, q *watchQuery, limit int) (w *ht
 		}
 	}()
 	polled := limit == maxPollEvents
+	if w.polled = polled; polled {
+		w.hold = r.ListHold()
+	} else {
+		w.hold = new(s.Budgets.Replies.For(r.Payer()))
+	}
 	asked := feed.Request{Filter: q.Filter, CBOR: polled && r.WantsCBOR(), Tenant: r.Caller.Tenant(), Polled: polled && !q.snapshot}
 	asked.Paced = asked.Polled && q.wait >= time.Second // long enough to see the next sample
 	if q.snapshot && q.View != watch.ViewCount {
@@ -182,7 +191,7 @@ func (s *Server) openWatch(r *exchange.Request, q *watchQuery, limit int) (w *ht
 // beginSnapshot begins a snapshot and reads its first part. The headers of the answer
 // name the snapshot's revision.
 func (w *httpWatch) beginSnapshot(r *exchange.Request, f watch.Filter, asCBOR bool) (err error) {
-	if w.snapshot, err = w.server.Snapshots.Begin(r.Caller.Tenant(), f, asCBOR); err != nil {
+	if w.snapshot, err = w.server.Snapshots.Begin(r.Payer(), f, asCBOR); err != nil {
 		return err
 	}
 	w.upTo = w.snapshot.Revision
@@ -209,22 +218,63 @@ func (w *httpWatch) readEvents(limit int) (err error) {
 	if err := context.Cause(w.admitted); err != nil {
 		return err
 	}
-	w.events, w.upTo, err = w.Next(limit)
+	reserved, within := streamReserve, watch.Limit{Events: limit, Bytes: streamReserve / 2}
+	if w.polled {
+		reserved, within.Bytes = budget.Page, maxPollBytes
+	}
+	if !w.hold.TryReserve(reserved) {
+		if w.events, w.upTo, err = w.Next(feed.SmallLimit(limit)); !errors.Is(err, watch.ErrTooLarge) {
+			return err
+		}
+		if err := w.hold.Reserve(w.admitted, reserved); err != nil && w.polled {
+			return err
+		} else if err != nil {
+			return nil // a stream tries again, since its feed is still ready
+		}
+	}
+	w.events, w.upTo, err = w.Next(within)
+	if !w.polled || len(w.events) == 0 { // else the reservation stays until the response is encoded
+		w.hold.Force(feed.Size(w.events))
+	}
 	return err
 }
+
+const (
+	// streamReserve is reserved while a stream reads events: a batch, and one of the largest events.
+	streamReserve = 512 << 10
+	// maxPollBytes ends the page of a long poll early.
+	maxPollBytes = budget.Page * 3 / 4
+)
 
 // catchUp adds events until the page of a long poll is full, or reaches the revision that the
 // replica has now. One read of the event log covers only a few revisions, and beside a busy
 // namespace most of them do not match.
 func (w *httpWatch) catchUp(ctx context.Context) error {
 	now, _ := w.server.Revisions()
-	for w.upTo < now && len(w.events) < maxPollEvents && w.Ready() {
+	for size := feed.Size(w.events); w.upTo < now && len(w.events) < maxPollEvents && w.Ready(); {
 		runtime.Gosched() // renewals go first
-		earlier := w.events
-		if err := cmp.Or(ctx.Err(), w.readEvents(maxPollEvents-len(earlier))); err != nil {
+		if err := cmp.Or(ctx.Err(), context.Cause(w.admitted)); err != nil {
 			return err
 		}
-		w.events = append(earlier, w.events...)
+		limit := feed.SmallLimit(maxPollEvents - len(w.events))
+		if len(w.events) == 0 {
+			if err := w.readEvents(limit.Events); err != nil {
+				return err
+			}
+			size = feed.Size(w.events)
+			continue
+		}
+		if !w.hold.IsEmpty() {
+			limit.Bytes = maxPollBytes
+		}
+		limit.Bytes -= size
+		more, upTo, err := w.Next(limit)
+		if errors.Is(err, watch.ErrTooLarge) {
+			break
+		} else if err != nil {
+			return err
+		}
+		w.events, w.upTo, size = append(w.events, more...), upTo, size+feed.Size(more)
 	}
 	return nil
 }
@@ -232,6 +282,9 @@ func (w *httpWatch) catchUp(ctx context.Context) error {
 func (w *httpWatch) close() {
 	w.server.Snapshots.Release(w.part)
 	w.part = nil
+	if !w.polled {
+		w.hold.Release()
+	}
 	if w.Feed != nil {
 		w.Feed.Close()
 		w.server.Metrics.Watches.Dec()
@@ -260,6 +313,7 @@ func (s *Server) answerPoll(ctx context.Context, r *exchange.Request, w *httpWat
 	}
 	defer w.close()
 	if w.snapshot != nil {
+		w.part.HandOver(w.hold)
 		return exchange.OK(eventPage{[]any{w.part.Encoded(w.snapshot.AsCBOR)}, w.upTo}), nil
 	}
 	if r.HTTP.Method == http.MethodHead {

@@ -166,6 +166,13 @@ func (l *Ledger) addWithin(limit int64, a account, holds, more int64) bool {
 	return true
 }
 
+// Held returns how much of a pool a tenant holds, with all its owners.
+func (l *Ledger) Held(t Tenant, p Pool) int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.held[account{t.Whole(), p}]
+}
+
 // Release returns n units.
 func (l *Ledger) Release(t Tenant, p Pool, n int64) {
 	if t == (Tenant{}) || n == 0 {
