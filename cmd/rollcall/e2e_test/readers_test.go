@@ -41,7 +41,7 @@ consul-agent          x     x      .         x     x     x      x      .      . 
 metrics-alive         x     x      .         .     x     .      .      .      .            .
 overview-alive        x     x      .         x     x     .      .      .      .            .
 overview-death        x     x      .         x     x     .      .      .      .            .
-alert-minimum         x     x      .         x     x     .      .      .      .            .
+alert-minimum         x     x      .         x     x     x      x      .      .            .
 alert-death           x     x      x         x     x     .      .      .      .            .
 
 hold-caused           x     .      .         .     .     x      .      .      .            .

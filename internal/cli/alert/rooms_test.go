@@ -20,7 +20,7 @@ func TestARoomDoesNotStandInForItsService(t *testing.T) {
 		second.ID += "2"
 		tr.applyEvent(&wire.Event{Type: "registered", Revision: 2, ID: second.ID, Service: "pay", Lease: &second}, now)
 
-		if serving := tr.serving["pay"]; serving[visitor.ID] || serving[second.ID] || serving[device.ID] != owned {
+		if serving := tr.serving["pay"]; serving[visitor.ID] || serving[second.ID] || !serving[device.ID] {
 			t.Errorf("with Owned %v, these count towards the minimum: %v", owned, serving)
 		}
 		if !tr.isDead("7f3a") {

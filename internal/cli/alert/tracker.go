@@ -99,7 +99,7 @@ func (t *tracker) applySnapshot(c *clientsdk.Change, now time.Time) {
 	first, gap := t.position == nil, t.listedAt != nil
 	for i := range c.Leases {
 		l := &c.Leases[i]
-		if ids := t.listing.serving[l.Service]; ids != nil && t.isServing(l) {
+		if ids := t.listing.serving[l.Service]; ids != nil && isServing(l) {
 			ids[l.ID] = true
 		}
 		if gap || l.Check != nil {
@@ -180,9 +180,7 @@ func (t *tracker) applyEvent(e *wire.Event, now time.Time) {
 func (t *tracker) covers(owner string) bool { return owner == "" || t.Owned }
 
 // isServing reports whether a lease counts towards the minimum of its service.
-func (t *tracker) isServing(l *wire.Lease) bool {
-	return l.State == stateAlive && t.covers(l.Owner) && !l.ByTicket()
-}
+func isServing(l *wire.Lease) bool { return l.State == stateAlive && !l.ByTicket() }
 
 func (t *tracker) isDead(id string) bool {
 	a := t.alerts[key{kindDied, id}]
@@ -243,7 +241,7 @@ func (t *tracker) countInstance(e *wire.Event, now time.Time) {
 	if ids == nil {
 		return
 	}
-	if delete(ids, e.ID); e.Lease != nil && !e.LeavesFilter && t.isServing(e.Lease) {
+	if delete(ids, e.ID); e.Lease != nil && !e.LeavesFilter && isServing(e.Lease) {
 		ids[e.ID] = true
 	}
 	t.checkMinimum(e.Service, t.Grace, now)
