@@ -43,6 +43,7 @@ func (s *Server) IntegrationListener(l net.Listener, c ListenerConfig) net.Liste
 // Origin gets 403 in plain text and does not reach h.
 func (s *Server) IntegrationServer(h http.Handler) *http.Server {
 	return conns.NewHTTPServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		defer s.countStalledStream(w, r)
 		w.Header()["X-Content-Type-Options"] = noSniff
 		if parent := trace.Of(r); s.service.LogsRequest(parent) {
 			logged, start := &statusWriter{w, http.StatusOK}, time.Now()

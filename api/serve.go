@@ -26,6 +26,7 @@ var noSniff = []string{"nosniff"}
 // handleRequest is the handler of all requests: it sets the headers that every answer
 // has, lets the gate check the request, and calls the router.
 func (s *Server) handleRequest(w http.ResponseWriter, r *http.Request) {
+	defer s.countStalledStream(w, r)
 	h := w.Header()
 	h[wire.HeaderNode] = s.nodeHeader
 	h[wire.HeaderRequestID] = []string{s.ids.Of(r)}

@@ -16,11 +16,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/gorilla/websocket"
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
@@ -449,4 +452,37 @@ func TestFrameOf16MBEndsWith1009(t *testing.T) {
 	l := c.openJSONSession()
 	l.sendRaw(websocket.TextMessage, strings.Repeat(" ", 16_000_000))
 	l.expectClose(websocket.CloseMessageTooBig)
+}
+
+func TestUnreadStreamsOfHTTP2AreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := serveHTTPS(t, listenOnPipes(), api.Config{}, false)
+		var head bytes.Buffer
+		fields := hpack.NewEncoder(&head)
+		for _, f := range [][2]string{{":method", "GET"}, {":scheme", "https"}, {":authority", "localhost"}, {":path", wire.PathHealth}} {
+			_ = fields.WriteField(hpack.HeaderField{Name: f[0], Value: f[1], Sensitive: true})
+		}
+		const connections = 16 // of 250 streams: five times the budget
+		var open atomic.Int64
+		for range connections {
+			conn := p.dialTLS("h2")
+			defer conn.Close()
+			open.Add(1)
+			go func() {
+				_, _ = io.Copy(io.Discard, conn)
+				open.Add(-1)
+			}()
+			sendText(t, conn, http2.ClientPreface)
+			frames := http2.NewFramer(conn, nil)
+			_ = frames.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
+			for i := range uint32(250) {
+				_ = frames.WriteHeaders(http2.HeadersFrameParam{StreamID: 2*i + 1, BlockFragment: head.Bytes(), EndStream: true, EndHeaders: true})
+			}
+			time.Sleep(time.Second)
+		}
+		if n := open.Load(); n == 0 || n > connections/2 {
+			t.Errorf("%d connections are open", n)
+		}
+		p.http2Client().do("GET", wire.PathHealth, "").is(200)
+	})
 }

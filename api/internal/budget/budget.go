@@ -2,7 +2,7 @@
 // clients have read them. Every byte counts for its caller, the caller's tenant and the node.
 //
 // More is admitted while all three are below their limits. So a response of any size can be
-// sent, and a limit is exceeded by at most one response.
+// sent, and a limit is exceeded by at most one response and those that were being built.
 package budget
 
 import (
@@ -31,6 +31,8 @@ const (
 	// within each stallTimeout.
 	stallTimeout = 3 * time.Second
 	maxWait      = 15 * time.Second
+	// maxWaiters is how many requests of one caller may wait for responses to be read.
+	maxWaiters = 4096
 )
 
 // Set has the budgets of a node. They are separate so that lists cannot delay the rest.
@@ -38,11 +40,12 @@ type Set struct {
 	Lists   *Budget // responses that are reserved before they are built, and snapshots
 	Replies *Budget // all other responses, and pushed events and mail
 	Frames  *Budget // large frames that sessions are receiving
+	Streams *Budget // streams of HTTP/2 whose small response is unread
 }
 
 // NewSet returns the budgets of a node.
 func NewSet() Set {
-	return Set{New("lists and snapshots", 256<<20), New("responses and events", 96<<20), New("large frames", 128<<20)}
+	return Set{New("lists and snapshots", 256<<20), New("responses and events", 96<<20), New("large frames", 128<<20), New("unread streams", 128<<20)}
 }
 
 // Caller is the owner of a ticket, a token, or the address of a client that has neither.
@@ -231,6 +234,11 @@ func (b *Budget) dequeue(a *account, stage, i int) {
 // await waits until a hold, whose account is open, has a claim. It releases mu meanwhile.
 func (b *Budget) await(ctx context.Context, h *Hold, c claim) error {
 	a, w := h.account, &waiter{h, c, make(chan struct{})}
+	if len(a.waiting[c.stage]) >= maxWaiters {
+		if full := a.obstacle(claim{stage: finished}); full != nil {
+			return b.refusal(a, full)
+		}
+	}
 	a.waiting[c.stage], b.blocked[a] = append(a.waiting[c.stage], w), struct{}{}
 	ticker := time.NewTicker(stallTimeout)
 	defer ticker.Stop()

@@ -148,6 +148,12 @@ func Of(r *http.Request) *Conn {
 	return c
 }
 
+// Beneath returns the connection of a request of any protocol, or nil.
+func Beneath(r *http.Request) net.Conn {
+	c, _ := r.Context().Value(connKey{}).(net.Conn)
+	return c
+}
+
 // closingText returns a whole answer 400 in plain text, after which the connection is closed.
 func closingText(text string) []byte {
 	return []byte(unreadBegin + "400 Bad Request" + unreadHeaders + text + "\n")

@@ -1,0 +1,70 @@
+package consul
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/rollcall/rollcall/registry"
+)
+
+// stalledWriter is a client that reads nothing until resume is closed.
+type stalledWriter struct {
+	*httptest.ResponseRecorder
+	resume chan struct{}
+}
+
+func (w stalledWriter) Write(b []byte) (int, error) {
+	<-w.resume
+	return len(b), nil
+}
+
+func TestUnreadAnswersDelayOnlyTheirCaller(t *testing.T) {
+	runNode(t, func(n *testNode) {
+		spec := registry.Spec{Service: "web", Address: "10.0.0.1", Port: 80}
+		for i := range 32 {
+			spec.Meta = append(spec.Meta, registry.Pair{Key: fmt.Sprintf("k%02d", i), Value: strings.Repeat("\x01", 512)})
+		}
+		for i := range 100 { // 10 MB
+			n.apply(&registry.Grant{NS: "default", ID: fmt.Sprint("web-", i), TTL: 60_000, Spec: spec})
+		}
+		resume := make(chan struct{})
+		var clients sync.WaitGroup
+		for i := range 20 {
+			r := httptest.NewRequest(http.MethodGet, fmt.Sprint("/v1/health/service/web?pretty=", i), nil)
+			clients.Go(func() { n.ServeHTTP(stalledWriter{httptest.NewRecorder(), resume}, r) })
+		}
+		synctest.Wait()
+		if held := n.responses.Bytes(); held < 48<<20 || held > 64<<20 {
+			t.Errorf("%d MiB are in flight", held>>20)
+		}
+		n.want("GET health/service/web", 429, "in flight")
+		other, w := httptest.NewRequest(http.MethodGet, "/v1/health/service/web", nil), httptest.NewRecorder()
+		other.RemoteAddr = "192.0.2.2:1"
+		if n.ServeHTTP(w, other); w.Code != 200 {
+			t.Errorf("another caller got %d", w.Code)
+		}
+		close(resume)
+		if clients.Wait(); n.responses.Bytes() != 0 {
+			t.Errorf("%d bytes are left", n.responses.Bytes())
+		}
+	})
+}
+
+func TestBodiesAreGuardedAndRefusalsShort(t *testing.T) {
+	runNode(t, func(n *testNode) {
+		long := strings.Repeat("\x7f", 60_000)
+		for _, path := range []string{"agent/service/register", "agent/check/register", "agent/check/update/c", "catalog/register", "catalog/deregister", "session/create"} {
+			n.want("PUT "+path+` {"x":`+strings.Repeat("[", 100)+strings.Repeat("]", 100)+"}", 400, "nests deeper")
+			for _, key := range []string{"Name", "Node", "Status", "TTL", "Namespace", "Behavior"} {
+				if w := n.send(fmt.Sprintf(`PUT %s {"%s":"%s"}`, path, key, long)); w.Body.Len() > 600 {
+					t.Errorf("%s with a long %s: %d bytes", path, key, w.Body.Len())
+				}
+			}
+		}
+	})
+}
