@@ -185,7 +185,7 @@ func (s *Server) relayLeader(r *request) error {
 	if leader, _, _ := s.agent.Link.Contact(); leader && s.relayStatus(r) == nil {
 		return nil
 	}
-	return r.writeJSON("")
+	return s.writeJSON(r, "")
 }
 
 func (s *Server) relayStatus(r *request) error {

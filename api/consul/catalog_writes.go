@@ -131,7 +131,7 @@ func (s *Server) registerInCatalog(r *request) error {
 	if err := s.updateRecords(r.Context(), func() ([]*update, error) { return s.prepareCatalogUpdates(&body) }); err != nil {
 		return err
 	}
-	return r.writeJSON(true)
+	return s.writeJSON(r, true)
 }
 
 // prepareCatalogUpdates returns the updates of a registration, the node's first.
@@ -227,5 +227,5 @@ func (s *Server) deregisterFromCatalog(r *request) error {
 	if err != nil {
 		return err
 	}
-	return r.writeJSON(true)
+	return s.writeJSON(r, true)
 }

@@ -101,7 +101,7 @@ func (s *Server) writeStatus(r *request, value any) error {
 	if s.agent == nil && !s.cfg.NoPort {
 		r.setReadHeaders(s.mirror.watchTopic(topicNothing).index, s.cluster.Status(), "stale", false)
 	}
-	return r.writeJSON(value)
+	return s.writeJSON(r, value)
 }
 
 func memberOf(n catalog.Node, isServer bool) member {
@@ -128,7 +128,7 @@ func (s *Server) getMembers(r *request) error {
 		}
 	}
 	r.setReadHeaders(v.index, s.cluster.Status(), "stale", false)
-	return r.writeJSON(listOrEmpty(members))
+	return s.writeJSON(r, listOrEmpty(members))
 }
 
 // listFirstMembers returns the servers, or on an agent that agent.

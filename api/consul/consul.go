@@ -115,6 +115,7 @@ type Server struct {
 	mirror    *mirror
 	answers   *answers
 	responses *budget.Budget // unless Config.Access has one
+	bodies    *budget.Budget // of writes
 	raft      *raftCache
 	outputs   *deferredOutputs
 	refusals  *refusals
@@ -149,7 +150,7 @@ func newServer(c Config) (*Server, error) {
 	c.MinTTL, c.MaxTTL = cmp.Or(c.MinTTL, wire.MinTTL), cmp.Or(c.MaxTTL, wire.MaxTTL)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{
-		cfg: c, stopped: make(chan struct{}), responses: budget.NewSet().Lists,
+		cfg: c, stopped: make(chan struct{}), responses: budget.NewSet().Lists, bodies: budget.New("request bodies", 64<<20),
 		raft: new(raftCache), outputs: new(deferredOutputs), sizes: new(recordSizes),
 		waiters: make(chan struct{}, cmp.Or(c.MaxWaiters, api.DefaultWatches)), writers: make(chan struct{}, maxWriters),
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -181,6 +182,13 @@ func (s *Server) serveWrite(r *request, serve handler) (err error) {
 		r.w.Header().Set("Allow", http.MethodPut)
 		return refuse(http.StatusMethodNotAllowed, "Method %s not allowed: use PUT", r.Method)
 	}
+	if r.ContentLength < 0 || r.ContentLength > budget.Small { // by address, since the token is checked later
+		hold := s.bodies.For(budget.Caller{Address: access.ClientAddress(r.RemoteAddr)})
+		defer hold.Release()
+		if err := hold.Reserve(r.Context(), catalog.MaxRecordBytes); err != nil {
+			return err
+		}
+	}
 	r.body, err = io.ReadAll(http.MaxBytesReader(r.w, r.Body, catalog.MaxRecordBytes))
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 		return refuse(http.StatusRequestEntityTooLarge, "Request body too large: want at most %d bytes", catalog.MaxRecordBytes)
@@ -224,8 +232,11 @@ func (r *request) encodeJSON(value any) ([]byte, error) {
 	return json.Marshal(value)
 }
 
-func (r *request) writeJSON(value any) error {
+func (s *Server) writeJSON(r *request, value any) error {
 	body, err := r.encodeJSON(value)
+	if err == nil && len(body) > budget.Small {
+		err = s.holdOf(r).Settle(r.Context(), len(body), nil)
+	}
 	if err == nil {
 		r.write(http.StatusOK, "application/json", body)
 	}

@@ -65,7 +65,7 @@ func (s *Server) createSession(r *request) error {
 	if err != nil {
 		return err
 	}
-	return r.writeJSON(map[string]string{"ID": body.ID})
+	return s.writeJSON(r, map[string]string{"ID": body.ID})
 }
 
 // idOfSession returns the id that a token must cover to write a session: that of its agent, or
@@ -107,7 +107,7 @@ func (s *Server) renewSession(r *request) error {
 	if err != nil {
 		return err
 	}
-	return r.writeJSON([]catalog.Session{renewed})
+	return s.writeJSON(r, []catalog.Session{renewed})
 }
 
 func (s *Server) destroySession(r *request) error {
@@ -118,7 +118,7 @@ func (s *Server) destroySession(r *request) error {
 	if err != nil {
 		return err
 	}
-	return r.writeJSON(true)
+	return s.writeJSON(r, true)
 }
 
 func listSessions(_ *request, v *view) (result, error) {

@@ -2,6 +2,7 @@ package consul
 
 import (
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -52,6 +53,23 @@ func TestUnreadAnswersDelayOnlyTheirCaller(t *testing.T) {
 		if clients.Wait(); n.responses.Bytes() != 0 {
 			t.Errorf("%d bytes are left", n.responses.Bytes())
 		}
+	})
+}
+
+func TestUnfinishedBodiesAreBounded(t *testing.T) {
+	runNode(t, func(n *testNode) {
+		body, sender := io.Pipe()
+		var clients sync.WaitGroup
+		for range 200 {
+			clients.Go(func() {
+				n.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPut, "/v1/session/create", body))
+			})
+		}
+		synctest.Wait()
+		n.want("PUT session/create {}"+strings.Repeat(" ", 5000), 429, "request bodies")
+		n.want("PUT session/create {}", 200)
+		sender.CloseWithError(io.ErrUnexpectedEOF)
+		clients.Wait()
 	})
 }
 

@@ -15,8 +15,13 @@ func TestPiecesAddUpToTheWholeEncoding(t *testing.T) {
 	for _, n := range []int{0, 1, itemsPerPiece, itemsPerPiece + 1, 3 * itemsPerPiece, 300} {
 		leases := slices.Repeat([]wire.Lease{lease}, n)
 		for _, body := range []any{
-			wire.Owner{Devices: leases}, wire.Lock{Holders: leases, Waiters: leases[:n/2]}, wire.Found{Leases: leases, Owners: make([]wire.Presence, n)},
-			wire.Lease{Tags: make([]string, n)}, wire.Events{Events: make([]wire.Event, n)}, wire.Message{Body: json.RawMessage(`"a long text"`)}, leases,
+			wire.Owner{Devices: leases},
+			wire.Lock{Holders: leases, Waiters: leases[:n/2]},
+			wire.Found{Leases: leases, Owners: make([]wire.Presence, n)},
+			wire.Lease{Tags: make([]string, n)},
+			wire.Events{Events: make([]wire.Event, n)},
+			wire.Message{Body: json.RawMessage(`"a long text"`)},
+			leases,
 		} {
 			for media, encode := range map[Media]func(any) ([]byte, error){JSON: EncodeJSON, CBOR: EncodeCBOR} {
 				for _, most := range []int{1, 1 << 20} {
