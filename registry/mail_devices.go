@@ -139,7 +139,7 @@ func (s *State) copyWaiting(b *mailbox, device uint32, owner string) {
 		return
 	}
 	s.entry.copied += len(home.pending)
-	quota, backlogs := s.policy.quotas.MailBytes, s.newBacklogs(b.NS)
+	quota, backlogs, began := s.policy.quotas.MailBytes, s.newBacklogs(b.NS), s.revision
 	for _, slot := range home.pending {
 		m := s.mail.at(slot)
 		if m.marks&original == 0 || s.mail.knows(b, m.id) {
@@ -149,7 +149,7 @@ func (s *State) copyWaiting(b *mailbox, device uint32, owner string) {
 			quota != 0 && s.mail.used[b.NS]/catchUpHeadroom >= quota || !backlogs.admit(device, int(m.size)) {
 			break
 		}
-		s.makeSpaceForCopy(slot)
+		s.makeSpaceForCopy(slot, began)
 		s.nextRevision() // no offset may exceed the revision
 		s.addCopy(b, slot)
 	}

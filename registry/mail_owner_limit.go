@@ -91,8 +91,10 @@ func (s *State) isInGrace(m *message) bool {
 }
 
 // makeSpaceForCopy drops copies so that a new device's copy of an original does not take the sender
-// beyond the limit, or further beyond it. Nobody could retry that copy, so no grace applies.
-func (s *State) makeSpaceForCopy(of uint32) {
+// beyond the limit, or further beyond it. Nobody could retry that copy, so no grace applies. Copies
+// that are newer than the revision began stay: the device has just got them, and under a lowered limit
+// each would push out the one before.
+func (s *State) makeSpaceForCopy(of uint32, began uint64) {
 	a := s.mail.senders.of(of)
 	if !strings.HasPrefix(a.sender, SenderOwner) {
 		return
@@ -100,6 +102,9 @@ func (s *State) makeSpaceForCopy(of uint32) {
 	limit, need := max(s.OwnerMailLimit(), a.bytes), s.mail.at(of).charge()
 	for a.bytes+need > limit && a.bytes > a.kept {
 		oldest, _ := a.queue.first()
+		if s.mail.senders.at(oldest).revision > began {
+			return
+		}
 		s.dropMessage(oldest)
 	}
 }

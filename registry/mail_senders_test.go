@@ -194,6 +194,19 @@ func TestNewDevicesKeepASenderWithinTheLimit(t *testing.T) {
 	b.waits("eve", 1)
 }
 
+func TestNewDeviceGetsAllWaitingMailAfterTheLimitIsLowered(t *testing.T) {
+	b := newSenderMail(t, 100)
+	for n := range 3 {
+		b.deliver(sentBy("owner:ann", toOwner("bob", 1+n)), 0, 0)
+	}
+	b.expect(OK, &LimitOwnerMail{Bytes: 2 * each})
+	for _, device := range []string{"phone", "tab", "desk"} {
+		b.enter("bob", device)
+		b.shows(device, 1, 2, 3)
+		b.charges("owner:ann=6")
+	}
+}
+
 func TestIdleDevicesOfATicketShareALimit(t *testing.T) {
 	b, eve := newSenderMail(t, 8), ticketid.Prefix("eve")
 	b.enter("eve", eve+"1", eve+"2", eve+"reader")
