@@ -180,6 +180,7 @@ func (s *State) setRetention(r Retention) {
 }
 
 // forgetCertificates drops certificates that are too old, too many or too large, in bounded steps.
+// A step also drops the earlier certificates of its id.
 func (s *State) forgetCertificates() {
 	k, keep := s.certificates, &s.kept
 	for i := range k.lists {
