@@ -91,7 +91,7 @@ var permissions = map[string]struct {
 	PermissionBackup:        {scopeCluster, []string{registry.BackupRole, wire.RoleAdmin}},
 	PermissionRunCluster:    {scopeCluster, adminRoles},
 	PermissionManageTokens:  {scopeCluster, adminRoles},
-	PermissionManageKeys:    {scopeAllIDs, adminRoles}, // AuthorizeKeys checks the namespace
+	PermissionManageKeys:    {scopeAllIDs, adminRoles}, // AuthorizeNamespace checks the namespace
 }
 
 // grants reports whether the token's role has a permission, whatever its bindings are.
@@ -214,11 +214,6 @@ func (g *Guard) AuthorizePatch(who Caller, p *registry.Patch) error {
 // the hidden namespaces of the Consul API.
 func (c Caller) CoversNamespace(ns string) bool {
 	return !catalog.IsRecordNS(ns) && (c.Token == nil || c.Token.coversNamespace(ns))
-}
-
-// AuthorizeKeys refuses a request for the ticket keys of a foreign namespace.
-func (g *Guard) AuthorizeKeys(who Caller, ns string) error {
-	return g.AuthorizeNamespace(who, PermissionManageKeys, ns)
 }
 
 // AuthorizeNamespace refuses a foreign namespace, for a permission whose scope does not check it.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/ops"
@@ -25,7 +26,7 @@ const fieldPublicKey = "public_key"
 
 // PostKey registers a public key for a namespace. A repeated request gets the same key.
 func (s *TicketKeys) PostKey(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	if err := s.Access.AuthorizeKeys(r.Caller, r.NS); err != nil {
+	if err := s.Access.AuthorizeNamespace(r.Caller, access.PermissionManageKeys, r.NS); err != nil {
 		return exchange.Response{}, err
 	}
 	f := r.Members()
@@ -44,7 +45,7 @@ func (s *TicketKeys) PostKey(ctx context.Context, r *exchange.Request) (exchange
 func (s *TicketKeys) GetKeys(_ context.Context, r *exchange.Request) (exchange.Response, error) {
 	named := r.Query.Values.Has(params.NS)
 	if named {
-		if err := s.Access.AuthorizeKeys(r.Caller, r.NS); err != nil {
+		if err := s.Access.AuthorizeNamespace(r.Caller, access.PermissionManageKeys, r.NS); err != nil {
 			return exchange.Response{}, err
 		}
 	}
