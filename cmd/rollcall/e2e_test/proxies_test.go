@@ -3,6 +3,7 @@
 package e2e_test
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -53,6 +54,9 @@ func TestProxiesCarryTheFourJobs(t *testing.T) {
 				t.Run(mode+"/"+program.name, func(t *testing.T) {
 					j := proxyJobs{t: t, ns: program.name, runningProxy: program.start(t, c, ports[i], caPEM, token)}
 					defer j.startLongPoll()()
+					if mode == "open" {
+						defer j.holdWatches(1200)() // all that three nodes allow one user
+					}
 					j.findAService()
 					j.seeWhoIsOnline()
 					j.letOnlyOneRun()
@@ -107,6 +111,21 @@ func (j proxyJobs) startLongPoll() (check func()) {
 			j.t.Errorf("a long poll got %s", a)
 		}
 	}
+}
+
+// holdWatches opens n streams on which nothing happens, each on a connection of its own.
+func (j proxyJobs) holdWatches(n int) (stop func()) {
+	ctx, stop := context.WithCancel(j.t.Context())
+	for i := range n {
+		req, _ := http.NewRequestWithContext(ctx, http.MethodGet, j.url+wire.PathWatch+"?ns=idle", nil)
+		req.Header.Set("Accept", "text/event-stream")
+		res, err := web.Do(req) //nolint:bodyclose // stop closes it
+		if err != nil || res.StatusCode != http.StatusOK {
+			j.t.Errorf("watch %d: %v, %v", i, res, err)
+			break
+		}
+	}
+	return stop
 }
 
 func (j proxyJobs) findAService() {

@@ -21,7 +21,7 @@ type proxyProgram struct {
 	name, language string
 	// withToken and secured put a further block where its first line says.
 	withToken, secured func(config, block string) string
-	wrapper            string // what the package's own files provide around the configuration
+	wrapper            string // what the package's own files provide around the global settings and the configuration
 	args               []string
 }
 
@@ -40,14 +40,14 @@ var proxyPrograms = []proxyProgram{
 		secured: func(config, block string) string {
 			return strings.ReplaceAll(before(config, "location / {", block), "proxy_pass http:", "proxy_pass https:")
 		},
-		wrapper: "daemon off; user root; pid nginx.pid; events {}\nhttp { access_log off;\n%s\n}",
+		wrapper: "daemon off; user root; pid nginx.pid;\n%s\nhttp { access_log off;\n%s\n}",
 		args:    []string{"-e", "stderr", "-p", ".", "-c", "config"},
 	},
 	{
 		name: "haproxy", language: "haproxy",
 		withToken: func(config, block string) string { return before(config, "use_backend", block) },
 		secured:   func(config, block string) string { return before(config, "server n1", block) },
-		wrapper:   "%s",
+		wrapper:   "%s%s",
 		args:      []string{"-f", "config"},
 	},
 	{
@@ -60,7 +60,7 @@ var proxyPrograms = []proxyProgram{
 			last := strings.LastIndex(config, "lb_policy")
 			return config[:last] + "transport http {\n" + block + "}\n" + config[last:]
 		},
-		wrapper: "{\nadmin off\nauto_https disable_redirects\n}\n%s",
+		wrapper: "{\nadmin off\nauto_https disable_redirects\n}\n%s%s",
 		args:    []string{"run", "--adapter", "caddyfile", "--config", "config"},
 	},
 }
@@ -73,13 +73,17 @@ func (p proxyProgram) documentedConfig(t *testing.T, secured bool) string {
 		t.Fatal(err)
 	}
 	blocks := regexp.MustCompile("(?s)```"+p.language+"\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	var global string
+	if len(blocks) == 4 {
+		global, blocks = blocks[0][1], blocks[1:]
+	}
 	if len(blocks) != 3 {
 		t.Fatalf("docs/proxies.md has %d blocks for %s, want the configuration, a token and a secured cluster", len(blocks), p.name)
 	}
 	if secured {
-		return p.secured(blocks[0][1], blocks[2][1])
+		return fmt.Sprintf(p.wrapper, global, p.secured(blocks[0][1], blocks[2][1]))
 	}
-	return p.withToken(blocks[0][1], blocks[1][1])
+	return fmt.Sprintf(p.wrapper, global, p.withToken(blocks[0][1], blocks[1][1]))
 }
 
 // runningProxy is the public address of a cluster.
@@ -100,7 +104,7 @@ func (p proxyProgram) start(t *testing.T, c cluster, port int, caPEM, token stri
 		"listen 443", fmt.Sprint("listen 127.0.0.1:", port), "bind :443", fmt.Sprint("bind 127.0.0.1:", port),
 		"n1.example:7700", c[0].http, "n2.example:7700", c[1].http, "n3.example:7700", c[2].http,
 	).Replace(p.documentedConfig(t, caPEM != ""))
-	writePrivateFile(t, filepath.Join(dir, "config"), fmt.Sprintf(p.wrapper, config))
+	writePrivateFile(t, filepath.Join(dir, "config"), config)
 	writePrivateFile(t, filepath.Join(dir, "rollcall-ca.pem"), caPEM)
 
 	cmd := exec.Command(p.name, p.args...)
