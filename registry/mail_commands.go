@@ -79,13 +79,11 @@ func (c *Send) apply(s *State) Result {
 			return s.withMail(s.unchangedResult(Duplicate), b, &MailResult{Message: s.mail.messageCopy(slot)})
 		}
 	}
-	if s.mailboxFull(b, uint64(len(c.Body.Data)), false) {
+	if !s.kept.Mail.admit(b, uint64(len(c.Body.Data))) {
 		return s.unchangedResult(MailboxFull)
 	}
-	if s.overMailQuota(c.NS, uint64(len(c.Body.Data))) || s.overNamespaceLimit(c.NS) {
-		return s.unchangedResult(OverQuota)
-	}
-	if code := s.admitSender(c.NS, c.Sender, len(c.Body.Data), 1, 0); code != OK {
+	measure := func() demand { return demand{}.add(b, len(c.Body.Data)) }
+	if code := s.admitMail(c.NS, c.Sender, len(c.Body.Data), 1, 0, measure); code != OK {
 		return s.unchangedResult(code)
 	}
 	b = s.prepareMailbox(c.NS, c.ID, b)
@@ -194,7 +192,7 @@ func (c *Requeue) apply(s *State) Result {
 	if !known || s.mail.at(slot).state != MessageDead {
 		return s.unchangedResult(NoMessage)
 	}
-	if s.mailboxFull(b, uint64(s.mail.at(slot).size), true) {
+	if !s.kept.Mail.admit(b, uint64(s.mail.at(slot).size)) { // a dead letter already counts for all other limits
 		return s.unchangedResult(MailboxFull)
 	}
 	s.nextRevision()

@@ -45,8 +45,8 @@ const (
 // ends at once. While the original or its tombstone is kept, the same message id gets the first
 // result again, with the code Duplicate.
 //
-// The other codes are OK and, without effect, MailboxFull, SenderFull, TooManyRecipients,
-// OverQuota, Busy, RulesTooOld and those of LimitOwnerMail.
+// The other codes are OK, MailboxFull, SenderFull, TooManyRecipients, OverQuota, Busy, RulesTooOld
+// and those of LimitOwnerMail, which also describes the only effect that a refusal can have.
 type Deliver struct {
 	NS      string
 	Owner   string // the recipient; if it is empty, Service is
@@ -120,10 +120,8 @@ func (c *Deliver) apply(s *State) Result {
 		return s.unchangedResult(code)
 	}
 	leases, done := c.sortOut(s, leases)
-	if code := c.checkCapacity(s, home, leases); code != OK {
-		return s.unchangedResult(code)
-	}
-	if code := s.admitSender(c.NS, c.Sender, len(c.Body.Data), int(boolBit(c.Owner != "", 1)), len(leases)); code != OK {
+	measure := func() demand { return c.demand(s, home, leases) }
+	if code := s.admitMail(c.NS, c.Sender, len(c.Body.Data), int(boolBit(c.Owner != "", 1)), len(leases), measure); code != OK {
 		return s.unchangedResult(code)
 	}
 	slot := c.addOriginal(s)
@@ -243,30 +241,15 @@ func (c *Deliver) sortOut(s *State, leases []uint32) (open []uint32, done Fanout
 	return open, done
 }
 
-// checkCapacity checks the limit of all mail and the quotas. Each copy counts like a message of its
-// own, and so does an owner's original.
-func (c *Deliver) checkCapacity(s *State, home *mailbox, leases []uint32) Code {
-	var bytes, overhead uint64
-	count := func(b *mailbox) {
-		bytes += uint64(len(c.Body.Data)) + messageOverhead
-		if b == nil || !b.occupied {
-			overhead += mailboxOverhead
-		}
-	}
+// demand counts each copy like a message of its own, and so an owner's original.
+func (c *Deliver) demand(s *State, home *mailbox, leases []uint32) (d demand) {
 	if c.Owner != "" {
-		count(home)
+		d = d.add(home, len(c.Body.Data))
 	}
 	for _, slot := range leases {
-		count(s.mailboxOf(slot))
+		d = d.add(s.mailboxOf(slot), len(c.Body.Data))
 	}
-	quota := s.policy.quotas.MailBytes
-	switch {
-	case s.mail.weight(s.rules)+bytes+overhead > s.kept.Mail.TotalBytes:
-		return MailboxFull
-	case quota != 0 && s.mail.used[c.NS]+bytes > quota, s.overNamespaceLimit(c.NS):
-		return OverQuota
-	}
-	return OK
+	return d
 }
 
 func (c *Deliver) addOriginal(s *State) uint32 {

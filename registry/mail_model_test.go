@@ -16,7 +16,7 @@ type mailModel struct {
 	rules                uint32
 	now, revision, floor uint64
 	limits               MailLimits
-	ownerLimit           uint64
+	ownerLimit, quota    uint64
 	boxes                map[Identity]*modelBox
 	gaps                 map[Identity]forgottenGap // of mailboxes that were forgotten
 	rung                 []Identity                // by the entry being applied
@@ -33,6 +33,7 @@ type modelMessage struct {
 	Message
 	ttl, until, due, ended uint64
 	waiting                bool // nacked, and not delivered since
+	copied, requeued       bool
 	sender                 string
 	sent                   uint64 // revision
 }
@@ -52,6 +53,11 @@ func (m *mailModel) apply(c Command) mailAnswer {
 	case *LimitOwnerMail:
 		m.ownerLimit = c.Bytes
 		return m.say(OK, nil, MailResult{})
+	case *SetQuotas:
+		m.quota = c.Quotas.MailBytes
+		return m.say(OK, nil, MailResult{})
+	case *Deliver:
+		return m.deliver(c)
 	case *DeleteMail:
 		return m.deleteMail(c)
 	case *Send:
@@ -68,7 +74,8 @@ func (m *mailModel) apply(c Command) mailAnswer {
 	panic("not of mail")
 }
 
-// sentBy returns the pending messages and dead letters of a sender, oldest first, and their mailboxes.
+// sentBy returns the pending messages and dead letters of a sender, and their mailboxes. Copies come
+// before other messages, each oldest first.
 func (m *mailModel) sentBy(ns, sender string) (list []*modelMessage, boxes map[*modelMessage]*modelBox) {
 	boxes = make(map[*modelMessage]*modelBox)
 	for _, b := range m.boxes {
@@ -78,7 +85,9 @@ func (m *mailModel) sentBy(ns, sender string) (list []*modelMessage, boxes map[*
 			}
 		}
 	}
-	slices.SortFunc(list, func(x, y *modelMessage) int { return cmp.Compare(x.sent, y.sent) })
+	slices.SortFunc(list, func(x, y *modelMessage) int {
+		return cmp.Or(cmp.Compare(boolBit(y.copied, 1), boolBit(x.copied, 1)), cmp.Compare(x.sent, y.sent))
+	})
 	return list, boxes
 }
 
@@ -201,16 +210,99 @@ func (m *mailModel) send(c *Send) mailAnswer {
 	if v := b.find(c.Message); v != nil {
 		return m.say(Duplicate, b, MailResult{Message: v.Message})
 	}
-	more := size + messageOverhead
-	if m.rules > 0 && len(b.in(MessagePending, MessageDead)) == 0 {
-		more += mailboxOverhead
-	}
-	if m.full(b, size) || m.total()+more > m.limits.TotalBytes {
+	if m.full(b, size) {
 		return m.say(MailboxFull, nil, MailResult{})
 	}
-	if c.Sender == "owner:ann" && m.charged(c.NS, c.Sender)+size+ChargeOverhead > cmp.Or(m.ownerLimit, DefaultOwnerMail)/2 {
-		return m.say(OwnerWaitingFull, nil, MailResult{})
+	if code := m.admit(c.NS, c.Sender, size, []Identity{who}, false); code != OK {
+		return m.say(code, nil, MailResult{})
 	}
+	b, v := m.add(who, c)
+	return m.say(OK, b, MailResult{Message: v.Message})
+}
+
+// modelRoom has the members of the one service.
+var modelRoom = []Identity{{"a", "x"}, {"a", "y"}}
+
+func (m *mailModel) deliver(c *Deliver) mailAnswer {
+	home, size := Identity{c.NS, serviceMailbox + c.Service}, uint64(len(c.Body.Data))
+	to := slices.DeleteFunc(slices.Clone(modelRoom), func(who Identity) bool {
+		return m.boxes[who].find(c.Message) != nil || m.full(m.boxes[who], size)
+	})
+	if code := m.admit(c.NS, c.Sender, size, to, true); code != OK {
+		return m.say(code, nil, MailResult{})
+	}
+	send := &Send{Message: c.Message, TTL: c.TTL, Body: c.Body, Sender: c.Sender}
+	b, first := m.add(home, send)
+	for _, who := range to {
+		_, v := m.add(who, send)
+		v.copied, v.Key, v.copyKey = true, first.Key, v.Key
+	}
+	done := m.say(OK, nil, MailResult{})
+	m.change(b)
+	m.end(b, first, MessageAcked)
+	return done
+}
+
+// capacity checks the limit of all mail and the quota for a message to each of some mailboxes, as if
+// the messages in gone had ended.
+func (m *mailModel) capacity(ns string, size uint64, to []Identity, gone []*modelMessage) Code {
+	weigh := func(list []*modelMessage) uint64 { return bodies(list) + messageOverhead*uint64(len(list)) }
+	used := uint64(len(to)) * (size + messageOverhead)
+	total := m.total() + used
+	for _, who := range to {
+		if m.rules > 0 && len(m.boxes[who].in(MessagePending, MessageDead)) == 0 {
+			total += mailboxOverhead
+		}
+	}
+	for _, b := range m.boxes {
+		if b.NS == ns {
+			used += weigh(b.in(MessagePending, MessageDead))
+		}
+	}
+	switch {
+	case total-weigh(gone) > m.limits.TotalBytes:
+		return MailboxFull
+	case m.quota != 0 && used-weigh(gone) > m.quota:
+		return OverQuota
+	}
+	return OK
+}
+
+// admit drops an owner's copies until a message, or a copy, fits into each of some mailboxes.
+func (m *mailModel) admit(ns, sender string, size uint64, to []Identity, copied bool) Code {
+	if sender != "owner:ann" {
+		return m.capacity(ns, size, to, nil)
+	}
+	all, boxes := m.sentBy(ns, sender)
+	copies := slices.DeleteFunc(all, func(v *modelMessage) bool { return !v.copied })
+	limit, need := cmp.Or(m.ownerLimit, DefaultOwnerMail), uint64(len(to))*(size+ChargeOverhead)
+	kept := m.charged(ns, sender) - bodies(copies) - uint64(len(copies))*ChargeOverhead
+	switch code := m.capacity(ns, size, to, copies); {
+	case code != OK:
+		return code
+	case !copied && kept+need > limit/2:
+		return OwnerWaitingFull
+	case kept+need > limit:
+		return OwnerMailTooLarge
+	}
+	for ; ; copies = copies[1:] {
+		code := m.capacity(ns, size, to, nil)
+		if m.charged(ns, sender)+need > limit {
+			code = OwnerMailFull
+		}
+		if code == OK {
+			return OK
+		}
+		v := copies[0]
+		if v.State == MessagePending && !v.requeued && v.until-v.ttl+CopyGraceMS > m.now {
+			return code
+		}
+		m.expire(boxes[v], v)
+	}
+}
+
+func (m *mailModel) add(who Identity, c *Send) (*modelBox, *modelMessage) {
+	b, size := m.boxes[who], len(c.Body.Data)
 	if b == nil {
 		b = &modelBox{Identity: who, made: m.revision + 1, last: m.floor}
 		if g, known := m.gaps[who]; known {
@@ -224,7 +316,7 @@ func (m *mailModel) send(c *Send) mailAnswer {
 	m.enqueue(b, v)
 	v.Key = newBodyKey(b.made, v.Offset)
 	b.messages = append(b.messages, v)
-	return m.say(OK, b, MailResult{Message: v.Message})
+	return b, v
 }
 
 func (m *mailModel) known(b *modelBox, ids []MessageID) bool {
@@ -257,6 +349,9 @@ func (m *mailModel) ack(c *Ack) mailAnswer {
 
 func (m *mailModel) end(b *modelBox, v *modelMessage, state MessageState) {
 	v.State, v.ended, v.until = state, m.revision, m.now
+	if v.copied { // a tombstone shares no body
+		v.Key, v.copyKey = v.copyKey, BodyKey{}
+	}
 	if old := b.tombstones(); len(old) > int(m.limits.Tombstones) {
 		m.forget(b, old[0])
 	}
@@ -320,6 +415,7 @@ func (m *mailModel) requeue(c *Requeue) mailAnswer {
 	}
 	m.change(b)
 	m.enqueue(b, v)
+	v.requeued = true
 	return m.say(OK, b, MailResult{Message: v.Message})
 }
 
@@ -445,12 +541,19 @@ func TestMailIsTheModel(t *testing.T) {
 		rules := min(rapid.Uint32Range(0, LatestRules+2).Draw(t, "rules"), LatestRules)
 		s.apply(Position{1, 1}, &Entry{Commands: []Command{&SetRules{Level: rules}, &Serve{Term: 1, Retention: Retention{Mail: limits}}}})
 		m := &mailModel{rules: rules, limits: limits.withDefaults(), boxes: make(map[Identity]*modelBox), gaps: make(map[Identity]forgottenGap)}
-		for i := range rapid.IntRange(1, 40).Draw(t, "entries") {
+		for _, who := range modelRoom {
+			s.apply(Position{s.index + 1, 1}, &Entry{Commands: []Command{&Grant{NS: who.NS, ID: who.ID, TTL: 10_000, Spec: Spec{Service: "room"}}}})
+			m.revision++
+		}
+		for range rapid.IntRange(1, 40).Draw(t, "entries") {
 			e := Entry{Advance: rapid.Uint32Range(0, 1500).Draw(t, "advance")}
 			for range rapid.IntRange(0, 4).Draw(t, "commands") {
 				e.Commands = append(e.Commands, drawMailCommand(t, 0))
 			}
-			compareMail(t, s.apply(Position{Index: uint64(i) + 2, Term: 1}, &e), m, &e)
+			if rules >= PresenceRules {
+				drawRoomMail(t, &e, s.index)
+			}
+			compareMail(t, s.apply(Position{Index: s.index + 1, Term: 1}, &e), m, &e)
 			compareBoxes(t, s, m)
 			comparePage(t, s, m)
 			if err := audit(s); err != nil {
@@ -458,6 +561,23 @@ func TestMailIsTheModel(t *testing.T) {
 			}
 		}
 	})
+}
+
+// drawRoomMail adds messages to modelRoom and quotas to an entry, and at times lets a grace period pass.
+func drawRoomMail(t *rapid.T, e *Entry, index uint64) {
+	switch rapid.IntRange(0, 9).Draw(t, "room") {
+	case 0, 1:
+		e.Commands = append(e.Commands, &SetQuotas{Quotas{MailBytes: rapid.SampledFrom([]uint64{3, 5, 0}).Draw(t, "quota") * (messageOverhead + 5)}})
+	case 2, 3:
+		e.Advance += CopyGraceMS
+		fallthrough
+	case 4, 5, 6:
+		e.Commands = append(e.Commands, &Deliver{
+			NS: "a", Service: "room", Message: messageID(100 + int(index)), TTL: 600_000,
+			Body:   Body{Data: make([]byte, rapid.IntRange(0, 9).Draw(t, "size"))},
+			Sender: rapid.SampledFrom([]string{"owner:ann", "owner:ann", "token:t", ""}).Draw(t, "sender"),
+		})
+	}
 }
 
 func compareMail(t *rapid.T, out Outcome, m *mailModel, e *Entry) {

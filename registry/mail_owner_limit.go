@@ -28,6 +28,9 @@ const (
 //     OwnerWaitingFull;
 //   - its own copies do not fit beside these originals: OwnerMailTooLarge.
 //
+// The sender's copies give way in the same manner to Quotas.MailBytes and MailLimits.TotalBytes, whose
+// codes then replace OwnerMailFull. If dropping all of them would not be enough, none is dropped.
+//
 // Half of the limit also bounds what the devices of one owner receive; see backlogs.
 //
 // The codes of LimitOwnerMail itself are OK and RulesTooOld.
@@ -55,27 +58,52 @@ func (c *LimitOwnerMail) apply(s *State) Result {
 // OwnerMailLimit returns the limit of LimitOwnerMail, in bytes. It has no effect below SenderRules.
 func (s *State) OwnerMailLimit() uint64 { return cmp.Or(s.policy.ownerMail, DefaultOwnerMail) }
 
-// admitSender makes space for a number of originals and copies with a body of that size, or returns
-// the code of a refusal. After Busy, the next attempt continues where this one stopped.
-func (s *State) admitSender(ns, sender string, size, originals, copies int) Code {
-	if !strings.HasPrefix(sender, SenderOwner) {
-		return OK
+// admitMail makes space for a number of originals and copies with a body of that size, or returns
+// the code of a refusal. measure returns their demand. After Busy, the next attempt continues where
+// this one stopped.
+func (s *State) admitMail(ns, sender string, size, originals, copies int, measure func() demand) Code {
+	isOwner, a := strings.HasPrefix(sender, SenderOwner), s.mail.senders.find(ns, sender)
+	if !isOwner || a == nil {
+		a = new(account) // nothing to drop
 	}
-	a, limit, each := s.mail.senders.find(ns, sender), s.OwnerMailLimit(), uint64(size)+ChargeOverhead
-	if a == nil {
-		a = new(account)
+	d := measure()
+	if code := s.checkCapacity(ns, d, a.copyBytes()); code != OK {
+		return code
 	}
+	limit, each := s.OwnerMailLimit(), uint64(size)+ChargeOverhead
 	need := each * uint64(originals+copies)
 	switch {
+	case s.overNamespaceLimit(ns):
+		return OverQuota
+	case !isOwner:
+		return OK
 	case originals > 0 && a.kept+each > limit/2:
 		return OwnerWaitingFull
 	case a.kept+need > limit:
 		return OwnerMailTooLarge
 	}
-	for a.bytes+need > limit {
-		oldest, _ := a.queue.first() // a copy, since the rest fits
-		if s.isInGrace(s.mail.at(oldest)) {
+	refusal := func() Code {
+		if a.bytes+need > limit {
 			return OwnerMailFull
+		}
+		return s.checkCapacity(ns, d, 0)
+	}
+	// A drop that empties a recipient's mailbox raises the demand. Measuring after each would be quadratic.
+	for ; refusal() != OK; d = measure() {
+		if code := s.dropCopies(a, refusal); code != OK {
+			return code
+		}
+	}
+	return OK
+}
+
+// dropCopies drops the oldest copies of an account until refusal returns OK, which it must do at the
+// latest when none is left. At a copy that is in its grace period it returns the refusal.
+func (s *State) dropCopies(a *account, refusal func() Code) Code {
+	for code := refusal(); code != OK; code = refusal() {
+		oldest, _ := a.queue.first()
+		if s.isInGrace(s.mail.at(oldest)) {
+			return code
 		}
 		if s.entry.isBusy() {
 			return Busy

@@ -27,10 +27,15 @@ type account struct {
 	hash       uint64 // of sender
 	local      uint32 // its index in senderTable.accounts
 	messages   int
+	copies     int      // among messages
 	bytes      uint64   // the charge for all of them
 	kept       uint64   // the part of bytes that is not for copies
 	queue      slotHeap // copies before other messages, each oldest first; empty for the sender ""
 }
+
+// copyBytes returns what the copies count against Quotas.MailBytes. Dropping them frees at least as
+// much of MailLimits.TotalBytes.
+func (a *account) copyBytes() uint64 { return a.bytes - a.kept - uint64(a.copies)*mailboxOverhead }
 
 // charge ties a pending message or a dead letter to its account.
 type charge struct {
@@ -93,6 +98,8 @@ func (t *senderTable) add(a *account, slot uint32, m *message, revision uint64) 
 	a.bytes += m.charge()
 	if m.marks&copied == 0 {
 		a.kept += m.charge()
+	} else {
+		a.copies++
 	}
 	if a.sender != "" {
 		m.marks |= attributed
@@ -106,6 +113,8 @@ func (t *senderTable) remove(slot uint32, m *message) {
 	a.bytes -= m.charge()
 	if m.marks&copied == 0 {
 		a.kept -= m.charge()
+	} else {
+		a.copies--
 	}
 	if m.marks&attributed != 0 {
 		m.marks &^= attributed

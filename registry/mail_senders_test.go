@@ -17,8 +17,8 @@ import (
 func auditSenders(s *State) error {
 	r := &s.mail
 	type sums struct {
-		messages, queued int
-		bytes, kept      uint64
+		messages, copies, queued int
+		bytes, kept              uint64
 	}
 	want, got := make(map[Identity]sums), make(map[Identity]sums)
 	for _, slot := range r.deadlines.slots {
@@ -29,6 +29,8 @@ func auditSenders(s *State) error {
 		v.bytes += m.charge()
 		if m.marks&copied == 0 {
 			v.kept += m.charge()
+		} else {
+			v.copies++
 		}
 		if m.marks&attributed != 0 {
 			v.queued++
@@ -37,7 +39,7 @@ func auditSenders(s *State) error {
 	}
 	var total uint64
 	for name, a := range r.senders.byName {
-		got[name] = sums{a.messages, len(a.queue.slots), a.bytes, a.kept}
+		got[name] = sums{a.messages, a.copies, len(a.queue.slots), a.bytes, a.kept}
 		total += a.bytes
 		if err := auditAgenda(&a.queue); err != nil {
 			return err
@@ -165,6 +167,47 @@ func TestIdleRecipientsCannotSilenceASender(t *testing.T) {
 	b.hasGap("bob", false)
 	b.waits("cy", 1)
 	b.charges("owner:ann=8 owner:bob=3")
+}
+
+func TestOwnCopiesGiveWayToSharedLimits(t *testing.T) {
+	const nine = 9 * (10 + messageOverhead)
+	for full, limit := range map[Code]Command{
+		OverQuota:   &SetQuotas{Quotas{MailBytes: nine}},
+		MailboxFull: &Serve{Term: 1, ClusterID: "c", Retention: Retention{Mail: MailLimits{TotalBytes: nine + 3*mailboxOverhead}}},
+	} {
+		b := newSenderMail(t, 100)
+		b.expect(OK, limit)
+		b.enter("eve", "e1", "e2")
+		b.deliver(sentBy("owner:ann", toOwner("cy", 100)), 0, 0)
+		for n, sender := range []string{"owner:bob", "token:t", "owner:ann", "owner:ann"} {
+			b.deliver(sentBy(sender, toRoom(n+1)), 2, 0)
+		}
+		b.expect(full, sentBy("owner:ann", toRoom(5))) // within the grace period
+
+		b.passTime(CopyGraceMS * time.Millisecond)
+		b.reload()
+		large := sentBy("owner:ann", toRoom(5))
+		large.Body.Data = make([]byte, 200)
+		for _, c := range []*Deliver{large, sentBy("token:t", toRoom(5)), sentBy("owner:new", toRoom(5))} {
+			b.expect(full, c)
+		}
+		b.shows("e1", 1, 2, 3, 4)
+		b.deliver(sentBy("owner:ann", toRoom(5)), 2, 0)
+		b.shows("e1", 1, 2, 4, 5)
+		b.hasGap("e1", true)
+		b.waits("cy", 1)
+		b.charges("owner:ann=5 owner:bob=2 token:t=2")
+	}
+}
+
+func TestDropThatEmptiesARecipientFreesNoMailbox(t *testing.T) {
+	b := newSenderMail(t, 100)
+	b.limits(MailLimits{TotalBytes: 3 * each})
+	b.enter("eve", "e1", "e2", "e3")
+	b.deliver(sentBy("owner:ann", toRoom(1)), 3, 0)
+	b.passTime(CopyGraceMS * time.Millisecond)
+	b.deliver(sentBy("owner:ann", toRoom(2)), 3, 0)
+	b.charges("owner:ann=3")
 }
 
 func TestOwnerMailRefusals(t *testing.T) {

@@ -60,22 +60,6 @@ func (l MailLimits) withDefaults() MailLimits {
 	return l
 }
 
-// mailboxFull tells whether there is no room for a message with a body of that size. known
-// says that it is a dead letter, which already counts for the limit of all mailboxes.
-func (s *State) mailboxFull(b *mailbox, size uint64, known bool) bool {
-	l := s.kept.Mail
-	if !known {
-		more := size + messageOverhead
-		if s.rules >= 1 && (b == nil || !b.occupied) {
-			more += mailboxOverhead
-		}
-		if s.mail.weight(s.rules)+more > l.TotalBytes {
-			return true
-		}
-	}
-	return !l.admit(b, size)
-}
-
 // admit reports whether the limits of one mailbox, which may be nil, allow one more message.
 func (l MailLimits) admit(b *mailbox, size uint64) bool {
 	return size <= l.Bytes && (b == nil || len(b.pending) < int(l.Messages) && b.bytes+size <= l.Bytes)

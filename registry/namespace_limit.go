@@ -40,6 +40,9 @@ func (c *LimitNamespaces) apply(s *State) Result {
 // MaxNamespaces returns the limit that LimitNamespaces has set.
 func (s *State) MaxNamespaces() uint32 { return s.policy.maxNamespaces }
 
+// AdmitsNamespace reports whether LimitNamespaces allows a lease or message in ns.
+func (s *State) AdmitsNamespace(ns string) bool { return !s.overNamespaceLimit(ns) }
+
 // overNamespaceLimit reports whether a lease or message in ns would open one ad hoc namespace
 // too many.
 func (s *State) overNamespaceLimit(ns string) bool {

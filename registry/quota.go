@@ -55,12 +55,6 @@ func (s *State) overLeaseQuota(ns string) bool {
 	return uint32(leases)+s.locks.blockedIn[ns] >= quota
 }
 
-// overMailQuota tells whether a namespace has no room for a message with a body of that size.
-func (s *State) overMailQuota(ns string, size uint64) bool {
-	quota := s.policy.quotas.MailBytes
-	return quota != 0 && s.mail.used[ns]+size+messageOverhead > quota
-}
-
 // countBody counts a pending message or a dead letter for the limit of all mail and for the
 // quota of its namespace.
 func (r *mailroom) countBody(slot uint32) {
