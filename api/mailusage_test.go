@@ -43,6 +43,27 @@ func TestOwnerMailIsLimitedOnEveryTransport(t *testing.T) {
 	})
 }
 
+func TestRefusedSendNamesTheQuota(t *testing.T) {
+	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
+		s.node.do(&registry.SetRules{Level: registry.SenderRules})
+		s.node.do(&registry.SetQuotas{Quotas: registry.Quotas{MailBytes: 200}})
+		s.node.do(&registry.LimitNamespaces{Max: 1})
+		s.node.do(&registry.Grant{NS: "shop", ID: "worker", TTL: 120_000, Spec: registry.Spec{Service: "lobby"}})
+		s.do("POST", "/v1/mailboxes/worker/messages?ns=shop", `{"body":1}`, showing(s.first)).is(201)
+		for path, want := range map[string]string{
+			"/v1/mailboxes/worker/messages?ns=shop": "rollcall mail usage",
+			"/v1/services/lobby/messages?ns=shop":   "rollcall mail usage",
+			"/v1/owners/bob/messages?ns=shop":       "rollcall mail usage",
+			"/v1/mailboxes/worker/messages?ns=new":  "max-namespaces",
+			"/v1/owners/bob/messages?ns=new":        "max-namespaces",
+		} {
+			if p := s.do("POST", path, `{"body":1}`, showing(s.first)).refuses(wire.CodeQuotaExceeded); !strings.Contains(p.Detail, want) {
+				t.Errorf("%s: the refusal says %q, want %q in it", path, p.Detail, want)
+			}
+		}
+	})
+}
+
 func TestOperatorSeesAndDeletesMail(t *testing.T) {
 	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
 		const each = 1 + registry.ChargeOverhead

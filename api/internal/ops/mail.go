@@ -32,7 +32,10 @@ func (s *Service) SendMessage(ctx context.Context, who access.Caller, ns, to str
 		return wire.Sent{}, err
 	}
 	c.NS, c.ID, c.Sender = ns, to, s.senderOf(who, c.Body.From)
-	result, err := s.CommitFor(ctx, &c, ns, to, 0)
+	result, err := s.Commit(ctx, &c)
+	if err == nil {
+		err = cmp.Or(s.overMailQuota(ns, &result), problem.OfResult(&result, ns, to, 0))
+	}
 	if err != nil {
 		return wire.Sent{}, err
 	}
@@ -87,7 +90,21 @@ func (s *Service) refusedDelivery(c *registry.Deliver, result *registry.Result) 
 	}
 	var limit uint64
 	s.Node.View(func(r *registry.Replica, _ time.Duration) { limit = r.OwnerMailLimit() })
-	return problem.OfDelivery(result, c, limit)
+	return cmp.Or(s.overMailQuota(c.NS, result), problem.OfDelivery(result, c, limit))
+}
+
+// overMailQuota returns the problem for a send that the mail quota has refused, or nil. The limit
+// on namespaces has the same code.
+func (s *Service) overMailQuota(ns string, result *registry.Result) (err error) {
+	if result.Code != registry.OverQuota {
+		return nil
+	}
+	s.Node.View(func(r *registry.Replica, _ time.Duration) {
+		if r.AdmitsNamespace(ns) {
+			err = problem.OverMailQuota(ns)
+		}
+	})
+	return err
 }
 
 // AckMessages ends the messages that f, a wire.Ack, names: they were dealt with. The

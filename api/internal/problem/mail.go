@@ -38,6 +38,12 @@ func OfDelivery(result *registry.Result, c *registry.Deliver, ownerLimit uint64)
 	return OfResult(result, c.NS, c.Owner, 0)
 }
 
+// OverMailQuota returns the refusal of a message that does not fit into the quota of its namespace.
+func OverMailQuota(ns string) error {
+	return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
+		"the mail quota of namespace %q is full: retry later, acknowledge or delete mail (see rollcall mail usage), or raise --namespace-mail-bytes", ns))
+}
+
 func overOwnerMail(c *registry.Deliver, format string, args ...any) error {
 	return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf("owner %s in namespace %q ", Quote(c.Body.From), c.NS)+fmt.Sprintf(format, args...))
 }

@@ -64,7 +64,7 @@ func (r *Refusal) Err() error {
 	case registry.OverQuota:
 		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
 			"namespace %q is over a quota: if it is new, bind a token to it or raise max-namespaces; "+
-				"otherwise end leases or acknowledge mail, or raise namespace-leases or namespace-mail-bytes", r.NS))
+				"otherwise end leases or raise namespace-leases", r.NS))
 	case registry.BadParent:
 		return Invalid("parent", "parent: want a lease that has another id, has no parent itself, and is not renewed by pings")
 	case registry.OverOwnerLimit:
