@@ -158,9 +158,6 @@ func (k *call) needsFreshData() bool {
 			return false
 		}
 	}
-	if k.path == wire.PathNode { // describes the process, whatever data it has
-		return false
-	}
 	return k.method == http.MethodGet && isNamespaced(k.path) || k.path == wire.PathLookup
 }
 
@@ -427,13 +424,15 @@ func (c *Client) withNamespace(path string, query url.Values) url.Values {
 }
 
 // isNamespaced reports whether a path belongs to a namespace. That is so for all paths
-// under /v1, except those of tokens, of ticket keys and of the cluster. Of these, only the
-// release of held leases always has a namespace.
+// under /v1, except those of tokens, ticket keys, sessions, the node and the cluster. Of
+// these, only the release of held leases always has a namespace.
 func isNamespaced(path string) bool {
-	if strings.HasPrefix(path, wire.PathTokens) || strings.HasPrefix(path, wire.PathAccess) || strings.HasPrefix(path, wire.PathTicketKeys) {
-		return false
+	for _, prefix := range []string{wire.PathTokens, wire.PathAccess, wire.PathTicketKeys, wire.PathSession, wire.PathNode, wire.PathCluster} {
+		if strings.HasPrefix(path, prefix) {
+			return path == wire.PathRelease
+		}
 	}
-	return strings.HasPrefix(path, "/v1/") && (!strings.HasPrefix(path, wire.PathCluster) || path == wire.PathRelease)
+	return strings.HasPrefix(path, "/v1/")
 }
 
 // decodeJSON decodes an answer. If it is not the expected JSON, the answer does not come
