@@ -68,7 +68,7 @@ func TestStaleAnswerGetsAWarning(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(wire.HeaderNode, "n2")
 		w.Header().Set(wire.HeaderStaleness, staleness)
-		answer := `{"alive":[{"id":"web-1"}],"services":[],"events":[],"id":"web-1","state":"alive"}`
+		answer := `{"alive":[{"id":"web-1"}],"services":[],"events":[{"type":"registered"}],"id":"web-1","state":"alive"}`
 		_, _ = io.WriteString(w, answer)
 	}))
 	t.Cleanup(server.Close)

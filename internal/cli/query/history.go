@@ -1,6 +1,7 @@
 package query
 
 import (
+	"fmt"
 	"io"
 	"slices"
 	"strconv"
@@ -60,11 +61,26 @@ func (c *historyCommand) listHistory(cmd *cobra.Command, r *command.Client, args
 		}
 		return printHistory(w, page.Events, wide)
 	})
-	if err != nil || !c.watch {
+	if err != nil {
 		return err
+	}
+	warnOfDroppedEvents(cmd.ErrOrStderr(), args[0], body)
+	if !c.watch {
+		return nil
 	}
 	q := clientsdk.WatchQuery{ID: args[0], After: new(answerRevision(header))}
 	return watchChanges(cmd.Context(), r, cmd.ErrOrStderr(), q, newChangePrinter(w, c.Output).printChange)
+}
+
+// warnOfDroppedEvents says so if the last page of a history does not reach back to a registration.
+func warnOfDroppedEvents(w io.Writer, id string, body []byte) {
+	page, err := command.DecodeResponse[wire.HistoryPage](body)
+	if err != nil || page.NextCursor != "" {
+		return
+	}
+	if n := len(page.Events); n == 0 || page.Events[n-1].Type != "registered" {
+		fmt.Fprintf(w, "rollcall: older events of %s are not kept: all namespaces share a limited history (see the settings event-age and event-max)\n", render.Printable(id))
+	}
 }
 
 // printHistory prints a table of events. It has a column for the service only if

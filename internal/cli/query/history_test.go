@@ -71,6 +71,7 @@ func TestWhyLeavesOutAnUneventfulPast(t *testing.T) {
 		"registered only":     {past[6:], ""},
 		"held no longer":      {append([]wire.Event{{Type: "released"}}, past[0], past[1]), ""},
 		"updated while held":  {append([]wire.Event{{Type: "updated"}}, past[0]), "It has been held since 2026-11-22 10:00:09.250 UTC."},
+		"no registration":     {past[5:6], "Since 2026-11-22 10:00:03.250 UTC it fell silent and expired once."},
 		"one expiry is above": {past[5:], "Since 2026-11-22 10:00:00.250 UTC it was registered once, fell silent and expired once."},
 	} {
 		if got := strings.Join(explainPast(test.events), "\n"); got != test.want {
@@ -89,4 +90,23 @@ func TestWhyRequestsTheHistory(t *testing.T) {
 		t.Errorf("stdout %q", out)
 	}
 	clitest.CheckLines(t, f.RequestLines(), "GET /v1/leases/web-1", "GET /v1/leases/web-1/history limit=100")
+}
+
+func TestHistorySaysThatOlderEventsAreNotKept(t *testing.T) {
+	const expired, registered = `{"type":"expired","at":"2026-11-22T10:00:00Z"}`, `{"type":"registered","at":"2026-11-22T09:00:00Z"}`
+	for page, warns := range map[string]bool{
+		`{"events":[]}`:                                   true,
+		`{"events":[` + expired + `]}`:                    true,
+		`{"events":[` + registered + `,` + expired + `]}`: true,
+		`{"events":[` + expired + `,` + registered + `]}`: false,
+		`{"events":[` + expired + `],"next_cursor":"c"}`:  false,
+	} {
+		clitest.StartFake(t, map[string]string{"GET /v1/leases/pay-1/history": page})
+		for _, format := range []string{"table", "json"} {
+			out, errOut := rollcall.Run(t, 0, "history", "pay-1", "-o", format)
+			if strings.Contains(errOut, "older events of pay-1 are not kept") != warns || strings.Contains(out, "not kept") {
+				t.Errorf("%s as %s: stdout %q, stderr %q", page, format, out, errOut)
+			}
+		}
+	}
 }

@@ -285,8 +285,10 @@ func explainPast(events []wire.Event) []string {
 	if len(ends) == 0 {
 		return lines
 	}
-	since := render.Time(events[len(events)-1].At)
-	lines = append(lines, fmt.Sprintf("Since %s it was registered %s, %s.", since, render.Times(uint64(epochs)), strings.Join(ends, ", ")))
+	if epochs > 0 { // else the registration is older than these events
+		ends = slices.Insert(ends, 0, "was registered "+render.Times(uint64(epochs)))
+	}
+	lines = append(lines, fmt.Sprintf("Since %s it %s.", render.Time(events[len(events)-1].At), strings.Join(ends, ", ")))
 	if worst := mostOverdueExpiry(events); worst != nil {
 		lines = append(lines, fmt.Sprintf("Its most delayed expiry came %s after the TTL had passed, with %s as leader.",
 			render.Milliseconds(int64(worst.OverdueMS)), worst.Judge))
