@@ -125,7 +125,7 @@ func (g *Guard) AuthorizeToken(ctx context.Context, who Caller, token, permissio
 		err = g.ConfirmToken(ctx, who)
 	}
 	if err == nil {
-		err = g.Authorize(who, Operation{Permission: permission}, ns, id)
+		err = g.authorize(who, Operation{Permission: permission}, ns, id, false)
 	}
 	if err != nil {
 		return Caller{}, problem.Of(g.log, err, problem.Request{Method: http.MethodGet, Trace: who.Trace})
@@ -140,6 +140,11 @@ var commandPermissions = []string{
 
 // Authorize admits one request for an operation, and charges it to the caller's budget.
 func (g *Guard) Authorize(who Caller, op Operation, ns, id string) error {
+	return g.authorize(who, op, ns, id, true)
+}
+
+// authorize is Authorize. chosen is false if the caller cannot choose ns and id, as in the Consul API.
+func (g *Guard) authorize(who Caller, op Operation, ns, id string, chosen bool) error {
 	if g.Mode == Open && who.Token == nil {
 		return nil
 	}
@@ -149,6 +154,9 @@ func (g *Guard) Authorize(who Caller, op Operation, ns, id string) error {
 	if t := who.Token; t != nil {
 		permission := who.permissionFor(op)
 		if why := t.whyForbidden(permission, ns, id); why != "" {
+			if chosen {
+				why += t.suggestBinding(permission, ns, id)
+			}
 			return g.forbid(who, permission, ns, id, why)
 		}
 		if err := g.chargeRequest(t, op); err != nil {

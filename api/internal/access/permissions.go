@@ -156,6 +156,19 @@ func (t *knownToken) whyForbidden(permission, ns, id string) string {
 	return t.boundToIDs(problem.Quote(id))
 }
 
+// suggestBinding continues the refusal of a request that may only have left out its namespace or id.
+// It returns "" for other refusals.
+func (t *knownToken) suggestBinding(permission, ns, id string) string {
+	switch {
+	case t.ticket.Load() != nil || !t.canUse(permission):
+	case ns == wire.DefaultNS && !t.coversNamespace(ns):
+		return fmt.Sprintf(", or name a namespace of this token with --ns %[1]s (in the API, ns=%[1]s)", t.Namespaces[0])
+	case permission == PermissionRegister && id == AnyID && t.coversNamespace(ns):
+		return ", or name an id that this token covers"
+	}
+	return ""
+}
+
 func (t *knownToken) boundToNamespaces(other string) string {
 	return fmt.Sprintf("is bound to the namespaces %s: use another token for %s", strings.Join(t.Namespaces, ", "), problem.Quote(other))
 }
@@ -221,7 +234,7 @@ func (g *Guard) AuthorizeNamespace(who Caller, permission, ns string) error {
 	if who.CoversNamespace(ns) {
 		return nil
 	}
-	return g.forbid(who, permission, ns, AnyID, who.Token.boundToNamespaces(ns))
+	return g.forbid(who, permission, ns, AnyID, who.Token.boundToNamespaces(ns)+who.Token.suggestBinding(permission, ns, AnyID))
 }
 
 // CountsAllMail reports whether the caller may count the mail of every id in its namespaces.

@@ -141,7 +141,7 @@ func (c *lockCommand) explainRefusal(err error) error {
 		return exit.Usagef("--grace: %s; lower it, or raise --ttl", p.Detail)
 	case p.Code == wire.CodeForbidden && strings.Contains(p.Detail, "bound to the ids"):
 		return fmt.Errorf("%w; for this lock, create a token with --id '%s:*'", err, c.name)
-	case p.Code == wire.CodeForbidden && strings.Contains(p.Detail, "bound to the namespaces"):
+	case p.Code == wire.CodeForbidden && strings.Contains(p.Detail, "bound to the namespaces") && !strings.Contains(p.Detail, "--ns"):
 		return fmt.Errorf("%w, or name a namespace of this token with --ns", err)
 	}
 	return err
