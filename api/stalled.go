@@ -27,7 +27,8 @@ func (s *Server) countStalledStream(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	stream, ok := w.(interface{ CloseNotify() <-chan bool }) // the request's context ends too early
-	if !ok {
+	_, isHTTP1 := w.(http.Hijacker)                          // its server passes on the preface of HTTP/2 as a request
+	if !ok || isHTTP1 {
 		return
 	}
 	closed, conn := stream.CloseNotify(), conns.Beneath(r)

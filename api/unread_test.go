@@ -486,3 +486,17 @@ func TestUnreadStreamsOfHTTP2AreBounded(t *testing.T) {
 		p.http2Client().do("GET", wire.PathHealth, "").is(200)
 	})
 }
+
+// net/http hands the preface on as a request of HTTP/2, which has no stream whose end would come.
+func TestPrefaceOfHTTP2OverHTTP1LeavesNoGoroutine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := serveHTTPS(t, listenOnPipes(), api.Config{}, false)
+		for range 200 { // streams are sampled
+			conn := p.dialTLS("http/1.1")
+			sendText(t, conn, http2.ClientPreface)
+			_, _ = io.Copy(io.Discard, conn)
+			_ = conn.Close()
+		}
+		time.Sleep(time.Second) // synctest fails the test if a goroutine is left
+	})
+}
