@@ -57,8 +57,8 @@ const (
 	byClaims                   // the handler checks the parameters against the ticket's claims
 )
 
-// responseRule says when the response to a read gets its part of the caller's budget. That to a
-// write is always short.
+// responseRule says when the response to a read gets its part of the caller's budget. The response
+// to a write is always short.
 type responseRule uint8
 
 const (

@@ -27,7 +27,7 @@ func (s *Server) countStalledStream(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	stream, ok := w.(interface{ CloseNotify() <-chan bool }) // the request's context ends too early
-	_, isHTTP1 := w.(http.Hijacker)                          // its server passes on the preface of HTTP/2 as a request
+	_, isHTTP1 := w.(http.Hijacker)                          // the HTTP/1 server passes the HTTP/2 preface on as a request
 	if !ok || isHTTP1 {
 		return
 	}

@@ -106,7 +106,8 @@ func (c *Client) giveBack(ctx context.Context, h unreleased) (*wire.Certificate,
 	k := releaseCall(h.id, h.epoch)
 	k.afterClose, k.endpoints = true, h.endpoints
 	certificate, err := c.release(ctx, k, h.epoch, h.failure)
-	// Another lease is left to expire, which records its death. A lock must not make others wait.
+	// If the report is refused, a lock is released without it, so that its waiters need not wait for the
+	// TTL. Any other lease is left to expire, which records its death.
 	if h.isLock && h.failure != nil && err != nil && !IsRetryable(err) && lostBy(err, h.id, h.epoch) == nil && ctx.Err() == nil {
 		c.log.Warn("the report of a failure was refused, so the lock is released without it", "id", h.id, "error", err)
 		certificate, err = c.release(ctx, k, h.epoch, nil)

@@ -20,7 +20,7 @@ type contender struct {
 	revision uint64        // of the last change of its lease
 	waits    *list.Element // its place in lock.waiters; nil for a holder
 
-	protectable bool // its lease is, so the guard has to subtract it
+	protectable bool // its lease is protectable, so the guard has to subtract it from its count
 }
 
 func (c *contender) digest() uint64  { return mix(c.epoch, uint64(c.limit)) }

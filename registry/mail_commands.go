@@ -45,31 +45,6 @@ func (*Send) decode(r *reader, kind commandKind) Command {
 	return &Send{Sender: r.sender(kind == kindSendAs), NS: r.string(), ID: r.string(), Message: r.messageID(), TTL: r.uvarint(), Body: r.content()}
 }
 
-// rulesWithSender returns the rules level of a command that needs the given one without a sender.
-func rulesWithSender(level uint32, sender string) uint32 {
-	if sender != "" {
-		return SenderRules
-	}
-	return level
-}
-
-// appendKindAndSender appends the kind plain, or if there is a sender, the kind as and the sender.
-func appendKindAndSender(dst []byte, plain, as commandKind, sender string) []byte {
-	if sender == "" {
-		return plain.append(dst)
-	}
-	return appendString(as.append(dst), sender)
-}
-
-func (r *reader) sender(present bool) (sender string) {
-	if present {
-		if sender = r.string(); sender == "" {
-			r.fail()
-		}
-	}
-	return sender
-}
-
 // apply puts a message at the end of a mailbox. A repeated Send changes nothing and gets
 // the current state of the message.
 func (c *Send) apply(s *State) Result {

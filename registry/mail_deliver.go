@@ -241,7 +241,7 @@ func (c *Deliver) sortOut(s *State, leases []uint32) (open []uint32, done Fanout
 	return open, done
 }
 
-// demand counts each copy like a message of its own, and so an owner's original.
+// demand counts each copy like a message of its own, and an owner's original too.
 func (c *Deliver) demand(s *State, home *mailbox, leases []uint32) (d demand) {
 	if c.Owner != "" {
 		d = d.add(home, len(c.Body.Data))

@@ -147,6 +147,32 @@ func (s *State) uncharge(slot uint32) {
 	s.changeMessage(slot, func(m *message) { s.mail.senders.remove(slot, m) })
 }
 
+// rulesWithSender returns the rules level of a command that needs the given one without a sender.
+func rulesWithSender(level uint32, sender string) uint32 {
+	if sender != "" {
+		return SenderRules
+	}
+	return level
+}
+
+// appendKindAndSender begins a command: with the kind plain if it has no sender, and otherwise with
+// the kind withSender and the sender.
+func appendKindAndSender(dst []byte, plain, withSender commandKind, sender string) []byte {
+	if sender == "" {
+		return plain.append(dst)
+	}
+	return appendString(withSender.append(dst), sender)
+}
+
+func (r *reader) sender(present bool) (sender string) {
+	if present {
+		if sender = r.string(); sender == "" {
+			r.fail()
+		}
+	}
+	return sender
+}
+
 // appendSender appends the end of a message's record: its sender and revision, if it has a sender.
 func (r *mailroom) appendSender(dst []byte, slot uint32) []byte {
 	if r.at(slot).marks&attributed == 0 {

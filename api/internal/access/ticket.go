@@ -160,8 +160,8 @@ func (g *Guard) RefreshTicket(ctx context.Context, who Caller, text string) erro
 	return nil
 }
 
-// verifyTicket checks a ticket, and charges a failure to the caller's address. Expiry is free: it
-// takes no signature check, and a crowd of devices may wake with expired tickets.
+// verifyTicket checks a ticket, and charges a failure to the caller's address. An expired ticket is not
+// charged: it takes no signature check, and a crowd of devices may wake with expired tickets.
 func (g *Guard) verifyTicket(ctx context.Context, who Caller, text string) (*verifiedTicket, error) {
 	u, refusal := ticket.Parse(text, time.Now())
 	if refusal != nil {
@@ -194,7 +194,7 @@ func (g *Guard) verifyTicket(ctx context.Context, who Caller, text string) (*ver
 }
 
 // countInvalid charges an invalid ticket, and reports whether its address was within its rate. If not,
-// it may wait.
+// it first waits for the delay that slows a looping client down.
 func (g *Guard) countInvalid(ctx context.Context, who Caller, text string) bool {
 	delay, ok := g.Rates.CountInvalid(who.Address, min(len(text), wire.MaxTicketText))
 	if delay > 0 {

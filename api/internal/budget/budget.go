@@ -16,6 +16,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 )
 
@@ -56,15 +57,12 @@ type Caller struct {
 	Address netip.Addr
 }
 
-// key returns the caller without what does not identify it. An IPv6 client has a whole /64.
+// key returns the caller without what does not identify it.
 func (c Caller) key() Caller {
 	if c.Token != "" {
 		return Caller{Token: c.Token}
 	}
-	if prefix, err := c.Address.Prefix(64); err == nil {
-		return Caller{Address: prefix.Addr()}
-	}
-	return Caller{Address: c.Address}
+	return Caller{Address: ratelimit.AddressKey(c.Address)}
 }
 
 // Budget counts bytes in flight. It remembers a caller only while that holds or awaits some.

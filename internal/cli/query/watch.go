@@ -116,7 +116,7 @@ func watchChanges(ctx context.Context, r *command.Client, errOut io.Writer, q cl
 // address would try for ever and say nothing.
 func checkReachable(ctx context.Context, r *command.Client) error {
 	_, _, err := r.Call(ctx, command.Request{Path: wire.PathHealth})
-	if _, fromProxy := errors.AsType[*clientsdk.StatusError](err); fromProxy && !clientsdk.IsRetryable(err) { // it exposes only the paths of clients
+	if _, fromProxy := errors.AsType[*clientsdk.StatusError](err); fromProxy && !clientsdk.IsRetryable(err) { // a proxy may not expose /healthz
 		_, _, err = r.Call(ctx, command.Request{Path: wire.PathAlive, Query: url.Values{"limit": {"1"}}})
 	}
 	return err
