@@ -462,7 +462,7 @@ func (n *node) propose(e *entry) bool {
 	if n.w.options.Bugs.MailBeforeCommit {
 		n.ackMailBeforeCommit(e)
 	}
-	if n.diskUntil > n.w.now {
+	if n.diskUntil > n.w.now || len(n.held) > 0 { // no entry overtakes those that wait
 		e.held = true
 		n.held = append(n.held, e)
 		return true
