@@ -105,7 +105,8 @@ func (c *Config) Settings() []Setting {
 			within(-1, math.MaxInt32, "a number of sessions, or -1 for no limit")),
 		row("owner-watches", &c.Owners.Watches, api.DefaultOwnerWatches, "maximum number of watches of one owner's tickets on this node; -1 means no limit",
 			within(-1, math.MaxInt32, "a number of watches, or -1 for no limit")),
-		row("owner-mail-bytes", &c.Owners.MailBytes, registry.DefaultOwnerMail, "maximum bytes of unacknowledged mail, with all copies, from the tickets of one owner; -1 means no limit",
+		row("owner-mail-bytes", &c.Owners.MailBytes, 0, "maximum bytes of unacknowledged mail, with all copies, from the tickets of one owner; "+
+			"0 means 64 MiB, but at most a quarter of namespace-mail-bytes; -1 means no limit",
 			within[int64](-1, math.MaxInt64, "a number of bytes, or -1 for no limit")).as(FormSize),
 		row("owner-rate", &c.Rates.OwnerRequests, api.DefaultOwnerRate, "requests per second that the tickets of one owner may send to this node; -1 means no limit",
 			within(-1, maxRate, "requests per second, or -1 for no limit")),

@@ -7,11 +7,20 @@ import (
 )
 
 func TestLeaderSetsTheLimitOfOwnerMail(t *testing.T) {
-	for setting, want := range map[int64]uint64{0: registry.DefaultOwnerMail, 1 << 20: 1 << 20, -1: registry.NoOwnerMailLimit} {
+	for _, tt := range []struct {
+		setting, quota int64
+		want           uint64
+	}{
+		{0, 0, registry.DefaultOwnerMail},
+		{0, 1 << 30, registry.DefaultOwnerMail},
+		{0, 4 << 20, 1 << 20},
+		{3 << 20, 4 << 20, 3 << 20},
+		{-1, 4 << 20, registry.NoOwnerMailLimit},
+	} {
 		runInBubble(t, func(c *cluster) {
-			r := c.startSingleNode(Config{Owners: OwnerLimits{MailBytes: setting}})
-			if got := readReplica(r.Node, func(r *registry.Replica) uint64 { return r.OwnerMailLimit() }); got != want {
-				c.t.Errorf("owner-mail-bytes %d: the limit is %d, want %d", setting, got, want)
+			r := c.startSingleNode(Config{Owners: OwnerLimits{MailBytes: tt.setting}, Quotas: Quotas{MailBytes: tt.quota}})
+			if got := readReplica(r.Node, func(r *registry.Replica) uint64 { return r.OwnerMailLimit() }); got != tt.want {
+				c.t.Errorf("owner-mail-bytes %d, namespace-mail-bytes %d: the limit is %d, want %d", tt.setting, tt.quota, got, tt.want)
 			}
 		})
 	}

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"crypto/tls"
 	"fmt"
 	"time"
@@ -125,10 +124,21 @@ func (n *Node) nextQuotas(rules uint32) (commands []registry.Command) {
 		if limit := uint32(n.cfg.Quotas.Namespaces); rules >= registry.NamespaceRules && r.MaxNamespaces() != limit {
 			commands = append(commands, &registry.LimitNamespaces{Max: limit})
 		}
-		// -1 becomes registry.NoOwnerMailLimit.
-		if limit := uint64(cmp.Or(n.cfg.Owners.MailBytes, registry.DefaultOwnerMail)); rules >= registry.SenderRules && r.OwnerMailLimit() != limit {
+		if limit := n.cfg.ownerMailLimit(); rules >= registry.SenderRules && r.OwnerMailLimit() != limit {
 			commands = append(commands, &registry.LimitOwnerMail{Bytes: limit})
 		}
 	})
 	return commands
+}
+
+// ownerMailLimit returns the value for registry.LimitOwnerMail. By default one owner cannot fill the
+// quota of a namespace.
+func (c *Config) ownerMailLimit() uint64 {
+	switch {
+	case c.Owners.MailBytes != 0:
+		return uint64(c.Owners.MailBytes) // -1 becomes registry.NoOwnerMailLimit
+	case c.Quotas.MailBytes != 0:
+		return min(registry.DefaultOwnerMail, (uint64(c.Quotas.MailBytes)+3)/4)
+	}
+	return registry.DefaultOwnerMail
 }
