@@ -117,3 +117,19 @@ func TestOperatorSeesAndDeletesMail(t *testing.T) {
 		}
 	})
 }
+
+func TestRefusedLeaseNamesTheQuota(t *testing.T) {
+	testTickets(t, api.AccessRequired, api.Config{}, func(t *testing.T, s *ticketServer) {
+		s.node.do(&registry.SetRules{Level: registry.SenderRules})
+		s.node.do(&registry.SetQuotas{Quotas: registry.Quotas{Leases: 1}})
+		s.node.do(&registry.LimitNamespaces{Max: 1})
+		s.node.do(&registry.Grant{NS: "shop", ID: "worker", TTL: 120_000})
+		for ns, want := range map[string]string{"shop": "--namespace-leases", "new": "--max-namespaces"} {
+			for method, path := range map[string]string{"PUT": "/v1/leases/job", "POST": "/v1/leases/job/ping"} {
+				if p := s.do(method, path+"?ns="+ns, "", showing(s.first)).refuses(wire.CodeQuotaExceeded); !strings.Contains(p.Detail, want) {
+					t.Errorf("%s %s in %s: the refusal says %q, want %q in it", method, path, ns, p.Detail, want)
+				}
+			}
+		}
+	})
+}

@@ -93,18 +93,12 @@ func (s *Service) refusedDelivery(c *registry.Deliver, result *registry.Result) 
 	return cmp.Or(s.overMailQuota(c.NS, result), problem.OfDelivery(result, c, limit))
 }
 
-// overMailQuota returns the problem for a send that the mail quota has refused, or nil. The limit
-// on namespaces has the same code.
-func (s *Service) overMailQuota(ns string, result *registry.Result) (err error) {
+// overMailQuota returns the problem for a send that was refused with OverQuota, or nil.
+func (s *Service) overMailQuota(ns string, result *registry.Result) error {
 	if result.Code != registry.OverQuota {
 		return nil
 	}
-	s.Node.View(func(r *registry.Replica, _ time.Duration) {
-		if r.AdmitsNamespace(ns) {
-			err = problem.OverMailQuota(ns)
-		}
-	})
-	return err
+	return cmp.Or(s.overNamespaceLimit(ns, result), problem.OverMailQuota(ns))
 }
 
 // AckMessages ends the messages that f, a wire.Ack, names: they were dealt with. The

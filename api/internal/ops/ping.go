@@ -27,7 +27,7 @@ func (s *Service) PingLease(ctx context.Context, who access.Caller, c *registry.
 	if err != nil {
 		return nil, false, err
 	}
-	if err := refusedPing(c, &result); err != nil {
+	if err := s.refusedPing(c, &result); err != nil {
 		return nil, false, err
 	}
 	if c.Failed {
@@ -41,7 +41,7 @@ func (s *Service) PingLease(ctx context.Context, who access.Caller, c *registry.
 }
 
 // refusedPing returns the problem for a Ping that was applied, or nil.
-func refusedPing(c *registry.Ping, result *registry.Result) error {
+func (s *Service) refusedPing(c *registry.Ping, result *registry.Result) error {
 	switch result.Code {
 	case registry.TooMuchMeta:
 		return problem.Invalid(params.Meta, "the lease would have more than %d pairs of meta: remove some with meta.KEY=", registry.MaxMetaPairs)
@@ -52,5 +52,5 @@ func refusedPing(c *registry.Ping, result *registry.Result) error {
 		p.CurrentEpoch = result.Lease.Epoch
 		return p
 	}
-	return problem.OfResult(result, c.NS, c.ID, 0)
+	return s.refusal(result, c.NS, c.ID, 0)
 }

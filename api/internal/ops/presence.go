@@ -61,7 +61,7 @@ func (s *Service) admitID(ctx context.Context, id string) error {
 // has ended is reported as its heartbeat would be.
 func (s *Service) refusedGrant(c *registry.Grant, result *registry.Result) error {
 	if result.Code != registry.NoParent {
-		return problem.OfResult(result, c.NS, c.ID, 0)
+		return s.refusal(result, c.NS, c.ID, 0)
 	}
 	var why registry.Result
 	parent := c.Spec.Parent

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -97,7 +98,25 @@ func (s *Service) CommitFor(ctx context.Context, c registry.Command, ns, id stri
 	if err != nil {
 		return result, err
 	}
-	return result, problem.OfResult(&result, ns, id, epoch)
+	return result, s.refusal(&result, ns, id, epoch)
+}
+
+// refusal returns the problem for the result of a command about a lease, or nil.
+func (s *Service) refusal(result *registry.Result, ns, id string, epoch uint64) error {
+	return cmp.Or(s.overNamespaceLimit(ns, result), problem.OfResult(result, ns, id, epoch))
+}
+
+// overNamespaceLimit returns a problem if the limit on namespaces has refused a command. That limit
+// shares its code with the quotas.
+func (s *Service) overNamespaceLimit(ns string, result *registry.Result) (err error) {
+	if result.Code == registry.OverQuota {
+		s.Node.View(func(r *registry.Replica, _ time.Duration) {
+			if !r.AdmitsNamespace(ns) {
+				err = problem.TooManyNamespaces(ns, r.MaxNamespaces())
+			}
+		})
+	}
+	return err
 }
 
 // Turn keeps the commands of a session in the order of their frames, though

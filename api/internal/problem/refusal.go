@@ -63,8 +63,7 @@ func (r *Refusal) Err() error {
 		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf("the mailbox of %q in namespace %q, or this cluster's room for messages, is full (--mailbox-messages, --mailbox-bytes, --mail-bytes)", r.ID, r.NS))
 	case registry.OverQuota:
 		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
-			"namespace %q is over a quota: if it is new, bind a token to it or raise max-namespaces; "+
-				"otherwise end leases or raise namespace-leases", r.NS))
+			"the lease quota of namespace %q is full: end leases, or raise --namespace-leases", r.NS))
 	case registry.BadParent:
 		return Invalid("parent", "parent: want a lease that has another id, has no parent itself, and is not renewed by pings")
 	case registry.OverOwnerLimit:
@@ -151,4 +150,10 @@ func BeatCode(code registry.Code) wire.Code {
 		return wire.CodeQuotaExceeded
 	}
 	return wire.CodeInvalidRequest // registry.Jump, registry.NeedsPing
+}
+
+// TooManyNamespaces returns the refusal of a lease or message that would open one namespace too many.
+func TooManyNamespaces(ns string, limit uint32) error {
+	return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
+		"namespace %q is new, and the cluster has its limit of %d: bind a token to it, or raise --max-namespaces", ns, limit))
 }
