@@ -82,7 +82,11 @@ func (c *registerCommand) registerLease(cmd *cobra.Command, r *command.Client, a
 		fmt.Fprintln(w, "It took over from an earlier registration.")
 	}
 	if needsRenewal {
-		fmt.Fprintf(w, "Next: rollcall heartbeat %s%s\n", command.ShellWord(g.ID), c.IfWide(" --epoch %d --seq %d", g.Epoch, g.Seq+1))
+		target := command.ShellWord(g.ID)
+		if c.NS != wire.DefaultNS {
+			target += " --ns " + command.ShellWord(c.NS)
+		}
+		fmt.Fprintf(w, "Next: rollcall heartbeat %s%s\n", target, c.IfWide(" --epoch %d --seq %d", g.Epoch, g.Seq+1))
 	}
 	return nil
 }

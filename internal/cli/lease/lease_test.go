@@ -63,6 +63,13 @@ func TestRegisterPrintsTheBody(t *testing.T) {
 	}
 }
 
+func TestRegisterSuggestsAHeartbeatInItsNamespace(t *testing.T) {
+	clitest.StartFake(t, map[string]string{"PUT /v1/leases/web-1": `{"ns":"shop","id":"web-1","epoch":9,"ttl_ms":10000}`})
+	if out, _ := rollcall.Run(t, exit.Done, "register", "web-1", "--ns", "shop"); !strings.HasSuffix(out, "rollcall heartbeat web-1 --ns shop\n") {
+		t.Errorf("stdout %q", out)
+	}
+}
+
 // TestTinyTTLIsNotRoundedToTheDefault: a TTL of 0 would ask for the default.
 func TestTinyTTLIsNotRoundedToTheDefault(t *testing.T) {
 	for ttl, want := range map[string]string{

@@ -251,7 +251,7 @@ func (c *lockCommand) within(ctx context.Context, d time.Duration) (context.Cont
 	if c.forever {
 		return context.WithCancel(ctx)
 	}
-	return context.WithTimeoutCause(ctx, d, fmt.Errorf("the cluster did not respond within %v", d))
+	return context.WithTimeoutCause(ctx, d, fmt.Errorf("gave up after %v", d))
 }
 
 // describe says why the lock is not free. It returns a text even with an error.

@@ -21,6 +21,8 @@ type deleteCommand struct {
 	mailbox, owner, sender string
 }
 
+var prepositions = map[string]string{"mailbox": "to", "owner": "to", "sender": "from"}
+
 func newDeleteCmd() *cobra.Command {
 	var c deleteCommand
 	cmd := c.BindOperation(&cobra.Command{
@@ -43,13 +45,13 @@ func (c *deleteCommand) deleteMail(cmd *cobra.Command, r *command.Client, _ []st
 	for name, value := range map[string]string{"mailbox": c.mailbox, "owner": c.owner, "sender": c.sender} {
 		if value != "" {
 			query.Set(name, value)
-			whose = fmt.Sprintf("%s %q", name, value)
+			whose = fmt.Sprintf("%s %s %q in namespace %q", prepositions[name], name, value, c.NS)
 		}
 	}
 	if len(query) != 1 {
 		return exit.Usagef("%s needs exactly one of --mailbox, --owner and --sender", command.Name(cmd))
 	}
-	if err := c.Confirm(cmd, "This deletes the unacknowledged mail of %s in namespace %q for good.", whose, c.NS); err != nil {
+	if err := c.Confirm(cmd, "This deletes the unacknowledged mail %s for good.", whose); err != nil {
 		return err
 	}
 	done, err := deleteAll(cmd.Context(), r, query)
@@ -60,7 +62,7 @@ func (c *deleteCommand) deleteMail(cmd *cobra.Command, r *command.Client, _ []st
 	if err != nil {
 		return err
 	}
-	return c.Printf(cmd.OutOrStdout(), done, "deleted %s; %d remaining.\n", deleted, done.Remaining)
+	return c.Printf(cmd.OutOrStdout(), done, "deleted %s %s; %d remaining.\n", deleted, whose, done.Remaining)
 }
 
 // deleteAll repeats the request until as much is deleted as was there at first, so that a sender who

@@ -17,7 +17,7 @@ func TestDeleteRepeatsButEndsWhileMailKeepsComing(t *testing.T) {
 	}))
 	defer node.Close()
 	out, _ := rollcall.Run(t, exit.Done, "mail", "delete", "--sender", "owner:eve", "--yes", "--addr", node.URL)
-	if !strings.Contains(out, "deleted 15000 messages; 7000 remaining") {
+	if !strings.Contains(out, `deleted 15000 messages from sender "owner:eve" in namespace "default"; 7000 remaining`) {
 		t.Errorf("printed %q", out)
 	}
 }

@@ -276,3 +276,27 @@ func runUntil(t *testing.T, text string, args ...string) (out, errOut string) {
 	}
 	return o.String(), e.String()
 }
+
+func TestWatchesSayWhyTheyAreRefused(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == wire.PathWatch {
+			w.Header().Set("Content-Type", wire.TypeProblem)
+			w.WriteHeader(http.StatusTooManyRequests)
+			_, _ = io.WriteString(w, `{"code":"quota_exceeded","detail":"raise --namespace-watches","retryable":true}`)
+		}
+	}))
+	defer server.Close()
+	t.Setenv("ROLLCALL_ADDR", server.URL)
+	for _, line := range []string{"watch", "alive --watch"} {
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		errOut := &stopWriter{text: "--namespace-watches", end: cancel}
+		root := rollcall()
+		root.SetArgs(strings.Fields(line))
+		root.SetOut(io.Discard)
+		root.SetErr(errOut)
+		if err := root.ExecuteContext(ctx); err != nil || !strings.Contains(errOut.String(), errOut.text) {
+			t.Errorf("rollcall %s: error %v, stderr %q", line, err, errOut)
+		}
+		cancel()
+	}
+}
