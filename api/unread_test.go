@@ -500,3 +500,37 @@ func TestPrefaceOfHTTP2OverHTTP1LeavesNoGoroutine(t *testing.T) {
 		time.Sleep(time.Second) // synctest fails the test if a goroutine is left
 	})
 }
+
+func TestLargeResponsePrecedesTheMailOfItsLeases(t *testing.T) {
+	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
+		s := newHeavyServer(g, 1)
+		g.node.do(&registry.Send{NS: "default", ID: fmt.Sprintf("%0128d", 0), Message: registry.MessageID{2}, TTL: 60_000, Body: registry.Body{Data: []byte("1")}})
+		l := g.dialSession(showing(s.abuser))
+		l.sendRaw(websocket.TextMessage, `{"op":"list","rid":1,"service":"none"}`) // the writer blocks on its response
+		synctest.Wait()
+		l.sendRaw(websocket.TextMessage, s.expand(`{"op":"registrations","rid":2,"leases":$leases}`, 0))
+		time.Sleep(time.Second)
+		for _, want := range []string{wire.OpOK, wire.OpOK, wire.OpMessage} {
+			if op := l.nextFrame()["op"]; op != want {
+				t.Fatalf("got a frame %v, want %s", op, want)
+			}
+		}
+	})
+}
+
+func TestReceivedFramesCountWithTheirOwnSize(t *testing.T) {
+	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
+		token := showing(g.addRole(wire.RoleAdmin))
+		long := `{"op":"list","rid":0}` + strings.Repeat(" ", 20<<10)
+		for range 30 { // each has its limit of requests in flight, and one more frame
+			l := g.dialSession(token)
+			for rid := range 16 {
+				l.sendRaw(websocket.TextMessage, fmt.Sprintf(`{"op":"list","rid":%d}`, rid+1))
+			}
+			l.sendRaw(websocket.TextMessage, long)
+		}
+		l := g.dialSession(token)
+		l.sendRaw(websocket.TextMessage, long)
+		l.nextFrame().ok(t)
+	})
+}

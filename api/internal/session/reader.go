@@ -176,6 +176,7 @@ func (c *session) readCounted(b *bytes.Buffer, r io.Reader, hold *budget.Hold) e
 		return overBudgetReason
 	}
 	_, err := b.ReadFrom(r)
+	hold.Force(b.Cap()) // the frame may wait long for its weight
 	return err
 }
 

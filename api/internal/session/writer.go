@@ -226,9 +226,12 @@ func (w *writer) appendPushedFrame(b []byte, body any) ([]byte, int) {
 // flush writes frames, and releases the weight of their requests.
 // It returns false if the client is gone or reads too slowly.
 func (w *writer) flush(out *pendingFrames) bool {
-	_, err := w.Write(out.frames)
+	var err error
 	for i := 0; i < len(out.large) && err == nil; i++ {
-		err = w.writeLarge(out.large[i])
+		err = w.writeLarge(out.large[i]) // first, since frames may have mail for the leases that it grants
+	}
+	if err == nil {
+		_, err = w.Write(out.frames)
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		w.server.Metrics.SlowSessions.Inc()
