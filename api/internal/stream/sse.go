@@ -181,6 +181,13 @@ func (w *httpWatch) followEvents(out streamWriter) error {
 		if err := w.readEvents(maxStreamEvents); err != nil {
 			return err
 		}
+		if w.postponed && w.keepalive {
+			if err := out.write(keepaliveComment); err != nil {
+				return err
+			}
+			postponeKeepalive()
+			continue
+		}
 		if len(w.events) == 0 {
 			if !quiet {
 				continue

@@ -89,6 +89,8 @@ type httpWatch struct {
 	hold     *budget.Hold       // of events; that of the request in a long poll
 	polled   bool
 
+	postponed bool // the last readEvents of a stream left its events behind for lack of budget
+
 	ns           string
 	caller       access.Caller
 	admitted     context.Context // ends with the token of the caller
@@ -218,6 +220,7 @@ func (w *httpWatch) readEvents(limit int) (err error) {
 	if err := context.Cause(w.admitted); err != nil {
 		return err
 	}
+	w.postponed = false
 	reserved, within := streamReserve, watch.Limit{Events: limit, Bytes: streamReserve / 2}
 	if w.polled {
 		reserved, within.Bytes = budget.Page, maxPollBytes
@@ -226,10 +229,12 @@ func (w *httpWatch) readEvents(limit int) (err error) {
 		if w.events, w.upTo, err = w.Next(feed.SmallLimit(limit)); !errors.Is(err, watch.ErrTooLarge) {
 			return err
 		}
-		if err := w.hold.Reserve(w.admitted, reserved); err != nil && w.polled {
-			return err
-		} else if err != nil {
-			return nil // a stream tries again, since its feed is still ready
+		if w.polled {
+			if err := w.hold.Reserve(w.admitted, reserved); err != nil {
+				return err
+			}
+		} else if w.postponed = !w.reserveForStream(); w.postponed {
+			return nil // the stream tries again, since its feed is still ready
 		}
 	}
 	w.events, w.upTo, err = w.Next(within)
@@ -237,6 +242,17 @@ func (w *httpWatch) readEvents(limit int) (err error) {
 		w.hold.Force(feed.Size(w.events))
 	}
 	return err
+}
+
+// reserveForStream waits for the budget, but so briefly that the next keepalive is not late.
+func (w *httpWatch) reserveForStream() bool {
+	ctx, cancel := context.WithTimeout(w.admitted, wire.KeepaliveEvery/3)
+	defer cancel()
+	if w.hold.Reserve(ctx, streamReserve) == nil {
+		return true
+	}
+	<-ctx.Done() // a refusal may come at once, and the stream must not spin
+	return false
 }
 
 const (
