@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/session"
 	"github.com/rollcall/rollcall/api/wire"
 )
@@ -24,8 +25,11 @@ func Plain(c Config) Config {
 // BytesInFlight returns what all budgets of the server hold.
 func (s *Server) BytesInFlight() int {
 	b := s.service.Budgets
-	return b.Lists.Bytes() + b.Replies.Bytes() + b.Frames.Bytes()
+	return b.Lists.Bytes() + b.Replies.Bytes() + b.Frames.Bytes() + b.Streams.Bytes()
 }
+
+// Budgets returns the budgets of the server.
+func (s *Server) Budgets() budget.Set { return s.service.Budgets }
 
 // SessionOps are the operations of a session.
 var SessionOps = session.Ops

@@ -158,10 +158,10 @@ func (s *Server) AcquireShare(tokenID, name string, size int) (release func(), e
 	return func() { s.service.Shares.Release(tenant, pool, 1) }, nil
 }
 
-// HoldResponse lets the Consul API count a response against the node's budget for the caller of a
-// request that AuthorizeRequest has admitted.
-func (s *Server) HoldResponse(r *http.Request, tokenID string) budget.Hold {
-	return s.service.Budgets.Lists.For(budget.Caller{Token: tokenID, Tenant: s.tenantOf(tokenID), Address: access.ClientAddress(r.RemoteAddr)})
+// ResponseBudgets lets the Consul API count a response against the node's budgets for the caller of
+// a request that AuthorizeRequest has admitted.
+func (s *Server) ResponseBudgets(r *http.Request, tokenID string) (budget.Set, budget.Caller) {
+	return s.service.Budgets, budget.Caller{Token: tokenID, Tenant: s.tenantOf(tokenID), Address: access.ClientAddress(r.RemoteAddr)}
 }
 
 func (s *Server) tenantOf(tokenID string) tenancy.Tenant {

@@ -15,7 +15,6 @@ import (
 // so a random one stands for streamSample of them.
 const (
 	streamSample = 16
-	streamBytes  = 32 << 10
 	streamStall  = 500 * time.Millisecond // from when a stream counts
 )
 
@@ -39,7 +38,7 @@ func (s *Server) countStalledStream(w http.ResponseWriter, r *http.Request) {
 			return
 		case <-time.After(streamStall):
 		}
-		if !hold.TrySettle(streamSample*streamBytes) && conn != nil {
+		if !hold.TrySettle(streamSample*budget.Stream) && conn != nil {
 			conns.Abort(conn)
 		}
 		<-closed

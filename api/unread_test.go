@@ -26,6 +26,7 @@ import (
 	"golang.org/x/net/http2/hpack"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -454,30 +455,39 @@ func TestFrameOf16MBEndsWith1009(t *testing.T) {
 	l.expectClose(websocket.CloseMessageTooBig)
 }
 
+// openUnreadStreams sends 250 requests on a new connection of HTTP/2, whose window stays closed.
+func (p *httpsPort) openUnreadStreams(path string) (closed <-chan struct{}) {
+	var head bytes.Buffer
+	fields := hpack.NewEncoder(&head)
+	for _, f := range [][2]string{{":method", "GET"}, {":scheme", "https"}, {":authority", "localhost"}, {":path", path}} {
+		_ = fields.WriteField(hpack.HeaderField{Name: f[0], Value: f[1], Sensitive: true})
+	}
+	conn, done := p.dialTLS("h2"), make(chan struct{})
+	go func() {
+		_, _ = io.Copy(io.Discard, conn)
+		close(done)
+	}()
+	sendText(p.t, conn, http2.ClientPreface)
+	frames := http2.NewFramer(conn, nil)
+	_ = frames.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
+	for i := range uint32(250) {
+		_ = frames.WriteHeaders(http2.HeadersFrameParam{StreamID: 2*i + 1, BlockFragment: head.Bytes(), EndStream: true, EndHeaders: true})
+	}
+	return done
+}
+
 func TestUnreadStreamsOfHTTP2AreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := serveHTTPS(t, listenOnPipes(), api.Config{}, false)
-		var head bytes.Buffer
-		fields := hpack.NewEncoder(&head)
-		for _, f := range [][2]string{{":method", "GET"}, {":scheme", "https"}, {":authority", "localhost"}, {":path", wire.PathHealth}} {
-			_ = fields.WriteField(hpack.HeaderField{Name: f[0], Value: f[1], Sensitive: true})
-		}
 		const connections = 16 // of 250 streams: five times the budget
 		var open atomic.Int64
 		for range connections {
-			conn := p.dialTLS("h2")
-			defer conn.Close()
+			closed := p.openUnreadStreams(wire.PathHealth)
 			open.Add(1)
 			go func() {
-				_, _ = io.Copy(io.Discard, conn)
+				<-closed
 				open.Add(-1)
 			}()
-			sendText(t, conn, http2.ClientPreface)
-			frames := http2.NewFramer(conn, nil)
-			_ = frames.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: 0})
-			for i := range uint32(250) {
-				_ = frames.WriteHeaders(http2.HeadersFrameParam{StreamID: 2*i + 1, BlockFragment: head.Bytes(), EndStream: true, EndHeaders: true})
-			}
 			time.Sleep(time.Second)
 		}
 		if n := open.Load(); n == 0 || n > connections/2 {
@@ -533,4 +543,55 @@ func TestReceivedFramesCountWithTheirOwnSize(t *testing.T) {
 		l.sendRaw(websocket.TextMessage, long)
 		l.nextFrame().ok(t)
 	})
+}
+
+func TestStreamKeepsAliveWhileItsEventsWait(t *testing.T) {
+	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
+		s := newHeavyServer(g, 1)
+		stream := g.watch(fmt.Sprint("?service=eve&after=", g.node.revision()), showing(s.abuser), header(wire.HeaderKeepalive, "true"))
+		stream.next()
+		payer := budget.Caller{Token: s.abuser.ID}
+		full := g.api.Budgets().Replies.For(payer)
+		full.Force(32 << 20)
+		defer full.Release()
+		for range 4096 { // further waiters are refused at once, until these give up after 3 s
+			go func() {
+				hold := g.api.Budgets().Replies.For(payer)
+				_ = hold.Reserve(t.Context(), 1)
+				hold.Release()
+			}()
+		}
+		synctest.Wait()
+		g.node.do(&registry.Patch{NS: "default", ID: "eve", Epoch: s.values["eve"].(uint64), Port: new(uint16(1))})
+		for range 10 {
+			began := time.Now()
+			e, _ := stream.next()
+			if pause := time.Since(began); e.comment != wire.KeepaliveComment || pause == 0 || pause > wire.KeepaliveEvery {
+				t.Fatalf("got %+v after %v", e, pause)
+			}
+		}
+		full.Release()
+		stream.event("updated")
+	})
+}
+
+// A shared response counts once, but each stream that is stuck in it takes memory.
+func TestUnreadStreamsOfSharedResponsesAreBounded(t *testing.T) {
+	for _, path := range []string{wire.PathAlive, wire.PathOpenAPI, "/dashboard/cluster.js"} {
+		synctest.Test(t, func(t *testing.T) {
+			p := serveHTTPS(t, listenOnPipes(), api.Config{}, false)
+			c := p.http2Client()
+			for i := range 40 {
+				c.do("PUT", fmt.Sprint("/v1/leases/a", i), "{}").is(201)
+			}
+			for range 4 {
+				p.openUnreadStreams(path)
+			}
+			synctest.Wait()
+			if b := p.api.Budgets(); b.Streams.Bytes() != 24<<20 || b.Replies.Bytes() > 1<<20 {
+				t.Errorf("%s: %d bytes count as streams, and %d as responses", path, b.Streams.Bytes(), b.Replies.Bytes())
+			}
+			c.do("GET", path, "").refuses(wire.CodeRateLimited)
+		})
+	}
 }

@@ -106,24 +106,24 @@ func (c Config) Validate() error {
 
 // Server is the http.Handler of the Consul API.
 type Server struct {
-	cfg       Config
-	node      Node          // nil on an agent
-	cluster   cluster       // the node, or an agent's link
-	self      string        // how records name the node of /v1/agent: "" unless this is an agent
-	store     catalog.Store // has the records of that node
-	agent     *AgentConfig  // nil unless this is an agent
-	mirror    *mirror
-	answers   *answers
-	responses *budget.Budget // unless Config.Access has one
-	bodies    *budget.Budget // of writes
-	raft      *raftCache
-	outputs   *deferredOutputs
-	refusals  *refusals
-	sizes     *recordSizes
-	mux       *http.ServeMux
-	waiters   chan struct{} // has an element for each query that blocks
-	writers   chan struct{} // has an element for each write under way
-	stopped   chan struct{} // closed when the context of Run has ended
+	cfg      Config
+	node     Node          // nil on an agent
+	cluster  cluster       // the node, or an agent's link
+	self     string        // how records name the node of /v1/agent: "" unless this is an agent
+	store    catalog.Store // has the records of that node
+	agent    *AgentConfig  // nil unless this is an agent
+	mirror   *mirror
+	answers  *answers
+	budgets  budget.Set     // unless Config.Access has them
+	bodies   *budget.Budget // of writes
+	raft     *raftCache
+	outputs  *deferredOutputs
+	refusals *refusals
+	sizes    *recordSizes
+	mux      *http.ServeMux
+	waiters  chan struct{} // has an element for each query that blocks
+	writers  chan struct{} // has an element for each write under way
+	stopped  chan struct{} // closed when the context of Run has ended
 }
 
 // New returns a server. Its owner has to call Run.
@@ -150,7 +150,7 @@ func newServer(c Config) (*Server, error) {
 	c.MinTTL, c.MaxTTL = cmp.Or(c.MinTTL, wire.MinTTL), cmp.Or(c.MaxTTL, wire.MaxTTL)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	s := &Server{
-		cfg: c, stopped: make(chan struct{}), responses: budget.NewSet().Lists, bodies: budget.New("request bodies", 64<<20),
+		cfg: c, stopped: make(chan struct{}), budgets: budget.NewSet(), bodies: budget.New("request bodies", 64<<20),
 		raft: new(raftCache), outputs: new(deferredOutputs), sizes: new(recordSizes),
 		waiters: make(chan struct{}, cmp.Or(c.MaxWaiters, api.DefaultWatches)), writers: make(chan struct{}, maxWriters),
 	}

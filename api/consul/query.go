@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
-	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -94,10 +93,8 @@ func (s *Server) serveQuery(r *request, q query) error {
 	if err != nil {
 		return err
 	}
-	if len(a.body) > budget.Small {
-		if err := s.holdOf(r).Settle(r.Context(), len(a.body), a); err != nil {
-			return err
-		}
+	if err := s.countAnswer(r, a); err != nil {
+		return err
 	}
 	if a.hash != "" {
 		r.w.Header().Set("X-Consul-ContentHash", a.hash)

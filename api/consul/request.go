@@ -37,6 +37,7 @@ type request struct {
 	tokenID      string      // set by authorize
 	releaseShare func()      // set by holdShare
 	hold         budget.Hold // see holdOf
+	stream       budget.Hold // see countAnswer
 }
 
 // handler serves a request. If it returns an error, it has written nothing.
@@ -70,6 +71,7 @@ func (s *Server) handlerOf(serve handler) http.HandlerFunc {
 		r := &request{Request: hr, w: w, params: hr.URL.Query(), name: hr.PathValue("name")}
 		defer r.dropShare()
 		defer r.hold.Release()
+		defer r.stream.Release()
 		err := s.checkScope(r.params.Get("dc"), r.params.Get("ns"), r.params.Get("partition"))
 		if err == nil && r.name == "" && strings.HasSuffix(r.Pattern, "}") {
 			err = badRequest("Missing name or ID at the end of the path")

@@ -27,20 +27,39 @@ func (r *request) dropShare() {
 	}
 }
 
-// responseLimiter is an Access that has a budget for responses, as *api.Server does.
+// responseLimiter is an Access that has budgets for responses, as *api.Server does.
 type responseLimiter interface {
-	HoldResponse(r *http.Request, tokenID string) budget.Hold
+	ResponseBudgets(r *http.Request, tokenID string) (budget.Set, budget.Caller)
 }
 
-// holdOf returns the hold for the response to an authorized request. An agent has its own budget.
-func (s *Server) holdOf(r *request) *budget.Hold {
-	if !r.hold.IsEmpty() {
-		return &r.hold
-	}
+// budgetsOf returns the budgets and the caller of an authorized request. An agent has its own budgets.
+func (s *Server) budgetsOf(r *request) (budget.Set, budget.Caller) {
 	if limiter, ok := s.cfg.Access.(responseLimiter); ok {
-		r.hold = limiter.HoldResponse(r.Request, r.tokenID)
-	} else {
-		r.hold = s.responses.For(budget.Caller{Address: access.ClientAddress(r.RemoteAddr)})
+		return limiter.ResponseBudgets(r.Request, r.tokenID)
+	}
+	return s.budgets, budget.Caller{Address: access.ClientAddress(r.RemoteAddr)}
+}
+
+// holdOf returns the hold for the response to an authorized request.
+func (s *Server) holdOf(r *request) *budget.Hold {
+	if r.hold.IsEmpty() {
+		budgets, who := s.budgetsOf(r)
+		r.hold = budgets.Lists.For(who)
 	}
 	return &r.hold
+}
+
+// countAnswer counts an answer, once for all requests that share it, and each stream of HTTP/2
+// that it is sent on.
+func (s *Server) countAnswer(r *request, a *answer) error {
+	if len(a.body) <= budget.Small {
+		r.hold.Release() // it may have a reservation
+		return nil
+	}
+	if err := s.holdOf(r).Settle(r.Context(), len(a.body), a); err != nil || r.ProtoMajor != 2 {
+		return err
+	}
+	budgets, who := s.budgetsOf(r)
+	r.stream = budgets.Streams.For(who)
+	return r.stream.Settle(r.Context(), budget.Stream, nil)
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -40,7 +41,7 @@ func TestUnreadAnswersDelayOnlyTheirCaller(t *testing.T) {
 			clients.Go(func() { n.ServeHTTP(stalledWriter{httptest.NewRecorder(), resume}, r) })
 		}
 		synctest.Wait()
-		if held := n.responses.Bytes(); held < 48<<20 || held > 64<<20 {
+		if held := n.budgets.Lists.Bytes(); held < 48<<20 || held > 64<<20 {
 			t.Errorf("%d MiB are in flight", held>>20)
 		}
 		n.want("GET health/service/web", 429, "in flight")
@@ -50,9 +51,60 @@ func TestUnreadAnswersDelayOnlyTheirCaller(t *testing.T) {
 			t.Errorf("another caller got %d", w.Code)
 		}
 		close(resume)
-		if clients.Wait(); n.responses.Bytes() != 0 {
-			t.Errorf("%d bytes are left", n.responses.Bytes())
+		if clients.Wait(); n.budgets.Lists.Bytes() != 0 {
+			t.Errorf("%d bytes are left", n.budgets.Lists.Bytes())
 		}
+	})
+}
+
+func TestUnreadStreamsOfASharedAnswerAreBounded(t *testing.T) {
+	runNode(t, func(n *testNode) {
+		for i := range 20 {
+			n.grant(fmt.Sprint("web-", i), "web", 80)
+		}
+		resume := make(chan struct{})
+		var clients sync.WaitGroup
+		for range 1000 {
+			r := httptest.NewRequest(http.MethodGet, "/v1/health/service/web", nil)
+			r.ProtoMajor = 2
+			clients.Go(func() { n.ServeHTTP(stalledWriter{httptest.NewRecorder(), resume}, r) })
+		}
+		synctest.Wait()
+		if held := n.budgets.Streams.Bytes(); held != 24<<20 {
+			t.Errorf("%d bytes count as streams", held)
+		}
+		close(resume)
+		if clients.Wait(); n.budgets.Streams.Bytes() != 0 {
+			t.Errorf("%d bytes are left", n.budgets.Streams.Bytes())
+		}
+	})
+}
+
+func TestAgentBoundsUnreadAnswersAndUnfinishedBodies(t *testing.T) {
+	runFedAgent(t, func(a *fedAgent) {
+		entries, r := entriesOfAgent("m1"), webRecord("m1")
+		r.Checks[0].Notes = strings.Repeat("n", 4<<20)
+		entries[2] = recordEntry(catalog.ServiceKey("m1", "w"), r)
+		a.feed(true, entries...)
+		body, sender := io.Pipe()
+		resume := make(chan struct{})
+		var clients sync.WaitGroup
+		for i := range 14 {
+			r := httptest.NewRequest(http.MethodGet, fmt.Sprint("/v1/health/service/web?pretty=", i), nil)
+			clients.Go(func() { a.ServeHTTP(stalledWriter{httptest.NewRecorder(), resume}, r) })
+		}
+		for range 200 {
+			clients.Go(func() {
+				a.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodPut, "/v1/agent/service/register", body))
+			})
+		}
+		synctest.Wait()
+		a.want("GET health/service/web", 429, "lists and snapshots")
+		a.want("PUT agent/service/register {}"+strings.Repeat(" ", 5000), 429, "request bodies")
+		close(resume)
+		sender.CloseWithError(io.ErrUnexpectedEOF)
+		clients.Wait()
+		a.want("GET health/service/web", 200)
 	})
 }
 

@@ -27,6 +27,8 @@ const (
 	// Page is the size in bytes up to which a response is encoded at once. It is reserved for a
 	// list while that is built.
 	Page = 4 << 20
+	// Stream is about the memory in bytes of a stream of HTTP/2, without its response.
+	Stream = 32 << 10
 
 	// A request waits for maxWait at most, and only while some response ahead of it is read
 	// within each stallTimeout.
@@ -41,7 +43,7 @@ type Set struct {
 	Lists   *Budget // responses that are reserved before they are built, and snapshots
 	Replies *Budget // all other responses, and pushed events and mail
 	Frames  *Budget // large frames that sessions are receiving
-	Streams *Budget // streams of HTTP/2 whose small response is unread
+	Streams *Budget // streams of HTTP/2 whose small or shared response is unread
 }
 
 // NewSet returns the budgets of a node.

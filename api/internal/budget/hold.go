@@ -34,7 +34,7 @@ func (h *Hold) Reserve(ctx context.Context, n int) error {
 func (h *Hold) TryReserve(n int) bool { return h.try(claim{stage: building, bytes: n}) }
 
 // Settle counts a finished response of n bytes. It waits like Reserve, unless the response is Small
-// or the hold covers it. Responses that are sent from the same memory pass the same pointer as
+// or the hold covers it. Responses that are sent from the same memory pass the same value as
 // shared, and count once; others pass nil.
 func (h *Hold) Settle(ctx context.Context, n int, shared any) error {
 	if n <= Small {

@@ -53,6 +53,7 @@ type Request struct {
 	Page      *pagecache.Page // the shared page that the answer is sent from
 	OnRelease func()          // is called when the response has been sent; may be nil
 	hold      budget.Hold     // of the response
+	stream    budget.Hold     // see countStream
 	encoded   codec.Encoded   // its body
 }
 
@@ -83,6 +84,7 @@ func (r *Request) Release() {
 		r.OnRelease()
 	}
 	r.hold.Release()
+	r.stream.Release()
 	r.Page.Release()
 	r.ReleaseBody()
 	body, scratch := r.Body, r.Scratch[:0]

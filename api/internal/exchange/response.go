@@ -25,7 +25,7 @@ type Response struct {
 	Body   any
 	Raw    []byte
 	Media  string // of Raw; JSON when empty
-	Shared any    // a pointer that stands for Raw, if other responses are sent from it, too
+	Shared any    // a comparable value that stands for Raw, if other responses are sent from it, too
 	Stream func(http.ResponseWriter)
 }
 
@@ -67,10 +67,23 @@ func (r *Request) Encode(a *Response) error {
 		a.Body, a.Raw = nil, r.encoded.Head
 	case len(a.Raw) > budget.Small:
 		err = r.replyHold().Settle(r.HTTP.Context(), len(a.Raw), a.Shared)
+		if err == nil && a.Shared != nil {
+			err = r.countStream()
+		}
 	default:
 		r.hold.Release()
 	}
 	return err
+}
+
+// countStream counts the stream of a shared response. That counts only once, and one connection of
+// HTTP/2 can leave it unread on hundreds of streams.
+func (r *Request) countStream() error {
+	if r.HTTP.ProtoMajor != 2 {
+		return nil
+	}
+	r.stream = r.service.Budgets.Streams.For(r.Payer())
+	return r.stream.Settle(r.HTTP.Context(), budget.Stream, nil)
 }
 
 func (r *Request) replyHold() *budget.Hold { return r.holdIn(r.service.Budgets.Replies) }

@@ -76,7 +76,7 @@ func (p *pageWriter) Write(b []byte) (int, error) { return p.body.Write(b) }
 
 // GetOpenAPI serves the document that describes all this.
 func (s *Info) GetOpenAPI(context.Context, *exchange.Request) (exchange.Response, error) {
-	return exchange.Response{Status: http.StatusOK, Raw: docs.OpenAPI, Media: "application/yaml"}, nil
+	return exchange.Response{Status: http.StatusOK, Raw: docs.OpenAPI, Media: "application/yaml", Shared: &docs.OpenAPI}, nil
 }
 
 const (
@@ -119,7 +119,7 @@ func answerFile(r *exchange.Request, f dashboard.File) exchange.Response {
 	if params.Matches(r.HTTP.Header["If-None-Match"], f.ETag) {
 		return exchange.Response{Status: http.StatusNotModified, Media: f.MediaType}
 	}
-	return exchange.Response{Status: http.StatusOK, Raw: f.Body, Media: f.MediaType}
+	return exchange.Response{Status: http.StatusOK, Raw: f.Body, Media: f.MediaType, Shared: f.ETag}
 }
 
 // GetSettings returns the settings with which this node runs.
