@@ -12,7 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/origin"
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/failing"
+	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 

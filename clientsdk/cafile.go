@@ -8,7 +8,7 @@ import (
 	"os"
 	"sync"
 
-	"github.com/rollcall/rollcall/internal/textfile"
+	"github.com/rollcall/rollcall/internal/lib/textfile"
 )
 
 // caFile holds the certificate authorities of Config.CACert, and follows changes of the file.

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // cluster is a model of a rollcall cluster behind an http.RoundTripper. It has all leases

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // DefaultEndpoint is used if Config names no endpoint. With a token that pins a CA, its

@@ -16,7 +16,7 @@ import (
 	"unicode"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/textfile"
+	"github.com/rollcall/rollcall/internal/lib/textfile"
 )
 
 const (

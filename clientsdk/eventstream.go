@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/sse"
+	"github.com/rollcall/rollcall/internal/lib/sse"
 )
 
 // maxSilence is how long the connection of a watch may stay silent. In that time three

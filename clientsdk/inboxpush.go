@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // pushState has the messages that a session pushes to an inbox. A node pushes the messages

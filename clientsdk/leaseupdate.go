@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // Update changes the fields of the lease that the patch sets. The client sets the epoch of

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // LockOption changes how a lock is acquired and held.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // LockState returns who holds a lock, and the first 100 who wait for it.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // quietNodes serves watches and long polls on which nothing happens.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // viewNode is a node whose streams the test writes.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
-	"github.com/rollcall/rollcall/internal/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/loglimit"
 )
 
 // Encryption configures AES-GCM for all packets and streams. Without keys, gossip is

@@ -24,9 +24,9 @@ import (
 
 	"github.com/hashicorp/go-metrics"
 	"github.com/hashicorp/memberlist"
-	"github.com/rollcall/rollcall/internal/failing"
-	"github.com/rollcall/rollcall/internal/loglimit"
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/lib/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // Label marks every packet and stream, so that the memberlist of another program on the

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
-	"github.com/rollcall/rollcall/internal/connlimit"
+	"github.com/rollcall/rollcall/internal/lib/connlimit"
 )
 
 // The byte with the version of memberlist's encryption follows these headers.

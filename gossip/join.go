@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/backoff"
-	"github.com/rollcall/rollcall/internal/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/loglimit"
 )
 
 // How often this node tries to join others.

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/backoff"
-	"github.com/rollcall/rollcall/internal/failing"
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // The statuses of a member.

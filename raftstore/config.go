@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/rollcall/rollcall/internal/failing"
+	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry"
 )
 

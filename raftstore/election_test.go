@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 func (f *scriptedFollower) wait(d time.Duration) { backoff.Sleep(f.t.Context(), d) }

@@ -1,6 +1,6 @@
 package raftstore
 
-import "github.com/rollcall/rollcall/internal/failing"
+import "github.com/rollcall/rollcall/internal/lib/failing"
 
 const cureDataDir = "check the free space, the permissions and the health of the disk of its data directory"
 

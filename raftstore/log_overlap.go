@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // A leader writes entries to its disk while it sends them to the followers (section 10.2.1 of

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/rollcall/rollcall/internal/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/loglimit"
 )
 
 // raftLogger writes the log messages of hashicorp's packages to a slog.Logger.

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/rollcall/rollcall/internal/backoff"
-	"github.com/rollcall/rollcall/internal/loglimit"
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 const (

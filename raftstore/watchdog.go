@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // A Raft leader whose disk hangs stays leader for ever, because its goroutines for

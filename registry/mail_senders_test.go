@@ -10,7 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/rollcall/rollcall/internal/ticketid"
+	"github.com/rollcall/rollcall/internal/lib/ticketid"
 )
 
 // auditSenders recounts the accounts.

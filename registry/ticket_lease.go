@@ -1,6 +1,6 @@
 package registry
 
-import "github.com/rollcall/rollcall/internal/ticketid"
+import "github.com/rollcall/rollcall/internal/lib/ticketid"
 
 // ByTicket reports whether the lease is a ticket's: it has an owner, and an id that the tickets of
 // this owner may write. Such a lease is no target of discovery, and no part of a Protection.

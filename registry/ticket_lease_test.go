@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/ticketid"
+	"github.com/rollcall/rollcall/internal/lib/ticketid"
 )
 
 // newVisitedFleet returns a fleet whose first leases are 20 instances. 80 leases of tickets follow,

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 

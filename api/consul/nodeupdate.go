@@ -15,8 +15,8 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/registry"
 )
 

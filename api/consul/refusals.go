@@ -16,7 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/loglimit"
 )
 
 const (

@@ -22,7 +22,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	records "github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/failing"
+	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry"
 )
 

@@ -14,9 +14,9 @@ import (
 	"golang.org/x/net/ipv6"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/failing"
-	"github.com/rollcall/rollcall/internal/fdlimit"
-	"github.com/rollcall/rollcall/internal/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/lib/fdlimit"
+	"github.com/rollcall/rollcall/internal/lib/loglimit"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 	"go.etcd.io/bbolt"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
-	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"go.etcd.io/bbolt"
 )
 

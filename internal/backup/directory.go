@@ -8,7 +8,7 @@ import (
 
 	"github.com/dustin/go-humanize"
 
-	"github.com/rollcall/rollcall/internal/disk"
+	"github.com/rollcall/rollcall/internal/lib/disk"
 )
 
 // CheckLocation refuses a backup directory inside the data directory. It compares the paths

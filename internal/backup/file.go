@@ -8,7 +8,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/rollcall/rollcall/internal/disk"
+	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/raftstore"
 )
 

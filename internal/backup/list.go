@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/rollcall/rollcall/internal/disk"
+	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/raftstore"
 )
 

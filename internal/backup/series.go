@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/disk"
+	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/raftstore"
 )
 

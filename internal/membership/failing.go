@@ -3,7 +3,7 @@ package membership
 import (
 	"time"
 
-	"github.com/rollcall/rollcall/internal/failing"
+	"github.com/rollcall/rollcall/internal/lib/failing"
 )
 
 // failingGrace outlasts an election and the restart of a node.

@@ -61,8 +61,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/gossip"
-	"github.com/rollcall/rollcall/internal/failing"
-	"github.com/rollcall/rollcall/internal/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/raftstore"
 )

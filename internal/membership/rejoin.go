@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/peer"
 )
 

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/failing"
-	"github.com/rollcall/rollcall/internal/inherited"
+	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/lib/inherited"
 )
 
 var taskAudit = failing.Task{

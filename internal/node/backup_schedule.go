@@ -9,7 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/backup"
-	"github.com/rollcall/rollcall/internal/disk"
+	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 )

@@ -14,7 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/gossip"
-	"github.com/rollcall/rollcall/internal/fdlimit"
+	"github.com/rollcall/rollcall/internal/lib/fdlimit"
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/registry"
 )

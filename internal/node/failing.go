@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/failing"
+	"github.com/rollcall/rollcall/internal/lib/failing"
 )
 
 // describeFailing returns the background tasks that keep failing, or nil.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/collector"
-	"github.com/rollcall/rollcall/internal/failing"
+	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
 )

@@ -22,7 +22,7 @@ import (
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/backup"
 	"github.com/rollcall/rollcall/internal/collector"
-	"github.com/rollcall/rollcall/internal/failing"
+	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/internal/telemetry"

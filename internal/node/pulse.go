@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // pulseEvery is how often the leader sends its followers a pulse of 48 bytes.

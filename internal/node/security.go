@@ -7,7 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/gossip"
-	"github.com/rollcall/rollcall/internal/failing"
+	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"

@@ -11,8 +11,8 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/membership"
-	"github.com/rollcall/rollcall/internal/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/sse"
+	"github.com/rollcall/rollcall/internal/lib/sse"
 	"github.com/rollcall/rollcall/registry"
 )
 

@@ -3,7 +3,7 @@ package peer
 import (
 	"net"
 
-	"github.com/rollcall/rollcall/internal/connlimit"
+	"github.com/rollcall/rollcall/internal/lib/connlimit"
 )
 
 // admitConn serves a connection in a goroutine, or closes it if the port has too many.

@@ -46,10 +46,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/backoff"
-	"github.com/rollcall/rollcall/internal/connlimit"
-	"github.com/rollcall/rollcall/internal/failing"
-	"github.com/rollcall/rollcall/internal/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/connlimit"
+	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/secret"
 )
 

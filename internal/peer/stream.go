@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // MaxFrame is the largest payload of a frame, in bytes.

@@ -18,9 +18,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/failing"
-	"github.com/rollcall/rollcall/internal/loglimit"
-	"github.com/rollcall/rollcall/internal/textfile"
+	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/lib/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/textfile"
 )
 
 const (

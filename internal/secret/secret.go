@@ -20,7 +20,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/textfile"
+	"github.com/rollcall/rollcall/internal/lib/textfile"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/connlimit"
+	"github.com/rollcall/rollcall/internal/lib/connlimit"
 )
 
 // Limits of the monitor port. Its connections fit into the descriptors that package fdlimit

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
-	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // Node is the part of a running node that a State observes. Package node documents the methods.

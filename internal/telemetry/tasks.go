@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/rollcall/rollcall/internal/failing"
+	"github.com/rollcall/rollcall/internal/lib/failing"
 )
 
 var taskFailing = describe("task_failing_seconds", "How long a background task of this node has kept failing; absent while it works. rollcall doctor names the cause and the cure.", "task")

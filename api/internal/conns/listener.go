@@ -15,9 +15,9 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/admission"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/failing"
-	"github.com/rollcall/rollcall/internal/fdlimit"
-	"github.com/rollcall/rollcall/internal/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/lib/fdlimit"
+	"github.com/rollcall/rollcall/internal/lib/loglimit"
 )
 
 // Config says what a listener accepts, and who serves its connections.

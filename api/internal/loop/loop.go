@@ -18,7 +18,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/registry"
 )
 

@@ -23,7 +23,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/internal/rtt"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
-	"github.com/rollcall/rollcall/internal/failing"
+	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/duration"
+	"github.com/rollcall/rollcall/internal/lib/duration"
 	"github.com/rollcall/rollcall/registry"
 )
 

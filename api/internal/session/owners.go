@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/problem"
-	"github.com/rollcall/rollcall/internal/failing"
+	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
 )

@@ -23,7 +23,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
 )

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/sse"
+	"github.com/rollcall/rollcall/internal/lib/sse"
 )
 
 // viewer watches one service by server-sent events, on one endpoint after the

@@ -15,10 +15,10 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/disk"
-	"github.com/rollcall/rollcall/internal/textfile"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/disk"
+	"github.com/rollcall/rollcall/internal/lib/textfile"
 )
 
 const (

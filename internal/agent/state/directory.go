@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/disk"
+	"github.com/rollcall/rollcall/internal/lib/disk"
 )
 
 // The data directory has a file for the definition of each record, and one for the states of all checks.

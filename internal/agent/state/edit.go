@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/disk"
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/disk"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // errConflict says that a record changed after an edit had read it.

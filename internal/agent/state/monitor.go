@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/agent/probe"
-	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/disk"
+	"github.com/rollcall/rollcall/internal/lib/disk"
 )
 
 const (

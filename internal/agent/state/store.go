@@ -17,8 +17,8 @@ import (
 
 	"github.com/rollcall/rollcall/internal/agent/probe"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/loglimit"
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // ErrClosed is returned for a change after Close.

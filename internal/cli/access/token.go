@@ -16,7 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/textfile"
+	"github.com/rollcall/rollcall/internal/lib/textfile"
 )
 
 func newTokenCmd() *cobra.Command {

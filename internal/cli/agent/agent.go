@@ -22,8 +22,8 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/textfile"
 	"github.com/rollcall/rollcall/internal/settings"
-	"github.com/rollcall/rollcall/internal/textfile"
 )
 
 const (

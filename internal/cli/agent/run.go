@@ -18,7 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/agent/link"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
-	"github.com/rollcall/rollcall/internal/logqueue"
+	"github.com/rollcall/rollcall/internal/lib/logqueue"
 	"github.com/rollcall/rollcall/internal/service"
 )
 

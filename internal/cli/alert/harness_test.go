@@ -22,9 +22,9 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/webhook"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // world is a cluster, a notifier with its state file, and a receiver, in virtual time.

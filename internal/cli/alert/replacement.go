@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/ticketid"
+	"github.com/rollcall/rollcall/internal/lib/ticketid"
 )
 
 // contenderID matches the id that the SDK gives to a contender for a lock: NAME:HOST-RANDOM.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/cli/webhook"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 const (

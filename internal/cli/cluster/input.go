@@ -15,7 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/backup"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/inherited"
+	"github.com/rollcall/rollcall/internal/lib/inherited"
 	"github.com/rollcall/rollcall/internal/node"
 	"github.com/rollcall/rollcall/raftstore"
 )

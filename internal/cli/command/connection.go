@@ -15,7 +15,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
-	"github.com/rollcall/rollcall/internal/inherited"
+	"github.com/rollcall/rollcall/internal/lib/inherited"
 )
 
 // Connection holds the flags by which a command finds the cluster. Each is also

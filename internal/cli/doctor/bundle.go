@@ -20,8 +20,8 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/disk"
-	"github.com/rollcall/rollcall/internal/inherited"
+	"github.com/rollcall/rollcall/internal/lib/disk"
+	"github.com/rollcall/rollcall/internal/lib/inherited"
 	"github.com/rollcall/rollcall/internal/settings"
 )
 

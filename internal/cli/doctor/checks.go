@@ -16,7 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/cluster"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/disk"
+	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/node"
 )
 

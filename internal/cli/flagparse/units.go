@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/rollcall/rollcall/internal/duration"
+	"github.com/rollcall/rollcall/internal/lib/duration"
 )
 
 var (

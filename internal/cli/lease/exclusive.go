@@ -13,9 +13,9 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // guarded reports whether rollcall run uses its id as a lock.

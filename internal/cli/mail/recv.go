@@ -17,10 +17,10 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // recvCommand is rollcall recv.

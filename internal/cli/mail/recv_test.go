@@ -16,10 +16,10 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // quorumless is a mailbox of two messages whose first acks find no quorum. It

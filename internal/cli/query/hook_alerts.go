@@ -19,7 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/alert"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
-	"github.com/rollcall/rollcall/internal/textfile"
+	"github.com/rollcall/rollcall/internal/lib/textfile"
 )
 
 // alertTypes are the values of --on that --format takes. Gaps are reported in any case, so

@@ -13,7 +13,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/alert"
 	"github.com/rollcall/rollcall/internal/cli/exit"
-	"github.com/rollcall/rollcall/internal/textfile"
+	"github.com/rollcall/rollcall/internal/lib/textfile"
 )
 
 const watchStateFormat = 1

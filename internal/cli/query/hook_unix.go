@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"github.com/rollcall/rollcall/internal/cli/command"
-	"github.com/rollcall/rollcall/internal/disk"
+	"github.com/rollcall/rollcall/internal/lib/disk"
 )
 
 // newHookProcess prepares a shell in a process group of its own, so that the end of ctx kills

@@ -15,10 +15,10 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/internal/backoff"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // How often --watch redraws the screen.

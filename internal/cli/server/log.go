@@ -11,7 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
-	"github.com/rollcall/rollcall/internal/logqueue"
+	"github.com/rollcall/rollcall/internal/lib/logqueue"
 	"github.com/rollcall/rollcall/internal/service"
 	"github.com/rollcall/rollcall/internal/settings"
 )

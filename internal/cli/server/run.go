@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/internal/cli/exit"
-	"github.com/rollcall/rollcall/internal/disk"
+	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/node"
 	"github.com/rollcall/rollcall/internal/service"
 	"github.com/rollcall/rollcall/internal/settings"

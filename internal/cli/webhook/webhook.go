@@ -17,7 +17,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/rollcall/rollcall/internal/textfile"
+	"github.com/rollcall/rollcall/internal/lib/textfile"
 )
 
 // maxRead is how much is read of a file with a URL or with headers, and of a response.

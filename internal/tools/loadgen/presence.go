@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/backoff"
-	"github.com/rollcall/rollcall/internal/fdlimit"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/fdlimit"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/backoff"
-	"github.com/rollcall/rollcall/internal/sse"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/sse"
 )
 
 // quiet is how long a watcher waits for an event before it tries another node. A lease

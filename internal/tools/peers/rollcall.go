@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/sse"
+	"github.com/rollcall/rollcall/internal/lib/sse"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/internal/backoff"
-	"github.com/rollcall/rollcall/internal/notify"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 	"go.etcd.io/etcd/client/v3/concurrency"
 )

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
-	"github.com/rollcall/rollcall/internal/backoff"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
