@@ -36,7 +36,7 @@ archives:
       - {src: deploy/package/rollcall.*, strip_parent: true, dst: systemd, info: *file}
       - {src: deploy/monitoring/alerts.yaml, dst: monitoring/alerts.yaml, info: *file}
       - {src: deploy/monitoring/grafana.json, dst: monitoring/grafana.json, info: *file}
-      - {src: docs/monitoring.md, dst: monitoring/monitoring.md, info: *file}
+      - {src: docs/operating/monitoring.md, dst: monitoring/monitoring.md, info: *file}
       - {src: dist/stage/completions/*, dst: completions, info: *file}
       - {src: dist/stage/man/*, dst: man, info: *file}
 
@@ -73,7 +73,7 @@ nfpms:
       - {src: deploy/package/rollcall-agent.service, dst: /usr/lib/systemd/system/rollcall-agent.service, file_info: *readable}
       - {src: deploy/monitoring/alerts.yaml, dst: /usr/share/rollcall/alerts.yaml, file_info: *readable}
       - {src: deploy/monitoring/grafana.json, dst: /usr/share/rollcall/grafana.json, file_info: *readable}
-      - {src: docs/monitoring.md, dst: /usr/share/rollcall/monitoring.md, file_info: *readable}
+      - {src: docs/operating/monitoring.md, dst: /usr/share/rollcall/monitoring.md, file_info: *readable}
       - {src: dist/stage/man/*, dst: /usr/share/man/man1/, file_info: *readable}
       - {src: dist/stage/completions/rollcall.bash, dst: /usr/share/bash-completion/completions/rollcall, file_info: *readable}
       - {src: dist/stage/completions/rollcall.fish, dst: /usr/share/fish/vendor_completions.d/rollcall.fish, file_info: *readable}

@@ -117,7 +117,7 @@ locks: ## 20 processes contend for a lock for DURATION (2m), under the faults of
 	$(GO) test -tags e2e -count 1 -timeout 24h -v ./cmd/rollcall/e2e_test/locks -args -seed $(SEED) -duration $(or $(DURATION),2m)
 
 .PHONY: test-clients
-test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers, and the proxies of docs/proxies.md work; as root
+test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers, and the proxies of docs/operating/proxies.md work; as root
 	$(GO) test -tags e2e,clients -count 1 -timeout 10m -v -run '^Test(Integrations|Proxies)' ./cmd/rollcall/e2e_test
 
 .PHONY: test-modules
@@ -169,7 +169,7 @@ build-chat: ## build the example docs/examples/chat as bin/chat
 	$(GO) build -o bin/chat ./docs/examples/chat
 
 .PHONY: test-presence
-test-presence: build build-chat $(BROWSER_DIR)/node_modules ## the chat example in Chromium, and the snippets of docs/presence.md; also needs python3-jwt and openssl
+test-presence: build build-chat $(BROWSER_DIR)/node_modules ## the chat example in Chromium, and the snippets of docs/guides/presence.md; also needs python3-jwt and openssl
 	cd $(BROWSER_DIR) && TMPDIR=$(SCRATCH) npm run -s test-presence
 
 .PHONY: bench-dashboard
@@ -244,7 +244,7 @@ torture: build ## the long runs of what .ci/run keeps short, as root: SEEDS, HOU
 	$(MAKE) fuzz
 
 .PHONY: bench
-bench: build ## heartbeats per second, on three processes on this machine (docs/benchmarks.md)
+bench: build ## heartbeats per second, on three processes on this machine (docs/internals/benchmarks.md)
 	internal/tools/scripts/bench.sh
 
 .PHONY: bench-secured
@@ -296,15 +296,15 @@ SERVERS           := $(if $(filter 0,$(ROUNDS)),,$(foreach peer,$(or $(subst $(c
 BASELINE_BINARY   := $(if $(BASELINE),$(or $(realpath $(BASELINE)),dist/rollcall-$(shell git rev-parse --short '$(BASELINE)^{commit}')/rollcall))
 
 .PHONY: bench-peers
-bench-peers: build $(SERVERS) $(BASELINE_BINARY) ## rollcall against etcd, Redis, NATS and Centrifugo; updates docs/benchmarks.md. PEERS=, WORKS=, ROUNDS=, DURATION=, PORTS=, BASELINE=, SYNC_DELAY=
+bench-peers: build $(SERVERS) $(BASELINE_BINARY) ## rollcall against etcd, Redis, NATS and Centrifugo; updates docs/internals/benchmarks.md. PEERS=, WORKS=, ROUNDS=, DURATION=, PORTS=, BASELINE=, SYNC_DELAY=
 	$(GO) build -C internal/tools/peers -o ../../../bin/peers .
 	for server in $(SERVERS); do PATH='$(CURDIR)'/$${server%/*}:$$PATH; done; \
-	bin/peers --write docs/benchmarks.md $(if $(PEERS),--peers $(PEERS)) $(if $(WORKS),--works $(WORKS)) \
+	bin/peers --write docs/internals/benchmarks.md $(if $(PEERS),--peers $(PEERS)) $(if $(WORKS),--works $(WORKS)) \
 		$(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(DURATION),--duration $(DURATION)) $(if $(PORTS),--ports $(PORTS)) \
 		$(if $(BASELINE),--baseline $(BASELINE_BINARY)) $(if $(SYNC_DELAY),--sync-delay $(SYNC_DELAY))
 
 .PHONY: bench-locks
-bench-locks: ## handovers of a lock on rollcall and etcd; writes their table in docs/benchmarks.md. ROUNDS=, DURATION=, PORTS=
+bench-locks: ## handovers of a lock on rollcall and etcd; writes their table in docs/internals/benchmarks.md. ROUNDS=, DURATION=, PORTS=
 	$(MAKE) bench-peers PEERS=rollcall,etcd WORKS=locks
 
 dist/rollcall-%/rollcall:

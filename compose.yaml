@@ -1,5 +1,5 @@
 # `docker compose up` builds the image and starts the three nodes of
-# deploy/compose.yaml. It needs Compose v2 or later: see docs/containers.md.
+# deploy/compose.yaml. It needs Compose v2 or later: see docs/operating/containers.md.
 
 # The project of `make up`, and so the same volumes, whatever this directory is called.
 name: rollcall

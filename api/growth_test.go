@@ -18,7 +18,7 @@ import (
 
 // growthRequests has every kind of request, each with a small response. See world.prepare for their
 // form. Requests before a "; " prepare the last one, and their responses set $epoch and $id. A
-// request with "!" may have to renew the summary of all services; see docs/scaling.md.
+// request with "!" may have to renew the summary of all services; see docs/operating/scaling.md.
 var growthRequests = strings.Split(strings.TrimSpace(`
 GET /v1/leases/pay-1
 GET /v1/leases/pay-0

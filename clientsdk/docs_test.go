@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// Every Go block of docs/sdk.md and docs/locks.md is part of an example that compiles. Only the indentation
+// Every Go block of docs/guides/sdk.md and docs/guides/locks.md is part of an example that compiles. Only the indentation
 // may differ.
 func TestDocumentedCodeCompiles(t *testing.T) {
-	page := mustRead(t, "../docs/sdk.md") + mustRead(t, "../docs/locks.md")
+	page := mustRead(t, "../docs/guides/sdk.md") + mustRead(t, "../docs/guides/locks.md")
 	examples := flat(mustRead(t, "example_test.go") + mustRead(t, "lockexample_test.go") + mustRead(t, "presenceexample_test.go") + mustRead(t, "rollcalltest/example_test.go"))
 	blocks := strings.Split(page, "```go\n")[1:]
 	if len(blocks) < 5 {

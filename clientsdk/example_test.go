@@ -17,7 +17,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/outbox"
 )
 
-// The examples are the code of docs/sdk.md, which a test compares with them.
+// The examples are the code of docs/guides/sdk.md, which a test compares with them.
 
 func Example() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)

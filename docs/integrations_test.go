@@ -12,14 +12,14 @@ const snippetDir = "../deploy/integrations/"
 var (
 	// codeBlock matches the paragraph's last line before a block, the language and the content.
 	codeBlock   = regexp.MustCompile("([^\n]*)\n+```(\\w*)\n((?s:.*?))```\n")
-	snippetLink = regexp.MustCompile(`\(` + regexp.QuoteMeta(snippetDir) + `([^)]+)\):$`)
+	snippetLink = regexp.MustCompile(`\(` + regexp.QuoteMeta("../"+snippetDir) + `([^)]+)\):$`)
 )
 
 // TestIntegrationSnippetsEqualTheirFiles keeps the page equal to the files with which real
 // clients are tested. Only shell commands may stand on the page without a file.
 func TestIntegrationSnippetsEqualTheirFiles(t *testing.T) {
 	shown := make(map[string]bool)
-	for _, block := range codeBlock.FindAllStringSubmatch(readText(t, "integrations.md"), -1) {
+	for _, block := range codeBlock.FindAllStringSubmatch(readText(t, "guides/integrations.md"), -1) {
 		link, language, text := snippetLink.FindStringSubmatch(block[1]), block[2], block[3]
 		if link == nil {
 			if language != "sh" {

@@ -39,8 +39,8 @@ func project(t *testing.T) *repository {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if p := r.pages["docs/testing.md"]; p == nil || len(p.spans) < 50 {
-		t.Fatal("docs/testing.md is missing or has few code spans: were the pages read?")
+	if p := r.pages["docs/internals/testing.md"]; p == nil || len(p.spans) < 50 {
+		t.Fatal("docs/internals/testing.md is missing or has few code spans: were the pages read?")
 	}
 	return r
 }

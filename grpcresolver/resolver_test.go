@@ -21,7 +21,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 )
 
-// The times that docs/sdk.md promises.
+// The times that docs/guides/sdk.md promises.
 const (
 	emptyGrace = 30 * time.Second
 	maxPause   = 30 * time.Second

@@ -113,7 +113,7 @@ const (
 	never       = 365 * 24 * time.Hour
 )
 
-// raftConfig returns Raft's configuration. docs/benchmarks.md shows what these values
+// raftConfig returns Raft's configuration. docs/internals/benchmarks.md shows what these values
 // achieve.
 func (c *Config) raftConfig() *raft.Config {
 	t := newTiming(c.Multiplier)

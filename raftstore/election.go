@@ -31,7 +31,7 @@ var voteRetry = backoff.Exponential{First: 10 * time.Millisecond, Max: 200 * tim
 // hashicorp/raft has one timeout for a leader's lease and for its followers, and notices a silent
 // leader only after up to three of them. So Raft gets a long timeout, which keeps a slow leader in
 // office, and the elector acts before it: it collects pre-votes itself, and with a majority tells
-// Raft to campaign. See docs/decisions/0028-elections.md.
+// Raft to campaign. See docs/internals/decisions/0028-elections.md.
 type elector struct {
 	store   *Store
 	self    string // server id

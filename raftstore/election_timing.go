@@ -2,7 +2,7 @@ package raftstore
 
 import "time"
 
-// timing holds the timeouts of elections. docs/decisions/0028-elections.md explains how they
+// timing holds the timeouts of elections. docs/internals/decisions/0028-elections.md explains how they
 // depend on each other.
 type timing struct {
 	// silence is how long a follower waits for a message of its leader.

@@ -17,7 +17,7 @@ import (
 
 // An append to raft.db takes two syncs, and one to the journal takes one. So the newest entries
 // are only in the journal and in memory, until the next transaction of raft.db takes them along.
-// See docs/decisions/0027-a-journal-before-the-log.md.
+// See docs/internals/decisions/0027-a-journal-before-the-log.md.
 const (
 	// journalRules is the rules level from which there is a journal. Releases that would
 	// overlook the journal refuse a directory of this level.

@@ -35,7 +35,7 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           environment-name: release
-          create-args: goreleaser=2.11.2 syft=1.44.0 kubernetes-helm=4.2.0 # also in docs/install.md
+          create-args: goreleaser=2.11.2 syft=1.44.0 kubernetes-helm=4.2.0 # also in docs/operating/install.md
       - run: make dist PLATFORMS=all
       - run: make -o dist vulncheck VULNDB=https://vuln.go.dev
       - name: Test the packages
@@ -92,4 +92,4 @@ jobs:
       - name: Create the release
         run: |
           gh release create "$TAG" dist/assets/* --verify-tag --title "$TAG" --prerelease="$([[ $TAG == *-* ]] && echo true || echo false)" \
-            --notes "See the [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$TAG/CHANGELOG.md) and [how to install]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$TAG/docs/install.md)."
+            --notes "See the [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$TAG/CHANGELOG.md) and [how to install]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$TAG/docs/operating/install.md)."

@@ -21,7 +21,7 @@ const (
 	PathUnsecured = "/v1/access/unsecured"
 )
 
-// The roles of tokens. docs/security.md says what each may do.
+// The roles of tokens. docs/operating/security.md says what each may do.
 const (
 	RoleReader   = "reader"
 	RoleService  = "service"

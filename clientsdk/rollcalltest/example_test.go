@@ -10,7 +10,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 )
 
-// This test is the code of docs/sdk.md.
+// This test is the code of docs/guides/sdk.md.
 
 func TestLosingTheLock(t *testing.T) {
 	s := rollcalltest.New(t)

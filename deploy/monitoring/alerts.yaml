@@ -1,4 +1,4 @@
-# Alerts for rollcall. docs/monitoring.md has the runbook, and the files beside this one the tests.
+# Alerts for rollcall. docs/operating/monitoring.md has the runbook, and the files beside this one the tests.
 #
 # The label job identifies a cluster. Its value does not matter, and neither do other target
 # labels. Functions over time bridge the scrapes that an election or a restart leaves empty.
@@ -34,7 +34,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has no leader, or none of its nodes responds."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnoleader
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnoleader
 
       # During an upgrade, a node that is ready but too old to have the metric may be the current one.
       - alert: RollcallCommitsStalled
@@ -46,7 +46,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has committed nothing for {{ $value | humanizeDuration }}."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallcommitsstalled
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallcommitsstalled
 
       - alert: RollcallExpirySuspended
         expr: |
@@ -56,7 +56,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} expires no lease most of the time, because its commits are slow."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallexpirysuspended
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallexpirysuspended
 
       - alert: RollcallSecondCluster
         expr: |
@@ -66,7 +66,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} has nodes of two clusters, or sees a node of another cluster."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallsecondcluster
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallsecondcluster
 
       # The average also catches a voter that is healthy only for moments. A rolling restart
       # may keep one voter down for as long as it lasts, but never the same one.
@@ -76,7 +76,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Voter {{ $labels.voter }} of {{ $labels.job }} is down or cannot keep up."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallvoterdown
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallvoterdown
 
       - alert: RollcallNoFailureTolerance
         expr: last_over_time(job:rollcall_failure_tolerance:min[1m]) == 0
@@ -84,7 +84,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} stops if one more voter fails."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnofailuretolerance
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnofailuretolerance
 
       # Only for nodes that the alerts above do not account for.
       - alert: RollcallNodeNotReady
@@ -96,7 +96,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} of {{ $labels.job }} is not ready or cannot be scraped."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnodenotready
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnodenotready
 
       - alert: RollcallNodeRemoved
         expr: max by (job) (rollcall_removed) == 1
@@ -106,7 +106,7 @@ groups:
           summary: >-
             A removed or fenced node of {{ $labels.job }} is still running:
             {{- range printf "rollcall_removed{job=%q} == 1" $labels.job | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnoderemoved
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnoderemoved
 
       # A node that has restarted does not count, so a rolling restart adds one election at most.
       - alert: RollcallFrequentElections
@@ -119,7 +119,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} keeps electing new leaders."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallfrequentelections
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallfrequentelections
 
   - name: rollcall-nodes
     rules:
@@ -131,7 +131,7 @@ groups:
           summary: >-
             A disk of {{ $labels.job }} has less than 5 % free:
             {{- range printf "rollcall_store_disk_full{job=%q} == 1" $labels.job | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcalldiskfull
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalldiskfull
 
       - alert: RollcallStateNearCapacity
         expr: count by (job) (last_over_time(rollcall_store_state_bytes[5m]) > 0.8 * last_over_time(rollcall_store_state_capacity_bytes[5m]))
@@ -141,7 +141,7 @@ groups:
           summary: >-
             A disk of {{ $labels.job }} has little space for more mail:
             {{- range printf "rollcall_store_state_bytes{job=%q} > 0.8 * rollcall_store_state_capacity_bytes" $labels.job | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallstatenearcapacity
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallstatenearcapacity
 
       - alert: RollcallDiskSlow
         expr: max by (job) (avg_over_time(rollcall_store_disk_slow[5m])) > 0.5
@@ -151,7 +151,7 @@ groups:
           summary: >-
             A disk of {{ $labels.job }} takes over 200 ms per write:
             {{- range printf "rollcall_store_disk_slow{job=%q} == 1" $labels.job | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcalldiskslow
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalldiskslow
 
       # The value is a duration on one node, so brief failures on one node after another do not add up.
       - alert: RollcallTaskFailing
@@ -162,7 +162,7 @@ groups:
           summary: >-
             The task {{ $labels.task }} of {{ $labels.job }} keeps failing:
             {{- range printf "rollcall_task_failing_seconds{job=%q, task=%q}" $labels.job $labels.task | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcalltaskfailing
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalltaskfailing
 
       - alert: RollcallBackupFailing
         expr: max by (job) (max_over_time(rollcall_backup_failing[5m])) == 1
@@ -172,7 +172,7 @@ groups:
           summary: >-
             Scheduled backups of {{ $labels.job }} fail:
             {{- range printf "rollcall_backup_failing{job=%q} == 1" $labels.job | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallbackupfailing
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallbackupfailing
 
       - alert: RollcallBackupOverdue
         expr: |
@@ -182,7 +182,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node of {{ $labels.job }} has a backup from the last two intervals."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallbackupoverdue
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallbackupoverdue
 
       - alert: RollcallCertificateExpiring
         expr: min by (job) (last_over_time(rollcall_tls_certificate_expiry_timestamp_seconds[5m])) - time() < 14 * 86400
@@ -190,7 +190,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A TLS certificate of {{ $labels.job }} expires within 14 days."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallcertificateexpiring
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallcertificateexpiring
 
       - alert: RollcallUpgradeUnfinished
         expr: |
@@ -200,7 +200,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} runs several versions, or a member holds its rules level down."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallupgradeunfinished
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallupgradeunfinished
 
       - alert: RollcallReloadFailed
         expr: min by (job) (rollcall_config_reload_success) == 0
@@ -210,7 +210,7 @@ groups:
           summary: >-
             A node of {{ $labels.job }} has refused its changed configuration:
             {{- range printf "rollcall_config_reload_success{job=%q} == 0" $labels.job | query | sortByLabel "instance" }} {{ .Labels.instance }}{{ end }}
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallreloadfailed
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallreloadfailed
 
   - name: rollcall-clients
     rules:
@@ -249,7 +249,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Instances of {{ $labels.namespace }}/{{ $labels.service }} in {{ $labels.job }} have expired or failed, and none is alive."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
 
       # No delay, because a hold lasts only two minutes by default.
       - alert: RollcallLeasesHeld
@@ -257,7 +257,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Many leases of {{ $labels.job }} fell silent at once, and {{ $value }} were held."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallleasesheld
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallleasesheld
 
       - alert: RollcallRequestsRefused
         expr: sum by (job, cause) (rate(rollcall_refusals_total{cause=~"overloaded|quota_exceeded|rate_limited|mailbox_full|internal"}[5m])) > 0.1
@@ -265,7 +265,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }} keeps refusing requests with {{ $labels.cause }}."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallrequestsrefused
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallrequestsrefused
 
       - alert: RollcallMailNearlyFull
         expr: max by (job) (last_over_time(rollcall_mail_bytes[5m]) / (last_over_time(rollcall_mail_limit_bytes[5m]) > 0)) > 0.8
@@ -273,7 +273,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Mail takes {{ $value | humanizePercentage }} of its capacity in {{ $labels.job }}."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallmailnearlyfull
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallmailnearlyfull
 
       - alert: RollcallNewDeadLetters
         expr: last_over_time(job:rollcall_dead_letters:max[5m]) - min_over_time(job:rollcall_dead_letters:max[1h]) > 0
@@ -281,7 +281,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Dead letters in {{ $labels.job }} have grown by {{ $value }} within an hour."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnewdeadletters
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnewdeadletters
 
       # The long delay leaves out tokens that are meant to last a day or less.
       - alert: RollcallTokenExpiring
@@ -290,4 +290,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Token {{ $labels.token }} of {{ $labels.job }} expires within 7 days."
-          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcalltokenexpiring
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalltokenexpiring

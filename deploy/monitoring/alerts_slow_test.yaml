@@ -18,18 +18,18 @@ tests:
           - exp_labels: {severity: critical, job: single}
             exp_annotations:
               summary: "single has no leader, or none of its nodes responds."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnoleader
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnoleader
           - exp_labels: {severity: critical, job: pods}
             exp_annotations:
               summary: "pods has no leader, or none of its nodes responds."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnoleader
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnoleader
       - eval_time: 3h
         alertname: RollcallNoLeader
         exp_alerts:
           - exp_labels: {severity: critical, job: single}
             exp_annotations:
               summary: "single has no leader, or none of its nodes responds."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnoleader
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnoleader
 
   - name: backups
     interval: 1m
@@ -51,7 +51,7 @@ tests:
           - exp_labels: {severity: warning, job: a}
             exp_annotations:
               summary: "Scheduled backups of a fail: n1"
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallbackupfailing
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallbackupfailing
       - {eval_time: 80m, alertname: RollcallBackupOverdue}
       - eval_time: 85m
         alertname: RollcallBackupOverdue
@@ -59,7 +59,7 @@ tests:
           - exp_labels: {severity: critical, job: b}
             exp_annotations:
               summary: "No node of b has a backup from the last two intervals."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallbackupoverdue
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallbackupoverdue
 
   - name: upgrades
     interval: 5m
@@ -82,11 +82,11 @@ tests:
           - exp_labels: {severity: warning, job: a}
             exp_annotations:
               summary: "a runs several versions, or a member holds its rules level down."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallupgradeunfinished
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallupgradeunfinished
           - exp_labels: {severity: warning, job: b}
             exp_annotations:
               summary: "b runs several versions, or a member holds its rules level down."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallupgradeunfinished
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallupgradeunfinished
 
   - name: tokens that expire in 6 days, in 30 days and in 12 hours
     interval: 5m
@@ -103,4 +103,4 @@ tests:
           - exp_labels: {severity: warning, job: a, token: soon}
             exp_annotations:
               summary: "Token soon of a expires within 7 days."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcalltokenexpiring
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalltokenexpiring

@@ -29,7 +29,7 @@ tests:
           - exp_labels: {severity: critical, job: a}
             exp_annotations:
               summary: "a has no leader, or none of its nodes responds."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnoleader
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnoleader
       - {eval_time: 20m, alertname: RollcallNoLeader}
     promql_expr_test:
       - expr: count(count_over_time(ALERTS{alertstate="firing"}[25m])) # no other alert
@@ -53,11 +53,11 @@ tests:
           - exp_labels: {severity: critical, job: single}
             exp_annotations:
               summary: "single has no leader, or none of its nodes responds."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnoleader
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnoleader
           - exp_labels: {severity: critical, job: pods}
             exp_annotations:
               summary: "pods has no leader, or none of its nodes responds."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnoleader
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnoleader
 
   - name: an election, a quick restart of a single node and a node that loads its data are no outage
     interval: 15s
@@ -93,7 +93,7 @@ tests:
           - exp_labels: {severity: critical, job: a}
             exp_annotations:
               summary: "a has committed nothing for 3m 0s."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallcommitsstalled
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallcommitsstalled
 
   - name: slow commits suspend expiry, whichever node leads
     interval: 1m
@@ -110,7 +110,7 @@ tests:
           - exp_labels: {severity: critical, job: a}
             exp_annotations:
               summary: "a expires no lease most of the time, because its commits are slow."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallexpirysuspended
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallexpirysuspended
       - {eval_time: 19m, alertname: RollcallExpirySuspended}
 
   - name: a second cluster
@@ -134,11 +134,11 @@ tests:
           - exp_labels: {severity: critical, job: a}
             exp_annotations:
               summary: "a has nodes of two clusters, or sees a node of another cluster."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallsecondcluster
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallsecondcluster
           - exp_labels: {severity: critical, job: b}
             exp_annotations:
               summary: "b has nodes of two clusters, or sees a node of another cluster."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallsecondcluster
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallsecondcluster
 
   - name: a stopped voter fires once, through changes of the leader
     interval: 1m
@@ -164,7 +164,7 @@ tests:
           - exp_labels: {severity: warning, job: a, voter: n3}
             exp_annotations:
               summary: "Voter n3 of a is down or cannot keep up."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallvoterdown
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallvoterdown
       - {eval_time: 46m, alertname: RollcallVoterDown}
       - {eval_time: 34m, alertname: RollcallNoFailureTolerance}
       - eval_time: 35m
@@ -173,7 +173,7 @@ tests:
           - exp_labels: {severity: critical, job: a}
             exp_annotations:
               summary: "a stops if one more voter fails."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnofailuretolerance
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnofailuretolerance
       - {eval_time: 45m, alertname: RollcallNoFailureTolerance}
       - {eval_time: 30m, alertname: RollcallNodeNotReady}
     promql_expr_test:
@@ -211,7 +211,7 @@ tests:
           - exp_labels: {severity: warning, job: a, voter: n3}
             exp_annotations:
               summary: "Voter n3 of a is down or cannot keep up."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallvoterdown
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallvoterdown
       - {eval_time: 10m, alertname: RollcallVoterDown}
 
   - name: a slow rolling restart of pods fires nothing, though a voter is down at every scrape
@@ -257,7 +257,7 @@ tests:
           - exp_labels: {severity: critical, job: a}
             exp_annotations:
               summary: "a stops if one more voter fails."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnofailuretolerance
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnofailuretolerance
 
   - name: an edge is down, and a removed node waits
     interval: 1m
@@ -278,7 +278,7 @@ tests:
           - exp_labels: {severity: warning, job: a, instance: edge}
             exp_annotations:
               summary: "edge of a is not ready or cannot be scraped."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnodenotready
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnodenotready
       - {eval_time: 9m, alertname: RollcallNodeRemoved}
       - eval_time: 10m
         alertname: RollcallNodeRemoved
@@ -286,7 +286,7 @@ tests:
           - exp_labels: {severity: warning, job: a}
             exp_annotations:
               summary: "A removed or fenced node of a is still running: n4"
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnoderemoved
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnoderemoved
       - {eval_time: 15m, alertname: RollcallNodeRemoved}
 
   - name: elections count unless restarts explain them
@@ -308,7 +308,7 @@ tests:
           - exp_labels: {severity: warning, job: a}
             exp_annotations:
               summary: "a keeps electing new leaders."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallfrequentelections
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallfrequentelections
 
   - name: disks
     interval: 1m
@@ -334,7 +334,7 @@ tests:
           - exp_labels: {severity: warning, job: a}
             exp_annotations:
               summary: "A disk of a has little space for more mail: n1"
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallstatenearcapacity
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallstatenearcapacity
       - {eval_time: 4m, alertname: RollcallDiskFull}
       - eval_time: 5m
         alertname: RollcallDiskFull
@@ -342,7 +342,7 @@ tests:
           - exp_labels: {severity: critical, job: a}
             exp_annotations:
               summary: "A disk of a has less than 5 % free: n1 n2"
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcalldiskfull
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalldiskfull
       - {eval_time: 9m, alertname: RollcallDiskSlow}
       - eval_time: 10m
         alertname: RollcallDiskSlow
@@ -350,7 +350,7 @@ tests:
           - exp_labels: {severity: warning, job: a}
             exp_annotations:
               summary: "A disk of a takes over 200 ms per write: n1"
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcalldiskslow
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalldiskslow
 
   - name: a task keeps failing, but not in a rolling restart
     interval: 1m
@@ -369,7 +369,7 @@ tests:
           - exp_labels: {severity: warning, job: a, task: flush}
             exp_annotations:
               summary: "The task flush of a keeps failing: n1"
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcalltaskfailing
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalltaskfailing
       - {eval_time: 17m, alertname: RollcallTaskFailing}
 
   - name: a certificate has 13 days left, and then is renewed
@@ -385,7 +385,7 @@ tests:
           - exp_labels: {severity: warning, job: a}
             exp_annotations:
               summary: "A TLS certificate of a expires within 14 days."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallcertificateexpiring
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallcertificateexpiring
       - {eval_time: 20m, alertname: RollcallCertificateExpiring}
 
   - name: a reload fails, and the next one succeeds
@@ -400,7 +400,7 @@ tests:
           - exp_labels: {severity: warning, job: a}
             exp_annotations:
               summary: "A node of a has refused its changed configuration: n1"
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallreloadfailed
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallreloadfailed
       - {eval_time: 10m, alertname: RollcallReloadFailed}
 
   - name: a service is down from the expiry until an instance is alive
@@ -425,7 +425,7 @@ tests:
           - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
             exp_annotations:
               summary: "Instances of shop/web in a have expired or failed, and none is alive."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
       - {eval_time: 35m, alertname: RollcallServiceDown}
 
   - name: a service is down after its last instance has failed
@@ -442,7 +442,7 @@ tests:
           - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
             exp_annotations:
               summary: "Instances of shop/web in a have expired or failed, and none is alive."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
 
   - name: a service fails before its first scrape; an old failure on a new target does not count
     interval: 1m
@@ -460,7 +460,7 @@ tests:
           - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
             exp_annotations:
               summary: "Instances of shop/web in a have expired or failed, and none is alive."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
 
   - name: a service is still down after Prometheus was stopped for ten minutes
     interval: 1m
@@ -475,7 +475,7 @@ tests:
           - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
             exp_annotations:
               summary: "Instances of shop/web in a have expired or failed, and none is alive."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
 
   - name: the target has labels named namespace and service
     interval: 1m
@@ -491,7 +491,7 @@ tests:
           - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
             exp_annotations:
               summary: "Instances of shop/web in a have expired or failed, and none is alive."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallservicedown
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
 
   - name: a hold fires at once, but not when a node replays it
     interval: 1m
@@ -507,7 +507,7 @@ tests:
           - exp_labels: {severity: critical, job: a}
             exp_annotations:
               summary: "Many leases of a fell silent at once, and 40 were held."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallleasesheld
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallleasesheld
       - {eval_time: 15m, alertname: RollcallLeasesHeld}
 
   - name: refusals that last; neither a burst nor the mistakes of clients count
@@ -525,7 +525,7 @@ tests:
           - exp_labels: {severity: warning, job: a, cause: overloaded}
             exp_annotations:
               summary: "a keeps refusing requests with overloaded."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallrequestsrefused
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallrequestsrefused
 
   - name: mail
     interval: 1m
@@ -543,7 +543,7 @@ tests:
           - exp_labels: {severity: warning, job: a}
             exp_annotations:
               summary: "Mail takes 90% of its capacity in a."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallmailnearlyfull
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallmailnearlyfull
       - {eval_time: 20m, alertname: RollcallMailNearlyFull}
       - {eval_time: 9m, alertname: RollcallNewDeadLetters}
       - eval_time: 15m
@@ -552,5 +552,5 @@ tests:
           - exp_labels: {severity: warning, job: a}
             exp_annotations:
               summary: "Dead letters in a have grown by 3 within an hour."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#rollcallnewdeadletters
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnewdeadletters
       - {eval_time: 71m, alertname: RollcallNewDeadLetters}

@@ -14,7 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// The tables in this file say who may do what. They are written from docs/security.md and
+// The tables in this file say who may do what. They are written from docs/operating/security.md and
 // take nothing from the permissions of package api, so that a mistake there fails here.
 
 // accessRow is one kind of request. All requests concern the lease and the mailbox web-1

@@ -75,7 +75,7 @@ func (c *cluster) keepAlive(count int, ttl time.Duration) (finish func()) {
 	}
 }
 
-// The bound is that of docs/guarantees.md. Above 500 ms per write, renewals time out before
+// The bound is that of docs/reference/guarantees.md. Above 500 ms per write, renewals time out before
 // they commit.
 func TestSlowCommitsExpireOnlySilentLeases(t *testing.T) {
 	const ms = time.Millisecond
@@ -118,7 +118,7 @@ func TestSlowCommitsExpireOnlySilentLeases(t *testing.T) {
 	}
 }
 
-// The holders follow docs/concepts.md: they repeat a heartbeat until it is acknowledged.
+// The holders follow docs/guides/concepts.md: they repeat a heartbeat until it is acknowledged.
 func TestHolderThatRetriesOneSeqOutlivesSlowCommits(t *testing.T) {
 	for _, write := range []time.Duration{450, 600, 1000, 1500} {
 		write *= time.Millisecond

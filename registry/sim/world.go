@@ -1,6 +1,6 @@
 // Package sim runs whole clusters of registries, each from one seed. Three real
 // [registry.Replica]s run on a model of Raft's log, with clients of several kinds and with
-// faults. All of it happens in virtual time, and the promises of docs/guarantees.md are
+// faults. All of it happens in virtual time, and the promises of docs/reference/guarantees.md are
 // checked at every step.
 //
 // The state machine, the judge of time, the codec, and the durable image with its reload

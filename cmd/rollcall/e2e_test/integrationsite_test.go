@@ -22,7 +22,7 @@ import (
 // siteName is the host name that has the addresses of all nodes, as in the snippets.
 const siteName = "rollcall.example"
 
-// site is the set-up of docs/integrations.md: three nodes with the same ports at different
+// site is the set-up of docs/guides/integrations.md: three nodes with the same ports at different
 // loopback addresses, instances of the service web, and the files of the clients.
 type site struct {
 	cluster

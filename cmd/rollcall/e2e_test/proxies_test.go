@@ -20,7 +20,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 )
 
-// TestProxiesCarryTheFourJobs runs the configurations of docs/proxies.md. Each proxy has a
+// TestProxiesCarryTheFourJobs runs the configurations of docs/operating/proxies.md. Each proxy has a
 // namespace of its own.
 func TestProxiesCarryTheFourJobs(t *testing.T) {
 	t.Parallel()

@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// proxyProgram says how to run a proxy with the blocks of docs/proxies.md.
+// proxyProgram says how to run a proxy with the blocks of docs/operating/proxies.md.
 type proxyProgram struct {
 	name, language string
 	// withToken and secured put a further block where its first line says.
@@ -28,7 +28,7 @@ type proxyProgram struct {
 // before returns config with text in front of each anchor.
 func before(config, anchor, text string) string {
 	if !strings.Contains(config, anchor) {
-		panic("docs/proxies.md lacks " + anchor)
+		panic("docs/operating/proxies.md lacks " + anchor)
 	}
 	return strings.ReplaceAll(config, anchor, "\n"+text+"\n"+anchor)
 }
@@ -68,7 +68,7 @@ var proxyPrograms = []proxyProgram{
 // documentedConfig returns the configuration for an open or a secured cluster.
 func (p proxyProgram) documentedConfig(t *testing.T, secured bool) string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(repository, "docs/proxies.md"))
+	page, err := os.ReadFile(filepath.Join(repository, "docs/operating/proxies.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +78,7 @@ func (p proxyProgram) documentedConfig(t *testing.T, secured bool) string {
 		global, blocks = blocks[0][1], blocks[1:]
 	}
 	if len(blocks) != 3 {
-		t.Fatalf("docs/proxies.md has %d blocks for %s, want the configuration, a token and a secured cluster", len(blocks), p.name)
+		t.Fatalf("docs/operating/proxies.md has %d blocks for %s, want the configuration, a token and a secured cluster", len(blocks), p.name)
 	}
 	if secured {
 		return fmt.Sprintf(p.wrapper, global, p.secured(blocks[0][1], blocks[2][1]))

@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains how to install, upgrade and scale a cluster.
+# docs/operating/kubernetes.md explains how to install, upgrade and scale a cluster.
 
 image:
   # Both are required, because no image is published: build one and push it to your registry.

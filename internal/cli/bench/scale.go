@@ -23,7 +23,7 @@ type unitCost struct {
 	about string // what the cost is for
 }
 
-// unitCosts are the costs that bench scale calculates with. docs/benchmarks.md says how
+// unitCosts are the costs that bench scale calculates with. docs/internals/benchmarks.md says how
 // each was measured, and a test compares its table with this one.
 var unitCosts = []unitCost{
 	{"http_beat", 46, "µs", "a heartbeat over HTTP, on three nodes together"},
@@ -81,7 +81,7 @@ func newScaleCmd() *cobra.Command {
 		Short: "Calculate the capacity of a cluster of a given size, without running one",
 		Long: "Calculate the load of each node, which resource runs out first, and how many leases fit. The command sends no request\n" +
 			"to any node. It multiplies the load by these costs, which were measured under full load on the two slow cores that\n" +
-			"docs/benchmarks.md describes:\n\n" +
+			"docs/internals/benchmarks.md describes:\n\n" +
 			describeCosts() + "\n--cost replaces one of these costs. Latency and failures are not calculated.",
 		Example: "  rollcall bench scale --leases 5e6 --edges 9 --way session\n  rollcall bench scale --cost http_beat=20 --sync 1.5",
 		Args:    command.RequireArgs(0, 0, ""),

@@ -22,13 +22,13 @@ func defaultPlan(t *testing.T, costs ...string) *scalePlan {
 	return p
 }
 
-// TestScalingDocumentMatchesTheCommand compares the capacities in docs/scaling.md and the
-// unit costs in docs/benchmarks.md with the command.
+// TestScalingDocumentMatchesTheCommand compares the capacities in docs/operating/scaling.md and the
+// unit costs in docs/internals/benchmarks.md with the command.
 func TestScalingDocumentMatchesTheCommand(t *testing.T) {
 	want := make(map[string][]string) // rows by page
 	for _, c := range unitCosts {
 		value := strings.TrimSpace(strconv.FormatFloat(c.value, 'f', -1, 64) + " " + c.unit)
-		want["benchmarks.md"] = append(want["benchmarks.md"], fmt.Sprintf("| `%s` | %s | %s |", c.name, value, c.about))
+		want["internals/benchmarks.md"] = append(want["internals/benchmarks.md"], fmt.Sprintf("| `%s` | %s | %s |", c.name, value, c.about))
 	}
 	for _, nodes := range [][2]int{{1, 0}, {3, 0}, {5, 0}, {3, 3}, {3, 9}, {3, 27}} {
 		row := fmt.Sprintf("| %d | %d |", nodes[0], nodes[1])
@@ -38,7 +38,7 @@ func TestScalingDocumentMatchesTheCommand(t *testing.T) {
 			most, _ := p.mostLeases()
 			row += " " + formatRounded(most) + " |"
 		}
-		want["scaling.md"] = append(want["scaling.md"], row)
+		want["operating/scaling.md"] = append(want["operating/scaling.md"], row)
 	}
 	for name, rows := range want {
 		page, err := os.ReadFile("../../../docs/" + name)

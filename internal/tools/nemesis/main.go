@@ -2,7 +2,7 @@
 
 // Nemesis runs the nodes of a cluster as real processes on a network of its own. A
 // fleet of clients uses the cluster while nemesis breaks one thing after another, and
-// it checks every answer against the promises in docs/guarantees.md. It needs root, ip
+// it checks every answer against the promises in docs/reference/guarantees.md. It needs root, ip
 // and iptables, and touches nothing outside of its own namespaces (see package lab).
 //
 // It does not test what survives a loss of power. The tests of package raftstore do.

@@ -30,13 +30,13 @@ func TestScenariosAreParsed(t *testing.T) {
 }
 
 func TestEveryFaultIsDescribed(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/testing.md")
+	page, err := os.ReadFile("../../../docs/internals/testing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, f := range faults {
 		if !strings.Contains(string(page), "`"+f.name+"`") || f.about == "" {
-			t.Errorf("%s is not in docs/testing.md", f.name)
+			t.Errorf("%s is not in docs/internals/testing.md", f.name)
 		}
 	}
 }

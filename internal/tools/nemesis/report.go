@@ -116,7 +116,7 @@ func (r *testRun) saveReport(findings []finding) {
 }
 
 // kind says which promise was broken, or what else went wrong. The numbers are those of
-// the promises in docs/guarantees.md.
+// the promises in docs/reference/guarantees.md.
 type kind string
 
 const (

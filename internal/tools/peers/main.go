@@ -1,5 +1,5 @@
 // Command peers measures the same workloads against rollcall and other systems, one after
-// another on this machine, and writes the results into docs/benchmarks.md.
+// another on this machine, and writes the results into docs/internals/benchmarks.md.
 //
 // The loops that send requests and count latencies are those of `rollcall bench`, in
 // package driver of the main module. This program adds the clients of each system behind

@@ -79,13 +79,13 @@ func TestMedian(t *testing.T) {
 	}
 }
 
-const docs = "../../../docs"
+const docs = "../../../docs/internals"
 
 // copyPage copies the real page, and returns options that write the copy.
 func copyPage(t *testing.T) options {
 	dir := t.TempDir()
-	o := options{write: filepath.Join(dir, "benchmarks.md"), results: filepath.Join(dir, "results.json")}
-	err := errors.Join(os.WriteFile(o.write, []byte(readFile(t, docs+"/benchmarks.md")), 0o644), os.Mkdir(filepath.Join(dir, "images"), 0o700))
+	o := options{write: filepath.Join(dir, "internals", "benchmarks.md"), results: filepath.Join(dir, "results.json")}
+	err := errors.Join(os.Mkdir(filepath.Dir(o.write), 0o700), os.WriteFile(o.write, []byte(readFile(t, docs+"/benchmarks.md")), 0o644), os.Mkdir(filepath.Join(dir, "images"), 0o700))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func TestPageShowsTheSavedResults(t *testing.T) {
 	}
 	for _, name := range []string{"benchmarks.md", chartPath} {
 		if readFile(t, filepath.Join(filepath.Dir(o.write), name)) != readFile(t, filepath.Join(docs, name)) {
-			t.Errorf("docs/%s is outdated: run make bench-peers ROUNDS=0", name)
+			t.Errorf("docs/internals/%s is outdated: run make bench-peers ROUNDS=0", name)
 		}
 	}
 }

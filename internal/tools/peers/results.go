@@ -130,7 +130,7 @@ func showSaved(o options, selected []*workload, out io.Writer) error {
 }
 
 // chartPath is the path of the chart, relative to the page.
-const chartPath = "images/ratios.svg"
+const chartPath = "../images/ratios.svg"
 
 // writePage writes the chart and all generated sections of the page. They leave out the
 // baseline.

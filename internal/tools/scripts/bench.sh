@@ -1,6 +1,6 @@
 #!/bin/sh
 # Three nodes as processes on this machine, and the load driver beside them: the
-# runs behind docs/benchmarks.md. DURATION (30s) is that of each run, of which
+# runs behind docs/internals/benchmarks.md. DURATION (30s) is that of each run, of which
 # there are RUNS (1); the figures of several are their medians.
 set -eu
 

@@ -3,7 +3,7 @@
 # disk, listed, read again by a node that was killed; then a tenth as many beside
 # them fall silent at once while others are renewed, RUNS (1) times. LEASES (1000000)
 # and SILENT (a tenth) are how many, TTL (30s) is that of the silent. What it prints is
-# in docs/benchmarks.md.
+# in docs/internals/benchmarks.md.
 set -eu
 
 leases=${LEASES:-1000000}

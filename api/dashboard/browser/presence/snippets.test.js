@@ -1,4 +1,4 @@
-// Runs the code of docs/presence.md against a real node with a secret.
+// Runs the code of docs/guides/presence.md against a real node with a secret.
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
@@ -10,7 +10,7 @@ import { environment, eventually, program, RollcallNode, scratch, startCluster, 
 import { ANN, BOB } from './chat.js';
 
 const python = process.env.PYTHON ?? '/usr/bin/python3'; // the one that sees Debian's python3-jwt
-const page = readFileSync(new URL('../../../../docs/presence.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../../../docs/guides/presence.md', import.meta.url), 'utf8');
 const directory = mkdtempSync(join(scratch, 'snippets-'));
 const [node] = await startCluster({ secured: true });
 after(() => node.kill());

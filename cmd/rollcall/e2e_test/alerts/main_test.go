@@ -26,7 +26,7 @@ const (
 	rulesFile     = root + "deploy/monitoring/alerts.yaml"
 	scrapeFile    = root + "deploy/monitoring/prometheus.yml"
 	dashboardFile = root + "deploy/monitoring/grafana.json"
-	runbookFile   = root + "docs/monitoring.md"
+	runbookFile   = root + "docs/operating/monitoring.md"
 )
 
 var ruleTestFiles = []string{root + "deploy/monitoring/alerts_test.yaml", root + "deploy/monitoring/alerts_slow_test.yaml"}

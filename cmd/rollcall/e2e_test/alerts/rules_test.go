@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-const runbookURL = "https://github.com/rollcall/rollcall/blob/main/docs/monitoring.md#"
+const runbookURL = "https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#"
 
 // selector matches a metric of a node, with its label matchers.
 var selector = regexp.MustCompile(`(?:^|[^:\w])((?:rollcall|process|go)_\w+(?:\{[^}]*\})?)`)
@@ -86,18 +86,18 @@ func TestEveryAlertHasARunbookEntry(t *testing.T) {
 			delay = "at once"
 		}
 		if want := "**" + severity + "** " + delay + "."; !strings.HasPrefix(entries[r.Alert], want) {
-			t.Errorf("docs/monitoring.md needs an entry ### %s that begins with %q", r.Alert, want)
+			t.Errorf("docs/operating/monitoring.md needs an entry ### %s that begins with %q", r.Alert, want)
 		}
 		delete(entries, r.Alert)
 	}
 	for name := range entries {
-		t.Errorf("docs/monitoring.md has an entry for %s, which is no alert", name)
+		t.Errorf("docs/operating/monitoring.md has an entry for %s, which is no alert", name)
 	}
 }
 
 func TestPageShowsTheScrapeConfiguration(t *testing.T) {
 	if !strings.Contains(read(t, runbookFile), "```yaml\n"+read(t, scrapeFile)+"```") {
-		t.Error("docs/monitoring.md differs from deploy/monitoring/prometheus.yml")
+		t.Error("docs/operating/monitoring.md differs from deploy/monitoring/prometheus.yml")
 	}
 }
 

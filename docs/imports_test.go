@@ -1,0 +1,206 @@
+package docs
+
+import (
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+const (
+	module = "github.com/rollcall/rollcall/"
+	// libraries import nothing of this module, and every package may import them.
+	libraries = "internal/lib/"
+)
+
+// layers says what the source of each package may import, which must be in an earlier line. A name
+// that ends in /* stands for the packages under that folder. Tests may import from all earlier lines.
+const layers = `
+internal/tools/testenv:
+docs api/dashboard:
+api/wire:
+registry/wheel:
+registry: registry/wheel
+registry/watch: registry
+registry/sim: registry
+raftstore/pages:
+internal/journal:
+raftstore: registry raftstore/pages internal/journal
+gossip:
+clientsdk/internal/callback:
+clientsdk: api/wire clientsdk/internal/callback
+clientsdk/js:
+clientsdk/outbox: clientsdk api/wire raftstore/pages clientsdk/internal/callback
+internal/catalog: api/wire registry
+api/internal/backend api/internal/pagecache: api/wire registry registry/watch
+api/internal/codec api/internal/ratelimit api/internal/rtt api/internal/tenancy api/internal/trace api/internal/workers: api/wire
+api/internal/admission:
+api/internal/render: api/internal/* api/wire registry registry/watch
+api/internal/problem api/internal/backend/backendtest: api/internal/* api/wire registry registry/watch
+api/internal/budget: api/internal/*
+api/internal/params api/internal/metrics: api/internal/* api/wire registry registry/watch
+api/internal/ticket: api/internal/* api/wire
+api/internal/access api/internal/origin: api/internal/* api/wire registry registry/watch internal/catalog
+api/internal/conns: api/internal/* api/wire
+api/internal/longlived: api/internal/* api/wire
+api/internal/ops: api/internal/* api/wire registry registry/watch internal/catalog
+api/internal/exchange api/internal/snapshot api/internal/feed: api/internal/* api/wire registry registry/watch
+api/internal/catalogfeed: api/wire registry registry/watch internal/catalog
+api/internal/scan: api/internal/* registry
+api/internal/health: api/wire registry internal/catalog
+api/internal/instances: api/internal/* api/wire registry
+api/internal/search: api/internal/* api/wire registry
+api/internal/rest api/internal/discovery api/internal/stream api/internal/session api/internal/loop: api/internal/* api/wire api/dashboard docs registry registry/watch
+api: api/internal/* api/wire registry registry/watch internal/catalog
+api/dns api/consul: api api/internal/* api/wire registry internal/catalog
+internal/secret: api/wire
+internal/peer: internal/secret
+internal/collector: registry
+internal/membership: gossip raftstore internal/peer
+internal/tools/history: api/wire
+internal/backup: raftstore
+internal/telemetry: registry
+internal/service: api api/wire internal/secret
+internal/node: api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry
+clientsdk/rollcalltest: api/wire clientsdk internal/node registry
+internal/agent/probe: clientsdk internal/catalog
+internal/agent/state: internal/agent/probe internal/catalog
+internal/agent/link: api/wire clientsdk internal/catalog
+internal/agent/servicefile:
+internal/agent: internal/agent/* api/consul api/wire clientsdk internal/catalog
+clientsdk/balancer: clientsdk api/wire
+docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
+docs/examples/chat: api/wire clientsdk clientsdk/js internal/node
+internal/demo: api api/wire clientsdk internal/node internal/peer
+internal/tools/localcluster internal/tools/loadgen/driver:
+internal/tools/lab internal/tools/loadgen: internal/tools/* api/wire
+internal/tools/backdate: raftstore registry
+internal/tools/nemesis: internal/tools/* api/wire clientsdk
+internal/cli/exit internal/cli/render: api/wire
+internal/cli/flagparse: internal/cli/*
+internal/cli/command: internal/cli/* api/wire clientsdk internal/secret
+internal/cli/clitest: internal/cli/* internal/tools/testenv
+internal/cli/supervise:
+internal/cli/webhook:
+internal/cli/alert: internal/cli/* api/wire clientsdk internal/catalog
+internal/settings: internal/cli/* internal/node internal/secret api
+internal/cli/lease internal/cli/query internal/cli/mail: internal/cli/* api/wire clientsdk internal/catalog
+internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node internal/secret internal/backup raftstore
+internal/cli/bench: internal/cli/* internal/tools/loadgen
+internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/node internal/secret internal/backup internal/settings
+internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node internal/settings internal/membership internal/secret internal/service
+internal/cli/agent: internal/cli/* api/consul api/wire internal/agent internal/agent/link internal/service internal/settings
+internal/cli: internal/cli/* clientsdk internal/settings
+internal/tools/manual: internal/cli
+cmd/rollcall: internal/cli
+`
+
+// layer is a line of layers.
+type layer struct {
+	line    int
+	imports []string
+}
+
+func (l layer) allows(path string) bool {
+	return slices.ContainsFunc(l.imports, func(name string) bool {
+		folder, all := strings.CutSuffix(name, "*")
+		return name == path || all && strings.HasPrefix(path, folder)
+	})
+}
+
+// TestImportsGoDown checks every package against layers, as go/build/deps_test.go does for the
+// standard library. External test packages (package x_test) are exempt, since nothing can import them.
+func TestImportsGoDown(t *testing.T) {
+	table, found := parseLayers(t), make(map[string]bool)
+	for _, file := range goFiles(t) {
+		dir := filepath.ToSlash(filepath.Dir(file))
+		imports, external := readImports(t, file)
+		if external {
+			continue
+		}
+		found[dir] = true
+		own, listed := table[dir]
+		if !listed && !strings.HasPrefix(dir, libraries) {
+			t.Errorf("%s: add a line for its package to layers", file)
+			continue
+		}
+		for _, imported := range imports {
+			switch {
+			case listed && strings.HasPrefix(imported, libraries):
+			case table[imported].line >= own.line:
+				t.Errorf("%s imports %s, which must be in an earlier line of layers", file, imported)
+			case !own.allows(imported) && !strings.HasSuffix(file, "_test.go"):
+				t.Errorf("%s imports %s, which its line in layers does not name", file, imported)
+			}
+		}
+	}
+	for dir := range table {
+		if !found[dir] {
+			t.Errorf("%s is in layers, but is no package", dir)
+		}
+	}
+}
+
+func parseLayers(t *testing.T) map[string]layer {
+	t.Helper()
+	table := make(map[string]layer)
+	for i, line := range strings.Split(layers, "\n") {
+		packages, imports, _ := strings.Cut(line, ":")
+		for path := range strings.FieldsSeq(packages) {
+			if _, twice := table[path]; twice {
+				t.Errorf("%s is twice in layers", path)
+			}
+			table[path] = layer{i, strings.Fields(imports)}
+		}
+	}
+	return table
+}
+
+// goFiles returns the Go files of the main module, relative to its root.
+func goFiles(t *testing.T) (files []string) {
+	t.Helper()
+	err := fs.WalkDir(os.DirFS(".."), ".", func(path string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		name := entry.Name()
+		if entry.IsDir() && path != "." && (name == "testdata" || name == "node_modules" || strings.HasPrefix(name, ".") || isModule(path)) {
+			return fs.SkipDir
+		}
+		if !entry.IsDir() && strings.HasSuffix(name, ".go") {
+			files = append(files, path)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+func isModule(dir string) bool {
+	_, err := os.Stat(filepath.Join("..", dir, "go.mod"))
+	return err == nil
+}
+
+// readImports returns the packages of this module that a file imports, and whether the file is in an
+// external test package.
+func readImports(t *testing.T, name string) (imports []string, external bool) {
+	t.Helper()
+	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join("..", name), nil, parser.ImportsOnly)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, spec := range file.Imports {
+		imported, _ := strconv.Unquote(spec.Path.Value) // the parser has checked it
+		if ours, ok := strings.CutPrefix(imported, module); ok {
+			imports = append(imports, ours)
+		}
+	}
+	return imports, strings.HasSuffix(file.Name.Name, "_test")
+}
