@@ -119,7 +119,8 @@ func readReference(t *testing.T, name string) string {
 func settingRows(t *testing.T) map[string]string {
 	t.Helper()
 	rows := make(map[string]string)
-	settings, _, _ := strings.Cut(readReference(t, "configuration.md"), "\n## ")
+	_, settings, _ := strings.Cut(readReference(t, "configuration.md"), "\n## Settings\n")
+	settings, _, _ = strings.Cut(settings, "\n## ")
 	for line := range strings.Lines(settings) {
 		cells := strings.Split(line, "|")
 		if len(cells) < 4 || !strings.Contains(cells[1], "`") {
