@@ -1,5 +1,6 @@
 // Command peers measures the same workloads against rollcall and other systems, one after
-// another on this machine, and writes the results into docs/internals/benchmarks.md.
+// another on this machine, and writes the ratios into docs/internals/benchmarks.md. It keeps
+// the samples in results.json, and writes all figures into results.md.
 //
 // The loops that send requests and count latencies are those of `rollcall bench`, in
 // package driver of the main module. This program adds the clients of each system behind
@@ -86,7 +87,7 @@ func parseOptions(args []string, usage io.Writer) (options, error) {
 	f.StringVar(&o.baseline, "baseline", "", "another binary of rollcall, which is measured as one more system")
 	f.DurationVar(&o.syncDelay, "sync-delay", 0, "added to every fsync and fdatasync of every server")
 	f.StringVar(&o.write, "write", "", "the page whose chart and tables are updated after each workload")
-	f.StringVar(&o.results, "results", "internal/tools/peers/results.json", "the file that keeps the samples behind that page")
+	f.StringVar(&o.results, "results", "internal/tools/peers/results.json", "the file that keeps the samples behind that page; all figures go into a .md file beside it")
 	if err := f.Parse(args); err != nil {
 		return o, fmt.Errorf("%w: %w", errUsage, err)
 	}

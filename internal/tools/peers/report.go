@@ -42,7 +42,7 @@ func (rs results) details(workloads []*workload) string {
 	var out strings.Builder
 	out.WriteString(rs.facts(workloads))
 	for _, w := range workloads {
-		fmt.Fprintf(&out, "\n### %s\n\n", w.title) // other pages link to it
+		fmt.Fprintf(&out, "\n## %s\n\n", w.title) // other pages link to it
 		if rs[w.name] == nil {
 			fmt.Fprintf(&out, "Not measured (`WORKS=%s`).\n", w.name)
 		} else {

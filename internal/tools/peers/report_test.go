@@ -94,13 +94,19 @@ func copyPage(t *testing.T) options {
 
 func TestPageShowsTheSavedResults(t *testing.T) {
 	o := copyPage(t)
-	o.results = "results.json"
+	if err := os.WriteFile(o.results, []byte(readFile(t, "results.json")), 0o644); err != nil {
+		t.Fatal(err)
+	}
 	if err := showSaved(o, nil, io.Discard); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"benchmarks.md", chartPath} {
-		if readFile(t, filepath.Join(filepath.Dir(o.write), name)) != readFile(t, filepath.Join(docs, name)) {
-			t.Errorf("docs/internals/%s is outdated: run make bench-peers ROUNDS=0", name)
+	for committed, written := range map[string]string{
+		filepath.Join(docs, "benchmarks.md"): o.write,
+		filepath.Join(docs, chartPath):       filepath.Join(filepath.Dir(o.write), chartPath),
+		"results.md":                         figuresPath(o.results),
+	} {
+		if readFile(t, written) != readFile(t, committed) {
+			t.Errorf("%s is outdated: run make bench-peers ROUNDS=0", committed)
 		}
 	}
 }
@@ -115,13 +121,13 @@ func TestRunUpdatesOnlyItsOwnRows(t *testing.T) {
 	if err := errors.Join(save(o, "failover", took(100)), save(o, "storm", took(200)), save(o, "failover", took(300)), save(slow, "failover", took(400))); err != nil {
 		t.Fatal(err)
 	}
-	page := readFile(t, o.write)
+	pages := readFile(t, o.write) + readFile(t, figuresPath(o.results))
 	for text, want := range map[string]bool{
 		"| 100 ms | etcd: 900 ms |": false, "| 200 ms | Redis*: 900 ms | 4.50× |": true, "| 300 ms | etcd: 900 ms | 3.00× |": true,
 		"| 400 ms | etcd: 900 ms |": true, "| rollcall | 200 ms (one run) | - |": true, "| baseline": false,
 	} {
-		if strings.Contains(page, text) != want {
-			t.Errorf("the page has %q: %v, want %v", text, !want, want)
+		if strings.Contains(pages, text) != want {
+			t.Errorf("the pages have %q: %v, want %v", text, !want, want)
 		}
 	}
 	if !took(1).isComplete("failover") || took(1).isComplete("memory") {

@@ -116,7 +116,7 @@ func save(o options, name string, r *result) error {
 	return showSaved(o, nil, io.Discard) // the page shows the figures as the file has rounded them
 }
 
-// showSaved prints the saved results, and writes the page from them.
+// showSaved prints the saved results, and writes the page and the file of all figures from them.
 func showSaved(o options, selected []*workload, out io.Writer) error {
 	a, err := loadArchive(o.results)
 	if err != nil {
@@ -126,7 +126,24 @@ func showSaved(o options, selected []*workload, out io.Writer) error {
 	if o.write == "" {
 		return nil
 	}
-	return a.writePage(o.write)
+	return errors.Join(a.writePage(o.write), a.writeFigures(figuresPath(o.results)))
+}
+
+// figuresPath returns the path of the Markdown file beside the saved results.
+func figuresPath(results string) string {
+	return strings.TrimSuffix(results, ".json") + ".md"
+}
+
+const figuresHead = `# All figures of the comparison
+
+` + "`make bench-peers`" + ` generates this file from the saved samples; do not edit it.
+[Benchmarks](../../../docs/internals/benchmarks.md#the-same-work-against-others) has the method.
+
+`
+
+// writeFigures writes the table of every workload, without the baseline.
+func (a *archive) writeFigures(path string) error {
+	return os.WriteFile(path, []byte(figuresHead+a.Plain.details(workloads())), 0o644)
 }
 
 // chartPath is the path of the chart, relative to the page.
@@ -136,13 +153,10 @@ const chartPath = "../images/ratios.svg"
 // baseline.
 func (a *archive) writePage(page string) error {
 	all := workloads()
-	others := slices.DeleteFunc(workloads(), func(w *workload) bool { return w.name == locksName })
 	rows := a.Plain.compare(all)
 	err := replaceSections(page, map[string]string{
 		"ratios":    fmt.Sprintf("![%s](%s)\n\n%s", describeChart(rows), chartPath, ratioTable(rows)),
 		"slow-disk": a.SlowDisk.facts(all) + "\n" + ratioTable(a.SlowDisk.compare(all)),
-		"peers":     a.Plain.details(others),
-		locksName:   a.Plain.details([]*workload{lockWorkload()}),
 	})
 	if err != nil {
 		return err

@@ -176,7 +176,7 @@ type sizes struct {
 	idlePeriod time.Duration // between two heartbeats of a person
 }
 
-// fullSizes are the sizes behind the table in docs/internals/benchmarks.md.
+// fullSizes are the sizes behind the tables in results.md.
 func fullSizes() sizes {
 	return sizes{
 		connections: 512, pipelines: 64, depth: 100, leases: 2048, batched: 16_000, batch: 1000,

@@ -16,7 +16,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 )
 
-// locksName names the workload of make bench-locks, and its section of the page.
+// locksName names the workload of make bench-locks.
 const locksName = "locks"
 
 // lockTTL is the default TTL of a session of etcd.
