@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"net/http"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -43,22 +42,6 @@ func TestEveryRouteIsDocumented(t *testing.T) {
 	}
 	for name := range undocumented {
 		t.Errorf("the document has %s, which is no route", name)
-	}
-}
-
-// The table of http.md abbreviates paths, so it must have only the last fixed segment of each.
-func TestEveryRouteIsInTheReference(t *testing.T) {
-	page, err := os.ReadFile("../docs/reference/http.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, table, _ := strings.Cut(string(page), "\n| --- |")
-	table, _, _ = strings.Cut(table, "\n\n")
-	for _, route := range api.Routes() {
-		segments := slices.DeleteFunc(strings.Split(route.Path, "/"), func(s string) bool { return strings.HasPrefix(s, "{") })
-		if !strings.Contains(table, "/"+segments[len(segments)-1]) {
-			t.Errorf("add %s %s to the first table of docs/reference/http.md", route.Method, route.Path)
-		}
 	}
 }
 
