@@ -51,36 +51,43 @@ export CGO_ENABLED := 0
 .DEFAULT_GOAL := build
 
 .PHONY: help
-help: ## this list
-	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 16
+help:
+	@awk -F ':.*## ' '/^##@ / { print gap substr($$0, 5) ":"; gap = "\n" } /^[a-z0-9-]+:.*## / { printf "  %-17s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+##@ Every day
 
 .PHONY: build
 build: ## the binary, in bin/
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/rollcall ./cmd/rollcall
 
-.PHONY: dist
-dist: ## archives, packages, SBOMs and the npm tarball, in dist/release; PLATFORMS=linux_amd64 or all; needs goreleaser, syft, npm, jq
-	GOTOOLCHAIN=$(RELEASE_GO) PLATFORMS='$(PLATFORMS)' TAG='$(TAG)' .ci/dist
-
-.PHONY: wasm
-wasm: ## compile the Go client for browsers
-	GOOS=js GOARCH=wasm $(GO) build ./clientsdk
-
-# These two need only this machine's platform. After make dist, `make -o dist …` uses its files.
-vulncheck test-packages: PLATFORMS = linux_$(shell $(GO) env GOARCH)
-
-.PHONY: vulncheck
-vulncheck: dist ## govulncheck on the release binaries, with a pinned copy of the database; VULNDB=https://vuln.go.dev uses the live one
-	GOVULNCHECK=$(GOVULNCHECK) VULNDB='$(VULNDB)' .ci/vulncheck dist/release/*/rollcall*
-
-.PHONY: test-packages
-test-packages: dist ## install, upgrade and remove the .deb and the .rpm in a clean Debian that runs systemd; as root
-	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/packages
-
 .PHONY: test
 test: ## the tests of the main module; they need only Go. COVER=1 records coverage
 	@mkdir -p dist
 	TMPDIR=$(SCRATCH) $(GO) test $(call profile,main) ./...
+
+.PHONY: lint
+lint: ## golangci-lint on all modules and build tags (see .golangci.yml), actionlint, and shellcheck if installed
+	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients,deploy
+	$(GO) run $(GOLANGCI) run --build-tags failpoint,planted,e2e $(sort $(call tagged,failpoint,*.go) $(call tagged,planted,*.go))
+	for module in $(MODULES); do (cd $$module && $(GO) run $(GOLANGCI) run) || exit 1; done
+	$(GO) run $(ACTIONLINT) .github/workflows/*.yml
+	@if command -v shellcheck >/dev/null; then \
+		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh deploy/package/*.sh internal/tools/scripts/*.sh; \
+	else \
+		echo 'shellcheck is not installed: the shell scripts were not checked'; test -z "$$CI"; \
+	fi
+
+.PHONY: up
+up: image ## three nodes in containers, and wait until they are healthy
+	$(COMPOSING) up -d
+	@deploy/wait-healthy.sh $$($(COMPOSING) ps -q)
+	@echo 'Try: ROLLCALL_ADDR=http://127.0.0.1:7700,http://127.0.0.1:7710,http://127.0.0.1:7720 go run ./cmd/rollcall cluster status'
+
+.PHONY: down
+down: ## stop the containers and delete their data
+	$(SECURED) down --volumes --timeout 15
+
+##@ More tests
 
 .PHONY: test-grpc
 test-grpc: ## the tests of the module grpcresolver, with grpc-go against real nodes
@@ -90,6 +97,10 @@ test-grpc: ## the tests of the module grpcresolver, with grpc-go against real no
 .PHONY: test-traced
 test-traced: ## the test of the example docs/examples/traced, which is a module of its own
 	$(GO) test -C docs/examples/traced -count 1 .
+
+.PHONY: test-modules
+test-modules: ## go install, the SDK and the gRPC resolver from outside the checkout, through a local git URL
+	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/modules
 
 .PHONY: cover
 cover: ## run test and test-grpc, print statement coverage per package, and fail below the floors in .ci/cover
@@ -104,105 +115,14 @@ race: ## the tests under the race detector; RACED= selects packages, SHORT=1 run
 flakes: ## repeat the tests, shuffled and beside busy loops: ROUNDS (5), BUSY (one per CPU), TESTS (./...; also flags of go test)
 	TMPDIR=$(SCRATCH) GO='$(GO)' .ci/flakes $(or $(ROUNDS),5) $(or $(BUSY),$$(getconf _NPROCESSORS_ONLN)) $(or $(TESTS),./...)
 
-.PHONY: scratch
-scratch:
-	@echo $(SCRATCH)
+.PHONY: fuzz
+fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOBS packages at once; FUZZDEPS=no collects no coverage in dependencies
+	@grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n 1 dirname | sort -u | \
+		TMPDIR=$(SCRATCH) GO='$(GO)' xargs -P $(FUZZJOBS) -I PACKAGE .ci/fuzz PACKAGE $(FUZZTIME)
 
 .PHONY: e2e
 e2e: ## end-to-end tests of real processes: crashes, pauses, disk faults, upgrades; E2EJOBS (4) at once
 	$(GO) test -tags e2e -count 1 -p 1 -parallel $(E2EJOBS) -timeout 20m ./cmd/rollcall/e2e_test/...
-
-.PHONY: locks
-locks: ## 20 processes contend for a lock for DURATION (2m), under the faults of SEED; as root
-	$(GO) test -tags e2e -count 1 -timeout 24h -v ./cmd/rollcall/e2e_test/locks -args -seed $(SEED) -duration $(or $(DURATION),2m)
-
-.PHONY: test-clients
-test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers, and the proxies of docs/operating/proxies.md work; as root
-	$(GO) test -tags e2e,clients -count 1 -timeout 10m -v -run '^Test(Integrations|Proxies)' ./cmd/rollcall/e2e_test
-
-.PHONY: test-modules
-test-modules: ## go install, the SDK and the gRPC resolver from outside the checkout, through a local git URL
-	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/modules
-
-.PHONY: test-kubernetes
-test-kubernetes: build ## install the Helm chart into a real control plane, and run its pods as processes; as root
-	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/kubernetes
-
-.PHONY: test-alerts
-test-alerts: build ## the alert rules and the Grafana dashboard's queries, with real Prometheus and Alertmanager; SPEEDUP=1 keeps their durations
-	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 3 -timeout 30m -v ./cmd/rollcall/e2e_test/alerts $(if $(SPEEDUP),-args -speedup $(SPEEDUP))
-
-.PHONY: test-consul
-test-consul: build ## consul/api's published tests, replays of Spring, Nomad, Ocelot and APISIX, and Traefik through agents; needs consul and traefik
-	$(GO) test -C internal/tools/interop -count 1 -parallel 6 -timeout 30m -run '^Test(Published|Replays|Traefik)' .
-
-.PHONY: test-oracle
-test-oracle: build ## the same requests to Consul and to rollcall, from SEEDS (10) seeds; needs consul 1.7.3
-	TMPDIR=$(SCRATCH) $(GO) test -C internal/tools/interop/oracle -count 1 -parallel 2 -timeout 24h . $(if $(filter file,$(origin SEEDS)),,-seeds $(SEEDS))
-
-.PHONY: interop
-interop: build ## test-consul and test-grpc, and consul-template and Traefik through failovers; prints their delays
-	$(GO) test -C internal/tools/interop -count 1 -parallel 6 -timeout 30m -v .
-	$(GO) test -C grpcresolver -count 1 -v ./...
-
-%/node_modules: %/package-lock.json
-	cd $* && npm ci && touch node_modules
-
-.PHONY: js
-js: $(JS_DIR)/node_modules ## build the JavaScript client into clientsdk/js/dist/rollcall.js, which is committed
-	cd $(JS_DIR) && npm run -s build
-
-.PHONY: test-js
-test-js: build $(JS_DIR)/node_modules ## lint and pack the JavaScript client, and test the tarball against real nodes; needs Node.js 20
-	TMPDIR=$(SCRATCH) node $(JS_DIR)/test/run.js
-
-.PHONY: build-backdate
-build-backdate: ## build bin/backdate, which gives the dashboard's test nodes a past
-	$(GO) build -o bin/backdate ./internal/tools/backdate
-
-.PHONY: test-dashboard
-test-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## the dashboard's types, then Chromium against real nodes; needs Node.js 20 and chromium (or CHROMIUM=)
-	cd $(BROWSER_DIR) && npm run -s types && TMPDIR=$(SCRATCH) npm -s test
-
-.PHONY: build-chat
-build-chat: ## build the example docs/examples/chat as bin/chat
-	$(GO) build -o bin/chat ./docs/examples/chat
-
-.PHONY: test-presence
-test-presence: build build-chat $(BROWSER_DIR)/node_modules ## the chat example in Chromium, and the snippets of docs/guides/presence.md; also needs python3-jwt and openssl
-	cd $(BROWSER_DIR) && TMPDIR=$(SCRATCH) npm run -s test-presence
-
-.PHONY: bench-dashboard
-bench-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## the overview of 300,000 leases, frames per second, and what 20 dashboards cost a node; Linux
-	cd $(BROWSER_DIR) && npm run -s bench
-
-.PHONY: pictures
-pictures: build build-backdate build-chat $(BROWSER_DIR)/node_modules ## take docs/images/*.png from real nodes; six minutes, needs pngquant
-	cd $(BROWSER_DIR) && npm run -s pictures
-
-.PHONY: powercut
-powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (needs root and loop devices)
-	ROLLCALL_POWERCUTS=$(CUTS) ROLLCALL_POWERCUT_SEED=$(SEED) $(GO) test -tags e2e -count 1 -timeout 24h -v -run '^TestPowerCut' ./cmd/rollcall/e2e_test
-
-.PHONY: failpoints
-failpoints: ## kill at every named failpoint of raftstore (builds with the tag failpoint)
-	$(GO) vet -tags failpoint $(call tagged,failpoint,*.go)
-	$(GO) test -tags failpoint -count 1 -timeout 10m -run '^(TestFailpoints|TestFailuresAreRead|TestVersionTellsOfFailpoints)$$' $(call tagged,failpoint,*_test.go)
-
-.PHONY: planted
-planted: ## plant one bug after another; the simulator, the histories and the lock test must catch each (builds with the tag planted)
-	$(GO) vet -tags planted,e2e $(call tagged,planted,*.go)
-	TMPDIR=$(SCRATCH) $(GO) test -tags planted,e2e -timeout 60m -run '^TestPlantedBugsAreCaught$$' $(call tagged,planted,*_test.go)
-
-.PHONY: e2e-docker
-e2e-docker: ## end-to-end tests of three containers; starts a private Docker engine if none is running. TESTFLAGS= go to go test
-	MAKEFLAGS= .ci/with-docker $(GO) test -tags e2e_docker -count 1 -timeout 10m $(TESTFLAGS) ./cmd/rollcall/e2e_test
-
-.PHONY: nemesis
-nemesis: build ## inject faults into real processes under client load; as root. SEED=, SCENARIOS=kill,pause+delay,all,pairs, DURATION=, NODES=
-	$(GO) build -o bin/nemesis ./internal/tools/nemesis
-	bin/nemesis $(if $(SEED),--seed $(SEED)) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(DURATION),--duration $(DURATION)) \
-		$(if $(NODES),--nodes $(NODES))
 
 .PHONY: sim
 sim: ## the deterministic simulator, for SEEDS seeds
@@ -224,10 +144,80 @@ conditions-virtual:
 	printf '%s\n' true false | TMPDIR=$(SCRATCH) GOGC=400 GOMAXPROCS=1 xargs -P 2 -I PAUSES dist/conditions.test -test.timeout 2h $(TESTFLAGS) \
 		-test.run '^TestConditions$$/pauses=PAUSES' -conditions -conditions-seed $(SEED) -quiet $(or $(QUIET),1h)
 
-.PHONY: fuzz
-fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOBS packages at once; FUZZDEPS=no collects no coverage in dependencies
-	@grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n 1 dirname | sort -u | \
-		TMPDIR=$(SCRATCH) GO='$(GO)' xargs -P $(FUZZJOBS) -I PACKAGE .ci/fuzz PACKAGE $(FUZZTIME)
+.PHONY: planted
+planted: ## plant one bug after another; the simulator, the histories and the lock test must catch each (builds with the tag planted)
+	$(GO) vet -tags planted,e2e $(call tagged,planted,*.go)
+	TMPDIR=$(SCRATCH) $(GO) test -tags planted,e2e -timeout 60m -run '^TestPlantedBugsAreCaught$$' $(call tagged,planted,*_test.go)
+
+.PHONY: failpoints
+failpoints: ## kill at every named failpoint of raftstore (builds with the tag failpoint)
+	$(GO) vet -tags failpoint $(call tagged,failpoint,*.go)
+	$(GO) test -tags failpoint -count 1 -timeout 10m -run '^(TestFailpoints|TestFailuresAreRead|TestVersionTellsOfFailpoints)$$' $(call tagged,failpoint,*_test.go)
+
+##@ Tests with other programs, or as root
+
+.PHONY: test-js
+test-js: build $(JS_DIR)/node_modules ## lint and pack the JavaScript client, and test the tarball against real nodes; needs Node.js 20
+	TMPDIR=$(SCRATCH) node $(JS_DIR)/test/run.js
+
+.PHONY: test-dashboard
+test-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## the dashboard's types, then Chromium against real nodes; needs Node.js 20 and chromium (or CHROMIUM=)
+	cd $(BROWSER_DIR) && npm run -s types && TMPDIR=$(SCRATCH) npm -s test
+
+.PHONY: test-presence
+test-presence: build build-chat $(BROWSER_DIR)/node_modules ## the chat example in Chromium, and the snippets of docs/guides/presence.md; also needs python3-jwt and openssl
+	cd $(BROWSER_DIR) && TMPDIR=$(SCRATCH) npm run -s test-presence
+
+.PHONY: test-clients
+test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers, and the proxies of docs/operating/proxies.md work; as root
+	$(GO) test -tags e2e,clients -count 1 -timeout 10m -v -run '^Test(Integrations|Proxies)' ./cmd/rollcall/e2e_test
+
+.PHONY: test-consul
+test-consul: build ## consul/api's published tests, replays of Spring, Nomad, Ocelot and APISIX, and Traefik through agents; needs consul and traefik
+	$(GO) test -C internal/tools/interop -count 1 -parallel 6 -timeout 30m -run '^Test(Published|Replays|Traefik)' .
+
+.PHONY: test-oracle
+test-oracle: build ## the same requests to Consul and to rollcall, from SEEDS (10) seeds; needs consul 1.7.3
+	TMPDIR=$(SCRATCH) $(GO) test -C internal/tools/interop/oracle -count 1 -parallel 2 -timeout 24h . $(if $(filter file,$(origin SEEDS)),,-seeds $(SEEDS))
+
+.PHONY: interop
+interop: build ## test-consul and test-grpc, and consul-template and Traefik through failovers; prints their delays
+	$(GO) test -C internal/tools/interop -count 1 -parallel 6 -timeout 30m -v .
+	$(GO) test -C grpcresolver -count 1 -v ./...
+
+.PHONY: test-alerts
+test-alerts: build ## the alert rules and the Grafana dashboard's queries, with real Prometheus and Alertmanager; SPEEDUP=1 keeps their durations
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 3 -timeout 30m -v ./cmd/rollcall/e2e_test/alerts $(if $(SPEEDUP),-args -speedup $(SPEEDUP))
+
+.PHONY: test-kubernetes
+test-kubernetes: build ## install the Helm chart into a real control plane, and run its pods as processes; as root
+	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/kubernetes
+
+.PHONY: test-packages
+test-packages: dist ## install, upgrade and remove the .deb and the .rpm in a clean Debian that runs systemd; as root
+	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/packages
+
+.PHONY: e2e-docker
+e2e-docker: ## end-to-end tests of three containers; starts a private Docker engine if none is running. TESTFLAGS= go to go test
+	MAKEFLAGS= .ci/with-docker $(GO) test -tags e2e_docker -count 1 -timeout 10m $(TESTFLAGS) ./cmd/rollcall/e2e_test
+
+.PHONY: test-peers
+test-peers: ## run each workload of bench-peers briefly, on rollcall and on the peers that are in PATH
+	$(GO) test -C internal/tools/peers ./...
+
+.PHONY: nemesis
+nemesis: build ## inject faults into real processes under client load; as root. SEED=, SCENARIOS=kill,pause+delay,all,pairs, DURATION=, NODES=
+	$(GO) build -o bin/nemesis ./internal/tools/nemesis
+	bin/nemesis $(if $(SEED),--seed $(SEED)) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(DURATION),--duration $(DURATION)) \
+		$(if $(NODES),--nodes $(NODES))
+
+.PHONY: locks
+locks: ## 20 processes contend for a lock for DURATION (2m), under the faults of SEED; as root
+	$(GO) test -tags e2e -count 1 -timeout 24h -v ./cmd/rollcall/e2e_test/locks -args -seed $(SEED) -duration $(or $(DURATION),2m)
+
+.PHONY: powercut
+powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (needs root and loop devices)
+	ROLLCALL_POWERCUTS=$(CUTS) ROLLCALL_POWERCUT_SEED=$(SEED) $(GO) test -tags e2e -count 1 -timeout 24h -v -run '^TestPowerCut' ./cmd/rollcall/e2e_test
 
 .PHONY: torture
 torture: build ## the long runs of what .ci/run keeps short, as root: SEEDS, HOURS, CUTS, SEED, FUZZTIME; pairs of nemesis faults for DURATION (30m)
@@ -243,6 +233,8 @@ torture: build ## the long runs of what .ci/run keeps short, as root: SEEDS, HOU
 	$(MAKE) nemesis SCENARIOS=pairs DURATION=$(or $(DURATION),30m)
 	$(MAKE) fuzz
 
+##@ Benchmarks
+
 .PHONY: bench
 bench: build ## heartbeats per second, on three processes on this machine (docs/internals/benchmarks.md)
 	internal/tools/scripts/bench.sh
@@ -250,41 +242,6 @@ bench: build ## heartbeats per second, on three processes on this machine (docs/
 .PHONY: bench-secured
 bench-secured: build ## heartbeats without and with TLS and tokens, in turns; ROUNDS=, DURATION=
 	internal/tools/scripts/bench-secured.sh
-
-.PHONY: soak
-soak: build ## three processes under a mixed load for DURATION (1h); fails if a node's memory, files or goroutines grow
-	DURATION='$(or $(DURATION),1h)' internal/tools/scripts/soak.sh
-
-.PHONY: bench-agent
-bench-agent: build ## memory and CPU time of an agent with 100 HTTP checks, also beside 5,000 instances; Linux, two minutes
-	$(GO) test -C internal/tools/interop -run '^$$' -bench '^BenchmarkAgent$$' -benchtime 1x .
-
-.PHONY: bench-growth
-bench-growth: ## how time and memory of every request grow with ten times the state; under a minute
-	$(GO) test -run '^$$' -bench '^BenchmarkGrowth$$' -benchtime 1x ./api
-
-.PHONY: bench-million
-bench-million: build ## a million leases: memory, restart, and a tenth of them expiring at once; ten minutes
-	internal/tools/scripts/million.sh
-
-.PHONY: bench-expiry
-bench-expiry: build ## that mass expiry, in turn with the older program BASELINE=; ROUNDS=, LEASES=, PORTS=; ten minutes
-	internal/tools/scripts/expiry.sh
-
-.PHONY: bench-presence
-bench-presence: build ## 1,500 and 15,000 people who follow each other, and the highest rate of arrivals; PEOPLE=, DURATION=, PORTS=; six minutes
-	internal/tools/scripts/presence.sh
-
-.PHONY: benchmarks
-benchmarks: ## the Go benchmarks of every hot path, into a file; BENCH is a pattern
-	@mkdir -p $(dir $(BENCHMARKS))
-	$(GO) test -run '^$$' -bench '$(BENCH)' -count $(COUNT) -benchtime $(BENCHTIME) -p 1 -timeout 120m ./... >$(BENCHMARKS) || { cat $(BENCHMARKS); exit 1; }
-	@echo 'The results are in $(BENCHMARKS); make benchstat OLD=… NEW=… compares two such files.'
-
-.PHONY: benchstat
-benchstat: ## compare two files of make benchmarks: OLD=… NEW=…
-	@test -n "$(OLD)" && test -n "$(NEW)" || { echo 'make benchstat OLD=before.txt NEW=after.txt'; exit 2; }
-	$(GO) run $(BENCHSTAT) $(OLD) $(NEW)
 
 # The server of each peer, and those that a run needs: Centrifugo needs Redis, and ROUNDS=0 none.
 server_etcd       := dist/etcd-$(ETCD)/etcd
@@ -306,6 +263,97 @@ bench-peers: build $(SERVERS) $(BASELINE_BINARY) ## rollcall against etcd, Redis
 .PHONY: bench-locks
 bench-locks: ## handovers of a lock on rollcall and etcd; writes their table in docs/internals/benchmarks.md. ROUNDS=, DURATION=, PORTS=
 	$(MAKE) bench-peers PEERS=rollcall,etcd WORKS=locks
+
+.PHONY: bench-presence
+bench-presence: build ## 1,500 and 15,000 people who follow each other, and the highest rate of arrivals; PEOPLE=, DURATION=, PORTS=; six minutes
+	internal/tools/scripts/presence.sh
+
+.PHONY: bench-million
+bench-million: build ## a million leases: memory, restart, and a tenth of them expiring at once; ten minutes
+	internal/tools/scripts/million.sh
+
+.PHONY: bench-expiry
+bench-expiry: build ## that mass expiry, in turn with the older program BASELINE=; ROUNDS=, LEASES=, PORTS=; ten minutes
+	internal/tools/scripts/expiry.sh
+
+.PHONY: bench-growth
+bench-growth: ## how time and memory of every request grow with ten times the state; under a minute
+	$(GO) test -run '^$$' -bench '^BenchmarkGrowth$$' -benchtime 1x ./api
+
+.PHONY: bench-agent
+bench-agent: build ## memory and CPU time of an agent with 100 HTTP checks, also beside 5,000 instances; Linux, two minutes
+	$(GO) test -C internal/tools/interop -run '^$$' -bench '^BenchmarkAgent$$' -benchtime 1x .
+
+.PHONY: bench-dashboard
+bench-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## the overview of 300,000 leases, frames per second, and what 20 dashboards cost a node; Linux
+	cd $(BROWSER_DIR) && npm run -s bench
+
+.PHONY: benchmarks
+benchmarks: ## the Go benchmarks of every hot path, into a file; BENCH is a pattern
+	@mkdir -p $(dir $(BENCHMARKS))
+	$(GO) test -run '^$$' -bench '$(BENCH)' -count $(COUNT) -benchtime $(BENCHTIME) -p 1 -timeout 120m ./... >$(BENCHMARKS) || { cat $(BENCHMARKS); exit 1; }
+	@echo 'The results are in $(BENCHMARKS); make benchstat OLD=… NEW=… compares two such files.'
+
+.PHONY: benchstat
+benchstat: ## compare two files of make benchmarks: OLD=… NEW=…
+	@test -n "$(OLD)" && test -n "$(NEW)" || { echo 'make benchstat OLD=before.txt NEW=after.txt'; exit 2; }
+	$(GO) run $(BENCHSTAT) $(OLD) $(NEW)
+
+.PHONY: soak
+soak: build ## three processes under a mixed load for DURATION (1h); fails if a node's memory, files or goroutines grow
+	DURATION='$(or $(DURATION),1h)' internal/tools/scripts/soak.sh
+
+##@ Other builds, and releases
+
+.PHONY: js
+js: $(JS_DIR)/node_modules ## build the JavaScript client into clientsdk/js/dist/rollcall.js, which is committed
+	cd $(JS_DIR) && npm run -s build
+
+.PHONY: wasm
+wasm: ## compile the Go client for browsers
+	GOOS=js GOARCH=wasm $(GO) build ./clientsdk
+
+.PHONY: build-chat
+build-chat: ## build the example docs/examples/chat as bin/chat
+	$(GO) build -o bin/chat ./docs/examples/chat
+
+.PHONY: build-backdate
+build-backdate: ## build bin/backdate, which gives the dashboard's test nodes a past
+	$(GO) build -o bin/backdate ./internal/tools/backdate
+
+.PHONY: pictures
+pictures: build build-backdate build-chat $(BROWSER_DIR)/node_modules ## take docs/images/*.png from real nodes; six minutes, needs pngquant
+	cd $(BROWSER_DIR) && npm run -s pictures
+
+.PHONY: image
+image: ## the container image, without pulling anything; an up-to-date binary is not relinked
+	mkdir -p dist/image/tree/data
+	GOTOOLCHAIN=$(RELEASE_GO) GOOS=linux $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o dist/image/tree/rollcall ./cmd/rollcall
+	docker build --quiet --tag $(IMAGE) --target prebuilt --file Dockerfile dist/image/tree
+
+.PHONY: up-secured
+up-secured: image ## the same with a secret, TLS and tokens; prints the settings that the CLI needs
+	@deploy/up-secured.sh env $(SECURED)
+
+.PHONY: dist
+dist: ## archives, packages, SBOMs and the npm tarball, in dist/release; PLATFORMS=linux_amd64 or all; needs goreleaser, syft, npm, jq
+	GOTOOLCHAIN=$(RELEASE_GO) PLATFORMS='$(PLATFORMS)' TAG='$(TAG)' .ci/dist
+
+# These two need only this machine's platform. After make dist, `make -o dist …` uses its files.
+vulncheck test-packages: PLATFORMS = linux_$(shell $(GO) env GOARCH)
+
+.PHONY: vulncheck
+vulncheck: dist ## govulncheck on the release binaries, with a pinned copy of the database; VULNDB=https://vuln.go.dev uses the live one
+	GOVULNCHECK=$(GOVULNCHECK) VULNDB='$(VULNDB)' .ci/vulncheck dist/release/*/rollcall*
+
+# What the targets above need.
+
+.PHONY: scratch
+scratch:
+	@echo $(SCRATCH)
+
+%/node_modules: %/package-lock.json
+	cd $* && npm ci && touch node_modules
 
 dist/rollcall-%/rollcall:
 	git cat-file -e '$*^{commit}'
@@ -331,39 +379,3 @@ dist/centrifugo-v%/centrifugo:
 	mkdir -p $(@D) && echo 'module centrifugo' >$(@D)/go.mod
 	cd $(@D) && $(GO) get github.com/centrifugal/centrifugo/v6@v$* && $(GO) build -o centrifugo \
 		-ldflags '-X github.com/centrifugal/centrifugo/v6/internal/build.Version=$*' github.com/centrifugal/centrifugo/v6
-
-.PHONY: test-peers
-test-peers: ## run each workload of bench-peers briefly, on rollcall and on the peers that are in PATH
-	$(GO) test -C internal/tools/peers ./...
-
-.PHONY: lint
-lint: ## golangci-lint on all modules and build tags (see .golangci.yml), actionlint, and shellcheck if installed
-	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients,deploy
-	$(GO) run $(GOLANGCI) run --build-tags failpoint,planted,e2e $(sort $(call tagged,failpoint,*.go) $(call tagged,planted,*.go))
-	for module in $(MODULES); do (cd $$module && $(GO) run $(GOLANGCI) run) || exit 1; done
-	$(GO) run $(ACTIONLINT) .github/workflows/*.yml
-	@if command -v shellcheck >/dev/null; then \
-		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh deploy/package/*.sh internal/tools/scripts/*.sh; \
-	else \
-		echo 'shellcheck is not installed: the shell scripts were not checked'; test -z "$$CI"; \
-	fi
-
-.PHONY: image
-image: ## the container image, without pulling anything; an up-to-date binary is not relinked
-	mkdir -p dist/image/tree/data
-	GOTOOLCHAIN=$(RELEASE_GO) GOOS=linux $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o dist/image/tree/rollcall ./cmd/rollcall
-	docker build --quiet --tag $(IMAGE) --target prebuilt --file Dockerfile dist/image/tree
-
-.PHONY: up
-up: image ## three nodes in containers, and wait until they are healthy
-	$(COMPOSING) up -d
-	@deploy/wait-healthy.sh $$($(COMPOSING) ps -q)
-	@echo 'Try: ROLLCALL_ADDR=http://127.0.0.1:7700,http://127.0.0.1:7710,http://127.0.0.1:7720 go run ./cmd/rollcall cluster status'
-
-.PHONY: up-secured
-up-secured: image ## the same with a secret, TLS and tokens; prints the settings that the CLI needs
-	@deploy/up-secured.sh env $(SECURED)
-
-.PHONY: down
-down: ## stop the containers and delete their data
-	$(SECURED) down --volumes --timeout 15
