@@ -152,6 +152,7 @@ func TestGrantsGiveUpWithoutAnyGrant(t *testing.T) {
 }
 
 func TestGrantsCanBeInterrupted(t *testing.T) {
+	t.Parallel()
 	for _, way := range ways {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()

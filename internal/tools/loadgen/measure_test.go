@@ -36,6 +36,7 @@ func TestOpenLoopInEveryMode(t *testing.T) {
 // All requests that were due during the stall wait. There is time to send them before
 // the end of the run, so that none is left out.
 func TestStallShowsInOpenLoopLatency(t *testing.T) {
+	t.Parallel()
 	for _, mode := range []string{ModeSingle, ModeSession} {
 		cluster := &fakeSessions{fakeCluster: newFakeCluster()}
 		stalled := false

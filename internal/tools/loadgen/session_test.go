@@ -259,6 +259,7 @@ func TestRefusedSessionIsReported(t *testing.T) {
 // The node closes a session that does not answer its pings, so a session must read while
 // it waits for its next request to become due.
 func TestWaitingSessionAnswersPings(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	cluster := newFakeCluster()

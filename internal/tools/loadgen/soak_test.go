@@ -21,6 +21,7 @@ func soakConfig(endpoints ...string) SoakConfig {
 }
 
 func TestSoakOfAHealthyCluster(t *testing.T) {
+	t.Parallel()
 	registry := newFakeRegistry()
 	cfg := soakConfig(serve(t, registry), serve(t, registry))
 	got, err := RunSoak(t.Context(), cfg)
@@ -41,6 +42,7 @@ func TestSoakOfAHealthyCluster(t *testing.T) {
 // TestSoakReportsBrokenPromises lets the registry mistreat the first lease, or the
 // flappers.
 func TestSoakReportsBrokenPromises(t *testing.T) {
+	t.Parallel()
 	flapper := func(l *fakeLease) bool { return strings.Contains(l.ID, "flap-") }
 	for name, test := range map[string]struct {
 		harm func(f *fakeRegistry)
@@ -104,6 +106,7 @@ func TestSoakReportsBrokenPromises(t *testing.T) {
 }
 
 func TestSoakWithRenewalsOnly(t *testing.T) {
+	t.Parallel()
 	registry := newFakeRegistry()
 	registry.refuse = func(r *http.Request) *wire.Problem {
 		if r.URL.Path == wire.PathMetrics {
@@ -126,6 +129,7 @@ func TestSoakWithRenewalsOnly(t *testing.T) {
 }
 
 func TestSoakCanBeInterrupted(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	registry := newFakeRegistry()

@@ -18,6 +18,7 @@ func stormConfig(endpoints ...string) StormConfig {
 }
 
 func TestStormBuriesTheSilentOnly(t *testing.T) {
+	t.Parallel()
 	registry := newFakeRegistry()
 	phases := map[string]bool{}
 	cfg := stormConfig(serve(t, registry), serve(t, registry))
@@ -47,6 +48,7 @@ func TestStormBuriesTheSilentOnly(t *testing.T) {
 
 // Otherwise the medians could hide the failure.
 func TestStormsEndAfterAFailure(t *testing.T) {
+	t.Parallel()
 	registry := newFakeRegistry()
 	cfg := stormConfig(serve(t, registry))
 	cfg.Runs = 3
@@ -68,6 +70,7 @@ func TestStormsEndAfterAFailure(t *testing.T) {
 }
 
 func TestStormWithAllLeasesSilent(t *testing.T) {
+	t.Parallel()
 	cfg := stormConfig(serve(t, newFakeRegistry()))
 	cfg.Silent = 0
 	got, err := RunStorm(t.Context(), cfg)
@@ -79,6 +82,7 @@ func TestStormWithAllLeasesSilent(t *testing.T) {
 // TestStormReportsBrokenPromises lets the registry mistreat the 11th silent lease, and
 // the 51st, which lives on.
 func TestStormReportsBrokenPromises(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		judge func(f *fakeRegistry, l *fakeLease, age time.Duration) string
 		want  func(*StormResult) bool
@@ -124,6 +128,7 @@ func TestStormReportsBrokenPromises(t *testing.T) {
 }
 
 func TestStormRenewsWhileItGrants(t *testing.T) {
+	t.Parallel()
 	cfg := stormConfig(serve(t, slowToGrant(newFakeRegistry())))
 	started := time.Now()
 	got, err := RunStorm(t.Context(), cfg)
@@ -145,6 +150,7 @@ func slowToGrant(registry *fakeRegistry) *fakeRegistry {
 }
 
 func TestStormFailsIfLeasesEndWhileItGrants(t *testing.T) {
+	t.Parallel()
 	registry := slowToGrant(newFakeRegistry())
 	registry.judge = func(l *fakeLease, _ time.Duration) string {
 		if l.hasNumber(10) && l.Seq == 1 {
@@ -166,6 +172,7 @@ func TestStormFailsWithoutAWatch(t *testing.T) {
 }
 
 func TestStormCanBeInterrupted(t *testing.T) {
+	t.Parallel()
 	for _, phase := range []string{PhaseGrant, PhaseStorm} {
 		ctx, cancel := context.WithCancel(t.Context())
 		cfg := stormConfig(serve(t, newFakeRegistry()))

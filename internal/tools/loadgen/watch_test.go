@@ -196,6 +196,7 @@ func TestWatchersStartAgainAfterCompaction(t *testing.T) {
 }
 
 func TestWatchRunFailsWithoutWatches(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		handler http.Handler
 		want    string
