@@ -28,6 +28,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -277,6 +278,7 @@ func liveHeap() int {
 	return int(m.HeapAlloc)
 }
 
+// It sends every fourth request, and all of them with FULL=1.
 func TestUnreadResponsesTakeBoundedMemory(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector makes it too slow")
@@ -285,7 +287,10 @@ func TestUnreadResponsesTakeBoundedMemory(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 		s := newHeavyServer(g, 1000)
 		other := showing(g.addToken(registry.Token{Role: wire.RoleService, Namespaces: []string{"shop"}, IDs: []string{"*"}}))
-		for _, line := range unreadRequests {
+		for n, line := range unreadRequests {
+			if n%4 != 0 && !testenv.Full() {
+				continue
+			}
 			before := liveHeap()
 			var writers sync.WaitGroup
 			conns := make([]net.Conn, clients)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 var (
@@ -43,7 +44,7 @@ func TestConditions(t *testing.T) {
 	for i, in := range conditionsMatrix() {
 		for j, event := range events {
 			worst := in.roundTrip == 300*time.Millisecond && in.sync == 250*time.Millisecond && in.pauses
-			if sample := worst && j == 0 || !testing.Short() && (worst || i == j*4); !sample && !*allConditions {
+			if sample := worst && (j == 0 || testenv.Full()) || i == j*4 && !testing.Short(); !sample && !*allConditions {
 				continue
 			}
 			t.Run(in.String()+"/"+event.name, func(t *testing.T) {

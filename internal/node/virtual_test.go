@@ -18,6 +18,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/history"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	bolt "go.etcd.io/bbolt"
 )
 
@@ -103,8 +104,11 @@ func TestVirtualHours(t *testing.T) {
 		if h.voters > 1 && seed%2 == 1 { // they are expensive
 			h.extraFaults = responseFaults
 		}
-		if raceDetector {
+		switch requested := os.Getenv("ROLLCALL_STORM_SEEDS")+os.Getenv("ROLLCALL_VIRTUAL_HOURS") != ""; {
+		case raceDetector:
 			h.duration /= 8
+		case !requested && !testenv.Full():
+			h.duration /= 4
 		}
 		t.Run(h.String(), func(t *testing.T) {
 			t.Parallel()

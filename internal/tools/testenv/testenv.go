@@ -3,6 +3,8 @@
 // In CI it fails, so that a green run means that every test ran.
 //
 // A test that does not apply to a platform or a build mode calls t.Skip itself.
+//
+// The package also decides how long the long tests run, see [Full].
 package testenv
 
 import (
@@ -14,6 +16,10 @@ import (
 
 // CI reports whether the variable CI is set, as .ci/run and hosted CI services do.
 func CI() bool { return os.Getenv("CI") != "" }
+
+// Full reports whether tests run at full length: in CI or if the variable FULL is set, but never
+// with -short. Otherwise a long test runs fewer seeds, hours or table rows of the same kinds.
+func Full() bool { return (CI() || os.Getenv("FULL") != "") && !testing.Short() }
 
 // Missing skips the test, or fails it in CI. The arguments name what the test needs.
 func Missing(t testing.TB, format string, args ...any) {

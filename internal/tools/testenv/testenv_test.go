@@ -42,3 +42,16 @@ func TestMissingProgramSkipsExceptInCI(t *testing.T) {
 		}
 	}
 }
+
+func TestFullLengthInCIOrOnRequest(t *testing.T) {
+	for _, tt := range []struct {
+		ci, full string
+		want     bool
+	}{{"", "", false}, {"true", "", true}, {"", "1", true}} {
+		t.Setenv("CI", tt.ci)
+		t.Setenv("FULL", tt.full)
+		if want := tt.want && !testing.Short(); Full() != want {
+			t.Errorf("CI=%q FULL=%q: got %v, want %v", tt.ci, tt.full, Full(), want)
+		}
+	}
+}
