@@ -26,6 +26,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/docs"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // document loads docs/openapi.yaml once, and tells kin-openapi of our formats.
@@ -222,6 +223,9 @@ func fitsDocument(req *http.Request, body []byte, r *reply) error {
 	if err != nil {
 		return undocumented(req, r)
 	}
+	if !needsFullValidator(route, r.StatusCode) {
+		route = withBuiltinValidator(route)
+	}
 	for name, escaped := range params {
 		if plain, err := url.PathUnescape(escaped); err == nil {
 			params[name] = plain
@@ -241,6 +245,25 @@ func fitsDocument(req *http.Request, body []byte, r *reply) error {
 		Body: io.NopCloser(bytes.NewReader(r.body)), Options: input.Options,
 	}
 	return openapi3filter.ValidateResponse(context.Background(), answer)
+}
+
+// validated has the operations and statuses that needsFullValidator has seen.
+var validated sync.Map
+
+// needsFullValidator reports whether an exchange is checked with the validator of JSON Schema 2020-12.
+// That validator compiles each schema again for each value, which takes milliseconds. Unless tests
+// run at full length, it checks only the first exchange of each operation and status.
+func needsFullValidator(route *routers.Route, status int) bool {
+	_, seen := validated.LoadOrStore(fmt.Sprint(route.Method, route.Path, status), true)
+	return !seen || testenv.Full()
+}
+
+// withBuiltinValidator returns the route as one of OpenAPI 3.0, for which kin-openapi uses its own validator.
+func withBuiltinValidator(route *routers.Route) *routers.Route {
+	older := *route
+	older.Spec = new(*route.Spec)
+	older.Spec.OpenAPI = "3.0.3"
+	return &older
 }
 
 // undocumented is right for HEAD and OPTIONS, and for what is answered 404,
