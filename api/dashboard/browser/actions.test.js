@@ -43,7 +43,7 @@ test('drain, undo and evict ask first, and never touch a newer lease', async (t)
   await tab.page.route(/evict=true/, (route) => route.abort(), { times: 1 });
   await tab.button('Evict…').click();
   await tab.button('Evict').click();
-  await tab.expectText('dialog', /may register again.*The change was not confirmed\. The node does not answer\./);
+  await tab.expectText('dialog', /may register again.*The change was not confirmed\. The node does not respond\./);
   await tab.button('Evict').click();
   await tab.expectText('h1', /^pay-1 was evicted/);
   assert.equal(await tab.page.locator('.lease-actions').count(), 0);

@@ -62,7 +62,7 @@ test('the page recovers from a restarted node', async (t) => {
   await tab.visit('#/', /^1 alive$/);
 
   await node.kill();
-  await tab.expectText('.band', /n1 .*not answer.* since \d\d:\d\d:\d\d/);
+  await tab.expectText('.band', /n1 has not responded since \d\d:\d\d:\d\d/);
   await node.start();
   await register(node, 'web-2');
   await tab.expectText('h1', /^2 alive$/);

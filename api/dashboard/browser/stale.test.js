@@ -78,7 +78,7 @@ test('a tab that is shown again does not wait for a time-out to doubt its view',
   await skipTime(tab, 600_000);
   await tab.setHidden(false);
   await tab.expectText('h1', /^1 was alive$/);
-  await tab.expectText('.band', 'not answer');
+  await tab.expectText('.band', 'not responded');
 });
 
 test('a node that is behind does not say who is alive, gone or unknown', async (t) => {

@@ -6,7 +6,7 @@ import { html, nothing, redrawAndFocus } from './ui.js';
 import { chooseZone, usesUTC } from './words.js';
 
 export function zonePicker() {
-  return html`<select id="zone" aria-label="Time zone" title="Local time is that of ${Intl.DateTimeFormat().resolvedOptions().timeZone}" @change=${changeZone}>
+  return html`<select id="zone" aria-label="Time zone" title="The local time zone is ${Intl.DateTimeFormat().resolvedOptions().timeZone}" @change=${changeZone}>
     <option value="local" ?selected=${!usesUTC()}>Local time</option>
     <option value="utc" ?selected=${usesUTC()}>UTC</option>
   </select>`;

@@ -175,7 +175,7 @@ class Confirmation {
     const { action, warnings, obsolete, target: { id, service } } = this;
     const { verb } = ACTIONS[action];
     const effect = {
-      drain: 'It keeps running and keeps its lease, but DNS and clients that pick alive instances pass it over. You can put it back. ' +
+      drain: 'It keeps running and keeps its lease, but DNS and clients that pick alive instances skip it. You can put it back. ' +
         'The drain ends with the lease: if it restarts or expires and registers again, it is back in service.',
       undo: 'It counts as alive again, and clients send it new work.',
       evict: 'Its lease ends at once, which counts as a death. This does not stop its program, which may register again. ' +

@@ -32,7 +32,7 @@ export class ApiError extends Error {
    * @param {import('./wire.js').Problem} problem
    */
   constructor(status, problem = {}, nodeId = '') {
-    super(problem.detail ?? (status ? `the answer has status ${status}` : 'the node does not answer'));
+    super(problem.detail ?? (status ? `the response has status ${status}` : 'the node does not respond'));
     this.status = status;
     this.code = problem.code ?? '';
     this.problem = problem;

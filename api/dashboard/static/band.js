@@ -16,16 +16,16 @@ const REPORTS = {
   'no-quorum': reportNoQuorum,
   refused: reportRefusal,
   'no-answer': () => ({
-    headline: `${nodeName()} does not answer since ${formatTime(unansweredSince())}. Trying again.`,
+    headline: `${nodeName()} has not responded since ${formatTime(unansweredSince())}. Trying again.`,
     notes: [
-      ['The cluster may be well.', 'This page reads from one node, and goes on by itself when that node is back.'],
+      ['The cluster may be healthy.', 'This page reads from one node, and resumes by itself when that node is back.'],
       ['Open the address of another node.', html`Each one has this page. ${doctor}`],
     ],
   }),
   'catching-up': () => ({
     headline: `${nodeName()} has not caught up with a leader yet.`,
     notes: [
-      ['It cannot know who is alive.', 'This page goes on by itself as soon as it does.'],
+      ['It cannot know who is alive.', 'This page resumes by itself as soon as it does.'],
       ['Start the other nodes.', html`If they do run, ${doctor}`],
     ],
   }),
@@ -92,7 +92,7 @@ function reportNoQuorum() {
       [`${nodeName()} ${missingWords(missing)}.`, `${needed} Until then no lease expires; heartbeats are refused, and their senders try again.`],
       [
         `Start ${joinWords(missing, oneIsEnough ? 'or' : 'and') || 'the missing nodes'} again.`,
-        html`All goes on from where it stood. If they do run, ${doctor}`,
+        html`Everything resumes where it stopped. If they do run, ${doctor}`,
       ],
     ],
   };
@@ -117,5 +117,5 @@ function reportRefusal() {
       ]],
     };
   }
-  return { headline: `${nodeName()} refuses to answer. Trying again.`, notes: [['It says:', error?.message]] };
+  return { headline: `${nodeName()} refuses the requests. Trying again.`, notes: [['It says:', error?.message]] };
 }

@@ -19,7 +19,7 @@ const MISSING_AFTER_MS = 2000;
 const GOSSIP_OPINIONS = {
   alive: ['alive', 'alive', ''],
   suspect: ['unknown', 'suspects it', 'may be gone'],
-  dead: ['expired', 'gone', 'does not answer'],
+  dead: ['expired', 'gone', 'does not respond'],
   left: ['left', 'left', 'by itself'],
 };
 
@@ -85,7 +85,7 @@ class ClusterView {
     const nodes = [...cluster.nodes].sort((a, b) => a.id.localeCompare(b.id, 'en', { numeric: true }));
     const holds = cluster.protection.holds ?? [];
     const head = error
-      ? viewHead(`${cluster.leader || 'No node'} led when last seen`, 'The table shows the last answer that this page got.')
+      ? viewHead(`${cluster.leader || 'No node'} led when last seen`, 'The table shows the last response that this page got.')
       : viewHead(clusterTitle(cluster, nodes), `${majoritySentence(cluster)} ${positionSentences(cluster)}`);
     const columns = ['Node', 'Last contact with the leader, since you opened this page', 'Log', 'Raft says', 'Gossip says', 'Reached at'];
     return html`${head} ${outdatedNote(error)}
@@ -184,7 +184,7 @@ function nodesThat(nodes, singular, plural) {
  */
 function clusterTitle(cluster, nodes) {
   if (!cluster.leader) return 'No node leads';
-  if (!answeringLeader(cluster)) return `${cluster.leader} led, but does not answer`;
+  if (!answeringLeader(cluster)) return `${cluster.leader} led, but does not respond`;
   const others = nodes.filter((node) => node.id !== cluster.leader);
   if (others.length === 0) return `${cluster.leader} leads alone`;
   const following = nodesThat(others.filter(isHeard), 'follows', 'follow');
@@ -199,7 +199,7 @@ function clusterTitle(cluster, nodes) {
 function majoritySentence(cluster) {
   const voters = cluster.nodes.filter((node) => node.role === 'leader' || node.role === 'voter');
   const majority = Math.floor(voters.length / 2) + 1;
-  if (voters.length === 0) return 'This node has not founded or joined a cluster yet.';
+  if (voters.length === 0) return 'This node has not bootstrapped or joined a cluster yet.';
   if (!answeringLeader(cluster)) {
     const found = voters.filter((node) => node.gossip === 'alive').length;
     return `A leader needs ${majority} of ${formatCount(voters.length, 'voter')}, and gossip finds ${found}. Without a leader, no lease begins or expires.`;
@@ -305,7 +305,7 @@ function nodeAdvice(node, contactIsKnown) {
     advice.push([`Neither Raft nor gossip hears ${node.id}.`, 'Start it again, and it catches up by itself.']);
   }
   if (node.blocks_mail) advice.push([`Messages are refused: the disk of ${node.id} is too small for more.`, 'Acknowledge pending messages, or enlarge the disk.']);
-  if (node.disk_full) advice.push([`The disk of ${node.id} is almost full.`, 'Less than 5 % is free. Make room on it.']);
+  if (node.disk_full) advice.push([`The disk of ${node.id} is almost full.`, 'Less than 5 % is free. Free some space on it.']);
   if (node.disk_slow) advice.push([`The disk of ${node.id} is slow.`, 'Writes take more than 200 ms. Check what else uses it.']);
   return advice;
 }

@@ -59,7 +59,7 @@ export function connectView(title, state, remark = '', warnings = '') {
       )}
       ${snippet(
         'Around a command',
-        'The lease is renewed for exactly as long as the command runs. Put your server in the place of sleep.',
+        'The lease is renewed for exactly as long as the command runs. Replace sleep with your server.',
         rollcallCommand(`run --service web --id ${EXAMPLE_ID} \\\n  -- sleep 600`),
       )}
       ${snippet(

@@ -157,7 +157,7 @@ function clientControls({ id, state }) {
     running: '',
     frozen: `${id} wakes up. Within its TTL it keeps its lease; after that, a new life begins on its line.`,
     draining: `${id} takes work again: its line thickens, and its ring is whole.`,
-    killed: `${id} starts anew: a new life begins on its line, with a higher epoch.`,
+    killed: `${id} starts over: a new life begins on its line, with a higher epoch.`,
   };
   return [
     {
@@ -194,11 +194,11 @@ function nodeControl({ id, running }, nodes) {
   const others = nodes.filter((node) => node.running && node.id !== id).length;
   if (!running) {
     let hint = `${id} starts from its disk and catches up. Watch it under Cluster.`;
-    if (others + 1 === majority) hint = `With ${id} a majority is back. It elects a leader, and the lines go on.`;
-    if (others + 1 < majority) hint = `${id} answers again, but cannot elect a leader alone. Revive another node.`;
+    if (others + 1 === majority) hint = `With ${id} a majority is back. It elects a leader, and the lines continue.`;
+    if (others + 1 < majority) hint = `${id} responds again, but cannot elect a leader alone. Revive another node.`;
     return { label: `Revive ${id}`, path: `${path}/revive`, hint, enabled: true, primary: true };
   }
-  let hint = `Without ${id} the others are still a majority, so every line goes on. Cluster shows it as missing.`;
+  let hint = `Without ${id} the others are still a majority, so every line continues. Cluster shows it as missing.`;
   if (id === store.leader) hint = `Without ${id} the others elect a new leader within seconds, and no client loses its lease.`;
   if (others < majority) hint = `Without ${id} there is no majority: no lease begins or expires, and this page says what it cannot know.`;
   if (others === 0) hint = `${id} is the last node, and serves this page. Revive another one first.`;

@@ -29,7 +29,7 @@ export const VERBS = {
   held: 'held past the TTL',
   released: 'heard again',
   left: 'left',
-  replaced: 'registered anew',
+  replaced: 'registered again',
 };
 
 /** @param {Certificate} certificate */

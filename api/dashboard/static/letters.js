@@ -105,7 +105,7 @@ export class Letters {
     if (!page) return html`<p class="soft">${error ? errorSentence(error) : 'Loading…'}</p>`;
     const opened = this.opened ?? page.messages[0]?.id;
     const item = (/** @type {Letter} */ letter) => this.renderLetter(letter, letter.id === opened);
-    return html`<p class="note">Each was given back too often. Sent again, a letter goes to the end of the mailbox and starts anew.</p>
+    return html`<p class="note">Each was nacked too often. A letter that is sent again goes to the end of the mailbox and starts over.</p>
       ${outdatedNote(error)}
       <ul>${repeat(page.messages, (/** @type {Letter} */ letter) => letter.id, item)}</ul>
       <div class="actions">
@@ -127,7 +127,7 @@ export class Letters {
     return html`<li>
       <button class="letter" aria-expanded=${isOpen} @click=${toggle}>
         <span>${letter.reason ? `“${letter.reason}”` : 'No reason was given'}</span>
-        <span class="soft">${sender}sent at ${formatMoment(letter.enqueued_at, now())}, given back ${formatCount(letter.attempts, 'time')}</span>
+        <span class="soft">${sender}sent at ${formatMoment(letter.enqueued_at, now())}, nacked ${formatCount(letter.attempts, 'time')}</span>
       </button>
       ${isOpen ? this.renderBody(letter) : nothing}
     </li>`;

@@ -60,7 +60,7 @@ export async function refusalOf(answer) {
  * @param {ApiError} error
  */
 export function errorSentence(error) {
-  return error.status === 0 ? 'The node does not answer.' : `The node says: ${error.message.replace(/\.$/, '')}.`;
+  return error.status === 0 ? 'The node does not respond.' : `The node says: ${error.message.replace(/\.$/, '')}.`;
 }
 
 /**

@@ -115,7 +115,7 @@ function lookups(service) {
     <summary>Commands for this service</summary>
     <div class="snippets">
       ${snippet('List it', 'The instances that have a lease.', rollcallCommand(`alive ${name}`))}
-      ${snippet('Hear of deaths', 'One line for each instance that dies.', rollcallCommand(`watch --on died ${name}`))}
+      ${snippet('Watch for deaths', 'One line for each instance that dies.', rollcallCommand(`watch --on died ${name}`))}
       ${snippet('With curl', 'The alive instances, as JSON.', curlCommand('-sS', 'v1/alive', { service, state: 'alive' }))}
     </div>
     ${credentialsNote()}

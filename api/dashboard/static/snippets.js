@@ -137,7 +137,7 @@ function isHost(address) {
  * @param {Lease} lease
  */
 export function lookupSnippets(lease) {
-  const answer = lease.certificate ? 'The answer has the certificate of its end' : 'The answer is the lease';
+  const answer = lease.certificate ? 'The response has its end record' : 'The response is the lease';
   return html`<div class="snippets">
       ${snippet('In Prometheus', prometheusSentence(lease), prometheusJob(lease.service))}
       ${dnsSnippet(lease)}
