@@ -20,7 +20,7 @@ var Emitter = class {
   /** Adds a listener, and returns a function that removes it. */
   on(name, listener) {
     const listeners = this.#listeners.get(name);
-    if (!listeners) throw new TypeError(`${String(name)} is no event: want ${[...this.#listeners.keys()].join(", ")}`);
+    if (!listeners) throw new TypeError(`${String(name)} is not an event: want ${[...this.#listeners.keys()].join(", ")}`);
     listeners.add(listener);
     return () => this.off(name, listener);
   }

@@ -25,7 +25,7 @@ export class Emitter<Events> {
   /** Adds a listener, and returns a function that removes it. */
   on<Name extends keyof Events>(name: Name, listener: Listener<Events[Name]>): () => void {
     const listeners = this.#listeners.get(name);
-    if (!listeners) throw new TypeError(`${String(name)} is no event: want ${[...this.#listeners.keys()].join(', ')}`);
+    if (!listeners) throw new TypeError(`${String(name)} is not an event: want ${[...this.#listeners.keys()].join(', ')}`);
     listeners.add(listener);
     return () => this.off(name, listener);
   }
