@@ -47,7 +47,7 @@ func (s *Server) authenticateRequest(ep *endpoint, r *exchange.Request) (err err
 	r.Caller.Address, r.Caller.PlainText = access.ClientAddress(r.HTTP.RemoteAddr), !conns.IsEncrypted(r.HTTP)
 	headers := r.HTTP.Header["Authorization"]
 	if len(headers) > 1 {
-		return problem.Invalid("Authorization", "Authorization: want it once")
+		return problem.Invalid("Authorization", "Authorization: the header is repeated: send it once")
 	}
 	if text, ok := s.service.Access.BearerTicket(r.HTTP.Header.Get("Authorization")); ok {
 		r.Caller, err = s.service.Access.AuthenticateTicket(r.HTTP.Context(), r.Caller, text)

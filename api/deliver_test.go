@@ -110,7 +110,7 @@ func TestRefusedDeliveries(t *testing.T) {
 	c.do("POST", mailToAnn, `{"from":"bob","body":1}`).is(201)
 	refuses(mailToAnn, wire.CodeMailboxFull, "their share")
 	c.do("POST", mailToAnn, `{"from":"cy","body":1}`).is(201)
-	refuses(mailToAnn, wire.CodeMailboxFull, "too much mail waits")
+	refuses(mailToAnn, wire.CodeMailboxFull, "too much mail is pending")
 
 	n.grantDevice("full", "auth0|ann", "lobby")
 	for i := range wire.MaxRecipients - 1 {

@@ -178,7 +178,7 @@ func GuardHandler(h http.Handler) http.Handler {
 	g := origin.NewGate(nil)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if p := g.Refuse(r); p != nil {
-			http.Error(w, "the Host or Origin is foreign: use an IP address or localhost, and only pages of that address", p.Status)
+			http.Error(w, "the Host or Origin is not allowed: use an IP address or localhost, and send browser requests only from that address", p.Status)
 			return
 		}
 		h.ServeHTTP(w, r)

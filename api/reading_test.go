@@ -125,7 +125,7 @@ func TestPositionsBeyondTheReplica(t *testing.T) {
 			c.do("GET", "/v1/watch", "", asStream, last).refuses(want),
 			c.do("GET", "/v1/alive?at_revision=7", "").refuses(want),
 		} {
-			if want == wire.CodeCompacted && !strings.Contains(p.Detail, "another cluster gave it") {
+			if want == wire.CodeCompacted && !strings.Contains(p.Detail, "comes from another cluster") {
 				t.Errorf("%+v", p)
 			}
 		}

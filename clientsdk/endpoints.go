@@ -35,8 +35,8 @@ const (
 var checkRetry = Retry{Base: 250 * time.Millisecond, Max: checkEvery}
 
 var (
-	errNodeSilent = errors.New("the node does not answer")
-	errNodeStale  = errors.New("the node has not heard of a leader for too long")
+	errNodeSilent = errors.New("the node does not respond")
+	errNodeStale  = errors.New("the node has not heard from a leader for too long")
 
 	// errStaleView replaces an answer whose data is so old that another node should be
 	// asked.

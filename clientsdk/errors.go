@@ -17,9 +17,9 @@ var (
 	ErrClosed = errors.New("rollcall client is closed")
 
 	// errNotMade is returned by the methods of a Client that New did not make.
-	errNotMade = errors.New("this rollcall client was not made, call clientsdk.New")
+	errNotMade = errors.New("this rollcall client is not initialized: call clientsdk.New")
 	// ErrAnswerTooLarge is returned if an answer is larger than Config.MaxAnswer.
-	ErrAnswerTooLarge = errors.New("the answer is too large")
+	ErrAnswerTooLarge = errors.New("the response is too large")
 )
 
 // NoAnswerError is returned if an endpoint gave no usable answer: it could not be reached,
@@ -30,7 +30,9 @@ type NoAnswerError struct {
 	Err      error
 }
 
-func (e *NoAnswerError) Error() string { return "no answer from " + e.Endpoint + ": " + e.Err.Error() }
+func (e *NoAnswerError) Error() string {
+	return "no response from " + e.Endpoint + ": " + e.Err.Error()
+}
 
 // Unwrap returns the cause.
 func (e *NoAnswerError) Unwrap() error { return e.Err }
@@ -52,7 +54,7 @@ type StatusError struct {
 
 // Error leaves out a body that is a page for browsers.
 func (e *StatusError) Error() string {
-	text := fmt.Sprintf("%s answered %d %s", e.Endpoint, e.Status, http.StatusText(e.Status))
+	text := fmt.Sprintf("%s responded with %d %s", e.Endpoint, e.Status, http.StatusText(e.Status))
 	if body := strings.TrimSpace(e.Body); body != "" && body[0] != '<' {
 		text += fmt.Sprintf(": %.200q", body)
 	}
@@ -161,7 +163,7 @@ const (
 // Errors for the causes. errors.Is finds them in a *LostError with that cause.
 var (
 	ErrExpired  = errors.New("the lease expired")
-	ErrLeft     = errors.New("the lease was given back") // also [Lease.Err] after [Lease.Leave]
+	ErrLeft     = errors.New("the lease was released") // also [Lease.Err] after [Lease.Leave]
 	ErrEvicted  = errors.New("the lease was evicted")
 	ErrReplaced = errors.New("a newer epoch holds the id")
 	ErrUnknown  = errors.New("the lease is no longer known")

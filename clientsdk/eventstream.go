@@ -106,7 +106,7 @@ func (f *eventStream) acceptAnswer(c *Client, res *http.Response) error {
 		return c.problemOf(f.endpoint, res.StatusCode, r)
 	}
 	if media, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")); media != wire.TypeEvents {
-		return f.causeOf(fmt.Errorf("this is not an answer of a rollcall node: %w", errOtherAnswer))
+		return f.causeOf(fmt.Errorf("the response does not come from a rollcall node: %w", errOtherAnswer))
 	}
 	f.events = sse.NewReader(f, int(limit))
 	f.events.OnLine = f.noteLine

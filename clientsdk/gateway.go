@@ -20,7 +20,7 @@ var (
 
 	// errGatewayNotMade is returned by the methods of a Gateway that NewGateway did not
 	// make.
-	errGatewayNotMade = errors.New("this gateway was not made, call clientsdk.NewGateway")
+	errGatewayNotMade = errors.New("this gateway is not initialized: call clientsdk.NewGateway")
 )
 
 // GatewayConfig has the limits of a gateway.

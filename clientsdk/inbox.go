@@ -305,7 +305,7 @@ func (b *inbox) checkRevision(ctx context.Context, revision uint64) {
 	if _, err := b.client.Mailbox(ctx, b.id, Linearizable, From(&origin)); err != nil || origin.Revision >= revision {
 		return
 	}
-	b.client.log.Warn("the cluster was restarted from nothing, so the inbox reads from the oldest message",
+	b.client.log.Warn("the cluster has started over without its data, so the inbox reads from the oldest message",
 		"id", b.id, "known", revision, "revision", origin.Revision)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -318,7 +318,7 @@ func (b *inbox) checkRevision(ctx context.Context, revision uint64) {
 // and moves the reading position behind them.
 func (b *inbox) passToWorkers(ctx context.Context, r *readPosition, page *wire.MessagesPage, waited time.Duration) error {
 	if page.Restarted {
-		b.client.log.Warn("the mailbox was restarted from nothing, so the inbox reads from its oldest message", "id", b.id, "after", r.after)
+		b.client.log.Warn("the mailbox has started over without its data, so the inbox reads from its oldest message", "id", b.id, "after", r.after)
 		r.after, b.gap = 0, 0
 	}
 	b.reportGap(page.Gap)

@@ -127,7 +127,7 @@ func (b *inbox) settleSome(ctx context.Context, some []handledMessage, settle se
 		return false
 	}
 	if err != nil {
-		b.client.log.Warn("messages could not be acknowledged or given back, and will be handled again",
+		b.client.log.Warn("messages could not be acknowledged or nacked, and will be handled again",
 			"id", b.id, "messages", len(some), "first", some[0].message.ID, "error", err)
 	}
 	b.mu.Lock()

@@ -294,7 +294,7 @@ func (k *keeper) reportDelay() {
 	k.delayReported = true
 	l := k.lease
 	s := l.Status()
-	k.client.log.Warn("the lease is not registered yet, the client tries again", "id", l.ID(), "error", s.Err)
+	k.client.log.Warn("the lease is not registered yet; retrying", "id", l.ID(), "error", s.Err)
 	notify.Latest(l.states, s)
 	queueCallback(l.callbacks, "OnState", l.currentRegistration().OnState, s)
 }

@@ -170,7 +170,7 @@ func (l *Lease) giveBackLater() {
 // When the client is closed, it tries once more.
 func (c *Client) keepGivingBack(h unreleased) {
 	if c.givingBack.Add(1) > maxGivingBack {
-		c.log.Warn("a lease is not given back, because the client is already giving back too many", "id", h.id)
+		c.log.Warn("a lease is not released, because the client is already releasing too many", "id", h.id)
 		c.givingBack.Add(-1)
 		return
 	}

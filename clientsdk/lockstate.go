@@ -46,7 +46,7 @@ func (c *Client) WatchLock(ctx context.Context, name string) iter.Seq2[*wire.Loc
 					return
 				}
 				if failures++; failures == 1 {
-					c.log.Warn("the watch of a lock has no connection, the client tries again", "lock", name, "error", err)
+					c.log.Warn("the watch of a lock has no connection; retrying", "lock", name, "error", err)
 				}
 				backoff.Sleep(ctx, c.config.Retry.pauseBefore(failures))
 				continue

@@ -78,7 +78,7 @@ type ProbeResponse struct {
 func (p HTTPProbe) Check(ctx context.Context) error {
 	res, err := p.Fetch(ctx)
 	if err == nil && res.StatusCode/100 != 2 {
-		err = fmt.Errorf("answered %s", res.Status)
+		err = fmt.Errorf("responded with %s", res.Status)
 	}
 	if err != nil {
 		return fmt.Errorf("probe %s: %w", p.URL, err)

@@ -113,11 +113,11 @@ func (c *Client) reportRefusal(work string, err error) {
 	case err == nil:
 		return
 	case isLockedOut(err):
-		message = "the cluster does not admit the client, which tries again"
+		message = "the cluster refuses the client; retrying"
 	case errors.As(err, new(*limitError)):
-		message = "the client has reached a limit of the cluster, and tries again"
+		message = "the client has reached a limit of the cluster; retrying"
 	case isUntrusted(err) || errors.Is(err, ErrNotHTTPS):
-		message = "the client cannot verify a node, and tries again"
+		message = "the client cannot verify a node; retrying"
 	default:
 		return
 	}

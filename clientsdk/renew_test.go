@@ -459,7 +459,7 @@ func TestRegisterNamesTheNodeThatItWaitedFor(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // ctx ends before the first try has failed
 		defer cancel()
 		_, err := b.client.Register(ctx, Registration{ID: "web-1"})
-		if !errors.Is(err, context.DeadlineExceeded) || !IsUnreachable(err) || !strings.Contains(err.Error(), "no answer from n2") {
+		if !errors.Is(err, context.DeadlineExceeded) || !IsUnreachable(err) || !strings.Contains(err.Error(), "no response from n2") {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -119,7 +119,7 @@ func (c *Client) retryCall(ctx context.Context, k call, out any) (reply, error) 
 	return failed.result(k, out, nil)
 }
 
-var errOtherAnswer = errors.New("the answer does not belong to the request")
+var errOtherAnswer = errors.New("the response does not belong to the request")
 
 // tryNextNode sends a call over the session, or else to the current endpoint of the
 // rotation, and decodes the answer. If the endpoint gave none, the next call goes to another
@@ -442,7 +442,7 @@ func decodeJSON(end string, body []byte, out any) error {
 		return nil
 	}
 	if err := json.Unmarshal(body, out); err != nil {
-		return &NoAnswerError{Endpoint: end, Err: fmt.Errorf("this is not an answer of a rollcall node: %w", err)}
+		return &NoAnswerError{Endpoint: end, Err: fmt.Errorf("the response does not come from a rollcall node: %w", err)}
 	}
 	return nil
 }

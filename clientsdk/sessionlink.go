@@ -217,7 +217,7 @@ func (l *link) extendDeadline() { _ = l.ws.SetReadDeadline(time.Now().Add(linkSi
 func (l *link) dispatchFrame(frame []byte, pushed func(op string, frame []byte)) error {
 	var head frameHeader
 	if err := json.Unmarshal(frame, &head); err != nil {
-		return fmt.Errorf("this is not a frame of a rollcall node: %w", err)
+		return fmt.Errorf("the frame does not come from a rollcall node: %w", err)
 	}
 	switch head.Op {
 	case wire.OpDraining:
@@ -288,7 +288,7 @@ type frameHeader struct {
 func problemIn(endpoint *url.URL, frame []byte) error {
 	var p wire.Problem
 	if err := json.Unmarshal(frame, &p); err != nil || p.Code == "" {
-		return &NoAnswerError{Endpoint: endpoint.Host, Err: fmt.Errorf("this is not an answer of a rollcall node: %.100q", frame)}
+		return &NoAnswerError{Endpoint: endpoint.Host, Err: fmt.Errorf("the response does not come from a rollcall node: %.100q", frame)}
 	}
 	return withRetryAfter(&p, frameRetryAfter)
 }

@@ -91,7 +91,7 @@ func (t *ticketKeeper) run() {
 		t.finishCall(err)
 		if err != nil {
 			if failures++; failures == 1 && c.base.Err() == nil {
-				c.log.Warn("Config.Ticket has failed, the client tries again", "error", err)
+				c.log.Warn("Config.Ticket has failed; retrying", "error", err)
 			}
 			backoff.Sleep(c.base, ticketRetry.pauseBefore(failures))
 			continue

@@ -227,7 +227,7 @@ func (w *watcher) noteOpened(ctx context.Context, endpoint *url.URL, err error) 
 		w.failures, w.failure, w.denials, w.admitted = 0, nil, 0, true
 	case ctx.Err() == nil:
 		if w.failures++; w.failures == reportAfter+1 {
-			w.client.log.Warn("the watch has no connection, the client tries again", "error", err)
+			w.client.log.Warn("the watch has no connection; retrying", "error", err)
 		}
 		w.failure = err
 	case w.failure == nil: // ctx ended before the first connection could fail
@@ -375,7 +375,7 @@ func changeOf(f sse.Event) (Change, error) {
 		err = json.Unmarshal(f.Data, &change.Event)
 	}
 	if err != nil {
-		return Change{}, fmt.Errorf("this is not an event of a rollcall node: %w", err)
+		return Change{}, fmt.Errorf("the event does not come from a rollcall node: %w", err)
 	}
 	change.Type = f.Name
 	if f.Name == wire.EventOwners || f.Name == wire.EventCount {

@@ -334,7 +334,7 @@ func TestWatchTellsWhatItWaitsFor(t *testing.T) {
 		b.all(func(n *modelNode) { n.down, n.silent = false, true })
 		ctx, cancel = context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if _, err := hear(ctx, b.client, WatchQuery{}, 1); !IsUnreachable(err) || !strings.Contains(err.Error(), "no answer from n") {
+		if _, err := hear(ctx, b.client, WatchQuery{}, 1); !IsUnreachable(err) || !strings.Contains(err.Error(), "no response from n") {
 			t.Errorf("before the first try could fail: %v", err)
 		}
 	})

@@ -163,7 +163,7 @@ func (s *Server) renderAnswer(r *request, q query) (*answer, error) {
 		return a, nil
 	}
 	if codec.TextsSize(res.value) > maxAnswerTexts {
-		return nil, badRequest("The response would have more than %d MiB: ask for a part with ?tag or ?filter", maxAnswerTexts>>20)
+		return nil, badRequest("The response would have more than %d MiB: narrow the request with ?tag or ?filter", maxAnswerTexts>>20)
 	}
 	a.body, err = r.encodeJSON(res.value)
 	return a, err

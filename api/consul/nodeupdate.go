@@ -56,7 +56,7 @@ func (s *Server) UpdateNode(hr *http.Request, ns, node string, given wire.NodeUp
 	case node != strings.ToLower(node):
 		return wire.NodeState{}, problem.Invalid("id", "id %q: want the name of the node in lower case", node)
 	case given.Epoch == 0 || max(given.Epoch, given.Seq) > wire.Unknown:
-		return wire.NodeState{}, problem.Invalid("epoch", "epoch: want that of the lease %s; it and seq are at most %d", catalog.MachineID(node), uint64(wire.Unknown))
+		return wire.NodeState{}, problem.Invalid("epoch", "epoch: want the epoch of the lease %s; epoch and seq must be at most %d", catalog.MachineID(node), uint64(wire.Unknown))
 	}
 	n := &nodeUpdate{cfg: s.cfg, name: node, machine: registry.Parent{ID: catalog.MachineID(node), Epoch: given.Epoch}, seq: given.Seq}
 	n.cfg.Namespace = ns
@@ -187,7 +187,7 @@ func (n *nodeUpdate) planKey(fence *update, key string) (*update, error) {
 		at := u.Stored.DeregisterAt()
 		u.overdue = at > 0 && at <= u.now+uint64(overdueSlack.Milliseconds())
 	case taken:
-		return nil, problem.Invalid("records", "records: %q is the id of another lease or registration: end that, or give the service another ID", u.public().ID)
+		return nil, problem.Invalid("records", "records: %q is the id of another lease or registration: end that one, or give the service another ID", u.public().ID)
 	}
 	return u, u.planCommands()
 }

@@ -36,7 +36,7 @@ func (s *Server) Relay(hr *http.Request, ns string, relayed wire.Relay) (wire.Re
 		return wire.RelayResult{}, problem.Invalid("path", "path: want PUT of catalog/register, catalog/deregister or a session, or GET of status/leader or status/peers")
 	}
 	if relayed.Method == http.MethodPut && ns != s.cfg.Namespace {
-		return wire.RelayResult{}, problem.Invalid("ns", "the cluster takes sessions and writes under /v1/catalog only in its consul-namespace, and this agent serves %q: "+
+		return wire.RelayResult{}, problem.Invalid("ns", "the cluster accepts sessions and writes under /v1/catalog only in its consul-namespace, and this agent serves %q: "+
 			"register under /v1/agent, or start the agent with --ns %s", ns, s.cfg.Namespace)
 	}
 	inner := hr.WithContext(context.WithValue(hr.Context(), relayKey{}, relayed.Node))
@@ -60,7 +60,7 @@ func (r *request) relayingNode() string {
 func (u *update) tieToAgent(node string) error {
 	machine := u.readLease(registry.Identity{NS: u.cfg.Namespace, ID: catalog.MachineID(node)})
 	if machine == nil || !canBeMachine(machine) || u.rules < registry.PresenceRules {
-		return badRequest("Invalid Node %q: sessions are on the node %q or on that of a running agent", node, u.cfg.NodeName)
+		return badRequest("Invalid Node %q: sessions are on the node %q or on the node of a running agent", node, u.cfg.NodeName)
 	}
 	u.parent = registry.Parent{ID: machine.ID, Epoch: machine.Epoch}
 	return nil

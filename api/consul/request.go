@@ -201,7 +201,7 @@ func (s *Server) serveWrite(r *request, serve handler) (err error) {
 	case s.writers <- struct{}{}:
 		defer func() { <-s.writers }()
 	default:
-		return fmt.Errorf("%w: %d writes are under way", api.ErrOverloaded, maxWriters)
+		return fmt.Errorf("%w: %d writes are in progress", api.ErrOverloaded, maxWriters)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), writeWithin)
 	defer cancel()

@@ -36,7 +36,7 @@ func (s *Server) editRecord(r *request, edit editFunc, key string, change func(*
 		if ctx.Err() != nil {
 			err = fmt.Errorf("no response within %v", flushWithin)
 		}
-		r.warn("the agent has the change, but the cluster has not taken it: " + err.Error())
+		r.warn("the agent has the change, but the cluster has not accepted it: " + err.Error())
 	}
 	return nil
 }

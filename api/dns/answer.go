@@ -53,7 +53,7 @@ func (s *Server) answerPacket(packet []byte, over transport) []byte {
 	}
 	packed, err := reply.Pack()
 	if err != nil {
-		s.logFailure("cannot encode a DNS answer", err)
+		s.logFailure("cannot encode a DNS response", err)
 		return nil
 	}
 	s.metrics.countAnswer(&reply, over, time.Since(began))

@@ -20,7 +20,7 @@ func newMetrics(registerer prometheus.Registerer) *metrics {
 	return &metrics{
 		queries: factory.NewCounterVec(prometheus.CounterOpts{
 			Name: "rollcall_dns_queries_total",
-			Help: "DNS queries answered, by transport (udp or tcp), type (A, AAAA, SRV, SOA, NS, ANY or other) and response code.",
+			Help: "DNS queries served, by transport (udp or tcp), type (A, AAAA, SRV, SOA, NS, ANY or other) and response code.",
 		}, []string{"transport", "type", "code"}),
 		durations: factory.NewHistogram(prometheus.HistogramOpts{
 			Name:    "rollcall_dns_query_duration_seconds",
@@ -37,7 +37,7 @@ func newMetrics(registerer prometheus.Registerer) *metrics {
 		}),
 		evicted: factory.NewCounter(prometheus.CounterOpts{
 			Name: "rollcall_dns_connections_evicted_total",
-			Help: "TCP connections that the DNS server closed to make room for a new one.",
+			Help: "TCP connections that the DNS server closed to admit a new one.",
 		}),
 	}
 }

@@ -163,7 +163,7 @@ func (s *Server) serveUDP() {
 		}
 		if answer := s.answerPacket(packet[:min(n, maxQuerySize)], overUDP); answer != nil {
 			if _, err := dns.WriteToSessionUDP(s.udp, answer, session); err != nil && !errors.Is(err, net.ErrClosed) {
-				s.logFailure("cannot send a DNS answer", err)
+				s.logFailure("cannot send a DNS response", err)
 			}
 		}
 	}

@@ -62,7 +62,7 @@ func checkSum(tx *bbolt.Tx) error {
 		return nil // a version that does not know the sum wrote last
 	}
 	if sum, err := sumKeys(tx); err != nil || sum != want {
-		return fmt.Errorf("%w: it has other records than were written last", ErrDamaged)
+		return fmt.Errorf("%w: its records differ from those that were last written", ErrDamaged)
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ var (
 	ErrNotFound = errors.New("no message with this ID was set aside")
 
 	// errNotOpened is returned by the methods of an Outbox that Open did not make.
-	errNotOpened = errors.New("this outbox was not opened, call outbox.Open")
+	errNotOpened = errors.New("this outbox is not open: call outbox.Open")
 )
 
 // Sender sends a message. *clientsdk.Client implements it.

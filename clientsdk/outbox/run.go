@@ -304,7 +304,7 @@ func (o *Outbox) noteFailure(key uint64, r *record, cause error) error {
 		pause.until = until
 	}
 	if pause.failures == reportAfter {
-		o.config.Logger.Warn("the outbox cannot send a message, it tries again", "to", r.To, "pending", o.counts.Pending, "error", cause)
+		o.config.Logger.Warn("the outbox cannot send a message; retrying", "to", r.To, "pending", o.counts.Pending, "error", cause)
 	}
 	return nil
 }

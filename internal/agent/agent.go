@@ -79,7 +79,7 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	a.cfg = cfg
 	// The port comes first, so that a pass that is sent while the store opens waits instead of failing.
 	if a.listener, err = net.Listen("tcp", cfg.ConsulAddr); err != nil {
-		return nil, fmt.Errorf("listen for the Consul API on %s: %w; stop what uses it, or choose another --consul-addr", cfg.ConsulAddr, err)
+		return nil, fmt.Errorf("listen for the Consul API on %s: %w; stop the process that uses it, or choose another --consul-addr", cfg.ConsulAddr, err)
 	}
 	a.store, err = state.Open(state.Config{Dir: cfg.Dir, Node: cfg.Node, Address: cfg.Address, Meta: cfg.Meta, Logger: cfg.Logger})
 	if err != nil {

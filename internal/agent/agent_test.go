@@ -171,7 +171,7 @@ func TestAgentServesItsLastViewWithoutTheCluster(t *testing.T) {
 	a.want("GET /v1/catalog/services", 200, "X-Consul-Knownleader:[false]")
 	a.want("GET /v1/status/leader", 200, "\n\"\"")
 	a.want("PUT /v1/session/create", 500, "No cluster leader")
-	a.want(`PUT /v1/agent/service/register {"Name":"late"}`, 200, "the cluster has not taken it")
+	a.want(`PUT /v1/agent/service/register {"Name":"late"}`, 200, "the cluster has not accepted it")
 	a.want("GET /v1/agent/services", 200, `"late"`)
 
 	server.Expire("agent:m1")

@@ -17,7 +17,7 @@ func CheckLocation(dir, dataDir string) error {
 	inner, _ := filepath.Abs(dir) // it fails only without a working directory; Rel then fails too
 	outer, _ := filepath.Abs(dataDir)
 	if rel, err := filepath.Rel(outer, inner); err == nil && filepath.IsLocal(rel) {
-		return fmt.Errorf("backup-dir %s is inside data-dir %s, and would be lost with it: choose a directory outside, best on another disk", dir, dataDir)
+		return fmt.Errorf("backup-dir %s is inside data-dir %s, and would be lost with it: choose a directory outside, preferably on another disk", dir, dataDir)
 	}
 	return nil
 }

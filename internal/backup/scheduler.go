@@ -168,7 +168,7 @@ func (s *Scheduler) openSeries() (series, listing, error) {
 	}
 	if len(l.unfinished) > 0 {
 		s.crashed = true
-		s.cfg.Logger.Warn("deleting an unfinished backup; if the node has died of it, give it more memory", "file", l.unfinished[0])
+		s.cfg.Logger.Warn("deleting an unfinished backup; if the node crashed while making it, give it more memory", "file", l.unfinished[0])
 		if err := removeFiles(l.unfinished...); err != nil {
 			s.cfg.Logger.Warn("could not delete an unfinished backup", "error", err)
 		}

@@ -52,7 +52,7 @@ var (
 
 	// ErrTooLarge is returned for a group with more beats than Config.MaxGroup, or with
 	// a length that is not a multiple of registry.BeatSize.
-	ErrTooLarge = errors.New("the group of beats is too large or incomplete")
+	ErrTooLarge = errors.New("the batch of heartbeats is too large or incomplete")
 
 	errStopped  = fmt.Errorf("%w: this node is stopping", ErrNotSent)
 	errPatience = errors.New("the request has waited too long")

@@ -149,11 +149,11 @@ func (c *Collector) finishBatch(f *flight, results []registry.Result, commit Com
 // checkResults returns an error unless every command and every beat has a result.
 func (f *flight) checkResults(results []registry.Result) error {
 	if len(results) != len(f.batch.Commands) {
-		return fmt.Errorf("the log answered %d commands with %d results", len(f.batch.Commands), len(results))
+		return fmt.Errorf("the log got %d commands but returned %d results", len(f.batch.Commands), len(results))
 	}
 	for i, cmd := range f.batch.Commands {
 		if r, ok := cmd.(*registry.Renew); ok && len(results[i].Beats) != r.Beats.Len() {
-			return fmt.Errorf("the log answered %d beats with %d results", r.Beats.Len(), len(results[i].Beats))
+			return fmt.Errorf("the log got %d heartbeats but returned %d results", r.Beats.Len(), len(results[i].Beats))
 		}
 	}
 	return nil

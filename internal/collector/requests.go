@@ -152,7 +152,7 @@ func (c *Collector) enqueueFrame(u *unit) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.attached.leading {
-		return fmt.Errorf("%w: this node does not lead", ErrNotSent)
+		return fmt.Errorf("%w: this node is not the leader", ErrNotSent)
 	}
 	return c.enqueueUnit(u)
 }

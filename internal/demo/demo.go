@@ -129,7 +129,7 @@ func sendSampleMail(ctx context.Context, sdk *clientsdk.Client) error {
 		}
 	}
 	for attempt := range uint32(maxAttempts) {
-		nack := wire.Nack{IDs: []string{messageID(0)}, Attempt: attempt + 1, Reason: "the mail server did not answer"}
+		nack := wire.Nack{IDs: []string{messageID(0)}, Attempt: attempt + 1, Reason: "the mail server did not respond"}
 		if _, err := sdk.Nack(ctx, "worker-3", nack); err != nil {
 			return err
 		}

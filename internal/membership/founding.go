@@ -62,7 +62,7 @@ func (f *founding) advance(ctx context.Context, seen []gossip.Member) (waits str
 		return f.askFounder(ctx, promise, seen)
 	}
 	if f.expect == 0 {
-		return waitsToJoin(seen), f.abandonCandidacy("it was told to join a cluster, and not how many nodes found one")
+		return waitsToJoin(seen), f.abandonCandidacy("it has --join but no --bootstrap-expect")
 	}
 	if waits := f.fence.waits(); waits != "" {
 		return waits, f.abandonCandidacy("a cluster lists this node")
@@ -81,7 +81,7 @@ func (f *founding) advance(ctx context.Context, seen []gossip.Member) (waits str
 
 // waitsToJoin says what a node waits for that only joins a cluster.
 func waitsToJoin(seen []gossip.Member) string {
-	met := "no node of --join has answered yet"
+	met := "no node of --join has responded yet"
 	others := 0
 	for _, p := range seen {
 		if p.Live() && !p.Self {
@@ -89,9 +89,9 @@ func waitsToJoin(seen []gossip.Member) string {
 		}
 	}
 	if others > 0 {
-		met = fmt.Sprintf("the other nodes that it sees, %d, belong to none either", others)
+		met = fmt.Sprintf("the other nodes that it sees (%d) belong to no cluster either", others)
 	}
-	return "for a cluster to join: " + met + ". This node keeps trying, and founds no cluster unless --bootstrap-expect says how many new nodes do that"
+	return "for a cluster to join: " + met + ". This node keeps trying, and does not bootstrap a cluster unless --bootstrap-expect is set"
 }
 
 // isCandidate says whether p is this node's own candidacy, and it was not abandoned.
@@ -144,7 +144,7 @@ func (f *founding) missingCondition(others []gossip.Member) string {
 	case len(nodes) < f.expect:
 		return fmt.Sprintf("until %d new nodes with --bootstrap-expect %d see each other; it sees %d, itself included", f.expect, f.expect, len(nodes))
 	case !f.hasLowestName(others):
-		return fmt.Sprintf("for %s, which has the lowest name, to found the cluster", serverID(others[0]))
+		return fmt.Sprintf("for %s, which has the lowest name, to bootstrap the cluster", serverID(others[0]))
 	}
 	return ""
 }
@@ -162,7 +162,7 @@ func (f *founding) becomeCandidate() (raftstore.Promise, error) {
 	if err := f.dir.SetPromise(promise); err != nil {
 		return promise, fmt.Errorf("store the candidacy: %w", err)
 	}
-	f.log.Info("this node asks the other nodes to found a cluster with it", "cluster_id", promise.ClusterID)
+	f.log.Info("this node asks the other nodes to bootstrap a cluster with it", "cluster_id", promise.ClusterID)
 	return promise, nil
 }
 
@@ -179,7 +179,7 @@ func (f *founding) runCandidacy(ctx context.Context, promise raftstore.Promise, 
 	if !f.hasLowestName(others) {
 		return "", f.abandonCandidacy("a node with a lower name has appeared")
 	}
-	return fmt.Sprintf("for the promises of %d other nodes; %d have promised", f.expect-1, len(granted)), nil
+	return fmt.Sprintf("for %d other nodes to agree to bootstrap; %d have agreed", f.expect-1, len(granted)), nil
 }
 
 // foundCluster founds the cluster after enough promises were given.
@@ -195,7 +195,7 @@ func (f *founding) foundCluster(promise raftstore.Promise) error {
 	if err := f.dir.SetCluster(promise.ClusterID); err != nil {
 		return fmt.Errorf("store the cluster id: %w", err)
 	}
-	f.log.Info("cluster founded", "cluster_id", promise.ClusterID)
+	f.log.Info("cluster bootstrapped", "cluster_id", promise.ClusterID)
 	return f.bootstrapRaft(promise.ClusterID)
 }
 
@@ -243,7 +243,7 @@ func (f *founding) abandonCandidacyLocked(why string) error {
 	if err := f.dir.SetPromise(promise); err != nil {
 		return fmt.Errorf("abandon candidacy: %w", err)
 	}
-	f.log.Info("this node no longer tries to found a cluster", "why", why, "cluster_id", promise.ClusterID)
+	f.log.Info("this node no longer tries to bootstrap a cluster", "why", why, "cluster_id", promise.ClusterID)
 	return nil
 }
 
@@ -307,7 +307,7 @@ func (f *founding) handlePromiseRequest(founder string, req promiseRequest) (pro
 	if err := f.dir.SetPromise(asked); err != nil {
 		return promiseAnswer{}, fmt.Errorf("store the promise: %w", err)
 	}
-	f.log.Info("this node has promised to found a cluster", "with", founder, "cluster_id", req.ClusterID)
+	f.log.Info("this node has agreed to bootstrap a cluster", "with", founder, "cluster_id", req.ClusterID)
 	return promiseAnswer{}, nil
 }
 
@@ -331,9 +331,9 @@ func (f *founding) refusalReason(req promiseRequest, clusters []string) string {
 	case req.Expect != f.expect:
 		return fmt.Sprintf("%s expects %d nodes, not %d: give all nodes the same --bootstrap-expect", self.ServerID(), f.expect, req.Expect)
 	case f.isCandidate(given):
-		return fmt.Sprintf("%s asks for promises itself", self.ServerID())
+		return fmt.Sprintf("%s is trying to bootstrap a cluster itself", self.ServerID())
 	case f.hasPromised(given):
-		return fmt.Sprintf("%s has promised to found cluster %s with %s", self.ServerID(), given.ClusterID, given.Founder)
+		return fmt.Sprintf("%s has agreed to bootstrap cluster %s with %s", self.ServerID(), given.ClusterID, given.Founder)
 	}
 	return ""
 }
@@ -379,9 +379,9 @@ func (f *founding) requestPromise(ctx context.Context, promise raftstore.Promise
 	err := f.peers.Call(ctx, other.RaftAddr, serverID(other), methodPromise, req, &answer)
 	switch {
 	case err != nil:
-		f.log.Debug("a node did not answer the request for a promise", "other", serverID(other), "error", err)
+		f.log.Debug("a node did not respond to the bootstrap request", "other", serverID(other), "error", err)
 	case answer.Refused != "":
-		f.log.Debug("a node refused to promise", "other", serverID(other), "reason", answer.Refused)
+		f.log.Debug("a node refused the bootstrap request", "other", serverID(other), "reason", answer.Refused)
 	}
 	return err == nil && answer.Refused == ""
 }
@@ -389,7 +389,7 @@ func (f *founding) requestPromise(ctx context.Context, promise raftstore.Promise
 // askFounder asks the candidate to which this node gave its promise whether the
 // candidacy is over, and if so releases the promise.
 func (f *founding) askFounder(ctx context.Context, promise raftstore.Promise, seen []gossip.Member) (string, error) {
-	waits := fmt.Sprintf("for %s, with which it has promised to found cluster %s; if that node is gone for good, empty the data directory of this one",
+	waits := fmt.Sprintf("for %s, with which it has agreed to bootstrap cluster %s; if that node is gone for good, empty the data directory of this one",
 		promise.Founder, promise.ClusterID)
 	founder, ok := currentProcesses(seen, serverID)[promise.Founder]
 	if !ok {

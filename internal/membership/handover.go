@@ -76,9 +76,9 @@ func (v *View) unfitReason(id string, diskOK func(Disk) bool) string {
 	case v.hasLeft(id):
 		return "is stopping"
 	case !heard:
-		return "does not answer"
+		return "does not respond"
 	case contact.Age > successorMaxAge:
-		return fmt.Sprintf("has not answered for %v", contact.Age.Round(100*time.Millisecond))
+		return fmt.Sprintf("has not responded for %v", contact.Age.Round(100*time.Millisecond))
 	case !v.caughtUp(id):
 		return fmt.Sprintf("is %d entries behind", v.Committed-contact.Applied)
 	case !diskOK(contact.Disk):
@@ -265,5 +265,5 @@ func (m *Membership) askToLead(ctx context.Context, ids, unfit []string) error {
 }
 
 func (m *Membership) newStillLeadingError(unfit []string) error {
-	return &StillLeadingError{nodeName(m.config.Dir.Identity().ServerID()) + " goes on leading: " + strings.Join(unfit, ", ")}
+	return &StillLeadingError{nodeName(m.config.Dir.Identity().ServerID()) + " remains the leader: " + strings.Join(unfit, ", ")}
 }

@@ -126,7 +126,7 @@ func TestTransferToANamedNode(t *testing.T) {
 			for to, want := range map[string]string{
 				"n9": "no such node in the cluster: n9",
 				"n4": "n4 cannot lead, because it does not vote",
-				"n2": "n1 goes on leading: n2 does not answer",
+				"n2": "n1 remains the leader: n2 does not respond",
 			} {
 				err := asked.m.Transfer(t.Context(), to)
 				if err == nil || err.Error() != want || errors.Is(err, ErrUnknownNode) != (to == "n9") || errors.Is(err, ErrNoLeader) != (to == "n2") {

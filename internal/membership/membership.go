@@ -425,7 +425,7 @@ func (m *Membership) reportConflicts(processes []gossip.Member) {
 	for _, p := range processes {
 		founds := p.Live() && p.Fresh && p.Role != roleEdge && p.Expect != 0
 		if self.ClusterID == "" && founds && !m.config.Edge && m.config.Expect != 0 && p.Expect != m.config.Expect {
-			m.logRarely(slog.LevelWarn, "a new node has another --bootstrap-expect than this one: give all nodes the same",
+			m.logRarely(slog.LevelWarn, "a new node has a different --bootstrap-expect: give all nodes the same value",
 				"other", p.Node, "expects", p.Expect, "this_node_expects", m.config.Expect)
 		}
 	}

@@ -26,7 +26,7 @@ var (
 
 	// errLeaderSilent is the ErrNoLeader for a leader that did not answer, or that was
 	// deposed before it knew the outcome.
-	errLeaderSilent = fmt.Errorf("%w that answers", ErrNoLeader)
+	errLeaderSilent = fmt.Errorf("%w that responds", ErrNoLeader)
 )
 
 // leaderRequest is an operator's request that a node forwards to the leader.

@@ -138,7 +138,7 @@ func (n *Node) proposePiece(ctx context.Context, piece []byte) (registry.Outcome
 	}
 	link := n.link.Load()
 	if link == nil {
-		return registry.Outcome{}, fmt.Errorf("%w: there is no link to one that does", raftstore.ErrNotLeader)
+		return registry.Outcome{}, fmt.Errorf("%w: this node has no connection to the leader", raftstore.ErrNotLeader)
 	}
 	var a pieceAnswer
 	switch err := link.Ask(ctx, askPiece, piece, &a); {
@@ -154,7 +154,7 @@ func (n *Node) proposePiece(ctx context.Context, piece []byte) (registry.Outcome
 // still be committed.
 func (n *Node) proposeOwnPiece(ctx context.Context, piece []byte) (registry.Outcome, error) {
 	if n.serving.Load() == 0 {
-		return registry.Outcome{}, fmt.Errorf("%w: %s does not serve", raftstore.ErrNotLeader, n.cfg.NodeID)
+		return registry.Outcome{}, fmt.Errorf("%w: %s is not serving as leader", raftstore.ErrNotLeader, n.cfg.NodeID)
 	}
 	p := n.store.ProposePiece(piece)
 	select {
@@ -226,8 +226,8 @@ func notRestoredError(why string) error {
 // if the first one succeeded and its answer was lost.
 func foreignBackupError(backup, own string, revision uint64) error {
 	p := wire.NewProblem(wire.CodeInvalidRequest, fmt.Sprintf(
-		"the backup is of cluster %q, and this is %q with changes up to revision %d, an earlier restore of it maybe; nothing was changed. "+
-			"To lose them restore it with force=true (rollcall cluster restore --force)", backup, own, revision))
+		"the backup is of cluster %q, but this is cluster %q, which has changes up to revision %d, possibly from an earlier restore of this backup; nothing was changed. "+
+			"To discard those changes, restore with force=true (rollcall cluster restore --force)", backup, own, revision))
 	p.Field = "force"
 	return p
 }
@@ -322,10 +322,10 @@ func (r *Recovery) checkNeeded(ctx context.Context, network peer.Network) error 
 	}
 	switch majority := len(r.Voters)/2 + 1; {
 	case !r.Votes && len(r.Answers) >= majority:
-		return fmt.Errorf("%w: these voters answer: %s; they are a majority of %s: start this node as usual, and nothing is lost",
+		return fmt.Errorf("%w: these voters respond: %s; they are a majority of %s: start this node as usual, and nothing is lost",
 			ErrNotRecovered, strings.Join(r.Answers, ", "), strings.Join(r.Voters, ", "))
 	case r.Votes && len(r.Answers)+1 >= majority:
-		return fmt.Errorf("%w: these voters answer: %s; with %s they are a majority of %s: start this node as usual, and nothing is lost",
+		return fmt.Errorf("%w: these voters respond: %s; with %s they are a majority of %s: start this node as usual, and nothing is lost",
 			ErrNotRecovered, strings.Join(r.Answers, ", "), nodeOf(own), strings.Join(r.Voters, ", "))
 	}
 	return nil

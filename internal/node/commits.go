@@ -85,7 +85,7 @@ var (
 		Name: "leader_unreachable", Problem: "leads, but too few voters can connect to it, so it has suspended expiry", Grace: suspensionLogAfter, Expiry: time.Second,
 		Cure: "check that its peer port (--raft-addr) accepts connections at its --advertise address, and start the voters that are down, so that another can lead",
 	}
-	errUnreachable = errors.New("fewer than a majority of the voters respond to its pulses")
+	errUnreachable = errors.New("fewer than a majority of the voters respond to the leader")
 
 	taskCommits = failing.Task{
 		Name: "commits", Problem: "leads, but cannot commit renewals in time, so it has suspended expiry", Grace: suspensionLogAfter, Expiry: time.Second,

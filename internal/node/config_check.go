@@ -58,7 +58,7 @@ func requireHostPort(setting, addr string) error {
 		return fmt.Errorf("%s %q: want host:port, for example 127.0.0.1:7700: %w", setting, addr, err)
 	}
 	if _, err := net.LookupPort("tcp", port); err != nil {
-		return fmt.Errorf("%s %q: %s is no port: want 0 to 65535", setting, addr, port)
+		return fmt.Errorf("%s %q: %s is not a port: want 0 to 65535", setting, addr, port)
 	}
 	return requireHost(setting, addr, host)
 }

@@ -159,7 +159,7 @@ func (c *Config) validate() error {
 		c.checkBackupDir(),
 		c.checkSecretIsKept(),
 		requiref(secured || s.SecretMode == "", "secret-mode is set, but no secret: make one with rollcall secret new, and name it with --secret-file"),
-		requiref((s.TLSCert == "") == (s.TLSKey == ""), "tls-cert and tls-key belong together: set both or neither"),
+		requiref((s.TLSCert == "") == (s.TLSKey == ""), "tls-cert and tls-key must be set together: set both or neither"),
 		requiref(secured || c.Rates.Requests == 0 && c.Rates.Renewals == 0, "token-rate and token-renewal-rate limit tokens, which need --secret-file"),
 		requiref(secured || c.Quotas.TenantShare%100 == 0, "tenant-share tells tenants apart by their tokens, which need --secret-file"),
 	)

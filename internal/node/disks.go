@@ -125,7 +125,7 @@ func (n *Node) reportDisk(ctx context.Context, link *forwarder) {
 func (n *Node) reportDiskOnce(ctx context.Context, link *forwarder) {
 	var response diskResponse
 	if err := link.Ask(ctx, askDisk, n.ownDiskReport(), &response); err != nil && ctx.Err() == nil {
-		n.log.Debug("the leader did not hear of this node's disk", "error", err)
+		n.log.Debug("could not report this node's disk to the leader", "error", err)
 	}
 	n.noteSpace(response.Tightest)
 	n.noteSpace(response.Fullest)

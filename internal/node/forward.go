@@ -179,7 +179,7 @@ func (f *forwarder) awaitTurn(ctx context.Context) (done func(), err error) {
 	}
 	f.mu.Unlock()
 	if full {
-		return nil, fmt.Errorf("%w: too many questions for the leader", collector.ErrOverloaded)
+		return nil, fmt.Errorf("%w: too many requests to the leader are in flight", collector.ErrOverloaded)
 	}
 	select {
 	case f.turns <- struct{}{}:
@@ -242,11 +242,11 @@ func (f *forwarder) Send(b *collector.Batch, done func([]registry.Result, collec
 // resp unless that is nil.
 func (f *forwarder) Ask(ctx context.Context, method string, req, resp any) error {
 	if len(method) > 255 {
-		return fmt.Errorf("question of %d letters, at most 255", len(method))
+		return fmt.Errorf("method name of %d bytes: want at most 255", len(method))
 	}
 	body, err := json.Marshal(req)
 	if err != nil {
-		return fmt.Errorf("encode question %q: %w", method, err)
+		return fmt.Errorf("encode request %q: %w", method, err)
 	}
 	done, err := f.awaitTurn(ctx)
 	if err != nil {
@@ -258,7 +258,7 @@ func (f *forwarder) Ask(ctx context.Context, method string, req, resp any) error
 		return err
 	}
 	if err := json.Unmarshal(answer, resp); err != nil {
-		return fmt.Errorf("decode the leader's answer to %q: %w", method, err)
+		return fmt.Errorf("decode the leader's response to %q: %w", method, err)
 	}
 	return nil
 }

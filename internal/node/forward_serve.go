@@ -177,7 +177,7 @@ func (f *follower) handleAsk(ctx context.Context, id uint64, payload []byte) err
 		return err
 	}
 	if len(f.questions) == cap(f.questions) { // only the reader takes tokens
-		f.writeRefusal(id, fmt.Errorf("%w: too many questions of one follower", collector.ErrOverloaded))
+		f.writeRefusal(id, fmt.Errorf("%w: too many requests from one follower are in flight", collector.ErrOverloaded))
 		return nil
 	}
 	return f.answerAside(ctx, id, f.questions, func(ctx context.Context) (byte, []byte, error) {

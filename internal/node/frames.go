@@ -132,7 +132,7 @@ func appendReadAnswer(b []byte, index uint64) []byte { return binary.BigEndian.A
 
 func parseReadAnswer(b []byte) (index uint64, err error) {
 	if len(b) != 8 {
-		return 0, fmt.Errorf("%w: read answer", errFrame)
+		return 0, fmt.Errorf("%w: read response", errFrame)
 	}
 	return binary.BigEndian.Uint64(b), nil
 }

@@ -38,7 +38,7 @@ func (n *Node) openDNS() (err error) {
 	config := n.cfg.dnsConfig()
 	config.Node, config.Failing = n, &n.failing
 	if n.dns, err = dns.Listen(config); err != nil {
-		return fmt.Errorf("%w; stop what uses it, or choose another --dns-addr", err)
+		return fmt.Errorf("%w; stop the process that uses it, or choose another --dns-addr", err)
 	}
 	n.log.Info("listening for DNS", "address", n.dns.Addr(), "zone", config.Zone)
 	return nil
@@ -71,7 +71,7 @@ func (n *Node) openConsul() error {
 	}
 	listener, err := net.Listen("tcp", n.cfg.Consul.Addr)
 	if err != nil {
-		return fmt.Errorf("listen for the Consul API on %s: %w; stop what uses it, or choose another --consul-addr", n.cfg.Consul.Addr, err)
+		return fmt.Errorf("listen for the Consul API on %s: %w; stop the process that uses it, or choose another --consul-addr", n.cfg.Consul.Addr, err)
 	}
 	n.consul = &consulPort{
 		listener: n.api.IntegrationListener(listener, n.credentials.listenerConfig()),

@@ -147,7 +147,7 @@ func (n *Node) beginService(lead *leader, done serveDone) {
 	}
 	lead.proposing = false
 	if done.err != nil {
-		n.log.Warn("this leader could not begin to serve", "term", lead.term, "error", done.err)
+		n.log.Warn("this leader could not start serving", "term", lead.term, "error", done.err)
 		return
 	}
 	term, ok := uint64(0), false
@@ -261,7 +261,7 @@ func (n *Node) proposeCheck(lead *leader, every time.Duration) {
 		}
 		propose("check", &registry.Check{})
 		if rise := n.nextRules(); rise != nil {
-			n.log.Info("all nodes know newer rules: the cluster follows them from here on", "level", rise.Level)
+			n.log.Info("all nodes support a newer rules level, so the leader raises it", "level", rise.Level)
 			propose("rules", rise)
 		}
 		for _, quotas := range n.nextQuotas(n.store.Rules()) {
@@ -364,7 +364,7 @@ func (n *Node) vouchedIndex(term uint64) uint64 {
 func (n *Node) PulseAck(from string, payload []byte) {
 	var a pulseAck
 	if err := a.unpack(payload); err != nil {
-		n.log.Warn("malformed answer to a pulse", "from", from, "error", err)
+		n.log.Warn("malformed response to a pulse", "from", from, "error", err)
 		return
 	}
 	n.contacts.noteAck(from, a)

@@ -19,7 +19,7 @@ import (
 const relinkAfter = 50 * time.Millisecond
 
 var taskLink = failing.Task{
-	Name: "leader_link", Problem: "cannot connect to the leader, so it takes no writes or renewals", Grace: 2 * time.Second, Expiry: 6 * time.Second,
+	Name: "leader_link", Problem: "cannot connect to the leader, so it accepts no writes or renewals", Grace: 2 * time.Second, Expiry: 6 * time.Second,
 	Cure: "check that the peer port (--raft-addr) of the named node accepts connections at its --advertise address: firewall, port mapping, file descriptors",
 }
 
@@ -129,7 +129,7 @@ func (n *Node) compareDigest(index, majority uint64) {
 		return
 	}
 	if own, digest := n.lastCheck(); own == index && digest != majority {
-		n.stopWithError(fmt.Errorf("the state of %s at index %d differs from the majority's (digest %016x, theirs %016x): it serves no longer; "+
+		n.stopWithError(fmt.Errorf("the state of %s at index %d differs from the majority's (digest %016x, theirs %016x): it has stopped serving; "+
 			"stop it, move %s away and start it again with an empty directory", n.cfg.NodeID, index, digest, majority, n.cfg.DataDir))
 	}
 }

@@ -97,7 +97,7 @@ func (n *Node) registerGauges() error {
 		{"collector_batches_in_flight", "Batches that are proposed or forwarded and await a response.", func() float64 {
 			return float64(n.collector.Stats().InFlight)
 		}},
-		{"gossip_raft_disagree", "Voters that gossip calls dead or left, as this node sees it.", n.countUnseenVoters},
+		{"gossip_raft_disagree", "Voters that gossip reports as dead or left, as this node sees it.", n.countUnseenVoters},
 	}
 	for _, row := range table {
 		gauge := prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "rollcall", Name: row.name, Help: row.help}, row.read)

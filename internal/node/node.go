@@ -146,7 +146,7 @@ func (n *Node) openHTTP() (err error) {
 		return nil
 	}
 	if n.listener, err = net.Listen("tcp", n.cfg.HTTPAddr); err != nil {
-		return fmt.Errorf("listen for HTTP on %s: %w; stop what uses it, or choose another --http-addr", n.cfg.HTTPAddr, err)
+		return fmt.Errorf("listen for HTTP on %s: %w; stop the process that uses it, or choose another --http-addr", n.cfg.HTTPAddr, err)
 	}
 	return nil
 }
@@ -173,7 +173,7 @@ func (n *Node) openPeerPort() (err error) {
 		Logger:  n.log.With("part", "peer"),
 	})
 	if err != nil {
-		return fmt.Errorf("listen for peers on %s: %w; stop what uses it, or choose another --raft-addr", n.cfg.RaftAddr, err)
+		return fmt.Errorf("listen for peers on %s: %w; stop the process that uses it, or choose another --raft-addr", n.cfg.RaftAddr, err)
 	}
 	return nil
 }
@@ -216,7 +216,7 @@ func (n *Node) openGossip() error {
 		},
 	})
 	if err != nil {
-		return fmt.Errorf("gossip on %s: %w; stop what uses it, or choose another --gossip-addr", n.cfg.GossipAddr, err)
+		return fmt.Errorf("gossip on %s: %w; stop the process that uses it, or choose another --gossip-addr", n.cfg.GossipAddr, err)
 	}
 	return nil
 }

@@ -55,7 +55,7 @@ func (r *replication) retry(term uint64, send func() error) error {
 }
 
 // errNoTakeover is returned for a peer that was asked to lead and did not answer.
-var errNoTakeover = errors.New("no answer in time")
+var errNoTakeover = errors.New("no response in time")
 
 // TimeoutNow asks a peer to lead. Raft takes no entries until this returns, and would wait 5 s for a
 // peer that hangs. So it gives up when the peer has not answered heartbeats either. For a peer that is

@@ -92,7 +92,7 @@ func (n *Node) beatNamed(ctx context.Context, began time.Time, cmd *registry.Ren
 		return registry.BeatResult{}, 0, toAPIError(err)
 	}
 	if len(result.Beats) != 1 {
-		return registry.BeatResult{}, 0, fmt.Errorf("renewal of %s/%s answered %d results", cmd.NS, cmd.ID, len(result.Beats))
+		return registry.BeatResult{}, 0, fmt.Errorf("renewal of %s/%s returned %d results", cmd.NS, cmd.ID, len(result.Beats))
 	}
 	beat := result.Beats[0]
 	return beat, commit.Revision, n.awaitExplanation(ctx, began, beat.Code, commit)
@@ -263,7 +263,7 @@ func (n *Node) ReadIndex(ctx context.Context, linearizable bool) (uint64, error)
 		return 0, apiError{fmt.Errorf("%s does not serve as leader", n.cfg.NodeID), api.ErrNoLeader}
 	}
 	if n.Crowded() {
-		return 0, toAPIError(fmt.Errorf("%w: too many renewals wait on %s", collector.ErrOverloaded, n.cfg.NodeID))
+		return 0, toAPIError(fmt.Errorf("%w: too many renewals are waiting on %s", collector.ErrOverloaded, n.cfg.NodeID))
 	}
 	if !linearizable && n.store.Stuck() == nil && n.store.DiskWait() < registry.StallAfter && n.store.HoldsLease(term) {
 		return n.store.Applied(), nil

@@ -331,7 +331,7 @@ func TestATransferGoesToWhoCanLead(t *testing.T) {
 			}
 			var p wire.Problem
 			c.mustRequest(r, "POST", "/v1/cluster/transfer", nil, 503).decodeInto(c.t, &p)
-			for _, part := range []string{leader.name + " goes on leading: ", away.name + " has not answered for ", " has a nearly full disk"} {
+			for _, part := range []string{leader.name + " remains the leader: ", away.name + " has not responded for ", " has a nearly full disk"} {
 				if !strings.Contains(p.Detail, part) {
 					c.t.Errorf("%s says %q, which lacks %q", r.name, p.Detail, part)
 				}

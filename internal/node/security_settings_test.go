@@ -87,7 +87,7 @@ func TestRecoveryDoesNotTakeSecuredVotersForDead(t *testing.T) {
 		stopped := c.anyFollower()
 		sleep(time.Second)
 		c.killNode(stopped)
-		if _, err := c.openRecovery(stopped.name); !errors.Is(err, ErrNotRecovered) || !strings.Contains(err.Error(), "these voters answer") {
+		if _, err := c.openRecovery(stopped.name); !errors.Is(err, ErrNotRecovered) || !strings.Contains(err.Error(), "these voters respond") {
 			c.t.Errorf("recovery beside a living majority: %v", err)
 		}
 	})

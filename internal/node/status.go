@@ -130,7 +130,7 @@ func (n *Node) noteCaughtUp() {
 	}
 	n.caughtUpNoted = n.workers.Go(func() {
 		if err := n.failing.Track(taskCaughtUp, n.store.NoteCaughtUp()); err != nil {
-			n.log.Warn("could not note that this node has caught up: after a start without its peers it will answer no reads", "error", err)
+			n.log.Warn("could not record that this node has caught up: after a start without its peers it will serve no reads", "error", err)
 		}
 	})
 }
@@ -189,12 +189,12 @@ func (n *Node) whyNotReady(s *raftStatus, stale time.Duration, known bool) error
 	case s.waits != "":
 		return fmt.Errorf("this node belongs to no cluster yet and waits %s", s.waits)
 	case s.leader == "":
-		return errors.New("no leader is known: fewer than a majority of the voters reach each other, or the cluster is not founded yet")
+		return errors.New("no leader is known: fewer than a majority of the voters reach each other, or the cluster is not bootstrapped yet")
 	case !s.member:
 		return errors.New("this node is not part of the cluster yet")
 	case s.needsVote:
 		return errors.New("this node does not vote yet, and the cluster may need its vote: it is catching up, " +
-			"cannot reach the Raft ports of the voters, or replaces a voter that is away (rollcall cluster remove takes that one out)")
+			"cannot reach the Raft ports of the voters, or replaces a voter that is away (rollcall cluster remove removes that voter)")
 	case !s.founded && len(s.voters) < n.cfg.BootstrapExpect:
 		return fmt.Errorf("only %d of %d expected voters have joined and vote", len(s.voters), n.cfg.BootstrapExpect)
 	case s.leader == n.serverID && n.serving.Load() == 0:
@@ -339,7 +339,7 @@ func runOrder(ctx context.Context, do func() error) error {
 	case err := <-done:
 		return toOperatorError(err)
 	case <-ctx.Done():
-		return fmt.Errorf("%w: the order may yet be carried out: %w", api.ErrNoLeader, context.Cause(ctx))
+		return fmt.Errorf("%w: the request may still take effect: %w", api.ErrNoLeader, context.Cause(ctx))
 	}
 }
 
@@ -375,5 +375,5 @@ func (n *Node) Ask(ctx context.Context, method string, body []byte) (any, error)
 	case askPiece:
 		return n.answerPiece(ctx, body)
 	}
-	return nil, fmt.Errorf("unknown question %q: is that node of a newer version?", method)
+	return nil, fmt.Errorf("unknown request %q: the node that sent it may run a newer version", method)
 }

@@ -35,7 +35,7 @@ func (n *Node) stopGracefully() {
 		n.handOver()
 	}
 	if err := n.gossip.Leave(leaveWithin); err != nil {
-		n.log.Warn("could not tell the other nodes that this one leaves", "error", err)
+		n.log.Warn("could not tell the other nodes that this one is leaving", "error", err)
 	}
 	if err := withTimeout(partWithin, n.api.Close); err != nil {
 		n.log.Warn("watches and sessions were cut off", "error", err)

@@ -92,7 +92,7 @@ func (a callAnswer) decode(method string, resp any) error {
 		return nil
 	}
 	if err := json.Unmarshal(a.Body, resp); err != nil {
-		return fmt.Errorf("decode answer of %s: %w", method, err)
+		return fmt.Errorf("decode response of %s: %w", method, err)
 	}
 	return nil
 }
@@ -109,7 +109,7 @@ func (p *Port) serveCall(conn net.Conn, from Identity) {
 		return
 	}
 	if err := writeJSON(conn, frameAnswer, p.handle(ctx, from, req)); err != nil {
-		p.log.Debug("cannot answer a peer's call", "from", from.ServerID(), "method", req.Method, "error", err)
+		p.log.Debug("cannot respond to a peer's call", "from", from.ServerID(), "method", req.Method, "error", err)
 	}
 }
 
@@ -125,7 +125,7 @@ func (p *Port) handle(ctx context.Context, from Identity, req callRequest) callA
 	}
 	body, err := json.Marshal(value)
 	if err != nil {
-		return callAnswer{Error: fmt.Sprintf("encode answer: %v", err)}
+		return callAnswer{Error: fmt.Sprintf("encode response: %v", err)}
 	}
 	return callAnswer{Body: body}
 }

@@ -54,7 +54,7 @@ func TestCallErrors(t *testing.T) {
 		{"fail", "remote fail: the reason"},
 		{"unknown", `method "unknown" is not known`},
 		{"huge", "EOF"},
-		{"odd", "encode answer"},
+		{"odd", "encode response"},
 	}
 	for _, test := range tests {
 		err := n1.Call(t.Context(), n2.Addr(), "", test.method, nil, nil)

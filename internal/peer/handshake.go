@@ -89,7 +89,7 @@ var errNotPeer = errors.New("the other side does not use rollcall's peer protoco
 type versionError struct{ version byte }
 
 func (e versionError) Error() string {
-	return fmt.Sprintf("peer protocol version %d is not understood here, which speaks version %d", e.version, helloVersion)
+	return fmt.Sprintf("peer protocol version %d is not supported: this node speaks version %d", e.version, helloVersion)
 }
 
 // hello is the first message of a connection, from the dialling node.
@@ -347,7 +347,7 @@ func (p *Port) sayHello(ctx context.Context, raw net.Conn, addr string, h hello,
 		err = cause
 	}
 	if err != nil {
-		return nil, Identity{}, fmt.Errorf("say hello to %s: %w", addr, err)
+		return nil, Identity{}, fmt.Errorf("send hello to %s: %w", addr, err)
 	}
 	p.rules.noteRules(a.From, a.Rules)
 	p.foreign.note(a.From, h.From)

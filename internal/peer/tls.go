@@ -76,7 +76,7 @@ func (p *Port) secureDialled(raw net.Conn, self Identity, secure bool) (net.Conn
 	}
 	conn, err := p.handshakeTLS(raw, tls.Client, self)
 	if record, ok := errors.AsType[tls.RecordHeaderError](err); ok && string(record.RecordHeader[:len(helloMagic)]) == helloMagic {
-		return nil, &faultError{faultPeerPlain, errors.New("the other side answered in plain text")}
+		return nil, &faultError{faultPeerPlain, errors.New("the other side responded in plain text")}
 	}
 	if err != nil && !errors.As(err, new(*faultError)) {
 		// Versions without TLS hang up without an answer.

@@ -41,7 +41,7 @@ type Monitor struct {
 func ServeMonitor(addr string, state *State, metrics *Metrics) (*Monitor, error) {
 	listener, err := net.Listen("tcp", addr)
 	if err != nil {
-		return nil, fmt.Errorf("listen for probes on %s: %w; stop what uses it, or choose another --monitor-addr", addr, err)
+		return nil, fmt.Errorf("listen for probes on %s: %w; stop the process that uses it, or choose another --monitor-addr", addr, err)
 	}
 	m := &Monitor{listener: listener, done: make(chan struct{}), server: &http.Server{
 		Handler:                      http.TimeoutHandler(monitorRoutes(state, metrics), responseTimeout, "this node does not respond\n"),

@@ -78,7 +78,7 @@ func parseRule(text string) (p node.Protection, err error) {
 		}
 		key = strings.ReplaceAll(key, "-", "_")
 		if seen[key] {
-			return p, fmt.Errorf("%s is there twice: remove one", key)
+			return p, fmt.Errorf("%s appears twice: remove one", key)
 		}
 		seen[key] = true
 		if err := setRuleField(&p, key, value); err != nil {

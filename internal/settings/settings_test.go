@@ -80,8 +80,8 @@ func TestWrongSettingsAreReported(t *testing.T) {
 	for name, test := range map[string]struct{ file, variable, want string }{
 		"unknown key":       {"node-id: a\nnode-di: b\n", "", `rollcall.yaml:2: unknown key "node-di"`},
 		"not a setting":     {"config: other.yaml\n", "", `rollcall.yaml:1: unknown key "config"`},
-		"twice":             {"edge: true\nedge: false\n", "", `rollcall.yaml:2: key "edge" is there twice`},
-		"twice, two ways":   {"node_id: a\nnode-id: b\n", "", `rollcall.yaml:2: key "node-id" is there twice`},
+		"twice":             {"edge: true\nedge: false\n", "", `rollcall.yaml:2: key "edge" appears twice`},
+		"twice, two ways":   {"node_id: a\nnode-id: b\n", "", `rollcall.yaml:2: key "node-id" appears twice`},
 		"wrong value":       {"dead-node-after: soon\n", "", "rollcall.yaml:1: invalid argument"},
 		"nested":            {"join:\n  a: b\n", "", "rollcall.yaml:1: join: want a value or a list"},
 		"null":              {"join:\n", "", "rollcall.yaml:1: join: want a value"},

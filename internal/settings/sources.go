@@ -105,7 +105,7 @@ func readMapping(flags *pflag.FlagSet, file string, mapping *yaml.Node) (map[str
 		case !IsSetting(name) || f == nil:
 			mistakes = append(mistakes, fmt.Errorf("%s: unknown key %q", place, key))
 		case twice:
-			mistakes = append(mistakes, fmt.Errorf("%s: key %q is there twice: remove one", place, key))
+			mistakes = append(mistakes, fmt.Errorf("%s: key %q appears twice: remove one", place, key))
 		case !ok:
 			mistakes = append(mistakes, fmt.Errorf("%s: %s: want %s", place, key, expectedForm(f)))
 		default:
@@ -126,7 +126,7 @@ func settingText(f *pflag.Flag, n *yaml.Node) (string, bool) {
 
 func expectedForm(f *pflag.Flag) string {
 	if f.Value.Type() == ruleKind {
-		return "a list of rules, each lines of key: value"
+		return "a list of rules, each with lines of key: value"
 	}
 	return "a value or a list of values"
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/failing"
 )
 
-var taskFailing = describe("task_failing_seconds", "How long a background task of this node has kept failing; absent while it works. rollcall doctor names the cause and the cure.", "task")
+var taskFailing = describe("task_failing_seconds", "How long a background task of this node has kept failing; absent while it works. rollcall doctor names the cause and the fix.", "task")
 
 // FailingTasks is a collector of the background tasks that keep failing.
 type FailingTasks func() []failing.Failure

@@ -230,7 +230,7 @@ func (g *Guard) RefuseTokenInURL(r *http.Request) *wire.Problem {
 		return nil
 	}
 	g.auditRefusal(CallerOf(r), reasonTokenInURL)
-	const detail = "a token must not be in a URL, nor a secret, since proxies and browsers record it: replace it, and send tokens as Authorization: Bearer TOKEN"
+	const detail = "a token or a secret must not be in a URL, since proxies and browsers record it: replace it, and send tokens as Authorization: Bearer TOKEN"
 	if g.Mode == Optional || r.Header.Get("Authorization") != "" {
 		return problem.Invalid(problem.FieldQuery, detail)
 	}

@@ -147,10 +147,10 @@ func (g *Guard) Authenticate(ctx context.Context, who Caller, text string) (Call
 	}
 	if wait, ok := g.Rates.AllowRefusal(who.Address); !ok {
 		if mayBeNew && g.isLagging() {
-			return who, fmt.Errorf("%w: this node lags and does not know the token, which may be new; ask another", backend.ErrTooStale)
+			return who, fmt.Errorf("%w: this node lags and does not know the token, which may be new; try another node", backend.ErrTooStale)
 		}
 		g.auditRefusal(who, string(wire.CodeRateLimited))
-		return who, problem.RateLimited(wait, "this address has sent too many tokens that this node does not know, and this is another: check the token")
+		return who, problem.RateLimited(wait, "this address has sent too many unknown tokens, and this one is unknown too: check the token")
 	}
 	if mayBeNew {
 		if err := g.catchUp(ctx); err != nil {
@@ -255,7 +255,7 @@ func (g *Guard) catchUp(ctx context.Context) error {
 	c := &g.catchUps
 	defer c.waiting.Add(-1)
 	if c.waiting.Add(1) > maxCatchingUp {
-		return fmt.Errorf("%w: too many requests wait for this node to catch up; ask another", backend.ErrOverloaded)
+		return fmt.Errorf("%w: too many requests are waiting for this node to catch up; try another node", backend.ErrOverloaded)
 	}
 	ctx, cancel := context.WithTimeout(ctx, backend.WriteTimeout)
 	defer cancel()

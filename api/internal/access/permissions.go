@@ -218,7 +218,7 @@ func (c Caller) onlyDrains() bool { return c.mayDrain() && !c.Token.grants(Permi
 // AuthorizePatch refuses a patch of an operator that changes more than the state.
 func (g *Guard) AuthorizePatch(who Caller, p *registry.Patch) error {
 	if who.onlyDrains() && (p.State == nil || *p != registry.Patch{NS: p.NS, ID: p.ID, Epoch: p.Epoch, State: p.State}) {
-		return g.forbid(who, PermissionRenew, p.NS, p.ID, "may change nothing of a lease but its state: send only epoch and state")
+		return g.forbid(who, PermissionRenew, p.NS, p.ID, "may change only the state of a lease: send only epoch and state")
 	}
 	return nil
 }

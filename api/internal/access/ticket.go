@@ -154,7 +154,7 @@ func (g *Guard) RefreshTicket(ctx context.Context, who Caller, text string) erro
 		return err
 	}
 	if old := who.ticket(); t.NS != old.NS || t.Owner != old.Owner {
-		return g.refuseTicket(who, ticket.Invalid("has other claims sub or aud than the one that it is to replace: open another session for it"))
+		return g.refuseTicket(who, ticket.Invalid("differs in the claim sub or aud from the ticket that it replaces: open another session for it"))
 	}
 	who.Token.ticket.Store(t)
 	return nil

@@ -23,7 +23,7 @@ var ticketPermissions = []string{
 }
 
 func needsToken(what string) string {
-	return "does not admit " + what + ", whatever its claims are: that needs a token"
+	return "does not allow " + what + ", whatever its claims are: that needs a token"
 }
 
 // whyTicketForbidden is whyForbidden for a ticket.

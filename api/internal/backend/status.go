@@ -27,7 +27,7 @@ const QuietStalenessMS = 5_000
 
 // ErrNeverCaughtUp refuses reads of a replica that has never caught up with a leader: it
 // might answer that nobody is alive. Clients then ask another node.
-var ErrNeverCaughtUp = fmt.Errorf("%w: this node has not caught up with a leader yet; ask another", ErrTooStale)
+var ErrNeverCaughtUp = fmt.Errorf("%w: this node has not caught up with a leader yet; try another node", ErrTooStale)
 
 // maxDiscoveryStaleness is how old a replica may be that reports a service as empty. It is
 // longer than a failover takes.
@@ -44,7 +44,7 @@ func (s Status) CheckDiscovery(empty bool) error {
 	case s.NeverCaughtUp, empty && !s.StalenessKnown:
 		return ErrNeverCaughtUp
 	case empty && s.Staleness > maxDiscoveryStaleness:
-		return fmt.Errorf("%w: no leader has confirmed this node's view for %v, so it may lack instances; ask another",
+		return fmt.Errorf("%w: no leader has confirmed this node's view for %v, so it may lack instances; try another node",
 			ErrTooStale, s.Staleness.Round(time.Second))
 	}
 	return nil

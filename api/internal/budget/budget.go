@@ -272,7 +272,7 @@ func (b *Budget) refusal(caller, full *account) error {
 	who := "this caller"
 	switch {
 	case full == &b.node:
-		return fmt.Errorf("%w: this node has %d MiB of %s in flight; try again, or ask another node", backend.ErrOverloaded, full.limit>>20, b.name)
+		return fmt.Errorf("%w: this node has %d MiB of %s in flight; try again, or use another node", backend.ErrOverloaded, full.limit>>20, b.name)
 	case full != caller:
 		who = full.key.Tenant.String()
 	}

@@ -40,7 +40,7 @@ func DecodeJSON(body []byte, deepest int) (Value, error) {
 	}
 	r.space()
 	if r.at < len(r.data) {
-		return Value{}, r.wrong("the body goes on after its value")
+		return Value{}, r.wrong("the body has more data after its JSON value")
 	}
 	return v, nil
 }
@@ -247,7 +247,7 @@ func (r *jsonReader) str() (string, error) {
 			}
 			unescaped, from = utf8.AppendRune(unescaped, char), r.at
 		default:
-			return "", r.wrong("a string that does not end, or a control character in it")
+			return "", r.wrong("a string is unterminated or contains a control character")
 		}
 	}
 }

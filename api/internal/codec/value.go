@@ -26,7 +26,7 @@ const (
 	kindOther // CBOR only: a byte string, a simple value, an infinite number
 )
 
-var kindNames = [...]string{"null", "a boolean", "a number", "a string", "a list", "an object", "something that JSON does not have"}
+var kindNames = [...]string{"null", "a boolean", "a number", "a string", "a list", "an object", "a value that JSON cannot express"}
 
 func (k Kind) String() string { return kindNames[k] }
 

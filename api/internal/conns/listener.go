@@ -45,7 +45,7 @@ func NewListener(l net.Listener, c Config) net.Listener {
 	}
 	own.open, own.cancel = context.WithCancel(context.Background())
 	own.unfinished = newUnfinished(c.MaxUnfinished, func(addr netip.Addr, closed int) {
-		own.warn("closed connections that sent no whole request: their address has more than max-unfinished", addr, "closed", closed)
+		own.warn("closed connections that sent no complete request: their address has more than max-unfinished", addr, "closed", closed)
 	})
 	if c.TLS != nil {
 		own.tls = serverTLS(c.TLS)

@@ -106,7 +106,7 @@ func (s *Server) answerTargets(ctx context.Context, r *exchange.Request, q regis
 	}
 	r.SetRevision(list.revision)
 	if list.tooLarge {
-		return exchange.Response{}, problem.Invalid(problem.FieldQuery, "the answer would have more than %d leases or %d MiB: ask for a part with service or tag",
+		return exchange.Response{}, problem.Invalid(problem.FieldQuery, "the response would have more than %d leases or %d MiB: narrow the request with service or tag",
 			maxTargets, maxTargetBytes>>20)
 	}
 	if r.Reading.Level == backend.Local { // otherwise a leader has vouched for the view
@@ -175,7 +175,7 @@ func (ls *targetLists) findOrMake(ctx context.Context, key string, now listPoint
 		return list, nil
 	}
 	if !ls.awaitTurn(ctx) {
-		return nil, fmt.Errorf("%w: too many requests wait for lists of targets; ask less often, or ask another node", backend.ErrOverloaded)
+		return nil, fmt.Errorf("%w: too many requests are waiting for lists of targets; poll less often, or use another node", backend.ErrOverloaded)
 	}
 	defer func() { <-ls.turn }()
 	list := ls.findList(key, now)

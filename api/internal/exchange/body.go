@@ -164,7 +164,7 @@ func (b *Bodies) whyFull(n int64, renews, light bool) error {
 		forOthers += roomForLight
 	}
 	if b.held+n > b.room || !renews && b.others+n > forOthers {
-		return fmt.Errorf("%w: this node reads and answers as many bodies as it has room for", backend.ErrOverloaded)
+		return fmt.Errorf("%w: this node has reached its limit of request bodies in flight; try again, or use another node", backend.ErrOverloaded)
 	}
 	return nil
 }

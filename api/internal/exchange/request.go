@@ -126,7 +126,7 @@ func (r *Request) HeaderOnce(name string, most int) (string, error) {
 		return "", nil
 	}
 	if len(given) > 1 || !params.IsPrintable(given[0], most) {
-		return "", problem.Invalid(name, "%s: want it once, with 1 to %d visible ASCII characters", name, most)
+		return "", problem.Invalid(name, "%s: want a single header with 1 to %d visible ASCII characters", name, most)
 	}
 	return given[0], nil
 }

@@ -65,7 +65,7 @@ func New(reg prometheus.Registerer) (*Metrics, error) {
 		InFlight: gauge("rollcall_http_requests_in_flight",
 			"Requests in progress."),
 		beats: counters("rollcall_heartbeats_total",
-			"Heartbeats that this node took from clients, by outcome: accepted, duplicate, a problem's code for those refused, or lost (no quorum in time, or overloaded).", "outcome"),
+			"Heartbeats that this node received from clients, by outcome: accepted, duplicate, a problem's code for those refused, or lost (no quorum in time, or overloaded).", "outcome"),
 		Watches: gauge("rollcall_watches",
 			"Watches that are open now: streams, long polls and those of sessions."),
 		Events: counter("rollcall_watch_events_total",
@@ -73,7 +73,7 @@ func New(reg prometheus.Registerer) (*Metrics, error) {
 		Sessions: gauge("rollcall_sessions",
 			"WebSocket sessions that are open now."),
 		Pushed: counter("rollcall_session_messages_total",
-			"Mail pushed to sessions; what is pushed again counts again."),
+			"Mail pushed to sessions; a message that is pushed again counts again."),
 		SlowSessions: counter("rollcall_session_cut_off_total",
 			"Sessions that were cut off because their client did not read."),
 		AccessRefusals: counters("rollcall_access_refusals_total",
@@ -82,13 +82,13 @@ func New(reg prometheus.Registerer) (*Metrics, error) {
 	pages := counters("rollcall_alive_pages_total",
 		"Pages of /v1/alive sent in JSON, by whether they were encoded for that request or shared with equal concurrent requests.", "source")
 	cutOff := counters("rollcall_watch_cut_off_total",
-		"Streams, and watches of sessions, that this node ended before their client did, by reason: slow (its client did not read), compacted (it fell behind what is kept) or stale (no leader has confirmed that this node is up to date).", "reason")
+		"Streams, and watches of sessions, that this node ended before their client did, by reason: slow (its client did not read), compacted (the events that it needs are no longer kept) or stale (no leader has confirmed that this node is up to date).", "reason")
 	frames := counters("rollcall_session_frames_total",
 		"Messages of sessions, by direction: in (from clients) or out (responses, pushes, pings and pongs).", "direction")
 	unsecured := counters("rollcall_unsecured_requests_total",
 		"Requests that this node admitted and would refuse under secret-mode require, by reason: plain_text or no_token. One request may count for both.", "reason")
 	refusals := counters("rollcall_refusals_total",
-		"Refused requests, frames of sessions and items of batches, without probes, by cause: the problem's code, or disk_full or shutting_down (both answered as overloaded), or canceled (the client hung up while it waited).", "cause")
+		"Refused requests, frames of sessions and items of batches, without probes, by cause: the problem's code, or disk_full or shutting_down (both reported to the client as overloaded), or canceled (the client hung up while it waited).", "cause")
 
 	m.refusals = make(map[problem.Cause]prometheus.Counter)
 	for _, cause := range problem.Causes() {

@@ -18,13 +18,13 @@ func (s *Service) contend(ctx context.Context, grant *registry.Grant, lock param
 			problem.Quote(lock.Name+":host-1"))
 	}
 	if grant.Spec.Service != "" {
-		return nil, problem.Invalid("service", "service: a contender has none, or discovery would list the waiters: register a second lease while you hold the lock")
+		return nil, problem.Invalid("service", "service: a lock contender cannot have one, because discovery would list the waiters: register a second lease while you hold the lock")
 	}
 	if grant.Spec.IsChild() {
-		return nil, problem.Invalid("parent", "parent: a contender has none, since it must know by its own clock when it loses the lock")
+		return nil, problem.Invalid("parent", "parent: a lock contender cannot have one, since it must know by its own clock when it loses the lock")
 	}
 	if grant.Spec.OnClose.Leaves {
-		return nil, problem.Invalid("leave_on_close_ms", "leave_on_close_ms: a holder may still work after its session has closed: release the lock instead")
+		return nil, problem.Invalid("leave_on_close_ms", "leave_on_close_ms: a holder may still be working after its session has closed: release the lock instead")
 	}
 	if err := s.RequireRules(ctx, registry.LockRules, "lock"); err != nil {
 		return nil, err

@@ -17,7 +17,7 @@ import (
 // RefuseWhenCrowded returns ErrOverloaded while renewals leave no time for other requests.
 func (s *Service) RefuseWhenCrowded() error {
 	if s.Node.Crowded() {
-		return fmt.Errorf("%w: too many renewals wait", backend.ErrOverloaded)
+		return fmt.Errorf("%w: too many renewals are waiting", backend.ErrOverloaded)
 	}
 	return nil
 }
@@ -43,7 +43,7 @@ func (s *Service) AwaitRevision(ctx context.Context, revision uint64) error {
 	case err == nil || errors.Is(err, backend.ErrOverloaded):
 		return err
 	default:
-		return fmt.Errorf("%w: revision %d is not here after %v", backend.ErrTooStale, revision, wire.MaxMinRevWait)
+		return fmt.Errorf("%w: this node has not reached revision %d after %v", backend.ErrTooStale, revision, wire.MaxMinRevWait)
 	}
 }
 
@@ -65,7 +65,7 @@ func (s *Service) AwaitPosition(ctx context.Context, revision uint64) error {
 	case errors.Is(err, backend.ErrOverloaded):
 		return err
 	case err != nil:
-		return fmt.Errorf("%w: revision %d is not here, and no leader says whether there is one", backend.ErrTooStale, revision)
+		return fmt.Errorf("%w: this node has not reached revision %d, and no leader can confirm that it exists", backend.ErrTooStale, revision)
 	}
 	if has, oldest := s.Revisions(); revision > has {
 		return &watch.CompactedError{After: revision, Oldest: oldest}
@@ -89,7 +89,7 @@ func (s *Service) CheckQuiet(maxStaleMS uint64) error {
 		limit = max(limit, maxStaleMS)
 	}
 	if stale := s.StalenessMS(); stale > limit {
-		return fmt.Errorf("%w: no leader vouches for this node, whose view may be %s old; ask another", backend.ErrTooStale, StaleText(stale))
+		return fmt.Errorf("%w: no leader has confirmed this node's view, which may be %s old; try another node", backend.ErrTooStale, StaleText(stale))
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func StalenessOf(status backend.Status) uint64 {
 // StaleText formats a staleness for an error message.
 func StaleText(ms uint64) string {
 	if ms == wire.Unknown {
-		return "of unknown age, that is arbitrarily"
+		return "arbitrarily"
 	}
 	return strconv.FormatUint(ms, 10) + " ms"
 }

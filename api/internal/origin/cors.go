@@ -22,7 +22,7 @@ func CheckOrigin(text string) error {
 	u, err := url.Parse(text)
 	switch {
 	case err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https":
-		return fmt.Errorf("%q is no origin of http or https: %s", text, want)
+		return fmt.Errorf("%q is not an http or https origin: %s", text, want)
 	case !strings.EqualFold(text, u.Scheme+"://"+u.Host):
 		return fmt.Errorf("the origin %q has a user, path, query or fragment: %s", u.Redacted(), want)
 	case !params.HostAlphabet.ContainsOnlyBytes([]byte(u.Host)):

@@ -52,12 +52,12 @@ func (g Gate) Refuse(r *http.Request) *wire.Problem {
 	if r.Host == "" && r.ProtoAtLeast(1, 1) || r.Host != "" && !g.Knows(r.Host) { // health checks of HTTP/1.0 send none, browsers always do
 		return wire.NewProblem(wire.CodeForbidden,
 			"the Host "+problem.Quote(r.Host)+" is not an IP address, localhost, an advertised name or one of allowed-hosts: "+
-				"add it to that setting of every node, or let the proxy in between pass on the Host of the client")
+				"add it to that setting of every node, or let the proxy forward the client's Host header")
 	}
 	if origins := r.Header["Origin"]; len(origins) > 0 && (len(origins) > 1 || !g.admits(origins[0], r)) {
 		return wire.NewProblem(wire.CodeForbidden,
 			"the Origin "+problem.Quote(strings.Join(origins, ", "))+" does not match the Host "+problem.Quote(r.Host)+": "+
-				"if it is the address of this node behind a proxy, add it to allowed-hosts, or let the proxy pass on the Host of the client; "+
+				"if it is the address of this node behind a proxy, add it to allowed-hosts, or let the proxy forward the client's Host header; "+
 				"if it is another site, add it to allowed-origins")
 	}
 	return nil

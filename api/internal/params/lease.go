@@ -49,7 +49,7 @@ func (f *Members) Patch(ns, id string) *registry.Patch {
 	p.Tags = optional(f.tags("tags"))
 	p.Meta = optional(f.meta())
 	if p.Merge = f.metaMerge(); p.Merge != nil && p.Meta != nil {
-		f.Fail("merge_meta", "meta is there too: want one of them")
+		f.Fail("merge_meta", "meta is also given: want one of them")
 	}
 	return p
 }

@@ -36,9 +36,9 @@ func (f *Members) Recipient() (to, owner, service string) {
 	to, isID := f.Text("to", IsID)
 	switch {
 	case isID && (isOwner || isService):
-		f.Fail("to", "owner or service is there too: want one of them")
+		f.Fail("to", "owner or service is also given: want one of them")
 	case isOwner && isService:
-		f.Fail("service", "owner is there too: want one of them")
+		f.Fail("service", "owner is also given: want one of them")
 	default:
 		f.Require("to", isID || isOwner || isService)
 	}
@@ -51,11 +51,11 @@ func (f *Members) content(most int) (data []byte, binary bool) {
 	text, isBinary := f.TakeKind("body_b64", codec.Text)
 	switch {
 	case isJSON && isBinary:
-		f.Fail("body_b64", "body is there too: want one of them")
+		f.Fail("body_b64", "body is also given: want one of them")
 	case isJSON:
 		var ok bool
 		if data, ok = codec.AppendJSON(nil, v); !ok {
-			f.Fail("body", "has something in it that JSON does not have")
+			f.Fail("body", "contains a value that JSON cannot express")
 		}
 	case isBinary:
 		var err error
@@ -102,7 +102,7 @@ func (f *Members) Ack() registry.Ack {
 	c.Messages, ids = f.messageIDs("ids")
 	switch {
 	case upTo && ids:
-		f.Fail("ids", "up_to is there too: want one of them")
+		f.Fail("ids", "up_to is also given: want one of them")
 	case !upTo && !ids:
 		f.Fail("up_to", "up_to and ids are missing: want one of them")
 	}
@@ -131,7 +131,7 @@ func (q *Query) MailToDelete(ns string) (c *registry.DeleteMail, field string) {
 			continue
 		}
 		if field != "" {
-			q.Fail(name, "%s: %s is there too: want one of them", name, field)
+			q.Fail(name, "%s: %s is also given: want one of them", name, field)
 		}
 		field = name
 	}

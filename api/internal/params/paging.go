@@ -61,7 +61,7 @@ func (q *Query) Cursor(asked ListKey) PageCursor {
 
 // FailCursor records that the cursor does not continue this list.
 func (q *Query) FailCursor() {
-	q.Fail(Cursor, "the cursor is not one that this question was answered with: begin again without it")
+	q.Fail(Cursor, "the cursor does not belong to this query: start over without it")
 }
 
 func sumOf(head []byte, q ListKey) []byte {

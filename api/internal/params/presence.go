@@ -88,7 +88,7 @@ func (f *Members) Lookup() wire.Lookup {
 	owners, _ := f.TakeKind("owners", codec.List)
 	ids, _ := f.TakeKind("ids", codec.List)
 	if n := len(owners.List) + len(ids.List); n > wire.MaxNames {
-		f.Fail("owners", "%d owners and ids: at most %d, so ask in several requests", n, wire.MaxNames)
+		f.Fail("owners", "%d owners and ids: at most %d, so split them over several requests", n, wire.MaxNames)
 		return wire.Lookup{}
 	}
 	return wire.Lookup{Owners: f.appendTexts(nil, "owners", owners.List, IsID), IDs: f.appendTexts(nil, "ids", ids.List, IsID)}

@@ -256,7 +256,7 @@ func (q *Query) Flapping(p *Past) *bool {
 	case !asked && text != "false":
 		q.Fail(Flapping, "flapping %s: want true or false", problem.Quote(text))
 	case p != nil:
-		q.Fail(Flapping, "flapping is not known of the past: want it without at and at_revision")
+		q.Fail(Flapping, "flapping is not recorded for the past: use it without at and at_revision")
 	}
 	return &asked
 }

@@ -77,7 +77,7 @@ func (q *Query) AddBody(body *Members, known []string) error {
 		switch {
 		case !given, v.Kind == codec.Bool && v.Text == "false":
 		case q.Values.Has(name):
-			body.Fail(name, "is in the query and in the body: want it once")
+			body.Fail(name, "is in the query and in the body: give it only once")
 		case isRepeatable(name, known):
 			q.Values[name] = body.texts(name, v)
 		case v.Kind == codec.Text, v.Kind == codec.Number, v.Kind == codec.Bool:

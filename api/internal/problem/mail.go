@@ -17,11 +17,11 @@ func OfDelivery(result *registry.Result, c *registry.Deliver, ownerLimit uint64)
 				"the cluster has no capacity for a copy of the message for each member of %q: acknowledge or delete mail (see rollcall mail usage), or raise --mail-bytes", c.Service))
 		}
 		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf(
-			"too much mail waits for owner %q in namespace %q (%d messages at most, --mailbox-messages, --mailbox-bytes), or in the cluster (--mail-bytes): "+
+			"too much mail is pending for owner %q in namespace %q (%d messages at most, --mailbox-messages, --mailbox-bytes), or in the cluster (--mail-bytes): "+
 				"retry when a device has acknowledged some", c.Owner, c.NS, registry.MaxWaiting))
 	case registry.SenderFull:
 		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf(
-			"the messages from %s use their share, 1/%d, of what may wait for owner %q: retry when a device has acknowledged some",
+			"the messages from %s have used their share, 1/%d, of the mail that may be pending for owner %q: retry when a device has acknowledged some",
 			Quote(c.Body.From), registry.SenderShare, c.Owner))
 	case registry.TooManyRecipients:
 		return Invalid("service", "service: %q has more than %d people or %d leases, so nobody got the message: split it, or send to each owner",

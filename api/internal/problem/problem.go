@@ -50,7 +50,7 @@ func UnreadableBody(err error) error {
 
 // NothingHere returns the problem for an unknown path.
 func NothingHere(path string) error {
-	return wire.NewProblem(wire.CodeNotFound, "nothing is at "+Quote(path)+"; what there is stands in "+wire.PathOpenAPI)
+	return wire.NewProblem(wire.CodeNotFound, "unknown path "+Quote(path)+"; the API is described at "+wire.PathOpenAPI)
 }
 
 // RateLimitError is a problem together with its Retry-After.
@@ -105,7 +105,7 @@ func problemOf(log *slog.Logger, err error, by Request) *wire.Problem {
 		return wire.NewProblem(wire.CodeNoLeader, noQuorum(by.Method)+": "+err.Error())
 	}
 	by.Trace.Logger(log).Error("request failed", "request_id", RedactTokens(by.RequestID), "method", by.Method, "path", Shorten(by.Path), "error", err)
-	return wire.NewProblem(wire.CodeInternal, "the node failed; its log has why under this answer's "+wire.HeaderRequestID)
+	return wire.NewProblem(wire.CodeInternal, "the node failed; for the cause, search its log for this response's "+wire.HeaderRequestID)
 }
 
 // Encode returns a problem as JSON. It logs a failure.
@@ -121,9 +121,9 @@ func Encode(log *slog.Logger, p *wire.Problem) []byte {
 // write may still take effect.
 func noQuorum(method string) string {
 	if method == http.MethodGet || method == http.MethodHead {
-		return "no quorum answered in time"
+		return "no quorum responded in time"
 	}
-	return "no quorum answered in time, so this may or may not have taken effect"
+	return "no quorum responded in time, so this may or may not have taken effect"
 }
 
 // compactedProblem returns the problem for a position whose later events are no longer
@@ -131,7 +131,7 @@ func noQuorum(method string) string {
 func compactedProblem(err *watch.CompactedError) *wire.Problem {
 	text := "events after revision %d are no longer all kept: start again without a revision"
 	if err.Oldest > 0 && err.After >= err.Oldest {
-		text = "revision %d is higher than any of this cluster, so another cluster gave it: start again without a revision"
+		text = "revision %d is ahead of this cluster, so it comes from another cluster: start again without a revision"
 	}
 	p := wire.NewProblem(wire.CodeCompacted, fmt.Sprintf(text, err.After))
 	p.OldestRevision = err.Oldest

@@ -40,7 +40,7 @@ func (r *Refusal) Err() error {
 	case registry.Superseded:
 		return r.superseded()
 	case registry.StaleSequence:
-		p := wire.NewProblem(wire.CodeStaleSequence, fmt.Sprintf("seq %d was accepted already; go on with a higher one", r.Current))
+		p := wire.NewProblem(wire.CodeStaleSequence, fmt.Sprintf("seq %d was already accepted; continue with a higher one", r.Current))
 		p.CurrentSeq = &r.Current
 		return p
 	case registry.Ended:
@@ -50,7 +50,7 @@ func (r *Refusal) Err() error {
 	case registry.Locked:
 		return r.locked()
 	case registry.NoLock:
-		return Invalid("id", "%q contends for no lock: register it with the member lock", r.ID)
+		return Invalid("id", "%q is not a contender for a lock: register it with the field lock", r.ID)
 	case registry.NeedsPing:
 		return Invalid("epoch", "%q is renewed by pings, not by heartbeats: use POST %s/{id}/ping, or rollcall ping", r.ID, wire.PathLeases)
 	case registry.Jump:
@@ -60,7 +60,7 @@ func (r *Refusal) Err() error {
 	case registry.NoMessage:
 		return NoMessage(r.NS, r.ID)
 	case registry.MailboxFull:
-		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf("the mailbox of %q in namespace %q, or this cluster's room for messages, is full (--mailbox-messages, --mailbox-bytes, --mail-bytes)", r.ID, r.NS))
+		return wire.NewProblem(wire.CodeMailboxFull, fmt.Sprintf("the mailbox of %q in namespace %q, or this cluster's mail storage, is full (--mailbox-messages, --mailbox-bytes, --mail-bytes)", r.ID, r.NS))
 	case registry.OverQuota:
 		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
 			"the lease quota of namespace %q is full: end leases, or raise --namespace-leases", r.NS))
@@ -74,7 +74,7 @@ func (r *Refusal) Err() error {
 	case registry.Busy:
 		return fmt.Errorf("%w: too many messages are being copied or deleted at once", backend.ErrOverloaded)
 	case registry.BeyondEnd:
-		return Invalid("up_to", "up_to: no message of that offset was sent to %q yet", r.ID)
+		return Invalid("up_to", "up_to: no message with that offset has been sent to %q yet", r.ID)
 	}
 	return fmt.Errorf("a client's request was refused with code %d", r.Code)
 }
@@ -86,7 +86,7 @@ func (r *Refusal) superseded() error {
 	if r.Epoch != 0 {
 		old = fmt.Sprintf("epoch %d", r.Epoch)
 	}
-	p := wire.NewProblem(wire.CodeSuperseded, fmt.Sprintf("%s of %q does not live: epoch %d holds it", old, r.ID, r.Current))
+	p := wire.NewProblem(wire.CodeSuperseded, fmt.Sprintf("%s of %q is not alive: epoch %d holds the id", old, r.ID, r.Current))
 	p.CurrentEpoch = r.Current
 	return p
 }
@@ -105,7 +105,7 @@ func (r *Refusal) ended() error {
 
 func (r *Refusal) taken() error {
 	if r.holder == nil {
-		return fmt.Errorf("%q is taken, but the holder is not told", r.ID)
+		return fmt.Errorf("%q is taken, but the result does not name the holder", r.ID)
 	}
 	p := wire.NewProblem(wire.CodeIDTaken, fmt.Sprintf("%q is alive under epoch %d", r.ID, r.holder.Epoch))
 	p.Holder = &wire.Holder{Epoch: r.holder.Epoch, ExpiresInMS: max(0, r.remainingMS)}
@@ -130,7 +130,7 @@ func NoLease(ns, id string) error {
 
 // NoMessage returns the problem for a message that a mailbox does not know.
 func NoMessage(ns, id string) error {
-	return wire.NewProblem(wire.CodeMessageNotFound, fmt.Sprintf("the mailbox of %q in namespace %q knows no such message", id, ns))
+	return wire.NewProblem(wire.CodeMessageNotFound, fmt.Sprintf("the mailbox of %q in namespace %q has no such message", id, ns))
 }
 
 // BeatCode returns the problem code for the refusal of a beat, or of a registration in a batch.

@@ -26,7 +26,7 @@ const (
 // GetSnapshot streams a backup of this node's replica.
 func (s *Admin) GetSnapshot(_ context.Context, r *exchange.Request) (exchange.Response, error) {
 	if !s.backups.TryLock() {
-		return exchange.Response{}, busy("makes a backup")
+		return exchange.Response{}, busy("making a backup")
 	}
 	r.ExtendDeadlines(restoreWithin) // the copy may take long
 	b, err := s.Node.Backup()
@@ -77,7 +77,7 @@ func (s *Admin) PostRestore(ctx context.Context, r *exchange.Request) (exchange.
 		return exchange.Response{}, err
 	}
 	if !s.restores.TryLock() {
-		return exchange.Response{}, busy("restores a backup")
+		return exchange.Response{}, busy("restoring a backup")
 	}
 	defer s.restores.Unlock()
 	body := &upload{server: s, r: r, control: http.NewResponseController(r.Writer)}
@@ -128,5 +128,5 @@ func (u *upload) Read(p []byte) (n int, err error) {
 
 // busy returns the problem for a request while another one of its kind runs.
 func busy(does string) error {
-	return wire.NewProblem(wire.CodeOverloaded, "this node "+does+" already: one at a time")
+	return wire.NewProblem(wire.CodeOverloaded, "this node is already "+does+": try again when it has finished")
 }

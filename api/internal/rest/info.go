@@ -92,15 +92,15 @@ func (s *Info) GetRoot(_ context.Context, r *exchange.Request) (exchange.Respons
 	if codec.Preferred(r.HTTP.Header["Accept"], typeHTML, "text/plain") == typeHTML {
 		return answerFile(r, dashboard.Page()), nil
 	}
-	return text(`rollcall %s, node %s: who is alive, and who only was.
+	return text(`rollcall %s, node %s: a registry of live instances.
 
-  GET /v1/alive       who is alive
-  GET /v1/services    how many of each service
-  GET /v1/watch       what happens (try curl -N -H 'Accept: text/event-stream')
+  GET /v1/alive       the live leases
+  GET /v1/services    the services and their sizes
+  GET /v1/watch       changes as they happen (try curl -N -H 'Accept: text/event-stream')
   GET /v1/cluster     the nodes of this cluster
   GET /readyz         whether this node is ready
-  GET /metrics        for Prometheus
-  GET /openapi.yaml   all of the API
+  GET /metrics        metrics for Prometheus
+  GET /openapi.yaml   the description of the API
 `, s.Version, s.Node.ID()), nil
 }
 

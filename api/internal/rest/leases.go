@@ -68,7 +68,7 @@ func registrationOf(r *exchange.Request) (*ops.Registration, error) {
 	}
 	match := r.HTTP.Header.Values(headerIfNoneMatch)
 	if len(match) > 1 || len(match) == 1 && match[0] != "*" {
-		return nil, problem.Invalid(headerIfNoneMatch, "%s: a registration takes * only", headerIfNoneMatch)
+		return nil, problem.Invalid(headerIfNoneMatch, "%s: a registration accepts only *", headerIfNoneMatch)
 	}
 	return &ops.Registration{Who: r.AuditedCaller(), NS: r.NS, ID: r.ID, Key: key, OnlyAbsent: len(match) > 0}, nil
 }
@@ -122,7 +122,7 @@ func endingEpoch(q *params.Query) (epoch uint64, evicts bool) {
 	case byHolder && byOperator:
 		q.Fail(params.Evict, "evict and epoch are both given: want one of them")
 	case !byHolder && !byOperator:
-		q.Fail(params.Epoch, "epoch is missing: the holder's epoch ends the lease, or evict=true by an operator")
+		q.Fail(params.Epoch, "epoch is missing: send the holder's epoch to end the lease, or evict=true as an operator")
 	}
 	return q.Integer(params.Epoch, 1, wire.Unknown, 0), q.Yes(params.Evict)
 }

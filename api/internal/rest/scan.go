@@ -44,7 +44,7 @@ func (sc *sharedScan[T]) resultFor(ctx context.Context, s *ops.Service, r *excha
 	if tooOld && res.began.Before(asked) {
 		wait := time.Until(res.next)
 		if wait > wire.MaxMinRevWait {
-			return nil, fmt.Errorf("%w: this list is computed again in %v; ask then, or accept an older one", backend.ErrTooStale, wait.Round(time.Second))
+			return nil, fmt.Errorf("%w: this list is computed again in %v; retry then, or accept an older one", backend.ErrTooStale, wait.Round(time.Second))
 		}
 		r.ListHold().Release()
 		select {

@@ -138,7 +138,7 @@ func lockoutWarning(tokens []registry.Token, now time.Time) string {
 func (s *Admin) beginTokenRequest(r *exchange.Request) error {
 	r.Header.Set("Cache-Control", "no-store")
 	if s.Access.Mode == access.Open {
-		return problem.Invalid(fieldTokens, "node %s has no secret, so it takes no tokens: make one with rollcall secret new, "+
+		return problem.Invalid(fieldTokens, "node %s has no secret, so it does not use tokens: create a secret with rollcall secret new, "+
 			"and give it to every node with --secret-file", s.Node.ID())
 	}
 	return nil
@@ -173,7 +173,7 @@ func tokenCommandError(code registry.Code, id string) error {
 	case registry.TooManyTokens:
 		return problem.Invalid(fieldTokens, "the cluster has %d valid tokens, which is the limit: revoke one that is not needed", registry.MaxTokens)
 	case registry.RulesTooOld:
-		return problem.Invalid(fieldTokens, "tokens need rules level %d, which the cluster takes about 10 s after every node runs a version that knows it: "+
+		return problem.Invalid(fieldTokens, "tokens need rules level %d, which the cluster reaches about 10 s after every node runs a version that knows it: "+
 			"upgrade or remove the older nodes (see rollcall cluster status); the first token works meanwhile", registry.TokenRules)
 	}
 	return fmt.Errorf("the command for token %s was refused with code %d", id, code)

@@ -65,7 +65,7 @@ func (g *Gate) admit(who Client) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if n := len(g.running); n == MaxScans || n >= MaxScans-reserved && slices.Contains(g.running, who) {
-		return fmt.Errorf("%w: this node is busy with %d searches and lists of instances or events; try again, or ask another node", backend.ErrOverloaded, n)
+		return fmt.Errorf("%w: this node is busy with %d searches and lists of instances or events; try again, or use another node", backend.ErrOverloaded, n)
 	}
 	g.running = append(g.running, who)
 	return nil

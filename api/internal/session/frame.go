@@ -79,7 +79,7 @@ func encodeJSON(body any) ([]byte, error) {
 
 // errNoObject is returned if an answer is not an object, so that op and rid cannot be
 // added to it. The error leaves the answer out, which may be large.
-var errNoObject = errors.New("the answer is not an object")
+var errNoObject = errors.New("the response is not an object")
 
 // appendJSONAnswer appends an object with op, rid and the members of body, which must
 // be an object.

@@ -216,7 +216,7 @@ func closeReasonFor(err error) *closeReason {
 	case errors.As(err, &closed) && closed.Code != websocket.CloseAbnormalClosure:
 		return &closeReason{code: closed.Code, departs: closed.Code == websocket.CloseNormalClosure || closed.Code == websocket.CloseGoingAway}
 	case errors.As(err, &late) && late.Timeout():
-		return &closeReason{code: websocket.ClosePolicyViolation, text: fmt.Sprintf("nothing was heard for %v", maxSilence)}
+		return &closeReason{code: websocket.ClosePolicyViolation, text: fmt.Sprintf("the client sent nothing for %v", maxSilence)}
 	}
 	return &closeReason{silent: true} // the connection is gone, or the library has sent a close frame
 }

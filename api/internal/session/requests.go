@@ -259,7 +259,7 @@ func (c *session) sendError(q *call, err error) {
 func (c *session) encodeAnswer(op string, r rid, body any) ([]byte, error) {
 	raw, err := c.format.encode(body)
 	if err != nil {
-		return nil, fmt.Errorf("encode answer: %w", err)
+		return nil, fmt.Errorf("encode response: %w", err)
 	}
 	return c.format.appendAnswer(make([]byte, 0, len(raw)+answerOverhead), op, r, raw)
 }
@@ -378,7 +378,7 @@ func takeConditions(f *params.Members, l *ops.Registration) {
 	l.Key, _ = f.Text("idempotency_key", params.IsKey)
 	match, onlyAbsent := f.Text("if_none_match", params.IsAnything)
 	if onlyAbsent && match != "*" {
-		f.Fail("if_none_match", "a registration takes * only")
+		f.Fail("if_none_match", "a registration accepts only *")
 	}
 	l.OnlyAbsent = onlyAbsent
 }

@@ -108,7 +108,7 @@ func (s *Server) GetSession(_ context.Context, r *exchange.Request) (exchange.Re
 // supports.
 func chooseProtocol(r *http.Request) (string, error) {
 	if r.Method != http.MethodGet || !websocket.IsWebSocketUpgrade(r) {
-		return "", problem.Invalid(headerUpgrade, "%s: this path serves WebSockets: want GET with Connection: Upgrade and Upgrade: websocket, which a proxy has to pass on", headerUpgrade)
+		return "", problem.Invalid(headerUpgrade, "%s: this path serves WebSockets: want GET with Connection: Upgrade and Upgrade: websocket, which a proxy has to forward", headerUpgrade)
 	}
 	if version := r.Header.Get(headerVersion); version != socketVersion {
 		return "", problem.Invalid(headerUpgrade, "%s: %s is %s: want %s", headerUpgrade, headerVersion, problem.Quote(version), socketVersion)

@@ -73,7 +73,7 @@ func watchPosition(r *exchange.Request, q *watchQuery) (err error) {
 	}
 	q.after, err = strconv.ParseUint(last[0], 10, 64)
 	if err != nil || len(last) > 1 || q.after > wire.Unknown {
-		return problem.Invalid("Last-Event-ID", "Last-Event-ID: want it once, an integer from 0 to %d", uint64(wire.Unknown))
+		return problem.Invalid("Last-Event-ID", "Last-Event-ID: want a single integer from 0 to %d", uint64(wire.Unknown))
 	}
 	return nil
 }

@@ -134,5 +134,5 @@ func TestBundleHasNoSecretsOrNames(t *testing.T) {
 	eventually(t, patience, "n1 knows no leader", func() bool { return c[0].view().Leader == "" && !c[0].ready() })
 	checkBundle("no quorum", s.adminToken, 4, `"secret-file"`, "rollcall_leases 1", "connection refused")
 	c[0].kill()
-	checkBundle("no nodes", s.adminToken, 1, "does not answer", "connection refused")
+	checkBundle("no nodes", s.adminToken, 1, "does not respond", "connection refused")
 }

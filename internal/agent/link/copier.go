@@ -91,7 +91,7 @@ func (c *copier) run(ctx context.Context, epoch uint64) error {
 		}
 		c.report(snapshot, r, err)
 		if err != nil {
-			warned = c.log.warn("the agent cannot copy its services to the cluster and tries again", "", err) || warned
+			warned = c.log.warn("the agent cannot copy its services to the cluster; retrying", "", err) || warned
 			failures++
 			backoff.Sleep(ctx, max(retryPause(failures, c.config.TTL), min(clientsdk.RetryAfter(err), c.config.TTL/4)))
 			continue

@@ -185,7 +185,7 @@ func (f *follower) poll(ctx context.Context) error {
 	}
 	err := pull(wait)
 	if code := clientsdk.CodeOf(err); wait > 0 && (code == wire.CodeOverloaded || code == wire.CodeQuotaExceeded) {
-		f.log.warn("the cluster has no watch for the agent, which sees changes late", "", err)
+		f.log.warn("the cluster refuses the agent's watch, so the agent sees changes late", "", err)
 		err = pull(0) // needs none
 	}
 	if err != nil {

@@ -111,7 +111,7 @@ func (l *Link) checkCluster(ctx context.Context) error {
 		case isUpgrading(err):
 			l.log.warn("the cluster is too old for agents; waiting until all of its nodes are upgraded", "", err)
 		case err != nil:
-			l.log.warn("the agent cannot reach the cluster and tries again", "", err)
+			l.log.warn("the agent cannot reach the cluster; retrying", "", err)
 		case !strings.EqualFold(c.Datacenter, l.config.Datacenter):
 			return fmt.Errorf("the cluster is the datacenter %q, not %q: start the agent with --consul-datacenter %[1]s", c.Datacenter, l.config.Datacenter)
 		case strings.EqualFold(c.SharedNode, l.config.Node):

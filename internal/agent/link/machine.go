@@ -170,7 +170,7 @@ func (m *machine) awaitGrant(lease *clientsdk.Lease) error {
 				return nil
 			}
 		case <-report.C:
-			m.log.warn("the agent cannot register its machine and tries again", "", lease.Status().Err)
+			m.log.warn("the agent cannot register its machine; retrying", "", lease.Status().Err)
 		}
 	}
 }

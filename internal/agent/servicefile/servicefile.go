@@ -65,7 +65,7 @@ func Read(path string) ([]Service, error) {
 			return nil, fmt.Errorf("read the services: %w", err)
 		}
 		if len(bytes.TrimSpace(content)) == 0 { // as a tool leaves it that has failed or still writes
-			return nil, fmt.Errorf("%s is empty: if it shall have no services, write `services: []` into it", file)
+			return nil, fmt.Errorf("%s is empty: if it should have no services, write `services: []` into it", file)
 		}
 		services, err := parse(file, content)
 		if err != nil {

@@ -41,7 +41,7 @@ func (s *Store) saveOrRetry() {
 	}
 	if err := s.save(false); err != nil {
 		if suppressed, ok := s.warnings.Allow("save"); ok {
-			s.cfg.Logger.Error("cannot write to the data directory; checks go on, but a restart may lose recent changes",
+			s.cfg.Logger.Error("cannot write to the data directory; checks continue, but a restart may lose recent changes",
 				"dir", s.cfg.Dir, "error", disk.ExplainReadOnly(err), "suppressed", suppressed)
 		}
 		s.mu.Lock()

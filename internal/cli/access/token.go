@@ -204,7 +204,7 @@ func repinToken(cmd *cobra.Command, file *secretFile) error {
 		return exit.Usagef("standard input: %w", err)
 	}
 	if credential.ID == wire.FirstTokenID {
-		return exit.Usagef("the first admin token ends with its secret: rollcall secret show admin-token prints that of the new one")
+		return exit.Usagef("the first admin token ends with its secret: rollcall secret show admin-token prints the token of the new secret")
 	}
 	credential.Pin = keys.Pin()
 	return render.PrintText(cmd.OutOrStdout(), []byte(credential.Text()+"\n"))

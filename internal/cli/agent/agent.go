@@ -64,8 +64,8 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.StringVar(&o.Dir, "data-dir", "", "directory that keeps the registrations (default: ~/.local/state/rollcall/agent/NS/NODE)")
 	f.StringVar(&o.ConsulAddr, "consul-addr", "127.0.0.1:8500", "address of the Consul API")
 	f.StringVar(&o.Datacenter, "consul-datacenter", consul.DefaultDatacenter, "the datacenter, as the servers name it")
-	f.StringVar(&o.tokenFile, "consul-token-file", "", "file with a text that clients must send as their Consul token")
-	f.BoolVar(&o.insecure, "insecure", false, "serve on another address than loopback without --consul-token-file")
+	f.StringVar(&o.tokenFile, "consul-token-file", "", "file with the string that clients must send as their Consul token")
+	f.BoolVar(&o.insecure, "insecure", false, "serve on a non-loopback address without --consul-token-file")
 	f.StringSliceVar(&o.Hosts, "allowed-hosts", nil, "other names under which clients reach the agent, separated by commas")
 	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
 	f.BoolVar(&o.checkConfig, "check-config", false, "validate the flags and the services, and exit")
@@ -113,7 +113,7 @@ func (o *options) complete() error {
 	case badPort != nil:
 		return fmt.Errorf("--consul-addr %q: want HOST:PORT", o.ConsulAddr)
 	case !settings.IsLoopback(o.ConsulAddr) && o.tokenFile == "" && !o.insecure:
-		return fmt.Errorf("whoever reaches %s could register services and make this machine send requests: "+
+		return fmt.Errorf("anybody who reaches %s could register services and make this machine send requests: "+
 			"give --consul-token-file, or --insecure if only your own containers reach that address", o.ConsulAddr)
 	case o.logFormat != "text" && o.logFormat != "json":
 		return fmt.Errorf("--log-format %q: want text or json", o.logFormat)
@@ -133,7 +133,7 @@ func (o *options) readToken() error {
 		return fmt.Errorf("--consul-token-file: %w", err)
 	}
 	if o.Token = strings.TrimSpace(string(content)); o.Token == "" {
-		return fmt.Errorf("--consul-token-file %s is empty: write a long random text into it", o.tokenFile)
+		return fmt.Errorf("--consul-token-file %s is empty: write a long random string into it", o.tokenFile)
 	}
 	return nil
 }

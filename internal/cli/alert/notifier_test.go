@@ -92,7 +92,7 @@ func TestALimitOnTries(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
 		w.Receiver.Tries = 3
 		w.register("a-1")
-		for status, want := range map[int]string{500: "failed 3 times", 410: "failed once: receiver.example answered 410 Gone; check --post"} {
+		for status, want := range map[int]string{500: "failed 3 times", 410: "failed once: receiver.example responded with 410 Gone; check --post"} {
 			w.respond(status, "")
 			w.start()
 			w.end(crash, "a-1")

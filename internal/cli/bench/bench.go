@@ -27,7 +27,7 @@ func Commands() []*cobra.Command {
 	return []*cobra.Command{cmd}
 }
 
-const runsUsage = "how often to measure, 1 to 100; with several runs the figures are medians"
+const runsUsage = "how many times to measure, 1 to 100; with several runs the figures are medians"
 
 // result is the result of a scenario. It has failed if the cluster broke a promise.
 type result interface{ Failed() error }

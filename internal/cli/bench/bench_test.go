@@ -200,7 +200,7 @@ the runs had different settings: codec was json, is cbor
 		t.Errorf("got %s", out)
 	}
 	other := clitest.WriteFile(t, `{"mode":"mail"}`)
-	if _, errOut := rollcall.Run(t, exit.Usage, "bench", "compare", old, other); !strings.Contains(errOut, "the old ones are of grant, the new ones of mail") {
+	if _, errOut := rollcall.Run(t, exit.Usage, "bench", "compare", old, other); !strings.Contains(errOut, "the old results are from grant, the new ones from mail") {
 		t.Errorf("got %s", errOut)
 	}
 	rollcall.Run(t, exit.Failed, "bench", "compare", old, old+"x")

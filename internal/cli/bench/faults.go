@@ -85,7 +85,7 @@ func newFailoverCmd() *cobra.Command {
 			"  rollcall bench failover --silent --leases 100000 -o json",
 	}
 	f := cmd.Flags()
-	f.IntVar(&c.Rounds, "rounds", c.Rounds, "how often to kill the leader, 1 to 1000")
+	f.IntVar(&c.Rounds, "rounds", c.Rounds, "how many times to kill the leader, 1 to 1000")
 	f.BoolVar(&c.Silent, "silent", false, "pause the leader with SIGSTOP, and kill it only after it was replaced; not on Windows")
 	f.IntVar(&c.Leases, "leases", c.Leases, "how many leases to hold meanwhile, 1 to 1000000")
 	f.DurationVar(&c.TTL, "ttl", c.TTL, "TTL of the leases")
@@ -134,8 +134,8 @@ func newSoakCmd() *cobra.Command {
 		Use:   "soak",
 		Short: "Run a mixed load for a long time, and check that the nodes do not grow",
 		Long: "Renew leases at a fixed rate. Meanwhile other leases fall silent and come back, watchers follow them, messages are sent\n" +
-			"and read, and leases are listed. The command samples what each node uses, and compares the median of the last third\n" +
-			"of the run with that of the first. Goroutines, open files, heap in use and resident memory may grow by --growth, or by\n" +
+			"and read, and leases are listed. The command samples each node's resource usage, and compares the median of the last third\n" +
+			"of the run with the median of the first. Goroutines, open files, heap in use and resident memory may grow by --growth, or by\n" +
 			"50 goroutines, 20 files, 16 MiB and 32 MiB, whichever is more. With --file-growth there is such a limit for raft.db\n" +
 			"and state.db, too, which may grow by 32 MiB and 4 MiB in any case. Use it only if the nodes keep so few events and\n" +
 			"messages that the files reach their full size within the first third.\n\n" +
@@ -153,7 +153,7 @@ func newSoakCmd() *cobra.Command {
 	f.IntVar(&c.Watchers, "watchers", c.Watchers, "how many watches follow the leases of --flappers; -1 for none")
 	f.Float64Var(&c.Mail, "mail", c.Mail, "messages per second, in bursts of five seconds; -1 for none")
 	f.Float64Var(&c.Lists, "lists", c.Lists, "list requests per second for the renewed leases; -1 for none")
-	f.DurationVar(&c.Every, "every", c.Every, "time between two samples of what the nodes use")
+	f.DurationVar(&c.Every, "every", c.Every, "time between two samples of the nodes' resource usage")
 	f.Float64Var(&c.Growth, "growth", c.Growth, "by how much memory, goroutines and open files may grow; 0.3 is 30 %")
 	f.Float64Var(&c.Files, "file-growth", 0, "by how much raft.db and state.db may grow; 0 for no limit")
 	checkOptional := func(f *pflag.FlagSet) error {
@@ -201,10 +201,10 @@ func printGrowth(p *report, r *loadgen.SoakResult) {
 			p.printf("%s: %d samples are missing, %d restarts\n", n.Endpoint, n.Missing, n.Restarts)
 		}
 		if n.Dead {
-			p.printf("%s: DID NOT ANSWER AT THE END\n", n.Endpoint)
+			p.printf("%s: DID NOT RESPOND AT THE END\n", n.Endpoint)
 		}
 		if len(n.Unjudged) > 0 {
-			p.printf("%s: could not be judged: %s\n", n.Endpoint, strings.Join(n.Unjudged, ", "))
+			p.printf("%s: could not be evaluated: %s\n", n.Endpoint, strings.Join(n.Unjudged, ", "))
 		}
 	}
 }

@@ -12,9 +12,9 @@ func newPresenceCmd() *cobra.Command {
 	c := loadgen.PresenceDefaults()
 	cmd := &cobra.Command{
 		Use:   "presence",
-		Short: "Measure how fast followers hear that people come and go, and what a person costs",
+		Short: "Measure how fast followers learn that people come and go, and the cost per person",
 		Long: "Connect people, each with a ticket, a WebSocket, a device, rooms and people to follow. After a quiet phase, let some\n" +
-			"close their session and return with a new one. Print how soon their followers heard it, and the memory and CPU time\n" +
+			"close their session and return with a new one. Print how soon their followers were notified, and the memory and CPU time\n" +
 			"of the nodes. The command fails if an event is missed or repeated, a lease expires falsely, or a session breaks.\n\n" +
 			"It registers a key for tickets, which needs an admin's token on a secured cluster, and revokes it at the end. Without\n" +
 			"--ns it uses a namespace of its own. Each person needs a file descriptor on this machine and on a node (ulimit -n).\n" +
@@ -31,7 +31,7 @@ func newPresenceCmd() *cobra.Command {
 	f.Float64Var(&c.Rate, "rate", c.Rate, "arrivals and departures per second, together")
 	f.DurationVar(&c.Quiet, "quiet", c.Quiet, "how long to measure the CPU time of the nodes while nobody comes or goes")
 	f.DurationVar(&c.Duration, "duration", c.Duration, "how long people come and go")
-	f.DurationVar(&c.Within, "within", c.Within, "a rate holds if followers hear of 99 % of the changes within this time")
+	f.DurationVar(&c.Within, "within", c.Within, "a rate holds if followers are notified of 99 % of the changes within this time")
 	f.BoolVar(&c.Search, "search", false, "afterwards, find the highest rate that holds")
 	return withScenario(cmd, &c, &c.Target, loadgen.RunPresence, printPresence,
 		nonZero("people", "rooms", "room-size", "follows", "ttl", "rate", "quiet", "duration", "within"))

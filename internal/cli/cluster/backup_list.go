@@ -34,7 +34,7 @@ func refuseDirectory(w io.Writer, dir string) error {
 	if len(files) == 0 {
 		return fmt.Errorf("%s is a directory without readable backups: name a file", dir)
 	}
-	return fmt.Errorf("%s is a directory: name one of its files. The newest may be that of a new, empty cluster", dir)
+	return fmt.Errorf("%s is a directory: name one of its files. The newest may be the backup of a new, empty cluster", dir)
 }
 
 func printBackupList(w io.Writer, files []backup.File) error {

@@ -44,7 +44,7 @@ func newStatusCmd() *cobra.Command {
 			}
 			err = c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error { return printCluster(w, status, wide) })
 			if err == nil && status.Leader == "" {
-				return exit.WithCode(exit.NoQuorum, errors.New("no leader is known; rollcall doctor says more"))
+				return exit.WithCode(exit.NoQuorum, errors.New("no leader is known; run rollcall doctor for details"))
 			}
 			return err
 		})
@@ -70,7 +70,7 @@ func findMemberView(ctx context.Context, config clientsdk.Config) (*wire.Cluster
 
 func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 	if c.ClusterID == "" {
-		fmt.Fprint(w, "no cluster has been founded yet\n\n")
+		fmt.Fprint(w, "no cluster has been bootstrapped yet\n\n")
 	} else {
 		leader := cmp.Or(c.Leader, "none known")
 		fmt.Fprintf(w, "cluster %s, leader %s, term %d%s\n\n", render.Printable(c.ClusterID), render.Printable(leader), c.Term, render.IfWide(wide, ", revision %d", c.Revision))

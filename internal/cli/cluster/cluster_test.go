@@ -18,9 +18,9 @@ var rollcall = clitest.Of(Commands)
 // mislead.
 func TestTransferPrintsWhyTheLeaderStays(t *testing.T) {
 	clitest.StartFake(t, map[string]string{
-		"POST /v1/cluster/transfer": `{"status":503,"code":"no_leader","detail":"n1 goes on leading: n2 has a nearly full disk"}`,
+		"POST /v1/cluster/transfer": `{"status":503,"code":"no_leader","detail":"n1 remains the leader: n2 has a nearly full disk"}`,
 	})
-	if _, said := rollcall.Run(t, exit.NoQuorum, "cluster", "transfer"); said != "rollcall: n1 goes on leading: n2 has a nearly full disk\n" {
+	if _, said := rollcall.Run(t, exit.NoQuorum, "cluster", "transfer"); said != "rollcall: n1 remains the leader: n2 has a nearly full disk\n" {
 		t.Errorf("said %q", said)
 	}
 }

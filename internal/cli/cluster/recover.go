@@ -84,9 +84,9 @@ func describeRecovery(w io.Writer, r *node.Recovery) {
 	if !had.LastEntry.IsZero() {
 		last = had.LastEntry.UTC().Format(time.RFC3339)
 	}
-	answers := "none of the other voters answers"
+	answers := "none of the other voters responds"
 	if len(r.Answers) > 0 {
-		answers = "of the other voters these still answer: " + strings.Join(r.Answers, ", ") + "; stop them"
+		answers = "these other voters still respond: " + strings.Join(r.Answers, ", ") + "; stop them"
 	}
 	fmt.Fprintf(w, "Node %s of cluster %s, whose voters are %s; %s.\n", render.Printable(had.Node), render.Printable(had.ClusterID), strings.Join(r.Voters, ", "), answers)
 	fmt.Fprintf(w, "It has %s and %s; the last entry of its log is %d of term %d, appended %s.\n",

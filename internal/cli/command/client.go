@@ -79,7 +79,7 @@ func RequestJSON[T any](ctx context.Context, r *Client, q Request) (*T, []byte, 
 func DecodeResponse[T any](body []byte) (*T, error) {
 	v := new(T)
 	if err := json.Unmarshal(body, v); err != nil {
-		return nil, fmt.Errorf("decode the answer: %w", err)
+		return nil, fmt.Errorf("decode the response: %w", err)
 	}
 	return v, nil
 }

@@ -83,7 +83,7 @@ func (c *Confirmation) ask(cmd *cobra.Command, in io.Reader, format string, args
 	if c.yes {
 		return nil
 	}
-	fmt.Fprint(w, "Type yes to go on: ")
+	fmt.Fprint(w, "Type yes to continue: ")
 	answer := bufio.NewScanner(in)
 	if answer.Scan() && answer.Text() == "yes" {
 		return nil

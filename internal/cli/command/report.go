@@ -22,7 +22,7 @@ func ReportError(w io.Writer, err error) int {
 			fmt.Fprintln(w, "Is a node running? If not, "+AdviceStartNode+". For a cluster elsewhere, set --addr or ROLLCALL_ADDR.")
 		}
 		if answer, ok := errors.AsType[*clientsdk.StatusError](err); ok {
-			fmt.Fprintf(w, "A proxy answered, not a node: %s.\n", AdviceForProxy(answer.Status))
+			fmt.Fprintf(w, "A proxy responded, not a node: %s.\n", AdviceForProxy(answer.Status))
 		}
 	}
 	return exit.Code(err)

@@ -72,26 +72,26 @@ func (v *endpointReport) checkReachable() finding {
 			"wait while it loads its data; if it waits for its name, correct --advertise or the DNS of its machine",
 		}
 	case fromProxy:
-		return finding{verdictFail, "endpoint", fmt.Sprintf("a proxy answers at %s, not a node: %v", v.addr, v.err), command.AdviceForProxy(answer.Status)}
+		return finding{verdictFail, "endpoint", fmt.Sprintf("a proxy responds at %s, not a node: %v", v.addr, v.err), command.AdviceForProxy(answer.Status)}
 	case v.err != nil && v.access != nil:
-		return finding{verdictFail, "token", fmt.Sprintf("the node at %s knows the token, but refuses to answer: %v", v.addr, v.err), "name a namespace of the token with --ns or ROLLCALL_NS"}
+		return finding{verdictFail, "token", fmt.Sprintf("the node at %s knows the token, but refuses the request: %v", v.addr, v.err), "name a namespace of the token with --ns or ROLLCALL_NS"}
 	case clientsdk.CodeOf(v.err) == wire.CodeForbidden:
 		return finding{
-			verdictFail, "endpoint", fmt.Sprintf("the node at %s refuses requests that come this way: %v", v.addr, v.err),
-			"add the host of that address to allowed-hosts of every node; if a proxy is in between, let it pass on the Host of the client",
+			verdictFail, "endpoint", fmt.Sprintf("the node at %s refuses requests to this address: %v", v.addr, v.err),
+			"add the host of that address to allowed-hosts of every node; if a proxy is in between, let it forward the client's Host header",
 		}
 	case v.err != nil && v.knownAs != "":
 		return finding{
-			verdictWarn, "endpoint", fmt.Sprintf("node %s does not answer this machine at %s, the address that the cluster has for it: %v", v.knownAs, v.addr, connectError(v.err)),
+			verdictWarn, "endpoint", fmt.Sprintf("node %s does not respond to this machine at %s, the address that the cluster has for it: %v", v.knownAs, v.addr, connectError(v.err)),
 			"nothing, if clients on this machine use other endpoints",
 		}
 	case v.err != nil:
 		return finding{
-			verdictFail, "endpoint", fmt.Sprintf("%s does not answer: %v", v.addr, connectError(v.err)),
+			verdictFail, "endpoint", fmt.Sprintf("%s does not respond: %v", v.addr, connectError(v.err)),
 			"if the node is down, " + command.AdviceStartNode + "; otherwise correct --addr or ROLLCALL_ADDR",
 		}
 	default:
-		return finding{verdictOK, "endpoint", fmt.Sprintf("%s is %s, answered in %s", v.addr, v.node, render.Milliseconds(v.took.Milliseconds())), ""}
+		return finding{verdictOK, "endpoint", fmt.Sprintf("%s is %s, responded in %s", v.addr, v.node, render.Milliseconds(v.took.Milliseconds())), ""}
 	}
 }
 
@@ -146,7 +146,7 @@ func (e *examination) checkClusterID() finding {
 	case len(names) == 0 && hidden != nil:
 		return finding{verdictWarn, "cluster", fmt.Sprintf("a proxy hides the state of the cluster: %v", hidden), command.AskNodes}
 	case len(names) == 0:
-		return finding{verdictFail, "cluster", "no cluster has been founded yet", "start as many nodes as --bootstrap-expect says; each must reach another one of --join"}
+		return finding{verdictFail, "cluster", "no cluster has been bootstrapped yet", "start as many nodes as --bootstrap-expect says; each must reach another one of --join"}
 	case len(names) == 1:
 		return finding{verdictOK, "cluster", "all nodes belong to cluster " + names[0], ""}
 	default:
@@ -261,7 +261,7 @@ func (e *examination) checkMembers(c *wire.Cluster) (out []finding) {
 		case e.refused[n.ID]:
 			out = append(out, finding{verdictWarn, "node", found, "check that it has the secret of the others, and the right time"})
 		case e.isRunning(n):
-			out = append(out, finding{verdictWarn, "node", found + ", but it runs", "let its gossip port through, for TCP and for UDP"})
+			out = append(out, finding{verdictWarn, "node", found + ", but it runs", "open its gossip port for both TCP and UDP"})
 		case n.Role == "joining":
 			out = append(out, finding{verdictWarn, "node", found + "; it has no vote", "if it was replaced, the leader removes it after dead-node-after, or now: rollcall cluster remove " + n.ID})
 		case e.lacksLeader(): // without a quorum no node can be removed
@@ -334,8 +334,8 @@ func (e *examination) checkClocks() finding {
 	}
 	if apart := most.skew - least.skew; apart > maxClockSkew {
 		return finding{
-			verdictWarn, "clocks", fmt.Sprintf("the clock of %s is about %s ahead of that of %s", most.node, apart.Round(time.Second), least.node),
-			"synchronize them with NTP; no lease depends on them, but the times in answers, TLS certificates and the expiry of tokens do",
+			verdictWarn, "clocks", fmt.Sprintf("the clock of %s is about %s ahead of the clock of %s", most.node, apart.Round(time.Second), least.node),
+			"synchronize them with NTP; no lease depends on them, but the times in responses, TLS certificates and the expiry of tokens do",
 		}
 	}
 	return finding{verdictOK, "clocks", "the nodes' clocks agree", ""}
@@ -376,7 +376,7 @@ func checkFiles(dir string) (out []finding) {
 		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
 			out = append(out, finding{
 				verdictFail, "data", fmt.Sprintf("%s lacks %s", dir, name),
-				"bring the missing file back, or empty the whole directory so that the node joins as a new one",
+				"restore the missing file, or empty the whole directory so that the node joins as a new one",
 			})
 		}
 	}

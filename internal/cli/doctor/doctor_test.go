@@ -104,25 +104,25 @@ func TestDoctorFindsProblems(t *testing.T) {
 	}{
 		"endpoint down": {
 			func(e *examination) { e.addReport(&endpointReport{addr: "http://n4", err: errors.New("refused")}) },
-			verdictFail, "http://n4 does not answer", exit.Failed,
+			verdictFail, "http://n4 does not respond", exit.Failed,
 		},
 		"node known from others only": {
 			func(e *examination) {
 				e.addReport(&endpointReport{addr: "http://n4:7700", knownAs: "n4", err: errors.New("refused")})
 			},
-			verdictWarn, "node n4 does not answer", exit.Done,
+			verdictWarn, "node n4 does not respond", exit.Done,
 		},
 		"host refused": {
 			func(e *examination) {
 				e.addReport(&endpointReport{addr: "http://proxy", err: wire.NewProblem(wire.CodeForbidden, "the Host is unknown")})
 			},
-			verdictFail, "refuses requests that come this way", exit.Failed,
+			verdictFail, "refuses requests to this address", exit.Failed,
 		},
 		"token missing": {
 			func(e *examination) {
 				e.addReport(&endpointReport{addr: "http://proxy", err: &clientsdk.StatusError{Status: 401}})
 			},
-			verdictFail, "a proxy answers at http://proxy", exit.Failed,
+			verdictFail, "a proxy responds at http://proxy", exit.Failed,
 		},
 		"readiness hidden": {
 			func(e *examination) { e.reports[1].unready = &clientsdk.StatusError{Status: 404} },

@@ -20,7 +20,7 @@ func (e *examination) adviseRecovery(c *wire.Cluster) string {
 			holders = append(holders, render.Printable(n.ID))
 		}
 	}
-	const condition, help = "only if their disks are lost for ever: ", "rollcall cluster recover --help"
+	const condition, help = "only if their disks are lost permanently: ", "rollcall cluster recover --help"
 	switch len(holders) {
 	case 0:
 		return condition + help
@@ -77,9 +77,9 @@ func (e *examination) checkVotes(c *wire.Cluster) (out []finding) {
 		out = append(out, finding{verdictWarn, "votes", found, "wait: the leader replaces them within seconds"})
 	}
 	if len(spares) > 0 && !e.lacksLeader() {
-		found := "waiting for the vote of a voter that stops: " + strings.Join(spares, ", ")
+		found := "spare nodes, which get a vote when a voter stops: " + strings.Join(spares, ", ")
 		if len(spares) > 1 {
-			found += "; two of them get new votes if max-voters allows it, after grow-after unless their bootstrap-expect is unset or the new size"
+			found += "; if max-voters allows it, two of them become additional voters: at once if their bootstrap-expect is unset or equals the new size, otherwise after grow-after"
 		}
 		out = append(out, finding{verdictOK, "votes", found, ""})
 	}

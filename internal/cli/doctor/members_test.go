@@ -32,7 +32,7 @@ func TestDoctorExplainsVotesAndHolds(t *testing.T) {
 		},
 		"a group replaces machines": {
 			wire.Cluster{Leader: "n1", Nodes: []wire.Node{alive("n1", "leader"), {ID: "n2", Role: "joining", Gossip: "left"}, alive("n4", "joining"), alive("n5", "joining")}},
-			[]string{"a voter that stops: n4, n5", "grow-after", "it has no vote", "rollcall cluster remove n2"},
+			[]string{"when a voter stops: n4, n5", "grow-after", "it has no vote", "rollcall cluster remove n2"},
 		},
 		"the level is held": {
 			wire.Cluster{Leader: "n1", RulesLevel: 3, RulesHeld: &wire.RulesHeld{LatestLevel: 4, By: []string{"n1"}}},

@@ -169,7 +169,7 @@ func (v *endpointReport) checkClients() []finding {
 // checkPins names the clients that would stop trusting the node if it kept only its first secret.
 func (v *endpointReport) checkPins() []finding {
 	if len(v.unsecured.OldPins) == 0 {
-		return []finding{{verdictOK, "pins", "no recent client of " + v.node + " pins another secret than the first in its file", ""}}
+		return []finding{{verdictOK, "pins", "no recent client of " + v.node + " pins a secret other than the first in its file", ""}}
 	}
 	return v.listClients("pins", v.unsecured.OldPins, v.unsecured.OldPinsTruncated,
 		"keep the old secret until the new one is first in every node's file and these tokens pin it: "+

@@ -24,7 +24,7 @@ import (
 
 // errNoAnswerYet is reported when the time for the registration is over before
 // the first attempt has been answered.
-var errNoAnswerYet = errors.New("the first attempt has not been answered yet")
+var errNoAnswerYet = errors.New("the first attempt has no response yet")
 
 type runCommand struct {
 	command.Connection
@@ -155,9 +155,9 @@ func (c *runCommand) reasonToStop(lease *clientsdk.Lease) error {
 	switch err := lease.Err(); {
 	case err == nil || errors.Is(err, clientsdk.ErrLeft):
 	case lease.TTL() == 0: // it was never granted
-		return fmt.Errorf("the command was ended, because its lease was refused: %w", err)
+		return fmt.Errorf("the command was stopped, because its lease was refused: %w", err)
 	case c.stopWhenLost:
-		return fmt.Errorf("the command was ended, because its lease was lost: %w", err)
+		return fmt.Errorf("the command was stopped, because its lease was lost: %w", err)
 	}
 	return nil
 }
@@ -249,7 +249,7 @@ func (c *runCommand) giveLeaseBack(lease *clientsdk.Lease) {
 		_, err = lease.LeaveFailed(ctx, c.failure)
 	}
 	if err != nil && !errors.Is(err, clientsdk.ErrNotHeld) {
-		fmt.Fprintf(c.errOut, "rollcall: the lease could not be given back and ends after its TTL: %v\n", err)
+		fmt.Fprintf(c.errOut, "rollcall: the lease could not be released and ends after its TTL: %v\n", err)
 	}
 }
 

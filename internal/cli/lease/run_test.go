@@ -24,7 +24,7 @@ func TestRunWaitEndsBeforeTheFirstAnswer(t *testing.T) {
 	t.Cleanup(func() { _ = mute.Close() })
 	t.Setenv("ROLLCALL_ADDR", mute.Addr().String())
 	_, errOut := rollcall.Run(t, exit.Failed, "run", "--wait", "50ms", "--", "true")
-	if !strings.Contains(errOut, "rollcall: not registered within 50ms: the first attempt has not been answered yet\n") {
+	if !strings.Contains(errOut, "rollcall: not registered within 50ms: the first attempt has no response yet\n") {
 		t.Errorf("stderr %q", errOut)
 	}
 }

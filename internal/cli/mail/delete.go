@@ -34,7 +34,7 @@ so readers see a gap. rollcall mail usage lists the names.`,
 	}, c.deleteMail, &c.Confirmation)
 	f := cmd.Flags()
 	f.StringVar(&c.mailbox, "mailbox", "", "delete the mail of this id")
-	f.StringVar(&c.owner, "owner", "", "delete the mail that waits for this owner, and that of its devices")
+	f.StringVar(&c.owner, "owner", "", "delete the mail that waits for this owner or its devices")
 	f.StringVar(&c.sender, "sender", "", "delete the mail from this sender: owner:NAME, token:ID or from:NAME")
 	command.RefuseEmpty(cmd, "mailbox", "owner", "sender")
 	return cmd

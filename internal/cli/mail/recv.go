@@ -101,7 +101,7 @@ func (c *recvCommand) receivePage(cmd *cobra.Command, r *command.Client, id stri
 		return err
 	}
 	if page.Restarted {
-		fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: the mailbox never had an offset %d: the cluster was founded anew, so reading starts from the beginning\n", c.after)
+		fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: the mailbox never had an offset %d: the cluster was bootstrapped again, so reading starts from the beginning\n", c.after)
 		c.printedNacks, c.printedGap = nil, 0
 	}
 	var result any = body

@@ -34,7 +34,7 @@ func newUsageCmd() *cobra.Command {
 		Use:   "usage",
 		Short: "List the senders and recipients with the most unacknowledged mail",
 		Long: `List the senders and recipients with the most pending messages, copies and dead letters, largest first.
-Each counts with its body and 512 bytes. An owner's row has the mail that waits for it, and that of its devices.`,
+Each counts with its body and 512 bytes. An owner's row has the mail that waits for the owner or its devices.`,
 		Example: "  rollcall mail usage\n  rollcall mail usage --ns chat --limit 100 -o json",
 	}, c.listUsage, &c.Consistency)
 	cmd.Flags().StringVar(&c.ns, "ns", "", "list only this namespace, instead of all that the token covers")

@@ -87,7 +87,7 @@ func (c *aliveCommand) listAlive(cmd *cobra.Command, r *command.Client, args []s
 	}
 	all, bodies, err := c.fetchLeases(cmd.Context(), r, query, cmd.ErrOrStderr())
 	if clientsdk.CodeOf(err) == wire.CodeCompacted && c.pastMoment.isSet() {
-		return errors.New("compacted: the cluster no longer has the events of that time; it keeps them as long as its setting event-age says")
+		return errors.New("compacted: the cluster no longer has the events of that time; the setting event-age says how long it keeps them")
 	}
 	if err != nil {
 		return err
@@ -323,7 +323,7 @@ func (c *aliveCommand) drawLeases(ctx context.Context, cmd *cobra.Command, r *co
 	case err != nil && !clientsdk.IsRetryable(err):
 		return err
 	case err != nil:
-		fmt.Fprintln(&b, "no answer at the moment:", render.Printable(err.Error()))
+		fmt.Fprintln(&b, "no response at the moment:", render.Printable(err.Error()))
 	default:
 		if err := printLeases(&b, page.Alive, c.WantsWide()); err != nil {
 			return err

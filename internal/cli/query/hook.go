@@ -211,7 +211,7 @@ func (h *hookRunner) beginAt(ctx context.Context, revision uint64) error {
 	gap := &hookEvent{
 		Event: wire.Event{Revision: revision, Type: eventGap, NS: h.ns, At: wire.Time(time.Now().UnixMilli())},
 		Text: fmt.Sprintf("Events between revisions %d and %d may have been missed: the cluster no longer keeps them all, "+
-			"or was restored or founded anew. rollcall alive lists who is alive.", *h.position, revision),
+			"or was restored or bootstrapped again. rollcall alive lists the live leases.", *h.position, revision),
 	}
 	fmt.Fprintln(h.errOut, "rollcall:", gap.Text)
 	return h.handleEvent(ctx, gap)

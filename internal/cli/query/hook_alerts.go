@@ -91,7 +91,7 @@ func parseMinimums(entries []string, watched string) (map[string]int, error) {
 		case service == "":
 			return nil, exit.Usagef("--min-instances %q: name the service, as in --min-instances web=%d", entry, n)
 		case !serviceName.MatchString(service):
-			return nil, exit.Usagef("--min-instances %q: %q is no name of a service", entry, service)
+			return nil, exit.Usagef("--min-instances %q: %q is not a valid service name", entry, service)
 		case watched != "" && service != watched:
 			return nil, exit.Usagef("--min-instances %q: this watch sees only %s; leave out SERVICE to watch all", entry, watched)
 		case minimums[service] != 0:

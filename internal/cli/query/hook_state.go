@@ -89,7 +89,7 @@ func (s *watchStateFile) readState(filter string, maxSize int) error {
 	case err != nil:
 		return fmt.Errorf("read the state: %w", err)
 	case json.Unmarshal(content, &s.watchState) != nil || s.Format != watchStateFormat || s.Revision == nil:
-		return fmt.Errorf("%s is no state file of this rollcall watch: name another file, or remove it to begin at the present", s.path)
+		return fmt.Errorf("%s is not a state file of this rollcall watch: name another file, or remove it to start with new events", s.path)
 	case s.Filter != filter:
 		return exit.Usagef("%s belongs to the filter %q, not %q: name another file; with --after %d it begins where this one stopped",
 			s.path, s.Filter, filter, *s.Revision)

@@ -61,7 +61,7 @@ func TestHookRefusesWrongFlags(t *testing.T) {
 		slack + "--min-instances 2":                                          "name the service",
 		slack + "--min-instances web=0":                                      "want N or SERVICE=N",
 		slack + "--min-instances =2":                                         "name the service",
-		slack + "--min-instances a/b=2":                                      "no name of a service",
+		slack + "--min-instances a/b=2":                                      "not a valid service name",
 		slack + "--min-instances web=1,web=2":                                "twice",
 		slack + "web --min-instances db=2":                                   "sees only web",
 		slack + "--group-wait 0":                                             "--group-wait must",

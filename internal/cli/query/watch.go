@@ -103,7 +103,7 @@ func watchChanges(ctx context.Context, r *command.Client, errOut io.Writer, q cl
 		case err != nil:
 			return err
 		case change.Restarted:
-			fmt.Fprintln(errOut, "rollcall: the watch begins again with who is alive: the cluster no longer keeps the missed events, was restored, or was founded anew")
+			fmt.Fprintln(errOut, "rollcall: the watch starts over with the live leases: the cluster no longer keeps the missed events, was restored, or was bootstrapped again")
 		}
 		if err := handle(&change); err != nil {
 			return err

@@ -88,7 +88,7 @@ func TestWatchReportsThatItBeginsAgain(t *testing.T) {
 	lost := []string{changes[0], changes[1], `event: error` + "\n" + `data: {"status":410,"code":"compacted","oldest_revision":9}`}
 	asked := serveStream(t, lost, changes)
 	_, errOut := runUntil(t, "ended", "watch")
-	if !strings.Contains(errOut, "begins again") || asked.Load() != 2 {
+	if !strings.Contains(errOut, "starts over") || asked.Load() != 2 {
 		t.Errorf("stderr %q after %d streams", errOut, asked.Load())
 	}
 }
@@ -237,7 +237,7 @@ func TestWhyWatchReportsAClusterFoundedAnew(t *testing.T) {
 	t.Cleanup(server.Close)
 	t.Setenv("ROLLCALL_ADDR", server.URL)
 	_, errOut := runUntil(t, "The cluster no longer knows web-1.", "why", "web-1", "--watch")
-	if !strings.Contains(errOut, "or was founded anew") {
+	if !strings.Contains(errOut, "or was bootstrapped again") {
 		t.Errorf("stderr %q", errOut)
 	}
 }

@@ -155,7 +155,7 @@ func explainLease(l *wire.Lease, wide bool) []string {
 		lines = append(lines, fmt.Sprintf("It skipped %s.", render.Count(l.Missed, "sequence number")))
 	}
 	if l.Late {
-		lines = append(lines, "Its TTL has passed on the node that answered, but only the leader can end it.")
+		lines = append(lines, "Its TTL has passed on the node that responded, but only the leader can end it.")
 	}
 	if l.Flapping {
 		lines = append(lines, "It has recently come and gone often.")

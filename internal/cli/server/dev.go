@@ -106,7 +106,7 @@ func printBanner(w io.Writer, addr string, cfg *node.Config) {
 		fmt.Fprintf(w, "    export ROLLCALL_TOKEN=$(rollcall secret show admin-token --secret-file '%s')\n", strings.ReplaceAll(file, "'", `'\''`))
 	}
 	fmt.Fprintf(w, "    %srollcall run --service web --id web-1 -- sleep 60\n\n", environment)
-	fmt.Fprintf(w, "and ask who is alive:\n\n    %srollcall alive web\n", environment)
+	fmt.Fprintf(w, "and list the live leases:\n\n    %srollcall alive web\n", environment)
 	if cfg.Security.SecretFile == "" {
 		fmt.Fprintf(w, "    curl '%s/v1/alive?service=web'\n", endpoint)
 	}

@@ -25,7 +25,7 @@ func runDemo(cmd *cobra.Command, s *settings.Server) error {
 	}
 	listener, err := net.Listen("tcp", s.Node.HTTPAddr)
 	if err != nil {
-		return namePortOwner(fmt.Errorf("listen for HTTP on %s: %w; stop what uses it, or choose another --http-addr", s.Node.HTTPAddr, err))
+		return namePortOwner(fmt.Errorf("listen for HTTP on %s: %w; stop the process that uses it, or choose another --http-addr", s.Node.HTTPAddr, err))
 	}
 	defer listener.Close()
 	ctx, cancel := context.WithCancel(cmd.Context())

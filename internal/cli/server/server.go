@@ -59,7 +59,7 @@ func warnOfOpenPorts(log *slog.Logger, cfg *node.Config) {
 	case cfg.Security.Required():
 		return
 	case cfg.Security.SecretFile != "":
-		log.Warn("this node still takes plain text, and requests without a token have all rights: go on to --secret-mode require",
+		log.Warn("this node still accepts plain text, and requests without a token have all rights: continue with --secret-mode require",
 			"mode", cfg.Security.SecretMode)
 		return
 	}

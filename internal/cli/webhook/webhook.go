@@ -94,7 +94,7 @@ type Refusal struct {
 }
 
 func (r *Refusal) Error() string {
-	return fmt.Sprintf("%s answered %d %s", r.Host, r.Status, http.StatusText(r.Status))
+	return fmt.Sprintf("%s responded with %d %s", r.Host, r.Status, http.StatusText(r.Status))
 }
 
 // Permanent reports whether the same request will fail until somebody changes a setting.

@@ -48,7 +48,7 @@ type Setting struct {
 // because their figures do not mean the same.
 func Compare(before, after *Results) (*Comparison, error) {
 	if before.Mode != after.Mode {
-		return nil, fmt.Errorf("%w: the old ones are of %s, the new ones of %s", errModes, before.Mode, after.Mode)
+		return nil, fmt.Errorf("%w: the old results are from %s, the new ones from %s", errModes, before.Mode, after.Mode)
 	}
 	c := &Comparison{Mode: before.Mode, OldRuns: before.Runs, NewRuns: after.Runs, Figures: []Compared{}, Differ: []Setting{}}
 	added := slices.DeleteFunc(slices.Clone(after.names), func(name string) bool { return before.all[name] != nil })
@@ -193,7 +193,7 @@ func readObject(d *json.Decoder) (*resultObject, error) {
 		return nil, err
 	}
 	if opening != json.Delim('{') {
-		return nil, fmt.Errorf("%v where an object begins", opening)
+		return nil, fmt.Errorf("got %v, want the start of an object", opening)
 	}
 	r := &resultObject{values: make(map[string]float64), texts: make(map[string]string)}
 	return r, unexpectedEnd(r.readMembers(d, "", 1))
@@ -212,7 +212,7 @@ func unexpectedEnd(err error) error {
 // one.
 func (r *resultObject) readMembers(d *json.Decoder, path string, depth int) error {
 	if depth > maxResultDepth {
-		return fmt.Errorf("more than %d objects within each other", maxResultDepth)
+		return fmt.Errorf("more than %d nested objects", maxResultDepth)
 	}
 	for d.More() {
 		key, err := d.Token()

@@ -34,7 +34,7 @@ import (
 )
 
 // ErrConfig is returned for a configuration that cannot be driven.
-var ErrConfig = errors.New("cannot drive this")
+var ErrConfig = errors.New("invalid benchmark settings")
 
 // Target holds the settings that all scenarios share: the cluster, and the callback for
 // progress.
@@ -86,7 +86,7 @@ func (t *Target) prepare(checks ...error) error {
 		}
 	}
 	return configError(
-		check(len(t.Endpoints) > 0, "no endpoint to drive"),
+		check(len(t.Endpoints) > 0, "no endpoint is given"),
 		checkEndpoints(t.Endpoints),
 		check(nameShape.MatchString(t.NS), "ns %q: want [A-Za-z0-9._-]{1,64}", t.NS),
 		checkPrefix(t.Prefix),

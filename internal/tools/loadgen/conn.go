@@ -79,7 +79,7 @@ func (c *conn) call(method string, path []byte, mediaType string, body []byte) (
 	status, response, reusable, err := c.in.ReadAnswer()
 	if err != nil {
 		c.switchHost()
-		return nil, fmt.Errorf("answer of %s: %w", c.host, err)
+		return nil, fmt.Errorf("response of %s: %w", c.host, err)
 	}
 	if !reusable {
 		c.close()
@@ -103,7 +103,7 @@ func (c *conn) expectHead(status int) (driver.Head, error) {
 		}
 	}
 	if err != nil {
-		return h, fmt.Errorf("answer of %s: %w", c.host, err)
+		return h, fmt.Errorf("response of %s: %w", c.host, err)
 	}
 	return h, nil
 }
@@ -118,7 +118,7 @@ func (c *conn) callJSON(method string, path, body []byte, v any) error {
 		return err
 	}
 	if err := json.Unmarshal(response, v); err != nil {
-		return fmt.Errorf("read answer: %w", err)
+		return fmt.Errorf("read response: %w", err)
 	}
 	return nil
 }

@@ -146,11 +146,11 @@ func TestRealResultIsRead(t *testing.T) {
 func TestInvalidResultsAreRefused(t *testing.T) {
 	for want, text := range map[string]string{
 		"no result of rollcall bench": "",
-		"where an object begins":      "[]",
+		"the start of an object":      "[]",
 		"no mode":                     `{"seconds":1}`,
 		"single and batch":            `{"mode":"single"}{"mode":"batch"}`,
 		"unexpected EOF":              `{"mode":"single","runs":[{"seconds":1}`,
-		"8 objects within each other": `{"mode":"single","a":` + strings.Repeat(`{"a":`, 9) + "1" + strings.Repeat("}", 10),
+		"8 nested objects":            `{"mode":"single","a":` + strings.Repeat(`{"a":`, 9) + "1" + strings.Repeat("}", 10),
 		"invalid character":           `{"mode":"single",}`,
 		"more than 16777216 bytes":    `{"mode":"single","x":"` + strings.Repeat("x", maxResults),
 	} {

@@ -103,9 +103,9 @@ func judgeNode(endpoint string, samples []sample, bounds growthBounds) SoakNode 
 // too few samples to judge.
 func (n *SoakNode) findFailure(interrupted bool) error {
 	found := errors.Join(
-		check(!n.Dead, "%s: did not answer at the end", n.Endpoint),
+		check(!n.Dead, "%s: did not respond at the end", n.Endpoint),
 		check(n.Restarts == 0, "%s: was restarted %d times", n.Endpoint, n.Restarts),
-		check(interrupted || len(n.Unjudged) == 0, "%s: could not be judged: %s", n.Endpoint, strings.Join(n.Unjudged, ", ")),
+		check(interrupted || len(n.Unjudged) == 0, "%s: could not be evaluated: %s", n.Endpoint, strings.Join(n.Unjudged, ", ")),
 	)
 	for _, f := range n.Figures {
 		found = errors.Join(found, check(!f.Exceeded, "%s: %s grew by %.0f %%", n.Endpoint, f.Name, 100*f.Growth))

@@ -120,7 +120,7 @@ func TestSoakWithRenewalsOnly(t *testing.T) {
 	if err != nil || got.Flaps+got.Events+got.Sent+got.Lists != 0 {
 		t.Errorf("result %+v, %v", got, err)
 	}
-	if failed := fmt.Sprint(got.Failed()); !strings.Contains(failed, "could not be judged: goroutines") || !strings.Contains(failed, "at the end") {
+	if failed := fmt.Sprint(got.Failed()); !strings.Contains(failed, "could not be evaluated: goroutines") || !strings.Contains(failed, "at the end") {
 		t.Errorf("failed: %v", failed)
 	}
 	if n := got.Nodes[0]; n.Missing != got.Samples || n.Missing == 0 || len(n.Figures) != 0 {
@@ -234,7 +234,7 @@ func TestFilesAreJudgedOnRequest(t *testing.T) {
 func TestVerdictNamesEveryFailure(t *testing.T) {
 	r := SoakResult{Renewals: 1, LiveDied: 2, Nodes: []SoakNode{judgeNode("n2", makeSamples(9, 1, 1, 1, 1, 100, 0), growthBounds{flat: 0.3})}}
 	r.setVerdict()
-	want := []string{"2 leases that were renewed died", "n2: did not answer at the end", "n2: goroutines grew by 9900 %"}
+	want := []string{"2 leases that were renewed died", "n2: did not respond at the end", "n2: goroutines grew by 9900 %"}
 	if r.Passed || !slices.Equal(r.Failures, want) {
 		t.Errorf("got %v %q, want %q", r.Passed, r.Failures, want)
 	}
@@ -261,9 +261,9 @@ func TestDeadAndRestartedNodesAreReported(t *testing.T) {
 	}{
 		"well":           {makeSamples(9, 1, 1, 1, 1, 1, 1), "<nil>"},
 		"missing once":   {makeSamples(9, 1, 1, 1, 1, 0, 1), "<nil>"},
-		"dead":           {makeSamples(9, 1, 1, 1, 1, 1, 0), "n2: did not answer at the end"},
+		"dead":           {makeSamples(9, 1, 1, 1, 1, 1, 0), "n2: did not respond at the end"},
 		"restarted":      {makeSamples(3, 1, 1, 1, 1, 1, 1), "n2: was restarted 1 times"},
-		"not judged":     {makeSamples(9, 0, 0, 1, 1, 1, 1), "n2: could not be judged: goroutines"},
+		"not judged":     {makeSamples(9, 0, 0, 1, 1, 1, 1), "n2: could not be evaluated: goroutines"},
 		"grown too much": {makeSamples(9, 1, 1, 1, 1, 100, 100), "n2: goroutines grew by 9900 %"},
 	} {
 		n := judgeNode("n2", test.samples, growthBounds{flat: 0.3})

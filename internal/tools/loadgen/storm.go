@@ -97,13 +97,13 @@ func (r *StormResult) Failed() error {
 	}
 	switch {
 	case r.LiveDied > 0 || r.Early > 0:
-		return fmt.Errorf("%d leases that were renewed died, %d were buried before their TTL was over", r.LiveDied, r.Early)
+		return fmt.Errorf("%d leases that were renewed died, %d expired before their TTL had passed", r.LiveDied, r.Early)
 	case r.Interrupted:
 		return nil
 	case r.Refused > 0:
 		return fmt.Errorf("%d silent leases had ended before their last renewal: the driver was too late or the cluster too early", r.Refused)
 	case r.Unburied > 0:
-		return fmt.Errorf("%d of %d silent leases were not buried in time", r.Unburied, r.Silent)
+		return fmt.Errorf("%d of %d silent leases did not expire in time", r.Unburied, r.Silent)
 	}
 	return nil
 }

@@ -15,9 +15,9 @@ const MaxBody = 8 << 20
 
 var (
 	// ErrMalformed says that an answer is not HTTP/1.1 as this package reads it.
-	ErrMalformed = errors.New("malformed HTTP answer")
+	ErrMalformed = errors.New("malformed HTTP response")
 	// ErrTooLong says that a line or a body of an answer exceeds its limit.
-	ErrTooLong = errors.New("HTTP answer is too long")
+	ErrTooLong = errors.New("HTTP response is too long")
 )
 
 // AnswerReader reads the answers of HTTP/1.1 (RFC 9112) from one connection. The
