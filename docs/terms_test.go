@@ -2,9 +2,15 @@ package docs_test
 
 import (
 	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
 	"maps"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -13,12 +19,15 @@ import (
 	"github.com/rollcall/rollcall/docs"
 )
 
-// terms maps words that the documents avoid to the field's own terms. Released names, such
-// as the JSON field judge, keep these words and stand in code spans.
-var terms = []struct {
+// A term is a word to avoid, with the field's own term for it.
+type term struct {
 	avoid *regexp.Regexp
 	use   string
-}{
+}
+
+// terms applies to documents and messages. Released names, such as the JSON field judge,
+// keep these words; in documents they stand in code spans.
+var terms = []term{
 	{regexp.MustCompile(`(?i)\b(un)?bur(y|ying|ie[sd]|ials?)\b`), "expire or expiry"},
 	{regexp.MustCompile(`(?i)\bjudge[sd]?\b`), "the leader or the expiry loop"},
 	{regexp.MustCompile(`(?i)\bfound(ing|ed|s)\b`), "bootstrap"},
@@ -58,6 +67,89 @@ func TestAvoidedWordsAreFoundOnlyInProse(t *testing.T) {
 	openAPI := "judge:\n  enum: [buried]\n  description: |\n    The `judge`\n    is the processor."
 	got := append(checkTerms(parsePage("a.md", markdown)), checkTerms(parsePage("a.yaml", descriptions(t, []byte(openAPI))))...)
 	want := []string{`a.md:5: instead of "Buried" write expire or expiry`, `a.yaml:5: instead of "processor" write CPU`}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// messageTerms applies to errors, log lines, help texts and other output.
+var messageTerms = append([]term{
+	{regexp.MustCompile(`(?i)\banswer(s|ed|ing)?\b`), "response or respond"},
+	{regexp.MustCompile(`(?i)\bquestions?\b`), "request or query"},
+	{regexp.MustCompile(`(?i)\bto found\b`), "bootstrap"},
+	{regexp.MustCompile(`(?i)\b(go|goes|going) on\b`), "continue or resume"},
+	{regexp.MustCompile(`(?i)\b(give[ns]?|giving|gave) back\b`), "release or nack"},
+	{regexp.MustCompile(`(?i)\b((no|makes?) room|room for)\b`), "capacity or free space"},
+	{regexp.MustCompile(`(?i)\bthat of\b`), "the noun"},
+}, terms...)
+
+// releasedText matches the released flags, columns and lines of standard output that have
+// an avoided word. Scripts may depend on them.
+var releasedText = regexp.MustCompile(`--patience\b|\bJUDGE\b|^gave back %s|the cluster goes on at revision|figures that are judged`)
+
+// checkMessages returns a message for each avoided word in the string literals of a Go
+// file. It skips literals without a space, which are names, and the tags of fields.
+func checkMessages(t *testing.T, name string, source []byte) []string {
+	t.Helper()
+	positions := token.NewFileSet()
+	file, err := parser.ParseFile(positions, name, source, parser.SkipObjectResolution)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var mistakes []string
+	ast.Inspect(file, func(node ast.Node) bool {
+		if literal, ok := node.(*ast.BasicLit); ok && literal.Kind == token.STRING && strings.Contains(literal.Value, " ") {
+			text, err := strconv.Unquote(literal.Value)
+			if err != nil {
+				t.Fatal(err)
+			}
+			text = releasedText.ReplaceAllString(strings.ReplaceAll(text, "\n", " "), "")
+			for _, term := range messageTerms {
+				if word := term.avoid.FindString(text); word != "" {
+					mistakes = append(mistakes, fmt.Sprintf("%s:%d: instead of %q write %s", name, positions.Position(literal.Pos()).Line, word, term.use))
+				}
+			}
+		}
+		_, isField := node.(*ast.Field)
+		return !isField
+	})
+	return mistakes
+}
+
+// isProductSource reports whether users can see the messages of a file. Of the tools, they
+// get only the load generator, which is rollcall bench.
+func isProductSource(name string) bool {
+	if !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") || strings.Contains(name, "testdata/") {
+		return false
+	}
+	within := func(dir string) bool { return strings.HasPrefix(name, dir+"/") }
+	return within("internal/tools/loadgen") || !slices.ContainsFunc([]string{"internal/tools", "registry/sim", "gossip", "raftstore"}, within)
+}
+
+func TestMessagesUseTheFieldsTerms(t *testing.T) {
+	names := slices.DeleteFunc(slices.Sorted(maps.Keys(project(t).paths)), func(name string) bool { return !isProductSource(name) })
+	if !slices.Contains(names, "cmd/rollcall/main.go") {
+		t.Fatal("cmd/rollcall/main.go is missing: was the source read?")
+	}
+	for _, name := range names {
+		source, err := os.ReadFile(filepath.Join("..", name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, mistake := range checkMessages(t, name, source) {
+			t.Error(mistake)
+		}
+	}
+}
+
+func TestAvoidedWordsAreFoundOnlyInMessages(t *testing.T) {
+	source := `package a // no answer
+		type answer struct{ Judge string 'json:"judge" cbor:"judge"' }
+		var names = []string{"patience", "raise --patience", "not found", "a chat room"}
+		var err = errors.New("no answer" + 'it was founded
+			here')`
+	got := checkMessages(t, "a.go", []byte(strings.ReplaceAll(source, "'", "`")))
+	want := []string{`a.go:4: instead of "answer" write response or respond`, `a.go:4: instead of "founded" write bootstrap`}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
