@@ -31,7 +31,7 @@ linters:
         - golang.org/x/sys/unix.Close
         # These always return nil.
         - (*github.com/rollcall/rollcall/clientsdk.Client).Close
-        - (*github.com/rollcall/rollcall/gossip.memoryConn).Close
+        - (*github.com/rollcall/rollcall/gossip/gossiptest.memoryConn).Close
         - (*github.com/rollcall/rollcall/raftstore.frameCheck).Write
         # This fails on a closed connection only, and then so does the next read or write.
         - (net.Conn).SetDeadline

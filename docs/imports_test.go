@@ -31,7 +31,8 @@ registry/sim: registry
 raftstore/pages:
 internal/journal:
 raftstore: registry raftstore/pages internal/journal
-gossip:
+gossip/gossiptest internal/peer/peertest:
+gossip: gossip/gossiptest
 clientsdk/internal/callback:
 clientsdk: api/wire clientsdk/internal/callback
 clientsdk/js:

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rollcall/rollcall/gossip/gossiptest"
 )
 
 // names is a Resolver with a table that tests can change.
@@ -39,14 +41,14 @@ func (n *names) LookupHost(_ context.Context, host string) ([]string, error) {
 // cluster is a network in memory with its nodes.
 type cluster struct {
 	t     *testing.T
-	net   *Memory
+	net   *gossiptest.Memory
 	names *names
 	join  []string
 	nodes map[string]*Gossip
 }
 
 func newCluster(t *testing.T, join ...string) *cluster {
-	return &cluster{t: t, net: NewMemory(), names: &names{}, join: join, nodes: map[string]*Gossip{}}
+	return &cluster{t: t, net: gossiptest.NewMemory(), names: &names{}, join: join, nodes: map[string]*Gossip{}}
 }
 
 func addr(i int) string     { return fmt.Sprintf("10.0.0.%d:7702", i) }

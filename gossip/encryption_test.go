@@ -8,6 +8,8 @@ import (
 
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/goleak"
+
+	"github.com/rollcall/rollcall/gossip/gossiptest"
 )
 
 // keysOf returns one key for each letter.
@@ -142,7 +144,7 @@ func TestWarningsAboutManyHostsAreBounded(t *testing.T) {
 }
 
 // damagingTransport changes the encryption version of what it sends to 0.
-type damagingTransport struct{ *MemoryTransport }
+type damagingTransport struct{ *gossiptest.MemoryTransport }
 
 func (d damagingTransport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	b[labelHeader] = 0

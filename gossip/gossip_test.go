@@ -13,8 +13,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
-	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"go.uber.org/goleak"
+
+	"github.com/rollcall/rollcall/gossip/gossiptest"
+	"github.com/rollcall/rollcall/internal/lib/loglimit"
 )
 
 // journal is a log that can be read while it is written.
@@ -193,7 +195,7 @@ func TestUnresolvedNameIsToldOncePerMinute(t *testing.T) {
 		n := &names{}
 		g, err := Open(Config{
 			Join: []string{"one.example", "bad:port:7702"}, Resolver: n, Logger: j.logger(),
-			Transport: NewMemory().Transport(addr(1)), Local: Local{Node: "n1"},
+			Transport: gossiptest.NewMemory().Transport(addr(1)), Local: Local{Node: "n1"},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -217,7 +219,7 @@ func TestUnresolvedNameIsToldOncePerMinute(t *testing.T) {
 func TestALoneNodeSaysWhyItJoinsNobody(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var j journal
-		g, err := Open(Config{Join: []string{addr(9)}, Logger: j.logger(), Transport: NewMemory().Transport(addr(1)), Local: Local{Node: "n1"}})
+		g, err := Open(Config{Join: []string{addr(9)}, Logger: j.logger(), Transport: gossiptest.NewMemory().Transport(addr(1)), Local: Local{Node: "n1"}})
 		if err != nil {
 			t.Fatal(err)
 		}

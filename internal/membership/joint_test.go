@@ -16,7 +16,9 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/gossip/gossiptest"
 	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/internal/peer/peertest"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -24,8 +26,8 @@ import (
 // The networks are in memory, and the time is virtual.
 type joint struct {
 	t       *testing.T
-	peers   *peer.Memory
-	gossips *gossip.Memory
+	peers   *peertest.Memory
+	gossips *gossiptest.Memory
 	seeds   []string
 
 	mu   sync.Mutex
@@ -44,7 +46,7 @@ type whole struct {
 
 func newJoint(t *testing.T) *joint {
 	t.Cleanup(func() { <-time.After(time.Minute) }) // after all nodes have stopped: memberlist's last probes run until their time-out
-	return &joint{t: t, peers: peer.NewMemory(), gossips: gossip.NewMemory(), live: make(map[string]*whole), seeds: []string{"10.0.0.1:7702", "10.0.0.2:7702"}}
+	return &joint{t: t, peers: peertest.NewMemory(), gossips: gossiptest.NewMemory(), live: make(map[string]*whole), seeds: []string{"10.0.0.1:7702", "10.0.0.2:7702"}}
 }
 
 func must[T any](value T, err error) func(*testing.T) T {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/gossip/gossiptest"
 )
 
 // conditions are the surroundings of a cluster in virtual time. All methods accept nil.
@@ -54,7 +54,7 @@ func (c *conditions) latency(from, to string) time.Duration {
 	return time.Until(c.runsAt(to, c.runsAt(from, time.Now()).Add(c.roundTrip/2)))
 }
 
-func (c *conditions) delayGossip(host string, t *gossip.MemoryTransport) memberlist.NodeAwareTransport {
+func (c *conditions) delayGossip(host string, t *gossiptest.MemoryTransport) memberlist.NodeAwareTransport {
 	if c == nil {
 		return t
 	}
@@ -62,7 +62,7 @@ func (c *conditions) delayGossip(host string, t *gossip.MemoryTransport) memberl
 }
 
 type delayedGossip struct {
-	*gossip.MemoryTransport
+	*gossiptest.MemoryTransport
 	conditions *conditions
 	host       string
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/gossip/gossiptest"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/raftstore"
@@ -108,7 +109,7 @@ func (c grownCluster) reopenFirst(expect int, join ...string) error {
 	c.check(err)
 	n, err := Open(Config{
 		NodeID: "n1", DataDir: c.dataDir("n1"), BootstrapExpect: expect, Join: join, Security: c.security,
-		HTTPListener: listener, Network: host, GossipTransport: gossip.NewMemory().Transport(testHost(1) + ":7702"),
+		HTTPListener: listener, Network: host, GossipTransport: gossiptest.NewMemory().Transport(testHost(1) + ":7702"),
 	})
 	if err == nil {
 		n.Kill()

@@ -23,8 +23,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/gossip"
-	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/gossip/gossiptest"
+	"github.com/rollcall/rollcall/internal/peer/peertest"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -32,8 +32,8 @@ import (
 // files, and the real API over connections in memory.
 type cluster struct {
 	t            *testing.T
-	peers        *peer.Memory
-	gossip       *gossip.Memory
+	peers        *peertest.Memory
+	gossip       *gossiptest.Memory
 	dir          string
 	client       *http.Client
 	nodes        map[string]*runningNode
@@ -80,7 +80,7 @@ func runInBubble(t *testing.T, f func(c *cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{
-			t: t, peers: peer.NewMemory(), gossip: gossip.NewMemory(),
+			t: t, peers: peertest.NewMemory(), gossip: gossiptest.NewMemory(),
 			dir: t.TempDir(), nodes: make(map[string]*runningNode), readyTimeout: time.Minute,
 		}
 		dial := c.peers.Host(clientHost)

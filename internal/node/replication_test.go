@@ -15,8 +15,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/internal/peer/peertest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -69,7 +71,7 @@ func (hungPeer) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 func TestAHungPeerIsNotWaitedForToLead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const patience = 300 * time.Millisecond
-		listener, err := peer.NewMemory().Host("10.0.0.1").Listen("10.0.0.1:7701")
+		listener, err := peertest.NewMemory().Host("10.0.0.1").Listen("10.0.0.1:7701")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/peer/peertest"
 )
 
 func TestCall(t *testing.T) {
@@ -31,7 +33,7 @@ func TestCallOverTCP(t *testing.T) {
 }
 
 func TestCallBetweenClusters(t *testing.T) {
-	m := NewMemory()
+	m := peertest.NewMemory()
 	n1 := open(t, m.Host("h1"), identity("n1"))
 	n1.HandleCall("echo", echoCall)
 	fresh := open(t, m.Host("h2"), Identity{Node: "n2", Incarnation: "x"})

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/peer/peertest"
 )
 
 func TestHelloTravels(t *testing.T) {
@@ -228,7 +230,7 @@ func openWithRules(t *testing.T, network Network, id Identity, r Rules) *Port {
 }
 
 func TestPortsTellTheirRules(t *testing.T) {
-	m := NewMemory()
+	m := peertest.NewMemory()
 	n1 := openWithRules(t, m.Host("h1"), identity("n1"), Rules{Knows: 3, Follows: 1})
 	n2 := openWithRules(t, m.Host("h2"), identity("n2"), Rules{Knows: 2, Follows: 1})
 	if _, said := n1.KnownRules(identity("n2").ServerID()); said {
@@ -247,7 +249,7 @@ func TestPortsTellTheirRules(t *testing.T) {
 
 // A node of an older version is told to upgrade, whichever side has dialled.
 func TestANodeWithOlderRulesIsRefusedByName(t *testing.T) {
-	m := NewMemory()
+	m := peertest.NewMemory()
 	n1 := openWithRules(t, m.Host("h1"), identity("n1"), Rules{Knows: 2, Follows: 2})
 	n2 := openWithRules(t, m.Host("h2"), identity("n2"), Rules{})
 	for _, call := range []error{

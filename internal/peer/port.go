@@ -84,7 +84,7 @@ type RemoteError struct {
 
 func (e *RemoteError) Error() string { return "remote " + e.Method + ": " + e.Message }
 
-// Network opens the connections of a port: TCP, or Memory in tests.
+// Network opens the connections of a port: TCP, or a peertest.Host in tests.
 type Network interface {
 	// Listen binds addr, host:port.
 	Listen(addr string) (net.Listener, error)

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+
+	"github.com/rollcall/rollcall/internal/peer/peertest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -44,8 +46,8 @@ func open(t testing.TB, network Network, id Identity) *Port {
 }
 
 // pair opens two ports on one network in memory.
-func pair(t testing.TB) (*Memory, *Port, *Port) {
-	m := NewMemory()
+func pair(t testing.TB) (*peertest.Memory, *Port, *Port) {
+	m := peertest.NewMemory()
 	return m, open(t, m.Host("h1"), identity("n1")), open(t, m.Host("h2"), identity("n2"))
 }
 
@@ -105,7 +107,7 @@ func (l *failingListener) Accept() (net.Conn, error) {
 
 func TestAcceptSurvivesFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := NewMemory()
+		m := peertest.NewMemory()
 		listener, err := m.Host("h1").Listen(":1")
 		if err != nil {
 			t.Fatal(err)
@@ -140,7 +142,7 @@ func TestCloseTwice(t *testing.T) {
 func TestAPortCheckIsLoggedForDebugging(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		network := NewMemory()
+		network := peertest.NewMemory()
 		p, err := Open(Config{
 			Network: network.Host("h1"), Addr: "h1:7701", Identity: func() Identity { return identity("n1") },
 			Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})),
@@ -163,4 +165,11 @@ func TestAPortCheckIsLoggedForDebugging(t *testing.T) {
 			t.Errorf("logged:\n%s", text)
 		}
 	})
+}
+
+func say(t *testing.T, conn net.Conn, word string) {
+	t.Helper()
+	if _, err := conn.Write([]byte(word)); err != nil {
+		t.Fatal(err)
+	}
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/internal/peer/peertest"
 )
 
 // transport runs Raft's own transport on a port, and answers all requests.
@@ -169,7 +171,7 @@ func TestRaftConnectionsThatNobodyAcceptsAreClosed(t *testing.T) {
 }
 
 // raftPair returns both ends of a connection of Raft.
-func raftPair(t *testing.T) (m *Memory, dialled, served net.Conn) {
+func raftPair(t *testing.T) (m *peertest.Memory, dialled, served net.Conn) {
 	t.Helper()
 	m, n1, n2 := pair(t)
 	layer := n2.RaftLayer()

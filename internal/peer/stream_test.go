@@ -11,10 +11,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/peer/peertest"
 )
 
 func TestStreamEchoes(t *testing.T) {
-	for name, network := range map[string]Network{"tcp": TCP{}, "memory": NewMemory().Host("h")} {
+	for name, network := range map[string]Network{"tcp": TCP{}, "memory": peertest.NewMemory().Host("h")} {
 		t.Run(name, func(t *testing.T) {
 			n1, n2 := open(t, network, identity("n1")), open(t, network, identity("n2"))
 			n2.HandleStream(echo)

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/peer/peertest"
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
@@ -82,7 +83,7 @@ func TestNeighbouringStepsWorkTogether(t *testing.T) {
 	for i := range steps {
 		for j := max(i-1, 0); j < min(i+2, len(steps)); j++ {
 			synctest.Test(t, func(t *testing.T) {
-				m := NewMemory()
+				m := peertest.NewMemory()
 				n1, n2 := openLogged(t, m.Host("h1"), "n1", steps[i]), openLogged(t, m.Host("h2"), "n2", steps[j])
 				transport(t, n2.Port)
 				s, err := n1.DialStream(t.Context(), n2.Addr(), "")
@@ -134,7 +135,7 @@ func TestBothSidesLogWhyTheyRefuse(t *testing.T) {
 			}
 			t.Run(name+"/"+direction, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					m := NewMemory()
+					m := peertest.NewMemory()
 					own, other := openLogged(t, m.Host("h1"), "n1", Config{Keys: keys}), openLogged(t, m.Host("h2"), "n2", test.other)
 					from, to := own, other
 					if direction == "in" {
@@ -170,7 +171,7 @@ func TestARefusalOfPlainTextNamesTheNode(t *testing.T) {
 
 func TestTheCertificateFollowsTheClusterID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, keys := NewMemory(), keysOf(t, secret.New())
+		m, keys := peertest.NewMemory(), keysOf(t, secret.New())
 		var id atomic.Pointer[Identity]
 		id.Store(&Identity{Node: "n2", Incarnation: identity("n2").Incarnation})
 		n1 := openLogged(t, m.Host("h1"), "n1", Config{Keys: keys})
@@ -191,7 +192,7 @@ func TestTheCertificateFollowsTheClusterID(t *testing.T) {
 }
 
 // serveOnce passes the first connection at h3:1 to serve.
-func serveOnce(t *testing.T, m *Memory, serve func(net.Conn)) {
+func serveOnce(t *testing.T, m *peertest.Memory, serve func(net.Conn)) {
 	t.Helper()
 	listener, err := m.Host("h3").Listen(":1")
 	if err != nil {
@@ -233,7 +234,7 @@ func TestOnlyTheCertificateOfTheHelloIsAccepted(t *testing.T) {
 		configs["another key"].Certificates[0].PrivateKey = configs["right"].Certificates[0].PrivateKey
 		for name, config := range configs {
 			config.InsecureSkipVerify = true
-			m := NewMemory()
+			m := peertest.NewMemory()
 			n1 := openLogged(t, m.Host("h1"), "n1", Config{Keys: keys})
 			a, err := exchangeHello(tls.Client(raw(t, m.Host("h3"), n1.Addr()), config), hello{kindStream, helloBody{From: identity("n3")}})
 			if a.accepted != (name == "right") {
@@ -257,7 +258,7 @@ func TestOnlyTheCertificateOfTheHelloIsAccepted(t *testing.T) {
 
 func TestAVersionWithoutTLSIsNamed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := NewMemory()
+		m := peertest.NewMemory()
 		n1 := openLogged(t, m.Host("h1"), "n1", Config{Keys: keysOf(t, secret.New()), Mode: secret.Prefer})
 		serveOnce(t, m, func(conn net.Conn) { _, _ = readHello(conn) })
 		if n1.Call(t.Context(), "h3:1", "", "echo", 1, nil) == nil {
@@ -269,7 +270,7 @@ func TestAVersionWithoutTLSIsNamed(t *testing.T) {
 
 func TestClosingTLSDoesNotWaitForThePeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m, c := NewMemory(), Config{Keys: keysOf(t, secret.New())}
+		m, c := peertest.NewMemory(), Config{Keys: keysOf(t, secret.New())}
 		n1, n2 := openLogged(t, m.Host("h1"), "n1", c), openLogged(t, m.Host("h2"), "n2", c)
 		conn, _, err := n1.dial(t.Context(), kindStream, n2.Addr(), "")
 		if err != nil {
@@ -277,7 +278,7 @@ func TestClosingTLSDoesNotWaitForThePeer(t *testing.T) {
 		}
 		m.Cut("h1", "h2")
 		conn.SetDeadline(time.Now().Add(time.Second))
-		if _, err := conn.Write(make([]byte, 2*pipeBuffer)); err == nil {
+		if _, err := conn.Write(make([]byte, 2*peertest.BufferSize)); err == nil {
 			t.Fatal("the connection's buffer is not full")
 		}
 		start := time.Now()

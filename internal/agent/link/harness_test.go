@@ -21,10 +21,10 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/gossip/gossiptest"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/node"
-	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/internal/peer/peertest"
 )
 
 const testTTL = 6 * time.Second
@@ -32,8 +32,8 @@ const testTTL = 6 * time.Second
 // cluster runs whole nodes in virtual time, over a network in memory.
 type cluster struct {
 	t      *testing.T
-	peers  *peer.Memory
-	gossip *gossip.Memory
+	peers  *peertest.Memory
+	gossip *gossiptest.Memory
 	hosts  []string
 	nodes  []*node.Node
 	admin  *clientsdk.Client
@@ -44,7 +44,7 @@ func inCluster(t *testing.T, size int, config node.Config, f func(t *testing.T, 
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { sleep(time.Minute) }) // memberlist ends its last probes by time
-		c := &cluster{t: t, peers: peer.NewMemory(), gossip: gossip.NewMemory()}
+		c := &cluster{t: t, peers: peertest.NewMemory(), gossip: gossiptest.NewMemory()}
 		for i := range size {
 			c.hosts = append(c.hosts, fmt.Sprint("10.0.0.", i+1))
 			config.Join = append(config.Join, c.hosts[i]+":7702")

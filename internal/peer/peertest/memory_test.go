@@ -1,4 +1,4 @@
-package peer
+package peertest
 
 import (
 	"context"
@@ -19,7 +19,11 @@ func connect(t *testing.T, m *Memory) (near, far net.Conn) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	near = raw(t, m.Host("a"), "b:1")
+	near, err = m.Host("a").Dial(t.Context(), "b:1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = near.Close() })
 	far, err = listener.Accept()
 	if err != nil {
 		t.Fatal(err)
@@ -131,13 +135,13 @@ func TestMemoryWriteWaitsWhileTheBufferIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := connect(t, NewMemory())
 		_ = a.SetWriteDeadline(time.Now().Add(time.Second))
-		n, err := a.Write(make([]byte, 2*pipeBuffer))
-		if n != pipeBuffer || !errors.Is(err, os.ErrDeadlineExceeded) {
+		n, err := a.Write(make([]byte, 2*BufferSize))
+		if n != BufferSize || !errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("wrote %d, %v", n, err)
 		}
 		_ = a.SetWriteDeadline(time.Time{})
-		go func() { _, _ = io.CopyN(io.Discard, b, 3*pipeBuffer) }()
-		if n, err := a.Write(make([]byte, 2*pipeBuffer)); n != 2*pipeBuffer || err != nil {
+		go func() { _, _ = io.CopyN(io.Discard, b, 3*BufferSize) }()
+		if n, err := a.Write(make([]byte, 2*BufferSize)); n != 2*BufferSize || err != nil {
 			t.Errorf("wrote %d, %v", n, err)
 		}
 		synctest.Wait()

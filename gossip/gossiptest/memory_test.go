@@ -1,10 +1,12 @@
-package gossip
+package gossiptest
 
 import (
 	"testing"
 	"testing/synctest"
 	"time"
 )
+
+const addrA, addrB = "10.0.0.1:7702", "10.0.0.2:7702"
 
 // arrives sends a packet and says whether it has arrived.
 func arrives(from, to *MemoryTransport) bool {
@@ -20,17 +22,17 @@ func arrives(from, to *MemoryTransport) bool {
 func TestMemoryLosesPackets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := NewMemory()
-		a, b := m.Transport(addr(1)), m.Transport(addr(2))
-		m.CutOneWay(addr(1), addr(2))
+		a, b := m.Transport(addrA), m.Transport(addrB)
+		m.CutOneWay(addrA, addrB)
 		if arrives(a, b) || !arrives(b, a) {
 			t.Error("a cut one way is none, or cuts both")
 		}
-		if conn, err := b.DialTimeout(addr(1), time.Second); err == nil {
+		if conn, err := b.DialTimeout(addrA, time.Second); err == nil {
 			conn.Close()
 			t.Error("dialled, though no answer can come")
 		}
-		m.Heal(addr(1), addr(2))
-		m.Lose(func(from, _ string) bool { return from == addr(2) })
+		m.Heal(addrA, addrB)
+		m.Lose(func(from, _ string) bool { return from == addrB })
 		if !arrives(a, b) || arrives(b, a) {
 			t.Error("other packets were lost than were to be")
 		}

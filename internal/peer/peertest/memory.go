@@ -1,4 +1,5 @@
-package peer
+// Package peertest has a network in memory for the tests of package peer and its users.
+package peertest
 
 import (
 	"cmp"
@@ -50,7 +51,7 @@ func NewMemory() *Memory {
 
 // Host returns the network for the host with that name. The host can listen on its own
 // name only. A node that changes its address is a new host.
-func (m *Memory) Host(name string) Network { return memoryHost{m, name} }
+func (m *Memory) Host(name string) Host { return Host{m, name} }
 
 // Latency returns how long data take that one host sends to another now. It may be called concurrently.
 type Latency func(from, to string) time.Duration
@@ -186,14 +187,14 @@ func (m *Memory) connect(from, addr string) (net.Conn, error) {
 	return near, nil
 }
 
-// memoryHost is the Network of one host.
-type memoryHost struct {
+// Host is the peer.Network of one host.
+type Host struct {
 	memory *Memory
 	name   string
 }
 
 // Dial connects to host:port of another host.
-func (h memoryHost) Dial(ctx context.Context, addr string) (net.Conn, error) {
+func (h Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, err
@@ -205,7 +206,7 @@ func (h memoryHost) Dial(ctx context.Context, addr string) (net.Conn, error) {
 }
 
 // Listen listens on the port in addr; the host in addr is ignored.
-func (h memoryHost) Listen(addr string) (net.Listener, error) {
+func (h Host) Listen(addr string) (net.Listener, error) {
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, err

@@ -1,4 +1,5 @@
-package gossip
+// Package gossiptest has a network in memory for the tests of package gossip and its users.
+package gossiptest
 
 import (
 	"errors"

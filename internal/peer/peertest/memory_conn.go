@@ -1,4 +1,4 @@
-package peer
+package peertest
 
 import (
 	"io"
@@ -73,8 +73,8 @@ func (c *memoryConn) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// pipeBuffer is the capacity of one direction of a connection, in bytes.
-const pipeBuffer = 64 << 10
+// BufferSize is the capacity of one direction of a connection, in bytes.
+const BufferSize = 64 << 10
 
 // pipe is one direction of a connection. The writer's end and the reader's end are
 // closed separately, so that the reader can read the rest after the writer has closed.
@@ -159,7 +159,7 @@ func (p *pipe) write(b []byte, until *deadline) (int, error) {
 		case p.broken != nil && !p.held:
 			return written, errMemoryReset
 		}
-		n := min(len(b)-written, pipeBuffer-len(p.buffer))
+		n := min(len(b)-written, BufferSize-len(p.buffer))
 		p.buffer = append(p.buffer, b[written:written+n]...)
 		p.send(n)
 		written += n
