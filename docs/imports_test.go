@@ -29,8 +29,9 @@ registry: registry/wheel
 registry/watch: registry
 registry/sim: registry
 raftstore/pages:
-internal/journal:
-raftstore: registry raftstore/pages internal/journal
+raftstore/internal/journal raftstore/internal/failpoint raftstore/internal/chanlock raftstore/internal/raftlogger:
+raftstore/internal/watchdog raftstore/internal/durable: raftstore/internal/failpoint
+raftstore: registry raftstore/pages raftstore/internal/*
 gossip/gossiptest internal/peer/peertest:
 gossip: gossip/gossiptest
 clientsdk/internal/callback:

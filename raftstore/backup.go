@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/pages"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -214,7 +215,7 @@ func loadStoredRecord(r *registry.Replica, bucket string, key, stored []byte) er
 
 // spoolPattern is the name pattern of temporary files in the data directory. They hold
 // backups that are being sent or received, and are useless after the process has ended.
-const spoolPattern = "spool-*" + temporary
+const spoolPattern = "spool-*" + durable.TempSuffix
 
 // ErrNoRoom is returned when the disk has too little free space for the operation.
 // Nothing was changed.

@@ -8,8 +8,10 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/rollcall/rollcall/raftstore/pages"
 	bolt "go.etcd.io/bbolt"
+
+	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/pages"
 )
 
 // bbolt reuses free pages, but never shrinks a file. A compaction returns them to the file system
@@ -66,7 +68,7 @@ func (c *compaction) copyFrom(tx *bolt.Tx) (err error) {
 	if err := errors.Join(err, f.Sync(), f.File.Close()); err != nil {
 		return err
 	}
-	failAt(c.op, "copied")
+	failpoint.At(c.op, "copied")
 	return nil
 }
 
@@ -112,7 +114,7 @@ func (c *compaction) replace(run func(op string, f func() error) error, round fu
 		if abandoned != nil {
 			return nil
 		}
-		failAt(c.op, "synced")
+		failpoint.At(c.op, "synced")
 		switch err := os.Rename(c.spool, c.path); {
 		case errors.Is(err, syscall.EIO): // the only error after which either file may have the name
 			return err
@@ -120,8 +122,8 @@ func (c *compaction) replace(run func(op string, f func() error) error, round fu
 			abandoned = err
 			return nil
 		}
-		c.spool, c.db.NoSync = "", !syncsWrites()
-		failAt(c.op, "renamed")
+		c.spool, c.db.NoSync = "", !failpoint.SyncsWrites()
+		failpoint.At(c.op, "renamed")
 		return c.dir.Sync()
 	})
 	return errors.Join(abandoned, err)

@@ -155,7 +155,7 @@ func (c *imageCompaction) swap() error {
 	if m.db != c.source {
 		return errReplaced
 	}
-	if err := c.replace(m.disk.writeInBackground, func() (int, error) { return c.copyChanged(m.changed) }); err != nil {
+	if err := c.replace(m.disk.WriteInBackground, func() (int, error) { return c.copyChanged(m.changed) }); err != nil {
 		return err
 	}
 	m.swapLock.Lock()

@@ -87,7 +87,7 @@ func (c *logCompaction) swap() error {
 	s := c.log
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
-	if err := c.replace(s.disk.write, c.copyAppended); err != nil {
+	if err := c.replace(s.disk.Write, c.copyAppended); err != nil {
 		return err
 	}
 	s.swapLock.Lock()

@@ -137,21 +137,19 @@ func TestANodeOutlivesTheDeletionOfACompactedCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := t.TempDir()
 		s := openSingle(t, path)
-		s.disk.mu.Lock()
-		s.disk.inject = func(op string) error {
+		s.disk.Inject(func(op string) error {
 			if strings.HasPrefix(op, "compact") {
 				return removeSpools(path)
 			}
 			return nil
-		}
-		s.disk.mu.Unlock()
+		})
 		fits := func(uint64) error { return nil }
 		for _, err := range []error{s.image.compact(t.Context(), fits), s.log.compact(t.Context(), fits)} {
 			if !errors.Is(err, os.ErrNotExist) {
 				t.Errorf("the compaction ended with %v", err)
 			}
 		}
-		must(t, s.disk.writeError())
+		must(t, s.disk.WriteError())
 		propose(t, s, send(1))
 		afterCrash(t, s).machine.hasBody(t, 1, true)
 	})

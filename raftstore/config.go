@@ -6,9 +6,13 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlogger"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -95,7 +99,7 @@ func (c *Config) fillDefaults() error {
 	c.Calm = cmp.Or(c.Calm, 1)
 	c.FlushEvery = cmp.Or(c.FlushEvery, c.idlePeriod(time.Second))
 	c.FlushBytes = cmp.Or(c.FlushBytes, 8<<20)
-	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, tunedValue("snapshot-bytes", 64<<20))
+	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, failpoint.Tuned("snapshot-bytes", 64<<20))
 	c.EnqueueTimeout = cmp.Or(c.EnqueueTimeout, 50*time.Millisecond)
 	return nil
 }
@@ -131,9 +135,12 @@ func (c *Config) raftConfig() *raft.Config {
 	// state.db is newer than the snapshots, and is loaded before Raft starts.
 	r.NoSnapshotRestoreOnStart = true
 	r.NoLegacyTelemetry = true
-	r.Logger = newRaftLogger(c.Logger)
+	r.Logger = Logger(c.Logger)
 	return r
 }
+
+// Logger returns a logger for hashicorp's packages that writes to l.
+func Logger(l *slog.Logger) hclog.Logger { return raftlogger.New(l, errFollowerLags) }
 
 // reloadConfig changes the configuration of the running Raft.
 func (s *Store) reloadConfig(change func(*raft.ReloadableConfig)) error {

@@ -17,6 +17,9 @@ import (
 	bolt "go.etcd.io/bbolt"
 
 	"github.com/rollcall/rollcall/internal/lib/disk"
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
 // Identity names a node.
@@ -61,7 +64,7 @@ const (
 type Dir struct {
 	path  string
 	lock  io.Closer
-	disk  *watchdog
+	disk  *watchdog.Watchdog
 	log   *logStore
 	image *image
 	// snapshot is the newest snapshot that was found at the start; zero if there was
@@ -87,7 +90,7 @@ func OpenDir(path, node string) (*Dir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}
-	if err := makeDir(path); err != nil {
+	if err := durable.MakeDir(path); err != nil {
 		return nil, fmt.Errorf("open data directory: %w", err)
 	}
 	lock, err := disk.Lock(path)
@@ -97,7 +100,7 @@ func OpenDir(path, node string) (*Dir, error) {
 	if err != nil {
 		return nil, fmt.Errorf("lock data directory: %w", err)
 	}
-	d := &Dir{path: path, lock: lock, disk: newWatchdog()}
+	d := &Dir{path: path, lock: lock, disk: watchdog.New()}
 	if err := d.open(node); err != nil {
 		return nil, errors.Join(explainPermission(err, path), d.Close())
 	}
@@ -144,11 +147,7 @@ func (d *Dir) open(node string) error {
 // Inject sets a function that runs before each call to the disk, with the name of the
 // operation. The function may block, and its error becomes the error of the call. A nil
 // function ends the injection. Only tests use it.
-func (d *Dir) Inject(f func(op string) error) {
-	d.disk.mu.Lock()
-	defer d.disk.mu.Unlock()
-	d.disk.inject = f
-}
+func (d *Dir) Inject(f func(op string) error) { d.disk.Inject(f) }
 
 // Identity returns the identity of the node.
 func (d *Dir) Identity() Identity {
@@ -219,7 +218,7 @@ func (d *Dir) update(change func(*nodeFile) error) error {
 	if f == d.node {
 		return nil
 	}
-	if err := d.disk.writeInBackground("write "+nodeName, func() error { return f.write(d.path) }); err != nil {
+	if err := d.disk.WriteInBackground("write "+nodeName, func() error { return f.write(d.path) }); err != nil {
 		return err
 	}
 	d.node = f
@@ -228,7 +227,7 @@ func (d *Dir) update(change func(*nodeFile) error) error {
 
 // writeFile durably replaces a small file of the directory.
 func (d *Dir) writeFile(name string, content []byte) error {
-	err := d.disk.writeInBackground("write "+name, func() error { return replaceFile(filepath.Join(d.path, name), content) })
+	err := d.disk.WriteInBackground("write "+name, func() error { return durable.ReplaceFile(filepath.Join(d.path, name), content) })
 	if err != nil {
 		return fmt.Errorf("write %s: %w", name, err)
 	}
@@ -294,7 +293,7 @@ func checkEmptyDir(dir string) error {
 		switch {
 		case slices.Contains(dataFiles, name):
 			return newDamageError(filepath.Join(dir, nodeName), "missing, although there is a "+name, nil)
-		case strings.HasPrefix(name, "."), strings.HasSuffix(name, temporary), name == "lost+found":
+		case strings.HasPrefix(name, "."), strings.HasSuffix(name, durable.TempSuffix), name == "lost+found":
 		default:
 			return &DamageError{
 				Path: dir, Problem: "contains a file that does not belong to rollcall: " + name,
@@ -311,7 +310,7 @@ func completeDir(dir string, f *nodeFile) error {
 		if err := step(); err != nil {
 			return fmt.Errorf("make data directory: %w", err)
 		}
-		failAt("creation", "done")
+		failpoint.At("creation", "done")
 	}
 	return nil
 }
@@ -328,7 +327,7 @@ func creationSteps(dir string, f *nodeFile) []func() error {
 			h := imageHead{fileOwner: f.owner()}
 			return createDB(filepath.Join(dir, imageName), h.encode(), renewalsBucket)
 		},
-		func() error { return makeDir(filepath.Join(dir, snapshotsName)) },
+		func() error { return durable.MakeDir(filepath.Join(dir, snapshotsName)) },
 		func() error {
 			f.Complete = true
 			return f.write(dir)
@@ -342,7 +341,7 @@ func createDB(path string, head []byte, bucket string) error {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	temp := path + temporary
+	temp := path + durable.TempSuffix
 	if err := os.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -354,8 +353,8 @@ func createDB(path string, head []byte, bucket string) error {
 	if err := errors.Join(err, db.Close()); err != nil {
 		return err
 	}
-	failAt("database", "made")
-	return renameDurably(temp, path)
+	failpoint.At("database", "made")
+	return durable.Rename(temp, path)
 }
 
 func initDB(tx *bolt.Tx, head []byte, bucket string) error {

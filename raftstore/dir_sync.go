@@ -6,6 +6,9 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
 // metaBytes covers both meta pages of a bbolt file, with pages of up to 64 KiB.
@@ -21,7 +24,7 @@ func (d *Dir) syncFiles() error {
 	snapshots := filepath.Join(d.path, snapshotsName)
 	err := errors.Join(
 		syncDB(filepath.Join(d.path, logName)), syncDB(filepath.Join(d.path, imageName)),
-		syncDir(filepath.Join(snapshots, d.snapshot.ID)), syncDir(snapshots), syncDir(d.path),
+		durable.SyncDir(filepath.Join(snapshots, d.snapshot.ID)), durable.SyncDir(snapshots), durable.SyncDir(d.path),
 	)
 	if err != nil {
 		return fmt.Errorf("sync the data directory: %w", err)
@@ -41,7 +44,7 @@ func syncDB(path string) error {
 	if err == nil {
 		_, err = f.WriteAt(metas, 0)
 	}
-	if err == nil || isNoSpace(err) { // a copy-on-write file system needs space even to overwrite
+	if err == nil || watchdog.IsNoSpace(err) { // a copy-on-write file system needs space even to overwrite
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())

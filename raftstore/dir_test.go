@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -66,8 +67,8 @@ func TestFirstStartSurvivesCrashes(t *testing.T) {
 			must(t, step())
 		}
 		// A crash within a step leaves files like these.
-		must(t, os.WriteFile(filepath.Join(path, imageName+temporary), []byte("half"), 0o600))
-		must(t, os.WriteFile(filepath.Join(path, nodeName+temporary), nil, 0o600))
+		must(t, os.WriteFile(filepath.Join(path, imageName+durable.TempSuffix), []byte("half"), 0o600))
+		must(t, os.WriteFile(filepath.Join(path, nodeName+durable.TempSuffix), nil, 0o600))
 		d := openDir(t, path)
 		if d.Identity().Incarnation != f.Incarnation {
 			t.Errorf("after %d steps: another incarnation", steps)
@@ -80,7 +81,7 @@ func TestFirstStartSurvivesCrashes(t *testing.T) {
 
 func TestCrashBeforeTheFirstName(t *testing.T) {
 	path := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(path, nodeName+temporary), []byte("{"), 0o600))
+	must(t, os.WriteFile(filepath.Join(path, nodeName+durable.TempSuffix), []byte("{"), 0o600))
 	must(t, os.Mkdir(filepath.Join(path, "lost+found"), 0o700))
 	if !openDir(t, path).Fresh() {
 		t.Fatal("not a first start")

@@ -39,7 +39,7 @@ func (e *elector) reportElections() {
 	var err error
 	if e.backoffSteps() >= 2 {
 		err = fmt.Errorf("%d elections since a leader last stayed for %v; a write to this node's log takes %v on average",
-			e.store.Term()-e.settledTerm.Load(), settleTimeouts*e.timing.silence, e.store.disk.meanWrite().Round(time.Millisecond))
+			e.store.Term()-e.settledTerm.Load(), settleTimeouts*e.timing.silence, e.store.disk.MeanWrite().Round(time.Millisecond))
 	}
 	e.store.cfg.Failing.Report(taskElections, err)
 }

@@ -8,11 +8,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 )
 
 // failingAt says in what kind of directory a failpoint is reached, and how often at
@@ -90,7 +91,7 @@ func older(t *testing.T, a *acknowledged, name string) string {
 // acknowledged. Then it continues, is killed at a random time, and is checked again.
 func TestFailpoints(t *testing.T) {
 	deaths := 0
-	for _, point := range failpoints {
+	for _, point := range failpoint.Names {
 		t.Run(point, func(t *testing.T) {
 			at := where(point)
 			for _, n := range at.times {
@@ -104,14 +105,14 @@ func TestFailpoints(t *testing.T) {
 			}
 		})
 	}
-	t.Logf("%d deaths at %d failpoints", deaths, len(failpoints))
+	t.Logf("%d deaths at %d failpoints", deaths, len(failpoint.Names))
 }
 
 // dieAt runs the child until it ends at the failpoint. The test fails if it does not.
 func dieAt(t *testing.T, path, fail string, a *acknowledged) {
 	t.Helper()
 	child := exec.Command(os.Args[0])
-	child.Env = append(os.Environ(), childEnv+"="+path, failEnv+"="+fail)
+	child.Env = append(os.Environ(), childEnv+"="+path, failpoint.Env+"="+fail)
 	var out, said bytes.Buffer
 	child.Stdout, child.Stderr = &out, &said
 	must(t, child.Start())
@@ -123,23 +124,7 @@ func dieAt(t *testing.T, path, fail string, a *acknowledged) {
 			t.Errorf("%s: child: %s", fail, line)
 		}
 	}
-	if code := child.ProcessState.ExitCode(); code != failExit {
+	if code := child.ProcessState.ExitCode(); code != failpoint.ExitCode {
 		t.Errorf("%s was not reached: exit code %d, %s", fail, code, said.String())
-	}
-}
-
-// TestFailuresAreRead: unknown settings are refused, not ignored.
-func TestFailuresAreRead(t *testing.T) {
-	f, err := readFailure("file-synced=exit@3,snapshot-bytes=9,sync=0")
-	if err != nil || f.exit != "file-synced" || f.left.Load() != 3 || f.tuned["snapshot-bytes"] != 9 || f.tuned["sync"] != 0 {
-		t.Errorf("%+v, %v", f, err)
-	}
-	for _, text := range []string{"file-synced", "file-synced=exit@x", "nowhere=exit", "sync=exit", "file-synced=3"} {
-		if f, err := readFailure(text); err == nil {
-			t.Errorf("%s is %+v", text, f)
-		}
-	}
-	if len(slices.Compact(slices.Sorted(slices.Values(failpoints)))) != len(failpoints) {
-		t.Error("a failpoint is named twice")
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"context"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/chanlock"
 )
 
 // requestGate passes the requests of other nodes to Raft, and corrects those that
@@ -24,11 +26,11 @@ type requestGate struct {
 	fastPath func(raft.RPC) // Raft's handler of heartbeats, which runs beside its main loop
 	// lock is held from the correction of a request until Raft has it, and throughout the
 	// installation of a snapshot, which would invalidate the correction.
-	lock channelLock
+	lock chanlock.Lock
 }
 
 func newRequestGate(s *Store) *requestGate {
-	return &requestGate{store: s, requests: make(chan raft.RPC), lock: newChannelLock()}
+	return &requestGate{store: s, requests: make(chan raft.RPC), lock: chanlock.New()}
 }
 
 // forward passes a request to Raft, which responds to the sender.

@@ -10,9 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/rollcall/rollcall/registry"
 	bolt "go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
+
+	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // image is state.db, the durable image of the state machine. Changes are captured under
@@ -21,7 +24,7 @@ import (
 // read.
 type image struct {
 	path  string
-	disk  *watchdog
+	disk  *watchdog.Watchdog
 	owner fileOwner
 
 	// writeLock is held while the file is written or replaced. It guards db, mapping,
@@ -49,7 +52,7 @@ type image struct {
 	queue captureQueue
 }
 
-func newImage(path string, db *bolt.DB, mapping int64, head imageHead, disk *watchdog) *image {
+func newImage(path string, db *bolt.DB, mapping int64, head imageHead, disk *watchdog.Watchdog) *image {
 	m := &image{path: path, disk: disk, owner: head.fileOwner, db: db, mapping: mapping, copyTimeout: copyTimeout}
 	m.setHead(head)
 	m.measure()
@@ -107,13 +110,13 @@ func (m *image) writeQueue() error {
 // writeBatch writes captures in one transaction.
 func (m *image) writeBatch(batch []*capture) error {
 	head := m.head
-	err := m.disk.writeInBackground("image write", func() error {
+	err := m.disk.WriteInBackground("image write", func() error {
 		return m.update(func(tx *bolt.Tx) error {
 			w := imageWriter{tx: tx, head: &head}
 			if err := w.writeCaptures(batch...); err != nil {
 				return err
 			}
-			failAt("image write", "inside")
+			failpoint.At("image write", "inside")
 			return tx.Bucket([]byte(headBucket)).Put(headKey, head.encode())
 		})
 	})
@@ -363,7 +366,7 @@ func (m *image) readRecord(kind registry.Kind, key []byte) (value []byte, err er
 		return nil, err
 	}
 	defer tx.Rollback()
-	err = m.disk.readInBackground("image read", func() error {
+	err = m.disk.ReadInBackground("image read", func() error {
 		return catchPanic(func() error {
 			value, err = readRecordTx(tx, kind, key)
 			return err

@@ -238,15 +238,15 @@ func TestRecordIsFoundOnItsWay(t *testing.T) {
 	m.captureChanges(nil)
 	m.hasBody(t, 1, true)
 	seen := false
-	m.image.disk.inject = func(op string) error {
+	m.image.disk.Inject(func(op string) error {
 		if op == "image write" {
 			m.hasBody(t, 1, true)
 			seen = true
 		}
 		return nil
-	}
+	})
 	must(t, m.image.writeQueue())
-	m.image.disk.inject = nil
+	m.image.disk.Inject(nil)
 	if !seen || len(m.image.queue.list) != 0 {
 		t.Fatalf("seen while it was written: %v; %d captures are left", seen, len(m.image.queue.list))
 	}
@@ -267,7 +267,7 @@ func TestFailedFlushIsMadeUpFor(t *testing.T) {
 	m := newMachine(t)
 	m.apply(t, 1, send(1), grant("a"))
 	full := &seam{op: "image write", err: &fs.PathError{Op: "write", Path: imageName, Err: syscall.ENOSPC}}
-	m.image.disk.inject = full.inject
+	m.image.disk.Inject(full.inject)
 	if err := m.flush(); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("got %v", err)
 	}
@@ -275,7 +275,7 @@ func TestFailedFlushIsMadeUpFor(t *testing.T) {
 	if m.image.queue.size() == 0 {
 		t.Fatal("nothing waits to be written")
 	}
-	m.image.disk.inject = nil
+	m.image.disk.Inject(nil)
 	m.apply(t, 2, send(2))
 	must(t, m.flush())
 	r := registry.NewReplica("n1")
@@ -297,7 +297,7 @@ func TestDamagedRecordIsFatal(t *testing.T) {
 		return b.Put(key, stored)
 	}))
 	var fatal error
-	m.image.disk.onFatal = func(err error) { fatal = err }
+	m.image.disk.OnFatal = func(err error) { fatal = err }
 	if _, err := bodyOf(m, 1); !errors.Is(err, errCorrupt) || !errors.Is(fatal, ErrDisk) {
 		t.Fatalf("got %v, fatal %v", err, fatal)
 	}
@@ -361,7 +361,7 @@ func TestRecordsAmidARestore(t *testing.T) {
 	m.apply(t, 1, send(1))
 	must(t, m.flush())
 	looked := false
-	m.image.disk.observe = func(op string, _ time.Duration) {
+	m.image.disk.Observe = func(op string, _ time.Duration) {
 		if op != "install snapshot" {
 			return
 		}

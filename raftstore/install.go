@@ -12,9 +12,13 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/rollcall/rollcall/internal/lib/failing"
-	"github.com/rollcall/rollcall/registry"
 	bolt "go.etcd.io/bbolt"
+
+	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/raftstore/internal/chanlock"
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // snapshotReceiver receives the snapshots that a leader sends, before Raft sees them.
@@ -26,7 +30,7 @@ import (
 type snapshotReceiver struct {
 	store             *Store
 	transportRequests <-chan raft.RPC
-	installLock       channelLock // held while a snapshot is loaded and installed; see also orderedSnapshot
+	installLock       chanlock.Lock // held while a snapshot is loaded and installed; see also orderedSnapshot
 	receiving         sync.WaitGroup
 
 	mu     sync.Mutex // guards the fields below
@@ -43,7 +47,7 @@ type receivedSnapshot struct {
 }
 
 func newSnapshotReceiver(s *Store, t raft.Transport) *snapshotReceiver {
-	return &snapshotReceiver{store: s, transportRequests: t.Consumer(), installLock: newChannelLock()}
+	return &snapshotReceiver{store: s, transportRequests: t.Consumer(), installLock: chanlock.New()}
 }
 
 // run passes the requests of other nodes on to Raft until ctx ends. It handles
@@ -162,7 +166,7 @@ func (in *snapshotReceiver) saveSnapshot(r *receivedSnapshot, source io.Reader) 
 		if sync {
 			unsynced = 0
 		}
-		err = s.disk.writeInBackground("receive snapshot", func() error {
+		err = s.disk.WriteInBackground("receive snapshot", func() error {
 			if _, err := sink.Write(buffer[:n]); err != nil || !sync {
 				return err
 			}
@@ -327,7 +331,7 @@ func (m *image) install(a installRequest, put func(frameHeader)) error {
 	if err != nil {
 		return fmt.Errorf("receive snapshot: %w", err)
 	}
-	next, err := m.prepareFile(m.path+temporary, h, a)
+	next, err := m.prepareFile(m.path+durable.TempSuffix, h, a)
 	if err != nil {
 		return fmt.Errorf("read snapshot: %w", err)
 	}
@@ -347,8 +351,8 @@ type preparedImage struct {
 
 // replaceWith replaces the present file with the prepared one.
 func (m *image) replaceWith(next *preparedImage, put func()) error {
-	failAt("install snapshot", "adopted")
-	err := m.disk.writeInBackground("install snapshot", func() error { return m.swapFile(next, put) })
+	failpoint.At("install snapshot", "adopted")
+	err := m.disk.WriteInBackground("install snapshot", func() error { return m.swapFile(next, put) })
 	if err != nil {
 		return errors.Join(fmt.Errorf("install snapshot: %w", err), next.db.Close())
 	}
@@ -362,7 +366,7 @@ func (m *image) replaceWith(next *preparedImage, put func()) error {
 func (m *image) receiveFile(source io.Reader, clusterID string) (h frameHeader, err error) {
 	var f *os.File
 	err = m.runCopyStep(func() (err error) {
-		h, f, err = beginCopy(source, m.path+temporary, clusterID)
+		h, f, err = beginCopy(source, m.path+durable.TempSuffix, clusterID)
 		return err
 	})
 	if err != nil {
@@ -382,7 +386,7 @@ func (m *image) receiveFile(source io.Reader, clusterID string) (h frameHeader, 
 // runCopyStep runs one step of a copy under the watchdog. An invalid stream does not
 // count as an error of the disk.
 func (m *image) runCopyStep(step func() error) (err error) {
-	failed := m.disk.writeInBackground("receive snapshot", func() error {
+	failed := m.disk.WriteInBackground("receive snapshot", func() error {
 		err = step()
 		if _, ok := errors.AsType[*fs.PathError](err); ok {
 			return err
@@ -462,10 +466,10 @@ func (m *image) swapFile(next *preparedImage, put func()) error {
 	m.swapLock.Lock()
 	defer m.swapLock.Unlock()
 	m.queue.clear()
-	if err := renameDurably(next.path, m.path); err != nil {
+	if err := durable.Rename(next.path, m.path); err != nil {
 		return err
 	}
-	failAt("install snapshot", "inside")
+	failpoint.At("install snapshot", "inside")
 	m.useFile(next.db, next.mapping)
 	m.setHead(next.head)
 	put()

@@ -2,6 +2,7 @@ package raftstore
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"testing"
@@ -9,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
 // slowStream takes a fixed time for each piece of a copy.
@@ -29,16 +32,18 @@ func TestALongCopyIsNoHang(t *testing.T) {
 	for _, copying := range []struct {
 		piece time.Duration
 		fatal int
-	}{{backgroundTimeout * 2 / 3, 0}, {backgroundTimeout * 3 / 2, 1}} {
+	}{{watchdog.BackgroundTimeout * 2 / 3, 0}, {watchdog.BackgroundTimeout * 3 / 2, 1}} {
 		synctest.Test(t, func(t *testing.T) {
 			m, fatal := newMachine(t).image, 0
-			m.disk.onFatal = func(error) { fatal++ }
+			m.disk.OnFatal = func(error) { fatal++ }
 			done := make(chan error, 1)
 			go func() {
 				_, err := m.receiveFile(slowStream{bytes.NewReader(stream), copying.piece}, "")
 				done <- err
 			}()
-			looks(m.disk, 5*backgroundTimeout)
+			ctx, cancel := context.WithTimeout(t.Context(), 5*watchdog.BackgroundTimeout)
+			defer cancel()
+			m.disk.Watch(ctx)
 			must(t, <-done)
 			if fatal != copying.fatal {
 				t.Errorf("%v for a piece: fatal %d times, want %d", copying.piece, fatal, copying.fatal)

@@ -10,7 +10,10 @@ import (
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
 
-	"github.com/rollcall/rollcall/internal/journal"
+	"github.com/rollcall/rollcall/raftstore/internal/chanlock"
+	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/journal"
+	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
 const logBucket = "log"
@@ -26,13 +29,13 @@ var (
 // It implements raft.LogStore, raft.MonotonicLogStore and raft.StableStore.
 type logStore struct {
 	dir  string // the data directory
-	disk *watchdog
+	disk *watchdog.Watchdog
 
 	// A compaction replaces db while it holds writeLock and swapLock. Either is enough to read it.
 	db       *bolt.DB
 	swapLock sync.RWMutex
 
-	writeLock channelLock // held while the file is written
+	writeLock chanlock.Lock // held while the file is written
 	// truncated is set from a deletion of the last entry until the next append. Raft
 	// believes in the deleted entries until then. writeLock guards it.
 	truncated bool
@@ -66,8 +69,8 @@ var (
 	_ raft.StableStore       = (*logStore)(nil)
 )
 
-func newLogStore(db *bolt.DB, found *logCheck, disk *watchdog) *logStore {
-	s := &logStore{dir: filepath.Dir(db.Path()), db: db, disk: disk, writeLock: newChannelLock(), head: found.head, journaled: found.journaled, internalEntries: found.internalEntries}
+func newLogStore(db *bolt.DB, found *logCheck, disk *watchdog.Watchdog) *logStore {
+	s := &logStore{dir: filepath.Dir(db.Path()), db: db, disk: disk, writeLock: chanlock.New(), head: found.head, journaled: found.journaled, internalEntries: found.internalEntries}
 	s.appended.Store(found.bytes)
 	return s
 }
@@ -115,7 +118,7 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	if found {
 		return err
 	}
-	err = s.disk.read("log read", func() error {
+	err = s.disk.Read("log read", func() error {
 		return s.view(func(tx *bolt.Tx) (err error) {
 			found, err = readLog(tx, index, l)
 			return err
@@ -214,7 +217,7 @@ func (s *logStore) appendToDB(head *logHead, first uint64, records [][]byte) err
 	})
 	if err != nil {
 		if s.truncated { // only a restart makes Raft read the end of its log again
-			s.disk.reportFatal(fmt.Errorf("%w: log append: %w", ErrDisk, err))
+			s.disk.ReportFatal(fmt.Errorf("%w: log append: %w", ErrDisk, err))
 		}
 		return err
 	}
@@ -317,7 +320,7 @@ func (s *logStore) commit(op string, head *logHead, change func(*bolt.Tx) error)
 		generation = head.journalGeneration() + 1
 	}
 	head.setJournalGeneration(generation)
-	err := s.disk.write(op, func() error {
+	err := s.disk.Write(op, func() error {
 		return s.db.Update(func(tx *bolt.Tx) error {
 			if err := putLogs(tx, s.firstJournaled(), s.journaled); err != nil {
 				return err
@@ -325,7 +328,7 @@ func (s *logStore) commit(op string, head *logHead, change func(*bolt.Tx) error)
 			if err := change(tx); err != nil {
 				return err
 			}
-			failAt(op, "inside")
+			failpoint.At(op, "inside")
 			return tx.Bucket([]byte(headBucket)).Put(headKey, head.encode())
 		})
 	})

@@ -12,7 +12,10 @@ import (
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
 
-	"github.com/rollcall/rollcall/internal/journal"
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/journal"
+	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
 // An append to raft.db takes two syncs, and one to the journal takes one. So the newest entries
@@ -130,17 +133,17 @@ func (s *logStore) createJournal(owner fileOwner) error {
 	if s.journal != nil || !s.wantsJournal.Load() {
 		return nil
 	}
-	return s.disk.write("create journal", func() error {
+	return s.disk.Write("create journal", func() error {
 		// A process that was killed in removeJournal may have left its transaction in the page
 		// cache. Until that is on disk, the old journal must stay.
 		if err := s.db.Sync(); err != nil {
 			return err
 		}
 		path := s.journalPath()
-		err := replaceFile(path, journal.Empty(owner.journalOwner()))
-		if isNoSpace(err) {
+		err := durable.ReplaceFile(path, journal.Empty(owner.journalOwner()))
+		if watchdog.IsNoSpace(err) {
 			s.wantsJournal.Store(false)
-			return os.Remove(path + temporary)
+			return os.Remove(path + durable.TempSuffix)
 		}
 		if err == nil {
 			s.journal, err = journal.Open(path, owner.journalOwner())
@@ -200,12 +203,12 @@ func (s *logStore) drainJournal() error {
 
 // writeJournal returns when a batch is on disk. The caller holds writeLock.
 func (s *logStore) writeJournal(batch []byte) error {
-	return s.disk.write("log append", func() error {
+	return s.disk.Write("log append", func() error {
 		if err := s.journal.Append(batch); err != nil {
 			return err
 		}
-		failAt("journal", "written")
-		if !syncsWrites() {
+		failpoint.At("journal", "written")
+		if !failpoint.SyncsWrites() {
 			return nil
 		}
 		return s.journal.Sync()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -103,7 +104,7 @@ func TestReplacedJournalLosesNoEntries(t *testing.T) {
 	if lost, err := d.log.abandonLostJournal(); lost || err != nil {
 		t.Fatalf("a sound journal is lost: %v, %v", lost, err)
 	}
-	must(t, replaceFile(file, stale))
+	must(t, durable.ReplaceFile(file, stale))
 	_, err = d.log.abandonLostJournal()
 	must(t, errors.Join(err, d.Close()))
 	checkLog(t, openDir(t, path).log, 1, 11)
@@ -183,7 +184,7 @@ func TestNothingIsCommittedBeforeTheLeaderHasWritten(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := newCluster(t, "n1", "n2")
 				leader, follower := c.leader(), c.follower()
-				leader.disk.onFatal = nil
+				leader.disk.OnFatal = nil
 				write := make(chan error)
 				onAppend(leader, func() error { return <-write })
 				index := leader.raft.LastIndex() + 1
@@ -225,7 +226,7 @@ func TestFailedWriteIsNotCommittedByTheNextAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "n1", "n2")
 		leader := c.leader()
-		leader.disk.onFatal = nil
+		leader.disk.OnFatal = nil
 		write := make(chan error)
 		onAppend(leader, func() error { return <-write })
 		before := leader.Applied()
@@ -252,9 +253,9 @@ func TestLeaderStopsOnAFullDiskWhileReadsSucceed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader := newCluster(t, "n1", "n2").leader()
 		fatal := make(chan error, 1)
-		leader.disk.onFatal = func(err error) { fatal <- err }
+		leader.disk.OnFatal = func(err error) { fatal <- err }
 		onAppend(leader, func() error {
-			leader.disk.recordResult("log read", nil)
+			leader.disk.RecordResult("log read", nil)
 			return &fs.PathError{Op: "write", Err: syscall.ENOSPC}
 		})
 		defer leader.cfg.Dir.Inject(nil)

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
 // A leader writes entries to its disk while it sends them to the followers (section 10.2.1 of
@@ -44,7 +45,7 @@ func (s *logStore) overlap(logs []*raft.Log, records [][]byte, batch []byte) {
 		defer s.writeLock.Unlock()
 		defer close(w.done)
 		if w.err = s.writeOverlapped(batch); w.err != nil {
-			s.disk.reportFatal(fmt.Errorf("%w: log append: %w", ErrDisk, w.err))
+			s.disk.ReportFatal(fmt.Errorf("%w: log append: %w", ErrDisk, w.err))
 			return
 		}
 		s.unsynced.Store(nil)
@@ -55,8 +56,8 @@ func (s *logStore) overlap(logs []*raft.Log, records [][]byte, batch []byte) {
 // counts the attempts itself: any successful read resets the watchdog's count.
 func (s *logStore) writeOverlapped(batch []byte) error {
 	err := s.writeJournal(batch)
-	for tries := 1; err != nil && tries < maxSoftErrors && s.disk.writeError() == nil; tries++ {
-		backoff.Sleep(context.Background(), fullDiskRetry)
+	for tries := 1; err != nil && tries < watchdog.MaxSoftErrors && s.disk.WriteError() == nil; tries++ {
+		backoff.Sleep(context.Background(), watchdog.FullDiskRetry)
 		err = s.drainJournal()
 	}
 	return err

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
 func command(index, term uint64) *raft.Log {
@@ -118,7 +120,7 @@ func openLog(t testing.TB, dir string) *logStore {
 	must(t, check.readJournal(dir))
 	db, err := openDB(path, 0)
 	must(t, err)
-	s := newLogStore(db, check, newWatchdog())
+	s := newLogStore(db, check, watchdog.New())
 	t.Cleanup(func() { _ = s.close() })
 	must(t, s.reopenJournal())
 	s.wantsJournal.Store(true)

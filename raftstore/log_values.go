@@ -10,6 +10,8 @@ import (
 	"time"
 
 	bolt "go.etcd.io/bbolt"
+
+	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
 // The keys under which hashicorp/raft stores its term and its last vote.
@@ -83,9 +85,6 @@ func (v *raftValues) Set(key, value []byte) error {
 	return v.setAll(map[string][]byte{keyVoteTerm: binary.BigEndian.AppendUint64(nil, v.voteTerm), keyVoteCandidate: bytes.Clone(value)})
 }
 
-// fullDiskRetry is how long a write that must not fail waits before it is tried again.
-const fullDiskRetry = 100 * time.Millisecond
-
 // SetUint64 stores a number, see logStore.SetUint64. Raft panics if it cannot store its
 // term, so this method does not return such an error.
 //
@@ -103,8 +102,8 @@ func (v *raftValues) SetUint64(key []byte, n uint64) error {
 		if err == nil || string(key) != keyCurrentTerm {
 			return err
 		}
-		again := time.After(fullDiskRetry)
-		if v.disk.writeError() != nil {
+		again := time.After(watchdog.FullDiskRetry)
+		if v.disk.WriteError() != nil {
 			again = nil
 		}
 		select {

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	bolt "go.etcd.io/bbolt"
+
+	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 )
 
 // bbolt reads a database through a memory mapping. When the file outgrows the mapping,
@@ -46,12 +48,9 @@ func defaultMapping(allowed uint64) int64 {
 func openDB(path string, mapping int64) (*bolt.DB, error) {
 	return bolt.Open(path, 0o600, &bolt.Options{
 		Timeout: time.Second, NoFreelistSync: true, FreelistType: bolt.FreelistMapType, InitialMmapSize: clampInt(mapping),
-		NoSync: !syncsWrites(),
+		NoSync: !failpoint.SyncsWrites(),
 	})
 }
-
-// syncsWrites is always true in normal builds.
-func syncsWrites() bool { return tunedValue("sync", 1) != 0 }
 
 // openWithRoom opens a database with a mapping that leaves it room to grow, and returns
 // the size of the mapping. The mapping is at least twice the size of the file, unless

@@ -104,7 +104,7 @@ func gauges(s *Store) []prometheus.Collector {
 			return 0
 		}},
 		{"disk_wait_seconds", "How long Raft has been waiting for the disk now.", func() float64 {
-			return s.disk.longestWait().Seconds()
+			return s.disk.LongestWait().Seconds()
 		}},
 	}
 	list := make([]prometheus.Collector, len(table))

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -100,7 +101,7 @@ func readNodeFile(dir string) (nodeFile, error) {
 }
 
 func (f nodeFile) write(dir string) error {
-	if err := replaceFile(filepath.Join(dir, nodeName), f.encode()); err != nil {
+	if err := durable.ReplaceFile(filepath.Join(dir, nodeName), f.encode()); err != nil {
 		return fmt.Errorf("write %s: %w", nodeName, err)
 	}
 	return nil

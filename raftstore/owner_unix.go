@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
 )
 
 // restoreOwner gives the files that root has created in a data directory to the owner of
@@ -34,7 +36,7 @@ func restoreOwner(dir string) error {
 	defer root.Close()
 	err = fs.WalkDir(root.FS(), ".", func(name string, e fs.DirEntry, err error) error {
 		top, _, _ := strings.Cut(name, "/")
-		if top = strings.TrimSuffix(top, temporary); top != nodeName && !slices.Contains(dataFiles, top) {
+		if top = strings.TrimSuffix(top, durable.TempSuffix); top != nodeName && !slices.Contains(dataFiles, top) {
 			return nil
 		}
 		if err != nil || !e.IsDir() && !e.Type().IsRegular() {

@@ -10,8 +10,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	"github.com/rollcall/rollcall/registry"
 	bolt "go.etcd.io/bbolt"
+
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // ErrRecovering is returned by Open for a directory whose recovery was interrupted.
@@ -22,7 +24,7 @@ var ErrRecovering = errors.New("the recovery of this node was interrupted: run r
 var ErrNoState = errors.New("this directory has no state of a cluster to recover")
 
 // recoveryName is the name of the copy of state.db on which a recovery works.
-const recoveryName = "spool-recovery" + temporary
+const recoveryName = "spool-recovery" + durable.TempSuffix
 
 // Recovery holds the state of a stopped node that is to continue without the other
 // nodes of its cluster. Nothing in the directory changes before Commit.

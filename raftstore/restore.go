@@ -13,7 +13,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -168,7 +170,7 @@ func copyWithRoom(w io.Writer, r io.Reader, checkRoom func(bytes uint64) error) 
 			return size, fmt.Errorf("%w: more than %d bytes", ErrTooLarge, int64(MaxBackup))
 		case errors.Is(err, io.EOF):
 			return size, nil
-		case isNoSpace(err):
+		case watchdog.IsNoSpace(err):
 			return size, fmt.Errorf("%w: %w", ErrNoRoom, err)
 		case err != nil:
 			return size, err

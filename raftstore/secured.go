@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
 )
 
 // securedName is the file whose presence marks a directory as secured. It is not a member of
@@ -28,7 +30,7 @@ func (d *Dir) SetSecured(secured bool) error {
 	}
 	path := filepath.Join(d.path, securedName)
 	if secured {
-		return replaceFile(path, []byte("This node has run with --secret-mode require. It starts only with --secret-file or --allow-no-secret.\n"))
+		return durable.ReplaceFile(path, []byte("This node has run with --secret-mode require. It starts only with --secret-file or --allow-no-secret.\n"))
 	}
-	return errors.Join(os.Remove(path), syncDir(d.path))
+	return errors.Join(os.Remove(path), durable.SyncDir(d.path))
 }

@@ -12,6 +12,9 @@ import (
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -373,7 +376,7 @@ type checkedSink struct {
 func (s *checkedSink) Write(p []byte) (int, error) {
 	n, err := s.SnapshotSink.Write(p)
 	s.check.Write(p[:n])
-	failAt("snapshot", "begun")
+	failpoint.At("snapshot", "begun")
 	return n, err
 }
 
@@ -390,11 +393,11 @@ func (s *checkedSink) Close() error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("keep snapshot: %w", err), s.SnapshotSink.Cancel())
 	}
-	failAt("snapshot", "whole")
+	failpoint.At("snapshot", "whole")
 	if err := s.SnapshotSink.Close(); err != nil {
 		return err
 	}
-	failAt("snapshot", "kept")
+	failpoint.At("snapshot", "kept")
 	return writeMetaChecksum(s.path)
 }
 
@@ -423,7 +426,7 @@ func (s *imageSnapshot) writeTo(w io.Writer) error {
 	if err := s.image.writeQueue(); err != nil {
 		return err
 	}
-	failAt("snapshot", "drained")
+	failpoint.At("snapshot", "drained")
 	tx, err := s.reader.startCopy()
 	if err != nil {
 		return err
@@ -457,7 +460,7 @@ func writeMetaChecksum(snapshot string) error {
 	if err != nil {
 		return err
 	}
-	return replaceFile(filepath.Join(snapshot, metaChecksumName), metaChecksum(meta))
+	return durable.ReplaceFile(filepath.Join(snapshot, metaChecksumName), metaChecksum(meta))
 }
 
 // verifyMetaChecksum verifies the meta.json of a snapshot. It accepts a snapshot

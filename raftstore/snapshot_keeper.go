@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
 )
 
 const (
@@ -183,7 +184,7 @@ func (k *snapshotKeeper) repair(ctx context.Context, damaged keptSnapshot) {
 func (k *snapshotKeeper) takeSnapshot() error {
 	err := os.Mkdir(k.dir, 0o700)
 	if err == nil {
-		err = syncDir(filepath.Dir(k.dir))
+		err = durable.SyncDir(filepath.Dir(k.dir))
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return err

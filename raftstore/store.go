@@ -28,12 +28,17 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 	"github.com/rollcall/rollcall/registry"
 )
 
 // drainTimeout bounds how long Close waits for pending proposals.
 const drainTimeout = 2 * time.Second
+
+// ErrDisk is wrapped by the error that OnFatal gets if the disk has failed or hangs.
+var ErrDisk = watchdog.ErrDisk
 
 // Store replicates the registry's entries and holds this node's replica.
 type Store struct {
@@ -46,7 +51,7 @@ type Store struct {
 	keeper    *snapshotKeeper
 	log       *logStore
 	image     *image
-	disk      *watchdog
+	disk      *watchdog.Watchdog
 	machine   *machine
 	metrics   *metrics
 	progress  *progressSignal
@@ -103,9 +108,9 @@ func newStore(cfg Config) *Store {
 	}
 	s.gate, s.elector = newRequestGate(s), newElector(s)
 	s.metrics = newMetrics(s)
-	s.disk.onHung, s.disk.onFatal, s.disk.observe = cfg.OnHung, s.reportFatal, s.metrics.observeDiskCall
-	s.disk.stuck = s.Stuck
-	s.disk.interval = cfg.idlePeriod(checkEvery)
+	s.disk.OnHung, s.disk.OnFatal, s.disk.Observe = cfg.OnHung, s.reportFatal, s.metrics.observeDiskCall
+	s.disk.Stuck = s.Stuck
+	s.disk.Interval = cfg.idlePeriod(watchdog.CheckEvery)
 	s.log.leadsIn = s.leaderships.leadsIn
 	s.log.onAppend = s.progress.notify
 	s.log.onGrown = func() {
@@ -124,7 +129,7 @@ func newStore(cfg Config) *Store {
 
 // start loads the replica, starts Raft and then every goroutine of the store.
 func (s *Store) start() error {
-	if err := s.disk.writeError(); err != nil {
+	if err := s.disk.WriteError(); err != nil {
 		return err
 	}
 	if err := s.metrics.register(s.cfg.Registerer); err != nil {
@@ -133,7 +138,7 @@ func (s *Store) start() error {
 	if err := s.cfg.Dir.removeOldSnapshots(); err != nil {
 		s.cfg.Logger.Warn("cannot remove an old snapshot", "error", err)
 	}
-	files, err := openSnapshots(s.cfg.Dir.path, newRaftLogger(s.cfg.Logger))
+	files, err := openSnapshots(s.cfg.Dir.path, Logger(s.cfg.Logger))
 	if err != nil {
 		return fmt.Errorf("open snapshots: %w", err)
 	}
@@ -153,7 +158,7 @@ func (s *Store) start() error {
 	s.cancel = cancel
 	s.cfg.Transport.SetHeartbeatHandler(func(rpc raft.RPC) { s.gate.heartbeat(ctx, rpc) })
 	detector := &stuckDetector{store: s, receiver: receiver}
-	for _, task := range []func(context.Context){s.disk.watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.reclaimSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, s.keeper.run, detector.run, s.elector.run} {
+	for _, task := range []func(context.Context){s.disk.Watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.reclaimSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, s.keeper.run, detector.run, s.elector.run} {
 		s.tasks.Go(func() { task(ctx) })
 	}
 	return nil
@@ -299,7 +304,7 @@ func (s *Store) Leadership() <-chan Leadership { return s.leaderships.ch }
 func (s *Store) LastContact() time.Time { return s.raft.LastContact() }
 
 // DiskWait returns how long Raft has been waiting for the disk; 0 if it does not wait.
-func (s *Store) DiskWait() time.Duration { return s.disk.longestWait() }
+func (s *Store) DiskWait() time.Duration { return s.disk.LongestWait() }
 
 // FreeSpaceLow says whether the disk is nearly full. That begins when less than 5 % of
 // it is free, and ends when 6.25 % are.
@@ -315,10 +320,10 @@ func (s *Store) DiskFullFor() time.Duration {
 
 // DiskSlowFor returns for how long Raft's writes to the disk have taken more than 200
 // ms on average; 0 if they are faster.
-func (s *Store) DiskSlowFor() time.Duration { return s.disk.slowFor() }
+func (s *Store) DiskSlowFor() time.Duration { return s.disk.SlowFor() }
 
 // DiskFast says whether Raft's writes to the disk take 50 ms on average, or less.
-func (s *Store) DiskFast() bool { return s.disk.isFast() }
+func (s *Store) DiskFast() bool { return s.disk.IsFast() }
 
 // Close waits for pending proposals, stops Raft and the background tasks, writes
 // the journal to raft.db and pending changes to state.db, and closes the directory. A
@@ -344,7 +349,7 @@ func (s *Store) close() error {
 	s.tasks.Wait()
 	s.metrics.unregister()
 	s.machine.dropPartialBackup()
-	if moved := s.log.removeJournal(); !isNoSpace(moved) { // a journal that stays is read at the next start
+	if moved := s.log.removeJournal(); !watchdog.IsNoSpace(moved) { // a journal that stays is read at the next start
 		err = errors.Join(err, moved)
 	}
 	return errors.Join(err, s.machine.flush(), s.cfg.Dir.Close())

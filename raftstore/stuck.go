@@ -65,7 +65,7 @@ func (d *stuckDetector) run(ctx context.Context) {
 // so finished writes and applied entries count as its progress, too.
 func (d *stuckDetector) check(probeTaken bool) error {
 	s := d.store
-	writes, writingState := s.disk.activity()
+	writes, writingState := s.disk.Activity()
 	applied := s.Applied()
 	// These may block Raft for long, and the watchdog limits their calls to the disk.
 	if !writingState && !s.machine.replacing.Load() && d.receiver.installing() == nil {

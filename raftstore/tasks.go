@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 )
 
 const (
@@ -21,7 +23,8 @@ const (
 	wakeEvery       = 20 * time.Millisecond
 	unmapEvery      = 5 * time.Second
 	retryCutting    = 10 * time.Second
-	maxPostponed    = 5 // how long a mass expiry may postpone a flush, in multiples of FlushEvery
+	repeatInterval  = time.Minute // how long a repeated warning is left out
+	maxPostponed    = 5           // how long a mass expiry may postpone a flush, in multiples of FlushEvery
 )
 
 // flushPeriodically writes changes to state.db every FlushEvery, and at once when more
@@ -79,7 +82,7 @@ func (s *Store) watchDiskSpace(ctx context.Context) {
 			s.metrics.logSize.Set(float64(log.Size()))
 			s.checkJournal()
 		} else if errors.Is(err, os.ErrNotExist) {
-			s.disk.recordResult("check "+logName, fmt.Errorf("the data directory was deleted or moved while this node ran: "+
+			s.disk.RecordResult("check "+logName, fmt.Errorf("the data directory was deleted or moved while this node ran: "+
 				"move it back, or replace the node as after a lost disk: %w", err))
 		}
 		select {
@@ -129,7 +132,7 @@ func (s *Store) snapshotThreshold() uint64 {
 
 // thresholdFor is snapshotThreshold for a state of so many bytes.
 func (s *Store) thresholdFor(state uint64, disk diskSize) uint64 {
-	return min(max(s.cfg.SnapshotBytes, min(tunedValue("snapshot-half", state/2), maxSnapshotThreshold)), disk.maxSnapshotThreshold())
+	return min(max(s.cfg.SnapshotBytes, min(failpoint.Tuned("snapshot-half", state/2), maxSnapshotThreshold)), disk.maxSnapshotThreshold())
 }
 
 // snapshotWhenLogGrows takes a snapshot whenever the log has grown by
@@ -187,14 +190,3 @@ func (s *Store) Snapshot() error {
 	notify.Wake(s.spaceFreed)
 	return err
 }
-
-// channelLock is a lock for goroutines that wait for the disk while they hold it.
-// Unlike a sync.Mutex, it lets a testing/synctest bubble see that they wait, so that
-// tests can run a slow disk in virtual time.
-type channelLock chan struct{}
-
-func newChannelLock() channelLock { return make(channelLock, 1) }
-
-func (t channelLock) Lock() { t <- struct{}{} }
-
-func (t channelLock) Unlock() { <-t }

@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 	"sync"
 
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/pages"
 )
 
@@ -147,7 +148,7 @@ func verifyFile(path string, visit pages.Visitor, finish func() error) error {
 // left half done.
 func (d *Dir) openDBs(logs *logCheck, state *imageCheck) error {
 	path := filepath.Join(d.path, imageName)
-	if err := os.Remove(path + temporary); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := os.Remove(path + durable.TempSuffix); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err // the file is left from an installation that was interrupted
 	}
 	if err := removeSpools(d.path); err != nil {

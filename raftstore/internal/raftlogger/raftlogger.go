@@ -1,4 +1,6 @@
-package raftstore
+// Package raftlogger writes the log messages of hashicorp/raft to a slog.Logger. It lowers the level of
+// messages that are part of normal operation, and leaves out repetitions.
+package raftlogger
 
 import (
 	"context"
@@ -17,18 +19,18 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 )
 
-// raftLogger writes the log messages of hashicorp's packages to a slog.Logger.
-type raftLogger struct {
+// logger writes the log messages of hashicorp's packages to a slog.Logger.
+type logger struct {
 	slog     *slog.Logger
 	repeated *loglimit.Limiter // warnings and errors that were logged lately
+	expected []error           // see New
 	name     string
 	args     []any // arguments that With added
 }
 
-var _ hclog.Logger = (*raftLogger)(nil)
-
-func newRaftLogger(l *slog.Logger) *raftLogger {
-	return &raftLogger{slog: l, repeated: loglimit.New(repeatInterval, maxRepeatKeys), name: "raft"}
+// New returns a logger that writes to l. A message with one of the expected errors gets the debug level.
+func New(l *slog.Logger, expected ...error) hclog.Logger {
+	return &logger{slog: l, repeated: loglimit.New(repeatInterval, maxRepeatKeys), expected: expected, name: "raft"}
 }
 
 // slogLevel converts a level. Raft's trace and debug levels both become debug; its
@@ -48,8 +50,8 @@ func slogLevel(l hclog.Level) slog.Level {
 // Log writes a message, unless it is a warning or an error that was logged in the last
 // minute. The next one after that time has the number of messages that were left
 // out.
-func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
-	if level = levelOf(level, msg, args); !l.enabled(level) {
+func (l *logger) Log(level hclog.Level, msg string, args ...any) {
+	if level = levelOf(level, msg, args, l.expected...); !l.enabled(level) {
 		return
 	}
 	if level >= hclog.Warn || msg == retriedMessage {
@@ -82,65 +84,65 @@ func formatValue(f hclog.Format) string {
 	return fmt.Sprintf(layout, f[1:]...)
 }
 
-func (l *raftLogger) enabled(level hclog.Level) bool {
+func (l *logger) enabled(level hclog.Level) bool {
 	return l.slog.Enabled(context.Background(), slogLevel(level))
 }
 
 // Trace logs a message at the debug level.
-func (l *raftLogger) Trace(msg string, args ...any) { l.Log(hclog.Trace, msg, args...) }
+func (l *logger) Trace(msg string, args ...any) { l.Log(hclog.Trace, msg, args...) }
 
 // Debug logs a message at the debug level.
-func (l *raftLogger) Debug(msg string, args ...any) { l.Log(hclog.Debug, msg, args...) }
+func (l *logger) Debug(msg string, args ...any) { l.Log(hclog.Debug, msg, args...) }
 
 // Info logs a message at the info level.
-func (l *raftLogger) Info(msg string, args ...any) { l.Log(hclog.Info, msg, args...) }
+func (l *logger) Info(msg string, args ...any) { l.Log(hclog.Info, msg, args...) }
 
 // Warn logs a message at the warning level.
-func (l *raftLogger) Warn(msg string, args ...any) { l.Log(hclog.Warn, msg, args...) }
+func (l *logger) Warn(msg string, args ...any) { l.Log(hclog.Warn, msg, args...) }
 
 // Error logs a message at the error level.
-func (l *raftLogger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
+func (l *logger) Error(msg string, args ...any) { l.Log(hclog.Error, msg, args...) }
 
 // IsTrace says whether trace messages are logged.
-func (l *raftLogger) IsTrace() bool { return l.enabled(hclog.Trace) }
+func (l *logger) IsTrace() bool { return l.enabled(hclog.Trace) }
 
 // IsDebug says whether debug messages are logged.
-func (l *raftLogger) IsDebug() bool { return l.enabled(hclog.Debug) }
+func (l *logger) IsDebug() bool { return l.enabled(hclog.Debug) }
 
 // IsInfo says whether info messages are logged.
-func (l *raftLogger) IsInfo() bool { return l.enabled(hclog.Info) }
+func (l *logger) IsInfo() bool { return l.enabled(hclog.Info) }
 
 // IsWarn says whether warnings are logged.
-func (l *raftLogger) IsWarn() bool { return l.enabled(hclog.Warn) }
+func (l *logger) IsWarn() bool { return l.enabled(hclog.Warn) }
 
 // IsError says whether errors are logged.
-func (l *raftLogger) IsError() bool { return l.enabled(hclog.Error) }
+func (l *logger) IsError() bool { return l.enabled(hclog.Error) }
 
 // ImpliedArgs returns the arguments that With added.
-func (l *raftLogger) ImpliedArgs() []any { return l.args }
+func (l *logger) ImpliedArgs() []any { return l.args }
 
 // With returns a logger that adds args to each message.
-func (l *raftLogger) With(args ...any) hclog.Logger {
-	return &raftLogger{slog: l.slog, repeated: l.repeated, name: l.name, args: slices.Concat(l.args, args)}
+func (l *logger) With(args ...any) hclog.Logger {
+	return &logger{slog: l.slog, repeated: l.repeated, expected: l.expected, name: l.name, args: slices.Concat(l.args, args)}
 }
 
 // Name returns the name of the logger.
-func (l *raftLogger) Name() string { return l.name }
+func (l *logger) Name() string { return l.name }
 
 // Named returns a logger whose name has one more part.
-func (l *raftLogger) Named(name string) hclog.Logger { return l.ResetNamed(l.name + "." + name) }
+func (l *logger) Named(name string) hclog.Logger { return l.ResetNamed(l.name + "." + name) }
 
 // ResetNamed returns a logger with another name.
-func (l *raftLogger) ResetNamed(name string) hclog.Logger {
-	return &raftLogger{slog: l.slog, repeated: l.repeated, name: name, args: l.args}
+func (l *logger) ResetNamed(name string) hclog.Logger {
+	return &logger{slog: l.slog, repeated: l.repeated, expected: l.expected, name: name, args: l.args}
 }
 
 // SetLevel does nothing, because the handler of the slog.Logger decides which levels
 // are logged.
-func (l *raftLogger) SetLevel(hclog.Level) {}
+func (l *logger) SetLevel(hclog.Level) {}
 
 // GetLevel returns the lowest level that is logged.
-func (l *raftLogger) GetLevel() hclog.Level {
+func (l *logger) GetLevel() hclog.Level {
 	for _, level := range []hclog.Level{hclog.Debug, hclog.Info, hclog.Warn} {
 		if l.enabled(level) {
 			return level
@@ -150,17 +152,14 @@ func (l *raftLogger) GetLevel() hclog.Level {
 }
 
 // StandardLogger returns a log.Logger that logs at the info level.
-func (l *raftLogger) StandardLogger(o *hclog.StandardLoggerOptions) *log.Logger {
+func (l *logger) StandardLogger(o *hclog.StandardLoggerOptions) *log.Logger {
 	return log.New(l.StandardWriter(o), "", 0)
 }
 
 // StandardWriter returns a writer that logs each Write as one message.
-func (l *raftLogger) StandardWriter(*hclog.StandardLoggerOptions) io.Writer {
+func (l *logger) StandardWriter(*hclog.StandardLoggerOptions) io.Writer {
 	return slog.NewLogLogger(l.slog.Handler(), slog.LevelInfo).Writer()
 }
-
-// Logger returns a logger for hashicorp's packages that writes to l.
-func Logger(l *slog.Logger) hclog.Logger { return newRaftLogger(l) }
 
 // connectionMessages are the messages that Raft's transport logs as errors when a
 // connection was merely closed, by a peer or by this node.
@@ -185,12 +184,13 @@ var unreachedMessages = []string{
 }
 
 // levelOf returns the level at which a message of Raft is logged. Lowered to debug are
-// the attempts to get elected, the change from a pipeline to single requests, and the end
+// the attempts to get elected, the expected errors, and the end
 // of a connection, because the code that still needs the peer logs that itself. A peer
 // that does not answer is worth a warning.
-func levelOf(level hclog.Level, msg string, args []any) hclog.Level {
+func levelOf(level hclog.Level, msg string, args []any, expected ...error) hclog.Level {
+	isLogged := func(err error) bool { return slices.Contains(args, any(err)) }
 	switch {
-	case slices.Contains(attemptMessages, msg), slices.Contains(args, any(errFollowerLags)),
+	case slices.Contains(attemptMessages, msg), slices.ContainsFunc(expected, isLogged),
 		slices.Contains(connectionMessages, msg) && reportsClosedConnection(args):
 		return hclog.Debug
 	case slices.Contains(unreachedMessages, msg):

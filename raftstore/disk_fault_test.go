@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"strings"
 	"sync/atomic"
@@ -12,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
 // seam makes calls to the disk fail or block on demand.
@@ -39,23 +40,21 @@ func TestHungDiskIsTold(t *testing.T) {
 			c.OnFatal = func(err error) { fatal <- err }
 		})
 		disk := &seam{op: "log append", stall: make(chan struct{})}
-		s.disk.mu.Lock()
-		s.disk.inject = disk.inject
-		s.disk.mu.Unlock()
+		s.disk.Inject(disk.inject)
 
 		started := time.Now()
 		p := s.Propose(entry(grant("a")))
 		if !<-hung {
 			t.Fatal("told that it is over")
 		}
-		if took := time.Since(started); took < hungAfter || took > hungAfter+2*checkEvery {
+		if took := time.Since(started); took < watchdog.HungAfter || took > watchdog.HungAfter+2*watchdog.CheckEvery {
 			t.Errorf("told after %s", took)
 		}
-		if w := s.DiskWait(); w < hungAfter {
+		if w := s.DiskWait(); w < watchdog.HungAfter {
 			t.Errorf("disk wait %s", w)
 		}
 		err := <-fatal
-		if took := time.Since(started); took < fatalAfter || took > fatalAfter+2*checkEvery {
+		if took := time.Since(started); took < watchdog.FatalAfter || took > watchdog.FatalAfter+2*watchdog.CheckEvery {
 			t.Errorf("fatal after %s", took)
 		}
 		if !errors.Is(err, ErrDisk) || !strings.Contains(err.Error(), "log append") {
@@ -81,9 +80,7 @@ func TestFailedWriteIsFatalAtOnce(t *testing.T) {
 			fatal := make(chan error, 9)
 			s := openSingle(t, t.TempDir(), func(c *Config) { c.OnFatal = func(err error) { fatal <- err } })
 			disk := &seam{op: op, err: syscall.EIO}
-			s.disk.mu.Lock()
-			s.disk.inject = disk.inject
-			s.disk.mu.Unlock()
+			s.disk.Inject(disk.inject)
 			s.Propose(entry(grant("a")))
 			if op == "stable store" {
 				_ = s.log.Set([]byte("x"), nil) // OnFatal gets the error
@@ -93,28 +90,6 @@ func TestFailedWriteIsFatalAtOnce(t *testing.T) {
 			}
 			s.Close()
 		})
-	}
-}
-
-// TestNothingIsWrittenAfterAFailure: after a failed sync there is no other one, because
-// that could succeed. Raft can still read its log.
-func TestNothingIsWrittenAfterAFailure(t *testing.T) {
-	w := newWatchdog()
-	if err := w.write("log append", func() error { return syscall.EIO }); !errors.Is(err, syscall.EIO) {
-		t.Fatal(err)
-	}
-	for name, write := range map[string]func(string, func() error) error{"do": w.write, "doBehind": w.writeInBackground} {
-		ran := false
-		err := write("image write", func() error { ran = true; return nil })
-		if ran || !errors.Is(err, ErrDisk) || !errors.Is(err, syscall.EIO) {
-			t.Errorf("%s: ran %v, %v", name, ran, err)
-		}
-	}
-	for name, read := range map[string]func(string, func() error) error{"read": w.read, "readBehind": w.readInBackground} {
-		ran := false
-		if err := read("log read", func() error { ran = true; return nil }); !ran || err != nil {
-			t.Errorf("%s: ran %v, %v", name, ran, err)
-		}
 	}
 }
 
@@ -175,106 +150,6 @@ func TestABrokenDirectoryIsNotOpened(t *testing.T) {
 	if s, err := Open(Config{Dir: d, Transport: transport}); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("opened %v, %v", s, err)
 	}
-}
-
-func TestLackOfSpaceIsForgivenTwice(t *testing.T) {
-	fatal := 0
-	w := newWatchdog()
-	w.onFatal = func(error) { fatal++ }
-	full := fmt.Errorf("append: %w", &fs.PathError{Op: "write", Path: "raft.db", Err: syscall.ENOSPC})
-	for i, step := range []struct {
-		err   error
-		fatal int
-	}{{full, 0}, {full, 0}, {nil, 0}, {full, 0}, {full, 0}, {full, 1}, {full, 1}} {
-		_ = w.write("write", func() error { return step.err })
-		if fatal != step.fatal {
-			t.Fatalf("step %d: fatal %d times, want %d", i, fatal, step.fatal)
-		}
-	}
-	w = newWatchdog()
-	w.onFatal = func(error) { fatal++ }
-	_ = w.write("fsync", func() error { return &fs.PathError{Op: "sync", Path: "raft.db", Err: syscall.ENOSPC} })
-	if fatal != 2 {
-		t.Fatal("a failed fsync was forgiven")
-	}
-}
-
-func TestBackgroundMayTakeLonger(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWatchdog()
-		var fatal error
-		w.onFatal = func(err error) { fatal = err }
-		w.onHung = func(bool) { t.Error("hung") }
-		_ = w.writeInBackground("image write", func() error {
-			looks(w, backgroundTimeout-time.Second)
-			if w.longestWait() != 0 || fatal != nil {
-				t.Errorf("wait %s, fatal %v", w.longestWait(), fatal)
-			}
-			looks(w, 2*time.Second)
-			return nil
-		})
-		if fatal == nil {
-			t.Error("never fatal")
-		}
-	})
-}
-
-// looks lets time pass, with as many checks as watch makes.
-func looks(w *watchdog, span time.Duration) {
-	for end := time.Now().Add(span); time.Now().Before(end); {
-		time.Sleep(checkEvery)
-		w.checkCalls(false)
-	}
-}
-
-// TestATimeWithoutLooksIsNoHang: a process that was stopped during a call, for longer
-// than a disk may hang, continues normally.
-func TestATimeWithoutLooksIsNoHang(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWatchdog()
-		w.onFatal = func(err error) { t.Error(err) }
-		w.onHung = func(bool) { t.Error("hung") }
-		_ = w.write("log append", func() error {
-			looks(w, time.Second)
-			time.Sleep(2 * fatalAfter) // like SIGSTOP: there are no checks in this time
-			w.checkCalls(false)
-			if got := w.longestWait(); got > time.Second+maxPeriods*checkEvery {
-				t.Errorf("waits for %s", got)
-			}
-			return nil
-		})
-	})
-}
-
-// TestADiskIsSlowWhenItsWritesAre: one long write does not make a disk slow, and a slow
-// disk becomes fast only after many quick writes.
-func TestADiskIsSlowWhenItsWritesAre(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWatchdog()
-		write := func(n int, took time.Duration) {
-			for range n {
-				_ = w.write("log append", func() error { <-time.After(took); return nil })
-				w.advanceRunTime()
-			}
-		}
-		check := func(what string, slow, fast bool) {
-			t.Helper()
-			if (w.slowFor() > 0) != slow || w.isFast() != fast {
-				t.Errorf("%s: slow for %v, fast %v", what, w.slowFor(), w.isFast())
-			}
-		}
-		check("no write yet", false, false)
-		write(paceWrites, time.Millisecond)
-		check("quick writes", false, true)
-		write(1, 400*time.Millisecond)
-		check("one long write", false, false)
-		write(paceWrites, 300*time.Millisecond)
-		check("slow writes", true, false)
-		write(4, time.Millisecond)
-		check("some quick writes", false, false)
-		write(4*paceWrites, time.Millisecond)
-		check("many quick writes", false, true)
-	})
 }
 
 // TestAFullDiskEndsTheStoreInOrder: Raft steps down because it cannot write its log,

@@ -1,4 +1,4 @@
-package raftstore
+package raftlogger
 
 import (
 	"bytes"
@@ -17,7 +17,7 @@ import (
 
 func TestRaftLogsThroughSlog(t *testing.T) {
 	var out bytes.Buffer
-	l := newRaftLogger(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelInfo})))
+	l := New(slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelInfo})))
 	l.With("id", 7).Named("part").Warn("careful", "servers", hclog.Fmt("%+v", []int{1}))
 	l.Debug("not this")
 	l.Trace("nor this")
@@ -76,7 +76,7 @@ func TestAttemptsToGetElectedAreForDebugging(t *testing.T) {
 func TestWhatIsSaidAgainIsHeldBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		l := newRaftLogger(slog.New(slog.NewTextHandler(&out, nil)))
+		l := New(slog.New(slog.NewTextHandler(&out, nil)))
 		for range 4000 {
 			l.Error("failed to heartbeat to", "peer", "n1", "backoff time", time.Since(time.Time{}), "error", errors.New("refused"))
 			l.Info("said")
@@ -90,4 +90,15 @@ func TestWhatIsSaidAgainIsHeldBack(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestExpectedErrorsAreLoggedForDebugging(t *testing.T) {
+	var out bytes.Buffer
+	expected := errors.New("expected")
+	l := New(slog.New(slog.NewTextHandler(&out, nil)), expected).Named("part").With("id", 7)
+	l.Error("first", "error", expected)
+	l.Error("second", "error", io.EOF)
+	if got := out.String(); strings.Contains(got, "first") || !strings.Contains(got, "second") {
+		t.Error(got)
+	}
 }

@@ -1,4 +1,10 @@
-package raftstore
+// Package watchdog times every call to the disk, and decides which of their errors are fatal.
+//
+// A Raft leader whose disk hangs stays leader for ever, because its goroutines for replication
+// continue to send heartbeats (hashicorp/raft#503). So the watchdog reports a hung disk to the node,
+// which then drops Raft's traffic, and the others elect another leader. If the disk stays hung, the
+// node stops.
+package watchdog
 
 import (
 	"context"
@@ -10,39 +16,40 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 )
 
-// A Raft leader whose disk hangs stays leader for ever, because its goroutines for
-// replication continue to send heartbeats (hashicorp/raft#503). So the watchdog reports
-// a hung disk to the node, which then drops Raft's traffic, and the others elect
-// another leader. If the disk stays hung, the node stops.
 const (
-	hungAfter     = 2 * time.Second
-	fatalAfter    = 10 * time.Second
-	checkEvery    = 100 * time.Millisecond
-	maxSoftErrors = 3
+	HungAfter  = 2 * time.Second        // the disk counts as hung when Raft has waited this long
+	FatalAfter = 10 * time.Second       // the limit for calls that Raft waits for
+	CheckEvery = 100 * time.Millisecond // the default of Interval
+
+	// MaxSoftErrors writes in a row that lack disk space are fatal.
+	MaxSoftErrors = 3
+	// FullDiskRetry is how long a write that must not fail waits before it is tried again.
+	FullDiskRetry = 100 * time.Millisecond
 
 	// maxPeriods limits how much time counts between two checks, in periods. If the
 	// process was stopped (SIGSTOP, a frozen machine), none of its calls could end,
 	// which says nothing about the disk.
 	maxPeriods = 5
 
-	// backgroundTimeout is the limit for calls that Raft does not wait for. Writing the
+	// BackgroundTimeout is the limit for calls that Raft does not wait for. Writing the
 	// packed renewals of many leases may take seconds, and that is no reason to depose a
 	// leader.
-	backgroundTimeout = time.Minute
+	BackgroundTimeout = time.Minute
 )
 
 // ErrDisk is wrapped by the error that OnFatal gets if the disk has failed or hangs.
 var ErrDisk = errors.New("disk")
 
-// watchdog times every call to the disk and handles its errors.
-type watchdog struct {
-	interval time.Duration // between two checks; checkEvery
-	onHung   func(hung bool)
-	stuck    func() error // reports hangs that are not the disk's; may be nil
-	onFatal  func(error)
-	observe  func(op string, took time.Duration) // may be nil
+// Watchdog times every call to the disk and handles its errors. Set its exported fields before Watch.
+type Watchdog struct {
+	Interval time.Duration // between two checks; CheckEvery
+	OnHung   func(hung bool)
+	Stuck    func() error // reports hangs that are not the disk's; may be nil
+	OnFatal  func(error)
+	Observe  func(op string, took time.Duration) // may be nil
 
 	mu sync.Mutex // guards the fields below
 	// inject is for tests. It runs before each call to the disk, may block, and its
@@ -68,45 +75,53 @@ type diskCall struct {
 	reads      bool          // the call only reads
 }
 
-func newWatchdog() *watchdog {
-	return &watchdog{interval: checkEvery, calls: make(map[uint64]diskCall), lastCheck: time.Now()}
+// New returns a watchdog. It notices a hang only while Watch runs.
+func New() *Watchdog {
+	return &Watchdog{Interval: CheckEvery, calls: make(map[uint64]diskCall), lastCheck: time.Now()}
 }
 
-// write runs a write that Raft waits for. After a fatal error of the disk it only
+// Inject sets a function for tests, see the field inject. A nil function ends the injection.
+func (w *Watchdog) Inject(f func(op string) error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.inject = f
+}
+
+// Write runs a write that Raft waits for. After a fatal error of the disk it only
 // returns that error.
-func (w *watchdog) write(op string, f func() error) error {
+func (w *Watchdog) Write(op string, f func() error) error {
 	return w.runCall(diskCall{op: op, since: time.Now()}, f)
 }
 
-// writeInBackground runs a write that Raft does not wait for. It returns when the write
+// WriteInBackground runs a write that Raft does not wait for. It returns when the write
 // has ended, like the other methods, but the write may take longer.
-func (w *watchdog) writeInBackground(op string, f func() error) error {
+func (w *Watchdog) WriteInBackground(op string, f func() error) error {
 	return w.runCall(diskCall{op: op, since: time.Now(), background: true}, f)
 }
 
-// read runs a read that Raft waits for. It works even after a fatal error of the disk,
+// Read runs a read that Raft waits for. It works even after a fatal error of the disk,
 // because Raft panics if it cannot read an entry.
-func (w *watchdog) read(op string, f func() error) error {
+func (w *Watchdog) Read(op string, f func() error) error {
 	return w.runCall(diskCall{op: op, since: time.Now(), reads: true}, f)
 }
 
-// readInBackground runs a read that Raft does not wait for, see writeInBackground.
-func (w *watchdog) readInBackground(op string, f func() error) error {
+// ReadInBackground runs a read that Raft does not wait for, see WriteInBackground.
+func (w *Watchdog) ReadInBackground(op string, f func() error) error {
 	return w.runCall(diskCall{op: op, since: time.Now(), background: true, reads: true}, f)
 }
 
 // runCall runs one call and records how long it took and how it ended.
-func (w *watchdog) runCall(c diskCall, f func() error) error {
+func (w *Watchdog) runCall(c diskCall, f func() error) error {
 	id, inject, err := w.beginCall(c)
 	if err != nil {
 		return err
 	}
 	err = runInjected(c.op, inject, f)
 	w.endCall(id, c)
-	if w.observe != nil {
-		w.observe(c.op, time.Since(c.since))
+	if w.Observe != nil {
+		w.Observe(c.op, time.Since(c.since))
 	}
-	w.recordResult(c.op, err)
+	w.RecordResult(c.op, err)
 	return err
 }
 
@@ -117,13 +132,13 @@ func runInjected(op string, inject func(string) error, f func() error) error {
 			return err
 		}
 	}
-	failAt(op, "before")
+	failpoint.At(op, "before")
 	err := f()
-	failAt(op, "after")
+	failpoint.At(op, "after")
 	return err
 }
 
-func (w *watchdog) beginCall(c diskCall) (id uint64, inject func(string) error, err error) {
+func (w *Watchdog) beginCall(c diskCall) (id uint64, inject func(string) error, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.writeErr != nil && !c.reads {
@@ -135,14 +150,14 @@ func (w *watchdog) beginCall(c diskCall) (id uint64, inject func(string) error, 
 	return w.next, w.inject, nil
 }
 
-// writeError returns the fatal error after which nothing is written any more, or nil.
-func (w *watchdog) writeError() error {
+// WriteError returns the fatal error after which nothing is written any more, or nil.
+func (w *Watchdog) WriteError() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.writeErr
 }
 
-func (w *watchdog) endCall(id uint64, c diskCall) {
+func (w *Watchdog) endCall(id uint64, c diskCall) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if !c.background && !c.reads {
@@ -177,8 +192,8 @@ func (p *writePace) addWrite(took time.Duration) {
 	}
 }
 
-// slowFor returns for how long writes have been slow; 0 if they are not.
-func (w *watchdog) slowFor() time.Duration {
+// SlowFor returns for how long writes have been slow; 0 if they are not.
+func (w *Watchdog) SlowFor() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.pace.slowSince.IsZero() {
@@ -187,25 +202,25 @@ func (w *watchdog) slowFor() time.Duration {
 	return max(1, time.Since(w.pace.slowSince))
 }
 
-// meanWrite returns how long writes take on average; worstPace at most.
-func (w *watchdog) meanWrite() time.Duration {
+// MeanWrite returns how long writes take on average; worstPace at most.
+func (w *Watchdog) MeanWrite() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.pace.mean
 }
 
-// isFast says whether writes take at most fastWrite on average.
-func (w *watchdog) isFast() bool {
+// IsFast says whether writes take at most fastWrite on average.
+func (w *Watchdog) IsFast() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.pace.writes == paceWrites && w.pace.mean <= fastWrite
 }
 
-// recordResult handles the result of a call. After a failed write the watchdog permits
+// RecordResult handles the result of a call. After a failed write the watchdog permits
 // no other one, because a failed fsync must never be repeated: the kernel has dropped
 // the pages, and the next fsync succeeds without them. bbolt does not say which part of
 // a commit failed. Only a write that lacked disk space is forgiven, twice in a row.
-func (w *watchdog) recordResult(op string, err error) {
+func (w *Watchdog) RecordResult(op string, err error) {
 	w.mu.Lock()
 	if err == nil {
 		w.consecutiveErrors = 0
@@ -213,37 +228,37 @@ func (w *watchdog) recordResult(op string, err error) {
 		return
 	}
 	w.consecutiveErrors++
-	soft := isNoSpace(err) && w.consecutiveErrors < maxSoftErrors
+	soft := IsNoSpace(err) && w.consecutiveErrors < MaxSoftErrors
 	err = fmt.Errorf("%w: %s: %w", ErrDisk, op, err)
 	if !soft && w.writeErr == nil {
 		w.writeErr = err
 	}
 	w.mu.Unlock()
 	if !soft {
-		w.reportFatal(err)
+		w.ReportFatal(err)
 	}
 }
 
-// isNoSpace says whether a write failed for lack of disk space. An fsync that failed
+// IsNoSpace says whether a write failed for lack of disk space. An fsync that failed
 // for that reason does not count.
-func isNoSpace(err error) bool {
+func IsNoSpace(err error) bool {
 	path, ok := errors.AsType[*fs.PathError](err)
 	return ok && path.Op == "write" && errors.Is(path.Err, syscall.ENOSPC)
 }
 
-// reportFatal calls onFatal, once.
-func (w *watchdog) reportFatal(err error) {
+// ReportFatal calls OnFatal, once.
+func (w *Watchdog) ReportFatal(err error) {
 	w.mu.Lock()
 	first := !w.fatalReported
 	w.fatalReported = true
 	w.mu.Unlock()
-	if first && w.onFatal != nil {
-		w.onFatal(err)
+	if first && w.OnFatal != nil {
+		w.OnFatal(err)
 	}
 }
 
-// longestWait returns how long Raft has waited for the oldest running call.
-func (w *watchdog) longestWait() time.Duration {
+// LongestWait returns how long Raft has waited for the oldest running call.
+func (w *Watchdog) LongestWait() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	var oldest time.Duration
@@ -255,8 +270,8 @@ func (w *watchdog) longestWait() time.Duration {
 	return oldest
 }
 
-// activity returns how many of Raft's writes have ended, and whether a background write is running.
-func (w *watchdog) activity() (writes uint64, background bool) {
+// Activity returns how many of Raft's writes have ended, and whether a background write is running.
+func (w *Watchdog) Activity() (writes uint64, background bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.calls {
@@ -267,12 +282,12 @@ func (w *watchdog) activity() (writes uint64, background bool) {
 
 // runTime returns how long this process has run, without the time in which it was
 // stopped. The caller holds the lock.
-func (w *watchdog) runTime() time.Duration {
-	return w.runTimeAtCheck + min(time.Since(w.lastCheck), maxPeriods*w.interval)
+func (w *Watchdog) runTime() time.Duration {
+	return w.runTimeAtCheck + min(time.Since(w.lastCheck), maxPeriods*w.Interval)
 }
 
 // advanceRunTime adds the time since the last check to the run time.
-func (w *watchdog) advanceRunTime() {
+func (w *Watchdog) advanceRunTime() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.runTimeAtCheck, w.lastCheck = w.runTime(), time.Now()
@@ -280,13 +295,13 @@ func (w *watchdog) advanceRunTime() {
 
 // overdueCall returns a call that has exceeded its time limit, and how long it has
 // taken.
-func (w *watchdog) overdueCall() (diskCall, time.Duration) {
+func (w *Watchdog) overdueCall() (diskCall, time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, c := range w.calls {
-		limit := fatalAfter
+		limit := FatalAfter
 		if c.background {
-			limit = backgroundTimeout
+			limit = BackgroundTimeout
 		}
 		if took := w.runTime() - c.startedAt; took > limit {
 			return c, took
@@ -295,24 +310,24 @@ func (w *watchdog) overdueCall() (diskCall, time.Duration) {
 	return diskCall{}, 0
 }
 
-// watch checks the running calls until ctx ends.
-func (w *watchdog) watch(ctx context.Context) {
+// Watch checks the running calls until ctx ends.
+func (w *Watchdog) Watch(ctx context.Context) {
 	hung := false
-	for range backoff.Ticks(ctx, w.interval) {
+	for range backoff.Ticks(ctx, w.Interval) {
 		hung = w.checkCalls(hung)
 	}
 }
 
 // checkCalls reports when the disk begins or ceases to hang, and when a call has
 // exceeded its time limit. It returns whether the disk hangs now.
-func (w *watchdog) checkCalls(was bool) (hung bool) {
+func (w *Watchdog) checkCalls(was bool) (hung bool) {
 	w.advanceRunTime()
-	hung = w.longestWait() > hungAfter || w.stuck != nil && w.stuck() != nil
-	if hung != was && w.onHung != nil {
-		w.onHung(hung)
+	hung = w.LongestWait() > HungAfter || w.Stuck != nil && w.Stuck() != nil
+	if hung != was && w.OnHung != nil {
+		w.OnHung(hung)
 	}
 	if c, took := w.overdueCall(); took > 0 {
-		w.reportFatal(fmt.Errorf("%w: %s has hung for %s", ErrDisk, c.op, took.Round(time.Millisecond)))
+		w.ReportFatal(fmt.Errorf("%w: %s has hung for %s", ErrDisk, c.op, took.Round(time.Millisecond)))
 	}
 	return hung
 }

@@ -1,6 +1,6 @@
 //go:build failpoint
 
-package raftstore
+package failpoint
 
 import (
 	"fmt"
@@ -11,17 +11,17 @@ import (
 	"sync/atomic"
 )
 
-// failEnv is the environment variable that says where the process ends: NAME=exit, or
+// Env is the environment variable that says where the process ends: NAME=exit, or
 // NAME=exit@N for the Nth time that it gets there. NAME=NUMBER replaces one of the
 // tunables. Commas separate several settings.
-const failEnv = "ROLLCALL_FAIL"
+const Env = "ROLLCALL_FAIL"
 
-// failExit is the exit code of a process that ended at a failpoint.
-const failExit = 86
+// ExitCode is the exit code of a process that ended at a failpoint.
+const ExitCode = 86
 
-// failpoints are the names of the places where the process can end. Each consists of
+// Names lists the places where the process can end. Each consists of
 // the operation and the stage that it has reached.
-var failpoints = []string{
+var Names = []string{
 	"directory-made", "file-written", "file-synced", "file-renamed", "database-made", "creation-done",
 	"log-append-before", "log-append-inside", "log-append-after",
 	"create-journal-before", "create-journal-after", "journal-written",
@@ -49,12 +49,12 @@ type failure struct {
 	tuned map[string]uint64
 }
 
-var injected = mustReadFailure(os.Getenv(failEnv))
+var injected = mustReadFailure(os.Getenv(Env))
 
 func mustReadFailure(text string) *failure {
 	f, err := readFailure(text)
 	if err != nil {
-		fmt.Fprintln(os.Stderr, failEnv+":", err)
+		fmt.Fprintln(os.Stderr, Env+":", err)
 		os.Exit(2)
 	}
 	return f
@@ -75,7 +75,7 @@ func readFailure(text string) (*failure, error) {
 }
 
 func (f *failure) parseSetting(name, value string) error {
-	if action, times, _ := strings.Cut(value, "@"); action == "exit" && slices.Contains(failpoints, name) {
+	if action, times, _ := strings.Cut(value, "@"); action == "exit" && slices.Contains(Names, name) {
 		n, err := strconv.ParseInt(times, 10, 64)
 		if times == "" {
 			n, err = 1, nil
@@ -92,19 +92,19 @@ func (f *failure) parseSetting(name, value string) error {
 	return nil
 }
 
-// failAt ends the process at once if the environment names this failpoint. No deferred
+// At ends the process at once if the environment names this failpoint. No deferred
 // function runs.
-func failAt(doing, stage string) {
+func At(doing, stage string) {
 	if injected.exit == "" || injected.exit != strings.ReplaceAll(doing, " ", "-")+"-"+stage {
 		return
 	}
 	if injected.left.Add(-1) == 0 {
 		fmt.Fprintln(os.Stderr, "failpoint", injected.exit)
-		os.Exit(failExit)
+		os.Exit(ExitCode)
 	}
 }
 
-func tunedValue(name string, normal uint64) uint64 {
+func Tuned(name string, normal uint64) uint64 {
 	if n, ok := injected.tuned[name]; ok {
 		return n
 	}
