@@ -32,7 +32,7 @@ linters:
         # These always return nil.
         - (*github.com/rollcall/rollcall/clientsdk.Client).Close
         - (*github.com/rollcall/rollcall/gossip/gossiptest.memoryConn).Close
-        - (*github.com/rollcall/rollcall/raftstore.frameCheck).Write
+        - (*github.com/rollcall/rollcall/raftstore/internal/format.FrameCheck).Write
         # This fails on a closed connection only, and then so does the next read or write.
         - (net.Conn).SetDeadline
         # The client has gone away, which net/http notices by itself.

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
 // recordingPipeline describes each request without entries, with the time at which it was sent.
@@ -38,7 +40,7 @@ func TestCommitsAreAnnouncedAtOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				log := &logStore{head: logHead{first: 1, last: 12}}
+				log := &logStore{head: format.LogHead{First: 1, Last: 12}}
 				progress, to := new(progressSignal), &recordingPipeline{began: time.Now()}
 				p := &quietPipeline{AppendPipeline: to, progress: progress, log: log}
 				for i, event := range tt.events {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/pages"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -22,7 +23,7 @@ const MaxBackup = 16 << 30
 var ErrBackup = errors.New("not a whole backup")
 
 // ErrNewerFormat is returned for a backup that is intact, but too new for this program.
-var ErrNewerFormat = errors.New("made by a newer version of rollcall")
+var ErrNewerFormat = format.ErrNewer
 
 // newerBackupError wraps ErrBackup without calling the backup incomplete.
 type newerBackupError struct{ cause error }
@@ -46,19 +47,13 @@ type BackupInfo struct {
 	Rules       uint32 // rules level, see registry.LatestRules
 }
 
-func (h frameHeader) info() BackupInfo {
-	b := h.backup
+func newBackupInfo(h format.FrameHeader) BackupInfo {
+	b := h.Backup
 	return BackupInfo{
-		ClusterID: h.ClusterID, Node: b.node, Made: time.UnixMilli(b.made).UTC(), Revision: b.revision,
-		Index: h.Index, Term: h.Term, Leases: b.leases, Messages: b.messages, Bytes: h.streamSize(), Rules: h.Rules,
+		ClusterID: h.ClusterID, Node: b.Node, Made: time.UnixMilli(b.Made).UTC(), Revision: b.Revision,
+		Index: h.Index, Term: h.Term, Leases: b.Leases, Messages: b.Messages, Bytes: h.StreamSize(), Rules: h.Rules,
 	}
 }
-
-// streamSize returns the size of the whole stream in bytes.
-func (h frameHeader) streamSize() int64 { return h.copyOffset() + int64(h.Length) + 4 }
-
-// copyOffset returns where in the stream the copy of state.db begins.
-func (h frameHeader) copyOffset() int64 { return int64(len(h.append(nil))) }
 
 // Backup is a consistent copy of a replica in a file on this node's disk. It can be
 // read once. Close removes the file.
@@ -92,8 +87,8 @@ func (s *Store) Backup() (*Backup, error) {
 	if err := snapshot.writeTo(f); err != nil {
 		return nil, errors.Join(fmt.Errorf("backup: %w", err), f.Close())
 	}
-	size := snapshot.header.streamSize()
-	return &Backup{io.NewSectionReader(f, 0, size), snapshot.header.info(), f}, nil
+	size := snapshot.header.StreamSize()
+	return &Backup{io.NewSectionReader(f, 0, size), newBackupInfo(snapshot.header), f}, nil
 }
 
 // CheckBackup reads a whole backup of the given size. It verifies the checksums and
@@ -122,49 +117,49 @@ func checkBackup(f io.ReaderAt, size int64, checkCopy func(io.ReaderAt, int64) e
 		return checkEnvelope(f, size)
 	}
 	if err == nil {
-		err = checkCopy(io.NewSectionReader(f, h.copyOffset(), int64(h.Length)), int64(h.Length))
+		err = checkCopy(io.NewSectionReader(f, h.CopyOffset(), int64(h.Length)), int64(h.Length))
 	}
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("%w: %w", ErrBackup, err)
 	}
-	return h.info(), nil
+	return newBackupInfo(h), nil
 }
 
 // checkEnvelope verifies the checksum of a backup whose header is intact, but of a newer format.
 func checkEnvelope(f io.ReaderAt, size int64) (BackupInfo, error) {
 	r := &io.LimitedReader{R: io.NewSectionReader(f, 0, size), N: size}
-	h, newer := readHeader(r)
+	h, newer := format.ReadHeader(r)
 	h.Length = uint64(max(0, r.N-crc32.Size))
-	if err := readFrame(r, h, io.Discard, func(step func() error) error { return step() }); err != nil {
+	if err := format.ReadFrame(r, h, io.Discard, func(step func() error) error { return step() }); err != nil {
 		return BackupInfo{}, fmt.Errorf("%w: %w", ErrBackup, err)
 	}
-	info := h.info()
+	info := newBackupInfo(h)
 	info.Bytes = size
 	return info, newerBackupError{newer}
 }
 
 // ReadBackupInfo reads only the header of a backup.
 func ReadBackupInfo(r io.Reader) (BackupInfo, error) {
-	h, err := readHeader(r)
-	if err == nil && !h.isBackup() {
+	h, err := format.ReadHeader(r)
+	if err == nil && !h.IsBackup() {
 		err = errNotBackup
 	}
 	if err != nil {
 		return BackupInfo{}, fmt.Errorf("%w: %w", ErrBackup, err)
 	}
-	return h.info(), nil
+	return newBackupInfo(h), nil
 }
 
 var errNotBackup = errors.New("this is the snapshot of a node, not a backup made by rollcall cluster backup")
 
 // checkFrame reads the whole stream and verifies its header, length and checksum.
-func checkFrame(f io.ReaderAt, size int64) (frameHeader, error) {
-	c := newFrameCheck()
+func checkFrame(f io.ReaderAt, size int64) (format.FrameHeader, error) {
+	c := format.NewFrameCheck()
 	if _, err := io.Copy(c, io.NewSectionReader(f, 0, size)); err != nil {
-		return frameHeader{}, err
+		return format.FrameHeader{}, err
 	}
-	h, err := c.finish()
-	if err == nil && !h.isBackup() {
+	h, err := c.Finish()
+	if err == nil && !h.IsBackup() {
 		err = errNotBackup
 	}
 	return h, err
@@ -180,8 +175,8 @@ func checkLoadable(f io.ReaderAt, size int64) error {
 		if err := check.visit(bucket, key, value); err != nil {
 			return err
 		}
-		if bucket == renewalsBucket {
-			data, err := decodeChunk(check.chunks-1, check.head.generation, value)
+		if bucket == format.RenewalsBucket {
+			data, err := format.DecodeChunk(check.chunks-1, check.head.Generation, value)
 			renewals = append(renewals, data...)
 			return err
 		}
@@ -202,11 +197,11 @@ func checkLoadable(f io.ReaderAt, size int64) error {
 }
 
 func loadStoredRecord(r *registry.Replica, bucket string, key, stored []byte) error {
-	kind, ok := parseKind(bucket)
+	kind, ok := format.ParseKind(bucket)
 	if !ok {
 		return nil // the head record
 	}
-	value, err := decodeRecord(kind, key, stored)
+	value, err := format.DecodeRecord(kind, key, stored)
 	if err != nil {
 		return err
 	}

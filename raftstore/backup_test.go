@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -272,7 +273,7 @@ func TestASoundCopyOfNonsenseIsRefused(t *testing.T) {
 	stream, _ := backupOf(t, s)
 	h, err := checkFrame(bytes.NewReader(stream), int64(len(stream)))
 	must(t, err)
-	copied := stream[h.copyOffset() : h.copyOffset()+int64(h.Length)]
+	copied := stream[h.CopyOffset() : h.CopyOffset()+int64(h.Length)]
 	nonsense := bytes.Clone(copied)
 	nonsense[len(nonsense)/2] ^= 1
 	for _, payload := range [][]byte{nil, []byte("nothing"), nonsense[:len(nonsense)/2]} {
@@ -282,7 +283,7 @@ func TestASoundCopyOfNonsenseIsRefused(t *testing.T) {
 			t.Errorf("%d bytes: %v", len(payload), err)
 		}
 	}
-	h.backup = backupHead{}
+	h.Backup = format.BackupHead{}
 	if _, err := s.Upload(bytes.NewReader(frameOf(t, h, copied))); !errors.Is(err, ErrBackup) {
 		t.Errorf("without a backup's header: %v", err)
 	}

@@ -10,6 +10,8 @@ import (
 	"slices"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -113,5 +115,5 @@ func (d *Dir) caughtUpIndex() (index uint64, noted bool, err error) {
 
 func encodeCaughtUp(incarnation string, index uint64) []byte {
 	text := fmt.Sprintf("%d %s", index, incarnation)
-	return fmt.Appendf(nil, "%s %08x\n", text, crc32.Checksum([]byte(text), castagnoli))
+	return fmt.Appendf(nil, "%s %08x\n", text, crc32.Checksum([]byte(text), format.Castagnoli))
 }

@@ -10,7 +10,9 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/pages"
 )
 
@@ -52,11 +54,11 @@ func (c *compaction) copyFrom(tx *bolt.Tx) (err error) {
 	if c.dir, err = os.Open(filepath.Dir(c.path)); err != nil {
 		return err
 	}
-	packed, err := pack(tx, c.interrupted)
+	packed, err := boltfile.Pack(tx, c.interrupted)
 	if err != nil {
 		return err
 	}
-	if err := c.checkSpace(packed.size()); err != nil {
+	if err := c.checkSpace(packed.Size()); err != nil {
 		return err
 	}
 	f, err := newSpool(c.dir.Name())
@@ -64,7 +66,7 @@ func (c *compaction) copyFrom(tx *bolt.Tx) (err error) {
 		return err
 	}
 	c.spool = f.Name()
-	_, err = packed.writeTo(&syncingWriter{file: f.File})
+	_, err = packed.WriteTo(&syncingWriter{file: f.File})
 	if err := errors.Join(err, f.Sync(), f.File.Close()); err != nil {
 		return err
 	}
@@ -80,10 +82,10 @@ func (c *compaction) openCopy() (err error) {
 		}
 		return c.visit(bucket, key, value)
 	}
-	if err := verifyFile(c.spool, visit, c.finish); err != nil {
+	if err := boltfile.Verify(c.spool, visit, c.finish); err != nil {
 		return fmt.Errorf("verify the copy: %w", err)
 	}
-	if c.db, c.mapping, err = openWithRoom(c.spool); err == nil {
+	if c.db, c.mapping, err = boltfile.OpenGrowable(c.spool); err == nil {
 		c.db.NoSync = true
 	}
 	return err
@@ -146,7 +148,7 @@ func (c *compaction) close() error {
 	return errors.Join(errs...)
 }
 
-// syncingWriter syncs a file after every copyPiece. One sync of gigabytes would hold up the syncs
+// syncingWriter syncs a file after every format.CopyPiece. One sync of gigabytes would hold up the syncs
 // of the log.
 type syncingWriter struct {
 	file     *os.File
@@ -155,7 +157,7 @@ type syncingWriter struct {
 
 func (w *syncingWriter) Write(p []byte) (int, error) {
 	n, err := w.file.Write(p)
-	if w.unsynced += n; err == nil && w.unsynced >= copyPiece {
+	if w.unsynced += n; err == nil && w.unsynced >= format.CopyPiece {
 		w.unsynced, err = 0, w.file.Sync()
 	}
 	return n, err

@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	bolt "go.etcd.io/bbolt"
+
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
 // maxChangedRecords bounds the memory of a compaction. It gives up if more records change during
@@ -26,7 +28,7 @@ type changedRecords map[recordName]struct{}
 
 // noteChanges records what a batch changes, if a compaction is running. head is the head after the
 // batch. The caller holds writeLock.
-func (m *image) noteChanges(batch []*capture, head imageHead) {
+func (m *image) noteChanges(batch []*capture, head format.StateHead) {
 	if m.changed == nil || len(m.changed) > maxChangedRecords {
 		return
 	}
@@ -34,17 +36,17 @@ func (m *image) noteChanges(batch []*capture, head imageHead) {
 	for _, c := range batch {
 		for _, r := range c.records {
 			if buckets[r.kind] == "" {
-				buckets[r.kind] = kindBucket(r.kind)
+				buckets[r.kind] = format.KindBucket(r.kind)
 			}
 			m.changed[recordName{buckets[r.kind], string(r.key)}] = struct{}{}
 		}
 	}
-	if head.generation != m.head.generation {
-		for i := range max(head.chunks, m.head.chunks) {
-			m.changed[recordName{renewalsBucket, string(chunkKey(i))}] = struct{}{}
+	if head.Generation != m.head.Generation {
+		for i := range max(head.Chunks, m.head.Chunks) {
+			m.changed[recordName{format.RenewalsBucket, string(format.ChunkKey(i))}] = struct{}{}
 		}
 	}
-	m.changed[recordName{headBucket, string(headKey)}] = struct{}{}
+	m.changed[recordName{format.HeadBucket, string(format.HeadKey)}] = struct{}{}
 }
 
 // imageCompaction is a compaction of state.db.

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	bolt "go.etcd.io/bbolt"
+
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
 // logCompaction is a compaction of raft.db. It follows appends and changes of the head, and gives
@@ -19,7 +21,7 @@ type logCompaction struct {
 
 // compact replaces raft.db with a packed copy. Only one call may run at a time.
 func (s *logStore) compact(ctx context.Context, checkSpace func(bytes uint64) error) (err error) {
-	check := &logCheck{owner: s.currentHead().fileOwner, internalEntries: make(map[uint64]struct{})}
+	check := &logCheck{owner: s.currentHead().FileOwner, internalEntries: make(map[uint64]struct{})}
 	c := &logCompaction{log: s, compaction: compaction{
 		op: "compact log", path: filepath.Join(s.dir, logName), interrupted: ctx.Err, checkSpace: checkSpace, visit: check.visit, finish: check.finish,
 	}}
@@ -57,29 +59,29 @@ func (c *logCompaction) copyAppended() (size int, err error) {
 // appendMissing copies the head, and the entries that follow the last one of the copy, up to
 // catchUpBytes.
 func appendMissing(from, to *bolt.Tx) (size int, err error) {
-	head, err := decodeLogHead(from.Bucket([]byte(headBucket)).Get(headKey))
+	head, err := format.DecodeLogHead(from.Bucket([]byte(format.HeadBucket)).Get(format.HeadKey))
 	if err != nil {
 		return 0, err
 	}
-	copied, err := decodeLogHead(to.Bucket([]byte(headBucket)).Get(headKey))
+	copied, err := format.DecodeLogHead(to.Bucket([]byte(format.HeadBucket)).Get(format.HeadKey))
 	if err != nil {
 		return 0, err
 	}
 	// Raft's logs that agree in one entry agree in all before it.
 	source := from.Bucket([]byte(logBucket))
-	if head.first != copied.first || !bytes.Equal(getRecord(source, copied.last), getRecord(to.Bucket([]byte(logBucket)), copied.last)) {
+	if head.First != copied.First || !bytes.Equal(format.GetLog(source, copied.Last), format.GetLog(to.Bucket([]byte(logBucket)), copied.Last)) {
 		return 0, errOvertaken
 	}
 	var records [][]byte
-	for i := copied.last + 1; i <= head.last && size < catchUpBytes; i++ {
-		record := getRecord(source, i)
+	for i := copied.Last + 1; i <= head.Last && size < catchUpBytes; i++ {
+		record := format.GetLog(source, i)
 		records, size = append(records, record), size+len(record)
 	}
-	if err := putLogs(to, copied.last+1, records); err != nil {
+	if err := putLogs(to, copied.Last+1, records); err != nil {
 		return 0, err
 	}
-	head.last = copied.last + uint64(len(records))
-	return size, to.Bucket([]byte(headBucket)).Put(headKey, head.encode())
+	head.Last = copied.Last + uint64(len(records))
+	return size, to.Bucket([]byte(format.HeadBucket)).Put(format.HeadKey, head.Encode())
 }
 
 // swap puts the copy in the place of raft.db, and leaves the old file for close.

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlogger"
@@ -94,7 +95,7 @@ func (c *Config) fillDefaults() error {
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.FreeSpace == nil {
-		c.FreeSpace = func() (free, size uint64, err error) { return freeSpace(c.Dir.path) }
+		c.FreeSpace = func() (free, size uint64, err error) { return disk.Space(c.Dir.path) }
 	}
 	c.Calm = cmp.Or(c.Calm, 1)
 	c.FlushEvery = cmp.Or(c.FlushEvery, c.idlePeriod(time.Second))

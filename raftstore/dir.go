@@ -17,8 +17,10 @@ import (
 	bolt "go.etcd.io/bbolt"
 
 	"github.com/rollcall/rollcall/internal/lib/disk"
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
@@ -320,12 +322,12 @@ func completeDir(dir string, f *nodeFile) error {
 func creationSteps(dir string, f *nodeFile) []func() error {
 	return []func() error{
 		func() error {
-			h := logHead{fileOwner: f.owner()}
-			return createDB(filepath.Join(dir, logName), h.encode(), logBucket)
+			h := format.LogHead{FileOwner: f.owner()}
+			return createDB(filepath.Join(dir, logName), h.Encode(), logBucket)
 		},
 		func() error {
-			h := imageHead{fileOwner: f.owner()}
-			return createDB(filepath.Join(dir, imageName), h.encode(), renewalsBucket)
+			h := format.StateHead{FileOwner: f.owner()}
+			return createDB(filepath.Join(dir, imageName), h.Encode(), format.RenewalsBucket)
 		},
 		func() error { return durable.MakeDir(filepath.Join(dir, snapshotsName)) },
 		func() error {
@@ -345,7 +347,7 @@ func createDB(path string, head []byte, bucket string) error {
 	if err := os.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	db, err := openDB(temp, 0)
+	db, err := boltfile.Open(temp, 0)
 	if err != nil {
 		return err
 	}
@@ -358,11 +360,11 @@ func createDB(path string, head []byte, bucket string) error {
 }
 
 func initDB(tx *bolt.Tx, head []byte, bucket string) error {
-	b, err := tx.CreateBucket([]byte(headBucket))
+	b, err := tx.CreateBucket([]byte(format.HeadBucket))
 	if err != nil {
 		return err
 	}
-	if err := b.Put(headKey, head); err != nil {
+	if err := b.Put(format.HeadKey, head); err != nil {
 		return err
 	}
 	_, err = tx.CreateBucket([]byte(bucket))

@@ -287,3 +287,12 @@ func TestLeftoverOfAWipedDirectoryIsRecognized(t *testing.T) {
 		refused(t, err, nodeName)
 	}
 }
+
+func FuzzNodeFile(f *testing.F) {
+	f.Add(nodeFile{Format: nodeFormat, Node: "n1"}.encode())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if n, err := decodeNodeFile(b); err == nil && !bytes.Equal(n.encode(), b) {
+			t.Errorf("%x is read as what would be %x", b, n.encode())
+		}
+	})
+}

@@ -1,8 +1,10 @@
 package raftstore
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -10,8 +12,10 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-	"github.com/rollcall/rollcall/registry"
 	"go.uber.org/goleak"
+
+	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/registry"
 )
 
 func TestMain(m *testing.M) {
@@ -133,3 +137,14 @@ func digest(s *Store) (d uint64, index uint64) {
 
 func isNotLeader(err error) bool     { return errors.Is(err, ErrNotLeader) }
 func isIndeterminate(err error) bool { return errors.Is(err, ErrIndeterminate) }
+
+func frameOf(t testing.TB, h format.FrameHeader, payload []byte) []byte {
+	t.Helper()
+	var b bytes.Buffer
+	h.Length = uint64(len(payload))
+	must(t, format.WriteFrame(&b, h, func(w io.Writer) (int64, error) {
+		n, err := w.Write(payload)
+		return int64(n), err
+	}))
+	return b.Bytes()
+}

@@ -13,7 +13,9 @@ import (
 	bolt "go.etcd.io/bbolt"
 	berrors "go.etcd.io/bbolt/errors"
 
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -25,14 +27,14 @@ import (
 type image struct {
 	path  string
 	disk  *watchdog.Watchdog
-	owner fileOwner
+	owner format.FileOwner
 
 	// writeLock is held while the file is written or replaced. It guards db, mapping,
 	// head and changed.
 	writeLock sync.Mutex
 	db        *bolt.DB
 	mapping   int64 // size of the memory mapping when db was opened, in bytes
-	head      imageHead
+	head      format.StateHead
 	changed   changedRecords // nil unless a compaction is running
 	// swapLock is held, in addition, while a new file and its replica replace the
 	// present ones. So readers do not wait for writers. A reader that found a record's
@@ -42,7 +44,7 @@ type image struct {
 	// closingFiles counts the replaced files that still have readers. Each is closed
 	// when its last reader ends, and close waits for them.
 	closingFiles sync.WaitGroup
-	// index and count are copies of head.index and head.count for readers without the
+	// index and count are copies of head.Index and head.Count for readers without the
 	// lock, and size and live are the file's usage.
 	index, count, size, live atomic.Uint64
 
@@ -52,17 +54,17 @@ type image struct {
 	queue captureQueue
 }
 
-func newImage(path string, db *bolt.DB, mapping int64, head imageHead, disk *watchdog.Watchdog) *image {
-	m := &image{path: path, disk: disk, owner: head.fileOwner, db: db, mapping: mapping, copyTimeout: copyTimeout}
+func newImage(path string, db *bolt.DB, mapping int64, head format.StateHead, disk *watchdog.Watchdog) *image {
+	m := &image{path: path, disk: disk, owner: head.FileOwner, db: db, mapping: mapping, copyTimeout: copyTimeout}
 	m.setHead(head)
 	m.measure()
 	return m
 }
 
-func (m *image) setHead(h imageHead) {
+func (m *image) setHead(h format.StateHead) {
 	m.head = h
-	m.index.Store(h.index)
-	m.count.Store(h.count)
+	m.index.Store(h.Index)
+	m.count.Store(h.Count)
 }
 
 // measure updates size and live. The caller holds writeLock.
@@ -117,7 +119,7 @@ func (m *image) writeBatch(batch []*capture) error {
 				return err
 			}
 			failpoint.At("image write", "inside")
-			return tx.Bucket([]byte(headBucket)).Put(headKey, head.encode())
+			return tx.Bucket([]byte(format.HeadBucket)).Put(format.HeadKey, head.Encode())
 		})
 	})
 	if err == nil {
@@ -137,7 +139,7 @@ func (m *image) unmap() error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(unmap(tx), tx.Rollback())
+	return errors.Join(boltfile.Unmap(tx), tx.Rollback())
 }
 
 func (m *image) close() error {
@@ -151,13 +153,13 @@ func (m *image) close() error {
 func (m *image) renewalsIndex() uint64 {
 	m.writeLock.Lock()
 	defer m.writeLock.Unlock()
-	return m.head.renewals
+	return m.head.Renewals
 }
 
 // imageWriter writes one batch of captures in one transaction and updates the head to match.
 type imageWriter struct {
 	tx      *bolt.Tx
-	head    *imageHead
+	head    *format.StateHead
 	buckets [1 << 8]*kindWriter // by kind; nil until first used
 	block   []byte              // holds the stored values, which bbolt needs until the commit
 }
@@ -181,7 +183,7 @@ func (w *imageWriter) writeCaptures(batch ...*capture) error {
 			return err
 		}
 	}
-	w.head.index = max(w.head.index, last.index)
+	w.head.Index = max(w.head.Index, last.index)
 	if last.renewals == nil {
 		return nil
 	}
@@ -197,14 +199,14 @@ func (w *imageWriter) writeRecord(r *change) error {
 	}
 	old := b.find(r.key)
 	if old != nil {
-		w.head.sum -= recordHash(r.kind, r.key, old)
-		w.head.count--
+		w.head.Sum -= format.RecordHash(r.kind, r.key, old)
+		w.head.Count--
 	}
 	switch {
 	case r.value != nil:
 		stored := w.encode(r)
-		w.head.sum += recordHash(r.kind, r.key, stored)
-		w.head.count++
+		w.head.Sum += format.RecordHash(r.kind, r.key, stored)
+		w.head.Count++
 		return b.Put(r.key, stored)
 	case old != nil:
 		return b.cursor.Delete()
@@ -221,7 +223,7 @@ func (w *imageWriter) encode(r *change) []byte {
 		w.block = make([]byte, 0, max(size, min(2*cap(w.block), storedBlock)))
 	}
 	start := len(w.block)
-	w.block = appendRecord(w.block, r.kind, r.key, r.value)
+	w.block = format.AppendRecord(w.block, r.kind, r.key, r.value)
 	return w.block[start:]
 }
 
@@ -253,7 +255,7 @@ func hasAscendingKeys(kind registry.Kind) bool {
 // bucket returns the writer for a kind. It creates the bucket if necessary.
 func (w *imageWriter) bucket(kind registry.Kind) (*kindWriter, error) {
 	if w.buckets[kind] == nil {
-		b, err := w.tx.CreateBucketIfNotExists([]byte(kindBucket(kind)))
+		b, err := w.tx.CreateBucketIfNotExists([]byte(format.KindBucket(kind)))
 		if err != nil {
 			return nil, err
 		}
@@ -267,27 +269,27 @@ func (w *imageWriter) bucket(kind registry.Kind) (*kindWriter, error) {
 
 // writeRenewals replaces the packed renewals with those of a capture.
 func (w *imageWriter) writeRenewals(c *capture) error {
-	b, chunks := w.tx.Bucket([]byte(renewalsBucket)), uint64(0)
-	w.head.generation++
+	b, chunks := w.tx.Bucket([]byte(format.RenewalsBucket)), uint64(0)
+	w.head.Generation++
 	for rest := c.renewals; len(rest) > 0; chunks++ {
-		n := min(len(rest), renewalsChunk)
-		if err := b.Put(chunkKey(chunks), encodeChunk(chunks, w.head.generation, rest[:n])); err != nil {
+		n := min(len(rest), format.RenewalsChunk)
+		if err := b.Put(format.ChunkKey(chunks), format.EncodeChunk(chunks, w.head.Generation, rest[:n])); err != nil {
 			return err
 		}
 		rest = rest[n:]
 	}
-	for i := chunks; i < w.head.chunks; i++ {
-		if err := b.Delete(chunkKey(i)); err != nil {
+	for i := chunks; i < w.head.Chunks; i++ {
+		if err := b.Delete(format.ChunkKey(i)); err != nil {
 			return err
 		}
 	}
-	w.head.chunks, w.head.renewals = chunks, c.index
+	w.head.Chunks, w.head.Renewals = chunks, c.index
 	return nil
 }
 
 // loadImage loads all records of the image into an empty replica.
 func loadImage(db *bolt.DB, r *registry.Replica) error {
-	return catchPanic(func() error {
+	return boltfile.CatchPanic(func() error {
 		return db.View(func(tx *bolt.Tx) error {
 			if err := loadRecords(tx, r); err != nil {
 				return err
@@ -302,12 +304,12 @@ func loadImage(db *bolt.DB, r *registry.Replica) error {
 
 func loadRecords(tx *bolt.Tx, r *registry.Replica) error {
 	return tx.ForEach(func(name []byte, b *bolt.Bucket) error {
-		kind, ok := parseKind(string(name))
+		kind, ok := format.ParseKind(string(name))
 		if !ok {
 			return nil
 		}
 		return b.ForEach(func(key, stored []byte) error {
-			value, err := decodeRecord(kind, key, stored)
+			value, err := format.DecodeRecord(kind, key, stored)
 			if err != nil {
 				return err
 			}
@@ -317,13 +319,13 @@ func loadRecords(tx *bolt.Tx, r *registry.Replica) error {
 }
 
 func loadRenewals(tx *bolt.Tx, r *registry.Replica) error {
-	head, err := decodeImageHead(tx.Bucket([]byte(headBucket)).Get(headKey))
-	if err != nil || head.chunks == 0 {
+	head, err := format.DecodeStateHead(tx.Bucket([]byte(format.HeadBucket)).Get(format.HeadKey))
+	if err != nil || head.Chunks == 0 {
 		return err
 	}
 	var packed []byte
-	for i := range head.chunks {
-		data, err := decodeChunk(i, head.generation, tx.Bucket([]byte(renewalsBucket)).Get(chunkKey(i)))
+	for i := range head.Chunks {
+		data, err := format.DecodeChunk(i, head.Generation, tx.Bucket([]byte(format.RenewalsBucket)).Get(format.ChunkKey(i)))
 		if err != nil {
 			return err
 		}
@@ -367,7 +369,7 @@ func (m *image) readRecord(kind registry.Kind, key []byte) (value []byte, err er
 	}
 	defer tx.Rollback()
 	err = m.disk.ReadInBackground("image read", func() error {
-		return catchPanic(func() error {
+		return boltfile.CatchPanic(func() error {
 			value, err = readRecordTx(tx, kind, key)
 			return err
 		})
@@ -391,7 +393,7 @@ func (m *image) beginRead() (*bolt.Tx, error) {
 
 // readRecordTx returns a copy of a record, nil if there is none.
 func readRecordTx(tx *bolt.Tx, kind registry.Kind, key []byte) ([]byte, error) {
-	b := tx.Bucket([]byte(kindBucket(kind)))
+	b := tx.Bucket([]byte(format.KindBucket(kind)))
 	if b == nil {
 		return nil, nil
 	}
@@ -399,6 +401,6 @@ func readRecordTx(tx *bolt.Tx, kind registry.Kind, key []byte) ([]byte, error) {
 	if stored == nil {
 		return nil, nil
 	}
-	value, err := decodeRecord(kind, key, stored)
+	value, err := format.DecodeRecord(kind, key, stored)
 	return bytes.Clone(value), err
 }

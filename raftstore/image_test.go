@@ -16,9 +16,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/rollcall/rollcall/registry"
 	bolt "go.etcd.io/bbolt"
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // TestImageWriterAgainstAMap: after any sequence of writes and deletions, the file has
@@ -33,7 +36,7 @@ func TestImageWriterAgainstAMap(t *testing.T) {
 			for range rapid.IntRange(0, 60).Draw(rt, "changes") {
 				kind := rapid.SampledFrom([]registry.Kind{registry.KindLease, registry.KindEvent, registry.KindMailbox}).Draw(rt, "kind")
 				key := revision(rapid.Uint64Range(1, 40).Draw(rt, "key"))
-				name := kindBucket(kind) + string(key)
+				name := format.KindBucket(kind) + string(key)
 				if rapid.Bool().Draw(rt, "gone") {
 					c.addChange(kind, key, nil)
 					delete(want, name)
@@ -51,7 +54,7 @@ func TestImageWriterAgainstAMap(t *testing.T) {
 			}
 		}
 		check := &imageCheck{owner: d.node.owner()}
-		if err := verifyFile(filepath.Join(d.path, imageName), check.visit, check.finish); err != nil {
+		if err := boltfile.Verify(filepath.Join(d.path, imageName), check.visit, check.finish); err != nil {
 			rt.Fatal(err)
 		}
 	})
@@ -63,12 +66,12 @@ func (m *image) content(t *rapid.T) map[string]string {
 	all := make(map[string]string)
 	err := m.db.View(func(tx *bolt.Tx) error {
 		return tx.ForEach(func(name []byte, b *bolt.Bucket) error {
-			kind, ok := parseKind(string(name))
+			kind, ok := format.ParseKind(string(name))
 			if !ok {
 				return nil
 			}
 			return b.ForEach(func(key, stored []byte) error {
-				value, err := decodeRecord(kind, key, stored)
+				value, err := format.DecodeRecord(kind, key, stored)
 				all[string(name)+string(key)] = string(value)
 				return err
 			})
@@ -101,8 +104,8 @@ func TestCapturesTogetherAreCapturesInOrder(t *testing.T) {
 		must(t, one.writeBatch([]*capture{c}))
 	}
 	must(t, together.writeBatch(batch))
-	one.head.fileOwner = together.head.fileOwner // each file has its own owner
-	if one.head != together.head || one.head.count == 0 {
+	one.head.FileOwner = together.head.FileOwner // each file has its own owner
+	if one.head != together.head || one.head.Count == 0 {
 		t.Errorf("heads %+v and %+v", one.head, together.head)
 	}
 	if a, b := recordsOf(t, one), recordsOf(t, together); a != b {
@@ -116,7 +119,7 @@ func recordsOf(t *testing.T, m *image) (text string) {
 	must(t, err)
 	defer tx.Rollback()
 	for _, kind := range []registry.Kind{registry.KindLease, registry.KindEvent} {
-		must(t, tx.Bucket([]byte(kindBucket(kind))).ForEach(func(k, v []byte) error {
+		must(t, tx.Bucket([]byte(format.KindBucket(kind))).ForEach(func(k, v []byte) error {
 			text += fmt.Sprintf("%d %s %x\n", kind, k, v)
 			return nil
 		}))
@@ -290,7 +293,7 @@ func TestDamagedRecordIsFatal(t *testing.T) {
 	m.apply(t, 1, send(1))
 	must(t, m.flush())
 	must(t, m.image.db.Update(func(tx *bolt.Tx) error {
-		b := tx.Bucket([]byte(kindBucket(registry.KindBody)))
+		b := tx.Bucket([]byte(format.KindBucket(registry.KindBody)))
 		key, stored := b.Cursor().First()
 		stored = bytes.Clone(stored)
 		stored[0] ^= 1
@@ -298,7 +301,7 @@ func TestDamagedRecordIsFatal(t *testing.T) {
 	}))
 	var fatal error
 	m.image.disk.OnFatal = func(err error) { fatal = err }
-	if _, err := bodyOf(m, 1); !errors.Is(err, errCorrupt) || !errors.Is(fatal, ErrDisk) {
+	if _, err := bodyOf(m, 1); !errors.Is(err, format.ErrCorrupt) || !errors.Is(fatal, ErrDisk) {
 		t.Fatalf("got %v, fatal %v", err, fatal)
 	}
 }

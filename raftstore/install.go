@@ -15,9 +15,11 @@ import (
 	bolt "go.etcd.io/bbolt"
 
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/chanlock"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -151,7 +153,7 @@ func (in *snapshotReceiver) saveSnapshot(r *receivedSnapshot, source io.Reader) 
 		return err
 	}
 	defer image.File.Close()
-	r.image, sink.check.copied = image.Name(), image
+	r.image, sink.check.Copy = image.Name(), image
 	buffer := make([]byte, 1<<20)
 	for left, unsynced := req.Size, 0; left > 0; {
 		n, err := io.ReadFull(source, buffer[:min(left, int64(len(buffer)))])
@@ -162,7 +164,7 @@ func (in *snapshotReceiver) saveSnapshot(r *receivedSnapshot, source io.Reader) 
 			return errSuperseded
 		}
 		left, unsynced = left-int64(n), unsynced+n
-		sync := unsynced >= copyPiece || left == 0
+		sync := unsynced >= format.CopyPiece || left == 0
 		if sync {
 			unsynced = 0
 		}
@@ -173,13 +175,13 @@ func (in *snapshotReceiver) saveSnapshot(r *receivedSnapshot, source io.Reader) 
 			return errors.Join(image.Sync(), kept.Sync())
 		})
 		if err == nil {
-			err = sink.check.err
+			err = sink.check.Err
 		}
 		if err != nil {
 			return fmt.Errorf("receive snapshot: %w", err)
 		}
 	}
-	_, err = sink.check.finish()
+	_, err = sink.check.Finish()
 	return err
 }
 
@@ -190,7 +192,7 @@ func (in *snapshotReceiver) installSnapshot(ctx context.Context, r *receivedSnap
 	if !in.isNewest(r) {
 		return answer, errSuperseded
 	}
-	m, h := in.store.machine, r.sink.check.header
+	m, h := in.store.machine, r.sink.check.Header
 	if own := m.clusterID(); own != "" && h.ClusterID != "" && h.ClusterID != own {
 		return answer, fmt.Errorf("the snapshot belongs to cluster %s, not to %s", h.ClusterID, own)
 	}
@@ -305,7 +307,7 @@ func (s *arrivedSink) Write([]byte) (int, error) {
 
 // takePreparedImage returns the prepared state of the snapshot with that header, nil if
 // there is none.
-func (m *machine) takePreparedImage(h frameHeader) *preparedImage {
+func (m *machine) takePreparedImage(h format.FrameHeader) *preparedImage {
 	next := m.prepared.Load()
 	if next == nil || next.header != h || !m.prepared.CompareAndSwap(next, nil) {
 		return nil
@@ -326,7 +328,7 @@ type installRequest struct {
 // install replaces the image with the one in a snapshot. The old file stays until the
 // new one is complete, verified, loaded into the replica and durable under its final
 // name. Readers of the file wait until put has made the new replica the current one.
-func (m *image) install(a installRequest, put func(frameHeader)) error {
+func (m *image) install(a installRequest, put func(format.FrameHeader)) error {
 	h, err := m.receiveFile(a.source, a.clusterID)
 	if err != nil {
 		return fmt.Errorf("receive snapshot: %w", err)
@@ -342,10 +344,10 @@ func (m *image) install(a installRequest, put func(frameHeader)) error {
 // replace the present one.
 type preparedImage struct {
 	path    string
-	header  frameHeader // header of the snapshot that contained it
+	header  format.FrameHeader // header of the snapshot that contained it
 	db      *bolt.DB
 	mapping int64 // see image.mapping
-	head    imageHead
+	head    format.StateHead
 	replica *registry.Replica
 }
 
@@ -363,7 +365,7 @@ func (m *image) replaceWith(next *preparedImage, put func()) error {
 // syncs it. Each piece is a separate call to the disk, because the watchdog's time
 // limit is for a disk that stalls, not for copying gigabytes. The stream comes from a
 // file on the same disk, never from the network.
-func (m *image) receiveFile(source io.Reader, clusterID string) (h frameHeader, err error) {
+func (m *image) receiveFile(source io.Reader, clusterID string) (h format.FrameHeader, err error) {
 	var f *os.File
 	err = m.runCopyStep(func() (err error) {
 		h, f, err = beginCopy(source, m.path+durable.TempSuffix, clusterID)
@@ -373,7 +375,7 @@ func (m *image) receiveFile(source io.Reader, clusterID string) (h frameHeader, 
 		return h, err
 	}
 	defer f.Close()
-	return h, readFrame(source, h, f, func(piece func() error) error {
+	return h, format.ReadFrame(source, h, f, func(piece func() error) error {
 		return m.runCopyStep(func() error {
 			if err := piece(); err != nil {
 				return err
@@ -401,8 +403,8 @@ func (m *image) runCopyStep(step func() error) (err error) {
 
 // beginCopy reads the header of a stream, and creates the file for the copy of state.db
 // that follows.
-func beginCopy(source io.Reader, path, clusterID string) (h frameHeader, f *os.File, err error) {
-	if h, err = readHeader(source); err != nil {
+func beginCopy(source io.Reader, path, clusterID string) (h format.FrameHeader, f *os.File, err error) {
+	if h, err = format.ReadHeader(source); err != nil {
 		return h, nil, err
 	}
 	if clusterID != "" && h.ClusterID != "" && h.ClusterID != clusterID {
@@ -415,15 +417,15 @@ func beginCopy(source io.Reader, path, clusterID string) (h frameHeader, f *os.F
 // prepareFile verifies a received file, makes this node its owner and loads it. The
 // watchdog does not time this work, because the time to read the whole file has no
 // useful limit.
-func (m *image) prepareFile(path string, h frameHeader, a installRequest) (*preparedImage, error) {
+func (m *image) prepareFile(path string, h format.FrameHeader, a installRequest) (*preparedImage, error) {
 	check := &imageCheck{owner: m.owner, foreign: true}
-	if err := verifyFile(path, check.visit, check.finish); err != nil {
+	if err := boltfile.Verify(path, check.visit, check.finish); err != nil {
 		return nil, err
 	}
 	next := &preparedImage{path: path, header: h, head: check.head, replica: a.replica}
-	next.head.index, next.head.renewals = max(next.head.index, h.Index, a.minIndex), max(next.head.renewals, a.minIndex)
+	next.head.Index, next.head.Renewals = max(next.head.Index, h.Index, a.minIndex), max(next.head.Renewals, a.minIndex)
 	var err error
-	if next.db, next.mapping, err = openWithRoom(path); err != nil { // also reads every page
+	if next.db, next.mapping, err = boltfile.OpenGrowable(path); err != nil { // also reads every page
 		return nil, err
 	}
 	if err := loadAndMark(next.db, &next.head, a); err != nil {
@@ -433,7 +435,7 @@ func (m *image) prepareFile(path string, h frameHeader, a installRequest) (*prep
 }
 
 // loadAndMark loads a file that is not in use yet, and writes its new head.
-func loadAndMark(db *bolt.DB, head *imageHead, a installRequest) error {
+func loadAndMark(db *bolt.DB, head *format.StateHead, a installRequest) error {
 	if err := loadImage(db, a.replica); err != nil {
 		return err
 	}
@@ -441,7 +443,7 @@ func loadAndMark(db *bolt.DB, head *imageHead, a installRequest) error {
 		if err := a.restartReplica(&imageWriter{tx: tx, head: head}); err != nil {
 			return err
 		}
-		return tx.Bucket([]byte(headBucket)).Put(headKey, head.encode())
+		return tx.Bucket([]byte(format.HeadBucket)).Put(format.HeadKey, head.Encode())
 	})
 }
 
@@ -452,7 +454,7 @@ func (a *installRequest) restartReplica(w *imageWriter) error {
 		return nil
 	}
 	a.restart(a.replica)
-	w.head.index = a.minIndex // the index of the restore replaces the one in the backup
+	w.head.Index = a.minIndex // the index of the restore replaces the one in the backup
 	c := &capture{index: a.minIndex, renewals: a.replica.Renewals()}
 	a.replica.Flush(c.addChange)
 	return w.writeCaptures(c)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
@@ -22,13 +23,13 @@ type slowStream struct {
 
 func (s slowStream) Read(p []byte) (int, error) {
 	n, err := s.Reader.Read(p)
-	<-time.After(s.piece * time.Duration(n) / copyPiece)
+	<-time.After(s.piece * time.Duration(n) / format.CopyPiece)
 	return n, err
 }
 
 // TestALongCopyIsNoHang: the time limit applies to each piece, not to the whole copy.
 func TestALongCopyIsNoHang(t *testing.T) {
-	stream := frameOf(t, frameHeader{Index: 9}, make([]byte, 3*copyPiece))
+	stream := frameOf(t, format.FrameHeader{Index: 9}, make([]byte, 3*format.CopyPiece))
 	for _, copying := range []struct {
 		piece time.Duration
 		fatal int

@@ -10,8 +10,10 @@ import (
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/chanlock"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/journal"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
@@ -48,9 +50,9 @@ type logStore struct {
 	leadsIn      func(term uint64) bool      // reports whether this node is the leader of a term; may be nil
 	unsynced     atomic.Pointer[leaderWrite] // a write that is running or has failed, or nil
 
-	mu              sync.RWMutex // guards the fields below; never held during I/O
-	head            logHead      // as it is on disk, but last includes the journal
-	journaled       [][]byte     // the records of the last entries, which raft.db does not have
+	mu              sync.RWMutex   // guards the fields below; never held during I/O
+	head            format.LogHead // as it is on disk, but last includes the journal
+	journaled       [][]byte       // the records of the last entries, which raft.db does not have
 	cache           logWindow
 	internalEntries map[uint64]struct{} // no-op and barrier entries, which Raft never gives to the state machine
 
@@ -94,7 +96,7 @@ func (s *logStore) LastIndex() (uint64, error) {
 func (s *logStore) bounds() (first, last uint64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.head.first, s.head.last
+	return s.head.First, s.head.Last
 }
 
 // entryCount returns the number of entries in the log.
@@ -157,11 +159,11 @@ func (s *logStore) readCached(index uint64, l *raft.Log) bool {
 }
 
 func readLog(tx *bolt.Tx, index uint64, l *raft.Log) (found bool, err error) {
-	record := getRecord(tx.Bucket([]byte(logBucket)), index)
+	record := format.GetLog(tx.Bucket([]byte(logBucket)), index)
 	if record == nil {
 		return false, nil
 	}
-	*l, err = decodeLog(index, record)
+	*l, err = format.DecodeLog(index, record)
 	return true, err
 }
 
@@ -202,8 +204,8 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 }
 
 // appendToDB appends records to raft.db. The caller holds writeLock.
-func (s *logStore) appendToDB(head *logHead, first uint64, records [][]byte) error {
-	if err := s.createJournal(head.fileOwner); err != nil {
+func (s *logStore) appendToDB(head *format.LogHead, first uint64, records [][]byte) error {
+	if err := s.createJournal(head.FileOwner); err != nil {
 		return err
 	}
 	superseded := s.supersededBy.Load() != 0
@@ -230,15 +232,15 @@ func (s *logStore) appendToDB(head *logHead, first uint64, records [][]byte) err
 }
 
 // headAfter returns the head that the log will have after the entries were appended.
-func (s *logStore) headAfter(logs []*raft.Log) (logHead, error) {
+func (s *logStore) headAfter(logs []*raft.Log) (format.LogHead, error) {
 	head := s.currentHead()
-	next := head.last + 1
+	next := head.Last + 1
 	if snapshot := s.supersededBy.Load(); snapshot != 0 {
 		next = snapshot + 1
-		head.first = next
-	} else if head.last == 0 {
+		head.First = next
+	} else if head.Last == 0 {
 		next = logs[0].Index
-		head.first = next
+		head.First = next
 	}
 	for _, l := range logs {
 		if l.Index != next || l.Index == 0 {
@@ -246,14 +248,14 @@ func (s *logStore) headAfter(logs []*raft.Log) (logHead, error) {
 		}
 		next++
 	}
-	head.last = next - 1
+	head.Last = next - 1
 	return head, nil
 }
 
 func encodeLogs(logs []*raft.Log) [][]byte {
 	records := make([][]byte, len(logs))
 	for i, l := range logs {
-		records[i] = encodeLog(l)
+		records[i] = format.EncodeLog(l)
 	}
 	return records
 }
@@ -269,7 +271,7 @@ func putLogs(tx *bolt.Tx, first uint64, records [][]byte) error {
 	b := tx.Bucket([]byte(logBucket))
 	b.FillPercent = 1 // keys only grow, so that no page needs room for later records
 	for i, record := range records {
-		if err := putRecord(b, first+uint64(i), record); err != nil {
+		if err := format.PutLog(b, first+uint64(i), record); err != nil {
 			return err
 		}
 	}
@@ -314,12 +316,12 @@ func (s *logStore) skipInternalEntries(applied, limit uint64) uint64 {
 
 // commit runs one transaction, which first takes over the entries of the journal. It makes head
 // the current one when the transaction is on disk. The caller holds writeLock.
-func (s *logStore) commit(op string, head *logHead, change func(*bolt.Tx) error) error {
+func (s *logStore) commit(op string, head *format.LogHead, change func(*bolt.Tx) error) error {
 	var generation uint64
 	if s.journal != nil {
-		generation = head.journalGeneration() + 1
+		generation = head.JournalGeneration() + 1
 	}
-	head.setJournalGeneration(generation)
+	head.SetJournalGeneration(generation)
 	err := s.disk.Write(op, func() error {
 		return s.db.Update(func(tx *bolt.Tx) error {
 			if err := putLogs(tx, s.firstJournaled(), s.journaled); err != nil {
@@ -329,7 +331,7 @@ func (s *logStore) commit(op string, head *logHead, change func(*bolt.Tx) error)
 				return err
 			}
 			failpoint.At(op, "inside")
-			return tx.Bucket([]byte(headBucket)).Put(headKey, head.encode())
+			return tx.Bucket([]byte(format.HeadBucket)).Put(format.HeadKey, head.Encode())
 		})
 	})
 	if err != nil {
@@ -344,14 +346,14 @@ func (s *logStore) commit(op string, head *logHead, change func(*bolt.Tx) error)
 	return nil
 }
 
-func (s *logStore) currentHead() logHead {
+func (s *logStore) currentHead() format.LogHead {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.head
 }
 
 // unmap releases the memory of the pages that were read.
-func (s *logStore) unmap() error { return s.view(unmap) }
+func (s *logStore) unmap() error { return s.view(boltfile.Unmap) }
 
 // view runs a read transaction on the present file.
 func (s *logStore) view(f func(*bolt.Tx) error) error {

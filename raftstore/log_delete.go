@@ -6,6 +6,8 @@ import (
 	"math"
 
 	bolt "go.etcd.io/bbolt"
+
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
 // deleteChunk bounds how many pieces one transaction deletes at the front of the log,
@@ -44,10 +46,10 @@ func (s *logStore) tryClear(high uint64) (done bool, err error) {
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
 	head := s.currentHead()
-	if head.last != high {
+	if head.Last != high {
 		return false, nil
 	}
-	head.first, head.last = 0, 0
+	head.First, head.Last = 0, 0
 	if err := s.commit("log clear", &head, emptyLog); err != nil {
 		return false, fmt.Errorf("clear the log: %w", err)
 	}
@@ -69,10 +71,10 @@ func (s *logStore) cutBack(low uint64) error {
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
 	head := s.currentHead()
-	high := head.last
-	head.last = low - 1
+	high := head.Last
+	head.Last = low - 1
 	err := s.commit("log cut", &head, func(tx *bolt.Tx) error {
-		_, err := deleteRecords(tx.Bucket([]byte(logBucket)), low, high, math.MaxInt)
+		_, err := format.DeleteLogs(tx.Bucket([]byte(logBucket)), low, high, math.MaxInt)
 		return err
 	})
 	if err != nil {
@@ -102,18 +104,18 @@ func (s *logStore) cutFrontChunk(high uint64) (done bool, err error) {
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
 	head := s.currentHead()
-	if head.last <= high || head.first > high { // the log has changed in between
+	if head.Last <= high || head.First > high { // the log has changed in between
 		return true, nil
 	}
 	err = s.commit("log cut", &head, func(tx *bolt.Tx) error {
-		until, err := deleteRecords(tx.Bucket([]byte(logBucket)), head.first, high, deleteChunk)
-		head.first = until + 1
+		until, err := format.DeleteLogs(tx.Bucket([]byte(logBucket)), head.First, high, deleteChunk)
+		head.First = until + 1
 		return err
 	})
 	if err == nil {
-		s.forgetBefore(head.first)
+		s.forgetBefore(head.First)
 	}
-	return head.first > high, err
+	return head.First > high, err
 }
 
 // forgetFrom removes the entries from low to the end from memory.

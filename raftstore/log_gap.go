@@ -15,7 +15,7 @@ import (
 // A deleted snapshot leaves a gap, too, but with a state.db that is newer than the
 // remaining snapshot. That directory is refused.
 func hasReinstallGap(dir string, logs *logCheck, state *imageCheck, s raft.SnapshotMeta) bool {
-	if logs.head.first <= s.Index+1 || state.head.index > s.Index || len(s.Configuration.Servers) < 2 {
+	if logs.head.First <= s.Index+1 || state.head.Index > s.Index || len(s.Configuration.Servers) < 2 {
 		return false
 	}
 	entries, err := os.ReadDir(filepath.Join(dir, snapshotsName))

@@ -5,15 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/journal"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
@@ -21,34 +22,14 @@ import (
 // An append to raft.db takes two syncs, and one to the journal takes one. So the newest entries
 // are only in the journal and in memory, until the next transaction of raft.db takes them along.
 // See docs/internals/decisions/0027-a-journal-before-the-log.md.
-const (
-	// journalRules is the rules level from which there is a journal. Releases that would
-	// overlook the journal refuse a directory of this level.
-	journalRules = 3
-	// keyJournal is the key, among Raft's own values, of the journal's generation. Without it
-	// raft.db has the whole log.
-	keyJournal = "Journal"
-)
 
-func (h *logHead) journalGeneration() uint64 {
-	r := reader{b: h.stable[keyJournal]}
-	return r.uint64()
-}
-
-// setJournalGeneration sets the generation; 0 stands for no journal.
-func (h *logHead) setJournalGeneration(generation uint64) {
-	h.stable = maps.Clone(h.stable)
-	delete(h.stable, keyJournal)
-	if generation != 0 {
-		h.stable[keyJournal] = binary.BigEndian.AppendUint64(nil, generation)
-	}
-}
-
-func (o fileOwner) journalOwner() string { return string(o.append(nil)) }
+// journalRules is the rules level from which there is a journal. Releases that would
+// overlook the journal refuse a directory of this level.
+const journalRules = 3
 
 // readJournal verifies the journal, and adds its entries to those that were found in raft.db.
 func (c *logCheck) readJournal(dir string) error {
-	generation := c.head.journalGeneration()
+	generation := c.head.JournalGeneration()
 	if generation == 0 {
 		return nil
 	}
@@ -60,7 +41,7 @@ func (c *logCheck) readJournal(dir string) error {
 	if err != nil {
 		return nameDamagedFile(dir, journalName, err)
 	}
-	batches, err := journal.Read(content, c.owner.journalOwner(), generation)
+	batches, err := journal.Read(content, c.owner.JournalOwner(), generation)
 	if errors.Is(err, journal.ErrNewer) {
 		return newDamageError(filepath.Join(dir, logName), "older than "+journalName, nil)
 	}
@@ -83,7 +64,7 @@ func verifyLog(dir string) error {
 		return err
 	}
 	logs := &logCheck{owner: f.owner(), internalEntries: make(map[uint64]struct{})}
-	if err := verifyFile(filepath.Join(dir, logName), logs.visit, logs.finish); err != nil {
+	if err := boltfile.Verify(filepath.Join(dir, logName), logs.visit, logs.finish); err != nil {
 		return nameDamagedFile(dir, logName, err)
 	}
 	return logs.readJournal(dir)
@@ -106,13 +87,13 @@ func (s *logStore) journalBatch(records [][]byte) []byte {
 }
 
 func (c *logCheck) visitBatch(batch []byte) error {
-	for r := (reader{b: batch}); len(r.b) > 0; {
-		record := r.takeBytes(r.uvarint())
+	for r := format.NewReader(batch); r.Len() > 0; {
+		record := r.TakeBytes(r.Uvarint())
 		if err := c.visitRecord(record); err != nil {
 			return err
 		}
 		c.journaled = append(c.journaled, record)
-		c.head.last++
+		c.head.Last++
 	}
 	return nil
 }
@@ -121,15 +102,15 @@ func (s *logStore) journalPath() string { return filepath.Join(s.dir, journalNam
 
 // reopenJournal opens the journal that a crash has left, if there is one.
 func (s *logStore) reopenJournal() (err error) {
-	if s.head.journalGeneration() != 0 {
-		s.journal, err = journal.Reopen(s.journalPath(), s.head.journalOwner())
+	if s.head.JournalGeneration() != 0 {
+		s.journal, err = journal.Reopen(s.journalPath(), s.head.JournalOwner())
 	}
 	return err
 }
 
 // createJournal creates the journal if one is wanted. It is in use once the next transaction has
 // given it a generation. On a full disk the log does without. The caller holds writeLock.
-func (s *logStore) createJournal(owner fileOwner) error {
+func (s *logStore) createJournal(owner format.FileOwner) error {
 	if s.journal != nil || !s.wantsJournal.Load() {
 		return nil
 	}
@@ -140,13 +121,13 @@ func (s *logStore) createJournal(owner fileOwner) error {
 			return err
 		}
 		path := s.journalPath()
-		err := durable.ReplaceFile(path, journal.Empty(owner.journalOwner()))
+		err := durable.ReplaceFile(path, journal.Empty(owner.JournalOwner()))
 		if watchdog.IsNoSpace(err) {
 			s.wantsJournal.Store(false)
 			return os.Remove(path + durable.TempSuffix)
 		}
 		if err == nil {
-			s.journal, err = journal.Open(path, owner.journalOwner())
+			s.journal, err = journal.Open(path, owner.JournalOwner())
 		}
 		return err
 	})
@@ -220,21 +201,21 @@ func (s *logStore) addJournaled(records [][]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.journaled = append(s.journaled, records...)
-	s.head.last += uint64(len(records))
+	s.head.Last += uint64(len(records))
 }
 
 // firstJournaled returns the index of the first entry that raft.db does not have. The caller
 // holds mu or writeLock.
-func (s *logStore) firstJournaled() uint64 { return s.head.last + 1 - uint64(len(s.journaled)) }
+func (s *logStore) firstJournaled() uint64 { return s.head.Last + 1 - uint64(len(s.journaled)) }
 
 // readJournaled reads an entry if raft.db does not have it.
 func (s *logStore) readJournaled(index uint64, l *raft.Log) (found bool, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	first := s.firstJournaled()
-	if index < first || index > s.head.last {
+	if index < first || index > s.head.Last {
 		return false, nil
 	}
-	*l, err = decodeLog(index, s.journaled[index-first])
+	*l, err = format.DecodeLog(index, s.journaled[index-first])
 	return true, err
 }

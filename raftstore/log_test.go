@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
@@ -25,8 +27,8 @@ func command(index, term uint64) *raft.Log {
 // pieces exactly, or nearly.
 func someData(index uint64) []byte {
 	data := fmt.Appendf(nil, "data of %d", index)
-	if record := []int{logPiece - 1, logPiece, 2 * logPiece, 2*logPiece + 1}; index%16 < 4 {
-		data = append(data, make([]byte, record[index%16]-logRecordOverhead-len(data))...)
+	if record := []int{format.LogPiece - 1, format.LogPiece, 2 * format.LogPiece, 2*format.LogPiece + 1}; index%16 < 4 {
+		data = append(data, make([]byte, record[index%16]-format.LogRecordOverhead-len(data))...)
 	}
 	return data
 }
@@ -113,12 +115,12 @@ var logExpectations = []struct {
 func openLog(t testing.TB, dir string) *logStore {
 	t.Helper()
 	path := filepath.Join(dir, logName)
-	head := logHead{fileOwner: fileOwner{"n1", "x"}}
-	must(t, createDB(path, head.encode(), logBucket))
-	check := &logCheck{owner: head.fileOwner, internalEntries: make(map[uint64]struct{})}
-	must(t, verifyFile(path, check.visit, check.finish))
+	head := format.LogHead{FileOwner: format.FileOwner{Node: "n1", Incarnation: "x"}}
+	must(t, createDB(path, head.Encode(), logBucket))
+	check := &logCheck{owner: head.FileOwner, internalEntries: make(map[uint64]struct{})}
+	must(t, boltfile.Verify(path, check.visit, check.finish))
 	must(t, check.readJournal(dir))
-	db, err := openDB(path, 0)
+	db, err := boltfile.Open(path, 0)
 	must(t, err)
 	s := newLogStore(db, check, watchdog.New())
 	t.Cleanup(func() { _ = s.close() })
@@ -310,19 +312,4 @@ func TestReadsFromDisk(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	must(t, d.log.StoreLogs(commands(1, windowEntries+50)))
 	checkLog(t, d.log, 1, windowEntries+50)
-}
-
-func FuzzDecodeLog(f *testing.F) {
-	f.Add(uint64(3), encodeLog(command(3, 2)))
-	f.Add(uint64(3), encodeLog(&raft.Log{Index: 3, Type: raft.LogNoop, Extensions: []byte("x")}))
-	f.Add(uint64(0), []byte{})
-	f.Fuzz(func(t *testing.T, index uint64, b []byte) {
-		l, err := decodeLog(index, b)
-		if err != nil {
-			return
-		}
-		if again := encodeLog(&l); !bytes.Equal(again, b) {
-			t.Fatalf("%x was read as %+v, which is %x", b, l, again)
-		}
-	})
 }

@@ -11,6 +11,7 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
@@ -21,7 +22,7 @@ const (
 	keyVoteCandidate = "LastVoteCand"
 )
 
-// Set stores one of Raft's own values, see logHead.stable.
+// Set stores one of Raft's own values, see format.LogHead.Stable.
 func (s *logStore) Set(key, value []byte) error {
 	return s.setAll(map[string][]byte{string(key): bytes.Clone(value)})
 }
@@ -31,8 +32,8 @@ func (s *logStore) setAll(values map[string][]byte) error {
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
 	head := s.currentHead()
-	head.stable = maps.Clone(head.stable)
-	maps.Copy(head.stable, values)
+	head.Stable = maps.Clone(head.Stable)
+	maps.Copy(head.Stable, values)
 	err := s.commit("stable store", &head, func(*bolt.Tx) error { return nil })
 	if err != nil {
 		return fmt.Errorf("store %s: %w", strings.Join(slices.Sorted(maps.Keys(values)), " and "), err)
@@ -44,7 +45,7 @@ func (s *logStore) setAll(values map[string][]byte) error {
 func (s *logStore) Get(key []byte) ([]byte, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return append([]byte(nil), s.head.stable[string(key)]...), nil
+	return append([]byte(nil), s.head.Stable[string(key)]...), nil
 }
 
 // SetUint64 stores a number. It writes nothing if the number is stored already, because
@@ -65,7 +66,7 @@ func (s *logStore) GetUint64(key []byte) (uint64, error) {
 	case 8:
 		return binary.BigEndian.Uint64(b), nil
 	}
-	return 0, fmt.Errorf("%s is not a number: %w", key, errCorrupt)
+	return 0, fmt.Errorf("%s is not a number: %w", key, format.ErrCorrupt)
 }
 
 // raftValues is the stable store that a running Raft uses.
@@ -119,5 +120,5 @@ func (v *raftValues) SetUint64(key []byte, n uint64) error {
 func (s *logStore) foundingInterrupted() bool {
 	head := s.currentHead()
 	term, err := s.GetUint64([]byte(keyCurrentTerm))
-	return head.last == 0 && len(head.stable) == 1 && term == 1 && err == nil
+	return head.Last == 0 && len(head.Stable) == 1 && term == 1 && err == nil
 }

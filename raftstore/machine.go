@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -254,20 +256,20 @@ func (m *machine) flush() error {
 // captureChanges queues the changes since the last capture for state.db. With a reader
 // it also queues the packed renewals, and does so even if nothing changed. While the
 // replica is being replaced it queues nothing, and the reader gets an error.
-func (m *machine) captureChanges(r *imageReader) frameHeader {
+func (m *machine) captureChanges(r *imageReader) format.FrameHeader {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.captureLocked(r)
 }
 
 // captureLocked is captureChanges for callers that hold the lock.
-func (m *machine) captureLocked(r *imageReader) frameHeader {
+func (m *machine) captureLocked(r *imageReader) format.FrameHeader {
 	switch {
 	case m.replacing.Load():
 		r.setError(errReplaced)
-		return frameHeader{}
+		return format.FrameHeader{}
 	case r == nil && m.replica.FlushSize() == 0:
-		return frameHeader{}
+		return format.FrameHeader{}
 	}
 	return m.queueCapture(r)
 }
@@ -285,26 +287,26 @@ func (m *machine) flushIndex() (uint64, error) {
 }
 
 // queueCapture queues a capture, even an empty one. The caller holds the lock.
-func (m *machine) queueCapture(r *imageReader) frameHeader {
+func (m *machine) queueCapture(r *imageReader) format.FrameHeader {
 	c := &capture{index: max(m.applied.Load(), m.replica.Index()), reader: r}
 	if r != nil {
 		c.renewals = m.replica.Renewals()
 	}
 	m.replica.Flush(c.addChange)
 	m.image.queue.push(c)
-	h := frameHeader{Index: c.index, Term: m.term, ClusterID: m.replica.ClusterID(), Rules: m.replica.Rules()}
+	h := format.FrameHeader{Index: c.index, Term: m.term, ClusterID: m.replica.ClusterID(), Rules: m.replica.Rules()}
 	if r != nil && r.backup {
-		h.backup = m.newBackupHead()
+		h.Backup = m.newBackupHead()
 	}
 	return h
 }
 
 // newBackupHead describes a backup that is made of the present replica.
-func (m *machine) newBackupHead() backupHead {
+func (m *machine) newBackupHead() format.BackupHead {
 	r := m.replica
-	return backupHead{
-		node: m.node, made: time.Now().UnixMilli(), revision: r.Revision(),
-		leases: uint64(r.Len()), messages: uint64(r.Undelivered()),
+	return format.BackupHead{
+		Node: m.node, Made: time.Now().UnixMilli(), Revision: r.Revision(),
+		Leases: uint64(r.Len()), Messages: uint64(r.Undelivered()),
 	}
 }
 
@@ -359,16 +361,16 @@ func (m *machine) restoreSnapshot(source io.Reader, index uint64) error {
 	m.dropPartialBackup()
 	m.setReplacing(true)
 	defer m.setReplacing(false)
-	h, err := readHeader(source)
+	h, err := format.ReadHeader(source)
 	if err != nil {
 		return fmt.Errorf("receive snapshot: %w", err)
 	}
 	if next := m.takePreparedImage(h); next != nil {
 		return m.image.replaceWith(next, func() { m.setReplica(next.replica, max(h.Index, index), h.Term, m.onRestore) })
 	}
-	source = io.MultiReader(bytes.NewReader(h.append(nil)), source)
+	source = io.MultiReader(bytes.NewReader(h.Append(nil)), source)
 	r := m.newReplica()
-	return m.image.install(installRequest{source: source, minIndex: index, clusterID: m.clusterID(), replica: r}, func(h frameHeader) {
+	return m.image.install(installRequest{source: source, minIndex: index, clusterID: m.clusterID(), replica: r}, func(h format.FrameHeader) {
 		m.setReplica(r, max(h.Index, index), h.Term, m.onRestore)
 	})
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -183,7 +185,7 @@ func TestFlushAmidARestore(t *testing.T) {
 	m.apply(t, 1, grant("old"))
 	m.setReplacing(true)
 	r := m.newReplica()
-	must(t, m.image.install(installRequest{source: &stream, replica: r}, func(h frameHeader) {
+	must(t, m.image.install(installRequest{source: &stream, replica: r}, func(h format.FrameHeader) {
 		m.captureChanges(nil)
 		m.setReplica(r, h.Index, h.Term, nil)
 	}))

@@ -12,6 +12,9 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -28,7 +31,7 @@ func growAmidACopy(t *testing.T, begun bool) {
 	m.apply(t, 1, grant("a"))
 	must(t, m.flush())
 	must(t, m.image.db.Close())
-	db, err := openDB(m.image.path, 0)
+	db, err := boltfile.Open(m.image.path, 0)
 	must(t, err)
 	m.image.db, m.image.mapping, m.image.copyTimeout = db, 0, 0
 
@@ -71,12 +74,12 @@ func growAmidACopy(t *testing.T, begun bool) {
 // TestMappingLeavesRoom: the mapping of an open database is far larger than its file,
 // even if the file is larger than usual.
 func TestMappingLeavesRoom(t *testing.T) {
-	if defaultMapping(addressLimit()) < roomyMapping {
+	if boltfile.DefaultMapping() < boltfile.RoomyMapping {
 		t.Skip("this system has few addresses")
 	}
 	path := t.TempDir()
 	d := openDir(t, path)
-	if d.image.mapping < roomyMapping {
+	if d.image.mapping < boltfile.RoomyMapping {
 		t.Errorf("%d bytes are mapped", d.image.mapping)
 	}
 	if runtime.GOOS != "linux" {
@@ -84,7 +87,7 @@ func TestMappingLeavesRoom(t *testing.T) {
 	}
 	check := func(dir, name string) {
 		t.Helper()
-		if got := int64(mapped(t, filepath.Join(filepath.Base(filepath.Dir(dir)), filepath.Base(dir), name), "Size:")) << 10; got < roomyMapping {
+		if got := int64(mapped(t, filepath.Join(filepath.Base(filepath.Dir(dir)), filepath.Base(dir), name), "Size:")) << 10; got < boltfile.RoomyMapping {
 			t.Errorf("the kernel has mapped %d bytes of %s", got, name)
 		}
 	}
@@ -94,23 +97,6 @@ func TestMappingLeavesRoom(t *testing.T) {
 		f.install(1)
 		check(f.path, imageName)
 	})
-}
-
-// TestMappingsLeaveAddressesForMemory: a process with a small address space must not
-// give nearly all of it to its databases.
-func TestMappingsLeaveAddressesForMemory(t *testing.T) {
-	if defaultMapping(0) < roomyMapping {
-		t.Skip("this system has few addresses")
-	}
-	for allowed, want := range map[uint64]int64{
-		1 << 30: tightMapping,
-		8 << 30: 1 << 30,
-		1 << 45: roomyMapping,
-	} {
-		if got := defaultMapping(allowed); got != want {
-			t.Errorf("of %d bytes of addresses a database gets %d, want %d", allowed, got, want)
-		}
-	}
 }
 
 // TestSizeIsKnownAtTheStart: the size of state.db decides whether there is room for a
@@ -181,7 +167,7 @@ func TestReadPagesAreLetGo(t *testing.T) {
 	before := mapped(t, logName, "Rss:")
 	must(t, s.unmap())
 	after := mapped(t, logName, "Rss:")
-	if before < entries*pieces*logPiece/1000/2 || after > before/10 {
+	if before < entries*pieces*format.LogPiece/1000/2 || after > before/10 {
 		t.Errorf("%d kB were mapped after reading, %d after letting go", before, after)
 	}
 	read()

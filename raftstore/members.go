@@ -60,6 +60,12 @@ func (s *Store) AddVoter(id, addr string) error {
 	return s.awaitFuture("add voter", s.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(addr), 0, changeTimeout))
 }
 
+// DemoteVoter takes the vote from a member, which continues to get the log. It works only on
+// the leader.
+func (s *Store) DemoteVoter(id string) error {
+	return s.awaitFuture("demote voter", s.raft.DemoteVoter(raft.ServerID(id), 0, changeTimeout))
+}
+
 // Remove removes a member.
 func (s *Store) Remove(id string) error {
 	return s.awaitFuture("remove server", s.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout))

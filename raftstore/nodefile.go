@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -38,11 +39,13 @@ type nodeFile struct {
 	Checksum string `json:"checksum"` // CRC-32C of the file with this field empty
 }
 
-func (f nodeFile) owner() fileOwner { return fileOwner{node: f.Node, incarnation: f.Incarnation} }
+func (f nodeFile) owner() format.FileOwner {
+	return format.FileOwner{Node: f.Node, Incarnation: f.Incarnation}
+}
 
 func (f nodeFile) encode() []byte {
 	f.Checksum = ""
-	f.Checksum = fmt.Sprintf("%08x", crc32.Checksum(f.marshal(), castagnoli))
+	f.Checksum = fmt.Sprintf("%08x", crc32.Checksum(f.marshal(), format.Castagnoli))
 	return f.marshal()
 }
 
@@ -77,7 +80,7 @@ func hasOwnChecksum(b []byte) bool {
 	if at < len(name) || len(b) < at+8 {
 		return false
 	}
-	sum := crc32.Update(crc32.Checksum(b[:at], castagnoli), castagnoli, b[at+8:])
+	sum := crc32.Update(crc32.Checksum(b[:at], format.Castagnoli), format.Castagnoli, b[at+8:])
 	return string(b[at:at+8]) == fmt.Sprintf("%08x", sum)
 }
 

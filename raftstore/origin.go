@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
 // originName is the file that holds an Origin. It is separate from node.json, because earlier
@@ -25,7 +27,7 @@ type Origin struct {
 
 func (o Origin) encode() []byte {
 	text := fmt.Appendf(nil, originFormat, o.ClusterID, o.Implicit, o.FencedBy)
-	return fmt.Appendf(text, " %08x\n", crc32.Checksum(text, castagnoli))
+	return fmt.Appendf(text, " %08x\n", crc32.Checksum(text, format.Castagnoli))
 }
 
 // ReadOrigin reads the record of a data directory, which may be in use. It returns a

@@ -9,8 +9,11 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/rollcall/rollcall/registry"
 	bolt "go.etcd.io/bbolt"
+
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // sendBody is send with a body that repeats a text up to a size.
@@ -56,16 +59,16 @@ func TestACopyDoesNotMapTheWholeFile(t *testing.T) {
 		t.Skip("pages are released on Linux only")
 	}
 	s := openLog(t, t.TempDir())
-	for i := range uint64(4 * minUnmapStep / (16 * logPiece)) {
+	for i := range uint64(4 * boltfile.MinUnmapStep / (16 * format.LogPiece)) {
 		must(t, s.StoreLog(large(i+1, 16)))
 	}
 	must(t, s.unmap())
 	must(t, s.view(func(tx *bolt.Tx) error {
-		c, err := pack(tx, t.Context().Err)
+		c, err := boltfile.Pack(tx, t.Context().Err)
 		must(t, err)
-		_, err = c.writeTo(io.Discard)
-		if kb := mapped(t, logName, "Rss:"); c.size() < 3*minUnmapStep || kb > 2*minUnmapStep>>10 {
-			t.Errorf("%d kB are mapped after a copy of %d bytes", kb, c.size())
+		_, err = c.WriteTo(io.Discard)
+		if kb := mapped(t, logName, "Rss:"); c.Size() < 3*boltfile.MinUnmapStep || kb > 2*boltfile.MinUnmapStep>>10 {
+			t.Errorf("%d kB are mapped after a copy of %d bytes", kb, c.Size())
 		}
 		return err
 	}))

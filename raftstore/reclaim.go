@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
 const (
@@ -22,7 +23,7 @@ const (
 	// log frees and fills most of its file between any two snapshots.
 	logReuseWithin  = 10 * time.Minute
 	retryCompaction = time.Minute
-	pieceOverhead   = 16 + pieceKeyLen // bytes that a page needs for a piece of the log, beside the piece
+	pieceOverhead   = 16 + format.PieceKeyLen // bytes that a page needs for a piece of the log, beside the piece
 )
 
 var compactionTask = failing.Task{
@@ -171,7 +172,7 @@ func (s *logStore) entriesWithin(limit, bytes uint64) uint64 {
 			if size += uint64(len(piece) + pieceOverhead); size > bytes {
 				return nil
 			}
-			if len(key) < pieceKeyLen {
+			if len(key) < format.PieceKeyLen {
 				entries++
 			}
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -90,7 +91,7 @@ func (r *Recovery) copyImage() error {
 	if err != nil {
 		return err
 	}
-	db, mapping, err := openWithRoom(path)
+	db, mapping, err := boltfile.OpenGrowable(path)
 	if err != nil {
 		return err
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -69,30 +70,30 @@ func (p *piece) encode() []byte {
 	case pieceCommit:
 		b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(b, p.length), p.sum)
 		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, p.revision), uint64(p.wall))
-		b = appendString(b, p.clusterID)
+		b = format.AppendString(b, p.clusterID)
 	}
 	return b
 }
 
 // decodePiece decodes a piece. Its data share memory with b.
 func decodePiece(b []byte) (piece, error) {
-	r := reader{b: b}
-	if v := r.byte(); v != pieceVersion {
+	r := format.NewReader(b)
+	if v := r.Byte(); v != pieceVersion {
 		return piece{}, fmt.Errorf("format version %d of a restore is not known to this program", v)
 	}
-	p := piece{kind: r.byte()}
-	copy(p.id[:], r.takeBytes(uint64(len(p.id))))
+	p := piece{kind: r.Byte()}
+	copy(p.id[:], r.TakeBytes(uint64(len(p.id))))
 	switch p.kind {
 	case pieceChunk:
-		p.offset = r.uint64()
-		p.data = r.takeBytes(uint64(len(r.b)))
+		p.offset = r.Uint64()
+		p.data = r.TakeBytes(uint64(r.Len()))
 	case pieceCommit:
-		p.commitInfo = commitInfo{r.uint64(), r.uint32(), r.uint64(), int64(r.uint64()), r.string()}
+		p.commitInfo = commitInfo{r.Uint64(), r.Uint32(), r.Uint64(), int64(r.Uint64()), r.Text()}
 	case pieceAbort:
 	default:
-		return piece{}, errCorrupt
+		return piece{}, format.ErrCorrupt
 	}
-	return p, r.finish()
+	return p, r.Finish()
 }
 
 // roomFactor times the size of a backup must be free on the disk. A restore stores the
@@ -143,7 +144,7 @@ func (s *Store) Upload(r io.Reader) (*Upload, error) {
 // receive copies the backup to the file and verifies it. It also checks that the disk
 // has room for the restore.
 func (u *Upload) receive(r io.Reader, checkRoom func(bytes uint64) error) error {
-	sum := crc32.New(castagnoli)
+	sum := crc32.New(format.Castagnoli)
 	size, err := copyWithRoom(io.MultiWriter(u.file, sum), r, checkRoom)
 	if err != nil {
 		return err

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -107,7 +109,7 @@ func (m *machine) appendChunk(p *piece, term uint64) (refused any, err error) {
 		if err != nil {
 			return nil, err
 		}
-		m.partialBackup = &partialBackup{id: p.id, term: term, file: file, sum: crc32.New(castagnoli)}
+		m.partialBackup = &partialBackup{id: p.id, term: term, file: file, sum: crc32.New(format.Castagnoli)}
 	}
 	in := m.partialBackup
 	if in == nil || in.id != p.id || in.size != p.offset {
@@ -138,7 +140,7 @@ func (m *machine) installBackup(p *piece, l *raft.Log) (refused any, err error) 
 		source: in.file, minIndex: l.Index, replica: r,
 		restart: func(r *registry.Replica) { r.Restart(how) },
 	}
-	return nil, m.image.install(a, func(frameHeader) {
+	return nil, m.image.install(a, func(format.FrameHeader) {
 		m.setReplica(r, l.Index, l.Term, func(revision uint64) {
 			m.lastRestore = finishedRestore{p.id, l.Index, revision}
 			if m.onRestore != nil {

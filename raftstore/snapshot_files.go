@@ -12,6 +12,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
 // openSnapshots opens Raft's store for the snapshots in the directory.
@@ -56,11 +58,11 @@ func verifySnapshot(dir string, s raft.SnapshotMeta, clusterID, former string) e
 		return err
 	}
 	defer f.Close()
-	h, err := readHeader(f)
+	h, err := format.ReadHeader(f)
 	switch {
 	case err != nil:
 		return newDamageError(path, "damaged", err)
-	case h.Index > s.Index || h.Length+uint64(len(h.append(nil)))+crc32.Size != uint64(s.Size):
+	case h.Index > s.Index || h.Length+uint64(len(h.Append(nil)))+crc32.Size != uint64(s.Size):
 		return newDamageError(path, "damaged: its header or size does not match its meta.json", nil)
 	case clusterID != "" && h.ClusterID != "" && h.ClusterID != clusterID && h.ClusterID != former:
 		return newDamageError(path, fmt.Sprintf("foreign: it belongs to cluster %s, not to %s", h.ClusterID, clusterID), nil)

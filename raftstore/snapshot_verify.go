@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/pages"
 )
 
@@ -73,8 +74,8 @@ func verifySnapshotCopy(dir, id string) error {
 		return nil
 	}
 	path := filepath.Join(dir, snapshotsName, id)
-	err := readSnapshot(path, func(f *os.File, h frameHeader) error {
-		return readFrame(f, h, io.Discard, func(piece func() error) error { return piece() })
+	err := readSnapshot(path, func(f *os.File, h format.FrameHeader) error {
+		return format.ReadFrame(f, h, io.Discard, func(piece func() error) error { return piece() })
 	})
 	if err != nil {
 		return &DamageError{Path: path, Problem: "damaged", Remedy: remedySnapshot, Err: err}
@@ -85,9 +86,9 @@ func verifySnapshotCopy(dir, id string) error {
 // verifySnapshotRecords verifies the records in a snapshot. Its checksums cannot tell whether
 // they were already damaged in state.db.
 func verifySnapshotRecords(ctx context.Context, path string) error {
-	return readSnapshot(path, func(f *os.File, h frameHeader) error {
+	return readSnapshot(path, func(f *os.File, h format.FrameHeader) error {
 		check, size := &imageCheck{foreign: true}, int64(h.Length)
-		err := pages.Verify(io.NewSectionReader(f, int64(len(h.append(nil))), size), size, func(bucket string, key, value []byte) error {
+		err := pages.Verify(io.NewSectionReader(f, int64(len(h.Append(nil))), size), size, func(bucket string, key, value []byte) error {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
@@ -104,13 +105,13 @@ func verifySnapshotRecords(ctx context.Context, path string) error {
 }
 
 // readSnapshot calls read with the file of a snapshot, positioned after its header.
-func readSnapshot(path string, read func(*os.File, frameHeader) error) error {
+func readSnapshot(path string, read func(*os.File, format.FrameHeader) error) error {
 	f, err := os.Open(filepath.Join(path, "state.bin"))
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	h, err := readHeader(f)
+	h, err := format.ReadHeader(f)
 	if err != nil {
 		return err
 	}

@@ -5,11 +5,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime/debug"
 	"sync"
 
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
-	"github.com/rollcall/rollcall/raftstore/pages"
 )
 
 // ErrInUse is returned by OpenDir when another process holds the directory.
@@ -49,18 +48,6 @@ func nameDamagedFile(dir, name string, err error) error {
 		return err
 	}
 	return newDamageError(filepath.Join(dir, name), "damaged", err)
-}
-
-// catchPanic calls f and turns two kinds of panics into errors: those of bbolt for a
-// malformed file, and faults in the memory mapping.
-func catchPanic(f func() error) (err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: %v", errCorrupt, p)
-		}
-	}()
-	return f()
 }
 
 // openFiles verifies the files of the directory, and then opens them.
@@ -115,8 +102,8 @@ func checkPresent(path string) error {
 func (d *Dir) verifyDBs(logs *logCheck, state *imageCheck) error {
 	var inLog, inImage error
 	var checks sync.WaitGroup
-	checks.Go(func() { inLog = verifyFile(filepath.Join(d.path, logName), logs.visit, logs.finish) })
-	checks.Go(func() { inImage = verifyFile(filepath.Join(d.path, imageName), state.visit, state.finish) })
+	checks.Go(func() { inLog = boltfile.Verify(filepath.Join(d.path, logName), logs.visit, logs.finish) })
+	checks.Go(func() { inImage = boltfile.Verify(filepath.Join(d.path, imageName), state.visit, state.finish) })
 	checks.Wait()
 	if inLog != nil {
 		return nameDamagedFile(d.path, logName, inLog)
@@ -125,23 +112,6 @@ func (d *Dir) verifyDBs(logs *logCheck, state *imageCheck) error {
 		return nameDamagedFile(d.path, imageName, inImage)
 	}
 	return logs.readJournal(d.path)
-}
-
-// verifyFile verifies a database without bbolt.
-func verifyFile(path string, visit pages.Visitor, finish func() error) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	if err := pages.Verify(f, info.Size(), visit); err != nil {
-		return err
-	}
-	return finish()
 }
 
 // openDBs removes temporary files, opens both databases, and repairs what a crash has
@@ -154,13 +124,13 @@ func (d *Dir) openDBs(logs *logCheck, state *imageCheck) error {
 	if err := removeSpools(d.path); err != nil {
 		return err
 	}
-	err := catchPanic(func() error {
-		logDB, _, err := openWithRoom(filepath.Join(d.path, logName))
+	err := boltfile.CatchPanic(func() error {
+		logDB, _, err := boltfile.OpenGrowable(filepath.Join(d.path, logName))
 		if err != nil {
 			return fmt.Errorf("open %s: %w", logName, err)
 		}
 		d.log = newLogStore(logDB, logs, d.disk)
-		stateDB, mapping, err := openWithRoom(path)
+		stateDB, mapping, err := boltfile.OpenGrowable(path)
 		if err != nil {
 			return fmt.Errorf("open %s: %w", imageName, err)
 		}
@@ -197,7 +167,7 @@ func (d *Dir) undoInterruptedFounding() error {
 // before Raft could remove the entries that the snapshot replaces.
 func (d *Dir) dropSupersededLog(logs *logCheck) error {
 	if logs.isSuperseded(d.snapshot) {
-		return d.log.DeleteRange(logs.head.first, logs.head.last)
+		return d.log.DeleteRange(logs.head.First, logs.head.Last)
 	}
 	return nil
 }
@@ -210,20 +180,20 @@ func (d *Dir) dropSupersededLog(logs *logCheck) error {
 // installation of that snapshot, and Open completes it.
 func (d *Dir) checkConsistent(logs *logCheck, state *imageCheck) error {
 	dir, s := d.path, d.snapshot
-	last := max(logs.head.last, s.Index)
+	last := max(logs.head.Last, s.Index)
 	if logs.isSuperseded(s) {
 		last = s.Index
 	}
 	switch {
-	case logs.head.first > s.Index+1 && !d.hadGap:
+	case logs.head.First > s.Index+1 && !d.hadGap:
 		return newDamageError(filepath.Join(dir, snapshotsName), fmt.Sprintf(
-			"a snapshot is missing: the log begins at entry %d, the newest snapshot ends at %d", logs.head.first, s.Index), nil)
-	case state.head.index > last && logs.head.journalGeneration() != 0:
+			"a snapshot is missing: the log begins at entry %d, the newest snapshot ends at %d", logs.head.First, s.Index), nil)
+	case state.head.Index > last && logs.head.JournalGeneration() != 0:
 		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
-			"this file or %s is older than %s: the log ends at entry %d, not at %d or later", journalName, imageName, last, state.head.index), nil)
-	case state.head.index > last:
+			"this file or %s is older than %s: the log ends at entry %d, not at %d or later", journalName, imageName, last, state.head.Index), nil)
+	case state.head.Index > last:
 		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
-			"older than %s: it ends at entry %d, not at %d or later", imageName, last, state.head.index), nil)
+			"older than %s: it ends at entry %d, not at %d or later", imageName, last, state.head.Index), nil)
 	case logs.currentTerm() < s.Term:
 		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
 			"older than the newest snapshot: its term is %d, not %d or later", logs.currentTerm(), s.Term), nil)

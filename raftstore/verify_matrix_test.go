@@ -14,9 +14,12 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
-	"github.com/rollcall/rollcall/raftstore/pages"
 	bolt "go.etcd.io/bbolt"
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/pages"
 )
 
 // matrix damages one file of a valid directory in one place after the other, and counts
@@ -73,7 +76,7 @@ func (m *matrix) try(place, what string, harmed []byte) bool {
 
 // verify runs the first checks of OpenDir.
 func (m *matrix) verify(file []byte) error {
-	own := fileOwner{node: "n1", incarnation: m.incarnation()}
+	own := format.FileOwner{Node: "n1", Incarnation: m.incarnation()}
 	r := bytes.NewReader(file)
 	if m.name == imageName {
 		c := &imageCheck{owner: own}
@@ -243,12 +246,12 @@ func small(t testing.TB) string {
 	must(t, d.log.StoreLogs(logs))
 	must(t, putBig(d.log))
 	d.image.queue.push(&capture{index: 1, renewals: bytes.Repeat([]byte{7}, 5000), records: []change{
-		{kind: 1, key: indexKey(1), value: bytes.Repeat([]byte{1}, 1800)},
-		{kind: 1, key: indexKey(2), value: bytes.Repeat([]byte{2}, 1800)},
-		{kind: 1, key: indexKey(3), value: bytes.Repeat([]byte{3}, 1800)},
-		{kind: 1, key: indexKey(4), value: bytes.Repeat([]byte{4}, 1800)},
-		{kind: 1, key: indexKey(5), value: bytes.Repeat([]byte{5}, 1800)},
-		{kind: 2, key: indexKey(1), value: []byte("short")},
+		{kind: 1, key: format.IndexKey(1), value: bytes.Repeat([]byte{1}, 1800)},
+		{kind: 1, key: format.IndexKey(2), value: bytes.Repeat([]byte{2}, 1800)},
+		{kind: 1, key: format.IndexKey(3), value: bytes.Repeat([]byte{3}, 1800)},
+		{kind: 1, key: format.IndexKey(4), value: bytes.Repeat([]byte{4}, 1800)},
+		{kind: 1, key: format.IndexKey(5), value: bytes.Repeat([]byte{5}, 1800)},
+		{kind: 2, key: format.IndexKey(1), value: []byte("short")},
 	}})
 	must(t, d.image.writeQueue())
 	must(t, d.Close())
@@ -411,44 +414,44 @@ func TestMetaOfSoundChecksum(t *testing.T) {
 func TestHeadOfSoundChecksum(t *testing.T) {
 	for name, change := range map[string]func(*testing.T, *bolt.Bucket){
 		logName + " one entry less": func(t *testing.T, b *bolt.Bucket) {
-			h, err := decodeLogHead(b.Get(headKey))
+			h, err := format.DecodeLogHead(b.Get(format.HeadKey))
 			must(t, err)
-			h.last--
-			must(t, b.Put(headKey, h.encode()))
+			h.Last--
+			must(t, b.Put(format.HeadKey, h.Encode()))
 		},
 		logName + " one entry more": func(t *testing.T, b *bolt.Bucket) {
-			h, err := decodeLogHead(b.Get(headKey))
+			h, err := format.DecodeLogHead(b.Get(format.HeadKey))
 			must(t, err)
-			h.last++
-			must(t, b.Put(headKey, h.encode()))
+			h.Last++
+			must(t, b.Put(format.HeadKey, h.Encode()))
 		},
-		logName + " none":      func(t *testing.T, b *bolt.Bucket) { must(t, b.Delete(headKey)) },
-		logName + " two heads": func(t *testing.T, b *bolt.Bucket) { must(t, b.Put([]byte("more"), b.Get(headKey))) },
+		logName + " none":      func(t *testing.T, b *bolt.Bucket) { must(t, b.Delete(format.HeadKey)) },
+		logName + " two heads": func(t *testing.T, b *bolt.Bucket) { must(t, b.Put([]byte("more"), b.Get(format.HeadKey))) },
 		imageName + " one record less": func(t *testing.T, b *bolt.Bucket) {
-			h, err := decodeImageHead(b.Get(headKey))
+			h, err := format.DecodeStateHead(b.Get(format.HeadKey))
 			must(t, err)
-			h.count--
-			must(t, b.Put(headKey, h.encode()))
+			h.Count--
+			must(t, b.Put(format.HeadKey, h.Encode()))
 		},
 		imageName + " another sum": func(t *testing.T, b *bolt.Bucket) {
-			h, err := decodeImageHead(b.Get(headKey))
+			h, err := format.DecodeStateHead(b.Get(format.HeadKey))
 			must(t, err)
-			h.sum++
-			must(t, b.Put(headKey, h.encode()))
+			h.Sum++
+			must(t, b.Put(format.HeadKey, h.Encode()))
 		},
 		imageName + " another generation": func(t *testing.T, b *bolt.Bucket) {
-			h, err := decodeImageHead(b.Get(headKey))
+			h, err := format.DecodeStateHead(b.Get(format.HeadKey))
 			must(t, err)
-			h.generation++
-			must(t, b.Put(headKey, h.encode()))
+			h.Generation++
+			must(t, b.Put(format.HeadKey, h.Encode()))
 		},
 	} {
 		path := small(t)
 		file, _, _ := strings.Cut(name, " ")
-		db, err := openDB(filepath.Join(path, file), 0)
+		db, err := boltfile.Open(filepath.Join(path, file), 0)
 		must(t, err)
 		must(t, db.Update(func(tx *bolt.Tx) error {
-			change(t, tx.Bucket([]byte(headBucket)))
+			change(t, tx.Bucket([]byte(format.HeadBucket)))
 			return nil
 		}))
 		must(t, db.Close())
@@ -467,7 +470,7 @@ func TestSoundPagesAreNotRefused(t *testing.T) {
 	oneAtATime(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		file := filepath.Join(t.TempDir(), "db")
-		db, err := openDB(file, 0)
+		db, err := boltfile.Open(file, 0)
 		must(t, err)
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(rt, "seed"), 0))
 		keys, length := 1+rng.Uint64N(400), 1+rng.IntN(900)
@@ -498,7 +501,7 @@ func churn(tx *bolt.Tx, rng *rand.Rand, keys uint64, length int) error {
 	}
 	from, deletes := rng.Uint64N(keys), rng.IntN(2) == 0
 	for i := range rng.Uint64N(keys) {
-		key := indexKey((from + i*(1+rng.Uint64N(3))) % keys)
+		key := format.IndexKey((from + i*(1+rng.Uint64N(3))) % keys)
 		if deletes {
 			err = b.Delete(key)
 		} else {

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/rollcall/rollcall/internal/lib/disk"
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 )
 
 // VerifyState verifies state.db in a data directory, and changes nothing. Its errors are those of
@@ -17,7 +18,7 @@ func verifyState(dir string) error {
 		return err
 	}
 	state := &imageCheck{owner: f.owner()}
-	if err := verifyFile(filepath.Join(dir, imageName), state.visit, state.finish); err != nil {
+	if err := boltfile.Verify(filepath.Join(dir, imageName), state.visit, state.finish); err != nil {
 		return nameDamagedFile(dir, imageName, err)
 	}
 	return nil

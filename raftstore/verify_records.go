@@ -6,15 +6,17 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
 // logCheck verifies the records of raft.db, and collects what is needed to open it.
 type logCheck struct {
-	owner    fileOwner
+	owner    format.FileOwner
 	snapshot uint64 // index of the newest snapshot
 
 	found           bool
-	head            logHead
+	head            format.LogHead
 	next            uint64 // index of the next entry
 	record          []byte // the pieces of the next entry so far
 	pieces          uint32 // number of these pieces
@@ -27,9 +29,9 @@ type logCheck struct {
 
 func (c *logCheck) visit(bucket string, key, value []byte) (err error) {
 	switch bucket {
-	case headBucket:
-		c.found, c.head, err = decodeOwnedHead(key, value, c.found, c.owner, decodeLogHead)
-		c.next = c.head.first
+	case format.HeadBucket:
+		c.found, c.head, err = decodeOwnedHead(key, value, c.found, c.owner, format.DecodeLogHead)
+		c.next = c.head.First
 		return err
 	case logBucket:
 		return c.visitPiece(key, value)
@@ -40,11 +42,11 @@ func (c *logCheck) visit(bucket string, key, value []byte) (err error) {
 // visitPiece verifies the next piece of an entry.
 func (c *logCheck) visitPiece(key, piece []byte) error {
 	if !c.isNextPiece(key) {
-		return fmt.Errorf("entry %d of %d to %d is missing or incomplete", c.next, c.head.first, c.head.last)
+		return fmt.Errorf("entry %d of %d to %d is missing or incomplete", c.next, c.head.First, c.head.Last)
 	}
 	c.record = append(c.record, piece...)
 	c.pieces++
-	if len(piece) == logPiece {
+	if len(piece) == format.LogPiece {
 		return nil
 	}
 	err := c.visitRecord(c.record)
@@ -54,12 +56,12 @@ func (c *logCheck) visitPiece(key, piece []byte) error {
 
 // isNextPiece says whether the key is that of the next piece.
 func (c *logCheck) isNextPiece(key []byte) bool {
-	return c.next <= c.head.last && bytes.Equal(key, pieceKey(c.next, c.pieces))
+	return c.next <= c.head.Last && bytes.Equal(key, format.PieceKey(c.next, c.pieces))
 }
 
 // visitRecord verifies the complete record of the next entry.
 func (c *logCheck) visitRecord(record []byte) error {
-	l, err := decodeLog(c.next, record)
+	l, err := format.DecodeLog(c.next, record)
 	if err != nil {
 		return err
 	}
@@ -83,18 +85,18 @@ func (c *logCheck) finish() error {
 		return errors.New("the head record is missing")
 	case c.pieces > 0:
 		return fmt.Errorf("the end of entry %d is missing", c.next)
-	case c.head.last > 0 && c.count != c.head.last-c.head.first+1:
-		return fmt.Errorf("the last entries are missing: there are only %d of entries %d to %d", c.count, c.head.first, c.head.last)
+	case c.head.Last > 0 && c.count != c.head.Last-c.head.First+1:
+		return fmt.Errorf("the last entries are missing: there are only %d of entries %d to %d", c.count, c.head.First, c.head.Last)
 	}
 	return nil
 }
 
 // isSuperseded says whether the snapshot replaces the whole log.
 func (c *logCheck) isSuperseded(s raft.SnapshotMeta) bool {
-	if s.Index == 0 || c.head.last == 0 {
+	if s.Index == 0 || c.head.Last == 0 {
 		return false
 	}
-	return c.head.last < s.Index || (c.snapshotTerm != 0 && c.snapshotTerm != s.Term)
+	return c.head.Last < s.Index || (c.snapshotTerm != 0 && c.snapshotTerm != s.Term)
 }
 
 // currentTerm returns Raft's current term.
@@ -106,52 +108,52 @@ func (c *logCheck) currentTerm() uint64 {
 
 // imageCheck verifies the records of state.db, and collects what is needed to open it.
 type imageCheck struct {
-	owner   fileOwner
+	owner   format.FileOwner
 	foreign bool // the file comes from a snapshot, so that another node may own it
 
 	found  bool
-	head   imageHead
+	head   format.StateHead
 	count  uint64
 	sum    uint64
 	chunks uint64
 }
 
 func (c *imageCheck) visit(bucket string, key, value []byte) (err error) {
-	if bucket == headBucket {
-		decode := decodeImageHead
+	if bucket == format.HeadBucket {
+		decode := format.DecodeStateHead
 		if c.foreign {
-			decode = func(b []byte) (imageHead, error) {
-				h, err := decodeImageHead(b)
-				h.fileOwner = c.owner
+			decode = func(b []byte) (format.StateHead, error) {
+				h, err := format.DecodeStateHead(b)
+				h.FileOwner = c.owner
 				return h, err
 			}
 		}
 		c.found, c.head, err = decodeOwnedHead(key, value, c.found, c.owner, decode)
 		return err
 	}
-	if bucket == renewalsBucket {
+	if bucket == format.RenewalsBucket {
 		return c.visitChunk(key, value)
 	}
 	return c.visitRecord(bucket, key, value)
 }
 
 func (c *imageCheck) visitChunk(key, value []byte) error {
-	if !bytes.Equal(key, chunkKey(c.chunks)) {
+	if !bytes.Equal(key, format.ChunkKey(c.chunks)) {
 		return fmt.Errorf("chunk %d of the packed renewals is missing", c.chunks)
 	}
-	_, err := decodeChunk(c.chunks, c.head.generation, value)
+	_, err := format.DecodeChunk(c.chunks, c.head.Generation, value)
 	c.chunks++
 	return err
 }
 
 func (c *imageCheck) visitRecord(bucket string, key, value []byte) error {
-	kind, ok := parseKind(bucket)
+	kind, ok := format.ParseKind(bucket)
 	if !ok {
 		return fmt.Errorf("unknown bucket %q", bucket)
 	}
 	c.count++
-	c.sum += recordHash(kind, key, value)
-	_, err := decodeRecord(kind, key, value)
+	c.sum += format.RecordHash(kind, key, value)
+	_, err := format.DecodeRecord(kind, key, value)
 	return err
 }
 
@@ -159,26 +161,26 @@ func (c *imageCheck) finish() error {
 	switch {
 	case !c.found:
 		return errors.New("the head record is missing")
-	case c.count != c.head.count || c.sum != c.head.sum:
-		return fmt.Errorf("records are missing or changed: there are %d, and the head counts %d", c.count, c.head.count)
-	case c.chunks != c.head.chunks:
-		return fmt.Errorf("packed renewals are missing: there are %d of %d chunks", c.chunks, c.head.chunks)
+	case c.count != c.head.Count || c.sum != c.head.Sum:
+		return fmt.Errorf("records are missing or changed: there are %d, and the head counts %d", c.count, c.head.Count)
+	case c.chunks != c.head.Chunks:
+		return fmt.Errorf("packed renewals are missing: there are %d of %d chunks", c.chunks, c.head.Chunks)
 	}
 	return nil
 }
 
 // decodeOwnedHead decodes the head of a file, and checks that it is the only one and
 // that this node owns the file.
-func decodeOwnedHead[H interface{ owner() fileOwner }](key, value []byte, found bool, own fileOwner, decode func([]byte) (H, error)) (bool, H, error) {
+func decodeOwnedHead[H interface{ Owner() format.FileOwner }](key, value []byte, found bool, own format.FileOwner, decode func([]byte) (H, error)) (bool, H, error) {
 	h, err := decode(value)
 	switch {
 	case err != nil:
 		return false, h, err
-	case found || !bytes.Equal(key, headKey):
+	case found || !bytes.Equal(key, format.HeadKey):
 		return false, h, errors.New("there is more than one head record")
-	case h.owner() != own:
-		m := h.owner()
-		return false, h, fmt.Errorf("foreign: it belongs to node %s/%s, not to %s/%s", m.node, m.incarnation, own.node, own.incarnation)
+	case h.Owner() != own:
+		m := h.Owner()
+		return false, h, fmt.Errorf("foreign: it belongs to node %s/%s, not to %s/%s", m.Node, m.Incarnation, own.Node, own.Incarnation)
 	}
 	return true, h, nil
 }

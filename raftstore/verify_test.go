@@ -17,9 +17,12 @@ import (
 	"testing/synctest"
 
 	"github.com/hashicorp/raft"
+	bolt "go.etcd.io/bbolt"
+
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
+	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/pages"
 	"github.com/rollcall/rollcall/registry"
-	bolt "go.etcd.io/bbolt"
 )
 
 // busy creates a directory with a log that has branch pages and overflow pages, and an
@@ -52,9 +55,9 @@ func someCapture(index, round uint64) *capture {
 	c := &capture{index: index, renewals: bytes.Repeat([]byte{byte(round)}, 3000)}
 	for i := range uint64(300) {
 		kind := registry.Kind(1 + i%2)
-		c.addChange(kind, indexKey(i*(round+1)), fmt.Appendf(nil, "value %d of round %d", i, round))
+		c.addChange(kind, format.IndexKey(i*(round+1)), fmt.Appendf(nil, "value %d of round %d", i, round))
 	}
-	c.addChange(registry.KindMeta, indexKey(4), nil)
+	c.addChange(registry.KindMeta, format.IndexKey(4), nil)
 	return c
 }
 
@@ -62,7 +65,7 @@ func someCapture(index, round uint64) *capture {
 // it.
 func content(d *Dir) (map[string]string, error) {
 	all := make(map[string]string)
-	err := catchPanic(func() error {
+	err := boltfile.CatchPanic(func() error {
 		first, last := d.log.bounds()
 		for i := first; i <= last && i > 0; i++ {
 			var l raft.Log
@@ -71,7 +74,7 @@ func content(d *Dir) (map[string]string, error) {
 			}
 			all[fmt.Sprint("log ", i)] = fmt.Sprint(l.Type, l.Term, l.AppendedAt.UnixNano(), string(l.Data))
 		}
-		all["stable"] = fmt.Sprint(d.log.head.stable)
+		all["stable"] = fmt.Sprint(d.log.head.Stable)
 		return d.image.db.View(func(tx *bolt.Tx) error { return dump(tx, all) })
 	})
 	return all, err

@@ -1,4 +1,4 @@
-package raftstore
+package boltfile
 
 import (
 	"io"
@@ -7,22 +7,22 @@ import (
 	bolt "go.etcd.io/bbolt"
 )
 
-// packedCopy is a copy of a database that has only its records. Snapshots, backups and
+// Packed is a copy of a database that has only its records. Snapshots, backups and
 // compactions write such copies. The file itself also has deleted records, in its free pages.
-type packedCopy struct {
+type Packed struct {
 	file    *pages.Packed
 	writing bool // values are read, not only measured
 }
 
-// minUnmapStep is how many bytes a copy reads before it releases their pages, which count as memory
+// MinUnmapStep is how many bytes a copy reads before it releases their pages, which count as memory
 // of the process. Each release walks the whole mapping, so a large file takes larger steps.
-const minUnmapStep = 8 << 20
+const MinUnmapStep = 8 << 20
 
-// pack lays out a copy of the database as of tx, which must stay open until the copy is written.
+// Pack lays out a copy of the database as of tx, which must stay open until the copy is written.
 // Both steps end early when interrupted returns an error.
-func pack(tx *bolt.Tx, interrupted func() error) (*packedCopy, error) {
-	c, pageSize := new(packedCopy), tx.DB().Info().PageSize
-	unmapStep, mapped := max(minUnmapStep, tx.Size()/64), int64(0)
+func Pack(tx *bolt.Tx, interrupted func() error) (*Packed, error) {
+	c, pageSize := new(Packed), tx.DB().Info().PageSize
+	unmapStep, mapped := max(MinUnmapStep, tx.Size()/64), int64(0)
 	records := func(b *bolt.Bucket) func(func(key, value []byte) error) error {
 		return func(add func(key, value []byte) error) error {
 			return b.ForEach(func(key, value []byte) error {
@@ -31,7 +31,7 @@ func pack(tx *bolt.Tx, interrupted func() error) (*packedCopy, error) {
 				}
 				if mapped += int64(len(key) + len(value)); mapped > unmapStep {
 					mapped = 0
-					_ = unmap(tx) // a failure only costs memory
+					_ = Unmap(tx) // a failure only costs memory
 				}
 				if c.writing && len(value) > 2*pageSize {
 					prefetch(value)
@@ -40,7 +40,7 @@ func pack(tx *bolt.Tx, interrupted func() error) (*packedCopy, error) {
 			})
 		}
 	}
-	return c, catchPanic(func() error {
+	return c, CatchPanic(func() error {
 		var buckets []pages.Bucket
 		err := tx.ForEach(func(name []byte, b *bolt.Bucket) error {
 			buckets = append(buckets, pages.Bucket{Name: string(name), ForEach: records(b)})
@@ -53,12 +53,13 @@ func pack(tx *bolt.Tx, interrupted func() error) (*packedCopy, error) {
 	})
 }
 
-// size returns the size of the copy in bytes.
-func (c *packedCopy) size() uint64 { return uint64(c.file.Size()) }
+// Size returns the size of the copy in bytes.
+func (c *Packed) Size() uint64 { return uint64(c.file.Size()) }
 
-func (c *packedCopy) writeTo(w io.Writer) (n int64, err error) {
+// WriteTo writes the copy.
+func (c *Packed) WriteTo(w io.Writer) (n int64, err error) {
 	c.writing = true
-	err = catchPanic(func() error {
+	err = CatchPanic(func() error {
 		n, err = c.file.WriteTo(w)
 		return err
 	})

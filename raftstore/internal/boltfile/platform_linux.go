@@ -1,4 +1,4 @@
-package raftstore
+package boltfile
 
 import (
 	"fmt"
@@ -9,11 +9,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// unmap releases the memory of the pages that this process has read from a database.
+// Unmap releases the memory of the pages that this process has read from a database.
 // The pages stay in the page cache of the system, and reading them again needs no
 // access to the disk, but they no longer count as memory of this process. The open
 // transaction keeps the mapping in place.
-func unmap(tx *bolt.Tx) error {
+func Unmap(tx *bolt.Tx) error {
 	info := tx.DB().Info()
 	size := uintptr(tx.Size())
 	size -= size % uintptr(info.PageSize)

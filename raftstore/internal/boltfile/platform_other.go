@@ -1,13 +1,13 @@
 //go:build !linux
 
-package raftstore
+package boltfile
 
 import (
 	bolt "go.etcd.io/bbolt"
 )
 
-// unmap does nothing on this system.
-func unmap(*bolt.Tx) error { return nil }
+// Unmap does nothing on this system.
+func Unmap(*bolt.Tx) error { return nil }
 
 // addressLimit does not know the limit on this system.
 func addressLimit() uint64 { return 0 }

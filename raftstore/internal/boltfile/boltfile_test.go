@@ -1,0 +1,20 @@
+package boltfile
+
+import "testing"
+
+// TestMappingsLeaveAddressesForMemory: a process with a small address space must not
+// give nearly all of it to its databases.
+func TestMappingsLeaveAddressesForMemory(t *testing.T) {
+	if mappingFor(0) < RoomyMapping {
+		t.Skip("this system has few addresses")
+	}
+	for allowed, want := range map[uint64]int64{
+		1 << 30: tightMapping,
+		8 << 30: 1 << 30,
+		1 << 45: RoomyMapping,
+	} {
+		if got := mappingFor(allowed); got != want {
+			t.Errorf("of %d bytes of addresses a database gets %d, want %d", allowed, got, want)
+		}
+	}
+}
