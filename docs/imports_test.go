@@ -32,7 +32,7 @@ raftstore/pages:
 raftstore/internal/journal raftstore/internal/failpoint raftstore/internal/chanlock raftstore/internal/raftlogger:
 raftstore/internal/watchdog raftstore/internal/durable: raftstore/internal/failpoint
 raftstore/internal/format: registry
-raftstore/internal/boltfile: raftstore/pages raftstore/internal/*
+raftstore/internal/boltfile raftstore/internal/raftfix: raftstore/pages raftstore/internal/*
 raftstore: registry raftstore/pages raftstore/internal/*
 gossip/gossiptest internal/peer/peertest:
 gossip: gossip/gossiptest

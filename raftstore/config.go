@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
+	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlogger"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -141,7 +142,7 @@ func (c *Config) raftConfig() *raft.Config {
 }
 
 // Logger returns a logger for hashicorp's packages that writes to l.
-func Logger(l *slog.Logger) hclog.Logger { return raftlogger.New(l, errFollowerLags) }
+func Logger(l *slog.Logger) hclog.Logger { return raftlogger.New(l, raftfix.ErrFollowerLags) }
 
 // reloadConfig changes the configuration of the running Raft.
 func (s *Store) reloadConfig(change func(*raft.ReloadableConfig)) error {

@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
@@ -240,7 +241,7 @@ func (d *Dir) writeFile(name string, content []byte) error {
 // joined a cluster.
 func (d *Dir) Fresh() bool {
 	_, last := d.log.bounds()
-	term, _ := d.log.GetUint64([]byte(keyCurrentTerm))
+	term, _ := d.log.GetUint64([]byte(raftfix.KeyCurrentTerm))
 	return last == 0 && term == 0 && d.snapshot.Index == 0
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -197,7 +198,7 @@ func TestFoundingCutShortIsBegunAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "data")
 		d := openDir(t, path)
-		must(t, d.log.SetUint64([]byte(keyCurrentTerm), 1))
+		must(t, d.log.SetUint64([]byte(raftfix.KeyCurrentTerm), 1))
 		if d.Fresh() {
 			t.Error("fresh with a term")
 		}
@@ -208,7 +209,7 @@ func TestFoundingCutShortIsBegunAgain(t *testing.T) {
 	})
 	path := filepath.Join(t.TempDir(), "data")
 	d := openDir(t, path)
-	must(t, d.log.SetUint64([]byte(keyCurrentTerm), 2))
+	must(t, d.log.SetUint64([]byte(raftfix.KeyCurrentTerm), 2))
 	must(t, d.Close())
 	if openDir(t, path).Fresh() {
 		t.Error("a term in which others may have been elected was forgotten")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
@@ -116,7 +117,7 @@ func TestAFailedStoreEndsInOrder(t *testing.T) {
 			term := make(chan error, 1)
 			if op == "stable store" {
 				go func() {
-					term <- (&raftValues{logStore: s.log, raftStopping: s.raftStopping}).SetUint64([]byte(keyCurrentTerm), 99)
+					term <- s.stableStore().SetUint64([]byte(raftfix.KeyCurrentTerm), 99)
 				}()
 			}
 			if err := <-fatal; !errors.Is(err, ErrDisk) || !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), op) {

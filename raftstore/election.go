@@ -82,8 +82,8 @@ func (s *Store) NoteUnreachable(serverID string) {
 	}
 }
 
-// noteRequest is called for each AppendEntries request, before Raft responds to it.
-func (e *elector) noteRequest(req *raft.AppendEntriesRequest) {
+// NoteRequest is called for each AppendEntries request, before Raft responds to it.
+func (e *elector) NoteRequest(req *raft.AppendEntriesRequest) {
 	if req.Term < e.store.Term() {
 		return
 	}
@@ -222,7 +222,7 @@ func (e *elector) campaign(ctx context.Context) {
 			return
 		}
 	}
-	started := s.gate.startElection(ctx, req.RPCHeader, func() bool {
+	started := s.gate.StartElection(ctx, req.RPCHeader, func() bool {
 		if !unchanged() || !e.backs(req) {
 			return false
 		}

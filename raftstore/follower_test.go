@@ -237,13 +237,13 @@ func TestGapAfterARepeatedSnapshotIsRepaired(t *testing.T) {
 func TestHeartbeatOfANewTermWaitsForTheMainLoop(t *testing.T) {
 	withFollower(t, func(t *testing.T, f *scriptedFollower) {
 		f.append(0, 0, grantEntries(1, 2, 2))
-		fastPath, fast := f.gate.fastPath, 0
-		f.gate.fastPath = func(rpc raft.RPC) { fast++; fastPath(rpc) }
+		fastPath, fast := f.gate.FastPath, 0
+		f.gate.FastPath = func(rpc raft.RPC) { fast++; fastPath(rpc) }
 		term := f.Term() + 1
 		for want := range 2 { // only the first heartbeat changes the term
 			responses := make(chan raft.RPCResponse, 1)
 			header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("new"), Addr: []byte("new")}
-			f.gate.heartbeat(t.Context(), raft.RPC{Command: &raft.AppendEntriesRequest{RPCHeader: header, Term: term}, RespChan: responses})
+			f.gate.Heartbeat(t.Context(), raft.RPC{Command: &raft.AppendEntriesRequest{RPCHeader: header, Term: term}, RespChan: responses})
 			must(t, (<-responses).Error)
 			if fast != want || f.Term() != term {
 				t.Errorf("%d heartbeats took the fast path, want %d; the term is %d, want %d", fast, want, f.Term(), term)

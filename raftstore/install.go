@@ -32,7 +32,7 @@ import (
 type snapshotReceiver struct {
 	store             *Store
 	transportRequests <-chan raft.RPC
-	installLock       chanlock.Lock // held while a snapshot is loaded and installed; see also orderedSnapshot
+	installLock       chanlock.Lock // held while a snapshot is loaded and installed; see also raftfix.OrderedFSM
 	receiving         sync.WaitGroup
 
 	mu     sync.Mutex // guards the fields below
@@ -65,7 +65,7 @@ func (in *snapshotReceiver) run(ctx context.Context) {
 				in.receiving.Go(func() { in.serveSnapshot(ctx, rpc, req) })
 				continue
 			}
-			in.store.gate.forward(ctx, rpc)
+			in.store.gate.Forward(ctx, rpc)
 		}
 	}
 }
@@ -80,7 +80,7 @@ var errSuperseded = errors.New("a newer snapshot is arriving")
 
 // serveSnapshot responds to a leader that sends a snapshot.
 func (in *snapshotReceiver) serveSnapshot(ctx context.Context, rpc raft.RPC, req *raft.InstallSnapshotRequest) {
-	response, needed := in.store.gate.needsSnapshot(ctx, req)
+	response, needed := in.store.gate.NeedsSnapshot(ctx, req)
 	if needed {
 		response = in.receiveSnapshot(ctx, req, rpc.Reader)
 	}
@@ -99,7 +99,7 @@ func (in *snapshotReceiver) receiveSnapshot(ctx context.Context, req *raft.Insta
 		answer, err = in.installSnapshot(ctx, r)
 	}
 	if err != nil {
-		answer = in.store.gate.failure(err)
+		answer = in.store.gate.Failure(err)
 	}
 	if !errors.Is(answer.Error, errSuperseded) {
 		in.store.cfg.Failing.Report(receiveTask, answer.Error)
@@ -208,7 +208,7 @@ func (in *snapshotReceiver) installSnapshot(ctx context.Context, r *receivedSnap
 			err = errors.Join(err, left.db.Close())
 		}
 	}()
-	return in.store.gate.install(ctx, r.request), nil
+	return in.store.gate.Install(ctx, r.request), nil
 }
 
 // installing returns the snapshot that Raft is to install, or nil.

@@ -7,19 +7,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	bolt "go.etcd.io/bbolt"
 
 	"github.com/rollcall/rollcall/raftstore/internal/format"
-	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
-)
-
-// The keys under which hashicorp/raft stores its term and its last vote.
-const (
-	keyCurrentTerm   = "CurrentTerm"
-	keyVoteTerm      = "LastVoteTerm"
-	keyVoteCandidate = "LastVoteCand"
+	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 )
 
 // Set stores one of Raft's own values, see format.LogHead.Stable.
@@ -69,56 +61,10 @@ func (s *logStore) GetUint64(key []byte) (uint64, error) {
 	return 0, fmt.Errorf("%s is not a number: %w", key, format.ErrCorrupt)
 }
 
-// raftValues is the stable store that a running Raft uses.
-type raftValues struct {
-	*logStore
-	raftStopping <-chan struct{} // see Store.raftStopping
-	voteTerm     uint64          // of the vote that Raft is storing; only its main loop uses it
-}
-
-// Set stores a value. It stores the candidate of a vote together with the term, which Raft passes
-// first. After a crash between two writes, the node would take its previous vote for one in the new
-// term, and confirm it without comparing logs (hashicorp/raft#661).
-func (v *raftValues) Set(key, value []byte) error {
-	if string(key) != keyVoteCandidate {
-		return v.logStore.Set(key, value)
-	}
-	return v.setAll(map[string][]byte{keyVoteTerm: binary.BigEndian.AppendUint64(nil, v.voteTerm), keyVoteCandidate: bytes.Clone(value)})
-}
-
-// SetUint64 stores a number, see logStore.SetUint64. Raft panics if it cannot store its
-// term, so this method does not return such an error.
-//
-// If the disk is full, it tries again; the watchdog forgives two such errors. After any
-// other error the watchdog has asked the node to stop, and the method waits for that.
-// Then it returns nil. That is safe, because no other node learns of the term any more,
-// and no vote is stored.
-func (v *raftValues) SetUint64(key []byte, n uint64) error {
-	if string(key) == keyVoteTerm {
-		v.voteTerm = n // see Set
-		return nil
-	}
-	for {
-		err := v.logStore.SetUint64(key, n)
-		if err == nil || string(key) != keyCurrentTerm {
-			return err
-		}
-		again := time.After(watchdog.FullDiskRetry)
-		if v.disk.WriteError() != nil {
-			again = nil
-		}
-		select {
-		case <-again:
-		case <-v.raftStopping:
-			return nil
-		}
-	}
-}
-
 // foundingInterrupted says whether Raft has stored the term of a founding, and nothing
 // else.
 func (s *logStore) foundingInterrupted() bool {
 	head := s.currentHead()
-	term, err := s.GetUint64([]byte(keyCurrentTerm))
+	term, err := s.GetUint64([]byte(raftfix.KeyCurrentTerm))
 	return head.Last == 0 && len(head.Stable) == 1 && term == 1 && err == nil
 }

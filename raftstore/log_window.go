@@ -1,6 +1,10 @@
 package raftstore
 
-import "github.com/hashicorp/raft"
+import (
+	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/format"
+)
 
 // The newest entries are read once for each follower, and once more to be applied.
 // Keeping them in memory saves reading and decoding them.
@@ -16,10 +20,6 @@ type logWindow struct {
 	room    []raft.Log // allocated once, so that its size does not depend on when the log was cut
 	bytes   int
 }
-
-// payloadSize returns how many bytes an entry carries. The pieces of a backup are in
-// the extensions, everything else is in the data.
-func payloadSize(l *raft.Log) int { return len(l.Data) + len(l.Extensions) }
 
 func (w *logWindow) get(index uint64, l *raft.Log) bool {
 	if len(w.entries) == 0 || index < w.entries[0].Index {
@@ -39,7 +39,7 @@ func (w *logWindow) push(l *raft.Log) {
 		w.moveToFront()
 	}
 	w.entries = append(w.entries, *l)
-	w.bytes += payloadSize(l)
+	w.bytes += format.PayloadSize(l)
 	for len(w.entries) > windowEntries || (w.bytes > windowBytes && len(w.entries) > 1) {
 		w.dropOldest()
 	}
@@ -56,7 +56,7 @@ func (w *logWindow) moveToFront() {
 
 // dropOldest removes the oldest entry.
 func (w *logWindow) dropOldest() {
-	w.bytes -= payloadSize(&w.entries[0])
+	w.bytes -= format.PayloadSize(&w.entries[0])
 	w.entries[0] = raft.Log{} // so that its data can be freed
 	w.entries = w.entries[1:]
 }
@@ -64,7 +64,7 @@ func (w *logWindow) dropOldest() {
 // cutBack removes the entries from low to the end.
 func (w *logWindow) cutBack(low uint64) {
 	for n := len(w.entries); n > 0 && w.entries[n-1].Index >= low; n-- {
-		w.bytes -= payloadSize(&w.entries[n-1])
+		w.bytes -= format.PayloadSize(&w.entries[n-1])
 		w.entries[n-1] = raft.Log{}
 		w.entries = w.entries[:n-1]
 	}

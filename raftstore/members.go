@@ -1,13 +1,13 @@
 package raftstore
 
 import (
-	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 )
 
 // changeTimeout bounds how long a change of the configuration waits for the change
@@ -73,16 +73,11 @@ func (s *Store) Remove(id string) error {
 
 // ErrAsked is returned by Transfer for a server that was asked earlier in the same term
 // to take over, and did not.
-var ErrAsked = errors.New("this server was asked to take over earlier in this term, and did not")
+var ErrAsked = raftfix.ErrAsked
 
 // Transfer hands the leadership over to another voter. It returns nil when this node
 // has stopped leading, and an error if the voter has not taken over within three
-// election timeouts.
-//
-// No voter is asked twice in one term. hashicorp/raft 1.8.0 passes the request to bring
-// the voter up to date to the goroutine that replicates to it. If that goroutine has
-// not accepted an earlier request, Raft waits without end, and the leader refuses all
-// entries until then, even after it was elected again (hashicorp/raft#696).
+// election timeouts. No voter is asked twice in one term, see ErrAsked.
 func (s *Store) Transfer(to string) error {
 	servers, err := s.Servers()
 	if err != nil {
@@ -92,75 +87,10 @@ func (s *Store) Transfer(to string) error {
 	if i < 0 {
 		return fmt.Errorf("transfer leadership: the configuration has no server %s", to)
 	}
-	if !s.askedToLead.add(to, s.Term()) {
-		return fmt.Errorf("transfer leadership to %s: %w", to, ErrAsked)
-	}
-	err = s.transferTo(servers[i])
-	switch {
-	case err == nil:
-	case wasNeverStarted(err):
-		s.askedToLead.remove(to)
-	default:
-		s.askedToLead.add(to, s.Term()) // if an election came in between, Raft may have asked in the later term
-	}
-	return err
+	return s.transfers.Run(s.raft, raft.ServerID(to), raft.ServerAddress(servers[i].Addr), s.elector.timing.transferTimeout(), s.raftStopped)
 }
 
-// transferTo starts a transfer as soon as Raft has finished the previous one. Raft
-// reports the result of a transfer first, and refuses the next one until its request to
-// the voter has returned.
-func (s *Store) transferTo(to Server) error {
-	timeout := s.elector.timing.transferTimeout()
-	deadline := time.Now().Add(2 * timeout) // Raft waits this long for one transfer
-	for {
-		f := s.raft.LeadershipTransferToServer(raft.ServerID(to.ID), raft.ServerAddress(to.Addr))
-		err := s.awaitFuture("transfer leadership to "+to.ID, f)
-		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || time.Now().After(deadline) {
-			return err
-		}
-		time.Sleep(10 * time.Millisecond)
-	}
-}
-
-// askedServers holds the servers that were asked to take over in one term.
-type askedServers struct {
-	mu   sync.Mutex
-	term uint64
-	ids  map[string]bool
-}
-
-// add remembers a server. It returns false if the server was asked before in that term.
-func (a *askedServers) add(id string, term uint64) bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if term != a.term {
-		a.term, a.ids = term, make(map[string]bool)
-	}
-	if a.ids[id] {
-		return false
-	}
-	a.ids[id] = true
-	return true
-}
-
-func (a *askedServers) remove(id string) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	delete(a.ids, id)
-}
-
-// awaitFuture waits for Raft's answer or until Raft has stopped, because Raft leaves
-// some futures unanswered when it stops.
+// awaitFuture waits until a future is complete or Raft has stopped.
 func (s *Store) awaitFuture(what string, f raft.Future) error {
-	answer := make(chan error, 1)
-	go func() { answer <- f.Error() }()
-	select {
-	case err := <-answer:
-		if err != nil {
-			return fmt.Errorf("%s: %w", what, err)
-		}
-		return nil
-	case <-s.raftStopped:
-		return fmt.Errorf("%s: %w", what, ErrClosed)
-	}
+	return raftfix.Await(what, f, s.raftStopped)
 }

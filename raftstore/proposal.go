@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -19,7 +21,7 @@ var (
 	// committed later.
 	ErrIndeterminate = errors.New("the entry may or may not be committed")
 	// ErrClosed is returned by the methods of a Store that was closed.
-	ErrClosed = errors.New("store is closed")
+	ErrClosed = raftfix.ErrClosed
 )
 
 // Proposal is an entry that was handed to Raft.
@@ -77,16 +79,10 @@ func (p *Proposal) awaitResult() {
 // ErrAbortedByRestore and errors of the log store. ErrRaftShutdown belongs to them,
 // because Raft also returns it for an entry that was committed and not yet applied.
 func classifyProposalError(err error) error {
-	if wasNeverStarted(err) {
+	if raftfix.WasNeverStarted(err) {
 		return fmt.Errorf("%w: %w", ErrNotLeader, err)
 	}
 	return fmt.Errorf("%w: %w", ErrIndeterminate, err)
-}
-
-// wasNeverStarted says whether the error means that Raft has not begun the operation
-// and never will.
-func wasNeverStarted(err error) bool {
-	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipTransferInProgress) || errors.Is(err, raft.ErrEnqueueTimeout)
 }
 
 // proposals counts the pending proposals, so that Close can wait for them before it

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -201,7 +202,7 @@ func (r *Recovery) saveCluster(clusterID, former string) error {
 // restartState makes the state belong to the new cluster, at the index after the end of
 // the log.
 func (r *Recovery) restartState(clusterID string) error {
-	term, err := r.dir.log.GetUint64([]byte(keyCurrentTerm))
+	term, err := r.dir.log.GetUint64([]byte(raftfix.KeyCurrentTerm))
 	if err != nil {
 		return err
 	}

@@ -72,6 +72,14 @@ func (k *snapshotKeeper) current() keptSnapshot {
 	return k.newest
 }
 
+// checkNewest returns errReplaced if the newest snapshot ends after the one with that id.
+func (k *snapshotKeeper) checkNewest(id string) error {
+	if _, index, _ := parseSnapshotName(id); index < k.current().index {
+		return errReplaced
+	}
+	return nil
+}
+
 // Create begins a snapshot, which becomes the newest when it is closed.
 func (k *snapshotKeeper) Create(version raft.SnapshotVersion, index, term uint64, configuration raft.Configuration,
 	configurationIndex uint64, trans raft.Transport,

@@ -16,6 +16,8 @@
 // The package does not interpret commands and decides nothing about leases: package
 // registry does. It does not know the network, because the caller passes in a
 // raft.Transport, nor which nodes should be members, which package membership decides.
+//
+// Package internal/raftfix lists where the store corrects the behaviour of hashicorp/raft.
 package raftstore
 
 import (
@@ -30,6 +32,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -44,7 +47,7 @@ var ErrDisk = watchdog.ErrDisk
 type Store struct {
 	cfg       Config
 	raft      *raft.Raft
-	gate      *requestGate
+	gate      *raftfix.Gate
 	elector   *elector
 	lease     leaderLease
 	snapshots checkedSnapshots
@@ -67,7 +70,7 @@ type Store struct {
 	stuck         atomic.Pointer[error]     // see Stuck
 	arriving      atomic.Int32              // snapshots that are being received or installed
 	reloading     sync.Mutex                // see reloadConfig
-	askedToLead   askedServers
+	transfers     raftfix.Transfers
 
 	cancel       context.CancelFunc
 	tasks        sync.WaitGroup
@@ -106,7 +109,8 @@ func newStore(cfg Config) *Store {
 		flushNow: make(chan struct{}, 1), logGrown: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1),
 		raftStopping: make(chan struct{}), raftStopped: make(chan struct{}),
 	}
-	s.gate, s.elector = newRequestGate(s), newElector(s)
+	s.elector = newElector(s)
+	s.gate = raftfix.NewGate(s.elector, s.log.contains)
 	s.metrics = newMetrics(s)
 	s.disk.OnHung, s.disk.OnFatal, s.disk.Observe = cfg.OnHung, s.reportFatal, s.metrics.observeDiskCall
 	s.disk.Stuck = s.Stuck
@@ -149,19 +153,25 @@ func (s *Store) start() error {
 	if err := s.loadReplica(); err != nil {
 		return err
 	}
-	s.raft, err = raft.NewRaft(s.cfg.raftConfig(), orderedMachine{s.machine, s}, s.log, &raftValues{logStore: s.log, raftStopping: s.raftStopping}, s.snapshots, newQuietTransport(s.cfg.Transport, s))
+	fsm := raftfix.OrderedFSM{BatchingFSM: s.machine, InstallLock: receiver.installLock, Stopping: s.raftStopping, CheckNewest: s.keeper.checkNewest}
+	s.raft, err = raft.NewRaft(s.cfg.raftConfig(), fsm, s.log, s.stableStore(), s.snapshots, newQuietTransport(s.cfg.Transport, s))
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
+	s.gate.Attach(s.raft)
 	s.leaderships.observe(s.raft)
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
-	s.cfg.Transport.SetHeartbeatHandler(func(rpc raft.RPC) { s.gate.heartbeat(ctx, rpc) })
+	s.cfg.Transport.SetHeartbeatHandler(func(rpc raft.RPC) { s.gate.Heartbeat(ctx, rpc) })
 	detector := &stuckDetector{store: s, receiver: receiver}
 	for _, task := range []func(context.Context){s.disk.Watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.reclaimSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, s.keeper.run, detector.run, s.elector.run} {
 		s.tasks.Go(func() { task(ctx) })
 	}
 	return nil
+}
+
+func (s *Store) stableStore() raft.StableStore {
+	return &raftfix.StableStore{StableStore: s.log, SetAll: s.log.setAll, Disk: s.disk, Stopping: s.raftStopping}
 }
 
 // loadReplica fills the replica from state.db. If a crash interrupted the installation

@@ -48,7 +48,7 @@ func (d *stuckDetector) run(ctx context.Context) {
 	s := d.store
 	tick := time.NewTicker(time.Duration(float64(stuckCheckEvery) * max(float64(s.cfg.Calm), s.cfg.Multiplier)))
 	defer tick.Stop()
-	for probe := s.gate.requests; ; {
+	for probe := s.gate.Probe(); ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -56,7 +56,7 @@ func (d *stuckDetector) run(ctx context.Context) {
 			probe = nil
 		case <-tick.C:
 			d.report(d.check(probe == nil))
-			probe = s.gate.requests
+			probe = s.gate.Probe()
 		}
 	}
 }

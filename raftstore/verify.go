@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 )
 
 // ErrInUse is returned by OpenDir when another process holds the directory.
@@ -160,7 +161,7 @@ func (d *Dir) undoInterruptedFounding() error {
 	if d.snapshot.Index > 0 || !d.log.foundingInterrupted() {
 		return nil
 	}
-	return d.log.Set([]byte(keyCurrentTerm), nil)
+	return d.log.Set([]byte(raftfix.KeyCurrentTerm), nil)
 }
 
 // dropSupersededLog completes the installation of a snapshot. A crash interrupted it

@@ -19,6 +19,7 @@ import (
 
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/pages"
 )
 
@@ -242,7 +243,7 @@ func small(t testing.TB) string {
 		l.Data = bytes.Repeat([]byte{byte(i)}, 2500)
 		logs = append(logs, l)
 	}
-	must(t, d.log.SetUint64([]byte(keyCurrentTerm), 61))
+	must(t, d.log.SetUint64([]byte(raftfix.KeyCurrentTerm), 61))
 	must(t, d.log.StoreLogs(logs))
 	must(t, putBig(d.log))
 	d.image.queue.push(&capture{index: 1, renewals: bytes.Repeat([]byte{7}, 5000), records: []change{

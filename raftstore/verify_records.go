@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 )
 
 // logCheck verifies the records of raft.db, and collects what is needed to open it.
@@ -102,7 +103,7 @@ func (c *logCheck) isSuperseded(s raft.SnapshotMeta) bool {
 // currentTerm returns Raft's current term.
 func (c *logCheck) currentTerm() uint64 {
 	s := logStore{head: c.head}
-	term, _ := s.GetUint64([]byte(keyCurrentTerm))
+	term, _ := s.GetUint64([]byte(raftfix.KeyCurrentTerm))
 	return term
 }
 

@@ -21,6 +21,7 @@ import (
 
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/pages"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -39,7 +40,7 @@ func busy(t testing.TB) string {
 		}
 		logs = append(logs, l)
 	}
-	must(t, d.log.SetUint64([]byte(keyCurrentTerm), 61))
+	must(t, d.log.SetUint64([]byte(raftfix.KeyCurrentTerm), 61))
 	for batch := range slices.Chunk(logs, 50) {
 		must(t, d.log.StoreLogs(batch))
 	}

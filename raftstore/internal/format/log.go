@@ -17,6 +17,10 @@ const (
 	LogRecordOverhead = 1 + 1 + 8 + 8 + 4 + 4
 )
 
+// PayloadSize returns how many bytes an entry carries. The pieces of a backup are in
+// the extensions, everything else is in the data.
+func PayloadSize(l *raft.Log) int { return len(l.Data) + len(l.Extensions) }
+
 // EncodeLog encodes a log entry: version, type, term, the time when the leader appended
 // it (Unix nanoseconds, 0 if unknown), extensions, data, and a CRC-32C that also covers
 // the index.

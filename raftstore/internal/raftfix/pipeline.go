@@ -1,4 +1,4 @@
-package raftstore
+package raftfix
 
 import (
 	"context"
@@ -21,8 +21,9 @@ type drainedPipeline struct {
 	stopped   chan struct{}
 }
 
-// drainPipeline starts a goroutine that ends with Close. It calls observe before Raft gets a response.
-func drainPipeline(inner raft.AppendPipeline, observe func(raft.AppendFuture)) *drainedPipeline {
+// DrainPipeline returns a pipeline whose responses are read even if Raft does not read them. It starts
+// a goroutine that ends with Close, and calls observe before Raft gets a response.
+func DrainPipeline(inner raft.AppendPipeline, observe func(raft.AppendFuture)) raft.AppendPipeline {
 	ctx, stop := context.WithCancel(context.Background())
 	p := &drainedPipeline{AppendPipeline: inner, responses: make(chan raft.AppendFuture, unreadResponses), stop: stop, stopped: make(chan struct{})}
 	go p.drain(ctx, inner.Consumer(), observe)

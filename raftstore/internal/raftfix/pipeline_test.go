@@ -1,4 +1,4 @@
-package raftstore
+package raftfix
 
 import (
 	"testing"
@@ -20,7 +20,7 @@ func (p unbufferedPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.Appe
 
 func TestRequestsDoNotBlockWhenRaftStopsReading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // which fails if a goroutine blocks forever
-		p := drainPipeline(make(unbufferedPipeline), func(raft.AppendFuture) {})
+		p := DrainPipeline(make(unbufferedPipeline), func(raft.AppendFuture) {})
 		for range 20 {
 			_, err := p.AppendEntries(nil, nil)
 			must(t, err)
