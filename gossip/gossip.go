@@ -227,7 +227,7 @@ func (g *Gossip) startMemberlist() error {
 
 func (g *Gossip) warnEvicted(from net.Addr) {
 	if suppressed, ok := g.warn.Allow("stream limit"); ok {
-		g.config.Logger.Warn("too many connections on the gossip port; let only nodes reach it",
+		g.config.Logger.Warn("too many connections on the gossip port; allow only the cluster's nodes to reach it",
 			"peer", from.String(), "limit", maxStreams, "limit_per_source", maxStreamsPerSource, "suppressed", suppressed)
 	}
 }

@@ -226,7 +226,7 @@ func TestALoneNodeSaysWhyItJoinsNobody(t *testing.T) {
 		defer pass(time.Minute)
 		defer g.Close()
 		pass(30 * time.Second)
-		if n := j.count(`level=INFO msg="cannot join a node" addr=` + addr(9)); n != 1 {
+		if n := j.count(`level=INFO msg="cannot join a node; if it is running, check --join and that its gossip port is reachable" addr=` + addr(9)); n != 1 {
 			t.Errorf("said %d times in half a minute:\n%s", n, j.buf.String())
 		}
 	})

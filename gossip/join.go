@@ -130,7 +130,7 @@ func (j *joiner) logUnjoined(addr string, err error) {
 	if first := errors.Unwrap(err); first != nil {
 		err = first // memberlist returns a list of errors, with line feeds in its text
 	}
-	j.config.Logger.Log(context.Background(), level, "cannot join a node", "addr", addr, "error", err)
+	j.config.Logger.Log(context.Background(), level, "cannot join a node; if it is running, check --join and that its gossip port is reachable", "addr", addr, "error", err)
 }
 
 // resolve returns the present ip:port addresses for an entry of Join.

@@ -299,7 +299,7 @@ func (g *Gossip) warnConflict(c Conflict) {
 	g.config.Failing.Report(failing.Task{
 		Name: "node_id", Subject: c.Node, Problem: "sees several live processes with one node id", Cure: remedy,
 		Grace: time.Minute, Expiry: 10 * checkEvery, // a restarted node conflicts with its former process until gossip declares that dead
-	}, fmt.Errorf("they gossip at %v", c.Addrs))
+	}, fmt.Errorf("their gossip addresses are %v", c.Addrs))
 	if _, ok := g.warn.Allow("conflict " + c.Node); !ok {
 		return
 	}

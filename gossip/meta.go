@@ -25,8 +25,8 @@ const (
 
 var (
 	errMetaVersion = errors.New("unknown metadata version")
-	errMetaShort   = errors.New("the metadata are truncated")
-	errMetaText    = errors.New("a text is not UTF-8")
+	errMetaShort   = errors.New("the metadata is truncated")
+	errMetaText    = errors.New("a string is not valid UTF-8")
 	errMetaNumber  = errors.New("a number is out of range")
 	errMetaNode    = errors.New("the node id is missing")
 )
@@ -52,7 +52,7 @@ func (m *meta) encode() ([]byte, error) {
 	b = binary.AppendUvarint(b, uint64(shared))
 	b = appendText(b, m.RaftAddr[shared:])
 	if len(b) > MaxMeta {
-		return nil, fmt.Errorf("the metadata of this node have %d bytes, and at most %d are allowed: shorten its names and addresses", len(b), MaxMeta)
+		return nil, fmt.Errorf("the metadata of this node has %d bytes, and at most %d are allowed: shorten its names and addresses", len(b), MaxMeta)
 	}
 	return b, nil
 }

@@ -20,7 +20,7 @@ const MaxBackup = 16 << 30
 
 // ErrBackup is returned for a stream that is not a complete backup, or that this
 // program cannot read.
-var ErrBackup = errors.New("not a whole backup")
+var ErrBackup = errors.New("not a complete backup")
 
 // ErrNewerFormat is returned for a backup that is intact, but too new for this program.
 var ErrNewerFormat = format.ErrNewer
@@ -72,7 +72,7 @@ func (b *Backup) Close() error { return b.file.Close() }
 func (s *Store) Backup() (*Backup, error) {
 	snapshot, err := s.machine.snapshot(&imageReader{backup: true})
 	if errors.Is(err, errReplaying) {
-		return nil, fmt.Errorf("backup: %w, which takes a leader: try again when this node is ready; "+
+		return nil, fmt.Errorf("backup: %w, which needs a leader: try again when this node is ready; "+
 			"if most voters are lost permanently, stop it, copy its data directory, and run rollcall cluster recover", err)
 	}
 	if err != nil {
@@ -242,7 +242,7 @@ func removeSpools(dir string) error {
 func (s *Store) checkRoom(bytes uint64) error {
 	free, size, err := s.cfg.FreeSpace()
 	if err == nil && free < bytes+size/diskFullBelow {
-		return fmt.Errorf("%w: %d bytes are needed and %d are free, and 5 %% of the disk must stay free", ErrNoRoom, bytes, free)
+		return fmt.Errorf("%w: %d bytes are needed and %d are free, and 5 %% of the disk must stay free; delete other files or enlarge the disk", ErrNoRoom, bytes, free)
 	}
 	return nil // if the free space is unknown, the write itself fails when the disk is full
 }

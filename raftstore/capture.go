@@ -81,7 +81,7 @@ func (r *change) compare(o *change) int {
 	return bytes.Compare(r.key, o.key)
 }
 
-var errReplaced = errors.New("the state was replaced by a snapshot in the meantime")
+var errReplaced = errors.New("a snapshot or a restore has replaced the state; try again")
 
 // captureQueue holds the captures that are not on disk yet, including the ones that are
 // being written.

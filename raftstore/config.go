@@ -92,7 +92,7 @@ func (c *Config) fillDefaults() error {
 	}
 	c.Multiplier = cmp.Or(c.Multiplier, 1)
 	if c.Multiplier < 0.1 || c.Multiplier > 100 {
-		return errors.New("open store: the time-out multiplier must be from 0.1 to 100")
+		return errors.New("open store: the timeout multiplier must be from 0.1 to 100")
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if c.FreeSpace == nil {

@@ -120,7 +120,7 @@ func TestAFailedStoreEndsInOrder(t *testing.T) {
 					term <- s.stableStore().SetUint64([]byte(raftfix.KeyCurrentTerm), 99)
 				}()
 			}
-			if err := <-fatal; !errors.Is(err, ErrDisk) || !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), op) {
+			if err := <-fatal; !errors.Is(err, ErrDisk) || !errors.Is(err, syscall.EIO) || !strings.Contains(err.Error(), strings.Replace(op, "image", "state.db", 1)) {
 				t.Errorf("after a failed %s: fatal: %v", op, err)
 			}
 			late := s.Propose(entry(grant("b")))

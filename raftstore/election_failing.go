@@ -14,7 +14,7 @@ var (
 		Cure: "start the named node; if it runs, check that its peer port (--raft-addr) is open to the other nodes at its --advertise address",
 	}
 	taskElections = failing.Task{
-		Name: "elections", Problem: "sees one election after another, because no leader lasts", Grace: 15 * time.Second,
+		Name: "elections", Problem: "sees one election after another, because no leader stays in office", Grace: 15 * time.Second,
 		Cure: "unless the nodes are being restarted, give the voters more CPU if rollcall_judge_stall_seconds grows, and faster disks if a write takes long; " +
 			"if the network between them is slow or loses packets, raise --raft-multiplier on all of them",
 	}

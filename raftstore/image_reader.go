@@ -13,7 +13,7 @@ import (
 
 // errOutgrown is the error of a copy of state.db that was ended so that the mapping
 // could grow. The copy can be started again at once.
-var errOutgrown = errors.New("state.db has outgrown its mapping while it was copied: try again")
+var errOutgrown = errors.New("state.db grew beyond its memory map while it was being copied; try again")
 
 // copyTimeout is how long a write to state.db that may need a larger mapping waits for
 // running copies before it ends them.

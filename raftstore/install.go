@@ -105,7 +105,7 @@ func (in *snapshotReceiver) receiveSnapshot(ctx context.Context, req *raft.Insta
 		in.store.cfg.Failing.Report(receiveTask, answer.Error)
 	}
 	if answer.Error != nil {
-		in.store.cfg.Logger.Warn("a snapshot was not installed", "from", string(req.ID), "index", req.LastLogIndex, "error", answer.Error)
+		in.store.cfg.Logger.Warn("cannot install a snapshot from the leader, which will send it again", "from", string(req.ID), "index", req.LastLogIndex, "error", answer.Error)
 	}
 	if err := in.discard(r); err != nil {
 		in.store.cfg.Logger.Warn("cannot remove a snapshot that was not installed", "error", err)

@@ -78,7 +78,7 @@ func (s *logStore) cutBack(low uint64) error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("cut the end of the log: %w", err)
+		return fmt.Errorf("delete the last entries of the log: %w", err)
 	}
 	s.truncated = true
 	s.forgetFrom(low)
@@ -90,7 +90,7 @@ func (s *logStore) cutFront(high uint64) error {
 	for {
 		done, err := s.cutFrontChunk(high)
 		if err != nil {
-			return fmt.Errorf("cut the front of the log: %w", err)
+			return fmt.Errorf("delete old entries of the log: %w", err)
 		}
 		if done {
 			return nil

@@ -28,7 +28,7 @@ const (
 	massExpiryGap = 250 * time.Millisecond
 )
 
-var errReplaying = errors.New("entries from before the start are still being replayed")
+var errReplaying = errors.New("this node is still replaying its log")
 
 // machine is Raft's state machine. It passes entries to the registry's replica, and
 // adds the lock that the replica lacks.

@@ -77,7 +77,7 @@ func (s *Store) reclaimSpace(ctx context.Context) {
 			continue
 		}
 		if suppressed, ok := warnings.Allow(""); ok {
-			s.cfg.Logger.Warn("cannot return free pages to the file system", "error", err, "suppressed", suppressed)
+			s.cfg.Logger.Warn("cannot compact a database, so its free space does not return to the file system", "error", err, "suppressed", suppressed)
 		}
 		if !errors.Is(err, ErrNoRoom) { // the attempt may have copied gigabytes
 			backoff.Sleep(ctx, retryCompaction)
@@ -126,7 +126,7 @@ func (s *Store) compact(name string, run func() error) error {
 	if err != nil {
 		return fmt.Errorf("compact %s: %w", name, err)
 	}
-	s.cfg.Logger.Info("returned free pages to the file system", "file", name, "took", time.Since(started).Round(time.Millisecond))
+	s.cfg.Logger.Info("compacted a database", "file", name, "took", time.Since(started).Round(time.Millisecond))
 	notify.Wake(s.spaceFreed)
 	return nil
 }

@@ -169,7 +169,7 @@ func (r *Recovery) Servers() []Server { return r.servers }
 func (r *Recovery) Commit() (clusterID string, err error) {
 	own := slices.IndexFunc(r.servers, func(s Server) bool { return s.ID == r.info.ServerID() })
 	if own < 0 {
-		return "", fmt.Errorf("recover: %s is not a member of its cluster", r.info.ServerID())
+		return "", fmt.Errorf("recover: %s is not a member of its cluster; recover from a node that is", r.info.ServerID())
 	}
 	former := r.machine.replica.ClusterID()
 	clusterID = newIncarnation()

@@ -380,10 +380,10 @@ func (s *Store) ProposePiece(b []byte) *Proposal {
 		return answeredProposal(&RefusedError{err.Error()})
 	}
 	if !s.IsLeader() {
-		return answeredProposal(fmt.Errorf("%w: this node does not lead", ErrNotLeader))
+		return answeredProposal(fmt.Errorf("%w: this node is not the leader", ErrNotLeader))
 	}
 	if p.kind == pieceChunk && s.FreeSpaceLow() {
-		return answeredProposal(&RefusedError{"the disk of the leader is nearly full"})
+		return answeredProposal(&RefusedError{"the leader's disk is nearly full; free some space there"})
 	}
 	s.restores.mu.Lock()
 	defer s.restores.mu.Unlock()
@@ -414,7 +414,7 @@ func (s *Store) abandonStalledRestores(ctx context.Context) {
 		if a == nil || !s.IsLeader() || time.Since(a.since) < abandonAfter {
 			continue
 		}
-		s.cfg.Logger.Warn("gave up a restore, because no more pieces of the backup arrived", "after", abandonAfter)
+		s.cfg.Logger.Warn("aborted a restore, because the rest of the backup did not arrive; run rollcall cluster restore again", "after", abandonAfter)
 		s.restores.mu.Lock()
 		p := piece{kind: pieceAbort, id: a.id}
 		s.propose(raft.Log{Extensions: p.encode()}) // if this fails, the next check tries again

@@ -114,7 +114,7 @@ func (m *machine) appendChunk(p *piece, term uint64) (refused any, err error) {
 	in := m.partialBackup
 	if in == nil || in.id != p.id || in.size != p.offset {
 		m.dropPartialBackup()
-		return &RefusedError{"a piece of the backup is missing"}, nil
+		return &RefusedError{"a part of the backup was lost on the way; try again"}, nil
 	}
 	m.restoreProgress.Store(&restoreProgress{id: p.id, since: time.Now()})
 	in.sum.Write(p.data)
@@ -127,7 +127,7 @@ func (m *machine) appendChunk(p *piece, term uint64) (refused any, err error) {
 func (m *machine) installBackup(p *piece, l *raft.Log) (refused any, err error) {
 	in := m.partialBackup
 	if in == nil || in.id != p.id || in.size != p.length || in.sum.Sum32() != p.sum {
-		return &RefusedError{"the leader changed before the whole backup had arrived"}, nil
+		return &RefusedError{"the leader changed before the whole backup had arrived; try again"}, nil
 	}
 	if _, err := in.file.Seek(0, io.SeekStart); err != nil {
 		return nil, err

@@ -65,7 +65,7 @@ func verifySnapshot(dir string, s raft.SnapshotMeta, clusterID, former string) e
 	case h.Index > s.Index || h.Length+uint64(len(h.Append(nil)))+crc32.Size != uint64(s.Size):
 		return newDamageError(path, "damaged: its header or size does not match its meta.json", nil)
 	case clusterID != "" && h.ClusterID != "" && h.ClusterID != clusterID && h.ClusterID != former:
-		return newDamageError(path, fmt.Sprintf("foreign: it belongs to cluster %s, not to %s", h.ClusterID, clusterID), nil)
+		return newDamageError(path, fmt.Sprintf("belongs to cluster %s, not to %s", h.ClusterID, clusterID), nil)
 	}
 	info, err := f.Stat()
 	if err == nil && info.Size() != s.Size {

@@ -168,12 +168,12 @@ func (k *snapshotKeeper) repair(ctx context.Context, damaged keptSnapshot) {
 		if newest.id != damaged.id {
 			// Raft never removes a snapshot whose meta.json it cannot read.
 			if err := os.RemoveAll(filepath.Join(k.dir, damaged.id)); err != nil {
-				cfg.Logger.Warn("cannot remove a damaged snapshot", "error", err)
+				cfg.Logger.Warn("cannot remove a damaged snapshot; check the permissions of the data directory", "error", err)
 			}
 		}
 		if newest.damage == nil {
 			cfg.Failing.Report(repairTask, nil)
-			cfg.Logger.Info("the newest snapshot is sound again", "snapshot", newest.id)
+			cfg.Logger.Info("the newest snapshot is valid again", "snapshot", newest.id)
 			return
 		}
 		if ctx.Err() != nil {
@@ -181,7 +181,7 @@ func (k *snapshotKeeper) repair(ctx context.Context, damaged keptSnapshot) {
 		}
 		damaged, err = newest, errors.Join(newest.damage, err)
 		cfg.Failing.Report(repairTask, err)
-		cfg.Logger.Error("cannot replace a damaged snapshot", "error", err, "retry_in", delay)
+		cfg.Logger.Error("cannot replace a damaged snapshot; check the free space and the health of the disk", "error", err, "retry_in", delay)
 		if !backoff.Sleep(ctx, delay) {
 			return
 		}

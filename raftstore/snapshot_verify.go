@@ -18,8 +18,8 @@ import (
 const (
 	// remedySnapshot applies if only the copy of state.db in a snapshot is damaged, which a
 	// recovery does not need.
-	remedySnapshot = "move the whole data directory away and start with an empty one: the node then joins the cluster as new and " +
-		"gets everything from the others (the only voter of a cluster keeps its data with rollcall cluster recover --data-dir)"
+	remedySnapshot = "move the whole data directory away and start with an empty one: the node then joins the cluster as a new member and " +
+		"copies the data from the others (the only voter of a cluster keeps its data with rollcall cluster recover --data-dir)"
 	remedyRunning = "keep the node running, and check its disk: it replaces the snapshot within an hour, or as soon as another node " +
 		"needs it, and would not start with this one"
 )

@@ -140,7 +140,7 @@ func (s *Store) start() error {
 		return err
 	}
 	if err := s.cfg.Dir.removeOldSnapshots(); err != nil {
-		s.cfg.Logger.Warn("cannot remove an old snapshot", "error", err)
+		s.cfg.Logger.Warn("cannot remove an old snapshot; check the permissions of the data directory", "error", err)
 	}
 	files, err := openSnapshots(s.cfg.Dir.path, Logger(s.cfg.Logger))
 	if err != nil {

@@ -94,7 +94,7 @@ func (d *stuckDetector) report(err error) {
 	switch was := s.Stuck(); {
 	case err != nil && was == nil:
 		s.stuck.Store(&err)
-		s.cfg.Logger.Error("this node drops its Raft traffic and fails its probes", "error", err)
+		s.cfg.Logger.Error("Raft is stuck, so this node drops its Raft traffic and fails its health probes", "error", err)
 	case err == nil && was != nil:
 		s.stuck.Store(nil)
 		s.cfg.Logger.Info("Raft is making progress again")

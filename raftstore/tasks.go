@@ -45,7 +45,7 @@ func (s *Store) flushPeriodically(ctx context.Context) {
 		flushed = time.Now()
 		err := s.machine.flush()
 		if err != nil {
-			s.cfg.Logger.Error("cannot write changes to state.db", "error", err)
+			s.cfg.Logger.Error("cannot write changes to state.db; "+cureDataDir, "error", err)
 		}
 		s.cfg.Failing.Report(taskFlush, err)
 	}
@@ -65,7 +65,7 @@ func (s *Store) checkJournal() {
 	s.cfg.Failing.Report(taskJournal, err)
 	switch {
 	case err != nil:
-		s.cfg.Logger.Error("raft.journal was deleted or replaced, and its entries cannot be moved to raft.db", "error", err)
+		s.cfg.Logger.Error("raft.journal was deleted or replaced, and its entries cannot be moved to raft.db; "+cureDataDir, "error", err)
 	case lost:
 		s.cfg.Logger.Warn("raft.journal was deleted or replaced, so its entries were moved to raft.db; leave it alone, because a node needs it after a crash")
 	}
@@ -104,7 +104,7 @@ func (s *Store) updateDiskSpace(free, size uint64) {
 		s.cfg.Logger.Warn("the disk of the data directory is nearly full: free some space", "free_bytes", free, "size_bytes", size, "data_dir", s.cfg.Dir.path)
 	case full && free >= size/diskRoomyFrom:
 		s.diskFullSince.Store(nil)
-		s.cfg.Logger.Info("the disk of the data directory has room again", "free_bytes", free, "size_bytes", size)
+		s.cfg.Logger.Info("the disk of the data directory has enough free space again", "free_bytes", free, "size_bytes", size)
 	}
 }
 

@@ -35,7 +35,7 @@ func (e *DamageError) Unwrap() error { return e.Err }
 
 // remedyRejoin is the remedy that works for every loss of one node's disk.
 const remedyRejoin = "put the file back as it was, or move the whole data directory away and start with an empty one: " +
-	"the node then joins the cluster as new and gets everything from the others (a cluster of one needs its backup)"
+	"the node then joins the cluster as a new member and copies the data from the others (a cluster of one needs its backup)"
 
 // newDamageError returns a DamageError with the usual remedy.
 func newDamageError(path, problem string, cause error) error {
@@ -94,7 +94,7 @@ func checkPresent(path string) error {
 	case err != nil:
 		return err
 	case !info.IsDir() && info.Size() == 0:
-		return newDamageError(path, "emptied", nil)
+		return newDamageError(path, "the file is empty", nil)
 	}
 	return nil
 }

@@ -375,7 +375,7 @@ func TestLengths(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(path, name), nil, 0o600))
 		_, err := OpenDir(path, "n1")
 		m.remedied("empty", err)
-		if !strings.Contains(err.Error(), "emptied") {
+		if !strings.Contains(err.Error(), "is empty") {
 			t.Errorf("empty: %v", err)
 		}
 		must(t, os.WriteFile(filepath.Join(path, name), m.sound, 0o600))

@@ -140,7 +140,7 @@ func (c *imageCheck) visit(bucket string, key, value []byte) (err error) {
 
 func (c *imageCheck) visitChunk(key, value []byte) error {
 	if !bytes.Equal(key, format.ChunkKey(c.chunks)) {
-		return fmt.Errorf("chunk %d of the packed renewals is missing", c.chunks)
+		return fmt.Errorf("chunk %d of the lease renewals is missing", c.chunks)
 	}
 	_, err := format.DecodeChunk(c.chunks, c.head.Generation, value)
 	c.chunks++
@@ -163,9 +163,9 @@ func (c *imageCheck) finish() error {
 	case !c.found:
 		return errors.New("the head record is missing")
 	case c.count != c.head.Count || c.sum != c.head.Sum:
-		return fmt.Errorf("records are missing or changed: there are %d, and the head counts %d", c.count, c.head.Count)
+		return fmt.Errorf("records are missing or changed: there are %d, and the head record says %d", c.count, c.head.Count)
 	case c.chunks != c.head.Chunks:
-		return fmt.Errorf("packed renewals are missing: there are %d of %d chunks", c.chunks, c.head.Chunks)
+		return fmt.Errorf("lease renewals are missing: there are %d of %d chunks", c.chunks, c.head.Chunks)
 	}
 	return nil
 }
@@ -181,7 +181,7 @@ func decodeOwnedHead[H interface{ Owner() format.FileOwner }](key, value []byte,
 		return false, h, errors.New("there is more than one head record")
 	case h.Owner() != own:
 		m := h.Owner()
-		return false, h, fmt.Errorf("foreign: it belongs to node %s/%s, not to %s/%s", m.Node, m.Incarnation, own.Node, own.Incarnation)
+		return false, h, fmt.Errorf("it belongs to node %s/%s, not to %s/%s", m.Node, m.Incarnation, own.Node, own.Incarnation)
 	}
 	return true, h, nil
 }

@@ -106,11 +106,11 @@ func DecodeStateHead(record []byte) (StateHead, error) {
 func decodeDatabaseHead(record []byte) (*Reader, error) {
 	b, err := verifyChecksum(HeadKey, record)
 	if err != nil {
-		return nil, fmt.Errorf("head: %w", err)
+		return nil, fmt.Errorf("head record: %w", err)
 	}
 	r := &Reader{b: b}
 	if v := r.Byte(); v != headVersion {
-		return nil, fmt.Errorf("head: format version %d is not known to this program", v)
+		return nil, fmt.Errorf("head record: format version %d is not known to this program", v)
 	}
 	return r, nil
 }

@@ -32,7 +32,7 @@ const (
 )
 
 // ErrFrame is wrapped by the errors for a stream that is no snapshot, or is incomplete.
-var ErrFrame = errors.New("not a whole snapshot")
+var ErrFrame = errors.New("not a complete snapshot")
 
 // ErrNewer is wrapped by the error for a header that is intact, but too new for this program.
 var ErrNewer = errors.New("made by a newer version of rollcall")

@@ -85,7 +85,7 @@ func EncodeChunk(i, generation uint64, data []byte) []byte {
 func DecodeChunk(i, generation uint64, stored []byte) ([]byte, error) {
 	b, err := verifyChecksum(ChunkKey(i), stored)
 	if err != nil || len(b) < 8 || binary.BigEndian.Uint64(b) != generation {
-		return nil, fmt.Errorf("chunk %d of the packed renewals: %w", i, ErrCorrupt)
+		return nil, fmt.Errorf("chunk %d of the lease renewals: %w", i, ErrCorrupt)
 	}
 	return b[8:], nil
 }

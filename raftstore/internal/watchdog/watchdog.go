@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -229,7 +230,7 @@ func (w *Watchdog) RecordResult(op string, err error) {
 	}
 	w.consecutiveErrors++
 	soft := IsNoSpace(err) && w.consecutiveErrors < MaxSoftErrors
-	err = fmt.Errorf("%w: %s: %w", ErrDisk, op, err)
+	err = fmt.Errorf("%w: %s: %w", ErrDisk, describe(op), err)
 	if !soft && w.writeErr == nil {
 		w.writeErr = err
 	}
@@ -238,6 +239,10 @@ func (w *Watchdog) RecordResult(op string, err error) {
 		w.ReportFatal(err)
 	}
 }
+
+// describe names an operation for people. The operations are also released values of a metric's label,
+// in which "image" stands for state.db.
+func describe(op string) string { return strings.Replace(op, "image", "state.db", 1) }
 
 // IsNoSpace says whether a write failed for lack of disk space. An fsync that failed
 // for that reason does not count.
@@ -327,7 +332,7 @@ func (w *Watchdog) checkCalls(was bool) (hung bool) {
 		w.OnHung(hung)
 	}
 	if c, took := w.overdueCall(); took > 0 {
-		w.ReportFatal(fmt.Errorf("%w: %s has hung for %s", ErrDisk, c.op, took.Round(time.Millisecond)))
+		w.ReportFatal(fmt.Errorf("%w: %s has hung for %s", ErrDisk, describe(c.op), took.Round(time.Millisecond)))
 	}
 	return hung
 }
