@@ -148,8 +148,8 @@ func (c *compaction) close() error {
 	return errors.Join(errs...)
 }
 
-// syncingWriter syncs a file after every format.CopyPiece. One sync of gigabytes would hold up the syncs
-// of the log.
+// syncingWriter syncs a file after every format.CopyPiece. One sync of gigabytes would hold up
+// the syncs of the log.
 type syncingWriter struct {
 	file     *os.File
 	unsynced int

@@ -51,7 +51,7 @@ type logStore struct {
 	unsynced     atomic.Pointer[leaderWrite] // a write that is running or has failed, or nil
 
 	mu              sync.RWMutex   // guards the fields below; never held during I/O
-	head            format.LogHead // as it is on disk, but last includes the journal
+	head            format.LogHead // as it is on disk, but Last includes the journal
 	journaled       [][]byte       // the records of the last entries, which raft.db does not have
 	cache           logWindow
 	internalEntries map[uint64]struct{} // no-op and barrier entries, which Raft never gives to the state machine

@@ -2,9 +2,11 @@
 //
 // The lists below name every correction. Each item gives the fault, the upstream issue or pull
 // request (github.com/hashicorp/raft/issues/NUMBER), and the code that corrects it. "No issue" means
-// that a search of the tracker found none. Each item begins with the name of its test in
-// upstream_test.go, after "TestUpstream". That test runs plain hashicorp/raft and expects the fault,
-// so after an upgrade of the library its failure says which correction can go.
+// that a search of the tracker found none, and some issues are closed although their fault remains.
+//
+// Each item begins with the name of its test in upstream_test.go, after "TestUpstream". That test
+// runs plain hashicorp/raft and expects the fault, so after an upgrade of the library its failure
+// says which correction can go. The tests of the corrections themselves are mostly in raftstore.
 //
 // # Followers
 //

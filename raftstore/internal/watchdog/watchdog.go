@@ -52,10 +52,8 @@ type Watchdog struct {
 	OnFatal  func(error)
 	Observe  func(op string, took time.Duration) // may be nil
 
-	mu sync.Mutex // guards the fields below
-	// inject is for tests. It runs before each call to the disk, may block, and its
-	// error becomes the error of the call. Otherwise it is nil.
-	inject            func(op string) error
+	mu                sync.Mutex            // guards the fields below
+	inject            func(op string) error // see Inject; may be nil
 	next              uint64
 	calls             map[uint64]diskCall
 	runTimeAtCheck    time.Duration // how long this process had run at lastCheck
@@ -81,7 +79,8 @@ func New() *Watchdog {
 	return &Watchdog{Interval: CheckEvery, calls: make(map[uint64]diskCall), lastCheck: time.Now()}
 }
 
-// Inject sets a function for tests, see the field inject. A nil function ends the injection.
+// Inject sets a function for tests that runs before each call to the disk. It may block, and its
+// error becomes the error of the call. A nil function ends the injection.
 func (w *Watchdog) Inject(f func(op string) error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
