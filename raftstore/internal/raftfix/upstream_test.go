@@ -25,7 +25,7 @@ func TestUpstreamRejectsEntriesThatOverlapASnapshot(t *testing.T) {
 		p := newPlain(t).follow()
 		p.install(10)
 		p.mustAppend(2, 11, 12, 2, 10)
-		expectFault(t, !p.append(2, 11, 13, 2, 10), "the removal of applied entries in Gate.correctAppend")
+		expectFault(t, !p.append(2, 11, 13, 2, 10), "the skipping of applied entries in Gate.correctAppend")
 	})
 }
 
@@ -44,7 +44,7 @@ func TestUpstreamInstallsASnapshotTwice(t *testing.T) {
 		p.install(10)
 		p.mustAppend(2, 11, 14, 2, 10)
 		p.install(10)
-		expectFault(t, p.disk.GetLog(14, new(raft.Log)) != nil, "the check in Gate.Install")
+		expectFault(t, p.disk.GetLog(14, new(raft.Log)) != nil, "the probe in Gate.needsSnapshotLocked")
 	})
 }
 
@@ -91,7 +91,7 @@ func TestUpstreamStoresAVoteInTwoWrites(t *testing.T) {
 		p.disk.fail(keyVoteCandidate)
 		p.votes("b", 11, 1)
 		p.disk.fail("nothing")
-		expectFault(t, p.votes("a", 11, 0), "the transaction in StableStore.Set")
+		expectFault(t, p.votes("a", 11, 0), "StableStore.Set and StableStore.voteTerm")
 	})
 }
 
