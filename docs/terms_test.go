@@ -79,7 +79,7 @@ var messageTerms = append([]term{
 	{regexp.MustCompile(`(?i)\bto found\b`), "bootstrap"},
 	{regexp.MustCompile(`(?i)\b(go|goes|going) on\b`), "continue or resume"},
 	{regexp.MustCompile(`(?i)\b(give[ns]?|giving|gave) back\b`), "release or nack"},
-	{regexp.MustCompile(`(?i)\b((no|makes?) room|room for)\b`), "capacity or free space"},
+	{regexp.MustCompile(`(?i)\b((no|has|makes?) room|room for)\b`), "capacity or free space"},
 	{regexp.MustCompile(`(?i)\bthat of\b`), "the noun"},
 }, terms...)
 
@@ -123,7 +123,7 @@ func isProductSource(name string) bool {
 		return false
 	}
 	within := func(dir string) bool { return strings.HasPrefix(name, dir+"/") }
-	return within("internal/tools/loadgen") || !slices.ContainsFunc([]string{"internal/tools", "registry/sim", "gossip", "raftstore"}, within)
+	return within("internal/tools/loadgen") || !slices.ContainsFunc([]string{"internal/tools", "registry/sim"}, within)
 }
 
 func TestMessagesUseTheFieldsTerms(t *testing.T) {

@@ -239,7 +239,7 @@ func (t *MemoryTransport) DialTimeout(addr string, timeout time.Duration) (net.C
 	if !open {
 		select {
 		case <-timer.C:
-			return nil, t.dialError(addr, fmt.Errorf("no answer in %v", timeout))
+			return nil, t.dialError(addr, fmt.Errorf("no response in %v", timeout))
 		case <-t.closed:
 			return nil, t.dialError(addr, errDown)
 		}
@@ -255,7 +255,7 @@ func (t *MemoryTransport) DialTimeout(addr string, timeout time.Duration) (net.C
 	case <-t.closed:
 		err = errDown
 	case <-timer.C:
-		err = fmt.Errorf("no answer in %v", timeout)
+		err = fmt.Errorf("no response in %v", timeout)
 	}
 	dialled.Close()
 	accepted.Close()
