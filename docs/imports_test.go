@@ -25,7 +25,8 @@ internal/tools/testenv:
 docs api/dashboard:
 api/wire:
 registry/wheel:
-registry: registry/wheel
+registry/internal/digest registry/internal/record registry/internal/slotset:
+registry: registry/wheel registry/internal/*
 registry/watch: registry
 registry/sim: registry
 raftstore/pages:

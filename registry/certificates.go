@@ -1,6 +1,10 @@
 package registry
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
 
 // The limits of certificates until a Serve sets others.
 const (
@@ -243,7 +247,7 @@ func (s *State) forgetPingedBefore(c *certificate) {
 func (s *State) forgetCertificate(list *certificateList, c *certificate) {
 	s.certificates.remove(list, c)
 	s.sum -= digestCertificate(c)
-	s.image.recordLost(KindCertificate, c.Revision, c.marks)
+	s.image.recordLost(record.KindCertificate, c.Revision, c.marks)
 	c.marks = 0
 }
 

@@ -5,6 +5,8 @@ import (
 	"iter"
 
 	"github.com/google/btree"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // cascadeStep is how many children one entry ends, holds or releases after their parents.
@@ -17,7 +19,7 @@ type kin struct {
 	epoch  uint64
 }
 
-func kinOf(l *lease, parent uint64) kin { return kin{parent, boolBit(l.state == Held, 1), l.epoch} }
+func kinOf(l *lease, parent uint64) kin { return kin{parent, record.Bit(l.state == Held, 1), l.epoch} }
 
 // families finds the children of a lease, and those that have yet to follow their parent. It has
 // no records: the leases say which children are left, so every replica continues a cascade alike.
@@ -85,7 +87,7 @@ func (s *State) cascade() {
 func (s *State) settleChild(parent uint64) bool {
 	parentSlot, alive := s.findEpoch(parent)
 	held := alive && s.leases.at(parentSlot).state == Held
-	from := kin{parent: parent, held: boolBit(alive && !held, 1)}
+	from := kin{parent: parent, held: record.Bit(alive && !held, 1)}
 	k, some := s.families.first(from)
 	if !some || alive && k.held != from.held {
 		return false
@@ -139,7 +141,7 @@ func (r *Replica) LimitCascade(step int) { r.families.step, r.mail.steps = step,
 // Cascading reports whether children wait for an entry to follow their parent, or mailboxes to
 // follow their lease.
 func (s *State) Cascading() bool {
-	return s.families.unsettled.Len() > 0 || len(s.mail.behind.slots) > 0
+	return s.families.unsettled.Len() > 0 || s.mail.behind.Len() > 0
 }
 
 // Children returns the live children of an epoch. The state must not change meanwhile.

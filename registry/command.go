@@ -82,7 +82,7 @@ func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
 // command decodes a command, or returns nil for an unknown kind. It is a switch because a call
 // through a table or an interface would move every reader to the heap.
 func (r *reader) command() Command {
-	switch kind := commandKind(r.byte()); kind {
+	switch kind := commandKind(r.Byte()); kind {
 	case kindGrant, kindGrantDraining:
 		return new(Grant).decode(r, kind)
 	case kindRenew:

@@ -9,16 +9,19 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // decodableKinds returns an empty command for each kind that reader.command knows.
 func decodableKinds() map[commandKind]Command {
 	commands := make(map[commandKind]Command)
 	for kind := range math.MaxUint8 + 1 {
-		r := reader{data: []byte{byte(kind)}}
+		data := []byte{byte(kind)}
 		if k := commandKind(kind); k == kindSendAs || k == kindDeliverAs {
-			r.data = appendString(r.data, "sender") // only the sender tells these from the older kinds
+			data = record.AppendString(data, "sender") // only the sender tells these from the older kinds
 		}
+		r := newReader(data)
 		if c := r.command(); c != nil {
 			commands[commandKind(kind)] = c
 		}
@@ -176,7 +179,7 @@ func TestNilCommandHasNoEffect(t *testing.T) {
 // A command that changes no records is lost in a restart unless the log is replayed for it.
 func TestCommandsThatKeepRecordsAreReplayed(t *testing.T) {
 	for kind, c := range decodableKinds() {
-		if r := (reader{data: kind.append(nil)}); c.effect() == keepsRecords && kind != kindCheck && !r.isReplayed() {
+		if r := newReader(kind.append(nil)); c.effect() == keepsRecords && kind != kindCheck && !r.isReplayed() {
 			t.Errorf("%T is lost in a restart: add it to reader.isReplayed in codec.go", c)
 		}
 	}

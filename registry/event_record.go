@@ -1,6 +1,10 @@
 package registry
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
 
 // eventRecord is an event as the event log and the durable image keep it: one immutable
 // string with the time, the id, the type, and the parts of the event. Values that follow
@@ -53,13 +57,13 @@ func (e eventRecord) head() eventHead {
 }
 
 // weight returns how much a record counts towards Retention.EventBytes.
-func (e eventRecord) weight() uint64 { return uint64(len(e)) + recordOverhead }
+func (e eventRecord) weight() uint64 { return uint64(len(e)) + record.Overhead }
 
 // appendEvent appends the record of an event at a cluster time. If the event has a
 // certificate, that is of the lease ev.Before.
 func appendEvent(dst []byte, ev *Event, cluster uint64) []byte {
 	dst = binary.AppendVarint(binary.AppendUvarint(dst, cluster), ev.At)
-	dst = appendString(appendString(dst, ev.NS), ev.ID)
+	dst = record.AppendString(record.AppendString(dst, ev.NS), ev.ID)
 	carried := ev.carried()
 	dst = append(dst, byte(ev.Type), carried)
 	if carried&eventPresence != 0 {
@@ -78,35 +82,35 @@ func appendEvent(dst []byte, ev *Event, cluster uint64) []byte {
 		dst = ev.appendLease(dst, ev.Before)
 	}
 	if c := ev.Certificate; c != nil {
-		dst = appendString(dst, c.Judge)
-		dst = appendUvarints(dst, c.Term, c.LastRenewalAgeMS, c.OverdueMS, uint64(c.JudgeStallMS))
+		dst = record.AppendString(dst, c.Judge)
+		dst = record.AppendUvarints(dst, c.Term, c.LastRenewalAgeMS, c.OverdueMS, uint64(c.JudgeStallMS))
 	}
 	if carried&eventEvictedBy != 0 {
-		dst = appendString(dst, ev.Certificate.EvictedBy)
+		dst = record.AppendString(dst, ev.Certificate.EvictedBy)
 	}
 	if c := ev.Certificate; c != nil && c.Failed {
-		dst = appendString(dst, c.Reason)
+		dst = record.AppendString(dst, c.Reason)
 	}
 	return dst
 }
 
 func (ev *Event) carried() byte {
 	same := ev.Lease != nil && ev.Before != nil && ev.Lease.Spec.equal(&ev.Before.Spec)
-	return boolBit(ev.Lease != nil, eventLease) | boolBit(ev.Before != nil, eventBefore) |
-		boolBit(ev.Certificate != nil, eventCertificate) | boolBit(same, eventSameSpec) |
-		boolBit(ev.Certificate != nil && ev.Certificate.RenewedAt != 0, eventRenewed) |
-		boolBit(ev.Certificate != nil && ev.Certificate.EvictedBy != "", eventEvictedBy) |
-		boolBit(ev.Certificate != nil && ev.Certificate.details != "", eventSpec) | boolBit(ev.presence() != 0, eventPresence)
+	return record.Bit(ev.Lease != nil, eventLease) | record.Bit(ev.Before != nil, eventBefore) |
+		record.Bit(ev.Certificate != nil, eventCertificate) | record.Bit(same, eventSameSpec) |
+		record.Bit(ev.Certificate != nil && ev.Certificate.RenewedAt != 0, eventRenewed) |
+		record.Bit(ev.Certificate != nil && ev.Certificate.EvictedBy != "", eventEvictedBy) |
+		record.Bit(ev.Certificate != nil && ev.Certificate.details != "", eventSpec) | record.Bit(ev.presence() != 0, eventPresence)
 }
 
 // presence returns the bits of an event about a lease with ties, or about a failure. People come
 // and go, so only a device that falls silent or fails can flap.
 func (ev *Event) presence() byte {
-	bits := boolBit(ev.OwnerFirst, presenceFirst) | boolBit(ev.OwnerLast, presenceLast)
+	bits := record.Bit(ev.OwnerFirst, presenceFirst) | record.Bit(ev.OwnerLast, presenceLast)
 	if c := ev.Certificate; c != nil {
 		spec := &ev.Before.Spec
 		calm := c.WithParent || spec.Owner != "" && !(spec.IsDevice() && (ev.Type == EventExpired || c.Failed))
-		bits |= boolBit(c.WithParent, presenceWithParent) | boolBit(calm, presenceCalm) | boolBit(c.Failed, presenceFailed)
+		bits |= record.Bit(c.WithParent, presenceWithParent) | record.Bit(calm, presenceCalm) | record.Bit(c.Failed, presenceFailed)
 	}
 	return bits
 }
@@ -114,26 +118,26 @@ func (ev *Event) presence() byte {
 // appendLease appends a lease without its Spec. Revisions and times are differences to
 // those of the event, which makes most of them short.
 func (ev *Event) appendLease(dst []byte, l *Lease) []byte {
-	dst = appendString(append(dst, byte(l.State)|byte(l.Resumes)<<4), l.HeldReason)
-	dst = appendUvarints(dst, ev.Revision-l.Epoch, ev.Revision-l.Revision, l.Seq, uint64(l.TTL), l.Renewals, l.Missed)
+	dst = record.AppendString(append(dst, byte(l.State)|byte(l.Resumes)<<4), l.HeldReason)
+	dst = record.AppendUvarints(dst, ev.Revision-l.Epoch, ev.Revision-l.Revision, l.Seq, uint64(l.TTL), l.Renewals, l.Missed)
 	return binary.AppendVarint(binary.AppendVarint(dst, ev.At-l.GrantedAt), ev.At-l.RenewedAt)
 }
 
 // decode returns the event of that revision. The error is [ErrMalformed].
 func (e eventRecord) decode(revision uint64) (Event, error) {
-	r := reader{data: []byte(e)}
-	r.uvarint() // the cluster time
-	ev := Event{Revision: revision, At: r.varint(), NS: r.string(), ID: r.string(), Type: EventType(r.byte())}
-	carried := r.flags(eventAll)
+	r := newReader([]byte(e))
+	r.Uvarint() // the cluster time
+	ev := Event{Revision: revision, At: r.Varint(), NS: r.Text(), ID: r.Text(), Type: EventType(r.Byte())}
+	carried := r.Flags(eventAll)
 	if !ev.Type.mayCarry(carried) {
 		return Event{}, ErrMalformed
 	}
 	var presence byte
 	if carried&eventPresence != 0 {
-		presence = r.flags(presenceAll)
+		presence = r.Flags(presenceAll)
 	}
 	if ev.OwnerFirst, ev.OwnerLast = presence&presenceFirst != 0, presence&presenceLast != 0; ev.OwnerLast {
-		ev.LastSeen = ev.At - r.varint()
+		ev.LastSeen = ev.At - r.Varint()
 	}
 	if carried&eventLease != 0 {
 		ev.Lease = r.eventLease(&ev, r.spec())
@@ -148,7 +152,7 @@ func (e eventRecord) decode(revision uint64) (Event, error) {
 			ev.Certificate.RenewedAt = ev.Before.RenewedAt
 		}
 		if carried&eventEvictedBy != 0 {
-			ev.Certificate.EvictedBy = r.string()
+			ev.Certificate.EvictedBy = r.Text()
 		}
 		if carried&eventSpec != 0 {
 			ev.Certificate.setSpec(&ev.Before.Spec)
@@ -159,7 +163,7 @@ func (e eventRecord) decode(revision uint64) (Event, error) {
 		if ev.Type != EventLeft {
 			return Event{}, ErrMalformed
 		}
-		ev.Certificate.Failed, ev.Certificate.Reason = true, r.string()
+		ev.Certificate.Failed, ev.Certificate.Reason = true, r.Text()
 	}
 	return ev, r.err()
 }
@@ -188,13 +192,13 @@ func (t EventType) mayCarry(carried byte) bool {
 }
 
 func (r *reader) eventLease(ev *Event, spec Spec) *Lease {
-	states := LeaseState(r.byte())
-	l := &Lease{NS: ev.NS, ID: ev.ID, Spec: spec, State: states & 0xf, Resumes: states >> 4, HeldReason: r.string()}
-	l.Epoch, l.Revision = ev.Revision-r.uvarint(), ev.Revision-r.uvarint()
-	l.Seq, l.TTL, l.Renewals, l.Missed = r.uvarint(), r.uvarint32(), r.uvarint(), r.uvarint()
-	l.GrantedAt, l.RenewedAt = ev.At-r.varint(), ev.At-r.varint()
+	states := LeaseState(r.Byte())
+	l := &Lease{NS: ev.NS, ID: ev.ID, Spec: spec, State: states & 0xf, Resumes: states >> 4, HeldReason: r.Text()}
+	l.Epoch, l.Revision = ev.Revision-r.Uvarint(), ev.Revision-r.Uvarint()
+	l.Seq, l.TTL, l.Renewals, l.Missed = r.Uvarint(), r.Uvarint32(), r.Uvarint(), r.Uvarint()
+	l.GrantedAt, l.RenewedAt = ev.At-r.Varint(), ev.At-r.Varint()
 	if !l.State.lives(l.Resumes) {
-		r.fail()
+		r.Fail()
 	}
 	return l
 }
@@ -211,9 +215,9 @@ func (r *reader) eventCertificate(ev *Event) *Certificate {
 	b := ev.Before
 	c := &Certificate{
 		NS: ev.NS, ID: ev.ID, Service: b.Spec.Service, Epoch: b.Epoch, Cause: ev.Type.cause(), At: ev.At,
-		Revision: ev.Revision, LastSeq: b.Seq, TTL: b.TTL, Missed: b.Missed, Judge: r.string(),
+		Revision: ev.Revision, LastSeq: b.Seq, TTL: b.TTL, Missed: b.Missed, Judge: r.Text(),
 	}
-	c.Term, c.LastRenewalAgeMS, c.OverdueMS, c.JudgeStallMS = r.uvarint(), r.uvarint(), r.uvarint(), r.uvarint32()
+	c.Term, c.LastRenewalAgeMS, c.OverdueMS, c.JudgeStallMS = r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint32()
 	if ev.Lease == nil {
 		ev.Epoch, ev.Service = c.Epoch, c.Service
 	}

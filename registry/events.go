@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
 // EventType names a change of the registry.
@@ -55,7 +58,7 @@ const (
 const (
 	// eventSlots is the number of slots of the event log. Each event gets the next slot,
 	// and after the last one comes the first again. Only kept events use memory.
-	eventSlots = (maxSlots + 1) / 2
+	eventSlots = (slotset.MaxSlots + 1) / 2
 
 	eventBits  = 8
 	eventChunk = 1 << eventBits // events in a chunk
@@ -82,9 +85,9 @@ type eventLog struct {
 	chunks  []*eventBlock
 	first   uint32 // slot of the oldest
 	count   int
-	bytes   uint64 // the weight of all kept events
-	newest  table  // the newest event of each id
-	flaps   int    // number of ids that flap after their newest event
+	bytes   uint64        // the weight of all kept events
+	newest  slotset.Table // the newest event of each id
+	flaps   int           // number of ids that flap after their newest event
 	hash    func(ns, id string) uint64
 	dropped dropped
 	stored  uint64 // the durable image has all kept events up to this revision
@@ -102,7 +105,7 @@ type dropped struct {
 
 func (g *eventLog) init(hash func(ns, id string) uint64) {
 	g.hash = hash
-	g.newest.hash = func(slot uint32) uint64 {
+	g.newest.Hash = func(slot uint32) uint64 {
 		h := g.at(g.index(slot)).record.head()
 		return hash(h.ns, h.id)
 	}
@@ -123,7 +126,7 @@ func (g *eventLog) indexAfter(revision uint64) int {
 
 // newestOf returns the index of the newest event of an id, -1 for none.
 func (g *eventLog) newestOf(hash uint64, ns, id string) int {
-	slot, ok := g.newest.find(hash, func(slot uint32) bool {
+	slot, ok := g.newest.Find(hash, func(slot uint32) bool {
 		h := g.at(g.index(slot)).record.head()
 		return h.id == id && h.ns == ns
 	})
@@ -176,9 +179,9 @@ func (g *eventLog) add(revision uint64, record eventRecord) {
 		e.back = uint32(g.count - 1 - old)
 		penalty = before.penalty.decayed(h.cluster - before.record.head().cluster)
 		g.flaps -= before.penalty.flapCount()
-		g.newest.swap(hash, g.slot(old), slot)
+		g.newest.Swap(hash, g.slot(old), slot)
 	} else {
-		g.newest.insert(hash, slot)
+		g.newest.Insert(hash, slot)
 	}
 	switch {
 	case h.calm:
@@ -216,8 +219,8 @@ func (g *eventLog) forgetOldest() {
 	e := g.at(0)
 	h := e.record.head()
 	hash := g.hash(h.ns, h.id)
-	if _, newest := g.newest.find(hash, func(slot uint32) bool { return slot == g.first }); newest {
-		g.newest.remove(hash, g.first)
+	if _, newest := g.newest.Find(hash, func(slot uint32) bool { return slot == g.first }); newest {
+		g.newest.Remove(hash, g.first)
 		g.flaps -= e.penalty.flapCount()
 	}
 	g.stepsBack -= g.stepBackTo(1)
@@ -243,10 +246,10 @@ func (s *State) logEvent(ev *Event) {
 		return
 	}
 	s.entry.record = appendEvent(s.entry.record[:0], ev, s.clusterMS)
-	record := eventRecord(s.entry.record)
-	s.events.add(ev.Revision, record)
-	s.sum += digestEvent(ev.Revision, record)
-	s.image.bytes += int(record.weight())
+	encoded := eventRecord(s.entry.record)
+	s.events.add(ev.Revision, encoded)
+	s.sum += digestEvent(ev.Revision, encoded)
+	s.image.bytes += int(encoded.weight())
 }
 
 // forgetEvents drops the oldest events while the log exceeds a limit for age, number or
@@ -267,16 +270,16 @@ func (s *State) forgetOldestEvent() {
 	s.events.forgetOldest()
 	s.sum -= digestEvent(old.revision, old.record)
 	if old.revision <= s.events.stored {
-		s.image.recordLost(KindEvent, old.revision, stored)
+		s.image.recordLost(record.KindEvent, old.revision, stored)
 	}
 }
 
 func (s *State) loadEvent(revision uint64, r *reader) error {
-	record := eventRecord(r.rest())
-	if _, err := record.decode(revision); err != nil {
+	encoded := eventRecord(r.Rest())
+	if _, err := encoded.decode(revision); err != nil {
 		return err
 	}
-	s.replay.events = append(s.replay.events, loggedEvent{record: record, revision: revision})
+	s.replay.events = append(s.replay.events, loggedEvent{record: encoded, revision: revision})
 	return nil
 }
 
@@ -287,7 +290,7 @@ func (s *State) settleEvents() error {
 	if uint64(len(list)) != s.replay.kept || g.dropped.revision > s.revision {
 		return fmt.Errorf("%d events, %d were kept: %w", len(list), s.replay.kept, ErrInconsistent)
 	}
-	g.newest.reserve(len(list))
+	g.newest.Reserve(len(list))
 	last, cluster, wall := g.dropped.revision, uint64(0), g.dropped.wall
 	for _, e := range list {
 		h := e.record.head()

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // revisions lists those of the kept events.
@@ -192,13 +194,13 @@ func TestLoadRefusesEvents(t *testing.T) {
 // earlier returns the record of an event whose wall stamp is earlier.
 func earlier(t *testing.T, value []byte) []byte {
 	t.Helper()
-	record := eventRecord(value[1:])
-	ev, err := record.decode(4)
+	encoded := eventRecord(value[1:])
+	ev, err := encoded.decode(4)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ev.At -= 100_000
-	return appendEvent([]byte{imageVersion}, &ev, record.head().cluster)
+	return appendEvent([]byte{record.Version}, &ev, encoded.head().cluster)
 }
 
 // The digests of two replicas differ if they forgot different events, even if they keep

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
 // bench drives one replica through the codec, as a log would.
@@ -148,10 +150,7 @@ func auditEvents(g *eventLog) error {
 			return fmt.Errorf("the last event of %v is %d, want %d", who, got, want)
 		}
 	}
-	cells := 0
-	for i := range g.newest.segments {
-		cells += g.newest.segments[i].used
-	}
+	cells := g.newest.Len()
 	if flaps != g.flaps {
 		return fmt.Errorf("%d ids flap, counted %d", flaps, g.flaps)
 	}
@@ -441,8 +440,8 @@ func auditMail(s *State) error {
 	if occupied != r.occupied {
 		return fmt.Errorf("%d mailboxes have messages, counted %d", occupied, r.occupied)
 	}
-	for _, a := range []*slotHeap{&r.deadlines, &r.aging, &r.idle, &r.gaps.oldest} {
-		if err := auditAgenda(a); err != nil {
+	for _, a := range []*slotset.Heap{&r.deadlines, &r.aging, &r.idle, &r.gaps.oldest} {
+		if err := a.Audit(); err != nil {
 			return err
 		}
 	}
@@ -478,18 +477,6 @@ func auditMailbox(s *State, b *mailbox, n uint32) error {
 			if r.at(q[i-1]).offset >= r.at(q[i]).offset {
 				return fmt.Errorf("offsets out of order in %v", q)
 			}
-		}
-	}
-	return nil
-}
-
-func auditAgenda(a *slotHeap) error {
-	for i, slot := range a.slots {
-		if int(*a.place(slot)) != i {
-			return fmt.Errorf("slot %d is at %d, not at %d", slot, i, *a.place(slot))
-		}
-		if parent := a.slots[max(0, i-1)/2]; i > 0 && a.before(slot, parent) {
-			return fmt.Errorf("slot %d comes before %d above it", slot, parent)
 		}
 	}
 	return nil

@@ -3,6 +3,8 @@ package registry
 import (
 	"encoding/binary"
 	"strings"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // Kind names a kind of record in the durable image.
@@ -10,18 +12,15 @@ type Kind uint8
 
 // The kinds; raftstore keeps one bucket for each.
 const (
-	KindMeta Kind = iota + 1
-	KindLease
-	KindCertificate
-	KindEvent
-	KindMailbox
-	KindMessage
-	KindBody   // by BodyKey
-	KindReason // of the last nack, by BodyKey
+	KindMeta        = Kind(record.KindMeta)
+	KindLease       = Kind(record.KindLease)
+	KindCertificate = Kind(record.KindCertificate)
+	KindEvent       = Kind(record.KindEvent)
+	KindMailbox     = Kind(record.KindMailbox)
+	KindMessage     = Kind(record.KindMessage)
+	KindBody        = Kind(record.KindBody)   // by BodyKey
+	KindReason      = Kind(record.KindReason) // of the last nack, by BodyKey
 )
-
-// recordOverhead is about the size of a record without its strings.
-const recordOverhead = 64
 
 // image lists the records that changed since the last Flush and that the durable image
 // therefore lacks, so that a Flush needs no scan. It grows until the next Flush; see
@@ -29,7 +28,7 @@ const recordOverhead = 64
 type image struct {
 	leases       []uint64 // epochs
 	certificates []*certificate
-	gone         []record
+	gone         []lostRecord
 	services     map[serviceName]bool    // true: the image holds a record of it
 	holds        map[serviceName]bool    // the same
 	sightings    map[serviceName]bool    // the same, by namespace and owner
@@ -40,9 +39,9 @@ type image struct {
 	mail         mailImage
 }
 
-// record names a record that the durable image has and must delete.
-type record struct {
-	kind  Kind
+// lostRecord names a record that the durable image has and must delete.
+type lostRecord struct {
+	kind  record.Kind
 	epoch uint64 // of an event and a certificate: the revision
 }
 
@@ -60,22 +59,22 @@ func (m *image) leaseChanged(l *lease) {
 	if l.marks&dirty == 0 {
 		l.marks |= dirty
 		m.leases = append(m.leases, l.epoch)
-		m.bytes += len(l.packed) + recordOverhead
+		m.bytes += len(l.packed) + record.Overhead
 	}
 }
 
 func (m *image) certificateAdded(c *certificate) {
 	c.marks |= dirty
 	m.certificates = append(m.certificates, c)
-	m.bytes += len(c.NS) + len(c.ID) + len(c.Service) + len(c.key) + len(c.details) + len(c.Reason) + recordOverhead
+	m.bytes += len(c.NS) + len(c.ID) + len(c.Service) + len(c.key) + len(c.details) + len(c.Reason) + record.Overhead
 }
 
 // recordLost notes that the durable image must delete a record, if its marks say that the
 // image has it.
-func (m *image) recordLost(kind Kind, epoch uint64, marks mark) {
+func (m *image) recordLost(kind record.Kind, epoch uint64, marks mark) {
 	if marks&stored != 0 {
-		m.gone = append(m.gone, record{kind, epoch})
-		m.bytes += recordOverhead
+		m.gone = append(m.gone, lostRecord{kind, epoch})
+		m.bytes += record.Overhead
 	}
 }
 
@@ -89,7 +88,7 @@ func (m *image) holdChanged(h *hold) { m.noteName(m.holds, h.serviceName, h.mark
 func (m *image) noteName(list map[serviceName]bool, name serviceName, marks mark) {
 	if _, known := list[name]; !known {
 		list[name] = marks&stored != 0
-		m.bytes += len(name.ns) + len(name.service) + recordOverhead
+		m.bytes += len(name.ns) + len(name.service) + record.Overhead
 	}
 }
 
@@ -99,7 +98,7 @@ func (m *image) noteName(list map[serviceName]bool, name serviceName, marks mark
 // passes each change once, so a caller whose transaction fails has to keep the records, or
 // to give up the image.
 func (s *State) Flush(put func(kind Kind, key, value []byte)) {
-	out := flushing{state: s, put: put, size: min(max(s.image.bytes, flushBlockMin), flushBlock)}
+	out := flushing{record.NewWriter(s.image.bytes, func(kind record.Kind, key, value []byte) { put(Kind(kind), key, value) }), s}
 	for _, epoch := range s.image.leases {
 		out.putLease(epoch)
 	}
@@ -108,7 +107,7 @@ func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 	}
 	out.putEvents()
 	for _, r := range s.image.gone {
-		put(r.kind, out.appendKey(r.epoch), nil)
+		out.Put(r.kind, out.appendKey(r.epoch), nil)
 	}
 	for name, kept := range s.image.services {
 		out.putService(name, kept)
@@ -121,7 +120,7 @@ func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 	out.putTicketKeys()
 	out.putBlockedSlots()
 	out.putSightings()
-	put(KindMeta, []byte(metaKey), s.appendMeta(nil))
+	out.Put(record.KindMeta, []byte(metaKey), s.appendMeta(nil))
 	s.image = image{}
 	s.image.init()
 }
@@ -129,36 +128,14 @@ func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 // FlushSize returns about how many bytes Flush would pass now.
 func (s *State) FlushSize() int { return s.image.bytes + s.image.mail.bytes }
 
-// flushing is the state of one Flush. Keys and values are parts of larger blocks, which
-// saves allocations. Blocks are not reused.
+// flushing is one Flush.
 type flushing struct {
+	*record.Writer
 	state *State
-	put   func(kind Kind, key, value []byte)
-	size  int // of a block
-	block []byte
-}
-
-// flushBlock is the size of a block. Blocks are smaller if little is flushed. A record that
-// does not fit gets a block of its own.
-const (
-	flushBlock    = 64 << 10
-	flushBlockMin = 2 << 10
-)
-
-// cutRecord returns the bytes that were appended to the block after the first start ones.
-func (f *flushing) cutRecord(start int) []byte { return f.block[start:len(f.block):len(f.block)] }
-
-func (f *flushing) reserveRoom() int {
-	if cap(f.block)-len(f.block) < f.size/16 {
-		f.block = make([]byte, 0, f.size)
-	}
-	return len(f.block)
 }
 
 func (f *flushing) appendKey(epoch uint64) []byte {
-	start := f.reserveRoom()
-	f.block = binary.BigEndian.AppendUint64(f.block, epoch)
-	return f.cutRecord(start)
+	return f.Keep(binary.BigEndian.AppendUint64(f.Buffer(), epoch))
 }
 
 func (f *flushing) putLease(epoch uint64) {
@@ -168,10 +145,8 @@ func (f *flushing) putLease(epoch uint64) {
 	}
 	l := f.state.leases.at(slot)
 	l.marks = l.marks&^dirty | stored
-	start := f.reserveRoom()
-	f.block = f.state.appendLeaseRecord(f.block, slot)
-	value := f.cutRecord(start)
-	f.put(KindLease, f.appendKey(epoch), value)
+	value := f.Keep(f.state.appendLeaseRecord(f.Buffer(), slot))
+	f.Put(record.KindLease, f.appendKey(epoch), value)
 }
 
 func (f *flushing) putCertificate(c *certificate) {
@@ -179,10 +154,8 @@ func (f *flushing) putCertificate(c *certificate) {
 		return
 	}
 	c.marks = stored
-	start := f.reserveRoom()
-	f.block = appendCertificateRecord(f.block, c)
-	value := f.cutRecord(start)
-	f.put(KindCertificate, f.appendKey(c.Revision), value) // keys of revisions are appended, and deleted from the front
+	value := f.Keep(appendCertificateRecord(f.Buffer(), c))
+	f.Put(record.KindCertificate, f.appendKey(c.Revision), value) // keys of revisions are appended, and deleted from the front
 }
 
 // putEvents passes the events that were added since the last Flush and are still kept.
@@ -190,10 +163,8 @@ func (f *flushing) putEvents() {
 	g := &f.state.events
 	for i := g.indexAfter(g.stored); i < g.count; i++ {
 		e := g.at(i)
-		start := f.reserveRoom()
-		f.block = append(append(f.block, imageVersion), e.record...)
-		value := f.cutRecord(start)
-		f.put(KindEvent, f.appendKey(e.revision), value)
+		value := f.Keep(append(append(f.Buffer(), record.Version), e.record...))
+		f.Put(record.KindEvent, f.appendKey(e.revision), value)
 	}
 	g.stored = f.state.revision
 }
@@ -202,30 +173,26 @@ func (f *flushing) putService(name serviceName, kept bool) {
 	number, ok := f.state.groups.find(name.ns, name.service)
 	if !ok {
 		if kept {
-			f.put(KindMeta, appendNamedKey(nil, servicePrefix, name), nil)
+			f.Put(record.KindMeta, appendNamedKey(nil, servicePrefix, name), nil)
 		}
 		return
 	}
 	g := f.state.groups.at(number)
 	g.marks = stored
-	f.put(KindMeta, appendNamedKey(nil, servicePrefix, name), binary.AppendUvarint([]byte{imageVersion}, g.revision))
+	f.Put(record.KindMeta, appendNamedKey(nil, servicePrefix, name), binary.AppendUvarint([]byte{record.Version}, g.revision))
 }
 
 func (f *flushing) putHold(name serviceName, kept bool) {
 	h := f.state.holds[name]
 	if h == nil {
 		if kept {
-			f.put(KindMeta, appendNamedKey(nil, holdPrefix, name), nil)
+			f.Put(record.KindMeta, appendNamedKey(nil, holdPrefix, name), nil)
 		}
 		return
 	}
 	h.marks = stored
-	f.put(KindMeta, appendNamedKey(nil, holdPrefix, name), appendHoldRecord(nil, h))
+	f.Put(record.KindMeta, appendNamedKey(nil, holdPrefix, name), appendHoldRecord(nil, h))
 }
-
-// imageVersion is the first byte of every record of the durable image, and of packed
-// renewals.
-const imageVersion = 1
 
 // The keys of KindMeta: one record of the state, one for each service and for
 // each hold.
@@ -236,27 +203,27 @@ const (
 )
 
 func appendNamedKey(dst []byte, prefix string, name serviceName) []byte {
-	return append(appendString(append(dst, prefix...), name.ns), name.service...)
+	return append(record.AppendString(append(dst, prefix...), name.ns), name.service...)
 }
 
 // cutName returns the name in a key of that prefix, if it is one.
 func cutName(key, prefix string) (name serviceName, ok bool) {
 	rest, found := strings.CutPrefix(key, prefix)
-	r := reader{data: []byte(rest)}
-	name.ns = r.string()
-	name.service = string(r.rest())
-	return name, found && !r.bad
+	r := newReader([]byte(rest))
+	name.ns = r.Text()
+	name.service = string(r.Rest())
+	return name, found && !r.Failed()
 }
 
 func (s *State) appendMeta(dst []byte) []byte {
-	dst = append(dst, imageVersion)
-	dst = appendUvarints(dst, s.index, s.term, s.revision, s.clusterMS)
+	dst = append(dst, record.Version)
+	dst = record.AppendUvarints(dst, s.index, s.term, s.revision, s.clusterMS)
 	dst = binary.AppendVarint(dst, s.wall)
-	dst = appendRetention(appendString(dst, s.clusterID), s.retention)
+	dst = appendRetention(record.AppendString(dst, s.clusterID), s.retention)
 	dst = binary.AppendUvarint(dst, uint64(s.events.count))
 	dst = binary.AppendVarint(binary.AppendUvarint(dst, s.events.dropped.revision), s.events.dropped.wall)
 	if s.rules > 0 {
-		dst = append(dst, metaRules|boolBit(s.unserved, metaUnserved)|boolBit(s.origin > 0, metaOrigin))
+		dst = append(dst, metaRules|record.Bit(s.unserved, metaUnserved)|record.Bit(s.origin > 0, metaOrigin))
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(s.rules)), s.first)
 		if s.origin > 0 {
 			dst = binary.AppendUvarint(dst, s.origin)
@@ -281,25 +248,25 @@ const (
 )
 
 func (s *State) loadMeta(r *reader) {
-	s.index, s.term, s.revision, s.clusterMS = r.uvarint(), r.uvarint(), r.uvarint(), r.uvarint()
-	s.wall = r.varint()
-	s.clusterID = r.string()
+	s.index, s.term, s.revision, s.clusterMS = r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint()
+	s.wall = r.Varint()
+	s.clusterID = r.Text()
 	s.setRetention(r.retention())
-	s.replay.kept = r.uvarint()
-	s.events.dropped = dropped{r.uvarint(), r.varint()}
-	if len(r.data) == 0 {
+	s.replay.kept = r.Uvarint()
+	s.events.dropped = dropped{r.Uvarint(), r.Varint()}
+	if r.Len() == 0 {
 		return
 	}
-	flags := r.flags(metaAll)
+	flags := r.Flags(metaAll)
 	s.unserved = flags&metaUnserved != 0
 	if flags&metaRules != 0 {
-		if s.rules = r.uvarint32(); s.rules > LatestRules {
+		if s.rules = r.Uvarint32(); s.rules > LatestRules {
 			r.newer = s.rules
 		}
-		s.first = r.uvarint()
+		s.first = r.Uvarint()
 	}
 	if flags&metaOrigin != 0 {
-		s.origin = r.uvarint()
+		s.origin = r.Uvarint()
 	}
 	if s.rules >= TokenRules {
 		s.loadPolicyMeta(r)
@@ -311,10 +278,10 @@ func (s *State) loadMeta(r *reader) {
 func (s *State) appendLeaseRecord(dst []byte, slot uint32) []byte {
 	l := s.leases.at(slot)
 	g := s.groups.at(l.group)
-	dst = append(dst, imageVersion)
-	dst = appendString(appendString(dst, g.ns.name), g.service)
-	dst = appendString(append(dst, byte(l.state), byte(l.resumes())), string(l.packed))
-	dst = appendUvarints(dst, uint64(l.port), uint64(l.ttl), l.revision, uint64(l.born))
+	dst = append(dst, record.Version)
+	dst = record.AppendString(record.AppendString(dst, g.ns.name), g.service)
+	dst = record.AppendString(append(dst, byte(l.state), byte(l.resumes())), string(l.packed))
+	dst = record.AppendUvarints(dst, uint64(l.port), uint64(l.ttl), l.revision, uint64(l.born))
 	dst = binary.AppendVarint(dst, l.granted)
 	if l.marks&pinged != 0 {
 		dst = s.appendPingRecord(dst, l)
@@ -342,39 +309,39 @@ type leaseRecord struct {
 }
 
 func (r *reader) leaseRecord() leaseRecord {
-	l := leaseRecord{ns: r.string(), service: r.string(), state: LeaseState(r.byte()), resumes: LeaseState(r.byte())}
-	inner := reader{data: r.bytes()}
-	l.id, l.from = inner.string(), inner.origin()
+	l := leaseRecord{ns: r.Text(), service: r.Text(), state: LeaseState(r.Byte()), resumes: LeaseState(r.Byte())}
+	inner := newReader(r.Bytes())
+	l.id, l.from = inner.Text(), inner.origin()
 	l.spec = inner.details()
-	l.spec.Port, l.ttl, l.revision = r.uvarint16(), r.uvarint32(), r.uvarint()
-	l.born, l.granted = moment(r.uvarint()), r.varint()
+	l.spec.Port, l.ttl, l.revision = r.Uvarint16(), r.Uvarint32(), r.Uvarint()
+	l.born, l.granted = moment(r.Uvarint()), r.Varint()
 	if l.spec.Pinged {
 		l.ping = r.pingRecord()
 	}
-	if len(r.data) > 0 {
+	if r.Len() > 0 {
 		l.lockLimit = r.lockLimit()
 	}
 	if inner.err() != nil || !l.state.lives(l.resumes) {
-		r.fail()
+		r.Fail()
 	}
 	return l
 }
 
 func appendHoldRecord(dst []byte, h *hold) []byte {
-	dst = append(dst, imageVersion)
-	dst = appendUvarints(dst, h.since, h.ends, h.rests)
-	return appendString(dst, h.reason)
+	dst = append(dst, record.Version)
+	dst = record.AppendUvarints(dst, h.since, h.ends, h.rests)
+	return record.AppendString(dst, h.reason)
 }
 
 func (r *reader) holdRecord(name serviceName) *hold {
-	return &hold{serviceName: name, since: r.uvarint(), ends: r.uvarint(), rests: r.uvarint(), reason: r.string(), marks: stored}
+	return &hold{serviceName: name, since: r.Uvarint(), ends: r.Uvarint(), rests: r.Uvarint(), reason: r.Text(), marks: stored}
 }
 
 func appendCertificateRecord(dst []byte, c *certificate) []byte {
-	dst = appendString(append(dst, imageVersion), c.key)
+	dst = record.AppendString(append(dst, record.Version), c.key)
 	return appendCertificate(binary.AppendUvarint(dst, c.ended), &c.Certificate)
 }
 
 func (r *reader) certificateRecord() *certificate {
-	return &certificate{key: r.string(), ended: r.uvarint(), Certificate: r.certificate(), marks: stored}
+	return &certificate{key: r.Text(), ended: r.Uvarint(), Certificate: r.certificate(), marks: stored}
 }

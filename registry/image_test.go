@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // disk is a durable image and a log, as raftstore would keep them.
@@ -261,8 +263,8 @@ func FuzzApply(f *testing.F) { f.Fuzz(rapid.MakeFuzz(applyToTwins)) }
 
 // FuzzMailRecords decodes bodies and reasons from a disk.
 func FuzzMailRecords(f *testing.F) {
-	f.Add([]byte{imageVersion, 0, 0, 0})
-	f.Add([]byte{imageVersion, 'b', 'u', 's', 'y'})
+	f.Add([]byte{record.Version, 0, 0, 0})
+	f.Add([]byte{record.Version, 'b', 'u', 's', 'y'})
 	f.Fuzz(func(t *testing.T, record []byte) {
 		if b, err := DecodeBody(record); err == nil && len(b.Data) > len(record) {
 			t.Errorf("%d bytes of %d", len(b.Data), len(record))

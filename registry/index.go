@@ -5,6 +5,9 @@ import (
 	"hash/maphash"
 	"slices"
 	"strings"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // attribute is the kind of property by which leases are indexed.
@@ -70,12 +73,12 @@ func (x *index) id(p posting) string { return x.slab.at(p.slot()).packed.id() }
 
 // hash returns the hash of an attribute. It is valid in this process only.
 func (x *index) hash(kind attribute, ns, key, value string) uint32 {
-	h := mix(maphash.String(x.seed, ns), uint64(kind))
+	h := digest.Mix(maphash.String(x.seed, ns), uint64(kind))
 	if key != "" {
-		h = mix(h, maphash.String(x.seed, key))
+		h = digest.Mix(h, maphash.String(x.seed, key))
 	}
 	if value != "" {
-		h = mix(h, maphash.String(x.seed, value))
+		h = digest.Mix(h, maphash.String(x.seed, value))
 	}
 	return uint32(h)
 }
@@ -118,7 +121,7 @@ func (x *index) moveLease(slot uint32, to LeaseState) {
 		return
 	}
 	shared := 0 // another attribute of the lease may have the same hash, and needs the posting
-	x.eachHash(l, func(h uint32) { shared += int(boolBit(h == p.hash(), 1)) })
+	x.eachHash(l, func(h uint32) { shared += int(record.Bit(h == p.hash(), 1)) })
 	if shared == 1 {
 		x.removePosting(p, l.packed.id())
 	}

@@ -143,37 +143,3 @@ func TestByHashIsAStableSort(t *testing.T) {
 		}
 	}
 }
-
-func TestTableFindsWhatItHolds(t *testing.T) {
-	const slots = 3000
-	r := rand.New(rand.NewPCG(3, 4))
-	hashes := make([]uint64, slots)
-	for i := range hashes {
-		hashes[i] = r.Uint64N(200) * 0x9e3779b97f4a7c15 // many collide
-	}
-	tab := table{hash: func(slot uint32) uint64 { return hashes[slot] }}
-	held := make([]bool, slots)
-	for range 30_000 {
-		slot := r.Uint32N(slots)
-		if held[slot] {
-			tab.remove(hashes[slot], slot)
-		} else {
-			tab.insert(hashes[slot], slot)
-		}
-		held[slot] = !held[slot]
-		probe := r.Uint32N(slots)
-		if _, ok := tab.find(hashes[probe], func(s uint32) bool { return s == probe }); ok != held[probe] {
-			t.Fatalf("slot %d is found: %v", probe, ok)
-		}
-	}
-	for slot, h := range held {
-		if h {
-			tab.remove(hashes[slot], uint32(slot))
-		}
-	}
-	for i := range tab.segments {
-		if g := &tab.segments[i]; g.used != 0 || len(g.cells) > segmentMin {
-			t.Fatalf("an empty segment keeps %d cells, %d used", len(g.cells), g.used)
-		}
-	}
-}

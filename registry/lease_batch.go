@@ -1,6 +1,10 @@
 package registry
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
 
 // GrantBatch applies several grants, each with its own outcome. Result.Beats has one element for
 // each: the Code of the Grant and, with OK and Duplicate, the TTL and in Current the epoch.
@@ -27,7 +31,7 @@ func (c *GrantBatch) encode(dst []byte) []byte {
 
 func (*GrantBatch) decode(r *reader, _ commandKind) Command {
 	const smallestGrant = 11
-	return &GrantBatch{Grants: readList(r, smallestGrant, r.innerGrant)}
+	return &GrantBatch{Grants: record.ReadList(&r.Reader, smallestGrant, r.innerGrant)}
 }
 
 func (c *GrantBatch) apply(s *State) Result {

@@ -3,6 +3,8 @@ package registry
 import (
 	"encoding/binary"
 	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // Grant creates a lease for an id, or takes over the live lease that the id has.
@@ -41,10 +43,10 @@ func (c *Grant) encode(dst []byte) []byte {
 	if c.Draining {
 		kind = kindGrantDraining
 	}
-	dst = appendString(appendString(kind.append(dst), c.NS), c.ID)
+	dst = record.AppendString(record.AppendString(kind.append(dst), c.NS), c.ID)
 	dst = appendSpec(dst, &c.Spec)
 	dst = binary.AppendUvarint(dst, uint64(c.TTL))
-	dst = appendString(append(dst, boolBit(c.IfAbsent, grantIfAbsent)|boolBit(c.OwnerLimit > 0, grantOwnerLimit)), c.Key)
+	dst = record.AppendString(append(dst, record.Bit(c.IfAbsent, grantIfAbsent)|record.Bit(c.OwnerLimit > 0, grantOwnerLimit)), c.Key)
 	if c.OwnerLimit > 0 {
 		dst = binary.AppendUvarint(dst, uint64(c.OwnerLimit))
 	}
@@ -54,20 +56,20 @@ func (c *Grant) encode(dst []byte) []byte {
 func (*Grant) decode(r *reader, kind commandKind) Command { return new(r.grant(kind)) }
 
 func (r *reader) grant(kind commandKind) Grant {
-	c := Grant{NS: r.string(), ID: r.string(), Spec: r.spec(), TTL: r.uvarint32(), Draining: kind == kindGrantDraining}
-	bits := r.flags(grantIfAbsent | grantOwnerLimit)
-	c.IfAbsent, c.Key = bits&grantIfAbsent != 0, r.string()
+	c := Grant{NS: r.Text(), ID: r.Text(), Spec: r.spec(), TTL: r.Uvarint32(), Draining: kind == kindGrantDraining}
+	bits := r.Flags(grantIfAbsent | grantOwnerLimit)
+	c.IfAbsent, c.Key = bits&grantIfAbsent != 0, r.Text()
 	if bits&grantOwnerLimit != 0 {
-		c.OwnerLimit = r.uvarint32()
+		c.OwnerLimit = r.Uvarint32()
 	}
 	return c
 }
 
 // innerGrant reads a Grant, with its kind, inside another command.
 func (r *reader) innerGrant() Grant {
-	kind := commandKind(r.byte())
+	kind := commandKind(r.Byte())
 	if kind != kindGrant && kind != kindGrantDraining {
-		r.fail()
+		r.Fail()
 	}
 	return r.grant(kind)
 }
@@ -182,8 +184,8 @@ func (s *State) addLease(c *Grant, epoch, replaced uint64) *Lease {
 // digest.
 func (s *State) indexLease(slot uint32) {
 	l := s.leases.at(slot)
-	s.epochs.insert(hashEpoch(l.epoch), slot)
-	s.ids.insert(s.ids.hash(slot), slot)
+	s.epochs.Insert(hashEpoch(l.epoch), slot)
+	s.ids.Insert(s.ids.Hash(slot), slot)
 	s.sum += s.digestLease(l) + l.digestBeats()
 }
 
@@ -258,58 +260,58 @@ func (c *Patch) size() int {
 }
 
 func (c *Patch) encode(dst []byte) []byte {
-	dst = appendString(appendString(kindPatch.append(dst), c.NS), c.ID)
+	dst = record.AppendString(record.AppendString(kindPatch.append(dst), c.NS), c.ID)
 	dst = binary.AppendUvarint(dst, c.Epoch)
-	dst = append(dst, boolBit(c.State != nil, patchState)|boolBit(c.Address != nil, patchAddress)|
-		boolBit(c.Port != nil, patchPort)|boolBit(c.Tags != nil, patchTags)|boolBit(c.Meta != nil, patchMeta)|
-		boolBit(c.Merge != nil, patchMerge)|boolBit(c.Check != nil, patchCheck))
+	dst = append(dst, record.Bit(c.State != nil, patchState)|record.Bit(c.Address != nil, patchAddress)|
+		record.Bit(c.Port != nil, patchPort)|record.Bit(c.Tags != nil, patchTags)|record.Bit(c.Meta != nil, patchMeta)|
+		record.Bit(c.Merge != nil, patchMerge)|record.Bit(c.Check != nil, patchCheck))
 	if c.State != nil {
 		dst = append(dst, byte(*c.State))
 	}
 	if c.Address != nil {
-		dst = appendString(dst, *c.Address)
+		dst = record.AppendString(dst, *c.Address)
 	}
 	if c.Port != nil {
 		dst = binary.AppendUvarint(dst, uint64(*c.Port))
 	}
 	if c.Tags != nil {
-		dst = appendStrings(dst, *c.Tags)
+		dst = record.AppendStrings(dst, *c.Tags)
 	}
 	if c.Meta != nil {
 		dst = appendPairs(dst, *c.Meta)
 	}
 	if c.Merge != nil {
-		dst = appendStrings(appendPairs(dst, c.Merge.Set), c.Merge.Remove)
+		dst = record.AppendStrings(appendPairs(dst, c.Merge.Set), c.Merge.Remove)
 	}
 	if c.Check != nil {
-		dst = appendString(append(dst, boolBit(c.Check.Critical, 1)), c.Check.Output)
+		dst = record.AppendString(append(dst, record.Bit(c.Check.Critical, 1)), c.Check.Output)
 	}
 	return dst
 }
 
 func (*Patch) decode(r *reader, _ commandKind) Command {
-	c := &Patch{NS: r.string(), ID: r.string(), Epoch: r.uvarint()}
-	named := r.flags(patchAll)
+	c := &Patch{NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint()}
+	named := r.Flags(patchAll)
 	if named&patchState != 0 {
-		c.State = new(LeaseState(r.byte()))
+		c.State = new(LeaseState(r.Byte()))
 	}
 	if named&patchAddress != 0 {
-		c.Address = new(r.string())
+		c.Address = new(r.Text())
 	}
 	if named&patchPort != 0 {
-		c.Port = new(r.uvarint16())
+		c.Port = new(r.Uvarint16())
 	}
 	if named&patchTags != 0 {
-		c.Tags = new(r.strings())
+		c.Tags = new(r.Texts())
 	}
 	if named&patchMeta != 0 {
 		c.Meta = new(r.pairs())
 	}
 	if named&patchMerge != 0 {
-		c.Merge = &MetaMerge{Set: r.pairs(), Remove: r.strings()}
+		c.Merge = &MetaMerge{Set: r.pairs(), Remove: r.Texts()}
 	}
 	if named&patchCheck != 0 {
-		c.Check = &CheckResult{Critical: r.flags(1) != 0, Output: r.string()}
+		c.Check = &CheckResult{Critical: r.Flags(1) != 0, Output: r.Text()}
 	}
 	return c
 }

@@ -3,6 +3,8 @@ package registry
 import (
 	"encoding/binary"
 	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // ending says how a lease ends. If the judge has not measured the age of the last renewal,
@@ -46,14 +48,14 @@ func (s *State) removeLease(slot uint32) {
 	l := s.leases.at(slot)
 	s.timer.stopLease(slot)
 	s.markGroupChanged(l.group)
-	s.image.recordLost(KindLease, l.epoch, l.marks)
+	s.image.recordLost(record.KindLease, l.epoch, l.marks)
 	s.sum -= s.digestLease(l) + l.digestBeats()
 	delete(s.pingedAt, l.epoch)
 	s.postings.removeLease(slot)
 	s.unindexTies(l)
 	s.families.unsettle(l.epoch)
-	s.epochs.remove(hashEpoch(l.epoch), slot)
-	s.ids.remove(s.ids.hash(slot), slot)
+	s.epochs.Remove(hashEpoch(l.epoch), slot)
+	s.ids.Remove(s.ids.Hash(slot), slot)
 	name, held := s.groups.at(l.group).name(), l.state == Held
 	s.groups.uncountLease(l)
 	s.leases.releaseSlot(slot)
@@ -116,17 +118,17 @@ func (c *Leave) encode(dst []byte) []byte {
 	if c.Failed {
 		kind = kindLeaveFailed
 	}
-	dst = binary.AppendUvarint(appendString(appendString(kind.append(dst), c.NS), c.ID), c.Epoch)
+	dst = binary.AppendUvarint(record.AppendString(record.AppendString(kind.append(dst), c.NS), c.ID), c.Epoch)
 	if c.Failed {
-		dst = appendString(dst, c.Reason)
+		dst = record.AppendString(dst, c.Reason)
 	}
 	return dst
 }
 
 func (*Leave) decode(r *reader, kind commandKind) Command {
-	c := &Leave{NS: r.string(), ID: r.string(), Epoch: r.uvarint(), Failed: kind == kindLeaveFailed}
+	c := &Leave{NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint(), Failed: kind == kindLeaveFailed}
 	if c.Failed {
-		c.Reason = r.string()
+		c.Reason = r.Text()
 	}
 	return c
 }
@@ -164,15 +166,15 @@ func (c *Evict) size() int    { return namedSize(c.NS, c.ID) + len(c.By) }
 
 func (c *Evict) encode(dst []byte) []byte {
 	if c.By == "" {
-		return appendString(appendString(kindEvict.append(dst), c.NS), c.ID)
+		return record.AppendString(record.AppendString(kindEvict.append(dst), c.NS), c.ID)
 	}
-	return appendString(appendString(appendString(kindEvictBy.append(dst), c.NS), c.ID), c.By)
+	return record.AppendString(record.AppendString(record.AppendString(kindEvictBy.append(dst), c.NS), c.ID), c.By)
 }
 
 func (*Evict) decode(r *reader, kind commandKind) Command {
-	c := &Evict{NS: r.string(), ID: r.string()}
+	c := &Evict{NS: r.Text(), ID: r.Text()}
 	if kind == kindEvictBy {
-		c.By = r.string()
+		c.By = r.Text()
 	}
 	return c
 }
@@ -219,13 +221,13 @@ const burialSize = 40
 func appendBurials(dst []byte, burials []Burial) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(burials)))
 	for _, b := range burials {
-		dst = appendUvarints(dst, b.Epoch, b.Seq, uint64(b.AgeMS), uint64(b.OverdueMS))
+		dst = record.AppendUvarints(dst, b.Epoch, b.Seq, uint64(b.AgeMS), uint64(b.OverdueMS))
 	}
 	return dst
 }
 
 func (r *reader) burials() []Burial {
-	return readList(r, 4, func() Burial { return Burial{r.uvarint(), r.uvarint(), r.uvarint32(), r.uvarint32()} })
+	return record.ReadList(&r.Reader, 4, func() Burial { return Burial{r.Uvarint(), r.Uvarint(), r.Uvarint32(), r.Uvarint32()} })
 }
 
 // Expire buries leases, that is, ends those that fell silent. It has no effect on a
@@ -248,7 +250,7 @@ func (c *Expire) encode(dst []byte) []byte {
 }
 
 func (*Expire) decode(r *reader, _ commandKind) Command {
-	return &Expire{Term: r.uvarint(), StallMS: r.uvarint32(), Burials: r.burials()}
+	return &Expire{Term: r.Uvarint(), StallMS: r.Uvarint32(), Burials: r.burials()}
 }
 
 // apply buries the leases that were not renewed since the judge decided. It does
@@ -293,11 +295,11 @@ func (s *State) prefetchBurials(next []Burial) (read uint64) {
 		hashes [fetchAhead]uint64
 	)
 	for _, b := range next {
-		read ^= uint64(s.epochs.homeCell(hashEpoch(b.Epoch)))
+		read ^= uint64(s.epochs.Prefetch(hashEpoch(b.Epoch)))
 	}
 	for _, b := range next {
-		if c := s.epochs.homeCell(hashEpoch(b.Epoch)); c != 0 {
-			l := s.leases.at(c.slot())
+		if c := s.epochs.Prefetch(hashEpoch(b.Epoch)); c != 0 {
+			l := s.leases.at(c - 1)
 			read ^= l.epoch ^ l.revision
 		}
 	}
@@ -314,7 +316,7 @@ func (s *State) prefetchBurials(next []Burial) (read uint64) {
 		hashes[i] = s.hashID(s.groups.at(l.group).ns.name, l.packed.id())
 	}
 	for _, hash := range hashes[:len(found)] {
-		read ^= uint64(s.ids.homeCell(hash) ^ s.events.newest.homeCell(hash))
+		read ^= uint64(s.ids.Prefetch(hash) ^ s.events.newest.Prefetch(hash))
 	}
 	return read
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"encoding/binary"
 	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // Limits of a hold, which no command can exceed.
@@ -164,15 +166,15 @@ func (c *Hold) size() int {
 }
 
 func (c *Hold) encode(dst []byte) []byte {
-	dst = appendString(appendString(binary.AppendUvarint(kindHold.append(dst), c.Term), c.NS), c.Service)
-	dst = binary.AppendUvarint(appendString(dst, c.Reason), c.MaxMS)
+	dst = record.AppendString(record.AppendString(binary.AppendUvarint(kindHold.append(dst), c.Term), c.NS), c.Service)
+	dst = binary.AppendUvarint(record.AppendString(dst, c.Reason), c.MaxMS)
 	return appendBurials(binary.AppendUvarint(dst, c.RestMS), c.Burials)
 }
 
 func (*Hold) decode(r *reader, _ commandKind) Command {
 	return &Hold{
-		Term: r.uvarint(), NS: r.string(), Service: r.string(), Reason: r.string(),
-		MaxMS: r.uvarint(), RestMS: r.uvarint(), Burials: r.burials(),
+		Term: r.Uvarint(), NS: r.Text(), Service: r.Text(), Reason: r.Text(),
+		MaxMS: r.Uvarint(), RestMS: r.Uvarint(), Burials: r.burials(),
 	}
 }
 
@@ -258,11 +260,11 @@ func (*Release) effect() effect { return changesRecords }
 func (c *Release) size() int    { return namedSize(c.NS, c.Service) }
 
 func (c *Release) encode(dst []byte) []byte {
-	return appendString(appendString(kindRelease.append(dst), c.NS), c.Service)
+	return record.AppendString(record.AppendString(kindRelease.append(dst), c.NS), c.Service)
 }
 
 func (*Release) decode(r *reader, _ commandKind) Command {
-	return &Release{NS: r.string(), Service: r.string()}
+	return &Release{NS: r.Text(), Service: r.Text()}
 }
 
 // apply ends the holds of a namespace or of one service. Their rest begins.

@@ -1,6 +1,10 @@
 package registry
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
 
 // packed is one immutable string with the id, the origin and the details of a lease, each part
 // with its length. Strings that are read from it share its memory.
@@ -19,11 +23,11 @@ type origin struct {
 func pack(id string, from origin, spec *Spec) packed {
 	size := len(id) + len(from.key) + len(spec.Address) + 16 + stringsSize(spec.Tags) + pairsSize(spec.Meta) + tiesSize(spec)
 	b := make([]byte, 0, size)
-	return packed(appendDetails(appendOrigin(appendString(b, id), from), spec))
+	return packed(appendDetails(appendOrigin(record.AppendString(b, id), from), spec))
 }
 
 func appendDetails(dst []byte, spec *Spec) []byte {
-	return appendTies(appendPairs(appendStrings(appendString(dst, spec.Address), spec.Tags), spec.Meta), spec)
+	return appendTies(appendPairs(record.AppendStrings(record.AppendString(dst, spec.Address), spec.Tags), spec.Meta), spec)
 }
 
 // id returns the id. It is fast for ids below 128 bytes, since every comparison in an index

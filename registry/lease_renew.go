@@ -3,6 +3,8 @@ package registry
 import (
 	"encoding/binary"
 	"math"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // BeatSize is the length of one encoded beat: epoch and seq, big-endian.
@@ -40,13 +42,13 @@ func (*Renew) effect() effect { return keepsRecords }
 func (c *Renew) size() int    { return commandOverhead + len(c.NS) + len(c.Beats) }
 
 func (c *Renew) encode(dst []byte) []byte {
-	return append(appendString(kindRenew.append(dst), c.NS), c.Beats...)
+	return append(record.AppendString(kindRenew.append(dst), c.NS), c.Beats...)
 }
 
 func (*Renew) decode(r *reader, _ commandKind) Command {
-	c := &Renew{NS: r.string(), Beats: r.rest()}
+	c := &Renew{NS: r.Text(), Beats: r.Rest()}
 	if len(c.Beats)%BeatSize != 0 {
-		r.fail()
+		r.Fail()
 	}
 	return c
 }
@@ -92,14 +94,14 @@ const fetchAhead = 32
 //
 //go:noinline
 func (s *State) prefetchBeats(next Beats) (read uint64) {
-	var cells [fetchAhead]cell
+	var cells [fetchAhead]uint32
 	for i := range min(fetchAhead, next.Len()) {
 		epoch, _ := next.At(i)
-		cells[i] = s.epochs.homeCell(hashEpoch(epoch))
+		cells[i] = s.epochs.Prefetch(hashEpoch(epoch))
 	}
 	for _, c := range cells {
 		if c != 0 {
-			l := s.leases.at(c.slot())
+			l := s.leases.at(c - 1)
 			read ^= l.epoch ^ uint64(l.state) // these are usually on two cache lines
 		}
 	}
@@ -204,12 +206,12 @@ func (*RenewNamed) effect() effect { return keepsRecords }
 func (c *RenewNamed) size() int    { return namedSize(c.NS, c.ID) }
 
 func (c *RenewNamed) encode(dst []byte) []byte {
-	dst = appendString(appendString(kindRenewNamed.append(dst), c.NS), c.ID)
+	dst = record.AppendString(record.AppendString(kindRenewNamed.append(dst), c.NS), c.ID)
 	return binary.AppendUvarint(binary.AppendUvarint(dst, c.Epoch), c.Seq)
 }
 
 func (*RenewNamed) decode(r *reader, _ commandKind) Command {
-	return &RenewNamed{NS: r.string(), ID: r.string(), Epoch: r.uvarint(), Seq: r.uvarint()}
+	return &RenewNamed{NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint(), Seq: r.Uvarint()}
 }
 
 // apply renews the lease of one id, if the epoch is that of the lease.

@@ -3,15 +3,16 @@ package registry
 import (
 	"cmp"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // ErrInconsistent is returned when the records of a durable image are well formed but
 // contradict each other.
-var ErrInconsistent = errors.New("inconsistent image")
+var ErrInconsistent = record.ErrInconsistent
 
 // replay is what a load needs in addition to the state: records that can be used only when
 // all are there, and how far renewals were replayed.
@@ -39,33 +40,33 @@ type replay struct {
 // digest as it had when the image was made. Errors are [ErrMalformed] or
 // [ErrInconsistent].
 func (s *State) Load(kind Kind, key, value []byte) error {
-	r := &reader{data: value}
-	if r.byte() != imageVersion {
+	r := newReader(value)
+	if r.Byte() != record.Version {
 		return fmt.Errorf("load record of kind %d: version: %w", kind, ErrMalformed)
 	}
-	if err := s.loadRecord(kind, key, r); err != nil {
+	if err := s.loadRecord(record.Kind(kind), key, &r); err != nil {
 		return fmt.Errorf("load record of kind %d, key %q: %w", kind, key, err)
 	}
 	return nil
 }
 
-func (s *State) loadRecord(kind Kind, key []byte, r *reader) error {
+func (s *State) loadRecord(kind record.Kind, key []byte, r *reader) error {
 	switch kind {
-	case KindMeta:
+	case record.KindMeta:
 		return s.loadNamed(string(key), r)
-	case KindLease:
+	case record.KindLease:
 		if len(key) == 8 {
 			return s.loadLease(binary.BigEndian.Uint64(key), r)
 		}
-	case KindCertificate:
+	case record.KindCertificate:
 		if len(key) == 8 {
 			return s.loadCertificate(binary.BigEndian.Uint64(key), r)
 		}
-	case KindEvent:
+	case record.KindEvent:
 		if len(key) == 8 {
 			return s.loadEvent(binary.BigEndian.Uint64(key), r)
 		}
-	case KindMailbox, KindMessage, KindBody, KindReason:
+	case record.KindMailbox, record.KindMessage, record.KindBody, record.KindReason:
 		return s.loadMail(kind, key, r)
 	}
 	return ErrMalformed
@@ -106,7 +107,7 @@ func (s *State) loadNamed(key string, r *reader) error {
 	if s.replay.services == nil {
 		s.replay.services = make(map[serviceName]uint64)
 	}
-	s.replay.services[service] = r.uvarint()
+	s.replay.services[service] = r.Uvarint()
 	return r.err()
 }
 
@@ -242,8 +243,8 @@ func (s *State) enterLoaded() (err error) {
 		return fmt.Errorf("a lease after the renewals: %w", ErrInconsistent)
 	}
 	s.replay.entered = s.leases.live
-	s.epochs.reserve(s.leases.live)
-	s.ids.reserve(s.leases.live)
+	s.epochs.Reserve(s.leases.live)
+	s.ids.Reserve(s.leases.live)
 	s.leases.each(func(slot uint32, l *lease) {
 		if err == nil {
 			err = s.enterOne(slot, l)
@@ -276,7 +277,7 @@ const renewalsRules = 2
 func (s *State) Renewals() []byte {
 	dst := make([]byte, 0, 32+s.leases.live*renewalSize)
 	if s.rules == 0 {
-		dst = append(dst, imageVersion)
+		dst = append(dst, record.Version)
 	} else {
 		dst = binary.AppendUvarint(append(dst, renewalsRules), uint64(s.rules))
 	}
@@ -299,16 +300,16 @@ func (s *State) LoadRenewals(packed []byte) error {
 	if err := s.enterLoaded(); err != nil {
 		return fmt.Errorf("load renewals: %w", err)
 	}
-	r := reader{data: packed}
-	switch r.byte() {
-	case imageVersion:
+	r := newReader(packed)
+	switch r.Byte() {
+	case record.Version:
 	case renewalsRules:
-		s.replay.rules = r.uvarint32()
+		s.replay.rules = r.Uvarint32()
 	default:
 		return fmt.Errorf("load renewals: version: %w", ErrMalformed)
 	}
-	from, wall := r.uvarint(), r.varint()
-	for len(r.data) > 0 {
+	from, wall := r.Uvarint(), r.Varint()
+	for r.Len() > 0 {
 		s.loadRenewal(&r, wall)
 	}
 	if err := r.err(); err != nil {
@@ -319,12 +320,12 @@ func (s *State) LoadRenewals(packed []byte) error {
 }
 
 func (s *State) loadRenewal(r *reader, wall int64) {
-	epoch, seq, missed, age := r.uvarint(), r.uvarint(), r.uvarint(), r.varint()
+	epoch, seq, missed, age := r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Varint()
 	if missed >= seq {
-		r.fail()
+		r.Fail()
 	}
 	slot, alive := s.findEpoch(epoch)
-	if r.bad || !alive || planted && s.faults.CheckpointIgnored {
+	if r.Failed() || !alive || planted && s.faults.CheckpointIgnored {
 		return
 	}
 	l := s.leases.at(slot)

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -57,38 +56,6 @@ func TestLoadRefusesLeases(t *testing.T) {
 	if err := late.Loaded(); !errors.Is(err, ErrInconsistent) {
 		t.Errorf("a lease after the renewals: %v, want %v", err, ErrInconsistent)
 	}
-}
-
-// TestReservedTable: a table with reserved room finds the same slots as one that grew,
-// and hardly grows.
-func TestReservedTable(t *testing.T) {
-	for _, n := range []int{0, 1, 100, 50_000} {
-		hashes := make([]uint64, n)
-		for i := range hashes {
-			hashes[i] = rand.Uint64()
-		}
-		tab := table{hash: func(slot uint32) uint64 { return hashes[slot] }}
-		tab.reserve(n)
-		room := tab.cells()
-		for slot, h := range hashes {
-			tab.insert(h, uint32(slot))
-		}
-		if grown := tab.cells(); grown > room+room/16 || n > 1000 && grown > 4*n {
-			t.Errorf("%d slots: %d cells were reserved, %d are there", n, room, grown)
-		}
-		for slot, h := range hashes {
-			if got, ok := tab.find(h, func(s uint32) bool { return hashes[s] == h }); !ok || got != uint32(slot) {
-				t.Fatalf("slot %d of %d: found %d, %v", slot, n, got, ok)
-			}
-		}
-	}
-}
-
-func (t *table) cells() (n int) {
-	for i := range t.segments {
-		n += len(t.segments[i].cells)
-	}
-	return n
 }
 
 // restarted loads the image of a disk and makes it the state of a cluster.

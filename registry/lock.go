@@ -7,6 +7,9 @@ import (
 	"strings"
 
 	"github.com/google/btree"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // LockName returns the lock for which an id can contend: the id up to its last colon.
@@ -23,8 +26,8 @@ type contender struct {
 	protectable bool // its lease is protectable, so the guard has to subtract it from its count
 }
 
-func (c *contender) digest() uint64  { return mix(c.epoch, uint64(c.limit)) }
-func (c *contender) version() uint64 { return mix(c.epoch, c.revision) }
+func (c *contender) digest() uint64  { return digest.Mix(c.epoch, uint64(c.limit)) }
+func (c *contender) version() uint64 { return digest.Mix(c.epoch, c.revision) }
 
 // blockedSlot is the slot of a holder that was ended by somebody else. That holder may keep
 // working until its own deadline, so nobody gets the slot before.
@@ -130,7 +133,7 @@ func (t *lockTable) find(ns, name string) *lock {
 func (t *lockTable) enqueue(c *contender) {
 	t.byName.ReplaceOrInsert(c.lock)
 	t.contenders[c.epoch] = c
-	t.contendersIn[c.lock.NS] += int(boolBit(c.protectable, 1))
+	t.contendersIn[c.lock.NS] += int(record.Bit(c.protectable, 1))
 	c.waits = c.lock.waiters.PushBack(c)
 	c.lock.version += c.version()
 }
@@ -138,7 +141,7 @@ func (t *lockTable) enqueue(c *contender) {
 func (t *lockTable) dequeue(c *contender) {
 	l := c.lock
 	delete(t.contenders, c.epoch)
-	if t.contendersIn[l.NS] -= int(boolBit(c.protectable, 1)); t.contendersIn[l.NS] == 0 {
+	if t.contendersIn[l.NS] -= int(record.Bit(c.protectable, 1)); t.contendersIn[l.NS] == 0 {
 		delete(t.contendersIn, l.NS)
 	}
 	l.version -= c.version()

@@ -3,6 +3,8 @@ package registry
 import (
 	"encoding/binary"
 	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 const (
@@ -34,11 +36,11 @@ func (c *Contend) size() int    { return commandOverhead + c.Grant.size() }
 
 func (c *Contend) encode(dst []byte) []byte {
 	dst = binary.AppendUvarint(kindContend.append(dst), uint64(c.Limit))
-	return c.Grant.encode(append(dst, boolBit(c.Try, 1)))
+	return c.Grant.encode(append(dst, record.Bit(c.Try, 1)))
 }
 
 func (*Contend) decode(r *reader, _ commandKind) Command {
-	return &Contend{Limit: r.uvarint32(), Try: r.flags(1) != 0, Grant: r.innerGrant()}
+	return &Contend{Limit: r.Uvarint32(), Try: r.Flags(1) != 0, Grant: r.innerGrant()}
 }
 
 func (c *Contend) apply(s *State) Result {

@@ -5,6 +5,9 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // A lock has no record. The record of a contender's lease ends with its limit, and a blocked
@@ -16,15 +19,15 @@ func blockedKey(epoch uint64) []byte {
 }
 
 func (b *blockedSlot) record() []byte {
-	dst := appendString(appendString([]byte{imageVersion}, b.NS), b.ID)
-	return appendUvarints(dst, b.epoch, uint64(b.limit), b.until)
+	dst := record.AppendString(record.AppendString([]byte{record.Version}, b.NS), b.ID)
+	return record.AppendUvarints(dst, b.epoch, uint64(b.limit), b.until)
 }
 
-func (b *blockedSlot) digest() uint64 { return mixString(hashB, string(b.record())) }
+func (b *blockedSlot) digest() uint64 { return digest.MixString(digest.SeedB, string(b.record())) }
 
 func (m *image) slotBlocked(b *blockedSlot) {
 	m.blocked[b.epoch] = b
-	m.bytes += len(b.NS) + len(b.ID) + recordOverhead
+	m.bytes += len(b.NS) + len(b.ID) + record.Overhead
 }
 
 func (m *image) slotFreed(b *blockedSlot) {
@@ -33,21 +36,21 @@ func (m *image) slotFreed(b *blockedSlot) {
 		return
 	}
 	m.blocked[b.epoch] = nil
-	m.bytes += recordOverhead
+	m.bytes += record.Overhead
 }
 
 func (f *flushing) putBlockedSlots() {
 	for epoch, b := range f.state.image.blocked {
-		var record []byte
+		var value []byte
 		if b != nil && !(planted && f.state.faults.BlockUnsaved) {
-			record, b.stored = b.record(), true
+			value, b.stored = b.record(), true
 		}
-		f.put(KindMeta, blockedKey(epoch), record)
+		f.Put(record.KindMeta, blockedKey(epoch), value)
 	}
 }
 
 func (s *State) loadBlockedSlot(key string, r *reader) error {
-	b := &blockedSlot{Identity: Identity{r.string(), r.string()}, epoch: r.uvarint(), limit: r.lockLimit(), until: r.uvarint(), stored: true}
+	b := &blockedSlot{Identity: Identity{r.Text(), r.Text()}, epoch: r.Uvarint(), limit: r.lockLimit(), until: r.Uvarint(), stored: true}
 	if err := r.err(); err != nil {
 		return err
 	}
@@ -59,9 +62,9 @@ func (s *State) loadBlockedSlot(key string, r *reader) error {
 }
 
 func (r *reader) lockLimit() uint32 {
-	limit := r.uvarint32()
+	limit := r.Uvarint32()
 	if limit == 0 || limit > MaxLockLimit {
-		r.fail()
+		r.Fail()
 	}
 	return limit
 }

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // Send puts a message at the end of an id's mailbox. The same id again, for as
@@ -26,23 +28,23 @@ func (c *Send) size() int {
 }
 
 func (c *Send) encode(dst []byte) []byte {
-	dst = append(appendString(appendString(appendKindAndSender(dst, kindSend, kindSendAs, c.Sender), c.NS), c.ID), c.Message[:]...)
+	dst = append(record.AppendString(record.AppendString(appendKindAndSender(dst, kindSend, kindSendAs, c.Sender), c.NS), c.ID), c.Message[:]...)
 	return appendContent(binary.AppendUvarint(dst, c.TTL), &c.Body)
 }
 
 // appendContent appends the fields of a body that its sender sets.
 func appendContent(dst []byte, b *Body) []byte {
-	dst = append(appendString(dst, b.From), boolBit(b.Binary, 1))
+	dst = append(record.AppendString(dst, b.From), record.Bit(b.Binary, 1))
 	return append(binary.AppendUvarint(dst, uint64(len(b.Data))), b.Data...)
 }
 
 // content reads what appendContent has appended. Data aliases the input.
 func (r *reader) content() Body {
-	return Body{From: r.string(), Binary: r.flags(1) != 0, Data: r.bytes()}
+	return Body{From: r.Text(), Binary: r.Flags(1) != 0, Data: r.Bytes()}
 }
 
 func (*Send) decode(r *reader, kind commandKind) Command {
-	return &Send{Sender: r.sender(kind == kindSendAs), NS: r.string(), ID: r.string(), Message: r.messageID(), TTL: r.uvarint(), Body: r.content()}
+	return &Send{Sender: r.sender(kind == kindSendAs), NS: r.Text(), ID: r.Text(), Message: r.messageID(), TTL: r.Uvarint(), Body: r.content()}
 }
 
 // apply puts a message at the end of a mailbox. A repeated Send changes nothing and gets
@@ -74,7 +76,7 @@ func (s *State) prepareMailbox(ns, id string, b *mailbox) *mailbox {
 		return s.openMailbox(ns, id)
 	}
 	if b.isEmpty() {
-		s.mail.idle.remove(b.local)
+		s.mail.idle.Remove(b.local)
 	}
 	return b
 }
@@ -103,12 +105,12 @@ func (s *State) addMessage(b *mailbox, c *Send, marks mark) uint32 {
 func (s *State) insertMessage(b *mailbox, slot uint32, until uint64, sender *account) {
 	m := s.mail.at(slot)
 	m.box = b.local
-	s.mail.ids.insert(s.mail.hash(b.local, m.id), slot)
+	s.mail.ids.Insert(s.mail.hash(b.local, m.id), slot)
 	s.enqueue(b, slot, until)
 	s.mail.retainBody(slot)
 	s.mail.senders.add(sender, slot, m, s.revision)
 	s.sum += s.mail.digest(slot)
-	s.mail.deadlines.add(slot)
+	s.mail.deadlines.Add(slot)
 	s.mail.countBody(slot)
 	s.entry.sent++
 	s.image.mail.messageChanged(slot, m)
@@ -150,11 +152,11 @@ func (*Requeue) effect() effect { return growsState }
 func (c *Requeue) size() int    { return namedSize(c.NS, c.ID) }
 
 func (c *Requeue) encode(dst []byte) []byte {
-	return append(appendString(appendString(kindRequeue.append(dst), c.NS), c.ID), c.Message[:]...)
+	return append(record.AppendString(record.AppendString(kindRequeue.append(dst), c.NS), c.ID), c.Message[:]...)
 }
 
 func (*Requeue) decode(r *reader, _ commandKind) Command {
-	return &Requeue{NS: r.string(), ID: r.string(), Message: r.messageID()}
+	return &Requeue{NS: r.Text(), ID: r.Text(), Message: r.messageID()}
 }
 
 // apply puts a dead letter at the end of its mailbox.
@@ -187,7 +189,7 @@ func (s *State) requeueMessage(b *mailbox, slot uint32) {
 		s.mail.first[slot] = first
 		s.enqueue(b, slot, addMS(s.clusterMS, uint64(m.ttl)))
 	})
-	s.mail.deadlines.fix(slot)
+	s.mail.deadlines.Fix(slot)
 }
 
 // changeMessage changes a message by f, and updates the digest and the durable image.
@@ -213,12 +215,12 @@ func (*Ack) effect() effect { return changesRecords }
 func (c *Ack) size() int    { return namedSize(c.NS, c.ID) + len(MessageID{})*len(c.Messages) }
 
 func (c *Ack) encode(dst []byte) []byte {
-	dst = binary.AppendUvarint(appendString(appendString(kindAck.append(dst), c.NS), c.ID), c.Epoch)
+	dst = binary.AppendUvarint(record.AppendString(record.AppendString(kindAck.append(dst), c.NS), c.ID), c.Epoch)
 	return appendMessageIDs(binary.AppendUvarint(dst, c.UpTo), c.Messages)
 }
 
 func (*Ack) decode(r *reader, _ commandKind) Command {
-	return &Ack{NS: r.string(), ID: r.string(), Epoch: r.uvarint(), UpTo: r.uvarint(), Messages: r.messageIDs()}
+	return &Ack{NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint(), UpTo: r.Uvarint(), Messages: r.messageIDs()}
 }
 
 // apply ends messages that were read.
@@ -361,15 +363,15 @@ func (c *Nack) size() int {
 }
 
 func (c *Nack) encode(dst []byte) []byte {
-	dst = binary.AppendUvarint(appendString(appendString(kindNack.append(dst), c.NS), c.ID), c.Epoch)
+	dst = binary.AppendUvarint(record.AppendString(record.AppendString(kindNack.append(dst), c.NS), c.ID), c.Epoch)
 	dst = appendMessageIDs(dst, c.Messages)
-	return appendString(binary.AppendUvarint(dst, uint64(c.Attempt)), c.Reason)
+	return record.AppendString(binary.AppendUvarint(dst, uint64(c.Attempt)), c.Reason)
 }
 
 func (*Nack) decode(r *reader, _ commandKind) Command {
 	return &Nack{
-		NS: r.string(), ID: r.string(), Epoch: r.uvarint(), Messages: r.messageIDs(),
-		Attempt: r.uvarint32(), Reason: r.string(),
+		NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint(), Messages: r.messageIDs(),
+		Attempt: r.Uvarint32(), Reason: r.Text(),
 	}
 }
 
@@ -453,7 +455,7 @@ func (s *State) makeDeadLetters(b *mailbox, slots []uint32) {
 			m.attempts++
 			m.state, m.until, m.due = MessageDead, addMS(s.clusterMS, limits.DeadMS), 0
 		})
-		s.mail.deadlines.fix(slot)
+		s.mail.deadlines.Fix(slot)
 		s.mail.insertInto(&b.dead, slot)
 		s.mail.dead++
 	}

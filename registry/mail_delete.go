@@ -1,6 +1,10 @@
 package registry
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
 
 // MaxDeleted is how many messages and copies one DeleteMail ends. It is part of the rules.
 const MaxDeleted = 5000
@@ -22,12 +26,12 @@ func (*DeleteMail) effect() effect { return changesRecords }
 func (c *DeleteMail) size() int    { return namedSize(c.NS, c.Mailbox) + len(c.Owner) + len(c.Sender) }
 
 func (c *DeleteMail) encode(dst []byte) []byte {
-	dst = appendString(appendString(kindDeleteMail.append(dst), c.NS), c.Mailbox)
-	return appendString(appendString(dst, c.Owner), c.Sender)
+	dst = record.AppendString(record.AppendString(kindDeleteMail.append(dst), c.NS), c.Mailbox)
+	return record.AppendString(record.AppendString(dst, c.Owner), c.Sender)
 }
 
 func (*DeleteMail) decode(r *reader, _ commandKind) Command {
-	return &DeleteMail{NS: r.string(), Mailbox: r.string(), Owner: r.string(), Sender: r.string()}
+	return &DeleteMail{NS: r.Text(), Mailbox: r.Text(), Owner: r.Text(), Sender: r.Text()}
 }
 
 func (c *DeleteMail) apply(s *State) Result {
@@ -72,7 +76,7 @@ func (s *State) emptyAccount(a *account, done *MailResult) {
 		return
 	}
 	for ; a.messages > 0 && done.Acked < MaxDeleted; done.Acked++ {
-		slot, _ := a.queue.first()
+		slot, _ := a.queue.First()
 		s.dropMessage(slot)
 	}
 	done.Pending = a.messages

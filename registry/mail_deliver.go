@@ -3,6 +3,9 @@ package registry
 import (
 	"encoding/binary"
 	"strings"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // The limits of Deliver.
@@ -64,10 +67,10 @@ type Fanout struct {
 }
 
 func (f Fanout) append(dst []byte) []byte {
-	return appendUvarints(dst, uint64(f.Recipients), uint64(f.Skipped))
+	return record.AppendUvarints(dst, uint64(f.Recipients), uint64(f.Skipped))
 }
 
-func (r *reader) fanout() Fanout { return Fanout{int(r.uvarint32()), int(r.uvarint32())} }
+func (r *reader) fanout() Fanout { return Fanout{int(r.Uvarint32()), int(r.Uvarint32())} }
 
 func (c *Deliver) rules() uint32 { return rulesWithSender(PresenceRules, c.Sender) }
 func (*Deliver) effect() effect  { return growsState }
@@ -78,14 +81,14 @@ func (c *Deliver) size() int {
 
 func (c *Deliver) encode(dst []byte) []byte {
 	dst = appendKindAndSender(dst, kindDeliver, kindDeliverAs, c.Sender)
-	dst = appendString(appendString(appendString(dst, c.NS), c.Owner), c.Service)
+	dst = record.AppendString(record.AppendString(record.AppendString(dst, c.NS), c.Owner), c.Service)
 	return appendContent(binary.AppendUvarint(append(dst, c.Message[:]...), c.TTL), &c.Body)
 }
 
 func (*Deliver) decode(r *reader, kind commandKind) Command {
 	return &Deliver{
-		Sender: r.sender(kind == kindDeliverAs), NS: r.string(), Owner: r.string(), Service: r.string(),
-		Message: r.messageID(), TTL: r.uvarint(), Body: r.content(),
+		Sender: r.sender(kind == kindDeliverAs), NS: r.Text(), Owner: r.Text(), Service: r.Text(),
+		Message: r.messageID(), TTL: r.Uvarint(), Body: r.content(),
 	}
 }
 
@@ -104,7 +107,7 @@ func (c *Deliver) sender() uint64 {
 	if c.Body.From == "" {
 		return 0
 	}
-	return mixString(0, c.Body.From) | 1
+	return digest.MixString(0, c.Body.From) | 1
 }
 
 func (c *Deliver) apply(s *State) Result {
@@ -121,7 +124,7 @@ func (c *Deliver) apply(s *State) Result {
 	}
 	leases, done := c.sortOut(s, leases)
 	measure := func() demand { return c.demand(s, home, leases) }
-	if code := s.admitMail(c.NS, c.Sender, len(c.Body.Data), int(boolBit(c.Owner != "", 1)), len(leases), measure); code != OK {
+	if code := s.admitMail(c.NS, c.Sender, len(c.Body.Data), int(record.Bit(c.Owner != "", 1)), len(leases), measure); code != OK {
 		return s.unchangedResult(code)
 	}
 	slot := c.addOriginal(s)

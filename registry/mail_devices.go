@@ -66,7 +66,7 @@ func (s *State) tryCatchUp(b *mailbox) {
 // fallBehind queues a mailbox that is not idle for catchUp. The copies up to an offset become stale.
 func (s *State) fallBehind(b *mailbox, stale uint64) {
 	if !b.behind {
-		s.mail.behind.add(b.local)
+		s.mail.behind.Add(b.local)
 	}
 	s.changeMailbox(b, func(b *mailbox) { b.behind, b.stale = true, stale })
 }
@@ -89,7 +89,7 @@ func (s *State) currentMailbox(ns, id string) *mailbox {
 // catchUpMailboxes does the work that the commands of this entry and of earlier ones have left.
 func (s *State) catchUpMailboxes() {
 	for limit := s.mail.steps + s.entry.sent; s.entry.copied < limit; {
-		n, some := s.mail.behind.first()
+		n, some := s.mail.behind.First()
 		if !some {
 			break
 		}
@@ -113,10 +113,10 @@ func (s *State) catchUp(b *mailbox) {
 			s.copyWaiting(b, slot, spec.Owner)
 		}
 	}
-	s.mail.behind.remove(b.local)
+	s.mail.behind.Remove(b.local)
 	s.changeMailbox(b, func(b *mailbox) { b.behind, b.stale = false, 0 })
 	if b.isEmpty() {
-		s.mail.idle.add(b.local)
+		s.mail.idle.Add(b.local)
 	}
 }
 

@@ -3,6 +3,10 @@ package registry
 import (
 	"encoding/binary"
 	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
 // unlistMessages removes messages from the lists of their mailbox. They have to be all
@@ -60,7 +64,7 @@ func (s *State) makeTombstone(b *mailbox, slot uint32, state MessageState) {
 
 // releaseMessage frees the deadline, the body and the quota of a message that is in no list any more.
 func (s *State) releaseMessage(b *mailbox, slot uint32) {
-	s.mail.deadlines.remove(slot)
+	s.mail.deadlines.Remove(slot)
 	s.forgetReason(slot)
 	s.uncharge(slot)
 	s.releaseBody(slot)
@@ -82,7 +86,7 @@ func (r *mailroom) queueTombstone(b *mailbox, slot uint32) {
 	b.tombstones++
 	if b.oldest == 0 {
 		b.oldest, b.newest = slot+1, slot+1
-		r.aging.add(b.local)
+		r.aging.Add(b.local)
 		return
 	}
 	r.at(b.newest - 1).place = slot + 1
@@ -107,7 +111,7 @@ func (s *State) forgetMessage(b *mailbox, slot uint32) {
 	m := s.mail.at(slot)
 	s.sum -= s.mail.digest(slot)
 	s.image.mail.messageLost(s.mail.bodyKey(slot), m)
-	s.mail.ids.remove(s.mail.hash(b.local, m.id), slot)
+	s.mail.ids.Remove(s.mail.hash(b.local, m.id), slot)
 	delete(s.mail.first, slot)
 	delete(s.mail.receipts, slot)
 	s.mail.releaseSlot(slot)
@@ -125,13 +129,13 @@ func (s *State) unqueueTombstone(b *mailbox) {
 	b.tombstones--
 	b.oldest = s.mail.at(b.oldest - 1).place
 	if b.oldest != 0 {
-		s.mail.aging.fix(b.local)
+		s.mail.aging.Fix(b.local)
 		return
 	}
 	b.newest = 0
-	s.mail.aging.remove(b.local)
+	s.mail.aging.Remove(b.local)
 	if b.isEmpty() {
-		s.mail.idle.add(b.local)
+		s.mail.idle.Add(b.local)
 	}
 }
 
@@ -164,7 +168,7 @@ func (s *State) expireMail() {
 		now += 5000
 	}
 	for range mailSteps + 2*s.entry.sent {
-		slot, some := s.mail.deadlines.first()
+		slot, some := s.mail.deadlines.First()
 		if !some || s.mail.at(slot).until > now {
 			return
 		}
@@ -178,7 +182,7 @@ func (s *State) forgetTombstones() (forgotten int) {
 		keep = 0
 	}
 	for range mailSteps + 2*s.entry.ended {
-		n, some := s.mail.aging.first()
+		n, some := s.mail.aging.First()
 		if !some || s.clusterMS-s.mail.oldestTombstoneEnd(n) <= keep && !s.tooManyTombstones() {
 			break
 		}
@@ -199,8 +203,8 @@ func (r *mailroom) oldestTombstoneEnd(box uint32) uint64 { return r.at(r.boxes[b
 
 func (s *State) forgetMailboxes(steps int) {
 	keep := int(s.kept.Mail.Idle)
-	for ; steps > 0 && len(s.mail.idle.slots) > keep; steps-- {
-		n, _ := s.mail.idle.first()
+	for ; steps > 0 && s.mail.idle.Len() > keep; steps-- {
+		n, _ := s.mail.idle.First()
 		s.closeMailbox(s.mail.boxes[n])
 	}
 }
@@ -216,7 +220,7 @@ type forgottenGaps struct {
 	list   []forgottenGap
 	unused []uint32          // free indexes of list
 	names  map[uint64]uint32 // indexes of list by mailbox.name
-	oldest slotHeap          // all used indexes, with the mailbox that changed first on top
+	oldest slotset.Heap      // all used indexes, with the mailbox that changed first on top
 }
 
 type forgottenGap struct {
@@ -228,10 +232,10 @@ type forgottenGap struct {
 
 func (f *forgottenGaps) init() {
 	f.names = make(map[uint64]uint32)
-	f.oldest = slotHeap{
-		before: func(a, b uint32) bool { return f.list[a].revision < f.list[b].revision },
-		place:  func(n uint32) *uint32 { return &f.list[n].place },
-	}
+	f.oldest = slotset.NewHeap(
+		func(a, b uint32) bool { return f.list[a].revision < f.list[b].revision },
+		func(n uint32) *uint32 { return &f.list[n].place },
+	)
 }
 
 // add adds the gap of a mailbox that has none here yet.
@@ -244,7 +248,7 @@ func (f *forgottenGaps) add(g forgottenGap) {
 		f.list = append(f.list, g)
 	}
 	f.names[g.name] = n
-	f.oldest.add(n)
+	f.oldest.Add(n)
 }
 
 // find returns the gap of a mailbox. If there is none, its range is 0 to 0.
@@ -258,11 +262,13 @@ func (f *forgottenGaps) find(name uint64) forgottenGap {
 func (f *forgottenGaps) remove(name uint64) {
 	n := f.names[name]
 	delete(f.names, name)
-	f.oldest.remove(n)
+	f.oldest.Remove(n)
 	f.unused = append(f.unused, n)
 }
 
-func (g forgottenGap) digest() uint64 { return mix(mix(mix(g.name, g.revision), g.From), g.To) }
+func (g forgottenGap) digest() uint64 {
+	return digest.Mix(digest.Mix(digest.Mix(g.name, g.revision), g.From), g.To)
+}
 
 // keepGap remembers the gap of a mailbox that is about to be forgotten.
 func (s *State) keepGap(b *mailbox) {
@@ -277,7 +283,7 @@ func (s *State) keepGap(b *mailbox) {
 	s.sum += g.digest()
 	s.image.mail.gapChanged(b.name)
 	for steps := 2; steps > 0 && len(s.mail.gaps.names) > gapsPerIdle*int(s.kept.Mail.Idle); steps-- {
-		oldest, _ := s.mail.gaps.oldest.first()
+		oldest, _ := s.mail.gaps.oldest.First()
 		s.takeGap(s.mail.gaps.list[oldest].name)
 	}
 }
@@ -302,13 +308,13 @@ func appendGapKey(name uint64) []byte {
 }
 
 func (g forgottenGap) appendRecord(dst []byte) []byte {
-	dst = append(dst, imageVersion)
-	return appendUvarints(dst, g.revision, g.From, g.To)
+	dst = append(dst, record.Version)
+	return record.AppendUvarints(dst, g.revision, g.From, g.To)
 }
 
 func (s *State) loadGap(key string, r *reader) error {
-	g := forgottenGap{name: binary.BigEndian.Uint64([]byte(key[len(gapPrefix):])), revision: r.uvarint()}
-	g.Gap = Gap{r.uvarint(), r.uvarint()}
+	g := forgottenGap{name: binary.BigEndian.Uint64([]byte(key[len(gapPrefix):])), revision: r.Uvarint()}
+	g.Gap = Gap{r.Uvarint(), r.Uvarint()}
 	if err := r.err(); err != nil {
 		return err
 	}

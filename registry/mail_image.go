@@ -3,6 +3,8 @@ package registry
 import (
 	"encoding/binary"
 	"fmt"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // mailImage lists the changes of mailboxes and messages that the durable image lacks.
@@ -19,7 +21,7 @@ type mailImage struct {
 
 // mailRecord names a record of a message that the durable image has and must delete.
 type mailRecord struct {
-	kind Kind
+	kind record.Kind
 	key  BodyKey
 }
 
@@ -35,7 +37,7 @@ func (i *mailImage) mailboxChanged(b *mailbox) {
 	b.marks |= dirty
 	if _, known := i.mailboxes[b.Identity]; !known {
 		i.mailboxes[b.Identity] = b.marks&stored != 0
-		i.bytes += len(b.NS) + len(b.ID) + recordOverhead
+		i.bytes += len(b.NS) + len(b.ID) + record.Overhead
 	}
 }
 
@@ -43,7 +45,7 @@ func (i *mailImage) messageChanged(slot uint32, m *message) {
 	if m.marks&dirty == 0 {
 		m.marks |= dirty
 		i.messages = append(i.messages, slot)
-		i.bytes += recordOverhead
+		i.bytes += record.Overhead
 	}
 }
 
@@ -53,48 +55,48 @@ func (i *mailImage) gapChanged(name uint64) {
 	}
 	if !i.gaps[name] {
 		i.gaps[name] = true
-		i.bytes += recordOverhead
+		i.bytes += record.Overhead
 	}
 }
 
 // keepBody keeps a new body in memory until the next Flush.
-func (i *mailImage) keepBody(key BodyKey, record []byte) {
-	i.bodies[key] = record
-	i.bytes += len(record) + recordOverhead
+func (i *mailImage) keepBody(key BodyKey, value []byte) {
+	i.bodies[key] = value
+	i.bytes += len(value) + record.Overhead
 }
 
 // dropBody deletes the body of a message that ended. A body that no Flush has passed on yet
 // is never written to the disk.
 func (i *mailImage) dropBody(key BodyKey, flushed bool) {
-	if record, ok := i.bodies[key]; ok {
+	if value, ok := i.bodies[key]; ok {
 		delete(i.bodies, key)
-		i.bytes -= len(record) + recordOverhead
+		i.bytes -= len(value) + record.Overhead
 	} else if flushed {
-		i.noteLost(KindBody, key)
+		i.noteLost(record.KindBody, key)
 	}
 }
 
 // messageLost notes that a message was forgotten, and its record has to be deleted.
 func (i *mailImage) messageLost(key BodyKey, m *message) {
 	if m.marks&stored != 0 {
-		i.noteLost(KindMessage, key)
+		i.noteLost(record.KindMessage, key)
 	}
 }
 
-func (i *mailImage) noteLost(kind Kind, key BodyKey) {
+func (i *mailImage) noteLost(kind record.Kind, key BodyKey) {
 	i.gone = append(i.gone, mailRecord{kind, key})
-	i.bytes += recordOverhead
+	i.bytes += record.Overhead
 }
 
 // setReason replaces the reason of the last nack; nil deletes it.
-func (i *mailImage) setReason(key BodyKey, record []byte, m *message) {
+func (i *mailImage) setReason(key BodyKey, value []byte, m *message) {
 	if old, ok := i.reasons[key]; ok {
-		i.bytes -= len(old) + recordOverhead
+		i.bytes -= len(old) + record.Overhead
 		delete(i.reasons, key)
 	}
-	if record != nil || m.marks&stored != 0 {
-		i.reasons[key] = record
-		i.bytes += len(record) + recordOverhead
+	if value != nil || m.marks&stored != 0 {
+		i.reasons[key] = value
+		i.bytes += len(value) + record.Overhead
 	}
 }
 
@@ -105,7 +107,7 @@ func (s *State) keepReason(slot uint32, reason string) {
 		return
 	}
 	m := s.mail.at(slot)
-	s.image.mail.setReason(s.mail.bodyKey(slot), append([]byte{imageVersion}, reason...), m)
+	s.image.mail.setReason(s.mail.bodyKey(slot), append([]byte{record.Version}, reason...), m)
 	m.marks |= reasoned
 }
 
@@ -125,40 +127,38 @@ func (f *flushing) putMail() {
 	for _, slot := range m.messages {
 		f.putMessage(slot)
 	}
-	for key, record := range m.reasons {
-		f.put(KindReason, key[:], record)
+	for key, value := range m.reasons {
+		f.Put(record.KindReason, key[:], value)
 	}
 	for _, r := range m.gone {
-		f.put(r.kind, f.appendBodyKey(r.key), nil)
+		f.Put(r.kind, f.appendBodyKey(r.key), nil)
 	}
 	for name := range m.gaps {
 		if g := f.state.mail.gaps.find(name); g.To != 0 {
-			f.put(KindMeta, appendGapKey(name), g.appendRecord(nil))
+			f.Put(record.KindMeta, appendGapKey(name), g.appendRecord(nil))
 		} else {
-			f.put(KindMeta, appendGapKey(name), nil)
+			f.Put(record.KindMeta, appendGapKey(name), nil)
 		}
 	}
 	if m.floor {
-		f.put(KindMeta, []byte(floorKey), f.state.appendFloor(nil))
+		f.Put(record.KindMeta, []byte(floorKey), f.state.appendFloor(nil))
 	}
 }
 
 func (f *flushing) appendBodyKey(key BodyKey) []byte {
-	start := f.reserveRoom()
-	f.block = append(f.block, key[:]...)
-	return f.cutRecord(start)
+	return f.Keep(append(f.Buffer(), key[:]...))
 }
 
 func (f *flushing) putMailbox(name Identity, kept bool) {
 	b := f.state.mail.mailbox(name.NS, name.ID)
 	if b == nil {
 		if kept {
-			f.put(KindMailbox, appendMailboxKey(nil, name), nil)
+			f.Put(record.KindMailbox, appendMailboxKey(nil, name), nil)
 		}
 		return
 	}
 	b.marks = stored
-	f.put(KindMailbox, appendMailboxKey(nil, name), b.appendRecord(nil))
+	f.Put(record.KindMailbox, appendMailboxKey(nil, name), b.appendRecord(nil))
 }
 
 // putMessage passes a message that changed, and its body if it is new.
@@ -169,12 +169,10 @@ func (f *flushing) putMessage(slot uint32) {
 	}
 	m.marks = m.marks&^dirty | stored
 	key := f.appendBodyKey(f.state.mail.bodyKey(slot))
-	start := f.reserveRoom()
-	f.block = f.state.mail.appendRecord(f.block, slot)
-	f.put(KindMessage, key, f.cutRecord(start))
+	f.Put(record.KindMessage, key, f.Keep(f.state.mail.appendRecord(f.Buffer(), slot)))
 	content := f.state.mail.contentKey(slot)
 	if body, ok := f.state.image.mail.bodies[content]; ok && !(planted && f.state.faults.BodyUnsaved) {
-		f.put(KindBody, f.appendBodyKey(content), body)
+		f.Put(record.KindBody, f.appendBodyKey(content), body)
 		delete(f.state.image.mail.bodies, content) // other messages may share it
 	}
 }
@@ -183,16 +181,16 @@ func (f *flushing) putMessage(slot uint32) {
 const floorKey = "floor"
 
 func (s *State) appendFloor(dst []byte) []byte {
-	return binary.AppendUvarint(append(dst, imageVersion), s.mail.floor)
+	return binary.AppendUvarint(append(dst, record.Version), s.mail.floor)
 }
 
 func appendMailboxKey(dst []byte, name Identity) []byte {
-	return append(appendString(dst, name.NS), name.ID...)
+	return append(record.AppendString(dst, name.NS), name.ID...)
 }
 
 func (b *mailbox) appendRecord(dst []byte) []byte {
-	dst = append(dst, imageVersion)
-	dst = appendUvarints(dst, b.number, b.last, b.revision, b.forgotten.From, b.forgotten.To)
+	dst = append(dst, record.Version)
+	dst = record.AppendUvarints(dst, b.number, b.last, b.revision, b.forgotten.From, b.forgotten.To)
 	if b.behind {
 		dst = binary.AppendUvarint(dst, b.stale)
 	}
@@ -201,11 +199,11 @@ func (b *mailbox) appendRecord(dst []byte) []byte {
 
 func (r *reader) mailboxRecord() mailbox {
 	b := mailbox{
-		number: r.uvarint(), last: r.uvarint(), revision: r.uvarint(),
-		forgotten: Gap{r.uvarint(), r.uvarint()}, marks: stored,
+		number: r.Uvarint(), last: r.Uvarint(), revision: r.Uvarint(),
+		forgotten: Gap{r.Uvarint(), r.Uvarint()}, marks: stored,
 	}
-	if len(r.data) > 0 {
-		b.behind, b.stale = true, r.uvarint()
+	if r.Len() > 0 {
+		b.behind, b.stale = true, r.Uvarint()
 	}
 	return b
 }
@@ -223,17 +221,17 @@ const (
 // which are in its key.
 func (r *mailroom) appendRecord(dst []byte, slot uint32) []byte {
 	m := r.at(slot)
-	dst = append(append(dst, imageVersion), m.id[:]...)
-	dst = append(dst, byte(m.state), boolBit(m.marks&reasoned != 0, recordReasoned)|
-		boolBit(m.marks&copied != 0, recordCopied)|boolBit(m.marks&original != 0, recordOriginal)|
-		boolBit(m.marks&attributed != 0, recordAttributed))
-	dst = appendUvarints(dst, m.offset, m.until, m.due, uint64(m.ttl), uint64(m.size), uint64(m.attempts))
+	dst = append(append(dst, record.Version), m.id[:]...)
+	dst = append(dst, byte(m.state), record.Bit(m.marks&reasoned != 0, recordReasoned)|
+		record.Bit(m.marks&copied != 0, recordCopied)|record.Bit(m.marks&original != 0, recordOriginal)|
+		record.Bit(m.marks&attributed != 0, recordAttributed))
+	dst = record.AppendUvarints(dst, m.offset, m.until, m.due, uint64(m.ttl), uint64(m.size), uint64(m.attempts))
 	return r.appendSender(r.appendSharing(dst, slot), slot)
 }
 
 func (r *reader) messageRecord() message {
-	m := message{id: r.messageID(), state: MessageState(r.byte()), marks: stored}
-	flags := r.flags(recordAll)
+	m := message{id: r.messageID(), state: MessageState(r.Byte()), marks: stored}
+	flags := r.Flags(recordAll)
 	if flags&recordReasoned != 0 {
 		m.marks |= reasoned
 	}
@@ -242,18 +240,18 @@ func (r *reader) messageRecord() message {
 	}
 	if flags&recordCopied != 0 {
 		if m.marks |= copied; m.marks&original != 0 || m.state > MessageDead {
-			r.fail()
+			r.Fail()
 		}
 	}
 	if flags&recordAttributed != 0 {
 		if m.marks |= attributed; m.state > MessageDead {
-			r.fail()
+			r.Fail()
 		}
 	}
-	m.offset, m.until, m.due = r.uvarint(), r.uvarint(), r.uvarint()
-	m.ttl, m.size, m.attempts = r.uvarint32(), r.uvarint32(), r.uvarint32()
+	m.offset, m.until, m.due = r.Uvarint(), r.Uvarint(), r.Uvarint()
+	m.ttl, m.size, m.attempts = r.Uvarint32(), r.Uvarint32(), r.Uvarint32()
 	if m.state < MessagePending || m.state > MessageExpired {
-		r.fail()
+		r.Fail()
 	}
 	return m
 }
@@ -269,26 +267,26 @@ const (
 func appendBody(b *Body, wall int64) []byte {
 	dst := make([]byte, 0, len(b.Data)+len(b.From)+len(b.Owner)+len(b.Service)+2*binary.MaxVarintLen64+2)
 	delivered := b.Owner != "" || b.Service != ""
-	dst = appendString(append(dst, imageVersion, boolBit(b.Binary, bodyBinary)|boolBit(delivered, bodyRecipient)), b.From)
+	dst = record.AppendString(append(dst, record.Version, record.Bit(b.Binary, bodyBinary)|record.Bit(delivered, bodyRecipient)), b.From)
 	if delivered {
-		dst = appendString(appendString(dst, b.Owner), b.Service)
+		dst = record.AppendString(record.AppendString(dst, b.Owner), b.Service)
 	}
 	return append(binary.AppendVarint(dst, wall), b.Data...)
 }
 
 // DecodeBody decodes a record of KindBody. Data aliases it. The error is
 // [ErrMalformed].
-func DecodeBody(record []byte) (Body, error) {
-	r := reader{data: record}
-	if r.byte() != imageVersion {
+func DecodeBody(value []byte) (Body, error) {
+	r := newReader(value)
+	if r.Byte() != record.Version {
 		return Body{}, fmt.Errorf("decode body: version: %w", ErrMalformed)
 	}
-	flags := r.flags(bodyAll)
-	b := Body{Binary: flags&bodyBinary != 0, From: r.string()}
+	flags := r.Flags(bodyAll)
+	b := Body{Binary: flags&bodyBinary != 0, From: r.Text()}
 	if flags&bodyRecipient != 0 {
-		b.Owner, b.Service = r.string(), r.string()
+		b.Owner, b.Service = r.Text(), r.Text()
 	}
-	b.Wall, b.Data = r.varint(), r.rest()
+	b.Wall, b.Data = r.Varint(), r.Rest()
 	if err := r.err(); err != nil {
 		return Body{}, fmt.Errorf("decode body: %w", err)
 	}
@@ -296,10 +294,10 @@ func DecodeBody(record []byte) (Body, error) {
 }
 
 // DecodeReason decodes a record of KindReason. The error is [ErrMalformed].
-func DecodeReason(record []byte) (string, error) {
-	r := reader{data: record}
-	if r.byte() != imageVersion {
+func DecodeReason(value []byte) (string, error) {
+	r := newReader(value)
+	if r.Byte() != record.Version {
 		return "", fmt.Errorf("decode reason: version: %w", ErrMalformed)
 	}
-	return string(r.rest()), nil
+	return string(r.Rest()), nil
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"reflect"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // record finds a record like raftstore: first among those that are not flushed yet, then
@@ -111,7 +113,7 @@ func TestReasonIsThatOfTheLastNack(t *testing.T) {
 }
 
 func TestRecordsOfMailThatDoNotDecode(t *testing.T) {
-	for _, record := range [][]byte{nil, {}, {9}, {imageVersion, 2, 0, 0}, {imageVersion, 0, 5, 'x'}} {
+	for _, record := range [][]byte{nil, {}, {9}, {record.Version, 2, 0, 0}, {record.Version, 0, 5, 'x'}} {
 		if _, err := DecodeBody(record); !errors.Is(err, ErrMalformed) {
 			t.Errorf("body %q: %v", record, err)
 		}
@@ -189,7 +191,7 @@ func FuzzLoadMail(f *testing.F) {
 	for _, rec := range image {
 		sorted[rec.kind] = rec
 	}
-	box, m, floor := sorted[KindMailbox], sorted[KindMessage], []byte{imageVersion, 3}
+	box, m, floor := sorted[KindMailbox], sorted[KindMessage], []byte{record.Version, 3}
 	f.Add(box.key, box.value, m.key, m.value, m.key, m.value, sorted[KindBody].key, floor)
 	f.Fuzz(func(t *testing.T, name, box, key, first, other, second, body, floor []byte) {
 		r := NewReplica("n1")

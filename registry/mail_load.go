@@ -5,6 +5,9 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // mailReplay is what a load of mailboxes needs until all records are there.
@@ -30,31 +33,31 @@ type tally struct {
 
 func (t *tally) add(key BodyKey) {
 	t.count++
-	t.sum += mix(binary.BigEndian.Uint64(key[:8]), binary.BigEndian.Uint64(key[8:]))
+	t.sum += digest.Mix(binary.BigEndian.Uint64(key[:8]), binary.BigEndian.Uint64(key[8:]))
 }
 
 // loadMail loads one record of a mailbox or a message. Bodies and reasons are only counted,
 // since they stay in the image.
-func (s *State) loadMail(kind Kind, key []byte, r *reader) error {
-	if kind == KindMailbox {
+func (s *State) loadMail(kind record.Kind, key []byte, r *reader) error {
+	if kind == record.KindMailbox {
 		return s.loadMailbox(key, r)
 	}
 	if len(key) != len(BodyKey{}) {
 		return ErrMalformed
 	}
 	switch kind {
-	case KindMessage:
+	case record.KindMessage:
 		return s.loadMessage(BodyKey(key), r)
-	case KindBody:
+	case record.KindBody:
 		s.replay.mail.bodies.add(BodyKey(key))
-	case KindReason:
+	case record.KindReason:
 		s.replay.mail.reasons.add(BodyKey(key))
 	}
 	return nil
 }
 
 func (s *State) loadFloor(r *reader) error {
-	s.mail.floor = r.uvarint()
+	s.mail.floor = r.Uvarint()
 	return r.err()
 }
 
@@ -74,11 +77,11 @@ func (s *State) mailboxOfNumber(number uint64) *loadedMailbox {
 }
 
 func (s *State) loadMailbox(key []byte, r *reader) error {
-	name := reader{data: key}
-	who := Identity{NS: name.string()}
-	who.ID = string(name.rest())
+	name := newReader(key)
+	who := Identity{NS: name.Text()}
+	who.ID = string(name.Rest())
 	v := r.mailboxRecord()
-	if err := r.err(); err != nil || name.bad {
+	if err := r.err(); err != nil || name.Failed() {
 		return ErrMalformed
 	}
 	l := s.mailboxOfNumber(v.number)
@@ -95,7 +98,7 @@ func (s *State) loadMailbox(key []byte, r *reader) error {
 func (s *State) loadMessage(key BodyKey, r *reader) error {
 	m := r.messageRecord()
 	number, first := binary.BigEndian.Uint64(key[:8]), binary.BigEndian.Uint64(key[8:])
-	if r.bad || m.offset == 0 || first == 0 {
+	if r.Failed() || m.offset == 0 || first == 0 {
 		return ErrMalformed
 	}
 	l := s.mailboxOfNumber(number)
@@ -149,7 +152,7 @@ func (s *State) settleMailbox(number uint64, l *loadedMailbox) error {
 	s.mail.recordOccupied(b)
 	s.linkLease(b)
 	if b.behind {
-		s.mail.behind.add(b.local)
+		s.mail.behind.Add(b.local)
 	}
 	return nil
 }
@@ -161,7 +164,7 @@ func (s *State) settleMessage(b *mailbox, slot uint32) bool {
 	if _, twice := s.mail.find(b, m.id); twice || m.offset > b.last || s.mail.firstOffset(slot) > m.offset {
 		return false
 	}
-	s.mail.ids.insert(s.mail.hash(b.local, m.id), slot)
+	s.mail.ids.Insert(s.mail.hash(b.local, m.id), slot)
 	switch m.state {
 	case MessagePending:
 		s.settlePending(b, slot)
@@ -193,7 +196,7 @@ func (s *State) settleLive(slot uint32) {
 	s.settleSender(slot)
 	s.mail.countBody(slot)
 	s.mail.retainBody(slot)
-	s.mail.deadlines.add(slot)
+	s.mail.deadlines.Add(slot)
 }
 
 // settleTombstones queues the tombstones of a mailbox in the order in which their messages
@@ -204,7 +207,7 @@ func (s *State) settleTombstones(b *mailbox, slots []uint32) {
 		s.mail.queueTombstone(b, slot)
 	}
 	if b.isEmpty() {
-		s.mail.idle.add(b.local)
+		s.mail.idle.Add(b.local)
 	}
 }
 

@@ -3,6 +3,8 @@ package registry
 import (
 	"slices"
 	"sort"
+
+	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
 // message is a message in memory. It has 64 bytes and no pointer, so that a million messages
@@ -84,10 +86,6 @@ func (s *messages) each(f func(slot uint32, m *message)) {
 // those behind it, which are four bytes each.
 type sequence []uint32
 
-// shrinkFrom is the least capacity of a sequence that is copied to less memory when it is
-// mostly empty.
-const shrinkFrom = 64
-
 // indexAfter returns the index of the first message in q with a greater offset.
 func (r *mailroom) indexAfter(q sequence, offset uint64) int {
 	return sort.Search(len(q), func(i int) bool { return r.at(q[i]).offset > offset })
@@ -117,94 +115,5 @@ func (r *mailroom) removeFrom(q *sequence, slots ...uint32) {
 		list[to] = list[from]
 		to++
 	}
-	*q = list[:to].fitted()
-}
-
-// fitted returns q, or a copy of it if q has much more memory than it needs.
-func (q sequence) fitted() sequence {
-	switch {
-	case len(q) == 0:
-		return nil
-	case cap(q) >= shrinkFrom && len(q) < cap(q)/4:
-		return slices.Clone(q)
-	}
-	return q
-}
-
-// slotHeap is a binary heap of slots with the first one on top. Its order must be total, so
-// that every replica takes the same slot from the top, whatever the layout of its heap.
-type slotHeap struct {
-	slots  []uint32
-	before func(a, b uint32) bool
-	place  func(slot uint32) *uint32 // where the position of a slot is kept
-}
-
-// first returns the slot on top.
-func (a *slotHeap) first() (slot uint32, some bool) {
-	if len(a.slots) == 0 {
-		return 0, false
-	}
-	return a.slots[0], true
-}
-
-func (a *slotHeap) add(slot uint32) {
-	a.slots = append(a.slots, slot)
-	a.setPosition(len(a.slots)-1, slot)
-	a.siftUp(len(a.slots) - 1)
-}
-
-// remove removes a slot, which must be in the heap.
-func (a *slotHeap) remove(slot uint32) {
-	hole, last := int(*a.place(slot)), len(a.slots)-1
-	filler := a.slots[last]
-	a.slots = a.slots[:last]
-	if hole != last {
-		a.setPosition(hole, filler)
-		a.fix(filler)
-	}
-}
-
-// fix moves a slot to its new position after its rank has changed.
-func (a *slotHeap) fix(slot uint32) {
-	a.siftDown(int(*a.place(slot)))
-	a.siftUp(int(*a.place(slot)))
-}
-
-func (a *slotHeap) setPosition(i int, slot uint32) {
-	a.slots[i] = slot
-	*a.place(slot) = uint32(i)
-}
-
-func (a *slotHeap) swap(i, j int) {
-	x, y := a.slots[i], a.slots[j]
-	a.setPosition(i, y)
-	a.setPosition(j, x)
-}
-
-func (a *slotHeap) siftUp(i int) {
-	for i > 0 {
-		parent := (i - 1) / 2
-		if !a.before(a.slots[i], a.slots[parent]) {
-			return
-		}
-		a.swap(i, parent)
-		i = parent
-	}
-}
-
-func (a *slotHeap) siftDown(i int) {
-	for {
-		child := 2*i + 1
-		if child >= len(a.slots) {
-			return
-		}
-		if right := child + 1; right < len(a.slots) && a.before(a.slots[right], a.slots[child]) {
-			child = right
-		}
-		if !a.before(a.slots[child], a.slots[i]) {
-			return
-		}
-		a.swap(i, child)
-		i = child
-	}
+	*q = slotset.Fitted(list[:to])
 }

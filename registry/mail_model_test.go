@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // mailModel is a simple implementation of mailboxes without regard for memory and speed:
@@ -86,7 +88,7 @@ func (m *mailModel) sentBy(ns, sender string) (list []*modelMessage, boxes map[*
 		}
 	}
 	slices.SortFunc(list, func(x, y *modelMessage) int {
-		return cmp.Or(cmp.Compare(boolBit(y.copied, 1), boolBit(x.copied, 1)), cmp.Compare(x.sent, y.sent))
+		return cmp.Or(cmp.Compare(record.Bit(y.copied, 1), record.Bit(x.copied, 1)), cmp.Compare(x.sent, y.sent))
 	})
 	return list, boxes
 }

@@ -47,7 +47,7 @@ func (c *LimitOwnerMail) encode(dst []byte) []byte {
 }
 
 func (*LimitOwnerMail) decode(r *reader, _ commandKind) Command {
-	return &LimitOwnerMail{Bytes: r.uvarint()}
+	return &LimitOwnerMail{Bytes: r.Uvarint()}
 }
 
 func (c *LimitOwnerMail) apply(s *State) Result {
@@ -101,7 +101,7 @@ func (s *State) admitMail(ns, sender string, size, originals, copies int, measur
 // latest when none is left. At a copy that is in its grace period it returns the refusal.
 func (s *State) dropCopies(a *account, refusal func() Code) Code {
 	for code := refusal(); code != OK; code = refusal() {
-		oldest, _ := a.queue.first()
+		oldest, _ := a.queue.First()
 		if s.isInGrace(s.mail.at(oldest)) {
 			return code
 		}
@@ -129,7 +129,7 @@ func (s *State) makeSpaceForCopy(of uint32, began uint64) {
 	}
 	limit, need := max(s.OwnerMailLimit(), a.bytes), s.mail.at(of).charge()
 	for a.bytes+need > limit && a.bytes > a.kept {
-		oldest, _ := a.queue.first()
+		oldest, _ := a.queue.First()
 		if s.mail.senders.at(oldest).revision > began {
 			return
 		}

@@ -1,6 +1,10 @@
 package registry
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
 
 // RedeliveryRules is the rules level from which Redeliver may be proposed.
 const RedeliveryRules = 3
@@ -20,7 +24,7 @@ func (*Redeliver) effect() effect { return changesRecords }
 func (c *Redeliver) size() int    { return namedSize(c.NS, c.ID) + deliverySize*len(c.Deliveries) }
 
 func (c *Redeliver) encode(dst []byte) []byte {
-	dst = binary.AppendUvarint(appendString(appendString(kindRedeliver.append(dst), c.NS), c.ID), uint64(len(c.Deliveries)))
+	dst = binary.AppendUvarint(record.AppendString(record.AppendString(kindRedeliver.append(dst), c.NS), c.ID), uint64(len(c.Deliveries)))
 	for _, d := range c.Deliveries {
 		dst = binary.AppendUvarint(binary.AppendUvarint(dst, d.Offset), uint64(d.Attempts))
 	}
@@ -28,9 +32,9 @@ func (c *Redeliver) encode(dst []byte) []byte {
 }
 
 func (*Redeliver) decode(r *reader, _ commandKind) Command {
-	c := &Redeliver{NS: r.string(), ID: r.string()}
-	for n := r.count(2); n > 0 && !r.bad; n-- {
-		c.Deliveries = append(c.Deliveries, Delivery{r.uvarint(), r.uvarint32()})
+	c := &Redeliver{NS: r.Text(), ID: r.Text()}
+	for n := r.Count(2); n > 0 && !r.Failed(); n-- {
+		c.Deliveries = append(c.Deliveries, Delivery{r.Uvarint(), r.Uvarint32()})
 	}
 	return c
 }

@@ -4,6 +4,10 @@ import (
 	"encoding/binary"
 	"strings"
 	"unique"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
 // SenderRules is the rules level from which messages name their senders, and LimitOwnerMail and
@@ -27,10 +31,10 @@ type account struct {
 	hash       uint64 // of sender
 	local      uint32 // its index in senderTable.accounts
 	messages   int
-	copies     int      // among messages
-	bytes      uint64   // the charge for all of them
-	kept       uint64   // the part of bytes that is not for copies
-	queue      slotHeap // copies before other messages, each oldest first; empty for the sender ""
+	copies     int          // among messages
+	bytes      uint64       // the charge for all of them
+	kept       uint64       // the part of bytes that is not for copies
+	queue      slotset.Heap // copies before other messages, each oldest first; empty for the sender ""
 }
 
 // copyBytes returns what the copies count against Quotas.MailBytes. Dropping them frees at least as
@@ -51,18 +55,18 @@ type senderTable struct {
 	unused   []uint32
 	byName   map[Identity]*account
 	charges  []*[chunkSize]charge // by the slot of the message
-	order    slotHeap             // empty; the template of account.queue
+	order    slotset.Heap         // empty; the template of account.queue
 }
 
 func (t *senderTable) init(all *messages) {
 	t.byName = make(map[Identity]*account)
-	t.order.place = func(slot uint32) *uint32 { return &t.at(slot).place }
-	t.order.before = func(a, b uint32) bool {
+	before := func(a, b uint32) bool {
 		if x, y := all.at(a).marks&copied, all.at(b).marks&copied; x != y {
 			return x != 0
 		}
 		return t.at(a).revision < t.at(b).revision
 	}
+	t.order = slotset.NewHeap(before, func(slot uint32) *uint32 { return &t.at(slot).place })
 }
 
 func (t *senderTable) at(slot uint32) *charge { return &t.charges[slot>>chunkBits][slot%chunkSize] }
@@ -78,7 +82,7 @@ func (t *senderTable) open(ns, sender string) *account {
 	if a := t.find(ns, sender); a != nil {
 		return a
 	}
-	a := &account{ns: strings.Clone(ns), sender: strings.Clone(sender), hash: mixString(0, sender), queue: t.order}
+	a := &account{ns: strings.Clone(ns), sender: strings.Clone(sender), hash: digest.MixString(0, sender), queue: t.order}
 	if n := len(t.unused); n > 0 {
 		a.local, t.unused = t.unused[n-1], t.unused[:n-1]
 	} else {
@@ -103,7 +107,7 @@ func (t *senderTable) add(a *account, slot uint32, m *message, revision uint64) 
 	}
 	if a.sender != "" {
 		m.marks |= attributed
-		a.queue.add(slot)
+		a.queue.Add(slot)
 	}
 }
 
@@ -118,8 +122,8 @@ func (t *senderTable) remove(slot uint32, m *message) {
 	}
 	if m.marks&attributed != 0 {
 		m.marks &^= attributed
-		a.queue.remove(slot)
-		a.queue.slots = sequence(a.queue.slots).fitted()
+		a.queue.Remove(slot)
+		a.queue.Shrink()
 	}
 	if a.messages--; a.messages == 0 {
 		delete(t.byName, Identity{a.ns, a.sender})
@@ -161,13 +165,13 @@ func appendKindAndSender(dst []byte, plain, withSender commandKind, sender strin
 	if sender == "" {
 		return plain.append(dst)
 	}
-	return appendString(withSender.append(dst), sender)
+	return record.AppendString(withSender.append(dst), sender)
 }
 
 func (r *reader) sender(present bool) (sender string) {
 	if present {
-		if sender = r.string(); sender == "" {
-			r.fail()
+		if sender = r.Text(); sender == "" {
+			r.Fail()
 		}
 	}
 	return sender
@@ -178,7 +182,7 @@ func (r *mailroom) appendSender(dst []byte, slot uint32) []byte {
 	if r.at(slot).marks&attributed == 0 {
 		return dst
 	}
-	return binary.AppendUvarint(appendString(dst, r.senders.of(slot).sender), r.senders.at(slot).revision)
+	return binary.AppendUvarint(record.AppendString(dst, r.senders.of(slot).sender), r.senders.at(slot).revision)
 }
 
 // digestSender adds the same fields to the hash of a message.
@@ -186,7 +190,7 @@ func (r *mailroom) digestSender(h uint64, slot uint32) uint64 {
 	if r.at(slot).marks&attributed == 0 {
 		return h
 	}
-	return mix(mix(h, r.senders.of(slot).hash), r.senders.at(slot).revision)
+	return digest.Mix(digest.Mix(h, r.senders.of(slot).hash), r.senders.at(slot).revision)
 }
 
 // loadedCharge is what appendSender has appended. It waits until all records are loaded, because the
@@ -200,9 +204,9 @@ func (s *State) loadSender(r *reader, slot uint32) {
 	if s.mail.at(slot).marks&attributed == 0 {
 		return
 	}
-	c, loaded := loadedCharge{unique.Make(r.string()), r.uvarint()}, &s.replay.mail
+	c, loaded := loadedCharge{unique.Make(r.Text()), r.Uvarint()}, &s.replay.mail
 	if c.sender.Value() == "" {
-		r.fail()
+		r.Fail()
 	}
 	loaded.charges = append(loaded.charges, make([]loadedCharge, max(0, int(slot)+1-len(loaded.charges)))...)
 	loaded.charges[slot] = c

@@ -21,8 +21,11 @@ func auditSenders(s *State) error {
 		bytes, kept              uint64
 	}
 	want, got := make(map[Identity]sums), make(map[Identity]sums)
-	for _, slot := range r.deadlines.slots {
-		m, a := r.at(slot), r.senders.of(slot)
+	r.each(func(slot uint32, m *message) {
+		if m.state > MessageDead {
+			return
+		}
+		a := r.senders.of(slot)
 		name := Identity{r.boxes[m.box].NS, a.sender}
 		v := want[name]
 		v.messages++
@@ -36,12 +39,12 @@ func auditSenders(s *State) error {
 			v.queued++
 		}
 		want[name] = v
-	}
+	})
 	var total uint64
 	for name, a := range r.senders.byName {
-		got[name] = sums{a.messages, a.copies, len(a.queue.slots), a.bytes, a.kept}
+		got[name] = sums{a.messages, a.copies, a.queue.Len(), a.bytes, a.kept}
 		total += a.bytes
-		if err := auditAgenda(&a.queue); err != nil {
+		if err := a.queue.Audit(); err != nil {
 			return err
 		}
 	}

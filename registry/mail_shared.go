@@ -1,6 +1,11 @@
 package registry
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
 
 // sharing lets the copies of a message use the body of their original. Bodies are in the durable
 // image only, so the state machine cannot copy them. The large maps hold no pointers, which spares
@@ -121,7 +126,7 @@ func (r *mailroom) appendSharing(dst []byte, slot uint32) []byte {
 		return append(dst, key[:]...)
 	case marks&original != 0:
 		t := r.receipts[slot]
-		return appendUvarints(t.append(dst), t.revision, t.sender)
+		return record.AppendUvarints(t.append(dst), t.revision, t.sender)
 	}
 	return dst
 }
@@ -132,7 +137,7 @@ func (r *mailroom) loadSharing(in *reader, slot uint32) {
 	case marks&copied != 0:
 		r.sources[slot] = BodyKey(in.messageID())
 	case marks&original != 0:
-		r.receipts[slot] = receipt{in.fanout(), in.uvarint(), in.uvarint()}
+		r.receipts[slot] = receipt{in.fanout(), in.Uvarint(), in.Uvarint()}
 	}
 }
 
@@ -141,10 +146,10 @@ func (r *mailroom) digestSharing(h uint64, slot uint32) uint64 {
 	switch marks := r.at(slot).marks; {
 	case marks&copied != 0:
 		key := r.sources[slot]
-		return mix(mix(h, binary.BigEndian.Uint64(key[:8])), binary.BigEndian.Uint64(key[8:]))
+		return digest.Mix(digest.Mix(h, binary.BigEndian.Uint64(key[:8])), binary.BigEndian.Uint64(key[8:]))
 	case marks&original != 0:
 		t := r.receipts[slot]
-		return mix(mix(mix(h, uint64(t.Recipients)<<32|uint64(t.Skipped)), t.revision), t.sender)
+		return digest.Mix(digest.Mix(digest.Mix(h, uint64(t.Recipients)<<32|uint64(t.Skipped)), t.revision), t.sender)
 	}
 	return h
 }

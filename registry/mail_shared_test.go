@@ -41,17 +41,17 @@ func auditSharing(s *State) error {
 			continue
 		}
 		_, alive := s.findID(b.NS, b.ID)
-		if b.copies != copies[b.local] || b.copies > 0 && !alive && !b.behind || b.isEmpty() != slices.Contains(r.idle.slots, b.local) {
+		if b.copies != copies[b.local] || b.copies > 0 && !alive && !b.behind || b.isEmpty() != r.idle.Has(b.local) {
 			return fmt.Errorf("mailbox with %d copies and a lease (%v): %+v", copies[b.local], alive, b)
 		}
 		if b.behind {
 			behind++
 		}
 	}
-	if behind != len(r.behind.slots) {
-		return fmt.Errorf("%d mailboxes are behind, %d are queued", behind, len(r.behind.slots))
+	if behind != r.behind.Len() {
+		return fmt.Errorf("%d mailboxes are behind, %d are queued", behind, r.behind.Len())
 	}
-	return auditAgenda(&r.behind)
+	return r.behind.Audit()
 }
 
 var someRecipient = rapid.SampledFrom([]string{"ann", "ann", "bob", ""})

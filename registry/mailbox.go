@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"encoding/binary"
 	"hash/maphash"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
 // mailbox is a mailbox in memory. An empty one is kept for some time, so that no offset is
@@ -102,7 +105,7 @@ func (s *State) pendingCount(l *lease) uint32 {
 }
 
 // hash returns the hash of an identity that the digest uses. It is the same on every node.
-func (i Identity) hash() uint64 { return mixString(mixString(0, i.NS), i.ID) }
+func (i Identity) hash() uint64 { return digest.MixString(digest.MixString(0, i.NS), i.ID) }
 
 // isEmpty tells whether the mailbox has neither messages nor tombstones, and awaits none.
 func (b *mailbox) isEmpty() bool {
@@ -126,7 +129,7 @@ func (s *State) markMailboxChanged(b *mailbox) {
 // closeMailbox forgets an idle mailbox. A later mailbox of the id begins above all its
 // offsets.
 func (s *State) closeMailbox(b *mailbox) {
-	s.mail.idle.remove(b.local)
+	s.mail.idle.Remove(b.local)
 	if slot, alive := s.findID(b.NS, b.ID); alive {
 		s.leases.at(slot).box = 0
 	}
@@ -156,14 +159,14 @@ type mailroom struct {
 	messages
 	sharing
 	senders   senderTable
-	ids       table    // messages by mailbox and id
-	deadlines slotHeap // pending messages and dead letters, by until
+	ids       slotset.Table // messages by mailbox and id
+	deadlines slotset.Heap  // pending messages and dead letters, by until
 	boxes     []*mailbox
 	unused    []uint32 // free local numbers
 	names     map[Identity]uint32
-	aging     slotHeap          // mailboxes with tombstones, by the end of the oldest one
-	idle      slotHeap          // empty mailboxes, by their last change
-	behind    slotHeap          // mailboxes that await State.catchUp, by number
+	aging     slotset.Heap      // mailboxes with tombstones, by the end of the oldest one
+	idle      slotset.Heap      // empty mailboxes, by their last change
+	behind    slotset.Heap      // mailboxes that await State.catchUp, by number
 	first     map[uint32]uint64 // the first offsets of requeued messages
 	floor     uint64            // the highest offset of all forgotten mailboxes; new ones begin above it
 	gaps      forgottenGaps
@@ -188,20 +191,20 @@ const tombstoneShare = 8
 
 // tombstones returns the number of tombstones in all mailboxes. These are the messages that
 // are neither pending nor dead letters.
-func (r *mailroom) tombstones() int { return r.live - len(r.deadlines.slots) }
+func (r *mailroom) tombstones() int { return r.live - r.deadlines.Len() }
 
 // weight returns the bytes that MailLimits.TotalBytes limits.
 func (r *mailroom) weight(rules uint32) uint64 {
 	if rules == 0 {
 		return r.bodies + uint64(r.live)*messageOverhead
 	}
-	return r.bodies + uint64(len(r.deadlines.slots))*messageOverhead + uint64(r.occupied)*mailboxOverhead
+	return r.bodies + uint64(r.deadlines.Len())*messageOverhead + uint64(r.occupied)*mailboxOverhead
 }
 
 // tombstoneWeight returns about how much memory tombstones take, with the mailboxes that have
 // nothing else.
 func (r *mailroom) tombstoneWeight() uint64 {
-	kept := len(r.names) - len(r.idle.slots) - r.occupied
+	kept := len(r.names) - r.idle.Len() - r.occupied
 	return uint64(r.tombstones())*messageOverhead + uint64(kept)*mailboxOverhead
 }
 
@@ -225,20 +228,20 @@ func (r *mailroom) init() {
 	r.sharing.init()
 	r.senders.init(&r.messages)
 	r.seed = maphash.String(maphash.MakeSeed(), "")
-	r.ids.hash = func(slot uint32) uint64 { return r.hash(r.at(slot).box, r.at(slot).id) }
-	r.deadlines = slotHeap{before: r.expiresSooner, place: func(slot uint32) *uint32 { return &r.at(slot).place }}
+	r.ids.Hash = func(slot uint32) uint64 { return r.hash(r.at(slot).box, r.at(slot).id) }
+	r.deadlines = slotset.NewHeap(r.expiresSooner, func(slot uint32) *uint32 { return &r.at(slot).place })
 	byNumber := func(n uint32) *uint32 { return &r.boxes[n].place }
-	r.aging = slotHeap{before: r.hasOlderTombstone, place: byNumber}
-	r.idle = slotHeap{before: func(a, b uint32) bool { return r.boxes[a].revision < r.boxes[b].revision }, place: byNumber}
-	r.behind = slotHeap{
-		before: func(a, b uint32) bool { return r.boxes[a].number < r.boxes[b].number },
-		place:  func(n uint32) *uint32 { return &r.boxes[n].turn },
-	}
+	r.aging = slotset.NewHeap(r.hasOlderTombstone, byNumber)
+	r.idle = slotset.NewHeap(func(a, b uint32) bool { return r.boxes[a].revision < r.boxes[b].revision }, byNumber)
+	r.behind = slotset.NewHeap(
+		func(a, b uint32) bool { return r.boxes[a].number < r.boxes[b].number },
+		func(n uint32) *uint32 { return &r.boxes[n].turn },
+	)
 }
 
 func (r *mailroom) hash(box uint32, id MessageID) uint64 {
-	h := mix(r.seed, uint64(box))
-	return mix(mix(h, binary.LittleEndian.Uint64(id[:])), binary.LittleEndian.Uint64(id[8:]))
+	h := digest.Mix(r.seed, uint64(box))
+	return digest.Mix(digest.Mix(h, binary.LittleEndian.Uint64(id[:])), binary.LittleEndian.Uint64(id[8:]))
 }
 
 // byUntil orders pending messages and dead letters by when they expire.
@@ -268,7 +271,7 @@ func (r *mailroom) mailbox(ns, id string) *mailbox {
 
 // find returns the slot of a message or its tombstone.
 func (r *mailroom) find(b *mailbox, id MessageID) (uint32, bool) {
-	return r.ids.find(r.hash(b.local, id), func(slot uint32) bool {
+	return r.ids.Find(r.hash(b.local, id), func(slot uint32) bool {
 		m := r.at(slot)
 		return m.id == id && m.box == b.local
 	})
@@ -326,28 +329,28 @@ func (r *mailroom) messageCopy(slot uint32) Message {
 // digest hashes a message without its body and the reason of its last nack.
 func (r *mailroom) digest(slot uint32) uint64 {
 	m := r.at(slot)
-	h := mix(binary.LittleEndian.Uint64(m.id[:]), binary.LittleEndian.Uint64(m.id[8:]))
-	h = mix(h, r.boxes[m.box].number)
-	h = mix(mix(h, m.offset), r.firstOffset(slot))
-	h = r.digestSender(r.digestSharing(mix(mix(h, m.until), m.due), slot), slot)
-	return mix(mix(h, uint64(m.ttl)<<32|uint64(m.size)), uint64(m.attempts)<<8|uint64(m.state))
+	h := digest.Mix(binary.LittleEndian.Uint64(m.id[:]), binary.LittleEndian.Uint64(m.id[8:]))
+	h = digest.Mix(h, r.boxes[m.box].number)
+	h = digest.Mix(digest.Mix(h, m.offset), r.firstOffset(slot))
+	h = r.digestSender(r.digestSharing(digest.Mix(digest.Mix(h, m.until), m.due), slot), slot)
+	return digest.Mix(digest.Mix(h, uint64(m.ttl)<<32|uint64(m.size)), uint64(m.attempts)<<8|uint64(m.state))
 }
 
 // digest hashes the fields of a mailbox itself, without its messages.
 func (b *mailbox) digest() uint64 {
-	h := mix(b.name, b.number)
-	h = mix(mix(h, b.last), b.revision)
+	h := digest.Mix(b.name, b.number)
+	h = digest.Mix(digest.Mix(h, b.last), b.revision)
 	if b.behind {
-		h = mix(h, b.stale)
+		h = digest.Mix(h, b.stale)
 	}
-	return mix(mix(h, b.forgotten.From), b.forgotten.To)
+	return digest.Mix(digest.Mix(h, b.forgotten.From), b.forgotten.To)
 }
 
 func digestFloor(floor uint64) uint64 {
 	if floor == 0 {
 		return 0
 	}
-	return mix(floor, hashA)
+	return digest.Mix(floor, digest.SeedA)
 }
 
 // sumDigests computes the sum of the digests of all mailboxes, messages and gaps.

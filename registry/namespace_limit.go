@@ -29,7 +29,7 @@ func (c *LimitNamespaces) encode(dst []byte) []byte {
 }
 
 func (*LimitNamespaces) decode(r *reader, _ commandKind) Command {
-	return &LimitNamespaces{Max: r.uvarint32()}
+	return &LimitNamespaces{Max: r.Uvarint32()}
 }
 
 func (c *LimitNamespaces) apply(s *State) Result {

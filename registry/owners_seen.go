@@ -5,6 +5,9 @@ import (
 	"fmt"
 
 	"github.com/google/btree"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // The limits of last seen. They are part of the rules. The oldest sighting gives way.
@@ -43,7 +46,7 @@ func newSightingOrder() *btree.BTreeG[*owner] {
 }
 
 func (o *owner) digest() uint64 {
-	return mix(mix(mixString(mixString(o.seen.revision, o.NS), o.ID), o.seen.cluster), uint64(o.seen.wall))
+	return digest.Mix(digest.Mix(digest.MixString(digest.MixString(o.seen.revision, o.NS), o.ID), o.seen.cluster), uint64(o.seen.wall))
 }
 
 // noteSighting records that a device is ending with the current revision. One that expires was last
@@ -85,7 +88,7 @@ func (s *State) forgetSightings() {
 
 // changeSighting is setSighting for a change that the durable image lacks.
 func (s *State) changeSighting(o *owner, to lastSeen) {
-	s.image.noteName(s.image.sightings, serviceName{o.NS, o.ID}, mark(boolBit(o.seen.revision != 0, byte(stored))))
+	s.image.noteName(s.image.sightings, serviceName{o.NS, o.ID}, mark(record.Bit(o.seen.revision != 0, byte(stored))))
 	s.setSighting(o, to)
 }
 
@@ -113,16 +116,16 @@ func (s *State) setSighting(o *owner, to lastSeen) {
 func (f *flushing) putSightings() {
 	for name, kept := range f.state.image.sightings {
 		if seen := f.state.owners.find(name.ns, name.service).seen; seen.revision != 0 {
-			record := binary.AppendVarint(appendUvarints([]byte{imageVersion}, seen.revision, seen.cluster), seen.wall)
-			f.put(KindMeta, appendNamedKey(nil, seenPrefix, name), record)
+			value := binary.AppendVarint(record.AppendUvarints([]byte{record.Version}, seen.revision, seen.cluster), seen.wall)
+			f.Put(record.KindMeta, appendNamedKey(nil, seenPrefix, name), value)
 		} else if kept {
-			f.put(KindMeta, appendNamedKey(nil, seenPrefix, name), nil)
+			f.Put(record.KindMeta, appendNamedKey(nil, seenPrefix, name), nil)
 		}
 	}
 }
 
 func (s *State) loadSighting(ns, name string, r *reader) error {
-	seen := lastSeen{r.uvarint(), r.uvarint(), r.varint()}
+	seen := lastSeen{r.Uvarint(), r.Uvarint(), r.Varint()}
 	if err := r.err(); err != nil {
 		return err
 	}

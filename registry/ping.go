@@ -3,6 +3,8 @@ package registry
 import (
 	"cmp"
 	"encoding/binary"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // PingRules is the rules level that brings Ping.
@@ -55,41 +57,41 @@ func (c *Ping) size() int {
 }
 
 func (c *Ping) encode(dst []byte) []byte {
-	dst = appendUvarints(appendString(appendString(kindPing.append(dst), c.NS), c.ID), uint64(c.TTL), uint64(c.DefaultTTL))
-	dst = append(dst, boolBit(c.Service != nil, pingService)|boolBit(c.Address != nil, pingAddress)|
-		boolBit(c.Port != nil, pingPort)|boolBit(c.Tags != nil, pingTags)|boolBit(c.Failed, pingFailed))
+	dst = record.AppendUvarints(record.AppendString(record.AppendString(kindPing.append(dst), c.NS), c.ID), uint64(c.TTL), uint64(c.DefaultTTL))
+	dst = append(dst, record.Bit(c.Service != nil, pingService)|record.Bit(c.Address != nil, pingAddress)|
+		record.Bit(c.Port != nil, pingPort)|record.Bit(c.Tags != nil, pingTags)|record.Bit(c.Failed, pingFailed))
 	if c.Service != nil {
-		dst = appendString(dst, *c.Service)
+		dst = record.AppendString(dst, *c.Service)
 	}
 	if c.Address != nil {
-		dst = appendString(dst, *c.Address)
+		dst = record.AppendString(dst, *c.Address)
 	}
 	if c.Port != nil {
 		dst = binary.AppendUvarint(dst, uint64(*c.Port))
 	}
 	if c.Tags != nil {
-		dst = appendStrings(dst, *c.Tags)
+		dst = record.AppendStrings(dst, *c.Tags)
 	}
-	return appendString(appendStrings(appendPairs(dst, c.Meta.Set), c.Meta.Remove), c.Reason)
+	return record.AppendString(record.AppendStrings(appendPairs(dst, c.Meta.Set), c.Meta.Remove), c.Reason)
 }
 
 func (*Ping) decode(r *reader, _ commandKind) Command {
-	c := &Ping{NS: r.string(), ID: r.string(), TTL: r.uvarint32(), DefaultTTL: r.uvarint32()}
-	named := r.flags(pingAll)
+	c := &Ping{NS: r.Text(), ID: r.Text(), TTL: r.Uvarint32(), DefaultTTL: r.Uvarint32()}
+	named := r.Flags(pingAll)
 	if named&pingService != 0 {
-		c.Service = new(r.string())
+		c.Service = new(r.Text())
 	}
 	if named&pingAddress != 0 {
-		c.Address = new(r.string())
+		c.Address = new(r.Text())
 	}
 	if named&pingPort != 0 {
-		c.Port = new(r.uvarint16())
+		c.Port = new(r.Uvarint16())
 	}
 	if named&pingTags != 0 {
-		c.Tags = new(r.strings())
+		c.Tags = new(r.Texts())
 	}
-	c.Meta = MetaMerge{Set: r.pairs(), Remove: r.strings()}
-	c.Failed, c.Reason = named&pingFailed != 0, r.string()
+	c.Meta = MetaMerge{Set: r.pairs(), Remove: r.Texts()}
+	c.Failed, c.Reason = named&pingFailed != 0, r.Text()
 	return c
 }
 
@@ -203,10 +205,10 @@ type pingRecord struct {
 }
 
 func (s *State) appendPingRecord(dst []byte, l *lease) []byte {
-	return binary.AppendVarint(appendUvarints(dst, s.pingedAt[l.epoch], l.seq), l.renewed)
+	return binary.AppendVarint(record.AppendUvarints(dst, s.pingedAt[l.epoch], l.seq), l.renewed)
 }
 
-func (r *reader) pingRecord() pingRecord { return pingRecord{r.uvarint(), r.uvarint(), r.varint()} }
+func (r *reader) pingRecord() pingRecord { return pingRecord{r.Uvarint(), r.Uvarint(), r.Varint()} }
 
 func (s *State) loadPingRecord(l *lease, p pingRecord) {
 	s.pingedAt[l.epoch] = p.clusterMS

@@ -37,7 +37,7 @@ func (q Quotas) append(dst []byte) []byte {
 	return binary.AppendUvarint(binary.AppendUvarint(dst, uint64(q.Leases)), q.MailBytes)
 }
 
-func (r *reader) quotas() Quotas { return Quotas{Leases: r.uvarint32(), MailBytes: r.uvarint()} }
+func (r *reader) quotas() Quotas { return Quotas{Leases: r.Uvarint32(), MailBytes: r.Uvarint()} }
 
 // Quotas returns the quotas that are in force.
 func (s *State) Quotas() Quotas { return s.policy.quotas }

@@ -1,6 +1,10 @@
 package registry
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
 
 // RemovalRules is the rules level from which RecordRemoval may be proposed.
 const RemovalRules = 4
@@ -18,11 +22,11 @@ func (*RecordRemoval) effect() effect { return changesRecords }
 func (c *RecordRemoval) size() int    { return commandOverhead + len(c.Server) }
 
 func (c *RecordRemoval) encode(dst []byte) []byte {
-	return appendString(kindRecordRemoval.append(dst), c.Server)
+	return record.AppendString(kindRecordRemoval.append(dst), c.Server)
 }
 
 func (*RecordRemoval) decode(r *reader, _ commandKind) Command {
-	return &RecordRemoval{Server: r.string()}
+	return &RecordRemoval{Server: r.Text()}
 }
 
 func (c *RecordRemoval) apply(s *State) Result {

@@ -207,10 +207,10 @@ func (r *Replica) Overdue(mono time.Duration) bool {
 	if r.locks.due(now) != nil || r.Cascading() {
 		return true
 	}
-	if slot, some := r.mail.deadlines.first(); some && r.mail.at(slot).until <= now {
+	if slot, some := r.mail.deadlines.First(); some && r.mail.at(slot).until <= now {
 		return true
 	}
-	n, some := r.mail.aging.first()
+	n, some := r.mail.aging.First()
 	keep := addMS(r.kept.Mail.TombstoneMS, tombstoneSlack)
 	return some && now-r.mail.oldestTombstoneEnd(n) > keep
 }

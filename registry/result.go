@@ -3,6 +3,8 @@ package registry
 import (
 	"encoding/binary"
 	"fmt"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // Code is the outcome of a command or of one beat.
@@ -117,16 +119,16 @@ func AppendResults(dst []byte, results []Result) []byte {
 
 // DecodeResults decodes what AppendResults made. The error is [ErrMalformed].
 func DecodeResults(data []byte) ([]Result, error) {
-	r := reader{data: data}
-	if r.byte() != resultsVersion {
+	r := newReader(data)
+	if r.Byte() != resultsVersion {
 		return nil, fmt.Errorf("decode results: version: %w", ErrMalformed)
 	}
-	n := r.count(resultSizeMin)
+	n := r.Count(resultSizeMin)
 	var results []Result
 	if n > 0 {
 		results = make([]Result, 0, n)
 	}
-	for ; n > 0 && !r.bad; n-- {
+	for ; n > 0 && !r.Failed(); n-- {
 		results = append(results, r.result())
 	}
 	if err := r.err(); err != nil {
@@ -149,10 +151,10 @@ const (
 const resultSizeMin = 10
 
 func appendResult(dst []byte, t *Result) []byte {
-	dst = append(dst, byte(t.Code), boolBit(t.Lease != nil, resultLease)|
-		boolBit(t.Created, resultCreated)|boolBit(t.Certificate != nil, resultCertificate)|
-		boolBit(t.Mail != nil, resultMail)|boolBit(t.Fanout != nil, resultFanout))
-	dst = appendUvarints(dst, t.Revision, t.ReplacedEpoch, t.CurrentEpoch, t.CurrentSeq, uint64(t.Buried), uint64(t.Pending))
+	dst = append(dst, byte(t.Code), record.Bit(t.Lease != nil, resultLease)|
+		record.Bit(t.Created, resultCreated)|record.Bit(t.Certificate != nil, resultCertificate)|
+		record.Bit(t.Mail != nil, resultMail)|record.Bit(t.Fanout != nil, resultFanout))
+	dst = record.AppendUvarints(dst, t.Revision, t.ReplacedEpoch, t.CurrentEpoch, t.CurrentSeq, uint64(t.Buried), uint64(t.Pending))
 	dst = binary.AppendVarint(dst, t.RemainingMS)
 	if t.Lease != nil {
 		dst = appendLease(dst, t.Lease)
@@ -170,13 +172,13 @@ func appendResult(dst []byte, t *Result) []byte {
 }
 
 func (r *reader) result() Result {
-	t := Result{Code: Code(r.byte())}
-	carried := r.flags(resultAll)
+	t := Result{Code: Code(r.Byte())}
+	carried := r.Flags(resultAll)
 	t.Created = carried&resultCreated != 0
-	t.Revision, t.ReplacedEpoch = r.uvarint(), r.uvarint()
-	t.CurrentEpoch, t.CurrentSeq = r.uvarint(), r.uvarint()
-	t.Buried, t.Pending = int(r.uvarint32()), int(r.uvarint32())
-	t.RemainingMS = r.varint()
+	t.Revision, t.ReplacedEpoch = r.Uvarint(), r.Uvarint()
+	t.CurrentEpoch, t.CurrentSeq = r.Uvarint(), r.Uvarint()
+	t.Buried, t.Pending = int(r.Uvarint32()), int(r.Uvarint32())
+	t.RemainingMS = r.Varint()
 	if carried&resultLease != 0 {
 		t.Lease = new(r.lease())
 	}
@@ -227,9 +229,9 @@ func (r *reader) beatResults() []BeatResult {
 	}
 	beats := make([]BeatResult, n)
 	for rest := beats; len(rest) > 0; {
-		run := r.uvarint()
+		run := r.Uvarint()
 		if run == 0 || run > uint64(len(rest)) {
-			r.fail()
+			r.Fail()
 			return nil
 		}
 		fillBeats(rest[:run], r.beatResult())
@@ -240,9 +242,9 @@ func (r *reader) beatResults() []BeatResult {
 
 // renewals reads how many beat results a Result has.
 func (r *reader) renewals() int {
-	n := r.uvarint()
+	n := r.Uvarint()
 	if n > uint64(maxRenewed-r.renewed) {
-		r.fail()
+		r.Fail()
 		return 0
 	}
 	r.renewed += int(n)
@@ -256,13 +258,13 @@ func fillBeats(beats []BeatResult, b BeatResult) {
 }
 
 func (r *reader) beatResult() BeatResult {
-	return BeatResult{Code(r.byte()), r.uvarint32(), r.uvarint32(), r.uvarint32(), r.uvarint()}
+	return BeatResult{Code(r.Byte()), r.Uvarint32(), r.Uvarint32(), r.Uvarint32(), r.Uvarint()}
 }
 
 func appendMailResult(dst []byte, m *MailResult) []byte {
 	dst = append(dst, m.Message.ID[:]...)
 	dst = append(dst, byte(m.Message.State))
-	return appendUvarints(dst,
+	return record.AppendUvarints(dst,
 		m.Message.Offset, uint64(m.Message.Attempts), uint64(m.Message.Size),
 		uint64(m.Acked), uint64(m.Nacked), uint64(m.Dead), uint64(m.Pending),
 	)
@@ -271,8 +273,8 @@ func appendMailResult(dst []byte, m *MailResult) []byte {
 // mailResult reads a result without the key of the message, which means nothing to the
 // node that asked.
 func (r *reader) mailResult() *MailResult {
-	m := &MailResult{Message: Message{ID: r.messageID(), State: MessageState(r.byte())}}
-	m.Message.Offset, m.Message.Attempts, m.Message.Size = r.uvarint(), r.uvarint32(), r.uvarint32()
-	m.Acked, m.Nacked, m.Dead, m.Pending = int(r.uvarint32()), int(r.uvarint32()), int(r.uvarint32()), int(r.uvarint32())
+	m := &MailResult{Message: Message{ID: r.messageID(), State: MessageState(r.Byte())}}
+	m.Message.Offset, m.Message.Attempts, m.Message.Size = r.Uvarint(), r.Uvarint32(), r.Uvarint32()
+	m.Acked, m.Nacked, m.Dead, m.Pending = int(r.Uvarint32()), int(r.Uvarint32()), int(r.Uvarint32()), int(r.Uvarint32())
 	return m
 }

@@ -59,7 +59,7 @@ func (c *SetRules) encode(dst []byte) []byte {
 }
 
 func (*SetRules) decode(r *reader, _ commandKind) Command {
-	c := &SetRules{Level: r.uvarint32(), FirstRevision: r.uvarint()}
+	c := &SetRules{Level: r.Uvarint32(), FirstRevision: r.Uvarint()}
 	if c.Level > LatestRules {
 		r.newer = c.Level
 	}

@@ -229,7 +229,7 @@ func TestGapsOfMailboxesWithTheSameHash(t *testing.T) {
 		b.send(c)
 	}
 	b.check()
-	if count, limit := len(b.r.mail.gaps.oldest.slots), gapsPerIdle; count > limit {
+	if count, limit := b.r.mail.gaps.oldest.Len(), gapsPerIdle; count > limit {
 		t.Errorf("%d gaps are remembered, want at most %d", count, limit)
 	}
 }

@@ -1,6 +1,10 @@
 package registry
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
 
 // Serve begins the service of a leader: the leader may judge only after the Serve of its
 // own term has been applied. The first one founds the cluster. Each sets the limits of
@@ -16,12 +20,12 @@ func (*Serve) effect() effect { return changesRecords }
 func (*Serve) size() int      { return fixedSize }
 
 func (c *Serve) encode(dst []byte) []byte {
-	dst = appendString(binary.AppendUvarint(kindServe.append(dst), c.Term), c.ClusterID)
+	dst = record.AppendString(binary.AppendUvarint(kindServe.append(dst), c.Term), c.ClusterID)
 	return appendRetention(dst, c.Retention)
 }
 
 func (*Serve) decode(r *reader, _ commandKind) Command {
-	return &Serve{Term: r.uvarint(), ClusterID: r.string(), Retention: r.retention()}
+	return &Serve{Term: r.Uvarint(), ClusterID: r.Text(), Retention: r.retention()}
 }
 
 // apply begins the service of a leader, founds the cluster and sets the limits of
@@ -82,11 +86,11 @@ func (k *Retention) values() [14]uint64 {
 
 func (r *reader) retention() Retention {
 	return Retention{
-		CertificateMS: r.uvarint(), CertificateMax: r.uvarint32(),
-		EventMS: r.uvarint(), EventMax: r.uvarint32(), EventBytes: r.uvarint(),
+		CertificateMS: r.Uvarint(), CertificateMax: r.Uvarint32(),
+		EventMS: r.Uvarint(), EventMax: r.Uvarint32(), EventBytes: r.Uvarint(),
 		Mail: MailLimits{
-			Messages: r.uvarint32(), Bytes: r.uvarint(), TotalBytes: r.uvarint(), MaxAttempts: r.uvarint32(),
-			Tombstones: r.uvarint32(), TombstoneMS: r.uvarint(), Dead: r.uvarint32(), DeadMS: r.uvarint(), Idle: r.uvarint32(),
+			Messages: r.Uvarint32(), Bytes: r.Uvarint(), TotalBytes: r.Uvarint(), MaxAttempts: r.Uvarint32(),
+			Tombstones: r.Uvarint32(), TombstoneMS: r.Uvarint(), Dead: r.Uvarint32(), DeadMS: r.Uvarint(), Idle: r.Uvarint32(),
 		},
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
 )
 
 // Sieve lets a reader skip the events and end records that it does not want. All that it wants
@@ -75,7 +77,7 @@ func (sv *Sieve) requireIfSet(kind attribute, value string) {
 var nameSeed = maphash.MakeSeed()
 
 func sieveKey(ns, value string) uint32 {
-	return uint32(mix(maphash.String(nameSeed, ns), maphash.String(nameSeed, value)))
+	return uint32(digest.Mix(maphash.String(nameSeed, ns), maphash.String(nameSeed, value)))
 }
 
 // Values of byType, beside the names of event types.

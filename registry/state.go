@@ -2,8 +2,10 @@ package registry
 
 import (
 	"hash/maphash"
-	"math/bits"
-	"unsafe"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
+	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
 // State is the replicated state: live leases, certificates, the newest events, mailboxes,
@@ -25,8 +27,8 @@ type State struct {
 	unserved  bool       // restored, and no Serve since
 
 	leases       slab
-	epochs       table // live leases by epoch
-	ids          table // live leases by namespace and id
+	epochs       slotset.Table // live leases by epoch
+	ids          slotset.Table // live leases by namespace and id
 	idSeed       maphash.Seed
 	pingedAt     map[uint64]uint64 // by epoch: cluster time of the last ping of each live pinged lease
 	groups       *groups
@@ -93,8 +95,8 @@ func (untimed) remaining(uint32) int64    { return 0 }
 func newState() *State {
 	s := &State{idSeed: maphash.MakeSeed(), groups: newGroups(), certificates: newCertificates(), holds: make(map[serviceName]*hold), timer: untimed{}}
 	s.postings = newIndex(&s.leases, s.groups)
-	s.epochs.hash = func(slot uint32) uint64 { return hashEpoch(s.leases.at(slot).epoch) }
-	s.ids.hash = func(slot uint32) uint64 {
+	s.epochs.Hash = func(slot uint32) uint64 { return hashEpoch(s.leases.at(slot).epoch) }
+	s.ids.Hash = func(slot uint32) uint64 {
 		l := s.leases.at(slot)
 		return s.hashID(s.groups.at(l.group).ns.name, l.packed.id())
 	}
@@ -157,10 +159,10 @@ func (s *State) ServiceOf(epoch uint64) string {
 // LastCheck returns the index of the last applied Check, and the digest at that index.
 func (s *State) LastCheck() (index, digest uint64) { return s.check.index, s.check.digest }
 
-func hashEpoch(epoch uint64) uint64 { return mix(epoch, hashC) }
+func hashEpoch(epoch uint64) uint64 { return digest.Mix(epoch, digest.SeedC) }
 
 func (s *State) hashID(ns, id string) uint64 {
-	return mix(maphash.String(s.idSeed, ns), maphash.String(s.idSeed, id))
+	return digest.Mix(maphash.String(s.idSeed, ns), maphash.String(s.idSeed, id))
 }
 
 // findEpoch returns the slot of a live epoch.
@@ -168,15 +170,9 @@ func (s *State) findEpoch(epoch uint64) (uint32, bool) {
 	if epoch == 0 {
 		return 0, false
 	}
-	// This is epochs.find without its function calls, since every heartbeat comes here.
-	hash := hashEpoch(epoch)
-	g := s.epochs.segment(hash)
-	if g.used == 0 {
-		return 0, false
-	}
-	for i, d := g.home(hash), 0; g.cells[i] != 0; i, d = g.next(i), d+1 {
-		if c := g.cells[i]; c.mayBeAt(d) && s.leases.at(c.slot()).epoch == epoch {
-			return c.slot(), true
+	for slot := range s.epochs.Candidates(hashEpoch(epoch)) { // not Find, since every heartbeat comes here
+		if s.leases.at(slot).epoch == epoch {
+			return slot, true
 		}
 	}
 	return 0, false
@@ -184,7 +180,7 @@ func (s *State) findEpoch(epoch uint64) (uint32, bool) {
 
 // findID returns the slot of the lease that holds an id.
 func (s *State) findID(ns, id string) (uint32, bool) {
-	return s.ids.find(s.hashID(ns, id), func(slot uint32) bool {
+	return s.ids.Find(s.hashID(ns, id), func(slot uint32) bool {
 		l := s.leases.at(slot)
 		return l.packed.id() == id && s.groups.at(l.group).ns.name == ns
 	})
@@ -231,104 +227,75 @@ func (*Check) apply(s *State) Result {
 
 // Digest returns the incremental digest of the logical state.
 func (s *State) Digest() uint64 {
-	h := mix(s.sum, s.revision)
-	h = mix(h, s.clusterMS)
-	h = mix(h, uint64(s.wall))
-	h = mixString(h, s.clusterID)
-	h = mix(mix(h, s.events.dropped.revision), uint64(s.events.dropped.wall))
+	h := digest.Mix(s.sum, s.revision)
+	h = digest.Mix(h, s.clusterMS)
+	h = digest.Mix(h, uint64(s.wall))
+	h = digest.MixString(h, s.clusterID)
+	h = digest.Mix(digest.Mix(h, s.events.dropped.revision), uint64(s.events.dropped.wall))
 	if s.unserved {
-		h = mix(h, 1)
+		h = digest.Mix(h, 1)
 	}
 	if s.rules > 0 {
-		h = mix(mix(h, uint64(s.rules)), s.first)
+		h = digest.Mix(digest.Mix(h, uint64(s.rules)), s.first)
 	}
 	if s.origin > 0 {
-		h = mix(h, s.origin)
+		h = digest.Mix(h, s.origin)
 	}
 	if s.rules >= TokenRules {
-		h = mixString(h, string(s.policy.appendMeta(nil, s.rules)))
+		h = digest.MixString(h, string(s.policy.appendMeta(nil, s.rules)))
 	}
 	for _, v := range s.retention.values() {
-		h = mix(h, v)
+		h = digest.Mix(h, v)
 	}
 	return h
 }
 
 // digestBeats hashes the fields of a lease that renewals change.
 func (l *lease) digestBeats() uint64 {
-	return mix(mix(l.epoch, l.seq), mix(l.renewals, uint64(l.renewed)))
+	return digest.Mix(digest.Mix(l.epoch, l.seq), digest.Mix(l.renewals, uint64(l.renewed)))
 }
 
 // digestLease hashes the other fields of a live lease.
 func (s *State) digestLease(l *lease) uint64 {
 	g := s.groups.at(l.group)
-	h := mixString(mixString(l.epoch, g.ns.name), g.service)
-	h = mixString(h, string(l.packed))
-	h = mix(mix(h, uint64(l.granted)), l.revision)
+	h := digest.MixString(digest.MixString(l.epoch, g.ns.name), g.service)
+	h = digest.MixString(h, string(l.packed))
+	h = digest.Mix(digest.Mix(h, uint64(l.granted)), l.revision)
 	if l.marks&pinged != 0 {
-		h = mix(h, s.pingedAt[l.epoch])
+		h = digest.Mix(h, s.pingedAt[l.epoch])
 	}
-	return mix(h, uint64(l.ttl)<<32|uint64(l.port)<<8|uint64(l.resumes())<<4|uint64(l.state))
+	return digest.Mix(h, uint64(l.ttl)<<32|uint64(l.port)<<8|uint64(l.resumes())<<4|uint64(l.state))
 }
 
 func digestCertificate(c *certificate) uint64 {
-	h := mixString(mixString(mixString(c.Epoch, c.NS), c.ID), c.Service)
-	h = mixString(mixString(h, c.Judge), c.key)
+	h := digest.MixString(digest.MixString(digest.MixString(c.Epoch, c.NS), c.ID), c.Service)
+	h = digest.MixString(digest.MixString(h, c.Judge), c.key)
 	for _, v := range [...]uint64{
 		c.Revision, uint64(c.At), uint64(c.Cause), c.Term, c.LastSeq, c.LastRenewalAgeMS,
 		uint64(c.TTL), c.OverdueMS, c.Missed, uint64(c.JudgeStallMS), c.ended,
 	} {
-		h = mix(h, v)
+		h = digest.Mix(h, v)
 	}
 	if c.RenewedAt != 0 {
-		h = mix(h, uint64(c.RenewedAt))
+		h = digest.Mix(h, uint64(c.RenewedAt))
 	}
 	if c.EvictedBy != "" {
-		h = mixString(h, c.EvictedBy)
+		h = digest.MixString(h, c.EvictedBy)
 	}
 	if c.details != "" {
-		h = mix(mixString(h, string(c.details)), uint64(c.port)<<1|uint64(boolBit(c.WithParent, 1)))
+		h = digest.Mix(digest.MixString(h, string(c.details)), uint64(c.port)<<1|uint64(record.Bit(c.WithParent, 1)))
 	}
 	if c.Failed {
-		h = mixString(h, c.Reason)
+		h = digest.MixString(h, c.Reason)
 	}
 	return h
 }
 
 func digestHold(h *hold) uint64 {
-	d := mixString(mixString(h.since, h.ns), h.service)
-	return mix(mix(mixString(d, h.reason), h.ends), h.rests)
+	d := digest.MixString(digest.MixString(h.since, h.ns), h.service)
+	return digest.Mix(digest.Mix(digest.MixString(d, h.reason), h.ends), h.rests)
 }
 
 func digestEvent(revision uint64, record eventRecord) uint64 {
-	return mixString(mix(revision, hashA), string(record))
-}
-
-// Odd constants of the wyhash family.
-const (
-	hashA = 0xa0761d6478bd642f
-	hashB = 0xe7037ed1a0b428db
-	hashC = 0x8ebc6af09c88c6e3
-)
-
-// mix is a fast hash of two words that is the same on every machine. It folds their 128-bit
-// product.
-func mix(a, b uint64) uint64 {
-	high, low := bits.Mul64(a^hashA, b^hashB)
-	return high ^ low
-}
-
-// mixString adds the bytes of s and its length to a hash.
-func mixString(h uint64, s string) uint64 {
-	b := unsafe.Slice(unsafe.StringData(s), len(s))
-	for len(b) >= 8 {
-		h = mix(h, uint64(b[0])|uint64(b[1])<<8|uint64(b[2])<<16|uint64(b[3])<<24|
-			uint64(b[4])<<32|uint64(b[5])<<40|uint64(b[6])<<48|uint64(b[7])<<56)
-		b = b[8:]
-	}
-	var last uint64
-	for i, c := range b {
-		last |= uint64(c) << (8 * i)
-	}
-	return mix(mix(h, last), uint64(len(s))^hashC)
+	return digest.MixString(digest.Mix(revision, digest.SeedA), string(record))
 }

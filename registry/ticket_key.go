@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // TicketRules is the rules level from which AddTicketKey and RevokeTicketKey may be proposed.
@@ -74,11 +76,11 @@ func (*RevokeTicketKey) effect() effect { return changesRecords }
 func (c *RevokeTicketKey) size() int    { return namedSize(c.NS, c.ID) }
 
 func (c *RevokeTicketKey) encode(dst []byte) []byte {
-	return appendString(appendString(kindRevokeTicketKey.append(dst), c.NS), c.ID)
+	return record.AppendString(record.AppendString(kindRevokeTicketKey.append(dst), c.NS), c.ID)
 }
 
 func (*RevokeTicketKey) decode(r *reader, _ commandKind) Command {
-	return &RevokeTicketKey{NS: r.string(), ID: r.string()}
+	return &RevokeTicketKey{NS: r.Text(), ID: r.Text()}
 }
 
 func (c *RevokeTicketKey) apply(s *State) Result {

@@ -3,6 +3,9 @@ package registry
 import (
 	"encoding/binary"
 	"fmt"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // ticketKeysPrefix begins the key of the record that has all ticket keys of a namespace. It is of
@@ -14,20 +17,20 @@ const ticketKeySize = 192
 
 func (k *TicketKey) append(dst []byte) []byte {
 	for _, text := range [...]string{k.ID, k.NS, k.Name, k.Algorithm, k.Public, k.CreatedBy} {
-		dst = appendString(dst, text)
+		dst = record.AppendString(dst, text)
 	}
 	return binary.AppendVarint(binary.AppendVarint(dst, k.CreatedAt), k.RevokedAt)
 }
 
 func (r *reader) ticketKey() TicketKey {
 	return TicketKey{
-		ID: r.string(), NS: r.string(), Name: r.string(), Algorithm: r.string(), Public: r.string(), CreatedBy: r.string(),
-		CreatedAt: r.varint(), RevokedAt: r.varint(),
+		ID: r.Text(), NS: r.Text(), Name: r.Text(), Algorithm: r.Text(), Public: r.Text(), CreatedBy: r.Text(),
+		CreatedAt: r.Varint(), RevokedAt: r.Varint(),
 	}
 }
 
 func ticketKeysRecord(keys []TicketKey) []byte {
-	dst := binary.AppendUvarint(append(make([]byte, 0, len(keys)*ticketKeySize), imageVersion), uint64(len(keys)))
+	dst := binary.AppendUvarint(append(make([]byte, 0, len(keys)*ticketKeySize), record.Version), uint64(len(keys)))
 	for i := range keys {
 		dst = keys[i].append(dst)
 	}
@@ -35,14 +38,14 @@ func ticketKeysRecord(keys []TicketKey) []byte {
 }
 
 func digestTicketKeys(keys []TicketKey) uint64 {
-	return mixString(hashC, string(ticketKeysRecord(keys)))
+	return digest.MixString(digest.SeedC, string(ticketKeysRecord(keys)))
 }
 
 // setTicketKeys replaces the keys of a namespace, in the durable image, too.
 func (s *State) setTicketKeys(ns string, keys []TicketKey) {
 	if _, noted := s.image.ticketKeys[ns]; !noted {
 		s.image.ticketKeys[ns] = len(s.policy.ticketKeys[ns]) > 0
-		s.image.bytes += recordOverhead + len(keys)*ticketKeySize
+		s.image.bytes += record.Overhead + len(keys)*ticketKeySize
 	}
 	s.indexTicketKeys(ns, keys)
 }
@@ -66,16 +69,16 @@ func (s *State) indexTicketKeys(ns string, keys []TicketKey) {
 func (f *flushing) putTicketKeys() {
 	for ns, stored := range f.state.image.ticketKeys {
 		if keys := f.state.policy.ticketKeys[ns]; len(keys) > 0 {
-			f.put(KindMeta, []byte(ticketKeysPrefix+ns), ticketKeysRecord(keys))
+			f.Put(record.KindMeta, []byte(ticketKeysPrefix+ns), ticketKeysRecord(keys))
 		} else if stored {
-			f.put(KindMeta, []byte(ticketKeysPrefix+ns), nil)
+			f.Put(record.KindMeta, []byte(ticketKeysPrefix+ns), nil)
 		}
 	}
 }
 
 func (s *State) loadTicketKeys(ns string, r *reader) error {
 	var keys []TicketKey
-	for range r.count(8) {
+	for range r.Count(8) {
 		keys = append(keys, r.ticketKey())
 	}
 	if err := r.err(); err != nil {

@@ -1,6 +1,10 @@
 package registry
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
 
 // PresenceRules is the rules level that brings the ties of a lease (Spec.Owner, Spec.Parent and
 // Spec.OnClose), the commands that use them, and certificates with a Spec. Spec.Pinged and
@@ -35,8 +39,8 @@ func (s *Spec) hasTies() bool {
 
 // tieMarks returns the marks by which a live lease tells its ties without being unpacked.
 func (s *Spec) tieMarks() mark {
-	return mark(boolBit(s.hasTies(), byte(tied)) | boolBit(s.IsChild(), byte(child)) |
-		boolBit(s.IsChild() && !s.Parent.OwnTTL, byte(follows)) | boolBit(s.Pinged, byte(pinged)))
+	return mark(record.Bit(s.hasTies(), byte(tied)) | record.Bit(s.IsChild(), byte(child)) |
+		record.Bit(s.IsChild() && !s.Parent.OwnTTL, byte(follows)) | record.Bit(s.Pinged, byte(pinged)))
 }
 
 // Bits that begin the encoded ties. They must stay below 0x80, since a cutter reads them as a uvarint.
@@ -56,18 +60,18 @@ func appendTies(dst []byte, s *Spec) []byte {
 	if !s.hasTies() {
 		return dst
 	}
-	dst = append(dst, boolBit(s.IsChild(), tieParent)|boolBit(s.Parent.OwnTTL, tieOwnTTL)|
-		boolBit(s.Parent.SameOwner, tieSameOwner)|boolBit(s.OnClose.Leaves, tieLeaves)|
-		boolBit(s.Pinged, tiePinged)|boolBit(s.Check.Critical, tieCritical))
-	dst = appendString(dst, s.Owner)
+	dst = append(dst, record.Bit(s.IsChild(), tieParent)|record.Bit(s.Parent.OwnTTL, tieOwnTTL)|
+		record.Bit(s.Parent.SameOwner, tieSameOwner)|record.Bit(s.OnClose.Leaves, tieLeaves)|
+		record.Bit(s.Pinged, tiePinged)|record.Bit(s.Check.Critical, tieCritical))
+	dst = record.AppendString(dst, s.Owner)
 	if s.IsChild() {
-		dst = binary.AppendUvarint(appendString(dst, s.Parent.ID), s.Parent.Epoch)
+		dst = binary.AppendUvarint(record.AppendString(dst, s.Parent.ID), s.Parent.Epoch)
 	}
 	if s.OnClose.Leaves {
 		dst = binary.AppendUvarint(dst, uint64(s.OnClose.GraceMS))
 	}
 	if s.Check.Critical {
-		dst = appendString(dst, s.Check.Output)
+		dst = record.AppendString(dst, s.Check.Output)
 	}
 	return dst
 }
@@ -80,20 +84,20 @@ func tiesSize(s *Spec) int {
 }
 
 func (r *reader) ties(s *Spec) {
-	bits := r.flags(tieAll)
-	s.Owner = r.string()
+	bits := r.Flags(tieAll)
+	s.Owner = r.Text()
 	if bits&tieParent != 0 {
-		s.Parent = Parent{r.string(), r.uvarint(), bits&tieOwnTTL != 0, bits&tieSameOwner != 0}
+		s.Parent = Parent{r.Text(), r.Uvarint(), bits&tieOwnTTL != 0, bits&tieSameOwner != 0}
 	}
 	if bits&tieLeaves != 0 {
-		s.OnClose = OnClose{true, r.uvarint32()}
+		s.OnClose = OnClose{true, r.Uvarint32()}
 	}
 	s.Pinged = bits&tiePinged != 0
 	if bits&tieCritical != 0 {
-		s.Check = CheckResult{true, r.string()}
+		s.Check = CheckResult{true, r.Text()}
 	}
 	if !s.hasTies() || s.IsChild() != (bits&tieParent != 0) {
-		r.fail()
+		r.Fail()
 	}
 }
 
@@ -202,12 +206,12 @@ func (*LeaveIdle) effect() effect { return changesRecords }
 func (c *LeaveIdle) size() int    { return c.Leave.size() }
 
 func (c *LeaveIdle) encode(dst []byte) []byte {
-	dst = appendUvarints(appendString(appendString(kindLeaveIdle.append(dst), c.Leave.NS), c.Leave.ID), c.Leave.Epoch, c.Seq)
-	return append(dst, boolBit(c.Always, 1))
+	dst = record.AppendUvarints(record.AppendString(record.AppendString(kindLeaveIdle.append(dst), c.Leave.NS), c.Leave.ID), c.Leave.Epoch, c.Seq)
+	return append(dst, record.Bit(c.Always, 1))
 }
 
 func (*LeaveIdle) decode(r *reader, _ commandKind) Command {
-	return &LeaveIdle{Leave{NS: r.string(), ID: r.string(), Epoch: r.uvarint()}, r.uvarint(), r.flags(1) != 0}
+	return &LeaveIdle{Leave{NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint()}, r.Uvarint(), r.Flags(1) != 0}
 }
 
 func (c *LeaveIdle) apply(s *State) Result {

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"maps"
 	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // TokenRules is the rules level that brings tokens, quotas and Evict.By. Nobody may propose
@@ -84,7 +86,7 @@ func (c *CreateToken) encode(dst []byte) []byte {
 	if len(c.Token.Services) == 0 {
 		return appendToken(kindCreateToken.append(dst), &c.Token)
 	}
-	return appendStrings(appendToken(kindCreateServiceToken.append(dst), &c.Token), c.Token.Services)
+	return record.AppendStrings(appendToken(kindCreateServiceToken.append(dst), &c.Token), c.Token.Services)
 }
 
 func (*CreateToken) decode(r *reader, kind commandKind) Command {
@@ -126,7 +128,7 @@ func (c *RevokeToken) size() int {
 }
 
 func (c *RevokeToken) encode(dst []byte) []byte {
-	dst = binary.AppendUvarint(appendString(kindRevokeToken.append(dst), c.ID), uint64(len(c.FirstTokens)))
+	dst = binary.AppendUvarint(record.AppendString(kindRevokeToken.append(dst), c.ID), uint64(len(c.FirstTokens)))
 	for _, hash := range c.FirstTokens {
 		dst = append(dst, hash[:]...)
 	}
@@ -134,8 +136,8 @@ func (c *RevokeToken) encode(dst []byte) []byte {
 }
 
 func (*RevokeToken) decode(r *reader, _ commandKind) Command {
-	c := &RevokeToken{ID: r.string()}
-	for range r.count(len(Token{}.Hash)) {
+	c := &RevokeToken{ID: r.Text()}
+	for range r.Count(len(Token{}.Hash)) {
 		c.FirstTokens = append(c.FirstTokens, r.tokenHash())
 	}
 	return c
@@ -238,7 +240,7 @@ func (s *State) revokeFirstTokens(hashes [][32]byte) Code {
 func (s *State) keepRevokedFirst(f revokedFirst) {
 	list := append(slices.DeleteFunc(s.policy.revokedFirst, func(o revokedFirst) bool { return o.hash == f.hash }), f)
 	s.policy.revokedFirst = list[max(0, len(list)-maxRevokedFirst):]
-	s.image.bytes += recordOverhead // so that the record of the state is flushed soon
+	s.image.bytes += record.Overhead // so that the record of the state is flushed soon
 }
 
 // hasAdminToken tells whether a stored token can create others.

@@ -3,6 +3,9 @@ package registry
 import (
 	"encoding/binary"
 	"fmt"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // tokenPrefix begins the key of a token's record, which is of KindMeta. The id follows.
@@ -12,46 +15,43 @@ const tokenPrefix = "token"
 const tokenRecordSize = 256
 
 func appendToken(dst []byte, t *Token) []byte {
-	dst = appendString(appendString(appendString(dst, t.ID), t.Name), t.Role)
-	dst = appendStrings(appendStrings(append(dst, t.Hash[:]...), t.Namespaces), t.IDs)
+	dst = record.AppendString(record.AppendString(record.AppendString(dst, t.ID), t.Name), t.Role)
+	dst = record.AppendStrings(record.AppendStrings(append(dst, t.Hash[:]...), t.Namespaces), t.IDs)
 	dst = binary.AppendVarint(binary.AppendVarint(dst, t.CreatedAt), t.ExpiresAt)
-	return binary.AppendVarint(appendString(dst, t.CreatedBy), t.RevokedAt)
+	return binary.AppendVarint(record.AppendString(dst, t.CreatedBy), t.RevokedAt)
 }
 
 func (r *reader) token() Token {
 	return Token{
-		ID: r.string(), Name: r.string(), Role: r.string(), Hash: r.tokenHash(), Namespaces: r.strings(), IDs: r.strings(),
-		CreatedAt: r.varint(), ExpiresAt: r.varint(), CreatedBy: r.string(), RevokedAt: r.varint(),
+		ID: r.Text(), Name: r.Text(), Role: r.Text(), Hash: r.tokenHash(), Namespaces: r.Texts(), IDs: r.Texts(),
+		CreatedAt: r.Varint(), ExpiresAt: r.Varint(), CreatedBy: r.Text(), RevokedAt: r.Varint(),
 	}
 }
 
 // tokenServices reads Token.Services, which is encoded only if it is not empty.
 func (r *reader) tokenServices() []string {
-	services := r.strings()
+	services := r.Texts()
 	if len(services) == 0 {
-		r.fail()
+		r.Fail()
 	}
 	return services
 }
 
 func (r *reader) tokenHash() (hash [32]byte) {
-	if len(r.data) < len(hash) {
-		r.fail()
-	}
-	r.data = r.data[copy(hash[:], r.data):]
+	copy(hash[:], r.Next(len(hash)))
 	return hash
 }
 
 func (t *keptToken) record() []byte {
-	dst := append(make([]byte, 0, tokenRecordSize), imageVersion)
+	dst := append(make([]byte, 0, tokenRecordSize), record.Version)
 	dst = binary.AppendUvarint(appendToken(dst, &t.Token), t.forgetAt)
 	if len(t.Services) > 0 {
-		dst = appendStrings(dst, t.Services)
+		dst = record.AppendStrings(dst, t.Services)
 	}
 	return dst
 }
 
-func (t *keptToken) digest() uint64 { return mixString(hashC, string(t.record())) }
+func (t *keptToken) digest() uint64 { return digest.MixString(digest.SeedC, string(t.record())) }
 
 // tokenChanged notes that a token was added, replaced or forgotten. If it existed before its
 // first change since the last Flush, the durable image has a record of it.
@@ -65,16 +65,16 @@ func (m *image) tokenChanged(id string, existed bool) {
 func (f *flushing) putTokens() {
 	for id, kept := range f.state.image.tokens {
 		if t := f.state.policy.tokens[id]; t != nil {
-			f.put(KindMeta, []byte(tokenPrefix+id), t.record())
+			f.Put(record.KindMeta, []byte(tokenPrefix+id), t.record())
 		} else if kept {
-			f.put(KindMeta, []byte(tokenPrefix+id), nil)
+			f.Put(record.KindMeta, []byte(tokenPrefix+id), nil)
 		}
 	}
 }
 
 func (s *State) loadToken(id string, r *reader) error {
-	t := &keptToken{Token: r.token(), forgetAt: r.uvarint()}
-	if len(r.data) > 0 {
+	t := &keptToken{Token: r.token(), forgetAt: r.Uvarint()}
+	if r.Len() > 0 {
 		t.Services = r.tokenServices()
 	}
 	if err := r.err(); err != nil {
@@ -104,7 +104,7 @@ func (p *Policy) appendMeta(dst []byte, rules uint32) []byte {
 		dst = binary.AppendVarint(binary.AppendUvarint(dst, uint64(len(p.ticketKeys))), p.keysTrustedFrom)
 	}
 	if rules >= RemovalRules {
-		dst = appendStrings(dst, p.removedServers)
+		dst = record.AppendStrings(dst, p.removedServers)
 	}
 	if rules >= SenderRules {
 		dst = binary.AppendUvarint(dst, p.ownerMail)
@@ -114,21 +114,21 @@ func (p *Policy) appendMeta(dst []byte, rules uint32) []byte {
 
 func (s *State) loadPolicyMeta(r *reader) {
 	p := &s.policy
-	p.quotas, s.replay.tokens, p.trustedFrom = r.quotas(), r.uvarint(), r.varint()
-	for range r.count(len(Token{}.Hash)) {
-		p.revokedFirst = append(p.revokedFirst, revokedFirst{r.tokenHash(), r.varint()})
+	p.quotas, s.replay.tokens, p.trustedFrom = r.quotas(), r.Uvarint(), r.Varint()
+	for range r.Count(len(Token{}.Hash)) {
+		p.revokedFirst = append(p.revokedFirst, revokedFirst{r.tokenHash(), r.Varint()})
 	}
 	if s.rules >= NamespaceRules {
-		p.maxNamespaces = r.uvarint32()
+		p.maxNamespaces = r.Uvarint32()
 	}
 	if s.rules >= TicketRules {
-		s.replay.keyRecords, p.keysTrustedFrom = r.uvarint(), r.varint()
+		s.replay.keyRecords, p.keysTrustedFrom = r.Uvarint(), r.Varint()
 	}
 	if s.rules >= RemovalRules {
-		p.removedServers = r.strings()
+		p.removedServers = r.Texts()
 	}
 	if s.rules >= SenderRules {
-		p.ownerMail = r.uvarint()
+		p.ownerMail = r.Uvarint()
 	}
 }
 

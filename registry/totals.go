@@ -105,7 +105,7 @@ type MailTotals struct {
 // MailTotals returns the totals of all mailboxes, in constant time.
 func (s *State) MailTotals() MailTotals {
 	m := &s.mail
-	return MailTotals{len(m.deadlines.slots) - m.dead, m.dead, m.weight(s.rules), s.kept.Mail.TotalBytes}
+	return MailTotals{m.deadlines.Len() - m.dead, m.dead, m.weight(s.rules), s.kept.Mail.TotalBytes}
 }
 
 // TombstoneBytes returns the weight of the tombstones, which MailTotals.Bytes leaves out.

@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // auditTotals compares the figures for monitoring with a recount.
@@ -13,7 +15,7 @@ func auditTotals(s *State) error {
 	s.leases.each(func(slot uint32, _ *lease) {
 		if l := s.leaseCopy(slot); l.Spec.IsInstance() {
 			name := serviceName{l.NS, l.Spec.Service}
-			want[name] = [2]int{want[name][0] + int(boolBit(l.State == Alive, 1)), want[name][1] + 1}
+			want[name] = [2]int{want[name][0] + int(record.Bit(l.State == Alive, 1)), want[name][1] + 1}
 		}
 	})
 	for _, t := range s.LiveServices() {

@@ -3,6 +3,8 @@ package registry
 import (
 	"encoding/binary"
 	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // TxnRules is the rules level from which Txn and Grant.Draining may be proposed.
@@ -47,7 +49,7 @@ func (c *Txn) size() int {
 func (c *Txn) encode(dst []byte) []byte {
 	dst = binary.AppendUvarint(kindTxn.append(dst), uint64(len(c.If)))
 	for _, want := range c.If {
-		dst = binary.AppendUvarint(appendString(appendString(dst, want.NS), want.ID), want.Revision)
+		dst = binary.AppendUvarint(record.AppendString(record.AppendString(dst, want.NS), want.ID), want.Revision)
 	}
 	dst = binary.AppendUvarint(dst, uint64(len(c.Then)))
 	for _, step := range c.Then {
@@ -58,11 +60,11 @@ func (c *Txn) encode(dst []byte) []byte {
 
 func (*Txn) decode(r *reader, _ commandKind) Command {
 	c := &Txn{}
-	for n := r.count(3); n > 0 && !r.bad; n-- {
-		c.If = append(c.If, Condition{NS: r.string(), ID: r.string(), Revision: r.uvarint()})
+	for n := r.Count(3); n > 0 && !r.Failed(); n-- {
+		c.If = append(c.If, Condition{NS: r.Text(), ID: r.Text(), Revision: r.Uvarint()})
 	}
-	for n := r.count(4); n > 0 && !r.bad; n-- {
-		if len(r.data) == 0 || !slices.Contains(txnKinds, commandKind(r.data[0])) {
+	for n := r.Count(4); n > 0 && !r.Failed(); n-- {
+		if !slices.Contains(txnKinds, commandKind(r.Peek())) {
 			return nil
 		}
 		c.Then = append(c.Then, r.command())

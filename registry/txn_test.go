@@ -25,11 +25,11 @@ func TestATxnHasAllOfItsEffectsOrNone(t *testing.T) {
 
 func TestATxnDecodesOnlyWithGrantsPatchesAndLeaves(t *testing.T) {
 	txn := &Txn{[]Condition{{"ns", "a", 7}}, []Command{&Grant{ID: "b", Draining: true}, &Patch{ID: "c", State: new(Alive)}, &Leave{}}}
-	r := reader{data: txn.encode(nil)}
+	r := newReader(txn.encode(nil))
 	if got := r.command(); r.err() != nil || !reflect.DeepEqual(got, txn) {
 		t.Errorf("decoded %+v: %v", got, r.err())
 	}
-	r = reader{data: (&Txn{Then: []Command{txn}}).encode(nil)}
+	r = newReader((&Txn{Then: []Command{txn}}).encode(nil))
 	if got := r.command(); got != nil {
 		t.Errorf("decoded a nested transaction: %+v", got)
 	}

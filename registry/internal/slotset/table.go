@@ -1,17 +1,20 @@
-package registry
+// Package slotset has collections of slots, the indexes of records in a slab. The collections hold
+// no pointers, so that a million slots cost the garbage collector nothing.
+package slotset
 
 import (
+	"iter"
 	"math"
 	"math/bits"
 )
 
-// table is a hash table of slots with open addressing and linear probing. A cell has four
-// bytes and no pointer. The table has no keys, so callers compare with the lease in the
+// Table is a hash table of slots with open addressing and linear probing. A cell has four
+// bytes and no pointer. The table has no keys, so callers compare with the record in the
 // slab. It consists of segments that grow one by one, so that no single insert has to move
 // all slots.
-type table struct {
+type Table struct {
 	segments [segments]segment
-	hash     func(slot uint32) uint64 // returns the hash of a slot in the table
+	Hash     func(slot uint32) uint64 // returns the hash of a slot in the table
 }
 
 const (
@@ -34,8 +37,8 @@ type cell uint32
 const (
 	distanceBits = 3
 	farAway      = 1<<distanceBits - 1 // this distance or more
-	// maxSlots limits the slots of a table. So many leases would take 150 GB.
-	maxSlots = 1<<(32-distanceBits) - 1
+	// MaxSlots limits the slots of a table. So many leases would take 150 GB.
+	MaxSlots = 1<<(32-distanceBits) - 1
 )
 
 func newCell(slot uint32, distance int) cell {
@@ -48,54 +51,82 @@ func (c cell) distance() int { return int(c & farAway) }
 // mayBeAt tells whether the cell may be that far from its home.
 func (c cell) mayBeAt(distance int) bool { return c.distance() == min(distance, farAway) }
 
-func (t *table) segment(hash uint64) *segment {
+func (t *Table) segment(hash uint64) *segment {
 	return &t.segments[hash>>(64-segmentBits)]
 }
 
-// find returns the slot with that hash for which match returns true.
-func (t *table) find(hash uint64, match func(slot uint32) bool) (uint32, bool) {
-	g := t.segment(hash)
-	if g.used == 0 {
-		return 0, false
+// Candidates returns the slots that may have a hash. The compiler inlines a loop over them.
+func (t *Table) Candidates(hash uint64) iter.Seq[uint32] {
+	return func(yield func(uint32) bool) {
+		g := t.segment(hash)
+		if g.used == 0 {
+			return
+		}
+		for i, d := g.home(hash), 0; g.cells[i] != 0; i, d = g.next(i), d+1 {
+			if c := g.cells[i]; c.mayBeAt(d) && !yield(c.slot()) {
+				return
+			}
+		}
 	}
-	for i, d := g.home(hash), 0; g.cells[i] != 0; i, d = g.next(i), d+1 {
-		if c := g.cells[i]; c.mayBeAt(d) && match(c.slot()) {
-			return c.slot(), true
+}
+
+// Find returns the slot with that hash for which match returns true.
+func (t *Table) Find(hash uint64, match func(slot uint32) bool) (uint32, bool) {
+	for slot := range t.Candidates(hash) {
+		if match(slot) {
+			return slot, true
 		}
 	}
 	return 0, false
 }
 
-// insert adds a slot, which must not be in the table.
-func (t *table) insert(hash uint64, slot uint32) {
-	if slot >= maxSlots {
-		panic("registry: too many records for a table")
+// Prefetch reads the cell at which the search for a hash begins. It returns the slot in that cell
+// plus one, or 0 if the cell is free, so that the caller can prefetch the record too.
+func (t *Table) Prefetch(hash uint64) uint32 {
+	if g := t.segment(hash); g.used > 0 {
+		return uint32(g.cells[g.home(hash)] >> distanceBits)
+	}
+	return 0
+}
+
+// Len returns the number of slots.
+func (t *Table) Len() (n int) {
+	for i := range t.segments {
+		n += t.segments[i].used
+	}
+	return n
+}
+
+// Insert adds a slot, which must not be in the table.
+func (t *Table) Insert(hash uint64, slot uint32) {
+	if slot >= MaxSlots {
+		panic("slotset: too many records for a table")
 	}
 	g := t.segment(hash)
 	if g.used*3 >= len(g.cells)*2 {
-		g.resize(max(segmentMin, 2*len(g.cells)), t.hash)
+		g.resize(max(segmentMin, 2*len(g.cells)), t.Hash)
 	}
 	g.place(hash, slot)
 	g.used++
 }
 
-// swap replaces a slot of the table by another one with the same hash.
-func (t *table) swap(hash uint64, old, slot uint32) {
+// Swap replaces a slot of the table by another one with the same hash.
+func (t *Table) Swap(hash uint64, old, slot uint32) {
 	g := t.segment(hash)
 	i := g.indexOf(hash, old)
 	g.cells[i] = newCell(slot, g.cells[i].distance())
 }
 
-// remove removes a slot, which must be in the table. Slots behind it move back, so that no
+// Remove removes a slot, which must be in the table. Slots behind it move back, so that no
 // tombstones are needed.
-func (t *table) remove(hash uint64, slot uint32) {
+func (t *Table) Remove(hash uint64, slot uint32) {
 	g := t.segment(hash)
 	hole := g.indexOf(hash, slot)
 	for i := g.next(hole); g.cells[i] != 0; i = g.next(i) {
 		c := g.cells[i]
 		d := c.distance()
 		if d == farAway {
-			d = g.distance(g.home(t.hash(c.slot())), i)
+			d = g.distance(g.home(t.Hash(c.slot())), i)
 		}
 		if back := g.distance(hole, i); d >= back {
 			g.cells[hole], hole = newCell(c.slot(), d-back), i
@@ -104,14 +135,14 @@ func (t *table) remove(hash uint64, slot uint32) {
 	g.cells[hole] = 0
 	g.used--
 	if n := len(g.cells); n > segmentMin && g.used*8 < n {
-		g.resize(n/2, t.hash)
+		g.resize(n/2, t.Hash)
 	}
 }
 
-// reserve makes room for n slots in an empty table. The number of slots in a segment varies
+// Reserve allocates cells for n slots in an empty table. The number of slots in a segment varies
 // by about its square root. Three times that root is added, so that hardly any segment has
 // to grow.
-func (t *table) reserve(n int) {
+func (t *Table) Reserve(n int) {
 	each := float64(n) / segments
 	cells := 3 * int(each+3*math.Sqrt(each)) / 2
 	for i := range t.segments {
@@ -130,14 +161,6 @@ func (g *segment) indexOf(hash uint64, slot uint32) int {
 		i = g.next(i)
 	}
 	return i
-}
-
-// homeCell returns the cell at which the search for a hash begins.
-func (t *table) homeCell(hash uint64) cell {
-	if g := t.segment(hash); g.used > 0 {
-		return g.cells[g.home(hash)]
-	}
-	return 0
 }
 
 func (g *segment) place(hash uint64, slot uint32) {
