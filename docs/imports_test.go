@@ -26,6 +26,7 @@ docs api/dashboard:
 api/wire:
 registry/wheel:
 registry/internal/digest registry/internal/record registry/internal/slotset:
+registry/internal/core: registry/internal/record
 registry: registry/wheel registry/internal/*
 registry/watch: registry
 registry/sim: registry

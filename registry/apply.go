@@ -1,5 +1,7 @@
 package registry
 
+import "github.com/rollcall/rollcall/registry/internal/core"
+
 // Entry is the content of one Raft log entry: commands that are applied in order and
 // share one time.
 type Entry struct {
@@ -19,10 +21,10 @@ const advanceMax = 10 * 60 * 1000
 // apply applies one committed entry. The outcome depends only on the state and the
 // entry, except for the remaining times in it, which come from the timer.
 func (s *State) apply(at Position, e *Entry) Outcome {
-	if at.Index <= s.index {
+	if at.Index <= s.core.Index {
 		return s.replayEntry(at, e)
 	}
-	before := s.clusterMS
+	before := s.core.ClusterMS
 	s.stampEntry(at, e)
 	out := Outcome{Index: at.Index, Results: s.entry.makeResults(len(e.Commands))}
 	for i, c := range e.Commands {
@@ -37,7 +39,7 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	s.unblockSlots()
 	s.ageMail()
 	s.ageTokens(before)
-	out.Revision = s.revision
+	out.Revision = s.core.Revision
 	out.Events, s.entry.events = s.entry.events, nil
 	out.Holds, s.entry.begun = s.entry.begun, 0
 	out.Mail, s.entry.mail = s.entry.mail, nil
@@ -47,11 +49,11 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 
 // stampEntry sets the position and the times of the state to those of an entry.
 func (s *State) stampEntry(at Position, e *Entry) {
-	s.clusterMS = addMS(s.clusterMS, s.clockAdvance(at, e))
-	s.index, s.term = at.Index, at.Term
+	s.core.ClusterMS = core.AddMS(s.core.ClusterMS, s.clockAdvance(at, e))
+	s.core.Index, s.core.Term = at.Index, at.Term
 	s.replay.at = at.Index
-	s.wall = nextWall(s.rules, s.wall, e.Wall)
-	s.entry.wall, s.entry.proposer, s.entry.again = s.wall, e.Proposer, false
+	s.core.Wall = nextWall(s.core.Rules, s.core.Wall, e.Wall)
+	s.entry.wall, s.entry.proposer, s.entry.again = s.core.Wall, e.Proposer, false
 }
 
 // clockAdvance returns by how much an entry advances the cluster time. The first
@@ -59,26 +61,22 @@ func (s *State) stampEntry(at Position, e *Entry) {
 // elected again without noticing, and would count time that the leader in between
 // has counted already.
 func (s *State) clockAdvance(at Position, e *Entry) uint64 {
-	if at.Term != s.term && !(planted && s.faults.TimeCountedTwice) {
+	if at.Term != s.core.Term && !(planted && s.core.Faults.TimeCountedTwice) {
 		return 0
 	}
 	return uint64(min(e.Advance, advanceMax))
 }
 
 // unchangedResult returns the result of a command that changed nothing.
-func (s *State) unchangedResult(code Code) Result { return Result{Code: code, Revision: s.revision} }
-
-// nextRevision counts one change and returns its revision.
-func (s *State) nextRevision() uint64 {
-	s.revision++
-	return s.revision
+func (s *State) unchangedResult(code Code) Result {
+	return Result{Code: code, Revision: s.core.Revision}
 }
 
 // emitEvent adds an event with the current revision. before is the lease before the
 // event, l the lease after it, and c the certificate of the lease that ended; each is
 // nil if there is none.
 func (s *State) emitEvent(kind EventType, before, l *Lease, c *Certificate) {
-	ev := Event{Revision: s.revision, Type: kind, At: s.wall, Lease: l, Before: before, Certificate: c}
+	ev := Event{Revision: s.core.Revision, Type: kind, At: s.core.Wall, Lease: l, Before: before, Certificate: c}
 	if l != nil {
 		ev.NS, ev.ID, ev.Service, ev.Epoch = l.NS, l.ID, l.Spec.Service, l.Epoch
 	} else {

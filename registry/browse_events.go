@@ -92,7 +92,7 @@ func (s *State) ScanEvents(sc *EventScan) (more bool) {
 		sc.ends.sieve = sc.newSieve()
 	}
 	g := &s.events
-	sc.Before = cmp.Or(sc.Before, s.revision+1)
+	sc.Before = cmp.Or(sc.Before, s.core.Revision+1)
 	from, tooOld := g.indexAfter(sc.Before-1)-1, -1
 	if g.stepsBack == 0 {
 		from = min(from, g.lastAt(sc.Until))

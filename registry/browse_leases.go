@@ -110,7 +110,7 @@ func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 	}
 	if sc.phase != inEnds {
 		if !s.stepLeases(sc, keepLease) {
-			sc.phase, sc.ends.sieve = inEnds, sc.newSieve(s.rules)
+			sc.phase, sc.ends.sieve = inEnds, sc.newSieve(s.core.Rules)
 		}
 		return found, true
 	}
@@ -142,7 +142,7 @@ func (s *State) stepLeases(sc *IDScan, visit func(*lease)) (more bool) {
 	hash, _ := s.postings.smallestSet(&q) // every set is sorted by id, so it may differ between steps
 	end := uint32(len(s.leases.chunks) * chunkSize)
 	if sc.phase == notBegun {
-		if sc.began, sc.phase = s.revision, inIndex; sc.NS == "" || s.postings.counts[hash] > max(browseStep, end/slabFraction) {
+		if sc.began, sc.phase = s.core.Revision, inIndex; sc.NS == "" || s.postings.counts[hash] > max(browseStep, end/slabFraction) {
 			sc.phase = inSlab
 		}
 	}

@@ -194,11 +194,11 @@ func (s *State) forgetCertificates() {
 		}
 		for steps := forgetFloor + 2*k.made; steps > 0 && list.oldest != nil; steps-- {
 			old := list.oldest
-			if s.clusterMS-old.ended <= age {
+			if s.core.ClusterMS-old.ended <= age {
 				if list.count <= int(keep.CertificateMax) && list.detailBytes <= maxDetailBytes {
 					break
 				}
-				if s.rules >= endShareRules {
+				if s.core.Rules >= endShareRules {
 					old = list.shares.victim()
 				}
 			}
@@ -246,7 +246,7 @@ func (s *State) forgetPingedBefore(c *certificate) {
 
 func (s *State) forgetCertificate(list *certificateList, c *certificate) {
 	s.certificates.remove(list, c)
-	s.sum -= digestCertificate(c)
+	s.core.Sum -= digestCertificate(c)
 	s.image.recordLost(record.KindCertificate, c.Revision, c.marks)
 	c.marks = 0
 }

@@ -60,7 +60,7 @@ func (f *families) unsettle(epoch uint64) {
 
 func (s *State) addChild(l *lease, parent uint64) {
 	s.families.children.ReplaceOrInsert(kinOf(l, parent))
-	if planted && s.faults.CascadeNotResumed {
+	if planted && s.core.Faults.CascadeNotResumed {
 		return
 	}
 	if slot, alive := s.findEpoch(parent); !alive || (s.leases.at(slot).state == Held) != (l.state == Held) {
@@ -99,7 +99,7 @@ func (s *State) settleChild(parent uint64) bool {
 	}
 	l := s.leases.at(slot)
 	s.families.children.Delete(k)
-	s.nextRevision()
+	s.core.NextRevision()
 	if held {
 		s.setLeaseState(slot, Held, l.state, EventHeld)
 	} else {
@@ -131,7 +131,7 @@ const orphanRules = 4
 // hasOrphans reports whether children still need the end record of an epoch, see endOrphan.
 func (s *State) hasOrphans(epoch uint64) bool {
 	_, some := s.families.first(kin{parent: epoch})
-	return some && s.rules >= orphanRules
+	return some && s.core.Rules >= orphanRules
 }
 
 // LimitCascade replaces cascadeStep and copySteps, so that a small simulation has long cascades.

@@ -169,7 +169,7 @@ func (s *State) applyCommand(c Command) Result {
 	switch {
 	case c == nil: // DecodeReplayed has skipped it
 		return s.unchangedResult(OK)
-	case s.rules < c.rules():
+	case s.core.Rules < c.rules():
 		return s.unchangedResult(RulesTooOld)
 	}
 	return c.apply(s)

@@ -145,7 +145,7 @@ func TestNewCommandsNeedANewRulesLevel(t *testing.T) {
 			continue
 		}
 		s := newState()
-		s.rules = c.rules() - 1
+		s.core.Rules = c.rules() - 1
 		if r := s.applyCommand(c); r.Code != RulesTooOld {
 			t.Errorf("%T below its rules level: code %d", c, r.Code)
 		}

@@ -164,7 +164,7 @@ func TestEndRecordsGiveWayAsInTheModel(t *testing.T) {
 			}
 			e := weighedEnd{
 				ns: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "ns"), id: fmt.Sprint(rapid.IntRange(0, 9).Draw(rt, "id")),
-				queue: spec.Service, epoch: b.r.revision + 1, died: rapid.Bool().Draw(rt, "died"),
+				queue: spec.Service, epoch: b.r.core.Revision + 1, died: rapid.Bool().Draw(rt, "died"),
 				size: uint64(endWeight + len(appendDetails(nil, &spec))),
 			}
 			if spec.Owner != "" {

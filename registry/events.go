@@ -242,13 +242,13 @@ func (g *eventLog) overLimit(limits *Retention, clusterMS uint64) bool {
 
 // logEvent adds an event to the log.
 func (s *State) logEvent(ev *Event) {
-	if planted && s.faults.EventSkipped && ev.Type == EventExpired && len(s.entry.events) > 1 {
+	if planted && s.core.Faults.EventSkipped && ev.Type == EventExpired && len(s.entry.events) > 1 {
 		return
 	}
-	s.entry.record = appendEvent(s.entry.record[:0], ev, s.clusterMS)
+	s.entry.record = appendEvent(s.entry.record[:0], ev, s.core.ClusterMS)
 	encoded := eventRecord(s.entry.record)
 	s.events.add(ev.Revision, encoded)
-	s.sum += digestEvent(ev.Revision, encoded)
+	s.core.Sum += digestEvent(ev.Revision, encoded)
 	s.image.bytes += int(encoded.weight())
 }
 
@@ -258,7 +258,7 @@ func (s *State) logEvent(ev *Event) {
 func (s *State) forgetEvents() {
 	g, limits := &s.events, &s.kept
 	floor := g.bytes - min(g.bytes, 2*g.added)
-	for steps := forgetFloor + 2*g.made; g.count > 0 && (steps > 0 || g.bytes > floor) && g.overLimit(limits, s.clusterMS); steps-- {
+	for steps := forgetFloor + 2*g.made; g.count > 0 && (steps > 0 || g.bytes > floor) && g.overLimit(limits, s.core.ClusterMS); steps-- {
 		s.forgetOldestEvent()
 	}
 	g.made, g.added = 0, 0
@@ -268,7 +268,7 @@ func (s *State) forgetEvents() {
 func (s *State) forgetOldestEvent() {
 	old := *s.events.at(0)
 	s.events.forgetOldest()
-	s.sum -= digestEvent(old.revision, old.record)
+	s.core.Sum -= digestEvent(old.revision, old.record)
 	if old.revision <= s.events.stored {
 		s.image.recordLost(record.KindEvent, old.revision, stored)
 	}
@@ -287,24 +287,24 @@ func (s *State) loadEvent(revision uint64, r *reader) error {
 func (s *State) settleEvents() error {
 	g, list := &s.events, s.replay.events
 	slices.SortFunc(list, func(a, b loggedEvent) int { return cmp.Compare(a.revision, b.revision) })
-	if uint64(len(list)) != s.replay.kept || g.dropped.revision > s.revision {
+	if uint64(len(list)) != s.replay.kept || g.dropped.revision > s.core.Revision {
 		return fmt.Errorf("%d events, %d were kept: %w", len(list), s.replay.kept, ErrInconsistent)
 	}
 	g.newest.Reserve(len(list))
 	last, cluster, wall := g.dropped.revision, uint64(0), g.dropped.wall
 	for _, e := range list {
 		h := e.record.head()
-		if e.revision <= last || h.cluster < cluster || h.wall < wall && s.rules == 0 {
+		if e.revision <= last || h.cluster < cluster || h.wall < wall && s.core.Rules == 0 {
 			return fmt.Errorf("event of revision %d: %w", e.revision, ErrInconsistent)
 		}
 		last, cluster, wall = e.revision, h.cluster, h.wall
 		g.add(e.revision, e.record)
-		s.sum += digestEvent(e.revision, e.record)
+		s.core.Sum += digestEvent(e.revision, e.record)
 	}
 	s.misload(g)
-	if last > s.revision || cluster > s.clusterMS || wall > s.wall && s.rules == 0 {
+	if last > s.core.Revision || cluster > s.core.ClusterMS || wall > s.core.Wall && s.core.Rules == 0 {
 		return fmt.Errorf("events up to revision %d: %w", last, ErrInconsistent)
 	}
-	g.made, g.added, g.stored = 0, 0, s.revision
+	g.made, g.added, g.stored = 0, 0, s.core.Revision
 	return nil
 }

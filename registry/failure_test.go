@@ -67,7 +67,7 @@ func TestFailuresFlapAsSoonAsExpiries(t *testing.T) {
 		for range 3 {
 			b.entry(&Leave{NS: "ns", ID: "a", Epoch: b.grant("a"), Failed: failed})
 		}
-		if got := b.r.Flapping("ns", "a", b.r.clusterMS); got != failed {
+		if got := b.r.Flapping("ns", "a", b.r.core.ClusterMS); got != failed {
 			t.Errorf("failed = %t: flapping = %t after three leaves", failed, got)
 		}
 	}

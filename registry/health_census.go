@@ -66,7 +66,7 @@ func (r *Replica) CensusMark() CensusMark {
 }
 
 // LastWall returns the wall time of the last entry, in Unix milliseconds.
-func (s *State) LastWall() int64 { return s.wall }
+func (s *State) LastWall() int64 { return s.core.Wall }
 
 // Step copies some records, and reports whether all are copied; call Finish then. If the replica
 // was replaced or has dropped events that c has not read, c starts over, and restarted is true.
@@ -85,7 +85,7 @@ func (c *Census) Step(r *Replica) (done, restarted bool) {
 	if to < g.count || c.copyEnds() || c.copyLeases(r.State) {
 		return false, restarted
 	}
-	c.ClusterMS, c.Wall = r.clusterMS, r.wall
+	c.ClusterMS, c.Wall = r.core.ClusterMS, r.core.Wall
 	return true, restarted
 }
 

@@ -85,8 +85,8 @@ func (b *bench) check() {
 
 // audit checks the invariants of a state.
 func audit(s *State) error {
-	if sum := s.recount(); sum != s.sum {
-		return fmt.Errorf("digest sum is %x, a recount gives %x", s.sum, sum)
+	if sum := s.recount(); sum != s.core.Sum {
+		return fmt.Errorf("digest sum is %x, a recount gives %x", s.core.Sum, sum)
 	}
 	postings := 0
 	s.postings.ascend(func(posting, string) bool { return false }, func(posting) bool { postings++; return true })

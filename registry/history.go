@@ -21,7 +21,7 @@ func (g *eventLog) event(index int) Event {
 func (s *State) EventsAfter(after uint64, limit int) (events []Event, kept bool) {
 	g := &s.events
 	after = s.effectiveRevision(after)
-	if after < g.dropped.revision && !(planted && s.faults.CompactedLie) {
+	if after < g.dropped.revision && !(planted && s.core.Faults.CompactedLie) {
 		return nil, false
 	}
 	i := g.indexAfter(after)
@@ -73,8 +73,8 @@ func (g *eventLog) lastAt(wall int64) int {
 // forgotten one, after which all events are kept.
 func (s *State) RevisionAt(wall int64) (revision uint64, kept bool) {
 	g := &s.events
-	if wall >= s.wall {
-		return s.revision, true
+	if wall >= s.core.Wall {
+		return s.core.Revision, true
 	}
 	switch i := g.lastAt(wall); {
 	case i >= 0:

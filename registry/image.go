@@ -166,7 +166,7 @@ func (f *flushing) putEvents() {
 		value := f.Keep(append(append(f.Buffer(), record.Version), e.record...))
 		f.Put(record.KindEvent, f.appendKey(e.revision), value)
 	}
-	g.stored = f.state.revision
+	g.stored = f.state.core.Revision
 }
 
 func (f *flushing) putService(name serviceName, kept bool) {
@@ -217,19 +217,19 @@ func cutName(key, prefix string) (name serviceName, ok bool) {
 
 func (s *State) appendMeta(dst []byte) []byte {
 	dst = append(dst, record.Version)
-	dst = record.AppendUvarints(dst, s.index, s.term, s.revision, s.clusterMS)
-	dst = binary.AppendVarint(dst, s.wall)
+	dst = record.AppendUvarints(dst, s.core.Index, s.core.Term, s.core.Revision, s.core.ClusterMS)
+	dst = binary.AppendVarint(dst, s.core.Wall)
 	dst = appendRetention(record.AppendString(dst, s.clusterID), s.retention)
 	dst = binary.AppendUvarint(dst, uint64(s.events.count))
 	dst = binary.AppendVarint(binary.AppendUvarint(dst, s.events.dropped.revision), s.events.dropped.wall)
-	if s.rules > 0 {
+	if s.core.Rules > 0 {
 		dst = append(dst, metaRules|record.Bit(s.unserved, metaUnserved)|record.Bit(s.origin > 0, metaOrigin))
-		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(s.rules)), s.first)
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, uint64(s.core.Rules)), s.first)
 		if s.origin > 0 {
 			dst = binary.AppendUvarint(dst, s.origin)
 		}
-		if s.rules >= TokenRules {
-			dst = s.policy.appendMeta(dst, s.rules)
+		if s.core.Rules >= TokenRules {
+			dst = s.policy.appendMeta(dst, s.core.Rules)
 		}
 		return dst
 	}
@@ -248,8 +248,8 @@ const (
 )
 
 func (s *State) loadMeta(r *reader) {
-	s.index, s.term, s.revision, s.clusterMS = r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint()
-	s.wall = r.Varint()
+	s.core.Index, s.core.Term, s.core.Revision, s.core.ClusterMS = r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Uvarint()
+	s.core.Wall = r.Varint()
 	s.clusterID = r.Text()
 	s.setRetention(r.retention())
 	s.replay.kept = r.Uvarint()
@@ -260,15 +260,15 @@ func (s *State) loadMeta(r *reader) {
 	flags := r.Flags(metaAll)
 	s.unserved = flags&metaUnserved != 0
 	if flags&metaRules != 0 {
-		if s.rules = r.Uvarint32(); s.rules > LatestRules {
-			r.newer = s.rules
+		if s.core.Rules = r.Uvarint32(); s.core.Rules > LatestRules {
+			r.newer = s.core.Rules
 		}
 		s.first = r.Uvarint()
 	}
 	if flags&metaOrigin != 0 {
 		s.origin = r.Uvarint()
 	}
-	if s.rules >= TokenRules {
+	if s.core.Rules >= TokenRules {
 		s.loadPolicyMeta(r)
 	}
 }

@@ -42,5 +42,5 @@ func (c *GrantBatch) apply(s *State) Result {
 			outcomes[i].TTL, outcomes[i].Current = r.Lease.TTL, r.Lease.Epoch
 		}
 	}
-	return Result{Revision: s.revision, Beats: outcomes}
+	return Result{Revision: s.core.Revision, Beats: outcomes}
 }

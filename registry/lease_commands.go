@@ -99,18 +99,18 @@ func (s *State) grantLease(c *Grant, checkQuota bool) Result {
 	if checkQuota && (s.overLeaseQuota(c.NS) || s.overNamespaceLimit(c.NS)) {
 		return s.unchangedResult(OverQuota)
 	}
-	s.nextRevision()
-	l := s.addLease(c, s.revision, 0)
+	s.core.NextRevision()
+	l := s.addLease(c, s.core.Revision, 0)
 	s.emitEvent(EventRegistered, nil, l, nil)
 	return s.completeGrant(Result{Lease: l, Created: true})
 }
 
 // takeOver ends the live lease of the id and grants a new one, in one event.
 func (s *State) takeOver(c *Grant, old uint32) Result {
-	s.nextRevision()
+	s.core.NextRevision()
 	before, ended := s.endLease(old, ending{cause: CauseReplaced, keepsMail: s.leases.at(old).ties().Owner == c.Spec.Owner})
-	epoch := s.revision
-	if planted && s.faults.EpochReuse {
+	epoch := s.core.Revision
+	if planted && s.core.Faults.EpochReuse {
 		epoch = ended.Epoch
 	}
 	l := s.addLease(c, epoch, ended.Epoch)
@@ -120,7 +120,7 @@ func (s *State) takeOver(c *Grant, old uint32) Result {
 
 // completeGrant completes the result of a Grant that made a lease.
 func (s *State) completeGrant(r Result) Result {
-	r.Revision, r.RemainingMS = s.revision, int64(r.Lease.TTL)
+	r.Revision, r.RemainingMS = s.core.Revision, int64(r.Lease.TTL)
 	if s.timedBy(r.Lease.Slot) != r.Lease.Slot {
 		r.RemainingMS = s.timer.remaining(r.Lease.Slot)
 	}
@@ -159,17 +159,17 @@ func (s *State) presentLease(code Code, slot uint32) Result {
 // took over, or 0.
 func (s *State) addLease(c *Grant, epoch, replaced uint64) *Lease {
 	state := Alive
-	if c.Draining && s.rules >= TxnRules {
+	if c.Draining && s.core.Rules >= TxnRules {
 		state = Draining
 	}
 	slot := s.leases.takeSlot()
 	*s.leases.at(slot) = lease{
-		packed: pack(c.ID, origin{c.Key, replaced}, &c.Spec), epoch: epoch, granted: s.wall, renewed: s.wall,
-		revision: s.revision, born: s.entry.moment, ttl: c.TTL, marks: c.Spec.tieMarks(),
+		packed: pack(c.ID, origin{c.Key, replaced}, &c.Spec), epoch: epoch, granted: s.core.Wall, renewed: s.core.Wall,
+		revision: s.core.Revision, born: s.entry.moment, ttl: c.TTL, marks: c.Spec.tieMarks(),
 		port: c.Spec.Port, state: state, box: s.mail.mailboxNumber(c.NS, c.ID),
 	}
 	if c.Spec.Pinged {
-		s.pingedAt[epoch] = s.clusterMS
+		s.pingedAt[epoch] = s.core.ClusterMS
 	}
 	s.groups.countLease(c.NS, c.Spec.Service, s.leases.at(slot))
 	s.indexLease(slot)
@@ -186,7 +186,7 @@ func (s *State) indexLease(slot uint32) {
 	l := s.leases.at(slot)
 	s.epochs.Insert(hashEpoch(l.epoch), slot)
 	s.ids.Insert(s.ids.Hash(slot), slot)
-	s.sum += s.digestLease(l) + l.digestBeats()
+	s.core.Sum += s.digestLease(l) + l.digestBeats()
 }
 
 // markLeaseChanged notes that a lease changed with the current revision.
@@ -199,7 +199,7 @@ func (s *State) markLeaseChanged(slot uint32) {
 // markGroupChanged notes that a group changed with the current revision.
 func (s *State) markGroupChanged(number uint32) {
 	g := s.groups.at(number)
-	g.revision = s.revision
+	g.revision = s.core.Revision
 	s.image.groupChanged(g)
 }
 
@@ -331,7 +331,7 @@ func (c *Patch) apply(s *State) Result {
 	if sameLease(&before, &after) {
 		return s.presentLease(OK, slot)
 	}
-	s.nextRevision()
+	s.core.NextRevision()
 	s.rewriteLease(slot, &after)
 	l := new(s.leaseCopy(slot))
 	kind := EventUpdated
@@ -339,7 +339,7 @@ func (c *Patch) apply(s *State) Result {
 		kind = EventDraining
 	}
 	s.emitEvent(kind, &before, l, nil)
-	return Result{Revision: s.revision, Lease: l, RemainingMS: s.timer.remaining(slot)}
+	return Result{Revision: s.core.Revision, Lease: l, RemainingMS: s.timer.remaining(slot)}
 }
 
 // patched returns l with the changes of c. A held lease stays held, and gets the state of c
@@ -389,16 +389,16 @@ func (s *Spec) equal(o *Spec) bool {
 // rewriteLease replaces the lease in a slot by a changed one, in every index, too.
 func (s *State) rewriteLease(slot uint32, to *Lease) {
 	l := s.leases.at(slot)
-	s.sum -= s.digestLease(l)
+	s.core.Sum -= s.digestLease(l)
 	s.postings.removeLease(slot)
 	s.groups.changeCount(l, l.state, -1) // not moveLease: the meta of a child decides whether it is an instance
 	l.packed = pack(to.ID, l.packed.origin(), &to.Spec)
 	l.marks = l.marks&^tied | to.Spec.tieMarks()
 	l.setState(to.State, to.Resumes)
 	s.groups.changeCount(l, l.state, 1)
-	l.port, l.ttl, l.revision = to.Spec.Port, to.TTL, s.revision
+	l.port, l.ttl, l.revision = to.Spec.Port, to.TTL, s.core.Revision
 	s.postings.addLease(slot)
-	s.sum += s.digestLease(l)
+	s.core.Sum += s.digestLease(l)
 	s.markLeaseChanged(slot)
 	s.updateContender(l.epoch)
 }

@@ -375,7 +375,7 @@ func TestTimeOnlyGrows(t *testing.T) {
 	if cluster, _ := step(4000, 1000); cluster != 25+advanceMax {
 		t.Errorf("the first entry of another term advances it to %d", cluster)
 	}
-	s.clusterMS = math.MaxUint64 - 1
+	s.core.ClusterMS = math.MaxUint64 - 1
 	if cluster, _ := step(0, 10); cluster != math.MaxUint64 {
 		t.Errorf("the cluster time went round to %d", cluster)
 	}

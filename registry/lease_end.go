@@ -35,9 +35,9 @@ func (s *State) endLease(slot uint32, how ending) (*Lease, *Certificate) {
 	}
 	s.removeLease(slot)
 	s.endContender(&c.Certificate)
-	if !(planted && s.faults.CertificateForgotten) {
+	if !(planted && s.core.Faults.CertificateForgotten) {
 		s.certificates.add(c)
-		s.sum += digestCertificate(c)
+		s.core.Sum += digestCertificate(c)
 		s.image.certificateAdded(c)
 	}
 	return before, &c.Certificate
@@ -49,7 +49,7 @@ func (s *State) removeLease(slot uint32) {
 	s.timer.stopLease(slot)
 	s.markGroupChanged(l.group)
 	s.image.recordLost(record.KindLease, l.epoch, l.marks)
-	s.sum -= s.digestLease(l) + l.digestBeats()
+	s.core.Sum -= s.digestLease(l) + l.digestBeats()
 	delete(s.pingedAt, l.epoch)
 	s.postings.removeLease(slot)
 	s.unindexTies(l)
@@ -68,24 +68,24 @@ func (s *State) newCertificate(slot uint32, how ending) *certificate {
 	l := s.leases.at(slot)
 	g := s.groups.at(l.group)
 	renewed := s.renewedAt(l)
-	age := uint64(max(0, s.wall-renewed))
+	age := uint64(max(0, s.core.Wall-renewed))
 	if how.measured {
 		age = uint64(how.ageMS)
 	}
-	if s.rules == 0 {
+	if s.core.Rules == 0 {
 		renewed = 0
 	}
 	c := &certificate{
 		Certificate: Certificate{
 			NS: g.ns.name, ID: l.packed.id(), Service: g.service, Epoch: l.epoch, Cause: how.cause,
-			At: s.wall, Revision: s.revision, Judge: s.entry.proposer, Term: s.term, LastSeq: l.seq,
+			At: s.core.Wall, Revision: s.core.Revision, Judge: s.entry.proposer, Term: s.core.Term, LastSeq: l.seq,
 			LastRenewalAgeMS: age, TTL: l.ttl, OverdueMS: uint64(how.overdueMS), Missed: l.missed(),
 			JudgeStallMS: how.stallMS, RenewedAt: renewed, EvictedBy: how.evictedBy, WithParent: how.withParent,
 			Failed: how.failed, Reason: how.reason,
 		},
-		key: l.packed.origin().key, ended: s.clusterMS,
+		key: l.packed.origin().key, ended: s.core.ClusterMS,
 	}
-	if s.rules >= PresenceRules {
+	if s.core.Rules >= PresenceRules {
 		c.details, c.port = l.packed.details(), l.port
 	}
 	return c
@@ -137,7 +137,7 @@ func (*Leave) decode(r *reader, kind commandKind) Command {
 // one that frees the blocked slot of a lock.
 func (c *Leave) apply(s *State) Result {
 	slot, alive := s.findID(c.NS, c.ID)
-	if alive && (s.leases.at(slot).epoch == c.Epoch || planted && s.faults.OldEpochLeaves) {
+	if alive && (s.leases.at(slot).epoch == c.Epoch || planted && s.core.Faults.OldEpochLeaves) {
 		how := ending{cause: CauseLeft, failed: c.Failed}
 		if c.Failed {
 			how.reason = c.Reason
@@ -147,7 +147,7 @@ func (c *Leave) apply(s *State) Result {
 	freed := s.releaseBlockedSlot(c)
 	switch old := s.endedCertificate(c.NS, c.ID, c.Epoch); {
 	case old != nil && freed:
-		return Result{Revision: s.revision, Certificate: &old.Certificate}
+		return Result{Revision: s.core.Revision, Certificate: &old.Certificate}
 	case old != nil && old.Cause == CauseLeft:
 		return Result{Revision: old.Revision, Certificate: &old.Certificate}
 	}
@@ -183,7 +183,7 @@ func (*Evict) decode(r *reader, kind commandKind) Command {
 func (c *Evict) apply(s *State) Result {
 	if slot, alive := s.findID(c.NS, c.ID); alive {
 		how := ending{cause: CauseEvicted}
-		if s.rules >= TokenRules {
+		if s.core.Rules >= TokenRules {
 			how.evictedBy = c.By
 		}
 		return s.endByCommand(slot, how, EventEvicted)
@@ -201,10 +201,10 @@ func (c *Evict) apply(s *State) Result {
 }
 
 func (s *State) endByCommand(slot uint32, how ending, kind EventType) Result {
-	s.nextRevision()
+	s.core.NextRevision()
 	before, c := s.endLease(slot, how)
 	s.emitEvent(kind, before, nil, c)
-	return Result{Revision: s.revision, Certificate: c}
+	return Result{Revision: s.core.Revision, Certificate: c}
 }
 
 // Burial is one lease of an Expire or a Hold, with the times that the judge measured on
@@ -256,7 +256,7 @@ func (*Expire) decode(r *reader, _ commandKind) Command {
 // apply buries the leases that were not renewed since the judge decided. It does
 // nothing if the judge's term has passed.
 func (c *Expire) apply(s *State) Result {
-	if (c.Term != s.term || s.unserved) && !(planted && s.faults.BurialWithoutTerm) {
+	if (c.Term != s.core.Term || s.unserved) && !(planted && s.core.Faults.BurialWithoutTerm) {
 		return s.unchangedResult(WrongTerm)
 	}
 	buried := 0
@@ -273,7 +273,7 @@ func (c *Expire) apply(s *State) Result {
 
 // eachBurial calls f with the burials in their order.
 func (s *State) eachBurial(c *Expire, f func(Burial)) {
-	if planted && s.faults.MapOrderInApply {
+	if planted && s.core.Faults.MapOrderInApply {
 		c.eachShuffled(f)
 		return
 	}
@@ -323,10 +323,10 @@ func (s *State) prefetchBurials(next []Burial) (read uint64) {
 
 func (s *State) buryLease(b Burial, stallMS uint32) bool {
 	slot, alive := s.findEpoch(b.Epoch)
-	if !alive || s.leases.at(slot).seq != b.Seq && !(planted && s.faults.BurialWithoutSeq) {
+	if !alive || s.leases.at(slot).seq != b.Seq && !(planted && s.core.Faults.BurialWithoutSeq) {
 		return false
 	}
-	s.nextRevision()
+	s.core.NextRevision()
 	before, c := s.endLease(slot, ending{cause: CauseExpired, measured: true, ageMS: b.AgeMS, overdueMS: b.OverdueMS, stallMS: stallMS})
 	s.emitEvent(EventExpired, before, nil, c)
 	return true

@@ -108,7 +108,7 @@ func (h *hold) hasEnded(clusterMS uint64) bool { return clusterMS >= h.ends }
 func (s *State) dropEmptyHolds(name serviceName) {
 	for _, scope := range [...]serviceName{name, {ns: name.ns}} {
 		h := s.holds[scope]
-		if h == nil || h.hasEnded(s.clusterMS) {
+		if h == nil || h.hasEnded(s.core.ClusterMS) {
 			continue
 		}
 		if s.groups.heldIn(scope) == 0 {
@@ -120,7 +120,7 @@ func (s *State) dropEmptyHolds(name serviceName) {
 // forgetHolds removes the holds whose rest is over.
 func (s *State) forgetHolds() {
 	for name, h := range s.holds {
-		if s.clusterMS < h.rests {
+		if s.core.ClusterMS < h.rests {
 			continue
 		}
 		if s.groups.heldIn(name) == 0 {
@@ -131,7 +131,7 @@ func (s *State) forgetHolds() {
 
 func (s *State) putHold(h *hold) {
 	s.holds[h.serviceName] = h
-	s.sum += digestHold(h)
+	s.core.Sum += digestHold(h)
 	if h.marks&stored == 0 {
 		s.image.holdChanged(h)
 	}
@@ -139,7 +139,7 @@ func (s *State) putHold(h *hold) {
 
 func (s *State) dropHold(h *hold) {
 	delete(s.holds, h.serviceName)
-	s.sum -= digestHold(h)
+	s.core.Sum -= digestHold(h)
 	s.image.holdChanged(h)
 }
 
@@ -181,7 +181,7 @@ func (*Hold) decode(r *reader, _ commandKind) Command {
 // apply holds the overdue leases that were not renewed since the judge decided. It does
 // nothing if the judge's term has passed.
 func (c *Hold) apply(s *State) Result {
-	if c.Term != s.term || s.unserved {
+	if c.Term != s.core.Term || s.unserved {
 		return s.unchangedResult(WrongTerm)
 	}
 	held := 0
@@ -207,19 +207,19 @@ func (s *State) holdLease(c *Hold, b Burial) bool {
 	}
 	if h := s.holdOf(name); h == nil {
 		s.beginHold(c)
-	} else if h.hasEnded(s.clusterMS) {
+	} else if h.hasEnded(s.core.ClusterMS) {
 		return false
 	}
-	s.nextRevision()
+	s.core.NextRevision()
 	s.setLeaseState(slot, Held, l.state, EventHeld)
 	return true
 }
 
 func (s *State) beginHold(c *Hold) {
-	ends := s.clusterMS + min(c.MaxMS, holdMaxMS)
+	ends := s.core.ClusterMS + min(c.MaxMS, holdMaxMS)
 	s.putHold(&hold{
 		serviceName: serviceName{c.NS, c.Service}, reason: c.Reason[:min(len(c.Reason), reasonMax)],
-		since: s.clusterMS, ends: ends, rests: ends + min(c.RestMS, holdMaxMS),
+		since: s.core.ClusterMS, ends: ends, rests: ends + min(c.RestMS, holdMaxMS),
 	})
 	s.entry.begun++
 }
@@ -228,7 +228,7 @@ func (s *State) beginHold(c *Hold) {
 // event of its own.
 func (s *State) releaseLease(slot uint32) {
 	l := s.leases.at(slot)
-	s.nextRevision()
+	s.core.NextRevision()
 	s.setLeaseState(slot, l.resumes(), 0, EventReleased)
 	s.dropEmptyHolds(s.groups.at(l.group).name())
 }
@@ -236,13 +236,13 @@ func (s *State) releaseLease(slot uint32) {
 // setLeaseState changes the state of a lease with the current revision, and adds the event.
 func (s *State) setLeaseState(slot uint32, to, resumes LeaseState, kind EventType) {
 	l, before := s.leases.at(slot), new(s.leaseCopy(slot))
-	s.sum -= s.digestLease(l)
+	s.core.Sum -= s.digestLease(l)
 	s.groups.moveLease(l, to)
 	s.postings.moveLease(slot, to)
 	s.families.unsettle(l.epoch)
 	l.setState(to, resumes)
-	l.revision = s.revision
-	s.sum += s.digestLease(l)
+	l.revision = s.core.Revision
+	s.core.Sum += s.digestLease(l)
 	s.markLeaseChanged(slot)
 	s.emitEvent(kind, before, new(s.leaseCopy(slot)), nil)
 }
@@ -295,12 +295,12 @@ func (s *State) splitHold(name serviceName) {
 }
 
 func (s *State) endHold(h *hold) {
-	if h.hasEnded(s.clusterMS) {
+	if h.hasEnded(s.core.ClusterMS) {
 		return
 	}
 	rest := h.rests - h.ends
-	s.sum -= digestHold(h)
-	h.ends, h.rests = s.clusterMS, s.clusterMS+rest
-	s.sum += digestHold(h)
+	s.core.Sum -= digestHold(h)
+	h.ends, h.rests = s.core.ClusterMS, s.core.ClusterMS+rest
+	s.core.Sum += digestHold(h)
 	s.image.holdChanged(h)
 }

@@ -68,7 +68,7 @@ func (c *Renew) apply(s *State) Result {
 			r.Beats[i] = b
 		}
 	}
-	r.Revision = s.revision // beats may have released leases
+	r.Revision = s.core.Revision // beats may have released leases
 	return r
 }
 
@@ -150,11 +150,11 @@ func (s *State) applyBeat(slot uint32, seq uint64) BeatResult {
 	case seq > l.seq:
 		return s.beatWithoutEffect(Jump, slot, l.seq)
 	case seq == l.seq && seq > 0:
-		if planted && s.faults.DuplicateExtends {
+		if planted && s.core.Faults.DuplicateExtends {
 			s.timer.renewLease(slot, l.ttl)
 		}
 		return s.beatWithoutEffect(Duplicate, slot, 0)
-	case planted && s.faults.StaleSeqAccepted && seq > 0:
+	case planted && s.core.Faults.StaleSeqAccepted && seq > 0:
 		s.timer.renewLease(slot, l.ttl)
 		return BeatResult{TTL: l.ttl, RemainingMS: l.ttl}
 	}
@@ -169,11 +169,11 @@ func (s *State) beatWithoutEffect(code Code, slot uint32, current uint64) BeatRe
 
 // recordRenewal updates a lease that is renewed. That makes no event and no revision.
 func (s *State) recordRenewal(l *lease, seq uint64) {
-	s.sum -= l.digestBeats()
+	s.core.Sum -= l.digestBeats()
 	l.seq = seq
 	l.renewals++
 	l.renewed = s.entry.wall
-	s.sum += l.digestBeats()
+	s.core.Sum += l.digestBeats()
 }
 
 // remainingMS returns the remaining time of a lease for a BeatResult.

@@ -148,8 +148,8 @@ func (s *State) settleMeta() error {
 	if !s.replay.meta && records > 0 {
 		return fmt.Errorf("no record of the state itself: %w", ErrInconsistent)
 	}
-	if s.replay.from > s.index {
-		return fmt.Errorf("renewals of index %d, records of %d: %w", s.replay.from, s.index, ErrInconsistent)
+	if s.replay.from > s.core.Index {
+		return fmt.Errorf("renewals of index %d, records of %d: %w", s.replay.from, s.core.Index, ErrInconsistent)
 	}
 	return nil
 }
@@ -157,8 +157,8 @@ func (s *State) settleMeta() error {
 func (s *State) settleLeases() error {
 	err := s.enterLoaded()
 	s.leases.each(func(_ uint32, l *lease) {
-		if l.epoch > s.revision || l.revision > s.revision || l.revision < l.epoch || l.born.index() > s.index {
-			err = fmt.Errorf("epoch %d beyond revision %d: %w", l.epoch, s.revision, ErrInconsistent)
+		if l.epoch > s.core.Revision || l.revision > s.core.Revision || l.revision < l.epoch || l.born.index() > s.core.Index {
+			err = fmt.Errorf("epoch %d beyond revision %d: %w", l.epoch, s.core.Revision, ErrInconsistent)
 		}
 	})
 	if err == nil {
@@ -171,7 +171,7 @@ func (s *State) settleLeases() error {
 func (s *State) settleServices() error {
 	for name, revision := range s.replay.services {
 		number, ok := s.groups.find(name.ns, name.service)
-		if !ok || revision > s.revision {
+		if !ok || revision > s.core.Revision {
 			return fmt.Errorf("service %q: %w", name.service, ErrInconsistent)
 		}
 		g := s.groups.at(number)
@@ -182,7 +182,7 @@ func (s *State) settleServices() error {
 
 func (s *State) settleHolds() error {
 	for name, h := range s.holds {
-		if h.since > h.ends || h.ends > h.rests || h.since > s.clusterMS {
+		if h.since > h.ends || h.ends > h.rests || h.since > s.core.ClusterMS {
 			return fmt.Errorf("hold of %q %q: %w", name.ns, name.service, ErrInconsistent)
 		}
 	}
@@ -199,11 +199,11 @@ func (s *State) settleCertificates() error {
 	slices.SortFunc(list, func(a, b *certificate) int { return cmp.Compare(a.Revision, b.Revision) })
 	for i, c := range list {
 		_, alive := s.findEpoch(c.Epoch)
-		if alive || c.Revision > s.revision || c.ended > s.clusterMS || i > 0 && list[i-1].Revision == c.Revision {
+		if alive || c.Revision > s.core.Revision || c.ended > s.core.ClusterMS || i > 0 && list[i-1].Revision == c.Revision {
 			return fmt.Errorf("certificate of epoch %d: %w", c.Epoch, ErrInconsistent)
 		}
 		s.certificates.add(c)
-		s.sum += digestCertificate(c)
+		s.core.Sum += digestCertificate(c)
 	}
 	s.certificates.made = 0
 	return nil
@@ -276,19 +276,19 @@ const renewalsRules = 2
 // renewals must not be newer than the image.
 func (s *State) Renewals() []byte {
 	dst := make([]byte, 0, 32+s.leases.live*renewalSize)
-	if s.rules == 0 {
+	if s.core.Rules == 0 {
 		dst = append(dst, record.Version)
 	} else {
-		dst = binary.AppendUvarint(append(dst, renewalsRules), uint64(s.rules))
+		dst = binary.AppendUvarint(append(dst, renewalsRules), uint64(s.core.Rules))
 	}
-	dst = binary.AppendUvarint(dst, s.index)
-	dst = binary.AppendVarint(dst, s.wall)
+	dst = binary.AppendUvarint(dst, s.core.Index)
+	dst = binary.AppendVarint(dst, s.core.Wall)
 	s.leases.each(func(_ uint32, l *lease) {
 		if l.renewals > 0 && l.marks&pinged == 0 {
 			dst = binary.AppendUvarint(dst, l.epoch)
 			dst = binary.AppendUvarint(dst, l.seq)
 			dst = binary.AppendUvarint(dst, l.missed())
-			dst = binary.AppendVarint(dst, s.wall-l.renewed)
+			dst = binary.AppendVarint(dst, s.core.Wall-l.renewed)
 		}
 	})
 	return dst
@@ -325,13 +325,13 @@ func (s *State) loadRenewal(r *reader, wall int64) {
 		r.Fail()
 	}
 	slot, alive := s.findEpoch(epoch)
-	if r.Failed() || !alive || planted && s.faults.CheckpointIgnored {
+	if r.Failed() || !alive || planted && s.core.Faults.CheckpointIgnored {
 		return
 	}
 	l := s.leases.at(slot)
-	s.sum -= l.digestBeats()
+	s.core.Sum -= l.digestBeats()
 	l.seq, l.renewals, l.renewed = seq, seq-missed, wall-age
-	s.sum += l.digestBeats()
+	s.core.Sum += l.digestBeats()
 }
 
 // ReplayFrom returns the index after which a loaded state needs the log. It is the index of
@@ -341,15 +341,15 @@ func (s *State) ReplayFrom() uint64 { return s.replay.from }
 // replayEntry applies an entry at or below the index of the state. The image already has
 // all its changes, except for the renewals of leases that are still live.
 func (s *State) replayEntry(at Position, e *Entry) Outcome {
-	out := Outcome{Index: at.Index, Revision: s.revision, Results: s.entry.makeResults(len(e.Commands))}
+	out := Outcome{Index: at.Index, Revision: s.core.Revision, Results: s.entry.makeResults(len(e.Commands))}
 	if at.Index <= s.replay.at {
 		return out
 	}
 	s.replay.at = at.Index
 	s.replay.wall = nextWall(s.replay.rules, s.replay.wall, e.Wall)
 	s.entry.wall, s.entry.again = s.replay.wall, true
-	if planted && s.faults.ReplayEmits {
-		out.Events, _ = s.EventsAfter(s.revision-1, 1)
+	if planted && s.core.Faults.ReplayEmits {
+		out.Events, _ = s.EventsAfter(s.core.Revision-1, 1)
 	}
 	for i, c := range e.Commands {
 		s.entry.moment = newMoment(at.Index, i)
@@ -360,7 +360,7 @@ func (s *State) replayEntry(at Position, e *Entry) Outcome {
 		default:
 			if c.effect() == keepsRecords {
 				out.Results[i] = c.apply(s)
-			} else if planted && s.faults.ReplayApplies {
+			} else if planted && s.core.Faults.ReplayApplies {
 				out.Results[i] = s.applyCommand(c)
 			}
 		}
@@ -397,16 +397,16 @@ func (r *Replica) Restart(c Restoration) {
 }
 
 func (s *State) restart(c Restoration) {
-	s.index, s.term = c.At.Index, c.At.Term
-	s.revision = max(s.revision+1, c.Revision)
-	s.wall = max(s.wall, c.Wall)
+	s.core.Index, s.core.Term = c.At.Index, c.At.Term
+	s.core.Revision = max(s.core.Revision+1, c.Revision)
+	s.core.Wall = max(s.core.Wall, c.Wall)
 	s.clusterID = c.ClusterID
-	s.rules = max(s.rules, c.Rules)
-	if s.rules >= originRules {
-		s.origin = s.revision
+	s.core.Rules = max(s.core.Rules, c.Rules)
+	if s.core.Rules >= originRules {
+		s.origin = s.core.Revision
 	}
 	s.check, s.unserved = checkpoint{}, true
-	s.replay.from, s.replay.at, s.replay.wall, s.replay.rules = s.index, s.index, s.wall, s.rules
+	s.replay.from, s.replay.at, s.replay.wall, s.replay.rules = s.core.Index, s.core.Index, s.core.Wall, s.core.Rules
 	s.dissolveLocks()
 	s.forgetAllEvents()
 	s.capBirthMoments()
@@ -428,14 +428,14 @@ func (s *State) forgetAllEvents() {
 	for g.count > 0 {
 		s.forgetOldestEvent()
 	}
-	g.dropped, g.stored = dropped{s.revision, s.wall}, s.revision
+	g.dropped, g.stored = dropped{s.core.Revision, s.core.Wall}, s.core.Revision
 	g.made, g.added = 0, 0
 }
 
 // capBirthMoments changes leases whose grant has a later index than the state, because they
 // come from a cluster with a longer log.
 func (s *State) capBirthMoments() {
-	now := newMoment(s.index, 0)
+	now := newMoment(s.core.Index, 0)
 	s.leases.each(func(_ uint32, l *lease) {
 		if l.born > now {
 			l.born = now
@@ -448,8 +448,8 @@ func (s *State) capBirthMoments() {
 func (s *State) jumpOffsets() {
 	for _, b := range s.mail.boxes {
 		if b != nil {
-			s.changeMailbox(b, func(b *mailbox) { b.last = s.revision })
+			s.changeMailbox(b, func(b *mailbox) { b.last = s.core.Revision })
 		}
 	}
-	s.raiseFloor(s.revision)
+	s.raiseFloor(s.core.Revision)
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -53,7 +54,7 @@ func (c *Contend) apply(s *State) Result {
 		}
 		if len(l.holders) == 0 {
 			b := l.blocked[0]
-			return Result{Code: Locked, Revision: s.revision, CurrentEpoch: b.epoch, RemainingMS: int64(b.until - min(b.until, s.clusterMS))}
+			return Result{Code: Locked, Revision: s.core.Revision, CurrentEpoch: b.epoch, RemainingMS: int64(b.until - min(b.until, s.core.ClusterMS))}
 		}
 		slot, _ = s.findEpoch(l.holders[0].epoch)
 		return s.presentLease(Locked, slot)
@@ -70,8 +71,8 @@ func (s *State) addContender(c *contender) {
 	slot, _ := s.findEpoch(c.epoch)
 	c.protectable = s.leases.at(slot).isProtectable()
 	s.locks.enqueue(c)
-	s.sum += c.digest()
-	if planted && s.faults.QueueJumped {
+	s.core.Sum += c.digest()
+	if planted && s.core.Faults.QueueJumped {
 		c.lock.waiters.MoveToFront(c.waits)
 	}
 }
@@ -99,9 +100,9 @@ func (s *State) endContender(ended *Certificate) {
 	}
 	id := Identity{ended.NS, ended.ID}
 	s.locks.dequeue(c)
-	s.sum -= c.digest()
+	s.core.Sum -= c.digest()
 	stopped := ended.Cause == CauseExpired || ended.Cause == CauseLeft && !s.entry.inTxn
-	if planted && (s.faults.EvictionFreesSlot && ended.Cause == CauseEvicted || s.faults.TakeoverFreesSlot && ended.Cause == CauseReplaced) {
+	if planted && (s.core.Faults.EvictionFreesSlot && ended.Cause == CauseEvicted || s.core.Faults.TakeoverFreesSlot && ended.Cause == CauseReplaced) {
 		stopped = true
 	}
 	if c.waits == nil && !stopped {
@@ -113,8 +114,8 @@ func (s *State) endContender(ended *Certificate) {
 
 // blockSlot blocks a slot for at least ttl milliseconds.
 func (s *State) blockSlot(b *blockedSlot, ttl uint32) {
-	b.until = max(b.until, addMS(s.clusterMS, uint64(ttl)+uint64(margin(ttl))))
-	if planted && s.faults.BlockedTooLong {
+	b.until = max(b.until, core.AddMS(s.core.ClusterMS, uint64(ttl)+uint64(margin(ttl))))
+	if planted && s.core.Faults.BlockedTooLong {
 		b.until += uint64(ttl)
 	}
 	s.addBlockedSlot(b)
@@ -123,14 +124,14 @@ func (s *State) blockSlot(b *blockedSlot, ttl uint32) {
 
 func (s *State) addBlockedSlot(b *blockedSlot) {
 	s.locks.block(b)
-	s.sum += b.digest()
+	s.core.Sum += b.digest()
 }
 
 // updateContender notes that the lease of an epoch has changed, if it contends for a lock.
 func (s *State) updateContender(epoch uint64) {
 	if c := s.locks.contenders[epoch]; c != nil {
 		c.lock.version -= c.version()
-		c.revision = s.revision
+		c.revision = s.core.Revision
 		c.lock.version += c.version()
 		s.settleLock(c.lock)
 	}
@@ -139,7 +140,7 @@ func (s *State) updateContender(epoch uint64) {
 // unblockSlots frees the blocked slots whose time is over, each with a revision of its own.
 func (s *State) unblockSlots() {
 	for range unblockSteps {
-		b := s.locks.due(s.clusterMS)
+		b := s.locks.due(s.core.ClusterMS)
 		if b == nil {
 			return
 		}
@@ -148,8 +149,8 @@ func (s *State) unblockSlots() {
 }
 
 func (s *State) freeSlot(b *blockedSlot) {
-	s.nextRevision()
-	s.sum -= b.digest()
+	s.core.NextRevision()
+	s.core.Sum -= b.digest()
 	s.image.slotFreed(b)
 	s.settleLock(s.locks.unblock(b))
 }
@@ -182,7 +183,7 @@ func (s *State) dissolveLocks() {
 	for _, l := range locks {
 		slots, longest := slices.Clone(l.blocked), uint32(0)
 		for _, b := range slots {
-			s.sum -= b.digest()
+			s.core.Sum -= b.digest()
 			s.locks.unblock(b)
 		}
 		for _, c := range l.queue() {
@@ -192,7 +193,7 @@ func (s *State) dissolveLocks() {
 				slots = append(slots, &blockedSlot{Identity: Identity{l.NS, lease.packed.id()}, epoch: c.epoch, limit: c.limit})
 			}
 			s.locks.dequeue(c)
-			s.sum -= c.digest()
+			s.core.Sum -= c.digest()
 			s.abandonCopies(slot)
 			s.removeLease(slot)
 		}

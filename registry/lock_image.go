@@ -42,7 +42,7 @@ func (m *image) slotFreed(b *blockedSlot) {
 func (f *flushing) putBlockedSlots() {
 	for epoch, b := range f.state.image.blocked {
 		var value []byte
-		if b != nil && !(planted && f.state.faults.BlockUnsaved) {
+		if b != nil && !(planted && f.state.core.Faults.BlockUnsaved) {
 			value, b.stored = b.record(), true
 		}
 		f.Put(record.KindMeta, blockedKey(epoch), value)
@@ -72,8 +72,8 @@ func (r *reader) lockLimit() uint32 {
 // settleLocks rebuilds the queues from the loaded leases.
 func (s *State) settleLocks() error {
 	loaded := s.replay.contenders
-	if s.rules < LockRules && len(loaded)+s.locks.blocked.Len() > 0 {
-		return fmt.Errorf("locks at rules level %d: %w", s.rules, ErrInconsistent)
+	if s.core.Rules < LockRules && len(loaded)+s.locks.blocked.Len() > 0 {
+		return fmt.Errorf("locks at rules level %d: %w", s.core.Rules, ErrInconsistent)
 	}
 	slices.SortFunc(loaded, func(a, b *contender) int { return cmp.Compare(a.epoch, b.epoch) })
 	for _, c := range loaded {

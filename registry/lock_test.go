@@ -232,7 +232,7 @@ func TestContendersAreNeverHeld(t *testing.T) {
 	scope := guard.scopeOf(serviceName{ns: "ns"})
 	living, _ := guard.countLeases(scope)
 	b.entry(&Expire{Term: 1, Burials: []Burial{{Epoch: holder}}})
-	if expired := scope.expired.sum(b.r.clusterMS); living != 1 || expired != 0 {
+	if expired := scope.expired.sum(b.r.core.ClusterMS); living != 1 || expired != 0 {
 		t.Errorf("the protection counts %d living and %d expired leases", living, expired)
 	}
 }
@@ -269,9 +269,9 @@ func TestLocksExcludeAndSurviveRestarts(t *testing.T) {
 				if _, known := working[h.Epoch]; !known && h.Epoch < newest {
 					rt.Fatalf("epoch %d holds the lock after %d", h.Epoch, newest)
 				}
-				working[h.Epoch], newest = lockUser{limits[h.Epoch], b.r.clusterMS + 1000 + uint64(h.TTL)}, max(newest, h.Epoch)
+				working[h.Epoch], newest = lockUser{limits[h.Epoch], b.r.core.ClusterMS + 1000 + uint64(h.TTL)}, max(newest, h.Epoch)
 			}
-			checkWorking(rt, working, b.r.clusterMS)
+			checkWorking(rt, working, b.r.core.ClusterMS)
 			if before.Version = l.Version - before.Version; (before.Version == 0) != sameLock(before, l) {
 				rt.Fatalf("the version does not follow the change from %+v to %+v", before, l)
 			}

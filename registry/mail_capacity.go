@@ -18,11 +18,11 @@ func (d demand) add(b *mailbox, size int) demand {
 // checkCapacity checks the limit of all mail and the quota of a namespace, as if mail with a
 // demand.bytes of freed had left that namespace.
 func (s *State) checkCapacity(ns string, d demand, freed uint64) Code {
-	if s.rules == 0 {
+	if s.core.Rules == 0 {
 		d.mailboxes = 0
 	}
 	switch quota := s.policy.quotas.MailBytes; {
-	case s.mail.weight(s.rules)-freed+d.bytes+d.mailboxes > s.kept.Mail.TotalBytes:
+	case s.mail.weight(s.core.Rules)-freed+d.bytes+d.mailboxes > s.kept.Mail.TotalBytes:
 		return MailboxFull
 	case quota != 0 && s.mail.used[ns]-freed+d.bytes > quota:
 		return OverQuota

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -52,7 +53,7 @@ func (*Send) decode(r *reader, kind commandKind) Command {
 func (c *Send) apply(s *State) Result {
 	b := s.currentMailbox(c.NS, c.ID)
 	if b != nil {
-		if slot, known := s.mail.find(b, c.Message); known && !(planted && s.faults.DuplicateSendAgain) {
+		if slot, known := s.mail.find(b, c.Message); known && !(planted && s.core.Faults.DuplicateSendAgain) {
 			return s.withMail(s.unchangedResult(Duplicate), b, &MailResult{Message: s.mail.messageCopy(slot)})
 		}
 	}
@@ -71,7 +72,7 @@ func (c *Send) apply(s *State) Result {
 // prepareMailbox begins a change that fills the mailbox b of an id, and opens it if b is nil. Each
 // mailbox needs a revision of its own, since revisions number and order mailboxes.
 func (s *State) prepareMailbox(ns, id string, b *mailbox) *mailbox {
-	s.nextRevision()
+	s.core.NextRevision()
 	if b == nil {
 		return s.openMailbox(ns, id)
 	}
@@ -96,8 +97,8 @@ func (s *State) addMessage(b *mailbox, c *Send, marks mark) uint32 {
 	m := s.mail.at(slot)
 	m.id, m.size, m.marks = c.Message, uint32(len(c.Body.Data)), marks
 	m.ttl = uint32(min(c.TTL, math.MaxUint32))
-	s.insertMessage(b, slot, addMS(s.clusterMS, uint64(m.ttl)), s.mail.senders.open(b.NS, c.Sender))
-	s.image.mail.keepBody(s.mail.bodyKey(slot), appendBody(&c.Body, s.wall))
+	s.insertMessage(b, slot, core.AddMS(s.core.ClusterMS, uint64(m.ttl)), s.mail.senders.open(b.NS, c.Sender))
+	s.image.mail.keepBody(s.mail.bodyKey(slot), appendBody(&c.Body, s.core.Wall))
 	return slot
 }
 
@@ -108,8 +109,8 @@ func (s *State) insertMessage(b *mailbox, slot uint32, until uint64, sender *acc
 	s.mail.ids.Insert(s.mail.hash(b.local, m.id), slot)
 	s.enqueue(b, slot, until)
 	s.mail.retainBody(slot)
-	s.mail.senders.add(sender, slot, m, s.revision)
-	s.sum += s.mail.digest(slot)
+	s.mail.senders.add(sender, slot, m, s.core.Revision)
+	s.core.Sum += s.mail.digest(slot)
 	s.mail.deadlines.Add(slot)
 	s.mail.countBody(slot)
 	s.entry.sent++
@@ -121,7 +122,7 @@ func (s *State) enqueue(b *mailbox, slot uint32, until uint64) {
 	m := s.mail.at(slot)
 	s.changeMailbox(b, func(b *mailbox) {
 		b.last++
-		b.revision = s.revision
+		b.revision = s.core.Revision
 	})
 	m.offset, m.state, m.until = b.last, MessagePending, until
 	b.pending = append(b.pending, slot)
@@ -130,13 +131,10 @@ func (s *State) enqueue(b *mailbox, slot uint32, until uint64) {
 	s.notifyReaders(b)
 }
 
-// addMS adds milliseconds to a cluster time, without overflow.
-func addMS(at, ms uint64) uint64 { return at + min(ms, math.MaxUint64-at) }
-
 // notifyReaders adds a mailbox to Outcome.Mail, once for each entry.
 func (s *State) notifyReaders(b *mailbox) {
-	if b.rung != s.index {
-		b.rung = s.index
+	if b.rung != s.core.Index {
+		b.rung = s.core.Index
 		s.entry.mail = append(s.entry.mail, b.Identity)
 	}
 }
@@ -172,7 +170,7 @@ func (c *Requeue) apply(s *State) Result {
 	if !s.kept.Mail.admit(b, uint64(s.mail.at(slot).size)) { // a dead letter already counts for all other limits
 		return s.unchangedResult(MailboxFull)
 	}
-	s.nextRevision()
+	s.core.NextRevision()
 	s.requeueMessage(b, slot)
 	return s.withMail(s.unchangedResult(OK), b, &MailResult{Message: s.mail.messageCopy(slot)})
 }
@@ -187,7 +185,7 @@ func (s *State) requeueMessage(b *mailbox, slot uint32) {
 		m.attempts = 0
 		m.marks |= moved
 		s.mail.first[slot] = first
-		s.enqueue(b, slot, addMS(s.clusterMS, uint64(m.ttl)))
+		s.enqueue(b, slot, core.AddMS(s.core.ClusterMS, uint64(m.ttl)))
 	})
 	s.mail.deadlines.Fix(slot)
 }
@@ -195,9 +193,9 @@ func (s *State) requeueMessage(b *mailbox, slot uint32) {
 // changeMessage changes a message by f, and updates the digest and the durable image.
 func (s *State) changeMessage(slot uint32, f func(*message)) {
 	m := s.mail.at(slot)
-	s.sum -= s.mail.digest(slot)
+	s.core.Sum -= s.mail.digest(slot)
 	f(m)
-	s.sum += s.mail.digest(slot)
+	s.core.Sum += s.mail.digest(slot)
 	s.image.mail.messageChanged(slot, m)
 }
 
@@ -243,7 +241,7 @@ func (c *Ack) apply(s *State) Result {
 	slots = s.mail.sortByOffset(slots)
 	if len(slots) > 0 {
 		originals := s.mail.waitingOriginals(slots)
-		s.nextRevision()
+		s.core.NextRevision()
 		s.endAcked(b, slots)
 		for _, slot := range originals {
 			s.endOriginal(slot)
@@ -257,7 +255,7 @@ func (c *Ack) apply(s *State) Result {
 // include nacked messages that await their redelivery, except at rules level 0.
 func (s *State) readUpTo(b *mailbox, offset uint64) []uint32 {
 	slots := b.pending[:s.mail.indexAfter(b.pending, offset)]
-	if s.rules == 0 || len(b.nacked) == 0 {
+	if s.core.Rules == 0 || len(b.nacked) == 0 {
 		return slots
 	}
 	return slices.DeleteFunc(slices.Clone(slots), func(slot uint32) bool { return s.mail.at(slot).awaitsRedelivery() })
@@ -329,7 +327,7 @@ func (r *mailroom) sortByOffset(slots []uint32) []uint32 {
 func (s *State) endAcked(b *mailbox, slots []uint32) {
 	s.markMailboxChanged(b)
 	s.unlistMessages(b, slots...)
-	if planted && s.faults.OffsetReused && s.mail.at(slots[len(slots)-1]).offset == b.last {
+	if planted && s.core.Faults.OffsetReused && s.mail.at(slots[len(slots)-1]).offset == b.last {
 		s.changeMailbox(b, func(b *mailbox) { b.last-- })
 	}
 	for _, slot := range slots {
@@ -389,7 +387,7 @@ func (c *Nack) apply(s *State) Result {
 	if len(slots) == 0 {
 		return s.withMail(s.unchangedResult(OK), b, &MailResult{})
 	}
-	revision := s.nextRevision()
+	revision := s.core.NextRevision()
 	done := &MailResult{Nacked: len(slots), Dead: s.countNacks(b, slots, c.Reason)}
 	return s.withMail(Result{Revision: revision}, b, done)
 }
@@ -422,7 +420,7 @@ func (s *State) countNacks(b *mailbox, slots []uint32, reason string) (died int)
 
 // maxAttempts is the number of the nack that makes a dead letter.
 func (s *State) maxAttempts() uint32 {
-	if planted && s.faults.NackKills {
+	if planted && s.core.Faults.NackKills {
 		return s.kept.Mail.MaxAttempts - 1
 	}
 	return s.kept.Mail.MaxAttempts
@@ -434,10 +432,10 @@ func (s *State) postponeMessage(b *mailbox, slot uint32) {
 		s.mail.insertInto(&b.nacked, slot)
 	}
 	s.changeMessage(slot, func(m *message) {
-		m.due = addMS(s.clusterMS, nackDelay(m.attempts))
+		m.due = core.AddMS(s.core.ClusterMS, nackDelay(m.attempts))
 		m.attempts++
-		if planted && s.faults.BackoffForgotten {
-			m.due = s.clusterMS
+		if planted && s.core.Faults.BackoffForgotten {
+			m.due = s.core.ClusterMS
 		}
 	})
 	s.notifyReaders(b)
@@ -453,7 +451,7 @@ func (s *State) makeDeadLetters(b *mailbox, slots []uint32) {
 	for _, slot := range slots {
 		s.changeMessage(slot, func(m *message) {
 			m.attempts++
-			m.state, m.until, m.due = MessageDead, addMS(s.clusterMS, limits.DeadMS), 0
+			m.state, m.until, m.due = MessageDead, core.AddMS(s.core.ClusterMS, limits.DeadMS), 0
 		})
 		s.mail.deadlines.Fix(slot)
 		s.mail.insertInto(&b.dead, slot)

@@ -78,7 +78,7 @@ func (b *bench) state(n int) string {
 // offsets reads up to ten messages after an offset, at the cluster time.
 func (b *bench) offsets(after uint64) []uint64 {
 	var list []uint64
-	for _, m := range b.r.Messages("ns", "m", after, 10, b.r.clusterMS).Messages {
+	for _, m := range b.r.Messages("ns", "m", after, 10, b.r.core.ClusterMS).Messages {
 		list = append(list, m.Offset)
 	}
 	return list
@@ -103,7 +103,7 @@ func TestSend(t *testing.T) {
 	if !slices.Equal(out.Mail, []Identity{{"ns", "m"}}) || len(out.Events) != 0 || out.Revision != 2 {
 		t.Errorf("outcome %+v", out)
 	}
-	box := b.r.Mailbox("ns", "m", b.r.clusterMS+5)
+	box := b.r.Mailbox("ns", "m", b.r.core.ClusterMS+5)
 	if box.Pending != 2 || box.Bytes != 20 || box.Last != 2 || box.Revision != 2 || box.OldestAgeMS != 5 || box.Oldest.Offset != 1 {
 		t.Errorf("mailbox %+v", box)
 	}
@@ -144,7 +144,7 @@ func TestSendAgainHasOneEffect(t *testing.T) {
 // passTime advances the cluster time with an entry without commands.
 func (b *bench) passTime(d time.Duration) Outcome {
 	b.t.Helper()
-	b.r.clusterMS += uint64(d / time.Millisecond)
+	b.r.core.ClusterMS += uint64(d / time.Millisecond)
 	return b.entry()
 }
 
@@ -271,8 +271,8 @@ func TestNackComesAgainLater(t *testing.T) {
 		if r := out.Results[0]; r.Code != OK || r.Mail.Nacked != 1 || r.Mail.Dead != 0 || r.Mail.Pending != 3 || len(out.Mail) != 1 {
 			t.Fatalf("nack %d: %+v, %+v", i+1, r, r.Mail)
 		}
-		early := b.r.Messages("ns", "m", 3, 10, b.r.clusterMS)
-		again := b.r.Messages("ns", "m", 3, 10, b.r.clusterMS+want)
+		early := b.r.Messages("ns", "m", 3, 10, b.r.core.ClusterMS)
+		again := b.r.Messages("ns", "m", 3, 10, b.r.core.ClusterMS+want)
 		if len(early.Messages) != 0 || early.DueMS != want || early.Next != 3 {
 			t.Errorf("right after nack %d: %+v", i+1, early)
 		}
@@ -343,7 +343,7 @@ func TestDeadLetters(t *testing.T) {
 	if r, _ := b.applyOne(&Requeue{"ns", "m", messageID(2)}); r.Code != NoMessage {
 		t.Errorf("again: %+v", r)
 	}
-	page := b.r.Messages("ns", "m", 1, 10, b.r.clusterMS+1000)
+	page := b.r.Messages("ns", "m", 1, 10, b.r.core.ClusterMS+1000)
 	if len(page.Messages) != 2 || page.Next != 4 || page.Gap != nil {
 		t.Errorf("page %+v", page)
 	}

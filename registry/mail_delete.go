@@ -91,7 +91,7 @@ func (s *State) dropMessage(slot uint32) {
 		return
 	}
 	b := s.mail.boxes[s.mail.at(slot).box]
-	s.nextRevision()
+	s.core.NextRevision()
 	s.markMailboxChanged(b)
 	s.dropStale(b, sequence{slot})
 }

@@ -131,7 +131,7 @@ func (c *Deliver) apply(s *State) Result {
 	for _, l := range leases {
 		s.addCopy(s.prepareMailbox(c.NS, s.leases.at(l).packed.id(), s.mailboxOf(l)), slot)
 	}
-	revision := s.revision
+	revision := s.core.Revision
 	s.changeMessage(slot, func(*message) { s.mail.receipts[slot] = receipt{done, revision, c.sender()} })
 	if c.Owner == "" {
 		s.endOriginal(slot)

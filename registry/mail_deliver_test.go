@@ -67,7 +67,7 @@ func (b ownerMail) acknowledge(id string, numbers ...int) {
 func (b ownerMail) shows(id string, want ...int) {
 	b.t.Helper()
 	var got []MessageID
-	for _, m := range b.r.Messages("ns", id, 0, 100, b.r.clusterMS).Messages {
+	for _, m := range b.r.Messages("ns", id, 0, 100, b.r.core.ClusterMS).Messages {
 		got = append(got, m.ID)
 	}
 	if !slices.Equal(got, messageIDs(want...)) {

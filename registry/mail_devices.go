@@ -26,7 +26,7 @@ func (s *State) mailboxOf(slot uint32) *mailbox {
 // abandonCopies makes the copies in the mailbox of a lease stale. It takes no revision, so that a
 // caller may be between a change and its event.
 func (s *State) abandonCopies(slot uint32) {
-	if b := s.mailboxOf(slot); b != nil && b.copies > 0 && !(planted && s.faults.CopiesInherited) {
+	if b := s.mailboxOf(slot); b != nil && b.copies > 0 && !(planted && s.core.Faults.CopiesInherited) {
 		s.fallBehind(b, b.last)
 	}
 }
@@ -103,7 +103,7 @@ func (s *State) catchUp(b *mailbox) {
 	s.entry.copied++
 	if b.stale != 0 {
 		s.entry.copied += len(b.pending) + len(b.dead)
-		s.nextRevision()
+		s.core.NextRevision()
 		s.markMailboxChanged(b)
 		s.dropStale(b, b.pending)
 		s.dropStale(b, b.dead)
@@ -135,22 +135,22 @@ func (s *State) dropStale(b *mailbox, list sequence) {
 // until one does not fit.
 func (s *State) copyWaiting(b *mailbox, device uint32, owner string) {
 	home := s.mail.mailbox(b.NS, ownerMailbox+owner)
-	if home == nil || planted && s.faults.WaitingSkipped {
+	if home == nil || planted && s.core.Faults.WaitingSkipped {
 		return
 	}
 	s.entry.copied += len(home.pending)
-	quota, backlogs, began := s.policy.quotas.MailBytes, s.newBacklogs(b.NS), s.revision
+	quota, backlogs, began := s.policy.quotas.MailBytes, s.newBacklogs(b.NS), s.core.Revision
 	for _, slot := range home.pending {
 		m := s.mail.at(slot)
 		if m.marks&original == 0 || s.mail.knows(b, m.id) {
 			continue
 		}
-		if !s.kept.Mail.admit(b, uint64(m.size)) || s.mail.weight(s.rules)/catchUpHeadroom >= s.kept.Mail.TotalBytes ||
+		if !s.kept.Mail.admit(b, uint64(m.size)) || s.mail.weight(s.core.Rules)/catchUpHeadroom >= s.kept.Mail.TotalBytes ||
 			quota != 0 && s.mail.used[b.NS]/catchUpHeadroom >= quota || !backlogs.admit(device, int(m.size)) {
 			break
 		}
 		s.makeSpaceForCopy(slot, began)
-		s.nextRevision() // no offset may exceed the revision
+		s.core.NextRevision() // no offset may exceed the revision
 		s.addCopy(b, slot)
 	}
 }

@@ -41,7 +41,7 @@ func (r *mailroom) bodyBytes(slots []uint32) (bytes uint64) {
 // room. Each counts as one change.
 func (s *State) expireMessage(slot uint32) {
 	b := s.mail.boxes[s.mail.at(slot).box]
-	s.nextRevision()
+	s.core.NextRevision()
 	s.markMailboxChanged(b)
 	s.unlistMessages(b, slot)
 	s.makeTombstone(b, slot, MessageExpired)
@@ -52,7 +52,7 @@ func (s *State) expireMessage(slot uint32) {
 func (s *State) makeTombstone(b *mailbox, slot uint32, state MessageState) {
 	s.releaseMessage(b, slot)
 	s.changeMessage(slot, func(m *message) {
-		m.state, m.until, m.due, m.place = state, s.clusterMS, s.revision, 0
+		m.state, m.until, m.due, m.place = state, s.core.ClusterMS, s.core.Revision, 0
 	})
 	if state == MessageExpired {
 		s.mail.insertInto(&b.lost, slot)
@@ -109,7 +109,7 @@ func (s *State) forgetTombstone(b *mailbox) {
 // forgetMessage removes a released message that is in no list or queue.
 func (s *State) forgetMessage(b *mailbox, slot uint32) {
 	m := s.mail.at(slot)
-	s.sum -= s.mail.digest(slot)
+	s.core.Sum -= s.mail.digest(slot)
 	s.image.mail.messageLost(s.mail.bodyKey(slot), m)
 	s.mail.ids.Remove(s.mail.hash(b.local, m.id), slot)
 	delete(s.mail.first, slot)
@@ -119,7 +119,7 @@ func (s *State) forgetMessage(b *mailbox, slot uint32) {
 
 // widenGap adds the offset of an expired message to the gap of its mailbox.
 func (s *State) widenGap(b *mailbox, offset uint64) {
-	if !(planted && s.faults.GapForgotten) {
+	if !(planted && s.core.Faults.GapForgotten) {
 		s.changeMailbox(b, func(b *mailbox) { b.forgotten = b.forgotten.including(offset) })
 	}
 }
@@ -163,8 +163,8 @@ func (s *State) ageMail() {
 }
 
 func (s *State) expireMail() {
-	now := s.clusterMS
-	if planted && s.faults.ExpireEarly {
+	now := s.core.ClusterMS
+	if planted && s.core.Faults.ExpireEarly {
 		now += 5000
 	}
 	for range mailSteps + 2*s.entry.sent {
@@ -178,12 +178,12 @@ func (s *State) expireMail() {
 
 func (s *State) forgetTombstones() (forgotten int) {
 	keep := s.kept.Mail.TombstoneMS
-	if planted && s.faults.TombstonesDropped {
+	if planted && s.core.Faults.TombstonesDropped {
 		keep = 0
 	}
 	for range mailSteps + 2*s.entry.ended {
 		n, some := s.mail.aging.First()
-		if !some || s.clusterMS-s.mail.oldestTombstoneEnd(n) <= keep && !s.tooManyTombstones() {
+		if !some || s.core.ClusterMS-s.mail.oldestTombstoneEnd(n) <= keep && !s.tooManyTombstones() {
 			break
 		}
 		s.forgetTombstone(s.mail.boxes[n])
@@ -195,7 +195,7 @@ func (s *State) forgetTombstones() (forgotten int) {
 // tooManyTombstones tells whether the tombstones of all mailboxes take more memory than their
 // share.
 func (s *State) tooManyTombstones() bool {
-	return s.rules >= 1 && s.mail.tombstoneWeight() > s.kept.Mail.TotalBytes/tombstoneShare
+	return s.core.Rules >= 1 && s.mail.tombstoneWeight() > s.kept.Mail.TotalBytes/tombstoneShare
 }
 
 // oldestTombstoneEnd returns when the message of a mailbox's oldest tombstone ended.
@@ -272,7 +272,7 @@ func (g forgottenGap) digest() uint64 {
 
 // keepGap remembers the gap of a mailbox that is about to be forgotten.
 func (s *State) keepGap(b *mailbox) {
-	if s.rules == 0 || b.forgotten.To == 0 {
+	if s.core.Rules == 0 || b.forgotten.To == 0 {
 		return
 	}
 	g := forgottenGap{Gap: b.forgotten, name: b.name, revision: b.revision}
@@ -280,7 +280,7 @@ func (s *State) keepGap(b *mailbox) {
 		g.Gap = g.including(other.From).including(other.To)
 	}
 	s.mail.gaps.add(g)
-	s.sum += g.digest()
+	s.core.Sum += g.digest()
 	s.image.mail.gapChanged(b.name)
 	for steps := 2; steps > 0 && len(s.mail.gaps.names) > gapsPerIdle*int(s.kept.Mail.Idle); steps-- {
 		oldest, _ := s.mail.gaps.oldest.First()
@@ -293,7 +293,7 @@ func (s *State) takeGap(name uint64) Gap {
 	g := s.mail.gaps.find(name)
 	if g.To != 0 {
 		s.mail.gaps.remove(name)
-		s.sum -= g.digest()
+		s.core.Sum -= g.digest()
 		s.image.mail.gapChanged(name)
 	}
 	return g.Gap

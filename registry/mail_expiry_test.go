@@ -54,7 +54,7 @@ func TestGapIsSeenUpToWhatWasRead(t *testing.T) {
 		{0, 4, &Gap{2, 5}},
 		{0, 5, &Gap{2, 8}},
 	} {
-		if page := b.r.Messages("ns", "m", tt.after, tt.limit, b.r.clusterMS); !reflect.DeepEqual(page.Gap, tt.want) {
+		if page := b.r.Messages("ns", "m", tt.after, tt.limit, b.r.core.ClusterMS); !reflect.DeepEqual(page.Gap, tt.want) {
 			t.Errorf("%d after %d: gap %v, want %v", tt.limit, tt.after, page.Gap, tt.want)
 		}
 	}
@@ -63,7 +63,7 @@ func TestGapIsSeenUpToWhatWasRead(t *testing.T) {
 	if b.state(8) != "unknown" {
 		t.Fatal("tombstones are left")
 	}
-	if page := b.r.Messages("ns", "m", 2, 10, b.r.clusterMS); !reflect.DeepEqual(page.Gap, &Gap{3, 8}) {
+	if page := b.r.Messages("ns", "m", 2, 10, b.r.core.ClusterMS); !reflect.DeepEqual(page.Gap, &Gap{3, 8}) {
 		t.Errorf("with the tombstones forgotten: gap %v", page.Gap)
 	}
 	b.check()
@@ -184,7 +184,7 @@ func TestClusterNow(t *testing.T) {
 	short := newSend(1)
 	short.TTL = 2000
 	b.send(short)
-	sent := b.r.clusterMS
+	sent := b.r.core.ClusterMS
 	tick(1980 * time.Millisecond)
 	if b.r.Overdue(b.mono) {
 		t.Error("overdue too early")
@@ -201,8 +201,8 @@ func TestClusterNow(t *testing.T) {
 		t.Errorf("runs ahead by %d ms", got-sent)
 	}
 	b.entry()
-	if got := b.r.ClusterNow(b.mono); got != b.r.clusterMS {
-		t.Errorf("right after an entry %d ms ahead", got-b.r.clusterMS)
+	if got := b.r.ClusterNow(b.mono); got != b.r.core.ClusterMS {
+		t.Errorf("right after an entry %d ms ahead", got-b.r.core.ClusterMS)
 	}
 	b.passTime(time.Second)
 	if b.state(1) != "expired" || b.r.Overdue(b.mono) {

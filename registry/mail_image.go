@@ -164,14 +164,14 @@ func (f *flushing) putMailbox(name Identity, kept bool) {
 // putMessage passes a message that changed, and its body if it is new.
 func (f *flushing) putMessage(slot uint32) {
 	m := f.state.mail.at(slot)
-	if m.offset == 0 || m.marks&dirty == 0 || planted && f.state.faults.AckUnsaved && m.state == MessageAcked {
+	if m.offset == 0 || m.marks&dirty == 0 || planted && f.state.core.Faults.AckUnsaved && m.state == MessageAcked {
 		return
 	}
 	m.marks = m.marks&^dirty | stored
 	key := f.appendBodyKey(f.state.mail.bodyKey(slot))
 	f.Put(record.KindMessage, key, f.Keep(f.state.mail.appendRecord(f.Buffer(), slot)))
 	content := f.state.mail.contentKey(slot)
-	if body, ok := f.state.image.mail.bodies[content]; ok && !(planted && f.state.faults.BodyUnsaved) {
+	if body, ok := f.state.image.mail.bodies[content]; ok && !(planted && f.state.core.Faults.BodyUnsaved) {
 		f.Put(record.KindBody, f.appendBodyKey(content), body)
 		delete(f.state.image.mail.bodies, content) // other messages may share it
 	}

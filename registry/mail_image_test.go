@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -196,7 +197,7 @@ func FuzzLoadMail(f *testing.F) {
 	f.Fuzz(func(t *testing.T, name, box, key, first, other, second, body, floor []byte) {
 		r := NewReplica("n1")
 		for _, rec := range []named{
-			{KindMeta, []byte(metaKey), (&State{index: 50, term: 1, revision: 50, clusterMS: 5000}).appendMeta(nil)},
+			{KindMeta, []byte(metaKey), (&State{core: core.State{Index: 50, Term: 1, Revision: 50, ClusterMS: 5000}}).appendMeta(nil)},
 			{KindMailbox, name, box},
 			{KindMessage, key, first},
 			{KindMessage, other, second},
@@ -213,7 +214,7 @@ func FuzzLoadMail(f *testing.F) {
 		if err := audit(r.State); err != nil {
 			t.Fatal(err)
 		}
-		r.clusterMS += 1 << 40
+		r.core.ClusterMS += 1 << 40
 		r.Apply(Position{r.Index() + 1, 1}, &Entry{Commands: []Command{newSend(1), &Ack{NS: "ns", ID: "m", UpTo: 1}}}, 0)
 		if err := audit(r.State); err != nil {
 			t.Fatal(err)

@@ -129,13 +129,13 @@ func (s *State) settleMail() error {
 	if s.mail.bodyKeys() != s.replay.mail.bodies || s.mail.reasonKeys() != s.replay.mail.reasons {
 		return fmt.Errorf("bodies or reasons do not belong to the messages: %w", ErrInconsistent)
 	}
-	s.sum += s.mail.sumDigests()
+	s.core.Sum += s.mail.sumDigests()
 	return nil
 }
 
 func (s *State) settleMailbox(number uint64, l *loadedMailbox) error {
 	b := l.box
-	if !l.named || number == 0 || number > b.revision || b.revision > s.revision || b.forgotten.To > b.last || b.stale > b.last {
+	if !l.named || number == 0 || number > b.revision || b.revision > s.core.Revision || b.forgotten.To > b.last || b.stale > b.last {
 		return ErrInconsistent
 	}
 	slices.SortFunc(l.slots, func(a, b uint32) int { return cmp.Compare(s.mail.at(a).offset, s.mail.at(b).offset) })
@@ -177,7 +177,7 @@ func (s *State) settleMessage(b *mailbox, slot uint32) bool {
 		b.lost = append(b.lost, slot)
 		fallthrough
 	default:
-		return m.due <= s.revision && m.until <= s.clusterMS
+		return m.due <= s.core.Revision && m.until <= s.core.ClusterMS
 	}
 	return true
 }

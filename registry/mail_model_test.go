@@ -544,7 +544,7 @@ func TestMailIsTheModel(t *testing.T) {
 		s.apply(Position{1, 1}, &Entry{Commands: []Command{&SetRules{Level: rules}, &Serve{Term: 1, Retention: Retention{Mail: limits}}}})
 		m := &mailModel{rules: rules, limits: limits.withDefaults(), boxes: make(map[Identity]*modelBox), gaps: make(map[Identity]forgottenGap)}
 		for _, who := range modelRoom {
-			s.apply(Position{s.index + 1, 1}, &Entry{Commands: []Command{&Grant{NS: who.NS, ID: who.ID, TTL: 10_000, Spec: Spec{Service: "room"}}}})
+			s.apply(Position{s.core.Index + 1, 1}, &Entry{Commands: []Command{&Grant{NS: who.NS, ID: who.ID, TTL: 10_000, Spec: Spec{Service: "room"}}}})
 			m.revision++
 		}
 		for range rapid.IntRange(1, 40).Draw(t, "entries") {
@@ -553,9 +553,9 @@ func TestMailIsTheModel(t *testing.T) {
 				e.Commands = append(e.Commands, drawMailCommand(t, 0))
 			}
 			if rules >= PresenceRules {
-				drawRoomMail(t, &e, s.index)
+				drawRoomMail(t, &e, s.core.Index)
 			}
-			compareMail(t, s.apply(Position{Index: s.index + 1, Term: 1}, &e), m, &e)
+			compareMail(t, s.apply(Position{Index: s.core.Index + 1, Term: 1}, &e), m, &e)
 			compareBoxes(t, s, m)
 			comparePage(t, s, m)
 			if err := audit(s); err != nil {

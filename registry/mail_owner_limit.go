@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"math"
 	"strings"
+
+	"github.com/rollcall/rollcall/registry/internal/core"
 )
 
 const (
@@ -115,7 +117,7 @@ func (s *State) dropCopies(a *account, refusal func() Code) Code {
 
 // isInGrace reports whether a copy is pending since a send within CopyGraceMS.
 func (s *State) isInGrace(m *message) bool {
-	return m.state == MessagePending && m.marks&moved == 0 && addMS(m.until-uint64(m.ttl), CopyGraceMS) > s.clusterMS
+	return m.state == MessagePending && m.marks&moved == 0 && core.AddMS(m.until-uint64(m.ttl), CopyGraceMS) > s.core.ClusterMS
 }
 
 // makeSpaceForCopy drops copies so that a new device's copy of an original does not take the sender
@@ -149,7 +151,7 @@ type backlogs struct {
 
 func (s *State) newBacklogs(ns string) backlogs {
 	l := backlogs{state: s, ns: ns, limit: NoOwnerMailLimit}
-	if s.rules >= SenderRules {
+	if s.core.Rules >= SenderRules {
 		l.limit = s.OwnerMailLimit() / 2
 	}
 	return l

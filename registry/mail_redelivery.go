@@ -74,7 +74,7 @@ func (s *State) Redelivery(ns, id string, messages []Message) *Redeliver {
 			deliveries = append(deliveries, d)
 		}
 	}
-	if deliveries == nil || s.rules < RedeliveryRules {
+	if deliveries == nil || s.core.Rules < RedeliveryRules {
 		return nil
 	}
 	return &Redeliver{NS: ns, ID: id, Deliveries: deliveries}

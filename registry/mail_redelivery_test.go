@@ -11,7 +11,7 @@ func TestAckUpToEndsANackedMessageOnlyAfterItsRedelivery(t *testing.T) {
 	nack := &Nack{NS: "ns", ID: "m", Messages: messageIDs(1)}
 	read := func() *Redeliver {
 		b.passTime(time.Second)
-		return b.r.Redelivery("ns", "m", b.r.Messages("ns", "m", 0, 10, b.r.clusterMS).Messages)
+		return b.r.Redelivery("ns", "m", b.r.Messages("ns", "m", 0, 10, b.r.core.ClusterMS).Messages)
 	}
 	wantAcked := func(when string, want int) {
 		t.Helper()

@@ -118,7 +118,7 @@ func (b ownerMail) charges(want string) {
 
 func (b ownerMail) hasGap(id string, want bool) {
 	b.t.Helper()
-	if gap := b.r.Messages("ns", id, 0, 100, b.r.clusterMS).Gap; (gap != nil) != want {
+	if gap := b.r.Messages("ns", id, 0, 100, b.r.core.ClusterMS).Gap; (gap != nil) != want {
 		b.t.Fatalf("%s sees the gap %v", id, gap)
 	}
 }

@@ -82,7 +82,7 @@ func (s *State) releaseBody(slot uint32) {
 		s.changeMessage(slot, func(m *message) { m.marks &^= copied })
 		delete(r.sources, slot)
 	}
-	if h.refs--; h.refs > 0 && !(planted && s.faults.SharedBodyDropped) {
+	if h.refs--; h.refs > 0 && !(planted && s.core.Faults.SharedBodyDropped) {
 		r.shares[key] = h
 		return
 	}
@@ -114,7 +114,7 @@ func (r *mailroom) waitingOriginals(slots []uint32) (originals []uint32) {
 
 // endOriginal acknowledges a pending original. Its copies stay.
 func (s *State) endOriginal(slot uint32) {
-	s.nextRevision()
+	s.core.NextRevision()
 	s.endAcked(s.mail.boxes[s.mail.at(slot).box], []uint32{slot})
 }
 

@@ -70,20 +70,20 @@ func (l MailLimits) admit(b *mailbox, size uint64) bool {
 
 // openMailbox creates the mailbox of an id, with the current revision as its number.
 func (s *State) openMailbox(ns, id string) *mailbox {
-	b := &mailbox{Identity: Identity{ns, id}, number: s.revision, last: s.mail.floor, revision: s.revision}
+	b := &mailbox{Identity: Identity{ns, id}, number: s.core.Revision, last: s.mail.floor, revision: s.core.Revision}
 	b.name = b.hash()
 	b.forgotten = s.takeGap(b.name)
 	s.mail.assignNumber(b)
 	s.mail.names[b.Identity] = b.local
 	s.linkLease(b)
-	s.sum += b.digest()
+	s.core.Sum += b.digest()
 	s.image.mail.mailboxChanged(b)
 	return b
 }
 
 // linkLease stores the number of a mailbox in the live lease of its id.
 func (s *State) linkLease(b *mailbox) {
-	if slot, alive := s.findID(b.NS, b.ID); alive && !(planted && s.faults.MailboxUnknown) {
+	if slot, alive := s.findID(b.NS, b.ID); alive && !(planted && s.core.Faults.MailboxUnknown) {
 		s.leases.at(slot).box = b.local + 1
 	}
 }
@@ -115,15 +115,15 @@ func (b *mailbox) isEmpty() bool {
 // changeMailbox changes fields of a mailbox by f, and updates the digest and the durable
 // image.
 func (s *State) changeMailbox(b *mailbox, f func(*mailbox)) {
-	s.sum -= b.digest()
+	s.core.Sum -= b.digest()
 	f(b)
-	s.sum += b.digest()
+	s.core.Sum += b.digest()
 	s.image.mail.mailboxChanged(b)
 }
 
 // markMailboxChanged notes that a mailbox changed with the current revision.
 func (s *State) markMailboxChanged(b *mailbox) {
-	s.changeMailbox(b, func(b *mailbox) { b.revision = s.revision })
+	s.changeMailbox(b, func(b *mailbox) { b.revision = s.core.Revision })
 }
 
 // closeMailbox forgets an idle mailbox. A later mailbox of the id begins above all its
@@ -135,7 +135,7 @@ func (s *State) closeMailbox(b *mailbox) {
 	}
 	s.raiseFloor(b.last)
 	s.keepGap(b)
-	s.sum -= b.digest()
+	s.core.Sum -= b.digest()
 	s.image.mail.mailboxChanged(b)
 	delete(s.mail.names, b.Identity)
 	s.mail.boxes[b.local] = nil
@@ -144,12 +144,12 @@ func (s *State) closeMailbox(b *mailbox) {
 
 // raiseFloor ensures that mailboxes that are opened later give only offsets above last.
 func (s *State) raiseFloor(last uint64) {
-	if last <= s.mail.floor || planted && s.faults.FloorForgotten {
+	if last <= s.mail.floor || planted && s.core.Faults.FloorForgotten {
 		return
 	}
-	s.sum -= digestFloor(s.mail.floor)
+	s.core.Sum -= digestFloor(s.mail.floor)
 	s.mail.floor = last
-	s.sum += digestFloor(last)
+	s.core.Sum += digestFloor(last)
 	s.image.mail.floor = true
 }
 

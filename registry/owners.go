@@ -107,7 +107,7 @@ func (s *State) notePresence(ev *Event) {
 	}
 	if ev.Type == EventRegistered || ev.Type == EventReplaced {
 		spec := &ev.Lease.Spec
-		ev.OwnerFirst = spec.IsDevice() && (spec.Owner != left || planted && s.faults.TakeoverIsArrival) && len(s.owners.find(ev.NS, spec.Owner).devices) == 1
+		ev.OwnerFirst = spec.IsDevice() && (spec.Owner != left || planted && s.core.Faults.TakeoverIsArrival) && len(s.owners.find(ev.NS, spec.Owner).devices) == 1
 	}
 }
 

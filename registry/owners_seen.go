@@ -52,15 +52,15 @@ func (o *owner) digest() uint64 {
 // noteSighting records that a device is ending with the current revision. One that expires was last
 // heard from at its last renewal, which may be before another device of the owner left.
 func (s *State) noteSighting(device *Lease, cause Cause) {
-	wall := s.wall
-	if cause == CauseExpired && !(planted && s.faults.SeenAtExpiry) {
+	wall := s.core.Wall
+	if cause == CauseExpired && !(planted && s.core.Faults.SeenAtExpiry) {
 		wall = device.RenewedAt
 	}
 	o := s.owners.find(device.NS, device.Spec.Owner)
-	if o.seen.wall <= s.wall { // else it comes from a clock that was wrong
+	if o.seen.wall <= s.core.Wall { // else it comes from a clock that was wrong
 		wall = max(wall, o.seen.wall)
 	}
-	s.changeSighting(o, lastSeen{s.revision, s.clusterMS, wall})
+	s.changeSighting(o, lastSeen{s.core.Revision, s.core.ClusterMS, wall})
 	t := &s.owners.sightings
 	if own := t.byNamespace[o.NS]; own.Len() > t.maxInNamespace {
 		s.forgetOldestSighting(own)
@@ -79,7 +79,7 @@ func (s *State) forgetOldestSighting(of *btree.BTreeG[*owner]) {
 func (s *State) forgetSightings() {
 	all := s.owners.sightings.all
 	for range forgetFloor {
-		if o, some := all.Min(); !some || s.clusterMS-o.seen.cluster <= sightingMS {
+		if o, some := all.Min(); !some || s.core.ClusterMS-o.seen.cluster <= sightingMS {
 			return
 		}
 		s.forgetOldestSighting(all)
@@ -100,12 +100,12 @@ func (s *State) setSighting(o *owner, to lastSeen) {
 		t.byNamespace[o.NS] = own
 	}
 	if o.seen.revision != 0 {
-		s.sum -= o.digest()
+		s.core.Sum -= o.digest()
 		t.all.Delete(o)
 		own.Delete(o)
 	}
 	if o.seen = to; to.revision != 0 {
-		s.sum += o.digest()
+		s.core.Sum += o.digest()
 		t.all.ReplaceOrInsert(o)
 		own.ReplaceOrInsert(o)
 	} else if own.Len() == 0 {
@@ -137,7 +137,7 @@ func (s *State) loadSighting(ns, name string, r *reader) error {
 }
 
 func (s *State) settleSightings() error {
-	if o, some := s.owners.sightings.all.Max(); some && (o.seen.revision > s.revision || o.seen.cluster > s.clusterMS) {
+	if o, some := s.owners.sightings.all.Max(); some && (o.seen.revision > s.core.Revision || o.seen.cluster > s.core.ClusterMS) {
 		return fmt.Errorf("last seen of owner %q: %w", o.ID, ErrInconsistent)
 	}
 	return nil

@@ -159,9 +159,9 @@ func (s *State) PingedService(ns, id string) string {
 // record of the lease.
 func (s *State) renewPinged(slot uint32) {
 	l := s.leases.at(slot)
-	s.sum -= s.digestLease(l)
-	s.pingedAt[l.epoch] = s.clusterMS
-	s.sum += s.digestLease(l)
+	s.core.Sum -= s.digestLease(l)
+	s.pingedAt[l.epoch] = s.core.ClusterMS
+	s.core.Sum += s.digestLease(l)
 	s.recordRenewal(l, l.seq+1)
 	s.image.leaseChanged(l)
 	s.restartPinged(slot)
@@ -176,7 +176,7 @@ func (s *State) updatePinged(slot uint32, g *Grant) {
 	}
 	after := before
 	after.Spec, after.TTL = g.Spec, g.TTL
-	s.nextRevision()
+	s.core.NextRevision()
 	s.rewriteLease(slot, &after)
 	s.restartPinged(slot)
 	s.emitEvent(EventUpdated, &before, new(s.leaseCopy(slot)), nil)

@@ -35,7 +35,7 @@ func (d *Deadlines) startPinged(slot, ttl uint32) {
 // clusterTime estimates the cluster time at a reading of the judge's time. On the leader the
 // estimate is never ahead, since an entry is applied after it got its time.
 func (d *Deadlines) clusterTime(now LeaseTime) LeaseTime {
-	return LeaseTime(d.guard.state.clusterMS) + min(now-d.lastEntry, aheadMax)
+	return LeaseTime(d.guard.state.core.ClusterMS) + min(now-d.lastEntry, aheadMax)
 }
 
 // deadlineAt returns the deadline of any lease in the judge's time, as of a reading of that time.

@@ -106,7 +106,7 @@ func TestParentsEndRecordOutlastsItsChildren(t *testing.T) {
 				}
 				b.entry(batch)
 				b.entry(&Expire{Term: 1, Burials: []Burial{{Epoch: parent.Epoch}}})
-				b.r.clusterMS += 10
+				b.r.core.ClusterMS += 10
 				b.entry(deviceOf("", "other"), &Evict{NS: "ns", ID: "other"})
 				b.entry()
 				b.reload()
@@ -255,9 +255,9 @@ func TestLastSeenAndEndRecordsHaveLimitsOfTheirOwn(t *testing.T) {
 	}
 	parent := b.mustGrant(deviceOf("typist", "p"))
 	for range 10 {
-		b.entry(childOf(parent, "flag", "room"), &Leave{NS: "ns", ID: "flag", Epoch: b.r.revision + 1})
+		b.entry(childOf(parent, "flag", "room"), &Leave{NS: "ns", ID: "flag", Epoch: b.r.core.Revision + 1})
 	}
-	if _, kept := b.r.Certificate("busy", "a"); !kept || len(b.r.certificates.byEpoch) != 6 || b.r.Flapping("ns", "flag", b.r.clusterMS) {
+	if _, kept := b.r.Certificate("busy", "a"); !kept || len(b.r.certificates.byEpoch) != 6 || b.r.Flapping("ns", "flag", b.r.core.ClusterMS) {
 		t.Errorf("flags have pushed out an end record, are not limited, or flap")
 	}
 	if !seen("quiet", "ann") || seen("busy", "a") || !seen("busy", "b") {
@@ -267,7 +267,7 @@ func TestLastSeenAndEndRecordsHaveLimitsOfTheirOwn(t *testing.T) {
 	if visit("fourth", "a"); seen("quiet", "ann") {
 		t.Error("the limit of all namespaces does not hold")
 	}
-	b.r.clusterMS += sightingMS - 1000
+	b.r.core.ClusterMS += sightingMS - 1000
 	if b.entry(); !seen("fourth", "a") || seen("third", "a") || len(b.r.owners.byName) != 2 {
 		t.Errorf("after 30 days: %v", b.r.owners.byName)
 	}
@@ -335,7 +335,7 @@ func TestPresenceFollowsFromTheLeases(t *testing.T) {
 			if loaded.r, err = saved.loaded(); err != nil {
 				rt.Fatal(err)
 			}
-			before := steady.r.revision
+			before := steady.r.core.Revision
 			events := steady.entry(c).Events
 			logged, _ := steady.r.EventsAfter(before, 100)
 			for i, ev := range events {

@@ -218,7 +218,7 @@ func (g *guard) noteApplied(e *Entry, out *Outcome) {
 	for i := range out.Events {
 		if ev := &out.Events[i]; ev.Type == EventExpired && ev.Before.isProtectable() && !slices.Contains(out.Locks, Identity{ev.NS, ev.ID}) {
 			if s := g.scopeOf(serviceName{ev.NS, ev.Service}); s != nil {
-				s.expired.add(g.state.clusterMS)
+				s.expired.add(g.state.core.ClusterMS)
 			}
 		}
 	}

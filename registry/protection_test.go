@@ -153,7 +153,7 @@ func (f *fleet) countEvents(kind EventType) (n int) {
 func (f *fleet) checkCounts(held, buried, released int) {
 	f.t.Helper()
 	if h, b, r := f.countEvents(EventHeld), f.countEvents(EventExpired), f.countEvents(EventReleased); h != held || b != buried || r != released {
-		f.t.Fatalf("at %v: %d held, %d buried, %d released, want %d, %d, %d (%+v)", f.mono, h, b, r, held, buried, released, f.r.Holds(f.r.clusterMS))
+		f.t.Fatalf("at %v: %d held, %d buried, %d released, want %d, %d, %d (%+v)", f.mono, h, b, r, held, buried, released, f.r.Holds(f.r.core.ClusterMS))
 	}
 }
 

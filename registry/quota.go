@@ -49,7 +49,7 @@ func (s *State) overLeaseQuota(ns string) bool {
 		return false
 	}
 	leases := s.Count(ns, "").Leases
-	if planted && s.faults.QuotaIgnoresSlots {
+	if planted && s.core.Faults.QuotaIgnoresSlots {
 		return uint32(leases) >= quota
 	}
 	return uint32(leases)+s.locks.blockedIn[ns] >= quota

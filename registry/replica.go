@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/internal/core"
 )
 
 // Replica is one node's copy of the state, together with the node's own judge. It has no
@@ -33,7 +35,7 @@ func (r *Replica) Apply(at Position, e *Entry, mono time.Duration) Outcome {
 	d := r.deadlines
 	d.present = d.read(mono)
 	r.version.applied++
-	fresh := at.Index > r.index
+	fresh := at.Index > r.core.Index
 	if fresh {
 		d.lastEntry = d.present
 	}
@@ -118,7 +120,7 @@ func (r *Replica) Due(mono time.Duration, max int, suspects []Suspect) (*Expire,
 	if len(suspects) == 0 {
 		return nil, nil
 	}
-	s := judgement{cluster: r.ClusterNow(mono), wall: r.wall + int64(r.Clock(mono)-r.applied), limit: max}
+	s := judgement{cluster: r.ClusterNow(mono), wall: r.core.Wall + int64(r.Clock(mono)-r.applied), limit: max}
 	r.deadlines.decideSuspects(mono, suspects, &s)
 	if len(s.expire.Burials) == 0 {
 		return nil, s.holds
@@ -197,7 +199,7 @@ const (
 // it.
 func (r *Replica) ClusterNow(mono time.Duration) uint64 {
 	ahead := min(max(0, r.deadlines.clock.read(mono)-r.applied), aheadMax)
-	return addMS(r.clusterMS, uint64(ahead))
+	return core.AddMS(r.core.ClusterMS, uint64(ahead))
 }
 
 // Overdue tells whether the time of a message, tombstone, dead letter or blocked slot is
@@ -211,6 +213,6 @@ func (r *Replica) Overdue(mono time.Duration) bool {
 		return true
 	}
 	n, some := r.mail.aging.First()
-	keep := addMS(r.kept.Mail.TombstoneMS, tombstoneSlack)
+	keep := core.AddMS(r.kept.Mail.TombstoneMS, tombstoneSlack)
 	return some && now-r.mail.oldestTombstoneEnd(n) > keep
 }

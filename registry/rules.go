@@ -67,22 +67,22 @@ func (*SetRules) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *SetRules) apply(s *State) Result {
-	if s.rules < originRules && c.Level >= originRules {
+	if s.core.Rules < originRules && c.Level >= originRules {
 		s.inferOrigin()
 	}
-	s.rules = max(s.rules, c.Level)
-	if s.rules > 0 && s.revision == 0 && c.FirstRevision > 0 {
+	s.core.Rules = max(s.core.Rules, c.Level)
+	if s.core.Rules > 0 && s.core.Revision == 0 && c.FirstRevision > 0 {
 		s.beginAt(c.FirstRevision)
 	}
 	return s.unchangedResult(OK)
 }
 
 // Rules returns the rules level.
-func (s *State) Rules() uint32 { return s.rules }
+func (s *State) Rules() uint32 { return s.core.Rules }
 
 // Unchanged tells whether nothing has happened since the cluster began. Tokens and
 // quotas do not count.
-func (s *State) Unchanged() bool { return s.revision == s.first }
+func (s *State) Unchanged() bool { return s.core.Revision == s.first }
 
 // revisionsPerMilli is how many revisions a new cluster, and a restored one, skips for each
 // millisecond since 1970. That is more than any cluster can have used, so that no revision
@@ -95,8 +95,8 @@ func FirstRevision(wall int64) uint64 { return uint64(max(0, wall)) * revisionsP
 
 // beginAt sets the first revision of a state in which nothing has happened.
 func (s *State) beginAt(revision uint64) {
-	s.revision, s.first = revision, revision
-	s.events.dropped, s.events.stored = dropped{revision, s.wall}, revision
+	s.core.Revision, s.first = revision, revision
+	s.events.dropped, s.events.stored = dropped{revision, s.core.Wall}, revision
 	s.raiseFloor(revision)
 }
 

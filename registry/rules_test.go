@@ -45,7 +45,7 @@ func TestANewClusterBeginsBeyondEarlierOnes(t *testing.T) {
 	if revision, kept := b.r.RevisionAt(5); !kept || revision != first {
 		t.Errorf("the revision long ago is %d, kept %v", revision, kept)
 	}
-	if p := b.r.Messages("ns", "m", 5, 10, b.r.clusterMS); len(p.Messages) != 1 || p.Gap != nil {
+	if p := b.r.Messages("ns", "m", 5, 10, b.r.core.ClusterMS); len(p.Messages) != 1 || p.Gap != nil {
 		t.Errorf("a reader of an earlier cluster sees %d messages, gap %v", len(p.Messages), p.Gap)
 	}
 	b.check()
@@ -75,7 +75,7 @@ func TestNewerRulesAreRefusedByName(t *testing.T) {
 		t.Errorf("replayed entry: %v", err)
 	}
 	s := newState()
-	s.rules = LatestRules + 1
+	s.core.Rules = LatestRules + 1
 	if err := newState().Load(KindMeta, []byte(metaKey), s.appendMeta(nil)); !errors.Is(err, ErrNewerRules) {
 		t.Errorf("record: %v", err)
 	}
@@ -93,7 +93,7 @@ func TestTimeComesBackFromAWrongClock(t *testing.T) {
 	noon := b.wall
 	b.wall += 60_000
 	b.applyOne(&Evict{NS: "ns", ID: "after"})
-	if got := b.r.wall; got != b.wall {
+	if got := b.r.core.Wall; got != b.wall {
 		t.Errorf("the time is %d, want %d", got, b.wall)
 	}
 	revision, kept := b.r.RevisionAt(noon)
@@ -102,9 +102,9 @@ func TestTimeComesBackFromAWrongClock(t *testing.T) {
 		t.Errorf("alive a minute ago: %d leases, want 3", len(page.Leases))
 	}
 	b.wall -= wallStepBack / 2 // clocks that differ a little
-	last := b.r.wall
-	if b.entry(); b.r.wall < last {
-		t.Errorf("the time went back from %d to %d", last, b.r.wall)
+	last := b.r.core.Wall
+	if b.entry(); b.r.core.Wall < last {
+		t.Errorf("the time went back from %d to %d", last, b.r.core.Wall)
 	}
 	for range 4 {
 		b.r.events.forgetOldest()
@@ -139,7 +139,7 @@ func TestAnAckUpToSparesWhatWasGivenBack(t *testing.T) {
 		t.Errorf("acked %d, pending %d, want 2 and 1", r.Mail.Acked, r.Mail.Pending)
 	}
 	b.passTime(time.Second)
-	if p := b.r.Messages("ns", "m", last, 10, b.r.clusterMS); len(p.Messages) != 1 || p.Messages[0].ID != messageID(1) {
+	if p := b.r.Messages("ns", "m", last, 10, b.r.core.ClusterMS); len(p.Messages) != 1 || p.Messages[0].ID != messageID(1) {
 		t.Errorf("what was given back does not come again: %+v", p)
 	}
 	if r, _ := b.applyOne(&Ack{NS: "ns", ID: "m", Messages: []MessageID{messageID(1)}}); r.Mail.Acked != 1 {
@@ -200,11 +200,11 @@ func TestAGapOutlivesItsMailbox(t *testing.T) {
 		t.Fatal("the mailbox is not forgotten yet")
 	}
 	want := Gap{lost, lost}
-	if p := b.r.Messages("ns", "m", 0, 10, b.r.clusterMS); p.Gap == nil || *p.Gap != want {
+	if p := b.r.Messages("ns", "m", 0, 10, b.r.core.ClusterMS); p.Gap == nil || *p.Gap != want {
 		t.Errorf("gap %v, want %v", p.Gap, want)
 	}
 	b.send(newSend(2))
-	if p := b.r.Messages("ns", "m", 0, 10, b.r.clusterMS); len(p.Messages) != 1 || p.Gap == nil || *p.Gap != want {
+	if p := b.r.Messages("ns", "m", 0, 10, b.r.core.ClusterMS); len(p.Messages) != 1 || p.Gap == nil || *p.Gap != want {
 		t.Errorf("with a later message: %d messages, gap %v, want %v", len(p.Messages), p.Gap, want)
 	}
 	b.check()

@@ -32,7 +32,7 @@ func (*Serve) decode(r *reader, _ commandKind) Command {
 // what is kept.
 func (c *Serve) apply(s *State) Result {
 	switch {
-	case c.Term != s.term:
+	case c.Term != s.core.Term:
 		return s.unchangedResult(WrongTerm)
 	case s.clusterID != "" && c.ClusterID != s.clusterID:
 		return s.unchangedResult(ForeignCluster)

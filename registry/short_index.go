@@ -25,7 +25,7 @@ func ShortIndex(revision, origin uint64) uint64 {
 // inferOrigin makes up for restores before originRules, which left no record. They show in indexes
 // that are ahead of the clock. Other clusters keep their origin, so that no index goes back.
 func (s *State) inferOrigin() {
-	if ShortIndex(s.revision, s.first) > FirstRevision(s.wall)/shortening {
-		s.origin = s.revision
+	if ShortIndex(s.core.Revision, s.first) > FirstRevision(s.core.Wall)/shortening {
+		s.origin = s.core.Revision
 	}
 }

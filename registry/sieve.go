@@ -270,5 +270,5 @@ func (s *State) SiftEvents(sv *Sieve, after uint64, limit int) (events []Event, 
 	if next < g.count {
 		return events, g.at(next - 1).revision, true
 	}
-	return events, s.revision, true
+	return events, s.core.Revision, true
 }

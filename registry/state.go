@@ -3,6 +3,7 @@ package registry
 import (
 	"hash/maphash"
 
+	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/record"
 	"github.com/rollcall/rollcall/registry/internal/slotset"
@@ -11,19 +12,13 @@ import (
 // State is the replicated state: live leases, certificates, the newest events, mailboxes,
 // and the indexes to find them. It has no lock. Methods that only read may run concurrently.
 type State struct {
-	index     uint64 // Raft index of the last entry applied
-	term      uint64 // its Raft term
-	revision  uint64
-	clusterMS uint64
-	wall      int64 // wall time of the last entry; see nextWall
+	core      core.State
 	clusterID string
-	rules     uint32     // level, see LatestRules
 	first     uint64     // revision at which the cluster began
 	origin    uint64     // see IndexOrigin; 0 stands for first
 	retention Retention  // as it was set, 0 for a default
 	kept      Retention  // the same with the defaults in place
 	check     checkpoint // of the last Check
-	sum       uint64     // see Digest
 	unserved  bool       // restored, and no Serve since
 
 	leases       slab
@@ -47,7 +42,6 @@ type State struct {
 	replay replay
 	entry  entryContext
 	timer  timer
-	faults Faults
 }
 
 // checkpoint is a digest and the index at which it was taken.
@@ -57,7 +51,7 @@ type checkpoint struct{ index, digest uint64 }
 type entryContext struct {
 	proposer string
 	moment   moment
-	wall     int64 // wall time for renewals; in a replay it differs from State.wall
+	wall     int64 // wall time for renewals; in a replay it differs from core.Wall
 	again    bool  // the entry is replayed: only renewals have an effect
 	unheard  bool  // nobody needs the results of beats
 	inTxn    bool  // the command is a step of a Txn, so a Leave does not come from the holder
@@ -113,17 +107,17 @@ func newState() *State {
 }
 
 // Revision returns the number of committed changes.
-func (s *State) Revision() uint64 { return s.revision }
+func (s *State) Revision() uint64 { return s.core.Revision }
 
 // Index returns the Raft index of the last applied entry. After a load it is the index of
 // the image, and does not change while older entries are replayed.
-func (s *State) Index() uint64 { return s.index }
+func (s *State) Index() uint64 { return s.core.Index }
 
 // ClusterID returns the id of the cluster, "" before it was founded.
 func (s *State) ClusterID() string { return s.clusterID }
 
 // Now returns the cluster time in milliseconds, and the wall time of the last entry.
-func (s *State) Now() (clusterMS uint64, wall int64) { return s.clusterMS, s.wall }
+func (s *State) Now() (clusterMS uint64, wall int64) { return s.core.ClusterMS, s.core.Wall }
 
 // Len returns the number of live leases.
 func (s *State) Len() int { return s.leases.live }
@@ -221,28 +215,28 @@ func (*Check) encode(dst []byte) []byte            { return kindCheck.append(dst
 func (*Check) decode(*reader, commandKind) Command { return &Check{} }
 
 func (*Check) apply(s *State) Result {
-	s.check = checkpoint{s.index, s.Digest()}
+	s.check = checkpoint{s.core.Index, s.Digest()}
 	return s.unchangedResult(OK)
 }
 
 // Digest returns the incremental digest of the logical state.
 func (s *State) Digest() uint64 {
-	h := digest.Mix(s.sum, s.revision)
-	h = digest.Mix(h, s.clusterMS)
-	h = digest.Mix(h, uint64(s.wall))
+	h := digest.Mix(s.core.Sum, s.core.Revision)
+	h = digest.Mix(h, s.core.ClusterMS)
+	h = digest.Mix(h, uint64(s.core.Wall))
 	h = digest.MixString(h, s.clusterID)
 	h = digest.Mix(digest.Mix(h, s.events.dropped.revision), uint64(s.events.dropped.wall))
 	if s.unserved {
 		h = digest.Mix(h, 1)
 	}
-	if s.rules > 0 {
-		h = digest.Mix(digest.Mix(h, uint64(s.rules)), s.first)
+	if s.core.Rules > 0 {
+		h = digest.Mix(digest.Mix(h, uint64(s.core.Rules)), s.first)
 	}
 	if s.origin > 0 {
 		h = digest.Mix(h, s.origin)
 	}
-	if s.rules >= TokenRules {
-		h = digest.MixString(h, string(s.policy.appendMeta(nil, s.rules)))
+	if s.core.Rules >= TokenRules {
+		h = digest.MixString(h, string(s.policy.appendMeta(nil, s.core.Rules)))
 	}
 	for _, v := range s.retention.values() {
 		h = digest.Mix(h, v)

@@ -56,7 +56,7 @@ func (*AddTicketKey) decode(r *reader, _ commandKind) Command {
 
 func (c *AddTicketKey) apply(s *State) Result {
 	k := c.Key
-	k.CreatedAt, k.RevokedAt = s.wall, 0
+	k.CreatedAt, k.RevokedAt = s.core.Wall, 0
 	switch old, known := s.TicketKey(k.NS, k.ID); {
 	case known && old.RevokedAt != 0:
 		return s.unchangedResult(Ended)
@@ -91,7 +91,7 @@ func (c *RevokeTicketKey) apply(s *State) Result {
 	case k.RevokedAt != 0:
 		return s.unchangedResult(Duplicate)
 	}
-	k.RevokedAt = max(1, s.wall)
+	k.RevokedAt = max(1, s.core.Wall)
 	s.putTicketKey(k)
 	return s.unchangedResult(OK)
 }
@@ -186,7 +186,7 @@ func (s *State) mergeTicketKeys(cluster *Policy) {
 	}
 	for _, k := range slices.Backward(backup) {
 		switch kept, known := findTicketKey(cluster.ticketKeys[k.NS], k.ID); {
-		case known && kept.RevokedAt == 0 && k.RevokedAt != 0, planted && s.faults.RestoreRevivesKey:
+		case known && kept.RevokedAt == 0 && k.RevokedAt != 0, planted && s.core.Faults.RestoreRevivesKey:
 			s.putTicketKey(k)
 		case known:
 		case k.RevokedAt == 0 && k.CreatedAt < cluster.keysTrustedFrom:

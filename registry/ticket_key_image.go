@@ -54,11 +54,11 @@ func (s *State) setTicketKeys(ns string, keys []TicketKey) {
 func (s *State) indexTicketKeys(ns string, keys []TicketKey) {
 	old := s.policy.ticketKeys[ns]
 	if len(old) > 0 {
-		s.sum -= digestTicketKeys(old)
+		s.core.Sum -= digestTicketKeys(old)
 		delete(s.policy.ticketKeys, ns)
 	}
 	if len(keys) > 0 {
-		s.sum += digestTicketKeys(keys)
+		s.core.Sum += digestTicketKeys(keys)
 		s.policy.ticketKeys[ns] = keys
 	}
 	if s.bindings[ns] += countActive(keys) - countActive(old); s.bindings[ns] == 0 {

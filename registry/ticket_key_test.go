@@ -48,10 +48,10 @@ func TestRevokedTicketKeyStaysRevoked(t *testing.T) {
 	b.wantCode(Duplicate, addKey("ns", "a"))
 	b.wantCode(TooManyTokens, addKey("ns", "f"))
 	b.wantCode(NotFound, &RevokeTicketKey{"other", "a"})
-	valid := b.r.sum
+	valid := b.r.core.Sum
 	b.wantCode(OK, &RevokeTicketKey{"ns", "a"}, &RevokeTicketKey{"other", "e"})
-	if b.r.sum == valid || !b.r.Unchanged() || b.r.isAdHoc("ns") || !b.r.isAdHoc("other") {
-		t.Errorf("digest %x, bindings %v", b.r.sum, b.r.bindings)
+	if b.r.core.Sum == valid || !b.r.Unchanged() || b.r.isAdHoc("ns") || !b.r.isAdHoc("other") {
+		t.Errorf("digest %x, bindings %v", b.r.core.Sum, b.r.bindings)
 	}
 	b.wantCode(Duplicate, &RevokeTicketKey{"ns", "a"})
 	b.wantCode(Ended, addKey("ns", "a"))

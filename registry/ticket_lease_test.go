@@ -43,7 +43,7 @@ func TestTheLeasesOfTicketsNeitherBeginNorPreventAHold(t *testing.T) {
 // A leader of an earlier release proposes such a Hold, which all replicas must apply alike.
 func TestHeldLeasesOfTicketsExpireAndCountForNothing(t *testing.T) {
 	f := newVisitedFleet(t, third)
-	hold := &Hold{Term: f.r.term, NS: "ns", Service: "web", MaxMS: 60_000}
+	hold := &Hold{Term: f.r.core.Term, NS: "ns", Service: "web", MaxMS: 60_000}
 	for _, epoch := range f.epochs[20:] {
 		hold.Burials = append(hold.Burials, Burial{Epoch: epoch})
 	}

@@ -149,7 +149,7 @@ func (d details) ties() (s Spec) {
 func (s *State) resolveTies(c Grant) (*Grant, Code) {
 	if p := &c.Spec.Parent; c.Spec.IsChild() {
 		slot, alive := s.findID(parentNamespace(c.NS), p.ID)
-		if !alive || s.leases.at(slot).epoch != p.Epoch && !(planted && s.faults.OldParentAccepted) {
+		if !alive || s.leases.at(slot).epoch != p.Epoch && !(planted && s.core.Faults.OldParentAccepted) {
 			return nil, NoParent
 		}
 		parent := s.leases.at(slot)
@@ -219,8 +219,8 @@ func (c *LeaveIdle) apply(s *State) Result {
 	if !alive || s.leases.at(slot).epoch != c.Leave.Epoch {
 		return s.deadEpochResult(c.Leave.NS, c.Leave.ID, c.Leave.Epoch)
 	}
-	if l := s.leases.at(slot); l.seq > c.Seq && !(planted && s.faults.CloseIgnoresSeq) || !c.Always && !l.ties().OnClose.Leaves {
-		return Result{Code: StaleSequence, Revision: s.revision, CurrentSeq: l.seq}
+	if l := s.leases.at(slot); l.seq > c.Seq && !(planted && s.core.Faults.CloseIgnoresSeq) || !c.Always && !l.ties().OnClose.Leaves {
+		return Result{Code: StaleSequence, Revision: s.core.Revision, CurrentSeq: l.seq}
 	}
 	return s.endByCommand(slot, ending{cause: CauseLeft}, EventLeft)
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -108,7 +109,7 @@ func (c *CreateToken) apply(s *State) Result {
 		return s.unchangedResult(TooManyTokens)
 	}
 	t := c.Token
-	t.CreatedAt, t.RevokedAt = s.wall, 0
+	t.CreatedAt, t.RevokedAt = s.core.Wall, 0
 	s.putToken(t, 0)
 	return s.unchangedResult(OK)
 }
@@ -153,8 +154,8 @@ func (c *RevokeToken) apply(s *State) Result {
 	case t.RevokedAt != 0:
 		return s.unchangedResult(Duplicate)
 	}
-	t.RevokedAt = max(1, s.wall)
-	s.putToken(t, addMS(s.clusterMS, endedTokenMS))
+	t.RevokedAt = max(1, s.core.Wall)
+	s.putToken(t, core.AddMS(s.core.ClusterMS, endedTokenMS))
 	return s.unchangedResult(OK)
 }
 
@@ -230,7 +231,7 @@ func (s *State) revokeFirstTokens(hashes [][32]byte) Code {
 		return NoOtherAdmin
 	}
 	for _, hash := range hashes {
-		s.keepRevokedFirst(revokedFirst{hash, cmp.Or(s.FirstTokenRevokedAt(hash), max(1, s.wall))})
+		s.keepRevokedFirst(revokedFirst{hash, cmp.Or(s.FirstTokenRevokedAt(hash), max(1, s.core.Wall))})
 	}
 	return OK
 }
@@ -246,7 +247,7 @@ func (s *State) keepRevokedFirst(f revokedFirst) {
 // hasAdminToken tells whether a stored token can create others.
 func (s *State) hasAdminToken() bool {
 	for _, t := range s.policy.tokens {
-		if t.Role == AdminRole && t.valid(s.wall) && !t.IsBound() {
+		if t.Role == AdminRole && t.valid(s.core.Wall) && !t.IsBound() {
 			return true
 		}
 	}
@@ -257,11 +258,11 @@ func (s *State) hasAdminToken() bool {
 func (s *State) putToken(t Token, forgetAt uint64) {
 	old, kept := s.policy.tokens[t.ID], &keptToken{t, forgetAt}
 	if old != nil {
-		s.sum -= old.digest()
+		s.core.Sum -= old.digest()
 		s.countBindings(old, -1)
 	}
 	s.policy.tokens[t.ID] = kept
-	s.sum += kept.digest()
+	s.core.Sum += kept.digest()
 	s.countBindings(kept, 1)
 	s.image.tokenChanged(t.ID, old != nil)
 }
@@ -271,7 +272,7 @@ func (s *State) forgetToken(t *keptToken) {
 		s.policy.trustedFrom = max(s.policy.trustedFrom, t.CreatedAt+1)
 	}
 	delete(s.policy.tokens, t.ID)
-	s.sum -= t.digest()
+	s.core.Sum -= t.digest()
 	s.countBindings(t, -1)
 	s.image.tokenChanged(t.ID, true)
 }
@@ -280,7 +281,7 @@ func (s *State) forgetToken(t *keptToken) {
 func (s *State) forgetOneEndedToken() bool {
 	var oldest *keptToken
 	for _, t := range s.policy.tokens {
-		if !t.valid(s.wall) && (oldest == nil || byCreation(t, oldest) < 0) {
+		if !t.valid(s.core.Wall) && (oldest == nil || byCreation(t, oldest) < 0) {
 			oldest = t
 		}
 	}
@@ -294,16 +295,16 @@ func (s *State) forgetOneEndedToken() bool {
 // A token expires by the wall time but is forgotten by the cluster time, so that a leader
 // whose clock is years ahead destroys none. The order of the map does not matter.
 func (s *State) ageTokens(before uint64) {
-	if before/ageTokensEvery == s.clusterMS/ageTokensEvery {
+	if before/ageTokensEvery == s.core.ClusterMS/ageTokensEvery {
 		return
 	}
 	for _, t := range s.policy.tokens {
-		switch valid := t.valid(s.wall); {
+		switch valid := t.valid(s.core.Wall); {
 		case valid && t.forgetAt != 0:
 			s.putToken(t.Token, 0)
 		case !valid && t.forgetAt == 0:
-			s.putToken(t.Token, addMS(s.clusterMS, endedTokenMS))
-		case !valid && t.forgetAt <= s.clusterMS:
+			s.putToken(t.Token, core.AddMS(s.core.ClusterMS, endedTokenMS))
+		case !valid && t.forgetAt <= s.core.ClusterMS:
 			s.forgetToken(t)
 		}
 	}
@@ -333,7 +334,7 @@ func (s *State) mergePolicy(cluster *Policy) {
 		}
 	}
 	for id, t := range cluster.tokens {
-		if own := s.policy.tokens[id]; own == nil || own.RevokedAt == 0 && !(planted && s.faults.RestoreRevives) {
+		if own := s.policy.tokens[id]; own == nil || own.RevokedAt == 0 && !(planted && s.core.Faults.RestoreRevives) {
 			s.putToken(t.Token, 0) // the backup has another cluster time; ageTokens begins again
 		}
 	}

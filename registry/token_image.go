@@ -84,7 +84,7 @@ func (s *State) loadToken(id string, r *reader) error {
 		return ErrInconsistent
 	}
 	s.policy.tokens[id] = t
-	s.sum += t.digest()
+	s.core.Sum += t.digest()
 	s.countBindings(t, 1)
 	return nil
 }
@@ -118,16 +118,16 @@ func (s *State) loadPolicyMeta(r *reader) {
 	for range r.Count(len(Token{}.Hash)) {
 		p.revokedFirst = append(p.revokedFirst, revokedFirst{r.tokenHash(), r.Varint()})
 	}
-	if s.rules >= NamespaceRules {
+	if s.core.Rules >= NamespaceRules {
 		p.maxNamespaces = r.Uvarint32()
 	}
-	if s.rules >= TicketRules {
+	if s.core.Rules >= TicketRules {
 		s.replay.keyRecords, p.keysTrustedFrom = r.Uvarint(), r.Varint()
 	}
-	if s.rules >= RemovalRules {
+	if s.core.Rules >= RemovalRules {
 		p.removedServers = r.Texts()
 	}
-	if s.rules >= SenderRules {
+	if s.core.Rules >= SenderRules {
 		p.ownerMail = r.Uvarint()
 	}
 }

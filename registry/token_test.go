@@ -75,14 +75,14 @@ func TestATokenIsCreatedAndRevokedOnce(t *testing.T) {
 	want.CreatedAt = b.wall
 	b.wantCode(Taken, createToken("a", AdminRole))
 	b.wantCode(NotFound, &RevokeToken{ID: "b"})
-	valid := b.r.sum
+	valid := b.r.core.Sum
 	b.wantCode(OK, &RevokeToken{ID: "a"})
 	want.RevokedAt = b.wall
 	b.wantCode(Duplicate, &RevokeToken{ID: "a"}, &CreateToken{want})
 	if got, _ := b.r.Token("a"); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	if b.r.sum == valid {
+	if b.r.core.Sum == valid {
 		t.Error("the digest does not show a revocation")
 	}
 	if !b.r.Unchanged() {

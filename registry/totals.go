@@ -75,7 +75,7 @@ func (s *State) LiveServices() []ServiceTrace {
 	list := make([]ServiceTrace, 0, s.groups.withInstances)
 	for i := range s.groups.list {
 		if g := &s.groups.list[i]; g.instances.all > 0 {
-			list = append(list, ServiceTrace{g.ns.name, g.service, g.instances.first, s.wall, false, false})
+			list = append(list, ServiceTrace{g.ns.name, g.service, g.instances.first, s.core.Wall, false, false})
 		}
 	}
 	return list
@@ -105,7 +105,7 @@ type MailTotals struct {
 // MailTotals returns the totals of all mailboxes, in constant time.
 func (s *State) MailTotals() MailTotals {
 	m := &s.mail
-	return MailTotals{m.deadlines.Len() - m.dead, m.dead, m.weight(s.rules), s.kept.Mail.TotalBytes}
+	return MailTotals{m.deadlines.Len() - m.dead, m.dead, m.weight(s.core.Rules), s.kept.Mail.TotalBytes}
 }
 
 // TombstoneBytes returns the weight of the tombstones, which MailTotals.Bytes leaves out.

@@ -92,7 +92,7 @@ func (c *Txn) apply(s *State) Result {
 	s.entry.inTxn = true
 	for _, step := range c.Then {
 		if g, ok := step.(*Grant); ok {
-			s.grantLease(g, planted && s.faults.TxnPartial)
+			s.grantLease(g, planted && s.core.Faults.TxnPartial)
 		} else {
 			s.applyCommand(step)
 		}

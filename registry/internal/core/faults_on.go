@@ -1,0 +1,6 @@
+//go:build planted
+
+package core
+
+// Planted says that Faults take effect.
+const Planted = true
