@@ -38,7 +38,9 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	s.forgetHolds()
 	s.unblockSlots()
 	s.ageMail()
-	s.ageTokens(before)
+	for _, t := range s.topics {
+		t.EndEntry(before)
+	}
 	out.Revision = s.core.Revision
 	out.Events, s.entry.events = s.entry.events, nil
 	out.Holds, s.entry.begun = s.entry.begun, 0

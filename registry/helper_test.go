@@ -176,11 +176,8 @@ func (s *State) recount() (sum uint64) {
 		e := s.events.at(i)
 		sum += digestEvent(e.revision, e.record)
 	}
-	for _, keys := range s.policy.ticketKeys {
-		sum += digestTicketKeys(keys)
-	}
-	for _, t := range s.policy.tokens {
-		sum += t.digest()
+	for _, t := range s.topics {
+		sum += t.Digest()
 	}
 	for _, c := range s.locks.contenders {
 		sum += c.digest()

@@ -32,8 +32,6 @@ type image struct {
 	services     map[serviceName]bool    // true: the image holds a record of it
 	holds        map[serviceName]bool    // the same
 	sightings    map[serviceName]bool    // the same, by namespace and owner
-	tokens       map[string]bool         // the same, by id
-	ticketKeys   map[string]bool         // the same, by namespace
 	blocked      map[uint64]*blockedSlot // by epoch; nil for one that the image must delete
 	bytes        int
 	mail         mailImage
@@ -49,9 +47,8 @@ type serviceName struct{ ns, service string }
 
 func (m *image) init() {
 	m.services, m.holds = make(map[serviceName]bool), make(map[serviceName]bool)
-	m.tokens, m.blocked = make(map[string]bool), make(map[uint64]*blockedSlot)
+	m.blocked = make(map[uint64]*blockedSlot)
 	m.sightings = make(map[serviceName]bool)
-	m.ticketKeys = make(map[string]bool)
 	m.mail.init()
 }
 
@@ -116,8 +113,9 @@ func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 		out.putHold(name, kept)
 	}
 	out.putMail()
-	out.putTokens()
-	out.putTicketKeys()
+	for _, t := range s.topics {
+		t.Flush(out.Writer)
+	}
 	out.putBlockedSlots()
 	out.putSightings()
 	out.Put(record.KindMeta, []byte(metaKey), s.appendMeta(nil))
@@ -126,7 +124,13 @@ func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 }
 
 // FlushSize returns about how many bytes Flush would pass now.
-func (s *State) FlushSize() int { return s.image.bytes + s.image.mail.bytes }
+func (s *State) FlushSize() int {
+	size := s.image.bytes + s.image.mail.bytes
+	for _, t := range s.topics {
+		size += t.FlushSize()
+	}
+	return size
+}
 
 // flushing is one Flush.
 type flushing struct {
@@ -228,10 +232,7 @@ func (s *State) appendMeta(dst []byte) []byte {
 		if s.origin > 0 {
 			dst = binary.AppendUvarint(dst, s.origin)
 		}
-		if s.core.Rules >= TokenRules {
-			dst = s.policy.appendMeta(dst, s.core.Rules)
-		}
-		return dst
+		return s.appendTopicMeta(dst)
 	}
 	if s.unserved {
 		dst = append(dst, metaUnserved)
@@ -242,7 +243,7 @@ func (s *State) appendMeta(dst []byte) []byte {
 // Bits at the end of the record of the state.
 const (
 	metaUnserved = 1 << iota
-	metaRules    // level and first revision follow, and from TokenRules on the policy
+	metaRules    // level and first revision follow, and at the end the fields of the topics
 	metaOrigin   // the origin of short indexes follows the first revision
 	metaAll      = 1<<iota - 1
 )
@@ -268,9 +269,7 @@ func (s *State) loadMeta(r *reader) {
 	if flags&metaOrigin != 0 {
 		s.origin = r.Uvarint()
 	}
-	if s.core.Rules >= TokenRules {
-		s.loadPolicyMeta(r)
-	}
+	s.loadTopicMeta(r)
 }
 
 // appendLeaseRecord appends the record of a lease without the fields that renewals change.

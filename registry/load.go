@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -23,8 +24,6 @@ type replay struct {
 	events       []loggedEvent
 	contenders   []*contender
 	kept         uint64 // how many events the image must have
-	tokens       uint64 // and how many tokens
-	keyRecords   uint64 // and how many namespaces with ticket keys
 	entered      int    // leases that can be found by epoch and id
 	mail         mailReplay
 	from         uint64 // index of the packed renewals
@@ -53,7 +52,7 @@ func (s *State) Load(kind Kind, key, value []byte) error {
 func (s *State) loadRecord(kind record.Kind, key []byte, r *reader) error {
 	switch kind {
 	case record.KindMeta:
-		return s.loadNamed(string(key), r)
+		return s.loadNamed(key, r)
 	case record.KindLease:
 		if len(key) == 8 {
 			return s.loadLease(binary.BigEndian.Uint64(key), r)
@@ -72,7 +71,8 @@ func (s *State) loadRecord(kind record.Kind, key []byte, r *reader) error {
 	return ErrMalformed
 }
 
-func (s *State) loadNamed(key string, r *reader) error {
+func (s *State) loadNamed(rawKey []byte, r *reader) error {
+	key := string(rawKey)
 	if key == metaKey {
 		s.replay.meta = true
 		s.loadMeta(r)
@@ -83,12 +83,6 @@ func (s *State) loadNamed(key string, r *reader) error {
 	}
 	if len(key) == len(gapPrefix)+8 && strings.HasPrefix(key, gapPrefix) {
 		return s.loadGap(key, r)
-	}
-	if id, ok := strings.CutPrefix(key, tokenPrefix); ok {
-		return s.loadToken(id, r)
-	}
-	if ns, ok := strings.CutPrefix(key, ticketKeysPrefix); ok {
-		return s.loadTicketKeys(ns, r)
 	}
 	if strings.HasPrefix(key, blockedPrefix) {
 		return s.loadBlockedSlot(key, r)
@@ -102,7 +96,7 @@ func (s *State) loadNamed(key string, r *reader) error {
 	}
 	service, ok := cutName(key, servicePrefix)
 	if !ok {
-		return ErrMalformed
+		return s.loadTopicRecord(record.KindMeta, rawKey, r)
 	}
 	if s.replay.services == nil {
 		s.replay.services = make(map[serviceName]uint64)
@@ -131,8 +125,8 @@ func (s *State) loadCertificate(revision uint64, r *reader) error {
 // together. The error is [ErrInconsistent].
 func (s *State) Loaded() error {
 	for _, step := range [...]func() error{
-		s.settleMeta, s.settleLeases, s.settleServices, s.settleHolds, s.settleCertificates, s.settleEvents, s.settleMail, s.settleTokens,
-		s.settleTicketKeys, s.settleLocks, s.settleSightings,
+		s.settleMeta, s.settleLeases, s.settleServices, s.settleHolds, s.settleCertificates, s.settleEvents, s.settleMail, s.settleTopics,
+		s.settleLocks, s.settleSightings,
 	} {
 		if err := step(); err != nil {
 			return fmt.Errorf("finish load: %w", err)
@@ -411,9 +405,11 @@ func (s *State) restart(c Restoration) {
 	s.forgetAllEvents()
 	s.capBirthMoments()
 	s.jumpOffsets()
-	s.policy.removedServers = nil // a recovery begins a new cluster, perhaps on one of them
+	for _, t := range s.topics {
+		t.Restored()
+	}
 	if c.Policy != nil {
-		s.mergePolicy(c.Policy)
+		s.policy.Merge((*policy.Snapshot)(c.Policy))
 	}
 	for number := range s.groups.list {
 		if s.groups.at(uint32(number)).leases > 0 {

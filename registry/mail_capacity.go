@@ -21,7 +21,7 @@ func (s *State) checkCapacity(ns string, d demand, freed uint64) Code {
 	if s.core.Rules == 0 {
 		d.mailboxes = 0
 	}
-	switch quota := s.policy.quotas.MailBytes; {
+	switch quota := s.policy.Limits.Quotas.MailBytes; {
 	case s.mail.weight(s.core.Rules)-freed+d.bytes+d.mailboxes > s.kept.Mail.TotalBytes:
 		return MailboxFull
 	case quota != 0 && s.mail.used[ns]-freed+d.bytes > quota:

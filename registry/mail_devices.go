@@ -139,7 +139,7 @@ func (s *State) copyWaiting(b *mailbox, device uint32, owner string) {
 		return
 	}
 	s.entry.copied += len(home.pending)
-	quota, backlogs, began := s.policy.quotas.MailBytes, s.newBacklogs(b.NS), s.core.Revision
+	quota, backlogs, began := s.policy.Limits.Quotas.MailBytes, s.newBacklogs(b.NS), s.core.Revision
 	for _, slot := range home.pending {
 		m := s.mail.at(slot)
 		if m.marks&original == 0 || s.mail.knows(b, m.id) {

@@ -53,12 +53,12 @@ func (*LimitOwnerMail) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *LimitOwnerMail) apply(s *State) Result {
-	s.policy.ownerMail = c.Bytes
+	s.policy.Limits.OwnerMail = c.Bytes
 	return s.unchangedResult(OK)
 }
 
 // OwnerMailLimit returns the limit of LimitOwnerMail, in bytes. It has no effect below SenderRules.
-func (s *State) OwnerMailLimit() uint64 { return cmp.Or(s.policy.ownerMail, DefaultOwnerMail) }
+func (s *State) OwnerMailLimit() uint64 { return cmp.Or(s.policy.Limits.OwnerMail, DefaultOwnerMail) }
 
 // admitMail makes space for a number of originals and copies with a body of that size, or returns
 // the code of a refusal. measure returns their demand. After Busy, the next attempt continues where

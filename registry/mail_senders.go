@@ -5,6 +5,7 @@ import (
 	"strings"
 	"unique"
 
+	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/record"
 	"github.com/rollcall/rollcall/registry/internal/slotset"
@@ -12,7 +13,7 @@ import (
 
 // SenderRules is the rules level from which messages name their senders, and LimitOwnerMail and
 // DeleteMail may be proposed.
-const SenderRules = 4
+const SenderRules = core.SenderRules
 
 // The prefixes of a sender. Mail without a sender is charged to "".
 const (

@@ -273,7 +273,7 @@ func TestIdleDevicesOfATicketShareALimit(t *testing.T) {
 
 func TestOwnerMailHasNoLimitBelowSenderRules(t *testing.T) {
 	b, eve := newOwnerMail(t), ticketid.Prefix("eve")
-	b.r.policy.ownerMail = 2 * each // stands for a default that is quickly reached
+	b.r.policy.Limits.OwnerMail = 2 * each // stands for a default that is quickly reached
 	b.enter("eve", eve+"1", eve+"2")
 	for n := range 3 {
 		b.deliver(toRoom(n+1), 2, 0)

@@ -1,9 +1,13 @@
 package registry
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/rollcall/rollcall/registry/internal/core"
+)
 
 // NamespaceRules is the rules level from which LimitNamespaces may be proposed.
-const NamespaceRules = 3
+const NamespaceRules = core.NamespaceRules
 
 // defaultNamespace is the namespace of requests that name none.
 const defaultNamespace = "default"
@@ -33,12 +37,12 @@ func (*LimitNamespaces) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *LimitNamespaces) apply(s *State) Result {
-	s.policy.maxNamespaces = c.Max
+	s.policy.Limits.MaxNamespaces = c.Max
 	return s.unchangedResult(OK)
 }
 
 // MaxNamespaces returns the limit that LimitNamespaces has set.
-func (s *State) MaxNamespaces() uint32 { return s.policy.maxNamespaces }
+func (s *State) MaxNamespaces() uint32 { return s.policy.Limits.MaxNamespaces }
 
 // AdmitsNamespace reports whether LimitNamespaces allows a lease or message in ns.
 func (s *State) AdmitsNamespace(ns string) bool { return !s.overNamespaceLimit(ns) }
@@ -46,7 +50,7 @@ func (s *State) AdmitsNamespace(ns string) bool { return !s.overNamespaceLimit(n
 // overNamespaceLimit reports whether a lease or message in ns would open one ad hoc namespace
 // too many.
 func (s *State) overNamespaceLimit(ns string) bool {
-	limit := s.policy.maxNamespaces
+	limit := s.policy.Limits.MaxNamespaces
 	if limit == 0 || s.groups.namespaces[ns] != nil || s.mail.used[ns] > 0 || s.locks.blockedIn[ns] > 0 || !s.isAdHoc(ns) {
 		return false
 	}
@@ -73,21 +77,9 @@ func (s *State) overNamespaceLimit(ns string) bool {
 }
 
 func (s *State) isAdHoc(ns string) bool {
-	return ns != defaultNamespace && s.bindings[ns] == 0 && !isHidden(ns)
+	return ns != defaultNamespace && !s.policy.IsBound(ns) && !isHidden(ns)
 }
 
 // BoundNamespaces returns the number of namespaces to which tokens or ticket keys are bound, not
 // counting revoked ones.
-func (s *State) BoundNamespaces() int { return len(s.bindings) }
-
-// countBindings adds a token to s.bindings (delta 1), or removes it (delta -1).
-func (s *State) countBindings(t *keptToken, delta int) {
-	if t.RevokedAt != 0 {
-		return
-	}
-	for _, ns := range t.Namespaces {
-		if s.bindings[ns] += delta; s.bindings[ns] == 0 {
-			delete(s.bindings, ns)
-		}
-	}
-}
+func (s *State) BoundNamespaces() int { return s.policy.BoundNamespaces() }

@@ -1,16 +1,11 @@
 package registry
 
-import "encoding/binary"
+import "github.com/rollcall/rollcall/registry/internal/policy"
 
 // Quotas limits what each namespace may have; 0 is no limit. A quota refuses only new ids
 // and new messages, with OverQuota. It never refuses a renewal, a takeover, a repeated
 // request or a Requeue, and a lower one ends nothing.
-type Quotas struct {
-	Leases uint32 // live leases and blocked slots of locks
-	// MailBytes limits pending messages and dead letters. Each counts with its body and
-	// 128 bytes, so that empty messages are limited, too.
-	MailBytes uint64
-}
+type Quotas policy.Quotas
 
 // SetQuotas sets the quotas. It is no part of Serve, because the cluster may reach
 // TokenRules in the middle of a term. The codes are OK and RulesTooOld.
@@ -21,30 +16,24 @@ func (*SetQuotas) effect() effect { return changesRecords }
 func (*SetQuotas) size() int      { return fixedSize }
 
 func (c *SetQuotas) encode(dst []byte) []byte {
-	return c.Quotas.append(kindSetQuotas.append(dst))
+	return policy.Quotas(c.Quotas).Append(kindSetQuotas.append(dst))
 }
 
 func (*SetQuotas) decode(r *reader, _ commandKind) Command {
-	return &SetQuotas{Quotas: r.quotas()}
+	return &SetQuotas{Quotas: Quotas(policy.ReadQuotas(&r.Reader))}
 }
 
 func (c *SetQuotas) apply(s *State) Result {
-	s.policy.quotas = c.Quotas
+	s.policy.Limits.Quotas = policy.Quotas(c.Quotas)
 	return s.unchangedResult(OK)
 }
 
-func (q Quotas) append(dst []byte) []byte {
-	return binary.AppendUvarint(binary.AppendUvarint(dst, uint64(q.Leases)), q.MailBytes)
-}
-
-func (r *reader) quotas() Quotas { return Quotas{Leases: r.Uvarint32(), MailBytes: r.Uvarint()} }
-
 // Quotas returns the quotas that are in force.
-func (s *State) Quotas() Quotas { return s.policy.quotas }
+func (s *State) Quotas() Quotas { return Quotas(s.policy.Limits.Quotas) }
 
 // overLeaseQuota tells whether a namespace has no room for one more lease.
 func (s *State) overLeaseQuota(ns string) bool {
-	quota := s.policy.quotas.Leases
+	quota := s.policy.Limits.Quotas.Leases
 	if quota == 0 {
 		return false
 	}

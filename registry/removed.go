@@ -1,17 +1,17 @@
 package registry
 
 import (
-	"slices"
-
+	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // RemovalRules is the rules level from which RecordRemoval may be proposed.
-const RemovalRules = 4
+const RemovalRules = core.RemovalRules
 
 // MaxRemovedServers is how many removed servers a cluster remembers; the oldest gives way. It is
 // part of the rules.
-const MaxRemovedServers = 256
+const MaxRemovedServers = policy.MaxRemovedServers
 
 // RecordRemoval records that the operator has removed a server of Raft, so that no later leader
 // adds it again. It makes no revision. The codes are OK, Duplicate and RulesTooOld.
@@ -30,14 +30,9 @@ func (*RecordRemoval) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *RecordRemoval) apply(s *State) Result {
-	removed := s.policy.removedServers
-	if slices.Contains(removed, c.Server) {
-		return s.unchangedResult(Duplicate)
-	}
-	s.policy.removedServers = append(slices.Clone(removed[max(0, len(removed)+1-MaxRemovedServers):]), c.Server)
-	return s.unchangedResult(OK)
+	return s.unchangedResult(policyCodes[s.policy.RecordRemoval(c.Server)])
 }
 
 // RemovedServers returns the servers that RecordRemoval has recorded, oldest first. The slice is
 // shared and never changes.
-func (s *State) RemovedServers() []string { return s.policy.removedServers }
+func (s *State) RemovedServers() []string { return s.policy.RemovedServers() }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/internal/record"
 	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
@@ -35,8 +36,9 @@ type State struct {
 	locks        lockTable
 	families     families
 	owners       ownerTable
-	policy       Policy
-	bindings     map[string]int // by namespace: its ticket keys and the tokens that are bound to it, unless revoked
+
+	policy *policy.Store
+	topics []core.Topic // see initTopics
 
 	image  image
 	replay replay
@@ -97,9 +99,7 @@ func newState() *State {
 	s.events.init(s.hashID)
 	s.mail.init()
 	s.locks, s.families, s.owners = newLockTable(), newFamilies(), newOwnerTable()
-	s.policy.tokens = make(map[string]*keptToken)
-	s.policy.ticketKeys = make(map[string][]TicketKey)
-	s.bindings = make(map[string]int)
+	s.initTopics()
 	s.pingedAt = make(map[uint64]uint64)
 	s.image.init()
 	s.setRetention(Retention{})
@@ -235,8 +235,8 @@ func (s *State) Digest() uint64 {
 	if s.origin > 0 {
 		h = digest.Mix(h, s.origin)
 	}
-	if s.core.Rules >= TokenRules {
-		h = digest.MixString(h, string(s.policy.appendMeta(nil, s.core.Rules)))
+	if meta := s.appendTopicMeta(nil); len(meta) > 0 {
+		h = digest.MixString(h, string(meta))
 	}
 	for _, v := range s.retention.values() {
 		h = digest.Mix(h, v)

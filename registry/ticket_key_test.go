@@ -3,9 +3,13 @@ package registry
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 )
+
+// maxNamespaceTicketKeys is how many keys a namespace keeps. It is part of the rules.
+const maxNamespaceTicketKeys = 32
 
 func newKeyBench(t testing.TB) *bench {
 	b := newBench(t)
@@ -51,7 +55,7 @@ func TestRevokedTicketKeyStaysRevoked(t *testing.T) {
 	valid := b.r.core.Sum
 	b.wantCode(OK, &RevokeTicketKey{"ns", "a"}, &RevokeTicketKey{"other", "e"})
 	if b.r.core.Sum == valid || !b.r.Unchanged() || b.r.isAdHoc("ns") || !b.r.isAdHoc("other") {
-		t.Errorf("digest %x, bindings %v", b.r.core.Sum, b.r.bindings)
+		t.Errorf("digest %x, %d bound namespaces", b.r.core.Sum, b.r.BoundNamespaces())
 	}
 	b.wantCode(Duplicate, &RevokeTicketKey{"ns", "a"})
 	b.wantCode(Ended, addKey("ns", "a"))
@@ -93,7 +97,8 @@ func TestNewClusterGetsTheTicketKeysOfABackup(t *testing.T) {
 	b.passDays(1)
 	b.wantCode(OK, addKey("ns", "b"), addKey("ns", "own"))
 	b.restart(lost.saved(), Restoration{Policy: b.r.Policy()})
-	if got, _ := b.r.TicketKey("ns", "b"); got.RevokedAt == 0 || countActive(b.r.TicketKeys("ns")) != 2 {
+	active := slices.DeleteFunc(b.r.AllTicketKeys(), func(k TicketKey) bool { return k.RevokedAt != 0 })
+	if got, _ := b.r.TicketKey("ns", "b"); got.RevokedAt == 0 || len(active) != 2 {
 		t.Errorf("the keys are %v", b.r.TicketKeys("ns"))
 	}
 }
@@ -102,7 +107,7 @@ func TestLostTicketKeysAreNoticed(t *testing.T) {
 	b := newKeyBench(t)
 	b.wantCode(OK, addKey("ns", "a"))
 	d := b.saved()
-	delete(d.records, string(rune(KindMeta))+ticketKeysPrefix+"ns")
+	delete(d.records, string(rune(KindMeta))+"ticketkeysns")
 	if _, err := d.load(); !errors.Is(err, ErrInconsistent) {
 		t.Errorf("got %v", err)
 	}

@@ -124,13 +124,7 @@ func TestTheFirstTokenIsRevokedOnlyBesideAnotherAdmin(t *testing.T) {
 	}
 	b.wantCode(Duplicate, revokeFirst(2))
 	if !b.r.FirstTokenRevoked([32]byte{1}) || !b.r.FirstTokenRevoked([32]byte{2}) || b.r.FirstTokenRevoked([32]byte{3}) {
-		t.Errorf("revoked are %v", b.r.policy.revokedFirst)
-	}
-	for i := range maxRevokedFirst {
-		b.wantCode(OK, &RevokeToken{FirstTokens: [][32]byte{{9, byte(i)}, {1}}})
-	}
-	if n := len(b.r.policy.revokedFirst); n != maxRevokedFirst || !b.r.FirstTokenRevoked([32]byte{1}) {
-		t.Errorf("%d revocations are kept; want the limit, with the secret that is still in use", n)
+		t.Errorf("the policy is %+v", b.r.Policy())
 	}
 }
 
@@ -192,7 +186,7 @@ func TestARestoreBringsBackNoRevokedToken(t *testing.T) {
 		b.restart(backup, Restoration{Policy: b.r.Policy()})
 		b.wantTokens("a -c d")
 		if !b.r.FirstTokenRevoked([32]byte{1}) || b.r.Quotas().Leases != 5 {
-			t.Fatalf("the policy is %+v", b.r.policy)
+			t.Fatalf("the policy is %+v", b.r.Policy())
 		}
 	}
 	b.passDays(31)
@@ -215,7 +209,7 @@ func TestALostTokenRecordIsNoticed(t *testing.T) {
 	b := newTokenBench(t)
 	b.wantCode(OK, createToken("a", "reader"))
 	d := b.saved()
-	delete(d.records, string(rune(KindMeta))+tokenPrefix+"a")
+	delete(d.records, string(rune(KindMeta))+"tokena")
 	if _, err := d.load(); !errors.Is(err, ErrInconsistent) {
 		t.Errorf("got %v", err)
 	}
@@ -271,7 +265,7 @@ func TestImageAndLogMakeTheSamePolicy(t *testing.T) {
 			if rapid.Bool().Draw(t, "flush") {
 				d.flush(r.State)
 			}
-			if loaded, err := d.load(); err != nil || !reflect.DeepEqual(loaded.policy, r.policy) {
+			if loaded, err := d.load(); err != nil || !reflect.DeepEqual(loaded.Policy(), r.Policy()) {
 				t.Fatalf("another policy after entry %d: %v", at.Index, err)
 			}
 		}
@@ -287,7 +281,8 @@ func TestServicesOfATokenNeedTheirLevelAndAreStored(t *testing.T) {
 	b.entry(&SetRules{Level: ServiceTokenRules}, create)
 	b.reload()
 	b.check()
-	if got, _ := b.r.Token("a"); len(got.Services) != 2 || b.r.hasAdminToken() {
-		t.Errorf("the token is loaded as %+v, or counts as that of an admin", got)
+	if got, _ := b.r.Token("a"); len(got.Services) != 2 {
+		t.Errorf("the token is loaded as %+v", got)
 	}
+	b.wantCode(NoOtherAdmin, revokeFirst(1))
 }

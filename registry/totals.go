@@ -110,19 +110,3 @@ func (s *State) MailTotals() MailTotals {
 
 // TombstoneBytes returns the weight of the tombstones, which MailTotals.Bytes leaves out.
 func (s *State) TombstoneBytes() uint64 { return s.mail.tombstoneWeight() }
-
-// TokenExpiry says when a token expires, in Unix milliseconds.
-type TokenExpiry struct {
-	ID string
-	At int64
-}
-
-// TokenExpiries returns the tokens that have an expiry and are not revoked, in no particular order.
-func (s *State) TokenExpiries() (list []TokenExpiry) {
-	for _, t := range s.policy.tokens {
-		if t.ExpiresAt != 0 && t.RevokedAt == 0 {
-			list = append(list, TokenExpiry{t.ID, t.ExpiresAt})
-		}
-	}
-	return list
-}

@@ -1,0 +1,97 @@
+package policy
+
+import (
+	"encoding/binary"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
+
+// The approximate sizes of an encoded token and ticket key.
+const (
+	tokenRecordSize = 256
+	ticketKeySize   = 192
+)
+
+// Append appends a token without its services.
+func (t *Token) Append(dst []byte) []byte {
+	dst = record.AppendString(record.AppendString(record.AppendString(dst, t.ID), t.Name), t.Role)
+	dst = record.AppendStrings(record.AppendStrings(append(dst, t.Hash[:]...), t.Namespaces), t.IDs)
+	dst = binary.AppendVarint(binary.AppendVarint(dst, t.CreatedAt), t.ExpiresAt)
+	return binary.AppendVarint(record.AppendString(dst, t.CreatedBy), t.RevokedAt)
+}
+
+// ReadToken reads what Token.Append has appended.
+func ReadToken(r *record.Reader) Token {
+	return Token{
+		ID: r.Text(), Name: r.Text(), Role: r.Text(), Hash: ReadHash(r), Namespaces: r.Texts(), IDs: r.Texts(),
+		CreatedAt: r.Varint(), ExpiresAt: r.Varint(), CreatedBy: r.Text(), RevokedAt: r.Varint(),
+	}
+}
+
+// ReadServices reads Token.Services, which is encoded only if it is not empty.
+func ReadServices(r *record.Reader) []string {
+	services := r.Texts()
+	if len(services) == 0 {
+		r.Fail()
+	}
+	return services
+}
+
+// ReadHash reads the hash of a token.
+func ReadHash(r *record.Reader) (hash [32]byte) {
+	copy(hash[:], r.Next(len(hash)))
+	return hash
+}
+
+func (t *keptToken) record() []byte {
+	dst := append(make([]byte, 0, tokenRecordSize), record.Version)
+	dst = binary.AppendUvarint(t.Append(dst), t.forgetAt)
+	if len(t.Services) > 0 {
+		dst = record.AppendStrings(dst, t.Services)
+	}
+	return dst
+}
+
+func (t *keptToken) digest() uint64 { return digest.MixString(digest.SeedC, string(t.record())) }
+
+// Append appends a key.
+func (k *TicketKey) Append(dst []byte) []byte {
+	for _, text := range [...]string{k.ID, k.NS, k.Name, k.Algorithm, k.Public, k.CreatedBy} {
+		dst = record.AppendString(dst, text)
+	}
+	return binary.AppendVarint(binary.AppendVarint(dst, k.CreatedAt), k.RevokedAt)
+}
+
+// ReadTicketKey reads what TicketKey.Append has appended.
+func ReadTicketKey(r *record.Reader) TicketKey {
+	return TicketKey{
+		ID: r.Text(), NS: r.Text(), Name: r.Text(), Algorithm: r.Text(), Public: r.Text(), CreatedBy: r.Text(),
+		CreatedAt: r.Varint(), RevokedAt: r.Varint(),
+	}
+}
+
+func ticketKeysRecord(keys []TicketKey) []byte {
+	dst := binary.AppendUvarint(append(make([]byte, 0, len(keys)*ticketKeySize), record.Version), uint64(len(keys)))
+	for i := range keys {
+		dst = keys[i].Append(dst)
+	}
+	return dst
+}
+
+func digestTicketKeys(keys []TicketKey) uint64 {
+	if len(keys) == 0 {
+		return 0
+	}
+	return digest.MixString(digest.SeedC, string(ticketKeysRecord(keys)))
+}
+
+// Append appends the quotas.
+func (q Quotas) Append(dst []byte) []byte {
+	return record.AppendUvarints(dst, uint64(q.Leases), q.MailBytes)
+}
+
+// ReadQuotas reads what Quotas.Append has appended.
+func ReadQuotas(r *record.Reader) Quotas {
+	return Quotas{Leases: r.Uvarint32(), MailBytes: r.Uvarint()}
+}

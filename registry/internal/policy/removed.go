@@ -1,0 +1,19 @@
+package policy
+
+import "slices"
+
+// MaxRemovedServers is how many removed servers are kept. It is part of the rules.
+const MaxRemovedServers = 256
+
+// RecordRemoval records that a server was removed.
+func (s *Store) RecordRemoval(server string) Code {
+	removed := s.removedServers
+	if slices.Contains(removed, server) {
+		return Duplicate
+	}
+	s.removedServers = append(slices.Clone(removed[max(0, len(removed)+1-MaxRemovedServers):]), server)
+	return OK
+}
+
+// RemovedServers returns the recorded servers, oldest first. The slice is shared and never changes.
+func (s *Store) RemovedServers() []string { return s.removedServers }

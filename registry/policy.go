@@ -1,0 +1,20 @@
+package registry
+
+import "github.com/rollcall/rollcall/registry/internal/policy"
+
+// Policy is the part of the state that says who may use the cluster, and how much: tokens,
+// ticket keys, quotas and removed servers. It outlives a restore; see Restoration.
+type Policy policy.Snapshot
+
+// Policy returns a copy of the tokens and quotas, for a Restoration.
+func (s *State) Policy() *Policy { return (*Policy)(s.policy.Snapshot()) }
+
+var policyCodes = [...]Code{
+	policy.OK:           OK,
+	policy.Duplicate:    Duplicate,
+	policy.NotFound:     NotFound,
+	policy.Taken:        Taken,
+	policy.Revoked:      Ended,
+	policy.TooMany:      TooManyTokens,
+	policy.NoOtherAdmin: NoOtherAdmin,
+}

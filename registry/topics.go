@@ -1,0 +1,51 @@
+package registry
+
+import (
+	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/policy"
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
+
+// initTopics creates the topics. The order of the list is part of the rules and of the format of the
+// meta record, so a new topic goes at the end.
+func (s *State) initTopics() {
+	s.policy = policy.New(&s.core)
+	s.topics = []core.Topic{s.policy}
+}
+
+// appendTopicMeta appends the end of the meta record.
+func (s *State) appendTopicMeta(dst []byte) []byte {
+	for _, t := range s.topics {
+		dst = t.AppendMeta(dst)
+	}
+	return dst
+}
+
+// loadTopicMeta reads what appendTopicMeta has appended.
+func (s *State) loadTopicMeta(r *reader) {
+	rest := r.Reader // a copy, so that r does not escape to the heap for every other record
+	for _, t := range s.topics {
+		t.LoadMeta(&rest)
+	}
+	r.Reader = rest
+}
+
+// loadTopicRecord passes a record to the topic that it belongs to.
+func (s *State) loadTopicRecord(kind record.Kind, key []byte, r *reader) error {
+	for _, t := range s.topics {
+		if known, err := t.Load(kind, key, r.Reader); known {
+			return err
+		}
+	}
+	return ErrMalformed
+}
+
+func (s *State) settleTopics() error {
+	for _, t := range s.topics {
+		if err := t.Loaded(); err != nil {
+			return err
+		}
+		s.core.Sum += t.Digest()
+	}
+	return nil
+}
