@@ -37,14 +37,13 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	s.forgetEvents()
 	s.forgetHolds()
 	s.unblockSlots()
-	s.ageMail()
 	for _, t := range s.topics {
 		t.EndEntry(before)
 	}
 	out.Revision = s.core.Revision
 	out.Events, s.entry.events = s.entry.events, nil
 	out.Holds, s.entry.begun = s.entry.begun, 0
-	out.Mail, s.entry.mail = s.entry.mail, nil
+	out.Mail = asIdentities(s.mail.TakeNotified())
 	out.Locks, s.entry.locks = s.entry.locks, nil
 	return out
 }

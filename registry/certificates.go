@@ -3,6 +3,7 @@ package registry
 import (
 	"cmp"
 
+	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -167,20 +168,20 @@ func (k *certificates) remove(list *certificateList, c *certificate) {
 // DefaultRetention returns the limits that hold until a Serve sets others.
 func DefaultRetention() Retention { return Retention{}.withDefaults() }
 
-// withDefaults returns r with the defaults in place.
+// withDefaults returns r with the defaults in place, except those of Mail.
 func (r Retention) withDefaults() Retention {
 	r.CertificateMS = cmp.Or(r.CertificateMS, defaultCertificateMS)
 	r.CertificateMax = cmp.Or(r.CertificateMax, defaultCertificateMax)
 	r.EventMS = cmp.Or(r.EventMS, defaultEventMS)
 	r.EventMax = cmp.Or(r.EventMax, defaultEventMax)
 	r.EventBytes = cmp.Or(r.EventBytes, defaultEventBytes)
-	r.Mail = r.Mail.withDefaults()
 	return r
 }
 
 // setRetention sets the limits of what is kept.
 func (s *State) setRetention(r Retention) {
 	s.retention, s.kept = r, r.withDefaults()
+	s.mail.SetLimits(mail.Limits(r.Mail))
 }
 
 // forgetCertificates drops certificates that are too old, too many or too large, in bounded steps.

@@ -134,14 +134,17 @@ func (s *State) hasOrphans(epoch uint64) bool {
 	return some && s.core.Rules >= orphanRules
 }
 
-// LimitCascade replaces cascadeStep and copySteps, so that a small simulation has long cascades.
+// LimitCascade replaces the steps of cascades and of mail, so that a small simulation has long cascades.
 // All replicas of a cluster need the same step, so a node never calls it.
-func (r *Replica) LimitCascade(step int) { r.families.step, r.mail.steps = step, step }
+func (r *Replica) LimitCascade(step int) {
+	r.families.step = step
+	r.mail.LimitCatchUp(step)
+}
 
 // Cascading reports whether children wait for an entry to follow their parent, or mailboxes to
 // follow their lease.
 func (s *State) Cascading() bool {
-	return s.families.unsettled.Len() > 0 || s.mail.behind.Len() > 0
+	return s.families.unsettled.Len() > 0 || s.mail.CatchingUp()
 }
 
 // Children returns the live children of an epoch. The state must not change meanwhile.

@@ -3,6 +3,7 @@ package registry
 import (
 	"unsafe"
 
+	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/policy"
 )
 
@@ -21,4 +22,12 @@ func asExpiries(list []policy.TokenExpiry) []TokenExpiry {
 
 func asTicketKeys(list []policy.TicketKey) []TicketKey {
 	return unsafe.Slice((*TicketKey)(unsafe.SliceData(list)), len(list))
+}
+
+func asIdentities(list []mail.Identity) []Identity {
+	return unsafe.Slice((*Identity)(unsafe.SliceData(list)), len(list))
+}
+
+func fromMessageIDs(list []MessageID) []mail.MessageID {
+	return unsafe.Slice((*mail.MessageID)(unsafe.SliceData(list)), len(list))
 }

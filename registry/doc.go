@@ -7,6 +7,10 @@
 // knows how much time a lease has left by this node's lease clock, and which leases a
 // serving leader may propose to bury. A [Replica] is both.
 //
+// Mail and the policy (tokens, ticket keys, quotas) are topics: each has a package under
+// internal with its own state, and implements core.Topic. This package declares their
+// commands and exported types, and passes the work on.
+//
 // The package has no I/O, no clock, no lock and no goroutine. It does not check names
 // and limits, which package api does, but no input makes it panic. Methods that only
 // read may run concurrently.

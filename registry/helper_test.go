@@ -1,16 +1,34 @@
 package registry
 
 import (
+	"encoding/binary"
 	"fmt"
-	"maps"
 	"slices"
 	"testing"
 	"time"
 
 	"pgregory.net/rapid"
 
-	"github.com/rollcall/rollcall/registry/internal/slotset"
+	"github.com/rollcall/rollcall/registry/internal/mail"
 )
+
+// Constants of package mail. They are part of the rules, so the tests pin their values.
+const (
+	messageOverhead = 128
+	mailboxOverhead = 384
+	tombstoneShare  = 8
+	mailSteps       = 1000
+	copySteps       = 5000
+	deliverSteps    = 25_000
+	scanSteps       = 100_000
+	gapsPerIdle     = 10
+	serviceMailbox  = "/service/"
+	ownerMailbox    = "/owner/"
+)
+
+func newBodyKey(number, offset uint64) BodyKey {
+	return BodyKey(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, number), offset))
+}
 
 // bench drives one replica through the codec, as a log would.
 type bench struct {
@@ -114,16 +132,10 @@ func audit(s *State) error {
 	if err := auditLocks(s); err != nil {
 		return err
 	}
-	if err := auditSharing(s); err != nil {
-		return err
-	}
 	if err := auditTotals(s); err != nil {
 		return err
 	}
-	if err := auditSenders(s); err != nil {
-		return err
-	}
-	return auditMail(s)
+	return mail.Audit(s.mail)
 }
 
 // auditEvents checks that the event log finds its events.
@@ -183,7 +195,7 @@ func (s *State) recount() (sum uint64) {
 		sum += c.digest()
 	}
 	s.locks.blocked.Ascend(func(b *blockedSlot) bool { sum += b.digest(); return true })
-	return sum + s.mail.sumDigests()
+	return sum
 }
 
 var (
@@ -398,83 +410,4 @@ func drawMailLimits(t *rapid.T) MailLimits {
 		Tombstones: few.Draw(t, "tombstones"), TombstoneMS: rapid.SampledFrom([]uint64{0, 1000}).Draw(t, "tombstone age"),
 		Dead: few.Draw(t, "dead"), DeadMS: rapid.SampledFrom([]uint64{0, 8000}).Draw(t, "dead age"), Idle: rapid.Uint32Range(1, 2).Draw(t, "idle"),
 	}
-}
-
-// auditMail checks the invariants of mailboxes and messages.
-func auditMail(s *State) error {
-	r := &s.mail
-	bytes, ids, occupied := uint64(0), 0, 0
-	used := make(map[string]uint64)
-	r.each(func(slot uint32, m *message) {
-		ids++
-		if m.state == MessagePending || m.state == MessageDead {
-			bytes += uint64(m.size)
-			used[r.boxes[m.box].NS] += uint64(m.size) + messageOverhead
-		}
-	})
-	if bytes != r.bodies || ids != r.live {
-		return fmt.Errorf("%d messages of %d bytes, counted %d of %d", ids, bytes, r.live, r.bodies)
-	}
-	if !maps.Equal(used, r.used) {
-		return fmt.Errorf("the mail of namespaces is %v, counted %v", used, r.used)
-	}
-	listed := 0
-	for n, b := range r.boxes {
-		if b == nil {
-			continue
-		}
-		if err := auditMailbox(s, b, uint32(n)); err != nil {
-			return fmt.Errorf("mailbox %v: %w", b.Identity, err)
-		}
-		if len(b.pending)+len(b.dead) > 0 {
-			occupied++
-		}
-		listed += len(b.pending) + len(b.dead) + b.tombstones
-	}
-	if listed != ids {
-		return fmt.Errorf("%d messages are listed, %d are there", listed, ids)
-	}
-	if occupied != r.occupied {
-		return fmt.Errorf("%d mailboxes have messages, counted %d", occupied, r.occupied)
-	}
-	for _, a := range []*slotset.Heap{&r.deadlines, &r.aging, &r.idle, &r.gaps.oldest} {
-		if err := a.Audit(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func auditMailbox(s *State, b *mailbox, n uint32) error {
-	r := &s.mail
-	if b.local != n || r.names[b.Identity] != n {
-		return fmt.Errorf("is number %d, at %d", b.local, n)
-	}
-	if slot, alive := s.findID(b.NS, b.ID); alive && s.leases.at(slot).box != n+1 {
-		return fmt.Errorf("its lease knows mailbox %d - 1", s.leases.at(slot).box)
-	}
-	if b.bytes != r.bodyBytes(b.pending) || b.deadBytes != r.bodyBytes(b.dead) {
-		return fmt.Errorf("%d and %d bytes, counted %d and %d", r.bodyBytes(b.pending), r.bodyBytes(b.dead), b.bytes, b.deadBytes)
-	}
-	nacked := slices.DeleteFunc(slices.Clone(b.pending), func(slot uint32) bool { return r.at(slot).attempts == 0 })
-	var tombs, lost int
-	for at := b.oldest; at != 0; at = r.at(at - 1).place {
-		if tombs++; r.at(at-1).state == MessageExpired {
-			lost++
-		}
-		if next := r.at(at - 1).place; next == 0 && at != b.newest {
-			return fmt.Errorf("the newest tombstone is %d, not %d", at, b.newest)
-		}
-	}
-	if !slices.Equal(nacked, b.nacked) || tombs != b.tombstones || lost != len(b.lost) {
-		return fmt.Errorf("nacked %v, listed %v; %d tombstones, %d expired, counted %d, %d", nacked, b.nacked, tombs, lost, b.tombstones, len(b.lost))
-	}
-	for _, q := range []sequence{b.pending, b.dead, b.lost} {
-		for i := 1; i < len(q); i++ {
-			if r.at(q[i-1]).offset >= r.at(q[i]).offset {
-				return fmt.Errorf("offsets out of order in %v", q)
-			}
-		}
-	}
-	return nil
 }

@@ -34,7 +34,6 @@ type image struct {
 	sightings    map[serviceName]bool    // the same, by namespace and owner
 	blocked      map[uint64]*blockedSlot // by epoch; nil for one that the image must delete
 	bytes        int
-	mail         mailImage
 }
 
 // lostRecord names a record that the durable image has and must delete.
@@ -49,7 +48,6 @@ func (m *image) init() {
 	m.services, m.holds = make(map[serviceName]bool), make(map[serviceName]bool)
 	m.blocked = make(map[uint64]*blockedSlot)
 	m.sightings = make(map[serviceName]bool)
-	m.mail.init()
 }
 
 func (m *image) leaseChanged(l *lease) {
@@ -112,7 +110,6 @@ func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 	for name, kept := range s.image.holds {
 		out.putHold(name, kept)
 	}
-	out.putMail()
 	for _, t := range s.topics {
 		t.Flush(out.Writer)
 	}
@@ -125,7 +122,7 @@ func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 
 // FlushSize returns about how many bytes Flush would pass now.
 func (s *State) FlushSize() int {
-	size := s.image.bytes + s.image.mail.bytes
+	size := s.image.bytes
 	for _, t := range s.topics {
 		size += t.FlushSize()
 	}

@@ -1,6 +1,10 @@
 package registry
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/mail"
+)
 
 // LeaseState is the state of a live lease, or of an id whose lease has ended.
 type LeaseState uint8
@@ -167,7 +171,7 @@ type lease struct {
 	born     moment
 	ttl      uint32 // milliseconds; in a free slot, the next free one
 	group    uint32 // namespace and service
-	box      uint32 // mailbox of the id + 1, 0 while it has none
+	box      mail.Link
 	port     uint16
 	state    LeaseState
 	marks    mark
@@ -211,7 +215,7 @@ func newMoment(index uint64, command int) moment {
 func (m moment) index() uint64 { return uint64(m >> momentBits) }
 
 // mark is a set of bits that say what the durable image has of a lease, a certificate, a
-// service, a hold or a message.
+// service or a hold.
 type mark uint8
 
 const (

@@ -124,8 +124,9 @@ func (s *State) completeGrant(r Result) Result {
 	if s.timedBy(r.Lease.Slot) != r.Lease.Slot {
 		r.RemainingMS = s.timer.remaining(r.Lease.Slot)
 	}
-	s.welcome(r.Lease)
-	r.Pending = int(s.pendingCount(s.leases.at(r.Lease.Slot)))
+	l := s.leases.at(r.Lease.Slot)
+	s.mail.Welcome(l.box, r.Lease.NS, r.Lease.ID, r.Lease.Spec.deviceOwner())
+	r.Pending = int(s.mail.Pending(l.box))
 	return r
 }
 
@@ -151,7 +152,7 @@ func (s *State) presentLease(code Code, slot uint32) Result {
 	r := s.unchangedResult(code)
 	r.Lease = new(s.leaseCopy(slot))
 	r.RemainingMS = s.timer.remaining(slot)
-	r.Pending = int(s.pendingCount(s.leases.at(slot)))
+	r.Pending = int(s.mail.Pending(s.leases.at(slot).box))
 	return r
 }
 
@@ -166,7 +167,7 @@ func (s *State) addLease(c *Grant, epoch, replaced uint64) *Lease {
 	*s.leases.at(slot) = lease{
 		packed: pack(c.ID, origin{c.Key, replaced}, &c.Spec), epoch: epoch, granted: s.core.Wall, renewed: s.core.Wall,
 		revision: s.core.Revision, born: s.entry.moment, ttl: c.TTL, marks: c.Spec.tieMarks(),
-		port: c.Spec.Port, state: state, box: s.mail.mailboxNumber(c.NS, c.ID),
+		port: c.Spec.Port, state: state, box: s.mail.LinkFor(c.NS, c.ID),
 	}
 	if c.Spec.Pinged {
 		s.pingedAt[epoch] = s.core.ClusterMS

@@ -31,7 +31,7 @@ func (s *State) endLease(slot uint32, how ending) (*Lease, *Certificate) {
 		s.noteSighting(before, how.cause)
 	}
 	if !how.keepsMail {
-		s.abandonCopies(slot)
+		s.mail.AbandonCopies(s.leases.at(slot).box)
 	}
 	s.removeLease(slot)
 	s.endContender(&c.Certificate)

@@ -146,7 +146,7 @@ func (s *State) applyBeat(slot uint32, seq uint64) BeatResult {
 		if l.state == Held && !s.entry.again && l.marks&child == 0 {
 			s.releaseLease(slot)
 		}
-		return BeatResult{TTL: l.ttl, RemainingMS: l.ttl, Pending: s.pendingCount(l)}
+		return BeatResult{TTL: l.ttl, RemainingMS: l.ttl, Pending: s.mail.Pending(l.box)}
 	case seq > l.seq:
 		return s.beatWithoutEffect(Jump, slot, l.seq)
 	case seq == l.seq && seq > 0:
@@ -164,7 +164,7 @@ func (s *State) applyBeat(slot uint32, seq uint64) BeatResult {
 // beatWithoutEffect returns the result of a beat that did not renew its live lease.
 func (s *State) beatWithoutEffect(code Code, slot uint32, current uint64) BeatResult {
 	l := s.leases.at(slot)
-	return BeatResult{Code: code, TTL: l.ttl, RemainingMS: s.remainingMS(slot), Pending: s.pendingCount(l), Current: current}
+	return BeatResult{Code: code, TTL: l.ttl, RemainingMS: s.remainingMS(slot), Pending: s.mail.Pending(l.box), Current: current}
 }
 
 // recordRenewal updates a lease that is renewed. That makes no event and no revision.

@@ -25,7 +25,6 @@ type replay struct {
 	contenders   []*contender
 	kept         uint64 // how many events the image must have
 	entered      int    // leases that can be found by epoch and id
-	mail         mailReplay
 	from         uint64 // index of the packed renewals
 	at           uint64 // index up to which renewals are applied
 	wall         int64  // of the entry at
@@ -65,8 +64,8 @@ func (s *State) loadRecord(kind record.Kind, key []byte, r *reader) error {
 		if len(key) == 8 {
 			return s.loadEvent(binary.BigEndian.Uint64(key), r)
 		}
-	case record.KindMailbox, record.KindMessage, record.KindBody, record.KindReason:
-		return s.loadMail(kind, key, r)
+	default:
+		return s.loadTopicRecord(kind, key, r)
 	}
 	return ErrMalformed
 }
@@ -77,12 +76,6 @@ func (s *State) loadNamed(rawKey []byte, r *reader) error {
 		s.replay.meta = true
 		s.loadMeta(r)
 		return r.err()
-	}
-	if key == floorKey {
-		return s.loadFloor(r)
-	}
-	if len(key) == len(gapPrefix)+8 && strings.HasPrefix(key, gapPrefix) {
-		return s.loadGap(key, r)
 	}
 	if strings.HasPrefix(key, blockedPrefix) {
 		return s.loadBlockedSlot(key, r)
@@ -125,20 +118,20 @@ func (s *State) loadCertificate(revision uint64, r *reader) error {
 // together. The error is [ErrInconsistent].
 func (s *State) Loaded() error {
 	for _, step := range [...]func() error{
-		s.settleMeta, s.settleLeases, s.settleServices, s.settleHolds, s.settleCertificates, s.settleEvents, s.settleMail, s.settleTopics,
+		s.settleMeta, s.settleLeases, s.settleServices, s.settleHolds, s.settleCertificates, s.settleEvents, s.settleTopics,
 		s.settleLocks, s.settleSightings,
 	} {
 		if err := step(); err != nil {
 			return fmt.Errorf("finish load: %w", err)
 		}
 	}
-	s.replay.services, s.replay.certificates, s.replay.events, s.replay.mail = nil, nil, nil, mailReplay{}
+	s.replay.services, s.replay.certificates, s.replay.events = nil, nil, nil
 	s.replay.entered = 0
 	return nil
 }
 
 func (s *State) settleMeta() error {
-	records := s.leases.live + len(s.replay.services) + len(s.holds) + len(s.replay.certificates) + len(s.replay.events) + len(s.replay.mail.numbers)
+	records := s.leases.live + len(s.replay.services) + len(s.holds) + len(s.replay.certificates) + len(s.replay.events)
 	if !s.replay.meta && records > 0 {
 		return fmt.Errorf("no record of the state itself: %w", ErrInconsistent)
 	}
@@ -404,7 +397,6 @@ func (s *State) restart(c Restoration) {
 	s.dissolveLocks()
 	s.forgetAllEvents()
 	s.capBirthMoments()
-	s.jumpOffsets()
 	for _, t := range s.topics {
 		t.Restored()
 	}
@@ -438,14 +430,4 @@ func (s *State) capBirthMoments() {
 			s.image.leaseChanged(l)
 		}
 	})
-}
-
-// jumpOffsets makes every mailbox continue above all offsets that were ever given.
-func (s *State) jumpOffsets() {
-	for _, b := range s.mail.boxes {
-		if b != nil {
-			s.changeMailbox(b, func(b *mailbox) { b.last = s.core.Revision })
-		}
-	}
-	s.raiseFloor(s.core.Revision)
 }

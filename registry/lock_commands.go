@@ -194,7 +194,7 @@ func (s *State) dissolveLocks() {
 			}
 			s.locks.dequeue(c)
 			s.core.Sum -= c.digest()
-			s.abandonCopies(slot)
+			s.mail.AbandonCopies(s.leases.at(slot).box)
 			s.removeLease(slot)
 		}
 		for _, b := range slots {

@@ -1,12 +1,9 @@
 package registry
 
 import (
-	"cmp"
 	"encoding/binary"
-	"math"
-	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -48,95 +45,9 @@ func (*Send) decode(r *reader, kind commandKind) Command {
 	return &Send{Sender: r.sender(kind == kindSendAs), NS: r.Text(), ID: r.Text(), Message: r.messageID(), TTL: r.Uvarint(), Body: r.content()}
 }
 
-// apply puts a message at the end of a mailbox. A repeated Send changes nothing and gets
-// the current state of the message.
 func (c *Send) apply(s *State) Result {
-	b := s.currentMailbox(c.NS, c.ID)
-	if b != nil {
-		if slot, known := s.mail.find(b, c.Message); known && !(planted && s.core.Faults.DuplicateSendAgain) {
-			return s.withMail(s.unchangedResult(Duplicate), b, &MailResult{Message: s.mail.messageCopy(slot)})
-		}
-	}
-	if !s.kept.Mail.admit(b, uint64(len(c.Body.Data))) {
-		return s.unchangedResult(MailboxFull)
-	}
-	measure := func() demand { return demand{}.add(b, len(c.Body.Data)) }
-	if code := s.admitMail(c.NS, c.Sender, len(c.Body.Data), 1, 0, measure); code != OK {
-		return s.unchangedResult(code)
-	}
-	b = s.prepareMailbox(c.NS, c.ID, b)
-	slot := s.addMessage(b, c, 0)
-	return s.withMail(s.unchangedResult(OK), b, &MailResult{Message: s.mail.messageCopy(slot)})
-}
-
-// prepareMailbox begins a change that fills the mailbox b of an id, and opens it if b is nil. Each
-// mailbox needs a revision of its own, since revisions number and order mailboxes.
-func (s *State) prepareMailbox(ns, id string, b *mailbox) *mailbox {
-	s.core.NextRevision()
-	if b == nil {
-		return s.openMailbox(ns, id)
-	}
-	if b.isEmpty() {
-		s.mail.idle.Remove(b.local)
-	}
-	return b
-}
-
-// withMail adds the MailResult to the result of a command.
-func (s *State) withMail(r Result, b *mailbox, m *MailResult) Result {
-	if b != nil {
-		m.Pending = len(b.pending)
-	}
-	r.Mail = m
-	return r
-}
-
-// addMessage adds the message of a Send. Its body goes to the durable image.
-func (s *State) addMessage(b *mailbox, c *Send, marks mark) uint32 {
-	slot := s.mail.takeSlot()
-	m := s.mail.at(slot)
-	m.id, m.size, m.marks = c.Message, uint32(len(c.Body.Data)), marks
-	m.ttl = uint32(min(c.TTL, math.MaxUint32))
-	s.insertMessage(b, slot, core.AddMS(s.core.ClusterMS, uint64(m.ttl)), s.mail.senders.open(b.NS, c.Sender))
-	s.image.mail.keepBody(s.mail.bodyKey(slot), appendBody(&c.Body, s.core.Wall))
-	return slot
-}
-
-// insertMessage adds the new message in a slot to a mailbox and to every index.
-func (s *State) insertMessage(b *mailbox, slot uint32, until uint64, sender *account) {
-	m := s.mail.at(slot)
-	m.box = b.local
-	s.mail.ids.Insert(s.mail.hash(b.local, m.id), slot)
-	s.enqueue(b, slot, until)
-	s.mail.retainBody(slot)
-	s.mail.senders.add(sender, slot, m, s.core.Revision)
-	s.core.Sum += s.mail.digest(slot)
-	s.mail.deadlines.Add(slot)
-	s.mail.countBody(slot)
-	s.entry.sent++
-	s.image.mail.messageChanged(slot, m)
-}
-
-// enqueue puts a message at the end of its mailbox, with the next offset.
-func (s *State) enqueue(b *mailbox, slot uint32, until uint64) {
-	m := s.mail.at(slot)
-	s.changeMailbox(b, func(b *mailbox) {
-		b.last++
-		b.revision = s.core.Revision
-	})
-	m.offset, m.state, m.until = b.last, MessagePending, until
-	b.pending = append(b.pending, slot)
-	b.bytes += uint64(m.size)
-	s.mail.recordOccupied(b)
-	s.notifyReaders(b)
-}
-
-// notifyReaders adds a mailbox to Outcome.Mail, once for each entry.
-func (s *State) notifyReaders(b *mailbox) {
-	if b.rung != s.core.Index {
-		b.rung = s.core.Index
-		s.entry.mail = append(s.entry.mail, b.Identity)
-	}
+	p := mail.Post{NS: c.NS, Message: mail.MessageID(c.Message), TTL: c.TTL, Body: mail.Body(c.Body), Sender: c.Sender}
+	return newMailResult(s.mail.Send(&p, c.ID))
 }
 
 // Requeue moves a dead letter to the end of its mailbox, and counts its nacks from 0.
@@ -157,46 +68,8 @@ func (*Requeue) decode(r *reader, _ commandKind) Command {
 	return &Requeue{NS: r.Text(), ID: r.Text(), Message: r.messageID()}
 }
 
-// apply puts a dead letter at the end of its mailbox.
 func (c *Requeue) apply(s *State) Result {
-	b := s.currentMailbox(c.NS, c.ID)
-	if b == nil {
-		return s.unchangedResult(NoMessage)
-	}
-	slot, known := s.mail.find(b, c.Message)
-	if !known || s.mail.at(slot).state != MessageDead {
-		return s.unchangedResult(NoMessage)
-	}
-	if !s.kept.Mail.admit(b, uint64(s.mail.at(slot).size)) { // a dead letter already counts for all other limits
-		return s.unchangedResult(MailboxFull)
-	}
-	s.core.NextRevision()
-	s.requeueMessage(b, slot)
-	return s.withMail(s.unchangedResult(OK), b, &MailResult{Message: s.mail.messageCopy(slot)})
-}
-
-// requeueMessage makes a dead letter a pending message with a new offset. Its records keep
-// their keys, which have the first offset.
-func (s *State) requeueMessage(b *mailbox, slot uint32) {
-	s.unlistMessages(b, slot)
-	s.forgetReason(slot)
-	first := s.mail.firstOffset(slot)
-	s.changeMessage(slot, func(m *message) {
-		m.attempts = 0
-		m.marks |= moved
-		s.mail.first[slot] = first
-		s.enqueue(b, slot, core.AddMS(s.core.ClusterMS, uint64(m.ttl)))
-	})
-	s.mail.deadlines.Fix(slot)
-}
-
-// changeMessage changes a message by f, and updates the digest and the durable image.
-func (s *State) changeMessage(slot uint32, f func(*message)) {
-	m := s.mail.at(slot)
-	s.core.Sum -= s.mail.digest(slot)
-	f(m)
-	s.core.Sum += s.mail.digest(slot)
-	s.image.mail.messageChanged(slot, m)
+	return newMailResult(s.mail.Requeue(c.NS, c.ID, mail.MessageID(c.Message)))
 }
 
 // Ack ends messages: all up to an offset, or those in Messages. With an epoch it has an
@@ -221,44 +94,11 @@ func (*Ack) decode(r *reader, _ commandKind) Command {
 	return &Ack{NS: r.Text(), ID: r.Text(), Epoch: r.Uvarint(), UpTo: r.Uvarint(), Messages: r.messageIDs()}
 }
 
-// apply ends messages that were read.
 func (c *Ack) apply(s *State) Result {
 	if r, refused := s.checkEpoch(c.NS, c.ID, c.Epoch); refused {
 		return r
 	}
-	b := s.currentMailbox(c.NS, c.ID)
-	if c.UpTo > s.lastOffset(b) {
-		return s.unchangedResult(BeyondEnd)
-	}
-	slots, known := s.pendingAmong(b, c.Messages)
-	if !known {
-		return s.unchangedResult(NoMessage)
-	}
-	if b == nil {
-		return s.withMail(s.unchangedResult(OK), nil, &MailResult{})
-	}
-	slots = append(slots, s.readUpTo(b, c.UpTo)...)
-	slots = s.mail.sortByOffset(slots)
-	if len(slots) > 0 {
-		originals := s.mail.waitingOriginals(slots)
-		s.core.NextRevision()
-		s.endAcked(b, slots)
-		for _, slot := range originals {
-			s.endOriginal(slot)
-		}
-		s.topUp(b)
-	}
-	return s.withMail(s.unchangedResult(OK), b, &MailResult{Acked: len(slots)})
-}
-
-// readUpTo returns the pending messages that an Ack up to an offset ends. These do not
-// include nacked messages that await their redelivery, except at rules level 0.
-func (s *State) readUpTo(b *mailbox, offset uint64) []uint32 {
-	slots := b.pending[:s.mail.indexAfter(b.pending, offset)]
-	if s.core.Rules == 0 || len(b.nacked) == 0 {
-		return slots
-	}
-	return slices.DeleteFunc(slices.Clone(slots), func(slot uint32) bool { return s.mail.at(slot).awaitsRedelivery() })
+	return newMailResult(s.mail.Ack(c.NS, c.ID, c.UpTo, fromMessageIDs(c.Messages)))
 }
 
 // checkEpoch refuses a request whose epoch does not hold the id, because the epoch has ended
@@ -287,60 +127,6 @@ func (s *State) checkEpoch(ns, id string, epoch uint64) (Result, bool) {
 	r.Certificate = &c.Certificate
 	return r, true
 }
-
-// lastOffset returns the last offset that was given in a mailbox. If there is no mailbox (nil),
-// it returns the floor, which no offset of a forgotten mailbox exceeds.
-func (s *State) lastOffset(b *mailbox) uint64 {
-	if b == nil {
-		return s.mail.floor
-	}
-	return b.last
-}
-
-// pendingAmong returns the pending ones among some messages. known is false if ids were given
-// and the mailbox knows none of them.
-func (s *State) pendingAmong(b *mailbox, ids []MessageID) (pending []uint32, known bool) {
-	if b == nil {
-		return nil, len(ids) == 0
-	}
-	known = len(ids) == 0
-	for _, id := range ids {
-		slot, ok := s.mail.find(b, id)
-		known = known || ok
-		if ok && s.mail.at(slot).state == MessagePending {
-			pending = append(pending, slot)
-		}
-	}
-	return pending, known
-}
-
-// sortByOffset sorts slots of one mailbox by offset and removes repetitions.
-func (r *mailroom) sortByOffset(slots []uint32) []uint32 {
-	byOffset := func(a, b uint32) int { return cmp.Compare(r.at(a).offset, r.at(b).offset) }
-	if !slices.IsSortedFunc(slots, byOffset) {
-		slices.SortFunc(slots, byOffset)
-	}
-	return slices.Compact(slots)
-}
-
-// endAcked turns pending messages into tombstones.
-func (s *State) endAcked(b *mailbox, slots []uint32) {
-	s.markMailboxChanged(b)
-	s.unlistMessages(b, slots...)
-	if planted && s.core.Faults.OffsetReused && s.mail.at(slots[len(slots)-1]).offset == b.last {
-		s.changeMailbox(b, func(b *mailbox) { b.last-- })
-	}
-	for _, slot := range slots {
-		s.makeTombstone(b, slot, MessageAcked)
-	}
-}
-
-// The delay after which a nacked message is due again, in milliseconds. It doubles with
-// every nack.
-const (
-	nackFirst = 200
-	nackMax   = 30_000
-)
 
 // Nack gives messages back. Each is delivered again after a delay that doubles with
 // every nack, and nack number Retention.Mail.MaxAttempts makes it a dead letter.
@@ -373,110 +159,95 @@ func (*Nack) decode(r *reader, _ commandKind) Command {
 	}
 }
 
-// apply gives messages back, or makes dead letters of them.
 func (c *Nack) apply(s *State) Result {
 	if r, refused := s.checkEpoch(c.NS, c.ID, c.Epoch); refused {
 		return r
 	}
-	b := s.currentMailbox(c.NS, c.ID)
-	slots, known := s.pendingAmong(b, c.Messages)
-	if !known {
-		return s.unchangedResult(NoMessage)
-	}
-	slots = s.mail.withoutRepeats(s.mail.sortByOffset(slots), c.Attempt)
-	if len(slots) == 0 {
-		return s.withMail(s.unchangedResult(OK), b, &MailResult{})
-	}
-	revision := s.core.NextRevision()
-	done := &MailResult{Nacked: len(slots), Dead: s.countNacks(b, slots, c.Reason)}
-	return s.withMail(Result{Revision: revision}, b, done)
+	return newMailResult(s.mail.Nack(c.NS, c.ID, fromMessageIDs(c.Messages), c.Attempt, c.Reason))
 }
 
-// withoutRepeats returns the messages whose next nack has the number attempt, so that a
-// repeated Nack has no effect. With attempt 0 it returns all.
-func (r *mailroom) withoutRepeats(slots []uint32, attempt uint32) []uint32 {
-	if attempt == 0 {
-		return slots
-	}
-	return slices.DeleteFunc(slots, func(slot uint32) bool { return r.at(slot).attempts+1 != attempt })
+// RedeliveryRules is the rules level from which Redeliver may be proposed.
+const RedeliveryRules = 3
+
+// Redeliver records that nacked messages were handed to a reader again, so that an Ack up to
+// an offset ends them. The end of their delay is not enough: a reader that is still busy with
+// later messages would then acknowledge a message that nobody has retried.
+//
+// Redeliver takes no revision. The codes are OK and RulesTooOld.
+type Redeliver struct {
+	NS, ID     string // of the mailbox
+	Deliveries []Delivery
 }
 
-// countNacks counts one more nack for each of some pending messages. It returns how many of
-// them became dead letters.
-func (s *State) countNacks(b *mailbox, slots []uint32, reason string) (died int) {
-	s.markMailboxChanged(b)
-	var dead []uint32
-	for _, slot := range slots {
-		s.keepReason(slot, reason)
-		if s.mail.at(slot).attempts+1 >= s.maxAttempts() {
-			dead = append(dead, slot)
-		} else {
-			s.postponeMessage(b, slot)
+func (*Redeliver) rules() uint32  { return RedeliveryRules }
+func (*Redeliver) effect() effect { return changesRecords }
+func (c *Redeliver) size() int    { return namedSize(c.NS, c.ID) + deliverySize*len(c.Deliveries) }
+
+func (c *Redeliver) encode(dst []byte) []byte {
+	dst = binary.AppendUvarint(record.AppendString(record.AppendString(kindRedeliver.append(dst), c.NS), c.ID), uint64(len(c.Deliveries)))
+	for _, d := range c.Deliveries {
+		dst = binary.AppendUvarint(binary.AppendUvarint(dst, d.Offset), uint64(d.Attempts))
+	}
+	return dst
+}
+
+func (*Redeliver) decode(r *reader, _ commandKind) Command {
+	c := &Redeliver{NS: r.Text(), ID: r.Text()}
+	for n := r.Count(2); n > 0 && !r.Failed(); n-- {
+		c.Deliveries = append(c.Deliveries, Delivery{r.Uvarint(), r.Uvarint32()})
+	}
+	return c
+}
+
+func (c *Redeliver) apply(s *State) Result {
+	for _, d := range c.Deliveries {
+		s.mail.Redeliver(c.NS, c.ID, mail.Delivery(d))
+	}
+	return s.unchangedResult(OK)
+}
+
+// Delivery identifies a message as a reader saw it. It matches nothing once the message was
+// nacked again or requeued, so a late Redeliver is harmless.
+type Delivery mail.Delivery
+
+// deliverySize bounds the size of an encoded Delivery, in bytes.
+const deliverySize = 16
+
+// Redelivery returns the command to commit when these messages are handed to a reader, or nil
+// if none is needed.
+func (s *State) Redelivery(ns, id string, messages []Message) *Redeliver {
+	var deliveries []Delivery
+	for i := range messages {
+		d := Delivery{messages[i].Offset, messages[i].Attempts}
+		if s.mail.Awaits(ns, id, mail.Delivery(d)) {
+			deliveries = append(deliveries, d)
 		}
 	}
-	s.makeDeadLetters(b, dead)
-	return len(dead)
+	if deliveries == nil || s.core.Rules < RedeliveryRules {
+		return nil
+	}
+	return &Redeliver{NS: ns, ID: id, Deliveries: deliveries}
 }
 
-// maxAttempts is the number of the nack that makes a dead letter.
-func (s *State) maxAttempts() uint32 {
-	if planted && s.core.Faults.NackKills {
-		return s.kept.Mail.MaxAttempts - 1
-	}
-	return s.kept.Mail.MaxAttempts
+var mailCodes = [...]Code{
+	mail.OK:                OK,
+	mail.Duplicate:         Duplicate,
+	mail.NoMessage:         NoMessage,
+	mail.BeyondEnd:         BeyondEnd,
+	mail.MailboxFull:       MailboxFull,
+	mail.OverQuota:         OverQuota,
+	mail.SenderFull:        SenderFull,
+	mail.TooManyRecipients: TooManyRecipients,
+	mail.Busy:              Busy,
+	mail.OwnerMailFull:     OwnerMailFull,
+	mail.OwnerWaitingFull:  OwnerWaitingFull,
+	mail.OwnerMailTooLarge: OwnerMailTooLarge,
 }
 
-// postponeMessage makes a nacked message due again after its delay.
-func (s *State) postponeMessage(b *mailbox, slot uint32) {
-	if s.mail.at(slot).attempts == 0 {
-		s.mail.insertInto(&b.nacked, slot)
+func newMailResult(r mail.Result) Result {
+	result := Result{Code: mailCodes[r.Code], Revision: r.Revision}
+	if r.Accepted() {
+		result.Mail = &MailResult{Message: newMessage(r.Message), Acked: r.Acked, Nacked: r.Nacked, Dead: r.Dead, Pending: r.Pending}
 	}
-	s.changeMessage(slot, func(m *message) {
-		m.due = core.AddMS(s.core.ClusterMS, nackDelay(m.attempts))
-		m.attempts++
-		if planted && s.core.Faults.BackoffForgotten {
-			m.due = s.core.ClusterMS
-		}
-	})
-	s.notifyReaders(b)
-}
-
-// nackDelay returns the delay after a nack, given the number of nacks before it.
-func nackDelay(nacks uint32) uint64 { return min(nackMax, uint64(nackFirst)<<min(nacks, 16)) }
-
-// makeDeadLetters turns pending messages into dead letters.
-func (s *State) makeDeadLetters(b *mailbox, slots []uint32) {
-	s.unlistMessages(b, slots...)
-	limits := s.kept.Mail
-	for _, slot := range slots {
-		s.changeMessage(slot, func(m *message) {
-			m.attempts++
-			m.state, m.until, m.due = MessageDead, core.AddMS(s.core.ClusterMS, limits.DeadMS), 0
-		})
-		s.mail.deadlines.Fix(slot)
-		s.mail.insertInto(&b.dead, slot)
-		s.mail.dead++
-	}
-	b.deadBytes += s.mail.bodyBytes(slots)
-	s.trimDead(b, int(limits.Dead), 2*len(slots))
-}
-
-// trimDead expires the dead letters beyond keep, but at most steps of them, so that one entry
-// does not take long after the limit was lowered.
-func (s *State) trimDead(b *mailbox, keep, steps int) {
-	if n := min(steps, len(b.dead)-keep); n > 0 {
-		for _, slot := range s.mail.oldestDead(b, n) {
-			s.expireMessage(slot)
-		}
-	}
-}
-
-// oldestDead returns the n dead letters of a mailbox that would expire first.
-func (r *mailroom) oldestDead(b *mailbox, n int) []uint32 {
-	if n == 1 {
-		return []uint32{slices.MinFunc(b.dead, r.byUntil)}
-	}
-	dead := slices.Clone(b.dead)
-	slices.SortFunc(dead, r.byUntil)
-	return dead[:n]
+	return result
 }

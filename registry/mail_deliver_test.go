@@ -312,7 +312,7 @@ func TestCatchingUpTakesSteps(t *testing.T) {
 	b := newOwnerMail(t)
 	b.deliver(toOwner("ann", 1), 0, 0)
 	b.deliver(toOwner("ann", 2), 0, 0)
-	b.r.mail.steps = 1
+	b.r.mail.LimitCatchUp(1)
 	drain := func() {
 		t.Helper()
 		if !b.r.Overdue(0) {

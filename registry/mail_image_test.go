@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -23,22 +24,17 @@ func (d *disk) record(s *State, kind Kind, key BodyKey) []byte {
 // bodies checks that every message has the body that was sent. A load checks that no
 // other bodies are there.
 func (d *disk) bodies(s *State) error {
-	var wrong error
-	s.mail.each(func(slot uint32, m *message) {
-		record := d.record(s, KindBody, s.mail.contentKey(slot))
-		if m.state == MessageAcked || m.state == MessageExpired {
-			return // the next Flush sees to it that nothing is left
+	return mail.AuditRecords(s.mail, func(found mail.Message, hasReason bool) error {
+		m := newMessage(found)
+		b, err := DecodeBody(d.record(s, KindBody, m.Key))
+		if err != nil || b.From != "f" || len(b.Data) != int(m.Size) {
+			return fmt.Errorf("body of %+v: %+v, %w", m, b, err)
 		}
-		b, err := DecodeBody(record)
-		if err != nil || b.From != "f" || len(b.Data) != int(m.size) {
-			wrong = fmt.Errorf("body of %+v: %+v, %w", m, b, err)
+		if reason := d.record(s, KindReason, m.ReasonKey()); (reason != nil) != hasReason {
+			return fmt.Errorf("reason of %+v: %q", m, reason)
 		}
-		reason := d.record(s, KindReason, s.mail.bodyKey(slot))
-		if (reason != nil) != (m.marks&reasoned != 0) {
-			wrong = fmt.Errorf("reason of %+v: %q", m, reason)
-		}
+		return nil
 	})
-	return wrong
 }
 
 // flushed returns the records of a Flush by kind, with nil for deleted ones.
@@ -202,7 +198,7 @@ func FuzzLoadMail(f *testing.F) {
 			{KindMessage, key, first},
 			{KindMessage, other, second},
 			{KindBody, body, floor},
-			{KindMeta, []byte(floorKey), floor},
+			{KindMeta, []byte("floor"), floor},
 		} {
 			if r.Load(rec.kind, rec.key, rec.value) != nil {
 				return

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -20,8 +21,8 @@ type mailModel struct {
 	limits               MailLimits
 	ownerLimit, quota    uint64
 	boxes                map[Identity]*modelBox
-	gaps                 map[Identity]forgottenGap // of mailboxes that were forgotten
-	rung                 []Identity                // by the entry being applied
+	gaps                 map[Identity]modelGap // of mailboxes that were forgotten
+	rung                 []Identity            // by the entry being applied
 }
 
 type modelBox struct {
@@ -463,12 +464,17 @@ func (m *mailModel) age() {
 	}
 }
 
+type modelGap struct {
+	Gap
+	revision uint64
+}
+
 // keepGap remembers the gap of a mailbox that is forgotten.
 func (m *mailModel) keepGap(b *modelBox) {
 	if m.rules == 0 || len(b.dropped) == 0 {
 		return
 	}
-	m.gaps[b.Identity] = forgottenGap{Gap: Gap{slices.Min(b.dropped), slices.Max(b.dropped)}, revision: b.revision}
+	m.gaps[b.Identity] = modelGap{Gap: Gap{slices.Min(b.dropped), slices.Max(b.dropped)}, revision: b.revision}
 	if len(m.gaps) > gapsPerIdle*int(m.limits.Idle) {
 		who := slices.MinFunc(slices.Collect(maps.Keys(m.gaps)), func(a, b Identity) int {
 			return cmp.Compare(m.gaps[a].revision, m.gaps[b].revision)
@@ -542,7 +548,7 @@ func TestMailIsTheModel(t *testing.T) {
 		limits := drawMailLimits(t)
 		rules := min(rapid.Uint32Range(0, LatestRules+2).Draw(t, "rules"), LatestRules)
 		s.apply(Position{1, 1}, &Entry{Commands: []Command{&SetRules{Level: rules}, &Serve{Term: 1, Retention: Retention{Mail: limits}}}})
-		m := &mailModel{rules: rules, limits: limits.withDefaults(), boxes: make(map[Identity]*modelBox), gaps: make(map[Identity]forgottenGap)}
+		m := &mailModel{rules: rules, limits: MailLimits(mail.Limits(limits).WithDefaults()), boxes: make(map[Identity]*modelBox), gaps: make(map[Identity]modelGap)}
 		for _, who := range modelRoom {
 			s.apply(Position{s.core.Index + 1, 1}, &Entry{Commands: []Command{&Grant{NS: who.NS, ID: who.ID, TTL: 10_000, Spec: Spec{Service: "room"}}}})
 			m.revision++
@@ -602,8 +608,9 @@ func compareMail(t *rapid.T, out Outcome, m *mailModel, e *Entry) {
 }
 
 func compareBoxes(t *rapid.T, s *State, m *mailModel) {
-	if len(s.mail.names) != len(m.boxes) || s.mail.floor != m.floor || s.mail.weight(m.rules) != m.total() {
-		t.Fatalf("%d mailboxes, floor %d, %d bytes, want %d, %d, %d", len(s.mail.names), s.mail.floor, s.mail.weight(m.rules), len(m.boxes), m.floor, m.total())
+	boxes, floor, weight := mail.CountMailboxes(s.mail), s.LastOffset("", "unused"), s.MailTotals().Bytes
+	if boxes != len(m.boxes) || floor != m.floor || weight != m.total() {
+		t.Fatalf("%d mailboxes, floor %d, %d bytes, want %d, %d, %d", boxes, floor, weight, len(m.boxes), m.floor, m.total())
 	}
 	senders, _, _ := (&Replica{State: s}).ScanSenders(0, 0, nil)
 	for _, u := range senders {

@@ -1,14 +1,12 @@
 package registry
 
 import (
+	"cmp"
 	"encoding/binary"
-	"strings"
-	"unique"
 
 	"github.com/rollcall/rollcall/registry/internal/core"
-	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/record"
-	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
 // SenderRules is the rules level from which messages name their senders, and LimitOwnerMail and
@@ -17,140 +15,14 @@ const SenderRules = core.SenderRules
 
 // The prefixes of a sender. Mail without a sender is charged to "".
 const (
-	SenderOwner = "owner:" // the owner of a ticket; see LimitOwnerMail
-	SenderToken = "token:" // the id of a token
-	SenderFrom  = "from:"  // Body.From, if the request had no credential
+	SenderOwner = mail.SenderOwner // the owner of a ticket; see LimitOwnerMail
+	SenderToken = "token:"         // the id of a token
+	SenderFrom  = "from:"          // Body.From, if the request had no credential
 )
 
 // ChargeOverhead is what a sender is charged for a message or a copy besides its body. The charge is
 // never less than what the message counts against MailLimits.TotalBytes.
-const ChargeOverhead = messageOverhead + mailboxOverhead
-
-// account has the pending messages, copies and dead letters of one sender in a namespace.
-type account struct {
-	ns, sender string
-	hash       uint64 // of sender
-	local      uint32 // its index in senderTable.accounts
-	messages   int
-	copies     int          // among messages
-	bytes      uint64       // the charge for all of them
-	kept       uint64       // the part of bytes that is not for copies
-	queue      slotset.Heap // copies before other messages, each oldest first; empty for the sender ""
-}
-
-// copyBytes returns what the copies count against Quotas.MailBytes. Dropping them frees at least as
-// much of MailLimits.TotalBytes.
-func (a *account) copyBytes() uint64 { return a.bytes - a.kept - uint64(a.copies)*mailboxOverhead }
-
-// charge ties a pending message or a dead letter to its account.
-type charge struct {
-	revision uint64 // at which it was added; no two have the same
-	account  uint32
-	place    uint32 // in account.queue
-}
-
-// senderTable has an account for each sender with mail. It is not persisted: the record of a message
-// has its sender and revision.
-type senderTable struct {
-	accounts []*account // nil for a free index
-	unused   []uint32
-	byName   map[Identity]*account
-	charges  []*[chunkSize]charge // by the slot of the message
-	order    slotset.Heap         // empty; the template of account.queue
-}
-
-func (t *senderTable) init(all *messages) {
-	t.byName = make(map[Identity]*account)
-	before := func(a, b uint32) bool {
-		if x, y := all.at(a).marks&copied, all.at(b).marks&copied; x != y {
-			return x != 0
-		}
-		return t.at(a).revision < t.at(b).revision
-	}
-	t.order = slotset.NewHeap(before, func(slot uint32) *uint32 { return &t.at(slot).place })
-}
-
-func (t *senderTable) at(slot uint32) *charge { return &t.charges[slot>>chunkBits][slot%chunkSize] }
-
-// of returns the account of a pending message or a dead letter.
-func (t *senderTable) of(slot uint32) *account { return t.accounts[t.at(slot).account] }
-
-// find returns the account of a sender, or nil.
-func (t *senderTable) find(ns, sender string) *account { return t.byName[Identity{ns, sender}] }
-
-// open returns the account of a sender, which it adds if there is none. The caller must add a message.
-func (t *senderTable) open(ns, sender string) *account {
-	if a := t.find(ns, sender); a != nil {
-		return a
-	}
-	a := &account{ns: strings.Clone(ns), sender: strings.Clone(sender), hash: digest.MixString(0, sender), queue: t.order}
-	if n := len(t.unused); n > 0 {
-		a.local, t.unused = t.unused[n-1], t.unused[:n-1]
-	} else {
-		a.local, t.accounts = uint32(len(t.accounts)), append(t.accounts, nil)
-	}
-	t.accounts[a.local], t.byName[Identity{a.ns, a.sender}] = a, a
-	return a
-}
-
-// add charges a message to an account.
-func (t *senderTable) add(a *account, slot uint32, m *message, revision uint64) {
-	for int(slot>>chunkBits) >= len(t.charges) {
-		t.charges = append(t.charges, new([chunkSize]charge))
-	}
-	*t.at(slot) = charge{revision: revision, account: a.local}
-	a.messages++
-	a.bytes += m.charge()
-	if m.marks&copied == 0 {
-		a.kept += m.charge()
-	} else {
-		a.copies++
-	}
-	if a.sender != "" {
-		m.marks |= attributed
-		a.queue.Add(slot)
-	}
-}
-
-// remove undoes add. The message must still have the marks that it had then.
-func (t *senderTable) remove(slot uint32, m *message) {
-	a := t.of(slot)
-	a.bytes -= m.charge()
-	if m.marks&copied == 0 {
-		a.kept -= m.charge()
-	} else {
-		a.copies--
-	}
-	if m.marks&attributed != 0 {
-		m.marks &^= attributed
-		a.queue.Remove(slot)
-		a.queue.Shrink()
-	}
-	if a.messages--; a.messages == 0 {
-		delete(t.byName, Identity{a.ns, a.sender})
-		t.accounts[a.local] = nil
-		t.unused = append(t.unused, a.local)
-	}
-}
-
-func (m *message) charge() uint64 { return uint64(m.size) + ChargeOverhead }
-
-// charge returns the charge for the pending messages and dead letters of a mailbox, which may be nil.
-func (b *mailbox) charge() uint64 {
-	if b == nil {
-		return 0
-	}
-	return b.bytes + b.deadBytes + uint64(len(b.pending)+len(b.dead))*ChargeOverhead
-}
-
-// uncharge ends the charge for a message.
-func (s *State) uncharge(slot uint32) {
-	if m := s.mail.at(slot); m.marks&attributed == 0 {
-		s.mail.senders.remove(slot, m)
-		return
-	}
-	s.changeMessage(slot, func(m *message) { s.mail.senders.remove(slot, m) })
-}
+const ChargeOverhead = mail.ChargeOverhead
 
 // rulesWithSender returns the rules level of a command that needs the given one without a sender.
 func rulesWithSender(level uint32, sender string) uint32 {
@@ -178,47 +50,85 @@ func (r *reader) sender(present bool) (sender string) {
 	return sender
 }
 
-// appendSender appends the end of a message's record: its sender and revision, if it has a sender.
-func (r *mailroom) appendSender(dst []byte, slot uint32) []byte {
-	if r.at(slot).marks&attributed == 0 {
-		return dst
-	}
-	return binary.AppendUvarint(record.AppendString(dst, r.senders.of(slot).sender), r.senders.at(slot).revision)
+const (
+	// DefaultOwnerMail is the limit of LimitOwnerMail until one sets another. It holds the largest
+	// message, with a copy for each of MaxRecipients.
+	DefaultOwnerMail = 64 << 20
+	// NoOwnerMailLimit turns that limit off.
+	NoOwnerMailLimit = mail.NoOwnerLimit
+	// CopyGraceMS is how long after a send no other send drops its copies, in cluster time.
+	CopyGraceMS = mail.CopyGraceMS
+)
+
+// LimitOwnerMail limits the mail that is charged to each sender with the prefix SenderOwner.
+//
+// Recipients decide how many copies a message has and how long they stay, so a refusal would let them
+// silence the sender. At the limit the sender's oldest copies expire instead. A message is refused
+// only if
+//
+//   - it would drop a copy within CopyGraceMS: OwnerMailFull. Older copies stay dropped;
+//   - the originals that wait for owners, which are never dropped, would exceed half of the limit:
+//     OwnerWaitingFull;
+//   - its own copies do not fit beside these originals: OwnerMailTooLarge.
+//
+// The sender's copies give way in the same manner to Quotas.MailBytes and MailLimits.TotalBytes, whose
+// codes then replace OwnerMailFull. If dropping all of them would not be enough, none is dropped.
+//
+// Half of the limit also bounds what the devices of one owner receive.
+//
+// The codes of LimitOwnerMail itself are OK and RulesTooOld.
+type LimitOwnerMail struct {
+	Bytes uint64 // 0 takes DefaultOwnerMail
 }
 
-// digestSender adds the same fields to the hash of a message.
-func (r *mailroom) digestSender(h uint64, slot uint32) uint64 {
-	if r.at(slot).marks&attributed == 0 {
-		return h
-	}
-	return digest.Mix(digest.Mix(h, r.senders.of(slot).hash), r.senders.at(slot).revision)
+func (*LimitOwnerMail) rules() uint32  { return SenderRules }
+func (*LimitOwnerMail) effect() effect { return changesRecords }
+func (*LimitOwnerMail) size() int      { return fixedSize }
+
+func (c *LimitOwnerMail) encode(dst []byte) []byte {
+	return binary.AppendUvarint(kindLimitOwnerMail.append(dst), c.Bytes)
 }
 
-// loadedCharge is what appendSender has appended. It waits until all records are loaded, because the
-// record of the mailbox has the namespace.
-type loadedCharge struct {
-	sender   unique.Handle[string]
-	revision uint64
+func (*LimitOwnerMail) decode(r *reader, _ commandKind) Command {
+	return &LimitOwnerMail{Bytes: r.Uvarint()}
 }
 
-func (s *State) loadSender(r *reader, slot uint32) {
-	if s.mail.at(slot).marks&attributed == 0 {
-		return
-	}
-	c, loaded := loadedCharge{unique.Make(r.Text()), r.Uvarint()}, &s.replay.mail
-	if c.sender.Value() == "" {
-		r.Fail()
-	}
-	loaded.charges = append(loaded.charges, make([]loadedCharge, max(0, int(slot)+1-len(loaded.charges)))...)
-	loaded.charges[slot] = c
+func (c *LimitOwnerMail) apply(s *State) Result {
+	s.policy.Limits.OwnerMail = c.Bytes
+	return s.unchangedResult(OK)
 }
 
-// settleSender charges a loaded pending message or dead letter.
-func (s *State) settleSender(slot uint32) {
-	m, sender, revision := s.mail.at(slot), "", uint64(0)
-	if m.marks&attributed != 0 {
-		c := s.replay.mail.charges[slot]
-		sender, revision = c.sender.Value(), c.revision
-	}
-	s.mail.senders.add(s.mail.senders.open(s.mail.boxes[m.box].NS, sender), slot, m, revision)
+// OwnerMailLimit returns the limit of LimitOwnerMail, in bytes. It has no effect below SenderRules.
+func (s *State) OwnerMailLimit() uint64 { return cmp.Or(s.policy.Limits.OwnerMail, DefaultOwnerMail) }
+
+// MaxDeleted is how many messages and copies one DeleteMail ends. It is part of the rules.
+const MaxDeleted = mail.MaxDeleted
+
+// DeleteMail makes pending messages and dead letters expire at once, so readers see a gap. It ends
+// at most MaxDeleted; MailResult.Acked counts them, and MailResult.Pending those that are left for
+// another command. The first of Mailbox, Owner and Sender that is not empty selects the mail.
+//
+// The codes are OK, Busy and RulesTooOld.
+type DeleteMail struct {
+	NS      string
+	Mailbox string // the mail of this id
+	Owner   string // the mail that waits for this owner, and that in the mailboxes of its devices
+	Sender  string // the mail that is charged to this sender, with all copies
+}
+
+func (*DeleteMail) rules() uint32  { return SenderRules }
+func (*DeleteMail) effect() effect { return changesRecords }
+func (c *DeleteMail) size() int    { return namedSize(c.NS, c.Mailbox) + len(c.Owner) + len(c.Sender) }
+
+func (c *DeleteMail) encode(dst []byte) []byte {
+	dst = record.AppendString(record.AppendString(kindDeleteMail.append(dst), c.NS), c.Mailbox)
+	return record.AppendString(record.AppendString(dst, c.Owner), c.Sender)
+}
+
+func (*DeleteMail) decode(r *reader, _ commandKind) Command {
+	return &DeleteMail{NS: r.Text(), Mailbox: r.Text(), Owner: r.Text(), Sender: r.Text()}
+}
+
+func (c *DeleteMail) apply(s *State) Result {
+	return newMailResult(s.mail.Delete(c.NS, c.Mailbox, c.Owner, c.Sender))
 }

@@ -2,7 +2,6 @@ package registry
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -12,50 +11,6 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/ticketid"
 )
-
-// auditSenders recounts the accounts.
-func auditSenders(s *State) error {
-	r := &s.mail
-	type sums struct {
-		messages, copies, queued int
-		bytes, kept              uint64
-	}
-	want, got := make(map[Identity]sums), make(map[Identity]sums)
-	r.each(func(slot uint32, m *message) {
-		if m.state > MessageDead {
-			return
-		}
-		a := r.senders.of(slot)
-		name := Identity{r.boxes[m.box].NS, a.sender}
-		v := want[name]
-		v.messages++
-		v.bytes += m.charge()
-		if m.marks&copied == 0 {
-			v.kept += m.charge()
-		} else {
-			v.copies++
-		}
-		if m.marks&attributed != 0 {
-			v.queued++
-		}
-		want[name] = v
-	})
-	var total uint64
-	for name, a := range r.senders.byName {
-		got[name] = sums{a.messages, a.copies, a.queue.Len(), a.bytes, a.kept}
-		total += a.bytes
-		if err := a.queue.Audit(); err != nil {
-			return err
-		}
-	}
-	if !maps.Equal(got, want) || len(r.senders.accounts)-len(r.senders.unused) != len(want) {
-		return fmt.Errorf("the accounts are %v, a recount gives %v", got, want)
-	}
-	if weight := r.weight(LatestRules); total < weight {
-		return fmt.Errorf("%d bytes are charged, but the mail takes %d", total, weight)
-	}
-	return nil
-}
 
 var someSender = rapid.SampledFrom([]string{"", "", "", "owner:ann", "owner:ann", "token:t"})
 

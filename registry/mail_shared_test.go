@@ -1,58 +1,13 @@
 package registry
 
 import (
-	"fmt"
-	"maps"
 	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
-)
 
-// auditSharing recounts the references to shared bodies and the mailboxes that are behind.
-func auditSharing(s *State) error {
-	r := &s.mail
-	shares, waiting, copies := make(map[BodyKey]share), make(map[string]int), make(map[uint32]uint32)
-	var sources, receipts, behind int
-	r.each(func(slot uint32, m *message) {
-		h := shares[r.contentKey(slot)]
-		switch {
-		case m.marks&copied != 0:
-			sources++
-			copies[m.box]++
-		case m.marks&original == 0:
-			return
-		case m.state != MessagePending:
-			receipts++
-			return
-		default:
-			receipts++
-			waiting[r.boxes[m.box].NS]++
-			h.original = slot + 1
-		}
-		h.refs++
-		shares[r.contentKey(slot)] = h
-	})
-	if !maps.Equal(shares, r.shares) || !maps.Equal(waiting, r.waiting) || sources != len(r.sources) || receipts != len(r.receipts) {
-		return fmt.Errorf("shares %v, waiting %v, %d copies, %d originals; counted %+v", shares, waiting, sources, receipts, r.sharing)
-	}
-	for _, b := range r.boxes {
-		if b == nil {
-			continue
-		}
-		_, alive := s.findID(b.NS, b.ID)
-		if b.copies != copies[b.local] || b.copies > 0 && !alive && !b.behind || b.isEmpty() != r.idle.Has(b.local) {
-			return fmt.Errorf("mailbox with %d copies and a lease (%v): %+v", copies[b.local], alive, b)
-		}
-		if b.behind {
-			behind++
-		}
-	}
-	if behind != r.behind.Len() {
-		return fmt.Errorf("%d mailboxes are behind, %d are queued", behind, r.behind.Len())
-	}
-	return r.behind.Audit()
-}
+	"github.com/rollcall/rollcall/registry/internal/mail"
+)
 
 var someRecipient = rapid.SampledFrom([]string{"ann", "ann", "bob", ""})
 
@@ -87,7 +42,7 @@ func TestDevicesGetTheMailOfTheirOwner(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		steps, tight := rapid.SampledFrom([]int{1, copySteps}).Draw(t, "steps"), rapid.Bool().Draw(t, "tight limits")
 		d, r := &disk{records: make(map[string][]byte)}, NewReplica("n1")
-		r.mail.steps = steps
+		r.mail.LimitCatchUp(steps)
 		serve := &Serve{Term: 1, ClusterID: "c"}
 		e := Entry{Commands: []Command{&SetRules{Level: rapid.SampledFrom([]uint32{SenderRules, PresenceRules}).Draw(t, "rules")}, serve}}
 		if tight {
@@ -115,7 +70,7 @@ func TestDevicesGetTheMailOfTheirOwner(t *testing.T) {
 				if twin, err = d.load(); err != nil {
 					t.Fatal(err)
 				}
-				twin.mail.steps = steps
+				twin.mail.LimitCatchUp(steps)
 			}
 			e = Entry{Advance: 1000}
 		}
@@ -131,7 +86,7 @@ func checkDevices(t *rapid.T, d *disk, s *State, complete bool) {
 				t.Fatalf("%s, of owner %q, reads %+v (%v)", id, l.Spec.Owner, body, err)
 			}
 		}
-		if b := s.mail.mailbox("a", id); !complete || b != nil && b.behind {
+		if !complete || mail.IsBehind(s.mail, "a", id) {
 			continue
 		}
 		for _, m := range s.Messages("a", ownerMailbox+l.Spec.Owner, 0, 100, 0).Messages {

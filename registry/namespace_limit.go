@@ -51,10 +51,11 @@ func (s *State) AdmitsNamespace(ns string) bool { return !s.overNamespaceLimit(n
 // too many.
 func (s *State) overNamespaceLimit(ns string) bool {
 	limit := s.policy.Limits.MaxNamespaces
-	if limit == 0 || s.groups.namespaces[ns] != nil || s.mail.used[ns] > 0 || s.locks.blockedIn[ns] > 0 || !s.isAdHoc(ns) {
+	if limit == 0 || s.groups.namespaces[ns] != nil || s.mail.UsesNamespace(ns) || s.locks.blockedIn[ns] > 0 || !s.isAdHoc(ns) {
 		return false
 	}
-	if len(s.groups.namespaces)+len(s.mail.used)+len(s.locks.blockedIn) < int(limit) {
+	withMail, n := s.mail.Namespaces()
+	if len(s.groups.namespaces)+n+len(s.locks.blockedIn) < int(limit) {
 		return false // so that only a cluster near its limit has to count
 	}
 	var open uint32
@@ -63,13 +64,13 @@ func (s *State) overNamespaceLimit(ns string) bool {
 			open++
 		}
 	}
-	for name := range s.mail.used {
+	for name := range withMail {
 		if s.isAdHoc(name) && s.groups.namespaces[name] == nil {
 			open++
 		}
 	}
 	for name := range s.locks.blockedIn {
-		if s.isAdHoc(name) && s.groups.namespaces[name] == nil && s.mail.used[name] == 0 {
+		if s.isAdHoc(name) && s.groups.namespaces[name] == nil && !s.mail.UsesNamespace(name) {
 			open++
 		}
 	}

@@ -3,10 +3,12 @@ package registry
 import (
 	"slices"
 	"strings"
+
+	"github.com/rollcall/rollcall/registry/internal/mail"
 )
 
 // MaxDevices is how many devices an owner may have. It bounds the work of a message to it.
-const MaxDevices = 1000
+const MaxDevices = mail.MaxDevices
 
 // owner is a person who has live leases, or whose last sighting is kept.
 type owner struct {

@@ -43,21 +43,3 @@ func (s *State) overLeaseQuota(ns string) bool {
 	}
 	return uint32(leases)+s.locks.blockedIn[ns] >= quota
 }
-
-// countBody counts a pending message or a dead letter for the limit of all mail and for the
-// quota of its namespace.
-func (r *mailroom) countBody(slot uint32) {
-	m := r.at(slot)
-	r.bodies += uint64(m.size)
-	r.used[r.boxes[m.box].NS] += uint64(m.size) + messageOverhead
-}
-
-// uncountBody undoes countBody.
-func (r *mailroom) uncountBody(slot uint32) {
-	m := r.at(slot)
-	ns := r.boxes[m.box].NS
-	r.bodies -= uint64(m.size)
-	if r.used[ns] -= uint64(m.size) + messageOverhead; r.used[ns] == 0 {
-		delete(r.used, ns)
-	}
-}

@@ -185,14 +185,9 @@ func (v Version) Reaches(other Version) bool {
 	return v.replica != nil && v.replica == other.replica && v.applied >= other.applied
 }
 
-const (
-	// aheadMax bounds by how much ClusterNow runs ahead of the last entry, in
-	// milliseconds: a leader proposes at least every 10 s.
-	aheadMax = 15_000
-	// tombstoneSlack is how long a tombstone may stay beyond its time before an entry is
-	// proposed only to remove it, in milliseconds.
-	tombstoneSlack = 1000
-)
+// aheadMax bounds by how much ClusterNow runs ahead of the last entry, in
+// milliseconds: a leader proposes at least every 10 s.
+const aheadMax = 15_000
 
 // ClusterNow estimates the cluster time: the time of the last entry, and the advance of the
 // lease clock since then, at most 15 s. It is for readers; no committed change depends on
@@ -206,13 +201,5 @@ func (r *Replica) ClusterNow(mono time.Duration) uint64 {
 // over, or the state is Cascading, so that an entry should be committed.
 func (r *Replica) Overdue(mono time.Duration) bool {
 	now := r.ClusterNow(mono)
-	if r.locks.due(now) != nil || r.Cascading() {
-		return true
-	}
-	if slot, some := r.mail.deadlines.First(); some && r.mail.at(slot).until <= now {
-		return true
-	}
-	n, some := r.mail.aging.First()
-	keep := core.AddMS(r.kept.Mail.TombstoneMS, tombstoneSlack)
-	return some && now-r.mail.oldestTombstoneEnd(n) > keep
+	return r.locks.due(now) != nil || r.Cascading() || slices.ContainsFunc(r.topics, func(t core.Topic) bool { return t.Overdue(now) })
 }

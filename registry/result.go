@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -166,7 +167,7 @@ func appendResult(dst []byte, t *Result) []byte {
 		dst = appendMailResult(dst, t.Mail)
 	}
 	if t.Fanout != nil {
-		dst = t.Fanout.append(dst)
+		dst = mail.Fanout(*t.Fanout).Append(dst)
 	}
 	return appendBeatResults(dst, t.Beats)
 }
@@ -189,7 +190,7 @@ func (r *reader) result() Result {
 		t.Mail = r.mailResult()
 	}
 	if carried&resultFanout != 0 {
-		t.Fanout = new(r.fanout())
+		t.Fanout = new(Fanout(mail.ReadFanout(&r.Reader)))
 	}
 	t.Beats = r.beatResults()
 	return t

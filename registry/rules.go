@@ -97,7 +97,7 @@ func FirstRevision(wall int64) uint64 { return uint64(max(0, wall)) * revisionsP
 func (s *State) beginAt(revision uint64) {
 	s.core.Revision, s.first = revision, revision
 	s.events.dropped, s.events.stored = dropped{revision, s.core.Wall}, revision
-	s.raiseFloor(revision)
+	s.mail.RaiseFloor(revision)
 }
 
 // effectiveRevision returns the revision that a reader means: 0 is where the cluster

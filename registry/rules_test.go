@@ -2,7 +2,6 @@ package registry
 
 import (
 	"errors"
-	"fmt"
 	"testing"
 	"time"
 )
@@ -162,7 +161,7 @@ func TestAcknowledgedMailTakesNoQuota(t *testing.T) {
 			t.Fatalf("message %d: codes %d and %d", i, out.Results[0].Code, out.Results[1].Code)
 		}
 	}
-	if got := b.r.mail.tombstoneWeight(); got > total/tombstoneShare {
+	if got := b.r.TombstoneBytes(); got > total/tombstoneShare {
 		t.Errorf("tombstones take %d bytes, want at most %d", got, total/tombstoneShare)
 	}
 	b.check()
@@ -196,7 +195,7 @@ func TestAGapOutlivesItsMailbox(t *testing.T) {
 	b.passTime(2 * time.Hour)
 	b.passTime(2 * time.Hour)
 	b.passTime(time.Second)
-	if b.r.mail.mailbox("ns", "m") != nil {
+	if b.r.Mailbox("ns", "m", 0).Revision != 0 {
 		t.Fatal("the mailbox is not forgotten yet")
 	}
 	want := Gap{lost, lost}
@@ -208,28 +207,4 @@ func TestAGapOutlivesItsMailbox(t *testing.T) {
 		t.Errorf("with a later message: %d messages, gap %v, want %v", len(p.Messages), p.Gap, want)
 	}
 	b.check()
-}
-
-// Two mailboxes whose identities have the same hash share one remembered gap. It is
-// removed completely, and replicas do not differ after a restart.
-func TestGapsOfMailboxesWithTheSameHash(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: 1})
-	b.limits(MailLimits{Idle: 1, TombstoneMS: 60_000})
-	for i, id := range []string{"m", "n"} {
-		c := newSend(i)
-		c.ID = id
-		b.send(c)
-	}
-	m, n := b.r.mail.mailbox("ns", "m"), b.r.mail.mailbox("ns", "n")
-	b.r.changeMailbox(n, func(n *mailbox) { n.name = m.name })
-	for i := range 3 * gapsPerIdle {
-		b.passTime(2 * time.Hour)
-		c := newSend(i)
-		c.ID = fmt.Sprint("other", i)
-		b.send(c)
-	}
-	b.check()
-	if count, limit := b.r.mail.gaps.oldest.Len(), gapsPerIdle; count > limit {
-		t.Errorf("%d gaps are remembered, want at most %d", count, limit)
-	}
 }

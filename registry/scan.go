@@ -7,11 +7,8 @@ import "time"
 // update. A scan begins at position 0, and sees once each lease or mailbox that exists
 // from its first step to its last.
 
-// The work of one step.
-const (
-	leaseScanStep   = 2048
-	mailboxScanStep = 512
-)
+// leaseScanStep is the work of one step.
+const leaseScanStep = 2048
 
 // SilentLease is a lease that was not renewed for more than half its TTL, or for all of it if
 // the lease is pinged.
@@ -34,25 +31,6 @@ func (r *Replica) ScanSilent(from int, mono time.Duration, found []SilentLease) 
 		}
 		if remaining := r.deadlines.remainingFrom(slot, now); remaining < 0 || 2*remaining < int64(l.ttl) && l.marks&pinged == 0 {
 			found = append(found, SilentLease{r.groups.at(l.group).ns.name, l.packed.id(), l.epoch, l.ttl, remaining})
-		}
-	}
-	return found, next, next < end
-}
-
-// MailboxCount has the counts of a mailbox with pending messages or dead letters.
-type MailboxCount struct {
-	NS, ID        string
-	Pending, Dead int
-	OldestAgeMS   uint64 // of the oldest pending message, in cluster time
-}
-
-// ScanMailboxes is like ScanSilent, for the mailboxes of ids with pending messages or dead letters.
-func (r *Replica) ScanMailboxes(from int, mono time.Duration, found []MailboxCount) (_ []MailboxCount, next int, more bool) {
-	end, now := len(r.mail.boxes), r.ClusterNow(mono)
-	next = min(from+mailboxScanStep, end)
-	for i := from; i < next; i++ {
-		if b := r.mail.boxes[i]; b != nil && b.occupied && !b.isInternal() {
-			found = append(found, MailboxCount{b.NS, b.ID, len(b.pending), len(b.dead), r.mail.oldestAge(b, now)})
 		}
 	}
 	return found, next, next < end

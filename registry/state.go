@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/internal/record"
 	"github.com/rollcall/rollcall/registry/internal/slotset"
@@ -13,7 +14,7 @@ import (
 // State is the replicated state: live leases, certificates, the newest events, mailboxes,
 // and the indexes to find them. It has no lock. Methods that only read may run concurrently.
 type State struct {
-	core      core.State
+	core      core.State // what the topics share
 	clusterID string
 	first     uint64     // revision at which the cluster began
 	origin    uint64     // see IndexOrigin; 0 stands for first
@@ -32,11 +33,11 @@ type State struct {
 	certificates *certificates
 	holds        map[serviceName]*hold
 	events       eventLog
-	mail         mailroom
 	locks        lockTable
 	families     families
 	owners       ownerTable
 
+	mail   *mail.Store
 	policy *policy.Store
 	topics []core.Topic // see initTopics
 
@@ -60,12 +61,7 @@ type entryContext struct {
 	begun    int   // holds that began
 	events   []Event
 	record   []byte     // buffer for the record of an event
-	mail     []Identity // see Outcome.Mail
 	locks    []Identity // see Outcome.Locks
-	sent     int        // messages that were sent
-	ended    int        // messages that ended
-	copied   int        // messages that catchUp has looked at, or that were dropped
-	scanned  int        // leases of the services that got a Deliver
 
 	results []Result // memory to reuse, see Replica.Reuse
 	beats   []BeatResult
@@ -97,7 +93,6 @@ func newState() *State {
 		return s.hashID(s.groups.at(l.group).ns.name, l.packed.id())
 	}
 	s.events.init(s.hashID)
-	s.mail.init()
 	s.locks, s.families, s.owners = newLockTable(), newFamilies(), newOwnerTable()
 	s.initTopics()
 	s.pingedAt = make(map[uint64]uint64)

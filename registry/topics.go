@@ -2,6 +2,7 @@ package registry
 
 import (
 	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
@@ -9,8 +10,9 @@ import (
 // initTopics creates the topics. The order of the list is part of the rules and of the format of the
 // meta record, so a new topic goes at the end.
 func (s *State) initTopics() {
+	s.mail = mail.New(&s.core, mailView{s}, mailView{s})
 	s.policy = policy.New(&s.core)
-	s.topics = []core.Topic{s.policy}
+	s.topics = []core.Topic{s.mail, s.policy}
 }
 
 // appendTopicMeta appends the end of the meta record.

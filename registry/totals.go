@@ -94,19 +94,3 @@ func (s *State) AppendEndedInstances(list []ServiceTrace) []ServiceTrace {
 	}
 	return list
 }
-
-// MailTotals sums up all mailboxes.
-type MailTotals struct {
-	Pending, Dead int
-	Bytes         uint64 // what counts against LimitBytes
-	LimitBytes    uint64 // MailLimits.TotalBytes
-}
-
-// MailTotals returns the totals of all mailboxes, in constant time.
-func (s *State) MailTotals() MailTotals {
-	m := &s.mail
-	return MailTotals{m.deadlines.Len() - m.dead, m.dead, m.weight(s.core.Rules), s.kept.Mail.TotalBytes}
-}
-
-// TombstoneBytes returns the weight of the tombstones, which MailTotals.Bytes leaves out.
-func (s *State) TombstoneBytes() uint64 { return s.mail.tombstoneWeight() }

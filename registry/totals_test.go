@@ -25,15 +25,6 @@ func auditTotals(s *State) error {
 	if !maps.Equal(got, want) || s.CountLiveServices() != len(want) {
 		return fmt.Errorf("instances of %d services: %v, a recount gives %v", s.CountLiveServices(), got, want)
 	}
-	pending, dead := 0, 0
-	for _, b := range s.mail.boxes {
-		if b != nil {
-			pending, dead = pending+len(b.pending), dead+len(b.dead)
-		}
-	}
-	if t := s.MailTotals(); t.Pending != pending || t.Dead != dead {
-		return fmt.Errorf("mail totals %+v, a recount gives %d pending and %d dead", t, pending, dead)
-	}
 	return nil
 }
 

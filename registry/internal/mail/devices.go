@@ -1,6 +1,10 @@
-package registry
+package mail
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/core"
+)
 
 // A mailbox falls behind when its lease ends while it has copies, and when a device gets its id
 // while messages wait for the owner. It catches up in the same entry, unless that entry has too
@@ -11,31 +15,24 @@ import "slices"
 const copySteps = 5000
 
 // catchUpHeadroom is the factor by which the copies for new devices may exceed
-// MailLimits.TotalBytes and Quotas.MailBytes. Without headroom, messages that have used up a quota
+// Limits.TotalBytes and Quotas.MailQuota. Without headroom, messages that have used up a quota
 // could never be read and acknowledged.
 const catchUpHeadroom = 2
 
-// mailboxOf returns the mailbox of a live lease, or nil.
-func (s *State) mailboxOf(slot uint32) *mailbox {
-	if n := s.leases.at(slot).box; n != 0 {
-		return s.mail.boxes[n-1]
-	}
-	return nil
-}
-
-// abandonCopies makes the copies in the mailbox of a lease stale. It takes no revision, so that a
+// AbandonCopies makes the copies in the mailbox of a lease stale. It takes no revision, so that a
 // caller may be between a change and its event.
-func (s *State) abandonCopies(slot uint32) {
-	if b := s.mailboxOf(slot); b != nil && b.copies > 0 && !(planted && s.core.Faults.CopiesInherited) {
+func (s *Store) AbandonCopies(link Link) {
+	if b := s.linked(link); b != nil && b.copies > 0 && !(core.Planted && s.core.Faults.CopiesInherited) {
 		s.fallBehind(b, b.last)
 	}
 }
 
-// welcome gives a new lease the messages that wait for its owner, if it is a device.
-func (s *State) welcome(l *Lease) {
-	b := s.mailboxOf(l.Slot)
-	if l.Spec.IsDevice() && s.Waiting(l.NS, l.Spec.Owner) > 0 && (b == nil || !b.behind) {
-		b = s.prepareMailbox(l.NS, l.ID, b)
+// Welcome prepares the mailbox of a new lease. A device gets the messages that wait for its owner;
+// owner is empty for other leases.
+func (s *Store) Welcome(link Link, ns, id, owner string) {
+	b := s.linked(link)
+	if owner != "" && s.Waiting(ns, owner) > 0 && (b == nil || !b.behind) {
+		b = s.prepareMailbox(ns, id, b)
 		s.markMailboxChanged(b)
 		s.fallBehind(b, 0)
 	}
@@ -44,29 +41,33 @@ func (s *State) welcome(l *Lease) {
 
 // topUp gives a device that has acknowledged messages the waiting ones that did not fit before. A
 // device that has missed none has at least as many copies as wait, so most acks scan nothing.
-func (s *State) topUp(b *mailbox) {
+func (s *Store) topUp(b *mailbox) {
 	if s.WaitingIn(b.NS) == 0 {
 		return
 	}
-	if slot, alive := s.findID(b.NS, b.ID); alive {
-		if spec := s.leases.at(slot).ties(); spec.IsDevice() && int(b.copies) < s.Waiting(b.NS, spec.Owner) {
-			s.fallBehind(b, 0)
-			s.tryCatchUp(b)
-		}
+	if _, owner := s.deviceOf(b); owner != "" && int(b.copies) < s.Waiting(b.NS, owner) {
+		s.fallBehind(b, 0)
+		s.tryCatchUp(b)
 	}
 }
 
+// CatchingUp reports whether mailboxes wait for a later entry to follow their leases.
+func (s *Store) CatchingUp() bool { return s.behind.Len() > 0 }
+
+// LimitCatchUp replaces copySteps, for simulations.
+func (s *Store) LimitCatchUp(steps int) { s.steps = steps }
+
 // tryCatchUp makes a mailbox, which may be nil, catch up if the entry has steps left.
-func (s *State) tryCatchUp(b *mailbox) {
-	if b != nil && b.behind && s.entry.copied < s.mail.steps {
+func (s *Store) tryCatchUp(b *mailbox) {
+	if b != nil && b.behind && s.entry.copied < s.steps {
 		s.catchUp(b)
 	}
 }
 
 // fallBehind queues a mailbox that is not idle for catchUp. The copies up to an offset become stale.
-func (s *State) fallBehind(b *mailbox, stale uint64) {
+func (s *Store) fallBehind(b *mailbox, stale uint64) {
 	if !b.behind {
-		s.mail.behind.Add(b.local)
+		s.behind.Add(b.local)
 	}
 	s.changeMailbox(b, func(b *mailbox) { b.behind, b.stale = true, stale })
 }
@@ -78,8 +79,8 @@ func (r *mailroom) isStale(slot uint32) bool {
 }
 
 // currentMailbox returns the mailbox of an id after it has caught up, or nil.
-func (s *State) currentMailbox(ns, id string) *mailbox {
-	b := s.mail.mailbox(ns, id)
+func (s *Store) currentMailbox(ns, id string) *mailbox {
+	b := s.mailbox(ns, id)
 	if b != nil && b.behind {
 		s.catchUp(b)
 	}
@@ -87,19 +88,19 @@ func (s *State) currentMailbox(ns, id string) *mailbox {
 }
 
 // catchUpMailboxes does the work that the commands of this entry and of earlier ones have left.
-func (s *State) catchUpMailboxes() {
-	for limit := s.mail.steps + s.entry.sent; s.entry.copied < limit; {
-		n, some := s.mail.behind.First()
+func (s *Store) catchUpMailboxes() {
+	for limit := s.steps + s.entry.sent; s.entry.copied < limit; {
+		n, some := s.behind.First()
 		if !some {
 			break
 		}
-		s.catchUp(s.mail.boxes[n])
+		s.catchUp(s.boxes[n])
 	}
 	s.entry.copied = 0
 }
 
 // catchUp drops the stale copies of a mailbox and adds what waits for its device.
-func (s *State) catchUp(b *mailbox) {
+func (s *Store) catchUp(b *mailbox) {
 	s.entry.copied++
 	if b.stale != 0 {
 		s.entry.copied += len(b.pending) + len(b.dead)
@@ -108,22 +109,20 @@ func (s *State) catchUp(b *mailbox) {
 		s.dropStale(b, b.pending)
 		s.dropStale(b, b.dead)
 	}
-	if slot, alive := s.findID(b.NS, b.ID); alive {
-		if spec := s.leases.at(slot).ties(); spec.IsDevice() {
-			s.copyWaiting(b, slot, spec.Owner)
-		}
+	if slot, owner := s.deviceOf(b); owner != "" {
+		s.copyWaiting(b, slot, owner)
 	}
-	s.mail.behind.Remove(b.local)
+	s.behind.Remove(b.local)
 	s.changeMailbox(b, func(b *mailbox) { b.behind, b.stale = false, 0 })
 	if b.isEmpty() {
-		s.mail.idle.Add(b.local)
+		s.idle.Add(b.local)
 	}
 }
 
 // dropStale removes the stale copies in one list of a mailbox. They leave no tombstones, which would
 // keep a device that returns under the same id from getting the message again.
-func (s *State) dropStale(b *mailbox, list sequence) {
-	stale := slices.DeleteFunc(slices.Clone(list), func(slot uint32) bool { return !s.mail.isStale(slot) })
+func (s *Store) dropStale(b *mailbox, list sequence) {
+	stale := slices.DeleteFunc(slices.Clone(list), func(slot uint32) bool { return !s.isStale(slot) })
 	s.unlistMessages(b, stale...)
 	for _, slot := range stale {
 		s.releaseMessage(b, slot)
@@ -133,20 +132,20 @@ func (s *State) dropStale(b *mailbox, list sequence) {
 
 // copyWaiting copies the messages that wait for an owner into the mailbox of a device, in order,
 // until one does not fit.
-func (s *State) copyWaiting(b *mailbox, device uint32, owner string) {
-	home := s.mail.mailbox(b.NS, ownerMailbox+owner)
-	if home == nil || planted && s.core.Faults.WaitingSkipped {
+func (s *Store) copyWaiting(b *mailbox, device uint32, owner string) {
+	home := s.mailbox(b.NS, ownerMailbox+owner)
+	if home == nil || core.Planted && s.core.Faults.WaitingSkipped {
 		return
 	}
 	s.entry.copied += len(home.pending)
-	quota, backlogs, began := s.policy.Limits.Quotas.MailBytes, s.newBacklogs(b.NS), s.core.Revision
+	quota, backlogs, began := s.quotas.MailQuota(), s.newBacklogs(b.NS), s.core.Revision
 	for _, slot := range home.pending {
-		m := s.mail.at(slot)
-		if m.marks&original == 0 || s.mail.knows(b, m.id) {
+		m := s.at(slot)
+		if m.marks&original == 0 || s.knows(b, m.id) {
 			continue
 		}
-		if !s.kept.Mail.admit(b, uint64(m.size)) || s.mail.weight(s.core.Rules)/catchUpHeadroom >= s.kept.Mail.TotalBytes ||
-			quota != 0 && s.mail.used[b.NS]/catchUpHeadroom >= quota || !backlogs.admit(device, int(m.size)) {
+		if !s.limits.admit(b, uint64(m.size)) || s.weight(s.core.Rules)/catchUpHeadroom >= s.limits.TotalBytes ||
+			quota != 0 && s.used[b.NS]/catchUpHeadroom >= quota || !backlogs.admit(device, int(m.size)) {
 			break
 		}
 		s.makeSpaceForCopy(slot, began)

@@ -1,14 +1,15 @@
-package registry
+package mail
 
 import (
 	"encoding/binary"
 
+	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
-// sharing lets the copies of a message use the body of their original. Bodies are in the durable
-// image only, so the state machine cannot copy them. The large maps hold no pointers, which spares
+// sharing lets the copies of a message use the body of their original. Bodies are in the persisted
+// state only, so the state machine cannot copy them. The large maps hold no pointers, which spares
 // the garbage collector.
 type sharing struct {
 	sources  map[uint32]BodyKey // by slot: the body of a copy that is pending or a dead letter
@@ -63,11 +64,11 @@ func (r *mailroom) retainBody(slot uint32) {
 }
 
 // releaseBody deletes the body of a message that ends, unless other messages share it.
-func (s *State) releaseBody(slot uint32) {
-	r := &s.mail
+func (s *Store) releaseBody(slot uint32) {
+	r := &s.mailroom
 	m, key := r.at(slot), r.contentKey(slot)
 	if m.marks&(copied|original) == 0 {
-		s.image.mail.dropBody(key, m.marks&stored != 0)
+		s.unflushed.dropBody(key, m.marks&stored != 0)
 		return
 	}
 	h := r.shares[key]
@@ -82,21 +83,21 @@ func (s *State) releaseBody(slot uint32) {
 		s.changeMessage(slot, func(m *message) { m.marks &^= copied })
 		delete(r.sources, slot)
 	}
-	if h.refs--; h.refs > 0 && !(planted && s.core.Faults.SharedBodyDropped) {
+	if h.refs--; h.refs > 0 && !(core.Planted && s.core.Faults.SharedBodyDropped) {
 		r.shares[key] = h
 		return
 	}
 	delete(r.shares, key)
-	s.image.mail.dropBody(key, true)
+	s.unflushed.dropBody(key, true)
 }
 
 // addCopy puts a copy of an original at the end of a mailbox. It expires with the original.
-func (s *State) addCopy(b *mailbox, of uint32) {
-	from, slot := s.mail.at(of), s.mail.takeSlot()
-	m := s.mail.at(slot)
+func (s *Store) addCopy(b *mailbox, of uint32) {
+	from, slot := s.at(of), s.takeSlot()
+	m := s.at(slot)
 	m.id, m.size, m.ttl, m.marks = from.id, from.size, from.ttl, copied
-	s.mail.sources[slot] = s.mail.bodyKey(of)
-	s.insertMessage(b, slot, from.until, s.mail.senders.of(of))
+	s.sources[slot] = s.bodyKey(of)
+	s.insertMessage(b, slot, from.until, s.senders.of(of))
 }
 
 // waitingOriginals returns the pending originals of the copies among some messages.
@@ -113,9 +114,9 @@ func (r *mailroom) waitingOriginals(slots []uint32) (originals []uint32) {
 }
 
 // endOriginal acknowledges a pending original. Its copies stay.
-func (s *State) endOriginal(slot uint32) {
+func (s *Store) endOriginal(slot uint32) {
 	s.core.NextRevision()
-	s.endAcked(s.mail.boxes[s.mail.at(slot).box], []uint32{slot})
+	s.endAcked(s.boxes[s.at(slot).box], []uint32{slot})
 }
 
 // appendSharing appends what the record of a copy or an original has beyond that of other messages.
@@ -126,18 +127,18 @@ func (r *mailroom) appendSharing(dst []byte, slot uint32) []byte {
 		return append(dst, key[:]...)
 	case marks&original != 0:
 		t := r.receipts[slot]
-		return record.AppendUvarints(t.append(dst), t.revision, t.sender)
+		return record.AppendUvarints(t.Append(dst), t.revision, t.sender)
 	}
 	return dst
 }
 
 // loadSharing reads what appendSharing has appended.
-func (r *mailroom) loadSharing(in *reader, slot uint32) {
+func (r *mailroom) loadSharing(in *record.Reader, slot uint32) {
 	switch marks := r.at(slot).marks; {
 	case marks&copied != 0:
-		r.sources[slot] = BodyKey(in.messageID())
+		r.sources[slot] = read16(in)
 	case marks&original != 0:
-		r.receipts[slot] = receipt{in.fanout(), in.Uvarint(), in.Uvarint()}
+		r.receipts[slot] = receipt{ReadFanout(in), in.Uvarint(), in.Uvarint()}
 	}
 }
 

@@ -1,4 +1,4 @@
-package registry
+package mail
 
 import (
 	"slices"
@@ -7,8 +7,22 @@ import (
 	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
+// MessageID is the UUID of a message, unique within its mailbox.
+type MessageID [16]byte
+
+// MessageState is the state of a message.
+type MessageState uint8
+
+// The states of a message. Acked and expired messages are tombstones: their bodies are gone.
+const (
+	MessagePending MessageState = iota + 1
+	MessageDead                 // a dead letter, nacked too often
+	MessageAcked
+	MessageExpired
+)
+
 // message is a message in memory. It has 64 bytes and no pointer, so that a million messages
-// cost the garbage collector nothing. Its body is in the durable image only. Times are
+// cost the garbage collector nothing. Its body is in the persisted state only. Times are
 // cluster times, in milliseconds.
 type message struct {
 	id       MessageID
@@ -24,16 +38,26 @@ type message struct {
 	marks    mark
 }
 
-// The marks that only messages have.
+// mark is a set of flags of a message. A mailbox has the first two.
+type mark uint8
+
 const (
-	moved      mark = 4 << iota // it was requeued: the keys of its records have its first offset
+	dirty      mark = 1 << iota // it changed since the last Flush
+	stored                      // the persisted state has a record of it
+	moved                       // it was requeued: the keys of its records have its first offset
 	reasoned                    // its last nack had a reason
 	copied                      // it is a pending or dead copy of an original, whose body it shares
 	original                    // a Deliver made it, in the mailbox of an owner or a service
 	attributed                  // it is pending or a dead letter, and has a sender
 )
 
-// messages is a slab of messages, like the slab of leases.
+// The slab grows by chunks of this size, so that messages are never copied.
+const (
+	chunkBits = 8
+	chunkSize = 1 << chunkBits
+)
+
+// messages is a slab. A slot is the place of a message in it, and is reused when its tombstone goes.
 type messages struct {
 	chunks []*[chunkSize]message
 	free   uint32 // first free slot + 1, 0 for none

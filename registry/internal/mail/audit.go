@@ -1,0 +1,210 @@
+package mail
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/slotset"
+)
+
+// The tests of package registry use this file, since only they have real leases. Its functions are no
+// methods, so that the linker leaves them out of programs.
+
+// Audit recounts everything that a store keeps up to date, and returns an error if an invariant is
+// broken.
+func Audit(s *Store) error { return errors.Join(auditMessages(s), auditSharing(s), auditSenders(s)) }
+
+// AuditRecords calls check with every pending message and dead letter, stale copies included, and with
+// whether its last nack had a reason. It returns the errors of check.
+func AuditRecords(s *Store, check func(m Message, hasReason bool) error) (err error) {
+	s.each(func(slot uint32, m *message) {
+		if m.state == MessagePending || m.state == MessageDead {
+			err = errors.Join(err, check(s.describe(slot), m.marks&reasoned != 0))
+		}
+	})
+	return err
+}
+
+// CountMailboxes returns the number of mailboxes, idle ones included.
+func CountMailboxes(s *Store) int { return len(s.names) }
+
+// IsBehind reports whether the mailbox of an id has yet to catch up with its lease.
+func IsBehind(s *Store, ns, id string) bool {
+	b := s.mailbox(ns, id)
+	return b != nil && b.behind
+}
+
+// auditMessages checks the invariants of mailboxes and messages.
+func auditMessages(s *Store) error {
+	r := &s.mailroom
+	bytes, ids, occupied := uint64(0), 0, 0
+	used := make(map[string]uint64)
+	r.each(func(slot uint32, m *message) {
+		ids++
+		if m.state == MessagePending || m.state == MessageDead {
+			bytes += uint64(m.size)
+			used[r.boxes[m.box].NS] += uint64(m.size) + messageOverhead
+		}
+	})
+	if bytes != r.bodies || ids != r.live {
+		return fmt.Errorf("%d messages of %d bytes, counted %d of %d", ids, bytes, r.live, r.bodies)
+	}
+	if !maps.Equal(used, r.used) {
+		return fmt.Errorf("the mail of namespaces is %v, counted %v", used, r.used)
+	}
+	listed, pending, dead := 0, 0, 0
+	for n, b := range r.boxes {
+		if b == nil {
+			continue
+		}
+		if err := auditMailbox(s, b, uint32(n)); err != nil {
+			return fmt.Errorf("mailbox %v: %w", b.Identity, err)
+		}
+		if len(b.pending)+len(b.dead) > 0 {
+			occupied++
+		}
+		listed += len(b.pending) + len(b.dead) + b.tombstones
+		pending, dead = pending+len(b.pending), dead+len(b.dead)
+	}
+	if t := s.Totals(); t.Pending != pending || t.Dead != dead {
+		return fmt.Errorf("totals %+v, a recount gives %d pending and %d dead", t, pending, dead)
+	}
+	if listed != ids {
+		return fmt.Errorf("%d messages are listed, %d are there", listed, ids)
+	}
+	if occupied != r.occupied {
+		return fmt.Errorf("%d mailboxes have messages, counted %d", occupied, r.occupied)
+	}
+	for _, a := range []*slotset.Heap{&r.deadlines, &r.aging, &r.idle, &r.gaps.oldest} {
+		if err := a.Audit(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func auditMailbox(s *Store, b *mailbox, n uint32) error {
+	r := &s.mailroom
+	if b.local != n || r.names[b.Identity] != n {
+		return fmt.Errorf("is number %d, at %d", b.local, n)
+	}
+	if slot, alive := s.leases.Find(b.NS, b.ID); alive && s.mailboxOf(slot) != b {
+		return fmt.Errorf("its lease knows mailbox %d - 1", *s.leases.Link(slot))
+	}
+	if b.bytes != r.bodyBytes(b.pending) || b.deadBytes != r.bodyBytes(b.dead) {
+		return fmt.Errorf("%d and %d bytes, counted %d and %d", r.bodyBytes(b.pending), r.bodyBytes(b.dead), b.bytes, b.deadBytes)
+	}
+	nacked := slices.DeleteFunc(slices.Clone(b.pending), func(slot uint32) bool { return r.at(slot).attempts == 0 })
+	var tombs, lost int
+	for at := b.oldest; at != 0; at = r.at(at - 1).place {
+		if tombs++; r.at(at-1).state == MessageExpired {
+			lost++
+		}
+		if next := r.at(at - 1).place; next == 0 && at != b.newest {
+			return fmt.Errorf("the newest tombstone is %d, not %d", at, b.newest)
+		}
+	}
+	if !slices.Equal(nacked, b.nacked) || tombs != b.tombstones || lost != len(b.lost) {
+		return fmt.Errorf("nacked %v, listed %v; %d tombstones, %d expired, counted %d, %d", nacked, b.nacked, tombs, lost, b.tombstones, len(b.lost))
+	}
+	for _, q := range []sequence{b.pending, b.dead, b.lost} {
+		for i := 1; i < len(q); i++ {
+			if r.at(q[i-1]).offset >= r.at(q[i]).offset {
+				return fmt.Errorf("offsets out of order in %v", q)
+			}
+		}
+	}
+	return nil
+}
+
+// auditSharing recounts the references to shared bodies and the mailboxes that are behind.
+func auditSharing(s *Store) error {
+	r := &s.mailroom
+	shares, waiting, copies := make(map[BodyKey]share), make(map[string]int), make(map[uint32]uint32)
+	var sources, receipts, behind int
+	r.each(func(slot uint32, m *message) {
+		h := shares[r.contentKey(slot)]
+		switch {
+		case m.marks&copied != 0:
+			sources++
+			copies[m.box]++
+		case m.marks&original == 0:
+			return
+		case m.state != MessagePending:
+			receipts++
+			return
+		default:
+			receipts++
+			waiting[r.boxes[m.box].NS]++
+			h.original = slot + 1
+		}
+		h.refs++
+		shares[r.contentKey(slot)] = h
+	})
+	if !maps.Equal(shares, r.shares) || !maps.Equal(waiting, r.waiting) || sources != len(r.sources) || receipts != len(r.receipts) {
+		return fmt.Errorf("shares %v, waiting %v, %d copies, %d originals; counted %+v", shares, waiting, sources, receipts, r.sharing)
+	}
+	for _, b := range r.boxes {
+		if b == nil {
+			continue
+		}
+		_, alive := s.leases.Find(b.NS, b.ID)
+		if b.copies != copies[b.local] || b.copies > 0 && !alive && !b.behind || b.isEmpty() != r.idle.Has(b.local) {
+			return fmt.Errorf("mailbox with %d copies and a lease (%v): %+v", copies[b.local], alive, b)
+		}
+		if b.behind {
+			behind++
+		}
+	}
+	if behind != r.behind.Len() {
+		return fmt.Errorf("%d mailboxes are behind, %d are queued", behind, r.behind.Len())
+	}
+	return r.behind.Audit()
+}
+
+// auditSenders recounts the accounts.
+func auditSenders(s *Store) error {
+	r := &s.mailroom
+	type sums struct {
+		messages, copies, queued int
+		bytes, kept              uint64
+	}
+	want, got := make(map[Identity]sums), make(map[Identity]sums)
+	r.each(func(slot uint32, m *message) {
+		if m.state > MessageDead {
+			return
+		}
+		a := r.senders.of(slot)
+		name := Identity{r.boxes[m.box].NS, a.sender}
+		v := want[name]
+		v.messages++
+		v.bytes += m.charge()
+		if m.marks&copied == 0 {
+			v.kept += m.charge()
+		} else {
+			v.copies++
+		}
+		if m.marks&attributed != 0 {
+			v.queued++
+		}
+		want[name] = v
+	})
+	var total uint64
+	for name, a := range r.senders.byName {
+		got[name] = sums{a.messages, a.copies, a.queue.Len(), a.bytes, a.kept}
+		total += a.bytes
+		if err := a.queue.Audit(); err != nil {
+			return err
+		}
+	}
+	if !maps.Equal(got, want) || len(r.senders.accounts)-len(r.senders.unused) != len(want) {
+		return fmt.Errorf("the accounts are %v, a recount gives %v", got, want)
+	}
+	if weight := r.weight(core.SenderRules); total < weight {
+		return fmt.Errorf("%d bytes are charged, but the mail takes %d", total, weight)
+	}
+	return nil
+}

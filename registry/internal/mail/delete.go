@@ -1,0 +1,70 @@
+package mail
+
+import "slices"
+
+// MaxDeleted is how many messages and copies one Delete ends. It is part of the rules.
+const MaxDeleted = 5000
+
+// Delete makes the mail of an id, an owner or a sender expire; the first that is not empty counts.
+// Result.Acked is the number of messages that it ended, and Result.Pending the number that is left.
+func (s *Store) Delete(ns, id, owner, sender string) Result {
+	if s.entry.isBusy() {
+		return s.result(Busy)
+	}
+	var done Result
+	switch {
+	case id != "":
+		s.emptyMailbox(s.mailbox(ns, id), &done)
+	case owner != "":
+		s.emptyMailbox(s.mailbox(ns, ownerMailbox+owner), &done) // first, or devices would get new copies
+		devices := s.leases.AppendDevices(nil, ns, owner)
+		s.entry.scanned += len(devices)
+		for _, slot := range devices {
+			s.emptyMailbox(s.mailboxOf(slot), &done)
+		}
+	case sender != "":
+		s.emptyAccount(s.senders.find(ns, sender), &done)
+	}
+	done.Revision = s.core.Revision
+	return done
+}
+
+// emptyMailbox drops the mail of a mailbox, which may be nil, until done has MaxDeleted.
+func (s *Store) emptyMailbox(b *mailbox, done *Result) {
+	if b == nil {
+		return
+	}
+	for _, list := range []sequence{b.pending, b.dead} {
+		n := min(len(list), MaxDeleted-done.Acked)
+		done.Acked, done.Pending = done.Acked+n, done.Pending+len(list)-n
+		for _, slot := range slices.Clone(list[:n]) {
+			s.dropMessage(slot)
+		}
+	}
+}
+
+// emptyAccount is emptyMailbox for the mail of a sender.
+func (s *Store) emptyAccount(a *account, done *Result) {
+	if a == nil {
+		return
+	}
+	for ; a.messages > 0 && done.Acked < MaxDeleted; done.Acked++ {
+		slot, _ := a.queue.First()
+		s.dropMessage(slot)
+	}
+	done.Pending = a.messages
+}
+
+// dropMessage makes a pending message or a dead letter expire before its time. A stale copy leaves no
+// tombstone; see dropStale.
+func (s *Store) dropMessage(slot uint32) {
+	s.entry.copied++
+	if !s.isStale(slot) {
+		s.expireMessage(slot)
+		return
+	}
+	b := s.boxes[s.at(slot).box]
+	s.core.NextRevision()
+	s.markMailboxChanged(b)
+	s.dropStale(b, sequence{slot})
+}

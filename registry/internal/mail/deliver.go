@@ -1,0 +1,198 @@
+package mail
+
+import (
+	"strings"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
+
+// The limits of Deliver.
+const (
+	// MaxWaiting is how many messages may wait for one owner, unless Limits.Messages is lower.
+	MaxWaiting = 1000
+	// SenderShare is the part of an owner's messages and bytes that one Body.From may use: a
+	// tenth. A message without a sender is exempt.
+	SenderShare = 10
+)
+
+// deliverSteps is the number of messages and copies after which an entry refuses a Deliver as Busy,
+// so that many large sends cannot hold up the heartbeats behind them.
+const deliverSteps = 25_000
+
+// scanSteps is the same limit for the members that an entry has looked at. A message to a service
+// that is too large, or whose mailboxes are full, costs a scan although it makes no copy.
+const scanSteps = 100_000
+
+func (t *entryWork) isBusy() bool {
+	return t.sent+t.copied >= deliverSteps || t.scanned >= scanSteps
+}
+
+// The mailboxes of owners and services have these prefixes before the name. No id has a slash,
+// so no client can name them.
+const (
+	ownerMailbox   = "/owner/"
+	serviceMailbox = "/service/"
+)
+
+// Fanout is the result of a Deliver.
+type Fanout struct {
+	Recipients int // mailboxes of live leases that have the message id
+	Skipped    int // mailboxes that were full
+}
+
+// Append appends the fanout.
+func (f Fanout) Append(dst []byte) []byte {
+	return record.AppendUvarints(dst, uint64(f.Recipients), uint64(f.Skipped))
+}
+
+// ReadFanout reads what Fanout.Append has appended.
+func ReadFanout(r *record.Reader) Fanout { return Fanout{int(r.Uvarint32()), int(r.Uvarint32())} }
+
+// multicast is a message to an owner or, if Owner is empty, to a service.
+type multicast struct {
+	Post
+	Owner, Service string
+}
+
+// home returns the id of the mailbox that keeps the original.
+func (c *multicast) home() string {
+	if c.Owner != "" {
+		return ownerMailbox + c.Owner
+	}
+	return serviceMailbox + c.Service
+}
+
+// isInternal reports whether a mailbox belongs to an owner or a service.
+func (b *mailbox) isInternal() bool { return strings.HasPrefix(b.ID, "/") }
+
+func (c *multicast) sender() uint64 {
+	if c.Body.From == "" {
+		return 0
+	}
+	return digest.MixString(0, c.Body.From) | 1
+}
+
+// Deliver copies a message into the mailboxes of an owner's devices or, if owner is empty, of a
+// service's members. registry.Deliver describes the rules.
+func (s *Store) Deliver(p *Post, owner, service string) (Fanout, Result) {
+	c := multicast{*p, owner, service}
+	home := s.mailbox(c.NS, c.home())
+	if home != nil {
+		if slot, known := s.find(home, c.Message); known {
+			first := s.receipts[slot]
+			return first.Fanout, Result{Code: Duplicate, Revision: first.revision}
+		}
+	}
+	leases, code := c.recipients(s, home)
+	if code != OK {
+		return Fanout{}, s.result(code)
+	}
+	leases, done := c.sortOut(s, leases)
+	measure := func() demand { return c.demand(s, home, leases) }
+	if code := s.admitMail(c.NS, c.Sender, len(c.Body.Data), int(record.Bit(c.Owner != "", 1)), len(leases), measure); code != OK {
+		return Fanout{}, s.result(code)
+	}
+	slot := c.addOriginal(s)
+	for _, l := range leases {
+		s.addCopy(s.prepareMailbox(c.NS, s.leases.ID(l), s.mailboxOf(l)), slot)
+	}
+	revision := s.core.Revision
+	s.changeMessage(slot, func(*message) { s.receipts[slot] = receipt{done, revision, c.sender()} })
+	if c.Owner == "" {
+		s.endOriginal(slot)
+	}
+	return done, Result{Revision: revision}
+}
+
+// recipients returns the slots of the leases whose mailboxes get the message, in an order that is
+// the same on every replica, or the code of a refusal. home may be nil.
+func (c *multicast) recipients(s *Store, home *mailbox) ([]uint32, Code) {
+	if s.entry.isBusy() {
+		return nil, Busy
+	}
+	if c.Owner == "" {
+		members, scanned, ok := s.leases.Members(c.NS, c.Service)
+		if s.entry.scanned += scanned; !ok {
+			return nil, TooManyRecipients
+		}
+		return members, OK
+	}
+	if code := c.checkWaiting(s, home); code != OK {
+		return nil, code
+	}
+	devices := s.leases.AppendDevices(nil, c.NS, c.Owner)
+	for _, slot := range devices {
+		// The message must not overtake those that a new device is still to get.
+		if b := s.mailboxOf(slot); b != nil && b.behind {
+			if s.entry.isBusy() {
+				return nil, Busy
+			}
+			s.catchUp(b)
+		}
+	}
+	return devices, OK
+}
+
+// checkWaiting checks the limits of an owner's mailbox, which may be nil.
+func (c *multicast) checkWaiting(s *Store, home *mailbox) Code {
+	limits, size := s.limits, uint64(len(c.Body.Data))
+	limits.Messages = min(limits.Messages, MaxWaiting)
+	if !limits.admit(home, size) {
+		return MailboxFull
+	}
+	sender := c.sender()
+	if home == nil || sender == 0 {
+		return OK
+	}
+	var count uint32
+	for _, slot := range home.pending {
+		if s.receipts[slot].sender == sender {
+			count++
+			size += uint64(s.at(slot).size)
+		}
+	}
+	if count > 0 && (count >= limits.Messages/SenderShare || size > limits.Bytes/SenderShare) {
+		return SenderFull
+	}
+	return OK
+}
+
+// sortOut returns the leases that get a copy. It leaves out those whose mailboxes are full or know
+// the message id.
+func (c *multicast) sortOut(s *Store, leases []uint32) (open []uint32, done Fanout) {
+	open = leases[:0]
+	backlogs := s.newBacklogs(c.NS)
+	for _, slot := range leases {
+		switch b := s.mailboxOf(slot); {
+		case s.knows(b, c.Message):
+			done.Recipients++
+		case s.limits.admit(b, uint64(len(c.Body.Data))) && backlogs.admit(slot, len(c.Body.Data)):
+			done.Recipients++
+			open = append(open, slot)
+		default:
+			done.Skipped++
+		}
+	}
+	return open, done
+}
+
+// demand counts each copy like a message of its own, and an owner's original too.
+func (c *multicast) demand(s *Store, home *mailbox, leases []uint32) (d demand) {
+	if c.Owner != "" {
+		d = d.add(home, len(c.Body.Data))
+	}
+	for _, slot := range leases {
+		d = d.add(s.mailboxOf(slot), len(c.Body.Data))
+	}
+	return d
+}
+
+func (c *multicast) addOriginal(s *Store) uint32 {
+	p := c.Post
+	if p.Body.Owner, p.Body.Service = c.Owner, ""; c.Owner == "" {
+		p.Body.Service = c.Service
+	}
+	home := s.prepareMailbox(c.NS, c.home(), s.mailbox(c.NS, c.home()))
+	return s.addMessage(home, &p, original)
+}

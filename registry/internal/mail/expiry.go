@@ -1,0 +1,206 @@
+package mail
+
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/core"
+)
+
+// unlistMessages removes messages from the lists of their mailbox. They have to be all
+// pending or all dead letters, and sorted by offset.
+func (s *Store) unlistMessages(b *mailbox, slots ...uint32) {
+	if len(slots) == 0 {
+		return
+	}
+	if s.at(slots[0]).state == MessageDead {
+		s.removeFrom(&b.dead, slots...)
+		s.dead -= len(slots)
+		b.deadBytes -= s.bodyBytes(slots)
+		return
+	}
+	s.removeFrom(&b.pending, slots...)
+	b.bytes -= s.bodyBytes(slots)
+	if len(b.nacked) > 0 {
+		fresh := func(slot uint32) bool { return s.at(slot).attempts == 0 }
+		s.removeFrom(&b.nacked, slices.DeleteFunc(slices.Clone(slots), fresh)...)
+	}
+}
+
+// bodyBytes returns the total size of the bodies of some messages.
+func (r *mailroom) bodyBytes(slots []uint32) (bytes uint64) {
+	for _, slot := range slots {
+		bytes += uint64(r.at(slot).size)
+	}
+	return bytes
+}
+
+// expireMessage ends a message or a dead letter whose time is over, or for which there is no
+// capacity. Each counts as one change.
+func (s *Store) expireMessage(slot uint32) {
+	b := s.boxes[s.at(slot).box]
+	s.core.NextRevision()
+	s.markMailboxChanged(b)
+	s.unlistMessages(b, slot)
+	s.makeTombstone(b, slot, MessageExpired)
+}
+
+// makeTombstone turns a message that is in no list any more into a tombstone with the current
+// revision, and deletes its body.
+func (s *Store) makeTombstone(b *mailbox, slot uint32, state MessageState) {
+	s.releaseMessage(b, slot)
+	s.changeMessage(slot, func(m *message) {
+		m.state, m.until, m.due, m.place = state, s.core.ClusterMS, s.core.Revision, 0
+	})
+	if state == MessageExpired {
+		s.insertInto(&b.lost, slot)
+	}
+	s.queueTombstone(b, slot)
+	s.entry.ended++
+	s.trimTombstones(b, 2)
+}
+
+// releaseMessage frees the deadline, the body and the quota of a message that is in no list any more.
+func (s *Store) releaseMessage(b *mailbox, slot uint32) {
+	s.deadlines.Remove(slot)
+	s.forgetReason(slot)
+	s.uncharge(slot)
+	s.releaseBody(slot)
+	s.uncountBody(slot)
+	s.recordOccupied(b)
+}
+
+// trimTombstones forgets the tombstones beyond the limit, but at most steps of them, so that
+// one entry does not take long after the limit was lowered.
+func (s *Store) trimTombstones(b *mailbox, steps int) {
+	keep := int(s.limits.Tombstones)
+	for ; steps > 0 && b.tombstones > keep; steps-- {
+		s.forgetTombstone(b)
+	}
+}
+
+// queueTombstone appends a tombstone to the queue of its mailbox.
+func (r *mailroom) queueTombstone(b *mailbox, slot uint32) {
+	b.tombstones++
+	if b.oldest == 0 {
+		b.oldest, b.newest = slot+1, slot+1
+		r.aging.Add(b.local)
+		return
+	}
+	r.at(b.newest - 1).place = slot + 1
+	b.newest = slot + 1
+}
+
+// forgetTombstone forgets the oldest tombstone of a mailbox. If the message expired, its
+// offset becomes part of the mailbox's gap.
+func (s *Store) forgetTombstone(b *mailbox) {
+	slot := b.oldest - 1
+	m := s.at(slot)
+	if m.state == MessageExpired {
+		s.removeFrom(&b.lost, slot)
+		s.widenGap(b, m.offset)
+	}
+	s.unqueueTombstone(b)
+	s.forgetMessage(b, slot)
+}
+
+// forgetMessage removes a released message that is in no list or queue.
+func (s *Store) forgetMessage(b *mailbox, slot uint32) {
+	m := s.at(slot)
+	s.core.Sum -= s.digest(slot)
+	s.unflushed.messageLost(s.bodyKey(slot), m)
+	s.ids.Remove(s.hash(b.local, m.id), slot)
+	delete(s.first, slot)
+	delete(s.receipts, slot)
+	s.releaseSlot(slot)
+}
+
+// unqueueTombstone removes the oldest tombstone from the queue of its mailbox.
+func (s *Store) unqueueTombstone(b *mailbox) {
+	b.tombstones--
+	b.oldest = s.at(b.oldest - 1).place
+	if b.oldest != 0 {
+		s.aging.Fix(b.local)
+		return
+	}
+	b.newest = 0
+	s.aging.Remove(b.local)
+	if b.isEmpty() {
+		s.idle.Add(b.local)
+	}
+}
+
+// expirySteps is how many messages one entry may expire, and how many tombstones and mailboxes
+// it may forget, in addition to twice those that it makes. The rest waits for the next
+// entry.
+const expirySteps = 1000
+
+// EndEntry lets mailboxes catch up. Then it expires messages, and forgets tombstones and mailboxes,
+// that exceed a limit at the cluster time of the entry.
+func (s *Store) EndEntry(uint64) {
+	s.catchUpMailboxes()
+	s.expireMail()
+	forgotten := s.forgetTombstones()
+	s.forgetMailboxes(expirySteps + forgotten)
+	s.entry.sent, s.entry.ended, s.entry.scanned = 0, 0, 0
+}
+
+// tombstoneSlack is how long a tombstone may stay beyond its time before an entry is proposed only to
+// remove it, in milliseconds.
+const tombstoneSlack = 1000
+
+// Overdue reports whether the time of a message, dead letter or tombstone is over, or mailboxes have
+// to catch up.
+func (s *Store) Overdue(now uint64) bool {
+	if slot, some := s.deadlines.First(); some && s.at(slot).until <= now || s.CatchingUp() {
+		return true
+	}
+	n, some := s.aging.First()
+	return some && now-s.oldestTombstoneEnd(n) > core.AddMS(s.limits.TombstoneMS, tombstoneSlack)
+}
+
+func (s *Store) expireMail() {
+	now := s.core.ClusterMS
+	if core.Planted && s.core.Faults.ExpireEarly {
+		now += 5000
+	}
+	for range expirySteps + 2*s.entry.sent {
+		slot, some := s.deadlines.First()
+		if !some || s.at(slot).until > now {
+			return
+		}
+		s.expireMessage(slot)
+	}
+}
+
+func (s *Store) forgetTombstones() (forgotten int) {
+	keep := s.limits.TombstoneMS
+	if core.Planted && s.core.Faults.TombstonesDropped {
+		keep = 0
+	}
+	for range expirySteps + 2*s.entry.ended {
+		n, some := s.aging.First()
+		if !some || s.core.ClusterMS-s.oldestTombstoneEnd(n) <= keep && !s.tooManyTombstones() {
+			break
+		}
+		s.forgetTombstone(s.boxes[n])
+		forgotten++
+	}
+	return forgotten
+}
+
+// tooManyTombstones reports whether the tombstones of all mailboxes take more memory than their
+// share.
+func (s *Store) tooManyTombstones() bool {
+	return s.core.Rules >= 1 && s.tombstoneWeight() > s.limits.TotalBytes/tombstoneShare
+}
+
+// oldestTombstoneEnd returns when the message of a mailbox's oldest tombstone ended.
+func (r *mailroom) oldestTombstoneEnd(box uint32) uint64 { return r.at(r.boxes[box].oldest - 1).until }
+
+func (s *Store) forgetMailboxes(steps int) {
+	keep := int(s.limits.Idle)
+	for ; steps > 0 && s.idle.Len() > keep; steps-- {
+		n, _ := s.idle.First()
+		s.closeMailbox(s.boxes[n])
+	}
+}

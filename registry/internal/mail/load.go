@@ -1,0 +1,250 @@
+package mail
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
+
+// loading is what a load of mailboxes needs until all records are there.
+type loading struct {
+	numbers map[uint64]*loadedMailbox
+	bodies  tally          // the bodies in the persisted state
+	reasons tally          // the reasons in the persisted state
+	charges []loadedCharge // by slot
+}
+
+// loadedMailbox is a mailbox during a load. Its messages may come before its own record.
+type loadedMailbox struct {
+	box   *mailbox
+	named bool     // its own record was loaded
+	slots []uint32 // its messages
+}
+
+// tally is the number and a checksum of a set of keys, so that two sets can be compared.
+type tally struct {
+	count int
+	sum   uint64
+}
+
+func (t *tally) add(key BodyKey) {
+	t.count++
+	t.sum += digest.Mix(binary.BigEndian.Uint64(key[:8]), binary.BigEndian.Uint64(key[8:]))
+}
+
+// LoadMeta reads nothing; see AppendMeta.
+func (*Store) LoadMeta(*record.Reader) {}
+
+// Load adds a record of mail. Bodies and reasons are only counted, since they stay on the disk.
+func (s *Store) Load(kind record.Kind, key []byte, r record.Reader) (bool, error) {
+	switch isBodyKey := len(key) == len(BodyKey{}); {
+	case kind == record.KindMailbox:
+		return true, s.loadMailbox(key, &r)
+	case kind == record.KindMessage && isBodyKey:
+		return true, s.loadMessage(BodyKey(key), &r)
+	case kind == record.KindBody && isBodyKey:
+		s.loading.bodies.add(BodyKey(key))
+		return true, nil
+	case kind == record.KindReason && isBodyKey:
+		s.loading.reasons.add(BodyKey(key))
+		return true, nil
+	case kind == record.KindMeta && string(key) == floorKey:
+		return true, s.loadFloor(&r)
+	case kind == record.KindMeta && len(key) == len(gapPrefix)+8 && bytes.HasPrefix(key, []byte(gapPrefix)):
+		return true, s.loadGap(key, &r)
+	}
+	return false, nil
+}
+
+func (s *Store) loadFloor(r *record.Reader) error {
+	s.floor = r.Uvarint()
+	return r.Err()
+}
+
+// mailboxOfNumber returns the mailbox with a number, which it creates if there is none.
+func (s *Store) mailboxOfNumber(number uint64) *loadedMailbox {
+	m := &s.loading
+	if m.numbers == nil {
+		m.numbers = make(map[uint64]*loadedMailbox)
+	}
+	l := m.numbers[number]
+	if l == nil {
+		l = &loadedMailbox{box: new(mailbox)}
+		s.assignNumber(l.box)
+		m.numbers[number] = l
+	}
+	return l
+}
+
+func (s *Store) loadMailbox(key []byte, r *record.Reader) error {
+	name := record.NewReader(key)
+	who := Identity{NS: name.Text()}
+	who.ID = string(name.Rest())
+	v := readMailbox(r)
+	if err := r.Err(); err != nil || name.Failed() {
+		return record.ErrMalformed
+	}
+	l := s.mailboxOfNumber(v.number)
+	if l.named {
+		return fmt.Errorf("two mailboxes of number %d: %w", v.number, record.ErrInconsistent)
+	}
+	l.named = true
+	v.Identity, v.name, v.local = who, who.hash(), l.box.local
+	*l.box = v
+	s.names[who] = v.local
+	return nil
+}
+
+func (s *Store) loadMessage(key BodyKey, r *record.Reader) error {
+	m := readMessage(r)
+	number, first := binary.BigEndian.Uint64(key[:8]), binary.BigEndian.Uint64(key[8:])
+	if r.Failed() || m.offset == 0 || first == 0 {
+		return record.ErrMalformed
+	}
+	l := s.mailboxOfNumber(number)
+	slot := s.takeSlot()
+	m.box = l.box.local
+	if m.offset != first {
+		m.marks |= moved
+		s.first[slot] = first
+	}
+	*s.at(slot) = m
+	l.slots = append(l.slots, slot)
+	s.loadSharing(r, slot)
+	s.loadSender(r, slot)
+	return r.Err()
+}
+
+// Loaded puts the loaded messages into their mailboxes and checks that all records fit
+// together.
+func (s *Store) Loaded() error {
+	for number, l := range s.loading.numbers {
+		if err := s.settleMailbox(number, l); err != nil {
+			return fmt.Errorf("mailbox of number %d: %w", number, err)
+		}
+	}
+	if len(s.names) != len(s.loading.numbers) {
+		return fmt.Errorf("two mailboxes of one id: %w", record.ErrInconsistent)
+	}
+	if s.bodyKeys() != s.loading.bodies || s.reasonKeys() != s.loading.reasons {
+		return fmt.Errorf("bodies or reasons do not belong to the messages: %w", record.ErrInconsistent)
+	}
+	s.loading = loading{}
+	return nil
+}
+
+func (s *Store) settleMailbox(number uint64, l *loadedMailbox) error {
+	b := l.box
+	if !l.named || number == 0 || number > b.revision || b.revision > s.core.Revision || b.forgotten.To > b.last || b.stale > b.last {
+		return record.ErrInconsistent
+	}
+	slices.SortFunc(l.slots, func(a, b uint32) int { return cmp.Compare(s.at(a).offset, s.at(b).offset) })
+	var tombstones []uint32
+	for i, slot := range l.slots {
+		if i > 0 && s.at(l.slots[i-1]).offset == s.at(slot).offset || !s.settleMessage(b, slot) {
+			return fmt.Errorf("message of offset %d: %w", s.at(slot).offset, record.ErrInconsistent)
+		}
+		if m := s.at(slot); m.state == MessageAcked || m.state == MessageExpired {
+			tombstones = append(tombstones, slot)
+		}
+	}
+	s.settleTombstones(b, tombstones)
+	s.recordOccupied(b)
+	s.linkLease(b)
+	if b.behind {
+		s.behind.Add(b.local)
+	}
+	return nil
+}
+
+// settleMessage puts a message into the lists of its mailbox, except for the queue of
+// tombstones. It returns false if the message contradicts other records.
+func (s *Store) settleMessage(b *mailbox, slot uint32) bool {
+	m := s.at(slot)
+	if _, twice := s.find(b, m.id); twice || m.offset > b.last || s.firstOffset(slot) > m.offset {
+		return false
+	}
+	s.ids.Insert(s.hash(b.local, m.id), slot)
+	switch m.state {
+	case MessagePending:
+		s.settlePending(b, slot)
+	case MessageDead:
+		b.dead = append(b.dead, slot)
+		s.dead++
+		b.deadBytes += uint64(m.size)
+		s.settleLive(slot)
+	case MessageExpired:
+		b.lost = append(b.lost, slot)
+		fallthrough
+	default:
+		return m.due <= s.core.Revision && m.until <= s.core.ClusterMS
+	}
+	return true
+}
+
+func (s *Store) settlePending(b *mailbox, slot uint32) {
+	m := s.at(slot)
+	b.pending = append(b.pending, slot)
+	b.bytes += uint64(m.size)
+	if m.attempts > 0 {
+		b.nacked = append(b.nacked, slot)
+	}
+	s.settleLive(slot)
+}
+
+func (s *Store) settleLive(slot uint32) {
+	s.settleSender(slot)
+	s.countBody(slot)
+	s.retainBody(slot)
+	s.deadlines.Add(slot)
+}
+
+// settleTombstones queues the tombstones of a mailbox in the order in which their messages
+// ended. A mailbox without messages and tombstones is idle.
+func (s *Store) settleTombstones(b *mailbox, slots []uint32) {
+	slices.SortStableFunc(slots, func(x, y uint32) int { return cmp.Compare(s.at(x).due, s.at(y).due) })
+	for _, slot := range slots {
+		s.queueTombstone(b, slot)
+	}
+	if b.isEmpty() {
+		s.idle.Add(b.local)
+	}
+}
+
+// bodyKeys returns the tally of the bodies that the persisted state must have.
+func (r *mailroom) bodyKeys() (t tally) {
+	r.each(func(slot uint32, m *message) {
+		if (m.state == MessagePending || m.state == MessageDead) && m.marks&(copied|original) == 0 {
+			t.add(r.bodyKey(slot))
+		}
+	})
+	for key := range r.shares {
+		t.add(key)
+	}
+	return t
+}
+
+// reasonKeys returns the tally of the reasons that the persisted state must have.
+func (r *mailroom) reasonKeys() (t tally) {
+	r.each(func(slot uint32, m *message) {
+		if m.marks&reasoned != 0 {
+			t.add(r.bodyKey(slot))
+		}
+	})
+	return t
+}
+
+// Restored makes every mailbox continue above all offsets that were ever given.
+func (s *Store) Restored() {
+	for _, b := range s.boxes {
+		if b != nil {
+			s.changeMailbox(b, func(b *mailbox) { b.last = s.core.Revision })
+		}
+	}
+	s.RaiseFloor(s.core.Revision)
+}

@@ -1,0 +1,90 @@
+package mail
+
+import (
+	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/digest"
+)
+
+// Identity names an id of a namespace.
+type Identity struct{ NS, ID string }
+
+// mailbox is a mailbox in memory. An empty one is kept for some time, so that no offset is
+// given twice.
+type mailbox struct {
+	Identity
+	name      uint64 // hash of the identity
+	number    uint64 // the revision at which it was opened; part of the keys of its records
+	local     uint32 // its index in mailroom.boxes
+	last      uint64 // the last offset given
+	revision  uint64 // of the last change
+	forgotten Gap    // range of all expired messages whose tombstones were forgotten; To 0: none
+
+	pending   sequence
+	nacked    sequence // the pending messages that were nacked
+	dead      sequence
+	lost      sequence // expired messages whose tombstones are kept
+	bytes     uint64   // size of the bodies of pending messages
+	deadBytes uint64   // size of the bodies of dead letters
+
+	tombstones     int
+	oldest, newest uint32 // ends of the queue of tombstones (slot + 1), by the revision and offset at which they ended
+
+	place uint32 // position in mailroom.aging or mailroom.idle
+	rung  uint64 // index of the last entry that notified its readers
+	marks mark
+
+	occupied bool // it has pending messages or dead letters
+
+	behind bool   // it awaits Store.catchUp
+	turn   uint32 // position in mailroom.behind
+	copies uint32 // pending messages and dead letters that are copies
+	stale  uint64 // copies up to this offset were for a lease that has ended; 0 unless behind
+}
+
+// openMailbox creates the mailbox of an id, with the current revision as its number.
+func (s *Store) openMailbox(ns, id string) *mailbox {
+	b := &mailbox{Identity: Identity{ns, id}, number: s.core.Revision, last: s.floor, revision: s.core.Revision}
+	b.name = b.hash()
+	b.forgotten = s.takeGap(b.name)
+	s.assignNumber(b)
+	s.names[b.Identity] = b.local
+	s.linkLease(b)
+	s.core.Sum += b.digest()
+	s.unflushed.mailboxChanged(b)
+	return b
+}
+
+// hash returns the hash of an identity that the digest uses. It is the same on every node.
+func (i Identity) hash() uint64 { return digest.MixString(digest.MixString(0, i.NS), i.ID) }
+
+// isEmpty reports whether the mailbox has neither messages nor tombstones, and awaits none.
+func (b *mailbox) isEmpty() bool {
+	return len(b.pending) == 0 && len(b.dead) == 0 && b.tombstones == 0 && !b.behind
+}
+
+// closeMailbox forgets an idle mailbox. A later mailbox of the id begins above all its
+// offsets.
+func (s *Store) closeMailbox(b *mailbox) {
+	s.idle.Remove(b.local)
+	if slot, alive := s.leases.Find(b.NS, b.ID); alive {
+		*s.leases.Link(slot) = 0
+	}
+	s.RaiseFloor(b.last)
+	s.keepGap(b)
+	s.core.Sum -= b.digest()
+	s.unflushed.mailboxChanged(b)
+	delete(s.names, b.Identity)
+	s.boxes[b.local] = nil
+	s.unused = append(s.unused, b.local)
+}
+
+// RaiseFloor ensures that mailboxes that are opened later give only offsets above last.
+func (s *Store) RaiseFloor(last uint64) {
+	if last <= s.floor || core.Planted && s.core.Faults.FloorForgotten {
+		return
+	}
+	s.core.Sum -= digestFloor(s.floor)
+	s.floor = last
+	s.core.Sum += digestFloor(last)
+	s.unflushed.floor = true
+}

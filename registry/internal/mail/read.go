@@ -1,0 +1,194 @@
+package mail
+
+// Message describes a message or its tombstone.
+type Message struct {
+	ID       MessageID
+	Offset   uint64
+	State    MessageState
+	Attempts uint32  // nacks
+	Size     uint32  // bytes of the body
+	Key      BodyKey // of the body
+	CopyKey  BodyKey // of a copy, whose Key is that of its original: the key of its own records
+}
+
+// Mailbox has the counts of a mailbox.
+type Mailbox struct {
+	Pending, Dead, Tombstones int
+	Bytes, DeadBytes          uint64  // bodies of pending messages, and of dead letters
+	Oldest                    Message // the oldest pending message, if there is one
+	OldestAgeMS               uint64
+	Last                      uint64 // the last offset that was given
+	Revision                  uint64 // of the last change
+}
+
+// Page describes the messages that Store.Messages has passed on.
+type Page struct {
+	Next  uint64 // their highest offset, or the requested one if that is higher
+	Gap   *Gap   // messages after the requested offset that expired, or nil
+	DueMS uint64 // time until the next nacked message that was left out is due, or 0
+}
+
+// Mailbox returns the counts of the mailbox of an id. They are all zero if it was never
+// used. now is the cluster time.
+func (s *Store) Mailbox(ns, id string, now uint64) Mailbox {
+	b := s.mailbox(ns, id)
+	if b == nil {
+		return Mailbox{}
+	}
+	v := Mailbox{
+		Pending: len(b.pending), Dead: len(b.dead), Tombstones: b.tombstones,
+		Bytes: b.bytes, DeadBytes: b.deadBytes, Last: b.last, Revision: b.revision,
+	}
+	if len(b.pending) > 0 {
+		v.Oldest = s.describe(b.pending[0])
+		v.OldestAgeMS = s.oldestAge(b, now)
+	}
+	return v
+}
+
+// oldestAge returns the age of the oldest pending message in milliseconds, 0 if there is none.
+func (r *mailroom) oldestAge(b *mailbox, now uint64) uint64 {
+	if len(b.pending) == 0 {
+		return 0
+	}
+	m := r.at(b.pending[0])
+	return now - min(now, m.until-min(m.until, uint64(m.ttl)))
+}
+
+// LastOffset returns an offset that is at least as high as every offset ever given in the
+// mailbox of an id.
+func (s *Store) LastOffset(ns, id string) uint64 { return s.lastOffset(s.mailbox(ns, id)) }
+
+// Messages passes pending messages of a mailbox to add, in the order of their offsets: those after
+// an offset, and before them the nacked ones up to that offset that are due again. Nacked
+// messages that are not due at now (cluster time) are left out.
+func (s *Store) Messages(ns, id string, after uint64, limit int, now uint64, add func(Message)) Page {
+	b := s.mailbox(ns, id)
+	if b == nil {
+		return Page{Next: after, Gap: s.forgottenGap(Identity{ns, id}, after)}
+	}
+	p := page{mail: &s.mailroom, free: limit, now: now, Page: Page{Next: after}}
+	again := b.nacked[:s.indexAfter(b.nacked, after)]
+	fresh := b.pending[s.indexAfter(b.pending, after):]
+	last := b.last
+	if !p.addDue(again, add) || !p.addDue(fresh, add) {
+		last = p.Next
+	}
+	p.Gap = s.gap(b, after, last)
+	return p.Page
+}
+
+// page is an unfinished Page.
+type page struct {
+	Page
+	mail *mailroom
+	free int // how many more messages fit
+	now  uint64
+}
+
+// addDue adds the messages of q that are due. It returns false if the page got full.
+func (p *page) addDue(q sequence, add func(Message)) bool {
+	for _, slot := range q {
+		m := p.mail.at(slot)
+		if p.mail.isStale(slot) {
+			continue
+		}
+		if m.due > p.now {
+			p.noteDue(m.due - p.now)
+			continue
+		}
+		if p.free <= 0 {
+			return false
+		}
+		add(p.mail.describe(slot))
+		p.free--
+		p.Next = max(p.Next, m.offset)
+	}
+	return true
+}
+
+func (p *page) noteDue(ms uint64) {
+	if p.DueMS == 0 || ms < p.DueMS {
+		p.DueMS = ms
+	}
+}
+
+// gap returns the range from the first to the last expired message that is after one offset
+// and not after another, or nil.
+func (r *mailroom) gap(b *mailbox, after, last uint64) *Gap {
+	g := Gap{max(b.forgotten.From, after+1), min(b.forgotten.To, last)}
+	if g.From > g.To {
+		g = Gap{}
+	}
+	lost := b.lost[r.indexAfter(b.lost, after):]
+	if n := r.indexAfter(lost, last); n > 0 {
+		g = g.including(r.at(lost[0]).offset).including(r.at(lost[n-1]).offset)
+	}
+	if g.To == 0 {
+		return nil
+	}
+	return &g
+}
+
+// forgottenGap returns the part after an offset of the gap of a forgotten mailbox, or nil.
+func (r *mailroom) forgottenGap(who Identity, after uint64) *Gap {
+	if len(r.gaps.names) == 0 {
+		return nil
+	}
+	g := r.gaps.find(who.hash()).Gap
+	if g.To <= after {
+		return nil
+	}
+	return &Gap{max(g.From, after+1), g.To}
+}
+
+// Message returns a message of a mailbox. Ended messages are found as long as their
+// tombstones are kept.
+func (s *Store) Message(ns, id string, message MessageID) (Message, bool) {
+	b := s.mailbox(ns, id)
+	if b == nil {
+		return Message{}, false
+	}
+	slot, ok := s.find(b, message)
+	if !ok {
+		return Message{}, false
+	}
+	return s.describe(slot), true
+}
+
+// DeadLetters returns the dead letters after an offset, in the order of their offsets.
+func (s *Store) DeadLetters(ns, id string, after uint64, limit int) []Message {
+	b := s.mailbox(ns, id)
+	if b == nil {
+		return nil
+	}
+	slots := b.dead[s.indexAfter(b.dead, after):]
+	list := make([]Message, 0, min(len(slots), max(0, limit)))
+	for _, slot := range slots {
+		if len(list) < limit && !s.isStale(slot) {
+			list = append(list, s.describe(slot))
+		}
+	}
+	return list
+}
+
+// describe returns a copy of a message for readers.
+func (r *mailroom) describe(slot uint32) Message {
+	m := r.at(slot)
+	v := Message{ID: m.id, Offset: m.offset, State: m.state, Attempts: m.attempts, Size: m.size, Key: r.bodyKey(slot)}
+	if m.marks&copied != 0 {
+		v.Key, v.CopyKey = r.sources[slot], v.Key
+	}
+	return v
+}
+
+// Waiting returns how many messages wait for an owner: no device has acknowledged them.
+func (s *Store) Waiting(ns, owner string) int {
+	if b := s.mailbox(ns, ownerMailbox+owner); b != nil {
+		return len(b.pending)
+	}
+	return 0
+}
+
+// WaitingIn returns how many messages wait for all owners of a namespace.
+func (s *Store) WaitingIn(ns string) int { return s.waiting[ns] }

@@ -1,0 +1,40 @@
+package mail
+
+// Code is the outcome of a command. registry.Code describes those of the same names.
+type Code uint8
+
+// The codes.
+const (
+	OK Code = iota
+	Duplicate
+	NoMessage
+	BeyondEnd
+	MailboxFull
+	OverQuota
+	SenderFull
+	TooManyRecipients
+	Busy
+	OwnerMailFull
+	OwnerWaitingFull
+	OwnerMailTooLarge
+)
+
+// Result is what a command did.
+type Result struct {
+	Code     Code
+	Revision uint64  // of the change, or of the registry if nothing changed
+	Message  Message // of a Send or a Requeue
+	Acked    int     // messages that an Ack or a Delete ended
+	Nacked   int     // messages that a Nack changed, with those in Dead
+	Dead     int     // messages that became dead letters by the Nack
+	Pending  int     // messages that are pending in the mailbox afterwards
+}
+
+// Accepted reports whether the command was applied, now or before.
+func (r *Result) Accepted() bool { return r.Code == OK || r.Code == Duplicate }
+
+func (s *Store) result(code Code) Result { return Result{Code: code, Revision: s.core.Revision} }
+
+func (s *Store) messageResult(code Code, b *mailbox, slot uint32) Result {
+	return Result{Code: code, Revision: s.core.Revision, Message: s.describe(slot), Pending: len(b.pending)}
+}

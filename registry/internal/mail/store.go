@@ -1,0 +1,45 @@
+// Package mail is the topic of the registry that has mailboxes and messages. It keeps everything in
+// memory except bodies, which are in the persisted state only.
+//
+// A Store knows the rest of the registry through [Leases] and [Quotas]. In return the registry calls
+// [Store.Welcome] when a lease begins, and [Store.AbandonCopies] when it ends.
+package mail
+
+import "github.com/rollcall/rollcall/registry/internal/core"
+
+// Store is the state of the topic, and a core.Topic. Methods that only read may run concurrently.
+type Store struct {
+	mailroom
+	core   *core.State
+	leases Leases
+	quotas Quotas
+	limits Limits // with the defaults in place
+
+	entry     entryWork
+	unflushed changes
+	loading   loading
+}
+
+// entryWork is what the current entry has done so far. The counts bound its work.
+type entryWork struct {
+	notified []Identity // see TakeNotified
+	sent     int        // messages that were sent
+	ended    int        // messages that ended
+	copied   int        // messages that catchUp has looked at, or that were dropped
+	scanned  int        // leases of the services that got a Deliver
+}
+
+// New returns an empty store with the default limits.
+func New(shared *core.State, leases Leases, quotas Quotas) *Store {
+	s := &Store{core: shared, leases: leases, quotas: quotas, limits: defaultLimits, unflushed: newChanges()}
+	s.mailroom.init()
+	return s
+}
+
+// TakeNotified returns the mailboxes whose readers should look again, because a message was sent,
+// requeued or nacked since the last call. Call it after each entry.
+func (s *Store) TakeNotified() []Identity {
+	notified := s.entry.notified
+	s.entry.notified = nil
+	return notified
+}

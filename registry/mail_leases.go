@@ -1,0 +1,78 @@
+package registry
+
+import "github.com/rollcall/rollcall/registry/internal/mail"
+
+// mailView is what package mail sees of the state. It implements mail.Leases and mail.Quotas.
+type mailView struct{ state *State }
+
+func (v mailView) Find(ns, id string) (uint32, bool) { return v.state.findID(ns, id) }
+func (v mailView) ID(slot uint32) string             { return v.state.leases.at(slot).packed.id() }
+func (v mailView) Link(slot uint32) *mail.Link       { return &v.state.leases.at(slot).box }
+
+func (v mailView) DeviceOwner(slot uint32) string {
+	ties := v.state.leases.at(slot).ties()
+	return ties.deviceOwner()
+}
+
+// deviceOwner returns the owner if the lease is a device, and otherwise "".
+func (s *Spec) deviceOwner() string {
+	if s.IsDevice() {
+		return s.Owner
+	}
+	return ""
+}
+
+func (v mailView) TicketOwner(slot uint32) (string, bool) {
+	if l := v.state.leases.at(slot); l.byTicket() {
+		return l.ties().Owner, true
+	}
+	return "", false
+}
+
+func (v mailView) AppendDevices(slots []uint32, ns, owner string) []uint32 {
+	for _, epoch := range v.state.owners.find(ns, owner).devices {
+		slot, _ := v.state.findEpoch(epoch)
+		slots = append(slots, slot)
+	}
+	return slots
+}
+
+// Members returns the leases that receive for a service, each once: the device of a membership, or
+// else the lease itself.
+func (v mailView) Members(ns, service string) (slots []uint32, scanned int, ok bool) {
+	s := v.state
+	group, ok := s.groups.find(ns, service)
+	if !ok || service == "" {
+		return nil, 0, true
+	}
+	count := s.Count(ns, service)
+	if count.Leases > MaxRecipientLeases || count.Owners > MaxRecipients {
+		return nil, 0, false
+	}
+	scanned = count.Leases // not the visits: collisions of hashes differ between replicas
+	people, seen := count.Owners, make(map[uint32]bool, count.Leases)
+	s.postings.visitFrom(s.postings.hash(byService, ns, service, ""), "", false, func(slot uint32, _ string) bool {
+		if s.leases.at(slot).group != group { // another attribute with the same hash
+			return true
+		}
+		spec, alive := s.leases.at(slot).ties(), true
+		if spec.Owner == "" {
+			people++
+		} else if !spec.IsDevice() {
+			slot, alive = s.findEpoch(spec.Parent.Epoch)
+		}
+		if alive && !seen[slot] {
+			seen[slot] = true
+			slots = append(slots, slot)
+		}
+		return people <= MaxRecipients
+	})
+	if people > MaxRecipients {
+		return nil, scanned, false
+	}
+	return slots, scanned, true
+}
+
+func (v mailView) AdmitsNamespace(ns string) bool { return v.state.AdmitsNamespace(ns) }
+func (v mailView) MailQuota() uint64              { return v.state.Quotas().MailBytes }
+func (v mailView) OwnerMailLimit() uint64         { return v.state.OwnerMailLimit() }
