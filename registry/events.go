@@ -288,7 +288,7 @@ func (s *State) settleEvents() error {
 	g, list := &s.events, s.replay.events
 	slices.SortFunc(list, func(a, b loggedEvent) int { return cmp.Compare(a.revision, b.revision) })
 	if uint64(len(list)) != s.replay.kept || g.dropped.revision > s.core.Revision {
-		return fmt.Errorf("%d events, %d were kept: %w", len(list), s.replay.kept, ErrInconsistent)
+		return fmt.Errorf("found %d events, expected %d: %w", len(list), s.replay.kept, ErrInconsistent)
 	}
 	g.newest.Reserve(len(list))
 	last, cluster, wall := g.dropped.revision, uint64(0), g.dropped.wall

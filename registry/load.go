@@ -106,9 +106,9 @@ func (s *State) loadCertificate(revision uint64, r *reader) error {
 	switch revision {
 	case c.Revision:
 	case c.Epoch:
-		return fmt.Errorf("certificate of epoch %d: it is kept where builds before this one kept it: %w", c.Epoch, ErrInconsistent)
+		return fmt.Errorf("end record of epoch %d has the key format of an older, unsupported build: %w", c.Epoch, ErrInconsistent)
 	default:
-		return fmt.Errorf("certificate of epoch %d: %w", c.Epoch, ErrInconsistent)
+		return fmt.Errorf("end record of epoch %d: %w", c.Epoch, ErrInconsistent)
 	}
 	s.replay.certificates = append(s.replay.certificates, c)
 	return nil
@@ -133,10 +133,10 @@ func (s *State) Loaded() error {
 func (s *State) settleMeta() error {
 	records := s.leases.live + len(s.replay.services) + len(s.holds) + len(s.replay.certificates) + len(s.replay.events)
 	if !s.replay.meta && records > 0 {
-		return fmt.Errorf("no record of the state itself: %w", ErrInconsistent)
+		return fmt.Errorf("the meta record is missing: %w", ErrInconsistent)
 	}
 	if s.replay.from > s.core.Index {
-		return fmt.Errorf("renewals of index %d, records of %d: %w", s.replay.from, s.core.Index, ErrInconsistent)
+		return fmt.Errorf("the renewals (index %d) are newer than the records (index %d): %w", s.replay.from, s.core.Index, ErrInconsistent)
 	}
 	return nil
 }
@@ -145,7 +145,7 @@ func (s *State) settleLeases() error {
 	err := s.enterLoaded()
 	s.leases.each(func(_ uint32, l *lease) {
 		if l.epoch > s.core.Revision || l.revision > s.core.Revision || l.revision < l.epoch || l.born.index() > s.core.Index {
-			err = fmt.Errorf("epoch %d beyond revision %d: %w", l.epoch, s.core.Revision, ErrInconsistent)
+			err = fmt.Errorf("the lease of epoch %d is newer than revision %d: %w", l.epoch, s.core.Revision, ErrInconsistent)
 		}
 	})
 	if err == nil {
@@ -175,7 +175,7 @@ func (s *State) settleHolds() error {
 	}
 	for i := range s.groups.list {
 		if g := s.groups.at(uint32(i)); g.held > 0 && s.holdOf(g.name()) == nil {
-			return fmt.Errorf("held leases of service %q without a hold: %w", g.service, ErrInconsistent)
+			return fmt.Errorf("service %q has held leases but no hold: %w", g.service, ErrInconsistent)
 		}
 	}
 	return nil
@@ -187,7 +187,7 @@ func (s *State) settleCertificates() error {
 	for i, c := range list {
 		_, alive := s.findEpoch(c.Epoch)
 		if alive || c.Revision > s.core.Revision || c.ended > s.core.ClusterMS || i > 0 && list[i-1].Revision == c.Revision {
-			return fmt.Errorf("certificate of epoch %d: %w", c.Epoch, ErrInconsistent)
+			return fmt.Errorf("end record of epoch %d: %w", c.Epoch, ErrInconsistent)
 		}
 		s.certificates.add(c)
 		s.core.Sum += digestCertificate(c)
@@ -202,7 +202,7 @@ func (s *State) loadLease(epoch uint64, r *reader) error {
 		return err
 	}
 	if epoch == 0 {
-		return fmt.Errorf("epoch 0: %w", ErrInconsistent)
+		return fmt.Errorf("a lease has epoch 0: %w", ErrInconsistent)
 	}
 	slot := s.leases.takeSlot()
 	*s.leases.at(slot) = lease{
@@ -227,7 +227,7 @@ func (s *State) enterLoaded() (err error) {
 		return nil
 	}
 	if s.replay.entered > 0 {
-		return fmt.Errorf("a lease after the renewals: %w", ErrInconsistent)
+		return fmt.Errorf("a lease was loaded after the renewals: %w", ErrInconsistent)
 	}
 	s.replay.entered = s.leases.live
 	s.epochs.Reserve(s.leases.live)
@@ -244,7 +244,7 @@ func (s *State) enterOne(slot uint32, l *lease) error {
 	_, known := s.findEpoch(l.epoch)
 	_, taken := s.findID(s.groups.at(l.group).ns.name, l.packed.id())
 	if known || taken {
-		return fmt.Errorf("epoch %d or its id is there twice: %w", l.epoch, ErrInconsistent)
+		return fmt.Errorf("duplicate epoch or id in the lease of epoch %d: %w", l.epoch, ErrInconsistent)
 	}
 	s.indexLease(slot)
 	return nil

@@ -138,7 +138,7 @@ func (s *State) loadSighting(ns, name string, r *reader) error {
 
 func (s *State) settleSightings() error {
 	if o, some := s.owners.sightings.all.Max(); some && (o.seen.revision > s.core.Revision || o.seen.cluster > s.core.ClusterMS) {
-		return fmt.Errorf("last seen of owner %q: %w", o.ID, ErrInconsistent)
+		return fmt.Errorf("last-seen time of owner %q: %w", o.ID, ErrInconsistent)
 	}
 	return nil
 }

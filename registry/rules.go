@@ -37,7 +37,7 @@ const LatestRules = 4
 var ErrNewerRules = errors.New("a newer version of rollcall is needed")
 
 func newerRules(level uint32) error {
-	return fmt.Errorf("the cluster's data follow rules level %d, this program knows levels up to %d: %w",
+	return fmt.Errorf("the cluster's data need rules level %d, but this version supports levels up to %d: %w",
 		level, LatestRules, ErrNewerRules)
 }
 

@@ -101,7 +101,7 @@ func (l *Listener) Add(one *Bell) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.count >= b.most {
-		return fmt.Errorf("%w: %d mailboxes are listened to", ErrTooMany, b.count)
+		return fmt.Errorf("%w: readers already wait for %d mailboxes", ErrTooMany, b.count)
 	}
 	b.count++
 	one.listener = l

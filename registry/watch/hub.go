@@ -102,7 +102,7 @@ var (
 	// kept. The error is a [CompactedError].
 	ErrCompacted = errors.New("compacted")
 	// ErrTooMany is returned when a limit of subscriptions, names, topics or bells is reached.
-	ErrTooMany = errors.New("too many watch here already")
+	ErrTooMany = errors.New("this node has too many watches")
 	// ErrClosed is returned when the hub or the subscription was closed.
 	ErrClosed = errors.New("closed")
 )
@@ -302,15 +302,15 @@ func (h *Hub) SubscribeFunc(wake func(), f Filter, after uint64) (*Subscription,
 	case h.closed:
 		return nil, ErrClosed
 	case t.subscriptions.len() >= h.cfg.Subscriptions:
-		return nil, fmt.Errorf("%w: %d subscriptions", ErrTooMany, t.subscriptions.len())
+		return nil, fmt.Errorf("%w: %d are open", ErrTooMany, t.subscriptions.len())
 	case t.names+len(names) > h.cfg.Names:
-		return nil, fmt.Errorf("%w: their lists have %d ids and owners, of at most %d", ErrTooMany, t.names, h.cfg.Names)
+		return nil, fmt.Errorf("%w: their filters already name %d ids and owners, and the limit is %d", ErrTooMany, t.names, h.cfg.Names)
 	}
 	before := t.bySlot.len()
 	t.join(s, names)
 	if now := t.bySlot.len(); len(names) > 0 && now > before && (now > h.cfg.Topics || t.byNamespace[f.NS] > h.cfg.Topics/2) {
 		t.leave(s)
-		return nil, fmt.Errorf("%w: they have too many different ids, owners and other conditions", ErrTooMany)
+		return nil, fmt.Errorf("%w: their filters have too many distinct ids, owners and other conditions", ErrTooMany)
 	}
 	s.wakeReader()
 	return s, nil

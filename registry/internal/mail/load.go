@@ -91,7 +91,7 @@ func (s *Store) loadMailbox(key []byte, r *record.Reader) error {
 	}
 	l := s.mailboxOfNumber(v.number)
 	if l.named {
-		return fmt.Errorf("two mailboxes of number %d: %w", v.number, record.ErrInconsistent)
+		return fmt.Errorf("two mailboxes have the number %d: %w", v.number, record.ErrInconsistent)
 	}
 	l.named = true
 	v.Identity, v.name, v.local = who, who.hash(), l.box.local
@@ -125,14 +125,14 @@ func (s *Store) loadMessage(key BodyKey, r *record.Reader) error {
 func (s *Store) Loaded() error {
 	for number, l := range s.loading.numbers {
 		if err := s.settleMailbox(number, l); err != nil {
-			return fmt.Errorf("mailbox of number %d: %w", number, err)
+			return fmt.Errorf("mailbox number %d: %w", number, err)
 		}
 	}
 	if len(s.names) != len(s.loading.numbers) {
-		return fmt.Errorf("two mailboxes of one id: %w", record.ErrInconsistent)
+		return fmt.Errorf("two mailboxes have the same id: %w", record.ErrInconsistent)
 	}
 	if s.bodyKeys() != s.loading.bodies || s.reasonKeys() != s.loading.reasons {
-		return fmt.Errorf("bodies or reasons do not belong to the messages: %w", record.ErrInconsistent)
+		return fmt.Errorf("the stored bodies or nack reasons do not match the messages: %w", record.ErrInconsistent)
 	}
 	s.loading = loading{}
 	return nil
@@ -147,7 +147,7 @@ func (s *Store) settleMailbox(number uint64, l *loadedMailbox) error {
 	var tombstones []uint32
 	for i, slot := range l.slots {
 		if i > 0 && s.at(l.slots[i-1]).offset == s.at(slot).offset || !s.settleMessage(b, slot) {
-			return fmt.Errorf("message of offset %d: %w", s.at(slot).offset, record.ErrInconsistent)
+			return fmt.Errorf("message at offset %d: %w", s.at(slot).offset, record.ErrInconsistent)
 		}
 		if m := s.at(slot); m.state == MessageAcked || m.state == MessageExpired {
 			tombstones = append(tombstones, slot)

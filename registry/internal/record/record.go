@@ -30,5 +30,5 @@ var (
 	// ErrMalformed means that bytes are no valid encoding, or one of an unknown version.
 	ErrMalformed = errors.New("malformed encoding")
 	// ErrInconsistent means that records are well formed but contradict each other.
-	ErrInconsistent = errors.New("inconsistent image")
+	ErrInconsistent = errors.New("the stored state is inconsistent")
 )
