@@ -159,12 +159,8 @@ func (s *State) findEpoch(epoch uint64) (uint32, bool) {
 	if epoch == 0 {
 		return 0, false
 	}
-	for slot := range s.epochs.Candidates(hashEpoch(epoch)) { // not Find, since every heartbeat comes here
-		if s.leases.at(slot).epoch == epoch {
-			return slot, true
-		}
-	}
-	return 0, false
+	// Not Find, since every heartbeat comes here.
+	return s.epochs.Finder(hashEpoch(epoch))(func(slot uint32) bool { return s.leases.at(slot).epoch == epoch })
 }
 
 // findID returns the slot of the lease that holds an id.

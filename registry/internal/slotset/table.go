@@ -3,7 +3,6 @@
 package slotset
 
 import (
-	"iter"
 	"math"
 	"math/bits"
 )
@@ -55,29 +54,26 @@ func (t *Table) segment(hash uint64) *segment {
 	return &t.segments[hash>>(64-segmentBits)]
 }
 
-// Candidates returns the slots that may have a hash. The compiler inlines a loop over them.
-func (t *Table) Candidates(hash uint64) iter.Seq[uint32] {
-	return func(yield func(uint32) bool) {
-		g := t.segment(hash)
-		if g.used == 0 {
-			return
-		}
-		for i, d := g.home(hash), 0; g.cells[i] != 0; i, d = g.next(i), d+1 {
-			if c := g.cells[i]; c.mayBeAt(d) && !yield(c.slot()) {
-				return
-			}
-		}
-	}
-}
-
 // Find returns the slot with that hash for which match returns true.
 func (t *Table) Find(hash uint64, match func(slot uint32) bool) (uint32, bool) {
-	for slot := range t.Candidates(hash) {
-		if match(slot) {
-			return slot, true
+	return t.Finder(hash)(match)
+}
+
+// Finder is Find for hot paths. If its result is called at once with a function literal, the compiler
+// inlines both, which it does not do for Find.
+func (t *Table) Finder(hash uint64) func(match func(slot uint32) bool) (uint32, bool) {
+	return func(match func(slot uint32) bool) (uint32, bool) {
+		g := t.segment(hash)
+		if g.used == 0 {
+			return 0, false
 		}
+		for i, d := g.home(hash), 0; g.cells[i] != 0; i, d = g.next(i), d+1 {
+			if c := g.cells[i]; c.mayBeAt(d) && match(c.slot()) {
+				return c.slot(), true
+			}
+		}
+		return 0, false
 	}
-	return 0, false
 }
 
 // Prefetch reads the cell at which the search for a hash begins. It returns the slot in that cell
