@@ -168,13 +168,14 @@ func (k *certificates) remove(list *certificateList, c *certificate) {
 // DefaultRetention returns the limits that hold until a Serve sets others.
 func DefaultRetention() Retention { return Retention{}.withDefaults() }
 
-// withDefaults returns r with the defaults in place, except those of Mail.
+// withDefaults returns r with the defaults in place.
 func (r Retention) withDefaults() Retention {
 	r.CertificateMS = cmp.Or(r.CertificateMS, defaultCertificateMS)
 	r.CertificateMax = cmp.Or(r.CertificateMax, defaultCertificateMax)
 	r.EventMS = cmp.Or(r.EventMS, defaultEventMS)
 	r.EventMax = cmp.Or(r.EventMax, defaultEventMax)
 	r.EventBytes = cmp.Or(r.EventBytes, defaultEventBytes)
+	r.Mail = MailLimits(mail.Limits(r.Mail).WithDefaults())
 	return r
 }
 

@@ -1,0 +1,13 @@
+package registry
+
+import "testing"
+
+// The settings of a node take their defaults from DefaultRetention.
+func TestDefaultRetentionSetsEveryLimit(t *testing.T) {
+	defaults := DefaultRetention()
+	for i, v := range defaults.values() {
+		if v == 0 {
+			t.Errorf("limit %d of %+v is 0", i, defaults)
+		}
+	}
+}
