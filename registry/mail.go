@@ -42,8 +42,17 @@ type Message struct {
 	copyKey  BodyKey // of a copy, whose Key is that of its original: the key of its own records
 }
 
-func newMessage(m mail.Message) Message {
-	return Message{MessageID(m.ID), m.Offset, MessageState(m.State), m.Attempts, m.Size, BodyKey(m.Key), BodyKey(m.CopyKey)}
+// set copies a message field by field. A conversion of whole values makes pages a third slower.
+func (m *Message) set(from *mail.Message) {
+	m.ID, m.Offset, m.State = MessageID(from.ID), from.Offset, MessageState(from.State)
+	m.Attempts, m.Size = from.Attempts, from.Size
+	m.Key = BodyKey(from.Key)
+	m.copyKey = BodyKey(from.CopyKey)
+}
+
+func newMessage(from mail.Message) (m Message) {
+	m.set(&from)
+	return m
 }
 
 // ReasonKey returns the key of the reason of the last nack. It is Key, except for the copies that a
@@ -109,7 +118,10 @@ func (s *State) LastOffset(ns, id string) uint64 { return s.mail.LastOffset(ns, 
 // messages that are not due at now (cluster time) are left out.
 func (s *State) Messages(ns, id string, after uint64, limit int, now uint64) MessagePage {
 	var list []Message
-	p := s.mail.Messages(ns, id, after, limit, now, func(m mail.Message) { list = append(list, newMessage(m)) })
+	p := s.mail.Messages(ns, id, after, limit, now, func(m mail.Message) {
+		list = append(list, Message{})
+		list[len(list)-1].set(&m)
+	})
 	return MessagePage{Messages: list, Next: p.Next, Gap: (*Gap)(p.Gap), DueMS: p.DueMS}
 }
 

@@ -247,7 +247,8 @@ var mailCodes = [...]Code{
 func newMailResult(r mail.Result) Result {
 	result := Result{Code: mailCodes[r.Code], Revision: r.Revision}
 	if r.Accepted() {
-		result.Mail = &MailResult{Message: newMessage(r.Message), Acked: r.Acked, Nacked: r.Nacked, Dead: r.Dead, Pending: r.Pending}
+		result.Mail = &MailResult{Acked: r.Acked, Nacked: r.Nacked, Dead: r.Dead, Pending: r.Pending}
+		result.Mail.Message.set(&r.Message)
 	}
 	return result
 }

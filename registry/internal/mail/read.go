@@ -173,11 +173,13 @@ func (s *Store) DeadLetters(ns, id string, after uint64, limit int) []Message {
 }
 
 // describe returns a copy of a message for readers.
-func (r *mailroom) describe(slot uint32) Message {
+func (r *mailroom) describe(slot uint32) (v Message) {
 	m := r.at(slot)
-	v := Message{ID: m.id, Offset: m.offset, State: m.state, Attempts: m.attempts, Size: m.size, Key: r.bodyKey(slot)}
-	if m.marks&copied != 0 {
-		v.Key, v.CopyKey = r.sources[slot], v.Key
+	v.ID, v.Offset, v.State, v.Attempts, v.Size = m.id, m.offset, m.state, m.attempts, m.size
+	if m.marks&copied == 0 {
+		v.Key = r.bodyKey(slot)
+	} else {
+		v.Key, v.CopyKey = r.sources[slot], r.bodyKey(slot)
 	}
 	return v
 }
