@@ -32,6 +32,11 @@ RELEASE_GO  := go1.26.10
 # The TMPDIR of tests that do not test a disk: /dev/shm if it has 4 GiB free, else the system's.
 SCRATCH     := $(shell test -w /dev/shm && ! grep -q ' /dev/shm .*noexec' /proc/mounts \
 	&& test "$$(df -k --output=avail /dev/shm 2>/dev/null | tail -1)" -gt 4194304 2>/dev/null && echo /dev/shm || echo $${TMPDIR:-/tmp})
+CPUS        := $(shell getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2)
+# Many tests wait, so more of them run at once than there are CPUs.
+PARALLEL    ?= -p $(shell expr $(CPUS) + 2) -parallel $(shell expr $(CPUS) + 2)
+# These packages take longest, so they start first.
+SLOWEST     := ./internal/node ./internal/tools/loadgen ./internal/cli
 LDFLAGS     := -s -w -X main.version=$(VERSION)
 COMPOSING   := ROLLCALL_IMAGE=$(IMAGE) $(COMPOSE) -p $(PROJECT) -f deploy/compose.yaml
 SECURED     := $(COMPOSING) -f deploy/compose.secured.yaml
@@ -61,9 +66,9 @@ build: ## the binary, in bin/
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/rollcall ./cmd/rollcall
 
 .PHONY: test
-test: ## the tests of the main module; they need only Go. COVER=1 records coverage
+test: ## the tests of the main module; they need only Go. FULL=1 runs them at full length, COVER=1 records coverage
 	@mkdir -p dist
-	TMPDIR=$(SCRATCH) $(GO) test $(call profile,main) ./...
+	TMPDIR=$(SCRATCH) GOGC=400 $(GO) test $(PARALLEL) $(call profile,main) $(SLOWEST) ./...
 
 .PHONY: lint
 lint: ## golangci-lint on all modules and build tags (see .golangci.yml), actionlint, and shellcheck if installed
@@ -104,7 +109,7 @@ test-modules: ## go install, the SDK and the gRPC resolver from outside the chec
 
 .PHONY: cover
 cover: ## run test and test-grpc, print statement coverage per package, and fail below the floors in .ci/cover
-	$(MAKE) test test-grpc COVER=1
+	$(MAKE) test test-grpc COVER=1 FULL=1
 	GO='$(GO)' .ci/cover dist/main.cover dist/grpc.cover
 
 .PHONY: race
@@ -113,7 +118,7 @@ race: ## the tests under the race detector; RACED= selects packages, SHORT=1 run
 
 .PHONY: flakes
 flakes: ## repeat the tests, shuffled and beside busy loops: ROUNDS (5), BUSY (one per CPU), TESTS (./...; also flags of go test)
-	TMPDIR=$(SCRATCH) GO='$(GO)' .ci/flakes $(or $(ROUNDS),5) $(or $(BUSY),$$(getconf _NPROCESSORS_ONLN)) $(or $(TESTS),./...)
+	TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' .ci/flakes $(or $(ROUNDS),5) $(or $(BUSY),$(CPUS)) $(PARALLEL) $(or $(TESTS),./...)
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOBS packages at once; FUZZDEPS=no collects no coverage in dependencies
@@ -221,8 +226,8 @@ powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (need
 
 .PHONY: torture
 torture: build ## the long runs of what .ci/run keeps short, as root: SEEDS, HOURS, CUTS, SEED, FUZZTIME; pairs of nemesis faults for DURATION (30m)
-	$(MAKE) flakes
-	$(MAKE) race
+	$(MAKE) flakes FULL=1
+	$(MAKE) race FULL=1
 	$(MAKE) sim
 	$(MAKE) virtual
 	$(MAKE) conditions
