@@ -7,8 +7,8 @@ import (
 	"github.com/rollcall/rollcall/registry/internal/policy"
 )
 
-// An exported type such as Token is defined in terms of a topic's type. It is no alias, because API
-// checkers such as apidiff report a type that moves to another package as an incompatible change.
+// An exported type such as Token repeats the fields of a topic's type. Its documentation must show
+// them, and apidiff reports an alias for a type of another package as an incompatible change.
 // These functions convert slices of such types without a copy. The compiler accepts the conversion of
 // the pointers only if both types have the same underlying type.
 

@@ -11,10 +11,17 @@ import (
 type Identity struct{ NS, ID string }
 
 // MessageID is the UUID of a message, unique within its mailbox.
-type MessageID mail.MessageID
+type MessageID [16]byte
 
 // Body is the content of a message. It is kept in the durable image only, not in memory.
-type Body mail.Body
+type Body struct {
+	From   string
+	Binary bool // Data is not JSON (body_b64)
+	Data   []byte
+	Wall   int64 // when the message was sent, in Unix milliseconds; set by Apply
+	// Owner or Service is the recipient of a Deliver; set by Apply.
+	Owner, Service string
+}
 
 // MessageState is the state of a message.
 type MessageState uint8
@@ -60,7 +67,7 @@ func newMessage(from mail.Message) (m Message) {
 func (m *Message) ReasonKey() BodyKey { return cmp.Or(m.copyKey, m.Key) }
 
 // BodyKey is the key of a body, and of the reason of the last nack, in the durable image.
-type BodyKey mail.BodyKey
+type BodyKey [16]byte
 
 // Mailbox has the counts of a mailbox.
 type Mailbox struct {
@@ -74,7 +81,7 @@ type Mailbox struct {
 }
 
 // Gap is a range of offsets in which messages expired unread.
-type Gap mail.Gap
+type Gap struct{ From, To uint64 }
 
 // MessagePage is a part of a mailbox, in offset order.
 type MessagePage struct {

@@ -208,7 +208,10 @@ func (c *Redeliver) apply(s *State) Result {
 
 // Delivery identifies a message as a reader saw it. It matches nothing once the message was
 // nacked again or requeued, so a late Redeliver is harmless.
-type Delivery mail.Delivery
+type Delivery struct {
+	Offset   uint64
+	Attempts uint32
+}
 
 // deliverySize bounds the size of an encoded Delivery, in bytes.
 const deliverySize = 16

@@ -41,7 +41,10 @@ type Deliver struct {
 }
 
 // Fanout is the result of a Deliver.
-type Fanout mail.Fanout
+type Fanout struct {
+	Recipients int // mailboxes of live leases that have the message id
+	Skipped    int // mailboxes that were full
+}
 
 func (c *Deliver) rules() uint32 { return rulesWithSender(PresenceRules, c.Sender) }
 func (*Deliver) effect() effect  { return growsState }

@@ -7,7 +7,13 @@ import (
 )
 
 // MailUsage is what one sender, mailbox or owner has of pending messages, copies and dead letters.
-type MailUsage mail.Usage
+type MailUsage struct {
+	NS       string
+	Name     string // a sender, the id of a mailbox, or an owner
+	IsOwner  bool   // Name is the owner for whom the mail waits, or whose device has it
+	Messages int
+	Bytes    uint64 // bodies, and ChargeOverhead for each
+}
 
 // ScanSenders is like ScanSilent, for the senders that have mail.
 func (r *Replica) ScanSenders(from int, _ time.Duration, found []MailUsage) (_ []MailUsage, next int, more bool) {
@@ -23,7 +29,11 @@ func (r *Replica) ScanRecipients(from int, _ time.Duration, found []MailUsage) (
 }
 
 // MailboxCount has the counts of a mailbox with pending messages or dead letters.
-type MailboxCount mail.Count
+type MailboxCount struct {
+	NS, ID        string
+	Pending, Dead int
+	OldestAgeMS   uint64 // of the oldest pending message, in cluster time
+}
 
 // ScanMailboxes is like ScanSilent, for the mailboxes of ids with pending messages or dead letters.
 func (r *Replica) ScanMailboxes(from int, mono time.Duration, found []MailboxCount) (_ []MailboxCount, next int, more bool) {
@@ -32,7 +42,11 @@ func (r *Replica) ScanMailboxes(from int, mono time.Duration, found []MailboxCou
 }
 
 // MailTotals sums up all mailboxes.
-type MailTotals mail.Totals
+type MailTotals struct {
+	Pending, Dead int
+	Bytes         uint64 // what counts against LimitBytes
+	LimitBytes    uint64 // MailLimits.TotalBytes
+}
 
 // MailTotals returns the totals of all mailboxes, in constant time.
 func (s *State) MailTotals() MailTotals { return MailTotals(s.mail.Totals()) }

@@ -5,7 +5,12 @@ import "github.com/rollcall/rollcall/registry/internal/policy"
 // Quotas limits what each namespace may have; 0 is no limit. A quota refuses only new ids
 // and new messages, with OverQuota. It never refuses a renewal, a takeover, a repeated
 // request or a Requeue, and a lower one ends nothing.
-type Quotas policy.Quotas
+type Quotas struct {
+	Leases uint32 // live leases and blocked slots of locks
+	// MailBytes limits pending messages and dead letters. Each counts with its body and
+	// 128 bytes, so that empty messages are limited, too.
+	MailBytes uint64
+}
 
 // SetQuotas sets the quotas. It is no part of Serve, because the cluster may reach
 // TokenRules in the middle of a term. The codes are OK and RulesTooOld.

@@ -3,7 +3,6 @@ package registry
 import (
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -56,7 +55,17 @@ type Retention struct {
 
 // MailLimits limits mailboxes and how long ended messages are remembered. Ages are in
 // cluster time. A field that is 0 takes the default.
-type MailLimits mail.Limits
+type MailLimits struct {
+	Messages    uint32 // pending messages of one mailbox; 10,000
+	Bytes       uint64 // bodies of these messages; 16 MiB
+	TotalBytes  uint64 // bodies of all mailboxes, with dead letters; 4 GiB
+	MaxAttempts uint32 // nacks until a message is a dead letter; 5
+	Tombstones  uint32 // tombstones of one mailbox; 10,000
+	TombstoneMS uint64 // age of a tombstone; 24 h
+	Dead        uint32 // dead letters of one mailbox; 1,000. Older ones expire
+	DeadMS      uint64 // age of a dead letter; 7 days
+	Idle        uint32 // empty mailboxes whose next offset is remembered; 100,000
+}
 
 func appendRetention(dst []byte, k Retention) []byte {
 	for _, v := range k.values() {

@@ -16,7 +16,15 @@ const (
 )
 
 // TicketKey is a public key that verifies the tickets of a namespace. Times are Unix milliseconds.
-type TicketKey policy.TicketKey
+type TicketKey struct {
+	ID        string // follows from NS and Public, so a key keeps its id when it is added again
+	NS, Name  string
+	Algorithm string // as JWS names it
+	Public    string // PKIX, in DER
+	CreatedAt int64
+	CreatedBy string // id of a token, or ""
+	RevokedAt int64  // 0: it was not revoked
+}
 
 // AddTicketKey adds a key, with the time of its entry as CreatedAt. Like RevokeTicketKey it makes
 // no revision. The codes are OK, Duplicate, Ended (the key was revoked), TooManyTokens (a limit of

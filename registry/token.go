@@ -32,7 +32,16 @@ const ServiceTokenRules = 4
 
 // Token is what the cluster knows of a client's token. Its slices are shared and must not
 // be changed. Times are Unix milliseconds.
-type Token policy.Token
+type Token struct {
+	ID, Name, Role  string
+	Hash            [32]byte // of the token's id and key
+	Namespaces, IDs []string // what it is bound to; empty: all
+	CreatedAt       int64
+	ExpiresAt       int64    // 0: never
+	CreatedBy       string   // id of a token, or ""
+	RevokedAt       int64    // 0: it was not revoked
+	Services        []string // a further binding; empty: all
+}
 
 // IsBound reports whether the token is bound to namespaces, ids or services.
 func (t *Token) IsBound() bool { return (*policy.Token)(t).IsBound() }
@@ -133,7 +142,10 @@ func (s *State) FirstTokenRevoked(hash [32]byte) bool { return s.FirstTokenRevok
 func (s *State) FirstTokenRevokedAt(hash [32]byte) int64 { return s.policy.FirstTokenRevokedAt(hash) }
 
 // TokenExpiry says when a token expires, in Unix milliseconds.
-type TokenExpiry policy.TokenExpiry
+type TokenExpiry struct {
+	ID string
+	At int64
+}
 
 // TokenExpiries returns the tokens that have an expiry and are not revoked, in no particular order.
 func (s *State) TokenExpiries() []TokenExpiry { return asExpiries(s.policy.TokenExpiries()) }
