@@ -52,7 +52,8 @@ var unitCosts = []unitCost{
 const unusedCosts = " forward_beat forward_bytes apply_grant apply_end entry_leader entry_follower entry_replayed event connect" +
 	" load_lease entry_bytes renewal_packed conn_memory kept_events log_between failover "
 
-// Properties of a node, from docs/reference/limits.md.
+// Properties of a node. beatsPerEntry repeats the default of collector.Config.MaxBatchBeats, and the
+// sizes of the log repeat the bounds of raftstore's snapshot threshold.
 const (
 	beatsPerEntry   = 8000     // the most heartbeats in one Raft entry
 	entriesPerS     = 100      // a cluster writes at least this many entries a second if there are heartbeats for them
