@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -27,7 +28,7 @@ type Client struct{ *clientsdk.Client }
 func NewClient(config clientsdk.Config) (*Client, error) {
 	client, err := clientsdk.New(config)
 	if err != nil {
-		return nil, exit.WithCode(exit.Usage, err)
+		return nil, exit.WithCode(exit.Usage, cmp.Or(errors.Unwrap(err), err)) // without the SDK's prefix
 	}
 	return &Client{client}, nil
 }

@@ -35,7 +35,9 @@ const advicePlainText = "set ROLLCALL_TOKEN or --token-file (sudo drops the vari
 // explainPlainText returns the refusal of a request in plain text.
 func explainPlainText() *Refusal {
 	advice := advicePlainText
-	if token := strings.TrimSpace(os.Getenv(clientsdk.EnvToken)); token != "" && !strings.HasPrefix(token, wire.TokenPrefix) {
+	if token := strings.TrimSpace(os.Getenv(clientsdk.EnvToken)); strings.HasPrefix(token, wire.TokenPrefix) {
+		advice = "write https:// in place of http:// in --addr or ROLLCALL_ADDR"
+	} else if token != "" {
 		advice = "ROLLCALL_TOKEN is set, but not to a token of rollcall, which begins with " + wire.TokenPrefix +
 			": replace it with one from rollcall token create, and write https:// in --addr or ROLLCALL_ADDR if the address has a scheme"
 	}
