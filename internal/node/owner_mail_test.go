@@ -1,8 +1,11 @@
 package node
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -24,4 +27,26 @@ func TestLeaderSetsTheLimitOfOwnerMail(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestOneOwnerCannotFillASmallMailQuota(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		r := c.startSingleNode(Config{Quotas: Quotas{MailBytes: 200 << 10}})
+		_, sign := c.addTicketSigner()
+		send := func(from, to string) int {
+			body := map[string]string{"body": strings.Repeat("x", 10<<10)}
+			a, err := c.sendRequestTo(r.host, "POST", wire.PathOwners+"/"+to+"/messages", body, "Authorization", "Bearer "+sign(from))
+			if err != nil {
+				c.t.Fatal(err)
+			}
+			return a.status
+		}
+		var last int
+		for i := range 30 { // more than the quota holds
+			last = send("eve", fmt.Sprint("away-", i))
+		}
+		if other := send("bob", "ann"); last != 429 || other != 201 {
+			c.t.Errorf("eve's last message got %d, and then bob's %d; want 429 and 201", last, other)
+		}
+	})
 }

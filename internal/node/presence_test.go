@@ -113,19 +113,29 @@ func (c *cluster) readOwner(owner string) (o wire.Owner) {
 	return o
 }
 
-// addTicketKey registers a new key. It returns the key's id, and a function that reports
-// whether the cluster accepts a ticket of that key.
-func (c *cluster) addTicketKey() (id string, accepted func() bool) {
+// addTicketSigner registers a new key. It returns the key's id, and a function that signs a ticket
+// with which an owner may send to everybody.
+func (c *cluster) addTicketSigner() (id string, sign func(owner string) string) {
 	c.t.Helper()
 	public, private, _ := ed25519.GenerateKey(nil)
 	der, _ := x509.MarshalPKIXPublicKey(public)
 	body := map[string]string{"public_key": string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))}
 	var key wire.TicketKey
 	c.mustRequest(c.awaitLeader(), "POST", "/v1/ticket-keys", body, 201).decodeInto(c.t, &key)
-	return key.ID, func() bool {
-		claims := jwt.MapClaims{"aud": "rollcall:default", "sub": "ann", "exp": time.Now().Add(time.Minute).Unix()}
+	return key.ID, func(owner string) string {
+		claims := jwt.MapClaims{"aud": "rollcall:default", "sub": owner, "send": []string{"*"}, "exp": time.Now().Add(time.Minute).Unix()}
 		ticket, _ := jwt.NewWithClaims(jwt.SigningMethodEdDSA, claims).SignedString(private)
-		a, err := c.sendRequestTo(c.awaitLeader().host, "GET", wire.PathOwners+"/ann", nil, "Authorization", "Bearer "+ticket)
+		return ticket
+	}
+}
+
+// addTicketKey registers a new key. It returns the key's id, and a function that reports
+// whether the cluster accepts a ticket of that key.
+func (c *cluster) addTicketKey() (id string, accepted func() bool) {
+	c.t.Helper()
+	id, sign := c.addTicketSigner()
+	return id, func() bool {
+		a, err := c.sendRequestTo(c.awaitLeader().host, "GET", wire.PathOwners+"/ann", nil, "Authorization", "Bearer "+sign("ann"))
 		if err != nil || a.status != 200 && a.status != 401 {
 			c.t.Fatalf("a request with a ticket: %d %s, %v", a.status, a.body, err)
 		}

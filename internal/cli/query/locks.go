@@ -33,6 +33,12 @@ With --watch the command runs until Ctrl-C: on a terminal it redraws the table, 
 		ValidArgsFunction: command.CompleteFirst(command.CompleteLocks),
 	}, c.run, &c.Consistency)
 	cmd.Flags().BoolVar(&c.watch, "watch", false, "keep showing changes of the lock NAME until Ctrl-C")
+	command.AddPreRun(cmd, func(cmd *cobra.Command) error {
+		if c.watch { // only the SDK's log says that a watch has lost its connection
+			c.PrintWarnings(cmd)
+		}
+		return nil
+	})
 	return cmd
 }
 
