@@ -65,7 +65,7 @@ func (c *Connection) AddFlags(cmd *cobra.Command) {
 		}
 		if c.TokenFile != "" { // the SDK waits for a new token in the file, and only its log says so
 			c.LogWarnings(cmd)
-		} else if watch, _ := f.GetBool("watch"); watch || cmd.Name() == "watch" { // likewise for a watch that is refused or cut off
+		} else if watch, _ := f.GetBool("watch"); watch { // only the SDK's log says that a watch is refused or cut off
 			c.PrintWarnings(cmd)
 		}
 		if !f.Changed("addr") && c.HasPin() {

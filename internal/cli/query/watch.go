@@ -63,6 +63,8 @@ is down, and raises an alert when it cannot reach the cluster.`,
 	command.AddPreRun(cmd, func(cmd *cobra.Command) error {
 		if c.hook.isUsed() { // nobody sits in front of a hook, so its log must show a lost connection
 			c.LogWarnings(cmd)
+		} else if c.TokenFile == "" { // with a token file, the connection has a log already
+			c.PrintWarnings(cmd)
 		}
 		return nil
 	})
