@@ -49,8 +49,8 @@ func (s *Server) holdOf(r *request) *budget.Hold {
 	return &r.hold
 }
 
-// countAnswer counts an answer, once for all requests that share it, and each stream of HTTP/2
-// that it is sent on.
+// countAnswer charges a response to the caller. Its body counts once for all requests that share it,
+// and each HTTP/2 stream counts on its own.
 func (s *Server) countAnswer(r *request, a *answer) error {
 	if len(a.body) <= budget.Small {
 		r.hold.Release() // it may have a reservation

@@ -138,7 +138,7 @@ func (c *Config) ownerMailLimit() uint64 {
 	case c.Owners.MailBytes != 0:
 		return uint64(c.Owners.MailBytes) // -1 becomes registry.NoOwnerMailLimit
 	case c.Quotas.MailBytes != 0:
-		return min(registry.DefaultOwnerMail, (uint64(c.Quotas.MailBytes)+3)/4)
+		return min(registry.DefaultOwnerMail, (uint64(c.Quotas.MailBytes)+3)/4) // rounded up, since 0 means the default
 	}
 	return registry.DefaultOwnerMail
 }

@@ -143,8 +143,9 @@ func (g *Guard) Authorize(who Caller, op Operation, ns, id string) error {
 	return g.authorize(who, op, ns, id, true)
 }
 
-// authorize is Authorize. chosen is false if the caller cannot choose ns and id, as in the Consul API.
-func (g *Guard) authorize(who Caller, op Operation, ns, id string, chosen bool) error {
+// authorize implements Authorize. If suggest is set, a refusal may suggest naming another namespace or
+// id, which a client of the Consul API cannot do.
+func (g *Guard) authorize(who Caller, op Operation, ns, id string, suggest bool) error {
 	if g.Mode == Open && who.Token == nil {
 		return nil
 	}
@@ -154,7 +155,7 @@ func (g *Guard) authorize(who Caller, op Operation, ns, id string, chosen bool) 
 	if t := who.Token; t != nil {
 		permission := who.permissionFor(op)
 		if why := t.whyForbidden(permission, ns, id); why != "" {
-			if chosen {
+			if suggest {
 				why += t.suggestBinding(permission, ns, id)
 			}
 			return g.forbid(who, permission, ns, id, why)

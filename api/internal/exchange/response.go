@@ -76,8 +76,8 @@ func (r *Request) Encode(a *Response) error {
 	return err
 }
 
-// countStream counts the stream of a shared response. That counts only once, and one connection of
-// HTTP/2 can leave it unread on hundreds of streams.
+// countStream charges the memory of an HTTP/2 stream to the caller. A shared response counts only
+// once, although one connection can leave it unread on hundreds of streams.
 func (r *Request) countStream() error {
 	if r.HTTP.ProtoMajor != 2 {
 		return nil

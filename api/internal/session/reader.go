@@ -176,7 +176,7 @@ func (c *session) readCounted(b *bytes.Buffer, r io.Reader, hold *budget.Hold) e
 		return overBudgetReason
 	}
 	_, err := b.ReadFrom(r)
-	hold.Force(b.Cap()) // the frame may wait long for its weight
+	hold.Force(b.Cap()) // shrink the reservation, since the frame may wait long until the session handles it
 	return err
 }
 

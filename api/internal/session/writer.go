@@ -227,8 +227,9 @@ func (w *writer) appendPushedFrame(b []byte, body any) ([]byte, int) {
 // It returns false if the client is gone or reads too slowly.
 func (w *writer) flush(out *pendingFrames) bool {
 	var err error
+	// Large responses go first: one may grant leases for which out.frames has mail.
 	for i := 0; i < len(out.large) && err == nil; i++ {
-		err = w.writeLarge(out.large[i]) // first, since frames may have mail for the leases that it grants
+		err = w.writeLarge(out.large[i])
 	}
 	if err == nil {
 		_, err = w.Write(out.frames)

@@ -89,7 +89,7 @@ type httpWatch struct {
 	hold     *budget.Hold       // of events; that of the request in a long poll
 	polled   bool
 
-	postponed bool // the last readEvents of a stream left its events behind for lack of budget
+	postponed bool // the last readEvents of a stream read nothing, because the budget was full
 
 	ns           string
 	caller       access.Caller

@@ -21,6 +21,7 @@ type deleteCommand struct {
 	mailbox, owner, sender string
 }
 
+// prepositions says, for each flag, whether it selects the mail to or from the name that it is given.
 var prepositions = map[string]string{"mailbox": "to", "owner": "to", "sender": "from"}
 
 func newDeleteCmd() *cobra.Command {
