@@ -118,8 +118,8 @@ func (d demand) add(b *mailbox, size int) demand {
 	return d
 }
 
-// checkCapacity checks the limit of all mail and the quota of a namespace, as if mail with a
-// demand.bytes of freed had left that namespace.
+// checkCapacity checks a demand against the limit of all mail and the quota of a namespace. It assumes
+// that freed bytes of that namespace's mail are dropped first.
 func (s *Store) checkCapacity(ns string, d demand, freed uint64) Code {
 	if s.core.Rules == 0 {
 		d.mailboxes = 0
