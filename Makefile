@@ -266,7 +266,7 @@ bench-peers: build $(SERVERS) $(BASELINE_BINARY) ## rollcall against etcd, Redis
 		$(if $(BASELINE),--baseline $(BASELINE_BINARY)) $(if $(SYNC_DELAY),--sync-delay $(SYNC_DELAY))
 
 .PHONY: bench-locks
-bench-locks: ## handovers of a lock on rollcall and etcd; writes their table in docs/internals/benchmarks.md. ROUNDS=, DURATION=, PORTS=
+bench-locks: ## handovers of a lock on rollcall and etcd; writes their table in internal/tools/peers/results.md. ROUNDS=, DURATION=, PORTS=
 	$(MAKE) bench-peers PEERS=rollcall,etcd WORKS=locks
 
 .PHONY: bench-presence
