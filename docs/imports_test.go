@@ -27,7 +27,7 @@ api/wire:
 registry/wheel:
 registry/internal/digest registry/internal/record registry/internal/slotset:
 registry/internal/core: registry/internal/record
-registry/internal/mail registry/internal/policy: registry/internal/core registry/internal/digest registry/internal/record registry/internal/slotset
+registry/internal/mail registry/internal/policy registry/internal/incidents: registry/internal/core registry/internal/digest registry/internal/record registry/internal/slotset
 registry: registry/wheel registry/internal/*
 registry/watch: registry
 registry/sim: registry
@@ -44,6 +44,9 @@ clientsdk: api/wire clientsdk/internal/callback
 clientsdk/js:
 clientsdk/outbox: clientsdk api/wire raftstore/pages clientsdk/internal/callback
 internal/catalog: api/wire registry
+internal/incident: api/wire internal/catalog
+internal/incident/ledger: api/wire registry internal/incident
+internal/incident/evaluator: api/wire registry internal/catalog internal/incident internal/incident/ledger
 api/internal/backend api/internal/pagecache: api/wire registry registry/watch
 api/internal/codec api/internal/ratelimit api/internal/rtt api/internal/tenancy api/internal/trace api/internal/workers: api/wire
 api/internal/admission:
@@ -55,15 +58,15 @@ api/internal/ticket: api/internal/* api/wire
 api/internal/access api/internal/origin: api/internal/* api/wire registry registry/watch internal/catalog
 api/internal/conns: api/internal/* api/wire
 api/internal/longlived: api/internal/* api/wire
-api/internal/ops: api/internal/* api/wire registry registry/watch internal/catalog
+api/internal/ops: api/internal/* api/wire registry registry/watch internal/catalog internal/incident internal/incident/*
 api/internal/exchange api/internal/snapshot api/internal/feed: api/internal/* api/wire registry registry/watch
 api/internal/catalogfeed: api/wire registry registry/watch internal/catalog
 api/internal/scan: api/internal/* registry
-api/internal/health: api/wire registry internal/catalog
+api/internal/health: api/wire registry internal/catalog internal/incident internal/incident/*
 api/internal/instances: api/internal/* api/wire registry
 api/internal/search: api/internal/* api/wire registry
-api/internal/rest api/internal/discovery api/internal/stream api/internal/session api/internal/loop: api/internal/* api/wire api/dashboard docs registry registry/watch
-api: api/internal/* api/wire registry registry/watch internal/catalog
+api/internal/rest api/internal/discovery api/internal/stream api/internal/session api/internal/loop: api/internal/* api/wire api/dashboard docs registry registry/watch internal/incident internal/incident/*
+api: api/internal/* api/wire registry registry/watch internal/catalog internal/incident internal/incident/*
 api/dns api/consul: api api/internal/* api/wire registry internal/catalog
 internal/secret: api/wire
 internal/peer: internal/secret
@@ -71,9 +74,9 @@ internal/collector: registry
 internal/membership: gossip raftstore internal/peer
 internal/tools/history: api/wire
 internal/backup: raftstore
-internal/telemetry: registry
+internal/telemetry: registry internal/incident internal/incident/*
 internal/service: api api/wire internal/secret
-internal/node: api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry
+internal/node: api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/*
 clientsdk/rollcalltest: api/wire clientsdk internal/node registry
 internal/agent/probe: clientsdk internal/catalog
 internal/agent/state: internal/agent/probe internal/catalog
@@ -94,7 +97,7 @@ internal/cli/command: internal/cli/* api/wire clientsdk internal/secret
 internal/cli/clitest: internal/cli/* internal/tools/testenv
 internal/cli/supervise:
 internal/cli/webhook:
-internal/cli/alert: internal/cli/* api/wire clientsdk internal/catalog
+internal/cli/alert: internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/*
 internal/settings: internal/cli/* internal/node internal/secret api
 internal/cli/lease internal/cli/query internal/cli/mail: internal/cli/* api/wire clientsdk internal/catalog
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node internal/secret internal/backup raftstore

@@ -75,6 +75,7 @@ const (
 	kindDeliverAs
 	kindLimitOwnerMail
 	kindDeleteMail
+	kindWriteIncidents
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -145,6 +146,8 @@ func (r *reader) command() Command {
 		return new(Ping).decode(r, kind)
 	case kindLeaveIdle:
 		return new(LeaveIdle).decode(r, kind)
+	case kindWriteIncidents:
+		return new(WriteIncidents).decode(r, kind)
 	case kindRecordRemoval:
 		return new(RecordRemoval).decode(r, kind)
 	}

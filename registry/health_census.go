@@ -56,6 +56,9 @@ type CensusMark struct {
 	ends           [endLists]int
 }
 
+// SameReplica reports whether the replica was not replaced between two marks, by a snapshot or a restore.
+func (m CensusMark) SameReplica(other CensusMark) bool { return m.replica == other.replica }
+
 // CensusMark returns the mark that a Census would have now.
 func (r *Replica) CensusMark() CensusMark {
 	var ends [endLists]int

@@ -6,11 +6,12 @@ type Traits struct {
 	Critical  bool
 	Pinged    bool
 	Owned     bool
+	Contends  bool
 	Addressed bool // it has an address or a port
 }
 
 func traitsOf(state LeaseState, addressed bool, ties *Spec) Traits {
-	return Traits{state, ties.Check.Critical, ties.Pinged, ties.Owner != "", addressed}
+	return Traits{state, ties.Check.Critical, ties.Pinged, ties.Owner != "", ties.Contends, addressed}
 }
 
 // traits returns the traits of a lease with these details, which may be empty.
@@ -55,6 +56,25 @@ type KeptEvent struct {
 func (e KeptEvent) Time() (clusterMS uint64, wall int64) {
 	c := cutter(e.record)
 	return c.uvarint(), c.varint()
+}
+
+// Event returns the whole event.
+func (e KeptEvent) Event() Event {
+	ev, _ := e.record.decode(e.Revision) // it cannot fail: the record was encoded here, or checked by the load
+	return ev
+}
+
+// AppendKeptEvents appends the kept events after a revision until dst is at its capacity. kept is
+// false if an event after that revision is no longer kept.
+func (s *State) AppendKeptEvents(dst []KeptEvent, after uint64) (_ []KeptEvent, kept bool) {
+	g := &s.events
+	if after < g.dropped.revision {
+		return dst, false
+	}
+	for i := g.indexAfter(after); i < g.count && len(dst) < cap(dst); i++ {
+		dst = append(dst, KeptEvent{g.at(i).record, g.at(i).revision})
+	}
+	return dst, true
 }
 
 // Read overwrites ch with the event. Unlike eventRecord.decode, it does not allocate.
@@ -135,6 +155,9 @@ type KeptEnd struct {
 
 // Time returns the cluster time and the wall time of the end.
 func (e KeptEnd) Time() (clusterMS uint64, wall int64) { return e.record.ended, e.record.At }
+
+// Certificate returns the whole end record, which must not be changed.
+func (e KeptEnd) Certificate() *Certificate { return &e.record.Certificate }
 
 // Read overwrites ch with the end. An end record lacks the state of the lease, for which it gives
 // Alive, and the time of the grant, which it estimates from three heartbeats per TTL.

@@ -66,6 +66,8 @@ type Spec struct {
 	Pinged bool
 	// Check is the health check that keeps the lease draining, or zero. It needs PresenceRules.
 	Check CheckResult
+	// Contends marks a contender for a lock, also in its events and its end record. Contend sets it, from IncidentRules on.
+	Contends bool
 }
 
 // CheckResult is the result of a health check.

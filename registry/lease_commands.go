@@ -384,7 +384,7 @@ func sameLease(a, b *Lease) bool {
 func (s *Spec) equal(o *Spec) bool {
 	return s.Service == o.Service && s.Address == o.Address && s.Port == o.Port &&
 		slices.Equal(s.Tags, o.Tags) && slices.Equal(s.Meta, o.Meta) &&
-		s.Owner == o.Owner && s.Parent == o.Parent && s.OnClose == o.OnClose && s.Pinged == o.Pinged && s.Check == o.Check
+		s.Owner == o.Owner && s.Parent == o.Parent && s.OnClose == o.OnClose && s.Pinged == o.Pinged && s.Check == o.Check && s.Contends == o.Contends
 }
 
 // rewriteLease replaces the lease in a slot by a changed one, in every index, too.

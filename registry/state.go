@@ -5,6 +5,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/incidents"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/internal/record"
@@ -37,9 +38,10 @@ type State struct {
 	families     families
 	owners       ownerTable
 
-	mail   *mail.Store
-	policy *policy.Store
-	topics []core.Topic // see initTopics
+	mail      *mail.Store
+	policy    *policy.Store
+	incidents *incidents.Store
+	topics    []core.Topic // see initTopics
 
 	image  image
 	replay replay

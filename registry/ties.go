@@ -34,7 +34,7 @@ func (s *Spec) IsDevice() bool { return s.Owner != "" && !s.Parent.SameOwner }
 func (s *Spec) IsChild() bool { return s.Parent.Epoch != 0 }
 
 func (s *Spec) hasTies() bool {
-	return s.Owner != "" || s.IsChild() || s.OnClose.Leaves || s.Pinged || s.Check.Critical
+	return s.Owner != "" || s.IsChild() || s.OnClose.Leaves || s.Pinged || s.Check.Critical || s.Contends
 }
 
 // tieMarks returns the marks by which a live lease tells its ties without being unpacked.
@@ -51,6 +51,7 @@ const (
 	tieLeaves
 	tiePinged
 	tieCritical
+	tieContends
 
 	tieAll = 1<<iota - 1
 )
@@ -62,7 +63,7 @@ func appendTies(dst []byte, s *Spec) []byte {
 	}
 	dst = append(dst, record.Bit(s.IsChild(), tieParent)|record.Bit(s.Parent.OwnTTL, tieOwnTTL)|
 		record.Bit(s.Parent.SameOwner, tieSameOwner)|record.Bit(s.OnClose.Leaves, tieLeaves)|
-		record.Bit(s.Pinged, tiePinged)|record.Bit(s.Check.Critical, tieCritical))
+		record.Bit(s.Pinged, tiePinged)|record.Bit(s.Check.Critical, tieCritical)|record.Bit(s.Contends, tieContends))
 	dst = record.AppendString(dst, s.Owner)
 	if s.IsChild() {
 		dst = binary.AppendUvarint(record.AppendString(dst, s.Parent.ID), s.Parent.Epoch)
@@ -92,7 +93,7 @@ func (r *reader) ties(s *Spec) {
 	if bits&tieLeaves != 0 {
 		s.OnClose = OnClose{true, r.Uvarint32()}
 	}
-	s.Pinged = bits&tiePinged != 0
+	s.Pinged, s.Contends = bits&tiePinged != 0, bits&tieContends != 0
 	if bits&tieCritical != 0 {
 		s.Check = CheckResult{true, r.Text()}
 	}
@@ -103,7 +104,7 @@ func (r *reader) ties(s *Spec) {
 
 // ties reads the end of a packed string, which may be empty.
 func (c cutter) ties(s *Spec) {
-	s.Owner, s.Parent, s.OnClose, s.Pinged, s.Check = "", Parent{}, OnClose{}, false, CheckResult{}
+	s.Owner, s.Parent, s.OnClose, s.Pinged, s.Check, s.Contends = "", Parent{}, OnClose{}, false, CheckResult{}, false
 	if len(c) == 0 {
 		return
 	}
@@ -115,7 +116,7 @@ func (c cutter) ties(s *Spec) {
 	if bits&tieLeaves != 0 {
 		s.OnClose = OnClose{true, uint32(c.uvarint())}
 	}
-	s.Pinged = bits&tiePinged != 0
+	s.Pinged, s.Contends = bits&tiePinged != 0, bits&tieContends != 0
 	if bits&tieCritical != 0 {
 		s.Check = CheckResult{true, c.string()}
 	}

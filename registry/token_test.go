@@ -247,6 +247,8 @@ func drawPolicyCommand(t *rapid.T) Command {
 		&SetRules{Level: NamespaceRules}, &LimitNamespaces{}, &LimitNamespaces{Max: 1},
 		addKey("a", id), addKey("x:a", id), &RevokeTicketKey{"a", id},
 		&SetRules{Level: RemovalRules}, &RecordRemoval{Server: id},
+		&WriteIncidents{Records: []IncidentRecord{{Key: IncidentKey{Table: 1, NS: "a", Name: id}, Value: id}}, Limit: 3, LimitPerNS: 2},
+		&WriteIncidents{Records: []IncidentRecord{{Key: IncidentKey{Table: 1, NS: "a", Name: id}}, {Key: IncidentKey{Table: 2}, Value: id}}},
 		&SetRules{Level: TokenRules}, &SetQuotas{}, &SetQuotas{Quotas{Leases: 2, MailBytes: 300}},
 		&Txn{If: []Condition{{NS: "a", ID: id}}, Then: []Command{&Grant{NS: "a", ID: id, TTL: 1000, Draining: true}, &Grant{NS: "x:a", ID: id, TTL: 1000}}},
 	}).Draw(t, "policy")

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/incidents"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/internal/record"
@@ -12,7 +13,8 @@ import (
 func (s *State) initTopics() {
 	s.mail = mail.New(&s.core, mailView{s}, mailView{s})
 	s.policy = policy.New(&s.core)
-	s.topics = []core.Topic{s.mail, s.policy}
+	s.incidents = incidents.New(&s.core)
+	s.topics = []core.Topic{s.mail, s.policy, s.incidents}
 }
 
 // appendTopicMeta appends the end of the meta record.

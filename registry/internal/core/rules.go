@@ -7,4 +7,5 @@ const (
 	TicketRules    = 3
 	RemovalRules   = 4
 	SenderRules    = 4
+	IncidentRules  = 4
 )

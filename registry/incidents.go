@@ -1,0 +1,84 @@
+package registry
+
+import (
+	"encoding/binary"
+
+	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/incidents"
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
+
+// IncidentRules is the rules level from which WriteIncidents may be proposed.
+const IncidentRules = core.IncidentRules
+
+type (
+	// IncidentKey identifies an IncidentRecord.
+	IncidentKey = incidents.Key
+	// IncidentRecord is an incident, an expectation, a silence or the like. The registry does not read its value.
+	IncidentRecord = incidents.Record
+)
+
+// WriteIncidents sets and deletes records, all or none. It makes no revision. The codes are OK,
+// Superseded if a record of If has another value, OverQuota, and RulesTooOld.
+type WriteIncidents struct {
+	If, Records []IncidentRecord
+	// Limit, unless it is 0, and LimitPerNS are the most records that a table may grow to.
+	Limit, LimitPerNS uint32
+}
+
+func (*WriteIncidents) rules() uint32  { return IncidentRules }
+func (*WriteIncidents) effect() effect { return changesRecords } // a full disk must not stop alerts
+
+func (c *WriteIncidents) size() int {
+	n := commandOverhead
+	for _, list := range [...][]IncidentRecord{c.If, c.Records} {
+		for _, r := range list {
+			n += namedSize(r.NS, r.Name) + len(r.Value)
+		}
+	}
+	return n
+}
+
+func (c *WriteIncidents) encode(dst []byte) []byte {
+	dst = record.AppendUvarints(kindWriteIncidents.append(dst), uint64(c.Limit), uint64(c.LimitPerNS))
+	for _, list := range [...][]IncidentRecord{c.If, c.Records} {
+		dst = binary.AppendUvarint(dst, uint64(len(list)))
+		for _, r := range list {
+			dst = record.AppendString(record.AppendString(record.AppendString(append(dst, r.Table), r.NS), r.Name), r.Value)
+		}
+	}
+	return dst
+}
+
+func (*WriteIncidents) decode(r *reader, _ commandKind) Command {
+	c := &WriteIncidents{Limit: r.Uvarint32(), LimitPerNS: r.Uvarint32()}
+	for _, list := range [...]*[]IncidentRecord{&c.If, &c.Records} {
+		for range r.Count(4) {
+			*list = append(*list, IncidentRecord{Key: IncidentKey{Table: r.Byte(), NS: r.Text(), Name: r.Text()}, Value: r.Text()})
+		}
+	}
+	return c
+}
+
+func (c *WriteIncidents) apply(s *State) Result {
+	for _, r := range c.If {
+		if s.incidents.Get(r.Key) != r.Value {
+			return s.unchangedResult(Superseded)
+		}
+	}
+	if c.Limit > 0 && !s.incidents.Fits(c.Records, c.Limit, c.LimitPerNS) {
+		return s.unchangedResult(OverQuota)
+	}
+	for _, r := range c.Records {
+		s.incidents.Put(r)
+	}
+	return s.unchangedResult(OK)
+}
+
+// IncidentTable returns a hash of the records of a table, and unless that is known, the records.
+func (s *State) IncidentTable(table uint8, known uint64) (version uint64, records []IncidentRecord) {
+	if version = s.incidents.Version(table); version != known {
+		records = s.incidents.List(table)
+	}
+	return version, records
+}

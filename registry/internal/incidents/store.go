@@ -1,0 +1,212 @@
+// Package incidents is the topic of the registry that keeps incidents, expectations, silences and what
+// belongs to them. It does not read its records: their meaning and their limits are the writer's, so
+// both can change without a new rules level. None of its changes takes a revision.
+package incidents
+
+import (
+	"encoding/binary"
+	"fmt"
+	"strings"
+
+	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
+
+// Key identifies a record.
+type Key struct {
+	Table    uint8
+	NS, Name string
+}
+
+// Record is a key with its value. An empty value means that there is no such record.
+type Record struct {
+	Key
+	Value string
+}
+
+// prefix begins the keys of the persisted records, which are of record.KindMeta.
+const prefix = "incident"
+
+func (k Key) encode() []byte {
+	return append(record.AppendString(append([]byte(prefix), k.Table), k.NS), k.Name...)
+}
+
+func (r Record) digest() uint64 {
+	return digest.MixString(digest.MixString(digest.MixString(uint64(r.Table)+1, r.NS), r.Name), r.Value)
+}
+
+// Store is the state of the topic, and a core.Topic. Methods that only read may run concurrently.
+type Store struct {
+	core   *core.State
+	tables map[uint8]*table
+	count  uint64 // of all records
+	stored uint64 // during a load: how many there must be
+
+	unflushed map[Key]bool // true if the record existed before its first change
+	bytes     int
+}
+
+type table struct {
+	values map[Key]string
+	perNS  map[string]uint32
+	sum    uint64 // of the hashes of its records
+}
+
+// New returns an empty store.
+func New(shared *core.State) *Store {
+	return &Store{core: shared, tables: map[uint8]*table{}, unflushed: map[Key]bool{}}
+}
+
+// Get returns the value of a key.
+func (s *Store) Get(k Key) string {
+	if t := s.tables[k.Table]; t != nil {
+		return t.values[k]
+	}
+	return ""
+}
+
+// Version returns a hash of a table's records.
+func (s *Store) Version(number uint8) uint64 {
+	if t := s.tables[number]; t != nil {
+		return t.sum
+	}
+	return 0
+}
+
+// List returns the records of a table in no particular order.
+func (s *Store) List(number uint8) (list []Record) {
+	if t := s.tables[number]; t != nil {
+		list = make([]Record, 0, len(t.values))
+		for k, v := range t.values {
+			list = append(list, Record{k, v})
+		}
+	}
+	return list
+}
+
+// Fits reports whether adding the new ones among some records leaves their tables within a limit,
+// and within another for each namespace.
+func (s *Store) Fits(records []Record, limit, limitPerNS uint32) bool {
+	all, perNS := map[uint8]uint32{}, map[Key]uint32{}
+	for _, r := range records {
+		if r.Value == "" || s.Get(r.Key) != "" {
+			continue
+		}
+		ns := Key{Table: r.Table, NS: r.NS}
+		all[r.Table]++
+		perNS[ns]++
+		var has, nsHas uint32
+		if t := s.tables[r.Table]; t != nil {
+			has, nsHas = uint32(len(t.values)), t.perNS[r.NS]
+		}
+		if has+all[r.Table] > limit || nsHas+perNS[ns] > limitPerNS {
+			return false
+		}
+	}
+	return true
+}
+
+// Put sets or deletes a record.
+func (s *Store) Put(r Record) {
+	if _, noted := s.unflushed[r.Key]; !noted {
+		s.unflushed[r.Key] = s.Get(r.Key) != ""
+	}
+	s.bytes += record.Overhead + len(r.NS) + len(r.Name) + len(r.Value)
+	s.core.Sum += s.set(r)
+}
+
+// set returns the change of the digest.
+func (s *Store) set(r Record) uint64 {
+	t := s.tables[r.Table]
+	if t == nil {
+		t = &table{values: map[Key]string{}, perNS: map[string]uint32{}}
+		s.tables[r.Table] = t
+	}
+	before := t.sum
+	if old := t.values[r.Key]; old != "" {
+		delete(t.values, r.Key)
+		if t.perNS[r.NS]--; t.perNS[r.NS] == 0 {
+			delete(t.perNS, r.NS)
+		}
+		t.sum, s.count = t.sum-Record{r.Key, old}.digest(), s.count-1
+	}
+	if r.Value != "" {
+		t.perNS[r.NS]++
+		t.values[r.Key], t.sum, s.count = r.Value, t.sum+r.digest(), s.count+1
+	}
+	return t.sum - before
+}
+
+// EndEntry does nothing: the leader deletes old records.
+func (*Store) EndEntry(uint64) {}
+
+// Overdue returns false.
+func (*Store) Overdue(uint64) bool { return false }
+
+// Restored does nothing: the records of a backup agree with its leases.
+func (*Store) Restored() {}
+
+// Flush writes the records that changed.
+func (s *Store) Flush(w *record.Writer) {
+	for k, stored := range s.unflushed {
+		if v := s.Get(k); v != "" {
+			w.Put(record.KindMeta, k.encode(), append([]byte{record.Version}, v...))
+		} else if stored {
+			w.Put(record.KindMeta, k.encode(), nil)
+		}
+	}
+	if s.bytes > 0 {
+		s.unflushed, s.bytes = map[Key]bool{}, 0
+	}
+}
+
+// FlushSize returns about how many bytes Flush would write.
+func (s *Store) FlushSize() int { return s.bytes }
+
+// AppendMeta appends the number of records.
+func (s *Store) AppendMeta(dst []byte) []byte {
+	if s.core.Rules < core.IncidentRules {
+		return dst
+	}
+	return binary.AppendUvarint(dst, s.count)
+}
+
+// LoadMeta reads what AppendMeta has appended.
+func (s *Store) LoadMeta(r *record.Reader) {
+	if s.core.Rules >= core.IncidentRules {
+		s.stored = r.Uvarint()
+	}
+}
+
+// Load adds a record.
+func (s *Store) Load(kind record.Kind, key []byte, r record.Reader) (bool, error) {
+	if kind != record.KindMeta || !strings.HasPrefix(string(key), prefix) {
+		return false, nil
+	}
+	k := record.NewReader(key[len(prefix):])
+	loaded := Record{Key{Table: k.Byte(), NS: k.Text(), Name: string(k.Rest())}, string(r.Rest())}
+	if k.Failed() || loaded.Value == "" || s.Get(loaded.Key) != "" {
+		return true, record.ErrInconsistent
+	}
+	s.set(loaded)
+	return true, nil
+}
+
+// Loaded checks that no record is missing.
+func (s *Store) Loaded() error {
+	if s.count != s.stored {
+		return fmt.Errorf("found %d records about incidents, expected %d: %w", s.count, s.stored, record.ErrInconsistent)
+	}
+	return nil
+}
+
+// Digest computes the sum of the hashes of all records.
+func (s *Store) Digest() (sum uint64) {
+	for _, t := range s.tables {
+		for k, v := range t.values {
+			sum += Record{k, v}.digest()
+		}
+	}
+	return sum
+}
