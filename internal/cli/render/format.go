@@ -9,36 +9,14 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
 // Milliseconds formats a duration with two or three significant digits.
-func Milliseconds(ms int64) string {
-	d := time.Duration(ms) * time.Millisecond
-	switch {
-	case d < 0:
-		return "-" + Milliseconds(-ms)
-	case d >= time.Hour:
-		return Duration(d.Round(time.Minute))
-	case d >= 10*time.Second:
-		return Duration(d.Round(time.Second))
-	case d >= time.Second:
-		return d.Round(100 * time.Millisecond).String()
-	default:
-		return d.String()
-	}
-}
+func Milliseconds(ms int64) string { return words.Milliseconds(ms) }
 
 // Duration formats a duration without zeros at the end: 24h, not 24h0m0s.
-func Duration(d time.Duration) string {
-	s := d.String()
-	if strings.HasSuffix(s, "m0s") {
-		s = strings.TrimSuffix(s, "0s")
-	}
-	if strings.HasSuffix(s, "h0m") {
-		s = strings.TrimSuffix(s, "0m")
-	}
-	return s
-}
+func Duration(d time.Duration) string { return words.Duration(d) }
 
 // TimeLayout is the format of times in tables and sentences. They are in UTC.
 const TimeLayout = "2006-01-02 15:04:05.000"
@@ -57,12 +35,7 @@ func Times(n uint64) string {
 }
 
 // Count returns "1 message", "2 messages" and so on.
-func Count(n uint64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %s", n, strings.TrimSuffix(noun, "s")+"s")
-}
+func Count(n uint64, noun string) string { return words.Count(n, noun) }
 
 // Minute formats a time without its seconds, and the zero time as "".
 func Minute(t wire.Time) string {

@@ -6,8 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"strings"
-	"unicode"
+
+	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
 // IfWide formats a part of a sentence that is printed with -o wide only. Epochs,
@@ -39,11 +39,4 @@ func PrintJSON(w io.Writer, v any) error {
 }
 
 // Printable replaces control characters, which a terminal would act on.
-func Printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsPrint(r) {
-			return r
-		}
-		return '\uFFFD'
-	}, s)
-}
+func Printable(s string) string { return words.Printable(s) }
