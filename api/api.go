@@ -38,6 +38,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/session"
 	"github.com/rollcall/rollcall/api/internal/snapshot"
 	"github.com/rollcall/rollcall/api/internal/stream"
+	"github.com/rollcall/rollcall/internal/incident/evaluator"
 )
 
 // Server serves the clients of one node.
@@ -94,7 +95,9 @@ func New(c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	service.Failing = c.Failing
+	if service.Failing, service.Incidents = c.Failing, c.Incidents; c.Incidents == nil {
+		service.Incidents = evaluator.NewSource(c.Node.View, 0)
+	}
 	snapshots, feeds := snapshot.NewReader(service), feed.NewOpener(service)
 	s := &Server{
 		service: service, gate: origin.NewGate(c.AllowedHosts).WithOrigins(c.AllowedOrigins), ids: exchange.NewRequestIDs(),

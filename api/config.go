@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/origin"
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -41,6 +42,8 @@ type Config struct {
 	Registry *prometheus.Registry
 	Logger   *slog.Logger   // discarded when nil
 	Failing  *failing.Tasks // gets the results of background tasks; may be nil
+	// Incidents is shared with the other parts of a node. If it is nil, the server makes its own.
+	Incidents *evaluator.Source
 
 	plain bool // package http answers all: for tests that hold the loops against it
 }

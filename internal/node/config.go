@@ -74,6 +74,8 @@ type Config struct {
 	CertificateAge time.Duration // how long end records are kept, in cluster time
 	CertificateMax int           // how many end records are kept
 
+	IncidentRetention time.Duration // how long ended incidents are kept
+
 	EventAge   time.Duration // how long events are kept, in cluster time
 	EventMax   int           // how many events are kept
 	EventBytes int64         // how many bytes of events are kept, in memory and on disk

@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/consul"
 	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -56,6 +57,7 @@ func (c *Config) Settings() []Setting {
 		row("max-body", &c.MaxBody, wire.MaxBody, "maximum size of a request body, in bytes", bytesBetween[int64](1024, 64<<20)).as(FormSize),
 		row("certificate-age", &c.CertificateAge, ms(kept.CertificateMS), "how long to keep end records, which say why a lease ended", atLeast(time.Minute)),
 		row("certificate-max", &c.CertificateMax, int(kept.CertificateMax), "maximum number of end records to keep", between(1, 100_000_000)),
+		row("incident-age", &c.IncidentRetention, ledger.DefaultRetention, "how long to keep incidents that have ended", atLeast(time.Hour)),
 		row("event-age", &c.EventAge, ms(kept.EventMS), "how long to keep events, for histories and for watches that resume", atLeast(time.Minute)),
 		row("event-max", &c.EventMax, int(kept.EventMax), "maximum number of events to keep", between(1, 100_000_000)),
 		row("event-bytes", &c.EventBytes, int64(kept.EventBytes), "maximum bytes of events to keep, in memory and on disk", atLeast[int64](1<<20)).as(FormSize),

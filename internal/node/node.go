@@ -22,6 +22,7 @@ import (
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/backup"
 	"github.com/rollcall/rollcall/internal/collector"
+	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/peer"
@@ -59,6 +60,8 @@ type Node struct {
 	members     *membership.Membership
 	collector   *collector.Collector
 	route       route
+	incidents   *evaluator.Source
+	evaluator   *evaluator.Leader
 	api         *api.Server
 	http        *http.Server
 	dns         *dns.Server    // nil unless it is configured
@@ -131,7 +134,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	}()
 	for _, open := range []func() error{
 		n.openHTTP, n.openDir, n.openLogs, n.openFence, n.rememberSecured, n.openPeerPort, n.openGossip, n.openHub, n.openStore,
-		n.openMembers, n.openAPI, n.openDNS, n.openConsul, n.openBackups,
+		n.openMembers, n.openIncidents, n.openAPI, n.openDNS, n.openConsul, n.openBackups,
 	} {
 		if err := open(); err != nil {
 			return nil, err
@@ -308,6 +311,7 @@ func (n *Node) openAPI() error {
 		RaiseRules:     n.raiseRules,
 		Registry:       n.cfg.Registry,
 		Failing:        &n.failing,
+		Incidents:      n.incidents,
 		Logger:         n.log.With("part", "api"),
 	})
 	if err != nil {
@@ -394,6 +398,7 @@ func (n *Node) Run(ctx context.Context) error {
 	parts.Go(func() { n.members.Run(n.ctx) })
 	parts.Go(func() { n.hub.Run(n.ctx) })
 	parts.Go(func() { n.backups.Run(n.ctx) })
+	parts.Go(func() { n.evaluator.Run(n.ctx) })
 	parts.Go(func() { n.metrics.services.Run(n.ctx) })
 	parts.Go(func() { n.watchLogs(n.ctx) })
 	parts.Go(n.serveHTTP)

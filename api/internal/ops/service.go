@@ -23,22 +23,24 @@ import (
 	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/internal/rtt"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
+	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry"
 )
 
 // Service performs the operations of one node. The transports embed it.
 type Service struct {
-	Node    backend.Node
-	Access  *access.Guard
-	Limits  backend.Limits
-	Log     *slog.Logger
-	Failing *failing.Tasks // may be nil
-	Metrics *metrics.Metrics
-	Gates   *admission.Gates
-	RTTs    *rtt.Hints
-	Shares  *tenancy.Ledger
-	Budgets budget.Set
+	Node      backend.Node
+	Access    *access.Guard
+	Limits    backend.Limits
+	Log       *slog.Logger
+	Failing   *failing.Tasks // may be nil
+	Incidents *evaluator.Source
+	Metrics   *metrics.Metrics
+	Gates     *admission.Gates
+	RTTs      *rtt.Hints
+	Shares    *tenancy.Ledger
+	Budgets   budget.Set
 
 	Watches    *longlived.Pool // holds streams and long polls
 	WatchQuota longlived.WatchQuota

@@ -1,0 +1,117 @@
+package wire
+
+// The kinds of a Subject.
+const (
+	SubjectMachine   = "machine"   // the lease of an agent; its name is the node name, without "agent:"
+	SubjectJob       = "job"       // a pinged lease
+	SubjectInstance  = "instance"  // an id without a service, or one that is expected
+	SubjectService   = "service"   // instances that can replace each other
+	SubjectLock      = "lock"      // its holders and waiters, likewise
+	SubjectNode      = "node"      // a voter of the cluster itself
+	SubjectNamespace = "namespace" // only with IncidentOverflow
+)
+
+// The causes of an Incident and of a Failure.
+const (
+	IncidentDied      = "died"
+	IncidentCritical  = "critical"   // a health check
+	IncidentCrashLoop = "crash_loop" // an id keeps registering again without having left
+	IncidentMissing   = "missing"    // an Expectation is broken
+	IncidentOverflow  = "overflow"   // the limit of open incidents is reached
+)
+
+// The outcomes of an Incident.
+const (
+	OutcomeRecovered = "recovered"
+	OutcomeFinished  = "finished"  // the only instance was healthy again, and then left cleanly
+	OutcomeRetired   = "retired"   // likewise, for a job
+	OutcomeDismissed = "dismissed" // by a person
+	OutcomeWithdrawn = "withdrawn" // the broken Expectation was deleted, or the node was removed
+)
+
+// Subject is what an incident or an expectation is about.
+type Subject struct {
+	Kind string `json:"kind"`
+	Name string `json:"name"`
+}
+
+// Incident is a time during which something was wrong with one subject.
+type Incident struct {
+	ID      uint64  `json:"id"`
+	NS      string  `json:"ns"`
+	Subject Subject `json:"subject"`
+	Service string  `json:"service,omitempty"` // the subject, or the service that it belongs to
+	Cause   string  `json:"cause"`             // of its beginning; it never changes
+	Summary string  `json:"summary"`           // one sentence: what is wrong, or how it ended
+
+	Since   Time   `json:"since"`
+	EndedAt Time   `json:"ended_at,omitempty"`
+	Outcome string `json:"outcome,omitempty"`
+
+	Healthy int `json:"healthy"` // instances now, or at the end
+	Wanted  int `json:"wanted"`  // instances with which the subject has recovered
+
+	Failures []Failure `json:"failures,omitempty"` // oldest first
+	Unlisted int       `json:"unlisted,omitempty"` // failures beyond those
+
+	Flapping  bool       `json:"flapping,omitempty"`
+	Silenced  bool       `json:"silenced,omitempty"`
+	Dismissal *Dismissal `json:"dismissal,omitempty"`
+}
+
+// Failure is what happened to one id during an incident.
+type Failure struct {
+	ID      string   `json:"id"`
+	Cause   string   `json:"cause"` // of the latest
+	At      Time     `json:"at"`    // likewise
+	Text    string   `json:"text"`  // likewise, as a sentence
+	Count   int      `json:"count"` // how often it has failed
+	Service string   `json:"service,omitempty"`
+	Machine string   `json:"machine,omitempty"` // whose agent registered it
+	Tags    []string `json:"tags,omitempty"`
+	// WithMachine says that it died only because its machine did.
+	WithMachine bool `json:"with_machine,omitempty"`
+	// BackAt is since when this id itself is healthy again.
+	BackAt Time `json:"back_at,omitempty"`
+}
+
+// Dismissal says who ended an incident, and why.
+type Dismissal struct {
+	Author string `json:"author,omitempty"`
+	Reason string `json:"reason,omitempty"`
+	At     Time   `json:"at"`
+}
+
+// Expectation declares that a machine, an instance, a service or a lock must be there.
+type Expectation struct {
+	NS      string  `json:"ns"`
+	Subject Subject `json:"subject"` // a job is declared as an instance
+	// Min is the least number of healthy instances of a service; 0 declares none. Other subjects need one.
+	Min int `json:"min,omitempty"`
+	// Tolerate is how many failures in a row open no incident.
+	Tolerate int `json:"tolerate,omitempty"`
+	// GraceMS is how long the subject may be missing. 0 means the default.
+	GraceMS int64 `json:"grace_ms,omitempty"`
+	// CreatedAt is set by the cluster. The grace begins no earlier.
+	CreatedAt Time `json:"created_at,omitempty"`
+}
+
+// What the name of a Silence is compared with.
+const (
+	MatchAny     = "any" // an id, a service, a machine, a lock or a node
+	MatchID      = "id"
+	MatchService = "service"
+	MatchMachine = "machine"
+	MatchTag     = "tag"
+)
+
+// Silence keeps incidents from being reported until a time. NS, Match and Name identify it.
+type Silence struct {
+	NS        string `json:"ns"`
+	Match     string `json:"match"`
+	Name      string `json:"name"`
+	CreatedAt Time   `json:"created_at"`
+	Until     Time   `json:"until"`
+	Author    string `json:"author,omitempty"`
+	Reason    string `json:"reason,omitempty"`
+}

@@ -1,0 +1,126 @@
+package incident
+
+import (
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/words"
+)
+
+// maxQuote limits one text from a client, in bytes.
+const maxQuote = 300
+
+// describeInstance returns an id with its service and address.
+func describeInstance(id, service string, d *Details) string {
+	address := d.Address
+	if d.Port != 0 {
+		address = net.JoinHostPort(address, strconv.Itoa(d.Port))
+	}
+	if details := strings.Trim(service+", "+words.Line(address, maxQuote), ", "); details != "" {
+		return id + " (" + details + ")"
+	}
+	return id
+}
+
+// withQuote appends a text from a client, if there is one.
+func withQuote(text, quote string) string {
+	if quote = words.Line(quote, maxQuote); quote == "" {
+		return text
+	}
+	return text + ": " + quote
+}
+
+func describeEnd(c *Change, at wire.Time) string {
+	d := &c.Details
+	who, when := describeInstance(c.ID, c.Before.Service, d), at.Time().Format(time.DateTime)+" UTC"
+	switch {
+	case c.End == Replaced:
+		return fmt.Sprintf("%s keeps restarting: it registered again without having left, most recently at %s", who, when)
+	case d.WithParent && d.Parent != "":
+		return fmt.Sprintf("%s died with its parent %s at %s", who, d.Parent, when)
+	case c.End == Failed:
+		return withQuote(fmt.Sprintf("%s failed at %s", who, when), d.Quote)
+	case c.End == Evicted:
+		return fmt.Sprintf("%s was evicted by an operator at %s", who, when)
+	case c.Before.Pinged:
+		return fmt.Sprintf("%s expired at %s, after %s without a ping", who, when, words.Milliseconds(d.SilentMS))
+	}
+	return fmt.Sprintf("%s expired at %s, after %s without a heartbeat", who, when, words.Milliseconds(d.SilentMS))
+}
+
+func describeCritical(id string, a *ailment) string {
+	return withQuote(describeInstance(id, a.lease.Service, &a.details)+" has a critical check", a.details.Quote)
+}
+
+// Title names the subject, as in "machine db1".
+func (in *Incident) Title() string { return in.Subject.Kind + " " + in.Subject.Name }
+
+// Summary says in one sentence what is wrong, or how the incident ended and how long it lasted.
+func (in *Incident) Summary() string {
+	if in.IsOpen() {
+		return in.Title() + " " + in.describeTrouble()
+	}
+	return fmt.Sprintf("%s %s after %s", in.Title(), in.describeOutcome(), words.Milliseconds(int64(in.EndedAt-in.Since)))
+}
+
+func (in *Incident) describeTrouble() string {
+	latest := Failure{Failure: wire.Failure{Cause: in.Cause}}
+	for _, f := range in.Failures {
+		if f.At >= latest.At {
+			latest = f
+		}
+	}
+	switch kind := in.Subject.Kind; {
+	case in.Cause == wire.IncidentOverflow:
+		return "has too many open incidents: " + words.Count(len(in.Failures)+in.Unlisted, "more failure") + " opened none"
+	case kind == wire.SubjectService && in.Healthy < in.Wanted:
+		text := fmt.Sprintf("has %d of %s healthy", in.Healthy, words.Count(in.Wanted, "instance"))
+		if in.Healthy == 0 {
+			return "is down: it " + text
+		}
+		return text
+	case kind == wire.SubjectLock && in.Healthy == 0:
+		return "has no holder"
+	case latest.Cause == wire.IncidentCrashLoop && in.Healthy > 0:
+		return "is in a crash loop"
+	case latest.Cause == wire.IncidentCritical && latest.HealthySince == 0 && kind == wire.SubjectService:
+		return "has had a critical check on " + latest.ID
+	case in.Healthy >= in.Wanted && in.IsFlapping():
+		return "is flapping"
+	case in.Healthy >= in.Wanted || in.Memo.Finished:
+		return "is recovering"
+	case kind == wire.SubjectNode:
+		return "of the cluster is unreachable"
+	case latest.Cause == wire.IncidentMissing:
+		return "is missing"
+	case latest.Cause == wire.IncidentCritical:
+		return "failed its check"
+	case kind == wire.SubjectJob:
+		return "has failed"
+	}
+	return "is dead"
+}
+
+func (in *Incident) describeOutcome() string {
+	switch kind := in.Subject.Kind; {
+	case in.Outcome == wire.OutcomeDismissed && in.Dismissal.Author != "":
+		return "was dismissed by " + words.Line(in.Dismissal.Author, maxQuote)
+	case in.Outcome == wire.OutcomeDismissed:
+		return "was dismissed"
+	case in.Outcome == wire.OutcomeWithdrawn:
+		return "is no longer expected"
+	case in.Outcome == wire.OutcomeRetired:
+		return "was retired"
+	case in.Outcome == wire.OutcomeFinished:
+		return "ran again and stopped cleanly"
+	case kind == wire.SubjectService:
+		return "has recovered with " + words.Count(in.Healthy, "healthy instance")
+	case kind == wire.SubjectLock:
+		return "has a holder again"
+	}
+	return "is back"
+}

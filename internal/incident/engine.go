@@ -1,0 +1,311 @@
+package incident
+
+import (
+	"cmp"
+	"container/heap"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// The defaults of Config.
+const (
+	DefaultGrace      = 30 * time.Second
+	DefaultMaxListed  = 10
+	DefaultMaxOpen    = 10_000
+	DefaultMaxOpenPer = 1_000
+)
+
+// Config has the settings of an Engine. Zero means the default, except for Grace.
+type Config struct {
+	// Grace is how long a new instance may be critical, an expectation may be broken, and a
+	// replacement must stay healthy.
+	Grace time.Duration
+	// MaxListed limits the failures that one incident lists.
+	MaxListed int
+	// MaxOpen and MaxOpenPer limit the open incidents of undeclared subjects, in all and per namespace.
+	MaxOpen, MaxOpenPer int
+}
+
+// Progress is what an Engine must remember besides its incidents.
+type Progress struct {
+	Step   Step   `json:"step"`    // of the last Take
+	LastID uint64 `json:"last_id"` // of the newest incident
+}
+
+// Engine applies the rules. Its owner first replays the past, which only teaches it the leases, and
+// calls Start. From then on it calls Advance and Apply for every change, and Take for the results.
+type Engine struct {
+	cfg      Config
+	progress Progress
+	started  bool
+
+	now    int64 // milliseconds of a clock that never goes back
+	offset int64 // from that clock to Unix milliseconds
+
+	subjects  map[key]*subject
+	timers    timers
+	dirty     []*subject // to be evaluated before the clock moves on
+	takeovers takeovers
+	silences  silences
+
+	open    map[string]int // the number of records, by namespace
+	allOpen int
+	changed map[uint64]*Incident // since the last Take; nil for a hidden record that was dropped
+}
+
+// subject is the state of one subject. It exists only while there is something to remember.
+type subject struct {
+	key
+	healthy  headcount
+	others   int                 // healthy machines and jobs that have this service
+	critical map[string]*ailment // by id: the critical instances whose failures are charged to this subject
+
+	expected   *wire.Expectation
+	shortSince int64 // since when it has had less than it must; 0 if it has enough
+	lastShort  int64 // when that last ended
+
+	incident *Incident
+	listed   map[string]int // by id: the index in incident.Failures
+	previous memo           // of its last incident, for flapping
+
+	due     int64 // of its next timer; 0 for none
+	isDirty bool
+	hasNews bool // an unlisted failure waits for the next evaluation
+}
+
+// ailment is a critical check.
+type ailment struct {
+	due     int64 // when it counts as a failure
+	lease   Lease
+	details Details
+}
+
+// New returns an engine that knows no leases.
+func New(cfg Config) *Engine {
+	cfg.MaxListed = cmp.Or(cfg.MaxListed, DefaultMaxListed)
+	cfg.MaxOpen, cfg.MaxOpenPer = cmp.Or(cfg.MaxOpen, DefaultMaxOpen), cmp.Or(cfg.MaxOpenPer, DefaultMaxOpenPer)
+	return &Engine{cfg: cfg, now: 1, subjects: map[key]*subject{}, open: map[string]int{}, changed: map[uint64]*Incident{}}
+}
+
+// Restore adds a stored record, open or ended. Call it before the replay, so that the engine follows
+// the record's subject.
+func (e *Engine) Restore(in *Incident) {
+	s := e.subject(keyOf(in.NS, in.Subject))
+	if !in.IsOpen() {
+		if in.Memo.FailedAt > s.previous.FailedAt {
+			s.previous = in.Memo
+		}
+		return
+	}
+	e.attach(s, in.Clone())
+}
+
+// Start ends the replay of the past. What happens from now on is judged.
+func (e *Engine) Start(p Progress) {
+	e.progress, e.started = p, true
+	for _, s := range e.sortedSubjects(func(*subject) bool { return true }) {
+		for _, id := range slices.Sorted(maps.Keys(s.critical)) {
+			if due := s.critical[id].due; due >= e.now && !s.listsCritical(id) {
+				heap.Push(&e.timers, timer{due, s, id})
+			}
+		}
+		e.touch(s)
+	}
+}
+
+// Advance moves the clock to now, in milliseconds, at which the Unix time is wall. It stops early,
+// and returns false, when limit records have changed; call Take then. 0 means no limit.
+func (e *Engine) Advance(now int64, wall wire.Time, limit int) (arrived bool) {
+	if now >= e.now || e.offset == 0 {
+		e.offset = int64(wall) - now
+	}
+	if now > e.now {
+		e.evaluateDirty(limit)
+	}
+	for len(e.timers) > 0 && e.timers[0].due <= now && !e.isFull(limit) {
+		t := e.timers[0]
+		heap.Pop(&e.timers)
+		e.now = max(e.now, t.due)
+		if a := t.subject.critical[t.id]; a != nil && a.due == t.due {
+			e.failCritical(t.subject, t.id, a)
+			e.evaluateDirty(limit)
+		} else if t.id == "" && t.subject.due == t.due {
+			t.subject.due = 0
+			e.evaluate(t.subject)
+		}
+	}
+	if e.isFull(limit) {
+		return false
+	}
+	e.now = max(e.now, now)
+	return true
+}
+
+// Now returns the time of the engine's clock.
+func (e *Engine) Now() int64 { return e.now }
+
+// NextDue returns the time before which Advance has nothing to do.
+func (e *Engine) NextDue() int64 {
+	if len(e.timers) == 0 {
+		return math.MaxInt64
+	}
+	return e.timers[0].due
+}
+
+func (e *Engine) wall(at int64) wire.Time { return wire.Time(at + e.offset) }
+
+// Result is what has changed during one step.
+type Result struct {
+	Progress
+	Changed []*Incident // copies, by ID; the engine has forgotten those that have ended
+	Dropped []uint64    // the IDs of hidden records that are gone
+}
+
+// Take ends a step, with about limit changes at most. Progress.Step rises only if a record has changed.
+func (e *Engine) Take(limit int) Result {
+	for _, s := range e.dirty {
+		if s.incident != nil && e.changed[s.incident.ID] != nil {
+			e.evaluate(s) // so that no record lacks its stamps
+		}
+	}
+	e.evaluateDirty(limit)
+	if len(e.changed) > 0 {
+		e.progress.Step++
+	}
+	r := Result{Progress: e.progress}
+	for _, id := range slices.Sorted(maps.Keys(e.changed)) {
+		if in := e.changed[id]; in != nil {
+			r.Changed = append(r.Changed, in.Clone())
+		} else {
+			r.Dropped = append(r.Dropped, id)
+		}
+	}
+	clear(e.changed)
+	return r
+}
+
+// step returns the stamp for what happens now.
+func (e *Engine) step() Step { return e.progress.Step + 1 }
+
+// Expect declares an expectation, or replaces the one of its subject. For a machine or an instance,
+// current is the state of its lease.
+func (e *Engine) Expect(x wire.Expectation, current State) {
+	s := e.subject(keyOf(x.NS, x.Subject))
+	if s.kind != wire.SubjectService {
+		x.Min = 1
+	}
+	if s.kind == wire.SubjectInstance || s.kind == wire.SubjectNode {
+		s.setHealthy(current == Healthy, e.now)
+	}
+	s.expected = &x
+	e.touch(s)
+}
+
+// Withdraw deletes an expectation.
+func (e *Engine) Withdraw(ns string, about wire.Subject) {
+	if s := e.subjects[keyOf(ns, about)]; s != nil {
+		s.expected = nil
+		e.touch(s)
+	}
+}
+
+// Dismiss ends an open incident, and reports whether there was one with that ID.
+func (e *Engine) Dismiss(in *Incident, d wire.Dismissal) bool {
+	s := e.subjects[keyOf(in.NS, in.Subject)]
+	if s == nil || s.incident == nil || s.incident.ID != in.ID || s.incident.Hidden {
+		return false
+	}
+	s.incident.Dismissal = &d
+	e.end(s, wire.OutcomeDismissed)
+	if s.count() < s.minimum() { // or else the broken expectation would open the next one
+		mute := e.begin(s, wire.IncidentMissing, Lease{})
+		mute.Hidden, mute.Dismissal = true, &d
+	}
+	e.touch(s)
+	return true
+}
+
+func (e *Engine) subject(k key) *subject {
+	s := e.subjects[k]
+	if s == nil {
+		k = k.clone() // the strings may share the memory of an event
+		s = &subject{key: k}
+		e.subjects[k] = s
+	}
+	return s
+}
+
+// sortedSubjects returns some subjects in an order that does not depend on the map.
+func (e *Engine) sortedSubjects(keep func(*subject) bool) (list []*subject) {
+	for _, s := range e.subjects {
+		if keep(s) {
+			list = append(list, s)
+		}
+	}
+	slices.SortFunc(list, func(a, b *subject) int {
+		return cmp.Or(cmp.Compare(a.ns, b.ns), cmp.Compare(a.kind, b.kind), cmp.Compare(a.name, b.name))
+	})
+	return list
+}
+
+// touch notes that a subject has changed.
+func (e *Engine) touch(s *subject) {
+	if short := s.count() < s.required(); short && s.shortSince == 0 {
+		s.shortSince = e.now
+	} else if !short && s.shortSince != 0 {
+		s.shortSince, s.lastShort = 0, e.now
+	}
+	if e.started && !s.isDirty {
+		s.isDirty, e.dirty = true, append(e.dirty, s)
+	}
+}
+
+func (e *Engine) isFull(limit int) bool { return limit > 0 && len(e.changed) >= limit }
+
+func (e *Engine) evaluateDirty(limit int) {
+	for len(e.dirty) > 0 && !e.isFull(limit) {
+		s := e.dirty[0]
+		e.dirty, s.isDirty = e.dirty[1:], false
+		e.evaluate(s)
+	}
+}
+
+// wake has a subject evaluated at a time, unless it will be before.
+func (e *Engine) wake(s *subject, at int64) {
+	if s.due == 0 || at < s.due {
+		s.due = at
+		heap.Push(&e.timers, timer{due: at, subject: s})
+	}
+}
+
+// timer evaluates a subject, or with an id ends the grace of a critical instance. A timer that has
+// become needless stays until it is due.
+type timer struct {
+	due     int64
+	subject *subject
+	id      string
+}
+
+// timers is a heap.
+type timers []timer
+
+func (t timers) Len() int           { return len(t) }
+func (t timers) Less(i, j int) bool { return t[i].due < t[j].due }
+func (t timers) Swap(i, j int)      { t[i], t[j] = t[j], t[i] }
+
+func (t *timers) Push(x any) {
+	if next, ok := x.(timer); ok {
+		*t = append(*t, next)
+	}
+}
+
+// Pop returns nothing, since Advance has read the first timer already.
+func (t *timers) Pop() any {
+	last := len(*t) - 1
+	(*t)[last], *t = timer{}, (*t)[:last]
+	return nil
+}

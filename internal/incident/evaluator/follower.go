@@ -1,0 +1,241 @@
+// Package evaluator applies the rules of package incident to a replica. The [Leader] commits the
+// results, and a [Source] serves them on every node.
+package evaluator
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/registry"
+)
+
+const (
+	// stepSize is about how many changed incidents one step has at most.
+	stepSize = 100
+	// batchSize is how many events are read under one lock.
+	batchSize = 8192
+)
+
+// errLost says that a follower has to start over from the stored records.
+var errLost = errors.New("the evaluation has lost its place in the event log")
+
+// follower feeds an engine with the events of a replica.
+type follower struct {
+	view ledger.View
+	// declared returns what people have declared. flush takes a step from the engine, and keeps it.
+	declared func() *ledger.Snapshot
+	flush    func() error
+
+	engine   *incident.Engine
+	mark     registry.CensusMark
+	revision uint64    // of the last event that the engine has got
+	wall     wire.Time // at the engine's time
+	applied  *ledger.Snapshot
+	batch    []registry.KeptEvent
+}
+
+// cursor returns the position of the engine after a step.
+func (f *follower) cursor(r incident.Result) ledger.Cursor {
+	return ledger.Cursor{Progress: r.Progress, Revision: f.revision, Now: f.engine.Now()}
+}
+
+// rebuild makes a new engine from stored records and from all that the replica still knows of the
+// past. It judges what came after the cursor, and calls started just before.
+func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started func()) error {
+	f.engine, f.applied = incident.New(incident.Config{Grace: incident.DefaultGrace}), new(ledger.Snapshot)
+	for _, in := range slices.Concat(stored.Ended, stored.Records) {
+		f.engine.Restore(in)
+	}
+	f.declare(stored, func(string, string) incident.State { return incident.Absent })
+
+	census := TakeCensus(f.view)
+	offset := census.Wall - int64(census.ClusterMS)
+	f.mark, f.revision = census.Mark, from.Revision
+	waiting := true
+	start := func() {
+		waiting = false
+		f.engine.Advance(from.Now, wire.Time(from.Now+offset), 0)
+		f.engine.Start(from.Progress)
+		started()
+	}
+	for p := range pastOf(census) {
+		if waiting && p.Revision > from.Revision {
+			start()
+		}
+		if err := f.feed(p); err != nil {
+			return err
+		}
+	}
+	if waiting {
+		start()
+	}
+	f.revision = max(f.revision, census.Base)
+	return nil
+}
+
+// catchUp feeds the new events, and moves the engine to the present.
+func (f *follower) catchUp() error {
+	if f.batch == nil {
+		f.batch = make([]registry.KeptEvent, 0, batchSize)
+	}
+	defer func() { clear(f.batch) }()
+	for {
+		var kept bool
+		var now, offset int64
+		f.view(func(r *registry.Replica, mono time.Duration) {
+			f.batch, kept = r.AppendKeptEvents(f.batch[:0], f.revision)
+			kept = kept && r.CensusMark().SameReplica(f.mark)
+			last, wall := r.Now()
+			now, offset = int64(r.ClusterNow(mono)), wall-int64(last)
+		})
+		if !kept {
+			return errLost
+		}
+		f.declare(f.declared(), f.stateOf) // after the events, so that it has every silence that came before them
+		var p past
+		for _, e := range f.batch {
+			if err := f.feed(p.readEvent(e)); err != nil {
+				return err
+			}
+		}
+		if len(f.batch) < batchSize {
+			return f.advance(now, wire.Time(now+offset))
+		}
+	}
+}
+
+func (f *follower) advance(now int64, wall wire.Time) error {
+	for !f.engine.Advance(now, wall, stepSize) {
+		if err := f.flush(); err != nil {
+			return err
+		}
+	}
+	f.wall = wall + wire.Time(f.engine.Now()-now)
+	return nil
+}
+
+// feed passes one change to the engine. The leases of people, and the records of the Consul API, are
+// no instances.
+func (f *follower) feed(p *past) error {
+	if !catalog.IsRecordNS(p.NS) {
+		if err := f.advance(p.clusterMS, wire.Time(p.At)); err != nil {
+			return err
+		}
+		c := incident.Change{NS: p.NS, ID: p.ID, Before: leaseOf(&p.Before), After: leaseOf(&p.After)}
+		if c.Before.State != incident.Absent {
+			c.End = endOf(&p.Change)
+		}
+		if c.End > incident.Left || c.After.State == incident.Critical {
+			c.Details = f.detailsOf(p, c.End)
+		}
+		if c.Before.State != incident.Absent || c.After.State != incident.Absent {
+			f.engine.Apply(&c)
+		}
+	}
+	f.revision = max(f.revision, p.Revision)
+	return nil
+}
+
+func leaseOf(o *registry.Outline) incident.Lease {
+	l := incident.Lease{State: incident.Idle, Service: o.Service, Pinged: o.Pinged, Contends: o.Contends}
+	switch {
+	case o.State == 0 || o.Owned:
+		return incident.Lease{}
+	case o.Critical:
+		l.State = incident.Critical
+	case o.State == registry.Alive:
+		l.State = incident.Healthy
+	}
+	return l
+}
+
+func endOf(c *registry.Change) incident.End {
+	switch {
+	case c.Cause == registry.CauseExpired:
+		return incident.Expired
+	case c.Cause == registry.CauseEvicted:
+		return incident.Evicted
+	case c.Died:
+		return incident.Failed
+	case c.Cause == registry.CauseReplaced:
+		return incident.Replaced
+	case c.Cause == registry.CauseLeft:
+		return incident.Left
+	}
+	return incident.NotEnded
+}
+
+// detailsOf decodes the whole record, which only failures need.
+func (f *follower) detailsOf(p *past, end incident.End) incident.Details {
+	var spec registry.Spec
+	ended := p.ended
+	switch {
+	case p.event.Revision != 0:
+		e := p.event.Event()
+		if ended = e.Certificate; e.Lease != nil {
+			spec = e.Lease.Spec
+		}
+		if end > incident.Replaced {
+			spec = e.Before.Spec
+		}
+	case end > incident.Replaced:
+		spec, _ = ended.Spec()
+	default:
+		f.view(func(r *registry.Replica, _ time.Duration) {
+			l, _ := r.Lease(p.NS, p.ID)
+			spec = l.Spec
+		})
+	}
+	d := incident.Details{Address: spec.Address, Port: int(spec.Port), Tags: spec.Tags, Parent: spec.Parent.ID, Quote: spec.Check.Output}
+	if ended != nil {
+		d.WithParent, d.TTLMS, d.SilentMS, d.Renewed = ended.WithParent, int64(ended.TTL), int64(ended.LastRenewalAgeMS), p.Renewed
+		if ended.Failed {
+			d.Quote = ended.Reason
+		}
+	}
+	return d
+}
+
+func (f *follower) stateOf(ns, id string) (state incident.State) {
+	f.view(func(r *registry.Replica, _ time.Duration) {
+		l, _ := r.Lease(ns, id)
+		state = leaseOf(&registry.Outline{Traits: registry.Traits{State: l.State, Critical: l.Spec.Check.Critical, Owned: l.Spec.Owner != ""}}).State
+	})
+	return state
+}
+
+// declare passes on the expectations and silences that have changed.
+func (f *follower) declare(s *ledger.Snapshot, stateOf func(ns, id string) incident.State) {
+	if !sameSlice(s.Silences, f.applied.Silences) {
+		f.engine.SetSilences(s.Silences)
+	}
+	if !sameSlice(s.Expectations, f.applied.Expectations) {
+		stays := make(map[wire.Expectation]bool, len(f.applied.Expectations))
+		for _, x := range f.applied.Expectations {
+			stays[x] = false
+		}
+		var added []wire.Expectation
+		for _, x := range s.Expectations {
+			if _, known := stays[x]; !known {
+				added = append(added, x)
+			}
+			stays[x] = true
+		}
+		for _, x := range f.applied.Expectations {
+			if !stays[x] {
+				f.engine.Withdraw(x.NS, x.Subject)
+			}
+		}
+		for _, x := range added {
+			f.engine.Expect(x, stateOf(x.NS, incident.LeaseID(x.Subject)))
+		}
+	}
+	f.applied = s
+}
+
+func sameSlice[T any](a, b []T) bool { return len(a) == len(b) && (len(a) == 0 || &a[0] == &b[0]) }

@@ -1,0 +1,215 @@
+package evaluator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/registry"
+)
+
+const (
+	tickEvery = 250 * time.Millisecond
+
+	// A cursor is committed without a changed incident once it is so far behind. Until then the next
+	// leader would only judge the same events again.
+	cursorLagMS        = 60_000
+	cursorLagRevisions = 20_000
+
+	pruneEvery = 10 * time.Second
+)
+
+var evaluation = failing.Task{
+	Name: "incidents", Grace: 30 * time.Second, Expiry: time.Minute,
+	Problem: "the leader cannot commit incidents, so alerts are late", Cure: "check the disks and the network of the voters",
+}
+
+// Config has what a Leader needs of its node.
+type Config struct {
+	Source *Source
+	// Term returns the term in which the node serves as the leader, or 0.
+	Term func() uint64
+	// Commit returns when the node has applied the command.
+	Commit func(context.Context, registry.Command) (registry.Result, error)
+	// Voters returns the node ids of the voters, and whether the leader reaches each. It may be nil.
+	Voters  func() map[string]bool
+	Failing *failing.Tasks
+}
+
+// Leader evaluates the incidents and commits them, while its node leads a cluster at registry.IncidentRules.
+type Leader struct {
+	cfg     Config
+	current atomic.Pointer[progress]
+
+	// Only the goroutine of Run uses the rest.
+	term     uint64
+	follower *follower        // nil until it is rebuilt
+	stored   *ledger.Snapshot // after the last commit
+	voters   map[string]bool
+	prunedAt time.Time
+}
+
+type progress struct {
+	term uint64
+	at   time.Time
+}
+
+// NewLeader returns a Leader, which does nothing before Run.
+func NewLeader(cfg Config) *Leader { return &Leader{cfg: cfg} }
+
+// CurrentAt returns when the committed incidents last covered all events. It is zero unless this node
+// leads, and has caught up in its term.
+func (l *Leader) CurrentAt() time.Time {
+	if p := l.current.Load(); p != nil && p.term == l.cfg.Term() {
+		return p.at
+	}
+	return time.Time{}
+}
+
+// Run works until ctx ends.
+func (l *Leader) Run(ctx context.Context) {
+	ticker := time.NewTicker(tickEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C:
+			l.Tick(ctx)
+		}
+	}
+}
+
+// Tick evaluates what has happened since the last call.
+func (l *Leader) Tick(ctx context.Context) {
+	var rules uint32
+	l.cfg.Source.view(func(r *registry.Replica, _ time.Duration) { rules = r.Rules() })
+	if term := l.cfg.Term(); term != l.term || l.follower != nil && l.cfg.Source.records.Read().Cursor != l.stored.Cursor {
+		l.term, l.follower = term, nil
+	}
+	if l.term == 0 || rules < registry.IncidentRules {
+		return
+	}
+	began := time.Now()
+	err := l.evaluate(ctx)
+	if errors.Is(err, errLost) {
+		l.follower = nil
+		err = l.evaluate(ctx)
+	}
+	if err != nil {
+		l.follower = nil
+		return
+	}
+	l.current.Store(&progress{l.term, began})
+	l.prune(ctx)
+}
+
+func (l *Leader) evaluate(ctx context.Context) error {
+	source := l.cfg.Source
+	fresh := l.follower == nil
+	if fresh {
+		l.follower, l.stored, l.voters = &follower{view: source.view, declared: source.records.Read}, source.records.Read(), nil
+	}
+	f := l.follower
+	f.flush = func() error { return l.commitStep(ctx) }
+	if fresh {
+		if err := f.rebuild(l.stored, l.stored.Cursor, l.watchVoters); err != nil {
+			return err
+		}
+	}
+	if err := f.catchUp(); err != nil {
+		return err
+	}
+	l.watchVoters()
+	if len(f.applied.Dismissals) > 0 {
+		for _, in := range f.applied.Records {
+			if d, ok := f.applied.Dismissals[in.ID]; ok && f.engine.Dismiss(in, d) {
+				if err := f.advance(f.engine.Now(), f.wall); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return l.commitStep(ctx)
+}
+
+// watchVoters expects every voter to be reachable.
+func (l *Leader) watchVoters() {
+	if l.cfg.Voters == nil {
+		return
+	}
+	voters, engine := l.cfg.Voters(), l.follower.engine
+	if maps.Equal(voters, l.voters) {
+		return
+	}
+	var now wire.Time // the engine may still be in the past
+	l.cfg.Source.view(func(r *registry.Replica, _ time.Duration) { now = wire.Time(r.LastWall()) })
+	for _, id := range slices.Sorted(maps.Keys(l.voters)) {
+		if _, stays := voters[id]; !stays {
+			engine.Withdraw(wire.DefaultNS, wire.Subject{Kind: wire.SubjectNode, Name: id})
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(voters)) {
+		if was, known := l.voters[id]; !known || was != voters[id] {
+			state := incident.Absent
+			if voters[id] {
+				state = incident.Healthy
+			}
+			engine.Expect(wire.Expectation{NS: wire.DefaultNS, Subject: wire.Subject{Kind: wire.SubjectNode, Name: id}, CreatedAt: now}, state)
+		}
+	}
+	l.voters = voters
+}
+
+// commitStep takes a step and commits it. It repeats a command whose fate is unknown, since the engine
+// has forgotten what is in it.
+func (l *Leader) commitStep(ctx context.Context) error {
+	result := l.follower.engine.Take(stepSize)
+	last, next := l.stored.Cursor, l.follower.cursor(result)
+	lags := next.Revision > last.Revision && (next.Now-last.Now >= cursorLagMS || next.Revision-last.Revision >= cursorLagRevisions)
+	if l.stored.Replicated && next.Step == last.Step && !lags {
+		return nil
+	}
+	command := l.stored.Commit(result, next)
+	for {
+		_, err := l.cfg.Commit(ctx, command)
+		if now := l.cfg.Source.records.Read(); now.Replicated && now.Cursor == next {
+			l.stored = now
+			l.cfg.Failing.Report(evaluation, nil)
+			return nil
+		}
+		if err == nil {
+			return errLost // another leader was first
+		}
+		l.cfg.Failing.Report(evaluation, err)
+		select {
+		case <-ctx.Done():
+		case <-time.After(tickEvery):
+		}
+		if ctx.Err() != nil || l.cfg.Term() != l.term {
+			return fmt.Errorf("commit incidents: %w", cmp.Or(ctx.Err(), err))
+		}
+	}
+}
+
+// prune deletes old records. It goes on at the next tick for as long as it finds some.
+func (l *Leader) prune(ctx context.Context) {
+	if time.Since(l.prunedAt) < pruneEvery {
+		return
+	}
+	if c := l.cfg.Source.records.Read().Prune(l.cfg.Source.retention, l.follower.wall); c != nil {
+		_, err := l.cfg.Commit(ctx, c)
+		l.cfg.Failing.Report(evaluation, err)
+		return
+	}
+	l.prunedAt = time.Now()
+}

@@ -1,0 +1,152 @@
+package evaluator
+
+import (
+	"cmp"
+	"iter"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// maxRestarts is how often a census may start over before it is taken in one view. That takes an
+// event log so short that it turns over between two steps.
+const maxRestarts = 3
+
+// TakeCensus reads a replica in short steps.
+func TakeCensus(view ledger.View) *registry.Census {
+	var mark registry.CensusMark
+	view(func(r *registry.Replica, _ time.Duration) { mark = r.CensusMark() })
+	c := registry.NewCensus(mark)
+	for done, restarts := false, 0; !done; runtime.Gosched() { // renewals go first
+		view(func(r *registry.Replica, _ time.Duration) {
+			var restarted bool
+			if done, restarted = c.Step(r); restarted {
+				restarts++
+			}
+			for restarts >= maxRestarts && !done {
+				done, _ = c.Step(r)
+			}
+		})
+	}
+	c.Finish()
+	return c
+}
+
+// past is a change, with the record that it was read from, if any.
+type past struct {
+	registry.Change
+	clusterMS int64
+	event     registry.KeptEvent
+	ended     *registry.Certificate
+}
+
+func (p *past) readEvent(e registry.KeptEvent) *past {
+	clusterMS, _ := e.Time()
+	e.Read(&p.Change)
+	p.clusterMS, p.event, p.ended = int64(clusterMS), e, nil
+	return p
+}
+
+// pastOf yields all changes that a census knows of, by revision. It infers those before the oldest
+// event from leases and end records: an epoch is the revision of its grant.
+func pastOf(c *registry.Census) iter.Seq[*past] {
+	return func(yield func(*past) bool) {
+		var p past
+		if !inferPast(c, yield) {
+			return
+		}
+		for _, e := range c.Events {
+			if !yield(p.readEvent(e)) {
+				return
+			}
+		}
+	}
+}
+
+// grant is the beginning of a lease or of an end record.
+type grant struct {
+	epoch uint64
+	lease *registry.BaseLease
+	end   *registry.KeptEnd
+}
+
+// read sets the id and After. A lease that has changed presumably began healthy.
+func (g grant) read(c *registry.Census, ch *registry.Change) {
+	if g.lease == nil {
+		var ended registry.Change
+		g.end.Read(&ended)
+		ch.NS, ch.ID, ch.After = ended.NS, ended.ID, ended.Before
+	} else {
+		name := c.Services[g.lease.Service]
+		ch.NS, ch.ID, ch.After = name.NS, g.lease.ID, registry.Outline{Traits: g.lease.Traits, Service: name.Service, GrantedAt: g.lease.GrantedAt}
+	}
+	if g.lease == nil || g.lease.Changed {
+		ch.After.State, ch.After.Critical = registry.Alive, false
+	}
+}
+
+func inferPast(c *registry.Census, yield func(*past) bool) bool {
+	ends := slices.Concat(c.Ends[:]...)
+	slices.SortFunc(ends, func(a, b registry.KeptEnd) int { return cmp.Compare(a.Revision, b.Revision) })
+	grants := make([]grant, 0, len(c.Leases)+len(ends))
+	for i := range c.Leases {
+		grants = append(grants, grant{epoch: c.Leases[i].Epoch, lease: &c.Leases[i]})
+	}
+	for i := range ends {
+		grants = append(grants, grant{epoch: ends[i].Epoch, end: &ends[i]})
+	}
+	slices.SortFunc(grants, func(a, b grant) int { return cmp.Compare(a.epoch, b.epoch) })
+
+	var p past
+	// grantsBefore yields the grants before a record, none later than that record.
+	grantsBefore := func(revision, clusterMS uint64, wall int64) bool {
+		for ; len(grants) > 0 && grants[0].epoch < revision; grants = grants[1:] {
+			p = past{Change: registry.Change{Revision: grants[0].epoch}}
+			grants[0].read(c, &p.Change)
+			p.At = min(p.After.GrantedAt, wall)
+			if p.clusterMS = int64(clusterMS) - (wall - p.At); !yield(&p) {
+				return false
+			}
+		}
+		return true
+	}
+	for _, e := range ends {
+		clusterMS, wall := e.Time()
+		if !grantsBefore(e.Revision, clusterMS, wall) {
+			return false
+		}
+		p = past{clusterMS: int64(clusterMS), ended: e.Certificate()}
+		e.Read(&p.Change)
+		if p.Before.Critical = false; len(grants) > 0 && grants[0].epoch == e.Revision { // a takeover
+			grants[0].read(c, &p.Change)
+			grants = grants[1:]
+		}
+		if !yield(&p) {
+			return false
+		}
+	}
+
+	baseMS, baseAt := c.ClusterMS, c.Wall
+	if len(c.Events) > 0 {
+		baseMS, baseAt = c.Events[0].Time()
+	}
+	if c.BaseAt != 0 && c.BaseAt < baseAt {
+		baseMS, baseAt = baseMS-min(baseMS, uint64(baseAt-c.BaseAt)), c.BaseAt
+	}
+	if !grantsBefore(c.Base+1, baseMS, baseAt) {
+		return false
+	}
+	for i := range c.Leases {
+		if l := &c.Leases[i]; l.Changed && l.State != registry.Alive {
+			p = past{Change: registry.Change{Revision: c.Base, At: baseAt}, clusterMS: int64(baseMS)}
+			grant{lease: l}.read(c, &p.Change)
+			if p.Before, p.After.Traits = p.After, l.Traits; !yield(&p) {
+				return false
+			}
+		}
+	}
+	return true
+}

@@ -1,0 +1,118 @@
+package incident
+
+import (
+	"regexp"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+// State is the state of a lease, as far as the rules care.
+type State uint8
+
+// The states.
+const (
+	Absent   State = iota
+	Healthy        // alive
+	Critical       // draining because of its check
+	Idle           // draining by choice, or held: neither healthy nor failed
+)
+
+// Lease is what the rules need of every lease.
+type Lease struct {
+	State    State
+	Service  string
+	Pinged   bool
+	Contends bool // for a lock; see IsContender
+}
+
+// End says how a lease ended.
+type End uint8
+
+// The ends. From Expired on they are deaths.
+const (
+	NotEnded End = iota
+	Left         // cleanly
+	Replaced     // by a new registration of its id
+	Expired
+	Failed // it left, and said that it had failed
+	Evicted
+)
+
+// Details describe a lease that has died, was replaced or is critical. Other changes need none.
+type Details struct {
+	Address    string
+	Port       int
+	Tags       []string
+	Parent     string // its id
+	WithParent bool   // the lease ended because its parent did
+	Quote      string // the reason of a failure, or the output of a critical check
+
+	TTLMS    int64
+	SilentMS int64 // since its last renewal, or its grant
+	Renewed  bool  // it has sent a heartbeat
+}
+
+// Change is an event of one id.
+type Change struct {
+	NS, ID        string
+	Before, After Lease
+	End           End     // of Before
+	Details       Details // of Before if it has died or was replaced, otherwise of After
+}
+
+// clientContender matches the end of the ids under which rollcall's own clients contend for locks.
+var clientContender = regexp.MustCompile(`:[^:]*-[a-z2-7]{10}$`)
+
+// IsContender reports whether a lease holds a lock or waits for it. Leases that were granted below
+// rules level 4 lack the mark, and are recognized by their ids.
+func IsContender(id string, l Lease) bool {
+	const suffix = len("-abcdefghij")
+	return l.Contends || l.Service == "" && !l.Pinged && len(id) > suffix && id[len(id)-suffix] == '-' && clientContender.MatchString(id)
+}
+
+// machineOf returns the node name in the id of an agent's lease, or "".
+func machineOf(id string) string {
+	name, found := strings.CutPrefix(id, catalog.MachineID(""))
+	if !found {
+		return ""
+	}
+	return name
+}
+
+// key identifies a subject. Machines, jobs and instances are all of the kind wire.SubjectInstance
+// and named by their ids, so that an id which returns in another role is still back.
+type key struct{ ns, kind, name string }
+
+func keyOf(ns string, s wire.Subject) key {
+	switch s.Kind {
+	case wire.SubjectMachine:
+		return key{ns, wire.SubjectInstance, catalog.MachineID(s.Name)}
+	case wire.SubjectJob:
+		return key{ns, wire.SubjectInstance, s.Name}
+	}
+	return key{ns, s.Kind, s.Name}
+}
+
+// LeaseID returns the id of a machine, a job or an instance, and "" for other subjects.
+func LeaseID(s wire.Subject) string {
+	if k := keyOf("", s); k.kind == wire.SubjectInstance {
+		return k.name
+	}
+	return ""
+}
+
+// groupOf returns the service or the lock that a lease counts for, if there is one. A member can
+// replace other members; machines and jobs count only towards a declared minimum.
+func groupOf(ns, id string, l Lease) (k key, member bool) {
+	switch {
+	case l.State == Absent:
+		return key{}, false
+	case IsContender(id, l):
+		return key{ns, wire.SubjectLock, id[:max(0, strings.LastIndexByte(id, ':'))]}, true
+	case l.Service == "":
+		return key{}, false
+	}
+	return key{ns, wire.SubjectService, l.Service}, !l.Pinged && machineOf(id) == ""
+}

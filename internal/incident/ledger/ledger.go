@@ -1,0 +1,122 @@
+// Package ledger gives the replicated records about incidents their meaning: it decodes them into a
+// [Snapshot], and builds the commands that write them. Values are JSON, so that a later version can
+// add fields.
+package ledger
+
+import (
+	"cmp"
+	"encoding/json"
+	"strconv"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// The tables. Their numbers are stored.
+const (
+	cursorTable uint8 = iota + 1
+	openTable
+	historyTable
+	dismissalTable
+	expectationTable
+	silenceTable
+	receiverTable
+)
+
+// The limits of what people declare.
+const (
+	MaxExpectations      = 10_000
+	MaxExpectationsPerNS = 2_000
+	MaxSilences          = 10_000
+	MaxSilencesPerNS     = 1_000
+)
+
+// Cursor says how far the leader has evaluated the events. It is written with every step.
+type Cursor struct {
+	incident.Progress
+	Revision uint64 `json:"revision"`
+	Now      int64  `json:"now"` // cluster time
+}
+
+type record = registry.IncidentRecord
+
+func newRecord(table uint8, ns, name string, value any) record {
+	r := record{Key: registry.IncidentKey{Table: table, NS: ns, Name: name}}
+	if value != nil {
+		data, _ := json.Marshal(value) // never fails
+		r.Value = string(data)
+	}
+	return r
+}
+
+func idName(id uint64) string { return strconv.FormatUint(id, 10) }
+
+func expectationName(s wire.Subject) string {
+	if id := incident.LeaseID(s); id != "" {
+		return wire.SubjectInstance + "/" + id
+	}
+	return s.Kind + "/" + s.Name
+}
+
+// Declare returns the command that deletes some expectations of a namespace, and sets others.
+func Declare(ns string, set []wire.Expectation, deleted []wire.Subject) *registry.WriteIncidents {
+	c := &registry.WriteIncidents{Limit: MaxExpectations, LimitPerNS: MaxExpectationsPerNS}
+	for _, s := range deleted {
+		c.Records = append(c.Records, newRecord(expectationTable, ns, expectationName(s), nil))
+	}
+	for _, x := range set {
+		x.NS = ns
+		c.Records = append(c.Records, newRecord(expectationTable, ns, expectationName(x.Subject), x))
+	}
+	return c
+}
+
+// Silence returns the command that sets a silence.
+func Silence(s wire.Silence) *registry.WriteIncidents {
+	return &registry.WriteIncidents{
+		Records: []record{newRecord(silenceTable, s.NS, s.Match+"/"+s.Name, s)}, Limit: MaxSilences, LimitPerNS: MaxSilencesPerNS,
+	}
+}
+
+// Unsilence returns the command that deletes a silence.
+func Unsilence(ns, match, name string) *registry.WriteIncidents {
+	return &registry.WriteIncidents{Records: []record{newRecord(silenceTable, ns, match+"/"+name, nil)}}
+}
+
+// Dismiss returns the command that asks the leader to end open incidents. A Snapshot has them as
+// ended at once.
+func Dismiss(d wire.Dismissal, open ...*incident.Incident) *registry.WriteIncidents {
+	c := new(registry.WriteIncidents)
+	for _, in := range open {
+		c.Records = append(c.Records, newRecord(dismissalTable, "", idName(in.ID), d))
+	}
+	return c
+}
+
+// SetReceiver returns the command that records the state of a receiver, or deletes it if state is nil.
+func SetReceiver(name string, state any) *registry.WriteIncidents {
+	return &registry.WriteIncidents{Records: []record{newRecord(receiverTable, "", name, state)}}
+}
+
+// Commit returns the command that records a step after the snapshot. It is refused with Superseded if
+// the cursor has changed since, so a former leader cannot write into the work of its successor.
+func (s *Snapshot) Commit(r incident.Result, next Cursor) *registry.WriteIncidents {
+	cursor := newRecord(cursorTable, "", "cursor", next)
+	c := &registry.WriteIncidents{If: []record{{Key: cursor.Key, Value: s.rawCursor}}, Records: []record{cursor}}
+	for _, in := range r.Changed {
+		if in.IsOpen() {
+			c.Records = append(c.Records, newRecord(openTable, "", idName(in.ID), in))
+		} else {
+			c.Records = append(c.Records, newRecord(openTable, "", idName(in.ID), nil), newRecord(historyTable, "", idName(in.ID), in))
+		}
+	}
+	for _, id := range r.Dropped {
+		c.Records = append(c.Records, newRecord(openTable, "", idName(id), nil))
+	}
+	return c
+}
+
+func compareEnds(a, b *incident.Incident) int {
+	return cmp.Or(cmp.Compare(b.Ended, a.Ended), cmp.Compare(b.ID, a.ID))
+}

@@ -1,0 +1,75 @@
+package ledger
+
+import (
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// The limits of the history. The oldest incidents give way.
+const (
+	DefaultRetention = 90 * 24 * time.Hour
+
+	MaxHistory           = 20_000
+	MaxHistoryPerNS      = 5_000
+	MaxHistoryBytes      = 32 << 20
+	MaxHistoryBytesPerNS = 8 << 20
+)
+
+// maxPruned limits the records that one command deletes.
+const maxPruned = 1000
+
+type usage struct{ count, bytes int }
+
+// historyLimit goes through the history, the latest end first.
+type historyLimit struct {
+	oldest wire.Time
+	all    usage
+	perNS  map[string]usage
+}
+
+func newHistoryLimit(retention time.Duration, now wire.Time) *historyLimit {
+	return &historyLimit{oldest: now - wire.Time(retention.Milliseconds()), perNS: map[string]usage{}}
+}
+
+func (h *historyLimit) exceeds(e entry[*incident.Incident]) bool {
+	ns, size := h.perNS[e.value.NS], len(e.Value)
+	if e.value.EndedAt < h.oldest || ns.count >= MaxHistoryPerNS || ns.bytes+size > MaxHistoryBytesPerNS ||
+		h.all.count >= MaxHistory || h.all.bytes+size > MaxHistoryBytes {
+		return true
+	}
+	h.all, h.perNS[e.value.NS] = usage{h.all.count + 1, h.all.bytes + size}, usage{ns.count + 1, ns.bytes + size}
+	return false
+}
+
+// Prune returns a command that deletes what is no longer needed, or nil: history beyond its limits,
+// silences that are over, and dismissals that the leader has carried out.
+func (s *Snapshot) Prune(retention time.Duration, now wire.Time) *registry.WriteIncidents {
+	c := new(registry.WriteIncidents)
+	limit := newHistoryLimit(retention, now)
+	for _, e := range s.history {
+		if limit.exceeds(e) && len(c.Records) < maxPruned {
+			c.Records = append(c.Records, record{Key: e.Key})
+		}
+	}
+	for _, e := range s.silences {
+		if e.value.Until <= now && len(c.Records) < maxPruned { // unless somebody has just extended it
+			c.If, c.Records = append(c.If, e.record), append(c.Records, record{Key: e.Key})
+		}
+	}
+	open := map[uint64]bool{}
+	for _, in := range s.Records {
+		open[in.ID] = true
+	}
+	for id := range s.Dismissals {
+		if !open[id] && len(c.Records) < maxPruned {
+			c.Records = append(c.Records, newRecord(dismissalTable, "", idName(id), nil))
+		}
+	}
+	if len(c.Records) == 0 {
+		return nil
+	}
+	return c
+}

@@ -1,0 +1,207 @@
+package ledger
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// View calls its argument with a locked replica.
+type View func(func(r *registry.Replica, mono time.Duration))
+
+// Snapshot has the records of all namespaces at one moment. Nothing in it may be changed.
+type Snapshot struct {
+	// Replicated is false until a leader has committed a step, which needs registry.IncidentRules.
+	Replicated bool
+	Cursor     Cursor
+
+	Open  []*incident.Incident // the gravest first
+	Ended []*incident.Incident // the latest end first; one without the stamp Ended was only just dismissed
+
+	Expectations []wire.Expectation         // by namespace and subject
+	Silences     []wire.Silence             // by namespace and name; some may be over
+	Receivers    map[string]json.RawMessage // see SetReceiver
+
+	// Records has the open incidents as they are stored: with hidden ones, and those that Dismissals ends.
+	Records    []*incident.Incident
+	Dismissals map[uint64]wire.Dismissal
+
+	rawCursor string
+	history   []entry[*incident.Incident] // the latest end first
+	silences  []entry[wire.Silence]
+}
+
+// NewSnapshot returns a snapshot of records that are not replicated. It keeps as many ended ones as
+// the history would.
+func NewSnapshot(records []*incident.Incident, retention time.Duration, now wire.Time) *Snapshot {
+	s := new(Snapshot)
+	for _, in := range records {
+		if in.IsOpen() {
+			s.Records = append(s.Records, in)
+		} else {
+			s.history = append(s.history, entry[*incident.Incident]{value: in})
+		}
+	}
+	slices.SortFunc(s.history, func(a, b entry[*incident.Incident]) int { return compareEnds(a.value, b.value) })
+	s.history = slices.DeleteFunc(s.history, newHistoryLimit(retention, now).exceeds)
+	s.arrange()
+	return s
+}
+
+// arrange fills Open and Ended.
+func (s *Snapshot) arrange() {
+	s.Open, s.Ended = nil, make([]*incident.Incident, 0, len(s.history)+len(s.Dismissals))
+	for _, in := range s.Records {
+		d, dismissed := s.Dismissals[in.ID]
+		switch {
+		case in.Hidden:
+		case dismissed:
+			in = in.Clone()
+			in.Outcome, in.EndedAt, in.Dismissal = wire.OutcomeDismissed, max(in.Since, d.At), &d
+			s.Ended = append(s.Ended, in)
+		default:
+			s.Open = append(s.Open, in)
+		}
+	}
+	slices.SortFunc(s.Open, incident.CompareGravity)
+	for _, e := range s.history {
+		s.Ended = append(s.Ended, e.value)
+	}
+}
+
+// entry is a record with its decoded value.
+type entry[T any] struct {
+	record
+	value T
+}
+
+// table decodes each record of a table once.
+type table[T any] struct {
+	version uint64
+	entries []entry[T] // never changed, only replaced
+	raw     []record   // read, and not yet decoded
+	changed bool
+}
+
+func (t *table[T]) read(r *registry.Replica, number uint8) {
+	known := t.version
+	t.version, t.raw = r.IncidentTable(number, known)
+	t.changed = t.version != known
+}
+
+// decode reports whether the table has changed. It skips a record that it cannot decode.
+func (t *table[T]) decode(compare func(a, b entry[T]) int) bool {
+	if !t.changed {
+		return false
+	}
+	old := make(map[registry.IncidentKey]*entry[T], len(t.entries))
+	for i := range t.entries {
+		old[t.entries[i].Key] = &t.entries[i]
+	}
+	entries := make([]entry[T], 0, len(t.raw))
+	for _, r := range t.raw {
+		if e := old[r.Key]; e != nil && e.Value == r.Value {
+			entries = append(entries, *e)
+		} else if e := (entry[T]{record: r}); r.Value != "null" && json.Unmarshal([]byte(r.Value), &e.value) == nil {
+			entries = append(entries, e)
+		}
+	}
+	slices.SortFunc(entries, compare)
+	t.entries, t.raw = entries, nil
+	return true
+}
+
+func (t *table[T]) values() []T {
+	values := make([]T, len(t.entries))
+	for i := range t.entries {
+		values[i] = t.entries[i].value
+	}
+	return values
+}
+
+func byKey[T any](a, b entry[T]) int {
+	return cmp.Or(cmp.Compare(a.NS, b.NS), cmp.Compare(a.Name, b.Name))
+}
+
+// Reader makes snapshots of a replica. It is safe for concurrent use.
+type Reader struct {
+	view View
+
+	mu            sync.Mutex // guards the rest
+	last          *Snapshot
+	cursor        table[Cursor]
+	open, history table[*incident.Incident]
+	dismissals    table[wire.Dismissal]
+	expectations  table[wire.Expectation]
+	silences      table[wire.Silence]
+	receivers     table[json.RawMessage]
+}
+
+// NewReader returns a reader of a replica.
+func NewReader(view View) *Reader { return &Reader{view: view, last: new(Snapshot)} }
+
+// Read returns the current records. It returns the same snapshot, and a snapshot has the same
+// slices, for as long as their records are the same.
+func (d *Reader) Read() *Snapshot {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.view(func(r *registry.Replica, _ time.Duration) {
+		d.cursor.read(r, cursorTable)
+		d.open.read(r, openTable)
+		d.history.read(r, historyTable)
+		d.dismissals.read(r, dismissalTable)
+		d.expectations.read(r, expectationTable)
+		d.silences.read(r, silenceTable)
+		d.receivers.read(r, receiverTable)
+	})
+	if d.cursor.changed || d.open.changed || d.history.changed || d.dismissals.changed ||
+		d.expectations.changed || d.silences.changed || d.receivers.changed {
+		d.last = d.update(*d.last)
+	}
+	return d.last
+}
+
+func (d *Reader) update(s Snapshot) *Snapshot {
+	if d.cursor.decode(byKey) {
+		s.Replicated, s.Cursor, s.rawCursor = false, Cursor{}, ""
+		for _, e := range d.cursor.entries {
+			s.Replicated, s.Cursor, s.rawCursor = true, e.value, e.Value
+		}
+	}
+	if d.open.decode(byKey) {
+		s.Records = d.open.values()
+	}
+	if d.history.decode(func(a, b entry[*incident.Incident]) int { return compareEnds(a.value, b.value) }) {
+		s.history = d.history.entries
+	}
+	if d.dismissals.decode(byKey) {
+		s.Dismissals = map[uint64]wire.Dismissal{}
+		for _, e := range d.dismissals.entries {
+			id, _ := strconv.ParseUint(e.Name, 10, 64) // Dismiss has written it
+			s.Dismissals[id] = e.value
+		}
+	}
+	if d.open.changed || d.history.changed || d.dismissals.changed {
+		s.arrange()
+	}
+	if d.expectations.decode(byKey) {
+		s.Expectations = d.expectations.values()
+	}
+	if d.silences.decode(byKey) {
+		s.Silences, s.silences = d.silences.values(), d.silences.entries
+	}
+	if d.receivers.decode(byKey) {
+		s.Receivers = map[string]json.RawMessage{}
+		for _, e := range d.receivers.entries {
+			s.Receivers[e.Name] = e.value
+		}
+	}
+	return &s
+}
