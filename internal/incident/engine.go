@@ -117,6 +117,19 @@ func (e *Engine) Start(p Progress) {
 	}
 }
 
+// Recheck is for an engine that has missed changes since a time. A critical check that it takes to be
+// older, and that no incident lists, becomes a new failure.
+func (e *Engine) Recheck(since int64) {
+	for _, s := range e.sortedSubjects(func(s *subject) bool { return len(s.critical) > 0 }) {
+		for _, id := range slices.Sorted(maps.Keys(s.critical)) {
+			if a := s.critical[id]; a.due < since && !s.listsCritical(id) {
+				a.due = e.now
+				heap.Push(&e.timers, timer{a.due, s, id})
+			}
+		}
+	}
+}
+
 // Advance moves the clock to now, in milliseconds, at which the Unix time is wall. It stops early,
 // and returns false, when limit records have changed; call Take then. 0 means no limit.
 func (e *Engine) Advance(now int64, wall wire.Time, limit int) (arrived bool) {

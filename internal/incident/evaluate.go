@@ -127,6 +127,9 @@ func (e *Engine) checkExpectation(s *subject) {
 	switch broken := s.shortSince != 0 && due <= e.now; {
 	case in != nil && (broken || in.Memo.Count > s.tolerance()):
 		in.Hidden, e.changed[in.ID] = false, in
+		for i := range in.Failures {
+			in.Failures[i].isNews = in.Failures[i].BackAt == 0
+		}
 	case broken:
 		e.begin(s, wire.IncidentMissing, Lease{}).Since = e.wall(since)
 	case s.shortSince != 0:
@@ -259,6 +262,8 @@ func (e *Engine) end(s *subject, outcome string) {
 	in.Outcome, in.EndedAt, in.Ended, in.Memo.FailedAt = outcome, e.wall(e.now), e.step(), e.now
 	if outcome == wire.OutcomeRecovered { // the outage was over when the evidence began
 		in.EndedAt = max(in.Since, min(in.EndedAt, e.wall(since)), lastFailure(in))
+	} else {
+		in.Memo.Had = 0
 	}
 	s.previous, e.changed[in.ID] = in.Memo, in
 }

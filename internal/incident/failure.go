@@ -177,6 +177,9 @@ func (e *Engine) fail(s *subject, f Failure, l Lease, d Details, had int, heardA
 	}
 	in := s.incident
 	m := &in.Memo
+	if heardAt < s.previous.FailedAt { // the last recovery counted this ghost
+		had = max(had, s.previous.Had)
+	}
 	if had = max(had, 1); had > m.Had || had == m.Had && heardAt < m.HeardAt {
 		m.Had, m.HeardAt = had, heardAt
 	}
@@ -193,7 +196,7 @@ func (e *Engine) fail(s *subject, f Failure, l Lease, d Details, had int, heardA
 		f.isNews, m.Rounds = f.isNews && !in.IsFlapping() || in.Reported == 0, max(m.Rounds, flapRounds)
 	}
 	m.Count, m.Worst, m.FailedAt, m.WasWell, m.Finished = m.Count+1, max(m.Worst, lacking), e.now, false, false
-	m.GhostsEnd = max(m.GhostsEnd, e.now+min(e.now-heardAt, flapHoldMS))
+	m.GhostsEnd = max(m.GhostsEnd, e.now+min(d.TTLMS, flapHoldMS)+settleMS)
 	if l.Pinged {
 		m.PeriodMS = d.TTLMS
 	}

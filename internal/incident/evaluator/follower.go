@@ -74,7 +74,9 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 	if waiting {
 		start()
 	}
-	f.revision = max(f.revision, census.Base)
+	if f.revision = max(f.revision, census.Base); from.Revision < census.Base {
+		f.engine.Recheck(from.Now)
+	}
 	return nil
 }
 
@@ -172,26 +174,25 @@ func endOf(c *registry.Change) incident.End {
 
 // detailsOf decodes the whole record, which only failures need.
 func (f *follower) detailsOf(p *past, end incident.End) incident.Details {
-	var spec registry.Spec
+	var l registry.Lease
 	ended := p.ended
 	switch {
 	case p.event.Revision != 0:
 		e := p.event.Event()
 		if ended = e.Certificate; e.Lease != nil {
-			spec = e.Lease.Spec
+			l = *e.Lease
 		}
 		if end > incident.Replaced {
-			spec = e.Before.Spec
+			l = *e.Before
 		}
 	case end > incident.Replaced:
-		spec, _ = ended.Spec()
+		l.Spec, _ = ended.Spec()
 	default:
-		f.view(func(r *registry.Replica, _ time.Duration) {
-			l, _ := r.Lease(p.NS, p.ID)
-			spec = l.Spec
-		})
+		f.view(func(r *registry.Replica, _ time.Duration) { l, _ = r.Lease(p.NS, p.ID) })
 	}
-	d := incident.Details{Address: spec.Address, Port: int(spec.Port), Tags: spec.Tags, Parent: spec.Parent.ID, Quote: spec.Check.Output}
+	d := incident.Details{
+		Address: l.Spec.Address, Port: int(l.Spec.Port), Tags: l.Spec.Tags, Parent: l.Spec.Parent.ID, Quote: l.Spec.Check.Output, TTLMS: int64(l.TTL),
+	}
 	if ended != nil {
 		d.WithParent, d.TTLMS, d.SilentMS, d.Renewed = ended.WithParent, int64(ended.TTL), int64(ended.LastRenewalAgeMS), p.Renewed
 		if ended.Failed {

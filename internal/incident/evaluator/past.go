@@ -73,19 +73,18 @@ type grant struct {
 	end   *registry.KeptEnd
 }
 
-// read sets the id and After. A lease that has changed presumably began healthy.
+// read sets the id and After. A lease is taken to have begun as it was at the oldest event, and one that
+// has ended as healthy.
 func (g grant) read(c *registry.Census, ch *registry.Change) {
 	if g.lease == nil {
 		var ended registry.Change
 		g.end.Read(&ended)
 		ch.NS, ch.ID, ch.After = ended.NS, ended.ID, ended.Before
-	} else {
-		name := c.Services[g.lease.Service]
-		ch.NS, ch.ID, ch.After = name.NS, g.lease.ID, registry.Outline{Traits: g.lease.Traits, Service: name.Service, GrantedAt: g.lease.GrantedAt}
+		ch.After.Critical = false
+		return
 	}
-	if g.lease == nil || g.lease.Changed {
-		ch.After.State, ch.After.Critical = registry.Alive, false
-	}
+	name := c.Services[g.lease.Service]
+	ch.NS, ch.ID, ch.After = name.NS, g.lease.ID, registry.Outline{Traits: g.lease.Traits, Service: name.Service, GrantedAt: g.lease.GrantedAt}
 }
 
 func inferPast(c *registry.Census, yield func(*past) bool) bool {
@@ -136,17 +135,5 @@ func inferPast(c *registry.Census, yield func(*past) bool) bool {
 	if c.BaseAt != 0 && c.BaseAt < baseAt {
 		baseMS, baseAt = baseMS-min(baseMS, uint64(baseAt-c.BaseAt)), c.BaseAt
 	}
-	if !grantsBefore(c.Base+1, baseMS, baseAt) {
-		return false
-	}
-	for i := range c.Leases {
-		if l := &c.Leases[i]; l.Changed && l.State != registry.Alive {
-			p = past{Change: registry.Change{Revision: c.Base, At: baseAt}, clusterMS: int64(baseMS)}
-			grant{lease: l}.read(c, &p.Change)
-			if p.Before, p.After.Traits = p.After, l.Traits; !yield(&p) {
-				return false
-			}
-		}
-	}
-	return true
+	return grantsBefore(c.Base+1, baseMS, baseAt)
 }

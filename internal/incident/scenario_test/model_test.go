@@ -1,0 +1,151 @@
+package scenario
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/registry"
+)
+
+var seeds = flag.Uint64("seeds", 12, "how many seeds TestModel runs")
+
+const grace = 30 * second
+
+// TestModel holds the incidents against the truth, for an hour per seed. Every fourth seed runs at
+// rules level 3, and every third has an event log that is too short for a failover.
+func TestModel(t *testing.T) {
+	for seed := range *seeds {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			level, keep := uint32(registry.LatestRules), registry.DefaultRetention()
+			if seed%4 == 3 {
+				level = 3
+			} else if seed%3 == 2 {
+				keep.EventMax = 8
+			}
+			c := &checker{truth: newTruth(newWorld(t, level, keep), seed), checked: map[uint64]bool{}, gaps: keep.EventMax == 8}
+			c.run()
+		})
+	}
+}
+
+type checker struct {
+	*truth
+	checked map[uint64]bool // the ended incidents
+	gaps    bool            // events get lost, and with them the time of a drain or a failed check
+}
+
+func (c *checker) run() {
+	var leaderlessUntil int64
+	for c.now < dawn+60*minute {
+		c.advance(c.now > dawn+minute && c.now < dawn+30*minute)
+		if c.now == dawn+47*minute {
+			c.repair()
+		}
+		if c.random.IntN(150) == 0 {
+			c.note("failover")
+			c.failOver()
+			c.lossy, leaderlessUntil = c.random.IntN(3) == 0, c.now+c.random.Int64N(20*second)
+		}
+		if c.now >= leaderlessUntil {
+			c.check(c.snapshot())
+		}
+	}
+	s := c.snapshot()
+	if len(s.Open) > 0 {
+		c.fail(s.Open[0].Subject, "all is well, but %s", s.Open[0].Summary())
+	}
+	if len(s.Ended) < 5 {
+		c.Fatalf("only %d incidents happened", len(s.Ended))
+	}
+}
+
+func (c *checker) fail(about wire.Subject, format string, args ...any) {
+	c.Helper()
+	log := slices.DeleteFunc(slices.Clone(c.log), func(line string) bool {
+		return !strings.Contains(line, about.Name) && !strings.Contains(line, "failover")
+	})
+	c.Fatalf("%s\n%5d s  %s", strings.Join(log[max(0, len(log)-40):], "\n"), (c.now-dawn)/second, fmt.Sprintf(format, args...))
+}
+
+func (c *checker) check(s *ledger.Snapshot) {
+	for _, t := range c.things {
+		var open *incident.Incident
+		for _, in := range slices.Concat(s.Open, s.Ended) {
+			if in.Subject != t.Subject || c.checked[in.ID] {
+				continue
+			}
+			c.checkClaims(t, in)
+			if c.checked[in.ID] = !in.IsOpen(); in.IsOpen() {
+				open = in
+			}
+		}
+		c.checkReported(t, open)
+	}
+}
+
+// checkClaims checks that all that an incident says is true.
+func (c *checker) checkClaims(t *thing, in *incident.Incident) {
+	since := int64(in.Since)
+	explains := func(m *mishap) bool {
+		return m.at <= since && since <= m.seenAt || c.gaps && in.Cause == wire.IncidentCritical
+	}
+	if in.Cause != wire.IncidentMissing && !slices.ContainsFunc(t.mishaps, explains) {
+		c.fail(t.Subject, "nothing happened, but %s: %+v", in.Summary(), in)
+	}
+	if in.Cause == wire.IncidentMissing && !c.gaps && len(c.healthyAt(t, since+grace/2)) >= t.minimum {
+		c.fail(t.Subject, "there were enough, but %s", in.Summary())
+	}
+	for _, f := range in.Failures {
+		if f.BackAt != 0 && (f.BackAt < f.At || !slices.Contains(c.healthyAt(t, int64(f.BackAt)), f.ID)) {
+			c.fail(t.Subject, "%s was not back at %d s", f.ID, (f.BackAt-dawn)/second)
+		}
+	}
+	if in.Outcome != wire.OutcomeRecovered {
+		return
+	}
+	// It must really have had enough for each mishap that the cluster knew of. If the failed ids are all
+	// back, it may count an instance that has died within the last TTL; the expiry must reopen the case.
+	ended := int64(in.EndedAt)
+	ghost := slices.IndexFunc(t.mishaps, func(m *mishap) bool { return m.at <= ended && ended < m.seenAt })
+	for _, m := range t.mishaps {
+		switch {
+		case m.over || m.seenAt < since || m.seenAt > ended:
+		case ghost >= 0 && !slices.ContainsFunc(in.Failures, func(f incident.Failure) bool { return f.BackAt == 0 }):
+			m.seenAt = t.mishaps[ghost].seenAt
+		default:
+			c.fail(t.Subject, "%s, but nothing has made up for %+v", in.Summary(), m)
+		}
+	}
+}
+
+func (c *checker) healthyAt(t *thing, at int64) (ids []string) {
+	for _, p := range t.procs {
+		if p.wasHealthy(at) {
+			ids = append(ids, p.id)
+		}
+	}
+	return ids
+}
+
+// checkReported checks that an outage beyond the grace has an open incident that was told.
+func (c *checker) checkReported(t *thing, open *incident.Incident) {
+	outage := t.shortAt != 0 && t.excuseAt < t.shortAt && c.now > t.shortAt+ttl+grace
+	for _, m := range t.mishaps {
+		outage = outage || !m.over && c.now > m.seenAt
+	}
+	silenced := c.now < c.silencedUntil[t.Name]
+	switch {
+	case outage && open == nil:
+		c.fail(t.Subject, "%s has an outage, but no incident", t.Name)
+	case outage && !silenced && (open.Reported == 0 || open.Silenced):
+		c.fail(t.Subject, "%s, but nobody is told: %+v", open.Summary(), open)
+	case open != nil && silenced && !open.Silenced:
+		c.fail(t.Subject, "%s despite its silence", open.Summary())
+	}
+}

@@ -1,0 +1,105 @@
+package scenario
+
+import "testing"
+
+func TestRules(t *testing.T) {
+	for name, script := range map[string]string{
+		"a machine is back only by itself": `
+			agent db1; 1m; kill agent:db1; 11s; news: agent:db1 died
+			agent web7; 5m; open: machine db1 is dead; news:
+			agent db1; 2s; news: agent:db1 back, machine db1 recovered; ended: machine db1 is back after 5m1s`,
+		"a drain is no recovery": `
+			up pg-1; 1m; critical pg-1; 1s; news: pg-1 critical
+			drain pg-1; 5m; leave pg-1; 5m; news:; open: service pg is down: it has 0 of 1 instance healthy
+			up pg-2; 29s; news:; 2s; news: service pg recovered`,
+		"a stop after a crash is no recovery": `
+			up web-1 web-2 web-3; 1m; kill web-1; 11s; leave web-2; 1h; open: service web has 1 of 3 instances healthy
+			up web-1; 1h; news: web-1 died, web-1 back; open: service web has 2 of 3 instances healthy
+			up web-4; 1m; open:`,
+		"restarts within the TTL are a crash loop": `
+			up app; 1m; up app; 5s; up app; 5s; open:
+			up app; 5s; news: app crash_loop
+			up app; 5s; up app; 5s; up app; 9m; news:; open: instance app is in a crash loop
+			61s; news: app back, instance app recovered`,
+		"rare restarts are none": `up app; 6m; up app; 6m; up app; 6m; up app; 6m; up app; 1m; news:`,
+		"a dead job stays open": `
+			ping backup report; 30m; ping report; 31m; news: backup died
+			leave report; 72h; open: job backup has failed
+			ping backup; 2s; news: backup back, job backup recovered`,
+		"a job that fails again is not back": `ping-fail backup; 1m; news: backup died; ping-fail backup; 1m; ping-fail backup; 1m; news:; open: job backup has failed`,
+		"a job is retired":                   `ping backup; 61m; ping backup; leave backup; 2s; news: backup died, job backup retired`,
+		"a short run is a recovery":          `up sync; fail sync; 1m; up sync; 200ms; leave sync; 2s; news: sync died, instance sync finished`,
+		"a critical instance dies with its machine": `
+			agent db1; on db1 pg-1; 1m; critical pg-1; 1m; news: pg-1 critical
+			kill agent:db1; 11s; news: agent:db1 died, pg-1 died; open: machine db1 is dead, service pg is down: it has 0 of 1 instance healthy`,
+		"the last instance is evicted": `up web-1; 1m; evict web-1; 1s; open: service web is down: it has 0 of 1 instance healthy`,
+		"a standby takes over": `
+			contend cron:a cron:b; 1m; kill cron:a; 11s; news: cron:a died
+			11s; news: lock cron recovered`,
+		"a standby that died too takes nothing over": `
+			contend cron:a cron:b; 1m; kill cron:a; 3s; kill cron:b; 1m; open: lock cron has no holder; ended:`,
+		"a rolling deploy is quiet": `
+			up web-1 web-2; 1m; starting web-3; 20s; pass web-3; drain web-1; 5s; leave web-1
+			drain web-2; leave web-2; starting web-4; 29s; pass web-4; 1h; news:`,
+		"an instance that never passes its check": `
+			up web-1; 1m; starting web-2; 31s; news: web-2 critical; 1h; open: service web has had a critical check on web-2
+			leave web-2; 1s; news: service web recovered`,
+		"a replacement starts before the expiry": `
+			up web-1 web-2; 1m; kill web-1; 2s; up web-3; 9s; news: web-1 died; 22s; news: service web recovered`,
+		"the dead are not each other's neighbours": `
+			up web-1; 1m; kill web-1; 1s; up web-2; 2s; fail web-2; 1s; up web-3; 1h; open:`,
+		"a recovery that counted a dead instance is taken back": `
+			up web-1 web-2; 1m; fail web-1; 1m; kill web-2; 5s; up web-1; 1h; open: service web has 1 of 2 instances healthy`,
+		"a crash loop with changing ids is one incident": `
+			up web-1; 1m; fail web-1; 5s; up web-2; 5s; fail web-2; 5s; up web-3; 5s; fail web-3; 5s; news: web-1 died, web-2 died, web-3 died
+			up web-4; 5s; fail web-4; 5s; up web-5; 9m; news:; open: service web is flapping
+			61s; news: service web recovered`,
+		"flapping hides nothing worse": `
+			up web-1 web-2; 1m; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s
+			news: web-1 died, web-1 back, service web recovered, web-1 died, web-1 back, service web recovered, web-1 died
+			fail web-1; 5s; news:; fail web-2; 1s; news: web-2 died`,
+		"devices and clean stops are no incidents": `device chat-1; up web-1; 1m; kill chat-1; leave web-1; 1h; news:`,
+
+		"a minimum": `
+			up web-1 web-2; expect service web min=2; 1m; leave web-1; 29s; news:
+			2s; news: service web missing; open: service web has 1 of 2 instances healthy
+			up web-3; 2s; ended: service web has recovered with 2 healthy instances after 31s`,
+		"a minimum ends what a scale-down left open": `
+			up web-1 web-2 web-3; 1m; fail web-1; 1h; expect service web min=2; 1s; news: web-1 died, service web recovered`,
+		"a new expectation has its grace": `
+			1h; expect machine db1 grace=10m; 9m; news:; 61s; open: machine db1 is missing
+			withdraw machine db1; 1s; ended: machine db1 is no longer expected after 10m1s`,
+		"an expected id is not replaced": `
+			up pg-1 pg-2; expect instance pg-1; 1m; fail pg-1; up pg-3; 1h; open: instance pg-1 is dead`,
+		"a lock must be held": `contend cron:a; expect lock cron; 1m; leave cron:a; 31s; open: lock cron has no holder; contend cron:b; 2s; open:`,
+		"failures are tolerated": `
+			ping backup; expect instance backup tolerate=2; 1m; ping-fail backup; 50m; ping-fail backup; 50m; ping backup; 1m; news:; ended:
+			ping-fail backup; 50m; ping-fail backup; 50m; news:; ping-fail backup; 1s; news: backup died`,
+		"tolerance does not cover a job that never runs again": `
+			ping backup; expect instance backup tolerate=2; 179m; news:; 2m; news: backup died`,
+		"nor the last instance": `
+			up web-1 web-2; expect service web tolerate=5; 1m; fail web-1; 1h; news:; fail web-2; 31s; news: web-1 died, web-2 died`,
+
+		"a dismissal": `
+			up web-1 web-2; 1m; fail web-1; 1m; dismiss; 1h; news: web-1 died, service web dismissed
+			fail web-2; 1s; open: service web is down: it has 0 of 1 instance healthy`,
+		"a dismissed expectation stays quiet until it breaks again": `
+			expect machine db1; 1m; dismiss; 1h; open:; news: machine db1 missing, machine db1 dismissed
+			agent db1; 1m; leave agent:db1; 31s; news: machine db1 missing`,
+		"a dismissed check does not hold the next incident": `
+			up web-1 web-2; 1m; critical web-1; 1m; dismiss; 1m; fail web-2; 1m; up web-2; 2s; open:`,
+
+		"a silence covers a machine and its instances": `
+			agent db1; on db1 pg-1; 1m; silence any DB1 2h; kill agent:db1; 1h; news:
+			agent db1; 61m; news: pg-1 died`,
+		"a silence hides no other instance": `
+			up web-1 web-2 web-3; 1m; silence tag tag-web-1 1h; fail web-1; 1m; news:; fail web-2; 1s; news: web-2 died`,
+		"what recovered during a silence is not told": `up web-1; 1m; silence service web 1h; fail web-1; 1m; up web-1; 2h; news:`,
+		"an open incident is told again after a silence": `
+			up web-1; 1m; fail web-1; 1s; news: web-1 died; silence id web-1 1h; 59m; news:; 2m; news: web-1 died`,
+		"a shortage is told after a silence": `
+			up web-1; expect service web min=1; silence any web 1h; leave web-1; 59m; news:; 2m; news: service web missing`,
+	} {
+		t.Run(name, func(t *testing.T) { run(t, script) })
+	}
+}

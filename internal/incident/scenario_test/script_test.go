@@ -1,0 +1,177 @@
+package scenario
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// player runs a script. Semicolons or line ends separate its steps:
+//
+//	30s                       time passes
+//	up web-1 web-2            register, in the service before the dash; also starting (critical), device and on MACHINE
+//	agent db1                 start the agent of a machine
+//	kill web-1                see world.act for more verbs
+//	expect service web min=3  also tolerate= and grace=; withdraw service web
+//	silence any db1 2h
+//	dismiss                   all open incidents
+//	open: A, B                the summaries of the open incidents; also ended: for all that have ended
+//	news: A, B                what has been stamped since the last such step
+type player struct {
+	*world
+	told incident.Step
+}
+
+func steps(script string) (list []string) {
+	for _, step := range strings.FieldsFunc(script, func(r rune) bool { return r == ';' || r == '\n' }) {
+		if step = strings.TrimSpace(step); step != "" {
+			list = append(list, step)
+		}
+	}
+	return list
+}
+
+func (p *player) play(step string) {
+	p.Helper()
+	verb, rest, _ := strings.Cut(step, " ")
+	args := strings.Fields(rest)
+	if d, err := time.ParseDuration(verb); err == nil {
+		p.pass(d.Milliseconds())
+		return
+	}
+	switch verb {
+	case "open:", "ended:", "news:":
+		if got := strings.Join(p.observe(verb), ", "); got != rest {
+			p.Fatalf("after %v, %s\n got %q\nwant %q", time.Duration(p.now-dawn)*time.Millisecond, verb, got, rest)
+		}
+	case "expect":
+		p.expect(parseExpectation(args))
+	case "withdraw":
+		p.apply(ledger.Declare(ns, nil, []wire.Subject{{Kind: args[0], Name: args[1]}}))
+	case "silence":
+		d, _ := time.ParseDuration(args[2])
+		p.silence(args[0], args[1], d.Milliseconds())
+	case "dismiss":
+		p.apply(ledger.Dismiss(wire.Dismissal{Author: "ann", At: wire.Time(p.now)}, p.snapshot().Open...))
+	case "on":
+		for _, id := range args[1:] {
+			p.register(id, p.childOf(args[0], serviceOf(id)))
+		}
+	default:
+		for _, id := range args {
+			p.playVerb(verb, id)
+		}
+	}
+}
+
+func serviceOf(id string) string {
+	if service, _, found := strings.Cut(id, "-"); found {
+		return service
+	}
+	return ""
+}
+
+func (p *player) playVerb(verb, id string) {
+	p.Helper()
+	spec := registry.Spec{Service: serviceOf(id), Tags: []string{"tag-" + id}}
+	switch verb {
+	case "up":
+	case "starting":
+		spec.Check.Critical = true
+	case "device":
+		spec.Owner = "ann"
+	case "agent":
+		id, spec.Service = catalog.MachineID(id), catalog.AgentService
+	default:
+		p.act(verb, id)
+		return
+	}
+	p.register(id, spec)
+}
+
+func parseExpectation(args []string) wire.Expectation {
+	x := wire.Expectation{Subject: wire.Subject{Kind: args[0], Name: args[1]}}
+	for _, option := range args[2:] {
+		name, value, _ := strings.Cut(option, "=")
+		n, _ := strconv.Atoi(value)
+		d, _ := time.ParseDuration(value)
+		switch name {
+		case "min":
+			x.Min = n
+		case "tolerate":
+			x.Tolerate = n
+		case "grace":
+			x.GraceMS = d.Milliseconds()
+		}
+	}
+	return x
+}
+
+func (p *player) observe(what string) (list []string) {
+	s := p.snapshot()
+	ended := slices.Clone(s.Ended)
+	slices.Reverse(ended)
+	if what != "news:" {
+		for _, in := range map[string][]*incident.Incident{"open:": s.Open, "ended:": ended}[what] {
+			list = append(list, in.Summary())
+		}
+		return list
+	}
+	told := p.told
+	isNews := func(stamp incident.Step) bool { p.told = max(p.told, stamp); return stamp > told }
+	for _, in := range slices.Concat(ended, s.Open) {
+		before := len(list)
+		for _, f := range in.Failures {
+			if isNews(f.Reported) {
+				list = append(list, f.ID+" "+f.Cause)
+			}
+		}
+		if isNews(in.Worsened) && len(list) == before {
+			list = append(list, in.Title()+" "+in.Cause)
+		}
+		for _, f := range in.Failures {
+			if isNews(f.Returned) {
+				list = append(list, f.ID+" back")
+			}
+		}
+		if isNews(in.Ended) && in.Reported != 0 {
+			list = append(list, fmt.Sprint(in.Title(), " ", in.Outcome))
+		}
+	}
+	return list
+}
+
+// run plays a script in all the ways that must make no difference.
+func run(t *testing.T, script string) {
+	for _, way := range []string{"steady", "failovers", "late", "lossy", "level 3"} {
+		level := uint32(registry.LatestRules)
+		if way == "level 3" {
+			if level = 3; slices.ContainsFunc([]string{"expect", "silence", "dismiss", "contend"}, func(verb string) bool { return strings.Contains(script, verb) }) {
+				continue
+			}
+		}
+		t.Run(way, func(t *testing.T) {
+			p := &player{world: newWorld(t, level, registry.Retention{})}
+			p.lossy = way == "lossy"
+			p.snapshot()
+			for _, step := range steps(script) {
+				p.play(step)
+				if verb, _, _ := strings.Cut(step, " "); way != "late" || slices.Contains([]string{"expect", "withdraw", "silence", "dismiss"}, verb) {
+					p.snapshot()
+				}
+				if way == "failovers" {
+					p.failOver()
+				}
+			}
+		})
+	}
+}
