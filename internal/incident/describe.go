@@ -59,7 +59,8 @@ func describeCritical(id string, a *ailment) string {
 // Title names the subject, as in "machine db1".
 func (in *Incident) Title() string { return in.Subject.Kind + " " + in.Subject.Name }
 
-// Summary says in one sentence what is wrong, or how the incident ended and how long it lasted.
+// Summary says in one sentence what is wrong, or how the incident ended and how long it lasted. It begins
+// with Title. In an open incident, what precedes the first ": " can stand alone as a headline.
 func (in *Incident) Summary() string {
 	if in.IsOpen() {
 		return in.Title() + " " + in.describeTrouble()
@@ -76,26 +77,26 @@ func (in *Incident) describeTrouble() string {
 	}
 	switch kind := in.Subject.Kind; {
 	case in.Cause == wire.IncidentOverflow:
-		return "has too many open incidents: " + words.Count(len(in.Failures)+in.Unlisted, "more failure") + " opened none"
+		return "has too many open incidents: this one stands for " + words.Count(len(in.Failures)+in.Unlisted, "more failure")
 	case kind == wire.SubjectService && in.Healthy < in.Wanted:
-		text := fmt.Sprintf("has %d of %s healthy", in.Healthy, words.Count(in.Wanted, "instance"))
+		state := "degraded"
 		if in.Healthy == 0 {
-			return "is down: it " + text
+			state = "down"
 		}
-		return text
+		return fmt.Sprintf("is %s: %d of %s healthy", state, in.Healthy, words.Count(in.Wanted, "instance"))
 	case kind == wire.SubjectLock && in.Healthy == 0:
 		return "has no holder"
 	case latest.Cause == wire.IncidentCrashLoop && in.Healthy > 0:
 		return "is in a crash loop"
 	case latest.Cause == wire.IncidentCritical && latest.HealthySince == 0 && kind == wire.SubjectService:
-		return "has had a critical check on " + latest.ID
+		return "is degraded: " + latest.ID + " failed its check"
 	case in.Healthy >= in.Wanted && in.IsFlapping():
 		return "is flapping"
 	case in.Healthy >= in.Wanted || in.Memo.Finished:
 		return "is recovering"
 	case kind == wire.SubjectNode:
 		return "of the cluster is unreachable"
-	case latest.Cause == wire.IncidentMissing:
+	case latest.Cause == wire.IncidentMissing || latest.BackAt != 0: // it came back, and has left since
 		return "is missing"
 	case latest.Cause == wire.IncidentCritical:
 		return "failed its check"
