@@ -45,6 +45,8 @@ clientsdk/js:
 clientsdk/outbox: clientsdk api/wire raftstore/pages clientsdk/internal/callback
 internal/catalog: api/wire registry
 internal/incident: api/wire internal/catalog
+internal/webhook:
+internal/incident/notify: api/wire internal/catalog internal/incident internal/webhook
 internal/incident/ledger: api/wire registry internal/incident
 internal/incident/evaluator: api/wire registry internal/catalog internal/incident internal/incident/ledger
 api/internal/backend api/internal/pagecache: api/wire registry registry/watch
@@ -96,10 +98,9 @@ internal/cli/flagparse: internal/cli/*
 internal/cli/command: internal/cli/* api/wire clientsdk internal/secret
 internal/cli/clitest: internal/cli/* internal/tools/testenv
 internal/cli/supervise:
-internal/cli/webhook:
-internal/cli/alert: internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/*
+internal/cli/alert: internal/webhook internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/*
 internal/settings: internal/cli/* internal/node internal/secret api
-internal/cli/lease internal/cli/query internal/cli/mail: internal/cli/* api/wire clientsdk internal/catalog
+internal/cli/lease internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node internal/secret internal/backup raftstore
 internal/cli/bench: internal/cli/* internal/tools/loadgen
 internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/node internal/secret internal/backup internal/settings

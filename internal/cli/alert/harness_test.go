@@ -23,8 +23,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
-	"github.com/rollcall/rollcall/internal/cli/webhook"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/webhook"
 )
 
 // world is a cluster, a notifier with its state file, and a receiver, in virtual time.

@@ -11,7 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/cli/webhook"
+	"github.com/rollcall/rollcall/internal/webhook"
 )
 
 // deliverFunc makes one try to hand an event to a hook. nil confirms the event.

@@ -11,7 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
-	"github.com/rollcall/rollcall/internal/cli/webhook"
+	"github.com/rollcall/rollcall/internal/webhook"
 )
 
 func TestHookPausesDoubleAndFollowRetryAfter(t *testing.T) {

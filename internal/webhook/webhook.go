@@ -5,6 +5,7 @@ package webhook
 import (
 	"bytes"
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -12,12 +13,14 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode"
 
 	"github.com/rollcall/rollcall/internal/lib/textfile"
+	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
 // maxRead is how much is read of a file with a URL or with headers, and of a response.
@@ -86,15 +89,20 @@ func parseHeaders(text string) (http.Header, error) {
 	return header, nil
 }
 
-// Refusal is a response whose status is not 2xx. The body is left out: it may quote the URL.
+// Refusal is a response whose status is not 2xx.
 type Refusal struct {
 	Host       string
 	Status     int
 	RetryAfter time.Duration // 0 unless the receiver asked for a pause
+	Reason     string        // the beginning of the body, without the secrets of the request
 }
 
 func (r *Refusal) Error() string {
-	return fmt.Sprintf("%s responded with %d %s", r.Host, r.Status, http.StatusText(r.Status))
+	text := fmt.Sprintf("%s responded with %d %s", r.Host, r.Status, http.StatusText(r.Status))
+	if r.Reason == "" || strings.EqualFold(r.Reason, http.StatusText(r.Status)) {
+		return text
+	}
+	return text + ": " + r.Reason
 }
 
 // Permanent reports whether the same request will fail until somebody changes a setting.
@@ -122,11 +130,45 @@ func (t *Target) Post(ctx context.Context, header http.Header, body []byte) erro
 		return fmt.Errorf("post to %s: %w", t.URL.Host, err)
 	}
 	defer response.Body.Close()
-	_, _ = io.CopyN(io.Discard, response.Body, maxRead) // so that the connection can be used again
+	reason, _ := io.ReadAll(io.LimitReader(response.Body, maxRead)) // also so that the connection can be used again
 	if response.StatusCode/100 == 2 {
 		return nil
 	}
-	return &Refusal{t.URL.Host, response.StatusCode, parseRetryAfter(response.Header.Get("Retry-After"))}
+	refusal := &Refusal{Host: t.URL.Host, Status: response.StatusCode, RetryAfter: parseRetryAfter(response.Header.Get("Retry-After"))}
+	if !strings.HasPrefix(response.Header.Get("Content-Type"), "text/html") { // the page of a proxy only repeats the status
+		refusal.Reason = Redact(string(reason), t.secrets()...)
+	}
+	return refusal
+}
+
+// secrets returns the secret parts of a request, as they were given and as they are sent.
+func (t *Target) secrets() []string {
+	query, _ := url.QueryUnescape(t.URL.RawQuery) // empty after an error
+	secrets := []string{t.URL.Path, t.URL.RequestURI(), query}
+	if user := t.URL.User; user != nil {
+		password, _ := user.Password()
+		secrets = append(secrets, user.Username(), password, base64.StdEncoding.EncodeToString([]byte(user.Username()+":"+password)))
+	}
+	for _, values := range t.Header {
+		secrets = append(secrets, values...)
+	}
+	return secrets
+}
+
+var word = regexp.MustCompile(`[\pL\pN]+`)
+
+// Redact makes one short line of what a server has said, without the words of the secrets. It compares
+// words because a server may quote a part of a secret, or escape its punctuation.
+func Redact(text string, secrets ...string) string {
+	const maxReason, distinctive = 200, 4 // bytes
+	hidden := word.FindAllString(strings.ToLower(strings.Join(secrets, " ")), -1)
+	return words.Line(word.ReplaceAllStringFunc(text, func(w string) string {
+		lower := strings.ToLower(w)
+		if slices.ContainsFunc(hidden, func(h string) bool { return lower == h || len(h) >= distinctive && strings.Contains(lower, h) }) {
+			return "***"
+		}
+		return w
+	}), maxReason)
 }
 
 // parseRetryAfter accepts seconds or a date, and returns 0 for anything else.

@@ -1,0 +1,134 @@
+package notify
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/url"
+	"strings"
+	"unicode"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+)
+
+// Format is the protocol of a receiver.
+type Format string
+
+// The formats.
+const (
+	Alertmanager Format = "alertmanager"
+	Slack        Format = "slack"
+	Ntfy         Format = "ntfy"
+	Webhook      Format = "webhook"
+	Email        Format = "email"
+)
+
+// Endpoint returns the URL to post to. Its errors do not quote the URL.
+func (f Format) Endpoint(given *url.URL) (*url.URL, error) {
+	const alertsPath = "/api/v2/alerts"
+	endpoint := *given
+	path := strings.TrimRight(given.Path, "/")
+	switch {
+	case f == Alertmanager && strings.HasSuffix(path, "/api/v1/alerts"):
+		return nil, errors.New("rollcall posts to version 2 of Alertmanager's API: give its base URL, such as http://HOST:9093")
+	case f == Alertmanager:
+		endpoint.Path = strings.TrimSuffix(path, alertsPath) + alertsPath
+	case f == Ntfy && path == "":
+		return nil, errors.New("want the URL of an ntfy topic, such as https://HOST/TOPIC")
+	case f == Ntfy:
+		endpoint.Path = path
+	}
+	return &endpoint, nil
+}
+
+// request is the content of one post, or of one e-mail.
+type request struct {
+	subject string
+	header  http.Header
+	body    []byte
+}
+
+func jsonRequest(v any) request {
+	body, _ := json.Marshal(v) // never fails
+	return request{header: http.Header{"Content-Type": {wire.TypeJSON}}, body: body}
+}
+
+// maxMessage is below the 4,000 characters that Slack recommends, and below the 4,096 bytes from
+// which ntfy makes an attachment. It leaves capacity for a title in a push notification.
+const maxMessage = 3500
+
+// slackEscaper escapes Slack's three control characters, which disarms <!channel> and links. A
+// word joiner disarms the bare mentions that compatible servers expand.
+var slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;",
+	"@channel", "@\u2060channel", "@here", "@\u2060here", "@everyone", "@\u2060everyone", "@all", "@\u2060all")
+
+func slackRequest(m message) request {
+	lines := append([]string{m.title}, m.lines...)
+	for i := range lines {
+		lines[i] = slackEscaper.Replace(lines[i])
+	}
+	link := ""
+	if m.link != "" {
+		link = "\n" + slackEscaper.Replace(m.link)
+	}
+	return jsonRequest(map[string]any{"text": fitLines(lines, maxMessage-len(link)) + link, "mrkdwn": false, "unfurl_links": false, "unfurl_media": false})
+}
+
+func ntfyRequest(m message) request {
+	title, priority, tag := m.title, "default", "white_check_mark"
+	if m.trouble {
+		priority, tag = "high", "rotating_light"
+	} else if m.untracked {
+		tag = "warning"
+	}
+	// ntfy decodes RFC 2047 in headers, so a title that only looks encoded needs encoding too.
+	if strings.Contains(title, "=?") || strings.ContainsFunc(title, func(r rune) bool { return r > unicode.MaxASCII }) {
+		title = "=?UTF-8?B?" + base64.StdEncoding.EncodeToString([]byte(title)) + "?="
+	}
+	header := http.Header{"Content-Type": {"text/plain; charset=utf-8"}, "Title": {title}, "Priority": {priority}, "Tags": {tag}}
+	if m.link != "" {
+		header.Set("Click", m.link)
+	}
+	return request{header: header, body: []byte(fitLines(m.lines, maxMessage))}
+}
+
+const (
+	maxMail     = 64 << 10 // bytes of the lines of an e-mail
+	maxAttached = 100      // incidents in the body of a webhook
+)
+
+func mailRequest(m message) request {
+	return request{subject: m.title, body: []byte(strings.TrimSpace(fitLines(m.lines, maxMail)+"\n\n"+m.link) + "\n")}
+}
+
+// webhookBody is documented in docs/reference/receivers.md.
+type webhookBody struct {
+	Type      string            `json:"type"`
+	Title     string            `json:"title"`
+	Text      string            `json:"text"`
+	Link      string            `json:"link,omitempty"`
+	Labels    map[string]string `json:"labels,omitempty"`
+	Incidents []webhookIncident `json:"incidents"`
+	Omitted   int               `json:"omitted,omitempty"`
+}
+
+type webhookIncident struct {
+	wire.Incident
+	Step incident.Step `json:"step"` // of its latest news
+}
+
+// webhookRequest attaches the incidents to a message. identity is the same whenever the message is repeated.
+func webhookRequest(m message, body webhookBody, incidents []*incident.Incident, identity string) request {
+	body.Title, body.Text, body.Link = m.title, fitLines(m.lines, maxMessage), m.link
+	body.Incidents, body.Omitted = []webhookIncident{}, max(0, len(incidents)-maxAttached)
+	for _, in := range incidents[:len(incidents)-body.Omitted] {
+		body.Incidents = append(body.Incidents, webhookIncident{in.Wire(), latestStamp(in)})
+	}
+	q, sum := jsonRequest(body), sha256.Sum256([]byte(identity))
+	q.header.Set("Idempotency-Key", `"`+hex.EncodeToString(sum[:16])+`"`)
+	return q
+}

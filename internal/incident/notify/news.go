@@ -1,0 +1,243 @@
+package notify
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/lib/words"
+)
+
+// place says what a line of a message, or an alert, is about. It has no id if that is a service.
+type place struct{ ns, service, id string }
+
+// placeOf returns the place of an incident's subject.
+func placeOf(in *incident.Incident) place {
+	switch in.Subject.Kind {
+	case wire.SubjectService, wire.SubjectNamespace:
+		return place{in.NS, in.Service, ""}
+	case wire.SubjectLock, wire.SubjectNode:
+		return place{in.NS, "", in.Subject.Name}
+	}
+	return place{in.NS, in.Service, incident.LeaseID(in.Subject)}
+}
+
+// parentOf returns the id of the agent with which an instance has died, or "".
+func parentOf(f *incident.Failure) string {
+	if !f.WithMachine {
+		return ""
+	}
+	return catalog.MachineID(f.Machine)
+}
+
+// isGroup reports whether the members of the subject stand in for each other.
+func isGroup(in *incident.Incident) bool {
+	return in.Subject.Kind == wire.SubjectService || in.Subject.Kind == wire.SubjectLock
+}
+
+// item is one piece of news.
+type item struct {
+	topic topic
+	place
+	text     string
+	context  string // a line about its service, shared with other items
+	more     int    // the unlisted failures that it stands for
+	parent   string // see parentOf
+	noPage   bool   // the id is no lease
+	children []*item
+}
+
+// isBad reports whether the receiver has yet to hear bad news with that stamp.
+func (s *State) isBad(stamp incident.Step, silenced bool) bool {
+	return stamp > s.Step || s.New && stamp != 0 && !silenced
+}
+
+// latestStamp returns the step of the latest news of an incident.
+func latestStamp(in *incident.Incident) incident.Step {
+	stamp := max(in.Worsened, in.Ended)
+	for i := range in.Failures {
+		if isGroup(in) { // the return of any other subject is its end
+			stamp = max(stamp, in.Failures[i].Returned)
+		}
+	}
+	return stamp
+}
+
+func (s *State) hasNews(in *incident.Incident) bool { return s.isBad(latestStamp(in), in.Silenced) }
+
+// badNews returns the items about what has begun or worsened.
+func (s *State) badNews(in *incident.Incident) (items []*item) {
+	if !s.isBad(in.Worsened, in.Silenced) {
+		return nil
+	}
+	whole := &item{topic: troubleOf(in), place: placeOf(in), text: describeSubject(in), noPage: incident.LeaseID(in.Subject) == ""}
+	if in.Cause == wire.IncidentOverflow {
+		return []*item{whole}
+	}
+	for i := range in.Failures {
+		f := &in.Failures[i]
+		if !s.isBad(f.Reported, f.Silenced) || f.Returned != 0 && f.Returned <= s.Step {
+			continue
+		}
+		it := &item{topic: failureTopics[f.Cause], place: place{in.NS, f.Service, f.ID}, text: describeFailure(in, f), parent: parentOf(f)}
+		if isGroup(in) && in.Ended == 0 && in.Healthy < in.Wanted && in.Wanted > 1 {
+			it.context = whole.text
+		}
+		items = append(items, it)
+	}
+	if len(items) > 0 && s.isBad(in.Reported, false) {
+		items[len(items)-1].more = in.Unlisted
+	}
+	if short := whole.topic == topicBelow || whole.topic == topicEmpty; len(items) == 0 || short && in.Ended == 0 && in.Healthy < in.Wanted {
+		items = append(items, whole)
+	}
+	return items
+}
+
+var failureTopics = map[string]topic{wire.IncidentDied: topicDied, wire.IncidentCritical: topicCritical, wire.IncidentCrashLoop: topicLoop}
+
+// troubleOf returns the topic of bad news that no listed failure explains.
+func troubleOf(in *incident.Incident) topic {
+	switch kind := in.Subject.Kind; {
+	case in.Cause == wire.IncidentOverflow:
+		return topicOverflow
+	case kind == wire.SubjectNode:
+		return topicVoter
+	case kind == wire.SubjectService && in.Declared && in.Healthy == 0 && in.Wanted > 1:
+		return topicEmpty
+	case kind == wire.SubjectService && (in.Declared && in.Healthy < in.Wanted || in.Cause == wire.IncidentMissing):
+		return topicBelow
+	case in.Cause == wire.IncidentMissing:
+		return topicMissing
+	}
+	return topicFailing
+}
+
+// goodNews returns the items about what has returned or ended.
+func (s *State) goodNews(in *incident.Incident) (items []*item) {
+	ended, allBack, parent := in.Ended > s.Step, in.Unlisted == 0 && in.Cause != wire.IncidentMissing, ""
+	for i := range in.Failures {
+		f := &in.Failures[i]
+		it := &item{place: place{in.NS, f.Service, f.ID}, parent: parentOf(f)}
+		allBack, parent = allBack && f.BackAt != 0, it.parent
+		switch {
+		case !isGroup(in):
+			continue
+		case f.Returned > s.Step:
+			it.topic, it.text = topicBack, describeReturn(in, f)
+			if in.Ended == 0 && in.Healthy < in.Wanted {
+				it.context = in.Summary()
+			}
+		case ended && in.Outcome == OutcomeForgotten && f.BackAt == 0 && f.Reported != 0:
+			it.topic, it.text = topicForgotten, f.ID+notTracked
+		default:
+			continue
+		}
+		items = append(items, it)
+	}
+	if !ended || len(items) > 0 && (allBack && in.Outcome == wire.OutcomeRecovered || in.Outcome == OutcomeForgotten) {
+		return items
+	}
+	whole := &item{topic: outcomeOf(in), place: placeOf(in), text: describeEnd(in), noPage: incident.LeaseID(in.Subject) == ""}
+	if !isGroup(in) {
+		whole.parent = parent
+	}
+	return append(items, whole)
+}
+
+func outcomeOf(in *incident.Incident) topic {
+	switch kind := in.Subject.Kind; {
+	case in.Outcome == wire.OutcomeDismissed:
+		return topicDismissed
+	case in.Outcome == wire.OutcomeWithdrawn:
+		return topicWithdrawn
+	case in.Outcome == wire.OutcomeRetired:
+		return topicRetired
+	case in.Outcome == wire.OutcomeFinished:
+		return topicFinished
+	case in.Outcome != wire.OutcomeRecovered:
+		return topicForgotten
+	case kind == wire.SubjectService && in.Declared:
+		return topicMinimum
+	case kind == wire.SubjectService:
+		return topicRecovered
+	case kind == wire.SubjectLock:
+		return topicHeld
+	}
+	return topicBack
+}
+
+const notTracked = " has not come back, and is no longer tracked"
+
+func describeFailure(in *incident.Incident, f *incident.Failure) string {
+	text := f.Text
+	if f.Cause == wire.IncidentDied && f.Count > 1 && !f.WasCritical {
+		text += fmt.Sprintf(" (%d deaths in this incident)", f.Count)
+	}
+	if in.IsFlapping() && in.Ended == 0 && in.Subject.Kind != wire.SubjectJob {
+		text += "; it is flapping, so it counts as back when it has been stable for " + words.Duration(incident.FlapHold)
+	}
+	return text
+}
+
+// describeSubject says what is wrong with a subject, or what was.
+func describeSubject(in *incident.Incident) string {
+	switch {
+	case !in.IsOpen() && in.Cause == wire.IncidentMissing && in.Subject.Kind == wire.SubjectService:
+		return in.Title() + " was below its minimum"
+	case !in.IsOpen() && in.Cause == wire.IncidentMissing:
+		return in.Title() + " was missing"
+	case !in.IsOpen():
+		return in.Title() + " had failures"
+	case in.Cause == wire.IncidentOverflow && len(in.Failures) > 0:
+		return in.Summary() + ". The latest: " + in.Failures[len(in.Failures)-1].Text
+	}
+	return in.Summary()
+}
+
+// describeReturn says that an id is back, and after how long.
+func describeReturn(in *incident.Incident, f *incident.Failure) string {
+	text, since := f.ID+" is back", f.At
+	if f.WasCritical && !f.Died {
+		text = f.ID + " passes its check again"
+	}
+	if !isGroup(in) || len(in.Failures) == 1 && in.Unlisted == 0 && in.Cause != wire.IncidentMissing {
+		since = in.Since
+	}
+	return text + " after " + words.Milliseconds(int64(max(0, f.BackAt-since)))
+}
+
+// describeEnd says how an incident has ended, and after how long.
+func describeEnd(in *incident.Incident) string {
+	switch p := placeOf(in); {
+	case in.Outcome == OutcomeForgotten:
+		return cmp.Or(p.id, p.service, "the rest") + notTracked
+	case in.Outcome == wire.OutcomeRecovered && !isGroup(in) && len(in.Failures) == 1 && in.Failures[0].BackAt != 0:
+		return describeReturn(in, &in.Failures[0])
+	case in.Dismissal != nil && in.Dismissal.Reason != "":
+		return in.Summary() + ": " + words.Line(in.Dismissal.Reason, maxQuote)
+	}
+	return in.Summary()
+}
+
+var noticeTopics = map[Kind][2]topic{
+	Blind: {topicBlind, topicSighted}, Gap: {topicGap}, NoMajority: {topicNoMajority, topicMajority}, kindTest: {topicTest},
+}
+
+// news returns what the receiver has yet to hear of the notices, and of some incidents.
+func (s *State) news(ns string, incidents []*incident.Incident) (items []*item) {
+	for _, n := range s.Notices {
+		if !n.Told {
+			items = append(items, &item{topic: noticeTopics[n.Kind][0], place: place{ns: ns}, text: n.Text})
+		}
+		if n.Outcome != "" {
+			items = append(items, &item{topic: noticeTopics[n.Kind][1], place: place{ns: ns}, text: n.Outcome})
+		}
+	}
+	for _, in := range incidents {
+		items = append(append(items, s.badNews(in)...), s.goodNews(in)...)
+	}
+	return items
+}

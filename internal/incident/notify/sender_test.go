@@ -1,0 +1,119 @@
+package notify
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/internal/incident"
+)
+
+func TestANewReceiverHearsOnlyOfOpenIncidents(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.register("a-1", "b-1", "b-2")
+		w.crash("a-1", "b-1", "b-2")
+		w.register("a-1", "b-1")
+		w.take(time.Minute)
+		w.stored, w.messages = nil, nil
+		w.restart()
+		w.expect(time.Minute, "b-2 died")
+		w.restart()
+		w.expect(time.Minute)
+	})
+}
+
+func TestASuccessorRepeatsTheMessageInFlightWithItsKey(t *testing.T) {
+	inWorld(t, Webhook, func(w *world) {
+		w.register("a-1")
+		before := w.stored
+		w.crash("a-1")
+		w.expect(soon, "a-1 died")
+		w.stored = before
+		w.restart()
+		w.expect(soon, "a-1 died")
+		w.register("a-1")
+		w.expect(soon, "a-1 is back")
+		if w.keys[0] != w.keys[1] || w.keys[1] == w.keys[2] || w.bodies[2].Incidents[0].Step <= w.bodies[1].Incidents[0].Step {
+			t.Errorf("%q %+v", w.keys, w.bodies)
+		}
+	})
+}
+
+func TestRetries(t *testing.T) {
+	for _, c := range []struct {
+		status     int
+		retryAfter string
+		attempts   int // in 20 minutes
+		text, log  string
+	}{
+		{http.StatusServiceUnavailable, "", 25, "exit code 7", "503 Service Unavailable: no way to /***/"},
+		{http.StatusTooManyRequests, "300", 4, "exit code 7", "next try in 5m"},
+		{http.StatusNotFound, "", 20, "exit code 7", "404"},
+		{http.StatusBadRequest, "", 20, "refused the details", "400"},
+		{-1, "", 17, "exit code 7", "took longer than the timeout of 30s"},
+	} {
+		inWorld(t, Slack, func(w *world) {
+			w.register("a-1", "b-1")
+			w.status, w.retryAfter = c.status, c.retryAfter
+			w.crash("a-1")
+			w.expect(10 * time.Minute)
+			w.crash("b-1")
+			w.register("a-1")
+			w.expect(10 * time.Minute)
+			if log := w.log.String(); w.attempts != c.attempts || strings.Contains(log, "hush") || !strings.Contains(log, c.log) {
+				w.Errorf("%d attempts, want %d:\n%s", w.attempts, c.attempts, log)
+			}
+			w.status = 0
+			w.checkContains(w.expect(5*time.Minute, "2 instances of 2 services died, a-1 is back"), c.text)
+		})
+	}
+}
+
+func TestALimitOnTries(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.Receiver.Tries, w.Receiver.Advice, w.status = 3, "check --post", http.StatusGone
+		w.register("a-1")
+		w.crash("a-1")
+		w.expect(soon)
+		w.checkContains(fmt.Sprint(w.err), "failed once: receiver.example responded with 410 Gone", "; check --post")
+		w.Receiver.SkipFailed = true
+		w.expect(time.Minute)
+		w.status = 0
+		w.register("a-1")
+		w.expect(2*time.Minute, "a-1 is back")
+	})
+}
+
+func TestNotices(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.sender.Raise(Blind, "no leader")
+		w.sender.Raise(Gap, "gone")
+		w.sender.Resolve(Gap, "")
+		w.expect(soon, "cannot follow the cluster, events were missed")
+		w.restart()
+		w.sender.Raise(Blind, "no leader")
+		w.expect(soon)
+		w.sender.Resolve(Blind, "fine")
+		w.expect(time.Minute, "the cluster is back")
+		if err := w.Receiver.SendTest(w.Context(), "hello"); err != nil {
+			t.Fatal(err)
+		}
+		w.expect(0, "test message")
+	})
+}
+
+func TestEndsThatWereDeliveredAreNotRead(t *testing.T) {
+	for _, format := range []Format{Slack, Alertmanager} {
+		inWorld(t, format, func(w *world) {
+			w.register("a-1", "b-1")
+			w.crash("a-1")
+			w.register("a-1")
+			w.take(time.Minute)
+			w.input.Ended = append(w.input.Ended, make([]*incident.Incident, 20_000)...) // reading one panics
+			w.crash("b-1")
+			w.take(time.Minute)
+		})
+	}
+}
