@@ -85,22 +85,21 @@ func (s *Store) List(number uint8) (list []Record) {
 	return list
 }
 
-// Fits reports whether adding the new ones among some records leaves their tables within a limit,
-// and within another for each namespace.
+// Fits reports whether putting some records, whose keys must differ, lets no table grow beyond a
+// limit, or beyond another for one namespace. Deletions make up for additions.
 func (s *Store) Fits(records []Record, limit, limitPerNS uint32) bool {
-	all, perNS := map[uint8]uint32{}, map[Key]uint32{}
+	all, perNS := map[uint8]int{}, map[Key]int{}
 	for _, r := range records {
-		if r.Value == "" || s.Get(r.Key) != "" {
-			continue
+		growth := min(1, len(r.Value)) - min(1, len(s.Get(r.Key)))
+		all[r.Table] += growth
+		perNS[Key{Table: r.Table, NS: r.NS}] += growth
+	}
+	for k, growth := range perNS { // in any order, since the result is the same
+		var has, nsHas int
+		if t := s.tables[k.Table]; t != nil {
+			has, nsHas = len(t.values), int(t.perNS[k.NS])
 		}
-		ns := Key{Table: r.Table, NS: r.NS}
-		all[r.Table]++
-		perNS[ns]++
-		var has, nsHas uint32
-		if t := s.tables[r.Table]; t != nil {
-			has, nsHas = uint32(len(t.values)), t.perNS[r.NS]
-		}
-		if has+all[r.Table] > limit || nsHas+perNS[ns] > limitPerNS {
+		if all[k.Table] > 0 && has+all[k.Table] > int(limit) || growth > 0 && nsHas+growth > int(limitPerNS) {
 			return false
 		}
 	}
