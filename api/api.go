@@ -54,6 +54,7 @@ type Server struct {
 	lists     *rest.Lists
 	browser   *rest.Browser
 	health    *rest.Health
+	incidents *rest.Incidents
 	locks     *rest.Locks
 	mail      *rest.Mail
 	admin     *rest.Admin
@@ -108,6 +109,7 @@ func New(c Config) (*Server, error) {
 		lists:     rest.NewLists(service),
 		browser:   rest.NewBrowser(service),
 		health:    rest.NewHealth(service, c.Voters),
+		incidents: &rest.Incidents{Service: service},
 		locks:     &rest.Locks{Service: service},
 		mail:      rest.NewMail(service),
 		admin:     &rest.Admin{Service: service},

@@ -56,6 +56,10 @@ GET /v1/search?ns=quiet&q=pay-1
 !GET /v1/availability?service=pay
 !GET /v1/namespaces?limit=2
 !cold GET /v1/overview?limit=2
+GET /v1/incidents?state=all&limit=2
+GET /v1/incidents/1
+GET /v1/silences
+GET /v1/expectations
 GET /v1/silent
 cold GET /v1/silent
 GET /v1/mailboxes?limit=1
@@ -122,6 +126,11 @@ POST /v1/mailboxes/box/messages {"body":1}; `+strings.Repeat(`POST /v1/mailboxes
 PUT /v1/catalog/nodes/m1 {"epoch":$agent,"records":{"node/m1":{"Node":{"Address":"h$n"}}}}
 POST /v1/catalog/relay {"method":"GET","path":"/v1/status/leader"}
 POST /v1/mailboxes/box/messages {"body":1}; DELETE /v1/mail?mailbox=box
+POST /v1/incidents/1/dismiss
+POST /v1/silences {"name":"pay","for_ms":60000}
+POST /v1/silences {"name":"web","for_ms":60000}; DELETE /v1/silences?name=web
+POST /v1/expectations {"expectations":[{"subject":{"kind":"service","name":"pay"},"min":$n}]}
+POST /v1/expectations {"expectations":[{"subject":{"kind":"lock","name":"a-lock"}}]}; DELETE /v1/expectations?kind=lock&name=a-lock
 POST /v1/cluster/release
 POST /v1/tokens {"role":"admin"}
 POST /v1/tokens {"role":"admin"}; DELETE /v1/tokens/$id

@@ -125,6 +125,7 @@ func newWorld(t testing.TB, n int, grown ...dimension) (w *world, closeWorld fun
 	w.values["letter"] = w.send(`POST /v1/mailboxes/pay-1/messages {"body":1}`).field("id")
 	w.send(`consul PUT /v1/catalog/register {"Node":"db","Address":"10.9.9.9","Service":{"Service":"db"}}`)
 	w.values["session"] = w.send(`consul PUT /v1/session/create {}`).field("ID")
+	w.evaluate()
 	w.values["old"] = w.revision()
 	for _, d := range grown {
 		for i := range n {

@@ -225,6 +225,43 @@ func (s *Server) routeTable() []Route {
 		},
 
 		{
+			Method: http.MethodGet, Path: wire.PathIncidents, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, []string{params.State, params.Service, params.Subject, params.Since, params.Offset, params.Limit}), handle: s.incidents.GetIncidents,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathIncidents + slashID, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness), id: params.IsIncidentID, response: short, handle: s.incidents.GetIncident,
+		},
+		{
+			Method: http.MethodPost, Path: wire.PathIncidents + slashID + "/dismiss", operation: access.OpManageIncidents, Kind: Write,
+			Query: inNS, Body: optionalBody, id: params.IsIncidentID, handle: s.incidents.PostDismiss,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathSilences, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness), handle: s.incidents.GetSilences,
+		},
+		{
+			Method: http.MethodPost, Path: wire.PathSilences, operation: access.OpManageIncidents, Kind: Write,
+			Query: inNS, Body: requiredBody, handle: s.incidents.PostSilence,
+		},
+		{
+			Method: http.MethodDelete, Path: wire.PathSilences, operation: access.OpManageIncidents, Kind: Write,
+			Query: []string{params.NS, params.Match, params.Name}, handle: s.incidents.DeleteSilence,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathExpectations, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness), handle: s.incidents.GetExpectations,
+		},
+		{
+			Method: http.MethodPost, Path: wire.PathExpectations, operation: access.OpManageIncidents, Kind: Write,
+			Query: inNS, Body: requiredBody, handle: s.incidents.PostExpectations,
+		},
+		{
+			Method: http.MethodDelete, Path: wire.PathExpectations, operation: access.OpManageIncidents, Kind: Write,
+			Query: []string{params.NS, params.Kind, params.Name}, handle: s.incidents.DeleteExpectation,
+		},
+
+		{
 			Method: http.MethodGet, Path: wire.PathCatalog, operation: access.OpWatch, Kind: Read,
 			Query: slices.Concat(inNS, freshness, []string{params.After, params.Cursor, params.Wait}), response: later, handle: s.catalog.GetCatalog,
 		},

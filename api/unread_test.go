@@ -64,6 +64,15 @@ sse GET /v1/watch?prefix=$prefix
 sse GET /v1/watch?service=eve&after=$empty
 sse POST /v1/watch {"id":$ids}
 GET /v1/services?limit=1000
+GET /v1/incidents?state=all&limit=1000
+GET /v1/incidents/1
+POST /v1/incidents/1/dismiss {"reason":"$text"}
+GET /v1/silences
+POST /v1/silences {"name":"eve","for_ms":1000,"reason":"$text"}
+DELETE /v1/silences?name=eve
+POST /v1/expectations {"expectations":$expectations}
+GET /v1/expectations
+DELETE /v1/expectations?kind=lock&name=lock
 GET /v1/silent
 GET /v1/sd/prometheus
 GET /v1/sd/traefik
@@ -227,11 +236,12 @@ func newHeavyServer(g *guardedServer, n int) *heavyServer {
 	uuid := func(i int) string { return fmt.Sprintf("00000000-0000-4000-8000-%012d", i) }
 	maps.Copy(s.values, map[string]any{
 		"eve": eve, "gone": gone, "full": g.node.revision(), "meta": string(metaText), "text": strings.Repeat("t", 60_000), "uuid": uuid(1),
-		"ids":     jsonList(n-1, func(i int) string { return fmt.Sprintf(`"e%03d"`, i) }),
-		"uuids":   jsonList(1000, func(i int) string { return `"` + uuid(i) + `"` }),
-		"beats":   jsonList(10_000, func(i int) string { return fmt.Sprintf("[%d,1]", 1_000_000+i) }),
-		"leases":  jsonList(1000, func(i int) string { return fmt.Sprintf(`{"id":"%0128d"}`, i) }),
-		"objects": jsonList(40_000, func(int) string { return "{}" }),
+		"ids":          jsonList(n-1, func(i int) string { return fmt.Sprintf(`"e%03d"`, i) }),
+		"expectations": jsonList(2*n, func(i int) string { return fmt.Sprintf(`{"subject":{"kind":"job","name":"%0128d"}}`, i) }),
+		"uuids":        jsonList(1000, func(i int) string { return `"` + uuid(i) + `"` }),
+		"beats":        jsonList(10_000, func(i int) string { return fmt.Sprintf("[%d,1]", 1_000_000+i) }),
+		"leases":       jsonList(1000, func(i int) string { return fmt.Sprintf(`{"id":"%0128d"}`, i) }),
+		"objects":      jsonList(40_000, func(int) string { return "{}" }),
 	})
 	return s
 }

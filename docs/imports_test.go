@@ -53,7 +53,7 @@ api/internal/admission:
 api/internal/render: api/internal/* api/wire registry registry/watch
 api/internal/problem api/internal/backend/backendtest: api/internal/* api/wire registry registry/watch
 api/internal/budget: api/internal/*
-api/internal/params api/internal/metrics: api/internal/* api/wire registry registry/watch
+api/internal/params api/internal/metrics: api/internal/* api/wire registry registry/watch internal/catalog
 api/internal/ticket: api/internal/* api/wire
 api/internal/access api/internal/origin: api/internal/* api/wire registry registry/watch internal/catalog
 api/internal/conns: api/internal/* api/wire

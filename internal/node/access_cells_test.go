@@ -177,7 +177,7 @@ func (f *accessFixture) prepare(row accessRow) {
 func (f *accessFixture) fill(text string) string {
 	return strings.NewReplacer(
 		"/tokens/{id}", "/tokens/"+f.spare.ID, "{id}", "web-1", "{epoch}", fmt.Sprint(f.lease.Epoch), "{msg}", f.message.ID,
-		"/ticket-keys/{id}", "/ticket-keys/none", "{file}", "main.js",
+		"/ticket-keys/{id}", "/ticket-keys/none", "/incidents/{id}", "/incidents/999999", "{file}", "main.js",
 	).Replace(text)
 }
 

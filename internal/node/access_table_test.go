@@ -84,6 +84,16 @@ var routeRows = []accessRow{
 	{"GET /v1/sd/prometheus?ns=shop", "", allRoles, inNamespace, 200},
 	{"GET /v1/sd/traefik?ns=shop", "", allRoles, inNamespace, 200},
 
+	{"GET /v1/incidents?ns=shop", "", allRoles, inNamespace, 200},
+	{"GET /v1/incidents/{id}?ns=shop", "", allRoles, inNamespace, 404},
+	{"POST /v1/incidents/{id}/dismiss?ns=shop", "", operatorRoles, everyID, 404},
+	{"GET /v1/silences?ns=shop", "", allRoles, inNamespace, 200},
+	{"POST /v1/silences?ns=shop", `{"name":"{id}","for_ms":1000}`, operatorRoles, everyID, 200},
+	{"DELETE /v1/silences?ns=shop&name=none", "", operatorRoles, everyID, 404},
+	{"GET /v1/expectations?ns=shop", "", allRoles, inNamespace, 200},
+	{"POST /v1/expectations?ns=shop", `{"expectations":[]}`, operatorRoles, everyID, 200},
+	{"DELETE /v1/expectations?ns=shop&kind=lock&name=none", "", operatorRoles, everyID, 404},
+
 	{"GET /v1/catalog?ns=shop", "", allRoles, inNamespace, 200},
 	{"PUT /v1/catalog/nodes/{id}?ns=shop", `{"epoch":{epoch}}`, holderRoles, everyID, 404}, // no bound token covers agent:web-1
 	{"POST /v1/catalog/relay?ns=shop", `{"method":"GET","path":"/v1/status/leader"}`, allRoles, inNamespace, 200},

@@ -23,6 +23,8 @@ var (
 	OpFind       = Operation{PermissionFind, false}
 	OpWatch      = Operation{PermissionWatch, false}
 
+	OpManageIncidents = Operation{PermissionManageIncidents, true} // dismiss, silence and declare
+
 	OpSend        = Operation{PermissionSend, true}
 	OpReceive     = Operation{PermissionReceive, false}
 	OpAcknowledge = Operation{PermissionReceive, true}

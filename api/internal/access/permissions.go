@@ -25,6 +25,8 @@ const (
 	PermissionEvict      = "lease:evict"
 	PermissionRelease    = "hold:release"
 
+	PermissionManageIncidents = "incident:manage"
+
 	PermissionSend        = "msg:send"
 	PermissionReceive     = "msg:receive"
 	PermissionDeadLetters = "msg:admin"
@@ -76,6 +78,8 @@ var permissions = map[string]struct {
 	PermissionDrain:      {scopeID, operatorRoles},
 	PermissionEvict:      {scopeID, operatorRoles},
 	PermissionRelease:    {scopeID, operatorRoles}, // a release names no id, so it needs them all
+
+	PermissionManageIncidents: {scopeAllIDs, operatorRoles}, // AuthorizeNamespace checks the namespace
 
 	PermissionSend:        {scopeNamespace, holderRoles}, // AuthorizeSender checks the member from
 	PermissionReceive:     {scopeID, holderRoles},

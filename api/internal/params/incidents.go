@@ -1,0 +1,198 @@
+package params
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/codec"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+// The names of query parameters and members about incidents.
+const (
+	Subject      = "subject"
+	Kind         = "kind"
+	Match        = "match"
+	Name         = "name"
+	Expectations = "expectations"
+)
+
+const (
+	wantKind  = "want service, machine, instance, job or lock"
+	wantMatch = "want any, id, service, machine or tag"
+)
+
+// The rules of names, by the kind of an expectation's subject and by what a silence matches.
+var (
+	subjectNames = map[string]Rule{
+		wire.SubjectService: IsName, wire.SubjectMachine: IsName, wire.SubjectInstance: IsID, wire.SubjectJob: IsID, wire.SubjectLock: IsLockName,
+	}
+	silenceNames = map[string]Rule{
+		wire.MatchAny: IsID, wire.MatchID: IsID, wire.MatchService: IsName, wire.MatchMachine: IsName, wire.MatchTag: isTag,
+	}
+)
+
+// IsIncidentID is the rule of an incident's id in a path.
+func IsIncidentID(text string) string {
+	if n, err := strconv.ParseUint(text, 10, 64); err != nil || n == 0 || n > wire.Unknown {
+		return "want the number of an incident as rollcall incidents shows it"
+	}
+	return ""
+}
+
+// withoutToken extends a rule for a text that is stored, and shown to every reader.
+func withoutToken(ok Rule) Rule {
+	return func(text string) string {
+		if problem.ContainsToken(text) {
+			return pastedToken
+		}
+		return ok(text)
+	}
+}
+
+// IncidentStates returns which incidents a list has.
+func (q *Query) IncidentStates() (open, ended bool) {
+	state := cmp.Or(strings.Join(q.Values[State], ","), wire.IncidentsOpen)
+	open, ended = state == wire.IncidentsOpen || state == wire.IncidentsAll, state == wire.IncidentsEnded || state == wire.IncidentsAll
+	if !open && !ended {
+		q.Fail(State, "state %s: want open, ended or all", problem.Quote(state))
+	}
+	return open, ended
+}
+
+// Note takes the reason and the author of a dismissal or a silence.
+func (f *Members) Note() (reason, author string) {
+	reason, _ = f.Text(Reason, withoutToken(func(text string) string { return isWords(text, 0, wire.MaxNote) }))
+	author, _ = f.Text("author", withoutToken(func(text string) string { return isWords(text, 0, wire.MaxAuthor) }))
+	return reason, author
+}
+
+// NewSilence takes the members of a wire.NewSilence, and returns it without its times.
+func (f *Members) NewSilence() (s wire.Silence, length time.Duration) {
+	match, _ := f.Text(Match, IsAnything)
+	s.Match = cmp.Or(match, wire.MatchAny)
+	s.Name = silenceName(s.Match, f.nameFor(Match, silenceNames[s.Match], wantMatch))
+	ms, found := f.integer("for_ms", uint64(wire.MinSilence.Milliseconds()), uint64(wire.MaxSilence.Milliseconds()))
+	f.Require("for_ms", found)
+	s.Reason, s.Author = f.Note()
+	return s, time.Duration(ms) * time.Millisecond
+}
+
+// Silence returns what identifies a silence in its namespace.
+func (q *Query) Silence() (match, name string) {
+	match = cmp.Or(q.Values.Get(Match), wire.MatchAny)
+	return match, silenceName(match, q.nameFor(Match, silenceNames[match], wantMatch))
+}
+
+func silenceName(match, name string) string {
+	if match == wire.MatchMachine {
+		return strings.ToLower(name)
+	}
+	return name
+}
+
+// nameFor takes the member name, whose rule depends on another member. Without a rule, that one is wrong.
+func (f *Members) nameFor(other string, ok Rule, complaint string) string {
+	if ok == nil {
+		f.Fail(other, "%s", complaint)
+		return ""
+	}
+	name, found := f.Text(Name, withoutToken(ok))
+	f.Require(Name, found)
+	return name
+}
+
+// nameFor is Members.nameFor for a query.
+func (q *Query) nameFor(other string, ok Rule, complaint string) string {
+	if ok == nil {
+		q.Fail(other, "%s: %s", other, complaint)
+		return ""
+	}
+	name := q.Values.Get(Name)
+	if ok(name) != "" { // only tags have spaces; see holdsIDs
+		name = strings.ReplaceAll(name, " ", "+")
+	}
+	if complaint := ok(name); complaint != "" {
+		q.Fail(Name, "%s: %s", Name, complaint)
+	}
+	return name
+}
+
+// Expected returns the subject of an expectation.
+func (q *Query) Expected() wire.Subject {
+	kind := q.Values.Get(Kind)
+	return canonicalSubject(kind, q.nameFor(Kind, subjectNames[kind], wantKind))
+}
+
+// canonicalSubject returns the one form in which a subject is declared.
+func canonicalSubject(kind, name string) wire.Subject {
+	machine := strings.TrimPrefix(name, catalog.MachineID(""))
+	switch {
+	case kind == wire.SubjectMachine:
+		name = strings.ToLower(name)
+	case kind != wire.SubjectInstance && kind != wire.SubjectJob:
+	case name == catalog.MachineID(machine) && IsName(machine) == "":
+		kind, name = wire.SubjectMachine, machine
+	default:
+		kind = wire.SubjectInstance
+	}
+	return wire.Subject{Kind: kind, Name: name}
+}
+
+// Declaration takes the members of a wire.Declaration with at most limit expectations.
+func (f *Members) Declaration(ns string, limit int) (d wire.Declaration) {
+	prune, _ := f.TakeKind("prune", codec.Bool)
+	v, found := f.TakeKind(Expectations, codec.List)
+	f.Require(Expectations, found)
+	if len(v.List) > limit {
+		f.Fail(Expectations, "%d expectations: a namespace has at most %d", len(v.List), limit)
+		return d
+	}
+	d = wire.Declaration{Expectations: make([]wire.Expectation, len(v.List)), Prune: prune.Text == "true"}
+	seen := make(map[wire.Subject]bool, len(v.List))
+	for i, item := range v.List {
+		f.nested(fmt.Sprintf("%s[%d]", Expectations, i), item, func(inner *Members) {
+			x := inner.expectation(ns)
+			if seen[x.Subject] {
+				inner.Fail(Subject, "%s %s is declared twice", x.Subject.Kind, x.Subject.Name)
+			}
+			d.Expectations[i], seen[x.Subject] = x, true
+		})
+	}
+	return d
+}
+
+// expectation takes the members of a wire.Expectation. It admits all that a list shows, so that a
+// list can be declared again.
+func (f *Members) expectation(ns string) wire.Expectation {
+	x := wire.Expectation{NS: ns}
+	if named, _ := f.Text(NS, IsService); named != "" && named != ns {
+		f.Fail(NS, "is %s, but the request is for the namespace %s: leave it out, or name that namespace", named, ns)
+	}
+	f.TakeKind("created_at", codec.Text)
+	v, found := f.TakeKind(Subject, codec.Object)
+	if f.Require(Subject, found); found {
+		f.nested(Subject, v, func(inner *Members) {
+			kind, _ := inner.Text(Kind, IsAnything)
+			x.Subject = canonicalSubject(kind, inner.nameFor(Kind, subjectNames[kind], wantKind))
+		})
+	}
+	minimum, _ := f.integer("min", 0, wire.MaxMinimum)
+	tolerate, _ := f.integer("tolerate", 0, wire.MaxTolerate)
+	grace, _ := f.integer("grace_ms", 0, uint64(wire.MaxGrace.Milliseconds()))
+	x.Tolerate, x.GraceMS = int(tolerate), int64(grace)
+	switch isService := x.Subject.Kind == wire.SubjectService; {
+	case isService && minimum+tolerate+grace == 0:
+		f.Fail("min", "is missing: give a service a minimum, a tolerance or a grace")
+	case isService:
+		x.Min = int(minimum)
+	case minimum > 1:
+		f.Fail("min", "only a service has a minimum: leave it out")
+	}
+	return x
+}

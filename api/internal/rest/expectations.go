@@ -1,0 +1,89 @@
+package rest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
+)
+
+// GetExpectations lists the expectations of a namespace.
+func (s *Incidents) GetExpectations(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	return exchange.OK(wire.Expectations{Expectations: expectationsOf(s.Incidents.Stored(), r.NS)}), nil
+}
+
+// PostExpectations sets expectations in one command. An unchanged one keeps its CreatedAt, and so its grace.
+func (s *Incidents) PostExpectations(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	f := r.Members()
+	d := f.Declaration(r.NS, ledger.MaxExpectationsPerNS)
+	stored, err := s.beginWrite(ctx, r, f.Done(), "expect")
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	before, others := expectationsOf(stored, r.NS), map[wire.Subject]wire.Expectation{}
+	for _, x := range before {
+		others[x.Subject] = x
+	}
+	body, now := wire.Declared{Expectations: d.Expectations, Deleted: []wire.Subject{}}, s.now()
+	var changed []wire.Subject
+	for i := range d.Expectations {
+		x := &d.Expectations[i]
+		if x.CreatedAt = others[x.Subject].CreatedAt; *x != others[x.Subject] {
+			x.CreatedAt, changed = now, append(changed, x.Subject)
+		}
+		delete(others, x.Subject)
+	}
+	for _, x := range before {
+		if _, undeclared := others[x.Subject]; undeclared && d.Prune {
+			body.Deleted = append(body.Deleted, x.Subject)
+		}
+	}
+	if body.Changed = len(changed); body.Changed+len(body.Deleted) > 0 {
+		err = s.commit(ctx, ledger.Declare(r.NS, d.Expectations, body.Deleted), params.Expectations)
+		auditSubjects(r, "expect", err, changed...)
+		auditSubjects(r, "expect_delete", err, body.Deleted...)
+	}
+	return exchange.OK(body), err
+}
+
+// DeleteExpectation deletes an expectation, and returns it as it was.
+func (s *Incidents) DeleteExpectation(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	subject := r.Query.Expected()
+	stored, err := s.beginWrite(ctx, r, r.Query.Err(), "expect")
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	i := slices.IndexFunc(stored.Expectations, func(x wire.Expectation) bool { return x.NS == r.NS && x.Subject == subject })
+	if i < 0 {
+		return exchange.Response{}, wire.NewProblem(wire.CodeNotFound,
+			fmt.Sprintf("namespace %s does not expect the %s %s: rollcall expect lists what it does", r.NS, subject.Kind, subject.Name))
+	}
+	err = s.commit(ctx, ledger.Declare(r.NS, nil, []wire.Subject{subject}), params.Expectations)
+	auditSubjects(r, "expect_delete", err, subject)
+	return exchange.OK(stored.Expectations[i]), err
+}
+
+func expectationsOf(stored *ledger.Snapshot, ns string) []wire.Expectation {
+	list := []wire.Expectation{}
+	for _, x := range stored.Expectations {
+		if x.NS == ns {
+			list = append(list, x)
+		}
+	}
+	return list
+}
+
+// auditSubjects writes one record for some subjects, if there are any. The log shortens a long list.
+func auditSubjects(r *exchange.Request, action string, err error, subjects ...wire.Subject) {
+	var list []byte
+	for _, s := range subjects {
+		list = fmt.Appendf(list, ", %s %s", s.Kind, s.Name)
+	}
+	if len(subjects) > 0 {
+		r.Audit(action, err, "ns", r.NS, "subject", string(list[len(", "):]), "count", len(subjects))
+	}
+}

@@ -1,0 +1,161 @@
+package rest
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Incidents serves the routes of incidents, silences and expectations.
+type Incidents struct{ *ops.Service }
+
+// GetIncidents lists the incidents of a namespace.
+func (s *Incidents) GetIncidents(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	open, ended := r.Query.IncidentStates()
+	service, subject := r.Query.Text(params.Service, params.IsService), r.Query.Text(params.Subject, params.IsID)
+	since, offset, limit := wire.Time(r.Query.Time(params.Since, 0)), r.Query.Offset(), r.Query.Limit()
+	if err := r.Query.Err(); err != nil {
+		return exchange.Response{}, err
+	}
+	matches := func(in *incident.Incident) bool {
+		return in.NS == r.NS && (service == "" || in.Service == service) && (subject == "" || isAbout(in, subject))
+	}
+	snapshot := s.snapshotFor(r)
+	body := wire.Incidents{Incidents: []wire.Incident{}, Replicated: snapshot.Replicated}
+	add := func(in *incident.Incident) {
+		if body.Total++; body.Total > offset && len(body.Incidents) < limit {
+			body.Incidents = append(body.Incidents, in.Wire())
+		}
+	}
+	for _, in := range snapshot.Open {
+		if !matches(in) {
+			continue
+		}
+		if body.Open++; open {
+			add(in)
+		}
+	}
+	if ended {
+		for _, in := range snapshot.Ended {
+			if in.EndedAt >= since && matches(in) {
+				add(in)
+			}
+		}
+	}
+	return exchange.OK(body), nil
+}
+
+// isAbout reports whether name is that of an incident's subject, or the id of its lease.
+func isAbout(in *incident.Incident, name string) bool {
+	if in.Subject.Kind == wire.SubjectMachine {
+		return strings.EqualFold(in.Subject.Name, name) || incident.LeaseID(in.Subject) == name
+	}
+	return in.Subject.Name == name
+}
+
+// GetIncident returns one incident, open or ended.
+func (s *Incidents) GetIncident(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	in, err := findIncident(s.snapshotFor(r), r)
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	return exchange.OK(in.Wire()), nil
+}
+
+// PostDismiss ends an incident. One that has ended already is returned as it is.
+func (s *Incidents) PostDismiss(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	f := r.Members()
+	reason, author := f.Note()
+	stored, err := s.beginWrite(ctx, r, f.Done(), "dismiss")
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	in, err := findIncident(stored, r)
+	if err == nil && in.IsOpen() {
+		err = s.commit(ctx, ledger.Dismiss(wire.Dismissal{Author: authorOf(r, author), Reason: reason, At: s.now()}, in), "dismissals")
+		r.Audit("dismiss", err, "ns", r.NS, "subject", in.Title(), "incident", in.ID)
+		if err == nil {
+			in, err = findIncident(s.Incidents.Stored(), r)
+		}
+	}
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	return exchange.OK(in.Wire()), nil
+}
+
+// findIncident returns the incident that the path names, if it is in the namespace of the request.
+func findIncident(s *ledger.Snapshot, r *exchange.Request) (*incident.Incident, error) {
+	id, _ := strconv.ParseUint(r.ID, 10, 64) // the route has checked it
+	for _, list := range [...][]*incident.Incident{s.Open, s.Ended} {
+		if i := slices.IndexFunc(list, func(in *incident.Incident) bool { return in.ID == id && in.NS == r.NS }); i >= 0 {
+			return list[i], nil
+		}
+	}
+	return nil, wire.NewProblem(wire.CodeNotFound, fmt.Sprintf("namespace %s has no incident %d: rollcall incidents --all lists them", r.NS, id))
+}
+
+// snapshotFor returns the incidents for a read. They are at least as new as the revision in its headers.
+func (s *Incidents) snapshotFor(r *exchange.Request) *ledger.Snapshot {
+	r.View(func(*registry.Replica, time.Duration) {})
+	return s.Incidents.Snapshot()
+}
+
+// beginWrite checks the namespace, the result of decoding the request, and the rules level. It returns
+// the records with every write that was acknowledged before the request, by whichever node.
+func (s *Incidents) beginWrite(ctx context.Context, r *exchange.Request, invalid error, what string) (*ledger.Snapshot, error) {
+	if err := cmp.Or(s.Access.AuthorizeNamespace(r.Caller, access.PermissionManageIncidents, r.NS), invalid); err != nil {
+		return nil, err
+	}
+	if err := s.RequireRules(ctx, registry.IncidentRules, what); err != nil {
+		return nil, err
+	}
+	if err := s.AwaitConsistency(ctx, backend.Linearizable); err != nil {
+		return nil, err
+	}
+	return s.Incidents.Stored(), nil
+}
+
+// commit commits a command, and returns its refusal as an error. what names its records.
+func (s *Incidents) commit(ctx context.Context, c *registry.WriteIncidents, what string) error {
+	switch result, err := s.Commit(ctx, c); {
+	case err != nil || result.Code == registry.OK:
+		return err
+	case result.Code == registry.OverQuota:
+		return wire.NewProblem(wire.CodeQuotaExceeded,
+			fmt.Sprintf("a namespace has at most %d %s, and a cluster %d: delete those that are not needed", c.LimitPerNS, what, c.Limit))
+	default:
+		return fmt.Errorf("the command for %s was refused with code %d", what, result.Code)
+	}
+}
+
+// now returns the time by the leader's wall clock, with which silences and graces are compared.
+func (s *Incidents) now() (now wire.Time) {
+	s.Node.View(func(r *registry.Replica, mono time.Duration) {
+		last, wall := r.Now()
+		now = wire.Time(wall + int64(r.ClusterNow(mono)) - int64(last))
+	})
+	return now
+}
+
+// authorOf returns who makes a change. A caller with a token cannot choose that.
+func authorOf(r *exchange.Request, given string) string {
+	if t := r.Caller.Token; t != nil {
+		return cmp.Or(t.Name, "token "+t.ID)
+	}
+	return given
+}
