@@ -48,6 +48,7 @@ internal/incident: api/wire internal/catalog
 internal/webhook:
 internal/incident/notify: api/wire internal/catalog internal/incident internal/webhook
 internal/incident/ledger: api/wire registry internal/incident
+internal/incident/receivers: api/wire registry internal/incident internal/incident/* internal/webhook
 internal/incident/evaluator: api/wire registry internal/catalog internal/incident internal/incident/ledger
 api/internal/backend api/internal/pagecache: api/wire registry registry/watch
 api/internal/codec api/internal/ratelimit api/internal/rtt api/internal/tenancy api/internal/trace api/internal/workers: api/wire
@@ -99,7 +100,7 @@ internal/cli/command: internal/cli/* api/wire clientsdk internal/secret
 internal/cli/clitest: internal/cli/* internal/tools/testenv
 internal/cli/supervise:
 internal/cli/alert: internal/webhook internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/*
-internal/settings: internal/cli/* internal/node internal/secret api
+internal/settings: internal/incident/receivers internal/cli/* internal/node internal/secret api
 internal/cli/lease internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node internal/secret internal/backup raftstore
 internal/cli/bench: internal/cli/* internal/tools/loadgen

@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/incident/receivers"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -76,6 +77,11 @@ type Config struct {
 
 	IncidentRetention time.Duration // how long ended incidents are kept
 
+	// Notify has the receivers that hear of incidents. The leader uses its own, so all voters should
+	// have the same.
+	Notify       []receivers.Spec
+	DashboardURL string // for the links in messages; if empty, the advertised address
+
 	EventAge   time.Duration // how long events are kept, in cluster time
 	EventMax   int           // how many events are kept
 	EventBytes int64         // how many bytes of events are kept, in memory and on disk
@@ -125,6 +131,8 @@ type Config struct {
 	beforeTick func()                                // called before each tick of the judge, which it may block
 	faults     faults                                // planted bugs
 	freeSpace  func() (free, size uint64, err error) // replaces what the file system says of the disk
+
+	notifyTransport http.RoundTripper // replaces the network for receivers
 }
 
 // Backups holds the settings of scheduled backups.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident/receivers"
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
@@ -16,6 +17,9 @@ func (n *Node) describeSettings() (settings []wire.Setting) {
 	c := n.cfg
 	if rates := n.reloadedRates.Load(); rates != nil {
 		c.Rates = *rates
+	}
+	if specs := n.reloadedNotify.Load(); specs != nil {
+		c.Notify = *specs
 	}
 	for _, s := range c.Settings() {
 		s.SetDefault()
@@ -28,6 +32,8 @@ func formatSetting(field any) string {
 	switch p := field.(type) {
 	case *[]string:
 		return strings.Join(*p, " ")
+	case *[]receivers.Spec:
+		return receivers.Describe(*p, false)
 	case *[]Protection:
 		rules := slices.Clone(*p)
 		for i := range rules {

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/incident/receivers"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -73,6 +74,11 @@ func (c *Config) Settings() []Setting {
 		row("backup-keep", &c.Backups.Keep, 28, "number of scheduled backups to keep", between(1, 10_000)),
 		row("service-metrics", &c.ServiceMetrics, 500, "maximum number of services that get their own series in /metrics; -1 means none",
 			within(-1, 100_000, "a number of services, or -1 for none")),
+
+		// Alerts.
+		row("notify", &c.Notify, nil, "receiver of alerts, such as slack=@slack.url: slack, ntfy, alertmanager, webhook, email or ping with its URL or @FILE, "+
+			"and options such as ,service=web; may be repeated; use the same on all voters", checkNotify),
+		row("dashboard-url", &c.DashboardURL, "", "URL of the dashboard for the links in alerts, or off (default: the advertised address, unless that is loopback)", checkDashboardURL),
 
 		// Mail.
 		row("max-message", &mail.MaxMessage, wire.MaxMessage, "maximum size of a message body, in bytes", bytesBetween(1, 1<<20)).as(FormSize),
@@ -197,7 +203,7 @@ const (
 
 // settingValue lists the types for which package settings can make a flag.
 type settingValue interface {
-	string | bool | int | int64 | float64 | time.Duration | []string | []Protection
+	string | bool | int | int64 | float64 | time.Duration | []string | []Protection | []receivers.Spec
 }
 
 // A rule returns an error that names the setting if its value is not valid.

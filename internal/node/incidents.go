@@ -9,7 +9,7 @@ import (
 
 func (n *Node) openIncidents() error {
 	n.incidents = evaluator.NewSource(n.View, n.cfg.IncidentRetention)
-	n.evaluator = evaluator.NewLeader(evaluator.Config{Source: n.incidents, Term: n.serving.Load, Commit: n.commit, Failing: &n.failing})
+	n.evaluator = evaluator.NewLeader(evaluator.Config{Source: n.incidents, Term: n.serving.Load, Commit: n.commit, Voters: n.reachedVoters, Failing: &n.failing})
 	return nil
 }
 

@@ -23,6 +23,7 @@ import (
 	"github.com/rollcall/rollcall/internal/backup"
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
+	"github.com/rollcall/rollcall/internal/incident/receivers"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/peer"
@@ -45,7 +46,8 @@ type Node struct {
 	audit       auditLog
 	failing     failing.Tasks // every part reports its background tasks here
 
-	reloadedRates atomic.Pointer[api.Rates] // replace cfg.Rates; nil before the first SetRates
+	reloadedRates  atomic.Pointer[api.Rates]        // replace cfg.Rates; nil before the first SetRates
+	reloadedNotify atomic.Pointer[[]receivers.Spec] // replace cfg.Notify; likewise
 
 	// The parts, in the order in which they are opened.
 	listener    net.Listener
@@ -62,6 +64,7 @@ type Node struct {
 	route       route
 	incidents   *evaluator.Source
 	evaluator   *evaluator.Leader
+	receivers   *receivers.Group
 	api         *api.Server
 	http        *http.Server
 	dns         *dns.Server    // nil unless it is configured
@@ -134,7 +137,7 @@ func Open(cfg Config) (_ *Node, err error) {
 	}()
 	for _, open := range []func() error{
 		n.openHTTP, n.openDir, n.openLogs, n.openFence, n.rememberSecured, n.openPeerPort, n.openGossip, n.openHub, n.openStore,
-		n.openMembers, n.openIncidents, n.openAPI, n.openDNS, n.openConsul, n.openBackups,
+		n.openMembers, n.openIncidents, n.openReceivers, n.openAPI, n.openDNS, n.openConsul, n.openBackups,
 	} {
 		if err := open(); err != nil {
 			return nil, err
@@ -399,6 +402,7 @@ func (n *Node) Run(ctx context.Context) error {
 	parts.Go(func() { n.hub.Run(n.ctx) })
 	parts.Go(func() { n.backups.Run(n.ctx) })
 	parts.Go(func() { n.evaluator.Run(n.ctx) })
+	parts.Go(func() { n.receivers.Run(n.ctx) })
 	parts.Go(func() { n.metrics.services.Run(n.ctx) })
 	parts.Go(func() { n.watchLogs(n.ctx) })
 	parts.Go(n.serveHTTP)

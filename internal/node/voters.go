@@ -26,3 +26,17 @@ func (n *Node) countMissingVoters() wire.Voters {
 	}
 	return v
 }
+
+// reachedVoters says for the node id of each voter whether it responds to this leader. A new leader
+// reaches nobody until it has heard from them.
+func (n *Node) reachedVoters() map[string]bool {
+	const maxSilence = 3 * time.Second
+	reached := map[string]bool{}
+	if status := n.raftStatus.Load(); status != nil {
+		for _, id := range status.voters {
+			got, heard := n.contacts.lastContact(id)
+			reached[nodeOf(id)] = reached[nodeOf(id)] || id == n.serverID || heard && time.Since(got.sent) < maxSilence
+		}
+	}
+	return reached
+}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
+	"github.com/rollcall/rollcall/internal/incident/receivers"
 	"github.com/rollcall/rollcall/internal/node"
 )
 
@@ -21,7 +22,7 @@ var ErrNoFile = errors.New("this node was started without --config")
 
 // reloadable are the settings that change without a restart.
 var reloadable = []string{
-	"log-level", "token-rate", "token-renewal-rate", "refusal-rate", "owner-rate", "owner-renewal-rate", "owner-message-rate", "max-unfinished",
+	"log-level", "token-rate", "token-renewal-rate", "refusal-rate", "owner-rate", "owner-renewal-rate", "owner-message-rate", "max-unfinished", "notify",
 }
 
 // Reloader reads the configuration file of a running server again. One goroutine may use it.
@@ -33,10 +34,11 @@ type Reloader struct {
 
 // Reloaded is the result of a reload.
 type Reloaded struct {
-	Rates        api.Rates // for the caller to apply
-	Changed      []string  // since the last reload, each as "log-level: info -> debug"
-	NeedsRestart []string  // names of the other settings that differ from those at the start
-	Overridden   []string  // names of the reloadable keys of the file that lose to a flag or a variable
+	Rates        api.Rates        // for the caller to apply
+	Notify       []receivers.Spec // likewise
+	Changed      []string         // since the last reload, each as "log-level: info -> debug"
+	NeedsRestart []string         // names of the other settings that differ from those at the start
+	Overridden   []string         // names of the reloadable keys of the file that lose to a flag or a variable
 }
 
 // NewReloader returns a reloader for a server that has its logger and was started with flags.
@@ -71,7 +73,7 @@ func (r *Reloader) Reload(dataDir string) (Reloaded, error) {
 		return Reloaded{}, err
 	}
 	result := r.compare(flags, values)
-	result.Rates, r.loaded = next.Node.Rates, flags
+	result.Rates, result.Notify, r.loaded = next.Node.Rates, next.Node.Notify, flags
 	r.server.level.Set(level)
 	return result, nil
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
+	"github.com/rollcall/rollcall/internal/incident/receivers"
 	"github.com/rollcall/rollcall/internal/node"
 )
 
@@ -75,6 +76,8 @@ func addFlag(f *pflag.FlagSet, row node.Setting) {
 		f.StringSliceVar(p, row.Name, *p, row.Help)
 	case *[]node.Protection:
 		f.Var(ruleList{p}, row.Name, row.Help)
+	case *[]receivers.Spec:
+		f.Var(receiverList{p}, row.Name, row.Help)
 	default:
 		panic(fmt.Sprintf("setting %s: no flag for type %T", row.Name, p))
 	}

@@ -40,7 +40,7 @@ func applyValues(flags *pflag.FlagSet, values map[string]fileValue) error {
 
 // IsSetting reports whether a flag of rollcall server or rollcall dev is also a variable and a key.
 func IsSetting(flag string) bool {
-	return !slices.Contains([]string{"config", "check-config", "demo", "help"}, flag)
+	return !slices.Contains([]string{"config", "check-config", "test-notify", "demo", "help"}, flag)
 }
 
 // applySetting sets one flag from the environment, else from the values of the
@@ -121,12 +121,18 @@ func settingText(f *pflag.Flag, n *yaml.Node) (string, bool) {
 	if f != nil && f.Value.Type() == ruleKind && n.Kind != yaml.ScalarNode {
 		return formatRules(n)
 	}
+	if f != nil && f.Value.Type() == receiverKind {
+		return formatReceivers(n)
+	}
 	return scalarText(n)
 }
 
 func expectedForm(f *pflag.Flag) string {
 	if f.Value.Type() == ruleKind {
 		return "a list of rules, each with lines of key: value"
+	}
+	if f.Value.Type() == receiverKind {
+		return "a list of receivers, each with lines of key: value or key: [value, value]"
 	}
 	return "a value or a list of values"
 }

@@ -34,16 +34,22 @@ type Target struct {
 	Transport http.RoundTripper
 }
 
+// ReadURL returns text, or the content of a file if text is @FILE.
+func ReadURL(text string) (string, error) {
+	if path, ok := strings.CutPrefix(text, "@"); ok && !strings.Contains(path, "://") { // an error would quote a URL
+		content, err := textfile.Read(path, maxRead)
+		return strings.TrimSpace(string(content)), err
+	}
+	return strings.TrimSpace(text), nil
+}
+
 // ParseURL parses a URL, or reads it from a file if text is @FILE.
 func ParseURL(text string) (*url.URL, error) {
-	if path, ok := strings.CutPrefix(text, "@"); ok {
-		content, err := textfile.Read(path, maxRead)
-		if err != nil {
-			return nil, err
-		}
-		text = string(content)
+	text, err := ReadURL(text)
+	if err != nil {
+		return nil, err
 	}
-	target, err := url.Parse(strings.TrimSpace(text))
+	target, err := url.Parse(text)
 	if err != nil || target.Hostname() == "" || target.Scheme != "http" && target.Scheme != "https" {
 		return nil, errors.New("want a URL such as https://HOST/PATH, or @FILE with such a URL in the file")
 	}

@@ -54,6 +54,7 @@ func (e *examination) findings() []finding {
 		out = append(out, checkDisks(c)...)
 		out = append(out, e.checkMembers(c)...)
 		out = append(out, checkJoin(c)...)
+		out = append(out, e.checkReceivers(c)...)
 	}
 	out = append(out, e.checkMailLimit()...)
 	out = append(out, e.checkClocks())

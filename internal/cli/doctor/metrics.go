@@ -61,6 +61,9 @@ func (v *endpointReport) queryMetrics(ctx context.Context, r *command.Client) {
 	v.cpu = readCPUStatus(m)
 	v.mailShare = readMailShare(m)
 	v.foreignNodes = uint64(max(0, m.gauge(metricForeignNodes)))
+	if m[metricReceiversHash] != nil {
+		v.receivers = new(m.gauge(metricReceiversHash))
+	}
 	v.reloadFailed = m[metricReloadSuccess] != nil && m.gauge(metricReloadSuccess) == 0
 }
 

@@ -41,6 +41,7 @@ With --demo it runs three nodes and thirty example clients, and accepts only --h
 		return runWithLog(cmd, &s, s.NewLogger, func() error { return runDev(cmd, &s, hangups) })
 	}
 	s.AddFlags(cmd)
+	addTestNotify(cmd, &s)
 	catchHangups(cmd, hangups)
 	for flag, value := range map[string]string{
 		"node-id": "dev", "raft-addr": anyLoopbackPort, "gossip-addr": anyLoopbackPort, "log-level": "error",
@@ -63,19 +64,20 @@ func runDev(cmd *cobra.Command, s *settings.Server, hangups <-chan os.Signal) er
 	})
 }
 
-// refusalLog lets the warnings of the Consul API through, which the default level of dev would hide.
-// Some clients ignore a refusal, so the log is where a developer sees it.
+// refusalLog lets the warnings of the Consul API and of receivers through, which the default level of
+// dev would hide. Some clients ignore a refusal, so the log is where a developer sees it.
 type refusalLog struct {
 	slog.Handler
-	ofConsul bool
+	loud bool
 }
 
 func (h refusalLog) Enabled(ctx context.Context, level slog.Level) bool {
-	return h.ofConsul && level >= slog.LevelWarn || h.Handler.Enabled(ctx, level)
+	return h.loud && level >= slog.LevelWarn || h.Handler.Enabled(ctx, level)
 }
 
 func (h refusalLog) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return refusalLog{h.Handler.WithAttrs(attrs), h.ofConsul || slices.ContainsFunc(attrs, slog.String("part", "consul").Equal)}
+	loud := slices.ContainsFunc(attrs, slog.String("part", "consul").Equal) || slices.ContainsFunc(attrs, slog.String("part", "notify").Equal)
+	return refusalLog{h.Handler.WithAttrs(attrs), h.loud || loud}
 }
 
 // runInDirectory calls run with dir, or with a temporary directory if dir is empty, and

@@ -15,8 +15,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
-	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/node"
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/internal/service"
 	"github.com/rollcall/rollcall/internal/settings"
@@ -46,9 +46,9 @@ type reloader struct {
 	log      *slog.Logger
 	success  prometheus.Gauge
 
-	mu       sync.Mutex
-	rates    *api.Rates      // of the last reload; nil before the first
-	setRates func(api.Rates) // nil unless a node runs
+	mu   sync.Mutex
+	last *settings.Reloaded // nil before the first reload
+	node *node.Node         // nil unless one runs
 }
 
 // run reloads until ctx ends.
@@ -63,17 +63,21 @@ func (r *reloader) run(ctx context.Context, hangups <-chan os.Signal, systemd *s
 	}
 }
 
-// attach names the node that gets the rates, including those of a reload while it was loading.
-func (r *reloader) attach(setRates func(api.Rates)) {
+// attach names the node that gets the settings, including those of a reload while it was loading.
+func (r *reloader) attach(n *node.Node) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.setRates = setRates
+	r.node = n
 	r.applyLocked()
 }
 
 func (r *reloader) applyLocked() {
-	if r.rates != nil && r.setRates != nil {
-		r.setRates(*r.rates)
+	if r.last == nil || r.node == nil {
+		return
+	}
+	r.node.SetRates(r.last.Rates)
+	if err := r.node.SetReceivers(r.last.Notify); err != nil { // a file has changed since it was checked
+		r.report(slog.LevelError, "the receivers stay as they are", "error", err)
 	}
 }
 
@@ -89,7 +93,7 @@ func (r *reloader) reload() {
 		return
 	}
 	r.mu.Lock()
-	r.rates = &result.Rates
+	r.last = &result
 	r.applyLocked()
 	r.mu.Unlock()
 	r.success.Set(1)

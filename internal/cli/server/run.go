@@ -78,7 +78,7 @@ func serveNode(ctx context.Context, cfg node.Config, debugAddr string, state *se
 	if err != nil {
 		return namePortOwner(err)
 	}
-	reloads.attach(n.SetRates)
+	reloads.attach(n)
 	defer reloads.attach(nil)
 	taskCtx, cancel := context.WithCancel(ctx)
 	var tasks sync.WaitGroup

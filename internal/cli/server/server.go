@@ -26,7 +26,7 @@ func newServerCmd(version string) *cobra.Command {
 		Use:   "server",
 		Short: "Run a node of a cluster",
 		Long: `Run a node of a cluster. On SIGINT or SIGTERM it transfers leadership, leaves the cluster's gossip and stops; a second
-signal stops it immediately. On SIGHUP it reloads the log level and the rate limits from its configuration file.
+signal stops it immediately. On SIGHUP it reloads the log level, the rate limits and the receivers from its configuration file.
 
 Every flag is also an environment variable (--data-dir is ROLLCALL_DATA_DIR) and a key in the YAML file that
 --config names. A flag overrides the variable, and the variable overrides the file.`,
@@ -42,8 +42,20 @@ Every flag is also an environment variable (--data-dir is ROLLCALL_DATA_DIR) and
 		return runWithLog(cmd, &s, s.NewLogger, func() error { return runServer(cmd, &s, hangups) })
 	}
 	s.AddFlags(cmd)
+	addTestNotify(cmd, &s)
 	catchHangups(cmd, hangups)
 	return cmd
+}
+
+// addTestNotify adds the flag --test-notify. Call it after setting RunE.
+func addTestNotify(cmd *cobra.Command, s *settings.Server) {
+	test, run := cmd.Flags().Bool("test-notify", false, "send a test message to each receiver in these settings, and exit"), cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if *test {
+			return s.TestReceivers(cmd.Context(), cmd.OutOrStdout())
+		}
+		return run(cmd, args)
+	}
 }
 
 func runServer(cmd *cobra.Command, s *settings.Server, hangups <-chan os.Signal) error {

@@ -95,8 +95,10 @@ func Dismiss(d wire.Dismissal, open ...*incident.Incident) *registry.WriteIncide
 }
 
 // SetReceiver returns the command that records the state of a receiver, or deletes it if state is nil.
-func SetReceiver(name string, state any) *registry.WriteIncidents {
-	return &registry.WriteIncidents{Records: []record{newRecord(receiverTable, "", name, state)}}
+// It is refused with Superseded if the state has changed since the snapshot.
+func (s *Snapshot) SetReceiver(name string, state json.RawMessage) *registry.WriteIncidents {
+	key := newRecord(receiverTable, "", name, nil).Key
+	return &registry.WriteIncidents{If: []record{{Key: key, Value: string(s.Receivers[name])}}, Records: []record{{Key: key, Value: string(state)}}}
 }
 
 // Commit returns the command that records a step after the snapshot. It is refused with Superseded if

@@ -2,6 +2,7 @@ package notify
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"regexp"
@@ -143,7 +144,15 @@ func (s *Sender) inherits(a *alert) bool {
 	return a.ended > s.state.Settled && a.raised <= s.inherited.Step
 }
 
-func (s *Sender) alertmanagerRequests(b board, now time.Time) (requests []request) {
+// Prolong makes one attempt to tell Alertmanager that the alerts of the open incidents last for a time,
+// unless they are resolved sooner. It is for a sender that may be the last one for a while.
+func (r *Receiver) Prolong(ctx context.Context, in Input, d time.Duration) error {
+	s, now := NewSender(r, State{Step: in.Step, Settled: in.Step}, nil), time.Now()
+	return r.deliver(ctx, s.alertmanagerRequests(s.nextBoard(r.Filter.choose(in, in.Step), now), now.Add(d)))
+}
+
+// alertmanagerRequests returns the posts of a board, whose firing alerts are valid until a time.
+func (s *Sender) alertmanagerRequests(b board, until time.Time) (requests []request) {
 	posted := make([]postedAlert, 0, len(b.alerts))
 	for _, e := range b.alerts {
 		p := postedAlert{
@@ -155,7 +164,7 @@ func (s *Sender) alertmanagerRequests(b board, now time.Time) (requests []reques
 			// Not the time of the death: Alertmanager skips group_wait for an alert that is older than
 			// that, and would notify of the first one alone.
 			StartsAt: e.startsAt.UTC(),
-			EndsAt:   now.Add(validFor).UTC(),
+			EndsAt:   until.UTC(),
 		}
 		if e.kind == Gap {
 			p.Labels["severity"] = "warning"

@@ -43,7 +43,7 @@ func (s *Sender) wantedAlerts(incidents []*incident.Incident, next *board, now t
 		}
 	}
 	for _, n := range s.state.Notices {
-		add(&alert{identity: identity{n.Kind, place{ns: s.NS}}, text: n.Text, outcome: n.Outcome, over: n.Over, unheard: !n.Told})
+		add(&alert{identity: identity{n.Kind, place{ns: s.NS, id: n.ID}}, noPage: true, text: n.Text, outcome: n.Outcome, over: n.Over, unheard: !n.Told})
 	}
 	for _, in := range incidents {
 		alerts := s.failureAlerts(in)

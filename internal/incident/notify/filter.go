@@ -16,6 +16,11 @@ type Filter struct {
 
 func allows(list []string, value string) bool { return len(list) == 0 || slices.Contains(list, value) }
 
+// AllowsNodes reports whether the receiver hears of the cluster's own voters.
+func (f *Filter) AllowsNodes() bool {
+	return f.apply(&incident.Incident{NS: wire.DefaultNS, Subject: wire.Subject{Kind: wire.SubjectNode}, Cause: wire.IncidentMissing, Reported: 1}) != nil
+}
+
 // apply returns the incident with the failures that match, or nil if the receiver is not to hear of it.
 func (f *Filter) apply(in *incident.Incident) *incident.Incident {
 	switch {

@@ -74,7 +74,7 @@ const (
 // phrases has the words of a topic for one subject and for several, and what those are unless they
 // are instances or services.
 var phrases = map[topic]struct{ one, many, noun string }{
-	topicNoMajority: {one: "the cluster has no majority"},
+	topicNoMajority: {"has lost the majority", "have lost the majority", "voters"},
 	topicBlind:      {one: "cannot follow the cluster"},
 	topicGap:        {one: "events were missed"},
 	topicOverflow:   {one: "too many alerts to list"},
@@ -87,7 +87,7 @@ var phrases = map[topic]struct{ one, many, noun string }{
 	topicCritical:   {one: "is critical", many: "are critical"},
 	topicFailing:    {one: "is failing", many: "are failing"},
 	topicTest:       {one: "test message"},
-	topicMajority:   {one: "the cluster has a majority again"},
+	topicMajority:   {"has a majority again", "have a majority again", "voters"},
 	topicSighted:    {one: "the cluster is back"},
 	topicMinimum:    {one: "is back at its minimum", many: "are back at their minimum"},
 	topicRecovered:  {one: "has recovered", many: "have recovered"},

@@ -230,10 +230,10 @@ var noticeTopics = map[Kind][2]topic{
 func (s *State) news(ns string, incidents []*incident.Incident) (items []*item) {
 	for _, n := range s.Notices {
 		if !n.Told {
-			items = append(items, &item{topic: noticeTopics[n.Kind][0], place: place{ns: ns}, text: n.Text})
+			items = append(items, &item{topic: noticeTopics[n.Kind][0], place: place{ns: ns, id: n.ID}, noPage: true, text: n.Text})
 		}
 		if n.Outcome != "" {
-			items = append(items, &item{topic: noticeTopics[n.Kind][1], place: place{ns: ns}, text: n.Outcome})
+			items = append(items, &item{topic: noticeTopics[n.Kind][1], place: place{ns: ns, id: n.ID}, noPage: true, text: n.Outcome})
 		}
 	}
 	for _, in := range incidents {

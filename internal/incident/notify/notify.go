@@ -87,6 +87,7 @@ func NewState(step incident.Step) State { return State{Step: step, Settled: step
 // Notice is a trouble of the sender itself, which is no incident.
 type Notice struct {
 	Kind    Kind   `json:"kind"`
+	ID      string `json:"id,omitempty"` // of the node that has the trouble
 	Text    string `json:"text"`
 	Told    bool   `json:"told,omitempty"`
 	Over    bool   `json:"over,omitempty"`

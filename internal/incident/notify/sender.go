@@ -77,12 +77,15 @@ func (s *Sender) State() State {
 func (s *Sender) HasNews() bool { return !s.firstNews.IsZero() }
 
 // Raise begins a notice, unless one of that kind is open.
-func (s *Sender) Raise(kind Kind, text string) {
+func (s *Sender) Raise(kind Kind, text string) { s.RaiseFor(kind, "", text) }
+
+// RaiseFor is Raise for a notice that names a node.
+func (s *Sender) RaiseFor(kind Kind, id, text string) {
 	if n := s.notice(kind); n != nil {
 		n.Over, n.Outcome = false, "" // the receiver has not heard of the end
 		return
 	}
-	s.state.Notices = append(s.state.Notices, Notice{Kind: kind, Text: text})
+	s.state.Notices = append(s.state.Notices, Notice{Kind: kind, ID: id, Text: text})
 	s.noteNews(time.Now())
 }
 
@@ -204,7 +207,7 @@ func (s *Sender) prepare(input Input, now time.Time) (d delivery) {
 	m := s.compose(s.state.news(s.NS, about))
 	if s.Format == Alertmanager {
 		d.board, d.headline = s.nextBoard(chosen, now), m.headline
-		d.requests = s.alertmanagerRequests(d.board, now)
+		d.requests = s.alertmanagerRequests(d.board, now.Add(validFor))
 		return d
 	}
 	open := slices.DeleteFunc(chosen, func(in *incident.Incident) bool { return !getsReminders(in) })
@@ -241,7 +244,7 @@ func (s *Sender) send(ctx context.Context, input Input, now time.Time) (changed 
 	if err = s.deliver(ctx, d.requests); ctx.Err() != nil && err != nil {
 		return false, nil
 	}
-	if s.Report != nil && len(d.requests) > 0 {
+	if s.Report != nil && (len(d.requests) > 0 || s.failures > 0) {
 		s.Report(err)
 	}
 	if err != nil {

@@ -1,0 +1,176 @@
+// Package receivers runs the receivers in a node's configuration. The leader tells them about
+// incidents, and commits what each has accepted; any voter tells them that it has lost the majority.
+// Their URLs, headers and passwords are secrets, which no log record, error or command contains.
+package receivers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/registry"
+)
+
+const (
+	tickEvery       = 250 * time.Millisecond
+	superviseEvery  = 5 * time.Second
+	rulesLevelGrace = 10 * time.Second // the level of a new cluster is set after its first election
+)
+
+var taskRulesLevel = failing.Task{
+	Name: "notify_rules", Problem: "has receivers, but sends them nothing",
+	Cure: "finish the upgrade of all nodes, and run rollcall cluster raise-rules if the level is held; until then, use rollcall watch --format",
+}
+
+// Node is what receivers need of their node.
+type Node interface {
+	ID() string
+	// Stored returns the replicated records.
+	Stored() *ledger.Snapshot
+	// Leading returns the term in which the node leads, and when its incidents were last current. The
+	// time is zero unless it leads and has caught up.
+	Leading() (term uint64, currentAt time.Time)
+	// Commit returns when the node has applied the command.
+	Commit(context.Context, registry.Command) (registry.Result, error)
+	// Standing says how the node stands in its cluster.
+	Standing() Standing
+}
+
+// Standing is a node's view of its cluster.
+type Standing struct {
+	Rules     uint32 // 0 before the cluster is bootstrapped
+	Voter     bool
+	HasLeader bool
+	// Unreached has the voters that gossip does not know as live. It is set only without a leader.
+	Unreached []string
+	// First says that no live voter has a lower id. Likewise.
+	First bool
+}
+
+// Config has the settings of a Group.
+type Config struct {
+	Node      Node
+	Dashboard notify.Dashboard
+	Transport http.RoundTripper // nil uses the network
+	Failing   *failing.Tasks
+	Logger    *slog.Logger
+}
+
+// Group runs the receivers of a node, and exports their metrics.
+type Group struct {
+	Config
+	list     atomic.Pointer[[]*Receiver]
+	replaced chan struct{}
+	attempts *prometheus.CounterVec
+	hash     prometheus.Gauge
+}
+
+// NewGroup returns a group, which does nothing before Run.
+func NewGroup(cfg Config, list []*Receiver, metrics prometheus.Registerer) (*Group, error) {
+	g := &Group{Config: cfg, replaced: make(chan struct{}, 1)}
+	g.attempts = prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "rollcall_notifications_total", Help: "Attempts to send a message, alerts or a ping to a receiver, by result: sent or failed.",
+	}, []string{"receiver", "result"})
+	g.hash = prometheus.NewGauge(prometheus.GaugeOpts{
+		Name: "rollcall_receivers_hash", Help: "A hash of the node's receivers without their secrets, which should be the same on all voters; 0 without receivers.",
+	})
+	g.list.Store(&list)
+	return g, errors.Join(metrics.Register(g.attempts), metrics.Register(g.hash))
+}
+
+// Replace changes the receivers. If one differs, messages in flight may be repeated.
+func (g *Group) Replace(list []*Receiver) {
+	if old := g.list.Swap(&list); !slices.EqualFunc(*old, list, func(a, b *Receiver) bool { return a.public == b.public && a.private == b.private }) {
+		select {
+		case g.replaced <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Run works until ctx ends.
+func (g *Group) Run(ctx context.Context) {
+	if g.Transport == nil {
+		transport := &http.Transport{Proxy: http.ProxyFromEnvironment, IdleConnTimeout: time.Minute}
+		defer transport.CloseIdleConnections()
+		g.Transport = transport
+	}
+	for ctx.Err() == nil {
+		g.runList(ctx, *g.list.Load())
+	}
+}
+
+// runList gives each receiver a goroutine, until ctx ends or the list is replaced.
+func (g *Group) runList(ctx context.Context, list []*Receiver) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	g.hash.Set(float64(fingerprint(list)))
+	workers := make([]*worker, len(list))
+	for i, r := range list {
+		workers[i] = g.newWorker(r)
+	}
+	for _, w := range workers {
+		running.Go(func() { w.run(ctx, workers) })
+	}
+	running.Go(func() { g.supervise(ctx, list) })
+	select {
+	case <-ctx.Done():
+	case <-g.replaced:
+	}
+}
+
+// supervise says when the rules level lets nothing be sent, and looks after the states of other receivers.
+func (g *Group) supervise(ctx context.Context, list []*Receiver) {
+	defer g.Failing.Report(taskRulesLevel, nil)
+	var warnedOfRules bool
+	var warnedIn uint64 // the term
+	for began := time.Now(); backoff.Sleep(ctx, superviseEvery); {
+		var err error
+		if level := g.Node.Standing().Rules; len(list) > 0 && level != 0 && level < registry.IncidentRules && time.Since(began) >= rulesLevelGrace {
+			if err = fmt.Errorf("the cluster is at rules level %d, and receivers need level %d", level, registry.IncidentRules); !warnedOfRules {
+				g.Logger.Warn("the receivers get no messages: "+taskRulesLevel.Cure, "reason", err)
+			}
+			warnedOfRules = true
+		}
+		g.Failing.Report(taskRulesLevel, err)
+		if term, currentAt := g.Node.Leading(); !currentAt.IsZero() {
+			if others := g.pruneStates(ctx, list); len(others) > 0 && warnedIn != term {
+				g.Logger.Warn("receivers that got messages before are missing in the leader's configuration: unless you have removed them, give all voters the same notify setting",
+					"receivers", others)
+				warnedIn = term
+			}
+		}
+	}
+}
+
+func (r *Receiver) postPing(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, r.Timeout)
+	defer cancel()
+	return r.Target.Post(ctx, nil, nil)
+}
+
+// SendTest makes one attempt to deliver a test message, or a ping.
+func (r *Receiver) SendTest(ctx context.Context, node string) error {
+	if r.Format == ping {
+		return r.postPing(ctx)
+	}
+	return r.Receiver.SendTest(ctx, "This is a test with the settings of node "+node+". Alerts from rollcall will arrive here")
+}
+
+func inputOf(s *ledger.Snapshot) notify.Input {
+	return notify.Input{Step: s.Cursor.Step, Open: s.Open, Ended: s.Ended}
+}

@@ -1,0 +1,233 @@
+package receivers
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"hash/fnv"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/internal/lib/duration"
+	"github.com/rollcall/rollcall/internal/lib/words"
+	"github.com/rollcall/rollcall/internal/webhook"
+)
+
+const (
+	maxReceivers = 16
+
+	defaultRemind    = 4 * time.Hour // as Alertmanager's repeat_interval
+	defaultGroupWait = 3 * time.Second
+	defaultPingEvery = time.Minute
+	attemptTimeout   = 20 * time.Second
+
+	// ping is no format of messages: its URL gets an empty post while alerting works.
+	ping notify.Format = "ping"
+)
+
+// Spec is a receiver as the configuration has it: keys and values, of which some are secret. A key
+// may be repeated.
+type Spec [][2]string
+
+var (
+	formats = []notify.Format{notify.Slack, notify.Ntfy, notify.Alertmanager, notify.Webhook, notify.Email, ping}
+	people  = []notify.Format{notify.Slack, notify.Ntfy, notify.Webhook, notify.Email}
+	posts   = []notify.Format{notify.Slack, notify.Ntfy, notify.Alertmanager, notify.Webhook, ping}
+	alerts  = formats[:len(formats)-1]
+
+	// options has the formats that take each key.
+	options = map[string][]notify.Format{
+		"name": formats, "header-file": posts, "label": alerts, "group-wait": alerts, "remind": people,
+		"namespace": alerts, "service": alerts, "machine": alerts, "tag": alerts, "cause": alerts, "kind": alerts,
+		"from": {notify.Email}, "to": {notify.Email}, "min-firing": {notify.Alertmanager}, "every": {ping},
+	}
+
+	causes = []string{wire.IncidentDied, wire.IncidentCritical, wire.IncidentCrashLoop, wire.IncidentMissing}
+	kinds  = []string{wire.SubjectMachine, wire.SubjectService, wire.SubjectLock, wire.SubjectJob, wire.SubjectInstance, wire.SubjectNode}
+
+	validName = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)
+	// plainKey matches a key that errors may quote. Any other may be a piece of a URL.
+	plainKey = regexp.MustCompile(`^[a-z-]{1,16}$`)
+)
+
+func (s Spec) all(key string) (values []string) {
+	for _, pair := range s {
+		if pair[0] == key {
+			values = append(values, pair[1])
+		}
+	}
+	return values
+}
+
+// one returns the last value of a key, or "".
+func (s Spec) one(key string) string {
+	values := append([]string{""}, s.all(key)...)
+	return values[len(values)-1]
+}
+
+// Describe returns specs in the form of the flag, without their URLs. Unless detailed is set, it also
+// hides the names of services, people and files.
+func Describe(specs []Spec, detailed bool) string {
+	var all []string
+	for _, s := range specs {
+		var pairs []string
+		for _, pair := range s {
+			key, value := pair[0], pair[1]
+			switch isURL := slices.Contains(formats, notify.Format(key)); {
+			case !isURL && options[key] == nil:
+				key, value = "(unknown)", "(hidden)"
+			case !detailed && key != "name", isURL && !strings.HasPrefix(value, "@"), strings.Contains(value, "://"):
+				value = "(hidden)"
+			}
+			pairs = append(pairs, key+"="+value)
+		}
+		all = append(all, strings.Join(pairs, ","))
+	}
+	return strings.Join(all, ";")
+}
+
+// Receiver is a spec whose values are checked, and whose files are read.
+type Receiver struct {
+	Name string // of its state in the cluster; it is no secret
+	notify.Receiver
+
+	every   time.Duration // between two pings
+	public  string        // its settings without secrets, which should be the same on all voters
+	private string        // its secrets, to notice that they have changed
+}
+
+// Parse checks specs and reads their files. Its errors quote no secret.
+func Parse(specs []Spec) (list []*Receiver, err error) {
+	if len(specs) > maxReceivers {
+		return nil, fmt.Errorf("%d receivers: want at most %d", len(specs), maxReceivers)
+	}
+	for i, s := range specs {
+		r, mistake := s.parse()
+		if mistake == nil && slices.ContainsFunc(list, func(other *Receiver) bool { return other.Name == r.Name }) {
+			mistake = fmt.Errorf("another receiver is named %s: give each its own name, as in name=ops", r.Name)
+		}
+		if mistake != nil {
+			err = errors.Join(err, fmt.Errorf("receiver %d: %w", i+1, mistake))
+			continue
+		}
+		list = append(list, r)
+	}
+	return list, err
+}
+
+// format returns the one key that names a format, and checks the other keys.
+func (s Spec) format() (notify.Format, error) {
+	var named []notify.Format
+	for _, pair := range s {
+		if f := notify.Format(pair[0]); slices.Contains(formats, f) {
+			named = append(named, f)
+		}
+	}
+	if len(named) != 1 {
+		return "", errors.New("want exactly one of slack, ntfy, alertmanager, webhook, email and ping with its URL, as in slack=@slack.url; semicolons separate receivers")
+	}
+	for _, pair := range s {
+		switch key := pair[0]; {
+		case !plainKey.MatchString(key):
+			return "", errors.New("want KEY=VALUE between commas; a URL with a comma or a semicolon belongs in a file, as in slack=@slack.url")
+		case key != string(named[0]) && !slices.Contains(options[key], named[0]):
+			return "", fmt.Errorf("%s takes no key %q", named[0], key)
+		case pair[1] == "":
+			return "", fmt.Errorf("%s has no value", key)
+		}
+	}
+	return named[0], nil
+}
+
+func (s Spec) parse() (*Receiver, error) {
+	format, err := s.format()
+	if err != nil {
+		return nil, err
+	}
+	r := &Receiver{Name: cmp.Or(s.one("name"), string(format))}
+	r.Receiver = notify.Receiver{
+		Format: format, Timeout: attemptTimeout, RetryPause: time.Second,
+		Filter: notify.Filter{
+			Namespaces: s.all("namespace"), Services: s.all("service"), Kinds: s.all("kind"),
+			Machines: s.all("machine"), Tags: s.all("tag"), Causes: s.all("cause"),
+		},
+	}
+	r.Labels, err = notify.ParseLabels(s.all("label"))
+	if !validName.MatchString(r.Name) {
+		err = errors.Join(err, errors.New("name: want [A-Za-z0-9._-]{1,64}"))
+	}
+	err = errors.Join(err, s.checkChoice("cause", causes), s.checkChoice("kind", kinds),
+		s.duration("remind", &r.Remind, defaultRemind, time.Minute, 30*24*time.Hour),
+		s.duration("group-wait", &r.GroupWait, defaultGroupWait, time.Second, time.Minute),
+		s.duration("min-firing", &r.MinFiring, notify.DefaultMinFiring, time.Second, time.Hour),
+		s.duration("every", &r.every, defaultPingEvery, time.Second, 24*time.Hour))
+	if err != nil {
+		return nil, err
+	}
+	if err := s.openAddress(r); err != nil {
+		return nil, fmt.Errorf("%s: %w", format, err)
+	}
+	r.public = fmt.Sprint(r.Name, format, r.Host(), r.Filter, r.Labels, r.Remind, r.GroupWait, r.MinFiring, r.every, s.all("to"))
+	return r, nil
+}
+
+func (s Spec) openAddress(r *Receiver) (err error) {
+	address := s.one(string(r.Format))
+	if r.Format == notify.Email {
+		m, err := newMailer(address, s.one("from"), s.all("to"))
+		if err != nil {
+			return err
+		}
+		r.Mailer, r.private = m, m.server.String()+" "+m.from
+		return nil
+	}
+	target := &webhook.Target{Transport: http.DefaultTransport}
+	if target.URL, err = webhook.ParseURL(address); err != nil {
+		return err
+	}
+	if target.URL, err = r.Format.Endpoint(target.URL); err != nil {
+		return err
+	}
+	if file := s.one("header-file"); file != "" {
+		if target.Header, err = webhook.ReadHeaders(file); err != nil {
+			return err
+		}
+	}
+	r.Target, r.private = target, fmt.Sprint(target.URL, target.Header)
+	return nil
+}
+
+func (s Spec) checkChoice(key string, valid []string) error {
+	if slices.ContainsFunc(s.all(key), func(value string) bool { return !slices.Contains(valid, value) }) {
+		return fmt.Errorf("%s: want one of %s", key, strings.Join(valid, ", "))
+	}
+	return nil
+}
+
+func (s Spec) duration(key string, field *time.Duration, otherwise, least, most time.Duration) (err error) {
+	switch text := s.one(key); {
+	case text == "":
+		*field = otherwise
+	case key == "remind" && (text == "0" || text == "0s"):
+	default:
+		if *field, err = duration.Parse(text); err != nil || *field < least || *field > most {
+			return fmt.Errorf("%s: want a duration from %s to %s", key, words.Duration(least), words.Duration(most))
+		}
+	}
+	return nil
+}
+
+// fingerprint is the same for lists that differ only in their order and their secrets. It is 0 for none.
+func fingerprint(list []*Receiver) (sum uint32) {
+	for _, r := range list {
+		h := fnv.New32a()
+		_, _ = h.Write([]byte(r.public)) // never fails
+		sum += h.Sum32()
+	}
+	return sum
+}

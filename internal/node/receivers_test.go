@@ -1,0 +1,195 @@
+package node
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/internal/incident/receivers"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// postbox is the receivers of a cluster. It tells them apart by their hosts.
+type postbox struct {
+	*cluster
+	specs []receivers.Spec
+
+	mu     sync.Mutex
+	status map[string]int // 0 accepts, and -1 never responds
+	posts  map[string][]string
+}
+
+// newPostbox takes formats, which are also the hosts of their receivers.
+func newPostbox(c *cluster, formats ...string) *postbox {
+	p := &postbox{cluster: c, status: map[string]int{}, posts: map[string][]string{}}
+	for _, format := range formats {
+		p.specs = append(p.specs, receivers.Spec{{format, "http://" + format + "/hush"}})
+	}
+	return p
+}
+
+func (p *postbox) start(expect int, names ...string) {
+	for _, name := range names {
+		p.startNodeAt(name, "10.0.0."+name[1:], Config{BootstrapExpect: expect, Notify: p.specs, notifyTransport: p})
+	}
+}
+
+func (p *postbox) respond(host string, status int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.status[host] = status
+}
+
+func (p *postbox) RoundTrip(r *http.Request) (*http.Response, error) {
+	body, _ := io.ReadAll(r.Body)
+	p.mu.Lock()
+	status := p.status[r.URL.Host]
+	if status == 0 {
+		status, p.posts[r.URL.Host] = http.StatusOK, append(p.posts[r.URL.Host], r.Header.Get("Title")+string(body))
+	}
+	p.mu.Unlock()
+	if status < 0 {
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	}
+	return &http.Response{StatusCode: status, Body: io.NopCloser(strings.NewReader("no_such_channel " + r.URL.Path))}, nil
+}
+
+func (p *postbox) take(host string) (posts []string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	posts, p.posts[host] = p.posts[host], nil
+	return posts
+}
+
+// expect lets time pass, and compares the titles that the webhook has got since the last call.
+func (p *postbox) expect(d time.Duration, want ...string) {
+	p.t.Helper()
+	sleep(d)
+	var titles []string
+	for _, post := range p.take("webhook") {
+		var m struct{ Title string }
+		_ = json.Unmarshal([]byte(post), &m) // the comparison shows a failure
+		titles = append(titles, strings.TrimPrefix(m.Title, "rollcall: "))
+	}
+	if !slices.Equal(titles, want) {
+		p.t.Fatalf("got the messages %q, want %q", titles, want)
+	}
+}
+
+func TestReceiversHearOfADeathOnceDespiteFailovers(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		p := newPostbox(c, "webhook", "slack")
+		p.respond("slack", -1)
+		p.start(3, "n1", "n2", "n3")
+		c.awaitReady()
+		leader := c.awaitLeader()
+		c.grantLease(leader, "web-1", time.Second)
+		p.expect(2500 * time.Millisecond) // the incident is committed, and its message waits for more news
+		c.killNode(leader)
+		p.expect(10*time.Second, "web-1 died")
+		p.start(3, leader.name)
+		c.awaitReady()
+
+		p.respond("slack", 0)
+		for _, name := range []string{"n1", "n2", "n3"} { // a rolling restart
+			c.nodes[name].stopAndCheck(c.t)
+			sleep(10 * time.Second)
+			p.start(3, name)
+			c.awaitReady()
+		}
+		p.expect(35 * time.Second)
+		if posts := p.take("slack"); len(posts) != 1 || !strings.Contains(posts[0], "web-1 died") || !strings.Contains(posts[0], ":7700/#/lease/web-1") {
+			c.t.Errorf("the slow receiver got %q", posts)
+		}
+	})
+}
+
+func TestReceiversHearOfLostVotersAndALostMajority(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		p := newPostbox(c, "webhook", "alertmanager")
+		p.start(3, "n1")
+		p.expect(40 * time.Second) // it waits for the bootstrap
+		p.start(3, "n2", "n3")
+		c.awaitReady()
+		c.killNode(c.nodes["n3"])
+		p.expect(40*time.Second, "n3 is unreachable")
+		if err := c.awaitLeader().Transfer(c.t.Context(), ""); err != nil {
+			c.t.Fatal(err)
+		}
+		p.expect(10 * time.Second)
+
+		c.killNode(c.nodes["n1"])
+		p.expect(20 * time.Second)
+		p.take("alertmanager")
+		p.expect(20*time.Second, "n2 has lost the majority")
+		posts := strings.Join(p.take("alertmanager"), "\n")
+		if !strings.Contains(posts, "RollcallMajorityLost") || !strings.Contains(posts, "RollcallVoterLost") || !strings.Contains(posts, `"endsAt":"2000-01-01T06:`) {
+			c.t.Errorf("Alertmanager got %s", posts)
+		}
+		p.start(3, "n1")
+		p.expect(20*time.Second, "n2 has a majority again")
+		if err := c.awaitLeader().RemoveNode(c.t.Context(), "n3"); err != nil {
+			c.t.Fatal(err)
+		}
+		p.expect(10*time.Second, "n3 is no longer expected")
+	})
+}
+
+func TestPingsStopWhileAReceiverKeepsFailing(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		p := newPostbox(c, "webhook", "ping")
+		p.respond("webhook", http.StatusNotFound)
+		p.start(1, "n1")
+		c.awaitReady()
+		n := c.nodes["n1"]
+		c.grantLease(n, "web-1", time.Second)
+		p.expect(100 * time.Second)
+		if pings, tasks := p.take("ping"), n.failing.List(); len(pings) != 1 || len(tasks) != 1 || tasks[0].Cause != "webhook responded with 404 Not Found: no_such_channel /***" {
+			c.t.Errorf("%d pings, and the failing tasks %+v", len(pings), tasks)
+		}
+		p.respond("webhook", 0)
+		p.expect(40*time.Second, "web-1 died")
+		if pings, tasks := p.take("ping"), n.failing.List(); len(pings) != 1 || len(tasks) != 0 {
+			c.t.Errorf("%d pings, and the failing tasks %+v", len(pings), tasks)
+		}
+	})
+}
+
+func TestOldStatesOfOtherReceiversAreDeleted(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		n := c.startNode(1, 1)
+		c.awaitReady()
+		for name, age := range map[string]time.Duration{"old": 25 * time.Hour, "recent": time.Hour} {
+			state, _ := json.Marshal(map[string]any{"saved_at": time.Now().Add(-age)})
+			if _, err := n.commit(c.t.Context(), n.incidents.Stored().SetReceiver(name, state)); err != nil {
+				c.t.Fatal(err)
+			}
+		}
+		sleep(10 * time.Second)
+		if states := n.incidents.Stored().Receivers; len(states) != 1 || states["recent"] == nil {
+			c.t.Errorf("%s", states)
+		}
+	})
+}
+
+func TestReceiversGetNothingBelowTheirRulesLevel(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		p := newPostbox(c, "webhook", "ping")
+		for i := 1; i <= 3; i++ {
+			network := olderNetwork{c.peers.Host(testHost(i)), registry.IncidentRules - 1}
+			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, Notify: p.specs, notifyTransport: p, Network: network})
+		}
+		c.awaitReady()
+		c.grantLease(c.nodes["n1"], "web-1", time.Second)
+		p.expect(15 * time.Second)
+		if pings, tasks := p.take("ping"), c.nodes["n1"].failing.List(); len(pings) != 0 || len(tasks) != 1 || !strings.Contains(tasks[0].Cause, "need level 4") {
+			c.t.Errorf("%d pings, and the failing tasks %+v", len(pings), tasks)
+		}
+	})
+}

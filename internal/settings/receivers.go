@@ -1,0 +1,136 @@
+package settings
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/incident/receivers"
+)
+
+// receiverList is the value of the flag --notify. A receiver is a list of key=value separated by
+// commas. Semicolons or lines separate receivers, and the flag may be repeated.
+type receiverList struct{ specs *[]receivers.Spec }
+
+var _ pflag.SliceValue = receiverList{}
+
+// receiverKind is the flag type of receiverList. In the YAML file such a flag is a list of mappings.
+const receiverKind = "receivers"
+
+func (receiverList) Type() string { return receiverKind }
+
+// String hides the secrets.
+func (l receiverList) String() string {
+	if l.specs == nil {
+		return ""
+	}
+	return receivers.Describe(*l.specs, true)
+}
+
+// Set adds receivers. It never fails, because pflag would quote the secrets; the node checks them.
+// The file's receivers arrive as JSON, so that their values may have commas.
+func (l receiverList) Set(text string) error {
+	var specs []receivers.Spec
+	if json.Unmarshal([]byte(text), &specs) != nil {
+		specs = parseReceivers(text)
+	}
+	*l.specs = append(*l.specs, specs...)
+	return nil
+}
+
+// GetSlice, Replace and Append let a reload copy the receivers with their secrets.
+func (l receiverList) GetSlice() []string { return []string{encodeReceivers(*l.specs)} }
+
+func (l receiverList) Replace(texts []string) (err error) {
+	*l.specs = nil
+	for _, text := range texts {
+		err = errors.Join(err, l.Set(text))
+	}
+	return err
+}
+
+func (l receiverList) Append(text string) error { return l.Set(text) }
+
+func encodeReceivers(specs []receivers.Spec) string {
+	text, _ := json.Marshal(specs) // never fails
+	return string(text)
+}
+
+func parseReceivers(text string) (specs []receivers.Spec) {
+	for receiver := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ';' || r == '\n' }) {
+		if strings.TrimSpace(receiver) == "" {
+			continue
+		}
+		var spec receivers.Spec
+		for word := range strings.SplitSeq(receiver, ",") {
+			key, value, ok := strings.Cut(strings.TrimSpace(word), "=")
+			if !ok {
+				key = "" // the word may be a part of a secret
+			}
+			spec = append(spec, [2]string{flagName(key), value})
+		}
+		specs = append(specs, spec)
+	}
+	return specs
+}
+
+// formatReceivers turns one receiver in YAML, or a list of them, into the text that receiverList.Set parses.
+func formatReceivers(n *yaml.Node) (string, bool) {
+	var specs []receivers.Spec
+	for _, item := range itemsOf(n) {
+		if item.Kind == yaml.ScalarNode {
+			specs = append(specs, parseReceivers(item.Value)...)
+			continue
+		}
+		if item.Kind != yaml.MappingNode {
+			return "", false
+		}
+		var spec receivers.Spec
+		for pair := range slices.Chunk(item.Content, 2) {
+			values := itemsOf(pair[1])
+			if len(values) == 0 || slices.ContainsFunc(values, func(v *yaml.Node) bool { return v.Kind != yaml.ScalarNode }) {
+				return "", false
+			}
+			for _, value := range values {
+				spec = append(spec, [2]string{flagName(pair[0].Value), value.Value})
+			}
+		}
+		specs = append(specs, spec)
+	}
+	return encodeReceivers(specs), true
+}
+
+// itemsOf returns the items of a list, or else the node itself.
+func itemsOf(n *yaml.Node) []*yaml.Node {
+	if n.Kind == yaml.SequenceNode {
+		return n.Content
+	}
+	return []*yaml.Node{n}
+}
+
+// TestReceivers sends a test message to each receiver, and prints the results. It starts no node.
+func (s *Server) TestReceivers(ctx context.Context, out io.Writer) error {
+	list, err := receivers.Parse(s.Node.Notify)
+	if err != nil {
+		return exit.Usagef("notify: %w", err)
+	}
+	if len(list) == 0 {
+		return exit.Usagef("there is no receiver to test: name the node's file with --config, or a receiver with --notify")
+	}
+	for _, r := range list {
+		if failure := r.SendTest(ctx, s.Node.NodeID); failure != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", r.Name, failure))
+		} else {
+			fmt.Fprintf(out, "%s: %s has accepted the test.\n", r.Name, r.Host())
+		}
+	}
+	return err
+}
