@@ -9,10 +9,10 @@ const (
 
 // The statuses of a service, the worst first. Later releases may add more.
 const (
-	StatusDown      = "down"      // no instance is alive, and the last ones died, are critical or are held
-	StatusDegraded  = "degraded"  // some instances are alive, and others are missing, critical or held
+	StatusDown      = "down"      // an incident is open or a lease is held, and no instance is alive
+	StatusDegraded  = "degraded"  // likewise, but some instances are alive
 	StatusStopped   = "stopped"   // no instance is alive: the last ones left or are draining
-	StatusRecovered = "recovered" // instances died, were critical or were held within the window, and are back or replaced
+	StatusRecovered = "recovered" // an incident or a hold ended within the window
 	StatusOK        = "ok"
 )
 
@@ -25,7 +25,7 @@ type Counts struct {
 	Draining int `json:"draining"` // without the critical ones
 	Critical int `json:"critical"` // draining because a check is critical
 	Held     int `json:"held"`
-	Missing  int `json:"missing"` // died, and neither came back nor was replaced
+	Missing  int `json:"missing"` // that the open incidents still need
 }
 
 // StatusCounts has the numbers of services in each status.

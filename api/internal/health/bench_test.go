@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -42,7 +43,8 @@ func BenchmarkSummarize(b *testing.B) {
 	for _, services := range []int{300, leases / 3} {
 		fleet := sync.OnceValues(func() (*world, *Summary) { // only for the cases that run
 			w := newFleet(b, leases, services)
-			return w, Summarize(w.view, nil)
+			w.wait(minute)
+			return w, w.summarize(nil)
 		})
 		b.Run(fmt.Sprintf("services=%d/summary", services), func(b *testing.B) {
 			w, s := fleet()
@@ -53,17 +55,23 @@ func BenchmarkSummarize(b *testing.B) {
 					began := time.Now()
 					w.view(f)
 					views = append(views, time.Since(began))
-				}, nil)
+				}, w.incidents.Snapshot, nil)
 			}
 			slices.Sort(views)
 			b.ReportMetric(float64(views[len(views)*99/100].Microseconds()), "p99-µs/view")
 			b.ReportMetric(float64(s.Pause().Milliseconds()), "pause-ms")
 		})
+		b.Run(fmt.Sprintf("services=%d/incidents", services), func(b *testing.B) { // only they have changed
+			w, s := fleet()
+			for b.Loop() {
+				Summarize(w.view, func() *ledger.Snapshot { return new(*s.incidents) }, s)
+			}
+		})
 		b.Run(fmt.Sprintf("services=%d/page", services), func(b *testing.B) {
 			w, s := fleet()
 			for b.Loop() {
 				o, _ := s.Overview("default", s.Window(w.now-hour, w.now), nil, Page{Limit: wire.DefaultLimit})
-				if live(o.Counts) != leases || o.Deaths != leases/3 || o.Counts.Missing != 0 {
+				if live(o.Counts) != leases || o.Deaths != leases/3 {
 					b.Fatalf("%+v", o)
 				}
 			}

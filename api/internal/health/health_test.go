@@ -3,9 +3,12 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -23,11 +26,10 @@ func TestStatusesWithinTheHour(t *testing.T) {
 		{name: "some came back", script: "up a b c; 1h; expire a b c; 1m; up d", want: "web degraded 1-2"},
 		{name: "healed before the window", script: "up a; 1h; expire a; 1m; up a; 61m", want: "web ok 1"},
 		{name: "died before the window and healed in it", script: "up a; 1h; expire a; 2h; up b; 1m", want: "web recovered 1"},
-		{name: "evicted and replaced", script: "up a b; 1h; evict a; 10s; up c", want: "web recovered 2"},
-		{name: "a surge before the death", script: "up a b; 1h; up c; 30s; expire a", want: "web recovered 2"},
-		{name: "a surge makes up for one death", script: "up a b; 1h; up c; 30s; expire a b", want: "web degraded 1-1"},
+		{name: "evicted and replaced", script: "up a b; 1h; evict a; 10s; up c; 1m", want: "web recovered 2"},
+		{name: "a surge before the death", script: "up a b; 1h; up c; 30s; expire a; 1m", want: "web degraded 2-1"},
 		{name: "a scale-up long before the death", script: "up a b; 1h; up c; 10m; expire a", want: "web degraded 2-1"},
-		{name: "a young instance is replaced before it expires", script: "up a; 3s; beat a; 2s; up b; 8s; expire a", want: "web recovered 1"},
+		{name: "a young instance is replaced before it expires", script: "up a; 3s; beat a; 2s; up b; 8s; expire a; 1m", want: "web recovered 1"},
 		{name: "a rolling deploy with a surge", script: "up a b; 1h; up c; drain a; 9s; leave a; up d; 9s; leave b", want: "web ok 2"},
 		{name: "a crash in a deploy with a surge", script: "up a b; 1h; up c; 9s; leave a; fail b", want: "web degraded 1-1"},
 		{name: "a crash in a deploy without a surge", script: "up a b; 1h; leave a; 9s; up c; fail b", want: "web degraded 1-1"},
@@ -35,36 +37,35 @@ func TestStatusesWithinTheHour(t *testing.T) {
 		{name: "a takeover replaces no other", script: "up a b; 1h; fail b; 1s; up a", want: "web degraded 1-1"},
 		{name: "a takeover by another service", script: "up a; 1h; up api/a", want: "web stopped 0, api ok 1"},
 		{name: "a scale-down after an outage", script: "up a b c; 1h; expire a b; 1m; up d e; 2h; leave c d", want: "web ok 1"},
-		{name: "a scale-down instead of a replacement", script: "up a b c; 1h; expire a; 10m; leave b; 2h", want: "web ok 1"},
-		{name: "a survivor stops", script: "up a b c d; 1h; expire a b; 10m; leave c; 10m", want: "web degraded 1-1"},
-		{name: "a survivor has just stopped", script: "up a b c; 1h; expire a; 10m; leave b; 1m", want: "web degraded 1-1"},
+		{name: "a scale-down instead of a replacement", script: "up a b c; 1h; expire a; 10m; leave b; 2h", want: "web degraded 1-2"},
+		{name: "a survivor stops", script: "up a b c d; 1h; expire a b; 10m; leave c; 10m", want: "web degraded 1-3"},
 		{name: "a survivor restarts", script: "up a b c; 1h; expire a b; 10m; leave c; 5s; up c; 10m", want: "web degraded 1-2"},
 		{name: "a survivor restarts at once", script: "up a b; 1h; expire a; 30s; leave b; 5s; up c; 10m", want: "web degraded 1-1"},
-		{name: "all are restarted", script: "up a b c; 1h; expire a b; 10m; leave c; 5s; up a b c", want: "web recovered 3"},
+		{name: "all are restarted", script: "up a b c; 1h; expire a b; 10m; leave c; 5s; up a b c; 2s", want: "web recovered 3"},
 		{name: "a successor that left replaces none", script: "up a; 1h; up b; 5s; leave b; 10s; fail a", want: "web down 0-1"},
-		{name: "a clean leave amid deaths", script: "up a b c; 1h; expire a b; 5s; leave c; 2h", want: "web down 0-2"},
+		{name: "a clean leave amid deaths", script: "up a b c; 1h; expire a b; 5s; leave c; 2h", want: "web down 0-3"},
 		{name: "all left", script: "up a b; 1m; leave a b; 3h", want: "web stopped 0"},
 		{name: "a worker without an address left", script: "run a; 2h; beat a; 1s; leave a; 3h", want: "web stopped 0", needsEvents: true},
 		{name: "all drain", script: "run a; 1h; drain a; 1h", want: "web stopped 0"},
 		{name: "one drains", script: "up a b; 1h; drain a", want: "web ok 1"},
 		{name: "one is critical", script: "up a b; 1h; critical a", want: "web degraded 1"},
 		{name: "all are critical", script: "up a; 1h; critical a; 2h", want: "web down 0"},
-		{name: "a check passes again", script: "up a b; 1h; critical a; 9s; pass a", want: "web recovered 2", needsEvents: true},
+		{name: "a check passes again", script: "up a b; 1h; critical a; 9s; pass a; 2s", want: "web recovered 2", needsEvents: true},
 		{name: "a new instance is critical until it is ready", script: "up a; 1h; unready b; 9s; pass b; leave a", want: "web ok 1"},
 		{name: "held", script: "up a b; 1h; hold a b", want: "web down 0"},
-		{name: "replaced while held", script: "up a; 1h; hold a; 1m; up b; 1m; expire a", want: "web recovered 1"},
+		{name: "replaced while held", script: "up a; 1h; hold a; 1m; up b; 1m; expire a; 1m", want: "web recovered 1", needsEvents: true},
 		{name: "another cron job replaces none", script: "ping cron/a cron/b; 1h; fail a; 1m; ping cron/c", want: "cron degraded 2-1"},
 		{name: "a cron job died five days ago", script: "ping cron/a cron/b; 1h; expire a; 120h", want: "cron degraded 1-1"},
 		{name: "a dead cron job is retired", script: "ping cron/a cron/b; 1h; fail a; 120h; ping cron/a; leave a; 61m", want: "cron ok 1"},
 		{name: "the last cron job is retired", script: "ping cron/a; 2h; fail a; 120h; ping cron/a; leave a; 61m", want: ""},
 		{name: "a dead cron job became a daemon and left", script: "ping cron/a; fail a; 1h; up a; leave a; 25h", want: ""},
-		{name: "a cron job returns", script: "ping cron/a cron/b; 1h; fail a; 1m; ping cron/a", want: "cron recovered 2"},
-		{name: "a cron job returns in another service", script: "ping cron/a cron/b; 1h; fail a; 1m; ping daily/a", want: "cron recovered 1, daily ok 1"},
+		{name: "a cron job returns", script: "ping cron/a cron/b; 1h; fail a; 1m; ping cron/a; 2s", want: "cron recovered 2"},
+		{name: "a cron job returns in another service", script: "ping cron/a cron/b; 1h; fail a; 1m; ping daily/a; 2s", want: "cron recovered 1, daily ok 1"},
 		{name: "an id without a service", script: "run /a; 1h; expire a; 1m; run /b", want: " degraded 1-1"},
-		{name: "an id without a service returns", script: "run /a; 1h; expire a; 1m; run /a", want: " recovered 1"},
+		{name: "an id without a service returns", script: "run /a; 1h; expire a; 1m; run /a; 2s", want: " recovered 1"},
 		{name: "an id without a service left", script: "up /a /b; 2h; leave a b", want: ""},
 		{name: "an id with colons is no contender", script: "run /00:1b:44:11:3a:b7; 1h; expire 00:1b:44:11:3a:b7", want: " down 0-1"},
-		{name: "a contender crashed", script: "contend job:host-abcdefg234; 1h; fail job:host-abcdefg234", want: ""},
+		{name: "a contender crashed", script: "contend /job:host-abcdefg234; 1h; fail job:host-abcdefg234", want: " down 0-1"},
 		{name: "devices come last", script: "up x; device chat/a chat/b gone/c; 1h; expire a c", want: "web ok 1, chat ok 1"},
 		{name: "a device replaces no instance", script: "up a; 1h; expire a; device b", want: "web down 0-1"},
 		{name: "children die with their parent", script: "up hub; child meter/a meter/b; 1h; expire hub; 0s; 1s", want: "meter down 0-2, web down 0-1"},
@@ -72,24 +73,46 @@ func TestStatusesWithinTheHour(t *testing.T) {
 		{name: "jobs are listed briefly", script: "run j/a; 1m; leave a; 16m", want: ""},
 		{name: "a job failed", script: "run j/a; 1m; leave a; 1h; run j/b; 1m; fail b; 2h", want: "j down 0-1"},
 		{name: "a job failed and ran again", script: "run j/a; 1m; fail a; 1m; run j/b; 1m; leave b", want: "j recovered 0"},
+		{name: "one of three crashes and a second is stopped", script: "up a b c; 1h; fail a; 10m; leave b; 10m", want: "web degraded 1-2"},
+		{name: "a replacement has yet to last", script: "up a b; 1h; fail a; 5s; up c; 5s", want: "web degraded 2"},
+		{name: "a death is dismissed", script: "up a b; 1h; fail a; dismiss all; 1s", want: "web ok 1"},
+		{name: "the last death is dismissed", script: "up a; 1h; fail a; dismiss all; 1s", want: "web stopped 0"},
+		{name: "a dead job is dismissed", script: "ping cron/a; 1h; fail a; dismiss all; 16m", want: ""},
+		{name: "a critical check is dismissed", script: "up a b; 1h; critical a; dismiss all; 1s", want: "web ok 1"},
+		{name: "an expected service never had a lease", script: "expect service/api; 1m", want: "api down 0-2"},
+		{name: "an expected service is short", script: "up a b; expect service/web; 1h; leave a; 1m", want: "web degraded 1-1"},
+		{name: "an expected id is part of a minimum", script: "up a b; expect service/web instance/a; 1h; fail a; 1m", want: "web degraded 1-1"},
+		{name: "an expected machine never came", script: "expect machine/db1; 1m", want: "rollcall-agent down 0-1"},
+		{name: "another machine replaces none", script: "up rollcall-agent/agent:db1; 1h; expire agent:db1; up rollcall-agent/agent:db2; 1h", want: "rollcall-agent degraded 1-1"},
+		{name: "a standby has the lock", script: "contend /job:a-abcdefg234 /job:b-abcdefg234; 1h; fail job:a-abcdefg234; 1m", want: " recovered 1"},
 		{name: "a restore keeps the dead", script: "up a b; 1h; expire a; 1m; restore", want: "web degraded 1-1"},
-		{name: "a replacement after a restore", script: "up a b; 1h; expire a; 1m; restore; 1s; up c", want: "web recovered 2"},
+		{name: "a replacement after a restore", script: "up a b; 1h; expire a; 1m; restore; 1s; up c; 1m", want: "web recovered 2"},
 		{name: "the clock steps back", script: "up a; 1h; expire a; 1m; -5h; up b; 1m", want: "web recovered 1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			const events = 400
-			w := newWorld(t, registry.Retention{EventMax: events})
-			w.play(c.script)
-			for _, when := range []string{"with events", "without events"} {
-				o, rows := w.overview(hour)
-				if got := describe(rows); got != c.want {
-					t.Errorf("%s: %q, want %q", when, got, c.want)
+			for _, how := range []string{"replicated", "evaluated locally", "inferred from end records"} {
+				w := newWorld(t, registry.Retention{EventMax: events})
+				if how == "replicated" {
+					w.replicate()
+				} else if strings.Contains(c.script, "dismiss") || strings.Contains(c.script, "expect") || how == "inferred from end records" && c.needsEvents {
+					continue
 				}
-				if got := countRows(rows); got != o.Statuses {
-					t.Errorf("%s: the rows have %+v, the totals %+v", when, got, o.Statuses)
-				}
-				if w.pushOut(events); c.needsEvents {
-					break
+				w.play(c.script)
+				for _, when := range []string{"with events", "without events"} {
+					if how == "inferred from end records" || when == "without events" {
+						w.pushOut(events)
+					}
+					o, rows := w.overview(hour)
+					if got := describe(rows); got != c.want {
+						t.Errorf("%s, %s: %q, want %q", how, when, got, c.want)
+					}
+					if got := countRows(rows); got != o.Statuses {
+						t.Errorf("%s, %s: the rows have %+v, the totals %+v", how, when, got, o.Statuses)
+					}
+					if c.needsEvents {
+						break
+					}
 				}
 			}
 		})
@@ -138,11 +161,11 @@ func TestAvailabilityCountsObservedTime(t *testing.T) {
 }
 
 func TestOutagesAreLimited(t *testing.T) {
-	w := newWorld(t, registry.Retention{})
+	w := newWorld(t, registry.Retention{EventMS: 100 * hour})
 	for range 150 {
-		w.play("up a; 1s; fail a; 1s")
+		w.play("up a; 31m; fail a; 1s")
 	}
-	a, row := w.availability("web", hour)
+	a, row := w.availability("web", 100*hour)
 	if len(a.Outages) != wire.DefaultLimit || a.OutageCount != 150 || a.Outages[0].To != 0 || row.Deaths != 150 {
 		t.Errorf("%d of %d outages, %d deaths, the first %+v", len(a.Outages), a.OutageCount, row.Deaths, a.Outages[0])
 	}
@@ -150,7 +173,7 @@ func TestOutagesAreLimited(t *testing.T) {
 
 func TestExamplesNeedAttention(t *testing.T) {
 	w := newWorld(t, registry.Retention{})
-	w.play("up" + ids("w#", 9) + " old/a old/b back/c fine/d; 1h; critical w8 w7 w6 w5; fail w0 w1 w2 c; up w1 back/e; leave a b")
+	w.play("up" + ids("w#", 9) + " old/a old/b back/c fine/d; 1h; critical w8 w7 w6 w5; fail w0 w1 w2 c; up w1 back/e; leave a b; 1m")
 	_, rows := w.overview(hour)
 	var got []string
 	for _, r := range rows {
@@ -163,9 +186,9 @@ func TestExamplesNeedAttention(t *testing.T) {
 
 func TestPagesAndFilters(t *testing.T) {
 	w := newWorld(t, registry.Retention{})
-	w.play("up" + ids("s#/s#", 6) + "; 1h; fail s4; 1s; fail s5 s1; up s1/s1; leave s2")
+	w.play("up" + ids("s#/s#", 6) + "; 1h; fail s4; 1s; fail s5 s1; up s1/s1; leave s2; 2s")
 	w.pushOut(1)
-	s := Summarize(w.view, nil)
+	s := w.summarize(nil)
 	window := s.Window(w.now-hour, w.now)
 	for want, page := range map[string]func() (wire.Overview, []Row){
 		"s5 down 0-1, s4 down 0-1": func() (wire.Overview, []Row) { return s.Overview("default", window, nil, Page{0, 2}) },
@@ -184,29 +207,78 @@ func TestPagesAndFilters(t *testing.T) {
 	}
 }
 
-func TestOnlyChangesOfLeasesNeedANewSummary(t *testing.T) {
+func TestOnlyChangesOfLeasesNeedANewCensus(t *testing.T) {
 	w := newWorld(t, registry.Retention{EventMS: hour, CertificateMS: 2 * hour})
+	w.replicate()
 	w.play("up a b; fail b")
-	last := Summarize(w.view, nil)
+	last := w.summarize(nil)
 	for _, step := range []struct {
-		script  string
-		changes bool
+		script          string
+		summary, census bool
 	}{
-		{"1m; beat a", false},
-		{"1h", true},
-		{"1m", false},
-		{"1h", true},
-		{"drain a", true},
-		{"up c d; 1h; fail c; 5m; leave d", true},
-		{"1m", false},
-		{"2m", true},
-		{"1m", false}, // a scale-down
+		{"1m; beat a", false, false},
+		{"1h", true, true},
+		{"1m", false, false},
+		{"dismiss all", true, false},
+		{"1h", true, true},
+		{"drain a", true, true},
 	} {
 		w.play(step.script)
-		s := Summarize(w.view, last)
-		if (s != last) != step.changes {
-			t.Errorf("after %q: a new summary is %v", step.script, s != last)
+		s := w.summarize(last)
+		if (s != last) != step.summary || (s.replay != last.replay) != step.census {
+			t.Errorf("after %q: a new summary is %v, a new census %v", step.script, s != last, s.replay != last.replay)
 		}
 		last = s
+	}
+}
+
+func TestDeadJobOutlastsItsRecords(t *testing.T) {
+	w := newWorld(t, registry.Retention{EventMS: hour, CertificateMS: hour})
+	w.replicate()
+	w.play("ping cron/a; 1h; expire a")
+	died := wire.Time(w.now)
+	w.play("48h")
+	a, row := w.availability("cron", hour)
+	if describe([]Row{row}) != "cron down 0-1" || row.StatusSince != died || row.DownMS != hour || !slices.Equal(row.Examples, []string{"a"}) {
+		t.Errorf("%+v", row)
+	}
+	if len(a.Outages) != 1 || a.Outages[0].From != died || a.Outages[0].To != 0 {
+		t.Errorf("%+v", a.Outages)
+	}
+}
+
+func TestDeathIsNoStopBeforeTheLeaderHasEvaluatedIt(t *testing.T) {
+	w := newWorld(t, registry.Retention{})
+	w.replicate()
+	w.play("up a; 1h")
+	w.apply(w.command("fail", "a"))
+	if _, rows := w.overview(hour); describe(rows) != "web down 0-1" {
+		t.Error(describe(rows))
+	}
+}
+
+func TestServicesBeyondTheLimitOfIncidentsAreDown(t *testing.T) {
+	const services = incident.DefaultMaxOpenPer + 20
+	w := newWorld(t, registry.Retention{})
+	w.replicate()
+	w.play("up" + ids("s#/s#", services) + "; 1h; fail" + ids("s#", services))
+	if o, _ := w.overview(hour); o.Statuses != (wire.StatusCounts{Down: services}) {
+		t.Errorf("%+v", o.Statuses)
+	}
+	w.play("dismiss all")
+	if o, _ := w.overview(hour); o.Statuses.Down != 0 {
+		t.Errorf("after a dismissal: %+v", o.Statuses)
+	}
+}
+
+func TestOutageBeginsWithTheDeathThoughItsIncidentIsLate(t *testing.T) {
+	w := newWorld(t, registry.Retention{})
+	w.play("up a b; 1h; fail a; 1m")
+	late := w.incidents.Snapshot().Open[0].Clone()
+	late.Since += 20
+	s := Summarize(w.view, func() *ledger.Snapshot { return &ledger.Snapshot{Open: []*incident.Incident{late}} }, nil)
+	a, _, _ := s.Availability("default", "web", s.Window(0, w.now))
+	if want := (wire.Outage{From: late.Since - 20, Before: 2, Fewest: 1, Deaths: 1}); len(a.Outages) != 1 || a.Outages[0] != want {
+		t.Errorf("%+v, want %+v", a.Outages, want)
 	}
 }

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 
@@ -27,8 +28,8 @@ type Row struct {
 // last entry, whose time comes from the leader's clock.
 func (s *Summary) Window(since, now int64) wire.Window {
 	w := wire.Window{Since: wire.Time(since), Until: wire.Time(max(now, s.wall))}
-	if s.keptSince > since {
-		w.KeptSince = wire.Time(s.keptSince)
+	if s.replay.keptSince > since {
+		w.KeptSince = wire.Time(s.replay.keptSince)
 	}
 	return w
 }
@@ -44,7 +45,7 @@ func (s *Summary) Overview(ns string, w wire.Window, statuses []string, p Page) 
 	if n == nil {
 		return o, nil
 	}
-	o.Counts, o.Deaths, o.Statuses = n.counts, countSince(n.deaths, w), n.countStatuses(w)
+	o.Counts, o.Deaths, o.Statuses = n.counts, countSince(n.deaths, int64(w.Since)), n.countStatuses(w)
 	lists := [...][][]*service{{n.down}, {n.degraded}, {n.stopped, n.listedJobs(w)}, {n.recovered(w)}, {n.byName}}
 	for i, status := range Statuses {
 		if len(statuses) > 0 && !slices.Contains(statuses, status) {
@@ -70,34 +71,57 @@ func (s *Summary) Overview(ns string, w wire.Window, statuses []string, p Page) 
 // Availability returns the outages of a service, or false if nothing is known of it.
 func (s *Summary) Availability(ns, name string, w wire.Window) (a wire.Availability, row Row, known bool) {
 	n := s.namespaces[ns]
-	if n == nil || n.services[name] == nil {
+	if n == nil || n.services[name] == nil && n.judged[name] == nil {
 		return a, row, false
 	}
-	svc := n.services[name]
+	svc := cmp.Or(n.judged[name], n.services[name])
 	a = wire.Availability{Window: w, Outages: []wire.Outage{}}
-	for i := svc.countOutages() - 1; i >= 0; i-- {
-		o := svc.outages[i]
+	for _, o := range slices.Backward(svc.outages(int64(w.Until))) {
 		if o.To != 0 && o.To < w.Since {
 			break
 		}
-		if !o.trouble && svc.isJob() {
-			continue
-		}
-		if o.To == 0 && svc.alive == 0 {
-			o.DownMS += int64(w.Until) - svc.now
-		}
 		if a.OutageCount++; a.OutageCount <= wire.DefaultLimit {
-			a.Outages = append(a.Outages, o.Outage)
+			a.Outages = append(a.Outages, o)
 		}
 	}
 	return a, svc.row(w), true
 }
 
-func (s *service) countOutages() int {
-	if s.past == nil {
-		return 0
+// outages returns the times of trouble, and the other times without an alive instance, oldest first.
+func (s *service) outages(until int64) (list []wire.Outage) {
+	for i, before := 0, 0; i < len(s.points); before = int(s.points[i-1].alive) {
+		first := s.points[i]
+		if i++; !first.trouble && (first.alive > 0 || s.isJob()) {
+			continue
+		}
+		o := wire.Outage{From: wire.Time(first.at), Before: before, Fewest: int(first.alive)}
+		to := first.at
+		for p := first; ; p, i = s.points[i], i+1 {
+			if to = until; i < len(s.points) {
+				to = s.points[i].at
+			}
+			if o.Fewest = min(o.Fewest, int(p.alive)); p.alive == 0 {
+				o.DownMS += to - p.at
+			}
+			if i == len(s.points) {
+				break
+			}
+			if next := s.points[i]; next.trouble != first.trouble || !next.trouble && next.alive > 0 {
+				o.To = wire.Time(to)
+				break
+			}
+		}
+		if s.past != nil {
+			o.Deaths = countSince(s.deaths, first.at)
+			if o.To != 0 {
+				o.Deaths -= countSince(s.deaths, max(to, first.at+1))
+			}
+		}
+		if o.To == 0 || o.Deaths > 0 || o.Fewest < o.Before || to-first.at > startupMS {
+			list = append(list, o)
+		}
 	}
-	return len(s.outages)
+	return list
 }
 
 // Namespaces returns one page of the namespaces that are named, or of all if none is.
@@ -136,7 +160,7 @@ func (n *namespace) recovered(w wire.Window) []*service {
 	return n.healed[:sort.Search(len(n.healed), func(i int) bool { return !n.healed[i].hasRecovered(w) })]
 }
 
-// hasRecovered reports whether a service without trouble had some within a window.
+// hasRecovered reports whether a service without trouble has recovered from some within a window.
 func (s *service) hasRecovered(w wire.Window) bool {
 	return s.past != nil && s.troubleAt != 0 && s.troubleAt >= int64(w.Since)
 }
@@ -150,8 +174,8 @@ func (n *namespace) listedJobs(w wire.Window) (list []*service) {
 	return list
 }
 
-func countSince(times []int64, w wire.Window) int {
-	before, _ := slices.BinarySearch(times, int64(w.Since))
+func countSince(times []int64, since int64) int {
+	before, _ := slices.BinarySearch(times, since)
 	return len(times) - before
 }
 
@@ -162,7 +186,7 @@ func (s *service) row(w wire.Window) Row {
 	} else {
 		s.measure(w, &r.ServiceHealth)
 	}
-	calm := s.status == wire.StatusOK || s.status == wire.StatusStopped && s.isJob()
+	calm := r.Status == wire.StatusOK || s.status == wire.StatusStopped && s.isJob()
 	switch {
 	case calm && s.hasRecovered(w):
 		r.Status, r.StatusSince = wire.StatusRecovered, wire.Time(s.troubleAt)
@@ -170,7 +194,7 @@ func (s *service) row(w wire.Window) Row {
 		r.Status = wire.StatusOK
 	}
 	if s.past != nil {
-		r.Deaths, r.LastDeathEpoch, r.Examples = countSince(s.deaths, w), s.lastDeath, s.examples(r.Status)
+		r.Deaths, r.LastDeathEpoch, r.Examples = countSince(s.deaths, int64(w.Since)), s.lastDeath.epoch, s.examples(r.Status)
 	}
 	return r
 }
@@ -195,7 +219,7 @@ func (s *service) measure(w wire.Window, h *wire.ServiceHealth) {
 		if i+1 < len(s.points) {
 			to = s.points[i+1].at
 		}
-		if p.idle && s.isJob() {
+		if p.alive == 0 && !p.trouble && s.isJob() {
 			continue
 		}
 		from := max(p.at, start)

@@ -1,32 +1,28 @@
 // Package health says how the services of a replica are doing, and how they did. It replays the kept
-// end records and events once, into a Summary that serves requests about any namespace and any
-// span of time. docs/reference/http.md has the rules.
+// end records and events once, and adds the incidents, which say what is wrong. The resulting Summary
+// serves requests about any namespace and any span of time. docs/reference/http.md has the rules.
 package health
 
 import (
 	"cmp"
-	"math"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/incident/evaluator"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 )
-
-// View calls its argument with a locked replica.
-type View func(func(r *registry.Replica, mono time.Duration))
 
 // Summary is the health of all services at one revision. It does not change.
 type Summary struct {
 	records, services int // how many were read
 
-	mark       registry.CensusMark
+	replay     *replay
+	incidents  *ledger.Snapshot
 	wall       int64 // of the last entry
-	validUntil int64 // the wall time after which a status may change without an event
-	keptSince  int64 // the time after which all events are kept; 0 if none was dropped
 	namespaces map[string]*namespace
 	ordered    []*namespace // those that clients can name, with trouble first
 }
@@ -35,10 +31,12 @@ type namespace struct {
 	name      string
 	keptSince int64
 	services  map[string]*service
-	absent    map[string]*absence // by id; only during the replay
+	all       []*service // by name
+	deaths    []int64    // in order
 
+	// A replay leaves the rest empty.
+	judged map[string]*service // copies of the services that are or were in trouble, with their incidents
 	counts wire.Counts
-	deaths []int64 // in order
 
 	// A service is in at most one of these lists.
 	down, degraded, stopped []*service // the latest change first
@@ -62,44 +60,27 @@ func (s *Summary) Pause() time.Duration {
 	return max(minPause, time.Duration(s.records)*pausePerRecord+time.Duration(s.services)*pausePerService)
 }
 
-// maxRestarts is how often a census may start over before it is taken in one view. That takes a
-// log of events so short that it turns over between two steps.
-const maxRestarts = 3
-
-// Summarize reads a replica in short steps. It returns last, which may be nil, if the replica has
-// not changed since.
-func Summarize(view View, last *Summary) *Summary {
+// Summarize reads a replica in short steps. It reuses what is still true of last, which may be nil,
+// and returns last if neither the leases nor the incidents have changed.
+func Summarize(view ledger.View, incidents func() *ledger.Snapshot, last *Summary) *Summary {
+	s := new(Summary)
 	var mark registry.CensusMark
-	var wall int64
-	view(func(r *registry.Replica, _ time.Duration) { mark, wall = r.CensusMark(), r.LastWall() })
-	if last != nil && last.mark == mark && wall <= last.validUntil {
+	view(func(r *registry.Replica, _ time.Duration) { mark, s.wall = r.CensusMark(), r.LastWall() })
+	if last != nil && last.replay.mark == mark {
+		s.replay = last.replay
+	} else {
+		c := evaluator.TakeCensus(view)
+		s.replay, s.wall, s.records = newReplay(c), c.Wall, len(c.Leases)+len(c.Events)
+		for _, ends := range c.Ends {
+			s.records += 2 * len(ends)
+		}
+	}
+	if s.incidents = incidents(); last != nil && last.replay == s.replay && last.incidents == s.incidents {
 		return last
 	}
-	c := registry.NewCensus(mark)
-	for done, restarts := false, 0; !done; runtime.Gosched() { // renewals go first
-		view(func(r *registry.Replica, _ time.Duration) {
-			var restarted bool
-			if done, restarted = c.Step(r); restarted {
-				restarts++
-			}
-			for restarts >= maxRestarts && !done {
-				done, _ = c.Step(r)
-			}
-		})
-	}
-	c.Finish()
-	s := &Summary{mark: c.Mark, wall: c.Wall, validUntil: math.MaxInt64, namespaces: make(map[string]*namespace)}
-	r := replay{Census: c, summary: s}
-	r.correctTimes()
-	r.run()
-	s.records = len(c.Leases) + len(c.Events) + 2*len(r.ends)
+	s.judge()
 	for _, n := range s.namespaces {
-		s.services += len(n.services)
-		for _, svc := range n.byName {
-			if svc.scaleDown(s.wall); svc.past != nil && svc.gaps > 0 {
-				s.validUntil = min(s.validUntil, svc.gapsEnd)
-			}
-		}
+		s.services += len(n.all)
 		if n.finish(); !catalog.IsRecordNS(n.name) {
 			s.ordered = append(s.ordered, n)
 		}
@@ -114,10 +95,9 @@ func compareNamespaces(a, b *namespace) int {
 
 // finish sorts the services into their lists.
 func (n *namespace) finish() {
-	all := n.byName
-	n.byName, n.absent = nil, nil
-	for _, s := range all {
-		s.finish()
+	var guests []*service
+	for _, s := range n.all {
+		s = cmp.Or(n.judged[s.name], s)
 		addCounts(&n.counts, s.counts)
 		addCounts(&n.counts, s.guests)
 		switch {
@@ -130,6 +110,8 @@ func (n *namespace) finish() {
 		default:
 			if s.isFinished() {
 				n.jobs = append(n.jobs, s)
+			} else if s.isPresent() && s.showsGuests() {
+				guests = append(guests, s)
 			} else if s.isPresent() {
 				n.byName = append(n.byName, s)
 			}
@@ -149,13 +131,7 @@ func (n *namespace) finish() {
 		}
 		n.healedByName = append(n.healedByName, present)
 	}
-	sortServices(n.byName, func(s *service) int64 {
-		if s.showsGuests() {
-			return 0
-		}
-		return 1
-	})
-	slices.Sort(n.deaths)
+	n.byName = append(n.byName, guests...)
 }
 
 // sortServices sorts by rank, the highest first, and then by name.
@@ -189,7 +165,7 @@ func (s *service) isPresent() bool { return live(s.counts)+live(s.guests) > 0 }
 
 // showsGuests reports whether the service has nothing to show but its guests.
 func (s *service) showsGuests() bool {
-	return !s.known || s.isJob() && s.status == wire.StatusStopped && live(s.counts) == 0 && live(s.guests) > 0
+	return !s.known && !s.inTrouble() || s.isJob() && s.status == wire.StatusStopped && live(s.counts) == 0 && live(s.guests) > 0
 }
 
 func addCounts(sum *wire.Counts, c wire.Counts) {

@@ -1,12 +1,16 @@
 package health
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident/evaluator"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -19,14 +23,35 @@ const (
 type world struct {
 	testing.TB
 	*registry.Replica
-	now int64
+	now       int64
+	incidents *evaluator.Source
+	leader    *evaluator.Leader // nil if the incidents are not replicated
 }
 
 func newWorld(t testing.TB, keep registry.Retention) *world {
 	w := &world{TB: t, Replica: registry.NewReplica("n1"), now: dawn}
 	w.apply(&registry.Serve{Term: 1, ClusterID: "c", Retention: keep}, &registry.SetRules{Level: registry.LatestRules, FirstRevision: registry.FirstRevision(dawn)})
+	w.incidents = evaluator.NewSource(w.view, 0)
 	return w
 }
+
+// replicate has a leader commit the incidents after every step of a script.
+func (w *world) replicate() {
+	w.leader = evaluator.NewLeader(evaluator.Config{
+		Source: w.incidents, Term: func() uint64 { return 1 }, Failing: new(failing.Tasks),
+		Commit: func(_ context.Context, c registry.Command) (registry.Result, error) {
+			w.apply(c)
+			return registry.Result{}, nil
+		},
+	})
+}
+
+func (w *world) summarize(last *Summary) *Summary {
+	return Summarize(w.view, w.incidents.Snapshot, last)
+}
+
+// noIncidents is for tests of the replay alone.
+func noIncidents() *ledger.Snapshot { return new(ledger.Snapshot) }
 
 func (w *world) view(f func(*registry.Replica, time.Duration)) { f(w.Replica, 0) }
 
@@ -67,6 +92,9 @@ func (w *world) play(script string) {
 		for _, id := range words[1:] {
 			w.apply(w.command(words[0], id))
 		}
+		if w.leader != nil {
+			w.leader.Tick(w.Context())
+		}
 	}
 }
 
@@ -95,6 +123,10 @@ func (w *world) command(verb, name string) registry.Command {
 		grant.Draining, grant.Spec.Check = true, registry.CheckResult{Critical: true}
 	case "contend":
 		return &registry.Contend{Grant: *grant, Limit: 1}
+	case "dismiss":
+		return ledger.Dismiss(wire.Dismissal{At: wire.Time(w.now)}, w.incidents.Snapshot().Open...)
+	case "expect": // "service/web" needs two instances
+		return ledger.Declare("default", []wire.Expectation{{Subject: wire.Subject{Kind: service, Name: id}, Min: 2, CreatedAt: wire.Time(w.now)}}, nil)
 	case "beat":
 		return &registry.Renew{NS: "default", Beats: registry.Beats(nil).Append(l.Epoch, l.Seq+1)}
 	case "leave", "fail":
@@ -127,13 +159,13 @@ func (w *world) pushOut(events int) {
 }
 
 func (w *world) overview(spanMS int64) (wire.Overview, []Row) {
-	s := Summarize(w.view, nil)
+	s := w.summarize(nil)
 	return s.Overview("default", s.Window(w.now-spanMS, w.now), nil, Page{Limit: wire.MaxLimit})
 }
 
 func (w *world) availability(service string, spanMS int64) (wire.Availability, Row) {
 	w.Helper()
-	s := Summarize(w.view, nil)
+	s := w.summarize(nil)
 	a, row, known := s.Availability("default", service, s.Window(w.now-spanMS, w.now))
 	if !known {
 		w.Fatalf("%q is not known", service)

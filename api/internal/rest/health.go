@@ -37,7 +37,7 @@ func NewHealth(s *ops.Service, voters func() wire.Voters) *Health {
 	var last *health.Summary
 	h.summary.scan = func(node backend.Node) (*health.Summary, time.Duration) {
 		before := last
-		if last = health.Summarize(node.View, before); last == before {
+		if last = health.Summarize(node.View, s.Incidents.Snapshot, before); last == before {
 			return last, 0
 		}
 		return last, last.Pause()

@@ -63,7 +63,7 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 		f.engine.Start(from.Progress)
 		started()
 	}
-	for p := range pastOf(census) {
+	for p := range PastOf(census) {
 		if waiting && p.Revision > from.Revision {
 			start()
 		}
@@ -97,7 +97,7 @@ func (f *follower) catchUp() error {
 			return errLost
 		}
 		f.declare(f.declared(), f.stateOf) // after the events, so that it has every silence that came before them
-		var p past
+		var p Past
 		for _, e := range f.batch {
 			if err := f.feed(p.readEvent(e)); err != nil {
 				return err
@@ -121,9 +121,9 @@ func (f *follower) advance(now int64, wall wire.Time) error {
 
 // feed passes one change to the engine. The leases of people, and the records of the Consul API, are
 // no instances.
-func (f *follower) feed(p *past) error {
+func (f *follower) feed(p *Past) error {
 	if !catalog.IsRecordNS(p.NS) {
-		if err := f.advance(p.clusterMS, wire.Time(p.At)); err != nil {
+		if err := f.advance(p.ClusterMS, wire.Time(p.At)); err != nil {
 			return err
 		}
 		c := incident.Change{NS: p.NS, ID: p.ID, Before: leaseOf(&p.Before), After: leaseOf(&p.After)}
@@ -171,7 +171,7 @@ func endOf(c *registry.Change) incident.End {
 }
 
 // detailsOf decodes the whole record, which only failures need.
-func (f *follower) detailsOf(p *past, end incident.End) incident.Details {
+func (f *follower) detailsOf(p *Past, end incident.End) incident.Details {
 	var spec registry.Spec
 	ended := p.ended
 	switch {

@@ -35,26 +35,26 @@ func TakeCensus(view ledger.View) *registry.Census {
 	return c
 }
 
-// past is a change, with the record that it was read from, if any.
-type past struct {
+// Past is a change, with the record that it was read from, if any.
+type Past struct {
 	registry.Change
-	clusterMS int64
+	ClusterMS int64
 	event     registry.KeptEvent
 	ended     *registry.Certificate
 }
 
-func (p *past) readEvent(e registry.KeptEvent) *past {
+func (p *Past) readEvent(e registry.KeptEvent) *Past {
 	clusterMS, _ := e.Time()
 	e.Read(&p.Change)
-	p.clusterMS, p.event, p.ended = int64(clusterMS), e, nil
+	p.ClusterMS, p.event, p.ended = int64(clusterMS), e, nil
 	return p
 }
 
-// pastOf yields all changes that a census knows of, by revision. It infers those before the oldest
-// event from leases and end records: an epoch is the revision of its grant.
-func pastOf(c *registry.Census) iter.Seq[*past] {
-	return func(yield func(*past) bool) {
-		var p past
+// PastOf yields all changes that a census knows of, by revision. It infers those before the oldest
+// event from leases and end records: an epoch is the revision of its grant. Each change is valid until the next.
+func PastOf(c *registry.Census) iter.Seq[*Past] {
+	return func(yield func(*Past) bool) {
+		var p Past
 		if !inferPast(c, yield) {
 			return
 		}
@@ -88,7 +88,7 @@ func (g grant) read(c *registry.Census, ch *registry.Change) {
 	}
 }
 
-func inferPast(c *registry.Census, yield func(*past) bool) bool {
+func inferPast(c *registry.Census, yield func(*Past) bool) bool {
 	ends := slices.Concat(c.Ends[:]...)
 	slices.SortFunc(ends, func(a, b registry.KeptEnd) int { return cmp.Compare(a.Revision, b.Revision) })
 	grants := make([]grant, 0, len(c.Leases)+len(ends))
@@ -100,14 +100,14 @@ func inferPast(c *registry.Census, yield func(*past) bool) bool {
 	}
 	slices.SortFunc(grants, func(a, b grant) int { return cmp.Compare(a.epoch, b.epoch) })
 
-	var p past
+	var p Past
 	// grantsBefore yields the grants before a record, none later than that record.
 	grantsBefore := func(revision, clusterMS uint64, wall int64) bool {
 		for ; len(grants) > 0 && grants[0].epoch < revision; grants = grants[1:] {
-			p = past{Change: registry.Change{Revision: grants[0].epoch}}
+			p = Past{Change: registry.Change{Revision: grants[0].epoch}}
 			grants[0].read(c, &p.Change)
 			p.At = min(p.After.GrantedAt, wall)
-			if p.clusterMS = int64(clusterMS) - (wall - p.At); !yield(&p) {
+			if p.ClusterMS = int64(clusterMS) - (wall - p.At); !yield(&p) {
 				return false
 			}
 		}
@@ -118,7 +118,7 @@ func inferPast(c *registry.Census, yield func(*past) bool) bool {
 		if !grantsBefore(e.Revision, clusterMS, wall) {
 			return false
 		}
-		p = past{clusterMS: int64(clusterMS), ended: e.Certificate()}
+		p = Past{ClusterMS: int64(clusterMS), ended: e.Certificate()}
 		e.Read(&p.Change)
 		if p.Before.Critical = false; len(grants) > 0 && grants[0].epoch == e.Revision { // a takeover
 			grants[0].read(c, &p.Change)
@@ -141,7 +141,7 @@ func inferPast(c *registry.Census, yield func(*past) bool) bool {
 	}
 	for i := range c.Leases {
 		if l := &c.Leases[i]; l.Changed && l.State != registry.Alive {
-			p = past{Change: registry.Change{Revision: c.Base, At: baseAt}, clusterMS: int64(baseMS)}
+			p = Past{Change: registry.Change{Revision: c.Base, At: baseAt}, ClusterMS: int64(baseMS)}
 			grant{lease: l}.read(c, &p.Change)
 			if p.Before, p.After.Traits = p.After, l.Traits; !yield(&p) {
 				return false

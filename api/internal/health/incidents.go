@@ -1,0 +1,177 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"sort"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/incident"
+)
+
+// lateMS is how much later than its event an incident may be dated.
+const lateMS = 500
+
+// judge copies the namespaces of the replay, and gives each service its incidents.
+func (s *Summary) judge() {
+	s.namespaces = make(map[string]*namespace, len(s.replay.namespaces))
+	for name, n := range s.replay.namespaces {
+		s.namespaces[name] = &namespace{name: name, keptSince: n.keptSince, services: n.services, all: slices.Clip(n.all), deaths: n.deaths}
+	}
+	charged := make(map[[2]string][]*incident.Incident) // by namespace and service: the open ones first
+	overflows := make(map[string]wire.Time)
+	for _, in := range slices.Concat(s.incidents.Open, s.incidents.Ended) {
+		k := [2]string{in.NS, serviceOf(in)}
+		switch n := s.namespaces[in.NS]; {
+		case in.Subject.Kind == wire.SubjectNode:
+		case in.Cause == wire.IncidentOverflow:
+			if in.IsOpen() {
+				overflows[in.NS] = in.Since
+			}
+		case n != nil && n.services[k[1]] != nil:
+			charged[k] = append(charged[k], in)
+		case in.IsOpen(): // nothing else is known of the service
+			if n == nil {
+				n = &namespace{name: in.NS, keptSince: s.replay.keptSince}
+				s.namespaces[in.NS] = n
+			}
+			if charged[k] == nil {
+				n.all = append(n.all, &service{name: k[1], ns: n, born: int64(in.Since)})
+			}
+			charged[k] = append(charged[k], in)
+		}
+	}
+	for _, n := range s.namespaces {
+		n.judged = make(map[string]*service)
+		for _, svc := range n.all {
+			list := charged[[2]string{n.name, svc.name}]
+			if (len(list) == 0 || !list[0].IsOpen()) && s.awaitsIncident(svc, overflows[n.name]) {
+				died := incident.Failure{Failure: wire.Failure{ID: svc.lastDeath.id}}
+				list = slices.Insert(list, 0, &incident.Incident{Since: wire.Time(svc.deaths[len(svc.deaths)-1]), Wanted: 1, Failures: []incident.Failure{died}})
+			}
+			if len(list) > 0 || svc.inTrouble() {
+				n.judged[svc.name] = svc.with(list, s.wall)
+			}
+		}
+	}
+}
+
+// serviceOf returns the service under which an incident is shown.
+func serviceOf(in *incident.Incident) string {
+	switch {
+	case in.Subject.Kind == wire.SubjectMachine:
+		return cmp.Or(in.Service, catalog.AgentService)
+	case in.Subject.Kind == wire.SubjectLock && len(in.Failures) > 0:
+		return in.Failures[0].Service
+	}
+	return in.Service
+}
+
+// awaitsIncident reports whether the last death of a service must not pass for a stop although it has
+// no incident: the leader has yet to evaluate it, or the namespace has been full since overflowAt.
+func (s *Summary) awaitsIncident(svc *service, overflowAt wire.Time) bool {
+	if svc.past == nil || len(svc.deaths) == 0 {
+		return false
+	}
+	return s.incidents.Replicated && svc.lastDeath.revision > s.incidents.Cursor.Revision ||
+		overflowAt != 0 && live(svc.counts) == 0 && svc.deaths[len(svc.deaths)-1] >= int64(overflowAt)-lateMS
+}
+
+// with returns a copy of the service that has its incidents: the open ones, and then the latest end first.
+func (s service) with(list []*incident.Incident, now int64) *service {
+	s.needPast()
+	s.past = new(*s.past)
+	s.recent, s.points = slices.Clone(s.recent), s.pointsWith(list, now)
+	since, alive, least := int64(0), s.counts.Alive > 0, 0
+	for _, in := range slices.Backward(list) {
+		if !in.IsOpen() {
+			s.noteEnd(in, min(int64(in.EndedAt), now))
+			continue
+		}
+		since, alive = min(cmp.Or(since, int64(in.Since)), int64(in.Since)), alive || in.Healthy > 0 && in.Subject.Kind == wire.SubjectLock
+		lacking, id := max(0, in.Wanted-in.Healthy), incident.LeaseID(in.Subject)
+		if in.Subject.Kind == wire.SubjectService {
+			lacking = max(0, lacking-(live(s.counts)-s.counts.Alive))
+		}
+		if in.Subject.Kind == wire.SubjectService && in.Declared { // a minimum covers the other subjects, too
+			least = lacking
+		} else if !s.ailing[id] {
+			s.counts.Missing += lacking
+		}
+		for i := range in.Failures {
+			if f := &in.Failures[i]; f.BackAt == 0 && f.HealthySince == 0 && !s.ailing[f.ID] {
+				s.wanted = remember(s.wanted, f.ID)
+			}
+		}
+		if id != "" && !s.ailing[id] {
+			s.wanted = remember(s.wanted, id)
+		}
+	}
+	if s.counts.Missing = max(s.counts.Missing, least); since != 0 {
+		s.status, s.statusSince = statusOf(alive, true), max(since, s.flippedAt)
+	}
+	slices.Reverse(s.wanted)
+	missing := len(s.wanted)
+	for id := range s.ailing { // the first by name, without sorting them all
+		i, _ := slices.BinarySearch(s.wanted[missing:], id)
+		s.wanted = slices.Insert(s.wanted, missing+i, id)
+		s.wanted = s.wanted[:min(len(s.wanted), maxExamples)]
+	}
+	return &s
+}
+
+// noteEnd takes an incident that has ended. One that a person has ended is no recovery.
+func (s *service) noteEnd(in *incident.Incident, at int64) {
+	if !s.inTrouble() {
+		s.statusSince = max(s.statusSince, at)
+	}
+	if in.Outcome != wire.OutcomeDismissed && in.Outcome != wire.OutcomeWithdrawn {
+		s.troubleAt = max(s.troubleAt, at)
+		for i := range in.Failures {
+			s.recent = remember(s.recent, in.Failures[i].ID)
+		}
+	}
+}
+
+// pointsWith returns the points of the service, with trouble for as long as an incident lasted.
+func (s *service) pointsWith(list []*incident.Incident, now int64) []point {
+	type edge struct{ at, open int64 }
+	var edges []edge
+	for _, in := range list {
+		switch from, to := s.beginning(min(int64(in.Since), now)), min(int64(in.EndedAt), now); {
+		case in.IsOpen():
+			edges = append(edges, edge{from, 1})
+		case from < to:
+			edges = append(edges, edge{from, 1}, edge{to, -1})
+		}
+	}
+	slices.SortFunc(edges, func(a, b edge) int { return cmp.Compare(a.at, b.at) })
+	merged, own := make([]point, 0, len(s.points)+len(edges)), s.points
+	var p point
+	for open := int64(0); len(own)+len(edges) > 0; {
+		if len(edges) == 0 || len(own) > 0 && own[0].at <= edges[0].at {
+			p, own = own[0], own[1:]
+		} else {
+			p.at = edges[0].at
+		}
+		for ; len(edges) > 0 && edges[0].at == p.at; edges = edges[1:] {
+			open += edges[0].open
+		}
+		merged = append(merged, point{p.at, p.alive, p.trouble || open > 0})
+	}
+	return merged
+}
+
+// beginning returns the time among the points at which an incident began: when instances were lost
+// just before it, and no earlier than the points know.
+func (s *service) beginning(since int64) int64 {
+	i := sort.Search(len(s.points), func(i int) bool { return s.points[i].at > since })
+	if i == 0 && len(s.points) > 0 {
+		return max(since, min(s.points[0].at, s.ns.keptSince))
+	}
+	for earliest := since - lateMS; i > 1 && s.points[i-1].at >= earliest && s.points[i-1].alive < s.points[i-2].alive; i-- {
+		since = s.points[i-1].at
+	}
+	return since
+}
