@@ -160,6 +160,16 @@ func TestAvailabilityCountsObservedTime(t *testing.T) {
 	}
 }
 
+func TestDrainBeforeTheOldestEventIsNoOutageSinceTheGrant(t *testing.T) {
+	w := newWorld(t, registry.Retention{EventMax: 5})
+	w.play("up a; 5h; drain a")
+	w.pushOut(5)
+	w.play("1h")
+	if a, row := w.availability("web", 24*hour); len(a.Outages) != 1 || a.Outages[0].DownMS != hour || row.StatusSince != 0 {
+		t.Errorf("%+v, since %d", a.Outages, row.StatusSince)
+	}
+}
+
 func TestOutagesAreLimited(t *testing.T) {
 	w := newWorld(t, registry.Retention{EventMS: 100 * hour})
 	for range 150 {

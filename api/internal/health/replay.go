@@ -29,13 +29,30 @@ func newReplay(c *registry.Census) *replay {
 		clusterMS, wall := c.Events[0].Time()
 		r.keptSince = min(r.keptSince, clock.correct(c.Events[0].Revision, int64(clusterMS), wall))
 	}
-	for p := range evaluator.PastOf(c) {
-		at, inferred := min(clock.correct(p.Revision, p.ClusterMS, p.At), c.Wall), p.Revision <= c.Base
-		if inferred {
-			at = min(at, r.keptSince)
+	// A lease that has changed presumably began alive, and had its later state at keptSince.
+	changed := make(map[uint64]bool) // by epoch
+	for i := range c.Leases {
+		if l := &c.Leases[i]; l.Changed && l.State != registry.Alive {
+			changed[l.Epoch] = true
 		}
-		r.apply(&p.Change, at, !inferred || p.Cause != 0)
 	}
+	var later []registry.Change
+	catchUp := func() {
+		for ; len(later) > 0; later = later[1:] {
+			r.apply(&later[0], r.keptSince, false)
+		}
+	}
+	for p := range evaluator.PastOf(c) {
+		at := min(clock.correct(p.Revision, p.ClusterMS, p.At), c.Wall)
+		if p.Revision > c.Base {
+			catchUp()
+		} else if at = min(at, r.keptSince); changed[p.Revision] {
+			later = append(later, registry.Change{NS: p.NS, ID: p.ID, Before: p.After, After: p.After})
+			p.After.State, later[len(later)-1].Before.State = registry.Alive, registry.Alive
+		}
+		r.apply(&p.Change, at, true)
+	}
+	catchUp()
 	for _, n := range r.namespaces {
 		sortServices(n.all, func(*service) int64 { return 0 })
 		slices.Sort(n.deaths)
