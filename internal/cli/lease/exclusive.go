@@ -27,6 +27,10 @@ func (c *runCommand) checkGuardFlags(cmd *cobra.Command) error {
 		return exit.Usagef("--grace needs --exclusive and --stop-when-lost")
 	case f.Changed("start-timeout") && (!c.guarded() || len(c.checks) == 0):
 		return exit.Usagef("--start-timeout needs --check, --exclusive and --stop-when-lost")
+	case f.Changed("stop-timeout") && !c.startsFirst():
+		return exit.Usagef("--stop-timeout needs --check; with --exclusive and --stop-when-lost, CMD keeps the lease until it exits")
+	case c.stopTimeout < 0:
+		return exit.Usagef("--stop-timeout must be 0 or more")
 	case c.reclaim && c.guarded():
 		fmt.Fprintln(c.errOut, "rollcall: --reclaim has no effect with --exclusive and --stop-when-lost; for a standby, use rollcall lock")
 	}

@@ -37,6 +37,7 @@ type runCommand struct {
 	reclaim      bool
 	stopWhenLost bool
 	startTimeout time.Duration
+	stopTimeout  time.Duration
 }
 
 func newRunCmd() *cobra.Command {
@@ -50,7 +51,8 @@ exit code is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found, o
 Unless CMD exits with 0 or was asked to stop, the lease ends as failed, with the exit code or the signal as its reason.
 
 With --check, CMD starts first and the lease is registered when a check succeeds, so CMD gets no ROLLCALL_EPOCH. If the
-cluster rejects the lease permanently, CMD gets SIGTERM.
+cluster rejects the lease permanently, CMD gets SIGTERM. For --stop-timeout after SIGINT, SIGTERM or SIGQUIT, failed
+checks only drain the lease, so that CMD can finish its work.
 
 With both --exclusive and --stop-when-lost, the id is a lock without a queue: CMD starts only after the lease is granted,
 and its process group gets SIGTERM and then SIGKILL before the lease can expire. Checks apply after their first success
@@ -76,6 +78,7 @@ or after --start-timeout. To wait for a turn, as a standby does, use rollcall lo
 	f.BoolVar(&c.stopWhenLost, "stop-when-lost", false, "send SIGTERM to CMD when the lease is lost permanently; with --exclusive, stop CMD before the lease can expire")
 	f.DurationVar(&c.grace, "grace", 0, "with --exclusive and --stop-when-lost: "+graceUsage)
 	f.DurationVar(&c.startTimeout, "start-timeout", time.Minute, "with --exclusive and --stop-when-lost: how long CMD may take to pass its first check")
+	f.DurationVar(&c.stopTimeout, "stop-timeout", 5*time.Minute, "with --check: how long CMD may take to exit after a signal before failed checks end its lease")
 	return cmd
 }
 
@@ -115,6 +118,10 @@ func (c *runCommand) runChildUnderLease(ctx context.Context, r *command.Client, 
 	if c.guarded() {
 		registration.SingleEpoch, registration.Reclaim, registration.Health = true, false, checks.health
 	}
+	stop := &gracefulStop{probe: registration.Health, timeout: c.stopTimeout}
+	if c.startsFirst() {
+		registration.Health = stop.health
+	}
 	lease := r.Start(context.WithoutCancel(ctx), registration)
 	granted, reported := make(chan struct{}), make(chan struct{})
 	go func() {
@@ -129,10 +136,10 @@ func (c *runCommand) runChildUnderLease(ctx context.Context, r *command.Client, 
 			fmt.Fprintln(c.errOut, "rollcall: the command ended before a check succeeded, so it had no lease")
 		}
 	}()
-	if !c.startsFirst() {
-		if err := c.awaitGrant(ctx, lease, granted); err != nil {
-			return 0, err
-		}
+	if c.startsFirst() {
+		defer stop.watch(ctx, lease)()
+	} else if err := c.awaitGrant(ctx, lease, granted); err != nil {
+		return 0, err
 	}
 	if c.guarded() {
 		return c.runExclusively(ctx, r.Client, lease, checks)
