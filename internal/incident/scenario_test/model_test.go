@@ -136,9 +136,8 @@ func (c *checker) healthyAt(t *thing, at int64) (ids []string) {
 // checkReported checks that an outage beyond the grace has an open incident that was told.
 func (c *checker) checkReported(t *thing, open *incident.Incident) {
 	outage := t.shortAt != 0 && t.excuseAt < t.shortAt && c.now > t.shortAt+ttl+grace
-	for _, m := range t.mishaps {
-		outage = outage || !m.over && c.now > m.seenAt
-	}
+	outage = outage && !slices.ContainsFunc(t.mishaps, func(m *mishap) bool { return c.now <= m.seenAt }) // a dead instance still counts
+	outage = outage || slices.ContainsFunc(t.mishaps, func(m *mishap) bool { return !m.over && c.now > m.seenAt })
 	silenced := c.now < c.silencedUntil[t.Name]
 	switch {
 	case outage && open == nil:

@@ -6,53 +6,53 @@ func TestRules(t *testing.T) {
 	for name, script := range map[string]string{
 		"a machine is back only by itself": `
 			agent db1; 1m; kill agent:db1; 11s; news: agent:db1 died
-			agent web7; 5m; open: machine db1 is dead; news:
-			agent db1; 2s; news: agent:db1 back, machine db1 recovered; ended: machine db1 is back after 5m1s`,
+			agent web7; 5m; open: machine db1 died 0/1; news:
+			agent db1; 2s; news: agent:db1 back, machine db1 recovered; ended: machine db1 recovered after 5m1s`,
 		"a drain is no recovery": `
 			up pg-1; 1m; critical pg-1; 1s; news: pg-1 critical
-			drain pg-1; 5m; leave pg-1; 5m; news:; open: service pg is down: it has 0 of 1 instance healthy
+			drain pg-1; 5m; leave pg-1; 5m; news:; open: service pg critical 0/1
 			up pg-2; 29s; news:; 2s; news: service pg recovered`,
 		"a stop after a crash is no recovery": `
-			up web-1 web-2 web-3; 1m; kill web-1; 11s; leave web-2; 1h; open: service web has 1 of 3 instances healthy
-			up web-1; 1h; news: web-1 died, web-1 back; open: service web has 2 of 3 instances healthy
+			up web-1 web-2 web-3; 1m; kill web-1; 11s; leave web-2; 1h; open: service web died 1/3
+			up web-1; 1h; news: web-1 died, web-1 back; open: service web died 2/3
 			up web-4; 1m; open:`,
 		"restarts within the TTL are a crash loop": `
 			up app; 1m; up app; 5s; up app; 5s; open:
 			up app; 5s; news: app crash_loop
-			up app; 5s; up app; 5s; up app; 9m; news:; open: instance app is in a crash loop
+			up app; 5s; up app; 5s; up app; 9m; news:; open: instance app crash_loop 1/1 flapping
 			61s; news: app back, instance app recovered`,
 		"rare restarts are none": `up app; 6m; up app; 6m; up app; 6m; up app; 6m; up app; 1m; news:`,
 		"a dead job stays open": `
 			ping backup report; 30m; ping report; 31m; news: backup died
-			leave report; 72h; open: job backup has failed
+			leave report; 72h; open: job backup died 0/1
 			ping backup; 2s; news: backup back, job backup recovered`,
-		"a job that fails again is not back": `ping-fail backup; 1m; news: backup died; ping-fail backup; 1m; ping-fail backup; 1m; news:; open: job backup has failed`,
+		"a job that fails again is not back": `ping-fail backup; 1m; news: backup died; ping-fail backup; 1m; ping-fail backup; 1m; news:; open: job backup died 0/1`,
 		"a job is retired":                   `ping backup; 61m; ping backup; leave backup; 2s; news: backup died, job backup retired`,
 		"a short run is a recovery":          `up sync; fail sync; 1m; up sync; 200ms; leave sync; 2s; news: sync died, instance sync finished`,
 		"a critical instance dies with its machine": `
 			agent db1; on db1 pg-1; 1m; critical pg-1; 1m; news: pg-1 critical
-			kill agent:db1; 11s; news: agent:db1 died, pg-1 died; open: machine db1 is dead, service pg is down: it has 0 of 1 instance healthy`,
-		"the last instance is evicted": `up web-1; 1m; evict web-1; 1s; open: service web is down: it has 0 of 1 instance healthy`,
+			kill agent:db1; 11s; news: agent:db1 died, pg-1 died; open: machine db1 died 0/1, service pg critical 0/1`,
+		"the last instance is evicted": `up web-1; 1m; evict web-1; 1s; open: service web died 0/1`,
 		"a standby takes over": `
 			contend cron:a cron:b; 1m; kill cron:a; 11s; news: cron:a died
 			11s; news: lock cron recovered`,
 		"a standby that died too takes nothing over": `
-			contend cron:a cron:b; 1m; kill cron:a; 3s; kill cron:b; 1m; open: lock cron has no holder; ended:`,
+			contend cron:a cron:b; 1m; kill cron:a; 3s; kill cron:b; 1m; open: lock cron died 0/1; ended:`,
 		"a rolling deploy is quiet": `
 			up web-1 web-2; 1m; starting web-3; 20s; pass web-3; drain web-1; 5s; leave web-1
 			drain web-2; leave web-2; starting web-4; 29s; pass web-4; 1h; news:`,
 		"an instance that never passes its check": `
-			up web-1; 1m; starting web-2; 31s; news: web-2 critical; 1h; open: service web has had a critical check on web-2
+			up web-1; 1m; starting web-2; 31s; news: web-2 critical; 1h; open: service web critical 1/1
 			leave web-2; 1s; news: service web recovered`,
 		"a replacement starts before the expiry": `
 			up web-1 web-2; 1m; kill web-1; 2s; up web-3; 9s; news: web-1 died; 22s; news: service web recovered`,
 		"the dead are not each other's neighbours": `
 			up web-1; 1m; kill web-1; 1s; up web-2; 2s; fail web-2; 1s; up web-3; 1h; open:`,
 		"a recovery that counted a dead instance is taken back": `
-			up web-1 web-2; 1m; fail web-1; 1m; kill web-2; 5s; up web-1; 1h; open: service web has 1 of 2 instances healthy`,
+			up web-1 web-2; 1m; fail web-1; 1m; kill web-2; 5s; up web-1; 1h; open: service web died 1/2`,
 		"a crash loop with changing ids is one incident": `
 			up web-1; 1m; fail web-1; 5s; up web-2; 5s; fail web-2; 5s; up web-3; 5s; fail web-3; 5s; news: web-1 died, web-2 died, web-3 died
-			up web-4; 5s; fail web-4; 5s; up web-5; 9m; news:; open: service web is flapping
+			up web-4; 5s; fail web-4; 5s; up web-5; 9m; news:; open: service web died 1/1 flapping
 			61s; news: service web recovered`,
 		"flapping hides nothing worse": `
 			up web-1 web-2; 1m; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s
@@ -62,16 +62,16 @@ func TestRules(t *testing.T) {
 
 		"a minimum": `
 			up web-1 web-2; expect service web min=2; 1m; leave web-1; 29s; news:
-			2s; news: service web missing; open: service web has 1 of 2 instances healthy
-			up web-3; 2s; ended: service web has recovered with 2 healthy instances after 31s`,
+			2s; news: service web missing; open: service web missing 1/2
+			up web-3; 2s; ended: service web recovered after 31s`,
 		"a minimum ends what a scale-down left open": `
 			up web-1 web-2 web-3; 1m; fail web-1; 1h; expect service web min=2; 1s; news: web-1 died, service web recovered`,
 		"a new expectation has its grace": `
-			1h; expect machine db1 grace=10m; 9m; news:; 61s; open: machine db1 is missing
-			withdraw machine db1; 1s; ended: machine db1 is no longer expected after 10m1s`,
+			1h; expect machine db1 grace=10m; 9m; news:; 61s; open: machine db1 missing 0/1
+			withdraw machine db1; 1s; ended: machine db1 withdrawn after 10m1s`,
 		"an expected id is not replaced": `
-			up pg-1 pg-2; expect instance pg-1; 1m; fail pg-1; up pg-3; 1h; open: instance pg-1 is dead`,
-		"a lock must be held": `contend cron:a; expect lock cron; 1m; leave cron:a; 31s; open: lock cron has no holder; contend cron:b; 2s; open:`,
+			up pg-1 pg-2; expect instance pg-1; 1m; fail pg-1; up pg-3; 1h; open: instance pg-1 died 0/1`,
+		"a lock must be held": `contend cron:a; expect lock cron; 1m; leave cron:a; 31s; open: lock cron missing 0/1; contend cron:b; 2s; open:`,
 		"failures are tolerated": `
 			ping backup; expect instance backup tolerate=2; 1m; ping-fail backup; 50m; ping-fail backup; 50m; ping backup; 1m; news:; ended:
 			ping-fail backup; 50m; ping-fail backup; 50m; news:; ping-fail backup; 1s; news: backup died`,
@@ -82,7 +82,7 @@ func TestRules(t *testing.T) {
 
 		"a dismissal": `
 			up web-1 web-2; 1m; fail web-1; 1m; dismiss; 1h; news: web-1 died, service web dismissed
-			fail web-2; 1s; open: service web is down: it has 0 of 1 instance healthy`,
+			fail web-2; 1s; open: service web died 0/1`,
 		"a dismissed expectation stays quiet until it breaks again": `
 			expect machine db1; 1m; dismiss; 1h; open:; news: machine db1 missing, machine db1 dismissed
 			agent db1; 1m; leave agent:db1; 31s; news: machine db1 missing`,

@@ -24,7 +24,7 @@ import (
 //	expect service web min=3  also tolerate= and grace=; withdraw service web
 //	silence any db1 2h
 //	dismiss                   all open incidents
-//	open: A, B                the summaries of the open incidents; also ended: for all that have ended
+//	open: A, B                the open incidents with their causes, and healthy/wanted; ended: has the others
 //	news: A, B                what has been stamped since the last such step
 type player struct {
 	*world
@@ -122,7 +122,13 @@ func (p *player) observe(what string) (list []string) {
 	slices.Reverse(ended)
 	if what != "news:" {
 		for _, in := range map[string][]*incident.Incident{"open:": s.Open, "ended:": ended}[what] {
-			list = append(list, in.Summary())
+			state := fmt.Sprintf("%s %d/%d", in.Cause, in.Healthy, in.Wanted)
+			if !in.IsOpen() {
+				state = fmt.Sprint(in.Outcome, " after ", in.EndedAt.Time().Sub(in.Since.Time()))
+			} else if in.IsFlapping() {
+				state += " flapping"
+			}
+			list = append(list, in.Title()+" "+state)
 		}
 		return list
 	}

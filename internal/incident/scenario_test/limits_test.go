@@ -1,0 +1,156 @@
+package scenario
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/evaluator"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/registry"
+)
+
+func newPlayer(t testing.TB, script string) *player {
+	p := &player{world: newWorld(t, registry.LatestRules, registry.DefaultRetention())}
+	p.playAll(script)
+	return p
+}
+
+func (p *player) playAll(script string) {
+	p.Helper()
+	for _, step := range steps(script) {
+		p.play(step)
+		p.snapshot()
+	}
+}
+
+// crowd registers n leases, and returns the entries that expire them all.
+func (w *world) crowd(in string, n int, service func(i int) string) (deaths []*registry.Expire) {
+	for i := 0; i < n; i += 1000 {
+		var grants []registry.Command
+		for j := i; j < min(n, i+1000); j++ {
+			grants = append(grants, &registry.Grant{NS: in, ID: fmt.Sprint("i", j), TTL: ttl, Spec: registry.Spec{Service: service(j)}})
+		}
+		x := &registry.Expire{Term: 1}
+		for _, r := range w.commit(0, grants...) {
+			x.Burials = append(x.Burials, registry.Burial{Epoch: r.Lease.Epoch, AgeMS: ttl})
+		}
+		deaths = append(deaths, x)
+		w.snapshot()
+	}
+	w.pass(minute)
+	return deaths
+}
+
+func noService(int) string { return "" }
+
+func TestFullNamespaceSaysSoAndSparesOthers(t *testing.T) {
+	p := newPlayer(t, "up pg-1 other; expect instance pg-1")
+	for _, x := range append(p.crowd(ns, 3000, noService), p.crowd("neighbour", 1, noService)...) {
+		p.apply(x)
+	}
+	p.playAll("fail pg-1 other; 1h")
+	open := p.snapshot().Open
+	if want := incident.DefaultMaxOpenPer + 3; len(open) != want {
+		t.Fatalf("%d incidents are open, want %d: the limit, the overflow, the expected id and the neighbour's", len(open), want)
+	}
+	full := open[0]
+	if last := full.Failures[len(full.Failures)-1]; full.Cause != wire.IncidentOverflow || full.Unlisted+len(full.Failures) != 2001 || last.ID != "other" {
+		t.Errorf("the gravest incident is %+v", full)
+	}
+	p.playAll("dismiss; 1s; open:")
+}
+
+func TestHistoryOutlastsTheEventLogAndIsBounded(t *testing.T) {
+	p := newPlayer(t, "up app; fail app; 1m; up app; 1m; 2150h")
+	p.failOver()
+	p.playAll("ended: instance app recovered after 1m0s; 11h")
+	p.failOver() // a leader prunes at its first tick
+	p.playAll("1s; ended:")
+
+	for round := range 6 {
+		for _, x := range p.crowd(ns, 1000, func(i int) string { return fmt.Sprint("s", round, "-", i) }) {
+			p.apply(x)
+		}
+		p.playAll("dismiss")
+	}
+	p.failOver()
+	p.snapshot()
+	if s := p.snapshot(); len(s.Ended) != ledger.MaxHistoryPerNS || len(s.Dismissals) > 5000 {
+		t.Errorf("the history has %d incidents, and %d dismissals wait", len(s.Ended), len(s.Dismissals))
+	}
+}
+
+func TestTwoLeadersReportOnce(t *testing.T) {
+	p := newPlayer(t, "up web-1 web-2; 1m")
+	former := p.newLeader(evaluator.NewSource(p.View, 0))
+	for _, step := range steps("fail web-1; 1m; up web-1; 1m; fail web-2; 1m") {
+		former.Tick(t.Context())
+		p.play(step)
+		p.snapshot()
+		former, p.leader = p.leader, former
+	}
+	p.playAll("news: web-1 died, web-1 back, service web recovered, web-2 died")
+}
+
+func TestQuietClusterCommitsNothing(t *testing.T) {
+	p := newPlayer(t, "up web-1 web-2; fail web-1; 2m")
+	before := p.commits
+	if p.playAll("1m; 1h; 24h"); p.commits != before {
+		t.Errorf("%d commits without a change", p.commits-before)
+	}
+}
+
+func TestLostVoter(t *testing.T) {
+	p := newPlayer(t, "1h")
+	p.voters = map[string]bool{"n1": true, "n2": false, "n3": false}
+	p.playAll("0s; 29s; open:")
+	p.voters["n2"] = true
+	p.playAll("0s; 2s; open: node n3 missing 0/1")
+	p.failOver()
+	p.playAll("1m; news: node n3 missing")
+	delete(p.voters, "n3")
+	p.playAll("1s; news: node n3 withdrawn")
+}
+
+func TestFirstLeaderAtLevel4ReportsWhatIsStillWrong(t *testing.T) {
+	p := &player{world: newWorld(t, 3, registry.Retention{})}
+	p.playAll("up web-1 web-2 app; 1m; fail web-1 app; 1m; up app; 1h")
+	p.apply(&registry.SetRules{Level: registry.IncidentRules})
+	p.playAll("open: service web died 1/2; ended: instance app recovered after 1m0s")
+	if !p.snapshot().Replicated {
+		t.Error("the incidents are not replicated")
+	}
+}
+
+// BenchmarkMassDeath measures the leader's work for 100,000 deaths at once.
+func BenchmarkMassDeath(b *testing.B) {
+	for name, service := range map[string]func(int) string{
+		"one service":  func(int) string { return "web" },
+		"500 services": func(i int) string { return fmt.Sprint("s", i%500) },
+		"no service":   noService,
+	} {
+		b.Run(name, func(b *testing.B) {
+			var work time.Duration
+			var open, commits int
+			for b.Loop() {
+				p := newPlayer(b, "")
+				deaths := p.crowd(ns, 100_000, service)
+				p.commits = 0
+				for i, x := range deaths {
+					if p.commit(10, x); i%25 == 24 { // a tick
+						began := time.Now()
+						open = len(p.snapshot().Open)
+						work += time.Since(began)
+					}
+				}
+				commits = p.commits
+			}
+			b.ReportMetric(float64(work.Nanoseconds())/float64(b.N), "ns/op")
+			b.ReportMetric(float64(open), "incidents")
+			b.ReportMetric(float64(commits), "commits")
+		})
+	}
+}
