@@ -47,6 +47,7 @@ internal/catalog: api/wire registry
 internal/incident: api/wire internal/catalog
 internal/incident/ledger: api/wire registry internal/incident
 internal/incident/evaluator: api/wire registry internal/catalog internal/incident internal/incident/ledger
+internal/incident/scenario_test:
 api/internal/backend api/internal/pagecache: api/wire registry registry/watch
 api/internal/codec api/internal/ratelimit api/internal/rtt api/internal/tenancy api/internal/trace api/internal/workers: api/wire
 api/internal/admission:

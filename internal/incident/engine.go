@@ -55,6 +55,9 @@ type Engine struct {
 	open    map[string]int // the number of records, by namespace
 	allOpen int
 	changed map[uint64]*Incident // since the last Take; nil for a hidden record that was dropped
+	// postponed has subjects of whose records only counts have changed. They wait for a step with free
+	// space, so that a mass death does not write a record for each instance.
+	postponed []*subject
 }
 
 // subject is the state of one subject. It exists only while there is something to remember.
@@ -72,9 +75,10 @@ type subject struct {
 	listed   map[string]int // by id: the index in incident.Failures
 	previous memo           // of its last incident, for flapping
 
-	due     int64 // of its next timer; 0 for none
-	isDirty bool
-	hasNews bool // an unlisted failure waits for the next evaluation
+	due         int64 // of its next timer; 0 for none
+	isDirty     bool
+	isPostponed bool
+	hasNews     bool // an unlisted failure has yet to be stamped
 }
 
 // ailment is a critical check.
@@ -176,6 +180,7 @@ type Result struct {
 	Progress
 	Changed []*Incident // copies, by ID; the engine has forgotten those that have ended
 	Dropped []uint64    // the IDs of hidden records that are gone
+	More    bool        // another Take has more
 }
 
 // Take ends a step, with about limit changes at most. Progress.Step rises only if a record has changed.
@@ -186,10 +191,17 @@ func (e *Engine) Take(limit int) Result {
 		}
 	}
 	e.evaluateDirty(limit)
+	for len(e.postponed) > 0 && !e.isFull(limit) {
+		s := e.postponed[0]
+		if e.postponed, s.isPostponed = e.postponed[1:], false; s.incident != nil {
+			e.changed[s.incident.ID] = s.incident
+			e.evaluate(s)
+		}
+	}
 	if len(e.changed) > 0 {
 		e.progress.Step++
 	}
-	r := Result{Progress: e.progress}
+	r := Result{Progress: e.progress, More: len(e.dirty)+len(e.postponed) > 0}
 	for _, id := range slices.Sorted(maps.Keys(e.changed)) {
 		if in := e.changed[id]; in != nil {
 			r.Changed = append(r.Changed, in.Clone())
@@ -274,6 +286,12 @@ func (e *Engine) touch(s *subject) {
 	}
 	if e.started && !s.isDirty {
 		s.isDirty, e.dirty = true, append(e.dirty, s)
+	}
+}
+
+func (e *Engine) postpone(s *subject) {
+	if !s.isPostponed && e.changed[s.incident.ID] == nil {
+		s.isPostponed, e.postponed = true, append(e.postponed, s)
 	}
 }
 

@@ -96,7 +96,8 @@ func (e *Engine) evaluate(s *subject) {
 	e.checkExpectation(s)
 	if in := s.incident; in != nil {
 		if healthy, wanted := s.count(), s.wanted(); in.Healthy != healthy || in.Wanted != wanted || in.Declared != (s.minimum() > 0) {
-			in.Healthy, in.Wanted, in.Declared, e.changed[in.ID] = healthy, wanted, s.minimum() > 0, in
+			in.Healthy, in.Wanted, in.Declared = healthy, wanted, s.minimum() > 0
+			e.postpone(s)
 		}
 		e.confirmReturns(s)
 		e.report(s)
@@ -139,7 +140,7 @@ func (e *Engine) checkExpectation(s *subject) {
 
 // holdMS returns how long the return of an id must last.
 func holdMS(in *Incident) int64 {
-	if in.IsFlapping() && in.Subject.Kind != wire.SubjectJob {
+	if in.IsFlapping() {
 		return flapHoldMS
 	}
 	return settleMS

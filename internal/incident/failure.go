@@ -181,14 +181,14 @@ func (e *Engine) fail(s *subject, f Failure, l Lease, d Details, had int, heardA
 		had = max(had, s.previous.Had)
 	}
 	if had = max(had, 1); had > m.Had || had == m.Had && heardAt < m.HeardAt {
-		m.Had, m.HeardAt = had, heardAt
+		m.Had, m.HeardAt, e.changed[in.ID] = had, heardAt, in
 	}
 	if e.now-m.FailedAt > flapMemoryMS {
 		m.Rounds, m.Worst = 0, 0
 	}
 	lacking := max(m.Had, s.minimum()) - s.healthy.now
 	worse := lacking > m.Worst
-	if !worse || m.Rounds == 0 || m.Count == 0 {
+	if (!worse || m.Count == 0) && !s.failsAgain(f, e.now) || m.Rounds == 0 {
 		m.Rounds++
 	}
 	f.isNews = worse || m.Rounds <= flapRounds || in.Reported == 0
@@ -206,31 +206,43 @@ func (e *Engine) fail(s *subject, f Failure, l Lease, d Details, had int, heardA
 	e.list(s, f)
 }
 
+// failsAgain reports whether a failed id has not been healthy for a moment since its last failure.
+func (s *subject) failsAgain(f Failure, now int64) bool {
+	i, ok := s.listed[f.ID]
+	return ok && (s.incident.Failures[i].HealthySince == 0 || now-s.incident.Failures[i].HealthySince < settleMS)
+}
+
 // list adds a failure to the open incident of a subject, or counts it.
 func (e *Engine) list(s *subject, f Failure) {
 	in := s.incident
-	e.changed[in.ID] = in
 	if i, ok := s.listed[f.ID]; ok {
 		old := &in.Failures[i]
 		if f.Count += old.Count; old.BackAt == 0 { // nobody has heard of a return
 			f.isNews = old.isNews || f.isNews && (old.Reported == 0 || f.Died && !old.Died)
 			f.WasCritical, f.Died, f.Reported, f.Silenced = f.WasCritical || old.WasCritical, f.Died || old.Died, old.Reported, old.Silenced
 		}
-		*old = f
+		*old, e.changed[in.ID] = f, in
 		return
 	}
 	if len(in.Failures) >= e.cfg.MaxListed {
 		i := slices.IndexFunc(in.Failures, func(f Failure) bool { return f.BackAt != 0 })
 		if i < 0 {
-			in.Unlisted++
-			if in.Memo.Loud = in.Memo.Loud || e.silences.ofFailure(in.NS, &f) <= e.wall(e.now); f.isNews && in.Memo.Loud {
-				s.hasNews = true
-			}
+			e.countUnlisted(s, &f)
 			return
 		}
 		s.unlist(i)
 	}
-	s.listed[f.ID], in.Failures = len(in.Failures), append(in.Failures, f)
+	s.listed[f.ID], in.Failures, e.changed[in.ID] = len(in.Failures), append(in.Failures, f), in
+}
+
+func (e *Engine) countUnlisted(s *subject, f *Failure) {
+	in := s.incident
+	loud := e.silences.ofFailure(in.NS, f) <= e.wall(e.now)
+	if in.Unlisted++; in.Unlisted == 1 || loud && !in.Memo.Loud || in.Hidden {
+		in.Memo.Loud, e.changed[in.ID] = in.Memo.Loud || loud, in
+	}
+	s.hasNews = s.hasNews || loud && f.isNews
+	e.postpone(s)
 }
 
 // overflow counts a failure for which no incident can be opened, and lists the latest ones.

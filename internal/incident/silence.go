@@ -77,7 +77,10 @@ func (e *Engine) report(s *subject) {
 	}
 	wholly := e.isSilent(s, e.silences.ofSubject(in))
 	wrong := !s.hasEnough() && !in.Memo.Finished || in.Cause == wire.IncidentOverflow
-	news, quiet, loud := s.hasNews && !wholly, 0, 0
+	news, quiet, loud := false, 0, 0
+	if e.changed[in.ID] != nil { // or else the news waits with the postponed record
+		news, s.hasNews = s.hasNews && !wholly, false
+	}
 	for i := range in.Failures {
 		f := &in.Failures[i]
 		if f.BackAt != 0 && !f.isNews {
@@ -99,7 +102,7 @@ func (e *Engine) report(s *subject) {
 	}
 	silenced := wholly || quiet > 0 && loud == 0 && !in.Memo.Loud
 	unheard := in.Silenced || in.Reported == 0
-	if s.hasNews = false; news || !silenced && unheard && (wrong || in.Worsened == 0 && !in.Memo.Muted) {
+	if news || !silenced && unheard && (wrong || in.Worsened == 0 && !in.Memo.Muted) {
 		if in.Worsened, e.changed[in.ID] = e.step(), in; in.Reported == 0 {
 			in.Reported = in.Worsened
 		}

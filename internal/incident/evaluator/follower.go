@@ -27,9 +27,9 @@ var errLost = errors.New("the evaluation has lost its place in the event log")
 // follower feeds an engine with the events of a replica.
 type follower struct {
 	view ledger.View
-	// declared returns what people have declared. flush takes a step from the engine, and keeps it.
+	// declared returns what people have declared. keep stores a step.
 	declared func() *ledger.Snapshot
-	flush    func() error
+	keep     func(incident.Result) error
 
 	engine   *incident.Engine
 	mark     registry.CensusMark
@@ -111,9 +111,19 @@ func (f *follower) catchUp() error {
 	}
 }
 
+// flush keeps all that has changed.
+func (f *follower) flush() error {
+	for {
+		result := f.engine.Take(stepSize)
+		if err := f.keep(result); err != nil || !result.More {
+			return err
+		}
+	}
+}
+
 func (f *follower) advance(now int64, wall wire.Time) error {
 	for !f.engine.Advance(now, wall, stepSize) {
-		if err := f.flush(); err != nil {
+		if err := f.keep(f.engine.Take(stepSize)); err != nil {
 			return err
 		}
 	}

@@ -120,7 +120,7 @@ func (l *Leader) evaluate(ctx context.Context) error {
 		l.follower, l.stored, l.voters = &follower{view: source.view, declared: source.records.Read}, source.records.Read(), nil
 	}
 	f := l.follower
-	f.flush = func() error { return l.commitStep(ctx) }
+	f.keep = func(r incident.Result) error { return l.commitStep(ctx, r) }
 	if fresh {
 		if err := f.rebuild(l.stored, l.stored.Cursor, l.watchVoters); err != nil {
 			return err
@@ -139,7 +139,7 @@ func (l *Leader) evaluate(ctx context.Context) error {
 			}
 		}
 	}
-	return l.commitStep(ctx)
+	return f.flush()
 }
 
 // watchVoters expects every voter to be reachable.
@@ -170,10 +170,9 @@ func (l *Leader) watchVoters() {
 	l.voters = voters
 }
 
-// commitStep takes a step and commits it. It repeats a command whose fate is unknown, since the engine
+// commitStep commits a step. It repeats a command whose fate is unknown, since the engine
 // has forgotten what is in it.
-func (l *Leader) commitStep(ctx context.Context) error {
-	result := l.follower.engine.Take(stepSize)
+func (l *Leader) commitStep(ctx context.Context, result incident.Result) error {
 	last, next := l.stored.Cursor, l.follower.cursor(result)
 	lags := next.Revision > last.Revision && (next.Now-last.Now >= cursorLagMS || next.Revision-last.Revision >= cursorLagRevisions)
 	if l.stored.Replicated && next.Step == last.Step && !lags {

@@ -44,7 +44,7 @@ func (s *Source) Snapshot() *ledger.Snapshot {
 	s.view(func(r *registry.Replica, _ time.Duration) { mark = r.CensusMark() })
 	if s.local == nil || !mark.SameReplica(s.local.mark) {
 		s.local = &local{follower: follower{view: s.view, declared: s.records.Read}, records: map[uint64]*incident.Incident{}}
-		s.local.flush = s.local.keepStep
+		s.local.keep = s.local.keepStep
 	}
 	return s.local.update(s.retention)
 }
@@ -57,8 +57,7 @@ type local struct {
 	snapshot *ledger.Snapshot // nil if records has changed since
 }
 
-func (l *local) keepStep() error {
-	result := l.engine.Take(stepSize)
+func (l *local) keepStep(result incident.Result) error {
 	for _, in := range result.Changed {
 		l.records[in.ID], l.snapshot = in, nil
 	}
@@ -75,7 +74,7 @@ func (l *local) update(retention time.Duration) *ledger.Snapshot {
 		_ = l.rebuild(l.arrange(retention), l.position, func() {})
 		_ = l.catchUp()
 	}
-	_ = l.keepStep()
+	_ = l.flush()
 	declared := l.declared()
 	if s := l.arrange(retention); !sameSlice(s.Expectations, declared.Expectations) || !sameSlice(s.Silences, declared.Silences) {
 		l.snapshot = new(*s)

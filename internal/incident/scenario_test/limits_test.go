@@ -64,7 +64,7 @@ func TestFullNamespaceSaysSoAndSparesOthers(t *testing.T) {
 }
 
 func TestHistoryOutlastsTheEventLogAndIsBounded(t *testing.T) {
-	p := newPlayer(t, "up app; fail app; 1m; up app; 1m; 2150h")
+	p := newPlayer(t, "up app; 1m; fail app; 1m; up app; 1m; 2150h")
 	p.failOver()
 	p.playAll("ended: instance app recovered after 1m0s; 11h")
 	p.failOver() // a leader prunes at its first tick
