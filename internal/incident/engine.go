@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"container/heap"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
@@ -18,6 +17,9 @@ const (
 	DefaultMaxOpen    = 10_000
 	DefaultMaxOpenPer = 1_000
 )
+
+// ReservedOpen is how many incidents a namespace may open even when others have used up Config.MaxOpen.
+const ReservedOpen = 20
 
 // Config has the settings of an Engine. Zero means the default, except for Grace.
 type Config struct {
@@ -46,13 +48,14 @@ type Engine struct {
 	now    int64 // milliseconds of a clock that never goes back
 	offset int64 // from that clock to Unix milliseconds
 
-	subjects  map[key]*subject
-	timers    timers
-	dirty     []*subject // to be evaluated before the clock moves on
-	takeovers takeovers
-	silences  silences
+	subjects    map[key]*subject
+	timers      timers
+	dirty       []*subject       // to be evaluated before the clock moves on
+	takeovers   recent[[2]int64] // the last two of each id
+	agentsHeard recent[int64]    // when the agents that have expired were last heard from
+	silences    silences
 
-	open    map[string]int // the number of records, by namespace
+	open    map[string]int // the number of records of undeclared subjects, by namespace
 	allOpen int
 	changed map[uint64]*Incident // since the last Take; nil for a hidden record that was dropped
 	// postponed has subjects of whose records only counts have changed. They wait for a step with free
@@ -63,13 +66,15 @@ type Engine struct {
 // subject is the state of one subject. It exists only while there is something to remember.
 type subject struct {
 	key
-	healthy  headcount
-	others   int                 // healthy machines and jobs that have this service
-	critical map[string]*ailment // by id: the critical instances whose failures are charged to this subject
+	healthy      headcount
+	others       int // healthy machines and jobs that have this service
+	othersRoseAt int64
+	critical     map[string]*ailment // by id: the critical instances whose failures are charged to this subject
 
 	expected   *wire.Expectation
-	shortSince int64 // since when it has had less than it must; 0 if it has enough
-	lastShort  int64 // when that last ended
+	declaredAt int64
+	isOverdue  bool      // a shortage at the first evaluation gets no grace
+	departed   []Failure // see followDeparture
 
 	incident *Incident
 	listed   map[string]int // by id: the index in incident.Failures
@@ -79,11 +84,13 @@ type subject struct {
 	isDirty     bool
 	isPostponed bool
 	hasNews     bool // an unlisted failure has yet to be stamped
+	hasFallen   bool // likewise, a new low
 }
 
 // ailment is a critical check.
 type ailment struct {
 	due     int64 // when it counts as a failure
+	had     int   // the healthy members before a takeover made it critical
 	lease   Lease
 	details Details
 }
@@ -165,14 +172,6 @@ func (e *Engine) Advance(now int64, wall wire.Time, limit int) (arrived bool) {
 // Now returns the time of the engine's clock.
 func (e *Engine) Now() int64 { return e.now }
 
-// NextDue returns the time before which Advance has nothing to do.
-func (e *Engine) NextDue() int64 {
-	if len(e.timers) == 0 {
-		return math.MaxInt64
-	}
-	return e.timers[0].due
-}
-
 func (e *Engine) wall(at int64) wire.Time { return wire.Time(at + e.offset) }
 
 // Result is what has changed during one step.
@@ -217,7 +216,8 @@ func (e *Engine) Take(limit int) Result {
 func (e *Engine) step() Step { return e.progress.Step + 1 }
 
 // Expect declares an expectation, or replaces the one of its subject. For a machine or an instance,
-// current is the state of its lease.
+// current is the state of its lease. Its grace begins no earlier than CreatedAt; without that, and
+// before Start, the grace is taken to be over.
 func (e *Engine) Expect(x wire.Expectation, current State) {
 	s := e.subject(keyOf(x.NS, x.Subject))
 	if s.kind != wire.SubjectService {
@@ -226,7 +226,7 @@ func (e *Engine) Expect(x wire.Expectation, current State) {
 	if s.kind == wire.SubjectInstance || s.kind == wire.SubjectNode {
 		s.setHealthy(current == Healthy, e.now)
 	}
-	s.expected = &x
+	s.expected, s.declaredAt, s.isOverdue = &x, int64(x.CreatedAt)-e.offset, x.CreatedAt == 0 && !e.started
 	e.touch(s)
 }
 
@@ -238,17 +238,17 @@ func (e *Engine) Withdraw(ns string, about wire.Subject) {
 	}
 }
 
-// Dismiss ends an open incident, and reports whether there was one with that ID.
+// Dismiss ends an open incident, unless it has had more failures than the given record, and reports whether it did.
 func (e *Engine) Dismiss(in *Incident, d wire.Dismissal) bool {
 	s := e.subjects[keyOf(in.NS, in.Subject)]
-	if s == nil || s.incident == nil || s.incident.ID != in.ID || s.incident.Hidden {
+	if s == nil || s.incident == nil || s.incident.ID != in.ID || s.incident.Hidden || s.incident.Memo.Count > in.Memo.Count {
 		return false
 	}
 	s.incident.Dismissal = &d
 	e.end(s, wire.OutcomeDismissed)
 	if s.count() < s.minimum() { // or else the broken expectation would open the next one
-		mute := e.begin(s, wire.IncidentMissing, Lease{})
-		mute.Hidden, mute.Dismissal = true, &d
+		mute := e.begin(s, wire.IncidentMissing)
+		mute.Hidden, mute.Wanted, mute.Memo.Floor = true, s.minimum(), s.count()
 	}
 	e.touch(s)
 	return true
@@ -279,11 +279,6 @@ func (e *Engine) sortedSubjects(keep func(*subject) bool) (list []*subject) {
 
 // touch notes that a subject has changed.
 func (e *Engine) touch(s *subject) {
-	if short := s.count() < s.required(); short && s.shortSince == 0 {
-		s.shortSince = e.now
-	} else if !short && s.shortSince != 0 {
-		s.shortSince, s.lastShort = 0, e.now
-	}
 	if e.started && !s.isDirty {
 		s.isDirty, e.dirty = true, append(e.dirty, s)
 	}
@@ -305,9 +300,9 @@ func (e *Engine) evaluateDirty(limit int) {
 	}
 }
 
-// wake has a subject evaluated at a time, unless it will be before.
+// wake has a subject evaluated at a time or before. No timer is far ahead, so that needless ones do not pile up.
 func (e *Engine) wake(s *subject, at int64) {
-	if s.due == 0 || at < s.due {
+	if at = min(at, e.now+flapMemoryMS); s.due == 0 || at < s.due {
 		s.due = at
 		heap.Push(&e.timers, timer{due: at, subject: s})
 	}

@@ -37,16 +37,6 @@ func (s *subject) minimum() int {
 	return s.expected.Min
 }
 
-// required returns the count below which an expectation is broken. Tolerance does not cover the last instance.
-func (s *subject) required() int {
-	if s.incident != nil && s.incident.Hidden && !s.incident.Memo.Finished {
-		return s.wantedAtLeast(1)
-	}
-	return s.minimum()
-}
-
-func (s *subject) wantedAtLeast(n int) int { return max(s.minimum(), n) }
-
 func (s *subject) tolerance() int {
 	if s.expected == nil {
 		return 0
@@ -57,19 +47,19 @@ func (s *subject) tolerance() int {
 // wanted returns with how many healthy instances the subject of an incident has recovered.
 func (s *subject) wanted() int {
 	if s.minimum() > 0 || s.kind != wire.SubjectService {
-		return s.wantedAtLeast(1)
+		return max(s.minimum(), 1)
 	}
 	return max(s.incident.Memo.Had, 1)
 }
 
 func (s *subject) hasEnough() bool { return s.count() >= s.wanted() }
 
-// enoughSince returns since when hasEnough has been true.
-func (s *subject) enoughSince() int64 {
-	if s.minimum() > 0 && s.others > 0 { // they have no history
-		return s.lastShort
+// reachedAt returns since when count has been at least n, which it must be now.
+func (s *subject) reachedAt(n int) int64 {
+	if s.minimum() > 0 && s.others > 0 {
+		return max(s.healthy.reachedAt(n-s.others), s.othersRoseAt)
 	}
-	return s.healthy.reachedAt(s.wanted())
+	return s.healthy.reachedAt(n)
 }
 
 func (s *subject) setHealthy(healthy bool, now int64) {
@@ -93,8 +83,12 @@ func (e *Engine) evaluate(s *subject) {
 	if e.subjects[s.key] != s {
 		return
 	}
-	e.checkExpectation(s)
+	e.checkShortage(s)
 	if in := s.incident; in != nil {
+		if in.Hidden && in.Memo.Count > s.tolerance() {
+			in.Memo.Floor = min(in.Memo.Floor, s.count())
+			e.reveal(in)
+		}
 		if healthy, wanted := s.count(), s.wanted(); in.Healthy != healthy || in.Wanted != wanted || in.Declared != (s.minimum() > 0) {
 			in.Healthy, in.Wanted, in.Declared = healthy, wanted, s.minimum() > 0
 			e.postpone(s)
@@ -107,35 +101,8 @@ func (e *Engine) evaluate(s *subject) {
 			e.wake(s, at)
 		}
 	}
+	s.isOverdue = false
 	e.forgetIfIdle(s)
-}
-
-// checkExpectation opens an incident for a subject that has been short for its grace, or whose
-// failures are no longer tolerated.
-func (e *Engine) checkExpectation(s *subject) {
-	in := s.incident
-	if in != nil && (!in.Hidden || in.Dismissal != nil) {
-		return
-	}
-	since := s.shortSince
-	if s.expected != nil {
-		since = max(since, int64(s.expected.CreatedAt)-e.offset)
-	}
-	due := since + e.graceMS(s)
-	if in != nil { // a job cannot fail again before its next run
-		due = max(due, since+int64(s.tolerance())*in.Memo.PeriodMS)
-	}
-	switch broken := s.shortSince != 0 && due <= e.now; {
-	case in != nil && (broken || in.Memo.Count > s.tolerance()):
-		in.Hidden, e.changed[in.ID] = false, in
-		for i := range in.Failures {
-			in.Failures[i].isNews = in.Failures[i].BackAt == 0
-		}
-	case broken:
-		e.begin(s, wire.IncidentMissing, Lease{}).Since = e.wall(since)
-	case s.shortSince != 0:
-		e.wake(s, due)
-	}
 }
 
 // holdMS returns how long the return of an id must last.
@@ -173,6 +140,8 @@ func (e *Engine) nextEnd(s *subject) (outcome string, at int64) {
 		return "", 0
 	case m.Count == 0 && s.minimum() == 0:
 		return wire.OutcomeWithdrawn, e.now
+	case m.Finished && len(s.critical) > 0:
+		return "", 0
 	case m.Finished && in.Subject.Kind == wire.SubjectJob:
 		return wire.OutcomeRetired, m.FailedAt + settleMS
 	case m.Finished:
@@ -180,11 +149,14 @@ func (e *Engine) nextEnd(s *subject) (outcome string, at int64) {
 	case !s.hasEnough():
 		return "", 0
 	}
-	since := s.enoughSince()
-	at = max(since, m.FailedAt) + holdMS(in)
-	if in.Hidden && in.Dismissal == nil && in.Subject.Kind != wire.SubjectJob {
-		at = max(at, max(since, m.FailedAt)+flapHoldMS) // so that the failures of a crash loop add up
+	since, hold := s.reachedAt(s.wanted()), holdMS(in)
+	switch {
+	case in.Hidden && m.Count == 0:
+		return wire.OutcomeRecovered, since + settleMS
+	case in.Hidden && in.Subject.Kind != wire.SubjectJob:
+		hold = flapHoldMS // so that the failures of a crash loop add up
 	}
+	at = max(since, m.FailedAt) + hold
 	if !allHealthy(in) { // others stand in for the failed ones
 		at = max(at, since+e.graceMS(s), m.GhostsEnd)
 	}
@@ -214,22 +186,25 @@ func (e *Engine) hasCriticalFailure(s *subject) bool {
 	return false
 }
 
-// begin opens a record for a subject. l is the lease that has failed, if any.
-func (e *Engine) begin(s *subject, cause string, l Lease) *Incident {
+// forgetOldRounds ends a series of failures after a quiet time.
+func (e *Engine) forgetOldRounds(m *memo) {
+	if e.now-m.FailedAt > flapMemoryMS {
+		m.Rounds, m.Worst = 0, 0
+	}
+}
+
+// begin opens a record for a subject.
+func (e *Engine) begin(s *subject, cause string) *Incident {
 	e.progress.LastID++
 	in := &Incident{ID: e.progress.LastID, NS: s.ns, Subject: wire.Subject{Kind: s.kind, Name: s.name}, Cause: cause, Since: e.wall(e.now)}
-	in.Memo = memo{Began: e.now, FailedAt: s.previous.FailedAt, Rounds: s.previous.Rounds}
-	if e.now-in.Memo.FailedAt > flapMemoryMS || cause == wire.IncidentMissing {
-		in.Memo.Rounds = 0
-	}
-	switch machine := machineOf(s.name); {
-	case s.kind == wire.SubjectService:
-		in.Service = s.name
-	case s.kind != wire.SubjectInstance:
-	case machine != "":
+	in.Memo = memo{Began: e.now, FailedAt: s.previous.FailedAt, Rounds: s.previous.Rounds, Undeclared: s.expected == nil}
+	e.forgetOldRounds(&in.Memo)
+	if machine := machineOf(s.name); s.kind == wire.SubjectInstance && machine != "" {
 		in.Subject = wire.Subject{Kind: wire.SubjectMachine, Name: machine}
-	case l.Pinged:
-		in.Subject.Kind = wire.SubjectJob
+	} else if s.kind == wire.SubjectService {
+		in.Service = s.name
+	} else if len(s.departed) > 0 {
+		in.Service = s.departed[0].Service
 	}
 	e.attach(s, in)
 	e.changed[in.ID] = in
@@ -239,23 +214,33 @@ func (e *Engine) begin(s *subject, cause string, l Lease) *Incident {
 func (e *Engine) attach(s *subject, in *Incident) {
 	s.incident = in
 	s.index()
-	e.open[s.ns]++
-	e.allOpen++
+	e.countOpen(in, 1)
+}
+
+func (e *Engine) countOpen(in *Incident, delta int) {
+	if !in.Memo.Undeclared {
+		return
+	}
+	if e.allOpen, e.open[in.NS] = e.allOpen+delta, e.open[in.NS]+delta; e.open[in.NS] == 0 {
+		delete(e.open, in.NS)
+	}
+}
+
+// hasCapacity reports whether an undeclared subject may open an incident.
+func (e *Engine) hasCapacity(ns string) bool {
+	return e.open[ns] < e.cfg.MaxOpenPer && (e.allOpen < e.cfg.MaxOpen || e.open[ns] < ReservedOpen)
 }
 
 // drop removes the record of a subject without a trace.
 func (e *Engine) drop(s *subject) {
 	e.changed[s.incident.ID] = nil
+	e.countOpen(s.incident, -1)
 	s.incident, s.listed, s.hasNews = nil, nil, false
-	if e.open[s.ns]--; e.open[s.ns] == 0 {
-		delete(e.open, s.ns)
-	}
-	e.allOpen--
 }
 
 // end ends the record of a subject. A hidden one leaves no trace.
 func (e *Engine) end(s *subject, outcome string) {
-	in, since := s.incident, s.enoughSince()
+	in, since := s.incident, s.reachedAt(s.wanted())
 	e.drop(s)
 	if in.Hidden {
 		return

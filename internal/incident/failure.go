@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"cmp"
 	"container/heap"
 	"slices"
 	"strings"
@@ -8,15 +9,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-const (
-	// An id is in a crash loop when it is taken over three times within loopWindowMS.
-	loopWindowMS = 10 * 60_000
-	// maxTakeovers limits the ids whose takeovers one generation remembers.
-	maxTakeovers = 100_000
-
-	// maxTagBytes limits the tags that a failure keeps for silences and filters.
-	maxTagBytes = 1024
-)
+// maxTagBytes limits the tags that a failure keeps for silences and filters.
+const maxTagBytes = 1024
 
 // Apply takes a change that happens at the engine's time.
 func (e *Engine) Apply(c *Change) {
@@ -24,16 +18,20 @@ func (e *Engine) Apply(c *Change) {
 	from, wasMember := groupOf(c.NS, c.ID, c.Before)
 	to, isMember := groupOf(c.NS, c.ID, c.After)
 	cause := e.causeOf(c)
+	for _, l := range [...]*Lease{&c.Before, &c.After} {
+		if l.State == Idle && IsContender(c.ID, *l) { // it holds or waits all the same
+			l.State = Healthy
+		}
+	}
 
 	// A failure is charged to the id itself if nobody can replace it, or if it is expected.
 	single := e.subjects[own]
 	byName := single != nil && single.expected != nil
 	if single == nil && (cause != "" && !wasMember || c.After.State == Critical && !isMember) {
 		single = e.subject(own)
-		single.setHealthy(c.Before.State == Healthy, e.now)
 	}
 	if single != nil {
-		single.setHealthy(c.Before.State == Healthy, e.now) // Expect may have been ahead of the changes
+		single.setHealthy(c.Before.State == Healthy, e.now) // it is new, or Expect was ahead of the changes
 		e.follow(single, c, c.Before, c.After, cause, byName || !wasMember, byName || !isMember)
 	}
 	if from == to && wasMember && isMember {
@@ -57,29 +55,51 @@ func (e *Engine) causeOf(c *Change) string {
 	switch {
 	case c.End >= Expired:
 		return wire.IncidentDied
-	case c.End == Replaced && !c.Before.Pinged && !c.Details.WithParent && e.takeovers.add(c.NS, c.ID, e.now):
-		return wire.IncidentCrashLoop
+	case c.End != Replaced || c.Before.Pinged || c.Before.State == Idle || c.Details.WithParent:
+		return ""
+	}
+	last := e.takeovers.get(c.NS, c.ID)
+	if e.takeovers.put(c.NS, c.ID, [2]int64{last[1], e.now}, e.now); last[0] != 0 && e.now-last[0] <= recentMS {
+		return wire.IncidentCrashLoop // the third takeover within ten minutes
 	}
 	return ""
 }
 
+// lastHeard returns when the lease of a change was last known to live.
+func (e *Engine) lastHeard(c *Change) int64 {
+	d := &c.Details
+	switch {
+	case c.End != Expired:
+		return e.now
+	case d.WithParent:
+		return cmp.Or(e.agentsHeard.get(c.NS, d.Parent), e.now)
+	}
+	heardAt := e.now - d.SilentMS
+	if !d.Renewed { // it probably lived until its first heartbeat was due
+		heardAt += min(d.TTLMS/3, d.SilentMS)
+	}
+	if machineOf(c.ID) != "" {
+		e.agentsHeard.put(c.NS, c.ID, heardAt, e.now)
+	}
+	return heardAt
+}
+
 func (e *Engine) countOther(k key, delta int) {
 	s := e.subject(k)
-	s.others += delta
+	if s.others += delta; delta > 0 {
+		s.othersRoseAt = e.now
+	}
 	e.touch(s)
 }
 
 // follow applies a change to one subject, to which the lease belonged as before, and belongs as
 // after. The two flags say whether its failures are charged to this subject.
 func (e *Engine) follow(s *subject, c *Change, before, after Lease, cause string, chargesBefore, chargesAfter bool) {
-	heardAt := e.now
-	if c.End == Expired && !c.Details.WithParent {
-		heardAt -= c.Details.SilentMS
-		if !c.Details.Renewed { // it probably lived until its first heartbeat was due
-			heardAt += min(c.Details.TTLMS/3, c.Details.SilentMS)
-		}
-	}
+	heardAt := e.lastHeard(c)
 	had := s.healthy.at(heardAt)
+	if a := s.critical[c.ID]; a != nil {
+		had = max(had, a.had)
+	}
 	switch wasHealthy, isHealthy := before.State == Healthy, after.State == Healthy; {
 	case wasHealthy && !isHealthy && heardAt < e.now:
 		s.healthy.removeGhost(heardAt)
@@ -96,6 +116,7 @@ func (e *Engine) follow(s *subject, c *Change, before, after Lease, cause string
 		e.fail(s, e.newFailure(c, cause), before, c.Details, had, heardAt)
 	}
 	e.followCheck(s, c, before, after, chargesAfter)
+	e.followDeparture(s, c, before, after)
 	if e.started && s.incident != nil {
 		e.followReturn(s, c, after)
 	}
@@ -119,12 +140,15 @@ func (e *Engine) followCheck(s *subject, c *Change, before, after Lease, charges
 	if s.critical == nil {
 		s.critical = map[string]*ailment{}
 	}
-	id, a := strings.Clone(c.ID), &ailment{e.now + e.graceMS(s), after, c.Details}
+	id, a := strings.Clone(c.ID), &ailment{due: e.now + e.graceMS(s), lease: after, details: c.Details}
+	if before.State == Healthy {
+		a.had = s.healthy.now + 1
+	}
 	s.critical[id] = a
 	switch turned := before.State == Healthy && c.End == NotEnded; {
 	case turned && e.started:
 		a.due = e.now
-		e.fail(s, e.newCritical(id, a), after, a.details, s.healthy.now+1, e.now)
+		e.fail(s, e.newCritical(id, a), after, a.details, a.had, e.now)
 	case turned:
 		a.due = e.now - 1 // Start must not take it for one whose grace is just over
 	case e.started:
@@ -134,7 +158,7 @@ func (e *Engine) followCheck(s *subject, c *Change, before, after Lease, charges
 
 // failCritical ends the grace of an instance that has not been healthy.
 func (e *Engine) failCritical(s *subject, id string, a *ailment) {
-	e.fail(s, e.newCritical(id, a), a.lease, a.details, s.healthy.now, e.now)
+	e.fail(s, e.newCritical(id, a), a.lease, a.details, max(a.had, s.healthy.now), e.now)
 	e.touch(s)
 }
 
@@ -154,7 +178,7 @@ func (e *Engine) followReturn(s *subject, c *Change, after Lease) {
 	switch {
 	case s.hasEnough():
 		in.Memo.WasWell, in.Memo.Finished = true, false
-	case c.End == Left && after.State == Absent && in.Memo.WasWell && s.wanted() == 1 && s.minimum() == 0:
+	case c.End == Left && c.Before.State != Critical && after.State == Absent && in.Memo.WasWell && s.wanted() == 1 && s.minimum() == 0:
 		in.Memo.Finished = true
 	}
 	if in.Memo != before {
@@ -165,27 +189,25 @@ func (e *Engine) followReturn(s *subject, c *Change, after Lease) {
 // fail adds a failure to the incident of a subject, which had that many healthy members when the
 // failed one was last heard from.
 func (e *Engine) fail(s *subject, f Failure, l Lease, d Details, had int, heardAt int64) {
-	if in := s.incident; in != nil && in.Dismissal != nil { // a new failure is not dismissed
-		e.drop(s)
-	}
-	if s.incident == nil && s.expected == nil && (e.allOpen >= e.cfg.MaxOpen || e.open[s.ns] >= e.cfg.MaxOpenPer) {
+	if s.incident == nil && s.expected == nil && !e.hasCapacity(s.ns) {
 		e.overflow(s.ns, f)
 		return
 	}
 	if s.incident == nil {
-		e.begin(s, f.Cause, l).Hidden = s.tolerance() > 0
+		e.begin(s, f.Cause).Hidden = true
 	}
 	in := s.incident
 	m := &in.Memo
+	if in.Hidden && m.Count == 0 { // the incident begins with this failure, unless it is tolerated
+		in.Cause, in.Since, m.Began, in.Hidden = f.Cause, f.At, e.now, s.tolerance() > 0
+	}
 	if heardAt < s.previous.FailedAt { // the last recovery counted this ghost
 		had = max(had, s.previous.Had)
 	}
 	if had = max(had, 1); had > m.Had || had == m.Had && heardAt < m.HeardAt {
 		m.Had, m.HeardAt, e.changed[in.ID] = had, heardAt, in
 	}
-	if e.now-m.FailedAt > flapMemoryMS {
-		m.Rounds, m.Worst = 0, 0
-	}
+	e.forgetOldRounds(m)
 	lacking := max(m.Had, s.minimum()) - s.healthy.now
 	worse := lacking > m.Worst
 	if (!worse || m.Count == 0) && !s.failsAgain(f, e.now) || m.Rounds == 0 {
@@ -197,11 +219,13 @@ func (e *Engine) fail(s *subject, f Failure, l Lease, d Details, had int, heardA
 	}
 	m.Count, m.Worst, m.FailedAt, m.WasWell, m.Finished = m.Count+1, max(m.Worst, lacking), e.now, false, false
 	m.GhostsEnd = max(m.GhostsEnd, e.now+min(d.TTLMS, flapHoldMS)+settleMS)
-	if l.Pinged {
-		m.PeriodMS = d.TTLMS
+	if f.isNews && !in.Hidden {
+		m.Floor = min(m.Floor, s.count())
 	}
 	if s.kind == wire.SubjectInstance {
-		in.Service = f.Service
+		if in.Service = f.Service; l.Pinged && in.Subject.Kind == wire.SubjectInstance {
+			in.Subject.Kind, m.PeriodMS = wire.SubjectJob, d.TTLMS
+		}
 	}
 	e.list(s, f)
 }
@@ -249,7 +273,7 @@ func (e *Engine) countUnlisted(s *subject, f *Failure) {
 func (e *Engine) overflow(ns string, f Failure) {
 	s := e.subject(key{ns, wire.SubjectNamespace, ns})
 	if s.incident == nil {
-		e.begin(s, wire.IncidentOverflow, Lease{})
+		e.begin(s, wire.IncidentOverflow)
 	}
 	if _, ok := s.listed[f.ID]; !ok && len(s.incident.Failures) >= DefaultMaxListed {
 		s.unlist(0)
@@ -301,25 +325,3 @@ func (e *Engine) failureOf(id, cause string, l Lease, d *Details) Failure {
 	}
 	return Failure{Failure: f}
 }
-
-// takeovers remembers the last two takeovers of each id, in two generations.
-type takeovers struct {
-	young, old map[key][2]int64
-	since      int64 // when young began
-}
-
-// add notes a takeover, and reports whether the id is in a crash loop.
-func (t *takeovers) add(ns, id string, now int64) bool {
-	if t.young == nil || now-t.since > loopWindowMS || len(t.young) >= maxTakeovers {
-		t.young, t.old, t.since = map[key][2]int64{}, t.young, now
-	}
-	k := key{ns: ns, name: id}.clone()
-	last, ok := t.young[k]
-	if !ok {
-		last = t.old[k]
-	}
-	t.young[k] = [2]int64{last[1], now}
-	return last[0] != 0 && now-last[0] <= loopWindowMS
-}
-
-func (k key) clone() key { return key{strings.Clone(k.ns), k.kind, strings.Clone(k.name)} }

@@ -33,8 +33,8 @@ type Incident struct {
 	Failures []Failure `json:"failures,omitempty"`
 	Unlisted int       `json:"unlisted,omitempty"`
 
-	// Hidden marks a record that is no incident to anybody: its failures are tolerated so far, or it
-	// stands for an expectation that is still broken after a dismissal.
+	// Hidden marks a record that is no incident to anybody: its failures are tolerated so far, or
+	// its shortage is within the grace or was dismissed.
 	Hidden   bool `json:"hidden,omitempty"`
 	Silenced bool `json:"silenced,omitempty"`
 
@@ -75,13 +75,18 @@ type memo struct {
 	GhostsEnd int64 `json:"ghosts_end,omitempty"` // until then, instances that died with the failed ones may still count as healthy
 	PeriodMS  int64 `json:"period_ms,omitempty"`  // the TTL of a job
 
+	Floor    int   `json:"floor,omitempty"` // a count below it is a new low
+	LowSince int64 `json:"low_since,omitempty"`
+
 	Rounds int `json:"rounds,omitempty"` // failures in close succession that made nothing worse
 	Worst  int `json:"worst,omitempty"`  // the most instances that were lacking meanwhile
 
-	WasWell  bool `json:"was_well,omitempty"` // it had as many instances as it should since the latest failure
-	Finished bool `json:"finished,omitempty"` // and then the only one left cleanly
-	Loud     bool `json:"loud,omitempty"`     // an unlisted failure matched no silence
-	Muted    bool `json:"muted,omitempty"`    // the incident has been silenced
+	WasWell    bool `json:"was_well,omitempty"`   // it had as many instances as it should since the latest failure
+	Finished   bool `json:"finished,omitempty"`   // and then the only one left cleanly
+	Loud       bool `json:"loud,omitempty"`       // an unlisted failure matched no silence
+	Short      bool `json:"short,omitempty"`      // a new low was news
+	Undeclared bool `json:"undeclared,omitempty"` // the record counts towards the limits
+	Muted      bool `json:"muted,omitempty"`      // the incident has been silenced
 }
 
 // IsOpen reports whether the incident has not ended.

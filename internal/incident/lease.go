@@ -40,7 +40,8 @@ const (
 	Evicted
 )
 
-// Details describe a lease that has died, was replaced or is critical. Other changes need none.
+// Details describe a lease that has died, was replaced or is critical. Other changes need them only so
+// that the silence of a lease that drains or leaves covers a broken expectation.
 type Details struct {
 	Address    string
 	Port       int
@@ -59,7 +60,7 @@ type Change struct {
 	NS, ID        string
 	Before, After Lease
 	End           End     // of Before
-	Details       Details // of Before if it has died or was replaced, otherwise of After
+	Details       Details // of After, or of Before if that has died or left
 }
 
 // clientContender matches the end of the ids under which rollcall's own clients contend for locks.

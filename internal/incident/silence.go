@@ -69,7 +69,7 @@ func (e *Engine) isSilent(s *subject, until wire.Time) bool {
 }
 
 // report stamps the bad news of an incident, unless it is silenced. What is still wrong when a
-// silence ends is news then. An incident is silenced if its subject is, or all that has failed in it.
+// silence ends is news then. An incident is silenced if its subject is, or all that it lacks.
 func (e *Engine) report(s *subject) {
 	in := s.incident
 	if in.Hidden {
@@ -100,7 +100,17 @@ func (e *Engine) report(s *subject) {
 			loud++
 		}
 	}
-	silenced := wholly || quiet > 0 && loud == 0 && !in.Memo.Loud
+	for i := range s.departed {
+		if e.isSilent(s, e.silences.ofFailure(in.NS, &s.departed[i])) {
+			quiet++
+		}
+	}
+	if s.hasFallen && !wholly && (quiet == 0 || s.count()+quiet+loud < s.wanted()) {
+		in.Memo.Short, news = true, true
+	}
+	s.hasFallen = false
+	explained := !in.Memo.Loud && (!in.Memo.Short || s.count()+quiet >= s.wanted())
+	silenced := wholly || quiet > 0 && loud == 0 && explained
 	unheard := in.Silenced || in.Reported == 0
 	if news || !silenced && unheard && (wrong || in.Worsened == 0 && !in.Memo.Muted) {
 		if in.Worsened, e.changed[in.ID] = e.step(), in; in.Reported == 0 {

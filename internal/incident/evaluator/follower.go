@@ -3,6 +3,7 @@
 package evaluator
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -51,10 +52,10 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 	for _, in := range slices.Concat(stored.Ended, stored.Records) {
 		f.engine.Restore(in)
 	}
-	f.declare(stored, func(string, string) incident.State { return incident.Absent })
-
 	census := TakeCensus(f.view)
 	offset := census.Wall - int64(census.ClusterMS)
+	f.engine.Advance(0, wire.Time(offset), 0)
+	f.declare(stored, wire.Time(census.Wall), func(string, string) incident.State { return incident.Absent })
 	f.mark, f.revision = census.Mark, from.Revision
 	waiting := true
 	start := func() {
@@ -98,7 +99,8 @@ func (f *follower) catchUp() error {
 		if !kept {
 			return errLost
 		}
-		f.declare(f.declared(), f.stateOf) // after the events, so that it has every silence that came before them
+		f.engine.Advance(f.engine.Now(), wire.Time(f.engine.Now()+offset), stepSize) // the wall clock may have stepped
+		f.declare(f.declared(), wire.Time(now+offset), f.stateOf) // after the events, so that it has every silence that came before them
 		var p Past
 		for _, e := range f.batch {
 			if err := f.feed(p.readEvent(e)); err != nil {
@@ -142,7 +144,8 @@ func (f *follower) feed(p *Past) error {
 		if c.Before.State != incident.Absent {
 			c.End = endOf(&p.Change)
 		}
-		if c.End > incident.Left || c.After.State == incident.Critical {
+		departs := c.Before.State == incident.Healthy && c.After.State != incident.Healthy && len(f.applied.Expectations) > 0
+		if c.End > incident.Left || c.After.State == incident.Critical || departs {
 			c.Details = f.detailsOf(p, c.End)
 		}
 		if c.Before.State != incident.Absent || c.After.State != incident.Absent {
@@ -189,13 +192,8 @@ func (f *follower) detailsOf(p *Past, end incident.End) incident.Details {
 	switch {
 	case p.event.Revision != 0:
 		e := p.event.Event()
-		if ended = e.Certificate; e.Lease != nil {
-			l = *e.Lease
-		}
-		if end > incident.Replaced {
-			l = *e.Before
-		}
-	case end > incident.Replaced:
+		ended, l = e.Certificate, *cmp.Or(e.Lease, e.Before)
+	case end != incident.NotEnded && end != incident.Replaced:
 		l.Spec, _ = ended.Spec()
 	default:
 		f.view(func(r *registry.Replica, _ time.Duration) { l, _ = r.Lease(p.NS, p.ID) })
@@ -221,7 +219,7 @@ func (f *follower) stateOf(ns, id string) (state incident.State) {
 }
 
 // declare passes on the expectations and silences that have changed.
-func (f *follower) declare(s *ledger.Snapshot, stateOf func(ns, id string) incident.State) {
+func (f *follower) declare(s *ledger.Snapshot, now wire.Time, stateOf func(ns, id string) incident.State) {
 	if !sameSlice(s.Silences, f.applied.Silences) {
 		f.engine.SetSilences(s.Silences)
 	}
@@ -243,6 +241,7 @@ func (f *follower) declare(s *ledger.Snapshot, stateOf func(ns, id string) incid
 			}
 		}
 		for _, x := range added {
+			x.CreatedAt = min(cmp.Or(x.CreatedAt, now), now) // the clock that set it may have been ahead
 			f.engine.Expect(x, stateOf(x.NS, incident.LeaseID(x.Subject)))
 		}
 	}

@@ -84,12 +84,18 @@ func Unsilence(ns, match, name string) *registry.WriteIncidents {
 	return &registry.WriteIncidents{Records: []record{newRecord(silenceTable, ns, match+"/"+name, nil)}}
 }
 
+// dismissal covers only the failures that its author could see.
+type dismissal struct {
+	wire.Dismissal
+	Failures int `json:"failures"`
+}
+
 // Dismiss returns the command that asks the leader to end open incidents. A Snapshot has them as
-// ended at once.
+// ended at once. An incident stays open if another failure comes first.
 func Dismiss(d wire.Dismissal, open ...*incident.Incident) *registry.WriteIncidents {
 	c := new(registry.WriteIncidents)
 	for _, in := range open {
-		c.Records = append(c.Records, newRecord(dismissalTable, "", idName(in.ID), d))
+		c.Records = append(c.Records, newRecord(dismissalTable, "", idName(in.ID), dismissal{d, in.Memo.Count}))
 	}
 	return c
 }

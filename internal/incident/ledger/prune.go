@@ -16,6 +16,8 @@ const (
 	MaxHistoryPerNS      = 5_000
 	MaxHistoryBytes      = 32 << 20
 	MaxHistoryBytesPerNS = 8 << 20
+	// ReservedHistory is how many incidents a namespace keeps even when others have used up the history.
+	ReservedHistory = 20
 )
 
 // maxPruned limits the records that one command deletes.
@@ -37,7 +39,7 @@ func newHistoryLimit(retention time.Duration, now wire.Time) *historyLimit {
 func (h *historyLimit) exceeds(e entry[*incident.Incident]) bool {
 	ns, size := h.perNS[e.value.NS], len(e.Value)
 	if e.value.EndedAt < h.oldest || ns.count >= MaxHistoryPerNS || ns.bytes+size > MaxHistoryBytesPerNS ||
-		h.all.count >= MaxHistory || h.all.bytes+size > MaxHistoryBytes {
+		ns.count >= ReservedHistory && (h.all.count >= MaxHistory || h.all.bytes+size > MaxHistoryBytes) {
 		return true
 	}
 	h.all, h.perNS[e.value.NS] = usage{h.all.count + 1, h.all.bytes + size}, usage{ns.count + 1, ns.bytes + size}
@@ -59,12 +61,12 @@ func (s *Snapshot) Prune(retention time.Duration, now wire.Time) *registry.Write
 			c.If, c.Records = append(c.If, e.record), append(c.Records, record{Key: e.Key})
 		}
 	}
-	open := map[uint64]bool{}
+	pending := map[uint64]bool{}
 	for _, in := range s.Records {
-		open[in.ID] = true
+		_, pending[in.ID] = s.DismissalOf(in)
 	}
-	for id := range s.Dismissals {
-		if !open[id] && len(c.Records) < maxPruned {
+	for id := range s.dismissals {
+		if !pending[id] && len(c.Records) < maxPruned {
 			c.Records = append(c.Records, newRecord(dismissalTable, "", idName(id), nil))
 		}
 	}

@@ -29,13 +29,13 @@ type Snapshot struct {
 	Silences     []wire.Silence             // by namespace and name; some may be over
 	Receivers    map[string]json.RawMessage // see SetReceiver
 
-	// Records has the open incidents as they are stored: with hidden ones, and those that Dismissals ends.
-	Records    []*incident.Incident
-	Dismissals map[uint64]wire.Dismissal
+	// Records has the open incidents as they are stored: with hidden ones, and those that were only just dismissed.
+	Records []*incident.Incident
 
-	rawCursor string
-	history   []entry[*incident.Incident] // the latest end first
-	silences  []entry[wire.Silence]
+	rawCursor  string
+	dismissals map[uint64]dismissal
+	history    []entry[*incident.Incident] // the latest end first
+	silences   []entry[wire.Silence]
 }
 
 // NewSnapshot returns a snapshot of records that are not replicated. It keeps as many ended ones as
@@ -55,11 +55,20 @@ func NewSnapshot(records []*incident.Incident, retention time.Duration, now wire
 	return s
 }
 
+// HasDismissals reports whether DismissalOf may find one.
+func (s *Snapshot) HasDismissals() bool { return len(s.dismissals) > 0 }
+
+// DismissalOf returns the dismissal that ends one of Records, if there is one.
+func (s *Snapshot) DismissalOf(in *incident.Incident) (wire.Dismissal, bool) {
+	d, ok := s.dismissals[in.ID]
+	return d.Dismissal, ok && in.Memo.Count <= d.Failures
+}
+
 // arrange fills Open and Ended.
 func (s *Snapshot) arrange() {
-	s.Open, s.Ended = nil, make([]*incident.Incident, 0, len(s.history)+len(s.Dismissals))
+	s.Open, s.Ended = nil, make([]*incident.Incident, 0, len(s.history)+len(s.dismissals))
 	for _, in := range s.Records {
-		d, dismissed := s.Dismissals[in.ID]
+		d, dismissed := s.DismissalOf(in)
 		switch {
 		case in.Hidden:
 		case dismissed:
@@ -138,7 +147,7 @@ type Reader struct {
 	last          *Snapshot
 	cursor        table[Cursor]
 	open, history table[*incident.Incident]
-	dismissals    table[wire.Dismissal]
+	dismissals    table[dismissal]
 	expectations  table[wire.Expectation]
 	silences      table[wire.Silence]
 	receivers     table[json.RawMessage]
@@ -182,10 +191,10 @@ func (d *Reader) update(s Snapshot) *Snapshot {
 		s.history = d.history.entries
 	}
 	if d.dismissals.decode(byKey) {
-		s.Dismissals = map[uint64]wire.Dismissal{}
+		s.dismissals = map[uint64]dismissal{}
 		for _, e := range d.dismissals.entries {
 			id, _ := strconv.ParseUint(e.Name, 10, 64) // Dismiss has written it
-			s.Dismissals[id] = e.value
+			s.dismissals[id] = e.value
 		}
 	}
 	if d.open.changed || d.history.changed || d.dismissals.changed {

@@ -78,9 +78,23 @@ func TestHistoryOutlastsTheEventLogAndIsBounded(t *testing.T) {
 	}
 	p.failOver()
 	p.snapshot()
-	if s := p.snapshot(); len(s.Ended) != ledger.MaxHistoryPerNS || len(s.Dismissals) > 5000 {
-		t.Errorf("the history has %d incidents, and %d dismissals wait", len(s.Ended), len(s.Dismissals))
+	if s := p.snapshot(); len(s.Ended) != ledger.MaxHistoryPerNS {
+		t.Errorf("the history has %d incidents", len(s.Ended))
 	}
+}
+
+func TestFullClusterStillServesEveryNamespace(t *testing.T) {
+	p := newPlayer(t, "up pg-1")
+	for i := range incident.DefaultMaxOpen / incident.DefaultMaxOpenPer {
+		p.apply(p.crowd(fmt.Sprint("tenant", i), incident.DefaultMaxOpenPer, noService)[0])
+	}
+	p.playAll("fail pg-1; 1m; up pg-1; 1m; ended: service pg recovered after 1m0s")
+}
+
+func TestDismissalDoesNotCoverALaterFailure(t *testing.T) {
+	p := newPlayer(t, "up web-1 web-2; 1m; fail web-1; 1m")
+	p.play("dismiss") // and the leader gets no turn
+	p.playAll("fail web-2; 1m; open: service web died 0/2; dismiss; 1s; open:")
 }
 
 func TestTwoLeadersReportOnce(t *testing.T) {

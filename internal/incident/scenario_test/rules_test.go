@@ -58,12 +58,39 @@ func TestRules(t *testing.T) {
 			up web-1 web-2; 1m; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s
 			news: web-1 died, web-1 back, service web recovered, web-1 died, web-1 back, service web recovered, web-1 died
 			fail web-1; 5s; news:; fail web-2; 1s; news: web-2 died`,
+		"a flapping service that stays down is told again": `
+			up web-1; 1m; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s
+			news: web-1 died, web-1 back, service web recovered, web-1 died, web-1 back, service web recovered, web-1 died
+			fail web-1; 9m; news:; 2m; news: service web died`,
+		"a rollback beside a critical instance is no end": `up web-1; 1m; critical web-1; 1m; up web-2; 5s; leave web-2; 1h; open: service web critical 0/1`,
+		"a restart that dies before its check passes":     `up web-1 web-2 web-3; 1m; starting web-1; 5s; kill web-1; 1h; open: service web died 2/3`,
+		"an instance is replaced before its machine expires": `
+			agent db1; on db1 web-1; 1m; kill agent:db1; 2s; up web-2; 1m; open: machine db1 died 0/1`,
+		"orderly takeovers are no crash loop":      `up app; 1m; drain app; up app; 1m; drain app; up app; 1m; drain app; up app; 1m; news:`,
+		"a draining holder holds its lock":         `contend cron:a; expect lock cron; 1m; drain cron:a; 1h; news:`,
 		"devices and clean stops are no incidents": `device chat-1; up web-1; 1m; kill chat-1; leave web-1; 1h; news:`,
 
 		"a minimum": `
 			up web-1 web-2; expect service web min=2; 1m; leave web-1; 29s; news:
 			2s; news: service web missing; open: service web missing 1/2
 			up web-3; 2s; ended: service web recovered after 31s`,
+		"every new low is news": `
+			up web-1 web-2 web-3; expect service web min=3; 1m; leave web-1; 1m; news: service web missing
+			leave web-2; 20s; up web-2; 1h; news:
+			leave web-2 web-3; 31s; news: service web missing; open: service web missing 0/3`,
+		"also after a dismissal": `
+			up web-1 web-2; expect service web min=3; 1m; dismiss; 1h; open:; leave web-1; 31s; open: service web missing 1/3`,
+		"and beside a silenced instance": `
+			up web-1 web-2 web-3; expect service web min=2; 1m; silence id web-1 24h; fail web-1; 5s; leave web-2 web-3; 29s; news:
+			2s; news: service web died`,
+		"a moment of health does not restart the grace": `
+			up web-1; expect service web min=1; 1m; leave web-1; 29s; up web-1; 10ms; leave web-1; 2s; news: service web missing`,
+		"shortages flap": `
+			up app; expect instance app; 1m; leave app; 31s; up app; 2s; leave app; 31s; up app; 2s; leave app; 31s; up app; 1m
+			open: instance app missing 1/1 flapping`,
+		"a long grace outlasts the event log": `up app; expect instance app grace=72h; 100h; leave app; open:; 71h; news:; 61m; news: instance app missing`,
+		"a clock that was ahead disables nothing": `
+			clock 24h; up app; expect instance app; 1m; clock -24h; 1m; leave app; 1m; news: instance app missing`,
 		"a minimum ends what a scale-down left open": `
 			up web-1 web-2 web-3; 1m; fail web-1; 1h; expect service web min=2; 1s; news: web-1 died, service web recovered`,
 		"a new expectation has its grace": `
@@ -92,6 +119,10 @@ func TestRules(t *testing.T) {
 		"a silence covers a machine and its instances": `
 			agent db1; on db1 pg-1; 1m; silence any DB1 2h; kill agent:db1; 1h; news:
 			agent db1; 61m; news: pg-1 died`,
+		"and their planned stop": `
+			agent db1; on db1 pg-1 web-1; up web-2; expect instance pg-1; expect service web min=2; expect machine db1; 1m
+			silence machine db1 2h; leave agent:db1; 119m; news:
+			2m; news: machine db1 missing, instance pg-1 missing, service web missing`,
 		"a silence hides no other instance": `
 			up web-1 web-2 web-3; 1m; silence tag tag-web-1 1h; fail web-1; 1m; news:; fail web-2; 1s; news: web-2 died`,
 		"what recovered during a silence is not told": `up web-1; 1m; silence service web 1h; fail web-1; 1m; up web-1; 2h; news:`,

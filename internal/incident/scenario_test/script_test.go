@@ -23,6 +23,7 @@ import (
 //	kill web-1                see world.act for more verbs
 //	expect service web min=3  also tolerate= and grace=; withdraw service web
 //	silence any db1 2h
+//	clock -1h                 the wall clock steps
 //	dismiss                   all open incidents
 //	open: A, B                the open incidents with their causes, and healthy/wanted; ended: has the others
 //	news: A, B                what has been stamped since the last such step
@@ -60,6 +61,10 @@ func (p *player) play(step string) {
 	case "silence":
 		d, _ := time.ParseDuration(args[2])
 		p.silence(args[0], args[1], d.Milliseconds())
+	case "clock":
+		d, _ := time.ParseDuration(args[0])
+		p.now += d.Milliseconds()
+		p.apply()
 	case "dismiss":
 		p.apply(ledger.Dismiss(wire.Dismissal{Author: "ann", At: wire.Time(p.now)}, p.snapshot().Open...))
 	case "on":

@@ -1,0 +1,32 @@
+package incident
+
+import "strings"
+
+const (
+	// recentMS is for how long a recent remembers a value at least.
+	recentMS = 10 * 60_000
+	// maxRecent limits the ids of one generation.
+	maxRecent = 100_000
+)
+
+// recent remembers a value per id for a while, in two generations.
+type recent[T any] struct {
+	young, old map[key]T
+	since      int64 // when young began
+}
+
+func (r *recent[T]) get(ns, id string) T {
+	if v, ok := r.young[key{ns: ns, name: id}]; ok {
+		return v
+	}
+	return r.old[key{ns: ns, name: id}]
+}
+
+func (r *recent[T]) put(ns, id string, v T, now int64) {
+	if r.young == nil || now-r.since > recentMS || len(r.young) >= maxRecent {
+		r.young, r.old, r.since = map[key]T{}, r.young, now
+	}
+	r.young[key{ns: ns, name: id}.clone()] = v
+}
+
+func (k key) clone() key { return key{strings.Clone(k.ns), k.kind, strings.Clone(k.name)} }
