@@ -219,8 +219,8 @@ func (e *Engine) fail(s *subject, f Failure, l Lease, d Details, had int, heardA
 	}
 	m.Count, m.Worst, m.FailedAt, m.WasWell, m.Finished = m.Count+1, max(m.Worst, lacking), e.now, false, false
 	m.GhostsEnd = max(m.GhostsEnd, e.now+min(d.TTLMS, flapHoldMS)+settleMS)
-	if f.isNews && !in.Hidden {
-		m.Floor = min(m.Floor, s.count())
+	if f.isNews && !in.Hidden && (m.Count == 1 || s.count() < m.Floor) { // the news of the failure covers this low
+		m.Floor = s.count()
 	}
 	if s.kind == wire.SubjectInstance {
 		if in.Service = f.Service; l.Pinged && in.Subject.Kind == wire.SubjectInstance {
