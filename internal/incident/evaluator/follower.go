@@ -3,6 +3,7 @@
 package evaluator
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -27,9 +28,9 @@ var errLost = errors.New("the evaluation has lost its place in the event log")
 // follower feeds an engine with the events of a replica.
 type follower struct {
 	view ledger.View
-	// declared returns what people have declared. flush takes a step from the engine, and keeps it.
+	// declared returns what people have declared. keep stores a step.
 	declared func() *ledger.Snapshot
-	flush    func() error
+	keep     func(incident.Result) error
 
 	engine   *incident.Engine
 	mark     registry.CensusMark
@@ -51,10 +52,10 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 	for _, in := range slices.Concat(stored.Ended, stored.Records) {
 		f.engine.Restore(in)
 	}
-	f.declare(stored, func(string, string) incident.State { return incident.Absent })
-
 	census := TakeCensus(f.view)
 	offset := census.Wall - int64(census.ClusterMS)
+	f.engine.Advance(0, wire.Time(offset), 0)
+	f.declare(stored, wire.Time(census.Wall), func(string, string) incident.State { return incident.Absent })
 	f.mark, f.revision = census.Mark, from.Revision
 	waiting := true
 	start := func() {
@@ -63,7 +64,7 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 		f.engine.Start(from.Progress)
 		started()
 	}
-	for p := range pastOf(census) {
+	for p := range PastOf(census) {
 		if waiting && p.Revision > from.Revision {
 			start()
 		}
@@ -98,8 +99,9 @@ func (f *follower) catchUp() error {
 		if !kept {
 			return errLost
 		}
-		f.declare(f.declared(), f.stateOf) // after the events, so that it has every silence that came before them
-		var p past
+		f.engine.Advance(f.engine.Now(), wire.Time(f.engine.Now()+offset), stepSize) // the wall clock may have stepped
+		f.declare(f.declared(), wire.Time(now+offset), f.stateOf) // after the events, so that it has every silence that came before them
+		var p Past
 		for _, e := range f.batch {
 			if err := f.feed(p.readEvent(e)); err != nil {
 				return err
@@ -111,9 +113,19 @@ func (f *follower) catchUp() error {
 	}
 }
 
+// flush keeps all that has changed.
+func (f *follower) flush() error {
+	for {
+		result := f.engine.Take(stepSize)
+		if err := f.keep(result); err != nil || !result.More {
+			return err
+		}
+	}
+}
+
 func (f *follower) advance(now int64, wall wire.Time) error {
 	for !f.engine.Advance(now, wall, stepSize) {
-		if err := f.flush(); err != nil {
+		if err := f.keep(f.engine.Take(stepSize)); err != nil {
 			return err
 		}
 	}
@@ -123,16 +135,17 @@ func (f *follower) advance(now int64, wall wire.Time) error {
 
 // feed passes one change to the engine. The leases of people, and the records of the Consul API, are
 // no instances.
-func (f *follower) feed(p *past) error {
+func (f *follower) feed(p *Past) error {
 	if !catalog.IsRecordNS(p.NS) {
-		if err := f.advance(p.clusterMS, wire.Time(p.At)); err != nil {
+		if err := f.advance(p.ClusterMS, wire.Time(p.At)); err != nil {
 			return err
 		}
 		c := incident.Change{NS: p.NS, ID: p.ID, Before: leaseOf(&p.Before), After: leaseOf(&p.After)}
 		if c.Before.State != incident.Absent {
 			c.End = endOf(&p.Change)
 		}
-		if c.End > incident.Left || c.After.State == incident.Critical {
+		departs := c.Before.State == incident.Healthy && c.After.State != incident.Healthy && len(f.applied.Expectations) > 0
+		if c.End > incident.Left || c.After.State == incident.Critical || departs {
 			c.Details = f.detailsOf(p, c.End)
 		}
 		if c.Before.State != incident.Absent || c.After.State != incident.Absent {
@@ -173,19 +186,14 @@ func endOf(c *registry.Change) incident.End {
 }
 
 // detailsOf decodes the whole record, which only failures need.
-func (f *follower) detailsOf(p *past, end incident.End) incident.Details {
+func (f *follower) detailsOf(p *Past, end incident.End) incident.Details {
 	var l registry.Lease
 	ended := p.ended
 	switch {
 	case p.event.Revision != 0:
 		e := p.event.Event()
-		if ended = e.Certificate; e.Lease != nil {
-			l = *e.Lease
-		}
-		if end > incident.Replaced {
-			l = *e.Before
-		}
-	case end > incident.Replaced:
+		ended, l = e.Certificate, *cmp.Or(e.Lease, e.Before)
+	case end != incident.NotEnded && end != incident.Replaced:
 		l.Spec, _ = ended.Spec()
 	default:
 		f.view(func(r *registry.Replica, _ time.Duration) { l, _ = r.Lease(p.NS, p.ID) })
@@ -211,7 +219,7 @@ func (f *follower) stateOf(ns, id string) (state incident.State) {
 }
 
 // declare passes on the expectations and silences that have changed.
-func (f *follower) declare(s *ledger.Snapshot, stateOf func(ns, id string) incident.State) {
+func (f *follower) declare(s *ledger.Snapshot, now wire.Time, stateOf func(ns, id string) incident.State) {
 	if !sameSlice(s.Silences, f.applied.Silences) {
 		f.engine.SetSilences(s.Silences)
 	}
@@ -233,6 +241,7 @@ func (f *follower) declare(s *ledger.Snapshot, stateOf func(ns, id string) incid
 			}
 		}
 		for _, x := range added {
+			x.CreatedAt = min(cmp.Or(x.CreatedAt, now), now) // the clock that set it may have been ahead
 			f.engine.Expect(x, stateOf(x.NS, incident.LeaseID(x.Subject)))
 		}
 	}

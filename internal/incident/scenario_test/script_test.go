@@ -23,8 +23,9 @@ import (
 //	kill web-1                see world.act for more verbs
 //	expect service web min=3  also tolerate= and grace=; withdraw service web
 //	silence any db1 2h
+//	clock -1h                 the wall clock steps
 //	dismiss                   all open incidents
-//	open: A, B                the summaries of the open incidents; also ended: for all that have ended
+//	open: A, B                the open incidents with their causes, and healthy/wanted; ended: has the others
 //	news: A, B                what has been stamped since the last such step
 type player struct {
 	*world
@@ -60,6 +61,10 @@ func (p *player) play(step string) {
 	case "silence":
 		d, _ := time.ParseDuration(args[2])
 		p.silence(args[0], args[1], d.Milliseconds())
+	case "clock":
+		d, _ := time.ParseDuration(args[0])
+		p.now += d.Milliseconds()
+		p.apply()
 	case "dismiss":
 		p.apply(ledger.Dismiss(wire.Dismissal{Author: "ann", At: wire.Time(p.now)}, p.snapshot().Open...))
 	case "on":
@@ -122,7 +127,13 @@ func (p *player) observe(what string) (list []string) {
 	slices.Reverse(ended)
 	if what != "news:" {
 		for _, in := range map[string][]*incident.Incident{"open:": s.Open, "ended:": ended}[what] {
-			list = append(list, in.Summary())
+			state := fmt.Sprintf("%s %d/%d", in.Cause, in.Healthy, in.Wanted)
+			if !in.IsOpen() {
+				state = fmt.Sprint(in.Outcome, " after ", in.EndedAt.Time().Sub(in.Since.Time()))
+			} else if in.IsFlapping() {
+				state += " flapping"
+			}
+			list = append(list, in.Title()+" "+state)
 		}
 		return list
 	}
