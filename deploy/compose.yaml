@@ -10,6 +10,9 @@ x-environment: &environment
   ROLLCALL_LOG_FORMAT: json
   # A removed node that exited would be restarted forever.
   ROLLCALL_WHEN_REMOVED: wait
+  # Receivers of alerts, from your environment: see docs/reference/receivers.md.
+  ROLLCALL_NOTIFY: ${ROLLCALL_NOTIFY:-}
+  ROLLCALL_DASHBOARD_URL: ${ROLLCALL_DASHBOARD_URL:-http://localhost:7700}
 
 x-node: &node
   image: ${ROLLCALL_IMAGE:-rollcall:local}

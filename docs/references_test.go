@@ -19,7 +19,7 @@ var foreignNames = []string{
 	"providersThrottleDuration", // Traefik
 	"Ki", "KiB", "Web",          // values in examples
 	"--nodes",                         // docs/examples/chat
-	"tlsSecret", "podMonitor.enabled", // the Helm chart
+	"tlsSecret", "notifySecret", "podMonitor.enabled", // the Helm chart
 	"extraEnv", "extraVolumes", "extraVolumeMounts", "initContainers", "serviceAccount", "automountToken", "nodeSelector", "spread.keepApart",
 }
 

@@ -5,6 +5,8 @@ package main
 import (
 	"os"
 
+	_ "golang.org/x/crypto/x509roots/fallback" // the image has no CA certificates, and receivers use TLS
+
 	"github.com/rollcall/rollcall/internal/cli"
 )
 

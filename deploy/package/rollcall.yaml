@@ -58,6 +58,10 @@ data-dir: /var/lib/rollcall
 
 ## Settings that `systemctl reload rollcall` applies without a restart
 
+# Receivers of alerts: slack, ntfy, alertmanager, webhook, email or ping, each with its URL or @FILE.
+# Give all voters the same. To send a test message, run the check above with --test-notify instead.
+#notify: slack=@/etc/rollcall/slack.url
+
 # One of debug, info, warn and error.
 #log-level: info
 

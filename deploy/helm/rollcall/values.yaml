@@ -17,6 +17,10 @@ existingSecret: ""
 # A Secret of type kubernetes.io/tls with your own certificate for the client port.
 tlsSecret: ""
 
+# A Secret whose key notify holds the receivers of alerts, such as slack=https://hooks.slack.com/services/….
+# Keep their URLs out of settings, which every reader of a pod can see. Set dashboard-url there.
+notifySecret: ""
+
 # Settings of every node, with the keys of docs/reference/configuration.md. A change restarts the pods.
 settings:
   log-format: json

@@ -102,8 +102,16 @@ func startInstance(t *testing.T, c *localcluster.Cluster, id string) *localclust
 	check(t, err)
 	check(t, p.Start(cmd))
 	t.Cleanup(func() { p.Kill(); input.Close() })
-	awaitText(t, id, func() string { return output(t, localcluster.Command(rollcall, "alive", addr, "web")) })
+	awaitAlive(t, c, id, true)
 	return p
+}
+
+func awaitAlive(t *testing.T, c *localcluster.Cluster, id string, want bool) {
+	t.Helper()
+	awaitText(t, fmt.Sprint(want), func() string {
+		out, _ := localcluster.Command(rollcall, "alive", "--addr", c.Nodes[0].HTTP, "web").Output() // it fails if nobody is
+		return fmt.Sprint(strings.Contains(string(out), id))
+	})
 }
 
 // mailServer is aiosmtpd with STARTTLS on its first port and TLS on its second. Both want a password.
@@ -259,9 +267,7 @@ func TestTheRecommendedRouteReportsASecondShortAlert(t *testing.T) {
 	awaitText(t, "/default web-1\n", box.String)
 
 	second.Kill()
-	awaitText(t, "web-2", func() string {
-		return output(t, localcluster.Command(rollcall, "incidents", "--addr", c.Nodes[0].HTTP, "-o", "json"))
-	})
+	awaitAlive(t, c, "web-2", false)
 	startInstance(t, c, "web-2")
 	awaitText(t, "/recommended web-1 web-2\n", box.String)
 	eventually(t, func(context.Context) error { // the second has web-2 as resolved

@@ -38,6 +38,7 @@ func TestOptionalValuesAreRendered(t *testing.T) {
 	for values, want := range map[string]string{
 		"podMonitor.enabled=true":             "kind: PodMonitor",
 		"tlsSecret=web":                       `secretName: "web"`,
+		"notifySecret=slack":                  `secretKeyRef: {name: "slack", key: notify}`,
 		"allowedHosts={a.example}":            `"a.example,rollcall,`,
 		"image.pullSecrets[0].name=registry":  `imagePullSecrets: [{"name":"registry"}]`,
 		"service.extraPorts[0].port=8500":     "- port: 8500",

@@ -99,6 +99,10 @@ spec:
             - {name: ROLLCALL_TLS_CERT, value: /tls/tls.crt}
             - {name: ROLLCALL_TLS_KEY, value: /tls/tls.key}
             {{- end }}
+            {{- with .Values.notifySecret }}
+            - name: ROLLCALL_NOTIFY
+              valueFrom: {secretKeyRef: {name: {{ quote . }}, key: notify}}
+            {{- end }}
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
