@@ -74,7 +74,7 @@ internal/collector: registry
 internal/membership: gossip raftstore internal/peer
 internal/tools/history: api/wire
 internal/backup: raftstore
-internal/telemetry: registry internal/incident internal/incident/*
+internal/telemetry: api/wire registry internal/incident internal/incident/*
 internal/service: api api/wire internal/secret
 internal/node: api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/*
 clientsdk/rollcalltest: api/wire clientsdk internal/node registry
@@ -100,6 +100,7 @@ internal/cli/webhook:
 internal/cli/alert: internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/*
 internal/settings: internal/cli/* internal/node internal/secret api
 internal/cli/lease internal/cli/query internal/cli/mail: internal/cli/* api/wire clientsdk internal/catalog
+internal/cli/incidents: internal/cli/* api/wire internal/catalog internal/incident
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node internal/secret internal/backup raftstore
 internal/cli/bench: internal/cli/* internal/tools/loadgen
 internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/node internal/secret internal/backup internal/settings

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/cluster"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/doctor"
+	"github.com/rollcall/rollcall/internal/cli/incidents"
 	"github.com/rollcall/rollcall/internal/cli/lease"
 	"github.com/rollcall/rollcall/internal/cli/mail"
 	"github.com/rollcall/rollcall/internal/cli/query"
@@ -37,7 +38,7 @@ func Run(version string, args []string, stdout, stderr io.Writer) int {
 // NewRoot returns the tree of all commands.
 func NewRoot(version string) *cobra.Command {
 	root := command.NewRoot(slices.Concat(
-		server.Commands(version), agent.Commands(), lease.Commands(), query.Commands(), mail.Commands(),
+		server.Commands(version), agent.Commands(), lease.Commands(), query.Commands(), incidents.Commands(), mail.Commands(),
 		access.Commands(), cluster.Commands(), doctor.Commands(), bench.Commands(),
 		[]*cobra.Command{newVersionCmd(version)},
 	))

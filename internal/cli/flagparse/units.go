@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/lib/duration"
 )
 
@@ -81,6 +82,18 @@ func Duration(text string) (time.Duration, error) {
 		return 0, errNotDuration
 	}
 	return d, nil
+}
+
+// PastTime parses the value of a flag: a time, or a duration before now.
+func PastTime(flag, text string, now time.Time) (time.Time, error) {
+	if ago, err := Duration(text); err == nil && ago >= 0 {
+		return now.Add(-ago), nil
+	}
+	at, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		return time.Time{}, exit.Usagef("%s %q: want a time such as 2026-11-22T10:00:00Z, or a duration such as 10m for ten minutes ago", flag, text)
+	}
+	return at, nil
 }
 
 // sizeWithUnit excludes 1,5GB and 65.536, whose separators mean different things in

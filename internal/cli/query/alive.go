@@ -356,22 +356,10 @@ func (m *pastMoment) addToQuery(q url.Values) error {
 	if m.at == "" {
 		return nil
 	}
-	at, err := parsePastTime(m.at, time.Now())
+	at, err := flagparse.PastTime("at", m.at, time.Now())
 	if err != nil {
 		return err
 	}
 	q.Set("at", at.UTC().Format(time.RFC3339Nano))
 	return nil
-}
-
-// parsePastTime parses a time, or a duration before now.
-func parsePastTime(text string, now time.Time) (time.Time, error) {
-	if ago, err := flagparse.Duration(text); err == nil && ago >= 0 {
-		return now.Add(-ago), nil
-	}
-	at, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		return time.Time{}, exit.Usagef("at %q: want a time such as 2026-11-22T10:00:00Z, or a duration such as 10m for ten minutes ago", text)
-	}
-	return at, nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
@@ -148,12 +149,12 @@ func TestAliveAtRequestsThePast(t *testing.T) {
 func TestParsePastTime(t *testing.T) {
 	now := time.Date(2026, 11, 22, 10, 0, 0, 0, time.UTC)
 	for text, want := range map[string]time.Time{"10m": now.Add(-10 * time.Minute), "2026-11-22T09:00:00.5Z": now.Add(-59*time.Minute - 59500*time.Millisecond)} {
-		if got, err := parsePastTime(text, now); err != nil || !got.Equal(want) {
+		if got, err := flagparse.PastTime("at", text, now); err != nil || !got.Equal(want) {
 			t.Errorf("%s: got %v, %v", text, got, err)
 		}
 	}
 	for _, text := range []string{"yesterday", "-10m", "2026-11-22"} {
-		if _, err := parsePastTime(text, now); err == nil {
+		if _, err := flagparse.PastTime("at", text, now); err == nil {
 			t.Errorf("%s was understood", text)
 		}
 	}

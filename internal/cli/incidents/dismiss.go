@@ -1,0 +1,109 @@
+package incidents
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"os/user"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/words"
+)
+
+// note holds the flags that say who makes a change, and why.
+type note struct{ reason, author string }
+
+// AddFlags adds --reason and --author.
+func (n *note) AddFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&n.reason, "reason", "", "why, for others to read")
+	cmd.Flags().StringVar(&n.author, "author", "", "who; your user name unless set. With a token, the author is always the token's name")
+	command.AddPreRun(cmd, func(*cobra.Command) error {
+		if u, err := user.Current(); err == nil && n.author == "" {
+			n.author = words.Line(cmp.Or(os.Getenv("SUDO_USER"), u.Username), wire.MaxAuthor)
+		}
+		return nil
+	})
+}
+
+// dismissCommand is rollcall incidents dismiss.
+type dismissCommand struct {
+	command.Remote
+	command.Confirmation
+	note
+	all     bool
+	service string
+}
+
+func newDismissCmd() *cobra.Command {
+	var c dismissCommand
+	cmd := c.Bind(&cobra.Command{
+		Use:   "dismiss [ID...]",
+		Short: "End incidents whose subjects will not recover",
+		Long: `End open incidents, for example that of a machine that is gone for good. A new failure opens a new incident. A broken
+expectation opens none until it has been met again; rollcall expect --delete removes it. With --all, the command asks for confirmation.`,
+		Example:           "  rollcall incidents dismiss 12 13 --reason 'scaled down'\n  rollcall incidents dismiss --all --service web --yes",
+		Args:              cobra.ArbitraryArgs,
+		ValidArgsFunction: command.CompleteFirst(completeOpen),
+	}, c.run, &c.note, &c.Confirmation)
+	cmd.Flags().BoolVar(&c.all, "all", false, "dismiss all open incidents of the namespace")
+	cmd.Flags().StringVar(&c.service, "service", "", "with --all: only those of this service")
+	command.RefuseEmpty(cmd, "service")
+	return cmd
+}
+
+func (c *dismissCommand) run(cmd *cobra.Command, r *command.Client, ids []string) error {
+	err := checkIDs(ids...)
+	switch {
+	case c.all == (len(ids) > 0):
+		return exit.Usagef("%s wants either the IDs of incidents or --all", command.Name(cmd))
+	case c.all:
+		ids, err = c.confirmAll(cmd, r)
+	case c.service != "":
+		return exit.Usagef("--service needs --all")
+	}
+	if err != nil {
+		return err
+	}
+	if len(ids) == 0 && !c.WantsJSON() {
+		return c.Printf(cmd.OutOrStdout(), nil, "There is no open incident to dismiss.\n")
+	}
+	for _, id := range ids {
+		in, body, err := command.RequestJSON[wire.Incident](cmd.Context(), r, command.Request{
+			Method: http.MethodPost, Path: wire.PathIncidents + "/" + id + "/dismiss", Body: wire.NewDismissal{Reason: c.reason, Author: c.author},
+		})
+		if err != nil {
+			return err
+		}
+		if err := c.Printf(cmd.OutOrStdout(), body, "Incident %d has ended: %s.\n", in.ID, render.Printable(in.Summary)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// confirmAll returns the IDs of the open incidents, once the user has agreed. Those that open
+// meanwhile are not among them.
+func (c *dismissCommand) confirmAll(cmd *cobra.Command, r *command.Client) (ids []string, _ error) {
+	query, whose := url.Values{"consistency": {"leader"}}, "namespace "+c.NS
+	if c.service != "" {
+		query.Set("service", c.service)
+		whose = fmt.Sprintf("service %s in %s", c.service, whose)
+	}
+	list, err := fetchIncidents(cmd.Context(), r, query, 0, io.Discard)
+	if err != nil || list.Total == 0 {
+		return nil, err
+	}
+	for _, in := range list.Incidents {
+		ids = append(ids, strconv.FormatUint(in.ID, 10))
+	}
+	return ids, c.Confirm(cmd, "This dismisses %s of %s.", words.Count(len(ids), "open incident"), whose)
+}

@@ -1,0 +1,200 @@
+package incidents
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/lib/words"
+)
+
+// kinds are the words for what can be expected, on the command line and in a file.
+var kinds = []string{wire.SubjectService, wire.SubjectMachine, "id", wire.SubjectJob, wire.SubjectLock, wire.SubjectInstance}
+
+// newExpectation returns an expectation with the defaults of its kind, which is one of kinds.
+func newExpectation(kind, name string) wire.Expectation {
+	x := wire.Expectation{Subject: wire.Subject{Kind: kind, Name: name}}
+	switch kind {
+	case "id":
+		x.Subject.Kind = wire.SubjectInstance
+	case wire.SubjectService:
+		x.Min = 1
+	}
+	return x
+}
+
+// expectCommand is rollcall expect.
+type expectCommand struct {
+	command.Remote
+	command.Consistency
+	minimum, tolerate int
+	grace             time.Duration
+	file              string
+	prune, remove     bool
+}
+
+func newExpectCmd() *cobra.Command {
+	var c expectCommand
+	c.DataOnStdin = func([]string) bool { return c.file == "-" }
+	cmd := c.Bind(&cobra.Command{
+		Use:   "expect [KIND NAME...]",
+		Short: "Declare what must be running, or list the expectations",
+		Long: `Declare that a service, machine, id, job or lock must be there. If it is missing for the grace, an incident opens, even
+after a clean shutdown. Declaring a name again replaces its expectation. Without arguments, list the expectations.
+
+--file declares all expectations of a YAML file, or none if one is wrong. It also takes what the list prints with -o json.
+
+  expectations:
+    - service: web
+      min: 3
+      grace: 2m
+    - machine: db1
+    - job: backup
+      tolerate: 1`,
+		Example: "  rollcall expect service web --min 3 --grace 2m\n  rollcall expect machine db1 db2\n  rollcall expect lock cron --delete\n  rollcall expect -f expected.yaml --prune",
+		Args:    cobra.ArbitraryArgs,
+		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+			if len(args) > 0 {
+				return nil, cobra.ShellCompDirectiveNoFileComp
+			}
+			return kinds, cobra.ShellCompDirectiveNoFileComp
+		},
+	}, c.run, &c.Consistency)
+	f := cmd.Flags()
+	f.IntVar(&c.minimum, "min", 1, "the least number of healthy instances of a service; 0 declares none")
+	f.IntVar(&c.tolerate, "tolerate", 0, "how many failures in a row open no incident")
+	f.DurationVar(&c.grace, "grace", 0, "how long it may be missing; "+render.Duration(incident.DefaultGrace)+" unless set")
+	f.BoolVar(&c.remove, "delete", false, "delete the expectations of these names")
+	f.StringVarP(&c.file, "file", "f", "", "declare the expectations in this file; - is standard input")
+	f.BoolVar(&c.prune, "prune", false, "with --file: delete the namespace's other expectations")
+	command.RefuseEmpty(cmd, "file")
+	return cmd
+}
+
+func (c *expectCommand) run(cmd *cobra.Command, r *command.Client, args []string) error {
+	given := cmd.Flags().Changed
+	tuned := given("min") || given("tolerate") || given("grace")
+	switch {
+	case c.file != "" && (len(args) > 0 || tuned || c.remove):
+		return exit.Usagef("--file excludes arguments, --min, --tolerate, --grace and --delete")
+	case c.file != "":
+		list, places, err := readFile(c.file, cmd.InOrStdin())
+		if err != nil {
+			return exit.WithCode(exit.Usage, err)
+		}
+		return c.declare(cmd, r, list, places)
+	case c.prune:
+		return exit.Usagef("--prune needs --file")
+	case len(args) == 0 && !tuned && !c.remove:
+		return c.list(cmd, r)
+	case len(args) < 2 || !slices.Contains(kinds, args[0]):
+		return exit.Usagef("expect wants service, machine, id, job or lock, and then names, such as: rollcall expect service web --min 3")
+	case c.remove && tuned:
+		return exit.Usagef("--delete excludes --min, --tolerate and --grace")
+	case c.grace < 0 || c.grace > wire.MaxGrace:
+		return exit.Usagef("--grace %s: want 0s to 30d", render.Duration(c.grace))
+	}
+	var list []wire.Expectation
+	for _, name := range args[1:] {
+		x := newExpectation(args[0], name)
+		if x.Tolerate, x.GraceMS = c.tolerate, command.CeilMilliseconds(c.grace); given("min") {
+			x.Min = c.minimum
+		}
+		list = append(list, x)
+	}
+	if c.remove {
+		return c.withdraw(cmd, r, list)
+	}
+	return c.declare(cmd, r, list, nil)
+}
+
+// refusedItem matches the beginning of a node's complaint about one expectation of a request.
+var refusedItem = regexp.MustCompile(`^expectations\[(\d+)\]: (?:subject: )?`)
+
+// declare sends expectations. places says where each stands in a file, if there is one.
+func (c *expectCommand) declare(cmd *cobra.Command, r *command.Client, list []wire.Expectation, places []string) error {
+	done, body, err := command.RequestJSON[wire.Declared](cmd.Context(), r, command.Request{
+		Method: http.MethodPost, Path: wire.PathExpectations, Body: wire.Declaration{Expectations: list, Prune: c.prune},
+	})
+	if p, ok := errors.AsType[*wire.Problem](err); ok {
+		if m := refusedItem.FindStringSubmatch(p.Detail); m != nil {
+			switch i, _ := strconv.Atoi(m[1]); {
+			case i < len(places):
+				return exit.Usagef("%s: %s", places[i], p.Detail[len(m[0]):])
+			case i < len(list):
+				return exit.Usagef("%s %q: %s", list[i].Subject.Kind, list[i].Subject.Name, p.Detail[len(m[0]):])
+			}
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if c.file == "" {
+		return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, _ bool) error { return printExpectations(w, done.Expectations) })
+	}
+	var text strings.Builder
+	fmt.Fprintf(&text, "Declared %s in namespace %s: %d new or changed.\n", words.Count(len(list), "expectation"), c.NS, done.Changed)
+	for _, s := range done.Deleted {
+		text.WriteString(describeDeleted(s))
+	}
+	return c.Printf(cmd.OutOrStdout(), body, "%s", text.String())
+}
+
+func describeDeleted(s wire.Subject) string {
+	return "Deleted the expectation of " + render.Printable(s.Kind+" "+s.Name) + ".\n"
+}
+
+func (c *expectCommand) withdraw(cmd *cobra.Command, r *command.Client, list []wire.Expectation) error {
+	for _, x := range list {
+		deleted, body, err := command.RequestJSON[wire.Expectation](cmd.Context(), r, command.Request{
+			Method: http.MethodDelete, Path: wire.PathExpectations, Query: url.Values{"kind": {x.Subject.Kind}, "name": {x.Subject.Name}},
+		})
+		if err != nil {
+			return err
+		}
+		if err := c.Printf(cmd.OutOrStdout(), body, "%s", describeDeleted(deleted.Subject)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *expectCommand) list(cmd *cobra.Command, r *command.Client) error {
+	list, err := fetch[wire.Expectations](cmd.Context(), r, wire.PathExpectations, c.Query(), cmd.ErrOrStderr())
+	if err != nil {
+		return err
+	}
+	if len(list.Expectations) == 0 {
+		return c.Printf(cmd.OutOrStdout(), list, "Namespace %s has no expectations.\n", c.NS)
+	}
+	return c.Print(cmd.OutOrStdout(), list, func(w io.Writer, _ bool) error { return printExpectations(w, list.Expectations) })
+}
+
+func printExpectations(w io.Writer, list []wire.Expectation) error {
+	t := render.NewTable(w, "KIND", "NAME", "MIN", "TOLERATE", "GRACE", "DECLARED (UTC)")
+	for _, x := range list {
+		minimum, grace := "", incident.DefaultGrace
+		if x.Min > 0 {
+			minimum = strconv.Itoa(x.Min)
+		}
+		if x.GraceMS > 0 {
+			grace = time.Duration(x.GraceMS) * time.Millisecond
+		}
+		t.AddRow(x.Subject.Kind, x.Subject.Name, minimum, strconv.Itoa(x.Tolerate), render.Duration(grace), x.CreatedAt.Time().Format(time.DateTime))
+	}
+	return t.Print()
+}

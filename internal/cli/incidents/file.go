@@ -1,0 +1,172 @@
+package incidents
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/flagparse"
+	"github.com/rollcall/rollcall/internal/lib/textfile"
+)
+
+// maxFile limits a file of expectations, in bytes. It is several times what a namespace can have.
+const maxFile = 4 << 20
+
+const nullTag = "!!null"
+
+// readFile returns the expectations in a file, or in stdin if the name is -, and the place of each.
+func readFile(name string, in io.Reader) (list []wire.Expectation, places []string, _ error) {
+	if name == "-" {
+		name = "standard input"
+	} else {
+		file, err := os.Open(name)
+		if err != nil {
+			return nil, nil, err
+		}
+		defer file.Close()
+		in = file
+	}
+	text, err := io.ReadAll(io.LimitReader(in, maxFile+1))
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(text) > maxFile {
+		return nil, nil, fmt.Errorf("%s is larger than %d bytes: check that it is the right file", name, maxFile)
+	}
+	items, err := parseItems(textfile.Normalize(text))
+	list = make([]wire.Expectation, len(items))
+	for i := 0; i < len(items) && err == nil; i++ {
+		list[i], err = parseExpectation(items[i])
+		places = append(places, fmt.Sprintf("%s: line %d", name, items[i].Line))
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return list, places, nil
+}
+
+// parseItems returns the items of the list "expectations". Only [] is an empty list, so that
+// --prune deletes nothing because of a file that is empty or cut off after its first line.
+func parseItems(text []byte) (items []*yaml.Node, _ error) {
+	var root *yaml.Node
+	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
+		var document yaml.Node
+		err := decoder.Decode(&document)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		switch {
+		case err != nil:
+			return nil, errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
+		case document.Content[0].Tag == nullTag:
+		case root != nil:
+			return nil, errorAt(&document, "a second document begins: put all expectations into one list")
+		default:
+			root = document.Content[0]
+		}
+	}
+	const want = `want the key "expectations" with a list, or with [] for none; see rollcall expect --help`
+	if root == nil || root.Kind != yaml.MappingNode || len(root.Content) == 0 {
+		return nil, errors.New(want)
+	}
+	err := forEachKey(root, []string{"expectations"}, func(_ string, value *yaml.Node) error {
+		if items = value.Content; value.Kind != yaml.SequenceNode {
+			return errorAt(value, want)
+		}
+		return nil
+	})
+	return items, err
+}
+
+// The keys of an expectation. The last four are those of its JSON.
+var itemKeys = append(slices.Clone(kinds), "min", "tolerate", "grace", "subject", "grace_ms", "ns", "created_at")
+
+func parseExpectation(item *yaml.Node) (x wire.Expectation, _ error) {
+	subjects, minimum, defaultMin := 0, int64(-1), 0
+	var tolerate int64
+	err := forEachKey(item, itemKeys, func(key string, value *yaml.Node) (err error) {
+		switch key {
+		case "min":
+			minimum, err = parseCount(key, value)
+		case "tolerate":
+			tolerate, err = parseCount(key, value)
+		case "grace_ms":
+			x.GraceMS, err = parseCount(key, value)
+		case "grace":
+			grace, invalid := flagparse.Duration(value.Value)
+			if x.GraceMS = command.CeilMilliseconds(grace); invalid != nil || grace < 0 || grace > wire.MaxGrace {
+				err = errorAt(value, "grace %q: want a duration with a unit, such as 90s or 2m, and at most 30d", value.Value)
+			}
+		case "ns":
+			x.NS = value.Value
+		case "created_at":
+		case "subject":
+			subjects++
+			err = forEachKey(value, []string{"kind", "name"}, func(key string, value *yaml.Node) error {
+				if key == "kind" {
+					x.Subject.Kind = value.Value
+				} else {
+					x.Subject.Name = value.Value
+				}
+				return nil
+			})
+		default:
+			named := newExpectation(key, value.Value)
+			if subjects, x.Subject, defaultMin = subjects+1, named.Subject, named.Min; value.Value == "" || value.Tag == nullTag {
+				err = errorAt(value, "%s: want one name; give each name an item of its own", key)
+			}
+		}
+		return err
+	})
+	if x.Min, x.Tolerate = int(minimum), int(tolerate); minimum < 0 {
+		x.Min = defaultMin
+	}
+	if subjects != 1 {
+		err = cmp.Or(err, errorAt(item, "want exactly one of service, machine, id, job and lock; each expectation begins with a dash"))
+	}
+	return x, err
+}
+
+func parseCount(key string, value *yaml.Node) (int64, error) {
+	n, err := strconv.ParseUint(value.Value, 10, 32)
+	if err != nil {
+		return 0, errorAt(value, "%s %q: want a whole number such as 3", key, value.Value)
+	}
+	return int64(n), nil
+}
+
+// forEachKey calls f for the keys of a mapping. It refuses unknown and repeated ones.
+func forEachKey(mapping *yaml.Node, known []string, f func(key string, value *yaml.Node) error) error {
+	if mapping.Kind != yaml.MappingNode {
+		return errorAt(mapping, "want keys and values, such as %s: NAME", known[0])
+	}
+	var seen []string
+	for pair := range slices.Chunk(mapping.Content, 2) {
+		key := pair[0].Value
+		switch {
+		case !slices.Contains(known, key):
+			return errorAt(pair[0], "unknown key %q: want %s", key, strings.Join(known, ", "))
+		case slices.Contains(seen, key):
+			return errorAt(pair[0], "%s is given twice", key)
+		}
+		seen = append(seen, key)
+		if err := f(key, cmp.Or(pair[1].Alias, pair[1])); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func errorAt(n *yaml.Node, format string, args ...any) error {
+	return fmt.Errorf("line %d: %s", n.Line, fmt.Sprintf(format, args...))
+}
