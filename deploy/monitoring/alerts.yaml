@@ -225,31 +225,37 @@ groups:
             rollcall_service_alive and on (job, instance) instance:rollcall_current:age_seconds,
             "namespace", "$1", "exported_namespace", "(.+)"), "service", "$1", "exported_service", "(.+)"))
 
+      - record: job_service:rollcall_service_down:max
+        expr: |
+          max by (job, namespace, service) (label_replace(label_replace(
+            rollcall_service_down and on (job, instance) instance:rollcall_current:age_seconds,
+            "namespace", "$1", "exported_namespace", "(.+)"), "service", "$1", "exported_service", "(.+)"))
+
+      - record: job:rollcall_incidents_overflow:max
+        expr: max by (job) (rollcall_incidents_open{kind="namespace", silenced="false"} and on (job, instance) instance:rollcall_current:age_seconds)
+
       - record: job:rollcall_leases_held:max
         expr: max by (job) (rollcall_leases_held and on (job, instance) rollcall_ready == 1)
 
       - record: job:rollcall_dead_letters:max
         expr: max by (job) (rollcall_dead_letters and on (job, instance) rollcall_ready == 1)
 
-      # It takes a recent expiry or failure to begin, and then lasts until an instance is alive.
-      # A service that fails before its first scrape has a new series that begins above 0.
-      # The range of ALERTS carries it across a restart of Prometheus.
       - alert: RollcallServiceDown
-        expr: |
-          last_over_time(job_service:rollcall_service_alive:max[5m]) == 0
-          and on (job, namespace, service) (
-            label_replace(label_replace(
-              increase(rollcall_service_expired_total[5m]) > 0 or increase(rollcall_service_failed_total[5m]) > 0
-              or (rollcall_service_failed_total > 0 unless rollcall_service_failed_total offset 5m)
-                and on (job, instance) rollcall_last_commit_age_seconds offset 5m,
-              "namespace", "$1", "exported_namespace", "(.+)"), "service", "$1", "exported_service", "(.+)")
-            or last_over_time(ALERTS{alertname="RollcallServiceDown", alertstate="firing"}[15m])
-          )
+        expr: last_over_time(job_service:rollcall_service_down:max[5m]) == 1
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "Instances of {{ $labels.namespace }}/{{ $labels.service }} in {{ $labels.job }} have expired or failed, and none is alive."
+          summary: "{{ $labels.namespace }}/{{ $labels.service }} in {{ $labels.job }} has an open incident, and none of its instances is alive."
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
+
+      # Meanwhile RollcallServiceDown can miss a service.
+      - alert: RollcallTooManyIncidents
+        expr: last_over_time(job:rollcall_incidents_overflow:max[5m]) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has reached a limit of open incidents, so some failures have opened none."
+          runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalltoomanyincidents
 
       # No delay, because a hold lasts only two minutes by default.
       - alert: RollcallLeasesHeld

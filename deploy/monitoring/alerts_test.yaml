@@ -403,20 +403,15 @@ tests:
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallreloadfailed
       - {eval_time: 10m, alertname: RollcallReloadFailed}
 
-  - name: a service is down from the expiry until an instance is alive
+  - name: a service is down for as long as the current nodes say so
     interval: 1m
     input_series:
       - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n1"}', values: 1x40}
-      - {series: 'rollcall_service_alive{job="a", instance="n1", namespace="shop", service="web"}', values: 2x4 0x29 1x5}
-      - {series: 'rollcall_service_expired_total{job="a", instance="n1", namespace="shop", service="web"}', values: 0x4 2x35}
-      # A node that is cut off still lists the instances.
+      - {series: 'rollcall_service_down{job="a", instance="n1", namespace="shop", service="web"}', values: 0x4 1x29 0x5}
+      # A node that is cut off has not heard of a recovery.
       - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n2"}', values: 0+60x40}
-      - {series: 'rollcall_service_alive{job="a", instance="n2", namespace="shop", service="web"}', values: 2x40}
-      # One service was stopped on purpose, and another has an instance left.
-      - {series: 'rollcall_service_alive{job="a", instance="n1", namespace="shop", service="batch"}', values: 2x4 0x35}
-      - {series: 'rollcall_service_expired_total{job="a", instance="n1", namespace="shop", service="batch"}', values: 7x40}
-      - {series: 'rollcall_service_alive{job="a", instance="n1", namespace="shop", service="api"}', values: 2x4 1x35}
-      - {series: 'rollcall_service_expired_total{job="a", instance="n1", namespace="shop", service="api"}', values: 0x4 1x35}
+      - {series: 'rollcall_service_down{job="a", instance="n1", namespace="shop", service="api"}', values: 1 0x39}
+      - {series: 'rollcall_service_down{job="a", instance="n2", namespace="shop", service="api"}', values: 1x40}
     alert_rule_test:
       - {eval_time: 6m, alertname: RollcallServiceDown}
       - eval_time: 34m
@@ -424,74 +419,55 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
             exp_annotations:
-              summary: "Instances of shop/web in a have expired or failed, and none is alive."
+              summary: "shop/web in a has an open incident, and none of its instances is alive."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
       - {eval_time: 35m, alertname: RollcallServiceDown}
 
-  - name: a service is down after its last instance has failed
+  - name: a service that failed before its first scrape is down, also while its node restarts
     interval: 1m
     input_series:
-      - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n1"}', values: 1x20}
-      - {series: 'rollcall_service_alive{job="a", instance="n1", namespace="shop", service="web"}', values: 1x4 0x15}
-      - {series: 'rollcall_service_expired_total{job="a", instance="n1", namespace="shop", service="web"}', values: 0x20}
-      - {series: 'rollcall_service_failed_total{job="a", instance="n1", namespace="shop", service="web"}', values: 0x4 1x15}
+      - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n1"}', values: _x10 1x5 stale _ 1x5}
+      - {series: 'rollcall_service_down{job="a", instance="n1", namespace="shop", service="web"}', values: _x10 1x5 stale _ 1x5}
     alert_rule_test:
-      - eval_time: 20m
+      - eval_time: 17m
         alertname: RollcallServiceDown
         exp_alerts:
           - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
             exp_annotations:
-              summary: "Instances of shop/web in a have expired or failed, and none is alive."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
-
-  - name: a service fails before its first scrape; an old failure on a new target does not count
-    interval: 1m
-    input_series:
-      - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n1"}', values: 1x20}
-      - {series: 'rollcall_service_alive{job="a", instance="n1", namespace="shop", service="web"}', values: _x10 0x10}
-      - {series: 'rollcall_service_failed_total{job="a", instance="n1", namespace="shop", service="web"}', values: _x10 1x10}
-      - {series: 'rollcall_last_commit_age_seconds{job="b", instance="n2"}', values: _x10 1x10}
-      - {series: 'rollcall_service_alive{job="b", instance="n2", namespace="shop", service="web"}', values: _x10 0x10}
-      - {series: 'rollcall_service_failed_total{job="b", instance="n2", namespace="shop", service="web"}', values: _x10 1x10}
-    alert_rule_test:
-      - eval_time: 20m
-        alertname: RollcallServiceDown
-        exp_alerts:
-          - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
-            exp_annotations:
-              summary: "Instances of shop/web in a have expired or failed, and none is alive."
-              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
-
-  - name: a service is still down after Prometheus was stopped for ten minutes
-    interval: 1m
-    input_series:
-      - {series: 'ALERTS{alertname="RollcallServiceDown", alertstate="firing", job="a", namespace="shop", service="web"}', values: 1}
-      - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n1"}', values: _x10 1x10}
-      - {series: 'rollcall_service_alive{job="a", instance="n1", namespace="shop", service="web"}', values: _x10 0x10}
-    alert_rule_test:
-      - eval_time: 20m
-        alertname: RollcallServiceDown
-        exp_alerts:
-          - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
-            exp_annotations:
-              summary: "Instances of shop/web in a have expired or failed, and none is alive."
+              summary: "shop/web in a has an open incident, and none of its instances is alive."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
 
   - name: the target has labels named namespace and service
     interval: 1m
     input_series:
       - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n1", namespace="infra", service="rollcall"}', values: 1x20}
-      - {series: 'rollcall_service_alive{job="a", instance="n1", namespace="infra", service="rollcall", exported_namespace="shop", exported_service="web"}', values: 2x4 0x15}
-      - {series: 'rollcall_service_expired_total{job="a", instance="n1", namespace="infra", service="rollcall", exported_namespace="shop", exported_service="web"}', values: 0x4 2x15}
-      - {series: 'rollcall_service_alive{job="a", instance="n1", namespace="infra", service="rollcall", exported_namespace="shop", exported_service="api"}', values: 2x20}
+      - {series: 'rollcall_service_down{job="a", instance="n1", namespace="infra", service="rollcall", exported_namespace="shop", exported_service="web"}', values: 0x4 1x15}
+      - {series: 'rollcall_service_down{job="a", instance="n1", namespace="infra", service="rollcall", exported_namespace="shop", exported_service="api"}', values: 0x20}
     alert_rule_test:
       - eval_time: 20m
         alertname: RollcallServiceDown
         exp_alerts:
           - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
             exp_annotations:
-              summary: "Instances of shop/web in a have expired or failed, and none is alive."
+              summary: "shop/web in a has an open incident, and none of its instances is alive."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
+
+  - name: too many incidents are open until the overflow is dismissed
+    interval: 1m
+    input_series:
+      - {series: 'rollcall_last_commit_age_seconds{job="a", instance="n1"}', values: 1x20}
+      - {series: 'rollcall_incidents_open{job="a", instance="n1", kind="job", silenced="false"}', values: 1000x20}
+      - {series: 'rollcall_incidents_open{job="a", instance="n1", kind="namespace", silenced="false"}', values: 0x4 1x9 0x5}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: RollcallTooManyIncidents}
+      - eval_time: 10m
+        alertname: RollcallTooManyIncidents
+        exp_alerts:
+          - exp_labels: {severity: warning, job: a}
+            exp_annotations:
+              summary: "a has reached a limit of open incidents, so some failures have opened none."
+              runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcalltoomanyincidents
+      - {eval_time: 15m, alertname: RollcallTooManyIncidents}
 
   - name: a hold fires at once, but not when a node replays it
     interval: 1m

@@ -287,7 +287,7 @@ func (e *Engine) failureOf(id, cause string, l Lease, d *Details) Failure {
 			f.Tags = append(f.Tags, tag)
 		}
 	}
-	return Failure{Failure: f}
+	return Failure{Failure: f, Child: d.Parent != "" && f.Machine == ""}
 }
 
 // takeovers remembers the last two takeovers of each id, in two generations.

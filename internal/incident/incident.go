@@ -54,6 +54,8 @@ type Failure struct {
 	// WasCritical and Died say which troubles the id has had since it was last back.
 	WasCritical bool `json:"was_critical,omitempty"`
 	Died        bool `json:"died,omitempty"`
+	// Child says that its parent is no machine, so that its service may be a room.
+	Child bool `json:"child,omitempty"`
 
 	Reported Step `json:"reported,omitempty"` // 0 while it is silenced, or if flapping made it no news
 	Returned Step `json:"returned,omitempty"` // with BackAt, if it was reported

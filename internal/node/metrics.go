@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/registry"
@@ -109,7 +110,9 @@ func (n *Node) registerGauges() error {
 	if own := n.credentials.own; own != nil {
 		expiry.Certificate = func() time.Time { return secret.ChainExpiry(own) }
 	}
-	for _, c := range []prometheus.Collector{telemetry.Cluster(n.clusterState), telemetry.Mail(n.View), n.metrics.services, expiry, telemetry.FailingTasks(n.failing.List)} {
+	for _, c := range []prometheus.Collector{
+		telemetry.Cluster(n.clusterState), telemetry.Mail(n.View), n.metrics.services, expiry, telemetry.FailingTasks(n.failing.List), telemetry.Incidents(n.readIncidents),
+	} {
 		if err := n.cfg.Registry.Register(c); err != nil {
 			return err
 		}
@@ -203,3 +206,6 @@ func ConnectTelemetry(reg *prometheus.Registry) error {
 	reg.MustRegister(collectors.NewGoCollector(liveHeap), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return nil
 }
+
+// readIncidents is for collectors, some of which are made before n.incidents.
+func (n *Node) readIncidents() *ledger.Snapshot { return n.incidents.Snapshot() }

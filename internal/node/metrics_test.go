@@ -122,9 +122,11 @@ Every node reports every service, so aggregate with ´max´, not ´sum´:
 max by (namespace, service) (increase(rollcall_service_expired_total[5m]))
 ´´´
 
-- **A dead service stays at 0** for 24 hours after its last instance ended, also across a restart if its end records are kept. Then its series disappear.
+- **A dead service stays at 0** while it has an open [incident](../guides/alerts.md), and for 24 hours after its last instance ended, also across a restart if its end records are kept.
+  Then its series disappear. Dismissing the incident of a service without instances removes its ´rollcall_service_alive´ at once.
+- **An expected service** that has never had an instance gets its series within a minute after its incident opens.
 - **At most ´--service-metrics´ services have series.** The others count in ´rollcall_services_unlisted´, and get free places oldest first.
-  They displace only services that have had no instance for 10 minutes and no expiry or failure, such as finished jobs. Nodes over the limit may list different services.
+  They displace only services that have had no instance for 10 minutes and no expiry, failure or eviction, such as finished jobs. Nodes over the limit may list different services.
 - **The counters start at 0** when the service appears and when the node starts, and leave out what a node replays or restores. Their values therefore differ between nodes.
   ´increase´ misses expiries before the first scrape of a service.
 `

@@ -120,7 +120,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		serveDone: make(chan serveDone),
 		copying:   make(chan struct{}, 1),
 	}
-	n.metrics.services = telemetry.NewServices(n.View, cfg.ServiceMetrics)
+	n.metrics.services = telemetry.NewServices(n.View, n.readIncidents, cfg.ServiceMetrics)
 	if n.credentials, err = cfg.loadCredentials(&n.failing); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}

@@ -22,8 +22,9 @@ const (
 
 var (
 	serviceAlive     = describe("service_alive", "Instances of a service in the state alive; draining and held ones do not count.", "namespace", "service")
+	serviceDown      = describe("service_down", "1 while no instance of a service is alive, and it has an open incident that is not silenced.", "namespace", "service")
 	serviceExpired   = describe("service_expired_total", "Instances of a service that expired since this node started and caught up.", "namespace", "service")
-	serviceFailed    = describe("service_failed_total", "Instances of a service that left as failed since this node started and caught up.", "namespace", "service")
+	serviceFailed    = describe("service_failed_total", "Instances of a service that left as failed or were evicted since this node started and caught up.", "namespace", "service")
 	servicesUnlisted = describe("services_unlisted", "Services that have instances but no series, because --service-metrics is reached.")
 )
 
@@ -39,12 +40,13 @@ type series struct {
 
 // Services is a collector with series for a bounded number of services. Only instances count
 // (see registry.Spec.IsInstance), so the rooms of presence never appear. A service keeps its
-// series until it has had no instance for keepDeadService. Before that, it gives them up only
-// to a waiting service, and only if no instance has expired or failed: an alert may depend on them.
+// series until it has no open incident, and has had no instance for keepDeadService. Before that, it
+// gives them up only to a waiting service, and only if no instance has died: an alert may depend on them.
 type Services struct {
-	view  View
-	limit int
-	wake  chan struct{}
+	view      View
+	incidents Incidents
+	limit     int
+	wake      chan struct{}
 
 	mu     sync.Mutex // guards the fields below and the series; taken after the replica's lock
 	listed map[serviceName]*series
@@ -54,8 +56,8 @@ type Services struct {
 
 // NewServices returns a collector for at most limit services. If limit is not positive, it
 // collects nothing.
-func NewServices(view View, limit int) *Services {
-	return &Services{view: view, limit: limit, wake: make(chan struct{}, 1), listed: make(map[serviceName]*series), queued: true, reload: true}
+func NewServices(view View, incidents Incidents, limit int) *Services {
+	return &Services{view: view, incidents: incidents, limit: limit, wake: make(chan struct{}, 1), listed: make(map[serviceName]*series), queued: true, reload: true}
 }
 
 // Observe takes the events of an applied entry, under the replica's write lock. Expiries and
@@ -74,7 +76,7 @@ func (s *Services) Observe(events []registry.Event, recent bool) {
 				continue
 			}
 			t := registry.ServiceTrace{NS: l.NS, Service: l.Spec.Service, Seen: e.At, Expired: e.Type == registry.EventExpired}
-			t.Failed = e.Certificate != nil && e.Certificate.Failed
+			t.Failed = e.Certificate != nil && (e.Certificate.Failed || e.Certificate.Cause == registry.CauseEvicted)
 			switch one := s.note(t, !s.queued); {
 			case one == nil || !recent:
 			case t.Expired:
@@ -143,9 +145,10 @@ func (s *Services) refresh() {
 		found []registry.ServiceTrace
 		now   int64
 	)
+	troubled, open := s.troubledServices()
 	s.locked(func(r *registry.Replica) {
 		_, now = r.Now()
-		s.retire(r, now)
+		s.retire(r, now, open)
 		if s.queued && !s.reload { // before a reload, expiries in the new replica are unknown
 			s.makePlaces(r, now)
 		}
@@ -158,7 +161,7 @@ func (s *Services) refresh() {
 	})
 	slices.SortFunc(found, func(a, b registry.ServiceTrace) int { return cmp.Compare(a.Epoch, b.Epoch) })
 	found = slices.DeleteFunc(found, func(t registry.ServiceTrace) bool { return isOld(t.Seen, now) })
-	for part := range slices.Chunk(found, lookupsPerLock) {
+	for part := range slices.Chunk(append(troubled, found...), lookupsPerLock) {
 		s.mu.Lock()
 		s.add(part)
 		s.mu.Unlock()
@@ -171,15 +174,26 @@ func (s *Services) refresh() {
 	})
 }
 
+// troubledServices returns the services with an open incident, as a list and as a set.
+func (s *Services) troubledServices() (list []registry.ServiceTrace, set map[serviceName]bool) {
+	set = map[serviceName]bool{}
+	for _, in := range s.incidents().Open {
+		if name := (serviceName{in.NS, in.Service}); mayName(in) && !set[name] {
+			list, set[name] = append(list, registry.ServiceTrace{NS: in.NS, Service: in.Service, Seen: int64(in.Since), Failed: true}), true
+		}
+	}
+	return list, set
+}
+
 func (s *Services) add(found []registry.ServiceTrace) {
 	for _, t := range found {
 		s.note(t, true)
 	}
 }
 
-func (s *Services) retire(r *registry.Replica, now int64) {
+func (s *Services) retire(r *registry.Replica, now int64, troubled map[serviceName]bool) {
 	for name, one := range s.listed {
-		if !isOld(one.seen, now) {
+		if !isOld(one.seen, now) || troubled[name] {
 			continue
 		}
 		if _, all := r.Instances(name.ns, name.service); all > 0 {
@@ -213,7 +227,7 @@ func isOld(seen, now int64) bool { return now-seen > keepDeadService.Millisecond
 
 // Describe implements prometheus.Collector.
 func (*Services) Describe(ch chan<- *prometheus.Desc) {
-	send(ch, serviceAlive, serviceExpired, serviceFailed, servicesUnlisted)
+	send(ch, serviceAlive, serviceDown, serviceExpired, serviceFailed, servicesUnlisted)
 }
 
 // Collect implements prometheus.Collector.
@@ -222,8 +236,16 @@ func (s *Services) Collect(ch chan<- prometheus.Metric) {
 		return
 	}
 	rows, unlisted := s.read()
+	markIncidents(rows, s.incidents())
 	for _, row := range rows {
-		ch <- gauge(serviceAlive, row.alive, row.ns, row.service)
+		if !row.dismissed { // which ends the alerts that last for as long as this is 0
+			ch <- gauge(serviceAlive, row.alive, row.ns, row.service)
+		}
+		down := 0
+		if row.down {
+			down = 1
+		}
+		ch <- gauge(serviceDown, down, row.ns, row.service)
 		ch <- sample(serviceExpired, prometheus.CounterValue, float64(row.expired), row.ns, row.service)
 		ch <- sample(serviceFailed, prometheus.CounterValue, float64(row.failed), row.ns, row.service)
 	}
@@ -232,7 +254,9 @@ func (s *Services) Collect(ch chan<- prometheus.Metric) {
 
 type serviceRow struct {
 	series
-	alive int
+	alive, all int
+	down       bool
+	dismissed  bool // it has had no instance since an incident was dismissed, and has no open one
 }
 
 // read returns the listed services, and how many others have instances.
@@ -248,9 +272,8 @@ func (s *Services) read() (rows []serviceRow, unlisted int) {
 	for part := range slices.Chunk(rows, lookupsPerLock) {
 		s.view(func(r *registry.Replica, _ time.Duration) {
 			for i := range part {
-				var all int
-				part[i].alive, all = r.Instances(part[i].ns, part[i].service)
-				unlisted -= min(all, 1)
+				part[i].alive, part[i].all = r.Instances(part[i].ns, part[i].service)
+				unlisted -= min(part[i].all, 1)
 			}
 		})
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -20,11 +22,12 @@ type testNode struct {
 	replica  *registry.Replica
 	index    uint64
 	services *Services
+	records  []*incident.Incident
 }
 
 func newTestNode(limit int) *testNode {
 	n := &testNode{replica: registry.NewReplica("n1")}
-	n.services = NewServices(n.view, limit)
+	n.services = NewServices(n.view, n.incidents, limit)
 	n.apply(&registry.SetRules{Level: registry.LatestRules, FirstRevision: 1}, &registry.Serve{Term: 1, ClusterID: "c"})
 	n.services.refresh()
 	return n
@@ -34,6 +37,12 @@ func (n *testNode) view(f func(*registry.Replica, time.Duration)) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	f(n.replica, 0)
+}
+
+func (n *testNode) incidents() *ledger.Snapshot {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	return ledger.NewSnapshot(n.records, ledger.DefaultRetention, 0)
 }
 
 func (n *testNode) apply(commands ...registry.Command) registry.Outcome {
@@ -133,7 +142,7 @@ func TestLiveServiceTakesThePlaceOfOneThatLeft(t *testing.T) {
 				n.apply(&registry.Leave{NS: "ns", ID: job, Epoch: n.grant(job, job)})
 			}
 			if restart {
-				n.services = NewServices(n.view, 3)
+				n.services = NewServices(n.view, n.incidents, 3)
 			}
 			go n.services.Run(t.Context())
 			n.grant("2", "web")

@@ -39,8 +39,8 @@ func removeHeldNames(c *wire.Cluster) {
 // safeLabels are the labels whose values come from rollcall or name a node. A metric with
 // any other label stays out, so that one of a newer node cannot leak a name.
 var safeLabels = []string{
-	"cause", "certificate", "cluster_id", "code", "direction", "file", "go_version", "node", "operation", "outcome",
-	"peer_id", "reason", "result", "route", "source", "step", "task", "transport", "type", "version", "voter",
+	"cause", "certificate", "cluster_id", "code", "direction", "file", "go_version", "kind", "node", "operation", "outcome",
+	"peer_id", "reason", "result", "route", "silenced", "source", "step", "task", "transport", "type", "version", "voter",
 }
 
 // removeNamedSeries replaces each metric that has an unsafe label with a comment.

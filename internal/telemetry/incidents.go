@@ -1,0 +1,70 @@
+package telemetry
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
+)
+
+var incidentsOpen = describe("incidents_open", "Open incidents of all namespaces, by the kind of their subject. One of the kind namespace says that a limit of open incidents is reached.", "kind", "silenced")
+
+var subjectKinds = [...]string{
+	wire.SubjectService, wire.SubjectInstance, wire.SubjectJob, wire.SubjectMachine, wire.SubjectLock, wire.SubjectNode, wire.SubjectNamespace,
+}
+
+// Incidents returns the current incidents, and is a collector that counts the open ones. It must not
+// be called under the replica's lock.
+type Incidents func() *ledger.Snapshot
+
+// Describe implements prometheus.Collector.
+func (Incidents) Describe(ch chan<- *prometheus.Desc) { send(ch, incidentsOpen) }
+
+// Collect implements prometheus.Collector.
+func (read Incidents) Collect(ch chan<- prometheus.Metric) {
+	var loud, silenced [len(subjectKinds)]int
+	for _, in := range read().Open {
+		switch i := slices.Index(subjectKinds[:], in.Subject.Kind); {
+		case i < 0: // from a newer leader
+		case in.Silenced:
+			silenced[i]++
+		default:
+			loud[i]++
+		}
+	}
+	for i, kind := range subjectKinds {
+		ch <- gauge(incidentsOpen, loud[i], kind, strconv.FormatBool(false))
+		ch <- gauge(incidentsOpen, silenced[i], kind, strconv.FormatBool(true))
+	}
+}
+
+// mayName reports whether the service of an incident may appear in a label. One whose only failures
+// are children may be a room.
+func mayName(in *incident.Incident) bool {
+	return in.Service != "" && (in.Declared || slices.ContainsFunc(in.Failures, func(f incident.Failure) bool { return !f.Child }))
+}
+
+// markIncidents sets what the incidents say about the services of some rows.
+func markIncidents(rows []serviceRow, s *ledger.Snapshot) {
+	index := make(map[serviceName]*serviceRow, len(rows))
+	for i := range rows {
+		index[rows[i].serviceName] = &rows[i]
+	}
+	for _, in := range s.Ended {
+		if in.Outcome != wire.OutcomeDismissed {
+			continue
+		}
+		if row := index[serviceName{in.NS, in.Service}]; row != nil && row.all == 0 && int64(in.EndedAt) >= row.seen {
+			row.dismissed = true
+		}
+	}
+	for _, in := range s.Open {
+		if row := index[serviceName{in.NS, in.Service}]; row != nil {
+			row.dismissed, row.down = false, row.down || row.alive == 0 && in.IsDown() && !in.Silenced
+		}
+	}
+}
