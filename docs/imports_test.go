@@ -45,8 +45,11 @@ clientsdk/js:
 clientsdk/outbox: clientsdk api/wire raftstore/pages clientsdk/internal/callback
 internal/catalog: api/wire registry
 internal/incident: api/wire internal/catalog
+internal/webhook:
+internal/incident/notify: api/wire internal/catalog internal/incident internal/webhook
 internal/incident/ledger: api/wire registry internal/incident
 internal/incident/evaluator: api/wire registry internal/catalog internal/incident internal/incident/ledger
+internal/incident/scenario_test:
 api/internal/backend api/internal/pagecache: api/wire registry registry/watch
 api/internal/codec api/internal/ratelimit api/internal/rtt api/internal/tenancy api/internal/trace api/internal/workers: api/wire
 api/internal/admission:
@@ -96,10 +99,9 @@ internal/cli/flagparse: internal/cli/*
 internal/cli/command: internal/cli/* api/wire clientsdk internal/secret
 internal/cli/clitest: internal/cli/* internal/tools/testenv
 internal/cli/supervise:
-internal/cli/webhook:
-internal/cli/alert: internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/*
+internal/cli/alert: internal/webhook internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/*
 internal/settings: internal/cli/* internal/node internal/secret api
-internal/cli/lease internal/cli/query internal/cli/mail: internal/cli/* api/wire clientsdk internal/catalog
+internal/cli/lease internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog
 internal/cli/incidents: internal/cli/* api/wire internal/catalog internal/incident
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node internal/secret internal/backup raftstore
 internal/cli/bench: internal/cli/* internal/tools/loadgen
