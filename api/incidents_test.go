@@ -234,3 +234,20 @@ func TestIncidentsAreReadOnlyBelowTheirRulesLevel(t *testing.T) {
 		}
 	}
 }
+
+func TestDismissalDoesNotCoverALaterExpectation(t *testing.T) {
+	testIncidents(t, func(t *testing.T, g *guardedServer) {
+		g.node.kill("default", "web-1", "web")
+		g.node.evaluate()
+		g.do("POST", "/v1/incidents/1/dismiss", "").is(200)
+		g.node.advance(100 * time.Millisecond)
+		g.do("POST", wire.PathExpectations, `{"expectations":[{"subject":{"kind":"service","name":"web"},"min":1,"grace_ms":1}]}`).is(200)
+		for range 2 {
+			g.node.advance(100 * time.Millisecond)
+			g.node.evaluate()
+		}
+		if page := g.incidents(""); page.Open != 1 || page.Incidents[0].Cause != wire.IncidentMissing {
+			t.Errorf("got %+v", page)
+		}
+	})
+}

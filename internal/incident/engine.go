@@ -246,7 +246,7 @@ func (e *Engine) Dismiss(in *Incident, d wire.Dismissal) bool {
 	}
 	s.incident.Dismissal = &d
 	e.end(s, wire.OutcomeDismissed)
-	if s.count() < s.minimum() { // or else the broken expectation would open the next one
+	if s.count() < s.minimum() && s.expected.CreatedAt <= d.At { // or else the broken expectation would open the next one
 		mute := e.begin(s, wire.IncidentMissing, Lease{})
 		mute.Hidden, mute.Dismissal = true, &d
 	}
