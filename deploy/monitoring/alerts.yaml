@@ -219,6 +219,7 @@ groups:
         expr: rollcall_last_commit_age_seconds < on (job) group_left () (min by (job) (rollcall_last_commit_age_seconds) + 30)
 
       # Prometheus renames our labels to exported_… if the target has a namespace or a service.
+      # The first of these two rules is for your own alerts and dashboards.
       - record: job_service:rollcall_service_alive:max
         expr: |
           max by (job, namespace, service) (label_replace(label_replace(

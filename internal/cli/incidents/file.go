@@ -122,7 +122,7 @@ func parseExpectation(item *yaml.Node) (x wire.Expectation, _ error) {
 			})
 		default:
 			named := newExpectation(key, value.Value)
-			if subjects, x.Subject, defaultMin = subjects+1, named.Subject, named.Min; value.Value == "" || value.Tag == nullTag {
+			if subjects, x.Subject, defaultMin = subjects+1, named.Subject, named.Min; value.Value == "" {
 				err = errorAt(value, "%s: want one name; give each name an item of its own", key)
 			}
 		}
@@ -160,7 +160,11 @@ func forEachKey(mapping *yaml.Node, known []string, f func(key string, value *ya
 			return errorAt(pair[0], "%s is given twice", key)
 		}
 		seen = append(seen, key)
-		if err := f(key, cmp.Or(pair[1].Alias, pair[1])); err != nil {
+		value := cmp.Or(pair[1].Alias, pair[1])
+		if value.Tag == nullTag { // not the name "null"
+			value.Value = ""
+		}
+		if err := f(key, value); err != nil {
 			return err
 		}
 	}

@@ -132,6 +132,8 @@ func serveClients(t *testing.T, m *monitor, c *cluster) {
 	stop()
 	checkMetricsExist(t, m)
 	m.await(t, c, "firing RollcallNewDeadLetters")
+	c.run(t, "incidents", "dismiss", "--all", "--service", "web", "--yes")
+	m.await(t, c, "resolved RollcallServiceDown web")
 }
 
 // keepBusy causes registrations, heartbeats, expiries and refusals, so that no rate is zero.
