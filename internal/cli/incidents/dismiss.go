@@ -48,7 +48,7 @@ func newDismissCmd() *cobra.Command {
 	cmd := c.Bind(&cobra.Command{
 		Use:   "dismiss [ID...]",
 		Short: "End incidents whose subjects will not recover",
-		Long: `End open incidents, for example that of a machine that is gone for good. A new failure opens a new incident. A broken
+		Long: `End open incidents, for example when a machine is gone for good. A new failure opens a new incident. A broken
 expectation opens none until it has been met again; rollcall expect --delete removes it. With --all, the command asks for confirmation.`,
 		Example:           "  rollcall incidents dismiss 12 13 --reason 'scaled down'\n  rollcall incidents dismiss --all --service web --yes",
 		Args:              cobra.ArbitraryArgs,
