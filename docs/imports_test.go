@@ -89,7 +89,7 @@ internal/agent: internal/agent/* api/consul api/wire clientsdk internal/catalog
 clientsdk/balancer: clientsdk api/wire
 docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
 docs/examples/chat: api/wire clientsdk clientsdk/js internal/node
-internal/demo: api api/wire clientsdk internal/node internal/peer
+internal/demo: api api/wire clientsdk internal/catalog internal/node internal/peer
 internal/tools/localcluster internal/tools/loadgen/driver:
 internal/tools/lab internal/tools/loadgen: internal/tools/* api/wire
 internal/tools/backdate: raftstore registry

@@ -9,12 +9,15 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 const (
 	workerCount = 12
 	updatePause = 250 * time.Millisecond // after a failed update of a lease
+
+	machineName = "db1"
 
 	flappingID   = "worker-12"
 	flappingUp   = 12 * time.Second
@@ -37,6 +40,7 @@ type client struct {
 	nodes        *cluster
 	number       int
 	registration clientsdk.Registration
+	children     []clientsdk.ChildRegistration
 	run          atomic.Pointer[clientRun] // nil while killed
 
 	mu     sync.Mutex // serialises actions; guards the rest
@@ -59,7 +63,7 @@ func newFleet(nodes *cluster) fleet {
 		count, port   int
 		ttl           time.Duration
 	}{
-		{"web", "1.8.2", 10, 8080, 5 * time.Second},
+		{"web", "1.8.2", 9, 8080, 5 * time.Second},
 		{"worker", "3.1.0", workerCount, 9100, 6 * time.Second},
 		{"sensor", "2.4.0", 8, 5683, 8 * time.Second},
 	} {
@@ -73,7 +77,15 @@ func newFleet(nodes *cluster) fleet {
 			}})
 		}
 	}
-	return f
+	address := fmt.Sprintf("192.0.2.%d", len(f)+1)
+	return append(f, &client{
+		nodes: nodes, number: len(f),
+		registration: clientsdk.Registration{ID: catalog.MachineID(machineName), Service: catalog.AgentService, Address: address, TTL: 5 * time.Second},
+		children: []clientsdk.ChildRegistration{
+			{ID: "postgres-1", Service: "postgres", Address: address, Port: 5432},
+			{ID: "redis-1", Service: "redis", Address: address, Port: 6379},
+		},
+	})
 }
 
 // find returns the client with this id, or nil.
@@ -234,6 +246,10 @@ func (c *client) restart() error {
 	p.tasks.Go(run.publishDraining)
 	if c.registration.Service == "worker" {
 		p.handleJobs(run.lease)
+	}
+	if len(c.children) > 0 {
+		// It keeps trying until the process or the lease ends.
+		p.tasks.Go(func() { _, _ = run.lease.AddChildren(p.ctx, c.children) })
 	}
 	c.run.Store(run)
 	return nil

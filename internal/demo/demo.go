@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"sync"
 	"time"
 
@@ -64,7 +65,7 @@ func Run(ctx context.Context, cfg Config) error {
 	return serveFront(ctx, cfg, nodes, clients)
 }
 
-// populate starts the nodes and the clients, and fills the mailboxes.
+// populate starts the nodes and the clients, fills the mailboxes, and declares what is expected.
 func populate(ctx context.Context, nodes *cluster, clients fleet, sdk *clientsdk.Client) error {
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
@@ -78,7 +79,26 @@ func populate(ctx context.Context, nodes *cluster, clients fleet, sdk *clientsdk
 	if err := retry(ctx, func() error { return sendSampleMail(ctx, sdk) }); err != nil {
 		return fmt.Errorf("send the sample mail: %w", err)
 	}
-	return clients.start(ctx)
+	if err := clients.start(ctx); err != nil {
+		return err
+	}
+	return retry(ctx, func() error { return declareSamples(ctx, sdk) })
+}
+
+// declareSamples expects the machine and its database, and silences the client that comes and goes.
+func declareSamples(ctx context.Context, sdk *clientsdk.Client) error {
+	expected := wire.Declaration{Expectations: []wire.Expectation{
+		{Subject: wire.Subject{Kind: wire.SubjectMachine, Name: machineName}},
+		{Subject: wire.Subject{Kind: wire.SubjectService, Name: "postgres"}, Min: 1},
+	}}
+	if _, _, err := sdk.Do(ctx, http.MethodPost, wire.PathExpectations, nil, expected, nil); err != nil {
+		return fmt.Errorf("declare the expectations: %w", err)
+	}
+	silence := wire.NewSilence{Match: wire.MatchID, Name: flappingID, ForMS: sampleTTL.Milliseconds(), Author: "demo", Reason: "it comes and goes on purpose"}
+	if _, _, err := sdk.Do(ctx, http.MethodPost, wire.PathSilences, nil, silence, nil); err != nil {
+		return fmt.Errorf("silence %s: %w", flappingID, err)
+	}
+	return nil
 }
 
 // retry calls try until it succeeds. If ctx ends first, it returns the last error.

@@ -47,7 +47,9 @@ func TestDemo(t *testing.T) {
 }
 
 func checkBeginning(v visitor) {
-	v.await("/v1/alive", `"count":30`)
+	v.await("/v1/alive", `"count":32`) // with the children of the machine
+	v.await("/v1/silences", `"name":"worker-12"`)
+	v.await("/v1/expectations", `"name":"db1"`)
 	v.await("/v1/node", `"demo":true`)
 	v.await("/v1/mailboxes/sensor-2", `"pending":3`)
 	v.await("/v1/mailboxes/worker-3", `"dead":1`)
@@ -107,17 +109,19 @@ func checkFreezeAndKill(v visitor) {
 }
 
 func checkSilence(v visitor) {
-	for _, id := range []string{"web-1", "worker-4", "sensor-1", "sensor-2", "sensor-3"} {
+	for _, id := range []string{"web-1", "worker-4", "agent:db1", "sensor-1", "sensor-2", "sensor-3"} {
 		v.control("clients/"+id+"/freeze", `"frozen"`)
 	}
 	v.await("/v1/leases/web-1/history", `"expired"`)
 	v.await("/v1/leases/web-9/history", `"expired"`)
 	v.await("/v1/mailboxes/worker-4", `"pending":1`)
-	for _, id := range []string{"web-1", "worker-4"} {
+	v.await("/v1/incidents?service=postgres", `"with_machine":true`)
+	for _, id := range []string{"web-1", "worker-4", "agent:db1"} {
 		v.control("clients/"+id+"/revive", `"running"`)
 		v.await("/v1/leases/"+id, `"state":"alive"`)
 	}
 	v.await("/v1/mailboxes/worker-4", `"pending":0`)
+	v.await("/v1/incidents?service=postgres&state=ended", `"outcome":"recovered"`)
 	v.await("/v1/alive?service=sensor&state=held", `"state":"held"`)
 }
 

@@ -142,6 +142,7 @@ function demoStrip() {
 
 /** @param {DemoClient} client */
 function clientInvitation({ id, service, state }) {
+  if (state === 'running' && id.startsWith('agent:')) return 'Kill this machine, and see its services listed under its incident.';
   if (state === 'running' && service === 'sensor') return 'Freeze three sensors within a minute, and see the cluster hold a lease past its TTL.';
   return state === 'running' ? `Freeze ${id} and watch its ring run out.` : `${id} is ${state}. Revive it and watch its line.`;
 }
