@@ -69,7 +69,7 @@ async function visitFirst(node, down) {
   await tab.page.addInitScript((names) => {
     const observer = new MutationObserver(() => {
       const text = document.querySelector('main')?.textContent ?? '';
-      if (!text.includes(`${names.length} services are down`) || !names.every((name) => text.includes(name))) return;
+      if (!names.every((name) => text.includes(`${name} is down`))) return;
       observer.disconnect();
       requestAnimationFrame(() => setTimeout(() => performance.mark('right'))); // after it is painted
     });
@@ -128,7 +128,7 @@ while (visits.length < FIRST_VISITS) {
 const [times, bytes] = [visits.map(({ ms }) => Math.round(ms)), Math.max(...visits.map((visit) => visit.bytes))];
 report('the overview is right after', `${times.join(', ')} ms`, Math.max(...times) < MOST_FIRST_MS);
 report('with scripts and fonts it has', `${Math.round(bytes / 1000)} KB`, bytes < MOST_FIRST_BYTES);
-await (await measureTabs(crowded, /are down/)).close();
+await (await measureTabs(crowded, /is down/)).close();
 await crowded.kill();
 
 console.log(`\n${LEASES} leases that are renewed every 3 s:`);

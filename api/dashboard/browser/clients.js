@@ -39,6 +39,31 @@ export async function registerAndFallSilent(node, id, state = 'expired') {
 }
 
 /**
+ * Registers the agent of a machine with an instance SERVICE-MACHINE of each service, and waits until all have died.
+ * @param {RollcallNode} node
+ * @param {string} machine
+ * @param {string[]} services
+ */
+export async function loseMachine(node, machine, services) {
+  const id = `agent:${machine}`;
+  const { epoch } = await register(node, id, { service: 'rollcall-agent', ttl_ms: 5000 });
+  await Promise.all(services.map((service) => register(node, `${service}-${machine}`, { service, parent: { id, epoch } })));
+  await eventually(async () => assert.equal((await node.request('GET', `/v1/leases/${id}`)).state, 'expired'));
+}
+
+/**
+ * Registers an id, and ends its lease as failed.
+ * @param {RollcallNode} node
+ * @param {string} id
+ * @param {string} reason
+ * @param {object} [fields]
+ */
+export async function registerAndFail(node, id, reason, fields) {
+  const { epoch } = await register(node, id, fields);
+  await node.request('DELETE', `/v1/leases/${id}?${new URLSearchParams({ epoch: String(epoch), failed: 'true', reason })}`);
+}
+
+/**
  * @param {RollcallNode} node
  * @param {string} id
  */

@@ -95,17 +95,19 @@ test('a death stays on the page when its event is no longer kept', async (t) => 
   await tab.setHidden(true);
   await evict(node, 'web-1');
   const { revision } = await register(node, 'busy-1');
+  const { epoch } = await register(node, 'busy-2');
   await eventually(async () => {
-    await register(node, 'busy-2');
+    await node.request('PATCH', '/v1/leases/busy-2', { epoch, meta: { now: String(Date.now()) } });
     await assert.rejects(node.request('GET', `/v1/watch?after=${revision}`), /compacted/);
   });
   await tab.setHidden(false);
 
   await tab.row('web-1', 'evicted').waitFor();
-  await tab.expectText('h1', /^web is down$/);
+  await tab.expectText('h1', /^Service web is down$/);
   await tab.expectText('main', /What happened before .* is no longer kept/);
-  await register(node, 'web-2');
-  await tab.expectText('h1', /^3 alive; web has recovered$/);
+  await register(node, 'web-1');
+  await tab.expectText('h1', /^3 alive$/);
+  await tab.expectText('.summary', 'web has recovered.');
 });
 
 test('the buttons of the demo drain and kill a client, and kill and revive the leader', async (t) => {

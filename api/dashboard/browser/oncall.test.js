@@ -15,7 +15,7 @@ test('the questions of the person on call', async (t) => {
   const { down, nightly, outage, begin } = node.facts;
   const tab = await openTab(t, node);
   const { page } = tab;
-  const start = () => tab.visit('#/', /^3 services are down/);
+  const start = () => tab.visit('#/', /^Service webhook-relay is down/);
   /** @param {string} name */
   const clickLink = (name) => page.getByRole('link', { name, exact: true }).first().click();
   /** @param {string} text */
@@ -28,10 +28,10 @@ test('the questions of the person on call', async (t) => {
   await t.test('what is down now?', async () => {
     await start();
     for (const service of down) {
-      const box = await page.getByRole('link', { name: service, exact: true }).last().boundingBox();
+      const box = await page.getByRole('link', { name: `Service ${service} is down` }).boundingBox();
       assert.ok(box && box.y + box.height < (page.viewportSize()?.height ?? 0), `${service} is not on the first screen`);
     }
-    assert.match(await page.title(), /^3 down/);
+    assert.match(await page.title(), /^Service webhook-relay is down; 3 more incidents/);
   });
 
   await t.test('what died at that minute, and why?', async () => {

@@ -48,7 +48,7 @@ test('a client appears, is frozen, runs out, and its death is explained as by ro
   });
   client.kill('SIGSTOP');
   await tab.expectText('[role=status]', 'web-1 fell silent.');
-  await tab.expectText('h1', /^web is down$/);
+  await tab.expectText('h1', /^Service web is down$/);
   await tab.row('web-1', 'expired').click();
   assert.ok((await looks.evaluate((seen) => seen.size)) > 1, 'the ring did not run out before the lease expired');
 
@@ -65,7 +65,7 @@ test('the keyboard reaches lines, deaths and an instance', async (t) => {
   const tab = await openTab(t, node);
   await Promise.all(numberIds('web', 8).map((id) => register(node, id)));
   await Promise.all([drain(node, 'web-5'), registerAndFallSilent(node, 'web-9')]);
-  await tab.visit('#/', /^web is degraded$/);
+  await tab.visit('#/', /^Service web is degraded$/);
   await tab.expectText('.service header', '7 alive, 1 draining, 1 missing');
   const { keyboard } = tab.page;
   const focused = tab.page.locator(':focus');
@@ -103,17 +103,17 @@ test('on ugly data, the first screen names what is wrong or was wrong', async (t
   const node = await startUglyNode({ neighbours: 10 });
   const tab = await openTab(t, node);
   await evict(node, 'meter-1', 'fleet');
-  await tab.visit('#/', /^3 services are down, \d (is|are) degraded$/);
+  await tab.visit('#/', /^Service webhook-relay is down; 3 more incidents$/);
   const section = (/** @type {string} */ service) => `.service[data-service="${service}"]`;
   for (const viewport of [{ width: 390, height: 844 }, { width: 1440, height: 900 }]) {
     await tab.page.setViewportSize(viewport);
-    for (const service of [...node.facts.down, 'pay', 'ledger', 'storefront']) {
-      const box = await tab.page.locator('.summary').getByRole('link', { name: service, exact: true }).boundingBox();
+    for (const service of [...node.facts.down, 'ledger', 'storefront']) {
+      const box = await tab.page.locator('.summary, .incident h2').getByRole('link', { name: service }).boundingBox();
       assert.ok(box && box.y + box.height < viewport.height, `${service} is not on the first screen of ${viewport.width} px`);
     }
   }
   await tab.expectText('.warning', 'in the namespace fleet (1 degraded)');
-  await tab.expectText(section('webhook-relay'), /down since .* \(1\d min\) none is alive, 4 missing Last death at .* fell silent\./);
+  await tab.expectText(section('webhook-relay'), /down since .* \(1\d min\) none is alive, 4 missing/);
   assert.equal(await tab.page.locator(`${section('webhook-relay')} .row[data-state=expired]`).count(), 4);
   await tab.expectText(section('ledger'), /^ledger stopped at .* none is left$/);
   await tab.expectText(section('storefront'), /recovered at .* 120 alive, after 120 deaths and 18 min with none alive/);
@@ -128,11 +128,11 @@ test('on ugly data, the first screen names what is wrong or was wrong', async (t
   await tab.expectText('.page-links', /151 to 29\d of 29\d/);
   await tab.page.reload();
   await tab.page.locator('.healthy [data-service=tax-api]').waitFor();
-  await tab.expectText('.summary', 'webhook-relay');
+  await tab.expectText('h1', 'webhook-relay');
 
-  await tab.visit('#/?span=5m&status=recovered', /^3 services are down/);
+  await tab.visit('#/?span=5m&status=recovered', /is down/);
   await tab.expectText('main', 'No service is recovered.');
-  await tab.visit('#/?status=down', /^3 services are down/);
+  await tab.visit('#/?status=down', /is down/);
   await tab.expectAccessible();
 });
 
@@ -148,8 +148,8 @@ test('the namespaces are listed, and an empty one says where the leases are', as
   await tab.expectText('tbody', /^shop 1 down 1 missing calm 1 healthy 1 alive$/);
   await tab.expectAccessible();
   await tab.page.getByRole('link', { name: 'shop' }).click();
-  await tab.expectText('h1', /^web is down$/);
-  await tab.expectTitle('1 down · Alive · shop · rollcall');
+  await tab.expectText('h1', /^Service web is down$/);
+  await tab.expectTitle('Service web is down · Alive · shop · rollcall');
 });
 
 test('Connect follows its example, and its crontab line reports the exit code of its job', async (t) => {
@@ -166,8 +166,8 @@ test('Connect follows its example, and its crontab line reports the exit code of
   await tab.visit('#/', /^2 alive/);
   await runJob('(exit 7)');
   await tab.row('backup', 'failed').waitFor();
-  await tab.expectText('h1', /^cron is down$/);
-  await tab.expectText('[data-service=cron] .last-death', /backup failed: .*7/);
+  await tab.expectText('h1', /^Job backup has failed$/);
+  await tab.expectText('.failures', /^backup failed at .*7/);
 });
 
 test('no view works in a hidden tab', async (t) => {
@@ -205,15 +205,15 @@ test('the title and the icon show trouble in any view, and in a hidden tab', asy
   };
   await expectAfterSteps('Mail · rollcall', 0);
   await evict(node, 'web-1');
-  await expectAfterSteps('1 degraded · Mail · rollcall', 500);
+  await expectAfterSteps('Service web is degraded · Mail · rollcall', 500);
 
   await tab.setHidden(true);
   const asked = tab.requestedUrls.length;
   await evict(node, 'web-2');
-  await expectAfterSteps('1 down · Mail · rollcall', 5000);
+  await expectAfterSteps('Service web is down · Mail · rollcall', 5000);
   await node.kill();
   await expectAfterSteps('No response · Mail · rollcall', 5000);
-  for (const url of tab.requestedUrls.slice(asked)) assert.match(url, /\/v1\/overview\?.*limit=1$/);
+  for (const url of tab.requestedUrls.slice(asked)) assert.match(url, /\/v1\/(overview\?.*limit=1$|incidents\?)/);
   assert.equal(icons.size, 4);
 });
 
@@ -231,6 +231,6 @@ test('seven visible windows share the six connections of HTTP/1.1', async (t) =>
   }
   assert.equal(await tabs[0].page.evaluate('performance.getEntriesByType("navigation")[0].nextHopProtocol'), 'http/1.1');
   await evict(node, 'web-1');
-  await Promise.all(tabs.map((tab) => tab.expectText('h1', /^web is down$/)));
+  await Promise.all(tabs.map((tab) => tab.expectText('h1', /^Service web is down$/)));
   await Promise.all(tabs.map((tab) => tab.close()));
 });

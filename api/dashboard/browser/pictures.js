@@ -6,7 +6,7 @@ import { statSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { drain, Fleet, numberIds, sendDeadLetter, sendMessage } from './clients.js';
+import { drain, Fleet, loseMachine, numberIds, sendDeadLetter, sendMessage } from './clients.js';
 import { startCluster, startDev } from './nodes.js';
 import { Chat, say, select } from './presence/chat.js';
 import { DESKTOP, launchChromium, Tab } from './tab.js';
@@ -128,15 +128,21 @@ async function pictureViews() {
 
 async function pictureUgly() {
   const node = await startUglyNode();
-  const phone = await openView(node, '#/', /are down/, { viewport: { width: 360, height: 1000 }, deviceScaleFactor: 2, hasTouch: true });
+  await node.request('POST', '/v1/leases/nightly-backup/ping?ttl=25h&exit=2');
+  await node.request('POST', '/v1/silences', { match: 'id', name: 'nightly-backup', for_ms: 8 * 3_600_000, author: 'ann', reason: 'new disks' });
+  await loseMachine(node, 'db1', ['postgres', 'redis']);
+  const phone = await openView(node, '#/', /db1 is dead/, { viewport: { width: 360, height: 1000 }, deviceScaleFactor: 2, hasTouch: true });
   await takePicture(phone, 'phone', false);
   await phone.close();
-  const tab = await openView(node, '#/', /are down/, { viewport: { ...DESKTOP, height: 1100 } });
+  const tab = await openView(node, '#/', /db1 is dead/, { viewport: { ...DESKTOP, height: 1100 } });
   await takePicture(tab, 'overview-light', false);
   await tab.page.emulateMedia({ colorScheme: 'dark' });
   await takePicture(tab, 'overview-dark', false);
   await tab.page.emulateMedia({ colorScheme: 'light' });
   await tab.page.setViewportSize({ ...DESKTOP, height: 720 });
+  await tab.visit('#/incidents', /open incidents/);
+  await tab.page.locator('.incident summary').click();
+  await takePicture(tab, 'incidents');
   await tab.visit('#/service/storefront', /storefront/);
   await takePicture(tab, 'service', false);
   await tab.visit(`#/events?at=${new Date(node.facts.outage.to + 20 * 60_000).toISOString()}`, /3 deaths/);

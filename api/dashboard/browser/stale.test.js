@@ -48,7 +48,7 @@ test('the dead do not stay alive behind a summary that fails or never comes', as
     await skipTime(tab, 1000);
     assert.match((await tab.page.locator('.band').allInnerTexts()).join(), /sends no summary/);
   });
-  await tab.expectText('h1', /^web was down$/);
+  await tab.expectText('h1', /^Service web was down$/);
 });
 
 test('no view passes for current when a proxy refuses its own request', async (t) => {
@@ -88,7 +88,7 @@ test('a node that is behind does not say who is alive, gone or unknown', async (
   await Promise.all([register(node, 'web-1'), registerAndFallSilent(node, 'web-2')]);
   const headers = { 'Rollcall-Node': 'dev', 'Rollcall-Leader': 'n2', 'Rollcall-Staleness-Ms': '8000' };
   await tab.page.route('**/v1/silent?*', (route) => route.fulfill({ headers, json: { silent: [], total: 0 } }));
-  await tab.visit('#/', /^web was degraded$/);
+  await tab.visit('#/', /^Service web was degraded$/);
   await tab.expectText('.service header', '1 was alive');
   await tab.expectText('.band', 'dev is 8 s behind n2.');
   headers['Rollcall-Leader'] = 'dev';

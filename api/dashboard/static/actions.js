@@ -1,12 +1,11 @@
 // Draining and evicting an instance, after a confirmation.
 
 import { asApiError, request } from './api.js';
-import { errorSentence } from './parts.js';
-import { may, store } from './store.js';
+import { Modal } from './modal.js';
+import { may } from './store.js';
 import { announce, html, nothing, redrawAndFocus, render } from './ui.js';
 import { formatDuration, isLive } from './words.js';
 
-/** @import { ApiError } from './api.js' */
 /** @import { Lease } from './wire.js' */
 /** @typedef {{id: string, epoch: number, state: string, service: string}} Target */
 /** @typedef {{name: string, holds: boolean}} Contention */
@@ -52,39 +51,25 @@ export async function readContention({ ns, id, epoch }, signal) {
 }
 
 /** Confirmation is a modal dialog about one epoch of an id. It never acts on another. */
-class Confirmation {
-  dialog = document.createElement('dialog');
-  lifetime = new AbortController();
-  ns = store.ns;
+class Confirmation extends Modal {
   /** @type {string[] | null} What the action does to others; null until the node has told. */
   warnings = null;
-  problem = '';
   /** Is set when the lease has ended, or the id has a newer one. */
   obsolete = false;
-  sending = false;
 
   /**
    * @param {Action} action
    * @param {Target} target
    */
   constructor(action, target) {
+    super();
     this.action = action;
     this.target = { ...target };
     this.path = `v1/leases/${encodeURIComponent(target.id)}`;
   }
 
   async open() {
-    const { dialog, lifetime } = this;
-    dialog.className = 'confirmation';
-    dialog.setAttribute('aria-labelledby', 'confirmation-title');
-    dialog.addEventListener('close', () => {
-      lifetime.abort();
-      dialog.remove();
-    });
-    addEventListener('hashchange', () => dialog.close(), { signal: lifetime.signal });
-    document.body.prepend(dialog);
-    this.draw();
-    dialog.showModal();
+    this.show();
     try {
       const lease = await this.readSameLease();
       if (lease) this.warnings = await this.readWarnings(lease);
@@ -139,9 +124,8 @@ class Confirmation {
     try {
       // An eviction takes no epoch, so only this check keeps it from ending a newer lease.
       if (await this.readSameLease()) await this.send();
-    } catch (caught) {
-      const error = asApiError(caught);
-      this.fail(error, error.status >= 400 && error.status < 500 ? 'Nothing was changed.' : 'The change was not confirmed.');
+    } catch (error) {
+      this.fail(asApiError(error));
     }
     this.sending = false;
     this.draw();
@@ -160,15 +144,6 @@ class Confirmation {
     this.dialog.close();
     announce(`${id} ${ACTIONS[action].done}.`);
     if (action === 'evict') redrawAndFocus('main'); // Its buttons go away.
-  }
-
-  /**
-   * @param {ApiError} error
-   * @param {string} outcome
-   */
-  fail(error, outcome) {
-    if (error.status === 401) this.dialog.close(); // The page asks for a token.
-    this.problem = `${outcome} ${errorSentence(error)}`;
   }
 
   draw() {

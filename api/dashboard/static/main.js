@@ -6,6 +6,7 @@ import { openCluster } from './cluster.js';
 import { openConnect } from './connect.js';
 import { openDemo } from './demo.js';
 import { openEvents } from './events.js';
+import { openIncidents } from './incidents.js';
 import { openLease } from './lease.js';
 import { openLocks } from './locks.js';
 import { openMail } from './mail.js';
@@ -29,6 +30,7 @@ import { html, isShortcut, mountPage, redraw, redrawAndFocus } from './ui.js';
  */
 const VIEWS = {
   alive: openOverview,
+  incidents: openIncidents,
   service: openService,
   lease: openLease,
   events: openEvents,

@@ -1,7 +1,8 @@
-// The overview: what is wrong or was wrong, and then the healthy services, one row each.
+// The overview: the open incidents, the services that are or were in trouble, and then the healthy ones, one row each.
 
 import { poll, request } from './api.js';
 import { connectView } from './connect.js';
+import { incidentList } from './incident-list.js';
 import { axis, columnLayout, fitIds, instanceLines, legend } from './rows.js';
 import { pageLinks, pageOffset } from './paging.js';
 import { Reading, refusalOf } from './parts.js';
@@ -11,8 +12,7 @@ import { fitSpan, spanPicker, spanStart, spanWords } from './span.js';
 import { currentTrouble, shownState } from './store.js';
 import { serviceStrip } from './strip.js';
 import {
-  STATUS_NAMES, deathAnnouncer, elsewhereSentence, lastDeathWords, liveTotal, serviceName, serviceTotal, serviceWords, statusWords, summary,
-  warnings,
+  STATUS_NAMES, deathAnnouncer, elsewhereSentence, liveTotal, serviceName, serviceTotal, serviceWords, statusWords, summary, warnings,
 } from './summary.js';
 import { pollView } from './sync.js';
 import { readHealth } from './title.js';
@@ -21,9 +21,11 @@ import { formatCount, formatMoment, formatNumber, isDead } from './words.js';
 
 /** @import { Namespaces, Overview, ServiceHealth, Status } from './health.js' */
 /** @import { Instance, Instances, Window } from './browse.js' */
+/** @import { Incidents, Silence } from './incident.js' */
 /** @import { Route } from './router.js' */
 
 const NAMESPACES_EVERY_MS = 10_000;
+const SILENCES_EVERY_MS = 5000;
 const PAGE_SIZE = 150;
 /** A namespace within these limits fits a screen or two with a line for every id. */
 const SMALL = { services: 6, ids: 72 };
@@ -32,6 +34,9 @@ const COUNT_WIDTH = { letter: 8, gaps: 20 };
 
 /** Returns how many lines a service in trouble gets in a large namespace. */
 const maxLines = () => (isPhone() ? 2 : 6);
+
+/** Returns how many incidents the overview lists. */
+const maxIncidents = () => (isPhone() ? 4 : 6);
 
 const STATUSES = /** @type {Status[]} */ (Object.keys(STATUS_NAMES));
 const byId = new Intl.Collator('en', { numeric: true });
@@ -44,15 +49,18 @@ export function openOverview(route, signal) {
   const view = new OverviewView(route);
   pollView(signal, 'summary of the services', (turn) => refusalOf(view.read(turn)));
   poll(signal, NAMESPACES_EVERY_MS, (turn) => view.namespaces.update(request('v1/namespaces', { query: { ns: route.ns, limit: 20 }, signal: turn })));
+  poll(signal, SILENCES_EVERY_MS, (turn) => view.silences.update(request('v1/silences', { query: { ns: route.ns }, signal: turn })));
   return () => view.render();
 }
 
 class OverviewView {
   /** @type {Reading<Namespaces>} */
   namespaces = new Reading();
+  /** @type {Reading<{silences: Silence[]}>} */
+  silences = new Reading();
   /**
    * The words come from the first page, whichever is listed. ids has all instances of a small namespace.
-   * @type {{first: Overview, listed: Overview, ids: Instance[] | null} | null}
+   * @type {{first: Overview, open: Incidents, listed: Overview, ids: Instance[] | null} | null}
    */
   #shown = null;
   /** Is set when the namespace has few leases, but too many ended ones to be small. */
@@ -77,7 +85,7 @@ class OverviewView {
     const { route, status } = this;
     const query = { ns: route.ns, since: new Date(spanStart(this.#fitted)).toISOString(), limit: PAGE_SIZE };
     const offset = pageOffset(route, PAGE_SIZE);
-    const first = await readHealth(query, signal);
+    const { overview: first, open } = await readHealth(query, signal);
     const listed = status || offset ? await request('v1/overview', { query: { ...query, status, offset }, signal }) : first;
     const small = !this.#tooManyIds && serviceTotal(first) <= SMALL.services && liveTotal(first.counts) + first.counts.missing <= SMALL.ids;
     /** @type {Instances | null} */
@@ -87,24 +95,27 @@ class OverviewView {
     if (all?.total && !this.#tooManyIds) this.#fitted = fitSpan(route, (this.#earliest = Math.min(this.#earliest, earliest(all.instances))));
     else if (serviceTotal(first)) [this.#fitted, this.#earliest] = [route, 0];
     if (spanWords(this.#fitted) !== asked) return this.read(signal);
-    this.#shown = { first, listed, ids: all && !this.#tooManyIds ? all.instances.sort((a, b) => byId.compare(a.id, b.id)) : null };
+    this.#shown = { first, open, listed, ids: all && !this.#tooManyIds ? all.instances.sort((a, b) => byId.compare(a.id, b.id)) : null };
     this.#announceDeaths(first);
   }
 
   render() {
-    if (currentTrouble() && !(this.#shown && serviceTotal(this.#shown.first))) return html`<h1>Who is alive is not known</h1>`;
+    if (currentTrouble() && !(this.#shown && (serviceTotal(this.#shown.first) || this.#shown.open.total))) return html`<h1>Who is alive is not known</h1>`;
     if (!this.#shown) return html`<h1 class="soft">Reading who is alive…</h1>`;
-    const { first, listed, ids } = this.#shown;
-    if (!serviceTotal(first)) return this.#emptyView(first);
+    const { first, open, listed, ids } = this.#shown;
+    if (!serviceTotal(first) && !open.total) return this.#emptyView(first);
     const { window } = listed;
     const route = this.#fitted;
+    const head = html`${summary(first, open, this.silences.value?.silences.length ?? 0, spanWords(route))}${warnings(first, this.namespaces)}
+      ${incidentList(open.incidents, open.replicated, maxIncidents(), open.total)}`;
+    if (!serviceTotal(first)) return head;
     const total = this.status ? listed.statuses[this.status] : serviceTotal(listed);
     const filtered = !ids || this.status;
-    return html`${summary(first, ids, spanWords(route))}${warnings(first, this.namespaces)}
+    return html`${head}
       <div class="overview-bar">${spanPicker(route)}${filtered ? statusFilter(first, this.status) : legend()}</div>
       ${window.kept_since ? html`<p class="soft caveat">What happened before ${formatMoment(window.kept_since)} is no longer kept.</p>` : nothing}
       ${listed.services.length ? axis(window) : html`<p class="caveat">No service is ${total ? 'on this page' : STATUS_NAMES[this.status ?? 'ok']}.</p>`}
-      ${serviceList(listed, ids, window)}
+      ${serviceList(listed, ids, open)}
       ${pageLinks(route, total, PAGE_SIZE)}${filtered ? legend() : nothing}${keyHelp()}`;
   }
 
@@ -144,15 +155,17 @@ function statusFilter(overview, chosen) {
 /**
  * @param {Overview} overview
  * @param {Instance[] | null} ids
- * @param {Window} window
+ * @param {Incidents} open
  */
-function serviceList({ services }, ids, window) {
+function serviceList({ services, window }, ids, { incidents }) {
+  // The first incident of a service is silenced only if all are.
+  const isSilenced = (/** @type {string} */ name) => incidents.find(({ service }) => service === name)?.silenced ?? false;
   const entries = services.map((health) => ({ health, lines: ids ? linesOf(health, ids) : health.instances ?? [] }));
   // Services of one status keep their places, so that lines do not move under the pointer.
   if (ids) entries.sort(({ health: a }, { health: b }) => STATUSES.indexOf(a.status) - STATUSES.indexOf(b.status) || byId.compare(a.service, b.service));
   const sections = entries.filter(({ health, lines }) => health.status !== 'ok' || (ids && lines.length));
   const healthy = entries.filter((entry) => !sections.includes(entry)).map(({ health }) => health);
-  return html`${repeat(sections, ({ health }) => health.service, ({ health, lines }) => serviceSection(health, lines, window, !ids))}
+  return html`${repeat(sections, ({ health }) => health.service, ({ health, lines }) => serviceSection(health, lines, window, !ids, isSilenced(health.service)))}
     ${healthy.length ? healthyRows(healthy, window, sections.length > 0) : nothing}`;
 }
 
@@ -172,20 +185,19 @@ function linesOf({ service, counts }, ids) {
  * @param {Instance[]} lines
  * @param {Window} window
  * @param {boolean} large whether lines has only some of the instances
+ * @param {boolean} silenced
  */
-function serviceSection(health, lines, window, large) {
+function serviceSection(health, lines, window, large, silenced) {
   const { service, status, counts } = health;
   const hurt = status === 'down' || status === 'degraded';
   const shown = large ? lines.slice(0, hurt ? maxLines() : 0) : lines;
   const more = counts.missing + counts.critical + counts.held - shown.length;
-  const reason = lastDeathWords(health);
-  return html`<section class="service" data-service=${service} data-status=${status}>
+  return html`<section class="service" data-service=${service} data-status=${status} ?data-silenced=${silenced}>
     <header>
       <h2><a href=${href('service', service)}>${serviceName(service)}</a></h2>
-      <p class="soft">${status === 'ok' ? nothing : html`<b class="status">${statusWords(health)}</b>`} ${serviceWords(health, lines)}</p>
+      <p class="soft">${status === 'ok' || !service ? nothing : html`<b class="status">${statusWords(health)}</b>`} ${serviceWords(health, lines)}</p>
       ${large || !shown.length ? serviceStrip(health, window, columnLayout(window).scale.width) : nothing}
     </header>
-    ${reason ? html`<p class="soft last-death">${reason}</p>` : nothing}
     ${instanceLines(shown, window)}
     ${hurt && large && more > 0 && shown.length
       ? html`<p class="note more-lines"><a href=${href('service', service)}>${formatCount(more, 'more needs', 'more need')} attention</a></p>`

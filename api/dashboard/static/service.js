@@ -1,7 +1,8 @@
-// The page of a service: how it is doing, how available it was, and its instances.
+// The page of a service: how it is doing, its incidents, how available it was, and its instances.
 
 import { request } from './api.js';
 import { NO_SERVICE } from './events-words.js';
+import { incidentList } from './incident-list.js';
 import { Reading, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
 import { availabilitySection } from './service-availability.js';
@@ -9,14 +10,18 @@ import { InstanceList } from './service-instances.js';
 import { credentialsNote, curlCommand, rollcallCommand, shellQuote, snippet } from './snippets.js';
 import { spanStart, spanWords } from './span.js';
 import { currentTrouble } from './store.js';
-import { lastDeathWords, statusWords } from './summary.js';
+import { statusWords } from './summary.js';
 import { pollView } from './sync.js';
 import { html, nothing } from './ui.js';
 import { countWords, formatCount } from './words.js';
 
 /** @import { Availability } from './browse.js' */
 /** @import { ServiceHealth } from './health.js' */
+/** @import { Incidents } from './incident.js' */
 /** @import { Route } from './router.js' */
+
+/** The page lists this many open incidents, and as many ended ones. */
+const MAX_INCIDENTS = 5;
 
 /** @type {ServiceView | null} The view that was closed in this turn of the event loop. */
 let justClosed = null;
@@ -40,6 +45,8 @@ export function openService(route, signal) {
 class ServiceView {
   /** @type {Reading<Availability>} */
   availability = new Reading();
+  /** @type {Reading<Incidents[]>} The open ones, and the ended ones. */
+  incidents = new Reading();
 
   /** @param {Route} route */
   constructor(route) {
@@ -56,22 +63,27 @@ class ServiceView {
     const query = { ns: route.ns, since: new Date(spanStart(route)).toISOString() };
     // An empty service has a meaning, and request would leave it out of the query.
     const answer = request(`v1/availability?service=${encodeURIComponent(route.id)}`, { query, signal });
-    const value = await this.availability.update(answer);
+    /** @param {string} state */
+    const list = (state) => request('v1/incidents', { query: { ns: route.ns, service: route.id, state, limit: MAX_INCIDENTS }, signal });
+    const [value] = await Promise.all([this.availability.update(answer), route.id && this.incidents.update(Promise.all([list('open'), list('ended')]))]);
     if (!value) return this.availability.failure;
     this.route = route;
     // The dead come first in the list, and would bury the living of a service that has replaced them.
     if (value.health.counts.missing || !value.health.counts.alive) this.instances.defaultFilter = 'all';
-    return this.instances.read(route, signal);
+    return (await this.instances.read(route, signal)) ?? this.incidents.failure;
   }
 
   render() {
     const { route } = this;
     const { value, error } = this.availability;
-    if (error?.notFound) return unknownView(route);
+    const [open, ended] = this.incidents.value ?? [];
+    const openList = open ? incidentList(open.incidents, open.replicated, Infinity, open.total) : nothing;
+    const history = ended?.total ? historySection(ended, route) : nothing;
+    if (error?.notFound) return html`<div class="service-page">${unknownView(route)}${openList}${history}</div>`;
     if (!value) return waitingView(route.id || 'Leases without a service', error);
     return html`<div class="service-page" data-status=${value.health.status}>
       ${viewHead(headline(value.health), lead(value.health, route))}
-      ${availabilitySection(value, route)} ${this.instances.render()} ${route.id ? lookups(route.id) : nothing}
+      ${openList}${availabilitySection(value, route)} ${this.instances.render()} ${history} ${route.id ? lookups(route.id) : nothing}
     </div>`;
   }
 }
@@ -96,8 +108,21 @@ function lead(health, route) {
   const begun = since && status !== 'ok' ? `${statusWords(health).replace(/^./, (letter) => letter.toUpperCase())}. ` : '';
   const died = html`<a href=${href('events', '', route.ns, { service: service || NO_SERVICE, type: 'died' })}>${formatCount(deaths, 'death')}</a>
     ${spanWords(route)}.`;
-  return html`${begun}${living}. ${deaths ? died : nothing}
-    ${lastDeathWords(health)}`;
+  return html`${begun}${living}. ${deaths ? died : nothing}`;
+}
+
+/**
+ * @param {Incidents} ended
+ * @param {Route} route
+ */
+function historySection({ incidents, total, replicated }, { id, ns }) {
+  return html`<section aria-label="Ended incidents">
+    <div class="section-bar">
+      <h2>${formatCount(total, 'ended incident')}</h2>
+      ${total > incidents.length ? html`<a href=${href('incidents', '', ns, { show: 'ended', service: id })}>Show all</a>` : nothing}
+    </div>
+    ${incidentList(incidents, replicated)}
+  </section>`;
 }
 
 /** @param {Route} route */

@@ -8,6 +8,7 @@ import { HOUR_MS, isLive } from './words.js';
 /** @import { ApiError } from './api.js' */
 /** @import { Access, Cluster, NodeInfo } from './wire.js' */
 /** @import { Overview } from './health.js' */
+/** @import { Incidents } from './incident.js' */
 /** @typedef {{error: ApiError, since: number}} Failure */
 /** @typedef {'no-answer' | 'refused' | 'no-quorum' | 'catching-up' | 'behind' | 'old-view'} Trouble */
 
@@ -31,7 +32,7 @@ export function emptyState() {
     silent: /** @type {Map<string, {epoch: number, expiresAt: number}>} */ (new Map()),
     silentTotal: 0,
     /** The newest summary of the namespace, for the tab's title. readAt is by performance.now. */
-    health: /** @type {{overview: Overview | null, trouble: Trouble | null, readAt: number} | null} */ (null),
+    health: /** @type {{summary: {overview: Overview, open: Incidents} | null, trouble: Trouble | null, readAt: number} | null} */ (null),
     /** Is read only during a hold or without a quorum, if the token may. */
     cluster: /** @type {Cluster | null} */ (null),
     clusterReadAt: 0,

@@ -2,16 +2,17 @@
 // screen reader is told.
 
 import { now } from './api.js';
-import { shortenNames } from './names.js';
+import { incidentAlarm, shortName } from './incident-words.js';
 import { href, withParams } from './router.js';
 import { currentTrouble, store, unknownSince } from './store.js';
 import { announce, html, nothing } from './ui.js';
 import {
-  countWords, endCause, formatCount, formatDuration, formatMinute, formatMoment, formatNumber, joinWords, quote, shortHoldReason,
+  countWords, endCause, formatCount, formatDuration, formatMinute, formatMoment, formatNumber, formatRoughly, joinWords, shortHoldReason,
 } from './words.js';
 
 /** @import { Counts, NamespaceHealth, Namespaces, Overview, ServiceHealth, Status } from './health.js' */
 /** @import { Instance } from './browse.js' */
+/** @import { Incidents } from './incident.js' */
 /** @import { Reading } from './parts.js' */
 /** @import { Certificate } from './wire.js' */
 
@@ -20,10 +21,6 @@ export const STATUS_NAMES = { down: 'down', degraded: 'degraded', stopped: 'stop
 
 /** A sentence names this many, and counts the others. */
 const MAX_NAMED = 3;
-/** A longer name would push the verb of the headline off a phone's first line. */
-const MAX_HEADLINE_NAME = 24;
-/** An id in a sentence is shortened to this length. */
-const MAX_ID_LENGTH = 32;
 const ANNOUNCE_EVERY_MS = 5000;
 /** Staleness is rounded up to one of these, so that the text stands still while all is well. */
 const STALENESS_STEPS_MS = [250, 1000, 2000, 5000];
@@ -50,12 +47,6 @@ const be = (count) => (currentTrouble() ? ['was', 'were'] : ['is', 'are'])[count
 const have = (count) => (currentTrouble() ? 'had' : count === 1 ? 'has' : 'have');
 
 /**
- * Returns a duration without the seconds that would keep the text moving.
- * @param {number} ms
- */
-const roughly = (ms) => formatDuration(ms < 60_000 ? Math.max(1000, Math.round(ms / 1000) * 1000) : Math.round(ms / 60_000) * 60_000);
-
-/**
  * Returns "a, b and 7 more".
  * @param {unknown[]} links
  * @param {number} total
@@ -69,78 +60,43 @@ function linkList(links, total, address) {
 }
 
 /**
- * Returns the name of the only service that has a status, if it suits a headline.
- * @param {Overview} overview
- * @param {Status} status
- */
-function onlyName({ statuses, services }, status) {
-  const name = statuses[status] === 1 ? services.find((health) => health.status === status)?.service : undefined;
-  if (name === '' && status !== 'recovered') return 'The group without a service';
-  return name && name.length <= MAX_HEADLINE_NAME ? name : '';
-}
-
-/** @param {Overview} overview */
-function headline(overview) {
-  const { statuses: { down, degraded, recovered }, counts } = overview;
-  /** @type {(status: Status, count: number) => string} */
-  const subject = (status, count) => onlyName(overview, status) || formatCount(count, 'service');
-  if (down) return `${subject('down', down)} ${be(down)} down${degraded ? `, ${formatNumber(degraded)}\u00a0${be(degraded)}\u00a0degraded` : ''}`;
-  if (degraded) return `${subject('degraded', degraded)} ${be(degraded)} degraded`;
-  const living = liveWords(counts) || `Nobody ${be(1)} alive`;
-  return recovered ? `${living}; ${subject('recovered', recovered)} ${have(recovered)} recovered` : living;
-}
-
-/**
- * Returns the headline and the lead.
+ * Returns the headline, which comes from the incidents, and the lead.
  * @param {Overview} overview the first page
- * @param {Instance[] | null} ids all instances, if the page has them
+ * @param {Incidents} open the first page
+ * @param {number} silences how many are in force
  * @param {string} span such as "within the hour"
  */
-export function summary(overview, ids, span) {
-  const { statuses, services, counts, deaths } = overview;
+export function summary({ statuses, services, counts, deaths }, open, silences, span) {
   const past = currentTrouble() !== null;
-  const inHeadline = /** @type {Status[]} */ (['down', 'degraded', 'recovered']).find((status) => statuses[status]);
-  /** @type {(status: Status, predicate: string) => unknown} */
-  const sentence = (status, predicate) => {
-    if (!statuses[status] || (status === inHeadline && onlyName(overview, status))) return nothing;
-    const links = services.filter((health) => health.status === status)
-      .map(({ service }, index) => html`<a href=${href('service', service)}>${service || `${index ? 'the' : 'The'} group without a service`}</a>`);
-    return html`${linkList(links, statuses[status], withParams({ status, page: '' }))} ${predicate}. `;
+  const alarm = incidentAlarm(open, past);
+  /** @param {Status} status */
+  const sentence = (status) => {
+    const links = services.filter((health) => health.status === status && health.service)
+      .map(({ service }) => html`<a href=${href('service', service)} title=${service}>${shortName(service)}</a>`);
+    const total = statuses[status] - Number(services.some((health) => health.status === status && !health.service));
+    return total ? html`${linkList(links, total, withParams({ status, page: '' }))} ${have(total)} ${status}. ` : nothing;
   };
-  const hurt = statuses.down + statuses.degraded > 0;
+  const living = liveWords(counts) || `Nobody ${be(1)} alive`;
   const staleness = STALENESS_STEPS_MS.find((step) => step >= store.stalenessMs) ?? store.stalenessMs;
-  return html`<h1 class=${statuses.down && !past ? 'end' : ''}>${headline(overview)}</h1>
+  return html`${alarm
+    ? html`<h1><span class=${alarm.down && !past ? 'end' : ''}>${alarm.sentence}</span>${alarm.others}</h1>`
+    : html`<h1>${living}${open.total ? `; ${formatCount(open.total, 'incident')} ${be(open.total)} silenced` : ''}</h1>`}
     <p class="lead summary">
-      ${sentence('down', `${be(statuses.down)} down`)}${sentence('degraded', `${be(statuses.degraded)} degraded`)}
-      ${sentence('stopped', `${have(statuses.stopped)} stopped`)}${sentence('recovered', `${have(statuses.recovered)} recovered`)}
+      ${sentence('stopped')}${sentence('recovered')}
       ${deaths ? html`<a href=${href('events', '', undefined, { type: 'died' })}>${formatCount(deaths, 'death')}</a> ${span}.` : nothing}
-      ${past ? nothing : silentSentence()} ${flappingSentence(ids ?? services.flatMap(({ instances }) => instances ?? []))}
-      <span class="totals">${hurt && liveTotal(counts) ? `In all, ${liveWords(counts)}.` : nothing}
+      ${past ? nothing : silentSentence()}
+      ${silences ? html`<a href=${href('incidents', '', undefined, { show: 'silences' })}>${formatCount(silences, 'silence')}</a> ${be(silences)} in force.` : nothing}
+      <span class="totals">${alarm && liveTotal(counts) ? `In all, ${living}.` : nothing}
         ${past ? 'Who has died since is not known.' : `You read from ${store.nodeId}, at most ${formatDuration(staleness)} behind.`}</span>
     </p>`;
 }
 
-/** @param {string} id */
-const idLink = (id) => html`<a href=${href('lease', id)} title=${id}>${shortenNames([id], MAX_ID_LENGTH).get(id)}</a>`;
-
-/**
- * @param {string} id
- * @param {number} total
- */
-const firstOf = (id, total) => html`${idLink(id)}${total > 1 ? ` and ${formatNumber(total - 1)} more` : ''}`;
-
 function silentSentence() {
   const [id] = store.silent.keys();
   const total = store.silentTotal;
-  return total && id ? html`${firstOf(id, total)} ${have(total)} been silent for more than half ${total === 1 ? 'its' : 'their'} TTL.` : nothing;
-}
-
-/** @param {Instance[]} instances */
-function flappingSentence(instances) {
-  const flapping = instances.filter((instance) => instance.flapping);
-  if (!flapping.length) return nothing;
-  const present = flapping.length > 1 ? 'come and go' : 'comes and goes';
-  return html`${firstOf(flapping[0].id, flapping.length)} ${currentTrouble() ? 'came and went' : present}.`;
+  if (!total || !id) return nothing;
+  return html`<a href=${href('lease', id)} title=${id}>${shortName(id)}</a>${total > 1 ? ` and ${formatNumber(total - 1)} more` : ''}
+    ${have(total)} been silent for more than half ${total === 1 ? 'its' : 'their'} TTL.`;
 }
 
 /** @param {NamespaceHealth[]} namespaces */
@@ -189,7 +145,7 @@ export function statusWords({ status, status_since: since }) {
   const words = currentTrouble() ? `was ${status}` : status;
   if (!since) return words;
   const ms = (unknownSince() ?? now()) - Date.parse(since);
-  return `${words} since ${formatMoment(since)}${ms < 60_000 ? '' : ` (${roughly(ms)})`}`;
+  return `${words} since ${formatMoment(since)}${ms < 60_000 ? '' : ` (${formatRoughly(ms)})`}`;
 }
 
 /**
@@ -202,7 +158,7 @@ export function serviceWords({ service, status, counts, deaths, down_ms: downMs 
   const words = [counts.alive ? '' : none, liveWords(counts), counts.missing ? `${formatNumber(counts.missing)} missing` : ''].filter(Boolean).join(', ');
   if (status === 'recovered') {
     const loss = deaths ? formatCount(deaths, 'death') : 'a critical check';
-    return `${words}, after ${loss}${downMs ? ` and ${roughly(downMs)} with none alive` : ''}`;
+    return `${words}, after ${loss}${downMs ? ` and ${formatRoughly(downMs)} with none alive` : ''}`;
   }
   if (!counts.held || currentTrouble()) return words;
   const holds = store.cluster?.protection.holds?.filter(({ ns }) => ns === store.ns) ?? [];
@@ -214,19 +170,6 @@ export function serviceWords({ service, status, counts, deaths, down_ms: downMs 
 
 /** @param {Certificate} certificate */
 const deathWords = (certificate) => endCause(certificate).replace(/^evicted/, 'was evicted');
-
-/**
- * Names the cause of a service's trouble. The notice of a line has the whole explanation.
- * @param {ServiceHealth} health
- */
-export function lastDeathWords({ status, counts, deaths, last_death: death, instances }) {
-  const critical = instances?.find(({ state }) => state === 'critical');
-  const died = death && status !== 'ok' && (deaths || counts.missing);
-  if (!died && !critical) return null;
-  const output = critical?.check?.output;
-  return html`${died ? html`Last death at ${formatMoment(death.at)}: ${idLink(death.id)} ${deathWords(death)}.` : nothing}
-    ${critical ? html`${idLink(critical.id)} ${have(1)} a critical check${output ? `: ${quote(output)}` : ''}.` : nothing}`;
-}
 
 /** Returns a function that tells a screen reader of the deaths that are new in an overview, several together. */
 export function deathAnnouncer() {

@@ -107,7 +107,7 @@ async function readStatus(signal) {
  */
 async function readCluster(signal) {
   if (store.statusFailure) return;
-  const needed = currentTrouble() === 'no-quorum' || Boolean(currentRoute().view === 'alive' && store.health?.overview?.counts.held);
+  const needed = currentTrouble() === 'no-quorum' || Boolean(currentRoute().view === 'alive' && store.health?.summary?.overview.counts.held);
   store.cluster = needed && may('cluster:read') ? await request('v1/cluster', { signal }) : null;
   store.clusterReadAt = now();
 }

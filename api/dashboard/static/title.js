@@ -1,25 +1,28 @@
 // The tab's title and icon. They show the trouble of the namespace in every view, and also
 // while the tab is hidden, which is when people rely on them.
 
-import { asApiError, poll, requestWithHeaders } from './api.js';
+import { asApiError, poll, request, requestWithHeaders } from './api.js';
+import { incidentAlarm } from './incident-words.js';
 import { currentRoute } from './router.js';
-import { spanStart } from './span.js';
 import { currentTrouble, store, troubleOfAge, troubleOfError } from './store.js';
 import { announce } from './ui.js';
 import { markControls } from './visible.js';
-import { countWords, formatCount } from './words.js';
+import { formatCount } from './words.js';
 
 /** @import { Query } from './api.js' */
 /** @import { Overview } from './health.js' */
+/** @import { Incidents } from './incident.js' */
 /** @import { View } from './router.js' */
 /** @import { Trouble } from './store.js' */
+
+export const INCIDENTS_PER_PAGE = 50;
 
 const VISIBLE_EVERY_MS = 5000;
 const HIDDEN_EVERY_MS = 30_000;
 
 /** @type {Record<View, string>} */
 export const VIEW_NAMES = {
-  alive: 'Alive', service: 'No service', lease: 'Instance', events: 'Events', locks: 'Locks',
+  alive: 'Alive', incidents: 'Incidents', service: 'No service', lease: 'Instance', events: 'Events', locks: 'Locks',
   namespaces: 'Namespaces', search: 'Find', mail: 'Mail', cluster: 'Cluster', connect: 'Connect',
 };
 
@@ -45,19 +48,24 @@ const ICONS = {
 };
 
 /**
- * Reads the first services of the overview, and keeps what the title needs.
- * @param {Query} query
+ * Reads the first services of the overview and the gravest open incidents. The title shows the same
+ * responses as the view that asked for them.
+ * @param {Query} query of the overview
  * @param {AbortSignal} signal
- * @returns {Promise<Overview>}
+ * @returns {Promise<{overview: Overview, open: Incidents}>}
  */
 export async function readHealth(query, signal) {
   try {
-    const { body, headers } = await requestWithHeaders('v1/overview', { query: { ns: store.ns, ...query }, signal });
+    const [{ body, headers }, open] = await Promise.all([
+      requestWithHeaders('v1/overview', { query: { ns: store.ns, ...query }, signal }),
+      request('v1/incidents', { query: { ns: store.ns, limit: INCIDENTS_PER_PAGE }, signal }),
+    ]);
     const trouble = troubleOfAge(headers.get('Rollcall-Leader') ?? '', Number(headers.get('Rollcall-Staleness-Ms')));
-    store.health = { overview: body, trouble, readAt: performance.now() };
-    return body;
+    const summary = { overview: body, open };
+    store.health = { summary, trouble, readAt: performance.now() };
+    return summary;
   } catch (error) {
-    if (!signal.aborted) store.health = { overview: null, trouble: troubleOfError(asApiError(error)), readAt: performance.now() };
+    if (!signal.aborted) store.health = { summary: null, trouble: troubleOfError(asApiError(error)), readAt: performance.now() };
     throw error;
   } finally {
     showTitle();
@@ -65,27 +73,31 @@ export async function readHealth(query, signal) {
 }
 
 /**
- * Keeps the title up to date until the signal aborts. The overview's own requests spare these.
+ * Keeps the title up to date until the signal aborts. The views that call readHealth spare these requests.
  * @param {AbortSignal} signal
  */
 export function watchHealth(signal) {
   /** @param {number} everyMs */
   const refresh = (everyMs) => async (/** @type {AbortSignal} */ turn) => {
-    const visibleOverview = !document.hidden && currentRoute().view === 'alive';
-    if (visibleOverview || (store.health && performance.now() - store.health.readAt < everyMs / 2)) return;
-    const before = store.health && healthWords();
-    await readHealth({ since: new Date(spanStart(currentRoute())).toISOString(), limit: 1 }, turn);
-    if (before !== null && before !== healthWords() && !document.hidden) announce(`Services: ${healthWords() || 'none is down or degraded'}.`);
+    const viewReads = !document.hidden && ['alive', 'incidents'].includes(currentRoute().view);
+    if (viewReads || (store.health && performance.now() - store.health.readAt < everyMs / 2)) return;
+    const before = store.health && healthAlarm()[0];
+    await readHealth({ limit: 1 }, turn);
+    const [words] = healthAlarm();
+    if (before !== null && before !== words && !document.hidden) announce(`${words || 'No incident needs attention'}.`);
   };
   poll(signal, VISIBLE_EVERY_MS, refresh(VISIBLE_EVERY_MS));
   poll(signal, HIDDEN_EVERY_MS, refresh(HIDDEN_EVERY_MS), { whileHidden: true });
 }
 
-/** Returns "3 down, 1 degraded", or nothing if all is well. */
-function healthWords() {
-  if (!store.health?.overview) return '';
-  const { statuses: { down, degraded }, voters } = store.health.overview;
-  return [countWords({ down, degraded }), voters.missing ? `${formatCount(voters.missing, 'voter')} missing` : ''].filter(Boolean).join(', ');
+/** @returns {[words: string, icon: keyof typeof ICONS]} */
+function healthAlarm() {
+  const { overview, open } = store.health?.summary ?? {};
+  const alarm = open && incidentAlarm(open, false);
+  if (alarm) return [alarm.sentence + alarm.others, alarm.down ? 'down' : 'degraded'];
+  // A lost voter concerns every namespace, but has an incident only in the default one, and only after the grace.
+  const missing = open?.incidents.some(({ subject }) => subject.kind === 'node') ? 0 : overview?.voters.missing;
+  return missing ? [`${formatCount(missing, 'voter')} missing`, 'degraded'] : ['', 'calm'];
 }
 
 /** @returns {[words: string, icon: keyof typeof ICONS]} */
@@ -93,15 +105,13 @@ function alarm() {
   if (store.prompt) return ['Token needed', 'unknown'];
   // A hidden tab does not follow the node's state, and knows only what its last summary said.
   const trouble = (document.hidden ? null : currentTrouble()) ?? store.health?.trouble;
-  if (trouble) return [TROUBLE_WORDS[trouble], 'unknown'];
-  const words = healthWords();
-  return [words, store.health?.overview?.statuses.down ? 'down' : words ? 'degraded' : 'calm'];
+  return trouble ? [TROUBLE_WORDS[trouble], 'unknown'] : healthAlarm();
 }
 
 export function showTitle() {
   const { view, id, ns } = currentRoute();
   const [words, icon] = alarm();
-  const place = store.prompt ? [] : [id || VIEW_NAMES[view], ns === 'default' ? '' : ns];
+  const place = store.prompt ? [] : [view === 'incidents' && id ? `Incident ${id}` : id || VIEW_NAMES[view], ns === 'default' ? '' : ns];
   const title = markControls([words, ...place, 'rollcall'].filter(Boolean).join(' · '));
   if (document.title !== title) document.title = title;
   const link = document.querySelector('link[rel=icon]');

@@ -107,6 +107,12 @@ export function formatDuration(ms) {
 }
 
 /**
+ * Returns a duration without the seconds that would keep the text moving.
+ * @param {number} ms
+ */
+export const formatRoughly = (ms) => formatDuration(ms < 60_000 ? Math.max(1000, Math.round(ms / 1000) * 1000) : Math.round(ms / 60_000) * 60_000);
+
+/**
  * Returns "a, b and c".
  * @param {string[]} words
  */

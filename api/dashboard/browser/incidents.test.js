@@ -1,0 +1,185 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { evict, loseMachine, numberIds, register, registerAndFail } from './clients.js';
+import { openTab } from './fixture.js';
+import { eventually, startBackdatedNode, startCluster, startDev } from './nodes.js';
+
+const HEADS = 'main > .incidents > li > .incident-head h2';
+
+test('the overview lists the open incidents, the gravest first, and names a dead machine as one', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  const { page } = tab;
+  await Promise.all(numberIds('web', 3).map((id) => register(node, id)));
+  await tab.visit('#/', /^3 alive$/);
+  await loseMachine(node, 'db1', ['postgres', 'redis']);
+  await tab.expectText('h1', /^Machine db1 is dead$/);
+  await tab.expectTitle('Machine db1 is dead · Alive · rollcall');
+
+  await evict(node, 'web-1');
+  await node.request('POST', '/v1/leases/backup/ping?ttl=25h&exit=7');
+  await registerAndFail(node, 'leader:a', 'panic', { service: '', lock: 'leader' });
+  await registerAndFail(node, 'lonely', 'panic', { service: '' });
+  await tab.expectText(HEADS, /^Machine db1 is dead Lock leader has no holder Job backup has failed Instance lonely is dead Service web is degraded$/);
+  assert.equal(await page.locator('h1').innerText(), 'Machine db1 is dead; 4 more incidents');
+  assert.equal(await page.title(), 'Machine db1 is dead; 4 more incidents · Alive · rollcall');
+  const web = await tab.expectText('[data-severity=degraded]', /2 of 3 instances healthy, since \S+.* web-1 .*was evicted by an operator at/);
+  assert.doesNotMatch(web, /UTC/);
+
+  await page.getByText(/^It took down instances of (postgres and redis|redis and postgres)$/).press('Enter');
+  await tab.expectText('.incident .incident', /Service postgres is down .* postgres-db1 died with its parent agent:db1/);
+  await tab.expectAccessible();
+  await page.getByRole('link', { name: 'Machine db1 is dead' }).click();
+  await tab.expectText('.incident-page', /Machine db1 is dead .* Failures agent:db1 .* without a heartbeat/);
+  assert.match(page.url(), /#\/incidents\/\d+$/);
+  await tab.expectAccessible();
+
+  await register(node, 'agent:db1', { service: 'rollcall-agent' });
+  await tab.expectText('.incident-page', /Machine db1 is back .* lasted \d.* Back at/);
+  await tab.visit('#/incidents', /^6 open incidents$/);
+  await tab.expectText(HEADS, /^Service (postgres|redis) is down Service/);
+  await register(node, 'web-1');
+  await tab.visit('#/service/web', /web/);
+  await tab.expectText('[aria-label="Ended incidents"]', /^1 ended incident Service web has recovered with 3 healthy instances lasted /);
+  await tab.visit('#/incidents?show=ended', /^2 ended incidents$/);
+
+  await loseMachine(node, 'db2', ['mysql']);
+  await tab.visit('#/', /^Machine db2 is dead; 5 more/);
+  await tab.button('Dismiss…').first().click();
+  await page.getByLabel('Also dismiss the 1 incident').check();
+  await tab.button('Dismiss').click();
+  await tab.visit('#/incidents?show=ended', /^4 ended incidents$/);
+
+  tab.expectedFailures = /status of 404/;
+  await tab.visit('#/incidents/999', /^Incident 999 is not known$/);
+});
+
+test('an incident is silenced, heard again and dismissed, by keyboard', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  const { page } = tab;
+  await register(node, 'calm-1');
+  await registerAndFail(node, 'web-1', 'panic', { tags: ['eu'] });
+  await tab.visit('#/', /^Service web is down$/);
+  const icon = () => page.locator('link[rel=icon]').getAttribute('href');
+  const alarming = await icon();
+
+  await tab.button('Silence…').press('Enter');
+  await tab.expectText('[name=scope] option', /^the service web the id web-1 the tag eu$/);
+  await tab.expectAccessible();
+  for (const key of ['End', 'Tab', 'ArrowDown', 'Tab']) await page.keyboard.press(key);
+  await page.keyboard.type('new disks');
+  await page.keyboard.press('Tab');
+  await page.keyboard.type('ann\n');
+  await tab.expectText('h1', /^1 alive; 1 incident is silenced$/);
+  assert.equal(await page.title(), 'Alive · rollcall');
+  assert.notEqual(await icon(), alarming);
+  await tab.expectText('[data-severity=silenced]', /^Service web is down .* silenced/);
+  await tab.expectText('button:focus', 'Silence…');
+  const [{ match, name, author, reason, until, created_at: created }] = (await node.request('GET', '/v1/silences')).silences;
+  assert.deepEqual([match, name, author, reason, Date.parse(until) - Date.parse(created)], ['tag', 'eu', 'ann', 'new disks', 8 * 3_600_000]);
+
+  await page.getByRole('link', { name: '1 silence' }).press('Enter');
+  await tab.expectText('.declarations', /^The tag eu until .* \(8 h left\) Set at .* by “ann”: “new disks” End…$/);
+  await tab.expectAccessible();
+  await tab.button('New silence…').press('Enter');
+  tab.expectedFailures = /status of 400/;
+  await page.keyboard.press('Tab');
+  await page.keyboard.type('no such name\n');
+  await tab.expectText('dialog [role=alert]', /^Nothing was changed\. The node says: /);
+  await page.keyboard.press('Escape');
+  await tab.button('End…').press('Enter');
+  await tab.button('End silence').press('Enter');
+  await tab.expectText('h1', /^No silences$/);
+
+  await tab.visit('#/', /^Service web is down$/);
+  await tab.button('Dismiss…').press('Enter');
+  await page.keyboard.type('retired\n');
+  await tab.expectText('h1', /^1 alive$/);
+  await tab.visit('#/incidents?show=ended', /^1 ended incident$/);
+  await tab.expectText('.incident', /^Service web was dismissed by ann lasted .* Reason: “retired”/);
+});
+
+test('an expectation is listed, and its incident shows in a namespace without leases', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  await node.request('POST', '/v1/expectations', { expectations: [{ subject: { kind: 'service', name: 'web' }, min: 2, grace_ms: 1000 }] });
+  await tab.visit('#/', /^Service web is down$/);
+  await tab.expectText('.incident', '0 of 2 instances healthy');
+  await tab.visit('#/incidents?show=expectations', /^1 expectation$/);
+  await tab.expectText('.declarations', /^Service web needs 2 healthy instances May be missing for 1 s\./);
+});
+
+test('text from clients stays text, and the longest names fit a phone', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  const text = '<img src=x onerror=alert(1)> שלום: \u202Egnp.exe';
+  const shown = /“<img src=x onerror=alert\(1\)> \u2067שלום\u2069: [^\u202E]*gnp\.exe”/;
+  const service = 'W'.repeat(64);
+  await registerAndFail(node, 'M'.repeat(128), text, { service });
+  await node.request('POST', '/v1/silences', { match: 'id', name: 'X'.repeat(128), for_ms: 3_600_000, author: '<b>ann</b>', reason: text.replace('\u202E', '') });
+  const [{ id }] = await eventually(async () => {
+    const { incidents } = await node.request('GET', '/v1/incidents');
+    assert.equal(incidents.length, 1);
+    return incidents;
+  });
+  /** @param {string} route */
+  const expectText = async (route) => {
+    await tab.visit(route, /./);
+    assert.doesNotMatch(await tab.expectText('main', shown), /\u202E/);
+    assert.equal(await tab.page.locator('main img').count(), 0);
+    await tab.expectAccessible();
+  };
+  for (const route of ['#/', `#/incidents/${id}`, '#/incidents?show=silences']) await expectText(route);
+  await node.request('POST', `/v1/incidents/${id}/dismiss`, { author: '<b>ann</b>', reason: '<i>gone</i>' });
+  await expectText(`#/service/${service}`);
+  await tab.expectText('.incident', /dismissed by <b>ann<\/b> .* “<i>gone<\/i>”/);
+});
+
+test('the page stays small with more incidents than a namespace may have', async (t) => {
+  const ids = numberIds('meter', 1005);
+  const at = Date.now() - 60_000;
+  const node = await startBackdatedNode([
+    ...ids.map((id) => /** @type {const} */ ({ at: at - 60_000, action: 'register', ns: 'default', id, ttl: 3_600_000, spec: { service: id } })),
+    ...ids.map((id) => /** @type {const} */ ({ at, action: 'evict', ns: 'default', id })),
+  ]);
+  const tab = await openTab(t, node);
+  await tab.visit('#/', /^Namespace default has too many open incidents; 1,000 more/);
+  assert.equal(await tab.page.locator('.incident').count(), 6);
+  await tab.page.getByRole('link', { name: '995 more open incidents' }).click();
+  await tab.expectText('h1', /^1,001 open incidents$/);
+  await tab.page.getByRole('link', { name: 'Next' }).click();
+  await tab.expectText('.page-links', '51 to 100 of 1,001');
+  assert.match(await tab.page.title(), /^Namespace default has too many/);
+});
+
+test('below rules level 4 the actions say why they do not work', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  await registerAndFail(node, 'web-1', 'panic');
+  await tab.page.route('**/v1/incidents?*', async (route) => route.fulfill({ json: { ...(await node.request('GET', '/v1/incidents')), replicated: false } }));
+  await tab.visit('#/', /^Service web is down$/);
+  await tab.button('Dismiss…').click();
+  await tab.expectText('dialog', /need rules level 4, .* Close$/);
+  await tab.page.unrouteAll({ behavior: 'wait' });
+});
+
+test('only an operator of all ids may silence and dismiss, and signs as the token', async (t) => {
+  const [node] = await startCluster({ secured: true });
+  const tab = await openTab(t, node);
+  tab.expectedFailures = /status of 401/;
+  await registerAndFail(node, 'web-1', 'panic');
+  await tab.visit('#/', /asks for a token/);
+  for (const [fields, buttons] of /** @type {const} */ ([[{ role: 'reader' }, 0], [{ role: 'operator', ids: ['web-1'] }, 0], [{ role: 'operator', name: 'ann' }, 2]])) {
+    if (fields.role !== 'reader') await tab.button(/^As /).click();
+    await tab.page.getByLabel('Token', { exact: true }).fill((await node.request('POST', '/v1/tokens', fields)).token);
+    await tab.page.keyboard.press('Enter');
+    await tab.expectText('h1', /^Service web is down$/);
+    assert.equal(await tab.page.locator('.incident button').count(), buttons);
+  }
+  await tab.button('Dismiss…').click();
+  assert.equal(await tab.page.getByLabel('Your name').count(), 0);
+  await tab.button('Dismiss').click();
+  await tab.visit('#/incidents?show=ended', /^1 ended/);
+  await tab.expectText('.incident', 'was dismissed by ann');
+});

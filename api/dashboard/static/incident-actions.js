@@ -1,0 +1,199 @@
+// Silencing and dismissing incidents, and ending silences, each in a dialog.
+
+import { request } from './api.js';
+import { kindName, leaseId, shortName } from './incident-words.js';
+import { Modal } from './modal.js';
+import { refusalOf } from './parts.js';
+import { may, store } from './store.js';
+import { announce, html, nothing, redrawAndFocus, render } from './ui.js';
+import { withoutIsolates } from './visible.js';
+import { HOUR_MS, formatCount, formatDuration } from './words.js';
+
+/** @import { Incident, Silence } from './incident.js' */
+/** @typedef {Pick<Silence, 'match' | 'name'>} Scope */
+
+/**
+ * @typedef {object} Form
+ * @property {string} title
+ * @property {string} verb of the button
+ * @property {unknown} content
+ * @property {(values: Record<string, string>, ns: string) => Promise<unknown>} send
+ * @property {string} done what a screen reader is told afterwards
+ * @property {boolean} [removes] whether the button that opened the form goes away
+ */
+
+export const NOT_REPLICATED = html`Silences, dismissals and expectations need rules level 4, which this cluster has not reached.
+  Upgrade all nodes; if they have <code>--hold-rules</code>, also run <code>rollcall cluster raise-rules</code>.`;
+
+const DURATIONS_MS = [0.5, 2, 8, 24, 72, 168].map((hours) => hours * HOUR_MS);
+const DEFAULT_DURATION_MS = 2 * HOUR_MS;
+const MAX_AUTHOR = 64;
+const MAX_REASON = 256;
+
+/** @type {Record<Silence['match'], string>} */
+const MATCH_NAMES = { any: 'anything called', id: 'the id', service: 'the service', machine: 'the machine', tag: 'the tag' };
+
+/** Spares the user from typing the name again. Like the token, it is kept in memory only. */
+let author = '';
+
+/** A token that is bound to some ids may not, since an incident can concern any. */
+export const mayAct = () => may('incident:manage', '*');
+
+/** @param {Scope} scope */
+export const scopeWords = ({ match, name }) => `${MATCH_NAMES[match]} ${name}`;
+
+class FormDialog extends Modal {
+  /**
+   * @param {Form} form
+   * @param {boolean} replicated whether the cluster can store the change
+   */
+  constructor(form, replicated) {
+    super();
+    this.form = form;
+    this.replicated = replicated;
+  }
+
+  /** @param {SubmitEvent} event */
+  async submit(event) {
+    event.preventDefault();
+    if (this.sending) return;
+    const entries = [...new FormData(/** @type {HTMLFormElement} */ (event.target))];
+    const values = Object.fromEntries(entries.map(([name, value]) => [name, withoutIsolates(String(value)).trim()]));
+    author = values.author ?? author;
+    this.sending = true;
+    this.problem = '';
+    this.draw();
+    const error = await refusalOf(this.form.send(values, this.ns));
+    this.sending = false;
+    if (error) {
+      this.fail(error);
+      this.draw();
+      return;
+    }
+    this.dialog.close();
+    announce(this.form.done);
+    if (this.form.removes) redrawAndFocus('main');
+  }
+
+  draw() {
+    const { form: { title, verb, content }, replicated } = this;
+    render(html`<h2 id="confirmation-title">${title}</h2>
+      <p class="soft">Namespace <b>${this.ns}</b></p>
+      <form @submit=${(/** @type {SubmitEvent} */ event) => this.submit(event)}>
+        ${replicated ? content : html`<p>${NOT_REPLICATED}</p>`}
+        <p class="end" role="alert">${this.problem || nothing}</p>
+        <div class="actions">
+          <button type="button" @click=${() => this.dialog.close()}>${replicated ? 'Cancel' : 'Close'}</button>
+          ${replicated ? html`<button class="primary" aria-disabled=${this.sending}>${verb}</button>` : nothing}
+        </div>
+      </form>`, this.dialog);
+  }
+}
+
+/**
+ * @param {string} label
+ * @param {string} about tells a screen reader which of the equal buttons this is
+ * @param {() => Form} form
+ * @param {boolean} replicated
+ */
+const formButton = (label, about, form, replicated) => html`<button type="button" aria-haspopup="dialog" aria-description=${about || nothing}
+  @click=${() => new FormDialog(form(), replicated).show()}>${label}</button>`;
+
+/** With a token, the node takes the token's name as the author. */
+const signature = () => html`<label>Reason <input name="reason" maxlength=${MAX_REASON} autocomplete="off"></label>
+  ${store.access?.token ? nothing : html`<label>Your name <input name="author" maxlength=${MAX_AUTHOR} .value=${author} autocomplete="off"></label>`}`;
+
+/**
+ * Returns the buttons of an open incident, if the token may use them.
+ * @param {Incident} incident
+ * @param {boolean} replicated
+ * @param {Incident[]} folded under it
+ */
+export function incidentActions(incident, replicated, folded = []) {
+  if (incident.outcome || !mayAct()) return nothing;
+  const scopes = scopesOf(incident);
+  const about = `${kindName(incident.subject)} ${incident.subject.name}`;
+  return html`<div class="actions incident-actions">
+    ${scopes.length ? formButton('Silence…', about, () => silenceForm(scopes), replicated) : nothing}
+    ${formButton('Dismiss…', about, () => dismissForm(incident, folded), replicated)}
+  </div>`;
+}
+
+/** @param {boolean} replicated */
+export const newSilenceButton = (replicated) => formButton('New silence…', '', () => silenceForm([]), replicated);
+
+/** @param {Silence} silence */
+export const endSilenceButton = (silence) => formButton('End…', scopeWords(silence), () => ({
+  title: `End the silence of ${scopeWords(silence)}?`,
+  verb: 'End silence',
+  content: html`<p>Whatever is still wrong is reported at once.</p>`,
+  send: (_, ns) => request('v1/silences', { method: 'DELETE', query: { ns, match: silence.match, name: silence.name } }),
+  done: 'The silence has ended.',
+  removes: true,
+}), true);
+
+/**
+ * Returns the silences that would cover an incident or some of its failures, that of the subject first.
+ * @param {Incident} incident
+ * @returns {Scope[]}
+ */
+function scopesOf({ subject, failures = [] }) {
+  const { kind, name } = subject;
+  if (kind === 'namespace') return [];
+  const own = kind === 'machine' || kind === 'service' ? kind : leaseId(subject) ? 'id' : 'any';
+  const names = {
+    machine: failures.map(({ machine }) => machine),
+    service: failures.map(({ service }) => service),
+    id: failures.map(({ id }) => id).filter((id) => id !== leaseId(subject)),
+    tag: failures.flatMap(({ tags }) => tags ?? []),
+  };
+  const others = Object.entries(names).flatMap(([match, all]) =>
+    [...new Set(all)].filter((other) => other && (match !== own || other !== name)).map((other) => ({ match, name: other })));
+  return /** @type {Scope[]} */ ([{ match: own, name }, ...others]);
+}
+
+/**
+ * @param {Scope[]} scopes to choose from; without any, the user enters one
+ * @returns {Form}
+ */
+function silenceForm(scopes) {
+  const what = scopes.length
+    ? html`<label>Silence <select name="scope">${scopes.map((scope, index) => html`<option value=${index}>${scopeWords(scope)}</option>`)}</select></label>`
+    : html`<label>Silence <select name="match">${Object.entries(MATCH_NAMES).map(([match, words]) => html`<option value=${match}>${words}</option>`)}</select></label>
+      <label>Name <input name="name" required autocomplete="off" autocapitalize="off" spellcheck="false"></label>`;
+  return {
+    title: 'Silence alerts',
+    verb: 'Silence',
+    content: html`<p>Incidents stay on this page, but nobody is notified. Whatever is still wrong when the silence ends is reported then.</p>
+      ${what}
+      <label>For <select name="duration">
+        ${DURATIONS_MS.map((ms) => html`<option value=${ms} ?selected=${ms === DEFAULT_DURATION_MS}>${formatDuration(ms)}</option>`)}
+      </select></label>
+      ${signature()}`,
+    send: ({ scope, match, name, duration, reason, author }, ns) =>
+      request('v1/silences', { method: 'POST', query: { ns }, body: { ...(scopes[Number(scope)] ?? { match, name }), for_ms: Number(duration), reason, author } }),
+    done: 'The silence is in force.',
+  };
+}
+
+/**
+ * @param {Incident} incident
+ * @param {Incident[]} folded
+ * @returns {Form}
+ */
+function dismissForm({ id, subject }, folded) {
+  return {
+    title: `Dismiss the incident of ${subject.kind} ${shortName(subject.name)}?`,
+    verb: 'Dismiss',
+    content: html`<p>The incident ends for good, although nothing has recovered. A new failure opens a new one. For a pause, silence it instead.</p>
+      ${signature()}
+      ${folded.length ? html`<label><input type="checkbox" name="all"> Also dismiss the ${formatCount(folded.length, 'incident')} that its death has caused</label>` : nothing}`,
+    send: async ({ all, ...body }, ns) => {
+      for (const each of [id, ...(all ? folded.map((other) => other.id) : [])]) {
+        await request(`v1/incidents/${each}/dismiss`, { method: 'POST', query: { ns }, body });
+      }
+    },
+    done: 'The incident was dismissed.',
+    removes: true,
+  };
+}

@@ -1,0 +1,118 @@
+// The list of incidents, which the overview, the page of a service and the view Incidents share.
+
+import { now } from './api.js';
+import { incidentActions } from './incident-actions.js';
+import { failureWords, foldIncidents, kindName, shortName, statement, subjectAddress } from './incident-words.js';
+import { shortenNames } from './names.js';
+import { href } from './router.js';
+import { currentTrouble, unknownSince } from './store.js';
+import { html, isPhone, nothing, repeat, svg } from './ui.js';
+import { formatCount, formatDuration, formatMoment, formatNumber, formatRoughly, joinWords, quote } from './words.js';
+
+/** @import { Failure, Incident } from './incident.js' */
+/** @import { Group } from './incident-words.js' */
+
+const MAX_FOLDED_NAMES = 3;
+const MAX_ID_LENGTH = 40;
+
+/** The shapes of the tab's icon, and two calm ones. */
+const SHAPES = {
+  down: svg`<path class="fill-end" d="M1 1h16v16H1z"/><path class="cut" d="M5 5l8 8m0-8l-8 8"/>`,
+  degraded: svg`<path class="fill-held" d="M9 1l9 16H0z"/><path class="cut" d="M9 7v5m0 1.4v2"/>`,
+  silenced: svg`<path class="stroke-soft" d="M2 2h14v14H2zM5 9h8"/>`,
+  ended: svg`<path class="stroke-soft" d="M2 9h12m0-6v12"/>`,
+};
+
+/** @param {Incident} incident */
+export const severity = ({ outcome, silenced, healthy }) => (outcome ? 'ended' : silenced ? 'silenced' : healthy ? 'degraded' : 'down');
+
+/**
+ * @param {Incident[]} incidents the open ones first
+ * @param {boolean} replicated
+ * @param {number} limit of the entries; a link leads to the others
+ * @param {number} total
+ */
+export function incidentList(incidents, replicated, limit = Infinity, total = incidents.length) {
+  const ended = incidents.filter(({ outcome }) => outcome).map((incident) => ({ incident, folded: [] }));
+  const groups = [...foldIncidents(incidents.filter(({ outcome }) => !outcome)), ...ended].slice(0, limit);
+  if (!groups.length) return nothing;
+  const rest = groups.reduce((left, { folded }) => left - 1 - folded.length, total);
+  return html`<ul class="incidents" aria-label="Incidents">${repeat(groups, ({ incident }) => incident.id, (group) => entry(group, replicated))}</ul>
+    ${rest > 0 ? html`<p class="more-incidents"><a href=${href('incidents')}>${formatCount(rest, 'more open incident')}</a></p>` : nothing}`;
+}
+
+/**
+ * @param {Group} group
+ * @param {boolean} replicated
+ * @returns {unknown}
+ */
+function entry({ incident, folded }, replicated) {
+  const { id, subject } = incident;
+  const { predicate, details } = statement(incident, currentTrouble() !== null);
+  return html`<li class="incident" data-incident=${id} data-severity=${severity(incident)}>
+    <svg class="state-icon" width="18" height="18" aria-hidden="true">${SHAPES[severity(incident)]}</svg>
+    <div class="incident-head">
+      <h2><a href=${href('incidents', String(id))} title=${subject.name}>${kindName(subject)} ${shortName(subject.name)} ${predicate}</a></h2>
+      <p class="soft">${details ? `${details}, ` : ''}${periodWords(incident)} ${incidentMarks(incident)}</p>
+    </div>
+    ${incidentActions(incident, replicated, folded)}
+    <div class="incident-body">
+      ${dismissalReason(incident)}${failureList(incident, isPhone() || incident.outcome ? 1 : 2)}
+      ${folded.length ? foldedList(folded, replicated) : nothing}
+    </div>
+  </li>`;
+}
+
+/**
+ * Returns "since 10:16:00 (12 min)" or "lasted 12 min, from 10:16:00 to 10:28:00".
+ * @param {Incident} incident
+ */
+export function periodWords({ since, ended_at: end }) {
+  if (end) return `lasted ${formatDuration(Date.parse(end) - Date.parse(since))}, from ${formatMoment(since)} to ${formatMoment(end)}`;
+  const ms = (unknownSince() ?? now()) - Date.parse(since);
+  return `since ${formatMoment(since)}${ms < 60_000 ? '' : ` (${formatRoughly(ms)})`}`;
+}
+
+/** @param {Incident} incident */
+export function incidentMarks({ flapping, silenced, outcome }) {
+  return html`${flapping ? html`<span class="lease-tag">flapping</span>` : nothing}
+    ${silenced && !outcome ? html`<a class="lease-tag" href=${href('incidents', '', undefined, { show: 'silences' })}>silenced</a>` : nothing}`;
+}
+
+/** @param {Incident} incident */
+export const dismissalReason = ({ dismissal }) => (dismissal?.reason ? html`<p class="incident-reason">Reason: ${quote(dismissal.reason)}</p>` : nothing);
+
+/**
+ * Lists the failures of an incident: the ids that are not back first, and the latest of those first.
+ * @param {Incident} incident
+ */
+export function failureList({ id, failures = [], unlisted = 0 }, limit = Infinity) {
+  if (!failures.length) return nothing;
+  const shown = [...failures].sort((a, b) => Number(Boolean(a.back_at)) - Number(Boolean(b.back_at)) || Date.parse(b.at) - Date.parse(a.at)).slice(0, limit);
+  const labels = shortenNames(failures.map((failure) => failure.id), limit === Infinity ? Infinity : MAX_ID_LENGTH);
+  const rest = failures.length - shown.length + unlisted;
+  /** @param {Failure} failure */
+  const item = (failure) => html`<li><a href=${href('lease', failure.id)} title=${failure.id}>${labels.get(failure.id)}</a>${failureWords(failure)}.
+    ${failure.count > 1 ? `It has failed ${formatNumber(failure.count)} times.` : nothing}
+    ${failure.back_at ? html`<b>Back at ${formatMoment(failure.back_at)}.</b>` : nothing}</li>`;
+  const others = limit === Infinity
+    ? `${formatCount(rest, 'more failure is', 'more failures are')} not listed.`
+    : html`<a href=${href('incidents', String(id))}>${formatCount(rest, 'more failure')}</a>`;
+  return html`<ul class="failures">${repeat(shown, (failure) => failure.id, item)}${rest ? html`<li>${others}</li>` : nothing}</ul>`;
+}
+
+/**
+ * @param {Incident[]} folded
+ * @param {boolean} replicated
+ */
+function foldedList(folded, replicated) {
+  const names = folded.slice(0, MAX_FOLDED_NAMES).map(({ subject }) => shortName(subject.name));
+  if (folded.length > names.length) names.push(`${formatNumber(folded.length - names.length)} more`);
+  return html`<details>
+    <summary>It took down instances of <b>${joinWords(names)}</b></summary>
+    <ul class="incidents">${repeat(folded, ({ id }) => id, (incident) => entry({ incident, folded: [] }, replicated))}</ul>
+  </details>`;
+}
+
+/** @param {Incident['subject']} subject */
+export const subjectLink = (subject) => html`${kindName(subject)} <a href=${subjectAddress(subject)}>${subject.name}</a>`;

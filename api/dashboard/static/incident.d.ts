@@ -1,0 +1,61 @@
+// Incidents, silences and expectations. docs/openapi.yaml describes their fields.
+
+export interface Subject {
+  kind: 'machine' | 'job' | 'instance' | 'service' | 'lock' | 'node' | 'namespace';
+  name: string;
+}
+
+export interface Failure {
+  id: string;
+  cause: string;
+  at: string;
+  text: string;
+  count: number;
+  service?: string;
+  machine?: string;
+  tags?: string[];
+  with_machine?: boolean;
+  back_at?: string;
+}
+
+export interface Incident {
+  id: number;
+  subject: Subject;
+  service?: string;
+  cause: string;
+  summary: string;
+  since: string;
+  ended_at?: string;
+  outcome?: string;
+  healthy: number;
+  wanted: number;
+  failures?: Failure[];
+  unlisted?: number;
+  flapping?: boolean;
+  silenced?: boolean;
+  dismissal?: { author?: string; reason?: string; at: string };
+}
+
+export interface Incidents {
+  incidents: Incident[];
+  total: number;
+  open: number;
+  replicated: boolean;
+}
+
+export interface Silence {
+  match: 'any' | 'id' | 'service' | 'machine' | 'tag';
+  name: string;
+  created_at: string;
+  until: string;
+  author?: string;
+  reason?: string;
+}
+
+export interface Expectation {
+  subject: Subject;
+  min?: number;
+  tolerate?: number;
+  grace_ms?: number;
+  created_at: string;
+}

@@ -1,0 +1,165 @@
+// The view Incidents: the open and the ended ones, the silences, the expectations, and the page of one incident.
+
+import { now, request } from './api.js';
+import { NOT_REPLICATED, endSilenceButton, incidentActions, mayAct, newSilenceButton, scopeWords } from './incident-actions.js';
+import { dismissalReason, failureList, incidentList, incidentMarks, periodWords, severity, subjectLink } from './incident-list.js';
+import { shortSentence, statement } from './incident-words.js';
+import { pageLinks, pageOffset } from './paging.js';
+import { Reading, viewHead, waitingView } from './parts.js';
+import { href, withParams } from './router.js';
+import { currentTrouble } from './store.js';
+import { pollView } from './sync.js';
+import { INCIDENTS_PER_PAGE as PAGE_SIZE, readHealth } from './title.js';
+import { html, nothing, repeat } from './ui.js';
+import { formatCount, formatDuration, formatMoment, formatRoughly, quote } from './words.js';
+
+/** @import { Expectation, Incident, Incidents, Silence } from './incident.js' */
+/** @import { Route } from './router.js' */
+/** @typedef {{total: number, replicated: boolean, list: () => unknown}} Listing */
+
+/**
+ * @typedef {object} Tab
+ * @property {string} label
+ * @property {string} noun
+ * @property {string} lead
+ * @property {(route: Route, signal: AbortSignal, open: Incidents) => Promise<Omit<Listing, 'replicated'>>} read open is the first page
+ */
+
+/** @type {Record<string, Tab>} */
+const TABS = {
+  open: {
+    label: 'Open', noun: 'open incident', lead: 'The gravest come first. An incident ends when its subject has recovered, or when somebody dismisses it.',
+    read: async (route, signal, open) => listing(pageOffset(route, PAGE_SIZE) || route.params.has('service') ? await readIncidents(route, 'open', signal) : open),
+  },
+  ended: {
+    label: 'Ended', noun: 'ended incident', lead: 'The one that ended last comes first.',
+    read: async (route, signal) => listing(await readIncidents(route, 'ended', signal)),
+  },
+  silences: {
+    label: 'Silences', noun: 'silence', lead: 'A silence holds back the alerts about an id, a service, a machine or a tag until it ends.',
+    read: async (route, signal) => table(route, (await request('v1/silences', { query: { ns: route.ns }, signal })).silences, silenceRow),
+  },
+  expectations: {
+    label: 'Expectations', noun: 'expectation', lead: 'An incident opens when something that is expected is missing, even if nothing has died.',
+    read: async (route, signal) => table(route, (await request('v1/expectations', { query: { ns: route.ns }, signal })).expectations, expectationRow),
+  },
+};
+
+/**
+ * @param {Route} route
+ * @param {AbortSignal} signal
+ */
+export function openIncidents(route, signal) {
+  if (route.id) return openIncident(route, signal);
+  const shown = Object.keys(TABS).find((name) => name === route.params.get('show')) ?? 'open';
+  const { noun, lead, read } = TABS[shown];
+  const service = shown === 'open' || shown === 'ended' ? route.params.get('service') : null;
+  /** @type {Reading<Listing>} */
+  const reading = new Reading();
+  pollView(signal, 'list of incidents', async (turn) => {
+    await reading.update(readHealth({ limit: 1 }, turn).then(async ({ open }) => ({ ...(await read(route, turn, open)), replicated: open.replicated })));
+    return reading.failure;
+  });
+  return () => {
+    const { value, error } = reading;
+    const title = value && (value.total ? formatCount(value.total, noun) : `No ${noun}${currentTrouble() ? ' is known' : 's'}`);
+    return html`${value ? viewHead(service ? `${title} of ${service}` : title, lead) : waitingView('Incidents', error)}
+      <div class="section-bar">
+        <div class="spans" role="group" aria-label="List">
+          ${Object.entries(TABS).map(([name, { label }]) => html`<a href=${withParams({ show: name === 'open' ? '' : name, page: '' })}
+            aria-current=${name === shown ? 'true' : nothing}>${label}</a>`)}
+        </div>
+        ${value && shown === 'silences' && mayAct() ? newSilenceButton(value.replicated) : nothing}
+      </div>
+      ${value?.replicated === false ? html`<p class="soft list-empty">${NOT_REPLICATED} Until then this node works out the incidents by itself.</p>` : nothing}
+      ${value ? [value.list(), pageLinks(route, value.total, PAGE_SIZE)] : nothing}
+      ${shown === 'expectations' ? html`<p class="soft list-empty">Declare and delete them with <code>rollcall expect</code>.</p>` : nothing}`;
+  };
+}
+
+/**
+ * @param {Route} route
+ * @param {string} state
+ * @param {AbortSignal} signal
+ * @returns {Promise<Incidents>}
+ */
+function readIncidents(route, state, signal) {
+  const query = { ns: route.ns, state, service: route.params.get('service'), offset: pageOffset(route, PAGE_SIZE), limit: PAGE_SIZE };
+  return request('v1/incidents', { query, signal });
+}
+
+/** @param {Incidents} page */
+const listing = ({ incidents, total, replicated }) => ({ total, list: () => incidentList(incidents, replicated) });
+
+/**
+ * @template {Silence | Expectation} T
+ * @param {Route} route
+ * @param {T[]} all
+ * @param {(item: T) => unknown} row
+ */
+function table(route, all, row) {
+  const page = all.slice(pageOffset(route, PAGE_SIZE)).slice(0, PAGE_SIZE);
+  /** @param {Silence | Expectation} item */
+  const key = (item) => ('subject' in item ? `${item.subject.kind} ${item.subject.name}` : scopeWords(item));
+  return { total: all.length, list: () => (page.length ? html`<ul class="declarations">${repeat(page, key, row)}</ul>` : nothing) };
+}
+
+/** @param {Silence} silence */
+function silenceRow(silence) {
+  const { until, created_at: created, author, reason } = silence;
+  return html`<li>
+    <b>${scopeWords(silence).replace(/^./, (letter) => letter.toUpperCase())}</b>
+    <span>until ${formatMoment(until)} <span class="soft">(${formatRoughly(Date.parse(until) - now())} left)</span></span>
+    <span class="soft">Set at ${formatMoment(created)}${author ? ` by ${quote(author)}` : ''}${reason ? `: ${quote(reason)}` : ''}</span>
+    ${mayAct() ? endSilenceButton(silence) : nothing}
+  </li>`;
+}
+
+/** @param {Expectation} expectation */
+function expectationRow({ subject, min, tolerate, grace_ms: grace, created_at: created }) {
+  const ofService = min ? `needs ${formatCount(min, 'healthy instance')}` : 'has no minimum';
+  return html`<li>
+    <b>${subjectLink(subject)}</b>
+    <span>${subject.kind === 'service' ? ofService : subject.kind === 'lock' ? 'must be held' : 'must be there'}</span>
+    <span class="soft">${tolerate ? `Tolerates ${formatCount(tolerate, 'failure')} in a row.` : ''}
+      ${grace ? `May be missing for ${formatDuration(grace)}.` : ''} Declared at ${formatMoment(created)}.</span>
+  </li>`;
+}
+
+/**
+ * @param {Route} route
+ * @param {AbortSignal} signal
+ */
+function openIncident({ id, ns }, signal) {
+  /** @type {Reading<{incident: Incident, replicated: boolean}>} */
+  const reading = new Reading();
+  pollView(signal, 'news of this incident', async (turn) => {
+    const answers = Promise.all([request(`v1/incidents/${encodeURIComponent(id)}`, { query: { ns }, signal: turn }), readHealth({ limit: 1 }, turn)]);
+    await reading.update(answers.then(([incident, { open }]) => ({ incident, replicated: open.replicated })));
+    return reading.failure;
+  });
+  return () => {
+    const { value, error } = reading;
+    const all = html`<a href=${href('incidents')}>all incidents</a>`;
+    if (error?.notFound) return viewHead(`Incident ${id} is not known`, html`It is in another namespace than ${ns}, or no longer kept. See ${all}.`);
+    return value ? incidentPage(value.incident, value.replicated) : waitingView(`Incident ${id}`, error);
+  };
+}
+
+/**
+ * @param {Incident} incident
+ * @param {boolean} replicated
+ */
+function incidentPage(incident, replicated) {
+  const { id, subject, failures } = incident;
+  const past = currentTrouble() !== null;
+  const { details } = statement(incident, past);
+  const title = html`<span class=${severity(incident) === 'down' && !past ? 'end' : ''}>${shortSentence(incident, past)}</span>`;
+  return html`<div class="incident-page">
+    <p class="note crumbs"><a href=${href('incidents')}>Incidents</a> / ${id}</p>
+    ${viewHead(title, html`${subjectLink(subject)}: ${details ? `${details}, ` : ''}${periodWords(incident)}. ${incidentMarks(incident)}`)}
+    ${incidentActions(incident, replicated)}${dismissalReason(incident)}
+    <h2>Failures</h2>
+    ${failures?.length ? failureList(incident) : html`<p class="soft">Nothing has died. The incident opened because an expected ${subject.kind} was missing.</p>`}
+  </div>`;
+}
