@@ -94,7 +94,7 @@ func declareSamples(ctx context.Context, sdk *clientsdk.Client) error {
 	if _, _, err := sdk.Do(ctx, http.MethodPost, wire.PathExpectations, nil, expected, nil); err != nil {
 		return fmt.Errorf("declare the expectations: %w", err)
 	}
-	silence := wire.NewSilence{Match: wire.MatchID, Name: flappingID, ForMS: sampleTTL.Milliseconds(), Author: "demo", Reason: "it comes and goes on purpose"}
+	silence := wire.NewSilence{Match: wire.MatchID, Name: flappingID, ForMS: sampleTTL.Milliseconds(), Author: "demo", Reason: "it flaps on purpose"}
 	if _, _, err := sdk.Do(ctx, http.MethodPost, wire.PathSilences, nil, silence, nil); err != nil {
 		return fmt.Errorf("silence %s: %w", flappingID, err)
 	}

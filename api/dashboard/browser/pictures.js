@@ -131,10 +131,13 @@ async function pictureUgly() {
   await node.request('POST', '/v1/leases/nightly-backup/ping?ttl=25h&exit=2');
   await node.request('POST', '/v1/silences', { match: 'id', name: 'nightly-backup', for_ms: 8 * 3_600_000, author: 'ann', reason: 'new disks' });
   await loseMachine(node, 'db1', ['postgres', 'redis']);
-  const phone = await openView(node, '#/', /db1 is dead/, { viewport: { width: 360, height: 1000 }, deviceScaleFactor: 2, hasTouch: true });
+  // In this zone it is afternoon, so that no time needs yesterday's date.
+  const hoursWest = new Date().getUTCHours() - 14;
+  const timezoneId = `Etc/GMT${hoursWest < 0 ? '' : '+'}${hoursWest}`;
+  const phone = await openView(node, '#/', /db1 is dead/, { timezoneId, viewport: { width: 360, height: 1000 }, deviceScaleFactor: 2, hasTouch: true });
   await takePicture(phone, 'phone', false);
   await phone.close();
-  const tab = await openView(node, '#/', /db1 is dead/, { viewport: { ...DESKTOP, height: 1100 } });
+  const tab = await openView(node, '#/', /db1 is dead/, { timezoneId, viewport: { ...DESKTOP, height: 1100 } });
   await takePicture(tab, 'overview-light', false);
   await tab.page.emulateMedia({ colorScheme: 'dark' });
   await takePicture(tab, 'overview-dark', false);
