@@ -242,7 +242,7 @@ func TestDismissalDoesNotCoverALaterExpectation(t *testing.T) {
 		g.do("POST", "/v1/incidents/1/dismiss", "").is(200)
 		g.node.advance(100 * time.Millisecond)
 		g.do("POST", wire.PathExpectations, `{"expectations":[{"subject":{"kind":"service","name":"web"},"min":1,"grace_ms":1}]}`).is(200)
-		for range 2 {
+		for range 3 {
 			g.node.advance(100 * time.Millisecond)
 			g.node.evaluate()
 		}

@@ -86,11 +86,14 @@ func (s *Incidents) PostDismiss(ctx context.Context, r *exchange.Request) (excha
 	}
 	in, err := findIncident(stored, r)
 	if err == nil && in.IsOpen() {
-		err = s.commit(ctx, ledger.Dismiss(wire.Dismissal{Author: authorOf(r, author), Reason: reason, At: s.now()}, in), "dismissals")
-		r.Audit("dismiss", err, "ns", r.NS, "subject", in.Title(), "incident", in.ID)
-		if err == nil {
-			in, err = findIncident(s.Incidents.Stored(), r)
+		open := in
+		for err == nil && in.IsOpen() { // again if another failure was committed first; ctx has a deadline
+			err = s.commit(ctx, ledger.Dismiss(wire.Dismissal{Author: authorOf(r, author), Reason: reason, At: s.now()}, in), "dismissals")
+			if err = cmp.Or(err, ctx.Err()); err == nil {
+				in, err = findIncident(s.Incidents.Stored(), r)
+			}
 		}
+		r.Audit("dismiss", err, "ns", r.NS, "subject", open.Title(), "incident", open.ID)
 	}
 	if err != nil {
 		return exchange.Response{}, err

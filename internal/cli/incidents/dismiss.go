@@ -49,7 +49,7 @@ func newDismissCmd() *cobra.Command {
 		Use:   "dismiss [ID...]",
 		Short: "End incidents whose subjects will not recover",
 		Long: `End open incidents, for example when a machine is gone for good. A new failure opens a new incident. A broken
-expectation opens none until it has been met again; rollcall expect --delete removes it. With --all, the command asks for confirmation.`,
+expectation opens none unless it gets worse, or breaks again; rollcall expect --delete removes it. With --all, the command asks for confirmation.`,
 		Example:           "  rollcall incidents dismiss 12 13 --reason 'scaled down'\n  rollcall incidents dismiss --all --service web --yes",
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: command.CompleteFirst(completeOpen),
