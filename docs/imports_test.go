@@ -78,7 +78,7 @@ internal/collector: registry
 internal/membership: gossip raftstore internal/peer
 internal/tools/history: api/wire
 internal/backup: raftstore
-internal/telemetry: registry internal/incident internal/incident/*
+internal/telemetry: api/wire registry internal/incident internal/incident/*
 internal/service: api api/wire internal/secret
 internal/node: api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/*
 clientsdk/rollcalltest: api/wire clientsdk internal/node registry
@@ -90,7 +90,7 @@ internal/agent: internal/agent/* api/consul api/wire clientsdk internal/catalog
 clientsdk/balancer: clientsdk api/wire
 docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
 docs/examples/chat: api/wire clientsdk clientsdk/js internal/node
-internal/demo: api api/wire clientsdk internal/node internal/peer
+internal/demo: api api/wire clientsdk internal/catalog internal/node internal/peer
 internal/tools/localcluster internal/tools/loadgen/driver:
 internal/tools/lab internal/tools/loadgen: internal/tools/* api/wire
 internal/tools/backdate: raftstore registry
@@ -103,6 +103,7 @@ internal/cli/supervise:
 internal/cli/alert: internal/webhook internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/*
 internal/settings: internal/incident/receivers internal/cli/* internal/node internal/secret api
 internal/cli/lease internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog
+internal/cli/incidents: internal/cli/* api/wire internal/catalog internal/incident
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node internal/secret internal/backup raftstore
 internal/cli/bench: internal/cli/* internal/tools/loadgen
 internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/node internal/secret internal/backup internal/settings
