@@ -49,7 +49,6 @@ internal/webhook:
 internal/incident/notify: api/wire internal/catalog internal/incident internal/webhook
 internal/incident/ledger: api/wire registry internal/incident
 internal/incident/evaluator: api/wire registry internal/catalog internal/incident internal/incident/ledger
-internal/incident/scenario_test:
 api/internal/backend api/internal/pagecache: api/wire registry registry/watch
 api/internal/codec api/internal/ratelimit api/internal/rtt api/internal/tenancy api/internal/trace api/internal/workers: api/wire
 api/internal/admission:
@@ -78,6 +77,7 @@ internal/membership: gossip raftstore internal/peer
 internal/tools/history: api/wire
 internal/backup: raftstore
 internal/telemetry: api/wire registry internal/incident internal/incident/*
+api/internal/scenario_test:
 internal/service: api api/wire internal/secret
 internal/node: api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/*
 clientsdk/rollcalltest: api/wire clientsdk internal/node registry

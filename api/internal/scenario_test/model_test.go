@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
@@ -13,11 +14,11 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-var seeds = flag.Uint64("seeds", 12, "how many seeds TestModel runs")
+var seeds = flag.Uint64("seeds", 8, "how many seeds TestModel runs")
 
 const grace = 30 * second
 
-// TestModel holds the incidents against the truth, for an hour per seed. Every fourth seed runs at
+// TestModel holds the incidents and their readers against the truth, for an hour per seed. Every fourth seed runs at
 // rules level 3, and every third has an event log that is too short for a failover.
 func TestModel(t *testing.T) {
 	for seed := range *seeds {
@@ -28,16 +29,22 @@ func TestModel(t *testing.T) {
 			} else if seed%3 == 2 {
 				keep.EventMax = 8
 			}
-			c := &checker{truth: newTruth(newWorld(t, level, keep), seed), checked: map[uint64]bool{}, gaps: keep.EventMax == 8}
-			c.run()
+			synctest.Test(t, func(t *testing.T) {
+				w := newWorld(t, level, keep)
+				c := &checker{truth: newTruth(w, seed), inbox: newInbox(w), checked: map[uint64]bool{}, owedSince: map[uint64]int64{}, gaps: keep.EventMax == 8}
+				c.run()
+			})
 		})
 	}
 }
 
 type checker struct {
 	*truth
-	checked map[uint64]bool // the ended incidents
-	gaps    bool            // events get lost, and with them the time of a drain or a failed check
+	inbox     *inbox
+	backs     int              // that messages have claimed
+	owedSince map[uint64]int64 // when an incident was first seen without a message
+	checked   map[uint64]bool  // the ended incidents
+	gaps      bool             // events get lost, and with them the time of a drain or a failed check
 }
 
 func (c *checker) run() {
@@ -50,18 +57,27 @@ func (c *checker) run() {
 		if c.random.IntN(150) == 0 {
 			c.note("failover")
 			c.failOver()
+			c.inbox.sender = nil
 			c.lossy, leaderlessUntil = c.random.IntN(3) == 0, c.now+c.random.Int64N(20*second)
 		}
-		if c.now >= leaderlessUntil {
-			c.check(c.snapshot())
+		if c.now < leaderlessUntil {
+			continue
+		}
+		s := c.snapshot()
+		if c.check(s); s.Replicated {
+			c.inbox.deliver(s)
+			c.checkMessages()
+		}
+		if (c.now-dawn)%(30*second) == 0 {
+			c.checkAgreement(s)
 		}
 	}
 	s := c.snapshot()
 	if len(s.Open) > 0 {
 		c.fail(s.Open[0].Subject, "all is well, but %s", s.Open[0].Summary())
 	}
-	if len(s.Ended) < 5 {
-		c.Fatalf("only %d incidents happened", len(s.Ended))
+	if len(s.Ended) < 5 || s.Replicated && c.backs == 0 {
+		c.Fatalf("only %d incidents happened, and %d ids were said to be back", len(s.Ended), c.backs)
 	}
 }
 

@@ -3,6 +3,7 @@ package scenario
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -137,6 +138,27 @@ func TestFirstLeaderAtLevel4ReportsWhatIsStillWrong(t *testing.T) {
 	if !p.snapshot().Replicated {
 		t.Error("the incidents are not replicated")
 	}
+}
+
+func TestMassDeathIsOneMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPlayer(t, "")
+		inbox := newInbox(p.world)
+		deaths := p.crowd(ns, 100_000, func(i int) string { return []string{"", "web", fmt.Sprint("s", i%500)}[i%3] })
+		inbox.deliver(p.snapshot())
+		for i, x := range deaths {
+			if p.commit(50, x); i%5 == 0 {
+				inbox.deliver(p.snapshot())
+			}
+		}
+		for range 120 {
+			p.pass(second)
+			inbox.deliver(p.snapshot())
+		}
+		if open := len(p.snapshot().Open); open != incident.DefaultMaxOpenPer+1 || len(inbox.texts) != 1 {
+			t.Errorf("%d incidents and %d messages", open, len(inbox.texts))
+		}
+	})
 }
 
 // BenchmarkMassDeath measures the leader's work for 100,000 deaths at once.

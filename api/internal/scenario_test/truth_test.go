@@ -49,11 +49,12 @@ type span struct{ from, to int64 } // to is 0 while it lasts
 
 // mishap is a crash or a failed check.
 type mishap struct {
-	id     string
-	at     int64
-	seenAt int64 // when the cluster can know of it
-	had    int   // healthy instances just before
-	over   bool  // the thing has had enough since, or it was dismissed
+	id       string
+	at       int64
+	seenAt   int64 // when the cluster can know of it
+	had      int   // healthy instances just before
+	over     bool  // the thing has had enough since, or it was dismissed
+	toldBack bool
 }
 
 type plan struct {

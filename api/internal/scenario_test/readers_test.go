@@ -1,0 +1,167 @@
+package scenario
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"testing/synctest"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/rollcall/rollcall/api/internal/health"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/internal/telemetry"
+	"github.com/rollcall/rollcall/internal/webhook"
+)
+
+// inbox is a webhook that remembers what it was told. It needs a synctest bubble.
+type inbox struct {
+	*world
+	sender    *notify.Sender
+	texts     []string
+	incidents map[uint64]wire.Incident
+}
+
+func newInbox(w *world) *inbox { return &inbox{world: w, incidents: map[uint64]wire.Incident{}} }
+
+func (b *inbox) RoundTrip(r *http.Request) (*http.Response, error) {
+	var body struct {
+		Text      string
+		Incidents []wire.Incident
+	}
+	if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
+		return nil, err
+	}
+	b.texts = append(b.texts, body.Text)
+	for _, in := range body.Incidents {
+		b.incidents[in.ID] = in
+	}
+	return &http.Response{StatusCode: http.StatusNoContent, Body: http.NoBody}, nil
+}
+
+// deliver does what the leader does for a receiver. Without a sender it starts from the committed state.
+func (b *inbox) deliver(s *ledger.Snapshot) {
+	time.Sleep(time.Until(time.UnixMilli(b.now)))
+	if b.sender == nil {
+		state := notify.NewState(s.Cursor.Step)
+		if stored := s.Receivers["inbox"]; stored != nil {
+			state = notify.State{}
+			if err := json.Unmarshal(stored, &state); err != nil {
+				b.Fatal(err)
+			}
+		}
+		target := &webhook.Target{URL: &url.URL{Scheme: "http", Host: "inbox.example"}, Transport: b}
+		b.sender = notify.NewSender(&notify.Receiver{Format: notify.Webhook, Target: target, GroupWait: 3 * time.Second, Timeout: time.Second}, state, func(string, ...any) {})
+		b.apply(ledger.SetReceiver("inbox", state))
+	}
+	if changed, _ := b.sender.Tick(b.Context(), notify.Input{Step: s.Cursor.Step, Open: s.Open, Ended: s.Ended}); changed {
+		b.apply(ledger.SetReceiver("inbox", b.sender.State()))
+	}
+}
+
+var saysBack = regexp.MustCompile(`(?m)^(\S+) (\(.*\) )?(is back|passes its check)`)
+
+// checkMessages checks that each "back" follows a mishap and a return of that id.
+func (c *checker) checkMessages() {
+	for _, text := range c.inbox.texts {
+		for _, match := range saysBack.FindAllStringSubmatch(text, -1) {
+			c.backs++
+			if id := match[1]; !slices.ContainsFunc(c.things, func(t *thing) bool { return t.cameBack(id) }) {
+				c.fail(wire.Subject{Name: id}, "the message is false: %s", text)
+			}
+		}
+	}
+	c.inbox.texts = nil
+}
+
+// cameBack reports whether an id has been healthy again after a mishap, and uses up that mishap.
+func (t *thing) cameBack(id string) bool {
+	for _, m := range t.mishaps {
+		returned := func(p *proc) bool {
+			return p.id == id && slices.ContainsFunc(p.healthy, func(s span) bool { return s.from > m.at })
+		}
+		if m.id == id && !m.toldBack && slices.ContainsFunc(t.procs, returned) {
+			m.toldBack = true
+			return true
+		}
+	}
+	return false
+}
+
+// messageDelay covers grouping, the limit of one message per minute, and a failover.
+const messageDelay = 100 * second
+
+// checkAgreement compares the dashboard's overview, the metrics and the messages.
+func (c *checker) checkAgreement(s *ledger.Snapshot) {
+	summary := health.Summarize(c.View, c.source.Snapshot, nil)
+	_, rows := summary.Overview(ns, summary.Window(c.now-60*minute, c.now), nil, health.Page{Limit: wire.MaxLimit})
+	open, down := c.scrape()
+	if open != len(s.Open) {
+		c.Fatalf("the metrics count %d open incidents of %d", open, len(s.Open))
+	}
+	for _, row := range rows {
+		about := wire.Subject{Name: row.Service}
+		has := func(loud bool) bool {
+			return slices.ContainsFunc(s.Open, func(in *incident.Incident) bool { return in.Service == row.Service && !(loud && in.Silenced) })
+		}
+		if troubled := row.Status == wire.StatusDown || row.Status == wire.StatusDegraded; row.Service != "" && troubled != has(false) {
+			c.fail(about, "the overview says %s, but an open incident: %v", row.Status, has(false))
+		}
+		if want := row.Status == wire.StatusDown && has(true); row.Service != "" && down[row.Service] != want {
+			c.fail(about, "the overview says %s, but the metric says down: %v", row.Status, down[row.Service])
+		}
+	}
+	if !s.Replicated {
+		return
+	}
+	for _, in := range slices.Concat(s.Open, s.Ended) {
+		told, heard := c.inbox.incidents[in.ID]
+		switch {
+		case in.IsOpen() && in.Reported != 0 && !in.Silenced && !heard:
+			if c.owedSince[in.ID] == 0 {
+				c.owedSince[in.ID] = c.now
+			} else if c.now > c.owedSince[in.ID]+messageDelay {
+				c.fail(in.Subject, "no message says that %s", in.Summary())
+			}
+		case heard && in.IsOpen() && told.Outcome != "":
+			c.fail(in.Subject, "a message has ended an open incident: %s", told.Summary)
+		case heard && !in.IsOpen() && told.Outcome != in.Outcome && c.now > in.Memo.FailedAt+dawn+messageDelay:
+			c.fail(in.Subject, "no message says that %s", in.Summary())
+		}
+	}
+}
+
+// scrape returns the number of open incidents and the services that are down, as a node that has just started sees them.
+func (c *checker) scrape() (open int, down map[string]bool) {
+	services := telemetry.NewServices(c.View, c.source.Snapshot, 100)
+	ctx, stop := context.WithCancel(c.Context())
+	defer synctest.Wait()
+	defer stop()
+	go services.Run(ctx)
+	synctest.Wait()
+	metrics := prometheus.NewRegistry()
+	metrics.MustRegister(services, telemetry.Incidents(c.source.Snapshot))
+	families, err := metrics.Gather()
+	if err != nil {
+		c.Fatal(err)
+	}
+	down = map[string]bool{}
+	for _, family := range families {
+		for _, m := range family.GetMetric() {
+			switch value := int(m.GetGauge().GetValue()); family.GetName() {
+			case "rollcall_incidents_open":
+				open += value
+			case "rollcall_service_down":
+				down[m.GetLabel()[1].GetValue()] = value == 1
+			}
+		}
+	}
+	return open, down
+}
