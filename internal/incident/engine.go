@@ -26,6 +26,8 @@ type Config struct {
 	Grace time.Duration
 	// MaxListed limits the failures that one incident lists.
 	MaxListed int
+	// MaxListedAll, unless it is 0, limits them in all open incidents. Beyond it, each lists one.
+	MaxListedAll int
 	// MaxOpen and MaxOpenPer limit the open incidents of undeclared subjects, in all and per namespace.
 	MaxOpen, MaxOpenPer int
 }
@@ -52,9 +54,10 @@ type Engine struct {
 	takeovers takeovers
 	silences  silences
 
-	open    map[string]int // the number of records, by namespace
-	allOpen int
-	changed map[uint64]*Incident // since the last Take; nil for a hidden record that was dropped
+	open      map[string]int // the number of records, by namespace
+	allOpen   int
+	allListed int                  // failures
+	changed   map[uint64]*Incident // since the last Take; nil for a hidden record that was dropped
 	// postponed has subjects of whose records only counts have changed. They wait for a step with free
 	// space, so that a mass death does not write a record for each instance.
 	postponed []*subject

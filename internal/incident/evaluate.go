@@ -100,6 +100,7 @@ func (e *Engine) evaluate(s *subject) {
 			e.postpone(s)
 		}
 		e.confirmReturns(s)
+		e.checkEmpty(s)
 		e.report(s)
 		if outcome, at := e.nextEnd(s); outcome != "" && at <= e.now {
 			e.end(s, outcome)
@@ -135,6 +136,21 @@ func (e *Engine) checkExpectation(s *subject) {
 		e.begin(s, wire.IncidentMissing, Lease{}).Since = e.wall(since)
 	case s.shortSince != 0:
 		e.wake(s, due)
+	}
+}
+
+// checkEmpty makes it news when a service that is below its minimum has had no instance for its grace.
+func (e *Engine) checkEmpty(s *subject) {
+	in := s.incident
+	switch due := s.healthy.changedAt() + e.graceMS(s); {
+	case s.count() > 0 && in.Memo.Empty:
+		in.Memo.Empty = false
+		e.postpone(s)
+	case s.count() > 0 || s.minimum() < 2 || in.Memo.Empty || in.Hidden || in.Silenced:
+	case due > e.now:
+		e.wake(s, due)
+	default:
+		s.hasNews, e.changed[in.ID] = true, in
 	}
 }
 
@@ -222,14 +238,11 @@ func (e *Engine) begin(s *subject, cause string, l Lease) *Incident {
 	if e.now-in.Memo.FailedAt > flapMemoryMS || cause == wire.IncidentMissing {
 		in.Memo.Rounds = 0
 	}
-	switch machine := machineOf(s.name); {
-	case s.kind == wire.SubjectService:
+	switch s.kind {
+	case wire.SubjectService:
 		in.Service = s.name
-	case s.kind != wire.SubjectInstance:
-	case machine != "":
-		in.Subject = wire.Subject{Kind: wire.SubjectMachine, Name: machine}
-	case l.Pinged:
-		in.Subject.Kind = wire.SubjectJob
+	case wire.SubjectInstance:
+		in.Subject = singleSubject(s.name, l)
 	}
 	e.attach(s, in)
 	e.changed[in.ID] = in
@@ -239,6 +252,7 @@ func (e *Engine) begin(s *subject, cause string, l Lease) *Incident {
 func (e *Engine) attach(s *subject, in *Incident) {
 	s.incident = in
 	s.index()
+	e.allListed += len(in.Failures)
 	e.open[s.ns]++
 	e.allOpen++
 }
@@ -246,6 +260,7 @@ func (e *Engine) attach(s *subject, in *Incident) {
 // drop removes the record of a subject without a trace.
 func (e *Engine) drop(s *subject) {
 	e.changed[s.incident.ID] = nil
+	e.allListed -= len(s.incident.Failures)
 	s.incident, s.listed, s.hasNews = nil, nil, false
 	if e.open[s.ns]--; e.open[s.ns] == 0 {
 		delete(e.open, s.ns)

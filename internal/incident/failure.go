@@ -224,15 +224,17 @@ func (e *Engine) list(s *subject, f Failure) {
 		*old, e.changed[in.ID] = f, in
 		return
 	}
-	if len(in.Failures) >= e.cfg.MaxListed {
+	full := e.cfg.MaxListedAll > 0 && e.allListed >= e.cfg.MaxListedAll && in.Cause != wire.IncidentOverflow
+	if len(in.Failures) >= e.cfg.MaxListed || full && len(in.Failures) > 0 {
 		i := slices.IndexFunc(in.Failures, func(f Failure) bool { return f.BackAt != 0 })
 		if i < 0 {
 			e.countUnlisted(s, &f)
 			return
 		}
-		s.unlist(i)
+		e.unlist(s, i)
 	}
 	s.listed[f.ID], in.Failures, e.changed[in.ID] = len(in.Failures), append(in.Failures, f), in
+	e.allListed++
 }
 
 func (e *Engine) countUnlisted(s *subject, f *Failure) {
@@ -252,7 +254,7 @@ func (e *Engine) overflow(ns string, f Failure) {
 		e.begin(s, wire.IncidentOverflow, Lease{})
 	}
 	if _, ok := s.listed[f.ID]; !ok && len(s.incident.Failures) >= DefaultMaxListed {
-		s.unlist(0)
+		e.unlist(s, 0)
 		s.incident.Unlisted++
 	}
 	f.isNews = true
@@ -260,7 +262,8 @@ func (e *Engine) overflow(ns string, f Failure) {
 	e.touch(s)
 }
 
-func (s *subject) unlist(i int) {
+func (e *Engine) unlist(s *subject, i int) {
+	e.allListed--
 	s.incident.Failures = slices.Delete(s.incident.Failures, i, i+1)
 	s.index()
 }

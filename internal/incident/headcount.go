@@ -50,6 +50,14 @@ func (h *headcount) indexAfter(at int64) int {
 	return sort.Search(len(h.points), func(i int) bool { return h.points[i].at > at })
 }
 
+// changedAt returns the time of the last change, or 0.
+func (h *headcount) changedAt() int64 {
+	if len(h.points) == 0 {
+		return 0
+	}
+	return h.points[len(h.points)-1].at
+}
+
 // at returns the count at a time.
 func (h *headcount) at(at int64) int {
 	if len(h.points) == 0 {

@@ -80,6 +80,7 @@ type memo struct {
 
 	WasWell  bool `json:"was_well,omitempty"` // it had as many instances as it should since the latest failure
 	Finished bool `json:"finished,omitempty"` // and then the only one left cleanly
+	Empty    bool `json:"empty,omitempty"`    // it has had no healthy instance since the latest bad news
 	Loud     bool `json:"loud,omitempty"`     // an unlisted failure matched no silence
 	Muted    bool `json:"muted,omitempty"`    // the incident has been silenced
 }

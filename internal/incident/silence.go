@@ -106,6 +106,7 @@ func (e *Engine) report(s *subject) {
 		if in.Worsened, e.changed[in.ID] = e.step(), in; in.Reported == 0 {
 			in.Reported = in.Worsened
 		}
+		in.Memo.Empty = s.count() == 0
 	}
 	if silenced != in.Silenced {
 		in.Silenced, in.Memo.Muted, e.changed[in.ID] = silenced, true, in

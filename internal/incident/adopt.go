@@ -1,0 +1,80 @@
+package incident
+
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// SubjectOf returns the subject that the failures of a lease are charged to, unless its id is expected.
+func SubjectOf(id string, l Lease) wire.Subject {
+	if k, member := groupOf("", id, l); member {
+		return wire.Subject{Kind: k.kind, Name: k.name}
+	}
+	return singleSubject(id, l)
+}
+
+// singleSubject returns the subject of an id that nobody can replace.
+func singleSubject(id string, l Lease) wire.Subject {
+	switch machine := machineOf(id); {
+	case machine != "":
+		return wire.Subject{Kind: wire.SubjectMachine, Name: machine}
+	case l.Pinged:
+		return wire.Subject{Kind: wire.SubjectJob, Name: id}
+	}
+	return wire.Subject{Kind: wire.SubjectInstance, Name: id}
+}
+
+// FromWire returns the record of an open incident, without an ID and without stamps. It ends by evidence
+// even if its cause is an expectation that the engine does not know.
+func FromWire(w *wire.Incident) *Incident {
+	in := &Incident{NS: w.NS, Subject: w.Subject, Service: w.Service, Cause: w.Cause, Since: w.Since, Healthy: w.Healthy, Wanted: w.Wanted, Unlisted: w.Unlisted}
+	if in.Memo.Count, in.Memo.Rounds = max(1, len(w.Failures)), 1; w.Flapping {
+		in.Memo.Rounds = flapRounds
+	}
+	for _, f := range w.Failures {
+		in.Failures = append(in.Failures, Failure{Failure: f, Died: f.Cause == wire.IncidentDied, WasCritical: f.Cause == wire.IncidentCritical})
+	}
+	return in
+}
+
+// Adopt adds an open incident that the engine did not find itself, unless its subject has one. Call it
+// after the replay and before Start. The subject needs as many healthy instances as it has now and
+// lacking more, but at most in.Wanted if that is set. Failures without a stamp are news.
+func (e *Engine) Adopt(in *Incident, lacking int) {
+	s := e.subject(keyOf(in.NS, in.Subject))
+	if s.incident != nil {
+		return
+	}
+	in = in.Clone()
+	m := &in.Memo
+	if m.Began, m.FailedAt, m.Had, m.Worst = e.now, e.now, s.healthy.now+lacking, lacking; in.Wanted > 0 {
+		m.Had = min(m.Had, in.Wanted)
+	}
+	for i := range in.Failures {
+		in.Failures[i].isNews = in.Failures[i].Reported == 0
+	}
+	e.attach(s, in)
+	e.changed[in.ID] = in
+}
+
+// Reconcile is for an engine that has missed changes. After Start it compares the ids that the open
+// incidents are about with their current leases.
+func (e *Engine) Reconcile(current func(ns, id string) Lease) {
+	for _, s := range e.sortedSubjects(func(s *subject) bool { return s.incident != nil }) {
+		ids := []string{LeaseID(s.incident.Subject)}
+		for id := range s.listed {
+			ids = append(ids, id)
+		}
+		for _, id := range slices.DeleteFunc(ids, func(id string) bool { return id == "" }) {
+			l := current(s.ns, id)
+			if s.kind == wire.SubjectInstance {
+				s.setHealthy(l.State == Healthy, e.now)
+			} else if k, _ := groupOf(s.ns, id, l); k != s.key {
+				l = Lease{}
+			}
+			e.followReturn(s, &Change{ID: id}, l)
+		}
+		e.touch(s)
+	}
+}
