@@ -35,7 +35,7 @@ func TestADeadMachineIsOneMessageThatNamesItsServices(t *testing.T) {
 			t.Errorf("want a title and one line, got:\n%s", text)
 		}
 		w.startMachine("n1", services[1:]...)
-		w.checkContains(w.expect(soon, "agent:n1 is back with 19 dependent instances"), "agent:n1 is back. With it: s01@n1, ")
+		w.checkContains(w.expect(soon, "agent:n1 is back with 19 dependent instances"), "agent:n1 is back after", "With it: s01@n1, ")
 		w.startMachine("n1", "s00")
 		w.expect(soon, "s00@n1 is back")
 
@@ -60,14 +60,14 @@ func TestManyDeadMachinesAreSummedUp(t *testing.T) {
 	})
 }
 
-func TestAServiceOnANewMachineReplacesADeadOne(t *testing.T) {
+func TestANewMachineReplacesAServiceButNoMachine(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
 		w.startMachine("alpha", "web")
 		w.start()
 		w.killMachine("alpha", "web")
 		w.expect(soon, "agent:alpha died with 1 dependent instance")
 		w.startMachine("beta", "web")
-		w.expect(time.Minute, "agent:alpha is back with 1 dependent instance")
+		w.expect(time.Hour, "web has recovered")
 	})
 }
 
@@ -84,12 +84,11 @@ func TestAlertmanagerHearsOfChildrenThatStayDead(t *testing.T) {
 		w.expectFiring(time.Minute, machine)
 
 		w.startMachine("n1")
-		w.expectFiring(40 * time.Second)
+		w.expectFiring(40*time.Second, machine) // it stands for its services while they start
 		w.startMachine("n1", "web")
-		w.expectFiring(soon)
 		w.expectFiring(time.Minute, db)
 		w.killMachine("n1", "web")
-		w.expectFiring(2*validFor, machine, db)
+		w.expectFiring(10*time.Minute, machine, db)
 	})
 }
 

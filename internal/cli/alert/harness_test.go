@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -23,9 +24,17 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
+	"github.com/rollcall/rollcall/internal/incident/notify"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/webhook"
 )
+
+const Slack, Ntfy, Alertmanager = notify.Slack, notify.Ntfy, notify.Alertmanager
+
+type postedAlert struct {
+	Labels, Annotations map[string]string
+	StartsAt, EndsAt    time.Time
+}
 
 // world is a cluster, a notifier with its state file, and a receiver, in virtual time.
 type world struct {
@@ -36,11 +45,13 @@ type world struct {
 	mu sync.Mutex // protects all that follows
 
 	live      map[string]wire.Lease
-	events    []wire.Event // the revision of each is its index plus 1
-	compacted uint64       // the events up to this revision are gone
-	outage    error        // the cluster is unreachable
-	refusal   error        // the cluster ends watches with it
-	buffered  bool         // watches deliver nothing, but probes succeed
+	events    []wire.Event    // the revision of each is its index plus 1
+	compacted uint64          // the events up to this revision are gone
+	outage    error           // the cluster is unreachable
+	refusal   error           // the cluster ends watches with it
+	buffered  bool            // watches deliver nothing, but probes succeed
+	incidents []wire.Incident // nil for a cluster that has no such route
+	silences  []wire.Silence
 
 	file    []byte
 	diskErr error
@@ -54,18 +65,19 @@ type world struct {
 	alerts     map[string]postedAlert // as Alertmanager has them, by labels
 }
 
-func inWorld(t *testing.T, format Format, test func(w *world)) {
+func inWorld(t *testing.T, format notify.Format, test func(w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{T: t, live: map[string]wire.Lease{}, alerts: map[string]postedAlert{}, stop: func() error { return nil }}
 		endpoint, _ := format.Endpoint(&url.URL{Scheme: "http", Host: "receiver.example", Path: "/hush/"})
 		w.Notifier = Notifier{
-			Rules: Rules{On: []string{"died", "critical"}, Grace: 30 * time.Second, ForgetAfter: 24 * time.Hour},
-			Receiver: Receiver{
+			Rules: Rules{On: []string{"died", "critical"}, Grace: 30 * time.Second},
+			Receiver: notify.Receiver{
 				Format: format, Target: &webhook.Target{URL: endpoint, Transport: w}, NS: wire.DefaultNS,
-				GroupWait: 3 * time.Second, Timeout: 30 * time.Second, RetryPause: time.Second,
+				GroupWait: 3 * time.Second, Timeout: 30 * time.Second, RetryPause: time.Second, Grace: 30 * time.Second,
+				Advice: "check --post",
 			},
-			Watch: w.watch, Save: w.save, Log: w,
+			Watch: w.watch, Get: w.get, Save: w.save, Log: w,
 			Probe: func(context.Context) (err error) { w.locked(func() { err = w.outage }); return err },
 		}
 		defer func() { _ = w.stop() }()
@@ -88,6 +100,25 @@ func (w *world) save(s State) (err error) {
 	w.locked(func() {
 		if err = w.diskErr; err == nil {
 			w.file, err = json.Marshal(s)
+		}
+	})
+	return err
+}
+
+// get serves the cluster's incidents, one to a page, and its silences.
+func (w *world) get(_ context.Context, path string, query url.Values, body any) (err error) {
+	w.locked(func() {
+		if w.incidents == nil {
+			err = wire.NewProblem(wire.CodeNotFound, path)
+		} else if silences, ok := body.(*wire.Silences); ok && path == wire.PathSilences {
+			silences.Silences = w.silences
+		} else if page, ok := body.(*wire.Incidents); ok && path == wire.PathIncidents {
+			since, _ := time.Parse(time.RFC3339, query.Get("since"))
+			offset, _ := strconv.Atoi(query.Get("offset"))
+			list := slices.DeleteFunc(slices.Clone(w.incidents), func(in wire.Incident) bool {
+				return (in.Outcome == "") != (query.Get("state") == wire.IncidentsOpen) || in.EndedAt.Time().Before(since)
+			})
+			page.Total, page.Incidents = len(list), list[offset:min(offset+1, len(list))]
 		}
 	})
 	return err
@@ -158,12 +189,14 @@ func clusterTime() wire.Time { return wire.Time(time.Now().UnixMilli()) }
 // put registers or changes a lease.
 func (w *world) put(l wire.Lease) {
 	w.locked(func() {
-		e := wire.Event{Revision: uint64(len(w.events) + 1), Type: "registered", ID: l.ID, Service: l.Service, Lease: &l}
-		if _, ok := w.live[l.ID]; ok {
-			e.Type = "updated"
-		}
+		e := wire.Event{Revision: uint64(len(w.events) + 1), At: clusterTime(), Type: "registered", ID: l.ID, Service: l.Service, Lease: &l}
 		if l.State, l.GrantedAt = cmp.Or(l.State, "alive"), clusterTime(); l.Check != nil {
 			l.State = "draining"
+		}
+		if old, ok := w.live[l.ID]; ok {
+			if e.Type, l.GrantedAt = "updated", old.GrantedAt; l.State != old.State && l.State != "alive" {
+				e.Type = l.State
+			}
 		}
 		w.live[l.ID], w.events = l, append(w.events, e)
 	})
@@ -177,14 +210,23 @@ func (w *world) register(ids ...string) {
 	}
 }
 
+// takeOver registers a live id again.
+func (w *world) takeOver(id string) {
+	w.locked(func() {
+		l := w.live[id]
+		c := wire.Certificate{ID: id, Service: l.Service, Cause: "replaced", At: clusterTime()}
+		w.events = append(w.events, wire.Event{Revision: uint64(len(w.events) + 1), At: c.At, Type: c.Cause, ID: id, Lease: &l, Certificate: &c})
+	})
+}
+
 func (w *world) end(c wire.Certificate, ids ...string) {
 	for _, id := range ids {
 		w.locked(func() {
 			l, c := w.live[id], c
 			c.ID, c.Service, c.Owner, c.Pinged, c.TTLMS, c.At = id, l.Service, l.Owner, l.Pinged, l.TTLMS, clusterTime()
-			c.LastRenewedAt = c.At - wire.Time(c.LastRenewalAgeMS)
+			c.Check, c.LastRenewalAgeMS = l.Check, min(c.LastRenewalAgeMS, uint64(c.At-l.GrantedAt))
 			delete(w.live, id)
-			w.events = append(w.events, wire.Event{Revision: uint64(len(w.events) + 1), Type: c.Cause, ID: id, Service: l.Service, Certificate: &c})
+			w.events = append(w.events, wire.Event{Revision: uint64(len(w.events) + 1), At: c.At, Type: c.Cause, ID: id, Service: l.Service, Certificate: &c})
 		})
 	}
 }
@@ -218,7 +260,7 @@ func (w *world) RoundTrip(r *http.Request) (*http.Response, error) {
 		w.attempts++
 		response.Header.Set("Retry-After", w.retryAfter)
 		if response.StatusCode = cmp.Or(w.status, http.StatusOK); w.status == 0 {
-			map[Format]func(*http.Request, []byte){Slack: w.acceptSlack, Ntfy: w.acceptNtfy, Alertmanager: w.acceptAlerts}[w.Receiver.Format](r, body)
+			map[notify.Format]func(*http.Request, []byte){Slack: w.acceptSlack, Ntfy: w.acceptNtfy, Alertmanager: w.acceptAlerts}[w.Receiver.Format](r, body)
 			w.acceptedAt = time.Now()
 		}
 	})
@@ -261,7 +303,7 @@ func (w *world) acceptAlerts(r *http.Request, body []byte) {
 	for _, a := range posted {
 		var words []string
 		for _, name := range slices.Sorted(maps.Keys(a.Labels)) {
-			if words = append(words, a.Labels[name]); !labelName.MatchString(name) || a.Labels[name] == "" {
+			if words = append(words, a.Labels[name]); a.Labels[name] == "" {
 				w.Errorf("the label %s=%q is invalid", name, a.Labels[name])
 			}
 		}

@@ -1,3 +1,6 @@
+// Package alert is the notifier of rollcall watch --format. It runs the rules of package incident on the
+// events of a watch, so it works with every version of the cluster and with every filter, and has package
+// notify deliver the results.
 package alert
 
 import (
@@ -7,13 +10,16 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"net/url"
 	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
 const (
@@ -26,47 +32,70 @@ const (
 
 	// maxSilence is how long a watch may deliver nothing. A bookmark is due every 15 s.
 	maxSilence = time.Minute
+
+	// blindGrace is how long the notifier may be without the cluster. An election is far shorter.
+	blindGrace = 30 * time.Second
+
+	// maxSkew is how far this machine's clock may be ahead of the cluster's.
+	maxSkew = time.Minute
+	// maxReason limits an error in a message, in bytes.
+	maxReason = 300
 )
 
-// State is what a notifier needs to resume: the alerts as of a revision.
+// State is what a notifier needs to resume. Its JSON is part of the state file.
 type State struct {
-	Revision *uint64 // nil begins at the present
-	Alerts   []*Alert
+	Revision *uint64    `json:"revision"`           // nil begins at the present
+	Memory   *Memory    `json:"notifier,omitempty"` // as of Revision
+	Alerts   []OldAlert `json:"alerts,omitempty"`   // instead of Memory; never written
+}
+
+// Memory has the incidents of a notifier, and what its receiver knows of them.
+type Memory struct {
+	incident.Progress
+	Now       int64                `json:"now"`       // of the engine's clock
+	Incidents []*incident.Incident `json:"incidents"` // the open ones, and then the latest end first
+	Told      notify.State         `json:"told"`
 }
 
 // Notifier follows a cluster and keeps a receiver informed.
 type Notifier struct {
 	Rules    Rules
-	Receiver Receiver
+	Receiver notify.Receiver
 
 	// Watch is [clientsdk.Client.Watch] with bookmarks, after a revision unless that is nil.
 	Watch func(ctx context.Context, after *uint64) iter.Seq2[clientsdk.Change, error]
 	// Probe fails unless the cluster has a leader. A watch retries silently, and a node without a
 	// leader still serves one.
 	Probe func(context.Context) error
-	// Save stores the state durably. It must not keep the alerts. nil stores nothing.
+	// Get reads a route of the namespace into body.
+	Get func(ctx context.Context, path string, query url.Values, body any) error
+	// Save stores the state durably. nil stores nothing.
 	Save func(State) error
-	Log  io.Writer
+	Log  io.Writer // safe for concurrent use
 }
 
 // Run notifies until ctx ends, which is no error. It outlasts failures of the cluster, the receiver
 // and the disk. It ends early only if the settings prove wrong at the start, or by Receiver.Tries.
 func (n *Notifier) Run(ctx context.Context, saved State) error {
 	r := run{Notifier: n, heardAt: time.Now(), resumed: saved.Revision != nil && n.Save != nil}
-	r.sender = sender{Receiver: &n.Receiver, logf: r.logf}
-	if n.Receiver.Format == Alertmanager {
-		r.tracker = newTracker(n.Rules, saved, minFiring, time.Now())
-	} else {
-		r.tracker = newTracker(n.Rules, saved, 0, time.Now())
+	memory, migrated := saved.Memory, []adoption(nil)
+	if memory == nil {
+		memory, migrated = migrate(saved.Alerts, n.Receiver.NS, n.Rules.Minimums)
+	}
+	r.evaluation = newEvaluation(&n.Rules, n.Receiver.NS, saved.Revision, memory, migrated)
+	r.sender = notify.NewSender(&n.Receiver, memory.Told, n.logf)
+	since := time.Now().Add(-maxSkew)
+	for _, in := range r.input.Open {
+		since = time.UnixMilli(min(since.UnixMilli(), int64(lastFailure(in))))
 	}
 
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	updates, probes := make(chan update), make(chan error)
-	workers.Go(func() { n.followCluster(ctx, saved.Revision, updates) })
-	workers.Go(func() { n.probeCluster(ctx, probes) })
+	updates, probes := make(chan update), make(chan probe)
+	workers.Go(func() { follower{n, updates}.run(ctx, saved.Revision, saved.Memory == nil) })
+	workers.Go(func() { n.probeCluster(ctx, wire.Time(since.UnixMilli()), probes) })
 
 	tick := time.NewTimer(tickEvery)
 	defer tick.Stop()
@@ -77,8 +106,8 @@ func (n *Notifier) Run(ctx context.Context, saved State) error {
 			return r.finish(ctx)
 		case u := <-updates:
 			err = r.handleUpdate(&u)
-		case r.probeErr = <-probes:
-			r.probed = true
+		case p := <-probes:
+			r.handleProbe(&p)
 		case <-tick.C:
 			err = r.handleTick(ctx)
 			tick.Reset(tickEvery) // after a slow post, the waiting events come first
@@ -89,110 +118,88 @@ func (n *Notifier) Run(ctx context.Context, saved State) error {
 	}
 }
 
-// update is a change, or the refusal that has ended a watch.
-type update struct {
-	clientsdk.Change
-	err error
-}
-
-// followCluster sends a snapshot, and then all changes after the given revision, or else after the
-// snapshot.
-func (n *Notifier) followCluster(ctx context.Context, resume *uint64, updates chan<- update) {
-	var after *uint64
-	for ctx.Err() == nil {
-		for change, err := range n.Watch(ctx, after) {
-			if ctx.Err() != nil {
-				return
-			}
-			select {
-			case updates <- update{change, err}:
-			case <-ctx.Done():
-				return
-			}
-			switch {
-			case err != nil:
-				backoff.Sleep(ctx, probeEvery)
-			case change.More:
-				after = nil
-			default:
-				after = new(change.Revision)
-			}
-			if resume != nil && after != nil {
-				after, resume = resume, nil
-				break
-			}
-		}
-	}
-}
-
-func (n *Notifier) probeCluster(ctx context.Context, results chan<- error) {
-	for {
-		select {
-		case results <- n.Probe(ctx):
-		case <-ctx.Done():
-		}
-		if !backoff.Sleep(ctx, probeEvery) {
-			return
-		}
-	}
-}
-
 // run is the state of Notifier.Run. Only its goroutine uses it.
 type run struct {
 	*Notifier
-	tracker *tracker
-	sender  sender
+	*evaluation
+	sender  *notify.Sender
 	resumed bool // the settings have worked before, so a failure at the start is no mistake in them
 
 	watchErr, probeErr error
 	heardAt            time.Time // when the silence of the watch began
-	probed, blind      bool
-	sawLease           bool // in a snapshot
+	blindSince         time.Time // zero while the notifier follows the cluster
+	probed             bool
+	endedByPeople      []wire.Incident // until the engine is current
 
 	savedAt       time.Time
 	savedRevision uint64
+	savedStep     incident.Step
+	told          bool // the receiver's state has changed since the last save
 	saveFailed    bool
 }
 
-func (r *run) logf(format string, args ...any) {
-	fmt.Fprintln(r.Log, "rollcall:", render.Printable(fmt.Sprintf(format, args...)))
+func (n *Notifier) logf(format string, args ...any) {
+	fmt.Fprintln(n.Log, "rollcall:", render.Printable(fmt.Sprintf(format, args...)))
 }
 
 func (r *run) handleUpdate(u *update) error {
-	starting := r.tracker.listedAt == nil
+	starting := r.engine == nil
 	if r.watchErr = u.err; u.err != nil {
-		r.tracker.listing = nil
 		if starting && !r.resumed {
 			return u.err
 		}
 		return nil
 	}
-	r.heardAt = time.Now()
-	r.tracker.apply(&u.Change, r.heardAt)
-	r.sawLease = r.sawLease || len(u.Leases) > 0
-	if starting && u.Type == wire.EventSnapshot && !u.More {
-		if err := r.saveState(); err != nil && !r.resumed {
-			return err
-		}
-		r.logf("watching after revision %d", *r.tracker.position)
-		if !r.sawLease {
-			r.logf("the watch matches no live lease in the namespace %s; if you expect some, check --ns and the filters", r.Receiver.NS)
-		}
+	if r.heardAt = time.Now(); u.change != nil {
+		r.apply(&u.change.Event)
+	}
+	if u.listing == nil {
+		return nil
+	}
+	if r.start(u.listing); u.listing.gap {
+		r.sender.Raise(notify.Gap, "Deaths may have been missed: the cluster no longer keeps all events since the last one that "+
+			"the notifier saw, or was restored or bootstrapped again. The dashboard shows what is down")
+		r.sender.Resolve(notify.Gap, "")
+	}
+	if !starting {
+		return nil
+	}
+	if err := r.saveState(); err != nil && !r.resumed {
+		return err
+	}
+	if r.logf("watching after revision %d", *r.position); u.listing.empty {
+		r.logf("the watch matches no live lease in the namespace %s; if you expect some, check --ns and the filters", r.ns)
 	}
 	return nil
 }
 
-func (r *run) handleTick(ctx context.Context) error {
-	now := time.Now()
-	r.checkContact(now)
-	r.tracker.advance(now)
-	hadNews := !r.tracker.firstNews.IsZero()
-	if r.sender.isDue(&r.tracker.book, now) {
-		if err := r.sender.send(ctx, &r.tracker.book, now); err != nil {
-			return err
+func (r *run) handleProbe(p *probe) {
+	if r.probed, r.probeErr = true, p.err; p.silences != nil {
+		r.setSilences(p.silences.Silences)
+	}
+	for _, w := range p.ended {
+		if (w.Dismissal != nil || w.Outcome == wire.OutcomeWithdrawn) && len(r.endedByPeople) < maxAlerts {
+			r.endedByPeople = append(r.endedByPeople, w)
 		}
 	}
-	if told := hadNews && r.tracker.firstNews.IsZero(); told || now.Sub(r.savedAt) >= saveEvery {
+}
+
+func (r *run) handleTick(ctx context.Context) error {
+	now := time.Now()
+	// Time is evidence only while the notifier would hear of a death.
+	if r.checkContact(now); r.isCurrent() && r.blindSince.IsZero() {
+		r.takeStep()
+		r.followPeople(r.endedByPeople)
+		r.endedByPeople = nil
+		r.passTime()
+	}
+	r.takeStep()
+	// The end of ctx does not interrupt a post, so that an orderly restart does not repeat it.
+	told, err := r.sender.Tick(context.WithoutCancel(ctx), r.input)
+	if err != nil {
+		return err
+	}
+	if r.told = r.told || told; told || now.Sub(r.savedAt) >= saveEvery {
 		err := r.saveState()
 		if err != nil && !r.saveFailed {
 			r.logf("%v; alerts continue, but a restart may repeat some", err)
@@ -209,40 +216,40 @@ func (r *run) checkContact(now time.Time) {
 	} else if now.Sub(r.heardAt) > maxSilence {
 		failure = errors.New("the watch delivers nothing; a proxy may be buffering it")
 	}
-	if failure == nil && (!r.probed || r.tracker.listedAt == nil) {
-		return // nothing is known yet
-	}
-	switch {
-	case failure != nil && !r.blind:
+	switch blind := !r.blindSince.IsZero(); {
+	case failure == nil && (!r.probed || r.engine == nil): // nothing is known yet
+	case failure == nil:
+		if r.blindSince = (time.Time{}); blind {
+			r.logf("follows the cluster again")
+		}
+		r.sender.Resolve(notify.Blind, "The notifier follows the cluster again")
+	case !blind:
+		r.blindSince = now
 		r.logf("cannot follow the cluster, and keeps trying: %v", failure)
-	case failure == nil && r.blind:
-		r.logf("follows the cluster again")
+	case now.Sub(r.blindSince) >= blindGrace:
+		r.sender.Raise(notify.Blind, "The notifier cannot follow the cluster, so deaths go unreported: "+words.Line(failure.Error(), maxReason))
 	}
-	r.blind = failure != nil
-	r.tracker.noteContact(failure, now)
 }
 
 // finish sends the news that is still waiting for more, and saves the state.
-func (r *run) finish(ctx context.Context) (err error) {
-	if !r.tracker.firstNews.IsZero() && r.sender.failures == 0 {
-		time.Sleep(min(time.Until(r.sender.notBefore), minSpacing))
-		err = r.sender.send(ctx, &r.tracker.book, time.Now())
-	}
-	if !r.tracker.firstNews.IsZero() && r.Save == nil {
+func (r *run) finish(ctx context.Context) error {
+	r.takeStep()
+	err := r.sender.Flush(context.WithoutCancel(ctx), r.input)
+	if r.told = true; r.sender.HasNews() && r.Save == nil {
 		r.logf("some alerts were not delivered; --state keeps them for the next start")
 	}
 	return errors.Join(err, r.saveState())
 }
 
+// saveState saves what has changed. A file without a Memory stays as it is until an engine has started.
 func (r *run) saveState() error {
-	t := r.tracker
-	if r.Save == nil || t.position == nil || !t.changed && *t.position == r.savedRevision {
+	if r.takeStep(); r.Save == nil || r.now == 0 || !r.told && *r.position == r.savedRevision && r.progress.Step == r.savedStep {
 		return nil
 	}
 	r.savedAt = time.Now()
-	if err := r.Save(State{t.position, t.list()}); err != nil {
+	if err := r.Save(State{Revision: r.position, Memory: r.memory(r.sender.State())}); err != nil {
 		return err
 	}
-	t.changed, r.savedRevision = false, *t.position
+	r.told, r.savedRevision, r.savedStep = false, *r.position, r.progress.Step
 	return nil
 }

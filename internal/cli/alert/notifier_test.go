@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-	"unicode/utf8"
 
 	"github.com/rollcall/rollcall/api/wire"
 )
@@ -25,7 +24,7 @@ func TestRestartsLoseAndRepeatNothing(t *testing.T) {
 		w.kill()
 		w.end(crash, "b-1")
 		w.start()
-		w.checkContains(w.expect(soon, "2 instances of 2 services died"), "2 deaths in a row")
+		w.checkContains(w.expect(soon, "2 instances of 2 services died"), "2 deaths in this incident")
 		w.kill()
 		w.register("a-1")
 		w.start()
@@ -91,7 +90,7 @@ func TestRetries(t *testing.T) {
 func TestALimitOnTries(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
 		w.Receiver.Tries = 3
-		w.register("a-1")
+		w.put(wire.Lease{ID: "a-1"})
 		for status, want := range map[int]string{500: "failed 3 times", 410: "failed once: receiver.example responded with 410 Gone; check --post"} {
 			w.respond(status, "")
 			w.start()
@@ -167,9 +166,9 @@ func TestAlertmanagerKeepsAlertsUntilTheyEnd(t *testing.T) {
 		w.locked(func() { w.outage = nil })
 		w.register("web-2")
 		w.expectFiring(w.Rules.Grace + soon)
-		w.checkContains(w.alerts[died].Annotations["outcome"], "web-2 has replaced web-1")
+		w.checkContains(w.alerts[died].Annotations["outcome"], "service web has recovered")
 
-		w.register("web-1") // shares its labels with the record that web-2 has inherited
+		w.register("web-1") // shares its labels with the incident that has ended
 		w.end(crash, "web-1")
 		w.expectFiring(soon, died)
 	})
@@ -189,50 +188,6 @@ func TestAlertmanagerHearsOfAQuickRestart(t *testing.T) {
 	})
 }
 
-func TestClientsTextStaysText(t *testing.T) {
-	const hostile = "<!channel> @here & \u202eevil\r\nweb-9 is back\xff"
-	for format, want := range map[Format]string{
-		Slack: "&lt;!channel&gt; @\u2060here &amp; \ufffdevil web-9 is back\ufffd",
-		Ntfy:  "<!channel> @here & \ufffdevil web-9 is back\ufffd",
-	} {
-		inWorld(t, format, func(w *world) {
-			w.Receiver.NS, w.Receiver.Labels = "shop", map[string]string{"site": "Zürich"}
-			ids := numbered("s%03d-"+strings.Repeat("x", 120), 300)
-			w.register(ids...)
-			w.start()
-			w.end(wire.Certificate{Cause: "left", Failed: true, Reason: hostile + strings.Repeat("&é", 200)}, ids...)
-			w.checkContains(fmt.Sprint(w.take(soon)), "[rollcall shop site=Zürich: 300 instances of 300 services died", want, "more lines]")
-		})
-	}
-}
-
-func TestSendTest(t *testing.T) {
-	inWorld(t, Ntfy, func(w *world) {
-		if err := w.Receiver.SendTest(w.Context()); err != nil {
-			w.Fatal(err)
-		}
-		w.expect(0, "test message [high]")
-		w.respond(http.StatusForbidden, "")
-		w.checkContains(fmt.Sprint(w.Receiver.SendTest(w.Context())), "403 Forbidden; check --post")
-	})
-}
-
-func FuzzLabelsAndText(f *testing.F) {
-	f.Add("cluster=prod")
-	f.Add("a=\u202e\n" + strings.Repeat("é", 200))
-	f.Fuzz(func(t *testing.T, text string) {
-		if got := cleanText(text, 20); len(got) > 20 || !utf8.ValidString(got) || strings.ContainsAny(got, "\r\n\u202e") {
-			t.Errorf("cleanText returned %q", got)
-		}
-		labels, _ := ParseLabels([]string{text})
-		for name, value := range labels {
-			if name+"="+value != text || !utf8.ValidString(value) || strings.HasPrefix(name, "__") {
-				t.Errorf("ParseLabels returned %q", labels)
-			}
-		}
-	})
-}
-
 func TestARestartKeepsTheGraceOfANewInstance(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
 		w.register("db-1")
@@ -245,5 +200,42 @@ func TestARestartKeepsTheGraceOfANewInstance(t *testing.T) {
 		w.expect(soon, "web-1 is critical")
 		w.register("web-2")
 		w.expect(time.Minute)
+	})
+}
+
+func TestARestartKnowsTheCountsOfTheTimeItMissed(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.Rules.Minimums = map[string]int{"pay": 2}
+		w.register("web-1", "web-2", "web-3", "pay-0", "pay-1")
+		w.put(wire.Lease{ID: "db-1", Service: "db", Check: &wire.Check{Status: wire.CheckCritical}})
+		w.start()
+		w.expect(soon, "db-1 is critical")
+		w.kill()
+		for i := range 4 { // a rolling deploy
+			time.Sleep(time.Minute)
+			w.register(fmt.Sprint("pay-", i+2))
+			w.end(leave, fmt.Sprint("pay-", i))
+		}
+		w.register("db-1")
+		time.Sleep(time.Minute)
+		w.end(crash, "web-1")
+		time.Sleep(time.Minute)
+		w.end(leave, "web-2")
+		time.Sleep(time.Hour)
+		w.start()
+		w.checkContains(w.expect(time.Hour, "web-1 died, db-1 is back"), "1 of 3 instances healthy")
+	})
+}
+
+func TestBlindTimeProvesNoRecovery(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.register("web-1")
+		w.start()
+		w.end(crash, "web-1")
+		w.expect(soon, "web-1 died")
+		w.register("web-2")
+		w.expect(time.Second)
+		w.locked(func() { w.outage = errors.New("connection refused") })
+		w.expect(time.Hour, "cannot follow the cluster")
 	})
 }

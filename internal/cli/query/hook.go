@@ -42,6 +42,7 @@ var hookEventTypes = []string{"registered", "updated", "draining", "held", "rele
 // hookFlags are the flags by which rollcall watch hands events to a command or a URL.
 type hookFlags struct {
 	on                       []string
+	commands, posts          []string // as given; checkFlags allows one
 	command, post, statePath string
 	headerFile               string
 	timeout, pause           time.Duration
@@ -53,8 +54,8 @@ func (h *hookFlags) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringSliceVar(&h.on, "on", nil, "only events of these types: "+strings.Join(hookEventTypes, ", ")+
 		" (events were missed); died means expired, evicted or left as failed")
-	f.StringVar(&h.command, "exec", "", "run this shell command for each event, with the event as JSON on standard input")
-	f.StringVar(&h.post, "post", "", "post each event as JSON to this URL; @FILE reads the URL from a file")
+	f.Var(repeatable{&h.commands}, "exec", "run this shell command for each event, with the event as JSON on standard input")
+	f.Var(repeatable{&h.posts}, "post", "post each event as JSON to this URL; @FILE reads the URL from a file")
 	f.StringVar(&h.headerFile, "header-file", "", "add the headers in this file to each post, one NAME: VALUE per line")
 	f.StringVar(&h.statePath, "state", "", "save the position in this file, and resume from it after a restart")
 	f.DurationVar(&h.timeout, "hook-timeout", 30*time.Second, "timeout for each attempt of --exec or --post")
@@ -63,6 +64,13 @@ func (h *hookFlags) AddFlags(cmd *cobra.Command) {
 	f.BoolVar(&h.skipFailed, "skip-failed", false, "after the last attempt, continue with the next event instead of exiting")
 	command.AddPreRun(cmd, h.checkFlags)
 }
+
+// repeatable is a string flag that keeps all its values. It refuses none, since that error would quote a secret URL.
+type repeatable struct{ values *[]string }
+
+func (r repeatable) Set(value string) error { *r.values = append(*r.values, value); return nil }
+func (repeatable) String() string           { return "" }
+func (repeatable) Type() string             { return "string" }
 
 func (h *hookFlags) hasTarget() bool { return h.command != "" || h.post != "" }
 func (h *hookFlags) isUsed() bool    { return h.hasTarget() || len(h.on) > 0 || h.statePath != "" }
@@ -78,7 +86,10 @@ func turnsCritical(e *wire.Event) bool {
 }
 
 func (h *hookFlags) checkFlags(cmd *cobra.Command) error {
-	h.on = command.TrimAll(h.on)
+	if len(h.posts) > 1 || len(h.commands) > 1 {
+		return exit.Usagef("--post and --exec can be given only once: run one watch for each receiver, each with its own --state")
+	}
+	h.on, h.post, h.command = command.TrimAll(h.on), strings.Join(h.posts, ""), strings.Join(h.commands, "")
 	for name, value := range map[string]string{"on": strings.Join(h.on, ""), "exec": h.command, "post": h.post, "state": h.statePath, "header-file": h.headerFile} {
 		if cmd.Flags().Changed(name) && strings.TrimSpace(value) == "" {
 			return exit.Usagef("--%s is empty: give it a value, or leave it out", name)

@@ -3,6 +3,7 @@ package query
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"iter"
 	"net/url"
@@ -19,6 +20,8 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/alert"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/notify"
 	"github.com/rollcall/rollcall/internal/lib/textfile"
 )
 
@@ -38,9 +41,9 @@ func (a *alertFlags) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&a.format, "format", "", "post alerts and recoveries instead of events, for this receiver: alertmanager, slack or ntfy")
 	f.StringSliceVar(&a.minimums, "min-instances", nil, "alert when SERVICE has fewer than N instances in service: N, or SERVICE=N; comma-separated or repeated")
-	f.DurationVar(&a.grace, "grace", 30*time.Second, "how long a service may be below --min-instances, a new instance may be critical, and a replacement must stay alive")
+	f.DurationVar(&a.grace, "grace", incident.DefaultGrace, "how long a service may be below --min-instances, a new instance may be critical, and a replacement must stay alive")
 	f.DurationVar(&a.groupWait, "group-wait", 3*time.Second, "send alerts when no more have come for this long, or after five times as long")
-	f.DurationVar(&a.forgetAfter, "forget-after", 24*time.Hour, "end the alert of a dead instance that is not back after this long")
+	f.DurationVar(&a.forgetAfter, "forget-after", 0, "end the alert of a dead instance that is not back after this long (default: never)")
 	f.StringArrayVar(&a.labels, "label", nil, "add NAME=VALUE to each alert, such as cluster=prod; may be repeated")
 	f.StringVar(&a.dashboard, "dashboard-url", "", "link alerts to the dashboard at this URL, or to none if it is empty (default: the first --addr, unless that is loopback)")
 	f.BoolVar(&a.owned, "include-owned", false, "also alert on leases that have an owner, such as people's devices")
@@ -59,7 +62,7 @@ func (a *alertFlags) checkFlags(cmd *cobra.Command) error {
 	switch {
 	case !f.Changed("format"):
 		return nil
-	case !slices.Contains([]alert.Format{alert.Alertmanager, alert.Slack, alert.Ntfy}, alert.Format(a.format)):
+	case !slices.Contains([]notify.Format{notify.Alertmanager, notify.Slack, notify.Ntfy}, notify.Format(a.format)):
 		return exit.Usagef("--format %q: want alertmanager, slack or ntfy; without --format, --post sends each event as JSON", a.format)
 	case !f.Changed("post"):
 		return exit.Usagef("--format needs --post with the URL of the receiver; -o chooses how events are printed")
@@ -67,8 +70,8 @@ func (a *alertFlags) checkFlags(cmd *cobra.Command) error {
 		return exit.Usagef("--group-wait must be more than 0 and at most 1m")
 	case a.grace < 0:
 		return exit.Usagef("--grace must be 0 or more")
-	case a.forgetAfter <= 0:
-		return exit.Usagef("--forget-after must be more than 0")
+	case f.Changed("forget-after") && a.forgetAfter <= 0:
+		return exit.Usagef("--forget-after must be more than 0; leave it out to forget nothing")
 	}
 	return nil
 }
@@ -104,7 +107,7 @@ func parseMinimums(entries []string, watched string) (map[string]int, error) {
 
 func (c *watchCommand) alertRules(q clientsdk.WatchQuery) (rules alert.Rules, err error) {
 	a := &c.alerts
-	rules = alert.Rules{On: c.hook.on, Owned: a.owned || q.Owners != nil, Grace: a.grace, ForgetAfter: a.forgetAfter}
+	rules = alert.Rules{On: c.hook.on, Owned: a.owned || q.Owners != nil, Grace: a.grace, ForgetAfter: a.forgetAfter, Filter: q}
 	for _, on := range rules.On {
 		if !slices.Contains(alertTypes, on) {
 			return rules, exit.Usagef("--on %q: with --format, want some of %s; recoveries are always sent", on, strings.Join(alertTypes, ", "))
@@ -117,16 +120,17 @@ func (c *watchCommand) alertRules(q clientsdk.WatchQuery) (rules alert.Rules, er
 	return rules, err
 }
 
-func (c *watchCommand) alertReceiver(cmd *cobra.Command) (r alert.Receiver, err error) {
+func (c *watchCommand) alertReceiver(cmd *cobra.Command) (r notify.Receiver, err error) {
 	h := &c.hook
-	r = alert.Receiver{
-		Format: alert.Format(c.alerts.format), NS: cmp.Or(c.NS, wire.DefaultNS), GroupWait: c.alerts.groupWait,
-		Timeout: h.timeout, RetryPause: h.pause, SkipFailed: h.skipFailed,
+	r = notify.Receiver{
+		Format: notify.Format(c.alerts.format), NS: cmp.Or(c.NS, wire.DefaultNS), GroupWait: c.alerts.groupWait,
+		Timeout: h.timeout, RetryPause: h.pause, SkipFailed: h.skipFailed, Grace: c.alerts.grace,
+		TimeoutName: "--hook-timeout", Advice: "check --post, --format and --header-file",
 	}
 	if cmd.Flags().Changed("tries") || h.skipFailed {
 		r.Tries = h.tries
 	}
-	if r.Labels, err = alert.ParseLabels(c.alerts.labels); err != nil {
+	if r.Labels, err = notify.ParseLabels(c.alerts.labels); err != nil {
 		return r, exit.Usagef("--label: %w", err)
 	}
 	if r.Dashboard, err = c.alertDashboard(cmd); err != nil {
@@ -141,18 +145,18 @@ func (c *watchCommand) alertReceiver(cmd *cobra.Command) (r alert.Receiver, err 
 	return r, nil
 }
 
-func (c *watchCommand) alertDashboard(cmd *cobra.Command) (alert.Dashboard, error) {
+func (c *watchCommand) alertDashboard(cmd *cobra.Command) (notify.Dashboard, error) {
 	if !cmd.Flags().Changed("dashboard-url") {
 		credentials, err := c.ClientConfig().Credentials() // completes an address such as n1
 		if err != nil {
 			return "", err
 		}
-		return alert.DashboardOf(credentials.Endpoints()[0]), nil
+		return notify.DashboardOf(credentials.Endpoints()[0]), nil
 	}
 	if c.alerts.dashboard == "" {
 		return "", nil
 	}
-	dashboard, err := alert.ParseDashboard(c.alerts.dashboard)
+	dashboard, err := notify.ParseDashboard(c.alerts.dashboard)
 	if err != nil {
 		return "", exit.Usagef("--dashboard-url: %w", err)
 	}
@@ -173,6 +177,13 @@ func (c *watchCommand) runNotifier(cmd *cobra.Command, r *command.Client, q clie
 			_, _, err := r.Call(ctx, command.Request{Path: wire.PathAlive, Query: url.Values{"limit": {"1"}, "consistency": {"leader"}}})
 			return err
 		},
+		Get: func(ctx context.Context, path string, query url.Values, body any) error {
+			data, _, err := r.Call(ctx, command.Request{Path: path, Query: query})
+			if err != nil {
+				return err
+			}
+			return json.Unmarshal(data, body)
+		},
 	}
 	if n.Rules, err = c.alertRules(q); err != nil {
 		return err
@@ -181,7 +192,7 @@ func (c *watchCommand) runNotifier(cmd *cobra.Command, r *command.Client, q clie
 		return err
 	}
 	if c.alerts.test {
-		if err := n.Receiver.SendTest(cmd.Context()); err != nil {
+		if err := n.Receiver.SendTest(context.WithoutCancel(cmd.Context()), "This is a test. Alerts from rollcall watch will arrive here"); err != nil {
 			return err
 		}
 		return printLine(cmd.OutOrStdout(), fmt.Sprintf("%s has accepted a test alert.", n.Receiver.Target.URL.Host))
@@ -193,7 +204,7 @@ func (c *watchCommand) runNotifier(cmd *cobra.Command, r *command.Client, q clie
 		}
 		defer state.close()
 		if n.Save = state.saveAlerts; state.Revision != nil {
-			saved = alert.State{Revision: state.Revision, Alerts: state.Alerts}
+			saved = state.State
 		}
 	}
 	return n.Run(cmd.Context(), saved)

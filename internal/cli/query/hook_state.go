@@ -24,11 +24,9 @@ const maxPlainState = 64 << 10
 // watchState is the content of the file of --state. It needs no cluster id: a new or restored
 // cluster begins above all earlier revisions, and answers an earlier one with compacted.
 type watchState struct {
-	Format   int     `json:"format"`
-	Filter   string  `json:"filter"`
-	Revision *uint64 `json:"revision"` // nil until the file exists
-
-	Alerts []*alert.Alert `json:"alerts,omitempty"` // of a watch with --format, as of Revision
+	Format      int    `json:"format"`
+	Filter      string `json:"filter"`
+	alert.State        // its Revision is nil until the file exists; a watch without --format has nothing else
 }
 
 // watchStateFile is a state file that this process has locked.
@@ -106,9 +104,9 @@ func (s *watchStateFile) saveRevision(revision uint64) error {
 	return s.saveAlerts(alert.State{Revision: &revision})
 }
 
-// saveAlerts is saveRevision with the alerts that belong to the revision.
+// saveAlerts is saveRevision with the incidents that belong to the revision.
 func (s *watchStateFile) saveAlerts(state alert.State) error {
-	if err := s.writeState(watchState{s.Format, s.Filter, state.Revision, state.Alerts}); err != nil {
+	if err := s.writeState(watchState{s.Format, s.Filter, state}); err != nil {
 		return fmt.Errorf("save revision %d in %s: %w", *state.Revision, s.path, err)
 	}
 	s.Revision = state.Revision

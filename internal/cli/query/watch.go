@@ -45,8 +45,9 @@ With --exec or --post it delivers each event as JSON to a command or a URL, one 
 With --state it resumes after a restart where it stopped. These flags and --on omit the initial list of leases.
 
 With --post and --format it sends alerts instead of events, to Alertmanager, Slack or ntfy: deaths, critical checks,
-services below --min-instances, and their recoveries. It groups what happens together, keeps trying while the receiver
-is down, and raises an alert when it cannot reach the cluster.`,
+crash loops, services below --min-instances, and their recoveries. It starts from the cluster's open incidents, and
+follows its silences and dismissals. It groups what happens together, keeps trying while the receiver is down, and
+raises an alert when it cannot reach the cluster.`,
 		Example: "  rollcall watch web --tag eu\n  rollcall watch --id web-1 -o json\n  rollcall watch --after 3681569004873729\n" +
 			"  rollcall watch --view owners --owner ann,bob\n  rollcall watch lobby --view count\n" +
 			"  rollcall watch web --on died,gap --exec ./page-me --state web.state\n" +

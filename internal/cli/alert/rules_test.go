@@ -1,12 +1,12 @@
 package alert
 
 import (
-	"errors"
 	"fmt"
 	"testing"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
 )
 
 const soon = 10 * time.Second // long enough for a message
@@ -16,12 +16,13 @@ func TestDeathsAndReturnsAreGrouped(t *testing.T) {
 		ids := numbered("web-%03d", 120)
 		w.register(ids...)
 		w.start()
+		time.Sleep(time.Minute)
 		for _, id := range ids { // their last heartbeats were spread over 10 s
 			w.end(expiry, id)
 			time.Sleep(10 * time.Second / 120)
 		}
 		w.checkContains(w.expect(soon, "120 instances of web died"), "web-009 and 110 more",
-			"For example, web-000 (web) expired at 2000-01-01 00:00:01 UTC, after 10s without a heartbeat")
+			"For example, web-000 (web) expired at 2000-01-01 00:01:01 UTC, after 10s without a heartbeat")
 		w.register(ids...)
 		w.expect(time.Minute, "120 instances of web are back")
 	})
@@ -39,7 +40,7 @@ func TestEndlessDeathsDelayNoMessageAndDoNotFlood(t *testing.T) {
 				t.Errorf("%d messages after 18 s, want 1", total)
 			}
 		}
-		if total < messageBurst || total > messageBurst+20 {
+		if total < 20 || total > 20+20 {
 			t.Errorf("%d messages in 20 minutes", total)
 		}
 	})
@@ -87,24 +88,143 @@ func TestAQuickRestartIsReported(t *testing.T) {
 	})
 }
 
-func TestAnotherInstanceReplacesADeadOne(t *testing.T) {
+func TestAServiceRecoversWithAsManyInstancesAsItHad(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
-		w.register("web-a", "web-b", "web-job")
+		w.register("web-a", "web-b", "web-c")
 		w.start()
-		w.end(leave, "web-job")
 		w.end(crash, "web-a")
 		w.expect(soon, "web-a died")
-		w.register("web-job", "db-1") // neither a known id, another service nor a deploy replaces it
-		w.end(leave, "web-job")
-		w.register("web-job2")
-		w.expect(time.Minute)
-		w.register("web-c")
-		w.checkContains(w.expect(time.Minute, "web-a is back"), "web-c has replaced web-a")
+		w.end(leave, "web-b")
+		w.register("web-d", "db-1")
+		w.put(critical("web-e", "starting"))
+		w.expect(20 * time.Second)
+		w.end(leave, "web-e")
+		w.expect(time.Hour)
+		w.register("web-f")
+		w.expect(w.Rules.Grace - time.Second)
+		w.expect(soon, "web has recovered")
 
-		w.register("web-d") // the scheduler is faster than the TTL
+		w.register("web-g") // the scheduler is faster than the TTL
 		time.Sleep(5 * time.Second)
-		w.end(expiry, "web-b", "web-c")
-		w.checkContains(w.expect(time.Minute, "2 instances of web died", "web-b is back"), "web-d has replaced web-b")
+		w.end(expiry, "web-c")
+		w.expect(time.Minute, "web-c died", "web has recovered")
+	})
+}
+
+func TestAPodThatSoonCrashesIsNoReplacement(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.start()
+		for _, id := range numbered("web-%d", 5) {
+			w.register(id)
+			time.Sleep(15 * time.Second)
+			w.end(expiry, id)
+			time.Sleep(time.Minute)
+		}
+		w.expect(0, "web-0 died", "web-1 died", "web-2 died")
+		w.register("web-5")
+		w.expect(incident.FlapHold+soon, "web has recovered")
+	})
+}
+
+func TestDrainingACriticalInstanceIsNoRecovery(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.register("web-1")
+		w.start()
+		w.put(critical("web-1", "disk full"))
+		w.expect(soon, "web-1 is critical")
+		w.put(wire.Lease{ID: "web-1", Service: "web", State: "draining"})
+		w.expect(time.Hour)
+		w.register("web-1")
+		w.checkContains(w.expect(soon, "web-1 is back"), "passes its check again")
+	})
+}
+
+func TestRestartsWithinTheTTLAreACrashLoop(t *testing.T) {
+	for on, want := range map[string][]string{"died": {"web-1 keeps restarting", "web-1 is back"}, "expired": nil} {
+		inWorld(t, Slack, func(w *world) {
+			w.Rules.On = []string{on}
+			w.register("web-1")
+			w.start()
+			for range 8 {
+				w.takeOver("web-1")
+				time.Sleep(5 * time.Second)
+			}
+			w.expect(incident.FlapHold+soon, want...)
+		})
+	}
+}
+
+func TestAStandbyEndsTheAlertOfALock(t *testing.T) {
+	inWorld(t, Alertmanager, func(w *world) {
+		w.put(wire.Lease{ID: "job:a-abcdefg234"})
+		w.put(wire.Lease{ID: "job:b-abcdefg234"})
+		w.start()
+		w.end(crash, "job:a-abcdefg234")
+		w.expectFiring(soon, "RollcallInstanceDied job:a-abcdefg234 default critical")
+		w.expectFiring(time.Minute)
+	})
+}
+
+func TestACriticalCheckStaysWhenItsMachineDies(t *testing.T) {
+	inWorld(t, Alertmanager, func(w *world) {
+		w.startMachine("n1", "web")
+		w.start()
+		w.put(critical("web@n1", "disk full"))
+		w.take(time.Minute)
+		w.killMachine("n1", "web")
+		w.expectFiring(soon*30, "RollcallCheckCritical web@n1 default web critical", "RollcallInstanceDied agent:n1 default rollcall-agent critical")
+	})
+}
+
+func TestVisitorsStandInOnlyForTheirOwner(t *testing.T) {
+	tab := func(owner, name string) wire.Lease {
+		return wire.Lease{ID: wire.TicketPrefix(owner) + name, Service: "pay", Owner: owner}
+	}
+	for _, owned := range []bool{false, true} {
+		inWorld(t, Slack, func(w *world) {
+			w.Rules.Owned, w.Rules.Minimums = owned, map[string]int{"pay": 2}
+			w.register("pay-1")
+			w.put(wire.Lease{ID: "phone", Service: "pay", Owner: "bob"}) // it counts
+			w.put(tab("eve", "1"))
+			w.start()
+			w.expect(time.Minute)
+			w.end(crash, "pay-1")
+			w.put(tab("ann", "1"))
+			w.expect(10*time.Minute, "pay is below its minimum, pay-1 died")
+			if w.end(expiry, tab("eve", "1").ID); !owned {
+				w.end(expiry, "phone")
+				w.expect(time.Minute, "pay is out of service")
+				return
+			}
+			w.put(tab("ann", "2"))
+			w.expect(time.Minute, tab("eve", "1").ID+" died")
+			w.put(tab("eve", "2"))
+			w.checkContains(w.expect(time.Minute, "pay has recovered"), "pay/eve")
+		})
+	}
+}
+
+func TestADeadJobIsNotForgottenByDefault(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.put(wire.Lease{ID: "backup", Pinged: true})
+		w.start()
+		w.end(crash, "backup")
+		w.expect(soon, "backup died")
+		w.kill()
+		time.Sleep(72 * time.Hour)
+		w.start()
+		w.expect(time.Minute)
+	})
+}
+
+func TestWhatIsStillWrongIsNotForgotten(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.Rules.ForgetAfter, w.Rules.Minimums = time.Minute, map[string]int{"pay": 1}
+		w.put(critical("web-1", "disk full"))
+		w.start()
+		w.expect(5*time.Minute, "pay is below its minimum, web-1 is critical")
+		w.end(leave, "web-1")
+		w.expect(soon, "web-1 is no longer tracked")
 	})
 }
 
@@ -140,12 +260,12 @@ func TestCrashLoopsDoNotFlood(t *testing.T) {
 					time.Sleep(30 * time.Second)
 				}
 				w.put(lease(30))
-				messages := w.take(flapHold - time.Second)
+				messages := w.take(incident.FlapHold - time.Second)
 				if len(messages) != 5 {
 					w.Fatalf("want died, back, died, back, died; got %q", messages)
 				}
 				w.checkContains(messages[4], "it is flapping")
-				w.checkContains(fmt.Sprint(w.take(soon)), "is back")
+				w.checkContains(fmt.Sprint(w.take(soon)), "after 2")
 			})
 		})
 	}
@@ -180,7 +300,7 @@ func TestCriticalChecks(t *testing.T) {
 		w.put(critical("web-4", "never passes"))
 		w.expect(time.Minute, "web-2 is critical", "web-4 is critical")
 		w.end(leave, "web-4")
-		w.checkContains(w.expect(soon, "web-4 is no longer tracked"), "web-4 is gone")
+		w.expect(time.Minute) // web-2 is still critical
 		w.end(expiry, "web-2")
 		w.expect(soon, "web-2 died")
 	})
@@ -191,7 +311,7 @@ func TestMinimumOfInstances(t *testing.T) {
 		w.Rules.Minimums = map[string]int{"web": 2, "pay": 1}
 		w.register("web-1")
 		w.start()
-		w.checkContains(w.expect(soon, "2 services are below their minimum"), "pay has 0 instances in service, fewer than its minimum of 1")
+		w.checkContains(w.expect(soon, "2 services are below their minimum"), "service pay is down: 0 of 1 instance healthy")
 		w.register("web-2", "pay-1")
 		w.expect(soon, "2 services are back at their minimum")
 		for i := 1; i < 6; i++ { // a rolling deploy
@@ -207,7 +327,7 @@ func TestMinimumOfInstances(t *testing.T) {
 		w.kill()
 		w.Rules.Minimums = map[string]int{"pay": 1}
 		w.start()
-		w.checkContains(w.expect(time.Minute, "web is no longer tracked"), "no longer has a minimum")
+		w.expect(time.Minute, "web is no longer expected")
 	})
 }
 
@@ -224,33 +344,8 @@ func TestAGapIsReportedAndAlertsAreCorrected(t *testing.T) {
 		w.end(expiry, "pay-1", "web-1")
 		w.compacted = uint64(len(w.events))
 		w.start()
-		w.expect(time.Minute, "events were missed, db-1 is back, web-1 is no longer tracked", "pay is below its minimum")
+		w.expect(time.Minute, "events were missed, db-1 is back", "pay is below its minimum")
 	})
-}
-
-func TestAlertsBeyondTheLimitAreCounted(t *testing.T) {
-	now := time.Now()
-	tr := newTracker(Rules{On: []string{"died"}, ForgetAfter: time.Hour}, State{}, 0, now)
-	for _, id := range numbered("web-%d", maxAlerts+5) {
-		tr.applyEvent(&wire.Event{ID: id, Certificate: &wire.Certificate{ID: id, Cause: "evicted"}}, now)
-	}
-	tr.noteContact(errors.New("down"), now)
-	tr.advance(now.Add(blindGrace))
-	if rest := tr.alerts[key{Kind: kindOverflow}]; len(tr.alerts) != maxAlerts+2 || rest.Count != 5 {
-		t.Errorf("%d alerts, and %+v", len(tr.alerts), rest)
-	}
-	if posts := len(new(Receiver).alertmanagerRequests(tr.list(), now)); posts != 11 {
-		t.Errorf("%d posts", posts)
-	}
-	tr.noteContact(nil, now)
-	for range 2 {
-		now = now.Add(time.Hour)
-		tr.advance(now)
-		tr.markTold(now)
-	}
-	if len(tr.alerts) != 0 {
-		t.Errorf("%d alerts never end", len(tr.alerts))
-	}
 }
 
 func TestADeathBeyondTheLimitIsStillHeard(t *testing.T) {
@@ -273,19 +368,10 @@ func TestADeathAndACheckOfOneInstanceEndTogether(t *testing.T) {
 		w.start()
 		w.end(crash, "web-1")
 		w.put(critical("web-1", "starting"))
-		w.expect(time.Minute, "web-1 died", "web-1 is critical")
+		w.expect(time.Minute, "web-1 died")
 		w.register("web-1")
 		w.expect(soon, "web-1 is back")
 	})
-}
-
-func TestOnlyARecoveryGetsACheckMark(t *testing.T) {
-	for recovered, want := range map[bool]string{true: "white_check_mark", false: "warning"} {
-		a := &Alert{key: key{kindDied, "web-1"}, ID: "web-1", Phase: ended, Told: firing, Outcome: "over", Recovered: recovered}
-		if got := ntfyRequest(composeMessage([]*Alert{a}, "")).header.Get("Tags"); got != want {
-			t.Errorf("the tag is %q, want %q", got, want)
-		}
-	}
 }
 
 func TestFallingToNoInstanceIsNewsOnce(t *testing.T) {
@@ -303,13 +389,13 @@ func TestFallingToNoInstanceIsNewsOnce(t *testing.T) {
 		w.end(leave, "web-1")
 		w.expect(time.Hour)
 		w.register("web-2")
-		w.expect(soon, "web is in service again")
+		w.expect(soon) // it is still below its minimum
 		w.end(leave, "web-2")
 		w.expect(time.Minute, "web is out of service")
 		w.kill()
 		w.Rules.Minimums = nil
 		w.start()
-		w.expect(time.Minute, "web is no longer tracked")
+		w.expect(time.Minute, "web is no longer expected")
 	})
 	inWorld(t, Alertmanager, func(w *world) {
 		w.Rules.Minimums = map[string]int{"web": 3}
@@ -322,18 +408,38 @@ func TestFallingToNoInstanceIsNewsOnce(t *testing.T) {
 
 func TestADeadJobThatLeavesIsRetired(t *testing.T) {
 	job := wire.Lease{ID: "backup", Pinged: true}
-	for _, delay := range []time.Duration{0, 3 * time.Second} { // before and after its alert has ended
-		inWorld(t, Slack, func(w *world) {
-			w.start()
-			for range flapRounds {
-				w.put(job)
-				w.end(crash, job.ID)
-				w.expect(soon, "backup died")
-				w.put(job)
-				time.Sleep(delay)
-				w.end(leave, job.ID)
-				w.expect(soon, "backup was retired")
+	inWorld(t, Slack, func(w *world) {
+		w.start()
+		for range 3 {
+			w.put(job)
+			w.end(crash, job.ID)
+			w.expect(soon, "backup died")
+			w.put(job)
+			w.end(leave, job.ID)
+			w.expect(soon, "backup was retired")
+		}
+	})
+}
+
+// BenchmarkMassDeath lets the 100,000 instances of a service die within 10 s, and as many others join.
+func BenchmarkMassDeath(b *testing.B) {
+	const n = 100_000
+	ids := numbered("web-%d", 2*n)
+	for b.Loop() {
+		l, began := &listing{leases: map[string]listed{}}, clusterTime()-wire.Time(time.Minute.Milliseconds())
+		for _, id := range ids[:n] {
+			l.leases[id] = listed{Lease: incident.Lease{State: incident.Healthy, Service: "web"}}
+		}
+		v := newEvaluation(&Rules{On: []string{"died"}, Grace: time.Hour}, wire.DefaultNS, nil, new(Memory), nil)
+		v.start(l)
+		for i, id := range ids {
+			e := wire.Event{ID: id, At: began + wire.Time(i/10), Lease: &wire.Lease{ID: id, Service: "web", State: stateAlive}}
+			if i < n {
+				e.Lease, e.Certificate = nil, &wire.Certificate{ID: id, Service: "web", Cause: "evicted"}
 			}
-		})
+			if v.apply(&e); i%2500 == 0 {
+				v.takeStep()
+			}
+		}
 	}
 }
