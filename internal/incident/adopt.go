@@ -11,11 +11,6 @@ func SubjectOf(id string, l Lease) wire.Subject {
 	if k, member := groupOf("", id, l); member {
 		return wire.Subject{Kind: k.kind, Name: k.name}
 	}
-	return singleSubject(id, l)
-}
-
-// singleSubject returns the subject of an id that nobody can replace.
-func singleSubject(id string, l Lease) wire.Subject {
 	switch machine := machineOf(id); {
 	case machine != "":
 		return wire.Subject{Kind: wire.SubjectMachine, Name: machine}
@@ -39,7 +34,7 @@ func FromWire(w *wire.Incident) *Incident {
 }
 
 // Adopt adds an open incident that the engine did not find itself, unless its subject has one. Call it
-// after the replay and before Start. The subject needs as many healthy instances as it has now and
+// after the replay and Expect, and before Start. The subject needs as many healthy instances as it has now and
 // lacking more, but at most in.Wanted if that is set. Failures without a stamp are news.
 func (e *Engine) Adopt(in *Incident, lacking int) {
 	s := e.subject(keyOf(in.NS, in.Subject))
@@ -48,6 +43,7 @@ func (e *Engine) Adopt(in *Incident, lacking int) {
 	}
 	in = in.Clone()
 	m := &in.Memo
+	m.Floor, m.Undeclared = s.count(), s.expected == nil
 	if m.Began, m.FailedAt, m.Had, m.Worst = e.now, e.now, s.healthy.now+lacking, lacking; in.Wanted > 0 {
 		m.Had = min(m.Had, in.Wanted)
 	}

@@ -68,9 +68,11 @@ func (v *evaluation) clockAt(at wire.Time) int64 {
 
 func (v *evaluation) present() int64 { return v.startMS + time.Since(v.started).Milliseconds() }
 
-func (v *evaluation) advance(to int64) {
-	v.engine.Advance(to, wire.Time(time.Now().UnixMilli()-(v.present()-to)), 0)
+func (v *evaluation) wallAt(clock int64) wire.Time {
+	return wire.Time(time.Now().UnixMilli() - (v.present() - clock))
 }
+
+func (v *evaluation) advance(to int64) { v.engine.Advance(to, v.wallAt(to), 0) }
 
 // start makes a new engine from the incidents so far and a listing.
 func (v *evaluation) start(l *listing) {
@@ -91,6 +93,10 @@ func (v *evaluation) start(l *listing) {
 		}
 	}
 	v.replay(l, from)
+	for service, least := range v.Minimums {
+		about := wire.Subject{Kind: wire.SubjectService, Name: service}
+		v.engine.Expect(wire.Expectation{NS: v.ns, Subject: about, Min: least, CreatedAt: v.wallAt(from)}, incident.Absent)
+	}
 	for _, a := range v.migrated {
 		v.engine.Adopt(a.Incident, a.lacking-countHealthy(a.Failures, l))
 	}
@@ -100,9 +106,6 @@ func (v *evaluation) start(l *listing) {
 			a.ID, a.NS = v.progress.LastID, v.ns
 			v.engine.Adopt(a.Incident, a.lacking)
 		}
-	}
-	for service, least := range v.Minimums {
-		v.engine.Expect(wire.Expectation{NS: v.ns, Subject: wire.Subject{Kind: wire.SubjectService, Name: service}, Min: least}, incident.Absent)
 	}
 	v.position, v.backlog, v.migrated, v.silences = new(l.revision), l.backlog, nil, nil
 	v.setSilences(l.silences)

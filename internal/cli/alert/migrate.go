@@ -98,7 +98,7 @@ func (a *OldAlert) incident(ns string, minimums map[string]int) *incident.Incide
 		in.Subject, in.Unlisted = wire.Subject{Kind: wire.SubjectNamespace, Name: ns}, a.Count
 	case "below", "empty":
 		in.Subject, in.Cause = wire.Subject{Kind: wire.SubjectService, Name: a.Service}, wire.IncidentMissing
-		if in.Wanted, in.Declared, in.Memo.Empty = minimums[a.Service], true, a.Kind == "empty"; !in.Memo.Empty {
+		if in.Wanted, in.Declared = minimums[a.Service], true; a.Kind == "below" {
 			in.Healthy = max(0, in.Wanted-1)
 		}
 	case wire.IncidentDied, wire.IncidentCritical:
@@ -122,10 +122,8 @@ func (a *OldAlert) incident(ns string, minimums map[string]int) *incident.Incide
 func merge(in, other *incident.Incident) bool {
 	in.Since, in.Reported, in.Worsened = min(in.Since, other.Since), min(in.Reported, other.Reported), max(in.Worsened, other.Worsened)
 	in.Memo.Count, in.Memo.Rounds = in.Memo.Count+other.Memo.Count, max(in.Memo.Rounds, other.Memo.Rounds)
-	if other.Memo.Empty {
-		in.Healthy, in.Memo.Empty = 0, true
-	}
 	if len(other.Failures) == 0 {
+		in.Healthy = min(in.Healthy, other.Healthy)
 		return false
 	}
 	f := other.Failures[0]

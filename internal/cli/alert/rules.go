@@ -133,14 +133,12 @@ func (r *Rules) changeOf(e *wire.Event, before incident.Lease) incident.Change {
 		ended.State, ended.Check = "", nil
 		change.Before = r.leaseOf(ended)
 	}
-	if change.End = r.endOf(c); change.End != incident.Left {
-		d := detailsOf(ended)
-		if d.WithParent, d.SilentMS, d.Renewed = c.WithParent, int64(c.LastRenewalAgeMS), c.LastSeq > 0; c.Failed {
-			d.Quote = c.Reason
-		}
-		if change.After.State != incident.Critical {
-			change.Details = d
-		}
+	d := detailsOf(ended)
+	if d.WithParent, d.SilentMS, d.Renewed = c.WithParent, int64(c.LastRenewalAgeMS), c.LastSeq > 0; c.Failed {
+		d.Quote = c.Reason
+	}
+	if change.End = r.endOf(c); change.After.State != incident.Critical {
+		change.Details = d
 	}
 	return change
 }
