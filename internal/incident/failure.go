@@ -329,5 +329,5 @@ func (e *Engine) failureOf(id, cause string, l Lease, d *Details) Failure {
 			f.Tags = append(f.Tags, tag)
 		}
 	}
-	return Failure{Failure: f}
+	return Failure{Failure: f, Child: d.Parent != "" && f.Machine == ""}
 }
