@@ -443,3 +443,16 @@ func BenchmarkMassDeath(b *testing.B) {
 		}
 	}
 }
+
+func TestAReturnThatIsOverIsNoNews(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.register("web-1")
+		w.start()
+		w.end(crash, "web-1")
+		w.expect(soon, "web-1 died")
+		w.register("web-1")
+		time.Sleep(2 * time.Second)
+		w.end(crash, "web-1")
+		w.expect(time.Minute, "web-1 died")
+	})
+}

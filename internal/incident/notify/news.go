@@ -226,7 +226,7 @@ var noticeTopics = map[Kind][2]topic{
 	Blind: {topicBlind, topicSighted}, Gap: {topicGap}, NoMajority: {topicNoMajority, topicMajority}, kindTest: {topicTest},
 }
 
-// news returns what the receiver has yet to hear of the notices, and of some incidents.
+// news returns what the receiver has yet to hear of the notices, and of some incidents, the open ones first.
 func (s *State) news(ns string, incidents []*incident.Incident) (items []*item) {
 	for _, n := range s.Notices {
 		if !n.Told {
@@ -236,8 +236,17 @@ func (s *State) news(ns string, incidents []*incident.Incident) (items []*item) 
 			items = append(items, &item{topic: noticeTopics[n.Kind][1], place: place{ns: ns}, text: n.Outcome})
 		}
 	}
+	type subject struct {
+		ns string
+		wire.Subject
+	}
+	open := map[subject]bool{} // the end of an earlier incident would be the last word about these
 	for _, in := range incidents {
-		items = append(append(items, s.badNews(in)...), s.goodNews(in)...)
+		k := subject{in.NS, in.Subject}
+		if items = append(items, s.badNews(in)...); !open[k] {
+			items = append(items, s.goodNews(in)...)
+		}
+		open[k] = open[k] || in.IsOpen()
 	}
 	return items
 }
