@@ -95,7 +95,7 @@ func (s *service) outages(until int64) (list []wire.Outage) {
 			continue
 		}
 		o := wire.Outage{From: wire.Time(first.at), Before: before, Fewest: int(first.alive)}
-		to := first.at
+		var to int64
 		for p := first; ; p, i = s.points[i], i+1 {
 			if to = until; i < len(s.points) {
 				to = s.points[i].at
