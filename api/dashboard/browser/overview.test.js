@@ -64,7 +64,8 @@ test('the keyboard reaches lines, deaths and an instance', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
   await Promise.all(numberIds('web', 8).map((id) => register(node, id)));
-  await Promise.all([drain(node, 'web-5'), registerAndFallSilent(node, 'web-9')]);
+  await registerAndFallSilent(node, 'web-9');
+  await drain(node, 'web-5');
   await tab.visit('#/', /^Service web is degraded$/);
   await tab.expectText('.service header', '7 alive, 1 draining, 1 missing');
   const { keyboard } = tab.page;

@@ -116,7 +116,7 @@ async function pictureViews() {
   await tab.expectText('main', 'no such customer');
   await takePicture(tab, 'mail');
 
-  await tab.visit('#/', /degraded/);
+  await tab.visit('#/?span=5m', /degraded/);
   await fleet.stop();
   await Promise.all([nodes[1].kill(), nodes[2].kill()]);
   await sleep(20_000); // the veil grows
