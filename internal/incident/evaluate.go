@@ -214,6 +214,7 @@ func (e *Engine) begin(s *subject, cause string) *Incident {
 func (e *Engine) attach(s *subject, in *Incident) {
 	s.incident = in
 	s.index()
+	e.allListed += len(in.Failures)
 	e.countOpen(in, 1)
 }
 
@@ -234,6 +235,7 @@ func (e *Engine) hasCapacity(ns string) bool {
 // drop removes the record of a subject without a trace.
 func (e *Engine) drop(s *subject) {
 	e.changed[s.incident.ID] = nil
+	e.allListed -= len(s.incident.Failures)
 	e.countOpen(s.incident, -1)
 	s.incident, s.listed, s.hasNews = nil, nil, false
 }

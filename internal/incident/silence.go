@@ -25,6 +25,9 @@ func (ss silences) until(ns, match, name string) wire.Time {
 }
 
 func (ss silences) ofFailure(ns string, f *Failure) wire.Time {
+	if len(ss) == 0 {
+		return 0
+	}
 	until := max(ss.until(ns, wire.MatchID, f.ID), ss.until(ns, wire.MatchService, f.Service),
 		ss.until(ns, wire.MatchMachine, f.Machine), ss.until(ns, wire.MatchMachine, machineOf(f.ID)))
 	for _, tag := range f.Tags {
