@@ -61,7 +61,7 @@ func TestARefusalHasTheReasonAndNoSecret(t *testing.T) {
 	defer server.Close()
 	url, _ := webhook.ParseURL(strings.Replace(server.URL, "//", "//u:hush1@", 1) + "/hush2?k=hush3")
 	err := (&webhook.Target{URL: url, Header: http.Header{"Key": {"hush4"}}, Transport: http.DefaultTransport}).Post(t.Context(), nil, nil)
-	if text := err.Error(); !strings.Contains(text, "410 Gone: channel_is_archived \ufffd %***?***=*** *** Basic *** *** and") || len(text) > 300 {
+	if text := err.Error(); !strings.Contains(text, "410 Gone: channel_is_archived \ufffd %***?***=*** *** Basic ***== *** and") || len(text) > 300 {
 		t.Error(text)
 	}
 }
