@@ -133,6 +133,10 @@ e2e: ## end-to-end tests of real processes: crashes, pauses, disk faults, upgrad
 sim: ## the deterministic simulator, for SEEDS seeds
 	$(GO) test -count 1 -timeout 60m ./registry/sim -run '^TestSeeds$$' -args -seeds $(SEEDS)
 
+.PHONY: incident-model
+incident-model: ## incidents, messages, metrics and the overview against a model, for 200 seeds
+	$(GO) test -count 1 -timeout 60m ./api/internal/scenario_test -run '^TestModel$$' -args -seeds 200
+
 .PHONY: virtual
 virtual: ## whole nodes under faults for HOURS of virtual time; checks the histories for linearizability
 	$(GO) test -c -o dist/node.test ./internal/node

@@ -37,7 +37,9 @@ func (e *Engine) checkShortage(s *subject) {
 	if in.Hidden && in.Wanted == 0 || s.minimum() > in.Wanted && in.Wanted > 0 { // it is new, or its minimum is
 		m.Floor = required
 	}
-	m.Floor = min(m.Floor, required)
+	if m.Floor = min(m.Floor, required); count >= m.Floor && m.Floor > 1 {
+		m.LowSince = 0 // a rolling deploy is at full strength only for moments; a lone instance must stay
+	}
 	if level := min(count, required); count < m.Floor {
 		e.awaitLow(s)
 	} else if due := s.reachedAt(level) + settleMS; due <= e.now {

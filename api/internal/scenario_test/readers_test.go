@@ -59,10 +59,10 @@ func (b *inbox) deliver(s *ledger.Snapshot) {
 		}
 		target := &webhook.Target{URL: &url.URL{Scheme: "http", Host: "inbox.example"}, Transport: b}
 		b.sender = notify.NewSender(&notify.Receiver{Format: notify.Webhook, Target: target, GroupWait: 3 * time.Second, Timeout: time.Second}, state, func(string, ...any) {})
-		b.apply(ledger.SetReceiver("inbox", state))
+		b.apply(b.source.Stored().SetReceiver("inbox", state))
 	}
 	if changed, _ := b.sender.Tick(b.Context(), notify.Input{Step: s.Cursor.Step, Open: s.Open, Ended: s.Ended}); changed {
-		b.apply(ledger.SetReceiver("inbox", b.sender.State()))
+		b.apply(b.source.Stored().SetReceiver("inbox", b.sender.State()))
 	}
 }
 

@@ -85,6 +85,8 @@ func TestRules(t *testing.T) {
 			2s; news: service web died`,
 		"a moment of health does not restart the grace": `
 			up web-1; expect service web min=1; 1m; leave web-1; 29s; up web-1; 10ms; leave web-1; 2s; news: service web missing`,
+		"but each step of a rolling deploy has its own": `
+			up web-1 web-2; expect service web min=2; 1m; leave web-1; 25s; up web-3; 10ms; leave web-2; 25s; up web-4; 1h; news:`,
 		"shortages flap": `
 			up app; expect instance app; 1m; leave app; 31s; up app; 2s; leave app; 31s; up app; 2s; leave app; 31s; up app; 1m
 			open: instance app missing 1/1 flapping`,
