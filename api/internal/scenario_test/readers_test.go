@@ -59,11 +59,16 @@ func (b *inbox) deliver(s *ledger.Snapshot) {
 		}
 		target := &webhook.Target{URL: &url.URL{Scheme: "http", Host: "inbox.example"}, Transport: b}
 		b.sender = notify.NewSender(&notify.Receiver{Format: notify.Webhook, Target: target, GroupWait: 3 * time.Second, Timeout: time.Second}, state, func(string, ...any) {})
-		b.apply(b.source.Stored().SetReceiver("inbox", state))
+		b.commitState()
 	}
 	if changed, _ := b.sender.Tick(b.Context(), notify.Input{Step: s.Cursor.Step, Open: s.Open, Ended: s.Ended}); changed {
-		b.apply(b.source.Stored().SetReceiver("inbox", b.sender.State()))
+		b.commitState()
 	}
+}
+
+func (b *inbox) commitState() {
+	state, _ := json.Marshal(b.sender.State())
+	b.apply(b.source.Stored().SetReceiver("inbox", state))
 }
 
 var saysBack = regexp.MustCompile(`(?m)^(\S+) (\(.*\) )?(is back|passes its check)`)
