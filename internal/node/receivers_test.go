@@ -110,6 +110,36 @@ func TestReceiversHearOfADeathOnceDespiteFailovers(t *testing.T) {
 	})
 }
 
+// A restore takes the steps back, and begins no new term.
+func TestReceiversHearOfADeathAfterARestore(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		p := newPostbox(c, "webhook")
+		p.start(1, "n1")
+		c.awaitReady()
+		n := c.nodes["n1"]
+		p.expect(time.Second)
+		backup := c.takeBackup(n)
+		for _, id := range []string{"web-1", "web-2"} {
+			c.grantLease(n, id, time.Second)
+			p.expect(10*time.Second, id+" died")
+		}
+		c.restoreBackup(n, "", backup)
+		c.grantLease(n, "web-3", time.Second)
+		p.expect(10*time.Second, "web-3 died")
+
+		// A state from before a restore can be committed just after it.
+		ahead, _ := json.Marshal(map[string]any{"step": 1000, "settled": 1000, "saved_at": time.Now()})
+		if _, err := n.commit(c.t.Context(), n.incidents.Stored().SetReceiver("webhook", ahead)); err != nil {
+			c.t.Fatal(err)
+		}
+		c.restoreBackup(n, "", c.takeBackup(n))
+		p.expect(10*time.Second, "web-3 died")
+		c.restoreBackup(n, "", c.takeBackup(n))
+		c.grantLease(n, "web-4", time.Second)
+		p.expect(10*time.Second, "web-4 died")
+	})
+}
+
 func TestReceiversHearOfLostVotersAndALostMajority(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		p := newPostbox(c, "webhook", "alertmanager")

@@ -32,6 +32,7 @@ type Snapshot struct {
 	// Records has the open incidents as they are stored: with hidden ones, and those that were only just dismissed.
 	Records []*incident.Incident
 
+	mark       registry.CensusMark
 	rawCursor  string
 	dismissals map[uint64]dismissal
 	history    []entry[*incident.Incident] // the latest end first
@@ -54,6 +55,10 @@ func NewSnapshot(records []*incident.Incident, retention time.Duration, now wire
 	s.arrange()
 	return s
 }
+
+// Continues reports whether the replica was not replaced since an earlier snapshot. A restore replaces
+// it, and takes steps and ids back.
+func (s *Snapshot) Continues(earlier *Snapshot) bool { return s.mark.SameReplica(earlier.mark) }
 
 // HasDismissals reports whether DismissalOf may find one.
 func (s *Snapshot) HasDismissals() bool { return len(s.dismissals) > 0 }
@@ -161,7 +166,9 @@ func NewReader(view View) *Reader { return &Reader{view: view, last: new(Snapsho
 func (d *Reader) Read() *Snapshot {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	var mark registry.CensusMark
 	d.view(func(r *registry.Replica, _ time.Duration) {
+		mark = r.CensusMark()
 		d.cursor.read(r, cursorTable)
 		d.open.read(r, openTable)
 		d.history.read(r, historyTable)
@@ -171,8 +178,9 @@ func (d *Reader) Read() *Snapshot {
 		d.receivers.read(r, receiverTable)
 	})
 	if d.cursor.changed || d.open.changed || d.history.changed || d.dismissals.changed ||
-		d.expectations.changed || d.silences.changed || d.receivers.changed {
+		d.expectations.changed || d.silences.changed || d.receivers.changed || !mark.SameReplica(d.last.mark) {
 		d.last = d.update(*d.last)
+		d.last.mark = mark
 	}
 	return d.last
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/incident/notify"
 )
 
@@ -26,15 +27,18 @@ type record struct {
 	SavedAt time.Time `json:"saved_at"`
 }
 
-func decodeRecord(raw json.RawMessage) (r record, ok bool) {
-	err := json.Unmarshal(raw, &r)
-	return r, err == nil
+// stateOf returns the state of a receiver, if it has one that is valid. One that is ahead of the
+// cursor was committed across a restore.
+func stateOf(stored *ledger.Snapshot, name string) (r record, ok bool) {
+	err := json.Unmarshal(stored.Receivers[name], &r)
+	return r, err == nil && r.Step <= stored.Cursor.Step
 }
 
-// save commits the sender's state, unless a later leader has got further. It reports whether that is done.
+// save commits the sender's state, unless a later leader has got further, or a restore has made it
+// void. It reports whether that is done.
 func (w *worker) save(ctx context.Context) bool {
 	stored, next := w.Node.Stored(), record{w.sender.State(), time.Now().UTC()}
-	if old, ok := decodeRecord(stored.Receivers[w.Name]); ok && old.Step > next.Step {
+	if old, ok := stateOf(stored, w.Name); ok && old.Step > next.Step || !stored.Continues(w.seen) {
 		return true
 	}
 	data, _ := json.Marshal(next) // never fails
@@ -46,9 +50,9 @@ func (w *worker) save(ctx context.Context) bool {
 func (g *Group) pruneStates(ctx context.Context, list []*Receiver) (others []string) {
 	stored := g.Node.Stored()
 	savedAt := map[string]time.Time{}
-	for name, raw := range stored.Receivers {
+	for name := range stored.Receivers {
 		if !slices.ContainsFunc(list, func(r *Receiver) bool { return r.Name == name }) {
-			r, _ := decodeRecord(raw)
+			r, _ := stateOf(stored, name)
 			savedAt[name] = r.SavedAt
 		}
 	}

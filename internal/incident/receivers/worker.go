@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/incident/notify"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
@@ -43,8 +44,9 @@ type worker struct {
 	failingSince atomic.Pointer[time.Time] // nil after a success
 
 	term    uint64
-	sender  *notify.Sender // of incidents; nil unless the node leads
-	savedAt time.Time      // zero while the sender's state needs a commit
+	sender  *notify.Sender   // of incidents; nil unless the node leads
+	seen    *ledger.Snapshot // by the sender, at its last tick
+	savedAt time.Time        // zero while the sender's state needs a commit
 	pingAt  time.Time
 
 	notices *notify.Sender // of the node's lost majority
@@ -102,7 +104,7 @@ func (w *worker) run(ctx context.Context, all []*worker) {
 	for backoff.Sleep(ctx, tickEvery) {
 		term, currentAt := w.Node.Leading()
 		if term != w.term {
-			w.term, w.sender = term, nil
+			w.term, w.sender, w.seen = term, nil, nil
 			w.clearFailure()
 		}
 		switch {
@@ -119,8 +121,12 @@ func (w *worker) run(ctx context.Context, all []*worker) {
 // lead tells the receiver about the incidents.
 func (w *worker) lead(ctx context.Context) {
 	stored := w.Node.Stored()
-	if w.sender == nil {
-		r, ok := decodeRecord(stored.Receivers[w.Name])
+	if w.sender != nil && !stored.Continues(w.seen) {
+		w.sender = nil
+		w.clearFailure()
+	}
+	if w.seen = stored; w.sender == nil {
+		r, ok := stateOf(stored, w.Name)
 		if !ok {
 			r = record{State: notify.NewState(stored.Cursor.Step)}
 		}
