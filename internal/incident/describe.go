@@ -108,7 +108,7 @@ func (in *Incident) describeTrouble() string {
 
 func (in *Incident) describeOutcome() string {
 	switch kind := in.Subject.Kind; {
-	case in.Outcome == wire.OutcomeDismissed && in.Dismissal.Author != "":
+	case in.Dismissal != nil && in.Dismissal.Author != "":
 		return "was dismissed by " + words.Line(in.Dismissal.Author, maxQuote)
 	case in.Outcome == wire.OutcomeDismissed:
 		return "was dismissed"
@@ -118,6 +118,8 @@ func (in *Incident) describeOutcome() string {
 		return "was retired"
 	case in.Outcome == wire.OutcomeFinished:
 		return "ran again and stopped cleanly"
+	case in.Outcome != wire.OutcomeRecovered: // from a later version
+		return "has ended"
 	case kind == wire.SubjectService:
 		return "has recovered with " + words.Count(in.Healthy, "healthy instance")
 	case kind == wire.SubjectLock:

@@ -151,3 +151,18 @@ func TestClientsTextStaysText(t *testing.T) {
 		})
 	}
 }
+
+// A later version may write these without a new rules level.
+func TestUnknownCausesAndOutcomesAreNoRecovery(t *testing.T) {
+	for outcome, want := range map[string]string{"merged": "instance app has ended", wire.OutcomeDismissed: "instance app was dismissed"} {
+		inWorld(t, Webhook, func(w *world) {
+			failure := incident.Failure{Failure: wire.Failure{ID: "app", Cause: "slow", Text: "app is slow"}, Reported: 1}
+			in := &incident.Incident{
+				NS: w.ns, Subject: wire.Subject{Kind: wire.SubjectInstance, Name: "app"}, Cause: "slow", Outcome: outcome,
+				Failures: []incident.Failure{failure}, Reported: 1, Worsened: 1, Ended: 1,
+			}
+			m := w.Receiver.compose(new(State).news("", []*incident.Incident{in}))
+			w.checkContains(m.title+"\n"+strings.Join(m.lines, "\n"), "app is failing, ", want)
+		})
+	}
+}

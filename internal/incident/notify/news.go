@@ -81,7 +81,7 @@ func (s *State) badNews(in *incident.Incident) (items []*item) {
 		if !s.isBad(f.Reported, f.Silenced) || f.Returned != 0 && f.Returned <= s.Step {
 			continue
 		}
-		it := &item{topic: failureTopics[f.Cause], place: place{in.NS, f.Service, f.ID}, text: describeFailure(in, f), parent: parentOf(f)}
+		it := &item{topic: cmp.Or(failureTopics[f.Cause], topicFailing), place: place{in.NS, f.Service, f.ID}, text: describeFailure(in, f), parent: parentOf(f)}
 		if isGroup(in) && in.Ended == 0 && in.Healthy < in.Wanted && in.Wanted > 1 {
 			it.context = whole.text
 		}
