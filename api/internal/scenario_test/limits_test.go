@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -96,6 +97,23 @@ func TestDismissalDoesNotCoverALaterFailure(t *testing.T) {
 	p := newPlayer(t, "up web-1 web-2; 1m; fail web-1; 1m")
 	p.play("dismiss") // and the leader gets no turn
 	p.playAll("fail web-2; 1m; open: service web died 0/2; dismiss; 1s; open:")
+}
+
+func TestPruningSparesARepeatedDismissal(t *testing.T) {
+	p := newPlayer(t, "up web-1 web-2; 1m; fail web-1; 1m")
+	seen := p.snapshot().Open
+	p.playAll("fail web-2")
+	p.apply(ledger.Dismiss(wire.Dismissal{}, seen...)) // too late
+	prune := p.source.Stored().Prune(time.Hour, wire.Time(p.now))
+	p.apply(ledger.Dismiss(wire.Dismissal{}, p.source.Stored().Open...))
+	p.commit(0, prune)
+	p.playAll("1s; open:")
+}
+
+func TestRecordsDoNotGrowByEscapes(t *testing.T) {
+	if value := ledger.Silence(wire.Silence{Reason: "<&>"}).Records[0].Value; !strings.Contains(value, `"<&>"`) {
+		t.Error(value)
+	}
 }
 
 func TestTwoLeadersReportOnce(t *testing.T) {

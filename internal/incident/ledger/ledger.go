@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"strconv"
+	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
@@ -44,8 +45,11 @@ type record = registry.IncidentRecord
 func newRecord(table uint8, ns, name string, value any) record {
 	r := record{Key: registry.IncidentKey{Table: table, NS: ns, Name: name}}
 	if value != nil {
-		data, _ := json.Marshal(value) // never fails
-		r.Value = string(data)
+		var text strings.Builder
+		encoder := json.NewEncoder(&text)
+		encoder.SetEscapeHTML(false) // or else a client's tags could take six times their limit
+		_ = encoder.Encode(value)    // never fails
+		r.Value = strings.TrimSpace(text.String())
 	}
 	return r
 }

@@ -65,9 +65,9 @@ func (s *Snapshot) Prune(retention time.Duration, now wire.Time) *registry.Write
 	for _, in := range s.Records {
 		_, pending[in.ID] = s.DismissalOf(in)
 	}
-	for id := range s.dismissals {
-		if !pending[id] && len(c.Records) < maxPruned {
-			c.Records = append(c.Records, newRecord(dismissalTable, "", idName(id), nil))
+	for id, e := range s.dismissals {
+		if !pending[id] && len(c.Records) < maxPruned { // unless somebody has just repeated it
+			c.If, c.Records = append(c.If, e.record), append(c.Records, record{Key: e.Key})
 		}
 	}
 	if len(c.Records) == 0 {

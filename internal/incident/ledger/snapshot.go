@@ -34,7 +34,7 @@ type Snapshot struct {
 
 	mark       registry.CensusMark
 	rawCursor  string
-	dismissals map[uint64]dismissal
+	dismissals map[uint64]entry[dismissal]
 	history    []entry[*incident.Incident] // the latest end first
 	silences   []entry[wire.Silence]
 }
@@ -66,7 +66,7 @@ func (s *Snapshot) HasDismissals() bool { return len(s.dismissals) > 0 }
 // DismissalOf returns the dismissal that ends one of Records, if there is one.
 func (s *Snapshot) DismissalOf(in *incident.Incident) (wire.Dismissal, bool) {
 	d, ok := s.dismissals[in.ID]
-	return d.Dismissal, ok && in.Memo.Count <= d.Failures
+	return d.value.Dismissal, ok && in.Memo.Count <= d.value.Failures
 }
 
 // arrange fills Open and Ended.
@@ -199,10 +199,10 @@ func (d *Reader) update(s Snapshot) *Snapshot {
 		s.history = d.history.entries
 	}
 	if d.dismissals.decode(byKey) {
-		s.dismissals = map[uint64]dismissal{}
+		s.dismissals = map[uint64]entry[dismissal]{}
 		for _, e := range d.dismissals.entries {
 			id, _ := strconv.ParseUint(e.Name, 10, 64) // Dismiss has written it
-			s.dismissals[id] = e.value
+			s.dismissals[id] = e
 		}
 	}
 	if d.open.changed || d.history.changed || d.dismissals.changed {
