@@ -249,18 +249,11 @@ func (e *Engine) end(s *subject, outcome string) {
 	}
 	in.Outcome, in.EndedAt, in.Ended, in.Memo.FailedAt = outcome, e.wall(e.now), e.step(), e.now
 	if outcome == wire.OutcomeRecovered { // the outage was over when the evidence began
-		in.EndedAt = max(in.Since, min(in.EndedAt, e.wall(since)), lastFailure(in))
+		in.EndedAt = max(min(in.EndedAt, e.wall(since)), in.LastFailure())
 	} else {
 		in.Memo.Had = 0
 	}
 	s.previous, e.changed[in.ID] = in.Memo, in
-}
-
-func lastFailure(in *Incident) (at wire.Time) {
-	for i := range in.Failures {
-		at = max(at, in.Failures[i].At)
-	}
-	return at
 }
 
 // forgetIfIdle deletes a subject about which nothing needs to be remembered.

@@ -100,6 +100,15 @@ func (in *Incident) IsFlapping() bool { return in.Memo.Rounds >= flapRounds }
 // IsDown reports whether the subject has no healthy instance.
 func (in *Incident) IsDown() bool { return in.Healthy == 0 && in.Cause != wire.IncidentOverflow }
 
+// LastFailure returns the time of the latest listed failure, or else Since.
+func (in *Incident) LastFailure() wire.Time {
+	at := in.Since
+	for i := range in.Failures {
+		at = max(at, in.Failures[i].At)
+	}
+	return at
+}
+
 // Clone returns a copy that shares only what never changes.
 func (in *Incident) Clone() *Incident {
 	c := *in
@@ -120,8 +129,8 @@ func (in *Incident) Wire() wire.Incident {
 	return w
 }
 
-// gravity orders the kinds of subjects: the failure of an earlier one can explain that of a later one.
-var gravity = []string{
+// Kinds has the kinds of subjects by gravity: the failure of an earlier one can explain that of a later one.
+var Kinds = [...]string{
 	wire.SubjectNamespace, wire.SubjectNode, wire.SubjectMachine, wire.SubjectService, wire.SubjectLock, wire.SubjectJob, wire.SubjectInstance,
 }
 
@@ -129,12 +138,12 @@ var gravity = []string{
 // before degraded ones, then by kind, and then the newest first.
 func CompareGravity(a, b *Incident) int {
 	rank := func(in *Incident) int {
-		r := slices.Index(gravity, in.Subject.Kind)
+		r := slices.Index(Kinds[:], in.Subject.Kind)
 		if in.Healthy > 0 {
-			r += len(gravity)
+			r += len(Kinds)
 		}
 		if in.Silenced {
-			r += 2 * len(gravity)
+			r += 2 * len(Kinds)
 		}
 		return r
 	}

@@ -13,10 +13,6 @@ import (
 
 var incidentsOpen = describe("incidents_open", "Open incidents of all namespaces, by the kind of their subject. One of the kind namespace says that a limit of open incidents is reached.", "kind", "silenced")
 
-var subjectKinds = [...]string{
-	wire.SubjectService, wire.SubjectInstance, wire.SubjectJob, wire.SubjectMachine, wire.SubjectLock, wire.SubjectNode, wire.SubjectNamespace,
-}
-
 // Incidents returns the current incidents, and is a collector that counts the open ones. It must not
 // be called under the replica's lock.
 type Incidents func() *ledger.Snapshot
@@ -26,9 +22,9 @@ func (Incidents) Describe(ch chan<- *prometheus.Desc) { send(ch, incidentsOpen) 
 
 // Collect implements prometheus.Collector.
 func (read Incidents) Collect(ch chan<- prometheus.Metric) {
-	var loud, silenced [len(subjectKinds)]int
+	var loud, silenced [len(incident.Kinds)]int
 	for _, in := range read().Open {
-		switch i := slices.Index(subjectKinds[:], in.Subject.Kind); {
+		switch i := slices.Index(incident.Kinds[:], in.Subject.Kind); {
 		case i < 0: // from a newer leader
 		case in.Silenced:
 			silenced[i]++
@@ -36,7 +32,7 @@ func (read Incidents) Collect(ch chan<- prometheus.Metric) {
 			loud[i]++
 		}
 	}
-	for i, kind := range subjectKinds {
+	for i, kind := range incident.Kinds {
 		ch <- gauge(incidentsOpen, loud[i], kind, strconv.FormatBool(false))
 		ch <- gauge(incidentsOpen, silenced[i], kind, strconv.FormatBool(true))
 	}

@@ -184,19 +184,11 @@ func (v *evaluation) passTime() {
 			continue
 		}
 		// A weekly job cannot be back before its next run.
-		age := time.Since(lastFailure(in).Time()) - time.Duration(in.Memo.PeriodMS)*time.Millisecond
+		age := time.Since(in.LastFailure().Time()) - time.Duration(in.Memo.PeriodMS)*time.Millisecond
 		if age >= after && !slices.ContainsFunc(in.Failures, func(f incident.Failure) bool { return v.leases[f.ID].State == incident.Critical }) {
 			v.end(in, notify.OutcomeForgotten)
 		}
 	}
-}
-
-func lastFailure(in *incident.Incident) wire.Time {
-	at := in.Since
-	for i := range in.Failures {
-		at = max(at, in.Failures[i].At)
-	}
-	return at
 }
 
 func (v *evaluation) end(in *incident.Incident, outcome string) {
@@ -216,7 +208,7 @@ func (v *evaluation) followPeople(ended []wire.Incident) {
 	}
 	for i := range ended {
 		switch w, in := &ended[i], bySubject[ended[i].Subject]; {
-		case in == nil || w.EndedAt < lastFailure(in):
+		case in == nil || w.EndedAt < in.LastFailure():
 		case w.Dismissal != nil:
 			v.engine.Dismiss(in, *w.Dismissal)
 		case w.Outcome == wire.OutcomeWithdrawn && in.Cause == wire.IncidentMissing && !in.Declared:

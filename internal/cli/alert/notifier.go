@@ -84,9 +84,9 @@ func (n *Notifier) Run(ctx context.Context, saved State) error {
 	}
 	r.evaluation = newEvaluation(&n.Rules, n.Receiver.NS, saved.Revision, memory, migrated)
 	r.sender = notify.NewSender(&n.Receiver, memory.Told, n.logf)
-	since := time.Now().Add(-maxSkew)
+	since := wire.Time(time.Now().Add(-maxSkew).UnixMilli())
 	for _, in := range r.input.Open {
-		since = time.UnixMilli(min(since.UnixMilli(), int64(lastFailure(in))))
+		since = min(since, in.LastFailure())
 	}
 
 	var workers sync.WaitGroup
@@ -95,7 +95,7 @@ func (n *Notifier) Run(ctx context.Context, saved State) error {
 	defer cancel()
 	updates, probes := make(chan update), make(chan probe)
 	workers.Go(func() { follower{n, updates}.run(ctx, saved.Revision, saved.Memory == nil) })
-	workers.Go(func() { n.probeCluster(ctx, wire.Time(since.UnixMilli()), probes) })
+	workers.Go(func() { n.probeCluster(ctx, since, probes) })
 
 	tick := time.NewTimer(tickEvery)
 	defer tick.Stop()

@@ -100,7 +100,8 @@ func (f *follower) catchUp() error {
 			return errLost
 		}
 		f.engine.Advance(f.engine.Now(), wire.Time(f.engine.Now()+offset), stepSize) // the wall clock may have stepped
-		f.declare(f.declared(), wire.Time(now+offset), f.stateOf) // after the events, so that it has every silence that came before them
+		// Read after the events, so that it has every silence that came before them.
+		f.declare(f.declared(), wire.Time(now+offset), f.stateOf)
 		var p Past
 		for _, e := range f.batch {
 			if err := f.feed(p.readEvent(e)); err != nil {

@@ -130,12 +130,10 @@ func (l *Leader) evaluate(ctx context.Context) error {
 		return err
 	}
 	l.watchVoters()
-	if f.applied.HasDismissals() {
-		for _, in := range f.applied.Records {
-			if d, ok := f.applied.DismissalOf(in); ok && f.engine.Dismiss(in, d) {
-				if err := f.advance(f.engine.Now(), f.wall); err != nil {
-					return err
-				}
+	for _, in := range f.applied.Records {
+		if d, ok := f.applied.DismissalOf(in); ok && f.engine.Dismiss(in, d) {
+			if err := f.advance(f.engine.Now(), f.wall); err != nil {
+				return err
 			}
 		}
 	}

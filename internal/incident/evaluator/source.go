@@ -31,7 +31,7 @@ func NewSource(view ledger.View, retention time.Duration) *Source {
 func (s *Source) Stored() *ledger.Snapshot { return s.records.Read() }
 
 // Snapshot returns the replicated records. Until there are any, it evaluates the node's own replica
-// by the same rules, which the first time costs as much as an overview.
+// by the same rules, which the first time costs as much as an overview. That result has only incidents.
 func (s *Source) Snapshot() *ledger.Snapshot {
 	stored := s.records.Read()
 	s.mu.Lock()
@@ -75,12 +75,7 @@ func (l *local) update(retention time.Duration) *ledger.Snapshot {
 		_ = l.catchUp()
 	}
 	_ = l.flush()
-	declared := l.declared()
-	if s := l.arrange(retention); !sameSlice(s.Expectations, declared.Expectations) || !sameSlice(s.Silences, declared.Silences) {
-		l.snapshot = new(*s)
-		l.snapshot.Expectations, l.snapshot.Silences = declared.Expectations, declared.Silences
-	}
-	return l.snapshot
+	return l.arrange(retention)
 }
 
 // arrange returns a snapshot of the records, and forgets those that it has no place for.

@@ -60,9 +60,6 @@ func NewSnapshot(records []*incident.Incident, retention time.Duration, now wire
 // it, and takes steps and ids back.
 func (s *Snapshot) Continues(earlier *Snapshot) bool { return s.mark.SameReplica(earlier.mark) }
 
-// HasDismissals reports whether DismissalOf may find one.
-func (s *Snapshot) HasDismissals() bool { return len(s.dismissals) > 0 }
-
 // DismissalOf returns the dismissal that ends one of Records, if there is one.
 func (s *Snapshot) DismissalOf(in *incident.Incident) (wire.Dismissal, bool) {
 	d, ok := s.dismissals[in.ID]
