@@ -18,7 +18,7 @@ var foreignNames = []string{
 	"VerifyLeader",              // hashicorp/raft
 	"providersThrottleDuration", // Traefik
 	"Ki", "KiB", "Web",          // values in examples
-	"--nodes",                         // docs/examples/chat
+	"--nodes",                                         // docs/examples/chat
 	"tlsSecret", "notifySecret", "podMonitor.enabled", // the Helm chart
 	"extraEnv", "extraVolumes", "extraVolumeMounts", "initContainers", "serviceAccount", "automountToken", "nodeSelector", "spread.keepApart",
 }
