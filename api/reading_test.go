@@ -87,7 +87,7 @@ func TestNothingIsReadBeforeTheNodeHasCaughtUp(t *testing.T) {
 	n, c := newServer(t)
 	c.register("a", "")
 	n.becomes(api.Status{Leader: "n2", NeverCaughtUp: true})
-	path := strings.NewReplacer("{id}", "a", "{msg}", "018f0000-0000-7000-8000-000000000001")
+	path := strings.NewReplacer("incidents/{id}", "incidents/1", "{id}", "a", "{msg}", "018f0000-0000-7000-8000-000000000001")
 	for _, route := range api.Routes() {
 		if route.Kind != api.Read {
 			continue

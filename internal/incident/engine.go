@@ -19,6 +19,7 @@ const (
 )
 
 // ReservedOpen is how many incidents a namespace may open even when others have used up Config.MaxOpen.
+// All such incidents together are at most as many again.
 const ReservedOpen = 20
 
 // Config has the settings of an Engine. Zero means the default, except for Grace.

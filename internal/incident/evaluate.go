@@ -229,7 +229,7 @@ func (e *Engine) countOpen(in *Incident, delta int) {
 
 // hasCapacity reports whether an undeclared subject may open an incident.
 func (e *Engine) hasCapacity(ns string) bool {
-	return e.open[ns] < e.cfg.MaxOpenPer && (e.allOpen < e.cfg.MaxOpen || e.open[ns] < ReservedOpen)
+	return e.open[ns] < e.cfg.MaxOpenPer && (e.allOpen < e.cfg.MaxOpen || e.open[ns] < ReservedOpen && e.allOpen < 2*e.cfg.MaxOpen)
 }
 
 // drop removes the record of a subject without a trace.

@@ -276,9 +276,17 @@ func (e *Engine) countUnlisted(s *subject, f *Failure) {
 
 // overflow counts a failure for which no incident can be opened, and lists the latest ones.
 func (e *Engine) overflow(ns string, f Failure) {
+	foreign := e.open[ns] == 0 && e.allOpen >= 2*e.cfg.MaxOpen // there is no space even for this record
+	if foreign {
+		ns = wire.DefaultNS
+	}
 	s := e.subject(key{ns, wire.SubjectNamespace, ns})
 	if s.incident == nil {
 		e.begin(s, wire.IncidentOverflow)
+	}
+	if e.touch(s); foreign {
+		e.countUnlisted(s, &Failure{isNews: true})
+		return
 	}
 	if _, ok := s.listed[f.ID]; !ok && len(s.incident.Failures) >= DefaultMaxListed {
 		e.unlist(s, 0)
@@ -286,7 +294,6 @@ func (e *Engine) overflow(ns string, f Failure) {
 	}
 	f.isNews = true
 	e.list(s, f)
-	e.touch(s)
 }
 
 func (e *Engine) unlist(s *subject, i int) {

@@ -93,6 +93,18 @@ func TestFullClusterStillServesEveryNamespace(t *testing.T) {
 	p.playAll("fail pg-1; 1m; up pg-1; 1m; ended: service pg recovered after 1m0s")
 }
 
+func TestManyNamespacesAreBounded(t *testing.T) {
+	e := incident.New(incident.Config{MaxOpen: 5})
+	e.Start(incident.Progress{})
+	for i := range 100 {
+		e.Apply(&incident.Change{NS: fmt.Sprint("run", i), ID: "app", Before: incident.Lease{State: incident.Healthy}, End: incident.Failed})
+	}
+	open := e.Take(0).Changed
+	if rest := open[len(open)-1]; len(open) != 11 || rest.NS != ns || rest.Unlisted != 90 || len(rest.Failures) != 0 || rest.Reported == 0 {
+		t.Errorf("%d incidents, and the last is %+v", len(open), rest)
+	}
+}
+
 func TestDismissalDoesNotCoverALaterFailure(t *testing.T) {
 	p := newPlayer(t, "up web-1 web-2; 1m; fail web-1; 1m")
 	p.play("dismiss") // and the leader gets no turn

@@ -17,6 +17,7 @@ const (
 	MaxHistoryBytes      = 32 << 20
 	MaxHistoryBytesPerNS = 8 << 20
 	// ReservedHistory is how many incidents a namespace keeps even when others have used up the history.
+	// All such incidents together take at most as much again.
 	ReservedHistory = 20
 )
 
@@ -38,8 +39,12 @@ func newHistoryLimit(retention time.Duration, now wire.Time) *historyLimit {
 
 func (h *historyLimit) exceeds(e entry[*incident.Incident]) bool {
 	ns, size := h.perNS[e.value.NS], len(e.Value)
+	share := 1
+	if ns.count < ReservedHistory {
+		share = 2
+	}
 	if e.value.EndedAt < h.oldest || ns.count >= MaxHistoryPerNS || ns.bytes+size > MaxHistoryBytesPerNS ||
-		ns.count >= ReservedHistory && (h.all.count >= MaxHistory || h.all.bytes+size > MaxHistoryBytes) {
+		h.all.count >= share*MaxHistory || h.all.bytes+size > share*MaxHistoryBytes {
 		return true
 	}
 	h.all, h.perNS[e.value.NS] = usage{h.all.count + 1, h.all.bytes + size}, usage{ns.count + 1, ns.bytes + size}
