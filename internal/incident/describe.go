@@ -96,7 +96,7 @@ func (in *Incident) describeTrouble() string {
 		return "is recovering"
 	case kind == wire.SubjectNode:
 		return "of the cluster is unreachable"
-	case latest.Cause == wire.IncidentMissing || latest.BackAt != 0: // it came back, and has left since
+	case latest.Cause == wire.IncidentMissing || latest.BackAt != 0 || in.Memo.WasWell: // it came back, and has left since
 		return "is missing"
 	case latest.Cause == wire.IncidentCritical:
 		return "failed its check"
@@ -123,7 +123,7 @@ func (in *Incident) describeOutcome() string {
 	case kind == wire.SubjectService:
 		return "has recovered with " + words.Count(in.Healthy, "healthy instance")
 	case kind == wire.SubjectLock:
-		return "has a holder again"
+		return "has recovered with " + words.Count(in.Healthy, "contender")
 	}
 	return "is back"
 }

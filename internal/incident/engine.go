@@ -80,9 +80,10 @@ type subject struct {
 	isOverdue  bool      // a shortage at the first evaluation gets no grace
 	departed   []Failure // see followDeparture
 
-	incident *Incident
-	listed   map[string]int // by id: the index in incident.Failures
-	previous memo           // of its last incident, for flapping
+	incident         *Incident
+	listed           map[string]int // by id: the index in incident.Failures
+	previous         memo           // of its last incident, for flapping
+	previousFailures []Failure      // likewise
 
 	due         int64 // of its next timer; 0 for none
 	isDirty     bool
@@ -112,7 +113,7 @@ func (e *Engine) Restore(in *Incident) {
 	s := e.subject(keyOf(in.NS, in.Subject))
 	if !in.IsOpen() {
 		if in.Memo.FailedAt > s.previous.FailedAt {
-			s.previous = in.Memo
+			s.previous, s.previousFailures = in.Memo, in.Failures
 		}
 		return
 	}
@@ -253,6 +254,9 @@ func (e *Engine) Dismiss(in *Incident, d wire.Dismissal) bool {
 	if s.count() < s.minimum() && s.expected.CreatedAt <= d.At { // or else the broken expectation would open the next one
 		mute := e.begin(s, wire.IncidentMissing)
 		mute.Hidden, mute.Wanted, mute.Memo.Floor = true, s.minimum(), s.count()
+		if in.Subject.Kind == wire.SubjectJob { // its next missed run is a new failure
+			mute.Subject, mute.Service, mute.Memo.Floor, mute.Memo.PeriodMS = in.Subject, in.Service, 1, in.Memo.PeriodMS
+		}
 	}
 	e.touch(s)
 	return true

@@ -189,7 +189,7 @@ func (e *Engine) hasCriticalFailure(s *subject) bool {
 // forgetOldRounds ends a series of failures after a quiet time.
 func (e *Engine) forgetOldRounds(m *memo) {
 	if e.now-m.FailedAt > flapMemoryMS {
-		m.Rounds, m.Worst = 0, 0
+		m.Rounds, m.Worst, m.Lows = 0, 0, 0
 	}
 }
 
@@ -197,7 +197,7 @@ func (e *Engine) forgetOldRounds(m *memo) {
 func (e *Engine) begin(s *subject, cause string) *Incident {
 	e.progress.LastID++
 	in := &Incident{ID: e.progress.LastID, NS: s.ns, Subject: wire.Subject{Kind: s.kind, Name: s.name}, Cause: cause, Since: e.wall(e.now)}
-	in.Memo = memo{Began: e.now, FailedAt: s.previous.FailedAt, Rounds: s.previous.Rounds, Undeclared: s.expected == nil}
+	in.Memo = memo{Began: e.now, FailedAt: s.previous.FailedAt, Rounds: s.previous.Rounds, SeriesAt: s.previous.SeriesAt, Undeclared: s.expected == nil}
 	e.forgetOldRounds(&in.Memo)
 	if machine := machineOf(s.name); s.kind == wire.SubjectInstance && machine != "" {
 		in.Subject = wire.Subject{Kind: wire.SubjectMachine, Name: machine}
@@ -253,7 +253,7 @@ func (e *Engine) end(s *subject, outcome string) {
 	} else {
 		in.Memo.Had = 0
 	}
-	s.previous, e.changed[in.ID] = in.Memo, in
+	s.previous, s.previousFailures, e.changed[in.ID] = in.Memo, in.Failures, in
 }
 
 // forgetIfIdle deletes a subject about which nothing needs to be remembered.

@@ -213,15 +213,22 @@ func (e *Engine) fail(s *subject, f Failure, l Lease, d Details, had int, heardA
 	e.forgetOldRounds(m)
 	lacking := max(m.Had, s.minimum()) - s.healthy.now
 	worse := lacking > m.Worst
-	if (!worse || m.Count == 0) && !s.failsAgain(f, e.now) || m.Rounds == 0 {
+	repeats := s.continuesSeries(f.ID, l)
+	if m.Rounds == 0 {
+		m.Rounds, m.SeriesAt = 1, e.wall(heardAt)
+	} else if repeats && (!worse || m.Count == 0) && !s.failsAgain(f, e.now) {
 		m.Rounds++
 	}
-	f.isNews = worse || m.Rounds <= flapRounds || in.Reported == 0
+	f.isNews = worse || !repeats || m.Rounds <= flapRounds || in.Reported == 0
 	if f.Cause == wire.IncidentCrashLoop {
-		f.isNews, m.Rounds = f.isNews && !in.IsFlapping() || in.Reported == 0, max(m.Rounds, flapRounds)
+		f.isNews, m.Rounds = f.isNews && !in.IsFlapping() || !repeats || in.Reported == 0, max(m.Rounds, flapRounds)
 	}
 	m.Count, m.Worst, m.FailedAt, m.WasWell, m.Finished = m.Count+1, max(m.Worst, lacking), e.now, false, false
 	m.GhostsEnd = max(m.GhostsEnd, e.now+min(d.TTLMS, flapHoldMS)+settleMS)
+	e.list(s, f)
+	if i, ok := s.listed[f.ID]; ok {
+		f = in.Failures[i]
+	}
 	if f.isNews && !in.Hidden && (m.Count == 1 || s.count() < m.Floor) { // the news of the failure covers this low
 		m.Floor = s.count()
 	}
@@ -230,7 +237,14 @@ func (e *Engine) fail(s *subject, f Failure, l Lease, d Details, had int, heardA
 			in.Subject.Kind, m.PeriodMS = wire.SubjectJob, d.TTLMS
 		}
 	}
-	e.list(s, f)
+}
+
+// continuesSeries reports whether an instance has failed before, or has started since the series of
+// failures began, as in a crash loop with changing ids.
+func (s *subject) continuesSeries(id string, l Lease) bool {
+	_, listed := s.listed[id]
+	return listed || s.kind == wire.SubjectInstance || l.GrantedAt == 0 || l.GrantedAt >= s.incident.Memo.SeriesAt ||
+		slices.ContainsFunc(s.previousFailures[:min(len(s.previousFailures), maxSearched)], func(f Failure) bool { return f.ID == id })
 }
 
 // failsAgain reports whether a failed id has not been healthy for a moment since its last failure.
@@ -245,9 +259,10 @@ func (e *Engine) list(s *subject, f Failure) {
 	if i, ok := s.listed[f.ID]; ok {
 		old := &in.Failures[i]
 		if f.Count += old.Count; old.BackAt == 0 { // nobody has heard of a return
-			f.isNews = old.isNews || f.isNews && (old.Reported == 0 || f.Died && !old.Died)
+			f.isNews = old.isNews || f.isNews && (old.Reported == 0 || f.Died && !old.Died || f.WasCritical && !old.WasCritical)
 			f.WasCritical, f.Died, f.Reported, f.Silenced = f.WasCritical || old.WasCritical, f.Died || old.Died, old.Reported, old.Silenced
 		}
+		f.Untold = !f.isNews
 		*old, e.changed[in.ID] = f, in
 		return
 	}
@@ -260,6 +275,7 @@ func (e *Engine) list(s *subject, f Failure) {
 		}
 		e.unlist(s, i)
 	}
+	f.Untold = !f.isNews
 	s.listed[f.ID], in.Failures, e.changed[in.ID] = len(in.Failures), append(in.Failures, f), in
 	e.allListed++
 }

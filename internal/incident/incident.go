@@ -60,6 +60,9 @@ type Failure struct {
 	Reported Step `json:"reported,omitempty"` // 0 while it is silenced, or if flapping made it no news
 	Returned Step `json:"returned,omitempty"` // with BackAt, if it was reported
 	Silenced bool `json:"silenced,omitempty"`
+	// Untold says that flapping made its latest failure no news, and Overdue that the end of a silence made it news.
+	Untold  bool `json:"untold,omitempty"`
+	Overdue bool `json:"overdue,omitempty"`
 
 	HealthySince int64 `json:"healthy_since,omitempty"` // by the engine's clock; 0 while it is not healthy
 	isNews       bool  // until the next evaluation
@@ -80,8 +83,10 @@ type memo struct {
 	Floor    int   `json:"floor,omitempty"` // a count below it is a new low
 	LowSince int64 `json:"low_since,omitempty"`
 
-	Rounds int `json:"rounds,omitempty"` // failures in close succession that made nothing worse
-	Worst  int `json:"worst,omitempty"`  // the most instances that were lacking meanwhile
+	Rounds   int       `json:"rounds,omitempty"`    // failures in close succession that made nothing worse
+	SeriesAt wire.Time `json:"series_at,omitempty"` // of the first of them
+	Lows     int       `json:"lows,omitempty"`      // that were news although it flaps
+	Worst    int       `json:"worst,omitempty"`     // the most instances that were lacking meanwhile
 
 	WasWell    bool `json:"was_well,omitempty"`   // it had as many instances as it should since the latest failure
 	Finished   bool `json:"finished,omitempty"`   // and then the only one left cleanly

@@ -21,10 +21,11 @@ const (
 
 // Lease is what the rules need of every lease.
 type Lease struct {
-	State    State
-	Service  string
-	Pinged   bool
-	Contends bool // for a lock; see IsContender
+	State     State
+	Service   string
+	Pinged    bool
+	Contends  bool // for a lock; see IsContender
+	GrantedAt wire.Time
 }
 
 // End says how a lease ended.

@@ -60,9 +60,9 @@ func (e *Engine) awaitLow(s *subject) {
 	wait := e.graceMS(s)
 	switch {
 	case in.Hidden: // a job cannot fail again before its next run
-		wait = max(wait, int64(s.tolerance())*m.PeriodMS)
-	case in.IsFlapping():
-		wait = max(wait, flapHoldMS)
+		wait = max(wait, int64(max(s.tolerance(), 1))*m.PeriodMS)
+	case in.IsFlapping(): // twice as long each time, so that a slow crash loop falls quiet
+		wait = max(wait, min(wait<<min(m.Lows, 10), flapHoldMS))
 	}
 	if m.LowSince == 0 {
 		if m.LowSince = max(e.now, s.declaredAt); s.isOverdue {
@@ -78,6 +78,14 @@ func (e *Engine) awaitLow(s *subject) {
 		in.Since, m.Rounds, m.FailedAt = e.wall(m.LowSince), m.Rounds+1, e.now
 	}
 	m.Floor, m.LowSince, s.hasFallen = s.count(), 0, true
+	if in.IsFlapping() {
+		m.Lows++
+	}
+	for i := range in.Failures {
+		if f := &in.Failures[i]; f.Untold && f.HealthySince == 0 {
+			f.isNews, f.Untold = true, false
+		}
+	}
 	e.reveal(in)
 }
 

@@ -92,7 +92,7 @@ func (e *Engine) report(s *subject) {
 		silent := wholly || e.isSilent(s, e.silences.ofFailure(in.NS, f))
 		stillWrong := wrong && f.HealthySince == 0 || s.critical[f.ID] != nil
 		if !silent && (f.isNews || f.Silenced && stillWrong) {
-			f.Reported, news = e.step(), true
+			f.Reported, f.Overdue, news = e.step(), !f.isNews, true
 		}
 		if f.isNews = false; silent != f.Silenced {
 			f.Silenced, e.changed[in.ID] = silent, in

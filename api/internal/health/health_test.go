@@ -77,6 +77,7 @@ func TestStatusesWithinTheHour(t *testing.T) {
 		{name: "a replacement has yet to last", script: "up a b; 1h; fail a; 5s; up c; 5s", want: "web degraded 2"},
 		{name: "a death is dismissed", script: "up a b; 1h; fail a; dismiss all; 1s", want: "web ok 1"},
 		{name: "the last death is dismissed", script: "up a; 1h; fail a; dismiss all; 1s", want: "web stopped 0"},
+		{name: "a dismissal follows a recovery", script: "up a b; 1h; fail a; 5s; up a; 1m; fail a; dismiss all; 1s", want: "web ok 1"},
 		{name: "a dead job is dismissed", script: "ping cron/a; 1h; fail a; dismiss all; 16m", want: ""},
 		{name: "a critical check is dismissed", script: "up a b; 1h; critical a; dismiss all; 1s", want: "web ok 1"},
 		{name: "an expected service never had a lease", script: "expect service/api; 1m", want: "api down 0-2"},

@@ -131,6 +131,8 @@ func (s *service) noteEnd(in *incident.Incident, at int64) {
 		for i := range in.Failures {
 			s.recent = remember(s.recent, in.Failures[i].ID)
 		}
+	} else if s.troubleAt <= at {
+		s.troubleAt = 0 // an earlier recovery is not the last word
 	}
 }
 

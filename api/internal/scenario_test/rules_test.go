@@ -61,7 +61,17 @@ func TestRules(t *testing.T) {
 		"a flapping service that stays down is told again": `
 			up web-1; 1m; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s
 			news: web-1 died, web-1 back, service web recovered, web-1 died, web-1 back, service web recovered, web-1 died
-			fail web-1; 9m; news:; 2m; news: service web died`,
+			fail web-1; 29s; news:; 2s; news: web-1 died
+			up web-1; 5s; fail web-1; 59s; news:; 2s; news: web-1 died`,
+		"the first death of another instance is always told": `
+			up web-1 web-2; 1m; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s
+			news: web-1 died, web-1 back, service web recovered, web-1 died, web-1 back, service web recovered, web-1 died
+			fail web-2; 1s; news: web-2 died`,
+		"single deaths of different instances are no flapping": `
+			up web-1 web-2 web-3; 1m; fail web-1; 5s; up web-1; 5s; fail web-2; 5s; up web-2; 5s; fail web-3; 5s; up web-3; 5s; open:`,
+		"a return with a critical check is told": `up pg-1; 1m; fail pg-1; 1m; news: pg-1 died; starting pg-1; 31s; news: pg-1 critical`,
+		"a dismissed job that is expected is told at its next missed run": `
+			ping backup; expect instance backup; 61m; dismiss; 59m; open:; 2m; open: job backup missing 0/1`,
 		"a rollback beside a critical instance is no end": `up web-1; 1m; critical web-1; 1m; up web-2; 5s; leave web-2; 1h; open: service web critical 0/1`,
 		"a restart that dies before its check passes":     `up web-1 web-2 web-3; 1m; starting web-1; 5s; kill web-1; 1h; open: service web died 2/3`,
 		"an instance is replaced before its machine expires": `

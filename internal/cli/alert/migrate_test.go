@@ -70,7 +70,7 @@ func TestReleasedAlertsAreNotToldAgainAndStillEnd(t *testing.T) {
 		w.put(wire.Lease{ID: "backup", Service: "cron", Pinged: true})
 		w.put(wire.Lease{ID: "lone"})
 		w.put(wire.Lease{ID: "job:b-abcdefg234"})
-		w.expect(time.Minute, "2 instances of 2 services are back", "job has a holder again")
+		w.expect(time.Minute, "2 instances of 2 services are back", "job is held")
 	})
 }
 

@@ -40,7 +40,7 @@ const ownerSeparator = "/"
 // leaseOf returns a lease as the engine is to see it. The leases of tickets form a service of their
 // own for each owner, so that visitors stand in for no instance.
 func (r *Rules) leaseOf(l *wire.Lease) incident.Lease {
-	seen := incident.Lease{State: incident.Idle, Service: l.Service, Pinged: l.Pinged}
+	seen := incident.Lease{State: incident.Idle, Service: l.Service, Pinged: l.Pinged, GrantedAt: l.GrantedAt}
 	switch byTicket := ticketid.Matches(l.ID, l.Owner); {
 	case l.Owner != "" && !r.Owned && (byTicket || r.Minimums[l.Service] == 0):
 		return incident.Lease{}

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"os/user"
+	"slices"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -48,7 +49,8 @@ func newDismissCmd() *cobra.Command {
 	cmd := c.Bind(&cobra.Command{
 		Use:   "dismiss [ID...]",
 		Short: "End incidents whose subjects will not recover",
-		Long: `End open incidents, for example when a machine is gone for good. A new failure opens a new incident. A broken
+		Long: `End open incidents, for example when a machine is gone for good; the instances that died with it are dismissed too.
+A new failure opens a new incident. A broken
 expectation opens none unless it gets worse, or breaks again; rollcall expect --delete removes it. With --all, the command asks for confirmation.`,
 		Example:           "  rollcall incidents dismiss 12 13 --reason 'scaled down'\n  rollcall incidents dismiss --all --service web --yes",
 		Args:              cobra.ArbitraryArgs,
@@ -76,7 +78,8 @@ func (c *dismissCommand) run(cmd *cobra.Command, r *command.Client, ids []string
 	if len(ids) == 0 && !c.WantsJSON() {
 		return c.Printf(cmd.OutOrStdout(), nil, "There is no open incident to dismiss.\n")
 	}
-	for _, id := range ids {
+	for i := 0; i < len(ids); i++ {
+		id := ids[i]
 		in, body, err := command.RequestJSON[wire.Incident](cmd.Context(), r, command.Request{
 			Method: http.MethodPost, Path: wire.PathIncidents + "/" + id + "/dismiss", Body: wire.NewDismissal{Reason: c.reason, Author: c.author},
 		})
@@ -86,8 +89,29 @@ func (c *dismissCommand) run(cmd *cobra.Command, r *command.Client, ids []string
 		if err := c.Printf(cmd.OutOrStdout(), body, "Incident %d has ended: %s.\n", in.ID, render.Printable(in.Summary)); err != nil {
 			return err
 		}
+		if in.Subject.Kind == wire.SubjectMachine && in.Outcome == wire.OutcomeDismissed && !c.all {
+			if ids, err = appendDependents(cmd, r, ids, in.Subject.Name); err != nil {
+				return err
+			}
+		}
 	}
 	return nil
+}
+
+// appendDependents appends the open incidents that lack only instances which died with a machine.
+func appendDependents(cmd *cobra.Command, r *command.Client, ids []string, machine string) ([]string, error) {
+	list, err := fetchIncidents(cmd.Context(), r, url.Values{"consistency": {"leader"}}, 0, io.Discard)
+	if err != nil {
+		return nil, err
+	}
+	for _, in := range list.Incidents {
+		lacking := slices.DeleteFunc(in.Failures, func(f wire.Failure) bool { return f.BackAt != 0 })
+		other := slices.ContainsFunc(lacking, func(f wire.Failure) bool { return !f.WithMachine || f.Machine != machine })
+		if id := strconv.FormatUint(in.ID, 10); len(lacking) > 0 && !other && in.Unlisted == 0 && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	return ids, nil
 }
 
 // confirmAll returns the IDs of the open incidents, once the user has agreed. Those that open

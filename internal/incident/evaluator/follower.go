@@ -5,6 +5,7 @@ package evaluator
 import (
 	"cmp"
 	"errors"
+	"runtime"
 	"slices"
 	"time"
 
@@ -153,12 +154,14 @@ func (f *follower) feed(p *Past) error {
 			f.engine.Apply(&c)
 		}
 	}
-	f.revision = max(f.revision, p.Revision)
+	if f.revision = max(f.revision, p.Revision); p.Revision%64 == 0 {
+		runtime.Gosched() // renewals go first
+	}
 	return nil
 }
 
 func leaseOf(o *registry.Outline) incident.Lease {
-	l := incident.Lease{State: incident.Idle, Service: o.Service, Pinged: o.Pinged, Contends: o.Contends}
+	l := incident.Lease{State: incident.Idle, Service: o.Service, Pinged: o.Pinged, Contends: o.Contends, GrantedAt: wire.Time(o.GrantedAt)}
 	switch {
 	case o.State == 0 || o.Owned:
 		return incident.Lease{}

@@ -3,6 +3,7 @@ package ledger
 import (
 	"cmp"
 	"encoding/json"
+	"runtime"
 	"slices"
 	"strconv"
 	"sync"
@@ -122,6 +123,7 @@ func (t *table[T]) decode(compare func(a, b entry[T]) int) bool {
 			entries = append(entries, *e)
 		} else if e := (entry[T]{record: r}); r.Value != "null" && json.Unmarshal([]byte(r.Value), &e.value) == nil {
 			entries = append(entries, e)
+			runtime.Gosched() // renewals go first
 		}
 	}
 	slices.SortFunc(entries, compare)

@@ -91,7 +91,7 @@ var phrases = map[topic]struct{ one, many, noun string }{
 	topicSighted:    {one: "the cluster is back"},
 	topicMinimum:    {one: "is back at its minimum", many: "are back at their minimum"},
 	topicRecovered:  {one: "has recovered", many: "have recovered"},
-	topicHeld:       {"has a holder again", "have a holder again", "locks"},
+	topicHeld:       {"is held", "are held", "locks"},
 	topicBack:       {one: "is back", many: "are back"},
 	topicFinished:   {one: "has finished", many: "have finished"},
 	topicRetired:    {one: "was retired", many: "were retired"},

@@ -84,6 +84,8 @@ func (s *State) badNews(in *incident.Incident) (items []*item) {
 		it := &item{topic: cmp.Or(failureTopics[f.Cause], topicFailing), place: place{in.NS, f.Service, f.ID}, text: describeFailure(in, f), parent: parentOf(f)}
 		if isGroup(in) && in.Ended == 0 && in.Healthy < in.Wanted && in.Wanted > 1 {
 			it.context = whole.text
+		} else if in.Subject.Kind == wire.SubjectLock && in.Ended == 0 {
+			it.context = describeLock(in)
 		}
 		items = append(items, it)
 	}
@@ -176,10 +178,21 @@ func describeFailure(in *incident.Incident, f *incident.Failure) string {
 	if f.Cause == wire.IncidentDied && f.Count > 1 && !f.WasCritical {
 		text += fmt.Sprintf(" (%d deaths in this incident)", f.Count)
 	}
-	if in.IsFlapping() && in.Ended == 0 && in.Subject.Kind != wire.SubjectJob {
+	if f.Overdue {
+		text = "Still wrong after its silence: " + text
+	}
+	if in.IsFlapping() && in.Ended == 0 {
 		text += "; it is flapping, so it counts as back when it has been stable for " + words.Duration(incident.FlapHold)
 	}
 	return text
+}
+
+// describeLock says what a failed contender has left behind.
+func describeLock(in *incident.Incident) string {
+	if in.Healthy == 0 {
+		return in.Summary()
+	}
+	return fmt.Sprintf("%s is held by another contender; it has %d left", in.Title(), in.Healthy)
 }
 
 // describeSubject says what is wrong with a subject, or what was.
