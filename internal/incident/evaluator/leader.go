@@ -91,12 +91,14 @@ func (l *Leader) Run(ctx context.Context) {
 
 // Tick evaluates what has happened since the last call.
 func (l *Leader) Tick(ctx context.Context) {
-	var rules uint32
-	l.cfg.Source.view(func(r *registry.Replica, _ time.Duration) { rules = r.Rules() })
 	if term := l.cfg.Term(); term != l.term || l.follower != nil && l.cfg.Source.records.Read().Cursor != l.stored.Cursor {
 		l.term, l.follower = term, nil
 	}
-	if l.term == 0 || rules < registry.IncidentRules {
+	var rules uint32
+	if l.term != 0 {
+		l.cfg.Source.view(func(r *registry.Replica, _ time.Duration) { rules = r.Rules() })
+	}
+	if rules < registry.IncidentRules {
 		return
 	}
 	began := time.Now()

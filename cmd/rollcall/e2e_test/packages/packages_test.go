@@ -268,6 +268,7 @@ func (m *machine) cycleRPM(t *testing.T) {
 // has to find its own address, and its cluster consists of itself.
 func (m *machine) uncommentSettings(t *testing.T) {
 	m.run(t, `dpkg --install /rollcall.deb; sed -i -E 's/^#([a-z-]+:)/\1/' `+config+`
+		echo http://127.0.0.1:9/hook >/etc/rollcall/slack.url
 		runuser -u rollcall -- rollcall server --config `+config+` --check-config
 		sed -i -E '/^(advertise|join|bootstrap-expect|node-id):/d; s/^(backup-interval:).*/\1 1s/' `+config+`
 		ip link add eth0 type veth; ip address add 10.0.0.2/24 dev eth0; ip link set eth0 up
