@@ -14,7 +14,7 @@ import { startUglyNode } from './ugly.js';
 const CROWD = 300_000;
 const FIRST_VISITS = 5;
 const MOST_FIRST_MS = 1000;
-const MOST_FIRST_BYTES = 550_000;
+const MOST_FIRST_BYTES = 500_000;
 const LEASES = 5000;
 const TABS = 20;
 const SILENT = 500;
