@@ -44,7 +44,7 @@ clientsdk: api/wire clientsdk/internal/callback
 clientsdk/js:
 clientsdk/outbox: clientsdk api/wire raftstore/pages clientsdk/internal/callback
 internal/catalog: api/wire registry
-internal/incident: api/wire internal/catalog
+internal/incident: api/wire registry internal/catalog
 internal/webhook:
 internal/incident/notify: api/wire internal/catalog internal/incident internal/webhook
 internal/incident/ledger: api/wire registry internal/incident

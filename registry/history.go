@@ -11,8 +11,7 @@ import (
 // event returns a kept event.
 func (g *eventLog) event(index int) Event {
 	e := g.at(index)
-	ev, _ := e.record.decode(e.revision) // it cannot fail: the record was encoded here, or checked by the load
-	return ev
+	return KeptEvent{e.record, e.revision}.Event()
 }
 
 // EventsAfter returns the kept events after a revision (0: since the cluster began),

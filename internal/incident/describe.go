@@ -52,7 +52,7 @@ func describeEnd(c *Change, at wire.Time) string {
 	return fmt.Sprintf("%s expired at %s, after %s without a heartbeat", who, when, words.Milliseconds(d.SilentMS))
 }
 
-func describeCritical(id string, a *ailment) string {
+func describeCritical(id string, a *criticalCheck) string {
 	return withQuote(describeInstance(id, a.lease.Service, &a.details)+" has a critical check", a.details.Quote)
 }
 

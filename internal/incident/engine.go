@@ -62,7 +62,7 @@ type Engine struct {
 	allOpen   int
 	allListed int                  // failures
 	changed   map[uint64]*Incident // since the last Take; nil for a hidden record that was dropped
-	// postponed has subjects of whose records only counts have changed. They wait for a step with free
+	// postponed has the subjects whose records have changed only in their counts. They wait for a step with free
 	// space, so that a mass death does not write a record for each instance.
 	postponed []*subject
 }
@@ -73,7 +73,7 @@ type subject struct {
 	healthy      headcount
 	others       int // healthy machines and jobs that have this service
 	othersRoseAt int64
-	critical     map[string]*ailment // by id: the critical instances whose failures are charged to this subject
+	critical     map[string]*criticalCheck // by id: the critical instances whose failures are charged to this subject
 
 	expected   *wire.Expectation
 	declaredAt int64
@@ -92,8 +92,8 @@ type subject struct {
 	hasFallen   bool // likewise, a new low
 }
 
-// ailment is a critical check.
-type ailment struct {
+// criticalCheck is an instance whose check is critical.
+type criticalCheck struct {
 	due     int64 // when it counts as a failure
 	had     int   // the healthy members before a takeover made it critical
 	lease   Lease
@@ -120,7 +120,7 @@ func (e *Engine) Restore(in *Incident) {
 	e.attach(s, in.Clone())
 }
 
-// Start ends the replay of the past. What happens from now on is judged.
+// Start ends the replay of the past. The engine opens and ends incidents from then on.
 func (e *Engine) Start(p Progress) {
 	e.progress, e.started = p, true
 	for _, s := range e.sortedSubjects(func(*subject) bool { return true }) {
@@ -251,7 +251,7 @@ func (e *Engine) Dismiss(in *Incident, d wire.Dismissal) bool {
 	}
 	s.incident.Dismissal = &d
 	e.end(s, wire.OutcomeDismissed)
-	if s.count() < s.minimum() && s.expected.CreatedAt <= d.At { // or else the broken expectation would open the next one
+	if s.count() < s.minimum() && s.expected.CreatedAt <= d.At { // a hidden record keeps the shortage from opening the next incident
 		mute := e.begin(s, wire.IncidentMissing)
 		mute.Hidden, mute.Wanted, mute.Memo.Floor = true, s.minimum(), s.count()
 		if in.Subject.Kind == wire.SubjectJob { // its next missed run is a new failure

@@ -141,9 +141,9 @@ func (e *Engine) followCheck(s *subject, c *Change, before, after Lease, charges
 		return // another subject has it
 	}
 	if s.critical == nil {
-		s.critical = map[string]*ailment{}
+		s.critical = map[string]*criticalCheck{}
 	}
-	id, a := strings.Clone(c.ID), &ailment{due: e.now + e.graceMS(s), lease: after, details: c.Details}
+	id, a := strings.Clone(c.ID), &criticalCheck{due: e.now + e.graceMS(s), lease: after, details: c.Details}
 	if before.State == Healthy {
 		a.had = s.healthy.now + 1
 	}
@@ -160,7 +160,7 @@ func (e *Engine) followCheck(s *subject, c *Change, before, after Lease, charges
 }
 
 // failCritical ends the grace of an instance that has not been healthy.
-func (e *Engine) failCritical(s *subject, id string, a *ailment) {
+func (e *Engine) failCritical(s *subject, id string, a *criticalCheck) {
 	e.fail(s, e.newCritical(id, a), a.lease, a.details, max(a.had, s.healthy.now), e.now)
 	e.touch(s)
 }
@@ -338,7 +338,7 @@ func (e *Engine) newFailure(c *Change, cause string) Failure {
 	return f
 }
 
-func (e *Engine) newCritical(id string, a *ailment) Failure {
+func (e *Engine) newCritical(id string, a *criticalCheck) Failure {
 	f := e.failureOf(id, wire.IncidentCritical, a.lease, &a.details)
 	f.Text, f.WasCritical = describeCritical(id, a), true
 	return f

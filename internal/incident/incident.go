@@ -60,7 +60,8 @@ type Failure struct {
 	Reported Step `json:"reported,omitempty"` // 0 while it is silenced, or if flapping made it no news
 	Returned Step `json:"returned,omitempty"` // with BackAt, if it was reported
 	Silenced bool `json:"silenced,omitempty"`
-	// Untold says that flapping made its latest failure no news, and Overdue that the end of a silence made it news.
+	// Untold says that the latest failure was not reported because the subject is flapping. Overdue says that
+	// it was reported because its silence ended.
 	Untold  bool `json:"untold,omitempty"`
 	Overdue bool `json:"overdue,omitempty"`
 
@@ -68,7 +69,10 @@ type Failure struct {
 	isNews       bool  // until the next evaluation
 }
 
-// memo is what only the rules need. Its times are those of the engine's clock.
+// memo has the fields that only the rules need. Its times are those of the engine's clock, except SeriesAt.
+//
+// A ghost is an instance that has died, but whose lease has not expired yet. A new low is a count of
+// healthy instances below every count that the receivers know of.
 type memo struct {
 	Began int64 `json:"began"`
 	Count int   `json:"count,omitempty"` // of the failures
@@ -80,18 +84,18 @@ type memo struct {
 	GhostsEnd int64 `json:"ghosts_end,omitempty"` // until then, instances that died with the failed ones may still count as healthy
 	PeriodMS  int64 `json:"period_ms,omitempty"`  // the TTL of a job
 
-	Floor    int   `json:"floor,omitempty"` // a count below it is a new low
-	LowSince int64 `json:"low_since,omitempty"`
+	Floor    int   `json:"floor,omitempty"`     // a count below Floor is a new low
+	LowSince int64 `json:"low_since,omitempty"` // when the count fell below Floor; 0 if it has not
 
-	Rounds   int       `json:"rounds,omitempty"`    // failures in close succession that made nothing worse
-	SeriesAt wire.Time `json:"series_at,omitempty"` // of the first of them
-	Lows     int       `json:"lows,omitempty"`      // that were news although it flaps
-	Worst    int       `json:"worst,omitempty"`     // the most instances that were lacking meanwhile
+	Rounds   int       `json:"rounds,omitempty"`    // the length of the current series of failures, which decides flapping
+	SeriesAt wire.Time `json:"series_at,omitempty"` // when that series began
+	Lows     int       `json:"lows,omitempty"`      // the new lows that were reported while the subject was flapping
+	Worst    int       `json:"worst,omitempty"`     // the most instances that the subject lacked during the series
 
-	WasWell    bool `json:"was_well,omitempty"`   // it had as many instances as it should since the latest failure
-	Finished   bool `json:"finished,omitempty"`   // and then the only one left cleanly
+	WasWell    bool `json:"was_well,omitempty"`   // the subject has had enough instances since the latest failure
+	Finished   bool `json:"finished,omitempty"`   // after that, its only instance left cleanly
 	Loud       bool `json:"loud,omitempty"`       // an unlisted failure matched no silence
-	Short      bool `json:"short,omitempty"`      // a new low was news
+	Short      bool `json:"short,omitempty"`      // a new low was reported
 	Undeclared bool `json:"undeclared,omitempty"` // the record counts towards the limits
 	Muted      bool `json:"muted,omitempty"`      // the incident has been silenced
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // State is the state of a lease, as far as the rules care.
@@ -112,7 +113,7 @@ func groupOf(ns, id string, l Lease) (k key, member bool) {
 	case l.State == Absent:
 		return key{}, false
 	case IsContender(id, l):
-		return key{ns, wire.SubjectLock, id[:max(0, strings.LastIndexByte(id, ':'))]}, true
+		return key{ns, wire.SubjectLock, registry.LockName(id)}, true
 	case l.Service == "":
 		return key{}, false
 	}

@@ -13,8 +13,8 @@ import (
 // lateMS is how much later than its event an incident may be dated.
 const lateMS = 500
 
-// judge copies the namespaces of the replay, and gives each service its incidents.
-func (s *Summary) judge() {
+// addIncidents copies the namespaces of the replay, and gives each service its incidents.
+func (s *Summary) addIncidents() {
 	s.namespaces = make(map[string]*namespace, len(s.replay.namespaces))
 	for name, n := range s.replay.namespaces {
 		s.namespaces[name] = &namespace{name: name, keptSince: n.keptSince, services: n.services, all: slices.Clip(n.all), deaths: n.deaths}
@@ -43,7 +43,7 @@ func (s *Summary) judge() {
 		}
 	}
 	for _, n := range s.namespaces {
-		n.judged = make(map[string]*service)
+		n.withIncidents = make(map[string]*service)
 		for _, svc := range n.all {
 			list := charged[[2]string{n.name, svc.name}]
 			if (len(list) == 0 || !list[0].IsOpen()) && s.awaitsIncident(svc, overflows[n.name]) {
@@ -51,7 +51,7 @@ func (s *Summary) judge() {
 				list = slices.Insert(list, 0, &incident.Incident{Since: wire.Time(svc.deaths[len(svc.deaths)-1]), Wanted: 1, Failures: []incident.Failure{died}})
 			}
 			if len(list) > 0 || svc.inTrouble() {
-				n.judged[svc.name] = svc.with(list, s.wall)
+				n.withIncidents[svc.name] = svc.with(list, s.wall)
 			}
 		}
 	}
@@ -59,11 +59,8 @@ func (s *Summary) judge() {
 
 // serviceOf returns the service under which an incident is shown.
 func serviceOf(in *incident.Incident) string {
-	switch {
-	case in.Subject.Kind == wire.SubjectMachine:
+	if in.Subject.Kind == wire.SubjectMachine {
 		return cmp.Or(in.Service, catalog.AgentService)
-	case in.Subject.Kind == wire.SubjectLock && len(in.Failures) > 0:
-		return in.Failures[0].Service
 	}
 	return in.Service
 }

@@ -71,10 +71,10 @@ func (s *Summary) Overview(ns string, w wire.Window, statuses []string, p Page) 
 // Availability returns the outages of a service, or false if nothing is known of it.
 func (s *Summary) Availability(ns, name string, w wire.Window) (a wire.Availability, row Row, known bool) {
 	n := s.namespaces[ns]
-	if n == nil || n.services[name] == nil && n.judged[name] == nil {
+	if n == nil || n.services[name] == nil && n.withIncidents[name] == nil {
 		return a, row, false
 	}
-	svc := cmp.Or(n.judged[name], n.services[name])
+	svc := cmp.Or(n.withIncidents[name], n.services[name])
 	a = wire.Availability{Window: w, Outages: []wire.Outage{}}
 	for _, o := range slices.Backward(svc.outages(int64(w.Until))) {
 		if o.To != 0 && o.To < w.Since {

@@ -35,8 +35,8 @@ type namespace struct {
 	deaths    []int64    // in order
 
 	// A replay leaves the rest empty.
-	judged map[string]*service // copies of the services that are or were in trouble, with their incidents
-	counts wire.Counts
+	withIncidents map[string]*service // copies of the services that are or were in trouble, with their incidents
+	counts        wire.Counts
 
 	// A service is in at most one of these lists.
 	down, degraded, stopped []*service // the latest change first
@@ -78,7 +78,7 @@ func Summarize(view ledger.View, incidents func() *ledger.Snapshot, last *Summar
 	if s.incidents = incidents(); last != nil && last.replay == s.replay && last.incidents == s.incidents {
 		return last
 	}
-	s.judge()
+	s.addIncidents()
 	for _, n := range s.namespaces {
 		s.services += len(n.all)
 		if n.finish(); !catalog.IsRecordNS(n.name) {
@@ -97,7 +97,7 @@ func compareNamespaces(a, b *namespace) int {
 func (n *namespace) finish() {
 	var guests []*service
 	for _, s := range n.all {
-		s = cmp.Or(n.judged[s.name], s)
+		s = cmp.Or(n.withIncidents[s.name], s)
 		addCounts(&n.counts, s.counts)
 		addCounts(&n.counts, s.guests)
 		switch {

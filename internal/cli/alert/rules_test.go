@@ -318,7 +318,7 @@ func TestMinimumOfInstances(t *testing.T) {
 			w.end(leave, fmt.Sprint("web-", i))
 			time.Sleep(20 * time.Second)
 			w.register(fmt.Sprint("web-", i+2))
-			time.Sleep(2 * time.Second)
+			time.Sleep(time.Second)
 		}
 		w.expect(time.Minute)
 		w.put(wire.Lease{ID: "web-7", Service: "web", State: "held"})

@@ -49,9 +49,9 @@ func newDismissCmd() *cobra.Command {
 	cmd := c.Bind(&cobra.Command{
 		Use:   "dismiss [ID...]",
 		Short: "End incidents whose subjects will not recover",
-		Long: `End open incidents, for example when a machine is gone for good; the instances that died with it are dismissed too.
-A new failure opens a new incident. A broken
-expectation opens none unless it gets worse, or breaks again; rollcall expect --delete removes it. With --all, the command asks for confirmation.`,
+		Long: `End open incidents, for example when a machine is gone for good. Dismissing a machine also dismisses the incidents
+of the services that died with it. A new failure opens a new incident. A broken expectation opens none unless it gets worse,
+or breaks again; rollcall expect --delete removes it. With --all, the command asks for confirmation.`,
 		Example:           "  rollcall incidents dismiss 12 13 --reason 'scaled down'\n  rollcall incidents dismiss --all --service web --yes",
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: command.CompleteFirst(completeOpen),

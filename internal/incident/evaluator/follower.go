@@ -47,7 +47,7 @@ func (f *follower) cursor(r incident.Result) ledger.Cursor {
 }
 
 // rebuild makes a new engine from stored records and from all that the replica still knows of the
-// past. It judges what came after the cursor, and calls started just before.
+// past. It evaluates what came after the cursor, and calls started just before.
 func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started func()) error {
 	f.engine, f.applied = incident.New(incident.Config{Grace: incident.DefaultGrace}), new(ledger.Snapshot)
 	for _, in := range slices.Concat(stored.Ended, stored.Records) {

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -21,7 +22,7 @@ const (
 	tickEvery = 250 * time.Millisecond
 
 	// A cursor is committed without a changed incident once it is so far behind. Until then the next
-	// leader would only judge the same events again.
+	// leader would only evaluate the same events again.
 	cursorLagMS        = 60_000
 	cursorLagRevisions = 20_000
 
@@ -190,17 +191,13 @@ func (l *Leader) commitStep(ctx context.Context, result incident.Result) error {
 			return errLost // another leader was first
 		}
 		l.cfg.Failing.Report(evaluation, err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(tickEvery):
-		}
-		if ctx.Err() != nil || l.cfg.Term() != l.term {
+		if !backoff.Sleep(ctx, tickEvery) || l.cfg.Term() != l.term {
 			return fmt.Errorf("commit incidents: %w", cmp.Or(ctx.Err(), err))
 		}
 	}
 }
 
-// prune deletes old records. It goes on at the next tick for as long as it finds some.
+// prune deletes old records. It continues at the next tick for as long as it finds some.
 func (l *Leader) prune(ctx context.Context) {
 	if time.Since(l.prunedAt) < pruneEvery {
 		return

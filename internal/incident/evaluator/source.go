@@ -70,7 +70,7 @@ func (l *local) keepStep(result incident.Result) error {
 
 func (l *local) update(retention time.Duration) *ledger.Snapshot {
 	if l.engine == nil || l.catchUp() != nil {
-		// Neither fails but by another gap, which the next call fills.
+		// Both fail only if events are dropped meanwhile, and then the next call rebuilds again.
 		_ = l.rebuild(l.arrange(retention), l.position, func() {})
 		_ = l.catchUp()
 	}

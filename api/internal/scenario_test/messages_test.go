@@ -1,0 +1,32 @@
+package scenario
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+)
+
+func TestMessagesExplainTheFailure(t *testing.T) {
+	for want, script := range map[string]string{
+		"lock cron is held by another contender": "contend cron:a cron:b; fail cron:a",
+		"lock cron has no holder":                "contend cron:a; fail cron:a",
+		"Still wrong after its silence: app":     "up app; silence id app 8s; fail app",
+		"it is flapping":                         "ping-fail job; ping job; ping-fail job; ping job; ping-fail job",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPlayer(t, "1m")
+			inbox := newInbox(p.world)
+			inbox.deliver(p.snapshot())
+			for _, step := range steps(script + "; 1s; 1s") {
+				p.play(step)
+				for range 5 {
+					p.pass(second)
+					inbox.deliver(p.snapshot())
+				}
+			}
+			if got := strings.Join(inbox.texts, "\n"); !strings.Contains(got, want) {
+				t.Errorf("%s: no message says %q:\n%s", script, want, got)
+			}
+		})
+	}
+}
