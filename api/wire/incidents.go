@@ -25,6 +25,7 @@ const (
 	OutcomeRecovered = "recovered"
 	OutcomeFinished  = "finished"  // the only instance was healthy again, and then left cleanly
 	OutcomeRetired   = "retired"   // likewise, for a job
+	OutcomePaused    = "paused"    // somebody paused the job
 	OutcomeDismissed = "dismissed" // by a person
 	OutcomeWithdrawn = "withdrawn" // the broken Expectation was deleted, or the node was removed
 )
@@ -73,6 +74,9 @@ type Failure struct {
 	WithMachine bool `json:"with_machine,omitempty"`
 	// BackAt is since when this id itself is healthy again.
 	BackAt Time `json:"back_at,omitempty"`
+	// Result is set if the latest failure is a recorded Run of a job, and Output has that run's last lines.
+	Result string `json:"result,omitempty"`
+	Output string `json:"output,omitempty"`
 }
 
 // Dismissal says who ended an incident, and why.
@@ -82,10 +86,10 @@ type Dismissal struct {
 	At     Time   `json:"at"`
 }
 
-// Expectation declares that a machine, an instance, a service or a lock must be there.
+// Expectation declares that a machine, an instance, a service or a lock must be there, or that a job must run.
 type Expectation struct {
 	NS      string  `json:"ns"`
-	Subject Subject `json:"subject"` // a job is declared as an instance
+	Subject Subject `json:"subject"`
 	// Min is the least number of healthy instances of a service; 0 declares none. Other subjects need one.
 	Min int `json:"min,omitempty"`
 	// Tolerate is how many failures in a row open no incident.
@@ -94,6 +98,17 @@ type Expectation struct {
 	GraceMS int64 `json:"grace_ms,omitempty"`
 	// CreatedAt is set by the cluster. The grace begins no earlier.
 	CreatedAt Time `json:"created_at,omitempty"`
+
+	// With GraceMS, these are the Timing of a job. Those that are set override what its pings say.
+	Schedule      string `json:"schedule,omitempty"`
+	TZ            string `json:"tz,omitempty"`
+	TTLMS         int64  `json:"ttl_ms,omitempty"`
+	MaxDurationMS int64  `json:"max_duration_ms,omitempty"`
+}
+
+// Timing returns what the expectation of a job says about its runs.
+func (x *Expectation) Timing() Timing {
+	return Timing{Schedule: x.Schedule, TZ: x.TZ, TTLMS: x.TTLMS, GraceMS: x.GraceMS, MaxDurationMS: x.MaxDurationMS}
 }
 
 // What the name of a Silence is compared with.
