@@ -76,6 +76,7 @@ const (
 	kindLimitOwnerMail
 	kindDeleteMail
 	kindWriteIncidents
+	kindWriteJob
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -148,6 +149,8 @@ func (r *reader) command() Command {
 		return new(LeaveIdle).decode(r, kind)
 	case kindWriteIncidents:
 		return new(WriteIncidents).decode(r, kind)
+	case kindWriteJob:
+		return new(WriteJob).decode(r, kind)
 	case kindRecordRemoval:
 		return new(RecordRemoval).decode(r, kind)
 	}

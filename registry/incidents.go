@@ -40,7 +40,11 @@ func (c *WriteIncidents) size() int {
 }
 
 func (c *WriteIncidents) encode(dst []byte) []byte {
-	dst = record.AppendUvarints(kindWriteIncidents.append(dst), uint64(c.Limit), uint64(c.LimitPerNS))
+	return c.appendFields(kindWriteIncidents.append(dst))
+}
+
+func (c *WriteIncidents) appendFields(dst []byte) []byte {
+	dst = record.AppendUvarints(dst, uint64(c.Limit), uint64(c.LimitPerNS))
 	for _, list := range [...][]IncidentRecord{c.If, c.Records} {
 		dst = binary.AppendUvarint(dst, uint64(len(list)))
 		for _, r := range list {
@@ -50,7 +54,9 @@ func (c *WriteIncidents) encode(dst []byte) []byte {
 	return dst
 }
 
-func (*WriteIncidents) decode(r *reader, _ commandKind) Command {
+func (*WriteIncidents) decode(r *reader, _ commandKind) Command { return r.writeIncidents() }
+
+func (r *reader) writeIncidents() *WriteIncidents {
 	c := &WriteIncidents{Limit: r.Uvarint32(), LimitPerNS: r.Uvarint32()}
 	for _, list := range [...]*[]IncidentRecord{&c.If, &c.Records} {
 		for range r.Count(4) {
@@ -61,19 +67,33 @@ func (*WriteIncidents) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *WriteIncidents) apply(s *State) Result {
+	code := c.check(s)
+	if code == OK {
+		c.put(s)
+	}
+	return s.unchangedResult(code)
+}
+
+func (c *WriteIncidents) check(s *State) Code {
 	for _, r := range c.If {
 		if s.incidents.Get(r.Key) != r.Value {
-			return s.unchangedResult(Superseded)
+			return Superseded
 		}
 	}
 	if c.Limit > 0 && !s.incidents.Fits(c.Records, c.Limit, c.LimitPerNS) {
-		return s.unchangedResult(OverQuota)
+		return OverQuota
 	}
+	return OK
+}
+
+func (c *WriteIncidents) put(s *State) {
 	for _, r := range c.Records {
 		s.incidents.Put(r)
 	}
-	return s.unchangedResult(OK)
 }
+
+// IncidentValue returns the value of a record, or "".
+func (s *State) IncidentValue(k IncidentKey) string { return s.incidents.Get(k) }
 
 // IncidentTable returns a hash of the records of a table, and unless that is known, the records.
 func (s *State) IncidentTable(table uint8, known uint64) (version uint64, records []IncidentRecord) {

@@ -56,8 +56,10 @@ func (c *Ping) size() int {
 	return namedSize(c.NS, c.ID) + specSize(&named) + stringsSize(c.Meta.Remove) + len(c.Reason)
 }
 
-func (c *Ping) encode(dst []byte) []byte {
-	dst = record.AppendUvarints(record.AppendString(record.AppendString(kindPing.append(dst), c.NS), c.ID), uint64(c.TTL), uint64(c.DefaultTTL))
+func (c *Ping) encode(dst []byte) []byte { return c.appendFields(kindPing.append(dst)) }
+
+func (c *Ping) appendFields(dst []byte) []byte {
+	dst = record.AppendUvarints(record.AppendString(record.AppendString(dst, c.NS), c.ID), uint64(c.TTL), uint64(c.DefaultTTL))
 	dst = append(dst, record.Bit(c.Service != nil, pingService)|record.Bit(c.Address != nil, pingAddress)|
 		record.Bit(c.Port != nil, pingPort)|record.Bit(c.Tags != nil, pingTags)|record.Bit(c.Failed, pingFailed))
 	if c.Service != nil {
@@ -75,7 +77,9 @@ func (c *Ping) encode(dst []byte) []byte {
 	return record.AppendString(record.AppendStrings(appendPairs(dst, c.Meta.Set), c.Meta.Remove), c.Reason)
 }
 
-func (*Ping) decode(r *reader, _ commandKind) Command {
+func (*Ping) decode(r *reader, _ commandKind) Command { return r.ping() }
+
+func (r *reader) ping() *Ping {
 	c := &Ping{NS: r.Text(), ID: r.Text(), TTL: r.Uvarint32(), DefaultTTL: r.Uvarint32()}
 	named := r.Flags(pingAll)
 	if named&pingService != 0 {
@@ -106,7 +110,10 @@ func (c *Ping) update(spec Spec) Spec {
 	return spec
 }
 
-func (c *Ping) apply(s *State) Result {
+func (c *Ping) apply(s *State) Result { return c.applyAndEnd(s, c.Failed) }
+
+// applyAndEnd applies the ping, and then ends the lease if ends is set.
+func (c *Ping) applyAndEnd(s *State, ends bool) Result {
 	slot, alive := s.findID(c.NS, c.ID)
 	var last Lease
 	if !alive {
@@ -119,21 +126,21 @@ func (c *Ping) apply(s *State) Result {
 	switch {
 	case len(g.Spec.Meta) > MaxMetaPairs:
 		return s.unchangedResult(TooMuchMeta)
-	case !alive && c.Failed && s.overNamespaceLimit(c.NS):
+	case !alive && ends && s.overNamespaceLimit(c.NS):
 		return s.unchangedResult(OverQuota)
 	case !alive || g.Spec.Service != last.Spec.Service:
-		r = s.grantLease(g, !c.Failed) // a lease that ends at once takes nothing of the quota
+		r = s.grantLease(g, !ends) // a lease that ends at once takes nothing of the quota
 	default:
-		if !c.Failed {
+		if !ends {
 			s.renewPinged(slot)
 		}
 		s.updatePinged(slot, g)
 		r = s.presentLease(OK, slot)
 	}
-	if r.Code != OK || !c.Failed {
+	if r.Code != OK || !ends {
 		return r
 	}
-	return s.endByCommand(r.Lease.Slot, ending{cause: CauseLeft, failed: true, reason: c.Reason}, EventLeft)
+	return (&Leave{NS: c.NS, ID: c.ID, Epoch: r.Lease.Epoch, Failed: c.Failed, Reason: c.Reason}).apply(s)
 }
 
 // lastPinged returns the Spec and the TTL of an id's newest end record, if that is of a pinged lease.

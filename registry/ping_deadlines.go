@@ -61,12 +61,16 @@ func (d *Deadlines) scheduleOverduePings() {
 	}
 }
 
-// pingBurialTime is burialTime for a pinged lease. After a failover or a stall, a job that retries
-// its ping gets a grace of 3T/4, at most pingGraceMS. However many there are, the lease is due two
-// such periods after its deadline.
+// pingBurialTime is burialTime for a pinged lease.
 func (d *Deadlines) pingBurialTime(slot, ttl uint32) LeaseTime {
-	deadline, grace := d.deadlineAt(slot, d.now()), min(LeaseTime(ttl)*3/4, pingGraceMS)
-	resumed := max(d.role.since, d.pauses.graceFrom)
+	return PingExpiry(d.deadlineAt(slot, d.now()), max(d.role.since, d.pauses.graceFrom), ttl)
+}
+
+// PingExpiry returns when a leader that has worked since resumed stops waiting for a ping. After a
+// failover or a stall, a job that retries its ping gets a grace of 3T/4, at most pingGraceMS. However
+// many there are, the wait ends two such periods after the deadline.
+func PingExpiry(deadline, resumed LeaseTime, ttl uint32) LeaseTime {
+	grace := min(LeaseTime(ttl)*3/4, pingGraceMS)
 	return max(deadline+margin(ttl), min(resumed+grace, deadline+2*grace))
 }
 

@@ -203,3 +203,8 @@ func (r *Replica) Overdue(mono time.Duration) bool {
 	now := r.ClusterNow(mono)
 	return r.locks.due(now) != nil || r.Cascading() || slices.ContainsFunc(r.topics, func(t core.Topic) bool { return t.Overdue(now) })
 }
+
+// WallNow estimates the time on the leader's wall clock, in Unix milliseconds.
+func (r *Replica) WallNow(mono time.Duration) int64 {
+	return r.core.Wall + int64(r.ClusterNow(mono)-r.core.ClusterMS)
+}

@@ -43,6 +43,7 @@ const (
 	OwnerMailFull          // the sender's recent copies leave no space for the message; see LimitOwnerMail
 	OwnerWaitingFull       // too much of the sender's mail waits for owners
 	OwnerMailTooLarge      // the copies of this one message exceed what its sender may have
+	TooManyJobs            // a WriteJob beyond its limits
 )
 
 // MaxJump is the most by which a seq may exceed the last one.

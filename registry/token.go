@@ -26,6 +26,16 @@ const (
 	BackupTokenRules = 4
 )
 
+// The stored roles of ping keys, without and with the right to store output. Ping keys are kept like
+// tokens, so that a restore revives no revoked one. Nobody may propose them below IncidentRules.
+const (
+	PingRole       = "ping"
+	PingOutputRole = "ping+output"
+)
+
+// IsPingKey reports whether the token is a ping key, which the API shows apart from tokens.
+func (t *Token) IsPingKey() bool { return t.Role == PingRole || t.Role == PingOutputRole }
+
 // ServiceTokenRules is the rules level that brings Token.Services. An earlier release could not
 // enforce that binding.
 const ServiceTokenRules = 4

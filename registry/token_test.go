@@ -249,6 +249,8 @@ func drawPolicyCommand(t *rapid.T) Command {
 		&SetRules{Level: RemovalRules}, &RecordRemoval{Server: id},
 		&WriteIncidents{Records: []IncidentRecord{{Key: IncidentKey{Table: 1, NS: "a", Name: id}, Value: id}}, Limit: 3, LimitPerNS: 2},
 		&WriteIncidents{Records: []IncidentRecord{{Key: IncidentKey{Table: 1, NS: "a", Name: id}}, {Key: IncidentKey{Table: 2}, Value: id}}},
+		&WriteJob{Write: WriteIncidents{Records: []IncidentRecord{{Key: IncidentKey{Table: 3}, Value: id}}}, IfEpoch: new(uint64), Ping: Ping{NS: "a", ID: id, TTL: 1000}, Pings: true},
+		&WriteJob{Ping: Ping{NS: "a", ID: id, TTL: 1000}, Pings: true, Leaves: true},
 		&SetRules{Level: TokenRules}, &SetQuotas{}, &SetQuotas{Quotas{Leases: 2, MailBytes: 300}},
 		&Txn{If: []Condition{{NS: "a", ID: id}}, Then: []Command{&Grant{NS: "a", ID: id, TTL: 1000, Draining: true}, &Grant{NS: "x:a", ID: id, TTL: 1000}}},
 	}).Draw(t, "policy")

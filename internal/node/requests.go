@@ -124,6 +124,9 @@ func (n *Node) checkDiskRoom(cmd registry.Command) error {
 
 // renewsByPing reports whether a command is a ping for a lease that this replica has.
 func (n *Node) renewsByPing(cmd registry.Command) bool {
+	if job, ok := cmd.(*registry.WriteJob); ok {
+		cmd = &job.Ping
+	}
 	c, ok := cmd.(*registry.Ping)
 	return ok && readReplica(n, func(r *registry.Replica) bool { return r.IsPinged(c.NS, c.ID) })
 }

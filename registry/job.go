@@ -1,0 +1,97 @@
+package registry
+
+import (
+	"encoding/binary"
+
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
+
+// WriteJob changes the records of a job and its lease, both or neither. Its writer has computed the
+// change from what it read, so the code is Superseded if that has changed since. The other codes are
+// TooManyJobs and those of Ping.
+type WriteJob struct {
+	Write WriteIncidents
+	// IfEpoch, unless it is nil, is the epoch that the id must have, or 0 if the id must not be alive.
+	IfEpoch *uint64
+	Ping    Ping // names the id
+	Pings   bool // or else the lease stays as it is
+	Leaves  bool // with Pings: the lease then ends cleanly, which also clears an earlier death
+}
+
+// Bits among the fields of a WriteJob.
+const (
+	jobIfEpoch = 1 << iota
+	jobPings
+	jobLeaves
+	jobAll = 1<<iota - 1
+)
+
+func (*WriteJob) rules() uint32 { return IncidentRules }
+func (c *WriteJob) size() int   { return c.Write.size() + c.Ping.size() }
+
+func (c *WriteJob) effect() effect {
+	if c.Pings && !c.Leaves {
+		return c.Ping.effect()
+	}
+	return changesRecords
+}
+
+func (c *WriteJob) encode(dst []byte) []byte {
+	dst = append(kindWriteJob.append(dst), record.Bit(c.IfEpoch != nil, jobIfEpoch)|record.Bit(c.Pings, jobPings)|record.Bit(c.Leaves, jobLeaves))
+	if c.IfEpoch != nil {
+		dst = binary.AppendUvarint(dst, *c.IfEpoch)
+	}
+	return c.Ping.appendFields(c.Write.appendFields(dst))
+}
+
+func (*WriteJob) decode(r *reader, _ commandKind) Command {
+	flags := r.Flags(jobAll)
+	c := &WriteJob{Pings: flags&jobPings != 0, Leaves: flags&jobLeaves != 0}
+	if flags&jobIfEpoch != 0 {
+		c.IfEpoch = new(r.Uvarint())
+	}
+	c.Write = *r.writeIncidents()
+	c.Ping = *r.ping()
+	return c
+}
+
+func (c *WriteJob) apply(s *State) Result {
+	if c.IfEpoch != nil && *c.IfEpoch != s.EpochOf(c.Ping.NS, c.Ping.ID) {
+		return s.unchangedResult(Superseded)
+	}
+	r := s.unchangedResult(c.Write.check(s))
+	if r.Code == OverQuota {
+		r.Code = TooManyJobs
+	}
+	if r.Code == OK && c.Pings {
+		r = c.Ping.applyAndEnd(s, c.Leaves || c.Ping.Failed)
+	}
+	if r.Code == OK {
+		c.Write.put(s)
+	}
+	return r
+}
+
+// EpochOf returns the epoch of an id's live lease, or 0.
+func (s *State) EpochOf(ns, id string) uint64 {
+	if slot, alive := s.findID(ns, id); alive {
+		return s.leases.at(slot).epoch
+	}
+	return 0
+}
+
+// PingedIDs returns the ids of a namespace that have a pinged lease, or the end record of one that died.
+// They are in no order, and may be repeated.
+func (s *State) PingedIDs(ns string) (ids []string) {
+	for epoch := range s.pingedAt {
+		if in, id, _ := s.Holder(epoch); in == ns {
+			ids = append(ids, id)
+		}
+	}
+	for who, c := range s.certificates.lists[pingedEnds].newest {
+		if who.NS == ns && c.Died() {
+			ids = append(ids, who.ID)
+		}
+	}
+	return ids
+}
