@@ -16,6 +16,9 @@ import (
 // admitRequest reads the URL and decides whether the caller may send the request. It does
 // not read the body, unless that is a queryBody.
 func (s *Server) admitRequest(ep *endpoint, r *exchange.Request, in escaped) error {
+	if ep.keyed {
+		return s.admitPingKey(ep, r, in)
+	}
 	if !s.guards(ep, r) {
 		return ep.takeURL(r, in, s.bodies)
 	}
@@ -28,6 +31,18 @@ func (s *Server) admitRequest(ep *endpoint, r *exchange.Request, in escaped) err
 	}
 	err := s.authorizeRequest(ep, r)
 	r.Refused = err != nil
+	return err
+}
+
+// admitPingKey admits a request by the key in its path, in every mode of access. Unknown query
+// parameters are ignored, as healthchecks.io ignores them.
+func (s *Server) admitPingKey(ep *endpoint, r *exchange.Request, in escaped) (err error) {
+	r.Header.Set("Cache-Control", "no-store")
+	r.Caller.Address, r.Caller.PlainText = access.ClientAddress(r.HTTP.RemoteAddr), !conns.IsEncrypted(r.HTTP)
+	if err = ep.takePath(r, in); err == nil {
+		r.Caller, r.NS, err = s.service.Access.AdmitPingKey(r.HTTP.Context(), r.Caller, in.key, r.ID)
+	}
+	r.Signal, r.Query.Values, r.Refused = in.signal, r.HTTP.URL.Query(), err != nil
 	return err
 }
 
@@ -106,7 +121,7 @@ func (s *Server) admitTicket(ep *endpoint, r *exchange.Request) error {
 }
 
 // escaped are the parameters in a path, as they were sent.
-type escaped struct{ id, msg string }
+type escaped struct{ id, msg, key, signal string }
 
 // takeURL reads the path and the query, and checks them against the row of the route.
 func (ep *endpoint) takeURL(r *exchange.Request, in escaped, room *exchange.Bodies) (err error) {

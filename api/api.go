@@ -55,6 +55,8 @@ type Server struct {
 	browser   *rest.Browser
 	health    *rest.Health
 	incidents *rest.Incidents
+	jobs      *rest.Jobs
+	pingKeys  *rest.PingKeys
 	locks     *rest.Locks
 	mail      *rest.Mail
 	admin     *rest.Admin
@@ -110,6 +112,8 @@ func New(c Config) (*Server, error) {
 		browser:   rest.NewBrowser(service),
 		health:    rest.NewHealth(service, c.Voters),
 		incidents: &rest.Incidents{Service: service},
+		jobs:      &rest.Jobs{Service: service},
+		pingKeys:  &rest.PingKeys{Service: service},
 		locks:     &rest.Locks{Service: service},
 		mail:      rest.NewMail(service),
 		admin:     &rest.Admin{Service: service},

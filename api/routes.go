@@ -83,6 +83,7 @@ type Route struct {
 	Public    bool        // needs no token; any other route without a permission admits no token
 	id        params.Rule // of {id} in the path
 	discards  bool        // a body of any type and size is read and ignored
+	keyed     bool        // {key} is in the path, and is the only credential
 	message   bool        // {msg} is in the path
 	filtered  bool        // the handler leaves out or refuses the ids that the caller's token does not cover
 	bodyFits  int64       // a body of this size is taken whatever Limits.MaxBody is
@@ -99,11 +100,14 @@ func (r *Route) Permission() string { return r.operation.Permission }
 type handler func(context.Context, *exchange.Request) (exchange.Response, error)
 
 const (
-	slashID   = "/{id}"
-	slashMsg  = "/{msg}"
-	slashFile = "/{file}" // the rest of the path
+	slashID     = "/{id}"
+	slashMsg    = "/{msg}"
+	slashKey    = "/{key}"
+	slashSignal = "/{signal}"
+	slashFile   = "/{file}" // the rest of the path
 
 	pathMessages = wire.PathMailboxes + slashID + "/messages"
+	pathPing     = wire.PathPing + slashKey + slashID
 	pathDead     = wire.PathMailboxes + slashID + "/dead"
 )
 
@@ -121,6 +125,9 @@ var (
 func Routes() []Route { return new(Server).routeTable() }
 
 func (s *Server) routeTable() []Route {
+	keyedPing := func(method, path string) Route {
+		return Route{Method: method, Path: path, Kind: Write, Public: true, keyed: true, Query: params.OfKeyedPing, discards: true, id: params.IsSlug, handle: s.pingKeys.Ping}
+	}
 	return []Route{
 		{
 			Method: http.MethodPut, Path: wire.PathLeases + slashID, operation: access.OpRegister, Kind: Write,
@@ -260,6 +267,45 @@ func (s *Server) routeTable() []Route {
 			Method: http.MethodDelete, Path: wire.PathExpectations, operation: access.OpManageIncidents, Kind: Write,
 			Query: []string{params.NS, params.Kind, params.Name}, handle: s.incidents.DeleteExpectation,
 		},
+
+		{
+			Method: http.MethodGet, Path: wire.PathJobs, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, []string{params.Service, params.Prefix, params.Offset, params.Limit}), handle: s.jobs.GetJobs,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathJobs + slashID, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness), id: params.IsID, response: short, handle: s.jobs.GetJob,
+		},
+		{
+			Method: http.MethodPost, Path: wire.PathJobs + slashID + "/runs", operation: access.OpRegister, Kind: Write,
+			Query: slices.Concat(inNS, params.OfPing), Body: optionalBody, bodyFits: 8 * params.MaxReadOutput, id: params.IsID, handle: s.jobs.PostRun,
+		},
+		{
+			Method: http.MethodPost, Path: wire.PathJobs + slashID + "/pause", operation: access.OpManageIncidents, Kind: Write,
+			Query: inNS, Body: emptyBody, id: params.IsID, handle: s.jobs.PostPause,
+		},
+		{
+			Method: http.MethodPost, Path: wire.PathJobs + slashID + "/resume", operation: access.OpManageIncidents, Kind: Write,
+			Query: inNS, Body: emptyBody, id: params.IsID, handle: s.jobs.PostResume,
+		},
+		{
+			Method: http.MethodDelete, Path: wire.PathJobs + slashID, operation: access.OpManageIncidents, Kind: Write,
+			Query: inNS, id: params.IsID, handle: s.jobs.DeleteJob,
+		},
+		{
+			Method: http.MethodPost, Path: wire.PathPingKeys, operation: access.OpManageKeys, Kind: Write,
+			Query: inNS, Body: requiredBody, handle: s.pingKeys.PostKey,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathPingKeys, operation: access.OpManageKeys, Kind: Read,
+			Query: slices.Concat(inNS, freshness), handle: s.pingKeys.GetKeys,
+		},
+		{
+			Method: http.MethodDelete, Path: wire.PathPingKeys + slashID, operation: access.OpManageKeys, Kind: Write,
+			Query: inNS, id: params.IsPingKeyID, handle: s.pingKeys.DeleteKey,
+		},
+		keyedPing(http.MethodGet, pathPing), keyedPing(http.MethodGet, pathPing+slashSignal),
+		keyedPing(http.MethodPost, pathPing), keyedPing(http.MethodPost, pathPing+slashSignal),
 
 		{
 			Method: http.MethodGet, Path: wire.PathCatalog, operation: access.OpWatch, Kind: Read,

@@ -42,7 +42,9 @@ func (s *Server) handleRequest(w http.ResponseWriter, r *http.Request) {
 		s.answerRefusal(w, r, p)
 		return
 	}
-	keepEscapes(r.URL)
+	if keepEscapes(r.URL); strings.HasPrefix(r.URL.RawPath, wire.PathPing+"/") { // people paste these URLs, and tools append to them
+		r.URL.RawPath = strings.TrimSuffix(strings.ReplaceAll(r.URL.RawPath, "//", "/"), "/")
+	}
 	s.handler.ServeHTTP(w, r)
 }
 
@@ -178,7 +180,7 @@ func (s *Server) answerRefusal(w http.ResponseWriter, r *http.Request, err error
 	}
 }
 
-var echoParams = strings.NewReplacer(slashID, "/:id", slashMsg, "/:msg", slashFile, "/*")
+var echoParams = strings.NewReplacer(slashID, "/:id", slashMsg, "/:msg", slashKey, "/:key", slashSignal, "/:signal", slashFile, "/*")
 
 // newRouter returns the router of the table of routes. It is echo's, which only this
 // file knows: echo finds the route for a method and an escaped path, and the methods
@@ -194,7 +196,7 @@ func newRouter(s *Server) http.Handler {
 	}
 	for _, ep := range s.routes {
 		handle := func(c echo.Context) error {
-			s.serveRoute(ep, c.Response().Writer, c.Request(), escaped{id: c.Param("id"), msg: c.Param("msg")})
+			s.serveRoute(ep, c.Response().Writer, c.Request(), escaped{id: c.Param("id"), msg: c.Param("msg"), key: c.Param("key"), signal: c.Param("signal")})
 			return nil
 		}
 		path := echoParams.Replace(ep.Path)

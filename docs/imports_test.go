@@ -49,26 +49,27 @@ internal/webhook:
 internal/incident/notify: api/wire internal/catalog internal/incident internal/webhook
 internal/incident/ledger: api/wire registry internal/incident
 internal/incident/receivers: api/wire registry internal/incident internal/incident/* internal/webhook
-internal/incident/evaluator: api/wire registry internal/catalog internal/incident internal/incident/ledger
+internal/job: api/wire registry internal/incident/ledger
+internal/incident/evaluator: internal/job api/wire registry internal/catalog internal/incident internal/incident/ledger
 api/internal/backend api/internal/pagecache: api/wire registry registry/watch
 api/internal/codec api/internal/ratelimit api/internal/rtt api/internal/tenancy api/internal/trace api/internal/workers: api/wire
 api/internal/admission:
 api/internal/render: api/internal/* api/wire registry registry/watch
 api/internal/problem api/internal/backend/backendtest: api/internal/* api/wire registry registry/watch
 api/internal/budget: api/internal/*
-api/internal/params api/internal/metrics: api/internal/* api/wire registry registry/watch internal/catalog
+api/internal/params api/internal/metrics: internal/job api/internal/* api/wire registry registry/watch internal/catalog
 api/internal/ticket: api/internal/* api/wire
 api/internal/access api/internal/origin: api/internal/* api/wire registry registry/watch internal/catalog
 api/internal/conns: api/internal/* api/wire
 api/internal/longlived: api/internal/* api/wire
-api/internal/ops: api/internal/* api/wire registry registry/watch internal/catalog internal/incident internal/incident/*
+api/internal/ops: internal/job api/internal/* api/wire registry registry/watch internal/catalog internal/incident internal/incident/*
 api/internal/exchange api/internal/snapshot api/internal/feed: api/internal/* api/wire registry registry/watch
 api/internal/catalogfeed: api/wire registry registry/watch internal/catalog
 api/internal/scan: api/internal/* registry
 api/internal/health: api/wire registry internal/catalog internal/incident internal/incident/*
 api/internal/instances: api/internal/* api/wire registry
 api/internal/search: api/internal/* api/wire registry
-api/internal/rest api/internal/discovery api/internal/stream api/internal/session api/internal/loop: api/internal/* api/wire api/dashboard docs registry registry/watch internal/incident internal/incident/*
+api/internal/rest api/internal/discovery api/internal/stream api/internal/session api/internal/loop: internal/job api/internal/* api/wire api/dashboard docs registry registry/watch internal/incident internal/incident/*
 api: api/internal/* api/wire registry registry/watch internal/catalog internal/incident internal/incident/*
 api/dns api/consul: api api/internal/* api/wire registry internal/catalog
 internal/secret: api/wire

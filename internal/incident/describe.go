@@ -3,6 +3,7 @@ package incident
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -34,6 +35,23 @@ func withQuote(text, quote string) string {
 	return text + ": " + quote
 }
 
+// lastLines returns the end of a job's output, for a message.
+func lastLines(output string) string {
+	const maxLines, maxBytes = 5, 2 * maxQuote
+	var lines []string
+	size := 0
+	for _, line := range slices.Backward(strings.Split(output, "\n")) {
+		line = words.Line(line, maxQuote)
+		if size += len(line); size > maxBytes || len(lines) == maxLines {
+			break
+		}
+		if line != "" {
+			lines = slices.Insert(lines, 0, line)
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
 func describeEnd(c *Change, at wire.Time) string {
 	d := &c.Details
 	who, when := describeInstance(c.ID, c.Before.Service, d), at.Time().Format(time.DateTime)+" UTC"
@@ -42,7 +60,15 @@ func describeEnd(c *Change, at wire.Time) string {
 		return fmt.Sprintf("%s keeps restarting: it registered again without having left, most recently at %s", who, when)
 	case d.WithParent && d.Parent != "":
 		return fmt.Sprintf("%s died with its parent %s at %s", who, d.Parent, when)
+	case d.Run.Result == wire.RunMissed, d.Run.Result == wire.RunHung:
+		return who + " " + words.Line(d.Run.Reason, maxQuote)
 	case c.End == Failed:
+		if d.Run.Host != "" {
+			when += " on " + words.Line(d.Run.Host, maxQuote)
+		}
+		if d.Run.DurationMS > 0 {
+			when += ", after " + words.Milliseconds(d.Run.DurationMS)
+		}
 		return withQuote(fmt.Sprintf("%s failed at %s", who, when), d.Quote)
 	case c.End == Evicted:
 		return fmt.Sprintf("%s was evicted by an operator at %s", who, when)
@@ -96,6 +122,10 @@ func (in *Incident) describeTrouble() string {
 		return "is recovering"
 	case kind == wire.SubjectNode:
 		return "of the cluster is unreachable"
+	case latest.Result == wire.RunMissed:
+		return "is late"
+	case latest.Result == wire.RunHung:
+		return "is hung"
 	case latest.Cause == wire.IncidentMissing || latest.BackAt != 0 || in.Memo.WasWell: // it came back, and has left since
 		return "is missing"
 	case latest.Cause == wire.IncidentCritical:
@@ -116,6 +146,8 @@ func (in *Incident) describeOutcome() string {
 		return "is no longer expected"
 	case in.Outcome == wire.OutcomeRetired:
 		return "was retired"
+	case in.Outcome == wire.OutcomePaused:
+		return "was paused"
 	case in.Outcome == wire.OutcomeFinished:
 		return "ran again and stopped cleanly"
 	case in.Outcome != wire.OutcomeRecovered: // from a later version

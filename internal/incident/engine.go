@@ -225,7 +225,9 @@ func (e *Engine) step() Step { return e.progress.Step + 1 }
 // before Start, the grace is taken to be over.
 func (e *Engine) Expect(x wire.Expectation, current State) {
 	s := e.subject(keyOf(x.NS, x.Subject))
-	if s.kind != wire.SubjectService {
+	if x.Subject.Kind == wire.SubjectJob {
+		x.Min, x.GraceMS = 0, 0 // it is never short: each run that it misses is a failure
+	} else if s.kind != wire.SubjectService {
 		x.Min = 1
 	}
 	if s.kind == wire.SubjectInstance || s.kind == wire.SubjectNode {
@@ -254,9 +256,6 @@ func (e *Engine) Dismiss(in *Incident, d wire.Dismissal) bool {
 	if s.count() < s.minimum() && s.expected.CreatedAt <= d.At { // a hidden record keeps the shortage from opening the next incident
 		mute := e.begin(s, wire.IncidentMissing)
 		mute.Hidden, mute.Wanted, mute.Memo.Floor = true, s.minimum(), s.count()
-		if in.Subject.Kind == wire.SubjectJob { // its next missed run is a new failure
-			mute.Subject, mute.Service, mute.Memo.Floor, mute.Memo.PeriodMS = in.Subject, in.Service, 1, in.Memo.PeriodMS
-		}
 	}
 	e.touch(s)
 	return true

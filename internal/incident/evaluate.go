@@ -142,6 +142,8 @@ func (e *Engine) nextEnd(s *subject) (outcome string, at int64) {
 		return wire.OutcomeWithdrawn, e.now
 	case m.Finished && len(s.critical) > 0:
 		return "", 0
+	case m.Finished && m.Paused:
+		return wire.OutcomePaused, m.FailedAt + settleMS
 	case m.Finished && in.Subject.Kind == wire.SubjectJob:
 		return wire.OutcomeRetired, m.FailedAt + settleMS
 	case m.Finished:

@@ -15,6 +15,10 @@ const maxTagBytes = 1024
 // maxSearched is how many of its oldest failures a full list searches for one that is back.
 const maxSearched = 100
 
+// nextRunMS is how long after one bad run of a job the next one is news, although the job has not
+// recovered. Reminders cover the jobs that run more often.
+const nextRunMS = 4 * 60 * 60_000
+
 // Apply takes a change that happens at the engine's time.
 func (e *Engine) Apply(c *Change) {
 	own := key{c.NS, wire.SubjectInstance, c.ID}
@@ -182,7 +186,7 @@ func (e *Engine) followReturn(s *subject, c *Change, after Lease) {
 	case s.hasEnough():
 		in.Memo.WasWell, in.Memo.Finished = true, false
 	case c.End == Left && c.Before.State != Critical && after.State == Absent && in.Memo.WasWell && s.wanted() == 1 && s.minimum() == 0:
-		in.Memo.Finished = true
+		in.Memo.Finished, in.Memo.Paused = true, c.Details.Paused
 	}
 	if in.Memo != before {
 		e.changed[in.ID] = in
@@ -259,7 +263,8 @@ func (e *Engine) list(s *subject, f Failure) {
 	if i, ok := s.listed[f.ID]; ok {
 		old := &in.Failures[i]
 		if f.Count += old.Count; old.BackAt == 0 { // nobody has heard of a return
-			f.isNews = old.isNews || f.isNews && (old.Reported == 0 || f.Died && !old.Died || f.WasCritical && !old.WasCritical)
+			nextRun := f.Result != "" && f.At-old.At >= nextRunMS
+			f.isNews = old.isNews || f.isNews && (old.Reported == 0 || nextRun || f.Died && !old.Died || f.WasCritical && !old.WasCritical)
 			f.WasCritical, f.Died, f.Reported, f.Silenced = f.WasCritical || old.WasCritical, f.Died || old.Died, old.Reported, old.Silenced
 		}
 		f.Untold = !f.isNews
@@ -334,6 +339,7 @@ func (s *subject) listsCritical(id string) bool {
 func (e *Engine) newFailure(c *Change, cause string) Failure {
 	f := e.failureOf(c.ID, cause, c.Before, &c.Details)
 	f.Text, f.Died = describeEnd(c, f.At), cause == wire.IncidentDied
+	f.Result, f.Output = c.Details.Run.Result, lastLines(c.Details.Run.Output)
 	f.WithMachine = c.Details.WithParent && machineOf(c.Details.Parent) != ""
 	return f
 }

@@ -94,6 +94,7 @@ type memo struct {
 
 	WasWell    bool `json:"was_well,omitempty"`   // the subject has had enough instances since the latest failure
 	Finished   bool `json:"finished,omitempty"`   // after that, its only instance left cleanly
+	Paused     bool `json:"paused,omitempty"`     // it left because its job was paused
 	Loud       bool `json:"loud,omitempty"`       // an unlisted failure matched no silence
 	Short      bool `json:"short,omitempty"`      // a new low was reported
 	Undeclared bool `json:"undeclared,omitempty"` // the record counts towards the limits

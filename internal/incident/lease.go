@@ -55,6 +55,9 @@ type Details struct {
 	TTLMS    int64
 	SilentMS int64 // since its last renewal, or its grant
 	Renewed  bool  // it has sent a heartbeat
+
+	Run    wire.Run // the recorded run of a job that has ended the lease, or zero
+	Paused bool     // the lease has left because its job is paused
 }
 
 // Change is an event of one id.

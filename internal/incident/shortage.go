@@ -14,7 +14,7 @@ func (s *subject) required() int {
 	switch in := s.incident; {
 	case in == nil || in.Memo.Count == 0:
 		return s.minimum()
-	case in.Memo.Finished:
+	case in.Memo.Finished, in.Hidden && in.Subject.Kind == wire.SubjectJob && s.minimum() == 0:
 		return 0
 	case in.Hidden:
 		return max(s.minimum(), 1)
@@ -58,10 +58,7 @@ func (e *Engine) awaitLow(s *subject) {
 	in := s.incident
 	m := &in.Memo
 	wait := e.graceMS(s)
-	switch {
-	case in.Hidden: // a job cannot fail again before its next run
-		wait = max(wait, int64(max(s.tolerance(), 1))*m.PeriodMS)
-	case in.IsFlapping(): // twice as long each time, so that a slow crash loop falls quiet
+	if !in.Hidden && in.IsFlapping() { // twice as long each time, so that a slow crash loop falls quiet
 		wait = max(wait, min(wait<<min(m.Lows, 10), flapHoldMS))
 	}
 	if m.LowSince == 0 {

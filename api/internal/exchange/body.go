@@ -73,6 +73,16 @@ func (r *Request) DiscardBody() {
 	_, _ = io.CopyN(io.Discard, r.HTTP.Body, maxDiscarded) // the response does not depend on it
 }
 
+// ReadTail returns at least the last n bytes of the body, or of the part that arrived.
+func (r *Request) ReadTail(n int) string {
+	body, tail := io.LimitReader(r.HTTP.Body, maxDiscarded), make([]byte, 2*n)
+	for kept := 0; ; kept = copy(tail, tail[n:]) {
+		if read, err := io.ReadFull(body, tail[kept:]); err != nil {
+			return string(tail[:kept+read])
+		}
+	}
+}
+
 // growBody reserves n bytes in all for the body, and allocates them.
 func (r *Request) growBody(room *Bodies, n int64) error {
 	tenant, pool := r.Caller.Tenant(), room.shared(r.renews)

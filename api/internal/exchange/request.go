@@ -40,6 +40,7 @@ type Request struct {
 	NS      string
 	ID      string             // {id} in the path, unescaped and checked
 	Message registry.MessageID // {msg} in the path
+	Signal  string             // {signal} in the path, as it was sent
 	Query   params.Query
 
 	Body   []byte      // valid until the answer is sent

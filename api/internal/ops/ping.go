@@ -6,38 +6,81 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/registry"
 )
 
 // PingLease commits a ping, and returns the lease as a read would show it: a wire.Lease, or after
-// a failure a wire.Gone. created is true if the ping made the id alive.
-func (s *Service) PingLease(ctx context.Context, who access.Caller, c *registry.Ping) (lease any, created bool, err error) {
-	if err := s.RequireRules(ctx, registry.PingRules, "ping"); err != nil {
-		return nil, false, err
-	}
-	if err := s.Access.AuthorizePing(ctx, who, c); err != nil {
-		return nil, false, err
-	}
-	result, err := s.Commit(ctx, c)
-	s.Access.AuditPing(who, c, &result, err)
+// a failure and for a paused job a wire.Gone. created is true if the ping made the id alive.
+func (s *Service) PingLease(ctx context.Context, who access.Caller, r job.Report) (lease any, created bool, err error) {
+	r.Plain = r.Timing == job.TimingChange{}
+	_, result, err := s.ReportRun(ctx, who, r)
 	if err != nil {
 		return nil, false, err
 	}
-	if err := s.refusedPing(c, &result); err != nil {
-		return nil, false, err
-	}
-	if c.Failed {
+	if result.Lease == nil {
 		return render.Gone(result.Certificate), false, nil
 	}
 	shown := render.Lease(result.Lease, result.RemainingMS, nil)
 	s.Node.View(func(replica *registry.Replica, mono time.Duration) {
-		shown.Flapping = replica.Flapping(c.NS, c.ID, replica.ClusterNow(mono))
+		shown.Flapping = replica.Flapping(r.Ping.NS, r.Ping.ID, replica.ClusterNow(mono))
 	})
 	return shown, result.Created, nil
+}
+
+// ReportRun commits what a job says about a run.
+func (s *Service) ReportRun(ctx context.Context, who access.Caller, r job.Report) (*job.Job, registry.Result, error) {
+	level, feature := uint32(registry.IncidentRules), "schedule"
+	if r.Plain {
+		level, feature = registry.PingRules, "ping"
+	} else if r.Timing.Schedule == nil {
+		feature = "run"
+	}
+	if err := s.RequireRules(ctx, level, feature); err != nil {
+		return nil, registry.Result{}, err
+	}
+	if err := s.Access.AuthorizePing(ctx, who, &r.Ping); err != nil {
+		return nil, registry.Result{}, err
+	}
+	return s.ChangeJob(ctx, who, r.Ping.NS, r.Ping.ID, func(j *job.Job) error { return j.Report(r, s.Limits.MaxPingTTL) })
+}
+
+// ChangeJob commits a change of a job. It starts over when another write was first, until ctx ends.
+func (s *Service) ChangeJob(ctx context.Context, who access.Caller, ns, id string, change func(*job.Job) error) (*job.Job, registry.Result, error) {
+	for caughtUp := false; ctx.Err() == nil; caughtUp = true {
+		j := job.Load(s.Node.View, ns, id)
+		err := change(j)
+		if !caughtUp && (err != nil || !j.IsPlain()) { // a refusal and a deadline need the present
+			if err := s.AwaitConsistency(ctx, backend.Leader); err != nil {
+				return nil, registry.Result{}, err
+			}
+			continue
+		}
+		c := j.Command()
+		if err != nil || c == nil {
+			return j, registry.Result{}, err
+		}
+		var command registry.Command = c
+		if !s.followsRules(registry.IncidentRules) {
+			command = &c.Ping
+		}
+		result, err := s.Commit(ctx, command)
+		if c.Pings && !c.Leaves {
+			s.Access.AuditPing(who, &c.Ping, &result, err)
+		}
+		if err != nil {
+			return nil, result, err
+		}
+		if result.Code != registry.Superseded {
+			return j, result, s.refusedPing(&c.Ping, &result)
+		}
+	}
+	return nil, registry.Result{}, ctx.Err()
 }
 
 // refusedPing returns the problem for a Ping that was applied, or nil.
@@ -45,6 +88,9 @@ func (s *Service) refusedPing(c *registry.Ping, result *registry.Result) error {
 	switch result.Code {
 	case registry.TooMuchMeta:
 		return problem.Invalid(params.Meta, "the lease would have more than %d pairs of meta: remove some with meta.KEY=", registry.MaxMetaPairs)
+	case registry.TooManyJobs:
+		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
+			"a namespace keeps the schedules and runs of at most %d jobs, and a cluster of %d: use rollcall jobs retire for those that are gone", job.MaxJobsPerNS, job.MaxJobs))
 	case registry.Taken:
 		p := wire.NewProblem(wire.CodeSuperseded, fmt.Sprintf(
 			"%q was registered with epoch %d and is renewed by heartbeats, so a ping cannot change it: ping another id, or end that lease first",

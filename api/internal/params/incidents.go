@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
@@ -138,14 +139,21 @@ func canonicalSubject(kind, name string) wire.Subject {
 	case kind != wire.SubjectInstance && kind != wire.SubjectJob:
 	case name == catalog.MachineID(machine) && IsName(machine) == "":
 		kind, name = wire.SubjectMachine, machine
-	default:
-		kind = wire.SubjectInstance
 	}
 	return wire.Subject{Kind: kind, Name: name}
 }
 
+// StoredSubject returns the same value for subjects whose expectations replace each other: an id is
+// expected as a job or as an instance.
+func StoredSubject(s wire.Subject) wire.Subject {
+	if s.Kind == wire.SubjectJob {
+		s.Kind = wire.SubjectInstance
+	}
+	return s
+}
+
 // Declaration takes the members of a wire.Declaration with at most limit expectations.
-func (f *Members) Declaration(ns string, limit int) (d wire.Declaration) {
+func (f *Members) Declaration(ns string, limit int, limits backend.Limits) (d wire.Declaration) {
 	prune, _ := f.TakeKind("prune", codec.Bool)
 	v, found := f.TakeKind(Expectations, codec.List)
 	f.Require(Expectations, found)
@@ -158,10 +166,11 @@ func (f *Members) Declaration(ns string, limit int) (d wire.Declaration) {
 	for i, item := range v.List {
 		f.nested(fmt.Sprintf("%s[%d]", Expectations, i), item, func(inner *Members) {
 			x := inner.expectation(ns)
-			if seen[x.Subject] {
+			inner.timing(&x, limits)
+			if seen[StoredSubject(x.Subject)] {
 				inner.Fail(Subject, "%s %s is declared twice", x.Subject.Kind, x.Subject.Name)
 			}
-			d.Expectations[i], seen[x.Subject] = x, true
+			d.Expectations[i], seen[StoredSubject(x.Subject)] = x, true
 		})
 	}
 	return d

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/internal/lib/duration"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -21,15 +22,39 @@ const (
 	pingAddress = "address"
 	pingPort    = "port"
 	pingExit    = "exit"
+
+	jobSchedule    = "schedule"
+	jobTZ          = "tz"
+	jobGrace       = "grace"
+	jobMaxDuration = "max_duration"
 )
 
-// OfPing lists the query parameters that Query.Ping reads.
-var OfPing = []string{pingTTL, Service, pingAddress, pingPort, Tag, Meta, Failed, Reason, pingExit}
+// OfPing lists the query parameters that Query.Report reads.
+var OfPing = []string{pingTTL, Service, pingAddress, pingPort, Tag, Meta, Failed, Reason, pingExit, jobSchedule, jobTZ, jobGrace, jobMaxDuration}
+
+// Report reads the parameters of a ping, with those of the job's timing.
+func (q *Query) Report(ns, id string, limits backend.Limits) job.Report {
+	span := func(name string) *int64 {
+		if q.Values.Get(name) == "" {
+			return optional(int64(0), q.Values.Has(name))
+		}
+		return new(int64(q.pingDuration(name, limits)))
+	}
+	r := job.Report{Ping: *q.Ping(ns, id, limits), Timing: job.TimingChange{
+		Schedule: optional(singleSpaced(q.Text(jobSchedule, isTimingText)), q.Values.Has(jobSchedule)),
+		TZ:       optional(q.Text(jobTZ, isTimingText), q.Values.Has(jobTZ)),
+		GraceMS:  span(jobGrace), MaxDurationMS: span(jobMaxDuration),
+	}}
+	if r.Ping.TTL != 0 && q.Values.Get(jobSchedule) != "" {
+		q.Fail(jobSchedule, "schedule and ttl are both given: want one of them")
+	}
+	return r
+}
 
 // Ping reads the parameters of a ping. One that is left out keeps its value, and an empty one clears it.
 func (q *Query) Ping(ns, id string, limits backend.Limits) *registry.Ping {
 	c := &registry.Ping{
-		NS: ns, ID: id, TTL: q.pingTTL(limits),
+		NS: ns, ID: id, TTL: q.pingDuration(pingTTL, limits),
 		DefaultTTL: milliseconds(min(max(wire.DefaultPingTTL, limits.MinTTL), limits.MaxPingTTL)),
 		Service:    optional(q.Text(Service, IsName), q.Values.Has(Service)),
 		Address:    optional(q.Text(pingAddress, isAddress), q.Values.Has(pingAddress)),
@@ -50,9 +75,9 @@ func (q *Query) Ping(ns, id string, limits backend.Limits) *registry.Ping {
 	return c
 }
 
-// pingTTL returns the TTL in milliseconds, or 0 if it is not given. A number without a unit is seconds.
-func (q *Query) pingTTL(limits backend.Limits) uint32 {
-	given, there := q.Get(pingTTL)
+// pingDuration returns a TTL or the like in milliseconds, or 0 if it is not given. A number without a unit is seconds.
+func (q *Query) pingDuration(name string, limits backend.Limits) uint32 {
+	given, there := q.Get(name)
 	if !there {
 		return 0
 	}
@@ -63,9 +88,9 @@ func (q *Query) pingTTL(limits backend.Limits) uint32 {
 	ttl, err := duration.Parse(text)
 	switch {
 	case err != nil:
-		q.Fail(pingTTL, "ttl %s: want a duration such as 90s, 10m, 25h or 8d", problem.Quote(given))
+		q.Fail(name, "%s %s: want a duration such as 90s, 10m, 25h or 8d", name, problem.Quote(given))
 	case ttl < limits.MinTTL || ttl > limits.MaxPingTTL:
-		q.Fail(pingTTL, "ttl %s: want %v to %v (this node's --min-ttl and --max-ping-ttl)", problem.Quote(given), limits.MinTTL, limits.MaxPingTTL)
+		q.Fail(name, "%s %s: want %v to %v (this node's --min-ttl and --max-ping-ttl)", name, problem.Quote(given), limits.MinTTL, limits.MaxPingTTL)
 	}
 	return milliseconds(ttl + time.Millisecond - 1)
 }

@@ -104,7 +104,7 @@ func problemOf(log *slog.Logger, err error, by Request) *wire.Problem {
 	case errors.Is(err, backend.ErrNoLeader), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return wire.NewProblem(wire.CodeNoLeader, noQuorum(by.Method)+": "+err.Error())
 	}
-	by.Trace.Logger(log).Error("request failed", "request_id", RedactTokens(by.RequestID), "method", by.Method, "path", Shorten(by.Path), "error", err)
+	by.Trace.Logger(log).Error("request failed", "request_id", RedactTokens(by.RequestID), "method", by.Method, "path", Shorten(RedactTokens(by.Path)), "error", err)
 	return wire.NewProblem(wire.CodeInternal, "the node failed; for the cause, search its log for this response's "+wire.HeaderRequestID)
 }
 
@@ -188,6 +188,9 @@ const secretPrefix = "rcsecret_"
 // tokenPattern matches the text of a token or a secret, also one whose end is cut off.
 var tokenPattern = regexp.MustCompile(`(?:` + wire.TokenPrefix + `[a-z0-9]{1,16}_|` + secretPrefix + `)[a-z2-7]{40}[a-z0-9_]*`)
 
+// pingKeyPattern matches the text of a ping key, which, unlike a token, belongs in a URL.
+var pingKeyPattern = regexp.MustCompile(wire.PingKeyPrefix + `pk[a-z2-7]{10}_[a-z2-7]+`)
+
 // jwtPattern matches a JWT whose signature is as long as those of tickets. That is longer than any id.
 var jwtPattern = regexp.MustCompile(`eyJ[\w-]{16,}\.ey[\w-]{24,}\.[\w-]{86,}`)
 
@@ -199,12 +202,12 @@ func FindJWTs(text string) []string {
 	return jwtPattern.FindAllString(text, -1)
 }
 
-// RedactTokens removes tokens and tickets from a text that a client has sent.
+// RedactTokens removes tokens, tickets and ping keys from a text that a client has sent.
 func RedactTokens(text string) string {
 	for _, jwt := range FindJWTs(text) {
 		text = strings.Replace(text, jwt, "[ticket]", 1)
 	}
-	return tokenPattern.ReplaceAllLiteralString(text, "[token]")
+	return pingKeyPattern.ReplaceAllLiteralString(tokenPattern.ReplaceAllLiteralString(text, "[token]"), "[ping key]")
 }
 
 // ContainsToken reports whether text has a token or a secret in it.

@@ -19,26 +19,27 @@ func (s *Incidents) GetExpectations(_ context.Context, r *exchange.Request) (exc
 // PostExpectations sets expectations in one command. An unchanged one keeps its CreatedAt, and so its grace.
 func (s *Incidents) PostExpectations(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	f := r.Members()
-	d := f.Declaration(r.NS, ledger.MaxExpectationsPerNS)
+	d := f.Declaration(r.NS, ledger.MaxExpectationsPerNS, s.Limits)
 	stored, err := s.beginWrite(ctx, r, f.Done(), "expect")
 	if err != nil {
 		return exchange.Response{}, err
 	}
 	before, others := expectationsOf(stored, r.NS), map[wire.Subject]wire.Expectation{}
 	for _, x := range before {
-		others[x.Subject] = x
+		others[params.StoredSubject(x.Subject)] = x
 	}
 	body, now := wire.Declared{Expectations: d.Expectations, Deleted: []wire.Subject{}}, s.now()
 	var changed []wire.Subject
 	for i := range d.Expectations {
 		x := &d.Expectations[i]
-		if x.CreatedAt = others[x.Subject].CreatedAt; *x != others[x.Subject] {
+		key := params.StoredSubject(x.Subject)
+		if x.CreatedAt = others[key].CreatedAt; *x != others[key] {
 			x.CreatedAt, changed = now, append(changed, x.Subject)
 		}
-		delete(others, x.Subject)
+		delete(others, key)
 	}
 	for _, x := range before {
-		if _, undeclared := others[x.Subject]; undeclared && d.Prune {
+		if _, undeclared := others[params.StoredSubject(x.Subject)]; undeclared && d.Prune {
 			body.Deleted = append(body.Deleted, x.Subject)
 		}
 	}
@@ -57,7 +58,9 @@ func (s *Incidents) DeleteExpectation(ctx context.Context, r *exchange.Request) 
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	i := slices.IndexFunc(stored.Expectations, func(x wire.Expectation) bool { return x.NS == r.NS && x.Subject == subject })
+	i := slices.IndexFunc(stored.Expectations, func(x wire.Expectation) bool {
+		return x.NS == r.NS && params.StoredSubject(x.Subject) == params.StoredSubject(subject)
+	})
 	if i < 0 {
 		return exchange.Response{}, wire.NewProblem(wire.CodeNotFound,
 			fmt.Sprintf("namespace %s does not expect the %s %s: rollcall expect lists what it does", r.NS, subject.Kind, subject.Name))

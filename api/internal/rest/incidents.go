@@ -118,19 +118,24 @@ func (s *Incidents) snapshotFor(r *exchange.Request) *ledger.Snapshot {
 	return s.Incidents.Snapshot()
 }
 
-// beginWrite checks the namespace, the result of decoding the request, and the rules level. It returns
-// the records with every write that was acknowledged before the request, by whichever node.
+// beginWrite is prepareWrite, and returns the records.
 func (s *Incidents) beginWrite(ctx context.Context, r *exchange.Request, invalid error, what string) (*ledger.Snapshot, error) {
-	if err := cmp.Or(s.Access.AuthorizeNamespace(r.Caller, access.PermissionManageIncidents, r.NS), invalid); err != nil {
-		return nil, err
-	}
-	if err := s.RequireRules(ctx, registry.IncidentRules, what); err != nil {
-		return nil, err
-	}
-	if err := s.AwaitConsistency(ctx, backend.Linearizable); err != nil {
+	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, invalid, what); err != nil {
 		return nil, err
 	}
 	return s.Incidents.Stored(), nil
+}
+
+// prepareWrite checks the namespace, the result of decoding the request, and the rules level. It returns
+// when the replica has every write that was acknowledged before the request, by whichever node.
+func prepareWrite(ctx context.Context, s *ops.Service, r *exchange.Request, permission string, invalid error, what string) error {
+	if err := cmp.Or(s.Access.AuthorizeNamespace(r.Caller, permission, r.NS), invalid); err != nil {
+		return err
+	}
+	if err := s.RequireRules(ctx, registry.IncidentRules, what); err != nil {
+		return err
+	}
+	return s.AwaitConsistency(ctx, backend.Linearizable)
 }
 
 // commit commits a command, and returns its refusal as an error. what names its records.
@@ -148,10 +153,7 @@ func (s *Incidents) commit(ctx context.Context, c *registry.WriteIncidents, what
 
 // now returns the time by the leader's wall clock, with which silences and graces are compared.
 func (s *Incidents) now() (now wire.Time) {
-	s.Node.View(func(r *registry.Replica, mono time.Duration) {
-		last, wall := r.Now()
-		now = wire.Time(wall + int64(r.ClusterNow(mono)) - int64(last))
-	})
+	s.Node.View(func(r *registry.Replica, mono time.Duration) { now = wire.Time(r.WallNow(mono)) })
 	return now
 }
 

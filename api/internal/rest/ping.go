@@ -8,7 +8,7 @@ import (
 
 // PostPing registers or renews a lease without an epoch, or reports that its job has failed.
 func (s *Leases) PostPing(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	ping := r.Query.Ping(r.NS, r.ID, s.Limits)
+	ping := r.Query.Report(r.NS, r.ID, s.Limits)
 	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}

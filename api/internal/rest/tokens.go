@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
@@ -66,7 +67,7 @@ func (s *Admin) GetTokens(_ context.Context, r *exchange.Request) (exchange.Resp
 	var first registry.Token
 	var stored []registry.Token
 	r.View(func(replica *registry.Replica, _ time.Duration) {
-		first, stored = s.describeFirstToken(replica), replica.Tokens()
+		first, stored = s.describeFirstToken(replica), slices.DeleteFunc(replica.Tokens(), func(t registry.Token) bool { return t.IsPingKey() })
 	})
 	now := time.Now()
 	shown := append(make([]wire.Token, 0, 1+len(stored)), render.Token(&first, now))
@@ -80,6 +81,9 @@ func (s *Admin) GetTokens(_ context.Context, r *exchange.Request) (exchange.Resp
 func (s *Admin) DeleteToken(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	if err := s.beginTokenRequest(r); err != nil {
 		return exchange.Response{}, err
+	}
+	if strings.HasPrefix(r.ID, access.PingKeyIDPrefix) {
+		return exchange.Response{}, tokenCommandError(registry.NotFound, r.ID)
 	}
 	cmd := &registry.RevokeToken{ID: r.ID}
 	if cmd.ID == wire.FirstTokenID {

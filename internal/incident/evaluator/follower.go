@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -34,6 +35,7 @@ type follower struct {
 	keep     func(incident.Result) error
 
 	engine   *incident.Engine
+	started  bool // the engine has had its replay
 	mark     registry.CensusMark
 	revision uint64    // of the last event that the engine has got
 	wall     wire.Time // at the engine's time
@@ -58,22 +60,22 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 	f.engine.Advance(0, wire.Time(offset), 0)
 	f.declare(stored, wire.Time(census.Wall), func(string, string) incident.State { return incident.Absent })
 	f.mark, f.revision = census.Mark, from.Revision
-	waiting := true
+	f.started = false
 	start := func() {
-		waiting = false
+		f.started = true
 		f.engine.Advance(from.Now, wire.Time(from.Now+offset), 0)
 		f.engine.Start(from.Progress)
 		started()
 	}
 	for p := range PastOf(census) {
-		if waiting && p.Revision > from.Revision {
+		if !f.started && p.Revision > from.Revision {
 			start()
 		}
 		if err := f.feed(p); err != nil {
 			return err
 		}
 	}
-	if waiting {
+	if !f.started {
 		start()
 	}
 	if f.revision = max(f.revision, census.Base); from.Revision < census.Base {
@@ -147,7 +149,7 @@ func (f *follower) feed(p *Past) error {
 			c.End = endOf(&p.Change)
 		}
 		departs := c.Before.State == incident.Healthy && c.After.State != incident.Healthy && len(f.applied.Expectations) > 0
-		if c.End > incident.Left || c.After.State == incident.Critical || departs {
+		if c.End > incident.Left || c.After.State == incident.Critical || departs || c.End == incident.Left && c.Before.Pinged {
 			c.Details = f.detailsOf(p, c.End)
 		}
 		if c.Before.State != incident.Absent || c.After.State != incident.Absent {
@@ -209,6 +211,10 @@ func (f *follower) detailsOf(p *Past, end incident.End) incident.Details {
 		d.WithParent, d.TTLMS, d.SilentMS, d.Renewed = ended.WithParent, int64(ended.TTL), int64(ended.LastRenewalAgeMS), p.Renewed
 		if ended.Failed {
 			d.Quote = ended.Reason
+		}
+		if p.Before.Pinged && f.started {
+			j := job.Load(f.view, p.NS, p.ID)
+			d.Run, d.Paused = j.RunOf(ended), j.IsPaused()
 		}
 	}
 	return d

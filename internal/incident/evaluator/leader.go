@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry"
@@ -32,6 +33,11 @@ const (
 var evaluation = failing.Task{
 	Name: "incidents", Grace: 30 * time.Second, Expiry: time.Minute,
 	Problem: "the leader cannot commit incidents, so alerts are late", Cure: "check the disks and the network of the voters",
+}
+
+var sweep = failing.Task{
+	Name: "jobs", Grace: 30 * time.Second, Expiry: time.Minute,
+	Problem: "the leader cannot record missed runs, so alerts about jobs are late", Cure: "retire unused jobs if a limit is reached, or else check the voters",
 }
 
 // Config has what a Leader needs of its node.
@@ -56,6 +62,7 @@ type Leader struct {
 	follower *follower        // nil until it is rebuilt
 	stored   *ledger.Snapshot // after the last commit
 	voters   map[string]bool
+	jobs     job.Sweeper
 	prunedAt time.Time
 }
 
@@ -92,8 +99,10 @@ func (l *Leader) Run(ctx context.Context) {
 
 // Tick evaluates what has happened since the last call.
 func (l *Leader) Tick(ctx context.Context) {
-	if term := l.cfg.Term(); term != l.term || l.follower != nil && l.cfg.Source.records.Read().Cursor != l.stored.Cursor {
-		l.term, l.follower = term, nil
+	if term := l.cfg.Term(); term != l.term {
+		l.term, l.follower, l.jobs = term, nil, job.Sweeper{View: l.cfg.Source.view, Commit: l.cfg.Commit}
+	} else if l.follower != nil && l.cfg.Source.records.Read().Cursor != l.stored.Cursor {
+		l.follower = nil
 	}
 	var rules uint32
 	if l.term != 0 {
@@ -101,6 +110,9 @@ func (l *Leader) Tick(ctx context.Context) {
 	}
 	if rules < registry.IncidentRules {
 		return
+	}
+	if tried, err := l.jobs.Sweep(ctx); tried > 0 {
+		l.cfg.Failing.Report(sweep, err)
 	}
 	began := time.Now()
 	err := l.evaluate(ctx)

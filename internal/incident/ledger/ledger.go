@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
@@ -23,6 +24,7 @@ const (
 	expectationTable
 	silenceTable
 	receiverTable
+	jobTable // package job reads and writes it
 )
 
 // The limits of what people declare.
@@ -61,6 +63,26 @@ func expectationName(s wire.Subject) string {
 		return wire.SubjectInstance + "/" + id
 	}
 	return s.Kind + "/" + s.Name
+}
+
+// JobKeys returns the keys of a job's record and of its expectation.
+func JobKeys(who registry.Identity) (job, expectation registry.IncidentKey) {
+	name := expectationName(wire.Subject{Kind: wire.SubjectJob, Name: who.ID})
+	return registry.IncidentKey{Table: jobTable, NS: who.NS, Name: who.ID}, registry.IncidentKey{Table: expectationTable, NS: who.NS, Name: name}
+}
+
+// JobIDs returns the ids that have a record under one of JobKeys. They are in no order, and may be repeated.
+func JobIDs(view View) (ids []registry.Identity) {
+	for _, table := range [...]uint8{jobTable, expectationTable} {
+		var records []record
+		view(func(r *registry.Replica, _ time.Duration) { _, records = r.IncidentTable(table, 0) })
+		for _, r := range records {
+			if id, ofID := strings.CutPrefix(r.Name, wire.SubjectInstance+"/"); ofID || table == jobTable {
+				ids = append(ids, registry.Identity{NS: r.NS, ID: id})
+			}
+		}
+	}
+	return ids
 }
 
 // Declare returns the command that deletes some expectations of a namespace, and sets others.

@@ -52,6 +52,9 @@ const (
 	topicEmpty
 	topicMissing
 	topicDied
+	topicRunFailed
+	topicRunHung
+	topicRunMissed
 	topicLoop
 	topicCritical
 	topicFailing
@@ -67,6 +70,7 @@ const (
 	topicRetired
 
 	topicDismissed // the first that is about an end without a recovery
+	topicPaused
 	topicWithdrawn
 	topicForgotten
 )
@@ -83,6 +87,9 @@ var phrases = map[topic]struct{ one, many, noun string }{
 	topicEmpty:      {one: "is out of service", many: "are out of service"},
 	topicMissing:    {one: "is missing", many: "are missing"},
 	topicDied:       {one: "died", many: "died"},
+	topicRunFailed:  {"failed", "failed", "jobs"},
+	topicRunHung:    {"is hung", "are hung", "jobs"},
+	topicRunMissed:  {"is late", "are late", "jobs"},
 	topicLoop:       {one: "keeps restarting", many: "keep restarting"},
 	topicCritical:   {one: "is critical", many: "are critical"},
 	topicFailing:    {one: "is failing", many: "are failing"},
@@ -96,6 +103,7 @@ var phrases = map[topic]struct{ one, many, noun string }{
 	topicFinished:   {one: "has finished", many: "have finished"},
 	topicRetired:    {one: "was retired", many: "were retired"},
 	topicDismissed:  {"was dismissed", "were dismissed", "incidents"},
+	topicPaused:     {"was paused", "were paused", "jobs"},
 	topicWithdrawn:  {one: "is no longer expected", many: "are no longer expected"},
 	topicForgotten:  {one: "is no longer tracked", many: "are no longer tracked"},
 }

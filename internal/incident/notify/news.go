@@ -3,6 +3,7 @@ package notify
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -81,7 +82,7 @@ func (s *State) badNews(in *incident.Incident) (items []*item) {
 		if !s.isBad(f.Reported, f.Silenced) || f.Returned != 0 && f.Returned <= s.Step {
 			continue
 		}
-		it := &item{topic: cmp.Or(failureTopics[f.Cause], topicFailing), place: place{in.NS, f.Service, f.ID}, text: describeFailure(in, f), parent: parentOf(f)}
+		it := &item{topic: cmp.Or(runTopics[f.Result], failureTopics[f.Cause], topicFailing), place: place{in.NS, f.Service, f.ID}, text: describeFailure(in, f), parent: parentOf(f)}
 		if isGroup(in) && in.Ended == 0 && in.Healthy < in.Wanted && in.Wanted > 1 {
 			it.context = whole.text
 		} else if in.Subject.Kind == wire.SubjectLock && in.Ended == 0 {
@@ -99,6 +100,8 @@ func (s *State) badNews(in *incident.Incident) (items []*item) {
 }
 
 var failureTopics = map[string]topic{wire.IncidentDied: topicDied, wire.IncidentCritical: topicCritical, wire.IncidentCrashLoop: topicLoop}
+
+var runTopics = map[string]topic{wire.RunFailed: topicRunFailed, wire.RunHung: topicRunHung, wire.RunMissed: topicRunMissed}
 
 // troubleOf returns the topic of bad news that no listed failure explains.
 func troubleOf(in *incident.Incident) topic {
@@ -157,6 +160,8 @@ func outcomeOf(in *incident.Incident) topic {
 		return topicWithdrawn
 	case in.Outcome == wire.OutcomeRetired:
 		return topicRetired
+	case in.Outcome == wire.OutcomePaused:
+		return topicPaused
 	case in.Outcome == wire.OutcomeFinished:
 		return topicFinished
 	case in.Outcome != wire.OutcomeRecovered:
@@ -175,7 +180,9 @@ const notTracked = " has not come back, and is no longer tracked"
 
 func describeFailure(in *incident.Incident, f *incident.Failure) string {
 	text := f.Text
-	if f.Cause == wire.IncidentDied && f.Count > 1 && !f.WasCritical {
+	if f.Result != "" && f.Count > 1 {
+		text += fmt.Sprintf(" (%d failures in this incident)", f.Count)
+	} else if f.Cause == wire.IncidentDied && f.Count > 1 && !f.WasCritical {
 		text += fmt.Sprintf(" (%d deaths in this incident)", f.Count)
 	}
 	if f.Overdue {
@@ -183,6 +190,9 @@ func describeFailure(in *incident.Incident, f *incident.Failure) string {
 	}
 	if in.IsFlapping() && in.Ended == 0 {
 		text += "; it is flapping, so it counts as back when it has been stable for " + words.Duration(incident.FlapHold)
+	}
+	if f.Output != "" {
+		text += strings.ReplaceAll("\n"+f.Output, "\n", "\n> ")
 	}
 	return text
 }

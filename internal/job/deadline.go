@@ -1,0 +1,135 @@
+package job
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/words"
+)
+
+const (
+	minTTLMS = 1000
+	// repeatMissMS is the least time between two reports about a job that stays away. Each makes events, and
+	// those of jobs that run every minute would push all others out of the history.
+	repeatMissMS = 60 * 60_000
+)
+
+func (j *Job) timing() wire.Timing { return effective(*cmp.Or(j.Declared, &wire.Timing{}), j.Own) }
+
+// retime changes the timing, and creates the job if it does not exist.
+func (j *Job) retime(declared *wire.Timing, own wire.Timing) {
+	before := j.timing()
+	j.Declared, j.Own = declared, own
+	if t := j.timing(); !j.exists || t.Schedule != before.Schedule || t.TZ != before.TZ || t.TTLMS != before.TTLMS {
+		j.exists, j.Misses, j.Due = true, 0, j.dueAfter(j.now)
+	}
+}
+
+// schedule returns nil for a job that has a TTL. The node that stored the schedule has checked it.
+func (j *Job) schedule() *schedule {
+	t := j.timing()
+	if t.Schedule == "" {
+		return nil
+	}
+	zone, _ := parseZone(t.TZ)
+	s, _ := parseSchedule(t.Schedule, cmp.Or(zone, time.UTC))
+	return s
+}
+
+// dueAfter returns when the first run after a time is due.
+func (j *Job) dueAfter(t wire.Time) wire.Time {
+	if s := j.schedule(); s != nil {
+		return wire.Time(s.next(t.Time()).UnixMilli())
+	}
+	return t + wire.Time(cmp.Or(j.timing().TTLMS, wire.DefaultPingTTL.Milliseconds()))
+}
+
+// dueAfterRun returns when the next run is due, after one at a time. A run that is expected at that
+// time is not taken for an early one.
+func (j *Job) dueAfterRun(t wire.Time) wire.Time {
+	if s := j.schedule(); s != nil && (t < j.Due || t > j.Due+j.grace()) {
+		return wire.Time(s.following(t.Time()).UnixMilli())
+	}
+	return j.dueAfter(t)
+}
+
+func (j *Job) grace() wire.Time { return wire.Time(j.timing().GraceMS) }
+
+// runLimit returns how long a run may take. With 0 it must end within the TTL.
+func (j *Job) runLimit() wire.Time { return cmp.Or(wire.Time(j.timing().MaxDurationMS), j.grace()) }
+
+// deadline returns from when on the job is late or hung. While it runs, it misses no run.
+func (j *Job) deadline() wire.Time {
+	switch running := j.oldestRunning(); {
+	case j.IsPaused():
+		return 0
+	case running != nil && j.runLimit() > 0:
+		return running.StartedAt + j.runLimit()
+	case j.Misses > j.tolerate:
+		return max(j.Due+j.grace(), j.MissedAt+repeatMissMS)
+	}
+	return j.Due + j.grace()
+}
+
+// arm turns the deadline into cluster time, and into the TTL of the lease.
+func (j *Job) arm() {
+	if deadline := j.deadline(); deadline != j.Deadline || j.ping != nil {
+		j.Deadline, j.TTL = deadline, uint32(min(max(int64(deadline-j.now), minTTLMS), math.MaxUint32))
+		if j.Expires = j.clusterMS + int64(j.TTL); j.Leased && j.ping == nil {
+			j.ping = j.newPing()
+		}
+	}
+	if j.ping != nil {
+		if j.Leased = !j.ping.Failed && !j.leaves; j.Leased {
+			j.ping.TTL = j.TTL
+		}
+	}
+}
+
+// giveUp records that the deadline passed at a time, and returns the run that is hung or missed.
+func (j *Job) giveUp(at wire.Time) (found *run) {
+	passed := max(at, j.Deadline) // cluster time has decided, whatever the wall clock says
+	for _, r := range j.Runs {
+		if r.isRunning() && r.StartedAt+j.runLimit() <= passed {
+			j.State, found, r.Result, r.EndedAt = wire.JobHung, r, wire.RunHung, at
+			r.Reason = fmt.Sprintf("started at %s%s, and has not finished after %s", j.format(r.StartedAt), r.onHost(), words.Milliseconds(int64(passed-r.StartedAt)))
+		}
+	}
+	if found == nil {
+		if len(j.Runs) == 0 || j.Runs[0].Result != wire.RunMissed {
+			j.add(wire.Run{Result: wire.RunMissed, StartedAt: j.Due})
+		}
+		j.State, j.Misses, j.MissedAt, found = wire.JobLate, j.Misses+1, at, j.Runs[0]
+		found.EndedAt, found.Reason = at, "missed the run that was due at "+j.format(j.Due)
+	}
+	switch next := j.dueAfter(at - j.grace()); {
+	case found.Result == wire.RunHung && j.runLimit() > 0 && j.Due > at:
+	case found.Result == wire.RunHung:
+		j.Due = j.dueAfter(at)
+	case next == j.Due:
+		j.Due = j.dueAfter(next)
+	default:
+		j.Due = next
+	}
+	return found
+}
+
+// expire does for a job without a lease what the expiry of its lease would do.
+func (j *Job) expire() {
+	if j.foreign { // something else runs under its id
+		j.Due, j.Runs = j.dueAfter(j.now), nil
+		return
+	}
+	run := j.giveUp(j.now)
+	j.ping, run.Revision = j.newPing(), j.revision+1
+	j.ping.Failed, j.ping.Reason = true, run.Reason
+}
+
+// format returns a time as the job's own clock shows it.
+func (j *Job) format(t wire.Time) string {
+	zone, _ := parseZone(j.timing().TZ)
+	return t.Time().In(cmp.Or(zone, time.UTC)).Format(time.DateTime + " MST")
+}

@@ -1,0 +1,155 @@
+package job
+
+import (
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// The limits of one record.
+const (
+	maxRuns   = 20
+	maxOutput = 3 * wire.MaxRunOutput // of all its runs
+)
+
+// record is what the cluster stores of a job: a line of JSON, and then the output of its runs. So
+// decoding copies no output, and no escapes inflate it.
+type record struct {
+	Own      wire.Timing  `json:"own"`                // from its pings
+	Declared *wire.Timing `json:"declared,omitempty"` // from its expectation
+
+	State  string `json:"state"`            // never wire.JobRunning
+	Heard  bool   `json:"heard,omitempty"`  // it has pinged at least once
+	Leased bool   `json:"leased,omitempty"` // its lease was alive after the last write
+
+	Misses   int       `json:"misses,omitempty"`    // in a row
+	MissedAt wire.Time `json:"missed_at,omitempty"` // when the last of them was recorded
+
+	Due      wire.Time `json:"due,omitempty"`      // of the next run
+	Deadline wire.Time `json:"deadline,omitempty"` // from then on it is late or hung; 0 while it is paused
+	// Expires is Deadline in cluster time, and TTL how far ahead that was when it was set.
+	Expires int64  `json:"expires,omitempty"`
+	TTL     uint32 `json:"ttl,omitempty"`
+
+	Runs []*run `json:"runs,omitempty"` // newest first
+}
+
+type run struct {
+	wire.Run
+	// Claim is set if the run was started with Once. It is when the following run is due.
+	Claim wire.Time `json:"claim,omitempty"`
+	// Revision is that of the end record that the run has caused, or a lower one after the previous run's.
+	Revision    uint64 `json:"revision,omitempty"`
+	OutputBytes int    `json:"output_bytes,omitempty"` // only in the stored form
+}
+
+func (r *run) isRunning() bool { return r.Result == wire.RunRunning }
+
+func (r *run) hasEnded() bool { return r.Result == wire.RunOK || r.Result == wire.RunFailed }
+
+func (r *run) onHost() string {
+	if r.Host == "" {
+		return ""
+	}
+	return " on " + r.Host
+}
+
+func (r record) encode() string {
+	var output []byte
+	r.Runs = slices.Clone(r.Runs)
+	for i, whole := range r.Runs {
+		short := *whole
+		output, short.Output, short.OutputBytes = append(output, whole.Output...), "", len(whole.Output)
+		r.Runs[i] = &short
+	}
+	var text strings.Builder
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(r) // never fails
+	text.Write(output)
+	return text.String()
+}
+
+func decode(value string) (r record, ok bool) {
+	line, output, _ := strings.Cut(value, "\n")
+	if line == "" || json.Unmarshal([]byte(line), &r) != nil {
+		return record{}, false
+	}
+	for _, run := range r.Runs {
+		if run == nil || run.OutputBytes < 0 || run.OutputBytes > len(output) {
+			return record{}, false
+		}
+		run.Output, output = output[:run.OutputBytes], output[run.OutputBytes:]
+	}
+	return r, true
+}
+
+func (r *record) add(w wire.Run) *run {
+	r.Runs = slices.Insert(r.Runs, 0, &run{Run: w})
+	return r.Runs[0]
+}
+
+// newest returns the newest run that matches, or nil.
+func (r *record) newest(matches func(*run) bool) *run {
+	if i := slices.IndexFunc(r.Runs, matches); i >= 0 {
+		return r.Runs[i]
+	}
+	return nil
+}
+
+// oldestRunning returns the run that will hang first, or nil.
+func (r *record) oldestRunning() *run {
+	for _, run := range slices.Backward(r.Runs) {
+		if run.isRunning() {
+			return run
+		}
+	}
+	return nil
+}
+
+// trim drops the oldest runs and the oldest output. It spares the run that will hang first and the latest
+// failure, so that the successes of a frequent job erase neither.
+func (r *record) trim() {
+	running := r.oldestRunning()
+	failed := r.newest(func(run *run) bool { return run.Result == wire.RunFailed })
+	for i := len(r.Runs) - 1; len(r.Runs) > maxRuns; i-- {
+		if r.Runs[i] != running && r.Runs[i] != failed {
+			r.Runs = slices.Delete(r.Runs, i, i+1)
+		}
+	}
+	free := maxOutput - wire.MaxRunOutput
+	for _, run := range r.Runs {
+		if run == failed {
+			continue
+		}
+		if free -= len(run.Output); free < 0 {
+			run.Output = ""
+		}
+	}
+}
+
+// terminalCodes matches the colors and cursor movements of a terminal.
+var terminalCodes = regexp.MustCompile(`\x1b\[[0-?]*[ -/]*[@-~]`)
+
+var lineEnds = strings.NewReplacer("\r\n", "\n", "\r", "\n")
+
+// addOutput appends to the output of a run, and keeps its end as plain text.
+func (r *run) addOutput(output string) {
+	output = strings.Map(func(c rune) rune {
+		if c != '\n' && c != '\t' && !unicode.IsGraphic(c) {
+			return -1
+		}
+		return c
+	}, lineEnds.Replace(terminalCodes.ReplaceAllString(output, "")))
+	switch {
+	case output == "":
+		return
+	case !strings.HasPrefix(output, r.Output): // or else it is a retry, or the whole log again
+		output = strings.TrimSuffix(r.Output, "\n") + "\n" + output
+	}
+	r.Output = strings.ToValidUTF8(output[max(0, len(output)-wire.MaxRunOutput):], "")
+}

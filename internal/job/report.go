@@ -1,0 +1,159 @@
+package job
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+const (
+	// retryMS is how long after the end of a run a report with its id is taken for a retry.
+	retryMS = 10 * 60_000
+	// restartMS is the same for the start of a run that has no id.
+	restartMS = 30_000
+)
+
+// Report is what a job says about one run.
+type Report struct {
+	wire.RunReport
+	Ping   registry.Ping // describes the lease, and says whether the run has failed
+	Timing TimingChange
+	Log    bool // it only adds output
+	Plain  bool // by itself it gives the job no record
+}
+
+// Report applies a report. Its error is a *wire.Problem. maxTTL limits a changed timing.
+func (j *Job) Report(r Report, maxTTL time.Duration) error {
+	if j.recorded = j.recorded || !r.Plain; !j.recorded || j.foreign { // the registry refuses the ping of a foreign lease
+		j.ping, j.leaves = &r.Ping, false
+		return nil
+	}
+	own := r.Timing.applyTo(j.Own, int64(r.Ping.TTL))
+	if own.Schedule == "" {
+		own.TTLMS = cmp.Or(own.TTLMS, int64(r.Ping.DefaultTTL))
+	}
+	if own != j.Own {
+		if field, err := CheckTiming(own, maxTTL, j.now.Time()); err != nil {
+			return invalid(field, err.Error())
+		}
+	}
+	j.retime(j.Declared, own)
+	j.Heard, j.service = true, *cmp.Or(r.Ping.Service, &j.service)
+	switch run := j.runFor(&r); {
+	case r.Log:
+		j.log(&r, run)
+	case r.Start:
+		return j.start(&r, run)
+	default:
+		j.end(&r, run)
+	}
+	return nil
+}
+
+func invalid(field, detail string) error {
+	p := wire.NewProblem(wire.CodeInvalidRequest, field+": "+detail)
+	p.Field = field
+	return p
+}
+
+// runFor returns the known run that a report is about, or nil.
+func (j *Job) runFor(r *Report) *run {
+	return j.newest(func(known *run) bool {
+		switch {
+		case known.ID != r.ID:
+			return false
+		case known.isRunning():
+			return r.ID != "" || !r.Start || j.now-known.StartedAt < restartMS
+		case known.Result == wire.RunHung:
+			return r.Once || !r.Start && (r.ID != "" || known == j.Runs[0])
+		}
+		return r.ID != "" && known.hasEnded() && j.now-known.EndedAt < retryMS
+	})
+}
+
+func (j *Job) log(r *Report, run *run) {
+	if r.Output == "" {
+		return
+	}
+	if run == nil && (len(j.Runs) == 0 || j.Runs[0].Result != wire.RunLog) {
+		j.add(wire.Run{Result: wire.RunLog})
+	}
+	if run == nil {
+		run = j.Runs[0]
+		run.EndedAt = j.now
+	}
+	run.addOutput(r.Output)
+}
+
+func (j *Job) start(r *Report, known *run) (err error) {
+	if known != nil && (!r.Once || known.isRunning()) {
+		return nil
+	}
+	var claim wire.Time
+	if r.Once {
+		if claim, err = j.claim(); err != nil {
+			return err
+		}
+	}
+	run := j.add(wire.Run{ID: r.ID, Result: wire.RunRunning, Host: r.Host, StartedAt: j.now})
+	run.addOutput(r.Output)
+	if run.Claim, j.Misses = claim, 0; j.runLimit() > 0 {
+		j.Due = max(claim, j.dueAfterRun(j.now))
+	}
+	if !j.inTrouble() && !j.IsPaused() { // a start is no recovery
+		j.ping, j.leaves = &r.Ping, false
+	}
+	return nil
+}
+
+// claim refuses a start if another machine has taken this run of the schedule, or is still at work.
+func (j *Job) claim() (wire.Time, error) {
+	s := j.schedule()
+	if s == nil {
+		return 0, invalid("once", "the job needs a schedule, which says what counts as the same run")
+	}
+	claim := wire.Time(s.following(j.now.Time()).UnixMilli())
+	if other := j.newest(func(r *run) bool { return r.Claim == claim || r.isRunning() && r.StartedAt+j.runLimit() > j.now }); other != nil {
+		return 0, wire.NewProblem(wire.CodeIDTaken, fmt.Sprintf("%s was already started at %s%s", j.who.ID, j.format(other.StartedAt), other.onHost()))
+	}
+	return claim, nil
+}
+
+func (j *Job) end(r *Report, run *run) {
+	result, state := wire.RunOK, wire.JobOK
+	if r.Ping.Failed {
+		result, state = wire.RunFailed, wire.JobFailed
+	}
+	if run != nil && run.Result == result && (r.Ping.Failed || run != j.Runs[0]) { // a retry; that of the latest success may renew again
+		return
+	}
+	if run == nil || run.hasEnded() && run.Result != result {
+		run = j.add(wire.Run{ID: r.ID, Host: r.Host})
+		if j.Due = j.dueAfterRun(j.now - wire.Time(r.DurationMS)); r.DurationMS > 0 {
+			run.StartedAt = j.now - wire.Time(r.DurationMS)
+		}
+	}
+	if !run.hasEnded() && run.StartedAt != 0 {
+		run.DurationMS = cmp.Or(r.DurationMS, max(1, int64(j.now-run.StartedAt)))
+		run.StartedAt = min(run.StartedAt, j.now-wire.Time(run.DurationMS)) // the start may have been delayed
+	}
+	if !run.hasEnded() {
+		run.Result, run.Reason, run.EndedAt, run.Revision = result, r.Ping.Reason, j.now, 0
+		run.addOutput(r.Output)
+	}
+	for _, earlier := range j.Runs[slices.Index(j.Runs, run):] {
+		if earlier.isRunning() && earlier.ID == "" {
+			earlier.Result = wire.RunUnknown
+		}
+	}
+	j.Due, j.Misses, j.ping = max(j.Due, j.dueAfter(j.now)), 0, &r.Ping
+	if j.leaves = j.IsPaused(); j.leaves {
+		r.Ping.Failed, r.Ping.Reason = false, ""
+	} else if j.State = state; r.Ping.Failed {
+		run.Revision = j.revision + 1
+	}
+}

@@ -1,0 +1,111 @@
+package job
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+	_ "time/tzdata" // for machines and images without zone files
+
+	cron "github.com/netresearch/go-cron"
+)
+
+// maxEarly is how long before its time a run may come, because the job's clock is ahead.
+const maxEarly = 5 * time.Minute
+
+// crontab reads expressions as Vixie cron and cronie do, and also L, W and #.
+var crontab = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor |
+	cron.DowOrDom | cron.StepWildcard | cron.LenientSteps | cron.StrictDays | cron.DomL | cron.DomW | cron.DowNth | cron.DowLast)
+
+// schedule is a cron expression in a time zone.
+type schedule struct {
+	clock *cron.SpecSchedule // takes and returns the readings of a local clock, as if they were UTC
+	zone  *time.Location
+	fixed bool // it names its minutes and hours
+}
+
+func parseZone(name string) (*time.Location, error) {
+	zone, err := time.LoadLocation(name)
+	if err != nil || name == "Local" || name == "localtime" { // these differ between nodes
+		return nil, errors.New("want the name of a time zone, such as Europe/Berlin or UTC")
+	}
+	return zone, nil
+}
+
+func parseSchedule(text string, zone *time.Location) (*schedule, error) {
+	const want = "want the five time fields of a crontab, such as 30 2 * * 1-5, or @hourly, @daily, @weekly or @monthly"
+	fields := strings.Fields(text)
+	if len(fields) == 0 || strings.Contains(text, "=") {
+		return nil, errors.New(want + "; name the time zone with tz")
+	}
+	parsed, err := crontab.Parse("TZ=UTC " + strings.Join(fields, " "))
+	if err != nil {
+		return nil, fmt.Errorf("%w; %s", err, want)
+	}
+	clock, ok := parsed.(*cron.SpecSchedule)
+	if !ok {
+		return nil, errors.New(want + "; for an interval, use ttl")
+	}
+	wild := fields[0] == "@hourly" || len(fields) > 1 && (fields[0][0] == '*' || fields[1][0] == '*')
+	return &schedule{clock: clock, zone: zone, fixed: !wild}, nil
+}
+
+func (s *schedule) offset(t time.Time) time.Duration {
+	_, seconds := t.In(s.zone).Zone()
+	return time.Duration(seconds) * time.Second
+}
+
+// next returns the time of the first run after t. It follows cron(8), which the library does not: when
+// the clocks go forward, a fixed time that they skip runs at once, and when they go back, it runs only once.
+func (s *schedule) next(t time.Time) time.Time {
+	for period := t; ; {
+		start, end := period.In(s.zone).ZoneBounds()
+		offset := s.offset(period)
+		if last := start.Add(-time.Second); s.fixed && !start.IsZero() {
+			if repeatedUntil := last.Add(s.offset(last) - offset); t.Before(repeatedUntil) {
+				t = repeatedUntil
+			}
+		}
+		run := s.clock.Next(t.UTC().Add(offset)).Add(-offset)
+		if end.IsZero() || run.Before(end) {
+			return run
+		}
+		if !end.After(period) { // ZoneBounds ends a leap year a day early
+			end = period.Add(24 * time.Hour)
+			if run.Before(end) {
+				return run
+			}
+		}
+		if s.fixed && run.Before(end.Add(s.offset(end)-offset)) {
+			return end
+		}
+		period, t = end, end.Add(-time.Second)
+	}
+}
+
+// following returns the time of the run after one that happens at t. That one is the coming run if
+// it is at most maxEarly ahead, and in the last quarter of the gap before it.
+func (s *schedule) following(t time.Time) time.Time {
+	coming := s.next(t)
+	if early := coming.Sub(t); early <= maxEarly && s.next(t.Add(-3*early)).Equal(coming) {
+		return s.next(coming)
+	}
+	return coming
+}
+
+// gapBeyond returns a gap between two runs that exceeds a limit, or 0 if the coming years have none.
+func (s *schedule) gapBeyond(limit time.Duration, now time.Time) time.Duration {
+	const steps, never = 200, 100 * 365 * 24 * time.Hour
+	run := s.clock.Next(now.UTC())
+	for range steps {
+		after := s.clock.Next(run)
+		if run.IsZero() || after.IsZero() {
+			return never
+		}
+		if gap := after.Sub(run); gap > limit {
+			return gap
+		}
+		run = s.clock.Prev(run.Add(limit + time.Second))
+	}
+	return 0
+}

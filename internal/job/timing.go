@@ -1,0 +1,77 @@
+package job
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/words"
+)
+
+// TimingChange is what a ping says about the timing of its job. Nil keeps a value.
+type TimingChange struct {
+	Schedule, TZ           *string
+	GraceMS, MaxDurationMS *int64
+}
+
+// applyTo returns the changed timing. A TTL, unless it is 0, replaces a schedule, and a schedule a TTL.
+func (c TimingChange) applyTo(t wire.Timing, ttlMS int64) wire.Timing {
+	t.Schedule, t.TZ = *cmp.Or(c.Schedule, &t.Schedule), *cmp.Or(c.TZ, &t.TZ)
+	t.GraceMS, t.MaxDurationMS = *cmp.Or(c.GraceMS, &t.GraceMS), *cmp.Or(c.MaxDurationMS, &t.MaxDurationMS)
+	if ttlMS != 0 {
+		t.Schedule, t.TTLMS = "", ttlMS
+	} else if t.Schedule != "" {
+		t.TTLMS = 0
+	}
+	return t
+}
+
+// effective completes a declared timing by that of the pings, and by the defaults.
+func effective(declared, own wire.Timing) wire.Timing {
+	t := declared
+	if t.Schedule == "" && t.TTLMS == 0 {
+		t.Schedule, t.TTLMS = own.Schedule, own.TTLMS
+	}
+	t.GraceMS, t.MaxDurationMS = cmp.Or(t.GraceMS, own.GraceMS), cmp.Or(t.MaxDurationMS, own.MaxDurationMS)
+	if t.Schedule == "" {
+		t.TZ, t.TTLMS = "", cmp.Or(t.TTLMS, wire.DefaultPingTTL.Milliseconds())
+	} else {
+		t.TZ, t.GraceMS = cmp.Or(t.TZ, own.TZ, "UTC"), cmp.Or(t.GraceMS, wire.DefaultJobGrace.Milliseconds())
+	}
+	return t
+}
+
+// CheckTiming returns the field of a timing that is invalid, and why. The lease of the job must
+// need no longer TTL than maxTTL.
+func CheckTiming(t wire.Timing, maxTTL time.Duration, now time.Time) (field string, _ error) {
+	zone, err := parseZone(t.TZ)
+	if err != nil {
+		return "tz", err
+	}
+	if t.Schedule != "" && t.TTLMS != 0 {
+		return "schedule", errors.New("a job has a schedule or a ttl, but not both")
+	}
+	field, gap := "ttl", time.Duration(t.TTLMS)*time.Millisecond
+	grace := time.Duration(effective(t, wire.Timing{}).GraceMS) * time.Millisecond
+	if t.Schedule != "" {
+		s, err := parseSchedule(t.Schedule, zone)
+		if err != nil {
+			return "schedule", err
+		}
+		field, gap = "schedule", s.gapBeyond(maxTTL-grace, now)
+	}
+	if gap+grace > maxTTL {
+		return field, fmt.Errorf("%s between two runs and a grace of %s exceed the longest TTL of %s (this node's --max-ping-ttl): "+
+			"let the job ping more often, also when it has nothing to do", inDays(gap), inDays(grace), inDays(maxTTL))
+	}
+	return "", nil
+}
+
+func inDays(d time.Duration) string {
+	if days := d.Hours() / 24; days >= 2 {
+		return fmt.Sprintf("%.5g days", days)
+	}
+	return words.Duration(d)
+}
