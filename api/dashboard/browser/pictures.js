@@ -154,6 +154,23 @@ async function pictureUgly() {
   await node.kill();
 }
 
+async function pictureJobs() {
+  const node = await startDev();
+  /** @type {(id: string, query: string, report: object) => Promise<unknown>} */
+  const run = (id, query, report) => node.request('POST', `/v1/jobs/${id}/runs?${encodeURI(query)}`, report);
+  await run('nightly-backup', 'schedule=0 3 * * *&tz=Europe/Berlin&exit=2', { duration_ms: 754_000 });
+  await run('poll-orders', 'ttl=10s', { duration_ms: 420 });
+  await run('send-invoices', 'schedule=30 6 * * 1-5&tz=America/New_York', { duration_ms: 48_200 });
+  await run('renew-certificates', 'schedule=@weekly', { duration_ms: 3100 });
+  await run('reindex', 'schedule=@hourly', { start: true });
+  await run('vacuum', 'ttl=25h', { duration_ms: 192_000 });
+  await node.request('POST', '/v1/jobs/vacuum/pause');
+  const tab = await openView(node, '#/jobs', /1 late/);
+  await takePicture(tab, 'jobs');
+  await tab.close();
+  await node.kill();
+}
+
 async function pictureDemo() {
   const demo = await startDev('--demo');
   /** @type {(id: string, action: string) => () => unknown} */
@@ -210,7 +227,7 @@ async function pictureChat() {
 }
 
 /** @type {Record<string, () => Promise<void>>} */
-const scenes = { views: pictureViews, ugly: pictureUgly, demo: pictureDemo, first: pictureFirstVisit, chat: pictureChat };
+const scenes = { views: pictureViews, ugly: pictureUgly, jobs: pictureJobs, demo: pictureDemo, first: pictureFirstVisit, chat: pictureChat };
 const chosen = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(scenes);
 if (!chosen.every((name) => name in scenes)) throw new Error(`the scenes are: ${Object.keys(scenes).join(', ')}`);
 

@@ -96,7 +96,7 @@ class FormDialog extends Modal {
  * @param {() => Form} form
  * @param {boolean} replicated
  */
-const formButton = (label, about, form, replicated) => html`<button type="button" aria-haspopup="dialog" aria-description=${about || nothing}
+export const formButton = (label, about, form, replicated) => html`<button type="button" aria-haspopup="dialog" aria-description=${about || nothing}
   @click=${() => new FormDialog(form(), replicated).show()}>${label}</button>`;
 
 /** With a token, the node takes the token's name as the author. */

@@ -3,6 +3,7 @@
 import { now } from './api.js';
 import { incidentActions } from './incident-actions.js';
 import { failureWords, foldIncidents, kindName, shortName, statement, subjectAddress } from './incident-words.js';
+import { checkOutput } from './lease-facts.js';
 import { shortenNames } from './names.js';
 import { href } from './router.js';
 import { currentTrouble, unknownSince } from './store.js';
@@ -86,15 +87,16 @@ export const dismissalReason = ({ dismissal }) => (dismissal?.reason ? html`<p c
  * Lists the failures of an incident: the ids that are not back first, and the latest of those first.
  * @param {Incident} incident
  */
-export function failureList({ id, failures = [], unlisted = 0 }, limit = Infinity) {
+export function failureList({ id, subject, failures = [], unlisted = 0 }, limit = Infinity) {
   if (!failures.length) return nothing;
   const shown = [...failures].sort((a, b) => Number(Boolean(a.back_at)) - Number(Boolean(b.back_at)) || Date.parse(b.at) - Date.parse(a.at)).slice(0, limit);
   const labels = shortenNames(failures.map((failure) => failure.id), limit === Infinity ? Infinity : MAX_ID_LENGTH);
   const rest = failures.length - shown.length + unlisted;
   /** @param {Failure} failure */
-  const item = (failure) => html`<li><a href=${href('lease', failure.id)} title=${failure.id}>${labels.get(failure.id)}</a>${failureWords(failure)}.
+  const item = (failure) => html`<li><a href=${href(subject.kind === 'job' ? 'jobs' : 'lease', failure.id)} title=${failure.id}>${labels.get(failure.id)}</a>${failureWords(failure)}.
     ${failure.count > 1 ? `It has failed ${formatNumber(failure.count)} times.` : nothing}
-    ${failure.back_at ? html`<b>Back at ${formatMoment(failure.back_at)}.</b>` : nothing}</li>`;
+    ${failure.back_at ? html`<b>Back at ${formatMoment(failure.back_at)}.</b>` : nothing}
+    ${limit === Infinity ? checkOutput(failure) : nothing}</li>`;
   const others = limit === Infinity
     ? `${formatCount(rest, 'more failure is', 'more failures are')} not listed.`
     : html`<a href=${href('incidents', String(id))}>${formatCount(rest, 'more failure')}</a>`;

@@ -25,6 +25,7 @@ export const leaseId = ({ kind, name }) => (kind === 'machine' ? `agent:${name}`
 /** @param {Subject} subject */
 export function subjectAddress(subject) {
   const { kind, name } = subject;
+  if (kind === 'job') return href('jobs', name);
   if (leaseId(subject)) return href('lease', leaseId(subject));
   if (kind === 'service') return href('service', name);
   return kind === 'lock' ? href('locks', name) : href(kind === 'node' ? 'cluster' : 'alive');
@@ -53,9 +54,10 @@ export const shortSentence = (incident, past) => `${kindName(incident.subject)} 
  * Returns the text of a failure without its id and service, with its time in the chosen zone, and the client's words quoted.
  * @param {Failure} failure
  */
-export function failureWords({ id, service, text, at }) {
+export function failureWords({ id, service, text, at, result }) {
   const [words, ...quoted] = text.slice(id.length).split(/(?<!keeps restarting): /);
   const said = words.replace(` (${service})`, '').replace(` (${service}, `, ' (');
+  if (result === 'missed' || result === 'hung') return said; // It names a time of the run, in the job's zone.
   const utc = `${new Date(at).toISOString().slice(0, 19).replace('T', ' ')} UTC`;
   const dated = said.includes(utc) ? said.replace(utc, formatMoment(at)) : `${said.replace(' has a ', ' has had a ')} since ${formatMoment(at)}`;
   return quoted.length ? `${dated}: ${quote(quoted.join(': '))}` : dated;

@@ -1,5 +1,7 @@
 // Incidents, silences and expectations. docs/openapi.yaml describes their fields.
 
+import type { Timing } from './job.js';
+
 export interface Subject {
   kind: 'machine' | 'job' | 'instance' | 'service' | 'lock' | 'node' | 'namespace';
   name: string;
@@ -16,6 +18,8 @@ export interface Failure {
   tags?: string[];
   with_machine?: boolean;
   back_at?: string;
+  result?: string;
+  output?: string;
 }
 
 export interface Incident {
@@ -52,10 +56,9 @@ export interface Silence {
   reason?: string;
 }
 
-export interface Expectation {
+export interface Expectation extends Timing {
   subject: Subject;
   min?: number;
   tolerate?: number;
-  grace_ms?: number;
   created_at: string;
 }

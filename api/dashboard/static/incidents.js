@@ -4,6 +4,7 @@ import { now, request } from './api.js';
 import { NOT_REPLICATED, endSilenceButton, incidentActions, mayAct, newSilenceButton, scopeWords } from './incident-actions.js';
 import { dismissalReason, failureList, incidentList, incidentMarks, periodWords, severity, subjectLink } from './incident-list.js';
 import { shortSentence, statement } from './incident-words.js';
+import { limitSentences, scheduleWords } from './job-words.js';
 import { pageLinks, pageOffset } from './paging.js';
 import { Reading, viewHead, waitingView } from './parts.js';
 import { href, withParams } from './router.js';
@@ -116,13 +117,15 @@ function silenceRow(silence) {
 }
 
 /** @param {Expectation} expectation */
-function expectationRow({ subject, min, tolerate, grace_ms: grace, created_at: created }) {
+function expectationRow(expectation) {
+  const { subject, min, tolerate, grace_ms: grace, created_at: created } = expectation;
+  const ofJob = subject.kind === 'job' && html`must run ${expectation.schedule ? 'on the schedule' : ''} ${scheduleWords(expectation)}`;
   const ofService = min ? `needs ${formatCount(min, 'healthy instance')}` : 'has no minimum';
   return html`<li>
     <b>${subjectLink(subject)}</b>
-    <span>${subject.kind === 'service' ? ofService : subject.kind === 'lock' ? 'must be held' : 'must be there'}</span>
+    <span>${ofJob || (subject.kind === 'service' ? ofService : subject.kind === 'lock' ? 'must be held' : 'must be there')}</span>
     <span class="soft">${tolerate ? `Tolerates ${formatCount(tolerate, 'failure')} in a row.` : ''}
-      ${grace ? `May be missing for ${formatDuration(grace)}.` : ''} Declared at ${formatMoment(created)}.</span>
+      ${ofJob ? limitSentences(expectation) : grace ? `May be missing for ${formatDuration(grace)}.` : ''} Declared at ${formatMoment(created)}.</span>
   </li>`;
 }
 

@@ -26,6 +26,7 @@ export function leaseFacts(lease, { current, intervals, lock, mailbox }) {
   return html`<dl class="facts">
       ${fact('Address', hostAndPort({ address, port }))}
       ${fact('Service', service && html`<a href=${href('service', service)}>${service}</a>`)}
+      ${fact('Job', (certificate ?? lease).pinged && html`<a href=${href('jobs', lease.id)}>Schedule and runs</a>`)}
       ${fact('Tags', tags?.length && tags.map((tag) => html`<span class="lease-tag">${tag}</span> `))}
       ${fact('Owner', owner && html`<a href=${href('search', '', undefined, { q: owner })}>${owner}</a>`)}
       ${fact('Parent', parent && html`<a href=${href('lease', parent.id)}>${parent.id}</a>`)}
@@ -52,7 +53,7 @@ function metaBox(entries) {
  * @param {string} name
  * @param {unknown} value
  */
-function fact(name, value) {
+export function fact(name, value) {
   return value ? html`<div><dt>${name}</dt><dd>${value}</dd></div>` : nothing;
 }
 

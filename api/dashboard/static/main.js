@@ -12,6 +12,7 @@ import { openLocks } from './locks.js';
 import { openMail } from './mail.js';
 import { openNamespaces } from './namespaces.js';
 import { openOverview } from './overview.js';
+import { viewHead, waitingView } from './parts.js';
 import { DEFAULT_NAMESPACE, currentRoute, href } from './router.js';
 import { openSearch } from './search.js';
 import { openService } from './service.js';
@@ -31,6 +32,7 @@ import { html, isShortcut, mountPage, redraw, redrawAndFocus } from './ui.js';
 const VIEWS = {
   alive: openOverview,
   incidents: openIncidents,
+  jobs: loadJobs,
   service: openService,
   lease: openLease,
   events: openEvents,
@@ -54,6 +56,17 @@ function page() {
   const view = store.currentAt || currentTrouble() ? opened?.view() : null;
   return html`${pageHeader(route)}${troubleBand()}
     <main tabindex="-1">${opened?.demo?.()}${view ?? html`<h1 class="soft">Asking the node…</h1>`}</main>`;
+}
+
+/** @type {typeof VIEWS.jobs} */
+function loadJobs(jobsRoute, signal) {
+  let view = () => waitingView('Jobs', null);
+  import('./jobs.js').then(
+    ({ openJobs }) => signal.aborted || (view = openJobs(jobsRoute, signal)),
+    // A browser may remember a failed import until the page is reloaded.
+    () => (view = () => viewHead('Jobs', 'This view could not be loaded. Reload the page.')),
+  ).then(redraw);
+  return () => view();
 }
 
 function closeView() {

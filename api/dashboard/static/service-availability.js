@@ -2,6 +2,7 @@
 
 import { now } from './api.js';
 import { NO_SERVICE } from './events-words.js';
+import { jobAlarm } from './job-words.js';
 import { href } from './router.js';
 import { spanPicker, spanWords } from './span.js';
 import { unknownSince } from './store.js';
@@ -10,6 +11,7 @@ import { contentWidth, html, nothing } from './ui.js';
 import { MINUTE_MS, formatCount, formatDuration, formatMoment, formatNumber, zoneName } from './words.js';
 
 /** @import { Availability, Outage } from './browse.js' */
+/** @import { Jobs } from './job.js' */
 /** @import { Route } from './router.js' */
 
 /** Earlier outages are folded, so that the instances stay on the first screen. */
@@ -29,12 +31,13 @@ function formatAvailability(observedMs, downMs) {
 
 /**
  * @param {Availability} availability
+ * @param {Jobs} jobs of the service; for the leases without one, of the namespace
  * @param {Route} route
  */
-export function availabilitySection(availability, route) {
+export function availabilitySection(availability, jobs, route) {
   const { health, window, outages } = availability;
   return html`<section class="availability" aria-label="Availability">
-    <header class="section-bar">${figure(availability, route)}${spanPicker(route)}</header>
+    <header class="section-bar">${figure(availability, jobs, route)}${spanPicker(route)}</header>
     ${serviceStrip(health, window, contentWidth(), outages ?? [])}${stripAxis(window, contentWidth())}
     ${window.kept_since ? html`<p class="note">What happened before ${formatMoment(window.kept_since, now())} is no longer kept.</p>` : nothing}
     ${outageList(availability, route)}
@@ -57,10 +60,14 @@ function timeDegraded({ health, window, outages }) {
 
 /**
  * @param {Availability} availability
+ * @param {Jobs} jobs
  * @param {Route} route
  */
-function figure(availability, route) {
+function figure(availability, jobs, route) {
   const { health: { observed_ms: observedMs, down_ms: downMs }, outages, outage_count: count } = availability;
+  const jobsLink = jobs.total ? html`<a href=${href('jobs', '', route.ns, { service: route.id })}>Show the jobs</a>` : nothing;
+  // One job cannot stand in for another, so "at least one is alive" would hide the dead ones.
+  if (jobAlarm(jobs)) return html`<div><h2>${route.id ? '' : 'In the whole namespace, '}${jobAlarm(jobs)}</h2><p class="soft">${jobsLink}</p></div>`;
   if (!observedMs) return html`<div><h2>Not observed ${spanWords(route)}</h2></div>`;
   const unknown = unknownSince();
   const down = downMs ? `No instance was alive for ${formatDuration(downMs)}.` : 'At least one instance was alive throughout.';
@@ -68,7 +75,7 @@ function figure(availability, route) {
   const degraded = degradedMs < MIN_DEGRADED_MS ? '' : `, degraded for ${count > outages.length ? 'at least ' : ''}${formatDuration(degradedMs)}`;
   return html`<div>
     <h2>Available ${formatAvailability(observedMs, downMs)} of the ${formatDuration(observedMs)} observed ${spanWords(route)}${degraded}</h2>
-    <p class="soft">${unknown === null ? down : `The time since ${formatMoment(unknown, now())} is not known, so this may be too high.`}</p>
+    <p class="soft">${unknown === null ? down : `The time since ${formatMoment(unknown, now())} is not known, so this may be too high.`} ${jobsLink}</p>
   </div>`;
 }
 

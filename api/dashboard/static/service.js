@@ -18,6 +18,7 @@ import { countWords, formatCount } from './words.js';
 /** @import { Availability } from './browse.js' */
 /** @import { ServiceHealth } from './health.js' */
 /** @import { Incidents } from './incident.js' */
+/** @import { Jobs } from './job.js' */
 /** @import { Route } from './router.js' */
 
 /** The page lists this many open incidents, and as many ended ones. */
@@ -43,7 +44,7 @@ export function openService(route, signal) {
 }
 
 class ServiceView {
-  /** @type {Reading<Availability>} */
+  /** @type {Reading<Availability & {jobs: Jobs}>} */
   availability = new Reading();
   /** @type {Reading<Incidents[]>} The open ones, and the ended ones. */
   incidents = new Reading();
@@ -62,7 +63,10 @@ class ServiceView {
   async read(route, signal) {
     const query = { ns: route.ns, since: new Date(spanStart(route)).toISOString() };
     // An empty service has a meaning, and request would leave it out of the query.
-    const answer = request(`v1/availability?service=${encodeURIComponent(route.id)}`, { query, signal });
+    const answer = Promise.all([
+      request(`v1/availability?service=${encodeURIComponent(route.id)}`, { query, signal }),
+      request('v1/jobs', { query: { ns: route.ns, service: route.id, limit: 1 }, signal }),
+    ]).then(([availability, jobs]) => ({ ...availability, jobs }));
     /** @param {string} state */
     const list = (state) => request('v1/incidents', { query: { ns: route.ns, service: route.id, state, limit: MAX_INCIDENTS }, signal });
     const [value] = await Promise.all([this.availability.update(answer), route.id && this.incidents.update(Promise.all([list('open'), list('ended')]))]);
@@ -83,7 +87,7 @@ class ServiceView {
     if (!value) return waitingView(route.id || 'Leases without a service', error);
     return html`<div class="service-page" data-status=${value.health.status}>
       ${viewHead(headline(value.health), lead(value.health, route))}
-      ${openList}${availabilitySection(value, route)} ${this.instances.render()} ${history} ${route.id ? lookups(route.id) : nothing}
+      ${openList}${availabilitySection(value, value.jobs, route)} ${this.instances.render()} ${history} ${route.id ? lookups(route.id) : nothing}
     </div>`;
   }
 }

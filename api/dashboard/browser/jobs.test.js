@@ -1,0 +1,85 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { numberIds, register } from './clients.js';
+import { openTab } from './fixture.js';
+import { startCluster, startDev } from './nodes.js';
+
+const UGLY_ID = `z:${'W'.repeat(100)}@db.example`;
+
+test('the failed and late jobs come first, and their service is not called available', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  const { page } = tab;
+  await tab.visit('#/', /Nobody/);
+  assert.ok(!tab.requestedUrls.some((url) => url.endsWith('/jobs.js')));
+  await page.getByRole('link', { name: 'Jobs' }).click();
+  await tab.expectText('main', /^No jobs .* rollcall ping /);
+
+  /** @type {(id: string, query: string) => Promise<unknown>} */
+  const run = (id, query) => node.request('POST', `/v1/jobs/${id}/runs?service=cron&${query}`, { duration_ms: 90_000 });
+  await run('tardy', 'ttl=1s');
+  await run(UGLY_ID, 'ttl=25h&exit=3');
+  await Promise.all(numberIds('fine', 50).map((id) => run(id, 'schedule=0+3+*+*+1-5&tz=Europe/Berlin')));
+  await node.request('POST', '/v1/expectations', { expectations: [{ subject: { kind: 'job', name: 'new' }, schedule: '@daily', grace_ms: 600_000 }] });
+  await tab.expectText('h1', /^2 of 53 jobs need attention: 1 failed, 1 late$/);
+  await tab.expectText('.jobs tbody', /^z:\S+ “exit code 3” failed .* tardy late .* new waiting @daily UTC none .* fine-1 ok 0 3 \* \* 1-5 Europe\/Berlin .* ago 1 min 30 s \d/);
+  await tab.expectAccessible();
+  await page.getByRole('link', { name: 'Next' }).click();
+  await tab.expectText('.jobs tbody th', /^fine-7 fine-8 fine-9$/);
+
+  await tab.visit('#/service/cron', /^cron /);
+  assert.doesNotMatch(await tab.expectText('main', '2 of 52 jobs need attention: 1 failed, 1 late'), /100 %/);
+  await page.getByRole('link', { name: 'Show the jobs' }).click();
+  await tab.expectText('h1', /^2 of 52 jobs/);
+  await register(node, 'lonely', { service: '' });
+  await tab.visit('#/service', /without a service/);
+  await tab.expectText('.availability h2', /^In the whole namespace, 2 of 53 jobs/);
+  await tab.visit('#/incidents', /^2 open/);
+  await tab.expectText('.failures', /tardy missed the run that was due at \S+ \S+ UTC\./);
+  await tab.visit('#/incidents?show=expectations', /^1 expectation$/);
+  await tab.expectText('.declarations', 'Job new must run on the schedule @daily UTC May be 10 min late.');
+});
+
+test('the output of a job is shown as text, and an operator pauses, resumes and retires it', async (t) => {
+  const [node] = await startCluster({ secured: true });
+  const tab = await openTab(t, node);
+  const { page } = tab;
+  tab.expectedFailures = /status of 40[14]/;
+  const markup = '<img src=x onerror=alert(1)>';
+  await node.request('POST', `/v1/jobs/${UGLY_ID}/runs?ns=ops&ttl=25h&exit=3`, { host: markup, output: `${'x'.repeat(2000)}\n${markup}\n` });
+  /** @param {string} role */
+  const signIn = async (role) => {
+    await page.getByLabel('Token', { exact: true }).fill((await node.request('POST', '/v1/tokens', { role })).token);
+    await page.keyboard.press('Enter');
+  };
+  /** @type {(verb: string, headline: RegExp) => Promise<void>} */
+  const act = async (verb, headline) => {
+    await tab.button(`${verb}…`).click();
+    await tab.button(verb).click();
+    await tab.expectText('h1', headline);
+  };
+  await tab.visit(`#/lease/${UGLY_ID}?ns=ops`, /asks for a token/);
+  await signIn('reader');
+  await page.getByRole('link', { name: 'Schedule and runs' }).click();
+  await tab.expectText('.runs', /^failed .* “exit code 3”/);
+  assert.equal(await page.locator('main button').count(), 0);
+
+  await tab.button(/^As /).click();
+  await signIn('operator');
+  await page.getByRole('link', { name: 'Incidents' }).click();
+  await page.locator('.incident h2 a').click();
+  await tab.expectText('.failures pre', markup);
+  await page.locator('.failures a').click();
+  await tab.expectText('.runs pre', markup);
+  assert.equal(await page.locator('main img').count(), 0);
+  await tab.expectAccessible();
+
+  await act('Pause', /is paused$/);
+  await tab.visit('#/incidents?ns=ops&show=ended', /^1 ended/);
+  await tab.expectText('.incident h2', /was paused$/);
+  await page.goBack();
+  await act('Resume', /is waiting for a run$/);
+  await act('Retire', /^No jobs$/);
+  await page.goBack();
+  await tab.expectText('h1', /is not known$/);
+});
