@@ -10,8 +10,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// PingOptions are the options of [Client.Ping]. A field that is zero keeps the value of the
-// earlier pings.
+// PingOptions are the options of [Client.Ping] and [Client.ReportRun]. A field that is zero keeps
+// the value of the earlier pings.
 type PingOptions struct {
 	TTL     time.Duration // longest time until the next ping; wire.DefaultPingTTL for a new lease
 	Service string
@@ -23,14 +23,32 @@ type PingOptions struct {
 	// Failed reports that the job has failed, which ends the lease until the next ping.
 	Failed bool
 	Reason string // needs Failed; cut to wire.MaxReason bytes
+
+	Schedule    string        // cron expression, in place of TTL
+	TZ          string        // time zone of Schedule, such as Europe/Berlin; UTC for a new job
+	Grace       time.Duration // how late a run may be; wire.DefaultJobGrace for a new job with a Schedule
+	MaxDuration time.Duration // how long a run may take after its start; Grace for a new job
 }
 
 // Ping registers or renews the lease of a job that runs now and then, without an epoch. It
-// returns the lease, which has a certificate after a failure. If the id has a lease that was
-// registered with an epoch, Ping changes nothing, and IsSuperseded is true for its error.
+// returns the lease, which has a certificate after a failure and while the job is paused. If the
+// id has a lease that was registered with an epoch, Ping changes nothing, and IsSuperseded is
+// true for its error.
 //
 // A ping whose result is unknown is sent again, so a failure may be recorded twice.
 func (c *Client) Ping(ctx context.Context, id string, o PingOptions) (*wire.Lease, error) {
+	return sendPing[wire.Lease](ctx, c, id, leasePath(id)+"/ping", o, nil)
+}
+
+// ReportRun records the start or the end of a run. The end also counts as a ping. If run.Once is
+// set and another machine has claimed the run, IsTaken is true for the error.
+//
+// A report whose result is unknown is sent again, so a run without an ID may be recorded twice.
+func (c *Client) ReportRun(ctx context.Context, id string, o PingOptions, run wire.RunReport) (*wire.Job, error) {
+	return sendPing[wire.Job](ctx, c, id, wire.PathJobs+"/"+url.PathEscape(id)+"/runs", o, run)
+}
+
+func sendPing[T any](ctx context.Context, c *Client, id, path string, o PingOptions, body any) (*T, error) {
 	if id == "" {
 		return nil, errNoID
 	}
@@ -39,7 +57,7 @@ func (c *Client) Ping(ctx context.Context, id string, o PingOptions) (*wire.Leas
 	}
 	o.Address, o.Port = splitAddress(o.Address, o.Port)
 	o.Address = c.orOwnAddress(ctx, o.Address, o.Port, c.endpoints)
-	return callJSON[wire.Lease](ctx, c, call{method: http.MethodPost, path: leasePath(id) + "/ping", query: o.values(), repeat: true}, nil)
+	return callJSON[T](ctx, c, call{method: http.MethodPost, path: path, query: o.values(), repeat: true}, body)
 }
 
 func (o *PingOptions) values() url.Values {
@@ -50,6 +68,10 @@ func (o *PingOptions) values() url.Values {
 		}
 	}
 	set("ttl", o.TTL.String(), o.TTL != 0)
+	set("schedule", o.Schedule, o.Schedule != "")
+	set("tz", o.TZ, o.TZ != "")
+	set("grace", o.Grace.String(), o.Grace != 0)
+	set("max_duration", o.MaxDuration.String(), o.MaxDuration != 0)
 	set("service", o.Service, o.Service != "")
 	set("address", o.Address, o.Address != "")
 	set("port", strconv.Itoa(o.Port), o.Port != 0)

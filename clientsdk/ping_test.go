@@ -1,11 +1,31 @@
 package clientsdk
 
 import (
+	"io"
 	"net/http"
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
 )
+
+func TestReportRunRepeatsTheSameReport(t *testing.T) {
+	var asked journal[string]
+	node := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+		if asked.add(r.RequestURI + " " + string(orPanic(io.ReadAll(r.Body)))); len(asked.all()) == 1 {
+			panic(http.ErrAbortHandler)
+		}
+		w.Write([]byte(`{"state":"running"}`))
+	})
+	c := openClient(t, Config{Endpoints: []string{node.Host}, Namespace: "ops"})
+	o := PingOptions{Schedule: "@daily", TZ: "UTC", Grace: time.Second, MaxDuration: time.Minute}
+	job := orPanic(c.ReportRun(t.Context(), "job", o, wire.RunReport{ID: "r1", Start: true}))
+	const want = `/v1/jobs/job/runs?grace=1s&max_duration=1m0s&ns=ops&schedule=%40daily&tz=UTC {"id":"r1","start":true}`
+	if job.State != wire.JobRunning || !slices.Equal(asked.all(), []string{want, want}) {
+		t.Errorf("asked %q, got %+v", asked.all(), job)
+	}
+}
 
 func TestPingSendsOnlyWhatIsSet(t *testing.T) {
 	var asked journal[string]

@@ -40,7 +40,8 @@ import (
 func (c *Client) Do(ctx context.Context, method, path string, query url.Values, body, out any) ([]byte, http.Header, error) {
 	k := call{method: method, path: path, query: query, repeat: isRepeatable(method, query)}
 	k.quotaIsFinal = strings.HasPrefix(path, wire.PathCatalogNodes) // an agent has other records to send
-	if path == wire.PathSilences || path == wire.PathExpectations || strings.HasPrefix(path, wire.PathIncidents+"/") {
+	managesJob := strings.HasPrefix(path, wire.PathJobs+"/") && !strings.HasSuffix(path, "/runs")
+	if managesJob || path == wire.PathSilences || path == wire.PathExpectations || strings.HasPrefix(path, wire.PathIncidents+"/") {
 		k.repeat, k.quotaIsFinal = true, true // these writes are idempotent, and only people free their quotas
 	}
 	return c.sendCall(ctx, k, body, out)
