@@ -107,9 +107,9 @@ func ReasonOf(err error) string {
 	return ""
 }
 
-// credentialPattern matches a token or a secret, also one that is cut off. Its group is the
+// credentialPattern matches a token, a ping key or a secret, also one that is cut off. Its group is the
 // part that is not secret.
-var credentialPattern = regexp.MustCompile(`\b(` + secret.Prefix + `|` + wire.TokenPrefix + `[a-z0-9]+_)[a-z2-7]{20,}\w*`)
+var credentialPattern = regexp.MustCompile(`\b(` + secret.Prefix + `|(?:` + wire.TokenPrefix + `|` + wire.PingKeyPrefix + `)[a-z0-9]+_)[a-z2-7]{20,}\w*`)
 
 // hideCredentials cuts tokens and secrets out of a message. Errors quote arguments, and
 // people give a token where the name of its file belongs.

@@ -1,6 +1,7 @@
 package incidents
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -41,10 +42,11 @@ func newExpectation(kind, name string) wire.Expectation {
 type expectCommand struct {
 	command.Remote
 	command.Consistency
-	minimum, tolerate int
-	grace             time.Duration
-	file              string
-	prune, remove     bool
+	minimum, tolerate       int
+	grace, ttl, maxDuration time.Duration
+	schedule, tz            string
+	file                    string
+	prune, remove           bool
 }
 
 func newExpectCmd() *cobra.Command {
@@ -55,6 +57,7 @@ func newExpectCmd() *cobra.Command {
 		Short: "Declare what must be running, or list the expectations",
 		Long: `Declare that a service, machine, id, job or lock must be there. If it is missing for the grace, an incident opens, even
 after a clean shutdown. Declaring a name again replaces its expectation. Without arguments, list the expectations.
+A job must run on its --schedule, or within its --ttl, even if it has never run. These values override those of its pings.
 
 --file declares all expectations of a YAML file, or none if one is wrong. It also takes what the list prints with -o json.
 
@@ -64,6 +67,9 @@ after a clean shutdown. Declaring a name again replaces its expectation. Without
       grace: 2m
     - machine: db1
     - job: backup
+      schedule: "0 3 * * 1-5"
+      tz: Europe/Berlin
+      max_duration: 2h
       tolerate: 1`,
 		Example: "  rollcall expect service web --min 3 --grace 2m\n  rollcall expect machine db1 db2\n  rollcall expect lock cron --delete\n  rollcall expect -f expected.yaml --prune",
 		Args:    cobra.ArbitraryArgs,
@@ -77,20 +83,25 @@ after a clean shutdown. Declaring a name again replaces its expectation. Without
 	f := cmd.Flags()
 	f.IntVar(&c.minimum, "min", 1, "the least number of healthy instances of a service; 0 declares none")
 	f.IntVar(&c.tolerate, "tolerate", 0, "how many failures in a row open no incident")
-	f.DurationVar(&c.grace, "grace", 0, "how long it may be missing; "+render.Duration(incident.DefaultGrace)+" unless set")
+	f.DurationVar(&c.grace, "grace", 0, "how long it may be missing; "+render.Duration(incident.DefaultGrace)+" unless set. For a job, how late a run may be; "+render.Duration(wire.DefaultJobGrace)+" with a schedule")
+	f.StringVar(&c.schedule, "schedule", "", "when a job runs: a cron expression in quotes, or @daily and the like")
+	f.StringVar(&c.tz, "tz", "", "time zone of the schedule, such as Europe/Berlin (default: as its pings say, or UTC)")
+	f.DurationVar(&c.ttl, "ttl", 0, "longest time between two runs of a job, in place of --schedule")
+	f.DurationVar(&c.maxDuration, "max-duration", 0, "how long a run of a job may take (default: as its pings say, or the grace)")
 	f.BoolVar(&c.remove, "delete", false, "delete the expectations of these names")
 	f.StringVarP(&c.file, "file", "f", "", "declare the expectations in this file; - is standard input")
 	f.BoolVar(&c.prune, "prune", false, "with --file: delete the namespace's other expectations")
-	command.RefuseEmpty(cmd, "file")
+	command.RefuseEmpty(cmd, "file", "schedule", "tz")
 	return cmd
 }
 
 func (c *expectCommand) run(cmd *cobra.Command, r *command.Client, args []string) error {
 	given := cmd.Flags().Changed
-	tuned := given("min") || given("tolerate") || given("grace")
+	timed := given("schedule") || given("tz") || given("ttl") || given("max-duration")
+	tuned := timed || given("min") || given("tolerate") || given("grace")
 	switch {
 	case c.file != "" && (len(args) > 0 || tuned || c.remove):
-		return exit.Usagef("--file excludes arguments, --min, --tolerate, --grace and --delete")
+		return exit.Usagef("--file excludes arguments, --delete, and values such as --min and --grace")
 	case c.file != "":
 		list, places, err := readFile(c.file, cmd.InOrStdin())
 		if err != nil {
@@ -104,13 +115,16 @@ func (c *expectCommand) run(cmd *cobra.Command, r *command.Client, args []string
 	case len(args) < 2 || !slices.Contains(kinds, args[0]):
 		return exit.Usagef("expect wants service, machine, id, job or lock, and then names, such as: rollcall expect service web --min 3")
 	case c.remove && tuned:
-		return exit.Usagef("--delete excludes --min, --tolerate and --grace")
+		return exit.Usagef("--delete excludes values such as --min and --grace")
+	case timed && args[0] != wire.SubjectJob:
+		return exit.Usagef("--schedule, --tz, --ttl and --max-duration apply only to a job")
 	case c.grace < 0 || c.grace > wire.MaxGrace:
 		return exit.Usagef("--grace %s: want 0s to 30d", render.Duration(c.grace))
 	}
 	var list []wire.Expectation
 	for _, name := range args[1:] {
 		x := newExpectation(args[0], name)
+		x.Schedule, x.TZ, x.TTLMS, x.MaxDurationMS = c.schedule, c.tz, command.CeilMilliseconds(c.ttl), command.CeilMilliseconds(c.maxDuration)
 		if x.Tolerate, x.GraceMS = c.tolerate, command.CeilMilliseconds(c.grace); given("min") {
 			x.Min = c.minimum
 		}
@@ -185,16 +199,17 @@ func (c *expectCommand) list(cmd *cobra.Command, r *command.Client) error {
 }
 
 func printExpectations(w io.Writer, list []wire.Expectation) error {
-	t := render.NewTable(w, "KIND", "NAME", "MIN", "TOLERATE", "GRACE", "DECLARED (UTC)")
+	t := render.NewTable(w, "KIND", "NAME", "MIN", "TOLERATE", "GRACE", "SCHEDULE", "MAX DURATION", "DECLARED (UTC)")
 	for _, x := range list {
-		minimum, grace := "", incident.DefaultGrace
+		minimum, grace := "", incident.DefaultGrace.Milliseconds()
 		if x.Min > 0 {
 			minimum = strconv.Itoa(x.Min)
 		}
-		if x.GraceMS > 0 {
-			grace = time.Duration(x.GraceMS) * time.Millisecond
+		if x.Subject.Kind == wire.SubjectJob {
+			grace = defaultGraceMS(x.Timing())
 		}
-		t.AddRow(x.Subject.Kind, x.Subject.Name, minimum, strconv.Itoa(x.Tolerate), render.Duration(grace), x.CreatedAt.Time().Format(time.DateTime))
+		t.AddRow(x.Subject.Kind, x.Subject.Name, minimum, strconv.Itoa(x.Tolerate), formatSetting(cmp.Or(x.GraceMS, grace)),
+			describeSchedule(x.Timing()), formatSetting(x.MaxDurationMS), x.CreatedAt.Time().Format(time.DateTime))
 	}
 	return t.Print()
 }

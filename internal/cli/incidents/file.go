@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -55,6 +56,9 @@ func readFile(name string, in io.Reader) (list []wire.Expectation, places []stri
 	return list, places, nil
 }
 
+// unquotedSchedule matches a line whose schedule begins with a character that YAML reserves, and is no alias.
+var unquotedSchedule = regexp.MustCompile(`(?m)^[^#\n]*\bschedule: +(@|\*\W)`)
+
 // parseItems returns the items of the list "expectations". Only [] is an empty list, so that
 // --prune deletes nothing because of a file that is empty or cut off after its first line.
 func parseItems(text []byte) (items []*yaml.Node, _ error) {
@@ -66,6 +70,9 @@ func parseItems(text []byte) (items []*yaml.Node, _ error) {
 			break
 		}
 		switch {
+		case err != nil && unquotedSchedule.Match(text):
+			line := 1 + bytes.Count(text[:unquotedSchedule.FindIndex(text)[0]], []byte("\n"))
+			return nil, fmt.Errorf(`line %d: put the schedule in quotes, such as schedule: "*/5 * * * *"`, line)
 		case err != nil:
 			return nil, errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
 		case document.Content[0].Tag == nullTag:
@@ -88,8 +95,9 @@ func parseItems(text []byte) (items []*yaml.Node, _ error) {
 	return items, err
 }
 
-// The keys of an expectation. The last four are those of its JSON.
-var itemKeys = append(slices.Clone(kinds), "min", "tolerate", "grace", "subject", "grace_ms", "ns", "created_at")
+// The keys of an expectation. The second line has those of its JSON.
+var itemKeys = append(slices.Clone(kinds), "min", "tolerate", "grace", "schedule", "tz", "ttl", "max_duration",
+	"subject", "grace_ms", "ttl_ms", "max_duration_ms", "ns", "created_at")
 
 func parseExpectation(item *yaml.Node) (x wire.Expectation, _ error) {
 	subjects, minimum, defaultMin := 0, int64(-1), 0
@@ -106,6 +114,18 @@ func parseExpectation(item *yaml.Node) (x wire.Expectation, _ error) {
 			grace, invalid := flagparse.Duration(value.Value)
 			if x.GraceMS = command.CeilMilliseconds(grace); invalid != nil || grace < 0 || grace > wire.MaxGrace {
 				err = errorAt(value, "grace %q: want a duration with a unit, such as 90s or 2m, and at most 30d", value.Value)
+			}
+		case "ttl", "ttl_ms":
+			x.TTLMS, err = parseMilliseconds(key, value)
+		case "max_duration", "max_duration_ms":
+			x.MaxDurationMS, err = parseMilliseconds(key, value)
+		case "schedule":
+			if x.Schedule = value.Value; x.Schedule == "" {
+				err = errorAt(value, `schedule: want one cron expression, such as "0 3 * * *"`)
+			}
+		case "tz":
+			if x.TZ = value.Value; x.TZ == "" {
+				err = errorAt(value, "tz: want one time zone, such as Europe/Berlin")
 			}
 		case "ns":
 			x.NS = value.Value
@@ -143,6 +163,19 @@ func parseCount(key string, value *yaml.Node) (int64, error) {
 		return 0, errorAt(value, "%s %q: want a whole number such as 3", key, value.Value)
 	}
 	return int64(n), nil
+}
+
+// parseMilliseconds reads a duration, whose unit is in its value unless the key ends in _ms.
+func parseMilliseconds(key string, value *yaml.Node) (int64, error) {
+	text, want := value.Value, "a duration with a unit, such as 90m or 25h"
+	if strings.HasSuffix(key, "_ms") {
+		text, want = text+"ms", "a number of milliseconds"
+	}
+	d, err := flagparse.Duration(text)
+	if err != nil || d < 0 {
+		return 0, errorAt(value, "%s %q: want %s", key, value.Value, want)
+	}
+	return command.CeilMilliseconds(d), nil
 }
 
 // forEachKey calls f for the keys of a mapping. It refuses unknown and repeated ones.

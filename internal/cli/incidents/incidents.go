@@ -1,5 +1,5 @@
-// Package incidents has the commands that list and dismiss incidents, silence them, and declare
-// what is expected.
+// Package incidents has the commands that list and dismiss incidents, silence them, declare what
+// is expected, and manage jobs.
 package incidents
 
 import (
@@ -22,7 +22,7 @@ import (
 
 // Commands returns the commands of this package.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newIncidentsCmd(), newSilenceCmd(), newExpectCmd()}
+	return []*cobra.Command{newIncidentsCmd(), newSilenceCmd(), newExpectCmd(), newJobsCmd()}
 }
 
 // listCommand is rollcall incidents.
@@ -175,6 +175,7 @@ func describeIncident(in *wire.Incident) string {
 	}
 	for _, f := range in.Failures {
 		line("  - %s", f.Text)
+		b.WriteString(quoteOutput(f.Output))
 		if f.Count > 1 {
 			line("    It has failed %s.", render.Times(uint64(f.Count)))
 		}

@@ -33,14 +33,19 @@ func (c *child) runAndJudge(ctx context.Context, run func() (supervise.Result, e
 	if cause := received[result.Code]; cause != nil && !asked {
 		select {
 		case <-cause:
-			asked = true
+			asked, c.stopSignal = true, syscall.Signal(result.Code-128)
 		case <-time.After(stopSignalDelay):
 		}
 	}
 	for _, signals := range received {
 		signal.Stop(signals) // returns when pending signals are delivered
 	}
-	c.askedToStop = asked || ctx.Err() != nil || len(received[128+int(syscall.SIGINT)])+len(received[128+int(syscall.SIGTERM)]) > 0
+	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
+		if len(received[128+int(s)]) > 0 {
+			asked, c.stopSignal = true, s
+		}
+	}
+	c.askedToStop = asked || ctx.Err() != nil
 	if !c.askedToStop {
 		c.failure = describeFailure(result, err)
 	}

@@ -27,6 +27,8 @@ type pingCommand struct {
 	ping     clientsdk.PingOptions
 	exitCode int
 	wait     time.Duration
+
+	start, keepOutput, once bool
 }
 
 func newPingCmd() *cobra.Command {
@@ -35,14 +37,21 @@ func newPingCmd() *cobra.Command {
 		Use:   "ping ID [flags] [-- CMD [ARGUMENT]...]",
 		Short: "Report that a cron job has run, or has failed",
 		Long: `Register or renew the lease of a job that runs now and then. The lease expires unless the next ping comes within its
-TTL. Flags that are left out keep the values of earlier pings.
+TTL, or within the grace after the next time of its schedule. Flags that are left out keep their earlier values.
 
 With CMD, run it and then report its outcome; nothing is printed unless that fails. CMD runs even if the cluster is
 down. The exit code is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found, or 126 if it cannot be executed.
-No ping is sent for a CMD that was asked to stop.`,
+No ping is sent for a CMD that was asked to stop.
+
+With CMD, each of --schedule, --tz, --grace, --max-duration, --start, --keep-output and --once also records the run's
+start, host and duration for rollcall jobs. Such a run has failed if it is asked to stop.
+
+With --once, only the first machine to ask runs CMD for each time of the schedule, and the others exit with 0. CMD does
+not run unless the cluster responds within --wait.`,
 		Example: "  rollcall ping backup --ttl 25h --service cron\n" +
 			"  rollcall ping backup --failed --reason 'disk full'\n" +
-			"  rollcall ping backup --ttl 25h --service cron -- ./backup.sh",
+			"  rollcall ping backup --ttl 25h --service cron -- ./backup.sh\n" +
+			"  rollcall ping backup --schedule '0 3 * * 1-5' --max-duration 2h --keep-output -- ./backup.sh",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if dash := cmd.ArgsLenAtDash(); dash == 1 && len(args) > 1 || dash <= 0 && len(args) == 1 {
 				return nil
@@ -62,7 +71,15 @@ No ping is sent for a CMD that was asked to stop.`,
 	f.BoolVar(&c.ping.Failed, "failed", false, "report that the job has failed")
 	f.IntVar(&c.exitCode, "exit", 0, "exit code of the job; any but 0 reports a failure")
 	f.StringVar(&c.ping.Reason, "reason", "", "why the job has failed; with --exit or CMD, it is used only after a failure")
-	f.DurationVar(&c.wait, "wait", 30*time.Second, "how long to retry while the cluster is unavailable")
+	f.DurationVar(&c.wait, "wait", 30*time.Second, "how long to retry while the cluster is unavailable; with --once, "+render.Duration(onceWait)+" unless set")
+	f.StringVar(&c.ping.Schedule, "schedule", "", "when the job runs, in place of --ttl: a cron expression in quotes, or @daily and the like")
+	f.StringVar(&c.ping.TZ, "tz", "", "time zone of the schedule, such as Europe/Berlin (default: this machine's)")
+	f.DurationVar(&c.ping.Grace, "grace", 0, "how late a run may be (default: as before, or "+render.Duration(wire.DefaultJobGrace)+" with a schedule)")
+	f.DurationVar(&c.ping.MaxDuration, "max-duration", 0, "report a run that takes longer as hung, without stopping it (default: as before, or the grace)")
+	f.BoolVar(&c.start, "start", false, "report the start of a run; without CMD, the next ping ends it")
+	f.BoolVar(&c.keepOutput, "keep-output", false, "store the end of CMD's output in the cluster, and quote it in alerts")
+	f.BoolVar(&c.once, "once", false, "run CMD on only one of the machines that have this line; needs a schedule")
+	command.RefuseEmpty(cmd, "schedule", "tz")
 	return cmd
 }
 
@@ -74,8 +91,25 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 	if c.ping.Address, c.ping.Port, err = splitAddress(c.ping.Address); err != nil {
 		return err
 	}
-	if len(job) > 0 {
+	if c.once && !cmd.Flags().Changed("wait") {
+		c.wait = onceWait
+	}
+	if c.ping.Schedule != "" && c.ping.TZ == "" {
+		if c.ping.TZ = localZone("/etc", time.Now()); c.ping.TZ == "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: the name of this machine's time zone is unknown, so the schedule may be read as UTC: add --tz, such as --tz Europe/Berlin")
+		}
+	}
+	switch {
+	case len(job) > 0 && c.recordsRun():
+		return c.recordJob(cmd, id, job)
+	case len(job) > 0:
 		return c.runJob(cmd, id, job)
+	case c.start:
+		started, err := c.report(cmd.Context(), id, c.wait, wire.RunReport{Start: true})
+		if err != nil {
+			return err
+		}
+		return c.Printf(cmd.OutOrStdout(), started, "%s has started. Its next ping ends the run.\n", id)
 	}
 	if c.exitCode != 0 {
 		c.fail(fmt.Sprint("exit code ", c.exitCode))
@@ -86,6 +120,8 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 		return err
 	case c.WantsJSON():
 		return render.PrintJSON(w, l)
+	case l.Certificate != nil && !l.Certificate.Failed:
+		fmt.Fprintf(w, "%s is paused. To watch it again: rollcall jobs resume %s\n", l.ID, command.ShellWord(l.ID))
 	case l.Certificate != nil:
 		fmt.Fprintf(w, "%s has failed%s. It is dead until its next ping.\n", l.ID, c.IfWide(": epoch %d", l.Epoch))
 	default:
@@ -100,6 +136,10 @@ func (c *pingCommand) checkFlags(cmd *cobra.Command, hasJob bool) error {
 		return exit.Usagef("--failed, --exit and CMD each say how the job ended: want one of them")
 	case c.ping.Reason != "" && !hasJob && !hasExit && !c.ping.Failed:
 		return exit.Usagef("--reason explains a failure: add --failed or --exit")
+	case c.start && (hasExit || c.ping.Failed):
+		return exit.Usagef("--start excludes --failed and --exit: report the end with another ping")
+	case !hasJob && (c.once || c.keepOutput):
+		return exit.Usagef("--once and --keep-output need a command: add -- CMD")
 	case c.ping.TTL < 0:
 		return exit.Usagef("--ttl %v: want more than 0", c.ping.TTL)
 	case c.wait <= 0:
@@ -123,10 +163,7 @@ func (c *pingCommand) runJob(cmd *cobra.Command, id string, args []string) error
 	if err != nil {
 		c.failure = describeFailure(result, err)
 	} else {
-		job := exec.Command(c.binary, args[1:]...)
-		job.Args[0], job.Env = args[0], environment(&c.Connection, id, 0)
-		job.Stdin, job.Stdout, job.Stderr = os.Stdin, os.Stdout, os.Stderr
-		result, err = c.runAndJudge(ctx, func() (supervise.Result, error) { return superviseChild(ctx, job, nil) })
+		result, err = c.execute(ctx, id, os.Stdout, os.Stderr)
 	}
 	if c.failure != "" {
 		c.fail(c.failure)
@@ -142,19 +179,39 @@ func (c *pingCommand) runJob(cmd *cobra.Command, id string, args []string) error
 	return &exit.Error{Code: result.Code}
 }
 
-// send retries the ping for c.wait, because the next one may be a day away.
+func (c *pingCommand) execute(ctx context.Context, id string, stdout, stderr *os.File) (supervise.Result, error) {
+	job := exec.Command(c.binary, c.args[1:]...)
+	job.Args[0], job.Env = c.args[0], environment(&c.Connection, id, 0)
+	job.Stdin, job.Stdout, job.Stderr = os.Stdin, stdout, stderr
+	return c.runAndJudge(ctx, func() (supervise.Result, error) { return superviseChild(ctx, job, nil) })
+}
+
 func (c *pingCommand) send(ctx context.Context, id string) (*wire.Lease, error) {
-	config := c.ClientConfig()
+	return retryPing(ctx, c, c.wait, func(ctx context.Context, r *command.Client, o clientsdk.PingOptions) (*wire.Lease, error) {
+		return r.Ping(ctx, id, o)
+	})
+}
+
+func (c *pingCommand) report(ctx context.Context, id string, wait time.Duration, run wire.RunReport) (*wire.Job, error) {
+	run.Host, _ = os.Hostname() // it is optional
+	return retryPing(ctx, c, wait, func(ctx context.Context, r *command.Client, o clientsdk.PingOptions) (*wire.Job, error) {
+		return r.ReportRun(ctx, id, o, run)
+	})
+}
+
+// retryPing calls send with a client that retries for all of wait, because the next ping may be a day away.
+func retryPing[T any](ctx context.Context, c *pingCommand, wait time.Duration, send func(context.Context, *command.Client, clientsdk.PingOptions) (*T, error)) (*T, error) {
+	config, options := c.ClientConfig(), c.ping
 	config.Retry.Tries = math.MaxInt32
 	r, err := command.NewClient(config)
 	if err != nil {
 		return nil, err
 	}
 	defer r.Close()
-	if !c.ping.Failed {
-		c.ping.Reason = ""
+	if !options.Failed {
+		options.Reason = ""
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, c.wait, fmt.Errorf("the ping was not acknowledged within %v", c.wait))
+	ctx, cancel := context.WithTimeoutCause(ctx, wait, fmt.Errorf("the ping was not acknowledged within %v", wait))
 	defer cancel()
-	return r.Ping(ctx, id, c.ping)
+	return send(ctx, r, options)
 }

@@ -1,0 +1,172 @@
+package incidents
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"math"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/render"
+)
+
+// jobsCommand is rollcall jobs, or jobs show.
+type jobsCommand struct {
+	command.Remote
+	command.Consistency
+	service string
+}
+
+func newJobsCmd() *cobra.Command {
+	var c, one jobsCommand
+	cmd := c.Bind(&cobra.Command{
+		Use:     "jobs",
+		Short:   "List the cron jobs, the failed and late ones first",
+		Example: "  rollcall jobs --service cron\n  rollcall jobs show backup\n  rollcall jobs pause backup",
+	}, c.list, &c.Consistency)
+	cmd.Flags().StringVar(&c.service, "service", "", "only the jobs of this service")
+	command.RefuseEmpty(cmd, "service")
+	cmd.AddCommand(
+		one.Bind(&cobra.Command{Use: "show ID", Short: "Show the last runs of a job, with their output", ValidArgsFunction: command.CompleteFirst(completeJobs)}, one.show, &one.Consistency),
+		newJobActionCmd("pause", http.MethodPost, "/pause", "End the incidents of jobs, and open none until they are resumed"),
+		newJobActionCmd("resume", http.MethodPost, "/resume", "Watch paused jobs again"),
+		newJobActionCmd("retire", http.MethodDelete, "", "Remove jobs with their leases, runs and expectations, and end their incidents"),
+	)
+	return cmd
+}
+
+func newJobActionCmd(verb, method, suffix, short string) *cobra.Command {
+	var c command.Remote
+	return c.Bind(&cobra.Command{
+		Use: verb + " ID...", Short: short, Args: command.RequireArgs(1, math.MaxInt, "ID..."), ValidArgsFunction: command.CompleteFirst(completeJobs),
+	}, func(cmd *cobra.Command, r *command.Client, ids []string) error {
+		for _, id := range ids {
+			job, body, err := command.RequestJSON[wire.Job](cmd.Context(), r, command.Request{Method: method, Path: jobPath(id) + suffix})
+			if err != nil {
+				return err
+			}
+			if err := c.Printf(cmd.OutOrStdout(), body, "%s is %sd.\n", job.ID, verb); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+func jobPath(id string) string { return wire.PathJobs + "/" + url.PathEscape(id) }
+
+func (c *jobsCommand) list(cmd *cobra.Command, r *command.Client, _ []string) error {
+	query := c.Query()
+	command.SetUnlessEmpty(query, "service", c.service)
+	query.Set("limit", strconv.Itoa(wire.MaxLimit))
+	list, seen := wire.Jobs{Jobs: []wire.Job{}}, map[string]bool{}
+	for offset, warnings := 0, cmd.ErrOrStderr(); ; warnings = io.Discard {
+		query.Set("offset", strconv.Itoa(offset))
+		page, err := fetch[wire.Jobs](cmd.Context(), r, wire.PathJobs, query, warnings)
+		if err != nil {
+			return err
+		}
+		for _, job := range page.Jobs {
+			if !seen[job.ID] { // a change of state moves jobs between pages
+				list.Jobs, seen[job.ID] = append(list.Jobs, job), true
+			}
+		}
+		list.Total, list.Counts = page.Total, page.Counts
+		if offset += len(page.Jobs); offset >= page.Total || len(page.Jobs) == 0 {
+			break
+		}
+	}
+	switch {
+	case len(list.Jobs) > 0:
+		return c.Print(cmd.OutOrStdout(), list, func(w io.Writer, _ bool) error { return printJobs(w, list.Jobs...) })
+	case c.service != "":
+		return c.Printf(cmd.OutOrStdout(), list, "Service %s has no jobs.\n", c.service)
+	}
+	return c.Printf(cmd.OutOrStdout(), list, "Namespace %s has no jobs.\n", c.NS)
+}
+
+func printJobs(w io.Writer, jobs ...wire.Job) error {
+	t := render.NewTable(w, "ID", "STATE", "SCHEDULE", "LAST RUN", "DURATION", "NEXT DUE")
+	for _, job := range jobs {
+		last, duration := cmp.Or(job.LastRun, &wire.Run{}), ""
+		if last.DurationMS > 0 {
+			duration = render.Milliseconds(last.DurationMS)
+		}
+		t.AddRow(job.ID, job.State, describeSchedule(job.Timing), render.Minute(cmp.Or(last.StartedAt, last.EndedAt)), duration, render.Minute(job.DueAt))
+	}
+	return t.Print()
+}
+
+func (c *jobsCommand) show(cmd *cobra.Command, r *command.Client, args []string) error {
+	job, err := fetch[wire.Job](cmd.Context(), r, jobPath(args[0]), c.Query(), cmd.ErrOrStderr())
+	if err != nil {
+		return err
+	}
+	var b strings.Builder
+	_ = printJobs(&b, *job) // a Builder does not fail
+	if len(job.Runs) > 0 {
+		b.WriteString("\n")
+	}
+	for _, run := range job.Runs {
+		line := render.Time(cmp.Or(run.StartedAt, run.EndedAt)) + "  " + run.Result
+		if run.Host != "" {
+			line += " on " + run.Host
+		}
+		if run.DurationMS > 0 {
+			line += " after " + render.Milliseconds(run.DurationMS)
+		}
+		fmt.Fprintf(&b, "%s\n%s", render.Printable(strings.TrimSuffix(line+": "+run.Reason, ": ")), quoteOutput(run.Output))
+	}
+	return c.Printf(cmd.OutOrStdout(), job, "%s", b.String())
+}
+
+// quoteOutput indents the output of a run, and makes it safe for a terminal.
+func quoteOutput(output string) string {
+	var b strings.Builder
+	for line := range strings.Lines(strings.ReplaceAll(output, "\t", "    ")) {
+		fmt.Fprintln(&b, "    |", render.Printable(strings.TrimRight(line, "\r\n")))
+	}
+	return b.String()
+}
+
+func describeSchedule(t wire.Timing) string {
+	switch {
+	case t.Schedule != "":
+		return t.Schedule + " (" + cmp.Or(t.TZ, "UTC unless pings name a zone") + ")" // only an expectation can lack one
+	case t.TTLMS > 0:
+		return "within " + formatSetting(t.TTLMS)
+	}
+	return ""
+}
+
+func defaultGraceMS(t wire.Timing) int64 {
+	if t.Schedule == "" {
+		return 0
+	}
+	return wire.DefaultJobGrace.Milliseconds()
+}
+
+// formatSetting formats milliseconds without rounding, and 0 as "".
+func formatSetting(ms int64) string {
+	if ms == 0 {
+		return ""
+	}
+	return render.Duration(time.Duration(ms) * time.Millisecond)
+}
+
+func completeJobs(r *command.Client, cmd *cobra.Command, begin string) (ids []string) {
+	if list, err := fetch[wire.Jobs](cmd.Context(), r, wire.PathJobs, url.Values{"prefix": {begin}}, io.Discard); err == nil {
+		for _, job := range list.Jobs {
+			ids = append(ids, job.ID+"\t"+job.State)
+		}
+	}
+	return ids
+}
