@@ -240,7 +240,9 @@ func (e *Engine) Expect(x wire.Expectation, current State) {
 // Withdraw deletes an expectation.
 func (e *Engine) Withdraw(ns string, about wire.Subject) {
 	if s := e.subjects[keyOf(ns, about)]; s != nil {
-		s.expected = nil
+		if s.expected = nil; about.Kind == wire.SubjectJob && s.incident != nil && s.incident.Hidden {
+			e.drop(s) // the job is retired, or else its next bad run is reported
+		}
 		e.touch(s)
 	}
 }

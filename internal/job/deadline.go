@@ -95,7 +95,7 @@ func (j *Job) giveUp(at wire.Time) (found *run) {
 	for _, r := range j.Runs {
 		if r.isRunning() && r.StartedAt+j.runLimit() <= passed {
 			j.State, found, r.Result, r.EndedAt = wire.JobHung, r, wire.RunHung, at
-			r.Reason = fmt.Sprintf("started at %s%s, and has not finished after %s", j.format(r.StartedAt), r.onHost(), words.Milliseconds(int64(passed-r.StartedAt)))
+			r.Reason = fmt.Sprintf("started at %s%s, and has not finished after %s", j.format(r.StartedAt), r.onHost(), words.Milliseconds(int64(cmp.Or(j.runLimit(), j.Due-r.StartedAt))))
 		}
 	}
 	if found == nil {

@@ -69,9 +69,7 @@ func TestRules(t *testing.T) {
 			fail web-2; 1s; news: web-2 died`,
 		"single deaths of different instances are no flapping": `
 			up web-1 web-2 web-3; 1m; fail web-1; 5s; up web-1; 5s; fail web-2; 5s; up web-2; 5s; fail web-3; 5s; up web-3; 5s; open:`,
-		"a return with a critical check is told": `up pg-1; 1m; fail pg-1; 1m; news: pg-1 died; starting pg-1; 31s; news: pg-1 critical`,
-		"a dismissed job that is expected is told at its next missed run": `
-			ping backup; expect instance backup; 61m; dismiss; 59m; open:; 2m; open: job backup missing 0/1`,
+		"a return with a critical check is told":          `up pg-1; 1m; fail pg-1; 1m; news: pg-1 died; starting pg-1; 31s; news: pg-1 critical`,
 		"a rollback beside a critical instance is no end": `up web-1; 1m; critical web-1; 1m; up web-2; 5s; leave web-2; 1h; open: service web critical 0/1`,
 		"a restart that dies before its check passes":     `up web-1 web-2 web-3; 1m; starting web-1; 5s; kill web-1; 1h; open: service web died 2/3`,
 		"an instance is replaced before its machine expires": `
@@ -111,11 +109,6 @@ func TestRules(t *testing.T) {
 		"an expected id is not replaced": `
 			up pg-1 pg-2; expect instance pg-1; 1m; fail pg-1; up pg-3; 1h; open: instance pg-1 died 0/1`,
 		"a lock must be held": `contend cron:a; expect lock cron; 1m; leave cron:a; 31s; open: lock cron missing 0/1; contend cron:b; 2s; open:`,
-		"failures are tolerated": `
-			ping backup; expect instance backup tolerate=2; 1m; ping-fail backup; 50m; ping-fail backup; 50m; ping backup; 1m; news:; ended:
-			ping-fail backup; 50m; ping-fail backup; 50m; news:; ping-fail backup; 1s; news: backup died`,
-		"tolerance does not cover a job that never runs again": `
-			ping backup; expect instance backup tolerate=2; 179m; news:; 2m; news: backup died`,
 		"nor the last instance": `
 			up web-1 web-2; expect service web tolerate=5; 1m; fail web-1; 1h; news:; fail web-2; 31s; news: web-1 died, web-2 died`,
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -30,24 +31,27 @@ type world struct {
 	testing.TB
 	*registry.Replica
 	now    int64
+	term   uint64
+	mono   time.Duration    // stays 0 unless the replica itself expires leases
 	silent map[string]int64 // by id: when a lease that is going to expire was last heard from
 
 	source *evaluator.Source
 	leader *evaluator.Leader
 	voters map[string]bool
 	// lossy makes every commit of the leader take effect, and return an error all the same.
-	lossy   bool
-	commits int
+	lossy      bool
+	commits    int
+	committing sync.Mutex // the leader commits jobs side by side
 }
 
 func newWorld(t testing.TB, level uint32, keep registry.Retention) *world {
-	w := &world{TB: t, Replica: registry.NewReplica("n1"), now: dawn, silent: map[string]int64{}}
+	w := &world{TB: t, Replica: registry.NewReplica("n1"), now: dawn, term: 1, silent: map[string]int64{}}
 	w.apply(&registry.Serve{Term: 1, ClusterID: "c", Retention: keep}, &registry.SetRules{Level: level, FirstRevision: registry.FirstRevision(dawn)})
 	w.failOver()
 	return w
 }
 
-func (w *world) View(f func(*registry.Replica, time.Duration)) { f(w.Replica, 0) }
+func (w *world) View(f func(*registry.Replica, time.Duration)) { f(w.Replica, w.mono) }
 
 // failOver replaces the leader by one that has only the replica. Below level 4 that is a restart of the node.
 func (w *world) failOver() {
@@ -59,6 +63,8 @@ func (w *world) newLeader(source *evaluator.Source) *evaluator.Leader {
 	return evaluator.NewLeader(evaluator.Config{
 		Source: source, Term: func() uint64 { return 1 }, Voters: func() map[string]bool { return maps.Clone(w.voters) },
 		Commit: func(_ context.Context, c registry.Command) (registry.Result, error) {
+			w.committing.Lock()
+			defer w.committing.Unlock()
 			w.commits++
 			if r := w.commit(0, c)[0]; !w.lossy {
 				return r, nil
@@ -71,7 +77,7 @@ func (w *world) newLeader(source *evaluator.Source) *evaluator.Leader {
 func (w *world) commit(advance int64, commands ...registry.Command) []registry.Result {
 	w.now += advance
 	e := registry.Entry{Wall: w.now, Advance: uint32(advance), Proposer: "n1", Commands: commands}
-	return w.Apply(registry.Position{Index: w.Index() + 1, Term: 1}, &e, 0).Results
+	return w.Apply(registry.Position{Index: w.Index() + 1, Term: w.term}, &e, w.mono).Results
 }
 
 func (w *world) apply(commands ...registry.Command) {

@@ -166,6 +166,9 @@ func (s *Sender) alertmanagerRequests(b board, until time.Time) (requests []requ
 			StartsAt: e.startsAt.UTC(),
 			EndsAt:   until.UTC(),
 		}
+		if e.output != "" {
+			p.Annotations["description"] = e.output
+		}
 		if e.kind == Gap {
 			p.Labels["severity"] = "warning"
 		}

@@ -22,6 +22,7 @@ type identity struct {
 type alert struct {
 	identity
 	text, outcome string
+	output        string // the last lines of a job
 	noPage        bool
 
 	raised, ended incident.Step
@@ -78,7 +79,7 @@ func (s *Sender) failureAlerts(in *incident.Incident) (alerts []*alert) {
 		if f.Reported == 0 && f != last {
 			continue
 		}
-		a := alert{text: describeFailure(in, f), raised: f.Reported, ended: in.Ended, diedAt: f.At, overAt: in.EndedAt}
+		a := alert{text: describeFailure(in, f), output: f.Output, raised: f.Reported, ended: in.Ended, diedAt: f.At, overAt: in.EndedAt}
 		a.place, a.unheard = place{in.NS, f.Service, f.ID}, s.state.isBad(f.Reported, false)
 		switch {
 		case f.Returned != 0 && f != last:

@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	maxQuote = 300 // bytes of one text from a client
-	maxTitle = 250 // bytes
+	maxQuote  = 300            // bytes of one text from a client
+	maxTitle  = 250            // bytes
+	maxOutput = maxMessage / 2 // bytes of the output of all jobs, which must not crowd out other news
 
 	// A message has a line for each of up to maxLines items of one service. It sums up more,
 	// and names maxNames of them.
@@ -119,6 +120,12 @@ func (r *Receiver) compose(items []*item) (m message) {
 		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.ns, b.ns), cmp.Compare(a.service, b.service), cmp.Compare(a.id, b.id))
 	})
 	items = foldItems(items)
+	quoted := 0
+	for _, it := range items {
+		if quoted += len(slackEscaper.Replace(it.output)); it.output != "" && quoted <= maxOutput {
+			it.text += strings.ReplaceAll("\n"+it.output, "\n", "\n> ")
+		}
+	}
 	if !slices.ContainsFunc(items, func(it *item) bool { return it.ns != items[0].ns }) {
 		m.ns = items[0].ns
 	}

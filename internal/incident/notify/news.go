@@ -3,7 +3,6 @@ package notify
 import (
 	"cmp"
 	"fmt"
-	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -43,6 +42,7 @@ type item struct {
 	topic topic
 	place
 	text     string
+	output   string // the last lines of a job
 	context  string // a line about its service, shared with other items
 	more     int    // the unlisted failures that it stands for
 	parent   string // see parentOf
@@ -82,7 +82,7 @@ func (s *State) badNews(in *incident.Incident) (items []*item) {
 		if !s.isBad(f.Reported, f.Silenced) || f.Returned != 0 && f.Returned <= s.Step {
 			continue
 		}
-		it := &item{topic: cmp.Or(runTopics[f.Result], failureTopics[f.Cause], topicFailing), place: place{in.NS, f.Service, f.ID}, text: describeFailure(in, f), parent: parentOf(f)}
+		it := &item{topic: cmp.Or(runTopics[f.Result], failureTopics[f.Cause], topicFailing), place: place{in.NS, f.Service, f.ID}, text: describeFailure(in, f), output: f.Output, parent: parentOf(f)}
 		if isGroup(in) && in.Ended == 0 && in.Healthy < in.Wanted && in.Wanted > 1 {
 			it.context = whole.text
 		} else if in.Subject.Kind == wire.SubjectLock && in.Ended == 0 {
@@ -190,9 +190,6 @@ func describeFailure(in *incident.Incident, f *incident.Failure) string {
 	}
 	if in.IsFlapping() && in.Ended == 0 {
 		text += "; it is flapping, so it counts as back when it has been stable for " + words.Duration(incident.FlapHold)
-	}
-	if f.Output != "" {
-		text += strings.ReplaceAll("\n"+f.Output, "\n", "\n> ")
 	}
 	return text
 }

@@ -1,0 +1,166 @@
+package scenario
+
+import (
+	"math/rand/v2"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/job"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// calendar is a world with the job backup, whose lease the replica itself expires. It needs a synctest bubble.
+type calendar struct{ *inbox }
+
+func newCalendar(t *testing.T) calendar {
+	c := calendar{newInbox(newWorld(t, registry.LatestRules, registry.Retention{}))}
+	c.elect(0)
+	c.step(minute, minute)
+	return c
+}
+
+// elect replaces the leader after a time without one, in which cluster time stands still.
+func (c calendar) elect(outageMS int64) {
+	c.Depose()
+	c.term, c.now, c.sender = c.term+1, c.now+outageMS, nil
+	c.Lead(c.term)
+	c.apply(&registry.Serve{Term: c.term, ClusterID: "c"})
+	c.failOver()
+	c.deliver(c.snapshot())
+}
+
+// step advances the cluster by ms, of which the expiry loop runs only for ticked.
+func (c calendar) step(ms, ticked int64) {
+	c.pass(ms - ticked)
+	for range ticked / 100 {
+		c.mono += 100 * time.Millisecond
+		c.Tick(c.mono)
+	}
+	c.commit(ticked)
+	if expire, _ := c.Due(c.mono, 100, c.Suspects(c.mono, 100)); expire != nil {
+		c.apply(expire)
+	}
+	c.deliver(c.snapshot())
+}
+
+// until advances to a time, the first and the last seconds one by one, and returns the new messages.
+func (c calendar) until(at int64) string {
+	for began := c.now; c.now < at; {
+		if far := min(at-c.now-10*second, 30*minute); far > 0 && c.now-began >= 10*second {
+			c.step(far, min(far, 10*second))
+		} else {
+			c.step(min(second, at-c.now), min(second, at-c.now))
+		}
+	}
+	texts := strings.Join(c.texts, "\n")
+	c.texts = nil
+	return texts
+}
+
+func (c calendar) load() *job.Job { return job.Load(c.View, ns, "backup") }
+
+func (c calendar) change(change func(*job.Job)) {
+	j := c.load()
+	change(j)
+	if command := j.Command(); command != nil {
+		c.apply(command)
+	}
+}
+
+func (c calendar) report(r job.Report) (err error) {
+	r.Ping.NS, r.Ping.ID, r.Ping.DefaultTTL = ns, "backup", 25*60*minute
+	c.change(func(j *job.Job) { err = j.Report(r, wire.MaxPingTTL) })
+	return err
+}
+
+// The job's clock is up to a minute wrong, a fifth of its runs go wrong, and leaders change at any time, also
+// just before a deadline.
+func TestYearOfAWeekdayJob(t *testing.T) {
+	const (
+		grace, longest = 15 * minute, 120 * minute
+		// What the guarantees allow for a failover beyond the time without a leader, and the grouping of messages.
+		failoverGrace, delivery = minute, 5 * second
+	)
+	berlin, _ := time.LoadLocation("Europe/Berlin")
+	synctest.Test(t, func(t *testing.T) {
+		c, random := newCalendar(t), rand.New(rand.NewPCG(1, 42))
+		c.expect(wire.Expectation{Subject: wire.Subject{Kind: wire.SubjectJob, Name: "backup"}, Schedule: "30 2 * * 1-5", TZ: "Europe/Berlin", GraceMS: grace, MaxDurationMS: longest})
+		var lost int64 // time without a leader since the deadline was set
+		seen, down := map[string]int{}, false
+		quietUntil := func(at int64) {
+			if texts := c.until(at); texts != "" {
+				t.Fatalf("false alarm before %v: %s", time.UnixMilli(at).In(berlin), texts)
+			}
+		}
+		mayFailOver := func(at int64) bool {
+			if random.IntN(2) == 0 {
+				return false
+			}
+			quietUntil(at)
+			outage := random.Int64N(20) * second
+			c.elect(outage)
+			lost += outage
+			seen["failovers"]++
+			return true
+		}
+		hears := func(by int64, want string) {
+			if texts := c.until(by + delivery); strings.Count(texts, "backup") != 1 || !strings.Contains(texts, want) {
+				t.Fatalf("by %v, want one message with %q, got %q", time.UnixMilli(by).In(berlin), want, texts)
+			}
+		}
+		overdue := func(deadline int64, want string) {
+			allowed := int64(0)
+			if mayFailOver(deadline - 25*second) {
+				allowed = failoverGrace
+			}
+			quietUntil(deadline)
+			for c.now < deadline+lost+allowed {
+				c.step(second, second)
+			}
+			hears(c.now, want)
+			lost, down = 0, true
+		}
+		send := func(r job.Report) {
+			if err := c.report(r); err != nil {
+				t.Fatal(err)
+			}
+			lost = 0
+		}
+		for day := range 366 {
+			due := time.Date(2026, time.November, 19+day, 2, 30, 0, 0, berlin)
+			mayFailOver(due.UnixMilli() - 4*60*minute - random.Int64N(600)*minute)
+			if due.Weekday() == time.Saturday || due.Weekday() == time.Sunday {
+				continue
+			}
+			fate := map[int]string{0: wire.RunMissed, 1: wire.RunFailed, 2: wire.RunHung}[min(day, 1)*random.IntN(15)]
+			if seen[fate]++; fate == wire.RunMissed {
+				overdue(due.UnixMilli()+grace, "missed the run that was due at "+due.Format(time.DateTime+" MST"))
+				continue
+			}
+			quietUntil(due.UnixMilli() + (random.Int64N(121)-60)*second)
+			id := strconv.Itoa(day)
+			if fate == wire.RunHung || random.IntN(4) > 0 { // or else it is short, and its start is lost
+				send(job.Report{RunReport: wire.RunReport{ID: id, Start: true}})
+				if fate == wire.RunHung {
+					overdue(c.now+longest, "has not finished after 2h")
+					continue
+				}
+				quietUntil(c.now + random.Int64N(longest/second)*second)
+			}
+			send(job.Report{RunReport: wire.RunReport{ID: id, Output: "day " + id}, Ping: registry.Ping{Failed: fate == wire.RunFailed}})
+			if fate == wire.RunFailed {
+				hears(c.now, "\n> day "+id)
+			} else if down {
+				hears(c.now+second, "backup is back")
+			}
+			down = fate == wire.RunFailed
+		}
+		if t.Log(seen); len(seen) != 5 {
+			t.Error("the year lacks a kind of run")
+		}
+	})
+}

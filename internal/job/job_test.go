@@ -1,0 +1,115 @@
+package job
+
+import (
+	"context"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/registry"
+)
+
+type replica struct {
+	*registry.Replica
+	mu   sync.Mutex
+	wall int64
+}
+
+func newReplica() *replica {
+	r := &replica{Replica: registry.NewReplica("n1"), wall: someDay.UnixMilli()}
+	r.apply(0, &registry.Serve{Term: 1, ClusterID: "c"})
+	r.apply(0, &registry.SetRules{Level: registry.LatestRules})
+	return r
+}
+
+func (r *replica) view(f func(*registry.Replica, time.Duration)) { f(r.Replica, 0) }
+
+func (r *replica) apply(afterMS uint32, c registry.Command) registry.Result {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.wall += int64(afterMS)
+	e := registry.Entry{Wall: r.wall, Advance: afterMS, Proposer: "n1", Commands: []registry.Command{c}}
+	return r.Apply(registry.Position{Index: r.Index() + 1, Term: 1}, &e, 0).Results[0]
+}
+
+func (r *replica) sweeper() *Sweeper {
+	return &Sweeper{View: r.view, Commit: func(_ context.Context, c registry.Command) (registry.Result, error) { return r.apply(0, c), nil }}
+}
+
+func (r *replica) plan(t testing.TB, id string, report Report) registry.Command {
+	j := Load(r.view, "a", id)
+	report.Ping = registry.Ping{NS: "a", ID: id, DefaultTTL: 3_600_000}
+	if err := j.Report(report, wire.MaxPingTTL); err != nil {
+		t.Fatal(err)
+	}
+	return j.Command()
+}
+
+func declare(id string) registry.Command {
+	return ledger.Declare("a", []wire.Expectation{{Subject: wire.Subject{Kind: wire.SubjectJob, Name: id}, TTLMS: 5000}}, nil)
+}
+
+func TestStaleChangeIsRefused(t *testing.T) {
+	r := newReplica()
+	r.apply(0, r.plan(t, "job", Report{}))
+	for _, first := range []registry.Command{r.plan(t, "job", Report{}), &registry.Evict{NS: "a", ID: "job"}, declare("job")} {
+		start := r.plan(t, "job", Report{RunReport: wire.RunReport{Start: true}})
+		r.apply(0, first)
+		if code := r.apply(0, start).Code; code != registry.Superseded {
+			t.Errorf("after %T: code %d", first, code)
+		}
+	}
+}
+
+func TestSweeperReportsMoreJobsThanOneSweepTakes(t *testing.T) {
+	const jobs = 2*maxSwept + 1
+	r := newReplica()
+	for i := range jobs {
+		r.apply(0, declare(strconv.Itoa(i)))
+	}
+	s := r.sweeper()
+	for range 32 {
+		if _, err := s.Sweep(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		r.apply(250, &registry.Check{})
+	}
+	if list := List(r.view, "a", "", ""); len(list) != jobs || list[jobs-1].State != wire.JobLate {
+		t.Errorf("%d jobs, the last %+v", len(list), list[len(list)-1])
+	}
+}
+
+// BenchmarkFullNamespace has MaxJobsPerNS jobs, each with all its runs and their output.
+func BenchmarkFullNamespace(b *testing.B) {
+	r := newReplica()
+	report := Report{Timing: TimingChange{Schedule: new("30 2 * * 1-5"), TZ: new("Europe/Berlin")}}
+	report.Output = strings.Repeat("a line\n", 1000)
+	for range maxRuns {
+		r.apply(1, r.plan(b, "0", report))
+	}
+	full := Load(r.view, "a", "0").basis.stored
+	for i := 1; i < MaxJobsPerNS; i++ {
+		key, _ := ledger.JobKeys(registry.Identity{NS: "a", ID: strconv.Itoa(i)})
+		write := registry.WriteIncidents{Records: []registry.IncidentRecord{{Key: key, Value: full}}}
+		r.apply(0, &registry.WriteJob{Write: write, Ping: registry.Ping{NS: "a", ID: key.Name, TTL: 1e9}, Pings: true})
+	}
+	s := r.sweeper()
+	sweep := func() { r.apply(sweepEveryMS, &registry.Check{}); _, _ = s.Sweep(b.Context()) }
+	sweep()
+	for name, step := range map[string]func(){
+		"plain ping": func() { r.apply(1, r.plan(b, "plain", Report{Plain: true})) },
+		"report":     func() { r.apply(1, r.plan(b, "0", report)) },
+		"list":       func() { List(r.view, "a", "", "") },
+		"sweep":      sweep,
+	} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				step()
+			}
+		})
+	}
+}
