@@ -41,8 +41,9 @@ var promises = []struct {
 		"internal/node": "TestSlowCommitsExpireOnlySilentLeases TestUncommittedRenewalIsNotSilence TestBacklogOnAFollowerSuspendsExpiry",
 	}},
 	{[]int{2, 3, 6}, "for pinged leases", tests{
-		"registry":      "TestPingedLeaseKeepsItsAge TestGraceOfPingedLeaseIsBounded TestPingBeforeItsExpireWins TestPingsSurviveRestarts",
-		"internal/node": "TestPingedLeaseExpiresOnTimeDespiteFaults TestFlappingLeadersDoNotHideADeadJob TestPingedLeaseKeepsItsAgeInASnapshot",
+		"api/internal/scenario_test": "TestYearOfAWeekdayJob TestJobs",
+		"registry":                   "TestPingedLeaseKeepsItsAge TestGraceOfPingedLeaseIsBounded TestPingBeforeItsExpireWins TestPingsSurviveRestarts",
+		"internal/node":              "TestPingedLeaseExpiresOnTimeDespiteFaults TestFlappingLeadersDoNotHideADeadJob TestPingedLeaseKeepsItsAgeInASnapshot",
 	}},
 	{[]int{4}, "under mass expiry protection", tests{
 		"registry":              "TestGuardThatNeverTripsChangesNothing TestHoldEndsAfterItsLongest",
