@@ -115,6 +115,19 @@ PUT /v1/leases/b-lock:$n {"lock":"b-lock"}
 POST /v1/leases/web-2/heartbeat {"epoch":$web,"seq":$n}
 POST /v1/heartbeats {"beats":[[$web,$n]]}
 POST /v1/leases/job/ping
+POST /v1/jobs/backup/runs?schedule=@daily {"output":"done"}
+GET /v1/jobs
+GET /v1/jobs/backup
+POST /v1/jobs/backup/resume; POST /v1/jobs/backup/pause
+POST /v1/jobs/backup/pause; POST /v1/jobs/backup/resume
+POST /v1/jobs/once/runs; DELETE /v1/jobs/once
+GET /ping/$ping/nas
+GET /ping/$ping/nas/start
+POST /ping/$ping/nas done
+POST /ping/$ping/nas/0 done
+GET /v1/ping-keys
+POST /v1/ping-keys {"jobs":["nas"]}
+POST /v1/ping-keys {"jobs":["nas"]}; DELETE /v1/ping-keys/$id
 PATCH /v1/leases/web-2 {"epoch":$web,"port":$n}
 PUT /v1/leases/brief {"service":"web"}; DELETE /v1/leases/brief?epoch=$epoch
 POST /v1/mailboxes/box/messages {"body":1}

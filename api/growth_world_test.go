@@ -126,6 +126,7 @@ func newWorld(t testing.TB, n int, grown ...dimension) (w *world, closeWorld fun
 	w.values["letter"] = w.send(`POST /v1/mailboxes/pay-1/messages {"body":1}`).field("id")
 	w.send(`consul PUT /v1/catalog/register {"Node":"db","Address":"10.9.9.9","Service":{"Service":"db"}}`)
 	w.values["session"] = w.send(`consul PUT /v1/session/create {}`).field("ID")
+	w.values["ping"] = w.send(`POST /v1/ping-keys {"jobs":["nas"],"keep_output":true}`).field("key")
 	w.evaluate()
 	w.values["old"] = w.revision()
 	for _, d := range grown {

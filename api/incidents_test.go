@@ -156,13 +156,13 @@ func TestDeclaringAgainRestartsNoGrace(t *testing.T) {
 		}
 		next := declare(`{"expectations":[{"subject":{"kind":"instance","name":"agent:db1"}},{"subject":{"kind":"service","name":"web"},"min":2}],"prune":true}`)
 		if next.Expectations[0] != first.Expectations[0] || next.Expectations[1].CreatedAt <= first.Expectations[2].CreatedAt ||
-			next.Changed != 1 || fmt.Sprint(next.Deleted) != "[{instance backup}]" {
+			next.Changed != 1 || fmt.Sprint(next.Deleted) != "[{job backup}]" {
 			t.Errorf("first %+v, then %+v", first, next)
 		}
 		g.do("DELETE", "/v1/expectations?kind=job&name=backup", "").refuses(wire.CodeNotFound)
 		g.do("DELETE", "/v1/expectations?kind=machine&name=DB1", "").is(200)
 		g.do("DELETE", "/v1/expectations?ns=shop&kind=lock&name=cron", "").is(200)
-		if lines := g.auditLines("action", "expect"); len(lines) != 3 || lines[1]["subject"] != "machine db1, instance backup, service web" {
+		if lines := g.auditLines("action", "expect"); len(lines) != 3 || lines[1]["subject"] != "machine db1, job backup, service web" {
 			t.Errorf("audit log: %v", lines)
 		}
 	})

@@ -126,12 +126,12 @@ func checkResponse(t *testing.T, name string, route api.Route, r *openapi3.Respo
 
 // TestEveryRouteHasARow checks what the table itself promises.
 func TestEveryRouteHasARow(t *testing.T) {
-	open := []string{wire.PathHealth, wire.PathReady, wire.PathOpenAPI, "/", "/dashboard/{file}"}
+	open := []string{wire.PathHealth, wire.PathReady, wire.PathOpenAPI, "/", "/dashboard/{file}", "/ping/{key}/{id}", "/ping/{key}/{id}/{signal}"}
 	for _, route := range api.Routes() {
 		if (route.Permission() == "") != slices.Contains(open, route.Path) || route.Public != slices.Contains(open, route.Path) {
 			t.Errorf("%s %s: permission %q", route.Method, route.Path, route.Permission())
 		}
-		if (route.Kind == api.Ops) == strings.HasPrefix(route.Path, "/v1/") {
+		if (route.Kind == api.Ops) == (strings.HasPrefix(route.Path, "/v1/") || strings.HasPrefix(route.Path, wire.PathPing)) {
 			t.Errorf("%s %s: kind %d", route.Method, route.Path, route.Kind)
 		}
 		if route.Kind == api.Read && route.Method != http.MethodGet && route.Path != wire.PathWatch && route.Path != wire.PathLookup {

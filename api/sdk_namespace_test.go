@@ -22,7 +22,7 @@ func TestSDKSendsItsNamespaceOnlyToRoutesThatTakeOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	fill := strings.NewReplacer("{id}", "a", "{msg}", "1", "{file}", "a")
+	fill := strings.NewReplacer("{id}", "a", "{msg}", "1", "{file}", "a", "{key}", "k", "{signal}", "0")
 	for _, route := range api.Routes() {
 		_, header, err := client.Do(t.Context(), route.Method, fill.Replace(route.Path), nil, nil, nil)
 		if err != nil {

@@ -73,6 +73,19 @@ DELETE /v1/silences?name=eve
 POST /v1/expectations {"expectations":$expectations}
 GET /v1/expectations
 DELETE /v1/expectations?kind=lock&name=lock
+POST /v1/jobs/nas/runs {"output":"$text"}
+GET /v1/jobs?limit=1000
+GET /v1/jobs/nas
+POST /v1/jobs/nas/pause
+POST /v1/jobs/nas/resume
+DELETE /v1/jobs/nas
+GET /ping/$ping/nas
+GET /ping/$ping/nas/start
+POST /ping/$ping/nas $text
+POST /ping/$ping/nas/log $text
+POST /v1/ping-keys {"jobs":["nas"]}
+GET /v1/ping-keys
+DELETE /v1/ping-keys/aaaaaaaa
 GET /v1/silent
 GET /v1/sd/prometheus
 GET /v1/sd/traefik
@@ -232,6 +245,7 @@ func newHeavyServer(g *guardedServer, n int) *heavyServer {
 	for i := range n / 4 {
 		g.node.do(&registry.Patch{NS: "default", ID: "eve", Epoch: eve, Port: new(uint16(1000 + i))})
 	}
+	s.values["ping"] = g.addPingKey(`{"jobs":["nas"],"keep_output":true}`, showing(s.abuser)).Key
 	metaText, _ := json.Marshal(meta)
 	uuid := func(i int) string { return fmt.Sprintf("00000000-0000-4000-8000-%012d", i) }
 	maps.Copy(s.values, map[string]any{
@@ -371,7 +385,7 @@ func (s *heavyServer) refusalOf(r unreadRequest, members string) (refusal []byte
 			refusal, _ = io.ReadAll(response.Body)
 		}
 	}
-	if !bytes.Contains(refusal, []byte(`"code":`)) {
+	if !bytes.Contains(refusal, []byte(`"code":`)) && !strings.HasPrefix(r.target, wire.PathPing) { // a ping takes any body
 		s.t.Errorf("%s %s: %.100q is no problem", r.method, r.target, refusal)
 	}
 	return refusal

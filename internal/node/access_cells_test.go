@@ -178,6 +178,7 @@ func (f *accessFixture) fill(text string) string {
 	return strings.NewReplacer(
 		"/tokens/{id}", "/tokens/"+f.spare.ID, "{id}", "web-1", "{epoch}", fmt.Sprint(f.lease.Epoch), "{msg}", f.message.ID,
 		"/ticket-keys/{id}", "/ticket-keys/none", "/incidents/{id}", "/incidents/999999", "{file}", "main.js",
+		"/ping-keys/{id}", "/ping-keys/none", "{key}", "none", "{signal}", "fail",
 	).Replace(text)
 }
 

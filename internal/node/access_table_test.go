@@ -94,6 +94,20 @@ var routeRows = []accessRow{
 	{"POST /v1/expectations?ns=shop", `{"expectations":[]}`, operatorRoles, everyID, 200},
 	{"DELETE /v1/expectations?ns=shop&kind=lock&name=none", "", operatorRoles, everyID, 404},
 
+	{"GET /v1/jobs?ns=shop", "", allRoles, inNamespace, 200},
+	{"GET /v1/jobs/{id}?ns=shop", "", allRoles, inNamespace, 404},
+	{"POST /v1/jobs/{id}/runs?ns=shop", `{"start":true}`, holderRoles, ownID, 409}, // as for a ping
+	{"POST /v1/jobs/{id}/pause?ns=shop", "", operatorRoles, everyID, 404},
+	{"POST /v1/jobs/{id}/resume?ns=shop", "", operatorRoles, everyID, 404},
+	{"DELETE /v1/jobs/{id}?ns=shop", "", operatorRoles, everyID, 404},
+	{"POST /v1/ping-keys?ns=shop", `{"jobs":["{id}"]}`, adminRole, everyID, 201},
+	{"GET /v1/ping-keys?ns=shop", "", adminRole, everyID, 200},
+	{"DELETE /v1/ping-keys/{id}?ns=shop", "", adminRole, everyID, 404},
+	{"GET /ping/{key}/{id}", "", allRoles, withoutToken, 404}, // no token makes up for a wrong key
+	{"POST /ping/{key}/{id}", "", allRoles, withoutToken, 404},
+	{"GET /ping/{key}/{id}/{signal}", "", allRoles, withoutToken, 404},
+	{"POST /ping/{key}/{id}/{signal}", "", allRoles, withoutToken, 404},
+
 	{"GET /v1/catalog?ns=shop", "", allRoles, inNamespace, 200},
 	{"PUT /v1/catalog/nodes/{id}?ns=shop", `{"epoch":{epoch}}`, holderRoles, everyID, 404}, // no bound token covers agent:web-1
 	{"POST /v1/catalog/relay?ns=shop", `{"method":"GET","path":"/v1/status/leader"}`, allRoles, inNamespace, 200},

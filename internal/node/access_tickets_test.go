@@ -93,7 +93,7 @@ func newTicketFixture(c *cluster) *ticketFixture {
 func (f *ticketFixture) fill(text string) string {
 	return strings.NewReplacer(
 		"/owners/{id}", "/owners/bob", "/services/{id}", "/services/web", "/tokens/{id}", "/tokens/none", "/ticket-keys/{id}", "/ticket-keys/none", "/incidents/{id}", "/incidents/1",
-		"{id}", wire.TicketPrefix("ann")+"1", "{epoch}", fmt.Sprint(f.lease.Epoch), "{msg}", f.message.ID,
+		"/ping-keys/{id}", "/ping-keys/none", "{id}", wire.TicketPrefix("ann")+"1", "{epoch}", fmt.Sprint(f.lease.Epoch), "{msg}", f.message.ID,
 	).Replace(text)
 }
 

@@ -33,7 +33,7 @@ func singleSpaced(text string) string { return strings.Join(strings.Fields(text)
 func isTimingText(text string) string { return isWords(singleSpaced(text), 0, maxSchedule) }
 
 func isRunID(text string) string {
-	if len(text) > maxRunID || IsPrefix(text) != "" {
+	if len(text) > maxRunID || IsPrefix(text) != "" || problem.RedactTokens(text) != text {
 		return "want a UUID, or another id of at most 64 bytes"
 	}
 	return ""

@@ -87,7 +87,7 @@ func ParseQuery(raw string, known []string) (Query, error) {
 		if len(given) > 1 && !isRepeatable(name, known) {
 			return Query{}, problem.Invalid(name, "%s is given %d times", name, len(given))
 		}
-		if holdsIDs(name) {
+		if holdsIDs(name) || name == jobTZ { // as in Etc/GMT+5
 			for i, text := range given {
 				given[i] = strings.ReplaceAll(text, " ", "+")
 			}

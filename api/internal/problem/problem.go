@@ -74,14 +74,14 @@ type Request struct {
 }
 
 // Of returns the problem that tells the client of an error. Errors without a
-// code of their own are logged and become an internal error. Its texts are short.
+// code of their own are logged and become an internal error. Its texts are short, and quote no ping key.
 func Of(log *slog.Logger, err error, by Request) *wire.Problem {
 	p := problemOf(log, err, by)
-	if len(p.Detail) <= maxText && len(p.Field) <= maxQuoted {
+	if len(p.Detail) <= maxText && len(p.Field) <= maxQuoted && !strings.Contains(p.Detail+p.Field, wire.PingKeyPrefix) {
 		return p
 	}
 	short := *p // p may be shared
-	short.Detail, short.Field = Shorten(p.Detail), shorten(p.Field, maxQuoted)
+	short.Detail, short.Field = RedactTokens(Shorten(p.Detail)), RedactTokens(shorten(p.Field, maxQuoted))
 	return &short
 }
 

@@ -1,0 +1,155 @@
+package api_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/job"
+)
+
+func (c *client) job(id string) wire.Job {
+	c.t.Helper()
+	return into[wire.Job](c.do("GET", wire.PathJobs+"/"+id, "").is(200))
+}
+
+// report reports a run of the id that ping uses.
+func (c *client) report(query, body string) *reply {
+	c.t.Helper()
+	return c.do("POST", "/v1/jobs/job/runs?"+query, body)
+}
+
+func TestPingTurnsAScheduleIntoATTL(t *testing.T) {
+	testIncidents(t, func(t *testing.T, g *guardedServer) {
+		for zone, hour := range map[string]int{"Europe/Berlin": 1, "Etc/GMT%2B5": 7, "Etc/GMT+6": 8, "": 2} {
+			l := into[wire.Lease](g.ping("schedule=30+2+*+*+1-5&grace=10m&max_duration=2h&tz=" + zone).is(201))
+			due := time.Date(2026, 11, 19, hour, 30, 0, 0, time.UTC).UnixMilli() // the day after wallStart
+			if j := g.job("job"); int64(j.DueAt) != due || j.MaxDurationMS != 7_200_000 || l.TTLMS != due+600_000-wallStart {
+				t.Errorf("tz=%s: TTL %d, %+v", zone, l.TTLMS, j)
+			}
+			g.do("DELETE", "/v1/jobs/job", "").is(200)
+		}
+	})
+}
+
+func TestFailedJobIsPausedResumedAndRetired(t *testing.T) {
+	testIncidents(t, func(t *testing.T, g *guardedServer) {
+		g.do("POST", wire.PathExpectations, `{"expectations":[{"subject":{"kind":"job","name":"job"},"schedule":"@daily","tz":"Asia/Tokyo","max_duration_ms":60000}]}`).is(200)
+		for range 2 { // a retry
+			g.report("", `{"id":"a","start":true,"once":true,"host":"db1"}`).is(200)
+		}
+		if p := g.report("", `{"id":"b","start":true,"once":true}`).refuses(wire.CodeIDTaken); !strings.Contains(p.Detail, "db1") {
+			t.Errorf("the loser reads %q", p.Detail)
+		}
+		g.report("exit=3", `{"id":"a","duration_ms":1500,"output":"disk full"}`).is(200)
+		if j := g.job("job"); !j.Declared || len(j.Runs) != 1 || j.LastRun.DurationMS != 1500 {
+			t.Errorf("after the run: %+v", j)
+		}
+		g.node.evaluate()
+		if f := g.incidents("").Incidents[0].Failures[0]; f.Result != wire.RunFailed || f.Output != "disk full" {
+			t.Errorf("the incident has %+v", f)
+		}
+		g.do("POST", "/v1/jobs/job/pause", "").is(200)
+		gone := into[wire.Gone](g.ping("exit=1").is(200))
+		g.node.advance(time.Minute)
+		g.node.evaluate()
+		if all := g.incidents("?state=all").Incidents; len(all) != 1 || all[0].Outcome != wire.OutcomePaused || gone.Certificate.Failed {
+			t.Errorf("while paused: %+v, %+v", all, gone)
+		}
+		if j := into[wire.Job](g.do("POST", "/v1/jobs/job/resume", "").is(200)); j.State != wire.JobWaiting {
+			t.Errorf("resumed: %+v", j)
+		}
+		g.do("DELETE", "/v1/jobs/job", "").is(200)
+		g.do("GET", "/v1/jobs/job", "").refuses(wire.CodeNotFound)
+		for _, action := range []string{"job_pause", "job_resume", "job_retire"} {
+			if lines := g.auditLines("action", action); len(lines) != 1 || lines[0]["id"] != "job" {
+				t.Errorf("%s is audited as %v", action, lines)
+			}
+		}
+	})
+}
+
+func TestJobsAreFilteredAndPaged(t *testing.T) {
+	testIncidents(t, func(t *testing.T, g *guardedServer) {
+		for _, path := range []string{"leases/a1/ping?service=db", "jobs/a2/runs", "jobs/b/runs?exit=1&service=db", "jobs/c/runs?ns=shop"} {
+			g.do("POST", "/v1/"+path, "")
+		}
+		g.register("web-1", "")
+		for query, want := range map[string]string{
+			"": "3 map[failed:1 ok:2] b a1 a2", "offset=1&limit=1": "3 map[failed:1 ok:2] a1", "service=db": "2 map[failed:1 ok:1] b a1",
+			"prefix=a": "2 map[ok:2] a1 a2", "ns=shop": "1 map[ok:1] c", "ns=lab": "0 map[]",
+		} {
+			page := into[wire.Jobs](g.do("GET", "/v1/jobs?"+query, "").is(200))
+			got := fmt.Sprint(page.Total, page.Counts)
+			for _, j := range page.Jobs {
+				got += " " + j.ID
+			}
+			if got != want {
+				t.Errorf("%q: got %s, want %s", query, got, want)
+			}
+		}
+	})
+}
+
+func TestInvalidRequestsAboutJobsNameTheField(t *testing.T) {
+	testIncidents(t, func(t *testing.T, g *guardedServer) {
+		for field, queries := range map[string]string{
+			"schedule": "schedule=daily schedule=61+*+*+*+* schedule=*+*+*+*+*+* schedule=0+0+30+2+* schedule=@every+1h schedule=@reboot schedule=@daily&ttl=1h " +
+				"schedule=@monthly&grace=10d schedule=" + strings.Repeat("1,", 128) + "1+*+*+*+*",
+			"tz": "tz=Mars/Olympus tz=Local tz=../UTC", "grace": "grace=soon grace=41d", "max_duration": "max_duration=-1h", "ttl": "ttl=40d&grace=1h",
+		} {
+			for query := range strings.FieldsSeq(queries) {
+				g.ping(query).invalid(field)
+				g.report(query, "").invalid(field)
+			}
+		}
+		if p := g.ping("schedule=@yearly").refuses(wire.CodeInvalidRequest); !strings.Contains(p.Detail, "--max-ping-ttl") {
+			t.Errorf("a yearly schedule: %s", p.Detail)
+		}
+		for body, field := range map[string]string{
+			`{"id":"` + strings.Repeat("a", 65) + `"}`: "id", `{"duration_ms":-1}`: "duration_ms",
+			`{"start":true,"once":true}`: "once", `{"id":"a","start":true,"once":true}`: "once",
+		} {
+			g.report("", body).invalid(field)
+		}
+		g.report("exit=1", `{"start":true}`).invalid("start")
+		for rest, field := range map[string]string{
+			`"job"},"schedule":"@yearly"`: "schedule", `"job"},"schedule":"@daily","ttl_ms":1000`: "schedule", `"job"},"tz":"Berlin"`: "tz", `"lock"},"ttl_ms":1000`: "subject",
+		} {
+			g.do("POST", wire.PathExpectations, `{"expectations":[{"subject":{"name":"job","kind":`+rest+`}]}`).invalid("expectations[0]." + field)
+		}
+		g.do("GET", "/v1/jobs/job", "").refuses(wire.CodeNotFound)
+	})
+}
+
+func TestJobsAreOnlyReadAtRulesLevel3(t *testing.T) {
+	c := newPingServer(t)
+	c.ping("ttl=1h").is(201)
+	c.ping("schedule=@daily").invalid("schedule")
+	c.ping("grace=1h").refuses(wire.CodeInvalidRequest)
+	c.report("", "").invalid("run")
+	c.do("POST", "/v1/jobs/job/pause", "").invalid("pause")
+	c.do("DELETE", "/v1/jobs/job", "").invalid("retire")
+	c.do("POST", wire.PathPingKeys, `{"jobs":["job"]}`).invalid("ping-key")
+	if j := c.job("job"); j.State != wire.JobOK || j.TTLMS != 3_600_000 || len(j.Runs) != 1 {
+		t.Errorf("a pinged lease: %+v", j)
+	}
+}
+
+func TestJobsOfANamespaceAreLimited(t *testing.T) {
+	testIncidents(t, func(_ *testing.T, g *guardedServer) {
+		for i := range job.MaxJobsPerNS {
+			j := job.Load(g.node.View, "default", fmt.Sprint(i))
+			j.Pause()
+			g.node.do(j.Command())
+		}
+		g.report("", "").refuses(wire.CodeQuotaExceeded)
+		g.ping("").is(201)
+		g.report("ns=shop", "").is(200)
+		g.do("POST", "/v1/jobs/0/runs", "").is(200)
+		g.do("POST", wire.PathExpectations, `{"expectations":[{"subject":{"kind":"job","name":"job"}}]}`).is(200)
+		g.report("", "").is(200)
+	})
+}
