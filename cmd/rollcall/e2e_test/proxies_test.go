@@ -61,9 +61,34 @@ func TestProxiesCarryTheFourJobs(t *testing.T) {
 					j.seeWhoIsOnline()
 					j.letOnlyOneRun()
 					j.hearOfDeaths()
+					j.reportRuns(c[0].endpoint())
 					j.keepOperatorsOut()
 				})
 			})
+		}
+	}
+}
+
+// The node is not ready and breaks off every ping, so that the proxies also log errors.
+func TestProxiesLogNoPingKey(t *testing.T) {
+	t.Parallel()
+	needs(t, "nginx", "haproxy", "caddy", "openssl")
+	node := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != wire.PathAlive {
+			panic(http.ErrAbortHandler)
+		}
+	}))
+	t.Cleanup(node.Close)
+	addr := node.Listener.Addr().String()
+	for _, program := range proxyPrograms {
+		proxy := program.start(t, cluster{{http: addr}, {http: addr}, {http: addr}}, freePort(t), "", "token")
+		for _, method := range []string{"GET", "POST"} {
+			ask(method, proxy.url, "/ping/rcp_pk234567abcd_hidden/backup", nil, nil, patience)
+		}
+		get(proxy.url, "/v1/alive?last", nil)
+		eventually(t, patience, program.name+" logs requests", func() bool { return strings.Contains(proxy.log(), "?last") })
+		if strings.Contains(proxy.log(), "hidden") {
+			t.Errorf("%s has logged the key", program.name)
 		}
 	}
 }
@@ -203,6 +228,29 @@ func (j proxyJobs) hearOfDeaths() {
 	printed("a&evict=true; b")
 }
 
+func (j proxyJobs) reportRuns(node string) {
+	var key wire.PingKey
+	for i, a := range []answer{
+		ask("POST", node, wire.PathPingKeys+"?ns="+j.ns, wire.NewPingKey{Jobs: []string{"nas"}, KeepOutput: true}, &key, patience),
+		ask("POST", j.url, "/v1/jobs/nas/runs?ns="+j.ns, wire.RunReport{Start: true}, nil, patience),
+	} {
+		if !a.ok() {
+			j.t.Fatalf("request %d got %s", i, a)
+		}
+	}
+	if a := send(j.t.Context(), "POST", j.url+"/ping/"+key.Key+"/nas/0", bearer("wrong"), strings.Repeat("x", 3<<20), nil); !a.ok() {
+		j.t.Errorf("a ping with a key got %s", a)
+	}
+	for _, path := range []string{"/ping/../v1/alive", "/v1/alive/../../ping/x", "/v1/alive?/ping/"} {
+		if a := send(j.t.Context(), "GET", j.url+path, bearer("wrong"), nil, nil); a.ok() {
+			j.t.Errorf("%s with a wrong token got %s", path, a)
+		}
+	}
+	if a := ask("POST", j.url, "/v1/jobs/nas/pause?ns="+j.ns, nil, nil, patience); a.ok() {
+		j.t.Errorf("a pause got %s", a)
+	}
+}
+
 func (j proxyJobs) keepOperatorsOut() {
 	for _, query := range []string{"evict=true", "evict=true&epoch=1", "evict=true&epoch=", "evict=true&xepoch=1", "evict=true&epoch=1;", "evict=true&epoch=%zz"} {
 		if a := ask("DELETE", j.url, "/v1/leases/web-1?ns="+j.ns+"&"+query, nil, nil, patience); a.ok() {
@@ -210,7 +258,7 @@ func (j proxyJobs) keepOperatorsOut() {
 		}
 	}
 	j.expect(0, "web-1", "alive", "web", "--consistency", "leader")
-	for _, path := range []string{wire.PathCluster, wire.PathMetrics, wire.PathSnapshot} {
+	for _, path := range []string{wire.PathCluster, wire.PathMetrics, wire.PathSnapshot, wire.PathPingKeys} {
 		if a := get(j.url, path, nil); a.ok() {
 			j.t.Errorf("%s got %s", path, a)
 		}

@@ -23,6 +23,8 @@ type proxyProgram struct {
 	withToken, secured func(config, block string) string
 	wrapper            string // what the package's own files provide around the global settings and the configuration
 	args               []string
+	// edits are pairs of a text and its replacement. They turn on the access log, among other things.
+	edits []string
 }
 
 // before returns config with text in front of each anchor.
@@ -40,7 +42,7 @@ var proxyPrograms = []proxyProgram{
 		secured: func(config, block string) string {
 			return strings.ReplaceAll(before(config, "location / {", block), "proxy_pass http:", "proxy_pass https:")
 		},
-		wrapper: "daemon off; user root; pid nginx.pid;\n%s\nhttp { access_log off;\n%s\n}",
+		wrapper: "daemon off; user root; pid nginx.pid;\n%s\nhttp { error_log stderr; access_log /dev/stderr;\n%s\n}",
 		args:    []string{"-e", "stderr", "-p", ".", "-c", "config"},
 	},
 	{
@@ -49,6 +51,7 @@ var proxyPrograms = []proxyProgram{
 		secured:   func(config, block string) string { return before(config, "server n1", block) },
 		wrapper:   "%s%s",
 		args:      []string{"-f", "config"},
+		edits:     []string{"mode http", "mode http\nlog stderr format raw daemon\noption httplog"},
 	},
 	{
 		name: "caddy", language: "caddyfile",
@@ -60,7 +63,8 @@ var proxyPrograms = []proxyProgram{
 			last := strings.LastIndex(config, "lb_policy")
 			return config[:last] + "transport http {\n" + block + "}\n" + config[last:]
 		},
-		wrapper: "{\nadmin off\nauto_https disable_redirects\n}\n%s%s",
+		wrapper: "%s%s",
+		edits:   []string{"\tlog {", "admin off\nauto_https disable_redirects\nlog {", "\ttls /", "log {\noutput stdout\n}\ntls /"},
 		args:    []string{"run", "--adapter", "caddyfile", "--config", "config"},
 	},
 }
@@ -80,6 +84,7 @@ func (p proxyProgram) documentedConfig(t *testing.T, secured bool) string {
 	if len(blocks) != 3 {
 		t.Fatalf("docs/operating/proxies.md has %d blocks for %s, want the configuration, a token and a secured cluster", len(blocks), p.name)
 	}
+	blocks[0][1] = strings.NewReplacer(p.edits...).Replace(blocks[0][1])
 	if secured {
 		return fmt.Sprintf(p.wrapper, global, p.secured(blocks[0][1], blocks[2][1]))
 	}
@@ -87,7 +92,10 @@ func (p proxyProgram) documentedConfig(t *testing.T, secured bool) string {
 }
 
 // runningProxy is the public address of a cluster.
-type runningProxy struct{ url, caFile, caPEM, token string }
+type runningProxy struct {
+	url, caFile, caPEM, token string
+	log                       func() string
+}
 
 // start runs the proxy at localhost:port until the test ends. caPEM is empty for an open cluster.
 func (p proxyProgram) start(t *testing.T, c cluster, port int, caPEM, token string) runningProxy {
@@ -109,13 +117,13 @@ func (p proxyProgram) start(t *testing.T, c cluster, port int, caPEM, token stri
 
 	cmd := exec.Command(p.name, p.args...)
 	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir}
-	startProgram(t, cmd)
+	log := startProgram(t, cmd)
 
 	own, err := os.ReadFile(filepath.Join(dir, "rollcall.crt"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := runningProxy{url: "https://" + public, caFile: filepath.Join(dir, "rollcall.crt"), caPEM: string(own), token: token}
+	r := runningProxy{url: "https://" + public, caFile: filepath.Join(dir, "rollcall.crt"), caPEM: string(own), token: token, log: log}
 	trust := trustCA(t, r.caPEM)
 	trust.ServerName = "localhost" // Caddy chooses its certificate by SNI
 	trustedNodes.Store(public, trustedNode{&http.Transport{TLSClientConfig: trust, DisableKeepAlives: true}, token})
@@ -134,7 +142,7 @@ func (r runningProxy) command(ns string, args ...string) *exec.Cmd {
 // startProgram runs a program until the test ends, and returns a function that reads its output.
 func startProgram(t *testing.T, cmd *exec.Cmd) (output func() string) {
 	t.Helper()
-	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	log, err := os.OpenFile(filepath.Join(t.TempDir(), "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
