@@ -190,8 +190,7 @@ func (v Version) Reaches(other Version) bool {
 const aheadMax = 15_000
 
 // ClusterNow estimates the cluster time: the time of the last entry, and the advance of the
-// lease clock since then, at most 15 s. It is for readers; no committed change depends on
-// it.
+// lease clock since then, at most 15 s. Applying an entry never depends on it.
 func (r *Replica) ClusterNow(mono time.Duration) uint64 {
 	ahead := min(max(0, r.deadlines.clock.read(mono)-r.applied), aheadMax)
 	return core.AddMS(r.core.ClusterMS, uint64(ahead))

@@ -60,7 +60,7 @@ type Job struct {
 	Timing
 	Declared bool `json:"declared,omitempty"`
 
-	DueAt        Time  `json:"due_at,omitempty"`        // of the next run; in the past during the grace
+	DueAt        Time  `json:"due_at,omitempty"`        // of the next run, or of the first one that a late job has missed
 	RunningSince Time  `json:"running_since,omitempty"` // the start of its oldest run in progress
 	LastRun      *Run  `json:"last_run,omitempty"`      // the latest that succeeded, failed or hung, without its output
 	Runs         []Run `json:"runs,omitempty"`          // newest first; only from GET /v1/jobs/{id}
@@ -93,7 +93,9 @@ type RunReport struct {
 	Start bool   `json:"start,omitempty"` // or else the run has ended
 	// Once refuses a start with CodeIDTaken if another run was started with Once for the same time of the
 	// schedule, or if one is in progress. It needs an ID.
-	Once       bool   `json:"once,omitempty"`
+	Once bool `json:"once,omitempty"`
+	// FiredAt, with Once, is when cron started the job, by the job's clock. With it, a delayed request claims the right run.
+	FiredAt    Time   `json:"fired_at,omitempty"`
 	Host       string `json:"host,omitempty"`
 	DurationMS int64  `json:"duration_ms,omitempty"` // as the job has measured it
 	Output     string `json:"output,omitempty"`

@@ -12,6 +12,9 @@ import (
 
 const (
 	minTTLMS = 1000
+	// maxDriftMS is how far cluster time, which stands still in an outage, may fall behind a schedule before a
+	// deadline is corrected.
+	maxDriftMS = 60_000
 	// repeatMissMS is the least time between two reports about a job that stays away. Each makes events, and
 	// those of jobs that run every minute would push all others out of the history.
 	repeatMissMS = 60 * 60_000
@@ -24,13 +27,15 @@ func (j *Job) retime(declared *wire.Timing, own wire.Timing) {
 	before := j.timing()
 	j.Declared, j.Own = declared, own
 	if t := j.timing(); !j.exists || t.Schedule != before.Schedule || t.TZ != before.TZ || t.TTLMS != before.TTLMS {
-		j.exists, j.Misses, j.Due = true, 0, j.dueAfter(j.now)
+		if j.Due += wire.Time(t.TTLMS - before.TTLMS); t.TTLMS == 0 || before.TTLMS == 0 || j.Due <= j.now { // or else the last run still counts
+			j.Due = j.dueAfter(j.now)
+		}
+		j.exists, j.Misses = true, 0
 	}
 }
 
-// schedule returns nil for a job that has a TTL. The node that stored the schedule has checked it.
-func (j *Job) schedule() *schedule {
-	t := j.timing()
+// scheduleOf returns nil for a job that has a TTL. The node that stored the schedule has checked it.
+func scheduleOf(t wire.Timing) *schedule {
 	if t.Schedule == "" {
 		return nil
 	}
@@ -41,7 +46,7 @@ func (j *Job) schedule() *schedule {
 
 // dueAfter returns when the first run after a time is due.
 func (j *Job) dueAfter(t wire.Time) wire.Time {
-	if s := j.schedule(); s != nil {
+	if s := scheduleOf(j.timing()); s != nil {
 		return wire.Time(s.next(t.Time()).UnixMilli())
 	}
 	return t + wire.Time(cmp.Or(j.timing().TTLMS, wire.DefaultPingTTL.Milliseconds()))
@@ -50,8 +55,15 @@ func (j *Job) dueAfter(t wire.Time) wire.Time {
 // dueAfterRun returns when the next run is due, after one at a time. A run that is expected at that
 // time is not taken for an early one.
 func (j *Job) dueAfterRun(t wire.Time) wire.Time {
-	if s := j.schedule(); s != nil && (t < j.Due || t > j.Due+j.grace()) {
-		return wire.Time(s.following(t.Time()).UnixMilli())
+	if j.Due <= t && t <= j.Due+j.grace() {
+		return j.dueAfter(t)
+	}
+	return j.dueAfterEarlyRun(t)
+}
+
+func (j *Job) dueAfterEarlyRun(t wire.Time) wire.Time {
+	if s := scheduleOf(j.timing()); s != nil {
+		return wire.Time(s.next(s.onTime(t.Time())).UnixMilli())
 	}
 	return j.dueAfter(t)
 }
@@ -61,13 +73,20 @@ func (j *Job) grace() wire.Time { return wire.Time(j.timing().GraceMS) }
 // runLimit returns how long a run may take. With 0 it must end within the TTL.
 func (j *Job) runLimit() wire.Time { return cmp.Or(wire.Time(j.timing().MaxDurationMS), j.grace()) }
 
+func (j *Job) hangsAt(r *run) wire.Time {
+	if j.runLimit() == 0 {
+		return j.Due
+	}
+	return r.StartedAt + j.runLimit()
+}
+
 // deadline returns from when on the job is late or hung. While it runs, it misses no run.
 func (j *Job) deadline() wire.Time {
 	switch running := j.oldestRunning(); {
 	case j.IsPaused():
 		return 0
-	case running != nil && j.runLimit() > 0:
-		return running.StartedAt + j.runLimit()
+	case running != nil:
+		return j.hangsAt(running)
 	case j.Misses > j.tolerate:
 		return max(j.Due+j.grace(), j.MissedAt+repeatMissMS)
 	}
@@ -76,26 +95,31 @@ func (j *Job) deadline() wire.Time {
 
 // arm turns the deadline into cluster time, and into the TTL of the lease.
 func (j *Job) arm() {
-	if deadline := j.deadline(); deadline != j.Deadline || j.ping != nil {
-		j.Deadline, j.TTL = deadline, uint32(min(max(int64(deadline-j.now), minTTLMS), math.MaxUint32))
-		if j.Expires = j.clusterMS + int64(j.TTL); j.Leased && j.ping == nil {
+	deadline := j.deadline()
+	expires := j.clusterMS + int64(deadline-j.now)
+	behind := j.timing().Schedule != "" && j.Due > j.now && deadline > j.now && j.Expires > expires+maxDriftMS
+	if deadline != j.Deadline || behind {
+		j.Deadline, j.Expires, j.TTL = deadline, expires, asTTL(expires-j.clusterMS)
+		if j.Leased && j.ping == nil {
 			j.ping = j.newPing()
 		}
 	}
 	if j.ping != nil {
 		if j.Leased = !j.ping.Failed && !j.leaves; j.Leased {
-			j.ping.TTL = j.TTL
+			j.ping.TTL = asTTL(j.Expires - j.clusterMS)
 		}
 	}
 }
+
+func asTTL(ms int64) uint32 { return uint32(min(max(ms, minTTLMS), math.MaxUint32)) }
 
 // giveUp records that the deadline passed at a time, and returns the run that is hung or missed.
 func (j *Job) giveUp(at wire.Time) (found *run) {
 	passed := max(at, j.Deadline) // cluster time has decided, whatever the wall clock says
 	for _, r := range j.Runs {
-		if r.isRunning() && r.StartedAt+j.runLimit() <= passed {
+		if r.isRunning() && j.hangsAt(r) <= passed {
 			j.State, found, r.Result, r.EndedAt = wire.JobHung, r, wire.RunHung, at
-			r.Reason = fmt.Sprintf("started at %s%s, and has not finished after %s", j.format(r.StartedAt), r.onHost(), words.Milliseconds(int64(cmp.Or(j.runLimit(), j.Due-r.StartedAt))))
+			r.Reason = fmt.Sprintf("started at %s%s, and has not finished after %s", j.format(r.StartedAt), r.onHost(), words.Milliseconds(int64(cmp.Or(j.runLimit(), at-r.StartedAt))))
 		}
 	}
 	if found == nil {

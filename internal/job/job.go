@@ -57,10 +57,13 @@ func Load(view ledger.View, ns, id string) *Job {
 	j := &Job{who: registry.Identity{NS: ns, ID: id}}
 	var lease registry.Lease
 	var end registry.Certificate
+	var remainingMS int64
 	view(func(r *registry.Replica, mono time.Duration) {
 		j.basis, j.revision, j.service = readBasis(r, j.who), r.Revision(), r.PingedService(ns, id)
 		j.now, j.clusterMS = wire.Time(r.WallNow(mono)), int64(r.ClusterNow(mono))
-		lease, _ = r.Lease(ns, id)
+		if lease, _ = r.Lease(ns, id); lease.Spec.Pinged {
+			remainingMS = r.Remaining(lease.Slot, mono)
+		}
 		end, _ = r.Certificate(ns, id)
 	})
 	j.foreign = lease.Epoch != 0 && !lease.Spec.Pinged
@@ -70,6 +73,7 @@ func Load(view ledger.View, ns, id string) *Job {
 		j.exists = true
 	case lease.Spec.Pinged:
 		j.infer(lease.TTL, lease.RenewedAt, true)
+		j.Expires = j.clusterMS + remainingMS
 	case spec.Pinged && end.Died() && !j.foreign:
 		j.infer(end.TTL, end.RenewedAt, !end.Failed || end.RenewedAt < end.At)
 	default:
@@ -134,6 +138,7 @@ func (j *Job) forget() { j.record, j.exists, j.recorded = record{State: wire.Job
 func (j *Job) leave() {
 	if !j.foreign && (j.Leased || j.inTrouble()) {
 		j.ping, j.leaves = j.newPing(), true
+		j.ping.TTL = cmp.Or(uint32(j.Own.TTLMS), j.ping.DefaultTTL) // a later ping must not inherit a computed one
 	}
 }
 

@@ -25,7 +25,9 @@ func (j *Job) RunOf(end *registry.Certificate) wire.Run {
 // Wire returns the job as the API shows it.
 func (j *Job) Wire(withRuns bool) wire.Job {
 	w := wire.Job{NS: j.who.NS, ID: j.who.ID, Service: j.service, State: j.State, Timing: j.timing(), Declared: j.Declared != nil}
-	if !j.IsPaused() {
+	if missed := j.newest(func(r *run) bool { return r.Result == wire.RunMissed }); missed != nil && j.State == wire.JobLate {
+		w.DueAt = missed.StartedAt
+	} else if !j.IsPaused() {
 		w.DueAt = j.Due
 	}
 	if running := j.oldestRunning(); running != nil {

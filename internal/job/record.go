@@ -16,7 +16,7 @@ const (
 	maxOutput = 3 * wire.MaxRunOutput // of all its runs
 )
 
-// record is what the cluster stores of a job: a line of JSON, and then the output of its runs. So
+// record is the stored state of a job: a line of JSON, and then the output of its runs. So
 // decoding copies no output, and no escapes inflate it.
 type record struct {
 	Own      wire.Timing  `json:"own"`                // from its pings
@@ -35,14 +35,16 @@ type record struct {
 	Expires int64  `json:"expires,omitempty"`
 	TTL     uint32 `json:"ttl,omitempty"`
 
+	// The latest start with Once has taken all runs of the schedule Claimed that are due before ClaimedUntil.
+	Claimed      string    `json:"claimed,omitempty"`
+	ClaimedUntil wire.Time `json:"claimed_until,omitempty"`
+
 	Runs []*run `json:"runs,omitempty"` // newest first
 }
 
 type run struct {
 	wire.Run
-	// Claim is set if the run was started with Once. It is when the following run is due.
-	Claim wire.Time `json:"claim,omitempty"`
-	// Revision is that of the end record that the run has caused, or a lower one after the previous run's.
+	// Revision finds the end record that the run has caused: it is the job's first at or after this revision.
 	Revision    uint64 `json:"revision,omitempty"`
 	OutputBytes int    `json:"output_bytes,omitempty"` // only in the stored form
 }

@@ -2,7 +2,6 @@ package job
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
@@ -17,7 +16,7 @@ const (
 	restartMS = 30_000
 )
 
-// Report is what a job says about one run.
+// Report is the start, the end or some output of one run.
 type Report struct {
 	wire.RunReport
 	Ping   registry.Ping // describes the lease, and says whether the run has failed
@@ -89,38 +88,48 @@ func (j *Job) log(r *Report, run *run) {
 	run.addOutput(r.Output)
 }
 
-func (j *Job) start(r *Report, known *run) (err error) {
+func (j *Job) start(r *Report, known *run) error {
 	if known != nil && (!r.Once || known.isRunning()) {
 		return nil
 	}
-	var claim wire.Time
 	if r.Once {
-		if claim, err = j.claim(); err != nil {
+		if err := j.claim(min(cmp.Or(r.FiredAt, j.now), j.now+wire.Time(maxEarly.Milliseconds()))); err != nil {
 			return err
 		}
 	}
-	run := j.add(wire.Run{ID: r.ID, Result: wire.RunRunning, Host: r.Host, StartedAt: j.now})
-	run.addOutput(r.Output)
-	if run.Claim, j.Misses = claim, 0; j.runLimit() > 0 {
-		j.Due = max(claim, j.dueAfterRun(j.now))
+	if j.Misses = 0; j.runLimit() > 0 || !j.Leased && j.oldestRunning() == nil {
+		j.Due = j.dueAfterRun(j.now)
 	}
+	j.add(wire.Run{ID: r.ID, Result: wire.RunRunning, Host: r.Host, StartedAt: j.now}).addOutput(r.Output)
 	if !j.inTrouble() && !j.IsPaused() { // a start is no recovery
 		j.ping, j.leaves = &r.Ping, false
 	}
 	return nil
 }
 
-// claim refuses a start if another machine has taken this run of the schedule, or is still at work.
-func (j *Job) claim() (wire.Time, error) {
-	s := j.schedule()
+// claim takes the run that cron fired at a time, unless another machine has it or is still at work. It
+// prefers the job's own schedule, so that a declaration cannot stop runs.
+func (j *Job) claim(firedAt wire.Time) error {
+	t := j.timing()
+	if j.Own.Schedule != "" {
+		t.Schedule, t.TZ = j.Own.Schedule, cmp.Or(j.Own.TZ, t.TZ)
+	}
+	s := scheduleOf(t)
 	if s == nil {
-		return 0, invalid("once", "the job needs a schedule, which says what counts as the same run")
+		return invalid("once", "the job needs a schedule, which says what counts as the same run")
 	}
-	claim := wire.Time(s.following(j.now.Time()).UnixMilli())
-	if other := j.newest(func(r *run) bool { return r.Claim == claim || r.isRunning() && r.StartedAt+j.runLimit() > j.now }); other != nil {
-		return 0, wire.NewProblem(wire.CodeIDTaken, fmt.Sprintf("%s was already started at %s%s", j.who.ID, j.format(other.StartedAt), other.onHost()))
+	at := s.onTime(firedAt.Time())
+	until := wire.Time(s.next(at).UnixMilli())
+	taken := until == j.ClaimedUntil || t.Schedule == j.Claimed && at.Before(j.ClaimedUntil.Time())
+	if !taken && j.newest(func(r *run) bool { return r.isRunning() && j.hangsAt(r) > j.now }) == nil {
+		j.Claimed, j.ClaimedUntil = t.Schedule, until
+		return nil
 	}
-	return claim, nil
+	detail := j.who.ID + " was already started"
+	if other := j.newest(func(r *run) bool { return r.ID != "" && r.StartedAt != 0 }); other != nil {
+		detail += " at " + j.format(other.StartedAt) + other.onHost()
+	}
+	return wire.NewProblem(wire.CodeIDTaken, detail)
 }
 
 func (j *Job) end(r *Report, run *run) {
@@ -128,9 +137,10 @@ func (j *Job) end(r *Report, run *run) {
 	if r.Ping.Failed {
 		result, state = wire.RunFailed, wire.JobFailed
 	}
-	if run != nil && run.Result == result && (r.Ping.Failed || run != j.Runs[0]) { // a retry; that of the latest success may renew again
+	if run != nil && run.Result == result && (r.Ping.Failed || run != j.Runs[0]) { // a retry, which may only renew the latest success
 		return
 	}
+	reported := r.ID != "" && r.Ping.Failed && run != nil && run.Result == wire.RunHung && j.State == wire.JobHung
 	if run == nil || run.hasEnded() && run.Result != result {
 		run = j.add(wire.Run{ID: r.ID, Host: r.Host})
 		if j.Due = j.dueAfterRun(j.now - wire.Time(r.DurationMS)); r.DurationMS > 0 {
@@ -146,11 +156,16 @@ func (j *Job) end(r *Report, run *run) {
 		run.addOutput(r.Output)
 	}
 	for _, earlier := range j.Runs[slices.Index(j.Runs, run):] {
-		if earlier.isRunning() && earlier.ID == "" {
+		if earlier.isRunning() && (earlier.ID == "" || j.runLimit() == 0) {
 			earlier.Result = wire.RunUnknown
 		}
 	}
-	j.Due, j.Misses, j.ping = max(j.Due, j.dueAfter(j.now)), 0, &r.Ping
+	j.Due, j.Misses = max(min(j.Due, j.dueAfterEarlyRun(j.now)), j.dueAfter(j.now)), 0
+	if reported { // one run is one failure
+		j.State = state
+		return
+	}
+	j.ping = &r.Ping
 	if j.leaves = j.IsPaused(); j.leaves {
 		r.Ping.Failed, r.Ping.Reason = false, ""
 	} else if j.State = state; r.Ping.Failed {

@@ -3,9 +3,11 @@ package job
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 	_ "time/tzdata" // for machines and images without zone files
+	"unicode"
 
 	cron "github.com/netresearch/go-cron"
 )
@@ -26,7 +28,7 @@ type schedule struct {
 
 func parseZone(name string) (*time.Location, error) {
 	zone, err := time.LoadLocation(name)
-	if err != nil || name == "Local" || name == "localtime" { // these differ between nodes
+	if err != nil || name == "Local" || name != "" && !unicode.IsUpper(rune(name[0])) { // these differ between nodes
 		return nil, errors.New("want the name of a time zone, such as Europe/Berlin or UTC")
 	}
 	return zone, nil
@@ -45,6 +47,9 @@ func parseSchedule(text string, zone *time.Location) (*schedule, error) {
 	clock, ok := parsed.(*cron.SpecSchedule)
 	if !ok {
 		return nil, errors.New(want + "; for an interval, use ttl")
+	}
+	if slices.ContainsFunc(fields, func(field string) bool { return strings.Trim(field, ",") == "" }) {
+		return nil, errors.New(want)
 	}
 	wild := fields[0] == "@hourly" || len(fields) > 1 && (fields[0][0] == '*' || fields[1][0] == '*')
 	return &schedule{clock: clock, zone: zone, fixed: !wild}, nil
@@ -83,14 +88,14 @@ func (s *schedule) next(t time.Time) time.Time {
 	}
 }
 
-// following returns the time of the run after one that happens at t. That one is the coming run if
-// it is at most maxEarly ahead, and in the last quarter of the gap before it.
-func (s *schedule) following(t time.Time) time.Time {
+// onTime returns the time of the coming run if t is slightly early for it, and otherwise t. Slightly
+// means by at most maxEarly, and within the last quarter of the gap.
+func (s *schedule) onTime(t time.Time) time.Time {
 	coming := s.next(t)
 	if early := coming.Sub(t); early <= maxEarly && s.next(t.Add(-3*early)).Equal(coming) {
-		return s.next(coming)
+		return coming
 	}
-	return coming
+	return t
 }
 
 // gapBeyond returns a gap between two runs that exceeds a limit, or 0 if the coming years have none.

@@ -61,6 +61,8 @@ func TestBadTimingIsRefused(t *testing.T) {
 		{TTLMS: 40 * day, GraceMS: day}:           "40 days between",
 		{Schedule: "0 0 30 2 *"}:                  "five time fields",
 		{Schedule: "0 0 3 * * *"}:                 "five time fields",
+		{Schedule: ", * * * *"}:                   "five time fields",
+		{TZ: "right/Europe/Berlin"}:               "Europe/Berlin",
 		{Schedule: "@reboot"}:                     "five time fields",
 		{Schedule: "@every 1h"}:                   "use ttl",
 		{Schedule: "TZ=UTC @daily"}:               "with tz",

@@ -19,7 +19,7 @@ const (
 	maxSwept     = 128 // jobs that one sweep commits, side by side
 )
 
-// Sweeper does for one term of a leader what no ping does: it stores new declarations and the expiries of leases, and
+// Sweeper works for one term of a leader. It stores new declarations and the expiries of leases, and
 // reports the missed and hung runs of jobs that have no lease to expire. Its times are cluster time.
 type Sweeper struct {
 	View   ledger.View

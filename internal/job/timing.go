@@ -10,7 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
-// TimingChange is what a ping says about the timing of its job. Nil keeps a value.
+// TimingChange has the parameters of a ping that change its job's timing. Nil keeps a value.
 type TimingChange struct {
 	Schedule, TZ           *string
 	GraceMS, MaxDurationMS *int64
@@ -28,7 +28,7 @@ func (c TimingChange) applyTo(t wire.Timing, ttlMS int64) wire.Timing {
 	return t
 }
 
-// effective completes a declared timing by that of the pings, and by the defaults.
+// effective completes a declared timing with the job's own, and with the defaults.
 func effective(declared, own wire.Timing) wire.Timing {
 	t := declared
 	if t.Schedule == "" && t.TTLMS == 0 {

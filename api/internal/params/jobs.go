@@ -73,6 +73,12 @@ func (f *Members) RunReport(failed bool) wire.RunReport {
 	host, _ := f.Text("host", IsAnything)
 	ms, _ := f.integer("duration_ms", 0, maxRunMS)
 	r.Output, r.Host, r.DurationMS = RunOutput(output), words.Line(host, maxHost), int64(ms)
+	if text, given := f.Text("fired_at", IsAnything); given {
+		at, err := time.Parse(time.RFC3339, text)
+		if r.FiredAt = wire.Time(at.UnixMilli()); err != nil || r.FiredAt < 0 {
+			f.Fail("fired_at", "want a time in RFC 3339, such as 2027-01-05T04:00:00Z")
+		}
+	}
 	switch {
 	case r.Once && (!r.Start || r.ID == ""):
 		f.Fail("once", "needs start, and an id by which a retry is recognized")

@@ -14,9 +14,10 @@ import (
 // play runs a script about the job backup, from 12:00 UTC on a Wednesday. Only "says" may bring a message.
 //
 //	90m                       time passes
-//	ok, fail, start, log      a report, with id=, out=, took=, ttl=, cron=, grace= and max=; _ is a space
+//	ok, fail, start, log      a report, with id=, out=, took=, ttl=, cron=, tz=, grace= and max=; _ is a space
 //	plain                     a ping that gives the job no record
-//	wins, loses               a start with once
+//	wins, loses               a start with once, which cron fired at= that time of the first day
+//	outage 1h                 a time without a leader
 //	declare                   with the same options, and tolerate=; undeclare
 //	says TEXT                 a message within 10 s
 //	is STATE RESULT...        its state and its runs, newest first; "is gone"
@@ -34,6 +35,9 @@ func (c calendar) play(script string) {
 		case "ok", "fail", "start", "log", "plain", "wins", "loses":
 			err := c.report(r)
 			check((err != nil) == (verb == "loses"), err)
+		case "outage":
+			d, _ := time.ParseDuration(rest)
+			c.elect(d.Milliseconds())
 		case "declare":
 			c.expect(x)
 		case "undeclare":
@@ -82,6 +86,10 @@ func parseReport(verb string, options []string) (r job.Report, x wire.Expectatio
 			r.Ping.TTL, x.TTLMS = uint32(ms), ms
 		case "cron":
 			r.Timing.Schedule, x.Schedule = &value, value
+		case "tz":
+			r.Timing.TZ = &value
+		case "at":
+			r.FiredAt = wire.Time(time.UnixMilli(dawn).Truncate(24*time.Hour).UnixMilli() + ms)
 		case "grace":
 			r.Timing.GraceMS = &ms
 		case "max":
@@ -98,41 +106,53 @@ func TestJobs(t *testing.T) {
 		"a ping by hand does not":                 `ok cron=@hourly grace=5m; 54m; ok; 11m; says due at 2026-11-18 13:00`,
 		"a slow run is not an early one":          `ok cron=@hourly; 118m; ok; 62m; says due at 2026-11-18 14:00`,
 		"misses in a row are one entry":           `ok cron=*_*_*_*_* grace=10s; 70s; says missed; 24h; is late missed ok; ok; says backup is back`,
+		"an outage does not count against a TTL":  `plain ttl=70m; 30m; outage 85m; 5m; start id=a; 35m; says has not finished`,
+		"an outage delays no later run":           `ok cron=@daily grace=5m; 1h; outage 8h; 185m; says missed`,
+		"the clock of the leader is corrected":    `outage 24h; start cron=@hourly id=a; outage -24h; ok id=a; 121m; is late missed ok`,
 		"a TTL replaces a schedule":               `ok cron=@hourly; plain ttl=5h; 5h; says missed`,
 
-		"a run may outlast its grace and the next run": `start cron=@hourly grace=5m max=3h; 150m; is running running; ok; 35m; says due at 2026-11-18 15:00`,
-		"a hung run ends after all":                    `start cron=@daily max=10m; log out=waiting; 10m; says has not finished after 10m > waiting; is hung hung; 5m; ok; says is back; is ok ok`,
-		"a start is no recovery":                       `fail cron=@daily out=disk_full; says > disk full; 12h; start; 30m; is failed running failed; ok; says is back`,
-		"a start does not extend a TTL":                `ok ttl=1h; 50m; start; 10m; says has not finished after 10m`,
-		"the TTL returns after a run":                  `plain ttl=5h; start max=1m; plain; 5h; says missed`,
-		"starts alone keep no job alive":               `start cron=*_*_*_*_* grace=30m;` + strings.Repeat("1m; start;", 29) + `1m; says has not finished`,
-		"a later success hides no hung run":            `start cron=*/5_*_*_*_* max=8m id=a; 5m; start id=b; ok id=b; 3m; says started at 2026-11-18 12:00:00; is hung ok hung`,
-		"unless the runs have no ids":                  `start cron=*/5_*_*_*_* max=8m; 5m; start; start; ok; 30m; is ok ok unknown`,
-		"retries make one run":                         `start id=a; start id=a; fail id=a; fail id=a; start id=a; says failed; is failed failed`,
-		"a delayed success clears no later failure":    `ok id=a; fail id=b; says failed; ok id=a; 5m; is failed failed ok`,
-		"a run whose start was lost":                   `ok cron=@hourly; 116m; ok id=a took=56m; 64m; says due at 2026-11-18 14:00`,
-		"a log is no run":                              `ok ttl=1h; 30m; log out=a; log out=b; 30m; says missed; is late missed log ok`,
+		"a run may outlast its grace and the next run":      `start cron=@hourly grace=5m max=3h; 150m; is running running; ok; 35m; says due at 2026-11-18 15:00`,
+		"a hung run ends after all":                         `start cron=@daily max=10m; log out=waiting; 10m; says has not finished after 10m > waiting; is hung hung; 5m; ok; says is back; is ok ok`,
+		"a start is no recovery":                            `fail cron=@daily out=disk_full; says > disk full; 12h; start; 30m; is failed running failed; ok; says is back`,
+		"a start does not extend a TTL":                     `ok ttl=1h; 50m; start; 10m; says has not finished after 10m`,
+		"the TTL returns after a run":                       `plain ttl=5h; start max=1m; plain; 5h; says missed`,
+		"starts alone keep no job alive":                    `start cron=*_*_*_*_* grace=30m;` + strings.Repeat("1m; start;", 29) + `1m; says has not finished`,
+		"a later success hides no hung run":                 `start cron=*/5_*_*_*_* max=8m id=a; 5m; start id=b; ok id=b; 3m; says started at 2026-11-18 12:00:00; is hung ok hung`,
+		"unless the runs have no ids":                       `start cron=*/5_*_*_*_* max=8m; 5m; start; start; ok; 30m; is ok ok unknown`,
+		"retries make one run":                              `start id=a; start id=a; fail id=a; fail id=a; start id=a; says failed; is failed failed`,
+		"a delayed success clears no later failure":         `ok id=a; fail id=b; says failed; ok id=a; 5m; is failed failed ok`,
+		"a run whose start was lost":                        `ok cron=@hourly; 116m; ok id=a took=56m; 64m; says due at 2026-11-18 14:00`,
+		"a success ends the wait for a run without a limit": `start ttl=2h id=a; 1h; start id=b; ok id=b; is ok ok unknown`,
+		"a hung run that fails is one failure":              `start cron=@daily max=1h id=a; 1h; says has not finished; 6h; fail id=a; 1h; is failed failed`,
+		"a log is no run":                                   `ok ttl=1h; 30m; log out=a; log out=b; 30m; says missed; is late missed log ok`,
 
-		"one machine wins":             `wins cron=@hourly id=a; wins id=a; loses id=b; ok id=a; 10m; loses id=c; 49m; wins id=d; fail id=d; says failed; 2m; loses id=e; is failed failed ok`,
-		"runs do not overlap":          `wins cron=@hourly max=90m id=a; 1h; loses id=b; 30m; says has not finished; 30m; wins id=c`,
-		"a ping by hand takes no run":  `58m; ok cron=@hourly; 2m; wins id=a`,
-		"a paused job still runs once": `ok cron=@hourly; pause; wins id=a; loses id=b; 2h; wins id=c; ok id=c; resume; 1h; is waiting ok unknown ok`,
-		"once needs a schedule":        `loses id=a ttl=1h`,
+		"one machine wins":                   `wins cron=@hourly id=a; wins id=a; loses id=b; ok id=a; 10m; loses id=c; 49m; wins id=d; fail id=d; says failed; 2m; loses id=e; is failed failed ok`,
+		"runs do not overlap":                `wins cron=@hourly max=90m id=a; 1h; loses id=b; 30m; says has not finished; 30m; wins id=c`,
+		"a ping by hand takes no run":        `58m; ok cron=@hourly; 2m; wins id=a`,
+		"a paused job still runs once":       `ok cron=@hourly; pause; wins id=a; loses id=b; 2h; wins id=c; ok id=c; resume; 1h; is waiting ok unknown ok`,
+		"a delayed claim is for its own run": `wins cron=*/5_*_*_*_* id=a; ok id=a; 4m; loses id=b at=12h; 1m; loses id=c at=12h; wins id=d at=12h5m`,
+		"a wrong clock takes no future run":  `wins cron=@hourly id=a at=100h; ok id=a; 1h; wins id=b at=13h`,
+		"machines in two zones":              `wins cron=0_13_*_*_* tz=Europe/Berlin id=a; ok id=a; 1h; loses tz=UTC id=b; 23h; wins tz=Europe/Berlin id=c`,
+		"a new schedule has new runs":        `wins cron=@monthly id=a; ok id=a; 1h; wins cron=@hourly id=b`,
+		"a declaration stops no run":         `declare cron=@daily; wins cron=@hourly id=a; ok id=a; 1h; wins id=b; ok id=b; declare ttl=2h; 1h; wins id=c; 1h; loses id=d`,
+		"once needs a schedule":              `loses id=a ttl=1h`,
 
-		"a job that has never run":             `declare cron=@daily grace=5m; is waiting; 12h5m; says due at 2026-11-19 00:00; 23h59m50s; says due at 2026-11-20 00:00; 5m; undeclare; says retired; is gone; 48h`,
-		"a declaration overrides the pings":    `plain ttl=73h; declare cron=@daily; 12h; plain ttl=73h; 25h; says missed`,
-		"a job outlasts its declaration":       `declare cron=@daily; plain; undeclare; 13h; says missed`,
-		"a declared job that leaves is missed": `declare cron=@daily; plain; leave; 13h; says missed`,
-		"a dismissal lasts until the next run": `plain ttl=2h; declare; 2h; says missed; 110s; dismiss; says dismissed; 117m50s; says missed`,
-		"failures are tolerated":               `plain ttl=1h; declare tolerate=2; fail; 50m; fail; 50m; plain; 1m; fail; 50m; fail; 50m; fail; says failed`,
-		"so are missed runs":                   `plain ttl=1h; declare tolerate=2; 1h; 1h; 1h; says missed`,
-		"a weekend is no missed run":           `ok cron=0_12_*_*_1-5; declare tolerate=1; 24h; ok; 97h; says due at 2026-11-23 12:00`,
+		"a job that has never run":                `declare cron=@daily grace=5m; is waiting; 12h5m; says due at 2026-11-19 00:00; 23h59m50s; says due at 2026-11-20 00:00; 5m; undeclare; says retired; is gone; 48h`,
+		"a declaration overrides the pings":       `plain ttl=73h; declare cron=@daily; 12h; plain ttl=73h; 25h; says missed`,
+		"a declared TTL counts from the last run": `plain ttl=25h; 24h; declare ttl=26h; 2h; says missed`,
+		"a job outlasts its declaration":          `declare cron=@daily; plain; undeclare; 13h; says missed`,
+		"a declared job that leaves is missed":    `declare cron=@daily; plain; leave; 13h; says missed`,
+		"a dismissal lasts until the next run":    `plain ttl=2h; declare; 2h; says missed; 110s; dismiss; says dismissed; 117m50s; says missed`,
+		"failures are tolerated":                  `plain ttl=1h; declare tolerate=2; fail; 50m; fail; 50m; plain; 1m; fail; 50m; fail; 50m; fail; says failed`,
+		"so are missed runs":                      `plain ttl=1h; declare tolerate=2; 1h; 1h; 1h; says missed`,
+		"a weekend is no missed run":              `ok cron=0_12_*_*_1-5; declare tolerate=1; 24h; ok; 97h; says due at 2026-11-23 12:00`,
 
 		"a pause ends the incident":                   `fail cron=@hourly; says failed; 110s; pause; says job backup was paused; 10h; fail; ok; 10h; is paused ok failed failed; resume; 117m50s; says missed`,
 		"a plain job is paused":                       `plain ttl=1h; pause; 5h; plain; 5h; resume; 1h; says missed`,
 		"a job is retired in one step":                `declare cron=@hourly; fail; says failed; 2m; retire; says job backup was retired; is gone; 48h`,
 		"without a word if its failure was tolerated": `declare cron=@hourly tolerate=1; fail; 2m; retire; 48h`,
 		"so is a plain one":                           `plain ttl=1h; is ok ok; 1h; says expired; is late missed ok; 2m; retire; says retired; is gone`,
+		"a retired job forgets its deadline":          `start cron=@daily max=10m; retire; plain; 25h; says expired`,
 		"a leave retires a job":                       `ok cron=@hourly; leave; 48h; is gone`,
 		"an eviction does not":                        `ok cron=@daily; evict; says evicted; 12h59m50s; says missed; is late missed failed ok`,
 	} {

@@ -182,14 +182,13 @@ func TestCronGuide(t *testing.T) {
 
 // runOnThreeMachines starts the line for several machines while the node restarts.
 func (g *cronGuide) runOnThreeMachines() {
-	zone := "TZ=UTC" // in which the next run is hours away
-	if time.Now().UTC().Hour() < 6 {
-		zone = "TZ=Asia/Tokyo"
+	line := g.line("--once")
+	if time.Now().UTC().Hour() < 6 { // the next run must be hours away
+		line = strings.Replace(line, "UTC", "Asia/Tokyo", 1)
 	}
-	g.env = []string{zone}
 	g.sh(0, "rm ran")
 	g.nodes[0].kill()
-	machines := g.command("for i in 1 2 3; do (" + g.line("--once") + " 2>&1; echo exit $?) & done | sort")
+	machines := g.command("for i in 1 2 3; do (" + line + " 2>&1; echo exit $?) & done | sort")
 	var out strings.Builder
 	machines.Stdout = &out
 	if err := machines.Start(); err != nil {
@@ -200,7 +199,7 @@ func (g *cronGuide) runOnThreeMachines() {
 	if err := machines.Wait(); err != nil || out.String() != "exit 0\nexit 0\nexit 3\nno space left on device\n" {
 		g.Fatalf("%v: %s", err, &out)
 	}
-	g.gives(g.line("--once")+" && test $(wc -l <ran) = 1", 0, "invoices", `\} \[failed exit code 3, timed true: \]$`)
+	g.gives(line+" && test $(wc -l <ran) = 1", 0, "invoices", `\} \[failed exit code 3, timed true: \]$`)
 	g.awaitAlert("invoices failed at")
 }
 

@@ -97,6 +97,8 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 	if c.ping.Schedule != "" && c.ping.TZ == "" {
 		if c.ping.TZ = localZone("/etc", time.Now()); c.ping.TZ == "" {
 			fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: the name of this machine's time zone is unknown, so the schedule may be read as UTC: add --tz, such as --tz Europe/Berlin")
+		} else if differsFromSystem("/etc", c.ping.TZ, time.Now()) {
+			fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: the schedule is read in %s, as TZ or CRON_TZ says, but cron may follow /etc/localtime: add --tz\n", c.ping.TZ)
 		}
 	}
 	switch {

@@ -55,7 +55,14 @@ func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) er
 	if c.askedToStop || ctx.Err() != nil {
 		ctx, wait = context.WithoutCancel(ctx), min(wait, leaveTimeout)
 	}
-	if _, lost := c.report(ctx, id, wait, run); lost != nil {
+	_, lost := c.report(ctx, id, wait, run)
+	if code := clientsdk.CodeOf(lost); code == wire.CodeInvalidRequest || code == wire.CodeNotFound || code == wire.CodeQuotaExceeded {
+		// A mistyped schedule or an older cluster must not hide a failure.
+		fmt.Fprintf(c.errOut, "rollcall: the run of %s was refused, so only its outcome is sent: %v\n", id, lost)
+		c.wait, c.ping.Schedule, c.ping.TZ, c.ping.Grace, c.ping.MaxDuration = wait, "", "", 0, 0
+		_, lost = c.send(ctx, id)
+	}
+	if lost != nil {
 		fmt.Fprintf(c.errOut, "rollcall: the outcome of %s was not reported: %v\n", id, lost)
 	}
 	return err
@@ -63,7 +70,7 @@ func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) er
 
 // claim asks the cluster whether this machine is the one to run CMD.
 func (c *pingCommand) claim(cmd *cobra.Command, id, runID string) (won bool, _ error) {
-	_, err := c.report(cmd.Context(), id, c.wait, wire.RunReport{ID: runID, Start: true, Once: true})
+	_, err := c.report(cmd.Context(), id, c.wait, wire.RunReport{ID: runID, Start: true, Once: true, FiredAt: wire.Time(time.Now().UnixMilli())})
 	switch {
 	case err == nil:
 		return true, nil

@@ -29,6 +29,13 @@ func localZone(etc string, now time.Time) string {
 	return ""
 }
 
+// differsFromSystem reports whether a zone has another time than the machine's own zone file.
+func differsFromSystem(etc, name string, now time.Time) bool {
+	data, _ := os.ReadFile(filepath.Join(etc, "localtime"))
+	system, err := time.LoadLocationFromTZData("", data)
+	return err == nil && !sameOffset(now.In(system), cmp.Or(loadZone(name), system))
+}
+
 // loadZone returns the zone with a name or a path, or nil.
 func loadZone(name string) *time.Location {
 	if _, rest, ok := strings.Cut(name, "zoneinfo/"); ok {
