@@ -14,6 +14,8 @@ const (
 	retryMS = 10 * 60_000
 	// restartMS is the same for the start of a run that has no id.
 	restartMS = 30_000
+	// fireSlackMS is how far a job's clock may be behind its scheduler's, which can be on another machine.
+	fireSlackMS = 10_000
 )
 
 // Report is the start, the end or some output of one run.
@@ -93,7 +95,7 @@ func (j *Job) start(r *Report, known *run) error {
 		return nil
 	}
 	if r.Once {
-		if err := j.claim(min(cmp.Or(r.FiredAt, j.now), j.now+wire.Time(maxEarly.Milliseconds()))); err != nil {
+		if err := j.claim(r.FiredAt); err != nil {
 			return err
 		}
 	}
@@ -107,8 +109,8 @@ func (j *Job) start(r *Report, known *run) error {
 	return nil
 }
 
-// claim takes the run that cron fired at a time, unless another machine has it or is still at work. It
-// prefers the job's own schedule, so that a declaration cannot stop runs.
+// claim takes the run that cron fired at a time, or with 0 the current run, unless another machine has it
+// or is still at work. It prefers the job's own schedule, so that a declaration cannot stop runs.
 func (j *Job) claim(firedAt wire.Time) error {
 	t := j.timing()
 	if j.Own.Schedule != "" {
@@ -118,7 +120,10 @@ func (j *Job) claim(firedAt wire.Time) error {
 	if s == nil {
 		return invalid("once", "the job needs a schedule, which says what counts as the same run")
 	}
-	at := s.onTime(firedAt.Time())
+	at := s.onTime(j.now.Time())
+	if firedAt != 0 {
+		at = min(firedAt+fireSlackMS, j.now+wire.Time(maxEarly.Milliseconds())).Time()
+	}
 	until := wire.Time(s.next(at).UnixMilli())
 	taken := until == j.ClaimedUntil || t.Schedule == j.Claimed && at.Before(j.ClaimedUntil.Time())
 	if !taken && j.newest(func(r *run) bool { return r.isRunning() && j.hangsAt(r) > j.now }) == nil {

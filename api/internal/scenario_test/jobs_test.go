@@ -135,6 +135,7 @@ func TestJobs(t *testing.T) {
 		"machines in two zones":              `wins cron=0_13_*_*_* tz=Europe/Berlin id=a; ok id=a; 1h; loses tz=UTC id=b; 23h; wins tz=Europe/Berlin id=c`,
 		"a new schedule has new runs":        `wins cron=@monthly id=a; ok id=a; 1h; wins cron=@hourly id=b`,
 		"a declaration stops no run":         `declare cron=@daily; wins cron=@hourly id=a; ok id=a; 1h; wins id=b; ok id=b; declare ttl=2h; 1h; wins id=c; 1h; loses id=d`,
+		"a trial of the line takes no run":   `58m; wins cron=@hourly id=a at=12h58m; ok id=a; 2m; wins id=b at=13h`,
 		"once needs a schedule":              `loses id=a ttl=1h`,
 
 		"a job that has never run":                `declare cron=@daily grace=5m; is waiting; 12h5m; says due at 2026-11-19 00:00; 23h59m50s; says due at 2026-11-20 00:00; 5m; undeclare; says retired; is gone; 48h`,

@@ -117,13 +117,13 @@ func (c *jobsCommand) show(cmd *cobra.Command, r *command.Client, args []string)
 	}
 	for _, run := range job.Runs {
 		line := render.Time(cmp.Or(run.StartedAt, run.EndedAt)) + "  " + run.Result
-		if run.Host != "" {
+		if run.Host != "" && run.Result != wire.RunHung { // its reason names the host
 			line += " on " + run.Host
 		}
 		if run.DurationMS > 0 {
 			line += " after " + render.Milliseconds(run.DurationMS)
 		}
-		fmt.Fprintf(&b, "%s\n%s", render.Printable(strings.TrimSuffix(line+": "+run.Reason, ": ")), quoteOutput(run.Output))
+		fmt.Fprintf(&b, "%s\n%s", render.Printable(strings.TrimSuffix(line+": "+strings.TrimPrefix(run.Reason, run.Result+" "), ": ")), quoteOutput(run.Output))
 	}
 	return c.Printf(cmd.OutOrStdout(), job, "%s", b.String())
 }

@@ -273,6 +273,9 @@ func (c *changeCommand) leave(cmd *cobra.Command, r *command.Client, args []stri
 // since only a live lease can leave.
 func (c *changeCommand) epochToLeave(ctx context.Context, r *command.Client, id string) (uint64, error) {
 	l, err := fetchLiveLease(ctx, r, id)
+	if job := r.JobOf(ctx, l); !c.failed && (job.Declared || job.State == wire.JobPaused || job.State == wire.JobWaiting) {
+		return 0, exit.Usagef("the job %s would outlast its lease: use rollcall jobs retire %s%s", id, command.ShellWord(id), command.NSFlag(job.NS))
+	}
 	if l != nil && !c.failed && isDeadJob(l.Certificate) {
 		if l, err = r.Ping(ctx, id, clientsdk.PingOptions{}); err != nil {
 			return 0, fmt.Errorf("retire %s: %w", id, err)

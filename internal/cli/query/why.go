@@ -47,7 +47,7 @@ func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []str
 		return header, c.Print(w, body, func(w io.Writer, wide bool) error {
 			l, err := command.DecodeResponse[wire.Lease](body)
 			if err == nil {
-				printExplanation(w, l, explainLock(ctx, r, l), c.fetchEvents(ctx, r, id, query.Get("min_revision")), wide)
+				printExplanation(w, l, append(explainLock(ctx, r, l), explainJob(r.JobOf(ctx, l))...), c.fetchEvents(ctx, r, id, query.Get("min_revision")), wide)
 			}
 			return err
 		})
@@ -93,13 +93,21 @@ func explainLock(ctx context.Context, r *command.Client, l *wire.Lease) []string
 	return nil
 }
 
+// explainJob points to the runs of a job, unless its lease says all about it.
+func explainJob(job wire.Job) []string {
+	if job.GraceMS == 0 && job.RunningSince == 0 && job.State != wire.JobHung && job.State != wire.JobPaused {
+		return nil
+	}
+	return []string{fmt.Sprintf("It is a job in the state %s: see rollcall jobs show %s%s.", job.State, command.ShellWord(job.ID), command.NSFlag(job.NS))}
+}
+
 // printExplanation explains a lease, or its end if it has ended, and then its past.
-func printExplanation(w io.Writer, l *wire.Lease, lock []string, past []wire.Event, wide bool) {
+func printExplanation(w io.Writer, l *wire.Lease, roles []string, past []wire.Event, wide bool) {
 	lines := explainLease(l, wide)
 	if l.Certificate != nil {
 		lines = explainEnd(l.Certificate, wide)
 	}
-	lines = slices.Concat(lines[:1], lock, lines[1:], explainRegistration(l), explainPast(past))
+	lines = slices.Concat(lines[:1], roles, lines[1:], explainRegistration(l), explainPast(past))
 	fmt.Fprintln(w, render.Printable(lines[0]))
 	for _, line := range lines[1:] {
 		fmt.Fprintln(w, " ", render.Printable(line))
