@@ -79,6 +79,10 @@ function bodiesFor({ member, device, ownID, joins, filters, views }, id) {
     dismissIncident: [{}],
     setSilence: [{ name: member.id, for_ms: 1000 }],
     declareExpectations: [{ expectations: [], prune: true }],
+    reportRun: [{ start: true }],
+    pauseJob: [{}],
+    resumeJob: [{}],
+    createPingKey: [{ jobs: ['*'] }],
     updateCatalogNode: [{ epoch }],
     relayConsulRequest: [{ method: 'GET', path: '/v1/status/leader' }],
     transferLeadership: [{}],
@@ -121,7 +125,7 @@ export async function tryEveryRoute(chat, bob) {
     for (const [method, { operationId, parameters = [], requestBody }] of Object.entries(item).filter(([, route]) => route.operationId)) {
       const names = parameters.map(resolve).flatMap((/** @type {any} */ p) => (p.in === 'query' ? [p.name] : []));
       for (const id of ids) {
-        const path = template.replace('{msg}', randomUUID()).replace(/\{\w+\}/, encodeURIComponent(id));
+        const path = template.replace('{msg}', randomUUID()).replace(/\{\w+\}/g, encodeURIComponent(id));
         const bodies = requestBody ? (bodiesFor(targets, id)[operationId] ?? assert.fail(`add ${operationId} to bodiesFor`)) : [undefined];
         for (const query of requestBody ? [''] : queriesFor(targets, names)) {
           requests.push(...bodies.map((body) => ({ method: method.toUpperCase(), path: `${path}?${query}`, body: JSON.stringify(body) })));
