@@ -45,6 +45,9 @@ func (c *Client) Ping(ctx context.Context, id string, o PingOptions) (*wire.Leas
 //
 // A report whose result is unknown is sent again, so a run without an ID may be recorded twice.
 func (c *Client) ReportRun(ctx context.Context, id string, o PingOptions, run wire.RunReport) (*wire.Job, error) {
+	if run.Once && run.FiredAt == 0 { // so that a late retry claims no later run
+		run.FiredAt = wire.Time(time.Now().UnixMilli())
+	}
 	return sendPing[wire.Job](ctx, c, id, wire.PathJobs+"/"+url.PathEscape(id)+"/runs", o, run)
 }
 

@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -24,6 +25,10 @@ func TestReportRunRepeatsTheSameReport(t *testing.T) {
 	const want = `/v1/jobs/job/runs?grace=1s&max_duration=1m0s&ns=ops&schedule=%40daily&tz=UTC {"id":"r1","start":true}`
 	if job.State != wire.JobRunning || !slices.Equal(asked.all(), []string{want, want}) {
 		t.Errorf("asked %q, got %+v", asked.all(), job)
+	}
+	orPanic(c.ReportRun(t.Context(), "job", o, wire.RunReport{ID: "r2", Start: true, Once: true}))
+	if claim := asked.all()[2]; !strings.Contains(claim, `"fired_at":`) {
+		t.Errorf("a retry of %s could claim a later run", claim)
 	}
 }
 

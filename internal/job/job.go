@@ -111,7 +111,7 @@ func (j *Job) infer(ttl uint32, renewedAt int64, succeeded bool) {
 	}
 }
 
-// followEnd takes in the end of the lease, which no write of the job has caused.
+// followEnd records an expiry, an eviction or a leave that happened after the last write.
 func (j *Job) followEnd(end *registry.Certificate, declared bool) {
 	switch {
 	case end.Cause == registry.CauseExpired:
@@ -129,7 +129,7 @@ func (j *Job) followEnd(end *registry.Certificate, declared bool) {
 	if !j.recorded && j.exists {
 		j.Due = j.dueAfter(wire.Time(end.At))
 	}
-	j.Deadline = 0 // the lease no longer keeps it
+	j.Deadline = 0 // so that arm computes Expires again
 }
 
 func (j *Job) forget() { j.record, j.exists, j.recorded = record{State: wire.JobWaiting}, false, false }

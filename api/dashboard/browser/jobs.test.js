@@ -38,6 +38,11 @@ test('the failed and late jobs come first, and their service is not called avail
   await tab.expectText('.failures', /tardy missed the run that was due at \S+ \S+ UTC\./);
   await tab.visit('#/incidents?show=expectations', /^1 expectation$/);
   await tab.expectText('.declarations', 'Job new must run on the schedule @daily UTC May be 10 min late.');
+
+  tab.expectedFailures = /status of 404/;
+  await page.route(/v1\/jobs/, (route) => route.fulfill({ status: 404, body: 'Not Found' })); // as a proxy without that path does
+  await tab.visit('#/service/cron', /^cron /);
+  await tab.expectText('main', 'tardy');
 });
 
 test('the output of a job is shown as text, and an operator pauses, resumes and retires it', async (t) => {

@@ -65,7 +65,8 @@ class ServiceView {
     // An empty service has a meaning, and request would leave it out of the query.
     const answer = Promise.all([
       request(`v1/availability?service=${encodeURIComponent(route.id)}`, { query, signal }),
-      request('v1/jobs', { query: { ns: route.ns, service: route.id, limit: 1 }, signal }),
+      request('v1/jobs', { query: { ns: route.ns, service: route.id, limit: 1 }, signal })
+        .catch((error) => (error.status === 404 ? { jobs: [], total: 0, counts: {} } : Promise.reject(error))), // A proxy may lack the path.
     ]).then(([availability, jobs]) => ({ ...availability, jobs }));
     /** @param {string} state */
     const list = (state) => request('v1/incidents', { query: { ns: route.ns, service: route.id, state, limit: MAX_INCIDENTS }, signal });

@@ -70,7 +70,7 @@ func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) er
 
 // claim asks the cluster whether this machine is the one to run CMD.
 func (c *pingCommand) claim(cmd *cobra.Command, id, runID string) (won bool, _ error) {
-	_, err := c.report(cmd.Context(), id, c.wait, wire.RunReport{ID: runID, Start: true, Once: true, FiredAt: wire.Time(time.Now().UnixMilli())})
+	_, err := c.report(cmd.Context(), id, c.wait, wire.RunReport{ID: runID, Start: true, Once: true})
 	switch {
 	case err == nil:
 		return true, nil
