@@ -59,6 +59,8 @@ type Presence struct {
 	// LastSeen is when an owner that is offline was last heard from. It is 0 while the owner is
 	// online, and if the cluster does not know or remember the owner.
 	LastSeen Time `json:"last_seen,omitempty"`
+	// Status is StatusAway, StatusBusy or "". An invisible owner is not Online.
+	Status string `json:"status,omitempty"`
 }
 
 // Owner is the response of GET /v1/owners/{owner}.
@@ -89,6 +91,7 @@ type Found struct {
 const (
 	ViewLeases = "leases" // the default: a Snapshot, then an Event for each change of a lease
 	ViewOwners = "owners" // an OwnersEvent whenever an owner comes online or goes offline
+	ViewStatus = "status" // ViewOwners, with an event for each change of Presence.Status too
 	ViewCount  = "count"  // a CountEvent whenever the numbers have changed
 )
 

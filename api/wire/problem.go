@@ -54,6 +54,7 @@ type Problem struct {
 	Holder         *Holder      `json:"holder,omitempty"`
 	LimitBytes     int64        `json:"limit_bytes,omitempty"`
 	Reason         string       `json:"reason,omitempty"` // why a caller is not admitted, such as ReasonExpiredToken
+	Ban            *Ban         `json:"ban,omitempty"`    // the kick or ban that refuses a ticket
 }
 
 // Holder describes the lease that holds an id, in the answer to a registration with

@@ -30,6 +30,7 @@ const (
 	MaxTicketText     = 64 << 10        // bytes
 	MaxTicketLife     = time.Hour       // from the present to its claim exp
 	MaxTicketPatterns = 100             // entries that end in * in one claim, among MaxNames entries
+	MaxProfile        = 2 << 10         // bytes of the claim public_profile, as compact JSON
 	MaxTicketTTL      = 2 * time.Minute // of the leases that it registers
 )
 
@@ -37,7 +38,7 @@ const (
 const (
 	ReasonInvalidTicket = "invalid_ticket" // a claim is wrong, or no key of the namespace verifies it
 	ReasonExpiredTicket = "expired_ticket"
-	ReasonRevokedTicket = "revoked_ticket" // its key was revoked
+	ReasonRevokedTicket = "revoked_ticket" // its key was revoked, or Problem.Ban refuses it
 )
 
 // Ticket is what a node makes of a valid ticket. It is the response to the session op auth.

@@ -3,7 +3,10 @@
 // docs/openapi.yaml describes the API. The package imports the standard library only.
 package wire
 
-import "time"
+import (
+	"encoding/json"
+	"time"
+)
 
 // Paths.
 const (
@@ -111,6 +114,9 @@ type Registration struct {
 	// LeaveOnCloseMS ends the lease that long after a client has closed the WebSocket session
 	// that renews it, unless it is renewed meanwhile.
 	LeaveOnCloseMS *int64 `json:"leave_on_close_ms,omitempty"`
+
+	Choice *StatusChoice `json:"choice,omitempty"` // only for a device
+	Idle   bool          `json:"idle,omitempty"`   // nobody is using the device
 }
 
 // Grant is the answer to a registration.
@@ -203,6 +209,11 @@ type Lease struct {
 	Parent      *Parent           `json:"parent,omitempty"`
 	Check       *Check            `json:"check,omitempty"`  // set while a critical check keeps the lease draining
 	Pinged      bool              `json:"pinged,omitempty"` // pings renew the lease, not heartbeats
+
+	// Status is the owner's, or "" for StatusOnline. A lease with a service never says StatusInvisible.
+	Status  string          `json:"status,omitempty"`
+	Idle    bool            `json:"idle,omitempty"`
+	Profile json.RawMessage `json:"profile,omitempty"` // the claim public_profile of its ticket
 }
 
 // Gone is the answer of GET /v1/leases/{id} for a lease that has ended, as long as the
@@ -278,6 +289,9 @@ type Patch struct {
 	Port    *int               `json:"port,omitempty"`
 	// MergeMeta sets these keys of the meta, removes those that are nil, and keeps the others.
 	MergeMeta *map[string]*string `json:"merge_meta,omitempty"`
+
+	Choice *StatusChoice `json:"choice,omitempty"` // only for a device
+	Idle   *bool         `json:"idle,omitempty"`
 }
 
 // AlivePage is one page of GET /v1/alive.
