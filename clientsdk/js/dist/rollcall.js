@@ -40,7 +40,7 @@ var Emitter = class {
 // src/errors.ts
 var RollcallError = class extends Error {
   name = "RollcallError";
-  /** The code of the server's problem, or `closed`, `evicted`, `no_websocket`, `timeout` or `ticket_failed`. */
+  /** The code of the server's problem, or `banned`, `closed`, `evicted`, `logged_out`, `no_websocket`, `timeout` or `ticket_failed`. */
   code;
   /** The server's response, if the server refused. */
   problem;
@@ -62,28 +62,52 @@ function isGone(error) {
 function isTransient(error) {
   return hasCode(error, "disconnected", "no_leader", "too_stale", "overloaded", "rate_limited", "internal");
 }
+function isKick(error) {
+  return error instanceof RollcallError && error.problem?.ban !== void 0 && !error.problem.ban.until;
+}
 function toError(thrown) {
   return thrown instanceof Error ? thrown : new Error(String(thrown));
 }
 
+// src/wire.ts
+function fits(value, bytes) {
+  return typeof value === "string" && !/\p{Cs}/u.test(value) && new TextEncoder().encode(value).length <= bytes;
+}
+function fromBase64(text) {
+  return Uint8Array.from(atob(text), (byte) => byte.charCodeAt(0));
+}
+function uuid() {
+  const digits = crypto.getRandomValues(new Uint8Array(36));
+  return "xxxxxxxx-xxxx-4xxx-yxxx-xxxxxxxxxxxx".replace(/[xy]/g, (kind, i) => {
+    const digit = digits[i] ?? 0;
+    return (kind === "x" ? digit & 15 : digit & 3 | 8).toString(16);
+  });
+}
+
 // src/follow.ts
 var maxOwners = 1e3;
+var maxName = 255;
 var maxNamed = 10;
-function follow(session, watches, owners, listener) {
+function follow(session, watches, owners, listener, options) {
   if (typeof owners === "string") throw new TypeError("follow takes a list of owners");
   if (session.closed) throw session.closed;
-  const wanted = [...new Set(owners)];
+  const named = [...new Set(owners)];
+  const wanted = named.filter(isOwner);
+  const invalid = named.filter((owner) => !isOwner(owner)).map((owner) => JSON.stringify(owner));
+  if (invalid.length > 0) queueMicrotask(() => session.report(new RollcallError("invalid_request", `follow skips invalid owners: ${abridge(invalid)}`)));
   const known = /* @__PURE__ */ new Map();
   const stops = [];
   let refused = /* @__PURE__ */ new Set();
   let watching = false;
   let stopped = false;
   const deliver = (event) => {
-    for (const { owner, online, last_seen } of event.owners) {
-      const state = `${online} ${last_seen}`;
+    for (const { owner, online, last_seen, status } of event.owners) {
+      const presence = { owner, online, lastSeen: last_seen ? new Date(last_seen) : void 0 };
+      if (options.status) presence.status = online ? status ?? "online" : "offline";
+      const state = `${online} ${last_seen} ${presence.status}`;
       if (stopped || known.get(owner) === state) continue;
       known.set(owner, state);
-      call(listener, { owner, online, lastSeen: last_seen ? new Date(last_seen) : void 0 }, session.report);
+      call(listener, presence, session.report);
     }
   };
   const fail = (error) => {
@@ -99,7 +123,7 @@ function follow(session, watches, owners, listener) {
     if (added.length > 0) queueMicrotask(() => session.report(notAllowed(added)));
     for (const stopWatch of stops.splice(0)) stopWatch();
     for (const rest = wanted.filter((owner) => !refused.has(owner)); rest.length > 0; ) {
-      stops.push(watches.start("owners", { owner: rest.splice(0, maxOwners) }, deliver, fail));
+      stops.push(watches.start(options.status ? "status" : "owners", { owner: rest.splice(0, maxOwners) }, deliver, fail));
     }
     watching = true;
   };
@@ -116,9 +140,14 @@ function follow(session, watches, owners, listener) {
   }
   return stop;
 }
+function isOwner(name) {
+  return fits(name, maxName) && !/^\.{0,2}$|\*$|\p{Cc}/u.test(name);
+}
+function abridge(owners) {
+  return owners.slice(0, maxNamed).join(", ") + (owners.length > maxNamed ? ` and ${owners.length - maxNamed} more` : "");
+}
 function notAllowed(owners) {
-  const names = owners.slice(0, maxNamed).join(", ") + (owners.length > maxNamed ? ` and ${owners.length - maxNamed} more` : "");
-  return new RollcallError("forbidden", `the ticket's claim follow lacks ${names}: add them to it, and call refreshTicket`);
+  return new RollcallError("forbidden", `the ticket's claim follow lacks ${abridge(owners)}: add them to it, and call refreshTicket`);
 }
 
 // src/inbox.ts
@@ -208,7 +237,7 @@ function trim(entries) {
   if (entries.size > maxRemembered) entries.delete(entries.keys().next().value);
 }
 function toMessage({ id, from, body, body_b64, enqueued_at, service }) {
-  if (body_b64 !== void 0) body = Uint8Array.from(atob(body_b64), (byte) => byte.charCodeAt(0));
+  if (body_b64 !== void 0) body = fromBase64(body_b64);
   return { id, from, body, sentAt: new Date(enqueued_at), ...service ? { room: service } : {} };
 }
 
@@ -235,6 +264,15 @@ function within(ms, promise, late) {
   let cancel;
   const expired = new Promise((resolve) => cancel = after(ms, resolve));
   return Promise.race([promise, expired.then(late)]).finally(() => cancel());
+}
+function unlessAborted(promise, signal) {
+  if (!signal) return promise;
+  return new Promise((resolve, reject) => {
+    const abort = () => reject(signal.reason);
+    if (signal.aborted) abort();
+    signal.addEventListener("abort", abort);
+    void promise.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
+  });
 }
 function backoff(failures, max = 5e3) {
   return Math.min(max, 100 * 2 ** failures) * (0.25 + 0.75 * Math.random());
@@ -428,17 +466,15 @@ var minLife = 2e3;
 var minRefreshDelay = 500;
 var Tickets = class {
   #getTicket;
-  #report;
-  #onRefresh;
+  #host;
   // The last ticket that a node accepted. It lets the client reconnect while the backend is down.
   #accepted;
   #mayFollow;
   #cancelRefresh;
   #stopped = new AbortController();
-  constructor(getTicket, report, onRefresh) {
+  constructor(getTicket, host) {
     this.#getTicket = getTicket;
-    this.#report = report;
-    this.#onRefresh = onRefresh;
+    this.#host = host;
   }
   /** Returns a ticket for a new socket. */
   async current() {
@@ -456,7 +492,7 @@ var Tickets = class {
   /** Replaces the ticket of a socket with a new one. */
   async refresh(socket) {
     await this.present(socket, await this.#fetch());
-    this.#onRefresh();
+    this.#host.wake();
   }
   /** Reports whether the last ticket that a node accepted may follow an owner. */
   mayFollow(owner) {
@@ -468,7 +504,7 @@ var Tickets = class {
   }
   stop() {
     this.#cancelRefresh?.();
-    this.#stopped.abort();
+    this.#stopped.abort(new Error("the client is closed"));
   }
   #schedule(socket, delay, failures) {
     if (socket.reason) return;
@@ -476,35 +512,29 @@ var Tickets = class {
     this.#cancelRefresh = after(delay, () => {
       if (socket.reason) return;
       this.refresh(socket).catch((error) => {
-        if (!hasCode(error, "disconnected") && !this.#stopped.signal.aborted) this.#report(error);
+        if (!hasCode(error, "disconnected") && !this.#stopped.signal.aborted) this.#host.report(error);
         this.#schedule(socket, backoff(failures + 2), failures + 1);
       });
     });
   }
   async #fetch() {
-    const { signal } = this.#stopped;
-    let abort;
-    const fetched = new Promise((resolve, reject) => {
-      signal.addEventListener("abort", abort = () => reject(new Error("the client is closed")));
-      Promise.resolve(this.#getTicket()).then(resolve, reject);
-    });
     let ticket;
     try {
-      ticket = await within(fetchTimeout, fetched, () => {
+      ticket = await within(fetchTimeout, unlessAborted(Promise.resolve(this.#getTicket()), this.#stopped.signal), () => {
         throw new Error(`no result after ${fetchTimeout} ms`);
       });
     } catch (cause) {
       throw new RollcallError("ticket_failed", `getTicket failed: ${toError(cause).message}`, { cause });
-    } finally {
-      signal.removeEventListener("abort", abort);
     }
+    if (ticket === null) throw this.#host.end(new RollcallError("logged_out", "the user is logged out"));
     if (typeof ticket !== "string" || !ticket.trim()) throw new TypeError("getTicket must return the ticket as a string");
     return ticket.trim();
   }
 };
 function followClaim(ticket, self) {
   const payload = (ticket.split(".")[1] ?? "").replaceAll("-", "+").replaceAll("_", "/");
-  const entries = JSON.parse(atob(payload)).follow ?? [];
+  const json = new TextDecoder().decode(fromBase64(payload));
+  const entries = JSON.parse(json).follow ?? [];
   const names = /* @__PURE__ */ new Set([self, ...entries]);
   const prefixes = entries.filter((entry) => entry.endsWith("*")).map((entry) => entry.slice(0, -1));
   return (owner) => names.has(owner) || prefixes.some((prefix) => String(owner).startsWith(prefix));
@@ -530,10 +560,10 @@ var Session = class extends Emitter {
   #lastFailure;
   #changed = new Notifier();
   constructor(options) {
-    super(["change", "wake", "push"], options.report);
+    super(["change", "wake", "push", "retry"], options.report);
     this.#options = options;
     this.report = options.report;
-    this.tickets = options.getTicket && new Tickets(options.getTicket, options.report, () => this.wake());
+    this.tickets = options.getTicket && new Tickets(options.getTicket, this);
   }
   get isOpen() {
     return this.#admitted && !this.#socket?.reason;
@@ -589,17 +619,21 @@ var Session = class extends Emitter {
   request(request, options = {}) {
     return this.retry((socket) => socket.call(request, options), options);
   }
-  /** Limits how long the application waits for a task. The signal aborts when that time is over. */
-  limit(what, task) {
+  /** Limits how long the application waits for a task. The task's signal aborts when that time is over, or with cancel. */
+  async limit(what, task, cancel) {
+    cancel?.throwIfAborted();
     const { timeout } = this.#options;
     const controller = new AbortController();
     const before = this.isOpen ? this.#lastFailure : void 0;
-    return within(timeout, task(controller.signal), () => {
-      const cause = this.#lastFailure === before ? void 0 : this.#lastFailure;
-      const error = new RollcallError("timeout", `${what} timed out after ${timeout} ms${cause ? `: ${cause.message}` : ""}`, { cause });
+    try {
+      return await within(timeout, unlessAborted(task(controller.signal), cancel), () => {
+        const cause = this.#lastFailure === before ? void 0 : this.#lastFailure;
+        throw new RollcallError("timeout", `${what} timed out after ${timeout} ms${cause ? `: ${cause.message}` : ""}`, { cause });
+      });
+    } catch (error) {
       controller.abort(error);
       throw error;
-    });
+    }
   }
   /** Moves to the next node. */
   failOver(why) {
@@ -620,6 +654,11 @@ var Session = class extends Emitter {
   wake() {
     this.#changed.notify();
     this.emit("wake", void 0);
+  }
+  /** Closes the session without waiting, and returns the reason. */
+  end(reason) {
+    void this.close(reason);
+    return reason;
   }
   async close(reason) {
     if (this.closed) return;
@@ -652,6 +691,7 @@ var Session = class extends Emitter {
     this.#socket?.drop(error.message);
     if (this.closed) return;
     this.#lastFailure = error;
+    this.emit("retry", error);
     if (isTransient(error)) return;
     this.tickets?.forget();
     const mayPass = hasCode(error, "ticket_failed") || this.tickets && this.admission;
@@ -672,15 +712,6 @@ var Session = class extends Emitter {
     }
   }
 };
-
-// src/wire.ts
-function uuid() {
-  const digits = crypto.getRandomValues(new Uint8Array(36));
-  return "xxxxxxxx-xxxx-4xxx-yxxx-xxxxxxxxxxxx".replace(/[xy]/g, (kind, i) => {
-    const digit = digits[i] ?? 0;
-    return (kind === "x" ? digit & 15 : digit & 3 | 8).toString(16);
-  });
-}
 
 // src/lease.ts
 var maxReason2 = 256;
@@ -746,6 +777,10 @@ var Lease = class extends Emitter {
       this.#updates = update.catch(() => void 0);
       return update;
     });
+  }
+  /** @internal */
+  want(changes) {
+    return this.update(changes);
   }
   /** Ends the lease; with `failed` its end counts as a death. After a timeout the client keeps trying. */
   async leave({ failed = false, reason = "" } = {}) {
@@ -983,7 +1018,12 @@ var Roster = class {
 function toPerson(owner, leases) {
   const members = memberships(leases);
   const flags = new Set(leases.flatMap((lease) => flagOf(lease) ?? []));
-  return members.length > 0 ? { owner, meta: mergeMeta(members), flags: [...flags].sort() } : void 0;
+  if (members.length === 0) return void 0;
+  const newest = [...members].sort((a, b) => b.revision - a.revision);
+  const status = newest[0]?.status ?? "online";
+  const profile = newest.find((lease) => lease.profile)?.profile;
+  const person = { owner, meta: mergeMeta(members), flags: [...flags].sort(), ...profile && { profile } };
+  return Object.defineProperty(person, "status", { value: status, enumerable: status !== "online" });
 }
 function flagOf(lease) {
   return lease.tags.find((tag) => tag.startsWith(flagPrefix))?.slice(flagPrefix.length);
@@ -995,7 +1035,7 @@ function mergeMeta(leases) {
   return Object.fromEntries(leases.flatMap(({ meta }) => Object.entries(meta)));
 }
 function fingerprint(person) {
-  return person && JSON.stringify([person.flags, Object.entries(person.meta).sort(([a], [b]) => a < b ? -1 : 1)]);
+  return person && JSON.stringify([person.status, person.profile, person.flags, Object.entries(person.meta).sort(([a], [b]) => a < b ? -1 : 1)]);
 }
 
 // src/membership.ts
@@ -1014,7 +1054,7 @@ var Membership = class {
   }
   /** Counts a join. Each needs one release. */
   acquire(people) {
-    const view = this.#views.get(people) ?? new View(this, people);
+    const view = this.#views.get(people) ?? new View(this.host, this.name, people, this.lease);
     this.#views.set(people, view);
     view.users++;
     return view;
@@ -1046,13 +1086,13 @@ var View = class extends Emitter {
   ready = false;
   users = 0;
   #stopWatch;
-  constructor({ host, name, lease }, people) {
+  constructor(host, name, people, lease) {
     super(["ready", "change", "join", "leave", "failed"], host.session.report);
     this.hasPeople = people;
     const fail = (error) => this.emit("failed", toError(error));
-    lease.registered.then(() => {
-      if (this.users === 0) return;
-      this.#stopWatch = people ? host.watches.start("leases", { service: name }, (event) => this.#applyLeases(event, lease.id), fail) : host.watches.start("count", { service: name }, (event) => this.#applyCount(event), fail);
+    Promise.resolve(lease?.registered).then(() => {
+      if (lease && this.users === 0) return;
+      this.#stopWatch = people ? host.watches.start("leases", { service: name }, (event) => this.#applyLeases(event, lease?.id), fail) : host.watches.start("count", { service: name }, (event) => this.#applyCount(event), fail);
     }).catch(fail);
   }
   stop() {
@@ -1060,7 +1100,7 @@ var View = class extends Emitter {
   }
   #applyLeases(event, ownID) {
     const changes = this.roster.apply(event);
-    if (this.roster.has(ownID)) this.#setReady();
+    if (!ownID || this.roster.has(ownID)) this.#setReady();
     for (const [before, after2] of changes) {
       if (after2 && !before) this.emit("join", after2);
       if (before && !after2) this.emit("leave", before);
@@ -1080,18 +1120,75 @@ var View = class extends Emitter {
   }
 };
 
+// src/status.ts
+var statuses = ["online", "away", "busy", "invisible"];
+function checkStatus(status) {
+  if (!statuses.includes(status)) throw new TypeError(`${String(status)} is not a status: want ${statuses.join(", ")}`);
+}
+var OwnStatus = class {
+  #session;
+  #watches;
+  #device;
+  #seq = 0;
+  #idle = false;
+  #writes = 0;
+  // of idle, without a response yet
+  #shown;
+  #listeners = /* @__PURE__ */ new Set();
+  #stopWatch;
+  constructor(session, watches, device) {
+    this.#session = session;
+    this.#watches = watches;
+    this.#device = device;
+  }
+  choose(status) {
+    checkStatus(status);
+    this.#seq = Math.max(this.#seq + 1, Date.now());
+    return this.#device.want({ choice: { status, seq: this.#seq } });
+  }
+  setIdle(idle) {
+    if (idle === this.#idle || this.#session.closed) return;
+    this.#idle = idle;
+    this.#writeIdle();
+  }
+  watch(listener) {
+    let last;
+    const tell = () => {
+      const status = this.#shown && (this.#shown.status ?? "online");
+      if (status && status !== last && this.#listeners.has(tell)) call(listener, last = status, this.#session.report);
+    };
+    this.#watchDevice();
+    this.#listeners.add(tell);
+    queueMicrotask(tell);
+    return () => void this.#listeners.delete(tell);
+  }
+  #writeIdle() {
+    this.#writes++;
+    this.#device.want({ idle: this.#idle }).finally(() => this.#writes--).then(() => this.#watchDevice()).catch((error) => this.#session.closed ?? this.#session.report(error));
+  }
+  #watchDevice() {
+    this.#stopWatch ??= this.#watches.start("leases", { id: this.#device.id }, (event) => {
+      this.#shown = event.type === "snapshot" ? event.leases[0] : event.lease;
+      if (this.#shown && this.#writes === 0 && (this.#shown.idle ?? false) !== this.#idle) this.#writeIdle();
+      for (const tell of this.#listeners) tell();
+    });
+  }
+};
+
 // src/options.ts
 function settingsFrom(urls, options) {
-  const { getTicket, token, owner, ns, id, meta, ttl = 3e4, grace = 3e3, timeout = 3e4 } = options;
+  const { getTicket, token, owner, ns, id, meta, ttl = 3e4, grace = 3e3, timeout = 3e4, status, idleAfter = Infinity, signal, onRetry } = options;
   const WebSocket = options.WebSocket ?? globalThis.WebSocket;
   if (!WebSocket) throw new RollcallError("no_websocket", "this runtime has no WebSocket: import WebSocket from 'ws', and pass it to connect");
   if (getTicket && token) throw new TypeError("connect takes getTicket or token, not both");
   if (getTicket !== void 0 && typeof getTicket !== "function") throw new TypeError("getTicket must be a function that returns a ticket");
   if (!(Number.isInteger(ttl) && ttl >= 500)) throw new RangeError("ttl is in ms, and must be an integer of at least 500");
   if (!(timeout > 0)) throw new RangeError("timeout is in ms, and must be positive");
+  if (!(idleAfter > 0)) throw new RangeError("idleAfter is in ms, and must be positive");
+  if (status !== void 0) checkStatus(status);
   const endpoints = [urls].flat().map(sessionURL);
   if (endpoints.length === 0) throw new TypeError("connect needs the URL of a node");
-  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, ttl, grace, timeout };
+  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, ttl, grace, timeout, status, idleAfter, signal, onRetry };
 }
 function sessionURL(node) {
   let url;
@@ -1103,6 +1200,31 @@ function sessionURL(node) {
     throw new TypeError(`${String(node)} is not the URL of a node, such as https://n1.example:7700`);
   }
   return `${url.protocol.replace("http", "ws")}//${url.host}${url.pathname.replace(/(\/v1\/session)?\/*$/, "")}/v1/session`;
+}
+
+// src/page.ts
+var inputs = ["pointerdown", "pointermove", "keydown", "wheel"];
+function followPage(session, signal) {
+  if (typeof addEventListener === "undefined") return;
+  for (const name of ["online", "offline"]) addEventListener(name, () => session.wake(), { signal });
+  if (typeof document === "undefined") return;
+  addEventListener("pagehide", () => session.suspend(), { signal });
+  addEventListener("pageshow", () => session.resume(), { signal });
+  document.addEventListener("resume", () => session.wake(), { signal });
+  document.addEventListener("visibilitychange", () => document.hidden || session.wake(), { signal });
+}
+function detectIdleness(ms, setIdle, signal) {
+  if (typeof document === "undefined" || typeof addEventListener === "undefined" || signal.aborted) return;
+  let cancel = after(ms, () => setIdle(true));
+  const onInput = () => {
+    if (document.hidden) return;
+    cancel();
+    cancel = after(ms, () => setIdle(true));
+    setIdle(false);
+  };
+  for (const name of inputs) addEventListener(name, onInput, { signal, capture: true, passive: true });
+  document.addEventListener("visibilitychange", onInput, { signal });
+  signal.addEventListener("abort", () => cancel());
 }
 
 // src/send.ts
@@ -1139,6 +1261,7 @@ var Room = class extends Emitter {
   handedOver = false;
   #host;
   #membership;
+  // none for an observer
   #view;
   #subscriptions;
   #flags = /* @__PURE__ */ new Map();
@@ -1146,16 +1269,16 @@ var Room = class extends Emitter {
   #closed;
   // what the methods of a closed room reject with
   /** @internal */
-  constructor(membership, { people = true }) {
-    super(["change", "join", "leave", "message", "closed"], membership.host.session.report);
-    this.name = membership.name;
-    this.#host = membership.host;
+  constructor(host, name, { people = true }, membership) {
+    super(["change", "join", "leave", "message", "closed"], host.session.report);
+    this.name = name;
+    this.#host = host;
     this.#membership = membership;
     this.joined = new Promise((resolve, reject) => this.#joining = { resolve, reject });
-    const view = this.#view = membership.acquire(people);
+    const view = this.#view = membership?.acquire(people) ?? new View(host, name, people);
     if (view.ready) this.#joining.resolve();
     this.#subscriptions = [
-      membership.lease.on("closed", (reason) => this.close(reason)),
+      membership?.lease.on("closed", (reason) => this.close(reason)) ?? host.session.on("change", () => host.session.closed && this.close(host.session.closed)),
       view.on("failed", (reason) => this.close(reason)),
       view.on("ready", () => this.#joining.resolve()),
       view.on("join", (person) => this.#closed ?? this.emit("join", person)),
@@ -1172,7 +1295,7 @@ var Room = class extends Emitter {
     return this.#closed ? 0 : this.#view.count ?? this.people.length;
   }
   on(name, listener) {
-    if (name === "message") this.#host.device.inbox.deliver();
+    if (name === "message") this.#host.device?.inbox.deliver();
     if (name === "change") {
       queueMicrotask(() => {
         const added = this.listeners("change").find((other) => other === listener);
@@ -1184,6 +1307,7 @@ var Room = class extends Emitter {
   /** Shows a flag until ms after the last call; 0 clears it. Repeated calls send nothing. */
   flag(name, ms) {
     if (!(ms >= 0)) throw new TypeError("flag takes a duration in ms, or 0 to clear the flag");
+    if (!this.#membership) throw new TypeError("an observer has no flags: join the room");
     const { session, device } = this.#host;
     let lease = this.#flags.get(name)?.lease;
     this.#flags.get(name)?.cancel();
@@ -1205,6 +1329,7 @@ var Room = class extends Emitter {
   /** Merges changes into this client's meta; `null` removes a key. */
   async update(meta) {
     if (this.#closed) throw this.#closed;
+    if (!this.#membership) throw new TypeError("an observer has no meta: join the room");
     await this.#membership.update(meta).catch((error) => {
       throw hasCode(error, "closed") && this.#closed || error;
     });
@@ -1217,15 +1342,16 @@ var Room = class extends Emitter {
   /** Ends this join. If it was the client's last one of the room, the client leaves. */
   async leave() {
     this.close(void 0);
-    const { lease } = this.#membership;
-    if (lease.state === "disconnected") await lease.leave();
+    const lease = this.#membership?.lease;
+    if (lease?.state === "disconnected") await lease.leave();
   }
   /** @internal */
   close(reason) {
     if (this.#closed) return;
     this.#closed = reason ?? new RollcallError("closed", `left the room ${this.name}: join it again`);
     for (const unsubscribe of this.#subscriptions) unsubscribe();
-    this.#membership.release(this.#view);
+    if (this.#membership) this.#membership.release(this.#view);
+    else this.#view.stop();
     for (const name of this.#flags.keys()) this.flag(name, 0);
     this.#joining.reject(this.#closed);
     const failure = hasCode(reason, "closed") ? void 0 : reason;
@@ -1290,6 +1416,7 @@ var Watches = class {
 
 // src/client.ts
 var farewellTimeout = 2e3;
+var kickPauses = [0, 1100, 2e3];
 var pageSize = 1e3;
 var maxUnheard = 100;
 async function connect(urls, options = {}) {
@@ -1297,11 +1424,15 @@ async function connect(urls, options = {}) {
   await client.start();
   return client;
 }
+function needsOwner(method) {
+  return new TypeError(`${method} needs an owner: pass getTicket or owner to connect`);
+}
 var Client = class extends Emitter {
   #settings;
   #session;
   #watches;
   #device;
+  #status;
   #leases = /* @__PURE__ */ new Set();
   #rooms = /* @__PURE__ */ new Map();
   #state = "connecting";
@@ -1332,35 +1463,48 @@ var Client = class extends Emitter {
   }
   /** Enters a room. Each call returns its own Room, and the client stays until all of them have left. */
   async join(name, meta, options = {}) {
-    const session = this.#session;
-    if (session.closed) throw session.closed;
+    if (this.#session.closed) throw this.#session.closed;
     if (!name) throw new TypeError("join takes the name of a room");
-    if (!this.#device || !this.owner) throw new TypeError("join needs an owner: pass getTicket or owner to connect");
-    const device = this.#device;
-    const existing = this.#rooms.get(name);
-    const { membership, joins } = existing ?? this.#enter({ session, watches: this.#watches, device, owner: this.owner }, name, meta);
-    const room = new Room(membership, options);
-    joins.add(room);
-    room.on("closed", () => {
-      joins.delete(room);
-      device.inbox.deliver();
+    const inbox = this.#device?.inbox;
+    if (!inbox) throw needsOwner("join");
+    const room = await this.#openRoom("join", options, (host) => {
+      const existing = this.#rooms.get(name);
+      const { membership, joins } = existing ?? this.#enter(host, name, meta);
+      const room2 = new Room(host, name, options, membership);
+      joins.add(room2);
+      room2.on("closed", () => {
+        joins.delete(room2);
+        inbox.deliver();
+      });
+      return [room2, existing && meta];
     });
-    try {
-      await session.limit("join", () => room.joined);
-      if (existing && meta) await room.update(meta);
-    } catch (error) {
-      room.close(toError(error));
-      throw error;
-    }
     after(0, () => {
       room.handedOver = true;
-      device.inbox.deliver();
+      inbox.deliver();
     });
     return room;
   }
+  /** Shows the people of a room without appearing in it. Such a room has no messages, meta or flags. */
+  async observe(name, options = {}) {
+    if (this.#session.closed) throw this.#session.closed;
+    if (!name) throw new TypeError("observe takes the name of a room");
+    return this.#openRoom("observe", options, (host) => [new Room(host, name, options)]);
+  }
   /** Calls listener once for each owner, and then when one comes or goes. The result stops it. */
-  follow(owners, listener) {
-    return follow(this.#session, this.#watches, owners, listener);
+  follow(owners, listener, options = {}) {
+    return follow(this.#session, this.#watches, owners, listener, options);
+  }
+  /** Chooses the person's status, for all devices and later visits. After a timeout the client keeps trying. */
+  setStatus(status) {
+    return this.#session.limit("setStatus", () => this.#statusFor("setStatus").choose(status));
+  }
+  /** Says whether this device is unused. An online person is away while all devices are idle. */
+  setIdle(idle) {
+    this.#statusFor("setIdle").setIdle(Boolean(idle));
+  }
+  /** Calls listener with the person's own status, and again when it changes. The result stops it. */
+  watchStatus(listener) {
+    return this.#statusFor("watchStatus").watch(listener);
   }
   /** Resolves when the cluster has stored the message. */
   send(to, body, options) {
@@ -1438,17 +1582,21 @@ var Client = class extends Emitter {
   /** @internal */
   async start() {
     const session = this.#session;
-    this.#followPage();
-    void session.run();
+    const { signal, onRetry, idleAfter } = this.#settings;
+    const stopTelling = session.on("retry", (error) => onRetry?.(error));
+    const arrive = async () => {
+      followPage(session, this.#pageListeners.signal);
+      void session.run();
+      await session.retry(() => Promise.resolve());
+      if (this.owner) await this.#registerDevice();
+    };
     try {
-      await session.limit("connect", async () => {
-        await session.retry(() => Promise.resolve());
-        if (this.owner) await this.#registerDevice();
-      });
+      await session.limit("connect", arrive, signal).finally(stopTelling);
     } catch (error) {
       await session.close(toError(error));
       throw error;
     }
+    if (idleAfter < Infinity) detectIdleness(idleAfter, (idle) => this.#status?.setIdle(idle), this.#pageListeners.signal);
     this.#setState("connected");
     const off = session.on("change", () => {
       if (!session.closed) return;
@@ -1457,12 +1605,44 @@ var Client = class extends Emitter {
     });
   }
   async #registerDevice() {
-    const { id, owner, meta, ttl, grace } = this.#settings;
+    const { id, owner, meta, ttl, grace, status } = this.#settings;
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
     const device = this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) });
     device.on("state", () => this.#updateState());
     device.on("closed", (reason) => reason && this.#session.close(reason));
-    await device.registered;
+    this.#status = new OwnStatus(this.#session, this.#watches, device);
+    await Promise.all([device.registered, status && this.#status.choose(status)]);
+  }
+  #statusFor(method) {
+    if (!this.#status) throw needsOwner(method);
+    return this.#status;
+  }
+  /** Waits until the room from create is ready and has the meta. After a kick it starts over with a new ticket. */
+  async #openRoom(what, { signal }, create) {
+    const session = this.#session;
+    let room;
+    const attempt = async (abandoned, [pause, ...pauses] = kickPauses) => {
+      abandoned.throwIfAborted();
+      let meta;
+      [room, meta] = create({ session, watches: this.#watches, device: this.#device, owner: this.owner });
+      try {
+        await room.joined;
+        if (meta) await room.update(meta);
+        return room;
+      } catch (error) {
+        if (!isKick(error) || pause === void 0) throw error;
+        room.close(toError(error));
+        for (const end = Date.now() + pause; Date.now() < end && !session.closed; ) await session.pause(end - Date.now());
+        await this.refreshTicket();
+        return attempt(abandoned, pauses);
+      }
+    };
+    try {
+      return await session.limit(what, attempt, signal);
+    } catch (error) {
+      room?.close(toError(error));
+      throw error;
+    }
   }
   #enter(host, name, meta) {
     const entry = { membership: new Membership(host, name, meta), joins: /* @__PURE__ */ new Set() };
@@ -1487,15 +1667,6 @@ var Client = class extends Emitter {
       fail
     );
   }
-  #followPage() {
-    if (typeof document === "undefined" || typeof addEventListener === "undefined") return;
-    const options = { signal: this.#pageListeners.signal };
-    addEventListener("pagehide", () => this.#session.suspend(), options);
-    addEventListener("pageshow", () => this.#session.resume(), options);
-    addEventListener("online", () => this.#session.wake(), options);
-    document.addEventListener("resume", () => this.#session.wake(), options);
-    document.addEventListener("visibilitychange", () => document.hidden || this.#session.wake(), options);
-  }
   #updateState() {
     const { closed, suspended, isOpen } = this.#session;
     if (closed) this.#pageListeners.abort();
@@ -1509,7 +1680,7 @@ var Client = class extends Emitter {
   #report(thrown) {
     const error = toError(thrown);
     const listeners = this.listeners("error");
-    if (listeners.length === 0) console.error("rollcall:", error);
+    if (listeners.length === 0 && !hasCode(error, "logged_out")) console.error("rollcall:", error);
     for (const listener of listeners) call(listener, error, console.error);
   }
 };

@@ -1,17 +1,19 @@
 import { call, Emitter, type Listener } from './emitter.js';
-import { hasCode, RollcallError, toError } from './errors.js';
-import { follow, type Presence } from './follow.js';
+import { hasCode, isKick, RollcallError, toError } from './errors.js';
+import { follow, type FollowOptions, type Presence } from './follow.js';
 import type { Message } from './inbox.js';
 import { Lease, type State } from './lease.js';
 import { Membership, type RoomHost } from './membership.js';
 import { type ConnectOptions, type Settings, settingsFrom } from './options.js';
+import { detectIdleness, followPage } from './page.js';
 import { type JoinOptions, Room } from './room.js';
 import { type Recipient, send, type SendOptions, type Sent } from './send.js';
 import { Session } from './session.js';
 import type { Socket } from './socket.js';
+import { OwnStatus } from './status.js';
 import { after, within } from './time.js';
 import { Watches } from './watch.js';
-import type { LeaseEvent, LeaseInfo, Meta, Snapshot } from './wire.js';
+import type { LeaseEvent, LeaseInfo, Meta, Snapshot, Status } from './wire.js';
 
 export interface ClientEvents {
   state: State;
@@ -52,6 +54,7 @@ export interface Count {
 }
 
 const farewellTimeout = 2000; // for the last acks and leaves
+const kickPauses = [0, 1100, 2000]; // before each new ticket; one from the second of the kick is refused too
 const pageSize = 1000;
 const maxUnheard = 100; // messages that wait before those of rooms without a listener are dropped
 
@@ -62,12 +65,17 @@ export async function connect(urls: string | URL | (string | URL)[], options: Co
   return client;
 }
 
+function needsOwner(method: string): TypeError {
+  return new TypeError(`${method} needs an owner: pass getTicket or owner to connect`);
+}
+
 /** A connection to a cluster. `connect` returns one. */
 export class Client extends Emitter<ClientEvents> {
   #settings: Settings;
   #session: Session;
   #watches: Watches;
   #device: Lease | undefined;
+  #status: OwnStatus | undefined;
   #leases = new Set<Lease>();
   #rooms = new Map<string, { membership: Membership; joins: Set<Room> }>();
   #state: State = 'connecting';
@@ -104,37 +112,54 @@ export class Client extends Emitter<ClientEvents> {
 
   /** Enters a room. Each call returns its own Room, and the client stays until all of them have left. */
   async join(name: string, meta?: Meta, options: JoinOptions = {}): Promise<Room> {
-    const session = this.#session;
-    if (session.closed) throw session.closed;
+    if (this.#session.closed) throw this.#session.closed;
     if (!name) throw new TypeError('join takes the name of a room');
-    if (!this.#device || !this.owner) throw new TypeError('join needs an owner: pass getTicket or owner to connect');
-    const device = this.#device;
-    const existing = this.#rooms.get(name);
-    const { membership, joins } = existing ?? this.#enter({ session, watches: this.#watches, device, owner: this.owner }, name, meta);
-    const room = new Room(membership, options);
-    joins.add(room);
-    room.on('closed', () => {
-      joins.delete(room);
-      device.inbox.deliver();
+    const inbox = this.#device?.inbox;
+    if (!inbox) throw needsOwner('join');
+    const room = await this.#openRoom('join', options, (host) => {
+      const existing = this.#rooms.get(name);
+      const { membership, joins } = existing ?? this.#enter(host, name, meta);
+      const room = new Room(host, name, options, membership);
+      joins.add(room);
+      room.on('closed', () => {
+        joins.delete(room);
+        inbox.deliver();
+      });
+      return [room, existing && meta];
     });
-    try {
-      await session.limit('join', () => room.joined);
-      if (existing && meta) await room.update(meta);
-    } catch (error) {
-      room.close(toError(error));
-      throw error;
-    }
     // The room's messages wait until the caller has had the chance to add listeners.
     after(0, () => {
       room.handedOver = true;
-      device.inbox.deliver();
+      inbox.deliver();
     });
     return room;
   }
 
+  /** Shows the people of a room without appearing in it. Such a room has no messages, meta or flags. */
+  async observe(name: string, options: JoinOptions = {}): Promise<Room> {
+    if (this.#session.closed) throw this.#session.closed;
+    if (!name) throw new TypeError('observe takes the name of a room');
+    return this.#openRoom('observe', options, (host) => [new Room(host, name, options)]);
+  }
+
   /** Calls listener once for each owner, and then when one comes or goes. The result stops it. */
-  follow(owners: Iterable<string>, listener: Listener<Presence>): () => void {
-    return follow(this.#session, this.#watches, owners, listener);
+  follow(owners: Iterable<string>, listener: Listener<Presence>, options: FollowOptions = {}): () => void {
+    return follow(this.#session, this.#watches, owners, listener, options);
+  }
+
+  /** Chooses the person's status, for all devices and later visits. After a timeout the client keeps trying. */
+  setStatus(status: Status): Promise<void> {
+    return this.#session.limit('setStatus', () => this.#statusFor('setStatus').choose(status));
+  }
+
+  /** Says whether this device is unused. An online person is away while all devices are idle. */
+  setIdle(idle: boolean): void {
+    this.#statusFor('setIdle').setIdle(Boolean(idle));
+  }
+
+  /** Calls listener with the person's own status, and again when it changes. The result stops it. */
+  watchStatus(listener: Listener<Status>): () => void {
+    return this.#statusFor('watchStatus').watch(listener);
   }
 
   /** Resolves when the cluster has stored the message. */
@@ -225,17 +250,21 @@ export class Client extends Emitter<ClientEvents> {
   /** @internal */
   async start(): Promise<void> {
     const session = this.#session;
-    this.#followPage();
-    void session.run();
+    const { signal, onRetry, idleAfter } = this.#settings;
+    const stopTelling = session.on('retry', (error) => onRetry?.(error));
+    const arrive = async () => {
+      followPage(session, this.#pageListeners.signal);
+      void session.run();
+      await session.retry(() => Promise.resolve());
+      if (this.owner) await this.#registerDevice();
+    };
     try {
-      await session.limit('connect', async () => {
-        await session.retry(() => Promise.resolve());
-        if (this.owner) await this.#registerDevice();
-      });
+      await session.limit('connect', arrive, signal).finally(stopTelling);
     } catch (error) {
       await session.close(toError(error));
       throw error;
     }
+    if (idleAfter < Infinity) detectIdleness(idleAfter, (idle) => this.#status?.setIdle(idle), this.#pageListeners.signal);
     this.#setState('connected');
     const off = session.on('change', () => {
       if (!session.closed) return;
@@ -245,12 +274,46 @@ export class Client extends Emitter<ClientEvents> {
   }
 
   async #registerDevice(): Promise<void> {
-    const { id, owner, meta, ttl, grace } = this.#settings;
+    const { id, owner, meta, ttl, grace, status } = this.#settings;
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
     const device = (this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) }));
     device.on('state', () => this.#updateState());
     device.on('closed', (reason) => reason && this.#session.close(reason));
-    await device.registered;
+    this.#status = new OwnStatus(this.#session, this.#watches, device);
+    await Promise.all([device.registered, status && this.#status.choose(status)]);
+  }
+
+  #statusFor(method: string): OwnStatus {
+    if (!this.#status) throw needsOwner(method);
+    return this.#status;
+  }
+
+  /** Waits until the room from create is ready and has the meta. After a kick it starts over with a new ticket. */
+  async #openRoom(what: string, { signal }: JoinOptions, create: (host: RoomHost) => [Room, Meta?]): Promise<Room> {
+    const session = this.#session;
+    let room: Room | undefined;
+    const attempt = async (abandoned: AbortSignal, [pause, ...pauses] = kickPauses): Promise<Room> => {
+      abandoned.throwIfAborted();
+      let meta;
+      [room, meta] = create({ session, watches: this.#watches, device: this.#device, owner: this.owner });
+      try {
+        await room.joined;
+        if (meta) await room.update(meta);
+        return room;
+      } catch (error) {
+        if (!isKick(error) || pause === undefined) throw error;
+        room.close(toError(error));
+        for (const end = Date.now() + pause; Date.now() < end && !session.closed; ) await session.pause(end - Date.now());
+        await this.refreshTicket();
+        return attempt(abandoned, pauses);
+      }
+    };
+    try {
+      return await session.limit(what, attempt, signal);
+    } catch (error) {
+      room?.close(toError(error));
+      throw error;
+    }
   }
 
   #enter(host: RoomHost, name: string, meta: Meta | undefined) {
@@ -280,16 +343,6 @@ export class Client extends Emitter<ClientEvents> {
     );
   }
 
-  #followPage(): void {
-    if (typeof document === 'undefined' || typeof addEventListener === 'undefined') return;
-    const options = { signal: this.#pageListeners.signal };
-    addEventListener('pagehide', () => this.#session.suspend(), options);
-    addEventListener('pageshow', () => this.#session.resume(), options);
-    addEventListener('online', () => this.#session.wake(), options);
-    document.addEventListener('resume', () => this.#session.wake(), options);
-    document.addEventListener('visibilitychange', () => document.hidden || this.#session.wake(), options);
-  }
-
   #updateState(): void {
     const { closed, suspended, isOpen } = this.#session;
     if (closed) this.#pageListeners.abort();
@@ -305,7 +358,7 @@ export class Client extends Emitter<ClientEvents> {
   #report(thrown: unknown): void {
     const error = toError(thrown);
     const listeners = this.listeners('error');
-    if (listeners.length === 0) console.error('rollcall:', error);
+    if (listeners.length === 0 && !hasCode(error, 'logged_out')) console.error('rollcall:', error);
     for (const listener of listeners) call(listener, error, console.error);
   }
 }

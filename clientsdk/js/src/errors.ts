@@ -3,7 +3,7 @@ import type { Problem } from './wire.js';
 /** A refusal by the server, or a failure of the client. */
 export class RollcallError extends Error {
   override name = 'RollcallError';
-  /** The code of the server's problem, or `closed`, `evicted`, `no_websocket`, `timeout` or `ticket_failed`. */
+  /** The code of the server's problem, or `banned`, `closed`, `evicted`, `logged_out`, `no_websocket`, `timeout` or `ticket_failed`. */
   readonly code: string;
   /** The server's response, if the server refused. */
   readonly problem: Problem | undefined;
@@ -31,6 +31,11 @@ export function isGone(error: unknown): error is RollcallError {
 /** Reports whether the same request is likely to succeed within seconds. */
 export function isTransient(error: unknown): error is RollcallError {
   return hasCode(error, 'disconnected', 'no_leader', 'too_stale', 'overloaded', 'rate_limited', 'internal');
+}
+
+/** Reports whether a ticket was refused because of a kick, so that a newer one will work. */
+export function isKick(error: unknown): boolean {
+  return error instanceof RollcallError && error.problem?.ban !== undefined && !error.problem.ban.until;
 }
 
 export function toError(thrown: unknown): Error {

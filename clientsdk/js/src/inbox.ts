@@ -1,7 +1,7 @@
 import type { Listener } from './emitter.js';
 import { hasCode, isGone, toError } from './errors.js';
 import type { Session } from './session.js';
-import type { Mail } from './wire.js';
+import { fromBase64, type Mail } from './wire.js';
 
 export interface Message {
   id: string;
@@ -117,6 +117,6 @@ function trim(entries: Map<string, unknown> | Set<string>): void {
 }
 
 function toMessage({ id, from, body, body_b64, enqueued_at, service }: Mail): Message {
-  if (body_b64 !== undefined) body = Uint8Array.from(atob(body_b64), (byte) => byte.charCodeAt(0));
+  if (body_b64 !== undefined) body = fromBase64(body_b64);
   return { id, from, body, sentAt: new Date(enqueued_at), ...(service ? { room: service } : {}) };
 }

@@ -2,11 +2,11 @@ export { connect } from './client.js';
 export { RollcallError } from './errors.js';
 
 export type { Client, ClientEvents, Count, ListFilter, Registration, WatchFilter } from './client.js';
-export type { Presence } from './follow.js';
+export type { FollowOptions, Presence } from './follow.js';
 export type { Message } from './inbox.js';
 export type { Lease, LeaseEvents, LeaseUpdate, LeaveOptions, State } from './lease.js';
 export type { ConnectOptions } from './options.js';
 export type { JoinOptions, Room, RoomEvents } from './room.js';
 export type { Person } from './roster.js';
 export type { Recipient, SendOptions, Sent } from './send.js';
-export type { EndRecord, LeaseEvent, LeaseInfo, Meta, MetaPatch, Problem, Snapshot } from './wire.js';
+export type { Ban, EndRecord, LeaseEvent, LeaseInfo, Meta, MetaPatch, Problem, Profile, Snapshot, Status } from './wire.js';

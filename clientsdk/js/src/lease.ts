@@ -116,6 +116,11 @@ export class Lease extends Emitter<LeaseEvents> {
     });
   }
 
+  /** @internal */
+  want(changes: object): Promise<void> {
+    return this.update(changes);
+  }
+
   /** Ends the lease; with `failed` its end counts as a death. After a timeout the client keeps trying. */
   async leave({ failed = false, reason = '' }: LeaveOptions = {}): Promise<void> {
     if (failed) this.#failure ??= fitReason(reason);

@@ -10,8 +10,8 @@ import type { CountEvent, LeaseEvent, Meta, MetaPatch, Snapshot } from './wire.j
 export interface RoomHost {
   session: Session;
   watches: Watches;
-  device: Lease;
-  owner: string;
+  device: Lease | undefined;
+  owner: string | undefined;
 }
 
 /** The lease and the watches that all joins of one room share. The lease ends with the last join. */
@@ -32,7 +32,7 @@ export class Membership {
 
   /** Counts a join. Each needs one release. */
   acquire(people: boolean): View {
-    const view = this.#views.get(people) ?? new View(this, people);
+    const view = this.#views.get(people) ?? new View(this.host, this.name, people, this.lease);
     this.#views.set(people, view);
     view.users++;
     return view;
@@ -80,15 +80,15 @@ export class View extends Emitter<ViewEvents> {
 
   #stopWatch: (() => void) | undefined;
 
-  constructor({ host, name, lease }: Membership, people: boolean) {
+  constructor(host: RoomHost, name: string, people: boolean, lease?: Lease) {
     super(['ready', 'change', 'join', 'leave', 'failed'], host.session.report);
     this.hasPeople = people;
     const fail = (error: unknown) => this.emit('failed', toError(error));
-    lease.registered
+    Promise.resolve(lease?.registered)
       .then(() => {
-        if (this.users === 0) return;
+        if (lease && this.users === 0) return;
         this.#stopWatch = people
-          ? host.watches.start('leases', { service: name }, (event) => this.#applyLeases(event, lease.id), fail)
+          ? host.watches.start('leases', { service: name }, (event) => this.#applyLeases(event, lease?.id), fail)
           : host.watches.start('count', { service: name }, (event) => this.#applyCount(event), fail);
       })
       .catch(fail);
@@ -98,9 +98,9 @@ export class View extends Emitter<ViewEvents> {
     this.#stopWatch?.();
   }
 
-  #applyLeases(event: Snapshot | LeaseEvent, ownID: string): void {
+  #applyLeases(event: Snapshot | LeaseEvent, ownID?: string): void {
     const changes = this.roster.apply(event);
-    if (this.roster.has(ownID)) this.#setReady();
+    if (!ownID || this.roster.has(ownID)) this.#setReady();
     for (const [before, after] of changes) {
       if (after && !before) this.emit('join', after);
       if (before && !after) this.emit('leave', before);

@@ -1,10 +1,11 @@
 import { RollcallError } from './errors.js';
 import type { WebSocketConstructor } from './socket.js';
+import { checkStatus } from './status.js';
 import type { GetTicket } from './tickets.js';
-import type { Meta } from './wire.js';
+import type { Meta, Status } from './wire.js';
 
 export interface ConnectOptions {
-  /** Returns a ticket from the application's backend. It is called again before the ticket expires. */
+  /** Returns a ticket from the application's backend, or null if the user is logged out. It is called again before the ticket expires. */
   getTicket?: GetTicket;
   /** A token of the cluster, for programs on servers. */
   token?: string;
@@ -22,6 +23,14 @@ export interface ConnectOptions {
   grace?: number;
   /** How long `connect` and other methods keep trying, in ms; 30,000 by default. It may be Infinity. */
   timeout?: number;
+  /** A status that the user has just chosen. Without it the person keeps the last choice. */
+  status?: Status;
+  /** How long a page may go without input until the device is idle, in ms. It is off by default. */
+  idleAfter?: number;
+  /** Cancels `connect`, which rejects with the signal's reason. It has no effect afterwards. */
+  signal?: AbortSignal;
+  /** Called with each failure after which a pending `connect` tries again. */
+  onRetry?: (error: Error) => void;
   /** For runtimes without a global WebSocket, such as Node.js 20: pass that of the package `ws`. */
   WebSocket?: WebSocketConstructor;
 }
@@ -30,16 +39,18 @@ export type Settings = ReturnType<typeof settingsFrom>;
 
 /** Checks the arguments of connect, and fills in the defaults. */
 export function settingsFrom(urls: string | URL | (string | URL)[], options: ConnectOptions) {
-  const { getTicket, token, owner, ns, id, meta, ttl = 30_000, grace = 3000, timeout = 30_000 } = options;
+  const { getTicket, token, owner, ns, id, meta, ttl = 30_000, grace = 3000, timeout = 30_000, status, idleAfter = Infinity, signal, onRetry } = options;
   const WebSocket = options.WebSocket ?? (globalThis as { WebSocket?: WebSocketConstructor }).WebSocket;
   if (!WebSocket) throw new RollcallError('no_websocket', "this runtime has no WebSocket: import WebSocket from 'ws', and pass it to connect");
   if (getTicket && token) throw new TypeError('connect takes getTicket or token, not both');
   if (getTicket !== undefined && typeof getTicket !== 'function') throw new TypeError('getTicket must be a function that returns a ticket');
   if (!(Number.isInteger(ttl) && ttl >= 500)) throw new RangeError('ttl is in ms, and must be an integer of at least 500');
   if (!(timeout > 0)) throw new RangeError('timeout is in ms, and must be positive');
+  if (!(idleAfter > 0)) throw new RangeError('idleAfter is in ms, and must be positive');
+  if (status !== undefined) checkStatus(status);
   const endpoints = [urls].flat().map(sessionURL);
   if (endpoints.length === 0) throw new TypeError('connect needs the URL of a node');
-  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, ttl, grace, timeout };
+  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, ttl, grace, timeout, status, idleAfter, signal, onRetry };
 }
 
 /** Returns the URL of the session endpoint below a node's URL, which may be relative to the page. */

@@ -2,7 +2,7 @@ import { call, Emitter, type Listener } from './emitter.js';
 import { hasCode, RollcallError } from './errors.js';
 import type { Message } from './inbox.js';
 import { Lease } from './lease.js';
-import type { Membership, RoomHost, View } from './membership.js';
+import { type Membership, type RoomHost, View } from './membership.js';
 import { flagPrefix, type Person } from './roster.js';
 import { send, type SendOptions, type Sent } from './send.js';
 import { after } from './time.js';
@@ -11,6 +11,8 @@ import type { MetaPatch } from './wire.js';
 export interface JoinOptions {
   /** With false the room has only `count`, which is much cheaper for a crowd. */
   people?: boolean;
+  /** Cancels the pending call, which rejects with the signal's reason. It has no effect afterwards. */
+  signal?: AbortSignal;
 }
 
 export interface RoomEvents {
@@ -36,7 +38,7 @@ export class Room extends Emitter<RoomEvents> {
   handedOver = false;
 
   #host: RoomHost;
-  #membership: Membership;
+  #membership: Membership | undefined; // none for an observer
   #view: View;
   #subscriptions: (() => void)[];
   #flags = new Map<string, { lease: Lease; cancel: () => void }>();
@@ -44,16 +46,17 @@ export class Room extends Emitter<RoomEvents> {
   #closed: Error | undefined; // what the methods of a closed room reject with
 
   /** @internal */
-  constructor(membership: Membership, { people = true }: JoinOptions) {
-    super(['change', 'join', 'leave', 'message', 'closed'], membership.host.session.report);
-    this.name = membership.name;
-    this.#host = membership.host;
+  constructor(host: RoomHost, name: string, { people = true }: JoinOptions, membership?: Membership) {
+    super(['change', 'join', 'leave', 'message', 'closed'], host.session.report);
+    this.name = name;
+    this.#host = host;
     this.#membership = membership;
     this.joined = new Promise((resolve, reject) => (this.#joining = { resolve, reject }));
-    const view = (this.#view = membership.acquire(people));
+    const view = (this.#view = membership?.acquire(people) ?? new View(host, name, people));
     if (view.ready) this.#joining.resolve();
     this.#subscriptions = [
-      membership.lease.on('closed', (reason) => this.close(reason)),
+      membership?.lease.on('closed', (reason) => this.close(reason)) ??
+        host.session.on('change', () => host.session.closed && this.close(host.session.closed)),
       view.on('failed', (reason) => this.close(reason)),
       view.on('ready', () => this.#joining.resolve()),
       view.on('join', (person) => this.#closed ?? this.emit('join', person)),
@@ -73,7 +76,7 @@ export class Room extends Emitter<RoomEvents> {
   }
 
   override on<Name extends keyof RoomEvents>(name: Name, listener: Listener<RoomEvents[Name]>): () => void {
-    if (name === 'message') this.#host.device.inbox.deliver();
+    if (name === 'message') this.#host.device?.inbox.deliver();
     if (name === 'change') {
       queueMicrotask(() => {
         const added = this.listeners('change').find((other) => other === listener);
@@ -86,6 +89,7 @@ export class Room extends Emitter<RoomEvents> {
   /** Shows a flag until ms after the last call; 0 clears it. Repeated calls send nothing. */
   flag(name: string, ms: number): void {
     if (!(ms >= 0)) throw new TypeError('flag takes a duration in ms, or 0 to clear the flag');
+    if (!this.#membership) throw new TypeError('an observer has no flags: join the room');
     const { session, device } = this.#host;
     let lease = this.#flags.get(name)?.lease;
     this.#flags.get(name)?.cancel();
@@ -108,6 +112,7 @@ export class Room extends Emitter<RoomEvents> {
   /** Merges changes into this client's meta; `null` removes a key. */
   async update(meta: MetaPatch): Promise<void> {
     if (this.#closed) throw this.#closed;
+    if (!this.#membership) throw new TypeError('an observer has no meta: join the room');
     await this.#membership.update(meta).catch((error: unknown) => {
       throw (hasCode(error, 'closed') && this.#closed) || error;
     });
@@ -122,8 +127,8 @@ export class Room extends Emitter<RoomEvents> {
   /** Ends this join. If it was the client's last one of the room, the client leaves. */
   async leave(): Promise<void> {
     this.close(undefined);
-    const { lease } = this.#membership;
-    if (lease.state === 'disconnected') await lease.leave();
+    const lease = this.#membership?.lease;
+    if (lease?.state === 'disconnected') await lease.leave();
   }
 
   /** @internal */
@@ -131,7 +136,8 @@ export class Room extends Emitter<RoomEvents> {
     if (this.#closed) return;
     this.#closed = reason ?? new RollcallError('closed', `left the room ${this.name}: join it again`);
     for (const unsubscribe of this.#subscriptions) unsubscribe();
-    this.#membership.release(this.#view);
+    if (this.#membership) this.#membership.release(this.#view);
+    else this.#view.stop();
     for (const name of this.#flags.keys()) this.flag(name, 0);
     this.#joining.reject(this.#closed);
     const failure = hasCode(reason, 'closed') ? undefined : reason;

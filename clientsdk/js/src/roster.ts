@@ -1,4 +1,4 @@
-import type { LeaseEvent, LeaseInfo, Meta, Snapshot } from './wire.js';
+import type { LeaseEvent, LeaseInfo, Meta, Profile, Snapshot } from './wire.js';
 
 /** Somebody in a room, however many devices they use. */
 export interface Person {
@@ -7,6 +7,10 @@ export interface Person {
   readonly meta: Readonly<Meta>;
   /** The flags of all devices, sorted. */
   readonly flags: readonly string[];
+  /** An invisible person is `online` in a room. This property is enumerable only if it has another value. */
+  readonly status: 'online' | 'away' | 'busy';
+  /** The claim `public_profile` of the person's ticket, which clients cannot forge. */
+  readonly profile?: Profile;
 }
 
 /** One person's entry before and after an event. */
@@ -75,7 +79,12 @@ export class Roster {
 function toPerson(owner: string, leases: LeaseInfo[]): Person | undefined {
   const members = memberships(leases);
   const flags = new Set(leases.flatMap((lease) => flagOf(lease) ?? []));
-  return members.length > 0 ? { owner, meta: mergeMeta(members), flags: [...flags].sort() } : undefined;
+  if (members.length === 0) return undefined;
+  const newest = [...members].sort((a, b) => b.revision - a.revision);
+  const status = newest[0]?.status ?? 'online';
+  const profile = newest.find((lease) => lease.profile)?.profile;
+  const person = { owner, meta: mergeMeta(members), flags: [...flags].sort(), ...(profile && { profile }) };
+  return Object.defineProperty(person, 'status', { value: status, enumerable: status !== 'online' }) as typeof person & Person;
 }
 
 function flagOf(lease: LeaseInfo): string | undefined {
@@ -92,5 +101,5 @@ function mergeMeta(leases: LeaseInfo[]): Meta {
 }
 
 function fingerprint(person: Person | undefined): string | undefined {
-  return person && JSON.stringify([person.flags, Object.entries(person.meta).sort(([a], [b]) => (a < b ? -1 : 1))]);
+  return person && JSON.stringify([person.status, person.profile, person.flags, Object.entries(person.meta).sort(([a], [b]) => (a < b ? -1 : 1))]);
 }

@@ -2,7 +2,7 @@ import { Emitter, type Report } from './emitter.js';
 import { hasCode, isTransient, RollcallError, toError } from './errors.js';
 import { type CallOptions, Socket, type WebSocketConstructor } from './socket.js';
 import { type GetTicket, Tickets } from './tickets.js';
-import { backoff, Notifier, within } from './time.js';
+import { backoff, Notifier, unlessAborted, within } from './time.js';
 import type { Admission, Push, Request } from './wire.js';
 
 export interface SessionOptions {
@@ -22,6 +22,8 @@ interface SessionEvents {
   /** Leases should be renewed at once. */
   wake: undefined;
   push: Push;
+  /** Something has failed, and will be tried again. */
+  retry: Error;
 }
 
 export interface RetryOptions {
@@ -55,11 +57,10 @@ export class Session extends Emitter<SessionEvents> {
   #changed = new Notifier();
 
   constructor(options: SessionOptions) {
-    super(['change', 'wake', 'push'], options.report);
+    super(['change', 'wake', 'push', 'retry'], options.report);
     this.#options = options;
     this.report = options.report;
-    // A heartbeat ends the memberships that a new ticket does not allow, even if this socket has not renewed them yet.
-    this.tickets = options.getTicket && new Tickets(options.getTicket, options.report, () => this.wake());
+    this.tickets = options.getTicket && new Tickets(options.getTicket, this);
   }
 
   get isOpen(): boolean {
@@ -122,17 +123,21 @@ export class Session extends Emitter<SessionEvents> {
     return this.retry((socket) => socket.call(request, options), options);
   }
 
-  /** Limits how long the application waits for a task. The signal aborts when that time is over. */
-  limit<T>(what: string, task: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  /** Limits how long the application waits for a task. The task's signal aborts when that time is over, or with cancel. */
+  async limit<T>(what: string, task: (signal: AbortSignal) => Promise<T>, cancel?: AbortSignal): Promise<T> {
+    cancel?.throwIfAborted();
     const { timeout } = this.#options;
     const controller = new AbortController();
     const before = this.isOpen ? this.#lastFailure : undefined;
-    return within(timeout, task(controller.signal), () => {
-      const cause = this.#lastFailure === before ? undefined : this.#lastFailure;
-      const error = new RollcallError('timeout', `${what} timed out after ${timeout} ms${cause ? `: ${cause.message}` : ''}`, { cause });
+    try {
+      return await within(timeout, unlessAborted(task(controller.signal), cancel), () => {
+        const cause = this.#lastFailure === before ? undefined : this.#lastFailure;
+        throw new RollcallError('timeout', `${what} timed out after ${timeout} ms${cause ? `: ${cause.message}` : ''}`, { cause });
+      });
+    } catch (error) {
       controller.abort(error);
       throw error;
-    });
+    }
   }
 
   /** Moves to the next node. */
@@ -157,6 +162,12 @@ export class Session extends Emitter<SessionEvents> {
   wake(): void {
     this.#changed.notify();
     this.emit('wake', undefined);
+  }
+
+  /** Closes the session without waiting, and returns the reason. */
+  end(reason: Error): Error {
+    void this.close(reason);
+    return reason;
   }
 
   async close(reason: Error): Promise<void> {
@@ -193,6 +204,7 @@ export class Session extends Emitter<SessionEvents> {
     this.#socket?.drop(error.message);
     if (this.closed) return;
     this.#lastFailure = error;
+    this.emit('retry', error);
     if (isTransient(error)) return;
     this.tickets?.forget();
     // Once a ticket has worked, a later one may work again. A token stays as it is.

@@ -1,10 +1,17 @@
 import type { Report } from './emitter.js';
 import { hasCode, RollcallError, toError } from './errors.js';
 import type { Socket } from './socket.js';
-import { after, backoff, within } from './time.js';
-import type { Admission } from './wire.js';
+import { after, backoff, unlessAborted, within } from './time.js';
+import { type Admission, fromBase64 } from './wire.js';
 
-export type GetTicket = () => string | Promise<string>;
+export type GetTicket = () => string | null | Promise<string | null>;
+
+interface TicketHost {
+  report: Report;
+  /** Renews the leases. That ends the memberships that a new ticket does not allow, even if this socket has not renewed them yet. */
+  wake(): void;
+  end(reason: Error): Error;
+}
 
 const fetchTimeout = 10_000;
 const minLife = 2000; // of a ticket that is used again: the node ends the leases of one that expires
@@ -13,18 +20,16 @@ const minRefreshDelay = 500; // for a backend that returns the same ticket until
 /** Fetches tickets from the application, and replaces a socket's ticket before it expires. */
 export class Tickets {
   #getTicket: GetTicket;
-  #report: Report;
-  #onRefresh: () => void;
+  #host: TicketHost;
   // The last ticket that a node accepted. It lets the client reconnect while the backend is down.
   #accepted: { ticket: string; expiresAt: number } | undefined;
   #mayFollow: ((owner: string) => boolean) | undefined;
   #cancelRefresh: (() => void) | undefined;
   #stopped = new AbortController();
 
-  constructor(getTicket: GetTicket, report: Report, onRefresh: () => void) {
+  constructor(getTicket: GetTicket, host: TicketHost) {
     this.#getTicket = getTicket;
-    this.#report = report;
-    this.#onRefresh = onRefresh;
+    this.#host = host;
   }
 
   /** Returns a ticket for a new socket. */
@@ -45,7 +50,7 @@ export class Tickets {
   /** Replaces the ticket of a socket with a new one. */
   async refresh(socket: Socket): Promise<void> {
     await this.present(socket, await this.#fetch());
-    this.#onRefresh();
+    this.#host.wake();
   }
 
   /** Reports whether the last ticket that a node accepted may follow an owner. */
@@ -60,7 +65,7 @@ export class Tickets {
 
   stop(): void {
     this.#cancelRefresh?.();
-    this.#stopped.abort();
+    this.#stopped.abort(new Error('the client is closed'));
   }
 
   #schedule(socket: Socket, delay: number, failures: number): void {
@@ -69,29 +74,22 @@ export class Tickets {
     this.#cancelRefresh = after(delay, () => {
       if (socket.reason) return;
       this.refresh(socket).catch((error: unknown) => {
-        if (!hasCode(error, 'disconnected') && !this.#stopped.signal.aborted) this.#report(error);
+        if (!hasCode(error, 'disconnected') && !this.#stopped.signal.aborted) this.#host.report(error);
         this.#schedule(socket, backoff(failures + 2), failures + 1);
       });
     });
   }
 
   async #fetch(): Promise<string> {
-    const { signal } = this.#stopped;
-    let abort!: () => void;
-    const fetched = new Promise<unknown>((resolve, reject) => {
-      signal.addEventListener('abort', (abort = () => reject(new Error('the client is closed'))));
-      Promise.resolve(this.#getTicket()).then(resolve, reject);
-    });
     let ticket: unknown;
     try {
-      ticket = await within(fetchTimeout, fetched, () => {
+      ticket = await within(fetchTimeout, unlessAborted(Promise.resolve(this.#getTicket()), this.#stopped.signal), () => {
         throw new Error(`no result after ${fetchTimeout} ms`);
       });
     } catch (cause) {
       throw new RollcallError('ticket_failed', `getTicket failed: ${toError(cause).message}`, { cause });
-    } finally {
-      signal.removeEventListener('abort', abort);
     }
+    if (ticket === null) throw this.#host.end(new RollcallError('logged_out', 'the user is logged out'));
     if (typeof ticket !== 'string' || !ticket.trim()) throw new TypeError('getTicket must return the ticket as a string');
     return ticket.trim();
   }
@@ -100,7 +98,8 @@ export class Tickets {
 /** Returns a test for the claim `follow` of a ticket that a node has verified. An owner may always follow itself. */
 function followClaim(ticket: string, self: string | undefined): (owner: string) => boolean {
   const payload = (ticket.split('.')[1] ?? '').replaceAll('-', '+').replaceAll('_', '/');
-  const entries = (JSON.parse(atob(payload)) as { follow?: string[] | null }).follow ?? [];
+  const json = new TextDecoder().decode(fromBase64(payload));
+  const entries = (JSON.parse(json) as { follow?: string[] | null }).follow ?? [];
   const names = new Set([self, ...entries]);
   const prefixes = entries.filter((entry) => entry.endsWith('*')).map((entry) => entry.slice(0, -1));
   return (owner) => names.has(owner) || prefixes.some((prefix) => String(owner).startsWith(prefix));

@@ -28,6 +28,17 @@ export function within<T>(ms: number, promise: Promise<T>, late: () => T): Promi
   return Promise.race([promise, expired.then(late)]).finally(() => cancel());
 }
 
+/** Settles like promise, or rejects with the reason of signal. */
+export function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+  if (!signal) return promise;
+  return new Promise((resolve, reject) => {
+    const abort = () => reject(signal.reason as Error);
+    if (signal.aborted) abort();
+    signal.addEventListener('abort', abort);
+    void promise.then(resolve, reject).finally(() => signal.removeEventListener('abort', abort));
+  });
+}
+
 /** Returns the pause after a number of failures in a row: exponential, with jitter. */
 export function backoff(failures: number, max = 5000): number {
   return Math.min(max, 100 * 2 ** failures) * (0.25 + 0.75 * Math.random());

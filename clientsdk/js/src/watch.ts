@@ -8,6 +8,7 @@ import type { CountEvent, LeaseEvent, LeaseInfo, OwnersEvent, Snapshot, WatchEve
 interface Views {
   leases: Snapshot | LeaseEvent;
   owners: OwnersEvent;
+  status: OwnersEvent;
   count: CountEvent;
 }
 

@@ -5,6 +5,20 @@ export type Meta = Record<string, string>;
 /** Changes to a meta: `null` removes a key, and keys that are not named stay. */
 export type MetaPatch = Record<string, string | null>;
 
+/** What a person can choose. Followers see an invisible person as offline. */
+export type Status = 'online' | 'away' | 'busy' | 'invisible';
+
+/** The claim `public_profile` of a ticket. */
+export type Profile = Readonly<Record<string, unknown>>;
+
+/** A kick, or with `until` a ban. */
+export interface Ban {
+  owner: string;
+  room?: string;
+  until?: string;
+  reason?: string;
+}
+
 export interface Problem {
   code: string;
   detail: string;
@@ -14,6 +28,7 @@ export interface Problem {
   reason?: string;
   current_seq?: number;
   certificate?: EndRecord;
+  ban?: Ban;
 }
 
 /** A live lease, as lists and watches return it. */
@@ -32,6 +47,10 @@ export interface LeaseInfo {
   /** The critical Consul check that keeps the lease draining. */
   check?: { status: 'critical'; output?: string };
   pinged?: boolean;
+  /** The owner's status, unless it is `online`. */
+  status?: Status;
+  idle?: boolean;
+  profile?: Profile;
 }
 
 /** Says why a lease ended. */
@@ -74,7 +93,7 @@ export interface LeaseEvent {
 export interface OwnersEvent {
   type: 'owners';
   revision: number;
-  owners: { owner: string; online: boolean; last_seen?: string }[];
+  owners: { owner: string; online: boolean; last_seen?: string; status?: 'away' | 'busy' }[];
 }
 
 export interface CountEvent {
@@ -133,6 +152,15 @@ export type Frame =
   | ({ op: 'error'; rid: number | null } & Problem)
   | { op: 'event'; rid: number; event: WatchEvent }
   | { op: 'draining' };
+
+/** Reports whether a value is a string that has at most so many bytes of valid UTF-8. */
+export function fits(value: unknown, bytes: number): boolean {
+  return typeof value === 'string' && !/\p{Cs}/u.test(value) && new TextEncoder().encode(value).length <= bytes;
+}
+
+export function fromBase64(text: string): Uint8Array {
+  return Uint8Array.from(atob(text), (byte) => byte.charCodeAt(0));
+}
 
 /** Returns a random UUID. Pages that are served over plain HTTP lack `crypto.randomUUID`. */
 export function uuid(): string {
