@@ -32,6 +32,7 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 		out.Results[i] = s.applyCommand(c)
 	}
 	s.cascade()
+	s.settleStatuses()
 	s.forgetCertificates()
 	s.forgetSightings()
 	s.forgetEvents()

@@ -77,6 +77,7 @@ const (
 	kindDeleteMail
 	kindWriteIncidents
 	kindWriteJob
+	kindPutBan
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -151,6 +152,8 @@ func (r *reader) command() Command {
 		return new(WriteIncidents).decode(r, kind)
 	case kindWriteJob:
 		return new(WriteJob).decode(r, kind)
+	case kindPutBan:
+		return new(PutBan).decode(r, kind)
 	case kindRecordRemoval:
 		return new(RecordRemoval).decode(r, kind)
 	}

@@ -32,6 +32,7 @@ const (
 	presenceWithParent
 	presenceCalm   // the end does not count towards flapping
 	presenceFailed // the holder left as failed; the record ends with its reason
+	presenceStatus // LastSeen follows
 
 	presenceAll = 1<<iota - 1
 )
@@ -69,7 +70,7 @@ func appendEvent(dst []byte, ev *Event, cluster uint64) []byte {
 	if carried&eventPresence != 0 {
 		dst = append(dst, ev.presence())
 	}
-	if ev.OwnerLast {
+	if ev.OwnerLast || ev.OwnerStatus {
 		dst = binary.AppendVarint(dst, ev.At-ev.LastSeen)
 	}
 	if carried&eventLease != 0 {
@@ -106,7 +107,7 @@ func (ev *Event) carried() byte {
 // presence returns the bits of an event about a lease with ties, or about a failure. People come
 // and go, so only a device that falls silent or fails can flap.
 func (ev *Event) presence() byte {
-	bits := record.Bit(ev.OwnerFirst, presenceFirst) | record.Bit(ev.OwnerLast, presenceLast)
+	bits := record.Bit(ev.OwnerFirst, presenceFirst) | record.Bit(ev.OwnerLast, presenceLast) | record.Bit(ev.OwnerStatus, presenceStatus)
 	if c := ev.Certificate; c != nil {
 		spec := &ev.Before.Spec
 		calm := c.WithParent || spec.Owner != "" && !(spec.IsDevice() && (ev.Type == EventExpired || c.Failed))
@@ -136,7 +137,8 @@ func (e eventRecord) decode(revision uint64) (Event, error) {
 	if carried&eventPresence != 0 {
 		presence = r.Flags(presenceAll)
 	}
-	if ev.OwnerFirst, ev.OwnerLast = presence&presenceFirst != 0, presence&presenceLast != 0; ev.OwnerLast {
+	ev.OwnerFirst, ev.OwnerLast, ev.OwnerStatus = presence&presenceFirst != 0, presence&presenceLast != 0, presence&presenceStatus != 0
+	if ev.OwnerLast || ev.OwnerStatus {
 		ev.LastSeen = ev.At - r.Varint()
 	}
 	if carried&eventLease != 0 {

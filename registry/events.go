@@ -43,9 +43,10 @@ type Event struct {
 	Before      *Lease       // the lease before the event, nil with EventRegistered
 	Certificate *Certificate // of the lease that the event ended, or nil
 
-	OwnerFirst bool  // Lease is a device, and its owner had none
-	OwnerLast  bool  // the device Before ended, and its owner has no other
-	LastSeen   int64 // with OwnerLast: Presence.LastSeen of that owner
+	OwnerFirst  bool  // Lease is a device, and its owner had none
+	OwnerLast   bool  // the device Before ended, and its owner has no other
+	OwnerStatus bool  // the owner of Lease has another status; of the events of such a change, one has this
+	LastSeen    int64 // with OwnerLast or OwnerStatus: Presence.LastSeen of that owner
 }
 
 // The limits of the event log until a Serve sets others.

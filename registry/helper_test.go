@@ -181,6 +181,9 @@ func (s *State) recount() (sum uint64) {
 		}
 	}
 	s.owners.sightings.all.Ascend(func(o *owner) bool { sum += o.digest(); return true })
+	for _, o := range s.owners.byName {
+		sum += o.digestChoice()
+	}
 	for _, h := range s.holds {
 		sum += digestHold(h)
 	}

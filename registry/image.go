@@ -32,6 +32,7 @@ type image struct {
 	services     map[serviceName]bool    // true: the image holds a record of it
 	holds        map[serviceName]bool    // the same
 	sightings    map[serviceName]bool    // the same, by namespace and owner
+	choices      map[serviceName]bool    // likewise
 	blocked      map[uint64]*blockedSlot // by epoch; nil for one that the image must delete
 	bytes        int
 }
@@ -47,7 +48,7 @@ type serviceName struct{ ns, service string }
 func (m *image) init() {
 	m.services, m.holds = make(map[serviceName]bool), make(map[serviceName]bool)
 	m.blocked = make(map[uint64]*blockedSlot)
-	m.sightings = make(map[serviceName]bool)
+	m.sightings, m.choices = make(map[serviceName]bool), make(map[serviceName]bool)
 }
 
 func (m *image) leaseChanged(l *lease) {
@@ -115,6 +116,7 @@ func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 	}
 	out.putBlockedSlots()
 	out.putSightings()
+	out.putChoices()
 	out.Put(record.KindMeta, []byte(metaKey), s.appendMeta(nil))
 	s.image = image{}
 	s.image.init()

@@ -51,7 +51,7 @@ func ParseLeaseState(name string) (LeaseState, bool) {
 
 // Spec is what a holder registers about itself.
 type Spec struct {
-	Service string // "" or [A-Za-z0-9._-]{1,64}
+	Service string // "" or [A-Za-z0-9._-]{1,64}; with an owner, from PeopleRules on, any text
 	Address string
 	Port    uint16
 	Tags    []string // in the order given, without repetition
@@ -68,6 +68,8 @@ type Spec struct {
 	Check CheckResult
 	// Contends marks a contender for a lock, also in its events and its end record. Contend sets it, from IncidentRules on.
 	Contends bool
+	// Person is zero without an owner. It needs PeopleRules.
+	Person Person
 }
 
 // CheckResult is the result of a health check.

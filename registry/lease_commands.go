@@ -20,15 +20,21 @@ type Grant struct {
 	Key string
 	// OwnerLimit is how many leases the owner may have, this one included; 0 is no limit.
 	OwnerLimit uint32
+	// Choice sets the status of the owner. It needs PeopleRules.
+	Choice *Choice
 }
 
 // Bits among the fields of a Grant.
 const (
 	grantIfAbsent = 1 << iota
 	grantOwnerLimit
+	grantChoice
 )
 
 func (c *Grant) rules() uint32 {
+	if c.Choice != nil || c.Spec.Person != (Person{}) {
+		return PeopleRules
+	}
 	if c.Spec.hasTies() || c.OwnerLimit > 0 {
 		return PresenceRules
 	}
@@ -36,7 +42,9 @@ func (c *Grant) rules() uint32 {
 }
 
 func (*Grant) effect() effect { return growsState }
-func (c *Grant) size() int    { return namedSize(c.NS, c.ID) + len(c.Key) + specSize(&c.Spec) }
+func (c *Grant) size() int {
+	return namedSize(c.NS, c.ID) + len(c.Key) + specSize(&c.Spec) + choiceSize
+}
 
 func (c *Grant) encode(dst []byte) []byte {
 	kind := kindGrant
@@ -46,9 +54,13 @@ func (c *Grant) encode(dst []byte) []byte {
 	dst = record.AppendString(record.AppendString(kind.append(dst), c.NS), c.ID)
 	dst = appendSpec(dst, &c.Spec)
 	dst = binary.AppendUvarint(dst, uint64(c.TTL))
-	dst = record.AppendString(append(dst, record.Bit(c.IfAbsent, grantIfAbsent)|record.Bit(c.OwnerLimit > 0, grantOwnerLimit)), c.Key)
+	dst = record.AppendString(append(dst, record.Bit(c.IfAbsent, grantIfAbsent)|record.Bit(c.OwnerLimit > 0, grantOwnerLimit)|
+		record.Bit(c.Choice != nil, grantChoice)), c.Key)
 	if c.OwnerLimit > 0 {
 		dst = binary.AppendUvarint(dst, uint64(c.OwnerLimit))
+	}
+	if c.Choice != nil {
+		dst = c.Choice.append(dst)
 	}
 	return dst
 }
@@ -57,10 +69,13 @@ func (*Grant) decode(r *reader, kind commandKind) Command { return new(r.grant(k
 
 func (r *reader) grant(kind commandKind) Grant {
 	c := Grant{NS: r.Text(), ID: r.Text(), Spec: r.spec(), TTL: r.Uvarint32(), Draining: kind == kindGrantDraining}
-	bits := r.Flags(grantIfAbsent | grantOwnerLimit)
+	bits := r.Flags(grantIfAbsent | grantOwnerLimit | grantChoice)
 	c.IfAbsent, c.Key = bits&grantIfAbsent != 0, r.Text()
 	if bits&grantOwnerLimit != 0 {
 		c.OwnerLimit = r.Uvarint32()
+	}
+	if bits&grantChoice != 0 {
+		c.Choice = r.choice()
 	}
 	return c
 }
@@ -163,6 +178,9 @@ func (s *State) addLease(c *Grant, epoch, replaced uint64) *Lease {
 	if c.Draining && s.core.Rules >= TxnRules {
 		state = Draining
 	}
+	if c.Spec.Owner != "" { // so c is the copy from resolveTies
+		c.Spec.Person.Status = s.statusOfNew(c)
+	}
 	slot := s.leases.takeSlot()
 	*s.leases.at(slot) = lease{
 		packed: pack(c.ID, origin{c.Key, replaced}, &c.Spec), epoch: epoch, granted: s.core.Wall, renewed: s.core.Wall,
@@ -216,7 +234,8 @@ type Patch struct {
 	Merge   *MetaMerge // applied after Meta; it needs PresenceRules
 	// Check sets Spec.Check, or clears it if it is not critical. It needs PresenceRules. A lease
 	// that stops draining loses its check in any case.
-	Check *CheckResult
+	Check  *CheckResult
+	Person *PersonPatch // it needs PeopleRules
 }
 
 // Bits that say which fields a Patch changes.
@@ -228,10 +247,14 @@ const (
 	patchMeta
 	patchMerge
 	patchCheck
+	patchPerson
 	patchAll = 1<<iota - 1
 )
 
 func (c *Patch) rules() uint32 {
+	if c.Person != nil {
+		return PeopleRules
+	}
 	if c.Merge != nil || c.Check != nil {
 		return PresenceRules
 	}
@@ -257,6 +280,9 @@ func (c *Patch) size() int {
 	if c.Check != nil {
 		n += len(c.Check.Output)
 	}
+	if c.Person != nil {
+		n += len(c.Person.append(nil))
+	}
 	return n
 }
 
@@ -265,7 +291,7 @@ func (c *Patch) encode(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, c.Epoch)
 	dst = append(dst, record.Bit(c.State != nil, patchState)|record.Bit(c.Address != nil, patchAddress)|
 		record.Bit(c.Port != nil, patchPort)|record.Bit(c.Tags != nil, patchTags)|record.Bit(c.Meta != nil, patchMeta)|
-		record.Bit(c.Merge != nil, patchMerge)|record.Bit(c.Check != nil, patchCheck))
+		record.Bit(c.Merge != nil, patchMerge)|record.Bit(c.Check != nil, patchCheck)|record.Bit(c.Person != nil, patchPerson))
 	if c.State != nil {
 		dst = append(dst, byte(*c.State))
 	}
@@ -286,6 +312,9 @@ func (c *Patch) encode(dst []byte) []byte {
 	}
 	if c.Check != nil {
 		dst = record.AppendString(append(dst, record.Bit(c.Check.Critical, 1)), c.Check.Output)
+	}
+	if c.Person != nil {
+		dst = c.Person.append(dst)
 	}
 	return dst
 }
@@ -314,12 +343,26 @@ func (*Patch) decode(r *reader, _ commandKind) Command {
 	if named&patchCheck != 0 {
 		c.Check = &CheckResult{Critical: r.Flags(1) != 0, Output: r.Text()}
 	}
+	if named&patchPerson != 0 {
+		c.Person = r.personPatch()
+	}
 	return c
 }
 
-// apply changes some fields of a live lease. That is one event, or none if nothing
-// changes.
 func (c *Patch) apply(s *State) Result {
+	r := c.applyToLease(s)
+	if c.Person == nil || r.Code != OK || r.Lease.Spec.Owner == "" {
+		return r
+	}
+	o := s.owners.find(c.NS, r.Lease.Spec.Owner)
+	s.choose(o, c.ID, c.Person.Choice)
+	s.settleStatus(o)
+	return s.presentLease(OK, r.Lease.Slot)
+}
+
+// applyToLease changes some fields of a live lease. That is one event, or none if nothing
+// changes.
+func (c *Patch) applyToLease(s *State) Result {
 	slot, alive := s.findID(c.NS, c.ID)
 	if !alive || s.leases.at(slot).epoch != c.Epoch {
 		return s.deadEpochResult(c.NS, c.ID, c.Epoch)
@@ -371,6 +414,9 @@ func (c *Patch) patched(l Lease) Lease {
 	if c.Check != nil {
 		l.Spec.Check = *c.Check
 	}
+	if c.Person != nil && l.Spec.Owner != "" {
+		c.Person.applyTo(&l.Spec.Person)
+	}
 	if !l.Spec.Check.Critical || !l.drains() {
 		l.Spec.Check = CheckResult{}
 	}
@@ -384,7 +430,8 @@ func sameLease(a, b *Lease) bool {
 func (s *Spec) equal(o *Spec) bool {
 	return s.Service == o.Service && s.Address == o.Address && s.Port == o.Port &&
 		slices.Equal(s.Tags, o.Tags) && slices.Equal(s.Meta, o.Meta) &&
-		s.Owner == o.Owner && s.Parent == o.Parent && s.OnClose == o.OnClose && s.Pinged == o.Pinged && s.Check == o.Check && s.Contends == o.Contends
+		s.Owner == o.Owner && s.Parent == o.Parent && s.OnClose == o.OnClose && s.Pinged == o.Pinged && s.Check == o.Check && s.Contends == o.Contends &&
+		s.Person == o.Person
 }
 
 // rewriteLease replaces the lease in a slot by a changed one, in every index, too.

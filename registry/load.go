@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -82,6 +81,9 @@ func (s *State) loadNamed(rawKey []byte, r *reader) error {
 	}
 	if name, ok := cutName(key, seenPrefix); ok {
 		return s.loadSighting(name.ns, name.service, r)
+	}
+	if name, ok := cutName(key, choicePrefix); ok {
+		return s.loadChoice(name.ns, name.service, r)
 	}
 	if name, ok := cutName(key, holdPrefix); ok {
 		s.putHold(r.holdRecord(name))
@@ -377,7 +379,7 @@ type Restoration struct {
 //   - All events are forgotten, so that older watches are told `compacted`.
 //   - No lease is buried or held before the next Serve. Earlier decisions to do so were made
 //     about the state before.
-//   - The cluster keeps its tokens, ticket keys and quotas, and nothing that it has revoked comes back.
+//   - The cluster keeps its tokens, ticket keys, bans and quotas, and nothing that it has revoked comes back.
 func (r *Replica) Restart(c Restoration) {
 	r.restart(c)
 	r.version.applied++
@@ -401,7 +403,8 @@ func (s *State) restart(c Restoration) {
 		t.Restored()
 	}
 	if c.Policy != nil {
-		s.policy.Merge((*policy.Snapshot)(c.Policy))
+		s.policy.Merge(&c.Policy.snapshot)
+		s.bans.Merge(c.Policy.bans)
 	}
 	for number := range s.groups.list {
 		if s.groups.at(uint32(number)).leases > 0 {

@@ -16,12 +16,14 @@ type owner struct {
 	leases  int
 	devices []uint64 // epochs, rising
 	seen    lastSeen
+	choice  choice
 }
 
 // ownerTable holds the owners of all namespaces.
 type ownerTable struct {
 	byName    map[Identity]*owner
 	sightings sightings
+	unsettled []*owner // during an entry: their status may have to change
 }
 
 // nobody stands for an unknown owner. It is never changed.
@@ -45,9 +47,10 @@ func (t *ownerTable) ensure(ns, name string) *owner {
 	return o
 }
 
-func (t *ownerTable) dropIfUnused(o *owner) {
+func (s *State) dropIfUnused(o *owner) {
 	if o.leases == 0 && o.seen.revision == 0 {
-		delete(t.byName, o.Identity)
+		s.changeChoice(o, choice{})
+		delete(s.owners.byName, o.Identity)
 	}
 }
 
@@ -78,9 +81,11 @@ func (s *State) removeOwned(l *lease, ties *Spec) {
 		if o.devices = slices.Delete(o.devices, i, i+1); len(o.devices) == 0 {
 			o.devices = nil
 			g.ns.online--
+		} else {
+			s.owners.unsettled = append(s.owners.unsettled, o)
 		}
 	}
-	s.owners.dropIfUnused(o)
+	s.dropIfUnused(o)
 }
 
 // overOwnerLimit reports whether a Grant would give its owner more leases or devices than it may
@@ -98,7 +103,7 @@ func (s *State) overOwnerLimit(c *Grant) bool {
 		c.Spec.IsDevice() && len(o.devices) >= MaxDevices && !(same && old.IsDevice())
 }
 
-// notePresence says in an event, which has been applied, whether an owner came or went.
+// notePresence says in an event, which has been applied, whether an owner came, went or has another status.
 func (s *State) notePresence(ev *Event) {
 	var left string // the owner of the device that ended
 	if ev.Certificate != nil && ev.Before.Spec.IsDevice() {
@@ -111,22 +116,36 @@ func (s *State) notePresence(ev *Event) {
 		spec := &ev.Lease.Spec
 		ev.OwnerFirst = spec.IsDevice() && (spec.Owner != left || planted && s.core.Faults.TakeoverIsArrival) && len(s.owners.find(ev.NS, spec.Owner).devices) == 1
 	}
+	if ev.Before == nil || ev.Lease == nil {
+		return
+	}
+	if was, is := &ev.Before.Spec, &ev.Lease.Spec; was.Person.Status != is.Person.Status && was.Owner == is.Owner && was.IsDevice() && is.IsDevice() {
+		if o := s.owners.find(ev.NS, is.Owner); o.devices[0] == ev.Epoch {
+			ev.OwnerStatus, ev.LastSeen = true, o.seen.wall
+		}
+	}
 }
 
-// Presence says whether an owner has a device.
+// Presence says whether an owner has a device, and is not invisible.
 type Presence struct {
 	Online   bool
-	LastSeen int64 // Unix milliseconds; 0 while the owner is online, or if it is not known
+	LastSeen int64  // Unix milliseconds; 0 while the owner is online, or if it is not known
+	Status   Status // with Online
 }
 
 // Presence returns the presence of an owner.
 func (s *State) Presence(ns, name string) Presence {
 	o := s.owners.find(ns, name)
 	if len(o.devices) > 0 {
-		return Presence{Online: true}
+		if status := s.personAt(o.devices[0]).Status; status != StatusInvisible {
+			return Presence{Online: true, Status: status}
+		}
 	}
 	return Presence{LastSeen: o.seen.wall}
 }
+
+// OwnerLeases returns how many leases an owner has.
+func (s *State) OwnerLeases(ns, name string) int { return s.owners.find(ns, name).leases }
 
 // Devices returns the devices of an owner, oldest first.
 func (s *State) Devices(ns, name string) []Lease {

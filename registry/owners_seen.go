@@ -49,7 +49,7 @@ func (o *owner) digest() uint64 {
 	return digest.Mix(digest.Mix(digest.MixString(digest.MixString(o.seen.revision, o.NS), o.ID), o.seen.cluster), uint64(o.seen.wall))
 }
 
-// noteSighting records that a device is ending with the current revision. One that expires was last
+// noteSighting records that a device is ending, or turning invisible, with the current revision. One that expires was last
 // heard from at its last renewal, which may be before another device of the owner left.
 func (s *State) noteSighting(device *Lease, cause Cause) {
 	wall := s.core.Wall
@@ -57,7 +57,9 @@ func (s *State) noteSighting(device *Lease, cause Cause) {
 		wall = device.RenewedAt
 	}
 	o := s.owners.find(device.NS, device.Spec.Owner)
-	if o.seen.wall <= s.core.Wall { // else it comes from a clock that was wrong
+	if device.Spec.Person.Status == StatusInvisible {
+		wall = o.seen.wall
+	} else if o.seen.wall <= s.core.Wall { // else it comes from a clock that was wrong
 		wall = max(wall, o.seen.wall)
 	}
 	s.changeSighting(o, lastSeen{s.core.Revision, s.core.ClusterMS, wall})
@@ -72,7 +74,7 @@ func (s *State) noteSighting(device *Lease, cause Cause) {
 func (s *State) forgetOldestSighting(of *btree.BTreeG[*owner]) {
 	o, _ := of.Min()
 	s.changeSighting(o, lastSeen{})
-	s.owners.dropIfUnused(o)
+	s.dropIfUnused(o)
 }
 
 // forgetSightings drops the sightings that are too old, in bounded steps.

@@ -29,7 +29,8 @@ import (
 //   - Level 4: the end record of a parent is kept until its last child has ended; RecordRemoval;
 //     tokens for backups (see BackupRole); end records give way by namespace and service (see endShares);
 //     tokens that are bound to services (see ServiceTokenRules);
-//     mail is charged to its sender (see SenderRules); WriteIncidents; Spec.Contends; WriteJob; ping keys (see PingRole).
+//     mail is charged to its sender (see SenderRules); WriteIncidents; Spec.Contends; WriteJob; ping keys (see PingRole);
+//     statuses, profiles and bans (see PeopleRules).
 const LatestRules = 4
 
 // ErrNewerRules is returned for entries and records of a rules level that this

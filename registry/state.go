@@ -3,6 +3,7 @@ package registry
 import (
 	"hash/maphash"
 
+	"github.com/rollcall/rollcall/registry/internal/bans"
 	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
 	"github.com/rollcall/rollcall/registry/internal/incidents"
@@ -41,6 +42,7 @@ type State struct {
 	mail      *mail.Store
 	policy    *policy.Store
 	incidents *incidents.Store
+	bans      *bans.Store
 	topics    []core.Topic // see initTopics
 
 	image  image

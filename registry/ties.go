@@ -34,7 +34,7 @@ func (s *Spec) IsDevice() bool { return s.Owner != "" && !s.Parent.SameOwner }
 func (s *Spec) IsChild() bool { return s.Parent.Epoch != 0 }
 
 func (s *Spec) hasTies() bool {
-	return s.Owner != "" || s.IsChild() || s.OnClose.Leaves || s.Pinged || s.Check.Critical || s.Contends
+	return s.Owner != "" || s.IsChild() || s.OnClose.Leaves || s.Pinged || s.Check.Critical || s.Contends || s.Person != Person{}
 }
 
 // tieMarks returns the marks by which a live lease tells its ties without being unpacked.
@@ -43,7 +43,7 @@ func (s *Spec) tieMarks() mark {
 		record.Bit(s.IsChild() && !s.Parent.OwnTTL, byte(follows)) | record.Bit(s.Pinged, byte(pinged)))
 }
 
-// Bits that begin the encoded ties. They must stay below 0x80, since a cutter reads them as a uvarint.
+// Bits that begin the encoded ties. They are a uvarint.
 const (
 	tieParent = 1 << iota
 	tieOwnTTL
@@ -52,6 +52,7 @@ const (
 	tiePinged
 	tieCritical
 	tieContends
+	tiePerson
 
 	tieAll = 1<<iota - 1
 )
@@ -61,9 +62,10 @@ func appendTies(dst []byte, s *Spec) []byte {
 	if !s.hasTies() {
 		return dst
 	}
-	dst = append(dst, record.Bit(s.IsChild(), tieParent)|record.Bit(s.Parent.OwnTTL, tieOwnTTL)|
+	dst = binary.AppendUvarint(dst, uint64(record.Bit(s.IsChild(), tieParent)|record.Bit(s.Parent.OwnTTL, tieOwnTTL)|
 		record.Bit(s.Parent.SameOwner, tieSameOwner)|record.Bit(s.OnClose.Leaves, tieLeaves)|
-		record.Bit(s.Pinged, tiePinged)|record.Bit(s.Check.Critical, tieCritical)|record.Bit(s.Contends, tieContends))
+		record.Bit(s.Pinged, tiePinged)|record.Bit(s.Check.Critical, tieCritical)|record.Bit(s.Contends, tieContends)|
+		record.Bit(s.Person != Person{}, tiePerson)))
 	dst = record.AppendString(dst, s.Owner)
 	if s.IsChild() {
 		dst = binary.AppendUvarint(record.AppendString(dst, s.Parent.ID), s.Parent.Epoch)
@@ -74,6 +76,9 @@ func appendTies(dst []byte, s *Spec) []byte {
 	if s.Check.Critical {
 		dst = record.AppendString(dst, s.Check.Output)
 	}
+	if s.Person != (Person{}) {
+		dst = s.Person.append(dst)
+	}
 	return dst
 }
 
@@ -81,11 +86,11 @@ func tiesSize(s *Spec) int {
 	if !s.hasTies() {
 		return 0
 	}
-	return len(s.Owner) + len(s.Parent.ID) + len(s.Check.Output) + 26
+	return len(s.Owner) + len(s.Parent.ID) + len(s.Check.Output) + len(s.Person.Profile) + 30
 }
 
 func (r *reader) ties(s *Spec) {
-	bits := r.Flags(tieAll)
+	bits := r.Uvarint()
 	s.Owner = r.Text()
 	if bits&tieParent != 0 {
 		s.Parent = Parent{r.Text(), r.Uvarint(), bits&tieOwnTTL != 0, bits&tieSameOwner != 0}
@@ -97,14 +102,17 @@ func (r *reader) ties(s *Spec) {
 	if bits&tieCritical != 0 {
 		s.Check = CheckResult{true, r.Text()}
 	}
-	if !s.hasTies() || s.IsChild() != (bits&tieParent != 0) {
+	if bits&tiePerson != 0 {
+		s.Person = personOf(r.Flags(personStatus|personIdle), r.Text())
+	}
+	if bits > tieAll || !s.hasTies() || s.IsChild() != (bits&tieParent != 0) {
 		r.Fail()
 	}
 }
 
 // ties reads the end of a packed string, which may be empty.
 func (c cutter) ties(s *Spec) {
-	s.Owner, s.Parent, s.OnClose, s.Pinged, s.Check, s.Contends = "", Parent{}, OnClose{}, false, CheckResult{}, false
+	s.Owner, s.Parent, s.OnClose, s.Pinged, s.Check, s.Contends, s.Person = "", Parent{}, OnClose{}, false, CheckResult{}, false, Person{}
 	if len(c) == 0 {
 		return
 	}
@@ -119,6 +127,9 @@ func (c cutter) ties(s *Spec) {
 	s.Pinged, s.Contends = bits&tiePinged != 0, bits&tieContends != 0
 	if bits&tieCritical != 0 {
 		s.Check = CheckResult{true, c.string()}
+	}
+	if bits&tiePerson != 0 {
+		s.Person = personOf(byte(c.uvarint()), c.string())
 	}
 }
 

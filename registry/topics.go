@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"github.com/rollcall/rollcall/registry/internal/bans"
 	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/incidents"
 	"github.com/rollcall/rollcall/registry/internal/mail"
@@ -14,7 +15,8 @@ func (s *State) initTopics() {
 	s.mail = mail.New(&s.core, mailView{s}, mailView{s})
 	s.policy = policy.New(&s.core)
 	s.incidents = incidents.New(&s.core)
-	s.topics = []core.Topic{s.mail, s.policy, s.incidents}
+	s.bans = bans.New(&s.core)
+	s.topics = []core.Topic{s.mail, s.policy, s.incidents, s.bans}
 }
 
 // appendTopicMeta appends the end of the meta record.

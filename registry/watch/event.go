@@ -12,7 +12,7 @@ type Event struct {
 	Raw    []byte // the encoded event, with leaves_filter if Leaves is true; see Everything and EncodeOwners
 	Leaves bool   // the lease is still live, but does not match the filter any more
 
-	// With ViewOwners, Online says that the owner of Lease has come online, and Offline that
+	// With ViewOwners, Online says that the owner of Lease has come online or has another status, and Offline that
 	// the owner of Before has gone offline. Each is true only if the filter names that owner.
 	Online, Offline bool
 

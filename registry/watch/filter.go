@@ -11,14 +11,15 @@ import (
 // Filter selects the events of a subscription. An event matches if all conditions are true for
 // its lease before the event or after it.
 type Filter struct {
-	NS      string // the namespace; "" does not match all
-	Service string // "" for any
-	ID      string // "" for any
-	Prefix  string // beginning of the id
-	Tags    []string
-	IDs     []string // the id is one of these; empty for any
-	Owners  []string // the owner is one of these; empty for any. It excludes ID and IDs.
-	View    View
+	NS       string // the namespace; "" does not match all
+	Service  string // "" for any
+	ID       string // "" for any
+	Prefix   string // beginning of the id
+	Tags     []string
+	IDs      []string // the id is one of these; empty for any
+	Owners   []string // the owner is one of these; empty for any. It excludes ID and IDs.
+	View     View
+	Statuses bool // ViewOwners also reports changes of status
 
 	all bool // matches every event; the other fields are ignored
 }
@@ -73,7 +74,7 @@ func (f *Filter) list() (conditionKind, []string) {
 func (f *Filter) withoutList() Filter {
 	c := Filter{
 		NS: strings.Clone(f.NS), Service: strings.Clone(f.Service), ID: strings.Clone(f.ID), Prefix: strings.Clone(f.Prefix),
-		View: f.View, all: f.all,
+		View: f.View, Statuses: f.Statuses, all: f.all,
 	}
 	for _, tag := range f.Tags {
 		c.Tags = append(c.Tags, strings.Clone(tag))
@@ -109,7 +110,8 @@ func (f *Filter) judge(e *registry.Event, kind conditionKind, listed func(name s
 	case e.NS != f.NS:
 		return v
 	case kind == ofPresence:
-		v.online, v.offline = e.OwnerFirst && listed(e.Lease.Spec.Owner), e.OwnerLast && listed(e.Before.Spec.Owner)
+		came, went, changed := e.Followed()
+		v.online, v.offline = (came || changed && f.Statuses) && listed(e.Lease.Spec.Owner), went && listed(e.Before.Spec.Owner)
 		v.matches = v.online || v.offline
 		return v
 	case f.ID != "" && e.ID != f.ID, !strings.HasPrefix(e.ID, f.Prefix), kind == ofID && !listed(e.ID):

@@ -220,7 +220,7 @@ func (h *Hub) newRingEvents(b *batch) []Event {
 	ready := make([]Event, len(b.events))
 	for i := range b.events {
 		e := &b.events[i]
-		if ready[i].Event = e; e.OwnerFirst || e.OwnerLast {
+		if ready[i].Event = e; e.OwnerFirst || e.OwnerLast || e.OwnerStatus {
 			ready[i].owners = new(ownerEncodings)
 		}
 	}

@@ -194,7 +194,7 @@ func (t *topics) visitMatching(e *registry.Event, visit func(*topic)) {
 	if e.Before != nil && (e.Lease == nil || !sameConditions(&e.Before.Spec, &e.Lease.Spec)) {
 		ns.descend(e.ID, &e.Before.Spec, visit)
 	}
-	if e.OwnerFirst {
+	if e.OwnerFirst || e.OwnerStatus {
 		ns.children[condition{ofPresence, e.Lease.Spec.Owner}].descend("", nil, visit)
 	}
 	if e.OwnerLast {

@@ -8,4 +8,5 @@ const (
 	RemovalRules   = 4
 	SenderRules    = 4
 	IncidentRules  = 4
+	PeopleRules    = 4
 )

@@ -1,0 +1,147 @@
+package registry
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
+
+// PeopleRules is the rules level that brings Spec.Person, Choice, PutBan, and free text as the name of
+// an owner or a room.
+const PeopleRules = core.PeopleRules
+
+// Status says whether a person who has a device is available.
+type Status uint8
+
+// The statuses.
+const (
+	StatusOnline Status = iota
+	StatusAway
+	StatusBusy
+	StatusInvisible
+)
+
+var statusNames = [...]string{"online", "away", "busy", "invisible"}
+
+func (s Status) String() string { return nameOf(statusNames[:], s) }
+
+// ParseStatus returns the status with a name.
+func ParseStatus(name string) (Status, bool) {
+	i := slices.Index(statusNames[:], name)
+	return Status(max(i, 0)), i >= 0
+}
+
+// Person is the part of a Spec that describes its owner.
+type Person struct {
+	// Status is set by Apply. Between commands it is the same on all devices of an owner and their
+	// children, so the watchers of a room see it, and an event says whether its owner was invisible.
+	Status  Status
+	Idle    bool   // nobody uses this device
+	Profile string // JSON
+}
+
+// The byte that begins an encoded Person.
+const (
+	personStatus = 3
+	personIdle   = 4
+)
+
+func (p *Person) append(dst []byte) []byte {
+	return record.AppendString(append(dst, byte(p.Status)|record.Bit(p.Idle, personIdle)), p.Profile)
+}
+
+func personOf(bits byte, profile string) Person {
+	return Person{Status(bits & personStatus), bits&personIdle != 0, profile}
+}
+
+// mergeStatus returns the status of a person from their choice and their devices.
+func mergeStatus(chosen Status, allIdle bool) Status {
+	if chosen == StatusOnline && allIdle {
+		return StatusAway
+	}
+	return chosen
+}
+
+func (s *State) personAt(device uint64) Person {
+	slot, _ := s.findEpoch(device)
+	return s.leases.at(slot).ties().Person
+}
+
+// statusOfNew applies the choice of a Grant with an owner, and returns the first status of its lease.
+func (s *State) statusOfNew(c *Grant) Status {
+	o := s.owners.ensure(c.NS, c.Spec.Owner)
+	s.choose(o, c.ID, c.Choice)
+	if len(o.devices) == 0 {
+		return mergeStatus(o.choice.status, c.Spec.Person.Idle)
+	}
+	s.owners.unsettled = append(s.owners.unsettled, o)
+	return s.personAt(o.devices[0]).Status
+}
+
+// settleStatuses runs after the commands of an entry, for the owners whose devices came or went.
+func (s *State) settleStatuses() {
+	for _, o := range s.owners.unsettled {
+		s.settleStatus(o)
+	}
+	s.owners.unsettled = nil
+}
+
+// settleStatus writes an owner's status to its leases if it has changed, with an event for each.
+func (s *State) settleStatus(o *owner) {
+	if len(o.devices) == 0 {
+		return
+	}
+	active := slices.ContainsFunc(o.devices, func(device uint64) bool { return !s.personAt(device).Idle })
+	status := mergeStatus(o.choice.status, !active)
+	if status == s.personAt(o.devices[0]).Status {
+		return
+	}
+	// The leases keep the order of their revisions, by which clients merge their meta.
+	slots := s.leasesOf(o)
+	slices.SortFunc(slots, func(a, b uint32) int { return cmp.Compare(s.leases.at(a).revision, s.leases.at(b).revision) })
+	for _, slot := range slots {
+		before := s.leaseCopy(slot)
+		after := before
+		after.Spec.Person.Status = status
+		s.core.NextRevision()
+		if status == StatusInvisible && before.Epoch == o.devices[0] {
+			s.noteSighting(&before, CauseLeft)
+		}
+		s.rewriteLease(slot, &after)
+		s.emitEvent(EventUpdated, &before, new(s.leaseCopy(slot)), nil)
+	}
+}
+
+// maxOwnerChildren bounds the work of leasesOf. It is part of the rules.
+const maxOwnerChildren = 2000
+
+// leasesOf returns the slots of an owner's devices, and of their children that have the same owner.
+func (s *State) leasesOf(o *owner) (slots []uint32) {
+	left := maxOwnerChildren
+	for _, device := range o.devices {
+		slot, _ := s.findEpoch(device)
+		slots = append(slots, slot)
+		s.families.children.AscendRange(kin{parent: device}, kin{parent: device + 1}, func(k kin) bool {
+			if slot, _ := s.findEpoch(k.epoch); left > 0 && s.leases.at(slot).ties().Parent.SameOwner {
+				slots = append(slots, slot)
+			}
+			left--
+			return left > 0
+		})
+	}
+	return slots
+}
+
+// Followed says how an event looks to followers, to whom an invisible owner is offline. came: the
+// owner of Lease is online now. went: the owner of Before is offline now. changed: the owner of Lease
+// stays online with another status.
+func (ev *Event) Followed() (came, went, changed bool) {
+	is := (ev.OwnerFirst || ev.OwnerStatus) && ev.Lease.Spec.Person.Status != StatusInvisible
+	was := (ev.OwnerLast || ev.OwnerStatus) && ev.Before.Spec.Person.Status != StatusInvisible
+	if ev.OwnerStatus && is && was {
+		return false, false, true
+	}
+	return is, was, false
+}

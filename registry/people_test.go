@@ -1,0 +1,172 @@
+package registry
+
+import (
+	"fmt"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/internal/lib/ticketid"
+	"github.com/rollcall/rollcall/registry/internal/bans"
+)
+
+func newPeopleBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: PeopleRules}) }
+
+func choosing(l *Lease, c Choice) *Patch {
+	return &Patch{NS: "ns", ID: l.ID, Epoch: l.Epoch, Person: &PersonPatch{Choice: &c}}
+}
+
+func banOf(owner, room string, until int64) *PutBan {
+	return &PutBan{Ban: Ban{Key: BanKey{NS: "ns", Owner: owner, Room: room}, IssuedBefore: 1, Until: until}}
+}
+
+func drawPeopleCommand(t *rapid.T, s *State) Command {
+	var choice *Choice
+	if rapid.IntRange(0, 2).Draw(t, "chooses") == 0 {
+		choice = &Choice{Status(rapid.IntRange(0, 3).Draw(t, "status")), rapid.Uint32Range(0, 3).Draw(t, "age"), rapid.Uint64Range(0, 3).Draw(t, "seq")}
+	}
+	idle, profile := rapid.Bool().Draw(t, "idle"), rapid.SampledFrom([]string{"", `{"a":1}`}).Draw(t, "profile")
+	command := drawPresenceCommand(t, s)
+	switch c := command.(type) {
+	case *GrantBatch:
+		if g := &c.Grants[0]; g.Spec.Owner != "" {
+			g.Choice, g.Spec.Person = choice, Person{Idle: idle, Profile: profile}
+		}
+	case *Patch:
+		c.Person = &PersonPatch{choice, &idle, &profile}
+	case *Renew:
+		return &PutBan{Ban: banOf("ann", profile, 0).Ban, Lift: idle}
+	}
+	return command
+}
+
+// A follower of the event log knows what Presence says, every lease has its owner's merged status, and
+// a replica that is loaded after every entry stays the same as one that never is.
+func TestStatusFollowsFromChoicesAndDevices(t *testing.T) {
+	rapid.Check(t, func(rt *rapid.T) {
+		steady, loaded, followed := newPeopleBench(t), newPeopleBench(t), map[string]Presence{}
+		saved := &disk{records: make(map[string][]byte)}
+		for range 25 {
+			s := steady.r.State
+			commands, before := []Command{drawPeopleCommand(rt, s), drawPeopleCommand(rt, s)}, s.Revision()
+			steady.entry(commands...)
+			steady.check()
+			loaded.entry(commands...)
+			saved.flush(loaded.r.State)
+			saved.renewals = loaded.r.Renewals()
+			var err error
+			if loaded.r, err = saved.loaded(); err != nil || s.Digest() != loaded.r.Digest() {
+				rt.Fatalf("the replicas differ: %v", err)
+			}
+			logged, _ := loaded.r.EventsAfter(before, 100)
+			for _, ev := range logged {
+				came, went, changed := ev.Followed()
+				if went && !followed[ev.Before.Spec.Owner].Online || came && followed[ev.Lease.Spec.Owner].Online {
+					rt.Fatalf("%+v tells followers nothing new", ev)
+				}
+				if went {
+					followed[ev.Before.Spec.Owner] = Presence{LastSeen: ev.LastSeen}
+				}
+				if came || changed {
+					followed[ev.Lease.Spec.Owner] = Presence{Online: true, Status: ev.Lease.Spec.Person.Status}
+				}
+			}
+			for _, owner := range []string{"ann", "bob"} {
+				if got := s.Presence("ns", owner); got != followed[owner] {
+					rt.Fatalf("%s is %+v, and for followers %+v", owner, got, followed[owner])
+				}
+				allIdle := true
+				for _, device := range s.Devices("ns", owner) {
+					allIdle = allIdle && device.Spec.Person.Idle
+				}
+				for _, l := range s.List(Query{NS: "ns", Owner: owner, Limit: 100}).Leases {
+					if want := mergeStatus(s.owners.find("ns", owner).choice.status, allIdle); l.Spec.Person.Status != want {
+						rt.Fatalf("%+v, want %v", l, want)
+					}
+				}
+			}
+		}
+	})
+}
+
+func TestLateChoiceLosesToALaterOne(t *testing.T) {
+	b := newPeopleBench(t)
+	phone, laptop := b.mustGrant(deviceOf("ann", "phone")), b.mustGrant(deviceOf("ann", "laptop"))
+	for i, step := range []struct {
+		patch *Patch
+		want  Status
+	}{
+		{choosing(laptop, Choice{StatusBusy, 60_000, 5}), StatusBusy},
+		{choosing(phone, Choice{StatusOnline, 120_000, 9}), StatusBusy},
+		{choosing(laptop, Choice{StatusOnline, 0, 4}), StatusBusy},
+		{choosing(laptop, Choice{StatusAway, 90_000, 6}), StatusAway},
+		{choosing(phone, Choice{StatusOnline, 30_000, 1}), StatusOnline},
+	} {
+		if got := b.entry(step.patch).Results[0].Lease.Spec.Person.Status; got != step.want {
+			t.Errorf("step %d: %v, want %v", i, got, step.want)
+		}
+	}
+}
+
+func TestStatusKeepsTheOrderOfRevisions(t *testing.T) {
+	b := newPeopleBench(t)
+	phone, laptop := b.mustGrant(deviceOf("ann", "phone")), b.mustGrant(deviceOf("ann", "laptop"))
+	b.mustGrant(childOf(laptop, "older", "room"))
+	b.mustGrant(childOf(phone, "newer", "room"))
+	b.wantEvents("updated phone, updated laptop, updated older, updated newer", choosing(phone, Choice{Status: StatusBusy}))
+}
+
+func TestChoiceIsForgottenWithLastSeen(t *testing.T) {
+	b := newPeopleBench(t)
+	b.r.owners.sightings.max = 1
+	b.entry(choosing(b.mustGrant(deviceOf("ann", "a")), Choice{Status: StatusBusy}), &Evict{NS: "ns", ID: "a"})
+	b.entry(deviceOf("bob", "b"), &Evict{NS: "ns", ID: "b"})
+	b.check()
+	b.reload()
+	if len(b.r.owners.byName) != 1 {
+		t.Errorf("kept %v", b.r.owners.byName)
+	}
+}
+
+func TestBanEvictsOnlyTheLeasesOfTicketsThatItCovers(t *testing.T) {
+	b, p := newPeopleBench(t), ticketid.Prefix("ann")
+	tab := b.mustGrant(deviceOf("ann", p+"tab"))
+	b.entry(childOf(tab, p+"a", "a"), childOf(tab, p+"b", "b"), deviceOf("ann", "behind-a-gateway"))
+	b.wantEvents("evicted "+p+"a", banOf("ann", "a", 0))
+	b.wantEvents("evicted "+p+"tab, evicted "+p+"b", banOf("ann", "", 0))
+}
+
+func TestBansAreLimitedAndForgotten(t *testing.T) {
+	b := newPeopleBench(t)
+	for i := range MaxOwnerBans {
+		b.entry(banOf("ann", fmt.Sprint(i), 0))
+	}
+	got := b.entry(banOf("ann", "more", 0), banOf("ann", "0", 0), banOf("ann", "", b.r.core.Wall+10*bans.KeepMS)).Results
+	if got[0].Code != OverQuota || got[1].Code != OK || got[2].Code != OK {
+		t.Errorf("at the limit: %+v", got)
+	}
+	b.r.core.ClusterMS += bans.KeepMS
+	for b.r.bans.Overdue(b.r.core.ClusterMS) {
+		b.entry()
+	}
+	b.check()
+	b.reload()
+	if left := b.r.BansOf("ns", "ann"); len(left) != 1 || left[0].Room != "" {
+		t.Errorf("after an hour: %v", left)
+	}
+}
+
+func TestRestoreLiftsNoBan(t *testing.T) {
+	backup, cluster := newPeopleBench(t), newPeopleBench(t)
+	backup.entry(banOf("ann", "", 1), banOf("bob", "", 2))
+	cluster.entry(banOf("bob", "", 3), banOf("eve", "", 4))
+	backup.r.Restart(Restoration{At: backup.at, Policy: cluster.r.Policy()})
+	backup.check()
+	var got []int64
+	for b := range backup.r.BansFrom(BanKey{}) {
+		got = append(got, b.Until)
+	}
+	if fmt.Sprint(got) != "[1 3 4]" {
+		t.Errorf("the bans last until %v", got)
+	}
+}
