@@ -61,6 +61,7 @@ type Server struct {
 	mail      *rest.Mail
 	admin     *rest.Admin
 	rules     *rest.Rules
+	bans      *rest.Bans
 	keys      *rest.TicketKeys
 	info      *rest.Info
 	catalog   *rest.Catalog
@@ -103,7 +104,7 @@ func New(c Config) (*Server, error) {
 	}
 	snapshots, feeds := snapshot.NewReader(service), feed.NewOpener(service)
 	s := &Server{
-		service: service, gate: origin.NewGate(c.AllowedHosts).WithOrigins(c.AllowedOrigins), ids: exchange.NewRequestIDs(),
+		service: service, gate: origin.NewGate(c.AllowedHosts).WithLog(service.Log), ids: exchange.NewRequestIDs(),
 		bodies: exchange.NewBodies(service.Limits.MaxBody, service.Shares), plain: c.plain, none: service.Metrics.Route(noRoute),
 		nodeHeader: []string{c.Node.ID()},
 
@@ -118,6 +119,7 @@ func New(c Config) (*Server, error) {
 		mail:      rest.NewMail(service),
 		admin:     &rest.Admin{Service: service},
 		rules:     &rest.Rules{Raise: c.RaiseRules},
+		bans:      &rest.Bans{Service: service},
 		keys:      &rest.TicketKeys{Service: service},
 		info:      &rest.Info{Node: service.Node, Version: c.Version, Describe: c.Describe, Settings: c.Settings, Scrape: promhttp.HandlerFor(c.Registry, promhttp.HandlerOpts{})},
 		catalog:   &rest.Catalog{Service: service, Feed: catalogfeed.New(service.Node)},
@@ -125,6 +127,7 @@ func New(c Config) (*Server, error) {
 		watches:   &stream.Server{Service: service, Snapshots: snapshots, Feeds: feeds},
 		sessions:  session.New(service, snapshots, feeds),
 	}
+	s.gate.SetOrigins(c.AllowedOrigins)
 	looped := make(map[hotKind]loop.Route)
 	for _, route := range s.routeTable() {
 		ep := &endpoint{route, service.Metrics.Route(route.Method + " " + route.Path)}
@@ -143,6 +146,10 @@ func (s *Server) Handler() http.Handler { return http.HandlerFunc(s.handleReques
 // SetRates replaces Config.Rates while the server runs, for open connections and sessions too.
 // A budget whose rate changes starts full, and the others keep their level.
 func (s *Server) SetRates(r Rates) { s.service.Access.Rates.SetRates(ratelimit.Rates(r)) }
+
+// SetAllowedOrigins replaces Config.AllowedOrigins for new requests; open sessions and watches
+// continue. It ignores origins that [CheckOrigin] refuses.
+func (s *Server) SetAllowedOrigins(origins []string) { s.gate.SetOrigins(origins) }
 
 // Close ends all watches, sessions and loops, and returns when they have ended: a
 // heartbeat or registration that is under way is answered, and its client told to

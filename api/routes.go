@@ -168,7 +168,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathOwners + slashID, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness), id: params.IsID, tickets: byClaims, handle: s.lists.GetOwner,
+			Query: slices.Concat(inNS, freshness), id: params.IsOwner, tickets: byClaims, handle: s.lists.GetOwner,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathLookup, operation: access.OpFind, Kind: Read,
@@ -339,11 +339,11 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathOwners + slashID + "/messages", operation: access.OpSend, Kind: Write,
-			Query: inNS, Body: requiredBody, id: params.IsID, tickets: byClaims, handle: s.mail.PostOwnerMessage,
+			Query: inNS, Body: requiredBody, id: params.IsOwner, tickets: byClaims, handle: s.mail.PostOwnerMessage,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathServices + slashID + "/messages", operation: access.OpSend, Kind: Write,
-			Query: inNS, Body: requiredBody, id: params.IsName, tickets: byClaims, handle: s.mail.PostServiceMessage,
+			Query: inNS, Body: requiredBody, id: params.IsRoom, tickets: byClaims, handle: s.mail.PostServiceMessage,
 		},
 		{
 			Method: http.MethodGet, Path: pathMessages, operation: access.OpReceive, Kind: Read,
@@ -450,6 +450,18 @@ func (s *Server) routeTable() []Route {
 		{
 			Method: http.MethodDelete, Path: wire.PathTicketKeys + slashID, operation: access.OpManageKeys, Kind: Write,
 			id: params.IsTicketKeyID, handle: s.keys.DeleteKey,
+		},
+		{
+			Method: http.MethodPost, Path: wire.PathBans, operation: access.OpBan, Kind: Write,
+			Query: inNS, Body: requiredBody, handle: s.bans.PostBan,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathBans, operation: access.OpBan, Kind: Read,
+			Query: slices.Concat(inNS, freshness, paged, []string{params.Owner}), handle: s.bans.GetBans,
+		},
+		{
+			Method: http.MethodDelete, Path: wire.PathBans, operation: access.OpBan, Kind: Write,
+			Query: slices.Concat(inNS, []string{params.Owner, params.Room}), handle: s.bans.DeleteBan,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathAccess, operation: access.OpReadAccess, Kind: Read,

@@ -29,6 +29,7 @@ const (
 const (
 	MaxTicketText     = 64 << 10        // bytes
 	MaxTicketLife     = time.Hour       // from the present to its claim exp
+	TicketLeeway      = time.Minute     // how far the signer's clock may be ahead; exp gets no extra time
 	MaxTicketPatterns = 100             // entries that end in * in one claim, among MaxNames entries
 	MaxProfile        = 2 << 10         // bytes of the claim public_profile, as compact JSON
 	MaxTicketTTL      = 2 * time.Minute // of the leases that it registers

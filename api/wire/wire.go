@@ -3,10 +3,7 @@
 // docs/openapi.yaml describes the API. The package imports the standard library only.
 package wire
 
-import (
-	"encoding/json"
-	"time"
-)
+import "time"
 
 // Paths.
 const (
@@ -211,9 +208,9 @@ type Lease struct {
 	Pinged      bool              `json:"pinged,omitempty"` // pings renew the lease, not heartbeats
 
 	// Status is the owner's, or "" for StatusOnline. A lease with a service never says StatusInvisible.
-	Status  string          `json:"status,omitempty"`
-	Idle    bool            `json:"idle,omitempty"`
-	Profile json.RawMessage `json:"profile,omitempty"` // the claim public_profile of its ticket
+	Status  string         `json:"status,omitempty"`
+	Idle    bool           `json:"idle,omitempty"`
+	Profile map[string]any `json:"profile,omitempty"` // the claim public_profile of its ticket
 }
 
 // Gone is the answer of GET /v1/leases/{id} for a lease that has ended, as long as the

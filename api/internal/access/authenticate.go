@@ -123,6 +123,9 @@ func (g *Guard) recheckToken(t *knownToken) *tokenCheck {
 // whyInvalid returns the reason for which a token is refused by now, or "".
 func (g *Guard) whyInvalid(t *knownToken) string {
 	if current := t.ticket.Load(); current != nil {
+		if g.loadBans(current) && current.banFrom("") != nil {
+			return wire.ReasonRevokedTicket
+		}
 		return g.whyTicketInvalid(current.key, current.Expires)
 	}
 	now, check := time.Now(), t.checked.Load()
@@ -185,6 +188,9 @@ func (g *Guard) refuseCaller(who Caller, reason string) *wire.Problem {
 	case wire.ReasonExpiredTicket:
 		return ticket.Expired(who.ticket().Expires)
 	case wire.ReasonRevokedTicket:
+		if b := who.ticket().banFrom(""); b != nil {
+			return banned(who.ticket().Claims, b)
+		}
 		return ticket.Revoked(who.ticket().key.id)
 	case wire.ReasonNoToken:
 		detail = "this node requires a token: set ROLLCALL_TOKEN, or send the header Authorization: Bearer TOKEN"
@@ -280,11 +286,12 @@ func (g *Guard) catchUp(ctx context.Context) error {
 }
 
 // TrackStream combines noteStream and, if the caller has a token, OnTokenEnd. The caller
-// must call stop, and may do so more than once.
-func (g *Guard) TrackStream(who Caller, end func(error)) (stop func()) {
+// must call stop, and may do so more than once. recheck is called when a ban from a room may concern the
+// caller, and must not block.
+func (g *Guard) TrackStream(who Caller, end func(error), recheck func()) (stop func()) {
 	stopUse := func() {}
 	if who.Token != nil {
-		stopUse = g.OnTokenEnd(who, end)
+		stopUse = g.track(&tokenUse{who, end, recheck})
 	}
 	if !g.isUnsecured(who) && !who.hasOldPin() {
 		return stopUse
@@ -296,12 +303,16 @@ func (g *Guard) TrackStream(who Caller, end func(error)) (stop func()) {
 	})
 }
 
-// TokenContext returns a context that ends with the caller's token, and has the problem as
-// its cause. The caller must call stop.
-func (g *Guard) TokenContext(who Caller) (ctx context.Context, stop func()) {
+// TokenContext returns a context that ends with the caller's token or its access to a room, which may be
+// "". It has the problem as its cause. The caller must call stop.
+func (g *Guard) TokenContext(who Caller, room string) (ctx context.Context, stop func()) {
 	if who.Token == nil {
-		return context.Background(), g.TrackStream(who, nil)
+		return context.Background(), g.TrackStream(who, nil, nil)
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())
-	return ctx, g.TrackStream(who, cancel)
+	return ctx, g.TrackStream(who, cancel, func() {
+		if err := g.AuthorizeRoom(who, PermissionWatch, room); err != nil {
+			cancel(err)
+		}
+	})
 }

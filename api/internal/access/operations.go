@@ -24,6 +24,7 @@ var (
 	OpWatch      = Operation{PermissionWatch, false}
 
 	OpManageIncidents = Operation{PermissionManageIncidents, true} // dismiss, silence and declare
+	OpBan             = Operation{PermissionBan, true}
 
 	OpSend        = Operation{PermissionSend, true}
 	OpReceive     = Operation{PermissionReceive, false}

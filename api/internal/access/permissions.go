@@ -26,6 +26,7 @@ const (
 	PermissionRelease    = "hold:release"
 
 	PermissionManageIncidents = "incident:manage"
+	PermissionBan             = "owner:ban"
 
 	PermissionSend        = "msg:send"
 	PermissionReceive     = "msg:receive"
@@ -80,6 +81,8 @@ var permissions = map[string]struct {
 	PermissionRelease:    {scopeID, operatorRoles}, // a release names no id, so it needs them all
 
 	PermissionManageIncidents: {scopeAllIDs, operatorRoles}, // AuthorizeNamespace checks the namespace
+
+	PermissionBan: {scopeAllIDs, []string{wire.RoleGateway, wire.RoleOperator, wire.RoleAdmin}}, // likewise
 
 	PermissionSend:        {scopeNamespace, holderRoles}, // AuthorizeSender checks the member from
 	PermissionReceive:     {scopeID, holderRoles},

@@ -24,7 +24,8 @@ import (
 // verifiedTicket is a ticket and the key that verified it.
 type verifiedTicket struct {
 	*ticket.Claims
-	key *knownKey
+	key  *knownKey
+	bans atomic.Pointer[ownerBans] // see loadBans
 }
 
 // knownKey is a ticket key that this node has tried. All its tickets share it, so that one look at
@@ -190,6 +191,10 @@ func (g *Guard) verifyTicket(ctx context.Context, who Caller, text string) (*ver
 		g.countInvalid(ctx, who, text)
 		return nil, g.refuseTicket(who, ticket.Revoked(t.key.id))
 	}
+	g.loadBans(t)
+	if b := t.banFrom(""); b != nil {
+		return nil, g.refuseTicket(who, banned(t.Claims, b))
+	}
 	return t, nil
 }
 
@@ -225,7 +230,7 @@ func (g *Guard) tryKeys(u *ticket.Unverified, keys []registry.TicketKey) *verifi
 		}
 		key := g.knownKeys.share(&stored)
 		if claims := u.Verify(stored.Algorithm, key.public); claims != nil {
-			return &verifiedTicket{claims, key}
+			return &verifiedTicket{Claims: claims, key: key}
 		}
 	}
 	return nil

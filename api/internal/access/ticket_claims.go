@@ -73,18 +73,25 @@ func (c Caller) OwnsID(ns, id string) bool {
 // MayJoin reports whether the caller may hold a lease of a service, which may be "".
 func (c Caller) MayJoin(service string) bool {
 	t := c.ticket()
-	return t == nil || service == "" || t.Join.Has(service)
+	return t == nil || t.joins(service) && t.banFrom(service) == nil
 }
+
+func (t *verifiedTicket) joins(service string) bool {
+	return service == "" || t.Join.Has(service) || t.Listen.Has(service)
+}
+
+// Profile returns the claim public_profile of the caller's ticket, which the caller must have.
+func (c Caller) Profile() string { return c.ticket().Profile }
 
 // AuthorizeJoin refuses a lease of a service that the caller's ticket may not join.
 func (g *Guard) AuthorizeJoin(who Caller, permission, id, service string) error {
-	if who.MayJoin(service) {
-		return nil
+	if t := who.ticket(); t == nil || t.joins(service) {
+		return g.AuthorizeRoom(who, permission, service)
 	}
 	return g.forbid(who, permission, who.DefaultNS(), id, notInClaim("join", service))
 }
 
-// stampGrant is AuthorizeGrant for a ticket. It gives the lease the ticket's owner.
+// stampGrant is AuthorizeGrant for a ticket. It gives the lease the ticket's owner and profile.
 func (g *Guard) stampGrant(who Caller, cmd *registry.Grant) error {
 	t := who.ticket()
 	var why string
@@ -95,11 +102,9 @@ func (g *Guard) stampGrant(who Caller, cmd *registry.Grant) error {
 		why = who.Token.foreignID(spec.Parent.ID)
 	case spec.Owner != "" && spec.Owner != t.Owner:
 		why = "is for the owner " + t.Owner + " (claim sub): leave owner out"
-	case !who.MayJoin(spec.Service):
-		why = notInClaim("join", spec.Service)
 	default:
-		spec.Owner = t.Owner
-		return nil
+		spec.Owner, spec.Person.Profile = t.Owner, t.Profile
+		return g.AuthorizeJoin(who, PermissionRegister, cmd.ID, spec.Service)
 	}
 	return g.forbid(who, PermissionRegister, cmd.NS, cmd.ID, why)
 }
@@ -133,8 +138,8 @@ func (c Caller) namesOnlyItself(f *watch.Filter) bool {
 
 func (g *Guard) authorizeSee(who Caller, permission, service string) error {
 	switch t := who.ticket(); {
-	case t.Join.Has(service) || t.See.Has(service):
-		return nil
+	case t.Join.Has(service) || t.Listen.Has(service) || t.See.Has(service):
+		return g.AuthorizeRoom(who, permission, service)
 	case service == "":
 		return g.forbid(who, permission, t.NS, AnyID, "reads only its own leases, or one service of its claims join and see: name the service")
 	default:
@@ -177,22 +182,25 @@ func (g *Guard) AuthorizeRecipient(who Caller, ns, owner, service string) error 
 	switch t := who.ticket(); {
 	case t == nil:
 		return nil
+	case t.Listen.Has(service) && !t.Join.Has(service):
+		return g.forbid(who, PermissionSend, ns, service, "may only listen in "+problem.Quote(service)+": sending needs the claim join")
 	case service != "" && !t.Join.Has(service):
 		return g.forbid(who, PermissionSend, ns, service, notInClaim("join", service))
 	case owner != "" && !t.Send.Has(owner):
 		return g.forbid(who, PermissionSend, ns, owner, notInClaim("send", owner))
 	}
-	return nil
+	return g.AuthorizeRoom(who, PermissionSend, service)
 }
 
 // VisibleDelivery hides what the counts of a message to an owner would tell a ticket: how many
-// devices the owner has and, unless the ticket follows the owner, whether it is online.
-func (c Caller) VisibleDelivery(owner string, d wire.Delivered) wire.Delivered {
+// devices the owner has and, unless the ticket follows the owner, whether it has any.
+// online is false for an invisible owner.
+func (c Caller) VisibleDelivery(owner string, online bool, d wire.Delivered) wire.Delivered {
 	if owner == "" || c.SeesDevices(owner) {
 		return d
 	}
 	most := 0
-	if c.ticket().Follow.Has(owner) {
+	if online && c.ticket().Follow.Has(owner) {
 		most = 1
 	}
 	d.Recipients, d.Skipped = min(d.Recipients, most), min(d.Skipped, most)

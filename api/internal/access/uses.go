@@ -5,12 +5,15 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/rollcall/rollcall/registry"
 )
 
 // tokenUse is a watch, long poll or session that must end when its token does.
 type tokenUse struct {
-	who Caller
-	end func(error)
+	who     Caller
+	end     func(error)
+	recheck func() // see TrackStream
 }
 
 // useGroup identifies the uses that end together: those of one token, or of the tickets that have
@@ -33,23 +36,33 @@ type tokenUses struct {
 	mu      sync.Mutex // guards the fields below
 	byGroup map[useGroup]map[*tokenUse]struct{}
 	timer   *time.Timer
+	bans    uint64                 // version of the bans at the last sweep
+	fresh   map[*tokenUse]useGroup // uses of tickets that began since, perhaps admitted before that version
 }
 
 // OnTokenEnd calls end with the problem once the caller's token is revoked or has expired.
 // end must not block. The caller must call stop, and may do so more than once. After RefreshTicket
 // it must call stop and OnTokenEnd again.
 func (g *Guard) OnTokenEnd(who Caller, end func(error)) (stop func()) {
-	u, group, use := &g.tokenUses, groupOf(who), &tokenUse{who, end}
+	return g.track(&tokenUse{who, end, func() {}})
+}
+
+func (g *Guard) track(use *tokenUse) (stop func()) {
+	u, group := &g.tokenUses, groupOf(use.who)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if len(u.byGroup) == 0 {
 		u.byGroup = make(map[useGroup]map[*tokenUse]struct{})
+		u.fresh = make(map[*tokenUse]useGroup)
 		u.timer = time.AfterFunc(tokenSweepEvery, g.sweepTokens)
 	}
 	if u.byGroup[group] == nil {
 		u.byGroup[group] = make(map[*tokenUse]struct{})
 	}
 	u.byGroup[group][use] = struct{}{}
+	if group.key != nil {
+		u.fresh[use] = group
+	}
 	return func() { u.remove(group, use) }
 }
 
@@ -57,6 +70,7 @@ func (g *Guard) OnTokenEnd(who Caller, end func(error)) (stop func()) {
 func (u *tokenUses) remove(group useGroup, use *tokenUse) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	delete(u.fresh, use)
 	_, found := u.byGroup[group][use]
 	if delete(u.byGroup[group], use); len(u.byGroup[group]) == 0 {
 		delete(u.byGroup, group)
@@ -69,22 +83,28 @@ func (u *tokenUses) remove(group useGroup, use *tokenUse) bool {
 
 // sweepTokens ends the uses of tokens that are no longer valid.
 func (g *Guard) sweepTokens() {
+	var bans uint64
+	g.node.View(func(r *registry.Replica, _ time.Duration) { bans = r.BansVersion() })
 	u := &g.tokenUses
 	u.mu.Lock()
-	groups := slices.Collect(maps.Keys(u.byGroup))
+	groups, due, newBans := slices.Collect(maps.Keys(u.byGroup)), u.fresh, bans != u.bans
+	u.fresh, u.bans = make(map[*tokenUse]useGroup), bans
 	u.mu.Unlock()
 	for _, group := range groups {
-		if !g.hasEnded(group) {
-			continue
-		}
-		u.mu.Lock()
-		uses := slices.Collect(maps.Keys(u.byGroup[group]))
-		u.mu.Unlock()
-		for _, use := range uses {
-			// A ticket may have been refreshed a moment ago.
-			if reason := g.whyInvalid(use.who.Token); reason != "" && u.remove(group, use) {
-				use.end(g.refuseCaller(use.who, reason))
+		if newBans && group.key != nil || g.hasEnded(group) {
+			u.mu.Lock()
+			for use := range u.byGroup[group] {
+				due[use] = group
 			}
+			u.mu.Unlock()
+		}
+	}
+	for use, group := range due {
+		// A ticket may have been refreshed a moment ago.
+		if reason := g.whyInvalid(use.who.Token); reason != "" && u.remove(group, use) {
+			use.end(g.refuseCaller(use.who, reason))
+		} else if reason == "" && g.HasBans(use.who) {
+			use.recheck()
 		}
 	}
 	u.mu.Lock()

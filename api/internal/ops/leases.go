@@ -79,6 +79,7 @@ func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.
 	if err := s.refusedGrant(cmd, &result); err != nil {
 		return grant, false, err
 	}
+	s.endIfBanned(ctx, l.Who, result.Lease.Epoch)
 	s.RTTs.Forget(result.ReplacedEpoch)
 	if grant = render.Grant(&result); lock.Name != "" {
 		grant.LockState, err = s.lockStateOf(result.Lease)
@@ -103,6 +104,11 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id str
 	}
 	if patch.Merge != nil {
 		if err := s.RequireRules(ctx, registry.PresenceRules, "merge_meta"); err != nil {
+			return wire.Lease{}, err
+		}
+	}
+	if patch.Person != nil {
+		if err := s.admitPersonPatch(ctx, who, patch); err != nil {
 			return wire.Lease{}, err
 		}
 	}

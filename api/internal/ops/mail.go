@@ -64,6 +64,9 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 	if err := s.RequireRules(ctx, registry.PresenceRules, field); err != nil {
 		return wire.Delivered{}, err
 	}
+	if err := s.admitNames(ctx, owner, service); err != nil {
+		return wire.Delivered{}, err
+	}
 	c := &registry.Deliver{NS: ns, Owner: owner, Service: service, Message: m.Message, TTL: m.TTL, Body: m.Body, Sender: s.senderOf(who, from)}
 	result, err := s.Commit(ctx, c)
 	if err == nil {
@@ -72,7 +75,7 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 	if err != nil {
 		return wire.Delivered{}, err
 	}
-	return who.VisibleDelivery(owner, render.Delivered(c.Message, &result)), nil
+	return who.VisibleDelivery(owner, s.presenceOf(ns, owner).Online, render.Delivered(c.Message, &result)), nil
 }
 
 // senderOf returns the sender to charge, or "" while an older node could not decode it.

@@ -33,6 +33,9 @@ func (s *Service) admitGrant(ctx context.Context, who access.Caller, c *registry
 			return err
 		}
 	}
+	if err := s.admitPerson(ctx, who, c); err != nil {
+		return err
+	}
 	switch {
 	case c.Spec.IsChild():
 		return s.RequireRules(ctx, registry.PresenceRules, params.Parent)
@@ -107,12 +110,14 @@ func (s *Service) RegisterLeases(ctx context.Context, l *Registration, f *params
 		return wire.Registered{}, err
 	}
 	done := wire.Registered{Leases: make([]wire.RegisteredLease, len(grants)), Revision: result.Revision}
+	var epochs []uint64
 	for i, outcome := range result.Beats {
 		c := &grants[i]
 		done.Leases[i] = wire.RegisteredLease{ID: c.ID}
 		switch outcome.Code {
 		case registry.OK, registry.Duplicate:
 			done.Leases[i].Epoch, done.Leases[i].TTLMS = outcome.Current, int64(outcome.TTL)
+			epochs = append(epochs, outcome.Current)
 			s.Access.AuditGrant(l.Who, c, &registry.Result{Code: outcome.Code, Lease: &registry.Lease{Epoch: outcome.Current}, ReplacedEpoch: s.replacedBy(outcome.Current, c)}, nil)
 		case registry.NoParent, registry.BadParent:
 			return wire.Registered{}, s.refusedGrant(c, &registry.Result{Code: outcome.Code})
@@ -122,6 +127,7 @@ func (s *Service) RegisterLeases(ctx context.Context, l *Registration, f *params
 			s.Metrics.CountRefusal(problem.Cause(done.Leases[i].Code))
 		}
 	}
+	s.endIfBanned(ctx, l.Who, epochs...)
 	return done, nil
 }
 

@@ -101,11 +101,17 @@ func (s *Service) AdmitRenewal(who access.Caller, ns, id string, epoch uint64) (
 }
 
 // LapsedMemberships returns a leave for each of these leases and their children that is in the id
-// space of the caller's ticket, and whose service the ticket may not join.
+// space of the caller's ticket, and whose service the ticket may not join. Those with another profile
+// than the ticket's get a patch, if the owner's rate allows it.
 func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves []registry.Command) {
+	var patches []registry.Command
 	check := func(l *registry.Lease) {
-		if !who.MayJoin(l.Spec.Service) && who.OwnsID(l.NS, l.ID) {
+		switch {
+		case !who.OwnsID(l.NS, l.ID):
+		case !who.MayJoin(l.Spec.Service):
 			leaves = append(leaves, &registry.Leave{NS: l.NS, ID: l.ID, Epoch: l.Epoch})
+		case l.Spec.Person.Profile != who.Profile() && l.ByTicket():
+			patches = append(patches, &registry.Patch{NS: l.NS, ID: l.ID, Epoch: l.Epoch, Person: &registry.PersonPatch{Profile: new(who.Profile())}})
 		}
 	}
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
@@ -121,13 +127,16 @@ func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves
 			}
 		}
 	})
+	if len(patches) > 0 && s.followsRules(registry.PeopleRules) && s.Access.ChargeOwner(who, access.OpUpdate, len(patches)) == nil {
+		return append(leaves, patches...)
+	}
 	return leaves
 }
 
 // leavesPerCommand bounds the work of one command of EndMemberships.
 const leavesPerCommand = 200
 
-// EndMemberships commits the leaves that AdmitRenewal or LapsedMemberships returned.
+// EndMemberships commits the commands that AdmitRenewal or LapsedMemberships returned.
 func (s *Service) EndMemberships(ctx context.Context, leaves []registry.Command) error {
 	if len(leaves) == 0 {
 		return nil

@@ -25,12 +25,15 @@ func (f *Members) grantUnder(parent registry.Parent, limits backend.Limits) *reg
 	if !cmd.Spec.IsChild() {
 		cmd.TTL = milliseconds(limits.DefaultTTL)
 	}
-	cmd.Spec.Owner, _ = f.Text(Owner, IsID)
+	cmd.Spec.Owner, _ = f.Text(Owner, IsOwner)
 	cmd.Spec.Service, _ = f.Text("service", IsService)
 	cmd.Spec.Address, _ = f.Text("address", isAddress)
 	cmd.Spec.Port, _ = f.port()
 	cmd.Spec.Tags, _ = f.tags("tags")
 	cmd.Spec.Meta, _ = f.meta()
+	if p := f.person(); p != nil {
+		cmd.Choice, cmd.Spec.Person.Idle = p.Choice, p.Idle != nil && *p.Idle
+	}
 	valid := f.Problem == nil
 	if ttl, ok := f.integer("ttl_ms", uint64(milliseconds(limits.MinTTL)), uint64(milliseconds(limits.MaxTTL))); ok {
 		cmd.TTL = uint32(ttl)
@@ -48,6 +51,7 @@ func (f *Members) Patch(ns, id string) *registry.Patch {
 	p.Port = optional(f.port())
 	p.Tags = optional(f.tags("tags"))
 	p.Meta = optional(f.meta())
+	p.Person = f.person()
 	if p.Merge = f.metaMerge(); p.Merge != nil && p.Meta != nil {
 		f.Fail("merge_meta", "meta is also given: want one of them")
 	}

@@ -31,8 +31,8 @@ func (f *Members) Message(most int) registry.Send {
 
 // Recipient takes to, owner or service of a send in a session, exactly one of which must be there.
 func (f *Members) Recipient() (to, owner, service string) {
-	owner, isOwner := f.Text("owner", IsID)
-	service, isService := f.Text("service", IsName)
+	owner, isOwner := f.Text("owner", IsOwner)
+	service, isService := f.Text("service", IsRoom)
 	to, isID := f.Text("to", IsID)
 	switch {
 	case isID && (isOwner || isService):
@@ -125,7 +125,7 @@ func (f *Members) Nack() registry.Nack {
 
 // MailToDelete takes mailbox, owner or sender, exactly one of which must be there, and returns which.
 func (q *Query) MailToDelete(ns string) (c *registry.DeleteMail, field string) {
-	c = &registry.DeleteMail{NS: ns, Mailbox: q.Text(Mailbox, IsID), Owner: q.Text(Owner, IsID), Sender: q.Text(Sender, isSender)}
+	c = &registry.DeleteMail{NS: ns, Mailbox: q.Text(Mailbox, IsID), Owner: q.Text(Owner, IsOwner), Sender: q.Text(Sender, isSender)}
 	for _, name := range []string{Mailbox, Owner, Sender} {
 		if q.Values.Get(name) == "" {
 			continue
@@ -145,7 +145,7 @@ func isSender(text string) string {
 	kind, name, _ := strings.Cut(text, ":")
 	switch kind + ":" {
 	case registry.SenderOwner:
-		return IsID(name)
+		return IsOwner(name)
 	case registry.SenderToken:
 		return IsTokenID(name)
 	case registry.SenderFrom:

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
@@ -24,6 +25,7 @@ const (
 	cursorVersion = 1
 	cursorHead    = 1 + 8 // version, revision; then after, then the sum
 	cursorSum     = 8
+	maxCursorName = 2*wire.MaxPresenceName + 1 // an owner and a room
 )
 
 var cursorText = base64.RawURLEncoding.Strict()
@@ -53,7 +55,7 @@ func (q *Query) Cursor(asked ListKey) PageCursor {
 	}
 	b, sum := b[:len(b)-cursorSum], b[len(b)-cursorSum:]
 	c := PageCursor{After: string(b[cursorHead:]), Revision: binary.BigEndian.Uint64(b[1:])}
-	if !slices.Equal(sum, sumOf(b, asked)) || c.Revision > wire.Unknown || IsPrefix(c.After) != "" {
+	if !slices.Equal(sum, sumOf(b, asked)) || c.Revision > wire.Unknown || len(c.After) > maxCursorName || !utf8.ValidString(c.After) {
 		q.FailCursor()
 	}
 	return c

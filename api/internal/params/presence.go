@@ -91,7 +91,7 @@ func (f *Members) Lookup() wire.Lookup {
 		f.Fail("owners", "%d owners and ids: at most %d, so split them over several requests", n, wire.MaxNames)
 		return wire.Lookup{}
 	}
-	return wire.Lookup{Owners: f.appendTexts(nil, "owners", owners.List, IsID), IDs: f.appendTexts(nil, "ids", ids.List, IsID)}
+	return wire.Lookup{Owners: f.appendTexts(nil, "owners", owners.List, IsOwner), IDs: f.appendTexts(nil, "ids", ids.List, IsID)}
 }
 
 // ListQuery takes the members of a session's request for a list. Its cursor is an id.
@@ -99,7 +99,7 @@ func (f *Members) ListQuery(ns string) registry.Query {
 	q := registry.Query{NS: ns, Limit: wire.DefaultLimit}
 	q.Service, _ = f.Text(Service, IsService)
 	q.Prefix, _ = f.Text(Prefix, IsPrefix)
-	q.Owner, _ = f.Text(Owner, IsID)
+	q.Owner, _ = f.Text(Owner, IsOwner)
 	q.Parent, _ = f.Text(Parent, IsID)
 	q.After, _ = f.Text(Cursor, IsPrefix)
 	if v := f.Peek(Tag); v != nil && v.Kind == codec.Text { // one tag stands for a list of it

@@ -68,7 +68,21 @@ func isRepeatable(name string, known []string) bool {
 // holdsIDs tells whether a parameter's values are ids. A plus that the client did not
 // escape is decoded as a space, which no id contains, so ParseQuery restores it.
 func holdsIDs(name string) bool {
-	return name == ID || name == Prefix || name == Owner || name == Parent || name == Mailbox || name == Subject
+	return name == ID || name == Prefix || name == Parent || name == Mailbox || name == Subject
+}
+
+// keepOwnersPlus escapes each plus in the parameter owner, whose values may also contain spaces.
+func keepOwnersPlus(raw string) string {
+	if !strings.Contains(raw, "+") {
+		return raw
+	}
+	pairs := strings.Split(raw, "&")
+	for i, pair := range pairs {
+		if strings.HasPrefix(pair, Owner+"=") {
+			pairs[i] = strings.ReplaceAll(pair, "+", "%2B")
+		}
+	}
+	return strings.Join(pairs, "&")
 }
 
 // ParseQuery parses a query string that may have only the known parameters.
@@ -76,7 +90,7 @@ func ParseQuery(raw string, known []string) (Query, error) {
 	if raw == "" {
 		return Query{}, nil
 	}
-	values, err := url.ParseQuery(raw)
+	values, err := url.ParseQuery(keepOwnersPlus(raw))
 	if err != nil {
 		return Query{}, problem.Invalid(problem.FieldQuery, "the query is malformed: %v", err)
 	}

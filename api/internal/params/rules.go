@@ -65,15 +65,15 @@ func IsName(text string) string {
 	return ""
 }
 
-// IsService is the rule of an optional service.
+// IsService is the rule of an optional service or room.
 func IsService(text string) string {
 	if text == "" {
 		return ""
 	}
-	return IsName(text)
+	return IsRoom(text)
 }
 
-// IsID is the rule of lease ids and owners. It admits what login providers issue, but no
+// IsID is the rule of lease ids. It admits what login providers issue, but no
 // character that JSON escapes, and neither the comma of lists nor the star of patterns.
 func IsID(text string) string {
 	if text == "" || len(text) > wire.MaxID || text == "." || text == ".." || !IDAlphabet.ContainsOnly(text) {

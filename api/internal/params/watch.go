@@ -3,7 +3,6 @@ package params
 import (
 	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/problem"
@@ -16,11 +15,12 @@ const View = "view"
 
 var views = map[string]watch.View{
 	"": watch.ViewLeases, wire.ViewLeases: watch.ViewLeases, wire.ViewOwners: watch.ViewOwners, wire.ViewCount: watch.ViewCount,
+	wire.ViewStatus: watch.ViewOwners,
 }
 
 func isView(text string) string {
 	if _, known := views[text]; !known {
-		return "want leases, owners or count"
+		return "want leases, owners, status or count"
 	}
 	return ""
 }
@@ -29,19 +29,20 @@ func isView(text string) string {
 func (q *Query) WatchFilter(ns string) watch.Filter {
 	filter := watch.Filter{
 		NS: ns, Service: q.Text(Service, IsService), Prefix: q.Text(Prefix, IsPrefix), Tags: q.Tags(), View: views[q.Text(View, isView)],
+		Statuses: q.Values.Get(View) == wire.ViewStatus,
 	}
 	fail := func(name, complaint string) { q.Fail(name, "%s: %s", name, complaint) }
 	if given := q.Values[ID]; len(given) != 1 || given[0] != "" { // a single empty id counts as none
-		filter.IDs = checkNames(ID, splitCommas(given), fail)
+		filter.IDs = checkNames(ID, IsID, splitCommas(given), fail)
 	}
-	filter.Owners = checkNames(Owner, splitCommas(q.Values[Owner]), fail)
+	filter.Owners = checkNames(Owner, IsOwner, splitCommas(q.Values[Owner]), fail)
 	completeFilter(&filter, fail)
 	return filter
 }
 
 func splitCommas(values []string) (names []string) {
 	for _, list := range values {
-		names = slices.AppendSeq(names, strings.SplitSeq(list, ","))
+		names = append(names, wire.SplitOwners(list)...)
 	}
 	return names
 }
@@ -52,15 +53,15 @@ func (f *Members) WatchFilter(ns string) (filter watch.Filter, after uint64, nam
 	fail := func(name, complaint string) { f.Fail(name, "%s", complaint) }
 	filter.NS = ns
 	filter.Service, _ = f.Text(Service, IsService)
-	filter.IDs = checkNames(ID, f.names(ID), fail)
-	filter.Owners = checkNames(Owner, f.names(Owner), fail)
+	filter.IDs = checkNames(ID, IsID, f.names(ID), fail)
+	filter.Owners = checkNames(Owner, IsOwner, f.names(Owner), fail)
 	filter.Prefix, _ = f.Text(Prefix, IsPrefix)
 	if v := f.Peek(Tag); v != nil && v.Kind == codec.Text { // one tag stands for a list of it
 		*v = codec.Value{Kind: codec.List, List: []codec.Value{*v}}
 	}
 	filter.Tags, _ = f.tags(Tag)
 	view, _ := f.Text(View, isView)
-	filter.View = views[view]
+	filter.View, filter.Statuses = views[view], view == wire.ViewStatus
 	completeFilter(&filter, fail)
 	after, named = f.integer(After, 0, wire.Unknown)
 	return filter, after, named
@@ -118,9 +119,9 @@ func (f *Members) texts(member string, v codec.Value) (texts []string) {
 }
 
 // checkNames checks a list of ids or owners, and returns it sorted, with each name once.
-func checkNames(field string, names []string, fail func(field, complaint string)) []string {
+func checkNames(field string, rule Rule, names []string, fail func(field, complaint string)) []string {
 	for _, name := range names {
-		complaint := IsID(name)
+		complaint := rule(name)
 		if complaint == "" {
 			continue
 		}

@@ -3,6 +3,7 @@
 package render
 
 import (
+	"encoding/json"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/codec"
@@ -20,10 +21,11 @@ const heartbeatEvery = 3
 func Lease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 	shown := mapLease(l, remaining, rtt)
 	shown.Tags, shown.Meta = append([]string{}, l.Spec.Tags...), metaMap(l.Spec.Meta) // [] rather than null
+	shown.Profile = profileMap(l.Spec.Person.Profile)
 	return shown
 }
 
-// mapLease is Lease without allocations: it shares Tags with l and leaves out Meta. It is
+// mapLease is Lease without allocations: it shares Tags with l and leaves out Meta and Profile. It is
 // the only list of the fields of a lease; every encoding follows from it and from wire.Lease.
 func mapLease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 	return wire.Lease{
@@ -51,7 +53,26 @@ func mapLease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 		Parent:      parent(&l.Spec),
 		Check:       Check(&l.Spec),
 		Pinged:      l.Spec.Pinged,
+		Status:      status(l.Spec.Person.Status, l.Spec.Service != ""),
+		Idle:        l.Spec.Person.Idle,
 	}
+}
+
+// status returns the name of a status, or "" for online. A room does not learn who is invisible to followers.
+func status(s registry.Status, inRoom bool) string {
+	if s == registry.StatusOnline || s == registry.StatusInvisible && inRoom {
+		return ""
+	}
+	return s.String()
+}
+
+func profileMap(text string) map[string]any {
+	if text == "" {
+		return nil
+	}
+	var profile map[string]any
+	_ = json.Unmarshal([]byte(text), &profile) // it was encoded from such a map
+	return profile
 }
 
 // Check returns the critical check of a lease, or nil.
@@ -71,7 +92,7 @@ func parent(spec *registry.Spec) *wire.Parent {
 
 // Presence returns the presence of an owner for clients.
 func Presence(owner string, p registry.Presence) wire.Presence {
-	return wire.Presence{Owner: owner, Online: p.Online, LastSeen: wire.Time(p.LastSeen)}
+	return wire.Presence{Owner: owner, Online: p.Online, LastSeen: wire.Time(p.LastSeen), Status: status(p.Status, false)}
 }
 
 func metaMap(pairs []registry.Pair) map[string]string {

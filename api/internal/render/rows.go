@@ -107,7 +107,7 @@ func (l *Rows) Size(fields []string) int {
 	if fields == nil {
 		size += len(l.List) * wholeSize
 	}
-	if fields == nil || slices.Contains(fields, "meta") || slices.Contains(fields, "tags") {
+	if fields == nil || slices.Contains(fields, "meta") || slices.Contains(fields, "tags") || slices.Contains(fields, "profile") {
 		for i := range l.List {
 			size += l.extraSize(&l.List[i])
 		}
@@ -138,9 +138,9 @@ func (l *Rows) extraSize(row *registry.Row) int {
 	return SpecSize(&l.lease.Spec)
 }
 
-// SpecSize returns the size in JSON of the address, tags and meta of a lease.
+// SpecSize returns the size in JSON of the address, tags, meta and profile of a lease.
 func SpecSize(spec *registry.Spec) int {
-	size := codec.TextSize(spec.Address)
+	size := codec.TextSize(spec.Address) + len(spec.Person.Profile)
 	for _, tag := range spec.Tags {
 		size += codec.TextSize(tag) + len(`"",`)
 	}
@@ -162,7 +162,9 @@ func (l *Rows) AppendJSON(dst []byte, fields []string, rtts *rtt.Hints) []byte {
 		dst = codec.AppendComma(dst, i)
 		start := len(dst)
 		for j := range columns {
-			if c := &columns[j]; !c.omitEmpty || !l.value.Field(c.index).IsZero() {
+			if c, profile := &columns[j], l.lease.Spec.Person.Profile; profile != "" && c.name == "profile" {
+				dst = append(append(dst, c.key...), profile...)
+			} else if !c.omitEmpty || !l.value.Field(c.index).IsZero() {
 				dst = l.appendField(append(dst, c.key...), l.pointers[c.index])
 			}
 		}

@@ -44,7 +44,7 @@ func parseAlive(r *exchange.Request) (q aliveQuery, err error) {
 	in := &r.Query
 	q.Query = registry.Query{
 		NS: r.NS, Service: in.Text(params.Service, params.IsService), Prefix: in.Text(params.Prefix, params.IsPrefix),
-		Owner: in.Text(params.Owner, params.IsID), Parent: in.Text(params.Parent, params.IsID),
+		Owner: in.Text(params.Owner, params.IsOwner), Parent: in.Text(params.Parent, params.IsID),
 		Tags: in.Tags(), Meta: in.Meta(), States: in.States(),
 	}
 	q.fields, q.Limit, q.past = in.Fields(), in.Limit(), in.Past()

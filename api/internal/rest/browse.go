@@ -51,7 +51,7 @@ func (b *Browser) GetInstances(ctx context.Context, r *exchange.Request) (exchan
 	in, now := &r.Query, time.Now()
 	q := instances.Query{
 		Selection: registry.Selection{
-			NS: r.NS, Service: in.OneService(), Owner: in.Text(params.Owner, params.IsID), Parent: in.Text(params.Parent, params.IsID), Tags: in.Tags(),
+			NS: r.NS, Service: in.OneService(), Owner: in.Text(params.Owner, params.IsOwner), Parent: in.Text(params.Parent, params.IsID), Tags: in.Tags(),
 		},
 		SinceMS: in.Time(params.Since, now.Add(-time.Hour).UnixMilli()), Offset: in.Offset(), Limit: in.Limit(),
 	}

@@ -121,7 +121,7 @@ func (c *session) trackCredential() {
 	if c.stopTokenUse != nil { // the session began without it
 		c.stopTokenUse()
 	}
-	c.stopTokenUse = c.server.Access.TrackStream(c.caller, c.endCredential)
+	c.stopTokenUse = c.server.Access.TrackStream(c.caller, c.endCredential, c.recheckRooms)
 }
 
 // endAccess undoes enterLobby and beginServing, and gives up the place of the session.

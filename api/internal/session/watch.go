@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/feed"
 	"github.com/rollcall/rollcall/api/internal/params"
@@ -26,6 +27,7 @@ func (s *Server) watchPool() tenancy.Pool {
 type watcher struct {
 	rid  rid
 	ns   string
+	room string // the service of its filter
 	feed feed.Feed
 	// snapshot is nil if the client named a revision, and once all its parts are sent.
 	snapshot *snapshot.Snapshot
@@ -59,7 +61,7 @@ func (c *session) openWatch(_ context.Context, q *call, f *params.Members) (any,
 	if err := c.server.AwaitPosition(context.Background(), after); err != nil {
 		return nil, nil, err
 	}
-	w := &watcher{rid: q.rid, ns: q.ns}
+	w := &watcher{rid: q.rid, ns: q.ns, room: filter.Service}
 	asked := feed.Request{Filter: filter, After: after, CBOR: c.format == cborFrames, Tenant: c.caller.Tenant(), Wake: c.wakeForEvents}
 	var err error
 	if !named && filter.View != watch.ViewCount {
@@ -84,16 +86,31 @@ func (c *session) openWatch(_ context.Context, q *call, f *params.Members) (any,
 // recheckWatches ends the watches whose filters the session's ticket does not allow. Each gets
 // the error under its rid, in place of its next event. The caller does not hold mu.
 func (c *session) recheckWatches() {
-	c.mu.Lock()
-	watches := slices.Clone(c.watches)
-	c.mu.Unlock()
-	for _, w := range watches {
+	for _, w := range c.openWatches() {
 		c.recheckWatch(w, new(w.feed.Filter()))
 	}
 }
 
+// recheckRooms is recheckWatches after a ban.
+func (c *session) recheckRooms() {
+	for _, w := range c.openWatches() {
+		c.refuseWatch(w, c.server.Access.AuthorizeRoom(c.caller, access.PermissionWatch, w.room))
+	}
+}
+
+func (c *session) openWatches() []*watcher {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.watches)
+}
+
 func (c *session) recheckWatch(w *watcher, filter *watch.Filter) {
-	if err := c.server.Access.AuthorizeWatch(c.caller, filter); err != nil {
+	c.refuseWatch(w, c.server.Access.AuthorizeWatch(c.caller, filter))
+}
+
+// refuseWatch ends a watch, unless err is nil.
+func (c *session) refuseWatch(w *watcher, err error) {
+	if err != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		w.refusal = err

@@ -41,7 +41,7 @@ func (s *Reader) readLookup(p *sharedPart, sn *Snapshot) (err error) {
 func (p *sharedPart) encodeLeases(leases []wire.Lease, asCBOR bool) (err error) {
 	n := 0
 	for size := 0; n < len(leases) && size < maxPartBytes; n++ {
-		size += codec.TextsSize(leases[n].Meta) + codec.TextsSize(leases[n].Tags)
+		size += codec.TextsSize(leases[n].Meta) + codec.TextsSize(leases[n].Tags) + codec.TextsSize(leases[n].Profile)
 	}
 	if p.More = n < len(leases); p.More {
 		p.rest = leases[n:]
@@ -71,8 +71,7 @@ func (s *Reader) nextOfLookup(sn *Snapshot) (*Part, error) {
 func lookUpOwners(replica *registry.Replica, f *watch.Filter) wire.OwnersEvent {
 	owners := make([]wire.Presence, len(f.Owners))
 	for i, name := range f.Owners {
-		p := replica.Presence(f.NS, name)
-		owners[i] = wire.Presence{Owner: name, Online: p.Online, LastSeen: wire.Time(p.LastSeen)}
+		owners[i] = render.Presence(name, replica.Presence(f.NS, name))
 	}
 	return wire.OwnersEvent{Revision: replica.Revision(), Type: wire.EventOwners, Owners: owners, Snapshot: true}
 }

@@ -157,7 +157,7 @@ func (s *Server) openWatch(r *exchange.Request, q *watchQuery, limit int) (w *ht
 		return nil, err
 	}
 	w = &httpWatch{server: s, ns: q.NS, caller: r.Caller, upTo: q.after, maxStaleMS: r.Reading.MaxStaleMS}
-	w.admitted, w.stopTokenUse = s.Access.TokenContext(r.Caller)
+	w.admitted, w.stopTokenUse = s.Access.TokenContext(r.Caller, strings.Clone(q.Service))
 	defer func() {
 		if err != nil {
 			w.close()

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -22,17 +21,16 @@ type Names struct {
 
 var seed = maphash.MakeSeed()
 
-// newNames returns the set of entries, each a name that satisfies a rule, or a prefix and a star.
-func newNames(entries []string, rule params.Rule) (Names, error) {
+// newNames returns the set of entries, each a name, or a prefix and a star. An entry that is no valid
+// name matches no request, and does not spoil the others.
+func newNames(entries []string) (Names, error) {
 	if len(entries) > wire.MaxNames {
 		return Names{}, fmt.Errorf("%d entries: at most %d", len(entries), wire.MaxNames)
 	}
 	n := Names{hashes: make([]uint64, 0, len(entries))}
-	for i, entry := range entries {
-		if prefix, ok := strings.CutSuffix(entry, "*"); ok && (prefix == "" || rule(prefix) == "") {
+	for _, entry := range entries {
+		if prefix, ok := strings.CutSuffix(entry, "*"); ok {
 			n.prefixes = append(n.prefixes, prefix)
-		} else if complaint := rule(entry); complaint != "" {
-			return Names{}, fmt.Errorf("number %d: %s, or such a prefix and *", i, complaint)
 		} else {
 			n.hashes = append(n.hashes, maphash.String(seed, entry))
 		}

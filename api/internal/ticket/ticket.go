@@ -20,17 +20,16 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// leeway is how far the signer's clock may be ahead of this node's. A ticket gets no extra time
-// after its claim exp.
-const leeway = time.Minute
-
 // Claims are what a ticket says. They never change.
 type Claims struct {
 	NS, Owner string
 	Expires   time.Time
+	Issued    time.Time // without Dated, the earliest time at which a node would have accepted it
+	Dated     bool      // it has the claim iat
+	Profile   string    // JSON, or ""
 
-	Join, See    Names // services
-	Follow, Send Names // owners
+	Join, Listen, See Names // services
+	Follow, Send      Names // owners
 }
 
 // Unverified is a ticket whose claims are well-formed and current, but that anybody may have written.
@@ -43,7 +42,9 @@ type Unverified struct {
 // payload is the JSON of a ticket.
 type payload struct {
 	jwt.RegisteredClaims
-	Join, See, Follow, Send []string
+	Join, Listen, See, Follow, Send []string
+	Profile                         map[string]any
+	sendsToFollowed                 bool
 }
 
 // claimTypeError names a claim whose value has the wrong type.
@@ -59,6 +60,9 @@ func (p *payload) UnmarshalJSON(data []byte) error {
 	if err := json.Unmarshal(data, &members); err != nil {
 		return err
 	}
+	if p.sendsToFollowed = string(members["send"]) == `"follow"`; p.sendsToFollowed {
+		delete(members, "send")
+	}
 	for _, claim := range []struct {
 		name string
 		into any
@@ -72,6 +76,8 @@ func (p *payload) UnmarshalJSON(data []byte) error {
 		{"see", &p.See},
 		{"follow", &p.Follow},
 		{"send", &p.Send},
+		{"listen", &p.Listen},
+		{"public_profile", &p.Profile},
 	} {
 		if value, found := members[claim.name]; found && json.Unmarshal(value, claim.into) != nil {
 			return claimTypeError(claim.name)
@@ -102,12 +108,13 @@ func isOurs(audience string) bool { return strings.HasPrefix(audience, wire.Tick
 // Parse reads a ticket and checks everything but its signature. Its problems never quote the text.
 func Parse(text string, now time.Time) (*Unverified, *wire.Problem) {
 	if len(text) > wire.MaxTicketText {
-		return nil, Invalid("has %d bytes, and the limit is %d: list fewer names, or use patterns such as team-*", len(text), wire.MaxTicketText)
+		return nil, Invalid("has %d bytes, and the limit is %d: list fewer names, use patterns such as team-*, or set send to \"follow\"", len(text), wire.MaxTicketText)
 	}
 	var p payload
 	token, _, err := jwt.NewParser().ParseUnverified(text, &p)
 	if wrong, ok := errors.AsType[claimTypeError](err); ok {
-		return nil, Invalid("has a claim %s of the wrong type: sub is a string, exp a number, and join, see, follow and send are lists of strings", string(wrong))
+		return nil, Invalid("has a claim %s of the wrong type: sub is a string, exp a number, public_profile an object, "+
+			"and join, listen, see, follow and send are lists of strings", string(wrong))
 	}
 	if errors.Is(err, jwt.ErrTokenMalformed) {
 		return nil, Invalid("is not a well-formed JWT: send what your library returns, with no quotes or other text around it")
@@ -136,31 +143,39 @@ func (p *payload) claims() (*Claims, *wire.Problem) {
 		return nil, Invalid("needs the claim aud with one namespace, such as %q", wire.TicketAudience+wire.DefaultNS)
 	case p.Subject == "":
 		return nil, Invalid("lacks the claim sub, which names the owner")
-	case params.IsID(p.Subject) != "":
-		return nil, Invalid("has a claim sub that cannot be an owner: %s", params.IsID(p.Subject))
+	case params.IsOwner(p.Subject) != "":
+		return nil, Invalid("has a claim sub that cannot be an owner: %s", params.IsOwner(p.Subject))
 	}
 	c := &Claims{NS: audience[0][len(wire.TicketAudience):], Owner: p.Subject, Expires: p.ExpiresAt.Time}
 	for _, claim := range []struct {
 		name    string
 		entries []string
-		rule    params.Rule
 		into    *Names
 	}{
-		{"join", p.Join, params.IsName, &c.Join},
-		{"see", p.See, params.IsName, &c.See},
-		{"follow", p.Follow, params.IsID, &c.Follow},
-		{"send", p.Send, params.IsID, &c.Send},
+		{"join", p.Join, &c.Join},
+		{"listen", p.Listen, &c.Listen},
+		{"see", p.See, &c.See},
+		{"follow", p.Follow, &c.Follow},
+		{"send", p.Send, &c.Send},
 	} {
 		var err error
-		if *claim.into, err = newNames(claim.entries, claim.rule); err != nil {
+		if *claim.into, err = newNames(claim.entries); err != nil {
 			return nil, Invalid("has a bad claim %s: %v", claim.name, err)
 		}
 	}
-	return c, nil
+	if p.sendsToFollowed {
+		c.Send = c.Follow
+	}
+	if c.Issued, c.Dated = c.Expires.Add(-wire.MaxTicketLife-wire.TicketLeeway), p.IssuedAt != nil; c.Dated {
+		c.Issued = p.IssuedAt.Time
+	}
+	var refusal *wire.Problem
+	c.Profile, refusal = encodeProfile(p.Profile)
+	return c, refusal
 }
 
 func (p *payload) checkTimes(now time.Time) *wire.Problem {
-	switch latest := now.Add(leeway); {
+	switch latest := now.Add(wire.TicketLeeway); {
 	case p.ExpiresAt == nil:
 		return Invalid("lacks the claim exp: set it to a time within the next hour, in seconds since 1970")
 	case !now.Before(p.ExpiresAt.Time):

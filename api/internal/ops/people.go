@@ -1,0 +1,109 @@
+package ops
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// admitNames keeps an owner or a room, which may be "", out of the registry while an older node would
+// refuse requests about it.
+func (s *Service) admitNames(ctx context.Context, owner, room string) error {
+	field, name := params.Owner, owner
+	if owner == "" || params.IsID(owner) == "" {
+		if field, name = params.Service, room; room == "" || params.IsName(room) == "" {
+			return nil
+		}
+	}
+	err := s.RequireRules(ctx, registry.PeopleRules, field)
+	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Field == field {
+		p.Detail = problem.Quote(name) + " as " + p.Detail
+	}
+	return err
+}
+
+// admitPerson checks the parts of a registration that only a lease with an owner may have.
+func (s *Service) admitPerson(ctx context.Context, who access.Caller, c *registry.Grant) error {
+	spec := &c.Spec
+	if spec.Person.Profile != "" && !s.followsRules(registry.PeopleRules) {
+		spec.Person.Profile = "" // a later renewal adds it
+	}
+	setsStatus := c.Choice != nil || spec.Person.Idle
+	if isRoom := spec.Service != "" && params.IsName(spec.Service) != ""; spec.Owner == "" && (isRoom || setsStatus) {
+		switch lacks, err := s.lacksOwner(ctx, c.NS, spec.Parent.ID, spec.Parent.Epoch); {
+		case err != nil:
+			return err
+		case lacks && isRoom:
+			return problem.Invalid(params.Service, "service: %s, unless the lease has an owner", params.IsName(spec.Service))
+		case lacks:
+			return needsOwner()
+		}
+	}
+	if err := s.admitNames(ctx, spec.Owner, spec.Service); err != nil {
+		return err
+	}
+	// An active device ends the status away, and its own end brings that back.
+	if setsStatus || who.HasTicket() && !spec.IsChild() && s.presenceOf(c.NS, spec.Owner).Status == registry.StatusAway {
+		return s.admitStatus(ctx, who)
+	}
+	return nil
+}
+
+// admitPersonPatch checks a patch that sets choice or idle.
+func (s *Service) admitPersonPatch(ctx context.Context, who access.Caller, p *registry.Patch) error {
+	switch lacks, err := s.lacksOwner(ctx, p.NS, p.ID, p.Epoch); {
+	case err != nil:
+		return err
+	case lacks:
+		return needsOwner()
+	}
+	return s.admitStatus(ctx, who)
+}
+
+func needsOwner() error {
+	return problem.Invalid(params.Owner, "choice and idle describe a person: register the lease with an owner")
+}
+
+// admitStatus charges a ticket for the events of a new status, one for each lease of its owner.
+func (s *Service) admitStatus(ctx context.Context, who access.Caller) error {
+	if t := who.DescribeTicket(); t != nil {
+		var leases int
+		s.Node.View(func(r *registry.Replica, _ time.Duration) { leases = r.OwnerLeases(t.NS, t.Owner) })
+		if err := s.Access.ChargeOwner(who, access.OpUpdate, leases); err != nil {
+			return err
+		}
+	}
+	return s.RequireRules(ctx, registry.PeopleRules, "status")
+}
+
+// lacksOwner reports whether an epoch has no owner. That is true of 0, and of one that was not granted
+// yet. It is false of one that has ended, for which the command itself has the better refusal.
+func (s *Service) lacksOwner(ctx context.Context, ns, id string, epoch uint64) (lacks bool, err error) {
+	if has, _ := s.Revisions(); epoch > has {
+		err = s.AwaitConsistency(ctx, backend.Linearizable)
+	}
+	s.Node.View(func(r *registry.Replica, _ time.Duration) {
+		l, _ := r.Lease(ns, id)
+		lacks = epoch > r.Revision() || l.Epoch == epoch && l.Spec.Owner == ""
+	})
+	return lacks, err
+}
+
+func (s *Service) presenceOf(ns, owner string) (p registry.Presence) {
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { p = r.Presence(ns, owner) })
+	return p
+}
+
+// endIfBanned ends new leases of a ticket if a ban was committed while their grant was on its way.
+func (s *Service) endIfBanned(ctx context.Context, who access.Caller, epochs ...uint64) {
+	if s.Access.HasBans(who) {
+		_ = s.EndMemberships(context.WithoutCancel(ctx), s.LapsedMemberships(who, epochs...)) // else their next renewal does
+	}
+}
