@@ -65,6 +65,9 @@ function isTransient(error) {
 function isKick(error) {
   return error instanceof RollcallError && error.problem?.ban !== void 0 && !error.problem.ban.until;
 }
+function isOwnerFull(error) {
+  return hasCode(error, "quota_exceeded") && error.message.includes("owner-leases");
+}
 function toError(thrown) {
   return thrown instanceof Error ? thrown : new Error(String(thrown));
 }
@@ -123,7 +126,7 @@ function follow(session, watches, owners, listener, options) {
     if (added.length > 0) queueMicrotask(() => session.report(notAllowed(added)));
     for (const stopWatch of stops.splice(0)) stopWatch();
     for (const rest = wanted.filter((owner) => !refused.has(owner)); rest.length > 0; ) {
-      stops.push(watches.start(options.status ? "status" : "owners", { owner: rest.splice(0, maxOwners) }, deliver, fail));
+      stops.push(watches.start(options.status ? "status" : "owners", { owner: rest.splice(0, maxOwners) }, deliver, { fail, net: true }));
     }
     watching = true;
   };
@@ -150,6 +153,111 @@ function notAllowed(owners) {
   return new RollcallError("forbidden", `the ticket's claim follow lacks ${abridge(owners)}: add them to it, and call refreshTicket`);
 }
 
+// src/desired.ts
+var maxValue = 512;
+var maxWrites = 1e4;
+var Desired = class {
+  /** A write enters spec and draining only when the cluster has accepted it, so an invalid one leaves no trace. */
+  spec;
+  draining = false;
+  writes = [];
+  #granted = false;
+  constructor(spec) {
+    this.spec = structuredClone(spec);
+  }
+  get pending() {
+    return this.writes.length > 0;
+  }
+  /** Settles when the cluster has accepted or refused the changes. */
+  add(changes) {
+    return new Promise((resolve, reject) => {
+      const shape = shapeOf(changes);
+      const oldest = shape && this.writes.length >= maxWrites ? this.writes.findIndex((write) => write.shape === shape) : -1;
+      if (oldest >= 0) this.writes.splice(oldest, 1)[0]?.resolve();
+      this.writes.push({ changes: structuredClone(changes), at: Date.now(), shape, resolve, reject });
+    });
+  }
+  abandon(reason) {
+    for (const write of this.writes.splice(0)) write.reject(reason);
+  }
+  /** Registers with the waiting writes, so that nobody sees the state before them. A repeated request may get the grant of an earlier body. */
+  async register(send2, repeated, batch = this.#mergeable()) {
+    const changes = merge(batch);
+    const corrections = this.corrections();
+    try {
+      const { revision } = await this.send(send2, { ...apply(this.spec, changes, corrections), choice: changes.choice });
+      this.#accept(repeated ? [] : batch, corrections, revision);
+      this.#granted = true;
+    } catch (error) {
+      if (!this.#granted || batch.length === 0 || !hasCode(error, "invalid_request", "too_large")) throw error;
+      await this.register(send2, repeated, []);
+    }
+  }
+  /** Sends the next writes as one request. If the node refuses it, halving finds the write at fault. */
+  async write(send2, batch = this.writes[0]?.shape ? this.#mergeable() : this.writes.slice(0, 1)) {
+    if (batch.length === 0) return;
+    const { meta, ...fields } = merge(batch);
+    const corrections = this.corrections();
+    try {
+      const { revision } = await this.send(send2, { ...fields, merge_meta: isRecord(meta) ? { ...corrections, ...meta } : meta });
+      this.#accept(batch, corrections, revision);
+    } catch (error) {
+      if (isTransient(error) || isGone(error) || hasCode(error, "unauthenticated")) throw error;
+      if (batch.length > 1) return this.write(send2, batch.slice(0, batch.length >> 1));
+      this.#remove(batch);
+      batch[0]?.reject(error);
+    }
+  }
+  send(send2, body) {
+    return send2(body);
+  }
+  /** Returns changes of the meta that the next request must carry besides the application's. */
+  corrections() {
+    return {};
+  }
+  #accept(batch, corrections, revision) {
+    const changes = merge(batch);
+    this.spec = apply(this.spec, changes, corrections);
+    if (changes.state) this.draining = changes.state === "draining";
+    this.#remove(batch);
+    this.onAccepted?.(Object.keys(changes.meta ?? {}), revision);
+    for (const write of batch) write.resolve();
+  }
+  #mergeable() {
+    const end = this.writes.findIndex((write) => !write.shape);
+    return this.writes.slice(0, end < 0 ? void 0 : end);
+  }
+  #remove(batch) {
+    const done = new Set(batch);
+    this.writes = this.writes.filter((write) => !done.has(write));
+  }
+};
+function isRecord(value) {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}
+function shapeOf({ meta = {}, idle, choice, ...others }) {
+  const valid = isRecord(meta) && Object.values(meta).every((value) => value === null || fits(value, maxValue));
+  return valid && Object.keys(others).length === 0 ? JSON.stringify([Object.keys(meta), typeof idle, typeof choice]) : void 0;
+}
+function merge(batch) {
+  let merged = {};
+  for (const { changes, at } of batch) {
+    const choice = changes.choice ? { ...changes.choice, age_ms: Math.max(0, Date.now() - at) } : merged.choice;
+    merged = { ...merged, ...changes, choice, meta: merged.meta ? { ...merged.meta, ...changes.meta } : changes.meta };
+  }
+  return merged;
+}
+function apply(spec, changes, corrections) {
+  const { address = spec.address, port = spec.port, tags = spec.tags, idle = spec.idle } = changes;
+  const patch = [corrections, changes.meta ?? {}].flatMap((part) => Object.entries(part));
+  const meta = new Map(Object.entries(spec.meta ?? {}));
+  for (const [key, value] of patch) {
+    if (value === null) meta.delete(key);
+    else if (typeof value === "string") meta.set(key, value);
+  }
+  return { ...spec, address, port, tags, idle, meta: patch.length > 0 ? Object.fromEntries(meta) : spec.meta };
+}
+
 // src/inbox.ts
 var maxRemembered = 1e4;
 var maxAckIDs = 1e3;
@@ -164,6 +272,10 @@ var Inbox = class {
   #unacked = /* @__PURE__ */ new Set();
   #handling;
   #acking;
+  #current;
+  // the last message that handlers got
+  #calling = false;
+  // a handler is on the stack
   #closed = false;
   constructor(session, route) {
     this.#session = session;
@@ -180,11 +292,36 @@ var Inbox = class {
   deliver() {
     this.#handling ??= Promise.resolve().then(() => this.#handleWaiting());
   }
+  /** A handler has not finished. */
+  get busy() {
+    return this.#handling !== void 0;
+  }
+  /** Counts the current message as handled if its handler is the caller, which is about to wait for close. */
+  excuseCaller() {
+    if (!this.#calling || !this.#current) return;
+    this.#closed = true;
+    this.#handling = void 0;
+    this.#ack(this.#current);
+  }
   /** Handles no further message, and waits for the current one and for the acks. */
   async close() {
     this.#closed = true;
     await this.#handling;
     await this.#acking;
+  }
+  /** Waits for the current message, and acknowledges it on the socket of a session that has closed. */
+  async finish(socket) {
+    await this.#handling;
+    if (this.#current && this.#handled.has(this.#current)) await socket.call({ op: "ack", ...this.#mailbox, ids: [this.#current] });
+  }
+  #call(handler, message) {
+    this.#current = message.id;
+    this.#calling = true;
+    try {
+      return handler(message);
+    } finally {
+      this.#calling = false;
+    }
   }
   #next() {
     const unheard = /* @__PURE__ */ new Set();
@@ -200,7 +337,7 @@ var Inbox = class {
       const [mail, handlers] = next;
       try {
         const message = toMessage(mail);
-        for (const handler of handlers) await handler(message);
+        for (const handler of handlers) await this.#call(handler, message);
         this.#handled.add(mail.id);
         trim(this.#handled);
         this.#ack(mail.id);
@@ -300,6 +437,8 @@ var Notifier = class {
 var defaultSilence = 8e3;
 var stall = 1500;
 var catchUp = 100;
+var silentTrips = 3;
+var samples = 4;
 var maxFrame = 1 << 20;
 var closeTimeout = 1e3;
 var closeNormal = 1e3;
@@ -309,6 +448,10 @@ var Socket = class {
   /** Resolves with the reason when the socket can no longer be used. */
   ended;
   reason;
+  /** The socket has ended because the node was silent. */
+  timedOut = false;
+  /** When the last frame arrived. */
+  heardAt = Date.now();
   #ws;
   #url;
   #ns;
@@ -320,6 +463,11 @@ var Socket = class {
   #streams = /* @__PURE__ */ new Map();
   #lastRID = 0;
   #received = 0;
+  #openedAt = 0;
+  #trips = [];
+  #asleepAt = Infinity;
+  // unless a timer runs before
+  #cancelTick;
   #cancelProbe;
   constructor(WebSocket, url, ns, onPush) {
     this.#url = url;
@@ -328,6 +476,7 @@ var Socket = class {
     this.ended = new Promise((resolve) => this.#resolveEnded = resolve);
     this.#ws = new WebSocket(url, "rollcall.v1.json");
     this.#ws.onopen = () => {
+      this.#openedAt = Date.now();
       for (const text of this.#unsent ?? []) this.#ws.send(text);
       this.#unsent = void 0;
     };
@@ -344,16 +493,25 @@ var Socket = class {
       this.drop(`closed with code ${code} ${reason}`.trim());
     };
   }
+  /** The shortest of the latest response times, in ms: the longer ones include waits in the node. */
+  get roundTrip() {
+    return this.#trips.length > 0 ? Math.min(...this.#trips) : 0;
+  }
   /** Sends a request once. If the socket ends first, the error has the code `disconnected`. */
   call(request, { silence = defaultSilence, accept } = {}) {
     const rid = ++this.#lastRID;
+    silence = Math.max(silence, silentTrips * this.roundTrip);
     let cancel;
     const expectFrame = (ms) => {
       const [received, due] = [this.#received, Date.now() + ms];
       cancel = after(ms, () => {
         if (this.#received !== received) expectFrame(silence);
+        else if (this.#openedAt > due - ms) expectFrame(Math.max(0, this.#openedAt + silence - Date.now()));
         else if (Date.now() > due + stall) expectFrame(catchUp);
-        else this.drop(`no response for ${silence} ms`);
+        else {
+          this.timedOut = true;
+          this.drop(`no response for ${silence} ms`);
+        }
       });
     };
     return new Promise((resolve, reject) => {
@@ -364,7 +522,7 @@ var Socket = class {
         accept?.(response);
         resolve(response);
       };
-      this.#calls.set(rid, { length: text.length, resolve: succeed, reject });
+      this.#calls.set(rid, { length: text.length, sentAt: Date.now(), resolve: succeed, reject });
       expectFrame(silence);
       if (this.#unsent) this.#unsent.push(text);
       else this.#ws.send(text);
@@ -374,8 +532,8 @@ var Socket = class {
     });
   }
   /** Delivers the events of a watch. It resolves when signal aborts, and rejects when the watch fails. */
-  async watch(query, deliver, signal) {
-    const opened = this.call({ ...query, op: "watch" });
+  async watch(query, deliver, signal, onOpen) {
+    const opened = this.call({ ...query, op: "watch" }, { accept: onOpen });
     const rid = this.#lastRID;
     let stop;
     const ended = new Promise((end) => {
@@ -406,6 +564,16 @@ var Socket = class {
       this.keepAlive(interval, silence);
     });
   }
+  /** Drops the socket when the program has not run for ms. Its buffered frames are history by then, and it may be dead. */
+  dropAfterSleep(ms) {
+    if (!this.usable()) return;
+    this.#asleepAt = Date.now() + ms;
+    this.#cancelTick = after(ms / 4, () => this.dropAfterSleep(ms));
+  }
+  usable() {
+    if (Date.now() > this.#asleepAt) this.drop("the client has slept");
+    return !this.reason;
+  }
   /** Abandons the socket without ending any lease. */
   drop(why, cause) {
     if (!this.#end(why, cause)) return;
@@ -423,13 +591,15 @@ var Socket = class {
     if (this.reason) return false;
     this.reason = new RollcallError("disconnected", `${this.#url}: ${why}`, { cause });
     this.#cancelProbe?.();
+    this.#cancelTick?.();
     this.#resolveEnded(this.reason);
     for (const call2 of this.#calls.values()) call2.reject(this.reason);
     for (const stream of this.#streams.values()) stream.end(this.reason);
     return true;
   }
   #receive(text) {
-    if (this.reason) return;
+    if (!this.usable()) return;
+    this.heardAt = Date.now();
     this.#received++;
     let frame;
     try {
@@ -437,6 +607,8 @@ var Socket = class {
     } catch (error) {
       return this.drop("the peer does not speak the protocol of rollcall", toError(error));
     }
+    const call2 = (frame.op === "ok" || frame.op === "error") && this.#calls.get(frame.rid ?? 0);
+    if (call2) this.#trips = [...this.#trips, Math.max(0, this.heardAt - Math.max(call2.sentAt, this.#openedAt))].slice(-samples);
     switch (frame.op) {
       case "ok":
         this.#calls.get(frame.rid)?.resolve(frame);
@@ -469,6 +641,9 @@ var Tickets = class {
   #host;
   // The last ticket that a node accepted. It lets the client reconnect while the backend is down.
   #accepted;
+  #fetches = 0;
+  #presented = 0;
+  // the latest of the fetches that a refresh has presented
   #mayFollow;
   #cancelRefresh;
   #stopped = new AbortController();
@@ -491,7 +666,11 @@ var Tickets = class {
   }
   /** Replaces the ticket of a socket with a new one. */
   async refresh(socket) {
-    await this.present(socket, await this.#fetch());
+    const turn = ++this.#fetches;
+    const ticket = await this.#fetch();
+    if (turn < this.#presented) return socket.probe();
+    this.#presented = turn;
+    await this.present(socket, ticket);
     this.#host.wake();
   }
   /** Reports whether the last ticket that a node accepted may follow an owner. */
@@ -542,6 +721,12 @@ function followClaim(ticket, self) {
 
 // src/session.ts
 var stableAfter = 5e3;
+var firstStagger = 400;
+var laterStagger = 1500;
+var growth = [1, 2, 1, 4];
+var ticketReuse = 3e3;
+var hintSilence = 1500;
+var minSleep = 3e3;
 var failoverAfter = 1500;
 function silenceFor(ttl) {
   return Math.min(Math.max(ttl / 4, 1e3), 5e3);
@@ -556,39 +741,55 @@ var Session = class extends Emitter {
   suspended = false;
   #options;
   #socket;
-  #admitted = false;
+  // the last one that was admitted
+  #racing = /* @__PURE__ */ new Map();
+  // by URL
+  #timeouts = /* @__PURE__ */ new Map();
+  // of handshakes since the last admission, by URL
+  #ticket;
+  #next;
+  // the index of a URL
   #lastFailure;
   #changed = new Notifier();
   constructor(options) {
     super(["change", "wake", "push", "retry"], options.report);
     this.#options = options;
+    this.#next = Math.floor(Math.random() * options.urls.length);
     this.report = options.report;
     this.tickets = options.getTicket && new Tickets(options.getTicket, this);
   }
+  /** The admitted socket, if it is open. */
+  get socket() {
+    return !this.closed && this.#socket?.usable() ? this.#socket : void 0;
+  }
   get isOpen() {
-    return this.#admitted && !this.#socket?.reason;
+    return this.socket !== void 0;
+  }
+  get roundTrip() {
+    return this.#socket?.roundTrip ?? 0;
+  }
+  /** After so many ms without a frame, missed events are history. A device cannot expire sooner. */
+  get longGap() {
+    return Math.min(this.#options.ttl * 2 / 3, 1e4);
   }
   /** Connects, and reconnects until the session is closed. */
   async run() {
     const { urls, ttl } = this.#options;
-    let next = Math.floor(Math.random() * urls.length);
+    let served;
     for (let failures = 0; !this.closed; ) {
-      if (this.suspended) {
+      if (this.#socket && this.#socket !== served) {
+        const began = Date.now();
+        const { cause } = this.#lastFailure = await (served = this.#socket).ended;
+        if (hasCode(cause, "unauthenticated")) this.#refused(cause);
+        if (Date.now() - began > stableAfter) failures = 0;
+        this.#announce();
+      } else if (this.suspended) {
         await this.#changed.wait();
         continue;
+      } else {
+        await this.#dialNext(served).catch((error) => this.#openFailed(toError(error)));
       }
-      const began = Date.now();
-      try {
-        const socket = await this.#open(urls[next++ % urls.length]);
-        this.#setAdmitted(true);
-        const reason = this.#lastFailure = await socket.ended;
-        if (hasCode(reason.cause, "unauthenticated")) this.tickets?.forget();
-        if (Date.now() - began > stableAfter) failures = 0;
-      } catch (error) {
-        this.#openFailed(toError(error));
-      }
-      this.#setAdmitted(false);
-      await this.pause(backoff(1 + Math.floor(failures++ / urls.length), silenceFor(ttl)));
+      if (this.#socket === served) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), silenceFor(ttl)));
     }
   }
   /** Waits for ms, or until the session changes. */
@@ -607,8 +808,8 @@ var Session = class extends Emitter {
       } catch (error) {
         if (hasCode(error, "unauthenticated")) socket.drop(error.message, error);
         else if (!isTransient(error)) throw error;
-        this.#lastFailure = error;
-        if (hasCode(error, "no_leader", "too_stale") && Date.now() - failing.since > failoverAfter) socket.drop(error.message);
+        this.emit("retry", this.#lastFailure = error);
+        if (hasCode(error, "no_leader", "too_stale") && Date.now() - failing.since > failoverAfter + socket.roundTrip) socket.drop(error.message);
       }
       onRetry?.();
       if (Date.now() - began > stableAfter) failures = 0;
@@ -642,64 +843,107 @@ var Session = class extends Emitter {
   /** Closes the socket as a client that goes away, and stays disconnected until resume. */
   suspend() {
     this.suspended = true;
+    this.#endRace();
     void this.#socket?.close();
-    this.#setAdmitted(false);
+    this.#announce();
   }
   resume() {
     if (!this.suspended) return;
     this.suspended = false;
-    this.#setAdmitted(false);
+    this.#announce();
   }
   /** Cuts pauses short and checks the leases, because the network, the page or the ticket has changed. */
   wake() {
     this.#changed.notify();
     this.emit("wake", void 0);
   }
+  /** Tests the connection, because the browser has gone online or offline. That is only a hint: a local node works offline. */
+  checkNetwork() {
+    this.#endRace();
+    this.socket?.probe(hintSilence).catch(() => void 0);
+    this.wake();
+  }
   /** Closes the session without waiting, and returns the reason. */
   end(reason) {
     void this.close(reason);
     return reason;
   }
-  async close(reason) {
+  /** With linger, the socket stays open until that has settled, and close does not wait. */
+  async close(reason, linger) {
     if (this.closed) return;
     this.closed = reason;
     this.tickets?.stop();
-    const closing = this.#socket?.close();
-    this.#setAdmitted(false);
+    this.#endRace();
+    const closing = linger ? void linger.finally(() => this.#socket?.close()) : this.#socket?.close();
+    this.#announce();
     await closing;
   }
-  async #open(url) {
-    const { WebSocket, token, ns, ttl } = this.#options;
-    const ticket = await this.tickets?.current();
-    if (this.closed || this.suspended) throw new RollcallError("disconnected", "the client is closed");
-    const socket = this.#socket = new Socket(WebSocket, url, ns, (push) => this.emit("push", push));
-    const silence = Math.max(2e3, silenceFor(ttl));
+  /** Adds the next node to the race, and gives it a head start. former is the socket that the race replaces. */
+  async #dialNext(former) {
+    const { WebSocket, urls, ns } = this.#options;
+    const url = urls[this.#next++ % urls.length];
+    if (this.#racing.size === new Set(urls).size) return this.#changed.wait();
+    if (this.#racing.has(url)) return this.#dialNext(former);
+    if (!this.#ticket || Date.now() > this.#ticket.until) this.#ticket = { text: await this.tickets?.current(), until: Date.now() + ticketReuse };
+    if (this.closed || this.suspended || this.#socket !== former) return;
+    const socket = new Socket(WebSocket, url, ns, (push) => this.emit("push", push));
+    this.#racing.set(url, socket);
+    this.#admit(socket, url, this.#ticket.text).catch((error) => {
+      if (this.#racing.get(url) !== socket) return;
+      this.#racing.delete(url);
+      if (socket.timedOut) this.#timeouts.set(url, (this.#timeouts.get(url) ?? 0) + 1);
+      socket.drop(toError(error).message);
+      this.#openFailed(toError(error));
+      this.#changed.notify();
+    });
+    await this.pause(former ? laterStagger + 4 * former.roundTrip : firstStagger);
+  }
+  /** Presents the credential, and makes the socket the session's unless another was faster. */
+  async #admit(socket, url, ticket) {
+    const { urls, token, ttl, owner } = this.#options;
+    const usual = Math.max(2e3, silenceFor(ttl));
+    const silence = Math.max(usual, 5 * this.roundTrip) * growth[(this.#timeouts.get(url) ?? 0) % growth.length];
     let admission = {};
     if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, silence);
     else if (token) admission = await socket.call({ op: "auth", token }, { silence });
     else await socket.probe(silence);
+    if (socket.reason) throw socket.reason;
     const first = this.admission ??= admission;
     if (admission.owner !== first.owner || admission.ns !== first.ns) {
-      const error = new RollcallError("forbidden", "the new ticket is for another owner or namespace: connect again");
-      void this.close(error);
-      throw error;
+      throw this.end(new RollcallError("forbidden", "the new ticket is for another owner or namespace: connect again"));
     }
-    socket.keepAlive(ttl / 2, silence);
-    return socket;
+    this.#racing.delete(url);
+    this.#endRace();
+    this.#next = urls.indexOf(url) + 1;
+    this.#socket = socket;
+    socket.keepAlive(ttl / 2, usual);
+    if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap));
+    this.#announce();
+  }
+  #endRace() {
+    for (const socket of this.#racing.values()) socket.drop("no longer needed");
+    this.#racing.clear();
+    this.#timeouts.clear();
+    this.#ticket = void 0;
   }
   #openFailed(error) {
-    this.#socket?.drop(error.message);
-    if (this.closed) return;
+    if (!isTransient(error)) this.#refused(error);
+    if (this.closed || this.isOpen) return;
     this.#lastFailure = error;
+    if (!isTransient(error) && !isKick(error)) {
+      const mayPass = hasCode(error, "ticket_failed") || this.tickets && this.admission;
+      if (!mayPass) return void this.close(error);
+      if (this.admission) this.report(error);
+    }
     this.emit("retry", error);
-    if (isTransient(error)) return;
-    this.tickets?.forget();
-    const mayPass = hasCode(error, "ticket_failed") || this.tickets && this.admission;
-    if (!mayPass) void this.close(error);
-    else if (this.admission) this.report(error);
   }
-  #setAdmitted(admitted) {
-    this.#admitted = admitted;
+  /** Makes the next socket fetch a new ticket, unless a ban refuses them all. */
+  #refused(error) {
+    if (!hasCode(error, "ticket_failed")) this.tickets?.forget();
+    this.#ticket = void 0;
+    if (hasCode(error, "unauthenticated") && error.problem?.ban?.until) this.end(new RollcallError("banned", error.message, { problem: error.problem }));
+  }
+  #announce() {
     this.#changed.notify();
     this.emit("change", void 0);
   }
@@ -715,6 +959,7 @@ var Session = class extends Emitter {
 
 // src/lease.ts
 var maxReason2 = 256;
+var maxQuotaPause = 2e3;
 function fitReason(reason) {
   return String(reason).slice(0, maxReason2).replace(/\p{Surrogate}/gu, "");
 }
@@ -723,8 +968,10 @@ var Lease = class extends Emitter {
   registered;
   /** @internal */
   inbox;
+  /** @internal Why the first registration is still being tried. */
+  refusal;
   #session;
-  #spec;
+  #desired;
   #parent;
   #children = /* @__PURE__ */ new Set();
   #lastChild = 0;
@@ -736,20 +983,19 @@ var Lease = class extends Emitter {
   // the last registration or heartbeat succeeded, on the current socket
   #due = false;
   // a heartbeat should be sent at once
-  #draining = false;
   #state = "connecting";
   #closed = false;
   #reason;
   #failure;
   // the reason of a leave as failed
   #changed = new Notifier();
-  #updates = Promise.resolve();
+  #writing = false;
   #done;
   /** @internal */
   constructor(session, spec, { parent, route } = {}) {
     super(["state", "message", "lost", "closed"], session.report);
     this.#session = session;
-    this.#spec = structuredClone(spec);
+    this.#desired = spec instanceof Desired ? spec : new Desired(spec);
     this.#parent = parent;
     this.inbox = new Inbox(session, route ?? (() => this.listeners("message").length > 0 ? this.listeners("message") : void 0));
     this.registered = this.#whenGranted().then(() => void 0);
@@ -769,18 +1015,21 @@ var Lease = class extends Emitter {
     if (name === "message") this.inbox.deliver();
     return super.on(name, listener);
   }
-  /** Changes the lease. The changes also apply when it is registered again. */
-  async update(changes) {
-    const copy = structuredClone(changes);
-    await this.#session.limit("update", (signal) => {
-      const update = this.#updates.then(() => this.#update(copy, signal));
-      this.#updates = update.catch(() => void 0);
-      return update;
-    });
+  /** Changes the lease. The changes also apply when it is registered again. After a timeout the client keeps trying. */
+  update(changes) {
+    return this.#session.limit(
+      "update",
+      (signal) => this.want(changes).catch((error) => {
+        if (signal.aborted && !this.#closed) this.#session.report(error);
+        throw error;
+      })
+    );
   }
-  /** @internal */
+  /** @internal Changes the lease, however long that takes. */
   want(changes) {
-    return this.update(changes);
+    const settled = this.#desired.add(changes);
+    if (!this.#writing) void this.#write();
+    return settled;
   }
   /** Ends the lease; with `failed` its end counts as a death. After a timeout the client keeps trying. */
   async leave({ failed = false, reason = "" } = {}) {
@@ -791,6 +1040,14 @@ var Lease = class extends Emitter {
   stop() {
     this.#close(void 0);
     return this.#done;
+  }
+  /** @internal Acknowledges the message of a listener that has outlasted the session, and releases the lease of a service. */
+  async finish(socket) {
+    await this.inbox.finish(socket);
+    if (!this.#isDevice) await socket.call({ op: "leave", id: this.#id, epoch: this.#epoch });
+  }
+  get #isDevice() {
+    return this.#desired.spec.leave_on_close_ms !== void 0;
   }
   async #run() {
     const session = this.#session;
@@ -807,12 +1064,14 @@ var Lease = class extends Emitter {
           await (this.#grant ? this.#renew(this.#grant) : this.#register());
           failures = 0;
         } catch (error) {
-          if (!isGone(error)) {
-            if (this.#epoch === 0 || !hasCode(error, "quota_exceeded")) throw error;
-            session.report(error);
-          }
-          if (this.#parent) this.#parent.#check();
-          await session.pause(backoff(failures++));
+          if (isGone(error)) {
+            if (this.#parent) this.#parent.#check();
+          } else if (this.#epoch === 0) {
+            if (!isOwnerFull(error) || !(this.#parent || this.#isDevice)) throw error;
+            session.emit("retry", this.refusal = error);
+          } else if (hasCode(error, "quota_exceeded")) session.report(error);
+          else throw error;
+          await session.pause(backoff(failures++, this.refusal && maxQuotaPause));
         }
       }
     } catch (error) {
@@ -827,20 +1086,25 @@ var Lease = class extends Emitter {
     const parent = this.#parent && this.#parent.#grant;
     if (!this.#session.isOpen || this.#parent && !parent) return this.#changed.wait();
     const request = {
-      ...this.#spec,
       op: "register",
-      id: this.#parent ? `${this.#parent.id}.${++this.#parent.#lastChild}` : this.#id || this.#spec.id,
+      id: this.#parent ? `${this.#parent.id}.${++this.#parent.#lastChild}` : this.#id || this.#desired.spec.id,
       parent: parent && { id: parent.id, epoch: parent.epoch },
       idempotency_key: uuid()
     };
     const accept = (grant) => {
+      this.refusal = void 0;
       this.#grant = grant;
       this.#id = grant.id;
       this.#epoch = grant.epoch;
     };
     this.#due = false;
-    const { id, epoch } = await this.#session.request(request, { accept });
-    if (this.#draining) await this.#session.request({ op: "update", id, epoch, state: "draining" });
+    let attempts = 0;
+    await this.#session.retry(async (socket) => {
+      await this.#desired.catchUp?.(socket);
+      if (this.#closed && attempts === 0) return;
+      await this.#desired.register((spec) => socket.call({ ...spec, ...request }, { accept }), attempts++ > 0);
+    });
+    if (this.#desired.draining) await this.#session.request({ op: "update", id: this.#id, epoch: this.#epoch, state: "draining" });
     this.#confirm(true);
     for (const child of this.#children) child.#changed.notify();
   }
@@ -848,7 +1112,7 @@ var Lease = class extends Emitter {
   async #renew(grant) {
     const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
     const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms));
-    const sharesTTL = this.#parent && !this.#spec.ttl_ms;
+    const sharesTTL = this.#parent && !this.#desired.spec.ttl_ms;
     if (!this.#due) await this.#changed.wait(sharesTTL ? Infinity : delay);
     if (this.#closed || this.#grant !== grant) return;
     this.#due = false;
@@ -883,30 +1147,36 @@ var Lease = class extends Emitter {
       if (!isGone(error) && !this.#session.closed && !this.#reason) this.#session.report(error);
     }
   }
-  async #update({ meta, state, ...fields }, signal) {
-    for (; ; ) {
-      const { id, epoch } = await this.#whenGranted();
+  /** Sends the waiting writes, one request at a time, so that a retry cannot undo a later write. */
+  async #write() {
+    this.#writing = true;
+    while (this.#desired.pending) {
+      let epoch = 0;
       try {
-        await this.#session.request({ ...fields, op: "update", id, epoch, state, merge_meta: meta }, { signal });
+        ({ epoch } = await this.#whenGranted());
+        await this.#session.retry(async (socket) => {
+          await this.#desired.catchUp?.(socket);
+          if (this.#closed || this.#grant?.epoch !== epoch) return;
+          await this.#desired.write(async (body) => {
+            const response = await socket.call({ ...body, op: "update", id: this.#id, epoch });
+            if (this.#grant?.epoch !== epoch) throw new RollcallError("lease_ended", "the next lease needs this update too");
+            return response;
+          });
+        });
       } catch (error) {
-        if (!isGone(error)) throw error;
-        this.#lose(epoch, error.problem?.certificate, error.code === "superseded");
+        if (isGone(error) && !this.#closed) this.#lose(epoch, error.problem?.certificate, error.code === "superseded");
+        else this.#desired.abandon(this.#closed ? this.#closedError() : error);
       }
-      if (this.#grant?.epoch === epoch) break;
     }
-    const { address = this.#spec.address, port = this.#spec.port, tags = this.#spec.tags } = fields;
-    const merged = new Map(Object.entries(this.#spec.meta ?? {}));
-    for (const [key, value] of Object.entries(meta ?? {})) {
-      if (value === null) merged.delete(key);
-      else if (typeof value === "string") merged.set(key, value);
-    }
-    this.#spec = { ...this.#spec, address, port, tags, meta: Object.fromEntries(merged) };
-    if (state) this.#draining = state === "draining";
+    this.#writing = false;
+  }
+  #closedError() {
+    return this.#reason ?? new RollcallError("closed", "the lease was released");
   }
   #whenGranted() {
     return new Promise((resolve, reject) => {
       const check = () => {
-        if (this.#closed) reject(this.#reason ?? new RollcallError("closed", "the lease was released"));
+        if (this.#closed) reject(this.#closedError());
         else if (this.#grant && this.#confirmed) resolve(this.#grant);
         else return;
         this.off("state", check);
@@ -926,8 +1196,7 @@ var Lease = class extends Emitter {
     for (const child of this.#children) child.#lose(child.#epoch, void 0, false);
     this.emit("lost", record);
     if (replaced && !this.#parent) return this.#close(new RollcallError("superseded", `another client has registered the id ${this.#id}`));
-    const isDevice = this.#spec.leave_on_close_ms !== void 0;
-    if (record?.cause === "evicted" && !record.with_parent && !isDevice) {
+    if (record?.cause === "evicted" && !record.with_parent && !this.#isDevice) {
       return this.#close(new RollcallError("evicted", `an operator has evicted the lease ${this.#id}`));
     }
     this.#confirm(false);
@@ -969,6 +1238,11 @@ var Roster = class {
   // by owner and id
   #people = /* @__PURE__ */ new Map();
   #sorted;
+  #member;
+  /** The owner member stays in the roster while the client restores its membership. */
+  constructor(member) {
+    this.#member = member;
+  }
   /** Sorted by owner. The array and each entry stay the same object until they change. */
   get people() {
     return this.#sorted ??= [...this.#people.values()].sort((a, b) => a.owner < b.owner ? -1 : 1);
@@ -976,17 +1250,9 @@ var Roster = class {
   has(id) {
     return this.#owners.has(id);
   }
-  /** Returns the keys of a membership that its owner's other devices have overwritten, and the revision of their last write. */
-  overrides(id) {
-    const leases = this.#leases.get(this.#owners.get(id) ?? "");
-    const own = leases?.get(id);
-    if (!leases || !own) return { revision: 0, meta: [] };
-    const later = memberships([...leases.values()]).filter(({ revision }) => revision > own.revision);
-    const meta = Object.entries(mergeMeta(later)).filter(([key, value]) => Object.hasOwn(own.meta, key) && own.meta[key] !== value);
-    return { revision: later.at(-1)?.revision ?? 0, meta };
-  }
   /** Applies an event, and returns the people whose entry differs afterwards. */
   apply(event) {
+    const old = event.type === "updated" ? this.#leases.get(event.owner ?? "")?.get(event.id) : void 0;
     const touched = /* @__PURE__ */ new Set();
     for (const id of event.type === "snapshot" ? [...this.#owners.keys()] : [event.id]) {
       const owner = this.#owners.get(id);
@@ -998,7 +1264,8 @@ var Roster = class {
     for (const lease of event.type === "snapshot" ? event.leases : [event.leaves_filter ? void 0 : event.lease]) {
       if (!lease?.owner) continue;
       this.#owners.set(lease.id, lease.owner);
-      this.#leases.set(lease.owner, (this.#leases.get(lease.owner) ?? /* @__PURE__ */ new Map()).set(lease.id, lease));
+      const written = old && canonical(old.meta) === canonical(lease.meta) ? old.written : lease.revision;
+      this.#leases.set(lease.owner, (this.#leases.get(lease.owner) ?? /* @__PURE__ */ new Map()).set(lease.id, { ...lease, written }));
       touched.add(lease.owner);
     }
     return [...touched].flatMap((owner) => this.#recompute(owner));
@@ -1008,7 +1275,7 @@ var Roster = class {
     if (leases.length === 0) this.#leases.delete(owner);
     const before = this.#people.get(owner);
     const after2 = toPerson(owner, leases);
-    if (fingerprint(before) === fingerprint(after2)) return [];
+    if (fingerprint(before) === fingerprint(after2) || !after2 && owner === this.#member) return [];
     if (after2) this.#people.set(owner, after2);
     else this.#people.delete(owner);
     this.#sorted = void 0;
@@ -1029,32 +1296,199 @@ function flagOf(lease) {
   return lease.tags.find((tag) => tag.startsWith(flagPrefix))?.slice(flagPrefix.length);
 }
 function memberships(leases) {
-  return leases.filter((lease) => flagOf(lease) === void 0).sort((a, b) => a.revision - b.revision);
+  return leases.filter((lease) => flagOf(lease) === void 0).sort((a, b) => a.written - b.written);
 }
 function mergeMeta(leases) {
   return Object.fromEntries(leases.flatMap(({ meta }) => Object.entries(meta)));
 }
 function fingerprint(person) {
-  return person && JSON.stringify([person.status, person.profile, person.flags, Object.entries(person.meta).sort(([a], [b]) => a < b ? -1 : 1)]);
+  return person && JSON.stringify([person.status, person.profile, person.flags, canonical(person.meta)]);
+}
+function canonical(meta) {
+  return JSON.stringify(Object.entries(meta).sort(([a], [b]) => a < b ? -1 : 1));
+}
+
+// src/siblings.ts
+var maxDevices = 32;
+var Siblings = class {
+  revision = 0;
+  #owner;
+  #self;
+  #devices = /* @__PURE__ */ new Map();
+  constructor(owner, device) {
+    this.#owner = owner;
+    this.#self = device;
+  }
+  /** The membership of this device. */
+  get own() {
+    const device = this.#devices.get(this.#self);
+    return device?.alive ? device.lease : void 0;
+  }
+  /** Returns the latest value that another device has for a key. */
+  latest(key) {
+    const values = [...this.#devices].flatMap(([id, { alive, values: values2 }]) => alive && id !== this.#self && values2.get(key) || []);
+    return values.sort((a, b) => b.written - a.written)[0];
+  }
+  /** Applies an event of the room, and reports whether it was news about the person. */
+  apply(event) {
+    const gap = event.type === "snapshot";
+    if (event.revision <= this.revision || !gap && event.owner !== this.#owner) return false;
+    this.revision = event.revision;
+    for (const device of this.#devices.values()) device.alive &&= !gap && device.lease.epoch !== event.epoch;
+    const leases = (gap ? event.leases : event.lease ? [event.lease] : []).filter((lease) => lease.owner === this.#owner && flagOf(lease) === void 0);
+    const own = leases.find((lease) => lease.parent?.id === this.#self) ?? this.own;
+    for (const lease of leases) this.#note(lease, own, gap);
+    for (const [id, { alive }] of this.#devices) if (!alive && this.#devices.size > maxDevices) this.#devices.delete(id);
+    return true;
+  }
+  #note(lease, own, gap) {
+    const { revision, epoch, parent } = lease;
+    const id = parent?.id ?? lease.id;
+    const before = this.#devices.get(id);
+    if (before && before.lease.epoch > epoch) return;
+    const same = before?.lease.epoch === epoch;
+    const woke = before?.lease.parent?.epoch !== parent?.epoch && !(own && own.epoch < epoch);
+    const unseen = gap && same && revision > Math.max(before.lease.revision, own?.revision ?? 0);
+    const values = /* @__PURE__ */ new Map();
+    for (const [key, text] of Object.entries(lease.meta)) {
+      const old = same || woke ? before?.values.get(key) : void 0;
+      const { changed = revision, written = revision } = old?.text === text ? old : {};
+      values.set(key, { text, lease, changed, written: unseen ? revision : written });
+    }
+    this.#devices.set(id, { lease, alive: true, values });
+  }
+};
+
+// src/meta.ts
+var unknownAge = 6e4;
+var lookupTimeout = 1e4;
+var SharedMeta = class extends Desired {
+  siblings;
+  #owner;
+  #socket;
+  // siblings is up to date on this one
+  #asked = /* @__PURE__ */ new Map();
+  // for each key that waits: when, and the revision of siblings then
+  #written = /* @__PURE__ */ new Map();
+  // the revision of each key's write
+  #doubted = /* @__PURE__ */ new Set();
+  // keys of failed requests, which may still take effect
+  #accepted = 0;
+  constructor({ session, owner, device }, service, meta) {
+    super({ service, meta });
+    this.siblings = new Siblings(owner, device?.id ?? "");
+    this.#owner = owner;
+    this.#socket = session.socket;
+    this.#ask(meta);
+  }
+  /** The lease hides a later value of another device, or has the value of a failed request. */
+  get needsRepair() {
+    const { own } = this.siblings;
+    if (!own || own.revision < this.#accepted || this.pending) return false;
+    return Object.keys(this.corrections()).some((key) => own.revision > (this.#newer(key)?.lease.revision ?? 0));
+  }
+  add(changes) {
+    this.#ask(changes.meta);
+    return super.add(changes);
+  }
+  async catchUp(socket) {
+    if (socket === this.#socket || this.#asked.size + this.#written.size === 0) return;
+    try {
+      const query = { op: "list", service: this.spec.service, owner: this.#owner, limit: 1e3 };
+      const { alive, revision } = await socket.call(query);
+      this.siblings.apply({ type: "snapshot", revision, leases: alive });
+      const now = Math.max(...alive.map((lease) => Date.parse(lease.renewed_at) + lease.ttl_ms - lease.expires_in_ms));
+      await this.#dropOvertaken(socket, Date.now() - socket.roundTrip / 2 - now);
+    } catch (error) {
+      if (!hasCode(error, "forbidden", "invalid_request")) throw error;
+    }
+    this.#socket = socket;
+  }
+  async send(send2, body) {
+    const detour = Object.entries(body.merge_meta ?? {}).flatMap(([key, text]) => {
+      const other = this.#newer(key)?.text ?? text;
+      return other !== text && text === this.spec.meta?.[key] ? [[key, other]] : [];
+    });
+    try {
+      const first = detour.length > 0 ? send2({ merge_meta: { ...this.corrections(), ...Object.fromEntries(detour) } }) : void 0;
+      return (await Promise.all([first, send2(body)]))[1];
+    } catch (error) {
+      const doubted = isTransient(error) ? Object.entries({ ...body.meta, ...body.merge_meta }) : detour;
+      for (const [key] of doubted) this.#doubted.add(key);
+      throw error;
+    }
+  }
+  corrections() {
+    const { own } = this.siblings;
+    const wanted = new Map(Object.entries(this.spec.meta ?? {}));
+    const shown = own && own.revision >= this.#accepted ? new Map(Object.entries(own.meta)) : wanted;
+    const patch = [...wanted.keys(), ...this.#doubted].flatMap((key) => {
+      const text = wanted.has(key) ? this.#newer(key)?.text ?? wanted.get(key) : void 0;
+      return text !== wanted.get(key) || this.#doubted.has(key) && text !== shown.get(key) ? [[key, text ?? null]] : [];
+    });
+    return Object.fromEntries(patch);
+  }
+  onAccepted(keys, revision) {
+    const stamps = Object.entries(this.spec.meta ?? {}).map(([key, text]) => {
+      const newer = this.#newer(key);
+      const written = keys.includes(key) ? revision : this.#written.get(key) ?? revision;
+      return [key, Math.max(written, newer?.text === text ? newer.written : 0)];
+    });
+    this.#written = new Map(stamps);
+    this.#accepted = revision;
+    for (const key of this.#asked.keys()) if (!this.writes.some(({ changes }) => changes.meta?.[key] !== void 0)) this.#asked.delete(key);
+  }
+  #ask(meta) {
+    for (const key of Object.keys(meta ?? {})) this.#asked.set(key, { at: Date.now(), known: this.siblings.revision });
+  }
+  #newer(key) {
+    const value = this.siblings.latest(key);
+    return value && value.written > (this.#written.get(key) ?? Infinity) ? value : void 0;
+  }
+  /** Gives up the waiting keys that another device has written since. The device's clock is skew ms ahead. */
+  async #dropOvertaken(socket, skew) {
+    for (const [key, { known }] of [...this.#asked]) {
+      const other = this.siblings.latest(key);
+      if (!other || other.changed <= known) continue;
+      const time = await timeOf(socket, other);
+      if ((time ? time + skew : Date.now() - unknownAge) < (this.#asked.get(key)?.at ?? 0)) continue;
+      for (const { changes, shape } of this.writes) if (shape) delete changes.meta?.[key];
+      this.#written.set(key, 0);
+    }
+  }
+};
+function timeOf(socket, { lease, changed }) {
+  const done = new AbortController();
+  return new Promise((resolve, reject) => {
+    done.signal.onabort = after(lookupTimeout, () => resolve(void 0));
+    const receive = (event) => resolve("at" in event ? Date.parse(event.at) : void 0);
+    socket.watch({ service: lease.service, after: changed - 1 }, receive, done.signal).catch(() => socket.reason ? reject(socket.reason) : resolve(void 0));
+  }).finally(() => done.abort());
 }
 
 // src/membership.ts
+var repairDelay = 50;
 var Membership = class {
   host;
   name;
   lease;
   #views = /* @__PURE__ */ new Map();
   // with and without people
-  // The keys that this device has written since another device of the person wrote at this revision.
-  #written = { revision: 0, keys: /* @__PURE__ */ new Set() };
+  #meta;
+  #cancelRepair;
   constructor(host, name, meta) {
     this.host = host;
     this.name = name;
-    this.lease = new Lease(host.session, { service: name, meta }, { parent: host.device });
+    this.#meta = new SharedMeta(host, name, meta);
+    this.lease = new Lease(host.session, this.#meta, { parent: host.device });
+    this.lease.on("state", () => {
+      for (const view of this.#views.values()) view.progress();
+      this.#repair();
+    });
   }
   /** Counts a join. Each needs one release. */
   acquire(people) {
-    const view = this.#views.get(people) ?? new View(this.host, this.name, people, this.lease);
+    const view = this.#views.get(people) ?? new View(this.host, this.name, people, this);
     this.#views.set(people, view);
     view.users++;
     return view;
@@ -1065,42 +1499,64 @@ var Membership = class {
     this.#views.delete(view.hasPeople);
     if (this.#views.size === 0) void this.lease.stop();
   }
-  /**
-   * Merges changes into the meta. That makes this membership the person's latest, so it first adopts
-   * the values that other devices have written over its own, which would otherwise come back.
-   */
-  async update(changes) {
-    const { revision, meta } = this.#views.get(true)?.roster.overrides(this.lease.id) ?? { revision: 0, meta: [] };
-    if (revision > this.#written.revision) this.#written = { revision, keys: /* @__PURE__ */ new Set() };
-    const adopted = meta.filter(([key]) => !this.#written.keys.has(key));
-    if (revision > 0) for (const key of Object.keys(changes)) this.#written.keys.add(key);
-    const patches = adopted.length > 0 ? [Object.fromEntries(adopted), changes] : [changes];
-    await Promise.all(patches.map((patch) => this.lease.update({ meta: patch })));
+  /** Compares an event of the room with the desired meta. */
+  reconcile(event) {
+    if (this.#meta.siblings.apply(event)) this.#repair();
+  }
+  #repair() {
+    this.#cancelRepair?.();
+    if (this.lease.state !== "connected") return;
+    this.#cancelRepair = after(repairDelay, () => {
+      if (this.#meta.pending) this.#repair();
+      else if (this.#meta.needsRepair) this.lease.want({ meta: {} }).catch(() => void 0);
+    });
   }
 };
 var View = class extends Emitter {
   hasPeople;
-  roster = new Roster();
+  roster;
   count;
   // only without people
   ready = false;
   users = 0;
+  #host;
+  #membership;
+  // none for an observer
+  #socket;
+  // on which the watch has last caught up
+  #stopped = false;
   #stopWatch;
-  constructor(host, name, people, lease) {
+  constructor(host, name, people, membership) {
     super(["ready", "change", "join", "leave", "failed"], host.session.report);
     this.hasPeople = people;
-    const fail = (error) => this.emit("failed", toError(error));
-    Promise.resolve(lease?.registered).then(() => {
-      if (lease && this.users === 0) return;
-      this.#stopWatch = people ? host.watches.start("leases", { service: name }, (event) => this.#applyLeases(event, lease?.id), fail) : host.watches.start("count", { service: name }, (event) => this.#applyCount(event), fail);
-    }).catch(fail);
+    this.roster = new Roster(membership && host.owner);
+    this.#host = host;
+    this.#membership = membership;
+    const registered = Promise.resolve(membership?.lease.registered).catch(() => void 0);
+    const fail = (error) => void registered.then(() => this.emit("failed", toError(error)));
+    const onCurrent = (socket) => {
+      this.#socket = socket;
+      this.progress();
+    };
+    const watch = () => {
+      if (this.#stopped) return;
+      this.#stopWatch = people ? host.watches.start("leases", { service: name }, (event) => this.#applyLeases(event), { fail, onCurrent, net: true }) : host.watches.start("count", { service: name }, (event) => this.#applyCount(event), { fail, onCurrent });
+    };
+    (people ? Promise.resolve() : registered).then(watch).catch(fail);
+  }
+  /** The view follows the cluster, and a member is in it. */
+  get current() {
+    const lease = this.#membership?.lease;
+    if (!this.#socket || this.#socket.reason) return false;
+    return !lease || lease.state === "connected" && (!this.hasPeople || this.roster.has(lease.id));
   }
   stop() {
+    this.#stopped = true;
     this.#stopWatch?.();
   }
-  #applyLeases(event, ownID) {
+  #applyLeases(event) {
+    this.#membership?.reconcile(event);
     const changes = this.roster.apply(event);
-    if (!ownID || this.roster.has(ownID)) this.#setReady();
     for (const [before, after2] of changes) {
       if (after2 && !before) this.emit("join", after2);
       if (before && !after2) this.emit("leave", before);
@@ -1110,11 +1566,12 @@ var View = class extends Emitter {
   #applyCount({ owners }) {
     if (owners === this.count) return;
     this.count = owners;
-    this.#setReady();
     this.emit("change", void 0);
   }
-  #setReady() {
-    if (this.ready) return;
+  /** Checks whether the view has become current. */
+  progress() {
+    this.#host.onProgress();
+    if (this.ready || !this.current) return;
     this.ready = true;
     this.emit("ready", void 0);
   }
@@ -1135,7 +1592,7 @@ var OwnStatus = class {
   // of idle, without a response yet
   #shown;
   #listeners = /* @__PURE__ */ new Set();
-  #stopWatch;
+  #watching = false;
   constructor(session, watches, device) {
     this.#session = session;
     this.#watches = watches;
@@ -1167,17 +1624,20 @@ var OwnStatus = class {
     this.#device.want({ idle: this.#idle }).finally(() => this.#writes--).then(() => this.#watchDevice()).catch((error) => this.#session.closed ?? this.#session.report(error));
   }
   #watchDevice() {
-    this.#stopWatch ??= this.#watches.start("leases", { id: this.#device.id }, (event) => {
+    if (this.#watching) return;
+    const receive = (event) => {
       this.#shown = event.type === "snapshot" ? event.leases[0] : event.lease;
       if (this.#shown && this.#writes === 0 && (this.#shown.idle ?? false) !== this.#idle) this.#writeIdle();
       for (const tell of this.#listeners) tell();
-    });
+    };
+    this.#watches.start("leases", { id: this.#device.id }, receive, { net: true });
+    this.#watching = true;
   }
 };
 
 // src/options.ts
 function settingsFrom(urls, options) {
-  const { getTicket, token, owner, ns, id, meta, ttl = 3e4, grace = 3e3, timeout = 3e4, status, idleAfter = Infinity, signal, onRetry } = options;
+  const { getTicket, token, owner, ns, id, meta, ttl = 3e4, grace, timeout = 3e4, status, idleAfter = Infinity, signal, onRetry } = options;
   const WebSocket = options.WebSocket ?? globalThis.WebSocket;
   if (!WebSocket) throw new RollcallError("no_websocket", "this runtime has no WebSocket: import WebSocket from 'ws', and pass it to connect");
   if (getTicket && token) throw new TypeError("connect takes getTicket or token, not both");
@@ -1206,7 +1666,7 @@ function sessionURL(node) {
 var inputs = ["pointerdown", "pointermove", "keydown", "wheel"];
 function followPage(session, signal) {
   if (typeof addEventListener === "undefined") return;
-  for (const name of ["online", "offline"]) addEventListener(name, () => session.wake(), { signal });
+  for (const name of ["online", "offline"]) addEventListener(name, () => session.checkNetwork(), { signal });
   if (typeof document === "undefined") return;
   addEventListener("pagehide", () => session.suspend(), { signal });
   addEventListener("pageshow", () => session.resume(), { signal });
@@ -1294,6 +1754,14 @@ var Room = class extends Emitter {
   get count() {
     return this.#closed ? 0 : this.#view.count ?? this.people.length;
   }
+  /** @internal The client was in the room, and is not back yet. */
+  get restoring() {
+    return this.#view.ready && !this.#view.current;
+  }
+  /** @internal */
+  get refusal() {
+    return this.#membership?.lease.refusal;
+  }
   on(name, listener) {
     if (name === "message") this.#host.device?.inbox.deliver();
     if (name === "change") {
@@ -1330,7 +1798,7 @@ var Room = class extends Emitter {
   async update(meta) {
     if (this.#closed) throw this.#closed;
     if (!this.#membership) throw new TypeError("an observer has no meta: join the room");
-    await this.#membership.update(meta).catch((error) => {
+    await this.#membership.lease.update({ meta }).catch((error) => {
       throw hasCode(error, "closed") && this.#closed || error;
     });
   }
@@ -1368,8 +1836,8 @@ var Watches = class {
   constructor(session) {
     this.#session = session;
   }
-  /** Starts a watch, and returns a function that stops it. If it ends for another reason, fail is called. */
-  start(view, filter, listener, fail = this.#session.report) {
+  /** Starts a watch, and returns a function that stops it. */
+  start(view, filter, listener, options = {}) {
     if (this.#session.closed) throw this.#session.closed;
     if (this.#count >= maxWatches) throw new RangeError(`a client has at most ${maxWatches} rooms, follows, counts and watches`);
     this.#count++;
@@ -1377,17 +1845,23 @@ var Watches = class {
     const { signal } = controller;
     signal.addEventListener("abort", () => this.#count--);
     const deliver = (event) => call(listener, event, this.#session.report);
-    this.#run({ ...structuredClone(filter), view }, deliver, signal).catch((error) => {
+    this.#run({ ...structuredClone(filter), view }, deliver, signal, options).catch((error) => {
       if (signal.aborted || this.#session.closed) return;
       controller.abort();
-      fail(error);
+      (options.fail ?? this.#session.report)(error);
     });
     return () => controller.abort();
   }
-  async #run(query, deliver, signal) {
+  async #run(query, deliver, signal, { net, onCurrent }) {
     let after2;
     let failures = 0;
+    let last;
     const attempt = (socket) => {
+      if (net && last && Date.now() - last.heardAt > this.#session.longGap) after2 = void 0;
+      const current = () => {
+        last = socket;
+        onCurrent?.(socket);
+      };
       const leases = [];
       const receive = (event) => {
         if (signal.aborted) return;
@@ -1399,15 +1873,16 @@ var Watches = class {
         failures = 0;
         if (query.view !== "count") after2 = event.revision;
         if (event.type !== "bookmark") deliver(event);
+        current();
       };
-      return socket.watch({ ...query, after: after2 }, receive, signal);
+      return socket.watch({ ...query, after: after2 }, receive, signal, after2 === void 0 ? void 0 : current);
     };
     for (; ; ) {
       try {
         return await this.#session.retry(attempt, { signal });
       } catch (error) {
         if (hasCode(error, "compacted")) after2 = void 0;
-        else if (!hasCode(error, "quota_exceeded") || after2 === void 0) throw error;
+        else if (!hasCode(error, "quota_exceeded") || !last) throw error;
         await this.#session.pause(backoff(failures++));
       }
     }
@@ -1417,6 +1892,7 @@ var Watches = class {
 // src/client.ts
 var farewellTimeout = 2e3;
 var kickPauses = [0, 1100, 2e3];
+var reloadTrips = 10;
 var pageSize = 1e3;
 var maxUnheard = 100;
 async function connect(urls, options = {}) {
@@ -1435,6 +1911,8 @@ var Client = class extends Emitter {
   #status;
   #leases = /* @__PURE__ */ new Set();
   #rooms = /* @__PURE__ */ new Map();
+  #open = /* @__PURE__ */ new Set();
+  // joined or observed
   #state = "connecting";
   #pageListeners = new AbortController();
   #closing;
@@ -1572,11 +2050,16 @@ var Client = class extends Emitter {
   }
   /** Disconnects for good. Registered services leave at once, and the device after its grace period. */
   close() {
+    const session = this.#session;
+    const leases = [...this.#leases, ...this.#device ? [this.#device] : []];
+    for (const { inbox } of leases) inbox.excuseCaller();
     return this.#closing ??= Promise.resolve().then(async () => {
-      const farewells = [...this.#leases].map((lease) => lease.inbox.close().then(() => lease.stop()));
-      if (this.#device) farewells.push(this.#device.inbox.close());
-      if (this.#session.isOpen) await within(farewellTimeout, Promise.all(farewells), () => void 0);
-      await this.#session.close(new RollcallError("closed", "the client is closed"));
+      const briefly = (tasks) => within(farewellTimeout + 2 * session.roundTrip, Promise.allSettled(tasks), () => void 0);
+      const farewells = leases.map((lease) => lease.inbox.close().then(() => lease === this.#device ? void 0 : lease.stop()));
+      if (session.isOpen) await briefly(farewells);
+      const { socket } = session;
+      const late = socket ? leases.filter(({ inbox }) => inbox.busy).map((lease) => lease.finish(socket)) : [];
+      await session.close(new RollcallError("closed", "the client is closed"), late.length > 0 ? briefly(late) : void 0);
     });
   }
   /** @internal */
@@ -1594,7 +2077,7 @@ var Client = class extends Emitter {
       await session.limit("connect", arrive, signal).finally(stopTelling);
     } catch (error) {
       await session.close(toError(error));
-      throw error;
+      throw hasCode(error, "timeout") && this.#device?.refusal || error;
     }
     if (idleAfter < Infinity) detectIdleness(idleAfter, (idle) => this.#status?.setIdle(idle), this.#pageListeners.signal);
     this.#setState("connected");
@@ -1605,7 +2088,7 @@ var Client = class extends Emitter {
     });
   }
   async #registerDevice() {
-    const { id, owner, meta, ttl, grace, status } = this.#settings;
+    const { id, owner, meta, ttl, grace = Math.max(3e3, Math.min(reloadTrips * this.#session.roundTrip, 2e4)), status } = this.#settings;
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
     const device = this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) });
     device.on("state", () => this.#updateState());
@@ -1624,7 +2107,8 @@ var Client = class extends Emitter {
     const attempt = async (abandoned, [pause, ...pauses] = kickPauses) => {
       abandoned.throwIfAborted();
       let meta;
-      [room, meta] = create({ session, watches: this.#watches, device: this.#device, owner: this.owner });
+      [room, meta] = create({ session, watches: this.#watches, device: this.#device, owner: this.owner, onProgress: () => this.#updateState() });
+      this.#track(room);
       try {
         await room.joined;
         if (meta) await room.update(meta);
@@ -1641,8 +2125,15 @@ var Client = class extends Emitter {
       return await session.limit(what, attempt, signal);
     } catch (error) {
       room?.close(toError(error));
-      throw error;
+      throw hasCode(error, "timeout") && room?.refusal || error;
     }
+  }
+  #track(room) {
+    this.#open.add(room);
+    room.on("closed", () => {
+      this.#open.delete(room);
+      this.#updateState();
+    });
   }
   #enter(host, name, meta) {
     const entry = { membership: new Membership(host, name, meta), joins: /* @__PURE__ */ new Set() };
@@ -1664,15 +2155,16 @@ var Client = class extends Emitter {
       "count",
       { service: room || void 0 },
       ({ owners, leases }) => owners === last?.people && leases === last.leases ? void 0 : listener(last = { people: owners, leases }),
-      fail
+      { fail }
     );
   }
   #updateState() {
     const { closed, suspended, isOpen } = this.#session;
     if (closed) this.#pageListeners.abort();
     if (this.#state === "connecting") return;
-    if (closed || suspended) this.#setState("disconnected");
-    else this.#setState(isOpen && (this.#device?.state ?? "connected") === "connected" ? "connected" : "reconnecting");
+    if (closed || suspended) return this.#setState("disconnected");
+    const restored = this.#state === "connected" || ![...this.#open].some((room) => room.restoring);
+    this.#setState(isOpen && restored && (this.#device?.state ?? "connected") === "connected" ? "connected" : "reconnecting");
   }
   #setState(state) {
     if (state !== this.#state) this.emit("state", this.#state = state);

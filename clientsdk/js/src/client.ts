@@ -55,6 +55,7 @@ export interface Count {
 
 const farewellTimeout = 2000; // for the last acks and leaves
 const kickPauses = [0, 1100, 2000]; // before each new ticket; one from the second of the kick is refused too
+const reloadTrips = 10; // round trips for the page, its ticket, the handshakes, the device and a join
 const pageSize = 1000;
 const maxUnheard = 100; // messages that wait before those of rooms without a listener are dropped
 
@@ -78,6 +79,7 @@ export class Client extends Emitter<ClientEvents> {
   #status: OwnStatus | undefined;
   #leases = new Set<Lease>();
   #rooms = new Map<string, { membership: Membership; joins: Set<Room> }>();
+  #open = new Set<Room>(); // joined or observed
   #state: State = 'connecting';
   #pageListeners = new AbortController();
   #closing: Promise<void> | undefined;
@@ -239,11 +241,17 @@ export class Client extends Emitter<ClientEvents> {
 
   /** Disconnects for good. Registered services leave at once, and the device after its grace period. */
   close(): Promise<void> {
+    const session = this.#session;
+    const leases = [...this.#leases, ...(this.#device ? [this.#device] : [])];
+    for (const { inbox } of leases) inbox.excuseCaller();
     return (this.#closing ??= Promise.resolve().then(async () => {
-      const farewells = [...this.#leases].map((lease) => lease.inbox.close().then(() => lease.stop()));
-      if (this.#device) farewells.push(this.#device.inbox.close());
-      if (this.#session.isOpen) await within<unknown>(farewellTimeout, Promise.all(farewells), () => undefined);
-      await this.#session.close(new RollcallError('closed', 'the client is closed'));
+      const briefly = (tasks: Promise<unknown>[]) => within<unknown>(farewellTimeout + 2 * session.roundTrip, Promise.allSettled(tasks), () => undefined);
+      const farewells = leases.map((lease) => lease.inbox.close().then(() => (lease === this.#device ? undefined : lease.stop())));
+      if (session.isOpen) await briefly(farewells);
+      // A listener that has not finished may be waiting for this call, so its ack has to come afterwards.
+      const { socket } = session;
+      const late = socket ? leases.filter(({ inbox }) => inbox.busy).map((lease) => lease.finish(socket)) : [];
+      await session.close(new RollcallError('closed', 'the client is closed'), late.length > 0 ? briefly(late) : undefined);
     }));
   }
 
@@ -262,7 +270,7 @@ export class Client extends Emitter<ClientEvents> {
       await session.limit('connect', arrive, signal).finally(stopTelling);
     } catch (error) {
       await session.close(toError(error));
-      throw error;
+      throw (hasCode(error, 'timeout') && this.#device?.refusal) || error;
     }
     if (idleAfter < Infinity) detectIdleness(idleAfter, (idle) => this.#status?.setIdle(idle), this.#pageListeners.signal);
     this.#setState('connected');
@@ -274,7 +282,7 @@ export class Client extends Emitter<ClientEvents> {
   }
 
   async #registerDevice(): Promise<void> {
-    const { id, owner, meta, ttl, grace, status } = this.#settings;
+    const { id, owner, meta, ttl, grace = Math.max(3000, Math.min(reloadTrips * this.#session.roundTrip, 20_000)), status } = this.#settings;
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
     const device = (this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) }));
     device.on('state', () => this.#updateState());
@@ -295,7 +303,8 @@ export class Client extends Emitter<ClientEvents> {
     const attempt = async (abandoned: AbortSignal, [pause, ...pauses] = kickPauses): Promise<Room> => {
       abandoned.throwIfAborted();
       let meta;
-      [room, meta] = create({ session, watches: this.#watches, device: this.#device, owner: this.owner });
+      [room, meta] = create({ session, watches: this.#watches, device: this.#device, owner: this.owner, onProgress: () => this.#updateState() });
+      this.#track(room);
       try {
         await room.joined;
         if (meta) await room.update(meta);
@@ -312,8 +321,16 @@ export class Client extends Emitter<ClientEvents> {
       return await session.limit(what, attempt, signal);
     } catch (error) {
       room?.close(toError(error));
-      throw error;
+      throw (hasCode(error, 'timeout') && room?.refusal) || error;
     }
+  }
+
+  #track(room: Room): void {
+    this.#open.add(room);
+    room.on('closed', () => {
+      this.#open.delete(room);
+      this.#updateState();
+    });
   }
 
   #enter(host: RoomHost, name: string, meta: Meta | undefined) {
@@ -339,7 +356,7 @@ export class Client extends Emitter<ClientEvents> {
       'count',
       { service: room || undefined },
       ({ owners, leases }) => (owners === last?.people && leases === last.leases ? undefined : listener((last = { people: owners, leases }))),
-      fail,
+      { fail },
     );
   }
 
@@ -347,8 +364,10 @@ export class Client extends Emitter<ClientEvents> {
     const { closed, suspended, isOpen } = this.#session;
     if (closed) this.#pageListeners.abort();
     if (this.#state === 'connecting') return; // connect reports the outcome
-    if (closed || suspended) this.#setState('disconnected');
-    else this.#setState(isOpen && (this.#device?.state ?? 'connected') === 'connected' ? 'connected' : 'reconnecting');
+    if (closed || suspended) return this.#setState('disconnected');
+    // Once connected, a single room that is being closed or renewed is no outage.
+    const restored = this.#state === 'connected' || ![...this.#open].some((room) => room.restoring);
+    this.#setState(isOpen && restored && (this.#device?.state ?? 'connected') === 'connected' ? 'connected' : 'reconnecting');
   }
 
   #setState(state: State): void {

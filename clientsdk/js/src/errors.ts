@@ -38,6 +38,11 @@ export function isKick(error: unknown): boolean {
   return error instanceof RollcallError && error.problem?.ban !== undefined && !error.problem.ban.until;
 }
 
+/** Reports whether an owner has too many leases. After a reload that passes when those of the old page end. */
+export function isOwnerFull(error: unknown): error is RollcallError {
+  return hasCode(error, 'quota_exceeded') && error.message.includes('owner-leases');
+}
+
 export function toError(thrown: unknown): Error {
   return thrown instanceof Error ? thrown : new Error(String(thrown));
 }

@@ -64,7 +64,7 @@ export function follow(session: Session, watches: Watches, owners: Iterable<stri
     if (added.length > 0) queueMicrotask(() => session.report(notAllowed(added)));
     for (const stopWatch of stops.splice(0)) stopWatch();
     for (const rest = wanted.filter((owner) => !refused.has(owner)); rest.length > 0; ) {
-      stops.push(watches.start(options.status ? 'status' : 'owners', { owner: rest.splice(0, maxOwners) }, deliver, fail));
+      stops.push(watches.start(options.status ? 'status' : 'owners', { owner: rest.splice(0, maxOwners) }, deliver, { fail, net: true }));
     }
     watching = true;
   };

@@ -1,6 +1,7 @@
 import type { Listener } from './emitter.js';
 import { hasCode, isGone, toError } from './errors.js';
 import type { Session } from './session.js';
+import type { Socket } from './socket.js';
 import { fromBase64, type Mail } from './wire.js';
 
 export interface Message {
@@ -31,6 +32,8 @@ export class Inbox {
   #unacked = new Set<string>();
   #handling: Promise<void> | undefined;
   #acking: Promise<void> | undefined;
+  #current: string | undefined; // the last message that handlers got
+  #calling = false; // a handler is on the stack
   #closed = false;
 
   constructor(session: Session, route: Router) {
@@ -51,11 +54,40 @@ export class Inbox {
     this.#handling ??= Promise.resolve().then(() => this.#handleWaiting());
   }
 
+  /** A handler has not finished. */
+  get busy(): boolean {
+    return this.#handling !== undefined;
+  }
+
+  /** Counts the current message as handled if its handler is the caller, which is about to wait for close. */
+  excuseCaller(): void {
+    if (!this.#calling || !this.#current) return;
+    this.#closed = true;
+    this.#handling = undefined;
+    this.#ack(this.#current);
+  }
+
   /** Handles no further message, and waits for the current one and for the acks. */
   async close(): Promise<void> {
     this.#closed = true;
     await this.#handling;
     await this.#acking;
+  }
+
+  /** Waits for the current message, and acknowledges it on the socket of a session that has closed. */
+  async finish(socket: Socket): Promise<void> {
+    await this.#handling;
+    if (this.#current && this.#handled.has(this.#current)) await socket.call({ op: 'ack', ...this.#mailbox, ids: [this.#current] });
+  }
+
+  #call(handler: Listener<Message>, message: Message): unknown {
+    this.#current = message.id;
+    this.#calling = true;
+    try {
+      return handler(message);
+    } finally {
+      this.#calling = false;
+    }
   }
 
   #next(): [Mail, Listener<Message>[]] | undefined {
@@ -73,7 +105,7 @@ export class Inbox {
       const [mail, handlers] = next;
       try {
         const message = toMessage(mail);
-        for (const handler of handlers) await handler(message);
+        for (const handler of handlers) await this.#call(handler, message);
         this.#handled.add(mail.id);
         trim(this.#handled);
         this.#ack(mail.id);

@@ -1,7 +1,9 @@
+import { type Changes, Desired } from './desired.js';
 import { Emitter, type Listener } from './emitter.js';
-import { hasCode, isGone, RollcallError, toError } from './errors.js';
+import { hasCode, isGone, isOwnerFull, RollcallError, toError } from './errors.js';
 import { Inbox, type Message, type Router } from './inbox.js';
 import { type Session, silenceFor } from './session.js';
+import type { Socket } from './socket.js';
 import { backoff, Notifier } from './time.js';
 import { type EndRecord, type Grant, type Meta, type MetaPatch, type Push, uuid } from './wire.js';
 
@@ -18,6 +20,7 @@ export interface Spec {
   owner?: string;
   ttl_ms?: number;
   leave_on_close_ms?: number;
+  idle?: boolean;
 }
 
 export interface LeaseUpdate {
@@ -35,6 +38,7 @@ export interface LeaveOptions {
 }
 
 const maxReason = 256;
+const maxQuotaPause = 2000; // between the registrations of an owner with too many leases
 
 /** Returns a text that fits into a frame and has no half of a surrogate pair, which a node refuses. */
 function fitReason(reason: unknown): string {
@@ -56,9 +60,11 @@ export class Lease extends Emitter<LeaseEvents> {
   readonly registered: Promise<void>;
   /** @internal */
   readonly inbox: Inbox;
+  /** @internal Why the first registration is still being tried. */
+  refusal: Error | undefined;
 
   #session: Session;
-  #spec: Spec;
+  #desired: Desired;
   #parent: Lease | undefined;
   #children = new Set<Lease>();
   #lastChild = 0;
@@ -67,20 +73,19 @@ export class Lease extends Emitter<LeaseEvents> {
   #grant: Grant | undefined; // the last response, while the lease is believed to be alive
   #confirmed = false; // the last registration or heartbeat succeeded, on the current socket
   #due = false; // a heartbeat should be sent at once
-  #draining = false;
   #state: State = 'connecting';
   #closed = false;
   #reason: Error | undefined;
   #failure: string | undefined; // the reason of a leave as failed
   #changed = new Notifier();
-  #updates: Promise<unknown> = Promise.resolve();
+  #writing = false;
   #done: Promise<void>;
 
   /** @internal */
-  constructor(session: Session, spec: Spec, { parent, route }: { parent?: Lease; route?: Router } = {}) {
+  constructor(session: Session, spec: Spec | Desired, { parent, route }: { parent?: Lease; route?: Router } = {}) {
     super(['state', 'message', 'lost', 'closed'], session.report);
     this.#session = session;
-    this.#spec = structuredClone(spec);
+    this.#desired = spec instanceof Desired ? spec : new Desired(spec);
     this.#parent = parent;
     this.inbox = new Inbox(session, route ?? (() => (this.listeners('message').length > 0 ? this.listeners('message') : undefined)));
     this.registered = this.#whenGranted().then(() => undefined);
@@ -105,20 +110,21 @@ export class Lease extends Emitter<LeaseEvents> {
     return super.on(name, listener);
   }
 
-  /** Changes the lease. The changes also apply when it is registered again. */
-  async update(changes: LeaseUpdate): Promise<void> {
-    const copy = structuredClone(changes);
-    await this.#session.limit('update', (signal) => {
-      // One at a time, so that a retry cannot undo a later update.
-      const update = this.#updates.then(() => this.#update(copy, signal));
-      this.#updates = update.catch(() => undefined);
-      return update;
-    });
+  /** Changes the lease. The changes also apply when it is registered again. After a timeout the client keeps trying. */
+  update(changes: LeaseUpdate): Promise<void> {
+    return this.#session.limit('update', (signal) =>
+      this.want(changes).catch((error: unknown) => {
+        if (signal.aborted && !this.#closed) this.#session.report(error);
+        throw error;
+      }),
+    );
   }
 
-  /** @internal */
-  want(changes: object): Promise<void> {
-    return this.update(changes);
+  /** @internal Changes the lease, however long that takes. */
+  want(changes: Changes): Promise<void> {
+    const settled = this.#desired.add(changes);
+    if (!this.#writing) void this.#write();
+    return settled;
   }
 
   /** Ends the lease; with `failed` its end counts as a death. After a timeout the client keeps trying. */
@@ -131,6 +137,16 @@ export class Lease extends Emitter<LeaseEvents> {
   stop(): Promise<void> {
     this.#close(undefined);
     return this.#done;
+  }
+
+  /** @internal Acknowledges the message of a listener that has outlasted the session, and releases the lease of a service. */
+  async finish(socket: Socket): Promise<void> {
+    await this.inbox.finish(socket);
+    if (!this.#isDevice) await socket.call({ op: 'leave', id: this.#id, epoch: this.#epoch });
+  }
+
+  get #isDevice(): boolean {
+    return this.#desired.spec.leave_on_close_ms !== undefined;
   }
 
   async #run(): Promise<void> {
@@ -148,12 +164,14 @@ export class Lease extends Emitter<LeaseEvents> {
           await (this.#grant ? this.#renew(this.#grant) : this.#register());
           failures = 0;
         } catch (error) {
-          if (!isGone(error)) {
-            if (this.#epoch === 0 || !hasCode(error, 'quota_exceeded')) throw error;
-            session.report(error);
-          }
-          if (this.#parent) this.#parent.#check();
-          await session.pause(backoff(failures++));
+          if (isGone(error)) {
+            if (this.#parent) this.#parent.#check();
+          } else if (this.#epoch === 0) {
+            if (!isOwnerFull(error) || !(this.#parent || this.#isDevice)) throw error;
+            session.emit('retry', (this.refusal = error));
+          } else if (hasCode(error, 'quota_exceeded')) session.report(error);
+          else throw error;
+          await session.pause(backoff(failures++, this.refusal && maxQuotaPause));
         }
       }
     } catch (error) {
@@ -169,21 +187,26 @@ export class Lease extends Emitter<LeaseEvents> {
     const parent = this.#parent && this.#parent.#grant;
     if (!this.#session.isOpen || (this.#parent && !parent)) return this.#changed.wait();
     const request = {
-      ...this.#spec,
       op: 'register',
-      id: this.#parent ? `${this.#parent.id}.${++this.#parent.#lastChild}` : this.#id || this.#spec.id,
+      id: this.#parent ? `${this.#parent.id}.${++this.#parent.#lastChild}` : this.#id || this.#desired.spec.id,
       parent: parent && { id: parent.id, epoch: parent.epoch },
       idempotency_key: uuid(),
     };
     const accept = (grant: Grant) => {
+      this.refusal = undefined;
       this.#grant = grant;
       this.#id = grant.id;
       this.#epoch = grant.epoch;
     };
     this.#due = false; // a reconnect during the request sets it again
-    // A leave does not abort this request: only its response says which epoch has to be released.
-    const { id, epoch } = await this.#session.request(request, { accept });
-    if (this.#draining) await this.#session.request({ op: 'update', id, epoch, state: 'draining' });
+    let attempts = 0;
+    await this.#session.retry(async (socket) => {
+      await this.#desired.catchUp?.(socket);
+      // A leave does not abort a request that was sent: only its response says which epoch has to be released.
+      if (this.#closed && attempts === 0) return;
+      await this.#desired.register((spec) => socket.call({ ...spec, ...request }, { accept }), attempts++ > 0);
+    });
+    if (this.#desired.draining) await this.#session.request({ op: 'update', id: this.#id, epoch: this.#epoch, state: 'draining' });
     this.#confirm(true);
     for (const child of this.#children) child.#changed.notify();
   }
@@ -193,7 +216,7 @@ export class Lease extends Emitter<LeaseEvents> {
     const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
     // A repeated request extends nothing, so its response may show less than the whole TTL.
     const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms));
-    const sharesTTL = this.#parent && !this.#spec.ttl_ms;
+    const sharesTTL = this.#parent && !this.#desired.spec.ttl_ms;
     if (!this.#due) await this.#changed.wait(sharesTTL ? Infinity : delay);
     if (this.#closed || this.#grant !== grant) return;
     this.#due = false;
@@ -230,31 +253,38 @@ export class Lease extends Emitter<LeaseEvents> {
     }
   }
 
-  async #update({ meta, state, ...fields }: LeaseUpdate, signal: AbortSignal): Promise<void> {
-    for (;;) {
-      const { id, epoch } = await this.#whenGranted();
+  /** Sends the waiting writes, one request at a time, so that a retry cannot undo a later write. */
+  async #write(): Promise<void> {
+    this.#writing = true;
+    while (this.#desired.pending) {
+      let epoch = 0;
       try {
-        await this.#session.request({ ...fields, op: 'update', id, epoch, state, merge_meta: meta }, { signal });
+        ({ epoch } = await this.#whenGranted());
+        await this.#session.retry(async (socket) => {
+          await this.#desired.catchUp?.(socket);
+          if (this.#closed || this.#grant?.epoch !== epoch) return;
+          await this.#desired.write(async (body) => {
+            const response = await socket.call<Grant>({ ...body, op: 'update', id: this.#id, epoch });
+            if (this.#grant?.epoch !== epoch) throw new RollcallError('lease_ended', 'the next lease needs this update too');
+            return response;
+          });
+        });
       } catch (error) {
-        if (!isGone(error)) throw error;
-        this.#lose(epoch, error.problem?.certificate, error.code === 'superseded');
+        if (isGone(error) && !this.#closed) this.#lose(epoch, error.problem?.certificate, error.code === 'superseded');
+        else this.#desired.abandon(this.#closed ? this.#closedError() : error);
       }
-      if (this.#grant?.epoch === epoch) break;
     }
-    const { address = this.#spec.address, port = this.#spec.port, tags = this.#spec.tags } = fields;
-    const merged = new Map(Object.entries(this.#spec.meta ?? {}));
-    for (const [key, value] of Object.entries(meta ?? {})) {
-      if (value === null) merged.delete(key);
-      else if (typeof value === 'string') merged.set(key, value);
-    }
-    this.#spec = { ...this.#spec, address, port, tags, meta: Object.fromEntries(merged) };
-    if (state) this.#draining = state === 'draining';
+    this.#writing = false;
+  }
+
+  #closedError(): Error {
+    return this.#reason ?? new RollcallError('closed', 'the lease was released');
   }
 
   #whenGranted(): Promise<Grant> {
     return new Promise((resolve, reject) => {
       const check = () => {
-        if (this.#closed) reject(this.#reason ?? new RollcallError('closed', 'the lease was released'));
+        if (this.#closed) reject(this.#closedError());
         else if (this.#grant && this.#confirmed) resolve(this.#grant);
         else return;
         this.off('state', check);
@@ -278,8 +308,7 @@ export class Lease extends Emitter<LeaseEvents> {
     // Two holders of one id would take it from each other for ever.
     if (replaced && !this.#parent) return this.#close(new RollcallError('superseded', `another client has registered the id ${this.#id}`));
     // A device comes back after an eviction, as it would after a reload.
-    const isDevice = this.#spec.leave_on_close_ms !== undefined;
-    if (record?.cause === 'evicted' && !record.with_parent && !isDevice) {
+    if (record?.cause === 'evicted' && !record.with_parent && !this.#isDevice) {
       return this.#close(new RollcallError('evicted', `an operator has evicted the lease ${this.#id}`));
     }
     this.#confirm(false);

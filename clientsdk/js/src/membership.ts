@@ -1,10 +1,13 @@
 import { Emitter } from './emitter.js';
 import { toError } from './errors.js';
 import { Lease } from './lease.js';
+import { SharedMeta } from './meta.js';
 import { type Person, Roster } from './roster.js';
 import type { Session } from './session.js';
+import type { Socket } from './socket.js';
+import { after } from './time.js';
 import type { Watches } from './watch.js';
-import type { CountEvent, LeaseEvent, Meta, MetaPatch, Snapshot } from './wire.js';
+import type { CountEvent, LeaseEvent, Meta, Snapshot } from './wire.js';
 
 /** What a membership and its rooms use of their client. */
 export interface RoomHost {
@@ -12,7 +15,11 @@ export interface RoomHost {
   watches: Watches;
   device: Lease | undefined;
   owner: string | undefined;
+  /** Called when a view may have become current. */
+  onProgress(): void;
 }
+
+const repairDelay = 50; // a change of status raises the revisions of a person's leases one by one
 
 /** The lease and the watches that all joins of one room share. The lease ends with the last join. */
 export class Membership {
@@ -21,18 +28,23 @@ export class Membership {
   readonly lease: Lease;
 
   #views = new Map<boolean, View>(); // with and without people
-  // The keys that this device has written since another device of the person wrote at this revision.
-  #written = { revision: 0, keys: new Set<string>() };
+  #meta: SharedMeta;
+  #cancelRepair: (() => void) | undefined;
 
   constructor(host: RoomHost, name: string, meta: Meta | undefined) {
     this.host = host;
     this.name = name;
-    this.lease = new Lease(host.session, { service: name, meta }, { parent: host.device });
+    this.#meta = new SharedMeta(host, name, meta);
+    this.lease = new Lease(host.session, this.#meta, { parent: host.device });
+    this.lease.on('state', () => {
+      for (const view of this.#views.values()) view.progress();
+      this.#repair();
+    });
   }
 
   /** Counts a join. Each needs one release. */
   acquire(people: boolean): View {
-    const view = this.#views.get(people) ?? new View(this.host, this.name, people, this.lease);
+    const view = this.#views.get(people) ?? new View(this.host, this.name, people, this);
     this.#views.set(people, view);
     view.users++;
     return view;
@@ -45,19 +57,18 @@ export class Membership {
     if (this.#views.size === 0) void this.lease.stop();
   }
 
-  /**
-   * Merges changes into the meta. That makes this membership the person's latest, so it first adopts
-   * the values that other devices have written over its own, which would otherwise come back.
-   */
-  async update(changes: MetaPatch): Promise<void> {
-    const { revision, meta } = this.#views.get(true)?.roster.overrides(this.lease.id) ?? { revision: 0, meta: [] };
-    if (revision > this.#written.revision) this.#written = { revision, keys: new Set() };
-    const adopted = meta.filter(([key]) => !this.#written.keys.has(key));
-    // The roster may not show this update yet when the next one is made.
-    if (revision > 0) for (const key of Object.keys(changes)) this.#written.keys.add(key);
-    // Two requests, because the node ignores a write of the value that the lease already has.
-    const patches = adopted.length > 0 ? [Object.fromEntries(adopted), changes] : [changes];
-    await Promise.all(patches.map((patch) => this.lease.update({ meta: patch })));
+  /** Compares an event of the room with the desired meta. */
+  reconcile(event: Snapshot | LeaseEvent): void {
+    if (this.#meta.siblings.apply(event)) this.#repair();
+  }
+
+  #repair(): void {
+    this.#cancelRepair?.();
+    if (this.lease.state !== 'connected') return;
+    this.#cancelRepair = after(repairDelay, () => {
+      if (this.#meta.pending) this.#repair();
+      else if (this.#meta.needsRepair) this.lease.want({ meta: {} }).catch(() => undefined); // the next event tries again
+    });
   }
 }
 
@@ -73,34 +84,55 @@ interface ViewEvents {
 /** One watch of a room: its people, or only their number. */
 export class View extends Emitter<ViewEvents> {
   readonly hasPeople: boolean;
-  readonly roster = new Roster();
+  readonly roster: Roster;
   count: number | undefined; // only without people
   ready = false;
   users = 0;
 
+  #host: RoomHost;
+  #membership: Membership | undefined; // none for an observer
+  #socket: Socket | undefined; // on which the watch has last caught up
+  #stopped = false;
   #stopWatch: (() => void) | undefined;
 
-  constructor(host: RoomHost, name: string, people: boolean, lease?: Lease) {
+  constructor(host: RoomHost, name: string, people: boolean, membership?: Membership) {
     super(['ready', 'change', 'join', 'leave', 'failed'], host.session.report);
     this.hasPeople = people;
-    const fail = (error: unknown) => this.emit('failed', toError(error));
-    Promise.resolve(lease?.registered)
-      .then(() => {
-        if (lease && this.users === 0) return;
-        this.#stopWatch = people
-          ? host.watches.start('leases', { service: name }, (event) => this.#applyLeases(event, lease?.id), fail)
-          : host.watches.start('count', { service: name }, (event) => this.#applyCount(event), fail);
-      })
-      .catch(fail);
+    this.roster = new Roster(membership && host.owner);
+    this.#host = host;
+    this.#membership = membership;
+    // A refused registration closes the room, and explains more than a refused watch.
+    const registered = Promise.resolve(membership?.lease.registered).catch(() => undefined);
+    const fail = (error: unknown) => void registered.then(() => this.emit('failed', toError(error)));
+    const onCurrent = (socket: Socket) => {
+      this.#socket = socket;
+      this.progress();
+    };
+    const watch = () => {
+      if (this.#stopped) return;
+      this.#stopWatch = people
+        ? host.watches.start('leases', { service: name }, (event) => this.#applyLeases(event), { fail, onCurrent, net: true })
+        : host.watches.start('count', { service: name }, (event) => this.#applyCount(event), { fail, onCurrent });
+    };
+    // A list shows when it includes this client, so its watch need not wait for the registration.
+    (people ? Promise.resolve() : registered).then(watch).catch(fail);
+  }
+
+  /** The view follows the cluster, and a member is in it. */
+  get current(): boolean {
+    const lease = this.#membership?.lease;
+    if (!this.#socket || this.#socket.reason) return false;
+    return !lease || (lease.state === 'connected' && (!this.hasPeople || this.roster.has(lease.id)));
   }
 
   stop(): void {
+    this.#stopped = true;
     this.#stopWatch?.();
   }
 
-  #applyLeases(event: Snapshot | LeaseEvent, ownID?: string): void {
+  #applyLeases(event: Snapshot | LeaseEvent): void {
+    this.#membership?.reconcile(event);
     const changes = this.roster.apply(event);
-    if (!ownID || this.roster.has(ownID)) this.#setReady();
     for (const [before, after] of changes) {
       if (after && !before) this.emit('join', after);
       if (before && !after) this.emit('leave', before);
@@ -111,12 +143,13 @@ export class View extends Emitter<ViewEvents> {
   #applyCount({ owners }: CountEvent): void {
     if (owners === this.count) return;
     this.count = owners;
-    this.#setReady();
     this.emit('change', undefined);
   }
 
-  #setReady(): void {
-    if (this.ready) return;
+  /** Checks whether the view has become current. */
+  progress(): void {
+    this.#host.onProgress();
+    if (this.ready || !this.current) return;
     this.ready = true;
     this.emit('ready', undefined);
   }

@@ -19,7 +19,7 @@ export interface ConnectOptions {
   meta?: Meta;
   /** How long the device outlives its last heartbeat, in ms; 30,000 by default. */
   ttl?: number;
-  /** How long the device outlives a closed page, in ms; 3,000 by default. A reload must fit into it. */
+  /** How long the device outlives a closed page, in ms; 3,000 by default, and more on a slow link. A reload must fit into it. */
   grace?: number;
   /** How long `connect` and other methods keep trying, in ms; 30,000 by default. It may be Infinity. */
   timeout?: number;
@@ -39,7 +39,7 @@ export type Settings = ReturnType<typeof settingsFrom>;
 
 /** Checks the arguments of connect, and fills in the defaults. */
 export function settingsFrom(urls: string | URL | (string | URL)[], options: ConnectOptions) {
-  const { getTicket, token, owner, ns, id, meta, ttl = 30_000, grace = 3000, timeout = 30_000, status, idleAfter = Infinity, signal, onRetry } = options;
+  const { getTicket, token, owner, ns, id, meta, ttl = 30_000, grace, timeout = 30_000, status, idleAfter = Infinity, signal, onRetry } = options;
   const WebSocket = options.WebSocket ?? (globalThis as { WebSocket?: WebSocketConstructor }).WebSocket;
   if (!WebSocket) throw new RollcallError('no_websocket', "this runtime has no WebSocket: import WebSocket from 'ws', and pass it to connect");
   if (getTicket && token) throw new TypeError('connect takes getTicket or token, not both');

@@ -8,7 +8,7 @@ const inputs = ['pointerdown', 'pointermove', 'keydown', 'wheel'];
 /** Tells the session what happens to the page and its network, until signal aborts. */
 export function followPage(session: Session, signal: AbortSignal): void {
   if (typeof addEventListener === 'undefined') return;
-  for (const name of ['online', 'offline']) addEventListener(name, () => session.wake(), { signal });
+  for (const name of ['online', 'offline']) addEventListener(name, () => session.checkNetwork(), { signal });
   if (typeof document === 'undefined') return;
   addEventListener('pagehide', () => session.suspend(), { signal });
   addEventListener('pageshow', () => session.resume(), { signal });

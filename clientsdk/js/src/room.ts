@@ -75,6 +75,16 @@ export class Room extends Emitter<RoomEvents> {
     return this.#closed ? 0 : (this.#view.count ?? this.people.length);
   }
 
+  /** @internal The client was in the room, and is not back yet. */
+  get restoring(): boolean {
+    return this.#view.ready && !this.#view.current;
+  }
+
+  /** @internal */
+  get refusal(): Error | undefined {
+    return this.#membership?.lease.refusal;
+  }
+
   override on<Name extends keyof RoomEvents>(name: Name, listener: Listener<RoomEvents[Name]>): () => void {
     if (name === 'message') this.#host.device?.inbox.deliver();
     if (name === 'change') {
@@ -113,7 +123,7 @@ export class Room extends Emitter<RoomEvents> {
   async update(meta: MetaPatch): Promise<void> {
     if (this.#closed) throw this.#closed;
     if (!this.#membership) throw new TypeError('an observer has no meta: join the room');
-    await this.#membership.update(meta).catch((error: unknown) => {
+    await this.#membership.lease.update({ meta }).catch((error: unknown) => {
       throw (hasCode(error, 'closed') && this.#closed) || error;
     });
   }

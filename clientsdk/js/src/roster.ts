@@ -16,14 +16,23 @@ export interface Person {
 /** One person's entry before and after an event. */
 export type Change = [before: Person | undefined, after: Person | undefined];
 
+/** A lease, with the revision of the last change of its meta. A new status or profile also raises its own revision. */
+type Entry = LeaseInfo & { written: number };
+
 export const flagPrefix = 'flag:';
 
 /** Derives the people of a room from its leases. */
 export class Roster {
   #owners = new Map<string, string>(); // by lease id
-  #leases = new Map<string, Map<string, LeaseInfo>>(); // by owner and id
+  #leases = new Map<string, Map<string, Entry>>(); // by owner and id
   #people = new Map<string, Person>();
   #sorted: readonly Person[] | undefined;
+  #member: string | undefined;
+
+  /** The owner member stays in the roster while the client restores its membership. */
+  constructor(member: string | undefined) {
+    this.#member = member;
+  }
 
   /** Sorted by owner. The array and each entry stay the same object until they change. */
   get people(): readonly Person[] {
@@ -34,18 +43,9 @@ export class Roster {
     return this.#owners.has(id);
   }
 
-  /** Returns the keys of a membership that its owner's other devices have overwritten, and the revision of their last write. */
-  overrides(id: string): { revision: number; meta: [string, string][] } {
-    const leases = this.#leases.get(this.#owners.get(id) ?? '');
-    const own = leases?.get(id);
-    if (!leases || !own) return { revision: 0, meta: [] };
-    const later = memberships([...leases.values()]).filter(({ revision }) => revision > own.revision);
-    const meta = Object.entries(mergeMeta(later)).filter(([key, value]) => Object.hasOwn(own.meta, key) && own.meta[key] !== value);
-    return { revision: later.at(-1)?.revision ?? 0, meta };
-  }
-
   /** Applies an event, and returns the people whose entry differs afterwards. */
   apply(event: Snapshot | LeaseEvent): Change[] {
+    const old = event.type === 'updated' ? this.#leases.get(event.owner ?? '')?.get(event.id) : undefined;
     const touched = new Set<string>();
     for (const id of event.type === 'snapshot' ? [...this.#owners.keys()] : [event.id]) {
       const owner = this.#owners.get(id);
@@ -57,7 +57,8 @@ export class Roster {
     for (const lease of event.type === 'snapshot' ? event.leases : [event.leaves_filter ? undefined : event.lease]) {
       if (!lease?.owner) continue;
       this.#owners.set(lease.id, lease.owner);
-      this.#leases.set(lease.owner, (this.#leases.get(lease.owner) ?? new Map<string, LeaseInfo>()).set(lease.id, lease));
+      const written = old && canonical(old.meta) === canonical(lease.meta) ? old.written : lease.revision;
+      this.#leases.set(lease.owner, (this.#leases.get(lease.owner) ?? new Map<string, Entry>()).set(lease.id, { ...lease, written }));
       touched.add(lease.owner);
     }
     return [...touched].flatMap((owner) => this.#recompute(owner));
@@ -68,7 +69,7 @@ export class Roster {
     if (leases.length === 0) this.#leases.delete(owner);
     const before = this.#people.get(owner);
     const after = toPerson(owner, leases);
-    if (fingerprint(before) === fingerprint(after)) return [];
+    if (fingerprint(before) === fingerprint(after) || (!after && owner === this.#member)) return [];
     if (after) this.#people.set(owner, after);
     else this.#people.delete(owner);
     this.#sorted = undefined;
@@ -76,7 +77,7 @@ export class Roster {
   }
 }
 
-function toPerson(owner: string, leases: LeaseInfo[]): Person | undefined {
+function toPerson(owner: string, leases: Entry[]): Person | undefined {
   const members = memberships(leases);
   const flags = new Set(leases.flatMap((lease) => flagOf(lease) ?? []));
   if (members.length === 0) return undefined;
@@ -87,13 +88,13 @@ function toPerson(owner: string, leases: LeaseInfo[]): Person | undefined {
   return Object.defineProperty(person, 'status', { value: status, enumerable: status !== 'online' }) as typeof person & Person;
 }
 
-function flagOf(lease: LeaseInfo): string | undefined {
+export function flagOf(lease: LeaseInfo): string | undefined {
   return lease.tags.find((tag) => tag.startsWith(flagPrefix))?.slice(flagPrefix.length);
 }
 
 /** Returns the leases that are not flags, with the latest write last. */
-function memberships(leases: LeaseInfo[]): LeaseInfo[] {
-  return leases.filter((lease) => flagOf(lease) === undefined).sort((a, b) => a.revision - b.revision);
+function memberships(leases: Entry[]): Entry[] {
+  return leases.filter((lease) => flagOf(lease) === undefined).sort((a, b) => a.written - b.written);
 }
 
 function mergeMeta(leases: LeaseInfo[]): Meta {
@@ -101,5 +102,9 @@ function mergeMeta(leases: LeaseInfo[]): Meta {
 }
 
 function fingerprint(person: Person | undefined): string | undefined {
-  return person && JSON.stringify([person.status, person.profile, person.flags, Object.entries(person.meta).sort(([a], [b]) => (a < b ? -1 : 1))]);
+  return person && JSON.stringify([person.status, person.profile, person.flags, canonical(person.meta)]);
+}
+
+function canonical(meta: Meta): string {
+  return JSON.stringify(Object.entries(meta).sort(([a], [b]) => (a < b ? -1 : 1)));
 }

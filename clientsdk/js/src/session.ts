@@ -1,5 +1,5 @@
 import { Emitter, type Report } from './emitter.js';
-import { hasCode, isTransient, RollcallError, toError } from './errors.js';
+import { hasCode, isKick, isTransient, RollcallError, toError } from './errors.js';
 import { type CallOptions, Socket, type WebSocketConstructor } from './socket.js';
 import { type GetTicket, Tickets } from './tickets.js';
 import { backoff, Notifier, unlessAborted, within } from './time.js';
@@ -11,6 +11,7 @@ export interface SessionOptions {
   getTicket: GetTicket | undefined;
   token: string | undefined;
   ns: string | undefined;
+  owner: string | undefined;
   ttl: number;
   timeout: number;
   report: Report;
@@ -33,6 +34,12 @@ export interface RetryOptions {
 }
 
 const stableAfter = 5000; // a socket that lasted this long resets the back-off
+const firstStagger = 400; // until the next node is tried too: a reload must fit into the grace period
+const laterStagger = 1500; // when a node fails, all its clients arrive at the others at once
+const growth = [1, 2, 1, 4]; // of the deadline of a node's handshakes; the short ones notice soon that an outage is over
+const ticketReuse = 3000; // for how long the sockets of a race share a ticket
+const hintSilence = 1500; // for a response after the browser has reported a change of network
+const minSleep = 3000; // the timers of a hidden tab are late by a second anyway
 const failoverAfter = 1500; // a node that has found no leader for this long may be cut off
 
 /** Returns how long a node may stay silent, so that a lease with this TTL has time to fail over. */
@@ -51,44 +58,59 @@ export class Session extends Emitter<SessionEvents> {
   suspended = false;
 
   #options: SessionOptions;
-  #socket: Socket | undefined;
-  #admitted = false;
+  #socket: Socket | undefined; // the last one that was admitted
+  #racing = new Map<string, Socket>(); // by URL
+  #timeouts = new Map<string, number>(); // of handshakes since the last admission, by URL
+  #ticket: { text: string | undefined; until: number } | undefined;
+  #next: number; // the index of a URL
   #lastFailure: Error | undefined;
   #changed = new Notifier();
 
   constructor(options: SessionOptions) {
     super(['change', 'wake', 'push', 'retry'], options.report);
     this.#options = options;
+    this.#next = Math.floor(Math.random() * options.urls.length);
     this.report = options.report;
     this.tickets = options.getTicket && new Tickets(options.getTicket, this);
   }
 
+  /** The admitted socket, if it is open. */
+  get socket(): Socket | undefined {
+    return !this.closed && this.#socket?.usable() ? this.#socket : undefined;
+  }
+
   get isOpen(): boolean {
-    return this.#admitted && !this.#socket?.reason;
+    return this.socket !== undefined;
+  }
+
+  get roundTrip(): number {
+    return this.#socket?.roundTrip ?? 0;
+  }
+
+  /** After so many ms without a frame, missed events are history. A device cannot expire sooner. */
+  get longGap(): number {
+    return Math.min((this.#options.ttl * 2) / 3, 10_000);
   }
 
   /** Connects, and reconnects until the session is closed. */
   async run(): Promise<void> {
     const { urls, ttl } = this.#options;
-    let next = Math.floor(Math.random() * urls.length);
+    let served: Socket | undefined;
     for (let failures = 0; !this.closed; ) {
-      if (this.suspended) {
+      if (this.#socket && this.#socket !== served) {
+        const began = Date.now();
+        const { cause } = (this.#lastFailure = await (served = this.#socket).ended);
+        if (hasCode(cause, 'unauthenticated')) this.#refused(cause);
+        if (Date.now() - began > stableAfter) failures = 0;
+        this.#announce();
+      } else if (this.suspended) {
         await this.#changed.wait();
         continue;
+      } else {
+        await this.#dialNext(served).catch((error: unknown) => this.#openFailed(toError(error)));
       }
-      const began = Date.now();
-      try {
-        const socket = await this.#open(urls[next++ % urls.length] as string);
-        this.#setAdmitted(true);
-        const reason = (this.#lastFailure = await socket.ended);
-        if (hasCode(reason.cause, 'unauthenticated')) this.tickets?.forget();
-        if (Date.now() - began > stableAfter) failures = 0;
-      } catch (error) {
-        this.#openFailed(toError(error));
-      }
-      this.#setAdmitted(false);
       // Each node gets a try before the pauses grow.
-      await this.pause(backoff(1 + Math.floor(failures++ / urls.length), silenceFor(ttl)));
+      if (this.#socket === served) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), silenceFor(ttl)));
     }
   }
 
@@ -109,8 +131,8 @@ export class Session extends Emitter<SessionEvents> {
       } catch (error) {
         if (hasCode(error, 'unauthenticated')) socket.drop(error.message, error);
         else if (!isTransient(error)) throw error;
-        this.#lastFailure = error;
-        if (hasCode(error, 'no_leader', 'too_stale') && Date.now() - failing.since > failoverAfter) socket.drop(error.message);
+        this.emit('retry', (this.#lastFailure = error));
+        if (hasCode(error, 'no_leader', 'too_stale') && Date.now() - failing.since > failoverAfter + socket.roundTrip) socket.drop(error.message);
       }
       onRetry?.();
       if (Date.now() - began > stableAfter) failures = 0;
@@ -148,14 +170,15 @@ export class Session extends Emitter<SessionEvents> {
   /** Closes the socket as a client that goes away, and stays disconnected until resume. */
   suspend(): void {
     this.suspended = true;
+    this.#endRace();
     void this.#socket?.close();
-    this.#setAdmitted(false);
+    this.#announce();
   }
 
   resume(): void {
     if (!this.suspended) return;
     this.suspended = false;
-    this.#setAdmitted(false);
+    this.#announce();
   }
 
   /** Cuts pauses short and checks the leases, because the network, the page or the ticket has changed. */
@@ -164,57 +187,104 @@ export class Session extends Emitter<SessionEvents> {
     this.emit('wake', undefined);
   }
 
+  /** Tests the connection, because the browser has gone online or offline. That is only a hint: a local node works offline. */
+  checkNetwork(): void {
+    this.#endRace();
+    this.socket?.probe(hintSilence).catch(() => undefined);
+    this.wake();
+  }
+
   /** Closes the session without waiting, and returns the reason. */
   end(reason: Error): Error {
     void this.close(reason);
     return reason;
   }
 
-  async close(reason: Error): Promise<void> {
+  /** With linger, the socket stays open until that has settled, and close does not wait. */
+  async close(reason: Error, linger?: Promise<unknown>): Promise<void> {
     if (this.closed) return;
     this.closed = reason;
     this.tickets?.stop();
-    const closing = this.#socket?.close();
-    this.#setAdmitted(false);
+    this.#endRace();
+    const closing = linger ? void linger.finally(() => this.#socket?.close()) : this.#socket?.close();
+    this.#announce();
     await closing;
   }
 
-  async #open(url: string): Promise<Socket> {
-    const { WebSocket, token, ns, ttl } = this.#options;
-    const ticket = await this.tickets?.current();
-    if (this.closed || this.suspended) throw new RollcallError('disconnected', 'the client is closed');
-    const socket = (this.#socket = new Socket(WebSocket, url, ns, (push) => this.emit('push', push)));
-    const silence = Math.max(2000, silenceFor(ttl)); // includes the handshakes
+  /** Adds the next node to the race, and gives it a head start. former is the socket that the race replaces. */
+  async #dialNext(former: Socket | undefined): Promise<void> {
+    const { WebSocket, urls, ns } = this.#options;
+    const url = urls[this.#next++ % urls.length] as string;
+    if (this.#racing.size === new Set(urls).size) return this.#changed.wait();
+    if (this.#racing.has(url)) return this.#dialNext(former);
+    if (!this.#ticket || Date.now() > this.#ticket.until) this.#ticket = { text: await this.tickets?.current(), until: Date.now() + ticketReuse };
+    if (this.closed || this.suspended || this.#socket !== former) return;
+    const socket = new Socket(WebSocket, url, ns, (push) => this.emit('push', push));
+    this.#racing.set(url, socket);
+    this.#admit(socket, url, this.#ticket.text).catch((error: unknown) => {
+      if (this.#racing.get(url) !== socket) return;
+      this.#racing.delete(url);
+      if (socket.timedOut) this.#timeouts.set(url, (this.#timeouts.get(url) ?? 0) + 1);
+      socket.drop(toError(error).message);
+      this.#openFailed(toError(error));
+      this.#changed.notify();
+    });
+    await this.pause(former ? laterStagger + 4 * former.roundTrip : firstStagger);
+  }
+
+  /** Presents the credential, and makes the socket the session's unless another was faster. */
+  async #admit(socket: Socket, url: string, ticket: string | undefined): Promise<void> {
+    const { urls, token, ttl, owner } = this.#options;
+    const usual = Math.max(2000, silenceFor(ttl));
+    // TCP, TLS and the upgrade take three round trips or more.
+    const silence = Math.max(usual, 5 * this.roundTrip) * (growth[(this.#timeouts.get(url) ?? 0) % growth.length] as number);
     let admission: Admission = {};
     if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, silence);
     else if (token) admission = await socket.call({ op: 'auth', token }, { silence });
     else await socket.probe(silence);
+    if (socket.reason) throw socket.reason;
 
     const first = (this.admission ??= admission);
     if (admission.owner !== first.owner || admission.ns !== first.ns) {
-      const error = new RollcallError('forbidden', 'the new ticket is for another owner or namespace: connect again');
-      void this.close(error);
-      throw error;
+      throw this.end(new RollcallError('forbidden', 'the new ticket is for another owner or namespace: connect again'));
     }
-    socket.keepAlive(ttl / 2, silence);
-    return socket;
+    this.#racing.delete(url);
+    this.#endRace();
+    this.#next = urls.indexOf(url) + 1;
+    this.#socket = socket;
+    socket.keepAlive(ttl / 2, usual);
+    if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap));
+    this.#announce();
+  }
+
+  #endRace(): void {
+    for (const socket of this.#racing.values()) socket.drop('no longer needed');
+    this.#racing.clear();
+    this.#timeouts.clear();
+    this.#ticket = undefined;
   }
 
   #openFailed(error: Error): void {
-    this.#socket?.drop(error.message);
-    if (this.closed) return;
+    if (!isTransient(error)) this.#refused(error);
+    if (this.closed || this.isOpen) return;
     this.#lastFailure = error;
+    if (!isTransient(error) && !isKick(error)) {
+      // Once a ticket has worked, a later one may work again. A token stays as it is.
+      const mayPass = hasCode(error, 'ticket_failed') || (this.tickets && this.admission);
+      if (!mayPass) return void this.close(error);
+      if (this.admission) this.report(error);
+    }
     this.emit('retry', error);
-    if (isTransient(error)) return;
-    this.tickets?.forget();
-    // Once a ticket has worked, a later one may work again. A token stays as it is.
-    const mayPass = hasCode(error, 'ticket_failed') || (this.tickets && this.admission);
-    if (!mayPass) void this.close(error);
-    else if (this.admission) this.report(error);
   }
 
-  #setAdmitted(admitted: boolean): void {
-    this.#admitted = admitted;
+  /** Makes the next socket fetch a new ticket, unless a ban refuses them all. */
+  #refused(error: Error): void {
+    if (!hasCode(error, 'ticket_failed')) this.tickets?.forget();
+    this.#ticket = undefined;
+    if (hasCode(error, 'unauthenticated') && error.problem?.ban?.until) this.end(new RollcallError('banned', error.message, { problem: error.problem }));
+  }
+
+  #announce(): void {
     this.#changed.notify();
     this.emit('change', undefined);
   }

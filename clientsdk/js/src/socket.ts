@@ -6,7 +6,7 @@ import type { Frame, Push, Request, WatchEvent } from './wire.js';
 export type WebSocketConstructor = new (url: string, protocol: string) => object;
 
 export interface CallOptions<T> {
-  /** How long the node may stay silent before the socket counts as dead, in ms. */
+  /** How long the node may stay silent before the socket counts as dead, in ms. A slow link extends it. */
   silence?: number;
   /** Runs before any later frame is handled, which code after an `await` may not. */
   accept?: (response: T) => void;
@@ -14,6 +14,7 @@ export interface CallOptions<T> {
 
 interface Call {
   length: number;
+  sentAt: number;
   resolve(response: unknown): void;
   reject(error: Error): void;
 }
@@ -26,6 +27,8 @@ interface Stream {
 const defaultSilence = 8000; // a node responds within 5 s, if only with a problem
 const stall = 1500; // a timer that is this late was blocked, and so were the frames
 const catchUp = 100; // for those frames
+const silentTrips = 3; // round trips that a node may always stay silent
+const samples = 4; // of the round trip
 const maxFrame = 1 << 20;
 const closeTimeout = 1000;
 const closeNormal = 1000; // ends leases that leave on close
@@ -37,6 +40,10 @@ export class Socket {
   /** Resolves with the reason when the socket can no longer be used. */
   readonly ended: Promise<RollcallError>;
   reason: RollcallError | undefined;
+  /** The socket has ended because the node was silent. */
+  timedOut = false;
+  /** When the last frame arrived. */
+  heardAt = Date.now();
 
   #ws: WebSocket & { terminate?: () => void };
   #url: string;
@@ -48,6 +55,10 @@ export class Socket {
   #streams = new Map<number, Stream>();
   #lastRID = 0;
   #received = 0;
+  #openedAt = 0;
+  #trips: number[] = [];
+  #asleepAt = Infinity; // unless a timer runs before
+  #cancelTick: (() => void) | undefined;
   #cancelProbe: (() => void) | undefined;
 
   constructor(WebSocket: WebSocketConstructor, url: string, ns: string | undefined, onPush: (push: Push) => void) {
@@ -57,6 +68,7 @@ export class Socket {
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
     this.#ws = new WebSocket(url, 'rollcall.v1.json') as WebSocket;
     this.#ws.onopen = () => {
+      this.#openedAt = Date.now();
       for (const text of this.#unsent ?? []) this.#ws.send(text);
       this.#unsent = undefined;
     };
@@ -75,16 +87,26 @@ export class Socket {
     };
   }
 
+  /** The shortest of the latest response times, in ms: the longer ones include waits in the node. */
+  get roundTrip(): number {
+    return this.#trips.length > 0 ? Math.min(...this.#trips) : 0;
+  }
+
   /** Sends a request once. If the socket ends first, the error has the code `disconnected`. */
   call<T>(request: Request, { silence = defaultSilence, accept }: CallOptions<T> = {}): Promise<T> {
     const rid = ++this.#lastRID;
+    silence = Math.max(silence, silentTrips * this.roundTrip);
     let cancel: (() => void) | undefined;
     const expectFrame = (ms: number) => {
       const [received, due] = [this.#received, Date.now() + ms];
       cancel = after(ms, () => {
         if (this.#received !== received) expectFrame(silence);
+        else if (this.#openedAt > due - ms) expectFrame(Math.max(0, this.#openedAt + silence - Date.now()));
         else if (Date.now() > due + stall) expectFrame(catchUp);
-        else this.drop(`no response for ${silence} ms`);
+        else {
+          this.timedOut = true;
+          this.drop(`no response for ${silence} ms`);
+        }
       });
     };
     return new Promise<T>((resolve, reject) => {
@@ -95,7 +117,7 @@ export class Socket {
         accept?.(response);
         resolve(response);
       };
-      this.#calls.set(rid, { length: text.length, resolve: succeed, reject });
+      this.#calls.set(rid, { length: text.length, sentAt: Date.now(), resolve: succeed, reject });
       expectFrame(silence);
       if (this.#unsent) this.#unsent.push(text);
       else this.#ws.send(text);
@@ -106,8 +128,8 @@ export class Socket {
   }
 
   /** Delivers the events of a watch. It resolves when signal aborts, and rejects when the watch fails. */
-  async watch(query: object, deliver: (event: WatchEvent) => void, signal: AbortSignal): Promise<void> {
-    const opened = this.call({ ...query, op: 'watch' });
+  async watch(query: object, deliver: (event: WatchEvent) => void, signal: AbortSignal, onOpen?: () => void): Promise<void> {
+    const opened = this.call({ ...query, op: 'watch' }, { accept: onOpen });
     const rid = this.#lastRID;
     let stop!: () => void;
     const ended = new Promise<Error | undefined>((end) => {
@@ -126,7 +148,7 @@ export class Socket {
   }
 
   /** Asks for any response. Scripts cannot send pings, and this request costs the node the least. */
-  async probe(silence: number): Promise<void> {
+  async probe(silence?: number): Promise<void> {
     await this.call({ op: 'unwatch' }, { silence }).catch((error: unknown) => {
       if (!(error instanceof RollcallError && error.problem?.field === 'watch')) throw error;
     });
@@ -139,6 +161,18 @@ export class Socket {
       if (this.#received === received) this.probe(silence).catch(() => undefined);
       this.keepAlive(interval, silence);
     });
+  }
+
+  /** Drops the socket when the program has not run for ms. Its buffered frames are history by then, and it may be dead. */
+  dropAfterSleep(ms: number): void {
+    if (!this.usable()) return;
+    this.#asleepAt = Date.now() + ms;
+    this.#cancelTick = after(ms / 4, () => this.dropAfterSleep(ms));
+  }
+
+  usable(): boolean {
+    if (Date.now() > this.#asleepAt) this.drop('the client has slept');
+    return !this.reason;
   }
 
   /** Abandons the socket without ending any lease. */
@@ -160,6 +194,7 @@ export class Socket {
     if (this.reason) return false;
     this.reason = new RollcallError('disconnected', `${this.#url}: ${why}`, { cause });
     this.#cancelProbe?.();
+    this.#cancelTick?.();
     this.#resolveEnded(this.reason);
     for (const call of this.#calls.values()) call.reject(this.reason);
     for (const stream of this.#streams.values()) stream.end(this.reason);
@@ -167,7 +202,8 @@ export class Socket {
   }
 
   #receive(text: string): void {
-    if (this.reason) return;
+    if (!this.usable()) return;
+    this.heardAt = Date.now();
     this.#received++;
     let frame: Frame;
     try {
@@ -175,6 +211,8 @@ export class Socket {
     } catch (error) {
       return this.drop('the peer does not speak the protocol of rollcall', toError(error));
     }
+    const call = (frame.op === 'ok' || frame.op === 'error') && this.#calls.get(frame.rid ?? 0);
+    if (call) this.#trips = [...this.#trips, Math.max(0, this.heardAt - Math.max(call.sentAt, this.#openedAt))].slice(-samples);
     switch (frame.op) {
       case 'ok':
         this.#calls.get(frame.rid)?.resolve(frame);

@@ -2,7 +2,7 @@ import { call, type Listener } from './emitter.js';
 import type { Lease } from './lease.js';
 import type { Session } from './session.js';
 import type { Watches } from './watch.js';
-import type { LeaseInfo, Status } from './wire.js';
+import type { LeaseEvent, LeaseInfo, Snapshot, Status } from './wire.js';
 
 const statuses = ['online', 'away', 'busy', 'invisible'];
 
@@ -20,7 +20,7 @@ export class OwnStatus {
   #writes = 0; // of idle, without a response yet
   #shown: LeaseInfo | undefined;
   #listeners = new Set<() => void>();
-  #stopWatch: (() => void) | undefined;
+  #watching = false;
 
   constructor(session: Session, watches: Watches, device: Lease) {
     this.#session = session;
@@ -62,11 +62,14 @@ export class OwnStatus {
   }
 
   #watchDevice(): void {
-    this.#stopWatch ??= this.#watches.start('leases', { id: this.#device.id }, (event) => {
+    if (this.#watching) return;
+    const receive = (event: Snapshot | LeaseEvent) => {
       this.#shown = event.type === 'snapshot' ? event.leases[0] : event.lease;
       // A node that was given up may still carry out an earlier request.
       if (this.#shown && this.#writes === 0 && (this.#shown.idle ?? false) !== this.#idle) this.#writeIdle();
       for (const tell of this.#listeners) tell();
-    });
+    };
+    this.#watches.start('leases', { id: this.#device.id }, receive, { net: true });
+    this.#watching = true;
   }
 }

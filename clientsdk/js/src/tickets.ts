@@ -23,6 +23,8 @@ export class Tickets {
   #host: TicketHost;
   // The last ticket that a node accepted. It lets the client reconnect while the backend is down.
   #accepted: { ticket: string; expiresAt: number } | undefined;
+  #fetches = 0;
+  #presented = 0; // the latest of the fetches that a refresh has presented
   #mayFollow: ((owner: string) => boolean) | undefined;
   #cancelRefresh: (() => void) | undefined;
   #stopped = new AbortController();
@@ -49,7 +51,11 @@ export class Tickets {
 
   /** Replaces the ticket of a socket with a new one. */
   async refresh(socket: Socket): Promise<void> {
-    await this.present(socket, await this.#fetch());
+    const turn = ++this.#fetches;
+    const ticket = await this.#fetch();
+    if (turn < this.#presented) return socket.probe(); // a newer ticket has overtaken this one
+    this.#presented = turn;
+    await this.present(socket, ticket);
     this.#host.wake();
   }
 

@@ -12,6 +12,15 @@ interface Views {
   count: CountEvent;
 }
 
+interface WatchOptions {
+  /** Called if the watch ends without being stopped. */
+  fail?: (error: unknown) => void;
+  /** After a long gap, start over with a snapshot instead of replaying the events. */
+  net?: boolean;
+  /** Called when the watch has resumed on a socket, and after each event. */
+  onCurrent?: (socket: Socket) => void;
+}
+
 const maxWatches = 100; // of a session
 
 /** The watches of a client. Each continues on the next socket after its last revision. */
@@ -23,8 +32,8 @@ export class Watches {
     this.#session = session;
   }
 
-  /** Starts a watch, and returns a function that stops it. If it ends for another reason, fail is called. */
-  start<View extends keyof Views>(view: View, filter: object, listener: Listener<Views[View]>, fail = this.#session.report): () => void {
+  /** Starts a watch, and returns a function that stops it. */
+  start<View extends keyof Views>(view: View, filter: object, listener: Listener<Views[View]>, options: WatchOptions = {}): () => void {
     if (this.#session.closed) throw this.#session.closed;
     if (this.#count >= maxWatches) throw new RangeError(`a client has at most ${maxWatches} rooms, follows, counts and watches`);
     this.#count++;
@@ -32,18 +41,24 @@ export class Watches {
     const { signal } = controller;
     signal.addEventListener('abort', () => this.#count--);
     const deliver = (event: WatchEvent) => call(listener, event as Views[View], this.#session.report);
-    this.#run({ ...structuredClone(filter), view }, deliver, signal).catch((error: unknown) => {
+    this.#run({ ...structuredClone(filter), view }, deliver, signal, options).catch((error: unknown) => {
       if (signal.aborted || this.#session.closed) return;
       controller.abort();
-      fail(error);
+      (options.fail ?? this.#session.report)(error);
     });
     return () => controller.abort();
   }
 
-  async #run(query: { view: keyof Views }, deliver: (event: WatchEvent) => void, signal: AbortSignal): Promise<void> {
+  async #run(query: { view: keyof Views }, deliver: (event: WatchEvent) => void, signal: AbortSignal, { net, onCurrent }: WatchOptions): Promise<void> {
     let after: number | undefined; // undefined until a snapshot is complete, and for counts
     let failures = 0;
+    let last: Socket | undefined; // on which the watch has worked
     const attempt = (socket: Socket) => {
+      if (net && last && Date.now() - last.heardAt > this.#session.longGap) after = undefined;
+      const current = () => {
+        last = socket;
+        onCurrent?.(socket);
+      };
       const leases: LeaseInfo[] = [];
       const receive = (event: WatchEvent) => {
         if (signal.aborted) return;
@@ -55,15 +70,16 @@ export class Watches {
         failures = 0;
         if (query.view !== 'count') after = event.revision;
         if (event.type !== 'bookmark') deliver(event);
+        current();
       };
-      return socket.watch({ ...query, after }, receive, signal);
+      return socket.watch({ ...query, after }, receive, signal, after === undefined ? undefined : current);
     };
     for (;;) {
       try {
         return await this.#session.retry(attempt, { signal });
       } catch (error) {
         if (hasCode(error, 'compacted')) after = undefined;
-        else if (!hasCode(error, 'quota_exceeded') || after === undefined) throw error;
+        else if (!hasCode(error, 'quota_exceeded') || !last) throw error;
         // Otherwise the quota may still count this watch on a socket that has died.
         await this.#session.pause(backoff(failures++));
       }

@@ -114,6 +114,7 @@ export type WatchEvent =
 export interface Grant {
   id: string;
   epoch: number;
+  revision: number;
   seq: number;
   ttl_ms: number;
   expires_in_ms: number;

@@ -59,8 +59,9 @@ export class Network {
     };
   }
 
+  /** The socket in use. A later one may have lost the race. */
   get socket() {
-    return this.sockets.at(-1);
+    return this.sockets.findLast((socket) => socket.readyState === WebSocket.OPEN) ?? this.sockets.at(-1);
   }
 
   frames(op) {

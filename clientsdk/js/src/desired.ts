@@ -1,0 +1,149 @@
+import { hasCode, isGone, isTransient } from './errors.js';
+import type { LeaseUpdate, Spec } from './lease.js';
+import type { Socket } from './socket.js';
+import { fits, type MetaPatch, type Status } from './wire.js';
+
+export interface Changes extends LeaseUpdate {
+  idle?: boolean;
+  choice?: { status: Status; seq: number };
+}
+
+interface Write {
+  changes: Changes;
+  at: number;
+  /** The names of what it changes, or undefined if it needs a request of its own. */
+  shape: string | undefined;
+  resolve(): void;
+  reject(error: unknown): void;
+}
+
+/** Sends the body of a registration or an update once. */
+export type Send = (body: object) => Promise<{ revision: number }>;
+
+const maxValue = 512; // bytes of a value in a meta
+const maxWrites = 10_000; // beyond them, a write replaces the oldest one of the same shape
+
+/** What the application wants a lease to be: what the cluster has accepted, and the writes that wait. */
+export class Desired {
+  /** A write enters spec and draining only when the cluster has accepted it, so an invalid one leaves no trace. */
+  spec: Spec;
+  draining = false;
+  protected writes: Write[] = [];
+  #granted = false;
+
+  constructor(spec: Spec) {
+    this.spec = structuredClone(spec);
+  }
+
+  get pending(): boolean {
+    return this.writes.length > 0;
+  }
+
+  /** Settles when the cluster has accepted or refused the changes. */
+  add(changes: Changes): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const shape = shapeOf(changes);
+      const oldest = shape && this.writes.length >= maxWrites ? this.writes.findIndex((write) => write.shape === shape) : -1;
+      if (oldest >= 0) this.writes.splice(oldest, 1)[0]?.resolve();
+      this.writes.push({ changes: structuredClone(changes), at: Date.now(), shape, resolve, reject });
+    });
+  }
+
+  abandon(reason: unknown): void {
+    for (const write of this.writes.splice(0)) write.reject(reason);
+  }
+
+  /** Learns what has happened in the cluster, before a socket carries a registration or a write. */
+  catchUp?(socket: Socket): Promise<void>;
+
+  /** Registers with the waiting writes, so that nobody sees the state before them. A repeated request may get the grant of an earlier body. */
+  async register(send: Send, repeated: boolean, batch = this.#mergeable()): Promise<void> {
+    const changes = merge(batch);
+    const corrections = this.corrections();
+    try {
+      const { revision } = await this.send(send, { ...apply(this.spec, changes, corrections), choice: changes.choice });
+      this.#accept(repeated ? [] : batch, corrections, revision);
+      this.#granted = true;
+    } catch (error) {
+      if (!this.#granted || batch.length === 0 || !hasCode(error, 'invalid_request', 'too_large')) throw error;
+      await this.register(send, repeated, []);
+    }
+  }
+
+  /** Sends the next writes as one request. If the node refuses it, halving finds the write at fault. */
+  async write(send: Send, batch = this.writes[0]?.shape ? this.#mergeable() : this.writes.slice(0, 1)): Promise<void> {
+    if (batch.length === 0) return;
+    const { meta, ...fields } = merge(batch);
+    const corrections = this.corrections();
+    try {
+      const { revision } = await this.send(send, { ...fields, merge_meta: isRecord(meta) ? { ...corrections, ...meta } : meta });
+      this.#accept(batch, corrections, revision);
+    } catch (error) {
+      if (isTransient(error) || isGone(error) || hasCode(error, 'unauthenticated')) throw error;
+      if (batch.length > 1) return this.write(send, batch.slice(0, batch.length >> 1));
+      this.#remove(batch);
+      batch[0]?.reject(error);
+    }
+  }
+
+  protected send(send: Send, body: object): ReturnType<Send> {
+    return send(body);
+  }
+
+  /** Returns changes of the meta that the next request must carry besides the application's. */
+  protected corrections(): MetaPatch {
+    return {};
+  }
+
+  /** Hears which keys of the meta the application has written at a revision. */
+  protected onAccepted?(keys: string[], revision: number): void;
+
+  #accept(batch: Write[], corrections: MetaPatch, revision: number): void {
+    const changes = merge(batch);
+    this.spec = apply(this.spec, changes, corrections);
+    if (changes.state) this.draining = changes.state === 'draining';
+    this.#remove(batch);
+    this.onAccepted?.(Object.keys(changes.meta ?? {}), revision);
+    for (const write of batch) write.resolve();
+  }
+
+  #mergeable(): Write[] {
+    const end = this.writes.findIndex((write) => !write.shape);
+    return this.writes.slice(0, end < 0 ? undefined : end);
+  }
+
+  #remove(batch: Write[]): void {
+    const done = new Set(batch);
+    this.writes = this.writes.filter((write) => !done.has(write));
+  }
+}
+
+function isRecord(value: unknown): value is object {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+/** Watchers must see each state of a service, and a later value must not hide the refusal of an invalid one. */
+function shapeOf({ meta = {}, idle, choice, ...others }: Changes): string | undefined {
+  const valid = isRecord(meta) && Object.values(meta).every((value) => value === null || fits(value, maxValue));
+  return valid && Object.keys(others).length === 0 ? JSON.stringify([Object.keys(meta), typeof idle, typeof choice]) : undefined;
+}
+
+function merge(batch: Write[]): Changes {
+  let merged: Changes = {};
+  for (const { changes, at } of batch) {
+    const choice = changes.choice ? { ...changes.choice, age_ms: Math.max(0, Date.now() - at) } : merged.choice;
+    merged = { ...merged, ...changes, choice, meta: merged.meta ? { ...merged.meta, ...changes.meta } : changes.meta };
+  }
+  return merged;
+}
+
+function apply(spec: Spec, changes: Changes, corrections: MetaPatch): Spec {
+  const { address = spec.address, port = spec.port, tags = spec.tags, idle = spec.idle } = changes;
+  const patch = [corrections, changes.meta ?? {}].flatMap((part) => Object.entries(part));
+  const meta = new Map(Object.entries(spec.meta ?? {}));
+  for (const [key, value] of patch) {
+    if (value === null) meta.delete(key);
+    else if (typeof value === 'string') meta.set(key, value);
+  }
+  return { ...spec, address, port, tags, idle, meta: patch.length > 0 ? Object.fromEntries(meta) : spec.meta };
+}

@@ -1,0 +1,71 @@
+import { flagOf } from './roster.js';
+import type { LeaseEvent, LeaseInfo, Snapshot } from './wire.js';
+
+/** The value of one key in the meta of a membership. */
+export interface Value {
+  text: string;
+  lease: LeaseInfo;
+  /** The revision at which it was first seen. */
+  changed: number;
+  /** The last revision at which it may have been written. During a gap it may have changed, and changed back. */
+  written: number;
+}
+
+const maxDevices = 32; // beyond them, those that have left are forgotten
+
+/** Tracks when each device of one person wrote each key of its meta in a room. */
+export class Siblings {
+  revision = 0;
+
+  #owner: string | undefined;
+  #self: string;
+  #devices = new Map<string, { lease: LeaseInfo; alive: boolean; values: Map<string, Value> }>();
+
+  constructor(owner: string | undefined, device: string) {
+    this.#owner = owner;
+    this.#self = device;
+  }
+
+  /** The membership of this device. */
+  get own(): LeaseInfo | undefined {
+    const device = this.#devices.get(this.#self);
+    return device?.alive ? device.lease : undefined;
+  }
+
+  /** Returns the latest value that another device has for a key. */
+  latest(key: string): Value | undefined {
+    const values = [...this.#devices].flatMap(([id, { alive, values }]) => (alive && id !== this.#self && values.get(key)) || []);
+    return values.sort((a, b) => b.written - a.written)[0];
+  }
+
+  /** Applies an event of the room, and reports whether it was news about the person. */
+  apply(event: Snapshot | LeaseEvent): boolean {
+    const gap = event.type === 'snapshot';
+    if (event.revision <= this.revision || (!gap && event.owner !== this.#owner)) return false;
+    this.revision = event.revision;
+    for (const device of this.#devices.values()) device.alive &&= !gap && device.lease.epoch !== event.epoch;
+    const leases = (gap ? event.leases : event.lease ? [event.lease] : []).filter((lease) => lease.owner === this.#owner && flagOf(lease) === undefined);
+    const own = leases.find((lease) => lease.parent?.id === this.#self) ?? this.own;
+    for (const lease of leases) this.#note(lease, own, gap);
+    for (const [id, { alive }] of this.#devices) if (!alive && this.#devices.size > maxDevices) this.#devices.delete(id);
+    return true;
+  }
+
+  #note(lease: LeaseInfo, own: LeaseInfo | undefined, gap: boolean): void {
+    const { revision, epoch, parent } = lease;
+    const id = parent?.id ?? lease.id;
+    const before = this.#devices.get(id);
+    if (before && before.lease.epoch > epoch) return;
+    const same = before?.lease.epoch === epoch;
+    // A device that woke while this one was away could not know better than to bring its old values.
+    const woke = before?.lease.parent?.epoch !== parent?.epoch && !(own && own.epoch < epoch);
+    const unseen = gap && same && revision > Math.max(before.lease.revision, own?.revision ?? 0);
+    const values = new Map<string, Value>();
+    for (const [key, text] of Object.entries(lease.meta)) {
+      const old = same || woke ? before?.values.get(key) : undefined;
+      const { changed = revision, written = revision } = old?.text === text ? old : {};
+      values.set(key, { text, lease, changed, written: unseen ? revision : written });
+    }
+    this.#devices.set(id, { lease, alive: true, values });
+  }
+}
