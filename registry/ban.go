@@ -53,7 +53,7 @@ func (c *PutBan) apply(s *State) Result {
 		b.Until, b.Reason = 0, ""
 		s.bans.Put(b)
 		return s.unchangedResult(OK)
-	case c.Ban.Until != 0 || b.Until <= s.core.Wall:
+	case c.Ban.Until != 0 || b.Until <= c.Ban.IssuedBefore:
 		b.Until, b.Reason = c.Ban.Until, c.Ban.Reason
 	}
 	if b.IssuedBefore = max(b.IssuedBefore, c.Ban.IssuedBefore); !s.bans.Put(b) {

@@ -22,7 +22,7 @@ func (c *Choice) append(dst []byte) []byte {
 }
 
 func (r *reader) choice() *Choice {
-	return &Choice{Status(r.Flags(personStatus)), r.Uvarint32(), r.Uvarint()}
+	return &Choice{Status(r.Byte()), r.Uvarint32(), r.Uvarint()}
 }
 
 // choicePrefix begins the key of a choice's record, which is of KindMeta.
@@ -86,7 +86,7 @@ func (s *State) loadChoice(ns, name string, r *reader) error {
 	if o.choice != (choice{}) {
 		return ErrInconsistent
 	}
-	o.choice = choice{Status(r.Flags(personStatus)), r.Varint(), r.Uvarint(), r.Uvarint()}
+	o.choice = choice{Status(r.Byte()), r.Varint(), r.Uvarint(), r.Uvarint()}
 	s.core.Sum += o.digestChoice()
 	return r.err()
 }

@@ -42,18 +42,8 @@ type Person struct {
 	Profile string // JSON
 }
 
-// The byte that begins an encoded Person.
-const (
-	personStatus = 3
-	personIdle   = 4
-)
-
 func (p *Person) append(dst []byte) []byte {
-	return record.AppendString(append(dst, byte(p.Status)|record.Bit(p.Idle, personIdle)), p.Profile)
-}
-
-func personOf(bits byte, profile string) Person {
-	return Person{Status(bits & personStatus), bits&personIdle != 0, profile}
+	return record.AppendString(append(dst, byte(p.Status), record.Bit(p.Idle, 1)), p.Profile)
 }
 
 // mergeStatus returns the status of a person from their choice and their devices.

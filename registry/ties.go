@@ -86,7 +86,7 @@ func tiesSize(s *Spec) int {
 	if !s.hasTies() {
 		return 0
 	}
-	return len(s.Owner) + len(s.Parent.ID) + len(s.Check.Output) + len(s.Person.Profile) + 30
+	return len(s.Owner) + len(s.Parent.ID) + len(s.Check.Output) + len(s.Person.Profile) + 32
 }
 
 func (r *reader) ties(s *Spec) {
@@ -103,7 +103,7 @@ func (r *reader) ties(s *Spec) {
 		s.Check = CheckResult{true, r.Text()}
 	}
 	if bits&tiePerson != 0 {
-		s.Person = personOf(r.Flags(personStatus|personIdle), r.Text())
+		s.Person = Person{Status(r.Byte()), r.Flags(1) != 0, r.Text()}
 	}
 	if bits > tieAll || !s.hasTies() || s.IsChild() != (bits&tieParent != 0) {
 		r.Fail()
@@ -129,7 +129,8 @@ func (c cutter) ties(s *Spec) {
 		s.Check = CheckResult{true, c.string()}
 	}
 	if bits&tiePerson != 0 {
-		s.Person = personOf(byte(c.uvarint()), c.string())
+		s.Person.Status, s.Person.Idle, c = Status(c[0]), c[1] != 0, c[2:]
+		s.Person.Profile = c.string()
 	}
 }
 
