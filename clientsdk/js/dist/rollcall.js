@@ -643,7 +643,8 @@ var Tickets = class {
   #accepted;
   #fetches = 0;
   #presented = 0;
-  // the latest of the fetches that a refresh has presented
+  // the latest of the fetches that a node has accepted
+  #presenting = Promise.resolve();
   #mayFollow;
   #cancelRefresh;
   #stopped = new AbortController();
@@ -668,9 +669,17 @@ var Tickets = class {
   async refresh(socket) {
     const turn = ++this.#fetches;
     const ticket = await this.#fetch();
-    if (turn < this.#presented) return socket.probe();
-    this.#presented = turn;
-    await this.present(socket, ticket);
+    const presented = this.#presenting.then(async () => {
+      if (turn < this.#presented) return;
+      await this.present(socket, ticket);
+      this.#presented = turn;
+    });
+    this.#presenting = presented.catch(() => void 0);
+    await presented.catch((error) => {
+      if (!hasCode(error, "unauthenticated") || !error.problem?.ban) throw error;
+      socket.drop(error.message, error);
+      throw socket.reason;
+    });
     this.#host.wake();
   }
   /** Reports whether the last ticket that a node accepted may follow an owner. */
@@ -724,6 +733,7 @@ var stableAfter = 5e3;
 var firstStagger = 400;
 var laterStagger = 1500;
 var growth = [1, 2, 1, 4];
+var unknownTrip = 1e3;
 var ticketReuse = 3e3;
 var hintSilence = 1500;
 var minSleep = 3e3;
@@ -902,7 +912,7 @@ var Session = class extends Emitter {
   async #admit(socket, url, ticket) {
     const { urls, token, ttl, owner } = this.#options;
     const usual = Math.max(2e3, silenceFor(ttl));
-    const silence = Math.max(usual, 5 * this.roundTrip) * growth[(this.#timeouts.get(url) ?? 0) % growth.length];
+    const silence = Math.max(usual, 5 * (this.#socket?.roundTrip ?? unknownTrip)) * growth[(this.#timeouts.get(url) ?? 0) % growth.length];
     let admission = {};
     if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, silence);
     else if (token) admission = await socket.call({ op: "auth", token }, { silence });

@@ -37,6 +37,7 @@ const stableAfter = 5000; // a socket that lasted this long resets the back-off
 const firstStagger = 400; // until the next node is tried too: a reload must fit into the grace period
 const laterStagger = 1500; // when a node fails, all its clients arrive at the others at once
 const growth = [1, 2, 1, 4]; // of the deadline of a node's handshakes; the short ones notice soon that an outage is over
+const unknownTrip = 1000; // the round trip until one is measured
 const ticketReuse = 3000; // for how long the sockets of a race share a ticket
 const hintSilence = 1500; // for a response after the browser has reported a change of network
 const minSleep = 3000; // the timers of a hidden tab are late by a second anyway
@@ -237,7 +238,7 @@ export class Session extends Emitter<SessionEvents> {
     const { urls, token, ttl, owner } = this.#options;
     const usual = Math.max(2000, silenceFor(ttl));
     // TCP, TLS and the upgrade take three round trips or more.
-    const silence = Math.max(usual, 5 * this.roundTrip) * (growth[(this.#timeouts.get(url) ?? 0) % growth.length] as number);
+    const silence = Math.max(usual, 5 * (this.#socket?.roundTrip ?? unknownTrip)) * (growth[(this.#timeouts.get(url) ?? 0) % growth.length] as number);
     let admission: Admission = {};
     if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, silence);
     else if (token) admission = await socket.call({ op: 'auth', token }, { silence });

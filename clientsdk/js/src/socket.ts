@@ -148,7 +148,7 @@ export class Socket {
   }
 
   /** Asks for any response. Scripts cannot send pings, and this request costs the node the least. */
-  async probe(silence?: number): Promise<void> {
+  async probe(silence: number): Promise<void> {
     await this.call({ op: 'unwatch' }, { silence }).catch((error: unknown) => {
       if (!(error instanceof RollcallError && error.problem?.field === 'watch')) throw error;
     });

@@ -24,7 +24,8 @@ export class Tickets {
   // The last ticket that a node accepted. It lets the client reconnect while the backend is down.
   #accepted: { ticket: string; expiresAt: number } | undefined;
   #fetches = 0;
-  #presented = 0; // the latest of the fetches that a refresh has presented
+  #presented = 0; // the latest of the fetches that a node has accepted
+  #presenting = Promise.resolve();
   #mayFollow: ((owner: string) => boolean) | undefined;
   #cancelRefresh: (() => void) | undefined;
   #stopped = new AbortController();
@@ -53,9 +54,18 @@ export class Tickets {
   async refresh(socket: Socket): Promise<void> {
     const turn = ++this.#fetches;
     const ticket = await this.#fetch();
-    if (turn < this.#presented) return socket.probe(); // a newer ticket has overtaken this one
-    this.#presented = turn;
-    await this.present(socket, ticket);
+    // One at a time, and never an older one after a newer: responses may come in any order.
+    const presented = this.#presenting.then(async () => {
+      if (turn < this.#presented) return;
+      await this.present(socket, ticket);
+      this.#presented = turn;
+    });
+    this.#presenting = presented.catch(() => undefined);
+    await presented.catch((error: unknown) => {
+      if (!hasCode(error, 'unauthenticated') || !error.problem?.ban) throw error;
+      socket.drop(error.message, error); // a kick or ban covers the former ticket too
+      throw socket.reason as Error;
+    });
     this.#host.wake();
   }
 

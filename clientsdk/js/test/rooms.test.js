@@ -215,7 +215,7 @@ describe('rooms', { concurrency: true }, () => {
 
   test('mistakes are explained, and leave the client usable', async (t) => {
     const ann = await world(t)('ann');
-    await assert.rejects(ann.join('no spaces'), { code: 'invalid_request', message: /service/ });
+    await assert.rejects(ann.join('no\nnewline'), { code: 'invalid_request', message: /service/ });
     await assert.rejects(ann.join('lobby', { age: 7 }), { code: 'invalid_request', message: /meta/ });
     await assert.rejects(ann.send('bob', 1), /one recipient/);
     await assert.rejects(ann.send({ owner: 'bob' }), /JSON value/);

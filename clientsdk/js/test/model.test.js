@@ -1,0 +1,271 @@
+// Random calls and faults, in rounds. After each round everybody must see exactly what the applications want,
+// and no more leaves than there were. SEED repeats the calls and faults, but not their timing; WORLDS runs more at once.
+
+import assert from 'node:assert/strict';
+import { createHash, randomInt } from 'node:crypto';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { connect } from '@rollcall/client';
+import { application, Link } from './link.js';
+import { eventually, startCluster } from './nodes.js';
+
+const seed = process.env.SEED ?? randomInt(1e9);
+const [rounds, steps] = [3, 60];
+const owners = ['ann', 'cat', 'josé'];
+const fragile = 'cat'; // her devices have a short TTL, so they may really expire at any time
+const rooms = ['Büro', 'doc:1'];
+
+/** Returns a function that picks from a list, in a sequence that depends only on the seed and the name. */
+function picker(name) {
+  let n = 0;
+  return (list) => list[createHash('sha256').update(`${seed} ${name} ${n++}`).digest().readUInt32BE() % list.length];
+}
+
+/** A page, and what its application wants. */
+class Device {
+  joins = new Map(); // by room: {meta, flag, sure, room, joined, cancel}; sure says that the cluster has the membership
+  friends = {};
+  idle = false;
+
+  constructor(world, person, name) {
+    const pick = picker(`${world.name} ${name}`);
+    Object.assign(this, { world, person, name, link: new Link(() => pick([0, 0, 0, 5, 20, 80])) });
+  }
+
+  async start() {
+    const { world, person } = this;
+    const getTicket = () => world.app.ticket(person.owner, { join: person.allowed, public_profile: person.profile });
+    const ttl = person.owner === fragile ? 1500 : 120_000;
+    this.client = await connect(world.urls, { WebSocket: this.link.WebSocket, getTicket, ttl, timeout: Infinity });
+    this.client.on('error', (error) => world.fail(this, error));
+    this.client.follow(owners, ({ owner, status }) => (this.friends[owner] = status), { status: true });
+    this.client.watchStatus((status) => (this.status = status));
+  }
+
+  join(name) {
+    if (this.joins.has(name) || !this.person.allowed.includes(name)) return;
+    const join = { meta: { [this.name]: 'new' }, cancel: new AbortController() };
+    this.joins.set(name, join);
+    join.joined = this.client.join(name, join.meta, { signal: join.cancel.signal });
+    this.inRoom(name, (room) => {
+      Object.assign(join, { room, sure: !this.ended });
+      this.world.countLeaves(room);
+    });
+  }
+
+  /** Makes a call as soon as the room is there. */
+  inRoom(name, call) {
+    const join = this.joins.get(name);
+    this.world.expect(this, join.joined.then(call).catch((error) => this.joins.get(name) === join && Promise.reject(error)));
+  }
+
+  /** Notes that the membership ends for good. */
+  forget(name) {
+    this.mayEnd(name);
+    this.joins.delete(name);
+  }
+
+  mayEnd(name) {
+    const { person, world } = this;
+    if (this.joins.has(name)) this.joins.get(name).sure = false;
+    if (person.moods[name]?.writer === this) delete person.moods[name];
+    if (!person.devices.some((device) => device.joins.get(name)?.sure)) world.leaves.push(`${person.owner} ${name}`);
+  }
+
+  mayEndAll() {
+    this.ended = true;
+    for (const name of rooms) this.mayEnd(name);
+  }
+}
+
+/** Each action gets a device, a room, and the device's join of that room. */
+const calls = {
+  join: ({ device, room }) => device.join(room),
+  update({ device, room, join, pick, value }) {
+    if (!join) return device.join(room);
+    const patch = { [device.name + pick(['', 'x'])]: pick([value, value, null]) };
+    join.meta = { ...join.meta, ...patch };
+    device.inRoom(room, (it) => it.update(patch));
+  },
+  invalid({ device, room, join, pick }) {
+    const patch = pick([{ [device.name]: 7 }, { [device.name]: 'spoilt', ['k'.repeat(99)]: '' }]);
+    if (join) device.inRoom(room, (it) => assert.rejects(it.update(patch), { code: 'invalid_request' }));
+  },
+  // One device of a person writes the shared values in each round, so that their order is certain.
+  mood({ person, room, value }) {
+    const { writer } = person;
+    if (!writer.joins.has(room)) return writer.join(room);
+    person.moods[room] = writer.ended || person.owner === fragile ? undefined : { writer, value };
+    writer.inRoom(room, (it) => it.update({ mood: value }));
+  },
+  status({ world, person, pick }) {
+    world.expect(person.writer, person.writer.client.setStatus((person.choice = pick(['online', 'online', 'away', 'busy', 'invisible']))));
+  },
+  idle: ({ device }) => device.client.setIdle((device.idle = !device.idle)),
+  flag({ device, room, join }) {
+    if (!join) return;
+    const ms = (join.flag = !join.flag) ? Infinity : 0;
+    device.inRoom(room, (it) => it.flag('typing', ms));
+  },
+};
+
+const upsets = {
+  leave({ device, room, join }) {
+    if (!join) return;
+    device.inRoom(room, (it) => it.leave());
+    device.forget(room);
+    join.cancel.abort();
+  },
+  profile({ world, person, value }) {
+    person.profile = { value };
+    world.refresh(person);
+  },
+  exclude({ world, person, room }) {
+    person.allowed = person.allowed.filter((name) => name !== room);
+    for (const device of person.devices) device.forget(room);
+    world.refresh(person);
+  },
+  cut: ({ device }) => device.link.socket.cut(),
+  stall({ world, device }) {
+    const { socket } = device.link;
+    const thaw = socket.stall();
+    world.expect(device, sleep(400).then(() => (socket.abandon(), sleep(1000))).then(thaw));
+  },
+  tunnel({ world, device, pick }) {
+    device.link.unplug();
+    world.expect(device, sleep(pick([200, 1800])).then(() => (device.link.unplugged = false)));
+  },
+  sleep(step) {
+    upsets.tunnel(step);
+    step.device.mayEndAll();
+    return step.world.app.end(step.device.client, step.world.healthy);
+  },
+  kick({ world, person }) {
+    for (const device of person.devices) device.mayEndAll();
+    return world.app.ban({ owner: person.owner }, world.healthy);
+  },
+};
+
+/** A namespace with some people, and a witness who observes their rooms. */
+class World {
+  log = [];
+  failures = [];
+  pending = new Set();
+  leaves = []; // "owner room" for each leave that may have happened
+  heard = []; // such a list for each viewer
+
+  constructor(name, urls) {
+    Object.assign(this, { name, urls, pick: picker(name) });
+    this.people = owners.map((owner) => ({ owner, allowed: rooms, choice: 'online', profile: { value: 'first' }, moods: {} }));
+    this.devices = this.people.flatMap((person, i) => (person.devices = ['laptop', 'phone'].map((kind) => new Device(this, person, kind + i))));
+  }
+
+  async start(node) {
+    this.app = await application(node);
+    this.witness = await connect(this.urls, { WebSocket: new Link().WebSocket, ns: this.app.ns });
+    this.observed = await Promise.all(rooms.map((name) => this.witness.observe(name)));
+    for (const room of this.observed) this.countLeaves(room);
+    await Promise.all(this.devices.map((device) => device.start()));
+  }
+
+  fail(device, error) {
+    const excluded = error.code === 'forbidden' && device.person.allowed !== rooms; // a flag may hear of it before its room
+    if (!excluded) this.failures.push(`${device.name}: ${error.message}`);
+  }
+
+  expect(device, promise) {
+    const entry = { after: this.log.at(-1) };
+    this.pending.add(entry);
+    promise.catch((error) => this.fail(device, error)).finally(() => this.pending.delete(entry));
+  }
+
+  refresh(person) {
+    for (const device of person.devices) this.expect(device, device.client.refreshTicket());
+  }
+
+  countLeaves(room) {
+    const heard = [];
+    this.heard.push(heard);
+    room.on('leave', ({ owner }) => owner === fragile || heard.push(`${owner} ${room.name}`));
+  }
+
+  async play(healthy) {
+    const { pick } = this;
+    this.healthy = healthy;
+    for (const person of this.people) person.writer = pick(person.devices);
+    for (let i = 0; i < steps; i++) {
+      const [device, room, [name, action]] = [pick(this.devices), pick(rooms), pick(Object.entries(pick([calls, calls, calls, upsets])))];
+      const value = String(this.log.length);
+      this.log.push(`${value}: ${name} ${device.name} ${room}`);
+      await action({ world: this, person: device.person, device, room, join: device.joins.get(room), pick, value });
+      await sleep(pick([0, 0, 20, 100]));
+    }
+  }
+
+  async settle() {
+    try {
+      await eventually(() => this.compare());
+      assert.deepEqual(this.failures, []);
+      const times = (list, leave) => list.filter((other) => other === leave).length;
+      for (const heard of this.heard) for (const leave of heard) assert(times(heard, leave) <= times(this.leaves, leave), `a false leave: ${leave}`);
+    } catch (cause) {
+      throw new Error(`SEED=${seed}, ${this.name}: ${cause.message}\n${[...this.failures, ...this.log].join('\n')}`, { cause });
+    }
+    for (const list of [this.leaves, ...this.heard]) list.length = 0;
+    for (const person of this.people) person.allowed = rooms;
+    await Promise.all(this.devices.map((device) => device.client.refreshTicket()));
+    for (const device of this.devices) {
+      device.ended = false;
+      for (const join of device.joins.values()) join.sure = true;
+    }
+  }
+
+  async compare() {
+    assert.deepEqual([...this.pending], []);
+    const statusOf = ({ choice, devices }) => (choice === 'online' && devices.every(({ idle }) => idle) ? 'away' : choice);
+    const friends = Object.fromEntries(this.people.map((person) => [person.owner, statusOf(person).replace('invisible', 'offline')]));
+    for (const { name, client, person, ...seen } of this.devices) {
+      assert.deepEqual([name, client.state, seen.status, seen.friends], [name, 'connected', statusOf(person), friends]);
+    }
+    for (const observed of this.observed) {
+      const { name } = observed;
+      const newcomer = await this.witness.observe(name);
+      const views = [newcomer, observed, ...this.devices.flatMap((device) => device.joins.get(name)?.room ?? [])].map((room) => room.people);
+      await newcomer.leave();
+      const want = this.people.flatMap((person) => {
+        const { owner, profile, moods } = person;
+        const joins = person.devices.flatMap((device) => device.joins.get(name) ?? []);
+        // A value may go with the device that wrote it. Then all must agree on another.
+        const mood = moods[name]?.value ?? views[0].find((other) => other.owner === owner)?.meta.mood;
+        const meta = Object.fromEntries([...joins.flatMap((join) => Object.entries(join.meta)), ['mood', mood]].filter(([, value]) => value));
+        const flags = joins.some(({ flag }) => flag) ? ['typing'] : [];
+        return joins.length > 0 ? { name, owner, meta, flags, profile, status: statusOf(person).replace('invisible', 'online') } : [];
+      });
+      for (const people of views) assert.deepEqual(people.map((person) => ({ name, ...person, status: person.status })), want);
+    }
+    const leases = this.devices.flatMap(({ joins }) => [1, ...[...joins.values()].map(({ flag }) => (flag ? 2 : 1))]);
+    assert.equal((await this.witness.list()).length, leases.reduce((a, b) => a + b), 'the number of leases');
+  }
+}
+
+test(`everybody sees the desired state, and no false leave (SEED=${seed})`, async (t) => {
+  const nodes = await startCluster({ size: 3 });
+  const urls = nodes.map(({ url }) => url);
+  const worlds = Array.from({ length: process.env.WORLDS ?? 1 }, (_, i) => new World(`world ${i}`, urls));
+  t.after(async () => {
+    await Promise.all(worlds.flatMap(({ witness, devices }) => [witness?.close(), ...devices.map(({ client }) => client?.close())]));
+    await Promise.all(nodes.map((node) => node.kill()));
+  });
+  await Promise.all(worlds.map((world) => world.start(nodes[0])));
+  const pick = picker('nodes');
+  for (let round = 0; round < rounds; round++) {
+    const [victim, freeze] = [pick(nodes), pick([true, false])];
+    const failure = sleep(pick([100, 1000])).then(async () => {
+      await (freeze ? victim.process.kill('SIGSTOP') : victim.kill());
+      await sleep(2000);
+      await (freeze ? victim.process.kill('SIGCONT') : victim.start());
+    });
+    await Promise.all([failure, ...worlds.map((world) => world.play(nodes.find((node) => node !== victim)))]);
+    await Promise.all(worlds.map((world) => world.settle()));
+  }
+});
