@@ -78,6 +78,7 @@ func TestBanRefusesAllTicketsUntilItEndsOrIsLifted(t *testing.T) {
 		}
 		try("ann", 401)
 		s.do("DELETE", "/v1/bans?ns=chat&owner=ann&room=lobby", "", s.asBackend()).refuses(wire.CodeNotFound)
+		s.do("DELETE", "/v1/bans?ns=chat&owner=ann&room=", "", s.asBackend()).refuses(wire.CodeInvalidRequest)
 		s.do("DELETE", "/v1/bans?ns=chat&owner=ann", "", s.asBackend()).is(200)
 		try("ann", 200)
 		s.do("GET", "/v1/access", "", bearing(cached)).is(401)

@@ -145,7 +145,7 @@ func TestProfileComesFromTheTicketOnly(t *testing.T) {
 		if got := fmt.Sprint(s.firstInLobby().Profile); got != "map[name:Anne]" {
 			t.Errorf("after a refresh the room shows %s", got)
 		}
-		for _, bad := range []any{"Ann", object{"a": strings.Repeat("x", wire.MaxProfile)}, object{"a": [][][][]int{{{{1}}}}}} {
+		for _, bad := range []any{"Ann", object{"ids": []int64{1 << 60}}, object{"a": strings.Repeat("x", wire.MaxProfile)}, object{"a": [][][][]int{{{{1}}}}}} {
 			claims["public_profile"] = bad
 			ann.request("auth", object{"ticket": s.sign("ann", claims)}).refused(t, wire.CodeUnauthenticated, "")
 		}

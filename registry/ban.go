@@ -22,7 +22,7 @@ const (
 
 // PutBan stores a ban, and evicts the leases of the owner's tickets that it covers. IssuedBefore never
 // goes back, and a kick, which has no Until, leaves a running ban as it is. The codes are OK,
-// OverQuota, NotFound (only with Lift) and RulesTooOld.
+// OverQuota, Busy, NotFound (only with Lift) and RulesTooOld.
 type PutBan struct {
 	Ban  Ban
 	Lift bool   // only clears Until
@@ -46,7 +46,10 @@ func (*PutBan) decode(r *reader, _ commandKind) Command {
 
 func (c *PutBan) apply(s *State) Result {
 	b, found := s.bans.Get(c.Ban.Key)
+	before := b
 	switch {
+	case s.owners.steps > ownerSteps:
+		return s.unchangedResult(Busy)
 	case c.Lift && !found:
 		return s.unchangedResult(NotFound)
 	case c.Lift:
@@ -58,6 +61,9 @@ func (c *PutBan) apply(s *State) Result {
 	}
 	if b.IssuedBefore = max(b.IssuedBefore, c.Ban.IssuedBefore); !s.bans.Put(b) {
 		return s.unchangedResult(OverQuota)
+	}
+	if b == before { // a retry spares the leases of newer tickets
+		return s.unchangedResult(OK)
 	}
 	for _, slot := range s.leasesOf(s.owners.find(b.NS, b.Owner)) {
 		// The children of a device follow it.

@@ -10,7 +10,14 @@ import (
 // each: the Code of the Grant and, with OK and Duplicate, the TTL and in Current the epoch.
 type GrantBatch struct{ Grants []Grant }
 
-func (*GrantBatch) rules() uint32  { return PresenceRules }
+func (c *GrantBatch) rules() uint32 {
+	level := uint32(PresenceRules)
+	for i := range c.Grants {
+		level = max(level, c.Grants[i].rules())
+	}
+	return level
+}
+
 func (*GrantBatch) effect() effect { return growsState }
 
 func (c *GrantBatch) size() int {

@@ -350,6 +350,9 @@ func (*Patch) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *Patch) apply(s *State) Result {
+	if c.Person != nil && s.owners.steps > ownerSteps {
+		return s.unchangedResult(Busy)
+	}
 	r := c.applyToLease(s)
 	if c.Person == nil || r.Code != OK || r.Lease.Spec.Owner == "" {
 		return r

@@ -31,9 +31,9 @@ type Contend struct {
 	Try bool
 }
 
-func (*Contend) rules() uint32  { return LockRules }
-func (*Contend) effect() effect { return growsState }
-func (c *Contend) size() int    { return commandOverhead + c.Grant.size() }
+func (c *Contend) rules() uint32 { return max(LockRules, c.Grant.rules()) }
+func (*Contend) effect() effect  { return growsState }
+func (c *Contend) size() int     { return commandOverhead + c.Grant.size() }
 
 func (c *Contend) encode(dst []byte) []byte {
 	dst = binary.AppendUvarint(kindContend.append(dst), uint64(c.Limit))

@@ -24,6 +24,7 @@ type ownerTable struct {
 	byName    map[Identity]*owner
 	sightings sightings
 	unsettled []*owner // during an entry: their status may have to change
+	steps     int      // during an entry: leases that leasesOf has visited
 }
 
 // nobody stands for an unknown owner. It is never changed.

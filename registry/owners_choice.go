@@ -30,20 +30,27 @@ const choicePrefix = "choice"
 
 // choice is an owner's latest Choice, or zero. It is kept as long as the owner has a lease or a sighting.
 type choice struct {
-	status      Status
-	wall        int64
-	device, seq uint64 // device is a hash of its id
+	status     Status
+	wall       int64
+	by, before chooser // before is the last other device that chose
+}
+
+// chooser is a hash of a device's id, and the Seq of its latest choice.
+type chooser struct{ device, seq uint64 }
+
+func (c chooser) covers(next chooser) bool {
+	return c.device == next.device && next.seq != 0 && next.seq <= c.seq
 }
 
 func (c choice) record() []byte {
-	return record.AppendUvarints(binary.AppendVarint([]byte{record.Version, byte(c.status)}, c.wall), c.device, c.seq)
+	return record.AppendUvarints(binary.AppendVarint([]byte{record.Version, byte(c.status)}, c.wall), c.by.device, c.by.seq, c.before.device, c.before.seq)
 }
 
 func (o *owner) digestChoice() uint64 {
 	if o.choice == (choice{}) {
 		return 0
 	}
-	return digest.MixString(digest.MixString(digest.MixString(digest.SeedA, o.NS), o.ID), string(o.choice.record()))
+	return digest.MixString(digest.MixString(digest.MixString(0, o.NS), o.ID), string(o.choice.record()))
 }
 
 // choose stores a choice, which may be nil, unless the owner has made a later one.
@@ -51,12 +58,12 @@ func (s *State) choose(o *owner, device string, c *Choice) {
 	if c == nil {
 		return
 	}
-	last, next := o.choice, choice{c.Status, s.core.Wall - int64(c.AgeMS), digest.MixString(digest.SeedA, device), c.Seq}
+	last, next := o.choice, choice{c.Status, s.core.Wall - int64(c.AgeMS), chooser{digest.MixString(0, device), c.Seq}, o.choice.by}
 	stale := next.wall < last.wall && last.wall <= s.core.Wall // else last comes from a clock that was wrong
-	if next.device == last.device {
-		stale = next.seq != 0 && next.seq < last.seq
+	if next.by.device == last.by.device {
+		stale, next.before = false, last.before
 	}
-	if !stale {
+	if !stale && !last.by.covers(next.by) && !last.before.covers(next.by) {
 		s.changeChoice(o, next)
 	}
 }
@@ -86,7 +93,7 @@ func (s *State) loadChoice(ns, name string, r *reader) error {
 	if o.choice != (choice{}) {
 		return ErrInconsistent
 	}
-	o.choice = choice{Status(r.Byte()), r.Varint(), r.Uvarint(), r.Uvarint()}
+	o.choice = choice{Status(r.Byte()), r.Varint(), chooser{r.Uvarint(), r.Uvarint()}, chooser{r.Uvarint(), r.Uvarint()}}
 	s.core.Sum += o.digestChoice()
 	return r.err()
 }

@@ -75,7 +75,7 @@ func (s *State) settleStatuses() {
 	for _, o := range s.owners.unsettled {
 		s.settleStatus(o)
 	}
-	s.owners.unsettled = nil
+	s.owners.unsettled, s.owners.steps = nil, 0
 }
 
 // settleStatus writes an owner's status to its leases if it has changed, with an event for each.
@@ -104,8 +104,13 @@ func (s *State) settleStatus(o *owner) {
 	}
 }
 
-// maxOwnerChildren bounds the work of leasesOf. It is part of the rules.
-const maxOwnerChildren = 2000
+// These limits are part of the rules.
+const (
+	maxOwnerChildren = 2000 // bounds the work of leasesOf
+	// ownerSteps is the work after which an entry refuses a PersonPatch or a PutBan as Busy, so that they
+	// cannot hold up the heartbeats behind them.
+	ownerSteps = 4000
+)
 
 // leasesOf returns the slots of an owner's devices, and of their children that have the same owner.
 func (s *State) leasesOf(o *owner) (slots []uint32) {
@@ -121,6 +126,7 @@ func (s *State) leasesOf(o *owner) (slots []uint32) {
 			return left > 0
 		})
 	}
+	s.owners.steps += len(o.devices) + maxOwnerChildren - left
 	return slots
 }
 

@@ -91,7 +91,7 @@ func TestStatusFollowsFromChoicesAndDevices(t *testing.T) {
 
 func TestLateChoiceLosesToALaterOne(t *testing.T) {
 	b := newPeopleBench(t)
-	phone, laptop := b.mustGrant(deviceOf("ann", "phone")), b.mustGrant(deviceOf("ann", "laptop"))
+	phone, laptop := b.mustGrant(deviceOf("ann", "mobile-ann")), b.mustGrant(deviceOf("ann", "laptop-ann"))
 	for i, step := range []struct {
 		patch *Patch
 		want  Status
@@ -101,6 +101,7 @@ func TestLateChoiceLosesToALaterOne(t *testing.T) {
 		{choosing(laptop, Choice{StatusOnline, 0, 4}), StatusBusy},
 		{choosing(laptop, Choice{StatusAway, 90_000, 6}), StatusAway},
 		{choosing(phone, Choice{StatusOnline, 30_000, 1}), StatusOnline},
+		{choosing(laptop, Choice{StatusAway, 0, 6}), StatusOnline},
 	} {
 		if got := b.entry(step.patch).Results[0].Lease.Spec.Person.Status; got != step.want {
 			t.Errorf("step %d: %v, want %v", i, got, step.want)
@@ -134,6 +135,8 @@ func TestBanEvictsOnlyTheLeasesOfTicketsThatItCovers(t *testing.T) {
 	b.entry(childOf(tab, p+"a", "a"), childOf(tab, p+"b", "b"), deviceOf("ann", "behind-a-gateway"))
 	b.wantEvents("evicted "+p+"a", banOf("ann", "a", 0))
 	b.wantEvents("evicted "+p+"tab, evicted "+p+"b", banOf("ann", "", 0))
+	b.mustGrant(deviceOf("ann", p+"tab"))
+	b.wantEvents("", banOf("ann", "", 0)) // a retry
 }
 
 func TestBansAreLimitedAndForgotten(t *testing.T) {
@@ -168,5 +171,18 @@ func TestRestoreLiftsNoBan(t *testing.T) {
 	}
 	if fmt.Sprint(got) != "[1 3 4]" {
 		t.Errorf("the bans last until %v", got)
+	}
+}
+
+func TestEntryWritesABoundedNumberOfStatuses(t *testing.T) {
+	b := newPeopleBench(t)
+	tab := b.mustGrant(deviceOf("ann", "tab"))
+	var changes []Command
+	for i := range 99 {
+		b.mustGrant(childOf(tab, fmt.Sprint(i), "room"))
+		changes = append(changes, choosing(tab, Choice{Status: StatusAway + Status(i%2)}))
+	}
+	if out := b.entry(changes...); len(out.Events) > ownerSteps+100 || out.Results[98].Code != Busy || b.entry(changes[98]).Results[0].Code != OK {
+		t.Errorf("%d events, and the last change has the code %d", len(out.Events), out.Results[98].Code)
 	}
 }

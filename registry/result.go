@@ -38,7 +38,7 @@ const (
 	TooMuchMeta            // a MetaMerge beyond MaxMetaPairs
 	SenderFull             // the sender of a Deliver has used its share of what may wait for the owner
 	TooManyRecipients      // a Deliver beyond MaxRecipients or MaxRecipientLeases
-	Busy                   // the entry of a Deliver has copied too many messages; a later one may accept it
+	Busy                   // the entry has copied too many messages or statuses; a later one may accept the command
 	NeedsPing              // a heartbeat for a pinged lease
 	OwnerMailFull          // the sender's recent copies leave no space for the message; see LimitOwnerMail
 	OwnerWaitingFull       // too much of the sender's mail waits for owners

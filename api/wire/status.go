@@ -13,6 +13,6 @@ type StatusChoice struct {
 	Status string `json:"status"`
 	// AgeMS is how long ago the person chose. A later choice on another device stays in force.
 	AgeMS int64 `json:"age_ms,omitempty"`
-	// Seq orders the choices of one device: a choice with a lower one than the last is ignored.
+	// Seq orders the choices of one device: unless it is 0, it must exceed the last, or the choice is ignored.
 	Seq uint64 `json:"seq,omitempty"`
 }

@@ -112,7 +112,7 @@ type Registration struct {
 	// that renews it, unless it is renewed meanwhile.
 	LeaveOnCloseMS *int64 `json:"leave_on_close_ms,omitempty"`
 
-	Choice *StatusChoice `json:"choice,omitempty"` // only for a device
+	Choice *StatusChoice `json:"choice,omitempty"` // only with an owner
 	Idle   bool          `json:"idle,omitempty"`   // nobody is using the device
 }
 
@@ -287,7 +287,7 @@ type Patch struct {
 	// MergeMeta sets these keys of the meta, removes those that are nil, and keeps the others.
 	MergeMeta *map[string]*string `json:"merge_meta,omitempty"`
 
-	Choice *StatusChoice `json:"choice,omitempty"` // only for a device
+	Choice *StatusChoice `json:"choice,omitempty"` // only with an owner
 	Idle   *bool         `json:"idle,omitempty"`
 }
 

@@ -291,7 +291,7 @@ func (g *Guard) catchUp(ctx context.Context) error {
 func (g *Guard) TrackStream(who Caller, end func(error), recheck func()) (stop func()) {
 	stopUse := func() {}
 	if who.Token != nil {
-		stopUse = g.track(&tokenUse{who, end, recheck})
+		stopUse = g.track(who, end, recheck)
 	}
 	if !g.isUnsecured(who) && !who.hasOldPin() {
 		return stopUse

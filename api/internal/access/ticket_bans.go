@@ -30,6 +30,21 @@ func (g *Guard) loadBans(t *verifiedTicket) bool {
 // HasBans looks at the replica again, and reports whether a ban names the owner of the caller's ticket.
 func (g *Guard) HasBans(who Caller) bool { return who.HasTicket() && g.loadBans(who.ticket()) }
 
+// withBans returns the uses of tickets whose owner a ban names. Its views are short, so that entries
+// need not wait.
+func (g *Guard) withBans(uses []*tokenUse) (found []*tokenUse) {
+	for some := range slices.Chunk(uses, 1000) {
+		g.node.View(func(r *registry.Replica, _ time.Duration) {
+			for _, use := range some {
+				if t := use.who.ticket(); len(r.BansOf(t.NS, t.Owner)) > 0 {
+					found = append(found, use)
+				}
+			}
+		})
+	}
+	return found
+}
+
 // banFrom returns the ban that keeps the ticket out of a room or, for "", out of its namespace.
 func (t *verifiedTicket) banFrom(room string) *registry.Ban {
 	list := t.bans.Load().list

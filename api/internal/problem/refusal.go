@@ -72,7 +72,7 @@ func (r *Refusal) Err() error {
 	case registry.TooMuchMeta:
 		return Invalid("merge_meta", "merge_meta: the lease would have more than %d pairs: remove some with null", registry.MaxMetaPairs)
 	case registry.Busy:
-		return fmt.Errorf("%w: too many messages are being copied or deleted at once", backend.ErrOverloaded)
+		return fmt.Errorf("%w: too many messages, statuses or bans are being written at once", backend.ErrOverloaded)
 	case registry.BeyondEnd:
 		return Invalid("up_to", "up_to: no message with that offset has been sent to %q yet", r.ID)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -32,6 +33,9 @@ func (s *Bans) DeleteBan(ctx context.Context, r *exchange.Request) (exchange.Res
 	if c.Ban.Owner == "" {
 		r.Query.Fail(params.Owner, "owner: is missing")
 	}
+	if c.Ban.Room == "" && r.Query.Values.Has(params.Room) {
+		r.Query.Fail(params.Room, "room: is empty: for the ban from the namespace, leave it out")
+	}
 	return s.commit(ctx, r, c, "unban", r.Query.Err())
 }
 
@@ -46,14 +50,14 @@ func (s *Bans) commit(ctx context.Context, r *exchange.Request, c *registry.PutB
 	c.Ban.NS, c.By = r.NS, r.Caller.TokenID()
 	result, err := s.Commit(ctx, c)
 	switch {
-	case err != nil || result.Code == registry.OK:
+	case err != nil:
 	case result.Code == registry.NotFound:
 		err = wire.NewProblem(wire.CodeNotFound, fmt.Sprintf("namespace %s has no ban with the owner %q and the room %q", r.NS, c.Ban.Owner, c.Ban.Room))
 	case result.Code == registry.OverQuota:
 		err = wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf("an owner has at most %d bans and kicks, a namespace %d and a cluster %d: "+
 			"lift the bans that are not needed; like kicks, they count for another hour", registry.MaxOwnerBans, registry.MaxNamespaceBans, registry.MaxBans))
 	default:
-		err = fmt.Errorf("the command for a ban was refused with code %d", result.Code)
+		err = problem.OfResult(&result, r.NS, c.Ban.Owner, 0)
 	}
 	var stored registry.Ban
 	s.Node.View(func(replica *registry.Replica, _ time.Duration) { stored, _ = replica.Ban(c.Ban.Key) })

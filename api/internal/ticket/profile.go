@@ -1,6 +1,10 @@
 package ticket
 
 import (
+	"math"
+	"slices"
+	"strconv"
+
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
 )
@@ -14,8 +18,20 @@ func encodeProfile(profile map[string]any) (string, *wire.Problem) {
 		return "", nil
 	}
 	text, _ := codec.EncodeJSONValue(profile) // it was decoded from JSON
-	if _, err := codec.DecodeJSON(text, maxProfileDepth); err != nil || len(text) > wire.MaxProfile {
+	value, err := codec.DecodeJSON(text, maxProfileDepth)
+	if err != nil || len(text) > wire.MaxProfile {
 		return "", Invalid("has a claim public_profile beyond %d bytes or %d levels: shorten it, and name pictures by their URL", wire.MaxProfile, maxProfileDepth)
 	}
+	if isRounded(value) {
+		return "", Invalid("has a number beyond 2^53 in its claim public_profile, which clients would round: make it a string")
+	}
 	return string(text), nil
+}
+
+func isRounded(v codec.Value) bool {
+	if v.Kind == codec.Number {
+		n, _ := strconv.ParseFloat(v.Text, 64)
+		return math.Abs(n) >= 1<<53
+	}
+	return slices.ContainsFunc(v.List, isRounded) || slices.ContainsFunc(v.Members, func(m codec.Member) bool { return isRounded(m.Value) })
 }

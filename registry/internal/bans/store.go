@@ -68,13 +68,13 @@ func (k *kept) record() []byte {
 	return binary.AppendUvarint(k.Append([]byte{record.Version}), k.forgetAt)
 }
 
-func (k *kept) digest() uint64 { return digest.MixString(digest.SeedA, string(k.record())) }
+func (k *kept) digest() uint64 { return digest.MixString(0, string(k.record())) }
 
 // Store is the state of the topic, and a core.Topic. Methods that only read may run concurrently.
 type Store struct {
 	core         *core.State
 	byKey, byAge *btree.BTreeG[*kept]
-	perNS        map[string]int
+	counts       map[Key]int  // by namespace, and by owner
 	sum          uint64       // of the hashes of all bans
 	stored       uint64       // during a load: how many there must be
 	unflushed    map[Key]bool // true if the record existed before its first change
@@ -83,7 +83,7 @@ type Store struct {
 // New returns an empty store.
 func New(shared *core.State) *Store {
 	return &Store{
-		core: shared, perNS: map[string]int{}, unflushed: map[Key]bool{},
+		core: shared, counts: map[Key]int{}, unflushed: map[Key]bool{},
 		byKey: btree.NewG(32, func(a, b *kept) bool { return a.compare(b.Key) < 0 }),
 		byAge: btree.NewG(32, func(a, b *kept) bool { return cmp.Or(cmp.Compare(a.forgetAt, b.forgetAt), a.compare(b.Key)) < 0 }),
 	}
@@ -108,11 +108,12 @@ func (s *Store) From(k Key) iter.Seq[Ban] {
 
 // Of returns the bans of an owner, by room.
 func (s *Store) Of(ns, owner string) (list []Ban) {
-	for b := range s.From(Key{NS: ns, Owner: owner}) {
-		if b.NS != ns || b.Owner != owner {
-			break
-		}
-		list = append(list, b)
+	k := Key{NS: ns, Owner: owner}
+	if n := s.counts[k]; n > 0 {
+		s.byKey.AscendGreaterOrEqual(&kept{Ban: Ban{Key: k}}, func(b *kept) bool {
+			list = append(list, b.Ban)
+			return len(list) < n
+		})
 	}
 	return list
 }
@@ -120,7 +121,7 @@ func (s *Store) Of(ns, owner string) (list []Ban) {
 // Put adds or replaces a ban. It returns false at a limit.
 func (s *Store) Put(b Ban) bool {
 	if _, found := s.find(b.Key); !found &&
-		(s.byKey.Len() >= Max || s.perNS[b.NS] >= MaxPerNS || b.Room != "" && len(s.Of(b.NS, b.Owner)) >= MaxPerOwner) {
+		(s.byKey.Len() >= Max || s.counts[Key{NS: b.NS}] >= MaxPerNS || b.Room != "" && s.counts[Key{NS: b.NS, Owner: b.Owner}] >= MaxPerOwner) {
 		return false
 	}
 	s.change(b.Key, &kept{b, core.AddMS(s.core.ClusterMS, uint64(max(KeepMS, b.Until-s.core.Wall)))})
@@ -152,9 +153,7 @@ func (s *Store) change(k Key, to *kept) {
 		s.byKey.Delete(old)
 		s.byAge.Delete(old)
 		s.sum -= old.digest()
-		if s.perNS[k.NS]--; s.perNS[k.NS] == 0 {
-			delete(s.perNS, k.NS)
-		}
+		s.count(k, -1)
 	}
 	if to != nil {
 		s.add(to)
@@ -166,7 +165,15 @@ func (s *Store) add(b *kept) {
 	s.byKey.ReplaceOrInsert(b)
 	s.byAge.ReplaceOrInsert(b)
 	s.sum += b.digest()
-	s.perNS[b.NS]++
+	s.count(b.Key, 1)
+}
+
+func (s *Store) count(k Key, delta int) {
+	for _, of := range [...]Key{{NS: k.NS}, {NS: k.NS, Owner: k.Owner}} {
+		if s.counts[of] += delta; s.counts[of] == 0 {
+			delete(s.counts, of)
+		}
+	}
 }
 
 // EndEntry forgets bans that no longer refuse any ticket.
