@@ -129,8 +129,8 @@ const (
 	PermissionManageKeys    = access.PermissionManageKeys
 )
 
-// CheckOrigin returns an error unless text may stand in Config.AllowedOrigins: http or https,
-// a host, and perhaps a port.
+// CheckOrigin returns an error unless text may stand in Config.AllowedOrigins: http, https or the
+// scheme of an app shell, a host that may begin with "*.", and perhaps a port.
 func CheckOrigin(text string) error { return origin.CheckOrigin(text) }
 
 // SessionWatches returns how many watches so many sessions may have together. The hub of a Node

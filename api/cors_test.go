@@ -1,10 +1,14 @@
 package api_test
 
 import (
+	"fmt"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/gorilla/websocket"
 	"github.com/rollcall/rollcall/api"
@@ -33,8 +37,10 @@ func TestCheckOrigin(t *testing.T) {
 		}
 	}
 	for _, text := range []string{
-		"", "*", "null", "app.example.com", "https://*.example.com", "ws://a.example", "https://", "https://:1", "https://u@a.example",
+		"", "*", "null", "app.example.com", "ws://a.example", "https://", "https://:1", "https://u@a.example",
 		appOrigin + "/x", appOrigin + "?", appOrigin + "#", appOrigin + ":0", appOrigin + ":70000", "https://bücher.example",
+		"https://*", "https://*.com", "https://*.com.", "https://*..com", "https://*.0.0.1", "https://*example.com", "https://a.*.example.com", "https://*.*.example.com",
+		"*.example.com", "*://example.com", "capacitor://", "tauri://*", "file://", "file://localhost", "//localhost",
 	} {
 		if api.CheckOrigin(text) == nil {
 			t.Errorf("%q was accepted", text)
@@ -68,15 +74,7 @@ func TestOnlyAllowedOriginsAreAnswered(t *testing.T) {
 	}
 	checkListed(t, c.do("GET", "/v1/alive", "").Header, "Vary", "Origin")
 
-	openSession := func(origin string) error {
-		dialer := websocket.Dialer{Subprotocols: []string{wire.SessionJSON}}
-		ws, _, err := dialer.Dial("ws"+strings.TrimPrefix(c.base, "http")+wire.PathSession, http.Header{"Origin": {origin}})
-		if err == nil {
-			ws.Close()
-		}
-		return err
-	}
-	if err := openSession(appOrigin); err != nil {
+	if err := openSessionFrom(c.base, appOrigin); err != nil {
 		t.Error(err)
 	}
 	for _, origin := range []string{
@@ -86,7 +84,7 @@ func TestOnlyAllowedOriginsAreAnswered(t *testing.T) {
 		if p := r.refuses(wire.CodeForbidden); r.Header.Get(allowOrigin) != "" || !strings.Contains(p.Detail, "allowed-origins") {
 			t.Errorf("%s: %v %s", origin, r.Header, p.Detail)
 		}
-		if openSession(origin) == nil {
+		if openSessionFrom(c.base, origin) == nil {
 			t.Errorf("%s opened a session", origin)
 		}
 	}
@@ -104,4 +102,51 @@ func TestProxiedOriginCountsByAllowedHosts(t *testing.T) {
 		}
 		c.do("GET", "/v1/alive", "", header("Origin", origin)).is(403)
 	}
+}
+
+func TestAppShellsAndSubdomainsAreAnswered(t *testing.T) {
+	c := serve(t, api.Config{Node: newNode(), AllowedOrigins: []string{
+		"capacitor://localhost", "tauri://localhost/", "app://.", "http://*.localhost", "https://*.Example.com", "https://*.example.org:8443",
+	}})
+	for origin, want := range map[string]bool{
+		"capacitor://localhost": true, "tauri://localhost": true, "app://.": true, "http://tauri.localhost": true,
+		appOrigin: true, "https://a.b.example.com": true, "https://a.example.org:8443": true,
+		"ionic://localhost": false, "tauri://localhost:1": false, "tauri://a.localhost": false, "http://localhost": false, "null": false,
+		"https://example.com": false, "https://myexample.com": false, appOrigin + ".example": false, appOrigin + ":8443": false,
+		"http://a.example.com:443": false, "https://a.example.org": false, "https://*.example.com": false, "https://a.example/.example.com": false,
+		"app" + strings.TrimPrefix(c.base, "http"): false,
+	} {
+		r := c.do("OPTIONS", "/v1/leases/a", "", header("Origin", origin), header("Sec-Fetch-Site", "cross-site"), header("Access-Control-Request-Method", "PUT"))
+		if err := openSessionFrom(c.base, origin); (err == nil) != want || (r.Header.Get(allowOrigin) == origin) != want {
+			t.Errorf("%s: session %v, preflight %v, want admitted: %t", origin, err, r.Header, want)
+		}
+	}
+}
+
+func openSessionFrom(base, origin string) error {
+	dialer := websocket.Dialer{Subprotocols: []string{wire.SessionJSON}}
+	ws, _, err := dialer.Dial("ws"+strings.TrimPrefix(base, "http")+wire.PathSession, http.Header{"Origin": {origin}})
+	if err == nil {
+		ws.Close()
+	}
+	return err
+}
+
+func TestRefusedOriginsAreLoggedAtABoundedRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		_, c := servePipes(t, api.Config{Node: newNode(), Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		for range 2 {
+			c.do("GET", "/v1/alive", "", header("Origin", appOrigin)).is(403)
+			c.do("GET", "/v1/alive", "", header("Origin", "null")).is(403)
+			for i := range 100 {
+				c.do("GET", "/v1/alive", "", header("Origin", fmt.Sprintf("https://%d.example", i))).is(403)
+			}
+			time.Sleep(5 * time.Second)
+		}
+		synctest.Wait()
+		if got := log.String(); strings.Count(got, "origin=") != 2 || !strings.Contains(got, appOrigin) || !strings.Contains(got, `origin=null cure="allowed-origins cannot`) {
+			t.Errorf("want one line each for the first two origins, got\n%s", got)
+		}
+	})
 }

@@ -21,6 +21,9 @@ func (n *Node) describeSettings() (settings []wire.Setting) {
 	if specs := n.reloadedNotify.Load(); specs != nil {
 		c.Notify = *specs
 	}
+	if origins := n.reloadedOrigins.Load(); origins != nil {
+		c.Security.AllowedOrigins = *origins
+	}
 	for _, s := range c.Settings() {
 		s.SetDefault()
 		settings = append(settings, wire.Setting{Name: s.Name, Value: secret.Redact(formatSetting(s.Field))})

@@ -98,7 +98,7 @@ func (c *Config) Settings() []Setting {
 		row("tls-cert", &security.TLSCert, "", "PEM file with your own TLS certificate for the HTTP port; reloaded when it changes").as(FormPath),
 		row("tls-key", &security.TLSKey, "", "PEM file with the private key of --tls-cert").as(FormPath),
 		row("audit-log", &security.AuditLog, "", "file to append audit records to, as JSON lines (default: the log, with a secret)").as(FormPath),
-		row("allowed-origins", &security.AllowedOrigins, nil, "origins of other web pages that may use the API, such as https://app.example.com", checkOrigins).ofNames(),
+		row("allowed-origins", &security.AllowedOrigins, nil, "origins of other web pages that may use the API, such as https://app.example.com, https://*.example.com or capacitor://localhost", checkOrigins).ofNames(),
 
 		// Rate limits and quotas.
 		row("token-rate", &c.Rates.Requests, 0, "requests per second that one token may send to this node, not counting heartbeats; 0 means no limit",

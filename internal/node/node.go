@@ -46,8 +46,9 @@ type Node struct {
 	audit       auditLog
 	failing     failing.Tasks // every part reports its background tasks here
 
-	reloadedRates  atomic.Pointer[api.Rates]        // replace cfg.Rates; nil before the first SetRates
-	reloadedNotify atomic.Pointer[[]receivers.Spec] // replace cfg.Notify; likewise
+	reloadedRates   atomic.Pointer[api.Rates]        // replace cfg.Rates; nil before the first SetRates
+	reloadedNotify  atomic.Pointer[[]receivers.Spec] // replace cfg.Notify; likewise
+	reloadedOrigins atomic.Pointer[[]string]         // replace cfg.Security.AllowedOrigins; likewise
 
 	// The parts, in the order in which they are opened.
 	listener    net.Listener

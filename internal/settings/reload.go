@@ -23,6 +23,7 @@ var ErrNoFile = errors.New("this node was started without --config")
 // reloadable are the settings that change without a restart.
 var reloadable = []string{
 	"log-level", "token-rate", "token-renewal-rate", "refusal-rate", "owner-rate", "owner-renewal-rate", "owner-message-rate", "max-unfinished", "notify",
+	"allowed-origins",
 }
 
 // Reloader reads the configuration file of a running server again. One goroutine may use it.
@@ -36,6 +37,7 @@ type Reloader struct {
 type Reloaded struct {
 	Rates        api.Rates        // for the caller to apply
 	Notify       []receivers.Spec // likewise
+	Origins      []string         // likewise
 	Changed      []string         // since the last reload, each as "log-level: info -> debug"
 	NeedsRestart []string         // names of the other settings that differ from those at the start
 	Overridden   []string         // names of the reloadable keys of the file that lose to a flag or a variable
@@ -74,6 +76,7 @@ func (r *Reloader) Reload(dataDir string) (Reloaded, error) {
 	}
 	result := r.compare(flags, values)
 	result.Rates, result.Notify, r.loaded = next.Node.Rates, next.Node.Notify, flags
+	result.Origins = next.Node.Security.AllowedOrigins
 	r.server.level.Set(level)
 	return result, nil
 }

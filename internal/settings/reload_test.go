@@ -126,7 +126,7 @@ func TestEveryRateIsReloadable(t *testing.T) {
 		for _, field := range rates.Fields() {
 			isRate = isRate || field.Addr().Interface() == row.Field
 		}
-		if isRate != slices.Contains(reloadable, row.Name) && row.Name != "notify" {
+		if isRate != slices.Contains(reloadable, row.Name) && row.Name != "notify" && row.Name != "allowed-origins" {
 			t.Errorf("%s: is a field of api.Rates: %t, but the list reloadable disagrees", row.Name, isRate)
 		}
 	}

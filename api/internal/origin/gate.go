@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
+	"sync/atomic"
 
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
@@ -21,7 +22,9 @@ type Gate struct {
 	// The keys of these are made by originKey.
 	origins map[string]bool // of this node, whatever the Host is
 	proxied map[string]bool // of this node, if the request came through a proxy
-	shared  map[string]bool // of other sites whose pages may use this node
+
+	shared   *atomic.Pointer[[]pattern] // the other sites whose pages may use this node
+	refusals *refusalLog                // may be nil
 }
 
 // NewGate returns a gate for these names of the node. A name with a scheme, such as
@@ -30,6 +33,8 @@ type Gate struct {
 // have a header of a proxy.
 func NewGate(names []string) Gate {
 	g := Gate{names: map[string]bool{"localhost": true}, origins: make(map[string]bool), proxied: make(map[string]bool)}
+	g.shared = new(atomic.Pointer[[]pattern])
+	g.SetOrigins(nil)
 	for _, name := range names {
 		name = strings.TrimSpace(name)
 		if scheme, host, ok := parseOrigin(name); ok {
@@ -55,6 +60,7 @@ func (g Gate) Refuse(r *http.Request) *wire.Problem {
 				"add it to that setting of every node, or let the proxy forward the client's Host header")
 	}
 	if origins := r.Header["Origin"]; len(origins) > 0 && (len(origins) > 1 || !g.admits(origins[0], r)) {
+		g.refusals.report(strings.Join(origins, ", "))
 		return wire.NewProblem(wire.CodeForbidden,
 			"the Origin "+problem.Quote(strings.Join(origins, ", "))+" does not match the Host "+problem.Quote(r.Host)+": "+
 				"if it is the address of this node behind a proxy, add it to allowed-hosts, or let the proxy forward the client's Host header; "+
@@ -73,7 +79,7 @@ func (g Gate) admits(origin string, r *http.Request) bool {
 	}
 	scheme, own, ok := parseOrigin(origin)
 	if !ok {
-		return false
+		return g.sharesWith(origin) // an app shell
 	}
 	key := originKey(scheme, own)
 	return site == "" && own == withDefaultPort(r.Host, scheme) || g.origins[key] || g.proxied[key] && cameThroughProxy(r) || g.sharesWith(origin)

@@ -6,7 +6,8 @@ import (
 )
 
 func TestGateAdmitsOnlyKnownHostsAndOrigins(t *testing.T) {
-	gate := NewGate([]string{"node.example"}).WithOrigins([]string{"https://app.example"})
+	gate := NewGate([]string{"node.example"})
+	gate.SetOrigins([]string{"https://app.example"})
 	for _, c := range []struct {
 		host, origin string
 		admitted     bool

@@ -64,7 +64,7 @@ func runDev(cmd *cobra.Command, s *settings.Server, hangups <-chan os.Signal) er
 	})
 }
 
-// refusalLog lets the warnings of the Consul API and of receivers through, which the default level of
+// refusalLog lets the warnings of the Consul API, receivers and origins through, which the default level of
 // dev would hide. Some clients ignore a refusal, so the log is where a developer sees it.
 type refusalLog struct {
 	slog.Handler
@@ -76,7 +76,9 @@ func (h refusalLog) Enabled(ctx context.Context, level slog.Level) bool {
 }
 
 func (h refusalLog) WithAttrs(attrs []slog.Attr) slog.Handler {
-	loud := slices.ContainsFunc(attrs, slog.String("part", "consul").Equal) || slices.ContainsFunc(attrs, slog.String("part", "notify").Equal)
+	loud := slices.ContainsFunc(attrs, func(a slog.Attr) bool {
+		return slices.Contains([]string{"part=consul", "part=notify", "check=origin"}, a.String())
+	})
 	return refusalLog{h.Handler.WithAttrs(attrs), h.loud || loud}
 }
 

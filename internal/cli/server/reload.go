@@ -76,6 +76,7 @@ func (r *reloader) applyLocked() {
 		return
 	}
 	r.node.SetRates(r.last.Rates)
+	r.node.SetAllowedOrigins(r.last.Origins)
 	if err := r.node.SetReceivers(r.last.Notify); err != nil { // a file has changed since it was checked
 		r.report(slog.LevelError, "the receivers stay as they are", "error", err)
 	}

@@ -21,9 +21,8 @@ import (
 
 // inProcess is rollcall dev, running in the process of the test.
 type inProcess struct {
-	t       *testing.T
-	log     string // path
-	monitor string // URL
+	t   *testing.T
+	log string // path
 }
 
 func startInProcess(t *testing.T, args ...string) *inProcess {
@@ -45,7 +44,6 @@ func startInProcess(t *testing.T, args ...string) *inProcess {
 		}
 		log.Close()
 	})
-	p.monitor = "http://" + p.awaitLog(`serving probes.* address=(\S+)`)[1]
 	return p
 }
 
@@ -64,7 +62,7 @@ func (p *inProcess) awaitLog(pattern string) []string {
 
 func (p *inProcess) checkMetric(want string) {
 	p.t.Helper()
-	response, err := http.Get(p.monitor + "/metrics")
+	response, err := http.Get("http://" + p.awaitLog(`serving probes.* address=(\S+)`)[1] + "/metrics")
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -138,4 +136,37 @@ func TestStatusOfAFailedStartHasNoSecret(t *testing.T) {
 	if !strings.Contains(message, "(hidden)") || strings.Contains(message, "xxxxxxxxxx") {
 		t.Errorf("want the secret hidden in %s", message)
 	}
+}
+
+func TestReloadReplacesAllowedOrigins(t *testing.T) {
+	file := clitest.WriteFile(t, "")
+	p := startInProcess(t, "--config", file)
+	node := p.awaitLog(`READY.*?(http://[\d.:]+)`)[1]
+	for _, step := range []struct {
+		origins, logged string
+		status          int
+	}{
+		{"[]", "changed=nothing", 403},
+		{"[tauri://localhost]", `-> \[tauri://localhost]`, 200},
+		{"['https://*']", "was not reloaded.*wildcard", 200},
+		{"[]", `-> \[]`, 403},
+	} {
+		if err := os.WriteFile(file, []byte("allowed-origins: "+step.origins), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		hangUp(t)
+		p.awaitLog(step.logged)
+		request, _ := http.NewRequest(http.MethodGet, node+"/v1/node/settings", nil)
+		request.Header.Set("Origin", "tauri://localhost")
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		body, _ := io.ReadAll(response.Body)
+		response.Body.Close()
+		if response.StatusCode != step.status || !strings.Contains(string(body), "tauri://localhost") {
+			t.Errorf("%+v: %s %s", step, response.Status, body)
+		}
+	}
+	p.awaitLog("WARN.*origin=tauri://localhost.*add its origin to allowed-origins") // although rollcall dev logs only errors
 }

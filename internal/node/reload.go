@@ -8,3 +8,9 @@ func (n *Node) SetRates(r api.Rates) {
 	n.reloadedRates.Store(&r)
 	n.api.SetRates(r)
 }
+
+// SetAllowedOrigins is like SetRates for Security.AllowedOrigins, but open sessions and watches continue.
+func (n *Node) SetAllowedOrigins(origins []string) {
+	n.reloadedOrigins.Store(&origins)
+	n.api.SetAllowedOrigins(origins)
+}
