@@ -354,6 +354,14 @@ func (c *Client) Patch(ctx context.Context, id string, patch wire.Patch) (*wire.
 	}
 	patch = splitPatch(patch)
 	k := call{method: http.MethodPatch, path: leasePath(id), op: wire.OpUpdate, about: id}
+	if patch.Choice != nil && patch.Choice.Status != "" && c.checkUsable() == nil {
+		choice := c.newChoice(*patch.Choice)
+		patch.Choice = choice.toWire(c.clock)
+		k.remake = func() ([]byte, error) {
+			patch.Choice = choice.toWire(c.clock)
+			return json.Marshal(patch)
+		}
+	}
 	return callJSON[wire.Lease](ctx, c, k, patch)
 }
 

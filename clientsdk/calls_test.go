@@ -60,7 +60,7 @@ func TestQuestionsAreSpelledAsInTheContract(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := "consistency=linearizable&cursor=x&fields=id%2Cport&limit=7&max_stale_ms=1500&meta.zone=a+b" +
+		want := "consistency=linearizable&cursor=x&fields=id%2Cport&limit=7&max_stale_ms=1500&meta.zone=a%20b" +
 			"&min_revision=4711&prefix=web-&service=web&state=alive&tag=v2&tag=eu"
 		if asked.Path != wire.PathAlive || asked.RawQuery != want {
 			t.Errorf("asked %s\nwant  %s", asked.RawQuery, want)

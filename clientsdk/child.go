@@ -21,6 +21,10 @@ type ChildRegistration struct {
 	Meta    map[string]string
 	Owner   string // "" means the owner of the parent
 
+	// These are as in [Registration], for a child that is a device: its Owner is not the parent's.
+	OwnerStatus string
+	Idle        bool
+
 	// TTL makes the child expire by itself too, unless [Child.Renew] or a [Gateway] renews it.
 	// Such a child is not registered again when its parent is.
 	TTL time.Duration
@@ -32,6 +36,7 @@ type ChildRegistration struct {
 type Child struct {
 	family  *family
 	id      string
+	choice  pendingChoice // ChildRegistration.OwnerStatus
 	settled chan struct{} // closed when the first registration has succeeded, or err is set
 	done    chan struct{} // closed when err is set
 
@@ -96,9 +101,10 @@ func newChild(f *family, r ChildRegistration) *Child {
 	if r.ID == "" {
 		r.ID = f.parent.ID() + "." + strings.ToLower(rand.Text()[:10])
 	}
-	reg := Registration{Service: r.Service, Tags: r.Tags, Meta: r.Meta, Owner: r.Owner, TTL: r.TTL}.clone()
+	reg := Registration{Service: r.Service, Tags: r.Tags, Meta: r.Meta, Owner: r.Owner, TTL: r.TTL, Idle: r.Idle}.clone()
 	reg.Address, reg.Port = splitAddress(r.Address, r.Port)
-	return &Child{family: f, id: r.ID, reg: reg, settled: make(chan struct{}), done: make(chan struct{})}
+	choice := f.parent.client.newChoice(wire.StatusChoice{Status: r.OwnerStatus})
+	return &Child{family: f, choice: choice, id: r.ID, reg: reg, settled: make(chan struct{}), done: make(chan struct{})}
 }
 
 // ID returns the id of the child.

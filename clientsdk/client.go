@@ -41,7 +41,8 @@ type Client struct {
 
 	session *session // nil unless Config.Session is set
 
-	givingBack atomic.Int32 // number of leases that are being given back in the background
+	givingBack atomic.Int32  // number of leases that are being given back in the background
+	choiceSeq  atomic.Uint64 // of the last choice of a status
 
 	base context.Context // ends with Close, and then ends all leases and gateways
 	stop context.CancelCauseFunc

@@ -216,6 +216,9 @@ func (f *family) nextBatch() *childBatch {
 	ids, size := map[string]bool{}, 0
 	for _, c := range f.queue[:min(len(f.queue), max(wire.MaxRegistrations>>f.halved, 1))] {
 		reg := wire.NamedRegistration{ID: c.id, Registration: c.reg.toWire()}
+		if c.epoch == 0 {
+			reg.Choice = c.choice.toWire(f.parent.client.clock)
+		}
 		encoded, _ := json.Marshal(reg) // never fails
 		if size += len(encoded); ids[c.id] || size > maxBatchBytes && len(ids) > 0 {
 			break
@@ -258,6 +261,16 @@ func (f *family) skipTaken(ctx context.Context, b *childBatch) {
 	}
 }
 
+// currentBody returns the body with the present ages of its choices.
+func (b *childBatch) currentBody(now clock) wire.Registrations {
+	for i, c := range b.children {
+		if reg := &b.body.Leases[i]; reg.Choice != nil {
+			reg.Choice = c.choice.toWire(now)
+		}
+	}
+	return b.body
+}
+
 // register sends a batch. It returns an error if the next round should wait.
 func (f *family) register(ctx context.Context, b *childBatch) error {
 	var (
@@ -269,7 +282,8 @@ func (f *family) register(ctx context.Context, b *childBatch) error {
 			method: http.MethodPost, path: wire.PathRegistrations, header: http.Header{headerKey: {b.key}},
 			repeat: true, unsure: &b.unsure, check: func() bool { return len(result.Leases) == len(b.children) },
 		}
-		_, _, err = f.parent.client.sendCall(ctx, k, b.body, &result)
+		k.remake = func() ([]byte, error) { return json.Marshal(b.currentBody(f.parent.client.clock)) }
+		_, _, err = f.parent.client.sendCall(ctx, k, b.currentBody(f.parent.client.clock), &result)
 	}
 	if err != nil {
 		return f.handleFailure(b, err)

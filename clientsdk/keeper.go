@@ -326,6 +326,9 @@ func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 	c.patience = min(k.pace.registerTry(), c.limit)
 	body, lock := reg.toWire(), &k.lease.lock
 	body.Lock, body.LockLimit, body.LockTry = lock.name, lock.limit, lock.try
+	if k.lease.currentHold().epoch == 0 {
+		body.Choice = k.lease.choice.toWire(k.client.clock)
+	}
 	if err := c.setBody(body); err != nil {
 		return err
 	}

@@ -39,6 +39,14 @@ type Registration struct {
 	// Owner is the person to whom the lease belongs. See [Client.Owner] and [Client.Follow].
 	Owner string
 
+	// OwnerStatus is [ChooseStatus] in the first registration of a device, so that an invisible person
+	// never shows as online. "" keeps the status that the person chose last.
+	OwnerStatus string
+
+	// Idle says that nobody is using the device. A person whose devices are all idle is away instead
+	// of online. wire.Patch.Idle changes it.
+	Idle bool
+
 	// Parent makes the lease end for good when that epoch of another lease ends. The client
 	// still renews it, with a TTL of 10 s unless TTL is set. It is for a parent that another
 	// process keeps; the children of [Lease.AddChild] need no heartbeats.
@@ -104,7 +112,7 @@ func (r *Registration) hasCallbacks() bool {
 func (r *Registration) toWire() wire.Registration {
 	w := wire.Registration{
 		Service: r.Service, Address: r.Address, Port: r.Port,
-		Tags: r.Tags, Meta: r.Meta, TTLMS: wholeMS(r.TTL), Owner: r.Owner, Parent: r.Parent,
+		Tags: r.Tags, Meta: r.Meta, TTLMS: wholeMS(r.TTL), Owner: r.Owner, Parent: r.Parent, Idle: r.Idle,
 	}
 	if r.Parent != nil && r.TTL == 0 { // without a TTL it would outlive this process
 		w.TTLMS = wire.DefaultTTL.Milliseconds()
@@ -184,6 +192,7 @@ const statusBuffer = 16
 type Lease struct {
 	client    *Client
 	endpoints *rotation               // of the keeper
+	choice    pendingChoice           // Registration.OwnerStatus; never modified
 	lock      lockRequest             // for which lock the lease contends, if any
 	ctx       context.Context         // ends with the keeper, for the same reason
 	cancel    context.CancelCauseFunc // ends the keeper
@@ -267,6 +276,7 @@ func (c *Client) start(ctx context.Context, reg Registration, lock lockRequest) 
 		client:    c,
 		endpoints: newRotation(c.endpoints.list),
 		lock:      lock,
+		choice:    c.newChoice(wire.StatusChoice{Status: reg.OwnerStatus}),
 		ctx:       ctx,
 		cancel:    cancel,
 		ready:     make(chan struct{}),

@@ -10,7 +10,8 @@ import (
 )
 
 // Update changes the fields of the lease that the patch sets. The client sets the epoch of
-// the patch. If the lease has to be registered again later, it keeps the changes.
+// the patch. If the lease has to be registered again later, it keeps the changes; but see
+// [ChooseStatus].
 func (l *Lease) Update(ctx context.Context, patch wire.Patch) (*wire.Lease, error) {
 	h := l.currentHold()
 	if patch.Epoch = h.liveEpoch(); patch.Epoch == 0 {
@@ -92,6 +93,9 @@ func (r *Registration) applyPatch(p wire.Patch) {
 	}
 	if p.Address != nil {
 		r.Address = *p.Address
+	}
+	if p.Idle != nil {
+		r.Idle = *p.Idle
 	}
 	if p.Port != nil {
 		r.Port = *p.Port

@@ -55,7 +55,7 @@ func TestPingSendsOnlyWhatIsSet(t *testing.T) {
 	}
 	const post = "POST /v1/leases/job/ping?"
 	if want := []string{
-		post + "ns=ops", post + "ns=ops", post + "address=db&meta.k=&ns=ops&port=22&service=cron&tag=a&tag=b&ttl=25h0m0s", post + "failed=true&ns=ops&reason=disk+full&tag=",
+		post + "ns=ops", post + "ns=ops", post + "address=db&meta.k=&ns=ops&port=22&service=cron&tag=a&tag=b&ttl=25h0m0s", post + "failed=true&ns=ops&reason=disk%20full&tag=",
 	}; !slices.Equal(asked.all(), want) {
 		t.Errorf("asked %q", asked.all())
 	}

@@ -35,18 +35,30 @@ func (c *Client) Lookup(ctx context.Context, names wire.Lookup, how ...ReadOptio
 // online or goes offline. It resumes and ends like [Client.Watch]. If the cluster no longer
 // keeps the events that it has missed, it delivers the owners whose presence differs by then.
 func (c *Client) Follow(ctx context.Context, owners ...string) iter.Seq2[wire.Presence, error] {
+	return c.follow(ctx, wire.ViewOwners, owners)
+}
+
+// FollowStatus is [Client.Follow] with Presence.Status, and also delivers each change of that.
+func (c *Client) FollowStatus(ctx context.Context, owners ...string) iter.Seq2[wire.Presence, error] {
+	return c.follow(ctx, wire.ViewStatus, owners)
+}
+
+func (c *Client) follow(ctx context.Context, view string, owners []string) iter.Seq2[wire.Presence, error] {
 	return func(yield func(wire.Presence, error) bool) {
 		if len(owners) == 0 {
 			yield(wire.Presence{}, errNoOwner)
 			return
 		}
 		known := map[string]wire.Presence{}
-		for event, err := range viewEvents[wire.OwnersEvent](ctx, c, WatchQuery{Owners: owners}, wire.ViewOwners) {
+		for event, err := range viewEvents[wire.OwnersEvent](ctx, c, WatchQuery{Owners: owners}, view) {
 			if err != nil {
 				yield(wire.Presence{}, err)
 				return
 			}
 			for _, p := range event.Owners {
+				if view == wire.ViewOwners {
+					p.Status = "" // it would go stale, and make a new snapshot look like a change
+				}
 				if known[p.Owner] != p && !yield(p, nil) {
 					return
 				}

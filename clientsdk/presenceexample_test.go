@@ -24,7 +24,7 @@ func ExampleLease_AddChild() {
 	}
 	defer seat.Leave(ctx)
 
-	_, err = seat.Update(ctx, clientsdk.MergeMeta(map[string]string{"status": "away"}))
+	_, err = seat.Update(ctx, clientsdk.MergeMeta(map[string]string{"page": "3"}))
 	if err != nil {
 		log.Fatal(err)
 	}

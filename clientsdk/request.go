@@ -393,7 +393,7 @@ func (c *Client) limitOf(k call) time.Duration {
 func (c *Client) newRequest(ctx context.Context, endpoint *url.URL, k call) (*http.Request, error) {
 	target := endpoint.String() + k.path
 	if query := c.withNamespace(k.path, k.query); len(query) > 0 {
-		target += "?" + query.Encode()
+		target += "?" + strings.ReplaceAll(query.Encode(), "+", "%20") // in a name, nodes read + as a plus
 	}
 	var body io.Reader
 	if k.body != nil {

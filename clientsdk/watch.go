@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -44,10 +45,11 @@ func (q WatchQuery) values() url.Values {
 	if q.ID != "" {
 		v.Set("id", q.ID)
 	}
-	for name, list := range map[string][]string{"id": q.IDs, "owner": q.Owners} {
-		for _, value := range list {
-			v.Add(name, value)
-		}
+	for _, id := range q.IDs {
+		v.Add("id", id)
+	}
+	for _, owner := range q.Owners {
+		v.Add("owner", wire.EscapeOwner(owner))
 	}
 	return v
 }
@@ -257,15 +259,18 @@ func (w *watcher) nextCall() call {
 	default:
 		k.query.Set("after", strconv.FormatUint(*w.after, 10))
 	}
-	if len(k.query["id"])+len(k.query["owner"]) > maxNamesInURL || w.query.Has(paramView) {
+	if len(k.query["id"])+len(k.query["owner"]) > maxNamesInURL || len(strings.Join(k.query["owner"], "")) > maxOwnerBytesInURL || w.query.Has(paramView) {
 		k.moveQueryToBody()
 	}
 	return k
 }
 
-// maxNamesInURL is how many ids and owners a watch puts into its URL. Proxies limit a URL to
-// about 8 KiB, and an escaped name has up to 384 bytes.
-const maxNamesInURL = 10
+// These limit the ids and owners that a watch puts into its URL. Proxies limit a URL to
+// about 8 KiB, and escaping can triple a name.
+const (
+	maxNamesInURL      = 10
+	maxOwnerBytesInURL = 1280
+)
 
 // moveQueryToBody turns the GET of a watch into a POST with the same parameters.
 func (k *call) moveQueryToBody() {

@@ -1,0 +1,39 @@
+package clientsdk
+
+import (
+	"context"
+	"iter"
+	"net/http"
+	"net/url"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// Ban ends the sessions and leases of an owner's tickets, or only the memberships in ban.Room. It
+// refuses the tickets that were issued so far, and all others until ban.Until; without Until it is a
+// kick, which lifts no ban. It returns the ban in force, and needs the role gateway, operator or admin.
+func (c *Client) Ban(ctx context.Context, ban wire.Ban) (*wire.Ban, error) {
+	return callJSON[wire.Ban](ctx, c, call{method: http.MethodPost, path: wire.PathBans, repeat: true, quotaIsFinal: true}, ban)
+}
+
+// Unban lifts the ban of an owner from a room, or from the namespace if room is "". Tickets from
+// before the ban stay refused. Without such a ban the error has wire.CodeNotFound.
+func (c *Client) Unban(ctx context.Context, owner, room string) (*wire.Ban, error) {
+	query := url.Values{"owner": {owner}}
+	if room != "" {
+		query.Set("room", room)
+	}
+	return callJSON[wire.Ban](ctx, c, call{method: http.MethodDelete, path: wire.PathBans, query: query, repeat: true}, nil)
+}
+
+// Bans iterates over the bans and recent kicks of an owner, or of the namespace if owner is "",
+// sorted by owner and room. The iteration ends with the first error.
+func (c *Client) Bans(ctx context.Context, owner string, how ...ReadOption) iter.Seq2[wire.Ban, error] {
+	return pages("", func(cursor string) ([]wire.Ban, string, error) {
+		page, err := readJSON[wire.Bans](ctx, c, wire.PathBans, Query{Owner: owner, Limit: wire.MaxLimit, Cursor: cursor}.values(), how)
+		if err != nil {
+			return nil, "", err
+		}
+		return page.Bans, page.NextCursor, nil
+	})
+}
