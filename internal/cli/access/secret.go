@@ -21,7 +21,7 @@ import (
 
 // Commands returns the top-level commands of this package.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newSecretCmd(), newTokenCmd(), newTicketKeyCmd(), newPingKeyCmd()}
+	return []*cobra.Command{newSecretCmd(), newTokenCmd(), newTicketKeyCmd(), newPingKeyCmd(), newKickCmd(), newBanCmd()}
 }
 
 // privateMode is the mode of a file with a new secret.

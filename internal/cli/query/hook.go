@@ -47,13 +47,14 @@ type hookFlags struct {
 	headerFile               string
 	timeout, pause           time.Duration
 	tries                    uint
-	skipFailed               bool
+	skipFailed, presence     bool
 }
 
 func (h *hookFlags) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringSliceVar(&h.on, "on", nil, "only events of these types: "+strings.Join(hookEventTypes, ", ")+
 		" (events were missed); died means expired, evicted or left as failed")
+	f.BoolVar(&h.presence, "presence", false, "only one event when a person comes (online), and one when the person goes (offline)")
 	f.Var(repeatable{&h.commands}, "exec", "run this shell command for each event, with the event as JSON on standard input")
 	f.Var(repeatable{&h.posts}, "post", "post each event as JSON to this URL; @FILE reads the URL from a file")
 	f.StringVar(&h.headerFile, "header-file", "", "add the headers in this file to each post, one NAME: VALUE per line")
@@ -73,7 +74,9 @@ func (repeatable) String() string           { return "" }
 func (repeatable) Type() string             { return "string" }
 
 func (h *hookFlags) hasTarget() bool { return h.command != "" || h.post != "" }
-func (h *hookFlags) isUsed() bool    { return h.hasTarget() || len(h.on) > 0 || h.statePath != "" }
+func (h *hookFlags) isUsed() bool {
+	return h.hasTarget() || len(h.on) > 0 || h.statePath != "" || h.presence
+}
 
 func (h *hookFlags) wantsEvent(e *wire.Event) bool {
 	return len(h.on) == 0 || slices.Contains(h.on, e.Type) ||
@@ -116,6 +119,8 @@ func (h *hookFlags) checkFlags(cmd *cobra.Command) error {
 		return exit.Usagef("--retry-pause must be more than 0 and at most 1m")
 	case h.skipFailed && h.tries == 0:
 		return exit.Usagef("--skip-failed needs a last try: set --tries to 1 or more")
+	case h.presence:
+		return checkPresenceFlags(cmd)
 	}
 	return nil
 }
@@ -160,11 +165,19 @@ func (c *watchCommand) runHook(cmd *cobra.Command, r *command.Client, q clientsd
 			return err
 		}
 		h.deliver = deliverToURL(target)
+	case h.presence:
+		h.deliver = func(_ context.Context, e *hookEvent) error {
+			return c.Printf(cmd.OutOrStdout(), e, "%s  %s%s\n", render.Time(e.At), e.Text, c.IfWide(" Revision %d.", e.Revision))
+		}
 	default:
 		h.deliver = func(_ context.Context, e *hookEvent) error { return printChange(&clientsdk.Change{Event: e.Event}) }
 	}
 	if h.statePath != "" {
-		if h.state, err = openWatchState(h.statePath, watchFilterText(c.NS, q, h.on), maxPlainState); err != nil {
+		filter := watchFilterText(c.NS, q, h.on)
+		if h.presence {
+			filter += " --presence"
+		}
+		if h.state, err = openWatchState(h.statePath, filter, maxPlainState+2*len(filter)); err != nil {
 			return err
 		}
 		defer h.state.close()
@@ -204,8 +217,12 @@ func (h *hookRunner) followEvents(ctx context.Context, r *command.Client, q clie
 			return err
 		case change.Type == wire.EventSnapshot:
 			return h.beginAt(ctx, change.Revision)
+		case h.presence:
+			err = h.handlePresence(ctx, &change.Event, q.Owners)
+		default:
+			err = h.handleEvent(ctx, newHookEvent(&change.Event))
 		}
-		if err := h.handleEvent(ctx, newHookEvent(&change.Event)); err != nil {
+		if err != nil {
 			return err
 		}
 	}
@@ -236,8 +253,13 @@ func (h *hookRunner) handleEvent(ctx context.Context, e *hookEvent) error {
 			return err
 		}
 	}
-	h.position = new(e.Revision)
-	if wanted || time.Since(h.savedAt) >= saveProgressEvery {
+	return h.advance(e.Revision, wanted)
+}
+
+// advance moves the position, and saves it at once after a delivery.
+func (h *hookRunner) advance(revision uint64, delivered bool) error {
+	h.position = &revision
+	if delivered || time.Since(h.savedAt) >= saveProgressEvery {
 		return h.savePosition()
 	}
 	return nil

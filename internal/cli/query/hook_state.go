@@ -18,7 +18,7 @@ import (
 
 const watchStateFormat = 1
 
-// maxPlainState limits a state file without alerts, in bytes.
+// maxPlainState limits a state file without alerts, in bytes beyond its filter.
 const maxPlainState = 64 << 10
 
 // watchState is the content of the file of --state. It needs no cluster id: a new or restored
@@ -26,6 +26,7 @@ const maxPlainState = 64 << 10
 type watchState struct {
 	Format      int    `json:"format"`
 	Filter      string `json:"filter"`
+	HalfDone    uint64 `json:"half_done,omitempty"` // the last takeover whose event offline was delivered
 	alert.State        // its Revision is nil until the file exists; a watch without --format has nothing else
 }
 
@@ -104,9 +105,15 @@ func (s *watchStateFile) saveRevision(revision uint64) error {
 	return s.saveAlerts(alert.State{Revision: &revision})
 }
 
+// saveHalfDone saves a position between the two events that --presence makes of a takeover.
+func (s *watchStateFile) saveHalfDone(position, takeover uint64) error {
+	s.HalfDone = takeover
+	return s.saveAlerts(alert.State{Revision: &position})
+}
+
 // saveAlerts is saveRevision with the incidents that belong to the revision.
 func (s *watchStateFile) saveAlerts(state alert.State) error {
-	if err := s.writeState(watchState{s.Format, s.Filter, state}); err != nil {
+	if err := s.writeState(watchState{s.Format, s.Filter, s.HalfDone, state}); err != nil {
 		return fmt.Errorf("save revision %d in %s: %w", *state.Revision, s.path, err)
 	}
 	s.Revision = state.Revision

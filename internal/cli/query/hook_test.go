@@ -74,7 +74,12 @@ func TestHookRefusesWrongFlags(t *testing.T) {
 		slack + "--dashboard-url https://me:hush@n1.example":                 "without credentials",
 		slack + "--dashboard-url https://n1.example/#token=hush":             "without credentials",
 		slack + "--dashboard-url n1.example:7700":                            "want a URL",
-		"--state .": "want a regular file",
+		"--presence lobby":                                                   "takes no SERVICE",
+		"--presence --tag a":                                                 "--presence and --tag",
+		"--presence --on left":                                               "--presence and --on",
+		"--presence --view count":                                            "--presence and --view",
+		slack + "--presence":                                                 "--presence and --format",
+		"--state .":                                                          "want a regular file",
 	} {
 		_, message := rollcall.Run(t, exit.Usage, strings.Fields("watch "+flags)...)
 		if !strings.Contains(message, want) || strings.Contains(message, "hush") {

@@ -19,7 +19,8 @@ import (
 func newHookProcess(ctx context.Context, line string, e *hookEvent) (child *exec.Cmd, release func()) {
 	child = exec.CommandContext(ctx, "/bin/sh", "-c", line)
 	child.Env = append(os.Environ(),
-		"ROLLCALL_EVENT_TYPE="+e.Type, "ROLLCALL_EVENT_ID="+e.ID, "ROLLCALL_EVENT_SERVICE="+e.Service, "ROLLCALL_EVENT_TEXT="+e.Text)
+		"ROLLCALL_EVENT_TYPE="+e.Type, "ROLLCALL_EVENT_ID="+e.ID, "ROLLCALL_EVENT_SERVICE="+e.Service, "ROLLCALL_EVENT_TEXT="+e.Text,
+		"ROLLCALL_EVENT_OWNER="+e.Owner)
 	release = command.EndChildWithParent(child)
 	child.SysProcAttr = cmp.Or(child.SysProcAttr, &syscall.SysProcAttr{})
 	child.SysProcAttr.Setpgid = true

@@ -1,7 +1,9 @@
 package query
 
 import (
+	"cmp"
 	"context"
+	"encoding/csv"
 	"fmt"
 	"io"
 	"iter"
@@ -31,7 +33,8 @@ func newOwnerCmd() *cobra.Command {
 		Use:   "owner OWNER...",
 		Short: "Show whether owners are online; exit code 3 if none is",
 		Long: `Show for each owner whether it is online and on which devices, or when it was last seen. The exit code is 3 if none of
-them is online. -o json prints one owner per line. To follow owners, use rollcall watch --view owners.`,
+them is online. The states away and busy count as online, and invisible does not.
+-o json prints one owner per line. To follow owners, use rollcall watch --view owners.`,
 		Example: "  rollcall owner ann bob\n  rollcall owner 'auth0|5f7c' -o json",
 		Args:    command.RequireArgs(1, math.MaxInt, "OWNER..."),
 	}, c.showOwners, &c.Consistency)
@@ -84,24 +87,40 @@ func ownerRow(o *wire.Owner) []string {
 		devices = append(devices, "and "+strconv.Itoa(more)+" more")
 	}
 	state, lastSeen := presenceText(o.Presence)
+	if len(o.Devices) > 0 && o.Devices[0].Status == wire.StatusInvisible {
+		state = wire.StatusInvisible
+	}
 	return []string{o.Owner, state, lastSeen, strings.Join(devices, " ")}
 }
 
 func presenceText(p wire.Presence) (state, lastSeen string) {
 	switch {
 	case p.Online:
-		return "online", ""
+		return cmp.Or(p.Status, wire.StatusOnline), ""
 	case p.LastSeen == 0:
 		return "offline", ""
 	}
 	return "offline", render.Time(p.LastSeen)
 }
 
+// splitOwners returns the names in the values of --owner. A comma separates names, unless a space
+// follows it, as in "Doe, Jo", or it is escaped, or quoted as in other lists of the command line.
+func splitOwners(values []string) (owners []string) {
+	for _, value := range values {
+		if names, err := csv.NewReader(strings.NewReader(value)).Read(); err == nil && strings.Contains(value, `"`) {
+			owners = append(owners, names...)
+		} else if value != "" {
+			owners = append(owners, wire.SplitOwners(strings.NewReplacer(`\,`, `\,`, ", ", `\, `).Replace(value))...)
+		}
+	}
+	return owners
+}
+
 // watchView is rollcall watch with a view other than that of leases. Its events carry no time,
 // so a line begins with that of this machine.
 func (c *watchCommand) watchView(cmd *cobra.Command, r *command.Client, service string) error {
-	if c.view != wire.ViewOwners && c.view != wire.ViewCount {
-		return exit.Usagef("view %q: want leases, owners or count", c.view)
+	if c.view != wire.ViewOwners && c.view != wire.ViewStatus && c.view != wire.ViewCount {
+		return exit.Usagef("view %q: want leases, owners, status or count", c.view)
 	}
 	for _, name := range []string{"id", "prefix", "tag", "after", "on", "exec", "post", "state"} {
 		if cmd.Flags().Changed(name) {
@@ -109,8 +128,8 @@ func (c *watchCommand) watchView(cmd *cobra.Command, r *command.Client, service 
 		}
 	}
 	switch {
-	case c.view == wire.ViewOwners && (len(c.owners) == 0 || service != ""):
-		return exit.Usagef("--view owners needs --owner, and takes no SERVICE")
+	case c.view != wire.ViewCount && (len(c.owners) == 0 || service != ""):
+		return exit.Usagef("--view %s needs --owner, and takes no SERVICE", c.view)
 	case c.view == wire.ViewCount && len(c.owners) > 0:
 		return exit.Usagef("--view count and --owner exclude each other")
 	}
@@ -123,7 +142,11 @@ func (c *watchCommand) watchView(cmd *cobra.Command, r *command.Client, service 
 			return joinPhrases(render.Count(uint64(n.Leases), "lease"), render.Count(uint64(n.Owners), "owner"), c.IfWide("revision %d", n.Revision))
 		})
 	}
-	return printEach(ctx, w, c.Output, r.Follow(ctx, c.owners...), func(p wire.Presence) string {
+	follow := r.Follow
+	if c.view == wire.ViewStatus {
+		follow = r.FollowStatus
+	}
+	return printEach(ctx, w, c.Output, follow(ctx, c.owners...), func(p wire.Presence) string {
 		state, lastSeen := presenceText(p)
 		if lastSeen != "" {
 			lastSeen = "last seen " + lastSeen

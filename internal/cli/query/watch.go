@@ -3,6 +3,7 @@ package query
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
@@ -38,11 +40,14 @@ If the connection or the node fails, the watch resumes on another node and misse
 the missed events, or was bootstrapped again, the command says so and starts over with the live leases.
 -o wide also prints epochs and revisions; -o json prints one snapshot or event per line.
 
---view owners prints only when one of the owners comes online or goes offline. --view count prints the numbers of
-leases and of owners in SERVICE, or in the namespace, whenever they change.
+--view owners prints only when one of the owners comes online or goes offline, and --view status also when one is away
+or busy. --view count prints the numbers of leases and of owners in SERVICE, or in the namespace, whenever they change.
 
 With --exec or --post it delivers each event as JSON to a command or a URL, one at a time, and retries on failure.
 With --state it resumes after a restart where it stopped. These flags and --on omit the initial list of leases.
+
+--presence reduces the events to one when a person comes (online) and one when the person goes (offline). Rooms, statuses
+and further devices make none. People who are online at the first start are not reported.
 
 With --post and --format it sends alerts instead of events, to Alertmanager, Slack or ntfy: deaths, critical checks,
 crash loops, services below --min-instances, and their recoveries. It starts from the cluster's open incidents, and
@@ -51,16 +56,16 @@ raises an alert when it cannot reach the cluster.`,
 		Example: "  rollcall watch web --tag eu\n  rollcall watch --id web-1 -o json\n  rollcall watch --after 3681569004873729\n" +
 			"  rollcall watch --view owners --owner ann,bob\n  rollcall watch lobby --view count\n" +
 			"  rollcall watch web --on died,gap --exec ./page-me --state web.state\n" +
+			"  rollcall watch --presence --ns chat --post @backend.url --state presence.state\n" +
 			"  rollcall watch --post @slack.url --format slack --min-instances web=3 --state alerts.state",
 	}, c.watchRegistry, &c.hook, &c.alerts)
 	f := cmd.Flags()
 	f.StringVar(&c.ids, "id", "", "only this id, or up to 1000 comma-separated ids")
-	f.StringSliceVar(&c.owners, "owner", nil, "only leases of these owners, up to 1000; comma-separated or repeated")
-	f.StringVar(&c.view, "view", wire.ViewLeases, "what to print: leases, owners (needs --owner) or count")
+	f.StringArrayVar(&c.owners, "owner", nil, `only leases of these owners, up to 1000; comma-separated or repeated; ", " and "\," belong to a name`)
+	f.StringVar(&c.view, "view", wire.ViewLeases, "what to print: leases, count, or with --owner also owners or status")
 	f.StringVar(&c.prefix, "prefix", "", "only ids with this prefix")
 	f.StringArrayVar(&c.tags, "tag", nil, "only leases that have this tag before or after the change; may be repeated")
 	f.Uint64Var(&c.after, "after", 0, "start with the first change after this revision instead of the live leases; 0 starts with the oldest event")
-	command.RefuseEmpty(cmd, "owner")
 	command.AddPreRun(cmd, func(cmd *cobra.Command) error {
 		if c.hook.isUsed() { // nobody sits in front of a hook, so its log must show a lost connection
 			c.LogWarnings(cmd)
@@ -73,6 +78,9 @@ raises an alert when it cannot reach the cluster.`,
 }
 
 func (c *watchCommand) watchRegistry(cmd *cobra.Command, r *command.Client, args []string) error {
+	if c.owners = splitOwners(c.owners); c.owners == nil && cmd.Flags().Changed("owner") {
+		return exit.Usagef("--owner is empty: give it a value, or leave it out")
+	}
 	if c.view != wire.ViewLeases {
 		return c.watchView(cmd, r, cmp.Or(args...))
 	}
@@ -290,6 +298,11 @@ func addressText(l *wire.Lease) string {
 	return " at " + joinHostPort(l.Address, l.Port)
 }
 
+func profileText(l *wire.Lease) string {
+	text, _ := json.Marshal(l.Profile) // it was decoded from JSON
+	return string(text)
+}
+
 func tagsText(l *wire.Lease) string {
 	if len(l.Tags) == 0 {
 		return ""
@@ -317,6 +330,9 @@ func describeUpdate(before, after *wire.Lease) string {
 	return joinPhrases(
 		changed("state", before.State, after.State),
 		cleared,
+		changed("status", cmp.Or(before.Status, wire.StatusOnline), cmp.Or(after.Status, wire.StatusOnline)),
+		changed("idle", fmt.Sprint(before.Idle), fmt.Sprint(after.Idle)),
+		changed("profile", profileText(before), profileText(after)),
 		changed("address", joinHostPort(before.Address, before.Port), joinHostPort(after.Address, after.Port)),
 		changed("tags", strings.Join(before.Tags, " "), strings.Join(after.Tags, " ")),
 		changed("meta", render.Meta(before.Meta), render.Meta(after.Meta)),
