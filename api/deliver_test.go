@@ -103,7 +103,7 @@ func TestRefusedDeliveries(t *testing.T) {
 	}
 	refuses(mailToAnn, wire.CodeInvalidRequest, "rules level 3")
 	n.do(&registry.SetRules{Level: registry.PresenceRules})
-	refuses("/v1/services/a%20b/messages", wire.CodeInvalidRequest, "want")
+	refuses("/v1/services/a%0Ab/messages", wire.CodeInvalidRequest, "want")
 	refuses("/v1/mailboxes/%2Fowner%2Fann/messages", wire.CodeInvalidRequest, "want")
 
 	limit(registry.MailLimits{Messages: 2})

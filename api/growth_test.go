@@ -58,6 +58,7 @@ GET /v1/search?ns=quiet&q=pay-1
 !cold GET /v1/overview?limit=2
 GET /v1/incidents?state=all&limit=2
 GET /v1/incidents/1
+GET /v1/bans?limit=1
 GET /v1/silences
 GET /v1/expectations
 GET /v1/silent
@@ -144,6 +145,8 @@ POST /v1/silences {"name":"pay","for_ms":60000}
 POST /v1/silences {"name":"web","for_ms":60000}; DELETE /v1/silences?name=web
 POST /v1/expectations {"expectations":[{"subject":{"kind":"service","name":"pay"},"min":$n}]}
 POST /v1/expectations {"expectations":[{"subject":{"kind":"lock","name":"a-lock"}}]}; DELETE /v1/expectations?kind=lock&name=a-lock
+POST /v1/bans {"owner":"ann"}
+POST /v1/bans {"owner":"ann","room":"pay","until":"`+time.Now().AddDate(0, 0, 1).Format(time.RFC3339)+`"}; DELETE /v1/bans?owner=ann&room=pay
 POST /v1/cluster/release
 POST /v1/tokens {"role":"admin"}
 POST /v1/tokens {"role":"admin"}; DELETE /v1/tokens/$id

@@ -62,7 +62,7 @@ func TestAvailabilityListsOutages(t *testing.T) {
 		if got.Health.Status != wire.StatusDown || got.OutageCount != 1 || got.Outages[0].Deaths != 1 || got.Outages[0].To != 0 {
 			t.Errorf("%+v", got)
 		}
-		for query, status := range map[string]int{"service=": 200, "service=web": 404, "service=pay&ns=other": 404, "": 400, "service=a/b": 400} {
+		for query, status := range map[string]int{"service=": 200, "service=web": 404, "service=pay&ns=other": 404, "": 400, "service=a%0Ab": 400} {
 			g.do("GET", "/v1/availability?"+query, "").is(status)
 		}
 	})

@@ -276,7 +276,7 @@ func TestBadQueries(t *testing.T) {
 		{"query", "GET", "/v1/alive?ns=%zz"},
 		{"query", "GET", "/v1/alive?a;b"},
 		{"query", "GET", "/v1/alive?=1"},
-		{"service", "GET", "/v1/alive?service=a%20b"},
+		{"service", "GET", "/v1/alive?service=a%0Ab"},
 		{"service", "GET", "/v1/alive?service=a&service=b"},
 		{"tag", "GET", "/v1/alive?tag=%ff"},
 		{"tag", "GET", "/v1/alive?" + strings.Repeat("tag=a&", 33)},

@@ -150,7 +150,7 @@ func TestSearchShowsOnlyWhatTheTokenCovers(t *testing.T) {
 func TestBrowsingRefusesBadParameters(t *testing.T) {
 	_, c := newServer(t)
 	for path, field := range map[string]string{
-		"instances?state=gone": "state", "instances?since=yesterday": "since", "instances?offset=-1": "offset", "instances?service=a/b": "service",
+		"instances?state=gone": "state", "instances?since=yesterday": "since", "instances?offset=-1": "offset", "instances?service=a%0Ab": "service",
 		"instances?limit=1001": "limit", "instances?since=9999-12-31T23:59:59-10:00": "since",
 		"events?type=crashed": "type", "events?id=a,b": "id", "events?since=" + atSecond(2) + "&until=" + atSecond(1): "until",
 		"search": "q", "search?q=+": "q", "search?q=%ff": "q", "search?q=" + strings.Repeat("x", wire.MaxSearch+1): "q", "search?q=a&everywhere=1": "everywhere",

@@ -227,7 +227,7 @@ func TestReleaseOfTheHeld(t *testing.T) {
 			t.Errorf("%q released %+v", tt.query, got)
 		}
 	}
-	c.do("POST", "/v1/cluster/release?service=a/b", "").invalid("service")
+	c.do("POST", "/v1/cluster/release?service=a%0Ab", "").invalid("service")
 	c.do("POST", "/v1/cluster/release?id=w0", "").invalid("id")
 	c.do("POST", "/v1/leases/w0/heartbeat", fmt.Sprintf(`{"epoch":%d,"seq":1}`, grants[0].Epoch)).is(200)
 	if l := into[wire.Lease](c.do("GET", "/v1/leases/w0", "").is(200)); l.State != "alive" || l.HeldReason != "" {

@@ -125,6 +125,9 @@ DELETE /v1/tokens/aaaaaaaa
 POST /v1/ticket-keys {"public_key":"$text"}
 GET /v1/ticket-keys
 DELETE /v1/ticket-keys/aaaaaaaa
+POST /v1/bans {"owner":"ann","reason":"$text"}
+GET /v1/bans?limit=1000
+DELETE /v1/bans?owner=ann
 GET /v1/access
 GET /v1/access/unsecured
 GET /healthz

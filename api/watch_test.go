@@ -423,7 +423,7 @@ func TestBadWatches(t *testing.T) {
 		{"cursor", "cursor="},
 		{"limit", "limit=1"},
 		{"meta.a", "meta.a=b"},
-		{"service", "service=a%20b"},
+		{"service", "service=a%0Ab"},
 		{"service", "service=a&service=b"},
 		{"id", "id=."},
 		{"id", "id=a%2Fb"},

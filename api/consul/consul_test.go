@@ -96,6 +96,13 @@ func TestIDsKeepTheirMapping(t *testing.T) {
 	})
 }
 
+func TestRoomOfFreeTextIsNoService(t *testing.T) {
+	runNode(t, func(n *testNode) {
+		n.grant("phone", "doc:1", 80)
+		n.wantInstances("doc:1", 0)
+	})
+}
+
 func TestNativeIDsAreShownUnchanged(t *testing.T) {
 	runNode(t, func(n *testNode) {
 		n.grant("auth0|a#b", "web", 80)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
@@ -139,7 +140,7 @@ func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
 
 // describeLease returns a lease as an instance with one check, or nil if it offers no service.
 func describeLease(l *registry.Lease) *instance {
-	if l == nil || !fitsPath(l.Spec.Service) || l.Spec.Address == "" {
+	if l == nil || !fitsPath(l.Spec.Service) || !params.Discoverable(l.Spec.Service) || l.Spec.Address == "" {
 		return nil
 	}
 	s := catalog.Service{ID: l.ID, Service: l.Spec.Service, Tags: listOrEmpty(l.Spec.Tags), Address: wire.BareHost(l.Spec.Address), Port: l.Spec.Port, Weights: catalog.DefaultWeights}

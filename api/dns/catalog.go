@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -118,7 +119,7 @@ func (c *catalog) readDirectory(ns string) (dir *directory, size int) {
 		var page []registry.ServiceCount
 		c.node.View(func(r *registry.Replica, _ time.Duration) { page = r.Services(ns, after, pageSize) })
 		for _, count := range page {
-			if !hasOnlyTickets(count) {
+			if !isOnlyRoom(count) {
 				dir.addName(count.Service)
 			}
 			after = count.Service
@@ -138,7 +139,7 @@ func (c *catalog) findService(ns string, spellings []string) *service {
 		spellings = slices.DeleteFunc(spellings, func(name string) bool {
 			count, ok := countService(r, ns, name)
 			revision = max(revision, count.Revision)
-			return !ok || hasOnlyTickets(count) || count.Alive == 0 && !c.listUnready
+			return !ok || isOnlyRoom(count) || count.Alive == 0 && !c.listUnready
 		})
 	})
 	if len(spellings) == 0 {
@@ -154,7 +155,7 @@ func (c *catalog) findService(ns string, spellings []string) *service {
 	})
 }
 
-// countService returns the counts of one service. Names are ASCII, so no other one sorts
+// countService returns the counts of one service. Names are UTF-8, so no other one sorts
 // between before and name.
 func countService(r *registry.Replica, ns, name string) (registry.ServiceCount, bool) {
 	last := len(name) - 1
@@ -165,8 +166,10 @@ func countService(r *registry.Replica, ns, name string) (registry.ServiceCount, 
 	return registry.ServiceCount{}, false
 }
 
-// hasOnlyTickets reports whether a service is only a room, whose name its visitors may have chosen.
-func hasOnlyTickets(c registry.ServiceCount) bool { return c.Tickets == c.Alive+c.Draining+c.Held }
+// isOnlyRoom reports whether a service is only a room, whose name its visitors may have chosen.
+func isOnlyRoom(c registry.ServiceCount) bool {
+	return c.Tickets == c.Alive+c.Draining+c.Held || !params.Discoverable(c.Service)
+}
 
 // readInstances adds the listed instances of a service to svc.
 func (c *catalog) readInstances(svc *service, ns, name string) {

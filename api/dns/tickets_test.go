@@ -15,10 +15,11 @@ func TestRoomsChangeNoAnswer(t *testing.T) {
 		spec := registry.Spec{Service: room, Address: "192.0.2.66", Port: 80, Tags: []string{"v3", "x.y"}, Owner: "eve"}
 		f.apply(&registry.Grant{NS: "default", ID: wire.TicketPrefix("eve") + room, Spec: spec, TTL: 10_000})
 	}
+	f.register("default", "doc:1.b", "192.0.2.66") // a gateway's room
 	f.register("default", "sHOP", "10.0.0.1", "v2")
 	f.expect("shop.service.rollcall A", "10.0.0.1")
 	f.expect("v2.shop.service.rollcall A", "10.0.0.1")
-	for _, name := range []string{"pay", "a.b", "b", "v3.shop", "y.shop"} {
+	for _, name := range []string{"pay", "a.b", "b", "v3.shop", "y.shop", "doc:1.b"} {
 		f.expect(name+".service.rollcall A", "NXDOMAIN")
 	}
 

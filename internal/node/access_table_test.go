@@ -46,6 +46,7 @@ const (
 	holderRoles   = "service gateway admin"
 	gatewayRoles  = "gateway admin"
 	operatorRoles = "operator admin"
+	banningRoles  = "gateway operator admin"
 	writerRoles   = "service gateway operator admin"
 	adminRole     = "admin"
 )
@@ -90,6 +91,9 @@ var routeRows = []accessRow{
 	{"GET /v1/silences?ns=shop", "", allRoles, inNamespace, 200},
 	{"POST /v1/silences?ns=shop", `{"name":"{id}","for_ms":1000}`, operatorRoles, everyID, 200},
 	{"DELETE /v1/silences?ns=shop&name=none", "", operatorRoles, everyID, 404},
+	{"GET /v1/bans?ns=shop", "", banningRoles, everyID, 200},
+	{"POST /v1/bans?ns=shop", `{"owner":"troll"}`, banningRoles, everyID, 200},
+	{"DELETE /v1/bans?ns=shop&owner=none", "", banningRoles, everyID, 404},
 	{"GET /v1/expectations?ns=shop", "", allRoles, inNamespace, 200},
 	{"POST /v1/expectations?ns=shop", `{"expectations":[]}`, operatorRoles, everyID, 200},
 	{"DELETE /v1/expectations?ns=shop&kind=lock&name=none", "", operatorRoles, everyID, 404},

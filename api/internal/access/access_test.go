@@ -56,7 +56,7 @@ func TestRevocationEndsTheUsesOfAToken(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ctx, stop := guard.TokenContext(who)
+		ctx, stop := guard.TokenContext(who, "")
 		defer stop()
 		if time.Sleep(time.Minute); ctx.Err() != nil {
 			t.Fatal(context.Cause(ctx))

@@ -50,7 +50,7 @@ func holdTickets(t testing.TB, g *Guard, text string, n int) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(g.TrackStream(who, func(error) {}))
+		t.Cleanup(g.TrackStream(who, func(error) {}, nil))
 	}
 }
 

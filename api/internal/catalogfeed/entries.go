@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"strings"
 
+	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
@@ -47,7 +48,7 @@ func isShown(l *registry.Lease) bool { return mayBeKnown(l) && !l.ByTicket() }
 // earlier releases list the leases of tickets, too, and only a removal takes them from an agent.
 func mayBeKnown(l *registry.Lease) bool {
 	switch {
-	case l == nil:
+	case l == nil || !params.Discoverable(l.Spec.Service):
 		return false
 	case catalog.IsRecordNS(l.NS):
 		return !strings.HasPrefix(l.ID, catalog.TimerPrefix)

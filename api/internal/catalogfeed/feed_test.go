@@ -280,3 +280,12 @@ func TestAnAgentLosesTheLeaseOfATicketThatAnEarlierReleaseListed(t *testing.T) {
 		t.Errorf("the agent keeps %v, error %v", earlier.entries, err)
 	}
 }
+
+func TestRoomOfFreeTextIsNotListed(t *testing.T) {
+	n, visitor := newFakeNode(0), offer("shop", 0, "192.0.2.66")
+	visitor.Spec.Service, visitor.Spec.Owner = "doc:1", "eve"
+	n.apply(visitor)
+	if entries := list(New(n), func() {}).entries; len(entries) > 0 {
+		t.Errorf("the catalog has %v", entries)
+	}
+}

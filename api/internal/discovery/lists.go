@@ -86,10 +86,10 @@ func (s *Server) readListPoint() (p listPoint) {
 
 // targetQuery decodes the filters of a request under /v1/sd. answerTargets returns their problem.
 func targetQuery(r *exchange.Request) registry.Query {
-	return registry.Query{NS: r.NS, Service: r.Query.Text(params.Service, params.IsService), Tags: r.Query.Tags(), States: r.Query.States()}
+	return registry.Query{NS: r.NS, Service: r.Query.Text(params.Service, params.IsName), Tags: r.Query.Tags(), States: r.Query.States()}
 }
 
-// answerTargets answers with all leases that match q, except those of tickets.
+// answerTargets answers with all leases that match q, except those of tickets and of rooms of free text.
 func (s *Server) answerTargets(ctx context.Context, r *exchange.Request, q registry.Query, format targetFormat) (exchange.Response, error) {
 	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
@@ -136,7 +136,7 @@ func (s *Server) makeTargetList(q registry.Query, format targetFormat) *targetLi
 	for page := (registry.Page{More: true}); page.More; q.After = page.Next {
 		s.Node.View(func(r *registry.Replica, mono time.Duration) { rows, page = r.Rows(q, mono, rows[:0]) })
 		for i := range rows {
-			if rows[i].ByTicket() {
+			if rows[i].ByTicket() || !params.Discoverable(rows[i].Service) {
 				continue
 			}
 			rows[i].Spec(&spec)

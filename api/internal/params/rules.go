@@ -65,6 +65,10 @@ func IsName(text string) string {
 	return ""
 }
 
+// Discoverable reports whether service discovery may list a service. It omits rooms of free text,
+// because its readers put names into host names, rules and configuration files.
+func Discoverable(service string) bool { return service == "" || IsName(service) == "" }
+
 // IsService is the rule of an optional service or room.
 func IsService(text string) string {
 	if text == "" {

@@ -19,6 +19,7 @@ func TestEveryFieldOfALeaseIsMapped(t *testing.T) {
 		Spec: registry.Spec{
 			Service: "web", Address: "a", Port: 1, Tags: []string{"t"}, Owner: "ann", Parent: registry.Parent{ID: "p", Epoch: 1},
 			Check: registry.CheckResult{Critical: true}, Pinged: true,
+			Person: registry.Person{Status: registry.StatusBusy, Idle: true, Profile: `{"name":"Ann"}`},
 		},
 	}
 	timely, late := reflect.ValueOf(Lease(&l, 1, &wire.RTT{})), reflect.ValueOf(Lease(&l, -1, nil))

@@ -158,6 +158,9 @@ func (f *finder) gradeLease(b *registry.Brief) (best grade, k kind, text string)
 	b.Spec(&f.spec)
 	consider(min(f.words.grade(f.spec.Address), f.endpoint.grade(f.spec.Address, b.Port)), address, f.spec.Address)
 	consider(f.name.grade(f.spec.Owner), owner, f.spec.Owner)
+	if f.words.text != f.name.text { // an owner may have real spaces
+		consider(f.words.grade(f.spec.Owner), owner, f.spec.Owner)
+	}
 	for _, t := range f.spec.Tags {
 		consider(f.words.grade(t), tag, t)
 	}
