@@ -122,3 +122,18 @@ test('times are local until UTC is chosen, and right on a day on which the clock
   assert.deepEqual(shown, ['00:00:00 UTC-03:30 on 2026-03-08', '12:00:00 UTC-02:30 on 2026-03-08', '00:00 03:00 06:00 09:00 12:00']);
   await island.close();
 });
+
+test('links lead to an owner and a room of free text, and a device shows its status', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  const name = 'a/../b+c, 50%?#<img src=x>é';
+  await register(node, 'phone-1', { owner: name, service: name, idle: true, choice: { status: 'busy' } });
+  await tab.visit('#/lease/phone-1', /^phone-1 is alive/);
+  await tab.expectText('.facts', `Owner ${name} Owner’s status busy Device idle`);
+  assert.equal(await tab.page.locator('.snippet').count(), 1, 'only curl finds it');
+  await tab.page.locator('.facts a[href*=search]').click();
+  await tab.expectText('h1', /^2 matches/);
+  await tab.page.locator('.matches a[href*=service]').first().click();
+  await tab.expectText('h1', `${name} is healthy`);
+  await tab.expectText('main', 'phone-1');
+});

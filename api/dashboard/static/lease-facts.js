@@ -29,6 +29,8 @@ export function leaseFacts(lease, { current, intervals, lock, mailbox }) {
       ${fact('Job', (certificate ?? lease).pinged && html`<a href=${href('jobs', lease.id)}>Schedule and runs</a>`)}
       ${fact('Tags', tags?.length && tags.map((tag) => html`<span class="lease-tag">${tag}</span> `))}
       ${fact('Owner', owner && html`<a href=${href('search', '', undefined, { q: owner })}>${owner}</a>`)}
+      ${fact('Owner’s status', lease.status)}
+      ${fact('Device', lease.idle && 'idle')}
       ${fact('Parent', parent && html`<a href=${href('lease', parent.id)}>${parent.id}</a>`)}
       ${fact('Lock', lock && html`${lock.holds ? 'holds' : 'waits for'} <a href=${href('locks', lock.name)}>${lock.name}</a>`)}
       ${certificate ? goneFacts(certificate) : livingFacts(lease, current, intervals)}

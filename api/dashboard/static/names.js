@@ -96,5 +96,5 @@ function elide(name, kept) {
     if (kept[place]) label += name[place];
     else if (kept[place - 1] !== false) label += kept[place + 1] === false ? ELLIPSIS : name[place];
   }
-  return label;
+  return label.replace(/\p{Cs}/gu, ''); // A cut may leave half of an emoji.
 }

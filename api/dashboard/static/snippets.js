@@ -138,9 +138,9 @@ function isHost(address) {
  */
 export function lookupSnippets(lease) {
   const answer = lease.certificate ? 'The response has its end record' : 'The response is the lease';
+  const discoverable = /^[\w.-]{0,64}$/.test(lease.service); // A room of free text is not.
   return html`<div class="snippets">
-      ${snippet('In Prometheus', prometheusSentence(lease), prometheusJob(lease.service))}
-      ${dnsSnippet(lease)}
+      ${discoverable ? [snippet('In Prometheus', prometheusSentence(lease), prometheusJob(lease.service)), dnsSnippet(lease)] : ''}
       ${snippet('With curl', `${answer}, as JSON.`, curlCommand('-sS', `v1/leases/${encodeURIComponent(lease.id)}`))}
     </div>
     ${credentialsNote()}`;

@@ -28,6 +28,8 @@ export interface Lease {
   parent?: { id: string; epoch: number };
   check?: Check;
   pinged?: boolean;
+  status?: string;
+  idle?: boolean;
 }
 
 export interface Check {
