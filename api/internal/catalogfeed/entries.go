@@ -7,7 +7,6 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
@@ -42,13 +41,17 @@ func (t *tally) add(e *wire.CatalogEntry, n int) {
 func (t tally) fillsPage() bool { return t.entries >= maxPageEntries || t.bytes >= maxPageBytes }
 
 // isShown tells whether the catalog has an entry for a lease. l may be nil.
-func isShown(l *registry.Lease) bool { return mayBeKnown(l) && !l.ByTicket() }
+func isShown(l *registry.Lease) bool { return mayBeKnown(l) && !l.ByTicket() && !inFreeTextRoom(l) }
+
+func inFreeTextRoom(l *registry.Lease) bool {
+	return l.Spec.Owner != "" && catalog.LeaseService(l.Spec.Service) != l.Spec.Service
+}
 
 // mayBeKnown reports whether an agent may have an entry for a lease, which may be nil. Nodes of
 // earlier releases list the leases of tickets, too, and only a removal takes them from an agent.
 func mayBeKnown(l *registry.Lease) bool {
 	switch {
-	case l == nil || !params.Discoverable(l.Spec.Service):
+	case l == nil:
 		return false
 	case catalog.IsRecordNS(l.NS):
 		return !strings.HasPrefix(l.ID, catalog.TimerPrefix)
