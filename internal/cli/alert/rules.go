@@ -1,6 +1,7 @@
 package alert
 
 import (
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -34,13 +35,14 @@ func (r *Rules) alertsOn(trouble, owner string) bool {
 	return (owner == "" || r.Owned) && slices.Contains(r.On, trouble)
 }
 
-// ownerSeparator joins a service and an owner. No name of a service has it.
+// ownerSeparator joins a service and an owner. The engine gets the names of rooms percent-encoded,
+// so none has it.
 const ownerSeparator = "/"
 
 // leaseOf returns a lease as the engine is to see it. The leases of tickets form a service of their
 // own for each owner, so that visitors stand in for no instance.
 func (r *Rules) leaseOf(l *wire.Lease) incident.Lease {
-	seen := incident.Lease{State: incident.Idle, Service: l.Service, Pinged: l.Pinged, GrantedAt: l.GrantedAt}
+	seen := incident.Lease{State: incident.Idle, Service: url.PathEscape(l.Service), Pinged: l.Pinged, GrantedAt: l.GrantedAt}
 	switch byTicket := ticketid.Matches(l.ID, l.Owner); {
 	case l.Owner != "" && !r.Owned && (byTicket || r.Minimums[l.Service] == 0):
 		return incident.Lease{}
@@ -57,10 +59,16 @@ func (r *Rules) leaseOf(l *wire.Lease) incident.Lease {
 
 // dropOwners gives an incident the service that its leases really have.
 func dropOwners(in *incident.Incident) {
-	in.Service, _, _ = strings.Cut(in.Service, ownerSeparator)
+	in.Service = realService(in.Service)
 	for i := range in.Failures {
-		in.Failures[i].Service, _, _ = strings.Cut(in.Failures[i].Service, ownerSeparator)
+		in.Failures[i].Service = realService(in.Failures[i].Service)
 	}
+}
+
+func realService(seen string) string {
+	escaped, _, _ := strings.Cut(seen, ownerSeparator)
+	service, _ := url.PathUnescape(escaped) // leaseOf has escaped it
+	return service
 }
 
 func detailsOf(l *wire.Lease) incident.Details {

@@ -456,3 +456,14 @@ func TestAReturnThatIsOverIsNoNews(t *testing.T) {
 		w.expect(time.Minute, "web-1 died")
 	})
 }
+
+func TestAlertNamesARoomWithASlash(t *testing.T) {
+	inWorld(t, Alertmanager, func(w *world) {
+		w.Rules.Owned = true
+		w.put(wire.Lease{ID: "a", Service: "org/42", Owner: "ann"})
+		w.put(wire.Lease{ID: "b", Service: "org/42", Owner: "bob"})
+		w.start()
+		w.end(crash, "a")
+		w.expectFiring(soon*30, "RollcallInstanceDied a default org/42 critical")
+	})
+}

@@ -87,7 +87,7 @@ func ownerRow(o *wire.Owner) []string {
 		devices = append(devices, "and "+strconv.Itoa(more)+" more")
 	}
 	state, lastSeen := presenceText(o.Presence)
-	if len(o.Devices) > 0 && o.Devices[0].Status == wire.StatusInvisible {
+	if len(o.Devices) > 0 && !o.Online {
 		state = wire.StatusInvisible
 	}
 	return []string{o.Owner, state, lastSeen, strings.Join(devices, " ")}
