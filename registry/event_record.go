@@ -28,13 +28,14 @@ const (
 // Bits of an event about a lease with ties, or about a failure.
 const (
 	presenceFirst = 1 << iota
-	presenceLast  // LastSeen follows
+	presenceLast
 	presenceWithParent
 	presenceCalm   // the end does not count towards flapping
 	presenceFailed // the holder left as failed; the record ends with its reason
-	presenceStatus // LastSeen follows
+	presenceStatus
 
-	presenceAll = 1<<iota - 1
+	presenceAll  = 1<<iota - 1
+	presenceSeen = presenceLast | presenceStatus // LastSeen follows
 )
 
 // eventHead is the beginning of a record, which can be read without decoding the rest.
@@ -70,7 +71,7 @@ func appendEvent(dst []byte, ev *Event, cluster uint64) []byte {
 	if carried&eventPresence != 0 {
 		dst = append(dst, ev.presence())
 	}
-	if ev.OwnerLast || ev.OwnerStatus {
+	if ev.presence()&presenceSeen != 0 {
 		dst = binary.AppendVarint(dst, ev.At-ev.LastSeen)
 	}
 	if carried&eventLease != 0 {
@@ -138,7 +139,7 @@ func (e eventRecord) decode(revision uint64) (Event, error) {
 		presence = r.Flags(presenceAll)
 	}
 	ev.OwnerFirst, ev.OwnerLast, ev.OwnerStatus = presence&presenceFirst != 0, presence&presenceLast != 0, presence&presenceStatus != 0
-	if ev.OwnerLast || ev.OwnerStatus {
+	if presence&presenceSeen != 0 {
 		ev.LastSeen = ev.At - r.Varint()
 	}
 	if carried&eventLease != 0 {

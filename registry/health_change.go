@@ -87,7 +87,7 @@ func (e KeptEvent) Read(ch *Change) {
 	if c = c[2:]; carried&eventPresence != 0 {
 		presence, c = c[0], c[1:]
 	}
-	if presence&(presenceLast|presenceStatus) != 0 {
+	if presence&presenceSeen != 0 {
 		c.varint()
 	}
 	if carried&eventLease != 0 {

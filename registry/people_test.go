@@ -59,7 +59,12 @@ func TestStatusFollowsFromChoicesAndDevices(t *testing.T) {
 				rt.Fatalf("the replicas differ: %v", err)
 			}
 			logged, _ := loaded.r.EventsAfter(before, 100)
-			for _, ev := range logged {
+			kept, _ := s.AppendKeptEvents(make([]KeptEvent, 0, 100), before)
+			for i, ev := range logged {
+				var short Change
+				if kept[i].Read(&short); ev.Before != nil && short.Before.Epoch != ev.Before.Epoch || len(kept[i].record.appendKeys(nil, byService)) == 0 {
+					rt.Fatalf("%+v is outlined as %+v", ev, short)
+				}
 				came, went, changed := ev.Followed()
 				if went && !followed[ev.Before.Spec.Owner].Online || came && followed[ev.Lease.Spec.Owner].Online {
 					rt.Fatalf("%+v tells followers nothing new", ev)

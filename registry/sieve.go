@@ -167,7 +167,7 @@ func (e eventRecord) appendKeys(dst []uint32, kind attribute) []uint32 {
 	if add(byType, t.String()); t == EventExpired || t == EventEvicted || presence&presenceFailed != 0 {
 		add(byType, typeDied)
 	}
-	if presence&(presenceLast|presenceStatus) != 0 {
+	if presence&presenceSeen != 0 {
 		c.varint()
 	}
 	if c.specAttributes(add); carried&(eventLease|eventBefore|eventSameSpec) == eventLease|eventBefore {

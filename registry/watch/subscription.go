@@ -230,7 +230,7 @@ func mostSize(e *registry.Event) int {
 		if l == nil || l == e.Before && e.Certificate == nil { // an end record has the texts of Before
 			continue
 		}
-		size += len(l.Spec.Address)
+		size += len(l.Spec.Address) + len(l.Spec.Service) + len(l.Spec.Owner) + len(l.Spec.Person.Profile)
 		for _, tag := range l.Spec.Tags {
 			size += len(tag)
 		}

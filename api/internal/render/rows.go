@@ -138,9 +138,9 @@ func (l *Rows) extraSize(row *registry.Row) int {
 	return SpecSize(&l.lease.Spec)
 }
 
-// SpecSize returns the size in JSON of the address, tags, meta and profile of a lease.
+// SpecSize returns the size in JSON of the texts of a lease.
 func SpecSize(spec *registry.Spec) int {
-	size := codec.TextSize(spec.Address) + len(spec.Person.Profile)
+	size := codec.TextSize(spec.Address) + codec.TextSize(spec.Service) + codec.TextSize(spec.Owner) + len(spec.Person.Profile)
 	for _, tag := range spec.Tags {
 		size += codec.TextSize(tag) + len(`"",`)
 	}

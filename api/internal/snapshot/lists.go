@@ -41,7 +41,7 @@ func (s *Reader) readLookup(p *sharedPart, sn *Snapshot) (err error) {
 func (p *sharedPart) encodeLeases(leases []wire.Lease, asCBOR bool) (err error) {
 	n := 0
 	for size := 0; n < len(leases) && size < maxPartBytes; n++ {
-		size += codec.TextsSize(leases[n].Meta) + codec.TextsSize(leases[n].Tags) + codec.TextsSize(leases[n].Profile)
+		size += codec.TextsSize(leases[n].Meta) + codec.TextsSize(leases[n].Tags) + min(1, len(leases[n].Profile))*wire.MaxProfile
 	}
 	if p.More = n < len(leases); p.More {
 		p.rest = leases[n:]

@@ -241,7 +241,7 @@ func (j proxyJobs) reportRuns(node string) {
 	if a := send(j.t.Context(), "POST", j.url+"/ping/"+key.Key+"/nas/0", bearer("wrong"), strings.Repeat("x", 3<<20), nil); !a.ok() {
 		j.t.Errorf("a ping with a key got %s", a)
 	}
-	for _, path := range []string{"/ping/../v1/alive", "/v1/alive/../../ping/x", "/v1/alive?/ping/"} {
+	for _, path := range []string{"/ping/../v1/alive", "/v1/alive/../../ping/x", "/v1/alive?/ping/", "/v1/owners/..%2F..%2Fping%2Fx"} {
 		if a := send(j.t.Context(), "GET", j.url+path, bearer("wrong"), nil, nil); a.ok() {
 			j.t.Errorf("%s with a wrong token got %s", path, a)
 		}
