@@ -104,14 +104,14 @@ describe('the desired state', { concurrency: true }, () => {
     const { arrive, doze, wake } = await world(t);
     const ann = await arrive('ann');
     const room = await ann.join('lobby');
-    await Promise.all(Array.from({ length: 300 }, (_, i) => room.update({ x: String(i) })));
+    await Promise.all(Array.from({ length: 300 }, (_, i) => room.update({ [i % 2 ? 'x' : 'y']: String(i) })));
     assert.equal(ann.network.frames('update').length, 1);
     await doze(ann);
     const patches = [{ a: '1' }, { ['k'.repeat(99)]: '', x: 'spoilt' }, { b: '1' }, { b: 7 }, { b: '2' }];
     const results = Promise.all(patches.map((patch) => room.update(patch).catch(({ code }) => code)));
     await wake(ann);
     assert.deepEqual(await results, [undefined, 'invalid_request', undefined, 'invalid_request', undefined]);
-    await becomes(() => room.people[0].meta, { x: '299', a: '1', b: '2' });
+    await becomes(() => room.people[0].meta, { x: '299', y: '298', a: '1', b: '2' });
   });
 
   test('an update that an abandoned node carries out late is undone', async (t) => {

@@ -35,7 +35,7 @@ class Device {
   async start() {
     const { world, person } = this;
     const getTicket = () => world.app.ticket(person.owner, { join: person.allowed, public_profile: person.profile });
-    const ttl = person.owner === fragile ? 1500 : 120_000;
+    const ttl = person.owner === fragile ? 1500 : undefined;
     this.client = await connect(world.urls, { WebSocket: this.link.WebSocket, getTicket, ttl, timeout: Infinity });
     this.client.on('error', (error) => world.fail(this, error));
     this.client.follow(owners, ({ owner, status }) => (this.friends[owner] = status), { status: true });
@@ -67,9 +67,11 @@ class Device {
 
   mayEnd(name) {
     const { person, world } = this;
-    if (this.joins.has(name)) this.joins.get(name).sure = false;
+    if (!this.joins.has(name)) return;
+    this.joins.get(name).sure = false;
+    world.ends.push(`${person.owner} ${name}`);
     if (person.moods[name]?.writer === this) delete person.moods[name];
-    if (!person.devices.some((device) => device.joins.get(name)?.sure)) world.leaves.push(`${person.owner} ${name}`);
+    if (!person.devices.some((device) => device.joins.get(name)?.sure)) world.absences.push(`${person.owner} ${name}`);
   }
 
   mayEndAll() {
@@ -104,7 +106,8 @@ const calls = {
   idle: ({ device }) => device.client.setIdle((device.idle = !device.idle)),
   flag({ device, room, join }) {
     if (!join) return;
-    const ms = (join.flag = !join.flag) ? Infinity : 0;
+    join.flag = !join.flag;
+    const ms = join.flag ? Infinity : 0;
     device.inRoom(room, (it) => it.flag('typing', ms));
   },
 };
@@ -151,8 +154,9 @@ class World {
   log = [];
   failures = [];
   pending = new Set();
-  leaves = []; // "owner room" for each leave that may have happened
-  heard = []; // such a list for each viewer
+  ends = []; // "owner room" for each end of a membership
+  absences = []; // those after which no other device was surely there
+  heard = []; // the leaves of each viewer
 
   constructor(name, urls) {
     Object.assign(this, { name, urls, pick: picker(name) });
@@ -207,11 +211,12 @@ class World {
       await eventually(() => this.compare());
       assert.deepEqual(this.failures, []);
       const times = (list, leave) => list.filter((other) => other === leave).length;
-      for (const heard of this.heard) for (const leave of heard) assert(times(heard, leave) <= times(this.leaves, leave), `a false leave: ${leave}`);
+      const possible = this.ends.filter((end) => this.absences.includes(end)); // they may take effect in another order
+      for (const heard of this.heard) for (const leave of heard) assert(times(heard, leave) <= times(possible, leave), `a false leave: ${leave}`);
     } catch (cause) {
       throw new Error(`SEED=${seed}, ${this.name}: ${cause.message}\n${[...this.failures, ...this.log].join('\n')}`, { cause });
     }
-    for (const list of [this.leaves, ...this.heard]) list.length = 0;
+    for (const list of [this.ends, this.absences, ...this.heard]) list.length = 0;
     for (const person of this.people) person.allowed = rooms;
     await Promise.all(this.devices.map((device) => device.client.refreshTicket()));
     for (const device of this.devices) {
