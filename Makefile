@@ -174,7 +174,7 @@ test-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## the dashboar
 	cd $(BROWSER_DIR) && npm run -s types && TMPDIR=$(SCRATCH) npm -s test
 
 .PHONY: test-presence
-test-presence: build build-chat $(BROWSER_DIR)/node_modules ## the chat example in Chromium, and the snippets of docs/guides/presence.md; also needs python3-jwt and openssl
+test-presence: build build-chat $(BROWSER_DIR)/node_modules $(JS_DIR)/node_modules ## the chat example and the React hooks in Chromium, and the snippets of docs/guides/presence.md; also needs python3-jwt and openssl
 	cd $(BROWSER_DIR) && TMPDIR=$(SCRATCH) npm run -s test-presence
 
 .PHONY: test-clients

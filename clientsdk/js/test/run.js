@@ -32,14 +32,14 @@ async function testTarball() {
   await check(source, 'npm', '--silent', 'run', 'types');
   const tarball = npm(source, 'pack', '--ignore-scripts', '--pack-destination', project).trim();
   writeFileSync(join(project, 'package.json'), '{"type": "module"}');
-  npm(project, 'install', '--offline', '--no-audit', '--no-fund', `./${tarball}`, join(source, 'node_modules/ws'));
+  npm(project, 'install', '--offline', '--no-audit', '--no-fund', `./${tarball}`, join(source, 'node_modules/ws'), join(source, 'node_modules/@types/react'));
   cpSync(import.meta.dirname, project, { recursive: true });
   cpSync(join(root, 'api/dashboard/browser/nodes.js'), join(project, 'nodes.js'));
 
   const tsc = join(source, 'node_modules/.bin/tsc');
   const tests = readdirSync(project).filter((name) => name.endsWith('.test.js'));
   await Promise.all([
-    check(project, tsc, '--noEmit', '--strict', '--skipDefaultLibCheck', '--module', 'nodenext', '--lib', 'es2022,dom', 'usage.ts'),
+    check(project, tsc, '--noEmit', '--strict', '--skipDefaultLibCheck', '--module', 'nodenext', '--lib', 'es2022,dom', 'usage.ts', 'react-usage.ts'),
     check(project, process.execPath, '--test', '--test-reporter=spec', '--test-concurrency=8', '--test-timeout=180000', ...process.argv.slice(2), ...tests),
   ]);
 }

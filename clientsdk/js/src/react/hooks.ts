@@ -1,0 +1,59 @@
+import type { Message, Presence, Profile, Status } from '@rollcall/client';
+import { useContext, useEffect, useInsertionEffect, useMemo, useRef, useState, useSyncExternalStore } from 'react';
+import type { Connection, ConnectionState } from './connection.js';
+import { ConnectionContext } from './provider.js';
+import { outside, type RoomOptions, type RoomState } from './room.js';
+
+export type Friend = Required<Presence>;
+
+function useStore(): Connection {
+  const connection = useContext(ConnectionContext);
+  if (!connection) throw new Error("rollcall's hooks need a <RollcallProvider> above their component");
+  return connection;
+}
+
+/** Returns the state of the provider's connection, and its client. */
+export function useConnection(): ConnectionState {
+  const store = useStore();
+  return useSyncExternalStore(store.subscribe, () => store.state, () => store.initial);
+}
+
+/** Returns the person's status over all devices, which is undefined until it is known, and a function that chooses it. */
+export function useStatus(): [Status | undefined, (status: Status) => void] {
+  const store = useStore();
+  return [useSyncExternalStore(store.subscribe, () => store.status, () => undefined), store.setStatus];
+}
+
+/** Stays in a room while the component is mounted. Without a name it enters none. */
+export function useRoom<P = Profile>(name: string | null | undefined, { meta, observe = false, people = true, onMessage }: RoomOptions = {}): RoomState<P> {
+  const store = useStore();
+  const key = JSON.stringify([name, observe, people]);
+  const listener = useRef({ key, onMessage });
+  useInsertionEffect(() => {
+    listener.current = { key, onMessage };
+  });
+  useEffect(() => {
+    // Between a render with another name and this effect's cleanup, the latest listener belongs to the next room.
+    const deliver = (message: Message) => (listener.current.key === key ? listener.current.onMessage : onMessage)?.(message);
+    return name ? store.enter(key, name, { meta, observe, people, onMessage: onMessage && deliver }) : undefined;
+  }, [store, key, JSON.stringify(meta), !onMessage]);
+  const room = useSyncExternalStore(store.subscribe, () => store.rooms.get(key)?.state ?? outside, () => outside);
+  const { error } = useConnection();
+  return useMemo(() => (error ? { ...room, error } : room), [room, error]) as RoomState<P>;
+}
+
+/** Returns the presence of each owner, in the given order. An owner is missing until its presence is known. */
+export function useFriends(owners: readonly string[]): readonly Friend[] {
+  const { client, state } = useConnection();
+  const key = JSON.stringify([...owners].sort());
+  const [known, setKnown] = useState({ client, friends: new Map<string, Friend>() });
+  useEffect(() => {
+    if (!client || client.state === 'disconnected') return;
+    // Those who stay in the list keep their presence until the new watch has begun.
+    const wanted = new Set(owners);
+    const friends = new Map(known.client === client ? [...known.friends].filter(([owner]) => wanted.has(owner)) : []);
+    setKnown({ client, friends });
+    return client.follow(owners, (friend) => setKnown({ client, friends: friends.set(friend.owner, friend as Friend) }), { status: true });
+  }, [client, key, state === 'disconnected']);
+  return useMemo(() => (known.client === client ? owners.flatMap((owner) => known.friends.get(owner) ?? []) : []), [client, known, JSON.stringify(owners)]);
+}
