@@ -1,7 +1,7 @@
 package main
 
 import (
-	"crypto/ed25519"
+	"crypto"
 	"embed"
 	"encoding/json"
 	"io/fs"
@@ -11,38 +11,44 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/js"
 )
 
 const (
 	namespace      = "chat"
 	ticketLifetime = 5 * time.Minute
+	banDuration    = time.Minute
 )
 
-// user is a row of the application's own database. rollcall stores none of it.
+// user is a row of the application's own database.
 type user struct {
-	ID      string   `json:"id"` // from the login provider; the owner of the user's leases
-	Name    string   `json:"name"`
-	Rooms   []string `json:"rooms"`
-	Friends []string `json:"friends"`
+	ID        string   `json:"id"` // from the login provider; the owner of the user's leases
+	Name      string   `json:"name"`
+	Rooms     []string `json:"rooms"`
+	Friends   []string `json:"friends"`
+	Moderator bool     `json:"moderator"` // may ban others
 }
 
-const ann, bob, cleo, dev = "ann+chat@example.org", "auth0|5f7c", "o'brien@example.org", "dev#EXT#@example.org"
+const ann, bob, cleo, dev, jose = "ann+chat@example.org", "auth0|5f7c", "o'brien@example.org", "dev#EXT#@example.org", "josé garcía"
 
 var users = []user{
-	{ann, "Ann", []string{"lobby", "design", "private-ann"}, []string{bob, cleo, dev}},
-	{bob, "Bob", []string{"lobby", "design"}, []string{ann, cleo}},
-	{cleo, "Cleo", []string{"lobby", "design", "private-ann"}, []string{ann, bob}},
-	{dev, "Dev", []string{"lobby"}, []string{ann}},
+	{ann, "Ann", []string{"lobby", "Büro 2/14", "private-ann"}, []string{bob, cleo, dev, jose}, true},
+	{bob, "Bob", []string{"lobby", "Büro 2/14"}, []string{ann, cleo}, false},
+	{cleo, "Cleo", []string{"lobby", "Büro 2/14", "private-ann"}, []string{ann, bob}, false},
+	{dev, "Dev", []string{"lobby"}, []string{ann}, false},
+	{jose, "José", []string{"lobby", "Büro 2/14"}, []string{ann}, false},
 }
 
 //go:embed static
 var static embed.FS
 
-// backend serves the page and signs tickets. Presence and messages do not pass through it.
+// backend serves the page, signs tickets and bans users. Presence and messages do not pass through it.
 type backend struct {
-	key   ed25519.PrivateKey
-	nodes []string // the URLs to which browsers connect
+	key     crypto.PrivateKey
+	nodes   []string          // the URLs to which browsers connect
+	cluster *clientsdk.Client // for bans
 }
 
 func (b *backend) routes() http.Handler {
@@ -55,6 +61,7 @@ func (b *backend) routes() http.Handler {
 	})
 	mux.HandleFunc("GET /directory", b.directory)
 	mux.HandleFunc("POST /ticket", b.ticket)
+	mux.HandleFunc("POST /ban", b.ban)
 	return mux
 }
 
@@ -71,12 +78,14 @@ func (b *backend) ticket(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	ticket, err := jwt.NewWithClaims(jwt.SigningMethodEdDSA, jwt.MapClaims{
-		"aud":    "rollcall:" + namespace,
-		"exp":    time.Now().Add(ticketLifetime).Unix(),
-		"sub":    u.ID,
-		"join":   u.Rooms,
-		"follow": u.Friends,
-		"send":   u.Friends,
+		"aud":            "rollcall:" + namespace,
+		"iat":            time.Now().Unix(), // a ban refuses the tickets that were issued before it
+		"exp":            time.Now().Add(ticketLifetime).Unix(),
+		"sub":            u.ID,
+		"join":           u.Rooms,
+		"follow":         u.Friends,
+		"send":           "follow",
+		"public_profile": map[string]string{"name": u.Name},
 	}).SignedString(b.key)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -84,6 +93,19 @@ func (b *backend) ticket(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/jwt")
 	_, _ = w.Write([]byte(ticket))
+}
+
+// ban ends the sessions of an owner, and keeps the owner out for banDuration.
+func (b *backend) ban(w http.ResponseWriter, r *http.Request) {
+	u, ok := signedIn(r)
+	if !ok || !u.Moderator {
+		http.Error(w, "only a moderator may ban", http.StatusForbidden)
+		return
+	}
+	ban := wire.Ban{Owner: r.URL.Query().Get("owner"), Until: wire.Time(time.Now().Add(banDuration).UnixMilli()), Reason: u.Name + " has banned you"}
+	if _, err := b.cluster.Ban(r.Context(), ban); err != nil {
+		http.Error(w, err.Error(), http.StatusBadGateway)
+	}
 }
 
 // signedIn believes the name in the URL, so that each tab can be another person.

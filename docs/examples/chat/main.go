@@ -1,9 +1,10 @@
-// Chat is a web application with rooms, typing indicators, friends and offline messages. This
-// program is its backend, which only signs tickets; static/chat.js talks to rollcall.
+// Chat is a web application with rooms, typing indicators, friends, statuses and offline messages.
+// This program is its backend, which signs tickets and bans users; static/chat.js talks to rollcall.
 package main
 
 import (
 	"context"
+	"crypto"
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/pem"
@@ -19,6 +20,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/golang-jwt/jwt/v5"
+
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 )
@@ -27,13 +30,15 @@ func main() {
 	addr := flag.String("addr", "127.0.0.1:8080", "where to serve the page; there are no passwords, so keep it on loopback")
 	nodes := flag.String("nodes", "", "comma-separated URLs of a cluster that allows this page's origin, with an admin's token in ROLLCALL_TOKEN;\n"+
 		"by default a node runs in this process")
+	keyFile := flag.String("key", "", "PEM file of an Ed25519 private key that the cluster of --nodes knows as a ticket key;\n"+
+		"with it, a token of the role gateway is enough")
 	flag.Parse()
 	listener, err := net.Listen("tcp", *addr)
 	if err != nil {
 		log.Fatalf("%v: choose another --addr", err)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err = run(ctx, listener, *nodes)
+	err = run(ctx, listener, *nodes, *keyFile)
 	stop()
 	if err != nil {
 		log.Fatal(err)
@@ -41,7 +46,7 @@ func main() {
 }
 
 // run serves the application until ctx ends.
-func run(ctx context.Context, listener net.Listener, nodes string) (err error) {
+func run(ctx context.Context, listener net.Listener, nodes, keyFile string) (err error) {
 	origin := "http://" + listener.Addr().String()
 	config := clientsdk.ConfigFromEnv()
 	if nodes == "" {
@@ -61,20 +66,34 @@ func run(ctx context.Context, listener net.Listener, nodes string) (err error) {
 	defer client.Close()
 
 	// A real application keeps its key, and an admin registers it once: rollcall ticket-key add.
-	key, id, err := registerNewKey(ctx, client)
-	if err != nil {
-		return fmt.Errorf("register the key: %w", err)
+	b := backend{nodes: config.Endpoints, cluster: client}
+	if keyFile != "" {
+		if b.key, err = readKey(keyFile); err != nil {
+			return fmt.Errorf("read --key: %w", err)
+		}
+	} else {
+		var id string
+		if b.key, id, err = registerNewKey(ctx, client); err != nil {
+			return fmt.Errorf("register the key: %w", err)
+		}
+		defer func() { err = errors.Join(err, revokeKey(context.WithoutCancel(ctx), client, id)) }()
 	}
-	defer func() { err = errors.Join(err, revokeKey(context.WithoutCancel(ctx), client, id)) }()
 
 	fmt.Printf("The chat is at %s/ (Ctrl-C ends it)\nrollcall's dashboard: %s/#/?ns=%s\n", origin, config.Endpoints[0], namespace)
-	b := backend{key: key, nodes: config.Endpoints}
 	server := http.Server{Handler: b.routes(), ReadHeaderTimeout: 10 * time.Second}
 	context.AfterFunc(ctx, func() { _ = server.Close() })
 	if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 		return err
 	}
 	return nil
+}
+
+func readKey(file string) (crypto.PrivateKey, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	return jwt.ParseEdPrivateKeyFromPEM(text)
 }
 
 // registerNewKey makes a key pair, and gives the cluster its public half.

@@ -20,7 +20,7 @@ func TestTicketsOpenOnlyTheUsersRooms(t *testing.T) {
 	ended := make(chan error, 1)
 	go func() {
 		defer listener.Close()
-		ended <- run(ctx, listener, "")
+		ended <- run(ctx, listener, "", "")
 	}()
 	defer func() {
 		stop()
@@ -60,4 +60,5 @@ func TestTicketsOpenOnlyTheUsersRooms(t *testing.T) {
 	call("GET", rooms+"private-ann", bobsTicket, 403)
 	call("GET", rooms+"lobby", bobsTicket, 200)
 	call("POST", origin+"/ticket?user=Eve", "", 401)
+	call("POST", origin+"/ban?user=Bob&owner=x", "", 403)
 }

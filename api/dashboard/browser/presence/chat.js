@@ -1,7 +1,10 @@
 // The chat example as a process, and its page.
 
+import { generateKeyPairSync } from 'node:crypto';
+import { mkdtempSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { eventually, findFreeAddress, startCluster, startProgram } from '../nodes.js';
+import { eventually, findFreeAddress, scratch, startCluster, startProgram } from '../nodes.js';
 import { Tab } from '../tab.js';
 
 /** @typedef {import('../nodes.js').RollcallNode} RollcallNode */
@@ -9,6 +12,7 @@ import { Tab } from '../tab.js';
 export const ANN = 'ann+chat@example.org';
 export const BOB = 'auth0|5f7c';
 export const CLEO = "o'brien@example.org";
+export const JOSE = 'josé garcía';
 export const PRIVATE_ROOM = 'private-ann';
 export const GRACE_MS = 5000; // as in the page
 export const TTL_MS = 10_000;
@@ -22,16 +26,30 @@ export class Chat {
   /** @type {import('node:child_process').ChildProcess | undefined} */
   #process;
 
-  /** Starts the example with three nodes that have a secret, or else with its own node. */
-  async start({ cluster = true } = {}) {
+  /** Starts the example with nodes that have a secret, or else with its own node. */
+  async start({ cluster = true, size = 3, asGateway = false } = {}) {
     const address = await findFreeAddress();
     this.url = `http://${address}`;
-    if (cluster) this.nodes = await startCluster({ size: 3, secured: true, flags: [`--allowed-origins=${this.url}`] });
+    if (cluster) this.nodes = await startCluster({ size, secured: true, flags: [`--allowed-origins=${this.url}`] });
     const args = [`--addr=${address}`, `--nodes=${this.nodes.map(({ url }) => url)}`];
-    this.#process = startProgram(program, args, { ROLLCALL_TOKEN: this.nodes[0]?.admin?.token ?? '' });
+    let token = this.nodes[0]?.admin?.token ?? '';
+    if (asGateway) {
+      args.push(`--key=${await this.#registerKey()}`);
+      ({ token } = await this.nodes[0].request('POST', '/v1/tokens', { role: 'gateway', namespaces: ['chat'] }));
+    }
+    this.#process = startProgram(program, args, { ROLLCALL_TOKEN: token });
     this.#process.stderr?.pipe(process.stderr);
     await eventually(() => fetch(this.url));
     return this;
+  }
+
+  /** Returns the file of a private key whose tickets the cluster accepts. */
+  async #registerKey() {
+    const { publicKey, privateKey } = generateKeyPairSync('ed25519');
+    await this.nodes[0].request('POST', '/v1/ticket-keys?ns=chat', { public_key: publicKey.export({ type: 'spki', format: 'pem' }) });
+    const file = join(mkdtempSync(join(scratch, 'chat-')), 'key.pem');
+    writeFileSync(file, privateKey.export({ type: 'pkcs8', format: 'pem' }));
+    return file;
   }
 
   async stop() {
@@ -83,7 +101,7 @@ export class Chat {
  * @param {string} name
  */
 export async function select(tab, name) {
-  await tab.page.click(`a[href="#${name}"]`);
+  await tab.page.click(`a[href="#${encodeURIComponent(name)}"]`);
   await tab.expectText('#title', name);
 }
 

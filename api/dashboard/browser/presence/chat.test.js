@@ -21,7 +21,7 @@ const bob = await chat.signIn(browser, 'Bob');
 async function recordBobsView() {
   const changes = await bob.page.evaluateHandle(() => {
     const initials = (/** @type {string} */ selector) => [...document.querySelectorAll(selector)].map((e) => e.textContent);
-    const look = () => `here: ${initials('#people .avatar')}; online: ${initials('#friends .online')}`;
+    const look = () => `here: ${initials('#people .avatar')}; online: ${initials('#friends :is(.online, .away)')}`;
     const changes = [{ shown: look(), at: 0 }];
     const record = () => look() !== changes.at(-1)?.shown && changes.push({ shown: look(), at: Date.now() });
     new MutationObserver(record).observe(document.body, { subtree: true, childList: true });
@@ -95,7 +95,7 @@ test('a closed tab is gone within its grace period and a second', async (t) => {
   await ann.close();
   const closedAt = Date.now();
   await bob.expectText('#friends', 'Ann last seen');
-  await bob.expectText('#people', /^B Bob$/);
+  await bob.expectText('#people', /^B Bob \w+$/);
 
   const took = ((await changes()).at(-1)?.at ?? Infinity) - closedAt;
   t.diagnostic(`gone after ${took} ms`);
@@ -103,9 +103,9 @@ test('a closed tab is gone within its grace period and a second', async (t) => {
   assert.equal((await chat.read(`/v1/leases/${encodeURIComponent(device.id)}`)).state, 'left');
 });
 
-test('a message waits for somebody who is away', async () => {
+test('a message waits for somebody who is offline', async () => {
   await select(bob, 'Ann');
-  await bob.expectText('#hint', 'Ann is away');
+  await bob.expectText('#hint', 'Ann is offline');
   await say(bob, 'Lunch tomorrow?');
   await select(bob, 'lobby');
 
@@ -124,7 +124,7 @@ test("Bob cannot see or enter Ann's private room", async (t) => {
   t.diagnostic(`${await tryEveryOperation(chat, bob, () => say(ann, 'Still a secret'))} frames`);
 
   assert.deepEqual(await epochsWithoutFlags(), before);
-  await ann.expectText('#people', /^A Ann$/);
+  await ann.expectText('#people', /^A Ann \w+$/);
   assert.deepEqual(await ann.page.locator('#messages p').allInnerTexts(), ['The cake is for Bob', 'Still a secret']);
   assert.doesNotMatch(await bob.page.content(), /cake|private/);
 });

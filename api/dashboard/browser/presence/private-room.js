@@ -31,7 +31,15 @@ async function prepare(chat) {
     revision,
     joins: [{ service }, { service, parent: { id: own.id, epoch: own.epoch } }, { parent: { id: device.id, epoch: device.epoch } }, { owner: ANN }],
     filters: [{}, { service }, { owner: ANN }, { prefix }, { tag: 'flag:typing' }, { service, owner: BOB }, { service: 'lobby', owner: ANN }],
-    views: [{ id }, { id: [own.id, id] }, { owner: [BOB, ANN] }, { view: 'count' }, { view: 'count', service }, { view: 'owners', owner: ANN }],
+    views: [
+      { id },
+      { id: [own.id, id] },
+      { owner: [BOB, ANN] },
+      { view: 'count' },
+      { view: 'count', service },
+      { view: 'owners', owner: ANN },
+      { view: 'status', owner: ANN },
+    ],
     secrets: [service, id, 'cake'],
   };
 }
@@ -90,6 +98,7 @@ function bodiesFor({ member, device, ownID, joins, filters, views }, id) {
     restoreCluster: [{}],
     releaseHeld: [{}],
     createToken: [{ role: 'admin' }],
+    setBan: [{ owner: ANN }, { owner: ANN, room: service }, { owner: BOB }],
     addTicketKey: [{ public_key: '' }],
   };
 }
@@ -103,6 +112,7 @@ function queriesFor({ member, device, revision, filters, views }, names) {
   const past = filters.flatMap((filter) => [{ ...filter, at_revision: revision }, { ...filter, after: device.epoch - 1 }]);
   /** @type {object[]} */
   const queries = [...filters, ...(names.includes('view') ? views : []), ...past, { parent: device.id }, { epoch: member.epoch }, { evict: true }];
+  queries.push({ owner: BOB, room: service });
   const fitting = queries.filter((query) => Object.keys(query).every((name) => names.includes(name)));
   return fitting
     .filter((query) => !names.includes('epoch') || Object.keys(query).length > 0) // such a route needs one
@@ -148,6 +158,7 @@ export async function tryEveryRoute(chat, bob) {
       assert.doesNotMatch(text, /^\{.*"code":"(rate_limited|overloaded|no_leader|too_stale)"/);
       return text;
     });
+    if (request.path.startsWith('/v1/bans')) assert.match(response, /"code":"forbidden"/);
     check(targets, decodeURIComponent(`${request.method} ${request.path} ${request.body ?? ''}`), response);
   }
   return requests.length;

@@ -7,12 +7,24 @@ const $ = (id) => document.getElementById(id);
 // The open conversations. A room's has `room`, a friend's has `owner` and `presence`.
 const conversations = [];
 const current = () => conversations.find(({ hash }) => hash === location.hash) ?? conversations[0];
-let me;
+let me, status;
 
 async function start() {
-  me = await connect(nodes, { getTicket, ttl: 10_000, grace: 5000 });
+  const onRetry = (error) => ($('connecting').textContent = `Connecting… ${error.message}`);
+  me = await connect(nodes, { getTicket, onRetry, timeout: Infinity, ttl: 10_000, grace: 5000, idleAfter: 60_000 });
   me.on('state', draw);
-  me.on('error', showError);
+  me.on('error', (error) => (me.state === 'disconnected' ? showSignIn(error) : showError(error))); // a ban disconnects
+  // The cluster keeps the choice, for all of the user's tabs. It says away while all of them are idle.
+  me.watchStatus((merged) => {
+    $('status').value = status = merged;
+    draw();
+  });
+  $('status').onchange = () => me.setStatus($('status').value).catch(showError);
+  $('sign-out').onclick = () => {
+    history.replaceState(null, '', '.'); // a real application ends its session here
+    me.close();
+    showSignIn();
+  };
 
   for (const room of await Promise.all(user.rooms.map((name) => me.join(name)))) {
     const conversation = addConversation(room.name, { room });
@@ -21,11 +33,12 @@ async function start() {
   }
 
   const friends = new Map(user.friends.map((owner) => [owner, addConversation(nameOf(owner), { owner })]));
-  me.follow(user.friends, (presence) => {
+  const showPresence = (presence) => {
     friends.get(presence.owner).presence = presence;
     draw();
-  });
-  // Messages that were sent while the user was away arrive here too.
+  };
+  me.follow(user.friends, showPresence, { status: true });
+  // Messages that were sent while the user was offline arrive here too.
   me.on('message', (message) => {
     if (!message.room && friends.has(message.from)) addMessage(friends.get(message.from), message);
   });
@@ -42,8 +55,14 @@ async function start() {
 
 async function getTicket() {
   const response = await fetch(`ticket?user=${encodeURIComponent(user.name)}`, { method: 'POST' });
+  if (response.status === 401) return null; // the login has ended, which closes the client
   if (!response.ok) throw new Error(await response.text());
   return response.text();
+}
+
+async function ban(owner) {
+  const response = await fetch(`ban?${new URLSearchParams({ user: user.name, owner })}`, { method: 'POST' });
+  if (!response.ok) throw new Error(await response.text());
 }
 
 async function send(conversation, body) {
@@ -66,7 +85,7 @@ async function send(conversation, body) {
 // The rest only draws.
 
 function addConversation(name, fields) {
-  const conversation = { name, hash: `#${name}`, log: el('div', ''), unread: 0, ...fields };
+  const conversation = { name, hash: `#${encodeURIComponent(name)}`, log: el('div', ''), unread: 0, ...fields };
   conversations.push(conversation);
   return conversation;
 }
@@ -85,11 +104,10 @@ function draw() {
   const shown = current();
   if (!shown) return;
   shown.unread = 0;
-  const focused = document.activeElement.hash;
+  const focused = document.activeElement.id;
   $('rooms').replaceChildren(...conversations.filter(({ room }) => room).map(conversationLink));
   $('friends').replaceChildren(...conversations.filter(({ owner }) => owner).map(conversationLink));
-  if (focused) document.querySelector(`a[href="${focused}"]`).focus();
-  $('me').replaceChildren(row('div', avatar(me.owner, me.state === 'connected'), user.name, me.state));
+  $('me').replaceChildren(row('div', avatar(me.owner, me.state === 'connected' ? status : ''), user.name, me.state));
   $('title').textContent = shown.name;
   if (!shown.log.isConnected) {
     $('messages').replaceChildren(shown.log);
@@ -98,25 +116,36 @@ function draw() {
 
   const people = shown.room?.people ?? [];
   const isTyping = ({ owner, flags }) => owner !== me.owner && flags.includes('typing');
-  $('people').replaceChildren(...people.map((p) => row('li', avatar(p.owner), nameOf(p.owner), isTyping(p) ? 'typing…' : '')));
-  const typists = people.filter(isTyping).map(({ owner }) => nameOf(owner));
+  $('people').replaceChildren(...people.map((p) => personRow(p, isTyping(p))));
+  $(focused)?.focus();
+  const typists = people.filter(isTyping).map(({ profile }) => profile.name);
   let hint = '';
   if (typists.length > 0) hint = `${typists.join(' and ')} ${typists.length > 1 ? 'are' : 'is'} typing…`;
-  if (shown.presence?.online === false) hint = `${shown.name} is away. Your messages wait for a day.`;
+  if (shown.presence?.online === false) hint = `${shown.name} is offline. Your messages wait for a day.`;
   $('hint').textContent = hint;
+}
+
+// The backend signs a profile, so nobody can take another's name. Meta would not do: a client writes its own.
+function personRow({ owner, profile, status }, isTyping) {
+  const item = row('li', avatar(owner), profile.name, isTyping ? 'typing…' : status);
+  if (user.moderator && owner !== me.owner) {
+    const onclick = () => ban(owner).catch(showError);
+    item.append(Object.assign(el('button', '', 'Ban'), { id: `ban-${encodeURIComponent(owner)}`, ariaLabel: `Ban ${profile.name}`, onclick }));
+  }
+  return item;
 }
 
 function conversationLink(conversation) {
   const { name, hash, room, owner, presence, unread } = conversation;
   const link = room
     ? row('a', el('span', 'avatar room', '#'), name, `${room.people.length} here`)
-    : row('a', avatar(owner, presence?.online), name, describe(presence));
+    : row('a', avatar(owner, presence?.status), name, describe(presence));
   if (unread > 0) link.append(el('span', 'unread', unread));
-  return el('li', '', Object.assign(link, { href: hash, ariaCurrent: conversation === current() }));
+  return el('li', '', Object.assign(link, { id: `link-${hash}`, href: hash, ariaCurrent: conversation === current() }));
 }
 
 function describe(presence) {
-  if (presence?.online) return 'online';
+  if (presence?.online) return presence.status;
   return presence?.lastSeen ? `last seen ${timeOf(presence.lastSeen)}` : 'offline';
 }
 
@@ -125,13 +154,13 @@ function timeOf(date) {
   return date.toLocaleString([], { timeStyle: 'short', dateStyle: isToday ? undefined : 'medium' });
 }
 
-// Names come from the backend. The node vouches for an owner, whereas a client writes its own meta.
+// Friends and senders need not be in a room, so their names come from the backend's directory.
 function nameOf(owner) {
   return users.find(({ id }) => id === owner)?.name ?? owner;
 }
 
-function avatar(owner, online) {
-  return el('span', `avatar user-${users.findIndex(({ id }) => id === owner)} ${online ? 'online' : ''}`, nameOf(owner)[0]);
+function avatar(owner, status = '') {
+  return el('span', `avatar user-${users.findIndex(({ id }) => id === owner)} ${status}`, nameOf(owner)[0]);
 }
 
 function row(tag, icon, title, detail) {
@@ -146,16 +175,20 @@ function el(tag, className, ...children) {
 }
 
 function showError(error) {
-  $('chat').hidden = false;
   $('error').textContent = error.message;
 }
 
-if (user) {
-  start().catch(showError);
-} else {
+function showSignIn(error) {
+  const { reason, until } = error?.problem?.ban ?? {};
+  $('notice').textContent = until ? `${reason ?? 'You are banned'} until ${timeOf(new Date(until))}.` : error?.message;
+  $('users').replaceChildren();
   for (const { id, name, rooms } of users) {
     const link = Object.assign(row('a', avatar(id), name, rooms.join(', ')), { href: `?user=${encodeURIComponent(name)}` });
     $('users').append(el('li', '', link));
   }
+  $('chat').hidden = true;
   $('sign-in').hidden = false;
 }
+
+if (user) start().catch(showSignIn);
+else showSignIn();
