@@ -12,6 +12,7 @@ import (
 var foreignNames = []string{
 	"EventSource", "readyState", "WebSocket", "Cookie", // browsers
 	"getTicket", "Infinity", "RollcallError", // JavaScript
+	"AbortSignal", "onRetry", "onError", "onMessage", "idleAfter", "watchStatus", "setIdle", "useRoom", "useFriends", "useStatus", "useConnection",
 	"grpc.WithAuthority", "grpc.WithIdleTimeout", "Unavailable", // grpc-go
 	"concurrency.Mutex",         // etcd
 	"NoSync",                    // bbolt

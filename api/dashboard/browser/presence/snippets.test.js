@@ -100,3 +100,14 @@ test("a gateway's devices end with it", async () => {
   await node.request('DELETE', `/v1/leases/gateway-1?ns=chat&epoch=${epoch}`);
   await eventually(async () => assert.equal(await isOnline(), false));
 });
+
+test('a kick refuses the earlier ticket, and not a later one', async () => {
+  save('ticket.py', snippet('# ticket.py'));
+  const sign = () => run(python, '-c', `import ticket; print(ticket.sign_ticket('josé', ['lobby'], ['${BOB}']))`);
+  const earlier = sign();
+  const [head, json] = snippet('POST /v1/bans').split('\n\n');
+  const [method, path] = head.split(/\s/);
+  await node.request(method, path, JSON.parse(json));
+  await assert.rejects(expectPermissions(earlier), /kicked/);
+  await eventually(() => expectPermissions(sign()));
+});
