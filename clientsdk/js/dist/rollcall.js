@@ -1319,6 +1319,7 @@ function canonical(meta) {
 }
 
 // src/siblings.ts
+var maxFormer = 8;
 var maxDevices = 32;
 var Siblings = class {
   revision = 0;
@@ -1362,8 +1363,11 @@ var Siblings = class {
     const values = /* @__PURE__ */ new Map();
     for (const [key, text] of Object.entries(lease.meta)) {
       const old = same || woke ? before?.values.get(key) : void 0;
-      const { changed = revision, written = revision } = old?.text === text ? old : {};
-      values.set(key, { text, lease, changed, written: unseen ? revision : written });
+      const mine = own && id !== this.#self && same && !gap ? this.#devices.get(this.#self)?.values.get(key) : void 0;
+      const behind = old && mine && mine.written > old.written && mine.text !== old.text && mine.former.includes(text);
+      const { changed = revision, written = revision } = old?.text === text || behind ? old : {};
+      const former = old && old.text !== text ? [...old.former, old.text].slice(-maxFormer) : old?.former ?? [];
+      values.set(key, { text, lease, changed, former, written: unseen ? revision : written });
     }
     this.#devices.set(id, { lease, alive: true, values });
   }
@@ -1417,7 +1421,7 @@ var SharedMeta = class extends Desired {
   async send(send2, body) {
     const detour = Object.entries(body.merge_meta ?? {}).flatMap(([key, text]) => {
       const other = this.#newer(key)?.text ?? text;
-      return other !== text && text === this.spec.meta?.[key] ? [[key, other]] : [];
+      return other !== text && other !== this.spec.meta?.[key] ? [[key, other]] : [];
     });
     try {
       const first = detour.length > 0 ? send2({ merge_meta: { ...this.corrections(), ...Object.fromEntries(detour) } }) : void 0;
@@ -1460,6 +1464,7 @@ var SharedMeta = class extends Desired {
     for (const [key, { known }] of [...this.#asked]) {
       const other = this.siblings.latest(key);
       if (!other || other.changed <= known) continue;
+      if ([this.spec.meta, this.siblings.own?.meta].some((meta) => meta?.[key] === other.text)) continue;
       const time = await timeOf(socket, other);
       if ((time ? time + skew : Date.now() - unknownAge) < (this.#asked.get(key)?.at ?? 0)) continue;
       for (const { changes, shape } of this.writes) if (shape) delete changes.meta?.[key];

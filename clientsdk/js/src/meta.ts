@@ -61,10 +61,10 @@ export class SharedMeta extends Desired {
   }
 
   protected override async send(send: Send, body: { meta?: Meta; merge_meta?: MetaPatch }) {
-    // The node ignores a write of the value that the lease has, so such a key takes the other device's value first.
+    // A key takes the other device's value first. The node ignores a write of the value that the lease has, and Siblings relies on it.
     const detour = Object.entries(body.merge_meta ?? {}).flatMap(([key, text]) => {
       const other = this.#newer(key)?.text ?? text;
-      return other !== text && text === this.spec.meta?.[key] ? [[key, other] as const] : [];
+      return other !== text && other !== this.spec.meta?.[key] ? [[key, other] as const] : [];
     });
     try {
       const first = detour.length > 0 ? send({ merge_meta: { ...this.corrections(), ...Object.fromEntries(detour) } }) : undefined;
@@ -112,6 +112,7 @@ export class SharedMeta extends Desired {
     for (const [key, { known }] of [...this.#asked]) {
       const other = this.siblings.latest(key);
       if (!other || other.changed <= known) continue;
+      if ([this.spec.meta, this.siblings.own?.meta].some((meta) => meta?.[key] === other.text)) continue; // it has only adopted this device's value
       const time = await timeOf(socket, other);
       if ((time ? time + skew : Date.now() - unknownAge) < (this.#asked.get(key)?.at ?? 0)) continue;
       for (const { changes, shape } of this.writes) if (shape) delete changes.meta?.[key];

@@ -9,8 +9,11 @@ export interface Value {
   changed: number;
   /** The last revision at which it may have been written. During a gap it may have changed, and changed back. */
   written: number;
+  /** The last values before it. */
+  former: string[];
 }
 
+const maxFormer = 8;
 const maxDevices = 32; // beyond them, those that have left are forgotten
 
 /** Tracks when each device of one person wrote each key of its meta in a room. */
@@ -63,8 +66,12 @@ export class Siblings {
     const values = new Map<string, Value>();
     for (const [key, text] of Object.entries(lease.meta)) {
       const old = same || woke ? before?.values.get(key) : undefined;
-      const { changed = revision, written = revision } = old?.text === text ? old : {};
-      values.set(key, { text, lease, changed, written: unseen ? revision : written });
+      // A device adopts the latest value before it writes over it. One that skips to an earlier value of this device was only behind.
+      const mine = own && id !== this.#self && same && !gap ? this.#devices.get(this.#self)?.values.get(key) : undefined;
+      const behind = old && mine && mine.written > old.written && mine.text !== old.text && mine.former.includes(text);
+      const { changed = revision, written = revision } = old?.text === text || behind ? old : {};
+      const former = old && old.text !== text ? [...old.former, old.text].slice(-maxFormer) : (old?.former ?? []);
+      values.set(key, { text, lease, changed, former, written: unseen ? revision : written });
     }
     this.#devices.set(id, { lease, alive: true, values });
   }

@@ -150,6 +150,26 @@ describe('the desired state', { concurrency: true }, () => {
     }
   }
 
+  for (const late of ['laptop', 'phone']) {
+    test(`a value that the laptop only adopts is no newer write, when the ${late} is late`, async (t) => {
+      const { arrive, wake } = await world(t);
+      const [laptop, phone] = [await arrive('ann'), await arrive('ann')];
+      const [other, room] = [await laptop.join('lobby', { mood: 'first' }), await phone.join('lobby', { mood: 'second' })];
+      await becomes(() => other.people[0].meta.mood, 'second');
+      if (late === 'phone') phone.network.unplug();
+      else laptop.network.socket.pause();
+      const last = room.update({ mood: 'last' });
+      await (late === 'phone' ? sleep(500) : last);
+      const adopted = other.update({ page: '1' });
+      if (late === 'phone') await adopted.then(() => wake(phone));
+      await becomes(() => room.people[0].meta.page, '1');
+      await room.update({ done: 'yes' });
+      laptop.network.socket.resume();
+      await Promise.all([last, adopted]);
+      await becomes(() => room.people[0].meta, { mood: 'last', page: '1', done: 'yes' });
+    });
+  }
+
   test('a new status or profile brings back no old meta', async (t) => {
     const { arrive, ticket } = await world(t);
     let name = 'Ann';
