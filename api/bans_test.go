@@ -142,6 +142,7 @@ func TestBansAreListedAndChecked(t *testing.T) {
 			s.do("POST", "/v1/bans?ns=chat", `{"owner":"ann",`+member+`}`, s.asBackend()).refuses(wire.CodeInvalidRequest)
 		}
 		s.do("POST", "/v1/bans?ns=shop", `{"owner":"ann"}`, s.asBackend()).refuses(wire.CodeForbidden)
+		s.do("POST", "/v1/bans", `{"owner":"ann"}`, showing(s.first)).refuses(wire.CodeInvalidRequest)
 		s.do("GET", "/v1/bans?ns=shop", "", s.asBackend()).refuses(wire.CodeForbidden)
 		s.do("POST", "/v1/bans", `{"owner":"ann"}`, bearing(s.sign("eve", issuedNow()))).refuses(wire.CodeForbidden)
 	})

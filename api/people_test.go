@@ -125,9 +125,11 @@ func TestStatusIsChargedForEachLease(t *testing.T) {
 		for ann.updateDevice(object{"idle": changes%2 == 0})["op"] == "ok" {
 			changes++
 		}
-		if changes != 3 {
+		if changes != 4 {
 			t.Errorf("a burst had %d changes of 100 events each", changes)
 		}
+		time.Sleep(200 * time.Millisecond) // pays the debt, but not another change
+		ann.updateDevice(choosing("invisible")).ok(t)
 	})
 }
 
@@ -185,7 +187,7 @@ func TestPeopleWaitForTheRulesLevel(t *testing.T) {
 		ann.request("register", object{"idle": true}).refused(t, wire.CodeInvalidRequest, "status")
 		ann.join("doc:1").refused(t, wire.CodeInvalidRequest, "service")
 		ann.request("send", object{"owner": "josé", "body": 1}).refused(t, wire.CodeInvalidRequest, "owner")
-		s.do("POST", "/v1/bans", `{"owner":"ann"}`).refuses(wire.CodeInvalidRequest)
+		s.do("POST", "/v1/bans?ns=chat", `{"owner":"ann"}`).refuses(wire.CodeInvalidRequest)
 
 		s.node.do(&registry.SetRules{Level: registry.PeopleRules})
 		ann.beat(2).ok(t)

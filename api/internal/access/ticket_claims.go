@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
@@ -232,6 +233,15 @@ func (g *Guard) ChargeOwner(who Caller, op Operation, n int) error {
 	case OpSend:
 		allow, setting = g.Rates.AllowOwnerMessages, "owner-message-rate"
 	}
+	return chargeOwner(who, allow, setting, n)
+}
+
+// ChargeEvents charges the owner of the caller's ticket for the n events of an admitted request.
+func (g *Guard) ChargeEvents(who Caller, n int) error {
+	return chargeOwner(who, g.Rates.LendOwnerRequests, "owner-rate", n)
+}
+
+func chargeOwner(who Caller, allow func(string, int) (time.Duration, bool), setting string, n int) error {
 	if wait, ok := allow(who.Token.ID, n); !ok {
 		return problem.RateLimited(wait, "owner "+who.ticket().Owner+" sends more than "+setting+" allows: send less, or raise that setting")
 	}

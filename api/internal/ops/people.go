@@ -76,7 +76,7 @@ func (s *Service) admitStatus(ctx context.Context, who access.Caller) error {
 	if t := who.DescribeTicket(); t != nil {
 		var leases int
 		s.Node.View(func(r *registry.Replica, _ time.Duration) { leases = r.OwnerLeases(t.NS, t.Owner) })
-		if err := s.Access.ChargeOwner(who, access.OpUpdate, leases); err != nil {
+		if err := s.Access.ChargeEvents(who, leases); err != nil {
 			return err
 		}
 	}

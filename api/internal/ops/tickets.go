@@ -127,7 +127,7 @@ func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves
 			}
 		}
 	})
-	if len(patches) > 0 && s.followsRules(registry.PeopleRules) && s.Access.ChargeOwner(who, access.OpUpdate, len(patches)) == nil {
+	if len(patches) > 0 && s.followsRules(registry.PeopleRules) && s.Access.ChargeEvents(who, len(patches)) == nil {
 		return append(leaves, patches...)
 	}
 	return leaves

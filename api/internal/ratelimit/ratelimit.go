@@ -116,6 +116,12 @@ func (l *Limiter) AllowOwnerRequests(owner string, n int) (retryAfter time.Durat
 	return l.ownerRequests.Load().spend(owner, n)
 }
 
+// LendOwnerRequests counts n requests of an owner who is not in debt, even if that takes a debt. So
+// a stream of cheap requests cannot starve a costly one.
+func (l *Limiter) LendOwnerRequests(owner string, n int) (retryAfter time.Duration, ok bool) {
+	return l.ownerRequests.Load().spendFrom(owner, 0, n)
+}
+
 // AllowOwnerRenewals counts n heartbeats of an owner.
 func (l *Limiter) AllowOwnerRenewals(owner string, n int) (retryAfter time.Duration, ok bool) {
 	return l.ownerRenewals.Load().spend(owner, n)
@@ -193,12 +199,17 @@ func newBuckets[K comparable](perSecond float64, burst time.Duration) *buckets[K
 // spend takes n from the bucket of key. A full bucket allows any n and goes into debt, since
 // a batch that is larger than the bucket could never pass otherwise.
 func (b *buckets[K]) spend(key K, n int) (retryAfter time.Duration, ok bool) {
+	return b.spendFrom(key, n, n)
+}
+
+// spendFrom is spend for a bucket that needs to have only the least of n.
+func (b *buckets[K]) spendFrom(key K, least, n int) (retryAfter time.Duration, ok bool) {
 	if b == nil {
 		return 0, true
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	bucket, now, first := b.findBucket(key), time.Now(), min(n, b.burst)
+	bucket, now, first := b.findBucket(key), time.Now(), min(least, b.burst)
 	if !bucket.AllowN(now, first) {
 		seconds := (float64(first) - bucket.TokensAt(now)) / float64(b.limit)
 		return time.Duration(min(seconds, math.MaxInt32) * float64(time.Second)), false

@@ -23,7 +23,24 @@ type Bans struct{ *ops.Service }
 func (s *Bans) PostBan(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	f := r.Members()
 	c := &registry.PutBan{Ban: f.Ban(time.Now().UnixMilli())}
-	return s.commit(ctx, r, c, "ban", f.Done())
+	return s.commit(ctx, r, c, "ban", cmp.Or(f.Done(), s.checkNamespace(r)))
+}
+
+// checkNamespace refuses a ban in the default namespace if the caller's tickets are all elsewhere. It
+// would look successful, and affect nobody.
+func (s *Bans) checkNamespace(r *exchange.Request) (err error) {
+	s.Node.View(func(replica *registry.Replica, _ time.Duration) {
+		if r.NS != wire.DefaultNS || len(replica.TicketKeys(r.NS)) > 0 {
+			return
+		}
+		for _, k := range replica.AllTicketKeys() {
+			if r.Caller.CoversNamespace(k.NS) {
+				err = problem.Invalid(params.NS, "namespace default has no ticket key: name the tickets' namespace, as with --ns %[1]s (in the API, ns=%[1]s)", k.NS)
+				return
+			}
+		}
+	})
+	return err
 }
 
 // DeleteBan lifts a ban. The tickets from before it stay refused.

@@ -40,7 +40,7 @@ var Emitter = class {
 // src/errors.ts
 var RollcallError = class extends Error {
   name = "RollcallError";
-  /** The code of the server's problem, or `banned`, `closed`, `evicted`, `logged_out`, `no_websocket`, `timeout` or `ticket_failed`. */
+  /** The code of the server's problem, or `banned`, `closed`, `evicted`, `kicked`, `logged_out`, `no_websocket`, `timeout` or `ticket_failed`. */
   code;
   /** The server's response, if the server refused. */
   problem;
@@ -171,10 +171,12 @@ var Desired = class {
   /** Settles when the cluster has accepted or refused the changes. */
   add(changes) {
     return new Promise((resolve, reject) => {
+      changes = structuredClone(changes);
+      if (isRecord(changes.meta)) changes.meta = Object.fromEntries(Object.entries(changes.meta).filter(([, value]) => value !== void 0));
       const shape = shapeOf(changes);
       const oldest = shape && this.writes.length >= maxWrites ? this.writes.findIndex((write) => write.shape === shape) : -1;
       if (oldest >= 0) this.writes.splice(oldest, 1)[0]?.resolve();
-      this.writes.push({ changes: structuredClone(changes), at: Date.now(), shape, resolve, reject });
+      this.writes.push({ changes, shape, resolve, reject });
     });
   }
   abandon(reason) {
@@ -185,7 +187,7 @@ var Desired = class {
     const changes = merge(batch);
     const corrections = this.corrections();
     try {
-      const { revision } = await this.send(send2, { ...apply(this.spec, changes, corrections), choice: changes.choice });
+      const { revision } = await this.send(send2, { ...apply(this.spec, changes, corrections), choice: aged(changes.choice) });
       this.#accept(repeated ? [] : batch, corrections, revision);
       this.#granted = true;
     } catch (error) {
@@ -199,7 +201,7 @@ var Desired = class {
     const { meta, ...fields } = merge(batch);
     const corrections = this.corrections();
     try {
-      const { revision } = await this.send(send2, { ...fields, merge_meta: isRecord(meta) ? { ...corrections, ...meta } : meta });
+      const { revision } = await this.send(send2, { ...fields, choice: aged(fields.choice), merge_meta: isRecord(meta) ? { ...corrections, ...meta } : meta });
       this.#accept(batch, corrections, revision);
     } catch (error) {
       if (isTransient(error) || isGone(error) || hasCode(error, "unauthenticated")) throw error;
@@ -239,11 +241,13 @@ function shapeOf({ meta = {}, idle, choice, ...others }) {
   const valid = isRecord(meta) && Object.values(meta).every((value) => value === null || fits(value, maxValue));
   return valid && Object.keys(others).length === 0 ? JSON.stringify([Object.keys(meta), typeof idle, typeof choice]) : void 0;
 }
+function aged(choice) {
+  return choice && { status: choice.status, seq: choice.seq, age_ms: Math.max(0, Date.now() - choice.at) };
+}
 function merge(batch) {
   let merged = {};
-  for (const { changes, at } of batch) {
-    const choice = changes.choice ? { ...changes.choice, age_ms: Math.max(0, Date.now() - at) } : merged.choice;
-    merged = { ...merged, ...changes, choice, meta: merged.meta ? { ...merged.meta, ...changes.meta } : changes.meta };
+  for (const { changes } of batch) {
+    merged = { ...merged, ...changes, meta: merged.meta ? { ...merged.meta, ...changes.meta } : changes.meta };
   }
   return merged;
 }
@@ -274,8 +278,6 @@ var Inbox = class {
   #acking;
   #current;
   // the last message that handlers got
-  #calling = false;
-  // a handler is on the stack
   #closed = false;
   constructor(session, route) {
     this.#session = session;
@@ -296,13 +298,6 @@ var Inbox = class {
   get busy() {
     return this.#handling !== void 0;
   }
-  /** Counts the current message as handled if its handler is the caller, which is about to wait for close. */
-  excuseCaller() {
-    if (!this.#calling || !this.#current) return;
-    this.#closed = true;
-    this.#handling = void 0;
-    this.#ack(this.#current);
-  }
   /** Handles no further message, and waits for the current one and for the acks. */
   async close() {
     this.#closed = true;
@@ -313,15 +308,6 @@ var Inbox = class {
   async finish(socket) {
     await this.#handling;
     if (this.#current && this.#handled.has(this.#current)) await socket.call({ op: "ack", ...this.#mailbox, ids: [this.#current] });
-  }
-  #call(handler, message) {
-    this.#current = message.id;
-    this.#calling = true;
-    try {
-      return handler(message);
-    } finally {
-      this.#calling = false;
-    }
   }
   #next() {
     const unheard = /* @__PURE__ */ new Set();
@@ -335,9 +321,10 @@ var Inbox = class {
   async #handleWaiting() {
     for (let next; !this.#closed && (next = this.#next()); ) {
       const [mail, handlers] = next;
+      this.#current = mail.id;
       try {
         const message = toMessage(mail);
-        for (const handler of handlers) await this.#call(handler, message);
+        for (const handler of handlers) await handler(message);
         this.#handled.add(mail.id);
         trim(this.#handled);
         this.#ack(mail.id);
@@ -570,6 +557,11 @@ var Socket = class {
     this.#asleepAt = Date.now() + ms;
     this.#cancelTick = after(ms / 4, () => this.dropAfterSleep(ms));
   }
+  /** Undoes dropAfterSleep. */
+  stayAwake() {
+    this.#cancelTick?.();
+    this.#asleepAt = Infinity;
+  }
   usable() {
     if (Date.now() > this.#asleepAt) this.drop("the client has slept");
     return !this.reason;
@@ -722,7 +714,7 @@ var Tickets = class {
 function followClaim(ticket, self) {
   const payload = (ticket.split(".")[1] ?? "").replaceAll("-", "+").replaceAll("_", "/");
   const json = new TextDecoder().decode(fromBase64(payload));
-  const entries = JSON.parse(json).follow ?? [];
+  const entries = JSON.parse(json).follow?.filter((entry) => typeof entry === "string") ?? [];
   const names = /* @__PURE__ */ new Set([self, ...entries]);
   const prefixes = entries.filter((entry) => entry.endsWith("*")).map((entry) => entry.slice(0, -1));
   return (owner) => names.has(owner) || prefixes.some((prefix) => String(owner).startsWith(prefix));
@@ -732,8 +724,9 @@ function followClaim(ticket, self) {
 var stableAfter = 5e3;
 var firstStagger = 400;
 var laterStagger = 1500;
-var growth = [1, 2, 1, 4];
-var unknownTrip = 1e3;
+var growth = [1, 1, 1, 2, 1, 4];
+var firstGrowth = [1, 2, 4];
+var unknownTrip = 1500;
 var ticketReuse = 3e3;
 var hintSilence = 1500;
 var minSleep = 3e3;
@@ -759,6 +752,8 @@ var Session = class extends Emitter {
   #ticket;
   #next;
   // the index of a URL
+  #kickedAt;
+  // of the last kick that was reported
   #lastFailure;
   #changed = new Notifier();
   constructor(options) {
@@ -846,6 +841,10 @@ var Session = class extends Emitter {
       throw error;
     }
   }
+  /** Keeps the socket for a farewell, although the program may have been blocked for long. */
+  stayAwake() {
+    this.#socket?.stayAwake();
+  }
   /** Moves to the next node. */
   failOver(why) {
     this.#socket?.drop(why);
@@ -912,7 +911,8 @@ var Session = class extends Emitter {
   async #admit(socket, url, ticket) {
     const { urls, token, ttl, owner } = this.#options;
     const usual = Math.max(2e3, silenceFor(ttl));
-    const silence = Math.max(usual, 5 * (this.#socket?.roundTrip ?? unknownTrip)) * growth[(this.#timeouts.get(url) ?? 0) % growth.length];
+    const factors = this.#socket ? growth : firstGrowth;
+    const silence = Math.max(usual, 5 * (this.#socket?.roundTrip ?? unknownTrip)) * factors[(this.#timeouts.get(url) ?? 0) % factors.length];
     let admission = {};
     if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, silence);
     else if (token) admission = await socket.call({ op: "auth", token }, { silence });
@@ -947,11 +947,15 @@ var Session = class extends Emitter {
     }
     this.emit("retry", error);
   }
-  /** Makes the next socket fetch a new ticket, unless a ban refuses them all. */
+  /** Makes the next socket fetch a new ticket, unless a ban refuses them all. It reports each kick once. */
   #refused(error) {
     if (!hasCode(error, "ticket_failed")) this.tickets?.forget();
     this.#ticket = void 0;
-    if (hasCode(error, "unauthenticated") && error.problem?.ban?.until) this.end(new RollcallError("banned", error.message, { problem: error.problem }));
+    if (!hasCode(error, "unauthenticated") || !error.problem?.ban) return;
+    const { until, issued_before } = error.problem.ban;
+    if (until) this.end(new RollcallError("banned", error.message, { problem: error.problem }));
+    else if (this.admission && issued_before !== this.#kickedAt) this.report(new RollcallError("kicked", error.message, { problem: error.problem }));
+    this.#kickedAt = issued_before;
   }
   #announce() {
     this.#changed.notify();
@@ -1000,6 +1004,8 @@ var Lease = class extends Emitter {
   // the reason of a leave as failed
   #changed = new Notifier();
   #writing = false;
+  #evicted;
+  // of a membership, until the client knows why
   #done;
   /** @internal */
   constructor(session, spec, { parent, route } = {}) {
@@ -1056,6 +1062,9 @@ var Lease = class extends Emitter {
     await this.inbox.finish(socket);
     if (!this.#isDevice) await socket.call({ op: "leave", id: this.#id, epoch: this.#epoch });
   }
+  get #isMembership() {
+    return this.#parent !== void 0 && !this.#desired.spec.ttl_ms;
+  }
   get #isDevice() {
     return this.#desired.spec.leave_on_close_ms !== void 0;
   }
@@ -1070,6 +1079,7 @@ var Lease = class extends Emitter {
     try {
       for (let failures = 0; !this.#closed; ) {
         if (session.closed) throw session.closed;
+        if (this.#evicted) throw await this.#explain(this.#evicted);
         try {
           await (this.#grant ? this.#renew(this.#grant) : this.#register());
           failures = 0;
@@ -1077,7 +1087,7 @@ var Lease = class extends Emitter {
           if (isGone(error)) {
             if (this.#parent) this.#parent.#check();
           } else if (this.#epoch === 0) {
-            if (!isOwnerFull(error) || !(this.#parent || this.#isDevice)) throw error;
+            if (!isOwnerFull(error) || !(this.#isMembership || this.#isDevice)) throw error;
             session.emit("retry", this.refusal = error);
           } else if (hasCode(error, "quota_exceeded")) session.report(error);
           else throw error;
@@ -1090,6 +1100,11 @@ var Lease = class extends Emitter {
     await this.#release();
     if (this.#parent) this.#parent.#children.delete(this);
     for (const unsubscribe of subscriptions) unsubscribe();
+  }
+  /** Adds the kick or ban behind an eviction, if any. The end record lacks it, because the whole room sees that. */
+  async #explain(evicted) {
+    const refused = await this.#session.socket?.call({ op: "list", service: this.#desired.spec.service, limit: 1 }).catch((error) => error);
+    return hasCode(refused, "forbidden") ? new RollcallError("evicted", refused.message, { problem: refused.problem }) : evicted;
   }
   /** Registers the lease, or waits for a change if that is not possible yet. */
   async #register() {
@@ -1122,8 +1137,7 @@ var Lease = class extends Emitter {
   async #renew(grant) {
     const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
     const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms));
-    const sharesTTL = this.#parent && !this.#desired.spec.ttl_ms;
-    if (!this.#due) await this.#changed.wait(sharesTTL ? Infinity : delay);
+    if (!this.#due) await this.#changed.wait(this.#isMembership ? Infinity : delay);
     if (this.#closed || this.#grant !== grant) return;
     this.#due = false;
     let retries = 0;
@@ -1207,7 +1221,8 @@ var Lease = class extends Emitter {
     this.emit("lost", record);
     if (replaced && !this.#parent) return this.#close(new RollcallError("superseded", `another client has registered the id ${this.#id}`));
     if (record?.cause === "evicted" && !record.with_parent && !this.#isDevice) {
-      return this.#close(new RollcallError("evicted", `an operator has evicted the lease ${this.#id}`));
+      this.#evicted = new RollcallError("evicted", `an operator has evicted the lease ${this.#id}`);
+      if (!this.#isMembership || !this.#session.tickets) return this.#close(this.#evicted);
     }
     this.#confirm(false);
     this.#changed.notify();
@@ -1360,11 +1375,13 @@ var Siblings = class {
     const same = before?.lease.epoch === epoch;
     const woke = before?.lease.parent?.epoch !== parent?.epoch && !(own && own.epoch < epoch);
     const unseen = gap && same && revision > Math.max(before.lease.revision, own?.revision ?? 0);
+    const changes = Object.keys({ ...before?.lease.meta, ...lease.meta }).filter((key) => before?.lease.meta[key] !== lease.meta[key]).length;
     const values = /* @__PURE__ */ new Map();
     for (const [key, text] of Object.entries(lease.meta)) {
       const old = same || woke ? before?.values.get(key) : void 0;
       const mine = own && id !== this.#self && same && !gap ? this.#devices.get(this.#self)?.values.get(key) : void 0;
-      const behind = old && mine && mine.written > old.written && mine.text !== old.text && mine.former.includes(text);
+      const skips = old && mine && mine.written > old.written && mine.text !== old.text && mine.former.includes(text);
+      const behind = skips && changes > 1 && (this.latest(key)?.written ?? 0) <= mine.written;
       const { changed = revision, written = revision } = old?.text === text || behind ? old : {};
       const former = old && old.text !== text ? [...old.former, old.text].slice(-maxFormer) : old?.former ?? [];
       values.set(key, { text, lease, changed, former, written: unseen ? revision : written });
@@ -1613,10 +1630,10 @@ var OwnStatus = class {
     this.#watches = watches;
     this.#device = device;
   }
-  choose(status) {
+  choose(status, at = Date.now()) {
     checkStatus(status);
     this.#seq = Math.max(this.#seq + 1, Date.now());
-    return this.#device.want({ choice: { status, seq: this.#seq } });
+    return this.#device.want({ choice: { status, seq: this.#seq, at } });
   }
   setIdle(idle) {
     if (idle === this.#idle || this.#session.closed) return;
@@ -2067,7 +2084,7 @@ var Client = class extends Emitter {
   close() {
     const session = this.#session;
     const leases = [...this.#leases, ...this.#device ? [this.#device] : []];
-    for (const { inbox } of leases) inbox.excuseCaller();
+    session.stayAwake();
     return this.#closing ??= Promise.resolve().then(async () => {
       const briefly = (tasks) => within(farewellTimeout + 2 * session.roundTrip, Promise.allSettled(tasks), () => void 0);
       const farewells = leases.map((lease) => lease.inbox.close().then(() => lease === this.#device ? void 0 : lease.stop()));
@@ -2083,10 +2100,11 @@ var Client = class extends Emitter {
     const { signal, onRetry, idleAfter } = this.#settings;
     const stopTelling = session.on("retry", (error) => onRetry?.(error));
     const arrive = async () => {
+      const calledAt = Date.now();
       followPage(session, this.#pageListeners.signal);
       void session.run();
       await session.retry(() => Promise.resolve());
-      if (this.owner) await this.#registerDevice();
+      if (this.owner) await this.#registerDevice(calledAt);
     };
     try {
       await session.limit("connect", arrive, signal).finally(stopTelling);
@@ -2102,14 +2120,14 @@ var Client = class extends Emitter {
       if (!hasCode(session.closed, "closed")) this.#report(session.closed);
     });
   }
-  async #registerDevice() {
+  async #registerDevice(calledAt) {
     const { id, owner, meta, ttl, grace = Math.max(3e3, Math.min(reloadTrips * this.#session.roundTrip, 2e4)), status } = this.#settings;
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
     const device = this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) });
     device.on("state", () => this.#updateState());
     device.on("closed", (reason) => reason && this.#session.close(reason));
     this.#status = new OwnStatus(this.#session, this.#watches, device);
-    await Promise.all([device.registered, status && this.#status.choose(status)]);
+    await Promise.all([device.registered, status && this.#status.choose(status, calledAt)]);
   }
   #statusFor(method) {
     if (!this.#status) throw needsOwner(method);

@@ -243,7 +243,7 @@ export class Client extends Emitter<ClientEvents> {
   close(): Promise<void> {
     const session = this.#session;
     const leases = [...this.#leases, ...(this.#device ? [this.#device] : [])];
-    for (const { inbox } of leases) inbox.excuseCaller();
+    session.stayAwake();
     return (this.#closing ??= Promise.resolve().then(async () => {
       const briefly = (tasks: Promise<unknown>[]) => within<unknown>(farewellTimeout + 2 * session.roundTrip, Promise.allSettled(tasks), () => undefined);
       const farewells = leases.map((lease) => lease.inbox.close().then(() => (lease === this.#device ? undefined : lease.stop())));
@@ -261,10 +261,11 @@ export class Client extends Emitter<ClientEvents> {
     const { signal, onRetry, idleAfter } = this.#settings;
     const stopTelling = session.on('retry', (error) => onRetry?.(error));
     const arrive = async () => {
+      const calledAt = Date.now();
       followPage(session, this.#pageListeners.signal);
       void session.run();
       await session.retry(() => Promise.resolve());
-      if (this.owner) await this.#registerDevice();
+      if (this.owner) await this.#registerDevice(calledAt);
     };
     try {
       await session.limit('connect', arrive, signal).finally(stopTelling);
@@ -281,14 +282,14 @@ export class Client extends Emitter<ClientEvents> {
     });
   }
 
-  async #registerDevice(): Promise<void> {
+  async #registerDevice(calledAt: number): Promise<void> {
     const { id, owner, meta, ttl, grace = Math.max(3000, Math.min(reloadTrips * this.#session.roundTrip, 20_000)), status } = this.#settings;
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
     const device = (this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) }));
     device.on('state', () => this.#updateState());
     device.on('closed', (reason) => reason && this.#session.close(reason));
     this.#status = new OwnStatus(this.#session, this.#watches, device);
-    await Promise.all([device.registered, status && this.#status.choose(status)]);
+    await Promise.all([device.registered, status && this.#status.choose(status, calledAt)]);
   }
 
   #statusFor(method: string): OwnStatus {

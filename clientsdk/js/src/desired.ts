@@ -5,12 +5,11 @@ import { fits, type MetaPatch, type Status } from './wire.js';
 
 export interface Changes extends LeaseUpdate {
   idle?: boolean;
-  choice?: { status: Status; seq: number };
+  choice?: { status: Status; seq: number; at: number };
 }
 
 interface Write {
   changes: Changes;
-  at: number;
   /** The names of what it changes, or undefined if it needs a request of its own. */
   shape: string | undefined;
   resolve(): void;
@@ -42,10 +41,12 @@ export class Desired {
   /** Settles when the cluster has accepted or refused the changes. */
   add(changes: Changes): Promise<void> {
     return new Promise((resolve, reject) => {
+      changes = structuredClone(changes);
+      if (isRecord(changes.meta)) changes.meta = Object.fromEntries(Object.entries(changes.meta).filter(([, value]) => value !== undefined));
       const shape = shapeOf(changes);
       const oldest = shape && this.writes.length >= maxWrites ? this.writes.findIndex((write) => write.shape === shape) : -1;
       if (oldest >= 0) this.writes.splice(oldest, 1)[0]?.resolve();
-      this.writes.push({ changes: structuredClone(changes), at: Date.now(), shape, resolve, reject });
+      this.writes.push({ changes, shape, resolve, reject });
     });
   }
 
@@ -61,7 +62,7 @@ export class Desired {
     const changes = merge(batch);
     const corrections = this.corrections();
     try {
-      const { revision } = await this.send(send, { ...apply(this.spec, changes, corrections), choice: changes.choice });
+      const { revision } = await this.send(send, { ...apply(this.spec, changes, corrections), choice: aged(changes.choice) });
       this.#accept(repeated ? [] : batch, corrections, revision);
       this.#granted = true;
     } catch (error) {
@@ -76,7 +77,7 @@ export class Desired {
     const { meta, ...fields } = merge(batch);
     const corrections = this.corrections();
     try {
-      const { revision } = await this.send(send, { ...fields, merge_meta: isRecord(meta) ? { ...corrections, ...meta } : meta });
+      const { revision } = await this.send(send, { ...fields, choice: aged(fields.choice), merge_meta: isRecord(meta) ? { ...corrections, ...meta } : meta });
       this.#accept(batch, corrections, revision);
     } catch (error) {
       if (isTransient(error) || isGone(error) || hasCode(error, 'unauthenticated')) throw error;
@@ -128,11 +129,14 @@ function shapeOf({ meta = {}, idle, choice, ...others }: Changes): string | unde
   return valid && Object.keys(others).length === 0 ? JSON.stringify([Object.keys(meta), typeof idle, typeof choice]) : undefined;
 }
 
+function aged(choice: Changes['choice']): object | undefined {
+  return choice && { status: choice.status, seq: choice.seq, age_ms: Math.max(0, Date.now() - choice.at) };
+}
+
 function merge(batch: Write[]): Changes {
   let merged: Changes = {};
-  for (const { changes, at } of batch) {
-    const choice = changes.choice ? { ...changes.choice, age_ms: Math.max(0, Date.now() - at) } : merged.choice;
-    merged = { ...merged, ...changes, choice, meta: merged.meta ? { ...merged.meta, ...changes.meta } : changes.meta };
+  for (const { changes } of batch) {
+    merged = { ...merged, ...changes, meta: merged.meta ? { ...merged.meta, ...changes.meta } : changes.meta };
   }
   return merged;
 }

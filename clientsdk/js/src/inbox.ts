@@ -33,7 +33,6 @@ export class Inbox {
   #handling: Promise<void> | undefined;
   #acking: Promise<void> | undefined;
   #current: string | undefined; // the last message that handlers got
-  #calling = false; // a handler is on the stack
   #closed = false;
 
   constructor(session: Session, route: Router) {
@@ -59,14 +58,6 @@ export class Inbox {
     return this.#handling !== undefined;
   }
 
-  /** Counts the current message as handled if its handler is the caller, which is about to wait for close. */
-  excuseCaller(): void {
-    if (!this.#calling || !this.#current) return;
-    this.#closed = true;
-    this.#handling = undefined;
-    this.#ack(this.#current);
-  }
-
   /** Handles no further message, and waits for the current one and for the acks. */
   async close(): Promise<void> {
     this.#closed = true;
@@ -78,16 +69,6 @@ export class Inbox {
   async finish(socket: Socket): Promise<void> {
     await this.#handling;
     if (this.#current && this.#handled.has(this.#current)) await socket.call({ op: 'ack', ...this.#mailbox, ids: [this.#current] });
-  }
-
-  #call(handler: Listener<Message>, message: Message): unknown {
-    this.#current = message.id;
-    this.#calling = true;
-    try {
-      return handler(message);
-    } finally {
-      this.#calling = false;
-    }
   }
 
   #next(): [Mail, Listener<Message>[]] | undefined {
@@ -103,9 +84,10 @@ export class Inbox {
   async #handleWaiting(): Promise<void> {
     for (let next; !this.#closed && (next = this.#next()); ) {
       const [mail, handlers] = next;
+      this.#current = mail.id;
       try {
         const message = toMessage(mail);
-        for (const handler of handlers) await this.#call(handler, message);
+        for (const handler of handlers) await handler(message);
         this.#handled.add(mail.id);
         trim(this.#handled);
         this.#ack(mail.id);

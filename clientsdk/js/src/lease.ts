@@ -79,6 +79,7 @@ export class Lease extends Emitter<LeaseEvents> {
   #failure: string | undefined; // the reason of a leave as failed
   #changed = new Notifier();
   #writing = false;
+  #evicted: RollcallError | undefined; // of a membership, until the client knows why
   #done: Promise<void>;
 
   /** @internal */
@@ -145,6 +146,10 @@ export class Lease extends Emitter<LeaseEvents> {
     if (!this.#isDevice) await socket.call({ op: 'leave', id: this.#id, epoch: this.#epoch });
   }
 
+  get #isMembership(): boolean {
+    return this.#parent !== undefined && !this.#desired.spec.ttl_ms;
+  }
+
   get #isDevice(): boolean {
     return this.#desired.spec.leave_on_close_ms !== undefined;
   }
@@ -160,6 +165,7 @@ export class Lease extends Emitter<LeaseEvents> {
     try {
       for (let failures = 0; !this.#closed; ) {
         if (session.closed) throw session.closed;
+        if (this.#evicted) throw await this.#explain(this.#evicted);
         try {
           await (this.#grant ? this.#renew(this.#grant) : this.#register());
           failures = 0;
@@ -167,7 +173,7 @@ export class Lease extends Emitter<LeaseEvents> {
           if (isGone(error)) {
             if (this.#parent) this.#parent.#check();
           } else if (this.#epoch === 0) {
-            if (!isOwnerFull(error) || !(this.#parent || this.#isDevice)) throw error;
+            if (!isOwnerFull(error) || !(this.#isMembership || this.#isDevice)) throw error;
             session.emit('retry', (this.refusal = error));
           } else if (hasCode(error, 'quota_exceeded')) session.report(error);
           else throw error;
@@ -180,6 +186,12 @@ export class Lease extends Emitter<LeaseEvents> {
     await this.#release(); // after a failure too: a child would last as long as its parent
     if (this.#parent) this.#parent.#children.delete(this);
     for (const unsubscribe of subscriptions) unsubscribe();
+  }
+
+  /** Adds the kick or ban behind an eviction, if any. The end record lacks it, because the whole room sees that. */
+  async #explain(evicted: RollcallError): Promise<RollcallError> {
+    const refused = await this.#session.socket?.call({ op: 'list', service: this.#desired.spec.service, limit: 1 }).catch((error: unknown) => error);
+    return hasCode(refused, 'forbidden') ? new RollcallError('evicted', refused.message, { problem: refused.problem }) : evicted;
   }
 
   /** Registers the lease, or waits for a change if that is not possible yet. */
@@ -216,8 +228,7 @@ export class Lease extends Emitter<LeaseEvents> {
     const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
     // A repeated request extends nothing, so its response may show less than the whole TTL.
     const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms));
-    const sharesTTL = this.#parent && !this.#desired.spec.ttl_ms;
-    if (!this.#due) await this.#changed.wait(sharesTTL ? Infinity : delay);
+    if (!this.#due) await this.#changed.wait(this.#isMembership ? Infinity : delay);
     if (this.#closed || this.#grant !== grant) return;
     this.#due = false;
     let retries = 0;
@@ -309,7 +320,8 @@ export class Lease extends Emitter<LeaseEvents> {
     if (replaced && !this.#parent) return this.#close(new RollcallError('superseded', `another client has registered the id ${this.#id}`));
     // A device comes back after an eviction, as it would after a reload.
     if (record?.cause === 'evicted' && !record.with_parent && !this.#isDevice) {
-      return this.#close(new RollcallError('evicted', `an operator has evicted the lease ${this.#id}`));
+      this.#evicted = new RollcallError('evicted', `an operator has evicted the lease ${this.#id}`);
+      if (!this.#isMembership || !this.#session.tickets) return this.#close(this.#evicted);
     }
     this.#confirm(false);
     this.#changed.notify();

@@ -36,8 +36,9 @@ export interface RetryOptions {
 const stableAfter = 5000; // a socket that lasted this long resets the back-off
 const firstStagger = 400; // until the next node is tried too: a reload must fit into the grace period
 const laterStagger = 1500; // when a node fails, all its clients arrive at the others at once
-const growth = [1, 2, 1, 4]; // of the deadline of a node's handshakes; the short ones notice soon that an outage is over
-const unknownTrip = 1000; // the round trip until one is measured
+const growth = [1, 1, 1, 2, 1, 4]; // of the deadline of a node's handshakes; the short ones notice soon that an outage is over
+const firstGrowth = [1, 2, 4]; // the same while no lease is at stake
+const unknownTrip = 1500; // the round trip until one is measured
 const ticketReuse = 3000; // for how long the sockets of a race share a ticket
 const hintSilence = 1500; // for a response after the browser has reported a change of network
 const minSleep = 3000; // the timers of a hidden tab are late by a second anyway
@@ -64,6 +65,7 @@ export class Session extends Emitter<SessionEvents> {
   #timeouts = new Map<string, number>(); // of handshakes since the last admission, by URL
   #ticket: { text: string | undefined; until: number } | undefined;
   #next: number; // the index of a URL
+  #kickedAt: string | undefined; // of the last kick that was reported
   #lastFailure: Error | undefined;
   #changed = new Notifier();
 
@@ -163,6 +165,11 @@ export class Session extends Emitter<SessionEvents> {
     }
   }
 
+  /** Keeps the socket for a farewell, although the program may have been blocked for long. */
+  stayAwake(): void {
+    this.#socket?.stayAwake();
+  }
+
   /** Moves to the next node. */
   failOver(why: string): void {
     this.#socket?.drop(why);
@@ -238,7 +245,8 @@ export class Session extends Emitter<SessionEvents> {
     const { urls, token, ttl, owner } = this.#options;
     const usual = Math.max(2000, silenceFor(ttl));
     // TCP, TLS and the upgrade take three round trips or more.
-    const silence = Math.max(usual, 5 * (this.#socket?.roundTrip ?? unknownTrip)) * (growth[(this.#timeouts.get(url) ?? 0) % growth.length] as number);
+    const factors = this.#socket ? growth : firstGrowth;
+    const silence = Math.max(usual, 5 * (this.#socket?.roundTrip ?? unknownTrip)) * (factors[(this.#timeouts.get(url) ?? 0) % factors.length] as number);
     let admission: Admission = {};
     if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, silence);
     else if (token) admission = await socket.call({ op: 'auth', token }, { silence });
@@ -278,11 +286,15 @@ export class Session extends Emitter<SessionEvents> {
     this.emit('retry', error);
   }
 
-  /** Makes the next socket fetch a new ticket, unless a ban refuses them all. */
+  /** Makes the next socket fetch a new ticket, unless a ban refuses them all. It reports each kick once. */
   #refused(error: Error): void {
     if (!hasCode(error, 'ticket_failed')) this.tickets?.forget();
     this.#ticket = undefined;
-    if (hasCode(error, 'unauthenticated') && error.problem?.ban?.until) this.end(new RollcallError('banned', error.message, { problem: error.problem }));
+    if (!hasCode(error, 'unauthenticated') || !error.problem?.ban) return;
+    const { until, issued_before } = error.problem.ban;
+    if (until) this.end(new RollcallError('banned', error.message, { problem: error.problem }));
+    else if (this.admission && issued_before !== this.#kickedAt) this.report(new RollcallError('kicked', error.message, { problem: error.problem }));
+    this.#kickedAt = issued_before;
   }
 
   #announce(): void {

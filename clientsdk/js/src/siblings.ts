@@ -63,12 +63,15 @@ export class Siblings {
     // A device that woke while this one was away could not know better than to bring its old values.
     const woke = before?.lease.parent?.epoch !== parent?.epoch && !(own && own.epoch < epoch);
     const unseen = gap && same && revision > Math.max(before.lease.revision, own?.revision ?? 0);
+    const changes = Object.keys({ ...before?.lease.meta, ...lease.meta }).filter((key) => before?.lease.meta[key] !== lease.meta[key]).length;
     const values = new Map<string, Value>();
     for (const [key, text] of Object.entries(lease.meta)) {
       const old = same || woke ? before?.values.get(key) : undefined;
-      // A device adopts the latest value before it writes over it. One that skips to an earlier value of this device was only behind.
+      // A device adopts the latest value before it writes over it. One that skips to an earlier value of this device,
+      // while it writes another key, was only behind.
       const mine = own && id !== this.#self && same && !gap ? this.#devices.get(this.#self)?.values.get(key) : undefined;
-      const behind = old && mine && mine.written > old.written && mine.text !== old.text && mine.former.includes(text);
+      const skips = old && mine && mine.written > old.written && mine.text !== old.text && mine.former.includes(text);
+      const behind = skips && changes > 1 && (this.latest(key)?.written ?? 0) <= mine.written;
       const { changed = revision, written = revision } = old?.text === text || behind ? old : {};
       const former = old && old.text !== text ? [...old.former, old.text].slice(-maxFormer) : (old?.former ?? []);
       values.set(key, { text, lease, changed, former, written: unseen ? revision : written });

@@ -170,6 +170,12 @@ export class Socket {
     this.#cancelTick = after(ms / 4, () => this.dropAfterSleep(ms));
   }
 
+  /** Undoes dropAfterSleep. */
+  stayAwake(): void {
+    this.#cancelTick?.();
+    this.#asleepAt = Infinity;
+  }
+
   usable(): boolean {
     if (Date.now() > this.#asleepAt) this.drop('the client has slept');
     return !this.reason;

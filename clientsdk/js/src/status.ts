@@ -28,10 +28,10 @@ export class OwnStatus {
     this.#device = device;
   }
 
-  choose(status: Status): Promise<void> {
+  choose(status: Status, at = Date.now()): Promise<void> {
     checkStatus(status);
     this.#seq = Math.max(this.#seq + 1, Date.now());
-    return this.#device.want({ choice: { status, seq: this.#seq } });
+    return this.#device.want({ choice: { status, seq: this.#seq, at } });
   }
 
   setIdle(idle: boolean): void {

@@ -115,7 +115,7 @@ export class Tickets {
 function followClaim(ticket: string, self: string | undefined): (owner: string) => boolean {
   const payload = (ticket.split('.')[1] ?? '').replaceAll('-', '+').replaceAll('_', '/');
   const json = new TextDecoder().decode(fromBase64(payload));
-  const entries = (JSON.parse(json) as { follow?: string[] | null }).follow ?? [];
+  const entries = (JSON.parse(json) as { follow?: unknown[] | null }).follow?.filter((entry) => typeof entry === 'string') ?? [];
   const names = new Set([self, ...entries]);
   const prefixes = entries.filter((entry) => entry.endsWith('*')).map((entry) => entry.slice(0, -1));
   return (owner) => names.has(owner) || prefixes.some((prefix) => String(owner).startsWith(prefix));

@@ -13,6 +13,8 @@ export type Profile = Readonly<Record<string, unknown>>;
 
 /** A kick, or with `until` a ban. */
 export interface Ban {
+  /** Tickets up to this time are refused, in RFC 3339. */
+  issued_before: string;
   owner: string;
   room?: string;
   until?: string;

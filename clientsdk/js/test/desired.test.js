@@ -72,6 +72,7 @@ describe('the desired state', { concurrency: true }, () => {
     delay = 1100;
     ann.network.socket.cut();
     await ann.list({ owner: 'ann' });
+    assert(ann.network.sockets.length > 2);
     delay = 0;
   });
 
@@ -104,7 +105,7 @@ describe('the desired state', { concurrency: true }, () => {
     const { arrive, doze, wake } = await world(t);
     const ann = await arrive('ann');
     const room = await ann.join('lobby');
-    await Promise.all(Array.from({ length: 300 }, (_, i) => room.update({ [i % 2 ? 'x' : 'y']: String(i) })));
+    await Promise.all(Array.from({ length: 300 }, (_, i) => room.update({ [i % 2 ? 'x' : 'y']: String(i), z: undefined })));
     assert.equal(ann.network.frames('update').length, 1);
     await doze(ann);
     const patches = [{ a: '1' }, { ['k'.repeat(99)]: '', x: 'spoilt' }, { b: '1' }, { b: 7 }, { b: '2' }];
@@ -169,6 +170,39 @@ describe('the desired state', { concurrency: true }, () => {
       await becomes(() => room.people[0].meta, { mood: 'last', page: '1', done: 'yes' });
     });
   }
+
+  for (const people of [true, false]) {
+    test(`a device ${people ? 'with' : 'without'} people can write an earlier value again`, async (t) => {
+      const { arrive } = await world(t);
+      const rooms = [];
+      for (const options of [{}, {}, { people }]) rooms.push(await (await arrive('ann')).join('lobby', { mood: 'a' }, options));
+      for (const [i, mood] of [[0, 'b'], [0, 'c'], ...(people ? [[1, 'a']] : []), [2, 'b']]) {
+        await rooms[i].update({ mood });
+        await becomes(() => rooms.every(({ people: [ann] }) => !ann || ann.meta.mood === mood), true);
+      }
+      await rooms[0].update({ page: '1' });
+      await becomes(() => rooms[1].people[0].meta, { mood: 'b', page: '1' });
+    });
+  }
+
+  test('the status of a slow connect is as old as the call', async (t) => {
+    const { arrive, ticket } = await world(t);
+    const ann = await arrive('ann', { status: 'online', getTicket: () => sleep(600).then(() => ticket('ann')) });
+    assert(ann.network.frames('register')[0].choice.age_ms >= 500);
+  });
+
+  test('a listener can reply after it has called close', async (t) => {
+    const { arrive } = await world(t);
+    const [ann, bob] = [await arrive('ann'), await arrive('bob')];
+    const bodies = record(bob, 'message', ({ body }) => body);
+    ann.on('message', async () => {
+      void ann.close();
+      await sleep(200);
+      await ann.send({ owner: 'bob' }, 'bye');
+    });
+    await bob.send({ owner: 'ann' }, 'stop');
+    await becomes(() => bodies, ['bye']);
+  });
 
   test('a new status or profile brings back no old meta', async (t) => {
     const { arrive, ticket } = await world(t);
@@ -243,19 +277,21 @@ describe('the desired state', { concurrency: true }, () => {
   test("a join waits for the old page's leases to end", async (t) => {
     const { arrive } = await world(t);
     const old = await arrive('ann', { grace: 0 });
-    await Promise.all(['a', 'b', 'c', 'd'].map((name) => old.join(name)));
+    const [room] = await Promise.all(['a', 'b', 'c', 'd'].map((name) => old.join(name)));
     const ann = await arrive('ann');
     await eventually(() => assert.rejects(arrive('ann', { timeout: 500 }), { code: 'quota_exceeded' }));
+    room.flag('typing', 60_000);
+    await becomes(() => old.errors.map(({ code }) => code), ['quota_exceeded']);
     await Promise.all([ann.join('a'), becomes(() => ann.network.frames('register').length > 2, true).then(() => old.close())]);
     assert.deepEqual(ann.errors, []);
   });
 
   test('follow takes real names, and skips invalid ones', async (t) => {
     const { arrive, ticket } = await world(t);
-    const follow = ['josé', 'a,b', 'new\nline', '..', 'é'.repeat(128)];
+    const follow = ['josé', 'a,b', 'new\nline', '..', null, 'é'.repeat(128)];
     const ann = await arrive('ann', { getTicket: () => ticket('ann', { follow }) });
     const seen = {};
-    ann.follow([...follow, null], ({ owner, status }) => (seen[owner] = status), { status: true });
+    ann.follow(follow, ({ owner, status }) => (seen[owner] = status), { status: true });
     await arrive('josé', { status: 'busy' });
     await becomes(() => [seen, ann.errors.map(({ code }) => code)], [{ josé: 'busy', 'a,b': 'offline' }, ['invalid_request']]);
   });
@@ -264,14 +300,14 @@ describe('the desired state', { concurrency: true }, () => {
     const { arrive, ban } = await world(t);
     const ann = await arrive('ann', { status: 'invisible' });
     const closed = record(await ann.join('lobby'), 'closed');
-    await ban({ owner: 'ann', room: 'lobby' });
-    await becomes(() => closed.length, 1);
+    await ban({ owner: 'ann', room: 'lobby', reason: 'off topic' });
+    await becomes(() => closed.map(({ problem }) => problem?.ban.reason), ['off topic']);
     const room = await ann.join('lobby');
-    await ban({ owner: 'ann' });
+    await ban({ owner: 'ann', reason: 'rude' });
     await becomes(() => [ann.states, room.count], [['reconnecting', 'connected'], 1]);
     assert.deepEqual(ann.network.sent.filter(({ choice }) => choice), ann.network.frames('register').slice(0, 1));
     await ban({ owner: 'ann', until: new Date(Date.now() + 600_000), reason: 'spam' });
-    await becomes(() => [ann.state, room.count, ann.errors.map(({ code, problem }) => [code, problem.ban.reason])], ['disconnected', 0, [['banned', 'spam']]]);
+    await becomes(() => [ann.state, room.count, ann.errors.map(({ code, problem }) => [code, problem.ban.reason])], ['disconnected', 0, [['kicked', 'rude'], ['banned', 'spam']]]);
     await assert.rejects(arrive('ann'), { code: 'banned' });
   });
 });

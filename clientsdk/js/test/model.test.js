@@ -9,7 +9,7 @@ import { connect } from '@rollcall/client';
 import { application, Link } from './link.js';
 import { eventually, startCluster } from './nodes.js';
 
-const seed = process.env.SEED ?? randomInt(1e9);
+const seed = process.env.SEED ?? process.env.RAPID_SEED ?? randomInt(1e9);
 const [rounds, steps] = [3, 60];
 const owners = ['ann', 'cat', 'josé'];
 const fragile = 'cat'; // her devices have a short TTL, so they may really expire at any time
@@ -174,7 +174,7 @@ class World {
 
   fail(device, error) {
     const excluded = error.code === 'forbidden' && device.person.allowed !== rooms; // a flag may hear of it before its room
-    if (!excluded) this.failures.push(`${device.name}: ${error.message}`);
+    if (!excluded && !(error.code === 'kicked' && device.ended)) this.failures.push(`${device.name}: ${error.message}`);
   }
 
   expect(device, promise) {

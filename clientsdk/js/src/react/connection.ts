@@ -34,7 +34,7 @@ export class Connection {
 
   #listeners = new Set<() => void>();
   #running: AbortController | undefined;
-  #choice: Status | undefined; // waits for a client
+  #choice: Status | undefined; // until the cluster has it
 
   constructor(props: ConnectionProps) {
     this.props = props;
@@ -61,9 +61,17 @@ export class Connection {
 
   setStatus = (status: Status): void => {
     const { client } = this.state;
-    if (client) return void client.setStatus(status).catch((error: Error) => client.state === 'disconnected' || this.#notify(error));
     if (status === this.#choice) return;
-    this.status = this.#choice = status;
+    this.#choice = status;
+    if (client) {
+      const settle = (error?: Error) => {
+        if (error && client.state === 'disconnected') return; // the next client brings the choice
+        if (this.#choice === status) this.#choice = undefined;
+        this.#notify(error);
+      };
+      return void client.setStatus(status).then(() => settle(), settle);
+    }
+    this.status = status;
     this.#notify();
     if (this.#running) this.start(); // with the choice, so that an invisible person never shows as online
   };

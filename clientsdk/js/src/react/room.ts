@@ -21,7 +21,7 @@ export interface RoomState<P = Profile> {
   error: Error | undefined;
   /** It rejects unless the room is ready. */
   send: Room['send'];
-  /** It does nothing unless the room is ready. */
+  /** It does nothing unless the room is ready and joined. */
   flag: Room['flag'];
 }
 
@@ -101,7 +101,7 @@ export class SharedRoom {
       this.#room = room;
       this.#sent = meta;
       this.sync();
-      this.#set({ ...view(), ready: true, error: undefined, send: room.send.bind(room), flag: room.flag.bind(room) });
+      this.#set({ ...view(), ready: true, error: undefined, send: room.send.bind(room), flag: this.#options.observe ? outside.flag : room.flag.bind(room) });
       return [room.on('change', () => signal.aborted || this.#set(view())), room.on('closed', done)];
     }).finally(() => {
       if (room === this.#room) this.#room = undefined;
