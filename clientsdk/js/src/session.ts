@@ -246,7 +246,7 @@ export class Session extends Emitter<SessionEvents> {
     const usual = Math.max(2000, silenceFor(ttl));
     // TCP, TLS and the upgrade take three round trips or more.
     const factors = this.#socket ? growth : firstGrowth;
-    const silence = Math.max(usual, 5 * (this.#socket?.roundTrip ?? unknownTrip)) * (factors[(this.#timeouts.get(url) ?? 0) % factors.length] as number);
+    const silence = Math.max(usual, 6 * (this.#socket?.roundTrip ?? unknownTrip)) * (factors[(this.#timeouts.get(url) ?? 0) % factors.length] as number);
     let admission: Admission = {};
     if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, silence);
     else if (token) admission = await socket.call({ op: 'auth', token }, { silence });
