@@ -114,7 +114,7 @@ cover: ## run test and test-grpc, print statement coverage per package, and fail
 
 .PHONY: race
 race: ## the tests under the race detector; RACED= selects packages, SHORT=1 runs fewer repetitions
-	TMPDIR=$(SCRATCH) GO='$(GO)' .ci/race -vet=off -timeout 30m $(if $(SHORT),-short) $(RACED)
+	TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' .ci/race -vet=off -timeout 30m $(if $(SHORT),-short) $(RACED)
 
 .PHONY: flakes
 flakes: ## repeat the tests, shuffled and beside busy loops: ROUNDS (5), BUSY (one per CPU), TESTS (./...; also flags of go test)
@@ -123,7 +123,7 @@ flakes: ## repeat the tests, shuffled and beside busy loops: ROUNDS (5), BUSY (o
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOBS packages at once; FUZZDEPS=no collects no coverage in dependencies
 	@grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n 1 dirname | sort -u | \
-		TMPDIR=$(SCRATCH) GO='$(GO)' xargs -P $(FUZZJOBS) -I PACKAGE .ci/fuzz PACKAGE $(FUZZTIME)
+		TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' xargs -P $(FUZZJOBS) -I PACKAGE .ci/fuzz PACKAGE $(FUZZTIME)
 
 .PHONY: e2e
 e2e: ## end-to-end tests of real processes: crashes, pauses, disk faults, upgrades; E2EJOBS (4) at once
@@ -346,7 +346,7 @@ up-secured: image ## the same with a secret, TLS and tokens; prints the settings
 
 .PHONY: dist
 dist: ## archives, packages, SBOMs and the npm tarball, in dist/release; PLATFORMS=linux_amd64 or all; needs goreleaser, syft, npm, jq
-	GOTOOLCHAIN=$(RELEASE_GO) PLATFORMS='$(PLATFORMS)' TAG='$(TAG)' .ci/dist
+	GOGC=400 GOTOOLCHAIN=$(RELEASE_GO) PLATFORMS='$(PLATFORMS)' TAG='$(TAG)' .ci/dist
 
 # These two need only this machine's platform. After make dist, `make -o dist …` uses its files.
 vulncheck test-packages: PLATFORMS = linux_$(shell $(GO) env GOARCH)
