@@ -18,7 +18,7 @@ import (
 // realNames are owners and rooms, but no names of services.
 var realNames = []string{
 	"doc:123", "org/42", "a/../b", "/owner/x", "Büro", "Doe, Jo", "50%", "%2F", "a+b c", `"\`, `\,`, "<img src=x>", "a?b#c&d;",
-	"`{{x}}`@file", "a\u2028\uffff", "🙂", strings.Repeat("é", 127) + "x",
+	"`{{x}}`@file", "a\u2028\uffff", "🙂", strings.Repeat("é", 64),
 }
 
 func escapeName(name string) string { return strings.ReplaceAll(url.QueryEscape(name), "+", "%20") }
@@ -184,5 +184,14 @@ func TestChangesOfStatusReachHealthAndEvents(t *testing.T) {
 			service GET /v1/overview
 			service GET /v1/instances
 			service GET /v1/events?service=$&limit=1`)
+	})
+}
+
+func TestLongestOwnerAndRoom(t *testing.T) {
+	testPeople(t, func(t *testing.T, s *ticketServer) {
+		for sizes, status := range map[[2]int]int{{128, 255}: 201, {129, 1}: 400, {1, 256}: 400} {
+			body := `{"owner":"` + strings.Repeat("/", sizes[0]) + `","service":"` + strings.Repeat("/", sizes[1]) + `"}`
+			s.do("POST", "/v1/leases", body, showing(s.first)).is(status)
+		}
 	})
 }

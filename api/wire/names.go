@@ -2,8 +2,8 @@ package wire
 
 import "strings"
 
-// MaxPresenceName is the length of an owner or a room, in bytes of UTF-8.
-const MaxPresenceName = 255
+// MaxRoom is the length of a room, in bytes of UTF-8. An owner has at most MaxID.
+const MaxRoom = 255
 
 // EscapeOwner returns an owner as an entry of the parameter owner of an HTTP watch, in which a
 // comma separates names.

@@ -1,6 +1,7 @@
 package params
 
 import (
+	"cmp"
 	"math"
 	"strings"
 
@@ -22,7 +23,7 @@ func IsRoom(text string) string {
 	if strings.HasSuffix(text, "*") {
 		return "want no * at the end"
 	}
-	return isWords(text, 1, wire.MaxPresenceName)
+	return isWords(text, 1, wire.MaxRoom)
 }
 
 // IsOwner is the rule of owners, which must be usable as a segment of a path.
@@ -30,7 +31,7 @@ func IsOwner(text string) string {
 	if text == "." || text == ".." {
 		return "want a name other than . and .."
 	}
-	return IsRoom(text)
+	return cmp.Or(isWords(text, 1, wire.MaxID), IsRoom(text))
 }
 
 // person takes the members choice and idle. It returns nil without either.

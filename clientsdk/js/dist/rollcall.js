@@ -89,7 +89,7 @@ function uuid() {
 
 // src/follow.ts
 var maxOwners = 1e3;
-var maxName = 255;
+var maxName = 128;
 var maxNamed = 10;
 function follow(session, watches, owners, listener, options) {
   if (typeof owners === "string") throw new TypeError("follow takes a list of owners");

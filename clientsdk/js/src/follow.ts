@@ -20,7 +20,7 @@ export interface FollowOptions {
 }
 
 const maxOwners = 1000; // of a watch
-const maxName = 255; // bytes
+const maxName = 128; // bytes
 const maxNamed = 10; // owners in an error message
 
 /**

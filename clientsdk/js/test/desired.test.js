@@ -288,7 +288,7 @@ describe('the desired state', { concurrency: true }, () => {
 
   test('follow takes real names, and skips invalid ones', async (t) => {
     const { arrive, ticket } = await world(t);
-    const follow = ['josé', 'a,b', 'new\nline', '..', null, 'é'.repeat(128)];
+    const follow = ['josé', 'a,b', 'new\nline', '..', null, 'é'.repeat(65)];
     const ann = await arrive('ann', { getTicket: () => ticket('ann', { follow }) });
     const seen = {};
     ann.follow(follow, ({ owner, status }) => (seen[owner] = status), { status: true });
