@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -259,18 +258,15 @@ func (w *watcher) nextCall() call {
 	default:
 		k.query.Set("after", strconv.FormatUint(*w.after, 10))
 	}
-	if len(k.query["id"])+len(k.query["owner"]) > maxNamesInURL || len(strings.Join(k.query["owner"], "")) > maxOwnerBytesInURL || w.query.Has(paramView) {
+	if len(k.query["id"])+len(k.query["owner"]) > maxNamesInURL || w.query.Has(paramView) {
 		k.moveQueryToBody()
 	}
 	return k
 }
 
-// These limit the ids and owners that a watch puts into its URL. Proxies limit a URL to
-// about 8 KiB, and escaping can triple a name.
-const (
-	maxNamesInURL      = 10
-	maxOwnerBytesInURL = 1280
-)
+// maxNamesInURL is how many ids and owners a watch puts into its URL. Proxies limit a URL to
+// about 8 KiB, and an escaped name has up to 384 bytes.
+const maxNamesInURL = 10
 
 // moveQueryToBody turns the GET of a watch into a POST with the same parameters.
 func (k *call) moveQueryToBody() {
