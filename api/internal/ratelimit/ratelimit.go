@@ -70,6 +70,7 @@ type Limiter struct {
 
 	ownerRequests, ownerRenewals, ownerMessages budget[string] // by namespace and owner
 	invalidTickets                              *rate.Limiter
+	reserving                                   sync.Mutex // makes the check for a flood and the reservation one step, which bounds the debt
 
 	unfinished atomic.Int64
 }
@@ -152,6 +153,8 @@ func (l *Limiter) CountInvalid(addr netip.Addr, size int) (delay time.Duration, 
 	if _, ok := l.AllowRefusal(addr); ok {
 		return 0, true
 	}
+	l.reserving.Lock()
+	defer l.reserving.Unlock()
 	if l.isFlooded() {
 		return 0, false
 	}
