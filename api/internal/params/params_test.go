@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"reflect"
 	"testing"
+	"unicode/utf8"
 
 	"github.com/fxamacker/cbor/v2"
 
@@ -97,6 +98,7 @@ func FuzzCursor(f *testing.F) {
 	asked := ListKey("alive").With("default", "web")
 	f.Add(PageCursor{After: "web-1", Revision: 7}.Encode(asked), "web-1", uint64(7))
 	f.Add("", "", uint64(0))
+	f.Add("", "Büro 2/14", uint64(0))
 	f.Add("AAAA", "a", uint64(1))
 	f.Add(PageCursor{After: "web-1", Revision: 7}.Encode(asked)+"\r\n", "", uint64(0))
 	f.Fuzz(func(t *testing.T, text, after string, revision uint64) {
@@ -106,7 +108,7 @@ func FuzzCursor(f *testing.F) {
 		c := PageCursor{After: after, Revision: revision}
 		written := c.Encode(asked)
 		read, err := decodeCursor(written, asked)
-		if fits := IsPrefix(after) == "" && revision <= wire.Unknown; fits != (err == nil) || fits && read != c {
+		if fits := len(after) <= maxCursorName && utf8.ValidString(after) && revision <= wire.Unknown; fits != (err == nil) || fits && read != c {
 			t.Fatalf("%+v is read back as %+v, %v", c, read, err)
 		}
 		if _, err := decodeCursor(written, asked.With("more")); err == nil {
