@@ -69,6 +69,8 @@ describe('the desired state', { concurrency: true }, () => {
     const { arrive } = await world(t);
     let delay = 0;
     const ann = await arrive('ann', { network: new Link(() => delay), ttl: 8000 });
+    // The first deadline follows the shortest recent response, so wait for a quick one.
+    for (let asked = 0; Date.now() - asked > 300; await ann.list({ owner: 'ann' })) asked = Date.now();
     delay = 1100;
     ann.network.socket.cut();
     await ann.list({ owner: 'ann' });
