@@ -1428,8 +1428,7 @@ var SharedMeta = class extends Desired {
       const query = { op: "list", service: this.spec.service, owner: this.#owner, limit: 1e3 };
       const { alive, revision } = await socket.call(query);
       this.siblings.apply({ type: "snapshot", revision, leases: alive });
-      const now = Math.max(...alive.map((lease) => Date.parse(lease.renewed_at) + lease.ttl_ms - lease.expires_in_ms));
-      await this.#dropOvertaken(socket, Date.now() - socket.roundTrip / 2 - now);
+      await this.#dropOvertaken(socket);
     } catch (error) {
       if (!hasCode(error, "forbidden", "invalid_request")) throw error;
     }
@@ -1476,19 +1475,25 @@ var SharedMeta = class extends Desired {
     const value = this.siblings.latest(key);
     return value && value.written > (this.#written.get(key) ?? Infinity) ? value : void 0;
   }
-  /** Gives up the waiting keys that another device has written since. The device's clock is skew ms ahead. */
-  async #dropOvertaken(socket, skew) {
+  /** Gives up the waiting keys that another device has written since. */
+  async #dropOvertaken(socket) {
     for (const [key, { known }] of [...this.#asked]) {
       const other = this.siblings.latest(key);
       if (!other || other.changed <= known) continue;
       if ([this.spec.meta, this.siblings.own?.meta].some((meta) => meta?.[key] === other.text)) continue;
-      const time = await timeOf(socket, other);
+      const [time, skew] = await Promise.all([timeOf(socket, other), skewOf(socket, other)]);
+      if (skew === void 0) continue;
       if ((time ? time + skew : Date.now() - unknownAge) < (this.#asked.get(key)?.at ?? 0)) continue;
       for (const { changes, shape } of this.writes) if (shape) delete changes.meta?.[key];
       this.#written.set(key, 0);
     }
   }
 };
+async function skewOf(socket, { lease }) {
+  const asked = Date.now();
+  const [device] = (await socket.call({ op: "lookup", ids: [lease.parent?.id ?? lease.id] })).leases;
+  return device && (asked + Date.now()) / 2 - (Date.parse(device.renewed_at) + device.ttl_ms - device.expires_in_ms);
+}
 function timeOf(socket, { lease, changed }) {
   const done = new AbortController();
   return new Promise((resolve, reject) => {

@@ -49,11 +49,9 @@ export class SharedMeta extends Desired {
     if (socket === this.#socket || this.#asked.size + this.#written.size === 0) return;
     try {
       const query = { op: 'list', service: this.spec.service, owner: this.#owner, limit: 1000 };
-      const { alive, revision } = await socket.call<{ alive: Listed[]; revision: number }>(query);
+      const { alive, revision } = await socket.call<{ alive: LeaseInfo[]; revision: number }>(query);
       this.siblings.apply({ type: 'snapshot', revision, leases: alive });
-      // The device's clock may be wrong. A lease tells the cluster's time, which can only be later.
-      const now = Math.max(...alive.map((lease) => Date.parse(lease.renewed_at) + lease.ttl_ms - lease.expires_in_ms));
-      await this.#dropOvertaken(socket, Date.now() - socket.roundTrip / 2 - now);
+      await this.#dropOvertaken(socket);
     } catch (error) {
       if (!hasCode(error, 'forbidden', 'invalid_request')) throw error; // the request itself will say so
     }
@@ -107,18 +105,26 @@ export class SharedMeta extends Desired {
     return value && value.written > (this.#written.get(key) ?? Infinity) ? value : undefined;
   }
 
-  /** Gives up the waiting keys that another device has written since. The device's clock is skew ms ahead. */
-  async #dropOvertaken(socket: Socket, skew: number): Promise<void> {
+  /** Gives up the waiting keys that another device has written since. */
+  async #dropOvertaken(socket: Socket): Promise<void> {
     for (const [key, { known }] of [...this.#asked]) {
       const other = this.siblings.latest(key);
       if (!other || other.changed <= known) continue;
       if ([this.spec.meta, this.siblings.own?.meta].some((meta) => meta?.[key] === other.text)) continue; // it has only adopted this device's value
-      const time = await timeOf(socket, other);
+      const [time, skew] = await Promise.all([timeOf(socket, other), skewOf(socket, other)]);
+      if (skew === undefined) continue; // that device has gone, and its value with it
       if ((time ? time + skew : Date.now() - unknownAge) < (this.#asked.get(key)?.at ?? 0)) continue;
       for (const { changes, shape } of this.writes) if (shape) delete changes.meta?.[key];
       this.#written.set(key, 0);
     }
   }
+}
+
+/** Returns how far this clock is ahead of the cluster's. A device tells that time; a membership mixes its own renewal with its device's TTL. */
+async function skewOf(socket: Socket, { lease }: Value): Promise<number | undefined> {
+  const asked = Date.now();
+  const [device] = (await socket.call<{ leases: Listed[] }>({ op: 'lookup', ids: [lease.parent?.id ?? lease.id] })).leases;
+  return device && (asked + Date.now()) / 2 - (Date.parse(device.renewed_at) + device.ttl_ms - device.expires_in_ms);
 }
 
 /** Looks up the time of a change in the event log. */

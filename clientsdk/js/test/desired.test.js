@@ -136,6 +136,7 @@ describe('the desired state', { concurrency: true }, () => {
       test(`the last of "${writers}" wins when the phone returns${ended ? ' after its end' : ''}`, async (t) => {
         const { arrive, doze, wake } = await world(t);
         const devices = { laptop: await arrive('ann'), phone: await arrive('ann', { status: 'away' }) };
+        await sleep(3000); // so that the memberships are younger than the last heartbeats
         const rooms = { laptop: await devices.laptop.join('lobby', { mood: 'old' }), phone: await devices.phone.join('lobby', { mood: 'old' }) };
         const [seen, statuses, choices] = [moods(rooms.laptop), [], { laptop: 'busy', phone: 'online' }];
         devices.laptop.watchStatus((status) => statuses.push(status));
