@@ -75,7 +75,8 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 	if err != nil {
 		return wire.Delivered{}, err
 	}
-	return who.VisibleDelivery(owner, s.presenceOf(ns, owner).Online, render.Delivered(c.Message, &result)), nil
+	online := owner != "" && who.HasTicket() && s.presenceOf(ns, owner).Online
+	return who.VisibleDelivery(owner, online, render.Delivered(c.Message, &result)), nil
 }
 
 // senderOf returns the sender to charge, or "" while an older node could not decode it.

@@ -49,7 +49,7 @@ func (s *Service) admitPerson(ctx context.Context, who access.Caller, c *registr
 	if err := s.admitNames(ctx, spec.Owner, spec.Service); err != nil {
 		return err
 	}
-	// An active device ends the status away, and its own end brings that back.
+	// A new device changes the status of an owner who is away, so it is charged like a choice.
 	if setsStatus || who.HasTicket() && !spec.IsChild() && s.presenceOf(c.NS, spec.Owner).Status == registry.StatusAway {
 		return s.admitStatus(ctx, who)
 	}

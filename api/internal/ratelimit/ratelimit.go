@@ -205,7 +205,7 @@ func (b *buckets[K]) spend(key K, n int) (retryAfter time.Duration, ok bool) {
 	return b.spendFrom(key, n, n)
 }
 
-// spendFrom is spend for a bucket that needs to have only the least of n.
+// spendFrom takes n tokens if the bucket has the first least of them. The rest may become a debt.
 func (b *buckets[K]) spendFrom(key K, least, n int) (retryAfter time.Duration, ok bool) {
 	if b == nil {
 		return 0, true
