@@ -23,7 +23,11 @@ type Protection struct {
 	MaxHold       time.Duration // longest hold; after it all held leases are buried
 	Window        time.Duration // how long an expired lease counts; a longer window notices slower losses
 	Rate          float64       // held leases that are buried each second during a hold; 0: none
+	Fallback      bool          // discovery serves the held leases while it finds none that is alive
 }
+
+// fallbackNote ends the reason of a hold with Fallback. It equals wire.FallbackNote.
+const fallbackNote = "; served while no instance is alive"
 
 // restAfterHold returns for how long no lease is held after a hold that reached MaxHold or was
 // released. In that time its leases are buried, and then count as silent for a Window.
@@ -75,7 +79,11 @@ func (s *scope) reason() string {
 	if s.Service != "" {
 		whose = "service " + s.Service
 	}
-	return fmt.Sprintf("%d of %d leases of %s fell silent within %v", s.silent, s.population, whose, s.Window.Round(time.Millisecond))
+	reason := fmt.Sprintf("%d of %d leases of %s fell silent within %v", s.silent, s.population, whose, s.Window.Round(time.Millisecond))
+	if s.Fallback {
+		return reason[:min(len(reason), reasonMax-len(fallbackNote))] + fallbackNote
+	}
+	return reason
 }
 
 // guard tells the judge which due leases to hold: those of a protected scope in which too

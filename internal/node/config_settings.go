@@ -66,7 +66,7 @@ func (c *Config) Settings() []Setting {
 		row("max-watches", &c.MaxWatches, api.DefaultWatches, "maximum number of concurrent watches on this node", between(1, 1_000_000)),
 		row("max-sessions", &c.MaxSessions, api.DefaultSessions, "maximum number of concurrent WebSocket sessions on this node", between(1, 1_000_000)),
 		row("protection", &c.Protection, nil, "rule that holds the leases of a service or namespace instead of expiring them when too many miss their TTL at once, "+
-			"such as namespace=default,service=web,threshold=0.3,min_population=20,max_hold=2m,rate=5; may be repeated", checkProtection),
+			"such as namespace=default,service=web,threshold=0.3,min_population=2,max_hold=2m,fallback=true; may be repeated", checkProtection),
 
 		// Backups and monitoring.
 		row("backup-dir", &c.Backups.Dir, "", "directory to which this node writes scheduled backups; off unless set").as(FormPath),

@@ -54,6 +54,7 @@ func ruleText(p *node.Protection) string {
 	add(p.MaxHold != 0, "max_hold=%v", p.MaxHold)
 	add(p.Window != 0, "window=%v", p.Window)
 	add(p.Rate != 0, "rate=%g", p.Rate)
+	add(p.Fallback, "fallback=%t", p.Fallback)
 	return strings.Join(words, ",")
 }
 
@@ -88,7 +89,7 @@ func parseRule(text string) (p node.Protection, err error) {
 	return p, nil
 }
 
-var errUnknownKey = errors.New("want one of namespace, service, threshold, min_population, max_hold, window, rate")
+var errUnknownKey = errors.New("want one of namespace, service, threshold, min_population, max_hold, window, rate, fallback")
 
 func setRuleField(p *node.Protection, key, value string) (err error) {
 	switch key {
@@ -106,6 +107,10 @@ func setRuleField(p *node.Protection, key, value string) (err error) {
 		p.Window, err = flagparse.Duration(value)
 	case "rate":
 		p.Rate, err = strconv.ParseFloat(value, 64)
+	case "fallback":
+		if p.Fallback, err = strconv.ParseBool(value); err != nil {
+			return errors.New("want true or false")
+		}
 	default:
 		err = errUnknownKey
 	}

@@ -199,6 +199,7 @@ func TestWrongProtectionRulesAreReported(t *testing.T) {
 		"no value":       {"protection: web\n", `rollcall.yaml:1: invalid argument "web"`},
 		"unknown key":    {"protection:\n  - {servcie: web}\n", "servcie: want one of namespace"},
 		"not a number":   {"protection:\n  - {threshold: much}\n", "threshold: "},
+		"not a boolean":  {"protection:\n  - {fallback: maybe}\n", "fallback: want true or false"},
 		"not a duration": {"protection:\n  - {max_hold: 2}\n", "max_hold: "},
 		"a list of text": {"protection: [web]\n", "protection: want a list of rules"},
 		"nested":         {"protection:\n  - service: [web]\n", "protection: want a list of rules"},

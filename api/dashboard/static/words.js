@@ -136,7 +136,7 @@ export function countWords(counts, pastTense = false) {
  * @param {string} reason
  */
 export function shortHoldReason(reason) {
-  return reason.replace(/ leases of service \S+ fell/, ' fell').replace(/within 1m0s$/, 'within a minute');
+  return reason.replace(/ leases of service \S+ fell/, ' fell').replace(/within 1m0s\b/, 'within a minute');
 }
 
 /**
