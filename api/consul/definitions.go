@@ -32,11 +32,11 @@ type checkDefinition struct {
 	catalog.Probe
 
 	// The kinds of checks that are refused.
-	UDP, GRPC, H2PING, Script, DockerContainerID, OSService, AliasNode, AliasService string
-	Args, ScriptArgs                                                                 []string
+	UDP, H2PING, Script, DockerContainerID, OSService, AliasNode, AliasService string
+	Args, ScriptArgs                                                           []string
 
-	Namespace, Partition                                                 string
-	Output, Token, Shell, GRPCUseTLS, H2PingUseTLS, ProxyHTTP, ProxyGRPC ignoredValue
+	Namespace, Partition                                     string
+	Output, Token, Shell, H2PingUseTLS, ProxyHTTP, ProxyGRPC ignoredValue
 }
 
 // Without its TTL, or apart from its service, a check would leave that service passing for ever.
@@ -59,8 +59,8 @@ func (d checkDefinition) unsupported() string {
 	case cmp.Or(d.Script, d.DockerContainerID) != "" || len(d.Args)+len(d.ScriptArgs) > 0:
 		return "rollcall runs no script or Docker checks, because any client could run commands with them: " +
 			"run the command yourself, and report its result to a TTL check"
-	case cmp.Or(d.GRPC, d.H2PING) != "":
-		return "rollcall has no gRPC or H2PING checks: use a TCP check on that port, or an HTTP or TTL check"
+	case d.H2PING != "":
+		return "rollcall has no H2PING checks: use a TCP check on that port, or an HTTP or TTL check"
 	case cmp.Or(d.UDP, d.OSService) != "":
 		return "rollcall has no UDP or OSService checks: use an HTTP, TCP or TTL check"
 	case cmp.Or(d.AliasNode, d.AliasService) != "":
@@ -70,17 +70,17 @@ func (d checkDefinition) unsupported() string {
 }
 
 // probes tells whether the agent would have to find out the status by itself.
-func (d checkDefinition) probes() bool { return cmp.Or(d.HTTP, d.TCP, d.unsupported()) != "" }
+func (d checkDefinition) probes() bool { return cmp.Or(d.HTTP, d.TCP, d.GRPC, d.unsupported()) != "" }
 
 func (d checkDefinition) isEmpty() bool {
 	probes := d.probes()
-	d.Header, d.Args, d.ScriptArgs = nil, nil, nil
+	d.Header, d.Args, d.ScriptArgs, d.GRPCUseTLS = nil, nil, nil, false
 	return !probes && reflect.ValueOf(d).IsZero()
 }
 
 // checkRules says which checks a node takes.
 type checkRules struct {
-	onAgent        bool          // HTTP and TCP checks, and any TTL
+	onAgent        bool          // HTTP, TCP and gRPC checks, and any TTL
 	minTTL, maxTTL time.Duration // on the shared node, where a TTL is that of a lease
 }
 
@@ -102,7 +102,7 @@ func (rules checkRules) complain(d checkDefinition) string {
 	case d.Interval > 0 && ttl > 0:
 		return "Interval and TTL cannot both be specified"
 	case d.probes() && d.Interval <= 0:
-		return "Interval must be > 0 for HTTP and TCP checks"
+		return "Interval must be > 0 for HTTP, TCP and gRPC checks"
 	case !d.probes() && ttl <= 0:
 		return "TTL must be > 0 for TTL checks"
 	case d.OutputMaxSize < 0:
@@ -123,9 +123,11 @@ func (rules checkRules) parseCheck(d checkDefinition) (catalog.Check, error) {
 	case c.ID == serfHealth || c.ID == catalog.NodeMaintenance || strings.HasPrefix(c.ID, catalog.MaintenancePrefix):
 		return c, badRequest("Invalid check: the ID %q is reserved", c.ID)
 	case d.HTTP != "":
-		c.Type, d.TCP = "http", ""
+		c.Type, d.TCP, d.GRPC = "http", "", ""
 	case d.TCP != "":
-		c.Type = "tcp"
+		c.Type, d.GRPC = "tcp", ""
+	case d.GRPC != "":
+		c.Type = "grpc"
 	default:
 		c.Type, c.TTL, c.OutputMaxSize = "ttl", time.Duration(d.TTL), max(0, d.OutputMaxSize)
 	}
@@ -184,7 +186,7 @@ func (rules checkRules) parseService(d *serviceDefinition) (*registration, error
 	}
 	addTaggedAddresses(&d.Service)
 	if rules.onAgent && slices.ContainsFunc(d.Checks, checkDefinition.isEmpty) {
-		return nil, badRequest("Invalid check: one of Checks is empty: want a TTL, or HTTP or TCP with an Interval")
+		return nil, badRequest("Invalid check: one of Checks is empty: want a TTL, or HTTP, TCP or GRPC with an Interval")
 	}
 	given := slices.DeleteFunc(append([]checkDefinition{d.Check}, d.Checks...), checkDefinition.isEmpty)
 	if len(given) > catalog.MaxChecks {

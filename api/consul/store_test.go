@@ -95,7 +95,7 @@ func TestAgentTakesHTTPAndTCPChecks(t *testing.T) {
 		`"HTTP":"ftp://web/","Interval":"1s"`:                      "invalid registration",
 		`"Args":["true"],"Interval":"1s"`:                          "no script",
 		`"docker_container_id":"c","TTL":"1s"`:                     "Docker",
-		`"GRPC":"web:80","Interval":"1s"`:                          "no gRPC",
+		`"H2PING":"web:80","Interval":"1s"`:                        "no H2PING",
 		`"UDP":"web:80","Interval":"1s"`:                           "no UDP",
 		`"alias_service":"db"`:                                     "no alias",
 	} {

@@ -1,6 +1,6 @@
 package catalog
 
-// Probe says how an agent finds out the status of a check. It has either HTTP or TCP.
+// Probe says how an agent finds out the status of a check. It has one of HTTP, TCP and GRPC.
 type Probe struct {
 	HTTP             string              `json:",omitempty"` // a URL
 	Method, Body     string              `json:",omitempty"`
@@ -10,10 +10,24 @@ type Probe struct {
 	TCP       string `json:",omitempty"` // host:port
 	TCPUseTLS bool   `json:",omitempty"`
 
+	GRPC       string `json:",omitempty"` // host:port, or host:port/service
+	GRPCUseTLS bool   `json:",omitempty"`
+
 	TLSServerName string `json:",omitempty"`
 	TLSSkipVerify bool   `json:",omitempty"`
 
 	// How many results in a row change the status; 0 is as 1.
 	SuccessBeforePassing, FailuresBeforeWarning, FailuresBeforeCritical int `json:",omitempty"`
 	OutputMaxSize                                                       int `json:",omitempty"` // 0 is MaxOutput
+}
+
+// CheckType returns the Type of a check with this probe.
+func (p *Probe) CheckType() string {
+	switch {
+	case p.TCP != "":
+		return "tcp"
+	case p.GRPC != "":
+		return "grpc"
+	}
+	return "http"
 }

@@ -1,4 +1,4 @@
-// Package probe runs the HTTP and TCP checks of an agent as Consul does, on the probes of the SDK.
+// Package probe runs the HTTP, TCP and gRPC checks of an agent as Consul does.
 // It never connects to a link-local address or to the metadata service of a cloud.
 package probe
 
@@ -42,13 +42,15 @@ func Validate(p *catalog.Probe) error {
 }
 
 func targetHost(p *catalog.Probe) (string, error) {
-	if (p.HTTP == "") == (p.TCP == "") {
-		return "", errors.New("want either HTTP or TCP")
+	target := cmp.Or(p.HTTP, p.TCP, p.GRPC)
+	if target == "" || target != p.HTTP+p.TCP+p.GRPC {
+		return "", errors.New("want either HTTP, TCP or GRPC")
 	}
-	if p.TCP != "" {
-		host, port, _ := net.SplitHostPort(p.TCP)
+	if p.HTTP == "" {
+		grpcAddr, _, _ := strings.Cut(p.GRPC, "/")
+		host, port, _ := net.SplitHostPort(cmp.Or(p.TCP, grpcAddr))
 		if _, err := strconv.ParseUint(port, 10, 16); err != nil {
-			return "", fmt.Errorf("TCP is %q: want a host and a port, such as localhost:5432", p.TCP)
+			return "", fmt.Errorf("%s is %q: want a host and a port, such as localhost:5432", strings.ToUpper(p.CheckType()), target)
 		}
 		return host, nil
 	}
@@ -65,9 +67,12 @@ func (n Network) Run(ctx context.Context, p *catalog.Probe, timeout time.Duratio
 	timeout = cmp.Or(timeout, DefaultTimeout)
 	config := &tls.Config{ServerName: p.TLSServerName, InsecureSkipVerify: p.TLSSkipVerify}
 	var r Result
-	if p.TCP != "" {
+	switch {
+	case p.TCP != "":
 		r = n.runTCP(ctx, p, timeout, config)
-	} else {
+	case p.GRPC != "":
+		r = n.runGRPC(ctx, p, timeout, config)
+	default:
 		r = n.runHTTP(ctx, p, timeout, config)
 	}
 	r.Output = catalog.CutOutput(r.Output)

@@ -148,7 +148,7 @@ func findServices(root *yaml.Node) (services []Service, err error) {
 // The keys whose values are not text, without case and underscores.
 var (
 	numberKeys = []string{"port", "passing", "warning", "successbeforepassing", "failuresbeforewarning", "failuresbeforecritical", "outputmaxsize"}
-	switchKeys = []string{"enabletagoverride", "tlsskipverify", "disableredirects", "tcpusetls"}
+	switchKeys = []string{"enabletagoverride", "tlsskipverify", "disableredirects", "tcpusetls", "grpcusetls"}
 	switches   = map[string]string{"true": "true", "yes": "true", "on": "true", "false": "false", "no": "false", "off": "false"}
 )
 

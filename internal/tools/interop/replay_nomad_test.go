@@ -3,7 +3,11 @@ package interop
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strings"
@@ -50,6 +54,30 @@ func (n *nomad) addTask(allocation string, a *app) (id string) {
 	id = "_nomad-task-" + allocation + "-group-billing frontends-billing-http"
 	n.add(id, "billing", a, nil, api.AgentServiceCheck{Name: `service: "billing" check`, HTTP: "http://" + a.addr + "/", Interval: "10s", Timeout: "2s"})
 	return id
+}
+
+// addGRPCTask starts a task with a gRPC check. Nomad sends the slash even without a grpc_service.
+func (n *nomad) addGRPCTask(t *testing.T, service string, useTLS bool) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if body, _ := io.ReadAll(r.Body); strings.HasSuffix(string(body), service) {
+			w.Header().Set("Content-Type", "application/grpc")
+			w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
+			fmt.Fprint(w, "\x00\x00\x00\x00\x02\x08\x01") // SERVING
+		}
+	}))
+	t.Cleanup(server.Close)
+	if useTLS {
+		server.EnableHTTP2 = true
+		server.StartTLS()
+	} else {
+		server.Config.Protocols = new(http.Protocols)
+		server.Config.Protocols.SetUnencryptedHTTP2(true)
+		server.Start()
+	}
+	addr := server.Listener.Addr().(*net.TCPAddr)
+	n.add("_nomad-task-7e2a91c4-5b0d-4f63-a8e7-3d1c6b9f4a03-server-ledger-grpc", "ledger", &app{port: addr.Port}, nil, api.AgentServiceCheck{
+		Name: `service: "ledger" check`, GRPC: addr.String() + "/" + service, GRPCUseTLS: useTLS, TLSSkipVerify: useTLS, Interval: "5s", Timeout: "2s",
+	})
 }
 
 func (n *nomad) forget(id string) {
@@ -123,9 +151,11 @@ func (s *site) replayNomad(t *testing.T) {
 	n1, n2 := newNomad(s.m1, first), newNomad(s.m2, second)
 	n1.addTask("0b7c6a52-93c1-4c0e-8f0a-6f6d1c1e7a01", first)
 	task := n2.addTask("d41f0e3b-27aa-49d5-b1c4-0c9b8e5d2f02", second)
-	n1.sync(t, 5) // three services, and the checks of the server and the client
-	n2.sync(t, 5)
-	for _, service := range []string{"nomad", "nomad-client", "billing"} {
+	n1.addGRPCTask(t, "", false)
+	n2.addGRPCTask(t, "ledger.v1.Ledger", true)
+	n1.sync(t, 6) // four services, and the checks of the server and the client
+	n2.sync(t, 6)
+	for _, service := range []string{"nomad", "nomad-client", "billing", "ledger"} {
 		s.m1.waitForNodes(t, "/v1/health/service/"+service+"?passing=1", "m1", "m2")
 	}
 	var checks map[string]api.AgentCheck // a deployment waits for these
