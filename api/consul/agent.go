@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/api"
@@ -50,6 +51,13 @@ type AgentConfig struct {
 	Hosts []string // names under which clients may reach the agent, beside localhost and addresses
 	// Reload serves /v1/agent/reload, unless it is nil.
 	Reload func() error
+	// Published returns the records as the cluster shall have them. Unless it is nil, queries show
+	// these in place of the cluster's copies.
+	Published func() catalog.Snapshot
+	// LastCut returns when the agent was last cut off from the cluster. Unless it is nil, instances
+	// that have expired stay listed for one TTL after that.
+	LastCut func() time.Time
+	TTL     time.Duration // of the agent's lease; needed with LastCut
 }
 
 // Agent is the http.Handler of the Consul API of `rollcall agent`.
@@ -70,10 +78,12 @@ func NewAgent(c Config, own AgentConfig) (*Agent, error) {
 		return nil, err
 	}
 	s.cluster, s.self, s.store, s.agent = linkedCluster{own.Link}, own.Name, own.Local, &own
+	s.mirror.own = ownRecords{node: own.Name, published: own.Published}
+	s.mirror.guard = cutGuard{lastCut: own.LastCut, ttl: own.TTL, added: make(chan struct{}, 1)}
 	s.mux = s.newMux()
 	a := &Agent{server: s, gate: origin.NewGate(own.Hosts), mux: http.NewServeMux()}
 	a.mux.Handle("/", s)
-	for _, pattern := range []string{"PUT /v1/catalog/register", "PUT /v1/catalog/deregister", "PUT /v1/session/create", "PUT /v1/session/renew/", "PUT /v1/session/destroy/"} {
+	for _, pattern := range []string{"PUT /v1/catalog/register", "PUT /v1/catalog/deregister", "PUT /v1/agent/force-leave/", "PUT /v1/session/create", "PUT /v1/session/renew/", "PUT /v1/session/destroy/"} {
 		a.mux.Handle(pattern, s.handlerOf(func(r *request) error { return s.serveWrite(r, s.relayWrite) }))
 	}
 	a.mux.Handle("GET /v1/status/leader", s.handlerOf(s.relayLeader))
@@ -84,10 +94,16 @@ func NewAgent(c Config, own AgentConfig) (*Agent, error) {
 	return a, nil
 }
 
-// Run follows the catalog until ctx ends. Then queries stop blocking. Call it once.
+// Run follows the catalog until ctx ends. Then blocking queries fail. Call it once.
 func (a *Agent) Run(ctx context.Context) {
-	defer close(a.server.stopped)
-	a.server.agent.Link.Follow(ctx, a.server.mirror.applyCatalog)
+	m, link := a.server.mirror, a.server.agent.Link
+	var running sync.WaitGroup
+	running.Go(func() { link.Follow(ctx, m.applyCatalog) })
+	running.Go(func() { m.followOwn(ctx) })
+	running.Go(func() { m.releaseWithheld(ctx, link) })
+	<-ctx.Done()
+	close(a.server.stopped)
+	running.Wait()
 }
 
 // ServeHTTP answers one request, unless it comes from a web page of another origin.

@@ -124,7 +124,11 @@ func (s *Server) getMembers(r *request) error {
 	v := s.mirror.viewTopic(r, query{topic: topicNodes})
 	for _, host := range v.hosts {
 		if n := host.node; n != nil && n.byAgent && n.shown.Node != s.self && !r.params.Has("wan") {
-			members = append(members, memberOf(n.shown, false))
+			agent := memberOf(n.shown, false)
+			if n.dead {
+				agent.Status = memberStatus["dead"]
+			}
+			members = append(members, agent)
 		}
 	}
 	r.setReadHeaders(v.index, s.cluster.Status(), "stale", false)

@@ -161,8 +161,8 @@ func newServer(c Config) (*Server, error) {
 	return s, err
 }
 
-// Run follows the registry and keeps registrations up to date until ctx ends. Then queries
-// stop blocking. Call it once.
+// Run follows the registry and keeps registrations up to date until ctx ends. Then blocking
+// queries fail. Call it once.
 func (s *Server) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	if !s.cfg.NoPort || s.awaitRecord(ctx) {

@@ -46,7 +46,8 @@ type storedRecord struct {
 //
 // An index stands for a revision of the registry: not less than that of the last change of its
 // topic, and not more than the mirror has applied. So on every node, a change that a client has
-// not seen has a greater index than the one that the client was given.
+// not seen has a greater index than the one that the client was given. On an agent, a change
+// without a revision takes the next index, which may be ahead until the cluster has caught up.
 type mirror struct {
 	cfg    *Config
 	seed   maphash.Seed
@@ -60,6 +61,7 @@ type mirror struct {
 	floor    uint64 // the least index: nothing is known about earlier changes
 	era      uint64 // grows when nothing that was derived from the mirror may be used any more
 	vanished uint64 // when a service last lost its last instance; the index of unknown services
+	touched  uint64 // the greatest index of a topic
 	changed  map[topic]uint64
 	wakes    [1024]notify.Signal // by the hash of a topic; broadcast when it changes
 
@@ -70,6 +72,9 @@ type mirror struct {
 	deadlines map[string]uint64          // deregisterAt by key, where it is not 0
 	unsettled map[string]bool            // keys at which the upkeep has to look
 	orphans   map[string]bool            // ids that wait for showOrphans
+
+	own   ownRecords // on an agent
+	guard cutGuard   // likewise
 
 	sharedName string
 	shared     catalog.Node
@@ -249,10 +254,7 @@ func (m *mirror) rememberRecord(key string, r *storedRecord) {
 		m.deadlines[key] = at
 	}
 	if r.Service != nil && r.OnNode != "" {
-		if m.onNode[r.OnNode] == nil {
-			m.onNode[r.OnNode] = make(map[string]bool)
-		}
-		m.onNode[r.OnNode][key] = true
+		m.listOnNode(r.OnNode, key)
 	}
 	m.markLocked(key)
 }
@@ -266,15 +268,15 @@ func (m *mirror) forgetRecord(key string) {
 	delete(m.records, key)
 	delete(m.deadlines, key)
 	delete(m.unsettled, key)
-	if delete(m.onNode[r.OnNode], key); len(m.onNode[r.OnNode]) == 0 {
-		delete(m.onNode, r.OnNode)
+	if r.Service != nil && r.OnNode != "" {
+		m.listOnNode(r.OnNode, key)
 	}
 }
 
 // touch moves the indexes of topics to the current one.
 func (m *mirror) touch(topics ...topic) {
 	for _, t := range topics {
-		m.changed[t] = m.index
+		m.changed[t], m.touched = m.index, m.index
 		m.wakeOf(t).Broadcast()
 	}
 }

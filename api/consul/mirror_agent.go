@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -11,31 +12,55 @@ import (
 // changes of it. Whatever it changes gets a greater index than any before, even if the agent has
 // come to a node that lags behind.
 func (m *mirror) applyCatalog(c wire.Catalog, replace bool) {
+	m.change(func() {
+		m.origin, m.revision = c.FirstRevision, c.Revision
+		if replace {
+			m.index = max(m.index, m.indexAt(c.Revision))
+			if name := cmp.Or(c.SharedNode, m.sharedName); name != m.sharedName || !m.guard.wasCutWithin(m.guard.ttl) {
+				m.sharedName = name
+				m.replaceAll(c.Entries)
+				return
+			}
+			c.Entries = m.changesTo(c.Entries)
+		}
+		for _, e := range c.Entries {
+			if m.index = max(m.index, m.indexAt(e.Revision)); !m.guard.withhold(e) {
+				m.putEntry(e)
+			}
+		}
+	})
+}
+
+// change lets f change the mirror of an agent at the next index, which stays free if no topic moves.
+func (m *mirror) change(f func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.origin = c.FirstRevision
-	least := m.index + 1
-	if replace {
-		m.index, m.sharedName = max(least, m.indexAt(c.Revision)), cmp.Or(c.SharedNode, m.sharedName)
-		m.reset()
-	}
-	for _, e := range c.Entries {
-		if !replace {
-			m.index = max(least, m.index, m.indexAt(e.Revision))
-		}
-		if e.Key != "" {
-			m.putRecord(e.Key, recordOfEntry(e))
-		} else if !replace {
-			m.putLease(e.ID, leaseOfEntry(e))
-		}
-	}
-	for _, e := range c.Entries { // after all records, as in reload
-		if replace && e.Key == "" {
-			m.putLease(e.ID, leaseOfEntry(e))
-		}
-	}
+	before := m.index
+	m.index++
+	f()
 	m.showOrphans()
-	m.index = max(m.index, m.indexAt(c.Revision))
+	m.index = max(before, m.touched, m.indexAt(m.revision))
+}
+
+func (m *mirror) replaceAll(listing []wire.CatalogEntry) {
+	m.reset()
+	m.own.Snapshot, m.guard.withheld = catalog.Snapshot{}, nil
+	for _, records := range []bool{true, false} { // as in reload
+		for _, e := range listing {
+			if (e.Key != "") == records {
+				m.putEntry(e)
+			}
+		}
+	}
+	m.applyOwn()
+}
+
+func (m *mirror) putEntry(e wire.CatalogEntry) {
+	if e.Key != "" {
+		m.putRecord(e.Key, recordOfEntry(e))
+	} else {
+		m.putLease(e.ID, leaseOfEntry(e))
+	}
 }
 
 // recordOfEntry returns the lease that has the record of an entry, or nil.

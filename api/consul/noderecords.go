@@ -46,7 +46,7 @@ func parseNodeRecord(node, key string, data []byte) (*catalog.Record, error) {
 		return nil, err
 	}
 	if given == nil {
-		if !strings.HasPrefix(key, catalog.ServicePrefix) {
+		if !strings.HasPrefix(key, catalog.ServicePrefix) && key != catalog.NodeKey(node) {
 			return nil, errors.New("only a service can be removed: the node ends with the lease of its agent")
 		}
 		return nil, nil
@@ -64,6 +64,7 @@ func parseNodeRecord(node, key string, data []byte) (*catalog.Record, error) {
 		err = fmt.Errorf("want an address that clients can reach, and at most %d pairs of meta", maxMeta)
 	default:
 		r.Node.Node, r.Node.Datacenter, r.Node.Indexes = "", "", catalog.Indexes{}
+		r.KeepDead = min(max(given.KeepDead, 0), catalog.MaxKeepDead)
 	}
 	if err := cmp.Or(err, normalizeCopiedChecks(r.Checks, mostChecks)); err != nil {
 		return nil, err

@@ -41,8 +41,9 @@ type nodeUpdate struct {
 
 // nodePlan is what a nodeUpdate still has to do.
 type nodePlan struct {
-	wire.NodeState           // before the updates
-	fence          *update   // has the conditions of every transaction, and writes the sequence number
+	wire.NodeState         // before the updates
+	fence          *update // has the conditions of every transaction, and writes the sequence number
+	anchor         anchoring
 	updates        []*update // those with commands; the node's own is the first
 	bytes          int       // of the services of the node, before the updates
 }
@@ -77,7 +78,12 @@ func (s *Server) UpdateNode(hr *http.Request, ns, node string, given wire.NodeUp
 	for {
 		plan, err := n.plan()
 		if err == nil && len(plan.updates)+len(plan.fence.txn.Then) == 0 {
-			return plan.NodeState, nil
+			if plan.anchor.lease != nil && n.records[catalog.NodeKey(node)] != nil {
+				err = s.renewLease(ctx, plan.anchor.lease)
+			}
+			if err == nil {
+				return plan.NodeState, nil
+			}
 		}
 		if err == nil {
 			err = s.checkNodeLimits(plan)
@@ -103,19 +109,24 @@ func (n *nodeUpdate) plan() (*nodePlan, error) {
 	if err := n.planFence(p.fence); err != nil {
 		return nil, err
 	}
-	p.Keys = []string{nodeKey}
-	eachLease(n.cfg.Node, registry.Query{NS: n.cfg.recordNS(), Parent: n.machine.ID, Prefix: catalog.ServicePrefix}, func(l *registry.Lease) {
-		if l.Spec.Parent.Epoch == n.machine.Epoch {
-			p.Keys, p.bytes = append(p.Keys, l.ID), p.bytes+len(l.Spec.Address)
-		}
-	})
+	p.Keys, p.anchor = []string{nodeKey}, n.readAnchoring(p.fence)
+	if node, named := n.records[nodeKey]; named && node == nil {
+		return p, n.planRemoval(p)
+	}
+	if p.anchor.lease == nil && p.anchor.ttl > 0 { // the records need its epoch
+		p.anchor.plan(p.fence)
+		return p, nil
+	}
+	if p.addKeys(n.machine.ID, n.machine.Epoch); p.anchor.lease != nil {
+		p.addKeys(p.anchor.ID, p.anchor.lease.Epoch)
+	}
 	keys := append(slices.Collect(maps.Keys(n.records)), nodeKey)
 	if n.records[nodeKey] != nil { // its services follow it
 		keys = append(keys, p.Keys...)
 	}
 	slices.Sort(keys) // which puts the node first
 	for _, key := range slices.Compact(keys) {
-		u, err := n.planKey(p.fence, key)
+		u, err := n.planKey(p, key)
 		if err != nil {
 			return nil, err
 		}
@@ -123,7 +134,19 @@ func (n *nodeUpdate) plan() (*nodePlan, error) {
 			p.updates = append(p.updates, u)
 		}
 	}
+	if len(p.updates) == 0 { // the records have moved from an old anchor to the agent's lease
+		p.anchor.plan(p.fence)
+	}
 	return p, nil
+}
+
+// addKeys adds the services whose records are children of a lease.
+func (p *nodePlan) addKeys(parent string, epoch uint64) {
+	eachLease(p.fence.cfg.Node, registry.Query{NS: p.fence.cfg.recordNS(), Parent: parent, Prefix: catalog.ServicePrefix}, func(l *registry.Lease) {
+		if l.Spec.Parent.Epoch == epoch {
+			p.Keys, p.bytes = append(p.Keys, l.ID), p.bytes+len(l.Spec.Address)
+		}
+	})
 }
 
 // planFence checks the epoch and the sequence number. The number is the address of a hidden lease
@@ -155,15 +178,17 @@ func canBeMachine(l *registry.Lease) bool {
 }
 
 // planKey plans the update of one record. That of the node comes first, and sets fence.agentNode.
-func (n *nodeUpdate) planKey(fence *update, key string) (*update, error) {
+func (n *nodeUpdate) planKey(p *nodePlan, key string) (*update, error) {
+	fence := p.fence
 	u := &update{
-		cfg: &n.cfg, key: key, now: fence.now, rules: fence.rules, parent: n.machine, agentNode: fence.agentNode,
+		cfg: &n.cfg, key: key, now: fence.now, rules: fence.rules, parent: n.machine, anchor: p.anchor.parent(), agentNode: fence.agentNode,
 		read: make(map[registry.Identity]*registry.Lease),
 	}
 	l := u.readLease(u.hidden(key))
 	u.Stored = catalog.DecodeRecord(l)
 	given, named := n.records[key]
-	if !named && l != nil && l.Spec.Parent.Epoch == n.machine.Epoch && n.bound.checkRecord(key, u.Stored) == nil {
+	anchored := l != nil && l.Spec.Parent.ID == p.anchor.ID
+	if !named && (anchored || l != nil && l.Spec.Parent.Epoch == n.machine.Epoch) && n.bound.checkRecord(key, u.Stored) == nil {
 		given = u.Stored // else it is removed, as is a service that only an earlier token of the agent covered
 	}
 	u.Record = withServerState(given, u.Stored)
@@ -186,6 +211,8 @@ func (n *nodeUpdate) planKey(fence *update, key string) (*update, error) {
 	case u.Record == nil:
 		at := u.Stored.DeregisterAt()
 		u.overdue = at > 0 && at <= u.now+uint64(overdueSlack.Milliseconds())
+	case anchored && !named && (public == nil || public.Spec.Parent.Epoch != n.machine.Epoch):
+		return u, nil // only the agent knows whether the service has survived
 	case taken:
 		return nil, problem.Invalid("records", "records: %q is the id of another lease or registration: end that one, or give the service another ID", u.public().ID)
 	}
@@ -196,8 +223,12 @@ func (n *nodeUpdate) planKey(fence *update, key string) (*update, error) {
 // node's record again when that lease changes.
 func showDrain(node *catalog.Record, machine *registry.Lease) {
 	if drains(machine) && node.FindCheck(catalog.NodeMaintenance) == nil {
-		node.SetCheck(nodeMaintenance("An operator drains the lease " + machine.ID))
+		node.SetCheck(drainCheck(node.OnNode))
 	}
+}
+
+func drainCheck(node string) catalog.Check {
+	return nodeMaintenance("An operator drains the lease " + catalog.MachineID(node))
 }
 
 // withServerState returns a copy of an agent's record with what the servers have noted in the

@@ -10,7 +10,7 @@ import (
 )
 
 // tiedService is the service of the leases in the record namespace that end with an agent's
-// lease. They need no upkeep, and this name lets the registry count them.
+// lease or anchor. They need no upkeep, and this name lets the registry count them.
 const tiedService = "tied"
 
 // checkOwner refuses a change on the node of an agent, unless it comes from that agent. Consul
@@ -37,14 +37,16 @@ func (u *update) hasLostNode() bool {
 
 // endAgent ends the lease of a node's agent, and with it all that the node has. An agent that is
 // alive registers again, as Consul's does.
-func (s *Server) endAgent(ctx context.Context, node string) error {
+func (s *Server) endAgent(ctx context.Context, node string, onlyIfDead bool) error {
 	for {
 		u := s.beginUpdate(catalog.NodeKey(node))
-		if !byAgent(u.Stored) {
+		machine := registry.Identity{NS: s.cfg.Namespace, ID: catalog.MachineID(node)}
+		if !byAgent(u.Stored) || onlyIfDead && u.readLease(machine) != nil {
 			return nil
 		}
 		u.Record = nil // for the audit log
-		u.endLease(registry.Identity{NS: s.cfg.Namespace, ID: u.parent.ID})
+		u.endLease(machine)
+		u.endLease(u.anchorOf(node))
 		if err := s.commitUpdate(ctx, u); !errors.Is(err, errConflict) || ctx.Err() != nil {
 			return err
 		}

@@ -106,6 +106,7 @@ var entryRows rowsOf[serviceEntry] = func(r *request, v *view, in *instance) []s
 		return nil
 	}
 	entry := v.entryOf(in)
+	entry.setStandby(catalog.Passing)   // see demoteStandbys
 	onlyPassing, _ := r.flag("passing") // listServiceEntries refuses a bad one
 	if onlyPassing && worstStatus(entry.Checks) != catalog.Passing {
 		return nil
@@ -114,10 +115,11 @@ var entryRows rowsOf[serviceEntry] = func(r *request, v *view, in *instance) []s
 }
 
 func listServiceEntries(r *request, v *view) (result, error) {
-	if _, err := r.flag("passing"); err != nil {
+	onlyPassing, err := r.flag("passing")
+	if err != nil {
 		return result{}, err
 	}
-	entries := entryRows.list(r, v)
+	entries := demoteStandbys(entryRows.list(r, v), onlyPassing)
 	usable := slices.ContainsFunc(entries, func(e serviceEntry) bool { return worstStatus(e.Checks) != catalog.Critical })
 	return result{value: entries, empty: !usable}, nil
 }

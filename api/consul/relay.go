@@ -20,7 +20,7 @@ import (
 var _ api.ConsulAPI = (*Server)(nil)
 
 // relayable matches the method and path of the requests that an agent may relay.
-var relayable = regexp.MustCompile(`^(PUT /v1/(catalog/(de)?register|session/(create|(renew|destroy)/[^/]*))|GET /v1/status/(leader|peers))$`)
+var relayable = regexp.MustCompile(`^(PUT /v1/(catalog/(de)?register|agent/force-leave/[^/]*|session/(create|(renew|destroy)/[^/]*))|GET /v1/status/(leader|peers))$`)
 
 // relayKey is the context key of the node of the agent that relays a request.
 type relayKey struct{}
@@ -33,7 +33,7 @@ func (s *Server) Names() (datacenter, sharedNode string) { return s.cfg.Datacent
 func (s *Server) Relay(hr *http.Request, ns string, relayed wire.Relay) (wire.RelayResult, error) {
 	target, err := url.ParseRequestURI(relayed.Path)
 	if err != nil || target.Host != "" || !relayable.MatchString(relayed.Method+" "+target.Path) {
-		return wire.RelayResult{}, problem.Invalid("path", "path: want PUT of catalog/register, catalog/deregister or a session, or GET of status/leader or status/peers")
+		return wire.RelayResult{}, problem.Invalid("path", "path: want PUT of catalog/register, catalog/deregister, agent/force-leave or a session, or GET of status/leader or status/peers")
 	}
 	if relayed.Method == http.MethodPut && ns != s.cfg.Namespace {
 		return wire.RelayResult{}, problem.Invalid("ns", "the cluster accepts sessions and writes under /v1/catalog only in its consul-namespace, and this agent serves %q: "+

@@ -29,6 +29,7 @@ func (s *Server) newMux() *http.ServeMux {
 		{"agent/service/deregister/{name...}", s.deregisterService, true},
 		{"agent/service/maintenance/{name...}", s.setServiceMaintenance, false},
 		{"agent/maintenance", s.setNodeMaintenance, false},
+		{"agent/force-leave/{name...}", s.forceLeave, false},
 		{"agent/check/register", s.registerCheck, false},
 		{"agent/check/deregister/{name...}", s.deregisterCheck, true},
 		{"agent/check/pass/{name...}", s.reportWithNote(catalog.Passing), true},

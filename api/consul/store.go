@@ -27,6 +27,9 @@ func (s *Server) editRecord(r *request, edit editFunc, key string, change func(*
 		changed = !e.Record.EqualButOutput(e.Stored)
 		return err
 	})
+	if changed {
+		s.mirror.syncOwn()
+	}
 	if leader, _, _ := s.agent.Link.Contact(); err != nil || leader && !changed {
 		return err
 	}

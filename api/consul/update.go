@@ -41,6 +41,8 @@ type update struct {
 	overdue bool
 	// parent is the lease of the agent with which the leases of the record end, or zero.
 	parent registry.Parent
+	// anchor replaces parent for the record itself, unless it is zero; see deadnodes.go.
+	anchor registry.Parent
 	// agentNode is the record of the node as it shall be, if its agent asks for the update.
 	agentNode *catalog.Record
 	// plannedNode is the record of the node as it shall be, if the same transaction changes it.
@@ -245,7 +247,9 @@ func (u *update) planRecord() error {
 	if u.parent.Epoch != 0 {
 		spec.Service = tiedService
 	}
-	u.ensureLease(u.newGrant(u.hidden(u.key), spec, r.Session.Lifetime()), false)
+	g := u.newGrant(u.hidden(u.key), spec, r.Session.Lifetime())
+	g.Spec.Parent = cmp.Or(u.anchor, u.parent)
+	u.ensureLease(g, false)
 	return nil
 }
 

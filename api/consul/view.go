@@ -22,13 +22,15 @@ const (
 // instance is a service in the mirror. It never changes once it is there. One without a service is
 // called a host, and has the checks of a node that belong to no service.
 type instance struct {
-	service catalog.Service
-	checks  []catalog.Check
-	node    *node  // nil for the shared node
-	host    string // replaces the address of the shared node
-	native  bool   // it is a lease without a record
-	stamp   uint64 // its place in the journal
-	listing uint64 // hash of what /v1/catalog/services shows of it
+	service  catalog.Service
+	checks   []catalog.Check
+	node     *node  // nil for the shared node
+	host     string // replaces the address of the shared node
+	native   bool   // it is a lease without a record
+	held     bool   // its lease is held
+	fallback bool   // see wire.IsFallback
+	stamp    uint64 // its place in the journal
+	listing  uint64 // hash of what /v1/catalog/services shows of it
 	catalog.Indexes
 }
 
@@ -40,25 +42,29 @@ type node struct {
 	checks  []catalog.Check
 	checked catalog.Indexes // of the checks
 	byAgent bool
+	dead    bool // the lease of its agent has ended
 }
 
 var serfCheck = catalog.Check{ID: serfHealth, Name: "Serf Health Status", Status: catalog.Passing, Output: "Agent alive and reachable"}
 
 // describeNode returns the node of a name, or nil if there is none. That of an agent ends with the
-// agent's lease, whose children may follow much later.
+// agent's lease, whose children may follow much later, unless it is kept.
 func (m *mirror) describeNode(name string) *node {
-	r := m.records[catalog.NodeKey(name)]
+	r := m.shownRecord(catalog.NodeKey(name))
 	if r == nil || r.Node == nil {
 		return nil
 	}
 	n := &node{shown: m.cfg.showNode(r.OnNode, r.Node, r.Indexes), checks: shownChecks(r.Checks), checked: r.Indexes, byAgent: r.ByAgent}
 	if r.ByAgent {
 		machine, serf := m.leases[catalog.MachineID(name)], serfCheck
-		if machine == nil {
+		switch {
+		case m.own.isNode(name):
+		case machine == nil && r.KeepDead == 0:
 			return nil
-		}
-		if machine.State == registry.Held {
-			serf.Status, serf.Output = catalog.Warning, "held: "+machine.HeldReason
+		case machine == nil:
+			n.dead, serf.Status, serf.Output = true, catalog.Critical, "Agent not live or unreachable"
+		case machine.State == registry.Held:
+			serf.Status, serf.Output = catalog.Warning, heldPrefix+machine.HeldReason
 		}
 		n.checks = append([]catalog.Check{serf}, n.checks...)
 	}
@@ -102,11 +108,11 @@ func describeCheck(r *storedRecord) *instance {
 
 // describeInstance returns the instance of an id with the lease l, or nil if there is none.
 func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
-	r := m.records[catalog.ServicePrefix+id]
+	r := m.shownRecord(catalog.ServicePrefix + id)
 	if r == nil && catalog.IsMarked(l) && strings.HasPrefix(l.Spec.Parent.ID, catalog.MachineID("")) {
 		return nil // its machine has ended, and the lease has not followed yet
 	}
-	if r == nil || r.IsDisplaced(l) {
+	if r == nil || r.IsDisplaced(l) && (l != nil || !m.outlivesLease(r)) {
 		in := describeLease(l)
 		if in != nil {
 			in.CreateIndex = m.indexAt(l.Epoch)
@@ -121,6 +127,11 @@ func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
 		}
 		in.node = host.node
 	}
+	if !m.own.isNode(r.OnNode) {
+		if in.noteHold(l); l == nil && r.ByAgent && !in.node.dead {
+			in.checks = append(in.checks, catalog.Check{ID: "unregistered:" + r.Service.ID, Name: "Waiting for its agent to register it", Status: catalog.Critical})
+		}
+	}
 	main := r.MainCheck()
 	for i := range in.checks {
 		c := &in.checks[i]
@@ -129,13 +140,25 @@ func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
 		case l == nil:
 			c.Expire()
 		case l.State == registry.Held && c.Status == catalog.Passing:
-			c.Status, c.Output = catalog.Warning, "held: "+l.HeldReason
+			c.Status, c.Output = catalog.Warning, heldPrefix+l.HeldReason
 		}
 	}
 	if r.IsDrainedByOperator(l) {
 		in.checks = append(in.checks, catalog.Check{ID: "draining:" + r.Service.ID, Name: "Drained by an operator", Status: catalog.Critical})
 	}
 	return in
+}
+
+// outlivesLease reports whether the service of an agent is listed without a lease.
+func (m *mirror) outlivesLease(r *storedRecord) bool {
+	node := m.records[catalog.NodeKey(r.OnNode)]
+	return r.ByAgent && (m.own.isNode(r.OnNode) || node != nil && node.KeepDead > 0)
+}
+
+// noteHold takes the lease of the instance, which may be nil.
+func (in *instance) noteHold(l *registry.Lease) {
+	in.held = l != nil && l.State == registry.Held
+	in.fallback = in.held && wire.IsFallback(l.HeldReason)
 }
 
 // describeLease returns a lease as an instance with one check, or nil if it offers no service.
@@ -153,9 +176,11 @@ func describeLease(l *registry.Lease) *instance {
 	case drains(l):
 		c.Status, c.Output = catalog.Critical, "draining"
 	case l.State == registry.Held:
-		c.Status, c.Output = catalog.Warning, "held: "+l.HeldReason
+		c.Status, c.Output = catalog.Warning, heldPrefix+l.HeldReason
 	}
-	return &instance{service: s, checks: []catalog.Check{c}, native: true}
+	in := &instance{service: s, checks: []catalog.Check{c}, native: true}
+	in.noteHold(l)
+	return in
 }
 
 // view is a copy of what the mirror has on one topic, from which an answer is made without

@@ -48,6 +48,8 @@ type CatalogEntry struct {
 	Epoch    uint64          `json:"epoch,omitempty"`
 	Record   json.RawMessage `json:"record,omitempty"`
 	Lease    *CatalogLease   `json:"lease,omitempty"`
+	// MissedTTLMS is the TTL of the lease if the change is its expiry, or the hold in place of that.
+	MissedTTLMS int64 `json:"missed_ttl_ms,omitempty"`
 }
 
 // CatalogLease is what the catalog shows of a lease.
@@ -74,7 +76,7 @@ type NodeUpdate struct {
 	// Each raise costs a write.
 	Seq uint64 `json:"seq,omitempty"`
 	// Records has records by key; null removes one. The node's own record must be among them unless
-	// it is stored.
+	// it is stored. An agent whose node has KeepDead removes that record, alone, before it leaves.
 	Records map[string]json.RawMessage `json:"records"`
 }
 

@@ -44,6 +44,7 @@ type Config struct {
 	Node, Address string // name and address of the catalog node; without an address it follows that of the machine
 	Meta          map[string]string
 	TTL           time.Duration // of the machine's lease
+	KeepDead      time.Duration // see link.Config; may be 0
 	Dir           string
 	Services      string // a file or a directory
 
@@ -93,7 +94,7 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	}()
 	a.link, err = link.New(link.Config{
 		Client: cfg.Client, Namespace: cfg.Namespace, Node: cfg.Node, Address: cfg.Address, Datacenter: cfg.Datacenter,
-		Dir: cfg.Dir, TTL: cfg.TTL, Published: a.store.Published, Logger: cfg.Logger,
+		Dir: cfg.Dir, TTL: cfg.TTL, KeepDead: cfg.KeepDead, Published: a.store.Published, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return nil, err
@@ -107,7 +108,7 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 		},
 		consul.AgentConfig{
 			Name: cfg.Node, Local: a.store, Link: a.link, Hosts: append([]string{cfg.Node, hostname, cfg.Address}, cfg.Hosts...),
-			Reload: a.Reload,
+			Reload: a.Reload, Published: a.store.Published, LastCut: a.link.LastCut, TTL: cfg.TTL,
 		})
 	if err != nil {
 		return nil, err

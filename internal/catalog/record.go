@@ -20,6 +20,8 @@ const (
 	MaxTotalBytes  = 128 << 20 // of all records
 	MaxChecks      = 16        // of one record
 	MaxOutput      = 2 << 10   // bytes of a check's output; the rest is cut off
+	MinKeepDead    = 10 * time.Second
+	MaxKeepDead    = 7 * 24 * time.Hour
 )
 
 // The ids of the checks that stand for maintenance.
@@ -60,6 +62,9 @@ type Record struct {
 	// ByAgent says that the record is a copy of what an agent has. Its leases are children of the
 	// agent's lease, its checks have no TTL, and only that agent changes it.
 	ByAgent bool `json:",omitempty"`
+	// KeepDead, in the record of an agent's node, is how long the node and its services stay in the
+	// catalog after the agent's lease has ended.
+	KeepDead time.Duration `json:",omitempty"`
 	// FromFile says that an agent has the service from a file. It never leaves the agent.
 	FromFile bool `json:",omitempty"`
 	// OutputDue is the cluster time until which changes of the output on the lease have used up

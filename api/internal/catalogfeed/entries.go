@@ -106,6 +106,10 @@ func changeOf(e *registry.Event) (c change, changes bool) {
 	default:
 		c.ID = e.ID
 	}
+	silent := e.Type == registry.EventExpired || e.Type == registry.EventHeld
+	if silent && isShown(e.Before) && !strings.HasPrefix(c.Key, catalog.SessionPrefix) {
+		c.MissedTTLMS = int64(e.Before.TTL)
+	}
 	c.ns, c.Revision = ns, e.Revision
 	return c, true
 }

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,11 +73,11 @@ func (c *copier) run(ctx context.Context, epoch uint64) error {
 	defer c.report(catalog.Snapshot{}, nil, errNoLease)
 	r := newReplica(c.config, c.log, epoch)
 	var repaired time.Time
-	fullCopy := time.Now().Add(backoff.Jitter(fullCopyEvery, 4))
+	fullCopy := c.nextFullCopy()
 	for failures, warned := 0, false; ; {
 		if time.Now().After(fullCopy) {
 			r.doubtAll()
-			fullCopy = time.Now().Add(backoff.Jitter(fullCopyEvery, 4))
+			fullCopy = c.nextFullCopy()
 		}
 		if time.Since(repaired) >= repairEvery && c.passDoubts(r) {
 			repaired = time.Now()
@@ -111,6 +112,11 @@ func (c *copier) run(ctx context.Context, epoch uint64) error {
 		case <-ctx.Done():
 		}
 	}
+}
+
+// nextFullCopy returns when all records are sent again. KeepDead counts from the last time.
+func (c *copier) nextFullCopy() time.Time {
+	return time.Now().Add(backoff.Jitter(min(fullCopyEvery, cmp.Or(c.config.KeepDead/10, fullCopyEvery)), 4))
 }
 
 // observe notes the changes of the catalog that concern this node. Most are the agent's own.

@@ -47,6 +47,7 @@ var (
 type follower struct {
 	client  *clientsdk.Client
 	log     *logger
+	cuts    *cuts
 	observe func(c wire.Catalog, replace bool)
 	listed  chan struct{} // closed after the first catalog
 	wake    chan struct{} // there is a next round
@@ -90,8 +91,8 @@ type fetched struct {
 	pages    int
 }
 
-func newFollower(client *clientsdk.Client, log *logger, observe func(wire.Catalog, bool)) *follower {
-	return &follower{client: client, log: log, observe: observe, listed: make(chan struct{}), wake: make(chan struct{}, 1)}
+func newFollower(client *clientsdk.Client, log *logger, cuts *cuts, observe func(wire.Catalog, bool)) *follower {
+	return &follower{client: client, log: log, cuts: cuts, observe: observe, listed: make(chan struct{}), wake: make(chan struct{}, 1)}
 }
 
 func (f *follower) run(ctx context.Context, apply func(wire.Catalog, bool)) {
@@ -219,6 +220,9 @@ func (f *follower) pull(ctx context.Context, query url.Values) error {
 
 // deliver passes c to apply. The caller holds f.applying.
 func (f *follower) deliver(c fetched, replace bool) {
+	if leader, _, known := f.contact(); known && !leader {
+		f.cuts.note()
+	}
 	at := f.position()
 	if replace || c.Revision > at.revision {
 		f.apply(c.Catalog, replace)

@@ -31,6 +31,8 @@ type Config struct {
 	// a time. With "", a restarted agent waits until its old lease has expired.
 	Dir string
 	TTL time.Duration // of the machine lease
+	// KeepDead is how long the node stays in the catalog after that lease has expired.
+	KeepDead time.Duration
 
 	// Published returns the records as the cluster shall have them. A record that has not changed
 	// keeps its pointer.
@@ -45,6 +47,7 @@ type Link struct {
 	machine  *machine
 	copier   *copier
 	follower *follower
+	cuts     cuts
 	ready    chan struct{}
 }
 
@@ -67,8 +70,8 @@ func New(config Config) (*Link, error) {
 	log := &logger{cmp.Or(config.Logger, slog.New(slog.DiscardHandler)), loglimit.New(time.Minute, 256)}
 	l := &Link{config: config, log: log, ready: make(chan struct{})}
 	l.copier = newCopier(config, log)
-	l.machine = newMachine(config, log, l.copier.checkWithdrawals)
-	l.follower = newFollower(config.Client, log, l.copier.observe)
+	l.machine = newMachine(config, log, &l.cuts, l.copier.checkWithdrawals)
+	l.follower = newFollower(config.Client, log, &l.cuts, l.copier.observe)
 	return l, nil
 }
 
@@ -88,7 +91,10 @@ func (l *Link) Run(ctx context.Context) error {
 
 	err := l.checkCluster(ctx)
 	for err == nil {
-		err = l.machine.hold(ctx, l.copier.run)
+		err = l.machine.hold(ctx, func(held context.Context, epoch uint64) error {
+			defer l.withdraw(ctx, epoch)
+			return l.copier.run(held, epoch)
+		})
 		if !l.copier.isFatal(err) && ctx.Err() == nil {
 			l.log.warn("the agent has no lease and registers again", "", err)
 			err = backoff.Wait(ctx, backoff.HalfJitter(min(l.config.TTL/3, time.Second)))
@@ -98,6 +104,19 @@ func (l *Link) Run(ctx context.Context) error {
 		return nil
 	}
 	return l.explain(err)
+}
+
+// withdraw removes a node with KeepDead if ctx has ended for a stop, so that it is not taken for dead.
+func (l *Link) withdraw(ctx context.Context, epoch uint64) {
+	if l.config.KeepDead == 0 || ctx.Err() == nil || errors.Is(context.Cause(ctx), ErrRestart) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(leaveLimit, l.config.TTL/2))
+	defer cancel()
+	err := newReplica(l.config, l.log, epoch).send(ctx, []change{{key: catalog.NodeKey(l.config.Node)}})
+	if err != nil && reasonOf(err) == nil { // a cluster that refuses this keeps no dead nodes
+		l.log.warn("the agent cannot remove its node, which stays in the catalog as critical", "", err)
+	}
 }
 
 // checkCluster waits until a node responds, and returns an error if the agent does not fit the cluster.

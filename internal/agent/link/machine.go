@@ -41,6 +41,7 @@ var errNameTaken = errors.New("another agent has this name")
 type machine struct {
 	config Config
 	log    *logger
+	cuts   *cuts
 	id     string
 	health func(renewalFailed bool) error
 	seed   string // of the current or next epoch; only hold uses it
@@ -52,8 +53,8 @@ type machine struct {
 	lease atomic.Pointer[clientsdk.Lease] // the last one that was held
 }
 
-func newMachine(config Config, log *logger, health func(renewalFailed bool) error) *machine {
-	m := &machine{config: config, log: log, id: catalog.MachineID(config.Node), health: health, origin: config.Address, moved: make(chan struct{}, 1)}
+func newMachine(config Config, log *logger, cuts *cuts, health func(renewalFailed bool) error) *machine {
+	m := &machine{config: config, log: log, cuts: cuts, id: catalog.MachineID(config.Node), health: health, origin: config.Address, moved: make(chan struct{}, 1)}
 	m.address.Store(&config.Address)
 	if config.Dir != "" {
 		seed, _ := textfile.Read(filepath.Join(config.Dir, seedFile), 1<<10) // without it, the old lease has to expire
@@ -81,6 +82,7 @@ func (m *machine) hold(ctx context.Context, work func(ctx context.Context, epoch
 		end(lease.Err())
 	})
 	running.Go(func() { m.showAddress(ctx, lease, address) })
+	running.Go(func() { m.cuts.watchLease(ctx, lease) })
 	m.lease.Store(lease)
 	if epoch := lease.Epoch(); epoch != 0 {
 		m.log.Info("the agent holds the lease of its machine", "id", m.id, "epoch", epoch)

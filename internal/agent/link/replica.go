@@ -35,6 +35,7 @@ type replica struct {
 	client   *clientsdk.Client
 	log      *logger
 	node     string
+	keepDead time.Duration
 	epoch    uint64
 	stored   map[string]stored // has every key that the cluster may have
 	refused  map[string]refusal
@@ -65,7 +66,7 @@ type change struct {
 }
 
 func newReplica(config Config, log *logger, epoch uint64) *replica {
-	r := &replica{client: config.Client, log: log, node: config.Node, epoch: epoch, stored: map[string]stored{}, refused: map[string]refusal{}}
+	r := &replica{client: config.Client, log: log, node: config.Node, keepDead: config.KeepDead, epoch: epoch, stored: map[string]stored{}, refused: map[string]refusal{}}
 	r.seq = uint64(max(time.Now().UnixMilli(), 0))
 	for key := range config.Published().Records { // an earlier process may have had the epoch
 		r.stored[key] = stored{}
@@ -179,6 +180,10 @@ func (r *replica) plan(records map[string]*catalog.Record) (changes, retries []c
 func (r *replica) send(ctx context.Context, batch []change) error {
 	update, size := wire.NodeUpdate{Epoch: r.epoch, Records: map[string]json.RawMessage{}}, 0
 	for _, ch := range batch {
+		if ch.record != nil && ch.record.Node != nil {
+			ch.record = new(*ch.record)
+			ch.record.KeepDead = r.keepDead
+		}
 		data, err := json.Marshal(ch.record)
 		if err != nil {
 			return fmt.Errorf("encode %s: %w", ch.key, err)

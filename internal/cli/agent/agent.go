@@ -18,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/api/consul"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/agent"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
@@ -60,6 +61,7 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.StringVar(&o.Address, "advertise", "", "address by which others reach this machine (default: the one from which it reaches the cluster)")
 	f.StringToStringVar(&o.Meta, "node-meta", nil, "KEY=VALUE in the meta of the node; repeatable")
 	f.DurationVar(&o.TTL, "ttl", defaultTTL, "how long the services stay listed after the machine has fallen silent")
+	f.DurationVar(&o.KeepDead, "keep-dead", 0, "how long the machine then stays in the Consul catalog as critical, so that Prometheus keeps its targets")
 	f.StringVar(&o.Services, "services", "", "YAML file with services to register, or a directory of such files")
 	f.StringVar(&o.Dir, "data-dir", "", "directory that keeps the registrations (default: ~/.local/state/rollcall/agent/NS/NODE)")
 	f.StringVar(&o.ConsulAddr, "consul-addr", "127.0.0.1:8500", "address of the Consul API")
@@ -108,6 +110,8 @@ func (o *options) complete() error {
 		return fmt.Errorf("--advertise %q: want an IP address or a host name by which others reach this machine, without a port", o.Address)
 	case o.TTL < time.Second || o.TTL > wire.MaxTTL:
 		return fmt.Errorf("--ttl %v: want at least 1s and at most %s", o.TTL, render.Duration(wire.MaxTTL))
+	case o.KeepDead != 0 && (o.KeepDead < catalog.MinKeepDead || o.KeepDead > catalog.MaxKeepDead):
+		return fmt.Errorf("--keep-dead %v: want %v to %.0fh, or 0 to remove a dead machine at once", o.KeepDead, catalog.MinKeepDead, catalog.MaxKeepDead.Hours())
 	case len(o.Meta) > maxMeta:
 		return fmt.Errorf("--node-meta has %d pairs: give at most %d", len(o.Meta), maxMeta)
 	case badPort != nil:

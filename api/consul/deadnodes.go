@@ -1,0 +1,85 @@
+package consul
+
+import (
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// The records of a node with KeepDead are children of a hidden lease, its anchor, instead of the
+// agent's lease. The anchor has the longer TTL, and every request with the node's record renews it.
+// So the state machine removes a dead node, too.
+
+// anchorRules is the rules level from which all servers know anchors. Below it, KeepDead is ignored.
+const anchorRules = 4
+
+func (u *update) anchorOf(node string) registry.Identity {
+	return u.hidden(catalog.TimerPrefix + "anchor/" + node)
+}
+
+// anchoring is the anchor of a node as it is, and as it shall be.
+type anchoring struct {
+	registry.Identity
+	lease *registry.Lease // nil if there is none
+	ttl   uint32          // in milliseconds; 0 if there shall be none
+}
+
+func (n *nodeUpdate) readAnchoring(fence *update) anchoring {
+	a := anchoring{Identity: fence.anchorOf(n.name)}
+	a.lease = fence.readLease(a.Identity)
+	switch node, named := n.records[catalog.NodeKey(n.name)]; {
+	case !named && a.lease != nil:
+		a.ttl = a.lease.TTL
+	case node == nil:
+	case fence.rules < anchorRules:
+		node.KeepDead = 0
+	case node.KeepDead > 0:
+		a.ttl = uint32(node.KeepDead/time.Millisecond) + fence.readLease(registry.Identity{NS: n.cfg.Namespace, ID: n.machine.ID}).TTL
+	}
+	return a
+}
+
+// parent returns the anchor if it can have the records, and otherwise the zero value.
+func (a anchoring) parent() registry.Parent {
+	if a.lease == nil || a.lease.TTL != a.ttl {
+		return registry.Parent{}
+	}
+	return registry.Parent{ID: a.ID, Epoch: a.lease.Epoch}
+}
+
+// plan grants, replaces or ends the anchor. The children of an old one end with it.
+func (a anchoring) plan(fence *update) {
+	if a.ttl == 0 {
+		fence.endLease(a.Identity)
+		return
+	}
+	fence.ensureLease(&registry.Grant{NS: a.NS, ID: a.ID, TTL: a.ttl, Spec: registry.Spec{Service: tiedService}}, false)
+}
+
+// planRemoval removes the records of a node whose agent is about to leave.
+func (n *nodeUpdate) planRemoval(p *nodePlan) error {
+	key := catalog.NodeKey(n.name)
+	if l := p.fence.readLease(p.fence.hidden(key)); len(n.records) > 1 || l != nil && l.Spec.Parent.ID != p.anchor.ID {
+		return problem.Invalid("records", "records: %q: only a service can be removed: the node ends with the lease of its agent", key)
+	}
+	p.Keys = []string{}
+	p.anchor.plan(p.fence)
+	return nil
+}
+
+// forceLeave removes a dead node. As in Consul, one that is alive stays.
+func (s *Server) forceLeave(r *request) error {
+	node := strings.ToLower(r.name)
+	if err := s.admitWrite(r, api.PermissionLeave, catalog.MachineID(node)); err != nil {
+		return err
+	}
+	if !byAgent(s.beginUpdate(catalog.NodeKey(node)).Stored) {
+		return refuse(http.StatusNotFound, "No agent has the node %.64q: see /v1/agent/members", r.name)
+	}
+	return s.endAgent(r.Context(), node, true)
+}

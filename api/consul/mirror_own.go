@@ -1,0 +1,93 @@
+package consul
+
+import (
+	"context"
+	"slices"
+
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+// ownRecords are the published records of an agent's node. The mirror shows them in place of the
+// cluster's copies, which may be late or gone. Only an operator's drain comes from the cluster.
+type ownRecords struct {
+	node      string
+	published func() catalog.Snapshot // nil on a server
+	catalog.Snapshot
+}
+
+func (o *ownRecords) isNode(name string) bool { return o.published != nil && name == o.node }
+
+// followOwn applies the changes of the agent's records until ctx ends.
+func (m *mirror) followOwn(ctx context.Context) {
+	for ctx.Err() == nil {
+		select {
+		case <-m.syncOwn():
+		case <-ctx.Done():
+		}
+	}
+}
+
+// syncOwn applies the agent's current records, and returns a channel that is closed when they change.
+func (m *mirror) syncOwn() (changed <-chan struct{}) {
+	m.change(func() {
+		m.applyOwn()
+		changed = m.own.Changed
+	})
+	return changed
+}
+
+func (m *mirror) applyOwn() {
+	if m.own.published == nil {
+		return
+	}
+	before := m.own.Snapshot
+	if m.own.Snapshot = m.own.published(); m.own.Version == before.Version {
+		return
+	}
+	m.refreshNode(m.own.node)
+	for key, r := range m.own.Records {
+		if r.Service != nil && r != before.Records[key] {
+			m.listOnNode(m.own.node, key)
+			m.refreshService(key)
+		}
+	}
+	for key := range before.Records {
+		if m.own.Records[key] == nil {
+			m.listOnNode(m.own.node, key)
+			m.refreshService(key)
+		}
+	}
+}
+
+// shownRecord returns the record that responses show for a key, or nil.
+func (m *mirror) shownRecord(key string) *storedRecord {
+	stored, own := m.records[key], m.own.Records[key]
+	switch {
+	case stored != nil && !m.own.isNode(stored.OnNode):
+		return stored
+	case own == nil:
+		return nil
+	case stored == nil:
+		return &storedRecord{Record: own, Indexes: catalog.Indexes{CreateIndex: m.index, ModifyIndex: m.index}}
+	}
+	r := *own
+	r.Drained, r.OperatorDrain = stored.Drained, stored.OperatorDrain
+	if c := stored.FindCheck(catalog.NodeMaintenance); c != nil && own.FindCheck(c.ID) == nil && c.Notes == drainCheck(r.OnNode).Notes {
+		r.Checks = append(slices.Clip(r.Checks), *c)
+	}
+	return &storedRecord{Record: &r, Indexes: stored.Indexes}
+}
+
+// listOnNode brings onNode up to date for the key of a service of a node other than the shared one.
+func (m *mirror) listOnNode(node, key string) {
+	if r := m.shownRecord(key); r == nil || r.OnNode != node {
+		if delete(m.onNode[node], key); len(m.onNode[node]) == 0 {
+			delete(m.onNode, node)
+		}
+		return
+	}
+	if m.onNode[node] == nil {
+		m.onNode[node] = make(map[string]bool)
+	}
+	m.onNode[node][key] = true
+}
