@@ -87,7 +87,7 @@ internal/agent/probe: clientsdk internal/catalog
 internal/agent/state: internal/agent/probe internal/catalog
 internal/agent/link: api/wire clientsdk internal/catalog
 internal/agent/servicefile:
-internal/agent: internal/agent/* api/consul api/wire clientsdk internal/catalog
+internal/agent: internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog
 clientsdk/balancer: clientsdk api/wire
 docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
 docs/examples/chat: api/wire clientsdk clientsdk/js internal/node

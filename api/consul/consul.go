@@ -90,6 +90,8 @@ type Config struct {
 	Logger         *slog.Logger          // discarded
 	Registry       prometheus.Registerer // takes the metrics; may be nil
 	Failing        *failing.Tasks        // gets the results of the upkeep; may be nil
+
+	dnsAddr string // see Agent.SetDNSAddr
 }
 
 func (c *Config) recordNS() string { return catalog.RecordNS(c.Namespace) }

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"net/http"
+	"net/netip"
 	"slices"
 
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -23,7 +24,10 @@ func (v *view) ownNode() catalog.Node {
 // showAgent has what Nomad reads, which wants an object under every key.
 func showAgent(_ *request, v *view) (result, error) {
 	const off = -1
-	n := v.ownNode()
+	n, dnsPort, dnsAddrs := v.ownNode(), off, []string{}
+	if addr, err := netip.ParseAddrPort(v.cfg.dnsAddr); err == nil {
+		dnsPort, dnsAddrs = int(addr.Port()), []string{"tcp://" + v.cfg.dnsAddr, "udp://" + v.cfg.dnsAddr}
+	}
 	return result{value: map[string]any{
 		"Config": map[string]any{
 			"Datacenter": n.Datacenter, "PrimaryDatacenter": n.Datacenter, "NodeName": n.Node, "NodeID": n.ID,
@@ -31,7 +35,7 @@ func showAgent(_ *request, v *view) (result, error) {
 		},
 		"DebugConfig": map[string]any{
 			"Datacenter": n.Datacenter, "NodeName": n.Node, "AdvertiseAddrLAN": n.Address,
-			"ConnectEnabled": false, "GRPCPort": off, "GRPCTLSPort": off, "DNSPort": off, "DNSAddrs": []string{},
+			"ConnectEnabled": false, "GRPCPort": off, "GRPCTLSPort": off, "DNSPort": dnsPort, "DNSAddrs": dnsAddrs,
 		},
 		"Member": memberOf(n, v.self == nil),
 		"Meta":   n.Meta,

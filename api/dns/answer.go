@@ -168,19 +168,23 @@ func (s *Server) answerApex(reply *dns.Msg, q dns.Question) {
 }
 
 func (s *Server) answerService(reply *dns.Msg, q dns.Question, name parsedName, size int) int {
-	if !s.catalog.servesNamespace(name.namespace) {
+	if !s.source.servesNamespace(name.namespace) {
 		return dns.RcodeRefused
 	}
 	// The status is read first: a later one could vouch for a replica that was still behind.
-	status := s.cfg.Node.Status()
-	if status.CheckDiscovery(false) != nil {
-		return dns.RcodeServerFailure
+	status := s.source.status()
+	var found *endpoints
+	caughtUp, isParent := status.CheckDiscovery(false) == nil, false
+	if caughtUp {
+		found, isParent = s.source.findEndpoints(name)
 	}
-	found, isParent := s.catalog.findEndpoints(name)
+	if found == nil && (caughtUp || s.cfg.View != nil) { // an agent takes registrations without the cluster
+		found = s.findConsul(name)
+	}
 	switch {
 	case found != nil && !found.saysNobody(q.Qtype):
 		s.addRecords(reply, q, found, size)
-	case name.isProtocol(): // says nothing about who is alive
+	case caughtUp && name.isProtocol(): // says nothing about who is alive
 	case status.CheckDiscovery(true) != nil:
 		return dns.RcodeServerFailure
 	case found == nil && !isParent:
@@ -190,11 +194,11 @@ func (s *Server) answerService(reply *dns.Msg, q dns.Question, name parsedName, 
 }
 
 func (s *Server) answerNode(reply *dns.Msg, q dns.Question, name parsedName) int {
-	if !s.catalog.servesNamespace(name.namespace) {
+	if !s.source.servesNamespace(name.namespace) {
 		return dns.RcodeRefused
 	}
-	status := s.cfg.Node.Status() // first, as for a service
-	node, isParent := s.catalog.findNode(name.node)
+	status := s.source.status() // first, as for a service
+	node, isParent := s.source.findNode(name.node)
 	switch {
 	case status.CheckDiscovery(node == nil) != nil:
 		return dns.RcodeServerFailure
@@ -272,7 +276,7 @@ func (s *Server) addAddresses(reply *dns.Msg, name string, instances []*instance
 func (s *Server) addSRV(reply *dns.Msg, name string, instances []*instance) {
 	glued := make(map[netip.Addr]bool, len(instances))
 	for _, in := range instances {
-		srv := &dns.SRV{Hdr: s.recordHeader(name, dns.TypeSRV), Priority: readyPriority, Weight: s.catalog.weightOf(in), Port: in.port, Target: in.host}
+		srv := &dns.SRV{Hdr: s.recordHeader(name, dns.TypeSRV), Priority: readyPriority, Weight: s.source.weightOf(in), Port: in.port, Target: in.host}
 		if !in.ready {
 			srv.Priority = unreadyPriority
 		}

@@ -246,7 +246,7 @@ func BenchmarkAnswer(b *testing.B) {
 				b.ReportAllocs()
 				for b.Loop() {
 					if mode == "copied" {
-						f.server.catalog.services = cache[*service]{}
+						f.server.source.(*catalog).services = cache[*service]{}
 					}
 					f.server.answerPacket(packet, overUDP)
 				}
@@ -279,7 +279,7 @@ func TestOnlyIrregularNamesRenewTheDirectory(t *testing.T) {
 	f := startServer(t, Config{})
 	directory := func() *cached[*directory] {
 		f.expect("absent.service.rollcall A", "NXDOMAIN")
-		return f.server.catalog.directories.findEntry("default").current.Load()
+		return f.server.source.(*catalog).directories.findEntry("default").current.Load()
 	}
 	f.register("default", "Web", "10.0.0.1")
 	first := directory()
@@ -296,7 +296,7 @@ func TestAServiceThatRestartsDuringAQueryIsFoundAgain(t *testing.T) {
 	f.register("default", "Web", "10.0.0.1")
 	irregular := f.replica.IrregularServices("default") // the first half of a query
 	f.apply(&registry.Evict{NS: "default", ID: "Web@10.0.0.1"})
-	f.server.catalog.findDirectory("default", irregular) // the second half
+	f.server.source.(*catalog).findDirectory("default", irregular) // the second half
 	f.register("default", "Web", "10.0.0.1")
 	f.expect("web.service.rollcall A", "10.0.0.1")
 }

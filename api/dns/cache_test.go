@@ -11,9 +11,9 @@ func TestAServiceIsNotCopiedAgainWhenAnotherChanges(t *testing.T) {
 	f := startServer(t, Config{})
 	f.registerMany("web", 3)
 	name := f.server.naming.parseName("web.service.rollcall.")
-	first, _ := f.server.catalog.findEndpoints(name)
+	first, _ := f.server.source.(*catalog).findEndpoints(name)
 	f.registerMany("db", 1)
-	if second, _ := f.server.catalog.findEndpoints(name); first == nil || second != first {
+	if second, _ := f.server.source.(*catalog).findEndpoints(name); first == nil || second != first {
 		t.Errorf("got the copies %p and %p, want the same", first, second)
 	}
 }

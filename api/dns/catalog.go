@@ -6,7 +6,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -17,7 +19,7 @@ const (
 	maxSpellings = 8
 )
 
-// catalog finds the instances or the node behind a name.
+// catalog is the source of a node.
 type catalog struct {
 	node        Node
 	namespaces  map[string]string // the served ones by their names in lower case; empty for all
@@ -52,6 +54,16 @@ func (d *directory) addName(name string) {
 	}
 }
 
+// findNode returns the first node that read finds under a spelling of name.
+func (d *directory) findNode(name string, read func(spelling string) *record) (found *record, isParent bool) {
+	for _, spelling := range d.spellings[name] {
+		if found = read(spelling); found != nil {
+			return found, false
+		}
+	}
+	return nil, d.parents[name]
+}
+
 func newCatalog(cfg Config, self netip.Addr) *catalog {
 	c := &catalog{
 		node: cfg.Node, namespaces: make(map[string]string), listUnready: cfg.Unready == UnreadyLast,
@@ -63,6 +75,8 @@ func newCatalog(cfg Config, self netip.Addr) *catalog {
 	return c
 }
 
+func (c *catalog) status() api.Status { return c.node.Status() }
+
 // servesNamespace takes the namespace of a parsedName.
 func (c *catalog) servesNamespace(folded string) bool {
 	if folded == consulNamespace {
@@ -71,8 +85,6 @@ func (c *catalog) servesNamespace(folded string) bool {
 	return len(c.namespaces) == 0 || c.namespaces[folded] != ""
 }
 
-// findEndpoints returns the endpoints of the first selector that has instances. If none
-// has, it returns nil and tells whether there are names below this one.
 func (c *catalog) findEndpoints(name parsedName) (found *endpoints, isParent bool) {
 	ns := c.namespaces[name.namespace]
 	var irregular uint64
@@ -84,23 +96,12 @@ func (c *catalog) findEndpoints(name parsedName) (found *endpoints, isParent boo
 		}
 		irregular = r.IrregularServices(ns)
 	})
-	isParent = name.parentOfSRV
 	if ns == "" {
-		return nil, isParent
+		return nil, name.parentOfSRV
 	}
 	dir := c.findDirectory(ns, irregular)
-	for _, sel := range name.selectors {
-		isParent = isParent || sel.tag == "" && dir.parents[sel.service]
-		svc := c.findService(ns, append([]string{sel.service}, dir.spellings[sel.service]...))
-		if svc == nil {
-			continue
-		}
-		if found := svc.endpointsWithTag(sel.tag); found != nil {
-			return found, false
-		}
-		isParent = isParent || svc.tagParents[sel.tag]
-	}
-	return nil, isParent
+	find := func(name string) *service { return c.findService(ns, append([]string{name}, dir.spellings[name]...)) }
+	return selectEndpoints(name, find, func() *directory { return dir })
 }
 
 // findDirectory returns the directory of a namespace whose IrregularServices is given.
@@ -139,7 +140,7 @@ func (c *catalog) findService(ns string, spellings []string) *service {
 		spellings = slices.DeleteFunc(spellings, func(name string) bool {
 			count, ok := countService(r, ns, name)
 			revision = max(revision, count.Revision)
-			return !ok || isOnlyRoom(count) || count.Alive == 0 && !c.listUnready
+			return !ok || isOnlyRoom(count) || count.Alive+count.Held == 0 && !c.listUnready
 		})
 	})
 	if len(spellings) == 0 {
@@ -148,6 +149,7 @@ func (c *catalog) findService(ns string, spellings []string) *service {
 	key := ns + "/" + strings.Join(spellings, "/")
 	return c.services.load(key, revision, func() (*service, int) {
 		svc := newService()
+		svc.listUnready = c.listUnready
 		for _, name := range spellings {
 			c.readInstances(svc, ns, name)
 		}
@@ -175,9 +177,11 @@ func isOnlyRoom(c registry.ServiceCount) bool {
 func (c *catalog) readInstances(svc *service, ns, name string) {
 	var spec registry.Spec
 	c.eachRow(registry.Query{NS: ns, Service: name}, func(row *registry.Row) {
-		if svc.size++; !row.ByTicket() && (row.State == registry.Alive || c.listUnready) {
+		ready := row.State == registry.Alive
+		fallback := row.State == registry.Held && row.Resumes != registry.Draining && wire.IsFallback(row.HeldReason)
+		if svc.size++; !row.ByTicket() && (ready || fallback || c.listUnready) {
 			row.Spec(&spec)
-			svc.addInstance(row, &spec)
+			svc.addInstance(&instance{weight: 1, ready: ready, fallback: fallback, registration: registrationOf(row, &spec)}, &spec)
 		}
 	})
 }

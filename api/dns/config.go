@@ -1,7 +1,7 @@
 // Package dns answers DNS queries for the services of the registry, over UDP and TCP.
 //
-// The server is authoritative for one zone and reads the local replica. It never recurses
-// and sends no query of its own. docs/reference/dns.md lists the names and the answers.
+// The server is authoritative for one zone and reads the local replica, or an agent's view. It never
+// recurses and sends no query of its own. docs/reference/dns.md lists the names and the answers.
 package dns
 
 import (
@@ -19,6 +19,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	records "github.com/rollcall/rollcall/internal/catalog"
@@ -76,8 +77,12 @@ type Config struct {
 	// The names of the Consul API, with its defaults. Names of nodes, and names with the
 	// datacenter, are looked up in ConsulNamespace.
 	ConsulDatacenter, ConsulNamespace, ConsulNode string
+	// ConsulAPI returns the address at which this process serves the Consul API, and the host that
+	// it advertises. It is nil without that API.
+	ConsulAPI func() (bound netip.AddrPort, advertised string)
 
 	Node     Node
+	View     backend.View          // replaces Node on an agent; it has ConsulNamespace
 	Registry prometheus.Registerer // takes the metrics; may be nil
 	Logger   *slog.Logger          // discarded when nil
 	Failing  *failing.Tasks        // gets the failures of the sockets; may be nil

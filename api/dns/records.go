@@ -88,8 +88,10 @@ func (c *catalog) weightOf(in *instance) uint16 {
 	if r.weights.Warning != weight && (r.warns || c.nodeWarns(ns, r.onNode)) {
 		weight = r.weights.Warning
 	}
-	return uint16(min(max(weight, 0), math.MaxUint16))
+	return clampWeight(weight)
 }
+
+func clampWeight(weight int) uint16 { return uint16(min(max(weight, 0), math.MaxUint16)) }
 
 // nodeWarns is false for the shared node, whose checks affect no service.
 func (c *catalog) nodeWarns(ns, onNode string) bool {
@@ -116,12 +118,7 @@ func (c *catalog) findNode(name string) (found *record, isParent bool) {
 	var revision uint64
 	c.node.View(func(r *registry.Replica, _ time.Duration) { revision = r.Revision() })
 	dir := c.directories.load(records.RecordNS(ns), revision, c.readNodeNames)
-	for _, spelling := range dir.spellings[name] {
-		if found = c.findRecord(ns, records.NodeKey(spelling)); found != nil {
-			return found, false
-		}
-	}
-	return nil, dir.parents[name]
+	return dir.findNode(name, func(spelling string) *record { return c.findRecord(ns, records.NodeKey(spelling)) })
 }
 
 // readNodeNames reads the keys of the nodes, which are a range of the index, and no other record.

@@ -38,7 +38,7 @@ type Server struct {
 	cfg      Config
 	naming   naming
 	self     netip.Addr // for the NS record
-	catalog  *catalog
+	source   source
 	metrics  *metrics
 	logLimit *loglimit.Limiter
 
@@ -53,7 +53,7 @@ type Server struct {
 
 // Listen opens the ports. Queries wait there until Run is called.
 func Listen(cfg Config) (*Server, error) {
-	if cfg.Addr == "" || cfg.Node == nil {
+	if cfg.Addr == "" || cfg.Node == nil && cfg.View == nil {
 		return nil, errors.New("the DNS server needs an address and a node")
 	}
 	if err := cfg.Validate(); err != nil {
@@ -72,7 +72,7 @@ func Listen(cfg Config) (*Server, error) {
 	}
 	return &Server{
 		cfg: cfg, naming: names, self: self,
-		catalog: newCatalog(cfg, self), metrics: newMetrics(cfg.Registry), logLimit: loglimit.New(time.Minute, 8),
+		source: newSource(cfg, self), metrics: newMetrics(cfg.Registry), logLimit: loglimit.New(time.Minute, 8),
 		udp: udp, tcp: tcp, conns: make(map[net.Conn]time.Time),
 		connSlots: make(chan struct{}, maxConnections), tcpSlots: make(chan struct{}, workers),
 	}, nil

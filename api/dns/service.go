@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -50,17 +51,19 @@ func parseTarget(address string, port uint16) target {
 
 type instance struct {
 	target
-	weight uint16
-	ready  bool
+	weight   uint16
+	ready    bool
+	fallback bool // it is held, and counts as ready in a query that finds no ready instance
 	// registration names the lease if it has a record, whose weights then count.
 	registration *registry.Identity
 }
 
 // service is a copy of the listed instances of a service. Queries share it.
 type service struct {
-	byTag      map[string]*tagged // by the tag in lower case; "" has all instances
-	tagParents map[string]bool    // "2" if there is a tag "v1.2"
-	size       int                // leases and tags that were read
+	byTag       map[string]*tagged // by the tag in lower case; "" has all instances
+	tagParents  map[string]bool    // "2" if there is a tag "v1.2"
+	size        int                // leases and tags that were read
+	listUnready bool
 }
 
 // tagged has the instances with one tag. The first query for the tag sorts them.
@@ -74,8 +77,9 @@ func newService() *service {
 	return &service{byTag: make(map[string]*tagged), tagParents: make(map[string]bool)}
 }
 
-func (s *service) addInstance(row *registry.Row, spec *registry.Spec) {
-	in := &instance{target: parseTarget(spec.Address, spec.Port), weight: 1, ready: row.State == registry.Alive, registration: registrationOf(row, spec)}
+// addInstance completes an instance from its lease, and adds it.
+func (s *service) addInstance(in *instance, spec *registry.Spec) {
+	in.target = parseTarget(spec.Address, spec.Port)
 	for _, pair := range spec.Meta {
 		if pair.Key == weightKey {
 			if weight, err := strconv.ParseUint(pair.Value, 10, 16); err == nil {
@@ -108,8 +112,23 @@ func (s *service) endpointsWithTag(tag string) *endpoints {
 	if t == nil {
 		return nil
 	}
-	t.once.Do(func() { t.sorted = sortEndpoints(t.instances) })
+	t.once.Do(func() { t.sorted = sortEndpoints(s.applyFallback(t.instances)) })
 	return t.sorted
+}
+
+// applyFallback returns the instances that a query lists, out of those that match it.
+func (s *service) applyFallback(matching []*instance) (listed []*instance) {
+	anyReady := slices.ContainsFunc(matching, func(in *instance) bool { return in.ready })
+	for _, in := range matching {
+		if in.fallback && !anyReady {
+			in = new(*in) // other tags share it
+			in.ready = true
+		}
+		if in.ready || s.listUnready {
+			listed = append(listed, in)
+		}
+	}
+	return listed
 }
 
 // endpoints has one instance for each distinct record of a name, by the type of the record.

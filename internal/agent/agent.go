@@ -11,11 +11,13 @@ import (
 	"net/http"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/net/netutil"
 
 	"github.com/rollcall/rollcall/api/consul"
+	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/agent/link"
@@ -32,7 +34,7 @@ const (
 	finishWithin   = 2 * time.Second // for requests that are under way at the end
 )
 
-// Config configures an Agent. Only Transports, Address, Meta, Services, Token and Hosts may be empty.
+// Config configures an Agent. Only Transports, Address, Meta, Services, Token, Hosts and DNS may be empty.
 type Config struct {
 	Client    *clientsdk.Client
 	Endpoints []string // of the Client; needed without an Address
@@ -52,6 +54,8 @@ type Config struct {
 	Token      string   // that clients must send
 	Hosts      []string // under which clients may reach the port
 
+	DNS dns.Config // its Addr, Zone and TTL; off without an Addr
+
 	Logger *slog.Logger
 }
 
@@ -63,7 +67,9 @@ type Agent struct {
 	api      *consul.Agent
 	metrics  *metrics
 	listener net.Listener
-	locator  *locator // nil if the address is given
+	dns      *dns.Server            // nil if it is off
+	address  atomic.Pointer[string] // of the machine, which may move
+	locator  *locator               // nil if the address is given
 	reloads  sync.Mutex
 }
 
@@ -78,6 +84,7 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 		}
 	}
 	a.cfg = cfg
+	a.address.Store(&cfg.Address)
 	// The port comes first, so that a pass that is sent while the store opens waits instead of failing.
 	if a.listener, err = net.Listen("tcp", cfg.ConsulAddr); err != nil {
 		return nil, fmt.Errorf("listen for the Consul API on %s: %w; stop the process that uses it, or choose another --consul-addr", cfg.ConsulAddr, err)
@@ -116,6 +123,9 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	if err := a.Reload(); err != nil {
 		return nil, err
 	}
+	if err := a.openDNS(); err != nil {
+		return nil, err
+	}
 	cfg.Logger.Info("listening for the Consul API", "address", a.Addr(), "node", cfg.Node, "advertise", cfg.Address, "data", cfg.Dir)
 	return a, nil
 }
@@ -126,6 +136,7 @@ func (a *Agent) move(from, to string) {
 	for _, transport := range a.cfg.Transports {
 		(&http.Client{Transport: transport}).CloseIdleConnections()
 	}
+	a.address.Store(&to)
 	a.store.SetAddress(to)
 	a.link.SetAddress(to)
 }
@@ -146,6 +157,9 @@ func (a *Agent) Ready() <-chan struct{} { return a.link.Ready() }
 // Run serves until ctx ends or the agent cannot go on, and then leaves the cluster.
 func (a *Agent) Run(ctx context.Context) error {
 	defer a.close()
+	if a.dns != nil {
+		defer a.serveDNS()()
+	}
 	server := &http.Server{
 		Handler: a.routes(), MaxHeaderBytes: maxHeaderBytes,
 		ReadTimeout: requestTimeout, WriteTimeout: requestTimeout, IdleTimeout: idleTimeout,

@@ -37,6 +37,12 @@ func (n *Node) openDNS() (err error) {
 	}
 	config := n.cfg.dnsConfig()
 	config.Node, config.Failing = n, &n.failing
+	if n.cfg.Consul.Addr != "" {
+		config.ConsulAPI = func() (netip.AddrPort, string) {
+			bound, _ := netip.ParseAddrPort(n.consul.listener.Addr().String()) // as in boundPort
+			return bound, n.cfg.Advertise
+		}
+	}
 	if n.dns, err = dns.Listen(config); err != nil {
 		return fmt.Errorf("%w; stop the process that uses it, or choose another --dns-addr", err)
 	}

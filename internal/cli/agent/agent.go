@@ -67,11 +67,14 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.StringVar(&o.ConsulAddr, "consul-addr", "127.0.0.1:8500", "address of the Consul API")
 	f.StringVar(&o.Datacenter, "consul-datacenter", consul.DefaultDatacenter, "the datacenter, as the servers name it")
 	f.StringVar(&o.tokenFile, "consul-token-file", "", "file with the string that clients must send as their Consul token")
-	f.BoolVar(&o.insecure, "insecure", false, "serve on a non-loopback address without --consul-token-file")
+	f.StringVar(&o.DNS.Addr, "dns-addr", "", "address to listen on for DNS queries, UDP and TCP, such as 127.0.0.1:8600; off unless set")
+	f.StringVar(&o.DNS.Zone, "dns-zone", "consul", "zone of the DNS names")
+	f.DurationVar(&o.DNS.TTL, "dns-ttl", 0, "how long resolvers may cache a response")
+	f.BoolVar(&o.insecure, "insecure", false, "serve DNS, or the Consul API without --consul-token-file, on a non-loopback address")
 	f.StringSliceVar(&o.Hosts, "allowed-hosts", nil, "other names under which clients reach the agent, separated by commas")
 	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
 	f.BoolVar(&o.checkConfig, "check-config", false, "validate the flags and the services, and exit")
-	command.RefuseEmpty(cmd, "node", "advertise", "services", "data-dir", "consul-addr", "consul-token-file")
+	command.RefuseEmpty(cmd, "node", "advertise", "services", "data-dir", "consul-addr", "consul-token-file", "dns-zone")
 	return []*cobra.Command{cmd}
 }
 
@@ -125,7 +128,18 @@ func (o *options) complete() error {
 	if err := (consul.Config{Datacenter: o.Datacenter}).Validate(); err != nil {
 		return err
 	}
-	return cmp.Or(o.readToken(), o.findDir())
+	return cmp.Or(o.checkDNS(), o.readToken(), o.findDir())
+}
+
+func (o *options) checkDNS() error {
+	if err := o.DNS.Validate(); err != nil {
+		return fmt.Errorf("--%w", err)
+	}
+	if o.DNS.Addr != "" && !settings.IsLoopback(o.DNS.Addr) && !o.insecure {
+		return fmt.Errorf("DNS has no token, so anybody who reaches %s could look up all services and nodes: "+
+			"give --dns-addr a loopback address, or add --insecure if only your own machines and containers reach it", o.DNS.Addr)
+	}
+	return nil
 }
 
 func (o *options) readToken() error {

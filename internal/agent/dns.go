@@ -1,0 +1,52 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"github.com/rollcall/rollcall/api/dns"
+)
+
+// viewWithin is how long queries wait in the socket after a start, so that they get records instead
+// of SERVFAIL. Resolvers wait at least that long.
+const viewWithin = time.Second
+
+// openDNS binds the ports of DNS, if it has an address.
+func (a *Agent) openDNS() (err error) {
+	c := a.cfg.DNS
+	if c.Addr == "" {
+		return nil
+	}
+	c.View, c.Registry, c.Logger = a.api.View(), a.metrics.registry, a.cfg.Logger
+	if c.ConsulDatacenter, c.ConsulNamespace = a.cfg.Datacenter, a.cfg.Namespace; c.ConsulNamespace != "" {
+		c.Namespaces = []string{c.ConsulNamespace}
+	}
+	c.Advertise, _ = netip.ParseAddr(a.cfg.Address) // a host name gives none
+	bound, _ := netip.ParseAddrPort(a.Addr())       // a listener has an IP address and a port
+	c.ConsulAPI = func() (netip.AddrPort, string) { return bound, *a.address.Load() }
+	if a.dns, err = dns.Listen(c); err != nil {
+		return fmt.Errorf("%w; stop the process that uses it, or choose another --dns-addr", err)
+	}
+	a.api.SetDNSAddr(a.dns.Addr())
+	a.cfg.Logger.Info("listening for DNS", "address", a.dns.Addr(), "zone", c.Zone)
+	return nil
+}
+
+// serveDNS serves until stop is called. It outlasts the other parts, because the programs of the
+// machine still resolve names while the agent leaves the cluster.
+func (a *Agent) serveDNS() (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		select {
+		case <-a.Ready():
+		case <-ctx.Done():
+		case <-time.After(viewWithin):
+		}
+		a.dns.Run(ctx)
+	}()
+	return func() { cancel(); <-done }
+}
