@@ -7,6 +7,7 @@ import (
 	"net"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -209,7 +210,11 @@ func (rules checkRules) parseService(d *serviceDefinition) (*registration, error
 		c.CheckID, c.Name = cmp.Or(c.CheckID, id), cmp.Or(c.Name, d.CheckName())
 		check, err := rules.parseCheck(c)
 		if err != nil {
-			return nil, err
+			path := []string{"Check"}
+			if index := i - (len(given) - len(d.Checks)); index >= 0 {
+				path = []string{"Checks", strconv.Itoa(index)}
+			}
+			return nil, &keyError{path: path, text: err.Error(), cause: err}
 		}
 		reg.checks = append(reg.checks, check)
 	}

@@ -14,9 +14,11 @@ type keyError struct {
 	path    []string
 	text    string
 	unknown bool
+	cause   error // may be nil
 }
 
 func (e *keyError) Error() string { return e.text }
+func (e *keyError) Unwrap() error { return e.cause }
 
 // Path returns the keys and indexes that lead to the key, and the key itself.
 func (e *keyError) Path() []string { return e.path }

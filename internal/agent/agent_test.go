@@ -262,7 +262,8 @@ func TestFilesHaveChecksBesideTheServices(t *testing.T) {
 	for id, status := range map[string]int{"own": 200, "old": 404, "lag": 404} {
 		a.want("PUT /v1/agent/check/pass/"+id, status, "")
 	}
-	reload("web.hcl", `service { name = "web" }`, 500, "web.hcl: the agent reads no HCL: convert")
+	reload("web.hcl", `service { name = "web" }`, 200, "")
+	a.want("GET /v1/agent/service/web", 200, "")
 }
 
 func TestReloadHidesNoFailure(t *testing.T) {

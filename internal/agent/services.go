@@ -22,6 +22,7 @@ type fileService struct {
 type files struct {
 	services []fileService
 	checks   []fileCheck // of the node
+	warnings []string
 }
 
 // fileCheck is a valid check that stands beside the services.
@@ -49,6 +50,9 @@ func (a *Agent) Reload() (err error) {
 	if err != nil {
 		return err
 	}
+	for _, warning := range f.warnings {
+		a.cfg.Logger.Warn("a part of a service file has no effect", "detail", warning)
+	}
 	if err := tryServices(f, a.cfg.Node, a.store.Snapshot().Records); err != nil {
 		return err
 	}
@@ -63,6 +67,7 @@ func readServices(path string) (f files, err error) {
 	if err != nil {
 		return f, err
 	}
+	f.warnings = found.Warnings
 	var mistakes []error
 	places := make(map[string]string)
 	claim := func(kind, id, place string) {
@@ -72,7 +77,7 @@ func readServices(path string) (f files, err error) {
 		places[kind+id] = place
 	}
 	var checks []fileCheck
-	for _, s := range found {
+	for _, s := range found.Services {
 		if s.IsCheck {
 			c := fileCheck{place: s.Place}
 			if c.Check, c.serviceID, err = consul.ParseFileCheck(s.Body); err != nil {

@@ -1,5 +1,6 @@
 // Package servicefile reads the files that list an agent's services. A service has the keys of
-// Consul's /v1/agent/service/register, so the package only turns YAML into bodies of that request.
+// Consul's /v1/agent/service/register, so the package only turns YAML, JSON and HCL into bodies of
+// that request. Every format becomes a tree of YAML nodes first, which keep their line numbers.
 package servicefile
 
 import (
@@ -18,6 +19,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rollcall/rollcall/internal/lib/textfile"
+	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
 const maxFileBytes = 1 << 20
@@ -41,7 +43,7 @@ func (s Service) PlaceOf(path []string) string {
 		for i, child := range parent.Content {
 			if parent.Kind == yaml.SequenceNode && strconv.Itoa(i) == step {
 				n, line = child, child.Line
-			} else if parent.Kind == yaml.MappingNode && i%2 == 0 && child.Value == step {
+			} else if parent.Kind == yaml.MappingNode && i%2 == 0 && strings.EqualFold(child.Value, step) {
 				n, line = parent.Content[i+1], child.Line
 			}
 		}
@@ -49,31 +51,28 @@ func (s Service) PlaceOf(path []string) string {
 	return fmt.Sprintf("%s:%d", s.file, line)
 }
 
-// Read returns the services of a file, or of the YAML and JSON files in a directory.
-func Read(path string) ([]Service, error) {
+// Contents is what the files have.
+type Contents struct {
+	Services []Service
+	Warnings []string // about what was skipped; they never include values
+}
+
+// Read reads a file, or the YAML, JSON and HCL files in a directory.
+func Read(path string) (c Contents, err error) {
 	files, err := listFiles(path)
 	if err != nil {
-		return nil, fmt.Errorf("read the services: %w", err)
+		return c, fmt.Errorf("read the services: %w", err)
 	}
-	var all []Service
 	for _, file := range files {
-		if strings.EqualFold(filepath.Ext(file), ".hcl") {
-			return nil, fmt.Errorf("%s: the agent reads no HCL: convert the file to YAML or JSON with the same keys, and remove it", file)
-		}
 		content, err := textfile.Read(file, maxFileBytes)
 		if err != nil {
-			return nil, fmt.Errorf("read the services: %w", err)
+			return c, fmt.Errorf("read the services: %w", err)
 		}
-		if len(bytes.TrimSpace(content)) == 0 { // as a tool leaves it that has failed or still writes
-			return nil, fmt.Errorf("%s is empty: if it should have no services, write `services: []` into it", file)
+		if err := c.addFile(file, content); err != nil {
+			return c, err
 		}
-		services, err := parse(file, content)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, services...)
 	}
-	return all, nil
+	return c, nil
 }
 
 // listFiles leaves out hidden files, such as those of editors and of a Kubernetes ConfigMap.
@@ -91,21 +90,65 @@ func listFiles(path string) (files []string, err error) {
 	return files, err
 }
 
-func parse(file string, content []byte) (services []Service, err error) {
-	documents := yaml.NewDecoder(bytes.NewReader(content))
-	for size := 0; ; {
+// parse returns the documents of a file. Valid JSON is read as JSON under any name, and a .json
+// file may also be YAML.
+func parse(file string, content []byte) (roots []*yaml.Node, isYAML bool, err error) {
+	extension, text := strings.ToLower(filepath.Ext(file)), bytes.TrimSpace(content)
+	root, err := parseJSON(content)
+	switch {
+	case extension == ".hcl" && !bytes.HasPrefix(text, []byte("{")): // installations of Consul often have an empty one
+		root, err = parseHCL(content)
+	case len(text) == 0: // as a tool leaves it that has failed or still writes
+		return nil, false, fmt.Errorf("%s is empty: if it should have no services, write `services: []` into it", file)
+	case err != nil:
+		if roots, err := parseYAML(file, content); err == nil || extension != ".json" && extension != ".hcl" {
+			return roots, true, err
+		}
+	}
+	if err != nil {
+		return nil, false, fmt.Errorf("%s:%w", file, err)
+	}
+	return []*yaml.Node{root}, false, nil
+}
+
+func parseYAML(file string, content []byte) (roots []*yaml.Node, err error) {
+	for documents := yaml.NewDecoder(bytes.NewReader(content)); ; {
 		var document yaml.Node
 		if err := documents.Decode(&document); errors.Is(err, io.EOF) {
-			return services, nil
+			return roots, nil
 		} else if err != nil {
 			return nil, fmt.Errorf("%s: %w", file, err)
 		}
-		found, err := findServices(document.Content[0])
-		if err != nil {
-			return nil, fmt.Errorf("%s:%w", file, err)
-		}
-		typeScalars(&document, "")
+		roots = append(roots, document.Content[0])
+	}
+}
+
+func (c *Contents) addFile(file string, content []byte) error {
+	roots, isYAML, err := parse(file, content)
+	if err != nil {
+		return err
+	}
+	if len(bytes.TrimSpace(content)) == 0 {
+		c.Warnings = append(c.Warnings, file+" is empty")
+	}
+	size := 0
+	for _, root := range roots {
+		found, skipped, err := findServices(root)
 		for _, s := range found {
+			shapeBlocks(s.node)
+		}
+		if err := cmp.Or(err, checkSize(root, 0)); err != nil {
+			return fmt.Errorf("%s:%w", file, err)
+		}
+		c.warn(file, "the agent takes flags instead of Consul's settings", skipped...)
+		typeScalars(root, "")
+		for _, s := range found {
+			if !isYAML {
+				c.warn(file, "only the last value of a repeated key counts", dropRepeats(s.node)...)
+			}
+			if i := indexOf(s.node, "connect"); i >= 0 && len(s.node.Content[i+1].Content) > 0 {
+				c.warn(file, "rollcall has no service mesh", s.node.Content[i])
+			}
 			s.file = file
 			s.Place = s.PlaceOf(nil)
 			s.Body, err = encodeService(s)
@@ -113,27 +156,42 @@ func parse(file string, content []byte) (services []Service, err error) {
 				err = errors.New("the aliases make this file too large: split it")
 			}
 			if err != nil {
-				return nil, fmt.Errorf("%s: %w", s.Place, err)
+				return fmt.Errorf("%s: %w", s.Place, err)
 			}
-			services = append(services, s)
+			c.Services = append(c.Services, s)
 		}
+	}
+	return nil
+}
+
+// warn adds a warning about skipped keys, if there are any.
+func (c *Contents) warn(file, reason string, keys ...*yaml.Node) {
+	var names []string
+	for _, key := range keys {
+		names = append(names, key.Value)
+	}
+	if len(keys) > 0 {
+		c.Warnings = append(c.Warnings, fmt.Sprintf("%s:%d: skipped %s: %s", file, keys[0].Line, words.Line(strings.Join(names, ", "), 1000), reason))
 	}
 }
 
-// findServices returns the services of a document. Its error begins with a line number.
-func findServices(root *yaml.Node) (services []Service, err error) {
+// findServices returns the services of a document, and the keys of Consul's settings in it.
+// Its error begins with a line number.
+func findServices(root *yaml.Node) (services []Service, skipped []*yaml.Node, err error) {
 	if root.Tag == "!!null" {
-		return nil, nil
+		return nil, nil, nil
 	}
 	if root.Kind != yaml.MappingNode {
-		return nil, fmt.Errorf("%d: want the key services, with a list of services below it", root.Line)
+		return nil, nil, fmt.Errorf("%d: want the key services, with a list of services below it", root.Line)
 	}
 	for pair := range slices.Chunk(root.Content, 2) {
 		key, value := strings.ToLower(pair[0].Value), pair[1]
 		switch isCheck := key == "checks" || key == "check"; {
 		case strings.HasPrefix(key, "x-"): // a place for anchors
+		case isSetting(key):
+			skipped = append(skipped, pair[0])
 		case key != "services" && key != "service" && !isCheck:
-			return nil, fmt.Errorf("%d: unknown key %q: want services or checks", pair[0].Line, pair[0].Value)
+			return nil, nil, fmt.Errorf("%d: unknown key %q: want services or checks", pair[0].Line, pair[0].Value)
 		case value.Kind == yaml.SequenceNode:
 			for _, n := range value.Content {
 				services = append(services, Service{IsCheck: isCheck, node: n})
@@ -142,13 +200,13 @@ func findServices(root *yaml.Node) (services []Service, err error) {
 			services = append(services, Service{IsCheck: isCheck, node: value})
 		}
 	}
-	return services, nil
+	return services, skipped, nil
 }
 
 // The keys whose values are not text, without case and underscores.
 var (
 	numberKeys = []string{"port", "passing", "warning", "successbeforepassing", "failuresbeforewarning", "failuresbeforecritical", "outputmaxsize"}
-	switchKeys = []string{"enabletagoverride", "tlsskipverify", "disableredirects", "tcpusetls", "grpcusetls"}
+	switchKeys = []string{"enabletagoverride", "tlsskipverify", "disableredirects", "tcpusetls", "grpcusetls", "default"}
 	switches   = map[string]string{"true": "true", "yes": "true", "on": "true", "false": "false", "no": "false", "off": "false"}
 )
 
@@ -158,11 +216,11 @@ func typeScalars(n *yaml.Node, key string) {
 	if n.Kind == yaml.AliasNode && n.Alias.Kind == yaml.ScalarNode { // its own key decides, not that of the anchor
 		*n = *n.Alias
 	}
-	_, notNumber := strconv.ParseUint(n.Value, 10, 32)
+	number, notNumber := strconv.ParseUint(strings.TrimSuffix(n.Value, ".0"), 10, 32) // 0443 is not octal
 	switch value := strings.ToLower(n.Value); {
 	case n.Kind == yaml.MappingNode:
 		for pair := range slices.Chunk(n.Content, 2) {
-			inner := strings.ToLower(strings.ReplaceAll(pair[0].Value, "_", ""))
+			inner := foldKey(pair[0].Value)
 			if key == "meta" || key == "header" { // these have the user's own keys
 				inner = key
 			}
@@ -178,18 +236,12 @@ func typeScalars(n *yaml.Node, key string) {
 		}
 	case n.Tag == "!!null" || n.Tag == "!!merge":
 	case slices.Contains(numberKeys, key) && notNumber == nil:
-		n.Tag, n.Style, n.Value = "!!int", 0, trimZeros(n.Value)
+		n.Tag, n.Style, n.Value = "!!int", 0, strconv.FormatUint(number, 10)
 	case slices.Contains(switchKeys, key) && switches[value] != "":
 		n.Tag, n.Style, n.Value = "!!bool", 0, switches[value]
 	default:
 		n.Tag = "!!str"
 	}
-}
-
-// trimZeros keeps a number such as 0443 from being read as octal.
-func trimZeros(digits string) string {
-	last := len(digits) - 1
-	return strings.TrimLeft(digits[:last], "0") + digits[last:]
 }
 
 func encodeService(s Service) ([]byte, error) {

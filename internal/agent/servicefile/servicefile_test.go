@@ -22,6 +22,7 @@ var examples = []struct{ name, file, want string }{
 		"numbers and switches", "service: {port: '0443', check: {interval: 10, tls_skip_verify: yes, header: {X-A: 1, X-B: [b]}}}",
 		`f:1 {"check":{"header":{"X-A":["1"],"X-B":["b"]},"interval":"10","tls_skip_verify":true},"port":443}`,
 	},
+	{"check as a list", "service: {checks: null, check: [{ttl: 1s}]}", `f:1 {"checks":[{"ttl":"1s"}]}`},
 	{"anchors", "x-base: &base {port: 80}\nservices:\n- {<<: *base, name: a}", `f:3 {"name":"a","port":80}`},
 	{"anchored number", "x-port: &p 80\nservice: {port: *p, tags: [*p]}", `f:2 {"port":80,"tags":["80"]}`},
 	{"unset variable", "service:\n  check:\n    ttl:", "f:2: the keys of the check have no values: want http or tcp with an interval, or a ttl"},
@@ -34,9 +35,10 @@ var examples = []struct{ name, file, want string }{
 
 func TestParse(t *testing.T) {
 	for _, e := range examples {
-		services, err := parse("f", []byte(e.file))
+		var c Contents
+		err := c.addFile("f", []byte(e.file))
 		var got []string
-		for _, s := range services {
+		for _, s := range c.Services {
 			got = append(got, s.Place, string(s.Body))
 		}
 		if err != nil {
@@ -50,7 +52,7 @@ func TestParse(t *testing.T) {
 
 func TestAliasesCannotMultiplyAFile(t *testing.T) {
 	file := "x-big: &big {notes: " + strings.Repeat("a", 100_000) + "}\nservices: [" + strings.Repeat("*big,", 100) + "]"
-	if _, err := parse("f", []byte(file)); err == nil || !strings.Contains(err.Error(), "too large") {
+	if err := new(Contents).addFile("f", []byte(file)); err == nil || !strings.Contains(err.Error(), "too large") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -65,7 +67,8 @@ func TestReadTakesTheServiceFilesOfADirectory(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	services, err := Read(dir)
+	c, err := Read(dir)
+	services := c.Services
 	if err != nil || len(services) != 2 || string(services[0].Body) != `{"name":"a"}` {
 		t.Errorf("got %+v, %v", services, err)
 	}
@@ -80,9 +83,13 @@ func FuzzParse(f *testing.F) {
 	for _, e := range examples {
 		f.Add([]byte(e.file))
 	}
+	for _, form := range readForms(f) {
+		f.Add(form.Data)
+	}
 	f.Fuzz(func(t *testing.T, content []byte) {
-		services, _ := parse("f", content)
-		for _, s := range services {
+		var c Contents
+		_, _ = c.addFile("f", content), c.addFile("f.hcl", content)
+		for _, s := range c.Services {
 			if !json.Valid(s.Body) {
 				t.Errorf("not JSON: %s", s.Body)
 			}

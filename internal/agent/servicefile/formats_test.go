@@ -1,0 +1,70 @@
+package servicefile
+
+import (
+	"flag"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/rogpeppe/go-internal/txtar"
+)
+
+var update = flag.Bool("update", false, "rewrite testdata/forms.golden")
+
+func readForms(t testing.TB) []txtar.File {
+	archive, err := txtar.ParseFile("testdata/forms.txtar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return archive.Files
+}
+
+func TestFormsOfConsulsFiles(t *testing.T) {
+	var c Contents
+	for _, form := range readForms(t) {
+		if err := c.addFile(form.Name, form.Data); err != nil {
+			t.Error(err)
+		}
+	}
+	lines := c.Warnings
+	for _, s := range c.Services {
+		lines = append(lines, s.Place+" "+string(s.Body))
+	}
+	got := strings.Join(lines, "\n") + "\n"
+	if *update {
+		if err := os.WriteFile("testdata/forms.golden", []byte(got), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if want, err := os.ReadFile("testdata/forms.golden"); got != string(want) {
+		t.Errorf("differs from forms.golden (%v):\n%s", err, got)
+	}
+}
+
+func TestMalformedFilesGetTheirLine(t *testing.T) {
+	for content, want := range map[string]string{
+		"server = true\nservics {}":           `f.hcl:2: unknown key "servics"`,
+		`{"name": "a", "port": 80}`:           `f.json:1: unknown key "name"`,
+		"\nencrypt = secret":                  "f.hcl:2: want a value after =",
+		`encrypt "secret"`:                    "f.hcl:1: after a key, expected",
+		"service = # cut\n":                   "f.hcl:1: want a value after =",
+		"service { check { ttl = } } }":       "f.hcl:1: want a value after =",
+		"\nservice {\ncheck {}\n":             "f.hcl:2: this { is never closed",
+		"service { tags = [ } }":              "f.hcl:1: unexpected }",
+		"\nservice { name = \"a }":            "f.hcl:2: literal not terminated",
+		"\nports = 99999999999999999999":      "f.hcl:2: invalid number",
+		`encrypt = "secret\777"`:              "f.hcl:1: invalid number or escape",
+		"{\"service\": {}\n\"ui\": true}":     "f.json:2: invalid character",
+		" ":                                   "f.json is empty",
+		"ui = " + strings.Repeat("[", 50_000): "f.hcl:1: want at most 64 levels",
+		strings.Repeat("ui ", 1000) + "{}":    "f.hcl:1: want at most 64 levels",
+		strings.Repeat("[", 50_000):           "f.json:1: invalid character '[' exceeded max depth",
+		strings.Repeat("ui = 1\n", 1001):      "f.hcl:1: want at most 1000 keys",
+		strings.Repeat("check {}", 10_001):    "f.hcl:1: want at most 1000 keys in a block, and 10000 items",
+	} {
+		err := new(Contents).addFile(want[:strings.IndexAny(want, ": ")], []byte(content))
+		if err == nil || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%.40q: got %v, want %s", content, err, want)
+		}
+	}
+}
