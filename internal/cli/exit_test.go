@@ -47,6 +47,7 @@ func TestWrongUsageExitsWith2(t *testing.T) {
 		"run --check nonsense -- sh":          "want tcp://HOST:PORT",
 		"run --grace 1s -- sh":                "--grace needs --exclusive and --stop-when-lost",
 		"run --start-timeout 1s -- sh":        "--start-timeout needs --check",
+		"run --drain-wait -1s -- sh":          "--drain-wait must be 0 or more",
 		"run --stop-timeout 1s -- sh":         "--stop-timeout needs --check",
 		"lock job sh":                         "lock needs a name, then -- and a command",
 		"lock -- sh -c":                       "lock needs a name",

@@ -29,7 +29,8 @@ const graceUsage = "send SIGTERM to CMD this long before the lease can expire; a
 
 // child is the CMD of rollcall run, lock and ping.
 type child struct {
-	grace time.Duration // the flag --grace
+	grace time.Duration   // the flag --grace
+	relay supervise.Relay // nil without --drain-wait
 
 	parent    string   // "run", "lock" or "ping"
 	binary    string   // path of CMD
@@ -87,7 +88,7 @@ func (c *child) runGuarded(ctx context.Context, lease heldLease, lost <-chan str
 	result, err := c.runAndJudge(ctx, func() (supervise.Result, error) {
 		return supervise.Run(ctx, supervise.Command{
 			Path: c.binary, Args: c.args, Env: env,
-			TTL: lease.TTL(), Grace: cmp.Or(c.grace, lease.TTL()/4), Remaining: lease.Remaining, Lost: lost,
+			TTL: lease.TTL(), Grace: cmp.Or(c.grace, lease.TTL()/4), Remaining: lease.Remaining, Lost: lost, Relay: c.relay,
 		})
 	})
 	if errors.Is(err, supervise.ErrTooLate) {

@@ -31,6 +31,8 @@ func (c *runCommand) checkGuardFlags(cmd *cobra.Command) error {
 		return exit.Usagef("--stop-timeout needs --check; with --exclusive and --stop-when-lost, CMD keeps the lease until it exits")
 	case c.stopTimeout < 0:
 		return exit.Usagef("--stop-timeout must be 0 or more")
+	case c.drainWait < 0:
+		return exit.Usagef("--drain-wait must be 0 or more")
 	case c.reclaim && c.guarded():
 		fmt.Fprintln(c.errOut, "rollcall: --reclaim has no effect with --exclusive and --stop-when-lost; for a standby, use rollcall lock")
 	}

@@ -185,7 +185,7 @@ func (c *pingCommand) execute(ctx context.Context, id string, stdout, stderr *os
 	job := exec.Command(c.binary, c.args[1:]...)
 	job.Args[0], job.Env = c.args[0], environment(&c.Connection, id, 0)
 	job.Stdin, job.Stdout, job.Stderr = os.Stdin, stdout, stderr
-	return c.runAndJudge(ctx, func() (supervise.Result, error) { return superviseChild(ctx, job, nil) })
+	return c.runAndJudge(ctx, func() (supervise.Result, error) { return superviseChild(ctx, job, nil, nil) })
 }
 
 func (c *pingCommand) send(ctx context.Context, id string) (*wire.Lease, error) {

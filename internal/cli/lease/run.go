@@ -38,6 +38,7 @@ type runCommand struct {
 	stopWhenLost bool
 	startTimeout time.Duration
 	stopTimeout  time.Duration
+	drainWait    time.Duration
 }
 
 func newRunCmd() *cobra.Command {
@@ -53,6 +54,9 @@ Unless CMD exits with 0 or was asked to stop, the lease ends as failed, with the
 With --check, CMD starts first and the lease is registered when a check succeeds, so CMD gets no ROLLCALL_EPOCH. If the
 cluster rejects the lease permanently, CMD gets SIGTERM. For --stop-timeout after SIGINT, SIGTERM or SIGQUIT, failed
 checks only drain the lease, so that CMD can finish its work.
+
+With --drain-wait, SIGTERM or SIGINT first drains the lease, and reaches CMD only after the wait, or at a second signal.
+Ctrl-C is not delayed. Under systemd, set KillMode=mixed, or CMD gets SIGTERM at once.
 
 With both --exclusive and --stop-when-lost, the id is a lock without a queue: CMD starts only after the lease is granted,
 and its process group gets SIGTERM and then SIGKILL before the lease can expire. Checks apply after their first success
@@ -79,6 +83,7 @@ or after --start-timeout. To wait for a turn, as a standby does, use rollcall lo
 	f.DurationVar(&c.grace, "grace", 0, "with --exclusive and --stop-when-lost: "+graceUsage)
 	f.DurationVar(&c.startTimeout, "start-timeout", time.Minute, "with --exclusive and --stop-when-lost: how long CMD may take to pass its first check")
 	f.DurationVar(&c.stopTimeout, "stop-timeout", 5*time.Minute, "with --check: how long CMD may take to exit after a signal before failed checks end its lease")
+	f.DurationVar(&c.drainWait, "drain-wait", 0, "on SIGTERM or SIGINT, drain the lease and wait this long before CMD gets the signal")
 	return cmd
 }
 
@@ -118,11 +123,16 @@ func (c *runCommand) runChildUnderLease(ctx context.Context, r *command.Client, 
 	if c.guarded() {
 		registration.SingleEpoch, registration.Reclaim, registration.Health = true, false, checks.health
 	}
-	stop := &gracefulStop{probe: registration.Health, timeout: c.stopTimeout}
+	drain := &drainer{wait: c.drainWait, timeout: leaveTimeout, errOut: c.errOut, passed: make(chan struct{})}
+	stop := &gracefulStop{probe: registration.Health, timeout: c.stopTimeout, drain: drain}
 	if c.startsFirst() {
 		registration.Health = stop.health
 	}
 	lease := r.Start(context.WithoutCancel(ctx), registration)
+	signaled := ctx.Done()
+	if c.drainWait > 0 {
+		drain.lease, c.relay, signaled = lease, drain.relay, drain.passed
+	}
 	granted, reported := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(reported)
@@ -137,7 +147,7 @@ func (c *runCommand) runChildUnderLease(ctx context.Context, r *command.Client, 
 		}
 	}()
 	if c.startsFirst() {
-		defer stop.watch(ctx, lease)()
+		defer stop.watch(signaled, lease)()
 	} else if err := c.awaitGrant(ctx, lease, granted); err != nil {
 		return 0, err
 	}
@@ -241,7 +251,7 @@ func (c *runCommand) startChild(ctx context.Context, lease *clientsdk.Lease) (in
 		case <-ended:
 		}
 	}()
-	result, err := c.runAndJudge(ctx, func() (supervise.Result, error) { return superviseChild(ctx, child, stop) })
+	result, err := c.runAndJudge(ctx, func() (supervise.Result, error) { return superviseChild(ctx, child, stop, c.relay) })
 	return result.Code, err
 }
 
@@ -301,9 +311,9 @@ func parseCheck(check string) (clientsdk.Probe, error) {
 
 // superviseChild starts a child process, waits for its end and returns its exit
 // code as a shell would. It passes signals on to the child, and sends it SIGTERM
-// when stop is closed; stop may be nil. If a signal has canceled ctx already, the
+// when stop is closed; stop and relay may be nil. If a signal has canceled ctx already, the
 // child is not started.
-func superviseChild(ctx context.Context, child *exec.Cmd, stop <-chan struct{}) (supervise.Result, error) {
+func superviseChild(ctx context.Context, child *exec.Cmd, stop <-chan struct{}, relay supervise.Relay) (supervise.Result, error) {
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, forwardedSignals...)
 	defer signal.Stop(signals)
@@ -314,11 +324,13 @@ func superviseChild(ctx context.Context, child *exec.Cmd, stop <-chan struct{}) 
 	if err := child.Start(); err != nil {
 		return supervise.Result{}, &supervise.StartError{Err: err}
 	}
+	relayed, stopRelay := relay.Start(signals)
+	defer stopRelay()
 	ended := make(chan error, 1)
 	go func() { ended <- child.Wait() }()
 	for {
 		select {
-		case s := <-signals:
+		case s := <-relayed:
 			if !sentByTerminal(s) {
 				_ = child.Process.Signal(s) // it may have ended just now
 			}

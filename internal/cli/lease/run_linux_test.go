@@ -22,7 +22,7 @@ func TestCtrlCReachesTheCommandOnce(t *testing.T) {
 	if os.Getenv("ROLLCALL_TEST_SUPERVISE") != "" {
 		child := exec.Command("sh", "-c", countInterrupts)
 		child.Stdin, child.Stdout = os.Stdin, os.Stdout
-		if _, err := superviseChild(t.Context(), child, nil); err != nil {
+		if _, err := superviseChild(t.Context(), child, nil, nil); err != nil {
 			t.Fatal(err)
 		}
 		return

@@ -35,7 +35,7 @@ func TestRunSignalBeforeTheCommandStarts(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	started := filepath.Join(t.TempDir(), "started")
-	result, err := superviseChild(ctx, exec.Command("touch", started), nil)
+	result, err := superviseChild(ctx, exec.Command("touch", started), nil, nil)
 	if err == nil || !strings.Contains(err.Error(), "interrupted before the command was started") {
 		t.Errorf("exit code %d, %v", result.Code, err)
 	}

@@ -21,24 +21,25 @@ const stopPoll = 500 * time.Millisecond
 type gracefulStop struct {
 	probe    clientsdk.Probe
 	timeout  time.Duration
+	drain    *drainer
 	stopping atomic.Bool
 }
 
 // health is the lease's Registration.Health.
 func (s *gracefulStop) health(ctx context.Context) error {
-	if s.stopping.Load() {
+	if s.stopping.Load() || s.drain.renewing.Load() {
 		return nil
 	}
 	return s.probe(ctx)
 }
 
-// watch takes SIGQUIT, and the end of interrupted, as requests to stop, until done is called.
-func (s *gracefulStop) watch(interrupted context.Context, lease *clientsdk.Lease) (done func()) {
+// watch takes SIGQUIT, and the closing of interrupted, as requests to stop, until done is called.
+func (s *gracefulStop) watch(interrupted <-chan struct{}, lease *clientsdk.Lease) (done func()) {
 	quit := make(chan os.Signal, 1)
 	signal.Notify(quit, syscall.SIGQUIT)
-	ctx, cancel := context.WithCancel(context.WithoutCancel(interrupted))
+	ctx, cancel := context.WithCancel(context.Background())
 	var watcher sync.WaitGroup
-	watcher.Go(func() { s.follow(ctx, lease, interrupted.Done(), quit) })
+	watcher.Go(func() { s.follow(ctx, lease, interrupted, quit) })
 	return func() {
 		signal.Stop(quit)
 		cancel()
@@ -68,7 +69,7 @@ func (s *gracefulStop) follow(ctx context.Context, lease *clientsdk.Lease, inter
 			continue
 		}
 		// The command may also live on after the signal, and pass its checks again.
-		if failed := s.probe(ctx) != nil; failed != drained && ctx.Err() == nil {
+		if failed := s.probe(ctx) != nil || s.drain.begun.Load(); failed != drained && ctx.Err() == nil {
 			state := "alive"
 			if failed {
 				state = "draining"

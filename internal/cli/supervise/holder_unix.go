@@ -51,7 +51,9 @@ func Run(ctx context.Context, c Command) (Result, error) {
 	if err := c.checkStart(ctx); err != nil { // after Notify, so that no signal is missed
 		return Result{}, err
 	}
-	h := &holder{Command: &c, signals: signals}
+	relayed, stopRelay := c.Relay.Start(signals)
+	defer stopRelay()
+	h := &holder{Command: &c, signals: relayed}
 	if err := h.startWatchdog(); err != nil {
 		return Result{}, fmt.Errorf("start the watchdog: %w", err)
 	}

@@ -13,6 +13,7 @@ package supervise
 import (
 	"context"
 	"errors"
+	"os"
 	"syscall"
 	"time"
 )
@@ -43,6 +44,19 @@ type Command struct {
 	Remaining func() time.Duration
 	// Lost is closed if the command has to stop before its deadline.
 	Lost <-chan struct{}
+	// Relay may delay the signals that are forwarded, but not those that the lease causes.
+	Relay Relay
+}
+
+// Relay takes the signals of this process, and returns those for the command until stop is called.
+type Relay func(in <-chan os.Signal) (out <-chan os.Signal, stop func())
+
+// Start calls r. A nil Relay passes all signals on at once.
+func (r Relay) Start(in <-chan os.Signal) (out <-chan os.Signal, stop func()) {
+	if r == nil {
+		return in, func() {}
+	}
+	return r(in)
 }
 
 // checkStart returns why the command must not be started, or nil.
