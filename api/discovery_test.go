@@ -78,7 +78,7 @@ func TestOnlyHostsBecomeTargets(t *testing.T) {
 	_, c := newServer(t)
 	for i, address := range []string{
 		"10.0.0.9", "2001:DB8::7", "[2001:db8::8]", "web_1.example.", "::ffff:10.0.0.9",
-		"", "a/b", "u@a", "a?b", "a#b", "a b", "a%2f", `a"`, `a\b`, "a:80", "http://a", "[a]", "[]", "[", ".", "a..b", "é", "fe80::1%eth0", "0.0.0.0", "::",
+		"", "a/b", "u@a", "a?b", "a#b", "a b", "a%2f", `a"`, `a\b`, "a:b", "u@a:80", "http://a:80", ":80", "0.0.0.0:80", "http://a", "[a]", "[]", "[", ".", "a..b", "é", "fe80::1%eth0", "0.0.0.0", "::",
 	} {
 		c.register(fmt.Sprint("w", i), webAt(address))
 	}
@@ -212,4 +212,31 @@ func TestAHoldDoesNotBringADrainedServerBackToTraefik(t *testing.T) {
 	n.do(&registry.Hold{Term: 1, NS: "default", Service: "web", Reason: "1 of 1", MaxMS: 1000, Burials: []registry.Burial{{Epoch: a.Epoch}}})
 	c.expectTargets("?state=held", "a:80")
 	c.expectTraefik("", "web")
+}
+
+func TestPortOfTheLeaseReplacesThePortInItsAddress(t *testing.T) {
+	_, c := newServer(t)
+	for i, address := range []string{"10.0.0.5:80", "[fd00::5]:81", "a:81"} {
+		c.register(fmt.Sprint("w", i), webAt(address))
+	}
+	c.register("no-port", `{"service":"web","address":"b:80"}`)
+	c.expectTargets("", "10.0.0.5:80 [fd00::5]:80 a:80")
+	c.expectTraefik("", "web http://10.0.0.5:80 http://[fd00::5]:80 http://a:80")
+	for _, text := range []string{"a:80", "a:81"} {
+		if body := c.do("GET", "/v1/search?q="+text, "").is(200).body; !strings.Contains(string(body), `"id":"w2"`) {
+			t.Errorf("search for %s: %s", text, body)
+		}
+	}
+}
+
+func TestTargetsFallBackWithinTheirQuery(t *testing.T) {
+	n, c := newServer(t)
+	const eu = `{"service":"web","address":%q,"port":80,"tags":["eu"]}`
+	c.register("a", webAt("a"))
+	b, d := c.register("b", fmt.Sprintf(eu, "b")), c.register("d", fmt.Sprintf(eu, "d"))
+	c.do("PATCH", "/v1/leases/d", fmt.Sprintf(`{"epoch":%d,"state":"draining"}`, d.Epoch)).is(200)
+	n.holdLeases(b.Epoch, d.Epoch)
+	c.expectTraefik("", "web http://a:80")
+	c.expectTraefik("?tag=eu", "web http://b:80")
+	c.expectTargets("?tag=eu&state=alive,held", "b:80 d:80")
 }

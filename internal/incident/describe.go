@@ -2,9 +2,7 @@ package incident
 
 import (
 	"fmt"
-	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -17,10 +15,7 @@ const maxQuote = 300
 
 // describeInstance returns an id with its service and address.
 func describeInstance(id, service string, d *Details) string {
-	address := d.Address
-	if d.Port != 0 {
-		address = net.JoinHostPort(address, strconv.Itoa(d.Port))
-	}
+	address := wire.FormatAddress(d.Address, d.Port)
 	if details := strings.Trim(service+", "+words.Line(address, maxQuote), ", "); details != "" {
 		return id + " (" + details + ")"
 	}

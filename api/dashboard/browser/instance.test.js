@@ -11,7 +11,7 @@ test('an instance says once why it died, and keeps what it had registered', asyn
   const node = await startDev(`--consul-addr=${consul}`);
   const tab = await openTab(t, node);
   const meta = { Address: '192.0.2.1', note: 'report\u202Efdp.exe' };
-  const { epoch } = await register(node, 'gate-1', { address: '10.0.0.5', port: 80, tags: ['eu'], meta });
+  const { epoch } = await register(node, 'gate-1', { address: '10.0.0.5:81', port: 80, tags: ['eu'], meta });
   await register(node, 'phone-1', { owner: 'ann', parent: { id: 'gate-1', epoch } });
   await tab.visit('#/lease/gate-1', /^gate-1 is alive/);
   await tab.expectText('.lease-children', /^1 child .*phone-1/);

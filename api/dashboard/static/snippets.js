@@ -102,12 +102,24 @@ export function credentialsNote() {
 }
 
 /**
- * hostAndPort returns the address of a lease as people write it.
+ * hostAndPort returns the address of a lease as people write it, like wire.FormatAddress.
  * @param {{address?: string, port?: number}} lease
  */
 export function hostAndPort({ address = '', port }) {
   if (!port) return address;
-  return isIPv6(address.split('%')[0]) ? `[${address}]:${port}` : `${address}:${port}`;
+  const { host } = splitAddress({ address, port });
+  if (isIPv6(host.split('%')[0])) return `[${host}]:${port}`;
+  return /[:/]/.test(host) ? `${address} (port ${port})` : `${host}:${port}`;
+}
+
+/**
+ * splitAddress returns the host and the port of a lease, like wire.SplitAddress.
+ * @param {{address: string, port?: number}} lease
+ */
+function splitAddress({ address, port }) {
+  const parts = /^(?:\[([^/]+)\]|([^:/]*)):(\d*)$/.exec(address);
+  if (!parts || Number(parts[3]) > 65535) return { host: bareHost(address), port };
+  return { host: parts[1] ?? parts[2], port: port || Number(parts[3]) };
 }
 
 /**
@@ -116,7 +128,7 @@ export function hostAndPort({ address = '', port }) {
  */
 function bareHost(address) {
   const inner = address.replace(/^\[(.*)\]$/, '$1');
-  return isIPv6(inner) ? inner : address;
+  return isIPv6(inner.split('%')[0]) ? inner : address;
 }
 
 /** @param {string} address */
@@ -149,7 +161,7 @@ export function lookupSnippets(lease) {
 /** @param {Lease} lease */
 function prometheusSentence(lease) {
   if (lease.certificate) return 'It is no target, because its lease has ended.';
-  if (!lease.port || !isHost(bareHost(lease.address))) return 'It is no target until it registers with a host and a port.';
+  if (!lease.port || !isHost(splitAddress(lease).host)) return 'It is no target until it registers with a host and a port.';
   if (lease.state !== 'alive') return `This job leaves it out while it is ${lease.state}. Without state=alive it stays a target.`;
   return `This job scrapes ${hostAndPort(lease)}, with the label instance="${lease.id}".`;
 }
@@ -192,11 +204,9 @@ function dnsSnippet(lease) {
 function dnsRecord(lease) {
   const srv = (/** @type {string} */ sentence) => ({ type: 'SRV', sentence });
   if (lease.certificate) return srv('It has no record, because its lease has ended.');
-  // Unlike the targets for Prometheus, DNS accepts a port within the address.
-  const parts = /^(?:\[(.+)\]|([^:]+)):(\d+)$/.exec(lease.address);
-  const host = parts?.[1] ?? parts?.[2] ?? bareHost(lease.address);
-  const port = lease.port || parts?.[3];
+  const { host, port } = splitAddress(lease);
   if (!lease.service || !isHost(host)) return srv('It has no record until it registers with a service and a host.');
+  if (lease.held_reason?.endsWith('; served while no instance is alive') && !lease.was_draining) return srv('It is held, so it has a record only while no instance is alive.');
   if (lease.state !== 'alive') return srv(`By default it is left out while it is ${lease.state}.`);
   if (port) return srv(`Its SRV record leads to ${host}, port ${port}.`);
   return { type: isIPv6(host) ? 'AAAA' : 'A', sentence: `Its address is ${host}. Without a port it has no SRV record.` };

@@ -21,7 +21,7 @@ import (
 // free text, so only IP addresses and host names pass: other text could add a user, a path or
 // a query to the URL that is made of it.
 func targetOf(spec *registry.Spec) (string, bool) {
-	host := wire.BareHost(spec.Address)
+	host, _ := wire.SplitAddress(spec.Address, spec.Port)
 	if host == "" || spec.Port == 0 {
 		return "", false
 	}
@@ -29,7 +29,7 @@ func targetOf(spec *registry.Spec) (string, bool) {
 		// A zone has no meaning on another machine, and 0.0.0.0 leads to the reader's own.
 		return netip.AddrPortFrom(ip.Unmap(), spec.Port).String(), ip.Zone() == "" && !ip.Unmap().IsUnspecified()
 	}
-	isHostName := params.NameAlphabet.ContainsOnly(spec.Address) && host[0] != '.' && !strings.Contains(host, "..")
+	isHostName := params.NameAlphabet.ContainsOnly(host) && host[0] != '.' && !strings.Contains(host, "..")
 	return net.JoinHostPort(host, strconv.Itoa(int(spec.Port))), isHostName
 }
 

@@ -117,7 +117,7 @@ func splitAddress(text string) endpoint {
 	return endpoint{host: strings.Trim(text, "[]")}
 }
 
-// grade compares the address and port of a lease. The address may have a port of its own.
+// grade compares the address and port of a lease. The address may have a port of its own; both match.
 func (e *endpoint) grade(address string, port uint16) grade {
 	if e.host == "" && e.port == "" {
 		return none
@@ -129,11 +129,15 @@ func (e *endpoint) grade(address string, port uint16) grade {
 	if e.host != "" && !e.isHost(other.host) {
 		return none
 	}
-	if other.port == "" && port != 0 {
-		var digits [5]byte
-		return e.gradePort(string(strconv.AppendUint(digits[:0], uint64(port), 10)))
+	if port == 0 {
+		return e.gradePort(other.port)
 	}
-	return e.gradePort(other.port)
+	var digits [5]byte
+	best := e.gradePort(string(strconv.AppendUint(digits[:0], uint64(port), 10)))
+	if other.port != "" {
+		best = min(best, e.gradePort(other.port))
+	}
+	return best
 }
 
 func (e *endpoint) isHost(host string) bool {

@@ -10,7 +10,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/url"
 	"slices"
 	"strconv"
@@ -207,7 +206,7 @@ func printLeases(w io.Writer, leases []wire.Lease, wide bool) error {
 	for i := range leases {
 		l := &leases[i]
 		row := []string{
-			l.ID, l.Service, joinHostPort(l.Address, l.Port), stateText(l), strconv.FormatUint(l.Epoch, 10), strconv.FormatUint(l.Seq, 10),
+			l.ID, l.Service, wire.FormatAddress(l.Address, l.Port), stateText(l), strconv.FormatUint(l.Epoch, 10), strconv.FormatUint(l.Seq, 10),
 			render.Milliseconds(sinceRenewal(l)) + " ago", render.Milliseconds(l.ExpiresInMS), strings.Join(l.Tags, ","), detailText(l),
 		}
 		t.AddRow(row[:len(columns)]...)
@@ -228,7 +227,7 @@ func printPastLeases(w io.Writer, page *wire.AlivePage, wide bool) error {
 	t := render.NewWideTable(w, wide, "ID", "SERVICE", "ADDRESS", "STATE", "EPOCH", "GRANTED", "TAGS")
 	for i := range page.Alive {
 		l := &page.Alive[i]
-		t.AddRow(l.ID, l.Service, joinHostPort(l.Address, l.Port), stateText(l), strconv.FormatUint(l.Epoch, 10), render.Time(l.GrantedAt), strings.Join(l.Tags, ","))
+		t.AddRow(l.ID, l.Service, wire.FormatAddress(l.Address, l.Port), stateText(l), strconv.FormatUint(l.Epoch, 10), render.Time(l.GrantedAt), strings.Join(l.Tags, ","))
 	}
 	return t.Print()
 }
@@ -258,13 +257,6 @@ func stateText(l *wire.Lease) string {
 		state += ", flapping"
 	}
 	return state
-}
-
-func joinHostPort(host string, port int) string {
-	if port == 0 {
-		return host
-	}
-	return net.JoinHostPort(wire.BareHost(host), strconv.Itoa(port))
 }
 
 // checkWatchFlags returns an error for flags that --watch does not support: most

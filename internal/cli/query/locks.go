@@ -133,7 +133,7 @@ func lockPrinter(lock *wire.Lock) func(w io.Writer, wide bool) error {
 		add := func(leases []wire.Lease, state string) {
 			for i := range leases {
 				l := &leases[i]
-				t.AddRow(l.ID, state, strconv.FormatUint(l.Epoch, 10), joinHostPort(l.Address, l.Port), render.Milliseconds(l.TTLMS),
+				t.AddRow(l.ID, state, strconv.FormatUint(l.Epoch, 10), wire.FormatAddress(l.Address, l.Port), render.Milliseconds(l.TTLMS),
 					l.GrantedAt.Time().Format(render.TimeLayout), joinMeta(l.Meta))
 			}
 		}

@@ -190,7 +190,7 @@ func (t *changePrinter) printSnapshotLines(revision uint64, leases []wire.Lease)
 	}
 	for i := range leases {
 		l := &leases[i]
-		if err := printLine(t.w, "  "+joinColumns(stateText(l), l.ID, l.Service, joinHostPort(l.Address, l.Port))); err != nil {
+		if err := printLine(t.w, "  "+joinColumns(stateText(l), l.ID, l.Service, wire.FormatAddress(l.Address, l.Port))); err != nil {
 			return err
 		}
 	}
@@ -295,7 +295,7 @@ func addressText(l *wire.Lease) string {
 	if l == nil || l.Address == "" && l.Port == 0 {
 		return ""
 	}
-	return " at " + joinHostPort(l.Address, l.Port)
+	return " at " + wire.FormatAddress(l.Address, l.Port)
 }
 
 func profileText(l *wire.Lease) string {
@@ -333,7 +333,7 @@ func describeUpdate(before, after *wire.Lease) string {
 		changed("status", cmp.Or(before.Status, wire.StatusOnline), cmp.Or(after.Status, wire.StatusOnline)),
 		changed("idle", fmt.Sprint(before.Idle), fmt.Sprint(after.Idle)),
 		changed("profile", profileText(before), profileText(after)),
-		changed("address", joinHostPort(before.Address, before.Port), joinHostPort(after.Address, after.Port)),
+		changed("address", wire.FormatAddress(before.Address, before.Port), wire.FormatAddress(after.Address, after.Port)),
 		changed("tags", strings.Join(before.Tags, " "), strings.Join(after.Tags, " ")),
 		changed("meta", render.Meta(before.Meta), render.Meta(after.Meta)),
 	)

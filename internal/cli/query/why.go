@@ -134,7 +134,7 @@ func explainRegistration(l *wire.Lease) (lines []string) {
 	if c.Parent != nil && !c.WithParent {
 		add("It was a child of %s.", c.Parent.ID)
 	}
-	add("Its address was %s.", joinHostPort(c.Address, c.Port))
+	add("Its address was %s.", wire.FormatAddress(c.Address, c.Port))
 	if c.Tags != nil {
 		add("Its tags were %s.", strings.Join(*c.Tags, " "))
 	}
