@@ -80,7 +80,7 @@ func TestReloadKeepsPrecedenceAndRestoresDefaults(t *testing.T) {
 func TestReloadOfTheSameFileChangesNothing(t *testing.T) {
 	const text = "event-age: 7d\nmail-bytes: 8GiB\nallowed-hosts: [a, b]\n"
 	r := startWithFile(t, text, "--join", "n1,n2", "--join", "http://unusable", "--protection", "threshold=0.5,max_hold=1d",
-		"--protection", "service=web,threshold=0.3", "--max-message", "32KiB", "--dead-node-after", "2d", "--tenant-share", "100%", "--edge")
+		"--protection", "service=web,threshold=0.3,fallback=true", "--max-message", "32KiB", "--dead-node-after", "2d", "--tenant-share", "100%", "--edge")
 	if got := r.mustReload(text); len(got.Changed)+len(got.NeedsRestart)+len(got.Overridden) > 0 {
 		t.Errorf("got %+v", got)
 	}

@@ -153,7 +153,7 @@ func FuzzSettings(f *testing.F) {
 }
 
 var someRules = []node.Protection{
-	{NS: "default", Service: "web", Threshold: 0.3, MinPopulation: 20, MaxHold: 2 * time.Minute, Rate: 5},
+	{NS: "default", Service: "web", Threshold: 0.3, MinPopulation: 20, MaxHold: 2 * time.Minute, Rate: 5, Fallback: true},
 	{NS: "acme", Threshold: 0.5, Window: 30 * time.Second},
 }
 
@@ -165,7 +165,7 @@ func ruleFlags(rules *[]node.Protection) *pflag.FlagSet {
 }
 
 func TestProtectionRulesFromFlagsVariablesAndFiles(t *testing.T) {
-	const web, acme = "ns=default,service=web,threshold=0.3,min=20,max-hold=2m,rate=5", " namespace=acme, threshold=0.5, window=30s"
+	const web, acme = "ns=default,service=web,threshold=0.3,min=20,max-hold=2m,rate=5,fallback=true", " namespace=acme, threshold=0.5, window=30s"
 	for name, given := range map[string]struct {
 		flags          []string
 		variable, file string
@@ -173,7 +173,7 @@ func TestProtectionRulesFromFlagsVariablesAndFiles(t *testing.T) {
 		"flags":    {flags: []string{"--protection", web, "--protection", acme}},
 		"one flag": {flags: []string{"--protection", web + ";" + acme}},
 		"variable": {variable: web + ";" + acme},
-		"file": {file: "protection:\n  - {namespace: default, service: web, threshold: 0.3, min_population: 20, max_hold: 2m, rate: 5}\n" +
+		"file": {file: "protection:\n  - {namespace: default, service: web, threshold: 0.3, min_population: 20, max_hold: 2m, rate: 5, fallback: true}\n" +
 			"  - namespace: acme\n    threshold: 0.5\n    window: 30s\n"},
 		"text in the file": {file: "protection: \"" + web + ";" + acme + "\"\n"},
 	} {
