@@ -6,8 +6,18 @@ import "strings"
 // that follows it. Clients cannot name it, because of the colon.
 const hiddenPrefix = "consul:"
 
+// AnchorRules is the rules level from which a hidden lease may have a hidden parent.
+const AnchorRules = 4
+
 // parentNamespace returns the namespace in which a lease of ns has its parent. A record belongs
-// to the lease of an agent, which clients see.
-func parentNamespace(ns string) string { return strings.TrimPrefix(ns, hiddenPrefix) }
+// to the lease of an agent, which clients see, or else to a hidden one that outlives it.
+func (s *State) parentNamespace(ns string, p *Parent) string {
+	if isHidden(ns) && s.core.Rules >= AnchorRules {
+		if slot, alive := s.findID(ns, p.ID); alive && s.leases.at(slot).epoch == p.Epoch {
+			return ns
+		}
+	}
+	return strings.TrimPrefix(ns, hiddenPrefix)
+}
 
 func isHidden(ns string) bool { return strings.HasPrefix(ns, hiddenPrefix) }

@@ -161,7 +161,7 @@ func (d details) ties() (s Spec) {
 // resolveTies returns a Grant with what it inherits from its parent, or the code of a refusal.
 func (s *State) resolveTies(c Grant) (*Grant, Code) {
 	if p := &c.Spec.Parent; c.Spec.IsChild() {
-		slot, alive := s.findID(parentNamespace(c.NS), p.ID)
+		slot, alive := s.findID(s.parentNamespace(c.NS, p), p.ID)
 		if !alive || s.leases.at(slot).epoch != p.Epoch && !(planted && s.core.Faults.OldParentAccepted) {
 			return nil, NoParent
 		}

@@ -15,9 +15,6 @@ import (
 // agent's lease. The anchor has the longer TTL, and every request with the node's record renews it.
 // So the state machine removes a dead node, too.
 
-// anchorRules is the rules level from which all servers know anchors. Below it, KeepDead is ignored.
-const anchorRules = 4
-
 func (u *update) anchorOf(node string) registry.Identity {
 	return u.hidden(catalog.TimerPrefix + "anchor/" + node)
 }
@@ -36,7 +33,7 @@ func (n *nodeUpdate) readAnchoring(fence *update) anchoring {
 	case !named && a.lease != nil:
 		a.ttl = a.lease.TTL
 	case node == nil:
-	case fence.rules < anchorRules:
+	case fence.rules < registry.AnchorRules:
 		node.KeepDead = 0
 	case node.KeepDead > 0:
 		a.ttl = uint32(node.KeepDead/time.Millisecond) + fence.readLease(registry.Identity{NS: n.cfg.Namespace, ID: n.machine.ID}).TTL
