@@ -33,6 +33,7 @@ type answer struct {
 	empty       bool
 	hash        string
 	outputs     uint64 // deferredOutputs.countChanges before it was rendered
+	digest      uint64 // of its selection, if it has one
 }
 
 // answers keeps encoded answers while their index stays the same. One answer with a filter and
@@ -75,6 +76,9 @@ func (s *Server) watchQuery(r *request, q query, after uint64) (position, error)
 	if s.readsOwn(q) {
 		snapshot := s.agent.Local.Snapshot()
 		return position{index: snapshot.Version, moved: snapshot.Changed}, nil
+	}
+	if q.byListing { // whatever it selects: the client may go on to read instances that do not match
+		return s.mirror.watchTopic(topicNames), nil
 	}
 	at := s.mirror.watchTopic(q.topic)
 	if q.rows == nil || !r.isFiltered() {
@@ -120,7 +124,7 @@ func (s *Server) shareAnswer(r *request, q query, at position) (a *answer, kept 
 		if r.hold.IsOverdrawn() { // by the answers that were rendered meanwhile
 			return errOverdrawn
 		}
-		if a, err = s.renderAnswer(r, q); err == nil {
+		if a, err = s.renderAnswer(r, q, a); err == nil {
 			a.outputs = outputs
 			s.answers.bodies.put(key, a, len(a.body))
 			r.hold.ForceShared(len(a.body), a)
@@ -134,21 +138,20 @@ func (s *Server) shareAnswer(r *request, q query, at position) (a *answer, kept 
 	return a, kept, err
 }
 
-func (s *Server) viewQuery(r *request, q query) (*view, error) {
+// renderAnswer returns a new answer. old is an outdated one to the same request, or nil.
+func (s *Server) renderAnswer(r *request, q query, old *answer) (*answer, error) {
 	switch {
 	case s.readsOwn(q):
-		return s.viewOwn(), nil
+		return s.renderView(r, q, s.viewOwn())
 	case q.rows != nil && r.isFiltered():
-		return s.viewSelection(r, q)
+		return s.renderSelection(r, q, old)
+	case q.byListing && len(r.nodeMeta()) > 0:
+		q.topic, q.part = topicNames, (*mirror).copyInstances
 	}
-	return s.mirror.viewTopic(r, q), nil
+	return s.renderView(r, q, s.mirror.viewTopic(r, q))
 }
 
-func (s *Server) renderAnswer(r *request, q query) (*answer, error) {
-	v, err := s.viewQuery(r, q)
-	if err != nil {
-		return nil, err
-	}
+func (s *Server) renderView(r *request, q query, v *view) (*answer, error) {
 	if q.deferred {
 		s.outputs.showIn(v.instances)
 		s.outputs.showIn(v.hosts)

@@ -59,7 +59,7 @@ func (m *mirror) refreshNode(name string) {
 		return
 	}
 	if n == nil || before == nil || n.shown.Indexes != before.shown.Indexes {
-		m.touch(topicNodes)
+		m.touch(topicNodes, topicNames)
 	}
 	m.putHost(key, n.asHost())
 	for service := range m.onNode[name] {
@@ -126,7 +126,11 @@ func (m *mirror) countShared(old, in *instance) {
 
 // putHost replaces the host of a key, or with nil removes it.
 func (m *mirror) putHost(key string, host *instance) {
-	m.countShared(m.hosts[key], host)
+	old := m.hosts[key]
+	if old == nil || host == nil || len(old.checks) != len(host.checks) {
+		m.touch(topicNames) // as Consul does when the maintenance of a node ends
+	}
+	m.countShared(old, host)
 	m.journal.replace(m.hosts, key, host)
 	m.touch(topicAll)
 }
@@ -144,6 +148,9 @@ func (m *mirror) putInstance(id string, in *instance) {
 	m.countShared(old, in)
 	m.journal.replace(m.instances, id, in)
 	m.indexParts(id, old, in)
+	if old == nil || in == nil || !sameRegistration(old, in) {
+		m.touch(topicNames)
+	}
 	if in != nil { // before the old one goes, so that tags of both never vanish
 		in.ModifyIndex = max(m.index, in.CreateIndex)
 		in.listing = maphash.String(m.seed, in.service.Service+"\n"+strings.Join(in.service.Tags, "\n"))
@@ -167,6 +174,24 @@ func (m *mirror) putInstance(id string, in *instance) {
 	}
 }
 
+// sameRegistration tells whether two states of an instance differ only in their checks or in what
+// refreshNode looks at. Other changes move the index of /v1/catalog/services, because Gloo and others
+// read instances only then. A drain or a hold counts: it takes the place of a deregistration.
+func sameRegistration(a, b *instance) bool {
+	return (a.node == nil) == (b.node == nil) && a.host == b.host && reflect.DeepEqual(a.service, b.service) &&
+		a.held == b.held && a.fallback == b.fallback && a.isDrained() == b.isDrained()
+}
+
+// drainPrefix and the ID of a service make the ID of the check that shows an operator's drain.
+const drainPrefix = "draining:"
+
+// isDrained tells whether an operator or the holder of a native lease has drained the instance.
+func (in *instance) isDrained() bool {
+	return slices.ContainsFunc(in.checks, func(c catalog.Check) bool {
+		return c.Status == catalog.Critical && (in.native || strings.HasPrefix(c.ID, drainPrefix))
+	})
+}
+
 // countInstance counts an instance that comes (1) or goes (-1), and returns the topic of its service.
 func (m *mirror) countInstance(in *instance, step int) topic {
 	name := in.service.Service
@@ -174,9 +199,7 @@ func (m *mirror) countInstance(in *instance, step int) topic {
 	if counted == nil {
 		counted = &tally{tags: make(map[string]int)}
 		m.names[name] = counted
-		m.touch(topicNames)
 	}
-	before := len(counted.tags)
 	for _, tag := range in.service.Tags {
 		if counted.tags[tag] += step; counted.tags[tag] == 0 {
 			delete(counted.tags, tag)
@@ -184,9 +207,6 @@ func (m *mirror) countInstance(in *instance, step int) topic {
 	}
 	if counted.instances += step; counted.instances == 0 {
 		delete(m.names, name)
-	}
-	if len(counted.tags) != before || counted.instances == 0 {
-		m.touch(topicNames)
 	}
 	t := serviceTopic(name)
 	m.touch(topicAll, t)

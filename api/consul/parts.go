@@ -22,6 +22,11 @@ func (m *mirror) copyInstance(r *request, v *view) {
 	}
 }
 
+// copyInstances copies all instances.
+func (m *mirror) copyInstances(_ *request, v *view) {
+	v.instances = slices.Collect(maps.Values(m.instances))
+}
+
 // copyService copies the instances of a service, except for those that lack the first ?tag.
 func (m *mirror) copyService(r *request, v *view) {
 	t := serviceTopic(r.name)

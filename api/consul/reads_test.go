@@ -74,18 +74,12 @@ func TestNamesIgnoreCase(t *testing.T) {
 
 func TestAFilteredQueryWakesOnlyForItsAnswer(t *testing.T) {
 	for path, filter := range map[string]string{
-		"catalog/services": "ServicePort != 1", "catalog/service/web": "ServicePort != 1",
-		"health/service/web": "Service.Port != 1", "health/state/passing": "ServiceID == a",
+		"catalog/service/web": "ServicePort != 1", "health/service/web": "Service.Port != 1", "health/state/passing": "ServiceID == a",
 	} {
 		runNode(t, func(n *testNode) {
 			n.grant("a", "web", 80)
 			ended := n.block(path + "?filter=" + url.QueryEscape(filter))
 			n.grant("b", "web", 1)
-			if path == "catalog/services" {
-				n.grant("a", "web", 81)
-				n.grant("c", "web", 81)
-				n.grant("c", "web", 1)
-			}
 			if ended() {
 				n.t.Errorf("%s was woken without a change", path)
 			}

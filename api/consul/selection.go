@@ -108,6 +108,9 @@ func (s *Server) refreshSelection(r *request, q query, after uint64) (next *sele
 		key.era = m.era
 		old, v = s.answers.selections.get(key), m.newView(q.topic)
 		next = &selection{stamp: m.journal.last, seen: v.index, index: v.index}
+		if q.byListing {
+			next.index = m.indexOf(topicNames)
+		}
 		kept, fresh = m.carryOver(q.topic, old, next)
 	})
 	if old != nil {
@@ -126,7 +129,7 @@ func (s *Server) refreshSelection(r *request, q query, after uint64) (next *sele
 		}
 	}
 	next.summarize(m.seed, kept, q.byListing, old)
-	if old != nil && next.digest == old.digest && after <= old.index {
+	if old != nil && !q.byListing && next.digest == old.digest && after <= old.index {
 		next.index = old.index
 	}
 	s.answers.selections.put(key, next, next.size())
@@ -158,11 +161,17 @@ func (s *selection) summarize(seed maphash.Seed, instances []*instance, byListin
 	}
 }
 
-// viewSelection returns a view of what the filter of a query matches.
-func (s *Server) viewSelection(r *request, q query) (*view, error) {
+// renderSelection renders what the filter of a query matches. The index of a listing often moves
+// while its body stays the same, so it reuses the body of old, which may be nil.
+func (s *Server) renderSelection(r *request, q query, old *answer) (*answer, error) {
 	selected, v, instances, err := s.refreshSelection(r, q, 0)
 	if err != nil {
 		return nil, err
+	}
+	if q.byListing && old != nil && old.digest == selected.digest {
+		same := *old
+		same.index = selected.index
+		return &same, nil
 	}
 	v.index, v.matched = selected.index, make(map[match]bool, len(instances))
 	for _, row := range selected.matches {
@@ -176,5 +185,9 @@ func (s *Server) viewSelection(r *request, q query) (*view, error) {
 		}
 	}
 	v.sort()
-	return v, nil
+	a, err := s.renderView(r, q, v)
+	if err == nil {
+		a.digest = selected.digest
+	}
+	return a, err
 }
