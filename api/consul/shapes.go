@@ -52,6 +52,9 @@ type member struct {
 	Port       uint16
 	Tags       map[string]string
 	Status     int
+
+	// The versions of Consul's gossip are always 0. Java's consul-client refuses a member without them.
+	ProtocolMin, ProtocolMax, ProtocolCur, DelegateMin, DelegateMax, DelegateCur uint8
 }
 
 // listOrEmpty returns a list that is never encoded as null.
