@@ -109,7 +109,7 @@ internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk inte
 internal/cli/bench: internal/cli/* internal/tools/loadgen
 internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/node internal/secret internal/backup internal/settings
 internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node internal/settings internal/membership internal/secret internal/service
-internal/cli/agent: internal/cli/* api/consul api/wire internal/agent internal/agent/link internal/service internal/settings
+internal/cli/agent: internal/cli/* api/consul api/wire internal/agent internal/agent/link internal/catalog internal/service internal/settings
 internal/cli: internal/cli/* clientsdk internal/settings
 internal/tools/manual: internal/cli
 cmd/rollcall: internal/cli

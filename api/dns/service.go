@@ -63,7 +63,7 @@ type service struct {
 	byTag       map[string]*tagged // by the tag in lower case; "" has all instances
 	tagParents  map[string]bool    // "2" if there is a tag "v1.2"
 	size        int                // leases and tags that were read
-	listUnready bool
+	listUnready bool               // see Config.Unready
 }
 
 // tagged has the instances with one tag. The first query for the tag sorts them.
