@@ -13,7 +13,7 @@ var foreignNames = []string{
 	"EventSource", "readyState", "WebSocket", "Cookie", // browsers
 	"getTicket", "Infinity", "RollcallError", // JavaScript
 	"AbortSignal", "onRetry", "onError", "onMessage", "idleAfter", "watchStatus", "setIdle", "useRoom", "useFriends", "useStatus", "useConnection",
-	"grpc.WithAuthority", "grpc.WithIdleTimeout", "Unavailable", // grpc-go
+	"grpc.WithAuthority", "grpc.WithIdleTimeout", // grpc-go
 	"concurrency.Mutex",         // etcd
 	"NoSync",                    // bbolt
 	"VerifyLeader",              // hashicorp/raft
