@@ -75,7 +75,7 @@ func (c *copier) run(ctx context.Context, epoch uint64) error {
 	var repaired time.Time
 	fullCopy := c.nextFullCopy()
 	for failures, warned := 0, false; ; {
-		if time.Now().After(fullCopy) {
+		if !time.Now().Before(fullCopy) {
 			r.doubtAll()
 			fullCopy = c.nextFullCopy()
 		}

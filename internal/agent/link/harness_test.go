@@ -153,10 +153,14 @@ func (c *cluster) newAgent(name string, services ...string) *agent {
 
 func (a *agent) start() *agent {
 	a.Link = must(New(a.config))
+	return a.run(func(ctx context.Context) { a.Follow(ctx, a.apply) })
+}
+
+func (a *agent) run(follow func(context.Context)) *agent {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { a.ended <- a.Run(ctx) })
-	running.Go(func() { a.Follow(ctx, a.apply) })
+	running.Go(func() { follow(ctx) })
 	a.stopFor = func(cause error) { cancel(cause); running.Wait() }
 	a.c.t.Cleanup(func() {
 		if a.stop(); a.c.t.Failed() {

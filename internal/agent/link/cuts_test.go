@@ -1,0 +1,149 @@
+package link
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/node"
+)
+
+func (a *agent) disconnect() (heal func()) {
+	a.intercept(func(request) error { return errors.New("connection refused") })
+	for _, host := range a.c.hosts {
+		a.c.peers.Reset(a.host, host)
+	}
+	return func() { a.intercept(nil) }
+}
+
+// kindsOfCuts cut an agent off, and return what heals that.
+var kindsOfCuts = map[string]func(a *agent) func(){
+	"silent":  (*agent).partition,
+	"refused": (*agent).disconnect,
+	"compacted": func(a *agent) func() {
+		a.disconnect()
+		var once sync.Once
+		return func() {
+			a.intercept(func(r request) (err error) {
+				if isPoll(r) {
+					once.Do(func() { err = wire.NewProblem(wire.CodeCompacted, "by the test") })
+				}
+				return err
+			})
+		}
+	},
+}
+
+func eachCut(t *testing.T, f func(t *testing.T, c *cluster, cut func(*agent) func(), keep time.Duration)) {
+	t.Parallel()
+	for name, cut := range kindsOfCuts {
+		for _, keep := range []time.Duration{0, time.Hour} {
+			t.Run(fmt.Sprint(name, keep), func(t *testing.T) {
+				inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) { f(t, c, cut, keep) })
+			})
+		}
+	}
+}
+
+func TestCutsChangeNoList(t *testing.T) {
+	eachCut(t, func(t *testing.T, c *cluster, cut func(*agent) func(), keep time.Duration) {
+		b, a := c.newAgent("m2", "b").serve(keep), c.newAgent("m1", "a").serve(keep)
+		a.want(time.Second, "", "a b")
+		onA, onB := a.watch(), b.watch()
+		for _, length := range []time.Duration{testTTL * 2 / 3, testTTL * 5 / 6, 2 * testTTL, 8 * testTTL} {
+			healA, healB := cut(a.agent), cut(b.agent)
+			sleep(length)
+			healA()
+			sleep(time.Second)
+			healB()
+			sleep(2 * testTTL)
+		}
+		a.wantLists(onA, "a b")
+		b.wantLists(onB, "a b")
+	})
+}
+
+func TestOnlyExpiriesWaitAfterACut(t *testing.T) {
+	eachCut(t, func(t *testing.T, c *cluster, cut func(*agent) func(), keep time.Duration) {
+		dies, lives := c.newAgent("m2", "dies").serve(keep), c.newAgent("m3", "fails", "goes").serve(keep)
+		must(c.admin.Grant(t.Context(), "native", wire.Registration{Service: "web", Address: "192.0.2.1", TTLMS: testTTL.Milliseconds()}, clientsdk.GrantOptions{}))
+		a := c.newAgent("m1").serve(keep)
+		heal := cut(a.agent)
+		dies.kill()
+		lives.set("fails", catalog.Critical)
+		lives.put(catalog.ServiceKey("m3", "goes"), nil)
+		a.want(2*testTTL, "passing", "dies fails goes native")
+		heal()
+		eventually(t, testTTL, "contact", a.hasLeader)
+		a.want(testTTL/2, "passing", "dies native")
+
+		t.Log("a second cut begins before the TTL is over")
+		heal = cut(a.agent)
+		a.want(3*testTTL, "passing", "dies native")
+		heal()
+		eventually(t, testTTL, "contact", func() bool { return a.hasLeader() && a.Stats().InSync })
+		a.want(0, "passing", "dies native")
+		a.want(testTTL+time.Second, "passing", "")
+
+		t.Log("without a cut, an expiry does not wait")
+		lives.set("fails", catalog.Passing)
+		a.want(time.Second, "passing", "fails")
+		lives.kill()
+		a.want(testTTL+time.Second, "passing", "")
+	})
+}
+
+func TestOwnServicesWinOverTheView(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.newAgent("m1", "a", "b", "drained").serve(0)
+		must(c.admin.Patch(t.Context(), "drained@m1", wire.Patch{Epoch: c.epoch("drained@m1"), State: new("draining")}))
+		sleep(time.Second)
+		watched, heal := a.watch(), a.partition()
+		for _, step := range []func(){
+			func() { a.set("a", catalog.Critical) }, func() { a.set("c", catalog.Passing) }, func() { a.put(catalog.ServiceKey("m1", "b"), nil) }, heal,
+		} {
+			step()
+			sleep(2 * testTTL)
+		}
+		a.wantLists(watched, "a b drained:critical", "a:critical b drained:critical", "a:critical b c drained:critical", "a:critical c drained:critical")
+	})
+}
+
+func TestHeldInstancesAreServedWhenNoneIsAlive(t *testing.T) {
+	for fallback, want := range map[bool][2]string{true: {"b d", "b c:critical d"}, false: {"", "b:warning c:warning:critical d:warning"}} {
+		rule := node.Protection{Service: catalog.AgentService, Threshold: 0.1, MinPopulation: 2, Fallback: fallback}
+		t.Run(fmt.Sprint(fallback), func(t *testing.T) {
+			inCluster(t, 1, node.Config{Protection: []node.Protection{rule}}, func(t *testing.T, c *cluster) {
+				a, b := c.newAgent("m1", "a").serve(0), c.newAgent("m2", "b", "d").serve(0)
+				b.set("c", catalog.Critical)
+				b.flush()
+				b.partition()
+				c.awaitState("b@m2", "held", 2*testTTL)
+				a.want(time.Second, "passing", "a")
+				a.want(0, "", "a b:warning c:warning:critical d:warning")
+				a.want(0, "passing&filter=Node.Node==m2", want[0])
+				a.put(catalog.ServiceKey("m1", "a"), nil)
+				a.want(time.Second, "passing", want[0])
+				a.want(0, "", want[1])
+			})
+		})
+	}
+}
+
+func TestAStoppingAgentFailsBlockedQueries(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.newAgent("m1", "a").serve(0)
+		watched := a.watch()
+		a.kill()
+		sleep(time.Second)
+		if got := watched(); len(got) != 2 || !strings.HasPrefix(got[1], "Shutting down") {
+			t.Errorf("the watcher got %q", got)
+		}
+	})
+}
