@@ -126,6 +126,7 @@ type FileService struct {
 // ParseFileService parses a service that is written like the body of /v1/agent/service/register.
 func ParseFileService(body []byte) (*FileService, error) {
 	var d serviceDefinition
+	d.Weights = catalog.DefaultWeights // in Consul's files, unlike in its API, each weight has a default
 	if err := decodeFile(body, &d); err != nil {
 		return nil, err
 	}

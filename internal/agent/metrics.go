@@ -42,7 +42,7 @@ func newMetrics(store *state.Store, l *link.Link) *metrics {
 	checks(catalog.Passing, func(s state.Stats) int { return s.Passing })
 	checks(catalog.Warning, func(s state.Stats) int { return s.Warning })
 	checks(catalog.Critical, func(s state.Stats) int { return s.Critical })
-	counter("probes_total", "HTTP and TCP probes that have ended.", func() uint64 { return store.Stats().Probes })
+	counter("probes_total", "HTTP, TCP and gRPC probes that have ended.", func() uint64 { return store.Stats().Probes })
 	gauge("connected", "1 while the agent holds the lease of its machine.", nil, func() float64 { return oneIf(l.Stats().Connected) })
 	gauge("in_sync", "1 while the cluster has all services as they are.", nil, func() float64 { return oneIf(l.Stats().InSync) })
 	counter("sync_failures_total", "Attempts to copy services to the cluster that failed or were refused.", func() uint64 { return l.Stats().Failures })

@@ -32,12 +32,12 @@ type fileCheck struct {
 }
 
 // CheckServices reads and validates the services of a file or a directory, and counts them.
-func CheckServices(path, node string) (int, error) {
+func CheckServices(path, node string) (count int, warnings []string, err error) {
 	f, err := readServices(path)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
-	return len(f.services), tryServices(f, node, nil)
+	return len(f.services), f.warnings, tryServices(f, node, nil)
 }
 
 // Reload makes the services that came from files agree with the files. If a file has a mistake, it

@@ -47,7 +47,7 @@ func Commands() []*cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "agent",
 		Short: "Serve the Consul API to the programs of this machine, and check their health",
-		Long: `Serve the Consul API to the programs of this machine, and run their HTTP, TCP and TTL checks. The agent is a client of the
+		Long: `Serve the Consul API to the programs of this machine, and run their HTTP, TCP, gRPC and TTL checks. The agent is a client of the
 cluster and one node of the catalog. Its services leave every list within --ttl when the machine dies.
 
 On SIGINT or SIGTERM its services leave at once, and return with the next start. On SIGUSR2 it exits without leaving,
@@ -62,7 +62,7 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.StringToStringVar(&o.Meta, "node-meta", nil, "KEY=VALUE in the meta of the node; repeatable")
 	f.DurationVar(&o.TTL, "ttl", defaultTTL, "how long the services stay listed after the machine has fallen silent")
 	f.DurationVar(&o.KeepDead, "keep-dead", 0, "how long the machine then stays in the Consul catalog as critical, so that Prometheus keeps its targets")
-	f.StringVar(&o.Services, "services", "", "YAML file with services to register, or a directory of such files")
+	f.StringVar(&o.Services, "services", "", "YAML, JSON or HCL file with services to register, or a directory of such files")
 	f.StringVar(&o.Dir, "data-dir", "", "directory that keeps the registrations (default: ~/.local/state/rollcall/agent/NS/NODE)")
 	f.StringVar(&o.ConsulAddr, "consul-addr", "127.0.0.1:8500", "address of the Consul API")
 	f.StringVar(&o.Datacenter, "consul-datacenter", consul.DefaultDatacenter, "the datacenter, as the servers name it")
@@ -82,11 +82,14 @@ func (o *options) run(cmd *cobra.Command) error {
 	if err := o.complete(); err != nil {
 		return exit.WithCode(exit.Usage, err)
 	}
-	count, err := agent.CheckServices(o.Services, o.Node)
+	count, warnings, err := agent.CheckServices(o.Services, o.Node)
 	if err != nil {
 		return exit.WithCode(exit.Usage, err)
 	}
 	if o.checkConfig {
+		for _, warning := range warnings {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
+		}
 		fmt.Fprintf(cmd.OutOrStdout(), "node %s, %s from files\n", o.Node, render.Count(uint64(count), "service"))
 		return nil
 	}
