@@ -66,3 +66,15 @@ func TestReplicasAgreeOnACascadeOfHiddenChildrenAcrossLoads(t *testing.T) {
 		t.Errorf("%d leases are left, and a child has the end record %+v", loaded.r.Len(), end)
 	}
 }
+
+func TestAHiddenParentNeedsAnchorRules(t *testing.T) {
+	for rules, want := range map[uint32]Code{AnchorRules - 1: NoParent, AnchorRules: OK} {
+		b := newPresenceBench(t)
+		b.r.core.Rules = rules
+		child := childOf(b.mustGrant(&Grant{NS: "consul:ns", ID: "p", TTL: 10_000}), "c", "")
+		child.NS = "ns"
+		b.wantCode(NoParent, child)
+		child.NS = "consul:ns"
+		b.wantCode(want, child)
+	}
+}

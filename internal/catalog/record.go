@@ -82,7 +82,7 @@ type Check struct {
 	OutputMaxSize       int           `json:",omitempty"` // of a TTL check; 0 is MaxOutput
 	CriticalSince       uint64        `json:",omitempty"` // cluster time; only with DeregisterAfter
 
-	Interval, Timeout time.Duration `json:",omitempty"` // of an HTTP or TCP check
+	Interval, Timeout time.Duration `json:",omitempty"` // of a check with a Probe
 	Probe             *Probe        `json:",omitempty"` // never leaves the agent, since it may have credentials
 	FromFile          bool          `json:",omitempty"` // as for a Record
 }
